@@ -6,6 +6,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/peer"
 	"weida/fsync"
+	"weida/internal/status"
 )
 
 func (v *adminView) Counters() admin.Counters {
@@ -18,6 +19,7 @@ func (v *adminView) Counters() admin.Counters {
 	out.Kafka = v.kafkaServer.Load().Counters()
 	out.AMQP = v.amqp.Load().Counters()
 	out.Certificate = v.https.certificate(v.address())
+	out.Memory = v.memoryState()
 	flushes := v.storage.flusher.Stats()
 	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)
@@ -48,6 +50,13 @@ func (v *adminView) Counters() admin.Counters {
 		}
 	}
 	return out
+}
+
+func (v *adminView) memoryState() status.Memory {
+	return status.Memory{
+		Budget:   v.memory.Bytes,
+		Incoming: status.MemoryPool(v.memory.Incoming.Stats()), Outgoing: status.MemoryPool(v.memory.Outgoing.Stats()),
+	}
 }
 
 func linkCounters(l peer.Stats) admin.LinkCounters {

@@ -19,12 +19,14 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
 	"weida/broker/queue"
+	"weida/internal/memory"
 	"weida/internal/status"
 	"weida/raftstore"
 )
 
 // adminView implements admin.Node and httpapi.Operations on the parts of a node.
 type adminView struct {
+	memory      memory.Budget
 	c           *Config
 	storage     *storage
 	cluster     *cluster.Manager
@@ -170,6 +172,7 @@ func (v *adminView) facts(group uint64) admin.Facts {
 	f.Diverged, f.Failures = v.cluster.Replicas.Divergences(records), v.registry.Failures(f.At)
 	if group == allGroups {
 		f.Connectors, f.Certificate = v.Connectors(), v.https.certificate(v.address())
+		f.Memory = v.memoryState()
 	}
 	return f
 }

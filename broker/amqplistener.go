@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
+	"weida/broker/internal/tcp"
 	"weida/broker/wire"
 )
 
@@ -83,7 +84,7 @@ func (a AMQPListener) listen() (l net.Listener, err error) {
 	if a.Listen == "" {
 		return l, nil
 	}
-	if l, err = net.Listen("tcp", a.Listen); err != nil {
+	if l, err = tcp.Listen(a.Listen); err != nil {
 		return nil, &endpoint.AddressError{Addr: a.Listen, Err: err}
 	}
 	if bound, _ := l.Addr().(*net.TCPAddr); a.loopback() && !bound.IP.IsLoopback() {
@@ -104,7 +105,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
 		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
 		Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
-		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait,
+		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait, Memory: n.memory,
 		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},
@@ -168,12 +169,15 @@ func amqpLimits() []LimitRow {
 			fmt.Sprint(amqp.TemporaryQueuesPerSecondDefault, " a second by default"),
 			"declares wait; after 10 s the channel closes with 506",
 		},
-		{"unfinished AMQP messages of a node", size(amqp.ArrivingBytesMax), "one connection at a time is read"},
 		{
-			"AMQP messages without an outcome, of a connection; of a node",
-			size(amqp.ConnectionUnansweredBytesMax) + "; " + size(amqp.UnansweredBytesMax), "the connection is not read",
+			"AMQP messages without an outcome, of a connection", size(amqp.ConnectionUnansweredBytesMax),
+			"the connection is not read",
 		},
-		{"unread AMQP returns above 64 KiB, of a node", size(amqp.ReturnBytesMax), closed + "506"},
+		{"messages fetched ahead for an AMQP connection", size(amqp.ConnectionPrefetchMax), "they stay in their queues"},
+		{
+			"time for which an AMQP client may stop in a message while others wait for memory",
+			fmt.Sprint(amqp.ShortageStall.Seconds(), " s"), closed + "506",
+		},
 		{"properties of an AMQP message", size(wire.HeaderBytesMax), "the channel closes with 406"},
 		{
 			"AMQP messages of a client that wait on a node for a queue that has not answered for " +

@@ -13,6 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/fsync"
 	"weida/internal/asynclog"
+	"weida/internal/memory"
 	"weida/raftstore"
 )
 
@@ -53,6 +54,9 @@ type Config struct {
 	Profile bool
 	// MessageMax is the largest message in bytes; 1 GiB if zero.
 	MessageMax int64
+	// Memory is the node's memory budget in bytes, from which the limits of its buffers derive; 8 GiB if zero. The
+	// program should also set the memory limit of Go's runtime, to about 80% of it.
+	Memory int64
 	// HurryLargeBodies moves large bodies at full speed. By default they pause while small messages are being written.
 	HurryLargeBodies bool
 	// Seeds are the nodes that found the cluster: one, or at least three. Every node has the same list. Without seeds
@@ -116,6 +120,9 @@ func (c *Config) setDefaults() (err error) {
 		c.Wait = context.Background()
 	}
 	c.MessageMax = cmp.Or(c.MessageMax, messageMaxDefault)
+	if c.Memory = cmp.Or(c.Memory, memory.Default); c.Memory < 0 {
+		return fmt.Errorf("memory: %d is negative; nothing was started or changed", c.Memory)
+	}
 	c.versionLimit = cmp.Or(c.versionLimit, control.MaxClusterVersion)
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {
 		return fmt.Errorf("flushInterval: %v is not a multiple of %v between %v and %v; nothing was started or changed",

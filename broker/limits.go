@@ -16,15 +16,12 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/compression"
+	"weida/internal/memory"
 	"weida/raftstore"
 	"weida/segment"
 )
 
-const (
-	messageMaxDefault = 1 << 30
-	// windowBudget bounds what the stream windows of all clients hold beyond their minimum, in bytes.
-	windowBudget = 1 << 30
-)
+const messageMaxDefault = 1 << 30
 
 // LimitRow describes one limit: its default, and what happens beyond it.
 type LimitRow struct{ Name, Default, Beyond string }
@@ -33,6 +30,8 @@ type LimitRow struct{ Name, Default, Beyond string }
 func Limits() []LimitRow {
 	return slices.Concat(queueLimits(), routingLimits(), nodeLimits(), policyLimits(), kafkaLimits(), amqpLimits())
 }
+
+func budgetPart(divisor int) string { return fmt.Sprintf("1/%d of the memory budget", divisor) }
 
 func routingLimits() []LimitRow {
 	return []LimitRow{
@@ -47,7 +46,7 @@ func routingLimits() []LimitRow {
 		{"routing key", fmt.Sprintf("%d bytes", wire.RoutingKeyMax), code(wire.BadRoutingKey)},
 		{"queues that one message is routed to", fmt.Sprint(wire.TargetsMax), code(wire.TooManyTargets)},
 		{
-			"body of a message to an exchange", size(wire.RoutedBodyMax) + "; on a node it counts as a medium body",
+			"body of a message to an exchange", size(wire.RoutedBodyMax) + "; a node holds all of it in memory",
 			code(wire.TooLarge) + "; a body waits for memory",
 		},
 		{
@@ -93,7 +92,7 @@ func queueLimits() []LimitRow {
 		{"medium body", size(segment.MediumMax) + ", from cluster version 3 on", "a larger body also gets its own file"},
 		{
 			"memory for medium bodies on their way from or to clients",
-			size(session.ConnectionMediumMax) + " per connection, " + size(session.MediumMax) + " per node",
+			size(session.ConnectionMediumMax) + " per connection, within the memory budget",
 			"a further body gets its own file, or is delivered piece by piece",
 		},
 		{"shortest body that is compressed", size(compression.SizeMin), "a shorter body stays as it is"},
@@ -209,7 +208,7 @@ func nodeLimits() []LimitRow {
 		{
 			"unread bytes on one stream of a client",
 			fmt.Sprintf("%s, and a share of %s for all streams of all connections",
-				size(endpoint.StreamWindowMin), size(windowBudget)),
+				size(endpoint.StreamWindowMin), budgetPart(memory.StreamWindowsDivisor)),
 			"the sender of that stream waits; other streams go on",
 		},
 		{
@@ -225,7 +224,7 @@ func nodeLimits() []LimitRow {
 		{
 			"unread bytes on one channel of a client",
 			fmt.Sprintf("%s, and up to %s with a share of %s for all channels",
-				size(wire.ChannelWindowMin), size(channel.WindowMax), size(session.ChannelWindowBudget)),
+				size(wire.ChannelWindowMin), size(channel.WindowMax), budgetPart(memory.ChannelWindowsDivisor)),
 			"the sender of that channel waits; other channels go on",
 		},
 		{

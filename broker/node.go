@@ -20,6 +20,7 @@ import (
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/session"
+	"weida/internal/memory"
 )
 
 // Node is a running broker node.
@@ -27,6 +28,7 @@ type Node struct {
 	c        Config
 	log      nodeLog
 	storage  storage
+	memory   memory.Budget
 	cluster  *cluster.Manager
 	access   *access.Table
 	clients  *session.Server
@@ -49,6 +51,7 @@ func Open(c Config) (*Node, error) {
 	if err := n.c.setDefaults(); err != nil {
 		return nil, err
 	}
+	n.memory = memory.NewBudget(n.c.Memory)
 	if err := n.https.load(c.HTTPS); err != nil {
 		return nil, err
 	}
@@ -100,7 +103,8 @@ func (n *Node) open() (err error) {
 	n.router = n.newRouter()
 	n.clients = session.NewServer(n.sessionOptions())
 	n.view = &adminView{
-		c: c, storage: &n.storage, cluster: n.cluster, registry: n.cluster.Registry, clients: n.clients,
+		memory: n.memory,
+		c:      c, storage: &n.storage, cluster: n.cluster, registry: n.cluster.Registry, clients: n.clients,
 		access: n.access, latency: &n.latency, logDropped: n.log.handler.Dropped, https: &n.https, router: n.router,
 	}
 	if peers := n.cluster.Peers; peers != nil {
@@ -141,7 +145,7 @@ func (n *Node) sessionOptions() session.Options {
 	o := session.Options{
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
-		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router,
+		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router, Memory: n.memory,
 	}
 	if n.cluster.Peers != nil {
 		o.Router, o.Members = n.cluster.Peers, &n.cluster.Peers.Members
@@ -161,8 +165,8 @@ func (n *Node) listen() (_ *endpoint.Listener, err error) {
 	}
 	o := endpoint.ListenOptions{
 		Addr: n.c.Listen, Identity: n.c.Identity, Nodes: true, Channels: true, Trust: n.c.Trust,
-		Connections: session.ConnectionsMax, OnRefused: n.clients.HandshakeRefused, WindowBudget: windowBudget,
-		Clients: n.access.Admits,
+		Connections: session.ConnectionsMax, OnRefused: n.clients.HandshakeRefused,
+		WindowBudget: n.memory.Part(memory.StreamWindowsDivisor), Clients: n.access.Admits,
 	}
 	if peers := n.cluster.Peers; peers != nil {
 		o.Peers = peers.Links().Peers()

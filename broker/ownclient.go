@@ -41,7 +41,7 @@ func (n *Node) dialAs(ctx context.Context, key endpoint.Fingerprint) (*client.Cl
 // newGateway returns the gateway of the HTTP message routes.
 func (n *Node) newGateway() *gateway.Gateway {
 	return gateway.New(gateway.Options{
-		Running: n.clients.Context(), CheckVersion: n.checkMessageVersion,
+		Running: n.clients.Context(), CheckVersion: n.checkMessageVersion, Memory: n.memory,
 		Dial: func(ctx context.Context, caller endpoint.Fingerprint) (*client.Client, error) {
 			if caller == access.Loopback().Key {
 				caller = access.LoopbackKey

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 // ConsumerOptions configure a Consumer. The zero value is an ephemeral subscription.
@@ -60,8 +61,9 @@ type Consumer struct {
 	cancel context.CancelFunc
 	ended  sync.WaitGroup
 
-	cautious bool   // Patience was not set
-	token    uint64 // with which it resumes its subscription; 0 if it does not reconnect
+	cautious bool                   // Patience was not set
+	token    uint64                 // with which it resumes its subscription; 0 if it does not reconnect
+	gate     memory.Gate[*Delivery] // counts ready; nil unless the consumer is a node's own
 
 	mu      sync.Mutex
 	changed *sync.Cond // on mu
@@ -128,6 +130,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	cautious := o.Patience == 0
 	o.defaults()
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
+	k.gate = memory.GateOf[*Delivery](ctx)
 	if o.Patience > 0 {
 		k.token = newInstance()
 	}
@@ -210,6 +213,7 @@ func (k *Consumer) takeLocked() *Delivery {
 	}
 	a.taken++
 	if d.timedOut {
+		k.drop(d)
 		a.limit = max(a.limit, a.limit+1) // no limit stays no limit
 		return nil
 	}
@@ -340,7 +344,15 @@ func (k *Consumer) Close() {
 // dropReadyLocked drops the deliveries that the application has not taken.
 func (k *Consumer) dropReadyLocked() {
 	for _, d := range k.ready {
-		d.discard()
+		k.drop(d)
 	}
 	k.ready = nil
+}
+
+// drop gives up a delivery of ready.
+func (k *Consumer) drop(d *Delivery) {
+	d.discard()
+	if k.gate != nil {
+		k.gate.Drop(d)
+	}
 }

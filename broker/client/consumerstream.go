@@ -237,6 +237,12 @@ func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
 		k.refuseLocked(a, d)
 		return nil
 	}
+	if k.gate != nil && !k.gate.Keep(d) {
+		k.allowed = min(k.allowed, k.handed+uint64(len(k.ready)))
+		k.refuseFurtherLocked(a)
+		k.refuseLocked(a, d)
+		return nil
+	}
 	a.manual.backlog = max(a.manual.backlog, 1) - 1
 	d.behind = a.manual.backlog
 	k.ready = append(k.ready, d)

@@ -29,15 +29,20 @@ func (k *Consumer) Allow(total uint64) {
 	if a == nil {
 		return
 	}
-	if lowered && k.withdraws && !k.withdrawing && a.manual.asked > k.wantedLocked(a) {
-		k.drainLocked(a)
-		a.manual.unwantedUntil = a.manual.drains
+	if lowered && k.withdraws && !k.withdrawing && max(a.manual.asked, a.received) > k.wantedLocked(a) {
+		k.refuseFurtherLocked(a)
 		for _, d := range k.ready {
 			k.refuseLocked(a, d)
 		}
-		k.ready = nil
+		k.dropReadyLocked()
 	}
 	k.grantLocked(a, 0)
+}
+
+// refuseFurtherLocked takes back the credit. The deliveries that are on their way are withdrawn when they arrive.
+func (k *Consumer) refuseFurtherLocked(a *consumerStream) {
+	k.drainLocked(a)
+	a.manual.unwantedUntil = a.manual.drains
 }
 
 // wantedLocked returns the credit limit that gives the application the deliveries that it has allowed.

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/dev"
+	"weida/internal/memory"
 )
 
 func newDev() *cobra.Command {
@@ -22,9 +23,14 @@ func newDev() *cobra.Command {
 	dir := cmd.Flags().String("data", dev.DefaultDir, "`DIR` for keys, configuration and data")
 	nodes := cmd.Flags().Int("nodes", dev.DefaultNodes,
 		"run `N` nodes: 1, or 3 to 9; fixed once the directory exists")
+	budget := cmd.Flags().String("memory", "", "give each node a memory budget of `SIZE`, such as 512MiB; 0 removes it")
 	reset := cmd.Flags().Bool("reset", false, "delete DIR, including its keys and messages, before starting")
 	yes := cmd.Flags().Bool("yes", false, "with --reset: skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		bytes, err := parseMemory(*budget)
+		if err != nil {
+			return err
+		}
 		if *reset {
 			if err := dev.Reset(*dir, *yes); err != nil {
 				return err
@@ -34,11 +40,26 @@ func newDev() *cobra.Command {
 		defer con.close()
 		return dev.Run(cmd.Context(), dev.Options{
 			Dir: *dir, Nodes: *nodes, NodesGiven: cmd.Flags().Changed("nodes"), Version: buildVersion(),
-			Stdout: con.out, Stderr: con.err,
+			Memory: bytes, Stdout: con.out, Stderr: con.err,
 		})
 	}
 	cmd.AddCommand(newDevRestart())
 	return cmd
+}
+
+// parseMemory returns the bytes of the flag --memory, or nil if it is empty.
+func parseMemory(text string) (bytes *int64, _ error) {
+	if text == "" {
+		return bytes, nil
+	}
+	n, err := parseSize(text)
+	if err == nil && n != 0 && n < memory.Min {
+		err = fmt.Errorf("a node needs at least %dMiB", memory.Min>>20)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--memory: %w; nothing was started", err)
+	}
+	return new(int64(n)), nil
 }
 
 func newDevRestart() *cobra.Command {

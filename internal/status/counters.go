@@ -30,6 +30,8 @@ type Counters struct {
 	Disk  Disk          `json:"disk"`
 	Scrub ScrubCounters `json:"scrub"`
 
+	Memory Memory `json:"memory,omitzero"`
+
 	Consensus ConsensusSettings `json:"consensus"`
 
 	Kafka KafkaCounters `json:"kafka,omitzero"`

@@ -26,6 +26,8 @@ type Facts struct {
 	Connectors []ConnectorActivity `json:"connectors,omitempty"`
 	// Certificate is left out by a node without an https port.
 	Certificate CertificateState `json:"certificate,omitzero"`
+	// Memory is left out by a node of an earlier release.
+	Memory Memory `json:"memory,omitzero"`
 }
 
 // Role is a replica's part in its group.

@@ -80,7 +80,7 @@ func (c *Cluster) notices() []Notice {
 	}
 	views := c.views()
 	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(),
-		c.certificateNotices())...)
+		c.certificateNotices(), c.memoryNotices())...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

@@ -66,7 +66,8 @@ type connection struct {
 func newConnection(s *Server, socket net.Conn) *connection {
 	c := &connection{server: s, socket: socket, since: time.Now(), channels: make(map[uint16]*channel)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.out.broken = c.abort
+	c.incoming, c.outgoing = s.o.Memory.Incoming.NewHolder(), s.o.Memory.Outgoing.NewHolder()
+	c.out.broken, c.out.memory = c.abort, c.outgoing
 	return c
 }
 

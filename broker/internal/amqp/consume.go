@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/memory"
 	"weida/internal/status"
 )
 
@@ -20,6 +21,8 @@ import (
 type connectionConsuming struct {
 	draining  atomic.Bool    // the node stops, so the connection gets no more deliveries
 	returning sync.WaitGroup // the channels that have ended, and still return their deliveries
+	consumers atomic.Int64   // of all channels
+	outgoing  *memory.Holder // counts a delivery from its arrival until it is written
 }
 
 // consuming is what a channel has for its consumers.
@@ -82,9 +85,15 @@ func (ch *channel) basicConsume(m *frame.BasicConsume) error {
 		s.halt()
 	}
 	s.holds++ // for deliverAll
+	ch.conn.countConsumers(1)
 	ch.grantLocked(s)
 	go ch.deliverAll(s)
 	return nil
+}
+
+func (c *connection) countConsumers(n int64) {
+	c.consumers.Add(n)
+	c.server.consumers.Add(n)
 }
 
 // checkConsume refuses the options that are not supported.
@@ -129,7 +138,11 @@ func (ch *channel) openConsumer(m *frame.BasicConsume) (*subscription, error) {
 	if err := ch.conn.checkExclusiveUse(&q, m.Exclusive); err != nil {
 		return nil, err
 	}
-	return ch.subscribe(&q, "")
+	s, err := ch.subscribe(&q, "")
+	if err == nil && ch.expectsBurst(s, &q) {
+		s.size = smallCost
+	}
+	return s, err
 }
 
 func (ch *channel) openReplyConsumer(noAck bool) (*subscription, error) {
@@ -206,6 +219,7 @@ func (ch *channel) deliverAll(s *subscription) {
 	_ = s.consumer.Withdraw(ctx) // after a failure, the messages return when the subscription ends
 	cancel()
 	close(s.idle)
+	ch.conn.countConsumers(-1)
 	ch.dropHold(s)
 	if failure != nil {
 		ch.consumerFailed(s, failure)
@@ -214,13 +228,13 @@ func (ch *channel) deliverAll(s *subscription) {
 
 // deliver sends one delivery as soon as the limits allow it, or gives it back.
 func (ch *channel) deliver(s *subscription, d *client.Delivery) {
-	if !ch.admit(s, d) {
-		_ = d.Withdraw(context.Background()) // it fails only if the delivery has ended
+	o := openDelivery{from: s, delivery: d, cost: costOf(d), noAck: s.noAck, limited: !s.noAck}
+	if !ch.admit(s, d, o.cost) {
+		ch.conn.outgoing.Release(o.cost)
+		ch.settleOne(context.Background(), d, (*client.Delivery).Withdraw)
 		return
 	}
-	o := openDelivery{from: s, delivery: d, noAck: s.noAck, limited: !s.noAck}
-	if ch.conn.out.awaitRoom(s.ctx) != nil {
-		ch.giveBack(o, nil)
+	if !ch.awaitSocket(o) {
 		return
 	}
 	ch.sendDelivery(o, func(e envelope) frame.Method {

@@ -2,16 +2,25 @@ package amqp
 
 import (
 	"context"
+	"time"
 
 	"weida/broker/client"
+	"weida/broker/control"
+	"weida/internal/memory"
 )
 
 // A consumer's credit in its queue is the lower of two numbers: its ended deliveries plus the prefetch count, and its
-// sent deliveries plus a window. The window bounds what the node holds for a client that does not read.
+// sent deliveries plus a window. The window bounds what a client that does not read keeps from other consumers.
 const (
 	windowMin, windowMax = 4, 256
-	// windowBytes is the size that the messages of a window should have together.
+	// windowBytes is the size that the messages of a window should have together, if there is memory for that.
 	windowBytes = 2 << 20
+	// smallCost is the cost up to which messages get the largest window.
+	smallCost = windowBytes / windowMax
+	// windowFirst is the first window, unless the consumer expects a burst.
+	windowFirst = 16
+	// emptyCheckTimeout limits the time for asking whether a queue is empty.
+	emptyCheckTimeout = time.Second
 )
 
 // credit counts the deliveries of one subscription.
@@ -20,13 +29,34 @@ type credit struct {
 	ended   uint64 // settled or given back
 	open    uint64 // admitted and not ended
 	allowed uint64 // the total that the queue was told last
-	size    int64  // an estimate of the next messages' size, in bytes, which follows a rise at once
+	size    int64  // an estimate of the next messages' cost, in bytes, which follows a rise at once
 }
 
-func newCredit() credit { return credit{size: windowBytes / 16} }
+// window returns how many messages of a cost to fetch ahead for one of the connection's consumers.
+func (c *connection) window(cost int64) uint64 {
+	bytes := min(
+		windowBytes, c.outgoing.Room(), ConnectionPrefetchMax/max(c.consumers.Load(), 1),
+		c.server.o.Memory.Part(memory.PoolDivisor)/max(c.server.consumers.Load(), 1))
+	if bytes < windowBytes {
+		return uint64(min(max(bytes/cost, 1), windowMax))
+	}
+	return uint64(min(max(bytes/cost, windowMin), windowMax))
+}
 
-func (c *credit) window() uint64 {
-	return uint64(min(max(windowBytes/max(c.size, 1), windowMin), windowMax))
+// expectsBurst reports whether a new consumer begins with the largest window. A message with a time to live of 0
+// expires unless credit waits for it, so a consumer of an empty queue does. A backlog may be of large messages, and is
+// shared out in smaller parts.
+func (ch *channel) expectsBurst(s *subscription, q *control.Queue) bool {
+	ch.deliveryMu.Lock()
+	limit := ch.limitLocked()
+	ch.deliveryMu.Unlock()
+	if s.prefetch.urgent || limit > 0 && limit <= windowFirst {
+		return s.prefetch.urgent
+	}
+	ctx, cancel := context.WithTimeout(ch.ctx, emptyCheckTimeout)
+	defer cancel()
+	counts, _ := ch.conn.server.o.Declare.Count(ctx, q, false) // without an answer, the queue may be empty
+	return counts.Ready == 0
 }
 
 // limitLocked returns the most open deliveries that one consumer with acks may have, or 0 without a limit.
@@ -39,16 +69,20 @@ func (ch *channel) limitLocked() uint64 {
 
 // grantLocked raises a consumer's credit as far as the limits allow.
 func (ch *channel) grantLocked(s *subscription) {
-	if !s.listed || s.ctx.Err() != nil {
+	if !s.listed || s.ctx.Err() != nil || s.prefetch.pauses.Load() > 0 {
 		return
 	}
-	total := s.taken + s.window()
+	window := ch.conn.window(s.size)
+	total := s.taken + window
 	if s.noAck { // its deliveries end when they are written
-		total = s.ended + s.window()
+		total = s.ended + window
 	} else if limit := ch.limitLocked(); limit > 0 {
 		total = min(total, s.ended+limit)
 	}
 	if total > s.allowed {
+		if s.taken == 0 && s.size == smallCost && total > windowFirst {
+			s.prefetch.unsized.Store(true)
+		}
 		s.allowed = total
 		s.consumer.Allow(total)
 	}
@@ -57,11 +91,14 @@ func (ch *channel) grantLocked(s *subscription) {
 // admit waits until the prefetch counts allow one more open delivery of a consumer, and counts it. The credit cannot
 // ensure that, because each consumer has credit for the whole of a shared limit. It returns false if the consumer
 // halts.
-func (ch *channel) admit(s *subscription, d *client.Delivery) bool {
+func (ch *channel) admit(s *subscription, d *client.Delivery, cost int64) bool {
+	if cost > smallCost && s.prefetch.isUrgent(d) {
+		cost = smallCost
+	}
 	ch.deliveryMu.Lock()
 	defer ch.deliveryMu.Unlock()
 	s.taken++
-	s.size = max(d.Length, s.size/2)
+	s.size = max(cost, s.size/2)
 	below := func(open, limit uint64) bool { return limit == 0 || open < limit }
 	if !ch.awaitLocked(s.ctx, func() bool {
 		return s.noAck || below(s.open, ch.prefetch) && below(ch.sharedOpen, ch.sharedLimit)

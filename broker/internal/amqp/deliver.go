@@ -77,8 +77,12 @@ func (ch *channel) enqueue(o openDelivery, m content, e envelope, methodOf func(
 	if m.stream != nil {
 		streaming = make(chan struct{})
 	}
-	if o.noAck || streaming != nil {
+	large := m.stream != nil || len(m.body) > copiedBodyMax // the writer counts any other message itself
+	if o.noAck || large {
 		m.written = func(err error) {
+			if large {
+				ch.conn.outgoing.Release(o.cost)
+			}
 			if o.noAck {
 				ch.settleWritten(o, err)
 			}
@@ -93,6 +97,9 @@ func (ch *channel) enqueue(o openDelivery, m content, e envelope, methodOf func(
 	m.method = methodOf(e)
 	if o.from.ctx.Err() != nil || !ch.sendContent(m) {
 		return false
+	}
+	if !large {
+		ch.conn.outgoing.Release(o.cost)
 	}
 	ch.lastTag = e.tag
 	o.from.streaming = streaming
@@ -116,7 +123,7 @@ func (ch *channel) readBody(m *content, d *client.Delivery, buffers *scratch) er
 		return err
 	}
 	if d.Length > wholeBodyMax {
-		m.stream, m.size = io.MultiReader(bytes.NewReader(start), &streamedBody{ch.conn.server, d}), d.Length
+		m.stream, m.size = io.MultiReader(bytes.NewReader(start), &streamedBody{ch, d}), d.Length
 		return nil
 	}
 	m.body = start
@@ -128,7 +135,7 @@ func (ch *channel) readBody(m *content, d *client.Delivery, buffers *scratch) er
 
 // streamedBody is the rest of a large body.
 type streamedBody struct {
-	server   *Server
+	ch       *channel
 	delivery *client.Delivery
 }
 
@@ -136,7 +143,7 @@ type streamedBody struct {
 func (b *streamedBody) Read(p []byte) (int, error) {
 	n, err := b.delivery.Body().Read(p)
 	if isDamaged(err) {
-		b.server.putOff(b.delivery, err)
+		b.ch.putOff(b.delivery, err)
 	}
 	return n, err
 }
@@ -147,18 +154,21 @@ func isDamaged(err error) bool {
 }
 
 // putOff releases a message whose body is damaged with a delay, so that those behind it are delivered.
-func (s *Server) putOff(d *client.Delivery, cause error) {
-	s.o.Log.Error("a message is damaged and is not delivered; it stays in its queue",
+func (ch *channel) putOff(d *client.Delivery, cause error) {
+	ch.conn.server.o.Log.Error("a message is damaged and is not delivered; it stays in its queue",
 		"queue", d.Queue, "offset", d.Offset, "err", cause)
-	_ = d.ReleaseAfter(context.Background(), damagedDelay) // it fails only if the delivery has ended
+	ch.settleOne(context.Background(), d, func(d *client.Delivery, ctx context.Context) error {
+		return d.ReleaseAfter(ctx, damagedDelay)
+	})
 }
 
 // giveBack ends a delivery that the client has not got. cause is the error of its body, or nil.
 func (ch *channel) giveBack(o openDelivery, cause error) {
+	ch.conn.outgoing.Release(o.cost)
 	if isDamaged(cause) {
-		ch.conn.server.putOff(o.delivery, cause)
+		ch.putOff(o.delivery, cause)
 	} else {
-		_ = o.delivery.Withdraw(context.Background()) // it fails only if the delivery has ended
+		ch.settleOne(context.Background(), o.delivery, (*client.Delivery).Withdraw)
 	}
 	ch.endDeliveries(o)
 }

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -95,6 +96,13 @@ func (ch *channel) pull(s *subscription, noAck bool) (answered bool, _ error) {
 	if err != nil {
 		return false, err
 	}
+	if cost := s.prefetch.refused.Swap(0); d == nil && cost > 0 {
+		if err := s.prefetch.reserve(ctx, cost); errors.Is(err, context.DeadlineExceeded) {
+			ch.fail(frame.ConnectionError(frame.ResourceError,
+				"the node has had no memory for a message for %v; it stays in its queue", subscribeTimeout))
+		}
+		return false, nil
+	}
 	if d == nil {
 		ch.send(&frame.BasicGetEmpty{})
 		return true, nil
@@ -103,7 +111,8 @@ func (ch *channel) pull(s *subscription, noAck bool) (answered bool, _ error) {
 	s.open++
 	s.holds++
 	ch.deliveryMu.Unlock()
-	return ch.sendDelivery(openDelivery{from: s, delivery: d, noAck: noAck}, func(e envelope) frame.Method {
+	o := openDelivery{from: s, delivery: d, cost: costOf(d), noAck: noAck}
+	return ch.sendDelivery(o, func(e envelope) frame.Method {
 		return &frame.BasicGetOk{
 			DeliveryTag: e.tag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,
 			MessageCount: uint32(min(ready, math.MaxUint32)),

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -10,6 +11,9 @@ import (
 type input struct {
 	conn     net.Conn      // above TLS
 	patience time.Duration // the longest silence; 0 leaves the deadline alone
+
+	reading  atomic.Bool  // the connection waits for its client
+	received atomic.Int64 // bytes so far
 }
 
 // Read implements io.Reader.
@@ -19,7 +23,11 @@ func (in *input) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	return in.conn.Read(p)
+	in.reading.Store(true)
+	n, err := in.conn.Read(p)
+	in.reading.Store(false)
+	in.received.Add(int64(n))
+	return n, err
 }
 
 // startHeartbeats sends a heartbeat twice in each interval, and expects input within two intervals.

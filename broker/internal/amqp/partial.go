@@ -12,8 +12,12 @@ type partialMessage struct {
 	properties []byte              // nil before the content header
 	body       []byte
 	size       int   // of the whole body
-	counted    int64 // its part of connection.arrived
+	counted    int64 // its part of connection.unfinished
 }
+
+// bodyStart is how many bytes of a body are counted with its header. The rest is counted when more than those arrive,
+// all at once, so that a large message that has got its memory can finish.
+const bodyStart = 16 << 10
 
 // receiveContent adds a header or body frame to the channel's message, and publishes that when it is complete.
 func (ch *channel) receiveContent(f frame.Frame) error {
@@ -44,7 +48,7 @@ func (ch *channel) receiveHeader(payload []byte) error {
 		return frame.ChannelError(frame.PreconditionFailed, "the body has %d bytes, and the limit over AMQP is %d",
 			h.BodySize, BodyMax)
 	}
-	if err := ch.countPartial(len(h.Properties)); err != nil {
+	if err := ch.countPartial(publicationOverhead + len(h.Properties) + min(int(h.BodySize), bodyStart)); err != nil {
 		return err
 	}
 	ch.partial.properties = slices.Clone(h.Properties)
@@ -57,17 +61,22 @@ func (ch *channel) receiveHeader(payload []byte) error {
 	return nil
 }
 
-// addBody allocates in proportion to what has arrived, and not what the header claims.
+// addBody allocates only what is counted, so a header alone takes little.
 func (ch *channel) addBody(part []byte) error {
 	p := &ch.partial
 	have := len(p.body) + len(part)
 	if have > p.size {
 		return frame.ConnectionError(frame.FrameError, "the body is longer than the %d bytes that its header states", p.size)
 	}
-	if have > cap(p.body) {
-		capacity := min(4*have, p.size)
-		if err := ch.countPartial(capacity - cap(p.body)); err != nil {
+	if len(p.body) <= bodyStart && have > bodyStart {
+		if err := ch.countPartial(p.size - bodyStart); err != nil {
 			return err
+		}
+	}
+	if have > cap(p.body) {
+		capacity := p.size
+		if have <= bodyStart {
+			capacity = min(p.size, bodyStart)
 		}
 		p.body = append(make([]byte, 0, capacity), p.body...)
 	}
@@ -77,7 +86,7 @@ func (ch *channel) addBody(part []byte) error {
 
 // countPartial waits until the channel's message may have n more bytes.
 func (ch *channel) countPartial(n int) error {
-	err := ch.conn.awaitArriving(ch.ctx, int64(n))
+	err := ch.conn.awaitUnfinished(ch.ctx, int64(n))
 	if err == nil {
 		ch.partial.counted += int64(n)
 	}
@@ -87,6 +96,6 @@ func (ch *channel) countPartial(n int) error {
 // dropPartial removes the channel's message.
 func (ch *channel) dropPartial() {
 	ch.conn.partialBytes -= ch.partial.size + len(ch.partial.properties)
-	ch.conn.releaseArriving(ch.partial.counted)
+	ch.conn.releaseUnfinished(ch.partial.counted)
 	ch.partial = partialMessage{}
 }

@@ -16,6 +16,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -27,6 +28,7 @@ import (
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 // Options connect a Server to its node.
@@ -64,6 +66,8 @@ type Options struct {
 	Router *exchange.Router
 	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
 	CatchUp func(context.Context) bool
+	// Memory bounds the messages of all connections.
+	Memory memory.Budget
 
 	Declare DeclareOptions
 }
@@ -77,6 +81,7 @@ type Server struct {
 	counters    counters
 	logins      pendingLogins
 	accounts    accounts
+	consumers   atomic.Int64  // of all connections
 	closedLines *rate.Limiter // see logClosed
 	closeOnce   func() error
 	serving     sync.WaitGroup // the goroutines of the connections, and the one that accepts them
@@ -100,6 +105,7 @@ func Serve(l net.Listener, o Options) *Server {
 	s.startDeclaring()
 	s.serving.Go(s.accept)
 	s.watching.Go(s.followAccess)
+	s.watching.Go(s.reclaimMemory)
 	return s
 }
 

@@ -16,8 +16,9 @@ import (
 type openDelivery struct {
 	from     *subscription
 	delivery *client.Delivery
-	noAck    bool // it is accepted when it is written
-	limited  bool // it counts against the prefetch counts
+	cost     int64 // see costOf
+	noAck    bool  // it is accepted when it is written
+	limited  bool  // it counts against the prefetch counts
 }
 
 // unacked is a delivery that the client must settle.
@@ -106,10 +107,24 @@ func (ch *channel) settle(ctx context.Context, tag uint64, multiple bool, v verb
 	// A message that is requeued may be delivered again at once, so the earliest must return first.
 	slices.SortFunc(list, func(a, b openDelivery) int { return cmp.Compare(a.delivery.Offset, b.delivery.Offset) })
 	for _, o := range list {
-		_ = v(o.delivery, ctx) // if it fails, the message is delivered again, or its queue is gone
+		ch.settleOne(ctx, o.delivery, v)
 	}
 	ch.endDeliveries(list...)
 	return nil
+}
+
+// settleOne sends a settle. That waits while the queue leaves many earlier ones unanswered. After subscribeTimeout the
+// connection closes, so that its messages return. After any other failure, the message is delivered again or its queue
+// is gone.
+func (ch *channel) settleOne(ctx context.Context, d *client.Delivery, v verb) {
+	if !errors.Is(v(d, noWait), context.Canceled) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
+	defer cancel()
+	if err := v(d, ctx); errors.Is(err, context.DeadlineExceeded) {
+		ch.fail(ch.queueError(d.Queue, err))
+	}
 }
 
 // noWait is a context that has ended. A settle with it fails instead of waiting.
@@ -130,7 +145,7 @@ func (ch *channel) settleWritten(o openDelivery, failure error) {
 		return
 	}
 	go func() { // the subscription's window bounds these
-		_ = v(o.delivery, ch.conn.server.ctx) // if it fails, the message is delivered again
+		ch.settleOne(ch.conn.server.ctx, o.delivery, v)
 		ch.endDeliveries(o)
 	}()
 }

@@ -11,10 +11,11 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 const (
-	// subscribeTimeout limits the wait for a queue's leader in basic.consume and basic.get.
+	// subscribeTimeout limits the wait for a queue's leader in basic.consume and basic.get, and for a settle.
 	subscribeTimeout = 30 * time.Second
 	// resumePatience is how long an open subscription waits for a leader. In effect, it waits as long as its channel.
 	resumePatience = 365 * 24 * time.Hour
@@ -34,6 +35,7 @@ type subscription struct {
 	ctx      context.Context    // ends when no more deliveries may be sent
 	halt     context.CancelFunc // is called under channel.deliveryMu, so no delivery follows it
 	closed   chan struct{}
+	prefetch prefetch
 
 	// Of a consumer. These fields do not change once it is listed.
 	tag       string
@@ -57,14 +59,17 @@ func (ch *channel) subscribe(q *control.Queue, id string) (*subscription, error)
 	ctx, cancel := context.WithTimeout(ch.ctx, subscribeTimeout)
 	defer cancel()
 	name := q.Metadata.Name
-	k, err := ch.conn.client.Consumer(ctx, name,
+	s := &subscription{
+		queue: name, uid: q.Metadata.UID, private: q.Spec.IsExclusive(), closed: make(chan struct{}), holds: 1,
+		credit: credit{size: windowBytes / windowFirst},
+	}
+	ttl := time.Duration(q.Spec.Delivery.TTL)
+	s.prefetch = prefetch{ch: ch, s: s, pulls: id == wire.PullSubscription, urgent: ttl > 0 && ttl <= urgentTTL}
+	var err error
+	s.consumer, err = ch.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), name,
 		client.ConsumerOptions{Subscription: id, Manual: true, Patience: resumePatience})
 	if err != nil {
 		return nil, ch.queueError(name, err)
-	}
-	s := &subscription{
-		consumer: k, queue: name, uid: q.Metadata.UID, private: q.Spec.IsExclusive(), closed: make(chan struct{}),
-		holds: 1, credit: newCredit(),
 	}
 	s.ctx, s.halt = context.WithCancel(ch.ctx)
 	return s, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/memory"
 )
 
 const (
@@ -53,8 +54,9 @@ var chunks = sync.Pool{New: func() any { return new(chunk) }}
 type writer struct {
 	socket   net.Conn
 	frameMax int
-	broken   func()        // is called after a failed write
-	writes   atomic.Uint64 // counts the completed writes
+	broken   func()         // is called after a failed write
+	writes   atomic.Uint64  // counts the beginnings and the ends of writes; see isWriting
+	memory   *memory.Holder // counts the unwritten frames; the sender of a large body counts that
 
 	mu       sync.Mutex
 	queue    []*chunk      // guarded by mu
@@ -123,7 +125,8 @@ func (w *writer) sendContent(o *outlet, m content) bool {
 		k.written = append(k.written, m.written)
 	}
 	_, delivery := m.method.(*frame.BasicDeliver)
-	w.count(k, int64(len(k.frames)-before)+large, !delivery)
+	w.count(k, int64(len(k.frames)-before), !delivery)
+	w.countBacklog(k, large, !delivery)
 	return true
 }
 
@@ -154,7 +157,13 @@ func (w *writer) tail() *chunk {
 	return w.queue[len(w.queue)-1]
 }
 
+// count counts n bytes of frames that were added to a chunk.
 func (w *writer) count(k *chunk, n int64, reply bool) {
+	w.memory.Add(n)
+	w.countBacklog(k, n, reply)
+}
+
+func (w *writer) countBacklog(k *chunk, n int64, reply bool) {
 	k.bytes += n
 	w.bytes.Add(n)
 	if reply {
@@ -185,6 +194,7 @@ func (w *writer) next(done *chunk) *chunk {
 	defer w.mu.Unlock()
 	if done != nil {
 		w.bytes.Add(-done.bytes)
+		w.memory.Release(done.bytes - done.large.size)
 		w.replies.Add(-done.replies)
 		clear(done.written)
 		*done = chunk{frames: done.frames[:0], written: done.written[:0]}
@@ -232,10 +242,16 @@ func (w *writer) writeChunk(k *chunk) error {
 }
 
 func (w *writer) write(b []byte) error {
+	w.writes.Add(1)
 	_, err := w.socket.Write(b)
 	w.writes.Add(1)
 	return err
 }
+
+func (w *writer) completedWrites() uint64 { return w.writes.Load() / 2 }
+
+// isWriting reports whether a value of writer.writes was read during a write.
+func isWriting(writes uint64) bool { return writes%2 == 1 }
 
 // await waits until a condition holds, which it checks under mu.
 func (w *writer) await(ctx context.Context, holds func() bool) error {
@@ -259,7 +275,16 @@ func (w *writer) await(ctx context.Context, holds func() bool) error {
 }
 
 // hasRoom reports whether a delivery may be sent now.
-func (w *writer) hasRoom() bool { return w.bytes.Load() < deliveryBacklog }
+func (w *writer) hasRoom() bool { return w.isBelow(w.bytes.Load(), deliveryBacklog) }
+
+// takesReplies reports whether a request may be read now.
+func (w *writer) takesReplies() bool { return w.isBelow(w.replies.Load(), replyBacklog) }
+
+// isBelow reports whether a backlog may grow. A connection that has its share of the node's memory gets only a short
+// one.
+func (w *writer) isBelow(backlog, limit int64) bool {
+	return backlog < memory.OwnBytes || backlog < limit && w.memory.Room() >= 0
+}
 
 // awaitRoom waits until a delivery may be sent.
 func (w *writer) awaitRoom(ctx context.Context) error {
@@ -272,12 +297,12 @@ func (w *writer) awaitRoom(ctx context.Context) error {
 // awaitReplies waits until the client has read enough replies to send more requests. It fails if the client reads
 // nothing for StallTimeout.
 func (w *writer) awaitReplies(ctx context.Context) error {
-	for w.replies.Load() >= replyBacklog {
-		before := w.writes.Load()
+	for !w.takesReplies() {
+		before := w.completedWrites()
 		limited, cancel := context.WithDeadline(ctx, time.Now().Add(StallTimeout))
-		err := w.await(limited, func() bool { return w.replies.Load() < replyBacklog })
+		err := w.await(limited, w.takesReplies)
 		cancel()
-		if err != nil && (ctx.Err() != nil || w.writes.Load() == before) {
+		if err != nil && (ctx.Err() != nil || w.completedWrites() == before) {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 // Limits of the pools.
@@ -25,8 +26,6 @@ const (
 	UploadsMax = callerConnectionsMax * connectionUploadsMax
 	// IdleProducersMax limits the producers that are kept open for later requests.
 	IdleProducersMax = 1024
-	// IdleBytesMax limits the buffers that those producers keep from earlier requests.
-	IdleBytesMax = 64 << 20
 	// IdleTime is how long an unused connection or producer is kept, at least.
 	IdleTime = 30 * time.Second
 
@@ -35,7 +34,7 @@ const (
 	connectionUploadsMax = endpoint.BodyStreamsMax / 2
 )
 
-// Options connect a Gateway to its node. All are required.
+// Options connect a Gateway to its node. All but Memory are required.
 type Options struct {
 	// Dial returns a client that acts for the holder of a key. The zero key is the caller on the keyless port.
 	Dial func(context.Context, endpoint.Fingerprint) (*client.Client, error)
@@ -43,6 +42,8 @@ type Options struct {
 	CheckVersion func(context.Context) *wire.Error
 	// Running ends when the node takes no new work. Drain has the same effect earlier.
 	Running context.Context
+	// Memory bounds the buffers that idle producers keep from earlier requests, and the messages of all requests.
+	Memory memory.Budget
 }
 
 // Gateway publishes, receives, settles and peeks for many callers at a time.
@@ -76,6 +77,9 @@ func New(o Options) *Gateway {
 
 // CheckVersion returns why the cluster cannot serve messages over HTTP yet, or nil.
 func (g *Gateway) CheckVersion(ctx context.Context) *wire.Error { return g.o.CheckVersion(ctx) }
+
+// Memory returns the node's memory budget.
+func (g *Gateway) Memory() memory.Budget { return g.o.Memory }
 
 // OnStop calls f in its own goroutine when the node begins to stop, unless cancel was called before.
 func (g *Gateway) OnStop(f func()) (cancel func() bool) { return context.AfterFunc(g.o.Running, f) }

@@ -12,6 +12,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/gateway"
 	"weida/broker/wire"
+	"weida/internal/memory"
 	"weida/internal/testbed/inprocess"
 )
 
@@ -75,7 +76,7 @@ func TestIdleProducersAreBoundedInMemory(t *testing.T) {
 	const batch, size = 1000, 4 << 10
 	messages := make([]gateway.Message, batch)
 	messages[0].Body = make([]byte, size) // any slot may have held it
-	const most = gateway.IdleBytesMax / (batch * size)
+	const most = memory.Default / memory.IdleProducersDivisor / (batch * size)
 	for i := range most + 1 {
 		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
 			Queue: "q", Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1,

@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 // producerKey says which requests can use a producer.
@@ -128,7 +129,7 @@ func (g *Gateway) keepLocked(p *producer) (evicted []*producer) {
 	p.lastUsed = time.Now()
 	g.producers[p.key] = append(g.producers[p.key], g.idle.PushBack(p))
 	g.idleBytes += p.buffers()
-	for g.idle.Len() > IdleProducersMax || g.idleBytes > IdleBytesMax {
+	for g.idle.Len() > IdleProducersMax || int64(g.idleBytes) > g.o.Memory.Part(memory.IdleProducersDivisor) {
 		evicted = append(evicted, g.takeLocked(g.idle.Front()))
 	}
 	return evicted

@@ -71,6 +71,9 @@ func (x *call) publishBatch() error {
 	if err := x.share.reserve(batch.overhead()); err != nil {
 		return err
 	}
+	if err := x.takeIncoming(x.incoming.Held() + int64(batch.overhead())); err != nil {
+		return err
+	}
 	r.Messages = make([]gateway.Message, len(batch.Messages))
 	for i := range batch.Messages {
 		var no *httpapi.Refusal

@@ -80,6 +80,13 @@ func (b *pacedBody) beforeRead() error {
 	return nil
 }
 
+// restartPace begins a new period with the next read, because the node has kept the client waiting.
+func (b *pacedBody) restartPace() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.due = b.read
+}
+
 func (b *pacedBody) explainLocked(err error) *httpapi.Refusal {
 	if no, revoked := errors.AsType[*httpapi.Refusal](err); revoked {
 		return no
@@ -140,7 +147,10 @@ func (x *call) readAll(limit int, tooLarge func() error) ([]byte, error) {
 	} else if x.ContentLength >= 0 {
 		most = int(x.ContentLength) + 1
 	}
-	const free = wire.InlineMax + 1 // the limit of requests bounds these
+	const free = wire.InlineMax + 1 // of the caller's limit; the limit of requests bounds these
+	if err := x.takeIncoming(bodyCopies * int64(min(most, free))); err != nil {
+		return nil, err
+	}
 	b := make([]byte, 0, min(most, free))
 	for {
 		n, err := x.body.Read(b[len(b):cap(b)])
@@ -154,6 +164,9 @@ func (x *call) readAll(limit int, tooLarge func() error) ([]byte, error) {
 		case len(b) == cap(b):
 			size := min(2*cap(b), most)
 			if err := x.share.reserve(size - cap(b)); err != nil {
+				return nil, err
+			}
+			if err := x.takeIncoming(bodyCopies * max(int64(size), x.ContentLength+1)); err != nil {
 				return nil, err
 			}
 			b = append(make([]byte, 0, size), b...)

@@ -9,6 +9,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 // call is one request of a message route.
@@ -20,6 +21,8 @@ type call struct {
 	body    *pacedBody
 	share   *share // of the limits
 	stall   time.Duration
+
+	incoming, outgoing *memory.Holder // what the request has of the node's memory budget
 }
 
 // admit returns a route's function, which admits a request and then calls serve. The request leaves the limits and
@@ -42,6 +45,8 @@ func (s *Server) admit(class requestClass, serve func(*call) error) func(http.Re
 		s.Admitted(c.Context())
 		x := &call{Call: c, w: w, gateway: s.Gateway, share: share, stall: s.StallTime}
 		x.to = gateway.Destination{Name: c.Name, Exchange: strings.HasPrefix(c.URL.EscapedPath(), exchangePrefix)}
+		x.incoming, x.outgoing = s.Gateway.Memory().Incoming.NewHolder(), s.Gateway.Memory().Outgoing.NewHolder()
+		defer x.releaseMemory()
 		defer x.allowWrite() // for a refusal
 		if err := x.gateway.CheckVersion(c.Context()); err != nil {
 			return refusedWith(err)

@@ -8,10 +8,9 @@ import (
 
 // Limits of the message routes. They are apart from those of the admin API, so neither can starve the other.
 const (
-	callerMessageRequestsMax = 256       // of each class
-	messageRequestsMax       = 1024      // of each class, for all callers
-	callerBodyMemoryMax      = 64 << 20  // bytes of decoded batches, and of bodies above wire.InlineMax that are held
-	bodyMemoryMax            = 256 << 20 // for all callers
+	callerMessageRequestsMax = 256      // of each class
+	messageRequestsMax       = 1024     // of each class, for all callers
+	callerBodyMemoryMax      = 64 << 20 // bytes of decoded batches, and of bodies above wire.InlineMax that are held
 )
 
 // RequestsMax is the most message requests that a node serves at a time.
@@ -68,7 +67,7 @@ func (s *share) reserve(n int) error {
 	l := s.limits
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.byCaller[s.caller].memory+n > callerBodyMemoryMax || l.total.memory+n > bodyMemoryMax {
+	if l.byCaller[s.caller].memory+n > callerBodyMemoryMax {
 		return overloaded("too many batches and bodies without a Content-Length are in memory")
 	}
 	s.addLocked(0, n)

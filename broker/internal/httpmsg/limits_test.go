@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 // A short text can be a thousand messages, which count against the limit of memory.
@@ -42,13 +43,12 @@ func TestBodyMemoryIsBounded(t *testing.T) {
 	t.Parallel()
 	var l messageLimits
 	var shares []*share
-	for caller := range byte(bodyMemoryMax/callerBodyMemoryMax + 1) {
+	for caller := range byte(3) {
 		s, err := l.begin(endpoint.Fingerprint{caller}, briefRequest)
 		if err != nil {
 			t.Fatal(err)
 		}
-		fits := len(shares) < bodyMemoryMax/callerBodyMemoryMax
-		if shares = append(shares, s); (s.reserve(callerBodyMemoryMax) == nil) != fits || s.reserve(1) == nil {
+		if shares = append(shares, s); s.reserve(callerBodyMemoryMax) != nil || s.reserve(1) == nil {
 			t.Errorf("caller %d has %d bytes", caller, s.memory)
 		}
 	}
@@ -73,9 +73,10 @@ func TestMessageLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| %d KiB in %v |", httpapi.Chunk>>10, writeStalls*DefaultStallTime),
 		fmt.Sprintf("of all | %d; %d |", callerMessageRequestsMax, messageRequestsMax),
 		fmt.Sprintf("above 64 KiB | %d |", gateway.UploadsMax),
-		fmt.Sprintf("| %d MiB; %d MiB |", callerBodyMemoryMax>>20, bodyMemoryMax>>20),
+		fmt.Sprintf("of a client | %d MiB |", callerBodyMemoryMax>>20),
 		fmt.Sprintf("large bodies | %d |", gateway.ConnectionsMax),
-		fmt.Sprintf("| %d; %d MiB; %v |", gateway.IdleProducersMax, gateway.IdleBytesMax>>20, gateway.IdleTime),
+		fmt.Sprintf("| %d; 1/%d of the memory budget; %v |",
+			gateway.IdleProducersMax, memory.IdleProducersDivisor, gateway.IdleTime),
 		fmt.Sprintf("| %v; %v and `within` |", gateway.RetryTime, gateway.AnswerTime),
 	} {
 		if !strings.Contains(string(text), row) {

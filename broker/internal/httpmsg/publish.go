@@ -119,8 +119,11 @@ func (x *call) publish() error {
 		return httpapi.Refuse(http.StatusRequestEntityTooLarge, wire.TooLarge, "it has %d bytes", x.ContentLength)
 	}
 	if x.ContentLength > wire.InlineMax {
-		r.Upload = x.body
-	} else if m.Body, err = x.readAll(unsizedBodyMax, unsizedTooLarge); err != nil {
+		r.Upload, err = x.body, x.takeIncoming(x.uploadCost())
+	} else {
+		m.Body, err = x.readAll(unsizedBodyMax, unsizedTooLarge)
+	}
+	if err != nil {
 		return err
 	}
 	r.Messages = []gateway.Message{m}

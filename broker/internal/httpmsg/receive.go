@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -69,7 +70,11 @@ func (x *call) receive() error {
 			lease.Verb = wire.Release
 		}
 		var err error
-		if list.err == nil {
+		switch {
+		case list.err != nil:
+		case errors.Is(unread, errNoMemory) || !x.raise(x.outgoing, answerCost(d.Length), receiveMemoryWait):
+			err = errNoMemory
+		default:
 			m := describeMessage(d)
 			m.Receipt = encodeReceipt(lease)
 			err = list.add(m, d.Body(), d.Length)
@@ -130,8 +135,9 @@ func (x *call) peek() error {
 		if more = uint64(list.count) == count; more {
 			return false
 		}
-		m := describeMessage(d)
-		if err := list.add(m, d.Body(), min(d.Length, int64(bodyMax))); err != nil {
+		m, size := describeMessage(d), min(d.Length, int64(bodyMax))
+		x.outgoing.Add(max(answerCost(size)-x.outgoing.Held(), 0)) // an operator's look at a queue does not wait
+		if err := list.add(m, d.Body(), size); err != nil {
 			m.BodyError = bodyFailure(err).Error()
 			list.addEncoded(m)
 		}

@@ -44,12 +44,12 @@ func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *w
 }
 
 // receiveNow is the producer's channel.Receiver. It does what read does, and leaves to read whatever has to wait: a
-// large body, one that expands to a large body, a full inbox or outbox, the throttle, and an error.
+// large body, one that expands to a large body, a full inbox or outbox, memory, the throttle, and an error.
 func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) (n int, idle bool) {
 	if p.out.full() {
 		return 0, true
 	}
-	for n < len(data) && p.refusals < noopFrames {
+	for n < len(data) && p.refusals < noopFrames && p.hasRoom() {
 		f, size := r.NextIn(data[n:])
 		m, ok := f.(*wire.Publish)
 		if !ok || m.Large || m.OriginalLength > wire.InlineMax ||

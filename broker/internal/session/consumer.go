@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
 const (
@@ -129,7 +130,7 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream
 		c.out.use(ch)
 		ch.SetReceiver(func(data []byte) (int, bool) { return c.receiveNow(r, data) })
 	}
-	out := &sharedWriter{stream: stream}
+	out := &sharedWriter{stream: stream, memory: c.session.server.o.Memory.Outgoing.NewHolder()}
 	var writers sync.WaitGroup
 	writers.Go(func() { c.deliver(ctx, out); stream.CancelRead(0) })
 	writers.Go(func() {
@@ -157,9 +158,12 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream
 type sharedWriter struct {
 	mu     sync.Mutex
 	stream channel.Stream
+	memory *memory.Holder // counts what waits for the client to read
 }
 
 func (s *sharedWriter) Write(b []byte) (int, error) {
+	s.memory.Add(int64(len(b)))
+	defer s.memory.Release(int64(len(b)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, err := s.stream.Write(b)
@@ -311,7 +315,7 @@ func (c *consumer) wake() {
 // deliver writes the queue's events to the stream until the stream or ctx ends.
 func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 	defer c.end()
-	var buf []byte
+	var frames writeBuffer
 	var events []queue.Effect
 	for {
 		var again <-chan time.Time
@@ -328,7 +332,7 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 		case <-ctx.Done():
 			return
 		}
-		buf = buf[:0]
+		buf := frames.borrow()
 		for i, e := range events {
 			giveWay(i)
 			if wait := c.chargeAhead(&e); wait > 0 || e.Kind == queue.Assigned && ctx.Err() != nil {
@@ -352,6 +356,7 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 		if err := write(stream, buf); err != nil {
 			return
 		}
+		frames.giveBack(buf)
 		c.refund(ctx)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/internal/compression"
+	"weida/internal/memory"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -81,14 +82,15 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 	switch expands := m.Codec != 0 && !d.asStored; {
 	case len(whole) > wire.InlineMax || expands && payloadLength(m) > wire.InlineMax:
 		f.Length = uint64(len(whole))
-		if !d.session.takeMemory(int64(len(whole))) {
+		held := d.session.medium.forDelivering()
+		if !held.add(int64(len(whole))) {
 			var stored io.Reader = &rereader{ctx: ctx, queue: d.queue, message: *m, size: len(whole)}
 			if expands { // a decoder makes small reads
 				stored = bufio.NewReaderSize(stored, StreamPiece)
 			}
 			return buf[:0], d.streamed(ctx, buf, f, d.forClient(f, m, stored))
 		}
-		defer d.session.giveMemory(int64(len(whole)))
+		defer held.release()
 		return buf[:0], d.streamed(ctx, buf, f, d.forClient(f, m, bytes.NewReader(whole)))
 	case expands:
 		original := make([]byte, payloadLength(m))
@@ -102,7 +104,7 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 	}
 	f.Body = whole
 	buf = wire.Append(buf, f)
-	if len(buf) < deliverPiece {
+	if len(buf) < deliverPiece && (len(buf) < memory.OwnBytes || !d.session.server.o.Memory.Outgoing.Tight()) {
 		return buf, nil
 	}
 	return buf[:0], write(d.stream, buf)
@@ -135,7 +137,7 @@ func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) 
 
 // streamed writes buf, and then delivers a message whose body needs a stream of its own. f has the body's length and
 // digest. Later messages wait for the body. The client may take any time to read it, which costs the node one buffer of
-// StreamPiece bytes, or a medium body that counts against MediumMax.
+// StreamPiece bytes, or a medium body that counts against ConnectionMediumMax.
 func (d *delivery) streamed(ctx context.Context, buf []byte, f *wire.Deliver, body io.Reader) error {
 	if err := write(d.stream, buf); err != nil {
 		return err
@@ -186,6 +188,8 @@ func (d *delivery) copyBody(to io.Writer, body io.Reader) (err error) {
 	case *compression.Reader:
 		_, err = body.WriteTo(paced(to, d.session.server.o.InlineBodies))
 	default:
+		d.session.medium.outgoing.Add(StreamPiece)
+		defer d.session.medium.outgoing.Release(StreamPiece)
 		_, err = io.CopyBuffer(paced(to, d.session.server.o.InlineBodies), body, make([]byte, StreamPiece))
 	}
 	return err

@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
 	"weida/internal/copies"
+	"weida/internal/memory"
 )
 
 // exchangeProducer is one stream that publishes to one exchange. Any node serves it, so it is never forwarded.
@@ -21,6 +23,7 @@ type exchangeProducer struct {
 	publisher *exchange.Publisher
 	out       *outbox
 	reading   context.Context // ends when the stream takes no more messages
+	memory    *memory.Holder  // counts the unanswered messages
 	pending   sync.WaitGroup  // the unanswered messages
 
 	mu    sync.Mutex
@@ -79,7 +82,7 @@ func (s *session) produceToExchange(ctx context.Context, stream channel.Stream, 
 		stop()
 		stream.CancelRead(quic.StreamErrorCode(wire.Stopping))
 	})()
-	p := &exchangeProducer{session: s, out: newOutbox(), reading: reading}
+	p := &exchangeProducer{session: s, out: newOutbox(), reading: reading, memory: s.server.o.Memory.Incoming.NewHolder()}
 	if refused := p.open(f); refused != nil {
 		s.refuse(stream, refused)
 		return
@@ -139,6 +142,9 @@ func (p *exchangeProducer) whyEnded() *wire.Error {
 // read reads messages until the stream ends. It returns an error if the client violated the protocol.
 func (p *exchangeProducer) read(r *wire.Reader) *wire.Error {
 	for refusals := 0; ; {
+		if !inProcess(p.session.conn) { // see takeMemory
+			_ = p.memory.Take(p.reading, 0, 0) // it fails when the stream is about to end
+		}
 		p.out.await()
 		f, err := r.Next()
 		if err != nil {
@@ -163,10 +169,10 @@ func (p *exchangeProducer) read(r *wire.Reader) *wire.Error {
 // publish sends the copies of a message, or returns why it sends none.
 func (p *exchangeProducer) publish(f *wire.Publish) *wire.Error {
 	s, seq, size := p.session, f.Seq, int64(len(f.Body))
-	memory := reservation{session: s}
+	cost := size + int64(f.Length) + int64(len(f.Headers)) + routedCost
 	m, refused := p.route(f)
-	if refused == nil && f.Large {
-		refused = p.awaitMemory(&memory, int64(f.Length))
+	if refused == nil {
+		refused = p.takeMemory(f, cost)
 	}
 	if refused != nil {
 		if f.Large {
@@ -176,12 +182,12 @@ func (p *exchangeProducer) publish(f *wire.Publish) *wire.Error {
 	}
 	body, refused := p.body(f)
 	if refused != nil {
-		memory.release()
+		p.memory.Release(cost)
 		return refused
 	}
 	p.reserve(size)
 	opened := m.Send(body, func(results []wire.Copy) {
-		memory.release()
+		p.memory.Release(cost)
 		p.answer(seq, size, results)
 	})
 	if opened > 0 {
@@ -205,17 +211,22 @@ func (p *exchangeProducer) route(f *wire.Publish) (*exchange.Message, *wire.Erro
 	return p.publisher.Route(f)
 }
 
-// awaitMemory waits until the connection and the node may hold a large body.
-func (p *exchangeProducer) awaitMemory(memory *reservation, n int64) *wire.Error {
-	for began := time.Now(); !memory.add(n); sleep(p.reading, ShortagePause) {
-		if why := p.whyEnded(); why != nil {
-			return why
-		}
-		if time.Since(began) > BodyStall || p.reading.Err() != nil {
-			return &wire.Error{Code: wire.Overloaded, Detail: "The node holds too many large bodies in memory"}
-		}
+// routedCost is about what a message takes in memory until it is answered, beyond its body and headers.
+const routedCost = 1 << 10
+
+// takeMemory counts a message. It waits before a large body is read, unless a front end of this node sends that. The
+// front end has waited for the body, and a second wait could be one for itself.
+func (p *exchangeProducer) takeMemory(f *wire.Publish, cost int64) *wire.Error {
+	if !f.Large || inProcess(p.session.conn) {
+		p.memory.Add(cost)
+		return nil
 	}
-	return nil
+	ctx, cancel := context.WithTimeout(p.reading, BodyStall)
+	defer cancel()
+	if p.memory.Take(ctx, cost, 0) == nil {
+		return nil
+	}
+	return cmp.Or(p.whyEnded(), &wire.Error{Code: wire.Overloaded, Detail: "The node is at its memory budget"})
 }
 
 // body returns the body of a message in memory of its own.

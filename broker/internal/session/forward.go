@@ -363,7 +363,8 @@ func (r *relay) dial(ctx context.Context, to *wire.Redirect) (transport.Conn, *b
 // relayRequests copies the client's frames to the leader until the stream ends. finished says that the client has
 // ended its side in order.
 func (r *relay) relayRequests(ctx context.Context, in *wire.Reader) (finished bool, _ error) {
-	var buf []byte
+	var frames writeBuffer
+	var buf []byte // nil while the relay waits for a frame
 	for {
 		f, err := in.Next()
 		if errors.Is(err, io.EOF) || err != nil && r.whyNoWork() != nil {
@@ -387,21 +388,23 @@ func (r *relay) relayRequests(ctx context.Context, in *wire.Reader) (finished bo
 			r.session.bodies.Claim(from)
 			r.bodies.Go(func() { relayBody(ctx, r.session.bodies, from, to) })
 		}
-		buf = wire.Append(buf, f)
+		buf = frames.append(buf, f)
 		if len(buf) < relayPiece && in.Buffered() {
 			continue
 		}
 		if _, err := r.up.Write(buf); err != nil {
 			return false, err
 		}
-		buf = buf[:0]
+		frames.giveBack(buf)
+		buf = nil
 	}
 }
 
 // relayResponses copies the leader's frames, starting with f, to the client until the stream ends. It returns the error
 // that ends the client's stream, if any.
 func (r *relay) relayResponses(ctx context.Context, out *wire.Reader, f wire.Frame) *wire.Error {
-	var buf []byte
+	var frames writeBuffer
+	var buf []byte // nil while the relay waits for a frame
 	for {
 		last := false
 		switch f := f.(type) {
@@ -425,13 +428,14 @@ func (r *relay) relayResponses(ctx context.Context, out *wire.Reader, f wire.Fra
 			}
 			last = true
 		}
-		buf = wire.Append(buf, f)
+		buf = frames.append(buf, f)
 		if len(buf) >= relayPiece || last || !out.Buffered() {
 			if err := write(r.down, buf); err != nil || last {
 				r.up.CancelRead(0)
 				return nil
 			}
-			buf = buf[:0]
+			frames.giveBack(buf)
+			buf = nil
 		}
 		var err error
 		switch f, err = out.Next(); {

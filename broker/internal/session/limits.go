@@ -12,8 +12,6 @@ const (
 	ConnectionsMax, KeyConnectionsMax = 1024, 256
 	// A connection may have ChannelsMin channels, and up to ChannelsMax with its share of the node's ChannelBudget.
 	ChannelsMin, ChannelsMax, ChannelBudget = 32, 1024, 16 << 10
-	// ChannelWindowBudget limits the bytes that the windows of all channels hold beyond wire.ChannelWindowMin each.
-	ChannelWindowBudget = 64 << 20
 	// InFlightMessagesMax and InFlightBytesMax limit the unanswered messages of a producer's stream.
 	InFlightMessagesMax, InFlightBytesMax = 1024, 16 << 20
 	// ExchangeInFlightMax replaces InFlightMessagesMax for a stream to an exchange, whose queues answer independently.
@@ -34,9 +32,9 @@ const (
 	BodyPace, BodyStall = 30 << 10, 30 * time.Second
 	// StreamPiece is the size in bytes of the buffer that copies one large body.
 	StreamPiece = 64 << 10
-	// MediumMax limits the bytes of the medium bodies that a node is receiving or delivering from memory, and
-	// ConnectionMediumMax those of one connection. Further ones get a file, or are delivered piece by piece.
-	MediumMax, ConnectionMediumMax = 256 << 20, 32 << 20
+	// ConnectionMediumMax limits the bytes of the medium bodies that one connection is receiving or delivering from
+	// memory. Further ones get a file, or are delivered piece by piece.
+	ConnectionMediumMax = 32 << 20
 
 	// OpenTimeout is how long a new stream may take to send its first frame.
 	OpenTimeout = 10 * time.Second

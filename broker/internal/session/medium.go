@@ -5,10 +5,10 @@ import (
 	"io"
 	"math/bits"
 	"sync"
-	"sync/atomic"
 
 	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/internal/memory"
 	"weida/raftstore"
 	"weida/segment"
 )
@@ -16,53 +16,30 @@ import (
 // A medium body travels between client and node on a stream of its own, like a large one. The node holds it in memory,
 // and stores and replicates it like an inline body. That saves the file, its flushes and the transfers between nodes.
 
-// mediumMemory counts the bytes of the medium bodies that a connection or a node holds while it waits for a client or
-// for an inbox. It is safe for concurrent use.
-type mediumMemory struct{ used atomic.Int64 }
+// mediumMemory counts the medium bodies that a connection holds while it waits for its client.
+type mediumMemory struct{ incoming, outgoing *memory.Holder }
 
-func (m *mediumMemory) take(n, limit int64) bool {
-	if m.used.Add(n) > limit {
-		m.give(n)
-		return false
-	}
-	return true
-}
+func (m mediumMemory) forReceiving() reservation  { return reservation{of: m, holder: m.incoming} }
+func (m mediumMemory) forDelivering() reservation { return reservation{of: m, holder: m.outgoing} }
 
-func (m *mediumMemory) give(n int64) { m.used.Add(-n) }
-
-// takeMemory counts n bytes against the limits of the connection and the node. It never waits, so a slow client or
-// queue can make the bodies of others slower, but cannot stop them.
-func (s *session) takeMemory(n int64) bool {
-	if !s.medium.take(n, ConnectionMediumMax) {
-		return false
-	}
-	if !s.server.medium.take(n, MediumMax) {
-		s.medium.give(n)
-		return false
-	}
-	return true
-}
-
-func (s *session) giveMemory(n int64) {
-	s.medium.give(n)
-	s.server.medium.give(n)
-}
-
-// reservation is the memory that one message has taken with takeMemory.
+// reservation is the memory of one medium body.
 type reservation struct {
-	session *session
-	bytes   int64
+	of     mediumMemory
+	holder *memory.Holder
+	bytes  int64
 }
 
+// add takes n more bytes if the connection and the node have them. It never waits, so a slow client or queue can make
+// the bodies of others slower, but cannot stop them.
 func (r *reservation) add(n int64) bool {
-	if !r.session.takeMemory(n) {
+	if r.of.incoming.Held()+r.of.outgoing.Held()+n > ConnectionMediumMax || !r.holder.TryTake(n) {
 		return false
 	}
 	r.bytes += n
 	return true
 }
 
-func (r *reservation) release() { r.session.giveMemory(r.bytes) }
+func (r *reservation) release() { r.holder.Release(r.bytes) }
 
 // mediumBuffers pools the buffers of incoming medium bodies, as *[]byte. Pool i has those of InlineMax<<(i+1) bytes.
 var mediumBuffers [4]sync.Pool

@@ -14,6 +14,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/compression"
+	"weida/internal/memory"
 	"weida/raftstore"
 )
 
@@ -25,29 +26,38 @@ type producer struct {
 	engine  *engine.Producer
 	out     *outbox
 	reading context.Context // ends with the session, the node's work or the queue, and stops the reading of large bodies
+	memory  *memory.Holder  // counts the batches that the group has not freed
 
 	mu    sync.Mutex
 	count int   // guarded by mu; unanswered messages
 	bytes int64 // guarded by mu; their size
 
 	// The batch being gathered. Only read and receiveNow use these fields, and never at the same time.
-	*batchBuffer
-	messages  []engine.Message
-	size      int64
-	codecs    codecs
-	lastBatch int // the length of the previous batch, as a capacity hint
-	refusals  int // messages refused on admission that the key has not paid for
+	*batchBuffer // nil before the batch's first message
+	messages     []engine.Message
+	size         int64
+	codecs       codecs
+	lastBatch    int // the length of the previous batch, as a capacity hint
+	refusals     int // messages refused on admission that the key has not paid for
 }
 
 // batchBuffer is the memory of one proposal. The group frees it after the entry is written and applied.
 type batchBuffer struct {
 	items  []raftstore.Item
 	bodies []byte // the inline bodies, each after its headers
+
+	holder  *memory.Holder // has counted bytes for the buffer
+	counted int64
 }
+
+// itemCost is about what a message takes in memory until it is applied, beyond its body and headers.
+const itemCost = 256
 
 var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
 
 func (p *batchBuffer) free() {
+	p.holder.Release(p.counted)
+	p.holder, p.counted = nil, 0
 	clear(p.items)
 	p.items, p.bodies = p.items[:0], p.bodies[:0]
 	batchBuffers.Put(p)
@@ -174,7 +184,7 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 	if refused != nil {
 		return nil, nil, refused
 	}
-	p := &producer{session: s, queue: q, term: term, out: newOutbox(), batchBuffer: batchBuffers.Get().(*batchBuffer)}
+	p := &producer{session: s, queue: q, term: term, out: newOutbox(), memory: s.server.o.Memory.Incoming.NewHolder()}
 	if p.engine, refused = q.NewProducer(term, open.Want, p); refused != nil {
 		return nil, nil, refused
 	}
@@ -208,6 +218,10 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			p.refusals = 0
 			p.session.throttle.pay(ctx, noopFrames*noopCost)
 		}
+		if !p.hasRoom() {
+			p.propose(ctx)
+			_ = p.memory.Take(p.reading, 0, 0) // it fails when the stream is about to end
+		}
 		p.out.await()
 		f, err := r.Next()
 		if errors.Is(err, channel.ErrResume) {
@@ -237,6 +251,13 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 		p.publish(ctx, m)
 	}
 }
+
+// hasRoom reports whether the stream is within its share of the node's memory. Otherwise it is not read until the group
+// has freed its batches, so it goes on with one message at a time.
+//
+// A stream of the node's own front ends always has room. They have waited for its messages, and free them only once
+// those are stored.
+func (p *producer) hasRoom() bool { return p.size <= p.memory.Room() || inProcess(p.session.conn) }
 
 // publish adds one message to the batch, or refuses it at once. It waits only for a large body, or if the batch
 // is full.
@@ -268,10 +289,10 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	if p.batchFull(len(m.Headers) + len(m.Body)) {
 		p.propose(ctx)
 	}
-	item := p.inlineItem(m, original)
 	if p.messages == nil {
-		p.messages = make([]engine.Message, 0, p.lastBatch)
+		p.batchBuffer, p.messages = batchBuffers.Get().(*batchBuffer), make([]engine.Message, 0, p.lastBatch)
 	}
+	item := p.inlineItem(m, original)
 	p.items = append(p.items, item)
 	p.messages = append(p.messages, msg)
 	p.size += int64(item.Size())
@@ -301,7 +322,7 @@ const itemOverheadMax = 256
 
 // batchFull reports whether the batch may have no space for one more message with an inline body of n bytes.
 func (p *producer) batchFull(n int) bool {
-	return len(p.items) == engine.BatchMax || p.size+int64(n)+itemOverheadMax > engine.BatchBytesMax
+	return len(p.messages) == engine.BatchMax || p.size+int64(n)+itemOverheadMax > engine.BatchBytesMax
 }
 
 // reserve counts a message against the stream's in-flight limit.
@@ -336,13 +357,17 @@ func (p *producer) tryPropose() bool {
 	return true
 }
 
+// batch returns the gathered batch, and counts its memory. It may be called again after more messages were added.
 func (p *producer) batch() engine.Batch {
+	cost := int64(cap(p.bodies) + itemCost*len(p.items))
+	p.memory.Add(cost - p.counted)
+	p.holder, p.counted = p.memory, cost
 	return engine.Batch{Messages: p.messages, Items: p.items, Free: p.batchBuffer.free}
 }
 
 // nextBatch starts an empty batch. The engine owns the previous one, and may have freed it.
 func (p *producer) nextBatch() {
-	p.batchBuffer, p.messages, p.size, p.lastBatch = batchBuffers.Get().(*batchBuffer), nil, 0, len(p.messages)
+	p.batchBuffer, p.messages, p.size, p.lastBatch = nil, nil, 0, len(p.messages)
 }
 
 // openingContext bounds the opening of a stream. For a producer with an id or a consumer with a token, it ends when

@@ -19,8 +19,7 @@ import (
 
 // publishStreamed receives a body that has a stream of its own, and proposes its message.
 func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg engine.Message) {
-	memory := reservation{session: p.session}
-	defer memory.release() // from then on the body counts against the inbox
+	memory := p.session.medium.forReceiving()
 	var item raftstore.Item
 	free := func() {}
 	err := p.session.receive(p.reading, p.whyEnded, m, func(in *bodyStream) (err *wire.Error) {
@@ -29,7 +28,7 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 		}
 		stored := m
 		if codec := p.codecFor(m); codec != wire.NoCodec {
-			buffer := reservation{session: p.session}
+			buffer := p.session.medium.forReceiving()
 			defer buffer.release()
 			if stored, err = in.compress(p.reading, m, codec, buffer.add); err != nil {
 				return err
@@ -43,6 +42,7 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 		}
 		return err
 	})
+	memory.release()
 	if err != nil {
 		free()
 		p.engine.RefuseBody(msg, err)
@@ -52,7 +52,12 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 		}
 		return
 	}
-	p.engine.Publish(ctx, engine.Batch{Messages: []engine.Message{msg}, Items: []raftstore.Item{item}, Free: free})
+	cost := max(memory.bytes, int64(item.Size()))
+	p.memory.Add(cost)
+	p.engine.Publish(ctx, engine.Batch{Messages: []engine.Message{msg}, Items: []raftstore.Item{item}, Free: func() {
+		free()
+		p.memory.Release(cost)
+	}})
 }
 
 // memoryFor returns a buffer for a stored body of n bytes, or nil if the body gets a file. A medium body is kept in

@@ -19,9 +19,11 @@ import (
 	"weida/broker/internal/memconn"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
+	"weida/internal/memory"
 )
 
-// Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion and InlineBodies are required.
+// Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies and Memory are
+// required.
 type Options struct {
 	Log        *slog.Logger
 	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
@@ -44,6 +46,8 @@ type Options struct {
 	// InlineBodies counts the small messages that the node has written. Large bodies are paced while it rises. If it is
 	// nil, they are never paced.
 	InlineBodies func() uint64
+	// Memory bounds the messages that the node holds for all connections.
+	Memory memory.Budget
 }
 
 // Server serves a node's client connections. Its methods may be called from any goroutine.
@@ -51,7 +55,6 @@ type Server struct {
 	o        Options
 	locator  locator
 	counters counters
-	medium   mediumMemory
 	permits  permits
 	channels *channel.Budget     // the channels of all connections beyond ChannelsMin each
 	windows  *channel.Budget     // the bytes of their windows beyond wire.ChannelWindowMin each
@@ -89,8 +92,9 @@ func NewServer(o Options) *Server {
 	}
 	s := &Server{
 		o: o, warn: rate.Sometimes{Interval: time.Second}, denials: newAuditLimit(), cleanups: newAuditLimit(),
-		channels: channel.NewBudget(ChannelBudget), windows: channel.NewBudget(ChannelWindowBudget),
-		conns: make(map[transport.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
+		channels: channel.NewBudget(ChannelBudget),
+		windows:  channel.NewBudget(uint64(o.Memory.Part(memory.ChannelWindowsDivisor))),
+		conns:    make(map[transport.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
 		dialed: make(chan transport.Conn), silences: rate.Sometimes{Interval: time.Second},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -168,9 +172,10 @@ func (s *Server) accept(conn transport.Conn) {
 	s.counters.connections.Add(1)
 	c := &session{
 		server: s, conn: conn, bodies: new(bodystream.Set), upstreams: newUpstreams(&s.o),
-		medium: new(mediumMemory), channels: new(channelStream),
-		backups: &rate.Sometimes{Interval: backupAuditInterval},
-		caller:  caller{key: conn.Peer(), role: conn.Role(), throttle: key.throttle},
+		medium:   mediumMemory{s.o.Memory.Incoming.NewHolder(), s.o.Memory.Outgoing.NewHolder()},
+		channels: new(channelStream),
+		backups:  &rate.Sometimes{Interval: backupAuditInterval},
+		caller:   caller{key: conn.Peer(), role: conn.Role(), throttle: key.throttle},
 	}
 	if inProcess(conn) {
 		c.key = s.o.Shared

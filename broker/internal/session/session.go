@@ -22,7 +22,7 @@ type session struct {
 	server    *Server
 	conn      transport.Conn
 	bodies    *bodystream.Set
-	medium    *mediumMemory
+	medium    mediumMemory
 	upstreams *upstreams
 	forwarder *forwarder // nil unless the connection is from another node
 	channels  *channelStream

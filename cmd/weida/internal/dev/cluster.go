@@ -42,6 +42,11 @@ func runCluster(ctx context.Context, o Options, nodes int) (err error) {
 	if err != nil {
 		return err
 	}
+	for _, n := range files {
+		if err := setMemory(n.Config, o.Memory); err != nil {
+			return err
+		}
+	}
 	if firstWithAdmin(files) == nil {
 		return fmt.Errorf("no node file in %s has an admin port, which dev needs; add `admin: %s` to %s", dir,
 			files[0].File.Listen, files[0].Config)

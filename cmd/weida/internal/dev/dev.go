@@ -38,7 +38,8 @@ const nodesMax = 9
 type Options struct {
 	Dir            string
 	Nodes          int
-	NodesGiven     bool // otherwise a directory that exists decides the number of nodes
+	NodesGiven     bool   // otherwise a directory that exists decides the number of nodes
+	Memory         *int64 // if not nil, the memory budget to write into the node files; 0 removes it
 	Version        status.Version
 	Stdout, Stderr io.Writer // must not block
 }
@@ -87,11 +88,27 @@ func nodeName(i int) string { return fmt.Sprintf("n%d", i) }
 
 func nodeConfig(dir string, i int) string { return filepath.Join(dir, nodeName(i)+".yaml") }
 
+// setMemory writes a memory budget into a node file, unless that is nil.
+func setMemory(config string, bytes *int64) error {
+	if bytes == nil {
+		return nil
+	}
+	var f nodefile.File
+	if err := nodefile.Read(config, &f); err != nil || f.Memory == *bytes {
+		return err
+	}
+	f.Memory = *bytes
+	return nodefile.Write(config, f)
+}
+
 // runSingle runs one node in this process.
 func runSingle(ctx context.Context, o Options) error {
 	dir := o.Dir
 	config, contextPath := nodeConfig(dir, 1), filepath.Join(dir, "context.yaml")
 	if err := prepare(dir, config); err != nil {
+		return err
+	}
+	if err := setMemory(config, o.Memory); err != nil {
 		return err
 	}
 	// The context file is written last, so its absence marks the first start.

@@ -12,6 +12,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/internal/memory"
 	"weida/raftstore"
 )
 
@@ -22,7 +23,7 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 		Listen: n.Listen, Advertise: n.Advertise, Admin: n.Admin, AdminMessages: n.ServesMessages(), API: n.API,
 		Monitor: n.Monitor, Kafka: broker.KafkaListener(n.Kafka), MessageMax: n.MessageMax, Keep: []string{PIDFile},
 		Connectors: n.connectors(config), Consensus: n.Consensus.numbers(), HurryLargeBodies: n.HurryLargeBodies,
-		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config),
+		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config), Memory: n.Memory,
 	}
 	if n.AMQP != nil {
 		c.AMQP = n.AMQP.listener()
@@ -32,6 +33,10 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 	}
 	if err := n.Check(); err != nil {
 		return c, err
+	}
+	if n.Memory != 0 && n.Memory < memory.Min {
+		return c, fmt.Errorf("memory: %d bytes are too few for a node; write at least %dMiB, with the unit", n.Memory,
+			memory.Min>>20)
 	}
 	c.Trust, _ = n.trust() // check has found no error in it
 	if c.Dir, err = n.DataDir(config); err != nil {

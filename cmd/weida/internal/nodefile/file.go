@@ -16,6 +16,8 @@ type File struct {
 	Advertise  string `yaml:"advertise,omitempty"` // where other nodes and clients reach Listen
 	Admin      string `yaml:"admin,omitempty"`     // TCP address of the HTTP side, on the loopback interface
 	MessageMax int64  `yaml:"messageMax,omitempty"`
+	// Memory is the node's memory budget in bytes. The container's limit applies if that is lower.
+	Memory int64 `yaml:"memory,omitempty"`
 	// AdminMessages makes the port Admin serve the message routes. dev sets it unless the file says false.
 	AdminMessages *bool `yaml:"adminMessages,omitempty"`
 	// API is the TCP address of the admin API over TLS.

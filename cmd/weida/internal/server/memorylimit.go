@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"log/slog"
 	"math"
 	"os"
@@ -9,15 +10,29 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/cgroup"
+	"weida/internal/memory"
 )
 
-const (
-	// runtimeMemoryPercent is the share of the control group's limit that Go's runtime may use. The rest is for what
-	// the kernel charges to the group: socket buffers, the executable, and pages that are not written yet.
-	runtimeMemoryPercent = 80
-	// memoryLimitEvery is the interval at which the limit is read. It can change while the node runs.
-	memoryLimitEvery = 10 * time.Second
-)
+// memoryLimitEvery is the interval at which the limit is read. It can change while the node runs.
+const memoryLimitEvery = 10 * time.Second
+
+// lowerLimit returns the lower of two limits, of which 0 is none.
+func lowerLimit(a, b uint64) uint64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// machineMemory returns the bytes of the machine's memory, or 0 if the system does not tell.
+func machineMemory() uint64 {
+	var kib uint64
+	text, _ := os.ReadFile("/proc/meminfo") // after an error, the scan fails too
+	if _, err := fmt.Sscanf(string(text), "MemTotal: %d kB", &kib); err != nil {
+		return 0
+	}
+	return kib << 10
+}
 
 // ownMemoryLimit returns the memory limit of this process's control group, or 0 if there is none.
 func ownMemoryLimit() uint64 {
@@ -65,14 +80,14 @@ func followMemoryLimit(log *slog.Logger, read func() uint64, every time.Duration
 	}
 }
 
-// setMemoryLimit applies the limit of the control group, in bytes. 0 means none.
+// setMemoryLimit applies the limit of the node file or the control group, in bytes. 0 means none.
 func setMemoryLimit(log *slog.Logger, limit uint64) {
 	if limit == 0 {
 		debug.SetMemoryLimit(math.MaxInt64)
 		log.Info("memory limit removed")
 		return
 	}
-	soft := int64(limit / 100 * runtimeMemoryPercent)
+	soft := memory.RuntimeLimit(int64(limit))
 	debug.SetMemoryLimit(soft)
-	log.Info("memory limit set", "cgroup_bytes", limit, "runtime_bytes", soft)
+	log.Info("memory limit set", "limit_bytes", limit, "runtime_bytes", soft)
 }

@@ -61,7 +61,9 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 			log.Warn("cannot create connectors.dir; connectors that name files cannot run on this node", "err", err)
 		}
 	}
-	defer followMemoryLimit(log, ownMemoryLimit, memoryLimitEvery)()
+	limit := func() uint64 { return lowerLimit(uint64(f.Memory), ownMemoryLimit()) }
+	defer followMemoryLimit(log, limit, memoryLimitEvery)()
+	c.Memory = int64(lowerLimit(limit(), machineMemory()))
 	c.Version, c.Wait, c.Drivers, c.Log = version, ctx, connectorDrivers, log
 	n, err := broker.Open(c)
 	var displaced *peer.DisplacedError

@@ -1,0 +1,150 @@
+package amqp
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/wire"
+)
+
+// This file bounds the memory of the deliveries that are fetched ahead. Credit counts messages, whose size is known
+// only when they arrive. So each delivery takes its memory on arrival. If there is none, the delivery returns to its
+// queue without using an attempt, and the consumer pauses until there is.
+
+const (
+	// ConnectionPrefetchMax limits the bytes that are fetched ahead for all consumers of a connection.
+	ConnectionPrefetchMax = 32 << 20
+	// stalledPrefetchMax is what a connection that does not read may keep of those while memory is plentiful.
+	stalledPrefetchMax = 4 << 20
+	// deliveryOverhead is about what a delivery takes in memory beyond its body and headers.
+	deliveryOverhead = 512
+	// streamedBodyCost is what the buffers of a large body take between the queue and the socket.
+	streamedBodyCost = 3 * wholeBodyMax
+	// giveBackAfter is how long a delivery waits for the socket before the messages that were fetched ahead may return.
+	giveBackAfter = time.Second
+	// reservedFor is how long a consumer keeps the memory that it has waited for, if no delivery arrives.
+	reservedFor = time.Second
+	// urgentTTL is the time to live up to which a message may expire before a consumer can renew its credit.
+	urgentTTL = time.Second
+)
+
+// costOf returns the bytes that a delivery counts until the writer has taken it.
+func costOf(d *client.Delivery) int64 {
+	cost := d.Length
+	if cost > copiedBodyMax {
+		cost = min(2*cost, streamedBodyCost)
+	}
+	for _, h := range d.Headers {
+		cost += int64(len(h.Key) + len(h.Value))
+	}
+	return cost + deliveryOverhead
+}
+
+// prefetch is the memory.Gate of a subscription.
+type prefetch struct {
+	ch     *channel
+	s      *subscription
+	pulls  bool // the subscription serves basic.get
+	urgent bool // the queue's time to live is at most urgentTTL
+
+	unsized  atomic.Bool  // the consumer has more than windowFirst credit, and no delivery has arrived yet
+	reserved atomic.Int64 // the bytes that were taken for the next delivery
+	refused  atomic.Int64 // with pulls: the cost of the delivery that was refused last, or 0
+	pauses   atomic.Int32 // the calls of resume that wait; the consumer gets no credit meanwhile
+}
+
+// Keep implements memory.Gate.
+func (p *prefetch) Keep(d *client.Delivery) bool {
+	cost, held, reserved := costOf(d), p.ch.conn.outgoing, p.reserved.Swap(0)
+	switch {
+	case p.unsized.Swap(false) && cost > windowBytes/windowFirst && !p.isUrgent(d):
+		// The credit was meant for small messages. Large ones would be kept from other consumers for long.
+	case cost <= reserved:
+		held.Release(reserved - cost)
+		return true
+	case held.Held() < ConnectionPrefetchMax && held.TryTake(cost-reserved):
+		return true
+	}
+	held.Release(reserved)
+	if p.pulls {
+		p.refused.Store(cost)
+	} else {
+		p.pauses.Add(1)
+		go p.resume(cost)
+	}
+	return false
+}
+
+// Drop implements memory.Gate.
+func (p *prefetch) Drop(d *client.Delivery) { p.ch.conn.outgoing.Release(costOf(d)) }
+
+// isUrgent reports whether messages such as d expire unless a consumer has credit for them when they are published.
+func (p *prefetch) isUrgent(d *client.Delivery) bool {
+	if p.urgent {
+		return true
+	}
+	properties, err := frame.ParseProperties([]byte(d.Headers.Get(wire.HeaderAMQPProperties)))
+	if err != nil {
+		return false
+	}
+	ttl, _ := timeToLive(&properties) // 0 after an error
+	return ttl > 0 && ttl <= urgentTTL
+}
+
+// reserve waits until the client reads and there is memory for the next delivery.
+func (p *prefetch) reserve(ctx context.Context, cost int64) error {
+	c := p.ch.conn
+	if err := c.out.awaitRoom(ctx); err != nil {
+		return err
+	}
+	if err := c.outgoing.Take(ctx, cost, 0); err != nil {
+		return err
+	}
+	p.reserved.Add(cost)
+	time.AfterFunc(reservedFor, func() { c.outgoing.Release(p.reserved.Swap(0)) })
+	return nil
+}
+
+// resume ends a pause once there is memory for a delivery.
+func (p *prefetch) resume(cost int64) {
+	if p.reserve(p.s.ctx, cost) != nil {
+		return
+	}
+	p.ch.deliveryMu.Lock()
+	defer p.ch.deliveryMu.Unlock()
+	p.pauses.Add(-1)
+	p.s.allowed, p.s.size = 0, cost
+	p.ch.grantLocked(p.s)
+}
+
+// awaitSocket waits until a delivery may be sent. It gives the delivery back and returns false if the consumer halts,
+// or if the client does not read and its memory is needed. The consumer then pauses until the client reads again.
+func (ch *channel) awaitSocket(o openDelivery) bool {
+	c, s := ch.conn, o.from
+	for !c.out.hasRoom() {
+		writes := c.out.completedWrites()
+		ctx, cancel := context.WithTimeout(s.ctx, giveBackAfter)
+		err := c.out.awaitRoom(ctx)
+		cancel()
+		needed := c.server.o.Memory.Outgoing.Tight() || c.outgoing.Held() > stalledPrefetchMax
+		switch {
+		case err == nil:
+			return true
+		case s.ctx.Err() != nil:
+			ch.giveBack(o, nil)
+			return false
+		case c.out.completedWrites() == writes && needed:
+			ch.deliveryMu.Lock()
+			s.prefetch.pauses.Add(1)
+			s.consumer.Allow(s.taken) // first, so that no later message overtakes this one
+			ch.deliveryMu.Unlock()
+			ch.giveBack(o, nil)
+			go s.prefetch.resume(o.cost)
+			return false
+		}
+	}
+	return true
+}

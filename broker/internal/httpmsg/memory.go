@@ -1,0 +1,66 @@
+package httpmsg
+
+import (
+	"context"
+	"time"
+
+	"weida/broker/wire"
+	"weida/internal/memory"
+)
+
+// This file counts requests against the node's memory budget. Each request is a holder of its own. One that has waited
+// in vain is refused before it has changed anything.
+
+const (
+	// publishMemoryWait is how long a publish waits for memory, and receiveMemoryWait how long a received message does.
+	// The second is short, because the start of that message is in memory meanwhile.
+	publishMemoryWait, receiveMemoryWait = 10 * time.Second, 2 * time.Second
+
+	// bodyCopies is how many times a body that is read whole is in memory: as it arrived, decoded, and in its producer.
+	bodyCopies = 3
+	// streamCost is what the buffers of a large body take while it is passed on, in bytes.
+	streamCost = 320 << 10
+)
+
+var errNoMemory = &wire.Error{Code: wire.Overloaded, Detail: "The node is at its memory budget"}
+
+// raise waits until a request's holder has n bytes in all, and reports whether it has them.
+func (x *call) raise(h *memory.Holder, n int64, patience time.Duration) bool {
+	held := h.Held()
+	if n <= held || held == 0 && h.TryTake(n) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(x.Context(), patience)
+	defer cancel()
+	defer x.body.restartPace()
+	return h.Take(ctx, n-held, held) == nil
+}
+
+// takeIncoming waits until the request may have n bytes in all for its body, or refuses it.
+func (x *call) takeIncoming(n int64) error {
+	if !x.raise(x.incoming, n, publishMemoryWait) {
+		return refusedWith(errNoMemory)
+	}
+	return nil
+}
+
+// uploadCost returns the memory for the request's large body. An exchange holds the whole of it.
+func (x *call) uploadCost() int64 {
+	if x.to.Exchange && x.ContentLength <= wire.RoutedBodyMax {
+		return streamCost + x.ContentLength
+	}
+	return streamCost
+}
+
+// answerCost returns the memory for passing on a body of n bytes.
+func answerCost(n int64) int64 {
+	if n > textBodyMax {
+		return textBodyMax + streamCost
+	}
+	return bodyCopies * n
+}
+
+func (x *call) releaseMemory() {
+	x.incoming.Release(x.incoming.Held())
+	x.outgoing.Release(x.outgoing.Held())
+}
