@@ -154,6 +154,15 @@ func TestConnections(t *testing.T) {
 	}
 }
 
+// TestBudget runs at sizes without targets. The run fails unless every confirmed message is read.
+func TestBudget(t *testing.T) {
+	t.Parallel()
+	r := measured(t, newCommand(new(budgetBench)), "--consumers 10 --publishers 1 --floods 1 --replicas 1 --duration 50ms")
+	if b := r.Budget; b == nil || b.PeakRSS == 0 || len(b.Loads) != budgetQueues || len(r.Gates) > 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
 // TestExchange runs at sizes without targets. The run fails unless every queue stores every message, and every key
 // reaches one queue.
 func TestExchange(t *testing.T) {

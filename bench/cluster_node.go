@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime/debug"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	nodememory "weida/internal/memory"
 )
 
 // serveCommand stands in for `weida serve` when the test bed starts a node. The nodes are thus part of this binary, and
@@ -26,6 +28,9 @@ func serveCommand() *cobra.Command {
 			return err
 		}
 		defer broker.TuneCollector()()
+		if config.Memory > 0 {
+			debug.SetMemoryLimit(nodememory.RuntimeLimit(config.Memory))
+		}
 		node, err := broker.Open(config)
 		if err != nil {
 			return err
@@ -44,6 +49,7 @@ func readNodeFile(path string) (broker.Config, error) {
 		Trust                          []struct{ Fingerprint string }
 		MessageMax                     int64  `yaml:"messageMax"`
 		WatermarkDir                   string `yaml:"watermarkDir"`
+		Memory                         int64
 		Scrub                          scrubSettings
 		HTTPS                          string
 		Certificate                    struct{ Chain, Key string }
@@ -62,7 +68,7 @@ func readNodeFile(path string) (broker.Config, error) {
 	return broker.Config{
 		Name: f.Name, Dir: f.Data, Listen: f.Listen, Admin: f.Admin, API: f.API, Seeds: f.Seeds,
 		Trust: endpoint.NewTrust(admins), MessageMax: f.MessageMax, WatermarkDir: f.WatermarkDir,
-		ScrubBytes: f.Scrub.BytesPerSecond, ScrubEvery: f.Scrub.Every, Profile: true,
+		ScrubBytes: f.Scrub.BytesPerSecond, ScrubEvery: f.Scrub.Every, Profile: true, Memory: f.Memory,
 		HTTPS: broker.HTTPSListener{Listen: f.HTTPS, Chain: f.Certificate.Chain, Key: f.Certificate.Key},
 		AMQP:  broker.AMQPListener{Listen: f.AMQP.Listen, Declare: f.AMQP.Declare},
 		Log:   slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),

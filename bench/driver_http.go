@@ -57,7 +57,7 @@ func (d *httpDriver) Open(ctx context.Context, spec load.Spec, _ load.Events) (l
 			api := adminclient.Options{Identity: d.Key, Trust: d.Trust}.New(d.apis[i%len(d.apis)])
 			defer api.Close()
 			for r := range s.requests {
-				r.done(r.send(ctx, api))
+				r.done(r.send(ctx, api, load.Nodes))
 			}
 		})
 	}
@@ -83,8 +83,8 @@ type httpPublish struct {
 
 // send returns nil only for the status 200, which means that each message has the wanted evidence. It does not decode
 // the response, because the client shares its CPU with the nodes.
-func (p httpPublish) send(ctx context.Context, api *adminclient.Client) error {
-	path := fmt.Sprintf("/v1/queues/%s/%s?want=%v", queueName(p.queue), p.route, wantOf(load.Nodes))
+func (p httpPublish) send(ctx context.Context, api *adminclient.Client, replicas int) error {
+	path := fmt.Sprintf("/v1/queues/%s/%s?want=%v", queueName(p.queue), p.route, wantOf(replicas))
 	response, err := api.Do(ctx, adminclient.Request{Method: http.MethodPost, Path: path, Body: p.body})
 	if err == nil && response.Status != http.StatusOK {
 		err = fmt.Errorf("status %d: %s", response.Status, response.Body)

@@ -11,6 +11,7 @@
 //	bench delayed many delayed messages
 //	bench keys    many idempotency keys
 //	bench connections  many idle AMQP connections
+//	bench budget  nodes with a memory budget under overload
 //	bench exchange   publishing through an exchange, and the time to route a key
 //	bench body    one large body
 //	bench backup  the memory and speed of a backup
@@ -45,7 +46,7 @@ func main() {
 	for _, b := range []benchmark{
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
-		new(keysBench), new(exchangeBench), new(connectionsBench),
+		new(keysBench), new(exchangeBench), new(connectionsBench), new(budgetBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

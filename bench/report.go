@@ -38,6 +38,7 @@ type report struct {
 	Delayed     *delayedCost     `json:"delayed,omitempty"`
 	Keys        *keysCost        `json:"keys,omitempty"`
 	Connections *connectionsCost `json:"connections,omitempty"`
+	Budget      *budgetResult    `json:"budget,omitempty"`
 	FanOuts     []fanOut         `json:"fan_outs,omitempty"`
 	Routing     []routingTime    `json:"routing,omitempty"`
 	Sweep       *sweep           `json:"sweep,omitempty"`
@@ -101,6 +102,7 @@ func (r *report) writeText(w io.Writer) error {
 	r.delayedLines(w)
 	r.keysLines(w)
 	r.connectionsLines(w)
+	r.budgetLines(w)
 	r.exchangeLines(w)
 	if p := r.Profile; p != nil {
 		p.write(w)
