@@ -2,6 +2,7 @@ package fsync_test
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -284,4 +285,56 @@ func TestSteppedLateTargetComesLast(t *testing.T) {
 		round("b", "c", "slow")
 	}
 	round("slow", "b", "c")
+}
+
+// pausingClock is the clock of a process that is stopped for a while. Its timers do not notice.
+type pausingClock struct{ paused atomic.Int64 }
+
+func (c *pausingClock) now() time.Time { return time.Now().Add(time.Duration(c.paused.Load())) }
+
+// expectStallAfterPause lets the process pause for longer than StallAfter while a call is stuck.
+func (c *pausingClock) expectStallAfterPause(t *testing.T, f *fsync.Flusher) {
+	t.Helper()
+	time.Sleep(200 * time.Millisecond)
+	c.paused.Add(int64(28 * time.Second))
+	time.Sleep(24 * time.Second)
+	if err := f.Err(); err != nil {
+		t.Errorf("the pause is blamed on the disk: %v", err)
+	}
+	time.Sleep(2 * time.Second)
+	if err := f.Err(); !errors.Is(err, fsync.ErrStalled) {
+		t.Errorf("26 s after the pause: %v", err)
+	}
+}
+
+func TestPauseIsNoStalledFlush(t *testing.T) {
+	eachStrategy(t, func(t *testing.T, o fsync.Options, op faultfs.Op) {
+		bubble(t, func(t *testing.T) {
+			var clock pausingClock
+			o.Now = clock.now
+			r := newRig(t, o)
+			g := r.group("a")
+			gate := r.fs.Gate(faultfs.Match{Op: op})
+			r.Start()
+			g.request()
+			<-gate.Entered()
+			clock.expectStallAfterPause(t, r.Flusher)
+			_ = r.Close() // it repeats the error
+			gate.Open()
+		})
+	})
+}
+
+func TestPauseIsNoStalledWrite(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var clock pausingClock
+		f := fsync.NewFlusher(fsync.Options{Strategy: fsync.Files, Now: clock.now})
+		w := f.NewWriter()
+		w.Add(&fsync.WriteJob{Name: "log", Run: func() bool {
+			<-f.Failed()
+			return false
+		}})
+		w.Start()
+		clock.expectStallAfterPause(t, f)
+	})
 }

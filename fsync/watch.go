@@ -14,6 +14,17 @@ type watcher struct {
 	timer  *time.Timer // nil before the first round
 	armed  bool
 	at     time.Time // when the timer fires, if armed
+
+	resumed time.Time // the end of the process's last pause; see pauseMin
+}
+
+// pauseMin is how late a check must come to show that the process was not running, as in a paused virtual machine.
+// That time says nothing about the disk, so the age of a running call then starts again.
+const pauseMin = time.Second
+
+// ageOf returns how long a call has been running since the process last resumed.
+func ageOf(began, resumed, now time.Time) time.Duration {
+	return min(now.Sub(began), now.Sub(resumed))
 }
 
 // watch registers the round with the watcher.
@@ -60,6 +71,10 @@ func (f *Flusher) checkRounds() {
 	now, timeout := f.o.Now(), f.timeout()
 	var due []*round
 	w.mu.Lock()
+	if now.Sub(w.at) >= pauseMin {
+		w.resumed = now
+	}
+	resumed := w.resumed
 	for _, r := range w.rounds {
 		if !now.Before(r.due) {
 			r.due = now.Add(timeout)
@@ -68,7 +83,7 @@ func (f *Flusher) checkRounds() {
 	}
 	w.mu.Unlock()
 	for _, r := range due {
-		if !r.tick(now) {
+		if !r.tick(now, resumed) {
 			w.forget(r)
 		}
 	}
@@ -102,7 +117,7 @@ func (r *round) activeLocked() bool {
 
 // tick reports slow calls, fails the node if one has stalled, and detaches the parts that delay the others. It returns
 // false when the round no longer needs watching.
-func (r *round) tick(now time.Time) (active bool) {
+func (r *round) tick(now, resumed time.Time) (active bool) {
 	f := r.f
 	rescue := f.rescueAfter()
 	r.mu.Lock()
@@ -110,7 +125,7 @@ func (r *round) tick(now time.Time) (active bool) {
 		r.mu.Unlock()
 		return false
 	}
-	events, stalled := r.slowLocked(now)
+	events, stalled := r.slowLocked(now, resumed)
 	replaced := r.detachSlowLocked(now)
 	help := r.whole && !r.workers && f.o.Strategy == Auto && now.Sub(r.began) >= rescue
 	r.signalLocked()
@@ -132,9 +147,9 @@ func (r *round) tick(now time.Time) (active bool) {
 
 // slowLocked returns one event for each call that has newly exceeded SlowAfter, and the name of a call that has
 // exceeded StallAfter.
-func (r *round) slowLocked(now time.Time) (events []Event, stalled string) {
+func (r *round) slowLocked(now, resumed time.Time) (events []Event, stalled string) {
 	o := &r.f.o
-	if took := now.Sub(r.began); r.whole && took >= o.SlowAfter {
+	if took := ageOf(r.began, resumed, now); r.whole && took >= o.SlowAfter {
 		path := pathOf(o.Root)
 		if !r.wholeReported {
 			r.wholeReported = true
@@ -146,7 +161,7 @@ func (r *round) slowLocked(now time.Time) (events []Event, stalled string) {
 	}
 	for i := range r.parts {
 		p := &r.parts[i]
-		took := now.Sub(p.since)
+		took := ageOf(p.since, resumed, now)
 		if !p.worker || took < o.SlowAfter {
 			continue
 		}

@@ -30,6 +30,8 @@ type Writer struct {
 	detached []*WriteJob
 	timer    *time.Timer // nil before the first job
 	armed    bool
+	due      time.Time // when the timer fires, if armed
+	resumed  time.Time // the end of the process's last pause; see pauseMin
 }
 
 // WriteJob is the pending write calls of one log. Its user adds it again only after Run has begun and has decided to
@@ -194,12 +196,13 @@ func (w *Writer) endDetachedLocked(j *WriteJob) {
 func (w *Writer) armLocked() {
 	switch {
 	case w.armed:
+		return
 	case w.timer == nil:
 		w.timer = time.AfterFunc(writeCheckEvery, w.check)
 	default:
 		w.timer.Reset(writeCheckEvery)
 	}
-	w.armed = true
+	w.armed, w.due = true, w.f.o.Now().Add(writeCheckEvery)
 }
 
 // check detaches the current job if it blocks, and reports the detached jobs that are slow or have stalled.
@@ -209,13 +212,16 @@ func (w *Writer) check() {
 	var slow []Event
 	var stalled error
 	w.mu.Lock()
+	if now.Sub(w.due) >= pauseMin {
+		w.resumed = now
+	}
 	if j := w.current; j != nil && w.checked && w.detachLocked(j, now.Add(-writeCheckEvery)) {
 		w.current, w.working = nil, false
 		w.kickLocked()
 	}
 	w.checked = true
 	for _, j := range w.detached {
-		took := now.Sub(j.since)
+		took := ageOf(j.since, w.resumed, now)
 		if took >= o.SlowAfter && !j.reported {
 			j.reported = true
 			slow = append(slow, Event{Kind: EventFlushSlow, Target: j.Name, Took: took})
