@@ -36,6 +36,7 @@ const resolvedMax = 8
 
 // run keeps the link up until it ends.
 func (k *link) run() {
+	k.links.firstAnswers.begin(cmp.Or(k.links.o.hooks.firstAnswersWait, firstAnswersWait))
 	if !k.dials {
 		k.announce()
 		return
@@ -210,10 +211,12 @@ func (k *link) greetAt(
 		}
 		refused := k.reject(c, herr)
 		if refused.Why == DialBack {
+			k.noteAnswer(refused)
 			return nil, hello{}, refused // the announcement arrived
 		}
 		refusal = refused
 	}
+	k.noteAnswer(cmp.Or(refusal, err))
 	return nil, hello{}, cmp.Or(refusal, err)
 }
 

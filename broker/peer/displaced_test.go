@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 // displaced waits for a node's Displaced event.
@@ -109,6 +110,43 @@ func TestTwinOfARunningNode(t *testing.T) {
 			other.set(known)
 			next.set(other.as())
 			other.got.await(t, fmt.Sprintf("up %d in %d", next.o.Node, next.o.Incarnation))
+		})
+	}
+}
+
+// A peer that has lost its link to the original must not accept the copy, which another peer is about to refuse.
+func TestTwinIsLinkedWithNobody(t *testing.T) {
+	for i := range 3 {
+		t.Run(fmt.Sprint("node ", i+1), func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t, 3, nil)
+			original, linked, unlinked := r.nodes[i], r.nodes[(i+1)%3], r.nodes[(i+2)%3]
+			nowhere := original.as()
+			nowhere.Addresses = nil
+			original.set(linked.as())
+			linked.set(original.as())
+			unlinked.set(nowhere)
+			eventually(t, "the original has one link", func() bool { return linked.stats(original).Up })
+
+			// The copy greets the unlinked peer at once, and learns the other's address only later.
+			twin := r.next(i, "127.0.0.1:0", func(o *Options) { o.hooks.firstAnswersWait = time.Hour })
+			late := linked.as()
+			late.Addresses = nil
+			twin.set(unlinked.as(), late)
+			eventually(t, "the unlinked peer has answered the copy", func() bool {
+				twin.links.mu.RLock()
+				defer twin.links.mu.RUnlock()
+				return twin.links.byID[unlinked.o.Node].answered.Load()
+			})
+			twin.set(unlinked.as(), linked.as())
+			if e := twin.displaced(); !e.Twin {
+				t.Errorf("%+v", e)
+			}
+			twin.close()
+
+			original.set(linked.as(), unlinked.as())
+			unlinked.set(original.as())
+			unlinked.got.await(t, fmt.Sprintf("up %d in %d", original.o.Node, original.o.Incarnation))
 		})
 	}
 }

@@ -163,6 +163,9 @@ func (l *Links) exchangeHellos(c *endpoint.Conn, k *link, attempt uint64) (h hel
 	if k.displaced(&h) {
 		return h, k.refusal(c, PutBack)
 	}
+	if err := k.awaitFirstAnswers(); err != nil {
+		return h, err
+	}
 	if _, err = s.Write([]byte{helloGo}); err != nil {
 		return h, err
 	}
@@ -197,6 +200,9 @@ func (l *Links) answerHello(c *endpoint.Conn, k *link) (h hello, err error) {
 	if k.dials {
 		k.announced(&h, c.RemoteAddr().String())
 		return h, k.refusal(c, DialBack)
+	}
+	if err := k.awaitFirstAnswers(); err != nil {
+		return h, err
 	}
 	own := l.ownHello(k, h.attempt, c.Share())
 	if h.dialerVersion != 0 { // a node of version 1 expects its own bytes back

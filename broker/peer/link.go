@@ -43,6 +43,8 @@ type link struct {
 
 	pair atomic.Pointer[pair] // nil unless both connections are up; written under mu
 
+	answered atomic.Bool // an attempt to greet the peer has ended since this process started
+
 	mu       sync.Mutex
 	node     Node                  // guarded by mu
 	resolved []netip.AddrPort      // guarded by mu

@@ -31,6 +31,8 @@ type Links struct {
 	attempts atomic.Uint64                           // dial attempts, over all links
 	fencing  chan struct{}                           // a slot for each handshake with a fenced key
 
+	firstAnswers firstAnswers
+
 	changing sync.Mutex // held by Set and Close, before mu
 	mu       sync.RWMutex
 	started  bool                           // guarded by mu

@@ -102,6 +102,8 @@ type hooks struct {
 	parsed func()
 	// groups replaces groupsMax, unless zero.
 	groups int
+	// firstAnswersWait replaces the constant, unless zero.
+	firstAnswersWait time.Duration
 }
 
 // Clock is a source of time and timers.
