@@ -2,8 +2,10 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/internal/status"
 )
@@ -34,7 +36,22 @@ func (o *observer) addOthers(ctx context.Context, k *Cluster, timeout time.Durat
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	k.Facts = append(k.Facts, o.node.Others(ctx)...)
+	if now := o.node.Registry(); now.Version != k.Registry.Version {
+		k.Registry.Queues = withoutEnded(k.Registry.Queues, &now)
+	}
 	return k
+}
+
+// withoutEnded returns a copy of a list without the temporary queues whose deletion has begun since it was read. Their
+// nodes may have reported them as gone already.
+func withoutEnded(list []control.Queue, now *Registry) []control.Queue {
+	return slices.DeleteFunc(slices.Clone(list), func(q control.Queue) bool {
+		if q.Spec.Lifetime == (control.Lifetime{}) || q.Metadata.DeletionTimestamp != 0 {
+			return false
+		}
+		i, found := queues.find(now, q.Metadata.Name)
+		return !found || now.Queues[i].Metadata.UID != q.Metadata.UID || now.Queues[i].Metadata.DeletionTimestamp != 0
+	})
 }
 
 // groupFacts returns the facts of all nodes, this one first. They cover at least one group.

@@ -39,7 +39,7 @@ func (c *Cluster) Status() ClusterStatus {
 	ignored := make(map[uint64]bool)
 	for i := range c.Registry.Queues {
 		v := c.queueView(&c.Registry.Queues[i])
-		ignored[v.id] = v.unplaceable() || v.exclusive()
+		ignored[v.id] = v.unplaceable() || c.exempts(v)
 	}
 	for i := range s.Groups {
 		g := &s.Groups[i]

@@ -74,8 +74,21 @@ func (c *Cluster) views() []*view {
 	return list
 }
 
-// judgedViews is views without the exclusive queues. Such a queue ends with its node, so it fails no check.
-func (c *Cluster) judgedViews() []*view { return slices.DeleteFunc(c.views(), (*view).exclusive) }
+// judgedViews is views without the queues that fail no check.
+func (c *Cluster) judgedViews() []*view { return slices.DeleteFunc(c.views(), c.exempts) }
+
+// settleMS is how long a temporary queue may take to start or to be deleted, in milliseconds.
+const settleMS = 10_000
+
+// exempts reports whether a queue fails no check. An exclusive queue ends with its node. Applications create and delete
+// other temporary queues all the time, so some are always starting or ending.
+func (c *Cluster) exempts(v *view) bool {
+	q := v.queue
+	if q == nil || q.Spec.Lifetime == (control.Lifetime{}) {
+		return false
+	}
+	return v.exclusive() || c.Now < max(q.Metadata.CreationTimestamp, q.Metadata.DeletionTimestamp)+settleMS
+}
 
 func (v *view) exclusive() bool { return v.queue != nil && v.queue.Spec.IsExclusive() }
 
