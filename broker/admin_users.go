@@ -96,7 +96,7 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 	case r.Hold != nil:
 		reply.Moved, err = users.holdMoves(ctx, r.Hold)
 	case r.End != nil:
-		reply.Ended, err = users.end(ctx, r.End)
+		reply.Ended, err = users.end(ctx, r.End, func(u engine.Use) string { return v.sourceOf(q, r.Kind, u) })
 	case r.Page == nil || r.Page.Limit < 1:
 		err = &wire.Error{Code: wire.BadRequest, Detail: "The request has no page"}
 	case r.Kind == admin.Subscriptions:
@@ -106,6 +106,28 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 		reply.Lows = lowsOf(q, reply.Producers.Items)
 	}
 	return reply, err
+}
+
+// sourceOf returns the name of the connector that publishes to a queue with a producer id, or "". A deleted id forgets
+// which of its last sequences are stored. The source would take all of them for stored, and skip those that were refused.
+func (v *adminView) sourceOf(q *engine.Queue, kind admin.UserKind, u engine.Use) string {
+	if kind != admin.Producers {
+		return ""
+	}
+	uid, routed := copies.ConnectorOf(u.ID)
+	if !routed && u.Identity == v.cluster.SharedIdentity() {
+		_, _ = fmt.Sscanf(u.ID, "connector-%d", &uid) // no connector has the uid 0
+	}
+	if uid == 0 {
+		return ""
+	}
+	for _, k := range v.registry.Copy().Connectors {
+		uses := k.Spec.Exchange != "" || !routed && k.Spec.Queue == q.Name()
+		if k.Metadata.UID == uid && k.Metadata.DeletionTimestamp == 0 && uses {
+			return k.Metadata.Name
+		}
+	}
+	return ""
 }
 
 // lowsOf returns the lowest remembered sequence of each producer that holds the copies of a connector.
@@ -217,8 +239,10 @@ func (l ledUsers) confirmLeadership(ctx context.Context) *wire.Error {
 	}
 }
 
-// end returns the ids that it has ended.
-func (l ledUsers) end(ctx context.Context, r *admin.EndRequest) (ids []string, err *wire.Error) {
+// end returns the ids that it has ended. It keeps those for which sourceOf returns a name.
+func (l ledUsers) end(ctx context.Context, r *admin.EndRequest, sourceOf func(engine.Use) string) (
+	ids []string, err *wire.Error,
+) {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	if l.kind == admin.Producers {
@@ -231,6 +255,11 @@ func (l ledUsers) end(ctx context.Context, r *admin.EndRequest) (ids []string, e
 		return nil, err
 	}
 	chosen := choose(l.list(), r)
+	if len(r.ID) > 0 && len(chosen) > 0 && sourceOf(chosen[0]) != "" {
+		return nil, &wire.Error{Code: wire.Unsafe, Detail: fmt.Sprintf("The id %.80q records which messages of the "+
+			"connector %.80q are stored; it is removed with that connector", r.ID, sourceOf(chosen[0]))}
+	}
+	chosen = slices.DeleteFunc(chosen, func(u engine.Use) bool { return sourceOf(u) != "" })
 	if !r.DryRun {
 		chosen, err = l.endAll(ctx, chosen, engine.Ending{IfIdle: len(r.ID) == 0, Idle: r.Idle})
 	}

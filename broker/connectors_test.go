@@ -11,7 +11,9 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/broker/wire"
 )
 
 func (r *clusterRig) connect(name string, spec control.ConnectorSpec) {
@@ -168,4 +170,31 @@ func TestConnectorsThatCannotRunAreRefused(t *testing.T) {
 			t.Errorf("%+v: %+v", spec, res.Err)
 		}
 	}
+}
+
+// The queue has refused line 3, and has stored the shorter lines after it. Only the producer id records that.
+func TestSourceKeepsItsProducerID(t *testing.T) {
+	t.Parallel()
+	files := t.TempDir()
+	r := newCluster(t, 1, func(c *broker.Config) { c.Connectors = files })
+	lines := []string{"1", "2", strings.Repeat("3", 1000), "4", "5"}
+	r.Check(os.WriteFile(filepath.Join(files, "in"), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	r.MakeQueue("q", control.QueueSpec{Limits: control.QueueLimits{Bytes: 5 * control.MessageOverhead}})
+	r.connect("in", control.ConnectorSpec{
+		Protocol: "file", Direction: "source", Address: "in", Queue: "q", Evidence: "stored:flushed", Loss: "none",
+	})
+	r.Until("the queue has refused a line", func() bool {
+		k := r.Any().Registry().Connectors[0]
+		return k.Status.Phase == control.Degraded || len(k.Status.Conditions) > 0 && r.Live("q").Ready >= 2
+	})
+	view, uid := broker.ViewOf(r.Nodes[0]), r.Queue("q").Metadata.UID
+	id := fmt.Append(nil, "connector-", r.Any().Registry().Connectors[0].Metadata.UID)
+	if _, err := view.End(r.Ctx, uid, admin.EndRequest{Kind: admin.Producers, ID: id}); admin.CodeOf(err) != wire.Unsafe {
+		t.Errorf("the deletion of the id: %v", err)
+	}
+	if ids, err := view.End(r.Ctx, uid, admin.EndRequest{Kind: admin.Producers}); err != nil || len(ids) > 0 {
+		t.Errorf("the deletion of idle ids has ended %q: %v", ids, err)
+	}
+	r.MakeQueue("q", control.QueueSpec{})
+	r.Until("the queue has every line", func() bool { return r.Live("q").Ready == uint64(len(lines)) })
 }

@@ -85,7 +85,7 @@ func (t *tracker) at() (uint64, int64, error) {
 }
 
 // result takes the answer for one line. A retired sequence was confirmed before: the queue forgets a sequence only
-// after the producer has said that none up to it awaits an answer.
+// after the producer has said that none up to it awaits an answer. An admin cannot delete the id of a running source.
 func (t *tracker) result(r client.Result) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
