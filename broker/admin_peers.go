@@ -15,6 +15,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/internal/amqp"
 	"weida/broker/wire"
 	"weida/internal/status"
 	"weida/raftstore"
@@ -27,9 +28,11 @@ const nodeReplyMax = 64 << 20
 
 // nodeRequest is what one node's admin API asks of another's, as JSON.
 type nodeRequest struct {
-	Op    string `json:"op"`              // amqp, applied, closeAMQP, groups, https, transfer, users or redrive
+	Op    string `json:"op"`              // see serveNode
 	Group uint64 `json:"group,omitempty"` // of transfer; of groups, the only one wanted, which an older node ignores
-	To    uint64 `json:"to,omitempty"`    // of transfer
+	To    uint64 `json:"to,omitempty"`    // of transfer and link
+
+	Owner control.Exclusive `json:"owner,omitzero"` // of owner
 
 	Version uint64 `json:"version,omitempty"` // of applied, which needs control.MaintenanceVersion
 
@@ -48,6 +51,9 @@ type nodeReply struct {
 	Redrive *engine.RedriveResult `json:"redrive,omitempty"`
 	HTTPS   status.HTTPSNode      `json:"https,omitzero"`
 	AMQP    status.AMQPAnswer     `json:"amqp,omitzero"`
+
+	Owner    amqp.OwnerState `json:"owner,omitempty"`
+	LinkLost bool            `json:"linkLost,omitempty"`
 }
 
 // serveNode answers another node's request.
@@ -71,6 +77,10 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 		reply.Facts = &facts
 	case "https":
 		reply.HTTPS = v.https.describe(v.address())
+	case "link":
+		reply.LinkLost = v.hasLostLink(req.To)
+	case "owner":
+		reply.Owner = v.amqp.Load().OwnerState(req.Owner)
 	case "redrive":
 		if req.Redrive == nil {
 			return nil, errors.New("a redrive without its request")

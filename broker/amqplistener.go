@@ -111,7 +111,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		},
 		Declare: amqp.DeclareOptions{
 			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), Exclusive: n.cluster.Exclusive,
-			Count: n.view.countQueue, TemporaryQueues: a.TemporaryQueues,
+			Count: n.view.countQueue, Owner: n.view.ownerState, TemporaryQueues: a.TemporaryQueues,
 			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond,
 		},
 	}
@@ -121,6 +121,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 	}
 	n.amqp = amqp.Serve(port, o)
 	n.view.amqp.Store(n.amqp)
+	n.cluster.Replicas.OnExclusiveLost(n.amqp.ExclusiveLost)
 }
 
 func (n *Node) clusterID() (id string) {

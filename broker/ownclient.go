@@ -63,15 +63,7 @@ func (n *Node) newRouter() *exchange.Router {
 func (n *Node) isDown(fingerprint string) bool {
 	peers := n.cluster.Peers
 	key, err := endpoint.ParseFingerprint(fingerprint)
-	if err != nil || peers == nil || !peers.Member(key) {
-		return false
-	}
-	select {
-	case <-peers.Down(key):
-		return peers.Majority()
-	default:
-		return false
-	}
+	return err == nil && peers != nil && peers.Lost(key)
 }
 
 // checkMessageVersion refuses the message routes while a member may run a release without them.

@@ -160,6 +160,8 @@ var sumFamilies = []metric{
 		"Errors with which the node closed an open AMQP connection or a channel, since it started.", "closed"),
 	counter("weida_amqp_unconfirmed_refused_total",
 		"AMQP publishes without confirms that failed since the node started. Their publishers got no nack."),
+	counter("weida_amqp_exclusive_discarded_total",
+		"Messages in exclusive queues that the other nodes deleted while this node was cut off, since it started."),
 
 	gauge("weida_kafka_connections_open", "Open connections to the Kafka listener."),
 	counter("weida_kafka_connections_total", "Connections that the Kafka listener accepted since the node started."),

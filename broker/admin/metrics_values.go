@@ -255,4 +255,5 @@ func emitAMQP(e emit, c status.AMQPCounters) {
 	e.count("weida_amqp_errors_total", c.Failed, "connection")
 	e.count("weida_amqp_errors_total", c.ChannelErrors, "channel")
 	e.count("weida_amqp_unconfirmed_refused_total", c.UnconfirmedRefused)
+	e.count("weida_amqp_exclusive_discarded_total", c.ExclusiveDiscarded)
 }

@@ -30,7 +30,7 @@ func (p *Producer) readResponses(s *producerStream) error {
 			if p.keepForNextLeader(s, f.Seq, f.Code, false) {
 				continue
 			}
-			err = p.finish(s, f.Seq, 1, func(_ uint64, u *slot) Result { return refused(f, u) })
+			err = p.finish(s, f.Seq, 1, func(_ uint64, u *slot) Result { return p.refused(f, u) })
 		case *wire.Compression:
 			p.codec.Store(uint32(f.Codec))
 		case *wire.Below:
@@ -117,8 +117,8 @@ func (p *Producer) readEnded(s *producerStream, err error) error {
 }
 
 // refused returns the result for a REFUSED frame. It is indeterminate if an earlier attempt may have stored the
-// message, because a broker refuses before it checks for a duplicate. A conflict of keys proves that none did.
-func refused(f *wire.Refused, u *slot) Result {
+// message, because a broker makes most checks before it looks for a duplicate.
+func (p *Producer) refused(f *wire.Refused, u *slot) Result {
 	detail := f.Detail
 	if u.large != nil && u.large.cause != nil && f.Code == wire.BodyBroken {
 		detail = bodyCause(u.large.cause)
@@ -126,13 +126,19 @@ func refused(f *wire.Refused, u *slot) Result {
 	if f.Code == wire.Unroutable && u.attrs != nil && u.attrs.allowUnroutable {
 		return Result{Outcome: OK}
 	}
-	if u.doubt != wire.OK && f.Code != wire.KeyConflict {
+	if u.doubt != wire.OK && !p.rulesOutEarlierAttempts(f.Code) {
 		return Result{Outcome: Indeterminate, Err: &wire.Error{Code: u.doubt, Detail: refusedAgain(f.Code, detail)}}
 	}
 	if f.Code == wire.NotOffered && u.attrs.size() > 0 && strings.HasPrefix(detail, "Headers") {
 		return Result{Outcome: Refused, Err: olderNode()}
 	}
 	return Result{Outcome: Refused, Err: &wire.Error{Code: f.Code, Detail: detail}}
+}
+
+// rulesOutEarlierAttempts reports whether a refusal proves that no attempt has stored a message. A queue looks a
+// sequence up before it checks its limits. It has fenced the producer's earlier streams, unless the id is shared.
+func (p *Producer) rulesOutEarlierAttempts(code wire.Code) bool {
+	return code == wire.KeyConflict || code == wire.QueueFull && p.o.ID != "" && !p.o.Shared
 }
 
 // refusedAgain describes a refusal that follows an attempt with an unknown outcome.

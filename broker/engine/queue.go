@@ -110,6 +110,9 @@ func (q *Queue) Replica() uint64 { return q.o.Replica }
 // Owned returns Options.Owned.
 func (q *Queue) Owned() bool { return q.o.Owned }
 
+// Exclusive returns the connection that the queue belongs to, if it is exclusive.
+func (q *Queue) Exclusive() control.Exclusive { return q.spec.Load().Lifetime.Exclusive }
+
 // Log returns a logger that names the queue.
 func (q *Queue) Log() *slog.Logger { return q.o.Log }
 

@@ -3057,6 +3057,9 @@ components:
         unconfirmedRefused:
           type: integer
           format: uint64
+        exclusiveDiscarded:
+          type: integer
+          format: uint64
       required:
       - connections
       - channels
@@ -3067,6 +3070,7 @@ components:
       - failed
       - channelErrors
       - unconfirmedRefused
+      - exclusiveDiscarded
     AMQPNode:
       type: object
       properties:

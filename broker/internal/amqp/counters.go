@@ -10,4 +10,6 @@ type counters struct {
 	channelErrors atomic.Uint64 // channels that the server closed
 	// unconfirmedRefused counts the publishes without confirms that failed, so that their publisher got no nack.
 	unconfirmedRefused atomic.Uint64
+	// exclusiveDiscarded counts the messages of exclusive queues that were deleted while this node was cut off.
+	exclusiveDiscarded atomic.Uint64
 }

@@ -36,6 +36,8 @@ type DeclareOptions struct {
 	NodeKey endpoint.Fingerprint
 	// Exclusive returns the owner of a connection's exclusive queues.
 	Exclusive func(connection uint64) control.Exclusive
+	// Owner asks the other nodes what has become of the connection of an exclusive queue.
+	Owner func(context.Context, control.Exclusive) OwnerState
 	// Count asks a queue's leader for its counts. With keep, the queue counts as used, and the code wire.QueueClosing
 	// says that its lifetime is over. If no leader answers, the error comes with the counts of this node's replica.
 	Count func(ctx context.Context, q *control.Queue, keep bool) (QueueCounts, error)

@@ -117,7 +117,7 @@ func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
 		}
 	}
 	if !c.server.o.DeclareAdmin {
-		c.recordCreator(ctx, source, b) // a stopped binding routes again
+		c.recordCreator(ctx, source, b)                      // a stopped binding routes again
 		if bound, _ := c.server.exists(ctx, routes); bound { // the command helps also if its absence is not certain
 			return nil
 		}

@@ -98,7 +98,7 @@ func (c *connection) ensureQueue(ctx context.Context, name string, r *queueReque
 	case isDeleting(&q):
 		return n, s.awaitFreeName(ctx, &q)
 	case c.isLockedOut(&q):
-		return n, s.awaitUnlocked(ctx, &q)
+		return n, c.awaitUnlocked(ctx, &q)
 	case q.Spec.IsExclusive() != r.exclusive:
 		return n, frame.ChannelError(frame.ResourceLocked, "the queue %.160q has exclusive=%t, and the declare says %t",
 			name, q.Spec.IsExclusive(), r.exclusive)

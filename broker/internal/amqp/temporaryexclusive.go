@@ -19,9 +19,6 @@ import (
 const (
 	// exclusiveEndWait is how long the end of a connection waits for the deletion of its queues.
 	exclusiveEndWait = 2 * time.Second
-	// unlockWait is how long a declare waits for the deletion of an exclusive queue whose connection may have ended. A
-	// client may connect again before its node has deleted the queue.
-	unlockWait = time.Second
 	// sweepInterval is the time between the searches for exclusive queues whose deletion has failed.
 	sweepInterval = 5 * time.Second
 )
@@ -35,27 +32,6 @@ func (c *connection) isLockedOut(q *control.Queue) bool {
 
 func locked(q *control.Queue) error {
 	return frame.ChannelError(frame.ResourceLocked, "the queue %.160q is exclusive to another connection", q.Metadata.Name)
-}
-
-// awaitUnlocked answers the declare of another connection's queue. It returns errOvertaken if the queue is deleted.
-func (s *Server) awaitUnlocked(ctx context.Context, q *control.Queue) error {
-	owner, wait := q.Spec.Lifetime.Exclusive, unlockWait
-	if owner == s.o.Declare.Exclusive(owner.Connection) {
-		if s.liveConnections()[owner.Connection] {
-			return locked(q)
-		}
-		wait = deletionWait // this node is about to delete it
-	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	deleted := s.awaitRegistry(ctx, func(state *control.State) bool {
-		now, exists := state.QueueOf(q.Metadata.UID)
-		return !exists || isDeleting(&now)
-	})
-	if deleted {
-		return errOvertaken
-	}
-	return locked(q)
 }
 
 // liveConnections returns the ids of the connections that have not begun to close.

@@ -246,6 +246,15 @@ func (p *Peers) Leaving(key endpoint.Fingerprint) bool { return !p.stays(p.numbe
 // Down implements session.Links.
 func (p *Peers) Down(key endpoint.Fingerprint) <-chan struct{} { return p.states.down(p.numberOf(key)) }
 
+// LinkLost reports whether the link to another node has been down for longer than it takes to replace one.
+func (p *Peers) LinkLost(node raftstore.NodeID) bool { return p.states.lost(node) }
+
+// Lost is LinkLost for the member with a key, while this node has links to a majority.
+func (p *Peers) Lost(key endpoint.Fingerprint) bool {
+	node := p.numberOf(key)
+	return node != 0 && p.LinkLost(node) && p.Majority()
+}
+
 // Majority implements session.Links.
 func (p *Peers) Majority() bool { return 2*(1+p.states.countUp()) > 1+len(p.routes.Load().others) }
 

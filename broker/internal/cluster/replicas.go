@@ -35,6 +35,8 @@ type Replicas struct {
 	unused   func(*engine.Queue)
 	changed  func(uid uint64)
 
+	exclusiveLost atomic.Pointer[func(string, control.Exclusive, uint64)]
+
 	caughtUp atomic.Bool // the registry has caught up with the control leader since the node started
 	begun    begunSet
 	diverged divergedSet
@@ -278,6 +280,7 @@ func (r *Replicas) destroy(group uint64, row control.Replica) error {
 		return err
 	}
 	q := r.queues.byGroup(group)
+	r.reportExclusiveLost(q)
 	d, diverged := r.divergence(q, group, row.Replica)
 	if !diverged {
 		r.queues.close(q)
@@ -287,6 +290,25 @@ func (r *Replicas) destroy(group uint64, row control.Replica) error {
 		return err
 	}
 	return r.store.SetAside(asideOf(group, row.Replica))
+}
+
+// OnExclusiveLost sets a function that is told when an open exclusive queue is destroyed, whose deletion the other
+// nodes have completed without this one.
+func (r *Replicas) OnExclusiveLost(f func(queue string, owner control.Exclusive, messages uint64)) {
+	r.exclusiveLost.Store(&f)
+}
+
+// reportExclusiveLost takes a queue that is about to be destroyed, or nil.
+func (r *Replicas) reportExclusiveLost(q *engine.Queue) {
+	report := r.exclusiveLost.Load()
+	if q == nil || report == nil || q.Exclusive() == (control.Exclusive{}) {
+		return
+	}
+	select {
+	case <-q.Gone(): // this node has taken part in the deletion
+	default:
+		(*report)(q.Name(), q.Exclusive(), q.Counts().Present())
+	}
 }
 
 // SystemClock is the engine.Clock of a running node.

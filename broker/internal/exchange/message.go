@@ -54,7 +54,9 @@ func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 	m.results = make([]wire.Copy, len(m.queues))
 	m.left.Store(int32(len(m.queues)))
 	for i, q := range m.queues {
-		if m.router.send(targetKey{q.uid, m.producer, m.numbered}, messageCopy{m, i}) {
+		if m.router.abandoned(q) {
+			messageCopy{m, i}.refuse(&wire.Error{Code: wire.QueueDeleted, Detail: "The node of the exclusive queue is down"})
+		} else if m.router.send(targetKey{q.uid, m.producer, m.numbered}, messageCopy{m, i}) {
 			opened++
 		}
 	}

@@ -71,12 +71,12 @@ func (t *target) run() {
 func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 	interval := t.stall / 2
 	if t.queue.exclusiveTo != "" {
-		interval = stallTime / 2
+		interval = stallTime / 4
 	}
 	for {
 		left := t.review(time.Now())
 		switch {
-		case left <= 0, t.patience-left > stallTime && t.router.abandoned(t.queue):
+		case left <= 0, left < t.patience && t.router.abandoned(t.queue):
 			t.refuseNew(t.unavailable())
 			end(errUnavailable)
 			t.refuseWaiting(t.unavailable())

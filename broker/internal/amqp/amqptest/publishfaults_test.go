@@ -41,7 +41,7 @@ func TestRestartOfTheNodeDropsNoMessage(t *testing.T) {
 func startRelayed(t *testing.T) (rig, *inprocess.Relayed) {
 	t.Helper()
 	network := inprocess.Relay(inprocess.New(t, 3, func(c *broker.Config) {
-		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true}
+		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
 	}))
 	network.StartAll()
 	r := rig{network.Cluster}

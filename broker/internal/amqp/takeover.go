@@ -1,0 +1,94 @@
+package amqp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/access"
+	"weida/broker/internal/amqp/frame"
+)
+
+// A client that connects again after its node has died finds its exclusive queue still there. Its declare takes the
+// name over once the old connection cannot serve anybody.
+
+// OwnerState is what has become of the connection of an exclusive queue. Nodes exchange its values.
+type OwnerState int
+
+// The values of OwnerState.
+const (
+	OwnerUnknown   OwnerState = iota // its node does not answer, and a majority has not given that node up yet
+	OwnerConnected                   // it is open
+	OwnerGone                        // it has ended, or a majority cannot reach its node
+)
+
+const (
+	// closeWait is how long a declare waits for an open connection on another node to end. A client may connect again
+	// before that node has noticed its close.
+	closeWait = time.Second
+	// ownerPoll is how often a declare asks about the connection meanwhile.
+	ownerPoll = 200 * time.Millisecond
+)
+
+// OwnerState returns the state of a connection to this node. A nil Server may be about to start.
+func (s *Server) OwnerState(owner control.Exclusive) OwnerState {
+	switch {
+	case s == nil:
+		return OwnerUnknown
+	case owner == s.o.Declare.Exclusive(owner.Connection) && s.liveConnections()[owner.Connection]:
+		return OwnerConnected
+	}
+	return OwnerGone
+}
+
+// awaitUnlocked answers the declare of another connection's queue. It returns errOvertaken if the queue is deleted.
+func (c *connection) awaitUnlocked(ctx context.Context, q *control.Queue) error {
+	s, owner, began := c.server, q.Spec.Lifetime.Exclusive, time.Now()
+	ctx, cancel := context.WithTimeout(ctx, deletionWait)
+	defer cancel()
+	for ctx.Err() == nil {
+		switch s.o.Declare.Owner(ctx, owner) {
+		case OwnerConnected:
+			if owner.Node == c.owner().Node || time.Since(began) >= closeWait {
+				return locked(q)
+			}
+		case OwnerGone:
+			if !s.o.DeclareAdmin || !c.principal().May(access.Admin, q.Metadata.Name) {
+				break
+			}
+			err := c.admin().remove(ctx, control.KindQueue, q.Metadata, new(time.Duration))
+			if err == nil || errors.Is(err, errOvertaken) || isLasting(err) { // the dead node may have led the control group
+				return cmp.Or(err, errOvertaken)
+			}
+		case OwnerUnknown:
+		}
+		if s.awaitDeletion(ctx, q.Metadata.UID) {
+			return errOvertaken
+		}
+	}
+	return locked(q)
+}
+
+// awaitDeletion reports whether the deletion of a queue begins within ownerPoll.
+func (s *Server) awaitDeletion(ctx context.Context, uid uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, ownerPoll)
+	defer cancel()
+	return s.awaitRegistry(ctx, func(state *control.State) bool {
+		q, exists := state.QueueOf(uid)
+		return !exists || isDeleting(&q)
+	})
+}
+
+// ExclusiveLost is told that the other nodes have deleted an exclusive queue while they could not reach this one. It
+// closes the queue's connection, so that the client declares the queue again.
+func (s *Server) ExclusiveLost(queue string, owner control.Exclusive, messages uint64) {
+	s.counters.exclusiveDiscarded.Add(messages)
+	for _, c := range s.openConnections() {
+		if c.owner() == owner {
+			c.fail(frame.ConnectionError(frame.ConnectionForced, "the exclusive queue %.100q was deleted with %d messages "+
+				"while this node was cut off from the others; connect again", queue, messages))
+		}
+	}
+}
