@@ -98,7 +98,7 @@ var layerTable = []layer{
 	{
 		"broker/connector",
 		"broker/connector broker/connector/driver broker/client broker/control broker/wire broker/endpoint fsync " +
-			"internal/input internal/copies",
+			"broker/internal/amqp/properties internal/input internal/copies",
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
@@ -109,7 +109,7 @@ var layerTable = []layer{
 		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint internal/status raftstore " +
 			"wal segment fsync broker/internal/channel broker/internal/access broker/internal/transport " +
 			"broker/internal/bodystream broker/internal/memconn broker/internal/liveness " +
-			"internal/memory internal/compression broker/internal/exchange internal/copies",
+			"internal/memory internal/compression broker/internal/exchange internal/copies broker/internal/amqp/properties",
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{

@@ -99,13 +99,13 @@ func TestHTTPPublishOutcomes(t *testing.T) {
 		{400, wire.BadRequest, onQ + "?producer=p&seq=18446744073709551615", "x", nil},
 		{400, wire.BadRequest, onQ + "?producer=&seq=1", "x", nil},
 		{400, wire.BadRequest, onQ + "?delay=5", "x", nil},
-		{400, wire.BadRequest, onQ + "?ttl=9000h", "x", nil},
+		{400, wire.BadRequest, onQ + "?ttl=90000h", "x", nil},
 		{400, wire.BadRequest, onQ + "?delay=1h&ttl=1h", "x", nil},
 		{400, wire.BadRequest, onQ + "/batch", `{"messages": [{"body": "x", "delay": "1h", "ttl": "1s"}]}`, nil},
 		{415, wire.BadRequest, onQ, "x", []string{"Content-Encoding", "gzip"}},
 		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A", "1", "Weida-Header-A", "2"}},
 		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A!", "1"}},
-		{431, wire.HeadersTooLarge, onQ, "x", []string{"Weida-Header-A", strings.Repeat("x", wire.HeaderBytesMax)}},
+		{431, wire.HeadersTooLarge, onQ, "x", []string{"Weida-Header-A", strings.Repeat("x", 32<<10)}},
 	} {
 		if a := u.want(c.status, c.code, "POST", c.target, c.body, c.headers...); a.Outcome != "refused" {
 			t.Errorf("%s: %s", c.target, a.text)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // attributes are the rarely used fields of a message, as a frame carries them. Its methods accept nil.
@@ -32,10 +33,10 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 		return nil, err
 	}
 	a := &attributes{headers: headers, low: m.Low, key: m.IdempotencyKey, allowUnroutable: m.AllowUnroutable}
-	if a.delay, err = millis("delay", m.Delay); err != nil {
+	if a.delay, err = millisUpTo("delay", m.Delay, longTimeMax); err != nil {
 		return nil, err
 	}
-	if a.ttl, err = millis("ttl", m.TTL); err != nil {
+	if a.ttl, err = millisUpTo("ttl", m.TTL, longTimeMax); err != nil {
 		return nil, err
 	}
 	if a.low > wire.InstanceMax {
@@ -79,7 +80,24 @@ func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 	if refused != nil {
 		return nil, refused
 	}
+	if wire.HeadersAreLarge(encoded) {
+		return encoded, p.c.requireLargeHeaders(ctx, p.queue, len(encoded), p.o.Patience)
+	}
 	return encoded, nil
+}
+
+// requireLargeHeaders refuses headers of a size unless every node knows large ones. An older node would end the stream.
+func (c *Client) requireLargeHeaders(ctx context.Context, queue string, size int, patience time.Duration) error {
+	if c.largeHeaders.Load() {
+		return nil
+	}
+	err := c.requireVersion(ctx, queue, feature.LargeHeaders, patience)
+	if hasCode(err, wire.NeedsUpgrade) {
+		return &wire.Error{Code: wire.HeadersTooLarge, Detail: fmt.Sprintf(
+			"They have %d bytes; the limit is %d below cluster version %d", size, wire.HeaderBytesMax, feature.LargeHeaders)}
+	}
+	c.largeHeaders.Store(err == nil)
+	return err
 }
 
 // size returns the bytes of the headers.
@@ -143,12 +161,17 @@ func (c *Client) requireMaintenance(ctx context.Context, queue string, patience 
 	return err
 }
 
-const durationMax = wire.DurationMax * time.Millisecond
+const (
+	durationMax = wire.DurationMax * time.Millisecond
+	longTimeMax = feature.LongTimeMaxMS * time.Millisecond
+)
 
 // millis returns d in milliseconds, rounded up, or refuses it with wire.OutOfRange.
-func millis(what string, d time.Duration) (uint64, error) {
-	if d < 0 || d > durationMax {
-		return 0, outOfRange("The %s is %v; it must be from 0 to 365 days", what, d)
+func millis(what string, d time.Duration) (uint64, error) { return millisUpTo(what, d, durationMax) }
+
+func millisUpTo(what string, d, most time.Duration) (uint64, error) {
+	if d < 0 || d > most {
+		return 0, outOfRange("The %s is %v; it must be from 0 to %.0f days", what, d, most.Hours()/24)
 	}
 	return uint64((d + time.Millisecond - 1) / time.Millisecond), nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/internal/channel"
+	"weida/broker/internal/transport"
 	"weida/broker/wire"
 )
 
@@ -16,7 +17,8 @@ const windowBudget = 64 << 20
 
 // startChannels opens the stream that carries l's channels, if the node has channels. It does not wait for the node.
 func (c *Client) startChannels(l *link) {
-	if l.conn.Protocol() != endpoint.ALPNChannels {
+	// A node forwards each stream on a stream of its own, so channels would gain nothing with Single.
+	if !transport.HasChannels(l.conn.Protocol()) || c.o.Single || c.o.OnBehalfOf != (endpoint.Fingerprint{}) {
 		return
 	}
 	stream, err := l.conn.OpenStream()

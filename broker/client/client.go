@@ -55,8 +55,10 @@ type Client struct {
 	shared      sharedProducers // of Publish
 	upgraded    atomic.Bool     // the cluster has reached wire.DeliveryVersion
 	maintenance atomic.Bool     // the cluster has reached wire.MaintenanceVersion
-	absent      absences
-	leaders     leaderHints
+
+	largeHeaders atomic.Bool // the cluster has reached feature.LargeHeaders
+	absent       absences
+	leaders      leaderHints
 
 	mu        sync.Mutex
 	home      *link                                  // guarded by mu; used for queues with no known leader; may be nil

@@ -120,7 +120,7 @@ func TestInvalidAttributes(t *testing.T) {
 	for code, messages := range map[wire.Code][]client.Message{
 		wire.BadHeaders:      {{Headers: wire.Headers{{Key: "a b"}}}, {Headers: wire.Headers{{Key: "a"}, {Key: "A"}}}},
 		wire.HeadersTooLarge: {{Headers: wire.Headers{{Key: "a", Value: strings.Repeat("x", 1<<20)}}}},
-		wire.OutOfRange:      {{Delay: -1}, {TTL: 366 * 24 * time.Hour}},
+		wire.OutOfRange:      {{Delay: -1}, {TTL: 3651 * 24 * time.Hour}},
 	} {
 		for _, m := range messages {
 			_, err := h.cl.PublishMessage(ctx, "demo", m)

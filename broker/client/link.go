@@ -234,9 +234,7 @@ func (c *Client) dialConn(ctx context.Context, addr string, trust *endpoint.Trus
 		}
 		return conn, nil
 	}
-	// A node forwards each stream on a stream of its own, so channels would gain nothing with Single.
-	channels := !c.o.Single && c.o.OnBehalfOf == endpoint.Fingerprint{}
-	conn, err := endpoint.Dial(ctx, addr, endpoint.DialOptions{Identity: c.o.Identity, Trust: trust, Channels: channels})
+	conn, err := endpoint.Dial(ctx, addr, endpoint.DialOptions{Identity: c.o.Identity, Trust: trust, LargeHeaders: true})
 	if err != nil {
 		return nil, err
 	}

@@ -27,10 +27,10 @@ type Message struct {
 	Seq uint64
 	// Headers are stored and delivered with the body. They are copied, with their keys in lower case.
 	Headers wire.Headers
-	// Delay is how long after its publish the message is first delivered. The maximum is 365 days.
+	// Delay is how long after its publish the message is first delivered. The maximum is ten years.
 	Delay time.Duration
 	// TTL is how long after its publish the message expires, unless the queue's ttl is shorter. Zero means only the
-	// queue's. The maximum is 365 days.
+	// queue's. The maximum is ten years. Below cluster version 8, both have a maximum of 365 days.
 	TTL time.Duration
 	// Low, if not 0, is sent in place of the producer's lowest unresolved sequence. The queue keeps recognizing repeats
 	// of the sequences from Low on, also by a later producer of the id. It must not be above the message's sequence.

@@ -17,7 +17,8 @@ func TestPageHasTheNumbers(t *testing.T) {
 	page := strings.Join(strings.Fields(string(text)), " ") // however it is wrapped
 	for _, says := range []string{
 		"ALPN `" + endpoint.ALPNMessaging + "`",
-		"or `" + endpoint.ALPNChannels + "`",
+		"`" + endpoint.ALPNChannels + "`, which adds [channels]",
+		"or `" + endpoint.ALPNLargeHeaders + "`",
 		fmt.Sprintf("| %d bidirectional, %d unidirectional |", endpoint.StreamsMax, endpoint.BodyStreamsMax),
 		fmt.Sprintf("| %d unidirectional, none bidirectional |", endpoint.BodyStreamsMax),
 		fmt.Sprintf("| ends after %v; %v |", endpoint.HandshakeIdle, endpoint.IdleMax),

@@ -153,7 +153,8 @@ func (b *side) nothing() {
 	}
 }
 
-// A refused retry is indeterminate, unless the first attempt went to a stopping broker that did not read it.
+// A refused retry is indeterminate, unless the first attempt went to a stopping broker that did not read it. A queue
+// that answers QueueFull has looked for the first attempt, and does not have it.
 func TestRefusedWhenSentAgain(t *testing.T) {
 	s := newScript(t)
 	p, b := s.reconnecting()
@@ -163,9 +164,9 @@ func TestRefusedWhenSentAgain(t *testing.T) {
 	s.conn.Close()
 	b = s.reopened(knows(1, 1))
 	b.publish(1)
-	b.send(&wire.Refused{Seq: 1, Code: wire.QueueFull, Detail: "10 of 10"})
+	b.send(&wire.Refused{Seq: 1, Code: wire.QueueClosing, Detail: "demo"})
 	res := r.next(1, client.Indeterminate)
-	if res.Err.Code != wire.ConnectionLost || !strings.Contains(res.Err.Detail, "queue_full (10 of 10)") {
+	if res.Err.Code != wire.ConnectionLost || !strings.Contains(res.Err.Detail, "queue_closing (demo)") {
 		t.Errorf("%+v", res)
 	}
 	s.send(p, r, "b")
@@ -173,12 +174,19 @@ func TestRefusedWhenSentAgain(t *testing.T) {
 	b.send(&wire.ErrorFrame{Code: wire.Stopping})
 	b = s.reopened(knows(1, 1))
 	b.publishLow(2, 1) // 1 may be sent again
-	b.send(&wire.Refused{Seq: 2, Code: wire.QueueFull})
+	b.send(&wire.Refused{Seq: 2, Code: wire.QueueClosing})
 	r.next(2, client.Refused)
 	must(t, p.Send(s.ctx, numbered(1, "a"), r.done))
 	b.publishLow(1, 1)
 	b.send(&wire.EvidenceFrame{First: 1, Count: 1, Evidence: written, Term: 1})
 	r.next(1, client.OK)
+	s.send(p, r, "c")
+	b.next()
+	s.conn.Close()
+	b = s.reopened(knows(1, 2))
+	b.next()
+	b.send(&wire.Refused{Seq: 3, Code: wire.QueueFull})
+	r.next(3, client.Refused)
 }
 
 // The client leaves a stopping broker at once. The old connection stays open until its other streams have their

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -126,7 +127,10 @@ func (s *exporter) sendOne(ctx context.Context, m *exported, d *client.Delivery)
 	}
 	// A power cut can make a queue use an offset again, so the ID also has the digest.
 	id := fmt.Sprintf("%s%d-%x", s.prefix, d.Offset, d.Digest[:8])
-	sent := driver.Sent{Message: driver.Message{Body: body, Headers: client.ExpandHeaders(d.Headers)}, ID: id}
+	headers := slices.DeleteFunc(client.ExpandHeaders(d.Headers), func(h wire.Header) bool {
+		return h.Key == wire.HeaderAMQPExpanded
+	})
+	sent := driver.Sent{Message: driver.Message{Body: body, Headers: headers}, ID: id}
 	return s.to.Send(ctx, sent, func(err error) { s.answered(m, err) })
 }
 

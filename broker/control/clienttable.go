@@ -136,7 +136,8 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 	err := cmp.Or(m.checkPolicyVersion(clusterVersion), m.checkTokenVersion(clusterVersion),
 		m.checkWrittenVersion(clusterVersion), m.checkCompressionVersion(clusterVersion),
 		m.checkRoleVersion(clusterVersion), m.checkDeduplicationVersion(clusterVersion),
-		m.checkExchangeVersion(clusterVersion), m.checkLifetimeVersion(clusterVersion))
+		m.checkExchangeVersion(clusterVersion), m.checkLifetimeVersion(clusterVersion),
+		m.checkTimesVersion(clusterVersion))
 	if err != nil {
 		return err
 	}

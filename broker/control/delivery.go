@@ -98,8 +98,8 @@ func (p *DeliveryPolicy) validate(refuse func(string, string, ...any) *Error) *E
 		{"spec.delivery.ackTimeout", p.AckTimeout},
 		{"spec.delivery.ttl", p.TTL},
 	} {
-		if d := time.Duration(f.d); d != 0 && (d < DelayMin || d > DelayMax) {
-			return refuse(f.field, "%v: between %v and %.0fh (365 days) are allowed", d, DelayMin, DelayMax.Hours())
+		if why := timeFlaw(f.d); why != "" {
+			return refuse(f.field, "%s", why)
 		}
 	}
 	switch b := p.Backoff; {

@@ -122,7 +122,7 @@ func TestPolicyNeedsClusterVersion(t *testing.T) {
 
 func TestPolicyValidation(t *testing.T) {
 	t.Parallel()
-	least, most := Duration(DelayMin), Duration(DelayMax)
+	least, most := Duration(DelayMin), Duration(longDelayMax)
 	for _, c := range []struct {
 		policy DeliveryPolicy
 		field  string // below spec.delivery; "" if the policy is valid

@@ -39,9 +39,8 @@ func (s QueueSpec) IsExclusive() bool { return s.Lifetime.Exclusive != Exclusive
 
 // validateLifetime returns an error for the first field of a spec with defaults that its lifetime does not allow.
 func (s *QueueSpec) validateLifetime(refuse func(string, string, ...any) *Error) *Error {
-	if d := time.Duration(s.Lifetime.Expires); d != 0 && (d < DelayMin || d > DelayMax) {
-		return refuse("spec.lifetime.expires", "%v: between %v and %.0fh (365 days) are allowed", d, DelayMin,
-			DelayMax.Hours())
+	if why := timeFlaw(s.Lifetime.Expires); why != "" {
+		return refuse("spec.lifetime.expires", "%s", why)
 	}
 	switch why := flaw(s.Lifetime.Exclusive.Node, 1, memberMax); {
 	case !s.IsExclusive():

@@ -20,6 +20,9 @@ const ALPNMessaging = "weida/1"
 // ALPNChannels is ALPNMessaging with channels, which carry many queues on one stream.
 const ALPNChannels = "weida/2"
 
+// ALPNLargeHeaders is ALPNChannels for a client that reads messages with large headers.
+const ALPNLargeHeaders = "weida/3"
+
 // The limits of a connection (docs/reference/limits.md).
 const (
 	// StreamsMax and BodyStreamsMax bound the streams that a client may have open.
@@ -133,6 +136,8 @@ type DialOptions struct {
 	Identity *Identity // required
 	Trust    *Trust    // the nodes; required
 	Channels bool      // offer ALPNChannels too; Conn.Protocol tells whether the node chose it
+
+	LargeHeaders bool // offer ALPNLargeHeaders too
 }
 
 // UnreachableError says that a node could not be reached, or refused this key.
@@ -201,6 +206,9 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 	if o.Channels {
 		protocol = ALPNChannels
 	}
+	if o.LargeHeaders {
+		protocol = ALPNLargeHeaders
+	}
 	q, err := dial(ctx, t, to, dialing{o.Identity, protocol, check, limits})
 	var c *Conn
 	if err == nil {
@@ -235,8 +243,11 @@ func dial(ctx context.Context, t *quic.Transport, to net.Addr, d dialing) (*quic
 	defer cancel()
 	var refused error
 	conf := tlsConfig(d.identity, d.protocol)
-	if d.protocol == ALPNChannels {
-		conf.NextProtos = append(conf.NextProtos, ALPNMessaging) // for an older node
+	switch d.protocol { // an older node chooses an older protocol
+	case ALPNLargeHeaders:
+		conf.NextProtos = append(conf.NextProtos, ALPNChannels, ALPNMessaging)
+	case ALPNChannels:
+		conf.NextProtos = append(conf.NextProtos, ALPNMessaging)
 	}
 	conf.ServerName = "weida"
 	conf.VerifyConnection = func(s tls.ConnectionState) error { refused = d.check(s); return refused }

@@ -37,7 +37,7 @@ type ListenOptions struct {
 	// Nodes lets keys that are trusted as nodes connect like clients: they forward the streams of their clients. Keys
 	// that Peers knows may always do so.
 	Nodes bool
-	// Channels makes the listener choose ALPNChannels for a client that offers it.
+	// Channels makes the listener choose ALPNLargeHeaders or ALPNChannels for a client that offers it.
 	Channels bool
 	// Connections bounds the connections that are open or in their handshake; 1024 if zero.
 	Connections int
@@ -189,7 +189,7 @@ func serverTLS(o ListenOptions) *tls.Config {
 	}
 	base := tlsConfig(o.Identity, o.Peers.protocols()...)
 	if o.Channels {
-		base.NextProtos = append([]string{ALPNChannels}, base.NextProtos...) // the listener's order decides
+		base.NextProtos = append([]string{ALPNLargeHeaders, ALPNChannels}, base.NextProtos...) // this order decides
 	}
 	base.VerifyConnection = func(s tls.ConnectionState) error { return check(context.Background(), s) }
 	var pacer handshakePacer

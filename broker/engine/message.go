@@ -10,6 +10,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/compression"
+	"weida/internal/feature"
 	"weida/raftstore"
 	"weida/segment"
 )
@@ -25,10 +26,10 @@ func (q *Queue) checkOptions(f *wire.Publish) *wire.Error {
 	if err := q.CheckDelivery("headers, a delay or a time to live"); err != nil {
 		return err
 	}
-	if err := checkDuration("delay", f.Delay); err != nil {
+	if err := q.checkMessageTime("delay", f.Delay); err != nil {
 		return err
 	}
-	if err := checkDuration("time to live", f.TTL); err != nil {
+	if err := q.checkMessageTime("time to live", f.TTL); err != nil {
 		return err
 	}
 	if err := q.checkDelay(f); err != nil {
@@ -37,7 +38,25 @@ func (q *Queue) checkOptions(f *wire.Publish) *wire.Error {
 	if len(f.Headers) == 0 {
 		return nil
 	}
-	return wire.CheckHeaders(f.Headers)
+	if err := wire.CheckHeaders(f.Headers); err != nil || !wire.HeadersAreLarge(f.Headers) {
+		return err
+	}
+	if q.proposer.reached(feature.LargeHeaders) {
+		return nil
+	}
+	return &wire.Error{Code: wire.HeadersTooLarge, Detail: fmt.Sprintf("They have %d bytes; the limit is %d below cluster "+
+		"version %d", len(f.Headers), wire.HeaderBytesMax, feature.LargeHeaders)}
+}
+
+// checkMessageTime refuses a message's delay or time to live, in milliseconds, that is too long for the cluster version.
+func (q *Queue) checkMessageTime(name string, ms uint64) *wire.Error {
+	switch {
+	case ms <= wire.DurationMax || !q.proposer.reached(feature.LongTimes):
+		return checkDuration(name, ms)
+	case ms > feature.LongTimeMaxMS:
+		return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf("The %s is %d ms; the limit is ten years", name, ms)}
+	}
+	return nil
 }
 
 // checkDelay refuses a delay during which the queue's time to live ends. It lets a message pass whose own time to live

@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // advance takes the next step of the move under way.
@@ -120,7 +121,7 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		bodies = append(bodies, body)
 		m.stream.Send(ctx, MoveMessage{
 			Seq: msg.TargetSeq, Low: move.Seq, Headers: movedHeaders(m.q.o.Name, &msg.Message, headers, &move.Stamp),
-			TTL: duration(min(ttl, wire.DurationMax)), Length: int64(payloadLength(&msg.Message)), Body: body,
+			TTL: duration(min(ttl, feature.LongTimeMaxMS)), Length: int64(payloadLength(&msg.Message)), Body: body,
 		})
 	}
 	results := m.stream.Flush(ctx)

@@ -63,7 +63,7 @@ func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wi
 
 // withRoute replaces the exchange and the routing key, unless the headers would exceed their limits.
 func withRoute(h wire.Headers, exchange, key string) wire.Headers {
-	if routed := h.With(wire.HeaderRoutingKey, key).With(wire.HeaderExchange, exchange); routed.Validate() == nil {
+	if routed := h.With(wire.HeaderRoutingKey, key).With(wire.HeaderExchange, exchange); deaths.Fits(h, routed, false) {
 		return routed
 	}
 	return h

@@ -89,7 +89,8 @@ var Codes = []Info{
 	},
 	{
 		HeadersTooLarge, "headers_too_large", "The message has too many headers, or they are too large.", notStored,
-		"Send at most 64 headers with 7 KiB in all; put the rest into the body.", RetryFix,
+		"Send at most 64 headers with 272 KiB in all, or 7 KiB below cluster version 8;" +
+			" put the rest into the body.", RetryFix,
 	},
 	{
 		OutOfRange, "out_of_range", "A time, a count or a length in the request is outside its range.",

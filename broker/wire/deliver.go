@@ -53,7 +53,7 @@ func (f *Deliver) decode(d *dec) {
 	if f.Codec != NoCodec {
 		f.Codec, f.OriginalLength = d.original()
 	}
-	f.Headers = d.bytes(HeadersMax, "headers")
+	f.Headers = d.bytes(largeHeadersMax, "headers")
 	f.Large, f.Stream, f.Length, f.Body = d.body()
 }
 

@@ -131,7 +131,7 @@ func (f *MessageInfo) decode(d *dec) {
 	f.Delay = d.uint()
 	f.TTL = d.uint()
 	f.Dead = d.text(IDMax, "reason")
-	f.Headers = d.bytes(HeadersMax, "headers")
+	f.Headers = d.bytes(largeHeadersMax, "headers")
 	if f.Backup != nil {
 		f.Backup.decode(d)
 	}

@@ -113,13 +113,26 @@ const (
 	IDMax = 64
 	// HostMax is the longest host of a redirect.
 	HostMax = 255
-	// HeadersMax bounds the headers field of a frame.
+	// HeadersMax bounds the headers field of a frame, unless HeadersAreLarge.
 	HeadersMax = 8 << 10
 	// DetailMax bounds the text of an error.
 	DetailMax = 2 << 10
-	// FrameMax bounds a frame's payload.
+	// FrameMax bounds a frame's payload. Large headers come on top of it.
 	FrameMax = InlineMax + HeadersMax + 1<<10
+
+	largeFrameMax = FrameMax - HeadersMax + largeHeadersMax
 )
+
+// payloadMax returns the most bytes that the payload of a frame of the type may have.
+func (t Type) payloadMax() int {
+	switch t {
+	case TypePublish, TypePublishWithin, TypePublishTimed, TypePublishRestored, TypePublishCompressed, TypePublishKeyed,
+		TypeDeliver, TypeDeliverCompressed, TypeMessageInfo, TypeBackupInfo:
+		return largeFrameMax
+	default:
+		return FrameMax
+	}
+}
 
 // Frame is one of the frame structs of this package, as a pointer.
 type Frame interface {
@@ -278,7 +291,7 @@ func Append(dst []byte, f Frame) []byte {
 	dst, e.b = e.b, nil
 	encoders.Put(e)
 	size := len(dst) - at - 4
-	if size > FrameMax {
+	if size > FrameMax && size > f.Type().payloadMax() {
 		panic(fmt.Sprintf("bug: wire: %v frame of %d bytes", f.Type(), size))
 	}
 	head := len(quicvarint.Append(dst[:at], uint64(size)))
@@ -325,8 +338,8 @@ func frameSize(b []byte) (Type, extent, error) {
 	if quicvarint.Len(length) != m {
 		return 0, extent{}, &FormatError{t.String(), "its length is not in its shortest form"}
 	}
-	if length > FrameMax {
-		return 0, extent{}, &FormatError{t.String(), fmt.Sprintf("payload of %d bytes, at most %d", length, FrameMax)}
+	if length > FrameMax && length > uint64(t.payloadMax()) {
+		return 0, extent{}, &FormatError{t.String(), fmt.Sprintf("payload of %d bytes, at most %d", length, t.payloadMax())}
 	}
 	if uint64(len(b)-n-m) < length {
 		return 0, extent{}, io.ErrUnexpectedEOF
@@ -343,7 +356,7 @@ func (d *dec) frame(f Frame) error {
 	return nil
 }
 
-// readMax limits a Reader's buffer to the largest frame, in bytes.
+// readMax limits a Reader's buffer, in bytes, unless a frame with large headers needs more.
 const readMax = headMax + FrameMax
 
 // Reader reads frames from a stream.
@@ -501,7 +514,7 @@ func (r *Reader) more() error {
 		r.end = copy(r.buf, r.buf[r.at:r.end])
 		r.at = 0
 	}
-	if r.end == len(r.buf) || r.filled {
+	if r.end == len(r.buf) || r.filled && len(r.buf) < readMax {
 		r.grow()
 	} else if r.end == 0 && r.borrowed != nil {
 		return r.awaitByte()

@@ -21,8 +21,14 @@ const (
 	HeaderKeyMax = 128
 	// HeaderCountMax limits the number of headers.
 	HeaderCountMax = 64
-	// HeaderBytesMax limits their encoding: each key and value, with a length of one or two bytes before it.
+	// HeaderBytesMax limits their encoding below cluster version 8: each key and value, with its length before it.
 	HeaderBytesMax = 7 << 10
+	// LargeHeaderBytesMax limits it from then on. It has room for the properties of the largest AMQP frame, and for their
+	// text form beside them.
+	LargeHeaderBytesMax = 272 << 10
+
+	// largeHeadersMax is to LargeHeaderBytesMax what HeadersMax is to HeaderBytesMax.
+	largeHeadersMax = LargeHeaderBytesMax + HeadersMax - HeaderBytesMax
 )
 
 // The headers that a message gets when it is moved to a dead-letter queue.
@@ -36,6 +42,10 @@ const (
 // HeaderAMQPProperties has the properties of a message from an AMQP 0-9-1 publisher, as its content header encodes
 // them: the property flags, and then the list of properties.
 const HeaderAMQPProperties = "amqp.properties"
+
+// HeaderAMQPExpanded says that the headers began with the whole text form of HeaderAMQPProperties. What is missing of
+// the text form was therefore removed, and an AMQP consumer does not get it.
+const HeaderAMQPExpanded = "amqp.expanded"
 
 // The values of HeaderReason.
 const (
@@ -140,10 +150,10 @@ func (h Headers) Encode() ([]byte, *Error) {
 	for _, header := range h {
 		size += len(header.Key) + len(header.Value)
 	}
-	if size > HeadersMax {
+	if size > largeHeadersMax {
 		return nil, headersTooLarge(size)
 	}
-	const lengthsMax = 4 // of a key and a value
+	const lengthsMax = 6 // of a key and a value
 	b := h.Append(make([]byte, 0, size+lengthsMax*len(h)))
 	return b, CheckHeaders(b)
 }
@@ -160,7 +170,7 @@ func ParseHeaders(b []byte) (Headers, error) {
 	}
 	h, all, d := make(Headers, count), string(b), dec{b: b}
 	next := func() string {
-		n := len(d.bytes(HeadersMax, ""))
+		n := len(d.bytes(largeHeadersMax, ""))
 		end := len(b) - len(d.b)
 		return all[end-n : end]
 	}
@@ -177,16 +187,32 @@ func CheckHeaders(b []byte) *Error {
 	return err
 }
 
+// HeadersAreLarge reports whether valid encoded headers need cluster version 8, and a reader that knows such headers.
+func HeadersAreLarge(b []byte) bool {
+	if len(b) <= HeaderBytesMax || len(b) > HeadersMax {
+		return len(b) > HeadersMax
+	}
+	size := 0
+	for d := (dec{b: b}); len(d.b) > 0 && d.err == nil; {
+		before := len(d.b)
+		key := d.bytes(HeadersMax, "key")
+		if d.bytes(HeadersMax, "value"); !isDeadLetterKey(key) {
+			size += before - len(d.b)
+		}
+	}
+	return size > HeaderBytesMax
+}
+
 func checkHeaders(b []byte) (count int, _ *Error) {
-	if len(b) > HeadersMax {
+	if len(b) > largeHeadersMax {
 		return 0, headersTooLarge(len(b))
 	}
 	keys := make([][]byte, 0, 8) // on the stack; most messages have few headers
 	counted, size := 0, 0
 	for d := (dec{b: b}); len(d.b) > 0; {
 		before := len(d.b)
-		key := d.bytes(HeadersMax, "key")
-		if d.bytes(HeadersMax, "value"); d.err != nil {
+		key := d.bytes(largeHeadersMax, "key")
+		if d.bytes(largeHeadersMax, "value"); d.err != nil {
 			return 0, &Error{Code: BadHeaders, Detail: "They cannot be decoded: " + d.err.Error()}
 		}
 		if err := checkKey(key, keys); err != nil {
@@ -199,7 +225,7 @@ func checkHeaders(b []byte) (count int, _ *Error) {
 			return 0, &Error{Code: HeadersTooLarge, Detail: fmt.Sprintf("There are more than %d", HeaderCountMax)}
 		}
 	}
-	if size > HeaderBytesMax {
+	if size > LargeHeaderBytesMax {
 		return 0, headersTooLarge(size)
 	}
 	return len(keys), nil
@@ -238,5 +264,7 @@ func hasKeyCharacters(key []byte) bool {
 }
 
 func headersTooLarge(size int) *Error {
-	return &Error{Code: HeadersTooLarge, Detail: fmt.Sprintf("They have %d bytes; the limit is %d", size, HeaderBytesMax)}
+	return &Error{
+		Code: HeadersTooLarge, Detail: fmt.Sprintf("They have %d bytes; the limit is %d", size, LargeHeaderBytesMax),
+	}
 }

@@ -20,6 +20,9 @@ func manyHeaders(n int) (h wire.Headers) {
 
 // headersOfSize returns one header whose encoding has n bytes.
 func headersOfSize(n int) wire.Headers {
+	if n > 1<<14 { // the length of the value takes four bytes
+		n -= 2
+	}
 	return wire.Headers{{Key: "k", Value: strings.Repeat("v", n-4)}}
 }
 
@@ -47,11 +50,11 @@ func TestHeaderLimits(t *testing.T) {
 		"any value":             {wire.Headers{{Key: "a-z_0.9", Value: "\x00\xff\n"}, {Key: "empty"}}, wire.OK},
 		"longest key":           {wire.Headers{{Key: strings.Repeat("k", wire.HeaderKeyMax)}}, wire.OK},
 		"most":                  {append(manyHeaders(wire.HeaderCountMax), dead...), wire.OK},
-		"largest":               {append(headersOfSize(wire.HeaderBytesMax), dead...), wire.OK},
+		"largest":               {append(headersOfSize(wire.LargeHeaderBytesMax), dead...), wire.OK},
 		"one too many":          {manyHeaders(wire.HeaderCountMax + 1), wire.HeadersTooLarge},
-		"one byte too large":    {headersOfSize(wire.HeaderBytesMax + 1), wire.HeadersTooLarge},
+		"one byte too large":    {headersOfSize(wire.LargeHeaderBytesMax + 1), wire.HeadersTooLarge},
 		"larger than a frame":   {headersOfSize(1 << 20), wire.HeadersTooLarge},
-		"a large origin":        {wire.Headers{{Key: dead[0].Key, Value: strings.Repeat("v", 8180)}}, wire.HeadersTooLarge},
+		"a large origin":        {wire.Headers{{Key: dead[0].Key, Value: strings.Repeat("v", 273<<10)}}, wire.HeadersTooLarge},
 		"key too long":          {wire.Headers{{Key: strings.Repeat("k", wire.HeaderKeyMax+1)}}, wire.BadHeaders},
 		"empty key":             {wire.Headers{{Value: "v"}}, wire.BadHeaders},
 		"upper case":            {wire.Headers{{Key: "Trace"}}, wire.BadHeaders},
@@ -98,4 +101,29 @@ func FuzzHeaders(f *testing.F) {
 			t.Fatalf("%x was decoded as %q: %v", b, h, err)
 		}
 	})
+}
+
+// Headers are large exactly if a release of cluster version 7 refuses them.
+func TestHeadersAreLarge(t *testing.T) {
+	origin := func(n int) wire.Header {
+		return wire.Header{Key: wire.HeaderOriginQueue, Value: strings.Repeat("q", n)}
+	}
+	for _, c := range []struct {
+		headers wire.Headers
+		large   bool
+	}{
+		{nil, false},
+		{append(headersOfSize(wire.HeaderBytesMax), origin(wire.QueueMax)), false},
+		{headersOfSize(wire.HeaderBytesMax + 1), true},
+		{wire.Headers{origin(8180)}, true},
+		{headersOfSize(wire.LargeHeaderBytesMax), true},
+	} {
+		b := c.headers.Append(nil)
+		f, err := wire.NewReader(bytes.NewReader(wire.Append(nil, &wire.Deliver{
+			Headers: b, Body: make([]byte, wire.InlineMax),
+		}))).Next()
+		if err != nil || !bytes.Equal(f.(*wire.Deliver).Headers, b) || wire.HeadersAreLarge(b) != c.large {
+			t.Errorf("%d bytes: large is %t, and a frame with them gives %v", len(b), wire.HeadersAreLarge(b), err)
+		}
+	}
 }

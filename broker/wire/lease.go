@@ -2,7 +2,8 @@ package wire
 
 // The frames of this file need cluster version 5. Their times are in milliseconds.
 
-// DurationMax bounds a delay, a time to live and an ack timeout, in milliseconds. It is 365 days.
+// DurationMax bounds an extension, an ack timeout and the delay of a release, in milliseconds. It is 365 days. Below
+// cluster version 8, it also bounds a message's delay and time to live.
 const DurationMax = 365 * 24 * 60 * 60 * 1000
 
 // Bounds of OpenReceive.

@@ -9,7 +9,7 @@ const PriorityMax = 31
 // PriorityOf returns the priority in the headers field of a frame, or false if it has no valid one.
 func PriorityOf(headers []byte) (uint8, bool) {
 	for d := (dec{b: headers}); len(d.b) > 0; {
-		key, value := d.bytes(HeadersMax, "key"), d.bytes(HeadersMax, "value")
+		key, value := d.bytes(largeHeadersMax, "key"), d.bytes(largeHeadersMax, "value")
 		if string(key) == HeaderPriority {
 			return parsePriority(value)
 		}

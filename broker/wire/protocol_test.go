@@ -97,6 +97,7 @@ func TestPageHasTheBounds(t *testing.T) {
 		fmt.Sprintf("| headers | %d |", wire.HeadersMax),
 		fmt.Sprintf("| key of a header | %d |", wire.HeaderKeyMax),
 		fmt.Sprintf("At most %d headers with %d bytes", wire.HeaderCountMax, wire.HeaderBytesMax),
+		fmt.Sprintf("*large* headers of up to %d bytes", wire.LargeHeaderBytesMax),
 		fmt.Sprintf("| host of a redirect | %d |", wire.HostMax),
 		fmt.Sprintf("| detail of an error | %d |", wire.DetailMax),
 		fmt.Sprintf("| payload of a frame | %d |", wire.FrameMax),

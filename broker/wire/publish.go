@@ -109,7 +109,7 @@ func (f *Publish) decode(d *dec) {
 	if f.Restored != nil {
 		f.Restored.decode(d)
 	}
-	f.Headers = d.bytes(HeadersMax, "headers")
+	f.Headers = d.bytes(largeHeadersMax, "headers")
 	f.Large, f.Stream, f.Length, f.Body = d.body()
 	if d.err == nil && f.Large && f.Length <= InlineMax {
 		d.fail("a large body that would fit a frame")

@@ -10,7 +10,7 @@ const readOwnMax = 4 * readFirst
 
 // readSizes are the sizes of the buffers that are borrowed, and readBuffers has a pool of *[]byte for each.
 var (
-	readSizes   = [...]int{4 * readOwnMax, 16 * readOwnMax, min(32*readOwnMax, readMax), readMax}
+	readSizes   = [...]int{4 * readOwnMax, 16 * readOwnMax, readMax, headMax + largeFrameMax}
 	readBuffers [len(readSizes)]sync.Pool
 )
 
@@ -48,7 +48,7 @@ func (r *Reader) awaitByte() error {
 	err := r.read(r.buf[:1])
 	if err == nil {
 		r.tinyReads = 0
-		r.borrow(r.class)
+		r.borrow(min(r.class, len(readSizes)-2)) // the next frame is unlikely to have large headers too
 	}
 	return err
 }

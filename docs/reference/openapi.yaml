@@ -5799,6 +5799,8 @@ components:
           $ref: "#/components/schemas/Deduplication"
         lifetime:
           $ref: "#/components/schemas/Lifetime"
+        virtualHost:
+          type: string
       required:
       - replicas
       - durability
@@ -5836,6 +5838,8 @@ components:
           $ref: "#/components/schemas/DeduplicationInput"
         lifetime:
           $ref: "#/components/schemas/LifetimeInput"
+        virtualHost:
+          type: string
       additionalProperties: false
     QueueStatus:
       type: object

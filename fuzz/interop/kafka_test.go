@@ -77,7 +77,7 @@ func kafkaUnfitMessages(t *testing.T, k kafkaCluster) {
 	noise := make([]byte, 32<<10) // it does not compress
 	_, _ = rand.Read(noise)
 	for d, unfit := range map[direction]message{
-		source: {Body: []byte("long key"), Key: strings.Repeat("k", 8<<10)},
+		source: {Body: []byte("long key"), Key: strings.Repeat("k", 273<<10)},
 		sink:   {Body: noise},
 	} {
 		f := r.newFlow(k, d)

@@ -20,7 +20,7 @@ import (
 	"weida/broker/wire"
 )
 
-var update = flag.Bool("update", false, "write testdata/v3.hex again: only with a new format version")
+var update = flag.Bool("update", false, "write testdata/v4.hex again: only with a new format version")
 
 var testHeader = Header{ID: "0123456789abcdef", Created: time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC)}
 
@@ -111,7 +111,7 @@ func contents(t *testing.T, file []byte) (lines []string) {
 }
 
 func TestGolden(t *testing.T) {
-	const path = "testdata/v3.hex"
+	const path = "testdata/v4.hex"
 	if *update {
 		var text []byte
 		for b := small(t); len(b) > 0; b = b[min(len(b), 32):] {
@@ -129,8 +129,32 @@ func TestGolden(t *testing.T) {
 		"10 later", `[{"trace" "a,b=\xff"} {"empty" ""}] 1m0s 1h0m0s "" 0`, "11 poison", `[] 0s 0s "max-attempts" 5`,
 		"12 old", `[{"weida-origin-queue" "jobs"}] 0s 0s "" 0`, "age 1s, origin 2",
 	}
-	if d := cmp.Diff(want, contents(t, golden)); d != "" {
-		t.Error(d)
+	// The second file was written by a release, and is never written again.
+	for _, file := range [][]byte{golden, readHex(t, "testdata/v3.hex")} {
+		if d := cmp.Diff(want, contents(t, file)); d != "" {
+			t.Error(d)
+		}
+	}
+}
+
+func TestLargeHeadersAreKept(t *testing.T) {
+	for _, size := range []int{wire.HeaderBytesMax - 4, wire.HeaderBytesMax, 1 << 16, wire.LargeHeaderBytesMax - 6} {
+		p := aged
+		p.Headers = append(wire.Headers{{Key: "k", Value: strings.Repeat("v", size)}}, aged.Headers...)
+		b, err := Verify(bytes.NewReader(written(t, func(w *Writer) {
+			must(t, w.BeginQueue(queueNamed("failed")))
+			must(t, w.Message(1, 4, p, strings.NewReader("body")))
+			must(t, w.EndQueue(Ranges{{1, 2}}))
+		})))
+		must(t, err)
+		if q := b.Queues[0]; q.Messages != 1 || q.LargeHeaders != (size >= wire.HeaderBytesMax) {
+			t.Errorf("%d bytes: the queue is %+v", size, q)
+		}
+		for m, err := range b.Queues[0].All() {
+			if must(t, err); !cmp.Equal(m.Properties, p) || string(m.Bytes) != "body" {
+				t.Errorf("a message with a header of %d bytes has changed", size)
+			}
+		}
 	}
 }
 

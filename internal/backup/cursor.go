@@ -75,7 +75,8 @@ func (c *cursor) next() (record, error) {
 
 // isMessage reports whether a kind of record starts a message in a version of the format.
 func isMessage(kind byte, version uint32) bool {
-	return kind == kindMessage || kind == kindExtended && version >= 2 || kind == kindAged && version >= 3
+	return kind == kindMessage || kind == kindExtended && version >= 2 || kind == kindAged && version >= 3 ||
+		kind == kindLarge && version >= 4
 }
 
 // message decodes the record that starts a message. Bytes is the first piece of the body.

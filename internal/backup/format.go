@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// Version is the version of the format that this package writes. It also reads version 1, which has no Properties, and
-// version 2, which has no Age, Origin, SetBy and Bindings.
-const Version = 3
+// Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
+// version 2, which has no Age, Origin, SetBy and Bindings, and version 3, which has no large headers.
+const Version = 4
 
 const magic = "WEIDABAK"
 
@@ -39,6 +39,7 @@ const (
 	kindMessage  = 'M'
 	kindExtended = 'X' // a message with properties
 	kindAged     = 'Y' // a message with properties that include an age or an origin
+	kindLarge    = 'Z' // as kindAged, with a longer field for the length of large headers
 	kindPiece    = 'P'
 	kindKept     = 'K'
 	kindEnd      = 'E'

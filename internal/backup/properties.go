@@ -52,6 +52,9 @@ func (p *Properties) isZero() bool {
 
 // kind returns the kind of record that can hold the properties.
 func (p *Properties) kind() byte {
+	if wire.HeadersAreLarge(p.Headers.Append(nil)) {
+		return kindLarge
+	}
 	if p.Age != 0 || p.Origin != OriginUnknown {
 		return kindAged
 	}
@@ -68,17 +71,19 @@ func (p *Properties) validate() error {
 
 // append encodes valid properties.
 func (p *Properties) append(b []byte) []byte {
-	if p.kind() == kindAged {
+	kind := p.kind()
+	if kind != kindExtended {
 		b = append(binary.BigEndian.AppendUint64(b, millisecondsOf(p.Age)), byte(p.Origin))
 	}
 	b = binary.BigEndian.AppendUint64(b, millisecondsOf(p.Delay))
 	b = binary.BigEndian.AppendUint64(b, millisecondsOf(p.TTL))
 	b = binary.BigEndian.AppendUint64(b, p.Attempts)
-	b = append(b, byte(slices.Index(deadReasons, p.Dead)), 0, 0)
-	start := len(b)
-	b = p.Headers.Append(b)
-	binary.BigEndian.PutUint16(b[start-2:], uint16(len(b)-start))
-	return b
+	b = append(b, byte(slices.Index(deadReasons, p.Dead)))
+	headers := p.Headers.Append(nil)
+	if kind == kindLarge {
+		return append(binary.BigEndian.AppendUint32(b, uint32(len(headers))), headers...)
+	}
+	return append(binary.BigEndian.AppendUint16(b, uint16(len(headers))), headers...)
 }
 
 // millisecondsOf rounds up, so that no message is due or expires early.
@@ -89,15 +94,22 @@ func millisecondsOf(d time.Duration) uint64 {
 // parseProperties decodes the properties at the start of b, and returns the rest of b. They do not alias b.
 func parseProperties(kind byte, b []byte) (p Properties, rest []byte, err error) {
 	var age uint64
-	if kind == kindAged && len(b) >= agedHead {
+	if kind != kindExtended && len(b) >= agedHead {
 		age, p.Origin, b = binary.BigEndian.Uint64(b), Origin(b[8]), b[agedHead:]
 	}
-	if len(b) < propertiesHead {
+	head := propertiesHead
+	if kind == kindLarge {
+		head += 2
+	}
+	if len(b) < head {
 		return p, nil, errors.New("they end early")
 	}
 	delay, ttl := binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
 	reason, length := int(b[24]), int(binary.BigEndian.Uint16(b[25:]))
-	switch rest = b[propertiesHead:]; {
+	if kind == kindLarge {
+		length = int(min(binary.BigEndian.Uint32(b[25:]), payloadMax))
+	}
+	switch rest = b[head:]; {
 	case max(delay, ttl, age) > uint64(math.MaxInt64/time.Millisecond):
 		return p, nil, errors.New("a time is out of range")
 	case reason >= len(deadReasons) || p.Origin >= originsEnd:

@@ -35,6 +35,9 @@ type Queue struct {
 
 	// Extended reports whether a message has Properties.
 	Extended bool
+	// LargeHeaders reports whether a message has such headers, and Longest is the highest Delay or TTL.
+	LargeHeaders bool
+	Longest      time.Duration
 
 	file  io.ReaderAt
 	first position // of the first message
@@ -49,7 +52,10 @@ func (q *Queue) count(m *Message) {
 		return
 	}
 	q.Extended = true
-	q.Bytes += uint64(len(m.Headers.Append(nil)))
+	headers := m.Headers.Append(nil)
+	q.Bytes += uint64(len(headers))
+	q.LargeHeaders = q.LargeHeaders || wire.HeadersAreLarge(headers)
+	q.Longest = max(q.Longest, m.Delay, m.TTL)
 	q.Oldest = max(q.Oldest, m.Age)
 	if m.Headers.Get(wire.HeaderOriginQueue) != "" {
 		q.Origins[m.Origin]++

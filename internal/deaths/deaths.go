@@ -90,8 +90,20 @@ func Add(list []Death, d Death) []Death {
 	return slices.Insert(list, 0, d)
 }
 
-// With returns a copy of the headers with as many entries of the list as their limits allow.
-func With(h wire.Headers, list []Death) wire.Headers {
+// Fits reports whether headers that were made from others are valid. Unless large is set, they may be large only if the
+// others are, because a cluster below version 8 would refuse them.
+func Fits(from, made wire.Headers, large bool) bool {
+	encoded, invalid := made.Encode()
+	return invalid == nil && (large || !wire.HeadersAreLarge(encoded) || wire.HeadersAreLarge(from.Append(nil)))
+}
+
+// With returns a copy of the headers with as many entries of the list as their limits allow. It makes no headers large.
+func With(h wire.Headers, list []Death) wire.Headers { return with(h, list, false) }
+
+// WithLarge is With for a cluster that takes large headers.
+func WithLarge(h wire.Headers, list []Death) wire.Headers { return with(h, list, true) }
+
+func with(h wire.Headers, list []Death, large bool) wire.Headers {
 	entries := make([]string, min(len(list), entriesMax))
 	for i := range entries {
 		d := &list[i]
@@ -102,8 +114,8 @@ func With(h wire.Headers, list []Death) wire.Headers {
 	}
 	for ; len(entries) > 0; entries = entries[:len(entries)-1] {
 		if value := strings.Join(entries, ","); len(value) <= bytesMax {
-			if with := h.With(Header, value); with.Validate() == nil {
-				return with
+			if made := h.With(Header, value); Fits(h, made, large) {
+				return made
 			}
 		}
 	}

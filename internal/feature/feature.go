@@ -15,3 +15,6 @@ const (
 	// LongTimes lets a time to live, a delay or an expiry exceed one year.
 	LongTimes = 8
 )
+
+// LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.
+const LongTimeMaxMS = 10 * 365 * 24 * 60 * 60 * 1000

@@ -85,7 +85,7 @@ func TestBrowserQueueView(t *testing.T) {
 	p.poll(textOf("#peek") + `.includes("Offset 8")`)
 
 	p.allowFailingRequests()
-	p.fill("#publish-headers", "big: "+strings.Repeat("x", 8000))
+	p.fill("#publish-headers", "big: "+strings.Repeat("x", 280_000))
 	p.press("#publish-send")
 	p.shows("#publish-result", "Refused.", "headers")
 

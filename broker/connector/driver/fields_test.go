@@ -45,7 +45,7 @@ func TestPackRefusesWhatDoesNotFit(t *testing.T) {
 	for _, in := range [][]driver.Field{
 		fields(slices.Repeat([]string{"a"}, wire.HeaderCountMax)...), // weida-names is one more
 		fields(slices.Repeat([]string{"a"}, 500)...),
-		{{Name: "a", Value: make([]byte, wire.HeaderBytesMax)}},
+		{{Name: "a", Value: make([]byte, wire.LargeHeaderBytesMax)}},
 	} {
 		if _, err := driver.Pack(in); err == nil {
 			t.Errorf("%d fields were packed", len(in))

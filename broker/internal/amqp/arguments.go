@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/feature"
 )
 
 // queueRequest is a queue.declare in weida's terms.
@@ -153,7 +154,7 @@ func oneOf(reason string, values ...string) argument {
 
 func milliseconds(least int64, field func(*control.QueueSpec) *control.Duration) argument {
 	set := func(r *queueRequest, v frame.Value) error {
-		n, err := integer(v, least, control.DelayMax.Milliseconds())
+		n, err := integer(v, least, feature.LongTimeMaxMS)
 		*field(&r.spec) = control.Duration(max(time.Duration(n)*time.Millisecond, control.DelayMin))
 		return err
 	}

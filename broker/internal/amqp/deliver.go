@@ -47,12 +47,6 @@ func (ch *channel) sendDelivery(o openDelivery, methodOf func(envelope) frame.Me
 	buffers.properties = ch.conn.appendProperties(buffers.properties[:0], d, died)
 	d.Headers = nil // the delivery may stay open for long
 	m := content{properties: buffers.properties}
-	if size := len(m.properties) + frame.HeaderOverhead; size > ch.conn.frameMax {
-		ch.fail(frame.ChannelError(frame.PreconditionFailed, "the properties of a message in queue '%s' need a frame of "+
-			"%d bytes; connect with a frame-max above %d", ch.conn.localName(d.Queue), size, ch.conn.frameMax))
-		ch.giveBack(o, nil)
-		return false
-	}
 	err := ch.readBody(&m, d, buffers)
 	if err != nil || !ch.enqueue(o, m, e, methodOf) {
 		ch.giveBack(o, err)

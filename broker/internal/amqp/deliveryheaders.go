@@ -35,8 +35,17 @@ func (c *connection) routeOf(exchange, key, queue string) (localExchange, localK
 	return c.localName(exchange), key
 }
 
-// appendProperties appends the encoded properties of a delivery.
+// appendProperties appends the encoded properties of a delivery. They must fit one frame, so it shortens those that do
+// not.
 func (c *connection) appendProperties(dst []byte, d *client.Delivery, list []deaths.Death) []byte {
+	start, limit := len(dst), c.frameMax-frame.HeaderOverhead
+	if dst = c.appendWholeProperties(dst, d, list); len(dst)-start <= limit {
+		return dst
+	}
+	return append(dst[:start], properties.Shorten(dst[start:], limit)...)
+}
+
+func (c *connection) appendWholeProperties(dst []byte, d *client.Delivery, list []deaths.Death) []byte {
 	start := len(dst)
 	dst = properties.Append(dst, d.Headers)
 	if len(list) == 0 && d.Attempt == 1 {

@@ -10,6 +10,7 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // wantHeader is the entry of a message's header table that names the evidence for its confirm.
@@ -55,7 +56,7 @@ func (ch *channel) route(p *publication) (routed *exchange.Message, refused *wir
 			m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderRoutingKey, Value: key})
 		}
 	}
-	if err := checkSize(m.Headers); err != nil {
+	if err := ch.checkVersion(&m); err != nil {
 		return nil, nil, err
 	}
 	if name == "" {
@@ -157,9 +158,9 @@ func timeToLive(p *frame.Properties) (time.Duration, error) {
 		return 0, nil
 	}
 	millis, err := strconv.ParseUint(p.Expiration, 10, 64)
-	if err != nil || millis > wire.DurationMax {
+	if err != nil || millis > feature.LongTimeMaxMS {
 		return 0, frame.ChannelError(frame.PreconditionFailed,
-			"the property expiration is %.40q; it must be a number of milliseconds, from 0 to 365 days", p.Expiration)
+			"the property expiration is %.40q; it must be a number of milliseconds, from 0 to ten years", p.Expiration)
 	}
 	return time.Duration(max(millis, 1)) * time.Millisecond, nil // for weida, 0 means no limit
 }
@@ -182,17 +183,17 @@ func wantOf(headers frame.Table) (wire.Want, error) {
 	return want, nil
 }
 
-// checkSize refuses headers that a queue would not store.
-func checkSize(h wire.Headers) error {
-	const lengthsMax = 4 // of a key and a value
-	size := 0
-	for _, header := range h {
-		size += len(header.Key) + len(header.Value) + lengthsMax
+// checkVersion refuses large properties and a long expiration while a node may run a release without them.
+func (ch *channel) checkVersion(m *client.Message) error {
+	const othersMax = 2 << 10 // the headers beside the properties
+	raw := m.Headers[0].Value
+	large := len(raw) > wire.HeaderBytesMax-othersMax && wire.HeadersAreLarge(m.Headers.Append(nil))
+	switch s := ch.conn.server; {
+	case large && !s.o.AwaitVersion(ch.ctx, feature.LargeHeaders):
+		return mismatch("the properties have %d bytes; together with the exchange and the routing key, the limit is %d "+
+			"below cluster version %d", len(raw), wire.HeaderBytesMax, feature.LargeHeaders)
+	case m.TTL > wire.DurationMax*time.Millisecond && !s.o.AwaitVersion(ch.ctx, feature.LongTimes):
+		return mismatch("the property expiration is above 365 days, which needs cluster version %d", feature.LongTimes)
 	}
-	if size <= wire.HeaderBytesMax || h.Validate() == nil {
-		return nil
-	}
-	return frame.ChannelError(frame.PreconditionFailed,
-		"the properties have %d bytes; together with the exchange and the routing key, the limit is %d",
-		len(h.Get(wire.HeaderAMQPProperties)), wire.HeaderBytesMax)
+	return nil
 }

@@ -58,6 +58,8 @@ type Options struct {
 	Dial func(context.Context, endpoint.Fingerprint) (*client.Client, error)
 	// CheckVersion returns why the cluster cannot serve AMQP yet, or nil. It may wait briefly.
 	CheckVersion func(context.Context) *wire.Error
+	// AwaitVersion reports whether the cluster has reached a version. It may wait briefly.
+	AwaitVersion func(context.Context, uint32) bool
 	// Read calls its argument with the node's registry, which that must not change or keep.
 	Read func(func(*control.State))
 	// Changed returns a channel that is closed at the registry's next change.

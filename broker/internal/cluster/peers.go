@@ -16,6 +16,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
+	"weida/broker/internal/transport"
 	"weida/broker/peer"
 	"weida/raftstore"
 )
@@ -224,7 +225,7 @@ func (p *Peers) Links() *peer.Links { return p.links }
 
 // Accept hands a connection to the links and returns true, unless it is a client's. p may be nil.
 func (p *Peers) Accept(conn *endpoint.Conn) bool {
-	if p == nil || conn.Protocol() == endpoint.ALPNMessaging || conn.Protocol() == endpoint.ALPNChannels {
+	if p == nil || conn.Protocol() == endpoint.ALPNMessaging || transport.HasChannels(conn.Protocol()) {
 		return false
 	}
 	p.links.Accept(conn)

@@ -94,7 +94,13 @@ type messageCopy struct {
 
 func (c messageCopy) queue() *destination { return c.queues[c.index] }
 
-func (c messageCopy) size() int { return len(c.message.Bytes) }
+func (c messageCopy) size() int {
+	size := len(c.message.Bytes)
+	for _, h := range c.message.Headers {
+		size += len(h.Value)
+	}
+	return size
+}
 
 // waitsForReplicas reports whether the copy wants more replicas than its commit needs.
 func (c messageCopy) waitsForReplicas() bool {

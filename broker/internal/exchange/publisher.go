@@ -13,6 +13,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/copies"
+	"weida/internal/feature"
 )
 
 // Publisher routes the messages of one client's stream to one exchange. One goroutine at a time calls its methods.
@@ -143,8 +144,8 @@ func (p *Publisher) check(f *wire.Publish) *wire.Error {
 	case f.Length > wire.RoutedBodyMax:
 		return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf(
 			"It has %d bytes; the limit for an exchange is %d", f.Length, wire.RoutedBodyMax)}
-	case max(f.Delay, f.TTL) > wire.DurationMax:
-		return &wire.Error{Code: wire.OutOfRange, Detail: "A delay or a time to live must be from 0 to 365 days"}
+	case max(f.Delay, f.TTL) > feature.LongTimeMaxMS:
+		return &wire.Error{Code: wire.OutOfRange, Detail: "A delay or a time to live must be from 0 to ten years"}
 	case p.open.Producer != "" && (f.Seq == 0 || f.Low > f.Seq):
 		return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf(
 			"Sequence %d is 0 or below the lowest unresolved sequence, %d", f.Seq, f.Low)}

@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // batchMax limits the messages of a batch, and the settlements of a settle. It is below gateway.Window, so that a whole
@@ -144,7 +145,8 @@ func (b *BatchMessage) decode(to gateway.Destination) (m gateway.Message, no *ht
 	}
 	m.Priority, m.RoutingKey = uint8(b.Priority), b.RoutingKey
 	m.Delay, m.TTL = time.Duration(b.Delay), time.Duration(b.TTL)
-	return m, cmp.Or(checkDuration("delay", m.Delay), checkDuration("ttl", m.TTL), checkExpiry(&m), checkRouting(to, &m))
+	return m, cmp.Or(checkDuration("delay", m.Delay, messageTimeMax), checkDuration("ttl", m.TTL, messageTimeMax),
+		checkExpiry(&m), checkRouting(to, &m))
 }
 
 func decodeBase64(field, text string) ([]byte, *httpapi.Refusal) {
@@ -155,12 +157,16 @@ func decodeBase64(field, text string) ([]byte, *httpapi.Refusal) {
 	return b, nil
 }
 
-func checkDuration(field string, d time.Duration) *httpapi.Refusal {
-	if d < 0 || d > durationMax {
-		return badField(field, "%v is not from 0s to %v", d, durationMax)
+func checkDuration(field string, d, most time.Duration) *httpapi.Refusal {
+	if d < 0 || d > most {
+		return badField(field, "%v is not from 0s to %v", d, most)
 	}
 	return nil
 }
 
-// durationMax bounds a delay, a ttl and an ack timeout.
-const durationMax = wire.DurationMax * time.Millisecond
+const (
+	// durationMax bounds an ack timeout and the delay of a release.
+	durationMax = wire.DurationMax * time.Millisecond
+	// messageTimeMax bounds a message's delay and ttl.
+	messageTimeMax = feature.LongTimeMaxMS * time.Millisecond
+)

@@ -103,8 +103,8 @@ func (x *call) publish() error {
 	}
 	var m gateway.Message
 	var delayErr, ttlErr, headersErr, keyErr error
-	m.Delay, delayErr = x.Duration("delay", durationMax)
-	m.TTL, ttlErr = x.Duration("ttl", durationMax)
+	m.Delay, delayErr = x.Duration("delay", messageTimeMax)
+	m.TTL, ttlErr = x.Duration("ttl", messageTimeMax)
 	m.Headers, headersErr = messageHeaders(x.Header)
 	m.Key, keyErr = idempotencyKey(x.Header)
 	priority, priorityErr := x.Number("priority", 0, 0, wire.PriorityMax)

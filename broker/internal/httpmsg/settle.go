@@ -99,7 +99,7 @@ func (s Settlement) decode() (client.Settlement, *httpapi.Refusal) {
 	case (d.Extend != 0) != (verb == 0):
 		return d, badField("ackTimeout", "extend needs an ackTimeout above 0s, and no other verb takes one")
 	}
-	return d, cmp.Or(checkDuration("delay", d.Delay), checkDuration("ackTimeout", d.Extend))
+	return d, cmp.Or(checkDuration("delay", d.Delay, durationMax), checkDuration("ackTimeout", d.Extend, durationMax))
 }
 
 // A receipt is a format byte, the four numbers of a client.Receipt, and a checksum against accidents. Format 2 has the

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/internal/channel"
+	"weida/broker/internal/transport"
 	"weida/broker/wire"
 )
 
@@ -16,7 +17,7 @@ type channelStream struct{ opened atomic.Bool }
 // serveChannels serves a stream that began with OPEN_CHANNELS. Each channel is served like a stream. When the node
 // stops, the stream ends after its last channel.
 func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *wire.Reader) {
-	if s.conn.Protocol() != endpoint.ALPNChannels || s.channels.opened.Swap(true) {
+	if !transport.HasChannels(s.conn.Protocol()) || s.channels.opened.Swap(true) {
 		s.refuse(stream, &wire.Error{
 			Code: wire.Malformed, Detail: "Only one stream of a " + endpoint.ALPNChannels + " connection carries channels",
 		})

@@ -49,7 +49,8 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 		return buf, nil
 	}
 	f := &wire.Deliver{
-		Offset: m.Offset, Attempt: m.Attempt, Term: m.Ref.Term, Producer: m.Producer, Seq: m.Seq, Headers: headers,
+		Offset: m.Offset, Attempt: m.Attempt, Term: m.Ref.Term, Producer: m.Producer, Seq: m.Seq,
+		Headers: d.session.readable(headers),
 	}
 	if err != nil {
 		var damaged *raftstore.DamagedError

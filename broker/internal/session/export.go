@@ -83,8 +83,9 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport, re
 	}
 	s.auditBackup(&f, f.Queue)
 	e := exporter{
-		queue: q, request: request, whyEnd: s.whyNoWork, piece: make([]byte, wire.InlineMax),
-		out: frameBuffer{to: paced(w, s.server.o.InlineBodies)}, // like a large body, it gives way to small messages
+		queue: q, request: request, whyEnd: s.whyNoWork, readable: s.readable,
+		piece: make([]byte, wire.InlineMax),
+		out:   frameBuffer{to: paced(w, s.server.o.InlineBodies)}, // like a large body, it gives way to small messages
 	}
 	if refused = e.run(ctx, f.From, f.End); refused == nil {
 		e.out.add(&wire.Done{})
@@ -98,13 +99,14 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport, re
 
 // exporter writes messages as EXPORT_DATA frames.
 type exporter struct {
-	queue   *engine.Queue
-	request wire.Type
-	times   describer          // for the current page
-	whyEnd  func() *wire.Error // not nil once the node stops or the permission is lost
-	out     frameBuffer
-	piece   []byte
-	frame   wire.ExportData
+	queue    *engine.Queue
+	request  wire.Type
+	times    describer                   // for the current page
+	readable func(headers []byte) []byte // see session.readable
+	whyEnd   func() *wire.Error          // not nil once the node stops or the permission is lost
+	out      frameBuffer
+	piece    []byte
+	frame    wire.ExportData
 }
 
 func (e *exporter) run(ctx context.Context, from, end uint64) *wire.Error {
@@ -140,7 +142,7 @@ func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
 		if e.request == wire.TypeOpenBackup {
 			info.Backup = e.times.forBackup(m)
 		}
-		if info.Attempt, info.Headers = m.Attempt, headers; informs(&info) {
+		if info.Attempt, info.Headers = m.Attempt, e.readable(headers); informs(&info) {
 			e.out.add(&info)
 		}
 	}

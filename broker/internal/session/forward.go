@@ -410,7 +410,10 @@ func (r *relay) relayResponses(ctx context.Context, out *wire.Reader, f wire.Fra
 		switch f := f.(type) {
 		case *wire.Settled:
 			r.carried = r.carried || f.Code == wire.OK
+		case *wire.MessageInfo:
+			f.Headers = r.readable(f.Headers)
 		case *wire.Deliver:
+			f.Headers = r.readable(f.Headers)
 			if r.carried = r.carried || f.Attempt == 1; !f.Large {
 				break
 			}

@@ -4,6 +4,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // describer makes the MESSAGE_INFO frames for messages that were looked up at about the same time.
@@ -25,14 +26,15 @@ func (d describer) describe(m *queue.Message) wire.MessageInfo {
 		}
 	}
 	return wire.MessageInfo{
-		Offset: m.Offset, Delay: min(delay, wire.DurationMax), TTL: min(ttl, wire.DurationMax), Dead: m.Dead.String(),
+		Offset: m.Offset, Delay: min(delay, feature.LongTimeMaxMS), TTL: min(ttl, feature.LongTimeMaxMS),
+		Dead: m.Dead.String(),
 	}
 }
 
 // forBackup keeps a message's own time to live apart from the policy's, which may change after a restore.
 func (d describer) forBackup(m *queue.Message) *wire.BackupInfo {
 	_, ttl := m.Remaining(d.now)
-	info := &wire.BackupInfo{OwnTTL: min(ttl, wire.DurationMax), UntrustedOrigin: !m.TrustedOrigin}
+	info := &wire.BackupInfo{OwnTTL: min(ttl, feature.LongTimeMaxMS), UntrustedOrigin: !m.TrustedOrigin}
 	if d.ttl > 0 {
 		info.Age = max(d.age(m), 1)
 	}

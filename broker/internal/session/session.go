@@ -93,7 +93,7 @@ func (s *session) refuseStreams(ctx context.Context) {
 // stopping node resets it, because a client takes an error frame there for a violation of the protocol.
 func (s *session) refuseUnread(stream channel.Stream, why *wire.Error) {
 	_, isChannel := stream.(*channel.Channel)
-	if why.Code == wire.Stopping && !isChannel && s.conn.Protocol() == endpoint.ALPNChannels {
+	if why.Code == wire.Stopping && !isChannel && transport.HasChannels(s.conn.Protocol()) {
 		stream.CancelWrite(quic.StreamErrorCode(wire.Stopping))
 		return
 	}

@@ -5,7 +5,10 @@ import (
 	"io"
 	"math"
 
+	"weida/broker/endpoint"
+	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // upgraded reports whether the cluster version allows headers, delays and leases.
@@ -37,9 +40,22 @@ func (s *session) ignoresPriority(m *wire.Publish) bool {
 	return priority > 0 && s.server.o.ClusterVersion() < wire.MaintenanceVersion
 }
 
+// readable returns a message's encoded headers as the client can read them. A released client would end its stream at
+// large ones, so it gets them shortened. A node that forwards shortens them for its own client.
+func (s *session) readable(headers []byte) []byte {
+	if !wire.HeadersAreLarge(headers) || s.conn.Protocol() == endpoint.ALPNLargeHeaders || delegates(s.conn) {
+		return headers
+	}
+	return properties.ShortenHeaders(headers)
+}
+
 // versionFor returns the cluster version that a message needs, or 0 if any will do.
 func versionFor(m *wire.Publish) uint32 {
 	switch {
+	case wire.HeadersAreLarge(m.Headers):
+		return feature.LargeHeaders
+	case max(m.Delay, m.TTL) > wire.DurationMax:
+		return feature.LongTimes
 	case m.Restored != nil || m.Codec != wire.NoCodec || m.Key != "":
 		return wire.MaintenanceVersion
 	case len(m.Headers) > 0 || m.Delay|m.TTL != 0:

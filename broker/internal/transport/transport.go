@@ -59,3 +59,8 @@ type Stream interface {
 	ReceiveStream
 	SetDeadline(time.Time) error
 }
+
+// HasChannels reports whether a connection's protocol has channels.
+func HasChannels(protocol string) bool {
+	return protocol == endpoint.ALPNChannels || protocol == endpoint.ALPNLargeHeaders
+}

@@ -136,7 +136,7 @@ func TestUnfit(t *testing.T) {
 		"two bodies":     {Data: one, Value: "a"},
 		"format":         {Data: one, Format: 0x80013700},
 		"list property":  {Data: one, ApplicationProperties: map[string]value{"a": []value{"b"}}},
-		"large property": {Data: one, ApplicationProperties: map[string]value{"a": strings.Repeat("b", wire.HeaderBytesMax)}},
+		"large property": {Data: one, ApplicationProperties: map[string]value{"a": strings.Repeat("b", wire.LargeHeaderBytesMax)}},
 	} {
 		if got, err := decode(transferred(t, m)); err == nil {
 			t.Errorf("%s is stored as %q", name, got)

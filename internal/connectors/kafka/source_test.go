@@ -195,7 +195,7 @@ func TestSourceWithoutTopicIDNamesDuplicates(t *testing.T) {
 func TestSourceMarksOversizedHeadersUnfit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, nil)
-	must(t, r.bare().ProduceSync(r.ctx, kgo.KeyStringRecord(strings.Repeat("k", 8<<10), "a")).FirstErr())
+	must(t, r.bare().ProduceSync(r.ctx, kgo.KeyStringRecord(strings.Repeat("k", 273<<10), "a")).FirstErr())
 	r.produce(0, "b")
 	if list := r.expect(r.source(nil), "a b"); list[0].Unfit == nil || list[1].Unfit != nil {
 		t.Fatalf("unfit: %v and %v", list[0].Unfit, list[1].Unfit)

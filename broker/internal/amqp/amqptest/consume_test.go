@@ -358,8 +358,13 @@ func TestPropertiesBeyondTheFrameSize(t *testing.T) {
 	conn, err := amqp091.DialConfig(r.url(0), amqp091.Config{FrameSize: 4096})
 	r.Check(err)
 	defer conn.Close()
-	_, _, err = r.channel(conn).Get(q, false)
-	r.wantException(err, amqp091.PreconditionFailed, "frame-max")
+	short := r.take(r.channel(conn), q, false, 0)
+	if long, _ := short.Headers["long"].([]byte); len(long) < 4000 || short.Headers["x-weida-shortened"] == nil {
+		t.Errorf("the header has %d bytes, or is not marked", len(long))
+	}
+	r.Check(short.Reject(true))
 	r.awaitCounts(q, 1, 0)
-	r.take(ch, q, false, 0)
+	if long, _ := r.take(ch, q, true, 0).Headers["long"].([]byte); len(long) != 5000 {
+		t.Errorf("with a larger frame, the header has %d bytes", len(long))
+	}
 }

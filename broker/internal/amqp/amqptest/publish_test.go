@@ -145,11 +145,10 @@ func TestInvalidPublishesAreRefusedWithTheReason(t *testing.T) {
 	for part, m := range map[string]amqp091.Publishing{
 		"logged in as":       {UserId: "other"},
 		"milliseconds":       {Expiration: "-1"},
-		"365 days":           {Expiration: "31536000001"},
+		"ten years":          {Expiration: "315360000001"},
 		"must be a string":   {Headers: amqp091.Table{"x-weida-want": int32(3)}},
 		"names no level":     {Headers: amqp091.Table{"x-weida-want": "stored"}},
 		"BCC":                {Headers: amqp091.Table{"BCC": []any{"other"}}},
-		"the limit is 7168":  {Headers: amqp091.Table{"long": strings.Repeat("x", wire.HeaderBytesMax)}},
 		"the limit over AMQ": {Body: make([]byte, amqp.BodyMax+1)},
 	} {
 		r.publisher(conn).wantException("", queue, m, amqp091.PreconditionFailed, part)

@@ -40,7 +40,7 @@ func TestRestartOfTheNodeDropsNoMessage(t *testing.T) {
 // startRelayed returns three nodes, and the network between them.
 func startRelayed(t *testing.T) (rig, *inprocess.Relayed) {
 	t.Helper()
-	network := inprocess.Relay(inprocess.New(t, 3, func(c *broker.Config) {
+	network := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, func(c *broker.Config) {
 		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
 	}))
 	network.StartAll()

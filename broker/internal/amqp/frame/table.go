@@ -7,8 +7,8 @@ import (
 
 // Limits of the tables in one frame.
 const (
-	MaxNesting = 32   // tables and arrays within each other
-	MaxValues  = 4096 // values in all tables and arrays together
+	MaxNesting = 32     // tables and arrays within each other
+	MaxValues  = 32_768 // values in all tables and arrays together
 )
 
 // Table is a field table. It keeps the order of its fields.
@@ -37,6 +37,38 @@ func (t Table) Without(name string) Table {
 
 // With returns a copy of the table in which the name has the value.
 func (t Table) With(name string, v Value) Table { return append(t.Without(name), Field{name, v}) }
+
+// Normalize gives the integers of the specification's kinds the kinds that every client reads, also within tables and
+// arrays. It changes the table in place, and reports whether it did.
+func (t Table) Normalize() (changed bool) {
+	for i := range t {
+		changed = t[i].Value.normalize() || changed
+	}
+	return changed
+}
+
+func (v *Value) normalize() (changed bool) {
+	switch v.kind {
+	case KindSpecInt16:
+		v.kind, changed = KindInt16, true
+	case KindSpecInt64:
+		v.kind, changed = KindInt64, true
+	case KindTable:
+		changed = v.table.Normalize()
+	default:
+		for i := range v.array {
+			changed = v.array[i].normalize() || changed
+		}
+	}
+	return changed
+}
+
+// Size returns the bytes of a value's encoding.
+func (v Value) Size() int {
+	var c codec
+	c.writeValue(&v)
+	return len(c.buf)
+}
 
 // fixedSizes has the size in bytes of each kind whose values have one size.
 var fixedSizes = [256]uint8{

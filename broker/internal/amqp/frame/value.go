@@ -55,6 +55,17 @@ func Int(n int64) Value { return Value{kind: KindInt64, bits: uint64(n)} }
 // Int32 returns an integer of 32 bits.
 func Int32(n int32) Value { return Value{kind: KindInt32, bits: uint64(uint32(n))} }
 
+// Float returns a floating-point number of 64 bits.
+func Float(f float64) Value { return Value{kind: KindFloat64, bits: math.Float64bits(f)} }
+
+// WithText returns a string, or a byte array if v is one.
+func (v Value) WithText(s string) Value {
+	if v.kind == KindBytes {
+		return Value{kind: KindBytes, text: s}
+	}
+	return String(s)
+}
+
 // String returns a long string.
 func String(s string) Value { return Value{kind: KindString, text: s} }
 

@@ -30,19 +30,20 @@ const (
 type textProperty struct {
 	header string
 	value  *string
+	flag   frame.Flags
 }
 
 func textProperties(p *frame.Properties) []textProperty {
 	return []textProperty{
-		{driver.HeaderContentType, &p.ContentType},
-		{driver.HeaderContentEncoding, &p.ContentEncoding},
-		{driver.HeaderMessageID, &p.MessageID},
-		{driver.HeaderCorrelationID, &p.CorrelationID},
-		{"reply-to", &p.ReplyTo},
-		{"amqp-type", &p.Type},
-		{"amqp-app-id", &p.AppID},
-		{"amqp-expiration", &p.Expiration},
-		{"amqp-user-id", &p.UserID},
+		{driver.HeaderContentType, &p.ContentType, frame.HasContentType},
+		{driver.HeaderContentEncoding, &p.ContentEncoding, frame.HasContentEncoding},
+		{driver.HeaderMessageID, &p.MessageID, frame.HasMessageID},
+		{driver.HeaderCorrelationID, &p.CorrelationID, frame.HasCorrelationID},
+		{"reply-to", &p.ReplyTo, frame.HasReplyTo},
+		{"amqp-type", &p.Type, frame.HasType},
+		{"amqp-app-id", &p.AppID, frame.HasAppID},
+		{"amqp-expiration", &p.Expiration, frame.HasExpiration},
+		{"amqp-user-id", &p.UserID, frame.HasUserID},
 	}
 }
 
@@ -59,15 +60,22 @@ func Headers(raw []byte, p *frame.Properties) wire.Headers {
 }
 
 // Append appends the encoded properties of a message with these headers. Stored properties are appended unchanged,
-// unless a producer has added headers to them. The headers that weida sets itself are left out.
+// unless a later producer has edited their text form or added headers, or they have a kind of integer that some clients
+// cannot read. The headers that weida sets itself are left out.
 func Append(dst []byte, h wire.Headers) []byte {
 	start := len(dst)
 	dst = append(dst, h.Get(wire.HeaderAMQPProperties)...)
 	p, stored := parse(dst[start:])
-	added := func(header wire.Header) bool {
-		return !isOwn(header.Key) && (header.Key != driver.HeaderContentType || p.ContentType == "")
+	mayEdit := func(header wire.Header) bool {
+		switch header.Key {
+		case driver.HeaderContentType:
+			return header.Value != p.ContentType
+		case wire.HeaderPriority:
+			return h.Priority() != min(p.Priority, wire.PriorityMax)
+		}
+		return !isOwn(header.Key) || header.Key == wire.HeaderAMQPExpanded
 	}
-	if stored && !slices.ContainsFunc(h, added) {
+	if normalized := p.Headers.Normalize(); stored && !normalized && !slices.ContainsFunc(h, mayEdit) {
 		return dst
 	}
 	if !stored {
@@ -89,23 +97,23 @@ func parse(raw []byte) (p frame.Properties, ok bool) {
 // isOwn reports whether a header has a meaning for weida, and so is no entry of a header table.
 func isOwn(key string) bool {
 	switch key {
-	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority, deaths.Header:
+	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority, deaths.Header,
+		wire.HeaderAMQPExpanded:
 		return true
 	}
 	return wire.IsDeadLetterHeader(key)
 }
 
-// merge adds the headers to p, except those that repeat what p has.
+// merge applies the edits in the headers to p, and adds the headers that p does not have.
 func merge(p *frame.Properties, h wire.Headers) {
-	repeats := textForm(p)
-	for _, f := range driver.Unpack(h) {
-		named := func(other driver.Field) bool { return other.Name == f.Name }
-		if !isOwn(f.Name) && !slices.ContainsFunc(repeats, named) && !setProperty(p, f) {
+	stored := min(p.Priority, wire.PriorityMax)
+	for _, f := range applyEdits(p, h) {
+		if !setProperty(p, f) {
 			p.Headers = addEntry(p.Headers, f)
 		}
 	}
-	if p.Priority == 0 {
-		p.Priority = h.Priority()
+	if priority := h.Priority(); priority != 0 && (p.Priority == 0 || stored != 0 && priority != stored) {
+		p.Priority = priority
 	}
 	// Other brokers carry these as headers with capitals. Such a header stays, and also sets the property.
 	for _, name := range []string{driver.HeaderContentType, driver.HeaderContentEncoding} {

@@ -114,6 +114,7 @@ func TestExpandGivesTheTextForm(t *testing.T) {
 		"content-type": "application/json", "weida-priority": "31", "correlation-id": "c1", "reply-to": "replies",
 		"amqp-timestamp": "2023-11-14T22:13:20Z", "amqp-priority": "200", "task": "add", "retries": "-2", "eta": "",
 		"timelimit": `[null,9223372036854775807,"\""]`, "stamps": `{"ok":true}`, "weida-names": "task=Task",
+		wire.HeaderAMQPExpanded: "1",
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, want %q", got, want)

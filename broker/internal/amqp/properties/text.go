@@ -14,12 +14,16 @@ import (
 )
 
 // Expand returns the headers followed by the text form of their stored properties, as far as wire.HeaderCountMax
-// allows. It returns h itself if there is nothing to add.
+// allows. If all of it fits, wire.HeaderAMQPExpanded follows. It returns h itself if there is nothing to add.
 func Expand(h wire.Headers) wire.Headers {
 	p, stored := parse([]byte(h.Get(wire.HeaderAMQPProperties)))
 	if !stored {
 		return h
 	}
+	p.Headers.Normalize()
+	applyEdits(&p, h)
+	h = slices.Clone(h)
+	h[slices.IndexFunc(h, isStoredProperties)].Value = string(p.Append(nil))
 	given := driver.Unpack(h)
 	fields := slices.Clip(given)
 	for _, f := range textForm(&p) {
@@ -28,12 +32,19 @@ func Expand(h wire.Headers) wire.Headers {
 			fields = append(fields, f)
 		}
 	}
+	if len(fields) > len(given) && h.Get(wire.HeaderAMQPExpanded) == "" {
+		fields = append(fields, driver.Field{Name: wire.HeaderAMQPExpanded, Value: []byte("1")})
+	}
 	for ; len(fields) > len(given); fields = fields[:len(fields)-1] {
 		if expanded, ok := pack(fields); ok {
 			return expanded
 		}
 	}
 	return h
+}
+
+func isStoredProperties(h wire.Header) bool {
+	return strings.EqualFold(h.Key, wire.HeaderAMQPProperties)
 }
 
 // pack is driver.Pack without a limit on the size of the values. The text form is never stored, and repeats the stored

@@ -12,12 +12,16 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
 	archive "weida/internal/backup"
+	"weida/internal/feature"
 )
 
 // This file decides how a message of a backup is published. The plan and the load both use it, so they agree.
 
-// delayMax is the longest delay or time to live of a message.
-const delayMax = wire.DurationMax * time.Millisecond
+// The longest delay or time to live of a message, below feature.LongTimes and from then on.
+const (
+	delayMax     = wire.DurationMax * time.Millisecond
+	longDelayMax = feature.LongTimeMaxMS * time.Millisecond
+)
 
 // restoreTarget is what decides that for one queue.
 type restoreTarget struct {
@@ -25,11 +29,13 @@ type restoreTarget struct {
 	ttl       time.Duration // the queue's
 	keepsDead bool          // otherwise a dead message is restored as ready
 	exact     bool          // the cluster takes wire.Restored
+	longTimes bool          // the cluster has reached feature.LongTimes
 }
 
 func (r *restoreRun) targetOf(s *restoreStep) restoreTarget {
 	policy := policyOf(s.spec())
 	t := restoreTarget{queue: s.queue.Name, ttl: time.Duration(policy.TTL), exact: r.version >= control.MaintenanceVersion}
+	t.longTimes = r.version >= feature.LongTimes
 	// Dead messages also wait in a queue that has lost its dead-letter queue. A queue that an operator has created without
 	// one gets them as ready.
 	t.keepsDead = policy.KeepsDeadLetters() || t.exact && !policyOf(s.queue.Spec).KeepsDeadLetters()
@@ -38,8 +44,12 @@ func (r *restoreRun) targetOf(s *restoreStep) restoreTarget {
 
 // message returns a message without its body.
 func (t *restoreTarget) message(p *archive.Properties) client.Message {
-	m := client.Message{Headers: p.Headers, Delay: min(p.Delay, delayMax), TTL: min(p.TTL, delayMax)}
-	if p.TTL > delayMax+time.Second {
+	most := delayMax
+	if t.longTimes {
+		most = longDelayMax
+	}
+	m := client.Message{Headers: p.Headers, Delay: min(p.Delay, most), TTL: min(p.TTL, most)}
+	if p.TTL > most+time.Second {
 		m.TTL = 0 // only a queue's ttl is this long, and the queue applies it again
 	}
 	restored := wire.Restored{Age: uint64(p.Age.Milliseconds()), UntrustedOrigin: p.Origin == archive.OriginUntrusted}
@@ -95,6 +105,13 @@ func (p *restorePlanner) checkProperties(s *restoreStep) error {
 	if q.Extended && p.version < control.DeliveryVersion {
 		return fmt.Errorf("its messages have headers, delays or times to live, which need cluster version %d; upgrade "+
 			"all nodes", control.DeliveryVersion)
+	}
+	if q.LargeHeaders && p.version < feature.LargeHeaders {
+		return fmt.Errorf("its messages have large headers, which need cluster version %d; upgrade all nodes",
+			feature.LargeHeaders)
+	}
+	if q.Longest > delayMax+time.Second && !target.longTimes {
+		s.note("at cluster version %d, a delay ends after 365 days, and a longer ttl of a message is dropped", p.version)
 	}
 	if q.Dead > 0 && !target.keepsDead {
 		s.note("it has no dead-letter queue, so what was dead is ready: %s", wording.Amount(q.Dead, "message"))

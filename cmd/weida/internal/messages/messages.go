@@ -14,6 +14,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/feature"
 )
 
 // CheckNames rejects a queue name or id that does not fit in a frame. what names the kind of id.
@@ -27,13 +28,18 @@ func CheckNames(queue, what, id string) error {
 	return nil
 }
 
-// delayMax is the longest delay or time to live of a message.
-const delayMax = wire.DurationMax * time.Millisecond
+const (
+	// messageTimeMax is the longest delay or time to live of a message.
+	messageTimeMax = feature.LongTimeMaxMS * time.Millisecond
+	// releaseDelayMax is the longest delay of a release.
+	releaseDelayMax = wire.DurationMax * time.Millisecond
+)
 
 // checkDuration refuses a delay or a time to live that no message can have. unchanged ends the error.
-func checkDuration(flag string, d time.Duration, unchanged string) error {
-	if d < 0 || d > delayMax {
-		return fmt.Errorf("--%s %v: must be between 0s and 8760h (365 days); %s", flag, d, unchanged)
+func checkDuration(flag string, d, most time.Duration, unchanged string) error {
+	if d < 0 || d > most {
+		return fmt.Errorf("--%s %v: must be between 0s and %.0fh (%.0f days); %s", flag, d, most.Hours(), most.Hours()/24,
+			unchanged)
 	}
 	return nil
 }

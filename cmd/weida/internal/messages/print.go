@@ -84,7 +84,8 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 			parts = append(parts, "expires in "+remaining(s.TTL))
 		}
 	}
-	if headers := client.ExpandHeaders(d.Headers).With(wire.HeaderAMQPProperties, ""); len(headers) > 0 {
+	headers := client.ExpandHeaders(d.Headers).With(wire.HeaderAMQPProperties, "").With(wire.HeaderAMQPExpanded, "")
+	if len(headers) > 0 {
 		words := make([]string, len(headers))
 		for i, h := range headers {
 			words[i] = h.Key + "=" + wording.Word(h.Value)

@@ -78,7 +78,8 @@ func (f *PubOptions) checkTimes() error {
 		return fmt.Errorf("--ttl %v counts from the publish, so the message would expire during --delay %v; %s", f.TTL,
 			f.Delay, unsent)
 	}
-	return errors.Join(checkDuration("delay", f.Delay, unsent), checkDuration("ttl", f.TTL, unsent))
+	return errors.Join(checkDuration("delay", f.Delay, messageTimeMax, unsent),
+		checkDuration("ttl", f.TTL, messageTimeMax, unsent))
 }
 
 // checkRouting checks the priority, and the options that concern exchanges.

@@ -59,7 +59,7 @@ func Consume(ctx context.Context, cluster remote.Cluster, name string, f SubOpti
 	if !ok {
 		return fmt.Errorf("--settle %q: the verbs are accept, release, reject and none", f.Settle)
 	}
-	if err := checkDuration("delay", f.Delay, "nothing was consumed"); err != nil {
+	if err := checkDuration("delay", f.Delay, releaseDelayMax, "nothing was consumed"); err != nil {
 		return err
 	}
 	if f.Delay > 0 {
