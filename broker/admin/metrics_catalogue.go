@@ -150,6 +150,13 @@ var sumFamilies = []metric{
 	gauge("weida_https_certificate_refused",
 		"1 if the files of the https port are unusable, so that an earlier chain is served, otherwise 0."),
 
+	gauge("weida_memory_budget_bytes", "Memory budget of the node."),
+	gauge("weida_memory_pool_limit_bytes", "Part of the budget for incoming or for outgoing messages of clients.", "pool"),
+	gauge("weida_memory_pool_used_bytes", "Bytes of such messages that the node holds.", "pool"),
+	gauge("weida_memory_pool_full", "1 if the pool has slowed a client down within the last 5 s, otherwise 0.", "pool"),
+	gauge("weida_memory_pool_waiting", "Connections, consumers, streams and requests that wait for memory.", "pool"),
+	counter("weida_memory_pool_waits_total", "Such waits since the node started.", "pool"),
+
 	gauge("weida_amqp_connections_open", "Open connections to the AMQP listener."),
 	gauge("weida_amqp_channels_open", "Channels of those connections."),
 	gauge("weida_amqp_consumers", "Consumers on those channels."),

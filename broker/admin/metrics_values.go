@@ -44,6 +44,7 @@ func emitCounters(e emit, c Counters) {
 	e.put("weida_https_certificate_not_after_timestamp_seconds", float64(c.Certificate.NotAfter))
 	e.put("weida_https_certificate_not_before_timestamp_seconds", float64(c.Certificate.NotBefore))
 	e.flag("weida_https_certificate_refused", c.Certificate.Refused)
+	emitMemory(e, c.Memory)
 	emitAMQP(e, c.AMQP)
 	e.put("weida_kafka_connections_open", float64(c.Kafka.Connections))
 	e.count("weida_kafka_connections_total", c.Kafka.ConnectionsTotal)
@@ -243,6 +244,17 @@ func emitDelivery(e emit, name string, l Live) {
 	e.count("weida_queue_messages_out_total", l.Expired, name, "expired")
 	e.count("weida_queue_messages_out_total", l.Exhausted, name, "exhausted")
 	e.count("weida_queue_ack_timeouts_total", l.TimedOut, name)
+}
+
+func emitMemory(e emit, m status.Memory) {
+	e.put("weida_memory_budget_bytes", float64(m.Budget))
+	for name, p := range map[string]status.MemoryPool{"incoming": m.Incoming, "outgoing": m.Outgoing} {
+		e.put("weida_memory_pool_limit_bytes", float64(p.Limit), name)
+		e.put("weida_memory_pool_used_bytes", float64(p.Used), name)
+		e.flag("weida_memory_pool_full", p.Full, name)
+		e.put("weida_memory_pool_waiting", float64(p.Waiting), name)
+		e.count("weida_memory_pool_waits_total", p.Waits, name)
+	}
 }
 
 func emitAMQP(e emit, c status.AMQPCounters) {

@@ -15,15 +15,12 @@ const (
 	// ConnectionUnansweredBytesMax limits the messages of one connection that wait for their outcome. A connection that
 	// reaches it, or its share of the node's memory, is not read until there is space.
 	ConnectionUnansweredBytesMax = 16 << 20
-	// ReturnBytesMax limits the large bodies of returns that are not written yet.
-	ReturnBytesMax = 128 << 20
 	// blockedAfter is how long a connection waits for memory before its client is told.
 	blockedAfter = time.Second
 )
 
 // serverPublishing is the state that all publishers of a node share.
 type serverPublishing struct {
-	returning  atomic.Int64 // see ReturnBytesMax
 	refusalLog logPace
 }
 

@@ -118,28 +118,13 @@ func (l *logPace) due() bool {
 	return (last == nil || time.Since(*last) >= refusalLogInterval) && l.last.CompareAndSwap(last, new(time.Now()))
 }
 
-// sendBack returns an unroutable message to its publisher. The node counts a large body until it is written, but never
-// waits for that, because the client may not read.
+// sendBack returns an unroutable message to its publisher. It does not block.
 func (p *publication) sendBack() {
-	conn := p.ch.conn
-	m := content{
+	p.ch.sendReturn(content{
 		method: &frame.BasicReturn{
 			ReplyCode: frame.NoRoute, ReplyText: frame.NoRoute.String(), Exchange: p.method.Exchange,
 			RoutingKey: p.method.RoutingKey,
 		},
 		properties: p.properties, body: p.body,
-	}
-	size := int64(len(p.body))
-	if size <= copiedBodyMax {
-		p.ch.sendContent(m)
-		return
-	}
-	m.written = func(error) { conn.server.returning.Add(-size) }
-	if conn.server.returning.Add(size) > ReturnBytesMax {
-		conn.fail(frame.ConnectionError(frame.ResourceError,
-			"a message is unroutable, and the node holds too many returns that their clients have not read"))
-	}
-	if !p.ch.sendContent(m) {
-		m.written(nil)
-	}
+	})
 }
