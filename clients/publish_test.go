@@ -101,6 +101,29 @@ func (s *scene) evidenceAndRefusals() {
 	s.expect(c.Publish(s.queue, text("fifth"), patient), "Refused", "E1011")
 }
 
+// The node judges a delay of years, and headers that are too large for the header of a request.
+func (s *scene) longTimesAndLargeHeaders() {
+	const day = 24 * 3600_000
+	s.begin(control.QueueSpec{})
+	c, p := s.through(func(x *exchange) {
+		if x.request.Method == http.MethodPost {
+			x.refuse(http.StatusBadRequest, "E1019")
+		} else {
+			x.pass()
+		}
+	})
+	s.expect(c.Publish(s.queue, driver.Message{Text: "x", TTLMS: 3651 * day}, patient), "Argument", "3650 days")
+	for _, m := range []driver.Message{
+		{Text: "x", DelayMS: 3649 * day, TTLMS: 3650 * day},
+		{Bytes: make([]byte, 2<<20), Headers: map[string]string{"stack": strings.Repeat("x", 100_000)}},
+	} {
+		s.expect(c.Publish(s.queue, m, patient), "Refused", "The test refuses")
+	}
+	if p.count("batch") != 2 {
+		s.t.Errorf("%d of the 2 messages were sent in a batch", p.count("batch"))
+	}
+}
+
 func (s *scene) badArguments() {
 	for target, says := range map[string]string{
 		s.t.TempDir():                       "https.json",

@@ -14,6 +14,9 @@ const BATCH_MESSAGES = 1000;
 const BATCH_BYTES = 4 << 20; // with Base64, a batch stays below a node's limit of 8 MiB
 // A larger body is sent as the body of a request of its own. A smaller one goes in a batch, which takes any header.
 const INLINE_BYTES = 1 << 20;
+// A node limits the header of a request, so a message with more bytes of headers goes in a batch too.
+const REQUEST_HEADER_BYTES = 8 << 10;
+const MESSAGE_DAYS_MAX = 3650; // of a delay and a time to live
 const PRIORITY_MAX = 31;
 const ROUTING_KEY_MAX = 255;
 const PLAIN_HEADER = /^[\w.-]+:([!-~\x80-\xff]([ -~\x80-\xff]*[!-~\x80-\xff])?)?$/;
@@ -92,10 +95,12 @@ class Outgoing {
       this.size += name.length + value.length + 8;
       this.large &&= PLAIN_HEADER.test(`${name}:${value.toString("latin1")}`);
     }
+    const headerBytes = [...this.headers].reduce((sum, [name, value]) => sum + name.length + value.length + 8, 0);
+    this.large &&= headerBytes <= REQUEST_HEADER_BYTES;
     /** @type {Json} The fields of a batch that are also parameters. Older nodes refuse the last two. */
     this.options = {};
-    if (delayMs !== undefined) this.options.delay = formatDuration(milliseconds("delayMs", delayMs));
-    if (ttlMs !== undefined) this.options.ttl = formatDuration(milliseconds("ttlMs", ttlMs));
+    if (delayMs !== undefined) this.options.delay = formatDuration(milliseconds("delayMs", delayMs, MESSAGE_DAYS_MAX));
+    if (ttlMs !== undefined) this.options.ttl = formatDuration(milliseconds("ttlMs", ttlMs, MESSAGE_DAYS_MAX));
     if (priority) this.options.priority = priority;
     if (routingKey) this.options.routingKey = routingKey;
   }

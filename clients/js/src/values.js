@@ -1,6 +1,6 @@
 // Checks of arguments, and the durations of the HTTP API.
 
-const YEAR_MS = 365 * 24 * 3600 * 1000;
+const DAY_MS = 24 * 3600 * 1000;
 /** @type {Record<string, number>} */
 const UNITS = { h: 3600_000, m: 60_000, s: 1000, ms: 1, µs: 1e-3, ns: 1e-6 };
 
@@ -9,9 +9,9 @@ const UNITS = { h: 3600_000, m: 60_000, s: 1000, ms: 1, µs: 1e-3, ns: 1e-6 };
  * @param {string} name
  * @param {number} value
  */
-export function milliseconds(name, value) {
-  if (typeof value !== "number" || !(value >= 0 && value <= YEAR_MS)) {
-    throw new RangeError(`${name} must be a number of milliseconds, from 0 to 365 days, not ${value}`);
+export function milliseconds(name, value, maxDays = 365) {
+  if (typeof value !== "number" || !(value >= 0 && value <= maxDays * DAY_MS)) {
+    throw new RangeError(`${name} must be a number of milliseconds, from 0 to ${maxDays} days, not ${value}`);
   }
   return value;
 }

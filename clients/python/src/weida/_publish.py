@@ -22,6 +22,9 @@ BATCH_MESSAGES = 1000
 BATCH_BYTES = 4 << 20  # with Base64, a batch stays below a node's limit of 8 MiB
 # A larger body is sent as the body of a request of its own. A smaller one goes in a batch, which takes any header.
 INLINE_BYTES = 1 << 20
+# A node limits the header of a request, so a message with more bytes of headers goes in a batch too.
+REQUEST_HEADER_BYTES = 8 << 10
+MESSAGE_DAYS_MAX = 3650  # of a delay and a time to live
 PRIORITY_MAX = 31
 ROUTING_KEY_MAX = 255
 _PLAIN_HEADER = re.compile(rb"[\w.-]+:([!-~\x80-\xff]([ -~\x80-\xff]*[!-~\x80-\xff])?)?")
@@ -53,16 +56,22 @@ class Outgoing:
         else:
             raise TypeError(f"a body is bytes, a str, a dict or a list, not {type(message.body).__name__}")
         times = {"delay": message.delay, "ttl": message.ttl}
-        self.times = {name: format_duration(seconds(name, value)) for name, value in times.items() if value is not None}
+        self.times = {
+            name: format_duration(seconds(name, value, MESSAGE_DAYS_MAX))
+            for name, value in times.items()
+            if value is not None
+        }
         self.priority, self.routing_key = message.priority, message.routing_key
         if not (isinstance(self.priority, int) and 0 <= self.priority <= PRIORITY_MAX):
             raise ValueError(f"a priority is an int from 0 to {PRIORITY_MAX}, not {self.priority!r}")
         if not isinstance(self.routing_key, str) or len(self.routing_key.encode()) > ROUTING_KEY_MAX:
             raise ValueError(f"a routing key is a str of at most {ROUTING_KEY_MAX} bytes in UTF-8")
-        self.size = len(self.body) + sum(len(name) + len(value) + 8 for name, value in self.headers.items()) + 512
-        self.size += len(json.dumps(self.routing_key))
-        self.large = len(self.body) > INLINE_BYTES and all(
-            _PLAIN_HEADER.fullmatch(name.encode() + b":" + value) for name, value in self.headers.items()
+        header_bytes = sum(len(name) + len(value) + 8 for name, value in self.headers.items())
+        self.size = len(self.body) + header_bytes + 512 + len(json.dumps(self.routing_key))
+        self.large = (
+            len(self.body) > INLINE_BYTES
+            and header_bytes <= REQUEST_HEADER_BYTES
+            and all(_PLAIN_HEADER.fullmatch(name.encode() + b":" + value) for name, value in self.headers.items())
         )
         self.uncertain_since = math.inf  # the start of the first attempt that may have stored the message
         self.copies = Copies()

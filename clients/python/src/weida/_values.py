@@ -99,17 +99,17 @@ class Job:
         return json.loads(self.body)
 
 
-_YEAR = 365 * 24 * 3600
+_DAY = 24 * 3600
 _UNITS = {"h": 3600, "m": 60, "s": 1, "ms": 1e-3, "µs": 1e-6, "ns": 1e-9}
 
 
-def seconds(name: str, duration: Duration) -> float:
+def seconds(name: str, duration: Duration, max_days: int = 365) -> float:
     """Checks an argument against the range that a node takes."""
     value = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if not isinstance(value, int | float):
         raise TypeError(f"{name} is a number of seconds or a timedelta, not {type(value).__name__}")
-    if not 0 <= value <= _YEAR:
-        raise ValueError(f"{name} must be from 0 seconds to 365 days, not {duration!r}")
+    if not 0 <= value <= max_days * _DAY:
+        raise ValueError(f"{name} must be from 0 seconds to {max_days} days, not {duration!r}")
     return value
 
 
