@@ -59,6 +59,7 @@ type budgetResult struct {
 	Seconds float64     `json:"seconds"`        // until the last answer
 	Loads   []loadCount `json:"loads"`
 	Lost    int64       `json:"lost"`
+	Closed uint64 `json:"closed"` // AMQP connections that the first node has closed
 	Noticed bool        `json:"noticed"` // status has said that a node is at its budget
 
 	// The small producer's times from a publish to its delivery, and the longest admin call.
@@ -184,6 +185,11 @@ func (o *budgetBench) runLoads(ctx context.Context, result *budgetResult, n *clu
 	end()
 	result.Seconds = time.Since(began).Seconds()
 	err = errors.Join(err, watchers.Wait())
+	if s, failure := n.admins[0].Status(ctx); failure != nil {
+		err = errors.Join(err, failure)
+	} else {
+		result.Closed = s.Counters.AMQP.Failed
+	}
 	for _, s := range stalled {
 		if s != nil {
 			s.Abort()
@@ -237,6 +243,7 @@ func (r *report) budgetLines(w io.Writer) {
 	fmt.Fprintf(w, "  peak RSS %s; %d confirmed messages lost; status named the budget: %t, and took at most %.0f ms\n",
 		mib(b.PeakRSS), b.Lost, b.Noticed, b.StatusMax)
 	fmt.Fprintf(w, "  small producer to its consumer: median %.0f ms, at most %.0f ms\n", b.ProbeMedian, b.ProbeMax)
+	fmt.Fprintf(w, "  the node closed %d AMQP connections\n", b.Closed)
 	for _, l := range b.Loads {
 		fmt.Fprintf(w, "  %-15s %7d confirmed, %7d read, %d failed %s\n", l.Name, l.Confirmed, l.Read, l.Failed, l.Failure)
 	}
