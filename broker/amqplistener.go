@@ -37,6 +37,10 @@ type AMQPListener struct {
 	TemporaryQueuesPerSecond int
 	// StopWait is how long a stopping node waits for the acks of open deliveries. 0 is 30 s, which is also the limit.
 	StopWait time.Duration
+	// DeliveryCount says which of the queues that declares create put x-delivery-count into redeliveries: "always", or
+	// "quorum" for those with that type or a delivery limit. The default is "quorum", unless the cluster has been upgraded
+	// from version 7.
+	DeliveryCount string
 }
 
 // check returns the first mistake. certificate says whether the node has one.
@@ -55,6 +59,8 @@ func (a AMQPListener) check(certificate bool) (err error) {
 		err = fmt.Errorf("amqp.listen: %.80q is not of the form HOST:PORT, such as 127.0.0.1:5672", a.Listen)
 	case a.Declare != "" && a.Declare != "check" && a.Declare != "admin":
 		err = fmt.Errorf("amqp.declare: %.80q is neither check nor admin", a.Declare)
+	case a.DeliveryCount != "" && a.DeliveryCount != "always" && a.DeliveryCount != "quorum":
+		err = fmt.Errorf("amqp.deliveryCount: %.80q is neither always nor quorum", a.DeliveryCount)
 	case a.TemporaryQueues < 0 || a.TemporaryQueues > control.QueuesMax:
 		err = fmt.Errorf("amqp.temporaryQueues: %d is not from 1 to %d", a.TemporaryQueues, control.QueuesMax)
 	case a.TemporaryQueuesPerSecond < 0 || a.TemporaryQueuesPerSecond > control.QueuesMax:
@@ -113,7 +119,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		Declare: amqp.DeclareOptions{
 			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), Exclusive: n.cluster.Exclusive,
 			Count: n.view.countQueue, Owner: n.view.ownerState, TemporaryQueues: a.TemporaryQueues,
-			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond,
+			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount,
 		},
 	}
 	if n.https.source != nil {

@@ -32,8 +32,8 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Queue != nil {
 		v := s.ClusterVersion()
 		err := cmp.Or(m.checkPolicyVersion(v), m.checkWrittenVersion(v), m.checkCompressionVersion(v),
-			m.checkDeduplicationVersion(v), m.checkLifetimeVersion(v), m.checkTimesVersion(v), s.admitExclusive(m, o.queue),
-			s.admitDeadLetters(m.Name, m.Queue))
+			m.checkDeduplicationVersion(v), m.checkLifetimeVersion(v), m.checkTimesVersion(v),
+			m.checkDeliveryCountVersion(v), s.admitExclusive(m, o.queue), s.admitDeadLetters(m.Name, m.Queue))
 		if err != nil {
 			return o.result(false, err)
 		}

@@ -137,7 +137,7 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		m.checkWrittenVersion(clusterVersion), m.checkCompressionVersion(clusterVersion),
 		m.checkRoleVersion(clusterVersion), m.checkDeduplicationVersion(clusterVersion),
 		m.checkExchangeVersion(clusterVersion), m.checkLifetimeVersion(clusterVersion),
-		m.checkTimesVersion(clusterVersion))
+		m.checkTimesVersion(clusterVersion), m.checkDeliveryCountVersion(clusterVersion))
 	if err != nil {
 		return err
 	}

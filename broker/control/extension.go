@@ -38,6 +38,7 @@ var (
 			tag: 29, name: "the dead-letter exchange",
 			write: writeMutationDeadLetterExchange, read: readMutationDeadLetterExchange,
 		},
+		{tag: 31, name: "the omitted delivery count", write: writeMutationOmitCount, read: readMutationOmitCount},
 		{tag: 32, name: "the virtual host", write: writeMutationVirtualHost, read: readMutationVirtualHost},
 	}
 	snapshotFields = []extensionField[State]{
@@ -52,7 +53,9 @@ var (
 		{tag: 27, name: "a source's exchange", write: writeConnectorExchanges, read: readConnectorExchange, list: true},
 		{tag: 28, name: "a lifetime", write: writeLifetimes, read: readLifetime, list: true},
 		{tag: 30, name: "the other setters", write: writeOtherSetters, read: readOtherSetters, list: true},
+		{tag: 31, name: "an omitted delivery count", write: writeOmitCounts, read: readOmitCount, list: true},
 		{tag: 32, name: "a virtual host", write: writeVirtualHosts, read: readVirtualHost, list: true},
+		{tag: 40, name: "the upgrade from version 7", write: writeFromVersion7, read: readFromVersion7},
 	}
 )
 

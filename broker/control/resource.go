@@ -70,6 +70,9 @@ type QueueSpec struct {
 	// VirtualHost is the AMQP virtual host in which the queue was declared; "/" is the default one. Where a dead letter's
 	// routing key is the queue's name, it leaves out the host. It needs cluster version 8.
 	VirtualHost string `json:"virtualHost,omitzero"`
+	// OmitDeliveryCount leaves the header x-delivery-count out of redeliveries over AMQP, as RabbitMQ's classic queues
+	// do. It needs cluster version 8.
+	OmitDeliveryCount bool `json:"omitDeliveryCount,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

@@ -21,6 +21,7 @@ const (
 type State struct {
 	version        uint64 // index of the last entry applied
 	clusterVersion uint32 // of the highest Raise; 0 before the first
+	fromVersion7   bool   // see deliverycount.go
 	queues         queueTable
 	connectors     map[string]*Connector
 	nodes          nodeTable
@@ -273,7 +274,7 @@ func (o object) result(changed bool, err *Error) Result {
 
 func sameQueueSpec(a, b *QueueSpec) bool {
 	return a.Delivery == b.Delivery && a.Compression == b.Compression && a.Deduplication == b.Deduplication &&
-		a.Lifetime == b.Lifetime && a.VirtualHost == b.VirtualHost &&
+		a.Lifetime == b.Lifetime && a.VirtualHost == b.VirtualHost && a.OmitDeliveryCount == b.OmitDeliveryCount &&
 		string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
 }
 

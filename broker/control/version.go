@@ -40,6 +40,7 @@ func (s *State) raise(c *Raise) Result {
 	if c.To <= s.ClusterVersion() {
 		return Result{}
 	}
+	s.fromVersion7 = s.fromVersion7 || s.clusterVersion == MaintenanceVersion
 	s.clusterVersion = c.To
 	return Result{Changed: true}
 }

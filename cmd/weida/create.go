@@ -54,6 +54,7 @@ type createFlags struct {
 	durability          string
 	compression         string
 	virtualHost         string
+	omitDeliveryCount   bool
 	drain               time.Duration
 	delivery            policyFlags
 	deduplication       control.Deduplication
@@ -80,6 +81,8 @@ func (f *createFlags) add(cmd *cobra.Command) {
 	f.delivery.add(cmd)
 	cmd.Flags().StringVar(&f.virtualHost, "virtual-host", "",
 		"the AMQP virtual `HOST` of the queue, which the routing keys of its dead letters leave out")
+	cmd.Flags().BoolVar(&f.omitDeliveryCount, "omit-delivery-count", false,
+		"leave the header x-delivery-count out of redeliveries over AMQP")
 	cmd.Flags().DurationVar((*time.Duration)(&f.lifetime.Expires), "expires", 0,
 		"delete the queue with its messages once it has been unused for `TIME`")
 	cmd.Flags().BoolVar(&f.lifetime.AutoDelete, "auto-delete", false,
@@ -93,7 +96,7 @@ func (f *createFlags) add(cmd *cobra.Command) {
 // specFlags are the flags that set a field of the queue's spec.
 var specFlags = append([]string{
 	"messages", "bytes", "message-bytes", "replicas", "durability", "compression", "drain-deadline",
-	"deduplication-keys", "deduplication-window", "expires", "virtual-host",
+	"deduplication-keys", "deduplication-window", "expires", "virtual-host", "omit-delivery-count",
 }, policyFlagNames...)
 
 func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclient.Manifest, error) {
@@ -174,6 +177,9 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	}
 	if f.virtualHost != "" {
 		spec["virtualHost"] = f.virtualHost
+	}
+	if f.omitDeliveryCount {
+		spec["omitDeliveryCount"] = true
 	}
 	if changed("drain-deadline") {
 		spec["drainDeadline"] = f.drain.String()

@@ -209,6 +209,9 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	if spec.VirtualHost != "" {
 		s.row("virtual host", "%s", wording.Printable(spec.VirtualHost))
 	}
+	if spec.OmitDeliveryCount {
+		s.row("AMQP", "redeliveries have no x-delivery-count")
+	}
 	s.lifetime(spec.Lifetime)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.setBy(it)

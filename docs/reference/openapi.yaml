@@ -3789,6 +3789,8 @@ components:
           $ref: "#/components/schemas/Disk"
         scrub:
           $ref: "#/components/schemas/ScrubCounters"
+        memory:
+          $ref: "#/components/schemas/Memory"
         consensus:
           $ref: "#/components/schemas/ConsensusSettings"
         kafka:
@@ -4327,6 +4329,8 @@ components:
             $ref: "#/components/schemas/ConnectorActivity"
         certificate:
           $ref: "#/components/schemas/CertificateState"
+        memory:
+          $ref: "#/components/schemas/Memory"
       required:
       - node
       - name
@@ -5072,6 +5076,43 @@ components:
       - replicas
       - leads
       - disk
+    Memory:
+      type: object
+      properties:
+        budget:
+          type: integer
+          format: int64
+        incoming:
+          $ref: "#/components/schemas/MemoryPool"
+        outgoing:
+          $ref: "#/components/schemas/MemoryPool"
+      required:
+      - budget
+      - incoming
+      - outgoing
+    MemoryPool:
+      type: object
+      properties:
+        limit:
+          type: integer
+          format: int64
+        used:
+          type: integer
+          format: int64
+        waiting:
+          type: integer
+          format: int
+        waits:
+          type: integer
+          format: uint64
+        full:
+          type: boolean
+      required:
+      - limit
+      - used
+      - waiting
+      - waits
+      - full
     Message:
       type: object
       properties:
@@ -5801,6 +5842,8 @@ components:
           $ref: "#/components/schemas/Lifetime"
         virtualHost:
           type: string
+        omitDeliveryCount:
+          type: boolean
       required:
       - replicas
       - durability
@@ -5840,6 +5883,8 @@ components:
           $ref: "#/components/schemas/LifetimeInput"
         virtualHost:
           type: string
+        omitDeliveryCount:
+          type: boolean
       additionalProperties: false
     QueueStatus:
       type: object

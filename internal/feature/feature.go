@@ -14,6 +14,8 @@ const (
 	UntracedRepeats = 8
 	// LongTimes lets a time to live, a delay or an expiry exceed one year.
 	LongTimes = 8
+	// OmitDeliveryCount lets a queue leave x-delivery-count out of its AMQP deliveries.
+	OmitDeliveryCount = 8
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -32,7 +32,7 @@ interface QueueSpec {
   limits?: Partial<Record<"messages" | "bytes" | "messageBytes", number | bigint>>;
   delivery?: DeliveryPolicy;
   deduplication?: { keys?: number; window?: string };
-  lifetime?: Lifetime; virtualHost?: string;
+  lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean;
 }
 interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node: string; connection: number } }
 interface DeliveryPolicy {

@@ -93,6 +93,14 @@ func (r *queueRequest) isTemporary() bool {
 	return r.exclusive || r.spec.Lifetime != control.Lifetime{}
 }
 
+// asksForDeliveryCount reports whether the queue would count its deliveries in RabbitMQ.
+func (r *queueRequest) asksForDeliveryCount() bool {
+	value, _ := r.arguments.Get("x-queue-type")
+	queueType, _ := value.Text()
+	_, limited := r.arguments.Get("x-delivery-limit")
+	return queueType == "quorum" || limited
+}
+
 // compare returns an exception for the first flag or stated argument in which a queue differs.
 func (r *queueRequest) compare(q *control.Queue) error {
 	name, have, want := q.Metadata.Name, &q.Spec, &r.spec

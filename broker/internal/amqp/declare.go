@@ -43,6 +43,8 @@ type DeclareOptions struct {
 	Count func(ctx context.Context, q *control.Queue, keep bool) (QueueCounts, error)
 	// TemporaryQueues and TemporaryQueuesPerSecond limit each client on this node. 0 is the default.
 	TemporaryQueues, TemporaryQueuesPerSecond int
+	// DeliveryCount is the setting amqp.deliveryCount.
+	DeliveryCount string
 }
 
 // QueueCounts is what a declare or a deletion needs to know of a queue.

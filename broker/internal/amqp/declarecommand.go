@@ -65,6 +65,7 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	key, fixed := p.DeadLetterKey()
 	c.flag(fixed, "--dead-letter-routing-key", key)
 	c.flag(spec.VirtualHost != "", "--virtual-host", spec.VirtualHost)
+	c.flag(spec.OmitDeliveryCount, "--omit-delivery-count")
 	return c
 }
 

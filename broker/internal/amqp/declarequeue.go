@@ -125,6 +125,7 @@ func (c *connection) createQueue(ctx context.Context, name string, r *queueReque
 	} else {
 		spec.Replicas = s.replicasFor(spec.Replicas)
 	}
+	spec.OmitDeliveryCount = !r.asksForDeliveryCount() && s.omitsDeliveryCount()
 	if err := c.completeDeadLetters(&spec); err != nil {
 		return q, err
 	}
@@ -164,6 +165,16 @@ func (c *connection) completeDeadLetters(spec *control.QueueSpec) error {
 			feature.RoutedDeadLetters, argDeadLetterKey)
 	}
 	return nil
+}
+
+// omitsDeliveryCount reports whether a new queue omits x-delivery-count unless its declare asks for it.
+func (s *Server) omitsDeliveryCount() (omits bool) {
+	setting := s.o.Declare.DeliveryCount
+	s.o.Read(func(state *control.State) {
+		omits = state.ClusterVersion() >= feature.OmitDeliveryCount &&
+			(setting == "quorum" || setting == "" && !state.UpgradedFromVersion7())
+	})
+	return omits
 }
 
 // refuseQueue answers the declare of a missing queue on a listener that creates none.

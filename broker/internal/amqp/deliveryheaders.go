@@ -48,7 +48,8 @@ func (c *connection) appendProperties(dst []byte, d *client.Delivery, list []dea
 func (c *connection) appendWholeProperties(dst []byte, d *client.Delivery, list []deaths.Death) []byte {
 	start := len(dst)
 	dst = properties.Append(dst, d.Headers)
-	if len(list) == 0 && d.Attempt == 1 {
+	counted := d.Attempt > 1 && c.server.countsDeliveries(d.Queue)
+	if len(list) == 0 && !counted {
 		return dst
 	}
 	p, err := frame.ParseProperties(dst[start:])
@@ -58,10 +59,15 @@ func (c *connection) appendWholeProperties(dst []byte, d *client.Delivery, list 
 	if len(list) > 0 {
 		c.addDeaths(&p, list)
 	}
-	if d.Attempt > 1 {
+	if counted {
 		p.Headers = p.Headers.With("x-delivery-count", frame.Int(int64(d.Attempt-1)))
 	}
 	return p.Append(dst[:start])
+}
+
+func (s *Server) countsDeliveries(queue string) bool {
+	q, _ := s.readQueue(queue)
+	return !q.Spec.OmitDeliveryCount
 }
 
 // addDeaths writes the headers of a dead letter. It continues the x-death of a message that a client has published

@@ -54,7 +54,7 @@ const endsOf = ({ autoDelete, expires, exclusive }) => [
 /** @param {QueueSpec} spec */
 export function showPolicy(spec) {
   const { replicas, durability, compression, limits = {}, delivery = {}, deduplication = {}, lifetime } = spec;
-  const { virtualHost } = spec;
+  const { virtualHost, omitDeliveryCount } = spec;
   /** @type {(value: Child, otherwise: string) => Child} */
   const or = (value, otherwise) => value || el("span.soft", otherwise);
   const bounds = [
@@ -76,6 +76,7 @@ export function showPolicy(spec) {
     delivery.deadLetterExchange ? ["Dead-letter exchange", deadLetterExchange(delivery)] :
       ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
     virtualHost ? ["AMQP virtual host", virtualHost] : false,
+    omitDeliveryCount ? ["AMQP redeliveries", "without x-delivery-count"] : false,
     ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
     ["Idempotency keys", or(keys.filter(Boolean).join(" "), "default")],
     lifetime ? ["Is deleted", endsOf(lifetime)] : false,

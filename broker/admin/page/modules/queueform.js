@@ -56,6 +56,9 @@ const sections = {
     { path: "delivery.deadLetterEmptyKey", label: "Use the empty key", kind: flag, options: noOrYes },
     { path: "virtualHost", label: "AMQP virtual host", kind: text, blank: "none" },
   ],
+  "AMQP": [
+    { path: "omitDeliveryCount", label: "Omit x-delivery-count", kind: flag, options: noOrYes },
+  ],
   "Lifetime": [
     { path: "lifetime.autoDelete", label: "Delete after the last consumer", kind: flag, options: noOrYes },
     { path: "lifetime.expires", label: "Delete when unused for", kind: duration, blank: "never; such as 1h" },

@@ -322,7 +322,8 @@ func TestDeclareCheck(t *testing.T) {
 		r.wantException(err, 403, want)
 	}
 	r.wantException(notDeleted, 403, "amqp.declare: check; set that to admin, or run: weida delete")
-	r.wantException(errorOf(declareDurable(r, conn, long[:140], nil)), 403, "check; run: weida create queue "+long[:140])
+	r.wantException(errorOf(declareDurable(r, conn, long[:120], nil)), 403,
+		"check; run: weida create queue "+long[:120]+" --omit-delivery-count")
 	_, err := ch.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
 	r.wantException(err, 403, "direct reply-to needs amqp.declare: admin")
 	log.awaitLine(r, "weida create queue "+long)

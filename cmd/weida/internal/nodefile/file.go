@@ -88,6 +88,8 @@ type AMQP struct {
 	TemporaryQueuesPerSecond int `yaml:"temporaryQueuesPerSecond,omitempty"`
 
 	StopWait *control.Duration `yaml:"stopWait,omitempty"` // default 30s
+
+	DeliveryCount string `yaml:"deliveryCount,omitempty"`
 }
 
 // Scrub configures the background search for damage.
