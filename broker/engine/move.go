@@ -117,16 +117,16 @@ type Mover struct {
 	committed bool
 	wait      time.Duration // after the last failure; 0 if a message has been moved since
 	unfit     *unfitSet
-	blocked   blockedTargets
-	pasts     map[uint64]messagePast // of dead messages, by offset
-	passed    int                    // how many dead messages the last plan has examined and left waiting
+	blocked   *blockedTargets
+	pasts     *messagePasts
+	passed    int // how many dead messages the last plan has examined and left waiting
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
 func (q *Queue) NewMover(port MovePort) *Mover {
 	return &Mover{
-		q: q, source: moveSource{q}, port: port, unfit: new(unfitSet), pasts: make(map[uint64]messagePast),
-		blocked: blockedTargets{q.o.Clock, make(map[uint64]*blockedTarget)},
+		q: q, source: moveSource{q}, port: port, unfit: new(unfitSet), pasts: &messagePasts{make(map[uint64]messagePast)},
+		blocked: &blockedTargets{q.o.Clock, make(map[uint64]*blockedTarget)},
 	}
 }
 
@@ -172,7 +172,7 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 		}
 	default:
 		*m.unfit = unfitSet{}
-		clear(m.pasts)
+		clear(m.pasts.byOffset)
 		m.recovered()
 		return 0, true
 	}

@@ -52,18 +52,22 @@ func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wi
 	})
 	switch h = withoutOrigin(h.With(deaths.Header, "")); {
 	case stamp.Exchange != "" && stamp.Fixed:
-		h = withRoute(h, stamp.Exchange, stamp.RoutingKey)
+		h = withRoute(h, stamp.Exchange, stamp.RoutingKey, stamp.LargeHeaders)
 	case stamp.Exchange != "":
-		h = withRoute(h, stamp.Exchange, routingOf(h).or(stamp.RoutingKey))
+		h = withRoute(h, stamp.Exchange, routingOf(h).or(stamp.RoutingKey), stamp.LargeHeaders)
 	case stamp.DefaultExchange || stamp.DefaultExchangeIfAMQP && amqp:
-		h = withRoute(h, "", "") // the key of such a message is the name of its queue
+		h = withRoute(h, "", "", false) // the key of such a message is the name of its queue
+	}
+	if stamp.LargeHeaders {
+		return deaths.WithLarge(h, list)
 	}
 	return deaths.With(h, list)
 }
 
-// withRoute replaces the exchange and the routing key, unless the headers would exceed their limits.
-func withRoute(h wire.Headers, exchange, key string) wire.Headers {
-	if routed := h.With(wire.HeaderRoutingKey, key).With(wire.HeaderExchange, exchange); deaths.Fits(h, routed, false) {
+// withRoute replaces the exchange and the routing key, unless the headers would exceed their limits. large says
+// that they may become large.
+func withRoute(h wire.Headers, exchange, key string, large bool) wire.Headers {
+	if routed := h.With(wire.HeaderRoutingKey, key).With(wire.HeaderExchange, exchange); deaths.Fits(h, routed, large) {
 		return routed
 	}
 	return h
@@ -73,7 +77,7 @@ func withRoute(h wire.Headers, exchange, key string) wire.Headers {
 func redrivenHeaders(h wire.Headers) wire.Headers {
 	list := deaths.Of(h)
 	if _, counted := h.Lookup(deaths.Header); counted && len(list) > 0 {
-		h = withRoute(h.With(deaths.Header, ""), list[0].Exchange, list[0].RoutingKey)
+		h = withRoute(h.With(deaths.Header, ""), list[0].Exchange, list[0].RoutingKey, wire.HeadersAreLarge(h.Append(nil)))
 	}
 	return withoutOrigin(h)
 }

@@ -18,9 +18,12 @@ type messagePast struct {
 	expiredIn []string
 }
 
+// messagePasts has the pasts of the dead messages that a Mover has examined.
+type messagePasts struct{ byOffset map[uint64]messagePast }
+
 // pastOf returns the past of a dead message. It reads the headers once, however long the message waits.
 func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
-	if past, known := m.pasts[msg.Offset]; known {
+	if past, known := m.pasts.byOffset[msg.Offset]; known {
 		return past, nil
 	}
 	if f := m.unfit.unreadable[msg.Offset]; f != nil {
@@ -45,7 +48,7 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 			past.expiredIn = nil
 		}
 	}
-	m.pasts[msg.Offset] = past
+	m.pasts.byOffset[msg.Offset] = past
 	return past, nil
 }
 
@@ -53,12 +56,12 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 func (m *Mover) forgetPasts() {
 	var gone []uint64
 	m.q.Read(func(s *queue.State) {
-		if uint64(len(m.pasts)) > 2*s.Counts().Dead+queue.MoveMax {
-			gone = slices.DeleteFunc(slices.Collect(maps.Keys(m.pasts)), s.Holds)
+		if uint64(len(m.pasts.byOffset)) > 2*s.Counts().Dead+queue.MoveMax {
+			gone = slices.DeleteFunc(slices.Collect(maps.Keys(m.pasts.byOffset)), s.Holds)
 		}
 	})
 	for _, offset := range gone {
-		delete(m.pasts, offset)
+		delete(m.pasts.byOffset, offset)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // This file finds the queues that get a dead message.
@@ -40,6 +41,7 @@ type deadLetterTarget struct {
 func (m *Mover) newRouter() *deadLetterRouter {
 	spec := m.q.spec.Load()
 	r := &deadLetterRouter{m: m, policy: spec.Delivery, routes: make(map[string]*deadLetterRoute)}
+	r.stamp.LargeHeaders = m.q.proposer.reached(feature.LargeHeaders)
 	r.stamp.DefaultExchangeIfAMQP = m.routed() && r.policy.DeadLetterExchange == ""
 	if r.policy.DeadLetterExchange == "" {
 		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != "" && m.routed()

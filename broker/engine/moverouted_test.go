@@ -9,6 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/deaths"
 	"weida/internal/feature"
 )
 
@@ -358,4 +359,31 @@ func TestDefaultExchangeReplacesTheRoute(t *testing.T) {
 			t.Errorf("%+v after a redrive: %v", c, got[0])
 		}
 	}
+}
+
+// Headers that are just within the old limit get their route and their deaths once the cluster takes large ones.
+func TestMoveMakesHeadersLargeOnlyFromItsVersion(t *testing.T) {
+	t.Parallel()
+	for want, w := range map[string]*moveWorld{"": newUpgradedWorld(t), "q": newRoutedWorld(t)} {
+		d := w.apply("d", control.QueueSpec{})
+		q := w.fanOut("q", control.QueueSpec{}, d)
+		q.publish(wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.HeaderBytesMax-4)}}, "x")
+		q.reject()
+		q.wantIdle()
+		_, got := d.contents()
+		if _, counted := got[0].Lookup(deaths.Header); got[0].Get(wire.HeaderExchange) != want || counted != (want != "") {
+			t.Errorf("at cluster version %d the headers are %.40q", w.registry.ClusterVersion(), got[0])
+		}
+	}
+}
+
+func TestLargeHeadersCountTowardsTheTargetsLimit(t *testing.T) {
+	t.Parallel()
+	w := newRoutedWorld(t)
+	d := w.apply("d", control.QueueSpec{Limits: control.QueueLimits{Bytes: 50_000}})
+	q := w.apply("q", deadLettersTo("d"))
+	q.publish(wire.Headers{{Key: "trace", Value: strings.Repeat("v", 100_000)}}, "too large")
+	q.reject("fits")
+	q.wantLastingTrouble("raise its limits.bytes")
+	d.wantPayloads("fits")
 }

@@ -72,7 +72,7 @@ func (s moveSource) exceededLimit(msg *queue.Message, target *control.Queue) str
 	switch {
 	case limits.MessageBytes != 0 && payload > limits.MessageBytes:
 		return "messageBytes"
-	case limits.Bytes == 0 || payload+wire.HeadersMax+queue.MessageCost <= limits.Bytes: // no need to read the headers
+	case limits.Bytes == 0 || msg.Length+wire.HeadersMax+queue.MessageCost <= limits.Bytes: // whatever the move adds
 		return ""
 	case payload+queue.MessageCost > limits.Bytes || s.movedLength(msg)+queue.MessageCost > limits.Bytes:
 		return "bytes"

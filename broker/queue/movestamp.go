@@ -24,6 +24,8 @@ type MoveStamp struct {
 	// DefaultExchange says that the messages go through AMQP's default exchange, which replaces their exchange and their
 	// routing key. DefaultExchangeIfAMQP says so of those that were published over AMQP.
 	DefaultExchange, DefaultExchangeIfAMQP bool
+	// LargeHeaders says that what the move adds may make the headers large.
+	LargeHeaders bool
 }
 
 // hasValues reports whether the stamp has anything but flags.
@@ -32,8 +34,8 @@ func (m *MoveStamp) hasValues() bool {
 }
 
 // flagFields returns the flags in the order of their bits, from the lowest.
-func (m *MoveStamp) flagFields() [4]*bool {
-	return [...]*bool{&m.Keep, &m.Overflow, &m.DefaultExchange, &m.DefaultExchangeIfAMQP}
+func (m *MoveStamp) flagFields() [5]*bool {
+	return [...]*bool{&m.Keep, &m.Overflow, &m.DefaultExchange, &m.DefaultExchangeIfAMQP, &m.LargeHeaders}
 }
 
 func (m *MoveStamp) flags() (bits uint64) {

@@ -258,3 +258,22 @@ func TestGroupSizeOfTwoGivesThreeReplicas(t *testing.T) {
 		t.Errorf("it has %d replicas", n)
 	}
 }
+
+func TestDeadLetterKeepsLargeHeaders(t *testing.T) {
+	h, trace := newHost(trio(t)), strings.Repeat("at Handler.run\n", 7000)
+	h.declare("work", true, amqp091.Table{argExchange: "dead"})
+	h.declare("wait", true, amqp091.Table{argExchange: "", argKey: "work", argTTL: 1})
+	h.declare("audit", true, nil)
+	h.exchange("dead", "fanout", "", "wait", "audit")
+	m := numbered(0)
+	m.Headers = amqp091.Table{"x-exception-stacktrace": trace}
+	h.publisher(h.conn).store("", "work", m)
+	jobs := h.subscribe(h.ch, "work")
+	h.Check(h.expect(jobs, false, 0).Reject(false))
+	for i, deliveries := range []<-chan amqp091.Delivery{h.subscribe(h.ch, "audit"), jobs} {
+		d := h.expect(deliveries, false, 0)
+		if deaths, _ := d.Headers["x-death"].([]any); d.Headers["x-exception-stacktrace"] != trace || len(deaths) != i+1 {
+			t.Errorf("the headers are %.200v", d.Headers)
+		}
+	}
+}
