@@ -83,8 +83,8 @@ func (b budgetClients) publishAMQP(ctx context.Context, t *tally, body []byte) e
 	return nil
 }
 
-// httpFloodBatch is how many messages a request of the HTTP flood has. Their text has about 2 MB.
-const httpFloodBatch = 100
+// httpFloodBatch is how many messages a request of the HTTP flood has. Their text has about 500 kB.
+const httpFloodBatch = 25
 
 func (b budgetClients) publishHTTP(ctx context.Context, t *tally, body []byte) error {
 	api := adminclient.Options{Identity: b.Key, Trust: b.Trust}.New(b.api)

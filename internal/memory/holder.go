@@ -36,7 +36,7 @@ func (h *Holder) Room() int64 {
 	if h == nil {
 		return math.MaxInt64
 	}
-	return h.pool.share() - h.held.Load()
+	return h.pool.share(h) - h.held.Load()
 }
 
 // hasNoOther reports whether the holder has next to nothing beside its unfinished bytes.
@@ -44,7 +44,8 @@ func (h *Holder) hasNoOther(unfinished int64) bool { return h.held.Load()-unfini
 
 // fits reports whether one of the pool's first three rules allows n more bytes.
 func (h *Holder) fits(n, unfinished int64) bool {
-	return n <= h.Room() || h.hasNoOther(unfinished) && unfinished+n <= SmallMax && h.pool.used.Load()+n <= h.pool.limit
+	return n <= h.Room() ||
+		h.hasNoOther(unfinished) && unfinished+n <= SmallMax && h.pool.usedFor(h)+n <= h.pool.limit
 }
 
 // TryTake takes n bytes if that needs neither a wait nor the overdraft.

@@ -87,8 +87,17 @@ func (p *Pool) Starved() (n int64) {
 	return n
 }
 
+// usedFor returns the bytes in use that count against a holder. Another holder's overdraft does not, because it would
+// take the space that the rules leave for small holders.
+func (p *Pool) usedFor(h *Holder) int64 {
+	if other := p.overdraft.Load(); other != nil && other != h {
+		return p.used.Load() - other.held.Load()
+	}
+	return p.used.Load()
+}
+
 // share returns what a holder may have by the first two rules.
-func (p *Pool) share() int64 { return max((p.limit-p.limit/4-p.used.Load())/2, OwnBytes) }
+func (p *Pool) share(h *Holder) int64 { return max((p.limit-p.limit/4-p.usedFor(h))/2, OwnBytes) }
 
 func (p *Pool) noteDenial() { p.deniedAt.Store(new(time.Now())) }
 
@@ -135,10 +144,10 @@ func (p *Pool) grantLocked(w *waiter) bool {
 	return true
 }
 
-// endOverdraftLocked frees the overdraft if its holder no longer needs it, and reports whether it did.
+// endOverdraftLocked frees the overdraft if its holder is within its share again, and reports whether it did.
 func (p *Pool) endOverdraftLocked() bool {
 	h := p.overdraft.Load()
-	return h != nil && h.held.Load() <= OwnBytes && p.overdraft.CompareAndSwap(h, nil)
+	return h != nil && h.Room() >= 0 && p.overdraft.CompareAndSwap(h, nil)
 }
 
 // review grants what it can to the waiters of one holder, or to all if only is nil or the overdraft has become free.

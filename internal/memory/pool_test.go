@@ -86,6 +86,20 @@ func TestHoldersTakeTurnsAtTheOverdraft(t *testing.T) {
 	})
 }
 
+func TestOverdraftLeavesThePoolToOthersAndEndsWithinTheShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(testLimit)
+		busy, next := p.NewHolder(), p.NewHolder()
+		if !request(t, busy, testLimit, 0)() || !p.NewHolder().TryTake(1<<20) {
+			t.Fatal("the overdraft takes the space of a small holder")
+		}
+		granted := request(t, next, testLimit, 0)
+		if busy.Release(testLimit - 1<<20); !granted() {
+			t.Error("a holder that always has some message keeps the overdraft")
+		}
+	})
+}
+
 func TestCancelledWaitTakesNothing(t *testing.T) {
 	p := NewPool(testLimit)
 	h := p.NewHolder()
