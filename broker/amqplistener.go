@@ -16,6 +16,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/tcp"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // AMQPListener configures the port for AMQP 0-9-1. Clients log in with their names and tokens. The port speaks TLS with
@@ -186,7 +187,11 @@ func amqpLimits() []LimitRow {
 			"time for which an AMQP client may stop in a message while others wait for memory",
 			fmt.Sprint(amqp.ShortageStall.Seconds(), " s"), closed + "506",
 		},
-		{"properties of an AMQP message", size(wire.HeaderBytesMax), "the channel closes with 406"},
+		{
+			"properties of an AMQP message",
+			fmt.Sprintf("one frame, or %s below cluster version %d", size(wire.HeaderBytesMax), feature.LargeHeaders),
+			"the channel closes with 406",
+		},
 		{
 			"AMQP messages of a client that wait on a node for a queue that has not answered for " +
 				exchange.SenderStall.String(),

@@ -16,6 +16,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/compression"
+	"weida/internal/feature"
 	"weida/internal/memory"
 	"weida/raftstore"
 	"weida/segment"
@@ -32,6 +33,10 @@ func Limits() []LimitRow {
 }
 
 func budgetPart(divisor int) string { return fmt.Sprintf("1/%d of the memory budget", divisor) }
+
+func longTimes() string {
+	return fmt.Sprintf("ten years, or %.0f days below cluster version %d", control.DelayMax.Hours()/24, feature.LongTimes)
+}
 
 func routingLimits() []LimitRow {
 	return []LimitRow{
@@ -74,7 +79,7 @@ func policyLimits() []LimitRow {
 	return []LimitRow{
 		{
 			"`maxAttempts` of a delivery policy; its `backoff`, `ackTimeout` and `ttl`",
-			fmt.Sprintf("%d; %v to %.0f days", control.AttemptsMax, control.DelayMin, control.DelayMax.Hours()/24),
+			fmt.Sprintf("%d; %v to %s", control.AttemptsMax, control.DelayMin, longTimes()),
 			code(wire.InvalidResource),
 		},
 		{
@@ -140,10 +145,13 @@ func queueLimits() []LimitRow {
 			"the client asks again",
 		},
 		{
-			"headers of a message", fmt.Sprintf("%d, with %s in all", wire.HeaderCountMax, size(wire.HeaderBytesMax)),
+			"headers of a message",
+			fmt.Sprintf("%d, with %s in all; %s below cluster version %d",
+				wire.HeaderCountMax, size(wire.LargeHeaderBytesMax), size(wire.HeaderBytesMax), feature.LargeHeaders),
 			code(wire.HeadersTooLarge),
 		},
-		{"delay, time to live or extension that a client asks for", "365 days", code(wire.OutOfRange)},
+		{"delay or time to live of a message", longTimes(), code(wire.OutOfRange)},
+		{"delay of a release; extension or ack timeout that a client asks for", "365 days", code(wire.OutOfRange)},
 		{
 			"messages of one receive; its wait", fmt.Sprintf("%d; %v", wire.ReceiveMax, wire.WaitMax*time.Millisecond),
 			code(wire.OutOfRange),

@@ -48,7 +48,8 @@ func (ch *channel) receiveHeader(payload []byte) error {
 		return frame.ChannelError(frame.PreconditionFailed, "the body has %d bytes, and the limit over AMQP is %d",
 			h.BodySize, BodyMax)
 	}
-	if err := ch.countPartial(publicationOverhead + len(h.Properties) + min(int(h.BodySize), bodyStart)); err != nil {
+	// The properties are later in memory as headers too; see publication.cost.
+	if err := ch.countPartial(publicationOverhead + 2*len(h.Properties) + min(int(h.BodySize), bodyStart)); err != nil {
 		return err
 	}
 	ch.partial.properties = slices.Clone(h.Properties)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/memory"
 )
@@ -52,12 +53,16 @@ func (x *call) uploadCost() int64 {
 	return streamCost
 }
 
-// answerCost returns the memory for passing on a body of n bytes.
-func answerCost(n int64) int64 {
+// answerCost returns the memory for passing on a message with n bytes of its body.
+func answerCost(d *client.Delivery, n int64) int64 {
+	cost := bodyCopies * n
 	if n > textBodyMax {
-		return textBodyMax + streamCost
+		cost = textBodyMax + streamCost
 	}
-	return bodyCopies * n
+	for _, h := range d.Headers {
+		cost += bodyCopies * int64(len(h.Key)+len(h.Value))
+	}
+	return cost
 }
 
 func (x *call) releaseMemory() {

@@ -72,7 +72,7 @@ func (x *call) receive() error {
 		var err error
 		switch {
 		case list.err != nil:
-		case errors.Is(unread, errNoMemory) || !x.raise(x.outgoing, answerCost(d.Length), receiveMemoryWait):
+		case errors.Is(unread, errNoMemory) || !x.raise(x.outgoing, answerCost(d, d.Length), receiveMemoryWait):
 			err = errNoMemory
 		default:
 			m := describeMessage(d)
@@ -136,7 +136,7 @@ func (x *call) peek() error {
 			return false
 		}
 		m, size := describeMessage(d), min(d.Length, int64(bodyMax))
-		x.outgoing.Add(max(answerCost(size)-x.outgoing.Held(), 0)) // an operator's look at a queue does not wait
+		x.outgoing.Add(max(answerCost(d, size)-x.outgoing.Held(), 0)) // an operator's look at a queue does not wait
 		if err := list.add(m, d.Body(), size); err != nil {
 			m.BodyError = bodyFailure(err).Error()
 			list.addEncoded(m)

@@ -169,7 +169,7 @@ func (p *exchangeProducer) read(r *wire.Reader) *wire.Error {
 // publish sends the copies of a message, or returns why it sends none.
 func (p *exchangeProducer) publish(f *wire.Publish) *wire.Error {
 	s, seq, size := p.session, f.Seq, int64(len(f.Body))
-	cost := size + int64(f.Length) + int64(len(f.Headers)) + routedCost
+	cost := size + int64(f.Length) + 2*int64(len(f.Headers)) + routedCost // the router parses and encodes them
 	m, refused := p.route(f)
 	if refused == nil {
 		refused = p.takeMemory(f, cost)

@@ -173,3 +173,20 @@ func TestWaitingConsumerGetsABurstThatExpiresAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// The messages have no bodies, so only their headers can fill the pool.
+func TestHeadersCountAgainstTheBudget(t *testing.T) {
+	const messages, size, pool = 40, 100_000, 1 << 20
+	r := startWithPools(t, pool)
+	q, p := r.backlog(control.QueueSpec{Durability: control.Written}, 0), r.publisher(r.connect(0))
+	for range messages {
+		p.store("", q, amqp091.Publishing{Headers: amqp091.Table{"trace": string(make([]byte, size))}})
+	}
+	stalled := r.openRaw(0, frame.ConnectionTuneOk{})
+	r.Check(stalled.socket.SetReadBuffer(64 << 10))
+	stalled.write(methodFrames(1, &frame.BasicConsume{Queue: q}))
+	r.Until("a delivery finds no memory", func() bool { return r.memory().Outgoing.Full })
+	r.Check(stalled.socket.Close())
+	r.awaitCounts(q, messages, 0)
+	r.awaitEmptyPools()
+}
