@@ -167,6 +167,8 @@ var sumFamilies = []metric{
 		"Errors with which the node closed an open AMQP connection or a channel, since it started.", "closed"),
 	counter("weida_amqp_unconfirmed_refused_total",
 		"AMQP publishes without confirms that failed since the node started. Their publishers got no nack."),
+	counter("weida_amqp_unroutable_dropped_total",
+		"AMQP publishes since the node started that reached no queue and were dropped, because they were not mandatory."),
 	counter("weida_amqp_exclusive_discarded_total",
 		"Messages in exclusive queues that the other nodes deleted while this node was cut off, since it started."),
 

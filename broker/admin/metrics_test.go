@@ -89,7 +89,7 @@ func filled(t *testing.T) *rig {
 		FlushRounds: 9, FlushFiles: 20, FlushErrors: 1,
 		AMQP: status.AMQPCounters{
 			Connections: 3, Channels: 5, Consumers: 4, Unacked: 17, Opened: 11, Refused: 2, Failed: 1, ChannelErrors: 6,
-			UnconfirmedRefused: 8,
+			UnconfirmedRefused: 8, UnroutableDropped: 9,
 		},
 		Kafka:   KafkaCounters{Connections: 2, ConnectionsTotal: 6, Answered: 31, Refused: 4},
 		Disk:    Disk{State: "ok", FreeBytes: 7 << 30, TotalBytes: 9 << 30, ReserveBytes: 64 << 20},

@@ -267,5 +267,6 @@ func emitAMQP(e emit, c status.AMQPCounters) {
 	e.count("weida_amqp_errors_total", c.Failed, "connection")
 	e.count("weida_amqp_errors_total", c.ChannelErrors, "channel")
 	e.count("weida_amqp_unconfirmed_refused_total", c.UnconfirmedRefused)
+	e.count("weida_amqp_unroutable_dropped_total", c.UnroutableDropped)
 	e.count("weida_amqp_exclusive_discarded_total", c.ExclusiveDiscarded)
 }

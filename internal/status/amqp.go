@@ -100,6 +100,7 @@ type AMQPCounters struct {
 	Failed             uint64 `json:"failed"`             // open connections that the node closed with an error
 	ChannelErrors      uint64 `json:"channelErrors"`      // channels that the node closed
 	UnconfirmedRefused uint64 `json:"unconfirmedRefused"` // publishes without confirms that failed
+	UnroutableDropped  uint64 `json:"unroutableDropped"`  // publishes that reached no queue and were not mandatory
 	// ExclusiveDiscarded counts the messages of exclusive queues that were deleted while the node was cut off.
 	ExclusiveDiscarded uint64 `json:"exclusiveDiscarded"`
 }

@@ -10,6 +10,8 @@ type counters struct {
 	channelErrors atomic.Uint64 // channels that the server closed
 	// unconfirmedRefused counts the publishes without confirms that failed, so that their publisher got no nack.
 	unconfirmedRefused atomic.Uint64
+	// unroutableDropped counts the publishes that reached no queue, and were neither returned nor refused.
+	unroutableDropped atomic.Uint64
 	// exclusiveDiscarded counts the messages of exclusive queues that were deleted while this node was cut off.
 	exclusiveDiscarded atomic.Uint64
 }

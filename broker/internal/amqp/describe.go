@@ -24,7 +24,7 @@ func (s *Server) Counters() (n status.AMQPCounters) {
 	}
 	n.Opened, n.Refused, n.Failed = s.counters.opened.Load(), s.counters.refused.Load(), s.counters.failed.Load()
 	n.ChannelErrors, n.UnconfirmedRefused = s.counters.channelErrors.Load(), s.counters.unconfirmedRefused.Load()
-	n.ExclusiveDiscarded = s.counters.exclusiveDiscarded.Load()
+	n.UnroutableDropped, n.ExclusiveDiscarded = s.counters.unroutableDropped.Load(), s.counters.exclusiveDiscarded.Load()
 	return n
 }
 

@@ -45,6 +45,8 @@ func (p *publication) refuse(why *wire.Error) {
 func (p *publication) answer(copies []wire.Copy) {
 	if p.method.Mandatory && (len(copies) == 0 || copies[0].Code == wire.Unroutable) {
 		p.sendBack()
+	} else if len(copies) == 0 {
+		p.ch.conn.server.counters.unroutableDropped.Add(1)
 	}
 	worst := worstCopy(copies)
 	if worst != nil {
