@@ -147,6 +147,13 @@ groups:
         annotations:
           summary: The kernel of {{ $labels.instance }} drops UDP packets.
           description: Raise net.core.rmem_max to 7500000 and restart the node, or give it more processor time.
+      - alert: WeidaAtMemoryBudget
+        expr: weida_memory_pool_full > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} slows clients down, because its memory for {{ $labels.pool }} messages is used up."
+          description: Run weida status. Look for consumers that do not read, publish less at a time, or give the node more memory.
       - alert: WeidaCertificateExpiring
         # The last 30 days, or the last quarter of a shorter lifetime. A node without the https port reports 0.
         expr: >-

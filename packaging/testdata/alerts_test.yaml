@@ -267,3 +267,14 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaCertificateRefused", alertstate="firing", job="weida", instance="n1", severity="warning"}
+  - name: WeidaAtMemoryBudget
+    interval: 1m
+    input_series:
+      - {series: 'weida_memory_pool_full{job="weida",instance="n1",pool="outgoing"}', values: 0x20 1x5 0x3 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaAtMemoryBudget"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaAtMemoryBudget"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaAtMemoryBudget", alertstate="firing", job="weida", instance="n1", pool="outgoing", severity="warning"}
