@@ -210,7 +210,7 @@ func TestEveryFieldIsRead(t *testing.T) {
 		Replicas: 3, Durability: control.Written, Limits: control.QueueLimits{Messages: 1, Bytes: 2, MessageBytes: 3},
 		Placement:     control.PlacementSpec{Nodes: []string{"a", "b"}, PreferredLeader: "a"},
 		DrainDeadline: control.Duration(90 * time.Second), Compression: control.CompressionZstd,
-		Deduplication: control.Deduplication{Keys: 9, Window: 10}, VirtualHost: "/",
+		Deduplication: control.Deduplication{Keys: 9, Window: 10}, VirtualHost: "/", OmitDeliveryCount: true,
 		Lifetime: control.Lifetime{
 			AutoDelete: true, Expires: 11, Exclusive: control.Exclusive{Node: "a", Incarnation: 12, Connection: 13},
 		},

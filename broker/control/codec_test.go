@@ -66,7 +66,7 @@ func commands() []Command {
 	// A command is complete without its extension block, so these have none. Other tests cover its fields.
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = addedPolicyFields.Without(mutation.Queue.Delivery.withoutExchange())
-	mutation.Queue.Lifetime, mutation.Queue.VirtualHost = Lifetime{}, ""
+	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
 	mutation.Connector.Exchange, mutation.Connector.RoutingKey = "", ""
 	old := &Observe{Kind: KindQueue, UID: 7, Generation: 1, Status: Status{
