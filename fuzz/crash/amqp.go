@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
-	"net/url"
 	"os/exec"
 	"sync"
 	"time"
@@ -52,17 +50,13 @@ var amqpRoutes = []amqpRoute{
 var amqpBindings = []control.Binding{{Queue: amqpFirst, Key: "first.*"}, {Queue: amqpSecond, Key: "*.second"}}
 
 // amqpLoad is the part of a run that uses the AMQP listeners. Each node has a producer, and a consumer for each queue.
-// They connect on the node's loopback interface, so a partition leaves them with their node.
 type amqpLoad struct {
+	*amqpDialer
 	r      *run
-	login  *url.Userinfo
 	ledger amqpLedger
 
 	consumers     sync.WaitGroup
 	stopConsumers context.CancelFunc
-
-	mu      sync.Mutex
-	sockets map[net.Conn]*node // guarded by mu; the open ones
 }
 
 // hasAMQP reports whether a weida program has the listener. An older one refuses a node file that names it.
@@ -73,10 +67,11 @@ func hasAMQP(bin string) (bool, error) {
 
 // createAMQP creates the client, the queues, the exchange and its bindings.
 func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
-	a = &amqpLoad{r: g.r, stopConsumers: func() {}, sockets: make(map[net.Conn]*node)}
-	if a.login, err = g.r.cluster.AddAMQPClient(ctx); err != nil {
+	login, err := g.r.cluster.AddAMQPClient(ctx)
+	if err != nil {
 		return nil, err
 	}
+	a = &amqpLoad{amqpDialer: g.r.newAMQPDialer(login), r: g.r, stopConsumers: func() {}}
 	spec := control.QueueSpec{Replicas: min(3, g.r.o.nodes), Durability: control.Flushed}
 	for _, name := range amqpQueues {
 		if _, err := g.apply(ctx, &slot{name: name}, spec); err != nil {
@@ -127,58 +122,6 @@ func (a *amqpLoad) start(ctx context.Context, work *sync.WaitGroup) {
 func (a *amqpLoad) stop() {
 	a.stopConsumers()
 	a.consumers.Wait()
-}
-
-// reconnect runs one session after another with a node, until ctx ends.
-func (a *amqpLoad) reconnect(ctx context.Context, s *node, session func(*amqp.Channel)) {
-	for testbed.Sleep(ctx, 200*time.Millisecond) {
-		_ = a.withChannel(ctx, s, session) // the node may be down
-	}
-}
-
-// withChannel connects to a node, and runs a session on a channel. The end of ctx cuts the connection.
-func (a *amqpLoad) withChannel(ctx context.Context, s *node, session func(*amqp.Channel)) error {
-	dial := new(net.Dialer).DialContext
-	if a.r.net != nil {
-		dial = a.r.net.spaces[s.index].dial
-	}
-	socket, err := dial(ctx, "tcp", s.AMQP)
-	if err != nil {
-		return err
-	}
-	ctx, cut := context.WithCancel(ctx)
-	defer cut()
-	a.mu.Lock()
-	a.sockets[socket] = s
-	a.mu.Unlock()
-	context.AfterFunc(ctx, func() {
-		_ = socket.Close() // the library may have closed it
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		delete(a.sockets, socket)
-	})
-	conn, err := amqp.DialConfig(s.AMQPURL(a.login), amqp.Config{
-		Dial: func(string, string) (net.Conn, error) { return socket, nil }, Heartbeat: time.Minute,
-	})
-	if err != nil {
-		return err
-	}
-	ch, err := conn.Channel()
-	if err == nil {
-		session(ch)
-	}
-	return err
-}
-
-// leave cuts the connections to a node.
-func (a *amqpLoad) leave(s *node) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for socket, to := range a.sockets {
-		if to == s {
-			_ = socket.Close() // the library may have closed it
-		}
-	}
 }
 
 // produce publishes until the channel or ctx ends. It never repeats a message, so any duplicate is the cluster's.

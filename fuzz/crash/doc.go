@@ -5,7 +5,8 @@
 //
 // It starts `weida serve` processes and creates queues with one and with several replicas. Producers publish, consumers
 // accept, release, reject and crash, and an operator creates, moves and deletes queues and transfers leadership. Two
-// producers publish through exchanges whose bindings change. AMQP clients on each node publish and consume too.
+// producers publish through exchanges whose bindings change. AMQP clients on each node publish and consume too. With
+// --jobs, AMQP workers also fail, republish and retry while their clients are rotated, and every job is accounted for.
 //
 // The fault schedule depends only on the seed and the options. It never damages more than a minority of disks, so
 // every loss is a bug, except one that a written queue reports after a power cut of its majority. At the end all faults

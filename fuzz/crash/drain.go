@@ -65,6 +65,13 @@ func (r *run) drainAll(ctx context.Context) {
 			}
 		})
 	}
+	if r.jobs != nil {
+		work.Go(func() {
+			if err := r.jobs.drain(ctx); err != nil {
+				r.late("the jobs have not ended %v after the last fault: %v", time.Since(began).Round(time.Second), err)
+			}
+		})
+	}
 	for i, s := range r.slots {
 		work.Go(func() {
 			g := r.newOperator(5000 + uint64(i))

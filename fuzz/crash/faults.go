@@ -303,6 +303,9 @@ func (r *run) stop(s *node) error {
 	if r.amqp != nil {
 		defer time.AfterFunc(amqpStayMax, func() { r.amqp.leave(s) }).Stop()
 	}
+	if r.jobs != nil {
+		defer time.AfterFunc(amqpStayMax, func() { r.jobs.leave(s) }).Stop()
+	}
 	if err := s.Stop(); err != nil {
 		r.ended(s, fmt.Errorf("stop: %w", err))
 	}

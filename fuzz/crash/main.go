@@ -47,6 +47,7 @@ func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 	flags.StringVar(&o.bin, "bin", "", "the weida `PROGRAM` to run; built from this source tree if empty")
 	flags.StringVar(&o.target, "target", "", "load and check the cluster of this context `FILE`, without faults")
 	flags.StringVar(&o.broken, "break", "", "disable a safety `RULE` and succeed if that is detected: "+breakables())
+	flags.BoolVar(&o.jobs, "jobs", false, "also follow jobs through failing workers, retry loops and rotations of clients")
 	plan := flags.Bool("plan", false, "print the schedule and exit")
 	if err := flags.Parse(args); err != nil {
 		return false, err
@@ -108,6 +109,9 @@ func (o *options) repeat() string {
 		text += "--target " + o.target
 	} else {
 		text += fmt.Sprintf("--nodes %d --faults %s --fs %s", o.nodes, join(o.kinds), o.fs)
+	}
+	if o.jobs {
+		text += " --jobs"
 	}
 	if o.broken != "" {
 		text += " --break " + o.broken

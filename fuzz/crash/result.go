@@ -49,6 +49,12 @@ func (r *run) finish() (*result, error) {
 			r.wrong("AMQP: %s", text)
 		}
 	}
+	if r.jobs != nil {
+		r.jobs.stop()
+		for _, text := range r.jobs.report.violations {
+			r.wrong("jobs: %s", text)
+		}
+	}
 	stop := time.AfterFunc(r.o.heal-min(time.Since(began), r.o.heal), r.over)
 	r.moves.Wait()
 	stop.Stop()
@@ -134,5 +140,8 @@ func (res *result) table() string {
 	row("late recoveries\t%d", len(res.lates)+len(res.report.Liveness))
 	row("violations\t%d", res.violations())
 	_ = w.Flush() // a strings.Builder cannot fail
+	if res.jobs != nil && res.jobs.report.sent > 0 {
+		b.WriteString("\n" + res.jobs.report.table())
+	}
 	return b.String() + "\n" + res.report.Table()
 }

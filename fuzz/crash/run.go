@@ -33,6 +33,7 @@ type options struct {
 	dir           string // parent of the run's directory
 	bin           string // the binary; built if empty
 	keep          bool
+	jobs          bool          // the run has a jobLoad
 	live          io.Writer     // for the progress line; optional
 	plan          []fault       // replaces the seed's schedule, for tests
 	lieAt         time.Duration // for tests: when the disks start to ignore flushes; 0 is never
@@ -62,6 +63,7 @@ type run struct {
 
 	exchanges *exchanges // nil in a run without them
 	amqp      *amqpLoad  // nil in a run without AMQP clients
+	jobs      *jobLoad   // nil in a run without --jobs
 
 	names   []string // of nodes
 	client  client.Options
@@ -207,6 +209,14 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 		}
 		rate -= rate / amqpShare
 	}
+	if r.o.jobs {
+		if r.amqp == nil {
+			return errors.New("--jobs needs the current version, and no --target")
+		}
+		if r.jobs, err = g.createJobs(making); err != nil {
+			return fmt.Errorf("create the queues of the jobs: %w", err)
+		}
+	}
 	if newest {
 		if r.exchanges, err = g.createExchanges(making); err != nil {
 			return err
@@ -236,6 +246,9 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	clients.Up()
 	if r.amqp != nil {
 		r.amqp.start(ctx, &work)
+	}
+	if r.jobs != nil {
+		r.jobs.start(ctx)
 	}
 	work.Go(func() {
 		<-ctx.Done()
@@ -300,6 +313,9 @@ func (r *run) faultBegan(b *bar) {
 func (r *run) cleanUp(good bool) (err error) {
 	if r.amqp != nil {
 		r.amqp.stop()
+	}
+	if r.jobs != nil {
+		r.jobs.stop()
 	}
 	if r.cluster != nil {
 		_ = r.cluster.End() // a node may exit by itself meanwhile

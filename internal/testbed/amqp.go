@@ -31,19 +31,27 @@ func (x *Node) configureAMQP(file NodeFile) {
 	}
 }
 
-// AddAMQPClient registers a client with all permissions on queues and exchanges, and returns its login. It waits until
-// the cluster's version allows AMQP, and until every running node knows the client. Call it once.
-func (c *Cluster) AddAMQPClient(ctx context.Context) (*url.Userinfo, error) {
-	key, err := endpoint.NewIdentity(amqpClient)
+// NewAMQPClient returns the manifest and the login of a client with all permissions on queues and exchanges.
+func NewAMQPClient(name string) (*adminclient.Manifest, *url.Userinfo, error) {
+	key, err := endpoint.NewIdentity(name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	token, all := control.TokenPrefix+rand.Text(), []string{"*"}
-	m := adminclient.NewManifest(control.KindClient, amqpClient, control.ClientSpec{
+	return adminclient.NewManifest(control.KindClient, name, control.ClientSpec{
 		Fingerprint: key.Fingerprint().String(), Publish: all, Consume: all, Admin: all,
 		Exchanges: control.ExchangePermissions{Publish: all, Consume: all, Admin: all},
 		Tokens:    []control.Token{{Name: "test", Hash: control.HashToken(token)}},
-	})
+	}), url.UserPassword(name, token), nil
+}
+
+// AddAMQPClient registers a client of NewAMQPClient, and returns its login. It waits until the cluster's version allows
+// AMQP, and until every running node knows the client. Call it once.
+func (c *Cluster) AddAMQPClient(ctx context.Context) (*url.Userinfo, error) {
+	m, login, err := NewAMQPClient(amqpClient)
+	if err != nil {
+		return nil, err
+	}
 	// Permissions on exchanges need the same cluster version as the listener.
 	err = Poll(ctx, 50*time.Millisecond, func() error {
 		if _, err := c.Running()[0].API.Apply(ctx, m, adminclient.ChangeOptions{}); err != nil {
@@ -59,7 +67,7 @@ func (c *Cluster) AddAMQPClient(ctx context.Context) (*url.Userinfo, error) {
 	if err != nil {
 		return nil, fmt.Errorf("add the AMQP client: %w", err)
 	}
-	return url.UserPassword(amqpClient, token), nil
+	return login, nil
 }
 
 // AMQPURL returns the URL of the node's AMQP listener for a login.
