@@ -17,6 +17,8 @@ const (
 	ShortageStall = 10 * time.Second
 	// sendingPace is how many bytes of an unfinished message count as progress.
 	sendingPace = 128 << 10
+	// reclaimDivisor gives the part of a pool that is freed at most in each ShortageStall.
+	reclaimDivisor = 4
 	// reclaimInterval is the time between two looks at the connections.
 	reclaimInterval = time.Second
 )
@@ -73,13 +75,18 @@ func (s *Server) reclaim(before map[*connection]progress) map[*connection]progre
 			notSending = append(notSending, c)
 		}
 	}
-	closeLargest(notReading, outgoing, func(c *connection) *memory.Holder { return c.outgoing })
-	closeLargest(append(notSending, notReading...), incoming, func(c *connection) *memory.Holder { return c.incoming })
+	most := s.o.Memory.Part(memory.PoolDivisor) / reclaimDivisor
+	closed := closeLargest(notReading, min(outgoing, most), func(c *connection) *memory.Holder { return c.outgoing })
+	stalled := append(notSending, notReading...)
+	if closeLargest(stalled, min(incoming, most), func(c *connection) *memory.Holder { return c.incoming }) || closed {
+		return nil // those who get the memory may stall too, and are then the largest holders of the next round
+	}
 	return seen
 }
 
-// closeLargest closes the connections that hold the most, until they have held the needed bytes.
-func closeLargest(stalled []*connection, needed int64, holderOf func(*connection) *memory.Holder) {
+// closeLargest closes the connections that hold the most, until they have held the needed bytes. It reports whether it
+// has closed any.
+func closeLargest(stalled []*connection, needed int64, holderOf func(*connection) *memory.Holder) (closed bool) {
 	held := make(map[*connection]int64, len(stalled))
 	for _, c := range stalled {
 		held[c] = holderOf(c).Held()
@@ -87,10 +94,11 @@ func closeLargest(stalled []*connection, needed int64, holderOf func(*connection
 	slices.SortFunc(stalled, func(a, b *connection) int { return cmp.Compare(held[b], held[a]) })
 	for _, c := range stalled {
 		if needed <= 0 || held[c] <= memory.OwnBytes {
-			return
+			break
 		}
-		needed -= held[c]
+		needed, closed = needed-held[c], true
 		c.fail(frame.ConnectionError(frame.ResourceError,
 			"the client has stopped reading or sending a message for %v, while the node is short of memory", ShortageStall))
 	}
+	return closed
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +65,26 @@ func TestClientThatDoesNotReadIsClosedOnlyForAnotherThatWaits(t *testing.T) {
 		waited := starve(t, s.o.Memory.Outgoing)
 		if waited < ShortageStall || waited >= 2*ShortageStall || large.ctx.Err() == nil || small.ctx.Err() != nil {
 			t.Errorf("after %v, the large holder has %v, and the small one %v", waited, large.ctx.Err(), small.ctx.Err())
+		}
+	})
+}
+
+func TestStalledConnectionsAreClosedInRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = testPool / 16
+		s := shortServer(t)
+		for range 12 {
+			c, _ := connectInMemory(t, s)
+			c.out.sendContent(&outlet{number: 1}, content{method: &frame.BasicDeliver{}, body: make([]byte, size)})
+		}
+		if err := s.o.Memory.Outgoing.NewHolder().Take(t.Context(), testPool, 0); err != nil { // takes the overdraft
+			t.Fatal(err)
+		}
+		go starve(t, s.o.Memory.Outgoing)
+		time.Sleep(2*ShortageStall - reclaimInterval)
+		open := slices.DeleteFunc(s.openConnections(), func(c *connection) bool { return c.ctx.Err() != nil })
+		if want := 12 - testPool/reclaimDivisor/size; len(open) != want {
+			t.Errorf("%d connections are open after the first round, want %d", len(open), want)
 		}
 	})
 }
