@@ -59,10 +59,11 @@ func (s *resourceRoutes) changeClient(c *httpapi.Call, m control.Mutation, dry b
 	if err != nil {
 		return control.Result{}, nil, err
 	}
-	stopping := s.dependentsOf(&m)
-	if stopping.count() > 0 && s.node.CatchUp(c.Context()) { // another client may just have declared them too
-		stopping = s.dependentsOf(&m)
+	// A node that is behind may not know what the client has set up, or that another client has repeated it.
+	if !s.node.CatchUp(c.Context()) && takeOver {
+		return control.Result{}, nil, notTakenOver(nil, c.Context().Err())
 	}
+	stopping := s.dependentsOf(&m)
 	if !takeOver || stopping.count() == 0 {
 		res, err := s.propose(c, clients, m, dry)
 		return res, stopping.warnings(), err
