@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/segment"
 )
 
@@ -22,7 +23,7 @@ func TestInvalidAttributesAreRefusedSingly(t *testing.T) {
 	p := r.producer(wire.Stored(wire.Flushed))
 	oversize := wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.LargeHeaderBytesMax)}}.Append(nil)
 	p.send(&wire.Publish{Seq: 1, Headers: oversize}, &wire.Publish{Seq: 2, Headers: oneHeader[:5]},
-		&wire.Publish{Seq: 3, Delay: wire.DurationMax + 1}, &wire.Publish{Seq: 4, TTL: 1<<62 - 1})
+		&wire.Publish{Seq: 3, Delay: feature.LongTimeMaxMS + 1}, &wire.Publish{Seq: 4, TTL: 1<<62 - 1})
 	for i, code := range []wire.Code{wire.HeadersTooLarge, wire.BadHeaders, wire.OutOfRange, wire.OutOfRange} {
 		p.refused(uint64(i+1), code)
 	}

@@ -21,7 +21,7 @@ import (
 // restored from a copy, and elects a leader with n3, which was down. It returns the directory of n1's replica.
 func (r *clusterRig) divergeN1() string {
 	r.T.Helper()
-	r.MakeQueue("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n1"}})
+	r.ledBy("q", 0)
 	r.placed("q", allMade)
 	publish := func(id string, n int, copies uint32) {
 		c := r.Client()
@@ -36,6 +36,8 @@ func (r *clusterRig) divergeN1() string {
 	backup := filepath.Join(r.Dir, "backup")
 	r.Check(os.CopyFS(backup, os.DirFS(restored)))
 	r.Start(1)
+	// An election now would begin a term that the backup lacks, and that n2 and n3 would begin again.
+	r.awaitStatus(0, "n2 follows again", func(s admin.ClusterStatus) bool { return s.Healthy })
 	r.Stop(2)
 	publish("lost", 40, 2)
 	r.Stop(1) // first, so that n1 hands its leadership to nobody
@@ -96,6 +98,7 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 func TestDivergedReplicaIsSetAside(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3, func(c *broker.Config) {
+		c.Admin = "127.0.0.1:0"
 		broker.ShortTimeouts(c)
 		c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
 	})

@@ -57,6 +57,10 @@ func TestHTTPBodies(t *testing.T) {
 
 func TestHTTPPublishOutcomes(t *testing.T) {
 	t.Parallel()
+	var tooManyHeaders []string
+	for i := range wire.HeaderCountMax + 1 {
+		tooManyHeaders = append(tooManyHeaders, fmt.Sprint("Weida-Header-H", i), "1")
+	}
 	r := newHTTPRig(t, 1)
 	r.MakeQueue("small", control.QueueSpec{Limits: control.QueueLimits{Messages: 1, MessageBytes: 4}})
 	u := r.keyless(0)
@@ -105,7 +109,7 @@ func TestHTTPPublishOutcomes(t *testing.T) {
 		{415, wire.BadRequest, onQ, "x", []string{"Content-Encoding", "gzip"}},
 		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A", "1", "Weida-Header-A", "2"}},
 		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A!", "1"}},
-		{431, wire.HeadersTooLarge, onQ, "x", []string{"Weida-Header-A", strings.Repeat("x", 32<<10)}},
+		{431, wire.HeadersTooLarge, onQ, "x", tooManyHeaders},
 	} {
 		if a := u.want(c.status, c.code, "POST", c.target, c.body, c.headers...); a.Outcome != "refused" {
 			t.Errorf("%s: %s", c.target, a.text)

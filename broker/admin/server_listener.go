@@ -116,11 +116,11 @@ func (c *refusingConn) protocolRefusal(response []byte) *httpapi.Refusal {
 			"the path and query have more than %d bytes; no name "+
 				"exceeds %d bytes", headerBytesMax, wire.QueueMax)
 	case status == http.StatusRequestHeaderFieldsTooLarge:
-		code := wire.BadRequest
+		code, advice := wire.BadRequest, ""
 		if c.posts.Load() {
-			code = wire.HeadersTooLarge
+			code, advice = wire.HeadersTooLarge, "; a batch has its messages' headers in its JSON, where they may be larger"
 		}
-		return httpapi.Refuse(status, code, "the request's line and header have more than %d bytes", headerBytesMax)
+		return httpapi.Refuse(status, code, "the request's line and header have more than %d bytes%s", headerBytesMax, advice)
 	default:
 		return httpapi.Refuse(status, wire.BadRequest, "the request is not valid HTTP/1.1, or not supported: %s", words[2])
 	}
