@@ -3057,6 +3057,9 @@ components:
         unconfirmedRefused:
           type: integer
           format: uint64
+        unroutableDropped:
+          type: integer
+          format: uint64
         exclusiveDiscarded:
           type: integer
           format: uint64
@@ -3070,6 +3073,7 @@ components:
       - failed
       - channelErrors
       - unconfirmedRefused
+      - unroutableDropped
       - exclusiveDiscarded
     AMQPNode:
       type: object
