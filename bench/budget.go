@@ -59,7 +59,7 @@ type budgetResult struct {
 	Seconds float64     `json:"seconds"`        // until the last answer
 	Loads   []loadCount `json:"loads"`
 	Lost    int64       `json:"lost"`
-	Closed uint64 `json:"closed"` // AMQP connections that the first node has closed
+	Closed  uint64      `json:"closed"`  // AMQP connections that the first node has closed
 	Noticed bool        `json:"noticed"` // status has said that a node is at its budget
 
 	// The small producer's times from a publish to its delivery, and the longest admin call.

@@ -109,7 +109,7 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 }
 
 // sourceOf returns the name of the connector that publishes to a queue with a producer id, or "". A deleted id forgets
-// which of its last sequences are stored. The source would take all of them for stored, and skip those that were refused.
+// which of its last sequences are stored. The source would take all of them for stored, and skip the refused ones.
 func (v *adminView) sourceOf(q *engine.Queue, kind admin.UserKind, u engine.Use) string {
 	if kind != admin.Producers {
 		return ""

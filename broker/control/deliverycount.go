@@ -7,9 +7,9 @@ import (
 	"weida/internal/varint"
 )
 
-// At version 7, every redelivery over AMQP had the header x-delivery-count. Some programs written for RabbitMQ's classic
-// queues cannot read it, and programs written for version 7 may depend on it. The registry therefore stores which queues
-// omit it, and whether the cluster has been at that version.
+// At version 7, every redelivery over AMQP had the header x-delivery-count. Some programs written for RabbitMQ's
+// classic queues cannot read it, and programs written for version 7 may depend on it. The registry therefore stores
+// which queues omit it, and whether the cluster has been at that version.
 
 // UpgradedFromVersion7 reports whether the cluster was at version 7 before its present one.
 func (s *State) UpgradedFromVersion7() bool { return s.fromVersion7 }

@@ -92,7 +92,7 @@ func TestEachTargetGetsOneCopy(t *testing.T) {
 			if q.reject("later"); deposed {
 				q.wantIdle()
 				old.run(old.NewMover(deposedPort{old}))
-			} else if !q.run(m) && !q.run(m) {
+			} else if idle := q.run(m); !idle && !q.run(m) {
 				t.Fatalf("point %d: %s", n, q.MoveTrouble())
 			}
 			for _, target := range targets {

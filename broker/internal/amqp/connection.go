@@ -80,8 +80,8 @@ func (c *connection) principal() access.Principal {
 // remoteAddr returns the client's address.
 func (c *connection) remoteAddr() string { return c.socket.RemoteAddr().String() }
 
-// send queues a method on channel 0. It returns false if the connection is closing.
-func (c *connection) send(m frame.Method) bool { return c.out.send(&c.outlet, m, false) }
+// send queues a method on channel 0, unless the connection is closing.
+func (c *connection) send(m frame.Method) { c.out.send(&c.outlet, m, false) }
 
 // openChannels returns the channels in no order. It may be called from any goroutine.
 func (c *connection) openChannels() []*channel {

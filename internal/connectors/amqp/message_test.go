@@ -130,13 +130,15 @@ func TestUnfit(t *testing.T) {
 	t.Parallel()
 	one := [][]byte{nil}
 	for name, m := range map[string]*goamqp.Message{
-		"sequence":       {Sequence: [][]value{{"a"}}},
-		"map":            {Value: map[string]value{"a": "b"}},
-		"number":         {Value: int32(1)},
-		"two bodies":     {Data: one, Value: "a"},
-		"format":         {Data: one, Format: 0x80013700},
-		"list property":  {Data: one, ApplicationProperties: map[string]value{"a": []value{"b"}}},
-		"large property": {Data: one, ApplicationProperties: map[string]value{"a": strings.Repeat("b", wire.LargeHeaderBytesMax)}},
+		"sequence":      {Sequence: [][]value{{"a"}}},
+		"map":           {Value: map[string]value{"a": "b"}},
+		"number":        {Value: int32(1)},
+		"two bodies":    {Data: one, Value: "a"},
+		"format":        {Data: one, Format: 0x80013700},
+		"list property": {Data: one, ApplicationProperties: map[string]value{"a": []value{"b"}}},
+		"large property": {
+			Data: one, ApplicationProperties: map[string]value{"a": strings.Repeat("b", wire.LargeHeaderBytesMax)},
+		},
 	} {
 		if got, err := decode(transferred(t, m)); err == nil {
 			t.Errorf("%s is stored as %q", name, got)

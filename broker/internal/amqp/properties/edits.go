@@ -99,7 +99,8 @@ func fromText(stored frame.Value, text string) frame.Value {
 		return frame.Bool(strings.EqualFold(text, "true"))
 	case kind == frame.KindTimestamp && notTime == nil:
 		return frame.Timestamp(at.Unix())
-	case kind == frame.KindArray && strings.HasPrefix(text, "[") || kind == frame.KindTable && strings.HasPrefix(text, "{"):
+	case kind == frame.KindArray && strings.HasPrefix(text, "["),
+		kind == frame.KindTable && strings.HasPrefix(text, "{"):
 		if json.Valid([]byte(text)) {
 			return fromJSON(stored, []byte(text), 2)
 		}
@@ -128,7 +129,8 @@ func fromJSON(stored frame.Value, raw json.RawMessage, depth int) frame.Value {
 		}
 		return frame.Array(values...)
 	case json.Unmarshal(raw, &text) == nil:
-		if old, _ := stored.Text(); stored.Kind() == frame.KindBytes && text == base64.StdEncoding.EncodeToString([]byte(old)) {
+		old, _ := stored.Text()
+		if stored.Kind() == frame.KindBytes && text == base64.StdEncoding.EncodeToString([]byte(old)) {
 			return stored // a connector's form
 		}
 		if stored.Kind() == frame.KindTimestamp {

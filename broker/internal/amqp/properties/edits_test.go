@@ -70,7 +70,8 @@ func TestIntegersOfTheSpecificationAreDeliveredAsTheUsualOnes(t *testing.T) {
 
 func failed(traceBytes int) frame.Properties {
 	p := task()
-	p.Headers = p.Headers.With("trace", frame.String(strings.Repeat("é", traceBytes/2))).With("last", frame.Int(math.MinInt64))
+	p.Headers = p.Headers.With("trace", frame.String(strings.Repeat("é", traceBytes/2)))
+	p.Headers = p.Headers.With("last", frame.Int(math.MinInt64))
 	return p
 }
 

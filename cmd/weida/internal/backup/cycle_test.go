@@ -26,8 +26,13 @@ func TestOnlyMovesAgainstTheOrderAreHeld(t *testing.T) {
 	g := make(deadLetterGraph)
 	var queues []*adminclient.Resource
 	for _, q := range [][3]string{
-		{"end", "", ""}, {"chain", "", "shared"}, {"self", "", "loop"}, {"work", "wait", ""}, {"wait", "work", ""},
-		{"own", "own", ""}, {"host/any", "", "host/amq.default"},
+		{"end", "", ""},
+		{"chain", "", "shared"},
+		{"self", "", "loop"},
+		{"work", "wait", ""},
+		{"wait", "work", ""},
+		{"own", "own", ""},
+		{"host/any", "", "host/amq.default"},
 	} {
 		spec, err := json.Marshal(control.QueueSpec{
 			Delivery: control.DeliveryPolicy{DeadLetterQueue: q[1], DeadLetterExchange: q[2]},
