@@ -47,7 +47,7 @@ func (s *State) DeadLetterTargets(uid uint64, key string) (_ []Queue, whyNot str
 	case p.DeadLetterExchange != "":
 		return s.boundTargets(p.DeadLetterExchange, key)
 	case s.queues[p.DeadLetterQueue] == nil:
-		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; create it", p.DeadLetterQueue)
+		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; %s", p.DeadLetterQueue, createFor(source))
 	}
 	return []Queue{s.queues[p.DeadLetterQueue].clone()}, ""
 }
@@ -71,7 +71,16 @@ func (s *State) targetByKey(source *Queue, key string) (_ []Queue, whyNot string
 	if q := s.queues[name]; q != nil {
 		return []Queue{q.clone()}, ""
 	}
-	return nil, fmt.Sprintf("the routing key %.255q names the queue %q, which does not exist; create it", key, name)
+	return nil, fmt.Sprintf("the routing key %.255q names the queue %q, which does not exist; %s", key, name,
+		createFor(source))
+}
+
+// createFor advises to create a queue that can take the dead letters of source.
+func createFor(source *Queue) string {
+	if source.Spec.Replicas > 1 {
+		return fmt.Sprintf("create it with --replicas %d", source.Spec.Replicas)
+	}
+	return "create it"
 }
 
 func (s *State) boundTargets(exchange, key string) (list []Queue, whyNot string) {
@@ -90,7 +99,7 @@ func (s *State) boundTargets(exchange, key string) (list []Queue, whyNot string)
 	case len(list) == 0 && s.routes.WouldRoute(e.Metadata.UID, key):
 		return nil, where + " has only stopped bindings; `weida get bindings` says why, and `weida bind` starts them again"
 	case len(list) == 0:
-		return nil, where + " reaches no queue; bind one with `weida bind`"
+		return nil, where + " reaches no queue; bind one with `weida bind`, and give that key as --key"
 	}
 	return list, ""
 }

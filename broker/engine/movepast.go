@@ -79,7 +79,8 @@ func (p *deadLetterPlanner) circles(msg *queue.Message, target *control.Queue) *
 		}
 	}
 	return failure(wire.Unsafe, "a message would return to the queue %q by expiry alone, and would circle for ever; "+
-		"remove the ttl of that queue, or purge this one", target.Metadata.Name)
+		"to return it to its consumers, remove the ttl of their queue until it is handled; purge this queue to drop it",
+		target.Metadata.Name)
 }
 
 func (p *deadLetterPlanner) haveTTL(names []string) (all bool) {

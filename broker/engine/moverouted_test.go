@@ -275,10 +275,13 @@ func TestOnlyACircleByExpiryAloneIsHeld(t *testing.T) {
 			t.Errorf("%q: the trouble is %q", names, trouble)
 		}
 		work.wantPayloads("job")
-		next := loop[1%len(loop)]
-		w.apply(next.Name(), deadLettersTo(next.Delivery().DeadLetterQueue)) // the advice
-		if work.wantIdle(); next.Counts().Ready != 1 {
-			t.Errorf("%q: the message has not moved on", names)
+		w.apply(work.Name(), deadLettersTo(work.Delivery().DeadLetterQueue)) // the advice
+		work.wantIdle()
+		for _, q := range loop[1:] {
+			q.expire()
+		}
+		if work.Counts().Ready != 1 {
+			t.Errorf("%q: the message has not returned to its consumers", names)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package amqp
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
@@ -103,8 +104,10 @@ func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
 		existing, ok := findBinding(state, source, b)
 		return ok && !existing.Suspended
 	}
-	var bound bool
-	if c.server.o.Read(func(state *control.State) { bound = routes(state) }); bound {
+	var existing routing.Binding
+	var found bool
+	c.server.o.Read(func(state *control.State) { existing, found = findBinding(state, source, b) })
+	if found && !existing.Suspended {
 		c.recordCreator(ctx, source, b)
 		return nil
 	}
@@ -121,13 +124,23 @@ func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
 		if bound, _ := c.server.exists(ctx, routes); bound { // the command helps also if its absence is not certain
 			return nil
 		}
-		return c.refuseWithCommand("the binding does not exist", bindCommand("bind", source, b))
+		fact := "the binding does not exist"
+		if found {
+			fact = bindingStopped
+		}
+		return c.refuseWithCommand(fact, bindCommand("bind", source, b))
 	}
-	return c.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+	err = c.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
 		response, err := api.Bind(ctx, source, []control.Binding{b}, adminclient.BindOptions{})
 		return response.ResourceVersion, err
 	})
+	if refused, ok := errors.AsType[*frame.Error](err); ok && found && refused.Code == frame.AccessRefused {
+		return &frame.Error{Code: refused.Code, Reason: bindingStopped + "; " + refused.Reason, Audited: refused.Audited}
+	}
+	return err
 }
+
+const bindingStopped = "the binding is stopped, because its creators have lost their permissions"
 
 // requireExchange returns an exception unless an end of a binding exists. It creates a standard exchange, and one
 // that expectBind has noted.

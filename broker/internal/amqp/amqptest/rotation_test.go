@@ -142,6 +142,11 @@ func TestStoppedBindingsAreReported(t *testing.T) {
 		t.Errorf("healthy is %t, with the notices %+v", healthy, notices)
 	}
 
+	worker := r.addClient(0, "worker", control.ClientSpec{
+		Consume: []string{"jobs"}, Exchanges: control.ExchangePermissions{Publish: []string{"work"}},
+	})
+	r.wantException(r.channel(r.connectTo(worker)).QueueBind("jobs", "", "work", false, nil), 403, "binding is stopped")
+
 	r.failJob(r.declareJobs(url))
 	if notices, _ := r.stoppedNotices(); len(notices) > 0 {
 		t.Errorf("after the declares, the notices are %+v", notices)
