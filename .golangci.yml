@@ -1,4 +1,4 @@
-# golangci-lint v2. Run it with `.ci/run lint`. layers_test.go enforces which packages may import which.
+# golangci-lint v2. Run it with `.ci/run lint`. internal/lint enforces which packages may import which.
 version: "2"
 
 run:

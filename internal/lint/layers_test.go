@@ -1,4 +1,4 @@
-package weida_test
+package lint_test
 
 import (
 	"go/ast"
@@ -53,6 +53,7 @@ var layerTable = []layer{
 		system,
 	},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
+	{"internal/retry", "broker/wire", "", system},
 	{"internal/copies", "broker/wire", "", system},
 	{"internal/deaths", "broker/wire", "", system},
 	{"internal/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
@@ -181,7 +182,7 @@ func layers(s *source) []finding {
 	}
 	l, ok := layerOf(s)
 	if !ok {
-		return []finding{{s.name, 1, "package " + s.dir() + " has no layer in layers_test.go"}}
+		return []finding{{s.name, 1, "package " + s.dir() + " has no layer in internal/lint/layers_test.go"}}
 	}
 	var list []finding
 	for _, spec := range s.file.Imports {
@@ -211,7 +212,9 @@ func (l layer) violation(p string) string {
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
 			return "only the command links the client libraries of other brokers"
 		}
-		if !within(own, l.own) && own != "internal/feature" { // it has only constants
+		// These two have only tables. Whoever may know the codes may know their causes.
+		table := own == "internal/feature" || own == "internal/retry" && within("broker/wire", l.own)
+		if !within(own, l.own) && !table {
 			return "not a lower layer"
 		}
 		return ""
@@ -244,12 +247,12 @@ var fileCalls = words(`Chdir Chmod Chown Chtimes CopyFS Create CreateTemp DirFS 
 	Truncate WriteFile`)
 
 // TestFileCalls keeps file-system calls in package fsync, so that one place decides what is durable, and so that memfs
-// and faultfs see everything the store does. Commands, benchmarks, the test bed and the rigs are exempt. So is
+// and faultfs see everything the store does. Commands, benchmarks, the test beds and the rigs are exempt. So is
 // internal/input, which reads users' files and follows their links.
 func TestFileCalls(t *testing.T) { check(t, fileSystem) }
 
 func fileSystem(s *source) []finding {
-	if s.test() || s.in("fsync", "cmd", "bench", "fuzz", "internal/testbed", "internal/input") {
+	if s.test() || s.in("fsync", "cmd", "bench", "fuzz", "internal/testbed", "internal/input", "broker/brokertest") {
 		return nil
 	}
 	var list []finding
@@ -271,7 +274,8 @@ var (
 // inCore reports whether the file belongs to the deterministic core, which gets its clock and randomness from its
 // caller and starts no goroutines outside goroutineFiles.
 func inCore(s *source) bool {
-	return !s.test() && s.in("segment", "wal", "raftstore", "broker/queue", "broker/control", "broker/engine")
+	return !s.test() && !s.in("wal/simplelog") && // it is an owner of logs, as a node is
+		s.in("segment", "wal", "raftstore", "broker/queue", "broker/control", "broker/engine")
 }
 
 // goroutineFiles are the name prefixes of the files that start raftstore's goroutines and its ticker.

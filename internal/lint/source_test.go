@@ -1,9 +1,9 @@
-// Package weida_test checks the repository's structure: which package may import what, where system calls may appear
+// Package lint_test checks the repository's structure: which package may import what, where system calls may appear
 // (layers_test.go), and that the documents refer to things that exist (docs_test.go).
 //
 // The checks parse the module's sources and need only Go. Each source rule is a function from one file to findings,
 // and rules_test.go has an example that breaks it.
-package weida_test
+package lint_test
 
 import (
 	"fmt"
@@ -21,6 +21,14 @@ import (
 )
 
 const module = "weida"
+
+// TestMain runs the checks in the module's root, from which they name all files.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../.."); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // source is one parsed Go file of the module.
 type source struct {

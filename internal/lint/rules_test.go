@@ -1,4 +1,4 @@
-package weida_test
+package lint_test
 
 import (
 	"strings"
