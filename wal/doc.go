@@ -1,4 +1,7 @@
-// Package wal owns what a node stores on its disk. A Store is the data directory. It holds one Log for each group, made
+// Package wal stores the logs of a node. A program that only appends and reads records should use package simplelog,
+// below this one.
+//
+// The package owns what a node stores on its disk. A Store is the data directory. It holds one Log for each group, made
 // of segments, a manifest, a hard state, snapshots and large bodies.
 //
 // A Log stores entries, which are read by index, and message bodies, which are read by ref. An entry names its bodies
