@@ -1,5 +1,5 @@
-// Package raftstore owns the groups of a node. It turns the durable logs of package wal into groups that accept
-// proposals, replicate them with Raft, report how far they are stored, and drive state machines.
+// Package raftstore runs durable state machines, on one node or replicated with Raft. It turns the logs of package wal
+// into groups that accept proposals, report how far they are stored, and apply them. The example is a counter.
 //
 // A Group is one log of commands with bodies. Its user proposes batches and implements a Machine, which receives the
 // applied entries and the watermarks (Marks). There are two kinds of group. An owner is the only copy and runs no Raft:

@@ -12,13 +12,34 @@ type (
 	NodeID = base.NodeID
 	// ReplicaID is a replica's Raft ID. It is never reused, and 0 means no replica.
 	ReplicaID = base.ReplicaID
-	// Member is one replica of a group: its ID, its node, and whether it is a learner.
+	// Member is one replica of a group. It is a struct with these fields:
+	//
+	//	Replica ReplicaID
+	//	Node    NodeID
+	//	Learner bool // it gets the log, and does not vote
 	Member = base.Member
-	// Frame is one message for one group.
+	// Frame is one message for one group. It is a struct with these fields:
+	//
+	//	Group GroupID
+	//	Data  []byte
 	Frame = base.Frame
-	// Transport carries messages between hosts. It may lose or duplicate a message, but never alters one.
+	// Transport carries messages between hosts. It may lose or duplicate a message, but never alters one, and never
+	// delivers one from an earlier incarnation of either side. It is an interface with these methods, each of which leads
+	// to a method of the other host's Receiver:
+	//
+	//	Raft(to NodeID, shard int, frames []Frame)                          // ReceiveRaft
+	//	Beat(to NodeID, data []byte)                                        // ReceiveBeat
+	//	Payload(to NodeID, shard int, frames []Frame)                       // ReceivePayload
+	//	Stream(ctx context.Context, to NodeID, head []byte) (Stream, error) // ReceiveStream
+	//
+	// Only Stream may block. The others drop what they cannot send, and their caller may reuse the data afterwards. Raft
+	// keeps the frames of one group in order, and Payload those of one shard. A newer Beat replaces queued ones.
 	Transport = base.Transport
-	// Stream is one outgoing transfer of a large body or a snapshot.
+	// Stream is one outgoing transfer of a large body or a snapshot. It is an interface with these methods:
+	//
+	//	Write(p []byte) (int, error)
+	//	Close() error // returns nil once the receiver has acknowledged all of it
+	//	Cancel()      // the receiver reads an error; it may be called at any time, and more than once
 	Stream = base.Stream
 )
 
