@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/goccy/go-yaml"
+	"go.yaml.in/yaml/v4"
 )
 
 const surfaceFile = "surface.txt"
@@ -125,7 +125,9 @@ type openAPI struct {
 func listRoutes(c *cluster, f facts) {
 	text, err := c.nodes[0].get("/v1/openapi.yaml")
 	must(c.t, err)
-	text, err = yaml.YAMLToJSON(text)
+	var tree map[string]any // the types below have only JSON's tags
+	must(c.t, yaml.Unmarshal(text, &tree))
+	text, err = json.Marshal(tree)
 	must(c.t, err)
 	var api openAPI
 	must(c.t, json.Unmarshal(text, &api))
