@@ -8,6 +8,7 @@ import (
 	"weida/broker/internal/amqp"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 // countRequest asks a queue's leader for the counts that the AMQP listener reports.
@@ -35,7 +36,7 @@ func (l ledUsers) count(ctx context.Context, r *countRequest) (amqp.QueueCounts,
 		return countsOf(l.q), nil
 	}
 	err := l.q.Keep(ctx)
-	if err != nil && (err.Code == wire.LedElsewhere || err.Code == wire.LeaderChanged) {
+	if retry.Is(err, retry.LeaderMoved) {
 		err = notLeading()
 	}
 	return countsOf(l.q), err

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 // holdRequest asks a queue's leader to set the end of a hold on the queue's moves. It is safe to repeat.
@@ -34,7 +35,7 @@ func (l ledUsers) holdMoves(ctx context.Context, r *holdRequest) (moved uint64, 
 	switch {
 	case err == nil:
 		return e.Count, nil
-	case err.Code == wire.LedElsewhere || err.Code == wire.LeaderChanged:
+	case retry.Is(err, retry.LeaderMoved):
 		return 0, notLeading()
 	}
 	return 0, &wire.Error{Code: wire.MutationIndeterminate, Detail: causeOf(err)}

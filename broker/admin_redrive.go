@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 // The times after which a request of a redrive begins no further part. A dry run gets longer, because each request
@@ -50,7 +51,7 @@ func (v *adminView) Redrive(ctx context.Context, r admin.Redrive) (admin.Redrive
 		}
 		res.Done = r.Count != 0 && res.Moved >= r.Count || part.Code == 0 && res.Next >= res.End
 		switch {
-		case part.Code != 0 && part.Code != wire.LedElsewhere && part.Code != wire.LeaderChanged:
+		case part.Code != 0 && !retry.Has(part.Code, retry.LeaderMoved):
 			res.Done = false
 			return res, &wire.Error{Code: part.Code, Detail: part.Detail}
 		case part.Code == 0 || len(part.Moved) > 0:

@@ -20,6 +20,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/copies"
+	"weida/internal/retry"
 )
 
 // This file lists and ends the subscriptions and producer ids of a queue that this node leads.
@@ -232,7 +233,7 @@ func (l ledUsers) confirmLeadership(ctx context.Context) *wire.Error {
 	switch _, err := l.ask(ctx, queue.Continue()); {
 	case err == nil:
 		return nil
-	case err.Code == wire.LedElsewhere || err.Code == wire.LeaderChanged:
+	case retry.Is(err, retry.LeaderMoved):
 		return notLeading()
 	default:
 		return &wire.Error{Code: wire.NotCommitted, Detail: causeOf(err)}

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 const (
@@ -97,7 +98,7 @@ func (c *Client) updateLeader(queue string, l *link, cause error) error {
 		return nil
 	}
 	c.leaders.forget(queue, l.conn.Peer())
-	if hasCode(cause, wire.LeaderChanged, wire.NoQuorum) {
+	if retry.Is(cause, retry.Deposed|retry.NoLeader) {
 		c.leaders.stepDown(queue, l.conn.Peer())
 	}
 	return nil
@@ -194,7 +195,7 @@ func leaderMoving(err error) bool {
 	var unreachable *endpoint.UnreachableError
 	switch {
 	case errors.As(err, &refused):
-		return hasCode(err, wire.LedElsewhere, wire.LeaderChanged, wire.ForwardBroken, wire.Stopping)
+		return retry.Is(err, retry.LeaderMoved|retry.ForwardBroken|retry.NodeStops)
 	case errors.As(err, &unreachable):
 		return !unreachable.TurnedAway()
 	}
@@ -202,7 +203,7 @@ func leaderMoving(err error) bool {
 }
 
 // unserved reports whether a node waited for the queue's leader in vain. Another node may know the leader.
-func unserved(err error) bool { return hasCode(err, wire.NoQuorum, wire.NotReady) }
+func unserved(err error) bool { return retry.Is(err, retry.Unserved) }
 
 // openElsewhere opens a first stream after the nodes in asked failed with firstErr: their redirect may have named a
 // dead node, or they may not know the leader yet. Retrying is safe, because nothing was published.

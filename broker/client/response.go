@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 const (
@@ -74,7 +75,7 @@ func (p *Producer) noteRepeat(s *producerStream, seq uint64) error {
 // keepForNextLeader keeps a message without an id that failed because the leader has moved, if it can be sent again,
 // and reports whether it did. The broker is about to end the stream, and the message goes on the next one.
 func (p *Producer) keepForNextLeader(s *producerStream, seq uint64, code wire.Code, indeterminate bool) bool {
-	if p.o.ID != "" || p.o.Patience < 0 || code != wire.LedElsewhere && code != wire.LeaderChanged {
+	if p.o.ID != "" || p.o.Patience < 0 || !retry.Has(code, retry.LeaderMoved) {
 		return false
 	}
 	p.mu.Lock()

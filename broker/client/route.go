@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 const (
@@ -52,7 +53,7 @@ func (c *Client) doWithin(
 
 // leaderChanged reports whether a request failed on a leader change, with no redirect to follow.
 func (c *Client) leaderChanged(err error) bool {
-	return hasCode(err, wire.LeaderChanged, wire.ForwardBroken) || c.o.Single && hasCode(err, wire.LedElsewhere)
+	return retry.Is(err, retry.Deposed|retry.ForwardBroken) || c.o.Single && retry.Is(err, retry.Redirected)
 }
 
 // wasDead reports whether an existing connection had ended unnoticed, and the request may be repeated on another.
@@ -122,5 +123,5 @@ func (c *Client) acceptRedirect(queue string, to *wire.Redirect) (nodeAt, error)
 
 // leaderLost reports whether a stream ended because its queue lost or changed its leader. It may then be reopened.
 func leaderLost(err error) bool {
-	return hasCode(err, wire.LedElsewhere, wire.LeaderChanged, wire.NoQuorum, wire.ForwardBroken)
+	return retry.Is(err, retry.LeaderMoved|retry.ForwardBroken|retry.NoLeader)
 }

@@ -11,6 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 // interruptedError ends an attempt whose stream to the queue has ended. A new leader is usually there at once.
@@ -57,7 +58,7 @@ func (s *importer) publish(ctx context.Context) error {
 // isInterruption reports whether err only says that the stream to the queue has ended.
 func isInterruption(err error) bool {
 	if refused, ok := errors.AsType[*wire.Error](err); ok {
-		return refused.Code == wire.LeaderChanged || refused.Code == wire.ConnectionLost
+		return retry.Is(refused, retry.Deposed|retry.ConnectionLost)
 	}
 	_, lost := errors.AsType[*client.LostError](err)
 	return lost || errors.Is(err, errDisconnected)

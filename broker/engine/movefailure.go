@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 // moveFailure is why a step of a move did not succeed.
@@ -66,12 +67,8 @@ func describeTargetError(name string, err *wire.Error) *moveFailure {
 
 // passing reports whether the failure is usual while a queue starts or changes its leader.
 func (f *moveFailure) passing() bool {
-	switch f.code {
-	case wire.NotReady, wire.LedElsewhere, wire.LeaderChanged, wire.ProducerFenced, wire.Stopping, wire.ConnectionLost:
-		return true
-	default:
-		return false
-	}
+	return f.code == wire.ProducerFenced || // by the mover of this queue's next leader
+		retry.Has(f.code, retry.LeaderMoved|retry.NodeStops|retry.ConnectionLost|retry.NotOpen)
 }
 
 // describe gives an error's meaning and detail without its remedy, which is meant for a client.

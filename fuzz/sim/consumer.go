@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/retry"
 	"weida/raftstore"
 )
 
@@ -137,9 +138,7 @@ func (c *consumer) ended(why wire.Code, target raftstore.NodeID) {
 }
 
 // interrupts reports whether a consumer tries to resume after its stream has ended with a code.
-func interrupts(why wire.Code) bool {
-	return why == wire.LedElsewhere || why == wire.LeaderChanged || why == wire.Stopping
-}
+func interrupts(why wire.Code) bool { return retry.Has(why, retry.LeaderMoved|retry.NodeStops) }
 
 // restart ends the program and starts it again.
 func (c *consumer) restart(how hangUp) {

@@ -14,6 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/adminclient"
+	"weida/internal/retry"
 )
 
 // Dialer connects to a node's admin port.
@@ -59,8 +60,8 @@ func Retry(ctx context.Context, request func() error) error {
 // Temporary reports whether an admin request that has failed may succeed when it is repeated.
 func Temporary(err error) bool {
 	_, unreachable := errors.AsType[*endpoint.UnreachableError](err)
-	return unreachable || adminclient.HasCode(err, wire.NotCommitted, wire.MutationIndeterminate, wire.BeingDeleted,
-		wire.Stopping, wire.NotReady, wire.NoQuorum)
+	return unreachable || retry.Is(err, retry.NodeStops|retry.Unserved) ||
+		adminclient.HasCode(err, wire.NotCommitted, wire.MutationIndeterminate, wire.BeingDeleted)
 }
 
 // NotFound reports whether a node has answered that a resource does not exist.

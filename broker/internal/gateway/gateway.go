@@ -8,7 +8,6 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/memory"
+	"weida/internal/retry"
 )
 
 // Limits of the pools.
@@ -119,9 +119,7 @@ func isLost(err error) bool {
 
 // leaderMoves reports whether a request failed because the queue's leader is changing, so that it may succeed soon.
 func leaderMoves(e *wire.Error) bool {
-	return slices.Contains([]wire.Code{
-		wire.LedElsewhere, wire.LeaderChanged, wire.ForwardBroken, wire.Stopping, wire.ConnectionLost,
-	}, e.Code)
+	return retry.Is(e, retry.LeaderMoved|retry.ForwardBroken|retry.NodeStops|retry.ConnectionLost)
 }
 
 // RetryTime is how long a request is tried again while its queue changes its leader.

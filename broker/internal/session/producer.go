@@ -15,6 +15,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/compression"
 	"weida/internal/memory"
+	"weida/internal/retry"
 	"weida/raftstore"
 )
 
@@ -424,9 +425,7 @@ func (p *producer) drain(ctx context.Context) bool {
 }
 
 // leaderMoved reports whether a stream ends with err because another replica serves its queue, or soon will.
-func leaderMoved(err *wire.Error) bool {
-	return err != nil && (err.Code == wire.LedElsewhere || err.Code == wire.LeaderChanged)
-}
+func leaderMoved(err *wire.Error) bool { return retry.Is(err, retry.LeaderMoved) }
 
 // awaitAnswers waits for the last answers to a producer without an id, whose leader term has ended. It returns false if
 // some are missing after lastAnswersWait.

@@ -13,6 +13,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/retry"
 )
 
 // This file decides what becomes of a consumer's deliveries when its stream ends, and begins a stream that resumes.
@@ -94,7 +95,7 @@ func (c *consumer) expectsResume(end *wire.Error) bool {
 	case errors.Is(c.readErr, io.EOF):
 		return false
 	case end != nil:
-		return slices.Contains([]wire.Code{wire.LedElsewhere, wire.LeaderChanged, wire.NoQuorum, wire.Stopping}, end.Code)
+		return retry.Is(end, retry.LeaderMoved|retry.NodeStops|retry.NoLeader)
 	case !c.attachedAnew.Load() && !c.requests.any, c.session.gaveUp(c.readErr), c.forwarderSilent.Load():
 		return true
 	}

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/retry"
 	"weida/internal/testbed/history"
 )
 
@@ -43,7 +43,7 @@ func Interrupts(err error) bool {
 		return reset.ErrorCode == 0
 	}
 	if e, ok := errors.AsType[*wire.Error](err); ok {
-		return slices.Contains([]wire.Code{wire.StaleSettle, wire.LeaderChanged, wire.LedElsewhere}, e.Code)
+		return e.Code == wire.StaleSettle || retry.Is(e, retry.LeaderMoved)
 	}
 	_, lost := errors.AsType[*client.LostError](err)
 	return lost

@@ -22,6 +22,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
 	archive "weida/internal/backup"
+	"weida/internal/retry"
 )
 
 // Options are the choices of a backup.
@@ -385,6 +386,5 @@ func (r *retrier) do(ctx context.Context, read func() error) error {
 // unavailable reports whether a request may succeed once a leader or a connection is back.
 func unavailable(err error) bool {
 	return remote.NeedsReason(err) || errors.Is(err, os.ErrDeadlineExceeded) ||
-		adminclient.HasCode(err, wire.LedElsewhere, wire.LeaderChanged, wire.ForwardBroken, wire.Stopping,
-			wire.ConnectionLost, wire.Uncommitted, wire.Overloaded)
+		retry.Is(err, retry.LeaderMoved|retry.ForwardBroken|retry.NodeStops|retry.ConnectionLost|retry.Busy)
 }

@@ -12,6 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/retry"
 )
 
 const (
@@ -161,9 +162,7 @@ func (s *sender) sendLocked(ctx context.Context, h heldMessage) error {
 }
 
 // moved reports whether a message was refused because its queue's leader has moved, or its node stops.
-func moved(why *wire.Error) bool {
-	return why.Code == wire.LedElsewhere || why.Code == wire.LeaderChanged || why.Code == wire.Stopping
-}
+func moved(why *wire.Error) bool { return retry.Is(why, retry.LeaderMoved|retry.NodeStops) }
 
 func (s *sender) end(r client.Result) {
 	s.report(r)

@@ -16,6 +16,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/adminclient"
+	"weida/internal/retry"
 )
 
 const (
@@ -132,7 +133,7 @@ func NeedsReason(err error) bool {
 	var unreachable *endpoint.UnreachableError
 	var refused *wire.Error
 	if errors.As(err, &refused) {
-		return refused.Code == wire.NoQuorum || refused.Code == wire.NotReady
+		return retry.Is(refused, retry.Unserved)
 	}
 	return errors.As(err, &lost) || errors.As(err, &unreachable)
 }
