@@ -92,7 +92,7 @@ func policyLimits() []LimitRow {
 func queueLimits() []LimitRow {
 	return []LimitRow{
 		{"messaging port", "UDP 7443 in examples; `dev` takes a free one and keeps it", "address in use"},
-		{"HTTP ports", "TCP; off unless the node file sets `api`, `monitor` or `admin`", "address in use"},
+		{"HTTP ports", "TCP; off unless the node file sets `api`, `https`, `monitor` or `admin`", "address in use"},
 		{"inline body", size(wire.InlineMax), "a larger body gets its own stream"},
 		{"medium body", size(segment.MediumMax) + ", from cluster version 3 on", "a larger body also gets its own file"},
 		{

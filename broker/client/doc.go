@@ -9,10 +9,13 @@
 //
 // Dial connects with the client's key to nodes whose keys it trusts. A Producer publishes to one queue: Publish waits
 // for a message's Result, and Send passes it to a callback. The Result's Outcome is ok (with Evidence), refused,
-// below_request or indeterminate. A Consumer receives Deliveries, each of which is settled by Accept, Release or
-// Reject. It keeps its open deliveries through a change of leader, and when it is closed, the messages that it has
-// fetched ahead return to the queue without using an attempt. Receive takes messages without a lasting stream, and
-// Settle settles them later, from any connection.
+// below_request or indeterminate. ExchangeProducer and PublishToExchange publish to the queues of an exchange. Their
+// outcome can also be partial: some queues have stored the message, and the others have refused it.
+//
+// A Consumer receives Deliveries, each of which is settled by Accept, Release or Reject. It keeps its open deliveries
+// through a change of leader, and when it is closed, the messages that it has fetched ahead return to the queue without
+// using an attempt. Receive takes messages without a lasting stream, and Settle settles them later, from any
+// connection.
 //
 // A Message can have headers, a delay and a time to live. Delivery.ReleaseAfter delays the next attempt, and
 // Delivery.Extend moves the queue's ack timeout. In a cluster that is not upgraded, these fail with wire.NeedsUpgrade.
@@ -26,9 +29,10 @@
 // # Guarantees
 //
 //   - Every message that Send took gets exactly one Result. An indeterminate message is never reported as refused,
-//     nor the reverse. A refused retry is indeterminate, because the first attempt may have stored the message.
+//     nor the reverse. A refused retry is indeterminate, unless the refusal shows that no attempt stored the message.
 //   - A Producer with an ID resends unanswered messages in order, with the same sequences, and no message is stored
-//     twice. A Producer without an ID sends nothing twice.
+//     twice. After a change of leader, a Producer without an ID resends what was refused, and what has an
+//     idempotency key.
 //   - Evidence is what the broker achieved. The outcome is ok only if it covers the request. A broker that confirms
 //     less, or answers twice, violates the protocol, and the stream ends.
 //   - A delivery's body is checked against its digest before its last byte is returned.
