@@ -44,11 +44,11 @@ func (q *Queue) checkOptions(f *wire.Publish) *wire.Error {
 	if q.proposer.reached(feature.LargeHeaders) {
 		return nil
 	}
-	return &wire.Error{Code: wire.HeadersTooLarge, Detail: fmt.Sprintf("They have %d bytes; the limit is %d below cluster "+
-		"version %d", len(f.Headers), wire.HeaderBytesMax, feature.LargeHeaders)}
+	return &wire.Error{Code: wire.HeadersTooLarge, Detail: fmt.Sprintf("They have %d bytes; the limit is %d below "+
+		"cluster version %d", len(f.Headers), wire.HeaderBytesMax, feature.LargeHeaders)}
 }
 
-// checkMessageTime refuses a message's delay or time to live, in milliseconds, that is too long for the cluster version.
+// checkMessageTime refuses a message's delay or time to live, in milliseconds, that the cluster version cannot store.
 func (q *Queue) checkMessageTime(name string, ms uint64) *wire.Error {
 	switch {
 	case ms <= wire.DurationMax || !q.proposer.reached(feature.LongTimes):

@@ -46,15 +46,17 @@ func TestHeaderLimits(t *testing.T) {
 		headers wire.Headers
 		code    wire.Code
 	}{
-		"none":                  {nil, wire.OK},
-		"any value":             {wire.Headers{{Key: "a-z_0.9", Value: "\x00\xff\n"}, {Key: "empty"}}, wire.OK},
-		"longest key":           {wire.Headers{{Key: strings.Repeat("k", wire.HeaderKeyMax)}}, wire.OK},
-		"most":                  {append(manyHeaders(wire.HeaderCountMax), dead...), wire.OK},
-		"largest":               {append(headersOfSize(wire.LargeHeaderBytesMax), dead...), wire.OK},
-		"one too many":          {manyHeaders(wire.HeaderCountMax + 1), wire.HeadersTooLarge},
-		"one byte too large":    {headersOfSize(wire.LargeHeaderBytesMax + 1), wire.HeadersTooLarge},
-		"larger than a frame":   {headersOfSize(1 << 20), wire.HeadersTooLarge},
-		"a large origin":        {wire.Headers{{Key: dead[0].Key, Value: strings.Repeat("v", 273<<10)}}, wire.HeadersTooLarge},
+		"none":                {nil, wire.OK},
+		"any value":           {wire.Headers{{Key: "a-z_0.9", Value: "\x00\xff\n"}, {Key: "empty"}}, wire.OK},
+		"longest key":         {wire.Headers{{Key: strings.Repeat("k", wire.HeaderKeyMax)}}, wire.OK},
+		"most":                {append(manyHeaders(wire.HeaderCountMax), dead...), wire.OK},
+		"largest":             {append(headersOfSize(wire.LargeHeaderBytesMax), dead...), wire.OK},
+		"one too many":        {manyHeaders(wire.HeaderCountMax + 1), wire.HeadersTooLarge},
+		"one byte too large":  {headersOfSize(wire.LargeHeaderBytesMax + 1), wire.HeadersTooLarge},
+		"larger than a frame": {headersOfSize(1 << 20), wire.HeadersTooLarge},
+		"a large origin": {
+			wire.Headers{{Key: dead[0].Key, Value: strings.Repeat("v", 273<<10)}}, wire.HeadersTooLarge,
+		},
 		"key too long":          {wire.Headers{{Key: strings.Repeat("k", wire.HeaderKeyMax+1)}}, wire.BadHeaders},
 		"empty key":             {wire.Headers{{Value: "v"}}, wire.BadHeaders},
 		"upper case":            {wire.Headers{{Key: "Trace"}}, wire.BadHeaders},

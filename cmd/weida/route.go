@@ -50,7 +50,7 @@ func printRoute(r *status.RouteResponse) error {
 		fmt.Fprintf(os.Stderr, "the key %q reaches more than %d queues, so a message would be refused\n", r.Key,
 			wire.TargetsMax)
 	case !r.Routable:
-		fmt.Fprintf(os.Stderr, "the key %q reaches no queue; `%s get exchange %s` shows the bindings, and which are stopped\n",
+		fmt.Fprintf(os.Stderr, "the key %q reaches no queue; `%s get exchange %s` shows which bindings route\n",
 			r.Key, wording.Self(), wording.ShellQuote(r.Exchange))
 	case len(r.Queues) == 0:
 		fmt.Fprintf(os.Stderr, "the key %q reaches only queues on which you have no permission\n", r.Key)

@@ -121,11 +121,13 @@ func TestRetryLoopsReturnTheJob(t *testing.T) {
 		work, wait amqp091.Table
 		transient  bool
 	}{
-		"both have a ttl":        {work: amqp091.Table{argExchange: "", argKey: "wait", argTTL: 600_000}, wait: back},
-		"a ttl and an exchange":  {work: amqp091.Table{argExchange: "retry", argTTL: 600_000}, wait: back},
-		"not durable":            {work: toWait, wait: back, transient: true},
-		"not durable, exchange":  {work: amqp091.Table{argExchange: "retry"}, wait: back, transient: true},
-		"the default exchange":   {work: amqp091.Table{argExchange: "retry"}, wait: amqp091.Table{argExchange: "", argTTL: 1}},
+		"both have a ttl":       {work: amqp091.Table{argExchange: "", argKey: "wait", argTTL: 600_000}, wait: back},
+		"a ttl and an exchange": {work: amqp091.Table{argExchange: "retry", argTTL: 600_000}, wait: back},
+		"not durable":           {work: toWait, wait: back, transient: true},
+		"not durable, exchange": {work: amqp091.Table{argExchange: "retry"}, wait: back, transient: true},
+		"the default exchange": {
+			work: amqp091.Table{argExchange: "retry"}, wait: amqp091.Table{argExchange: "", argTTL: 1},
+		},
 		"to itself":              {work: amqp091.Table{argExchange: "", argKey: "work", argTTL: 600_000}},
 		"to itself, without key": {work: amqp091.Table{argExchange: ""}},
 	} {

@@ -68,7 +68,8 @@ func TestReleasedClientGetsShortenedHeaders(t *testing.T) {
 	queue := r.queueForPublishing(control.QueueSpec{Replicas: 3})
 	r.publisher(r.connect(0)).store("", queue, withTrace(100_000, 3))
 	for _, config := range r.Configs {
-		conn, err := endpoint.Dial(r.Ctx, config.Listen, endpoint.DialOptions{Identity: r.Key, Trust: r.Trust, Channels: true})
+		released := endpoint.DialOptions{Identity: r.Key, Trust: r.Trust, Channels: true}
+		conn, err := endpoint.Dial(r.Ctx, config.Listen, released)
 		r.Check(err)
 		defer conn.Close()
 		stream, err := conn.OpenStreamSync(r.Ctx)
@@ -101,6 +102,7 @@ func TestTimesUpToTenYears(t *testing.T) {
 		t.Errorf("the message expires in %v", left)
 	}
 	p.wantException("", name, amqp091.Publishing{Expiration: strconv.FormatInt(most+1, 10)}, 406, "ten years")
-	_, err = r.channel(r.connect(0)).QueueDeclare(name, true, false, false, false, amqp091.Table{"x-message-ttl": most + 1})
+	tooLong := amqp091.Table{"x-message-ttl": most + 1}
+	_, err = r.channel(r.connect(0)).QueueDeclare(name, true, false, false, false, tooLong)
 	r.wantException(err, amqp091.PreconditionFailed, "x-message-ttl")
 }
