@@ -65,7 +65,7 @@ linters:
     warn-unused: false
     rules:
       # Tests, tools and commands may call the operating system directly.
-      - path: '(_test\.go$|^cmd/|^bench/|^fuzz/|^fsync/|^internal/)'
+      - path: '(_test\.go$|^broker/brokertest/|^cmd/|^bench/|^fuzz/|^fsync/|^internal/)'
         linters: [forbidigo]
       # Code outside the core may use the system clock.
       - path: '^broker/(client|connector|endpoint|peer|admin|internal)/|^broker/[a-z_]+\.go$'
@@ -81,6 +81,9 @@ linters:
       - path: '_test\.go$'
         linters: [errcheck]
         text: 'Error return value of .*(Close|Fprint)'
+      - path: 'example_test\.go$'
+        linters: [errcheck]
+        text: 'os\.RemoveAll'
 
 formatters:
   enable: [gofumpt]

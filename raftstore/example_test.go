@@ -69,7 +69,7 @@ func add(dir string, n byte) int {
 	exitOn(group.Propose(&raftstore.Batch{Items: []raftstore.Item{{Command: []byte{n}}}}))
 	exitOn(<-c.done)
 
-	host.Stop()
+	exitOn(host.Stop())
 	exitOn(store.Close())
 	exitOn(flusher.Close())
 	return c.sum
