@@ -103,6 +103,15 @@ func (p prometheus) await(t *testing.T, query string) {
 
 var metricName = regexp.MustCompile(`\bweida_\w+`)
 
+// Dead letters that wait and stopped bindings have series only while they exist.
+const (
+	makeTrouble = `weida create queue stuck --ttl 1ms --dead-letter-queue missing --wait && weida pub stuck hello &&
+weida client add gone --consume-exchange events --admin stuck &&
+echo '{kind: Exchange, metadata: {name: events}, spec: {type: fanout, bindings: [{queue: stuck, createdBy: [gone]}]}}' |
+weida apply -f - && weida client revoke gone`
+	endTrouble = "weida delete exchange events && weida purge stuck --yes && weida delete queue stuck --wait"
+)
+
 // check compares the rules and the dashboard with the metrics of a healthy cluster that holds 100 messages.
 func (p prometheus) check(t *testing.T, version string) {
 	t.Helper()
@@ -111,11 +120,14 @@ func (p prometheus) check(t *testing.T, version string) {
 	for _, query := range dashboardQueries(t) {
 		p.await(t, query)
 	}
+	p.host.run(t, makeTrouble)
 	for _, rule := range alertRules(t) {
 		for _, name := range metricName.FindAllString(rule.Expr, -1) {
 			p.await(t, name)
 		}
 	}
+	p.host.run(t, endTrouble)
+	p.await(t, `absent(weida_bindings_stopped) and absent(weida_dead_letters_waiting)`)
 	p.await(t, `absent(ALERTS{alertstate="firing"})`)
 
 	for _, address := range nodeAddresses {
