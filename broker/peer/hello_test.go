@@ -393,15 +393,15 @@ func TestSilentHandshakesEnd(t *testing.T) {
 	r.nodes[2].set(there.as())
 	s := r.stranger(me.id)
 	var silent []*endpoint.Conn
+	count := make(map[Why]int)
 	for range hellosMax + 2 {
-		c, err := s.dial(there, endpoint.ALPNRaft)
-		if err != nil {
-			t.Fatal(err)
+		if c, err := s.dial(there, endpoint.ALPNRaft); err != nil { // a refusal can overtake the end of the dial
+			count[reason(t, nil, err)]++
+		} else {
+			silent = append(silent, c)
 		}
-		silent = append(silent, c)
 	}
 	there.got.await(t, "up 3 in 1")
-	count := make(map[Why]int)
 	for _, c := range silent {
 		count[reason(t, c, nil)]++
 	}
