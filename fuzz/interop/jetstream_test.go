@@ -174,7 +174,7 @@ func TestJetStreamAwkwardMessages(t *testing.T) {
 	unfit := r.newFlow(j, source)
 	unfit.spec.Loss = "unfit"
 	unfit.create(control.QueueSpec{})
-	unfit.feed(append([]message{{Headers: map[string]string{"x": strings.Repeat("x", 273<<10)}}}, numbered(0, 3)...))
+	unfit.feed(append([]message{{Headers: tooManyHeaders()}}, numbered(0, 3)...))
 	unfit.apply()
 	unfit.inOrder(3)
 	unfit.acknowledged(j)

@@ -196,7 +196,7 @@ func TestRabbitMQSourceDeadLettersAnUnfitMessage(t *testing.T) {
 	dead := uniqueName("dead")
 	c.must(server.Declare(dead, "quorum"))
 	c.declare(`{"x-queue-type":"quorum","x-dead-letter-exchange":"","x-dead-letter-routing-key":"` + dead + `"}`)
-	unfit := message{Body: []byte("unfit"), Headers: map[string]string{"large": strings.Repeat("x", 20_000)}}
+	unfit := message{Body: []byte("unfit"), Headers: tooManyHeaders()}
 	c.feed(append(append(numbered(0, 5), unfit), numbered(5, 10)...))
 	c.apply()
 	c.stopsWith("header")
@@ -209,10 +209,25 @@ func TestRabbitMQSourceDeadLettersAnUnfitMessage(t *testing.T) {
 	}
 }
 
+// Headers above RabbitMQ's frame_max of 128 KiB would close the sink's connection at each attempt.
+func TestRabbitMQSinkRejectsHeadersAboveAFrame(t *testing.T) {
+	c := newRig(t, 1).newRabbitCase(useRabbitMQ(t), "classic", sink)
+	c.createRemote()
+	withTrace := func(size int) message {
+		return message{Body: []byte("job"), Headers: map[string]string{"trace": strings.Repeat("x", size)}}
+	}
+	c.spec.Loss += ",unfit"
+	c.feed([]message{withTrace(128 << 10), withTrace(127 << 10)})
+	c.apply()
+	if got := c.firstRemote(); len(got.Headers["trace"]) != 127<<10 {
+		t.Errorf("the first message has a trace of %d bytes", len(got.Headers["trace"]))
+	}
+}
+
 func TestRabbitMQStreamSourceSkipsOnlyTheUnfitMessage(t *testing.T) {
 	c := newRig(t, 1).newRabbitCase(useRabbitMQ(t), "stream", source)
 	c.createRemote()
-	unfit := message{Body: []byte("unfit"), Headers: map[string]string{"large": strings.Repeat("x", 20_000)}}
+	unfit := message{Body: []byte("unfit"), Headers: tooManyHeaders()}
 	c.feed(slices.Insert(numbered(0, 10), 3, unfit))
 	c.apply()
 	c.stopsWith("offset 3 of stream")

@@ -56,6 +56,15 @@ type message struct {
 	Headers map[string]string
 }
 
+// tooManyHeaders returns headers that other brokers carry, and weida does not.
+func tooManyHeaders() map[string]string {
+	headers := make(map[string]string)
+	for i := range 65 {
+		headers[fmt.Sprint("h", i)] = "x"
+	}
+	return headers
+}
+
 // long selects the large sizes.
 var long = os.Getenv("WEIDA_LONG") != ""
 

@@ -95,6 +95,9 @@ func (s *sink) Probe(ctx context.Context) (driver.Guarantee, error) { return s.i
 
 func (s *sink) Send(ctx context.Context, m driver.Sent, done func(error)) error {
 	key, p, err := s.remote.publishing(m)
+	if err == nil {
+		err = checkFrameSize(&p, s.conn.Config.FrameSize)
+	}
 	if err == nil && s.bodyMax > 0 && len(m.Body) > s.bodyMax {
 		err = fmt.Errorf("the body has %d bytes, and RabbitMQ's max_message_size is %d", len(m.Body), s.bodyMax)
 	}
