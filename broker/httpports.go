@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/session"
+	"weida/internal/socket"
 )
 
 // httpPorts are the HTTP servers of a node. Each is nil unless it is configured.
@@ -109,7 +110,7 @@ func listenHTTP(name, address string, h http.Handler, secure *tls.Config, log *s
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return nil, fmt.Errorf("the %s address %q is not of the form HOST:PORT; nothing was started", name, address)
 	}
-	l, err := net.Listen("tcp", address)
+	l, err := socket.ListenTCP(address)
 	if err != nil {
 		return nil, &endpoint.AddressError{Addr: address, Err: err}
 	}

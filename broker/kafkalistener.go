@@ -8,6 +8,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/endpoint"
 	"weida/broker/internal/kafkaquorum"
+	"weida/internal/socket"
 )
 
 // KafkaListener configures the read-only port for Kafka's admin clients. The port has no authentication.
@@ -40,7 +41,7 @@ func (n *Node) listenKafka() error {
 	if k.Listen == "" {
 		return nil
 	}
-	l, err := net.Listen("tcp", k.Listen)
+	l, err := socket.ListenTCP(k.Listen)
 	if err != nil {
 		return &endpoint.AddressError{Addr: k.Listen, Err: err}
 	}

@@ -145,7 +145,7 @@ func Dial(ctx context.Context, o Options) (*Client, error) {
 	return c, nil
 }
 
-// Close closes all connections. Unanswered messages become indeterminate.
+// Close closes all connections, which ends the producers and consumers. Unanswered messages become indeterminate.
 func (c *Client) Close() {
 	c.cancel()
 	c.mu.Lock()

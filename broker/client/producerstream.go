@@ -145,13 +145,17 @@ func (p *Producer) resendable(u *slot) bool {
 	return true
 }
 
-// waitForMessage waits until a message needs a new stream. It returns false if the producer closes first.
+// waitForMessage waits until a message needs a new stream. It returns false if the producer closes first. It
+// returns true if the client closes, so that the attempt to reopen ends the producer with ErrClosed.
 func (p *Producer) waitForMessage() bool {
-	stop := context.AfterFunc(p.ctx, p.wakeAll)
-	defer stop()
+	defer context.AfterFunc(p.ctx, p.wakeAll)()
+	defer context.AfterFunc(p.c.ctx, p.wakeAll)()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for p.window.count == 0 && !p.closing && p.ctx.Err() == nil {
+		if p.c.ctx.Err() != nil {
+			return true
+		}
 		p.work.Wait()
 	}
 	return p.window.count > 0 && p.ctx.Err() == nil

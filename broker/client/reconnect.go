@@ -62,7 +62,7 @@ func (c *Client) reopen(
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	l.endedBy(cause) // waits until a dead l reports that it is dead, so that it is not tried again
-	if c.o.Lost != nil {
+	if c.o.Lost != nil && c.ctx.Err() == nil {
 		c.o.Lost(cause, timeout)
 	}
 	if err := c.updateLeader(queue, l, cause); err != nil {

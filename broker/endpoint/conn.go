@@ -196,11 +196,11 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 	if err != nil {
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
 	}
-	socket, err := net.ListenUDP("udp", nil)
+	socket, err := udp.Dialler(to)
 	if err != nil {
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
 	}
-	t := &quic.Transport{Conn: udp.NewSocket(socket, udp.DiallerBuffers), ConnectionIDLength: connectionIDLength}
+	t := &quic.Transport{Conn: socket, ConnectionIDLength: connectionIDLength}
 	check := verify(o.Trust, func(r Role) bool { return r == RoleNode }, "node")
 	protocol := ALPNMessaging
 	if o.Channels {

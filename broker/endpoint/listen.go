@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -86,7 +87,7 @@ func (o *ListenOptions) asksClients(key Fingerprint) bool {
 // Listener accepts connections from trusted clients, and from other nodes if it has Peers.
 type Listener struct {
 	o         ListenOptions
-	socket    *net.UDPConn
+	socket    net.PacketConn
 	transport *quic.Transport
 	listener  *quic.Listener
 }
@@ -133,24 +134,20 @@ func Listen(o ListenOptions) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	addr, err := net.ResolveUDPAddr("udp", o.Addr)
-	if err != nil {
-		return nil, &AddressError{o.Addr, err}
+	var unreachable func(netip.AddrPort)
+	if o.Peers != nil {
+		unreachable = o.Peers.Unreachable
 	}
-	socket, err := net.ListenUDP("udp", addr)
+	socket, err := udp.Listen(o.Addr, unreachable)
 	if err != nil {
 		return nil, &AddressError{o.Addr, err}
 	}
 	var retry retryPolicy
 	d := &connectionLimit{max: o.Connections, oneMax: o.OneAddress, reserve: peerConnections}
 	near := &classifier{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
-	packets := udp.NewSocket(socket, udp.ListenerBuffers)
-	if o.Peers != nil && o.Peers.Unreachable != nil {
-		packets.ReportUnreachable(o.Peers.Unreachable)
-	}
 	// The reset key survives a restart, so the clients of the previous process are reset at once.
 	t := &quic.Transport{
-		Conn: packets, ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
+		Conn: socket, ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
 		StatelessResetKey: (*quic.StatelessResetKey)(&reset), TokenGeneratorKey: (*quic.TokenGeneratorKey)(&tokens),
 		VerifySourceAddress: retry.verify, ConnContext: near.enter(d),
 	}
@@ -253,7 +250,12 @@ func (l *Listener) Addr() net.Addr { return l.socket.LocalAddr() }
 
 // DroppedDatagrams returns how often the kernel has dropped received data for the socket, mostly because its buffer was
 // full. A coalesced run of datagrams may count once. The result is zero if the system keeps no such count.
-func (l *Listener) DroppedDatagrams() uint64 { return udp.DroppedDatagrams(l.socket) }
+func (l *Listener) DroppedDatagrams() uint64 {
+	if s, ok := l.socket.(*udp.Socket); ok {
+		return udp.DroppedDatagrams(s.UDPConn)
+	}
+	return 0
+}
 
 // Refuse stops accepting connections; a peer that dials gets no answer. Accepted connections stay open.
 func (l *Listener) Refuse() error { return l.listener.Close() }

@@ -11,6 +11,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/internal/liveness"
+	"weida/broker/internal/udp"
 )
 
 // The protocols between nodes: consensus and bodies never share a connection.
@@ -162,7 +163,7 @@ func (l *Listener) DialPeer(ctx context.Context, addr, protocol string, want Fin
 	if l.o.Peers == nil || !betweenNodes(protocol) {
 		panic("bug: endpoint: DialPeer without Peers or with " + protocol)
 	}
-	to, err := net.ResolveUDPAddr("udp", addr)
+	to, err := udp.Resolve(l.socket, addr)
 	if err != nil {
 		return nil, &UnreachableError{addr, protocol, err}
 	}

@@ -31,6 +31,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/socket"
 )
 
 const (
@@ -85,6 +86,9 @@ func Over(transport http.RoundTripper) *Client {
 }
 
 func (o Options) newClient(keys client.Options, addresses []string) *Client {
+	if o.Dial == nil {
+		o.Dial = socket.Dial
+	}
 	return &Client{token: o.Token, addresses: slices.Clone(addresses), http: &http.Client{
 		Timeout: cmp.Or(o.Timeout, requestTimeout),
 		Transport: &http.Transport{ // it uses no proxy

@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
+	"weida/internal/socket"
 	"weida/internal/status"
 )
 
@@ -83,11 +84,9 @@ func tlsDialer(keys client.Options) func(ctx context.Context, network, address s
 		return nil
 	}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		d := tls.Dialer{
-			NetDialer: &net.Dialer{Timeout: ConnectTimeout},
-			Config:    endpoint.ClientTLS(keys.Identity, keys.Members.Trust(keys.Trust)),
-		}
-		conn, err := d.DialContext(ctx, network, address)
+		ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
+		defer cancel()
+		conn, err := socket.DialTLS(ctx, network, address, endpoint.ClientTLS(keys.Identity, keys.Members.Trust(keys.Trust)))
 		if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
 			err = errors.New("the port does not speak TLS; use the address that the node file names as `api`")
 		}

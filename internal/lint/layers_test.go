@@ -45,6 +45,7 @@ var layerTable = []layer{
 	{"internal/shell", "", "", system},
 	{"internal/extension", "internal/varint", "", system},
 	{"internal/routing", "", "", system},
+	{"internal/socket", "", "", "os log"},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 
 	{"broker/queue", "broker/queue internal/extension internal/varint", "", "time io/fs io/ioutil sync context" + system},
@@ -66,8 +67,8 @@ var layerTable = []layer{
 		"os net/http log syscall math/rand",
 	},
 	{"internal/backup", "broker/wire", "", system},
-	{"broker/internal/udp", "", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
-	{"broker/internal/tcp", "", "golang.org/x/sys/unix", "log"},
+	{"broker/internal/udp", "internal/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
+	{"broker/internal/tcp", "internal/socket", "golang.org/x/sys/unix", "log"},
 	{"broker/internal/bodystream", "", "github.com/quic-go/quic-go", system},
 	{"broker/internal/liveness", "", "github.com/quic-go/quic-go", system},
 	{
@@ -127,8 +128,8 @@ var layerTable = []layer{
 			"broker/internal/httpapi internal/status internal/memory", "github.com/go-json-experiment/json", "syscall",
 	},
 	{
-		"internal/adminclient", "broker/client broker/control broker/endpoint broker/wire internal/status", "",
-		"os log",
+		"internal/adminclient", "broker/client broker/control broker/endpoint broker/wire internal/status internal/socket",
+		"", "os log",
 	},
 	{
 		"broker/internal/amqp", "broker/client broker/control broker/endpoint broker/queue broker/wire broker/internal " +
@@ -168,6 +169,7 @@ var layerTable = []layer{
 	{"examples", "broker/client", "", ""},
 	{"clients", "", "", ""},
 	{"internal/testbed/inprocess", "broker raftstore fsync internal", "", ""},
+	{"internal/testbed/virtual", "internal/socket", "", ""},
 	{"internal/testseed", "", "", ""},
 	{"internal/testbed", "internal broker raftstore wal segment fsync", "*", ""},
 	{"fuzz", "fuzz internal broker raftstore wal segment fsync", "*", ""},

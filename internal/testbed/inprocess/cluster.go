@@ -1,4 +1,5 @@
-// Package inprocess runs nodes inside a test's process, on real directories and over QUIC on loopback.
+// Package inprocess runs nodes inside a test's process, on real directories and over QUIC. Inside virtual.Test, the
+// nodes run in virtual time on a network in memory. Elsewhere they use loopback.
 //
 // A method that returns no error fails the test instead. Node indexes start at 0, and node names at n1.
 package inprocess
@@ -17,6 +18,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fsync"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
@@ -79,8 +81,18 @@ func New(t testing.TB, n int, options ...Option) *Cluster {
 		for _, option := range options {
 			option(&c.Configs[i])
 		}
+		c.placePorts(&c.Configs[i])
 	}
 	return c
+}
+
+// placePorts moves the TCP ports with the address 127.0.0.1:0 to the test's host.
+func (c *Cluster) placePorts(o *broker.Config) {
+	for _, addr := range []*string{&o.Admin, &o.API, &o.Monitor, &o.HTTPS.Listen, &o.Kafka.Listen, &o.AMQP.Listen} {
+		if *addr == "127.0.0.1:0" {
+			*addr = virtual.AnyPort(c.T)
+		}
+	}
 }
 
 // Config returns the configuration of a node without seeds, and adds the node's key to Trust. With WEIDA_LOG set, the
@@ -109,6 +121,9 @@ func (c *Cluster) Identity(name string) *endpoint.Identity {
 // FreeAddr returns a loopback address on which nobody listens, and which the system gives to no other program.
 func (c *Cluster) FreeAddr() string {
 	c.T.Helper()
+	if addr := virtual.FreeAddr(c.T); addr != "" {
+		return addr
+	}
 	ports, err := endpoint.FreePorts(1)
 	c.Check(err)
 	return fmt.Sprint("127.0.0.1:", ports[0])
@@ -118,6 +133,7 @@ func (c *Cluster) FreeAddr() string {
 func (c *Cluster) Start(nodes ...int) {
 	c.T.Helper()
 	for _, i := range nodes {
+		c.placePorts(&c.Configs[i])
 		node, err := broker.Open(c.Configs[i])
 		c.Check(err)
 		c.Nodes[i] = node

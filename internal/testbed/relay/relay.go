@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"weida/internal/socket"
 )
 
 // Client stands for any client where the index of a node is expected.
@@ -48,7 +50,7 @@ type Network struct {
 type party struct {
 	index  int
 	own    netip.AddrPort
-	public *net.UDPConn
+	public net.PacketConn
 	dead   atomic.Bool
 }
 
@@ -84,7 +86,11 @@ func (n *Network) Lost() uint64 { return n.lost.Load() }
 func (n *Network) Kill(node int) error {
 	p := n.nodes[node]
 	p.dead.Store(true)
-	raw, err := p.public.SyscallConn()
+	kernel, ok := p.public.(*net.UDPConn)
+	if !ok {
+		return p.public.Close() // a simulated port is never given out again
+	}
+	raw, err := kernel.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -118,11 +124,13 @@ func (n *Network) party(own netip.AddrPort, index int) (*party, error) {
 	if p := n.parties[own]; p != nil {
 		return p, nil
 	}
-	public, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	public, err := socket.ListenUDP(netip.AddrPortFrom(own.Addr(), 0).String())
 	if err != nil {
 		return nil, err
 	}
-	_ = public.SetReadBuffer(4 << 20) // a smaller buffer only loses more datagrams
+	if kernel, ok := public.(*net.UDPConn); ok {
+		_ = kernel.SetReadBuffer(4 << 20) // a smaller buffer only loses more datagrams
+	}
 	p := &party{index: index, own: own, public: public}
 	n.parties[own] = p
 	n.work.Go(func() { n.carryTo(p) })
@@ -133,21 +141,22 @@ func (n *Network) party(own netip.AddrPort, index int) (*party, error) {
 func (n *Network) carryTo(to *party) {
 	buf := make([]byte, 64<<10)
 	for {
-		size, addr, err := to.public.ReadFromUDPAddrPort(buf)
+		size, addr, err := to.public.ReadFrom(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil {
 			continue
 		}
-		if from, err := n.party(addr, Client); err == nil && !from.dead.Load() {
+		if from, err := n.party(addr.(*net.UDPAddr).AddrPort(), Client); err == nil && !from.dead.Load() {
 			n.pass(buf[:size], from, to)
 		}
 	}
 }
 
 func (n *Network) pass(b []byte, from, to *party) {
-	send := func(b []byte) { _, _ = from.public.WriteToUDPAddrPort(b, to.own) } // a failed write is one more loss
+	addr := net.UDPAddrFromAddrPort(to.own)
+	send := func(b []byte) { _, _ = from.public.WriteTo(b, addr) } // a failed write is one more loss
 	switch f := n.faults.Load(); {
 	case f.Cut != nil && f.Cut(from.index, to.index):
 	case rand.Float64() < f.Loss:
