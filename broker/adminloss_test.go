@@ -10,6 +10,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 const acknowledgePath = "/v1/queues/q/acknowledge-loss"
@@ -17,54 +18,58 @@ const acknowledgePath = "/v1/queues/q/acknowledge-loss"
 // An acknowledgement through any node ends the reports on all, and a client still learns of the loss.
 func TestAcknowledgedLoss(t *testing.T) {
 	t.Parallel()
-	r := newBlackoutRigOf(t, 4)
-	r.blackout()
-	said := new(logCapture)
-	said.attach(&r.Configs[3])
-	r.Start(3) // it has no replica
-	from := r.restorePower()
-	reported := func(want bool) {
-		t.Helper()
-		r.awaitStatus(0, fmt.Sprint("a notice: ", want), func(s admin.ClusterStatus) bool {
-			return s.Healthy && (len(s.Notices) == 1) == want
+	virtual.Test(t, func(t *testing.T) {
+		r := newBlackoutRigOf(t, 4)
+		r.blackout()
+		said := new(logCapture)
+		said.attach(&r.Configs[3])
+		r.Start(3) // it has no replica
+		from := r.restorePower()
+		reported := func(want bool) {
+			t.Helper()
+			r.awaitStatus(0, fmt.Sprint("a notice: ", want), func(s admin.ClusterStatus) bool {
+				return s.Healthy && (len(s.Notices) == 1) == want
+			})
+			r.Until(fmt.Sprint("an alert and a badge: ", want), func() bool {
+				alert := false
+				for _, n := range r.Nodes {
+					alert = alert || n.Counters().LastDataLoss != 0
+				}
+				_, page := r.request(0, "GET", "/v1/overview", "")
+				return alert == want && strings.Contains(page, "dataLossEvents") == want
+			})
+		}
+		reported(true)
+		r.Until("the event is acknowledged", func() bool {
+			_, err := r.Admin(3).AcknowledgeLoss(r.Ctx, "q", 0, false)
+			return err == nil
 		})
-		r.Until(fmt.Sprint("an alert and a badge: ", want), func() bool {
-			alert := false
-			for _, n := range r.Nodes {
-				alert = alert || n.Counters().LastDataLoss != 0
-			}
-			_, page := r.request(0, "GET", "/v1/overview", "")
-			return alert == want && strings.Contains(page, "dataLossEvents") == want
-		})
-	}
-	reported(true)
-	r.Until("the event is acknowledged", func() bool {
-		_, err := r.Admin(3).AcknowledgeLoss(r.Ctx, "q", 0, false)
-		return err == nil
-	})
-	reported(false)
-	audit := regexp.MustCompile(`who=\S+ .*verb=acknowledge-loss name=q .*result=(done|unchanged)`)
-	r.Until("the audit log has the request", func() bool { return audit.MatchString(said.String()) })
-	r.send(wire.Replicated(3, wire.Written))
-	if r.p.Forgotten() != from+1 {
-		t.Errorf("the producer was told of a loss from sequence %d on, want %d", r.p.Forgotten(), from+1)
-	}
+		reported(false)
+		audit := regexp.MustCompile(`who=\S+ .*verb=acknowledge-loss name=q .*result=(done|unchanged)`)
+		r.Until("the audit log has the request", func() bool { return audit.MatchString(said.String()) })
+		r.send(wire.Replicated(3, wire.Written))
+		if r.p.Forgotten() != from+1 {
+			t.Errorf("the producer was told of a loss from sequence %d on, want %d", r.p.Forgotten(), from+1)
+		}
 
-	r.blackout()
-	r.StartAll()
-	reported(true)
-	r.Until("the queue keeps both events", func() bool {
-		live := r.reported()
-		return live != nil && live.DataLoss.Count == 2 && live.DataLoss.Acknowledged == 1 &&
-			live.DataLoss.Events[0].FromOffset == from
+		r.blackout()
+		r.StartAll()
+		reported(true)
+		r.Until("the queue keeps both events", func() bool {
+			live := r.reported()
+			return live != nil && live.DataLoss.Count == 2 && live.DataLoss.Acknowledged == 1 &&
+				live.DataLoss.Events[0].FromOffset == from
+		})
 	})
 }
 
 func TestAcknowledgeLossIsRefused(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 1, atVersion(control.MaintenanceVersion-1))
-	r.keyless(0).want(http.StatusConflict, wire.NeedsUpgrade, "POST", acknowledgePath, "").
-		says(t, "needs cluster version 7, and the cluster is at version 6")
-	r.addClient("app", control.ClientSpec{Publish: []string{"q"}, Consume: []string{"q"}}, "app")
-	r.bearer(0, tokenOf("app")).want(http.StatusForbidden, wire.NotAllowed, "POST", acknowledgePath, "", admin.Header, "1")
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1, atVersion(control.MaintenanceVersion-1))
+		r.keyless(0).want(http.StatusConflict, wire.NeedsUpgrade, "POST", acknowledgePath, "").
+			says(t, "needs cluster version 7, and the cluster is at version 6")
+		r.addClient("app", control.ClientSpec{Publish: []string{"q"}, Consume: []string{"q"}}, "app")
+		r.bearer(0, tokenOf("app")).want(http.StatusForbidden, wire.NotAllowed, "POST", acknowledgePath, "", admin.Header, "1")
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 func newUsersRig(t *testing.T, options ...inprocess.Option) *rig {
@@ -61,128 +62,136 @@ func (l *line) endsWith(code wire.Code, text string) {
 
 func TestAdminClearsTheLimitOfProducers(t *testing.T) {
 	t.Parallel()
-	r := newUsersRig(t)
-	live := r.named("live")
-	r.fillDemo(queue.ProducersMax-2, func(id string, session uint64) []queue.Command {
-		return []queue.Command{{Kind: queue.Register, Producer: id, Identity: [32]byte{1}, Session: session}}
-	})
-	mover := queue.MoverID(r.demoUID()) // of a queue that exists
-	r.fillDemo(1, func(_ string, session uint64) []queue.Command {
-		return []queue.Command{{Kind: queue.Register, Producer: mover, Identity: [32]byte{2}, Session: session}}
-	})
-	r.ask(&wire.OpenProducer{Queue: "demo", Producer: "new", Want: wire.Accepted()}).
-		endsWith(wire.TooManyProducers, "weida delete producers QUEUE --idle")
+	virtual.Test(t, func(t *testing.T) {
+		r := newUsersRig(t)
+		live := r.named("live")
+		r.fillDemo(queue.ProducersMax-2, func(id string, session uint64) []queue.Command {
+			return []queue.Command{{Kind: queue.Register, Producer: id, Identity: [32]byte{1}, Session: session}}
+		})
+		mover := queue.MoverID(r.demoUID()) // of a queue that exists
+		r.fillDemo(1, func(_ string, session uint64) []queue.Command {
+			return []queue.Command{{Kind: queue.Register, Producer: mover, Identity: [32]byte{2}, Session: session}}
+		})
+		r.ask(&wire.OpenProducer{Queue: "demo", Producer: "new", Want: wire.Accepted()}).
+			endsWith(wire.TooManyProducers, "weida delete producers QUEUE --idle")
 
-	var ids []string
-	for page := (admin.UsersPage{Limit: admin.UsersPageMax}); ; {
-		list, err := broker.ViewOf(r.Nodes[0]).Producers(r.Ctx, r.demoUID(), page)
-		r.Check(err)
-		for _, p := range list.Items {
-			if ids = append(ids, p.ID); p.Connected != (p.ID == "live") {
-				t.Fatalf("listed %+v", p)
+		var ids []string
+		for page := (admin.UsersPage{Limit: admin.UsersPageMax}); ; {
+			list, err := broker.ViewOf(r.Nodes[0]).Producers(r.Ctx, r.demoUID(), page)
+			r.Check(err)
+			for _, p := range list.Items {
+				if ids = append(ids, p.ID); p.Connected != (p.ID == "live") {
+					t.Fatalf("listed %+v", p)
+				}
+			}
+			if list.Next == "" {
+				break
+			}
+			if _, err := fmt.Sscanf(list.Next, "%x", &page.From); err != nil {
+				t.Fatal(err)
 			}
 		}
-		if list.Next == "" {
-			break
+		if !slices.IsSorted(ids) || len(ids) != queue.ProducersMax || len(slices.Compact(ids)) != queue.ProducersMax {
+			t.Fatalf("the pages have %d ids, or are not in order", len(ids))
 		}
-		if _, err := fmt.Sscanf(list.Next, "%x", &page.From); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if !slices.IsSorted(ids) || len(ids) != queue.ProducersMax || len(slices.Compact(ids)) != queue.ProducersMax {
-		t.Fatalf("the pages have %d ids, or are not in order", len(ids))
-	}
 
-	if ids := r.endUsers(admin.EndRequest{Kind: admin.Producers, Idle: 24 * time.Hour}); len(ids) > 0 {
-		t.Errorf("%d ids were idle for a day", len(ids))
-	}
-	for _, dry := range []bool{true, false} {
-		if n := len(r.endUsers(admin.EndRequest{Kind: admin.Producers, DryRun: dry})); n != queue.ProducersMax-2 {
-			t.Errorf("dry run %v: ended %d ids, want all but the connected one and the mover's", dry, n)
+		if ids := r.endUsers(admin.EndRequest{Kind: admin.Producers, Idle: 24 * time.Hour}); len(ids) > 0 {
+			t.Errorf("%d ids were idle for a day", len(ids))
 		}
-	}
-	byID := admin.EndRequest{Kind: admin.Producers, ID: []byte(mover)}
-	if _, err := broker.ViewOf(r.Nodes[0]).End(r.Ctx, r.demoUID(), byID); err == nil {
-		t.Error("the mover's id was ended")
-	}
-	r.named("new")
-	live.say(1, 1, "one")
-	live.storedAt(1, 0)
+		for _, dry := range []bool{true, false} {
+			if n := len(r.endUsers(admin.EndRequest{Kind: admin.Producers, DryRun: dry})); n != queue.ProducersMax-2 {
+				t.Errorf("dry run %v: ended %d ids, want all but the connected one and the mover's", dry, n)
+			}
+		}
+		byID := admin.EndRequest{Kind: admin.Producers, ID: []byte(mover)}
+		if _, err := broker.ViewOf(r.Nodes[0]).End(r.Ctx, r.demoUID(), byID); err == nil {
+			t.Error("the mover's id was ended")
+		}
+		r.named("new")
+		live.say(1, 1, "one")
+		live.storedAt(1, 0)
+	})
 }
 
 func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 	t.Parallel()
-	r := newUsersRig(t)
-	live := r.consumer("live", 1)
-	r.producer(wire.Stored(wire.Flushed)).put(1, "one")
-	held := live.get(0, 1, "one")
-	r.fillDemo(queue.SubscriptionsMax-1, func(id string, session uint64) []queue.Command {
-		return []queue.Command{
-			{Kind: queue.Attach, Subscription: id, Session: session}, {Kind: queue.Detach, Subscription: id, Session: session},
-		}
-	})
-	r.ask(&wire.OpenConsumer{Queue: "demo", Subscription: "new"}, &wire.Credit{Limit: 1}).
-		endsWith(wire.TooManySubs, "weida delete subscriptions QUEUE --idle")
+	virtual.Test(t, func(t *testing.T) {
+		r := newUsersRig(t)
+		live := r.consumer("live", 1)
+		r.producer(wire.Stored(wire.Flushed)).put(1, "one")
+		held := live.get(0, 1, "one")
+		r.fillDemo(queue.SubscriptionsMax-1, func(id string, session uint64) []queue.Command {
+			return []queue.Command{
+				{Kind: queue.Attach, Subscription: id, Session: session}, {Kind: queue.Detach, Subscription: id, Session: session},
+			}
+		})
+		r.ask(&wire.OpenConsumer{Queue: "demo", Subscription: "new"}, &wire.Credit{Limit: 1}).
+			endsWith(wire.TooManySubs, "weida delete subscriptions QUEUE --idle")
 
-	list, err := broker.ViewOf(r.Nodes[0]).Subscriptions(r.Ctx, r.demoUID(), admin.UsersPage{Limit: admin.UsersPageMax})
-	if err != nil || len(list.Items) != queue.SubscriptionsMax {
-		t.Fatalf("listed %d: %v", len(list.Items), err)
-	}
-	if s := list.Items[0]; s.ID != "live" || !s.Attached || !s.Active || s.Unsettled != 1 || s.LastActivity == "" ||
-		s.Client != r.Key.Fingerprint().String() || list.Items[1].Attached {
-		t.Errorf("listed %+v", list.Items[:2])
-	}
-	ended := 0
-	r.Until("the idle ones have ended", func() bool {
-		ended += len(r.endUsers(admin.EndRequest{Kind: admin.Subscriptions}))
-		return ended >= queue.SubscriptionsMax-1
+		list, err := broker.ViewOf(r.Nodes[0]).Subscriptions(r.Ctx, r.demoUID(), admin.UsersPage{Limit: admin.UsersPageMax})
+		if err != nil || len(list.Items) != queue.SubscriptionsMax {
+			t.Fatalf("listed %d: %v", len(list.Items), err)
+		}
+		if s := list.Items[0]; s.ID != "live" || !s.Attached || !s.Active || s.Unsettled != 1 || s.LastActivity == "" ||
+			s.Client != r.Key.Fingerprint().String() || list.Items[1].Attached {
+			t.Errorf("listed %+v", list.Items[:2])
+		}
+		ended := 0
+		r.Until("the idle ones have ended", func() bool {
+			ended += len(r.endUsers(admin.EndRequest{Kind: admin.Subscriptions}))
+			return ended >= queue.SubscriptionsMax-1
+		})
+		live.settle(held, wire.Accept, wire.OK)
+		r.consumer("new", 1)
 	})
-	live.settle(held, wire.Accept, wire.OK)
-	r.consumer("new", 1)
 }
 
 func TestAdminEndsAConnectedSubscription(t *testing.T) {
 	t.Parallel()
-	r := newUsersRig(t)
-	hung := r.consumer("hung", 1)
-	r.producer(wire.Stored(wire.Flushed)).put(1, "one")
-	hung.get(0, 1, "one")
-	if ids := r.endUsers(admin.EndRequest{Kind: admin.Subscriptions, ID: []byte("hung")}); len(ids) != 1 {
-		t.Fatalf("ended %q", ids)
-	}
-	hung.endsWith(wire.Unsubscribed, "by an admin")
-	r.consumer("next", 1).get(0, 2, "one")
+	virtual.Test(t, func(t *testing.T) {
+		r := newUsersRig(t)
+		hung := r.consumer("hung", 1)
+		r.producer(wire.Stored(wire.Flushed)).put(1, "one")
+		hung.get(0, 1, "one")
+		if ids := r.endUsers(admin.EndRequest{Kind: admin.Subscriptions, ID: []byte("hung")}); len(ids) != 1 {
+			t.Fatalf("ended %q", ids)
+		}
+		hung.endsWith(wire.Unsubscribed, "by an admin")
+		r.consumer("next", 1).get(0, 2, "one")
+	})
 }
 
 // After an admin has ended an id, no retry stores a message twice, and another key can take the id.
 func TestEndedProducerIDRefusesRetries(t *testing.T) {
 	t.Parallel()
-	rotated, err := endpoint.NewIdentity("rotated")
-	must(t, err)
-	r := newUsersRig(t, func(c *broker.Config) {
-		c.Trust = c.Trust.With(map[endpoint.Fingerprint]endpoint.Role{rotated.Fingerprint(): endpoint.RoleClient})
+	virtual.Test(t, func(t *testing.T) {
+		rotated, err := endpoint.NewIdentity("rotated")
+		must(t, err)
+		r := newUsersRig(t, func(c *broker.Config) {
+			c.Trust = c.Trust.With(map[endpoint.Fingerprint]endpoint.Role{rotated.Fingerprint(): endpoint.RoleClient})
+		})
+		p, old := r.instance(7, 0).admitted(), r.Key
+		p.say(1, 1, "one")
+		p.storedAt(1, 0)
+		r.Key = rotated
+		r.instance(8, 0).endsWith(wire.ProducerOwned, "weida delete producer QUEUE ID")
+
+		if ids := r.endUsers(admin.EndRequest{Kind: admin.Producers, ID: []byte("svc")}); len(ids) != 1 {
+			t.Fatalf("ended %q", ids)
+		}
+		p.endsWith(wire.ProducerFenced, `An admin deleted the id "svc"`)
+		r.restart()
+		r.Key = old
+		r.instance(7, 2).end(wire.UnknownProducer) // the producer reconnects
+
+		r.Key = rotated
+		p = r.instance(8, 0).admitted()
+		if p.opened.Next != 2 {
+			t.Errorf("the id starts again: %+v", p.opened)
+		}
+		p.say(1, 1, "one")
+		p.refused(1, wire.SequenceRetired)
+		p.say(2, 2, "two")
+		p.storedAt(2, 1)
 	})
-	p, old := r.instance(7, 0).admitted(), r.Key
-	p.say(1, 1, "one")
-	p.storedAt(1, 0)
-	r.Key = rotated
-	r.instance(8, 0).endsWith(wire.ProducerOwned, "weida delete producer QUEUE ID")
-
-	if ids := r.endUsers(admin.EndRequest{Kind: admin.Producers, ID: []byte("svc")}); len(ids) != 1 {
-		t.Fatalf("ended %q", ids)
-	}
-	p.endsWith(wire.ProducerFenced, `An admin deleted the id "svc"`)
-	r.restart()
-	r.Key = old
-	r.instance(7, 2).end(wire.UnknownProducer) // the producer reconnects
-
-	r.Key = rotated
-	p = r.instance(8, 0).admitted()
-	if p.opened.Next != 2 {
-		t.Errorf("the id starts again: %+v", p.opened)
-	}
-	p.say(1, 1, "one")
-	p.refused(1, wire.SequenceRetired)
-	p.say(2, 2, "two")
-	p.storedAt(2, 1)
 }

@@ -7,30 +7,33 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 func TestEachBackupLeavesOneAuditLine(t *testing.T) {
 	t.Parallel()
-	said := new(logCapture)
-	r := newCluster(t, 1, inprocess.Seedless, said.attach)
-	r.setClient("ops", "ops", &control.ClientSpec{Role: control.AdminRole})
-	for _, queue := range []string{"a", "b"} {
-		r.MakeQueue(queue, control.QueueSpec{})
-	}
-	for range 2 {
-		c := r.clientAs("ops", 0, false)
-		for _, q := range r.Any().Registry().Queues {
-			name, uid := q.Metadata.Name, q.Metadata.UID
-			if _, err := c.Inventory(r.Ctx, name, client.InventoryOptions{UID: uid}); err != nil {
-				t.Fatal(err)
-			}
-			ignore := func(uint64, int64, io.Reader) error { return nil }
-			r.Check(c.Export(r.Ctx, name, client.ExportOptions{UID: uid, End: 1}, ignore))
+	virtual.Test(t, func(t *testing.T) {
+		said := new(logCapture)
+		r := newCluster(t, 1, inprocess.Seedless, said.attach)
+		r.setClient("ops", "ops", &control.ClientSpec{Role: control.AdminRole})
+		for _, queue := range []string{"a", "b"} {
+			r.MakeQueue(queue, control.QueueSpec{})
 		}
-		c.Close()
-	}
-	r.Stop(0)
-	if lines := said.with(`msg=audit who="client ops `, " verb=backup result=begun"); len(lines) != 2 {
-		t.Errorf("two backups left %d lines:\n%s", len(lines), said)
-	}
+		for range 2 {
+			c := r.clientAs("ops", 0, false)
+			for _, q := range r.Any().Registry().Queues {
+				name, uid := q.Metadata.Name, q.Metadata.UID
+				if _, err := c.Inventory(r.Ctx, name, client.InventoryOptions{UID: uid}); err != nil {
+					t.Fatal(err)
+				}
+				ignore := func(uint64, int64, io.Reader) error { return nil }
+				r.Check(c.Export(r.Ctx, name, client.ExportOptions{UID: uid, End: 1}, ignore))
+			}
+			c.Close()
+		}
+		r.Stop(0)
+		if lines := said.with(`msg=audit who="client ops `, " verb=backup result=begun"); len(lines) != 2 {
+			t.Errorf("two backups left %d lines:\n%s", len(lines), said)
+		}
+	})
 }

@@ -22,6 +22,7 @@ import (
 	"weida/fsync/memfs"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // blackoutRig is a cluster on memory disks with the written queue q, and a producer with an id.
@@ -130,93 +131,97 @@ func (r *blackoutRig) awaitMissingVoter() {
 // After a blackout the queue waits for every voter. It then reports the loss and is healthy, and its producer goes on.
 func TestBlackoutIsReported(t *testing.T) {
 	t.Parallel()
-	r := newBlackoutRig(t)
-	r.blackout()
-	confirmed := r.sent
-	r.Start(0, 1)
-	r.awaitMissingVoter()
-	hasMetric := func(line string) bool { return strings.Contains(r.metrics(0), "\n"+line+"\n") }
-	if !hasMetric("weida_replicas_recovering 1") {
-		t.Error("the metrics have no recovering replica")
-	}
-	r.Until("the quorum's description names the recovery", func() bool {
-		q, err := r.Admin(0).DescribeQuorum(r.Ctx, "queue/q")
-		return err == nil && bytes.Contains(q.JSON, []byte("recovering from a power cut (2) wait for all voters"))
-	})
-	if text := (&wire.Error{Code: wire.NoQuorum}).Error(); !strings.Contains(text, "`weida status`") {
-		t.Errorf("a publish is told only: %s", text)
-	}
-	r.Start(2)
+	virtual.Test(t, func(t *testing.T) {
+		r := newBlackoutRig(t)
+		r.blackout()
+		confirmed := r.sent
+		r.Start(0, 1)
+		r.awaitMissingVoter()
+		hasMetric := func(line string) bool { return strings.Contains(r.metrics(0), "\n"+line+"\n") }
+		if !hasMetric("weida_replicas_recovering 1") {
+			t.Error("the metrics have no recovering replica")
+		}
+		r.Until("the quorum's description names the recovery", func() bool {
+			q, err := r.Admin(0).DescribeQuorum(r.Ctx, "queue/q")
+			return err == nil && bytes.Contains(q.JSON, []byte("recovering from a power cut (2) wait for all voters"))
+		})
+		if text := (&wire.Error{Code: wire.NoQuorum}).Error(); !strings.Contains(text, "`weida status`") {
+			t.Errorf("a publish is told only: %s", text)
+		}
+		r.Start(2)
 
-	res := r.send(wire.Replicated(3, wire.Written))
-	if res.Offset == 0 || res.Offset >= confirmed || r.p.Forgotten() != res.Offset+1 {
-		t.Fatalf("after %d confirmed messages: %+v, forgotten from sequence %d", confirmed, res, r.p.Forgotten())
-	}
-	r.awaitStatus(0, "a healthy cluster with a notice", func(s admin.ClusterStatus) bool {
-		return s.Healthy && len(s.Notices) == 1 && s.Notices[0].Reason == admin.ReasonDataLoss &&
-			strings.Contains(s.Notices[0].Message, fmt.Sprintf("from offset %d on", res.Offset))
+		res := r.send(wire.Replicated(3, wire.Written))
+		if res.Offset == 0 || res.Offset >= confirmed || r.p.Forgotten() != res.Offset+1 {
+			t.Fatalf("after %d confirmed messages: %+v, forgotten from sequence %d", confirmed, res, r.p.Forgotten())
+		}
+		r.awaitStatus(0, "a healthy cluster with a notice", func(s admin.ClusterStatus) bool {
+			return s.Healthy && len(s.Notices) == 1 && s.Notices[0].Reason == admin.ReasonDataLoss &&
+				strings.Contains(s.Notices[0].Message, fmt.Sprintf("from offset %d on", res.Offset))
+		})
+		var live *admin.Live
+		r.Until("the leader answers", func() bool {
+			live = r.reported()
+			return live != nil
+		})
+		d := live.DataLoss
+		if d == nil || d.Count != 1 || d.Events[0].FromOffset != res.Offset || d.Events[0].Term > res.Term {
+			t.Errorf("the events are %+v, and the next message was %+v", d, res)
+		}
+		if hasMetric("weida_data_loss_last_timestamp_seconds 0") || !hasMetric("weida_replicas_recovering 0") {
+			t.Error("the metrics have no event, or still have a recovering replica")
+		}
+		got := r.consume(r.client, "q", int(res.Offset)+1)
+		if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", confirmed) {
+			t.Errorf("the queue holds %q", got)
+		}
 	})
-	var live *admin.Live
-	r.Until("the leader answers", func() bool {
-		live = r.reported()
-		return live != nil
-	})
-	d := live.DataLoss
-	if d == nil || d.Count != 1 || d.Events[0].FromOffset != res.Offset || d.Events[0].Term > res.Term {
-		t.Errorf("the events are %+v, and the next message was %+v", d, res)
-	}
-	if hasMetric("weida_data_loss_last_timestamp_seconds 0") || !hasMetric("weida_replicas_recovering 0") {
-		t.Error("the metrics have no event, or still have a recovering replica")
-	}
-	got := r.consume(r.client, "q", int(res.Offset)+1)
-	if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", confirmed) {
-		t.Errorf("the queue holds %q", got)
-	}
 }
 
 // If a voter never returns from a blackout, the operator continues the queue although a majority is running.
 func TestRecoverAfterBlackout(t *testing.T) {
 	t.Parallel()
-	r := newBlackoutRig(t)
-	r.blackout()
-	r.Start(0, 1)
-	r.awaitMissingVoter()
-	var plan *admin.RecoverResponse
-	r.Until("the queue is recovered", func() bool {
-		var err error
-		plan, err = r.Admin(0).Recover(r.Ctx, admin.RecoverRequest{Group: "queue/q"}, true)
-		if strings.Contains(fmt.Sprint(plan, err), "needs no recovery") {
-			t.Fatal(plan, err)
-		}
-		if err != nil || plan.Empty {
-			return false // the control group has no leader yet
-		}
-		_, err = r.Admin(0).Recover(r.Ctx, admin.RecoverRequest{Group: "queue/q", Plan: plan.Plan}, false)
-		refusal, refused := errors.AsType[*adminclient.Error](err)
-		return err == nil || refused && refusal.Status >= http.StatusInternalServerError && r.recovered()
-	})
-	res := r.send(wire.Stored(wire.Written)) // the queue has one replica at first
-	got := r.consume(r.client, "q", int(res.Offset)+1)
-	if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", r.sent-1) {
-		t.Errorf("the queue holds %q", got)
-	}
-	r.awaitStatus(0, "the data-loss event", func(s admin.ClusterStatus) bool {
-		return slices.ContainsFunc(s.Notices, func(n admin.Notice) bool {
-			return n.Reason == admin.ReasonDataLoss && strings.Contains(n.Message, fmt.Sprintf("offset %d on", res.Offset))
+	virtual.Test(t, func(t *testing.T) {
+		r := newBlackoutRig(t)
+		r.blackout()
+		r.Start(0, 1)
+		r.awaitMissingVoter()
+		var plan *admin.RecoverResponse
+		r.Until("the queue is recovered", func() bool {
+			var err error
+			plan, err = r.Admin(0).Recover(r.Ctx, admin.RecoverRequest{Group: "queue/q"}, true)
+			if strings.Contains(fmt.Sprint(plan, err), "needs no recovery") {
+				t.Fatal(plan, err)
+			}
+			if err != nil || plan.Empty {
+				return false // the control group has no leader yet
+			}
+			_, err = r.Admin(0).Recover(r.Ctx, admin.RecoverRequest{Group: "queue/q", Plan: plan.Plan}, false)
+			refusal, refused := errors.AsType[*adminclient.Error](err)
+			return err == nil || refused && refusal.Status >= http.StatusInternalServerError && r.recovered()
 		})
-	})
-	for _, x := range plan.Replicas {
-		if x.Node == plan.Keep && x.NextOffset > res.Offset {
-			t.Errorf("the plan loses from offset %d on, but the queue continued at %d", x.NextOffset, res.Offset)
+		res := r.send(wire.Stored(wire.Written)) // the queue has one replica at first
+		got := r.consume(r.client, "q", int(res.Offset)+1)
+		if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", r.sent-1) {
+			t.Errorf("the queue holds %q", got)
 		}
-	}
-	r.Until("the alert's metric is set", func() bool {
-		return regexp.MustCompile(`\nweida_data_loss_last_timestamp_seconds [1-9]`).MatchString(r.metrics(0) + r.metrics(1))
-	})
-	r.Until("a publish that wants two replicas is stored on one", func() bool { // no node is spare
-		m := client.Message{Want: wire.Replicated(2, wire.Written), Within: 100 * time.Millisecond}
-		res, _ := r.client.PublishMessage(r.Ctx, "q", m) // the result has the error
-		return res.Outcome == client.BelowRequest && res.Err.Code == wire.NotReached && res.Evidence.Replicas == 1
+		r.awaitStatus(0, "the data-loss event", func(s admin.ClusterStatus) bool {
+			return slices.ContainsFunc(s.Notices, func(n admin.Notice) bool {
+				return n.Reason == admin.ReasonDataLoss && strings.Contains(n.Message, fmt.Sprintf("offset %d on", res.Offset))
+			})
+		})
+		for _, x := range plan.Replicas {
+			if x.Node == plan.Keep && x.NextOffset > res.Offset {
+				t.Errorf("the plan loses from offset %d on, but the queue continued at %d", x.NextOffset, res.Offset)
+			}
+		}
+		r.Until("the alert's metric is set", func() bool {
+			return regexp.MustCompile(`\nweida_data_loss_last_timestamp_seconds [1-9]`).MatchString(r.metrics(0) + r.metrics(1))
+		})
+		r.Until("a publish that wants two replicas is stored on one", func() bool { // no node is spare
+			m := client.Message{Want: wire.Replicated(2, wire.Written), Within: 100 * time.Millisecond}
+			res, _ := r.client.PublishMessage(r.Ctx, "q", m) // the result has the error
+			return res.Outcome == client.BelowRequest && res.Err.Code == wire.NotReached && res.Evidence.Replicas == 1
+		})
 	})
 }
 
@@ -230,14 +235,16 @@ func (r *blackoutRig) recovered() bool {
 // A stopped node whose replica would be recovering continues the cluster alone.
 func TestRecoverStoppedNodeAfterBlackout(t *testing.T) {
 	t.Parallel()
-	r := newBlackoutRig(t)
-	r.blackout()
-	r.client.Close()
-	if err := os.Mkdir(r.Configs[0].Dir, 0o700); err != nil { // the boot id comes from the real directory
-		t.Fatal(err)
-	}
-	if _, err := recoverAlone(r.Configs[0]); err != nil {
-		t.Fatal(err)
-	}
-	r.serves(0)
+	virtual.Test(t, func(t *testing.T) {
+		r := newBlackoutRig(t)
+		r.blackout()
+		r.client.Close()
+		if err := os.Mkdir(r.Configs[0].Dir, 0o700); err != nil { // the boot id comes from the real directory
+			t.Fatal(err)
+		}
+		if _, err := recoverAlone(r.Configs[0]); err != nil {
+			t.Fatal(err)
+		}
+		r.serves(0)
+	})
 }

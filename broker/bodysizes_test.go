@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 const (
@@ -226,37 +227,39 @@ func compareBody(t *testing.T, d *client.Delivery, want []byte) {
 
 // Bodies from 1 B to 4 MiB with 1 to 256 in flight never stall and never fail. WEIDA_LONG=1 runs the full grid.
 func TestBodySizesNeverStall(t *testing.T) {
-	r := newCluster(t, 3)
-	source := newBodySource(t)
-	for _, rt := range append(r.routes(1), r.routes(3)...) {
-		run := func(name string, bodies [][]byte, producers, inFlight int) {
-			t.Run(fmt.Sprintf("%s/%s/%d-on-%d", rt.name, name, inFlight, producers), func(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		source := newBodySource(t)
+		for _, rt := range append(r.routes(1), r.routes(3)...) {
+			run := func(name string, bodies [][]byte, producers, inFlight int) {
+				t.Logf("%s/%s/%d-on-%d", rt.name, name, inFlight, producers)
 				rt.consume(t, rt.publish(t, bodies, producers, inFlight))
-			})
+			}
+			run("262140", source.sized(48, 262_140), 1, 48)
+			run("mixed", append(source.near(24, sizeThresholds[:8]...), source.near(2, sizeThresholds[8:]...)...), 6, 26)
+			if os.Getenv("WEIDA_LONG") == "" {
+				continue
+			}
+			for _, threshold := range sizeThresholds {
+				count := min(256, (128<<20)/threshold)
+				run(fmt.Sprint("near-", threshold), source.near(count, threshold), 1, count)
+			}
+			for _, c := range []struct{ producers, inFlight int }{
+				{1, 1}, {1, 2}, {1, 17}, {1, 256}, {4, 48}, {17, 17}, {48, 256}, {256, 256},
+			} {
+				run("all", source.near(max(64, c.inFlight), sizeThresholds...), c.producers, c.inFlight)
+			}
 		}
-		run("262140", source.sized(48, 262_140), 1, 48)
-		run("mixed", append(source.near(24, sizeThresholds[:8]...), source.near(2, sizeThresholds[8:]...)...), 6, 26)
-		if os.Getenv("WEIDA_LONG") == "" {
-			continue
-		}
-		for _, threshold := range sizeThresholds {
-			count := min(256, (128<<20)/threshold)
-			run(fmt.Sprint("near-", threshold), source.near(count, threshold), 1, count)
-		}
-		for _, c := range []struct{ producers, inFlight int }{
-			{1, 1}, {1, 2}, {1, 17}, {1, 256}, {4, 48}, {17, 17}, {48, 256}, {256, 256},
-		} {
-			run("all", source.near(max(64, c.inFlight), sizeThresholds...), c.producers, c.inFlight)
-		}
-	}
+	})
 }
 
 // Unread bodies of one consumer and of abandoned peeks hold up no other consumer of the same client.
 func TestUnreadBodiesStallNoOtherConsumer(t *testing.T) {
-	r := newCluster(t, 3)
-	source := newBodySource(t)
-	for _, rt := range r.routes(1) {
-		t.Run(rt.name, func(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		source := newBodySource(t)
+		for _, rt := range r.routes(1) {
+			t.Log(rt.name)
 			ctx, cancel := context.WithTimeout(t.Context(), stallLimit)
 			defer cancel()
 			const count = 3 * endpoint.BodyStreamsMax
@@ -294,6 +297,6 @@ func TestUnreadBodiesStallNoOtherConsumer(t *testing.T) {
 			if _, err := slow.Flush(ctx); err != nil || len(held) > 0 {
 				t.Fatalf("%d bodies were not delivered: %v", len(held), err)
 			}
-		})
-	}
+		}
+	})
 }

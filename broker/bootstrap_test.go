@@ -19,63 +19,68 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // A change that is requested before the cluster is bootstrapped waits or is refused. As the first entry, it would found
 // a cluster of one node that the others never join.
 func TestChangesWaitForBootstrap(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	var asked sync.WaitGroup
-	for i, n := range r.Nodes {
-		for k := range 8 {
-			asked.Go(func() {
-				m := control.Mutation{
-					Verb: control.Create, Kind: control.KindQueue, Name: fmt.Sprint("q", i, k), Queue: &control.QueueSpec{},
-				}
-				var no *wire.Error
-				for {
-					res, err := n.Mutate(r.Ctx, m)
-					if err == nil {
-						if res.Err != nil {
-							t.Errorf("%s: %v", m.Name, res.Err)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		var asked sync.WaitGroup
+		for i, n := range r.Nodes {
+			for k := range 8 {
+				asked.Go(func() {
+					m := control.Mutation{
+						Verb: control.Create, Kind: control.KindQueue, Name: fmt.Sprint("q", i, k), Queue: &control.QueueSpec{},
+					}
+					var no *wire.Error
+					for {
+						res, err := n.Mutate(r.Ctx, m)
+						if err == nil {
+							if res.Err != nil {
+								t.Errorf("%s: %v", m.Name, res.Err)
+							}
+							return
 						}
-						return
+						if !errors.As(err, &no) || no.Code != wire.NotCommitted {
+							t.Errorf("%s: %v", m.Name, err)
+							return
+						}
 					}
-					if !errors.As(err, &no) || no.Code != wire.NotCommitted {
-						t.Errorf("%s: %v", m.Name, err)
-						return
-					}
-				}
-			})
+				})
+			}
 		}
-	}
-	asked.Wait()
-	for i, n := range r.Nodes {
-		reg := n.Registry()
-		if len(reg.Nodes) != 3 {
-			t.Errorf("n%d knows %d nodes: %+v", i+1, len(reg.Nodes), reg.Nodes)
+		asked.Wait()
+		for i, n := range r.Nodes {
+			reg := n.Registry()
+			if len(reg.Nodes) != 3 {
+				t.Errorf("n%d knows %d nodes: %+v", i+1, len(reg.Nodes), reg.Nodes)
+			}
 		}
-	}
+	})
 }
 
 // A node that waits for its first majority can be stopped.
 func TestCloseBeforeBootstrap(t *testing.T) {
 	t.Parallel()
-	r := inprocess.New(t, 3)
-	r.Start(0)
-	n := r.Nodes[0]
-	r.Nodes[0] = nil
-	closed := make(chan error, 1)
-	go func() { closed <- n.Close() }()
-	select {
-	case err := <-closed:
-		if err != nil {
-			t.Error(err)
+	virtual.Test(t, func(t *testing.T) {
+		r := inprocess.New(t, 3)
+		r.Start(0)
+		n := r.Nodes[0]
+		r.Nodes[0] = nil
+		closed := make(chan error, 1)
+		go func() { closed <- n.Close() }()
+		select {
+		case err := <-closed:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(inprocess.Timeout):
+			t.Fatal("it does not stop")
 		}
-	case <-time.After(inprocess.Timeout):
-		t.Fatal("it does not stop")
-	}
+	})
 }
 
 // All nodes stop while they create their replicas of a queue, at each step. No replica has voted, so none is lost:
@@ -87,8 +92,7 @@ func TestHalfMadeQueueServes(t *testing.T) {
 		"before its name":      {Op: faultfs.OpRename, Path: "*.new"},
 		"before it is noted":   {Op: faultfs.OpRename, Path: "begun*"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			var disks []*faultfs.FS
 			r := newCluster(t, 3, func(c *broker.Config) {
 				disks = append(disks, faultfs.New(fsync.OS()))

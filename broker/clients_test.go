@@ -14,6 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // dialAs connects to one node with the key of that name. It returns an error only if the node turns the key away.
@@ -69,137 +70,145 @@ func (e *endless) Read(b []byte) (int, error) {
 // unsettled message returns to the queue. The client's other streams continue as long as its key is valid.
 func TestLostPermissionEndsStreams(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	all, other := []string{"*"}, []string{"other"}
-	r.MakeQueue("other", control.QueueSpec{})
-	for i, change := range []struct {
-		key    string
-		spec   *control.ClientSpec
-		single bool
-	}{
-		{"", &control.ClientSpec{Publish: other}, false},
-		{"", &control.ClientSpec{Publish: other}, true},
-		{"-rotated", &control.ClientSpec{Publish: all, Consume: all}, false},
-		{"", nil, false},
-		{"", nil, true},
-	} {
-		name := fmt.Sprint("c", i)
-		r.MakeQueue(name, on("n2"))
-		r.setClient(name, name, &control.ClientSpec{Publish: all, Consume: all})
-		c := r.clientAs(name, 2, change.single)
-		r.publishOne(c, name, "", make([]byte, 24<<20)) // more than the windows hold, so its delivery stays open
-		k, d := r.nextDelivery(c, name)
-		producers := make(map[string]*client.Producer)
-		for _, queue := range []string{name, "other"} {
-			p := r.Producer(c, queue, client.ProducerOptions{Want: flushed, Patience: inprocess.Timeout})
-			producers[queue] = p
-		}
-		begun, upload := make(chan struct{}), make(chan client.Result)
-		go func() {
-			res, _ := producers[name].Publish(r.Ctx, client.Message{Body: &endless{begun}, Length: 1 << 30}) // res says why
-			upload <- res
-		}()
-		<-begun
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		all, other := []string{"*"}, []string{"other"}
+		r.MakeQueue("other", control.QueueSpec{})
+		for i, change := range []struct {
+			key    string
+			spec   *control.ClientSpec
+			single bool
+		}{
+			{"", &control.ClientSpec{Publish: other}, false},
+			{"", &control.ClientSpec{Publish: other}, true},
+			{"-rotated", &control.ClientSpec{Publish: all, Consume: all}, false},
+			{"", nil, false},
+			{"", nil, true},
+		} {
+			name := fmt.Sprint("c", i)
+			r.MakeQueue(name, on("n2"))
+			r.setClient(name, name, &control.ClientSpec{Publish: all, Consume: all})
+			c := r.clientAs(name, 2, change.single)
+			r.publishOne(c, name, "", make([]byte, 24<<20)) // more than the windows hold, so its delivery stays open
+			k, d := r.nextDelivery(c, name)
+			producers := make(map[string]*client.Producer)
+			for _, queue := range []string{name, "other"} {
+				p := r.Producer(c, queue, client.ProducerOptions{Want: flushed, Patience: inprocess.Timeout})
+				producers[queue] = p
+			}
+			begun, upload := make(chan struct{}), make(chan client.Result)
+			go func() {
+				res, _ := producers[name].Publish(r.Ctx, client.Message{Body: &endless{begun}, Length: 1 << 30}) // res says why
+				upload <- res
+			}()
+			<-begun
 
-		r.setClient(name, name+change.key, change.spec)
+			r.setClient(name, name+change.key, change.spec)
 
-		if res := <-upload; res.Outcome != client.Refused || res.Err.Code != wire.NotAllowed {
-			t.Errorf("%d: the upload ended with %+v, %v", i, res, res.Err)
-		}
-		r.awaitLive(name, "no consumer", func(l admin.Live) bool { return l.Consumers == 0 })
-		if n, err := io.Copy(io.Discard, d.Body()); err == nil {
-			t.Errorf("%d: all %d bytes of the open delivery arrived", i, n)
-		}
-		var ended error
-		for _, ended = range k.Deliveries(r.Ctx) {
-		}
-		if !denied(ended) {
-			t.Errorf("%d: the consumer ended with %v", i, ended)
-		}
-		if res, err := producers[name].Publish(r.Ctx, client.Message{}); res.Outcome == client.OK && err == nil {
-			t.Errorf("%d: a message was stored without permission", i)
-		}
-		if change.spec != nil && change.key == "" {
-			if res, err := producers["other"].Publish(r.Ctx, client.Message{}); err != nil || res.Outcome != client.OK {
-				t.Errorf("%d: the producer that kept its permission: %+v, %v", i, res, err)
+			if res := <-upload; res.Outcome != client.Refused || res.Err.Code != wire.NotAllowed {
+				t.Errorf("%d: the upload ended with %+v, %v", i, res, res.Err)
+			}
+			r.awaitLive(name, "no consumer", func(l admin.Live) bool { return l.Consumers == 0 })
+			if n, err := io.Copy(io.Discard, d.Body()); err == nil {
+				t.Errorf("%d: all %d bytes of the open delivery arrived", i, n)
+			}
+			var ended error
+			for _, ended = range k.Deliveries(r.Ctx) {
+			}
+			if !denied(ended) {
+				t.Errorf("%d: the consumer ended with %v", i, ended)
+			}
+			if res, err := producers[name].Publish(r.Ctx, client.Message{}); res.Outcome == client.OK && err == nil {
+				t.Errorf("%d: a message was stored without permission", i)
+			}
+			if change.spec != nil && change.key == "" {
+				if res, err := producers["other"].Publish(r.Ctx, client.Message{}); err != nil || res.Outcome != client.OK {
+					t.Errorf("%d: the producer that kept its permission: %+v, %v", i, res, err)
+				}
+			}
+			if _, again := r.nextDelivery(r.Client(), name); again.Offset != d.Offset || again.Attempt != 2 {
+				t.Errorf("%d: the queue delivered offset %d, attempt %d", i, again.Offset, again.Attempt)
 			}
 		}
-		if _, again := r.nextDelivery(r.Client(), name); again.Offset != d.Offset || again.Attempt != 2 {
-			t.Errorf("%d: the queue delivered offset %d, attempt %d", i, again.Offset, again.Attempt)
-		}
-	}
+	})
 }
 
 // A new client, a new permission and a new key work at once on every node. Producer ids follow the client.
 func TestClientChangesApplyAtOnce(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.MakeQueue("q", control.QueueSpec{Replicas: 3})
-	for i := range 6 {
-		key := fmt.Sprint("key", i)
-		r.setClient("app", key, &control.ClientSpec{Publish: []string{"q"}})
-		c := r.clientAs(key, i%3, i%2 == 0)
-		if seq := r.publishOne(c, "q", "id", nil); seq != uint64(i+1) {
-			t.Errorf("key %d continued the id at sequence %d", i, seq)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		for i := range 6 {
+			key := fmt.Sprint("key", i)
+			r.setClient("app", key, &control.ClientSpec{Publish: []string{"q"}})
+			c := r.clientAs(key, i%3, i%2 == 0)
+			if seq := r.publishOne(c, "q", "id", nil); seq != uint64(i+1) {
+				t.Errorf("key %d continued the id at sequence %d", i, seq)
+			}
+			r.setClient("app", key, &control.ClientSpec{Consume: []string{"q"}})
+			if _, d := r.nextDelivery(c, "q"); d.Offset != 0 {
+				t.Errorf("key %d continued the subscription at offset %d", i, d.Offset)
+			}
 		}
-		r.setClient("app", key, &control.ClientSpec{Consume: []string{"q"}})
-		if _, d := r.nextDelivery(c, "q"); d.Offset != 0 {
-			t.Errorf("key %d continued the subscription at offset %d", i, d.Offset)
+		r.setClient("other", "other", &control.ClientSpec{Publish: []string{"q"}})
+		for _, c := range []*client.Client{r.clientAs("other", 0, false), r.Client()} {
+			_, err := c.Producer(r.Ctx, "q", client.ProducerOptions{ID: "id", Want: flushed})
+			if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.ProducerOwned {
+				t.Errorf("another client took the id: %v", err)
+			}
 		}
-	}
-	r.setClient("other", "other", &control.ClientSpec{Publish: []string{"q"}})
-	for _, c := range []*client.Client{r.clientAs("other", 0, false), r.Client()} {
-		_, err := c.Producer(r.Ctx, "q", client.ProducerOptions{ID: "id", Want: flushed})
-		if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.ProducerOwned {
-			t.Errorf("another client took the id: %v", err)
-		}
-	}
+	})
 }
 
 // A node that starts without a majority of the control group serves the clients that it has stored. A node that missed
 // a revocation learns of it when it starts.
 func TestClientsAfterRestart(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.MakeQueue("q", on("n3"))
-	for _, name := range []string{"stays", "goes"} {
-		r.setClient(name, name, &control.ClientSpec{Publish: []string{"q"}})
-		r.publishOne(r.clientAs(name, 2, false), "q", "", nil)
-	}
-	r.StopAll()
-	r.Start(2)
-	r.publishOne(r.clientAs("stays", 2, false), "q", "", nil)
-	r.Stop(2)
-
-	r.Start(0, 1)
-	r.setClient("goes", "", nil)
-	r.Start(2)
-	r.Until("the revoked key is refused", func() bool { // on a slow machine the node reaches the leader late
-		c, err := r.dialAs("goes", 2, false)
-		if err == nil {
-			_, err = c.Producer(r.Ctx, "q", client.ProducerOptions{Want: flushed})
-			c.Close()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.MakeQueue("q", on("n3"))
+		for _, name := range []string{"stays", "goes"} {
+			r.setClient(name, name, &control.ClientSpec{Publish: []string{"q"}})
+			r.publishOne(r.clientAs(name, 2, false), "q", "", nil)
 		}
-		return denied(err)
+		r.StopAll()
+		r.Start(2)
+		r.publishOne(r.clientAs("stays", 2, false), "q", "", nil)
+		r.Stop(2)
+
+		r.Start(0, 1)
+		r.setClient("goes", "", nil)
+		r.Start(2)
+		r.Until("the revoked key is refused", func() bool { // on a slow machine the node reaches the leader late
+			c, err := r.dialAs("goes", 2, false)
+			if err == nil {
+				_, err = c.Producer(r.Ctx, "q", client.ProducerOptions{Want: flushed})
+				c.Close()
+			}
+			return denied(err)
+		})
 	})
 }
 
 // A client is refused with a key that is malformed or in the trust list, and before the cluster has version 4.
 func TestClientsThatAreRefused(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1, inprocess.Seedless, atVersion(3))
-	r.Until("the node has made its last entry", func() bool { return len(r.Any().Registry().Nodes) > 0 })
-	for key, want := range map[string]string{
-		"sha256:12":                     "is not a fingerprint",
-		r.Key.Fingerprint().String():    "trust list",
-		endpoint.Fingerprint{}.String(): "need cluster version 4",
-	} {
-		before := r.Any().Registry().Version
-		res, err := r.Any().Mutate(r.Ctx, control.Mutation{
-			Verb: control.Apply, Kind: control.KindClient, Name: "a", Client: &control.ClientSpec{Fingerprint: key},
-		})
-		if err != nil || res.Err == nil || !strings.Contains(res.Err.Message, want) || r.Any().Registry().Version != before {
-			t.Errorf("%s: %v, %v, registry version %d after %d", key, res.Err, err, r.Any().Registry().Version, before)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1, inprocess.Seedless, atVersion(3))
+		r.Until("the node has made its last entry", func() bool { return len(r.Any().Registry().Nodes) > 0 })
+		for key, want := range map[string]string{
+			"sha256:12":                     "is not a fingerprint",
+			r.Key.Fingerprint().String():    "trust list",
+			endpoint.Fingerprint{}.String(): "need cluster version 4",
+		} {
+			before := r.Any().Registry().Version
+			res, err := r.Any().Mutate(r.Ctx, control.Mutation{
+				Verb: control.Apply, Kind: control.KindClient, Name: "a", Client: &control.ClientSpec{Fingerprint: key},
+			})
+			if err != nil || res.Err == nil || !strings.Contains(res.Err.Message, want) || r.Any().Registry().Version != before {
+				t.Errorf("%s: %v, %v, registry version %d after %d", key, res.Err, err, r.Any().Registry().Version, before)
+			}
 		}
-	}
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // TestOldMessageUnderMany: one old message that nobody settles, and then many that are settled. The disk stays
@@ -21,36 +22,38 @@ import (
 // bytes; a full run has 1000. Without it they are fewer and larger.
 func TestOldMessageUnderMany(t *testing.T) {
 	t.Parallel()
-	n, size := 12_000, 8<<10
-	if s := os.Getenv("WEIDA_RUNS"); s != "" {
-		k, err := strconv.Atoi(s)
-		must(t, err)
-		n, size = 1000*k, 256
-	}
-	r := newDemo(t)
-	c := r.Client()
-	const old = "the old message"
-	p := r.producer(c, wire.Stored(wire.Written))
-	publish(t, p, old)
-	hold := r.Consumer(c, "demo", client.ConsumerOptions{Subscription: "hold", Limit: 1})
-	held := make(chan error, 1)
-	go func() {
-		for _, err := range hold.Deliveries(t.Context()) {
-			held <- err // it is never settled
+	virtual.Test(t, func(t *testing.T) {
+		n, size := 12_000, 8<<10
+		if s := os.Getenv("WEIDA_RUNS"); s != "" {
+			k, err := strconv.Atoi(s)
+			must(t, err)
+			n, size = 1000*k, 256
 		}
-	}()
-	r.Check(<-held)
-	most := settleMany(t, r, c, p, n, size)
-	t.Logf("%d messages of %d bytes: at most %d MiB on the disk", n, size, most>>20)
-	if limit := int64(72 << 20); most > limit {
-		t.Errorf("at most %d bytes were on the disk, want at most %d", most, limit)
-	}
-	c.Close()
-	r.Restart(0)
-	got := r.take(r.Client(), "hold", 1, 1)
-	if len(got) != 1 || !strings.HasSuffix(got[0], old) {
-		t.Errorf("the old message came back as %v", got)
-	}
+		r := newDemo(t)
+		c := r.Client()
+		const old = "the old message"
+		p := r.producer(c, wire.Stored(wire.Written))
+		publish(t, p, old)
+		hold := r.Consumer(c, "demo", client.ConsumerOptions{Subscription: "hold", Limit: 1})
+		held := make(chan error, 1)
+		go func() {
+			for _, err := range hold.Deliveries(t.Context()) {
+				held <- err // it is never settled
+			}
+		}()
+		r.Check(<-held)
+		most := settleMany(t, r, c, p, n, size)
+		t.Logf("%d messages of %d bytes: at most %d MiB on the disk", n, size, most>>20)
+		if limit := int64(72 << 20); most > limit {
+			t.Errorf("at most %d bytes were on the disk, want at most %d", most, limit)
+		}
+		c.Close()
+		r.Restart(0)
+		got := r.take(r.Client(), "hold", 1, 1)
+		if len(got) != 1 || !strings.HasSuffix(got[0], old) {
+			t.Errorf("the old message came back as %v", got)
+		}
+	})
 }
 
 // settleMany publishes n messages and settles them, at most 16 MiB of them at a time in the queue, and returns the most

@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/compression"
+	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
 
@@ -135,8 +136,7 @@ func TestCompressedBodySizes(t *testing.T) {
 	t.Parallel()
 	for name, codec := range codecs {
 		for _, headers := range []wire.Headers{nil, {{Key: "k", Value: "v"}}} {
-			t.Run(fmt.Sprint(name, "/headers=", len(headers)), func(t *testing.T) {
-				t.Parallel()
+			virtual.Run(t, fmt.Sprint(name, "/headers=", len(headers)), func(t *testing.T) {
 				testCompressedSizes(t, name, codec, headers)
 			})
 		}
@@ -228,156 +228,170 @@ func testCompressedSizes(t *testing.T, name control.Compression, codec wire.Code
 // A retry is a duplicate whoever compresses it with whichever codec, and another body is a conflict.
 func TestRetryAfterAChangeOfCodec(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	bodies := [][]byte{jsonBody(5000), jsonBody(400_000), slices.Concat(jsonBody(1<<20), randomBody(1<<20))}
-	headers := []wire.Headers{nil, {{Key: "k", Value: "v"}}}
-	c := r.Client()
-	for round, name := range []control.Compression{"s2", "zstd", "none", "s2"} {
-		r.MakeQueue("demo", compressing(name, control.QueueSpec{}))
-		p := r.Producer(c, "demo", client.ProducerOptions{ID: "p", Want: flushed})
-		for i := range 2 * len(bodies) {
-			m := messageOf(bodies[i/2], headers[i%2])
-			m.Seq, m.Low = uint64(i+1), 1
-			if res := r.Publish(p, m); res.Offset != uint64(i) {
-				t.Fatalf("round %d: sequence %d has offset %d", round, m.Seq, res.Offset)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		bodies := [][]byte{jsonBody(5000), jsonBody(400_000), slices.Concat(jsonBody(1<<20), randomBody(1<<20))}
+		headers := []wire.Headers{nil, {{Key: "k", Value: "v"}}}
+		c := r.Client()
+		for round, name := range []control.Compression{"s2", "zstd", "none", "s2"} {
+			r.MakeQueue("demo", compressing(name, control.QueueSpec{}))
+			p := r.Producer(c, "demo", client.ProducerOptions{ID: "p", Want: flushed})
+			for i := range 2 * len(bodies) {
+				m := messageOf(bodies[i/2], headers[i%2])
+				m.Seq, m.Low = uint64(i+1), 1
+				if res := r.Publish(p, m); res.Offset != uint64(i) {
+					t.Fatalf("round %d: sequence %d has offset %d", round, m.Seq, res.Offset)
+				}
+			}
+			r.Check(p.Close(r.Ctx))
+			l := r.ask(&wire.OpenProducer{Queue: "demo", Producer: "p", Want: flushed}).admitted()
+			for i := range 2 * len(bodies) {
+				f := wire.Publish{Seq: uint64(i + 1), Headers: headers[i%2].Append(nil)}
+				if l.publishFrame(f, bodies[i/2]); frame[*wire.EvidenceFrame](l).Offset != uint64(i) {
+					t.Fatalf("round %d: sequence %d was stored again", round, f.Seq)
+				}
+				other := bytes.Clone(bodies[i/2])
+				other[len(other)-1]++
+				l.publishFrame(f, other)
+				l.refused(f.Seq, wire.SequenceConflict)
+				f.Headers = headers[1-i%2].Append(nil)
+				l.publishFrame(f, bodies[i/2])
+				l.refused(f.Seq, wire.SequenceConflict)
 			}
 		}
-		r.Check(p.Close(r.Ctx))
-		l := r.ask(&wire.OpenProducer{Queue: "demo", Producer: "p", Want: flushed}).admitted()
-		for i := range 2 * len(bodies) {
-			f := wire.Publish{Seq: uint64(i + 1), Headers: headers[i%2].Append(nil)}
-			if l.publishFrame(f, bodies[i/2]); frame[*wire.EvidenceFrame](l).Offset != uint64(i) {
-				t.Fatalf("round %d: sequence %d was stored again", round, f.Seq)
-			}
-			other := bytes.Clone(bodies[i/2])
-			other[len(other)-1]++
-			l.publishFrame(f, other)
-			l.refused(f.Seq, wire.SequenceConflict)
-			f.Headers = headers[1-i%2].Append(nil)
-			l.publishFrame(f, bodies[i/2])
-			l.refused(f.Seq, wire.SequenceConflict)
-		}
-	}
-	r.expectCodecs(slices.Repeat([]wire.Codec{wire.S2}, 2*len(bodies))...)
+		r.expectCodecs(slices.Repeat([]wire.Codec{wire.S2}, 2*len(bodies))...)
+	})
 }
 
 // An open producer follows the queue's codec, and each message keeps its own.
 func TestChangeOfCodec(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	c, body := r.Client(), jsonBody(5000)
-	p := r.Producer(c, "demo", client.ProducerOptions{Want: flushed})
-	for _, name := range []control.Compression{"none", "s2", "zstd", "none"} {
-		r.MakeQueue("demo", compressing(name, control.QueueSpec{}))
-		r.Publish(p, client.Message{Bytes: body}) // its answer follows the notice
-		r.Publish(p, client.Message{Bytes: body})
-	}
-	none := wire.NoCodec
-	r.expectCodecs(none, none, wire.S2, wire.S2, wire.S2, wire.Zstd, wire.Zstd, none)
-	for d := range r.Each(r.Consumer(c, "demo", client.ConsumerOptions{Limit: 8}).Deliveries(r.Ctx)) {
-		expectBody(t, d, body)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c, body := r.Client(), jsonBody(5000)
+		p := r.Producer(c, "demo", client.ProducerOptions{Want: flushed})
+		for _, name := range []control.Compression{"none", "s2", "zstd", "none"} {
+			r.MakeQueue("demo", compressing(name, control.QueueSpec{}))
+			r.Publish(p, client.Message{Bytes: body}) // its answer follows the notice
+			r.Publish(p, client.Message{Bytes: body})
+		}
+		none := wire.NoCodec
+		r.expectCodecs(none, none, wire.S2, wire.S2, wire.S2, wire.Zstd, wire.Zstd, none)
+		for d := range r.Each(r.Consumer(c, "demo", client.ConsumerOptions{Limit: 8}).Deliveries(r.Ctx)) {
+			expectBody(t, d, body)
+		}
+	})
 }
 
 // The Go client compresses, so the node leaves alone what such a client sends as it is.
 func TestNodeDoesNotTryAgain(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.MakeQueue("demo", compressing("zstd", control.QueueSpec{}))
-	l := r.ask(&wire.OpenProducer{Queue: "demo", Want: flushed, Compresses: true})
-	if got := frame[*wire.Compression](l).Codec; got != wire.Zstd {
-		t.Errorf("the node names codec %d", got)
-	}
-	l.admitted().put(1, string(jsonBody(5000)))
-	r.expectCodecs(wire.NoCodec)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.MakeQueue("demo", compressing("zstd", control.QueueSpec{}))
+		l := r.ask(&wire.OpenProducer{Queue: "demo", Want: flushed, Compresses: true})
+		if got := frame[*wire.Compression](l).Codec; got != wire.Zstd {
+			t.Errorf("the node names codec %d", got)
+		}
+		l.admitted().put(1, string(jsonBody(5000)))
+		r.expectCodecs(wire.NoCodec)
+	})
 }
 
 func TestInvalidCompressedBodiesAreRefused(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.MakeQueue("demo", compressing("s2", control.QueueSpec{}))
-	seq := uint64(0)
-	for _, codec := range codecs {
-		for _, body := range [][]byte{jsonBody(5000), compressingTo(t, codec, 100_000), compressingTo(t, codec, 1<<20+1)} {
-			l, good, n := r.producer(flushed), compressedForm(t, codec, body), uint64(len(body))
-			flipped := bytes.Clone(good)
-			flipped[len(good)-20] ^= 1
-			for why, c := range map[string]struct {
-				body   []byte
-				length uint64
-				codec  wire.Codec
-			}{
-				"expands beyond its size": {good, n - 1, codec},
-				"is short":                {good, n + 1, codec},
-				"is cut":                  {good[:len(good)-1], n, codec},
-				"is damaged":              {flipped, n, codec},
-				"has the other codec":     {good, n, wire.S2 + wire.Zstd - codec},
-				"saves nothing":           {good, uint64(len(good)), codec},
-			} {
-				seq++
-				l.publishFrame(wire.Publish{Seq: seq, Codec: c.codec, OriginalLength: c.length}, c.body)
-				if f := frame[*wire.Refused](l); f.Code != wire.BodyMismatch || !strings.Contains(f.Detail, "compressed body") {
-					t.Errorf("a body of %d bytes that %s: %+v", n, why, f)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.MakeQueue("demo", compressing("s2", control.QueueSpec{}))
+		seq := uint64(0)
+		for _, codec := range codecs {
+			for _, body := range [][]byte{jsonBody(5000), compressingTo(t, codec, 100_000), compressingTo(t, codec, 1<<20+1)} {
+				l, good, n := r.producer(flushed), compressedForm(t, codec, body), uint64(len(body))
+				flipped := bytes.Clone(good)
+				flipped[len(good)-20] ^= 1
+				for why, c := range map[string]struct {
+					body   []byte
+					length uint64
+					codec  wire.Codec
+				}{
+					"expands beyond its size": {good, n - 1, codec},
+					"is short":                {good, n + 1, codec},
+					"is cut":                  {good[:len(good)-1], n, codec},
+					"is damaged":              {flipped, n, codec},
+					"has the other codec":     {good, n, wire.S2 + wire.Zstd - codec},
+					"saves nothing":           {good, uint64(len(good)), codec},
+				} {
+					seq++
+					l.publishFrame(wire.Publish{Seq: seq, Codec: c.codec, OriginalLength: c.length}, c.body)
+					if f := frame[*wire.Refused](l); f.Code != wire.BodyMismatch || !strings.Contains(f.Detail, "compressed body") {
+						t.Errorf("a body of %d bytes that %s: %+v", n, why, f)
+					}
 				}
+				seq++
+				l.publishFrame(wire.Publish{Seq: seq, Codec: codec, OriginalLength: n}, good)
+				frame[*wire.EvidenceFrame](l)
 			}
-			seq++
-			l.publishFrame(wire.Publish{Seq: seq, Codec: codec, OriginalLength: n}, good)
-			frame[*wire.EvidenceFrame](l)
 		}
-	}
-	if got, files := r.Live("demo").In, (&clusterRig{r.Cluster}).bodyFiles(0); got != 6 || files != 2 {
-		t.Errorf("%d messages in %d files are stored, want the 6 valid ones in 2", got, files)
-	}
+		if got, files := r.Live("demo").In, (&clusterRig{r.Cluster}).bodyFiles(0); got != 6 || files != 2 {
+			t.Errorf("%d messages in %d files are stored, want the 6 valid ones in 2", got, files)
+		}
+	})
 }
 
 // A body that the node compresses is still checked against the digest and the length that its client sends.
 func TestNodeCompressesOnlyWholeBodies(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.MakeQueue("demo", compressing("s2", control.QueueSpec{}))
-	for _, body := range [][]byte{jsonBody(100_000), compressingTo(t, wire.S2, 2<<20), randomBody(100_000)} {
-		l, n := r.producer(flushed), uint64(len(body))
-		spoiled(fill(l.large(1, n), n, body, segment.Digest{1}))
-		l.refused(1, wire.BodyMismatch)
-		spoiled(fill(l.large(2, n), n, body[:n-100], segment.DigestOf(body)))
-		l.refused(2, wire.BodyBroken)
-	}
-	r.expectCodecs()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.MakeQueue("demo", compressing("s2", control.QueueSpec{}))
+		for _, body := range [][]byte{jsonBody(100_000), compressingTo(t, wire.S2, 2<<20), randomBody(100_000)} {
+			l, n := r.producer(flushed), uint64(len(body))
+			spoiled(fill(l.large(1, n), n, body, segment.Digest{1}))
+			l.refused(1, wire.BodyMismatch)
+			spoiled(fill(l.large(2, n), n, body[:n-100], segment.DigestOf(body)))
+			l.refused(2, wire.BodyBroken)
+		}
+		r.expectCodecs()
+	})
 }
 
 func TestLimitsCountOriginalBytes(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	const limit = 20_000
-	spec := control.QueueSpec{Limits: control.QueueLimits{MessageBytes: limit, Bytes: 2*limit + 3*control.MessageOverhead}}
-	r.MakeQueue("demo", compressing("zstd", spec))
-	p := r.Producer(r.Client(), "demo", client.ProducerOptions{Want: flushed})
-	for _, c := range []struct {
-		size int
-		code wire.Code
-	}{{limit + 1, wire.TooLarge}, {1 << 20, wire.TooLarge}, {limit, wire.OK}, {limit, wire.OK}, {2000, wire.QueueFull}} {
-		res, err := p.Publish(r.Ctx, messageOf(make([]byte, c.size), nil))
-		if err != nil || (res.Err == nil) != (c.code == wire.OK) || res.Err != nil && res.Err.Code != c.code {
-			t.Errorf("%d bytes: %+v, %v", c.size, res, err)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		const limit = 20_000
+		spec := control.QueueSpec{Limits: control.QueueLimits{MessageBytes: limit, Bytes: 2*limit + 3*control.MessageOverhead}}
+		r.MakeQueue("demo", compressing("zstd", spec))
+		p := r.Producer(r.Client(), "demo", client.ProducerOptions{Want: flushed})
+		for _, c := range []struct {
+			size int
+			code wire.Code
+		}{{limit + 1, wire.TooLarge}, {1 << 20, wire.TooLarge}, {limit, wire.OK}, {limit, wire.OK}, {2000, wire.QueueFull}} {
+			res, err := p.Publish(r.Ctx, messageOf(make([]byte, c.size), nil))
+			if err != nil || (res.Err == nil) != (c.code == wire.OK) || res.Err != nil && res.Err.Code != c.code {
+				t.Errorf("%d bytes: %+v, %v", c.size, res, err)
+			}
 		}
-	}
-	r.expectCodecs(wire.Zstd, wire.Zstd)
+		r.expectCodecs(wire.Zstd, wire.Zstd)
+	})
 }
 
 // A failed read is the message's result, as without compression, and the producer goes on.
 func TestUnreadableBodyForACompressedQueue(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.MakeQueue("demo", compressing("s2", control.QueueSpec{}))
-	p := r.Producer(r.Client(), "demo", client.ProducerOptions{ID: "p", Want: flushed})
-	for _, start := range [][]byte{nil, jsonBody(100_000), compressingTo(t, wire.S2, 1<<20)} {
-		body := io.MultiReader(bytes.NewReader(start), iotest.ErrReader(errors.New("the disk is gone")))
-		res, err := p.Publish(r.Ctx, client.Message{Body: body, Length: 2 << 20})
-		if err != nil || res.Outcome != client.Refused || res.Err.Code != wire.BodyBroken ||
-			!strings.Contains(res.Err.Detail, "the disk is gone") {
-			t.Errorf("after %d bytes: %+v, %v", len(start), res, err)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.MakeQueue("demo", compressing("s2", control.QueueSpec{}))
+		p := r.Producer(r.Client(), "demo", client.ProducerOptions{ID: "p", Want: flushed})
+		for _, start := range [][]byte{nil, jsonBody(100_000), compressingTo(t, wire.S2, 1<<20)} {
+			body := io.MultiReader(bytes.NewReader(start), iotest.ErrReader(errors.New("the disk is gone")))
+			res, err := p.Publish(r.Ctx, client.Message{Body: body, Length: 2 << 20})
+			if err != nil || res.Outcome != client.Refused || res.Err.Code != wire.BodyBroken ||
+				!strings.Contains(res.Err.Detail, "the disk is gone") {
+				t.Errorf("after %d bytes: %+v, %v", len(start), res, err)
+			}
 		}
-	}
-	r.Publish(p, messageOf(jsonBody(100_000), nil))
-	r.expectCodecs(wire.S2)
+		r.Publish(p, messageOf(jsonBody(100_000), nil))
+		r.expectCodecs(wire.S2)
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testbed/virtual"
 )
 
 // A full disk only delays a deletion, whether it affects the queue's log, the control log or both.
@@ -20,8 +21,7 @@ func TestDeletionOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{"queue": "", "control": "1/*.seg", "both": "*.seg"} {
 		for _, nth := range []int{1, 2} {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
+			virtual.Run(t, name, func(t *testing.T) {
 				r, files := newFaultyRig(t)
 				r.producer(wire.Stored(wire.Flushed)).put(1, "x")
 				dir := r.GroupDir(0, "demo")
@@ -69,11 +69,13 @@ func TestDeletionOnAFullDisk(t *testing.T) {
 // unflushed change takes effect.
 func TestControlLogFails(t *testing.T) {
 	t.Parallel()
-	for try := 1; !controlLogFails(t); try++ {
-		if try == 20 {
-			t.Fatal("each time it was the flush of something else that failed")
+	virtual.Test(t, func(t *testing.T) {
+		for try := 1; !controlLogFails(t); try++ {
+			if try == 20 {
+				t.Fatal("each time it was the flush of something else that failed")
+			}
 		}
-	}
+	})
 }
 
 // controlLogFails reports whether the failed flush was that of the change. On a slow machine the node may still be
@@ -108,80 +110,86 @@ func controlLogFails(t *testing.T) bool {
 // Every mutation that races with Close is answered.
 func TestMutationsDuringClose(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	var all sync.WaitGroup
-	started := make(chan struct{}, 1024)
-	for range 8 {
-		node := r.Nodes[0]
-		all.Go(func() {
-			for {
-				_, err := node.Mutate(context.Background(), control.Mutation{
-					Verb: control.Apply, Kind: control.KindQueue, Name: "demo",
-					Queue: &control.QueueSpec{Limits: control.QueueLimits{Messages: uint64(time.Now().UnixNano())}},
-				})
-				var no *wire.Error
-				switch {
-				case errors.As(err, &no) && (no.Code == wire.NotCommitted || no.Code == wire.MutationIndeterminate):
-					return
-				case err != nil:
-					t.Error(err)
-					return
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		var all sync.WaitGroup
+		started := make(chan struct{}, 1024)
+		for range 8 {
+			node := r.Nodes[0]
+			all.Go(func() {
+				for {
+					_, err := node.Mutate(context.Background(), control.Mutation{
+						Verb: control.Apply, Kind: control.KindQueue, Name: "demo",
+						Queue: &control.QueueSpec{Limits: control.QueueLimits{Messages: uint64(time.Now().UnixNano())}},
+					})
+					var no *wire.Error
+					switch {
+					case errors.As(err, &no) && (no.Code == wire.NotCommitted || no.Code == wire.MutationIndeterminate):
+						return
+					case err != nil:
+						t.Error(err)
+						return
+					}
+					select {
+					case started <- struct{}{}:
+					default:
+					}
 				}
-				select {
-				case started <- struct{}{}:
-				default:
-				}
-			}
-		})
-	}
-	for range 50 {
-		<-started
-	}
-	r.close()
-	all.Wait()
-	r.Start(0)
-	r.MakeQueue("demo", control.QueueSpec{})
+			})
+		}
+		for range 50 {
+			<-started
+		}
+		r.close()
+		all.Wait()
+		r.Start(0)
+		r.MakeQueue("demo", control.QueueSpec{})
+	})
 }
 
 // A queue whose storage failed can be deleted, and a new queue of that name works.
 func TestDeletionOfABrokenQueue(t *testing.T) {
 	t.Parallel()
-	r, files := newFaultyRig(t)
-	dir := r.GroupDir(0, "demo")
-	p := r.producer(wire.Stored(wire.Flushed))
-	p.put(1, "x")
-	segments := filepath.Join(dir, "*.seg")
-	files.Fail(faultfs.Match{Op: faultfs.OpSync, Path: segments}, 1, 1, errors.New("input/output error"))
-	p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("unknown")})
-	frame[*wire.Indeterminate](p)
-	r.ask(&wire.OpenConsumer{Queue: "demo", Subscription: "s"}).end(wire.ReadOnly)
-	r.deletes()
-	p.end(wire.QueueDeleted)
-	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%s is still there: %v", dir, err)
-	}
-	r.MakeQueue("demo", control.QueueSpec{})
-	if e := r.producer(wire.Stored(wire.Flushed)).put(1, "new"); e.Offset != 0 {
-		t.Errorf("%+v", e)
-	}
-	r.closeBroken()
+	virtual.Test(t, func(t *testing.T) {
+		r, files := newFaultyRig(t)
+		dir := r.GroupDir(0, "demo")
+		p := r.producer(wire.Stored(wire.Flushed))
+		p.put(1, "x")
+		segments := filepath.Join(dir, "*.seg")
+		files.Fail(faultfs.Match{Op: faultfs.OpSync, Path: segments}, 1, 1, errors.New("input/output error"))
+		p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("unknown")})
+		frame[*wire.Indeterminate](p)
+		r.ask(&wire.OpenConsumer{Queue: "demo", Subscription: "s"}).end(wire.ReadOnly)
+		r.deletes()
+		p.end(wire.QueueDeleted)
+		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s is still there: %v", dir, err)
+		}
+		r.MakeQueue("demo", control.QueueSpec{})
+		if e := r.producer(wire.Stored(wire.Flushed)).put(1, "new"); e.Offset != 0 {
+			t.Errorf("%+v", e)
+		}
+		r.closeBroken()
+	})
 }
 
 // A queue that could not be opened can be deleted; what was moved away is not touched.
 func TestDeletionOfAQueueThatIsNotOpen(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.producer(wire.Stored(wire.Flushed)).put(1, "x")
-	here, away := r.GroupDir(0, "demo"), filepath.Join(r.Dir, "elsewhere")
-	r.close()
-	move(t, here, away)
-	r.Start(0)
-	r.deletes()
-	r.MakeQueue("demo", control.QueueSpec{})
-	if e := r.producer(wire.Stored(wire.Flushed)).put(1, "new"); e.Offset != 0 {
-		t.Errorf("%+v", e)
-	}
-	if _, err := os.Stat(filepath.Join(away, "manifest")); err != nil {
-		t.Error(err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.producer(wire.Stored(wire.Flushed)).put(1, "x")
+		here, away := r.GroupDir(0, "demo"), filepath.Join(r.Dir, "elsewhere")
+		r.close()
+		move(t, here, away)
+		r.Start(0)
+		r.deletes()
+		r.MakeQueue("demo", control.QueueSpec{})
+		if e := r.producer(wire.Stored(wire.Flushed)).put(1, "new"); e.Offset != 0 {
+			t.Errorf("%+v", e)
+		}
+		if _, err := os.Stat(filepath.Join(away, "manifest")); err != nil {
+			t.Error(err)
+		}
+	})
 }

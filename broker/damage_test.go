@@ -17,6 +17,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
 
@@ -116,8 +117,7 @@ func (r *clusterRig) victims(c *client.Client, node int) (list []*victim) {
 func TestDamageEverywhere(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"running", "stopped"} {
-		t.Run(state, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, state, func(t *testing.T) {
 			const damaged = 1
 			said := new(logCapture)
 			r := newCluster(t, 3, broker.ShortTimeouts, broker.SmallSegments, only("n2", said.attach),
@@ -199,29 +199,33 @@ func (r *clusterRig) holdsAll(c *client.Client, list []*victim, node int) {
 // A leader loses a file with bodies while no scrub runs. A read finds the damage, and every message is delivered.
 func TestLostFileIsFoundByReading(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, broker.ShortTimeouts, broker.SmallSegments, func(c *broker.Config) { c.ScrubBytes = -1 })
-	c := r.Client()
-	for _, kind := range []string{"body", "sealed", "open"} {
-		v := r.victim(c, kind, "lost", 0, 0)
-		r.ledBy(v.name, 0)
-		r.Until("its files are closed", func() bool { return !isOpen(t, v.path) })
-		harm(t, v.how, v.path)
-		got := r.consume(c, v.name, len(v.sent)) // one that waited for its body comes later
-		if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(v.sent))) {
-			t.Errorf("%s: the %d messages are not the %d that were sent", v.name, len(got), len(v.sent))
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, broker.ShortTimeouts, broker.SmallSegments, func(c *broker.Config) { c.ScrubBytes = -1 })
+		c := r.Client()
+		for _, kind := range []string{"body", "sealed", "open"} {
+			v := r.victim(c, kind, "lost", 0, 0)
+			r.ledBy(v.name, 0)
+			r.Until("its files are closed", func() bool { return !isOpen(t, v.path) })
+			harm(t, v.how, v.path)
+			got := r.consume(c, v.name, len(v.sent)) // one that waited for its body comes later
+			if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(v.sent))) {
+				t.Errorf("%s: the %d messages are not the %d that were sent", v.name, len(got), len(v.sent))
+			}
 		}
-	}
+	})
 }
 
 // The whole directory of a replica goes while its node runs: another replica takes its place.
 func TestDirectoryIsLostInUse(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, broker.ShortTimeouts)
-	v := r.victim(r.Client(), "open", "lost", 1, 0)
-	r.Until("its files are closed", func() bool { return !isOpen(t, v.path) })
-	r.Check(os.RemoveAll(filepath.Dir(v.path)))
-	r.Until("it is set aside", func() bool { return v.publish(r, 10, 2) && r.Nodes[1].Counters().SetAside == 1 })
-	r.Until("all three have it", func() bool { return v.publish(r, 10, 3) })
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, broker.ShortTimeouts)
+		v := r.victim(r.Client(), "open", "lost", 1, 0)
+		r.Until("its files are closed", func() bool { return !isOpen(t, v.path) })
+		r.Check(os.RemoveAll(filepath.Dir(v.path)))
+		r.Until("it is set aside", func() bool { return v.publish(r, 10, 2) && r.Nodes[1].Counters().SetAside == 1 })
+		r.Until("all three have it", func() bool { return v.publish(r, 10, 3) })
+	})
 }
 
 // isOpen says whether this process has a descriptor of a file.

@@ -18,6 +18,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // moveRig is a cluster whose queues move messages.
@@ -108,143 +109,153 @@ func smallBodies(n int) (list [][]byte) {
 // not lead takes everything back. Then messages move without a majority of the control group.
 func TestDeadLettersInACluster(t *testing.T) {
 	t.Parallel()
-	r := newMoveRig(t, 3)
-	three := control.QueueSpec{Replicas: 3}
-	small := three
-	small.Limits.Messages = 100
-	r.MakeQueue("dead", small)
-	r.MakeQueue("jobs", dyingTo("dead", three))
-	headers, bodies := wire.Headers{{Key: "k", Value: "v"}}, smallBodies(600)
-	r.send("jobs", headers, bodies...)
+	virtual.Test(t, func(t *testing.T) {
+		r := newMoveRig(t, 3)
+		three := control.QueueSpec{Replicas: 3}
+		small := three
+		small.Limits.Messages = 100
+		r.MakeQueue("dead", small)
+		r.MakeQueue("jobs", dyingTo("dead", three))
+		headers, bodies := wire.Headers{{Key: "k", Value: "v"}}, smallBodies(600)
+		r.send("jobs", headers, bodies...)
 
-	stopped := r.awaitTrouble("jobs", `"dead" is full`)
-	r.Stop(stopped)
-	r.awaitTrouble("jobs", `"dead" is full`)
-	r.Start(stopped)
-	stopped = r.awaitLive("dead", "a leader", func(l admin.Live) bool { return l.In == 100 })
-	r.Stop(stopped)
-	r.ApplyQueue("dead", three)
-	r.awaitMoved("jobs", len(bodies))
-	r.Start(stopped)
-	for _, h := range r.holds("dead", headers, bodies) {
-		if h.Get(wire.HeaderOriginQueue) != "jobs" || h.Get(wire.HeaderReason) != wire.ReasonExpired {
-			t.Fatal(h)
+		stopped := r.awaitTrouble("jobs", `"dead" is full`)
+		r.Stop(stopped)
+		r.awaitTrouble("jobs", `"dead" is full`)
+		r.Start(stopped)
+		stopped = r.awaitLive("dead", "a leader", func(l admin.Live) bool { return l.In == 100 })
+		r.Stop(stopped)
+		r.ApplyQueue("dead", three)
+		r.awaitMoved("jobs", len(bodies))
+		r.Start(stopped)
+		for _, h := range r.holds("dead", headers, bodies) {
+			if h.Get(wire.HeaderOriginQueue) != "jobs" || h.Get(wire.HeaderReason) != wire.ReasonExpired {
+				t.Fatal(h)
+			}
 		}
-	}
 
-	var moved uint64
-	r.Until("the redrive is done", func() bool {
-		leader := r.awaitLive("dead", "a leader", func(admin.Live) bool { return true })
-		res, err := r.Admin((leader+1)%3).Redrive(r.Ctx, "dead", adminclient.RedriveOptions{})
-		if refusal, ok := errors.AsType[*adminclient.Error](err); err != nil && (!ok || refusal.Status/100 == 4) {
-			t.Fatal(err) // any other refusal means that a leader has changed
+		var moved uint64
+		r.Until("the redrive is done", func() bool {
+			leader := r.awaitLive("dead", "a leader", func(admin.Live) bool { return true })
+			res, err := r.Admin((leader+1)%3).Redrive(r.Ctx, "dead", adminclient.RedriveOptions{})
+			if refusal, ok := errors.AsType[*adminclient.Error](err); err != nil && (!ok || refusal.Status/100 == 4) {
+				t.Fatal(err) // any other refusal means that a leader has changed
+			}
+			if res != nil {
+				moved += res.Moved
+			}
+			return res != nil && res.Done && res.Pending == 0
+		})
+		if all := r.holds("jobs", headers, bodies); len(all[0]) != len(headers) || moved == 0 || moved > uint64(len(bodies)) {
+			t.Errorf("%d moved, with the headers %v", moved, all[0])
 		}
-		if res != nil {
-			moved += res.Moved
-		}
-		return res != nil && res.Done && res.Pending == 0
+		r.holds("dead", nil, nil)
+
+		alone := on("n1")
+		r.MakeQueue("dead1", alone)
+		r.MakeQueue("jobs1", dyingTo("dead1", alone))
+		r.Stop(1, 2)
+		r.send("jobs1", nil, smallBodies(3)...)
+		r.awaitMoved("jobs1", 3)
 	})
-	if all := r.holds("jobs", headers, bodies); len(all[0]) != len(headers) || moved == 0 || moved > uint64(len(bodies)) {
-		t.Errorf("%d moved, with the headers %v", moved, all[0])
-	}
-	r.holds("dead", nil, nil)
-
-	alone := on("n1")
-	r.MakeQueue("dead1", alone)
-	r.MakeQueue("jobs1", dyingTo("dead1", alone))
-	r.Stop(1, 2)
-	r.send("jobs1", nil, smallBodies(3)...)
-	r.awaitMoved("jobs1", 3)
 }
 
 // Bodies around each threshold move with the most headers, although the target allows no larger ones than the source.
 func TestDeadLetterSizes(t *testing.T) {
 	t.Parallel()
-	r := newMoveRig(t, 1)
-	const largest = 1<<20 + 1
-	spec := control.QueueSpec{Limits: control.QueueLimits{MessageBytes: largest - 1}}
-	r.MakeQueue("dead", spec)
-	source := strings.Repeat("q", control.NameMax)
-	r.MakeQueue(source, dyingTo("dead", control.QueueSpec{}))
-	headers := wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.HeaderBytesMax-4)}}
-	var bodies [][]byte
-	random := rand.NewChaCha8([32]byte{})
-	for _, n := range []int{
-		0, wire.InlineMax - wire.HeaderBytesMax, wire.InlineMax, wire.InlineMax + 1, 1<<20 - wire.HeaderBytesMax, 1 << 20,
-		largest, 1,
-	} {
-		b := make([]byte, n)
-		_, _ = random.Read(b)
-		bodies = append(bodies, b)
-	}
-	r.send(source, headers, bodies...)
-	r.awaitTrouble(source, "raise its limits.messageBytes")
-	spec.Limits.MessageBytes = largest
-	r.MakeQueue("dead", spec)
-	r.awaitMoved(source, len(bodies))
-	r.holds("dead", headers, bodies)
-	r.Until("the redrive is done", func() bool {
-		res, err := r.Admin(0).Redrive(r.Ctx, "dead", adminclient.RedriveOptions{})
-		r.Check(err)
-		return res.Done
+	virtual.Test(t, func(t *testing.T) {
+		r := newMoveRig(t, 1)
+		const largest = 1<<20 + 1
+		spec := control.QueueSpec{Limits: control.QueueLimits{MessageBytes: largest - 1}}
+		r.MakeQueue("dead", spec)
+		source := strings.Repeat("q", control.NameMax)
+		r.MakeQueue(source, dyingTo("dead", control.QueueSpec{}))
+		headers := wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.HeaderBytesMax-4)}}
+		var bodies [][]byte
+		random := rand.NewChaCha8([32]byte{})
+		for _, n := range []int{
+			0, wire.InlineMax - wire.HeaderBytesMax, wire.InlineMax, wire.InlineMax + 1, 1<<20 - wire.HeaderBytesMax, 1 << 20,
+			largest, 1,
+		} {
+			b := make([]byte, n)
+			_, _ = random.Read(b)
+			bodies = append(bodies, b)
+		}
+		r.send(source, headers, bodies...)
+		r.awaitTrouble(source, "raise its limits.messageBytes")
+		spec.Limits.MessageBytes = largest
+		r.MakeQueue("dead", spec)
+		r.awaitMoved(source, len(bodies))
+		r.holds("dead", headers, bodies)
+		r.Until("the redrive is done", func() bool {
+			res, err := r.Admin(0).Redrive(r.Ctx, "dead", adminclient.RedriveOptions{})
+			r.Check(err)
+			return res.Done
+		})
+		r.holds(source, headers, bodies)
 	})
-	r.holds(source, headers, bodies)
 }
 
 // A message that is too large for the dead-letter queue waits through a policy without one and a
 // restart. Another dead-letter queue then gets exactly what the first one lacks.
 func TestDeadLettersFollowThePolicy(t *testing.T) {
 	t.Parallel()
-	r := newMoveRig(t, 1)
-	bodies := slices.Insert(smallBodies(5), 2, make([]byte, 100))
-	r.MakeQueue("jobs", dyingTo("small", control.QueueSpec{}))
-	r.send("jobs", nil, bodies...)
-	r.awaitLive("jobs", "all dead", func(l admin.Live) bool { return l.Dead == 6 })
-	r.MakeQueue("small", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 99}})
-	r.awaitTrouble("jobs", "raise its limits.messageBytes, or name another dead-letter queue")
-	r.awaitLive("jobs", "the others moved", func(l admin.Live) bool { return l.DeadLettered == 5 })
-	r.MakeQueue("jobs", control.QueueSpec{})
-	r.awaitTrouble("jobs", "no longer has a dead-letter queue")
-	r.Restart(0)
-	r.awaitTrouble("jobs", "no longer has a dead-letter queue")
-	r.MakeQueue("large", control.QueueSpec{})
-	r.MakeQueue("jobs", dyingTo("large", control.QueueSpec{}))
-	r.awaitMoved("jobs", len(bodies))
-	r.holds("small", nil, smallBodies(5))
-	r.holds("large", nil, bodies[2:3])
+	virtual.Test(t, func(t *testing.T) {
+		r := newMoveRig(t, 1)
+		bodies := slices.Insert(smallBodies(5), 2, make([]byte, 100))
+		r.MakeQueue("jobs", dyingTo("small", control.QueueSpec{}))
+		r.send("jobs", nil, bodies...)
+		r.awaitLive("jobs", "all dead", func(l admin.Live) bool { return l.Dead == 6 })
+		r.MakeQueue("small", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 99}})
+		r.awaitTrouble("jobs", "raise its limits.messageBytes, or name another dead-letter queue")
+		r.awaitLive("jobs", "the others moved", func(l admin.Live) bool { return l.DeadLettered == 5 })
+		r.MakeQueue("jobs", control.QueueSpec{})
+		r.awaitTrouble("jobs", "no longer has a dead-letter queue")
+		r.Restart(0)
+		r.awaitTrouble("jobs", "no longer has a dead-letter queue")
+		r.MakeQueue("large", control.QueueSpec{})
+		r.MakeQueue("jobs", dyingTo("large", control.QueueSpec{}))
+		r.awaitMoved("jobs", len(bodies))
+		r.holds("small", nil, smallBodies(5))
+		r.holds("large", nil, bodies[2:3])
+	})
 }
 
 // A move goes on after a restart, and not into a new queue of its target's name. A deleted source drains into its
 // dead-letter queue, which then forgets its producer id.
 func TestDeadLettersOfDeletedQueues(t *testing.T) {
 	t.Parallel()
-	r := newMoveRig(t, 1)
-	bodies := smallBodies(5)
-	r.MakeQueue("dead", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
-	r.MakeQueue("jobs", dyingTo("dead", control.QueueSpec{}))
-	r.send("jobs", nil, bodies...)
-	r.awaitLive("jobs", "two moved", func(l admin.Live) bool { return l.DeadLettered == 2 && l.Dead == 3 })
-	r.Restart(0)
-	r.awaitTrouble("jobs", `"dead" is full`)
-	r.holds("dead", nil, bodies[:2])
+	virtual.Test(t, func(t *testing.T) {
+		r := newMoveRig(t, 1)
+		bodies := smallBodies(5)
+		r.MakeQueue("dead", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
+		r.MakeQueue("jobs", dyingTo("dead", control.QueueSpec{}))
+		r.send("jobs", nil, bodies...)
+		r.awaitLive("jobs", "two moved", func(l admin.Live) bool { return l.DeadLettered == 2 && l.Dead == 3 })
+		r.Restart(0)
+		r.awaitTrouble("jobs", `"dead" is full`)
+		r.holds("dead", nil, bodies[:2])
 
-	r.Change(remove("jobs", time.Hour))
-	r.Change(remove("dead", 0))
-	r.awaitTrouble("jobs", `"dead" does not exist`)
-	r.MakeQueue("dead", control.QueueSpec{})
-	r.AwaitGone("jobs")
-	r.holds("dead", nil, bodies[2:])
-	r.awaitLive("dead", "no producer id", func(l admin.Live) bool { return l.Producers == 0 })
-	r.c.Close()
-	r.Until("the movers' connection has ended", func() bool { return r.Any().Counters().Connections == 0 })
+		r.Change(remove("jobs", time.Hour))
+		r.Change(remove("dead", 0))
+		r.awaitTrouble("jobs", `"dead" does not exist`)
+		r.MakeQueue("dead", control.QueueSpec{})
+		r.AwaitGone("jobs")
+		r.holds("dead", nil, bodies[2:])
+		r.awaitLive("dead", "no producer id", func(l admin.Live) bool { return l.Producers == 0 })
+		r.c.Close()
+		r.Until("the movers' connection has ended", func() bool { return r.Any().Counters().Connections == 0 })
+	})
 }
 
 func TestRedriveNeedsClusterVersion(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1, inprocess.AdminPort, atVersion(control.OperationsVersion))
-	r.MakeQueue("dead", control.QueueSpec{})
-	status, body := r.request(0, "POST", "/v1/queues/dead/redrive", "")
-	if status != http.StatusConflict || !strings.Contains(body, "needs_upgrade") {
-		t.Errorf("%d %s", status, body)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1, inprocess.AdminPort, atVersion(control.OperationsVersion))
+		r.MakeQueue("dead", control.QueueSpec{})
+		status, body := r.request(0, "POST", "/v1/queues/dead/redrive", "")
+		if status != http.StatusConflict || !strings.Contains(body, "needs_upgrade") {
+			t.Errorf("%d %s", status, body)
+		}
+	})
 }

@@ -23,6 +23,7 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // haltInside makes a flush of demo fail while the entry from send is being written. The group turns read-only between
@@ -47,116 +48,124 @@ func (r *rig) haltInside(files *faultfs.FS, before, send func()) {
 // comes to its end.
 func TestHaltBeforeARefusalIsApplied(t *testing.T) {
 	t.Parallel()
-	r, files := newFaultyRig(t)
-	r.MakeQueue("demo", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
-	p := r.producer(wire.Stored(wire.Flushed))
-	message := func(seq uint64) *wire.Publish { return &wire.Publish{Seq: seq, Low: 1, Body: []byte("x")} }
-	r.haltInside(files, func() { p.send(message(1)) }, func() { p.send(message(2), message(3), message(4)) })
-	r.Check(p.stream.Close())
-	answers := make(map[uint64]int)
-	for {
-		f, err := p.in.Next()
-		if err != nil {
-			break
+	virtual.Test(t, func(t *testing.T) {
+		r, files := newFaultyRig(t)
+		r.MakeQueue("demo", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
+		p := r.producer(wire.Stored(wire.Flushed))
+		message := func(seq uint64) *wire.Publish { return &wire.Publish{Seq: seq, Low: 1, Body: []byte("x")} }
+		r.haltInside(files, func() { p.send(message(1)) }, func() { p.send(message(2), message(3), message(4)) })
+		r.Check(p.stream.Close())
+		answers := make(map[uint64]int)
+		for {
+			f, err := p.in.Next()
+			if err != nil {
+				break
+			}
+			switch f := f.(type) {
+			case *wire.Indeterminate:
+				answers[f.Seq]++
+			case *wire.Refused:
+				answers[f.Seq]++
+			default:
+				t.Errorf("%T %+v", f, f)
+			}
 		}
-		switch f := f.(type) {
-		case *wire.Indeterminate:
-			answers[f.Seq]++
-		case *wire.Refused:
-			answers[f.Seq]++
-		default:
-			t.Errorf("%T %+v", f, f)
+		for seq := uint64(1); seq <= 4; seq++ {
+			if answers[seq] != 1 {
+				t.Errorf("message %d has %d answers", seq, answers[seq])
+			}
 		}
-	}
-	for seq := uint64(1); seq <= 4; seq++ {
-		if answers[seq] != 1 {
-			t.Errorf("message %d has %d answers", seq, answers[seq])
-		}
-	}
-	r.Until("the stream comes to its end", func() bool {
-		q := r.replica("demo")
-		return q.Stats().Streams == 0
+		r.Until("the stream comes to its end", func() bool {
+			q := r.replica("demo")
+			return q.Stats().Streams == 0
+		})
+		r.closeBroken()
 	})
-	r.closeBroken()
 }
 
 // A settle in an entry that will never be flushed is answered as indeterminate.
 func TestHaltBeforeASettleIsApplied(t *testing.T) {
 	t.Parallel()
-	r, files := newFaultyRig(t)
-	p := r.producer(wire.Stored(wire.Flushed))
-	p.put(1, "x")
-	c := r.consumer("s", 10)
-	d := c.get(0, 1, "x")
-	r.haltInside(files,
-		func() {
-			p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("y")})
-			c.get(1, 1, "y")
-		},
-		func() { c.send(&wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: wire.Accept}) })
-	if f := frame[*wire.Settled](c); f.Offset != 0 || f.Code != wire.StoreFailed {
-		t.Errorf("%+v", f)
-	}
-	r.closeBroken()
+	virtual.Test(t, func(t *testing.T) {
+		r, files := newFaultyRig(t)
+		p := r.producer(wire.Stored(wire.Flushed))
+		p.put(1, "x")
+		c := r.consumer("s", 10)
+		d := c.get(0, 1, "x")
+		r.haltInside(files,
+			func() {
+				p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("y")})
+				c.get(1, 1, "y")
+			},
+			func() { c.send(&wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: wire.Accept}) })
+		if f := frame[*wire.Settled](c); f.Offset != 0 || f.Code != wire.StoreFailed {
+			t.Errorf("%+v", f)
+		}
+		r.closeBroken()
+	})
 }
 
 // While a flush hangs, nothing that waits for it is confirmed, and other queues keep serving. Everything resumes when
 // it returns.
 func TestHangingFlush(t *testing.T) {
 	t.Parallel()
-	r, files := newFaultyRig(t)
-	p := r.producer(wire.Stored(wire.Flushed))
-	p.put(1, "x")
-	flush := files.Gate(faultfs.Match{Op: faultfs.OpSync, Path: r.segments()})
-	for seq := uint64(2); seq <= 1000; seq++ {
-		p.send(&wire.Publish{Seq: seq, Low: 1, Body: []byte("x")})
-	}
-	<-flush.Entered()
-	p.send(&wire.Publish{Seq: 1001, Low: 1, Want: wire.Stored(wire.Written), Body: []byte("x")})
-	if e := frame[*wire.EvidenceFrame](p); e.First != 1001 || e.Evidence != wire.Stored(wire.Written) {
-		t.Errorf("while the flush hangs: %+v", e)
-	}
-	flush.Open()
-	for next := uint64(2); next <= 1000; {
-		e := frame[*wire.EvidenceFrame](p)
-		if e.First != next || e.Offset != next-1 || e.Evidence != wire.Stored(wire.Flushed) {
-			t.Fatalf("%+v, want from %d", e, next)
+	virtual.Test(t, func(t *testing.T) {
+		r, files := newFaultyRig(t)
+		p := r.producer(wire.Stored(wire.Flushed))
+		p.put(1, "x")
+		flush := files.Gate(faultfs.Match{Op: faultfs.OpSync, Path: r.segments()})
+		for seq := uint64(2); seq <= 1000; seq++ {
+			p.send(&wire.Publish{Seq: seq, Low: 1, Body: []byte("x")})
 		}
-		next += e.Count
-	}
+		<-flush.Entered()
+		p.send(&wire.Publish{Seq: 1001, Low: 1, Want: wire.Stored(wire.Written), Body: []byte("x")})
+		if e := frame[*wire.EvidenceFrame](p); e.First != 1001 || e.Evidence != wire.Stored(wire.Written) {
+			t.Errorf("while the flush hangs: %+v", e)
+		}
+		flush.Open()
+		for next := uint64(2); next <= 1000; {
+			e := frame[*wire.EvidenceFrame](p)
+			if e.First != next || e.Offset != next-1 || e.Evidence != wire.Stored(wire.Flushed) {
+				t.Fatalf("%+v, want from %d", e, next)
+			}
+			next += e.Count
+		}
+	})
 }
 
 // Closed streams and connections leak no goroutine and no slot.
 func TestNothingIsLeftOfClients(t *testing.T) {
-	r := newRig(t)
-	round := func() {
-		conn := r.dial()
-		for range 20 {
-			p := r.line(conn, &wire.OpenProducer{Queue: "demo", Producer: "p", Want: wire.Stored(wire.Flushed)})
-			o := frame[*wire.Opened](p)
-			p.say(o.Next, o.Next, "x")
-			frame[*wire.EvidenceFrame](p)
-			c := r.line(conn, &wire.OpenConsumer{Queue: "demo", Credit: 1 << 40}).admitted()
-			frame[*wire.Deliver](c)
-			p.stream.CancelRead(0)
-			p.stream.CancelWrite(0)
-			c.stream.CancelRead(0)
-			c.stream.CancelWrite(0)
-			frame[*wire.PeekEnd](r.line(conn, &wire.OpenPeek{Queue: "demo", From: 1 << 40, Count: 1}))
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		round := func() {
+			conn := r.dial()
+			for range 20 {
+				p := r.line(conn, &wire.OpenProducer{Queue: "demo", Producer: "p", Want: wire.Stored(wire.Flushed)})
+				o := frame[*wire.Opened](p)
+				p.say(o.Next, o.Next, "x")
+				frame[*wire.EvidenceFrame](p)
+				c := r.line(conn, &wire.OpenConsumer{Queue: "demo", Credit: 1 << 40}).admitted()
+				frame[*wire.Deliver](c)
+				p.stream.CancelRead(0)
+				p.stream.CancelWrite(0)
+				c.stream.CancelRead(0)
+				c.stream.CancelWrite(0)
+				frame[*wire.PeekEnd](r.line(conn, &wire.OpenPeek{Queue: "demo", From: 1 << 40, Count: 1}))
+			}
+			conn.Close()
+			q := r.replica("demo")
+			r.Until("everybody has left", func() bool {
+				return q.Stats() == engine.Stats{}
+			})
+			r.Until("their subscriptions have ended", func() bool { return r.subscriptions() == 0 })
 		}
-		conn.Close()
-		q := r.replica("demo")
-		r.Until("everybody has left", func() bool {
-			return q.Stats() == engine.Stats{}
-		})
-		r.Until("their subscriptions have ended", func() bool { return r.subscriptions() == 0 })
-	}
-	round()
-	before := runtime.NumGoroutine()
-	for range 3 {
 		round()
-	}
-	r.Until(fmt.Sprint("about ", before, " goroutines run"), func() bool { return runtime.NumGoroutine() <= before+5 })
+		before := runtime.NumGoroutine()
+		for range 3 {
+			round()
+		}
+		r.Until(fmt.Sprint("about ", before, " goroutines run"), func() bool { return runtime.NumGoroutine() <= before+5 })
+	})
 }
 
 // The leader's log fails in a write or a flush while messages are in flight. A producer with an id learns each outcome
@@ -164,7 +173,7 @@ func TestNothingIsLeftOfClients(t *testing.T) {
 func TestLeaderWhoseLogFails(t *testing.T) {
 	t.Parallel()
 	for _, op := range []faultfs.Op{faultfs.OpWrite, faultfs.OpSync, faultfs.OpSyncFS} {
-		t.Run(string(op), func(t *testing.T) {
+		virtual.Run(t, string(op), func(t *testing.T) {
 			tr := newTrio(t)
 			p := tr.Producer(tr.client(), "far", client.ProducerOptions{ID: "p", Want: wire.Replicated(2, wire.Flushed)})
 			const n = 400
@@ -193,54 +202,58 @@ func TestLeaderWhoseLogFails(t *testing.T) {
 // A file system that has shut down refuses writes before any flush can fail. The node ends all the same.
 func TestFileSystemShutDown(t *testing.T) {
 	t.Parallel()
-	r, files := newFaultyRig(t)
-	l := r.producer(wire.Stored(wire.Flushed))
-	l.put(1, "before")
-	for _, op := range []faultfs.Op{faultfs.OpOpenDir, faultfs.OpWrite} {
-		files.Fail(faultfs.Match{Op: op}, 1, -1, syscall.EIO)
-	}
-	l.send(&wire.Publish{Seq: 2, Low: 2, Body: []byte("after")})
-	select {
-	case <-r.Nodes[0].Failed():
-	case <-time.After(inprocess.Timeout):
-		t.Fatal("the node goes on")
-	}
-	node := r.Nodes[0]
-	r.Nodes[0] = nil
-	if err := node.Close(); !errors.Is(err, syscall.EIO) {
-		t.Errorf("it ends with %v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r, files := newFaultyRig(t)
+		l := r.producer(wire.Stored(wire.Flushed))
+		l.put(1, "before")
+		for _, op := range []faultfs.Op{faultfs.OpOpenDir, faultfs.OpWrite} {
+			files.Fail(faultfs.Match{Op: op}, 1, -1, syscall.EIO)
+		}
+		l.send(&wire.Publish{Seq: 2, Low: 2, Body: []byte("after")})
+		select {
+		case <-r.Nodes[0].Failed():
+		case <-time.After(inprocess.Timeout):
+			t.Fatal("the node goes on")
+		}
+		node := r.Nodes[0]
+		r.Nodes[0] = nil
+		if err := node.Close(); !errors.Is(err, syscall.EIO) {
+			t.Errorf("it ends with %v", err)
+		}
+	})
 }
 
 // Field report nats-server 5876: the power is cut as soon as a hundred queues are made: all are there, and take
 // messages.
 func TestPowerCutAfterCreating(t *testing.T) {
 	t.Parallel()
-	disk := memfs.New()
-	r := newRig(t, func(c *broker.Config) {
-		broker.OnFiles(c, disk)
-		if err := fsync.MkdirAll(disk, filepath.Dir(c.Dir)); err != nil {
-			t.Fatal(err)
+	virtual.Test(t, func(t *testing.T) {
+		disk := memfs.New()
+		r := newRig(t, func(c *broker.Config) {
+			broker.OnFiles(c, disk)
+			if err := fsync.MkdirAll(disk, filepath.Dir(c.Dir)); err != nil {
+				t.Fatal(err)
+			}
+		})
+		var names []string
+		for i := range 100 {
+			names = append(names, fmt.Sprintf("q%d", i))
+			r.MakeQueue(names[i], control.QueueSpec{})
+		}
+		image := disk.Clone()
+		image.PowerCut(memfs.KeepNone, nil)
+		r.close()
+		broker.OnFiles(&r.Configs[0], image)
+		r.Start(0)
+		conn := r.dial()
+		for _, name := range names {
+			l := r.line(conn, &wire.OpenProducer{Queue: name, Want: wire.Stored(wire.Flushed)}).admitted()
+			if e := l.put(1, name); e.Offset != 0 {
+				t.Errorf("%s begins with offset %d", name, e.Offset)
+			}
+			r.Check(l.stream.Close())
 		}
 	})
-	var names []string
-	for i := range 100 {
-		names = append(names, fmt.Sprintf("q%d", i))
-		r.MakeQueue(names[i], control.QueueSpec{})
-	}
-	image := disk.Clone()
-	image.PowerCut(memfs.KeepNone, nil)
-	r.close()
-	broker.OnFiles(&r.Configs[0], image)
-	r.Start(0)
-	conn := r.dial()
-	for _, name := range names {
-		l := r.line(conn, &wire.OpenProducer{Queue: name, Want: wire.Stored(wire.Flushed)}).admitted()
-		if e := l.put(1, name); e.Offset != 0 {
-			t.Errorf("%s begins with offset %d", name, e.Offset)
-		}
-		r.Check(l.stream.Close())
-	}
 }
 
 // Field report rabbitmq-server 4251: a last record that is torn is cut in silence; a damaged one in the middle keeps
@@ -254,7 +267,7 @@ func TestDamagedLogIsAlone(t *testing.T) {
 		"Torn":   {func(b []byte, end int) { clear(b[end-20 : end]) }, true},
 		"Middle": {func(b []byte, end int) { b[end/2] ^= 4 }, false},
 	} {
-		t.Run(name, func(t *testing.T) {
+		virtual.Run(t, name, func(t *testing.T) {
 			r := newRig(t)
 			p := r.producer(wire.Stored(wire.Flushed))
 			for seq := range uint64(20) {
@@ -290,64 +303,66 @@ func TestDamagedLogIsAlone(t *testing.T) {
 // without space for even a small file, a node does not start, says why, and changes nothing.
 func TestStartOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := memfs.New()
-	r := newRig(t, func(c *broker.Config) {
-		broker.OnFiles(c, disk)
-		if err := fsync.MkdirAll(disk, filepath.Dir(c.Dir)); err != nil {
-			t.Fatal(err)
+	virtual.Test(t, func(t *testing.T) {
+		disk := memfs.New()
+		r := newRig(t, func(c *broker.Config) {
+			broker.OnFiles(c, disk)
+			if err := fsync.MkdirAll(disk, filepath.Dir(c.Dir)); err != nil {
+				t.Fatal(err)
+			}
+		})
+		p := r.producer(wire.Stored(wire.Flushed))
+		const stored = 100
+		for seq := range uint64(stored) {
+			p.send(&wire.Publish{Seq: seq + 1, Low: 1, Body: pattern(60_000)})
+			frame[*wire.EvidenceFrame](p)
 		}
-	})
-	p := r.producer(wire.Stored(wire.Flushed))
-	const stored = 100
-	for seq := range uint64(stored) {
-		p.send(&wire.Publish{Seq: seq + 1, Low: 1, Body: pattern(60_000)})
-		frame[*wire.EvidenceFrame](p)
-	}
-	disk.SetCapacity(disk.Used() + disk.Used()/100)
-	small := p.untilFull(stored + 1)
-	image := disk.Clone() // as a kill leaves it
-	r.close()
-	had := filesOf(image)
+		disk.SetCapacity(disk.Used() + disk.Used()/100)
+		small := p.untilFull(stored + 1)
+		image := disk.Clone() // as a kill leaves it
+		r.close()
+		had := filesOf(image)
 
-	noSpace := image.Clone()
-	noSpace.SetCapacity(noSpace.Used())
-	broker.OnFiles(&r.Configs[0], noSpace)
-	if n, err := broker.Open(r.Configs[0]); err == nil || !errors.Is(err, fsync.ErrDiskFull) {
-		t.Errorf("on a disk without free space it starts as %v: %v", n, err)
-	}
-	if now := filesOf(noSpace); !slices.Equal(now, had) {
-		t.Errorf("there were %v, and now %v", had, now)
-	}
+		noSpace := image.Clone()
+		noSpace.SetCapacity(noSpace.Used())
+		broker.OnFiles(&r.Configs[0], noSpace)
+		if n, err := broker.Open(r.Configs[0]); err == nil || !errors.Is(err, fsync.ErrDiskFull) {
+			t.Errorf("on a disk without free space it starts as %v: %v", n, err)
+		}
+		if now := filesOf(noSpace); !slices.Equal(now, had) {
+			t.Errorf("there were %v, and now %v", had, now)
+		}
 
-	broker.OnFiles(&r.Configs[0], image)
-	r.Start(0)
-	p = r.producer(wire.Stored(wire.Flushed))
-	more := p.untilFull(1) // it checks the free space soon after it has started
-	now := filesOf(image)
-	for _, name := range had {
-		if !slices.Contains(now, name) {
-			t.Errorf("%s is gone", name)
+		broker.OnFiles(&r.Configs[0], image)
+		r.Start(0)
+		p = r.producer(wire.Stored(wire.Flushed))
+		more := p.untilFull(1) // it checks the free space soon after it has started
+		now := filesOf(image)
+		for _, name := range had {
+			if !slices.Contains(now, name) {
+				t.Errorf("%s is gone", name)
+			}
 		}
-	}
-	k := r.consumer("s", stored+small+more)
-	var first *wire.Deliver
-	for i := range stored + small + more {
-		d := *frame[*wire.Deliver](k)
-		if d.Offset != i || i < stored && !bytes.Equal(d.Body, pattern(60_000)) {
-			t.Fatalf("offset %d instead of %d", d.Offset, i)
+		k := r.consumer("s", stored+small+more)
+		var first *wire.Deliver
+		for i := range stored + small + more {
+			d := *frame[*wire.Deliver](k)
+			if d.Offset != i || i < stored && !bytes.Equal(d.Body, pattern(60_000)) {
+				t.Fatalf("offset %d instead of %d", d.Offset, i)
+			}
+			if i == 0 {
+				first = &d
+			}
 		}
-		if i == 0 {
-			first = &d
-		}
-	}
-	k.settle(first, wire.Accept, wire.OK)
-	image.SetCapacity(0)
-	seq := more + 1
-	r.Until("there is free space", func() bool {
-		seq++
-		p.send(&wire.Publish{Seq: seq, Low: 1, Body: []byte("after")})
-		_, ok := p.next().(*wire.EvidenceFrame)
-		return ok
+		k.settle(first, wire.Accept, wire.OK)
+		image.SetCapacity(0)
+		seq := more + 1
+		r.Until("there is free space", func() bool {
+			seq++
+			p.send(&wire.Publish{Seq: seq, Low: 1, Body: []byte("after")})
+			_, ok := p.next().(*wire.EvidenceFrame)
+			return ok
+		})
 	})
 }
 
@@ -386,23 +401,25 @@ func filesOf(disk *memfs.FS) (list []string) {
 // limit counts only the bodies, plus 256 bytes per message.
 func TestLimitCountsLogicalBytes(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	const size, fit = 4000, 5
-	limit := uint64(fit*(size+queue.MessageCost) + size)
-	r.MakeQueue("demo", control.QueueSpec{Limits: control.QueueLimits{Bytes: limit}})
-	p := r.producer(wire.Stored(wire.Flushed))
-	body := strings.Repeat("a", size)
-	for seq := range uint64(fit) {
-		p.put(seq+1, body)
-	}
-	p.send(&wire.Publish{Seq: fit + 1, Low: 1, Body: []byte(body)})
-	p.refused(fit+1, wire.QueueFull)
-	live, ok := r.Nodes[0].Live(uint64(r.replica("demo").ID()))
-	if !ok || live.Bytes != fit*size {
-		t.Errorf("there are %d bytes, of which the limit counts %d more each, and the queue shows %d", fit*size,
-			queue.MessageCost, live.Bytes)
-	}
-	if live.DiskBytes < fit*size {
-		t.Errorf("%d bytes are on the disk, of %d that cannot be made smaller", live.DiskBytes, fit*size)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		const size, fit = 4000, 5
+		limit := uint64(fit*(size+queue.MessageCost) + size)
+		r.MakeQueue("demo", control.QueueSpec{Limits: control.QueueLimits{Bytes: limit}})
+		p := r.producer(wire.Stored(wire.Flushed))
+		body := strings.Repeat("a", size)
+		for seq := range uint64(fit) {
+			p.put(seq+1, body)
+		}
+		p.send(&wire.Publish{Seq: fit + 1, Low: 1, Body: []byte(body)})
+		p.refused(fit+1, wire.QueueFull)
+		live, ok := r.Nodes[0].Live(uint64(r.replica("demo").ID()))
+		if !ok || live.Bytes != fit*size {
+			t.Errorf("there are %d bytes, of which the limit counts %d more each, and the queue shows %d", fit*size,
+				queue.MessageCost, live.Bytes)
+		}
+		if live.DiskBytes < fit*size {
+			t.Errorf("%d bytes are on the disk, of %d that cannot be made smaller", live.DiskBytes, fit*size)
+		}
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // divergeN1 leaves n1 as the only replica of "q" that has the last 40 of 45 confirmed messages: n2's replica is
@@ -52,44 +53,46 @@ func (r *clusterRig) divergeN1() string {
 // A diverged replica is named with what was lost, also after a restart. Its files stay until the operator moves them.
 func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, func(c *broker.Config) {
-		c.Admin = "127.0.0.1:0"
-		broker.ShortTimeouts(c)
-		c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
-	})
-	dir := r.divergeN1()
-	says := func(text string) bool {
-		return strings.Contains(text, "on n1 has diverged") && strings.Contains(text, dir) &&
-			strings.Contains(text, "at least 40 confirmed messages (offsets 5 to 44)")
-	}
-	for range 2 {
-		r.awaitStatus(1, "the divergence", func(s admin.ClusterStatus) bool {
-			return !s.Healthy && slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
-				return g.Group == "queue/q" && says(g.Why+g.Remedy)
-			})
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, func(c *broker.Config) {
+			c.Admin = "127.0.0.1:0"
+			broker.ShortTimeouts(c)
+			c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
 		})
-		r.Until("the queue has the condition", func() bool {
-			q, err := r.Admin(2).Queue(r.Ctx, "q")
-			_, missing := os.Stat(filepath.Join(r.Configs[0].Dir, "diverged"))
-			return err == nil && missing == nil && slices.ContainsFunc(q.Status.Conditions, func(c control.Condition) bool {
-				return c.Reason == "Diverged" && says(c.Message)
+		dir := r.divergeN1()
+		says := func(text string) bool {
+			return strings.Contains(text, "on n1 has diverged") && strings.Contains(text, dir) &&
+				strings.Contains(text, "at least 40 confirmed messages (offsets 5 to 44)")
+		}
+		for range 2 {
+			r.awaitStatus(1, "the divergence", func(s admin.ClusterStatus) bool {
+				return !s.Healthy && slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
+					return g.Group == "queue/q" && says(g.Why+g.Remedy)
+				})
 			})
-		})
-		r.Restart(0)
-	}
-	c := r.Client(0)
-	defer c.Close()
-	p := r.Producer(c, "q", client.ProducerOptions{ID: "via n1", Want: wire.Stored(wire.Flushed)})
-	r.publish(p, 0, 1)
-	if groups := r.Nodes[0].Local().Groups; len(groups) != 1 {
-		t.Errorf("the diverged replica was opened again, and a snapshot could overwrite it: %+v", groups)
-	}
-	r.Stop(0)
-	r.Check(os.Rename(dir, filepath.Join(r.Dir, "kept")))
-	r.Start(0)
-	r.awaitStatus(1, "a new replica", func(s admin.ClusterStatus) bool {
-		return slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
-			return g.Group == "queue/q" && g.Health == admin.Healthy
+			r.Until("the queue has the condition", func() bool {
+				q, err := r.Admin(2).Queue(r.Ctx, "q")
+				_, missing := os.Stat(filepath.Join(r.Configs[0].Dir, "diverged"))
+				return err == nil && missing == nil && slices.ContainsFunc(q.Status.Conditions, func(c control.Condition) bool {
+					return c.Reason == "Diverged" && says(c.Message)
+				})
+			})
+			r.Restart(0)
+		}
+		c := r.Client(0)
+		defer c.Close()
+		p := r.Producer(c, "q", client.ProducerOptions{ID: "via n1", Want: wire.Stored(wire.Flushed)})
+		r.publish(p, 0, 1)
+		if groups := r.Nodes[0].Local().Groups; len(groups) != 1 {
+			t.Errorf("the diverged replica was opened again, and a snapshot could overwrite it: %+v", groups)
+		}
+		r.Stop(0)
+		r.Check(os.Rename(dir, filepath.Join(r.Dir, "kept")))
+		r.Start(0)
+		r.awaitStatus(1, "a new replica", func(s admin.ClusterStatus) bool {
+			return slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
+				return g.Group == "queue/q" && g.Health == admin.Healthy
+			})
 		})
 	})
 }
@@ -97,22 +100,24 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 // A diverged replica that is taken out of the queue is set aside, not removed.
 func TestDivergedReplicaIsSetAside(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, func(c *broker.Config) {
-		c.Admin = "127.0.0.1:0"
-		broker.ShortTimeouts(c)
-		c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, func(c *broker.Config) {
+			c.Admin = "127.0.0.1:0"
+			broker.ShortTimeouts(c)
+			c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
+		})
+		dir := r.divergeN1()
+		r.Until("the replica halts", func() bool {
+			return slices.ContainsFunc(r.Nodes[0].Local().Diverged, func(d admin.Divergence) bool { return d.Dir == dir })
+		})
+		r.MakeQueue("q", on("n2"))
+		r.Until("the replica is gone", func() bool {
+			_, err := os.Stat(dir)
+			return err != nil
+		})
+		r.Stop(0)
+		if kept, err := filepath.Glob(dir + "?*/*"); err != nil || len(kept) == 0 {
+			t.Errorf("nothing is left of %s: %v", dir, err)
+		}
 	})
-	dir := r.divergeN1()
-	r.Until("the replica halts", func() bool {
-		return slices.ContainsFunc(r.Nodes[0].Local().Diverged, func(d admin.Divergence) bool { return d.Dir == dir })
-	})
-	r.MakeQueue("q", on("n2"))
-	r.Until("the replica is gone", func() bool {
-		_, err := os.Stat(dir)
-		return err != nil
-	})
-	r.Stop(0)
-	if kept, err := filepath.Glob(dir + "?*/*"); err != nil || len(kept) == 0 {
-		t.Errorf("nothing is left of %s: %v", dir, err)
-	}
 }

@@ -11,50 +11,53 @@ import (
 	"weida/broker/control"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // While one member is older, a change that concerns exchanges is refused with the remedy. It works after the upgrade.
 func TestExchangesWaitForTheLastMember(t *testing.T) {
 	t.Parallel()
-	const old = control.MaintenanceVersion - 1
-	r := newCluster(t, 3, inprocess.AdminPort, atVersion(old))
-	r.MakeQueue("q", control.QueueSpec{})
-	for node := range 3 {
-		r.Until("the version rises", func() bool { return broker.ClusterVersionOf(r.Nodes[node]) == old })
-	}
-	for node := range 2 {
-		broker.SupportVersion(&r.Configs[node], newest)
-		r.Restart(node)
-	}
-	r.MakeQueue("later", control.QueueSpec{})
-	const bindings = `{"bindings":[{"queue":"q"}]}`
-	client := fmt.Sprintf(`{"spec":{"fingerprint":%q,"exchanges":{"publish":["x"]}}}`, r.Identity("app").Fingerprint())
-	var requests sync.WaitGroup // some wait for the version before they are refused
-	for _, change := range [][3]string{
-		{"PUT", "/v1/exchanges/x", `{"spec":{}}`},
-		{"POST", "/v1/exchanges/x/bindings", bindings},
-		{"POST", "/v1/exchanges/x/unbind", bindings},
-		{"PUT", "/v1/clients/app", client},
-	} {
-		for _, query := range []string{"", "?dryRun=1"} {
-			requests.Go(func() {
-				path := change[1] + query
-				res, err := r.Admin(0).Do(r.Ctx, adminclient.Request{Method: change[0], Path: path, Body: []byte(change[2])})
-				if res.Status != http.StatusConflict || !strings.Contains(string(res.Body), "cluster version 7") ||
-					!strings.Contains(string(res.Body), "start every member with this build") {
-					t.Errorf("%s: %d %s, %v", path, res.Status, res.Body, err)
-				}
-			})
+	virtual.Test(t, func(t *testing.T) {
+		const old = control.MaintenanceVersion - 1
+		r := newCluster(t, 3, inprocess.AdminPort, atVersion(old))
+		r.MakeQueue("q", control.QueueSpec{})
+		for node := range 3 {
+			r.Until("the version rises", func() bool { return broker.ClusterVersionOf(r.Nodes[node]) == old })
 		}
-	}
-	requests.Wait()
+		for node := range 2 {
+			broker.SupportVersion(&r.Configs[node], newest)
+			r.Restart(node)
+		}
+		r.MakeQueue("later", control.QueueSpec{})
+		const bindings = `{"bindings":[{"queue":"q"}]}`
+		client := fmt.Sprintf(`{"spec":{"fingerprint":%q,"exchanges":{"publish":["x"]}}}`, r.Identity("app").Fingerprint())
+		var requests sync.WaitGroup // some wait for the version before they are refused
+		for _, change := range [][3]string{
+			{"PUT", "/v1/exchanges/x", `{"spec":{}}`},
+			{"POST", "/v1/exchanges/x/bindings", bindings},
+			{"POST", "/v1/exchanges/x/unbind", bindings},
+			{"PUT", "/v1/clients/app", client},
+		} {
+			for _, query := range []string{"", "?dryRun=1"} {
+				requests.Go(func() {
+					path := change[1] + query
+					res, err := r.Admin(0).Do(r.Ctx, adminclient.Request{Method: change[0], Path: path, Body: []byte(change[2])})
+					if res.Status != http.StatusConflict || !strings.Contains(string(res.Body), "cluster version 7") ||
+						!strings.Contains(string(res.Body), "start every member with this build") {
+						t.Errorf("%s: %d %s, %v", path, res.Status, res.Body, err)
+					}
+				})
+			}
+		}
+		requests.Wait()
 
-	broker.SupportVersion(&r.Configs[2], newest)
-	r.Restart(2)
-	r.awaitNewestVersion()
-	r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "q"})
-	r.Until("the upgraded member routes", func() bool {
-		route, err := r.Admin(2).Route(r.Ctx, "x", "")
-		return err == nil && route.Routable
+		broker.SupportVersion(&r.Configs[2], newest)
+		r.Restart(2)
+		r.awaitNewestVersion()
+		r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "q"})
+		r.Until("the upgraded member routes", func() bool {
+			route, err := r.Admin(2).Route(r.Ctx, "x", "")
+			return err == nil && route.Routable
+		})
 	})
 }

@@ -23,6 +23,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
+	"weida/internal/testbed/virtual"
 )
 
 // A forger tells a node that its datagram to an address met an ICMP error.
@@ -101,8 +102,7 @@ func TestFalseAlarmsCauseNoElection(t *testing.T) {
 		"forged errors": {relay.Faults{}, injectError},
 		"all together":  {relay.Faults{Loss: 0.01, Delay: 10 * time.Millisecond}, injectError},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			expectNoElection(t, c.faults, c.forge)
 		})
 	}

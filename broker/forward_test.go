@@ -19,6 +19,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 	"weida/segment"
 )
@@ -62,72 +63,76 @@ func (p *pair) single(f wire.Frame) *line {
 // A stream for a queue elsewhere is answered with a redirect, whatever it is for.
 func TestRedirect(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, true)
-	want := addressOf(p.far)
-	for _, f := range []wire.Frame{
-		&wire.OpenProducer{Queue: "far", Want: storedWritten}, &wire.OpenConsumer{Queue: "far"},
-		&wire.OpenPeek{Queue: "far", Count: 1}, &wire.Purge{Queue: "far"},
-		&wire.Unsubscribe{Queue: "far", Subscription: "s"}, &wire.Retire{Queue: "far", Producer: "p1"},
-	} {
-		to := frame[*wire.Redirect](p.ask(f))
-		if to.Queue != "far" || to.Node != [32]byte(want.Fingerprint) || to.Host != want.Host ||
-			to.Port != uint64(want.Port) {
-			t.Errorf("%v: %+v, want %+v", f.Type(), to, want)
+	virtual.Test(t, func(t *testing.T) {
+		p := newPair(t, true)
+		want := addressOf(p.far)
+		for _, f := range []wire.Frame{
+			&wire.OpenProducer{Queue: "far", Want: storedWritten}, &wire.OpenConsumer{Queue: "far"},
+			&wire.OpenPeek{Queue: "far", Count: 1}, &wire.Purge{Queue: "far"},
+			&wire.Unsubscribe{Queue: "far", Subscription: "s"}, &wire.Retire{Queue: "far", Producer: "p1"},
+		} {
+			to := frame[*wire.Redirect](p.ask(f))
+			if to.Queue != "far" || to.Node != [32]byte(want.Fingerprint) || to.Host != want.Host ||
+				to.Port != uint64(want.Port) {
+				t.Errorf("%v: %+v, want %+v", f.Type(), to, want)
+			}
 		}
-	}
-	p.ask(&wire.OpenPeek{Queue: "nowhere"}).end(wire.UnknownQueue)
+		p.ask(&wire.OpenPeek{Queue: "nowhere"}).end(wire.UnknownQueue)
+	})
 }
 
 // A client that knows one node publishes to, consumes from and manages a queue elsewhere, small bodies and
 // large ones, and both nodes agree on who it is.
 func TestForwarded(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, true)
-	l := p.single(&wire.OpenProducer{Queue: "far", Producer: "p1", Want: flushed})
-	if o := frame[*wire.Opened](l); o.Offer != flushed || o.Next != 1 {
-		t.Errorf("%+v", o)
-	}
-	l.put(1, "small")
-	big := pattern(300_000)
-	l.putLarge(2, big)
-	if f := frame[*wire.EvidenceFrame](l); f.First != 2 || f.Offset != 1 {
-		t.Errorf("%+v", f)
-	}
-	spoiled(fill(l.large(3, uint64(len(big))), uint64(len(big)), big, segment.DigestOf([]byte("other"))))
-	l.refused(3, wire.BodyMismatch)
-	cut := l.large(4, uint64(len(big)))
-	cut.CancelWrite(7)
-	l.refused(4, wire.BodyBroken)
-	broker.ReplicaOf(p.far, "far").Read(func(s *queue.State) {
-		if n := s.Counts().In; n != 2 {
-			t.Errorf("%d messages", n)
+	virtual.Test(t, func(t *testing.T) {
+		p := newPair(t, true)
+		l := p.single(&wire.OpenProducer{Queue: "far", Producer: "p1", Want: flushed})
+		if o := frame[*wire.Opened](l); o.Offer != flushed || o.Next != 1 {
+			t.Errorf("%+v", o)
 		}
-	})
-	// The id belongs to the client, not to the node that forwards.
-	again := p.single(&wire.OpenProducer{Queue: "far", Producer: "p1", Want: flushed})
-	if frame[*wire.Opened](again).Next != 3 {
-		t.Error("its id was not recognized")
-	}
-	p.single(&wire.Purge{Queue: "far"}).end(wire.NotAllowed)
+		l.put(1, "small")
+		big := pattern(300_000)
+		l.putLarge(2, big)
+		if f := frame[*wire.EvidenceFrame](l); f.First != 2 || f.Offset != 1 {
+			t.Errorf("%+v", f)
+		}
+		spoiled(fill(l.large(3, uint64(len(big))), uint64(len(big)), big, segment.DigestOf([]byte("other"))))
+		l.refused(3, wire.BodyMismatch)
+		cut := l.large(4, uint64(len(big)))
+		cut.CancelWrite(7)
+		l.refused(4, wire.BodyBroken)
+		broker.ReplicaOf(p.far, "far").Read(func(s *queue.State) {
+			if n := s.Counts().In; n != 2 {
+				t.Errorf("%d messages", n)
+			}
+		})
+		// The id belongs to the client, not to the node that forwards.
+		again := p.single(&wire.OpenProducer{Queue: "far", Producer: "p1", Want: flushed})
+		if frame[*wire.Opened](again).Next != 3 {
+			t.Error("its id was not recognized")
+		}
+		p.single(&wire.Purge{Queue: "far"}).end(wire.NotAllowed)
 
-	c := p.single(&wire.OpenConsumer{Queue: "far", Subscription: "s", Credit: 10}).admitted()
-	small := c.get(0, 1, "small")
-	d := frame[*wire.Deliver](c)
-	if !d.Large || d.Length != uint64(len(big)) {
-		t.Fatalf("%+v", d)
-	}
-	if got := p.body(c.conn, d.Stream); !bytes.Equal(got[:len(got)-16], big) {
-		t.Error("the large body came changed")
-	}
-	c.settle(small, wire.Accept, wire.OK)
-	c.settle(d, wire.Accept, wire.OK)
-	peek := p.single(&wire.OpenPeek{Queue: "far", Count: 5})
-	if end := frame[*wire.PeekEnd](peek); end.More {
-		t.Errorf("%+v", end)
-	}
-	frame[*wire.Done](p.single(&wire.Unsubscribe{Queue: "far", Subscription: "s"}))
-	c.end(wire.Unsubscribed)
-	frame[*wire.Done](p.single(&wire.Retire{Queue: "far", Producer: "p1"}))
+		c := p.single(&wire.OpenConsumer{Queue: "far", Subscription: "s", Credit: 10}).admitted()
+		small := c.get(0, 1, "small")
+		d := frame[*wire.Deliver](c)
+		if !d.Large || d.Length != uint64(len(big)) {
+			t.Fatalf("%+v", d)
+		}
+		if got := p.body(c.conn, d.Stream); !bytes.Equal(got[:len(got)-16], big) {
+			t.Error("the large body came changed")
+		}
+		c.settle(small, wire.Accept, wire.OK)
+		c.settle(d, wire.Accept, wire.OK)
+		peek := p.single(&wire.OpenPeek{Queue: "far", Count: 5})
+		if end := frame[*wire.PeekEnd](peek); end.More {
+			t.Errorf("%+v", end)
+		}
+		frame[*wire.Done](p.single(&wire.Unsubscribe{Queue: "far", Subscription: "s"}))
+		c.end(wire.Unsubscribed)
+		frame[*wire.Done](p.single(&wire.Retire{Queue: "far", Producer: "p1"}))
+	})
 }
 
 // body reads the bytes and the digest that follow the head of a body's stream.
@@ -151,94 +156,102 @@ func (p *pair) body(conn *endpoint.Conn, id uint64) []byte {
 // Ending a stream on one side ends it on the other: what is unsettled goes back, and what was said is answered.
 func TestForwardedEnds(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, true)
-	l := p.single(&wire.OpenProducer{Queue: "far", Want: storedWritten}).admitted()
-	l.send(&wire.Publish{Seq: 1, Low: 1, Body: []byte("x")}, &wire.Publish{Seq: 2, Low: 1, Body: []byte("y")})
-	p.Check(l.stream.Close())
-	for n := uint64(0); n < 2; {
-		n += frame[*wire.EvidenceFrame](l).Count
-	}
-	if f, err := l.in.Next(); !errors.Is(err, io.EOF) {
-		t.Errorf("%+v, %v", f, err)
-	}
-	c := p.single(&wire.OpenConsumer{Queue: "far", Subscription: "s", Credit: 10}).admitted()
-	c.get(0, 1, "x")
-	c.stream.CancelRead(0)
-	c.stream.CancelWrite(0)
-	q := broker.ReplicaOf(p.far, "far")
-	p.Until("the deliveries go back", func() bool {
-		return q.Stats().Streams == 0
+	virtual.Test(t, func(t *testing.T) {
+		p := newPair(t, true)
+		l := p.single(&wire.OpenProducer{Queue: "far", Want: storedWritten}).admitted()
+		l.send(&wire.Publish{Seq: 1, Low: 1, Body: []byte("x")}, &wire.Publish{Seq: 2, Low: 1, Body: []byte("y")})
+		p.Check(l.stream.Close())
+		for n := uint64(0); n < 2; {
+			n += frame[*wire.EvidenceFrame](l).Count
+		}
+		if f, err := l.in.Next(); !errors.Is(err, io.EOF) {
+			t.Errorf("%+v, %v", f, err)
+		}
+		c := p.single(&wire.OpenConsumer{Queue: "far", Subscription: "s", Credit: 10}).admitted()
+		c.get(0, 1, "x")
+		c.stream.CancelRead(0)
+		c.stream.CancelWrite(0)
+		q := broker.ReplicaOf(p.far, "far")
+		p.Until("the deliveries go back", func() bool {
+			return q.Stats().Streams == 0
+		})
+		again := p.single(&wire.OpenConsumer{Queue: "far", Subscription: "s", Credit: 10}).admitted()
+		again.get(0, 2, "x")
 	})
-	again := p.single(&wire.OpenConsumer{Queue: "far", Subscription: "s", Credit: 10}).admitted()
-	again.get(0, 2, "x")
 }
 
 // A client without a redirect learns that it is to open the stream again: the leader moved, the leader died, the node
 // that forwards stops.
 func TestForwardedStreamIsLost(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, true)
-	open := func() *line {
-		l := p.single(&wire.OpenProducer{Queue: "far", Want: storedWritten}).admitted()
-		l.put(1, "x")
-		return l
-	}
-	l := open()
-	q := broker.ReplicaOf(p.far, "far")
-	p.there.set(staticRouter{3: second})
-	roles := engine.NewMachine(q) // a second machine, because only the shard may call the group's
-	roles.Role(raftstore.Follower, 8, raftstore.Leader{Node: 3})
-	l.end(wire.LedElsewhere) // and not REDIRECT: it asked for none
-	roles.Role(raftstore.Owner, 9, raftstore.Leader{})
-	l = open()
-	broker.Disconnect(p.far)
-	l.end(wire.ForwardBroken)
-	l = open()
-	closed := make(chan error)
-	go func() { closed <- p.Nodes[0].Close() }()
-	l.end(wire.Stopping)
-	p.hangUp()
-	if err := <-closed; err != nil {
-		t.Error(err)
-	}
-	p.Nodes[0] = nil
+	virtual.Test(t, func(t *testing.T) {
+		p := newPair(t, true)
+		open := func() *line {
+			l := p.single(&wire.OpenProducer{Queue: "far", Want: storedWritten}).admitted()
+			l.put(1, "x")
+			return l
+		}
+		l := open()
+		q := broker.ReplicaOf(p.far, "far")
+		p.there.set(staticRouter{3: second})
+		roles := engine.NewMachine(q) // a second machine, because only the shard may call the group's
+		roles.Role(raftstore.Follower, 8, raftstore.Leader{Node: 3})
+		l.end(wire.LedElsewhere) // and not REDIRECT: it asked for none
+		roles.Role(raftstore.Owner, 9, raftstore.Leader{})
+		l = open()
+		broker.Disconnect(p.far)
+		l.end(wire.ForwardBroken)
+		l = open()
+		closed := make(chan error)
+		go func() { closed <- p.Nodes[0].Close() }()
+		l.end(wire.Stopping)
+		p.hangUp()
+		if err := <-closed; err != nil {
+			t.Error(err)
+		}
+		p.Nodes[0] = nil
+	})
 }
 
 // Only a node may forward, and only for a client that the leader's node trusts.
 func TestForwardedIdentity(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, false)
-	p.single(&wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // this node trusts the client, the other does not
-	open := &wire.OpenPeek{Queue: "demo"}
-	client := [32]byte(p.Key.Fingerprint())
-	p.ask(&wire.Forwarded{Client: client}, open).end(wire.NotAllowed) // not a node
-	at := addressOf(p.far)
-	asNode, err := endpoint.Dial(p.Ctx, p.far.Addr().String(), endpoint.DialOptions{
-		Identity: p.Configs[0].Identity,
-		Trust:    endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{at.Fingerprint: endpoint.RoleNode}),
+	virtual.Test(t, func(t *testing.T) {
+		p := newPair(t, false)
+		p.single(&wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // this node trusts the client, the other does not
+		open := &wire.OpenPeek{Queue: "demo"}
+		client := [32]byte(p.Key.Fingerprint())
+		p.ask(&wire.Forwarded{Client: client}, open).end(wire.NotAllowed) // not a node
+		at := addressOf(p.far)
+		asNode, err := endpoint.Dial(p.Ctx, p.far.Addr().String(), endpoint.DialOptions{
+			Identity: p.Configs[0].Identity,
+			Trust:    endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{at.Fingerprint: endpoint.RoleNode}),
+		})
+		p.Check(err)
+		defer asNode.Close()
+		p.line(asNode, &wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // a node for itself
+		node := [32]byte(p.Nodes[0].Fingerprint())
+		p.line(asNode, &wire.Forwarded{Client: node}, &wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // a node for a node
 	})
-	p.Check(err)
-	defer asNode.Close()
-	p.line(asNode, &wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // a node for itself
-	node := [32]byte(p.Nodes[0].Fingerprint())
-	p.line(asNode, &wire.Forwarded{Client: node}, &wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // a node for a node
 }
 
 // A forwarding node follows no redirect to a key outside the cluster, and at most two in all.
 func TestForwardedRedirects(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, true)
-	q := broker.ReplicaOf(p.far, "far")
-	engine.NewMachine(q).Role(raftstore.Follower, 9, raftstore.Leader{Node: 3})
-	p.there.set(staticRouter{3: second}) // whom this node does not know
-	why := frame[*wire.ErrorFrame](p.single(&wire.OpenPeek{Queue: "far"}))
-	if why.Code != wire.ForwardBroken || !strings.Contains(why.Detail, "not in the trust list") {
-		t.Errorf("%+v", why)
-	}
-	p.redirects(1)
-	p.there.set(staticRouter{3: addressOf(p.far)}) // itself, for ever
-	p.single(&wire.OpenPeek{Queue: "far"}).end(wire.LedElsewhere)
-	p.redirects(1 + session.HopsMax)
+	virtual.Test(t, func(t *testing.T) {
+		p := newPair(t, true)
+		q := broker.ReplicaOf(p.far, "far")
+		engine.NewMachine(q).Role(raftstore.Follower, 9, raftstore.Leader{Node: 3})
+		p.there.set(staticRouter{3: second}) // whom this node does not know
+		why := frame[*wire.ErrorFrame](p.single(&wire.OpenPeek{Queue: "far"}))
+		if why.Code != wire.ForwardBroken || !strings.Contains(why.Detail, "not in the trust list") {
+			t.Errorf("%+v", why)
+		}
+		p.redirects(1)
+		p.there.set(staticRouter{3: addressOf(p.far)}) // itself, for ever
+		p.single(&wire.OpenPeek{Queue: "far"}).end(wire.LedElsewhere)
+		p.redirects(1 + session.HopsMax)
+	})
 }
 
 // redirects expects the node that has the queue to have sent that many redirects.

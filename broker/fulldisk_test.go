@@ -15,6 +15,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // disks is a cluster of three whose disks can be made full.
@@ -174,142 +175,150 @@ func (w *writer) check(queue string) {
 // leadership returns by itself, but only after space is freed.
 func TestLeaderWithAFullDisk(t *testing.T) {
 	t.Parallel()
-	d := newDisks(t)
-	d.MakeQueue("q", control.QueueSpec{Replicas: 3})
-	w := d.writer("q", wire.Replicated(2, wire.Flushed))
-	w.put(20)
-	first := d.home("q")
-	d.files[first].SetFull(true)
-	for d.leads("q") == first || d.leads("q") < 0 {
-		w.put(1)
-	}
-	t.Logf("%d were refused until another one led", w.refused)
-	w.refused = 0
-	d.full(first)
-	w.put(60)
-	if w.refused > 0 || d.leader("q") == first {
-		t.Errorf("%d refused by the new leader; the old one leads again: %v", w.refused, d.leader("q") == first)
-	}
-	// Nobody gets it back by asking.
-	var why *wire.Error
-	uid := d.Any().Registry().Queues[0].Metadata.UID
-	if err := d.Nodes[first].Transfer(d.Ctx, uid, d.Nodes[first].Local().Node, false); !errors.As(err, &why) ||
-		why.Code != wire.Unsafe {
-		t.Errorf("a transfer to the full node: %v", err)
-	}
-	d.full()
-	w.want = wire.Replicated(3, wire.Flushed)
-	if d.home("q") != first {
-		t.Error("it does not lead again")
-	}
-	w.put(5)
-	w.check("q")
+	virtual.Test(t, func(t *testing.T) {
+		d := newDisks(t)
+		d.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		w := d.writer("q", wire.Replicated(2, wire.Flushed))
+		w.put(20)
+		first := d.home("q")
+		d.files[first].SetFull(true)
+		for d.leads("q") == first || d.leads("q") < 0 {
+			w.put(1)
+		}
+		t.Logf("%d were refused until another one led", w.refused)
+		w.refused = 0
+		d.full(first)
+		w.put(60)
+		if w.refused > 0 || d.leader("q") == first {
+			t.Errorf("%d refused by the new leader; the old one leads again: %v", w.refused, d.leader("q") == first)
+		}
+		// Nobody gets it back by asking.
+		var why *wire.Error
+		uid := d.Any().Registry().Queues[0].Metadata.UID
+		if err := d.Nodes[first].Transfer(d.Ctx, uid, d.Nodes[first].Local().Node, false); !errors.As(err, &why) ||
+			why.Code != wire.Unsafe {
+			t.Errorf("a transfer to the full node: %v", err)
+		}
+		d.full()
+		w.want = wire.Replicated(3, wire.Flushed)
+		if d.home("q") != first {
+			t.Error("it does not lead again")
+		}
+		w.put(5)
+		w.check("q")
+	})
 }
 
 // A follower with a full disk falls back, while the queue keeps serving under the same leader. Nothing new is placed on
 // it, and it catches up once space is freed.
 func TestFollowerWithAFullDisk(t *testing.T) {
 	t.Parallel()
-	d := newDisks(t)
-	d.MakeQueue("q", control.QueueSpec{Replicas: 3})
-	w := d.writer("q", wire.Replicated(2, wire.Flushed))
-	w.put(5)
-	lead := d.home("q")
-	full := (lead + 1) % 3
-	d.full(full)
-	w.put(60)
-	for i := range 4 {
-		name := fmt.Sprint("alone", i)
-		d.MakeQueue(name, control.QueueSpec{Replicas: 1})
-		rows := d.placed(name, func(rows []control.Replica) bool { return len(rows) == 1 })
-		if d.at(rows[0].Number) == full {
-			t.Errorf("%s was placed on the full node", name)
+	virtual.Test(t, func(t *testing.T) {
+		d := newDisks(t)
+		d.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		w := d.writer("q", wire.Replicated(2, wire.Flushed))
+		w.put(5)
+		lead := d.home("q")
+		full := (lead + 1) % 3
+		d.full(full)
+		w.put(60)
+		for i := range 4 {
+			name := fmt.Sprint("alone", i)
+			d.MakeQueue(name, control.QueueSpec{Replicas: 1})
+			rows := d.placed(name, func(rows []control.Replica) bool { return len(rows) == 1 })
+			if d.at(rows[0].Number) == full {
+				t.Errorf("%s was placed on the full node", name)
+			}
 		}
-	}
-	if w.refused > 0 || d.leader("q") != lead {
-		t.Errorf("%d refused, the leader was %d and is %d", w.refused, lead, d.leader("q"))
-	}
-	d.full()
-	w.want = wire.Replicated(3, wire.Flushed)
-	w.put(5)
-	w.check("q")
+		if w.refused > 0 || d.leader("q") != lead {
+			t.Errorf("%d refused, the leader was %d and is %d", w.refused, lead, d.leader("q"))
+		}
+		d.full()
+		w.want = wire.Replicated(3, wire.Flushed)
+		w.put(5)
+		w.check("q")
+	})
 }
 
 // Field report pulsar 6969: when two of three disks are full, or all, messages are refused with the typed error. Other
 // commands still work, and the leadership stays. Messages are taken again as soon as a majority has free space.
 func TestTooFewDisksHaveSpace(t *testing.T) {
 	t.Parallel()
-	d := newDisks(t)
-	d.MakeQueue("q", control.QueueSpec{Replicas: 3})
-	w := d.writer("q", wire.Replicated(2, wire.Flushed))
-	w.put(20)
-	lead := d.home("q")
-	before := d.terms("q")
-	for _, which := range [][]int{{(lead + 1) % 3, (lead + 2) % 3}, {0, 1, 2}} { // the leader last: it could go nowhere
-		d.full(which...)
-		d.Until("messages are refused", func() bool {
-			w.put(1)
-			return w.refused > 0
-		})
-		w.refused = 0
-		if w.put(5); w.refused != 5 {
-			t.Errorf("%v full: %d of 5 refused", which, w.refused)
+	virtual.Test(t, func(t *testing.T) {
+		d := newDisks(t)
+		d.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		w := d.writer("q", wire.Replicated(2, wire.Flushed))
+		w.put(20)
+		lead := d.home("q")
+		before := d.terms("q")
+		for _, which := range [][]int{{(lead + 1) % 3, (lead + 2) % 3}, {0, 1, 2}} { // the leader last: it could go nowhere
+			d.full(which...)
+			d.Until("messages are refused", func() bool {
+				w.put(1)
+				return w.refused > 0
+			})
+			w.refused = 0
+			if w.put(5); w.refused != 5 {
+				t.Errorf("%v full: %d of 5 refused", which, w.refused)
+			}
+			w.refused = 0
 		}
-		w.refused = 0
-	}
-	got := d.consume(d.Client(), "q", 10) // their settles use the reserved space
-	if !slices.Equal(got, w.kept[:10]) {
-		t.Error("with all disks full other messages came")
-	}
-	w.kept = w.kept[10:]
-	if now := d.terms("q"); now != before || d.leader("q") != lead {
-		t.Errorf("the leadership wandered from term %d to %d", before, now)
-	}
-	d.full((lead + 1) % 3)
-	d.Until("messages are taken when two have free space", func() bool {
-		n := len(w.kept)
-		w.put(1)
-		return len(w.kept) > n
+		got := d.consume(d.Client(), "q", 10) // their settles use the reserved space
+		if !slices.Equal(got, w.kept[:10]) {
+			t.Error("with all disks full other messages came")
+		}
+		w.kept = w.kept[10:]
+		if now := d.terms("q"); now != before || d.leader("q") != lead {
+			t.Errorf("the leadership wandered from term %d to %d", before, now)
+		}
+		d.full((lead + 1) % 3)
+		d.Until("messages are taken when two have free space", func() bool {
+			n := len(w.kept)
+			w.put(1)
+			return len(w.kept) > n
+		})
+		d.full()
+		w.check("q")
 	})
-	d.full()
-	w.check("q")
 }
 
 // A message that the leader wrote before it knew that the other disks are full is answered in bounded time, as
 // indeterminate and with the reason. Once space is freed it is stored once, even if it is sent again.
 func TestWrittenBeforeTheOthersWereFull(t *testing.T) {
 	t.Parallel()
-	d := newDisks(t)
-	d.MakeQueue("q", control.QueueSpec{Replicas: 3})
-	w := d.writer("q", wire.Replicated(2, wire.Flushed))
-	w.put(3)
-	lead := d.home("q")
-	d.failWritesExcept(lead)
-	m := client.Message{Bytes: []byte("waits")}
-	res, err := w.p.Publish(d.Ctx, m)
-	var why *wire.Error
-	if err != nil || res.Outcome != client.Indeterminate || !errors.As(res.Err, &why) || why.Code != wire.Uncommitted {
-		t.Fatalf("%v, %v with %v", err, res, why)
-	}
-	if !strings.Contains(why.Detail, "2 of 3 voters have no free space") ||
-		strings.Contains(why.Detail, "nothing was stored") {
-		t.Errorf("it says %q", why.Detail)
-	}
-	m.Seq = res.Seq
-	if res, err = w.p.Publish(d.Ctx, m); err != nil || res.Outcome != client.Indeterminate {
-		t.Errorf("sent again on full disks: %v, %+v", err, res)
-	}
-	for _, f := range d.files {
-		f.Heal()
-	}
-	d.Until("it is taken when all have free space", func() bool {
-		res, err = w.p.Publish(d.Ctx, m)
-		d.Check(err)
-		return res.Outcome == client.OK
+	virtual.Test(t, func(t *testing.T) {
+		d := newDisks(t)
+		d.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		w := d.writer("q", wire.Replicated(2, wire.Flushed))
+		w.put(3)
+		lead := d.home("q")
+		d.failWritesExcept(lead)
+		m := client.Message{Bytes: []byte("waits")}
+		res, err := w.p.Publish(d.Ctx, m)
+		var why *wire.Error
+		if err != nil || res.Outcome != client.Indeterminate || !errors.As(res.Err, &why) || why.Code != wire.Uncommitted {
+			t.Fatalf("%v, %v with %v", err, res, why)
+		}
+		if !strings.Contains(why.Detail, "2 of 3 voters have no free space") ||
+			strings.Contains(why.Detail, "nothing was stored") {
+			t.Errorf("it says %q", why.Detail)
+		}
+		m.Seq = res.Seq
+		if res, err = w.p.Publish(d.Ctx, m); err != nil || res.Outcome != client.Indeterminate {
+			t.Errorf("sent again on full disks: %v, %+v", err, res)
+		}
+		for _, f := range d.files {
+			f.Heal()
+		}
+		d.Until("it is taken when all have free space", func() bool {
+			res, err = w.p.Publish(d.Ctx, m)
+			d.Check(err)
+			return res.Outcome == client.OK
+		})
+		w.kept = append(w.kept, "waits")
+		w.put(1)
+		w.check("q")
 	})
-	w.kept = append(w.kept, "waits")
-	w.put(1)
-	w.check("q")
 }
 
 // failWritesExcept makes each write to the log of q fail as on a full disk, on all nodes but one.
@@ -337,47 +346,49 @@ func (d *disks) terms(queue string) (t uint64) {
 // space is freed the settle has taken effect, and no refused consumer holds a subscription.
 func TestConsumersWhereTheOthersAreFull(t *testing.T) {
 	t.Parallel()
-	d := newDisks(t)
-	d.MakeQueue("q", control.QueueSpec{Replicas: 3})
-	w := d.writer("q", wire.Replicated(2, wire.Flushed))
-	w.put(2)
-	lead := d.home("q")
-	o := client.ConsumerOptions{Subscription: "s", Patience: -1}
-	c := d.Consumer(d.Client(), "q", o)
-	first := d.next(c)
-	d.failWritesExcept(lead)
-	uncommitted := func(what string, err error) {
-		t.Helper()
-		var why *wire.Error
-		if !errors.As(err, &why) || why.Code != wire.Uncommitted ||
-			!strings.Contains(why.Detail, "2 of 3 voters have no free space") {
-			t.Fatalf("%s: %v", what, err)
+	virtual.Test(t, func(t *testing.T) {
+		d := newDisks(t)
+		d.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		w := d.writer("q", wire.Replicated(2, wire.Flushed))
+		w.put(2)
+		lead := d.home("q")
+		o := client.ConsumerOptions{Subscription: "s", Patience: -1}
+		c := d.Consumer(d.Client(), "q", o)
+		first := d.next(c)
+		d.failWritesExcept(lead)
+		uncommitted := func(what string, err error) {
+			t.Helper()
+			var why *wire.Error
+			if !errors.As(err, &why) || why.Code != wire.Uncommitted ||
+				!strings.Contains(why.Detail, "2 of 3 voters have no free space") {
+				t.Fatalf("%s: %v", what, err)
+			}
 		}
-	}
-	d.Check(first.Accept(d.Ctx))
-	_, err := c.Flush(d.Ctx)
-	uncommitted("the settle", err)
-	_, err = d.Client().Consumer(d.Ctx, "q", client.ConsumerOptions{})
-	uncommitted("the consumer", err)
-	for _, f := range d.files {
-		f.Heal()
-	}
-	d.Until("messages are taken", func() bool {
-		n := len(w.kept)
-		w.put(1)
-		return len(w.kept) > n
+		d.Check(first.Accept(d.Ctx))
+		_, err := c.Flush(d.Ctx)
+		uncommitted("the settle", err)
+		_, err = d.Client().Consumer(d.Ctx, "q", client.ConsumerOptions{})
+		uncommitted("the consumer", err)
+		for _, f := range d.files {
+			f.Heal()
+		}
+		d.Until("messages are taken", func() bool {
+			n := len(w.kept)
+			w.put(1)
+			return len(w.kept) > n
+		})
+		uid := d.Any().Registry().Queues[0].Metadata.UID
+		d.Until("who was turned away leaves no subscription", func() bool {
+			live, serves := d.Nodes[d.leader("q")].Live(uid)
+			return serves && live.Subscriptions == 1
+		})
+		c = d.Consumer(d.Client(), "q", client.ConsumerOptions{})
+		for d.next(c).Offset != first.Offset+1 { // what the first consumer had open is given back
+		}
+		c.Close()
+		w.kept = w.kept[1:] // the first one was accepted
+		w.check("q")
 	})
-	uid := d.Any().Registry().Queues[0].Metadata.UID
-	d.Until("who was turned away leaves no subscription", func() bool {
-		live, serves := d.Nodes[d.leader("q")].Live(uid)
-		return serves && live.Subscriptions == 1
-	})
-	c = d.Consumer(d.Client(), "q", client.ConsumerOptions{})
-	for d.next(c).Offset != first.Offset+1 { // what the first consumer had open is given back
-	}
-	c.Close()
-	w.kept = w.kept[1:] // the first one was accepted
-	w.check("q")
 }
 
 // next is the next delivery.

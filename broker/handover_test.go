@@ -12,47 +12,50 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // Publish has no producer id. It is refused at no transfer or restart, directly or through a node that forwards, and
 // stores nothing twice.
 func TestPublishThroughMaintenance(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 3)
-	publishing, stop := context.WithCancel(m.Ctx)
-	var publishers sync.WaitGroup
-	var mu sync.Mutex
-	outcomes := make(map[client.Outcome]uint64)
-	via := m.follower()
-	for _, c := range []*client.Client{m.Client(), m.clientAs("client", via, true)} {
-		for _, size := range []int{1, 2 * wire.InlineMax} {
-			publishers.Go(func() {
-				for body := bytes.Repeat([]byte("x"), size); publishing.Err() == nil; {
-					r, err := c.Publish(m.Ctx, "q", body)
-					if r.Outcome == client.Refused {
-						t.Errorf("%d bytes: %v", size, err)
-						return
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 3)
+		publishing, stop := context.WithCancel(m.Ctx)
+		var publishers sync.WaitGroup
+		var mu sync.Mutex
+		outcomes := make(map[client.Outcome]uint64)
+		via := m.follower()
+		for _, c := range []*client.Client{m.Client(), m.clientAs("client", via, true)} {
+			for _, size := range []int{1, 2 * wire.InlineMax} {
+				publishers.Go(func() {
+					for body := bytes.Repeat([]byte("x"), size); publishing.Err() == nil; {
+						r, err := c.Publish(m.Ctx, "q", body)
+						if r.Outcome == client.Refused {
+							t.Errorf("%d bytes: %v", size, err)
+							return
+						}
+						mu.Lock()
+						outcomes[r.Outcome]++
+						mu.Unlock()
 					}
-					mu.Lock()
-					outcomes[r.Outcome]++
-					mu.Unlock()
-				}
-			})
+				})
+			}
 		}
-	}
-	for range 4 {
-		m.transfer()
-	}
-	for m.leader() == via {
-		m.transfer()
-	}
-	m.Restart(m.leader())
-	stop()
-	publishers.Wait()
-	m.fill(1) // the leader has then applied all others
-	if n := m.counts().In - 1; n < outcomes[client.OK] || n > outcomes[client.OK]+outcomes[client.Indeterminate] {
-		t.Errorf("the queue has %d messages after the outcomes %v", n, outcomes)
-	}
+		for range 4 {
+			m.transfer()
+		}
+		for m.leader() == via {
+			m.transfer()
+		}
+		m.Restart(m.leader())
+		stop()
+		publishers.Wait()
+		m.fill(1) // the leader has then applied all others
+		if n := m.counts().In - 1; n < outcomes[client.OK] || n > outcomes[client.OK]+outcomes[client.Indeterminate] {
+			t.Errorf("the queue has %d messages after the outcomes %v", n, outcomes)
+		}
+	})
 }
 
 // A node is removed while it forwards for a consumer that holds a delivery, and for a receive that waits. The receive
@@ -60,8 +63,7 @@ func TestPublishThroughMaintenance(t *testing.T) {
 func TestRemovalOfAForwardingNode(t *testing.T) {
 	t.Parallel()
 	for _, verb := range []control.Verb{control.NodeRemove, control.NodeReplace} {
-		t.Run(fmt.Sprint(verb), func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, fmt.Sprint(verb), func(t *testing.T) {
 			m := newMaintained(t, 4)
 			m.spec.Replicas, m.spec.Placement.Nodes = 3, []string{"n1", "n2", "n3"}
 			m.apply()
@@ -93,11 +95,13 @@ func TestRemovalOfAForwardingNode(t *testing.T) {
 // A node without a replica sends no client to a node that stops, although that one is meant to lead.
 func TestNoRedirectToAStoppingNode(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 4)
-	first, last := m.Nodes[0], m.Nodes[3]
-	m.spec.Replicas, m.spec.Placement = 3, control.PlacementSpec{Nodes: []string{"n1", "n2", "n3"}, PreferredLeader: "n1"}
-	m.apply()
-	m.Until("redirects name n1", func() bool { return broker.RedirectOf(last, "q") == first.Fingerprint() })
-	broker.HandOver(first)
-	m.Until("redirects name another node", func() bool { return broker.RedirectOf(last, "q") != first.Fingerprint() })
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 4)
+		first, last := m.Nodes[0], m.Nodes[3]
+		m.spec.Replicas, m.spec.Placement = 3, control.PlacementSpec{Nodes: []string{"n1", "n2", "n3"}, PreferredLeader: "n1"}
+		m.apply()
+		m.Until("redirects name n1", func() bool { return broker.RedirectOf(last, "q") == first.Fingerprint() })
+		broker.HandOver(first)
+		m.Until("redirects name another node", func() bool { return broker.RedirectOf(last, "q") != first.Fingerprint() })
+	})
 }

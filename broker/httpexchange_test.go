@@ -11,6 +11,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 const onX = "/v1/exchanges/x/messages"
@@ -47,160 +48,170 @@ func (r *httpRig) expectCopies(a httpAnswer, want string) {
 // A repeat through another node adds only the copy that a full queue has refused.
 func TestHTTPExchangeCompletesAPartialPublish(t *testing.T) {
 	t.Parallel()
-	r := newHTTPExchangeRig(t, 3)
-	u, other := r.keyless(0), r.keyless(1)
-	const both, small = onX + "?routingKey=a.b", "/v1/queues/small/messages"
-	a := u.post(both, "first")
-	if r.expectCopies(a, "ok q:0 small:0"); a.Evidence.Level != "stored" || a.Copies[0].Evidence.N < 2 {
-		t.Error(a.text)
-	}
-	for i, repeatable := range []struct {
-		target  string
-		headers []string
-	}{{both, []string{"Idempotency-Key", "k"}}, {both + "&producer=p&seq=7", nil}} {
-		a = u.want(http.StatusFailedDependency, wire.PartlyStored, "POST", repeatable.target, "x", repeatable.headers...)
-		r.expectCopies(a, fmt.Sprintf("partial q:%d small:E1011", i+1))
-		if a.Evidence != nil || !strings.Contains(a.Detail, `"small"`) {
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPExchangeRig(t, 3)
+		u, other := r.keyless(0), r.keyless(1)
+		const both, small = onX + "?routingKey=a.b", "/v1/queues/small/messages"
+		a := u.post(both, "first")
+		if r.expectCopies(a, "ok q:0 small:0"); a.Evidence.Level != "stored" || a.Copies[0].Evidence.N < 2 {
 			t.Error(a.text)
 		}
-		m := u.post(small+"/receive?wait=5m&ackTimeout=1h", "").Messages[0]
-		u.post(small+"/settle", settlement(m.Receipt, "accept", ""))
-		r.expectCopies(other.post(repeatable.target, "x", repeatable.headers...), fmt.Sprintf("ok q:%d small:%[1]d", i+1))
-	}
-	if a = u.post(both, "x", "Idempotency-Key", "k"); !a.Repeat {
-		t.Error(a.text)
-	}
-	u.want(http.StatusConflict, wire.KeyConflict, "POST", both, "other", "Idempotency-Key", "k")
-	r.expectCopies(u.want(http.StatusTooManyRequests, wire.QueueFull, "POST", onX+"?routingKey=b", ""),
-		"refused small:E1011")
-	u.want(http.StatusBadRequest, wire.NotOffered, "POST", both+"&want=replicated:2", "")
-	if a = u.get(onQ); len(a.Messages) != 3 {
-		t.Error(a.text)
-	}
+		for i, repeatable := range []struct {
+			target  string
+			headers []string
+		}{{both, []string{"Idempotency-Key", "k"}}, {both + "&producer=p&seq=7", nil}} {
+			a = u.want(http.StatusFailedDependency, wire.PartlyStored, "POST", repeatable.target, "x", repeatable.headers...)
+			r.expectCopies(a, fmt.Sprintf("partial q:%d small:E1011", i+1))
+			if a.Evidence != nil || !strings.Contains(a.Detail, `"small"`) {
+				t.Error(a.text)
+			}
+			m := u.post(small+"/receive?wait=5m&ackTimeout=1h", "").Messages[0]
+			u.post(small+"/settle", settlement(m.Receipt, "accept", ""))
+			r.expectCopies(other.post(repeatable.target, "x", repeatable.headers...), fmt.Sprintf("ok q:%d small:%[1]d", i+1))
+		}
+		if a = u.post(both, "x", "Idempotency-Key", "k"); !a.Repeat {
+			t.Error(a.text)
+		}
+		u.want(http.StatusConflict, wire.KeyConflict, "POST", both, "other", "Idempotency-Key", "k")
+		r.expectCopies(u.want(http.StatusTooManyRequests, wire.QueueFull, "POST", onX+"?routingKey=b", ""),
+			"refused small:E1011")
+		u.want(http.StatusBadRequest, wire.NotOffered, "POST", both+"&want=replicated:2", "")
+		if a = u.get(onQ); len(a.Messages) != 3 {
+			t.Error(a.text)
+		}
+	})
 }
 
 func TestHTTPExchangeMessages(t *testing.T) {
 	t.Parallel()
-	r := newHTTPExchangeRig(t, 1)
-	u := r.keyless(0)
-	large := strings.Repeat("x", 2*wire.InlineMax)
-	u.post(onQ, "plain")
-	u.post(onQ+"?priority=1", "direct")
-	u.post(onX+"?routingKey=a.%C3%BC+%26&priority=31", large)
-	a := u.want(http.StatusFailedDependency, wire.OK, "POST", onX+"/batch?producer=p&seq=1", `{"messages": [
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPExchangeRig(t, 1)
+		u := r.keyless(0)
+		large := strings.Repeat("x", 2*wire.InlineMax)
+		u.post(onQ, "plain")
+		u.post(onQ+"?priority=1", "direct")
+		u.post(onX+"?routingKey=a.%C3%BC+%26&priority=31", large)
+		a := u.want(http.StatusFailedDependency, wire.OK, "POST", onX+"/batch?producer=p&seq=1", `{"messages": [
 		{"body": "one", "routingKey": "a.b", "priority": 2}, {"body": "two", "routingKey": "a.b"}, {"body": "lost"}]}`)
-	for i, want := range []string{"ok ", "partial E1025", "refused E1024"} {
-		if res := a.Results[i]; res.Outcome+" "+res.Code != want || res.Seq != uint64(i+1) {
-			t.Errorf("message %d has %+v, want %s", i, res, want)
+		for i, want := range []string{"ok ", "partial E1025", "refused E1024"} {
+			if res := a.Results[i]; res.Outcome+" "+res.Code != want || res.Seq != uint64(i+1) {
+				t.Errorf("message %d has %+v, want %s", i, res, want)
+			}
 		}
-	}
-	if m := u.get(onQ).Messages[2]; m.Priority != 31 || m.Exchange != "x" || m.RoutingKey != "a.ü &" {
-		t.Errorf("a peek shows %d, %q and %q", m.Priority, m.Exchange, m.RoutingKey)
-	}
-	for _, want := range []string{"31 x a.ü & " + large, "2 x a.b one", "1   direct", "0   plain", "0 x a.b two"} {
-		m := u.post(onQ+"/receive?wait=5m&ackTimeout=1h", "").Messages[0]
-		if got := fmt.Sprint(m.Priority, " ", m.Exchange, " ", m.RoutingKey, " ", *m.Body); got != want {
-			t.Errorf("got %.40q, want %.40q", got, want)
+		if m := u.get(onQ).Messages[2]; m.Priority != 31 || m.Exchange != "x" || m.RoutingKey != "a.ü &" {
+			t.Errorf("a peek shows %d, %q and %q", m.Priority, m.Exchange, m.RoutingKey)
 		}
-	}
+		for _, want := range []string{"31 x a.ü & " + large, "2 x a.b one", "1   direct", "0   plain", "0 x a.b two"} {
+			m := u.post(onQ+"/receive?wait=5m&ackTimeout=1h", "").Messages[0]
+			if got := fmt.Sprint(m.Priority, " ", m.Exchange, " ", m.RoutingKey, " ", *m.Body); got != want {
+				t.Errorf("got %.40q, want %.40q", got, want)
+			}
+		}
 
-	// Concurrent requests share a producer, and each keeps its own key and choice.
-	var requests sync.WaitGroup
-	for range 10 {
-		for query, want := range map[string]int{
-			"routingKey=a.c": http.StatusOK, "allowUnroutable=1": http.StatusOK, "": http.StatusUnprocessableEntity,
-		} {
-			requests.Go(func() {
-				a, err := u.try("POST", onX+"?"+query, nil)
-				if routed := query == "routingKey=a.c"; err != nil || a.status != want || (len(a.Copies) == 1) != routed ||
-					(a.Evidence != nil) != routed {
-					t.Errorf("%q: %s, %v", query, a.text, err)
-				}
-			})
+		// Concurrent requests share a producer, and each keeps its own key and choice.
+		var requests sync.WaitGroup
+		for range 10 {
+			for query, want := range map[string]int{
+				"routingKey=a.c": http.StatusOK, "allowUnroutable=1": http.StatusOK, "": http.StatusUnprocessableEntity,
+			} {
+				requests.Go(func() {
+					a, err := u.try("POST", onX+"?"+query, nil)
+					if routed := query == "routingKey=a.c"; err != nil || a.status != want || (len(a.Copies) == 1) != routed ||
+						(a.Evidence != nil) != routed {
+						t.Errorf("%q: %s, %v", query, a.text, err)
+					}
+				})
+			}
 		}
-	}
-	requests.Wait()
+		requests.Wait()
+	})
 }
 
 func TestHTTPExchangeRefusals(t *testing.T) {
 	t.Parallel()
-	r := newHTTPExchangeRig(t, 1)
-	u, long := r.keyless(0), strings.Repeat("k", wire.RoutingKeyMax+1)
-	batch := func(fields string) string {
-		return `{"messages": [{"body": "", "priority": 1}, {"body": "", ` + fields + `}]}`
-	}
-	var headers []string
-	for i := range wire.HeaderCountMax {
-		headers = append(headers, fmt.Sprintf(`"h%d": ""`, i))
-	}
-	full := `"headers": {` + strings.Join(headers, ",") + "}"
-	for _, c := range []struct {
-		status              int
-		code                wire.Code
-		target, body, field string
-	}{
-		{404, wire.UnknownExchange, "/v1/exchanges/q/messages", "", ""},
-		{404, wire.UnknownExchange, "/v1/exchanges/%00/messages?allowUnroutable=1", "", ""},
-		{404, wire.UnknownExchange, "/v1/exchanges/" + long + long + "/messages", "", ""},
-		{422, wire.Unroutable, onX + "?routingKey=%FF", "", ""},
-		{413, wire.TooLarge, onX + "?routingKey=a", strings.Repeat("x", wire.RoutedBodyMax+1), ""},
-		{400, wire.BadRoutingKey, onX + "?routingKey=" + long, "", "routingKey"},
-		{400, wire.BadRequest, onX + "?priority=32", "", ""},
-		{400, wire.BadRequest, onX + "?allowUnroutable=yes", "", ""},
-		{400, wire.BadRequest, onX + "?producer=p", "", ""},
-		{400, wire.BadRequest, onQ + "?routingKey=a", "", ""},
-		{400, wire.BadRequest, onQ + "?priority=-1", "", ""},
-		{400, wire.BadRoutingKey, onX + "/batch", batch(`"routingKey": "` + long + `"`), "messages[1].routingKey"},
-		{400, wire.BadRequest, onX + "/batch", batch(`"priority": 256`), "messages[1].priority"},
-		{400, wire.BadRequest, onQ + "/batch", batch(`"routingKey": "a"`), "messages[1].routingKey"},
-		{431, wire.HeadersTooLarge, onX + "/batch", batch(full), "messages[1].headers"},
-		{431, wire.HeadersTooLarge, onQ + "/batch", batch(full + `, "priority": 1`), "messages[1].headers"},
-	} {
-		if a := u.want(c.status, c.code, "POST", c.target, c.body); a.Outcome != "refused" || a.Field != c.field {
-			t.Errorf("%.60s: %s", c.target, a.text)
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPExchangeRig(t, 1)
+		u, long := r.keyless(0), strings.Repeat("k", wire.RoutingKeyMax+1)
+		batch := func(fields string) string {
+			return `{"messages": [{"body": "", "priority": 1}, {"body": "", ` + fields + `}]}`
 		}
-	}
-	for query, want := range map[string]string{
-		"key=a": "did you mean routingKey?", "sek=1": "did you mean seq?",
-		"allowUnroutable=true": "parameter allowUnroutable is 0 or 1",
-	} {
-		if a := u.want(400, wire.BadRequest, "POST", onX+"?"+query, ""); !strings.Contains(a.text, want) {
-			t.Errorf("%s: %s", query, a.text)
+		var headers []string
+		for i := range wire.HeaderCountMax {
+			headers = append(headers, fmt.Sprintf(`"h%d": ""`, i))
 		}
-	}
-	if a := u.get(onQ); len(a.Messages) > 0 {
-		t.Error(a.text)
-	}
+		full := `"headers": {` + strings.Join(headers, ",") + "}"
+		for _, c := range []struct {
+			status              int
+			code                wire.Code
+			target, body, field string
+		}{
+			{404, wire.UnknownExchange, "/v1/exchanges/q/messages", "", ""},
+			{404, wire.UnknownExchange, "/v1/exchanges/%00/messages?allowUnroutable=1", "", ""},
+			{404, wire.UnknownExchange, "/v1/exchanges/" + long + long + "/messages", "", ""},
+			{422, wire.Unroutable, onX + "?routingKey=%FF", "", ""},
+			{413, wire.TooLarge, onX + "?routingKey=a", strings.Repeat("x", wire.RoutedBodyMax+1), ""},
+			{400, wire.BadRoutingKey, onX + "?routingKey=" + long, "", "routingKey"},
+			{400, wire.BadRequest, onX + "?priority=32", "", ""},
+			{400, wire.BadRequest, onX + "?allowUnroutable=yes", "", ""},
+			{400, wire.BadRequest, onX + "?producer=p", "", ""},
+			{400, wire.BadRequest, onQ + "?routingKey=a", "", ""},
+			{400, wire.BadRequest, onQ + "?priority=-1", "", ""},
+			{400, wire.BadRoutingKey, onX + "/batch", batch(`"routingKey": "` + long + `"`), "messages[1].routingKey"},
+			{400, wire.BadRequest, onX + "/batch", batch(`"priority": 256`), "messages[1].priority"},
+			{400, wire.BadRequest, onQ + "/batch", batch(`"routingKey": "a"`), "messages[1].routingKey"},
+			{431, wire.HeadersTooLarge, onX + "/batch", batch(full), "messages[1].headers"},
+			{431, wire.HeadersTooLarge, onQ + "/batch", batch(full + `, "priority": 1`), "messages[1].headers"},
+		} {
+			if a := u.want(c.status, c.code, "POST", c.target, c.body); a.Outcome != "refused" || a.Field != c.field {
+				t.Errorf("%.60s: %s", c.target, a.text)
+			}
+		}
+		for query, want := range map[string]string{
+			"key=a": "did you mean routingKey?", "sek=1": "did you mean seq?",
+			"allowUnroutable=true": "parameter allowUnroutable is 0 or 1",
+		} {
+			if a := u.want(400, wire.BadRequest, "POST", onX+"?"+query, ""); !strings.Contains(a.text, want) {
+				t.Errorf("%s: %s", query, a.text)
+			}
+		}
+		if a := u.get(onQ); len(a.Messages) > 0 {
+			t.Error(a.text)
+		}
+	})
 }
 
 func TestHTTPExchangePermissions(t *testing.T) {
 	t.Parallel()
-	r := newHTTPExchangeRig(t, 1)
-	const window = "/v1/exchanges/x/key-window"
-	all, x := []string{"*"}, []string{"x"}
-	r.addClient("a", control.ClientSpec{Exchanges: control.ExchangePermissions{Publish: x}}, "a")
-	r.addClient("b", control.ClientSpec{Publish: all, Exchanges: control.ExchangePermissions{Consume: x, Admin: x}}, "b")
-	u, other := r.bearer(0, tokenOf("a")), r.bearer(0, tokenOf("b"))
-	r.expectCopies(u.post(onX+"?routingKey=a.b", ""), "ok q:0 small:0")
-	u.want(http.StatusForbidden, wire.NotAllowed, "POST", onQ, "")
-	u.want(http.StatusForbidden, wire.NotAllowed, "POST", "/v1/exchanges/y/messages", "")
-	for _, target := range []string{onX, onX + "/batch", window} {
-		other.want(http.StatusForbidden, wire.NotAllowed, "POST", target, "", admin.Header, "1")
-	}
-
-	for keys, want := range map[string]float64{`"b"`: 3600, `"b", "a"`: 600, `"c"`: 0} {
-		a := u.post(window, `{"routingKeys": [`+keys+`]}`, admin.Header, "1")
-		if (a.Seconds == nil) != (want == 0) || a.Seconds != nil && *a.Seconds != want {
-			t.Errorf("%s: %s", keys, a.text)
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPExchangeRig(t, 1)
+		const window = "/v1/exchanges/x/key-window"
+		all, x := []string{"*"}, []string{"x"}
+		r.addClient("a", control.ClientSpec{Exchanges: control.ExchangePermissions{Publish: x}}, "a")
+		r.addClient("b", control.ClientSpec{Publish: all, Exchanges: control.ExchangePermissions{Consume: x, Admin: x}}, "b")
+		u, other := r.bearer(0, tokenOf("a")), r.bearer(0, tokenOf("b"))
+		r.expectCopies(u.post(onX+"?routingKey=a.b", ""), "ok q:0 small:0")
+		u.want(http.StatusForbidden, wire.NotAllowed, "POST", onQ, "")
+		u.want(http.StatusForbidden, wire.NotAllowed, "POST", "/v1/exchanges/y/messages", "")
+		for _, target := range []string{onX, onX + "/batch", window} {
+			other.want(http.StatusForbidden, wire.NotAllowed, "POST", target, "", admin.Header, "1")
 		}
-	}
-	u.want(http.StatusBadRequest, wire.InvalidResource, "POST", window, `{"routingKeys": []}`, admin.Header, "1")
+
+		for keys, want := range map[string]float64{`"b"`: 3600, `"b", "a"`: 600, `"c"`: 0} {
+			a := u.post(window, `{"routingKeys": [`+keys+`]}`, admin.Header, "1")
+			if (a.Seconds == nil) != (want == 0) || a.Seconds != nil && *a.Seconds != want {
+				t.Errorf("%s: %s", keys, a.text)
+			}
+		}
+		u.want(http.StatusBadRequest, wire.InvalidResource, "POST", window, `{"routingKeys": []}`, admin.Header, "1")
+	})
 }
 
 func TestHTTPExchangesAndPrioritiesNeedClusterVersion(t *testing.T) {
 	t.Parallel()
-	u := newHTTPRig(t, 1, atVersion(control.DeliveryVersion)).keyless(0)
-	u.want(http.StatusConflict, wire.NeedsUpgrade, "POST", onX, "x")
-	u.want(http.StatusConflict, wire.NeedsUpgrade, "POST", onQ+"?priority=1", "x")
-	u.post(onQ+"?priority=0", "x")
+	virtual.Test(t, func(t *testing.T) {
+		u := newHTTPRig(t, 1, atVersion(control.DeliveryVersion)).keyless(0)
+		u.want(http.StatusConflict, wire.NeedsUpgrade, "POST", onX, "x")
+		u.want(http.StatusConflict, wire.NeedsUpgrade, "POST", onQ+"?priority=1", "x")
+		u.post(onQ+"?priority=0", "x")
+	})
 }

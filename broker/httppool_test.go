@@ -13,124 +13,133 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/gateway"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // A sequence below the highest one gets the same refusal as any other, also from a producer that is opened for it.
 func TestHTTPRefusalOfALowerSequence(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 1)
-	r.MakeQueue("small", control.QueueSpec{Replicas: 1, Limits: control.QueueLimits{MessageBytes: 4}})
-	const target = "/v1/queues/small/messages?producer=p&seq="
-	r.keyless(0).post(target+"5", "five")
-	r.Restart(0)
-	u := r.keyless(0)
-	u.want(http.StatusRequestEntityTooLarge, wire.TooLarge, "POST", target+"3", "three")
-	u.want(http.StatusBadRequest, wire.NotOffered, "POST", target+"4&want=replicated:2", "four")
-	u.post(target+"4", "four")
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		r.MakeQueue("small", control.QueueSpec{Replicas: 1, Limits: control.QueueLimits{MessageBytes: 4}})
+		const target = "/v1/queues/small/messages?producer=p&seq="
+		r.keyless(0).post(target+"5", "five")
+		r.Restart(0)
+		u := r.keyless(0)
+		u.want(http.StatusRequestEntityTooLarge, wire.TooLarge, "POST", target+"3", "three")
+		u.want(http.StatusBadRequest, wire.NotOffered, "POST", target+"4&want=replicated:2", "four")
+		u.post(target+"4", "four")
+	})
 }
 
 // The producers that are kept open for one caller leave it free to make other requests.
 func TestHTTPCallerWithManyProducerIDs(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 1)
-	r.addClient("shop", control.ClientSpec{Publish: []string{"q"}, Consume: []string{"q"}}, "a")
-	u := r.bearer(0, tokenOf("a"))
-	const senders = 16
-	each := uint64(endpoint.StreamsMax/senders + 1)
-	if os.Getenv("WEIDA_LONG") != "" {
-		each = gateway.IdleProducersMax/senders + 1
-	}
-	var all sync.WaitGroup
-	for s := range senders {
-		all.Go(func() {
-			for i := range each {
-				a, err := u.try("POST", fmt.Sprintf("%s?producer=p%d-%d&seq=1", onQ, s, i), strings.NewReader("x"))
-				if err != nil || a.status != http.StatusOK {
-					t.Errorf("id %d of sender %d: %s, %v", i, s, a.text, err)
-					return
-				}
-			}
-		})
-	}
-	all.Wait()
-	if a := u.post(onQ+"/receive", ""); len(a.Messages) != 1 || r.Live("q").In != senders*each {
-		t.Errorf("%s, %+v", a.text, r.Live("q"))
-	}
-}
-
-// A pooled connection follows its client: it neither keeps a permission or an identity, nor stays refused.
-func TestHTTPPoolFollowsAChangedClient(t *testing.T) {
-	t.Parallel()
-	r := newHTTPRig(t, 1)
-	may := control.ClientSpec{Publish: []string{"q"}}
-	r.addClient("shop", may, "a")
-	u := r.bearer(0, tokenOf("a"))
-	const target = onQ + "?producer=p&seq="
-	u.post(target+"1", "x")
-	r.addClient("shop", control.ClientSpec{Consume: []string{"q"}}, "a")
-	u.want(http.StatusForbidden, wire.NotAllowed, "POST", target+"2", "x")
-	r.addClient("shop", may, "a")
-	u.post(target+"2", "x")
-
-	r.setClient("shop", "shop", nil)
-	u.want(http.StatusUnauthorized, wire.NotAllowed, "POST", target+"3", "x")
-	may.Tokens = []control.Token{{Name: "b", Hash: control.HashToken(tokenOf("b"))}}
-	r.setClient("other", "shop", &may) // with the same key
-	u = r.bearer(0, tokenOf("b"))
-	u.want(http.StatusConflict, wire.ProducerOwned, "POST", target+"3", "x")
-	u.post(onQ, "x")
-	if in := r.Live("q").In; in != 3 {
-		t.Errorf("%d messages were stored", in)
-	}
-}
-
-// Without a producer id, a request is resent only where that is safe. Each node stops in turn under such requests.
-func TestHTTPOutcomesHoldWhileNodesStop(t *testing.T) {
-	t.Parallel()
-	r := newHTTPRig(t, 3)
-	var mu sync.Mutex
-	outcomes := make(map[string]string) // by body
-	for stopped := range r.Nodes {
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		r.addClient("shop", control.ClientSpec{Publish: []string{"q"}, Consume: []string{"q"}}, "a")
+		u := r.bearer(0, tokenOf("a"))
+		const senders = 16
+		each := uint64(endpoint.StreamsMax/senders + 1)
+		if os.Getenv("WEIDA_LONG") != "" {
+			each = gateway.IdleProducersMax/senders + 1
+		}
 		var all sync.WaitGroup
-		var done atomic.Bool
-		var confirmed atomic.Int64
-		for s := range 6 {
-			u := r.keyless(s % 3)
+		for s := range senders {
 			all.Go(func() {
-				for i := 0; !done.Load(); i++ {
-					body := fmt.Sprint(stopped, "-", s, "-", i)
-					a, err := u.try("POST", onQ, strings.NewReader(body))
-					mu.Lock()
-					outcomes[body] = a.Outcome
-					mu.Unlock()
-					if a.status == http.StatusOK {
-						confirmed.Add(1)
-					} else if err != nil {
+				for i := range each {
+					a, err := u.try("POST", fmt.Sprintf("%s?producer=p%d-%d&seq=1", onQ, s, i), strings.NewReader("x"))
+					if err != nil || a.status != http.StatusOK {
+						t.Errorf("id %d of sender %d: %s, %v", i, s, a.text, err)
 						return
 					}
 				}
 			})
 		}
-		r.Until("messages are confirmed", func() bool { return confirmed.Load() > 20 })
-		r.Stop(stopped)
-		done.Store(true)
 		all.Wait()
-		r.Start(stopped)
-	}
-	copies := make(map[string]int)
-	for u, from, more := r.keyless(0), uint64(0), true; more; {
-		a, err := u.try("GET", fmt.Sprint(onQ, "?count=1000&from=", from), nil)
-		if r.Check(err); a.status == http.StatusServiceUnavailable {
-			continue
+		if a := u.post(onQ+"/receive", ""); len(a.Messages) != 1 || r.Live("q").In != senders*each {
+			t.Errorf("%s, %+v", a.text, r.Live("q"))
 		}
-		for _, m := range r.expect(a, http.StatusOK, wire.OK).Messages {
-			copies[*m.Body]++
+	})
+}
+
+// A pooled connection follows its client: it neither keeps a permission or an identity, nor stays refused.
+func TestHTTPPoolFollowsAChangedClient(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		may := control.ClientSpec{Publish: []string{"q"}}
+		r.addClient("shop", may, "a")
+		u := r.bearer(0, tokenOf("a"))
+		const target = onQ + "?producer=p&seq="
+		u.post(target+"1", "x")
+		r.addClient("shop", control.ClientSpec{Consume: []string{"q"}}, "a")
+		u.want(http.StatusForbidden, wire.NotAllowed, "POST", target+"2", "x")
+		r.addClient("shop", may, "a")
+		u.post(target+"2", "x")
+
+		r.setClient("shop", "shop", nil)
+		u.want(http.StatusUnauthorized, wire.NotAllowed, "POST", target+"3", "x")
+		may.Tokens = []control.Token{{Name: "b", Hash: control.HashToken(tokenOf("b"))}}
+		r.setClient("other", "shop", &may) // with the same key
+		u = r.bearer(0, tokenOf("b"))
+		u.want(http.StatusConflict, wire.ProducerOwned, "POST", target+"3", "x")
+		u.post(onQ, "x")
+		if in := r.Live("q").In; in != 3 {
+			t.Errorf("%d messages were stored", in)
 		}
-		from, more = a.Next, a.More
-	}
-	for body, outcome := range outcomes {
-		if n := copies[body]; n > 1 || outcome == "ok" && n == 0 || outcome == "refused" && n > 0 {
-			t.Errorf("%s was answered %q, and is stored %d times", body, outcome, n)
+	})
+}
+
+// Without a producer id, a request is resent only where that is safe. Each node stops in turn under such requests.
+func TestHTTPOutcomesHoldWhileNodesStop(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3)
+		var mu sync.Mutex
+		outcomes := make(map[string]string) // by body
+		for stopped := range r.Nodes {
+			var all sync.WaitGroup
+			var done atomic.Bool
+			var confirmed atomic.Int64
+			for s := range 6 {
+				u := r.keyless(s % 3)
+				all.Go(func() {
+					for i := 0; !done.Load(); i++ {
+						body := fmt.Sprint(stopped, "-", s, "-", i)
+						a, err := u.try("POST", onQ, strings.NewReader(body))
+						mu.Lock()
+						outcomes[body] = a.Outcome
+						mu.Unlock()
+						if a.status == http.StatusOK {
+							confirmed.Add(1)
+						} else if err != nil {
+							return
+						}
+					}
+				})
+			}
+			r.Until("messages are confirmed", func() bool { return confirmed.Load() > 20 })
+			r.Stop(stopped)
+			done.Store(true)
+			all.Wait()
+			r.Start(stopped)
 		}
-	}
+		copies := make(map[string]int)
+		for u, from, more := r.keyless(0), uint64(0), true; more; {
+			a, err := u.try("GET", fmt.Sprint(onQ, "?count=1000&from=", from), nil)
+			if r.Check(err); a.status == http.StatusServiceUnavailable {
+				continue
+			}
+			for _, m := range r.expect(a, http.StatusOK, wire.OK).Messages {
+				copies[*m.Body]++
+			}
+			from, more = a.Next, a.More
+		}
+		for body, outcome := range outcomes {
+			if n := copies[body]; n > 1 || outcome == "ok" && n == 0 || outcome == "refused" && n > 0 {
+				t.Errorf("%s was answered %q, and is stored %d times", body, outcome, n)
+			}
+		}
+	})
 }

@@ -18,7 +18,9 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/socket"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // httpRig is a cluster whose nodes serve messages on both HTTP ports. It has the queue q, on every node.
@@ -55,7 +57,7 @@ type httpUser struct {
 
 func (r *httpRig) user(addr net.Addr, secure *tls.Config, headers ...string) *httpUser {
 	u := &httpUser{r, addr.String(), secure, headers, &http.Client{Transport: &http.Transport{
-		TLSClientConfig: secure, MaxIdleConnsPerHost: 16,
+		DialContext: socket.Dial, TLSClientConfig: secure, MaxIdleConnsPerHost: 16,
 	}}}
 	r.T.Cleanup(u.client.CloseIdleConnections)
 	return u
@@ -180,7 +182,7 @@ type rawConn struct {
 
 func (u *httpUser) dial() *rawConn {
 	u.r.T.Helper()
-	c, err := net.Dial("tcp", u.addr)
+	c, err := virtual.Dial("tcp", u.addr)
 	u.r.Check(err)
 	u.r.T.Cleanup(func() { _ = c.Close() }) // a test may have closed it
 	u.r.Check(c.SetDeadline(time.Now().Add(inprocess.Timeout)))
@@ -188,7 +190,7 @@ func (u *httpUser) dial() *rawConn {
 		return &rawConn{c, u, bufio.NewReader(c)}
 	}
 	config := u.secure.Clone()
-	config.ServerName = "127.0.0.1"
+	config.ServerName = virtual.Host(u.r.T)
 	secure := tls.Client(c, config)
 	return &rawConn{secure, u, bufio.NewReader(secure)}
 }

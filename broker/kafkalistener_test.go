@@ -19,98 +19,104 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/internal/socket"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // franz-go reads the values of `quorum describe` through each node that has a listener, in each released version.
 func TestKafkaListenerFranzGo(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, func(c *broker.Config) {
-		c.Admin = "127.0.0.1:0"
-		if c.Name != "n3" {
-			c.Kafka.Listen = "127.0.0.1:0"
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, func(c *broker.Config) {
+			c.Admin = "127.0.0.1:0"
+			if c.Name != "n3" {
+				c.Kafka.Listen = "127.0.0.1:0"
+			}
+		})
+		if a := r.Nodes[2].KafkaAddr(); a != nil {
+			t.Errorf("a listener that is not configured is at %v", a)
 		}
-	})
-	if a := r.Nodes[2].KafkaAddr(); a != nil {
-		t.Errorf("a listener that is not configured is at %v", a)
-	}
-	r.MakeQueue("orders", control.QueueSpec{Replicas: 3})
-	for version := range int16(3) {
-		for _, n := range r.Nodes[:2] {
-			r.noDiff(func() string { return r.quorumDiff(r.kafkaClient(n, version), version) })
+		r.MakeQueue("orders", control.QueueSpec{Replicas: 3})
+		for version := range int16(3) {
+			for _, n := range r.Nodes[:2] {
+				r.noDiff(func() string { return r.quorumDiff(r.kafkaClient(n, version), version) })
+			}
 		}
-	}
 
-	// Metadata names the nodes that have a listener, and stops naming one that is down.
-	metadata := func(want string, offline int, nodes ...*broker.Node) string {
-		cl := r.kafkaClient(r.Nodes[0], 2)
-		defer cl.Close()
-		res, err := kmsg.NewPtrMetadataRequest().RequestWith(r.Ctx, cl)
-		if err != nil || len(res.Topics) != 2 {
-			return fmt.Sprint(res, err)
+		// Metadata names the nodes that have a listener, and stops naming one that is down.
+		metadata := func(want string, offline int, nodes ...*broker.Node) string {
+			cl := r.kafkaClient(r.Nodes[0], 2)
+			defer cl.Close()
+			res, err := kmsg.NewPtrMetadataRequest().RequestWith(r.Ctx, cl)
+			if err != nil || len(res.Topics) != 2 {
+				return fmt.Sprint(res, err)
+			}
+			var brokers, listeners []string
+			for _, b := range res.Brokers {
+				brokers = append(brokers, fmt.Sprintf("%d %s:%d", b.NodeID, b.Host, b.Port))
+			}
+			for _, n := range nodes {
+				listeners = append(listeners, fmt.Sprint(n.Local().Node, " ", n.KafkaAddr()))
+			}
+			slices.Sort(brokers)
+			slices.Sort(listeners)
+			p := res.Topics[1].Partitions[0]
+			return cmp.Diff(listeners, brokers) + cmp.Diff(offline, len(p.OfflineReplicas)) +
+				cmp.Diff(want, fmt.Sprintf("%s: %d of %d", *res.Topics[1].Topic, len(p.ISR), len(p.Replicas)))
 		}
-		var brokers, listeners []string
-		for _, b := range res.Brokers {
-			brokers = append(brokers, fmt.Sprintf("%d %s:%d", b.NodeID, b.Host, b.Port))
-		}
-		for _, n := range nodes {
-			listeners = append(listeners, fmt.Sprint(n.Local().Node, " ", n.KafkaAddr()))
-		}
-		slices.Sort(brokers)
-		slices.Sort(listeners)
-		p := res.Topics[1].Partitions[0]
-		return cmp.Diff(listeners, brokers) + cmp.Diff(offline, len(p.OfflineReplicas)) +
-			cmp.Diff(want, fmt.Sprintf("%s: %d of %d", *res.Topics[1].Topic, len(p.ISR), len(p.Replicas)))
-	}
-	r.noDiff(func() string { return metadata("orders: 3 of 3", 0, r.Nodes[:2]...) })
-	r.Stop(1)
-	r.noDiff(func() string { return metadata("orders: 2 of 3", 1, r.Nodes[0]) })
-	r.noDiff(func() string { return r.quorumDiff(r.kafkaClient(r.Nodes[0], 2), 2) })
+		r.noDiff(func() string { return metadata("orders: 3 of 3", 0, r.Nodes[:2]...) })
+		r.Stop(1)
+		r.noDiff(func() string { return metadata("orders: 2 of 3", 1, r.Nodes[0]) })
+		r.noDiff(func() string { return r.quorumDiff(r.kafkaClient(r.Nodes[0], 2), 2) })
+	})
 }
 
 // franz-go sends the requests of Kafka's Java client to the only listener. Each leader is among the nodes, also after
 // the control leader has stopped.
 func TestKafkaListenerNamesLeadersWithoutListener(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, func(c *broker.Config) {
-		if c.Admin = "127.0.0.1:0"; c.Name == "n3" {
-			c.Kafka.Listen = "127.0.0.1:0"
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, func(c *broker.Config) {
+			if c.Admin = "127.0.0.1:0"; c.Name == "n3" {
+				c.Kafka.Listen = "127.0.0.1:0"
+			}
+		})
+		r.MakeQueue("orders", control.QueueSpec{Replicas: 3})
+		cl := r.kafkaClient(r.Nodes[2], 2)
+		defer cl.Close()
+		diff := func(nodes int) string {
+			cluster, err := (&kmsg.DescribeClusterRequest{EndpointType: 2}).RequestWith(r.Ctx, cl)
+			if err != nil {
+				return err.Error()
+			}
+			topics, err := kmsg.NewPtrDescribeTopicPartitionsRequest().RequestWith(r.Ctx, cl)
+			if err != nil || len(topics.Topics) != 2 {
+				return fmt.Sprint(topics, err)
+			}
+			addresses := make(map[int32]string)
+			for _, b := range cluster.Brokers {
+				addresses[b.NodeID] = fmt.Sprintf("%s:%d", b.Host, b.Port)
+			}
+			want := r.describeQuorum(2).Groups
+			d := cmp.Diff(nodes, len(addresses)) + cmp.Diff(want[0].LeaderID, cluster.ControllerID)
+			for i, topic := range topics.Topics {
+				p := topic.Partitions[0]
+				d += cmp.Diff([]int32{want[i].LeaderID, want[i].LeaderEpoch}, []int32{p.LeaderID, p.LeaderEpoch}) +
+					cmp.Diff(r.Nodes[2].KafkaAddr().String(), addresses[p.LeaderID])
+			}
+			return d
 		}
+		r.noDiff(func() string {
+			if r.describeQuorum(2).Groups[0].LeaderID != int32(r.Nodes[0].Local().Node) {
+				_, answer := r.request(2, "POST", "/v1/quorum/transfer-leader", `{"group":"control","to":"n1"}`)
+				return "n1 does not lead: " + answer
+			}
+			return diff(3)
+		})
+		r.Stop(0)
+		r.noDiff(func() string { return diff(2) })
 	})
-	r.MakeQueue("orders", control.QueueSpec{Replicas: 3})
-	cl := r.kafkaClient(r.Nodes[2], 2)
-	defer cl.Close()
-	diff := func(nodes int) string {
-		cluster, err := (&kmsg.DescribeClusterRequest{EndpointType: 2}).RequestWith(r.Ctx, cl)
-		if err != nil {
-			return err.Error()
-		}
-		topics, err := kmsg.NewPtrDescribeTopicPartitionsRequest().RequestWith(r.Ctx, cl)
-		if err != nil || len(topics.Topics) != 2 {
-			return fmt.Sprint(topics, err)
-		}
-		addresses := make(map[int32]string)
-		for _, b := range cluster.Brokers {
-			addresses[b.NodeID] = fmt.Sprintf("%s:%d", b.Host, b.Port)
-		}
-		want := r.describeQuorum(2).Groups
-		d := cmp.Diff(nodes, len(addresses)) + cmp.Diff(want[0].LeaderID, cluster.ControllerID)
-		for i, topic := range topics.Topics {
-			p := topic.Partitions[0]
-			d += cmp.Diff([]int32{want[i].LeaderID, want[i].LeaderEpoch}, []int32{p.LeaderID, p.LeaderEpoch}) +
-				cmp.Diff(r.Nodes[2].KafkaAddr().String(), addresses[p.LeaderID])
-		}
-		return d
-	}
-	r.noDiff(func() string {
-		if r.describeQuorum(2).Groups[0].LeaderID != int32(r.Nodes[0].Local().Node) {
-			_, answer := r.request(2, "POST", "/v1/quorum/transfer-leader", `{"group":"control","to":"n1"}`)
-			return "n1 does not lead: " + answer
-		}
-		return diff(3)
-	})
-	r.Stop(0)
-	r.noDiff(func() string { return diff(2) })
 }
 
 // noDiff waits until diff returns "". Leaders and positions may change between two readings.
@@ -129,7 +135,7 @@ func (r *clusterRig) kafkaClient(n *broker.Node, quorumVersion int16) *kgo.Clien
 	r.T.Helper()
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.DescribeQuorum), quorumVersion)
-	cl, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()), kgo.MaxVersions(versions))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()), kgo.MaxVersions(versions), kgo.Dialer(socket.Dial))
 	r.Check(err)
 	return cl
 }
@@ -202,27 +208,29 @@ func (r *clusterRig) quorumDiff(cl *kgo.Client, version int16) string {
 // A node without seeds lists itself, also after a restart on the same port with a client connected.
 func TestKafkaListenerWithoutSeeds(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1, inprocess.Seedless, func(c *broker.Config) { c.Kafka.Listen = c.Listen })
-	r.MakeQueue("orders", control.QueueSpec{})
-	cl := r.kafkaClient(r.Nodes[0], 2)
-	defer cl.Close()
-	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
-		{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
-	}}
-	served := func() string {
-		m, err := kmsg.NewPtrMetadataRequest().RequestWith(r.Ctx, cl)
-		if err != nil || m.ClusterID == nil || len(m.Topics) != 2 || m.Topics[1].Partitions[0].Leader != m.ControllerID {
-			return fmt.Sprint(m, err)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1, inprocess.Seedless, func(c *broker.Config) { c.Kafka.Listen = c.Listen })
+		r.MakeQueue("orders", control.QueueSpec{})
+		cl := r.kafkaClient(r.Nodes[0], 2)
+		defer cl.Close()
+		req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+			{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
+		}}
+		served := func() string {
+			m, err := kmsg.NewPtrMetadataRequest().RequestWith(r.Ctx, cl)
+			if err != nil || m.ClusterID == nil || len(m.Topics) != 2 || m.Topics[1].Partitions[0].Leader != m.ControllerID {
+				return fmt.Sprint(m, err)
+			}
+			q, err := req.RequestWith(r.Ctx, cl)
+			if err != nil {
+				return err.Error()
+			}
+			return cmp.Diff(new("no group, owner n1"), q.Topics[0].Partitions[0].ErrorMessage)
 		}
-		q, err := req.RequestWith(r.Ctx, cl)
-		if err != nil {
-			return err.Error()
-		}
-		return cmp.Diff(new("no group, owner n1"), q.Topics[0].Partitions[0].ErrorMessage)
-	}
-	r.noDiff(served)
-	r.Restart(0)
-	r.noDiff(served)
+		r.noDiff(served)
+		r.Restart(0)
+		r.noDiff(served)
+	})
 }
 
 func TestKafkaListenerSettings(t *testing.T) {

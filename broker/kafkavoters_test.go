@@ -13,7 +13,9 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/internal/kafkaquorum"
+	"weida/internal/socket"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
@@ -45,41 +47,43 @@ func pendingShrink(t *testing.T) (during *admin.Cluster) {
 // the response are written and read by hand, from the schema of KIP-1204.
 func TestKafkaListenerCommittedVoters(t *testing.T) {
 	t.Parallel()
-	var during *admin.Cluster
-	for attempt := 0; during == nil; attempt++ {
-		if attempt == 10 {
-			t.Fatal("no leader was seen with the change")
+	virtual.Test(t, func(t *testing.T) {
+		var during *admin.Cluster
+		for attempt := 0; during == nil; attempt++ {
+			if attempt == 10 {
+				t.Fatal("no leader was seen with the change")
+			}
+			during = pendingShrink(t)
 		}
-		during = pendingShrink(t)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer kafkaquorum.Serve(l, kafkaquorum.Options{
-		Survey:    func(context.Context) admin.Survey { return during.Survey() },
-		ClusterID: func() string { return "" }, Log: slog.New(slog.DiscardHandler),
-	}).Close()
-	got := describeFarByHand(t, l.Addr())
+		l, err := socket.ListenTCP(virtual.AnyPort(t))
+		must(t, err)
+		defer kafkaquorum.Serve(l, kafkaquorum.Options{
+			Survey:    func(context.Context) admin.Survey { return during.Survey() },
+			ClusterID: func() string { return "" }, Log: slog.New(slog.DiscardHandler),
+		}).Close()
+		got := describeFarByHand(t, l.Addr())
 
-	want := during.Describe([]string{farGroup}).Groups[0]
-	for _, list := range [][]admin.ReplicaState{want.CurrentVoters, want.CommittedVoters} {
-		for i := range list {
-			list[i].ReplicaDirectoryID, list[i].Disk = "", ""
+		want := during.Describe([]string{farGroup}).Groups[0]
+		for _, list := range [][]admin.ReplicaState{want.CurrentVoters, want.CommittedVoters} {
+			for i := range list {
+				list[i].ReplicaDirectoryID, list[i].Disk = "", ""
+			}
 		}
-	}
-	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
-		t.Errorf("got  %+v\nwant %+v", got, want)
-	}
-	leader := during.Facts[0].Node
-	if got.LeaderID != int32(leader) || voterIDs(got.CurrentVoters) != fmt.Sprint([]uint64{leader}) ||
-		voterIDs(got.CommittedVoters) != "[1 2 3]" {
-		t.Errorf("while n%d removes the others: %+v", leader, got)
-	}
+		if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
+			t.Errorf("got  %+v\nwant %+v", got, want)
+		}
+		leader := during.Facts[0].Node
+		if got.LeaderID != int32(leader) || voterIDs(got.CurrentVoters) != fmt.Sprint([]uint64{leader}) ||
+			voterIDs(got.CommittedVoters) != "[1 2 3]" {
+			t.Errorf("while n%d removes the others: %+v", leader, got)
+		}
+	})
 }
 
 // describeFarByHand sends DescribeQuorum in version 3 for the queue "far".
 func describeFarByHand(t *testing.T, to net.Addr) admin.GroupQuorum {
 	t.Helper()
-	c, err := net.Dial("tcp", to.String())
+	c, err := virtual.Dial("tcp", to.String())
 	must(t, err)
 	defer c.Close()
 	must(t, c.SetDeadline(time.Now().Add(inprocess.Timeout)))

@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/feature"
+	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
 
@@ -28,37 +29,41 @@ func traced(key string, body []byte, tenant string, span int) client.Message {
 
 func TestRepeatMayHaveOtherTraceHeaders(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 1)
-	c, offset := r.Client(), uint64(0)
-	for _, spec := range []control.QueueSpec{{}, {Compression: control.CompressionS2}} {
-		r.applySpec(spec)
-		for _, size := range []int{0, 5000, wire.InlineMax + 1, segment.MediumMax + 1} {
-			for firstSpan := range 2 {
-				key, body := fmt.Sprint(offset), bytes.Repeat([]byte{'x'}, size)
-				r.expectKeyed(c, "q", traced(key, body, "a", firstSpan), offset, false)
-				for span := range 3 {
-					r.expectKeyed(c, "q", traced(key, body, "a", span), offset, true)
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		c, offset := r.Client(), uint64(0)
+		for _, spec := range []control.QueueSpec{{}, {Compression: control.CompressionS2}} {
+			r.applySpec(spec)
+			for _, size := range []int{0, 5000, wire.InlineMax + 1, segment.MediumMax + 1} {
+				for firstSpan := range 2 {
+					key, body := fmt.Sprint(offset), bytes.Repeat([]byte{'x'}, size)
+					r.expectKeyed(c, "q", traced(key, body, "a", firstSpan), offset, false)
+					for span := range 3 {
+						r.expectKeyed(c, "q", traced(key, body, "a", span), offset, true)
+					}
+					r.expectRefusedKey(c, "q", traced(key, body, "b", 2), wire.KeyConflict)
+					r.expectRefusedKey(c, "q", traced(key, append(body, 'y'), "a", 2), wire.KeyConflict)
+					offset++
 				}
-				r.expectRefusedKey(c, "q", traced(key, body, "b", 2), wire.KeyConflict)
-				r.expectRefusedKey(c, "q", traced(key, append(body, 'y'), "a", 2), wire.KeyConflict)
-				offset++
 			}
 		}
-	}
-	u, sequence := r.keyless(0), onQ+"?producer=till&seq=1"
-	u.post(onQ, "one", keyHeader, "a", traceHeader, "1").isStoredAt(t, offset, false)
-	u.post(onQ, "one", keyHeader, "a", traceHeader, "2").isStoredAt(t, offset, true)
-	u.post(sequence, "one", traceHeader, "1").isStoredAt(t, offset+1, false)
-	u.post(sequence, "one", traceHeader, "2").isStoredAt(t, offset+1, false)
-	u.want(http.StatusConflict, wire.SequenceConflict, "POST", sequence, "two", traceHeader, "2")
+		u, sequence := r.keyless(0), onQ+"?producer=till&seq=1"
+		u.post(onQ, "one", keyHeader, "a", traceHeader, "1").isStoredAt(t, offset, false)
+		u.post(onQ, "one", keyHeader, "a", traceHeader, "2").isStoredAt(t, offset, true)
+		u.post(sequence, "one", traceHeader, "1").isStoredAt(t, offset+1, false)
+		u.post(sequence, "one", traceHeader, "2").isStoredAt(t, offset+1, false)
+		u.want(http.StatusConflict, wire.SequenceConflict, "POST", sequence, "two", traceHeader, "2")
+	})
 }
 
 // Below the cluster version, the log has no field that a released node cannot read.
 func TestTraceHeadersCountBelowTheirVersion(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 1, atVersion(feature.UntracedRepeats-1))
-	c, body := r.Client(), []byte("one")
-	r.expectKeyed(c, "q", traced("k", body, "a", 1), 0, false)
-	r.expectKeyed(c, "q", traced("k", body, "a", 1), 0, true)
-	r.expectRefusedKey(c, "q", traced("k", body, "a", 2), wire.KeyConflict)
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1, atVersion(feature.UntracedRepeats-1))
+		c, body := r.Client(), []byte("one")
+		r.expectKeyed(c, "q", traced("k", body, "a", 1), 0, false)
+		r.expectKeyed(c, "q", traced("k", body, "a", 1), 0, true)
+		r.expectRefusedKey(c, "q", traced("k", body, "a", 2), wire.KeyConflict)
+	})
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -24,6 +23,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // maintained is a cluster whose queue q allows one attempt, so that any attempt that maintenance costs removes a
@@ -113,8 +113,7 @@ func TestDeliveriesSurviveMaintenance(t *testing.T) {
 		{"forwarded transfer", 3, true, func(m *maintained, _ int) { m.transfer() }},
 		{"replicas change", 3, false, func(m *maintained, _ int) { m.setReplicas(1); m.setReplicas(3) }},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, c.name, func(t *testing.T) {
 			m := newMaintained(t, c.nodes)
 			via, cl := m.follower(), m.Client()
 			if c.forward {
@@ -151,112 +150,119 @@ func TestDeliveriesSurviveMaintenance(t *testing.T) {
 // Settles are under way at each change of leader, so the answers of some are lost.
 func TestBacklogIsDrainedOnceThroughTransfers(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 3)
-	cl := m.Client()
-	p := m.Producer(cl, "q", client.ProducerOptions{ID: "p", Want: wire.Stored(wire.Flushed)})
-	k, next := m.take(cl, client.ConsumerOptions{})
-	var moving sync.WaitGroup
-	var moved atomic.Bool
-	moving.Go(func() {
-		defer moved.Store(true)
-		for range 4 {
-			m.transfer()
-		}
-	})
-	defer moving.Wait()
-	n := 0
-	for !moved.Load() {
-		const batch = 200
-		for range batch {
-			m.Check(p.Send(m.Ctx, client.Message{}, nil))
-		}
-		for end := n + batch; n < end; n++ {
-			d := next()
-			if d.Offset != uint64(n) || d.Attempt != 1 {
-				t.Fatalf("delivery %d has offset %d, attempt %d", n, d.Offset, d.Attempt)
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 3)
+		cl := m.Client()
+		p := m.Producer(cl, "q", client.ProducerOptions{ID: "p", Want: wire.Stored(wire.Flushed)})
+		k, next := m.take(cl, client.ConsumerOptions{})
+		var moving sync.WaitGroup
+		var moved atomic.Bool
+		moving.Go(func() {
+			defer moved.Store(true)
+			for range 4 {
+				m.transfer()
 			}
-			m.Check(d.Accept(m.Ctx))
+		})
+		defer moving.Wait()
+		n := 0
+		for !moved.Load() {
+			const batch = 200
+			for range batch {
+				m.Check(p.Send(m.Ctx, client.Message{}, nil))
+			}
+			for end := n + batch; n < end; n++ {
+				d := next()
+				if d.Offset != uint64(n) || d.Attempt != 1 {
+					t.Fatalf("delivery %d has offset %d, attempt %d", n, d.Offset, d.Attempt)
+				}
+				m.Check(d.Accept(m.Ctx))
+			}
 		}
-	}
-	if stale, err := k.Flush(m.Ctx); len(stale) > 0 || err != nil {
-		t.Fatalf("stale settles %v, %v", stale, err)
-	}
-	m.awaitAccepted(n)
+		if stale, err := k.Flush(m.Ctx); len(stale) > 0 || err != nil {
+			t.Fatalf("stale settles %v, %v", stale, err)
+		}
+		m.awaitAccepted(n)
+	})
 }
 
 func TestLargeBodyContinuesUnderTheNextLeader(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 3)
-	body, cl := bytes.Repeat([]byte("0123456789abcde"), 2<<20), m.Client()
-	_, err := cl.Publish(m.Ctx, "q", body)
-	m.Check(err)
-	_, next := m.take(cl, client.ConsumerOptions{})
-	d := next()
-	got := make([]byte, 1000)
-	_, err = io.ReadFull(d.Body(), got)
-	m.Check(err)
-	m.transfer()
-	rest, err := io.ReadAll(d.Body())
-	if err != nil || !bytes.Equal(append(got, rest...), body) {
-		t.Fatalf("read %d more bytes: %v", len(rest), err)
-	}
-	m.Check(d.Accept(m.Ctx))
-	m.awaitAccepted(1)
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 3)
+		body, cl := bytes.Repeat([]byte("0123456789abcde"), 2<<20), m.Client()
+		_, err := cl.Publish(m.Ctx, "q", body)
+		m.Check(err)
+		_, next := m.take(cl, client.ConsumerOptions{})
+		d := next()
+		got := make([]byte, 1000)
+		_, err = io.ReadFull(d.Body(), got)
+		m.Check(err)
+		m.transfer()
+		rest, err := io.ReadAll(d.Body())
+		if err != nil || !bytes.Equal(append(got, rest...), body) {
+			t.Fatalf("read %d more bytes: %v", len(rest), err)
+		}
+		m.Check(d.Accept(m.Ctx))
+		m.awaitAccepted(1)
+	})
 }
 
 // A job outlasts its ack timeout while its node restarts, and is extended before and after.
 func TestJobOutlastsItsAckTimeoutAndItsNode(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 1)
-	const ackTimeout = 2 * time.Second
-	m.spec.Delivery.AckTimeout = control.Duration(ackTimeout)
-	m.apply()
-	m.fill(1)
-	ctx, stop := context.WithCancel(m.Ctx)
-	err := m.Client().WorkWith(ctx, "q", client.WorkOptions{}, func(ctx context.Context, _ client.Job) error {
-		defer stop()
-		m.Stop(0)
-		time.Sleep(ackTimeout)
-		m.Start(0)
-		time.Sleep(2 * ackTimeout)
-		return ctx.Err()
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 1)
+		const ackTimeout = 2 * time.Second
+		m.spec.Delivery.AckTimeout = control.Duration(ackTimeout)
+		m.apply()
+		m.fill(1)
+		ctx, stop := context.WithCancel(m.Ctx)
+		err := m.Client().WorkWith(ctx, "q", client.WorkOptions{}, func(ctx context.Context, _ client.Job) error {
+			defer stop()
+			m.Stop(0)
+			time.Sleep(ackTimeout)
+			m.Start(0)
+			time.Sleep(2 * ackTimeout)
+			return ctx.Err()
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+		m.awaitAccepted(1)
 	})
-	if !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
-	m.awaitAccepted(1)
 }
 
 // A worker whose handler runs fetches nothing ahead when it resumes. Such a message would time out unseen.
 func TestBusyWorkerFetchesNothingWhenItResumes(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 3)
-	m.fill(2)
-	ctx, stop := context.WithCancel(m.Ctx)
-	err := m.Client().Work(ctx, "q", func(ctx context.Context, job client.Job) error {
-		defer stop()
-		for range 2 {
-			m.transfer()
-			m.Check(job.Extend(ctx, time.Hour)) // the worker has resumed
-			m.Check(job.Extend(ctx, time.Hour)) // follows any credit in the log
-			if c := m.counts(); c.Unsettled != 1 {
-				t.Errorf("the worker has %d messages", c.Unsettled)
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 3)
+		m.fill(2)
+		ctx, stop := context.WithCancel(m.Ctx)
+		err := m.Client().Work(ctx, "q", func(ctx context.Context, job client.Job) error {
+			defer stop()
+			for range 2 {
+				m.transfer()
+				m.Check(job.Extend(ctx, time.Hour)) // the worker has resumed
+				m.Check(job.Extend(ctx, time.Hour)) // follows any credit in the log
+				if c := m.counts(); c.Unsettled != 1 {
+					t.Errorf("the worker has %d messages", c.Unsettled)
+				}
 			}
+			return nil
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Error(err)
 		}
-		return nil
+		m.awaitAccepted(1)
 	})
-	if !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
-	m.awaitAccepted(1)
 }
 
 // A consumer that does not return loses its deliveries after the grace, and its subscription with them.
 func TestSuspendedSubscriptionEnds(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
-		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, fmt.Sprint(nodes), func(t *testing.T) {
 			m := newMaintained(t, nodes)
 			m.fill(1)
 			via := m.follower()
@@ -280,8 +286,7 @@ func TestSuspendedSubscriptionEnds(t *testing.T) {
 func TestStoppingNodeLosesNoLease(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
-		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, fmt.Sprint(nodes), func(t *testing.T) {
 			m := newMaintained(t, nodes)
 			via := m.follower()
 			u := m.keyless(via)
@@ -319,101 +324,109 @@ func TestStoppingNodeLosesNoLease(t *testing.T) {
 
 func TestHTTPWithdrawsAndRepeatsSettles(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 3)
-	m.fill(1)
-	u := m.keyless(m.follower())
-	receive := func() string {
-		got := u.post(onQ+"/receive?wait=1m&ackTimeout=1h", "").Messages
-		if len(got) != 1 || got[0].Attempt != 1 {
-			t.Fatalf("received %+v", got)
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 3)
+		m.fill(1)
+		u := m.keyless(m.follower())
+		receive := func() string {
+			got := u.post(onQ+"/receive?wait=1m&ackTimeout=1h", "").Messages
+			if len(got) != 1 || got[0].Attempt != 1 {
+				t.Fatalf("received %+v", got)
+			}
+			return got[0].Receipt
 		}
-		return got[0].Receipt
-	}
-	first := receive()
-	u.post(onQ+"/settle", settlement(first, "withdraw", ""))
-	second := receive()
-	u.post(onQ+"/settle", settlement(first, "withdraw", "")) // a repeat, which must not touch the second lease
-	m.transfer()
-	u.post(onQ+"/settle", settlement(second, "accept", ""))
-	m.transfer()
-	u.post(onQ+"/settle", settlement(second, "accept", ""))
-	u.want(http.StatusConflict, wire.StaleSettle, "POST", onQ+"/settle", settlement(second, "release", ""))
-	m.awaitAccepted(1)
+		first := receive()
+		u.post(onQ+"/settle", settlement(first, "withdraw", ""))
+		second := receive()
+		u.post(onQ+"/settle", settlement(first, "withdraw", "")) // a repeat, which must not touch the second lease
+		m.transfer()
+		u.post(onQ+"/settle", settlement(second, "accept", ""))
+		m.transfer()
+		u.post(onQ+"/settle", settlement(second, "accept", ""))
+		u.want(http.StatusConflict, wire.StaleSettle, "POST", onQ+"/settle", settlement(second, "release", ""))
+		m.awaitAccepted(1)
+	})
 }
 
 // A silent connection keeps an HTTP port from closing for five seconds. The leadership has moved long before.
 func TestLeaderHandsOverBeforeItWaits(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 3, func(c *broker.Config) { c.Monitor = "127.0.0.1:0" })
-	leader := m.leader()
-	node := m.Nodes[leader]
-	silent, err := net.Dial("tcp", node.MonitorAddr().String())
-	m.Check(err)
-	m.keyless(leader).get("/v1/queues") // the monitor port has accepted the connection by now
-	m.Nodes[leader] = nil
-	closed := make(chan error, 1)
-	go func() { closed <- node.Close() }()
-	m.fill(1)
-	if m.leader() == leader || len(closed) > 0 {
-		t.Error("the queue was served again only after the node had stopped")
-	}
-	m.Check(errors.Join(silent.Close(), <-closed))
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 3, func(c *broker.Config) { c.Monitor = "127.0.0.1:0" })
+		leader := m.leader()
+		node := m.Nodes[leader]
+		silent, err := virtual.Dial("tcp", node.MonitorAddr().String())
+		m.Check(err)
+		m.keyless(leader).get("/v1/queues") // the monitor port has accepted the connection by now
+		m.Nodes[leader] = nil
+		closed := make(chan error, 1)
+		go func() { closed <- node.Close() }()
+		m.fill(1)
+		if m.leader() == leader || len(closed) > 0 {
+			t.Error("the queue was served again only after the node had stopped")
+		}
+		m.Check(errors.Join(silent.Close(), <-closed))
+	})
 }
 
 func TestSinkRepeatsNothingThroughMaintenance(t *testing.T) {
 	t.Parallel()
-	files := t.TempDir()
-	m := newMaintained(t, 3, func(c *broker.Config) { c.Connectors = files })
-	m.connect("out", control.ConnectorSpec{
-		Protocol: "file", Direction: "sink", Address: "out", Queue: "q", Evidence: "flushed", Loss: "duplicates",
-		Policy: map[string]string{"node": "n1"},
-	})
-	m.becomes("out", control.Ready)
-	p := m.Producer(m.Client(), "q", client.ProducerOptions{ID: "p", Want: wire.Stored(wire.Flushed)})
-	publishing, stop := context.WithCancel(m.Ctx)
-	var want strings.Builder
-	var publisher sync.WaitGroup
-	n := 0
-	publisher.Go(func() {
-		for ; publishing.Err() == nil && p.Send(m.Ctx, client.Message{Bytes: fmt.Append(nil, n)}, nil) == nil; n++ {
-			fmt.Fprintln(&want, n)
-			time.Sleep(200 * time.Microsecond)
+	virtual.Test(t, func(t *testing.T) {
+		files := t.TempDir()
+		m := newMaintained(t, 3, func(c *broker.Config) { c.Connectors = files })
+		m.connect("out", control.ConnectorSpec{
+			Protocol: "file", Direction: "sink", Address: "out", Queue: "q", Evidence: "flushed", Loss: "duplicates",
+			Policy: map[string]string{"node": "n1"},
+		})
+		m.becomes("out", control.Ready)
+		p := m.Producer(m.Client(), "q", client.ProducerOptions{ID: "p", Want: wire.Stored(wire.Flushed)})
+		publishing, stop := context.WithCancel(m.Ctx)
+		var want strings.Builder
+		var publisher sync.WaitGroup
+		n := 0
+		publisher.Go(func() {
+			for ; publishing.Err() == nil && p.Send(m.Ctx, client.Message{Bytes: fmt.Append(nil, n)}, nil) == nil; n++ {
+				fmt.Fprintln(&want, n)
+				time.Sleep(time.Millisecond)
+			}
+		})
+		for node := range m.Nodes {
+			m.transfer()
+			m.Restart(node)
+		}
+		stop()
+		publisher.Wait()
+		m.awaitAccepted(n)
+		if got, err := os.ReadFile(filepath.Join(files, "out")); err != nil || string(got) != want.String() {
+			t.Errorf("the file has %d lines for %d messages: %v", bytes.Count(got, []byte("\n")), n, err)
 		}
 	})
-	for node := range m.Nodes {
-		m.transfer()
-		m.Restart(node)
-	}
-	stop()
-	publisher.Wait()
-	m.awaitAccepted(n)
-	if got, err := os.ReadFile(filepath.Join(files, "out")); err != nil || string(got) != want.String() {
-		t.Errorf("the file has %d lines for %d messages: %v", bytes.Count(got, []byte("\n")), n, err)
-	}
 }
 
 // Below cluster version 7, consumers and polls work as they did, and no command of that version is written.
 func TestNoWithdrawalBelowItsVersion(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 1, atVersion(control.MaintenanceVersion-1))
-	m := &maintained{httpRig: r}
-	m.fill(2)
-	u := m.keyless(0)
-	receipt := u.post(onQ+"/receive", "").Messages[0].Receipt
-	u.want(http.StatusConflict, wire.NeedsUpgrade, "POST", onQ+"/settle", settlement(receipt, "withdraw", ""))
-	u.post(onQ+"/settle", settlement(receipt, "accept", ""))
-	k, next := m.take(m.Client(), client.ConsumerOptions{})
-	d := next()
-	for _, err := range []error{d.Withdraw(m.Ctx), k.Withdraw(m.Ctx)} {
-		if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NeedsUpgrade {
-			t.Errorf("a withdrawal gave %v", err)
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1, atVersion(control.MaintenanceVersion-1))
+		m := &maintained{httpRig: r}
+		m.fill(2)
+		u := m.keyless(0)
+		receipt := u.post(onQ+"/receive", "").Messages[0].Receipt
+		u.want(http.StatusConflict, wire.NeedsUpgrade, "POST", onQ+"/settle", settlement(receipt, "withdraw", ""))
+		u.post(onQ+"/settle", settlement(receipt, "accept", ""))
+		k, next := m.take(m.Client(), client.ConsumerOptions{})
+		d := next()
+		for _, err := range []error{d.Withdraw(m.Ctx), k.Withdraw(m.Ctx)} {
+			if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NeedsUpgrade {
+				t.Errorf("a withdrawal gave %v", err)
+			}
 		}
-	}
-	m.Check(d.Accept(m.Ctx))
-	m.awaitAccepted(2)
-	m.serving("q").Read(func(s *queue.State) {
-		if s.ClusterVersion() >= control.MaintenanceVersion {
-			t.Error("the queue's state needs cluster version 7")
-		}
+		m.Check(d.Accept(m.Ctx))
+		m.awaitAccepted(2)
+		m.serving("q").Read(func(s *queue.State) {
+			if s.ClusterVersion() >= control.MaintenanceVersion {
+				t.Error("the queue's state needs cluster version 7")
+			}
+		})
 	})
 }

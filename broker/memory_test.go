@@ -13,12 +13,12 @@ import (
 	"weida/broker/wire"
 	"weida/internal/memory"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // newTinyPoolRig has one node whose pools are smaller than most messages, and the exchange x, which leads to q.
 func newTinyPoolRig(t *testing.T) *httpRig {
 	t.Helper()
-	t.Parallel()
 	r := newHTTPRig(t, 1, inprocess.AdminRole, func(c *broker.Config) { c.Memory = 256 << 10 * memory.PoolDivisor })
 	r.awaitNewestVersion()
 	r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "q"})
@@ -35,56 +35,62 @@ func (r *httpRig) awaitEmptyPools() {
 
 // Producers of a queue and of an exchange are slowed down at the budget, and none is refused.
 func TestProducersAtTheMemoryBudget(t *testing.T) {
-	r := newTinyPoolRig(t)
-	const each = 60
-	c, options := r.Client(), client.ProducerOptions{Want: wire.Stored(wire.Written)}
-	toExchange, err := c.ExchangeProducer(r.Ctx, "x", options)
-	r.Check(err)
-	toQueue := r.Producer(c, "q", options)
-	check := func(res client.Result) {
-		if res.Outcome != client.OK {
-			t.Errorf("%+v: %v", res, res.Err)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newTinyPoolRig(t)
+		const each = 60
+		c, options := r.Client(), client.ProducerOptions{Want: wire.Stored(wire.Written)}
+		toExchange, err := c.ExchangeProducer(r.Ctx, "x", options)
+		r.Check(err)
+		toQueue := r.Producer(c, "q", options)
+		check := func(res client.Result) {
+			if res.Outcome != client.OK {
+				t.Errorf("%+v: %v", res, res.Err)
+			}
 		}
-	}
-	for i := range each {
-		m := client.Message{Bytes: make([]byte, 60_000)}
-		if i%20 == 19 {
-			m = client.Message{Body: strings.NewReader(strings.Repeat("a", 500_000)), Length: 500_000}
+		for i := range each {
+			m := client.Message{Bytes: make([]byte, 60_000)}
+			if i%20 == 19 {
+				m = client.Message{Body: strings.NewReader(strings.Repeat("a", 500_000)), Length: 500_000}
+			}
+			r.Check(toQueue.Send(r.Ctx, m, check))
+			if m.Body != nil {
+				m.Body = strings.NewReader(strings.Repeat("b", 500_000))
+			}
+			r.Check(toExchange.Send(r.Ctx, m, check))
 		}
-		r.Check(toQueue.Send(r.Ctx, m, check))
-		if m.Body != nil {
-			m.Body = strings.NewReader(strings.Repeat("b", 500_000))
+		r.Check(errors.Join(toQueue.Close(r.Ctx), toExchange.Close(r.Ctx)))
+		if m := r.Nodes[0].Counters().Memory.Incoming; m.Waits == 0 {
+			t.Errorf("no producer has waited: %+v", m)
 		}
-		r.Check(toExchange.Send(r.Ctx, m, check))
-	}
-	r.Check(errors.Join(toQueue.Close(r.Ctx), toExchange.Close(r.Ctx)))
-	if m := r.Nodes[0].Counters().Memory.Incoming; m.Waits == 0 {
-		t.Errorf("no producer has waited: %+v", m)
-	}
-	r.consume(c, "q", 2*each)
-	r.awaitEmptyPools()
+		r.consume(c, "q", 2*each)
+		r.awaitEmptyPools()
+	})
 }
 
 // An upload that stops halfway has the memory. A batch waits for it, and a small message does not.
 func TestHTTPRequestsWaitAtTheMemoryBudget(t *testing.T) {
-	r := newTinyPoolRig(t)
-	const size = 1 << 20
-	u, half := r.keyless(0), strings.Repeat("a", size/2)
-	upload := u.begin(onX, size).send(half)
-	r.Until("the upload is counted", func() bool { return r.Nodes[0].Counters().Memory.Incoming.Used >= size })
-	var batch sync.WaitGroup
-	batch.Go(func() {
-		a, err := u.try("POST", onX+"/batch", strings.NewReader(`{"messages":[{"body":"`+half+`"}]}`))
-		if err != nil || a.status != http.StatusOK {
-			t.Errorf("the batch: %s, %v", a.text, err)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newTinyPoolRig(t)
+		const size = 1 << 20
+		u, half := r.keyless(0), strings.Repeat("a", size/2)
+		upload := u.begin(onX, size).send(half)
+		r.Until("the upload is counted", func() bool { return r.Nodes[0].Counters().Memory.Incoming.Used >= size })
+		var batch sync.WaitGroup
+		batch.Go(func() {
+			a, err := u.try("POST", onX+"/batch", strings.NewReader(`{"messages":[{"body":"`+half+`"}]}`))
+			if err != nil || a.status != http.StatusOK {
+				t.Errorf("the batch: %s, %v", a.text, err)
+			}
+		})
+		r.Until("the batch waits", func() bool { return r.Nodes[0].Counters().Memory.Incoming.Waiting == 1 })
+		u.post("/v1/queues/q/messages", "small")
+		upload.send(half).want(http.StatusOK, wire.OK)
+		batch.Wait()
+		if got := u.post("/v1/queues/q/messages/receive?max=3", "").Messages; len(got) != 3 {
+			t.Errorf("%d messages were received", len(got))
 		}
+		r.awaitEmptyPools()
 	})
-	r.Until("the batch waits", func() bool { return r.Nodes[0].Counters().Memory.Incoming.Waiting == 1 })
-	u.post("/v1/queues/q/messages", "small")
-	upload.send(half).want(http.StatusOK, wire.OK)
-	batch.Wait()
-	if got := u.post("/v1/queues/q/messages/receive?max=3", "").Messages; len(got) != 3 {
-		t.Errorf("%d messages were received", len(got))
-	}
-	r.awaitEmptyPools()
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/internal/testbed/virtual"
 )
 
 // giveKey puts one of the rig's key pairs into a node's data directory.
@@ -21,72 +22,78 @@ func (r *clusterRig) giveKey(node int, name string) {
 // and counts again.
 func TestNodeFilesDamagedEverywhere(t *testing.T) {
 	t.Parallel()
-	const damaged = 1
-	r := newCluster(t, 3, broker.ShortTimeouts)
-	c := r.Client()
-	r.confirmsThree(c, "q")
-	key := r.Nodes[damaged].Fingerprint()
-	r.Stop(damaged)
-	r.giveKey(damaged, "n2")
-	r.Start(damaged)
-	for _, file := range []struct {
-		name     string
-		optional bool // that it is not there is no news
-	}{
-		{"disk", false},
-		{"incarnation", false},
-		{"spare", true},
-		{"node.key", false},
-		{"node.crt", false},
-		{"node.spare", true},
-	} {
-		path := filepath.Join(r.Configs[damaged].Dir, file.name)
-		for _, how := range harms {
-			r.Stop(damaged)
-			harm(t, how, path)
-			said := new(logCapture)
-			said.attach(&r.Configs[damaged])
-			r.Start(damaged)
-			if _, err := os.Stat(path); err != nil || r.Nodes[damaged].Fingerprint() != key {
-				t.Fatalf("%s %s: it is %v now; %v", file.name, how, r.Nodes[damaged].Fingerprint(), err)
-			}
-			if lines := said.with("=" + path + " "); len(lines) != 1 && (how != "lost" || !file.optional) {
-				t.Errorf("%s %s: told %d times: %q", file.name, how, len(lines), lines)
-			}
-		}
+	virtual.Test(t, func(t *testing.T) {
+		const damaged = 1
+		r := newCluster(t, 3, broker.ShortTimeouts)
+		c := r.Client()
 		r.confirmsThree(c, "q")
-	}
+		key := r.Nodes[damaged].Fingerprint()
+		r.Stop(damaged)
+		r.giveKey(damaged, "n2")
+		r.Start(damaged)
+		for _, file := range []struct {
+			name     string
+			optional bool // that it is not there is no news
+		}{
+			{"disk", false},
+			{"incarnation", false},
+			{"spare", true},
+			{"node.key", false},
+			{"node.crt", false},
+			{"node.spare", true},
+		} {
+			path := filepath.Join(r.Configs[damaged].Dir, file.name)
+			for _, how := range harms {
+				r.Stop(damaged)
+				harm(t, how, path)
+				said := new(logCapture)
+				said.attach(&r.Configs[damaged])
+				r.Start(damaged)
+				if _, err := os.Stat(path); err != nil || r.Nodes[damaged].Fingerprint() != key {
+					t.Fatalf("%s %s: it is %v now; %v", file.name, how, r.Nodes[damaged].Fingerprint(), err)
+				}
+				if lines := said.with("=" + path + " "); len(lines) != 1 && (how != "lost" || !file.optional) {
+					t.Errorf("%s %s: told %d times: %q", file.name, how, len(lines), lines)
+				}
+			}
+			r.confirmsThree(c, "q")
+		}
+	})
 }
 
 // A key pair that an operator puts in is not taken for damage.
 func TestNodeKeyIsReplaced(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1, func(c *broker.Config) { c.Identity, c.Seeds = nil, nil })
-	r.Stop(0)
-	want := r.Identity("other").Fingerprint()
-	r.giveKey(0, "other")
-	for range 2 {
-		r.Start(0)
-		if got := r.Nodes[0].Fingerprint(); got != want {
-			t.Fatalf("it is %v, want %v", got, want)
-		}
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1, func(c *broker.Config) { c.Identity, c.Seeds = nil, nil })
 		r.Stop(0)
-		harm(t, "lost", filepath.Join(r.Configs[0].Dir, "node.key"))
-	}
+		want := r.Identity("other").Fingerprint()
+		r.giveKey(0, "other")
+		for range 2 {
+			r.Start(0)
+			if got := r.Nodes[0].Fingerprint(); got != want {
+				t.Fatalf("it is %v, want %v", got, want)
+			}
+			r.Stop(0)
+			harm(t, "lost", filepath.Join(r.Configs[0].Dir, "node.key"))
+		}
+	})
 }
 
 // A key with a flipped bit still parses. Without a matching certificate it counts as damage, and is restored from the
 // spare.
 func TestOtherKeyWithoutCertificateIsDamage(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1, func(c *broker.Config) { c.Identity, c.Seeds = nil, nil })
-	want := r.Nodes[0].Fingerprint()
-	r.Stop(0)
-	r.Identity("other")
-	r.giveKey(0, "other")
-	harm(t, "lost", filepath.Join(r.Configs[0].Dir, "node.crt"))
-	r.Start(0)
-	if got := r.Nodes[0].Fingerprint(); got != want {
-		t.Errorf("it is %v, want %v", got, want)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1, func(c *broker.Config) { c.Identity, c.Seeds = nil, nil })
+		want := r.Nodes[0].Fingerprint()
+		r.Stop(0)
+		r.Identity("other")
+		r.giveKey(0, "other")
+		harm(t, "lost", filepath.Join(r.Configs[0].Dir, "node.crt"))
+		r.Start(0)
+		if got := r.Nodes[0].Fingerprint(); got != want {
+			t.Errorf("it is %v, want %v", got, want)
+		}
+	})
 }

@@ -17,6 +17,8 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/channel"
 	"weida/broker/wire"
+	"weida/internal/socket"
+	"weida/internal/testbed/virtual"
 )
 
 // frameCase is a frame type, as the first frame of a stream.
@@ -195,8 +197,14 @@ func (r *clusterRig) dialQUIC(node int, key, protocol string) *quic.Conn {
 		}
 		conf.Certificates = []tls.Certificate{cert}
 	}
+	udp, err := socket.ListenUDP(virtual.AnyPort(r.T))
+	if err != nil {
+		r.T.Error(err)
+		return nil
+	}
+	r.T.Cleanup(func() { _ = udp.Close() }) // nothing waits to be sent
 	for {
-		conn, err := quic.DialAddr(r.Ctx, r.Configs[node].Listen, conf, &quic.Config{KeepAlivePeriod: time.Second})
+		conn, err := quic.Dial(r.Ctx, udp, r.Nodes[node].Addr(), conf, &quic.Config{KeepAlivePeriod: time.Second})
 		if err == nil {
 			r.T.Cleanup(func() { _ = conn.CloseWithError(0, "") })
 			return conn
@@ -272,20 +280,21 @@ func (r *clusterRig) commitIndex(queue string) (index uint64) {
 // same for a queue on this node, one on another node and one that does not exist. No queue changes.
 func TestFramesNeedPermission(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.MakeQueue("here", on("n1"))
-	r.MakeQueue("away", on("n2"))
-	r.MakeExchange("here", control.ExchangeFanout, control.Binding{Queue: "here"})
-	c := r.Client()
-	for _, queue := range []string{"here", "away"} {
-		r.publishOne(c, queue, "kept", []byte("secret"))
-	}
-	before := [2]uint64{r.commitIndex("here"), r.commitIndex("away")}
-	if before[0] == 0 || before[1] == 0 {
-		t.Fatalf("commit indexes %v", before)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.MakeQueue("here", on("n1"))
+		r.MakeQueue("away", on("n2"))
+		r.MakeExchange("here", control.ExchangeFanout, control.Binding{Queue: "here"})
+		c := r.Client()
+		for _, queue := range []string{"here", "away"} {
+			r.publishOne(c, queue, "kept", []byte("secret"))
+		}
+		before := [2]uint64{r.commitIndex("here"), r.commitIndex("away")}
+		if before[0] == 0 || before[1] == 0 {
+			t.Fatalf("commit indexes %v", before)
+		}
 
-	t.Run("without permission", func(t *testing.T) {
+		t.Log("without permission")
 		all, others := []string{"*"}, []string{"her", "heres*", "aw"}
 		var work sync.WaitGroup
 		for action, spec := range map[access.Action]*control.ClientSpec{
@@ -306,9 +315,8 @@ func TestFramesNeedPermission(t *testing.T) {
 			}
 		}
 		work.Wait()
-	})
 
-	t.Run("viewer", func(t *testing.T) {
+		t.Log("viewer")
 		r.setClient("viewer", "viewer", &control.ClientSpec{Role: control.ViewerRole})
 		for _, via := range r.entrances(0, "viewer") {
 			for typ, c := range frameCases {
@@ -321,9 +329,8 @@ func TestFramesNeedPermission(t *testing.T) {
 				}
 			}
 		}
-	})
 
-	t.Run("revoked while connected", func(t *testing.T) {
+		t.Log("revoked while connected")
 		r.setClient("revoked", "revoked", &control.ClientSpec{Role: control.AdminRole})
 		entrances := r.entrances(0, "revoked")
 		watch, err := entrances[0].open()
@@ -339,7 +346,6 @@ func TestFramesNeedPermission(t *testing.T) {
 		for f, err := members.Next(); err == nil && f.Type() != wire.TypeError; {
 			f, err = members.Next()
 		}
-		var work sync.WaitGroup
 		for _, via := range entrances {
 			for typ, c := range frameCases {
 				if typ == wire.TypeOpenChannels {
@@ -354,12 +360,11 @@ func TestFramesNeedPermission(t *testing.T) {
 			}
 		}
 		work.Wait()
-	})
 
-	t.Run("handshake", func(t *testing.T) {
+		t.Log("handshake")
 		r.Identity("wrong")
 		peers := []string{endpoint.ALPNRaft, endpoint.ALPNPayload}
-		all := append([]string{endpoint.ALPNMessaging, endpoint.ALPNChannels}, peers...)
+		all = append([]string{endpoint.ALPNMessaging, endpoint.ALPNChannels}, peers...)
 		r.setClient("admin", "admin", &control.ClientSpec{Role: control.AdminRole})
 		refused := map[string][]string{"": all, "wrong": all, "revoked": all, "admin": peers, "client": peers}
 		for key, protocols := range refused {
@@ -367,11 +372,11 @@ func TestFramesNeedPermission(t *testing.T) {
 				r.checkTurnedAway(t, key, protocol)
 			}
 		}
-	})
 
-	if after := [2]uint64{r.commitIndex("here"), r.commitIndex("away")}; after != before {
-		t.Errorf("the commit indexes went from %v to %v", before, after)
-	}
+		if after := [2]uint64{r.commitIndex("here"), r.commitIndex("away")}; after != before {
+			t.Errorf("the commit indexes went from %v to %v", before, after)
+		}
+	})
 }
 
 // checkRefusals sends the frames that need an action, or with "" those that name no queue, for a key that lacks it.

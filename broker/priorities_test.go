@@ -15,6 +15,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
 
@@ -72,177 +73,193 @@ func (r *clusterRig) awaitReady(queue string, n int) {
 // Every way back to the queue keeps a message's priority.
 func TestPrioritiesSurviveRetries(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1)
-	r.awaitNewestVersion()
-	c, backoff := r.Client(), control.DeliveryPolicy{}
-	backoff.Backoff.Initial = control.Duration(20 * time.Millisecond)
-	for name, x := range map[string]struct {
-		policy control.DeliveryPolicy
-		settle func(*client.Delivery) error
-	}{
-		"release":  {settle: func(d *client.Delivery) error { return d.Release(r.Ctx) }},
-		"delay":    {settle: func(d *client.Delivery) error { return d.ReleaseAfter(r.Ctx, 20*time.Millisecond) }},
-		"backoff":  {backoff, func(d *client.Delivery) error { return d.Release(r.Ctx) }},
-		"withdraw": {settle: func(d *client.Delivery) error { return d.Withdraw(r.Ctx) }},
-		"lost":     {settle: func(*client.Delivery) error { return nil }},
-	} {
-		r.MakeQueue(name, control.QueueSpec{Delivery: x.policy})
-		r.store(c, name, mixedMessages(nil)...)
-		if got := r.takeAll(c, name, 3, x.settle); !slices.Equal(got, byPriority[:3]) {
-			t.Fatalf("%s first delivered %v", name, got)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1)
+		r.awaitNewestVersion()
+		c, backoff := r.Client(), control.DeliveryPolicy{}
+		backoff.Backoff.Initial = control.Duration(20 * time.Millisecond)
+		for name, x := range map[string]struct {
+			policy control.DeliveryPolicy
+			settle func(*client.Delivery) error
+		}{
+			"release":  {settle: func(d *client.Delivery) error { return d.Release(r.Ctx) }},
+			"delay":    {settle: func(d *client.Delivery) error { return d.ReleaseAfter(r.Ctx, 20*time.Millisecond) }},
+			"backoff":  {backoff, func(d *client.Delivery) error { return d.Release(r.Ctx) }},
+			"withdraw": {settle: func(d *client.Delivery) error { return d.Withdraw(r.Ctx) }},
+			"lost":     {settle: func(*client.Delivery) error { return nil }},
+		} {
+			r.MakeQueue(name, control.QueueSpec{Delivery: x.policy})
+			r.store(c, name, mixedMessages(nil)...)
+			if got := r.takeAll(c, name, 3, x.settle); !slices.Equal(got, byPriority[:3]) {
+				t.Fatalf("%s first delivered %v", name, got)
+			}
+			r.awaitReady(name, len(byPriority))
+			r.expectOrder(c, name, byPriority...)
 		}
-		r.awaitReady(name, len(byPriority))
-		r.expectOrder(c, name, byPriority...)
-	}
+	})
 }
 
 func TestPrioritiesOfDelayedMessagesAndLeases(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1)
-	r.awaitNewestVersion()
-	r.MakeQueue("q", control.QueueSpec{})
-	c, messages, later := r.Client(), mixedMessages(nil), withPriority("31", nil)
-	messages[1].Delay, messages[2].Delay, later.Delay = 30*time.Millisecond, time.Millisecond, time.Hour
-	r.store(c, "q", append(messages, later)...)
-	r.awaitReady("q", len(byPriority))
-	for _, timeout := range []time.Duration{time.Second, time.Hour} { // the first leases end by their deadline
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1)
+		r.awaitNewestVersion()
+		r.MakeQueue("q", control.QueueSpec{})
+		c, messages, later := r.Client(), mixedMessages(nil), withPriority("31", nil)
+		messages[1].Delay, messages[2].Delay, later.Delay = 30*time.Millisecond, time.Millisecond, time.Hour
+		r.store(c, "q", append(messages, later)...)
 		r.awaitReady("q", len(byPriority))
-		var got []uint64
-		for d := range r.Each(c.Receive(r.Ctx, "q", client.ReceiveOptions{Max: 10, AckTimeout: timeout})) {
-			got = append(got, d.Offset)
+		for _, timeout := range []time.Duration{time.Second, time.Hour} { // the first leases end by their deadline
+			r.awaitReady("q", len(byPriority))
+			var got []uint64
+			for d := range r.Each(c.Receive(r.Ctx, "q", client.ReceiveOptions{Max: 10, AckTimeout: timeout})) {
+				got = append(got, d.Offset)
+			}
+			if !slices.Equal(got, byPriority) {
+				t.Fatalf("a poll leased the offsets %v, want %v", got, byPriority)
+			}
 		}
-		if !slices.Equal(got, byPriority) {
-			t.Fatalf("a poll leased the offsets %v, want %v", got, byPriority)
-		}
-	}
+	})
 }
 
 // A consumer resumes under a new leader. It keeps its delivery, and gets what it had fetched ahead in the same order.
 func TestPrioritiesSurviveAResume(t *testing.T) {
 	t.Parallel()
-	m := newMaintained(t, 3)
-	c := m.Client()
-	m.store(c, "q", mixedMessages(nil)...)
-	_, next := m.take(c, client.ConsumerOptions{})
-	for i, want := range byPriority {
-		d := next()
-		if i == 1 {
-			m.transfer()
+	virtual.Test(t, func(t *testing.T) {
+		m := newMaintained(t, 3)
+		c := m.Client()
+		m.store(c, "q", mixedMessages(nil)...)
+		_, next := m.take(c, client.ConsumerOptions{})
+		for i, want := range byPriority {
+			d := next()
+			if i == 1 {
+				m.transfer()
+			}
+			if d.Offset != want {
+				t.Fatalf("delivery %d has the offset %d, want %d", i, d.Offset, want)
+			}
+			m.Check(d.Accept(m.Ctx))
 		}
-		if d.Offset != want {
-			t.Fatalf("delivery %d has the offset %d, want %d", i, d.Offset, want)
-		}
-		m.Check(d.Accept(m.Ctx))
-	}
-	m.awaitAccepted(len(byPriority))
+		m.awaitAccepted(len(byPriority))
+	})
 }
 
 // Compressed bodies of each size class keep their priority in a snapshot for new replicas, in a restart of all nodes,
 // and under the next leader. The accepted message leaves a gap between the bodies of that snapshot.
 func TestPrioritiesInACluster(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, broker.SmallSegments)
-	r.awaitNewestVersion()
-	r.MakeQueue("q", compressing("zstd", control.QueueSpec{}))
-	o := r.ClientOptions()
-	o.Addrs, o.Single = []string{r.nonLeader("q")}, true
-	forwarded := r.Dial(o)
-	r.store(forwarded, "q", mixedMessages(bodyForEachPath(t, wire.Zstd)...)...)
-	r.expectOrder(forwarded, "q", byPriority[:2]...)
-	forwarded.Close()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, broker.SmallSegments)
+		r.awaitNewestVersion()
+		r.MakeQueue("q", compressing("zstd", control.QueueSpec{}))
+		o := r.ClientOptions()
+		o.Addrs, o.Single = []string{r.nonLeader("q")}, true
+		forwarded := r.Dial(o)
+		r.store(forwarded, "q", mixedMessages(bodyForEachPath(t, wire.Zstd)...)...)
+		r.expectOrder(forwarded, "q", byPriority[:2]...)
+		forwarded.Close()
 
-	r.MakeQueue("q", control.QueueSpec{Replicas: 3})
-	r.awaitCodecs("q", slices.Repeat([]wire.Codec{wire.Zstd}, 4)...)
-	r.StopAll()
-	r.StartAll()
-	r.awaitCodecs("q", slices.Repeat([]wire.Codec{wire.Zstd}, 4)...)
-	r.Stop(r.leads("q"))
-	r.expectOrder(r.Client(), "q", byPriority[2:]...)
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		r.awaitCodecs("q", slices.Repeat([]wire.Codec{wire.Zstd}, 4)...)
+		r.StopAll()
+		r.StartAll()
+		r.awaitCodecs("q", slices.Repeat([]wire.Codec{wire.Zstd}, 4)...)
+		r.Stop(r.leads("q"))
+		r.expectOrder(r.Client(), "q", byPriority[2:]...)
+	})
 }
 
 // A move takes its messages by offset, so they have the same order of offsets in each queue.
 func TestPrioritiesSurviveDeadLettersAndRedrive(t *testing.T) {
 	t.Parallel()
-	r := newMoveRig(t, 1)
-	limited := control.QueueSpec{Limits: control.QueueLimits{Messages: 6}} // the redrive asks for the room that is left
-	r.MakeQueue("dead", control.QueueSpec{})
-	r.MakeQueue("q", dyingTo("dead", limited))
-	for i, m := range mixedMessages(nil) {
-		r.store(r.c, "q", m)
-		r.takeAll(r.c, "q", 1, func(d *client.Delivery) error { return d.Reject(r.Ctx) })
-		r.awaitMoved("q", i+1)
-	}
-	got := r.takeAll(r.c, "dead", len(byPriority), func(d *client.Delivery) error { return d.Release(r.Ctx) })
-	if !slices.Equal(got, byPriority) {
-		t.Fatalf("the dead-letter queue delivered %v, want %v", got, byPriority)
-	}
-	r.Until("the redrive is done", func() bool {
-		res, err := r.Admin(0).Redrive(r.Ctx, "dead", adminclient.RedriveOptions{})
-		r.Check(err)
-		return res.Done
+	virtual.Test(t, func(t *testing.T) {
+		r := newMoveRig(t, 1)
+		limited := control.QueueSpec{Limits: control.QueueLimits{Messages: 6}} // the redrive asks for the room that is left
+		r.MakeQueue("dead", control.QueueSpec{})
+		r.MakeQueue("q", dyingTo("dead", limited))
+		for i, m := range mixedMessages(nil) {
+			r.store(r.c, "q", m)
+			r.takeAll(r.c, "q", 1, func(d *client.Delivery) error { return d.Reject(r.Ctx) })
+			r.awaitMoved("q", i+1)
+		}
+		got := r.takeAll(r.c, "dead", len(byPriority), func(d *client.Delivery) error { return d.Release(r.Ctx) })
+		if !slices.Equal(got, byPriority) {
+			t.Fatalf("the dead-letter queue delivered %v, want %v", got, byPriority)
+		}
+		r.Until("the redrive is done", func() bool {
+			res, err := r.Admin(0).Redrive(r.Ctx, "dead", adminclient.RedriveOptions{})
+			r.Check(err)
+			return res.Done
+		})
+		r.expectOrder(r.c, "q", 8, 7, 10, 11, 6, 9)
 	})
-	r.expectOrder(r.c, "q", 8, 7, 10, 11, 6, 9)
 }
 
 // A purge of a queue with priorities frees its bodies, and spares the open delivery with its priority.
 func TestPurgeOfPriorities(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 1, inprocess.AdminRole)
-	r.awaitNewestVersion()
-	r.MakeQueue("q", control.QueueSpec{})
-	c := r.Client()
-	r.store(c, "q", mixedMessages(bytes.Repeat([]byte("x"), segment.MediumMax+1), nil, nil)...)
-	r.takeAll(c, "q", 1, func(d *client.Delivery) error {
-		purged, err := c.Purge(r.Ctx, "q")
-		r.Check(err)
-		if purged.Count != 5 {
-			t.Errorf("the purge: %+v", purged)
-		}
-		r.store(c, "q", withPriority("30", nil))
-		return d.Release(r.Ctx)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1, inprocess.AdminRole)
+		r.awaitNewestVersion()
+		r.MakeQueue("q", control.QueueSpec{})
+		c := r.Client()
+		r.store(c, "q", mixedMessages(bytes.Repeat([]byte("x"), segment.MediumMax+1), nil, nil)...)
+		r.takeAll(c, "q", 1, func(d *client.Delivery) error {
+			purged, err := c.Purge(r.Ctx, "q")
+			r.Check(err)
+			if purged.Count != 5 {
+				t.Errorf("the purge: %+v", purged)
+			}
+			r.store(c, "q", withPriority("30", nil))
+			return d.Release(r.Ctx)
+		})
+		r.Until("the files of the large bodies are gone", func() bool { return r.bodyFiles(0) == 0 })
+		r.expectOrder(c, "q", 2, 6)
 	})
-	r.Until("the files of the large bodies are gone", func() bool { return r.bodyFiles(0) == 0 })
-	r.expectOrder(c, "q", 2, 6)
 }
 
 // A program from before priorities may send a header of that name, with any value and at any cluster version.
 func TestPriorityHeaderThatIsOrdinary(t *testing.T) {
 	t.Parallel()
-	current, older := newCluster(t, 1), newCluster(t, 1, atVersion(control.MaintenanceVersion-1))
-	current.awaitNewestVersion()
-	for r, values := range map[*clusterRig][]string{
-		current: {"", "32", "-1", "high", "261", "1.5"},
-		older:   {"1", "31"},
-	} {
-		r.MakeQueue("q", on("n1"))
-		c := r.Client()
-		r.store(c, "q", client.Message{})
-		for _, value := range values {
-			r.store(c, "q", withPriority(value, nil))
-		}
-		want := append([]string{""}, values...)
-		offsets := r.takeAll(c, "q", len(want), func(d *client.Delivery) error {
-			if got := d.Headers.Get(wire.HeaderPriority); got != want[d.Offset] {
-				t.Errorf("offset %d has the header %q, want %q", d.Offset, got, want[d.Offset])
+	virtual.Test(t, func(t *testing.T) {
+		current, older := newCluster(t, 1), newCluster(t, 1, atVersion(control.MaintenanceVersion-1))
+		current.awaitNewestVersion()
+		for r, values := range map[*clusterRig][]string{
+			current: {"", "32", "-1", "high", "261", "1.5"},
+			older:   {"1", "31"},
+		} {
+			r.MakeQueue("q", on("n1"))
+			c := r.Client()
+			r.store(c, "q", client.Message{})
+			for _, value := range values {
+				r.store(c, "q", withPriority(value, nil))
 			}
-			return d.Accept(r.Ctx)
-		})
-		if !slices.IsSorted(offsets) {
-			t.Errorf("the values %q gave the order %v", values, offsets)
+			want := append([]string{""}, values...)
+			offsets := r.takeAll(c, "q", len(want), func(d *client.Delivery) error {
+				if got := d.Headers.Get(wire.HeaderPriority); got != want[d.Offset] {
+					t.Errorf("offset %d has the header %q, want %q", d.Offset, got, want[d.Offset])
+				}
+				return d.Accept(r.Ctx)
+			})
+			if !slices.IsSorted(offsets) {
+				t.Errorf("the values %q gave the order %v", values, offsets)
+			}
 		}
-	}
+	})
 }
 
 // A client that asks for a priority is told that a member is too old for it. Its other messages are stored.
 func TestPriorityNeedsEveryMember(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, only("n3", atVersion(control.MaintenanceVersion-1)))
-	r.MakeQueue("q", on("n1"))
-	c := r.Client()
-	_, err := c.PublishMessage(r.Ctx, "q", client.Message{Priority: 3})
-	if refused, ok := errors.AsType[*wire.Error](err); !ok || refused.Code != wire.NeedsUpgrade {
-		t.Errorf("a message with a priority: %v", err)
-	}
-	r.store(c, "q", client.Message{})
-	r.expectOrder(c, "q", 0)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, only("n3", atVersion(control.MaintenanceVersion-1)))
+		r.MakeQueue("q", on("n1"))
+		c := r.Client()
+		_, err := c.PublishMessage(r.Ctx, "q", client.Message{Priority: 3})
+		if refused, ok := errors.AsType[*wire.Error](err); !ok || refused.Code != wire.NeedsUpgrade {
+			t.Errorf("a message with a priority: %v", err)
+		}
+		r.store(c, "q", client.Message{})
+		r.expectOrder(c, "q", 0)
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testbed/virtual"
 )
 
 // written is the length of a file up to its last byte that is not zero.
@@ -96,89 +97,91 @@ func names(t *testing.T, dir string) (list []string) {
 // 7549, rabbitmq-server 4251, rabbitmq-server 10808).
 func TestDamagedReplicasAreRebuilt(t *testing.T) {
 	t.Parallel()
-	said := new(logCapture)
-	r := newCluster(t, 3, broker.ShortTimeouts, only("n2", said.attach))
-	const damaged, each = 1, 5
-	c := r.Client()
-	producers := make(map[string]*client.Producer)
-	sent := make(map[string]int)
-	publish := func(queue string, n int) {
-		t.Helper()
-		for range n {
-			m := client.Message{Bytes: fmt.Appendf(nil, "%s %d", queue, sent[queue])}
-			r.Publish(producers[queue], m)
-			sent[queue]++
-		}
-	}
-	for _, x := range corruptions {
-		lead := "n1"
-		if x.led {
-			lead = r.Configs[damaged].Name
-		}
-		r.MakeQueue(x.name, control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: lead}})
-		two := wire.Replicated(2, wire.Flushed)
-		p := r.Producer(c, x.name, client.ProducerOptions{ID: "p", Want: two})
-		producers[x.name] = p
-		publish(x.name, each)
-	}
-	was := make(map[string]control.Replica)
-	key := r.Configs[damaged].Identity.Fingerprint().String()
-	here := func(rows []control.Replica) *control.Replica {
-		i := slices.IndexFunc(rows, func(p control.Replica) bool { return p.Node == key && p.Lost == "" })
-		if i < 0 {
-			return nil
-		}
-		return &rows[i]
-	}
-	for _, x := range corruptions {
-		rows := r.placed(x.name, func(rows []control.Replica) bool { p := here(rows); return p != nil && p.Made })
-		was[x.name] = *here(rows)
-	}
-	r.Stop(damaged)
-	left := make(map[string][]string)
-	dirs := make(map[string]string)
-	for _, x := range corruptions {
-		dirs[x.name] = r.GroupDir(damaged, x.name)
-		r.Check(x.ruin(t, dirs[x.name]))
-		left[x.name] = names(t, dirs[x.name])
-		publish(x.name, 1)
-	}
-	r.Start(damaged)
-	began := time.Now()
-	for _, x := range corruptions {
-		publish(x.name, 1)
-	}
-	for _, x := range corruptions {
-		r.whole(x.name, was[x.name])
-	}
-	t.Log("whole again after", time.Since(began).Round(time.Millisecond))
-	for _, x := range corruptions {
-		publish(x.name, 1)
-		rows := r.placed(x.name, func(rows []control.Replica) bool { return here(rows) != nil })
-		if now := here(rows); now.Replica == was[x.name].Replica || now.Disk != was[x.name].Disk {
-			t.Errorf("%s: %+v took the place of %+v", x.name, now, was[x.name])
-		}
-		aside := fmt.Sprintf("%s.lost-%d", dirs[x.name], was[x.name].Replica)
-		if list := names(t, aside); !slices.Equal(list, left[x.name]) {
-			t.Errorf("%s: %v lies aside, %v was left", x.name, list, left[x.name])
-		}
-		if _, err := os.Stat(aside); err != nil {
-			t.Error(err)
-		}
-		if lines := said.damageOf(x.name); len(lines) != 1 {
-			t.Errorf("%s: told %d times: %q", x.name, len(lines), lines)
-		} else {
-			t.Log(lines[0])
-		}
-	}
-	for _, x := range corruptions {
-		r.ledBy(x.name, damaged)
-		for i, b := range r.consume(c, x.name, sent[x.name]) {
-			if want := fmt.Sprintf("%s %d", x.name, i); b != want {
-				t.Fatalf("message %d is %q", i, b)
+	virtual.Test(t, func(t *testing.T) {
+		said := new(logCapture)
+		r := newCluster(t, 3, broker.ShortTimeouts, only("n2", said.attach))
+		const damaged, each = 1, 5
+		c := r.Client()
+		producers := make(map[string]*client.Producer)
+		sent := make(map[string]int)
+		publish := func(queue string, n int) {
+			t.Helper()
+			for range n {
+				m := client.Message{Bytes: fmt.Appendf(nil, "%s %d", queue, sent[queue])}
+				r.Publish(producers[queue], m)
+				sent[queue]++
 			}
 		}
-	}
+		for _, x := range corruptions {
+			lead := "n1"
+			if x.led {
+				lead = r.Configs[damaged].Name
+			}
+			r.MakeQueue(x.name, control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: lead}})
+			two := wire.Replicated(2, wire.Flushed)
+			p := r.Producer(c, x.name, client.ProducerOptions{ID: "p", Want: two})
+			producers[x.name] = p
+			publish(x.name, each)
+		}
+		was := make(map[string]control.Replica)
+		key := r.Configs[damaged].Identity.Fingerprint().String()
+		here := func(rows []control.Replica) *control.Replica {
+			i := slices.IndexFunc(rows, func(p control.Replica) bool { return p.Node == key && p.Lost == "" })
+			if i < 0 {
+				return nil
+			}
+			return &rows[i]
+		}
+		for _, x := range corruptions {
+			rows := r.placed(x.name, func(rows []control.Replica) bool { p := here(rows); return p != nil && p.Made })
+			was[x.name] = *here(rows)
+		}
+		r.Stop(damaged)
+		left := make(map[string][]string)
+		dirs := make(map[string]string)
+		for _, x := range corruptions {
+			dirs[x.name] = r.GroupDir(damaged, x.name)
+			r.Check(x.ruin(t, dirs[x.name]))
+			left[x.name] = names(t, dirs[x.name])
+			publish(x.name, 1)
+		}
+		r.Start(damaged)
+		began := time.Now()
+		for _, x := range corruptions {
+			publish(x.name, 1)
+		}
+		for _, x := range corruptions {
+			r.whole(x.name, was[x.name])
+		}
+		t.Log("whole again after", time.Since(began).Round(time.Millisecond))
+		for _, x := range corruptions {
+			publish(x.name, 1)
+			rows := r.placed(x.name, func(rows []control.Replica) bool { return here(rows) != nil })
+			if now := here(rows); now.Replica == was[x.name].Replica || now.Disk != was[x.name].Disk {
+				t.Errorf("%s: %+v took the place of %+v", x.name, now, was[x.name])
+			}
+			aside := fmt.Sprintf("%s.lost-%d", dirs[x.name], was[x.name].Replica)
+			if list := names(t, aside); !slices.Equal(list, left[x.name]) {
+				t.Errorf("%s: %v lies aside, %v was left", x.name, list, left[x.name])
+			}
+			if _, err := os.Stat(aside); err != nil {
+				t.Error(err)
+			}
+			if lines := said.damageOf(x.name); len(lines) != 1 {
+				t.Errorf("%s: told %d times: %q", x.name, len(lines), lines)
+			} else {
+				t.Log(lines[0])
+			}
+		}
+		for _, x := range corruptions {
+			r.ledBy(x.name, damaged)
+			for i, b := range r.consume(c, x.name, sent[x.name]) {
+				if want := fmt.Sprintf("%s %d", x.name, i); b != want {
+					t.Fatalf("message %d is %q", i, b)
+				}
+			}
+		}
+	})
 }
 
 // whole waits until a queue has three replicas that hold all of it, without one that was given up, and is ready.
@@ -197,75 +200,79 @@ func (r *clusterRig) whole(queue string, but control.Replica) {
 // message is lost, and producers continue.
 func TestPoisonedReplicasAreRebuilt(t *testing.T) {
 	t.Parallel()
-	said := new(logCapture)
-	files := faultfs.New(fsync.OS())
-	const damaged = 1
-	r := newCluster(t, 3, broker.ShortTimeouts, only("n2", said.attach),
-		only("n2", func(c *broker.Config) { broker.OnFiles(c, files) }))
-	c := r.Client()
-	key := r.Configs[damaged].Identity.Fingerprint().String()
-	for _, queue := range []string{"leads", "follows"} {
-		lead := map[string]string{"leads": "n2", "follows": "n1"}[queue]
-		r.MakeQueue(queue, control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: lead}})
-		two := wire.Replicated(2, wire.Flushed)
-		p := r.Producer(c, queue, client.ProducerOptions{ID: "p", Want: two})
-		sent := 0
-		publish := func() {
-			res, err := p.Publish(r.Ctx, client.Message{Bytes: fmt.Append(nil, sent)})
-			if err != nil || res.Outcome != client.OK && res.Outcome != client.BelowRequest {
-				t.Fatalf("%s: %+v, %v", queue, res, err)
+	virtual.Test(t, func(t *testing.T) {
+		said := new(logCapture)
+		files := faultfs.New(fsync.OS())
+		const damaged = 1
+		r := newCluster(t, 3, broker.ShortTimeouts, only("n2", said.attach),
+			only("n2", func(c *broker.Config) { broker.OnFiles(c, files) }))
+		c := r.Client()
+		key := r.Configs[damaged].Identity.Fingerprint().String()
+		for _, queue := range []string{"leads", "follows"} {
+			lead := map[string]string{"leads": "n2", "follows": "n1"}[queue]
+			r.MakeQueue(queue, control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: lead}})
+			two := wire.Replicated(2, wire.Flushed)
+			p := r.Producer(c, queue, client.ProducerOptions{ID: "p", Want: two})
+			sent := 0
+			publish := func() {
+				res, err := p.Publish(r.Ctx, client.Message{Bytes: fmt.Append(nil, sent)})
+				if err != nil || res.Outcome != client.OK && res.Outcome != client.BelowRequest {
+					t.Fatalf("%s: %+v, %v", queue, res, err)
+				}
+				sent++
 			}
-			sent++
-		}
-		publish()
-		row := func(p control.Replica) bool { return p.Node == key && p.Made }
-		rows := r.placed(queue, func(rows []control.Replica) bool { return slices.ContainsFunc(rows, row) })
-		was := rows[slices.IndexFunc(rows, row)]
-		dir := r.GroupDir(damaged, queue)
-		files.Fail(faultfs.Match{Op: faultfs.OpSync, Path: filepath.Join(dir, "*.seg")}, 1, 1, syscall.EIO)
-		for len(said.damageOf(queue)) == 0 {
 			publish()
-		}
-		r.whole(queue, was)
-		publish()
-		if list := said.damageOf(queue); len(list) != 1 || !strings.Contains(list[0], "reason=Poisoned") {
-			t.Errorf("%s: %q", queue, list)
-		}
-		if list := names(t, fmt.Sprintf("%s.lost-%d", dir, was.Replica)); !slices.Contains(list, "00000001.seg") {
-			t.Errorf("%s: %v lies aside", queue, list)
-		}
-		r.ledBy(queue, damaged)
-		for i, b := range r.consume(c, queue, sent) {
-			if b != fmt.Sprint(i) {
-				t.Fatalf("%s: message %d is %q", queue, i, b)
+			row := func(p control.Replica) bool { return p.Node == key && p.Made }
+			rows := r.placed(queue, func(rows []control.Replica) bool { return slices.ContainsFunc(rows, row) })
+			was := rows[slices.IndexFunc(rows, row)]
+			dir := r.GroupDir(damaged, queue)
+			files.Fail(faultfs.Match{Op: faultfs.OpSync, Path: filepath.Join(dir, "*.seg")}, 1, 1, syscall.EIO)
+			for len(said.damageOf(queue)) == 0 {
+				publish()
+			}
+			r.whole(queue, was)
+			publish()
+			if list := said.damageOf(queue); len(list) != 1 || !strings.Contains(list[0], "reason=Poisoned") {
+				t.Errorf("%s: %q", queue, list)
+			}
+			if list := names(t, fmt.Sprintf("%s.lost-%d", dir, was.Replica)); !slices.Contains(list, "00000001.seg") {
+				t.Errorf("%s: %v lies aside", queue, list)
+			}
+			r.ledBy(queue, damaged)
+			for i, b := range r.consume(c, queue, sent) {
+				if b != fmt.Sprint(i) {
+					t.Fatalf("%s: message %d is %q", queue, i, b)
+				}
 			}
 		}
-	}
+	})
 }
 
 // The only replica of a queue is never given up. Its damage is logged, nothing is moved, and the queue can be deleted.
 func TestDamagedOwnerIsLeft(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.MakeQueue("one", on("n2"))
-	p := r.Producer(r.Client(), "one", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
-	for range 20 {
-		r.Publish(p, client.Message{Bytes: []byte("the only copy")})
-	}
-	dir := r.GroupDir(1, "one")
-	groups := filepath.Dir(dir)
-	r.Stop(1)
-	r.Check(flipLog(t, dir))
-	left, inside := names(t, groups), names(t, dir)
-	r.Start(1)
-	r.Until("the damage is reported", func() bool {
-		st := r.Queue("one").Status
-		return st.Phase == control.Degraded && len(st.Conditions) > 0 && st.Conditions[0].Reason == "Corrupt" &&
-			strings.Contains(st.Conditions[0].Message, "nothing was moved or changed") && st.Placement[0].Lost == ""
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.MakeQueue("one", on("n2"))
+		p := r.Producer(r.Client(), "one", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		for range 20 {
+			r.Publish(p, client.Message{Bytes: []byte("the only copy")})
+		}
+		dir := r.GroupDir(1, "one")
+		groups := filepath.Dir(dir)
+		r.Stop(1)
+		r.Check(flipLog(t, dir))
+		left, inside := names(t, groups), names(t, dir)
+		r.Start(1)
+		r.Until("the damage is reported", func() bool {
+			st := r.Queue("one").Status
+			return st.Phase == control.Degraded && len(st.Conditions) > 0 && st.Conditions[0].Reason == "Corrupt" &&
+				strings.Contains(st.Conditions[0].Message, "nothing was moved or changed") && st.Placement[0].Lost == ""
+		})
+		if now := names(t, groups); !slices.Equal(now, left) || !slices.Equal(names(t, dir), inside) {
+			t.Errorf("%v became %v, and %v %v", left, now, inside, names(t, dir))
+		}
+		r.Change(remove("one", 0))
+		r.AwaitGone("one")
 	})
-	if now := names(t, groups); !slices.Equal(now, left) || !slices.Equal(names(t, dir), inside) {
-		t.Errorf("%v became %v, and %v %v", left, now, inside, names(t, dir))
-	}
-	r.Change(remove("one", 0))
-	r.AwaitGone("one")
 }

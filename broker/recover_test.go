@@ -21,6 +21,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // recoverAlone recovers a cluster from the directory of one node.
@@ -71,93 +72,99 @@ func (releasingFS) Lock(name string) (io.Closer, error) { return fsync.OS().Lock
 // A recovery that dies at any change of the disk is completed by the same command, or by a start once it has begun.
 func TestRecoveryInterrupted(t *testing.T) {
 	t.Parallel()
-	r := survivorOf(t)
-	original, plans, step := r.Configs[0].Dir, make(map[string]bool), 11
-	if os.Getenv("WEIDA_RECOVERY") != "" {
-		step = 1
-	}
-	for n, died := 1, true; died; n += step {
-		r.Configs[0].Dir = filepath.Join(t.TempDir(), "data")
-		copyDir(t, original, r.Configs[0].Dir)
-		c, files := r.Configs[0], faultfs.New(fsync.OS())
-		files.Count(faultfs.Changes...)
-		files.DieBefore(n)
-		broker.OnFiles(&c, releasingFS{files})
-		_, err := recoverAlone(c)
-		if died = err != nil; died && !errors.Is(err, faultfs.ErrDied) {
-			t.Fatalf("call %d: %v", n, err)
+	virtual.Test(t, func(t *testing.T) {
+		r := survivorOf(t)
+		original, plans, step := r.Configs[0].Dir, make(map[string]bool), 11
+		if os.Getenv("WEIDA_RECOVERY") != "" {
+			step = 1
 		}
-		if _, err := os.Stat(filepath.Join(c.Dir, "recovered")); err != nil || n%2 == 0 {
-			plan, err := recoverAlone(r.Configs[0])
-			if err != nil {
-				t.Fatalf("after dying at call %d: %v", n, err)
+		for n, died := 1, true; died; n += step {
+			r.Configs[0].Dir = filepath.Join(t.TempDir(), "data")
+			copyDir(t, original, r.Configs[0].Dir)
+			c, files := r.Configs[0], faultfs.New(fsync.OS())
+			files.Count(faultfs.Changes...)
+			files.DieBefore(n)
+			broker.OnFiles(&c, releasingFS{files})
+			_, err := recoverAlone(c)
+			if died = err != nil; died && !errors.Is(err, faultfs.ErrDied) {
+				t.Fatalf("call %d: %v", n, err)
 			}
-			plans[plan.ID] = true
+			if _, err := os.Stat(filepath.Join(c.Dir, "recovered")); err != nil || n%2 == 0 {
+				plan, err := recoverAlone(r.Configs[0])
+				if err != nil {
+					t.Fatalf("after dying at call %d: %v", n, err)
+				}
+				plans[plan.ID] = true
+			}
+			r.serves(0, 1, 2, 3, 4)
 		}
-		r.serves(0, 1, 2, 3, 4)
-	}
-	if len(plans) != 1 {
-		t.Errorf("the runs had the plans %v", plans)
-	}
+		if len(plans) != 1 {
+			t.Errorf("the runs had the plans %v", plans)
+		}
+	})
 }
 
 // A message whose body the survivor lacks is reported and left out.
 func TestRecoveryWithoutABody(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	c := r.Client()
-	p := r.filled(c, "q", 2)
-	body := bytes.Repeat([]byte("a large body"), 100_000)
-	large := client.Message{
-		Body: bytes.NewReader(body), Length: int64(len(body)), Want: wire.Replicated(3, wire.Flushed), Within: time.Minute,
-	}
-	r.Publish(p, large)
-	r.publish(p, 3, 1)
-	r.confirmsThree(c, "q")
-	c.Close()
-	r.StopAll()
-	r.flip(0, "a large bodya large body")
-	plan, err := recoverAlone(r.Configs[0])
-	r.Check(err)
-	if q := plan.Queues[0]; q.Copies[0].Discarded != 1 || !strings.Contains(q.Loss, "1 earlier messages") {
-		t.Errorf("the plan is %+v", q)
-	}
-	r.serves(0, 1, 3)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		c := r.Client()
+		p := r.filled(c, "q", 2)
+		body := bytes.Repeat([]byte("a large body"), 100_000)
+		large := client.Message{
+			Body: bytes.NewReader(body), Length: int64(len(body)), Want: wire.Replicated(3, wire.Flushed), Within: time.Minute,
+		}
+		r.Publish(p, large)
+		r.publish(p, 3, 1)
+		r.confirmsThree(c, "q")
+		c.Close()
+		r.StopAll()
+		r.flip(0, "a large bodya large body")
+		plan, err := recoverAlone(r.Configs[0])
+		r.Check(err)
+		if q := plan.Queues[0]; q.Copies[0].Discarded != 1 || !strings.Contains(q.Loss, "1 earlier messages") {
+			t.Errorf("the plan is %+v", q)
+		}
+		r.serves(0, 1, 3)
+	})
 }
 
 // Surveys that are damaged, out of date or of another cluster are refused.
 func TestRecoveryRefusesSurveys(t *testing.T) {
 	t.Parallel()
-	survey := func(c broker.Config) []byte {
-		var r broker.Recovery
-		must(t, r.AddDirectory(c))
-		b, err := r.Survey(0)
-		err = errors.Join(err, r.Close())
-		must(t, err)
-		return b
-	}
-	r, other := survivorOf(t), survivorOf(t)
-	old := survey(r.Configs[0])
-	r.StartAll()
-	r.MakeQueue("later", control.QueueSpec{Replicas: 3})
-	r.StopAll()
-	for want, b := range map[string][]byte{
-		"cut short":          old[:len(old)/2],
-		"was edited":         bytes.Replace(old, []byte(`"term": `), []byte(`"term": 1`), 1),
-		"damaged or was":     bytes.Replace(old, []byte(`"fenced": {`), []byte(`"fenced": {"keys": ["x"]`), 1),
-		"of format 2":        bytes.Replace(old, []byte(`"format": 1`), []byte(`"format": 2`), 1),
-		"has changed since":  old,
-		"different clusters": survey(other.Configs[1]),
-	} {
-		var x broker.Recovery
-		err := errors.Join(x.AddDirectory(r.Configs[0]), x.AddSurvey(b))
-		if err == nil {
-			_, _, err = x.Plan()
+	virtual.Test(t, func(t *testing.T) {
+		survey := func(c broker.Config) []byte {
+			var r broker.Recovery
+			must(t, r.AddDirectory(c))
+			b, err := r.Survey(0)
+			err = errors.Join(err, r.Close())
+			must(t, err)
+			return b
 		}
-		if err = errors.Join(err, x.Close()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("want %q: %v", want, err)
+		r, other := survivorOf(t), survivorOf(t)
+		old := survey(r.Configs[0])
+		r.StartAll()
+		r.MakeQueue("later", control.QueueSpec{Replicas: 3})
+		r.StopAll()
+		for want, b := range map[string][]byte{
+			"cut short":          old[:len(old)/2],
+			"was edited":         bytes.Replace(old, []byte(`"term": `), []byte(`"term": 1`), 1),
+			"damaged or was":     bytes.Replace(old, []byte(`"fenced": {`), []byte(`"fenced": {"keys": ["x"]`), 1),
+			"of format 2":        bytes.Replace(old, []byte(`"format": 1`), []byte(`"format": 2`), 1),
+			"has changed since":  old,
+			"different clusters": survey(other.Configs[1]),
+		} {
+			var x broker.Recovery
+			err := errors.Join(x.AddDirectory(r.Configs[0]), x.AddSurvey(b))
+			if err == nil {
+				_, _, err = x.Plan()
+			}
+			if err = errors.Join(err, x.Close()); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("want %q: %v", want, err)
+			}
 		}
-	}
+	})
 }
 
 // planOf plans the recovery from the directories of some nodes.
@@ -177,39 +184,40 @@ func planOf(t *testing.T, configs ...broker.Config) *broker.RecoveryPlan {
 // Directories that lack files are surveyed as they are, and count only for what they hold.
 func TestRecoveryOfIncompleteDirectories(t *testing.T) {
 	t.Parallel()
-	r := survivorOf(t)
-	if plan := planOf(t, r.Configs[:2]...); !plan.Majority {
-		t.Errorf("two whole directories are no majority: %+v", plan)
-	}
-	lost, err := filepath.Glob(filepath.Join(r.Configs[1].Dir, "groups", "*", "*.seg"))
-	r.Check(err)
-	lock := filepath.Join(r.Configs[0].Dir, "LOCK")
-	for _, path := range append(lost, lock) {
-		r.Check(os.Remove(path))
-	}
-	plan := planOf(t, r.Configs[:2]...)
-	if q := plan.Queues[0]; plan.Majority || q.Keep != q.Copies[0].Node || q.Copies[1].Damage == "" {
-		t.Errorf("the second directory counts without its logs: %+v", plan)
-	}
-	if _, err := os.Stat(lock); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("planning has created the lock file: %v", err)
-	}
-	if _, err := recoverAlone(r.Configs[0]); err != nil {
-		t.Fatal(err)
-	}
-	r.serves(0, 1, 2, 3, 4)
+	virtual.Test(t, func(t *testing.T) {
+		r := survivorOf(t)
+		if plan := planOf(t, r.Configs[:2]...); !plan.Majority {
+			t.Errorf("two whole directories are no majority: %+v", plan)
+		}
+		lost, err := filepath.Glob(filepath.Join(r.Configs[1].Dir, "groups", "*", "*.seg"))
+		r.Check(err)
+		lock := filepath.Join(r.Configs[0].Dir, "LOCK")
+		for _, path := range append(lost, lock) {
+			r.Check(os.Remove(path))
+		}
+		plan := planOf(t, r.Configs[:2]...)
+		if q := plan.Queues[0]; plan.Majority || q.Keep != q.Copies[0].Node || q.Copies[1].Damage == "" {
+			t.Errorf("the second directory counts without its logs: %+v", plan)
+		}
+		if _, err := os.Stat(lock); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("planning has created the lock file: %v", err)
+		}
+		if _, err := recoverAlone(r.Configs[0]); err != nil {
+			t.Fatal(err)
+		}
+		r.serves(0, 1, 2, 3, 4)
+	})
 }
 
 // A queue is recovered in a running cluster, and its node then starts with a registry from before the recovery. The
 // queue serves again once the registry has caught up, whether its log was an owner's by then or a new replica's.
 func TestRecoveryWithStaleRegistry(t *testing.T) {
 	t.Parallel()
-	t.Run("owner", func(t *testing.T) { testStaleRegistry(t, false) })
-	t.Run("growing", func(t *testing.T) { testStaleRegistry(t, true) })
+	virtual.Run(t, "owner", func(t *testing.T) { testStaleRegistry(t, false) })
+	virtual.Run(t, "growing", func(t *testing.T) { testStaleRegistry(t, true) })
 }
 
 func testStaleRegistry(t *testing.T, grows bool) {
-	t.Parallel()
 	r := newCluster(t, 5, inprocess.AdminPort)
 	r.awaitNewestVersion()
 	r.MakeQueue("q", on("n1", "n4", "n5"))

@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // A node whose control log or control snapshot is damaged, truncated or gone copies it again under a new replica id,
@@ -23,89 +24,91 @@ import (
 // messages.
 func TestDamagedControlLogIsReplaced(t *testing.T) {
 	t.Parallel()
-	said := new(logCapture)
-	reports := func() []string { return said.with(`msg="control log damaged"`) }
-	const damaged = 1
-	r := newCluster(t, 3, only("n2", said.attach))
-	c := r.Client()
-	r.MakeQueue("three", control.QueueSpec{Replicas: 3})
-	r.MakeQueue("one", on("n2"))
-	sent := 0
-	publish := func() {
-		t.Helper()
-		for _, queue := range []string{"three", "one"} {
-			p := r.Producer(c, queue, client.ProducerOptions{ID: fmt.Sprint("p", sent), Want: wire.Stored(wire.Flushed)})
-			r.Publish(p, client.Message{Bytes: fmt.Append(nil, sent)})
-		}
-		sent++
-	}
-	publish()
-	control := filepath.Join(r.Configs[damaged].Dir, "groups", "1")
-	for i, ruin := range []func() error{
-		func() error { return flipLog(t, control) },
-		func() error { return os.RemoveAll(control) },
-		func() error {
-			list, err := filepath.Glob(filepath.Join(control, "*.snap"))
-			if err == nil && len(list) == 0 {
-				err = fmt.Errorf("no snapshot")
+	virtual.Test(t, func(t *testing.T) {
+		said := new(logCapture)
+		reports := func() []string { return said.with(`msg="control log damaged"`) }
+		const damaged = 1
+		r := newCluster(t, 3, only("n2", said.attach))
+		c := r.Client()
+		r.MakeQueue("three", control.QueueSpec{Replicas: 3})
+		r.MakeQueue("one", on("n2"))
+		sent := 0
+		publish := func() {
+			t.Helper()
+			for _, queue := range []string{"three", "one"} {
+				p := r.Producer(c, queue, client.ProducerOptions{ID: fmt.Sprint("p", sent), Want: wire.Stored(wire.Flushed)})
+				r.Publish(p, client.Message{Bytes: fmt.Append(nil, sent)})
 			}
-			for _, path := range list {
-				err = os.Truncate(path, 10)
-			}
-			return err
-		},
-	} {
-		r.member(damaged)
-		r.Stop(damaged)
-		r.Check(ruin())
-		left := names(t, control)
-		r.Start(damaged)
-		id := r.member(damaged)
-		var asides []string
-		for _, name := range names(t, filepath.Dir(control)) {
-			if strings.HasPrefix(name, "1.lost-") {
-				asides = append(asides, name)
-			}
-		}
-		if len(asides) != i+1 || len(reports()) != i+1 || slices.Contains(asides, fmt.Sprintf("1.lost-%d", id)) {
-			t.Fatalf("after damage %d %d is a member, %v lie aside, and was said: %q", i, id, asides, reports())
-		}
-		same := func(name string) bool {
-			return slices.Equal(names(t, filepath.Join(filepath.Dir(control), name)), left)
-		}
-		if !slices.ContainsFunc(asides, same) {
-			t.Errorf("%v was left, and does not lie aside", left)
+			sent++
 		}
 		publish()
-	}
-	r.Stop(damaged) // it starts by itself from what it learned
-	r.Start(damaged)
-	id := r.member(damaged)
-	r.Stop(damaged) // which replica it has now, the others know as well
-	joined := filepath.Join(r.Configs[damaged].Dir, "joined")
-	whole, err := os.ReadFile(joined)
-	r.Check(err)
-	r.Check(os.Truncate(joined, 3))
-	r.Start(damaged)
-	if again := r.member(damaged); again != id {
-		t.Errorf("with a damaged file it is replica %d, and was %d", again, id)
-	}
-	if b, err := os.ReadFile(joined); !bytes.Equal(b, whole) {
-		t.Errorf("the file is not whole again: %x, %v", b, err)
-	}
-	if s, err := os.Stat(joined + ".damaged"); err != nil || s.Size() != 3 {
-		t.Errorf("what was left of it: %v, %v", s, err)
-	}
-	if n := len(reports()); n != 3 {
-		t.Errorf("told %d times: %q", n, reports())
-	}
-	for _, queue := range []string{"three", "one"} {
-		for i, b := range r.consume(c, queue, sent) {
-			if b != fmt.Sprint(i) {
-				t.Fatalf("%s: message %d is %q", queue, i, b)
+		control := filepath.Join(r.Configs[damaged].Dir, "groups", "1")
+		for i, ruin := range []func() error{
+			func() error { return flipLog(t, control) },
+			func() error { return os.RemoveAll(control) },
+			func() error {
+				list, err := filepath.Glob(filepath.Join(control, "*.snap"))
+				if err == nil && len(list) == 0 {
+					err = fmt.Errorf("no snapshot")
+				}
+				for _, path := range list {
+					err = os.Truncate(path, 10)
+				}
+				return err
+			},
+		} {
+			r.member(damaged)
+			r.Stop(damaged)
+			r.Check(ruin())
+			left := names(t, control)
+			r.Start(damaged)
+			id := r.member(damaged)
+			var asides []string
+			for _, name := range names(t, filepath.Dir(control)) {
+				if strings.HasPrefix(name, "1.lost-") {
+					asides = append(asides, name)
+				}
+			}
+			if len(asides) != i+1 || len(reports()) != i+1 || slices.Contains(asides, fmt.Sprintf("1.lost-%d", id)) {
+				t.Fatalf("after damage %d %d is a member, %v lie aside, and was said: %q", i, id, asides, reports())
+			}
+			same := func(name string) bool {
+				return slices.Equal(names(t, filepath.Join(filepath.Dir(control), name)), left)
+			}
+			if !slices.ContainsFunc(asides, same) {
+				t.Errorf("%v was left, and does not lie aside", left)
+			}
+			publish()
+		}
+		r.Stop(damaged) // it starts by itself from what it learned
+		r.Start(damaged)
+		id := r.member(damaged)
+		r.Stop(damaged) // which replica it has now, the others know as well
+		joined := filepath.Join(r.Configs[damaged].Dir, "joined")
+		whole, err := os.ReadFile(joined)
+		r.Check(err)
+		r.Check(os.Truncate(joined, 3))
+		r.Start(damaged)
+		if again := r.member(damaged); again != id {
+			t.Errorf("with a damaged file it is replica %d, and was %d", again, id)
+		}
+		if b, err := os.ReadFile(joined); !bytes.Equal(b, whole) {
+			t.Errorf("the file is not whole again: %x, %v", b, err)
+		}
+		if s, err := os.Stat(joined + ".damaged"); err != nil || s.Size() != 3 {
+			t.Errorf("what was left of it: %v, %v", s, err)
+		}
+		if n := len(reports()); n != 3 {
+			t.Errorf("told %d times: %q", n, reports())
+		}
+		for _, queue := range []string{"three", "one"} {
+			for i, b := range r.consume(c, queue, sent) {
+				if b != fmt.Sprint(i) {
+					t.Fatalf("%s: message %d is %q", queue, i, b)
+				}
 			}
 		}
-	}
+	})
 }
 
 // member waits until the control group has three voters, none of them lost, and a node knows both queues; it returns
@@ -135,32 +138,34 @@ func (r *clusterRig) member(i int) (id uint64) {
 // A damaged control log is not given up while the others are no majority: the node says so and moves nothing.
 func TestDamagedControlLogAlone(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.registered(0)
-	r.StopAll()
-	dir := filepath.Join(r.Configs[0].Dir, "groups", "1")
-	r.Check(flipLog(t, dir))
-	left := names(t, filepath.Dir(dir))
-	ctx, cancel := context.WithTimeout(r.Ctx, 2*time.Second)
-	defer cancel()
-	c := r.Configs[0]
-	c.Wait = ctx
-	n, err := broker.Open(c)
-	if err == nil {
-		t.Fatal("it was opened", n.Close())
-	}
-	for _, text := range []string{"is corrupt at byte", "have not given it up", "nothing was moved or changed"} {
-		if !strings.Contains(err.Error(), text) {
-			t.Errorf("%q is not in %v", text, err)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.registered(0)
+		r.StopAll()
+		dir := filepath.Join(r.Configs[0].Dir, "groups", "1")
+		r.Check(flipLog(t, dir))
+		left := names(t, filepath.Dir(dir))
+		ctx, cancel := context.WithTimeout(r.Ctx, 2*time.Second)
+		defer cancel()
+		c := r.Configs[0]
+		c.Wait = ctx
+		n, err := broker.Open(c)
+		if err == nil {
+			t.Fatal("it was opened", n.Close())
 		}
-	}
-	if now := names(t, filepath.Dir(dir)); !slices.Equal(now, left) {
-		t.Errorf("%v became %v", left, now)
-	}
-	r.Start(1, 2)
-	r.Configs[0].Wait = r.Ctx
-	r.Start(0) // the two others are a majority, and agree
-	if now := names(t, filepath.Dir(dir)); len(now) != len(left)+1 {
-		t.Errorf("%v became %v", left, now)
-	}
+		for _, text := range []string{"is corrupt at byte", "have not given it up", "nothing was moved or changed"} {
+			if !strings.Contains(err.Error(), text) {
+				t.Errorf("%q is not in %v", text, err)
+			}
+		}
+		if now := names(t, filepath.Dir(dir)); !slices.Equal(now, left) {
+			t.Errorf("%v became %v", left, now)
+		}
+		r.Start(1, 2)
+		r.Configs[0].Wait = r.Ctx
+		r.Start(0) // the two others are a majority, and agree
+		if now := names(t, filepath.Dir(dir)); len(now) != len(left)+1 {
+			t.Errorf("%v became %v", left, now)
+		}
+	})
 }

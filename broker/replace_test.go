@@ -13,6 +13,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/peer"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
@@ -74,58 +75,62 @@ func TestEverySeedIsReplaced(t *testing.T) {
 		t.Skip("three replacements take 15 s; set WEIDA_CLUSTER=1")
 	}
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.MakeQueue("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{Nodes: []string{"n1", "n2", "n3"}}})
-	r.awaitNewestVersion()
-	made := func(rows []control.Replica) bool {
-		return len(rows) == 3 && !slices.ContainsFunc(rows, func(p control.Replica) bool { return !p.Made || p.Learner })
-	}
-	first := r.placed("q", made)
-	for i := range 3 {
-		via, next := (i+1)%3, (i+2)%3
-		r.Stop(i)
-		r.leadControl(via)
-		r.enrol(via, i, control.NodeReplace, r.Configs[i].Listen)
-		second := r.Nodes[via].Try(control.Mutation{
-			Verb: control.NodeReplace, Kind: control.KindNode, Name: r.Configs[next].Name,
-			Node: &control.NodeSpec{Fingerprint: r.Key.Fingerprint().String()},
-		})
-		if second.Err == nil || second.Err.Reason != control.Unsafe {
-			t.Fatalf("two of three nodes may be replaced at once: %v", second.Err)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{Nodes: []string{"n1", "n2", "n3"}}})
+		r.awaitNewestVersion()
+		made := func(rows []control.Replica) bool {
+			return len(rows) == 3 && !slices.ContainsFunc(rows, func(p control.Replica) bool { return !p.Made || p.Learner })
 		}
-		r.Start(i)
-		key := r.Configs[i].Identity.Fingerprint().String()
-		r.placed("q", func(rows []control.Replica) bool {
-			return made(rows) && slices.ContainsFunc(rows, func(p control.Replica) bool { return p.Node == key })
-		})
-		r.Until("it is a member", func() bool { return r.record(via, i).Status.State == control.NodeMember })
-	}
-	for _, p := range r.placed("q", made) {
-		if slices.ContainsFunc(first, func(old control.Replica) bool { return old.Replica == p.Replica }) {
-			t.Errorf("replica %d was inherited", p.Replica)
+		first := r.placed("q", made)
+		for i := range 3 {
+			via, next := (i+1)%3, (i+2)%3
+			r.Stop(i)
+			r.leadControl(via)
+			r.enrol(via, i, control.NodeReplace, r.Configs[i].Listen)
+			second := r.Nodes[via].Try(control.Mutation{
+				Verb: control.NodeReplace, Kind: control.KindNode, Name: r.Configs[next].Name,
+				Node: &control.NodeSpec{Fingerprint: r.Key.Fingerprint().String()},
+			})
+			if second.Err == nil || second.Err.Reason != control.Unsafe {
+				t.Fatalf("two of three nodes may be replaced at once: %v", second.Err)
+			}
+			r.Start(i)
+			key := r.Configs[i].Identity.Fingerprint().String()
+			r.placed("q", func(rows []control.Replica) bool {
+				return made(rows) && slices.ContainsFunc(rows, func(p control.Replica) bool { return p.Node == key })
+			})
+			r.Until("it is a member", func() bool { return r.record(via, i).Status.State == control.NodeMember })
 		}
-	}
-	r.Stop(0)
-	r.Start(0) // its file names two nodes that are gone
-	r.awaitStatus(0, "the restart", func(s admin.ClusterStatus) bool { return s.Healthy })
+		for _, p := range r.placed("q", made) {
+			if slices.ContainsFunc(first, func(old control.Replica) bool { return old.Replica == p.Replica }) {
+				t.Errorf("replica %d was inherited", p.Replica)
+			}
+		}
+		r.Stop(0)
+		r.Start(0) // its file names two nodes that are gone
+		r.awaitStatus(0, "the restart", func(s admin.ClusterStatus) bool { return s.Healthy })
+	})
 }
 
 // A node that was down while the control leader was added learns of it from another member.
 func TestStaleNodeLearnsTheLeader(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.awaitNewestVersion()
-	r.registered(1)
-	r.Stop(0)
-	r.leadControl(1)
-	r.enrol(1, 3, control.NodeAdd, r.FreeAddr())
-	r.Start(3)
-	r.Until("n4 is a member", func() bool { return r.record(1, 3).Status.State == control.NodeMember })
-	r.Change(control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: "n1"})
-	r.Until("n4 votes", func() bool { return r.record(1, 3).Status.Voter })
-	r.leadControl(3)
-	r.Start(0)
-	r.Until("n1 has the log", func() bool { return r.record(0, 3).Status.Voter })
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.awaitNewestVersion()
+		r.registered(1)
+		r.Stop(0)
+		r.leadControl(1)
+		r.enrol(1, 3, control.NodeAdd, r.FreeAddr())
+		r.Start(3)
+		r.Until("n4 is a member", func() bool { return r.record(1, 3).Status.State == control.NodeMember })
+		r.Change(control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: "n1"})
+		r.Until("n4 votes", func() bool { return r.record(1, 3).Status.Voter })
+		r.leadControl(3)
+		r.Start(0)
+		r.Until("n1 has the log", func() bool { return r.record(0, 3).Status.Voter })
+	})
 }
 
 // The registry gets only addresses that can be dialled: at the bootstrap, a join, a restart and a move.
@@ -180,20 +185,22 @@ func TestRegisteredAddresses(t *testing.T) {
 // A key outside the data directory survives the disk. Two such nodes must not found the cluster again.
 func TestEmptiedNodesLeave(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.registered(0)
-	for _, i := range []int{1, 2} {
-		r.Stop(i)
-		r.Check(os.RemoveAll(r.Configs[i].Dir))
-	}
-	r.Start(1, 2)
-	for _, n := range r.Nodes[1:] {
-		r.Until("the node has left", func() bool { return n.DisplacedBy() != nil })
-		if e, ok := errors.AsType[*peer.DisplacedError](n.DisplacedBy()); !ok || !e.OtherDisk {
-			t.Errorf("it says %v", n.DisplacedBy())
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.registered(0)
+		for _, i := range []int{1, 2} {
+			r.Stop(i)
+			r.Check(os.RemoveAll(r.Configs[i].Dir))
 		}
-	}
-	if err := r.Nodes[0].DisplacedBy(); err != nil {
-		t.Error(err)
-	}
+		r.Start(1, 2)
+		for _, n := range r.Nodes[1:] {
+			r.Until("the node has left", func() bool { return n.DisplacedBy() != nil })
+			if e, ok := errors.AsType[*peer.DisplacedError](n.DisplacedBy()); !ok || !e.OtherDisk {
+				t.Errorf("it says %v", n.DisplacedBy())
+			}
+		}
+		if err := r.Nodes[0].DisplacedBy(); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
@@ -18,45 +19,47 @@ import (
 // request with two, and is refused in bounded time with one.
 func TestReplicatedQueue(t *testing.T) {
 	t.Parallel()
-	tr := newTrio(t)
-	lead := tr.leader()
-	for i := range tr.members { // whichever is asked
-		p := tr.Producer(tr.client(i), "far", client.ProducerOptions{
-			Want: replicated(3), ID: fmt.Sprint("n", i), // a machine that is busy may have another election
-		})
-		if p.Offer() != replicated(3) {
-			t.Errorf("the offer is %v", p.Offer())
+	virtual.Test(t, func(t *testing.T) {
+		tr := newTrio(t)
+		lead := tr.leader()
+		for i := range tr.members { // whichever is asked
+			p := tr.Producer(tr.client(i), "far", client.ProducerOptions{
+				Want: replicated(3), ID: fmt.Sprint("n", i), // a machine that is busy may have another election
+			})
+			if p.Offer() != replicated(3) {
+				t.Errorf("the offer is %v", p.Offer())
+			}
+			r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("small")})
+			if err != nil || r.Outcome != client.OK || r.Evidence != replicated(3) {
+				t.Fatalf("by node %d: %+v, %v", i, r, err)
+			}
+			if err := p.Close(tr.Ctx); err != nil {
+				t.Error(err)
+			}
 		}
-		r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("small")})
-		if err != nil || r.Outcome != client.OK || r.Evidence != replicated(3) {
-			t.Fatalf("by node %d: %+v, %v", i, r, err)
+		tr.large(lead)
+		tr.lose((lead + 1) % 3)
+		p := tr.Producer(tr.client(lead), "far", client.ProducerOptions{Want: replicated(2), ID: "two"})
+		if r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("x")}); err != nil || r.Evidence != replicated(2) {
+			t.Errorf("%+v, %v", r, err)
 		}
-		if err := p.Close(tr.Ctx); err != nil {
-			t.Error(err)
+		r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("x"), Want: replicated(3), Within: 200 * time.Millisecond})
+		if err != nil || r.Outcome != client.BelowRequest || r.Evidence != replicated(2) || r.Err.Code != wire.NotReached {
+			t.Errorf("%+v, %v", r, err)
 		}
-	}
-	tr.large(lead)
-	tr.lose((lead + 1) % 3)
-	p := tr.Producer(tr.client(lead), "far", client.ProducerOptions{Want: replicated(2), ID: "two"})
-	if r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("x")}); err != nil || r.Evidence != replicated(2) {
-		t.Errorf("%+v, %v", r, err)
-	}
-	r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("x"), Want: replicated(3), Within: 200 * time.Millisecond})
-	if err != nil || r.Outcome != client.BelowRequest || r.Evidence != replicated(2) || r.Err.Code != wire.NotReached {
-		t.Errorf("%+v, %v", r, err)
-	}
-	once := tr.Producer(tr.client(lead), "far", client.ProducerOptions{Want: flushed})
-	tr.lose((lead + 2) % 3)
-	// Until the leader notices that it is alone, a message may be on its way for good.
-	r, err = once.Publish(tr.Ctx, client.Message{Bytes: []byte("x")})
-	if err == nil && r.Outcome != client.Indeterminate && r.Outcome != client.Refused {
-		t.Errorf("%+v, %v", r, err)
-	}
-	_, err = tr.client(lead).Producer(tr.Ctx, "far", client.ProducerOptions{Want: flushed})
-	var refused *wire.Error
-	if !errors.As(err, &refused) || refused.Code != wire.NoQuorum {
-		t.Errorf("%v", err)
-	}
+		once := tr.Producer(tr.client(lead), "far", client.ProducerOptions{Want: flushed})
+		tr.lose((lead + 2) % 3)
+		// Until the leader notices that it is alone, a message may be on its way for good.
+		r, err = once.Publish(tr.Ctx, client.Message{Bytes: []byte("x")})
+		if err == nil && r.Outcome != client.Indeterminate && r.Outcome != client.Refused {
+			t.Errorf("%+v, %v", r, err)
+		}
+		_, err = tr.client(lead).Producer(tr.Ctx, "far", client.ProducerOptions{Want: flushed})
+		var refused *wire.Error
+		if !errors.As(err, &refused) || refused.Code != wire.NoQuorum {
+			t.Errorf("%v", err)
+		}
+	})
 }
 
 // The leadership moves under load, by transfer and by the loss of a node. Every message is confirmed, stored once and
@@ -64,8 +67,7 @@ func TestReplicatedQueue(t *testing.T) {
 func TestLeadershipMovesUnderLoad(t *testing.T) {
 	const messages = 3000
 	for name, single := range map[string]bool{"aware": false, "single": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			tr := newTrio(t)
 			lead := tr.leader()
 			other := (lead + 1) % 3
@@ -151,23 +153,25 @@ func (tr *trio) large(lead int) {
 // A leader that is cut off serves no reads, because the others may have elected a new one.
 func TestStaleLeaderShowsNothing(t *testing.T) {
 	t.Parallel()
-	tr := newTrio(t)
-	p := tr.Producer(tr.client(), "far", client.ProducerOptions{Want: replicated(2), ID: "p1"})
-	if r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("old")}); err != nil || r.Outcome != client.OK {
-		t.Fatalf("%+v, %v", r, err)
-	}
-	lead := tr.leader()
-	stale := tr.client(lead)
-	l := tr.members[lead].q.Leadership()
-	tr.net.cut(raftstore.NodeID(lead + 1))
-	tr.members[lead].post.set(nil) // it hears of nobody else
-	for d, err := range stale.Peek(tr.Ctx, "far", client.PeekOptions{}) {
-		var refused *wire.Error
-		if !errors.As(err, &refused) || refused.Code != wire.LeaderChanged && refused.Code != wire.NoQuorum {
-			t.Errorf("it showed %+v, %v", d, err)
+	virtual.Test(t, func(t *testing.T) {
+		tr := newTrio(t)
+		p := tr.Producer(tr.client(), "far", client.ProducerOptions{Want: replicated(2), ID: "p1"})
+		if r, err := p.Publish(tr.Ctx, client.Message{Bytes: []byte("old")}); err != nil || r.Outcome != client.OK {
+			t.Fatalf("%+v, %v", r, err)
 		}
-	}
-	if l.Local != nil {
-		<-l.Local.Done()
-	}
+		lead := tr.leader()
+		stale := tr.client(lead)
+		l := tr.members[lead].q.Leadership()
+		tr.net.cut(raftstore.NodeID(lead + 1))
+		tr.members[lead].post.set(nil) // it hears of nobody else
+		for d, err := range stale.Peek(tr.Ctx, "far", client.PeekOptions{}) {
+			var refused *wire.Error
+			if !errors.As(err, &refused) || refused.Code != wire.LeaderChanged && refused.Code != wire.NoQuorum {
+				t.Errorf("it showed %+v, %v", d, err)
+			}
+		}
+		if l.Local != nil {
+			<-l.Local.Done()
+		}
+	})
 }

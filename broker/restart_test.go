@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/testbed/virtual"
 	"weida/wal"
 )
 
@@ -53,8 +54,7 @@ func everySnapshot(t *testing.T, dir string, do func(path string)) {
 func TestDamagedControlLogDeletesNothing(t *testing.T) {
 	t.Parallel()
 	for name, ruin := range controlCorruptions {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			r := newCluster(t, 3)
 			c := r.Client()
 			p := r.filled(c, "q", 20)
@@ -118,32 +118,34 @@ func (r *clusterRig) filled(c *client.Client, queue string, n int) *client.Produ
 // verified while it is down. WEIDA_RUNS sets how many times each.
 func TestRollingRestartsVerified(t *testing.T) {
 	t.Parallel()
-	rounds := 1
-	if text := os.Getenv("WEIDA_RUNS"); text != "" {
-		var err error
-		rounds, err = strconv.Atoi(text)
-		must(t, err)
-	}
-	r := newCluster(t, 3)
-	c := r.Client()
-	p := r.filled(c, "q", 10)
-	stop := r.keepPublishing(p, 10, func(client.Result) {})
-	for range rounds {
-		for i := range r.Nodes {
-			r.Stop(i)
-			sum, err := wal.VerifyStore(fsync.OS(), r.Configs[i].Dir, func(f wal.Finding) {
-				if !f.Survived {
-					t.Errorf("n%d: %v", i+1, f.Err)
-				}
-			})
-			if err != nil || sum.Records == 0 {
-				t.Fatalf("n%d: %+v, %v", i+1, sum, err)
-			}
-			r.Start(i)
-			r.confirmsThree(c, "all")
+	virtual.Test(t, func(t *testing.T) {
+		rounds := 1
+		if text := os.Getenv("WEIDA_RUNS"); text != "" {
+			var err error
+			rounds, err = strconv.Atoi(text)
+			must(t, err)
 		}
-	}
-	r.consumeNumbered(c, "q", stop())
+		r := newCluster(t, 3)
+		c := r.Client()
+		p := r.filled(c, "q", 10)
+		stop := r.keepPublishing(p, 10, func(client.Result) {})
+		for range rounds {
+			for i := range r.Nodes {
+				r.Stop(i)
+				sum, err := wal.VerifyStore(fsync.OS(), r.Configs[i].Dir, func(f wal.Finding) {
+					if !f.Survived {
+						t.Errorf("n%d: %v", i+1, f.Err)
+					}
+				})
+				if err != nil || sum.Records == 0 {
+					t.Fatalf("n%d: %+v, %v", i+1, sum, err)
+				}
+				r.Start(i)
+				r.confirmsThree(c, "all")
+			}
+		}
+		r.consumeNumbered(c, "q", stop())
+	})
 }
 
 // confirmsThree waits until all three nodes hold what is published to a queue. Leadership may go back to a node that

@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/internal/testbed/virtual"
 )
 
 func (r *httpRig) awaitUnsettled(queue string, n uint64) (leader int) {
@@ -33,8 +34,7 @@ func TestLeasesEndWithThePermission(t *testing.T) {
 	for name, spec := range map[string]*control.ClientSpec{
 		"revoked": nil, "narrowed": {Publish: all, Consume: []string{"other"}, Admin: all},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			r := newHTTPRig(t, 1)
 			r.addClient("loser", control.ClientSpec{Consume: all}, "a")
 			r.addClient("keeper", control.ClientSpec{Consume: all}, "b")
@@ -53,26 +53,30 @@ func TestLeasesEndWithThePermission(t *testing.T) {
 // The queue has no leader when the client is revoked. Its next leader ends the leases.
 func TestLeasesEndAfterARevocationWithoutALeader(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 3)
-	r.MakeQueue("q", on("n3"))
-	r.addClient("loser", control.ClientSpec{Consume: []string{"q"}}, "a")
-	r.lease(2, "a")
-	r.Stop(2)
-	r.setClient("loser", "loser", nil)
-	r.Start(2)
-	r.awaitLive("q", "the message is ready", func(l admin.Live) bool { return l.Ready == 1 })
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3)
+		r.MakeQueue("q", on("n3"))
+		r.addClient("loser", control.ClientSpec{Consume: []string{"q"}}, "a")
+		r.lease(2, "a")
+		r.Stop(2)
+		r.setClient("loser", "loser", nil)
+		r.Start(2)
+		r.awaitLive("q", "the message is ready", func(l admin.Live) bool { return l.Ready == 1 })
+	})
 }
 
 // A restart ends no lease of a client that keeps its permission, although the node loads its clients after its queues.
 func TestLeasesOutlastARestart(t *testing.T) {
 	t.Parallel()
-	r := newHTTPRig(t, 1)
-	r.addClient("keeper", control.ClientSpec{Consume: []string{"q"}}, "a")
-	r.addClient("loser", control.ClientSpec{Consume: []string{"q"}}, "b")
-	kept := r.lease(0, "a")
-	r.lease(0, "b")
-	r.Restart(0)
-	r.setClient("loser", "loser", nil)
-	r.awaitUnsettled("q", 1)
-	r.bearer(0, tokenOf("a")).post(onQ+"/settle", settlement(kept, "accept", ""))
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		r.addClient("keeper", control.ClientSpec{Consume: []string{"q"}}, "a")
+		r.addClient("loser", control.ClientSpec{Consume: []string{"q"}}, "b")
+		kept := r.lease(0, "a")
+		r.lease(0, "b")
+		r.Restart(0)
+		r.setClient("loser", "loser", nil)
+		r.awaitUnsettled("q", 1)
+		r.bearer(0, tokenOf("a")).post(onQ+"/settle", settlement(kept, "accept", ""))
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/copies"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // newRoutingCluster returns a cluster that has exchanges, and whose client may use them.
@@ -75,162 +76,170 @@ func (r *clusterRig) bodiesOf(c *client.Client, queue string) (bodies []string) 
 
 func TestRoutingGivesTheLowestEvidence(t *testing.T) {
 	t.Parallel()
-	r := newRoutingCluster(t, 3)
-	written := on("n2")
-	written.Durability = control.Written
-	r.MakeQueue("safe", on("n1", "n2", "n3"))
-	r.MakeQueue("fast", written)
-	r.MakeExchange("x", control.ExchangeTopic, control.Binding{Queue: "safe", Key: "order.#"},
-		control.Binding{Queue: "safe", Key: "*.paid"}, control.Binding{Queue: "fast", Key: "*.paid"})
-	c := r.Client(2)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutingCluster(t, 3)
+		written := on("n2")
+		written.Durability = control.Written
+		r.MakeQueue("safe", on("n1", "n2", "n3"))
+		r.MakeQueue("fast", written)
+		r.MakeExchange("x", control.ExchangeTopic, control.Binding{Queue: "safe", Key: "order.#"},
+			control.Binding{Queue: "safe", Key: "*.paid"}, control.Binding{Queue: "fast", Key: "*.paid"})
+		c := r.Client(2)
 
-	m := withKey("order.paid", "both")
-	m.Priority, m.Headers = 4, wire.Headers{{Key: wire.HeaderExchange, Value: "forged"}, {Key: "k", Value: "v"}}
-	res := r.expectRouted(c, m, "ok safe@0 fast@0")
-	safe, fast := res.Copies()[0].Evidence, res.Copies()[1].Evidence
-	if !safe.Covers(wire.Replicated(2, wire.Flushed)) || fast.Replicas != 1 || res.Evidence != fast {
-		t.Errorf("the copies have %v and %v, and the message %v", safe, fast, res.Evidence)
-	}
-	for d := range r.Each(c.Peek(r.Ctx, "fast", client.PeekOptions{})) {
-		if d.Exchange() != "x" || d.RoutingKey() != "order.paid" || d.Priority() != 4 || d.Headers.Get("k") != "v" {
-			t.Errorf("the copy has the headers %v", d.Headers)
+		m := withKey("order.paid", "both")
+		m.Priority, m.Headers = 4, wire.Headers{{Key: wire.HeaderExchange, Value: "forged"}, {Key: "k", Value: "v"}}
+		res := r.expectRouted(c, m, "ok safe@0 fast@0")
+		safe, fast := res.Copies()[0].Evidence, res.Copies()[1].Evidence
+		if !safe.Covers(wire.Replicated(2, wire.Flushed)) || fast.Replicas != 1 || res.Evidence != fast {
+			t.Errorf("the copies have %v and %v, and the message %v", safe, fast, res.Evidence)
 		}
-	}
+		for d := range r.Each(c.Peek(r.Ctx, "fast", client.PeekOptions{})) {
+			if d.Exchange() != "x" || d.RoutingKey() != "order.paid" || d.Priority() != 4 || d.Headers.Get("k") != "v" {
+				t.Errorf("the copy has the headers %v", d.Headers)
+			}
+		}
 
-	m = withKey("order.paid", "nowhere")
-	m.Want = wire.Replicated(3, wire.Flushed)
-	if res := r.expectRouted(c, m, "refused not_offered"); !strings.Contains(res.Err.Detail, `"fast"`) {
-		t.Errorf("the refusal does not name the queue: %v", res.Err)
-	}
-	m.RoutingKey, m.Bytes = "order.sent", []byte("one")
-	if res := r.expectRouted(c, m, "ok safe@1"); res.Evidence != m.Want {
-		t.Errorf("the evidence is %v", res.Evidence)
-	}
+		m = withKey("order.paid", "nowhere")
+		m.Want = wire.Replicated(3, wire.Flushed)
+		if res := r.expectRouted(c, m, "refused not_offered"); !strings.Contains(res.Err.Detail, `"fast"`) {
+			t.Errorf("the refusal does not name the queue: %v", res.Err)
+		}
+		m.RoutingKey, m.Bytes = "order.sent", []byte("one")
+		if res := r.expectRouted(c, m, "ok safe@1"); res.Evidence != m.Want {
+			t.Errorf("the evidence is %v", res.Evidence)
+		}
 
-	m = withKey("other", "nowhere")
-	r.expectRouted(c, m, "refused unroutable")
-	m.AllowUnroutable = true
-	r.expectRouted(c, m, "ok")
-	if got := r.bodiesOf(c, "safe"); !slices.Equal(got, []string{"both", "one"}) {
-		t.Errorf("the queue has %q", got)
-	}
-	if metrics := r.metrics(2); !strings.Contains(metrics, `weida_routed_total{outcome="ok"} 2`) {
-		t.Error("the node has not counted two routed messages")
-	}
+		m = withKey("other", "nowhere")
+		r.expectRouted(c, m, "refused unroutable")
+		m.AllowUnroutable = true
+		r.expectRouted(c, m, "ok")
+		if got := r.bodiesOf(c, "safe"); !slices.Equal(got, []string{"both", "one"}) {
+			t.Errorf("the queue has %q", got)
+		}
+		if metrics := r.metrics(2); !strings.Contains(metrics, `weida_routed_total{outcome="ok"} 2`) {
+			t.Error("the node has not counted two routed messages")
+		}
+	})
 }
 
 func TestRoutingRefusesBadInput(t *testing.T) {
 	t.Parallel()
-	r := newRoutingCluster(t, 1)
-	c := r.Client()
-	r.expectRouted(c, withKey("k", ""), "refused unknown_exchange")
-	r.MakeQueue("q", control.QueueSpec{Replicas: 1})
-	r.MakeQueue("small", control.QueueSpec{Replicas: 1, Limits: control.QueueLimits{MessageBytes: 3}})
-	r.MakeExchange("y", control.ExchangeFanout, control.Binding{Queue: "q"})
-	r.MakeExchange("x", control.ExchangeDirect, control.Binding{Queue: "q", Key: "k"},
-		control.Binding{Exchange: "y", Key: "k"}, control.Binding{Queue: "q", Key: "small"},
-		control.Binding{Queue: "small", Key: "small"})
-	r.Bind("y", control.Binding{Exchange: "x"})
-	r.expectRouted(c, withKey("k", "a cycle"), "ok q@0")
-	r.expectRouted(c, withKey("small", "four"), "refused too_large")
-	r.expectRouted(c, withKey(strings.Repeat("k", 256), ""), "refused bad_routing_key")
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutingCluster(t, 1)
+		c := r.Client()
+		r.expectRouted(c, withKey("k", ""), "refused unknown_exchange")
+		r.MakeQueue("q", control.QueueSpec{Replicas: 1})
+		r.MakeQueue("small", control.QueueSpec{Replicas: 1, Limits: control.QueueLimits{MessageBytes: 3}})
+		r.MakeExchange("y", control.ExchangeFanout, control.Binding{Queue: "q"})
+		r.MakeExchange("x", control.ExchangeDirect, control.Binding{Queue: "q", Key: "k"},
+			control.Binding{Exchange: "y", Key: "k"}, control.Binding{Queue: "q", Key: "small"},
+			control.Binding{Queue: "small", Key: "small"})
+		r.Bind("y", control.Binding{Exchange: "x"})
+		r.expectRouted(c, withKey("k", "a cycle"), "ok q@0")
+		r.expectRouted(c, withKey("small", "four"), "refused too_large")
+		r.expectRouted(c, withKey(strings.Repeat("k", 256), ""), "refused bad_routing_key")
 
-	m := withKey("k", "")
-	for i := range wire.HeaderCountMax - 1 { // the routing key fits, and the exchange does not
-		m.Headers = append(m.Headers, wire.Header{Key: fmt.Sprint("h", i)})
-	}
-	r.expectRouted(c, m, "refused headers_too_large")
+		m := withKey("k", "")
+		for i := range wire.HeaderCountMax - 1 { // the routing key fits, and the exchange does not
+			m.Headers = append(m.Headers, wire.Header{Key: fmt.Sprint("h", i)})
+		}
+		r.expectRouted(c, m, "refused headers_too_large")
 
-	for i, size := range []int{wire.InlineMax, wire.InlineMax + 1, 1<<20 + 1, wire.RoutedBodyMax} {
-		r.expectRouted(c, client.Message{RoutingKey: "k", Bytes: pattern(size)}, fmt.Sprint("ok q@", i+1))
-		for d := range r.Each(c.Peek(r.Ctx, "q", client.PeekOptions{From: uint64(i + 1)})) {
-			if !bytes.Equal(r.Body(d), pattern(size)) {
-				t.Errorf("the body of %d bytes has changed", size)
+		for i, size := range []int{wire.InlineMax, wire.InlineMax + 1, 1<<20 + 1, wire.RoutedBodyMax} {
+			r.expectRouted(c, client.Message{RoutingKey: "k", Bytes: pattern(size)}, fmt.Sprint("ok q@", i+1))
+			for d := range r.Each(c.Peek(r.Ctx, "q", client.PeekOptions{From: uint64(i + 1)})) {
+				if !bytes.Equal(r.Body(d), pattern(size)) {
+					t.Errorf("the body of %d bytes has changed", size)
+				}
 			}
 		}
-	}
-	r.expectRouted(c, client.Message{RoutingKey: "k", Bytes: make([]byte, wire.RoutedBodyMax+1)}, "refused too_large")
-	r.expectRouted(c, client.Message{RoutingKey: "none", Bytes: make([]byte, 1<<20)}, "refused unroutable")
+		r.expectRouted(c, client.Message{RoutingKey: "k", Bytes: make([]byte, wire.RoutedBodyMax+1)}, "refused too_large")
+		r.expectRouted(c, client.Message{RoutingKey: "none", Bytes: make([]byte, 1<<20)}, "refused unroutable")
 
-	_, err := c.Producer(r.Ctx, "q", client.ProducerOptions{Want: flushed, ID: copies.ProducerID(1, [32]byte{}, "p")})
-	if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NotAllowed {
-		t.Errorf("a client has opened the producer id of an exchange: %v", err)
-	}
-	r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "x"})
-	r.expectRouted(c, withKey("k", ""), "refused unknown_exchange")
+		_, err := c.Producer(r.Ctx, "q", client.ProducerOptions{Want: flushed, ID: copies.ProducerID(1, [32]byte{}, "p")})
+		if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NotAllowed {
+			t.Errorf("a client has opened the producer id of an exchange: %v", err)
+		}
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "x"})
+		r.expectRouted(c, withKey("k", ""), "refused unknown_exchange")
+	})
 }
 
 // More queues than one ROUTED frame holds.
 func TestRoutingToManyQueues(t *testing.T) {
 	t.Parallel()
-	r := newRoutingCluster(t, 1)
-	var bindings []control.Binding
-	want := "ok"
-	for i := range wire.RoutedCopiesMax + 1 {
-		name := fmt.Sprint("q", i)
-		r.ApplyQueue(name, control.QueueSpec{Replicas: 1, Durability: control.Written})
-		bindings, want = append(bindings, control.Binding{Queue: name}), want+" "+name+"@0"
-	}
-	for _, b := range bindings {
-		r.Check(r.Any().AwaitQueue(r.Ctx, b.Queue))
-	}
-	r.MakeExchange("x", control.ExchangeFanout, bindings...)
-	r.expectRouted(r.Client(), withKey("", "m"), want)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutingCluster(t, 1)
+		var bindings []control.Binding
+		want := "ok"
+		for i := range wire.RoutedCopiesMax + 1 {
+			name := fmt.Sprint("q", i)
+			r.ApplyQueue(name, control.QueueSpec{Replicas: 1, Durability: control.Written})
+			bindings, want = append(bindings, control.Binding{Queue: name}), want+" "+name+"@0"
+		}
+		for _, b := range bindings {
+			r.Check(r.Any().AwaitQueue(r.Ctx, b.Queue))
+		}
+		r.MakeExchange("x", control.ExchangeFanout, bindings...)
+		r.expectRouted(r.Client(), withKey("", "m"), want)
+	})
 }
 
 // A retry adds only the missing copies, through whichever node it comes.
 func TestRetryCompletesAPartialMessage(t *testing.T) {
 	t.Parallel()
-	r := newRoutingCluster(t, 3)
-	small := on("n2")
-	small.Limits.Messages = 1
-	r.MakeQueue("a", on("n1"))
-	r.MakeQueue("b", small)
-	r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "a"}, control.Binding{Queue: "b"})
-	first, second := r.Client(0), r.Client(2)
-	r.expectRouted(first, withKey("", "fills b"), "ok a@0 b@0")
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutingCluster(t, 3)
+		small := on("n2")
+		small.Limits.Messages = 1
+		r.MakeQueue("a", on("n1"))
+		r.MakeQueue("b", small)
+		r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "a"}, control.Binding{Queue: "b"})
+		first, second := r.Client(0), r.Client(2)
+		r.expectRouted(first, withKey("", "fills b"), "ok a@0 b@0")
 
-	byKey := keyed("k", []byte("by key"))
-	res := r.expectRouted(first, byKey, "partial a@1 b:queue_full")
-	if res.Err.Code != wire.PartlyStored || !strings.Contains(res.Err.Detail, `"b"`) || !res.Evidence.IsZero() {
-		t.Errorf("the result is %+v", res)
-	}
-	bySequence := func(c *client.Client, want string) {
-		t.Helper()
-		p := r.exchangeProducer(c, client.ProducerOptions{ID: "p"})
-		if res, err := p.Publish(r.Ctx, client.Message{Seq: 5000, Bytes: []byte("by sequence")}); summary(res) != want {
-			t.Fatalf("%s (%v), want %s", summary(res), err, want)
+		byKey := keyed("k", []byte("by key"))
+		res := r.expectRouted(first, byKey, "partial a@1 b:queue_full")
+		if res.Err.Code != wire.PartlyStored || !strings.Contains(res.Err.Detail, `"b"`) || !res.Evidence.IsZero() {
+			t.Errorf("the result is %+v", res)
 		}
-	}
-	bySequence(first, "partial a@2 b:queue_full")
+		bySequence := func(c *client.Client, want string) {
+			t.Helper()
+			p := r.exchangeProducer(c, client.ProducerOptions{ID: "p"})
+			if res, err := p.Publish(r.Ctx, client.Message{Seq: 5000, Bytes: []byte("by sequence")}); summary(res) != want {
+				t.Fatalf("%s (%v), want %s", summary(res), err, want)
+			}
+		}
+		bySequence(first, "partial a@2 b:queue_full")
 
-	r.MakeQueue("b", on("n2"))
-	r.Until("the retry is complete", func() bool {
-		res, _ = second.PublishToExchange(r.Ctx, "x", byKey)
-		return res.Outcome != client.Partial
-	})
-	if summary(res) != "ok a@1 b@1" || res.Repeat || !res.Copies()[0].Repeat {
-		t.Fatalf("the retry gave %s: %+v", summary(res), res.Copies())
-	}
-	bySequence(second, "ok a@2 b@2")
-	bySequence(first, "ok a@2 b@2")
-	if !r.expectRouted(first, byKey, "ok a@1 b@1").Repeat {
-		t.Error("the message is no repeat")
-	}
+		r.MakeQueue("b", on("n2"))
+		r.Until("the retry is complete", func() bool {
+			res, _ = second.PublishToExchange(r.Ctx, "x", byKey)
+			return res.Outcome != client.Partial
+		})
+		if summary(res) != "ok a@1 b@1" || res.Repeat || !res.Copies()[0].Repeat {
+			t.Fatalf("the retry gave %s: %+v", summary(res), res.Copies())
+		}
+		bySequence(second, "ok a@2 b@2")
+		bySequence(first, "ok a@2 b@2")
+		if !r.expectRouted(first, byKey, "ok a@1 b@1").Repeat {
+			t.Error("the message is no repeat")
+		}
 
-	// The key of a direct publish and that of another client are other keys.
-	r.expectKeyed(first, "a", byKey, 3, false)
-	r.setClient("other", "other", &control.ClientSpec{Exchanges: control.ExchangePermissions{Publish: []string{"x"}}})
-	o := r.ClientOptions(2)
-	o.Identity = r.Identity("other")
-	other := r.Dial(o)
-	r.expectRouted(other, byKey, "ok a@4 b@3")
-	bySequence(other, "ok a@5 b@4")
+		// The key of a direct publish and that of another client are other keys.
+		r.expectKeyed(first, "a", byKey, 3, false)
+		r.setClient("other", "other", &control.ClientSpec{Exchanges: control.ExchangePermissions{Publish: []string{"x"}}})
+		o := r.ClientOptions(2)
+		o.Identity = r.Identity("other")
+		other := r.Dial(o)
+		r.expectRouted(other, byKey, "ok a@4 b@3")
+		bySequence(other, "ok a@5 b@4")
 
-	r.setClient("other", "other", &control.ClientSpec{Publish: []string{"*"}})
-	r.Until("the open stream has lost its permission", func() bool {
-		res, _ = other.PublishToExchange(r.Ctx, "x", byKey)
-		return summary(res) == "refused not_allowed"
+		r.setClient("other", "other", &control.ClientSpec{Publish: []string{"*"}})
+		r.Until("the open stream has lost its permission", func() bool {
+			res, _ = other.PublishToExchange(r.Ctx, "x", byKey)
+			return summary(res) == "refused not_allowed"
+		})
 	})
 }
 
@@ -238,114 +247,122 @@ func TestRetryCompletesAPartialMessage(t *testing.T) {
 // The control group has no majority either.
 func TestUnavailableQueueDelaysNoOther(t *testing.T) {
 	t.Parallel()
-	r := newRoutingCluster(t, 3)
-	r.MakeQueue("up", on("n1"))
-	r.MakeQueue("down", on("n2"))
-	r.MakeExchange("x", control.ExchangeTopic, control.Binding{Queue: "up", Key: "up.#"},
-		control.Binding{Queue: "down", Key: "#.down"})
-	c := r.Client(0)
-	p := r.exchangeProducer(c, client.ProducerOptions{})
-	r.Stop(1, 2)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutingCluster(t, 3)
+		r.MakeQueue("up", on("n1"))
+		r.MakeQueue("down", on("n2"))
+		r.MakeExchange("x", control.ExchangeTopic, control.Binding{Queue: "up", Key: "up.#"},
+			control.Binding{Queue: "down", Key: "#.down"})
+		c := r.Client(0)
+		p := r.exchangeProducer(c, client.ProducerOptions{})
+		r.Stop(1, 2)
 
-	var stored, shed atomic.Bool
-	for range 5000 {
-		r.Check(p.Send(r.Ctx, withKey("down", "m"), func(res client.Result) {
-			if res.Outcome != client.Refused {
-				stored.Store(true)
-			} else if res.Err.Code == wire.Overloaded {
-				shed.Store(true)
-			}
-		}))
-	}
-	res, err := p.Publish(r.Ctx, withKey("up", "m"))
-	if summary(res) != "ok up@0" {
-		t.Fatalf("%s, %v", summary(res), err)
-	}
-	if !shed.Load() {
-		t.Error("no waiting copy has made room in the window")
-	}
-	both := withKey("up.down", "both")
-	both.IdempotencyKey = "k"
-	if res, _ = p.Publish(r.Ctx, both); res.Outcome != client.Partial {
-		t.Fatal(summary(res))
-	}
-	if r.Check(p.Flush(r.Ctx)); stored.Load() {
-		t.Error("a message to the unavailable queue was not refused")
-	}
+		var stored, shed atomic.Bool
+		for range 5000 {
+			r.Check(p.Send(r.Ctx, withKey("down", "m"), func(res client.Result) {
+				if res.Outcome != client.Refused {
+					stored.Store(true)
+				} else if res.Err.Code == wire.Overloaded {
+					shed.Store(true)
+				}
+			}))
+		}
+		res, err := p.Publish(r.Ctx, withKey("up", "m"))
+		if summary(res) != "ok up@0" {
+			t.Fatalf("%s, %v", summary(res), err)
+		}
+		if !shed.Load() {
+			t.Error("no waiting copy has made room in the window")
+		}
+		both := withKey("up.down", "both")
+		both.IdempotencyKey = "k"
+		if res, _ = p.Publish(r.Ctx, both); res.Outcome != client.Partial {
+			t.Fatal(summary(res))
+		}
+		if r.Check(p.Flush(r.Ctx)); stored.Load() {
+			t.Error("a message to the unavailable queue was not refused")
+		}
 
-	r.Start(1, 2)
-	r.Until("the retry is complete", func() bool {
-		res, _ = p.Publish(r.Ctx, both)
-		return res.Outcome == client.OK
+		r.Start(1, 2)
+		r.Until("the retry is complete", func() bool {
+			res, _ = p.Publish(r.Ctx, both)
+			return res.Outcome == client.OK
+		})
+		if summary(res) != "ok up@1 down@0" {
+			t.Error(summary(res))
+		}
 	})
-	if summary(res) != "ok up@1 down@0" {
-		t.Error(summary(res))
-	}
 }
 
 // A node that was stopped while the bindings changed routes by the new ones.
 func TestRestartedNodeRoutesByNewBindings(t *testing.T) {
 	t.Parallel()
-	r := newRoutingCluster(t, 3)
-	r.MakeQueue("old", on("n1"))
-	r.MakeQueue("new", on("n2"))
-	r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "old"})
-	r.Stop(2)
-	r.Bind("x", control.Binding{Queue: "new"})
-	r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "old"})
-	r.Start(2)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutingCluster(t, 3)
+		r.MakeQueue("old", on("n1"))
+		r.MakeQueue("new", on("n2"))
+		r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "old"})
+		r.Stop(2)
+		r.Bind("x", control.Binding{Queue: "new"})
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "old"})
+		r.Start(2)
 
-	r.expectRouted(r.Client(2), withKey("", "m"), "ok new@0")
+		r.expectRouted(r.Client(2), withKey("", "m"), "ok new@0")
+	})
 }
 
 func TestRollingRestartUnderAnExchange(t *testing.T) {
 	t.Parallel()
-	r := newRoutingCluster(t, 3)
-	r.MakeQueue("a", on("n1", "n2", "n3"))
-	r.MakeQueue("b", on("n1", "n2", "n3"))
-	r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "a"}, control.Binding{Queue: "b"})
-	c := r.Client()
-	p := r.exchangeProducer(c, client.ProducerOptions{ID: "p"})
-	var load sync.WaitGroup
-	var stop atomic.Bool
-	var sent atomic.Int64
-	load.Go(func() {
-		for ; !stop.Load(); time.Sleep(5 * time.Millisecond) {
-			n := sent.Load()
-			res, err := p.Publish(r.Ctx, client.Message{Seq: uint64(n + 1), Bytes: fmt.Append(nil, "message ", n)})
-			switch {
-			case err != nil:
-				t.Error(err)
-				return
-			case res.Outcome == client.OK:
-				sent.Add(1)
-			default: // a slow machine can use up the patience
-				t.Logf("message %d is sent again: %s", n, summary(res))
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutingCluster(t, 3)
+		r.MakeQueue("a", on("n1", "n2", "n3"))
+		r.MakeQueue("b", on("n1", "n2", "n3"))
+		r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "a"}, control.Binding{Queue: "b"})
+		c := r.Client()
+		p := r.exchangeProducer(c, client.ProducerOptions{ID: "p"})
+		var load sync.WaitGroup
+		var stop atomic.Bool
+		var sent atomic.Int64
+		load.Go(func() {
+			for ; !stop.Load(); time.Sleep(5 * time.Millisecond) {
+				n := sent.Load()
+				res, err := p.Publish(r.Ctx, client.Message{Seq: uint64(n + 1), Bytes: fmt.Append(nil, "message ", n)})
+				switch {
+				case err != nil:
+					t.Error(err)
+					return
+				case res.Outcome == client.OK:
+					sent.Add(1)
+				default: // a slow machine can use up the patience
+					t.Logf("message %d is sent again: %s", n, summary(res))
+				}
+			}
+		})
+		for i := range r.Nodes {
+			r.Restart(i)
+			before := sent.Load()
+			r.Until("messages pass", func() bool { return sent.Load() > before+5 || t.Failed() })
+		}
+		stop.Store(true)
+		load.Wait()
+		for _, queue := range []string{"a", "b"} {
+			got := r.bodiesOf(c, queue)
+			for i, body := range got {
+				if body != fmt.Sprint("message ", i) {
+					t.Fatalf("%s: message %d is %q", queue, i, body)
+				}
+			}
+			if len(got) < int(sent.Load()) {
+				t.Errorf("%s has %d of %d messages", queue, len(got), sent.Load())
 			}
 		}
 	})
-	for i := range r.Nodes {
-		r.Restart(i)
-		before := sent.Load()
-		r.Until("messages pass", func() bool { return sent.Load() > before+5 || t.Failed() })
-	}
-	stop.Store(true)
-	load.Wait()
-	for _, queue := range []string{"a", "b"} {
-		got := r.bodiesOf(c, queue)
-		for i, body := range got {
-			if body != fmt.Sprint("message ", i) {
-				t.Fatalf("%s: message %d is %q", queue, i, body)
-			}
-		}
-		if len(got) < int(sent.Load()) {
-			t.Errorf("%s has %d of %d messages", queue, len(got), sent.Load())
-		}
-	}
 }
 
 func TestExchangesNeedTheClusterVersion(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, inprocess.AdminRole, only("n3", atVersion(control.MaintenanceVersion-1)))
-	r.expectRouted(r.Client(0), withKey("k", "m"), "refused needs_upgrade")
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminRole, only("n3", atVersion(control.MaintenanceVersion-1)))
+		r.expectRouted(r.Client(0), withKey("k", "m"), "refused needs_upgrade")
+	})
 }

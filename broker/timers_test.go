@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // serving waits until a node serves a queue, and returns its replica.
@@ -205,8 +206,7 @@ func TestTimersSurvive(t *testing.T) {
 		"the leader's end":     {3, 3, func(r *clusterRig) { r.Stop(0) }},
 		"a change of replicas": {3, 1, func(r *clusterRig) { apply(r, 3); apply(r, 1) }},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			r := newCluster(t, c.nodes)
 			r.awaitNewestVersion()
 			apply(r, c.replicas)
@@ -226,26 +226,28 @@ func TestTimersSurvive(t *testing.T) {
 // A queue that waits for a delay appends nothing and quiesces. Its timer wakes it.
 func TestWaitingQueueIsQuiescent(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.awaitNewestVersion()
-	policy := control.DeliveryPolicy{AckTimeout: control.Duration(time.Hour)}
-	r.MakeQueue("q", control.QueueSpec{Replicas: 3, Delivery: policy})
-	const delay = 4 * time.Second
-	r.store(r.Client(), "q", client.Message{Delay: time.Hour}, client.Message{Delay: delay})
-	quiescent := func() bool {
-		return !slices.ContainsFunc(r.Nodes, func(n *broker.Node) bool {
-			q := broker.ReplicaOf(n, "q")
-			return q == nil || !q.Group().Status().Replication.Quiesced
-		})
-	}
-	r.Until("the queue quiesces", quiescent)
-	before := r.serving("q").Group().Status().Marks
-	r.Until("the delay ends", func() bool { return r.serving("q").Counts().Ready == 1 })
-	r.Until("the queue quiesces again", quiescent)
-	if after := r.serving("q").Group().Status().Marks; after.Term == before.Term && after.Written > before.Written+1 {
-		t.Errorf("one deadline took %d entries", after.Written-before.Written)
-	}
-	if k := r.serving("q").Counts(); k.Delayed != 1 {
-		t.Errorf("%+v", k)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.awaitNewestVersion()
+		policy := control.DeliveryPolicy{AckTimeout: control.Duration(time.Hour)}
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3, Delivery: policy})
+		const delay = 4 * time.Second
+		r.store(r.Client(), "q", client.Message{Delay: time.Hour}, client.Message{Delay: delay})
+		quiescent := func() bool {
+			return !slices.ContainsFunc(r.Nodes, func(n *broker.Node) bool {
+				q := broker.ReplicaOf(n, "q")
+				return q == nil || !q.Group().Status().Replication.Quiesced
+			})
+		}
+		r.Until("the queue quiesces", quiescent)
+		before := r.serving("q").Group().Status().Marks
+		r.Until("the delay ends", func() bool { return r.serving("q").Counts().Ready == 1 })
+		r.Until("the queue quiesces again", quiescent)
+		if after := r.serving("q").Group().Status().Marks; after.Term == before.Term && after.Written > before.Written+1 {
+			t.Errorf("one deadline took %d entries", after.Written-before.Written)
+		}
+		if k := r.serving("q").Counts(); k.Delayed != 1 {
+			t.Errorf("%+v", k)
+		}
+	})
 }

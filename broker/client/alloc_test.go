@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // answerAll answers every PUBLISH, with one range per read. It does not allocate, so only the client and QUIC are
@@ -78,31 +79,33 @@ func leanly(t *testing.T, o client.ProducerOptions) (*client.Producer, func()) {
 
 // Sending a small message allocates nothing, with or without an id: its body is copied into a reused buffer.
 func TestSendDoesNotAllocate(t *testing.T) {
-	for _, id := range []string{"", "p1"} {
-		p, end := leanly(t, client.ProducerOptions{ID: id, Patience: -1})
-		body := pattern(16) // many in a packet: what a packet costs is not what this is about
-		bad := 0
-		done := func(r client.Result) {
-			if r.Outcome != client.OK {
-				bad++
-			}
-		}
-		send := func(n int) {
-			for range n {
-				if err := p.Send(t.Context(), client.Message{Bytes: body}, done); err != nil {
-					t.Fatal(err)
+	virtual.Test(t, func(t *testing.T) {
+		for _, id := range []string{"", "p1"} {
+			p, end := leanly(t, client.ProducerOptions{ID: id, Patience: -1})
+			body := pattern(16) // many in a packet: what a packet costs is not what this is about
+			bad := 0
+			done := func(r client.Result) {
+				if r.Outcome != client.OK {
+					bad++
 				}
 			}
+			send := func(n int) {
+				for range n {
+					if err := p.Send(t.Context(), client.Message{Bytes: body}, done); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			send(4096) // so that every slot has its memory
+			const n = 40_000
+			per := testing.AllocsPerRun(1, func() { send(n) }) / n
+			end()
+			if bad > 0 {
+				t.Errorf("%d messages are not ok", bad)
+			}
+			if per >= 1 { // QUIC's packets and the ranges of answers come to less
+				t.Errorf("with id %q: %.2f allocations for each message", id, per)
+			}
 		}
-		send(4096) // so that every slot has its memory
-		const n = 40_000
-		per := testing.AllocsPerRun(1, func() { send(n) }) / n
-		end()
-		if bad > 0 {
-			t.Errorf("%d messages are not ok", bad)
-		}
-		if per >= 1 { // QUIC's packets and the ranges of answers come to less
-			t.Errorf("with id %q: %.2f allocations for each message", id, per)
-		}
-	}
+	})
 }

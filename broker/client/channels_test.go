@@ -15,6 +15,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/channel"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // A scripted broker has no channels, like a released node. These tests run once more with one that has them.
@@ -88,74 +89,78 @@ func (s *script) acceptStream() (heldStream, error) {
 
 // More producers than a connection has streams share one connection. Those that close make space for others.
 func TestProducersShareAConnection(t *testing.T) {
-	h := newRealNode(t)
-	c := h.Client()
-	for round := range 3 {
-		var open []*client.Producer
-		for range 400 {
-			p, err := c.Producer(t.Context(), "demo", client.ProducerOptions{Want: written, Window: 1})
-			h.Check(err)
-			open = append(open, p)
+	virtual.Test(t, func(t *testing.T) {
+		h := newRealNode(t)
+		c := h.Client()
+		for round := range 3 {
+			var open []*client.Producer
+			for range 400 {
+				p, err := c.Producer(t.Context(), "demo", client.ProducerOptions{Want: written, Window: 1})
+				h.Check(err)
+				open = append(open, p)
+			}
+			for _, p := range open {
+				h.Check(p.Close(t.Context()))
+			}
+			if n := h.Nodes[0].Counters().ConnectionsTotal; n != 1 {
+				t.Fatalf("%d connections after round %d", n, round)
+			}
 		}
-		for _, p := range open {
-			h.Check(p.Close(t.Context()))
-		}
-		if n := h.Nodes[0].Counters().ConnectionsTotal; n != 1 {
-			t.Fatalf("%d connections after round %d", n, round)
-		}
-	}
+	})
 }
 
 // A queue is served while, on the same stream, a callback blocks, deliveries are not taken and a queue is deleted.
 func TestStalledChannelsDelayNoOther(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	h := newRealNode(t)
-	c := h.Client()
-	producers := make(map[string]*client.Producer)
-	for _, name := range []string{"stalled", "deleted", "good"} {
-		h.MakeQueue(name, control.QueueSpec{})
-		p, err := c.Producer(ctx, name, client.ProducerOptions{Want: written})
-		h.Check(err)
-		producers[name] = p
-	}
-	untaken, err := c.Consumer(ctx, "stalled", client.ConsumerOptions{})
-	h.Check(err)
-	defer untaken.Close()
-	blocked, goOn := make(chan struct{}, 100), make(chan struct{})
-	for range cap(blocked) {
-		m := client.Message{Bytes: pattern(32 << 10)}
-		h.Check(producers["stalled"].Send(ctx, m, func(client.Result) { blocked <- struct{}{}; <-goOn }))
-	}
-	<-blocked
-	_, err = h.Nodes[0].Mutate(ctx, control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "deleted"})
-	h.Check(err)
-
-	good, err := c.Consumer(ctx, "good", client.ConsumerOptions{Limit: 50})
-	h.Check(err)
-	defer good.Close()
-	for i := range 50 {
-		r, err := producers["good"].Publish(ctx, client.Message{Bytes: fmt.Append(nil, i)})
-		if err != nil || r.Outcome != client.OK {
-			t.Fatalf("message %d: %+v, %v", i, r, err)
+	virtual.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		h := newRealNode(t)
+		c := h.Client()
+		producers := make(map[string]*client.Producer)
+		for _, name := range []string{"stalled", "deleted", "good"} {
+			h.MakeQueue(name, control.QueueSpec{})
+			p, err := c.Producer(ctx, name, client.ProducerOptions{Want: written})
+			h.Check(err)
+			producers[name] = p
 		}
-	}
-	for d := range h.Each(good.Deliveries(ctx)) {
-		read(t, d, fmt.Append(nil, d.Offset))
-		h.Check(d.Accept(ctx))
-	}
-	if stale, err := good.Flush(ctx); errors.Join(err, ctx.Err()) != nil || len(stale) > 0 {
-		t.Error(stale, err, ctx.Err())
-	}
-	for err = nil; err == nil; { // until the deletion reaches the channel
-		_, err = producers["deleted"].Publish(ctx, client.Message{})
-	}
-	if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.QueueDeleted {
-		t.Errorf("the producer of the deleted queue ended with %v", err)
-	}
-	close(goOn)
-	h.Check(producers["stalled"].Close(ctx))
-	if len(blocked) != cap(blocked)-1 {
-		t.Errorf("%d of %d messages have a result", len(blocked)+1, cap(blocked))
-	}
+		untaken, err := c.Consumer(ctx, "stalled", client.ConsumerOptions{})
+		h.Check(err)
+		defer untaken.Close()
+		blocked, goOn := make(chan struct{}, 100), make(chan struct{})
+		for range cap(blocked) {
+			m := client.Message{Bytes: pattern(32 << 10)}
+			h.Check(producers["stalled"].Send(ctx, m, func(client.Result) { blocked <- struct{}{}; <-goOn }))
+		}
+		<-blocked
+		_, err = h.Nodes[0].Mutate(ctx, control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "deleted"})
+		h.Check(err)
+
+		good, err := c.Consumer(ctx, "good", client.ConsumerOptions{Limit: 50})
+		h.Check(err)
+		defer good.Close()
+		for i := range 50 {
+			r, err := producers["good"].Publish(ctx, client.Message{Bytes: fmt.Append(nil, i)})
+			if err != nil || r.Outcome != client.OK {
+				t.Fatalf("message %d: %+v, %v", i, r, err)
+			}
+		}
+		for d := range h.Each(good.Deliveries(ctx)) {
+			read(t, d, fmt.Append(nil, d.Offset))
+			h.Check(d.Accept(ctx))
+		}
+		if stale, err := good.Flush(ctx); errors.Join(err, ctx.Err()) != nil || len(stale) > 0 {
+			t.Error(stale, err, ctx.Err())
+		}
+		for err = nil; err == nil; { // until the deletion reaches the channel
+			_, err = producers["deleted"].Publish(ctx, client.Message{})
+		}
+		if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.QueueDeleted {
+			t.Errorf("the producer of the deleted queue ended with %v", err)
+		}
+		close(goOn)
+		h.Check(producers["stalled"].Close(ctx))
+		if len(blocked) != cap(blocked)-1 {
+			t.Errorf("%d of %d messages have a result", len(blocked)+1, cap(blocked))
+		}
+	})
 }

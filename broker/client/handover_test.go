@@ -3,7 +3,6 @@ package client_test
 import (
 	"bytes"
 	"errors"
-	"net"
 	"sync"
 	"testing"
 
@@ -11,6 +10,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/socket"
+	"weida/internal/testbed/virtual"
 )
 
 // A producer without an id sends a refused and an unread message to the next leader, if the last one says that it has
@@ -25,7 +26,7 @@ func TestUnstoredMessagesGoToTheNextLeader(t *testing.T) {
 		{"stopping", []wire.Frame{&wire.ErrorFrame{Code: wire.Stopping}}, true},
 		{"moved without DONE", []wire.Frame{&wire.ErrorFrame{Code: wire.LeaderChanged}}, false},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		virtual.Run(t, c.name, func(t *testing.T) {
 			h := newMockCluster(t, 3)
 			h.dial.Addrs = append(h.dial.Addrs, h.nodes[1].addr)
 			h.nodes[0].says(hallOpened, h.nodes[1].to(6))
@@ -58,86 +59,92 @@ func TestUnstoredMessagesGoToTheNextLeader(t *testing.T) {
 
 // Publish tries again after each end that proves its message not stored, and after no other.
 func TestPublishTriesAgainOnlyIfNotStored(t *testing.T) {
-	moved := &wire.ErrorFrame{Code: wire.LeaderChanged}
-	h := newMockCluster(t, 2)
-	h.nodes[0].says(hallOpened)
-	c, results := h.client(), make(chan client.Result)
-	go func() {
-		r, _ := c.Publish(h.ctx, "demo", []byte("a")) // the result has the error
-		results <- r
-	}()
-	for _, last := range [][]wire.Frame{
-		{&wire.Refused{Seq: 1, Code: wire.LedElsewhere}, moved},
-		{moved, &wire.Done{}},
-		{&wire.ErrorFrame{Code: wire.Stopping}},
-		{moved},
-	} {
-		b := h.nodes[0].stream()
-		if m := b.publish(1); !bytes.Equal(m.Body, []byte("a")) {
-			t.Fatalf("%+v", m)
+	virtual.Test(t, func(t *testing.T) {
+		moved := &wire.ErrorFrame{Code: wire.LeaderChanged}
+		h := newMockCluster(t, 2)
+		h.nodes[0].says(hallOpened)
+		c, results := h.client(), make(chan client.Result)
+		go func() {
+			r, _ := c.Publish(h.ctx, "demo", []byte("a")) // the result has the error
+			results <- r
+		}()
+		for _, last := range [][]wire.Frame{
+			{&wire.Refused{Seq: 1, Code: wire.LedElsewhere}, moved},
+			{moved, &wire.Done{}},
+			{&wire.ErrorFrame{Code: wire.Stopping}},
+			{moved},
+		} {
+			b := h.nodes[0].stream()
+			if m := b.publish(1); !bytes.Equal(m.Body, []byte("a")) {
+				t.Fatalf("%+v", m)
+			}
+			b.send(last...)
+			b.close()
 		}
-		b.send(last...)
-		b.close()
-	}
-	if r := <-results; r.Outcome != client.Indeterminate {
-		t.Errorf("%+v", r)
-	}
-	h.asked(4)
+		if r := <-results; r.Outcome != client.Indeterminate {
+			t.Errorf("%+v", r)
+		}
+		h.asked(4)
+	})
 }
 
 // When a node stops, the client does not dial it before the others, and its producers wait together for an address at
 // which nothing answers.
 func TestAbsentNodesAreDialedLast(t *testing.T) {
-	silent, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
-	dials := make(map[string]bool) // each has a port of its own
-	var listening sync.WaitGroup
-	listening.Go(func() {
-		for {
-			_, from, err := silent.ReadFrom(make([]byte, 1500))
-			if err != nil {
-				return
+	virtual.Test(t, func(t *testing.T) {
+		silent, err := socket.ListenUDP(virtual.AnyPort(t))
+		must(t, err)
+		dials := make(map[string]bool) // each has a port of its own
+		var listening sync.WaitGroup
+		listening.Go(func() {
+			for {
+				_, from, err := silent.ReadFrom(make([]byte, 1500))
+				if err != nil {
+					return
+				}
+				dials[from.String()] = true
 			}
-			dials[from.String()] = true
+		})
+		h := newMockCluster(t, 3)
+		h.nodes[0].says(hallOpened)
+		h.nodes[1].says(hallOpened)
+		h.dial.Addrs = append(h.dial.Addrs, silent.LocalAddr().String(), h.nodes[1].addr)
+		const producers = 8
+		c, s := h.client(), &script{t: t, ctx: h.ctx}
+		var streams []*side
+		for range producers {
+			p, err := c.Producer(h.ctx, "demo", client.ProducerOptions{Want: written})
+			must(t, err)
+			s.send(p, s.results(), "a")
+			streams = append(streams, h.nodes[0].stream())
+		}
+		for _, b := range streams {
+			b.send(&wire.ErrorFrame{Code: wire.Stopping})
+		}
+		for range producers {
+			h.nodes[1].stream().publish(1)
+		}
+		h.asked(producers, producers)
+		_ = silent.Close() // nothing was written
+		if listening.Wait(); len(dials) > producers/2 {
+			t.Errorf("the silent address was dialed %d times", len(dials))
 		}
 	})
-	h := newMockCluster(t, 3)
-	h.nodes[0].says(hallOpened)
-	h.nodes[1].says(hallOpened)
-	h.dial.Addrs = append(h.dial.Addrs, silent.LocalAddr().String(), h.nodes[1].addr)
-	const producers = 8
-	c, s := h.client(), &script{t: t, ctx: h.ctx}
-	var streams []*side
-	for range producers {
-		p, err := c.Producer(h.ctx, "demo", client.ProducerOptions{Want: written})
-		must(t, err)
-		s.send(p, s.results(), "a")
-		streams = append(streams, h.nodes[0].stream())
-	}
-	for _, b := range streams {
-		b.send(&wire.ErrorFrame{Code: wire.Stopping})
-	}
-	for range producers {
-		h.nodes[1].stream().publish(1)
-	}
-	h.asked(producers, producers)
-	_ = silent.Close() // nothing was written
-	if listening.Wait(); len(dials) > producers/2 {
-		t.Errorf("the silent address was dialed %d times", len(dials))
-	}
 }
 
 // A node may stop just after the client has chosen its connection. The client then does not dial its address, where
 // nothing answers, or a replacement whose key the client does not know yet.
 func TestNodeStopsBeforeAStreamOpens(t *testing.T) {
 	t.Parallel()
-	h := newMockCluster(t, 2)
-	h.nodes[0].says(hallOpened)
-	c := h.client()
-	_, err := c.Consumer(h.ctx, "demo", client.ConsumerOptions{Patience: -1}) // the node has accepted the connection
-	must(t, err)
-	again, err := client.OpenAfterEnd(h.ctx, c, h.nodes[0].gone)
-	if _, ended := errors.AsType[*quic.ApplicationError](err); !again || !ended {
-		t.Errorf("again %v after %v", again, err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h := newMockCluster(t, 2)
+		h.nodes[0].says(hallOpened)
+		c := h.client()
+		_, err := c.Consumer(h.ctx, "demo", client.ConsumerOptions{Patience: -1}) // the node has accepted the connection
+		must(t, err)
+		again, err := client.OpenAfterEnd(h.ctx, c, h.nodes[0].gone)
+		if _, ended := errors.AsType[*quic.ApplicationError](err); !again || !ended {
+			t.Errorf("again %v after %v", again, err)
+		}
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 var (
@@ -119,21 +120,23 @@ func TestUnusableMembersFileIsIgnored(t *testing.T) {
 // An older node refuses OPEN_MEMBERS. Its redirect teaches the client the leader's key and address.
 func TestMembersFromAnOlderNode(t *testing.T) {
 	t.Parallel()
-	h := newMockCluster(t, 2)
-	leader := h.nodes[1] // not among the trusted keys
-	at := netip.MustParseAddrPort(leader.addr)
-	for i, answer := range []wire.Frame{
-		&wire.Redirect{Queue: "q", Term: 1, Node: leader.id.Fingerprint(), Host: "127.0.0.1", Port: uint64(at.Port())},
-		&wire.Done{},
-	} {
-		h.nodes[i].answersWith(func(first wire.Frame) wire.Frame {
-			if first.Type() == wire.TypeOpenMembers {
-				return &wire.ErrorFrame{Code: wire.Malformed}
-			}
-			return answer
-		})
-	}
-	h.dial.Members = new(client.Members)
-	must(t, h.client().Unsubscribe(h.ctx, "q", "s"))
-	hasMembers(t, "after the redirect", h.dial.Members, client.Member{Key: leader.id.Fingerprint(), Address: leader.addr})
+	virtual.Test(t, func(t *testing.T) {
+		h := newMockCluster(t, 2)
+		leader := h.nodes[1] // not among the trusted keys
+		at := netip.MustParseAddrPort(leader.addr)
+		for i, answer := range []wire.Frame{
+			&wire.Redirect{Queue: "q", Term: 1, Node: leader.id.Fingerprint(), Host: virtual.Host(t), Port: uint64(at.Port())},
+			&wire.Done{},
+		} {
+			h.nodes[i].answersWith(func(first wire.Frame) wire.Frame {
+				if first.Type() == wire.TypeOpenMembers {
+					return &wire.ErrorFrame{Code: wire.Malformed}
+				}
+				return answer
+			})
+		}
+		h.dial.Members = new(client.Members)
+		must(t, h.client().Unsubscribe(h.ctx, "q", "s"))
+		hasMembers(t, "after the redirect", h.dial.Members, client.Member{Key: leader.id.Fingerprint(), Address: leader.addr})
+	})
 }

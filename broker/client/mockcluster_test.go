@@ -13,6 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/testbed/virtual"
 )
 
 // mockCluster is a set of mock nodes on real QUIC, each with its own key and address. The test sets each node's
@@ -54,7 +55,7 @@ func newMockCluster(t *testing.T, nodes int) *mockCluster {
 	for i := range nodes {
 		m := &member{h: h, id: id(fmt.Sprint("node", i)), opened: make(chan *side, 16)}
 		l, err := endpoint.Listen(endpoint.ListenOptions{
-			Addr: "127.0.0.1:0", Identity: m.id,
+			Addr: virtual.AnyPort(t), Identity: m.id,
 			Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key.Fingerprint(): endpoint.RoleClient}),
 		})
 		must(t, err)

@@ -14,6 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/testbed/virtual"
 )
 
 // model is a broker on real QUIC with one queue. It records what it stored for which producer, and drops its
@@ -55,7 +56,7 @@ func newModel(t *testing.T) *model {
 	}
 	node, key := id("node"), id("client")
 	l, err := endpoint.Listen(endpoint.ListenOptions{
-		Addr: "127.0.0.1:0", Identity: node,
+		Addr: virtual.AnyPort(t), Identity: node,
 		Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key.Fingerprint(): endpoint.RoleClient}),
 	})
 	must(t, err)

@@ -10,43 +10,46 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // Small, large, empty and broken messages on one connection leak no stream and no slot of a window.
 func TestManyBodiesOfEverySize(t *testing.T) {
-	h := newRealNode(t)
-	c := h.Client()
-	p := h.Producer(c, "demo", client.ProducerOptions{Want: written})
-	var sent [][]byte
-	for i := range 120 {
-		m := client.Message{}
-		body := pattern([]int{i, 0, wire.InlineMax, wire.InlineMax + 1, 200_000, 300_000}[i%6])
-		m.Body, m.Length = bytes.NewReader(body), int64(len(body))
-		broken := i%6 == 5
-		if broken {
-			m.Body = io.MultiReader(bytes.NewReader(body[:100_000]), iotest.ErrReader(fmt.Errorf("broken %d", i)))
-		} else {
-			sent = append(sent, body)
+	virtual.Test(t, func(t *testing.T) {
+		h := newRealNode(t)
+		c := h.Client()
+		p := h.Producer(c, "demo", client.ProducerOptions{Want: written})
+		var sent [][]byte
+		for i := range 120 {
+			m := client.Message{}
+			body := pattern([]int{i, 0, wire.InlineMax, wire.InlineMax + 1, 200_000, 300_000}[i%6])
+			m.Body, m.Length = bytes.NewReader(body), int64(len(body))
+			broken := i%6 == 5
+			if broken {
+				m.Body = io.MultiReader(bytes.NewReader(body[:100_000]), iotest.ErrReader(fmt.Errorf("broken %d", i)))
+			} else {
+				sent = append(sent, body)
+			}
+			res, err := p.Publish(t.Context(), m)
+			h.Check(err)
+			if broken && (res.Outcome != client.Refused || !strings.Contains(res.Err.Detail, fmt.Sprint("broken ", i))) ||
+				!broken && (res.Outcome != client.OK || res.Offset != uint64(len(sent)-1)) {
+				t.Fatalf("message %d: %+v", i, res)
+			}
 		}
-		res, err := p.Publish(t.Context(), m)
-		h.Check(err)
-		if broken && (res.Outcome != client.Refused || !strings.Contains(res.Err.Detail, fmt.Sprint("broken ", i))) ||
-			!broken && (res.Outcome != client.OK || res.Offset != uint64(len(sent)-1)) {
-			t.Fatalf("message %d: %+v", i, res)
+		if err := p.Close(t.Context()); err != nil {
+			t.Error(err)
 		}
-	}
-	if err := p.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
-	k := h.Consumer(c, "demo", client.ConsumerOptions{Subscription: "s", Limit: uint64(len(sent))})
-	defer k.Close()
-	for d := range h.Each(k.Deliveries(t.Context())) {
-		read(t, d, sent[d.Offset])
-		h.Check(d.Accept(t.Context()))
-	}
-	if stale, err := k.Flush(t.Context()); err != nil || len(stale) > 0 {
-		t.Error(stale, err)
-	}
+		k := h.Consumer(c, "demo", client.ConsumerOptions{Subscription: "s", Limit: uint64(len(sent))})
+		defer k.Close()
+		for d := range h.Each(k.Deliveries(t.Context())) {
+			read(t, d, sent[d.Offset])
+			h.Check(d.Accept(t.Context()))
+		}
+		if stale, err := k.Flush(t.Context()); err != nil || len(stale) > 0 {
+			t.Error(stale, err)
+		}
+	})
 }
 
 // BenchmarkPublish: messages of 100 bytes, at most 1024 under way.

@@ -81,6 +81,8 @@ func (c *Client) reopen(
 		t := time.NewTimer(backoff(round, c.o.Jitter()))
 		select {
 		case <-t.C:
+		case <-c.ctx.Done(): // the next round returns ErrClosed
+			t.Stop()
 		case <-ctx.Done():
 			t.Stop()
 			return nil, reopenFailed(l, cause, err)

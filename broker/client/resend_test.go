@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // book records the result of each body that a client sent.
@@ -82,46 +83,48 @@ func (b *book) count(o client.Outcome) (n int) {
 // For every event k, the connection ends at k, with and without a Stopping error. No message is lost, duplicated or
 // answered wrongly.
 func TestConnectionEndsAtEveryEvent(t *testing.T) {
-	m := newModel(t)
-	for _, stops := range []bool{false, true} {
-		cuts := 0
-		for k := 1; ; k++ {
-			m.reset()
-			m.mu.Lock()
-			m.cuts[k], m.stops = true, stops
-			m.mu.Unlock()
-			c := m.client()
-			p, err := c.Producer(m.ctx, "demo", client.ProducerOptions{Want: written, ID: "p1"})
-			must(t, err)
-			b := newBook()
-			for i := range 6 {
-				body := fmt.Sprint("message ", i)
-				if i == 3 {
-					body = strings.Repeat("large ", 20_000)
+	virtual.Test(t, func(t *testing.T) {
+		m := newModel(t)
+		for _, stops := range []bool{false, true} {
+			cuts := 0
+			for k := 1; ; k++ {
+				m.reset()
+				m.mu.Lock()
+				m.cuts[k], m.stops = true, stops
+				m.mu.Unlock()
+				c := m.client()
+				p, err := c.Producer(m.ctx, "demo", client.ProducerOptions{Want: written, ID: "p1"})
+				must(t, err)
+				b := newBook()
+				for i := range 6 {
+					body := fmt.Sprint("message ", i)
+					if i == 3 {
+						body = strings.Repeat("large ", 20_000)
+					}
+					msg := message(body)
+					must(t, p.Send(m.ctx, msg, b.done(body)))
 				}
-				msg := message(body)
-				must(t, p.Send(m.ctx, msg, b.done(body)))
+				if err := p.Close(m.ctx); err != nil {
+					t.Fatalf("event %d: %v", k, err)
+				}
+				c.Close()
+				m.check(t, b, 6)
+				if n := b.count(client.OK); n != 6 {
+					t.Errorf("event %d: %d of 6 are ok: %+v", k, n, b.results)
+				}
+				if t.Failed() {
+					t.Fatalf("stops %v, event %d", stops, k)
+				}
+				if m.events < k {
+					break // the connection did not end any more
+				}
+				cuts++
 			}
-			if err := p.Close(m.ctx); err != nil {
-				t.Fatalf("event %d: %v", k, err)
+			if cuts < 10 {
+				t.Errorf("only %d events", cuts)
 			}
-			c.Close()
-			m.check(t, b, 6)
-			if n := b.count(client.OK); n != 6 {
-				t.Errorf("event %d: %d of 6 are ok: %+v", k, n, b.results)
-			}
-			if t.Failed() {
-				t.Fatalf("stops %v, event %d", stops, k)
-			}
-			if m.events < k {
-				break // the connection did not end any more
-			}
-			cuts++
 		}
-		if cuts < 10 {
-			t.Errorf("only %d events", cuts)
-		}
-	}
+	})
 }
 
 // TestMain lowers rapid's default number of runs, because each run makes connections. WEIDA_RUNS overrides it.

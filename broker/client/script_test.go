@@ -11,6 +11,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/testbed/virtual"
 )
 
 // testTimeout only ends a test that hangs.
@@ -61,7 +62,7 @@ func newScriptAt(t *testing.T, more ...func(func() *endpoint.Listener) string) *
 	node, key := id("node"), id("client")
 	listen := func() *endpoint.Listener {
 		l, err := endpoint.Listen(endpoint.ListenOptions{
-			Addr: "127.0.0.1:0", Identity: node, Channels: overChannels(t),
+			Addr: virtual.AnyPort(t), Identity: node, Channels: overChannels(t),
 			Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key.Fingerprint(): endpoint.RoleClient}),
 		})
 		must(t, err)

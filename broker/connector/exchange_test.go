@@ -18,6 +18,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // routedRig is a cluster that runs the source "in" itself. The topic exchange "x" leads the keys a.* to the queue "a",
@@ -28,7 +29,6 @@ type routedRig struct {
 }
 
 func newRoutedRig(t *testing.T, nodes int) routedRig {
-	t.Parallel()
 	from, files := newMemory(), t.TempDir()
 	options := []inprocess.Option{inprocess.AdminRole, inprocess.AdminPort, func(c *broker.Config) {
 		c.Drivers, c.Connectors = []driver.Driver{from}, files
@@ -120,8 +120,8 @@ func (r routedRig) limit(queue string, limits control.QueueLimits) {
 // bothKinds runs a test for messages with and without positions.
 func bothKinds(t *testing.T, test func(r routedRig, partition, loss string)) {
 	t.Parallel()
-	t.Run("positions", func(t *testing.T) { test(newRoutedRig(t, 1), "p", "power-cut") })
-	t.Run("plain", func(t *testing.T) { test(newRoutedRig(t, 1), "", "duplicates") })
+	virtual.Run(t, "positions", func(t *testing.T) { test(newRoutedRig(t, 1), "p", "power-cut") })
+	virtual.Run(t, "plain", func(t *testing.T) { test(newRoutedRig(t, 1), "", "duplicates") })
 }
 
 func TestExchangeSourceCompletesAPartialMessageOnce(t *testing.T) {
@@ -187,198 +187,225 @@ func TestExchangeSourceCountsWhatItsSpecLetsItDrop(t *testing.T) {
 // The other broker keeps no position, so the source finds it in the queues. The queue "a" has an old one, and the queue
 // "b" lacks a message that "a" has.
 func TestExchangeSourceResumesFromItsQueues(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	r.from.stream = "s"
-	r.apply(with(memorySource("", "none"), "window", "1"))
-	keys := []string{"a.1", "c.2", "c.3", "a.4", "a.5"}
-	r.limit("b", control.QueueLimits{Messages: 3})
-	for i, key := range keys {
-		r.send("s", uint64(i+1), key)
-	}
-	r.waits("PartlyStored")
-	r.MakeQueue("late", control.QueueSpec{})
-	r.Bind("x", control.Binding{Queue: "late", Key: "c.*"})
-	r.Restart(0)
-	r.limit("b", control.QueueLimits{})
-	r.settles()
-	r.queueHas("a", "a.1", "a.4", "a.5")
-	r.queueHas("b", keys...)
-	r.queueHas("late")
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		r.from.stream = "s"
+		r.apply(with(memorySource("", "none"), "window", "1"))
+		keys := []string{"a.1", "c.2", "c.3", "a.4", "a.5"}
+		r.limit("b", control.QueueLimits{Messages: 3})
+		for i, key := range keys {
+			r.send("s", uint64(i+1), key)
+		}
+		r.waits("PartlyStored")
+		r.MakeQueue("late", control.QueueSpec{})
+		r.Bind("x", control.Binding{Queue: "late", Key: "c.*"})
+		r.Restart(0)
+		r.limit("b", control.QueueLimits{})
+		r.settles()
+		r.queueHas("a", "a.1", "a.4", "a.5")
+		r.queueHas("b", keys...)
+		r.queueHas("late")
 
-	// Without the queues that have the position, the source reads everything again.
-	r.Unbind("x", control.Binding{Queue: "a", Key: "a.*"}, control.Binding{Queue: "b", Key: "*.*"})
-	r.apply(memorySource("", "unroutable"))
-	r.reaches("late", 2)
-	r.Bind("x", control.Binding{Queue: "b", Key: "*.*"})
-	r.send("s", 6, "c.6")
-	r.settles()
-	r.queueHas("late", "c.2", "c.3", "c.6")
-	r.queueHas("b", append(keys, "c.6")...)
+		// Without the queues that have the position, the source reads everything again.
+		r.Unbind("x", control.Binding{Queue: "a", Key: "a.*"}, control.Binding{Queue: "b", Key: "*.*"})
+		r.apply(memorySource("", "unroutable"))
+		r.reaches("late", 2)
+		r.Bind("x", control.Binding{Queue: "b", Key: "*.*"})
+		r.send("s", 6, "c.6")
+		r.settles()
+		r.queueHas("late", "c.2", "c.3", "c.6")
+		r.queueHas("b", append(keys, "c.6")...)
+	})
 }
 
 func TestExchangeSourceStopsAtAReplacedPosition(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	r.from.stream = "s"
-	r.send("s", 1, "a.1")
-	r.apply(memorySource("", "none"))
-	r.settles()
-	r.from.set(func() { r.from.log[0].Body = []byte("another") })
-	r.Restart(0)
-	r.waits("PositionLost")
-	r.queueHas("a", "a.1")
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		r.from.stream = "s"
+		r.send("s", 1, "a.1")
+		r.apply(memorySource("", "none"))
+		r.settles()
+		r.from.set(func() { r.from.log[0].Body = []byte("another") })
+		r.Restart(0)
+		r.waits("PositionLost")
+		r.queueHas("a", "a.1")
+	})
 }
 
 func TestExchangeSourceWithAFixedKeyKeepsThePriority(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	r.from.put(driver.Received{Message: driver.Message{
-		Headers: driver.WithPriority(wire.Headers{{Key: driver.HeaderKey, Value: "own"}}, 7),
-	}})
-	r.apply(memorySource("a.fixed", "duplicates"))
-	r.settles()
-	r.queue = "a"
-	list, _ := r.peek()
-	if len(list) != 1 || list[0].Priority() != 7 || list[0].RoutingKey() != "a.fixed" || list[0].Exchange() != "x" {
-		t.Errorf("the queue has %+v", list)
-	}
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		r.from.put(driver.Received{Message: driver.Message{
+			Headers: driver.WithPriority(wire.Headers{{Key: driver.HeaderKey, Value: "own"}}, 7),
+		}})
+		r.apply(memorySource("a.fixed", "duplicates"))
+		r.settles()
+		r.queue = "a"
+		list, _ := r.peek()
+		if len(list) != 1 || list[0].Priority() != 7 || list[0].RoutingKey() != "a.fixed" || list[0].Exchange() != "x" {
+			t.Errorf("the queue has %+v", list)
+		}
+	})
 }
 
 // An earlier instance of the source had a clock that was a year ahead.
 func TestExchangeSourceNumbersAboveAnEarlierInstance(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	o := r.through(r.from, memorySource("a.k", "duplicates"))
-	id, ahead := connector.RoutedProducerID(connector.New(o)), uint64(time.Now().AddDate(1, 0, 0).UnixNano())
-	p, err := r.Client().ExchangeProducer(r.Ctx, "x", client.ProducerOptions{ID: id})
-	r.Check(err)
-	r.Publish(p, client.Message{Bytes: []byte("earlier"), RoutingKey: "a.k", Seq: ahead})
-	r.Check(p.Close(r.Ctx))
-	o.Reach = func(context.Context) connector.Reach {
-		return connector.Reach{Progress: func(string) driver.Progress { return driver.Progress{Highest: ahead} }}
-	}
-	want := r.from.fill("", 1, 3)
-	u := r.run(o)
-	r.settles()
-	u.stop()
-	r.queueHas("a", append(want, "earlier")...)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		o := r.through(r.from, memorySource("a.k", "duplicates"))
+		id, ahead := connector.RoutedProducerID(connector.New(o)), uint64(time.Now().AddDate(1, 0, 0).UnixNano())
+		p, err := r.Client().ExchangeProducer(r.Ctx, "x", client.ProducerOptions{ID: id})
+		r.Check(err)
+		r.Publish(p, client.Message{Bytes: []byte("earlier"), RoutingKey: "a.k", Seq: ahead})
+		r.Check(p.Close(r.Ctx))
+		o.Reach = func(context.Context) connector.Reach {
+			return connector.Reach{Progress: func(string) driver.Progress { return driver.Progress{Highest: ahead} }}
+		}
+		want := r.from.fill("", 1, 3)
+		u := r.run(o)
+		r.settles()
+		u.stop()
+		r.queueHas("a", append(want, "earlier")...)
+	})
 }
 
 // Another instance may take messages from under the first connection, so that one must end when it loses the fence.
 func TestExchangeSourceConnectsAgainWhenAnotherInstanceHasRun(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	o := r.through(r.from, memorySource("a.k", "none"))
-	o.Reach = func(context.Context) connector.Reach {
-		return connector.Reach{Queues: []string{"a"}, Progress: func(string) driver.Progress { return driver.Progress{} }}
-	}
-	want := r.from.fill("p", 1, 1)
-	u := r.run(o)
-	r.settles()
-	r.Producer(r.Client(), "a", client.ProducerOptions{Want: wire.Stored(wire.Written), ID: "connector-7"})
-	for r.from.is(func() bool { return r.from.opens == 1 }) {
-		want = append(want, r.from.fill("p", len(want)+1, 1)...)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		o := r.through(r.from, memorySource("a.k", "none"))
+		o.Reach = func(context.Context) connector.Reach {
+			return connector.Reach{Queues: []string{"a"}, Progress: func(string) driver.Progress { return driver.Progress{} }}
+		}
+		want := r.from.fill("p", 1, 1)
+		u := r.run(o)
 		r.settles()
-	}
-	u.stop()
-	r.queueHas("b", want...)
+		r.Producer(r.Client(), "a", client.ProducerOptions{Want: wire.Stored(wire.Written), ID: "connector-7"})
+		for r.from.is(func() bool { return r.from.opens == 1 }) {
+			want = append(want, r.from.fill("p", len(want)+1, 1)...)
+			r.settles()
+		}
+		u.stop()
+		r.queueHas("b", want...)
+	})
 }
 
 func TestExchangeSourceRemembersItsTopicAndIsRemovedWithItsProducers(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	var known []bool
-	r.from.onOpen = func(o driver.Options) error {
-		k, _, err := o.Recall(r.Ctx, "topic t", "id")
-		if err == nil {
-			known = append(known, k)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		var known []bool
+		r.from.onOpen = func(o driver.Options) error {
+			k, _, err := o.Recall(r.Ctx, "topic t", "id")
+			if err == nil {
+				known = append(known, k)
+			}
+			return err
 		}
-		return err
-	}
-	r.send("p", 1, "a.1")
-	r.apply(memorySource("", "none"))
-	r.settles()
-	r.Restart(0)
-	r.send("p", 2, "a.2")
-	r.settles()
-	if !r.from.is(func() bool { return !known[0] && known[len(known)-1] }) {
-		t.Errorf("the topic was known: %v", known)
-	}
-	r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindConnector, Name: "in"})
-	r.Until("the connector is gone", func() bool { return len(r.Any().Registry().Connectors) == 0 })
-	r.Restart(0) // this ends the exchange's producers at once
-	api := r.Admin(0)
-	r.Until("the producers are gone", func() bool {
-		r.MakeExchange("any", "fanout") // a deletion starts a sweep
-		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "any"})
-		connector.Pause(r.Ctx, 100*time.Millisecond)
-		list, err := api.Users(r.Ctx, "a", status.Producers)
-		return err == nil && len(list) == 0
+		r.send("p", 1, "a.1")
+		r.apply(memorySource("", "none"))
+		r.settles()
+		r.Restart(0)
+		r.send("p", 2, "a.2")
+		r.settles()
+		if !r.from.is(func() bool { return !known[0] && known[len(known)-1] }) {
+			t.Errorf("the topic was known: %v", known)
+		}
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindConnector, Name: "in"})
+		r.Until("the connector is gone", func() bool { return len(r.Any().Registry().Connectors) == 0 })
+		r.Restart(0) // this ends the exchange's producers at once
+		api := r.Admin(0)
+		r.Until("the producers are gone", func() bool {
+			r.MakeExchange("any", "fanout") // a deletion starts a sweep
+			r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "any"})
+			connector.Pause(r.Ctx, 100*time.Millisecond)
+			list, err := api.Users(r.Ctx, "a", status.Producers)
+			return err == nil && len(list) == 0
+		})
 	})
 }
 
 func TestExchangeSourceAttachesWhenItsExchangeExists(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	spec := memorySource("", "duplicates")
-	spec.Exchange = "later"
-	r.send("", 0, "k")
-	r.apply(spec)
-	missing := func() bool {
-		return slices.ContainsFunc(r.Any().Registry().Connectors[0].Status.Conditions, func(c control.Condition) bool {
-			return c.Reason == "ExchangeNotFound"
-		})
-	}
-	r.Until("the exchange is missed", missing)
-	r.MakeExchange("later", "fanout", control.Binding{Queue: "a"})
-	r.settles()
-	r.queueHas("a", "k")
-	r.Until("the exchange is found", func() bool { return !missing() })
-	r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "later"})
-	r.Until("the exchange is missed again", missing)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		spec := memorySource("", "duplicates")
+		spec.Exchange = "later"
+		r.send("", 0, "k")
+		r.apply(spec)
+		missing := func() bool {
+			return slices.ContainsFunc(r.Any().Registry().Connectors[0].Status.Conditions, func(c control.Condition) bool {
+				return c.Reason == "ExchangeNotFound"
+			})
+		}
+		r.Until("the exchange is missed", missing)
+		r.MakeExchange("later", "fanout", control.Binding{Queue: "a"})
+		r.settles()
+		r.queueHas("a", "k")
+		r.Until("the exchange is found", func() bool { return !missing() })
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "later"})
+		r.Until("the exchange is missed again", missing)
+	})
 }
 
 func TestFileSourceToAnExchange(t *testing.T) {
-	r := newRoutedRig(t, 1)
-	lines := numbered(1, 30)
-	r.limit("b", control.QueueLimits{Messages: 10})
-	r.write("f", text(lines[:20]))
-	r.apply(routed(sourceSpec(), "a.line", "none"))
-	r.waits("PartlyStored", `"b"`)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 1)
+		lines := numbered(1, 30)
+		r.limit("b", control.QueueLimits{Messages: 10})
+		r.write("f", text(lines[:20]))
+		r.apply(routed(sourceSpec(), "a.line", "none"))
+		r.waits("PartlyStored", `"b"`)
 
-	// Without its state file, the source finds its position in the queues.
-	r.Stop(0)
-	states, err := filepath.Glob(r.path(".weida-connector-*.state"))
-	r.Check(errors.Join(err, os.Remove(states[0])))
-	r.Start(0)
-	r.limit("b", control.QueueLimits{})
-	r.reaches("b", 20)
-	r.activity("the count", func(a status.ConnectorActivity) bool { return a.Messages > 0 })
+		// Without its state file, the source finds its position in the queues.
+		r.Stop(0)
+		states, err := filepath.Glob(r.path(".weida-connector-*.state"))
+		r.Check(errors.Join(err, os.Remove(states[0])))
+		r.Start(0)
+		r.limit("b", control.QueueLimits{})
+		r.reaches("b", 20)
+		r.activity("the count", func(a status.ConnectorActivity) bool { return a.Messages > 0 })
 
-	r.apply(routed(sourceSpec(), "nowhere", "none"))
-	r.activity("the new spec", func(a status.ConnectorActivity) bool { return a.Messages == 0 })
-	r.grow("f", text(lines[20:25]))
-	r.waits("Unroutable", "line 21")
-	r.apply(routed(sourceSpec(), "nowhere", "unroutable"))
-	r.activity("the drops", func(a status.ConnectorActivity) bool { return a.Rejected == 5 && a.Messages == 0 })
-	r.apply(routed(sourceSpec(), "a.line", "none"))
-	r.activity("the first spec", func(a status.ConnectorActivity) bool { return a.Rejected == 0 })
-	r.grow("f", text(lines[25:]))
-	r.reaches("a", 25)
-	r.reaches("b", 25)
-	want := slices.Concat(lines[:20], lines[25:])
-	r.queueHas("a", want...)
-	r.queueHas("b", want...)
+		r.apply(routed(sourceSpec(), "nowhere", "none"))
+		r.activity("the new spec", func(a status.ConnectorActivity) bool { return a.Messages == 0 })
+		r.grow("f", text(lines[20:25]))
+		r.waits("Unroutable", "line 21")
+		r.apply(routed(sourceSpec(), "nowhere", "unroutable"))
+		r.activity("the drops", func(a status.ConnectorActivity) bool { return a.Rejected == 5 && a.Messages == 0 })
+		r.apply(routed(sourceSpec(), "a.line", "none"))
+		r.activity("the first spec", func(a status.ConnectorActivity) bool { return a.Rejected == 0 })
+		r.grow("f", text(lines[25:]))
+		r.reaches("a", 25)
+		r.reaches("b", 25)
+		want := slices.Concat(lines[:20], lines[25:])
+		r.queueHas("a", want...)
+		r.queueHas("b", want...)
+	})
 }
 
 func TestExchangeSourceStoresEachPositionOnceWhileNodesRestart(t *testing.T) {
-	r := newRoutedRig(t, 3)
-	r.from.stream = "s"
-	spec := memorySource("a.k", "none")
-	spec.Evidence = "replicated:2:flushed"
-	r.apply(spec)
-	var want []string
-	for i := range r.Nodes {
-		want = append(want, r.from.fill("s", len(want)+1, 200)...)
-		r.Restart(i)
-	}
-	r.settles()
-	r.queueHas("a", want...)
-	r.queueHas("b", want...)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newRoutedRig(t, 3)
+		r.from.stream = "s"
+		spec := memorySource("a.k", "none")
+		spec.Evidence = "replicated:2:flushed"
+		r.apply(spec)
+		var want []string
+		for i := range r.Nodes {
+			want = append(want, r.from.fill("s", len(want)+1, 200)...)
+			r.Restart(i)
+		}
+		r.settles()
+		r.queueHas("a", want...)
+		r.queueHas("b", want...)
+	})
 }
 
 func TestExchangeSpecsThatAreRefused(t *testing.T) {

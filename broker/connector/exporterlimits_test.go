@@ -8,73 +8,80 @@ import (
 
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/internal/testbed/virtual"
 )
 
 func TestRemoteSinkConnectsAgainIfNothingIsConfirmed(t *testing.T) {
 	t.Parallel()
-	r, m := newRig(t), newMemory()
-	c := connector.New(r.through(m, memorySpec("sink", "duplicates")))
-	_, timeout := connector.SinkLimits(c)
-	if *timeout != time.Minute {
-		t.Errorf("the timeout is %v", *timeout)
-	}
-	*timeout, m.onSend = 50*time.Millisecond, holdAll
-	r.publish("a")
-	u := r.begin(c)
-	if s := u.untilWhy(control.Degraded, "RemoteUnreachable"); !strings.Contains(s.Message, "confirmed nothing") {
-		t.Error(s.Message)
-	}
-	u.untilTrue("sent again", m.holds(2))
-	r.has("a")
-	m.release()
-	u.untilMoved(1)
-	u.stop()
-	r.has()
+	virtual.Test(t, func(t *testing.T) {
+		r, m := newRig(t), newMemory()
+		c := connector.New(r.through(m, memorySpec("sink", "duplicates")))
+		_, timeout := connector.SinkLimits(c)
+		if *timeout != time.Minute {
+			t.Errorf("the timeout is %v", *timeout)
+		}
+		*timeout, m.onSend = 50*time.Millisecond, holdAll
+		r.publish("a")
+		u := r.begin(c)
+		if s := u.untilWhy(control.Degraded, "RemoteUnreachable"); !strings.Contains(s.Message, "confirmed nothing") {
+			t.Error(s.Message)
+		}
+		u.untilTrue("sent again", m.holds(2))
+		r.has("a")
+		m.release()
+		u.untilMoved(1)
+		u.stop()
+		r.has()
+	})
 }
 
 func TestRemoteSinkStopsAtABodyAboveItsLimit(t *testing.T) {
 	t.Parallel()
-	r, m := newRig(t), newMemory()
-	c := connector.New(r.through(m, memorySpec("sink", "duplicates")))
-	limit, _ := connector.SinkLimits(c)
-	if *limit != 128<<20 {
-		t.Errorf("the limit is %d", *limit)
-	}
-	*limit = 4
-	r.publish("four")
-	u := r.begin(c)
-	u.untilMoved(1)
-	r.publish("five!", "next")
-	if s := u.untilWhy(control.Degraded, "MessageUnfit"); !strings.Contains(s.Message, "5 bytes, and a sink takes 4") {
-		t.Error(s.Message)
-	}
-	u.stop()
-	r.same(m.bodies(), []string{"four"})
-	r.has("five!", "next")
+	virtual.Test(t, func(t *testing.T) {
+		r, m := newRig(t), newMemory()
+		c := connector.New(r.through(m, memorySpec("sink", "duplicates")))
+		limit, _ := connector.SinkLimits(c)
+		if *limit != 128<<20 {
+			t.Errorf("the limit is %d", *limit)
+		}
+		*limit = 4
+		r.publish("four")
+		u := r.begin(c)
+		u.untilMoved(1)
+		r.publish("five!", "next")
+		if s := u.untilWhy(control.Degraded, "MessageUnfit"); !strings.Contains(s.Message, "5 bytes, and a sink takes 4") {
+			t.Error(s.Message)
+		}
+		u.stop()
+		r.same(m.bodies(), []string{"four"})
+		r.has("five!", "next")
+	})
 }
 
 func TestRemoteForgetRemovesASinksSubscriptionAndKeepsItsMessages(t *testing.T) {
 	t.Parallel()
-	r, m := newRig(t), newMemory()
-	r.publish("a")
-	m.onSend = holdAll
-	o := r.through(m, memorySpec("sink", "duplicates"))
-	u := r.run(o)
-	u.untilTrue("sent", m.holds(1))
-	u.end()
-	m.held[0](errors.New("closed"))
-	u.finished()
-	subscriptions := func() int {
-		live, _ := r.Nodes[0].Live(r.Nodes[0].Registry().Queues[0].Metadata.UID)
-		return int(live.Subscriptions)
-	}
-	if n := subscriptions(); n != 1 {
-		t.Fatalf("%d subscriptions", n)
-	}
-	for _, queue := range []string{"q", "q", "gone"} {
-		o.Spec.Queue = queue
-		r.Check(connector.New(o).Forget(r.Ctx))
-	}
-	u.untilTrue("unsubscribed", func() bool { return subscriptions() == 0 })
-	r.same(r.drain("q", 1), []string{"a"})
+	virtual.Test(t, func(t *testing.T) {
+		r, m := newRig(t), newMemory()
+		r.publish("a")
+		m.onSend = holdAll
+		o := r.through(m, memorySpec("sink", "duplicates"))
+		u := r.run(o)
+		u.untilTrue("sent", m.holds(1))
+		u.end()
+		m.held[0](errors.New("closed"))
+		u.finished()
+		subscriptions := func() int {
+			live, _ := r.Nodes[0].Live(r.Nodes[0].Registry().Queues[0].Metadata.UID)
+			return int(live.Subscriptions)
+		}
+		if n := subscriptions(); n != 1 {
+			t.Fatalf("%d subscriptions", n)
+		}
+		for _, queue := range []string{"q", "q", "gone"} {
+			o.Spec.Queue = queue
+			r.Check(connector.New(o).Forget(r.Ctx))
+		}
+		u.untilTrue("unsubscribed", func() bool { return subscriptions() == 0 })
+		r.same(r.drain("q", 1), []string{"a"})
+	})
 }

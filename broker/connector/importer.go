@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/connector/driver"
+	"weida/internal/slowlock"
 )
 
 // heldWindows bounds the messages that a source has received and not acknowledged, in windows.
@@ -148,7 +149,7 @@ func (s *importer) awaitQueue(ctx context.Context) {
 // openSource connects to the other broker. The driver may ask the queue only meanwhile.
 func (s *importer) openSource(ctx context.Context, o driver.Options) (driver.Source, error) {
 	var (
-		mu     sync.Mutex
+		mu     slowlock.Mutex
 		opened bool
 		failed error
 	)

@@ -10,6 +10,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 // takeLocked adds the messages "taken" and "later". Another instance takes the first from under a connection.
@@ -59,8 +60,7 @@ func TestRemoteSourceConnectsAgainAfterAnotherNodeRanIt(t *testing.T) {
 			u.r.change(control.QueueSpec{})
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			r, m := newRig(t), newMemory()
 			m.add("p", 1, "a")
 			o := r.through(m, memorySpec("source", "none"))
@@ -86,32 +86,34 @@ func TestRemoteSourceConnectsAgainAfterAnotherNodeRanIt(t *testing.T) {
 // The first instance asks for its progress before the second starts, but positions the shared reader after it.
 func TestRemoteSourceFencesAnotherInstanceBeforeItReceives(t *testing.T) {
 	t.Parallel()
-	r, m := newRig(t), newMemory()
-	stalled, goOn := make(chan struct{}), make(chan struct{})
-	m.stream = "p"
-	m.onPositioned = func(connection int) {
-		if connection == 1 {
-			close(stalled)
-			<-goOn
+	virtual.Test(t, func(t *testing.T) {
+		r, m := newRig(t), newMemory()
+		stalled, goOn := make(chan struct{}), make(chan struct{})
+		m.stream = "p"
+		m.onPositioned = func(connection int) {
+			if connection == 1 {
+				close(stalled)
+				<-goOn
+			}
 		}
-	}
-	m.onFirstRead = func(connection int) {
-		if connection == 1 {
-			m.takeLocked(2)
+		m.onFirstRead = func(connection int) {
+			if connection == 1 {
+				m.takeLocked(2)
+			}
 		}
-	}
-	m.add("p", 1, "a")
-	o := r.through(m, memorySpec("source", "none"))
-	slow := o
-	resume := r.holdPauses(&slow)
-	first := r.run(slow)
-	<-stalled
-	second := r.run(o)
-	second.untilTrue("settled", m.allSettled)
-	close(goOn)
-	second.untilStored("later")
-	close(resume)
-	first.stop()
-	second.stop()
-	r.has("a", "taken", "later")
+		m.add("p", 1, "a")
+		o := r.through(m, memorySpec("source", "none"))
+		slow := o
+		resume := r.holdPauses(&slow)
+		first := r.run(slow)
+		<-stalled
+		second := r.run(o)
+		second.untilTrue("settled", m.allSettled)
+		close(goOn)
+		second.untilStored("later")
+		close(resume)
+		first.stop()
+		second.stop()
+		r.has("a", "taken", "later")
+	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/virtual"
 )
 
 // impatient is a broker that ends its first connection when ended is closed.
@@ -47,19 +48,21 @@ func (s impatientSource) Close() error {
 
 func TestRemoteSourceConnectsAgainOnlyWhenTheQueueTakesAMessage(t *testing.T) {
 	t.Parallel()
-	r, m := newRig(t), impatient{newMemory(), make(chan struct{}), make(chan struct{})}
-	spec := memorySpec("source", "duplicates")
-	spec.Queue = r.limited(control.QueueSpec{Limits: control.QueueLimits{Messages: 5}})
-	want := m.fill("", 1, 8)
-	o := r.through(m.memory, spec)
-	o.Drivers = []driver.Driver{m}
-	u := r.run(o)
-	u.untilWhy(control.Degraded, "QueueFull")
-	close(m.ended)
-	<-m.closed
-	if s := u.untilRetried(3); s.Reason != "QueueFull" || !m.is(func() bool { return m.opens == 1 }) {
-		t.Errorf("the source has connected again, or shows %+v", s)
-	}
-	r.same(slices.Compact(sorted(r.drain(r.queue, len(want)+1))), sorted(want))
-	u.untilTrue("settled", m.allSettled)
+	virtual.Test(t, func(t *testing.T) {
+		r, m := newRig(t), impatient{newMemory(), make(chan struct{}), make(chan struct{})}
+		spec := memorySpec("source", "duplicates")
+		spec.Queue = r.limited(control.QueueSpec{Limits: control.QueueLimits{Messages: 5}})
+		want := m.fill("", 1, 8)
+		o := r.through(m.memory, spec)
+		o.Drivers = []driver.Driver{m}
+		u := r.run(o)
+		u.untilWhy(control.Degraded, "QueueFull")
+		close(m.ended)
+		<-m.closed
+		if s := u.untilRetried(3); s.Reason != "QueueFull" || !m.is(func() bool { return m.opens == 1 }) {
+			t.Errorf("the source has connected again, or shows %+v", s)
+		}
+		r.same(slices.Compact(sorted(r.drain(r.queue, len(want)+1))), sorted(want))
+		u.untilTrue("settled", m.allSettled)
+	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
+	"weida/internal/testbed/virtual"
 )
 
 // slowAcks is a memory whose acknowledgements wait until release is closed.
@@ -38,20 +39,22 @@ func (s slowAcksSource) Acknowledge(ctx context.Context, batch []driver.Received
 // Each unacknowledged message without a position is a duplicate after a failure, so the window bounds those.
 func TestRemoteSourceStoresPositionsDuringAnAcknowledgement(t *testing.T) {
 	t.Parallel()
-	for partition, ahead := range map[string]uint64{"p": 400, "": 100} {
-		r, m := newRig(t), slowAcks{newMemory(), make(chan struct{})}
-		want := m.fill(partition, 1, 1000)
-		o := r.through(m.memory, memorySpec("source", "duplicates", "window", "100"))
-		o.Drivers = []driver.Driver{m}
-		u := r.run(o)
-		u.until("ahead", func(s connector.Status) bool { return s.Messages >= ahead })
-		if _, got := r.peek(); uint64(len(got)) != ahead {
-			t.Errorf("partition %q: the queue has %d unacknowledged messages, want %d", partition, len(got), ahead)
+	virtual.Test(t, func(t *testing.T) {
+		for partition, ahead := range map[string]uint64{"p": 400, "": 100} {
+			r, m := newRig(t), slowAcks{newMemory(), make(chan struct{})}
+			want := m.fill(partition, 1, 1000)
+			o := r.through(m.memory, memorySpec("source", "duplicates", "window", "100"))
+			o.Drivers = []driver.Driver{m}
+			u := r.run(o)
+			u.until("ahead", func(s connector.Status) bool { return s.Messages >= ahead })
+			if _, got := r.peek(); uint64(len(got)) != ahead {
+				t.Errorf("partition %q: the queue has %d unacknowledged messages, want %d", partition, len(got), ahead)
+			}
+			close(m.release)
+			u.untilTrue("settled", m.allSettled)
+			u.stop()
+			_, got := r.peek()
+			r.same(got, want)
 		}
-		close(m.release)
-		u.untilTrue("settled", m.allSettled)
-		u.stop()
-		_, got := r.peek()
-		r.same(got, want)
-	}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"weida/broker/client"
@@ -13,11 +12,12 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/slowlock"
 )
 
 // memory is another broker, and its driver. Change its fields with set while a connector runs.
 type memory struct {
-	mu      sync.Mutex
+	mu      slowlock.Mutex
 	changed chan struct{} // closed by set
 	bounds  driver.Guarantee
 	found   driver.Guarantee

@@ -13,6 +13,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 )
 
 func TestRemoteSpecs(t *testing.T) {
@@ -76,115 +77,121 @@ func TestRemoteSpecs(t *testing.T) {
 // The kubelet writes a Secret into a new directory, and switches the link ..data to it. Its items are links into it.
 func TestCredentialsInAKubernetesSecret(t *testing.T) {
 	t.Parallel()
-	r, m := newRig(t), newMemory()
-	m.onOpen = func(o driver.Options) error {
-		if o.Credentials.Password == "second" && o.Credentials.Token == "second" {
-			return nil
+	virtual.Test(t, func(t *testing.T) {
+		r, m := newRig(t), newMemory()
+		m.onOpen = func(o driver.Options) error {
+			if o.Credentials.Password == "second" && o.Credentials.Token == "second" {
+				return nil
+			}
+			return &driver.Error{Reason: driver.CredentialsWrong, Advice: "correct them", Err: errors.New("refused")}
 		}
-		return &driver.Error{Reason: driver.CredentialsWrong, Advice: "correct them", Err: errors.New("refused")}
-	}
-	link := func(name, target string) {
-		t.Helper()
-		r.Check(errors.Join(os.Symlink(target, r.path("link")), os.Rename(r.path("link"), r.path(name))))
-	}
-	update := func(secret string) {
-		t.Helper()
-		r.Check(os.MkdirAll(r.path("credentials/.."+secret+"/broker"), 0o700))
-		r.write("credentials/.."+secret+"/password", secret)
-		r.write("credentials/.."+secret+"/broker/token", secret)
-		link("credentials/..data", ".."+secret)
-	}
-	update("first")
-	link("credentials/password", "..data/password")
-	link("credentials/broker", "..data/broker")
-	o := r.through(m, memorySpec("sink", "duplicates",
-		"user", "u", "passwordFile", "credentials/password", "tokenFile", "credentials/broker/token"))
-	o.Dir = r.files
-	u := r.run(o)
-	u.untilWhy(control.Degraded, "CredentialsRefused")
-	update("second")
-	u.untilWhy(control.Ready, "")
-	u.stop()
-
-	r.write("token", "second")
-	for _, c := range []struct{ target, problem string }{
-		{"..", "leads out of"},
-		{r.files, "leads out of"},
-		{"broker", "too many links"},
-		{"absent", "no such file"},
-	} {
-		link("credentials/broker", c.target)
-		u = r.run(o)
-		if s := u.untilWhy(control.Degraded, "CredentialsUnreadable"); !strings.Contains(s.Message, c.problem) {
-			t.Errorf("a link to %s: %s", c.target, s.Message)
+		link := func(name, target string) {
+			t.Helper()
+			r.Check(errors.Join(os.Symlink(target, r.path("link")), os.Rename(r.path("link"), r.path(name))))
 		}
+		update := func(secret string) {
+			t.Helper()
+			r.Check(os.MkdirAll(r.path("credentials/.."+secret+"/broker"), 0o700))
+			r.write("credentials/.."+secret+"/password", secret)
+			r.write("credentials/.."+secret+"/broker/token", secret)
+			link("credentials/..data", ".."+secret)
+		}
+		update("first")
+		link("credentials/password", "..data/password")
+		link("credentials/broker", "..data/broker")
+		o := r.through(m, memorySpec("sink", "duplicates",
+			"user", "u", "passwordFile", "credentials/password", "tokenFile", "credentials/broker/token"))
+		o.Dir = r.files
+		u := r.run(o)
+		u.untilWhy(control.Degraded, "CredentialsRefused")
+		update("second")
+		u.untilWhy(control.Ready, "")
 		u.stop()
-	}
-	link("credentials/broker", r.path("credentials/..second/broker"))
-	r.run(o).untilWhy(control.Ready, "")
+
+		r.write("token", "second")
+		for _, c := range []struct{ target, problem string }{
+			{"..", "leads out of"},
+			{r.files, "leads out of"},
+			{"broker", "too many links"},
+			{"absent", "no such file"},
+		} {
+			link("credentials/broker", c.target)
+			u = r.run(o)
+			if s := u.untilWhy(control.Degraded, "CredentialsUnreadable"); !strings.Contains(s.Message, c.problem) {
+				t.Errorf("a link to %s: %s", c.target, s.Message)
+			}
+			u.stop()
+		}
+		link("credentials/broker", r.path("credentials/..second/broker"))
+		u = r.run(o)
+		u.untilWhy(control.Ready, "")
+		u.stop()
+	})
 }
 
 func TestRemoteCredentialsAreConfinedRedactedAndRotated(t *testing.T) {
 	t.Parallel()
-	r, m := newRig(t), newMemory()
-	m.onOpen = func(o driver.Options) error {
-		c := o.Credentials
-		if c.User == "u" && c.Password == "right" {
-			return nil
+	virtual.Test(t, func(t *testing.T) {
+		r, m := newRig(t), newMemory()
+		m.onOpen = func(o driver.Options) error {
+			c := o.Credentials
+			if c.User == "u" && c.Password == "right" {
+				return nil
+			}
+			plain := base64.StdEncoding.EncodeToString([]byte("\x00u\x00" + c.Password))
+			err := fmt.Errorf("port %d\x1b: %s %[2]q %s %s %s", m.opens, c.Password, url.QueryEscape(c.Password), plain,
+				strings.Repeat("x", 5000))
+			return &driver.Error{Reason: driver.CredentialsWrong, Advice: "correct the password", Err: err}
 		}
-		plain := base64.StdEncoding.EncodeToString([]byte("\x00u\x00" + c.Password))
-		err := fmt.Errorf("port %d\x1b: %s %[2]q %s %s %s", m.opens, c.Password, url.QueryEscape(c.Password), plain,
-			strings.Repeat("x", 5000))
-		return &driver.Error{Reason: driver.CredentialsWrong, Advice: "correct the password", Err: err}
-	}
-	o := r.through(m, memorySpec("sink", "duplicates", "user", "u", "passwordFile", "credentials/p"))
-	unreadable := func(u *run, text string) {
-		u.until(text, func(s connector.Status) bool {
-			return s.Reason == "CredentialsUnreadable" && strings.Contains(s.Message, text)
-		})
-	}
-	u := r.run(o)
-	unreadable(u, "sets no connectors.dir; nothing was moved; set connectors.dir in the node file")
-	u.stop()
-
-	o.Dir = r.files
-	r.write("outside", "right")
-	err := errors.Join(os.Mkdir(r.path("credentials"), 0o700), os.Symlink("../outside", r.path("credentials/p")))
-	r.Check(err)
-	u = r.run(o)
-	unreadable(u, "has a symbolic link that leads out of")
-	r.remove("credentials/p")
-	unreadable(u, "no such file")
-	r.write("credentials/p", "SECRET \"é\"\n")
-	first := u.untilWhy(control.Degraded, "CredentialsRefused")
-	if text := first.Message; strings.Count(text, "[redacted]") != 4 || strings.Contains(text, "SECRET") ||
-		strings.Contains(text, "\x1b") || len(text) > 1000 || !strings.HasSuffix(text, "correct the password") {
-		t.Errorf("%q", text)
-	}
-	if s := u.untilRetried(3); s.Message != first.Message {
-		t.Errorf("%q, after %q", s.Message, first.Message)
-	}
-	r.write("credentials/p", "right\r\n")
-	u.untilWhy(control.Ready, "")
-	u.stop()
-
-	for _, policy := range [][]string{
-		{"caFile", "credentials/p"},
-		{"certFile", "credentials/p", "keyFile", "credentials/p"},
-	} {
-		o.Spec = memorySpec("sink", "duplicates", policy...)
-		u = r.run(o)
-		unreadable(u, "PEM certificate")
+		o := r.through(m, memorySpec("sink", "duplicates", "user", "u", "passwordFile", "credentials/p"))
+		unreadable := func(u *run, text string) {
+			u.until(text, func(s connector.Status) bool {
+				return s.Reason == "CredentialsUnreadable" && strings.Contains(s.Message, text)
+			})
+		}
+		u := r.run(o)
+		unreadable(u, "sets no connectors.dir; nothing was moved; set connectors.dir in the node file")
 		u.stop()
-	}
-	for _, spec := range []control.ConnectorSpec{sourceSpec(), sinkSpec()} {
-		for _, spec.Address = range []string{"credentials/p", "x/../credentials/p", r.path("credentials/p")} {
-			u = r.run(r.options(spec))
-			u.untilWhy(control.Pending, "PathRefused")
+
+		o.Dir = r.files
+		r.write("outside", "right")
+		err := errors.Join(os.Mkdir(r.path("credentials"), 0o700), os.Symlink("../outside", r.path("credentials/p")))
+		r.Check(err)
+		u = r.run(o)
+		unreadable(u, "has a symbolic link that leads out of")
+		r.remove("credentials/p")
+		unreadable(u, "no such file")
+		r.write("credentials/p", "SECRET \"é\"\n")
+		first := u.untilWhy(control.Degraded, "CredentialsRefused")
+		if text := first.Message; strings.Count(text, "[redacted]") != 4 || strings.Contains(text, "SECRET") ||
+			strings.Contains(text, "\x1b") || len(text) > 1000 || !strings.HasSuffix(text, "correct the password") {
+			t.Errorf("%q", text)
+		}
+		if s := u.untilRetried(3); s.Message != first.Message {
+			t.Errorf("%q, after %q", s.Message, first.Message)
+		}
+		r.write("credentials/p", "right\r\n")
+		u.untilWhy(control.Ready, "")
+		u.stop()
+
+		for _, policy := range [][]string{
+			{"caFile", "credentials/p"},
+			{"certFile", "credentials/p", "keyFile", "credentials/p"},
+		} {
+			o.Spec = memorySpec("sink", "duplicates", policy...)
+			u = r.run(o)
+			unreadable(u, "PEM certificate")
 			u.stop()
 		}
-	}
-	r.has()
+		for _, spec := range []control.ConnectorSpec{sourceSpec(), sinkSpec()} {
+			for _, spec.Address = range []string{"credentials/p", "x/../credentials/p", r.path("credentials/p")} {
+				u = r.run(r.options(spec))
+				u.untilWhy(control.Pending, "PathRefused")
+				u.stop()
+			}
+		}
+		r.has()
+	})
 }
 
 func TestMissingLossIsExplainedByItsOwnCause(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weida/broker/connector"
+	"weida/internal/testbed/virtual"
 
 	"weida/broker/control"
 )
@@ -124,18 +125,20 @@ func TestPaths(t *testing.T) {
 
 // A state file that makes no sense is not taken for none: that could cut a file, or publish it again.
 func TestDamagedState(t *testing.T) {
-	r := newRig(t)
-	r.write("f", "one\n")
-	for _, s := range []string{
-		"", "{", `{"version":2,"end":0,"anchor":""}`, `{"version":1,"end":-1,"anchor":""}`,
-		`{"version":1,"base":2,"lines":1,"end":1,"anchor":""}`, `{"version":1,"end":0,"anchor":"","more":1}`,
-	} {
-		r.write(stateName, s)
-		u := r.run(r.options(sourceSpec()))
-		u.untilWhy(control.Degraded, "StateDamaged")
-		u.stop()
-	}
-	r.holds(1)
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.write("f", "one\n")
+		for _, s := range []string{
+			"", "{", `{"version":2,"end":0,"anchor":""}`, `{"version":1,"end":-1,"anchor":""}`,
+			`{"version":1,"base":2,"lines":1,"end":1,"anchor":""}`, `{"version":1,"end":0,"anchor":"","more":1}`,
+		} {
+			r.write(stateName, s)
+			u := r.run(r.options(sourceSpec()))
+			u.untilWhy(control.Degraded, "StateDamaged")
+			u.stop()
+		}
+		r.holds(1)
+	})
 }
 
 // The words of a code make one word.

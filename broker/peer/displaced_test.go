@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weida/internal/testbed/virtual"
 )
 
 // displaced waits for a node's Displaced event.
@@ -41,7 +43,7 @@ func (n *node) refusedAt(other *node) {
 func TestDirectoryPutBackIsDisplaced(t *testing.T) {
 	for i := range 2 {
 		for _, starts := range []uint64{0, 1, 2} {
-			t.Run(fmt.Sprintf("node %d, %d starts too many", i+1, starts), func(t *testing.T) {
+			virtual.Run(t, fmt.Sprintf("node %d, %d starts too many", i+1, starts), func(t *testing.T) {
 				r := newRig(t, 2, nil)
 				other := r.nodes[1-i]
 				registered := r.nodes[i].o
@@ -70,30 +72,32 @@ func TestDirectoryPutBackIsDisplaced(t *testing.T) {
 
 // An incarnation that was linked counts as known even if none is registered.
 func TestPeersRemember(t *testing.T) {
-	for i := range 2 {
-		r := newRig(t, 2, nil)
-		r.meet()
-		other, gone := r.nodes[1-i], r.nodes[i].o
-		n := r.again(i, func(o *Options) {
-			o.Incarnation += 2
-			o.Follows = func(n uint64, _ [16]byte) bool { return n < gone.Incarnation }
-		})
-		n.set(other.as())
-		if e := n.displaced(); e.Known != gone.Incarnation {
-			t.Errorf("%+v", e)
+	virtual.Test(t, func(t *testing.T) {
+		for i := range 2 {
+			r := newRig(t, 2, nil)
+			r.meet()
+			other, gone := r.nodes[1-i], r.nodes[i].o
+			n := r.again(i, func(o *Options) {
+				o.Incarnation += 2
+				o.Follows = func(n uint64, _ [16]byte) bool { return n < gone.Incarnation }
+			})
+			n.set(other.as())
+			if e := n.displaced(); e.Known != gone.Incarnation {
+				t.Errorf("%+v", e)
+			}
 		}
-	}
+	})
 }
 
 // A copy of a running node is refused while the original responds, although the copy started later. The original keeps
 // its link.
 func TestTwinOfARunningNode(t *testing.T) {
 	for i := range 2 {
-		t.Run(fmt.Sprint("node ", i+1), func(t *testing.T) {
+		virtual.Run(t, fmt.Sprint("node ", i+1), func(t *testing.T) {
 			r := newRig(t, 2, nil)
 			r.meet()
 			first, other := r.nodes[i], r.nodes[1-i]
-			addr := "127.0.0.1:0"
+			addr := virtual.AnyPort(t)
 			twin := r.next(i, addr, nil)
 			twin.set(other.as())
 			if e := twin.displaced(); !e.Twin {
@@ -117,8 +121,7 @@ func TestTwinOfARunningNode(t *testing.T) {
 // A peer that has lost its link to the original must not accept the copy, which another peer is about to refuse.
 func TestTwinIsLinkedWithNobody(t *testing.T) {
 	for i := range 3 {
-		t.Run(fmt.Sprint("node ", i+1), func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, fmt.Sprint("node ", i+1), func(t *testing.T) {
 			r := newRig(t, 3, nil)
 			original, linked, unlinked := r.nodes[i], r.nodes[(i+1)%3], r.nodes[(i+2)%3]
 			nowhere := original.as()
@@ -129,7 +132,7 @@ func TestTwinIsLinkedWithNobody(t *testing.T) {
 			eventually(t, "the original has one link", func() bool { return linked.stats(original).Up })
 
 			// The copy greets the unlinked peer at once, and learns the other's address only later.
-			twin := r.next(i, "127.0.0.1:0", func(o *Options) { o.hooks.firstAnswersWait = time.Hour })
+			twin := r.next(i, virtual.AnyPort(t), func(o *Options) { o.hooks.firstAnswersWait = time.Hour })
 			late := linked.as()
 			late.Addresses = nil
 			twin.set(unlinked.as(), late)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"weida/broker/endpoint"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
@@ -20,11 +21,11 @@ func TestFencedKey(t *testing.T) {
 			}
 			returning := r.listen(a, Options{
 				Cluster: testCluster, Node: 10, Fingerprint: a.Fingerprint(), Disk: [16]byte{1}, Incarnation: 1,
-			}, "127.0.0.1:0")
+			}, virtual.AnyPort(t))
 			survivor := r.listen(b, Options{
 				Cluster: testCluster, Node: 2, Fingerprint: b.Fingerprint(), Disk: [16]byte{2}, Incarnation: 1,
 				FencedKeys: []endpoint.Fingerprint{a.Fingerprint()}, FencedBelow: below,
-			}, "127.0.0.1:0")
+			}, virtual.AnyPort(t))
 			returning.set(survivor.as())
 			if e := returning.got.refusal(t, want); !e.Remote {
 				t.Errorf("the refusal is %v", e)

@@ -10,13 +10,15 @@ import (
 	"sync"
 	"testing"
 
+	"weida/internal/socket"
+	"weida/internal/testbed/virtual"
 	"weida/internal/testseed"
 	"weida/raftstore"
 )
 
 // network relays packets between two nodes, and can drop, duplicate, delay or corrupt them.
 type network struct {
-	front, back *net.UDPConn // a dials front; back talks to b
+	front, back net.PacketConn // a dials front; back talks to b
 	a, b        *net.UDPAddr
 
 	mu       sync.Mutex
@@ -31,8 +33,8 @@ type network struct {
 // between puts a network between node a, which dials, and node b.
 func between(t *testing.T, a, b *node, seed uint64) *network {
 	t.Helper()
-	open := func() *net.UDPConn {
-		c, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	open := func() net.PacketConn {
+		c, err := socket.ListenUDP(virtual.AnyPort(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,15 +67,15 @@ func between(t *testing.T, a, b *node, seed uint64) *network {
 	return w
 }
 
-func (w *network) carry(from, through *net.UDPConn, to *net.UDPAddr, way int) {
+func (w *network) carry(from, through net.PacketConn, to *net.UDPAddr, way int) {
 	buf := make([]byte, 64<<10)
 	for {
-		n, _, err := from.ReadFromUDP(buf)
+		n, _, err := from.ReadFrom(buf)
 		if err != nil {
 			return
 		}
 		w.pass(buf[:n], way, func(b []byte) {
-			_, _ = through.WriteToUDP(b, to) // a failed write is one more lost packet
+			_, _ = through.WriteTo(b, to) // a failed write is one more lost packet
 		})
 	}
 }
@@ -116,49 +118,50 @@ func (w *network) set(f func()) {
 
 // Lost, duplicated, delayed and corrupted packets only cost time.
 func TestTalkOverABadNetwork(t *testing.T) {
-	seed := testseed.First(t)
-	r := newRig(t, 2, func(o *Options) {
-		o.GapWait = testTimeout
-		if o.Node == 1 { // so each direction carries exchanges in another way
-			o.hooks.lacks = featureShardStreams
+	virtual.Test(t, func(t *testing.T) {
+		seed := testseed.First(t)
+		r := newRig(t, 2, func(o *Options) {
+			o.GapWait = testTimeout
+			if o.Node == 1 { // so each direction carries exchanges in another way
+				o.hooks.lacks = featureShardStreams
+			}
+		})
+		a, b := r.nodes[0], r.nodes[1]
+		w := between(t, a, b, seed)
+		a.got.await(t, "up 2 in 1")
+		b.got.await(t, "up 1 in 1")
+		w.set(func() { w.bad = 10 })
+		const many = 300
+		var want []string
+		for i := range many {
+			want = append(want, fmt.Sprintf("%d %s", i, make([]byte, 500)))
+			for g := range 3 {
+				a.links.Raft(2, g, []raftstore.Frame{frame(g+1, want[i])})
+				b.links.Raft(1, g, []raftstore.Frame{frame(g+1, want[i])})
+				a.links.Payload(2, g, []raftstore.Frame{frame(g+1, want[i])})
+			}
+		}
+		for g := range raftstore.GroupID(3) {
+			b.got.until(t, "frames", func() bool { return slices.Equal(b.got.frames[g+1], want) })
+			a.got.until(t, "frames", func() bool { return slices.Equal(a.got.frames[g+1], want) })
+			b.got.until(t, "payload", func() bool { return slices.Equal(b.got.payload[g+1], want) })
+		}
+		w.set(func() {
+			if w.hit == 0 {
+				t.Error("it was a good network")
+			}
+		})
+		if len(a.got.lines)+len(b.got.lines) > 0 {
+			t.Errorf("the link was lost: %q, %q", a.got.lines, b.got.lines)
 		}
 	})
-	a, b := r.nodes[0], r.nodes[1]
-	w := between(t, a, b, seed)
-	a.got.await(t, "up 2 in 1")
-	b.got.await(t, "up 1 in 1")
-	w.set(func() { w.bad = 10 })
-	const many = 300
-	var want []string
-	for i := range many {
-		want = append(want, fmt.Sprintf("%d %s", i, make([]byte, 500)))
-		for g := range 3 {
-			a.links.Raft(2, g, []raftstore.Frame{frame(g+1, want[i])})
-			b.links.Raft(1, g, []raftstore.Frame{frame(g+1, want[i])})
-			a.links.Payload(2, g, []raftstore.Frame{frame(g+1, want[i])})
-		}
-	}
-	for g := range raftstore.GroupID(3) {
-		b.got.until(t, "frames", func() bool { return slices.Equal(b.got.frames[g+1], want) })
-		a.got.until(t, "frames", func() bool { return slices.Equal(a.got.frames[g+1], want) })
-		b.got.until(t, "payload", func() bool { return slices.Equal(b.got.payload[g+1], want) })
-	}
-	w.set(func() {
-		if w.hit == 0 {
-			t.Error("it was a good network")
-		}
-	})
-	if len(a.got.lines)+len(b.got.lines) > 0 {
-		t.Errorf("the link was lost: %q, %q", a.got.lines, b.got.lines)
-	}
 }
 
 // Both sides notice a cut in one or both directions, and link again after it.
 func TestCutsAreNoticedAndHeal(t *testing.T) {
 	t.Parallel()
 	for _, cut := range [][2]bool{{true, false}, {false, true}} {
-		t.Run(fmt.Sprint(cut), func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, fmt.Sprint(cut), func(t *testing.T) {
 			r := newRig(t, 2, nil)
 			a, b := r.nodes[0], r.nodes[1]
 			w := between(t, a, b, 1)

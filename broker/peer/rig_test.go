@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/fsync"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
@@ -61,7 +62,7 @@ func newRig(t testing.TB, n int, change func(*Options)) *rig {
 		if change != nil {
 			change(&o)
 		}
-		r.nodes = append(r.nodes, r.listen(id, o, "127.0.0.1:0"))
+		r.nodes = append(r.nodes, r.listen(id, o, virtual.AnyPort(t)))
 	}
 	return r
 }

@@ -15,6 +15,7 @@ import (
 	"weida/internal/adminclient"
 	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // The next address is tried only after a failed dial. A request that was sent is never repeated elsewhere.
@@ -49,44 +50,46 @@ func TestNextAddress(t *testing.T) {
 
 // The typed calls agree with a real node on paths, parameters and responses.
 func TestCallsAgainstNode(t *testing.T) {
-	n := inprocess.Start(t, 1, inprocess.Seedless, inprocess.AdminPort)
-	const name = "eu/jobs"
-	c, ctx := n.Admin(0), t.Context()
-	expect := func(what string, err error, ok func() bool) {
-		t.Helper()
-		if err != nil || !ok() {
-			t.Fatalf("%s: wrong result, or %v", what, err)
+	virtual.Test(t, func(t *testing.T) {
+		n := inprocess.Start(t, 1, inprocess.Seedless, inprocess.AdminPort)
+		const name = "eu/jobs"
+		c, ctx := n.Admin(0), t.Context()
+		expect := func(what string, err error, ok func() bool) {
+			t.Helper()
+			if err != nil || !ok() {
+				t.Fatalf("%s: wrong result, or %v", what, err)
+			}
 		}
-	}
-	made, err := c.ApplyQueue(ctx, name, control.QueueSpec{})
-	expect("apply", err, func() bool { return made.Created })
-	_, err = c.Create(ctx, adminclient.NewManifest(control.KindQueue, name, struct{}{}), adminclient.ChangeOptions{})
-	refused, ok := errors.AsType[*adminclient.Error](err)
-	expect("create", nil, func() bool { return ok && refused.Code == wire.AlreadyExists && refused.Now != nil })
-	_ = adminclient.Poll(ctx, func() (bool, error) { // the consumer reports a failure
-		q, err := c.Queue(ctx, name)
-		return err == nil && q.Status.Phase == control.Ready, err
+		made, err := c.ApplyQueue(ctx, name, control.QueueSpec{})
+		expect("apply", err, func() bool { return made.Created })
+		_, err = c.Create(ctx, adminclient.NewManifest(control.KindQueue, name, struct{}{}), adminclient.ChangeOptions{})
+		refused, ok := errors.AsType[*adminclient.Error](err)
+		expect("create", nil, func() bool { return ok && refused.Code == wire.AlreadyExists && refused.Now != nil })
+		_ = adminclient.Poll(ctx, func() (bool, error) { // the consumer reports a failure
+			q, err := c.Queue(ctx, name)
+			return err == nil && q.Status.Phase == control.Ready, err
+		})
+
+		consumer := n.Consumer(n.Client(), name, client.ConsumerOptions{Subscription: "s"})
+		users, err := c.Users(ctx, name, status.Subscriptions)
+		expect("users", err, func() bool { return len(users) == 1 && users[0].Attached && users[0].JSON != nil })
+		consumer.Close()
+
+		cluster, err := c.Cluster(ctx)
+		expect("cluster", err, func() bool { return len(cluster.Groups) == 2 && cluster.JSON != nil })
+		metrics, err := c.Metrics(ctx)
+		expect("metrics", err, func() bool { return strings.Contains(metrics, "weida_") })
+
+		watching, stop := context.WithCancel(ctx)
+		defer stop()
+		err = c.Watch(watching, control.KindQueue, func(e adminclient.Event) (err error) {
+			if e.Type == adminclient.Listed {
+				_, err = c.Delete(ctx, control.KindQueue, name, adminclient.DeleteOptions{})
+			} else if e.Object.Metadata.DeletionTimestamp != 0 {
+				stop()
+			}
+			return err
+		}, nil)
+		expect("watch", err, func() bool { return watching.Err() != nil })
 	})
-
-	consumer := n.Consumer(n.Client(), name, client.ConsumerOptions{Subscription: "s"})
-	users, err := c.Users(ctx, name, status.Subscriptions)
-	expect("users", err, func() bool { return len(users) == 1 && users[0].Attached && users[0].JSON != nil })
-	consumer.Close()
-
-	cluster, err := c.Cluster(ctx)
-	expect("cluster", err, func() bool { return len(cluster.Groups) == 2 && cluster.JSON != nil })
-	metrics, err := c.Metrics(ctx)
-	expect("metrics", err, func() bool { return strings.Contains(metrics, "weida_") })
-
-	watching, stop := context.WithCancel(ctx)
-	defer stop()
-	err = c.Watch(watching, control.KindQueue, func(e adminclient.Event) (err error) {
-		if e.Type == adminclient.Listed {
-			_, err = c.Delete(ctx, control.KindQueue, name, adminclient.DeleteOptions{})
-		} else if e.Object.Metadata.DeletionTimestamp != 0 {
-			stop()
-		}
-		return err
-	}, nil)
-	expect("watch", err, func() bool { return watching.Err() != nil })
 }

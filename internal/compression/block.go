@@ -27,13 +27,26 @@ var blocks = sync.Pool{New: func() any { return new([blockMax]byte) }}
 // The zstd coders are pooled, because a shared one would make its callers wait for each other. They start no goroutine.
 var (
 	zstdEncoders = sync.Pool{New: func() any {
-		return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-			zstd.WithEncoderCRC(false), zstd.WithWindowSize(BlockSize)))
+		var e *zstd.Encoder
+		Construct(func() {
+			e = must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+				zstd.WithEncoderCRC(false), zstd.WithWindowSize(BlockSize)))
+			e.EncodeAll([]byte{0}, nil) // the first call makes the channel
+		})
+		return e
 	}}
 	zstdDecoders = sync.Pool{New: func() any {
-		return must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true)))
+		var d *zstd.Decoder
+		Construct(func() {
+			d = must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true)))
+		})
+		return d
 	}}
 )
+
+// Construct runs a function that makes a pooled coder. A coder has a channel, and a channel that was made in virtual
+// time works only in its own test. The test bed therefore replaces Construct, to make the coders outside all tests.
+var Construct = func(create func()) { create() }
 
 func must[T any](coder T, err error) T {
 	if err != nil {

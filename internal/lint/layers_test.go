@@ -45,6 +45,7 @@ var layerTable = []layer{
 	{"internal/shell", "", "", system},
 	{"internal/extension", "internal/varint", "", system},
 	{"internal/routing", "", "", system},
+	{"internal/slowlock", "", "", system},
 	{"internal/socket", "", "", "os log"},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 
@@ -169,7 +170,7 @@ var layerTable = []layer{
 	{"examples", "broker/client", "", ""},
 	{"clients", "", "", ""},
 	{"internal/testbed/inprocess", "broker raftstore fsync internal", "", ""},
-	{"internal/testbed/virtual", "internal/socket", "", ""},
+	{"internal/testbed/virtual", "internal/socket internal/compression", "", ""},
 	{"internal/testseed", "", "", ""},
 	{"internal/testbed", "internal broker raftstore wal segment fsync", "*", ""},
 	{"fuzz", "fuzz internal broker raftstore wal segment fsync", "*", ""},
@@ -214,9 +215,9 @@ func (l layer) violation(p string) string {
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
 			return "only the command links the client libraries of other brokers"
 		}
-		// These two have only tables. Whoever may know the codes may know their causes.
-		table := own == "internal/feature" || own == "internal/retry" && within("broker/wire", l.own)
-		if !within(own, l.own) && !table {
+		// These have only a table or a mutex. Whoever may know the codes may know their causes.
+		open := within(own, "internal/feature internal/slowlock") || own == "internal/retry" && within("broker/wire", l.own)
+		if !within(own, l.own) && !open {
 			return "not a lower layer"
 		}
 		return ""

@@ -3,10 +3,10 @@ package status
 import (
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"weida/broker/control"
+	"weida/internal/slowlock"
 )
 
 const (
@@ -24,8 +24,8 @@ const (
 type Sampler struct {
 	Now func() time.Time
 
-	mu     sync.Mutex // held while a sample is taken, so that concurrent requests share it
-	latest *sample    // guarded by mu
+	mu     slowlock.Mutex // held while a sample is taken, so that concurrent requests share it
+	latest *sample        // guarded by mu
 }
 
 // sample is the state of the cluster at one moment. It never changes.

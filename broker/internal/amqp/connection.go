@@ -17,6 +17,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/httpapi"
+	"weida/internal/slowlock"
 )
 
 // connection is one client's connection.
@@ -51,7 +52,7 @@ type connection struct {
 	closedByClient bool // used only by serve; the client has sent connection.close
 
 	// turn is held while a frame is handled, and while a channel or the connection ends.
-	turn         sync.Mutex
+	turn         slowlock.Mutex
 	partialBytes int  // guarded by turn; of the unfinished messages on all channels
 	ended        bool // guarded by turn
 

@@ -14,6 +14,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/memory"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // newGateway returns a gateway to a node with the queue q. Every caller has the same key there.
@@ -40,58 +41,62 @@ func gatewayTo(t *testing.T, o client.Options) (g *gateway.Gateway, dials *atomi
 
 func TestRequestsReuseConnectionAndProducer(t *testing.T) {
 	t.Parallel()
-	g, node, dials := newGateway(t)
-	publish := func(seq, offset uint64) {
-		t.Helper()
-		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
-			Queue: "q", Want: wire.Stored(wire.Flushed), Producer: "p", Seq: seq,
-			Messages: make([]gateway.Message, 1),
-		})[0]
-		if res.Outcome != client.OK || res.Offset != offset {
-			t.Fatalf("sequence %d: %+v, %v", seq, res, res.Err)
+	virtual.Test(t, func(t *testing.T) {
+		g, node, dials := newGateway(t)
+		publish := func(seq, offset uint64) {
+			t.Helper()
+			res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
+				Queue: "q", Want: wire.Stored(wire.Flushed), Producer: "p", Seq: seq,
+				Messages: make([]gateway.Message, 1),
+			})[0]
+			if res.Outcome != client.OK || res.Offset != offset {
+				t.Fatalf("sequence %d: %+v, %v", seq, res, res.Err)
+			}
 		}
-	}
-	publish(9, 0)
-	first := g.NewestProducer()
-	for i, seq := range []uint64{3, 8, 1} {
-		publish(seq, uint64(i+1))
 		publish(9, 0)
-	}
-	if dials.Load() != 1 || g.NewestProducer() != first {
-		t.Errorf("%d dials, or another producer", dials.Load())
-	}
-	if connections, producers := g.SweepAll(); connections+producers > 0 {
-		t.Errorf("%d connections and %d producers are left", connections, producers)
-	}
-	publish(3, 1)
-	if live, _ := node.Live(node.Registry().Queues[0].Metadata.UID); dials.Load() != 2 || live.In != 4 {
-		t.Errorf("%d dials, %+v", dials.Load(), live)
-	}
+		first := g.NewestProducer()
+		for i, seq := range []uint64{3, 8, 1} {
+			publish(seq, uint64(i+1))
+			publish(9, 0)
+		}
+		if dials.Load() != 1 || g.NewestProducer() != first {
+			t.Errorf("%d dials, or another producer", dials.Load())
+		}
+		if connections, producers := g.SweepAll(); connections+producers > 0 {
+			t.Errorf("%d connections and %d producers are left", connections, producers)
+		}
+		publish(3, 1)
+		if live, _ := node.Live(node.Registry().Queues[0].Metadata.UID); dials.Load() != 2 || live.In != 4 {
+			t.Errorf("%d dials, %+v", dials.Load(), live)
+		}
+	})
 }
 
 // A producer keeps a buffer for each message of a batch, so few such producers stay open.
 func TestIdleProducersAreBoundedInMemory(t *testing.T) {
 	t.Parallel()
-	g, _, _ := newGateway(t)
-	const batch, size = 1000, 4 << 10
-	messages := make([]gateway.Message, batch)
-	messages[0].Body = make([]byte, size) // any slot may have held it
-	const most = memory.Default / memory.IdleProducersDivisor / (batch * size)
-	for i := range most + 1 {
-		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
-			Queue: "q", Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1,
-			Messages: messages,
-		})[batch-1]
-		if res.Outcome != client.OK {
-			t.Fatalf("batch %d: %+v, %v", i, res, res.Err)
+	virtual.Test(t, func(t *testing.T) {
+		g, _, _ := newGateway(t)
+		const batch, size = 1000, 4 << 10
+		messages := make([]gateway.Message, batch)
+		messages[0].Body = make([]byte, size) // any slot may have held it
+		const most = memory.Default / memory.IdleProducersDivisor / (batch * size)
+		for i := range most + 1 {
+			res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
+				Queue: "q", Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1,
+				Messages: messages,
+			})[batch-1]
+			if res.Outcome != client.OK {
+				t.Fatalf("batch %d: %+v, %v", i, res, res.Err)
+			}
 		}
-	}
-	if n := g.IdleProducers(); n == 0 || n > most {
-		t.Errorf("%d producers are kept, want 1 to %d", n, most)
-	}
-	if _, left := g.SweepAll(); left != 0 {
-		t.Errorf("%d producers or bytes are left", left)
-	}
+		if n := g.IdleProducers(); n == 0 || n > most {
+			t.Errorf("%d producers are kept, want 1 to %d", n, most)
+		}
+		if _, left := g.SweepAll(); left != 0 {
+			t.Errorf("%d producers or bytes are left", left)
+		}
+	})
 }
 
 // The pool's own rules need no node, so its dials never end here.

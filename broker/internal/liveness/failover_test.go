@@ -19,6 +19,7 @@ import (
 	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
+	"weida/internal/testbed/virtual"
 )
 
 // These tests run whole clusters. They are in this package because the idle timeouts apply to the whole process.
@@ -131,8 +132,7 @@ func (r rig) post(node int, body string) bool {
 	request, err := http.NewRequestWithContext(r.Ctx, http.MethodPost, url, strings.NewReader(body))
 	r.Check(err)
 	request.Header.Set("X-Weida", "1")
-	request.Close = true
-	response, err := http.DefaultClient.Do(request)
+	response, err := virtual.HTTP(nil).Do(request)
 	r.Check(err)
 	r.Check(response.Body.Close())
 	return response.StatusCode/100 == 2
@@ -144,51 +144,53 @@ func TestClientsLeaveLostLeader(t *testing.T) {
 	withoutTimeout(t, &liveness.ClientIdle)
 	for _, fault := range []string{"killed", "cut off", "cut off from the nodes"} {
 		t.Run(fault, func(t *testing.T) {
-			if fault == "killed" {
-				withoutTimeout(t, &liveness.PeerIdle)
-			}
-			r, leader := newRig(t, 3)
-			survivor := (leader + 1) % 3
-			consumers := r.everyRoute(leader)
-			finishJobs := r.startJobs(consumers)
-			var producers []*client.Producer
-			for i, u := range r.everyRoute(leader) {
-				producers = append(producers, r.producer(u, fmt.Sprint("p", i)), r.producer(u, ""))
-			}
-			r.Until("the gateway forwards", func() bool { return r.post(survivor, "http") })
+			virtual.Test(t, func(t *testing.T) {
+				if fault == "killed" {
+					withoutTimeout(t, &liveness.PeerIdle)
+				}
+				r, leader := newRig(t, 3)
+				survivor := (leader + 1) % 3
+				consumers := r.everyRoute(leader)
+				finishJobs := r.startJobs(consumers)
+				var producers []*client.Producer
+				for i, u := range r.everyRoute(leader) {
+					producers = append(producers, r.producer(u, fmt.Sprint("p", i)), r.producer(u, ""))
+				}
+				r.Until("the gateway forwards", func() bool { return r.post(survivor, "http") })
 
-			if fault == "killed" {
-				r.Check(r.Network.Kill(leader))
-			} else {
-				r.Network.Set(relay.Faults{Cut: relay.Isolate(leader, fault != "cut off")})
-			}
-			outcomes := make([][3]client.Outcome, len(producers))
-			var sending sync.WaitGroup
-			for i, p := range producers {
-				sending.Go(func() {
-					for k := range outcomes[i] {
-						res, _ := p.Publish(r.Ctx, client.Message{Bytes: fmt.Append(nil, i, k)}) // the result has the error
-						outcomes[i][k] = res.Outcome
-					}
-				})
-			}
-			r.Until("the gateway forwards to the new leader", func() bool { return r.post(survivor, "http") })
-			sending.Wait()
-			r.awaitLost(consumers)
-			finishJobs()
+				if fault == "killed" {
+					r.Check(r.Network.Kill(leader))
+				} else {
+					r.Network.Set(relay.Faults{Cut: relay.Isolate(leader, fault != "cut off")})
+				}
+				outcomes := make([][3]client.Outcome, len(producers))
+				var sending sync.WaitGroup
+				for i, p := range producers {
+					sending.Go(func() {
+						for k := range outcomes[i] {
+							res, _ := p.Publish(r.Ctx, client.Message{Bytes: fmt.Append(nil, i, k)}) // the result has the error
+							outcomes[i][k] = res.Outcome
+						}
+					})
+				}
+				r.Until("the gateway forwards to the new leader", func() bool { return r.post(survivor, "http") })
+				sending.Wait()
+				r.awaitLost(consumers)
+				finishJobs()
 
-			stored := r.stored(survivor)
-			if stored["job"] > 0 {
-				t.Errorf("%d jobs are delivered again", stored["job"])
-			}
-			for i, list := range outcomes {
-				for k, outcome := range list {
-					copies, inDoubt := stored[fmt.Sprint(i, k)], i%2 == 1 && k == 0
-					if !(outcome == client.OK && copies == 1 || inDoubt && outcome == client.Indeterminate && copies <= 1) {
-						t.Errorf("message %d of producer %d is %v, and is stored %d times", k, i, outcome, copies)
+				stored := r.stored(survivor)
+				if stored["job"] > 0 {
+					t.Errorf("%d jobs are delivered again", stored["job"])
+				}
+				for i, list := range outcomes {
+					for k, outcome := range list {
+						copies, inDoubt := stored[fmt.Sprint(i, k)], i%2 == 1 && k == 0
+						if !(outcome == client.OK && copies == 1 || inDoubt && outcome == client.Indeterminate && copies <= 1) {
+							t.Errorf("message %d of producer %d is %v, and is stored %d times", k, i, outcome, copies)
+						}
 					}
 				}
-			}
+			})
 		})
 	}
 }
@@ -199,54 +201,58 @@ func TestNodeThatWasGivenUpKeepsJobs(t *testing.T) {
 	withoutTimeout(t, &liveness.ClientIdle)
 	for _, victimOwns := range []bool{true, false} {
 		t.Run(fmt.Sprint("the node owns the queue: ", victimOwns), func(t *testing.T) {
-			r, victim := newRig(t, 1)
-			consumers := r.everyRoute(victim)
-			if !victimOwns {
-				victim, consumers = (victim+1)%3, consumers[2:]
-			}
-			finishJobs := r.startJobs(consumers)
-			r.Network.Set(relay.Faults{Cut: func(from, _ int) bool { return from == victim }})
-			r.awaitLost(consumers)
-			r.Network.Set(relay.Faults{})
-			finishJobs()
+			virtual.Test(t, func(t *testing.T) {
+				r, victim := newRig(t, 1)
+				consumers := r.everyRoute(victim)
+				if !victimOwns {
+					victim, consumers = (victim+1)%3, consumers[2:]
+				}
+				finishJobs := r.startJobs(consumers)
+				r.Network.Set(relay.Faults{Cut: func(from, _ int) bool { return from == victim }})
+				r.awaitLost(consumers)
+				r.Network.Set(relay.Faults{})
+				finishJobs()
+			})
 		})
 	}
 }
 
 // A client stays with a silent node that the others reach, or that only a node without a majority misses.
 func TestSilenceAloneMovesNoClient(t *testing.T) {
-	withoutTimeout(t, &liveness.ClientIdle)
-	withoutTimeout(t, &liveness.PeerIdle)
-	r, leader := newRig(t, 3)
-	lonely := (leader + 1) % 3
-	u := r.user(leader, false) // its first witness is lonely
-	p := r.producer(u, "")
-	r.Network.Set(relay.Faults{Cut: relay.Isolate(lonely, true)})
-	r.Restart(lonely)
+	virtual.Test(t, func(t *testing.T) {
+		withoutTimeout(t, &liveness.ClientIdle)
+		withoutTimeout(t, &liveness.PeerIdle)
+		r, leader := newRig(t, 3)
+		lonely := (leader + 1) % 3
+		u := r.user(leader, false) // its first witness is lonely
+		p := r.producer(u, "")
+		r.Network.Set(relay.Faults{Cut: relay.Isolate(lonely, true)})
+		r.Restart(lonely)
 
-	var asked [3]atomic.Bool
-	r.Network.Set(relay.Faults{Cut: func(from, to int) bool {
-		if from == relay.Client {
-			asked[to].Store(true)
+		var asked [3]atomic.Bool
+		r.Network.Set(relay.Faults{Cut: func(from, to int) bool {
+			if from == relay.Client {
+				asked[to].Store(true)
+			}
+			return from == leader && to == relay.Client || relay.Isolate(lonely, true)(from, to)
+		}})
+		var sending sync.WaitGroup
+		sending.Go(func() {
+			if res, err := p.Publish(r.Ctx, client.Message{Bytes: []byte("m")}); err != nil || res.Outcome != client.OK {
+				t.Errorf("the publish ended with %+v, %v", res, err)
+			}
+		})
+		for range 2 { // the second round shows that the first has ended
+			for _, witness := range []int{lonely, (leader + 2) % 3} {
+				asked[witness].Store(false)
+				r.Until("the client asks the next node", func() bool { return asked[witness].Load() || u.lost.Load() > 0 })
+			}
 		}
-		return from == leader && to == relay.Client || relay.Isolate(lonely, true)(from, to)
-	}})
-	var sending sync.WaitGroup
-	sending.Go(func() {
-		if res, err := p.Publish(r.Ctx, client.Message{Bytes: []byte("m")}); err != nil || res.Outcome != client.OK {
-			t.Errorf("the publish ended with %+v, %v", res, err)
+		r.Network.Set(relay.Faults{})
+		if sending.Wait(); u.lost.Load() > 0 {
+			t.Error("the client has left the node")
 		}
 	})
-	for range 2 { // the second round shows that the first has ended
-		for _, witness := range []int{lonely, (leader + 2) % 3} {
-			asked[witness].Store(false)
-			r.Until("the client asks the next node", func() bool { return asked[witness].Load() || u.lost.Load() > 0 })
-		}
-	}
-	r.Network.Set(relay.Faults{})
-	if sending.Wait(); u.lost.Load() > 0 {
-		t.Error("the client has left the node")
-	}
 }
 
 // attached counts the subscriptions of the queue that have a stream.
@@ -264,16 +270,18 @@ func (r rig) attached(leader int) (n int) {
 // Without an idle timeout, a queue's node ends the stream that a silent node forwards. The consumer cannot leave that
 // node. It resumes when the node is back, and keeps its job.
 func TestConsumerOfSilentNodeIsSuspended(t *testing.T) {
-	withoutTimeout(t, &liveness.ClientIdle)
-	r, owner := newRig(t, 1)
-	silent := (owner + 1) % 3
-	users := []*user{r.user(silent, true)}
-	finishJobs := r.startJobs(users)
-	r.Network.Set(relay.Faults{Cut: func(from, to int) bool {
-		return from == relay.Client || to == relay.Client || from == silent || to == silent
-	}})
-	r.Until("the stream has ended", func() bool { return r.attached(owner) == 0 })
-	r.Network.Set(relay.Faults{})
-	r.awaitLost(users)
-	finishJobs()
+	virtual.Test(t, func(t *testing.T) {
+		withoutTimeout(t, &liveness.ClientIdle)
+		r, owner := newRig(t, 1)
+		silent := (owner + 1) % 3
+		users := []*user{r.user(silent, true)}
+		finishJobs := r.startJobs(users)
+		r.Network.Set(relay.Faults{Cut: func(from, to int) bool {
+			return from == relay.Client || to == relay.Client || from == silent || to == silent
+		}})
+		r.Until("the stream has ended", func() bool { return r.attached(owner) == 0 })
+		r.Network.Set(relay.Faults{})
+		r.awaitLost(users)
+		finishJobs()
+	})
 }

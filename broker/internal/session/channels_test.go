@@ -14,6 +14,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/channel"
 	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
@@ -74,130 +75,142 @@ func (d *scriptedGroup) setFull(err error) {
 
 // A queue with a full inbox and one without a leader delay no other queue of the stream. The full one loses nothing.
 func TestWaitingQueuesDelayNoOtherChannel(t *testing.T) {
-	full, leaderless := newScriptedGroup(t, 3), newScriptedGroup(t, 3)
-	full.leads(5)
-	l := listen(t, func(s *Server) {
-		s.locator.queues = withOthers{s.locator.queues, map[string]*scriptedGroup{"full": full, "leaderless": leaderless}}
+	virtual.Test(t, func(t *testing.T) {
+		full, leaderless := newScriptedGroup(t, 3), newScriptedGroup(t, 3)
+		full.leads(5)
+		l := listen(t, func(s *Server) {
+			s.locator.queues = withOthers{s.locator.queues, map[string]*scriptedGroup{"full": full, "leaderless": leaderless}}
+		})
+		mux := startMux(t, l.dialChannels(t))
+		stalled, good := acceptingProducer(t, mux, "full"), acceptingProducer(t, mux, "demo")
+		openChannel(t, mux, &wire.OpenProducer{Queue: "leaderless", Want: wire.Accepted()})
+		full.setFull(raftstore.ErrFull)
+		const messages = 1000 // several windows
+		sent := make(chan struct{})
+		go func() {
+			defer close(sent)
+			for seq := range uint64(messages) {
+				stalled.send(&wire.Publish{Seq: seq + 1, Low: 1, Body: make([]byte, 1<<10)})
+			}
+		}()
+		publishAccepted(t, good, 200)
+		select {
+		case <-sent:
+			t.Error("the node took all messages of a queue whose inbox is full")
+		default:
+		}
+		full.setFull(nil)
+		full.moved()
+		for next := uint64(1); next <= messages; {
+			f := receive[*wire.EvidenceFrame](t, stalled)
+			if f.First != next {
+				t.Fatalf("got %+v, want the evidence from %d on", f, next)
+			}
+			next += f.Count
+		}
+		<-sent
 	})
-	mux := startMux(t, l.dialChannels(t))
-	stalled, good := acceptingProducer(t, mux, "full"), acceptingProducer(t, mux, "demo")
-	openChannel(t, mux, &wire.OpenProducer{Queue: "leaderless", Want: wire.Accepted()})
-	full.setFull(raftstore.ErrFull)
-	const messages = 1000 // several windows
-	sent := make(chan struct{})
-	go func() {
-		defer close(sent)
-		for seq := range uint64(messages) {
-			stalled.send(&wire.Publish{Seq: seq + 1, Low: 1, Body: make([]byte, 1<<10)})
-		}
-	}()
-	publishAccepted(t, good, 200)
-	select {
-	case <-sent:
-		t.Error("the node took all messages of a queue whose inbox is full")
-	default:
-	}
-	full.setFull(nil)
-	full.moved()
-	for next := uint64(1); next <= messages; {
-		f := receive[*wire.EvidenceFrame](t, stalled)
-		if f.First != next {
-			t.Fatalf("got %+v, want the evidence from %d on", f, next)
-		}
-		next += f.Count
-	}
-	<-sent
 }
 
 // A client that reads no answers on a channel is no longer read there. Its other channels go on.
 func TestUnreadAnswersStopOneChannel(t *testing.T) {
-	l := listen(t)
-	mux := startMux(t, l.dialChannels(t))
-	deaf := acceptingProducer(t, mux, "demo")
-	var refused []byte
-	for seq := range uint64(200_000) {
-		refused = wire.Append(refused, &wire.Publish{Seq: seq + 1, Low: 1, Headers: []byte("unsupported")})
-	}
-	must(0, deaf.stream.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
-	if n, err := deaf.stream.Write(refused); err == nil || n > 1<<20 {
-		t.Errorf("the node read %d bytes of %d: %v", n, len(refused), err)
-	}
-	publishAccepted(t, acceptingProducer(t, mux, "demo"), 10)
+	virtual.Test(t, func(t *testing.T) {
+		l := listen(t)
+		mux := startMux(t, l.dialChannels(t))
+		deaf := acceptingProducer(t, mux, "demo")
+		var refused []byte
+		for seq := range uint64(200_000) {
+			refused = wire.Append(refused, &wire.Publish{Seq: seq + 1, Low: 1, Headers: []byte("unsupported")})
+		}
+		must(0, deaf.stream.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
+		if n, err := deaf.stream.Write(refused); err == nil || n > 1<<20 {
+			t.Errorf("the node read %d bytes of %d: %v", n, len(refused), err)
+		}
+		publishAccepted(t, acceptingProducer(t, mux, "demo"), 10)
+	})
 }
 
 // An error inside a channel ends that channel alone.
 func TestErrorsEndOneChannel(t *testing.T) {
-	l := listen(t)
-	mux := startMux(t, l.dialChannels(t))
-	good := acceptingProducer(t, mux, "demo")
-	ended := func(s clientStream, code wire.Code) {
-		t.Helper()
-		if f := receive[*wire.ErrorFrame](t, s); f.Code != code {
-			t.Errorf("got %+v, want %v", f, code)
+	virtual.Test(t, func(t *testing.T) {
+		l := listen(t)
+		mux := startMux(t, l.dialChannels(t))
+		good := acceptingProducer(t, mux, "demo")
+		ended := func(s clientStream, code wire.Code) {
+			t.Helper()
+			if f := receive[*wire.ErrorFrame](t, s); f.Code != code {
+				t.Errorf("got %+v, want %v", f, code)
+			}
+			if f, err := s.in.Next(); !errors.Is(err, io.EOF) {
+				t.Errorf("after the error: %+v, %v", f, err)
+			}
 		}
-		if f, err := s.in.Next(); !errors.Is(err, io.EOF) {
-			t.Errorf("after the error: %+v, %v", f, err)
-		}
-	}
-	garbled := acceptingProducer(t, mux, "demo")
-	must(garbled.stream.Write([]byte{63, 0}))
-	ended(garbled, wire.Malformed)
-	backwards := acceptingProducer(t, mux, "demo")
-	publishAccepted(t, backwards, 2)
-	backwards.send(&wire.Publish{Seq: 1, Low: 1})
-	ended(backwards, wire.BadSequence)
-	ended(openChannel(t, mux, &wire.OpenChannels{}), wire.Malformed)
-	single := openChannel(t, mux, &wire.Single{})
-	single.send(&wire.Purge{Queue: "demo"})
-	ended(single, wire.Malformed)
-	ended(openChannel(t, mux, &wire.OpenPeek{Queue: "nope"}), wire.UnknownQueue)
-	publishAccepted(t, good, 10)
+		garbled := acceptingProducer(t, mux, "demo")
+		must(garbled.stream.Write([]byte{63, 0}))
+		ended(garbled, wire.Malformed)
+		backwards := acceptingProducer(t, mux, "demo")
+		publishAccepted(t, backwards, 2)
+		backwards.send(&wire.Publish{Seq: 1, Low: 1})
+		ended(backwards, wire.BadSequence)
+		ended(openChannel(t, mux, &wire.OpenChannels{}), wire.Malformed)
+		single := openChannel(t, mux, &wire.Single{})
+		single.send(&wire.Purge{Queue: "demo"})
+		ended(single, wire.Malformed)
+		ended(openChannel(t, mux, &wire.OpenPeek{Queue: "nope"}), wire.UnknownQueue)
+		publishAccepted(t, good, 10)
+	})
 }
 
 // Only one stream of a connection carries channels, and only if ALPN chose them. A violation ends it with an error.
 func TestStreamOfChannelsIsRefused(t *testing.T) {
-	l := listen(t)
-	conn := l.dialChannels(t)
-	first := openStream(t, conn, &wire.OpenChannels{})
-	if f := receive[*wire.ChannelLimit](t, first); f.Limit != ChannelsMax {
-		t.Errorf("the limit is %d", f.Limit)
-	}
-	first.send(&wire.ChannelOpen{Channel: 2})
-	for says, s := range map[string]clientStream{
-		"follows channel 0": first, "Only one stream": openStream(t, conn, &wire.OpenChannels{}),
-		endpoint.ALPNChannels: openStream(t, l.dial(t, 0), &wire.OpenChannels{}),
-	} {
-		if f := receive[*wire.ErrorFrame](t, s); f.Code != wire.Malformed || !strings.Contains(f.Detail, says) {
-			t.Errorf("got %+v, want an error that says %q", f, says)
+	virtual.Test(t, func(t *testing.T) {
+		l := listen(t)
+		conn := l.dialChannels(t)
+		first := openStream(t, conn, &wire.OpenChannels{})
+		if f := receive[*wire.ChannelLimit](t, first); f.Limit != ChannelsMax {
+			t.Errorf("the limit is %d", f.Limit)
 		}
-	}
+		first.send(&wire.ChannelOpen{Channel: 2})
+		for says, s := range map[string]clientStream{
+			"follows channel 0": first, "Only one stream": openStream(t, conn, &wire.OpenChannels{}),
+			endpoint.ALPNChannels: openStream(t, l.dial(t, 0), &wire.OpenChannels{}),
+		} {
+			if f := receive[*wire.ErrorFrame](t, s); f.Code != wire.Malformed || !strings.Contains(f.Detail, says) {
+				t.Errorf("got %+v, want an error that says %q", f, says)
+			}
+		}
+	})
 }
 
 // When the node's budget of channels is used up, a connection still gets the minimum.
 func TestChannelsAreBudgeted(t *testing.T) {
-	l := listen(t, func(s *Server) { s.channels = channel.NewBudget(0) })
-	if n := must(startMux(t, l.dialChannels(t)).Capacity(t.Context())); n != ChannelsMin {
-		t.Errorf("the connection may have %d channels", n)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		l := listen(t, func(s *Server) { s.channels = channel.NewBudget(0) })
+		if n := must(startMux(t, l.dialChannels(t)).Capacity(t.Context())); n != ChannelsMin {
+			t.Errorf("the connection may have %d channels", n)
+		}
+	})
 }
 
 // Each channel learns from its last frame that the leader has changed, or that the node stops.
 func TestChannelsEndLikeStreams(t *testing.T) {
-	for code, end := range map[wire.Code]func(*listening){
-		wire.LeaderChanged: func(l *listening) { l.follows(6, 0) },
-		wire.Stopping:      func(l *listening) { l.server.Stop() },
-	} {
-		l := listen(t)
-		mux := startMux(t, l.dialChannels(t))
-		producers := []clientStream{acceptingProducer(t, mux, "demo"), acceptingProducer(t, mux, "demo")}
-		publishAccepted(t, producers[0], 3)
-		end(l)
-		for _, s := range producers {
-			if f := receive[*wire.ErrorFrame](t, s); f.Code != code {
-				t.Errorf("got %+v, want %v", f, code)
+	virtual.Test(t, func(t *testing.T) {
+		for code, end := range map[wire.Code]func(*listening){
+			wire.LeaderChanged: func(l *listening) { l.follows(6, 0) },
+			wire.Stopping:      func(l *listening) { l.server.Stop() },
+		} {
+			l := listen(t)
+			mux := startMux(t, l.dialChannels(t))
+			producers := []clientStream{acceptingProducer(t, mux, "demo"), acceptingProducer(t, mux, "demo")}
+			publishAccepted(t, producers[0], 3)
+			end(l)
+			for _, s := range producers {
+				if f := receive[*wire.ErrorFrame](t, s); f.Code != code {
+					t.Errorf("got %+v, want %v", f, code)
+				}
 			}
 		}
-	}
+	})
 }
 
 // A body is kept while its frame waits behind the data of other channels, although another producer has ended. Orphans
@@ -205,8 +218,7 @@ func TestChannelsEndLikeStreams(t *testing.T) {
 func TestBodyWaitsForTheTurnOfItsChannel(t *testing.T) {
 	t.Parallel()
 	for _, busy := range []bool{false, true} {
-		t.Run(fmt.Sprint("busy=", busy), func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, fmt.Sprint("busy=", busy), func(t *testing.T) {
 			conn := listen(t).dialChannels(t)
 			s := openStream(t, conn, &wire.OpenChannels{})
 			receive[*wire.ChannelLimit](t, s)

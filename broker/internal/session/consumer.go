@@ -15,6 +15,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/memory"
+	"weida/internal/slowlock"
 )
 
 const (
@@ -156,7 +157,7 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream
 // sharedWriter serializes the writes of several goroutines. A failed write may leave a partial frame, so it resets the
 // stream.
 type sharedWriter struct {
-	mu     sync.Mutex
+	mu     slowlock.Mutex
 	stream channel.Stream
 	memory *memory.Holder // counts what waits for the client to read
 }

@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
+	"weida/internal/slowlock"
 )
 
 // Forwarding serves a client that sent SINGLE. The node opens the same stream at the queue's leader, names the client
@@ -38,7 +39,7 @@ type upstreams struct {
 
 // upstream is a connection to one node.
 type upstream struct {
-	mu     sync.Mutex // held while dialing
+	mu     slowlock.Mutex // held while dialing
 	conn   transport.Conn
 	bodies *bodystream.Set
 

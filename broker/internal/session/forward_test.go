@@ -7,6 +7,8 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/socket"
+	"weida/internal/testbed/virtual"
 )
 
 type allMembers struct{ Router }
@@ -16,32 +18,34 @@ func (allMembers) Member(endpoint.Fingerprint) bool { return true }
 // A stopped leader does not answer, so each dial takes a handshake's timeout.
 func TestStreamsShareAFailedDial(t *testing.T) {
 	t.Parallel()
-	silent, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = silent.Close() }) // nothing was written
-	id, err := endpoint.NewIdentity("node")
-	if err != nil {
-		t.Fatal(err)
-	}
-	o := newUpstreams(&Options{Identity: id, Router: allMembers{}})
-	defer o.close(false)
-	addr, _ := silent.LocalAddr().(*net.UDPAddr)
-	const streams = 4
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	dials := make(map[error]bool) // each dial has its own error
-	for range streams {
-		all.Go(func() {
-			_, _, err := o.to(t.Context(), &wire.Redirect{Host: "127.0.0.1", Port: uint64(addr.Port)}, id.Fingerprint())
-			mu.Lock()
-			defer mu.Unlock()
-			dials[err] = true
-		})
-	}
-	all.Wait()
-	if dials[nil] || len(dials) == streams {
-		t.Errorf("%d streams got these errors: %v", streams, dials)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		silent, err := socket.ListenUDP(virtual.AnyPort(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = silent.Close() }) // nothing was written
+		id, err := endpoint.NewIdentity("node")
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := newUpstreams(&Options{Identity: id, Router: allMembers{}})
+		defer o.close(false)
+		addr, _ := silent.LocalAddr().(*net.UDPAddr)
+		const streams = 4
+		var all sync.WaitGroup
+		var mu sync.Mutex
+		dials := make(map[error]bool) // each dial has its own error
+		for range streams {
+			all.Go(func() {
+				_, _, err := o.to(t.Context(), &wire.Redirect{Host: virtual.Host(t), Port: uint64(addr.Port)}, id.Fingerprint())
+				mu.Lock()
+				defer mu.Unlock()
+				dials[err] = true
+			})
+		}
+		all.Wait()
+		if dials[nil] || len(dials) == streams {
+			t.Errorf("%d streams got these errors: %v", streams, dials)
+		}
+	})
 }

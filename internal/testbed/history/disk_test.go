@@ -12,6 +12,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
 
@@ -65,38 +66,40 @@ func (x *cluster) publish(n int) {
 // What three stopped nodes hold is read from their directories: every message is where it was confirmed, on as many
 // disks as its evidence says; the directories are not changed by it.
 func TestDumpDisk(t *testing.T) {
-	x := newCluster(t)
-	x.publish(40)
-	x.c.Close()
-	x.StopAll()
-	before := x.tree()
-	for _, at := range []DumpAt{AtStop, AtPowerCut} {
-		lines := slices.Clone(x.lines)
-		for i, config := range x.Configs {
-			o := DiskOptions{Node: fmt.Sprint("n", i+1), At: at, Scratch: t.TempDir()}
-			err := DumpDisk(config.Dir, o, func(e Event) { x.note(e) })
-			x.Check(err)
-		}
-		r := checkLines(x.lines, 0)
-		if !r.OK() || r.Counted.Dumps != 3 || r.Rules[Held].Judged < 160 || r.Rules[Agreement].Judged < 240 {
-			t.Fatalf("%s\n%v", r.Table(), r.Safety)
-		}
-		// One replica too many, and it is seen.
-		for i := range x.lines {
-			if a, ok := x.lines[i].Event.(*Answer); ok {
-				c := *a
-				c.Evidence = Of(wire.Replicated(4, wire.Flushed))
-				x.lines[i].Event = &c
+	virtual.Test(t, func(t *testing.T) {
+		x := newCluster(t)
+		x.publish(40)
+		x.c.Close()
+		x.StopAll()
+		before := x.tree()
+		for _, at := range []DumpAt{AtStop, AtPowerCut} {
+			lines := slices.Clone(x.lines)
+			for i, config := range x.Configs {
+				o := DiskOptions{Node: fmt.Sprint("n", i+1), At: at, Scratch: t.TempDir()}
+				err := DumpDisk(config.Dir, o, func(e Event) { x.note(e) })
+				x.Check(err)
 			}
+			r := checkLines(x.lines, 0)
+			if !r.OK() || r.Counted.Dumps != 3 || r.Rules[Held].Judged < 160 || r.Rules[Agreement].Judged < 240 {
+				t.Fatalf("%s\n%v", r.Table(), r.Safety)
+			}
+			// One replica too many, and it is seen.
+			for i := range x.lines {
+				if a, ok := x.lines[i].Event.(*Answer); ok {
+					c := *a
+					c.Evidence = Of(wire.Replicated(4, wire.Flushed))
+					x.lines[i].Event = &c
+				}
+			}
+			if r := checkLines(x.lines, 0); r.Rules[Held].Broken != 80 {
+				t.Errorf("%d messages are on fewer disks than was said, and %d are seen", 80, r.Rules[Held].Broken)
+			}
+			x.lines = lines
 		}
-		if r := checkLines(x.lines, 0); r.Rules[Held].Broken != 80 {
-			t.Errorf("%d messages are on fewer disks than was said, and %d are seen", 80, r.Rules[Held].Broken)
+		if after := x.tree(); after != before {
+			t.Errorf("the directories were changed: %s, and then %s", before, after)
 		}
-		x.lines = lines
-	}
-	if after := x.tree(); after != before {
-		t.Errorf("the directories were changed: %s, and then %s", before, after)
-	}
+	})
 }
 
 // tree is the names and sizes of all files.

@@ -74,15 +74,16 @@ type buffer struct {
 
 	// These are guarded by mu.
 	packets       []packet
-	bytes         int
+	bytes, limit  int
 	readerClosed  bool
 	writerClosed  bool
+	reset         time.Time // when the writer learns that the reader has closed
 	readDeadline  time.Time
 	writeDeadline time.Time
 }
 
-func newBuffer() *buffer {
-	b := new(buffer)
+func newBuffer(limit int) *buffer {
+	b := &buffer{limit: limit}
 	b.changed.L = &b.mu
 	return b
 }
@@ -100,6 +101,17 @@ func (b *buffer) add(from netip.AddrPort, data []byte) {
 	b.packets = append(b.packets, packet{time.Now().Add(Latency), from, append([]byte(nil), data...)})
 	b.bytes += len(data)
 	if len(b.packets) == 1 {
+		b.changed.Broadcast()
+	}
+}
+
+// hurry makes all packets arrive now. A writer then waits only for the reader and not for the clock, which matters
+// because client libraries hold a mutex while they write. The caller holds the lock.
+func (b *buffer) hurry() {
+	if last := len(b.packets) - 1; !passed(b.packets[last].arrives) {
+		for i := range b.packets {
+			b.packets[i].arrives = time.Now()
+		}
 		b.changed.Broadcast()
 	}
 }

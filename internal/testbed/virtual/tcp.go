@@ -49,7 +49,7 @@ func (n *network) DialTCP(ctx context.Context, to netip.AddrPort) (net.Conn, err
 	if l == nil || len(l.waiting) == backlog {
 		return nil, failed
 	}
-	from, up, down := n.freeAddr(), newBuffer(), newBuffer()
+	from, up, down := n.freeAddr(), newBuffer(tcpBuffer), newBuffer(tcpBuffer)
 	l.waiting <- &tcpConn{local: to, remote: from, in: up, out: down}
 	return &tcpConn{local: from, remote: to, in: down, out: up}, nil
 }
@@ -105,12 +105,15 @@ func (c *tcpConn) Write(data []byte) (written int, _ error) {
 			return written, c.failed("write", net.ErrClosed)
 		case passed(c.out.writeDeadline):
 			return written, c.failed("write", os.ErrDeadlineExceeded)
-		case c.out.readerClosed:
+		case passed(c.out.reset):
 			return written, c.failed("write", syscall.EPIPE)
-		case c.out.bytes == tcpBuffer:
+		case c.out.readerClosed:
+			return len(data), nil
+		case c.out.bytes >= c.out.limit:
+			c.out.hurry()
 			c.out.wait(c.out.writeDeadline)
 		default:
-			n := min(len(data)-written, tcpBuffer-c.out.bytes)
+			n := min(len(data)-written, c.out.limit-c.out.bytes)
 			c.out.add(c.local, data[written:written+n])
 			written += n
 		}
@@ -122,6 +125,12 @@ func (c *tcpConn) failed(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
+// SetReadBuffer limits the bytes that the other end can write ahead of this end's reads.
+func (c *tcpConn) SetReadBuffer(bytes int) error {
+	c.in.update(func() { c.in.limit = bytes })
+	return nil
+}
+
 // CloseWrite makes the other end read io.EOF after the data so far.
 func (c *tcpConn) CloseWrite() error {
 	c.out.update(func() { c.out.writerClosed = true })
@@ -129,7 +138,7 @@ func (c *tcpConn) CloseWrite() error {
 }
 
 func (c *tcpConn) Close() error {
-	c.in.update(func() { c.in.readerClosed = true })
+	c.in.update(func() { c.in.readerClosed, c.in.reset = true, time.Now().Add(2*Latency) })
 	return c.CloseWrite()
 }
 

@@ -19,7 +19,7 @@ type udpSocket struct {
 
 func (n *network) ListenUDP(addr netip.AddrPort, unreachable func(netip.AddrPort)) (net.PacketConn, error) {
 	s, err := bind(n, n.udp, addr, func(addr netip.AddrPort) *udpSocket {
-		return &udpSocket{network: n, addr: addr, in: newBuffer(), unreachable: unreachable}
+		return &udpSocket{network: n, addr: addr, in: newBuffer(udpBuffer), unreachable: unreachable}
 	})
 	if err != nil {
 		return nil, &net.OpError{Op: "listen", Net: "udp", Addr: net.UDPAddrFromAddrPort(addr), Err: err}
@@ -60,7 +60,7 @@ func (s *udpSocket) WriteTo(data []byte, addr net.Addr) (int, error) {
 func (s *udpSocket) receive(from netip.AddrPort, data []byte) {
 	s.in.mu.Lock()
 	defer s.in.mu.Unlock()
-	if s.in.bytes+len(data) <= udpBuffer {
+	if s.in.bytes+len(data) <= s.in.limit {
 		s.in.add(from, data)
 	}
 }

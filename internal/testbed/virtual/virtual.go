@@ -14,12 +14,17 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"weida/internal/compression"
 	"weida/internal/socket"
 )
 
 // simulated has one host for each test. The hosts are loopback addresses, because some ports of a node accept no other.
 var simulated = netip.MustParsePrefix("127.192.0.0/10")
+
+// lastTimeouts is how long the clock runs after a test, so that goroutines with a timeout can end.
+const lastTimeouts = time.Minute
 
 var (
 	started atomic.Uint32
@@ -37,6 +42,21 @@ func init() {
 		}
 		return &network{} // has no host, so it refuses every address
 	})
+	// The mutex lets one test at a time use the two channels, which belong to no test.
+	var turn sync.Mutex
+	requests, done := make(chan func()), make(chan struct{})
+	go func() {
+		for create := range requests {
+			create()
+			done <- struct{}{}
+		}
+	}()
+	compression.Construct = func(create func()) {
+		turn.Lock()
+		defer turn.Unlock()
+		requests <- create
+		<-done
+	}
 }
 
 // Test runs a test's body in virtual time. The body must not call t.Run or t.Parallel.
@@ -48,7 +68,10 @@ func Test(t *testing.T, body func(t *testing.T)) {
 	defer byHost.Delete(n.host)
 	synctest.Test(t, func(t *testing.T) {
 		byTest.Store(t, n)
-		t.Cleanup(func() { byTest.Delete(t) })
+		t.Cleanup(func() {
+			time.Sleep(lastTimeouts)
+			byTest.Delete(t)
+		})
 		body(t)
 	})
 }
@@ -62,13 +85,16 @@ func Run(t *testing.T, name string, body func(t *testing.T)) {
 	})
 }
 
-// AnyPort returns the address that takes a free port on the test's host. Outside Test, that host is 127.0.0.1.
-func AnyPort(t testing.TB) string {
+// Host returns the IP address of the test's host. Outside Test, it is 127.0.0.1.
+func Host(t testing.TB) string {
 	if n, virtual := byTest.Load(t); virtual {
-		return netip.AddrPortFrom(n.(*network).host, 0).String()
+		return n.(*network).host.String()
 	}
-	return "127.0.0.1:0"
+	return "127.0.0.1"
 }
+
+// AnyPort returns the address that takes a free port on the test's host.
+func AnyPort(t testing.TB) string { return Host(t) + ":0" }
 
 // FreeAddr returns an address on the test's host that no other socket will take. It returns "" outside Test.
 func FreeAddr(t testing.TB) string {

@@ -14,40 +14,47 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/testbed/virtual"
 )
 
 func TestUnsupportedMethodsAreRefusedWithTheReason(t *testing.T) {
-	r := single(t)
-	r.Check(r.channel(r.connect(0)).Flow(true))
-	for part, frames := range map[string][]byte{
-		"use publisher confirms": methodFrames(1, &frame.TxSelect{}),
-		"prefetch":               methodFrames(1, &frame.ChannelFlow{}),
-		"tokens do not expire":   methodFrames(0, &frame.ConnectionUpdateSecret{}),
-	} {
-		c := r.openRaw(0, frame.ConnectionTuneOk{})
-		c.write(frames)
-		c.wantClose(frame.NotImplemented, part)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.Check(r.channel(r.connect(0)).Flow(true))
+		for part, frames := range map[string][]byte{
+			"use publisher confirms": methodFrames(1, &frame.TxSelect{}),
+			"prefetch":               methodFrames(1, &frame.ChannelFlow{}),
+			"tokens do not expire":   methodFrames(0, &frame.ConnectionUpdateSecret{}),
+		} {
+			c := r.openRaw(0, frame.ConnectionTuneOk{})
+			c.write(frames)
+			c.wantClose(frame.NotImplemented, part)
+		}
+	})
 }
 
 func TestServerProperties(t *testing.T) {
-	conn := single(t).connect(0)
-	offered, _ := conn.Properties["capabilities"].(amqp091.Table)
-	if conn.Properties["product"] != "weida" || offered["publisher_confirms"] != true ||
-		offered["consumer_priorities"] != nil {
-		t.Errorf("the properties are %v", conn.Properties)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		conn := start(t, 1).connect(0)
+		offered, _ := conn.Properties["capabilities"].(amqp091.Table)
+		if conn.Properties["product"] != "weida" || offered["publisher_confirms"] != true ||
+			offered["consumer_priorities"] != nil {
+			t.Errorf("the properties are %v", conn.Properties)
+		}
+	})
 }
 
 func TestAnotherProtocolIsAnsweredWithTheHeader(t *testing.T) {
-	r := single(t)
-	for _, header := range []string{"AMQP\x00\x01\x00\x00", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x00\x00\x00\x00"} {
-		c := r.dialRaw(0)
-		c.write([]byte(header))
-		if got, err := io.ReadAll(c.socket); err != nil || string(got) != frame.ProtocolHeader {
-			t.Errorf("%q: got %q, %v", header, got, err)
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		for _, header := range []string{"AMQP\x00\x01\x00\x00", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x00\x00\x00\x00"} {
+			c := r.dialRaw(0)
+			c.write([]byte(header))
+			if got, err := io.ReadAll(c.socket); err != nil || string(got) != frame.ProtocolHeader {
+				t.Errorf("%q: got %q, %v", header, got, err)
+			}
 		}
-	}
+	})
 }
 
 // badInput is input that closes the connection.
@@ -58,29 +65,31 @@ type badInput struct {
 }
 
 func TestBadHandshakes(t *testing.T) {
-	r := single(t)
-	header, none := []byte(frame.ProtocolHeader), frame.ConnectionTuneOk{}
-	startOk := func(mechanism, response string) []byte {
-		return slices.Concat(header, methodFrames(0, &frame.ConnectionStartOk{Mechanism: mechanism, Response: response}))
-	}
-	for _, bad := range []badInput{
-		{slices.Concat(header, []byte("\x01\x00\x00\x00\x01\x00\x00")), frame.FrameError, "limit is 8192"},
-		{slices.Concat(header, methodFrames(1, &frame.ChannelOpen{})), frame.UnexpectedFrame, "connection.start-ok"},
-		{slices.Concat(header, methodFrames(0, &frame.ConnectionOpen{})), frame.CommandInvalid, "connection.start-ok"},
-		{startOk("EXTERNAL", ""), frame.AccessRefused, "use PLAIN"},
-		{startOk("PLAIN", "guest"), frame.AccessRefused, "mechanism PLAIN"},
-		{startOk("PLAIN", "other\x00guest\x00guest"), frame.AccessRefused, "as another"},
-		{loginFrames("guest", "other", none, "/"), frame.AccessRefused, "tokens"},
-		{loginFrames("guest", "guest", frame.ConnectionTuneOk{FrameMax: 4095}, "/"), frame.NotAllowed, "frame_max"},
-		{loginFrames("guest", "guest", frame.ConnectionTuneOk{FrameMax: 1 << 20}, "/"), frame.NotAllowed, "frame_max"},
-		{loginFrames("guest", "guest", frame.ConnectionTuneOk{ChannelMax: 2048}, "/"), frame.NotAllowed, "channel_max"},
-		{loginFrames("guest", "guest", none, "a\nb"), frame.NotAllowed, "control characters"},
-		{loginFrames("guest", "guest", none, strings.Repeat("v", 129)), frame.NotAllowed, "129 bytes"},
-	} {
-		c := r.dialRaw(0)
-		c.write(bad.frames)
-		c.wantClose(bad.code, bad.part)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		header, none := []byte(frame.ProtocolHeader), frame.ConnectionTuneOk{}
+		startOk := func(mechanism, response string) []byte {
+			return slices.Concat(header, methodFrames(0, &frame.ConnectionStartOk{Mechanism: mechanism, Response: response}))
+		}
+		for _, bad := range []badInput{
+			{slices.Concat(header, []byte("\x01\x00\x00\x00\x01\x00\x00")), frame.FrameError, "limit is 8192"},
+			{slices.Concat(header, methodFrames(1, &frame.ChannelOpen{})), frame.UnexpectedFrame, "connection.start-ok"},
+			{slices.Concat(header, methodFrames(0, &frame.ConnectionOpen{})), frame.CommandInvalid, "connection.start-ok"},
+			{startOk("EXTERNAL", ""), frame.AccessRefused, "use PLAIN"},
+			{startOk("PLAIN", "guest"), frame.AccessRefused, "mechanism PLAIN"},
+			{startOk("PLAIN", "other\x00guest\x00guest"), frame.AccessRefused, "as another"},
+			{loginFrames("guest", "other", none, "/"), frame.AccessRefused, "tokens"},
+			{loginFrames("guest", "guest", frame.ConnectionTuneOk{FrameMax: 4095}, "/"), frame.NotAllowed, "frame_max"},
+			{loginFrames("guest", "guest", frame.ConnectionTuneOk{FrameMax: 1 << 20}, "/"), frame.NotAllowed, "frame_max"},
+			{loginFrames("guest", "guest", frame.ConnectionTuneOk{ChannelMax: 2048}, "/"), frame.NotAllowed, "channel_max"},
+			{loginFrames("guest", "guest", none, "a\nb"), frame.NotAllowed, "control characters"},
+			{loginFrames("guest", "guest", none, strings.Repeat("v", 129)), frame.NotAllowed, "129 bytes"},
+		} {
+			c := r.dialRaw(0)
+			c.write(bad.frames)
+			c.wantClose(bad.code, bad.part)
+		}
+	})
 }
 
 func badFrames() []badInput {
@@ -118,53 +127,61 @@ func badFrames() []badInput {
 var smallLimits = frame.ConnectionTuneOk{ChannelMax: 10, FrameMax: frame.MinSize}
 
 func TestBadFramesCloseTheConnection(t *testing.T) {
-	r := single(t)
-	for _, bad := range badFrames() {
-		c := r.openRaw(0, smallLimits)
-		c.write(bad.frames)
-		c.wantClose(bad.code, bad.part)
-		_, _ = c.socket.Write(methodFrames(0, &frame.ConnectionCloseOk{})) // the server may not have waited
-		c.awaitEnd()
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		for _, bad := range badFrames() {
+			c := r.openRaw(0, smallLimits)
+			c.write(bad.frames)
+			c.wantClose(bad.code, bad.part)
+			_, _ = c.socket.Write(methodFrames(0, &frame.ConnectionCloseOk{})) // the server may not have waited
+			c.awaitEnd()
+		}
+	})
 }
 
 func TestLargeBodyClosesOnlyItsChannel(t *testing.T) {
-	c := single(t).openRaw(0, smallLimits)
-	c.write(frame.AppendHeader(methodFrames(1, &frame.BasicPublish{}), 1, 1<<63, nil),
-		frame.AppendBody(nil, 1, make([]byte, 10_000), frame.MinSize))
-	m := awaitMethod[*frame.ChannelClose](c)
-	if m.ReplyCode != frame.PreconditionFailed || m.Cause.String() != "basic.publish" {
-		t.Errorf("got %+v", m)
-	}
-	// Both sides close the channel at the same time, and its number is free again.
-	c.write(methodFrames(1, &frame.ChannelClose{}, &frame.ChannelCloseOk{}, &frame.ChannelOpen{}))
-	awaitMethod[*frame.ChannelCloseOk](c)
-	awaitMethod[*frame.ChannelOpenOk](c)
+	virtual.Test(t, func(t *testing.T) {
+		c := start(t, 1).openRaw(0, smallLimits)
+		c.write(frame.AppendHeader(methodFrames(1, &frame.BasicPublish{}), 1, 1<<63, nil),
+			frame.AppendBody(nil, 1, make([]byte, 10_000), frame.MinSize))
+		m := awaitMethod[*frame.ChannelClose](c)
+		if m.ReplyCode != frame.PreconditionFailed || m.Cause.String() != "basic.publish" {
+			t.Errorf("got %+v", m)
+		}
+		// Both sides close the channel at the same time, and its number is free again.
+		c.write(methodFrames(1, &frame.ChannelClose{}, &frame.ChannelCloseOk{}, &frame.ChannelOpen{}))
+		awaitMethod[*frame.ChannelCloseOk](c)
+		awaitMethod[*frame.ChannelOpenOk](c)
+	})
 }
 
 func TestSilentClientGetsHeartbeatsAndIsClosed(t *testing.T) {
 	t.Parallel()
-	r := single(t)
-	r.Until("a heartbeat comes before the close", func() bool { // on a stalled machine, both are due at once
-		c := r.dialRaw(0)
-		c.write(loginFrames("guest", "guest", frame.ConnectionTuneOk{Heartbeat: 1}, "/"))
-		got, err := io.ReadAll(c.socket)
-		if err != nil || !bytes.Contains(got, []byte("no heartbeat for 2s")) {
-			t.Fatalf("got %q, %v", got, err)
-		}
-		return bytes.Contains(got, frame.AppendHeartbeat(nil))
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.Until("a heartbeat comes before the close", func() bool { // on a stalled machine, both are due at once
+			c := r.dialRaw(0)
+			c.write(loginFrames("guest", "guest", frame.ConnectionTuneOk{Heartbeat: 1}, "/"))
+			got, err := io.ReadAll(c.socket)
+			if err != nil || !bytes.Contains(got, []byte("no heartbeat for 2s")) {
+				t.Fatalf("got %q, %v", got, err)
+			}
+			return bytes.Contains(got, frame.AppendHeartbeat(nil))
+		})
 	})
 }
 
 func TestStoppingNodeClosesItsConnections(t *testing.T) {
 	t.Parallel()
-	r := start(t, 1)
-	open, pending := r.openRaw(0, smallLimits), r.dialRaw(0)
-	pending.write([]byte(frame.ProtocolHeader))
-	awaitMethod[*frame.ConnectionStart](pending)
-	r.Stop(0) // neither client answers
-	open.wantClose(frame.ConnectionForced, "stopping")
-	pending.awaitEnd()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		open, pending := r.openRaw(0, smallLimits), r.dialRaw(0)
+		pending.write([]byte(frame.ProtocolHeader))
+		awaitMethod[*frame.ConnectionStart](pending)
+		r.Stop(0) // neither client answers
+		open.wantClose(frame.ConnectionForced, "stopping")
+		pending.awaitEnd()
+	})
 }
 
 // FuzzConnection sends a node any bytes, with or without a login before them. The node must answer with valid frames,
@@ -182,7 +199,7 @@ func FuzzConnection(f *testing.F) {
 	}
 	var login []byte
 	f.Fuzz(func(t *testing.T, loggedIn bool, input []byte) {
-		r := single(t)
+		r := start(t, 1)
 		if login == nil {
 			r.MakeQueue(queue, control.QueueSpec{})
 			r.addClient(0, "fuzzer", control.ClientSpec{Publish: []string{queue}, Consume: []string{queue}})
@@ -223,41 +240,45 @@ func (c *rawClient) checkOutput() {
 // A client that reads nothing holds up no other connection of its own identity, although they share a producer and a
 // stream. Its messages then reach it in the small frames that it asked for.
 func TestClientThatDoesNotReadDelaysNobody(t *testing.T) {
-	r := single(t)
-	const messages, size = 12, 1 << 20 // more than the sockets buffer
-	stuck, other := unique("stuck"), unique("other")
-	r.MakeQueue(stuck, control.QueueSpec{})
-	r.MakeQueue(other, control.QueueSpec{})
-	c := r.openRaw(0, smallLimits)
-	c.in.SetLimit(frame.MinSize - frame.Overhead) // the reader allows for the overhead
-	c.write(methodFrames(1, &frame.BasicConsume{Queue: stuck}))
-	awaitMethod[*frame.BasicConsumeOk](c)
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		const messages, size = 12, 1 << 20 // more than the sockets buffer
+		stuck, other := unique("stuck"), unique("other")
+		r.MakeQueue(stuck, control.QueueSpec{})
+		r.MakeQueue(other, control.QueueSpec{})
+		c := r.openRaw(0, smallLimits)
+		c.in.SetLimit(frame.MinSize - frame.Overhead) // the reader allows for the overhead
+		c.write(methodFrames(1, &frame.BasicConsume{Queue: stuck}))
+		awaitMethod[*frame.BasicConsumeOk](c)
 
-	ch := r.channel(r.connect(0))
-	deliveries, err := ch.Consume(other, "", true, false, false, false, nil)
-	r.Check(err)
-	for range messages {
-		r.Check(ch.Publish("", stuck, false, false, amqp091.Publishing{Body: make([]byte, size)}))
-		r.Check(ch.Publish("", other, false, false, amqp091.Publishing{}))
-		receive(r, deliveries)
-	}
-	for got := 0; got < messages*size; {
-		f, err := c.in.Next()
-		if r.Check(err); f.Type == frame.TypeBody {
-			got += len(f.Payload)
+		ch := r.channel(r.connect(0))
+		deliveries, err := ch.Consume(other, "", true, false, false, false, nil)
+		r.Check(err)
+		for range messages {
+			r.Check(ch.Publish("", stuck, false, false, amqp091.Publishing{Body: make([]byte, size)}))
+			r.Check(ch.Publish("", other, false, false, amqp091.Publishing{}))
+			receive(r, deliveries)
 		}
-	}
+		for got := 0; got < messages*size; {
+			f, err := c.in.Next()
+			if r.Check(err); f.Type == frame.TypeBody {
+				got += len(f.Payload)
+			}
+		}
+	})
 }
 
 func TestRemovedNodeClosesItsConnections(t *testing.T) {
 	onlyLong(t, "it needs four nodes of its own")
 	t.Parallel()
-	r := start(t, 4)
-	c := r.openRaw(3, smallLimits)
-	r.Change(control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: "n4"})
-	r.Until("the node is removed", func() bool {
-		result, err := r.Mutate(control.Mutation{Verb: control.NodeRemove, Kind: control.KindNode, Name: "n4"})
-		return err == nil && result.Err == nil
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 4)
+		c := r.openRaw(3, smallLimits)
+		r.Change(control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: "n4"})
+		r.Until("the node is removed", func() bool {
+			result, err := r.Mutate(control.Mutation{Verb: control.NodeRemove, Kind: control.KindNode, Name: "n4"})
+			return err == nil && result.Err == nil
+		})
+		c.wantClose(frame.ConnectionForced, "stopping")
 	})
-	c.wantClose(frame.ConnectionForced, "stopping")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
+	"weida/internal/testbed/virtual"
 )
 
 const (
@@ -69,49 +70,53 @@ func (h hostRig) awaitMoved(queue string, n uint64) {
 }
 
 func TestDeadLettersReachEveryBoundQueue(t *testing.T) {
-	h := newHost(trio(t))
-	h.declare("jobs", true, amqp091.Table{argExchange: "dead"})
-	h.declare("durable", true, nil)
-	h.declare("transient", false, nil)
-	h.Check(errorOf(declareExclusive(h.rig, h.conn, "exclusive")))
-	h.exchange("dead", "fanout", "", "exclusive")
-	h.kill("jobs", 3)
-	h.awaitTrouble("jobs", "3 cannot be moved: only exclusive queues")
-	h.exchange("inner", "fanout", "", "durable", "transient", "exclusive")
-	h.Check(h.ch.ExchangeBind("inner", "", "dead", false, nil))
-	h.awaitMoved("jobs", 3)
-	for _, queue := range []string{"durable", "transient", "exclusive"} {
-		for i := range 3 {
-			if d := h.take(h.ch, queue, false, i); d.Exchange != "dead" || d.RoutingKey != "jobs" {
-				t.Errorf("%s: it came through %q with the key %q", queue, d.Exchange, d.RoutingKey)
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 3))
+		h.declare("jobs", true, amqp091.Table{argExchange: "dead"})
+		h.declare("durable", true, nil)
+		h.declare("transient", false, nil)
+		h.Check(errorOf(declareExclusive(h.rig, h.conn, "exclusive")))
+		h.exchange("dead", "fanout", "", "exclusive")
+		h.kill("jobs", 3)
+		h.awaitTrouble("jobs", "3 cannot be moved: only exclusive queues")
+		h.exchange("inner", "fanout", "", "durable", "transient", "exclusive")
+		h.Check(h.ch.ExchangeBind("inner", "", "dead", false, nil))
+		h.awaitMoved("jobs", 3)
+		for _, queue := range []string{"durable", "transient", "exclusive"} {
+			for i := range 3 {
+				if d := h.take(h.ch, queue, false, i); d.Exchange != "dead" || d.RoutingKey != "jobs" {
+					t.Errorf("%s: it came through %q with the key %q", queue, d.Exchange, d.RoutingKey)
+				}
 			}
+			h.wantNoneReady(h.ch, queue)
 		}
-		h.wantNoneReady(h.ch, queue)
-	}
+	})
 }
 
 // The source's leader stops while its messages have reached one of two queues.
 func TestDeadLetterCopiesOutlastTheLeader(t *testing.T) {
-	r := start(t, 3)
-	h := newHost(r)
-	h.declare("jobs", true, amqp091.Table{argExchange: "dead"})
-	h.declare("free", true, nil)
-	h.declare("full", true, amqp091.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
-	h.exchange("dead", "fanout", "", "full", "free")
-	h.kill("jobs", 4)
-	h.awaitTrouble("jobs", "3 cannot be moved: the queue")
-	r.awaitCounts(h.prefix+"free", 4, 0)
-	r.Stop(r.leaderOf(h.prefix + "jobs"))
-	h.awaitTrouble("jobs", "is full")
-	spec := r.Queue(h.prefix + "full").Spec
-	spec.Limits = control.QueueLimits{}
-	r.ApplyQueue(h.prefix+"full", spec)
-	h.awaitMoved("jobs", 4)
-	for _, queue := range []string{"free", "full"} {
-		if live := r.Live(h.prefix + queue); live.In != 4 {
-			t.Errorf("%s has got %d copies", queue, live.In)
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		h := newHost(r)
+		h.declare("jobs", true, amqp091.Table{argExchange: "dead"})
+		h.declare("free", true, nil)
+		h.declare("full", true, amqp091.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+		h.exchange("dead", "fanout", "", "full", "free")
+		h.kill("jobs", 4)
+		h.awaitTrouble("jobs", "3 cannot be moved: the queue")
+		r.awaitCounts(h.prefix+"free", 4, 0)
+		r.Stop(r.leaderOf(h.prefix + "jobs"))
+		h.awaitTrouble("jobs", "is full")
+		spec := r.Queue(h.prefix + "full").Spec
+		spec.Limits = control.QueueLimits{}
+		r.ApplyQueue(h.prefix+"full", spec)
+		h.awaitMoved("jobs", 4)
+		for _, queue := range []string{"free", "full"} {
+			if live := r.Live(h.prefix + queue); live.In != 4 {
+				t.Errorf("%s has got %d copies", queue, live.In)
+			}
 		}
-	}
+	})
 }
 
 func TestRetryLoopsReturnTheJob(t *testing.T) {
@@ -131,8 +136,8 @@ func TestRetryLoopsReturnTheJob(t *testing.T) {
 		"to itself":              {work: amqp091.Table{argExchange: "", argKey: "work", argTTL: 600_000}},
 		"to itself, without key": {work: amqp091.Table{argExchange: ""}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			h := newHost(trio(t))
+		virtual.Run(t, name, func(t *testing.T) {
+			h := newHost(start(t, 3))
 			for range 2 { // the second declare is compared
 				h.declare("work", true, c.work)
 				h.declare("wait", !c.transient, c.wait)
@@ -154,128 +159,142 @@ func TestRetryLoopsReturnTheJob(t *testing.T) {
 }
 
 func TestFullRetryLoopGoesOn(t *testing.T) {
-	const limit = 4
-	h := newHost(single(t))
-	for queue, arguments := range map[string]amqp091.Table{"work": {argKey: "wait"}, "wait": {argKey: "work", argTTL: 1}} {
-		arguments[argExchange], arguments["x-max-length"], arguments["x-overflow"] = "", limit, "reject-publish"
-		h.declare(queue, true, arguments)
-	}
-	p := h.publisher(h.conn)
-	for i := range 2 * limit {
-		p.store("", []string{"work", "wait"}[i/limit], numbered(i))
-	}
-	h.awaitTrouble("wait", "is full")
-	if in := h.Live(h.prefix + "work").In; in != limit {
-		t.Fatalf("a queue without dead messages has taken %d", in)
-	}
-	jobs, seen := h.subscribe(h.ch, "work"), make(map[string]int)
-	for done := 0; done < 2*limit; {
-		d := receive(h.rig, jobs)
-		if seen[string(d.Body)]++; seen[string(d.Body)] < 3 {
-			h.Check(d.Reject(false))
-		} else {
-			h.Check(d.Ack(false))
-			done++
+	virtual.Test(t, func(t *testing.T) {
+		const limit = 4
+		h := newHost(start(t, 1))
+		for queue, arguments := range map[string]amqp091.Table{"work": {argKey: "wait"}, "wait": {argKey: "work", argTTL: 1}} {
+			arguments[argExchange], arguments["x-max-length"], arguments["x-overflow"] = "", limit, "reject-publish"
+			h.declare(queue, true, arguments)
 		}
-		if n := h.Live(h.prefix + "work").Present(); n > limit+2 {
-			t.Fatalf("the queue holds %d messages", n)
+		p := h.publisher(h.conn)
+		for i := range 2 * limit {
+			p.store("", []string{"work", "wait"}[i/limit], numbered(i))
 		}
-	}
-	for i := range 2 * limit {
-		if seen[strconv.Itoa(i)] != 3 {
-			t.Fatalf("the deliveries are %v", seen)
+		h.awaitTrouble("wait", "is full")
+		if in := h.Live(h.prefix + "work").In; in != limit {
+			t.Fatalf("a queue without dead messages has taken %d", in)
 		}
-	}
+		jobs, seen := h.subscribe(h.ch, "work"), make(map[string]int)
+		for done := 0; done < 2*limit; {
+			d := receive(h.rig, jobs)
+			if seen[string(d.Body)]++; seen[string(d.Body)] < 3 {
+				h.Check(d.Reject(false))
+			} else {
+				h.Check(d.Ack(false))
+				done++
+			}
+			if n := h.Live(h.prefix + "work").Present(); n > limit+2 {
+				t.Fatalf("the queue holds %d messages", n)
+			}
+		}
+		for i := range 2 * limit {
+			if seen[strconv.Itoa(i)] != 3 {
+				t.Fatalf("the deliveries are %v", seen)
+			}
+		}
+	})
 }
 
 func TestUnroutableDeadLettersAreKeptAndReported(t *testing.T) {
-	h := newHost(single(t))
-	h.declare("jobs", true, amqp091.Table{argExchange: "dead", "x-max-length": 2, "x-overflow": "reject-publish"})
-	h.exchange("dead", "direct", "")
-	h.kill("jobs", 2)
-	h.awaitTrouble("jobs", fmt.Sprintf(`2 cannot be moved: the routing key "jobs" in the dead-letter exchange %q `+
-		"reaches no queue; bind one with `weida bind`", h.prefix+"dead"))
-	h.declare("failed", true, nil)
-	h.exchange("dead", "direct", "jobs", "failed")
-	h.awaitMoved("jobs", 2)
-	h.awaitCounts(h.prefix+"failed", 2, 0)
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 1))
+		h.declare("jobs", true, amqp091.Table{argExchange: "dead", "x-max-length": 2, "x-overflow": "reject-publish"})
+		h.exchange("dead", "direct", "")
+		h.kill("jobs", 2)
+		h.awaitTrouble("jobs", fmt.Sprintf(`2 cannot be moved: the routing key "jobs" in the dead-letter exchange %q `+
+			"reaches no queue; bind one with `weida bind`", h.prefix+"dead"))
+		h.declare("failed", true, nil)
+		h.exchange("dead", "direct", "jobs", "failed")
+		h.awaitMoved("jobs", 2)
+		h.awaitCounts(h.prefix+"failed", 2, 0)
+	})
 }
 
 // In the default host, a name that looks like one of a virtual host stays whole.
 func TestDeadLetterKeyInTheDefaultHost(t *testing.T) {
-	r := single(t)
-	conn, eu := r.connect(0), unique("eu")+"/"
-	h := hostRig{r, conn, r.channel(conn), ""}
-	h.declare(eu+"jobs", true, amqp091.Table{argExchange: eu + "dead"})
-	h.declare(eu+"other", true, nil)
-	h.exchange(eu+"dead", "direct", "jobs", eu+"other")
-	h.kill(eu+"jobs", 1)
-	h.awaitTrouble(eu+"jobs", fmt.Sprintf("the routing key %q", eu+"jobs"))
-	h.wantNoneReady(h.ch, eu+"other")
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn, eu := r.connect(0), unique("eu")+"/"
+		h := hostRig{r, conn, r.channel(conn), ""}
+		h.declare(eu+"jobs", true, amqp091.Table{argExchange: eu + "dead"})
+		h.declare(eu+"other", true, nil)
+		h.exchange(eu+"dead", "direct", "jobs", eu+"other")
+		h.kill(eu+"jobs", 1)
+		h.awaitTrouble(eu+"jobs", fmt.Sprintf("the routing key %q", eu+"jobs"))
+		h.wantNoneReady(h.ch, eu+"other")
+	})
 }
 
 func TestSecondDeathHasTheKeyOfTheMove(t *testing.T) {
-	h := newHost(single(t))
-	h.declare("first", true, amqp091.Table{argExchange: "", argKey: "second"})
-	h.declare("second", true, amqp091.Table{argExchange: "dead"})
-	h.declare("third", true, nil)
-	h.exchange("in", "direct", "original", "first")
-	h.exchange("dead", "direct", "second", "third")
-	h.publisher(h.conn).store("in", "original", numbered(0))
-	for _, queue := range []string{"first", "second"} {
-		h.Check(h.expect(h.subscribe(h.ch, queue), false, 0).Reject(false))
-	}
-	d := h.expect(h.subscribe(h.ch, "third"), false, 0)
-	var way []string
-	for _, entry := range d.Headers["x-death"].([]any) {
-		way = append(way, fmt.Sprint(entry.(amqp091.Table)["exchange"], entry.(amqp091.Table)["routing-keys"]))
-	}
-	if got := fmt.Sprint(d.Exchange, " ", d.RoutingKey, way); got != "dead second[[second] in[original]]" {
-		t.Errorf("its way is %s", got)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 1))
+		h.declare("first", true, amqp091.Table{argExchange: "", argKey: "second"})
+		h.declare("second", true, amqp091.Table{argExchange: "dead"})
+		h.declare("third", true, nil)
+		h.exchange("in", "direct", "original", "first")
+		h.exchange("dead", "direct", "second", "third")
+		h.publisher(h.conn).store("in", "original", numbered(0))
+		for _, queue := range []string{"first", "second"} {
+			h.Check(h.expect(h.subscribe(h.ch, queue), false, 0).Reject(false))
+		}
+		d := h.expect(h.subscribe(h.ch, "third"), false, 0)
+		var way []string
+		for _, entry := range d.Headers["x-death"].([]any) {
+			way = append(way, fmt.Sprint(entry.(amqp091.Table)["exchange"], entry.(amqp091.Table)["routing-keys"]))
+		}
+		if got := fmt.Sprint(d.Exchange, " ", d.RoutingKey, way); got != "dead second[[second] in[original]]" {
+			t.Errorf("its way is %s", got)
+		}
+	})
 }
 
 // A publisher's routing key must not reach a queue to which the client that declared the source may not publish.
 func TestDefaultExchangeNeedsThePermissionOfItsSetter(t *testing.T) {
-	r := single(t)
-	h, client := newHost(r), unique("app")
-	h.declare("secret", true, nil)
-	own := []string{h.prefix + "wait"}
-	spec := control.ClientSpec{Admin: own, Consume: own}
-	app := r.connectTo(r.addClient(0, client, spec) + strings.TrimSuffix(h.prefix, "/"))
-	r.Check(errorOf(declareDurable(r, app, "wait", amqp091.Table{argExchange: "", argTTL: 1})))
-	h.exchange("in", "fanout", "", "wait")
-	h.publisher(h.conn).store("in", "secret", numbered(0))
-	h.awaitTrouble("wait", "client "+client+" may not publish")
-	h.wantNoneReady(h.ch, "secret")
-	spec.Publish = []string{h.prefix + "secret"}
-	r.addClient(0, client, spec)
-	h.expect(h.subscribe(h.ch, "secret"), false, 0)
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		h, client := newHost(r), unique("app")
+		h.declare("secret", true, nil)
+		own := []string{h.prefix + "wait"}
+		spec := control.ClientSpec{Admin: own, Consume: own}
+		app := r.connectTo(r.addClient(0, client, spec) + strings.TrimSuffix(h.prefix, "/"))
+		r.Check(errorOf(declareDurable(r, app, "wait", amqp091.Table{argExchange: "", argTTL: 1})))
+		h.exchange("in", "fanout", "", "wait")
+		h.publisher(h.conn).store("in", "secret", numbered(0))
+		h.awaitTrouble("wait", "client "+client+" may not publish")
+		h.wantNoneReady(h.ch, "secret")
+		spec.Publish = []string{h.prefix + "secret"}
+		r.addClient(0, client, spec)
+		h.expect(h.subscribe(h.ch, "secret"), false, 0)
+	})
 }
 
 func TestGroupSizeOfTwoGivesThreeReplicas(t *testing.T) {
-	h := newHost(trio(t))
-	h.declare("jobs", true, amqp091.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 2})
-	if n := h.Queue(h.prefix + "jobs").Spec.Replicas; n != 3 {
-		t.Errorf("it has %d replicas", n)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 3))
+		h.declare("jobs", true, amqp091.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 2})
+		if n := h.Queue(h.prefix + "jobs").Spec.Replicas; n != 3 {
+			t.Errorf("it has %d replicas", n)
+		}
+	})
 }
 
 func TestDeadLetterKeepsLargeHeaders(t *testing.T) {
-	h, trace := newHost(trio(t)), strings.Repeat("at Handler.run\n", 7000)
-	h.declare("work", true, amqp091.Table{argExchange: "dead"})
-	h.declare("wait", true, amqp091.Table{argExchange: "", argKey: "work", argTTL: 1})
-	h.declare("audit", true, nil)
-	h.exchange("dead", "fanout", "", "wait", "audit")
-	m := numbered(0)
-	m.Headers = amqp091.Table{"x-exception-stacktrace": trace}
-	h.publisher(h.conn).store("", "work", m)
-	jobs := h.subscribe(h.ch, "work")
-	h.Check(h.expect(jobs, false, 0).Reject(false))
-	for i, deliveries := range []<-chan amqp091.Delivery{h.subscribe(h.ch, "audit"), jobs} {
-		d := h.expect(deliveries, false, 0)
-		if deaths, _ := d.Headers["x-death"].([]any); d.Headers["x-exception-stacktrace"] != trace || len(deaths) != i+1 {
-			t.Errorf("the headers are %.200v", d.Headers)
+	virtual.Test(t, func(t *testing.T) {
+		h, trace := newHost(start(t, 3)), strings.Repeat("at Handler.run\n", 7000)
+		h.declare("work", true, amqp091.Table{argExchange: "dead"})
+		h.declare("wait", true, amqp091.Table{argExchange: "", argKey: "work", argTTL: 1})
+		h.declare("audit", true, nil)
+		h.exchange("dead", "fanout", "", "wait", "audit")
+		m := numbered(0)
+		m.Headers = amqp091.Table{"x-exception-stacktrace": trace}
+		h.publisher(h.conn).store("", "work", m)
+		jobs := h.subscribe(h.ch, "work")
+		h.Check(h.expect(jobs, false, 0).Reject(false))
+		for i, deliveries := range []<-chan amqp091.Delivery{h.subscribe(h.ch, "audit"), jobs} {
+			d := h.expect(deliveries, false, 0)
+			if deaths, _ := d.Headers["x-death"].([]any); d.Headers["x-exception-stacktrace"] != trace || len(deaths) != i+1 {
+				t.Errorf("the headers are %.200v", d.Headers)
+			}
 		}
-	}
+	})
 }

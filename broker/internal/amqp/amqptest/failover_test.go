@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/relay"
+	"weida/internal/testbed/virtual"
 )
 
 // claim declares an exclusive queue.
@@ -19,57 +20,65 @@ func claim(ch *amqp091.Channel, name string) error {
 // A worker names its exclusive queue after itself, and declares it again at the next node.
 func TestExclusiveQueueIsTakenOver(t *testing.T) {
 	t.Parallel()
-	r, network := startRelayed(t)
-	old := r.connect(2)
-	closed := old.NotifyClose(make(chan *amqp091.Error, 1))
-	p := r.publisher(old)
-	r.Check(claim(p.Channel, "worker"))
-	p.store("", "worker", numbered(0))
-	p.store("", "worker", numbered(1))
-	r.wantException(claim(r.channel(r.connect(0)), "worker"), amqp091.ResourceLocked, "exclusive")
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		old := r.connect(2)
+		closed := old.NotifyClose(make(chan *amqp091.Error, 1))
+		p := r.publisher(old)
+		r.Check(claim(p.Channel, "worker"))
+		p.store("", "worker", numbered(0))
+		p.store("", "worker", numbered(1))
+		r.wantException(claim(r.channel(r.connect(0)), "worker"), amqp091.ResourceLocked, "exclusive")
 
-	network.Network.Set(relay.Faults{Cut: relay.Isolate(2, false)})
-	next := r.publisher(r.connect(0))
-	r.Check(claim(next.Channel, "worker"))
-	next.store("", "worker", numbered(2))
-	r.take(next.Channel, "worker", false, 2)
+		network.Network.Set(relay.Faults{Cut: relay.Isolate(2, false)})
+		next := r.publisher(r.connect(0))
+		r.Check(claim(next.Channel, "worker"))
+		next.store("", "worker", numbered(2))
+		r.take(next.Channel, "worker", false, 2)
 
-	network.Network.Set(relay.Faults{})
-	r.wantException(receive(r, closed), amqp091.ConnectionForced, "deleted with 2 messages")
-	node, err := r.Admin(2).Status(r.Ctx)
-	if r.Check(err); node.Counters.AMQP.ExclusiveDiscarded != 2 {
-		t.Errorf("%d discarded messages are counted", node.Counters.AMQP.ExclusiveDiscarded)
-	}
+		network.Network.Set(relay.Faults{})
+		r.wantException(receive(r, closed), amqp091.ConnectionForced, "deleted with 2 messages")
+		node, err := r.Admin(2).Status(r.Ctx)
+		if r.Check(err); node.Counters.AMQP.ExclusiveDiscarded != 2 {
+			t.Errorf("%d discarded messages are counted", node.Counters.AMQP.ExclusiveDiscarded)
+		}
+	})
 }
 
 func TestExclusiveQueueIsTakenOverAtOnceAfterADeath(t *testing.T) {
 	t.Parallel()
-	r, network := startRelayed(t)
-	r.Check(claim(r.channel(r.connect(2)), "worker"))
-	r.Check(network.Network.Kill(2))
-	r.Check(claim(r.channel(r.connect(0)), "worker"))
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		r.Check(claim(r.channel(r.connect(2)), "worker"))
+		r.Check(network.Network.Kill(2))
+		r.Check(claim(r.channel(r.connect(0)), "worker"))
+	})
 }
 
 // An admin's deletion is no reason to close the connection.
 func TestDeletedExclusiveQueueKeepsItsConnection(t *testing.T) {
 	t.Parallel()
-	r := trio(t)
-	name, ch := unique("deleted"), r.channel(r.connect(1))
-	r.Check(claim(ch, name))
-	_, err := r.Admin(0).Delete(r.Ctx, control.KindQueue, name, adminclient.DeleteOptions{})
-	r.Check(err)
-	r.AwaitGone(name)
-	r.Check(claim(ch, name))
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		name, ch := unique("deleted"), r.channel(r.connect(1))
+		r.Check(claim(ch, name))
+		_, err := r.Admin(0).Delete(r.Ctx, control.KindQueue, name, adminclient.DeleteOptions{})
+		r.Check(err)
+		r.AwaitGone(name)
+		r.Check(claim(ch, name))
+	})
 }
 
 // The new leader says of each message that the old one left unanswered whether it is stored.
 func TestFullQueueLosesItsLeader(t *testing.T) {
 	t.Parallel()
-	r, network := startRelayed(t)
-	r.MakeQueue("full", control.QueueSpec{Replicas: 3, Limits: control.QueueLimits{Messages: 1}})
-	leader := network.Leader("full")
-	p := r.publisher(r.connect((leader + 1) % 3))
-	p.store("", "full", numbered(0))
-	network.Network.Set(relay.Faults{Cut: relay.Isolate(leader, false)})
-	p.await(p.begin("", "full", numbered(1)), false)
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		r.MakeQueue("full", control.QueueSpec{Replicas: 3, Limits: control.QueueLimits{Messages: 1}})
+		leader := network.Leader("full")
+		p := r.publisher(r.connect((leader + 1) % 3))
+		p.store("", "full", numbered(0))
+		network.Network.Set(relay.Faults{Cut: relay.Isolate(leader, false)})
+		p.await(p.begin("", "full", numbered(1)), false)
+	})
 }

@@ -8,25 +8,26 @@ import (
 	"strings"
 
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/testbed/virtual"
 )
 
 // rawClient sends the frames that a library would not.
 type rawClient struct {
 	rig    rig
-	socket *net.TCPConn
+	socket virtual.TCPConn
 	in     *frame.Reader
 }
 
 // dialRaw connects, and sends nothing.
 func (r rig) dialRaw(node int) *rawClient {
 	r.T.Helper()
-	_, port, _ := net.SplitHostPort(r.addr(node))
-	socket, err := net.Dial("tcp", "127.0.0.1:"+port)
+	_, port, _ := net.SplitHostPort(r.addr(node)) // the node may listen on all interfaces
+	socket, err := virtual.Dial("tcp", net.JoinHostPort(virtual.Host(r.T), port))
 	r.Check(err)
 	r.T.Cleanup(func() { socket.Close() })
 	deadline, _ := r.Ctx.Deadline()
 	r.Check(socket.SetDeadline(deadline))
-	return &rawClient{r, socket.(*net.TCPConn), frame.NewReader(socket, frame.MaxSize)}
+	return &rawClient{r, socket.(virtual.TCPConn), frame.NewReader(socket, frame.MaxSize)}
 }
 
 // loginFrames returns what a client sends up to connection.open.

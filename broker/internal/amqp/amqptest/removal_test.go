@@ -1,7 +1,6 @@
 package amqptest
 
 import (
-	"net"
 	"slices"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // startFour returns a cluster from which a node can be removed, and a queue with one message that has one attempt.
@@ -26,7 +26,7 @@ func startFour(t *testing.T, options ...inprocess.Option) (r rig, queue string) 
 func (r rig) beginRemoval(node int) {
 	r.Change(control.Mutation{Verb: control.NodeRemove, Kind: control.KindNode, Name: r.Configs[node].Name})
 	r.Until("the listener closes", func() bool {
-		socket, err := net.Dial("tcp", r.addr(node))
+		socket, err := virtual.Dial("tcp", r.addr(node))
 		if err == nil {
 			r.Check(socket.Close())
 		}
@@ -52,47 +52,53 @@ const longJob = 6 * time.Second
 
 // A job that runs while its node is removed finishes, and is not delivered again.
 func TestRemovedNodeWaitsForAcks(t *testing.T) {
-	r, q := startFour(t)
-	ch := r.channel(r.connect(3))
-	closed := closure(ch)
-	job := r.expect(r.subscribe(ch, q), false, 0)
-	r.beginRemoval(3)
-	time.Sleep(longJob)
-	r.Check(job.Ack(false))
-	r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
-	r.awaitCounts(q, 0, 0)
-	r.awaitRemoval(3)
+	virtual.Test(t, func(t *testing.T) {
+		r, q := startFour(t)
+		ch := r.channel(r.connect(3))
+		closed := closure(ch)
+		job := r.expect(r.subscribe(ch, q), false, 0)
+		r.beginRemoval(3)
+		time.Sleep(longJob)
+		r.Check(job.Ack(false))
+		r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
+		r.awaitCounts(q, 0, 0)
+		r.awaitRemoval(3)
+	})
 }
 
 // The control leader is removed while a job on it waits for a reply in an exclusive queue.
 func TestRemovedNodeKeepsExclusiveQueuesUntilTheLastAck(t *testing.T) {
-	r, q := startFour(t)
-	node := r.controlLeader()
-	ch := r.channel(r.connect(node))
-	closed := closure(ch)
-	private, err := ch.QueueDeclare("", false, false, true, false, nil)
-	r.Check(err)
-	replies := r.subscribe(ch, private.Name)
-	job := r.expect(r.subscribe(ch, q), false, 0)
-	r.beginRemoval(node)
-	time.Sleep(longJob)
-	other := r.channel(r.connect((node + 1) % 4))
-	r.Check(other.Publish("", private.Name, false, false, amqp091.Publishing{Body: []byte("7")}))
-	r.expect(replies, false, 7)
-	r.Check(job.Ack(false))
-	r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
-	r.awaitCounts(q, 0, 0)
-	r.awaitRemoval(node)
+	virtual.Test(t, func(t *testing.T) {
+		r, q := startFour(t)
+		node := r.controlLeader()
+		ch := r.channel(r.connect(node))
+		closed := closure(ch)
+		private, err := ch.QueueDeclare("", false, false, true, false, nil)
+		r.Check(err)
+		replies := r.subscribe(ch, private.Name)
+		job := r.expect(r.subscribe(ch, q), false, 0)
+		r.beginRemoval(node)
+		time.Sleep(longJob)
+		other := r.channel(r.connect((node + 1) % 4))
+		r.Check(other.Publish("", private.Name, false, false, amqp091.Publishing{Body: []byte("7")}))
+		r.expect(replies, false, 7)
+		r.Check(job.Ack(false))
+		r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
+		r.awaitCounts(q, 0, 0)
+		r.awaitRemoval(node)
+	})
 }
 
 // A client that never acks delays the removal only by amqp.stopWait. Its delivery returns without using an attempt.
 func TestRemovedNodeReturnsItsDeliveries(t *testing.T) {
-	r, q := startFour(t, func(c *broker.Config) { c.AMQP.StopWait = longJob })
-	ch := r.channel(r.connect(3))
-	closed := closure(ch)
-	r.expect(r.subscribe(ch, q), false, 0)
-	r.beginRemoval(3)
-	r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
-	r.expect(r.subscribe(r.channel(r.connect(0)), q), true, 0)
-	r.awaitRemoval(3)
+	virtual.Test(t, func(t *testing.T) {
+		r, q := startFour(t, func(c *broker.Config) { c.AMQP.StopWait = longJob })
+		ch := r.channel(r.connect(3))
+		closed := closure(ch)
+		r.expect(r.subscribe(ch, q), false, 0)
+		r.beginRemoval(3)
+		r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
+		r.expect(r.subscribe(r.channel(r.connect(0)), q), true, 0)
+		r.awaitRemoval(3)
+	})
 }

@@ -1,14 +1,10 @@
 package amqptest
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -17,12 +13,13 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // rig is a cluster whose nodes have the listener, with guest and `declare: admin`, and the loopback admin port.
 type rig struct{ *inprocess.Cluster }
 
-// start starts a cluster for one test. Prefer single and trio, unless the test stops a node or changes its settings.
+// start starts a cluster for one test.
 func start(t testing.TB, nodes int, options ...inprocess.Option) rig {
 	t.Helper()
 	listen := func(c *broker.Config) {
@@ -34,18 +31,12 @@ func start(t testing.TB, nodes int, options ...inprocess.Option) rig {
 	r := rig{inprocess.Start(t, nodes, append([]inprocess.Option{listen, inprocess.AdminPort}, options...)...)}
 	for i := range r.Nodes {
 		r.Until("the listener serves", func() bool {
-			conn, err := amqp091.Dial(r.url(i))
+			conn, err := dial(r.url(i), amqp091.Config{})
 			return err == nil && conn.Close() == nil
 		})
 	}
 	return r
 }
-
-// single returns a node that all tests share. Use unique for the names of resources.
-func single(t testing.TB) rig { return sharedSingle.get(t, 1) }
-
-// trio returns three nodes that all tests share. No test may stop one.
-func trio(t testing.TB) rig { return sharedTrio.get(t, 3) }
 
 var uniqueCount atomic.Int64
 
@@ -79,16 +70,22 @@ func onlyLong(t *testing.T, reason string) {
 	}
 }
 
+// dial is amqp091.DialConfig for the simulated network.
+func dial(url string, config amqp091.Config) (*amqp091.Connection, error) {
+	config.Dial = virtual.Dial
+	return amqp091.DialConfig(url, config)
+}
+
 // connect connects as guest until the test ends.
 func (r rig) connect(node int) *amqp091.Connection {
 	r.T.Helper()
 	return r.connectTo(r.url(node))
 }
 
-// connectTo connects until the test ends. It turns heartbeats down, so that a slow machine misses none.
+// connectTo connects until the test ends. It turns heartbeats down.
 func (r rig) connectTo(url string) *amqp091.Connection {
 	r.T.Helper()
-	conn, err := amqp091.DialConfig(url, amqp091.Config{Heartbeat: inprocess.Timeout})
+	conn, err := dial(url, amqp091.Config{Heartbeat: inprocess.Timeout})
 	r.Check(err)
 	r.T.Cleanup(func() { conn.Close() })
 	return conn
@@ -124,55 +121,4 @@ func receive[T any](r rig, values <-chan T) (v T) {
 		r.T.Fatalf("timeout while waiting for a %T", v)
 	}
 	return v
-}
-
-var sharedSingle, sharedTrio sharedRig
-
-// sharedRig is a cluster that starts with its first use, and stops after the last test.
-type sharedRig struct {
-	once  sync.Once
-	rig   rig
-	owner sharedOwner
-}
-
-func (s *sharedRig) get(t testing.TB, nodes int) rig {
-	s.once.Do(func() {
-		s.owner.TB = t
-		s.rig = start(&s.owner, nodes)
-	})
-	if s.rig.Cluster == nil {
-		t.Fatal("the shared cluster did not start")
-	}
-	own := *s.rig.Cluster
-	ctx, cancel := context.WithTimeout(t.Context(), inprocess.Timeout)
-	t.Cleanup(cancel)
-	own.T, own.Ctx = t, ctx
-	return rig{&own}
-}
-
-// sharedOwner is the test that started a shared cluster, with the lifetime of the process.
-type sharedOwner struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (o *sharedOwner) Context() context.Context { return context.Background() }
-func (o *sharedOwner) Cleanup(f func())         { o.cleanups = append(o.cleanups, f) }
-func (o *sharedOwner) Output() io.Writer        { return os.Stderr }
-func (o *sharedOwner) Error(args ...any)        { panic(fmt.Sprint(args...)) }
-
-func (o *sharedOwner) TempDir() string {
-	dir, err := os.MkdirTemp("", "amqptest")
-	if err != nil {
-		o.Fatal(err)
-	}
-	o.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
-
-func TestMain(m *testing.M) {
-	m.Run()
-	for _, cleanup := range slices.Backward(append(sharedSingle.owner.cleanups, sharedTrio.owner.cleanups...)) {
-		cleanup()
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/adminclient"
 	"weida/internal/status"
+	"weida/internal/testbed/virtual"
 )
 
 // application is the permissions of a program that declares all that it uses.
@@ -67,98 +68,106 @@ func (r rig) stoppedNotices() (notices []status.Notice, healthy bool) {
 
 func TestApplicationMovesToAnotherClient(t *testing.T) {
 	t.Parallel()
-	for _, declare := range []string{"admin", "check"} {
-		r := start(t, 1)
-		r.declareJobs(r.addClient(0, "old", application()))
-		r.Configs[0].AMQP.Declare = declare
-		r.Restart(0)
+	virtual.Test(t, func(t *testing.T) {
+		for _, declare := range []string{"admin", "check"} {
+			r := start(t, 1)
+			r.declareJobs(r.addClient(0, "old", application()))
+			r.Configs[0].AMQP.Declare = declare
+			r.Restart(0)
 
-		// This client could not have made the resources, so its declares keep nothing working.
-		onlyUses := application()
-		onlyUses.Admin = nil
-		r.declareJobs(r.addClient(0, "user", onlyUses))
-		if stops := r.revoke("old", adminclient.ChangeOptions{DryRun: true}); len(stops) != 3 {
-			t.Fatalf("%s: a revocation would stop %q", declare, stops)
-		}
+			// This client could not have made the resources, so its declares keep nothing working.
+			onlyUses := application()
+			onlyUses.Admin = nil
+			r.declareJobs(r.addClient(0, "user", onlyUses))
+			if stops := r.revoke("old", adminclient.ChangeOptions{DryRun: true}); len(stops) != 3 {
+				t.Fatalf("%s: a revocation would stop %q", declare, stops)
+			}
 
-		url := r.addClient(0, "new", application())
-		r.declareJobs(url)
-		version := r.Any().Registry().Version
-		if r.declareJobs(url); r.Any().Registry().Version != version {
-			t.Errorf("%s: the second declares have changed the registry", declare)
+			url := r.addClient(0, "new", application())
+			r.declareJobs(url)
+			version := r.Any().Registry().Version
+			if r.declareJobs(url); r.Any().Registry().Version != version {
+				t.Errorf("%s: the second declares have changed the registry", declare)
+			}
+			r.Restart(0)
+			if stops := r.revoke("old", adminclient.ChangeOptions{}); len(stops) > 0 {
+				t.Errorf("%s: the revocation stops %q", declare, stops)
+			}
+			r.failJob(r.publisher(r.connectTo(r.addClient(0, "new", application()))))
+			if setBy := r.Queue("jobs").Status.SetBy; setBy != "new" {
+				t.Errorf("%s: the queue is set by %q", declare, setBy)
+			}
 		}
-		r.Restart(0)
-		if stops := r.revoke("old", adminclient.ChangeOptions{}); len(stops) > 0 {
-			t.Errorf("%s: the revocation stops %q", declare, stops)
-		}
-		r.failJob(r.publisher(r.connectTo(r.addClient(0, "new", application()))))
-		if setBy := r.Queue("jobs").Status.SetBy; setBy != "new" {
-			t.Errorf("%s: the queue is set by %q", declare, setBy)
-		}
-	}
+	})
 }
 
 func TestDeclaresWithoutControlMajorityCountLater(t *testing.T) {
 	t.Parallel()
-	r := start(t, 3, func(c *broker.Config) { c.AMQP.StopWait = 1 })
-	old := r.declareJobs(r.addClient(0, "old", application()))
-	r.Check(old.Close())
-	url := r.addClient(0, "new", application())
-	r.Stop(1, 2)
-	ch := r.channel(r.connectTo(url))
-	r.Check(ch.QueueBind("jobs", "", "work", false, nil))
-	r.Start(1, 2)
-	r.Until("the binding has both creators", func() bool {
-		list, err := r.Admin(0).Bindings(r.Ctx, "work", adminclient.ListOptions{})
-		return err == nil && slices.Equal(list[0].CreatedBy, []string{"new", "old"})
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3, func(c *broker.Config) { c.AMQP.StopWait = 1 })
+		old := r.declareJobs(r.addClient(0, "old", application()))
+		r.Check(old.Close())
+		url := r.addClient(0, "new", application())
+		r.Stop(1, 2)
+		ch := r.channel(r.connectTo(url))
+		r.Check(ch.QueueBind("jobs", "", "work", false, nil))
+		r.Start(1, 2)
+		r.Until("the binding has both creators", func() bool {
+			list, err := r.Admin(0).Bindings(r.Ctx, "work", adminclient.ListOptions{})
+			return err == nil && slices.Equal(list[0].CreatedBy, []string{"new", "old"})
+		})
 	})
 }
 
 func TestStoppedBindingsAreReported(t *testing.T) {
 	t.Parallel()
-	r := start(t, 1)
-	r.declareJobs(r.addClient(0, "old", application()))
-	url := r.addClient(0, "new", application())
-	p := r.publisher(r.connectTo(url))
-	if stops := r.revoke("old", adminclient.ChangeOptions{}); len(stops) != 3 ||
-		!slices.Contains(stops, `the binding from "work" to the queue "jobs" with the key "" stops`) {
-		t.Errorf("the revocation stops %q", stops)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.declareJobs(r.addClient(0, "old", application()))
+		url := r.addClient(0, "new", application())
+		p := r.publisher(r.connectTo(url))
+		if stops := r.revoke("old", adminclient.ChangeOptions{}); len(stops) != 3 ||
+			!slices.Contains(stops, `the binding from "work" to the queue "jobs" with the key "" stops`) {
+			t.Errorf("the revocation stops %q", stops)
+		}
 
-	p.await(p.begin("work", "", amqp091.Publishing{Body: []byte("refused")}), false)
-	if returned := receive(r, p.returns); string(returned.Body) != "refused" {
-		t.Errorf("returned: %+v", returned)
-	}
-	unconfirmed := r.channel(r.connectTo(url))
-	r.Check(unconfirmed.Publish("work", "", false, false, amqp091.Publishing{}))
-	r.Check(unconfirmed.Qos(1, 0, false)) // it waits for the publish, and the connection is still open
-	node, err := r.Admin(0).Status(r.Ctx)
-	if r.Check(err); node.Counters.RoutedStopped != 2 {
-		t.Errorf("%d messages are counted", node.Counters.RoutedStopped)
-	}
-	notices, healthy := r.stoppedNotices()
-	if healthy || len(notices) != 2 || notices[1].Object != "exchange/work" ||
-		!strings.Contains(notices[1].Message, "client old, which does not exist") {
-		t.Errorf("healthy is %t, with the notices %+v", healthy, notices)
-	}
+		p.await(p.begin("work", "", amqp091.Publishing{Body: []byte("refused")}), false)
+		if returned := receive(r, p.returns); string(returned.Body) != "refused" {
+			t.Errorf("returned: %+v", returned)
+		}
+		unconfirmed := r.channel(r.connectTo(url))
+		r.Check(unconfirmed.Publish("work", "", false, false, amqp091.Publishing{}))
+		r.Check(unconfirmed.Qos(1, 0, false)) // it waits for the publish, and the connection is still open
+		node, err := r.Admin(0).Status(r.Ctx)
+		if r.Check(err); node.Counters.RoutedStopped != 2 {
+			t.Errorf("%d messages are counted", node.Counters.RoutedStopped)
+		}
+		notices, healthy := r.stoppedNotices()
+		if healthy || len(notices) != 2 || notices[1].Object != "exchange/work" ||
+			!strings.Contains(notices[1].Message, "client old, which does not exist") {
+			t.Errorf("healthy is %t, with the notices %+v", healthy, notices)
+		}
 
-	worker := r.addClient(0, "worker", control.ClientSpec{
-		Consume: []string{"jobs"}, Exchanges: control.ExchangePermissions{Publish: []string{"work"}},
+		worker := r.addClient(0, "worker", control.ClientSpec{
+			Consume: []string{"jobs"}, Exchanges: control.ExchangePermissions{Publish: []string{"work"}},
+		})
+		r.wantException(r.channel(r.connectTo(worker)).QueueBind("jobs", "", "work", false, nil), 403, "binding is stopped")
+
+		r.failJob(r.declareJobs(url))
+		if notices, _ := r.stoppedNotices(); len(notices) > 0 {
+			t.Errorf("after the declares, the notices are %+v", notices)
+		}
 	})
-	r.wantException(r.channel(r.connectTo(worker)).QueueBind("jobs", "", "work", false, nil), 403, "binding is stopped")
-
-	r.failJob(r.declareJobs(url))
-	if notices, _ := r.stoppedNotices(); len(notices) > 0 {
-		t.Errorf("after the declares, the notices are %+v", notices)
-	}
 }
 
 func TestRevocationPassesToTheCaller(t *testing.T) {
 	t.Parallel()
-	r := start(t, 1)
-	r.declareJobs(r.addClient(0, "old", application()))
-	if stops := r.revoke("old", adminclient.ChangeOptions{TakeOver: true}); len(stops) > 0 {
-		t.Errorf("the revocation stops %q", stops)
-	}
-	r.failJob(r.publisher(r.connect(0)))
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.declareJobs(r.addClient(0, "old", application()))
+		if stops := r.revoke("old", adminclient.ChangeOptions{TakeOver: true}); len(stops) > 0 {
+			t.Errorf("the revocation stops %q", stops)
+		}
+		r.failJob(r.publisher(r.connect(0)))
+	})
 }

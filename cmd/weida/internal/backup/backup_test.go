@@ -21,6 +21,7 @@ import (
 	"weida/internal/adminclient"
 	archive "weida/internal/backup"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // testCluster is a cluster with the queue demo, and a client of each port.
@@ -150,49 +151,53 @@ func (c *testCluster) backUp(meanwhile func() error) (*hookedFile, Line) {
 // TestBackupOfAVanishingQueue purges the queue during one backup, and replaces it during another.
 func TestBackupOfAVanishingQueue(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), startTestCluster(t, 1)
-	for _, test := range []struct {
-		meanwhile func() error
-		result    string
-		queues    int
-	}{
-		{func() error { _, err := c.client.Purge(ctx, "demo"); return err }, "saved", 1},
-		{c.recreate, "deleted", 0},
-	} {
-		p, err := c.client.Producer(ctx, "demo", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
-		succeed(t, err)
-		succeed(t, errors.Join(publishNumbered(ctx, p, 0, 400), p.Close(ctx)))
-		file, line := c.backUp(test.meanwhile)
-		contents, err := archive.Verify(file.File)
-		succeed(t, err)
-		if line.Result != test.result || len(contents.Queues) != test.queues ||
-			test.queues > 0 && contents.Queues[0].Messages > 0 {
-			t.Errorf("got %+v and %d queues; want %s and %d empty ones", line, len(contents.Queues), test.result, test.queues)
+	virtual.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), startTestCluster(t, 1)
+		for _, test := range []struct {
+			meanwhile func() error
+			result    string
+			queues    int
+		}{
+			{func() error { _, err := c.client.Purge(ctx, "demo"); return err }, "saved", 1},
+			{c.recreate, "deleted", 0},
+		} {
+			p, err := c.client.Producer(ctx, "demo", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+			succeed(t, err)
+			succeed(t, errors.Join(publishNumbered(ctx, p, 0, 400), p.Close(ctx)))
+			file, line := c.backUp(test.meanwhile)
+			contents, err := archive.Verify(file.File)
+			succeed(t, err)
+			if line.Result != test.result || len(contents.Queues) != test.queues ||
+				test.queues > 0 && contents.Queues[0].Messages > 0 {
+				t.Errorf("got %+v and %d queues; want %s and %d empty ones", line, len(contents.Queues), test.result, test.queues)
+			}
 		}
-	}
+	})
 }
 
 // A draining queue still has messages, whatever a node says whose replica has closed.
 func TestBackupAsksTheRegistryAboutADeletion(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), startTestCluster(t, 1)
-	uid := c.queue().Metadata.UID
-	_, err := c.client.Publish(ctx, "demo", []byte("kept"))
-	succeed(t, err)
-	_, err = c.api.Delete(ctx, control.KindQueue, "demo", adminclient.DeleteOptions{Drain: new(time.Hour)})
-	succeed(t, err)
-	q := &queueCopy{backupRun: &backupRun{api: c.api}, uid: uid, retry: retrier{timeout: inprocess.Timeout}}
-	replies := []error{
-		&wire.Error{Code: wire.QueueDeleted}, &wire.Error{Code: wire.UnknownQueue}, &wire.Error{Code: wire.Uncommitted},
-		nil,
-	}
-	succeed(t, q.read(ctx, func() (err error) {
-		err, replies = replies[0], replies[1:]
-		return err
-	}))
-	if len(replies) > 0 {
-		t.Errorf("the request was not repeated for %v", replies)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), startTestCluster(t, 1)
+		uid := c.queue().Metadata.UID
+		_, err := c.client.Publish(ctx, "demo", []byte("kept"))
+		succeed(t, err)
+		_, err = c.api.Delete(ctx, control.KindQueue, "demo", adminclient.DeleteOptions{Drain: new(time.Hour)})
+		succeed(t, err)
+		q := &queueCopy{backupRun: &backupRun{api: c.api}, uid: uid, retry: retrier{timeout: inprocess.Timeout}}
+		replies := []error{
+			&wire.Error{Code: wire.QueueDeleted}, &wire.Error{Code: wire.UnknownQueue}, &wire.Error{Code: wire.Uncommitted},
+			nil,
+		}
+		succeed(t, q.read(ctx, func() (err error) {
+			err, replies = replies[0], replies[1:]
+			return err
+		}))
+		if len(replies) > 0 {
+			t.Errorf("the request was not repeated for %v", replies)
+		}
+	})
 }
 
 // recreate deletes demo and creates it again.
@@ -213,50 +218,52 @@ func (c *testCluster) recreate() error {
 // stops. It then restores it into one node, with interruptions.
 func TestBackupUnderLoad(t *testing.T) {
 	t.Parallel()
-	const confirmed, consumed = 2000, 120
-	ctx, source := t.Context(), startTestCluster(t, 3)
-	p, err := source.client.Producer(ctx, "demo", client.ProducerOptions{
-		ID: "load", Want: wire.Stored(wire.Flushed), Patience: inprocess.Timeout,
-	})
-	succeed(t, err)
-	succeed(t, publishNumbered(ctx, p, 0, confirmed))
-	source.consume(consumed / 2)
+	virtual.Test(t, func(t *testing.T) {
+		const confirmed, consumed = 2000, 120
+		ctx, source := t.Context(), startTestCluster(t, 3)
+		p, err := source.client.Producer(ctx, "demo", client.ProducerOptions{
+			ID: "load", Want: wire.Stored(wire.Flushed), Patience: inprocess.Timeout,
+		})
+		succeed(t, err)
+		succeed(t, publishNumbered(ctx, p, 0, confirmed))
+		source.consume(consumed / 2)
 
-	loading, stopLoad := context.WithCancel(ctx)
-	var load sync.WaitGroup
-	load.Go(func() {
-		for n := uint64(confirmed); loading.Err() == nil; n++ {
-			if err := publishNumbered(ctx, p, n, n+1); err != nil {
-				t.Error(err)
-				return
+		loading, stopLoad := context.WithCancel(ctx)
+		var load sync.WaitGroup
+		load.Go(func() {
+			for n := uint64(confirmed); loading.Err() == nil; n++ {
+				if err := publishNumbered(ctx, p, n, n+1); err != nil {
+					t.Error(err)
+					return
+				}
+				time.Sleep(5 * time.Millisecond)
 			}
-			time.Sleep(5 * time.Millisecond)
+		})
+		defer load.Wait()
+		defer stopLoad()
+
+		before := source.queue()
+		file, _ := source.backUp(func() error {
+			source.consume(consumed / 2)
+			leader := source.queue().Leader
+			i := slices.IndexFunc(source.Configs, func(c broker.Config) bool { return c.Name == leader })
+			load.Go(func() { source.Stop(i) }) // the node's stop may wait for the export that this hook blocks
+			return nil
+		})
+		stopLoad()
+		load.Wait()
+		succeed(t, p.Close(ctx))
+
+		target := startTestCluster(t, 1)
+		restoreWithInterruptions(t, target, file)
+		got, left := target.numbers(), source.numbers()
+		if want := confirmed - consumed/2; len(got) < want || len(got) > len(left) || !slices.Equal(got, left[:len(got)]) {
+			t.Fatalf("restored %d messages; want at least the first %d of the source's %d, in order", len(got), want, len(left))
+		}
+		if after := source.queue(); after.Live.Term == before.Live.Term {
+			t.Errorf("the leader did not change: the term is still %d", after.Live.Term)
 		}
 	})
-	defer load.Wait()
-	defer stopLoad()
-
-	before := source.queue()
-	file, _ := source.backUp(func() error {
-		source.consume(consumed / 2)
-		leader := source.queue().Leader
-		i := slices.IndexFunc(source.Configs, func(c broker.Config) bool { return c.Name == leader })
-		load.Go(func() { source.Stop(i) }) // the node's stop may wait for the export that this hook blocks
-		return nil
-	})
-	stopLoad()
-	load.Wait()
-	succeed(t, p.Close(ctx))
-
-	target := startTestCluster(t, 1)
-	restoreWithInterruptions(t, target, file)
-	got, left := target.numbers(), source.numbers()
-	if want := confirmed - consumed/2; len(got) < want || len(got) > len(left) || !slices.Equal(got, left[:len(got)]) {
-		t.Fatalf("restored %d messages; want at least the first %d of the source's %d, in order", len(got), want, len(left))
-	}
-	if after := source.queue(); after.Live.Term == before.Live.Term {
-		t.Errorf("the leader did not change: the term is still %d", after.Live.Term)
-	}
 }
 
 // restoreWithInterruptions lets the file fail at a later read in each run, until a run is complete.
@@ -298,58 +305,62 @@ func restoreWithInterruptions(t *testing.T, target *testCluster, file *hookedFil
 // TestRestoreRefusesAGap covers a run in which the queue refused one message and stored the next.
 func TestRestoreRefusesAGap(t *testing.T) {
 	t.Parallel()
-	ctx, target := t.Context(), startTestCluster(t, 1)
-	r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
-	r.Timeout = inprocess.Timeout
-	p, err := r.client.Producer(ctx, "demo", client.ProducerOptions{ID: r.producer, Want: wire.Stored(wire.Flushed)})
-	succeed(t, err)
-	for _, m := range []client.Message{{}, {Want: wire.Replicated(3, wire.Flushed)}, {}} {
-		_, err := p.Publish(ctx, m)
+	virtual.Test(t, func(t *testing.T) {
+		ctx, target := t.Context(), startTestCluster(t, 1)
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		p, err := r.client.Producer(ctx, "demo", client.ProducerOptions{ID: r.producer, Want: wire.Stored(wire.Flushed)})
 		succeed(t, err)
-	}
-	succeed(t, p.Close(ctx))
-	queue := &archive.Queue{Resource: archive.Resource{Name: "demo"}, Messages: 3}
-	inv, err := r.progress(ctx, &restoreStep{existing: target.queue(), queue: queue})
-	if err == nil || inv.Missing != 2 {
-		t.Errorf("message %d is missing, and the error is %v; want message 2 and a refusal", inv.Missing, err)
-	}
+		for _, m := range []client.Message{{}, {Want: wire.Replicated(3, wire.Flushed)}, {}} {
+			_, err := p.Publish(ctx, m)
+			succeed(t, err)
+		}
+		succeed(t, p.Close(ctx))
+		queue := &archive.Queue{Resource: archive.Resource{Name: "demo"}, Messages: 3}
+		inv, err := r.progress(ctx, &restoreStep{existing: target.queue(), queue: queue})
+		if err == nil || inv.Missing != 2 {
+			t.Errorf("message %d is missing, and the error is %v; want message 2 and a refusal", inv.Missing, err)
+		}
+	})
 }
 
 // A redrive between the two lists of a backup gives a note on the queue that the messages left. A redrive needs no
 // queue with a dead-letter queue, and one from before the backup does not count.
 func TestBackupNotesARedrive(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), startTestCluster(t, 1)
-	c.MakeQueue("other", control.QueueSpec{})
-	b := &backupRun{api: c.api}
-	notesAfter := func(redriven int) (notes []string) {
-		before, err := c.api.List(ctx, control.KindQueue)
-		succeed(t, err)
-		report := &Report{}
-		for _, it := range before {
-			report.add(Line{Kind: it.Kind, Name: it.Metadata.Name})
-		}
-		for range redriven {
-			_, err := c.client.Publish(ctx, "demo", nil)
+	virtual.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), startTestCluster(t, 1)
+		c.MakeQueue("other", control.QueueSpec{})
+		b := &backupRun{api: c.api}
+		notesAfter := func(redriven int) (notes []string) {
+			before, err := c.api.List(ctx, control.KindQueue)
 			succeed(t, err)
-		}
-		_, err = c.api.Redrive(ctx, "demo", adminclient.RedriveOptions{To: "other"})
-		succeed(t, err)
-		b.noteRedrives(ctx, before, report)
-		for _, line := range report.Resources {
-			for _, note := range line.Notes {
-				notes = append(notes, line.Name+": "+note)
+			report := &Report{}
+			for _, it := range before {
+				report.add(Line{Kind: it.Kind, Name: it.Metadata.Name})
 			}
+			for range redriven {
+				_, err := c.client.Publish(ctx, "demo", nil)
+				succeed(t, err)
+			}
+			_, err = c.api.Redrive(ctx, "demo", adminclient.RedriveOptions{To: "other"})
+			succeed(t, err)
+			b.noteRedrives(ctx, before, report)
+			for _, line := range report.Resources {
+				for _, note := range line.Notes {
+					notes = append(notes, line.Name+": "+note)
+				}
+			}
+			return notes
 		}
-		return notes
-	}
-	want := []string{
-		"demo: a redrive moved 2 messages from it during the backup, which may lack them; take another backup",
-	}
-	if got := notesAfter(2); !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	if got := notesAfter(0); len(got) > 0 {
-		t.Errorf("without a redrive: %q", got)
-	}
+		want := []string{
+			"demo: a redrive moved 2 messages from it during the backup, which may lack them; take another backup",
+		}
+		if got := notesAfter(2); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		if got := notesAfter(0); len(got) > 0 {
+			t.Errorf("without a redrive: %q", got)
+		}
+	})
 }

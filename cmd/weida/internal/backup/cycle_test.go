@@ -20,6 +20,7 @@ import (
 	"weida/internal/adminclient"
 	archive "weida/internal/backup"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 func TestOnlyMovesAgainstTheOrderAreHeld(t *testing.T) {
@@ -134,8 +135,7 @@ func (c *testCluster) restoreAll(contents *archive.Backup) {
 
 func TestBackupAndRestoreLoseNothingInACycle(t *testing.T) {
 	for _, exchange := range []string{"", "retry", control.DefaultExchange} {
-		t.Run(fmt.Sprint("exchange: ", exchange), func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, fmt.Sprint("exchange: ", exchange), func(t *testing.T) {
 			const count = 20
 			source := startCycle(t, count, exchange)
 			stop := source.rejectAll()
@@ -183,89 +183,97 @@ func bodiesOf(t *testing.T, contents *archive.Backup) map[string]bool {
 
 func TestHoldThatHasLapsedIsNoticed(t *testing.T) {
 	t.Parallel()
-	c := startCycle(t, 1, "")
-	wait, err := c.api.Get(c.Ctx, control.KindQueue, "wait")
-	succeed(t, err)
-	h, err := beginHold(c.Ctx, c.api, wait, inprocess.Timeout)
-	succeed(t, err)
-	defer c.rejectAll()()
-	c.Until("the dead letter is held", func() bool { return c.Live("wait").Dead == 1 })
-	_, err = h.set(c.Ctx, time.Millisecond)
-	succeed(t, err)
-	c.Until("the hold has ended by itself", func() bool { return c.Live("wait").DeadLettered > 0 })
-	if err := h.end(c.Ctx); !errors.Is(err, errHoldLapsed) {
-		t.Errorf("got %v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		c := startCycle(t, 1, "")
+		wait, err := c.api.Get(c.Ctx, control.KindQueue, "wait")
+		succeed(t, err)
+		h, err := beginHold(c.Ctx, c.api, wait, inprocess.Timeout)
+		succeed(t, err)
+		defer c.rejectAll()()
+		c.Until("the dead letter is held", func() bool { return c.Live("wait").Dead == 1 })
+		_, err = h.set(c.Ctx, time.Millisecond)
+		succeed(t, err)
+		c.Until("the hold has ended by itself", func() bool { return c.Live("wait").DeadLettered > 0 })
+		if err := h.end(c.Ctx); !errors.Is(err, errHoldLapsed) {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestTemporaryQueuesInABackup(t *testing.T) {
 	t.Parallel()
-	source, expires := startTestCluster(t, 1), control.Lifetime{Expires: control.Duration(time.Hour)}
-	owner := control.Exclusive{Node: "n1", Incarnation: 1, Connection: 1}
-	source.MakeQueue("replies", control.QueueSpec{Lifetime: control.Lifetime{Exclusive: owner}})
-	source.MakeQueue("expiring", control.QueueSpec{Lifetime: expires})
-	source.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "replies"}, control.Binding{Queue: "demo"})
-	contents := source.backUpAll()
-	if len(contents.Queues) != 2 || len(contents.Resources[0].Bindings) != 1 {
-		t.Errorf("%d queues, and %+v", len(contents.Queues), contents.Resources)
-	}
-	target := startTestCluster(t, 1)
-	if target.restoreAll(contents); target.Queue("expiring").Spec.Lifetime != expires {
-		t.Errorf("%+v", target.Queue("expiring").Spec)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		source, expires := startTestCluster(t, 1), control.Lifetime{Expires: control.Duration(time.Hour)}
+		owner := control.Exclusive{Node: "n1", Incarnation: 1, Connection: 1}
+		source.MakeQueue("replies", control.QueueSpec{Lifetime: control.Lifetime{Exclusive: owner}})
+		source.MakeQueue("expiring", control.QueueSpec{Lifetime: expires})
+		source.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "replies"}, control.Binding{Queue: "demo"})
+		contents := source.backUpAll()
+		if len(contents.Queues) != 2 || len(contents.Resources[0].Bindings) != 1 {
+			t.Errorf("%d queues, and %+v", len(contents.Queues), contents.Resources)
+		}
+		target := startTestCluster(t, 1)
+		if target.restoreAll(contents); target.Queue("expiring").Spec.Lifetime != expires {
+			t.Errorf("%+v", target.Queue("expiring").Spec)
+		}
+	})
 }
 
 // After an interrupted restore the hold ends, and dead letters reach a queue that is not loaded yet.
 func TestRestoreOfACycleContinues(t *testing.T) {
 	t.Parallel()
-	source, target := startTestCluster(t, 1), startTestCluster(t, 1)
-	for name, next := range map[string]string{"a": "b", "b": "c", "c": "a"} {
-		for _, c := range []*testCluster{source, target} {
-			c.MakeQueue(name, control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: next}})
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		for name, next := range map[string]string{"a": "b", "b": "c", "c": "a"} {
+			for _, c := range []*testCluster{source, target} {
+				c.MakeQueue(name, control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: next}})
+			}
+			_, err := source.client.Publish(source.Ctx, name, []byte(name))
+			succeed(t, err)
 		}
-		_, err := source.client.Publish(source.Ctx, name, []byte(name))
+		contents := source.backUpAll()
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		steps, err := r.plan(target.Ctx, contents)
 		succeed(t, err)
-	}
-	contents := source.backUpAll()
-	r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
-	r.Timeout = inprocess.Timeout
-	steps, err := r.plan(target.Ctx, contents)
-	succeed(t, err)
-	steps = slices.DeleteFunc(steps, func(s *restoreStep) bool { return !s.inCycle })
-	succeed(t, r.load(target.Ctx, steps[0], &terminal.Bar{}))
-	for _, s := range []*restoreStep{steps[0], steps[0].earlyFor} { // the message moves on twice
-		target.Until("the message is ready", func() bool { return target.Live(s.manifest.Name).Ready == 1 })
-		for d := range target.Each(target.client.Receive(target.Ctx, s.manifest.Name, client.ReceiveOptions{})) {
-			succeed(t, d.Reject(target.Ctx))
+		steps = slices.DeleteFunc(steps, func(s *restoreStep) bool { return !s.inCycle })
+		succeed(t, r.load(target.Ctx, steps[0], &terminal.Bar{}))
+		for _, s := range []*restoreStep{steps[0], steps[0].earlyFor} { // the message moves on twice
+			target.Until("the message is ready", func() bool { return target.Live(s.manifest.Name).Ready == 1 })
+			for d := range target.Each(target.client.Receive(target.Ctx, s.manifest.Name, client.ReceiveOptions{})) {
+				succeed(t, d.Reject(target.Ctx))
+			}
 		}
-	}
-	target.Until("it has arrived", func() bool { return target.Live(steps[1].manifest.Name).Ready == 1 })
-	target.restoreAll(contents)
-	if n := target.Live("a").Ready + target.Live("b").Ready + target.Live("c").Ready; n != 3 {
-		t.Errorf("%d messages are ready", n)
-	}
+		target.Until("it has arrived", func() bool { return target.Live(steps[1].manifest.Name).Ready == 1 })
+		target.restoreAll(contents)
+		if n := target.Live("a").Ready + target.Live("b").Ready + target.Live("c").Ready; n != 3 {
+			t.Errorf("%d messages are ready", n)
+		}
+	})
 }
 
 // A dead message has reached one of its two targets when the backup is made. The restore gives it to the other.
 func TestRestoreCompletesTheTargetsOfADeadLetter(t *testing.T) {
 	t.Parallel()
-	source, target := startTestCluster(t, 1), startTestCluster(t, 1)
-	source.MakeQueue("shop/free", control.QueueSpec{})
-	source.MakeQueue("shop/small", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 1}})
-	source.MakeExchange("shop/dead", control.ExchangeDirect,
-		control.Binding{Queue: "shop/free", Key: "jobs"}, control.Binding{Queue: "shop/small", Key: "jobs"})
-	source.MakeQueue("shop/jobs", control.QueueSpec{
-		VirtualHost: "shop", Delivery: control.DeliveryPolicy{DeadLetterExchange: "shop/dead"},
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		source.MakeQueue("shop/free", control.QueueSpec{})
+		source.MakeQueue("shop/small", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 1}})
+		source.MakeExchange("shop/dead", control.ExchangeDirect,
+			control.Binding{Queue: "shop/free", Key: "jobs"}, control.Binding{Queue: "shop/small", Key: "jobs"})
+		source.MakeQueue("shop/jobs", control.QueueSpec{
+			VirtualHost: "shop", Delivery: control.DeliveryPolicy{DeadLetterExchange: "shop/dead"},
+		})
+		_, err := source.client.PublishMessage(source.Ctx, "shop/jobs", client.Message{
+			Bytes: []byte("job"), TTL: time.Millisecond,
+		})
+		succeed(t, err)
+		source.Until("one target has its copy", func() bool { return source.Live("shop/free").Ready == 1 })
+		target.restoreAll(source.backUpAll())
+		target.MakeQueue("shop/small", control.QueueSpec{})
+		target.Until("the original has left", func() bool { return target.Live("shop/jobs").DeadLettered == 1 })
+		if host := target.Queue("shop/jobs").Spec.VirtualHost; host != "shop" || target.Live("shop/small").In != 1 {
+			t.Errorf("the host is %q, and the second target has %+v", host, target.Live("shop/small"))
+		}
 	})
-	_, err := source.client.PublishMessage(source.Ctx, "shop/jobs", client.Message{
-		Bytes: []byte("job"), TTL: time.Millisecond,
-	})
-	succeed(t, err)
-	source.Until("one target has its copy", func() bool { return source.Live("shop/free").Ready == 1 })
-	target.restoreAll(source.backUpAll())
-	target.MakeQueue("shop/small", control.QueueSpec{})
-	target.Until("the original has left", func() bool { return target.Live("shop/jobs").DeadLettered == 1 })
-	if host := target.Queue("shop/jobs").Spec.VirtualHost; host != "shop" || target.Live("shop/small").In != 1 {
-		t.Errorf("the host is %q, and the second target has %+v", host, target.Live("shop/small"))
-	}
 }

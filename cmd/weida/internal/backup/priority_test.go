@@ -8,6 +8,7 @@ import (
 	"weida/broker/wire"
 	archive "weida/internal/backup"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
 )
 
 // accept consumes n messages of demo, and returns their bodies.
@@ -26,22 +27,24 @@ func (c *testCluster) accept(n uint64) (bodies []string) {
 // The highest priority is consumed before the backup, which therefore has gaps.
 func TestRestoreKeepsPriorities(t *testing.T) {
 	t.Parallel()
-	source, target := startTestCluster(t, 1), startTestCluster(t, 1)
-	p := source.Producer(source.client, "demo", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
-	for _, body := range []string{"0a", "9a", "2a", "9b", "0b", "7a", "2b"} {
-		headers := wire.Headers{{Key: wire.HeaderPriority, Value: body[:1]}}
-		source.Publish(p, client.Message{Bytes: []byte(body), Headers: headers})
-	}
-	source.accept(2)
-	file, _ := source.backUp(func() error { return nil })
-	contents, err := archive.Verify(file)
-	succeed(t, err)
-	r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
-	r.Timeout = inprocess.Timeout
-	steps, err := r.plan(t.Context(), contents)
-	succeed(t, err)
-	succeed(t, r.execute(t.Context(), steps))
-	if got, want := target.accept(5), []string{"7a", "2a", "2b", "0a", "0b"}; !slices.Equal(got, want) {
-		t.Fatalf("the restored queue delivers %q, want %q", got, want)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		p := source.Producer(source.client, "demo", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		for _, body := range []string{"0a", "9a", "2a", "9b", "0b", "7a", "2b"} {
+			headers := wire.Headers{{Key: wire.HeaderPriority, Value: body[:1]}}
+			source.Publish(p, client.Message{Bytes: []byte(body), Headers: headers})
+		}
+		source.accept(2)
+		file, _ := source.backUp(func() error { return nil })
+		contents, err := archive.Verify(file)
+		succeed(t, err)
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		steps, err := r.plan(t.Context(), contents)
+		succeed(t, err)
+		succeed(t, r.execute(t.Context(), steps))
+		if got, want := target.accept(5), []string{"7a", "2a", "2b", "0a", "0b"}; !slices.Equal(got, want) {
+			t.Fatalf("the restored queue delivers %q, want %q", got, want)
+		}
+	})
 }
