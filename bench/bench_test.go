@@ -14,6 +14,7 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // TestMain lets the test binary run as its own children and nodes, as the bench binary does.
@@ -105,6 +106,7 @@ func TestCost(t *testing.T) {
 
 // TestScale runs both parts at a size without targets. The run fails if a restart loses a message.
 func TestScale(t *testing.T) {
+	tier.System(t)
 	r := measured(t, newCommand(new(scaleBench)), "--queues 3 --messages 1000 --rest 1ms")
 	if r.Queues == nil || r.Queues.RSSMany == 0 || r.Backlog == nil || r.Backlog.Restart.N != 3 || len(r.Gates) > 0 {
 		t.Errorf("%+v", r)
@@ -113,6 +115,7 @@ func TestScale(t *testing.T) {
 
 // The run fails if a delivery is out of order, or if a restart loses a message.
 func TestScaleWithPriorities(t *testing.T) {
+	tier.System(t)
 	r := measured(t, newCommand(new(scaleBench)), "--queues 0 --messages 1000 --priorities 32")
 	if b := r.Backlog; b == nil || b.Priorities != 32 || b.DrainRate == 0 || b.HalfRestart == 0 {
 		t.Errorf("%+v", b)
@@ -121,6 +124,7 @@ func TestScaleWithPriorities(t *testing.T) {
 
 // TestSub runs a small benchmark, which fails unless every message is settled.
 func TestSub(t *testing.T) {
+	tier.System(t)
 	r := measured(t, newCommand(new(subBench)), "--consumers 3 --messages 1000")
 	if len(r.Consume) != 1 || r.Consume[0].Rate.N != 3 {
 		t.Errorf("%+v", r.Consume)
@@ -129,6 +133,7 @@ func TestSub(t *testing.T) {
 
 // TestDelayed runs at a size without targets. The run fails unless every message is still delayed after the restart.
 func TestDelayed(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	r := measured(t, newCommand(new(delayedBench)), "--messages 1000 --rest 1ms")
 	if d := r.Delayed; d == nil || d.Restarted.RSS == 0 || d.Restarted.Entries != 0 || len(r.Gates) > 0 {
@@ -138,6 +143,7 @@ func TestDelayed(t *testing.T) {
 
 // TestKeys runs at a size without a target. The run fails unless every key is remembered after the restart.
 func TestKeys(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	r := measured(t, newCommand(new(keysBench)), "--keys 1000 --replicas 1 --rest 1ms")
 	if k := r.Keys; k == nil || k.Restarted.RSS == 0 || k.RepeatRate <= 0 || len(r.Gates) > 0 {
@@ -147,6 +153,7 @@ func TestKeys(t *testing.T) {
 
 // TestConnections runs at a size without a target. The run fails unless every connection stays open.
 func TestConnections(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	r := measured(t, newCommand(new(connectionsBench)), "--connections 3 --rest 1ms")
 	if c := r.Connections; c == nil || !c.TLS || c.RSS == 0 || len(r.Gates) > 0 {
@@ -156,6 +163,7 @@ func TestConnections(t *testing.T) {
 
 // TestBudget runs at sizes without targets. The run fails unless every confirmed message is read.
 func TestBudget(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	r := measured(t, newCommand(new(budgetBench)), "--consumers 10 --publishers 1 --floods 1 --replicas 1 --duration 50ms")
 	if b := r.Budget; b == nil || b.PeakRSS == 0 || len(b.Loads) != budgetQueues || len(r.Gates) > 0 {
@@ -166,6 +174,7 @@ func TestBudget(t *testing.T) {
 // TestExchange runs at sizes without targets. The run fails unless every queue stores every message, and every key
 // reaches one queue.
 func TestExchange(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	r := measured(t, newCommand(new(exchangeBench)),
 		"--queues 2 --replicas 1 --in-flight 8 --runs 2 --duration 20ms --warm-up 0 --bindings 10,200 --lookups 500",
@@ -177,6 +186,7 @@ func TestExchange(t *testing.T) {
 }
 
 func TestBody(t *testing.T) {
+	tier.System(t)
 	b := measured(t, newCommand(new(bodyBench)), "--size 1MiB --replicas 1").Body
 	if b.Bytes != 1<<20 || b.Published <= 0 || b.Read <= 0 || b.PeakRSS == 0 {
 		t.Errorf("%+v", b)

@@ -4,10 +4,13 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"weida/internal/testbed/tier"
 )
 
 // TestBeside runs one short fault phase against a real node.
 func TestBeside(t *testing.T) {
+	tier.System(t)
 	b := measured(t, newCommand(new(besideBench)), "--bytes 64 --rate 100 --pairs 1 --phase 100ms",
 		"p99, nothing / healthy").Beside
 	if b == nil || len(b.Phases) != 3 || b.PeakRSS == 0 {

@@ -3,10 +3,13 @@ package main
 import (
 	"testing"
 	"time"
+
+	"weida/internal/testbed/tier"
 )
 
 // TestPub runs a small benchmark with real processes and a real disk.
 func TestPub(t *testing.T) {
+	tier.System(t)
 	tiny := pubSizes{
 		queues: []int{1, 3}, bytes: []int{300}, passes: 1, ramp: 10 * time.Millisecond, measure: 50 * time.Millisecond,
 		open: 100 * time.Millisecond, piece: 20 * time.Millisecond, probeWrites: 5, roundWrites: 5,

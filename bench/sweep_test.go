@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // shortSweep are the flags of one short pass.
@@ -25,6 +26,7 @@ var flushed, none = []string{"flushed"}, []string{"none"}
 
 // TestSweep runs one pass on real nodes, and reads its saved report again.
 func TestSweep(t *testing.T) {
+	tier.System(t)
 	files := t.TempDir()
 	saved, plot := filepath.Join(files, "sweep.json"), filepath.Join(files, "sweep.svg")
 	r := measured(t, sweepCommand(), shortSweep+"--queues 3 --in-flight 2 --consume --save "+saved)
@@ -44,6 +46,7 @@ func TestSweep(t *testing.T) {
 }
 
 func TestSweepOverHTTPAndOfWrittenQueues(t *testing.T) {
+	tier.System(t)
 	r := measured(t, sweepCommand(), shortSweep+"--in-flight 3 --durability written --http --http-batch 2",
 		httpName, writtenName)
 	for _, name := range []string{httpName, httpName + batchSuffix, writtenName} {
@@ -54,6 +57,7 @@ func TestSweepOverHTTPAndOfWrittenQueues(t *testing.T) {
 }
 
 func TestSweepOverAMQP(t *testing.T) {
+	tier.System(t)
 	r := measured(t, sweepCommand(), shortSweep+"--queues 2 --in-flight 3 --consume=both --amqp", amqpName)
 	for _, p := range r.Sweep.Points {
 		if row, _ := p.row(amqpName); row.Rate.Median <= 0 {
@@ -63,6 +67,7 @@ func TestSweepOverAMQP(t *testing.T) {
 }
 
 func TestSweepOfJSONWithAndWithoutConsumers(t *testing.T) {
+	tier.System(t)
 	r := measured(t, sweepCommand(), shortSweep+"--bodies json --sizes 70KB --in-flight 2 --compression s2 --consume=both",
 		"S2 shrinks 70 KB")
 	without, _ := r.Sweep.Points[0].row(s2Name)
@@ -83,6 +88,7 @@ func TestS2ShrinksJSONFourToSixTimes(t *testing.T) {
 
 // A weida binary as a rival gets the same drivers as this build.
 func TestSweepBesideAWeidaBinary(t *testing.T) {
+	tier.System(t)
 	bin, err := testbed.Build(t.TempDir())
 	other := filepath.Join(filepath.Dir(bin), "other")
 	if err := errors.Join(err, os.Rename(bin, other)); err != nil {

@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"weida/internal/testbed/tier"
+)
 
 // TestWALTargets checks the direction of each comparison with a target.
 func TestWALTargets(t *testing.T) {
@@ -25,6 +29,7 @@ func TestWALTargets(t *testing.T) {
 
 // TestWAL runs every part, small, on real files.
 func TestWAL(t *testing.T) {
+	tier.System(t)
 	tiny := walSizes{
 		groups: []int{1, 5}, bytes: []int{256}, samples: 2, probeWrites: 5, appendMillis: 20,
 		heapMessages: 200, idleGroups: 5, reopenGroups: 5, reopenMessages: 20,

@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -243,6 +244,7 @@ func TestLeavingWithABodyUnread(t *testing.T) {
 
 // The node stops reading from a client that reads no answers, so its memory stays bounded.
 func TestUnreadAnswersAreBounded(t *testing.T) {
+	tier.System(t)
 	r := newRig(t)
 	p := r.producer(wire.Stored(wire.Written))
 	c := r.consumer("s", 1)

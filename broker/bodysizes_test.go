@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -225,19 +226,20 @@ func compareBody(t *testing.T, d *client.Delivery, want []byte) {
 	}
 }
 
-// Bodies from 1 B to 4 MiB with 1 to 256 in flight never stall and never fail. WEIDA_LONG=1 runs the full grid.
+// Bodies from 1 B to 4 MiB with 1 to 256 in flight never stall and never fail. WEIDA_TIER=long runs the full grid.
 func TestBodySizesNeverStall(t *testing.T) {
+	tier.Search(t)
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3)
 		source := newBodySource(t)
-		for _, rt := range append(r.routes(1), r.routes(3)...) {
+		for _, rt := range tier.Every(t, 5, append(r.routes(1), r.routes(3)...)) {
 			run := func(name string, bodies [][]byte, producers, inFlight int) {
 				t.Logf("%s/%s/%d-on-%d", rt.name, name, inFlight, producers)
 				rt.consume(t, rt.publish(t, bodies, producers, inFlight))
 			}
 			run("262140", source.sized(48, 262_140), 1, 48)
 			run("mixed", append(source.near(24, sizeThresholds[:8]...), source.near(2, sizeThresholds[8:]...)...), 6, 26)
-			if os.Getenv("WEIDA_LONG") == "" {
+			if !tier.IsLong() {
 				continue
 			}
 			for _, threshold := range sizeThresholds {

@@ -14,6 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -65,6 +66,7 @@ func TestReadyWithoutAReplica(t *testing.T) {
 // A queue of three replicas becomes one of one, and of three again, while a producer goes on: everything that is
 // confirmed is there once and in order.
 func TestFactorChanges(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3)

@@ -20,6 +20,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 )
 
 func must(t testing.TB, err error) {
@@ -223,6 +224,7 @@ func (r *clusterRig) keepPublishing(p *client.Producer, from int, seen func(clie
 				return
 			}
 			seen(res)
+			time.Sleep(tier.Size(r.T, 30*time.Millisecond, 0))
 		}
 	})
 	r.T.Cleanup(load.Wait)

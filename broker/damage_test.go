@@ -17,6 +17,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -104,7 +105,7 @@ func (r *clusterRig) victim(c *client.Client, kind, how string, node, leader int
 // victims are one for each harm to each kind of file; the node leads every other one.
 func (r *clusterRig) victims(c *client.Client, node int) (list []*victim) {
 	for _, kind := range slices.Sorted(maps.Keys(replicaFiles)) {
-		for _, how := range harms {
+		for _, how := range tier.Every(r.T, len(harms), harms) {
 			list = append(list, r.victim(c, kind, how, node, (node+len(list)%2)%3))
 		}
 	}
@@ -115,6 +116,7 @@ func (r *clusterRig) victims(c *client.Client, node int) (list []*victim) {
 // stopped. Every publish is confirmed meanwhile, all damage is logged, and in the end that node has every message on
 // its own disk again.
 func TestDamageEverywhere(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	for _, state := range []string{"running", "stopped"} {
 		virtual.Run(t, state, func(t *testing.T) {

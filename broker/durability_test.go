@@ -12,12 +12,14 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
 // The durability changes in both directions, also together with the replicas, while a producer goes on. Every
 // confirmed message is there once and in order, and the evidence follows the spec.
 func TestDurabilityChanges(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3)

@@ -23,6 +23,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -111,6 +112,7 @@ func TestFalseAlarmsCauseNoElection(t *testing.T) {
 // Real ICMP errors of every kind also fail the nodes' sends and receives. They stay in the test's own network
 // namespace.
 func TestForgedICMPCausesNoElection(t *testing.T) {
+	tier.System(t, tier.Root)
 	if !inOwnNamespace(t) {
 		return
 	}

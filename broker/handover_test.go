@@ -7,17 +7,20 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"time"
 
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
 // Publish has no producer id. It is refused at no transfer or restart, directly or through a node that forwards, and
 // stores nothing twice.
 func TestPublishThroughMaintenance(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		m := newMaintained(t, 3)
@@ -25,11 +28,11 @@ func TestPublishThroughMaintenance(t *testing.T) {
 		var publishers sync.WaitGroup
 		var mu sync.Mutex
 		outcomes := make(map[client.Outcome]uint64)
-		via := m.follower()
+		via, pause := m.follower(), tier.Size(t, 100*time.Millisecond, 0)
 		for _, c := range []*client.Client{m.Client(), m.clientAs("client", via, true)} {
 			for _, size := range []int{1, 2 * wire.InlineMax} {
 				publishers.Go(func() {
-					for body := bytes.Repeat([]byte("x"), size); publishing.Err() == nil; {
+					for body := bytes.Repeat([]byte("x"), size); publishing.Err() == nil; time.Sleep(pause) {
 						r, err := c.Publish(m.Ctx, "q", body)
 						if r.Outcome == client.Refused {
 							t.Errorf("%d bytes: %v", size, err)

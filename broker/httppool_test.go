@@ -3,16 +3,17 @@ package broker_test
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/gateway"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -34,6 +35,7 @@ func TestHTTPRefusalOfALowerSequence(t *testing.T) {
 
 // The producers that are kept open for one caller leave it free to make other requests.
 func TestHTTPCallerWithManyProducerIDs(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newHTTPRig(t, 1)
@@ -41,7 +43,7 @@ func TestHTTPCallerWithManyProducerIDs(t *testing.T) {
 		u := r.bearer(0, tokenOf("a"))
 		const senders = 16
 		each := uint64(endpoint.StreamsMax/senders + 1)
-		if os.Getenv("WEIDA_LONG") != "" {
+		if tier.IsLong() {
 			each = gateway.IdleProducersMax/senders + 1
 		}
 		var all sync.WaitGroup
@@ -93,6 +95,7 @@ func TestHTTPPoolFollowsAChangedClient(t *testing.T) {
 
 // Without a producer id, a request is resent only where that is safe. Each node stops in turn under such requests.
 func TestHTTPOutcomesHoldWhileNodesStop(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newHTTPRig(t, 3)
@@ -111,6 +114,7 @@ func TestHTTPOutcomesHoldWhileNodesStop(t *testing.T) {
 						mu.Lock()
 						outcomes[body] = a.Outcome
 						mu.Unlock()
+						time.Sleep(tier.Size(t, 100*time.Millisecond, 0))
 						if a.status == http.StatusOK {
 							confirmed.Add(1)
 						} else if err != nil {

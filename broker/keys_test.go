@@ -18,6 +18,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -264,6 +265,7 @@ func TestKeysInACluster(t *testing.T) {
 
 // Without a producer id, each message with a key is confirmed and stored once while leaders move and stop.
 func TestKeyedMessagesAreResent(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		m := newMaintained(t, 3)
@@ -283,7 +285,7 @@ func TestKeyedMessagesAreResent(t *testing.T) {
 					select {
 					case <-stop:
 						return
-					case <-time.After(time.Millisecond):
+					case <-time.After(tier.Size(t, 30*time.Millisecond, time.Millisecond)):
 					}
 					message := messageOf(bodies[min(*n%16/15, 1)], nil)
 					message.IdempotencyKey = fmt.Sprint(who, "/", *n)

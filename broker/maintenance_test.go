@@ -23,6 +23,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -370,6 +371,7 @@ func TestLeaderHandsOverBeforeItWaits(t *testing.T) {
 }
 
 func TestSinkRepeatsNothingThroughMaintenance(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		files := t.TempDir()
@@ -387,7 +389,7 @@ func TestSinkRepeatsNothingThroughMaintenance(t *testing.T) {
 		publisher.Go(func() {
 			for ; publishing.Err() == nil && p.Send(m.Ctx, client.Message{Bytes: fmt.Append(nil, n)}, nil) == nil; n++ {
 				fmt.Fprintln(&want, n)
-				time.Sleep(time.Millisecond)
+				time.Sleep(tier.Size(t, 30*time.Millisecond, time.Millisecond))
 			}
 		})
 		for node := range m.Nodes {

@@ -18,6 +18,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 // ipv6UDPHeaders is what a datagram needs besides its payload, in the worse of the two address families.
@@ -133,6 +134,7 @@ func serveWhileMTUShrinks(t *testing.T, r *clusterRig, setMTU func(int)) {
 
 // All paths, between nodes and to the client, begin to drop large datagrams without notice.
 func TestPathMTUShrinks(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	path := &narrowPath{t: t}
 	path.mtu.Store(1500)
@@ -149,6 +151,7 @@ func TestPathMTUShrinks(t *testing.T) {
 
 // The MTU of a real interface shrinks, so the kernel refuses large datagrams.
 func TestInterfaceMTUShrinks(t *testing.T) {
+	tier.System(t, tier.Root)
 	if !inOwnNamespace(t) {
 		return
 	}
@@ -169,11 +172,8 @@ func inOwnNamespace(t *testing.T) bool {
 	if os.Getenv(inside) != "" {
 		return true
 	}
-	if os.Getenv("WEIDA_CLUSTER") == "" && os.Getenv("WEIDA_LONG") == "" {
-		t.Skip("WEIDA_CLUSTER=1 runs the tests in network namespaces")
-	}
-	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
-		t.Skip("a network namespace needs root and the command ip")
+	if _, err := exec.LookPath("ip"); err != nil {
+		t.Skip("a network namespace needs the command ip")
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), inside+"=1")

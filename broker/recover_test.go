@@ -21,6 +21,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -71,11 +72,12 @@ func (releasingFS) Lock(name string) (io.Closer, error) { return fsync.OS().Lock
 
 // A recovery that dies at any change of the disk is completed by the same command, or by a start once it has begun.
 func TestRecoveryInterrupted(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := survivorOf(t)
 		original, plans, step := r.Configs[0].Dir, make(map[string]bool), 11
-		if os.Getenv("WEIDA_RECOVERY") != "" {
+		if tier.IsLong() {
 			step = 1
 		}
 		for n, died := 1, true; died; n += step {

@@ -71,9 +71,6 @@ func (r *clusterRig) leadControl(i int) {
 
 // A cluster outlives all its seeds. Each replacement gets replicas with new ids, and the queue's pin still holds.
 func TestEverySeedIsReplaced(t *testing.T) {
-	if os.Getenv("WEIDA_CLUSTER") == "" {
-		t.Skip("three replacements take 15 s; set WEIDA_CLUSTER=1")
-	}
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3)

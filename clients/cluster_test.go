@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -23,13 +24,13 @@ import (
 	"weida/internal/adminclient"
 	"weida/internal/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 // hang only ends a step that hangs.
 const hang = 3 * time.Minute
 
-var long = os.Getenv("WEIDA_LONG") != ""
+var long = tier.IsLong()
 
 var buildDir string
 
@@ -37,7 +38,11 @@ var build = sync.OnceValues(func() (string, error) { return testbed.Build(buildD
 
 func TestMain(m *testing.M) {
 	var err error
-	if buildDir, err = os.MkdirTemp("", "weida-clients"); err != nil {
+	if buildDir, err = os.MkdirTemp("", "weida-clients"); err == nil {
+		// The scenarios mostly wait. The command line is parsed later.
+		err = flag.Set("test.parallel", map[bool]string{false: "32", true: "16"}[long])
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -110,7 +115,6 @@ type cluster struct {
 
 func startCluster(t *testing.T, nodes int) *cluster {
 	t.Helper()
-	driver.Need(t)
 	bin, err := build()
 	must(t, err)
 	ports, err := endpoint.FreePorts(nodes)

@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/testbed"
 	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 type language struct {
@@ -106,7 +107,7 @@ func startDev(t *testing.T) string {
 }
 
 func TestPrograms(t *testing.T) {
-	driver.Need(t)
+	tier.System(t)
 	t.Parallel()
 	for _, l := range languages {
 		t.Run(l.name, func(t *testing.T) {
@@ -160,9 +161,7 @@ func TestRootManifestRepeatsThePackage(t *testing.T) {
 // TestInstall runs each installation of the manual in a copy of the repository, deletes the copy, and then uses the
 // package and its types. It downloads the packages' dependencies.
 func TestInstall(t *testing.T) {
-	if driver.Need(t); !long {
-		t.Skip("installs from the registries; set WEIDA_LONG=1")
-	}
+	tier.Long(t)
 	server := t.TempDir()
 	repository, root := filepath.Join(server, "weida.git"), filepath.Dir(driver.Dir(t))
 	write(t, filepath.Join(server, "config"), "[user]\nname = test\nemail = test@example.com\n[safe]\ndirectory = *\n"+

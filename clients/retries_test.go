@@ -9,11 +9,13 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 // Each form publishes through proxies that lose every tenth answer, while one node after the other is killed. Every
 // publish succeeds, and every message is stored once, at the offset that its publish has returned.
 func TestRetriedPublishes(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const publishers = 10 // of each form
 	total, kills := 200, 1

@@ -13,6 +13,7 @@ import (
 	"weida/internal/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 func routed(key, body string) driver.Message { return driver.Message{Text: body, RoutingKey: key} }
@@ -163,6 +164,7 @@ func (s *scene) batchPastWaitingCopy() {
 
 // The only node of one queue is down during a publish. The retries complete the publish when the node has returned.
 func TestExchangeAcrossAnOutage(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.create(t, "replicated", control.QueueSpec{})

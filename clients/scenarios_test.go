@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/status"
 	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 // scene is one scenario on one form.
@@ -66,6 +67,7 @@ var runtimeWarning = regexp.MustCompile(
 
 // TestScenarios runs every scenario on every form, and on the blocking form in the programs that may disturb it.
 func TestScenarios(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := startCluster(t, 3)
 	drivers := make(map[driver.Form]*driver.Driver)

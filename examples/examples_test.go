@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 )
 
 // hangTimeout only ends a command that hangs.
@@ -104,6 +105,7 @@ func runPrograms(t *testing.T, dir string) {
 }
 
 func TestProgramsRun(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	dir := t.TempDir()
 	shell{t: t}.run("go", "build", "-buildvcs=false", "-o", dir, "./producer", "./worker")

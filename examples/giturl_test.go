@@ -6,15 +6,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // publishedRepository commits the working tree to a new repository. It returns a shell in an empty directory, in which
 // git finds that repository at the manual's URL and can reach no other.
 func publishedRepository(t *testing.T) shell {
 	t.Helper()
-	if os.Getenv("WEIDA_MANUAL") == "" {
-		t.Skip("compiles weida again; set WEIDA_MANUAL=1")
-	}
 	t.Parallel()
 	root, err := filepath.Abs("..")
 	must(t, err)
@@ -54,6 +53,7 @@ func blockWith(t *testing.T, text string) string {
 }
 
 func TestModuleFromGitURL(t *testing.T) {
+	tier.System(t)
 	s := publishedRepository(t)
 	// The module gets a cache of its own, which is filled from this machine's.
 	cache := strings.TrimSpace(s.run("go", "env", "GOMODCACHE"))
@@ -74,6 +74,7 @@ func TestModuleFromGitURL(t *testing.T) {
 }
 
 func TestInstallFromGitURL(t *testing.T) {
+	tier.System(t)
 	s := publishedRepository(t)
 	bin := t.TempDir()
 	s.env = append(s.env, "GOBIN="+bin)

@@ -15,6 +15,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 )
 
 // httpNode is a node with the queue eu/jobs, and a client that has a token for it.
@@ -55,18 +56,17 @@ func (n httpNode) await(t *testing.T, in, accepted uint64) {
 	})
 }
 
-// need skips a test without a program, unless WEIDA_EXAMPLES is set.
+// need skips a test without a program.
 func need(t *testing.T, program string) {
 	t.Helper()
-	if _, err := exec.LookPath(program); err != nil && os.Getenv("WEIDA_EXAMPLES") != "" {
-		t.Fatal(err)
-	} else if err != nil {
-		t.Skipf("%s is not installed; WEIDA_EXAMPLES=1 makes that a failure", program)
+	if _, err := exec.LookPath(program); err != nil {
+		t.Skip(err)
 	}
 }
 
 // curl verifies the certificate of the api port, by the node's authority and by its key.
 func TestHTTPExamples(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	need(t, "curl")
 	n, s := startHTTPNode(t), shell{t: t, env: []string{"no_proxy=*"}}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"weida/internal/slowlock"
 )
 
 // Target is one group's log as the Flusher sees it: the files and directories that must be durable before a mark counts
@@ -28,7 +30,7 @@ type Target struct {
 	quick int  // flushes in time since it became late
 
 	// syncing serializes flushes of the target's files, so that an error is recorded before the next flush starts.
-	syncing sync.Mutex
+	syncing slowlock.Mutex
 
 	mu      sync.Mutex
 	dirty   []Syncer // since the last snapshot

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // connectorWithPassword reads a credential on a node, and then finds no broker in that node's own network namespace.
@@ -62,6 +64,7 @@ var imageCommand = regexp.MustCompile(`(?m)^RUN (CGO_ENABLED(.*\\\n)*.*)$`)
 // TestImageHasCertificates runs the command of the container file that fills the image, without its go build. A
 // connector verifies other brokers with the file that Go's crypto/x509 reads first.
 func TestImageHasCertificates(t *testing.T) {
+	tier.System(t, tier.Root)
 	needTools(t, "update-ca-certificates")
 	root, command := t.TempDir(), imageCommand.FindStringSubmatch(readFile(t, "Containerfile"))
 	if command == nil {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v4"
+
+	"weida/internal/testbed/tier"
 )
 
 type alertRule struct{ Alert, Expr string }
@@ -45,6 +47,7 @@ func dashboardQueries(t *testing.T) (queries []string) {
 }
 
 func TestAlertRules(t *testing.T) {
+	tier.System(t, tier.Root)
 	needTools(t, "promtool")
 	for _, args := range []string{
 		"check config monitoring/prometheus.yaml",

@@ -8,14 +8,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
-// needTools skips the test unless WEIDA_PACKAGE is set and the programs are installed.
+// needTools skips the test unless the programs are installed.
 func needTools(t *testing.T, programs ...string) {
 	t.Helper()
-	if os.Getenv("WEIDA_PACKAGE") == "" {
-		t.Skip("set WEIDA_PACKAGE=1; the test needs", strings.Join(programs, ", "))
-	}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			t.Skip(err)
@@ -44,6 +43,7 @@ func TestBuildRefusesBadArguments(t *testing.T) {
 }
 
 func TestPackage(t *testing.T) {
+	tier.System(t, tier.Root)
 	needTools(t, "dpkg", "ip", "nsenter", "setpriv", "systemd-nspawn", "prometheus", "promtool")
 	if os.Geteuid() != 0 {
 		t.Skip("namespaces need root")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
@@ -13,7 +14,10 @@ import (
 // TestBodyHistory is TestReplicaHistory with bodies of all sizes, early compaction and cut streams. Members catch up by
 // snapshot, and entries wait for bodies that arrive late, corrupted or never. It also checks that no disk has a
 // snapshot without its live bodies or their tombstones.
-func TestBodyHistory(t *testing.T) { histories(t, 10, runLong) }
+func TestBodyHistory(t *testing.T) {
+	tier.Search(t)
+	histories(t, 10, runLong)
+}
 
 func runLong(t *testing.T, seed uint64) {
 	defer func() {

@@ -10,6 +10,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 	"weida/segment"
 )
@@ -31,6 +32,7 @@ type incarnation struct {
 //
 // WEIDA_RUNS sets the number of histories, WEIDA_SEED replays one.
 func TestCrash(t *testing.T) {
+	tier.Search(t)
 	for _, seed := range testseed.Range(t, 25) {
 		if crashHistory(t, seed); t.Failed() {
 			return

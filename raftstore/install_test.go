@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
@@ -170,10 +170,11 @@ func TestInstallCut(t *testing.T) {
 }
 
 // The node is killed, or loses power, at every step of an install. It restarts with the old state or the new one, and
-// catches up in the end. WEIDA_EVERY=1 tests every disk operation; the default tests a sample.
+// catches up in the end. WEIDA_TIER=soak tests every disk operation; the default tests a sample.
 func TestInstallCrash(t *testing.T) {
-	stride := 7
-	if os.Getenv("WEIDA_EVERY") != "" {
+	tier.Search(t)
+	stride := tier.Size(t, 37, 7)
+	if tier.IsSoak() {
 		stride = 1
 	}
 	for _, power := range []bool{false, true} {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
@@ -15,14 +16,14 @@ import (
 // link carries frames before either host is told of it, as in broker/peer. Body sizes lie around the thresholds. The
 // checks are those of TestReplicaHistory.
 //
-// The seeds are fixed. WEIDA_LONG=1 runs more of them, WEIDA_RUNS runs new ones, and WEIDA_SEED replays one.
+// The seeds are fixed. WEIDA_TIER=long runs more of them, WEIDA_RUNS runs new ones, and WEIDA_SEED replays one.
 func TestLinkHistory(t *testing.T) {
 	if os.Getenv("WEIDA_SEED") != "" || os.Getenv("WEIDA_RUNS") != "" {
 		histories(t, 0, runLinkHistory)
 		return
 	}
 	seeds := uint64(6)
-	if os.Getenv("WEIDA_LONG") != "" {
+	if tier.IsLong() {
 		seeds = 100
 	}
 	for seed := uint64(1); seed <= seeds; seed++ {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -32,6 +33,7 @@ func putLarge(t *testing.T, m *kv, key, body string) {
 // Bits flip anywhere in a replica's files, and files are cut, between writes and restarts. The replica either reports
 // that it has to be rebuilt, or opens again with every body.
 func TestRepairHistory(t *testing.T) {
+	tier.Search(t)
 	repairHistory(t, 118205373249698) // a segment that has nothing but batches without records
 	histories(t, 20, repairHistory)
 }

@@ -11,6 +11,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
@@ -18,6 +19,7 @@ import (
 
 // TestRulesCarryWeight switches each rule off and checks that the rule's test fails.
 func TestRulesCarryWeight(t *testing.T) {
+	tier.Search(t)
 	if os.Getenv("WEIDA_OFF") != "" {
 		t.Skip("a rule is off")
 	}
@@ -25,7 +27,7 @@ func TestRulesCarryWeight(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct{ rule, test string }{
+	for _, c := range tier.Every(t, 8, []struct{ rule, test string }{
 		{"answersWait", "TestResponseWaitsForFlush"},
 		{"truncatedAnswers", "TestConflict"},
 		{"hardWait", "TestVoteIsDurable"},
@@ -74,7 +76,7 @@ func TestRulesCarryWeight(t *testing.T) {
 		{"lossJump", "TestBlackoutRaisesOneEvent"},
 		{"flagFirst", "TestFirstWrittenEntryAfterIdleTime"},
 		{"backgroundFlush", "TestWrittenEntriesAreFlushedInBackground"},
-	} {
+	}) {
 		t.Run(c.rule, func(t *testing.T) {
 			cmd := exec.Command(exe, "-test.run=^"+c.test+"$", "-test.count=1")
 			cmd.Env = append(os.Environ(), "WEIDA_OFF="+c.rule)

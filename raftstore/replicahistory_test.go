@@ -13,6 +13,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 	"weida/segment"
 	"weida/wal"
@@ -54,11 +55,14 @@ func newHistory(c *cluster, n int) *history {
 // overstated, and when the faults end the group goes on.
 //
 // WEIDA_RUNS sets the number of histories, WEIDA_SEED replays one.
-func TestReplicaHistory(t *testing.T) { histories(t, 12, runHistory) }
+func TestReplicaHistory(t *testing.T) {
+	tier.Search(t)
+	histories(t, 12, runHistory)
+}
 
 // histories runs some, by default so many.
 func histories(t *testing.T, runs int, run func(*testing.T, uint64)) {
-	for _, seed := range testseed.Range(t, runs) {
+	for _, seed := range testseed.Costly(t, runs) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { run(t, seed) })
 		if t.Failed() {
 			return

@@ -7,6 +7,7 @@ import (
 
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -248,13 +249,14 @@ const logMax = 4 << 20
 
 // A log with little live data stays small under commands that settle nothing, with one replica and with three.
 func TestCommandsDoNotGrowTheLog(t *testing.T) {
+	tier.Search(t)
 	for _, live := range []int{0, 1} {
 		t.Run(fmt.Sprintf("owner, %d live", live), func(t *testing.T) {
 			r := newRig(t)
 			m := newKV(t, "a")
 			r.open(1, m)
 			putBodies(t, m, live, 100, r.settle)
-			for i := 0; i < 1000 && !t.Failed(); i++ {
+			for i := 0; i < tier.Size(t, 40, 1000) && !t.Failed(); i++ {
 				m.must(command)
 				r.pass(1)
 				wantSpace(t, m, logMax)
@@ -272,7 +274,7 @@ func TestCommandsDoNotGrowTheLog(t *testing.T) {
 			c.openAll(1, 3)
 			m := c.leader(1).kvs[1]
 			putBodies(t, m, live, 100, c.settle)
-			for i := 0; i < 1000 && !t.Failed(); i++ {
+			for i := 0; i < tier.Size(t, 40, 1000) && !t.Failed(); i++ {
 				m.must(command)
 				c.tick(1)
 				for _, nd := range c.nodes {
@@ -288,9 +290,10 @@ func TestCommandsDoNotGrowTheLog(t *testing.T) {
 
 // However fast the commands come, the log takes little more than SnapshotBytes.
 func TestBurstOfCommandsIsTrimmed(t *testing.T) {
+	tier.Search(t)
 	r, m := snapRig(t)
 	m.must(put("delayed", "stays"))
-	for i := 0; i < 50 && !t.Failed(); i++ {
+	for i := 0; i < tier.Size(t, 8, 50) && !t.Failed(); i++ {
 		for range 32 { // 256 KiB
 			m.must(command)
 			r.settle()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
@@ -16,12 +17,14 @@ import (
 // of nodes is killed, but only a minority is without power or recovering at a time. Nothing that was applied is lost,
 // there is no data-loss event, and a replica that was only killed needs no recovery.
 func TestWrittenHistory(t *testing.T) {
+	tier.Search(t)
 	histories(t, 3, func(t *testing.T, seed uint64) { runWritten(t, seed, false) })
 }
 
 // TestBlackoutHistory is TestWrittenHistory in which any nodes lose power, also all at once. Every lost entry is a
 // written one and follows a data-loss event, and the group continues once all nodes are back.
 func TestBlackoutHistory(t *testing.T) {
+	tier.Search(t)
 	histories(t, 3, func(t *testing.T, seed uint64) { runWritten(t, seed, true) })
 }
 

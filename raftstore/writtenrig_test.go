@@ -2,13 +2,13 @@ package raftstore
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 )
 
@@ -243,9 +243,9 @@ func numbered(prefix string, n int) (keys []string) {
 	return keys
 }
 
-// stride returns how many steps lie between two crashes that a test tries: n, or 1 with WEIDA_LONG.
+// stride returns how many steps lie between two crashes that a test tries: n, or 1 with WEIDA_TIER=long.
 func stride(n int) int {
-	if os.Getenv("WEIDA_LONG") != "" {
+	if tier.IsLong() {
 		return 1
 	}
 	return n

@@ -10,6 +10,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 	"weida/wal/internal/index"
@@ -240,9 +241,10 @@ func (s *testQueue) place(ref segment.BodyRef) segment.Row {
 }
 
 // TestCompactCrashEverywhere crashes a compaction in every way, before every call that changes the disk and in the
-// middle of every write. It also crashes some of the recoveries (all with WEIDA_FULL=1). The compaction runs within the
+// middle of every write. It also crashes some of the recoveries (all with WEIDA_TIER=soak). The compaction runs within the
 // crash suite's script, whose model knows which bodies must survive (rabbitmq-server 13390).
 func TestCompactCrashEverywhere(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	for name, strategy := range strategies {
@@ -250,7 +252,7 @@ func TestCompactCrashEverywhere(t *testing.T) {
 			seed := seedOf(t)
 			w := newWorld(memfs.New(), processOptions{seed: seed, strategy: strategy, segBytes: 16 << 10})
 			s := &suite{w: w, rng: newRand(seed + 1), fail: func(err error) { t.Error(err) }}
-			s.second = min(25, secondCrash())
+			s.second, s.skip = min(25, secondCrash()), tier.Size(t, 6, 0)
 			tap := &tapFS{inner: w.mem}
 			w.fs = tap
 			must(t, runScript(w, "aba"+strings.Repeat("a", 50)+"bafcVal"+strings.Repeat("a", 30)+"Rfcs"))

@@ -9,6 +9,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 )
 
 // faultKind is what goes wrong once.
@@ -38,6 +39,7 @@ func (k faultKind) inject(f *faultfs.FS, n int) {
 // TestFaultEverywhere fails the n-th call of a script, for every n and every kind of fault. The script continues if it
 // can, and recovery after a kill or a power cut must match the model (redpanda 13611, redpanda 7407).
 func TestFaultEverywhere(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	for _, kind := range faultKinds {
@@ -50,7 +52,7 @@ func TestFaultEverywhere(t *testing.T) {
 			}
 			stride := 1
 			if !full() {
-				stride = max(1, calls/40)
+				stride = max(1, calls/tier.Size(t, 5, 40))
 			}
 			for n := 1 + int(seed)%stride; n <= calls; n += stride {
 				_, err := faultRun(seed, kind, n, false)

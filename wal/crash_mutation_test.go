@@ -12,6 +12,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 )
 
 // flushSkipper makes a flush succeed without effect if it follows a given call. That selects one flush of a directory.
@@ -139,9 +140,10 @@ var mutations = []mutation{
 
 // TestCrashSuiteFindsEachRule switches off each rule in turn and requires the suite to fail.
 func TestCrashSuiteFindsEachRule(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
-	for _, m := range mutations {
+	for _, m := range tier.Size(t, mutations[1:4], mutations) {
 		t.Run(m.name, func(t *testing.T) {
 			if m.off != nil {
 				*m.off = true

@@ -13,6 +13,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -104,6 +105,7 @@ type suite struct {
 	w      *world
 	rng    *rand.Rand
 	second int // every n-th crash is followed by crashes at every call of recovery; 0: never
+	skip   int // how many forks are left out after each one that is tried
 	forks  int
 	opens  int
 	fail   func(error) // called for each failure
@@ -122,7 +124,9 @@ func (s *suite) crashAll(op string, m mid) {
 	if s.stop {
 		return
 	}
-	s.forks++
+	if s.forks++; s.forks%(s.skip+1) != 0 {
+		return
+	}
 	kinds := []crashKind{killed, powerNone, powerRandom, powerAll}
 	if strings.HasPrefix(op, "fsync ") {
 		// A directory is about to be flushed, and any subset of its changes may survive. One random draw would rarely
@@ -238,8 +242,9 @@ func runScript(w *world, steps string) error {
 var strategies = map[string]fsync.Strategy{"files": fsync.Files, "whole": fsync.Whole, "auto": fsync.Auto}
 
 // TestCrashEverywhere crashes a script before every call that changes the disk and in the middle of every write, with
-// each kind of crash and each flush strategy. It also crashes some of the recoveries, or all with WEIDA_FULL=1.
+// each kind of crash and each flush strategy. It also crashes some of the recoveries, or all with WEIDA_TIER=soak.
 func TestCrashEverywhere(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	for name, strategy := range strategies {
@@ -247,6 +252,7 @@ func TestCrashEverywhere(t *testing.T) {
 			seed := seedOf(t)
 			w := newWorld(memfs.New(), processOptions{seed: seed, strategy: strategy, segBytes: 16 << 10})
 			s := &suite{w: w, rng: newRand(seed + 1), second: secondCrash(), fail: func(err error) { t.Error(err) }}
+			s.skip = tier.Size(t, 16, 0)
 			w.fs = &tapFS{inner: w.mem, tap: func(op string, mids []mid) {
 				s.fork(op, mids)
 				if t.Failed() {

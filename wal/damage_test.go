@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -176,9 +177,10 @@ func named(err error, name string) error {
 }
 
 // TestDamageEveryByte flips one bit at a time in every segment, after each kind of stop: in every byte with
-// WEIDA_FULL=1, else in about every eighth. Recovery never silently cuts off damage below the promise, or any damage
+// WEIDA_TIER=soak, else in about every eighth. Recovery never silently cuts off damage below the promise, or any damage
 // after a clean stop.
 func TestDamageEveryByte(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 4<<10)
 	for _, stop := range []string{"in order", "killed", "power cut"} {
@@ -194,7 +196,7 @@ func TestDamageEveryByte(t *testing.T) {
 					}
 					return
 				}
-				for off := int64(0); off < int64(len(raw)); off += step(rng) {
+				for off := int64(0); off < int64(len(raw)); off += step(rng) * tier.Size[int64](t, 9, 1) {
 					disk := r.disk.Clone()
 					must(t, disk.FlipBit(filepath.Join(testDir, name), off, uint(rng.IntN(8))))
 					opened, bad, err := r.open(disk, name)

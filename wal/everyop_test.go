@@ -11,6 +11,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -122,10 +123,13 @@ func (e everyOp) run(t *testing.T) error {
 		if err != nil {
 			return err
 		}
-		for n := 1; n <= ops; n++ {
+		for n := 1; n <= ops; n += tier.Size(t, 11, 1) {
 			if err := e.crashAt(disk, s, n); err != nil {
 				return err
 			}
+		}
+		if tier.Sampled(t) {
+			continue
 		}
 		if err := e.faults(disk, s); err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -67,7 +68,10 @@ func beginsWith(l *Log, o *Origin) error {
 }
 
 // After a crash, a log created from an origin is either complete or absent.
-func TestOriginCrashAtEveryCall(t *testing.T) { must(t, createFromOrigin().run(t)) }
+func TestOriginCrashAtEveryCall(t *testing.T) {
+	tier.Search(t)
+	must(t, createFromOrigin().run(t))
+}
 
 func TestOriginNeedsItsFlushes(t *testing.T) {
 	for _, name := range []string{format.SegmentName(1), format.SnapshotName(testOrigin.Mark.Index)} {
@@ -205,6 +209,7 @@ func checkAsides(b *bench) error {
 
 // After any crash the replica's files are intact, under the old or the new name. A completed rename is never undone.
 func TestSetAsideCrashAtEveryCall(t *testing.T) {
+	tier.Search(t)
 	if err := setAsides().run(t); err != nil {
 		t.Fatal(err)
 	}

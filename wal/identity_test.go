@@ -13,6 +13,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -106,10 +107,11 @@ func TestIncarnationsKept(t *testing.T) {
 // TestIdentityOneBit flips bits throughout the disk and incarnation files. The other copy is used, and the damage is
 // reported and repaired.
 func TestIdentityOneBit(t *testing.T) {
+	tier.Search(t)
 	old, id := oldStore(t)
 	for _, name := range []string{format.DiskName, format.IncarnationName} {
 		size := int64(2 * format.BlockBytes)
-		for off := int64(0); off < size; off += 3 {
+		for off := int64(0); off < size; off += tier.Size[int64](t, 41, 3) {
 			disk := old.disk.Clone()
 			flip(t, disk, under(name), off)
 			b, err := newBench(disk, disk, fsync.Files)

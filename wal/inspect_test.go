@@ -15,6 +15,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -170,6 +171,7 @@ func TestDumpMatchesSpecification(t *testing.T) {
 // TestVerifySeesDamageAnywhere flips bits throughout a data directory. Each flip is reported in the right file, and the
 // rest can still be dumped.
 func TestVerifySeesDamageAnywhere(t *testing.T) {
+	tier.Search(t)
 	disk, _ := fullGroup(t)
 	named := map[string]bool{}
 	must(t, DumpGroup(disk, "/node/data", testGroup, func(l DumpLine) error { named[l.File] = true; return nil }))
@@ -180,7 +182,7 @@ func TestVerifySeesDamageAnywhere(t *testing.T) {
 		}
 		whole, err := disk.Bytes(path)
 		must(t, err)
-		for _, off := range offsets(int64(len(whole))) {
+		for _, off := range tier.Every(t, 5, offsets(int64(len(whole)))) {
 			flip(t, disk, path, off)
 			list, sum := findingsOf(t, disk)
 			if len(list) == 0 || list[0].Path != path || sum.Damaged+sum.Survived != len(list) {

@@ -14,6 +14,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -245,7 +246,7 @@ func numberEnv(t testing.TB, name string, or int) int {
 }
 
 // full reports whether tests try every position, which takes minutes, instead of a sample.
-func full() bool { return os.Getenv("WEIDA_FULL") != "" }
+func full() bool { return tier.IsSoak() }
 
 // secondCrash returns n, where every n-th crash is followed by a crash of its recovery.
 func secondCrash() int {
@@ -256,7 +257,7 @@ func secondCrash() int {
 }
 
 // sparse returns the first position and the stride for a test that samples many similar positions. The stride is n, or
-// 1 with WEIDA_FULL=1. The seed shifts the sample.
+// 1 with WEIDA_TIER=soak. The seed shifts the sample.
 func sparse(t testing.TB, n int64) (first, stride int64) {
 	t.Helper()
 	if full() {

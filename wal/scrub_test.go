@@ -11,6 +11,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -90,6 +91,7 @@ func scrubAll(t testing.TB, l *Log, limit int64) (list []Damage, bytes int64) {
 
 // Wherever a byte of a file of the log is damaged, a scrub of the open log names the file and the record.
 func TestScrubFindsDamage(t *testing.T) {
+	tier.Search(t)
 	disk, l := newScrubbed(t, 24)
 	if list, n := scrubAll(t, l.log, 1); len(list) > 0 || n < 300_000 {
 		t.Fatalf("a sound log: %+v after %d bytes", list, n)
@@ -112,7 +114,7 @@ func TestScrubFindsDamage(t *testing.T) {
 		if e.Name == format.ManifestName || e.Name == format.HardStateName {
 			stride = 7
 		}
-		first, thin := sparse(t, 4)
+		first, thin := sparse(t, tier.Size[int64](t, 11, 4))
 		for off := int64(len(e.Name)%3) + first; off < end; off += stride * thin {
 			if stride == 7 && raw[off] == 0 {
 				continue // between the copies

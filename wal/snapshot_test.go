@@ -12,6 +12,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -290,6 +291,7 @@ func replaceSnapshot() everyOp {
 }
 
 func TestSnapshotCrashAndFaultAtEveryCall(t *testing.T) {
+	tier.Search(t)
 	if err := replaceSnapshot().run(t); err != nil {
 		t.Fatal(err)
 	}

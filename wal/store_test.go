@@ -14,6 +14,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -112,6 +113,7 @@ var errWrong = errors.New("wrong")
 // After any crash of the first start, the next start completes it. Once a store has opened, its identity never changes.
 // The directory may be missing or empty at first.
 func TestFirstStartCrashAtEveryCall(t *testing.T) {
+	tier.Search(t)
 	for _, dir := range []string{under("node"), benchDir} {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			if err := openClose(dir).run(t); err != nil {
@@ -142,6 +144,7 @@ func TestFirstStartNeedsItsFlushes(t *testing.T) {
 
 // TestGroupsCrashAtEveryCall creates two groups and removes one.
 func TestGroupsCrashAtEveryCall(t *testing.T) {
+	tier.Search(t)
 	if err := createRemove().run(t); err != nil {
 		t.Fatal(err)
 	}

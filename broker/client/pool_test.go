@@ -5,22 +5,23 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"testing"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
 // One client has far more producers and consumers than one connection has streams. They all go on after a restart of
 // the node.
 func TestManyProducersAndConsumers(t *testing.T) {
+	tier.Search(t)
 	virtual.Test(t, func(t *testing.T) {
 		producers, consumers := 1000, 200
-		if os.Getenv("WEIDA_LONG") != "" {
+		if tier.IsLong() {
 			producers, consumers = 5000, 1000
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -389,6 +389,22 @@ func TestClientClosesWhileLost(t *testing.T) {
 	})
 }
 
+// A producer that has lost its stream waits for its next message. The test would hang on that goroutine if closing the
+// client did not end it.
+func TestClientEndsItsIdleProducer(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		s := newScript(t)
+		p, _ := s.identified(client.ProducerOptions{Patience: time.Hour}, 1, 1)
+		s.conn.Close()
+		time.Sleep(time.Second)
+		s.c.Close()
+		time.Sleep(time.Second)
+		if err := p.Send(s.ctx, message("a"), nil); err == nil {
+			t.Error("the producer of a closed client took a message")
+		}
+	})
+}
+
 // Without an id nothing is sent twice, even if the producer reconnects; only later messages use the new stream.
 func TestWithoutIDNothingIsSentAgain(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {

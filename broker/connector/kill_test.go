@@ -14,6 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
@@ -68,6 +69,7 @@ func (r *rig) killed(spec control.ConnectorSpec, n uint64) (told uint64) {
 
 // A kill -9 in the middle, again and again: a source loses and doubles nothing, as its spec says.
 func TestKillSource(t *testing.T) {
+	tier.System(t)
 	const n = 30_000
 	r := newRig(t)
 	lines := numbered(1, n)
@@ -90,6 +92,7 @@ func TestKillSource(t *testing.T) {
 
 // A sink that is killed in the middle has every message whole, some perhaps twice.
 func TestKillSink(t *testing.T) {
+	tier.System(t)
 	const n = 30_000
 	r := newRig(t)
 	r.publish(numbered(1, n)...)

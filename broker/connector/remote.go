@@ -13,6 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/slowlock"
 )
 
 const (
@@ -165,7 +166,7 @@ type connection interface {
 // closer returns a function that closes conn once. It closes conn by itself if the attempt outlasts work for too long.
 func closer(work context.Context, conn connection) (closeNow func()) {
 	closed := make(chan struct{})
-	closeNow = sync.OnceFunc(func() {
+	closeNow = slowlock.OnceFunc(func() {
 		_ = conn.Close() // the other broker repeats whatever it has not settled
 		close(closed)
 	})

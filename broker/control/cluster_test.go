@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // apply applies a queue's spec, which must be accepted.
@@ -70,15 +72,13 @@ func TestGrowAndShrink(t *testing.T) {
 // Each runtime call in a scenario with all kinds of changes fails before and after its effect, loses its entry, or
 // kills its node. The change must still complete.
 func TestChangesWithFaults(t *testing.T) {
+	tier.Search(t)
 	clean := changes(t, 0, 0)
 	if clean < 60 {
 		t.Fatalf("only %d calls", clean)
 	}
 	for fault := range faultsEnd {
-		for at := 1; at <= clean; at++ {
-			if testing.Short() && at%7 != 0 {
-				continue
-			}
+		for at := 1; at <= clean; at += tier.Size(t, 7, 1) {
 			changes(t, at, fault)
 		}
 	}

@@ -7,12 +7,14 @@ import (
 	"slices"
 	"testing"
 
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
 // Users, operators and nodes act at random, with stale registries, two control leaders, lost proposals, crashes and
 // lost disks. In the end the disks must match the registry. WEIDA_RUNS is the number of runs.
 func TestRandomFleets(t *testing.T) {
+	tier.Search(t)
 	for _, seed := range testseed.Range(t, 150) {
 		randomFleet(t, seed)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
@@ -141,6 +142,7 @@ func TestDeadlineBroughtNearer(t *testing.T) {
 // A user acts at random while calls fail and the node crashes. In the end the disk must match the registry. WEIDA_RUNS
 // is the number of runs.
 func TestRandomLifecycles(t *testing.T) {
+	tier.Search(t)
 	for _, seed := range testseed.Range(t, 300) {
 		randomLifecycle(t, seed)
 	}

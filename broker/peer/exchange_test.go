@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weida/broker/endpoint"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
@@ -112,6 +113,7 @@ func TestHeartbeatsComeBesideAFullWindow(t *testing.T) {
 
 // Heartbeats come while more frames are sent than the connection carries.
 func TestHeartbeatsComeBesideAFlood(t *testing.T) {
+	tier.System(t)
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]
 	b.got.countOnly = true

@@ -21,6 +21,7 @@ import (
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
 	"weida/internal/adminclient"
+	"weida/internal/testbed/tier"
 )
 
 // remoteRig is a cluster of three processes that have no loopback admin port.
@@ -105,6 +106,7 @@ func (r *remoteRig) logged(nodes []dev.Node, pattern string) (group string) {
 }
 
 func TestAdministrationFromAnotherHost(t *testing.T) {
+	tier.System(t)
 	r := newRemoteRig(t)
 	root := r.context("admin", nil)
 	r.run(0, root, "healthy", "status", "--wait", "healthy")

@@ -7,10 +7,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // TestBackupAndRestoreExplain interrupts a backup that waits for a queue, and repeats a restore with --adapt.
 func TestBackupAndRestoreExplain(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	n3 := s.serveThree()[2]

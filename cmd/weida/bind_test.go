@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
+	"weida/internal/testbed/tier"
 )
 
 // TestClientBindsWithItsOwnKey needs the api port, which the nodes of the scripts lack.
 func TestClientBindsWithItsOwnKey(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	s.run(0, "", "init --out c n1="+s.address())

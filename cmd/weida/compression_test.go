@@ -5,10 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // A backup holds the original bodies, a restore compresses them again, and the log commands see the stored bytes.
 func TestCompressedQueueThroughBackupAndLog(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	const line, lines = "{\"order\": 17}\n", 200_000

@@ -20,6 +20,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/internal/adminclient"
+	"weida/internal/testbed/tier"
 )
 
 // consoleRig runs weida processes whose output nobody reads. Its context bounds a hang.
@@ -103,6 +104,7 @@ func (r *consoleRig) await(admin, path, pattern string) {
 }
 
 func TestNodesReplicateWithStalledOutput(t *testing.T) {
+	tier.System(t)
 	r := newConsoleRig(t)
 	files, err := dev.Prepare(r.dir, 3)
 	r.check(err)
@@ -122,6 +124,7 @@ func TestNodesReplicateWithStalledOutput(t *testing.T) {
 }
 
 func TestDevStopsWithStalledOutput(t *testing.T) {
+	tier.System(t)
 	r := newConsoleRig(t)
 	dev := r.start(r.fullPipe(), "dev", "--data", r.dir)
 	r.awaitContext()
@@ -130,6 +133,7 @@ func TestDevStopsWithStalledOutput(t *testing.T) {
 }
 
 func TestFailedStartEndsWithStalledOutput(t *testing.T) {
+	tier.System(t)
 	r := newConsoleRig(t)
 	cmd := r.start(r.fullPipe(), "serve", "--config", filepath.Join(r.dir, "missing.yaml"))
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exit.Usage {
@@ -139,6 +143,7 @@ func TestFailedStartEndsWithStalledOutput(t *testing.T) {
 
 // The reader of a node's output exits, and another one takes its place.
 func TestNodeOutlivesItsLogReader(t *testing.T) {
+	tier.System(t)
 	r := newConsoleRig(t)
 	fifo := filepath.Join(t.TempDir(), "log")
 	r.check(unix.Mkfifo(fifo, 0o600))

@@ -21,6 +21,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/status"
 	"weida/internal/testbed/testca"
+	"weida/internal/testbed/tier"
 )
 
 // httpsFolder is a client's folder, as a program that uses HTTP reads it.
@@ -134,6 +135,7 @@ func (s *site) checkAuthorityKeyStays() {
 }
 
 func TestHTTPSOfANewCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	s.serveThree()
@@ -206,6 +208,7 @@ func (s *site) stdout(command string) string {
 
 // A cluster without the port gets it from one command. Its clients keep their keys.
 func TestHTTPSOfAnExistingCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	s.run(0, "", "init --no-https --out c n1="+s.address())
@@ -281,6 +284,7 @@ func (s *site) serveCompanyChain(company *testca.Company, server testca.Pair) (*
 }
 
 func TestHTTPSWithACompanyChain(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s, company := newSite(t), testca.New(t)
 	n1, shop := s.serveCompanyChain(company, company.Server(x509.RSA))

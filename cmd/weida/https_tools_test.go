@@ -21,15 +21,8 @@ import (
 	"weida/internal/certs"
 	"weida/internal/testbed"
 	"weida/internal/testbed/testca"
+	"weida/internal/testbed/tier"
 )
-
-func needTLSTools(t *testing.T) {
-	t.Helper()
-	if os.Getenv("WEIDA_TLS") != "1" {
-		t.Skip("set WEIDA_TLS=1 to verify the https port with other programs")
-	}
-	t.Parallel()
-}
 
 // verifier returns a command that trusts only the file roots, and prints the response to a GET with a token.
 type verifier func(s *site, roots, url, token string) []string
@@ -158,7 +151,8 @@ func (s *site) startNginx(company *testca.Company, roots, name string, servers .
 }
 
 func TestToolsVerifyACompanyChain(t *testing.T) {
-	needTLSTools(t)
+	tier.System(t)
+	t.Parallel()
 	s, company := newSite(t), testca.New(t)
 	_, shop := s.serveCompanyChain(company, company.Server(x509.RSA))
 	s.verify(verifiers, shop, shop.URLs[0])
@@ -168,7 +162,8 @@ func TestToolsVerifyACompanyChain(t *testing.T) {
 }
 
 func TestToolsVerifyTheAuthority(t *testing.T) {
-	needTLSTools(t)
+	tier.System(t)
+	t.Parallel()
 	s, company := newSite(t), testca.New(t)
 	shop := s.serveOwn()
 	s.verify(verifiers, shop, shop.URLs[0])
@@ -231,7 +226,8 @@ func TestToolsVerifyTheAuthority(t *testing.T) {
 
 // Two servers take a request and end without an answer. nginx sends a GET to both, and a POST to one.
 func TestToolsNginxRepeatsNoPost(t *testing.T) {
-	needTLSTools(t)
+	tier.System(t)
+	t.Parallel()
 	for method, want := range map[string]int32{"GET": 2, "POST": 1} {
 		s, company := newSite(t), testca.New(t)
 		var requests atomic.Int32
@@ -255,7 +251,8 @@ func TestToolsNginxRepeatsNoPost(t *testing.T) {
 
 // Java and Chromium have verifiers of their own. certutil must not be newer than the NSS library that Chromium uses.
 func TestJavaAndChromiumVerifyTheAuthority(t *testing.T) {
-	needTLSTools(t)
+	tier.Long(t)
+	t.Parallel()
 	s := newSite(t)
 	s.run(0, "", "init --out c n1="+s.address())
 	n1 := s.serve("c/n1", "")
@@ -307,8 +304,9 @@ func TestJavaAndChromiumVerifyTheAuthority(t *testing.T) {
 // Erlang reaches a node that has an IP address: by its DNS name with the usual options, and by its address with
 // those of the manual.
 func TestErlangVerifiesTheAuthority(t *testing.T) {
+	tier.Long(t)
 	prefix := os.Getenv("WEIDA_RABBITMQ")
-	if needTLSTools(t); prefix == "" {
+	if t.Parallel(); prefix == "" {
 		t.Skip("set WEIDA_RABBITMQ to the prefix of a RabbitMQ, which has Erlang")
 	}
 	s := newSite(t)

@@ -14,6 +14,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/setup"
+	"weida/internal/testbed/tier"
 )
 
 func TestInitWritesEverythingOrNothing(t *testing.T) {
@@ -102,6 +103,7 @@ func TestConnectorDirectoryOfAFolder(t *testing.T) {
 
 // A seed whose disk is lost or not mounted must not found its cluster again, unless the operator asks for that.
 func TestStartedNodeRefusesAnEmptyDirectory(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	s.run(0, "", "init --out c n1="+s.address())
@@ -122,6 +124,7 @@ spec: {replicas: 1, placement: {nodes: [n3]}}
 `
 
 func TestAddAndReplace(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	s.run(0, "", fmt.Sprintf("init --out c n1=%s n2=%s n3=%s", s.address(), s.address(), s.address()))
@@ -187,6 +190,7 @@ func TestAddAndReplace(t *testing.T) {
 }
 
 func TestInitAfterAKilledInit(t *testing.T) {
+	tier.System(t)
 	s := newSite(t)
 	const command = "init --out c n1=127.0.0.1:7443"
 	s.run(0, "", command)

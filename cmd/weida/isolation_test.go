@@ -10,6 +10,7 @@ import (
 
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/adminclient"
+	"weida/internal/testbed/tier"
 )
 
 // probe gets a path from a node's monitor port.
@@ -35,6 +36,7 @@ func (d *disaster) awaitProbe(node, path, text string) {
 }
 
 func TestASpecThatCannotBeMetAffectsOnlyItsQueue(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 3)
 	d.queue("grown", "n1", "n2", "n3")
@@ -69,6 +71,7 @@ func TestASpecThatCannotBeMetAffectsOnlyItsQueue(t *testing.T) {
 
 // The advice of each error is followed, with one node of three down and then with two.
 func TestAdviceWhileNodesAreDown(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 3)
 	d.queue("jobs", "n1", "n2", "n3")
@@ -109,6 +112,7 @@ func TestAdviceWhileNodesAreDown(t *testing.T) {
 }
 
 func TestNewNodesNeedANewCAFile(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 3)
 	d.run(0, "", "status --wait healthy")
@@ -121,6 +125,7 @@ func TestNewNodesNeedANewCAFile(t *testing.T) {
 
 // No error repeats a huge value in full, or passes a control character to the terminal.
 func TestErrorsRepeatLittle(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 1)
 	d.run(0, "", "create queue q --wait")

@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"weida/internal/testbed/tier"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -66,6 +67,7 @@ func switchOff(rules string) {
 //
 // and the condition [disk]: the script's directory is on a disk, and not in memory or on a container's layer.
 func TestScripts(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	if signal.Ignored(syscall.SIGHUP) {
 		// Under nohup the scripts would ignore it too. A signal that has a handler gets its default action in a child.

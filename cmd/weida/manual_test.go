@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/exit"
+	"weida/internal/testbed/tier"
 )
 
 const repositoryRoot = "../.."
@@ -21,7 +22,6 @@ var (
 	fencedBlock   = regexp.MustCompile("(?ms)^```([a-z]+)([^\n]*)\n(.*?)^```")
 	inlineCommand = regexp.MustCompile("`weida ([^`]+)`")
 	scriptCommand = regexp.MustCompile(`(?m)(?:go run \./cmd/|^)weida ([a-z -]+)`)
-	goCommand     = regexp.MustCompile(`(?m)^go (-C|doc) .*\n(  .*\n)*`)
 	number        = regexp.MustCompile(`[0-9.]+( m?s\b)?`) // a latency may have either unit
 
 	termAndLatency = regexp.MustCompile(`term \d+ · [\d.,]+ m?s`)
@@ -49,11 +49,10 @@ const addedAddress = "127.0.0.1:7453"
 //   - Any other `sh` block must end with a status from blockStatuses.
 //   - `text` must match the output of the previous block, ignoring numbers.
 //   - `yaml NAME` and `go NAME` are written to the file NAME.
-//
-// The go commands may download modules, so they run only with WEIDA_MANUAL=1.
 func TestManual(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
-	m := &manualRun{t: t, dir: t.TempDir(), withGo: os.Getenv("WEIDA_MANUAL") != ""}
+	m := &manualRun{t: t, dir: t.TempDir()}
 	m.linkModule()
 	for _, page := range walkThrough {
 		blocks := fencedBlock.FindAllStringSubmatch(readPage(t, page), -1)
@@ -83,6 +82,7 @@ func TestManual(t *testing.T) {
 // TestReadmeSession runs the README's session on a new cluster, and compares what each command prints. Terms, latencies
 // and line breaks may differ, and "…" stands for any text.
 func TestReadmeSession(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	_, session, _ := strings.Cut(readPage(t, "README.md"), "```console")
 	session, _, _ = strings.Cut(session, "```")
@@ -152,7 +152,6 @@ func readPage(t *testing.T, page string) string {
 type manualRun struct {
 	t       *testing.T
 	dir     string // the reader's copy of the repository
-	withGo  bool
 	started []*node
 	output  string // of the previous block
 }
@@ -173,9 +172,6 @@ func (m *manualRun) block(page, kind, mark, text string) {
 	script := strings.ReplaceAll(text, "go run ./cmd/weida", "weida")
 	if strings.Contains(script, addedAddress) {
 		script = strings.ReplaceAll(script, addedAddress, newSite(t).address())
-	}
-	if !m.withGo {
-		script = goCommand.ReplaceAllString(script, "")
 	}
 	switch {
 	case kind == "text":
@@ -199,7 +195,7 @@ func (m *manualRun) block(page, kind, mark, text string) {
 		}
 	case kind == "sh" && blockStatuses[mark] != nil:
 		m.output = m.shell(script, blockStatuses[mark]...)
-		if m.withGo && strings.Contains(script, "go -C hello run") && !strings.Contains(m.output, "consumed: hello (") {
+		if strings.Contains(script, "go -C hello run") && !strings.Contains(m.output, "consumed: hello (") {
 			t.Errorf("%s: the program printed %q", page, m.output)
 		}
 	default:

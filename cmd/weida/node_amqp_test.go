@@ -3,9 +3,12 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 func TestNodeAddSaysThatTheNodeLacksAMQP(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const section = "amqp: {listen: '127.0.0.1:0'}\n"
 	s := newSite(t)

@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
+	"weida/internal/testbed/tier"
 )
 
 // The removed node is the one that the command asks first.
 func TestNodeRemoveWaitsUntilTheNodeHasLeft(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	s.run(0, "", "init --no-https --out c n1="+s.address()+" n2="+s.address()+" n3="+s.address())

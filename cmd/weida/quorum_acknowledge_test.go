@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
+	"weida/internal/testbed/tier"
 )
 
 func TestAcknowledgeLoss(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 1)
 	d.run(0, "", "create queue a --wait")

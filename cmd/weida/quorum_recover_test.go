@@ -16,6 +16,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
+	"weida/internal/testbed/tier"
 )
 
 // disaster is a cluster of real processes that a test damages and recovers.
@@ -40,12 +41,6 @@ func newDisaster(t *testing.T, size int) *disaster {
 	}
 	d.until(fmt.Sprint(`"current":`, control.MaxClusterVersion), 1, "status -o json")
 	return d
-}
-
-func skipUnlessRecovery(t *testing.T) {
-	if os.Getenv("WEIDA_RECOVERY") == "" {
-		t.Skip("it takes about 20 s; set WEIDA_RECOVERY=1")
-	}
 }
 
 func (d *disaster) start(names ...string) {
@@ -168,7 +163,7 @@ func (d *disaster) documented() (commands []string) {
 
 // Two of three disks are destroyed, and the commands of the operations page bring back three healthy nodes.
 func TestRecoverTwoLostDisks(t *testing.T) {
-	skipUnlessRecovery(t)
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 3)
 	steps := d.documented()
@@ -249,7 +244,7 @@ func TestRecoverTwoLostDisks(t *testing.T) {
 
 // Copies of three ages continue as one cluster, with each queue's newest copy.
 func TestRecoverCopies(t *testing.T) {
-	skipUnlessRecovery(t)
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 3)
 	d.queue("orders", "n1", "n2", "n3")
@@ -311,7 +306,7 @@ func TestRecoverCopies(t *testing.T) {
 
 // A queue loses two of three replicas in a cluster of five, whose control group keeps its majority.
 func TestRecoverQueue(t *testing.T) {
-	skipUnlessRecovery(t)
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 5)
 	d.queue("orders", "n3", "n4", "n5")
@@ -348,7 +343,7 @@ func TestRecoverQueue(t *testing.T) {
 
 // Two of five nodes survive, and each has the newest log of another queue. They elect nobody until they are recovered.
 func TestRecoverTwoOfFive(t *testing.T) {
-	skipUnlessRecovery(t)
+	tier.System(t)
 	t.Parallel()
 	d := newDisaster(t, 5)
 	d.queue("on-n1", "n1", "n2", "n3")

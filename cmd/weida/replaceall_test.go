@@ -14,14 +14,13 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/adminclient"
+	"weida/internal/testbed/tier"
 )
 
 // Each node is replaced by one with the same address and a new key. No context file is edited. A worker and an idle
 // producer keep running without a stored list of members, and the CLI goes on with its stored list.
 func TestClientsOutliveAllNodes(t *testing.T) {
-	if os.Getenv("WEIDA_CLUSTER") == "" {
-		t.Skip("replaces three nodes in turn; set WEIDA_CLUSTER=1")
-	}
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	nodes := s.serveThree()

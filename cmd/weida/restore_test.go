@@ -11,6 +11,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
+	"weida/internal/testbed/tier"
 )
 
 // restoreSite has two clusters of one node. Commands go to the first, unless they end in onTarget.
@@ -49,6 +50,7 @@ func (s restoreSite) peek(queue, where string) (list []admin.Message) {
 // A restored message has what was left of its delay, of its own time to live and of the queue's. The two times to live
 // stay apart, so a change of the queue's acts as it would have on the original.
 func TestRestoreKeepsTheTimes(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newRestoreSite(t)
 	s.apply("q", "delivery: {ttl: 10h}", "")
@@ -86,6 +88,7 @@ func TestRestoreKeepsTheTimes(t *testing.T) {
 
 // A queue that is exactly full of dead messages is restored with its own limits. With one byte less, the dry run fails.
 func TestRestoreOfAQueueFullOfDeadMessages(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newRestoreSite(t)
 	const count, full = 40, 40 * (4 + control.MessageOverhead)
@@ -114,6 +117,7 @@ func TestRestoreOfAQueueFullOfDeadMessages(t *testing.T) {
 
 // A backup keeps who wrote an origin, and who set a dead-letter queue.
 func TestRestoreGivesNoNewPermission(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newRestoreSite(t)
 	s.apply("failed", "", "")
@@ -142,6 +146,7 @@ func TestRestoreGivesNoNewPermission(t *testing.T) {
 
 // A cycle that restored queues form with an existing one is no obstacle, even if all have a ttl.
 func TestRestoreClosesACycle(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newRestoreSite(t)
 	s.apply("a", "delivery: {deadLetterQueue: b, ttl: 1h}", "")
@@ -154,6 +159,7 @@ func TestRestoreClosesACycle(t *testing.T) {
 
 // A dry run fails while a node is down whose confirmation the run would wait for.
 func TestRestoreDryRunSeesANodeThatIsDown(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	n3 := s.serveThree()[2]
@@ -169,6 +175,7 @@ func TestRestoreDryRunSeesANodeThatIsDown(t *testing.T) {
 
 // TestRestoreOfReleasedFormats loads the files that releases have written. Their connector has no valid spec.
 func TestRestoreOfReleasedFormats(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := newSite(t)
 	s.run(0, "", "init --out c n1="+s.address())

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"weida/internal/testbed/tier"
 )
 
 // singleNode returns a stopped node whose file is node.yaml, and whose data directory is data.
@@ -21,6 +23,7 @@ func singleNode(t *testing.T, env ...string) *node {
 }
 
 func TestServeNotifiesAndSurvivesHangup(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	address := &net.UnixAddr{Net: "unixgram", Name: "@" + t.TempDir()}
 	manager, err := net.ListenUnixgram(address.Net, address)
@@ -44,6 +47,7 @@ func TestServeNotifiesAndSurvivesHangup(t *testing.T) {
 }
 
 func TestServeWithoutItsServiceManager(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	n := singleNode(t, "NOTIFY_SOCKET=missing")
 	must(t, n.start("serve", "--config", "node.yaml"))
@@ -55,6 +59,7 @@ func TestServeWithoutItsServiceManager(t *testing.T) {
 
 // Kubernetes gives a pod's fsGroup access to every file of a volume before it starts the pod again.
 func TestServeOnVolumeWithGroupPermissions(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	n := singleNode(t)
 	run := func() (key string) {

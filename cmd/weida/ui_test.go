@@ -14,6 +14,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/adminclient"
+	"weida/internal/testbed/tier"
 )
 
 // startUI runs `weida ui` in a directory, and returns a client with the printed address and secret. stop interrupts it.
@@ -48,6 +49,7 @@ func (m *manualRun) runUI(script string) {
 // The console acts with the context's key, is audited under the client's name, and outlasts its first node. A viewer
 // reads the status, and nothing else.
 func TestConsoleAndViewer(t *testing.T) {
+	tier.System(t)
 	r := newRemoteRig(t)
 	root := r.context("admin", nil)
 	r.run(0, root, "healthy", "status", "--wait", "healthy")

@@ -18,6 +18,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/adminclient"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -38,7 +39,8 @@ type amqpLoad struct {
 // killed. Every confirmed job runs once in each bound queue, none loses an attempt, and a connection ends only with its
 // own node.
 func TestAMQPThroughMaintenance(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenanceWith(t, count(3, 4), testbed.Options{Bin: weida, Messages: true, AMQP: true})
 	login, err := m.AddAMQPClient(m.ctx)
 	m.must(err)

@@ -14,12 +14,14 @@ import (
 	"weida/internal/adminclient"
 	"weida/internal/status"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // The node of an idle AMQP consumer is killed. The queue's leader ends that consumer's stream before the idle timeout,
 // and gives every later message to another consumer, on its only attempt.
 func TestConsumerOfKilledNodeGetsNothing(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	const name, messages = "work", 10
 	m := newMaintenanceWith(t, 3, testbed.Options{Bin: weida, AMQP: true})
 	login, err := m.AddAMQPClient(m.ctx)

@@ -20,6 +20,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/status"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // program is a process whose output the test reads line by line. It blocks while the test does not read.
@@ -99,7 +100,8 @@ func (r *rig) checkAccepted(queue string, n int) {
 
 // `weida sub` drains a backlog while the leadership moves and the leader restarts. It prints each message once.
 func TestSubThroughChangesOfLeader(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenance(t, 3)
 	q := m.addQueue("q", 0)
 	const part = 2000
@@ -125,7 +127,8 @@ func TestSubThroughChangesOfLeader(t *testing.T) {
 // `weida sub` stops at its count or at a signal. The messages that it has fetched ahead use no attempt, and the next
 // run prints them.
 func TestSubStopsInOrder(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenance(t, 3)
 	q := m.addQueue("q", 0)
 	const total = 10_000
@@ -147,7 +150,8 @@ func TestSubStopsInOrder(t *testing.T) {
 // `weida pub` without a producer id goes on while the leadership moves and the leader stops. What it reports as stored
 // is in the queue once and in order, and it reports no refusal.
 func TestPubThroughChangesOfLeader(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenance(t, 3)
 	q := m.addQueue("q", 0)
 	cmd := exec.CommandContext(m.ctx, weida, "pub", q.name, "--lines", "-", "-o", "json")
@@ -186,7 +190,8 @@ func TestPubThroughChangesOfLeader(t *testing.T) {
 
 // The same holds for bodies that have a stream of their own, which the producer does not keep.
 func TestPubOfLargeBodiesThroughChangesOfLeader(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenance(t, 3)
 	q := m.addQueue("q", 0)
 	const total = 400
@@ -250,7 +255,8 @@ func workerMain(queue string) (status int) {
 
 // A worker process that gets SIGTERM finishes its job, takes no other, and costs no message an attempt.
 func TestWorkerProcessStopsInOrder(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenance(t, 3)
 	q := m.addQueue("q", 0)
 	m.fillNumbers(q.name, 3)

@@ -8,12 +8,14 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/adminclient"
+	"weida/internal/testbed/tier"
 )
 
 // The majority of the control group is killed: a connector that runs goes on with what it was told last, and so it does
 // after its node was killed and started again with nobody to ask.
 func TestConnectorGoesOnWithoutControl(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 5)
 	r.apply("lines", pinned("n1", "n2", "n3"))
 	r.voters(5)

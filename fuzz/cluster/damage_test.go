@@ -12,13 +12,15 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 // Under load, a node is killed and restarted with a corrupt log or a missing directory: the queue's leader, a follower,
 // and a control log in turn. Every group recovers without an operator, no confirmed message is lost, and the damaged
 // files are set aside.
 func TestDamageHealsInUse(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	l := r.create("q")
 	finish := r.inUse(wire.Replicated(2, wire.Flushed), 200, time.Millisecond, l)

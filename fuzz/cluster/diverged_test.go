@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // The leader is killed right after it confirmed a burst. The one follower that has the burst is restored from an older
 // copy, and elects a leader with the node that was down. The status names the old leader's replica.
 func TestDivergenceAfterKill(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n1"}})
 	r.voters(3)

@@ -12,10 +12,12 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 // A queue goes from three replicas to one and back under continuous load. No message is lost, duplicated or refused.
 func TestFactorFallsAndRisesInUse(t *testing.T) {
+	tier.System(t)
 	r := newRig(t, 3)
 	l := r.create("q")
 	finish := r.inUse(wire.Stored(wire.Flushed), 200, time.Millisecond, l)
@@ -33,7 +35,8 @@ func TestFactorFallsAndRisesInUse(t *testing.T) {
 // A queue is deleted and recreated while one of its replicas is down. When that node returns, it serves nothing of the
 // old queue and deletes its files.
 func TestNameIsTakenAgainWhileANodeIsDown(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	old := r.create("q")
 	(&producer{r: r, l: old, id: "old", want: wire.Replicated(3, wire.Flushed), size: 100, most: 100}).run(r.ctx)
@@ -64,7 +67,8 @@ func TestNameIsTakenAgainWhileANodeIsDown(t *testing.T) {
 
 // Every node is killed at once, in the middle of publishes, and started again: what was confirmed is there.
 func TestAllAreKilledAtOnce(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	names := []string{"a", "b", "c", "d"}
 	r.applyAll(control.QueueSpec{Replicas: 3}, names...)

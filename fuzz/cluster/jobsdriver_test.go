@@ -9,12 +9,13 @@ import (
 
 	"weida/broker/client"
 	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 // TestMaintenanceOfPackages is TestMaintenance with the workers and publishers of the Python and JavaScript packages.
 func TestMaintenanceOfPackages(t *testing.T) {
-	driver.Need(t)
-	parallelScenario(t)
+	tier.Long(t)
+	t.Parallel()
 	m := newMaintenance(t, 4)
 	for _, form := range driver.Forms {
 		p, q := &packageUser{driver.Start(t, form), &m.http}, m.addQueue(string(form), shortAckTimeout)

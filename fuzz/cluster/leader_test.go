@@ -5,11 +5,13 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 // The leader is killed in the middle of publishes: every message ends as ok, and is there once and in order, on as
 // many disks as its evidence says.
 func TestLeaderIsKilledWhilePublishing(t *testing.T) {
+	tier.System(t)
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	l, n := r.record("q"), count(3_000, 50_000)

@@ -3,12 +3,15 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"weida/internal/testbed/tier"
 )
 
 // A leader is killed while workers of each kind run jobs. No job starts again, and each accept
 // applies. Some jobs end before the next leader serves their queue. The others outlast their ack timeout.
 func TestJobsOutlastAKilledLeader(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenance(t, 3)
 	victim, c := m.nodes[0], m.client()
 	for _, w := range []struct {
@@ -37,7 +40,8 @@ func TestJobsOutlastAKilledLeader(t *testing.T) {
 // A job runs at one of eight workers while its leader stops in order, or hands over the queue. It passes to no other
 // worker, and is not dead-lettered.
 func TestJobOutlastsAPlannedChangeOfLeader(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	m := newMaintenance(t, 3)
 	q, c := m.addQueue("q", 0), m.client()
 	m.addWorkers(q, 8, byWork, false)

@@ -15,6 +15,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/status"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/usage"
 )
 
@@ -25,7 +26,7 @@ const electionMax = 10 * time.Second
 // Three nodes are stopped and started, one after the other, under load: every group has a leader soon after each, no
 // message that was confirmed is lost, and in the end the leaders are spread evenly.
 func TestRollingRestart(t *testing.T) {
-	skipUnlessAll(t)
+	tier.System(t)
 	r := newRig(t, 3)
 	names := queueNames(count(20, 200))
 	r.applyMany(control.QueueSpec{Replicas: 3}, names)
@@ -47,7 +48,7 @@ func TestRollingRestart(t *testing.T) {
 		r.start(x)
 		began = time.Now()
 		most := hang
-		if long {
+		if *gate {
 			most = electionMax
 		}
 		r.within(most, "every group has a leader after the restart of "+x.Name, r.led)
@@ -126,7 +127,7 @@ func (r *rig) spread(names []string) error {
 
 // A large message goes to three nodes beside small ones: nobody is elected meanwhile, and memory stays flat.
 func TestLargeBesideSmall(t *testing.T) {
-	skipUnlessAll(t)
+	tier.System(t)
 	r := newRig(t, 3)
 	r.applyAll(control.QueueSpec{Replicas: 3}, "large", "small")
 	small := r.record("small")
@@ -135,7 +136,7 @@ func TestLargeBesideSmall(t *testing.T) {
 	r.await(small, "some are confirmed", func(c tally) bool { return c.confirmed > 100 })
 	r.ledAsPlaced("large", "small")
 	before := r.terms()
-	c, size := r.client(), int64(count(64<<20, 1<<30))
+	c, size := r.client(), int64(soakCount(64<<20, 1<<30))
 	prod, err := c.Producer(r.ctx, "large", client.ProducerOptions{ID: "p", Want: wire.Replicated(3, wire.Flushed)})
 	r.must(err)
 	began, had := time.Now(), small.tally().answered
@@ -220,7 +221,7 @@ func (r *rig) usage(x *node) usage.Process {
 // Many idle queues with three replicas use little CPU and memory. The test prints the figures and fails only on a gross
 // excess.
 func TestIdleQueuesCostLittle(t *testing.T) {
-	skipUnlessAll(t)
+	tier.System(t)
 	r := newRig(t, 3)
 	names := queueNames(count(100, 1_000))
 	began := time.Now()

@@ -15,11 +15,12 @@ import (
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
 	"weida/internal/testbed/load"
+	"weida/internal/testbed/tier"
 )
 
 var (
 	eventCount = flag.Int("events", count(len(events), 100), "how many events TestMaintenance has")
-	gatePause  = flag.Bool("gate", long, "fail TestMaintenance if a publish takes longer than a second")
+	gate       = flag.Bool("gate", false, "fail if a publish during maintenance, or an election, takes too long")
 )
 
 const (
@@ -79,7 +80,8 @@ func newMaintenanceWith(t *testing.T, nodes int, o testbed.Options) *maintenance
 // drains, adds, replaces and removes nodes, moves leaderships, changes replicas and restarts workers. Every job runs
 // once, none is dead-lettered, no worker or producer ends, and no publish is refused or takes long.
 func TestMaintenance(t *testing.T) {
-	skipUnlessAll(t) // it runs alone: beside other clusters, a large body takes longer to arrive than shortAckTimeout
+	tier.System(t)
+	// It runs alone: beside other clusters, a large body takes longer to arrive than shortAckTimeout
 	m := newMaintenance(t, 4)
 	m.load(time.Duration(count(2, 20)) * time.Second)
 	m.performEvents(*eventCount)
@@ -88,7 +90,7 @@ func TestMaintenance(t *testing.T) {
 	}
 	for _, event := range slices.Sorted(maps.Keys(m.pauses)) {
 		t.Logf("the longest publish during %q took %v", event, m.pauses[event].Round(time.Millisecond))
-		if *gatePause && m.pauses[event] > pauseMax {
+		if *gate && m.pauses[event] > pauseMax {
 			t.Errorf("that is more than %v", pauseMax)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/adminclient"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // pinned is a queue with a replica on each of some nodes.
@@ -23,7 +24,8 @@ func pinned(names ...string) control.QueueSpec {
 // Without a majority of the control group, every change is refused with the reason. Queues that have their own majority
 // keep working, even after a survivor restarts.
 func TestControlMajorityIsKilled(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 5)
 	r.apply("three", pinned("n1", "n4", "n5"))
 	r.apply("alone", pinned("n4"))
@@ -95,7 +97,8 @@ func (r *rig) refusals() {
 // A queue that loses its majority refuses publishes, while other queues and the registry keep working. It recovers when
 // the nodes return.
 func TestQueueMajorityIsKilled(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 5)
 	r.apply("broken", pinned("n1", "n2", "n3"))
 	r.apply("whole", pinned("n3", "n4", "n5"))

@@ -12,13 +12,15 @@ import (
 	"weida/broker/wire"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/load"
+	"weida/internal/testbed/tier"
 )
 
 // With one of three nodes dead, a publish that asks for three replicas is committed below request, and one that asks
 // for two is ok. With two dead, publishes are refused for lack of a quorum, while a single-replica queue keeps working.
 // The queue recovers when both return.
 func TestNodesAreMissing(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	r.apply("alone", control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
@@ -57,7 +59,8 @@ func TestNodesAreMissing(t *testing.T) {
 
 // The disk check detects evidence that overstates the number of replicas.
 func TestDisksAreCounted(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	l := r.create("q")
 	c := r.client()

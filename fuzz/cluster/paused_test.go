@@ -8,12 +8,14 @@ import (
 	"weida/broker/wire"
 	"weida/internal/status"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 )
 
 // Two nodes are paused while the third loses power and restarts. Then one is paused while another loses power. This
 // repeats, whichever node leads. Every confirmed message must be on as many disks as its evidence says, and the
 // replicas must agree on every entry (nats-server 7567).
 func TestPausedAndCut(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	powered(t)
 	rng := seeded(t)
 	r := poweredRig(t, 3, "ext4", rng)
@@ -25,7 +27,7 @@ func TestPausedAndCut(t *testing.T) {
 	}
 	stop := r.background(work...)
 	r.awaitConfirmed(20, l)
-	for round := range count(2, 40) {
+	for round := range soakCount(2, 40) {
 		order := rng.Perm(3)
 		a, b, x := r.nodes[order[0]], r.nodes[order[1]], r.nodes[order[2]]
 		paused := []*node{a}

@@ -17,6 +17,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/status"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -28,7 +29,8 @@ var poisonHeader = wire.Header{Key: "trace-id", Value: "4bf92f35"}
 
 // One poison message blocks none of 10,000 good ones, although the consumer has a credit of 1.
 func TestPoisonMessage(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	three := control.QueueSpec{Replicas: 3}
 	p := newPoisonRun(newRig(t, 3), "orders", 10_000, three, three)
 	p.process(10, nil)
@@ -38,7 +40,8 @@ func TestPoisonMessage(t *testing.T) {
 // The leader of the queue, or that of its dead-letter queue, is killed while the poison message is being moved: once
 // before the dead-letter queue has stored it, and once after.
 func TestLeaderIsKilledDuringMove(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	for name, victim := range map[string]string{"source": sourceLeader, "target": targetLeader} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -3,10 +3,8 @@ package cluster
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -19,28 +17,17 @@ import (
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
-// powered skips a test unless power cuts are requested and possible. The test runs in parallel with others.
+// powered skips a test unless power cuts are possible. The test runs in parallel with others.
 func powered(t *testing.T) {
 	t.Helper()
-	if !long && os.Getenv("WEIDA_POWERCUT") == "" {
-		t.Skip("WEIDA_POWERCUT=1 runs the tests on disks whose power is cut")
-	}
 	if err := powercut.Available(); err != nil {
 		t.Skip(err)
 	}
 	t.Parallel()
-}
-
-// widenParallel lets four power-cut tests run at a time unless -parallel says otherwise. They mostly wait: after every
-// cut a client needs seconds to notice that its connection is dead.
-func widenParallel() error {
-	if os.Getenv("WEIDA_POWERCUT") == "" {
-		return nil
-	}
-	return flag.Set("test.parallel", "4") // the command line is parsed later
 }
 
 // seeded is a test's randomness; WEIDA_SEED sets it.
@@ -149,6 +136,11 @@ func (r *rig) remount(list ...*node) {
 // eachFS runs a scenario on ext4 and xfs concurrently.
 func eachFS(t *testing.T, story func(t *testing.T, fs string, rng *rand.Rand)) {
 	powered(t)
+	onEachFS(t, story)
+}
+
+// onEachFS is eachFS for a test that runs alone.
+func onEachFS(t *testing.T, story func(t *testing.T, fs string, rng *rand.Rand)) {
 	var stories sync.WaitGroup
 	for _, fs := range []string{"ext4", "xfs"} {
 		stories.Go(func() { t.Run(fs, func(t *testing.T) { story(t, fs, seeded(t)) }) })
@@ -208,7 +200,7 @@ func newCutsOf(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, s
 				break
 			}
 			p := &producer{r: r, l: l, id: fmt.Sprintf("p%d", k), want: want, size: size, window: 32}
-			p.every = time.Duration(count(25, 5)) * time.Millisecond // several clusters share the processors
+			p.every = time.Duration(soakCount(25, 5)) * time.Millisecond // several clusters share the processors
 			work = append(work, p.run)
 		}
 		if codecs[i] != "" {
@@ -320,9 +312,10 @@ func (r *rig) play(rng *rand.Rand, n int, spec control.QueueSpec, want wire.Want
 
 // A single node loses power repeatedly at random moments. Every message that was confirmed as flushed survives.
 func TestPowerOfOneNode(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 1, fs, rng)
-		r.play(rng, count(3, 100), control.QueueSpec{Replicas: 1}, wire.Stored(wire.Flushed))
+		r.play(rng, soakCount(3, 100), control.QueueSpec{Replicas: 1}, wire.Stored(wire.Flushed))
 	})
 }
 
@@ -330,8 +323,9 @@ func TestPowerOfOneNode(t *testing.T) {
 // hold what was confirmed as replicated and flushed, and the cluster serves again by itself (nats-server
 // 7564).
 func TestPowerOfAllNodes(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 3, fs, rng)
-		r.play(rng, count(2, 100), control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed))
+		r.play(rng, soakCount(2, 100), control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed))
 	})
 }

@@ -9,11 +9,13 @@ import (
 	"weida/fuzz/internal/mutant"
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // Nodes that confirm before the flush lose messages on every disk, and a few power cuts detect that. This shows that
 // the other power tests can fail.
 func TestPowerSeesWhatIsNotFlushed(t *testing.T) {
+	tier.Long(t, tier.PowerCuts)
 	powered(t)
 	bin, err := mutant.Build(t.TempDir())
 	if err != nil {

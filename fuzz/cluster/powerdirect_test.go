@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // directWrites returns the smallest count of direct writes among the nodes. A node that does not answer counts zero.
@@ -30,6 +31,7 @@ func (r *rig) directWrites() (least float64) {
 
 // All nodes lose power while so many queues are busy that the nodes write past the page cache.
 func TestPowerOfBusyQueues(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 3, fs, rng)
 		var names []string
@@ -37,7 +39,7 @@ func TestPowerOfBusyQueues(t *testing.T) {
 			names = append(names, fmt.Sprintf("q%d", i))
 		}
 		c := newCutsOf(r, rng, control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed), []int{100}, names)
-		for range count(1, 20) {
+		for range soakCount(1, 20) {
 			r.await(c.queues[0], "every node writes directly", func(tally) bool { return r.directWrites() >= 100 })
 			c.once()
 		}

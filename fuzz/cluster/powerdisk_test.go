@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 )
 
 // awaitDiskState waits until the cluster reports a node's disk in a state.
@@ -47,6 +48,7 @@ func (r *rig) moved(queue string, x *node, back bool) {
 // The leader's disk fills up. Leadership moves and every publish is confirmed. When space is freed, the replica catches
 // up and leads again, and all three disks hold the same messages.
 func TestPowerFullLeader(t *testing.T) {
+	tier.Long(t, tier.PowerCuts)
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 3, fs, rng)
 		l := r.create("q")
@@ -93,6 +95,7 @@ func (r *rig) checkSameOffsets(group uint64) {
 // The leader's disk becomes slow, but never stalls for a whole election timeout. The leader transfers leadership and
 // publishing continues.
 func TestPowerSlowLeader(t *testing.T) {
+	tier.Long(t, tier.PowerCuts)
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 3, fs, rng)
 		l := r.create("q")

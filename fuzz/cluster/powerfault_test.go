@@ -13,6 +13,7 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // diskFault is a fault of the disk of a queue's leader, in a cluster of three.
@@ -45,7 +46,9 @@ var diskFaults = []diskFault{
 // The disk of a leader fails in several ways. The other nodes serve all queues, and the node recovers when its disk
 // does, by itself or after a restart. No confirmed message is lost, even after a power cut of all nodes.
 func TestPowerTroubles(t *testing.T) {
-	eachFS(t, func(t *testing.T, fs string, _ *rand.Rand) {
+	tier.Long(t, tier.PowerCuts)
+	// Beside other tests, the disks of these twelve nodes are so slow that the clusters never become healthy.
+	onEachFS(t, func(t *testing.T, fs string, _ *rand.Rand) {
 		// Each diskFault mostly waits, so two clusters share them.
 		var clusters sync.WaitGroup
 		for i, list := range [][]diskFault{diskFaults[:2], diskFaults[2:]} {

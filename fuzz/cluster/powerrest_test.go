@@ -16,6 +16,7 @@ import (
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -31,6 +32,7 @@ const (
 //
 // WEIDA_BINARY runs another build of weida, such as a release.
 func TestPowerAfterRest(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	powered(t)
 	var cases sync.WaitGroup
 	for _, c := range []struct {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"weida/fuzz/powercut"
 	"weida/internal/adminclient"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // testTimeout detects a hung test, and hang a hung step. They are not performance limits.
@@ -33,13 +35,16 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
+	if !tier.IsSystem() {
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "weida-cluster")
 	if err == nil {
 		defer func() { _ = os.RemoveAll(dir) }() // what is left is in the system's own place for it
 		weida, err = testbed.Build(dir)
 	}
-	if err == nil {
-		err = widenParallel()
+	if err == nil && !long { // the short scenarios mostly wait for elections; the command line is parsed later
+		err = flag.Set("test.parallel", "4")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -49,19 +54,14 @@ func run(m *testing.M) int {
 }
 
 // long selects the large sizes.
-var long = os.Getenv("WEIDA_LONG") != ""
+var long = tier.IsLong()
 
-// skipUnlessAll skips a test unless WEIDA_CLUSTER or WEIDA_LONG is set.
-func skipUnlessAll(t *testing.T) {
-	if !long && os.Getenv("WEIDA_CLUSTER") == "" {
-		t.Skip("WEIDA_CLUSTER=1 runs all scenarios")
+// soakCount returns the size for the tier soak, or for an earlier one.
+func soakCount(short, large int) int {
+	if tier.IsSoak() {
+		return large
 	}
-}
-
-// parallelScenario is skipUnlessAll for a test that mostly waits for elections and timeouts.
-func parallelScenario(t *testing.T) {
-	skipUnlessAll(t)
-	t.Parallel()
+	return short
 }
 
 // count returns the size for a short or a long run.

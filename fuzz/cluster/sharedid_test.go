@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 )
 
 // pubProcess is one `weida pub` with the producer id svc. It publishes the lines that the test feeds it.
@@ -137,7 +138,8 @@ func checkShared(t *testing.T, queue string, processes []*pubProcess, audit *his
 // Processes share a producer id, with equal bodies and with different ones, and the leader is killed meanwhile. Every
 // ok is one stored message, the newest process publishes all that it has, and the others end as fenced.
 func TestProcessesShareProducerID(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	c := r.client()
 	for round := range count(2, 20) {

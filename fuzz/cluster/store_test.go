@@ -21,6 +21,7 @@ import (
 	"weida/internal/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/load"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -93,7 +94,8 @@ func (r *rig) groupDir(x *node, queue string) string {
 // A cluster with more queues than its nodes have descriptors takes messages for all of them, and gives up no replica
 // after an orderly restart or a kill.
 func TestMoreQueuesThanDescriptors(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	queues, limit := count(120, 2000), count(128, 1024)
 	by := []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$@"`, limit), "sh"}
 	limited := func(x *testbed.Node, _ testbed.NodeFile) { x.Wrapper = by }
@@ -165,7 +167,8 @@ func TestMoreQueuesThanDescriptors(t *testing.T) {
 // The space of messages that were accepted, rejected or purged comes back on every replica although the queues are
 // idle, also on a node that is killed right afterwards. raftstore's tests bound the time in ticks.
 func TestSpaceComesBack(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	queues := []struct {
 		name    string
@@ -225,7 +228,8 @@ func dirBytes(dir string) (n int64, err error) {
 // After an orderly stop, the segments of a queue and of the control log are overwritten with zeros after their headers.
 // `log verify` reports both, and the node replaces both replicas when it starts.
 func TestZeroedSegmentsAreReplaced(t *testing.T) {
-	parallelScenario(t)
+	tier.System(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	body := []byte("flushed")

@@ -11,11 +11,13 @@ import (
 	"weida/broker/wire"
 	"weida/internal/status"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 )
 
 // One node at a time loses power under load, a queue's leader and a follower in turn. The node recovers its written
 // queues from the others. Nothing is lost and no queue reports a loss.
 func TestPowerOfOneNodeWritten(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	eachWrittenFS(t, 2, 100, func(w *writtenLoad, cuts int) {
 		w.load(control.Written)
 		for i := range cuts {
@@ -35,6 +37,7 @@ func TestPowerOfOneNodeWritten(t *testing.T) {
 // All nodes get kill -9 at once under load. The page cache survives, so written queues lose nothing, need no recovery
 // and report no loss.
 func TestPowerKeptAllKilledWritten(t *testing.T) {
+	tier.Long(t, tier.PowerCuts)
 	eachWrittenFS(t, 2, 50, func(w *writtenLoad, kills int) {
 		w.load(control.Written)
 		for range kills {
@@ -50,6 +53,7 @@ func TestPowerKeptAllKilledWritten(t *testing.T) {
 // All nodes lose power at once under load. Written queues lose confirmed messages, and an event covers each of them.
 // The queues serve again without an operator, and the same producers and consumers go on (nats-server 7564).
 func TestPowerOfAllNodesWritten(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	eachWrittenFS(t, 2, 30, func(w *writtenLoad, blackouts int) {
 		w.load(control.Written)
 		// A blackout directly after a flush loses nothing, so a short run may need more.
@@ -74,6 +78,7 @@ func (w *writtenLoad) lostSoFar() (n int) {
 // The durability of loaded queues changes back and forth, and one node or all lose power during or after each change.
 // What was confirmed as flushed survives, and an event covers every other loss.
 func TestPowerWhileDurabilityChanges(t *testing.T) {
+	tier.Long(t, tier.PowerCuts)
 	eachWrittenFS(t, 2, 24, func(w *writtenLoad, changes int) {
 		w.load(control.Flushed)
 		// This producer's messages are refused while its queue is written.
@@ -102,6 +107,7 @@ func TestPowerWhileDurabilityChanges(t *testing.T) {
 // After a blackout one node never returns. A written queue waits for it and says so, because that node may hold
 // confirmed messages. `quorum recover` continues without it, and keeps what was flushed.
 func TestPowerNeverReturnsToOneNode(t *testing.T) {
+	tier.Long(t, tier.PowerCuts)
 	powered(t)
 	w := newWrittenLoad(t, "ext4", seeded(t))
 	w.create(control.Flushed, "q")

@@ -15,6 +15,7 @@ import (
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/load"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -33,9 +34,9 @@ type writtenLoad struct {
 	slowest time.Duration // from the restart after a fault until the cluster was healthy and confirmed again
 }
 
-// eachWrittenFS runs a scenario with a number of faults. A long run divides them between ext4 and xfs.
+// eachWrittenFS runs a scenario with a number of faults. The tier soak divides them between ext4 and xfs.
 func eachWrittenFS(t *testing.T, short, large int, story func(w *writtenLoad, faults int)) {
-	if !long {
+	if !tier.IsSoak() {
 		powered(t)
 		story(newWrittenLoad(t, "ext4", seeded(t)), short)
 		return

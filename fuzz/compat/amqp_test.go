@@ -8,12 +8,13 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/endpoint"
+	"weida/internal/testbed/tier"
 )
 
 // A node with the listener opens no AMQP connection while a member runs a release without AMQP, and needs no
 // restart afterwards.
 func TestAMQPAcrossUpgrade(t *testing.T) {
-	needCluster(t)
+	tier.Long(t)
 	t.Parallel()
 	released, current := lastBefore(routingVersion).binary(t), currentBinary(t)
 	c := newCluster(t, released, t.TempDir(), "127.0.0.1", 3)

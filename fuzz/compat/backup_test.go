@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -42,6 +44,7 @@ func generateBackup(t *testing.T, r *release) {
 
 // TestBackupRestores restores a released backup file into a new node with today's binary.
 func TestBackupRestores(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachRelease(t, deliveryVersion, func(t *testing.T, r *release) {
 		bin, dir := currentBinary(t), unpack(t, r.file(backupArchive), "backup")

@@ -36,13 +36,6 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-func needCluster(t *testing.T) {
-	t.Helper()
-	if os.Getenv("WEIDA_CLUSTER") == "" {
-		t.Skip("runs clusters of real processes; set WEIDA_CLUSTER=1")
-	}
-}
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

@@ -11,14 +11,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // TestClientsAcrossVersions runs each release's clients against today's nodes, and today's against the release's nodes:
 // the command line, HTTP requests, and the programs in testdata, built against either module.
 func TestClientsAcrossVersions(t *testing.T) {
-	needCluster(t)
+	tier.System(t)
 	t.Parallel()
-	forEachRelease(t, 1, func(t *testing.T, r *release) {
+	forRunningReleases(t, 1, func(t *testing.T, r *release) {
 		released, current := r.binary(t), currentBinary(t)
 		programs := buildPrograms(t, r)
 		t.Run("current nodes", func(t *testing.T) {

@@ -21,9 +21,8 @@
 // Two kinds of file are written by hand. testdata/api-additions.txt lists the names that were exported since the latest
 // release. testdata/COMMIT/program is a user's program for that release, with its output.
 //
-// With WEIDA_CLUSTER=1 the tests also run released nodes and clients beside today's. They build each release from git,
-// and keep it in weida-compat/COMMIT in the user's cache directory. WEIDA_LONG=1 raises the load, and
-// -latest leaves out the earlier releases. The tests of the packages also need WEIDA_CLIENTS=1.
+// System tests also run the latest release's nodes and clients beside today's. They build it from git, and keep it in
+// weida-compat/COMMIT in the user's cache directory. The long tier has every release, and more load.
 //
 // This command writes the generated files that are missing, such as all those of a release that was just listed. It
 // reads only the release, so it cannot hide a break in today's code:

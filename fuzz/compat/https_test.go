@@ -12,12 +12,13 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // A cluster from the release's init gets the https port node by node. Its clients work throughout, and the release
 // reads the folder of a new one.
 func TestHTTPSAcrossUpgrade(t *testing.T) {
-	needCluster(t)
+	tier.Long(t)
 	t.Parallel()
 	released, current, dir := lastBefore(routingVersion).binary(t), currentBinary(t), t.TempDir()
 	try := func(binary, command string) (string, error) {

@@ -11,15 +11,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weida/broker/admin"
+	"weida/internal/testbed/tier"
 )
 
 // TestKafkaSourceAcrossUpgrade replaces the binary of a node that reads a topic. The source keeps its position under
 // names that it derives: a group in Kafka, and producer ids in the queue. Today's binary must derive the same, so it
 // adds no group, and stores no record twice after the group is deleted.
 func TestKafkaSourceAcrossUpgrade(t *testing.T) {
-	needCluster(t)
+	tier.System(t)
 	t.Parallel()
-	forEachRelease(t, writtenVersion, func(t *testing.T, r *release) {
+	forRunningReleases(t, writtenVersion, func(t *testing.T, r *release) {
 		const topic = "orders"
 		released, current := r.binary(t), currentBinary(t)
 		ctx := bounded(t) // after the builds, which take minutes without a cache

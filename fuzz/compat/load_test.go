@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 // load publishes and consumes in the background while the nodes change.
@@ -44,7 +44,7 @@ type worker struct {
 func newLoad(c *cluster) *load {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	l := &load{c: c, conn: c.dial(), ctx: ctx, pause: 100 * time.Millisecond, step: 3}
-	if os.Getenv("WEIDA_LONG") != "" {
+	if tier.IsLong() {
 		l.pause, l.step = time.Millisecond, 300
 	}
 	c.t.Cleanup(func() {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -17,7 +17,7 @@ const (
 
 // TestPythonNames fails when a released class, method, field, parameter or default is gone or has changed.
 func TestPythonNames(t *testing.T) {
-	driver.Need(t)
+	tier.System(t)
 	t.Parallel()
 	for _, line := range missing(readFacts(t, pythonFile, releases), pythonNames(t, moduleRoot)) {
 		t.Errorf("no longer true: %s", line)

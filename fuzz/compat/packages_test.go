@@ -8,24 +8,23 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/testbed/driver"
+	"weida/internal/testbed/tier"
 )
 
 // Today's Python and JavaScript packages work on the api port of a released cluster.
 func TestPackagesOnRelease(t *testing.T) {
-	driver.Need(t)
-	needCluster(t)
+	tier.System(t)
 	t.Parallel()
-	forEachRelease(t, writtenVersion, func(t *testing.T, r *release) {
+	forRunningReleases(t, writtenVersion, func(t *testing.T, r *release) {
 		usePackages(startCluster(t, r.binary(t), r), r, driver.Dir(t))
 	})
 }
 
 // The released packages work with today's nodes.
 func TestReleasedPackages(t *testing.T) {
-	driver.Need(t)
-	needCluster(t)
+	tier.System(t)
 	t.Parallel()
-	forEachRelease(t, routingVersion, func(t *testing.T, r *release) {
+	forRunningReleases(t, routingVersion, func(t *testing.T, r *release) {
 		dir := filepath.Join(t.TempDir(), "clients")
 		must(t, os.CopyFS(dir, os.DirFS(filepath.Join(r.source(t), "clients"))))
 		must(t, os.Symlink(filepath.Join(driver.Dir(t), "js", "node_modules"), filepath.Join(dir, "js", "node_modules")))

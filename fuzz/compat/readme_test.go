@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"weida/internal/testbed/tier"
 )
 
 var firstShellLine = regexp.MustCompile("(?m)^```sh\n(.+)$")
@@ -17,7 +19,7 @@ var firstShellLine = regexp.MustCompile("(?m)^```sh\n(.+)$")
 // TestReadmeFirstCommand runs the README's first command in a shell, and then the lines that it prints: publish, kill
 // a node, publish again, bring the node back, and read both messages. Only --data is added, to keep the checkout clean.
 func TestReadmeFirstCommand(t *testing.T) {
-	needCluster(t)
+	tier.System(t)
 	t.Parallel()
 	must(t, dependOnSources())
 	readme, err := os.ReadFile(filepath.Join(moduleRoot, "README.md"))

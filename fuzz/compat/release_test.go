@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // releases are the commits that today's code must stay compatible with, oldest first. To record another, add it here
@@ -54,12 +56,18 @@ func (r *release) upTo() []*release { return releases[:slices.Index(releases, r)
 
 func (r *release) file(name string) string { return filepath.Join("testdata", r.commit, name) }
 
-var onlyLatest = flag.Bool("latest", false, "test only the latest release")
+// forRunningReleases is forEachRelease for a test that builds the release. Only the long tier builds the earlier ones.
+func forRunningReleases(t *testing.T, since int, test func(*testing.T, *release)) {
+	if !tier.IsLong() {
+		since = latestRelease().clusterVersion
+	}
+	forEachRelease(t, since, test)
+}
 
 // forEachRelease runs test in parallel for every release that has the features of a cluster version.
 func forEachRelease(t *testing.T, since int, test func(*testing.T, *release)) {
 	for _, r := range releases {
-		if r.has(since) && (!*onlyLatest || r == latestRelease()) {
+		if r.has(since) {
 			t.Run(r.commit, func(t *testing.T) {
 				t.Parallel()
 				test(t, r)

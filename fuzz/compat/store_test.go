@@ -16,6 +16,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 const storesFile = "stores.tar.zst"
@@ -61,6 +62,7 @@ type resource struct {
 
 // TestReleasedStoreOpens starts today's binary on data directories that a release wrote, uses them, and restarts it.
 func TestReleasedStoreOpens(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachRelease(t, 1, func(t *testing.T, r *release) {
 		for _, name := range []string{"single-stopped", "single-killed", "cluster-stopped", "cluster-killed"} {

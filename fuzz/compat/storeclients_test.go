@@ -15,6 +15,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -131,6 +132,7 @@ func awaitLines(c *cluster, text string) {
 // TestClientsStoreOpens starts today's binary on data directories with clients, tokens, open deliveries and running
 // connectors.
 func TestClientsStoreOpens(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachRelease(t, deliveryVersion, func(t *testing.T, r *release) {
 		forEachSize(t, r.file(clientsFile), func(c *cluster, want *clientsContents) {

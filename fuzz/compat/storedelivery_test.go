@@ -16,6 +16,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -165,6 +166,7 @@ func awaitSnapshots(c *cluster, bin, queue string, entries uint64) {
 
 // TestDeliveryStoreOpens starts today's binary on data directories with headers, delays, leases and dead letters.
 func TestDeliveryStoreOpens(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	t.Run("format 2", func(t *testing.T) {
 		t.Parallel()

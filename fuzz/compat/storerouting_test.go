@@ -21,6 +21,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 const routingFile = "routing.tar.zst"
@@ -152,6 +153,7 @@ func incompressible(length int) []byte {
 // TestRoutingStoreOpens starts today's binary on data directories with exchanges, bindings, idempotency keys,
 // priorities, compressed bodies and messages of AMQP.
 func TestRoutingStoreOpens(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachRelease(t, routingVersion, func(t *testing.T, r *release) {
 		forEachSize(t, r.file(routingFile), func(c *cluster, want *routingContents) {
@@ -170,6 +172,7 @@ func TestRoutingStoreOpens(t *testing.T) {
 
 // TestRoutingBackupRestores restores the same contents from a backup file of format 3 or later.
 func TestRoutingBackupRestores(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachRelease(t, routingVersion, func(t *testing.T, r *release) {
 		dir := unpack(t, r.file(routingFile), "single")

@@ -13,6 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -119,6 +120,7 @@ func awaitLosses(c *cluster, count uint64) (loss admin.DataLoss) {
 // TestWrittenStoreOpens starts today's binary on data directories of a written queue. They come without their watermark
 // files, so the queue recovers as after a blackout. A kill of all nodes must then add no event.
 func TestWrittenStoreOpens(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachRelease(t, writtenVersion, func(t *testing.T, r *release) {
 		checkWrittenStore(openFixture[writtenContents](t, r.file(writtenFile), "cluster"))

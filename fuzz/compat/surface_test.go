@@ -9,12 +9,15 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v4"
+
+	"weida/internal/testbed/tier"
 )
 
 const surfaceFile = "surface.txt"
 
 // TestSurface fails when a command, flag, exit code, route, JSON key or metric of a release is gone.
 func TestSurface(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, line := range missing(readFacts(t, surfaceFile, releases), surface(t, currentBinary(t), latestRelease())) {
 		t.Errorf("no longer true: %s", line)

@@ -12,6 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 // bulkProducer is the producer id of the messages that are large enough to cause a snapshot.
@@ -21,9 +22,9 @@ const bulkProducer = "bulk"
 // may be lost or stored twice, and the cluster version rises only after the last node. The features of the release work
 // throughout.
 func TestRollingUpgrade(t *testing.T) {
-	needCluster(t)
+	tier.System(t)
 	t.Parallel()
-	forEachRelease(t, 1, rollingUpgrade)
+	forRunningReleases(t, 1, rollingUpgrade)
 }
 
 func rollingUpgrade(t *testing.T, r *release) {

@@ -1,20 +1,18 @@
 package main
 
 import (
-	"os"
 	"testing"
 	"time"
 
 	"weida/fuzz/powercut"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
 // Disks that ignore flushes lose confirmed messages in a power cut of all nodes. The run must report that.
 func TestLyingDisksAreFound(t *testing.T) {
-	if os.Getenv("WEIDA_POWERCUT") == "" {
-		t.Skip("WEIDA_POWERCUT=1 runs it, as root: it takes half a minute")
-	}
+	tier.Long(t, tier.PowerCuts)
 	if err := powercut.Available(); err != nil {
 		t.Skip(err)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weida/internal/testbed/tier"
 )
 
 // disk is one file system of the guest.
@@ -39,9 +41,10 @@ var disks = []disk{
 
 // TestFlushesReachTheDisk runs TestInGuest in a guest.
 func TestFlushesReachTheDisk(t *testing.T) {
+	tier.Long(t, tier.Root)
 	root := os.Getenv("WEIDA_KERNEL")
 	if root == "" {
-		t.Skip("needs WEIDA_KERNEL, QEMU and root; run .ci/run guest")
+		t.Skip("needs WEIDA_KERNEL, QEMU and root; run .ci/install guest")
 	}
 	images, err := filepath.Glob(filepath.Join(root, "boot", "vmlinuz-*"))
 	if err != nil || len(images) != 1 {

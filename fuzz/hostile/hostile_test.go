@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // nodes are attacked at a time.
@@ -38,6 +39,7 @@ func TestMain(m *testing.M) {
 // Every attack runs briefly beside a good client. That client must see no error, every limit must hold, and all
 // resources must be released. Latency is not checked. Several nodes run in parallel because the attacks mostly wait.
 func TestHostile(t *testing.T) {
+	tier.System(t)
 	bin, err := testbed.Build(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 func useAMQP(t *testing.T) amqpSystem {
@@ -24,17 +25,31 @@ func useAMQP(t *testing.T) amqpSystem {
 	return newAMQPSystem(useRabbitMQ(t))
 }
 
-func TestAMQPSourceUnderKills(t *testing.T)     { underKills(t, useAMQP(t), source) }
-func TestAMQPSinkUnderKills(t *testing.T)       { underKills(t, useAMQP(t), sink) }
-func TestAMQPMistakes(t *testing.T)             { withMistakes(t, useAMQP(t)) }
-func TestAMQPWithoutControlQuorum(t *testing.T) { withoutControlQuorum(t, useAMQP(t)) }
+func TestAMQPSourceUnderKills(t *testing.T) {
+	tier.Long(t)
+	underKills(t, useAMQP(t), source)
+}
+func TestAMQPSinkUnderKills(t *testing.T) {
+	tier.Long(t)
+	underKills(t, useAMQP(t), sink)
+}
+func TestAMQPMistakes(t *testing.T) {
+	tier.Long(t)
+	withMistakes(t, useAMQP(t))
+}
+func TestAMQPWithoutControlQuorum(t *testing.T) {
+	tier.Long(t)
+	withoutControlQuorum(t, useAMQP(t))
+}
 
 func TestAMQPManual(t *testing.T) {
+	tier.Long(t)
 	manualManifests(t, useAMQP(t), "amqp.md", "payments", "receipts")
 }
 
 // It is not parallel, because it measures rates.
 func TestAMQPRoundTripAndRate(t *testing.T) {
+	tier.Long(t)
 	sys := newAMQPSystem(useRabbitMQ(t))
 	roundTrip(t, sys)
 	rateBesideBareClient(t, sys, source)
@@ -77,6 +92,7 @@ func staysStopped(f *flow, text string, attempts uint64) {
 
 // The queue drops a message at its second return, so the test fails if a retry receives the message.
 func TestAMQPDurableMessageWaitsForFlushedEvidence(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	f := newRig(t, 1).newFlow(sys, source)
 	sys.declare(f, `"x-queue-type":"quorum","x-delivery-limit":1`)
@@ -94,6 +110,7 @@ func TestAMQPDurableMessageWaitsForFlushedEvidence(t *testing.T) {
 }
 
 func TestAMQPTransientMessageNeedsNoFlush(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	f := newRig(t, 1).newFlow(sys, source)
 	sys.declare(f, `"x-queue-type":"classic"`)
@@ -106,6 +123,7 @@ func TestAMQPTransientMessageNeedsNoFlush(t *testing.T) {
 }
 
 func TestAMQPSourceRefusesStream(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	f := newRig(t, 1).newFlow(sys, source)
 	sys.declare(f, `"x-queue-type":"stream"`)
@@ -124,6 +142,7 @@ func TestAMQPSourceRefusesStream(t *testing.T) {
 }
 
 func TestAMQPSinkKeepsReleasedAndRejectedMessages(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	r := newRig(t, 1)
 
@@ -154,6 +173,7 @@ func TestAMQPSinkKeepsReleasedAndRejectedMessages(t *testing.T) {
 
 // Messages go from RabbitMQ through weida to RabbitMQ. One is unfit for weida, and RabbitMQ dead-letters it.
 func TestAMQPBodiesAndTypesSurviveOrAreUnfit(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	r := newRig(t, 1)
 	in, dead := r.newFlow(sys, source), uniqueName("dead")
@@ -203,6 +223,7 @@ func (c amqpClient) bodiesAndTypes(in *flow, dead string) {
 }
 
 func TestAMQPSinkRejectsTooLargeMessage(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	f := newRig(t, 1).newFlow(sys, sink)
 	f.create(control.QueueSpec{})
@@ -224,6 +245,7 @@ func TestAMQPSinkRejectsTooLargeMessage(t *testing.T) {
 
 // One message is nested too deeply, and one is too large. RabbitMQ dead-letters both.
 func TestAMQPSourceRejectsWhatItCannotDecode(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	f, dead := newRig(t, 1).newFlow(sys, source), uniqueName("dead")
 	f.must(sys.server.Declare(dead, "classic"))
@@ -254,6 +276,7 @@ func (c amqpClient) rejectsUndecodable(f *flow, dead string) {
 
 // The bodies are more than the source holds in memory, so it has to pause and resume its socket.
 func TestAMQPSourceWithLargeBodies(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	f := newRig(t, 1).newFlow(sys, source)
 	sys.declare(f, `"x-queue-type":"classic"`)

@@ -16,6 +16,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // amqpCertificates writes credentials/NAME.pem and NAME.key for a CA, and for a server and a client that it signed.
@@ -82,6 +83,7 @@ anonymous_login_pass = %s
 }
 
 func TestAMQPMechanismsOverTLS(t *testing.T) {
+	tier.Long(t)
 	sys := useAMQP(t)
 	r := newRig(t, 1)
 	amqpCertificates(r)

@@ -18,6 +18,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -150,6 +151,7 @@ func keyed(from, to int) []message {
 }
 
 func TestApacheKafkaSinkUnderKills(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	underKills(t, useApacheKafkaAlone(t), sink)
 }
@@ -157,6 +159,7 @@ func TestApacheKafkaSinkUnderKills(t *testing.T) {
 // A source and a sink run together with a small window. In the long run, they make thousands of requests, after which
 // Java has compiled the brokers' path of a request.
 func TestApacheKafkaRelayAndRate(t *testing.T) {
+	tier.Long(t)
 	if !long {
 		t.Parallel()
 	}
@@ -180,6 +183,7 @@ func TestApacheKafkaRelayAndRate(t *testing.T) {
 
 // The leader of a partition freezes, and stays in the spec's address.
 func TestApacheKafkaSinkKeepsOrderAcrossLeaders(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafkaAlone(t), newRig(t, 1)
 	s := r.newKafkaSink(k, safeConfigs(), []int32{1, 2, 3}, []int32{2, 3, 1})
@@ -195,6 +199,7 @@ func TestApacheKafkaSinkKeepsOrderAcrossLeaders(t *testing.T) {
 }
 
 func TestApacheKafkaSinkUnfitMessages(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	noise := make([]byte, 32<<10) // it does not compress
@@ -241,6 +246,7 @@ func TestApacheKafkaSinkUnfitMessages(t *testing.T) {
 }
 
 func TestApacheKafkaSinkUsesNewPartitions(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	s := r.newKafkaSink(k, safeConfigs(), []int32{1, 2, 3})
@@ -274,6 +280,7 @@ func TestApacheKafkaSinkUsesNewPartitions(t *testing.T) {
 
 // A new topic of the same name gets no message before the sink has read its configs.
 func TestApacheKafkaSinkAfterTopicIsCreatedAgain(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	s := r.newKafkaSink(k, safeConfigs(), []int32{1, 2, 3})
@@ -304,6 +311,7 @@ func TestApacheKafkaSinkAfterTopicIsCreatedAgain(t *testing.T) {
 }
 
 func TestApacheKafkaSinkWithTLSAndSCRAM(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	r.writeCredential("credentials/ca.pem", k.Certificate)
@@ -324,6 +332,7 @@ func TestApacheKafkaSinkWithTLSAndSCRAM(t *testing.T) {
 }
 
 func TestApacheKafkaSinkPermissions(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	s := r.newKafkaSink(k, safeConfigs(), []int32{1, 2, 3})
@@ -370,6 +379,7 @@ func TestApacheKafkaSinkPermissions(t *testing.T) {
 
 // Kafka's Java consumer reads each compression, and its Java producer chooses the same partition for each key.
 func TestApacheKafkaSinkAgreesWithJavaClients(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	first := r.newKafkaSink(k, safeConfigs(), slices.Repeat([][]int32{{1, 2, 3}}, 7)...)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weida/broker/connector/driver"
+	"weida/internal/testbed/tier"
 )
 
 // checkPause is the pause between checks that write to Kafka or read a whole topic.
@@ -76,6 +77,7 @@ func (s kafkaSink) hasLostNothing() {
 }
 
 func TestApacheKafkaSinkBelowMinInSync(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafkaAlone(t), newRig(t, 1)
 	all, one := r.newKafkaSink(k, safeConfigs(), []int32{1, 2}), r.newKafkaSink(k, safeConfigs(), []int32{1, 2})
@@ -101,6 +103,7 @@ func TestApacheKafkaSinkBelowMinInSync(t *testing.T) {
 }
 
 func TestApacheKafkaSinkFollowsTopicConfigs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	changes := []struct{ name, value, cause string }{
@@ -130,6 +133,7 @@ func TestApacheKafkaSinkFollowsTopicConfigs(t *testing.T) {
 
 // Kafka lowers min.insync.replicas to the replication factor, and has nothing to elect among one replica.
 func TestApacheKafkaSinkWithFewReplicas(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	two := r.newKafkaSink(k, safeConfigs(minInSync, "3"), []int32{1, 2})
@@ -148,6 +152,7 @@ func TestApacheKafkaSinkWithFewReplicas(t *testing.T) {
 }
 
 func TestApacheKafkaSinkReadsBrokerDefaults(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafkaAlone(t), newRig(t, 1)
 	t.Cleanup(func() {
@@ -174,6 +179,7 @@ func TestApacheKafkaSinkReadsBrokerDefaults(t *testing.T) {
 
 // Broker 1 confirms records alone and then freezes. Broker 2 lacks those, and returns first.
 func TestApacheKafkaSinkInUncleanElections(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafkaAlone(t), newRig(t, 1)
 	r.must(k.RestartController(uncleanEnable + "=true"))

@@ -8,9 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weida/broker/connector/driver"
+	"weida/internal/testbed/tier"
 )
 
 func TestApacheKafkaSourceUnderKills(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	underKills(t, useApacheKafkaAlone(t), source)
 }
@@ -37,6 +39,7 @@ func (s seeded) client(opts ...kgo.Opt) (*kgo.Client, error) {
 // Kafka hides the records of a partition that has too few replicas in sync. A leader that is elected meanwhile does not
 // even tell where its log ends.
 func TestApacheKafkaSourceBelowMinInSync(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafkaAlone(t)
 	r := newRig(t, 1)
@@ -79,6 +82,7 @@ func TestApacheKafkaSourceBelowMinInSync(t *testing.T) {
 // Broker 2 lacks records that the sources have read, and becomes their leader. It then gives the same offsets to other
 // records. The topic enables that election, or only the controller does.
 func TestApacheKafkaSourceAfterUncleanElection(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafkaAlone(t)
 	r, stopped := newRig(t, 1), newRig(t, 1)

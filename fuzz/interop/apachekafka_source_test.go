@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weida/broker/connector/driver"
+	"weida/internal/testbed/tier"
 )
 
 func onApacheKafka(t *testing.T, scenario func(*testing.T, kafkaCluster)) {
@@ -21,40 +22,65 @@ func onApacheKafka(t *testing.T, scenario func(*testing.T, kafkaCluster)) {
 }
 
 func TestApacheKafkaSourceAfterRemovedRecords(t *testing.T) {
+	tier.Long(t)
 	onApacheKafka(t, sourceAfterRemovedRecords)
 }
 
 func TestApacheKafkaSourceContinuesAtTheQueue(t *testing.T) {
+	tier.Long(t)
 	onApacheKafka(t, sourceContinuesAtTheQueue)
 }
-func TestApacheKafkaSourceAfterRetention(t *testing.T) { onApacheKafka(t, sourceAfterRetention) }
-func TestApacheKafkaSourceReadsCommitted(t *testing.T) { onApacheKafka(t, sourceReadsCommitted) }
+func TestApacheKafkaSourceAfterRetention(t *testing.T) {
+	tier.Long(t)
+	onApacheKafka(t, sourceAfterRetention)
+}
+func TestApacheKafkaSourceReadsCommitted(t *testing.T) {
+	tier.Long(t)
+	onApacheKafka(t, sourceReadsCommitted)
+}
 func TestApacheKafkaSourceReadsNewPartitions(t *testing.T) {
+	tier.Long(t)
 	onApacheKafka(t, sourceReadsNewPartitions)
 }
 
-func TestApacheKafkaSourceOfRecreatedTopic(t *testing.T) { onApacheKafka(t, sourceOfRecreatedTopic) }
+func TestApacheKafkaSourceOfRecreatedTopic(t *testing.T) {
+	tier.Long(t)
+	onApacheKafka(t, sourceOfRecreatedTopic)
+}
 
-func TestApacheKafkaFullSourceOfNewTopic(t *testing.T)  { onApacheKafka(t, fullSourceOfRecreatedTopic) }
-func TestApacheKafkaSourceStartsAtEndOnce(t *testing.T) { onApacheKafka(t, sourceStartsAtEndOnce) }
-func TestApacheKafkaUnfitMessages(t *testing.T)         { onApacheKafka(t, kafkaUnfitMessages) }
+func TestApacheKafkaFullSourceOfNewTopic(t *testing.T) {
+	tier.Long(t)
+	onApacheKafka(t, fullSourceOfRecreatedTopic)
+}
+func TestApacheKafkaSourceStartsAtEndOnce(t *testing.T) {
+	tier.Long(t)
+	onApacheKafka(t, sourceStartsAtEndOnce)
+}
+func TestApacheKafkaUnfitMessages(t *testing.T) {
+	tier.Long(t)
+	onApacheKafka(t, kafkaUnfitMessages)
+}
 
 func TestApacheKafkaRoundTrip(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	roundTrip(t, useApacheKafka(t))
 }
 
 func TestApacheKafkaMistakes(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	withMistakes(t, useApacheKafka(t))
 }
 
 func TestApacheKafkaWithoutControlQuorum(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	withoutControlQuorum(t, useApacheKafka(t))
 }
 
 func TestApacheKafkaManual(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafka(t)
 	t.Cleanup(func() { // the names are not unique
@@ -66,6 +92,7 @@ func TestApacheKafkaManual(t *testing.T) {
 }
 
 func TestApacheKafkaSourceNamesCompaction(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafka(t)
 	newRig(t, 1).newSource(k, compactedTopic).afterCompaction(evidenceOverstated)
@@ -73,6 +100,7 @@ func TestApacheKafkaSourceNamesCompaction(t *testing.T) {
 
 // A user with only Read cannot see cleanup.policy, so only the gap in the offsets shows the removal.
 func TestApacheKafkaSourceFindsCompactedRecords(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafka(t)
 	f := newRig(t, 1).newSource(k, compactedTopic)
@@ -88,6 +116,7 @@ func readACL(user string) *kadm.ACLBuilder {
 }
 
 func TestApacheKafkaSourceACLs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafka(t)
 	f := newRig(t, 1).newSource(k, nil)
@@ -118,6 +147,7 @@ func TestApacheKafkaSourceACLs(t *testing.T) {
 }
 
 func TestApacheKafkaSourceOverTLS(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k, r := useApacheKafka(t), newRig(t, 1)
 	r.writeCredential("credentials/ca.pem", k.Certificate)
@@ -162,6 +192,7 @@ func TestApacheKafkaSourceOverTLS(t *testing.T) {
 }
 
 func TestApacheKafkaSourceInUsedGroup(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafka(t)
 	f := newRig(t, 1).newSource(k, nil)
@@ -175,6 +206,7 @@ func TestApacheKafkaSourceInUsedGroup(t *testing.T) {
 }
 
 func TestApacheKafkaSourceReadsJavaCodecs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	k := useApacheKafka(t)
 	f := newRig(t, 1).newSource(k, nil)

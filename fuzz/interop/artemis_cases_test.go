@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // artemisCase is a flow whose destination has the settings of one address-setting in broker.xml.
@@ -79,6 +80,7 @@ const acceptorTLS, acceptorIdleLimit, acceptorNoIdleLimit = 0, 1, 2
 
 // The cases share one broker and one node, and restart neither.
 func TestArtemisCases(t *testing.T) {
+	tier.Long(t)
 	jarsOf(t, "WEIDA_ARTEMIS")
 	t.Parallel()
 	shared := newRig(t, 1)

@@ -11,10 +11,12 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // These cases restart the broker or the node, so they run one after the other.
 func TestArtemisRestarts(t *testing.T) {
+	tier.Long(t)
 	a := useArtemis(t)
 	t.Run("durable", func(t *testing.T) { artemisDurable(a, newRig(t, 1)) })
 	t.Run("sizes", func(t *testing.T) { artemisSizes(a, newRig(t, 1)) })

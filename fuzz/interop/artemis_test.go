@@ -1,6 +1,10 @@
 package interop
 
-import "testing"
+import (
+	"testing"
+
+	"weida/internal/testbed/tier"
+)
 
 func useArtemis(t *testing.T) *artemis {
 	t.Helper()
@@ -8,17 +12,31 @@ func useArtemis(t *testing.T) *artemis {
 	return startArtemis(t)
 }
 
-func TestArtemisSourceUnderKills(t *testing.T)     { underKills(t, useArtemis(t), source) }
-func TestArtemisSinkUnderKills(t *testing.T)       { underKills(t, useArtemis(t), sink) }
-func TestArtemisMistakes(t *testing.T)             { withMistakes(t, useArtemis(t)) }
-func TestArtemisWithoutControlQuorum(t *testing.T) { withoutControlQuorum(t, useArtemis(t)) }
+func TestArtemisSourceUnderKills(t *testing.T) {
+	tier.Long(t)
+	underKills(t, useArtemis(t), source)
+}
+func TestArtemisSinkUnderKills(t *testing.T) {
+	tier.Long(t)
+	underKills(t, useArtemis(t), sink)
+}
+func TestArtemisMistakes(t *testing.T) {
+	tier.Long(t)
+	withMistakes(t, useArtemis(t))
+}
+func TestArtemisWithoutControlQuorum(t *testing.T) {
+	tier.Long(t)
+	withoutControlQuorum(t, useArtemis(t))
+}
 
 func TestArtemisManual(t *testing.T) {
+	tier.Long(t)
 	manualManifests(t, useArtemis(t), "artemis.md", "payments", "receipts")
 }
 
 // It is not parallel, because it measures rates.
 func TestArtemisRoundTripAndRate(t *testing.T) {
+	tier.Long(t)
 	sys := startArtemis(t)
 	roundTrip(t, sys)
 	rateBesideBareClient(t, sys, source)

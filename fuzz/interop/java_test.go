@@ -12,16 +12,15 @@ import (
 	"weida/internal/testbed"
 )
 
-// jars is a directory with the jars of a Java server. `.ci/run interop` fills it from a pom.xml in testdata.
+// jars is a directory with the jars of a Java server. `.ci/install brokers` fills it from a pom.xml in testdata.
 type jars string
 
-// jarsOf returns the directory that an environment variable names. It skips the test unless WEIDA_INTEROP is set.
+// jarsOf returns the directory that an environment variable names.
 func jarsOf(t *testing.T, variable string) jars {
 	t.Helper()
-	skipUnlessInterop(t)
 	dir := os.Getenv(variable)
 	if found, _ := filepath.Glob(filepath.Join(dir, "*.jar")); dir == "" || len(found) == 0 {
-		t.Fatalf("%s is %q, which is not a directory with jars; .ci/run interop sets it", variable, dir)
+		t.Fatalf("%s is %q, which is not a directory with jars; .ci/install brokers sets it", variable, dir)
 	}
 	return jars(dir)
 }

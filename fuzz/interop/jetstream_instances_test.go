@@ -11,6 +11,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
 	jsdriver "weida/internal/connectors/jetstream"
+	"weida/internal/testbed/tier"
 )
 
 // instanceWindow is the size of an instance's pull requests.
@@ -51,6 +52,7 @@ func (r *rig) receive(s driver.Source, n int) (list []driver.Received, err error
 // A second instance of a source resets the consumer, and takes as many deliveries as the first has had. The next
 // delivery to the first then has the expected number. An exchange would count the messages before it as stored.
 func TestJetStreamSourceSkipsNothingThatAnotherInstanceTook(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	j := newJetStream(t)
 	for name, stride := range map[string]int{"all messages": 1, "every third message": 3} {

@@ -19,6 +19,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // natsKey is an NKey of an operator, an account or a user.
@@ -81,6 +82,7 @@ func (r *rig) natsCertificate() (cert, key string) {
 
 // TestJetStreamLogins uses each kind of credentials, first wrongly.
 func TestJetStreamLogins(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	r := newRig(t, 1)
 	const n = 3

@@ -15,6 +15,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // queued waits until a flow's queue has at least n messages, and returns them all.
@@ -65,6 +66,7 @@ func (f *flow) acknowledged(j *jetStream) {
 // TestJetStreamMissedDeliveries lets another client take deliveries of the consumer, before the source starts and while
 // it runs. The server would deliver those again only after the later ones.
 func TestJetStreamMissedDeliveries(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, retention := range []jetstream.RetentionPolicy{
 		jetstream.LimitsPolicy, jetstream.InterestPolicy, jetstream.WorkQueuePolicy,
@@ -104,6 +106,7 @@ func TestJetStreamMissedDeliveries(t *testing.T) {
 // TestJetStreamReusedSequences replaces a server's files with older ones, as a power cut does. The server then gives
 // new messages the sequences of messages that the queue has.
 func TestJetStreamReusedSequences(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name, lost string // the directory that goes back, within the stream's
@@ -160,6 +163,7 @@ func TestJetStreamReusedSequences(t *testing.T) {
 
 // The stream, and later the consumer, is deleted while the source's node is stopped.
 func TestJetStreamSourceStartsAtEndOnce(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	j, r := newJetStream(t), newRig(t, 1)
 	f := r.newFlow(j, source)
@@ -193,6 +197,7 @@ func TestJetStreamSourceStartsAtEndOnce(t *testing.T) {
 
 // TestJetStreamSourceSelection covers startAt, a filter, and a consumer and a stream that are deleted under a source.
 func TestJetStreamSourceSelection(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	j, r := newJetStream(t), newRig(t, 1)
 	f := r.newFlow(j, source)

@@ -10,27 +10,30 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 func TestJetStreamSourceUnderKills(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	underKills(t, newJetStream(t), source)
 }
 
 func TestJetStreamSourceToAnExchangeUnderKills(t *testing.T) {
-	skipUnlessInterop(t)
+	tier.Long(t)
 	t.Parallel()
 	routedUnderKills(t, newJetStream(t))
 }
 
 func TestJetStreamSinkUnderKills(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	underKills(t, newJetStream(t), sink)
 }
 
 // TestJetStreamCluster uses streams with three replicas, and kills all three servers.
 func TestJetStreamCluster(t *testing.T) {
-	skipUnlessInterop(t) // the servers' elections take many seconds
+	tier.Long(t)
 	t.Parallel()
 	for _, d := range []direction{source, sink} {
 		t.Run(string(d), func(t *testing.T) {
@@ -41,21 +44,25 @@ func TestJetStreamCluster(t *testing.T) {
 }
 
 func TestJetStreamMistakes(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	withMistakes(t, newJetStream(t))
 }
 
 func TestJetStreamWithoutControlQuorum(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	withoutControlQuorum(t, newJetStream(t))
 }
 
 func TestJetStreamManual(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	manualManifests(t, newJetStream(t), "jetstream.md", "orders", "shipments")
 }
 
 func TestJetStreamRoundTripAndRate(t *testing.T) {
+	tier.System(t)
 	if !long {
 		t.Parallel()
 	}
@@ -73,6 +80,7 @@ func (r *rig) askJetStream(j *jetStream, what string, do func(context.Context, j
 
 // TestJetStreamSinkGuarantees gives a sink the streams whose acknowledgement means less than a write.
 func TestJetStreamSinkGuarantees(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	j, r := newJetStream(t), newRig(t, 1)
 	const n = 5
@@ -125,6 +133,7 @@ func TestJetStreamSinkGuarantees(t *testing.T) {
 
 // TestJetStreamAwkwardMessages passes what a NATS header cannot hold, what the server acts on, and what is too large.
 func TestJetStreamAwkwardMessages(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	j, r := newJetStream(t), newRig(t, 1)
 	out := r.newFlow(j.with(jetstream.StreamConfig{AllowRollup: true, MaxMsgSize: 900 << 10}), sink)

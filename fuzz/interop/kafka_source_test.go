@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 func onKfake(t *testing.T, scenario func(*testing.T, kafkaCluster)) {
@@ -21,17 +22,42 @@ func onKfake(t *testing.T, scenario func(*testing.T, kafkaCluster)) {
 	scenario(t, newKafka(t))
 }
 
-func TestKafkaSourceAfterRemovedRecords(t *testing.T) { onKfake(t, sourceAfterRemovedRecords) }
-func TestKafkaSourceContinuesAtTheQueue(t *testing.T) { onKfake(t, sourceContinuesAtTheQueue) }
-func TestKafkaSourceAfterRetention(t *testing.T)      { onKfake(t, sourceAfterRetention) }
-func TestKafkaSourceReadsCommitted(t *testing.T)      { onKfake(t, sourceReadsCommitted) }
-func TestKafkaSourceReadsNewPartitions(t *testing.T)  { onKfake(t, sourceReadsNewPartitions) }
-func TestKafkaSourceOfRecreatedTopic(t *testing.T)    { onKfake(t, sourceOfRecreatedTopic) }
-func TestKafkaFullSourceOfNewTopic(t *testing.T)      { onKfake(t, fullSourceOfRecreatedTopic) }
-func TestKafkaSourceStartsAtEndOnce(t *testing.T)     { onKfake(t, sourceStartsAtEndOnce) }
+func TestKafkaSourceAfterRemovedRecords(t *testing.T) {
+	tier.System(t)
+	onKfake(t, sourceAfterRemovedRecords)
+}
+func TestKafkaSourceContinuesAtTheQueue(t *testing.T) {
+	tier.System(t)
+	onKfake(t, sourceContinuesAtTheQueue)
+}
+func TestKafkaSourceAfterRetention(t *testing.T) {
+	tier.System(t)
+	onKfake(t, sourceAfterRetention)
+}
+func TestKafkaSourceReadsCommitted(t *testing.T) {
+	tier.System(t)
+	onKfake(t, sourceReadsCommitted)
+}
+func TestKafkaSourceReadsNewPartitions(t *testing.T) {
+	tier.System(t)
+	onKfake(t, sourceReadsNewPartitions)
+}
+func TestKafkaSourceOfRecreatedTopic(t *testing.T) {
+	tier.System(t)
+	onKfake(t, sourceOfRecreatedTopic)
+}
+func TestKafkaFullSourceOfNewTopic(t *testing.T) {
+	tier.System(t)
+	onKfake(t, fullSourceOfRecreatedTopic)
+}
+func TestKafkaSourceStartsAtEndOnce(t *testing.T) {
+	tier.System(t)
+	onKfake(t, sourceStartsAtEndOnce)
+}
 
 // The server does not report cleanup.policy, so only the gap in the offsets shows the removal.
 func TestKafkaSourceNamesCompaction(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	k := newKafka(t)
 	newRig(t, 1).newSource(k, compactedTopic).afterCompaction(driver.PositionLost)

@@ -13,17 +13,24 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
-func TestKafkaSourceUnderKills(t *testing.T) { kafkaUnderKills(t, source) }
+func TestKafkaSourceUnderKills(t *testing.T) {
+	tier.System(t)
+	kafkaUnderKills(t, source)
+}
 
 func TestKafkaSourceToAnExchangeUnderKills(t *testing.T) {
-	skipUnlessInterop(t)
+	tier.Long(t)
 	t.Parallel()
 	routedUnderKills(t, newKafka(t))
 }
 
-func TestKafkaSinkUnderKills(t *testing.T) { kafkaUnderKills(t, sink) }
+func TestKafkaSinkUnderKills(t *testing.T) {
+	tier.System(t)
+	kafkaUnderKills(t, sink)
+}
 
 func kafkaUnderKills(t *testing.T, d direction) {
 	if long {
@@ -34,26 +41,31 @@ func kafkaUnderKills(t *testing.T, d direction) {
 }
 
 func TestKafkaRoundTrip(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	roundTrip(t, newKafka(t))
 }
 
 func TestKafkaMistakes(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	withMistakes(t, newKafka(t))
 }
 
 func TestKafkaWithoutControlQuorum(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	withoutControlQuorum(t, newKafka(t))
 }
 
 func TestKafkaManual(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	manualManifests(t, newKafka(t), "kafka.md", "orders", "invoices")
 }
 
 func TestKafkaSinkNamesUncleanElection(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	k, r := newKafka(t), newRig(t, 1)
 	k.unclean.Store(true)
@@ -70,7 +82,10 @@ func TestKafkaSinkNamesUncleanElection(t *testing.T) {
 	f.arrived(10)
 }
 
-func TestKafkaUnfitMessages(t *testing.T) { onKfake(t, kafkaUnfitMessages) }
+func TestKafkaUnfitMessages(t *testing.T) {
+	tier.System(t)
+	onKfake(t, kafkaUnfitMessages)
+}
 
 func kafkaUnfitMessages(t *testing.T, k kafkaCluster) {
 	r := newRig(t, 1)
@@ -108,6 +123,7 @@ func kafkaUnfitMessages(t *testing.T, k kafkaCluster) {
 }
 
 func TestKafkaApplyGivesUpItsWaitAtTheTimeout(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	k, r := newKafka(t), newRig(t, 1)
 	r.createQueue("q", control.QueueSpec{})

@@ -20,6 +20,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/status"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // listenerRig is a cluster whose Kafka listeners are read by Apache Kafka's Java tools.
@@ -207,6 +208,7 @@ func (r *listenerRig) enrol(name string) *testbed.Node {
 
 // Kafka's tool follows the control group from three voters to five and to three, through the only listener.
 func TestApacheKafkaQuorumToolWhileVotersChange(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newListenerRig(t, 3, "n1")
 	r.leadControl("n2")
@@ -249,6 +251,7 @@ func TestApacheKafkaQuorumToolWhileVotersChange(t *testing.T) {
 
 // Each node has a listener. Kafka's tool names the new leader after a transfer and after a kill.
 func TestApacheKafkaQuorumToolAfterLeaderChanges(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newListenerRig(t, 3, "n1", "n2", "n3")
 	r.leadControl("n2")
@@ -267,6 +270,7 @@ func TestApacheKafkaQuorumToolAfterLeaderChanges(t *testing.T) {
 
 // A node without a control group has no quorum. Kafka's tool gives the same reason as weida.
 func TestApacheKafkaQuorumToolWithoutControlGroup(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newListenerRig(t, 1, "n1")
 	const reason = "no group, owner n1"
@@ -283,6 +287,7 @@ func TestApacheKafkaQuorumToolWithoutControlGroup(t *testing.T) {
 
 // The AdminClient reads the cluster and its queues. It knows a queue's leader also if that node has no listener.
 func TestApacheKafkaAdminClient(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		nodes     int
@@ -336,6 +341,7 @@ UnsupportedVersionException: The node does not support DELETE_TOPICS
 // Kafka's own codec reads each advertised version, and encodes it to the same bytes. Kafka must not define
 // DescribeQuorum 3, because the listener has the draft's.
 func TestApacheKafkaDefinesTheListenersVersions(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newListenerRig(t, 3, "n1")
 	r.quorum("control")

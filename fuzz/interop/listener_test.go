@@ -10,15 +10,14 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // kcat lists the queues through the only node that has a Kafka listener, also those that other nodes lead.
 func TestKafkaListenerKcat(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	kcat, err := exec.LookPath("kcat")
-	if err != nil && os.Getenv("WEIDA_INTEROP") != "1" {
-		t.Skip("kcat is not installed")
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // rabbitCase is a flow with access to RabbitMQ's management API.
@@ -76,6 +77,7 @@ func (c rabbitCase) hasMovedExactly(n int) {
 }
 
 func TestRabbitMQEvidenceFound(t *testing.T) {
+	tier.Long(t)
 	server, r := useRabbitMQ(t), newRig(t, 1)
 	for _, want := range []struct {
 		queueType, arguments string
@@ -107,6 +109,7 @@ func TestRabbitMQEvidenceFound(t *testing.T) {
 }
 
 func TestRabbitMQSinkKeepsWhatIsNotConfirmed(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	start := func(t *testing.T) rabbitCase { return newRig(t, 1).newRabbitCase(server, "classic", sink) }
 
@@ -177,6 +180,7 @@ func TestRabbitMQSinkKeepsWhatIsNotConfirmed(t *testing.T) {
 }
 
 func TestRabbitMQSourceAfterItsQueueIsDeleted(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	c := newRig(t, 1).newRabbitCase(server, "quorum", source)
 	c.createRemote()
@@ -191,6 +195,7 @@ func TestRabbitMQSourceAfterItsQueueIsDeleted(t *testing.T) {
 }
 
 func TestRabbitMQSourceDeadLettersAnUnfitMessage(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	c := newRig(t, 1).newRabbitCase(server, "quorum", source)
 	dead := uniqueName("dead")
@@ -211,6 +216,7 @@ func TestRabbitMQSourceDeadLettersAnUnfitMessage(t *testing.T) {
 
 // Headers above RabbitMQ's frame_max of 128 KiB would close the sink's connection at each attempt.
 func TestRabbitMQSinkRejectsHeadersAboveAFrame(t *testing.T) {
+	tier.Long(t)
 	c := newRig(t, 1).newRabbitCase(useRabbitMQ(t), "classic", sink)
 	c.createRemote()
 	withTrace := func(size int) message {
@@ -225,6 +231,7 @@ func TestRabbitMQSinkRejectsHeadersAboveAFrame(t *testing.T) {
 }
 
 func TestRabbitMQStreamSourceSkipsOnlyTheUnfitMessage(t *testing.T) {
+	tier.Long(t)
 	c := newRig(t, 1).newRabbitCase(useRabbitMQ(t), "stream", source)
 	c.createRemote()
 	unfit := message{Body: []byte("unfit"), Headers: tooManyHeaders()}
@@ -238,6 +245,7 @@ func TestRabbitMQStreamSourceSkipsOnlyTheUnfitMessage(t *testing.T) {
 }
 
 func TestRabbitMQStreamSourceNoticesANewStream(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	c := newRig(t, 1).newRabbitCase(server, "stream", source)
 	c.createRemote()
@@ -253,6 +261,7 @@ func TestRabbitMQStreamSourceNoticesANewStream(t *testing.T) {
 }
 
 func TestRabbitMQStreamSourceNoticesRetention(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	c := newRig(t, 1).newRabbitCase(server, "stream", source)
 	c.declare(`{"x-queue-type":"stream","x-max-length-bytes":20000,"x-stream-max-segment-size-bytes":5000}`)
@@ -298,6 +307,7 @@ func TestRabbitMQStreamSourceNoticesRetention(t *testing.T) {
 
 // The bodies are more than the source holds in memory, so it has to pause and resume its socket.
 func TestRabbitMQSourceWithLargeBodies(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	c := newRig(t, 1).newRabbitCase(server, "classic", source)
 	c.createRemote()
@@ -309,6 +319,7 @@ func TestRabbitMQSourceWithLargeBodies(t *testing.T) {
 }
 
 func TestRabbitMQPermissionsAndTLS(t *testing.T) {
+	tier.Long(t)
 	server, r := useRabbitMQ(t), newRig(t, 1)
 	amqpCertificates(r)
 	addr := amqpSystem{server: server}.restartWithTLS(r)
@@ -358,6 +369,7 @@ func TestRabbitMQPermissionsAndTLS(t *testing.T) {
 // The client library ends the connection at such headers. The queue drops a message at its third return, so the test
 // fails if each retry receives the messages.
 func TestRabbitMQSourceStopsAtUndecodableHeaders(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	deep := amqp091.Table{}
 	for range 40 {
@@ -402,6 +414,7 @@ func TestRabbitMQSourceStopsAtUndecodableHeaders(t *testing.T) {
 // RabbitMQ ends the connection of a consumer that acknowledges nothing for too long. The queue drops a message at its
 // second return, so the test fails if a source consumes again while weida's queue is full.
 func TestRabbitMQSourcesSpareTheDeliveryLimit(t *testing.T) {
+	tier.Long(t)
 	server, r := useRabbitMQ(t), newRig(t, 1)
 	var cases []rabbitCase
 	for _, sys := range []system{rabbitQueues{server, "quorum"}, newAMQPSystem(server)} {

@@ -2,17 +2,15 @@ package interop
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // startRabbitCluster starts RabbitMQ nodes that last until the test ends.
 func startRabbitCluster(t *testing.T, size int) []*rabbitServer {
 	t.Helper()
-	if os.Getenv("WEIDA_INTEROP") == "" {
-		t.Skip("needs RabbitMQ: set WEIDA_INTEROP=1 and WEIDA_RABBITMQ, or run .ci/run interop")
-	}
 	nodes, end, err := startRabbitMQ(t.Context(), size)
 	if err != nil {
 		t.Fatal(err)
@@ -27,6 +25,7 @@ func startRabbitCluster(t *testing.T, size int) []*rabbitServer {
 
 // It is not parallel, because three Erlang machines leave little for other tests.
 func TestRabbitMQClusterEvidence(t *testing.T) {
+	tier.Long(t)
 	nodes := startRabbitCluster(t, 3)
 	r := newRig(t, 1)
 	type claim struct{ evidence, loss string }

@@ -39,9 +39,6 @@ var sharedRabbit struct {
 // t.Parallel.
 func useRabbitMQ(t testing.TB) *rabbitServer {
 	t.Helper()
-	if os.Getenv("WEIDA_INTEROP") == "" {
-		t.Skip("needs RabbitMQ: set WEIDA_INTEROP=1 and WEIDA_RABBITMQ, or run .ci/run interop")
-	}
 	sharedRabbit.Lock()
 	t.Cleanup(sharedRabbit.Unlock)
 	if sharedRabbit.server == nil {

@@ -9,6 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // rabbitPrefetch is the bare client's limit of unacknowledged deliveries, and of unconfirmed messages.
@@ -130,44 +131,57 @@ func (q rabbitQueues) Consume(ctx context.Context, name string, each func(messag
 }
 
 func TestRabbitMQClassicSourceUnderKills(t *testing.T) {
+	tier.Long(t)
 	underKills(t, useRabbitQueues(t, "classic"), source)
 }
 
 func TestRabbitMQClassicSinkUnderKills(t *testing.T) {
+	tier.Long(t)
 	underKills(t, useRabbitQueues(t, "classic"), sink)
 }
 
 func TestRabbitMQQuorumSourceUnderKills(t *testing.T) {
+	tier.Long(t)
 	underKills(t, useRabbitQueues(t, "quorum"), source)
 }
 
 func TestRabbitMQQuorumSinkUnderKills(t *testing.T) {
+	tier.Long(t)
 	underKills(t, useRabbitQueues(t, "quorum"), sink)
 }
 
 func TestRabbitMQStreamSourceUnderKills(t *testing.T) {
+	tier.Long(t)
 	underKills(t, useRabbitQueues(t, "stream"), source)
 }
 
 func TestRabbitMQStreamSourceToAnExchangeUnderKills(t *testing.T) {
+	tier.Long(t)
 	routedUnderKills(t, useRabbitQueues(t, "stream"))
 }
 
 func TestRabbitMQStreamSinkUnderKills(t *testing.T) {
+	tier.Long(t)
 	underKills(t, useRabbitQueues(t, "stream"), sink)
 }
 
-func TestRabbitMQMistakes(t *testing.T) { withMistakes(t, useRabbitQueues(t, "quorum")) }
+func TestRabbitMQMistakes(t *testing.T) {
+	tier.Long(t)
+	withMistakes(t, useRabbitQueues(t, "quorum"))
+}
 
 func TestRabbitMQWithoutControlQuorum(t *testing.T) {
+	tier.Long(t)
 	withoutControlQuorum(t, useRabbitQueues(t, "quorum"))
 }
 
 func TestRabbitMQManual(t *testing.T) {
+	tier.Long(t)
 	manualManifests(t, useRabbitQueues(t, "quorum"), "rabbitmq.md", "incoming", "outgoing")
 }
 
 func TestRabbitMQRoundTripAndRate(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitMQ(t)
 	for _, queueType := range []string{"classic", "quorum", "stream"} {
 		t.Run(queueType, func(t *testing.T) {

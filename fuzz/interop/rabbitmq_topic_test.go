@@ -12,6 +12,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/internal/routing"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
@@ -142,6 +143,7 @@ func (p topicPair) kinds() (list []string) {
 }
 
 func TestRabbitMQMatchesTopicsAsWeida(t *testing.T) {
+	tier.Long(t)
 	server := useRabbitQueues(t, "classic")
 	r := rand.New(rand.NewPCG(testseed.First(t), 0))
 	compared := make(map[topicPair]bool) // RabbitMQ's answers

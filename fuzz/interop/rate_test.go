@@ -17,7 +17,7 @@ import (
 // rateBesideBareClient logs a connector's rate, the rate of each of its two ends alone, and its share of the slower
 // end. Every queue is flushed and has one replica. A first pass warms both servers up, and is not logged.
 //
-// Without WEIDA_LONG it does nothing, so call it from a test that checks something else, and not in parallel with
+// Without WEIDA_TIER=long it does nothing, so call it from a test that checks something else, and not in parallel with
 // others.
 func rateBesideBareClient(t *testing.T, sys system, d direction) {
 	if !long {

@@ -3,13 +3,12 @@ package interop
 import (
 	"context"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"testing"
 
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // system is one kind of destination on a running server of another broker, such as RabbitMQ's quorum queues. The server
@@ -66,15 +65,7 @@ func tooManyHeaders() map[string]string {
 }
 
 // long selects the large sizes.
-var long = os.Getenv("WEIDA_LONG") != ""
-
-// skipUnlessInterop skips a test that needs more than Go, unless WEIDA_INTEROP is set.
-func skipUnlessInterop(t *testing.T) {
-	t.Helper()
-	if os.Getenv("WEIDA_INTEROP") == "" {
-		t.Skip("needs a program that .ci/run interop installs; WEIDA_INTEROP=1 runs it")
-	}
-}
+var long = tier.IsLong()
 
 // messageCount returns how many messages pass in a scenario with load.
 func messageCount() int {

@@ -5,29 +5,36 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"testing"
 
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
-// TestKill kills a real node a few times under a mixed load (nats-server 6888). WEIDA_KILLS sets
-// the number of kills and WEIDA_SEED the seed.
+// TestKillTwice is the default tier's run of real processes.
+func TestKillTwice(t *testing.T) { killUnderLoad(t, 2, 300) }
+
+// TestKill kills a real node under a mixed load (nats-server 6888).
 func TestKill(t *testing.T) {
+	tier.System(t)
+	kills := 6
+	if tier.IsLong() {
+		kills = 60
+	}
+	if seed, events := killUnderLoad(t, kills, 2000); events != nil {
+		t.Run("Mutations", func(t *testing.T) { checkMutations(t, events, seed) })
+	}
+}
+
+// killUnderLoad returns the seed, and the history unless that is long.
+func killUnderLoad(t *testing.T, kills, loadMS int) (seed uint64, list []history.Event) {
 	dir, err := os.MkdirTemp("", "weida-kill") //nolint:usetesting // t.TempDir would remove the files of a failed run
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.Remove(dir) }) // succeeds only if it is empty
-	o := options{kills: 6, seed: testseed.First(t), dir: dir, loadMS: 2000}
-	if text := os.Getenv("WEIDA_KILLS"); text != "" {
-		if o.kills, err = strconv.Atoi(text); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("seed %d; repeat with WEIDA_SEED=%d WEIDA_KILLS=%d go test -run TestKill ./fuzz/kill", o.seed, o.seed, o.kills)
-	var list []history.Event
+	o := options{kills: kills, seed: testseed.First(t), dir: dir, loadMS: loadMS}
 	if o.kills <= 20 {
 		o.record = func(l *history.Line) { list = append(list, l.Event) }
 	}
@@ -39,13 +46,12 @@ func TestKill(t *testing.T) {
 	if c.Written+c.Flushed == 0 {
 		t.Fatal("no message was confirmed: the run shows nothing")
 	}
-	if list != nil {
-		t.Run("Mutations", func(t *testing.T) { checkMutations(t, list, o.seed) })
-	}
+	return o.seed, list
 }
 
 // TestKillSeesLoss: a data directory that is rolled back between two starts is detected, although its files are intact.
 func TestKillSeesLoss(t *testing.T) {
+	tier.System(t)
 	saved := filepath.Join(t.TempDir(), "saved")
 	rollBack := func(data string, kills int) error {
 		if kills < 2 {

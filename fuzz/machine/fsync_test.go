@@ -9,11 +9,12 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/fstest"
+	"weida/internal/testbed/tier"
 )
 
 // TestMachineConformance runs the suite of every fsync.FS on file systems of their own.
 func TestMachineConformance(t *testing.T) {
-	asked(t)
+	tier.System(t, tier.Root)
 	for _, kind := range []string{"ext4", "xfs"} {
 		t.Run(kind, func(t *testing.T) {
 			dir, cases := mount(t, image(t, kind, 512)), 0
@@ -31,7 +32,7 @@ func TestMachineConformance(t *testing.T) {
 
 // TestMachineFull: a full disk is ErrDiskFull from every call that needs space, until space is freed.
 func TestMachineFull(t *testing.T) {
-	asked(t)
+	tier.System(t, tier.Root)
 	dir := mount(t, image(t, "ext4", 8))
 	fs := fsync.OS()
 	filler, err := fs.Create(filepath.Join(dir, "filler"))

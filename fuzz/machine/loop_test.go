@@ -8,14 +8,6 @@ import (
 	"testing"
 )
 
-// asked skips a test that needs the machine unless it is asked for.
-func asked(t *testing.T) {
-	t.Helper()
-	if os.Getenv("WEIDA_MACHINE") == "" {
-		t.Skip("needs root and loop devices; run it with .ci/run machine")
-	}
-}
-
 // command runs one or fails the test.
 func command(t *testing.T, name string, args ...string) {
 	t.Helper()

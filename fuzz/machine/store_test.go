@@ -12,6 +12,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 	"weida/segment"
 	"weida/wal"
@@ -162,7 +163,7 @@ const cutsMax = 240
 
 // cutCount is how many cuts each file system and strategy gets.
 func cutCount() int {
-	if os.Getenv("WEIDA_LONG") != "" {
+	if tier.IsLong() {
 		return 12
 	}
 	return 3
@@ -172,7 +173,7 @@ func cutCount() int {
 // moment is copied, mounted and opened. What was flushed is there; what was not is there whole or not at all; nothing
 // is called corrupt.
 func TestMachinePowerCut(t *testing.T) {
-	asked(t)
+	tier.System(t, tier.Root)
 	rng := seeded(t)
 	for _, kind := range []string{"ext4", "xfs"} {
 		for _, s := range []fsync.Strategy{fsync.Auto, fsync.Files, fsync.Whole} {
@@ -197,7 +198,7 @@ func TestMachinePowerCut(t *testing.T) {
 
 // TestMachinePowerCutSeesLies: with flushes that do nothing, the same test finds losses. Each kind of flush by itself.
 func TestMachinePowerCutSeesLies(t *testing.T) {
-	asked(t)
+	tier.System(t, tier.Root)
 	rng := seeded(t)
 	for _, s := range []fsync.Strategy{fsync.Files, fsync.Whole} {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
@@ -293,7 +294,7 @@ func (p *powerCut) look(dir string, flushed []segment.Index) error {
 
 // TestMachineStoreFull: a full disk refuses appends and loses nothing; they resume once space is freed.
 func TestMachineStoreFull(t *testing.T) {
-	asked(t)
+	tier.System(t, tier.Root)
 	dir := mount(t, image(t, "ext4", 24))
 	must := func(err error) {
 		t.Helper()

@@ -1,5 +1,5 @@
 // Package openapi lets schemathesis compare a real cluster with docs/reference/openapi.yaml. It has only this test,
-// which skips unless WEIDA_OPENAPI=1.
+// which belongs to the long tier.
 package openapi
 
 import (
@@ -20,6 +20,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
@@ -43,9 +44,7 @@ type setup struct {
 // No request gets the status 500 or an answer that differs from the description, and every operation succeeds at least
 // once.
 func TestSchemathesis(t *testing.T) {
-	if os.Getenv("WEIDA_OPENAPI") != "1" {
-		t.Skip("set WEIDA_OPENAPI=1 to run schemathesis, which must be on PATH")
-	}
+	tier.Long(t)
 	c, dir := startCluster(t), t.TempDir()
 	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
 	c.Check(err)

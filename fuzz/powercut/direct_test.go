@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/fsync"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal"
 )
@@ -143,6 +144,7 @@ func (b *busyLogs) cut(d *Disk, keep Keep) *busyLogs {
 }
 
 func TestDirectWritesSurviveCuts(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		b := openBusyLogs(t, d)
 		for i, keep := range []Keep{Nothing, Some, Nothing, Some} {
@@ -158,6 +160,7 @@ func TestDirectWritesSurviveCuts(t *testing.T) {
 }
 
 func TestHeldDirectWriteHoldsNoOther(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		b := openBusyLogs(t, d)
 		b.overwrite(0, 200)
@@ -175,6 +178,7 @@ func TestHeldDirectWriteHoldsNoOther(t *testing.T) {
 }
 
 func TestFailedDirectWritePoisonsOneLog(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		b := openBusyLogs(t, d)
 		b.overwrite(0, 200)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"weida/internal/testbed/tier"
 )
 
 // newDisk makes one for a test, or skips the test where there can be none.
@@ -66,6 +68,7 @@ func must(t *testing.T, err error) {
 // TestDiskKeepsWhatWasFlushed: after each kind of cut the file system mounts, has what was flushed, and has nothing of
 // what was only in the page cache. What was on its way is there or not.
 func TestDiskKeepsWhatWasFlushed(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{Seed: 7}, func(t *testing.T, d *Disk) {
 		data := bytes.Repeat([]byte("what was flushed"), 64<<10/16)
 		for i, k := range []Keep{Nothing, Some, Everything, Some} {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"weida/internal/testbed/tier"
 )
 
 const block = 4096
@@ -49,6 +51,7 @@ func ends(t *testing.T, what string, f *os.File, want error) {
 // once to each who had the file open, the next flush succeeds, the cache shows what the disk does not have, and only
 // what is written again is there.
 func TestWhatAFailedFlushLeaves(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		path := filepath.Join(d.Mount(), "f")
 		a := open(t, path)
@@ -83,6 +86,7 @@ func TestWhatAFailedFlushLeaves(t *testing.T) {
 
 // TestEveryWriteFails: a file system that cannot write its journal takes no more, and says so.
 func TestEveryWriteFails(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		f := open(t, filepath.Join(d.Mount(), "f"))
 		d.FailWrites(Fault{})

@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"weida/internal/testbed/tier"
 )
 
 // TestHeldFileHoldsNoOther: one file's blocks do not reach the device, and the flush of another file of the same file
 // system ends all the same, if both have preallocated space; that of the whole file system does not.
 func TestHeldFileHoldsNoOther(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		preallocate := func(name string) *os.File {
 			f, err := os.Create(filepath.Join(d.Mount(), name))

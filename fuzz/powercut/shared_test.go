@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/fsync"
+	"weida/internal/testbed/tier"
 )
 
 // fileSet is eight open files of one block each, which are flushed together.
@@ -100,6 +101,7 @@ func secondDevice(t *testing.T) string {
 
 // A round of many files is one SyncFS on ext4 and xfs, and what it flushed survives a power cut.
 func TestSharedRoundSurvivesCut(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	log := secondDevice(t)
 	for name, o := range map[string]Options{
 		"xfs with an external log": {FS: "xfs", Format: "-l logdev=" + log, MountOptions: "logdev=" + log},
@@ -129,6 +131,7 @@ func TestSharedRoundSurvivesCut(t *testing.T) {
 
 // What a killed process wrote is durable once SyncTree has returned, which a store calls before it reads anything.
 func TestSyncTreeSurvivesCut(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		s := writeSet(t, d.Mount(), true)
 		must(t, fsync.SyncTree(fsync.OS(), d.Mount()))
@@ -147,6 +150,7 @@ func mountAt(t *testing.T, dir, source, kind string, flags uintptr, options stri
 
 // syncfs does not reach a file system that is mounted below the data directory. Its files are flushed all the same.
 func TestMountBelowRootSurvivesCut(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	outer, inner := newDisk(t, Options{}), newDisk(t, Options{})
 	for _, how := range []string{"round", "tree"} {
 		source, dir := filepath.Join(inner.Mount(), how), filepath.Join(outer.Mount(), how)
@@ -168,6 +172,7 @@ func TestMountBelowRootSurvivesCut(t *testing.T) {
 
 // overlayfs keeps write-back errors from syncfs. A round there must report them all the same.
 func TestOverlayRoundReportsLostWrites(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
 	d := newDisk(t, Options{})
 	at := func(name string) string { return filepath.Join(d.Mount(), name) }
 	for _, name := range []string{"lower", "upper", "work"} {

@@ -17,6 +17,7 @@ type options struct {
 	snapshotBytes int64
 	transferBytes int64  // of snapshots and fetched bodies that a node sends per tick
 	inboxMessages int    // of a group; 0 for the default
+	faultTime     micros // how long faults are injected
 	pace          micros // between the steps of a producer
 	largePerMille int    // share of messages with a large body
 	fat           bool   // most messages are long, so that segments roll

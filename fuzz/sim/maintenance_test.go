@@ -7,10 +7,14 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
-func TestMaintenanceRunsHaveEveryCase(t *testing.T) { cover(t, maintenanceOptions, maintenanceCases) }
+func TestMaintenanceRunsHaveEveryCase(t *testing.T) {
+	tier.Search(t)
+	cover(t, maintenanceOptions, maintenanceCases)
+}
 
 // A maintenance run of a random seed breaks no rule, and is the same when it is repeated.
 func TestSameMaintenanceSeed(t *testing.T) {

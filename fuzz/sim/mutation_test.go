@@ -9,13 +9,16 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // noticedWithin is how many seeds, from 1 on, must notice a mutation that has no directed test.
 const noticedWithin = 12
 
 func TestMutations(t *testing.T) {
-	for _, m := range mutationList {
+	tier.Search(t)
+	for _, m := range tier.Size(t, mutationList[:2], mutationList) {
 		if m.directed != "" {
 			continue
 		}
@@ -58,6 +61,7 @@ func TestMutationsHaveTests(t *testing.T) {
 
 // The simulator fails if the engine's own evidence code is wrong. Each case builds it with one edit to that code.
 func TestBrokenEvidenceIsNoticed(t *testing.T) {
+	tier.System(t)
 	source, err := filepath.Abs("../../broker/engine/evidence.go")
 	if err != nil {
 		t.Fatal(err)

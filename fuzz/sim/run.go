@@ -86,7 +86,8 @@ func optionsOf(seed uint64) options {
 	return options{
 		seed: seed, nodes: 3 + 2*int(seed%2), snapshotBytes: 40_000 << (seed % 3),
 		transferBytes: []int64{8 << 20, 20 << 10}[seed/2%2], inboxMessages: []int{0, 0, 2}[seed/3%3],
-		pace: 60 * millisecond, largePerMille: int(seed%4) * 8, fat: seed%5 == 4, heldEvery: 60, moves: seed%3 != 0,
+		faultTime: faultTime,
+		pace:      60 * millisecond, largePerMille: int(seed%4) * 8, fat: seed%5 == 4, heldEvery: 60, moves: seed%3 != 0,
 		raiseAt:   []micros{0, 0, 0, 0, 0, 6 * second, 11 * second}[seed%7],
 		upgradeAt: []micros{0, 0, 0, 5 * second}[seed%4],
 	}
@@ -139,7 +140,7 @@ func (c *cluster) play() {
 		c.addMaintenanceQueues()
 		c.start()
 		c.startMaintenance()
-		c.runUntil(c.now+faultTime, nil)
+		c.runUntil(c.now+c.o.faultTime, nil)
 		c.conclude()
 		return
 	case c.o.exchanges:
@@ -186,8 +187,8 @@ func (c *cluster) play() {
 		c.net.transferCuts = c.rng.IntN(400)
 	}
 	c.net.stalls = c.rng.IntN(600)
-	if c.runUntil(c.now+faultTime, nil); c.o.written && !c.o.work {
-		c.runUntil(c.now+faultTime/2, nil) // time for a second blackout after the first
+	if c.runUntil(c.now+c.o.faultTime, nil); c.o.written && !c.o.work {
+		c.runUntil(c.now+c.o.faultTime/2, nil) // time for a second blackout after the first
 	}
 	c.conclude()
 }

@@ -3,11 +3,16 @@ package main
 import (
 	"testing"
 
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 )
 
 // TestSeeds runs a few fixed seeds and a random one.
 func TestSeeds(t *testing.T) {
+	tier.Search(t)
+	if ranSample(t, nil) {
+		return
+	}
 	for _, seed := range append([]uint64{29, 40, 209, 1057941392, 8372688228556}, testseed.Range(t, 1)...) {
 		out := runSeed(seed, nil)
 		if len(out.problems) > 0 {
@@ -18,8 +23,9 @@ func TestSeeds(t *testing.T) {
 
 // Two runs of one seed are the same, event by event.
 func TestSameSeed(t *testing.T) {
-	for _, seed := range []uint64{7, 8} {
-		a, b := runSeed(seed, nil), runSeed(seed, nil)
+	tier.Search(t)
+	for _, seed := range tier.Every(t, 2, []uint64{8, 7}) {
+		a, b := runSeed(seed, sized(t, nil)), runSeed(seed, sized(t, nil))
 		if a.hash != b.hash || a.stats.events != b.stats.events || a.stats.packets != b.stats.packets {
 			for i := range min(len(a.lines), len(b.lines)) {
 				if a.lines[i] != b.lines[i] {

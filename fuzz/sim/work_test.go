@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 	"weida/raftstore"
 )
@@ -17,6 +18,9 @@ const coveringSeeds = 30
 // cover runs seeds until every case has happened.
 func cover(t *testing.T, change func(*options), cases []rule) {
 	t.Helper()
+	if ranSample(t, change) {
+		return
+	}
 	total := newStats()
 	for seed := uint64(1); seed <= coveringSeeds && len(total.unchecked(cases)) > 0; seed++ {
 		out := runSeed(seed, change)
@@ -30,16 +34,26 @@ func cover(t *testing.T, change func(*options), cases []rule) {
 	}
 }
 
-func TestWorkRunsCheckEveryRule(t *testing.T) { cover(t, workOptions, workCases) }
+func TestWorkRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, workOptions, workCases)
+}
 
-func TestCycleRunsCheckEveryRule(t *testing.T) { cover(t, cycleOptions, cycleCases) }
+func TestCycleRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, cycleOptions, cycleCases)
+}
 
-func TestFanOutRunsCheckEveryRule(t *testing.T) { cover(t, fanOutOptions, fanOutCases) }
+func TestFanOutRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, fanOutOptions, fanOutCases)
+}
 
 // A work run of a random seed breaks no rule, and is the same when it is repeated.
 func TestSameWorkSeed(t *testing.T) {
+	tier.Search(t)
 	for _, seed := range testseed.Range(t, 1) {
-		a, b := runSeed(seed, workOptions), runSeed(seed, workOptions)
+		a, b := runSeed(seed, sized(t, workOptions)), runSeed(seed, sized(t, workOptions))
 		if len(a.problems) > 0 {
 			t.Fatal(a.report(false))
 		}
@@ -198,6 +212,36 @@ func TestDeadLetterQueueIsReplaced(t *testing.T) {
 	})
 }
 
-func TestKeysRunsHaveEveryCase(t *testing.T) { cover(t, keysOptions, keysCases) }
+func TestKeysRunsHaveEveryCase(t *testing.T) {
+	tier.Search(t)
+	cover(t, keysOptions, keysCases)
+}
 
-func TestExchangeRunsHaveEveryCase(t *testing.T) { cover(t, exchangeOptions, exchangeCases) }
+func TestExchangeRunsHaveEveryCase(t *testing.T) {
+	tier.Search(t)
+	cover(t, exchangeOptions, exchangeCases)
+}
+
+// sized returns change, which may be nil. For a sample, it also shortens the run.
+func sized(t *testing.T, change func(*options)) func(*options) {
+	return func(o *options) {
+		if change != nil {
+			change(o)
+		}
+		if tier.Sampled(t) {
+			o.faultTime, o.pace = 2*second, 4*o.pace
+		}
+	}
+}
+
+// ranSample runs one short seed if the test is a sample, and reports whether it is.
+func ranSample(t *testing.T, change func(*options)) bool {
+	t.Helper()
+	if !tier.Sampled(t) {
+		return false
+	}
+	if out := runSeed(2, sized(t, change)); len(out.problems) > 0 {
+		t.Fatal(out.report(false))
+	}
+	return true
+}

@@ -9,12 +9,17 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 	"weida/raftstore"
 )
 
 // The first seeds reach both kinds of recovery. The command itself checks that more seeds have every case.
 func TestWrittenRunsRecover(t *testing.T) {
+	tier.Search(t)
+	if ranSample(t, writtenOptions) {
+		return
+	}
 	total := newStats()
 	both := func() bool {
 		return total.hostEvents[raftstore.RecoveredFromLeader] > 0 && total.hostEvents[raftstore.RecoveredFromBestLog] > 0
@@ -47,8 +52,9 @@ func TestMissingWrittenCase(t *testing.T) {
 
 // A written run of a random seed breaks no rule, and is the same when it is repeated.
 func TestSameWrittenSeed(t *testing.T) {
+	tier.Search(t)
 	for _, seed := range testseed.Range(t, 1) {
-		a, b := runSeed(seed, writtenOptions), runSeed(seed, writtenOptions)
+		a, b := runSeed(seed, sized(t, writtenOptions)), runSeed(seed, sized(t, writtenOptions))
 		if len(a.problems) > 0 {
 			t.Fatal(a.report(false))
 		}

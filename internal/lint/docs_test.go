@@ -41,7 +41,7 @@ var (
 	punctuation = regexp.MustCompile(`[^\w -]`)
 	pagePath    = regexp.MustCompile(`\bdocs/[\w/-]+\.md`)
 	goRun       = regexp.MustCompile(`go (?:run|test|build|vet) (?:-\S+ )*(\./[\w/.-]+)`)
-	ciRun       = regexp.MustCompile(`\.ci/run +([a-z]+)`)
+	ciRun       = regexp.MustCompile(`\.ci/run +(?:long +)?([a-z/]+)`)
 	ciStep      = regexp.MustCompile(`(?m)^step_([a-z]+)\(\)`)
 	testName    = regexp.MustCompile(`-run '?\^?(\w+)\$?'?`)
 )
@@ -107,7 +107,7 @@ func TestDocCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	steps := make(map[string]bool)
+	steps := words("long resume check system")
 	for _, m := range ciStep.FindAllStringSubmatch(string(script), -1) {
 		steps[m[1]] = true
 	}
@@ -125,7 +125,7 @@ func TestDocCommands(t *testing.T) {
 			}
 		}
 		for _, m := range ciRun.FindAllStringSubmatch(p.text, -1) {
-			if !steps[m[1]] {
+			if _, err := os.Stat(m[1]); err != nil && !steps[m[1]] { // a directory is a step too
 				t.Errorf("%s: .ci/run has no step %q", p.name, m[1])
 			}
 		}

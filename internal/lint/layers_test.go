@@ -171,7 +171,7 @@ var layerTable = []layer{
 	{"clients", "", "", ""},
 	{"internal/testbed/inprocess", "broker raftstore fsync internal", "", ""},
 	{"internal/testbed/virtual", "internal/socket internal/compression", "", ""},
-	{"internal/testseed", "", "", ""},
+	{"internal/testseed", "internal/testbed/tier", "", ""},
 	{"internal/testbed", "internal broker raftstore wal segment fsync", "*", ""},
 	{"fuzz", "fuzz internal broker raftstore wal segment fsync", "*", ""},
 }
@@ -209,7 +209,7 @@ func layerOf(s *source) (best layer, ok bool) {
 // violation returns why the layer may not import package p, or "" if it may.
 func (l layer) violation(p string) string {
 	if own, ok := strings.CutPrefix(p, module+"/"); ok {
-		if within(own, "internal/testbed") && !within(l.dir, "internal/testbed bench fuzz") {
+		if within(own, "internal/testbed") && !within(l.dir, "internal/testbed internal/testseed bench fuzz") {
 			return "the test bed is not part of the product"
 		}
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
@@ -263,6 +263,25 @@ func fileSystem(s *source) []finding {
 		walks := c.pkg == "path/filepath" && words("Walk WalkDir Glob EvalSymlinks")[c.name]
 		if c.pkg == "os" && fileCalls[c.name] || walks || c.pkg == "io/ioutil" {
 			list = append(list, s.at(c.pos, "%s.%s: file-system calls belong to package fsync", c.pkg, c.name))
+		}
+	}
+	return list
+}
+
+// TestSockets keeps the sockets of nodes and clients in three packages, which give no simulated address to the kernel.
+func TestSockets(t *testing.T) { check(t, sockets) }
+
+func sockets(s *source) (list []finding) {
+	// FreePorts tries real ports, and hostTowards asks the kernel for a route. Neither sends anything.
+	exempt := s.in("broker/internal/udp", "broker/internal/tcp") || s.name == "broker/endpoint/free.go" ||
+		s.name == "broker/internal/cluster/address.go"
+	if s.test() || exempt || !s.in("broker", "internal/adminclient") {
+		return nil
+	}
+	for _, c := range s.selectors() {
+		opens := strings.HasPrefix(c.name, "Dial") || strings.HasPrefix(c.name, "Listen") && c.name != "Listener"
+		if opens && (c.pkg == "net" || c.pkg == "crypto/tls") {
+			list = append(list, s.at(c.pos, "%s.%s: use package internal/socket", c.pkg, c.name))
 		}
 	}
 	return list

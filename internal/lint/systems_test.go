@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // listedPackage is a package as go list describes it.
@@ -32,6 +34,7 @@ func (p *listedPackage) Import(path string) (*types.Package, error) {
 // TestOtherSystems checks the types of the command and the client for macOS and Windows. That takes seconds, where a
 // cross-compiler with an empty cache takes minutes.
 func TestOtherSystems(t *testing.T) {
+	tier.System(t)
 	for system, arch := range map[string]string{"darwin": "arm64", "windows": "amd64"} {
 		t.Run(system, func(t *testing.T) {
 			t.Parallel()

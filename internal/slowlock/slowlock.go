@@ -33,3 +33,20 @@ func (m *Mutex) Unlock() {
 	m.held = false
 	m.released.Signal()
 }
+
+// OnceValue is sync.OnceValue for a function that may wait.
+func OnceValue[T any](f func() T) func() T {
+	var mu Mutex
+	once := sync.OnceValue(f)
+	return func() T {
+		mu.Lock()
+		defer mu.Unlock()
+		return once()
+	}
+}
+
+// OnceFunc is sync.OnceFunc for a function that may wait.
+func OnceFunc(f func()) func() {
+	once := OnceValue(func() bool { f(); return true })
+	return func() { once() }
+}

@@ -4,15 +4,21 @@ import (
 	"debug/elf"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 )
 
-// Build builds weida in dir and returns its path. It fails if the binary contains code that disables a safety rule.
+// Build builds weida in dir and returns its path. It fails if the binary contains code that disables a safety rule. If
+// WEIDA_BUILT names a binary, Build copies that one instead.
 func Build(dir string) (string, error) {
 	bin := filepath.Join(dir, "weida")
-	out, err := exec.Command("go", "build", "-o", bin, "weida/cmd/weida").CombinedOutput()
+	build := exec.Command("go", "build", "-o", bin, "weida/cmd/weida")
+	if built := os.Getenv("WEIDA_BUILT"); built != "" {
+		build = exec.Command("cp", built, bin)
+	}
+	out, err := build.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("build weida: %w\n%s", err, out)
 	}

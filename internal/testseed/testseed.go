@@ -5,6 +5,8 @@ import (
 	"os"
 	"strconv"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 const (
@@ -20,9 +22,11 @@ func First(t testing.TB) uint64 {
 	return seed
 }
 
-// Range returns consecutive seeds that start at First. It returns n of them unless the environment says otherwise.
+// Range returns consecutive seeds that start at First. It returns n of them unless the environment says otherwise. The
+// sample of a search has an eighth of them.
 func Range(t testing.TB, n int) []uint64 {
 	t.Helper()
+	n = tier.Size(t, (n+7)/8, n)
 	if os.Getenv(seedVariable) != "" {
 		n = 1
 	}
@@ -32,6 +36,16 @@ func Range(t testing.TB, n int) []uint64 {
 		seeds[i] = first + uint64(i)
 	}
 	t.Logf("%d seeds from %d; %s repeats one", len(seeds), first, seedVariable)
+	return seeds
+}
+
+// Costly is Range for a test whose runs cost as much as ten others. It takes a tenth of WEIDA_RUNS.
+func Costly(t testing.TB, n int) []uint64 {
+	t.Helper()
+	seeds := Range(t, n)
+	if os.Getenv(runsVariable) != "" {
+		return seeds[:(len(seeds)+9)/10]
+	}
 	return seeds
 }
 

@@ -11,6 +11,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 )
 
 // crashSizes has the sizes of the records of the search, by index. They fill three segments, and two have files.
@@ -94,7 +95,7 @@ func (e *evidence) verify(disk *memfs.FS, kept uint64) (err error) {
 // crash points.
 func searchCrashes(t *testing.T, prepare func(*faultfs.FS)) (points int, _ error) {
 	t.Helper()
-	for points = 1; ; points++ {
+	for points = 1; ; points += tier.Size(t, 9, 1) {
 		disk := newDisk(t)
 		fs := faultfs.New(disk)
 		fs.Count(faultfs.Changes...)
@@ -124,6 +125,7 @@ func searchCrashes(t *testing.T, prepare func(*faultfs.FS)) (points int, _ error
 }
 
 func TestCrashAtEveryCall(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	if points, err := searchCrashes(t, func(*faultfs.FS) {}); err != nil || points < 100 {
 		t.Errorf("%d crash points: %v", points, err)

@@ -22,6 +22,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // installation is a cluster of three processes from `weida init`.
@@ -172,7 +173,8 @@ func (p *tab) logIn(address, token string) {
 
 // The console opens through `weida ui`, and through the login on the https port, whose certificate Chromium verifies.
 func TestBrowserOnAnInstalledCluster(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	c := install(t)
 	const messages = "v1/queues/orders/messages"
 	c.run("create", "queue", "orders", "--wait")

@@ -9,10 +9,12 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 )
 
 func TestBrowserAMQP(t *testing.T) {
-	needBrowser(t)
+	tier.Long(t)
+	t.Parallel()
 	c := configureCluster(t, 1, false)
 	c.Configs[0].AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true}
 	c.start()

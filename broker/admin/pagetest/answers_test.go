@@ -10,11 +10,13 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/internal/status"
+	"weida/internal/testbed/tier"
 )
 
 // The page shows what a small cluster does not produce: a redrive of several requests, and a connector to a broker.
 func TestBrowserScriptedAnswers(t *testing.T) {
-	needBrowser(t)
+	tier.Long(t)
+	t.Parallel()
 	routes := http.NewServeMux()
 	routes.Handle("/", admin.NewHandler(newFakeNode(1), admin.Options{Node: "n1"}))
 	routes.HandleFunc("/v1/queues/q00000/redrive", func(w http.ResponseWriter, r *http.Request) {

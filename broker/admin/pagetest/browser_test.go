@@ -1,10 +1,11 @@
 // Package pagetest runs the web page in headless Chromium. It has only tests, so that no other package depends on the
-// browser's driver. They skip unless WEIDA_BROWSER=1.
+// browser's driver. They are system tests.
 package pagetest
 
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -25,15 +26,6 @@ const waitTimeout = 90 * time.Second
 
 // duringElection matches the browser's log of the answers that an election can cause at any time.
 var duringElection = regexp.MustCompile(`status of (424|503|504)`)
-
-// needBrowser skips the test unless it is enabled, and lets it run in parallel.
-func needBrowser(t *testing.T) {
-	t.Helper()
-	if os.Getenv("WEIDA_BROWSER") != "1" {
-		t.Skip("set WEIDA_BROWSER=1 to run the page in Chromium")
-	}
-	t.Parallel()
-}
 
 // tab is a browser with one page. The test fails if the page logs anything.
 type tab struct {
@@ -249,4 +241,12 @@ func check(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// TestMain runs four tests at a time, because they mostly wait for the page to poll.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "4"); err != nil { // the command line is parsed later
+		panic(err)
+	}
+	m.Run()
 }

@@ -18,6 +18,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/certs"
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 // operator is the client whose rights the tests change.
@@ -38,7 +39,8 @@ type console struct {
 // Every action works with its permission, and is neither offered nor done without it. The login is by token on the
 // https port.
 func TestBrowserActions(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	c := newConsole(t)
 	c.tab = openTab(t, "about:blank", chromedp.IgnoreCertErrors)
 	c.allowFailingRequests()
@@ -53,7 +55,8 @@ func TestBrowserActions(t *testing.T) {
 
 // The same holds through `weida ui`, with the client's key.
 func TestBrowserActionsThroughUI(t *testing.T) {
-	needBrowser(t)
+	tier.Long(t)
+	t.Parallel()
 	c := newConsole(t)
 	c.tab = openTab(t, c.startUI())
 	c.allowFailingRequests()

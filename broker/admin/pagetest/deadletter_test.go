@@ -7,11 +7,13 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // The view of a queue says why its dead letters wait, and an edit keeps its virtual host.
 func TestBrowserDeadLetterExchange(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	const host = "shop" + markup
 	cluster := newCluster(t, 1, true)
 	cluster.MakeExchange("dead", control.ExchangeDirect)

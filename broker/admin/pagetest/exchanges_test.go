@@ -8,12 +8,14 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // An admin gives a client permissions on exchanges. The client then creates, binds, unbinds and deletes, and is offered
 // only what it may do.
 func TestBrowserExchanges(t *testing.T) {
-	needBrowser(t)
+	tier.Long(t)
+	t.Parallel()
 	c := newConsole(t)
 	const name, queue, key = "eu/" + markup, "billing" + markup, "order.*." + markup
 	c.MakeQueue(queue, control.QueueSpec{})

@@ -10,11 +10,13 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/admin"
+	"weida/internal/testbed/tier"
 )
 
 // The page takes a token from its address or its form, keeps it across a reload, and asks again when it ends.
 func TestBrowserLogin(t *testing.T) {
-	needBrowser(t)
+	tier.Long(t)
+	t.Parallel()
 	var valid atomic.Value
 	valid.Store("first")
 	node := admin.NewHandler(newFakeNode(2), admin.Options{Node: "n1"})

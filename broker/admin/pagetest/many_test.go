@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // fakeNode owns queues q00000, q00001 …, each with as many messages as its number says. It implements only what the
@@ -53,7 +54,8 @@ func (n *fakeNode) Done() <-chan struct{}                { return nil }
 
 // With 10,000 queues the document and the answers stay small, and the keyboard reaches every queue.
 func TestBrowserManyQueues(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	var polls atomic.Int64
 	fake := newFakeNode(10_000)
 	fake.registry.Clients = manyClients(10_000)
@@ -109,7 +111,8 @@ func TestBrowserManyQueues(t *testing.T) {
 }
 
 func TestBrowserShowsOnlyUnacknowledgedLosses(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	n := newFakeNode(2)
 	for i := range uint64(2) {
 		n.facts.Groups[1+i].Live.DataLoss = &admin.DataLoss{

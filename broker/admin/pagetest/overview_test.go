@@ -10,11 +10,13 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/internal/testbed/tier"
 )
 
 // The overview follows a cluster under load, and through the loss of a node.
 func TestBrowserOverview(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	c := newCluster(t, 3, true)
 	c.MakeQueue("orders", control.QueueSpec{Replicas: 3})
 	c.MakeQueue("backlog", control.QueueSpec{Replicas: 3})
@@ -80,7 +82,8 @@ func checkPercentiles(p *tab) {
 
 // A new node shows what to do first, and how to enable messages. While it is down, its data is marked as old.
 func TestBrowserOneNodeWithoutMessages(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	c := newCluster(t, 1, false)
 	p := openTab(t, c.url)
 	p.shows("#queues-empty", "There are no queues yet.")

@@ -11,6 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 )
 
 // markup makes an element and sets a variable if a page takes it for HTML.
@@ -18,7 +19,8 @@ const markup = `<img src=x onerror="window.ran=1">`
 
 // A queue's view shows its state, dead letters and messages, and publishes. All that users wrote stays text.
 func TestBrowserQueueView(t *testing.T) {
-	needBrowser(t)
+	tier.System(t)
+	t.Parallel()
 	const name, dead = "eu/#?%41 é" + markup, "dead" + markup
 	c := newCluster(t, 3, true)
 	c.MakeQueue(dead, control.QueueSpec{Replicas: 3})

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"weida/broker/admin"
+	"weida/internal/testbed/tier"
 )
 
 // otherRelease is a node of another release than the page. It does not say who the user is, and its queues have a field
@@ -60,7 +61,8 @@ const fakeSpec = `{` + laterField + `,"replicas":1,"durability":"",` +
 
 // With a node of another release, the page offers every action and shows the refusals. An edit keeps unknown fields.
 func TestBrowserOtherRelease(t *testing.T) {
-	needBrowser(t)
+	tier.Long(t)
+	t.Parallel()
 	n := newFakeNode(1)
 	n.registry.Queues[0].Metadata.ResourceVersion = 12
 	other := &otherRelease{node: admin.NewHandler(n, admin.Options{Node: "n1"})}

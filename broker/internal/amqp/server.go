@@ -29,6 +29,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/memory"
+	"weida/internal/slowlock"
 )
 
 // Options connect a Server to its node.
@@ -102,7 +103,7 @@ type Server struct {
 func Serve(l net.Listener, o Options) *Server {
 	s := &Server{o: o, listener: l, connections: make(map[*connection]struct{}), accounts: accounts{dial: o.Dial}}
 	s.closedLines = newClosedLines()
-	s.closeOnce = sync.OnceValue(s.close)
+	s.closeOnce = slowlock.OnceValue(s.close)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.startDeclaring()
 	s.serving.Go(s.accept)

@@ -8,6 +8,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/access"
 	"weida/broker/internal/registry"
+	"weida/internal/slowlock"
 )
 
 // revocationPause precedes each check. Meanwhile the streams of a revoked client end, and changes are gathered.
@@ -75,7 +76,7 @@ func (r *Revocations) Run(ctx context.Context, table *access.Table) {
 func (r *Revocations) check(ctx context.Context, table *access.Table, all bool) {
 	due := r.takeDue()
 	// A client that this node does not know may have been added just now, and have leases from an earlier leader.
-	refresh := sync.OnceFunc(func() { table.Refresh(ctx) })
+	refresh := slowlock.OnceFunc(func() { table.Refresh(ctx) })
 	var ending sync.WaitGroup
 	defer ending.Wait()
 	for _, q := range r.queues.All() {

@@ -6,14 +6,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
-// TestMachineMounts looks at file systems that it makes and mounts as nobody should. It needs root and loop devices,
-// and runs in the step `.ci/run machine`, which sets WEIDA_MACHINE.
+// TestMachineMounts looks at file systems that it makes and mounts as nobody should. It needs loop devices.
 func TestMachineMounts(t *testing.T) {
-	if os.Getenv("WEIDA_MACHINE") == "" {
-		t.Skip("needs root and loop devices; run it with .ci/run machine")
-	}
+	tier.System(t, tier.Root)
 	run := func(name string, args ...string) {
 		t.Helper()
 		if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {

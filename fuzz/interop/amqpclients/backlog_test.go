@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"weida/internal/testbed"
+	"weida/internal/testbed/tier"
 )
 
 var connectorManifest = regexp.MustCompile("(?s)```yaml\n(kind: Connector.*?)```")
 
 // TestBacklogMoves follows docs/rabbitmq.md with a backlog of Celery tasks, which need their typed headers.
 func TestBacklogMoves(t *testing.T) {
-	skipUnlessEnabled(t)
+	tier.Long(t)
 	const tasks = 5
 	rabbit, _ := startRabbitMQ(t, newAuthority(t))
 	checkScript(t, rabbit.url("amqp"), tasks, "celery_backlog.py", "BACKLOG=send")

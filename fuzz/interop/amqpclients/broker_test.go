@@ -25,13 +25,6 @@ const hang = 3 * time.Minute
 // guest is the user and the password that most of amqp091-go's tests send, whatever their URL says.
 const guest = "guest"
 
-func skipUnlessEnabled(t *testing.T) {
-	t.Helper()
-	if os.Getenv("WEIDA_AMQP") == "" {
-		t.Skip("needs RabbitMQ and the AMQP clients: set WEIDA_AMQP=1, or run .ci/run amqp")
-	}
-}
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

@@ -1,9 +1,13 @@
 package amqpclients
 
-import "testing"
+import (
+	"testing"
+
+	"weida/internal/testbed/tier"
+)
 
 func TestWeida(t *testing.T) {
-	skipUnlessEnabled(t)
+	tier.Long(t)
 	bin := buildWeida(t)
 	t.Run("plain", func(t *testing.T) {
 		b, _ := startWeida(t, bin, nil)
@@ -16,7 +20,7 @@ func TestWeida(t *testing.T) {
 }
 
 func TestRabbitMQ(t *testing.T) {
-	skipUnlessEnabled(t)
+	tier.Long(t)
 	plain, secure := startRabbitMQ(t, newAuthority(t))
 	t.Run("plain", func(t *testing.T) { checkClients(t, plain.url("amqp"), rabbitExceptions) })
 	t.Run("TLS", func(t *testing.T) { checkReconnects(t, secure) })

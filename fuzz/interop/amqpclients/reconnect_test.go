@@ -69,7 +69,7 @@ func checkReconnects(t *testing.T, b *broker) {
 func compileJava(t *testing.T) []string {
 	jars, classes := os.Getenv("WEIDA_AMQP_JARS"), t.TempDir()
 	if jars == "" {
-		t.Fatal("WEIDA_AMQP_JARS does not name the directory with the jars of testdata/pom.xml; .ci/run amqp sets it")
+		t.Fatal("WEIDA_AMQP_JARS does not name the directory with the jars of testdata/pom.xml; .ci/install brokers sets it")
 	}
 	path := filepath.Join(jars, "*") + string(filepath.ListSeparator) + classes
 	out, err := exec.CommandContext(bounded(t), "javac", "-Xlint:all", "-Werror", "-proc:none", "-cp", path, "-d", classes,

@@ -34,14 +34,6 @@ const (
 // Forms lists the three ways to use a package.
 var Forms = []Form{Blocking, Asyncio, Node}
 
-// Need skips a test unless the packages' dependencies are said to be installed.
-func Need(t testing.TB) {
-	t.Helper()
-	if os.Getenv("WEIDA_CLIENTS") == "" {
-		t.Skip("needs clients/python/requirements-dev.txt, and npm ci in clients/js; set WEIDA_CLIENTS=1")
-	}
-}
-
 // Dir returns the path of the folder clients, for a test anywhere in the module.
 func Dir(t testing.TB) string {
 	t.Helper()

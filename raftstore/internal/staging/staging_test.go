@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"weida/internal/testbed/tier"
 	"weida/internal/testseed"
 	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/fixture"
@@ -371,8 +372,9 @@ func TestBudget(t *testing.T) {
 // Under random operations the accounting stays right, the limits hold, and an entry whose bodies keep arriving becomes
 // ready. WEIDA_RUNS sets the number of runs, and WEIDA_SEED replays one.
 func TestAreaRandom(t *testing.T) {
+	tier.Search(t)
 	runRandom(t, 2915212424174) // the area is full of earlier entries' bodies until their claims expire
-	for _, seed := range testseed.Range(t, 30) {
+	for _, seed := range testseed.Costly(t, 30) {
 		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { runRandom(t, seed) }) {
 			return
 		}

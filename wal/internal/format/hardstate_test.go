@@ -8,6 +8,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -64,10 +65,11 @@ func TestHardStateRoundTrip(t *testing.T) {
 
 // TestHardStateOneBit flips a bit in every byte, with the newest version in either slot.
 func TestHardStateOneBit(t *testing.T) {
+	tier.Search(t)
 	for _, sets := range []int{3, 4} {
 		b := benchState(t, sets)
 		path := under(HardStateName)
-		for off := range int64(HardStateBytes) {
+		for off := int64(0); off < HardStateBytes; off += tier.Size[int64](t, 13, 1) {
 			flip(t, b.fs, path, off)
 			h, err := LoadHardState(b.fs, benchDir, fileGroup)
 			if err != nil || !h.Damaged || h.State() != stateOf(sets) {

@@ -10,6 +10,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -52,6 +53,7 @@ func TestManifestRoundTrip(t *testing.T) {
 
 // TestManifestOneBit flips a bit in every byte. The other copy is used, and the damage is reported.
 func TestManifestOneBit(t *testing.T) {
+	tier.Search(t)
 	b := newDisk(t)
 	mustSaveManifest(t, b, exampleManifest())
 	want, _, err := LoadManifest(b.fs, benchDir, fileGroup)
@@ -63,7 +65,7 @@ func TestManifestOneBit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for off := range int64(len(whole)) {
+	for off := int64(0); off < int64(len(whole)); off += tier.Size[int64](t, 13, 1) {
 		flip(t, b.fs, path, off)
 		got, repaired, err := LoadManifest(b.fs, benchDir, fileGroup)
 		if err != nil || !repaired || !cmp.Equal(want, got) {
@@ -102,6 +104,7 @@ func TestManifestBothCopies(t *testing.T) {
 }
 
 func TestManifestCutShortOrGrown(t *testing.T) {
+	tier.Search(t)
 	b := newDisk(t)
 	mustSaveManifest(t, b, exampleManifest())
 	path := under(ManifestName)
@@ -111,7 +114,7 @@ func TestManifestCutShortOrGrown(t *testing.T) {
 	}
 	want, _, _ := LoadManifest(b.fs, benchDir, fileGroup)
 	record := segment.SizeOf(len(EncodeManifest(&want)))
-	for n := int64(len(whole)) - 1; n >= 0; n-- {
+	for n := int64(len(whole)) - 1; n >= 0; n -= tier.Size[int64](t, 13, 1) {
 		if err := b.fs.Truncate(path, n); err != nil {
 			t.Fatal(err)
 		}

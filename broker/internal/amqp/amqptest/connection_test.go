@@ -269,7 +269,6 @@ func TestClientThatDoesNotReadDelaysNobody(t *testing.T) {
 }
 
 func TestRemovedNodeClosesItsConnections(t *testing.T) {
-	onlyLong(t, "it needs four nodes of its own")
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 4)

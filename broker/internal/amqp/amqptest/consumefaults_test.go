@@ -147,7 +147,6 @@ func TestConsumersWhileANodeStops(t *testing.T) {
 func TestStoppingNodeGivesUpOnAcks(t *testing.T) {
 	virtual.Run(t, "short wait", func(t *testing.T) { restartWithoutAck(t, time.Millisecond) })
 	virtual.Run(t, "default wait", func(t *testing.T) {
-		onlyLong(t, "it waits for 30 s")
 		restartWithoutAck(t, 0)
 	})
 }

@@ -5,11 +5,12 @@ import (
 
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
 func TestClientLimitsItsChannels(t *testing.T) {
-	onlyLong(t, "it opens 100,000 channels")
+	tier.Long(t)
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1)
 		var c *rawClient

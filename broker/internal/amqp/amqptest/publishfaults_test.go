@@ -59,7 +59,6 @@ func startRelayed(t *testing.T) (rig, *inprocess.Relayed) {
 
 // A nack would tell the client that the message is not stored.
 func TestIndeterminatePublishClosesTheConnection(t *testing.T) {
-	onlyLong(t, "it waits 30 s for a queue")
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r, network := startRelayed(t)

@@ -17,7 +17,6 @@ import (
 // startFour returns a cluster from which a node can be removed, and a queue with one message that has one attempt.
 func startFour(t *testing.T, options ...inprocess.Option) (r rig, queue string) {
 	t.Helper()
-	onlyLong(t, "it needs four nodes")
 	r = start(t, 4, options...)
 	return r, r.backlog(control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxAttempts: 1}}, 1)
 }

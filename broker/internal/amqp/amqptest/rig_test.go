@@ -3,7 +3,6 @@ package amqptest
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -61,14 +60,6 @@ func (r rig) addClient(node int, name string, spec control.ClientSpec) string {
 }
 
 func tokenOf(client string) string { return "token-of-" + client }
-
-// onlyLong skips a test unless WEIDA_LONG is set.
-func onlyLong(t *testing.T, reason string) {
-	t.Helper()
-	if os.Getenv("WEIDA_LONG") == "" {
-		t.Skip(reason + "; set WEIDA_LONG")
-	}
-}
 
 // dial is amqp091.DialConfig for the simulated network.
 func dial(url string, config amqp091.Config) (*amqp091.Connection, error) {

@@ -77,7 +77,6 @@ func TestDeclareWhileExpiring(t *testing.T) {
 
 // A waiting Celery client cancels its consumer and declares its queue again every second.
 func TestDeclareKeepsAutoDeleteQueue(t *testing.T) {
-	onlyLong(t, "it outlasts the delay of an auto-delete queue twice")
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 3)
 		name, ch := unique("results"), r.channel(r.connect(0))

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The jars of Apache Artemis for the interop tests. `.ci/run interop` resolves them. -->
+<!-- The jars of Apache Artemis for the interop tests. `.ci/install brokers` resolves them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>weida</groupId>

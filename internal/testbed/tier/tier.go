@@ -1,0 +1,111 @@
+// Package tier lets a test state when it runs. WEIDA_TIER selects a tier, and each tier includes those before it.
+//
+//   - default: the test needs only Go, builds nothing, and asserts nothing about real time. It states no tier.
+//   - search: the test tries many crash points, seeds or sizes. The default tier runs a sample of them.
+//   - system: the test uses processes, signals, kernel features or other programs.
+//   - long: the test needs minutes, or another broker. In this tier, system tests also run at their larger sizes.
+//   - soak: the tests of power cuts run for hours.
+//
+// A test calls Search, System or Long in its first line, where the command in ./list finds it.
+package tier
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// Variable is the environment variable that selects the tier.
+const Variable = "WEIDA_TIER"
+
+var tiers = []string{"default", "search", "system", "long", "soak"}
+
+// includes reports whether the selected tier includes the given one. It reads the variable at each call, because Go's
+// test cache notices only the variables that are read while tests run.
+func includes(tier string) bool {
+	selected := os.Getenv(Variable)
+	if selected != "" && !slices.Contains(tiers, selected) {
+		panic(fmt.Sprintf("%s=%q is none of %s", Variable, selected, strings.Join(tiers, ", ")))
+	}
+	return slices.Index(tiers, selected) >= slices.Index(tiers, tier)
+}
+
+// Need is something that a test needs besides Go.
+type Need int
+
+const (
+	// Root makes the test skip for another user.
+	Root Need = iota
+	// PowerCuts is Root for a test that cuts the power of a loop device. CI runs such tests in a step of their own.
+	PowerCuts
+)
+
+// System states that the test belongs to the system tier, and skips it in an earlier one.
+func System(t testing.TB, needs ...Need) {
+	t.Helper()
+	require(t, "system", needs)
+}
+
+// Long states that the test belongs to the long tier, and skips it in an earlier one.
+func Long(t testing.TB, needs ...Need) {
+	t.Helper()
+	require(t, "long", needs)
+}
+
+func require(t testing.TB, tier string, needs []Need) {
+	t.Helper()
+	if !includes(tier) {
+		t.Skipf("a %s test; set %s=%s", tier, Variable, tier)
+	}
+	if len(needs) > 0 && os.Geteuid() != 0 {
+		t.Skip("the test needs root")
+	}
+}
+
+// IsSystem reports whether system tests run.
+func IsSystem() bool { return includes("system") }
+
+// IsLong reports whether tests run at their larger sizes.
+func IsLong() bool { return includes("long") }
+
+// IsSoak reports whether the tests of power cuts run for hours.
+func IsSoak() bool { return includes("soak") }
+
+// searches has the names of the tests that have called Search.
+var searches sync.Map
+
+// Search states that the test belongs to the search tier. It skips nothing: the test asks Sampled how much to do.
+func Search(t testing.TB) {
+	t.Helper()
+	searches.Store(t.Name(), true)
+	if Sampled(t) {
+		t.Logf("this is a sample; %s=search runs all of it", Variable)
+	}
+}
+
+// Sampled reports whether a test or subtest runs only a sample. It is false for a test that has not called Search,
+// because no later tier would run the rest.
+func Sampled(t testing.TB) bool {
+	test, _, _ := strings.Cut(t.Name(), "/")
+	_, search := searches.Load(test)
+	return search && !includes("search")
+}
+
+// Size returns sample if the test is Sampled, and otherwise full.
+func Size[T any](t testing.TB, sample, full T) T {
+	if Sampled(t) {
+		return sample
+	}
+	return full
+}
+
+// Every returns every nth element of a list if the test is Sampled, and otherwise the list.
+func Every[T any](t testing.TB, n int, list []T) (some []T) {
+	for chunk := range slices.Chunk(list, Size(t, n, 1)) {
+		some = append(some, chunk[0])
+	}
+	return some
+}
