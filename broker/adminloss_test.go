@@ -70,6 +70,7 @@ func TestAcknowledgeLossIsRefused(t *testing.T) {
 		r.keyless(0).want(http.StatusConflict, wire.NeedsUpgrade, "POST", acknowledgePath, "").
 			says(t, "needs cluster version 7, and the cluster is at version 6")
 		r.addClient("app", control.ClientSpec{Publish: []string{"q"}, Consume: []string{"q"}}, "app")
-		r.bearer(0, tokenOf("app")).want(http.StatusForbidden, wire.NotAllowed, "POST", acknowledgePath, "", admin.Header, "1")
+		r.bearer(0, tokenOf("app")).want(http.StatusForbidden, wire.NotAllowed, "POST", acknowledgePath, "",
+			admin.Header, "1")
 	})
 }

@@ -115,7 +115,9 @@ func TestDamagedHeadersOfALargeBody(t *testing.T) {
 		p, body := r.producer(wire.Stored(wire.Flushed)), pattern(segment.MediumMax+1)
 		s, err := p.conn.OpenUniStreamSync(r.Ctx)
 		r.Check(err)
-		p.send(&wire.Publish{Seq: 1, Headers: oneHeader, Large: true, Stream: uint64(s.StreamID()), Length: uint64(len(body))})
+		p.send(&wire.Publish{
+			Seq: 1, Headers: oneHeader, Large: true, Stream: uint64(s.StreamID()), Length: uint64(len(body)),
+		})
 		r.Check(fill(s, uint64(len(body)), body, segment.DigestOf(body)))
 		frame[*wire.EvidenceFrame](p)
 		files, _ := filepath.Glob(filepath.Join(r.GroupDir(0, "demo"), "*.body"))

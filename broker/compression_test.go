@@ -362,7 +362,9 @@ func TestLimitsCountOriginalBytes(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		const limit = 20_000
-		spec := control.QueueSpec{Limits: control.QueueLimits{MessageBytes: limit, Bytes: 2*limit + 3*control.MessageOverhead}}
+		spec := control.QueueSpec{
+			Limits: control.QueueLimits{MessageBytes: limit, Bytes: 2*limit + 3*control.MessageOverhead},
+		}
 		r.MakeQueue("demo", compressing("zstd", spec))
 		p := r.Producer(r.Client(), "demo", client.ProducerOptions{Want: flushed})
 		for _, c := range []struct {

@@ -93,7 +93,8 @@ func TestDeadLettersWaitForTheUpgrade(t *testing.T) {
 		c.Check(declare("jobs", "dead"))
 		c.MakeQueue("shop/a", control.QueueSpec{Replicas: 3})
 		c.MakeQueue("shop/b", control.QueueSpec{Replicas: 3})
-		c.MakeExchange("shop/dead", control.ExchangeFanout, control.Binding{Queue: "shop/a"}, control.Binding{Queue: "shop/b"})
+		c.MakeExchange("shop/dead", control.ExchangeFanout,
+			control.Binding{Queue: "shop/a"}, control.Binding{Queue: "shop/b"})
 		expireIn(c, c.Client(0), "shop/jobs", 3)
 		c.Until("the queue says why they wait", func() bool {
 			return strings.Contains(c.Live("shop/jobs").DeadLetterTrouble, "3 cannot be moved") &&
@@ -123,7 +124,8 @@ func TestExclusiveQueueOfAStoppedNodeHoldsNoDeadLetter(t *testing.T) {
 			Exclusive: control.Exclusive{Node: "n3", Incarnation: 1, Connection: 1},
 		}})
 		c.MakeExchange("dead", control.ExchangeFanout, control.Binding{Queue: "listener"}, control.Binding{Queue: "failed"})
-		c.MakeQueue("jobs", control.QueueSpec{Placement: pinned, Delivery: control.DeliveryPolicy{DeadLetterExchange: "dead"}})
+		c.MakeQueue("jobs",
+			control.QueueSpec{Placement: pinned, Delivery: control.DeliveryPolicy{DeadLetterExchange: "dead"}})
 		conn := c.Client(0)
 		expireIn(c, conn, "jobs", 1)
 		c.Until("the first has moved", func() bool { return c.Live("jobs").DeadLettered == 1 })

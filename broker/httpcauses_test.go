@@ -92,7 +92,8 @@ func TestOversizedFieldsAreNamed(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := newHTTPRig(t, 1)
 		u, huge := r.keyless(0), strings.Repeat("x", 500_000)
-		u.dial().send("GET /v1/queues/"+huge[:24<<10]).want(http.StatusRequestURITooLong, wire.BadRequest).says(t, "512 bytes")
+		u.dial().send("GET /v1/queues/"+huge[:24<<10]).
+			want(http.StatusRequestURITooLong, wire.BadRequest).says(t, "512 bytes")
 		u.dial().send("GET / HTTP/1.1\r\nCookie: "+huge[:24<<10]).
 			want(http.StatusRequestHeaderFieldsTooLarge, wire.BadRequest)
 		for _, row := range []struct{ method, target, body, text string }{

@@ -137,7 +137,8 @@ func TestHTTPKeylessPort(t *testing.T) {
 			r.Stop(0)
 			r.Configs[0].AdminMessages = enabled
 			r.Start(0)
-			if _, status := r.request(0, "GET", "/v1/status", ""); !strings.Contains(status, fmt.Sprint(`"messages":`, enabled)) {
+			_, status := r.request(0, "GET", "/v1/status", "")
+			if !strings.Contains(status, fmt.Sprint(`"messages":`, enabled)) {
 				t.Error(status)
 			}
 		}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestMain runs more tests in parallel than a small machine has CPUs, because they wait for flushes. -parallel overrides
-// the number. A test stays serial if it measures the process.
+// TestMain runs more tests in parallel than a small machine has CPUs, because they wait for flushes. -parallel
+// overrides the number. A test stays serial if it measures the process.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -63,7 +63,8 @@ func TestDirectoryPutBackIsNotTheNode(t *testing.T) {
 		copied := r.Dir + "/copy"
 		copyDir(t, r.Configs[2].Dir, copied)
 		r.Start(2)
-		r.Until("the second incarnation is registered", func() bool { return registered().Incarnation == first.Incarnation+1 })
+		r.Until("the second incarnation is registered",
+			func() bool { return registered().Incarnation == first.Incarnation+1 })
 		second := registered()
 		r.Stop(2)
 		r.Check(os.RemoveAll(r.Configs[2].Dir))

@@ -200,7 +200,8 @@ func TestConnectorEndsWithThePermission(t *testing.T) {
 		r.addClient("ops", control.ClientSpec{Publish: []string{"other"}}, "a")
 		r.becomes("out", control.Pending)
 		r.keyless(0).post(onQ, "late")
-		if k := r.Any().Registry().Connectors[0]; k.Status.Conditions[0].Reason != "NotAllowed" || r.Live("q").Consumers != 0 {
+		if k := r.Any().Registry().Connectors[0]; k.Status.Conditions[0].Reason != "NotAllowed" ||
+			r.Live("q").Consumers != 0 {
 			t.Errorf("%+v, with %d consumers", k.Status, r.Live("q").Consumers)
 		}
 		r.wantBodies("q", "late")

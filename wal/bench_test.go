@@ -81,7 +81,7 @@ func TestMemoryPerMessage(t *testing.T) {
 	must(t, s.Close())
 }
 
-// TestReopenMany opens groups of 1000 messages of 256 bytes each after an unclean stop: 1000 groups with WEIDA_TIER=soak,
+// TestReopenMany opens groups of 1000 messages of 256 bytes each after an unclean stop: 1000 groups in the tier soak,
 // else fewer.
 func TestReopenMany(t *testing.T) {
 	groups := segment.GroupID(20)

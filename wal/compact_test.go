@@ -241,7 +241,7 @@ func (s *testQueue) place(ref segment.BodyRef) segment.Row {
 }
 
 // TestCompactCrashEverywhere crashes a compaction in every way, before every call that changes the disk and in the
-// middle of every write. It also crashes some of the recoveries (all with WEIDA_TIER=soak). The compaction runs within the
+// middle of every write. It also crashes some of the recoveries (the tier soak: all). The compaction runs within the
 // crash suite's script, whose model knows which bodies must survive (rabbitmq-server 13390).
 func TestCompactCrashEverywhere(t *testing.T) {
 	tier.Search(t)

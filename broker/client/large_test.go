@@ -90,7 +90,8 @@ func TestLargeBodiesThatEnd(t *testing.T) {
 			code       wire.Code
 		}{
 			{
-				"the reader fails", "disk gone", func(func()) io.Reader { return io.MultiReader(short(), iotest.ErrReader(broken)) },
+				"the reader fails", "disk gone",
+				func(func()) io.Reader { return io.MultiReader(short(), iotest.ErrReader(broken)) },
 				wire.BodyBroken,
 			},
 			{"the reader ends", "unexpected EOF", func(func()) io.Reader { return short() }, wire.BodyBroken},

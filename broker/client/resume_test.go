@@ -124,7 +124,8 @@ func TestStaleRepeatLeavesTheEffectUnknown(t *testing.T) {
 		must(t, late.Accept(s.ctx))
 		b.settle(1, wire.Accept, wire.StaleSettle)
 		stale, err := k.Flush(s.ctx)
-		if err != nil || len(stale) != 2 || stale[0].Err.Code != wire.ConnectionLost || stale[1].Err.Code != wire.StaleSettle {
+		if err != nil || len(stale) != 2 || stale[0].Err.Code != wire.ConnectionLost ||
+			stale[1].Err.Code != wire.StaleSettle {
 			t.Errorf("Flush: %+v, %v", stale, err)
 		}
 	})

@@ -251,7 +251,9 @@ func TestInvalidLeaseRequests(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		s := newScript(t) // it answers nothing, so nothing may be sent
-		for _, o := range []client.ReceiveOptions{{Max: -1}, {Max: wire.ReceiveMax + 1}, {Wait: time.Hour}, {AckTimeout: -1}} {
+		for _, o := range []client.ReceiveOptions{
+			{Max: -1}, {Max: wire.ReceiveMax + 1}, {Wait: time.Hour}, {AckTimeout: -1},
+		} {
 			var err error
 			for _, err = range s.c.Receive(s.ctx, "demo", o) {
 				break

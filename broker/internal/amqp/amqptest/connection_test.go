@@ -47,7 +47,9 @@ func TestServerProperties(t *testing.T) {
 func TestAnotherProtocolIsAnsweredWithTheHeader(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1)
-		for _, header := range []string{"AMQP\x00\x01\x00\x00", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x00\x00\x00\x00"} {
+		for _, header := range []string{
+			"AMQP\x00\x01\x00\x00", "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x00\x00\x00\x00\x00",
+		} {
 			c := r.dialRaw(0)
 			c.write([]byte(header))
 			if got, err := io.ReadAll(c.socket); err != nil || string(got) != frame.ProtocolHeader {

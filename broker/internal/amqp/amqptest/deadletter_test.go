@@ -162,7 +162,9 @@ func TestFullRetryLoopGoesOn(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		const limit = 4
 		h := newHost(start(t, 1))
-		for queue, arguments := range map[string]amqp091.Table{"work": {argKey: "wait"}, "wait": {argKey: "work", argTTL: 1}} {
+		for queue, arguments := range map[string]amqp091.Table{
+			"work": {argKey: "wait"}, "wait": {argKey: "work", argTTL: 1},
+		} {
 			arguments[argExchange], arguments["x-max-length"], arguments["x-overflow"] = "", limit, "reject-publish"
 			h.declare(queue, true, arguments)
 		}

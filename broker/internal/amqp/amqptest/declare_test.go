@@ -297,7 +297,8 @@ func TestDeclareRetryLoop(t *testing.T) {
 			r.Check(receive(r, jobs).Reject(false))
 		}
 		deaths, _ := receive(r, jobs).Headers["x-death"].([]any)
-		if len(deaths) != 2 || deaths[1].(amqp091.Table)["queue"] != "work" || deaths[1].(amqp091.Table)["count"] != int64(2) {
+		if len(deaths) != 2 || deaths[1].(amqp091.Table)["queue"] != "work" ||
+			deaths[1].(amqp091.Table)["count"] != int64(2) {
 			t.Errorf("x-death is %v", deaths)
 		}
 	})

@@ -123,7 +123,9 @@ func TestPublishFollowsAQueueThatIsCreatedAgain(t *testing.T) {
 		queue := r.queueForPublishing(control.QueueSpec{Replicas: 3})
 		p := r.publisher(r.connect(1))
 		p.store("", queue, numbered(0))
-		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: queue, Drain: new(control.Duration(0))})
+		r.Change(control.Mutation{
+			Verb: control.Delete, Kind: control.KindQueue, Name: queue, Drain: new(control.Duration(0)),
+		})
 		r.AwaitGone(queue)
 		p.await(p.begin("", queue, numbered(1)), true)
 		receive(r, p.returns)
