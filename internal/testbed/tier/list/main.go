@@ -7,6 +7,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -31,6 +32,9 @@ func main() {
 		os.Exit(2)
 	}
 	lines, err := list(os.DirFS("."), os.Args[1])
+	if err == nil && len(lines) == 0 {
+		err = errors.New("no test below this directory states the tier")
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -44,7 +48,7 @@ func list(root fs.FS, tier string) (lines []string, _ error) {
 		switch {
 		case err != nil:
 			return err
-		case d.Name() == "testdata" || d.Name() == ".git":
+		case d.IsDir() && (d.Name() == "testdata" || d.Name() == ".git"):
 			return fs.SkipDir
 		case !strings.HasSuffix(name, "_test.go"):
 			return nil

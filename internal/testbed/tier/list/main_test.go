@@ -11,6 +11,7 @@ func source(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte("
 
 func TestList(t *testing.T) {
 	root := fstest.MapFS{
+		".git": source("a file in a linked working tree"),
 		"a/a_test.go": source(`
 			func TestDefault(t *testing.T) {}
 			func TestSearch(t *testing.T) { tier.Search(t) }
