@@ -180,6 +180,7 @@ func TestConnectionThatEndedIsLetGo(t *testing.T) {
 // A settle is answered while a large delivery is not read yet: who settles message by message and
 // waits for the answer must not wait for a body that it will read next.
 func TestSettleBesideAnUnreadBody(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)

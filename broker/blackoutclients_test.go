@@ -19,6 +19,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -59,6 +60,7 @@ func (r *blackoutRig) runConnector(dir string, spec control.ConnectorSpec) conne
 
 // A source publishes the lines that a blackout took again, although its file does not grow.
 func TestSourceAcrossBlackout(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r, dir := newBlackoutRig(t), t.TempDir()
@@ -143,6 +145,7 @@ func TestConsumerAcrossBlackout(t *testing.T) {
 
 // The receipt of a lost message does not settle the message that takes its offset.
 func TestLeaseAcrossBlackout(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newBlackoutRig(t)
@@ -197,6 +200,7 @@ func TestProducerStopsAtLoss(t *testing.T) {
 
 // A learner that has applied what the voters lost is replaced without the operator.
 func TestLearnerAheadOfBlackoutIsReplaced(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newBlackoutRigOf(t, 5)

@@ -14,6 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -69,6 +70,7 @@ func (e *endless) Read(b []byte) (int, error) {
 // Open producers, consumers and body transfers end when their permission is lost, and the client does not retry. The
 // unsettled message returns to the queue. The client's other streams continue as long as its key is valid.
 func TestLostPermissionEndsStreams(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3)

@@ -22,6 +22,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -77,6 +78,7 @@ func TestCompressionNeedsEveryMember(t *testing.T) {
 
 // Compressed messages are replicated as they are, pass a forwarding node, and reach a replica through a snapshot.
 func TestCompressedMessagesInACluster(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, broker.SmallSegments)
@@ -112,6 +114,7 @@ func TestCompressedMessagesInACluster(t *testing.T) {
 
 // Each message of a producer with an id is stored once while the leader and the codec change.
 func TestCompressingProducerFollowsTheLeader(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		m := newMaintained(t, 3)
@@ -123,7 +126,7 @@ func TestCompressingProducerFollowsTheLeader(t *testing.T) {
 		go func() {
 			n := 0
 			defer func() { sent <- n }()
-			for ; n < 100; n++ {
+			for ; n < tier.Size(t, 6, 100); n++ {
 				select {
 				case <-stop:
 					return
@@ -183,6 +186,7 @@ func TestCompressedBodyContinuesUnderTheNextLeader(t *testing.T) {
 }
 
 func TestDeadLettersBetweenCodecs(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newMoveRig(t, 1)
@@ -258,6 +262,7 @@ func TestConnectorsOfACompressedQueue(t *testing.T) {
 
 // The scrubber finds damage in compressed bodies, and the replica gets them back from the others.
 func TestDamagedCompressedBodiesAreRepaired(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, func(c *broker.Config) { c.ScrubEvery = 300 * time.Millisecond })

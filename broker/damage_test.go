@@ -200,6 +200,7 @@ func (r *clusterRig) holdsAll(c *client.Client, list []*victim, node int) {
 
 // A leader loses a file with bodies while no scrub runs. A read finds the damage, and every message is delivered.
 func TestLostFileIsFoundByReading(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, broker.ShortTimeouts, broker.SmallSegments, func(c *broker.Config) { c.ScrubBytes = -1 })

@@ -18,6 +18,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -108,6 +109,7 @@ func smallBodies(n int) (list [][]byte) {
 // A move that a full target holds up is completed after both leaders have stopped. A redrive through a node that does
 // not lead takes everything back. Then messages move without a majority of the control group.
 func TestDeadLettersInACluster(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newMoveRig(t, 3)

@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testseed"
 )
@@ -27,6 +28,7 @@ func (r *rig) deletes() {
 
 // A consumer that reads nothing cannot hold up a deletion.
 func TestDeletionPastAnUnreadingConsumer(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -104,6 +106,7 @@ func TestDeletionPastBodiesThatDoNotCome(t *testing.T) {
 
 // A consumer that ends its side and reads nothing gives back what it had. What was not written to it uses no attempt.
 func TestLeavingWithDeliveriesUnread(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -15,6 +15,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -52,6 +53,7 @@ func (r *clusterRig) divergeN1() string {
 
 // A diverged replica is named with what was lost, also after a restart. Its files stay until the operator moves them.
 func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, func(c *broker.Config) {
@@ -99,6 +101,7 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 
 // A diverged replica that is taken out of the queue is set aside, not removed.
 func TestDivergedReplicaIsSetAside(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, func(c *broker.Config) {

@@ -18,6 +18,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -129,6 +130,7 @@ func TestBodies(t *testing.T) {
 
 // TestManyInOrder: asynchronous publishing keeps the order, and every message has one result.
 func TestManyInOrder(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newDemo(t)

@@ -15,6 +15,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -174,6 +175,7 @@ func (w *writer) check(queue string) {
 // A leader whose disk fills transfers its leadership. Publishing continues and no confirmed message is lost. The
 // leadership returns by itself, but only after space is freed.
 func TestLeaderWithAFullDisk(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		d := newDisks(t)
@@ -212,6 +214,7 @@ func TestLeaderWithAFullDisk(t *testing.T) {
 // A follower with a full disk falls back, while the queue keeps serving under the same leader. Nothing new is placed on
 // it, and it catches up once space is freed.
 func TestFollowerWithAFullDisk(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		d := newDisks(t)
@@ -243,6 +246,7 @@ func TestFollowerWithAFullDisk(t *testing.T) {
 // Field report pulsar 6969: when two of three disks are full, or all, messages are refused with the typed error. Other
 // commands still work, and the leadership stays. Messages are taken again as soon as a majority has free space.
 func TestTooFewDisksHaveSpace(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		d := newDisks(t)
@@ -345,6 +349,7 @@ func (d *disks) terms(queue string) (t uint64) {
 // When two of three disks are completely full, a settle and a new consumer are also answered in bounded time. Once
 // space is freed the settle has taken effect, and no refused consumer holds a subscription.
 func TestConsumersWhereTheOthersAreFull(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		d := newDisks(t)

@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -215,6 +216,7 @@ func TestHTTPSequenceWindow(t *testing.T) {
 
 // Each sequence is sent through every node at once, in a random order. It is stored once, and always gets that offset.
 func TestHTTPRetriesThroughEveryNode(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newHTTPRig(t, 3)

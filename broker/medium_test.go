@@ -19,6 +19,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/session"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -55,6 +56,7 @@ func (r *clusterRig) labelsInFiles(i int) (labels []string) {
 // Medium bodies get files while a member is too old for them, and none once it is upgraded. Both kinds are peeked and
 // delivered after a restart. The leadership may move at any time, so the producers and the consumer have ids.
 func TestMediumBodiesNeedEveryMember(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, only("n3", atVersion(2)))
@@ -125,6 +127,7 @@ func TestMediumBodiesNeedEveryMember(t *testing.T) {
 // Once consumers that do not read have used up a connection's memory for medium bodies, further ones are still
 // delivered, and a published one gets a file. The memory is free again when they have read.
 func TestMediumBodiesBeyondTheMemoryLimit(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 1)

@@ -21,6 +21,7 @@ func (r *clusterRig) giveKey(node int, name string) {
 // Each file that identifies a node is damaged in each way. The node starts with its old identity, logs the damage once,
 // and counts again.
 func TestNodeFilesDamagedEverywhere(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		const damaged = 1

@@ -17,6 +17,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -96,6 +97,7 @@ func names(t *testing.T, dir string) (list []string) {
 // message ends up on all three nodes. The old files are set aside unchanged, and the damage is logged once (nats-server
 // 7549, rabbitmq-server 4251, rabbitmq-server 10808).
 func TestDamagedReplicasAreRebuilt(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		said := new(logCapture)
@@ -199,6 +201,7 @@ func (r *clusterRig) whole(queue string, but control.Replica) {
 // A leader or follower whose flush fails is replaced on the same node, whose disk is otherwise sound. No confirmed
 // message is lost, and producers continue.
 func TestPoisonedReplicasAreRebuilt(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		said := new(logCapture)

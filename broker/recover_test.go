@@ -134,6 +134,7 @@ func TestRecoveryWithoutABody(t *testing.T) {
 
 // Surveys that are damaged, out of date or of another cluster are refused.
 func TestRecoveryRefusesSurveys(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		survey := func(c broker.Config) []byte {
@@ -214,6 +215,7 @@ func TestRecoveryOfIncompleteDirectories(t *testing.T) {
 // A queue is recovered in a running cluster, and its node then starts with a registry from before the recovery. The
 // queue serves again once the registry has caught up, whether its log was an owner's by then or a new replica's.
 func TestRecoveryWithStaleRegistry(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Run(t, "owner", func(t *testing.T) { testStaleRegistry(t, false) })
 	virtual.Run(t, "growing", func(t *testing.T) { testStaleRegistry(t, true) })

@@ -16,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -265,6 +266,7 @@ func TestDiskFullForConsumers(t *testing.T) {
 
 // One subscription too many is refused with the reason; those that exist go on.
 func TestTooManySubscriptions(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)

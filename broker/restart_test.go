@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/wal"
 )
@@ -52,6 +53,7 @@ func everySnapshot(t *testing.T, dir string, do func(path string)) {
 // the node does not know which queues exist. Nothing is deleted. The others serve every queue, and the node's replicas
 // keep all their files, whether or not it starts.
 func TestDamagedControlLogDeletesNothing(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	for name, ruin := range controlCorruptions {
 		virtual.Run(t, name, func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/copies"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -123,6 +124,7 @@ func TestRoutingGivesTheLowestEvidence(t *testing.T) {
 }
 
 func TestRoutingRefusesBadInput(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRoutingCluster(t, 1)

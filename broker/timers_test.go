@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -182,6 +183,7 @@ func startSingleActive(r *clusterRig, c *client.Client, name string) func() {
 
 // Deadlines, leases and the policy outlast the node or the group that began them. No client has to wake the queue.
 func TestTimersSurvive(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	apply := func(r *clusterRig, replicas int) {
 		specOf := func(c timerCase) control.QueueSpec {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -46,6 +47,7 @@ func (n *node) mustHaveMedium() {
 // Medium bodies reach a follower that is up, and one that catches up from the log or from a snapshot. They survive a
 // power cut.
 func TestMediumBodiesReplicate(t *testing.T) {
+	tier.Volume(t)
 	for _, snapshots := range []int{0, 1} {
 		c := newClusterWith(t, 3, 5, HostOptions{Shards: 1, SnapshotBytes: []int64{0, 300_000}[snapshots]})
 		c.openAll(1, 3)

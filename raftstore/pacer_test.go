@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
@@ -190,6 +191,7 @@ func (l *pacedLoad) noRequests(nodes ...NodeID) {
 
 // Under a load that exceeds the links, healthy followers get every body unrequested.
 func TestPacedFollowersRequestNothing(t *testing.T) {
+	tier.Volume(t)
 	for _, c := range []struct{ groups, size, bytes int }{
 		{1, 0, 6 << 20},
 		{1, 1000, 6 << 20},
@@ -225,6 +227,7 @@ func TestPacingFitsStagingBudget(t *testing.T) {
 
 // The leader waits for a follower that has half the speed of the other.
 func TestSlowerFollowerStaysInSync(t *testing.T) {
+	tier.Volume(t)
 	for _, groups := range []int{1, 6} {
 		l := newPacedLoad(t, groups, 32<<10, (16<<20)/groups, HostOptions{})
 		l.rate[3] = l.rate[2] / 2
@@ -236,6 +239,7 @@ func TestSlowerFollowerStaysInSync(t *testing.T) {
 // A follower that is dead, paused or much slower delays the load by a few ticks at most. It then catches up at the rate
 // of its link, and gets bodies unrequested again.
 func TestSlowMinorityIsLeftBehind(t *testing.T) {
+	tier.Volume(t)
 	const load, rate = 16 << 20, 512 << 10
 	const linkTicks = load / (rate * pacedSteps)
 	for _, c := range []struct {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal"
 )
@@ -438,6 +439,7 @@ func TestSmallStoreIsScrubbedOften(t *testing.T) {
 
 // The header of each body is damaged in turn, including one whose record ends beyond the scrubber's read window.
 func TestScrubSkipsBeyondItsWindow(t *testing.T) {
+	tier.Volume(t)
 	const keys = 12 // eight in a sealed segment
 	for key := range keys {
 		c, lead := scrubbed(t, 1, keys, 60_000)

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 )
 
@@ -156,6 +157,7 @@ func TestColdStartOnSlowDisks(t *testing.T) {
 }
 
 func TestColdStartWithoutMinority(t *testing.T) {
+	tier.Volume(t)
 	for _, nodes := range []int{3, 5} {
 		c := newCrowd(t, nodes, 60, false)
 		c.crashAll(false)
@@ -195,6 +197,7 @@ func TestColdStartOfWrittenGroupsAfterPowerCut(t *testing.T) {
 
 // The request reaches the voter that is to campaign, wherever the client waits.
 func TestRequestedGroupElectsFirst(t *testing.T) {
+	tier.Volume(t)
 	for asked := range 3 {
 		c := newCrowd(t, 3, 60, false)
 		c.crashAll(false)
@@ -226,6 +229,7 @@ func TestGroupsThatCannotElectHoldNoSlot(t *testing.T) {
 
 // A dead node's groups are spread over the survivors without a tick. Those in use go first.
 func TestDeathOfLeaderOfManyGroups(t *testing.T) {
+	tier.Volume(t)
 	for _, nodes := range []int{3, 5} {
 		c := newCrowd(t, nodes, 60, false)
 		c.nodes[0].kvs[c.groups].must(note("in use"))

@@ -10,6 +10,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )
@@ -31,6 +32,7 @@ var shortages = []struct {
 // TestShortageRandom runs random scripts in which calls fail in bursts with a shortage. No step poisons the log or
 // finds corruption, no file is left over, and recovery after a crash matches the model.
 func TestShortageRandom(t *testing.T) {
+	tier.Volume(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	base := seedOf(t)

@@ -10,11 +10,13 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
 // Small, large, empty and broken messages on one connection leak no stream and no slot of a window.
 func TestManyBodiesOfEverySize(t *testing.T) {
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		h := newRealNode(t)
 		c := h.Client()

@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -143,6 +144,7 @@ func TestMain(m *testing.M) {
 // Connections end repeatedly at random points, under random sizes, windows, refusals and sequences. Every result is
 // true. With an id, only a refused retry is indeterminate.
 func TestRandomEnds(t *testing.T) {
+	tier.Volume(t)
 	m := newModel(t)
 	rapid.Check(t, func(t *rapid.T) {
 		m.reset()

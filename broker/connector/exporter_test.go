@@ -12,6 +12,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -88,6 +89,7 @@ func TestRemoteSinkAcceptsOnlyWhatIsConfirmed(t *testing.T) {
 }
 
 func TestRemoteSinkBoundsTheBytesInFlight(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r, m := newRig(t), newMemory()

@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/internal/socket"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testseed"
 	"weida/raftstore"
@@ -257,6 +258,7 @@ func TestNamesAreLookedUp(t *testing.T) {
 
 // Closed links leak no goroutine and no memory.
 func TestNothingLeaks(t *testing.T) {
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		settle := func(most int) (n int, heap uint64) {
 			for range 2000 {

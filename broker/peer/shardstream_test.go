@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weida/broker/endpoint"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
@@ -98,6 +99,7 @@ func TestStalledShardStreamStallsNothingElse(t *testing.T) {
 
 // Heartbeats arrive while all shard streams and all exchanges in flight are full and unread.
 func TestHeartbeatsComeBesideFullShardStreams(t *testing.T) {
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		held, release := holding()
 		defer release()

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testseed"
 	"weida/raftstore"
@@ -20,6 +21,7 @@ import (
 
 // Heartbeats and exchanges arrive while a transfer is blocked half-way. None of its bytes uses the Raft connection.
 func TestHeartbeatsComeBesideALongTransfer(t *testing.T) {
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		const size, beats = 64 << 20, 50
 		r := newRig(t, 2, nil)

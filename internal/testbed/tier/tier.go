@@ -1,12 +1,13 @@
 // Package tier lets a test state when it runs. WEIDA_TIER selects a tier, and each tier includes those before it.
 //
 //   - default: the test needs only Go, builds nothing, and asserts nothing about real time. It states no tier.
-//   - search: the test tries many crash points, seeds or sizes. The default tier runs a sample of them.
+//   - search: the test tries many crash points, seeds or sizes. The default tier runs a sample of them. Tests
+//     that move much data belong here too.
 //   - system: the test uses processes, signals, kernel features or other programs.
 //   - long: the test needs minutes, or another broker. In this tier, system tests also run at their larger sizes.
 //   - soak: the tests of power cuts run for hours.
 //
-// A test calls Search, System or Long in its first line, where the command in ./list finds it.
+// A test calls Search, Volume, System or Long in its first line, where the command in ./list finds it.
 package tier
 
 import (
@@ -63,6 +64,12 @@ func require(t testing.TB, tier string, needs []Need) {
 	if len(needs) > 0 && os.Geteuid() != 0 {
 		t.Skip("the test needs root")
 	}
+}
+
+// Volume states that the test belongs to the search tier because it moves much data, and skips it in the default tier.
+func Volume(t testing.TB) {
+	t.Helper()
+	require(t, "search", nil)
 }
 
 // IsSystem reports whether system tests run.

@@ -23,7 +23,7 @@ import (
 
 // calls has the functions whose tests each tier lists.
 var calls = map[string][]string{
-	"search": {"tier.Search"}, "system": {"tier.System"}, "long": {"tier.System", "tier.Long"},
+	"search": {"tier.Search", "tier.Volume"}, "system": {"tier.System"}, "long": {"tier.System", "tier.Long"},
 }
 
 func main() {
@@ -98,7 +98,7 @@ func statements(root fs.FS, name string) (found []statement, err error) {
 			return true
 		}
 		s := statement{test: tests[call.Pos()], call: types.ExprString(call.Fun)}
-		if s.call != "tier.Search" && s.call != "tier.System" && s.call != "tier.Long" {
+		if !slices.Contains(calls["search"], s.call) && !slices.Contains(calls["long"], s.call) {
 			return true
 		}
 		if s.test == "" {
