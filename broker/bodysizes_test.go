@@ -228,11 +228,11 @@ func compareBody(t *testing.T, d *client.Delivery, want []byte) {
 
 // Bodies from 1 B to 4 MiB with 1 to 256 in flight never stall and never fail. WEIDA_TIER=long runs the full grid.
 func TestBodySizesNeverStall(t *testing.T) {
-	tier.Search(t)
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3)
 		source := newBodySource(t)
-		for _, rt := range tier.Every(t, 5, append(r.routes(1), r.routes(3)...)) {
+		for _, rt := range append(r.routes(1), r.routes(3)...) {
 			run := func(name string, bodies [][]byte, producers, inFlight int) {
 				t.Logf("%s/%s/%d-on-%d", rt.name, name, inFlight, producers)
 				rt.consume(t, rt.publish(t, bodies, producers, inFlight))

@@ -22,10 +22,10 @@ import (
 // bounded, and the old message comes again, whole, after a restart. WEIDA_RUNS is how many thousand messages of 256
 // bytes; a full run has 1000. Without it they are fewer and larger.
 func TestOldMessageUnderMany(t *testing.T) {
-	tier.Search(t)
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		n, size := tier.Size(t, 1000, 12_000), 8<<10
+		n, size := 12_000, 8<<10
 		if s := os.Getenv("WEIDA_RUNS"); s != "" {
 			k, err := strconv.Atoi(s)
 			must(t, err)

@@ -134,10 +134,10 @@ func (l *line) delivered() (wire.Deliver, []byte) {
 
 // Bodies around each threshold, before and after compression, reach every kind of reader from both kinds of producer.
 func TestCompressedBodySizes(t *testing.T) {
-	tier.Search(t)
+	tier.Volume(t)
 	t.Parallel()
 	for name, codec := range codecs {
-		for _, headers := range tier.Every(t, 2, []wire.Headers{{{Key: "k", Value: "v"}}, nil}) {
+		for _, headers := range []wire.Headers{nil, {{Key: "k", Value: "v"}}} {
 			virtual.Run(t, fmt.Sprint(name, "/headers=", len(headers)), func(t *testing.T) {
 				testCompressedSizes(t, name, codec, headers)
 			})

@@ -118,7 +118,7 @@ func (r *clusterRig) victims(c *client.Client, node int) (list []*victim) {
 func TestDamageEverywhere(t *testing.T) {
 	tier.Search(t)
 	t.Parallel()
-	for _, state := range []string{"running", "stopped"} {
+	for _, state := range tier.Every(t, 2, []string{"running", "stopped"}) {
 		virtual.Run(t, state, func(t *testing.T) {
 			const damaged = 1
 			said := new(logCapture)

@@ -164,6 +164,7 @@ func TestDeadLettersInACluster(t *testing.T) {
 
 // Bodies around each threshold move with the most headers, although the target allows no larger ones than the source.
 func TestDeadLetterSizes(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newMoveRig(t, 1)

@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -23,6 +24,7 @@ import (
 // without touching any queue. A replicated queue, and one whose only replica is on that node, keep all confirmed
 // messages.
 func TestDamagedControlLogIsReplaced(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		said := new(logCapture)

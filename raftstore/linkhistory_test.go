@@ -18,11 +18,12 @@ import (
 //
 // The seeds are fixed. WEIDA_TIER=long runs more of them, WEIDA_RUNS runs new ones, and WEIDA_SEED replays one.
 func TestLinkHistory(t *testing.T) {
+	tier.Search(t)
 	if os.Getenv("WEIDA_SEED") != "" || os.Getenv("WEIDA_RUNS") != "" {
 		histories(t, 0, runLinkHistory)
 		return
 	}
-	seeds := uint64(6)
+	seeds := tier.Size[uint64](t, 1, 6)
 	if tier.IsLong() {
 		seeds = 100
 	}

@@ -400,6 +400,7 @@ const stepCodes = "aaaaaaAAbbllxvvVttRCrrrffffjjJcccssiBDTTThHpz"
 // call, sometimes after a full disk or with a second crash during recovery. WEIDA_RUNS sets the number of runs, and
 // WEIDA_SEED repeats one.
 func TestCrashRandom(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	base, runs := seedOf(t), runsOf(t, 400)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"weida/internal/testbed/tier"
 )
 
 // kinds draws messages that follow each other in some manner, extreme ones included.
@@ -118,6 +120,7 @@ func checkMessages(t *rapid.T, s *messages, m map[uint64]message, probes []uint6
 
 // The message set agrees with a map, across views and restores.
 func TestMessagesModel(t *testing.T) {
+	tier.Volume(t)
 	rapid.Check(t, func(t *rapid.T) {
 		type copyOf struct {
 			s messages
