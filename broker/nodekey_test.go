@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
