@@ -29,14 +29,17 @@ func TestAMQPSourceUnderKills(t *testing.T) {
 	tier.Long(t)
 	underKills(t, useAMQP(t), source)
 }
+
 func TestAMQPSinkUnderKills(t *testing.T) {
 	tier.Long(t)
 	underKills(t, useAMQP(t), sink)
 }
+
 func TestAMQPMistakes(t *testing.T) {
 	tier.Long(t)
 	withMistakes(t, useAMQP(t))
 }
+
 func TestAMQPWithoutControlQuorum(t *testing.T) {
 	tier.Long(t)
 	withoutControlQuorum(t, useAMQP(t))

@@ -30,14 +30,17 @@ func TestApacheKafkaSourceContinuesAtTheQueue(t *testing.T) {
 	tier.Long(t)
 	onApacheKafka(t, sourceContinuesAtTheQueue)
 }
+
 func TestApacheKafkaSourceAfterRetention(t *testing.T) {
 	tier.Long(t)
 	onApacheKafka(t, sourceAfterRetention)
 }
+
 func TestApacheKafkaSourceReadsCommitted(t *testing.T) {
 	tier.Long(t)
 	onApacheKafka(t, sourceReadsCommitted)
 }
+
 func TestApacheKafkaSourceReadsNewPartitions(t *testing.T) {
 	tier.Long(t)
 	onApacheKafka(t, sourceReadsNewPartitions)
@@ -52,10 +55,12 @@ func TestApacheKafkaFullSourceOfNewTopic(t *testing.T) {
 	tier.Long(t)
 	onApacheKafka(t, fullSourceOfRecreatedTopic)
 }
+
 func TestApacheKafkaSourceStartsAtEndOnce(t *testing.T) {
 	tier.Long(t)
 	onApacheKafka(t, sourceStartsAtEndOnce)
 }
+
 func TestApacheKafkaUnfitMessages(t *testing.T) {
 	tier.Long(t)
 	onApacheKafka(t, kafkaUnfitMessages)

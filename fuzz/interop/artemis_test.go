@@ -16,14 +16,17 @@ func TestArtemisSourceUnderKills(t *testing.T) {
 	tier.Long(t)
 	underKills(t, useArtemis(t), source)
 }
+
 func TestArtemisSinkUnderKills(t *testing.T) {
 	tier.Long(t)
 	underKills(t, useArtemis(t), sink)
 }
+
 func TestArtemisMistakes(t *testing.T) {
 	tier.Long(t)
 	withMistakes(t, useArtemis(t))
 }
+
 func TestArtemisWithoutControlQuorum(t *testing.T) {
 	tier.Long(t)
 	withoutControlQuorum(t, useArtemis(t))

@@ -26,30 +26,37 @@ func TestKafkaSourceAfterRemovedRecords(t *testing.T) {
 	tier.System(t)
 	onKfake(t, sourceAfterRemovedRecords)
 }
+
 func TestKafkaSourceContinuesAtTheQueue(t *testing.T) {
 	tier.System(t)
 	onKfake(t, sourceContinuesAtTheQueue)
 }
+
 func TestKafkaSourceAfterRetention(t *testing.T) {
 	tier.System(t)
 	onKfake(t, sourceAfterRetention)
 }
+
 func TestKafkaSourceReadsCommitted(t *testing.T) {
 	tier.System(t)
 	onKfake(t, sourceReadsCommitted)
 }
+
 func TestKafkaSourceReadsNewPartitions(t *testing.T) {
 	tier.System(t)
 	onKfake(t, sourceReadsNewPartitions)
 }
+
 func TestKafkaSourceOfRecreatedTopic(t *testing.T) {
 	tier.System(t)
 	onKfake(t, sourceOfRecreatedTopic)
 }
+
 func TestKafkaFullSourceOfNewTopic(t *testing.T) {
 	tier.System(t)
 	onKfake(t, fullSourceOfRecreatedTopic)
 }
+
 func TestKafkaSourceStartsAtEndOnce(t *testing.T) {
 	tier.System(t)
 	onKfake(t, sourceStartsAtEndOnce)
