@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp"
+	"weida/broker/peer"
 	"weida/raftstore"
 )
 
@@ -40,13 +41,13 @@ func (v *adminView) askOwner(ctx context.Context, node uint64, owner control.Exc
 	ctx, cancel := context.WithTimeout(ctx, ownerAnswerWait)
 	defer cancel()
 	reply, err := v.ask(ctx, node, nodeRequest{Op: "owner", Owner: owner})
-	switch {
-	case err == nil:
-		return reply.Owner
-	case errors.Is(ctx.Err(), context.DeadlineExceeded) || !v.reaches(node):
+	if _, refused := errors.AsType[*peer.StreamRefusedError](err); refused {
+		return amqp.OwnerConnected // an older node does not know the question
+	}
+	if err != nil { // the call can fail before the link is reported as down
 		return amqp.OwnerUnknown
 	}
-	return amqp.OwnerConnected // an older node does not know the question
+	return reply.Owner
 }
 
 // mostCannotReach reports whether a majority of the members has lost its link to a node.
