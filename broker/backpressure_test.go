@@ -90,6 +90,7 @@ func (r *rig) index(queue string) uint64 {
 
 // A consumer with credit for all messages gets them without asking again, although one command assigns only some.
 func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -116,6 +117,7 @@ func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
 
 // A peek that is not read keeps only some of what it asked for, and one that is read shows everything in order.
 func TestUnreadPeeksAreSmall(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -222,6 +224,7 @@ func TestUnwantedBody(t *testing.T) {
 
 // A consumer that leaves with a body unread frees what streams it: its message goes to another.
 func TestLeavingWithABodyUnread(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)

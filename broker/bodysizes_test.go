@@ -257,6 +257,7 @@ func TestBodySizesNeverStall(t *testing.T) {
 
 // Unread bodies of one consumer and of abandoned peeks hold up no other consumer of the same client.
 func TestUnreadBodiesStallNoOtherConsumer(t *testing.T) {
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3)
 		source := newBodySource(t)

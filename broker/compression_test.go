@@ -229,6 +229,7 @@ func testCompressedSizes(t *testing.T, name control.Compression, codec wire.Code
 
 // A retry is a duplicate whoever compresses it with whichever codec, and another body is a conflict.
 func TestRetryAfterAChangeOfCodec(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -163,6 +163,7 @@ func TestCompressingProducerFollowsTheLeader(t *testing.T) {
 }
 
 func TestCompressedBodyContinuesUnderTheNextLeader(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		m := newMaintained(t, 3)
@@ -211,6 +212,7 @@ func TestDeadLettersBetweenCodecs(t *testing.T) {
 }
 
 func TestCompressionOverHTTP(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newHTTPRig(t, 1)
@@ -318,6 +320,7 @@ func TestDamagedCompressedBodyOfTheOnlyReplica(t *testing.T) {
 
 // Peeks that do not read use up a connection's memory for medium bodies. The node decompresses for further ones too.
 func TestDecompressionBeyondTheMemoryLimit(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 1)

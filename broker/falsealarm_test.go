@@ -93,6 +93,7 @@ func hasLinkDown(n *broker.Node) bool {
 }
 
 func TestFalseAlarmsCauseNoElection(t *testing.T) {
+	tier.Search(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		faults relay.Faults
@@ -103,6 +104,9 @@ func TestFalseAlarmsCauseNoElection(t *testing.T) {
 		"forged errors": {relay.Faults{}, injectError},
 		"all together":  {relay.Faults{Loss: 0.01, Delay: 10 * time.Millisecond}, injectError},
 	} {
+		if tier.Sampled(t) && name != "all together" {
+			continue
+		}
 		virtual.Run(t, name, func(t *testing.T) {
 			expectNoElection(t, c.faults, c.forge)
 		})

@@ -11,6 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -48,6 +49,7 @@ func TestMessageThatCanNeverFit(t *testing.T) {
 }
 
 func TestHalfClosedConnections(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newHTTPRig(t, 3)

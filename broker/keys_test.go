@@ -123,6 +123,7 @@ func TestKeysOverHTTP(t *testing.T) {
 
 // A repeat is recognized at every size, although the queue's codec has changed since the first copy.
 func TestKeysOfEverySizeAndCodec(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 1)

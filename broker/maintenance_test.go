@@ -150,6 +150,7 @@ func TestDeliveriesSurviveMaintenance(t *testing.T) {
 
 // Settles are under way at each change of leader, so the answers of some are lost.
 func TestBacklogIsDrainedOnceThroughTransfers(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		m := newMaintained(t, 3)
@@ -187,6 +188,7 @@ func TestBacklogIsDrainedOnceThroughTransfers(t *testing.T) {
 }
 
 func TestLargeBodyContinuesUnderTheNextLeader(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		m := newMaintained(t, 3)

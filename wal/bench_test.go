@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weida/fsync"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -66,6 +67,7 @@ func heap() uint64 {
 
 // A stored message costs at most 16 bytes of heap in an unsealed segment.
 func TestMemoryPerMessage(t *testing.T) {
+	tier.Volume(t)
 	const messages = 60_000
 	s := realStore(t, t.TempDir())
 	l, err := s.OpenLog(testGroup)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -163,6 +164,7 @@ func TestDroppedBodyIsAbsent(t *testing.T) {
 
 // A live body costs at most 16 bytes of heap, and almost nothing if its neighbours are live too.
 func TestMemoryPerLive(t *testing.T) {
+	tier.Volume(t)
 	const messages = 120_000
 	s := realStore(t, t.TempDir())
 	l, err := s.OpenLog(testGroup)

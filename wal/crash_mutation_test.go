@@ -143,7 +143,7 @@ func TestCrashSuiteFindsEachRule(t *testing.T) {
 	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
-	for _, m := range tier.Size(t, mutations[1:4], mutations) {
+	for _, m := range tier.Size(t, mutations[10:11], mutations) {
 		t.Run(m.name, func(t *testing.T) {
 			if m.off != nil {
 				*m.off = true

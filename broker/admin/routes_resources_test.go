@@ -18,6 +18,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/status"
+	"weida/internal/testbed/tier"
 )
 
 const connectorSpec = `{"protocol":"file","direction":"sink","address":"/var/out","queue":"a","evidence":"written",` +
@@ -410,6 +411,7 @@ func TestMutationsAreBounded(t *testing.T) {
 
 // Consecutive large bodies reuse one buffer. A new buffer for each would allocate five times the body's size.
 func TestBodyMemoryIsUsedAgain(t *testing.T) {
+	tier.Volume(t)
 	h := NewHandler(nil, Options{})
 	body := strings.Repeat(" ", bodyMax)
 	put := func() {

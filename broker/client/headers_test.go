@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -55,6 +56,7 @@ func (h workNode) consume(t *testing.T, o client.ConsumerOptions) (*client.Consu
 // Headers move a body across each size at which it is stored in another way. A delivery, a peek and both exports show
 // the payload alone, also after a restart.
 func TestHeadersAtEveryBodySize(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h, ctx := newWorkNode(t, control.DeliveryPolicy{}), t.Context()

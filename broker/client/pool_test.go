@@ -18,7 +18,7 @@ import (
 // One client has far more producers and consumers than one connection has streams. They all go on after a restart of
 // the node.
 func TestManyProducersAndConsumers(t *testing.T) {
-	tier.Search(t)
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		producers, consumers := 1000, 200
 		if tier.IsLong() {

@@ -13,6 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -34,6 +35,7 @@ func (h workNode) expect(ready, accepted, exhausted uint64) {
 
 // More deliveries wait than settles may be unanswered.
 func TestCloseWithdrawsWhatWasFetchedAhead(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h := newWorkNode(t, oneAttempt)

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weida/internal/routing"
+	"weida/internal/testbed/tier"
 	"weida/raftstore"
 )
 
@@ -359,6 +360,7 @@ func withBindings(t testing.TB, count int) *State {
 }
 
 func TestLimitOfBindings(t *testing.T) {
+	tier.Volume(t)
 	s, a, b := withBindings(t, BindingsMax-1), Binding{Queue: "q", Key: "a"}, Binding{Queue: "q", Key: "b"}
 	if res := applyEncoded(s, bindAs("", "x", a, b)); res.Err == nil || res.Err.Reason != TooMany {
 		t.Errorf("beyond the limit: %v", res.Err)

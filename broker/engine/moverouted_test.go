@@ -11,6 +11,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/deaths"
 	"weida/internal/feature"
+	"weida/internal/testbed/tier"
 )
 
 // newRoutedWorld returns a world at feature.RoutedDeadLetters.
@@ -288,6 +289,7 @@ func TestOnlyACircleByExpiryAloneIsHeld(t *testing.T) {
 
 // Publishers take all room that they get, and every job fails. Each job goes round many times.
 func TestFullLoopGoesOnInBoundedSpace(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	for name, limits := range map[string][]control.QueueLimits{
 		"one each":  {{Messages: 1}, {Messages: 1}},

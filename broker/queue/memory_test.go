@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"strconv"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // manners are patterns of consecutive messages. In the worst realistic one, producers alternate, lengths and sequences
@@ -76,6 +78,7 @@ func messagesEnv(t *testing.T) uint64 {
 // A ready message takes at most 16 bytes of heap in the worst realistic case, and almost none in the usual one. That
 // holds after publishing, after a restore, and with every second message removed. WEIDA_MESSAGES sets the count.
 func TestMemoryOfReadyMessages(t *testing.T) {
+	tier.Volume(t)
 	n := messagesEnv(t)
 	for i, m := range manners {
 		t.Run(m.name, func(t *testing.T) {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"weida/internal/testbed/tier"
 )
 
 // priorityMixes are the priorities that the messages of one history have.
@@ -156,6 +158,7 @@ func TestEncodingOfPriorities(t *testing.T) {
 // Mixed priorities take a few bytes for each message, also when the higher half has left gaps everywhere. A purge then
 // has two effects. WEIDA_MESSAGES sets the count.
 func TestMemoryOfPriorities(t *testing.T) {
+	tier.Volume(t)
 	n := messagesEnv(t)
 	for _, levels := range []int{2, 32} {
 		random, before, s := rand.New(rand.NewPCG(1, 2)), heap(), &State{}

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"weida/internal/testbed/tier"
 )
 
 // checkTree compares a tree with a map in every way it can be read, and its nodes with their bounds.
@@ -69,6 +71,7 @@ func checkNode(t *rapid.T, n *node[uint64]) {
 
 // The tree agrees with a map at several levels of depth, and frozen copies stay unchanged.
 func TestTreeModel(t *testing.T) {
+	tier.Volume(t)
 	rapid.Check(t, func(t *rapid.T) {
 		type copyOf struct {
 			tree tree[uint64]

@@ -107,7 +107,7 @@ func TestDocCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	steps := words("long resume system")
+	steps := words("long resume")
 	for _, m := range ciStep.FindAllStringSubmatch(string(script), -1) {
 		steps[m[1]] = true
 	}

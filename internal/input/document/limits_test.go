@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 func parseOnly(text string) error {
@@ -34,6 +36,7 @@ func beyondLimits() map[string]struct{ text, cause string } {
 }
 
 func TestBeyondLimits(t *testing.T) {
+	tier.Volume(t)
 	for name, c := range beyondLimits() {
 		err := parseOnly(c.text)
 		if err == nil || !strings.Contains(err.Error(), c.cause) || len(err.Error()) > 500 {

@@ -66,7 +66,8 @@ func require(t testing.TB, tier string, needs []Need) {
 	}
 }
 
-// Volume states that the test belongs to the search tier because it moves much data, and skips it in the default tier.
+// Volume states that the test belongs to the search tier because it moves much data or measures memory. The default
+// tier skips it.
 func Volume(t testing.TB) {
 	t.Helper()
 	require(t, "search", nil)

@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/queue"
 	"weida/internal/status"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -197,6 +198,7 @@ func TestGetWithASingleActiveConsumer(t *testing.T) {
 }
 
 func TestBodiesOfEverySize(t *testing.T) {
+	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 3)
 		var bodies [][]byte

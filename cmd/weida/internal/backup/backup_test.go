@@ -218,7 +218,7 @@ func (c *testCluster) recreate() error {
 // TestBackupUnderLoad takes a backup while a producer publishes, consumers settle and hold messages, and the leader
 // stops. It then restores it into one node, with interruptions.
 func TestBackupUnderLoad(t *testing.T) {
-	tier.Search(t)
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		const confirmed, consumed = 2000, 120
@@ -238,7 +238,7 @@ func TestBackupUnderLoad(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				time.Sleep(tier.Size(t, 100*time.Millisecond, 5*time.Millisecond))
+				time.Sleep(5 * time.Millisecond)
 			}
 		})
 		defer load.Wait()
