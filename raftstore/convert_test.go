@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 )
 
 func alone(n NodeID) []Member { return []Member{{Replica: replicaOn(n), Node: n}} }
@@ -116,6 +117,7 @@ func TestNoConversion(t *testing.T) {
 
 // A crash at any point of a conversion leaves a complete log of either kind.
 func TestConversionCrashes(t *testing.T) {
+	tier.Volume(t)
 	for _, toReplica := range []bool{true, false} {
 		done := false
 		for n := 1; !done; n++ {

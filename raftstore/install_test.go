@@ -137,6 +137,7 @@ func TestInstallJoins(t *testing.T) {
 
 // A snapshot stream that is cut at any point leaves the old state intact and no file. The leader sends it again.
 func TestInstallCut(t *testing.T) {
+	tier.Volume(t)
 	whole := 0
 	for at := 0; whole == 0 || at <= whole; at += max(whole/8, 1) {
 		c, lead, gone := needsSnapshot(t, 33)

@@ -212,6 +212,7 @@ func TestOneOldBodyDoesNotKeepTheRest(t *testing.T) {
 
 // The same holds on every replica of a group, with a power cut on each in turn.
 func TestOneOldBodyOnReplicas(t *testing.T) {
+	tier.Volume(t)
 	c := newClusterWith(t, 3, 1, HostOptions{Shards: 1, SnapshotBytes: 1 << 20})
 	c.openAll(1, 3)
 	c.leader(1).kvs[1].must(put("pinned", "old but alive"))

@@ -86,6 +86,7 @@ func TestMemoryPerMessage(t *testing.T) {
 // TestReopenMany opens groups of 1000 messages of 256 bytes each after an unclean stop: 1000 groups in the tier soak,
 // else fewer.
 func TestReopenMany(t *testing.T) {
+	tier.Volume(t)
 	groups := segment.GroupID(20)
 	if secondCrash() == 1 {
 		groups = 1000

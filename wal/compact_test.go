@@ -424,11 +424,13 @@ func (w *world) rollEarly() error {
 // A log that leaves its segments early, drops all of them and saves checkpoints in between loses nothing and is not
 // called corrupt, wherever it crashes. The script also truncates and installs snapshots before and after each.
 func TestEarlyRollCrashEverywhere(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	seed := seedOf(t)
 	w := newWorld(memfs.New(), processOptions{seed: seed, segBytes: 16 << 10})
 	s := &suite{w: w, rng: newRand(seed + 1), second: secondCrash(), fail: func(err error) { t.Error(err) }}
+	s.skip = tier.Size(t, 4, 0)
 	w.fs = &tapFS{inner: w.mem, tap: func(op string, mids []mid) {
 		s.fork(op, mids)
 		s.stop = t.Failed()

@@ -173,6 +173,7 @@ func (w *world) failure() error { return errors.Join(w.log.failure(), w.fl.Err()
 // TestFaultInRecovery fails the n-th call of a recovery, for every n, after a kill and after power cuts at several
 // points of the script. That recovery may fail, but the next one must match the model.
 func TestFaultInRecovery(t *testing.T) {
+	tier.Search(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	seed := seedOf(t)
@@ -183,8 +184,8 @@ func TestFaultInRecovery(t *testing.T) {
 	for _, steps := range places {
 		w := newWorld(memfs.New(), processOptions{seed: seed, segBytes: 16 << 10})
 		must(t, runScript(w, script[:steps]))
-		for _, crash := range []crashKind{killed, powerRandom, powerAll} {
-			for _, kind := range faultKinds[:3] {
+		for _, crash := range tier.Every(t, 3, []crashKind{powerRandom, killed, powerAll}) {
+			for _, kind := range faultKinds[:tier.Size(t, 1, 3)] {
 				n := 1
 				for more := true; more; n++ {
 					var err error

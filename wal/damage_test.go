@@ -338,6 +338,7 @@ func numberOf(path string) segment.Number {
 // TestMisplacedSectors overwrites a sector with one from elsewhere in the segment, from another segment or from another
 // group. A read returns the original data or an error that names the file, never another record.
 func TestMisplacedSectors(t *testing.T) {
+	tier.Volume(t)
 	relaxGC(t)
 	smallSegments(t, 4<<10)
 	const sector = 512

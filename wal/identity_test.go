@@ -181,6 +181,7 @@ func TestIdentityOtherVersion(t *testing.T) {
 
 // A clean marker that is damaged, or belongs to another incarnation, does not count.
 func TestInvalidCleanMarkerIsIgnored(t *testing.T) {
+	tier.Volume(t)
 	old, _ := oldStore(t, 3, 4)
 	marker, err := old.disk.Bytes(under(format.CleanName))
 	must(t, err)

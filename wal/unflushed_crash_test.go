@@ -8,6 +8,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/segment"
 )
 
@@ -342,6 +343,7 @@ var flagMutations = []mutation{
 
 // TestUnflushedNeedsEachRule switches off each rule in turn. Its script must then fail with the text in its name.
 func TestUnflushedNeedsEachRule(t *testing.T) {
+	tier.Volume(t)
 	relaxGC(t)
 	smallSegments(t, 16<<10)
 	for i, m := range flagMutations {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"weida/broker/client"
@@ -22,15 +23,15 @@ import (
 func TestNextAddress(t *testing.T) {
 	gone := httptest.NewServer(nil)
 	gone.Close()
-	asked := 0
+	var asked atomic.Int64
 	cut := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		asked++
+		asked.Add(1)
 		panic(http.ErrAbortHandler)
 	}))
 	defer cut.Close()
 	_, err := adminclient.New(gone.URL, cut.URL, gone.URL).ApplyQueue(t.Context(), "a", control.QueueSpec{})
-	if !adminclient.HasCode(err, wire.MutationIndeterminate) || asked != 1 {
-		t.Errorf("asked %d times, %v", asked, err)
+	if !adminclient.HasCode(err, wire.MutationIndeterminate) || asked.Load() != 1 {
+		t.Errorf("asked %d times, %v", asked.Load(), err)
 	}
 	fine := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte("{}")) // the test asked
