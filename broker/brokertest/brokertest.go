@@ -28,7 +28,7 @@ import (
 	"weida/fsync"
 )
 
-// Broker is a running node and a client of it. It has the methods of that client, such as Publish and Consume.
+// Broker is a running node and a client of it. It has the methods of that client, such as Publish and Work.
 type Broker struct {
 	// Client is connected to the node, as an admin.
 	*client.Client

@@ -40,7 +40,7 @@ func (l *Log) batchOf(record []byte) (*wal.Append, error) {
 	return batch, nil
 }
 
-// Read returns the record with an index. The error is ErrTrimmed below First, and ErrAbsent above Last.
+// Read returns the record with an index. The error is ErrTrimmed for a trimmed one, and ErrAbsent for 0 and above Last.
 func (l *Log) Read(index uint64) ([]byte, error) {
 	entries, err := l.entries(index, index)
 	if err != nil {

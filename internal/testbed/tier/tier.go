@@ -11,7 +11,6 @@
 package tier
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -27,11 +26,15 @@ var tiers = []string{"default", "search", "system", "long", "soak"}
 // includes reports whether the selected tier includes the given one. It reads the variable at each call, because Go's
 // test cache notices only the variables that are read while tests run.
 func includes(tier string) bool {
-	selected := os.Getenv(Variable)
-	if selected != "" && !slices.Contains(tiers, selected) {
-		panic(fmt.Sprintf("%s=%q is none of %s", Variable, selected, strings.Join(tiers, ", ")))
+	return slices.Index(tiers, os.Getenv(Variable)) >= slices.Index(tiers, tier)
+}
+
+// checkVariable fails the test if the variable names no tier.
+func checkVariable(t testing.TB) {
+	t.Helper()
+	if selected := os.Getenv(Variable); selected != "" && !slices.Contains(tiers, selected) {
+		t.Fatalf("%s=%q is none of %s", Variable, selected, strings.Join(tiers, ", "))
 	}
-	return slices.Index(tiers, selected) >= slices.Index(tiers, tier)
 }
 
 // Need is something that a test needs besides Go.
@@ -58,6 +61,7 @@ func Long(t testing.TB, needs ...Need) {
 
 func require(t testing.TB, tier string, needs []Need) {
 	t.Helper()
+	checkVariable(t)
 	if !includes(tier) {
 		t.Skipf("a %s test; set %s=%s", tier, Variable, tier)
 	}
@@ -88,6 +92,7 @@ var searches sync.Map
 // Search states that the test belongs to the search tier. It skips nothing: the test asks Sampled how much to do.
 func Search(t testing.TB) {
 	t.Helper()
+	checkVariable(t)
 	searches.Store(t.Name(), true)
 	if Sampled(t) {
 		t.Logf("this is a sample; %s=search runs all of it", Variable)
