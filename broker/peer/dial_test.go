@@ -256,62 +256,61 @@ func TestNamesAreLookedUp(t *testing.T) {
 	})
 }
 
-// Closed links leak no goroutine and no memory.
+// Closed links leak no goroutine and no memory. It waits in real time, because the count includes the goroutine on
+// which the runtime calls cleanups.
 func TestNothingLeaks(t *testing.T) {
 	tier.Volume(t)
-	virtual.Test(t, func(t *testing.T) {
-		settle := func(most int) (n int, heap uint64) {
-			for range 2000 {
-				if n = runtime.NumGoroutine(); n <= most {
-					break
-				}
-				time.Sleep(time.Millisecond)
+	settle := func(most int) (n int, heap uint64) {
+		for range 2000 {
+			if n = runtime.NumGoroutine(); n <= most {
+				break
 			}
-			var m runtime.MemStats
-			runtime.GC()
-			runtime.GC()
-			runtime.ReadMemStats(&m)
-			return n, m.HeapAlloc
+			time.Sleep(time.Millisecond)
 		}
-		before, heap := settle(runtime.NumGoroutine())
-		r := newRig(t, 3, nil)
-		r.meet()
-		body := string(make([]byte, 1<<20))
-		for i := range 100 {
-			for _, n := range r.nodes {
-				n.got.note(func() { n.got.countOnly = true })
-				for _, m := range r.nodes {
-					n.links.Raft(m.o.Node, 0, []raftstore.Frame{frame(i+1, body)})
-					n.links.Payload(m.o.Node, i%2, []raftstore.Frame{frame(i+1, body[:100_000])})
-					n.links.Beat(m.o.Node, []byte("x"))
-				}
-			}
-		}
-		s, err := r.nodes[0].links.Stream(ctxOf(t), 2, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return n, m.HeapAlloc
+	}
+	before, heap := settle(runtime.NumGoroutine())
+	r := newRig(t, 3, nil)
+	r.meet()
+	body := string(make([]byte, 1<<20))
+	for i := range 100 {
 		for _, n := range r.nodes {
-			n.close()
-		}
-		if _, err := s.Write(nil); err == nil {
-			err = s.Close()
-			if err == nil {
-				t.Error("a transfer succeeded after the link ended")
+			n.got.note(func() { n.got.countOnly = true })
+			for _, m := range r.nodes {
+				n.links.Raft(m.o.Node, 0, []raftstore.Frame{frame(i+1, body)})
+				n.links.Payload(m.o.Node, i%2, []raftstore.Frame{frame(i+1, body[:100_000])})
+				n.links.Beat(m.o.Node, []byte("x"))
 			}
 		}
-		r.nodes[0].links.Raft(2, 0, []raftstore.Frame{frame(1, "x")})
-		r.nodes[0].links.Beat(2, []byte("x"))
-		r.nodes[0].links.Payload(2, 0, []raftstore.Frame{frame(1, "x")})
-		after, heapAfter := settle(before)
-		if after > before {
-			buf := make([]byte, 1<<20)
-			t.Errorf("%d goroutines, %d before:\n%s", after, before, buf[:runtime.Stack(buf, true)])
+	}
+	s, err := r.nodes[0].links.Stream(ctxOf(t), 2, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range r.nodes {
+		n.close()
+	}
+	if _, err := s.Write(nil); err == nil {
+		err = s.Close()
+		if err == nil {
+			t.Error("a transfer succeeded after the link ended")
 		}
-		if heapAfter > heap+16<<20 {
-			t.Errorf("%d bytes of heap, %d before", heapAfter, heap)
-		}
-	})
+	}
+	r.nodes[0].links.Raft(2, 0, []raftstore.Frame{frame(1, "x")})
+	r.nodes[0].links.Beat(2, []byte("x"))
+	r.nodes[0].links.Payload(2, 0, []raftstore.Frame{frame(1, "x")})
+	after, heapAfter := settle(before)
+	if after > before {
+		buf := make([]byte, 1<<20)
+		t.Errorf("%d goroutines, %d before:\n%s", after, before, buf[:runtime.Stack(buf, true)])
+	}
+	if heapAfter > heap+16<<20 {
+		t.Errorf("%d bytes of heap, %d before", heapAfter, heap)
+	}
 }
 
 // However a node restarts, an incarnation's frames are delivered only between its PeerUp and its PeerDown.
