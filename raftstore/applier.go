@@ -95,7 +95,7 @@ func (a *applier) loadSnapshot(s *wal.SnapshotReader, past *pastMembership) erro
 	if last := a.log.Last(); a.last.Index > last.Index {
 		return fmt.Errorf("the log ends at %d", last.Index)
 	}
-	a.snap.taken, a.snap.done = a.last.Index, a.last.Index
+	a.snap.taken, a.snap.done, a.snap.length = a.last.Index, a.last.Index, s.Length()
 	b := bufio.NewReader(s)
 	var src Source = b // s verifies every byte before it returns it
 	if magic, err := b.Peek(len(codec.SnapshotMagic)); err == nil && string(magic) == codec.SnapshotMagic {

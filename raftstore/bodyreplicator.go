@@ -176,8 +176,11 @@ func (t *fetchTurn) release() {
 
 // beginFetch has a worker read the bodies of the oldest request whose link has space for the response.
 func (b *bodyReplicator) beginFetch(h *Host) {
-	next, ok := b.fetcher.NextFor(func(n NodeID) bool {
-		link := b.out.link(h, n)
+	next, ok := b.fetcher.NextFor(func(r transfer.Request) bool {
+		if !b.transfers.MayRead(r) {
+			return false // the next tick brings a round
+		}
+		link := b.out.link(h, r.From)
 		space := link.hasSpace(&b.fetchTurn.linkWaiter)
 		if !space {
 			link.await(&b.fetchTurn.linkWaiter)
@@ -197,6 +200,7 @@ func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, 
 	damage []wal.Damage, inLog bool,
 ) {
 	b.fetcher.Done(f)
+	b.transfers.CountResponse(f)
 	b.fetchTurn.release()
 	state.Last, state.TermAt, state.Staged = b.log.Last().Index, b.termAt, b.staged.Peek
 	for _, data := range f.Responses(&state) {

@@ -14,8 +14,10 @@ const (
 	// gateAppendsMax and gateBytesMax bound the appends that wait, and gateTicksMax how long they wait without
 	// progress.
 	gateAppendsMax = 2 * inflightMessages
-	gateBytesMax   = 1 << 20
+	gateBytesMax   = 2 * inflightBytes // it fits what a leader sends ahead, with the heads of the entries
 	gateTicksMax   = 10
+	// gatesBytesMax is the budget of all gates of a node. Each gate may hold about a megabyte regardless.
+	gatesBytesMax = 32 << 20
 	// gateClaimBytes bounds the entries whose bodies are claimed at a time, by entryCost.
 	gateClaimBytes = 2 << 20
 )
@@ -26,12 +28,14 @@ const (
 // block the group.
 type gate struct {
 	staged  *staging.Area
-	waiting []gatedAppend // in order of arrival
-	bytes   int           // of the entries in waiting
-	now     int           // ticks
-	movedAt int           // tick at which a waiting entry was last admitted
+	budget  *staging.Budget // counts bytes
+	waiting []gatedAppend   // in order of arrival
+	bytes   int             // of the entries in waiting
+	now     int             // ticks
+	movedAt int             // tick at which a waiting entry was last admitted
 	claimed gateClaim
-	resent  Index // a recovering replica gets the entries up to here without their bodies
+	through uint64 // the last entry whose bodies were claimed in this tick
+	resent  Index  // a recovering replica gets the entries up to here without their bodies
 }
 
 // gateClaim is the state of a gate at the last claim of the waiting entries' bodies.
@@ -57,9 +61,10 @@ func (g *gate) offer(m *raftpb.Message, admit admitFunc) (cost int) {
 		cost, m = admit(m)
 	}
 	size := messageSize(m)
-	if m != nil && len(g.waiting) < gateAppendsMax && (g.bytes == 0 || g.bytes+size <= gateBytesMax) {
+	fits := g.bytes+size <= gateBytesMax && g.budget.Fits(int64(g.bytes), int64(size))
+	if m != nil && len(g.waiting) < gateAppendsMax && (g.bytes == 0 || fits) {
 		g.waiting = append(g.waiting, gatedAppend{m, g.now})
-		g.bytes += size
+		g.count(size)
 	}
 	return cost
 }
@@ -75,7 +80,7 @@ func (g *gate) retry(admit admitFunc) (cost int) {
 			g.movedAt = g.now
 		}
 		if rest != nil {
-			g.bytes += messageSize(rest) - messageSize(g.waiting[0].m)
+			g.count(messageSize(rest) - messageSize(g.waiting[0].m))
 			g.waiting[0].m = rest
 			break
 		}
@@ -98,6 +103,9 @@ func (g *gate) claimAhead(log *wal.Log) (behind bool) {
 	if state == g.claimed || !behind && state.tick == g.claimed.tick {
 		return behind
 	}
+	if state.tick != g.claimed.tick {
+		g.through = 0 // a claim must be repeated
+	}
 	g.claimed = state
 	size := int64(0)
 	for _, a := range g.waiting {
@@ -105,7 +113,10 @@ func (g *gate) claimAhead(log *wal.Log) (behind bool) {
 			if hasEntry(log, e) {
 				continue
 			}
-			g.hasBodies(e, Index(a.m.GetCommit()))
+			if e.GetIndex() > g.through {
+				g.hasBodies(e, Index(a.m.GetCommit()))
+				g.through = e.GetIndex()
+			}
 			if size += entryCost(e); size >= gateClaimBytes {
 				return behind
 			}
@@ -144,14 +155,23 @@ func (g *gate) hasBodies(e *raftpb.Entry, commit Index) bool {
 }
 
 func (g *gate) shift() {
-	g.bytes -= messageSize(g.waiting[0].m)
+	g.count(-messageSize(g.waiting[0].m))
 	g.waiting[0] = gatedAppend{}
 	if g.waiting = g.waiting[1:]; len(g.waiting) == 0 {
 		g.waiting = nil
 	}
 }
 
-func (g *gate) drop() { g.waiting, g.bytes = nil, 0 }
+func (g *gate) drop() {
+	g.count(-g.bytes)
+	g.waiting, g.through = nil, 0
+}
+
+// count notes that more bytes wait, or fewer.
+func (g *gate) count(bytes int) {
+	g.bytes += bytes
+	g.budget.Add(int64(bytes))
+}
 
 // entries counts the entries that wait.
 func (g *gate) entries() (n int) {

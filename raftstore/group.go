@@ -181,6 +181,8 @@ type Replication struct {
 	Quiesced bool
 	// WaitingForBodies counts the received entries that wait for a body.
 	WaitingForBodies int
+	// InstallBodiesLeft counts the bodies that this replica still lacks of the snapshot that it is installing.
+	InstallBodiesLeft uint64
 	// Recovering is nil unless this replica is recovering.
 	Recovering *Recovering
 }

@@ -27,19 +27,20 @@ type Host struct {
 	beats     beats
 	transfers *transfer.Service
 	staging   staging.Budget
+	gates     staging.Budget
 	windows   windowBudget
 	disk      disk
 	clock     atomic.Int64  // ticks since NewHost
 	inline    atomic.Uint64 // inline bodies written
 	scrub     scrubber
 	elections electionSlots
+	snapshots snapshotSlots
 
 	mu sync.RWMutex
 	// guarded by mu
-	groups       map[GroupID]shardGroup // nil while a group is being opened
-	started      bool
-	stopping     bool
-	snapshotting bool // a group is taking a snapshot; only one may at a time
+	groups   map[GroupID]shardGroup // nil while a group is being opened
+	started  bool
+	stopping bool
 	// closeErrs holds the errors of logs that failed to close and have not been opened since.
 	closeErrs map[GroupID]error
 
@@ -52,7 +53,7 @@ func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
 	h.pool.Limit, h.disk.poller.Limit, h.disk.host = h.o.JobWorkers, 1, h
 	h.elections.free = electionSlotsMax
-	h.staging.Limit = h.o.RoomBytes
+	h.staging.Limit, h.gates.Limit = h.o.RoomBytes, gatesBytesMax
 	h.windows.limit = h.o.RoomBytes / 4 // a follower has several leaders
 	h.transfers = transfer.New(transfer.Options{
 		Transport: h.o.Transport, Concurrent: h.o.Transfers, BytesPerTick: h.o.TransferBytes / ticksPerSecond,
@@ -199,33 +200,6 @@ func (h *Host) forget(g GroupID, closeErr error) {
 		}
 		h.closeErrs[g] = fmt.Errorf("raftstore: close group %d: %w", uint64(g), closeErr)
 	}
-}
-
-// takeSnapshotSlot claims the node's only slot for taking a snapshot, if it is free.
-func (h *Host) takeSnapshotSlot() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.snapshotting {
-		return false
-	}
-	h.snapshotting = true
-	return true
-}
-
-// snapshotSlotFree reports whether takeSnapshotSlot would succeed now.
-func (h *Host) snapshotSlotFree() bool {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	return !h.snapshotting
-}
-
-func (h *Host) freeSnapshotSlot() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.snapshotting {
-		panic("bug: raftstore: snapshot slot freed twice")
-	}
-	h.snapshotting = false
 }
 
 func (h *Host) shardOf(g GroupID) *shard { return h.shards[uint64(g)%uint64(len(h.shards))] }

@@ -24,7 +24,10 @@ type install struct {
 	phase     installPhase
 	run       codec.BodyRun    // what is still to be looked up of the run that was last taken from snapshot.Runs
 	pending   []segment.Commit // requested and not yet appended
+	large     int              // how many of pending are large
 	end       segment.Position // of the log after the last body
+	left      uint64           // bodies that are not in the log yet
+	claimed   bool             // the claims on pending were repeated in this tick
 	idleTicks int              // without progress
 	result    taskResult       // of the commit
 }
@@ -38,8 +41,8 @@ const (
 )
 
 const (
-	// installPendingMax limits the bodies that are requested at a time.
-	installPendingMax = 64
+	// installLargeMax limits the large bodies that are requested at a time.
+	installLargeMax = 64
 	// installLookupsMax limits the bodies that are looked up in the log in one round.
 	installLookupsMax = 4096
 	// installStallTicks is how long an install may make no progress before it is aborted.
@@ -82,37 +85,60 @@ func (b *bodyReplicator) tickInstall(n int) (aborted bool) {
 	if in == nil {
 		return false
 	}
+	in.claimed = false
 	if in.idleTicks += n; in.idleTicks <= installStallTicks || b.committing() {
 		return false
 	}
-	b.abortInstall(fmt.Errorf("%w: timed out with %d bodies missing", errInstall, len(in.pending)))
+	b.abortInstall(fmt.Errorf("%w: timed out with %d bodies missing", errInstall, in.left))
 	return true
 }
 
-// appendArrived appends and retains one batch of the pending bodies that have arrived. It reports whether it wrote.
-func (b *bodyReplicator) appendArrived() (bool, error) {
+// appendArrived appends and retains the pending bodies that have arrived, as far as one round may. It reports whether
+// it wrote.
+func (b *bodyReplicator) appendArrived() (wrote bool, _ error) {
+	for range roundBytesGroup / segment.BatchMax {
+		if more, err := b.appendBatch(); !more {
+			return wrote, err
+		}
+		wrote = true
+	}
+	b.wake()
+	return true, nil
+}
+
+// arrivedBatch returns the first pending bodies that have arrived and fit into one batch, and that batch's limit.
+func (b *bodyReplicator) arrivedBatch() (list []segment.Commit, limit int64) {
+	size := int64(segment.BatchOverhead)
+	for _, c := range b.install.pending {
+		content := b.staged.Peek(c.Ref)
+		if !content.Arrived() {
+			continue
+		}
+		list = append(list, c)
+		if len(content.Payload) > segment.InlineMax { // only the last body of a batch may be a medium one
+			return list, segment.MediumBatchMax
+		}
+		size += segment.SizeOf(codec.RefSize + max(len(content.Payload), 8)) // a tombstone has an index
+		if size+segment.SizeOf(codec.RefSize+segment.InlineMax) > segment.BatchMax {
+			break
+		}
+	}
+	return list, segment.BatchMax
+}
+
+// appendBatch appends and retains one batch of the pending bodies. It reports whether it wrote.
+func (b *bodyReplicator) appendBatch() (bool, error) {
 	in := b.install
-	arrived := func(c segment.Commit) bool { return b.staged.Peek(c.Ref).Arrived() }
-	if !slices.ContainsFunc(in.pending, arrived) {
+	taken, limit := b.arrivedBatch()
+	if len(taken) == 0 {
 		return false, nil
 	}
-	size := int64(segment.BatchMax)
-	medium := func(c segment.Commit) bool { return len(b.staged.Peek(c.Ref).Payload) > segment.InlineMax }
-	if slices.ContainsFunc(in.pending, medium) {
-		size = segment.MediumBatchMax // the last body of the batch may be a medium one
-	}
-	if err := b.log.Reserve(size); err != nil {
+	if err := b.log.Reserve(limit); err != nil {
 		return false, err
 	}
 	var batch wal.Append
-	var taken, left []segment.Commit
-	for _, c := range in.pending {
-		if arrived(c) && batch.Size()+segment.SizeOf(codec.RefSize+segment.InlineMax) <= segment.BatchMax {
-			b.staged.TakeBody(c.Ref, &batch)
-			taken = append(taken, c)
-		} else {
-			left = append(left, c)
-		}
+	for _, c := range taken {
+		b.staged.TakeBody(c.Ref, &batch)
 	}
 	if err := b.log.Append(&batch); err != nil {
 		for _, f := range batch.Large {
@@ -120,10 +146,20 @@ func (b *bodyReplicator) appendArrived() (bool, error) {
 		}
 		return false, err
 	}
-	in.pending, in.idleTicks = left, 0
 	for _, c := range taken {
 		b.log.Retain(c.Ref)
+		if c.Large {
+			in.large--
+		}
 	}
+	in.left, in.idleTicks = in.left-uint64(len(taken)), 0
+	in.pending = slices.DeleteFunc(in.pending, func(c segment.Commit) bool { // taken has the same order
+		done := len(taken) > 0 && taken[0].Ref == c.Ref
+		if done {
+			taken = taken[1:]
+		}
+		return done
+	})
 	return true, nil
 }
 
@@ -131,11 +167,15 @@ func (b *bodyReplicator) appendArrived() (bool, error) {
 // reports whether the log has them all.
 func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
 	index, runs := in.snapshot.Mark.Index, &in.snapshot.Runs
-	for _, c := range in.pending {
-		b.staged.WantLoose(index, c)
+	if !in.claimed {
+		for _, c := range in.pending {
+			b.staged.WantLoose(index, c)
+		}
+		in.claimed = true
 	}
+	window := b.staged.LooseWindow()
 	left := func() bool { return in.run.N > 0 || runs.Len() > 0 }
-	more := func() bool { return left() && len(in.pending) < installPendingMax }
+	more := func() bool { return left() && len(in.pending) < window && in.large < installLargeMax }
 	for n := 0; n < installLookupsMax && more(); n++ {
 		if in.run.N == 0 {
 			in.run = runs.Pop()
@@ -147,10 +187,14 @@ func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
 		in.idleTicks = 0
 		if b.stored(c) || off.installBodies {
 			b.log.Retain(c.Ref)
+			in.left--
 			continue
 		}
 		b.staged.WantLoose(index, c)
 		in.pending = append(in.pending, c)
+		if c.Large {
+			in.large++
+		}
 	}
 	if more() {
 		b.wake()

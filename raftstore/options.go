@@ -19,7 +19,8 @@ type HostOptions struct {
 	// JobWorkers limits the slow jobs that run at a time; 64 if zero.
 	JobWorkers int
 	// SnapshotBytes is how much a group's log, or its reclaimable space, must grow before a snapshot is taken; 16 MiB if
-	// zero. A log that holds mostly live bodies may grow sixteen times as much.
+	// zero. A log that holds mostly live bodies may grow sixteen times as much. A large state needs more growth, so that
+	// snapshots keep a fixed share of the work.
 	SnapshotBytes int64
 	// ParkTicks is the number of idle ticks after which a group closes its files; 10 if zero. A shard that appends at
 	// a high rate waits five times as long.
@@ -37,7 +38,8 @@ type HostOptions struct {
 	HeartbeatTicks int
 	// Transfers limits the snapshots and requested large bodies that this node sends at a time; 2 if zero.
 	Transfers int
-	// TransferBytes limits their combined bytes per second; 64 MiB if zero.
+	// TransferBytes limits their combined bytes per second, together with the inline bodies that other nodes request for
+	// a snapshot; 64 MiB if zero.
 	TransferBytes int64
 	// RoomBytes limits the inline bodies that all replicas together have received but not appended; 64 MiB if zero. Each
 	// replica may hold the bodies of one entry regardless.

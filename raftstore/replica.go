@@ -183,6 +183,9 @@ func (r *replica) publishReplication() {
 	s.rep = r.members.describe(r.marks.Committed)
 	s.rep.Joint = s.rep.Joint || r.flushes.extraUnflushed // see recordJointEnd
 	s.rep.Quiesced, s.rep.WaitingForBodies = r.quiescer.quiescent, r.gate.entries()
+	if in := r.bodies.install; in != nil {
+		s.rep.InstallBodiesLeft = in.left
+	}
 	if !r.state.halted() {
 		r.published.status.Role, s.rep.Leader = r.lead.told.role, r.lead.told.leader
 		s.rep.Recovering = r.recovery.status(r.now)

@@ -36,7 +36,7 @@ func (r *replica) beginInstall(s *transfer.Snapshot) {
 		r.raft.stepSnapshot(s.Mark, s.Head.Conf.Raft())
 		return
 	}
-	b.install = &install{snapshot: s}
+	b.install = &install{snapshot: s, left: s.Bodies}
 }
 
 // refusesSnapshot reports whether a snapshot contradicts the applied entries. It halts the replica unless the sender's

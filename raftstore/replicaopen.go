@@ -128,7 +128,7 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 		group: id, self: o.Self, log: log, stored: r.holds, wake: wake, out: &r.shard.out,
 		report: h.o.Event, workers: &h.pool, transfers: h.transfers, budget: &h.staging,
 	})
-	r.gate.staged = r.bodies.staged
+	r.gate.staged, r.gate.budget = r.bodies.staged, &h.gates
 	r.snap.hooks = &replicaSnapshots{members: &r.members, storage: &r.raft.storage, receiver: r.bodies.receiver}
 	return r
 }
@@ -240,6 +240,7 @@ func (r *replica) restore(s *wal.SnapshotReader) error {
 		return errNoHead
 	}
 	r.resetTo(s.Mark(), f.Head)
+	r.snap.length = s.Length()
 	if f.Head.Empty {
 		return nil // the machine keeps its initial state
 	}

@@ -129,6 +129,7 @@ func (r *replica) stopWriting(why error) {
 	r.sender.announceStop(r.now)
 	r.releaseSlots()
 	r.received.close()
+	r.gate.drop()
 	r.pacer.reset()
 	if r.bodies.close() {
 		r.reclaim()

@@ -108,9 +108,9 @@ func (m *groupHandle) leave() {
 // waitLists are the groups of a shard that need another round although no message or proposal may come for them. The
 // shard's goroutine owns them.
 type waitLists struct {
-	timers   []*groupHandle // wait for a tick of the host's clock
-	shortage []*groupHandle // wait for descriptors or memory, the longest first
-	snapshot []*groupHandle // wait for the host's snapshot slot, the longest first
+	timers   []*groupHandle                // wait for a tick of the host's clock
+	shortage []*groupHandle                // wait for descriptors or memory, the longest first
+	snapshot [snapshotSizes][]*groupHandle // wait for a snapshot slot of the host, the longest first
 	// reportAfter is the earliest tick at which another shortage is reported.
 	reportAfter int64
 }
@@ -128,7 +128,10 @@ type waitState struct {
 // shortageReportTicks is the least time between two reports of a shortage by one shard.
 const shortageReportTicks = 60 * ticksPerSecond
 
-func (w *waitLists) any() bool { return len(w.timers)+len(w.shortage)+len(w.snapshot) > 0 }
+func (w *waitLists) any() bool {
+	return len(w.timers)+len(w.shortage) > 0 ||
+		slices.ContainsFunc(w.snapshot[:], func(list []*groupHandle) bool { return len(list) > 0 })
+}
 
 // note puts a group, at the end of its round, into the lists for what it waits for.
 func (w *waitLists) note(m *groupHandle) {
@@ -142,7 +145,7 @@ func (w *waitLists) note(m *groupHandle) {
 	st.timer = earliest(earliest(g.tasks.space.due, g.tasks.checkpoint.due), st.jobsAfter)
 	w.timers = enlist(w.timers, m, st.timer != 0, &st.inTimers)
 	w.shortage = enlist(w.shortage, m, st.shortage, &st.inShortage)
-	w.snapshot = enlist(w.snapshot, m, st.snapshotSlot, &st.inSnapshot)
+	w.snapshot[g.snap.size] = enlist(w.snapshot[g.snap.size], m, st.snapshotSlot, &st.inSnapshot)
 	if err == nil || errors.Is(err, fsync.ErrShortage) { // waiting for the store's own limit is normal
 		return
 	}
@@ -189,9 +192,16 @@ func (w *waitLists) resume(h *Host, ticked, flushed bool, join func(*groupHandle
 			return st.inTimers
 		})
 	}
-	for len(w.snapshot) > 0 && h.snapshotSlotFree() {
-		m := w.snapshot[0]
-		w.snapshot[0], w.snapshot = nil, w.snapshot[1:]
+	for size := range snapshotSizes {
+		w.resumeSnapshot(h, size, join)
+	}
+}
+
+// resumeSnapshot calls join for the first group that waits for a slot, if that is free.
+func (w *waitLists) resumeSnapshot(h *Host, size snapshotSize, join func(*groupHandle)) {
+	for len(w.snapshot[size]) > 0 && h.snapshots.isFree(size) {
+		m := w.snapshot[size][0]
+		w.snapshot[size] = dropFirst(w.snapshot[size])
 		st := &m.wait
 		waits := st.snapshotSlot
 		st.inSnapshot, st.snapshotSlot = false, false

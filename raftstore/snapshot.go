@@ -14,9 +14,11 @@ const (
 	// replayTimes × SnapshotBytes is how far a log grows before a snapshot is taken that frees nothing. It still
 	// shortens the next start, which applies every entry after the newest snapshot.
 	replayTimes = 16
-	// replayPerBody is how many bytes the log must also have grown for each live body. A snapshot names them all, so
-	// this keeps its cost at a fixed share of what is appended, however long the backlog is.
-	replayPerBody = 32
+	// A snapshot costs as much as appending costPerBody bytes for each live body, which it names, or costPerByte bytes
+	// for each of its own beyond freeLength. Those grow with keys and delays.
+	costPerBody = 32
+	costPerByte = 8
+	freeLength  = 1 << 20
 )
 
 // snapshotter decides when a group takes a snapshot, and tracks the one in progress:
@@ -30,18 +32,22 @@ type snapshotter struct {
 	request  snapshotRequest
 	releases releases
 
-	grown int64             // bytes written since the last snapshot
-	freed int64             // bytes of large bodies released since then
-	large map[BodyRef]int64 // lengths of the live large bodies
+	grown  int64             // bytes written since the last snapshot
+	freed  int64             // bytes of large bodies released since then
+	unpaid int64             // the last result of cost, which saves counting the live bodies in every round
+	large  map[BodyRef]int64 // lengths of the live large bodies
 
-	taken Index // of the last snapshot that was begun or found
-	done  Index // of the last one that was committed
-	at    int64 // when the last one was begun, on the host's clock
+	length int64 // of the last snapshot's content, in bytes
+	taken  Index // of the last snapshot that was begun or found
+	done   Index // of the last one that was committed
+	at     int64 // when the last one was begun, on the host's clock
 
 	// of the snapshot in progress
-	active bool // the group holds the host's snapshot slot
-	mark   wal.Mark
-	writer *wal.SnapshotWriter // set by the worker when the content is written
+	active  bool         // the group holds a snapshot slot of the host
+	size    snapshotSize // of that slot
+	mark    wal.Mark
+	writer  *wal.SnapshotWriter // set by the worker when the content is written
+	written int64               // the length of that content
 }
 
 // snapshotRequest says whether a snapshot is needed whatever it costs.
@@ -63,6 +69,12 @@ type snapshotHooks interface {
 
 func (s *snapshotter) want(r snapshotRequest) { s.request = max(s.request, r) }
 
+// cost returns how many bytes must be appended or freed to pay for a snapshot with that many live bodies. Snapshots
+// thereby take a fixed share of the work, however deep the queue is.
+func (s *snapshotter) cost(live int64) int64 {
+	return max(costPerBody*live, costPerByte*(s.length-freeLength))
+}
+
 // due reports whether a snapshot is worth its cost. limit is HostOptions.SnapshotBytes.
 func (s *snapshotter) due(applied Index, limit int64, urgent bool, stats func() wal.Stats) bool {
 	switch {
@@ -75,21 +87,25 @@ func (s *snapshotter) due(applied Index, limit int64, urgent bool, stats func() 
 	if urgent {
 		least = 1
 	}
-	if s.request != notRequested || s.freed >= least {
+	if s.request != notRequested {
 		return true
 	}
-	if s.grown < least {
+	if max(s.grown, s.freed) < max(least, s.unpaid) && !urgent {
 		return false
 	}
 	st := stats()
+	if !urgent {
+		s.unpaid = s.cost(st.LiveBodies)
+		least = max(least, s.unpaid)
+	}
 	freesSegment := st.Segments > 1 && (s.releases.any() || st.LiveBodies == 0)
-	return freesSegment || s.grown >= max(replayTimes*limit, replayPerBody*st.LiveBodies)
+	return s.freed >= least || s.grown >= least && (freesSegment || s.grown >= replayTimes*limit)
 }
 
 // begin notes that a snapshot is taken at the applied entry.
 func (s *snapshotter) begin(applied wal.Mark, clock int64) {
 	s.active, s.mark, s.taken, s.at = true, applied, applied.Index, clock
-	s.grown, s.freed, s.request = 0, 0, notRequested
+	s.grown, s.freed, s.unpaid, s.request = 0, 0, 0, notRequested
 	s.releases.seal()
 }
 
@@ -114,23 +130,24 @@ func (s *snapshotter) released(ref BodyRef) {
 }
 
 // forgetBodies is called when a received snapshot replaces the machine's state.
-func (s *snapshotter) forgetBodies() { s.releases, s.large, s.grown, s.freed = releases{}, nil, 0, 0 }
+func (s *snapshotter) forgetBodies() {
+	s.releases, s.large, s.grown, s.freed, s.unpaid = releases{}, nil, 0, 0, 0
+}
 
 // newSnapshot writes the content of a snapshot, and leaves it to the caller to commit it.
-func newSnapshot(log *wal.Log, m wal.Mark, src Source) (*wal.SnapshotWriter, error) {
-	w, err := log.NewSnapshot(m)
-	if err != nil {
-		return nil, err
+func newSnapshot(log *wal.Log, m wal.Mark, src Source) (w *wal.SnapshotWriter, length int64, err error) {
+	if w, err = log.NewSnapshot(m); err != nil {
+		return nil, 0, err
 	}
-	if _, err := src.WriteTo(w); err != nil {
-		return nil, errors.Join(err, w.Abort())
+	if length, err = src.WriteTo(w); err != nil {
+		return nil, 0, errors.Join(err, w.Abort())
 	}
-	return w, nil
+	return w, length, nil
 }
 
 // commitSnapshot writes and commits a snapshot on the goroutine that opens the group.
 func commitSnapshot(log *wal.Log, m wal.Mark, src Source) error {
-	w, err := newSnapshot(log, m, src)
+	w, _, err := newSnapshot(log, m, src)
 	if err != nil {
 		return err
 	}

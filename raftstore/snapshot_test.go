@@ -340,6 +340,7 @@ func TestReleasesAreCut(t *testing.T) {
 
 func TestSnapshotIsDue(t *testing.T) {
 	const applied, limit = 10, 1000
+	const large = freeLength + limit
 	var settled releases
 	settled.add(BodyRef{Term: 1, Seq: 1})
 	for _, c := range []struct {
@@ -357,6 +358,10 @@ func TestSnapshotIsDue(t *testing.T) {
 		{"frees little", snapshotter{grown: 1, releases: settled}, false, false},
 		{"frees little on a full disk", snapshotter{grown: 1, releases: settled}, true, true},
 		{"frees nothing", snapshotter{grown: limit}, false, false},
+		{"a large state is not paid for", snapshotter{grown: 7 * limit, releases: settled, length: large}, false, false},
+		{"nor by large bodies", snapshotter{freed: 7 * limit, length: large}, false, false},
+		{"a large state is paid for", snapshotter{grown: 8 * limit, releases: settled, length: large}, false, true},
+		{"a large state on a full disk", snapshotter{grown: 1, releases: settled, length: large}, true, true},
 		{"shortens the replay", snapshotter{grown: replayTimes * limit}, false, true},
 	} {
 		stats := func() wal.Stats { return wal.Stats{Segments: 2, LiveBodies: 5} }

@@ -170,12 +170,13 @@ func (t *taskRunner) beginSnapshot() {
 	if !t.holder || !s.due(t.applier.marks.Applied, t.host.o.SnapshotBytes, t.snapshotUrgent(), t.log.Stats) {
 		return
 	}
-	t.handle.wait.snapshotSlot = !t.host.takeSnapshotSlot()
+	s.size = sizeOfSnapshot(s.cost(t.log.Stats().LiveBodies))
+	t.handle.wait.snapshotSlot = !t.host.snapshots.take(s.size)
 	if t.handle.wait.snapshotSlot {
 		return
 	}
 	if !s.hooks.tryBegin() {
-		t.host.freeSnapshotSlot()
+		t.host.snapshots.free(s.size)
 		return
 	}
 	s.begin(t.applier.last, t.host.clock.Load())
@@ -183,9 +184,8 @@ func (t *taskRunner) beginSnapshot() {
 		t.flushes.request()
 	}
 	src := s.hooks.wrap(t.machine.Snapshot())
-	t.run(snapshotTask, func() error {
-		w, err := newSnapshot(t.log, s.mark, src)
-		s.writer = w
+	t.run(snapshotTask, func() (err error) {
+		s.writer, s.written, err = newSnapshot(t.log, s.mark, src)
 		return err
 	})
 }
@@ -194,7 +194,7 @@ func (t *taskRunner) beginSnapshot() {
 func (t *taskRunner) snapshotCommitted() {
 	s := t.snap
 	t.endSnapshot()
-	s.writer, s.done = nil, s.mark.Index
+	s.writer, s.done, s.length = nil, s.mark.Index, s.written
 	t.repairs.snapshotCommitted(s.done)
 	s.hooks.committed(s.mark)
 	s.releases.drop(t.log.Release)
@@ -206,7 +206,7 @@ func (t *taskRunner) snapshotCommitted() {
 func (t *taskRunner) endSnapshot() {
 	if t.snap.active {
 		t.snap.active = false
-		t.host.freeSnapshotSlot()
+		t.host.snapshots.free(t.snap.size)
 		t.snap.hooks.end()
 	}
 }

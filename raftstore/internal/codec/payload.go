@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"weida/raftstore/internal/base"
 	"weida/segment"
@@ -89,7 +90,7 @@ func AppendBody(dst []byte, ref segment.BodyRef, d segment.Digest, body []byte) 
 	if len(body) > segment.MediumMax {
 		panic("bug: raftstore: a body frame with a large body")
 	}
-	dst = append(dst, byte(BodyFrame))
+	dst = append(slices.Grow(dst, bodyFrameHead+len(body)), byte(BodyFrame))
 	dst = appendRef(dst, ref)
 	dst = append(dst, d[:]...)
 	dst = le.AppendUint32(dst, uint32(len(body)))

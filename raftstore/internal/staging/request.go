@@ -15,14 +15,18 @@ const (
 	retryTicks = 3
 	// retryLargeTicks is the same for a large body, whose stream must begin within that time.
 	retryLargeTicks = 20
-	// inFlightBytes limits the inline bytes that are requested and have not arrived. codec.RefsMax limits the count.
+	// inFlightBytes limits the inline bytes that are requested and have not arrived.
 	inFlightBytes = 1 << 20
 	// queuedTicks is added to the wait for an inline body while other bodies are arriving. It may be queued after them.
 	queuedTicks = 6
-	// requestsMax limits the unanswered calls of Requests, so that they fit the responder's queue.
+	// requestsMax limits the unanswered requests, so that they fit the responder's queue.
 	requestsMax = 8
-	// looseBytes is the least size assumed for a body of unknown length. A larger last such body raises it.
+	// inFlightMax limits the bodies that are requested and have not arrived, by claim.weight.
+	inFlightMax = requestsMax * codec.RefsMax
+	// looseBytes is the size assumed for a body of unknown length, until some have arrived.
 	looseBytes = 16 << 10
+	// looseClaimsMin is the least result of LooseWindow.
+	looseClaimsMin = 64
 )
 
 // claim records that a body is needed, and how far the search for it has come.
@@ -49,6 +53,14 @@ func (c *claim) tryNext(now uint64) {
 	}
 }
 
+// weight returns what a claim counts against inFlightMax. A large body counts more, because each needs a stream.
+func (c *claim) weight() int {
+	if c.body.Large {
+		return requestsMax
+	}
+	return 1
+}
+
 // trusts reports whether an item is a loose inline body from a node that was asked for it.
 func (c *claim) trusts(it *item) bool {
 	return c.loose && it.Inline && !c.body.Large && slices.Contains(c.asked, it.from)
@@ -60,9 +72,17 @@ func (a *Area) cost(c *claim) int64 {
 	case c.body.Large:
 		return 0
 	case c.loose:
-		return max(looseBytes, a.looseSize)
+		return a.looseSize
 	}
 	return c.body.Length
+}
+
+// looseArrived updates the assumed size of loose bodies. It rises at once, and falls over some dozen bodies.
+func (a *Area) looseArrived(size int64) { a.looseSize = max(size, a.looseSize-a.looseSize/32, 1) }
+
+// LooseWindow returns how many loose bodies should be claimed, so that the next requests are ready when responses come.
+func (a *Area) LooseWindow() int {
+	return int(min(max(2*inFlightBytes/a.looseSize, looseClaimsMin), inFlightMax))
 }
 
 // Request is a list of at most codec.RefsMax bodies to ask one node for.
@@ -80,23 +100,31 @@ func (a *Area) Requests(leader base.NodeID, others []base.NodeID) (list []Reques
 	}
 	a.position.behind = false
 	count, bytes, requests := a.inFlight()
-	if requests >= requestsMax {
+	// Refilling the window after every few bodies would use up the requests with short ones.
+	if requests >= requestsMax || requests > 1 && bytes > inFlightBytes*3/4 {
 		return nil
 	}
-	a.requests++
+	added := 0
 	for it := range a.claimed.all {
-		if len(nodes) == 0 || count >= codec.RefsMax || bytes >= inFlightBytes {
+		if len(nodes) == 0 || count >= inFlightMax || bytes >= inFlightBytes {
 			break
 		}
 		c := it.claim
 		if it.Arrived() || a.waits(c) || c.body.Large && a.o.Streaming(it.ref) {
 			continue
 		}
+		if added%codec.RefsMax == 0 {
+			if requests++; requests > requestsMax {
+				break
+			}
+			a.requests++
+		}
 		to := c.ask(nodes, a.tick)
 		c.request = a.requests
-		count++
+		added++
+		count += c.weight()
 		bytes += a.cost(c)
-		i := slices.IndexFunc(list, func(r Request) bool { return r.To == to })
+		i := slices.IndexFunc(list, func(r Request) bool { return r.To == to && len(r.Wants) < codec.RefsMax })
 		if i < 0 {
 			i, list = len(list), append(list, Request{To: to})
 		}
@@ -138,7 +166,7 @@ func (a *Area) inFlight() (count int, bytes int64, requests int) {
 		if !c.inFlight || it.Arrived() || !a.waits(c) {
 			continue
 		}
-		count++
+		count += c.weight()
 		bytes += a.cost(c)
 		if c.request != last && !c.body.Large {
 			last = c.request

@@ -64,7 +64,7 @@ type Area struct {
 	mismatches map[base.NodeID]uint64
 	spent      [][]byte // frames of the bodies that Take has handed out
 	position   streamPosition
-	looseSize  int64 // of the last loose body that arrived
+	looseSize  int64 // the size that is assumed for a loose body
 	requests   int   // made so far
 }
 
@@ -94,7 +94,7 @@ type item struct {
 // New returns an empty area.
 func New(o Options) *Area {
 	return &Area{
-		o: o, bytesMax: bytesMax, countMax: countMax,
+		o: o, bytesMax: bytesMax, countMax: countMax, looseSize: looseBytes,
 		items: make(map[segment.BodyRef]*item), mismatches: make(map[base.NodeID]uint64),
 	}
 }
@@ -333,7 +333,7 @@ func (a *Area) put(it *item) bool {
 		return false
 	default:
 		if it.claim = old.claim; it.claim.loose && it.Inline {
-			a.looseSize = int64(len(it.Payload))
+			a.looseArrived(int64(len(it.Payload)))
 		}
 	}
 	if !a.reserve(it) {

@@ -20,6 +20,11 @@ const (
 	fetchWaitTicks = 5
 	// fetchBytes limits the inline bytes that one worker job reads. It fits a medium body.
 	fetchBytes = segment.MediumMax
+	// fetchPartsMax limits the responses to one request. A requester that has underestimated the sizes of loose bodies
+	// asks for the rest again, a few at a time.
+	fetchPartsMax = 4
+	// runGapMax is how many bodies a sequential read skips between two that are wanted.
+	runGapMax = 32
 	// responseBytesMax limits the inline bytes of one response. Its last body may exceed fetchBytes.
 	responseBytesMax = fetchBytes + segment.InlineMax
 )
@@ -38,6 +43,7 @@ type Request struct {
 	From   base.NodeID
 	Wants  []codec.Want
 	waited int // ticks
+	parts  int // responses that it has had
 }
 
 // ResponseBytes returns an upper bound on the bytes of the frames that answer one Read of the request.
@@ -71,12 +77,12 @@ func (f *Fetcher) Add(r Request) bool {
 	return true
 }
 
-// NextFor dequeues the oldest request from a node that ready accepts, unless the previous one is not yet Done.
-func (f *Fetcher) NextFor(ready func(base.NodeID) bool) (Request, bool) {
+// NextFor dequeues the oldest request that ready accepts, unless the previous one is not yet Done.
+func (f *Fetcher) NextFor(ready func(Request) bool) (Request, bool) {
 	if f.running {
 		return Request{}, false
 	}
-	i := slices.IndexFunc(f.queue, func(r Request) bool { return ready(r.From) })
+	i := slices.IndexFunc(f.queue, ready)
 	if i < 0 {
 		return Request{}, false
 	}
@@ -105,8 +111,8 @@ func (f *Fetcher) Busy() bool { return f.running || len(f.queue) > 0 }
 // Done ends the running request, and queues the part of it that was not read.
 func (f *Fetcher) Done(result *Fetched) {
 	f.running = false
-	if len(result.unread) > 0 {
-		f.Add(Request{From: result.From, Wants: result.unread})
+	if len(result.unread) > 0 && result.parts < fetchPartsMax {
+		f.Add(Request{From: result.From, Wants: result.unread, parts: result.parts})
 	}
 }
 
@@ -118,6 +124,9 @@ type Fetched struct {
 	frames  [][]byte     // the inline bodies that were found
 	missing []codec.Want // not in the log
 	unread  []codec.Want // left over after fetchBytes
+	parts   int          // responses to the request, with this one
+	bytes   int          // of the inline bodies
+	loose   bool         // the request is for a snapshot
 }
 
 // Damaged is a requested body that the log has but cannot read.
@@ -126,27 +135,60 @@ type Damaged struct {
 	Err error
 }
 
+// IsLoose reports whether the request is for the bodies of a snapshot.
+func (r Request) IsLoose() bool { return r.Wants[0].Loose }
+
 // Read looks the requested bodies up in the log. It blocks on the disk.
 func (r Request) Read(log *wal.Log) *Fetched {
-	f := &Fetched{From: r.From}
-	bytes := 0
-	for i, w := range r.Wants {
+	f := &Fetched{From: r.From, unread: r.Wants, parts: r.parts + 1, loose: r.IsLoose()}
+	for len(f.unread) > 0 {
+		w := f.unread[0]
 		medium := !w.Body.Large && segment.IsMedium(w.Body.Length)
-		if bytes >= fetchBytes || medium && int64(bytes)+w.Body.Length > fetchBytes {
-			f.unread = r.Wants[i:]
+		if f.bytes >= fetchBytes || medium && int64(f.bytes)+w.Body.Length > fetchBytes {
 			break
 		}
+		if f.readRun(log) {
+			continue
+		}
 		n, err := f.read(log, w)
-		if bytes+n > responseBytesMax { // the length of a loose body is known only now
-			f.frames, f.unread = f.frames[:len(f.frames)-1], r.Wants[i:]
+		if f.bytes+n > responseBytesMax { // the length of a loose body is known only now
+			f.frames = f.frames[:len(f.frames)-1]
 			break
 		}
 		// After a shortage of descriptors the body gets no response, and is requested again.
-		if bytes += n; err != nil && !fsync.IsShortage(err) {
+		if err != nil && !fsync.IsShortage(err) {
 			f.Damaged = append(f.Damaged, Damaged{w, err})
 		}
+		f.bytes, f.unread = f.bytes+n, f.unread[1:]
 	}
 	return f
+}
+
+// readRun reads the first unread bodies sequentially, as far as they follow each other in the log. It reports whether
+// it has read any. It leaves every irregular case to read.
+func (f *Fetched) readRun(log *wal.Log) bool {
+	before := len(f.unread)
+	if before < 2 || f.unread[0].Body.Large || !follows(f.unread[0].Body.Ref, f.unread[1]) {
+		return false
+	}
+	log.EachBodyFrom(f.unread[0].Body.Ref, func(ref segment.BodyRef, payload []byte) bool {
+		if w := f.unread[0]; ref == w.Body.Ref {
+			digest := segment.DigestOf(payload)
+			if f.bytes+len(payload) > fetchBytes || !w.Loose && digest != w.Body.Digest {
+				return false
+			}
+			f.frames = append(f.frames, codec.AppendBody(nil, ref, digest, payload))
+			f.bytes, f.unread = f.bytes+len(payload), f.unread[1:]
+		}
+		return len(f.unread) > 0 && follows(ref, f.unread[0])
+	})
+	return len(f.unread) < before
+}
+
+// follows reports whether a wanted body is inline, and is probably stored shortly after another.
+func follows(ref segment.BodyRef, w codec.Want) bool {
+	next := w.Body.Ref
+	return !w.Body.Large && next.Term == ref.Term && next.Seq > ref.Seq && next.Seq <= ref.Seq+runGapMax
 }
 
 // read looks up one body and returns the number of bytes that it read.

@@ -8,7 +8,6 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
 	"weida/raftstore/internal/staging"
@@ -184,10 +183,10 @@ func TestFetchBounds(t *testing.T) {
 	if f.Add(Request{From: 1}) {
 		t.Fatal("no bound")
 	}
-	if _, ok := f.NextFor(func(base.NodeID) bool { return true }); !ok {
+	if _, ok := f.NextFor(func(Request) bool { return true }); !ok {
 		t.Fatal("nothing to do")
 	}
-	if _, ok := f.NextFor(func(base.NodeID) bool { return true }); ok {
+	if _, ok := f.NextFor(func(Request) bool { return true }); ok {
 		t.Fatal("two jobs of one group")
 	}
 	var job Request
@@ -233,5 +232,42 @@ func TestResponseBytesBoundsMediumBodies(t *testing.T) {
 		if served != len(commits) {
 			t.Errorf("loose %v: %d bodies were served", loose, served)
 		}
+	}
+}
+
+// A sequential read skips the bodies that are not wanted, and gives the same frames as single reads.
+func TestRunOfBodies(t *testing.T) {
+	_, log, commits := fetchLog(t)
+	for _, loose := range []bool{false, true} {
+		f := &Fetched{}
+		for _, i := range []int{0, 1, 3, 5} {
+			f.unread = append(f.unread, codec.Want{Index: 1, Body: commits[i], Loose: loose})
+		}
+		f.readRun(log)
+		bodies, _, _, _ := kindsOf(t, f.frames)
+		if want := []segment.BodyRef{commits[0].Ref, commits[1].Ref, commits[3].Ref}; !slices.Equal(bodies, want) {
+			t.Errorf("read %v, want %v", bodies, want)
+		}
+		if len(f.unread) != 1 || !f.unread[0].Body.Large || f.bytes != 3000 {
+			t.Errorf("%d bytes were read, and %+v is left", f.bytes, f.unread)
+		}
+	}
+}
+
+// The responses for a snapshot get the node's rate, and overdrawn bytes are repaid. Those for a log have no limit.
+func TestLooseBodiesCountAgainstTheRate(t *testing.T) {
+	s := New(Options{Concurrent: 1, BytesPerTick: chunkBytes})
+	loose, named := Request{Wants: []codec.Want{{Loose: true}}}, Request{Wants: []codec.Want{{}}}
+	s.CountResponse(&Fetched{bytes: 10 * chunkBytes})
+	if !s.MayRead(loose) {
+		t.Fatal("a response for a log was counted")
+	}
+	s.CountResponse(&Fetched{bytes: 3 * chunkBytes, loose: true})
+	ticks := 0
+	for ; !s.MayRead(loose) && s.MayRead(named) && ticks < 10; ticks++ {
+		s.Tick()
+	}
+	if ticks != 3 {
+		t.Errorf("three ticks' bytes were repaid after %d ticks", ticks)
 	}
 }

@@ -15,10 +15,13 @@ import (
 	"weida/wal"
 )
 
-// The streams that a node receives at a time. A snapshot counts until it is installed or discarded.
+// The streams that a node receives at a time. A snapshot counts until it is installed or discarded. One with more
+// than deepBodies takes long to install, so it moves to a slot of another kind and delays no small one.
 const (
 	receiveBodiesMax    = 256
 	receiveSnapshotsMax = 2
+	receiveDeepMax      = 4
+	deepBodies          = 16 << 10
 )
 
 // ErrNoReplica means that a stream is addressed to a replica that is not on this node.
@@ -30,7 +33,7 @@ var (
 )
 
 // receiveLimit limits the incoming streams of a node.
-type receiveLimit struct{ bodies, snapshots slots }
+type receiveLimit struct{ bodies, snapshots, deep slots }
 
 // slots is a counting semaphore that never blocks.
 type slots struct {
@@ -74,6 +77,7 @@ type Receiver struct {
 	closed   bool
 	bodies   map[segment.BodyRef]*inboundStream
 	snapshot *inboundStream // set until ReleaseSnapshot
+	slot     *slots         // that snapshot holds
 	paused   bool           // snapshots are refused
 	local    bool           // the replica is writing its own snapshot, which may have the same file name
 }
@@ -91,6 +95,7 @@ type Snapshot struct {
 	Mark   wal.Mark
 	Head   codec.SnapshotHead
 	Runs   codec.RunList // the live bodies
+	Bodies uint64        // their number
 	Writer *wal.SnapshotWriter
 }
 
@@ -186,7 +191,8 @@ func (r *Receiver) receiveSnapshot(from base.NodeID, h *codec.StreamHead, in *co
 	if err != nil {
 		return err
 	}
-	if err := s.run(w, func() error { return snap.read(io.TeeReader(in, s)) }, func() error { return nil }); err != nil {
+	fill := func() error { return snap.read(io.TeeReader(in, s), r.moveToDeepSlot) }
+	if err := s.run(w, fill, func() error { return nil }); err != nil {
 		return err
 	}
 	if !r.deliver(Event{Kind: SnapshotReceived, From: from, Snapshot: snap}) {
@@ -195,8 +201,8 @@ func (r *Receiver) receiveSnapshot(from base.NodeID, h *codec.StreamHead, in *co
 	return nil
 }
 
-// read consumes the content of a snapshot, and keeps its head and runs.
-func (s *Snapshot) read(in io.Reader) error {
+// read consumes the content of a snapshot, and keeps its head and runs. It calls deep if there are many bodies.
+func (s *Snapshot) read(in io.Reader, deep func() error) error {
 	f, err := codec.ReadSnapshot(in)
 	if err != nil {
 		return err
@@ -211,6 +217,12 @@ func (s *Snapshot) read(in io.Reader) error {
 			break
 		}
 		s.Runs.Push(run)
+		s.Bodies += run.N
+	}
+	if s.Bodies > deepBodies {
+		if err := deep(); err != nil {
+			return err
+		}
 	}
 	// Hiding Discard's ReadFrom keeps the reads, and so the writes to the file, at chunkBytes.
 	_, err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, f.Machine(), make([]byte, chunkBytes))
@@ -227,16 +239,28 @@ func (r *Receiver) beginSnapshot() (*inboundStream, error) {
 		r.limit.snapshots.release()
 		return nil, errNotAccepting
 	}
-	r.snapshot = &inboundStream{}
+	r.snapshot, r.slot = &inboundStream{}, &r.limit.snapshots
 	return r.snapshot, nil
+}
+
+// moveToDeepSlot exchanges the slot of the snapshot that is being received.
+func (r *Receiver) moveToDeepSlot() error {
+	if !r.limit.deep.acquire() {
+		return errReceiveLimit
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.slot.release()
+	r.slot = &r.limit.deep
+	return nil
 }
 
 // ReleaseSnapshot is called when a received snapshot has been installed or discarded. It admits the next one.
 func (r *Receiver) ReleaseSnapshot() {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.snapshot = nil
-	r.mu.Unlock()
-	r.limit.snapshots.release()
+	r.slot.release()
 }
 
 // PauseSnapshots sets whether incoming snapshots are refused.

@@ -60,7 +60,7 @@ func (l *receiverRig) clean() {
 	if list := l.leftovers(); len(list) > 0 {
 		l.t.Fatalf("leftover files: %v", list)
 	}
-	if l.limit.bodies.used+l.limit.snapshots.used != 0 || len(l.bodies) != 0 || l.snapshot != nil {
+	if l.limit.bodies.used+l.limit.snapshots.used+l.limit.deep.used != 0 || len(l.bodies) != 0 || l.snapshot != nil {
 		l.t.Fatalf("%d and %d slots in use, %d bodies", l.limit.bodies.used, l.limit.snapshots.used, len(l.bodies))
 	}
 }
@@ -303,6 +303,26 @@ func TestEventQueueIsBounded(t *testing.T) {
 		n := len(b.Take(nil))
 		if taken, _ := b.Put(Event{Kind: kind}); n != queueEventsMax || !taken {
 			t.Errorf("kind %d: %d taken, and no space after it", kind, n)
+		}
+	}
+}
+
+// Deep snapshots that are being installed leave the slots of small ones free, and have a limit of their own.
+func TestDeepSnapshotsDelayNoSmallOne(t *testing.T) {
+	service, content := New(Options{}), sampleSnapshot(t)
+	head := &codec.StreamHead{
+		Kind: codec.SnapshotStream, Group: 1, From: 1, To: 2, Term: 4, Mark: wal.Mark{Term: 3, Index: 77},
+		Length: int64(len(content)),
+	}
+	for i := range receiveDeepMax + 1 {
+		_, log, _ := fetchLog(t)
+		r := service.NewReceiver(log, 2, func(e Event) bool {
+			t.Cleanup(func() { _ = e.Snapshot.Writer.Abort() }) // the log cannot close before
+			return true
+		})
+		err := r.Receive(1, head, bytes.NewReader(stream(content)))
+		if (i == receiveDeepMax) != errors.Is(err, errReceiveLimit) || service.limit.snapshots.used != 0 {
+			t.Errorf("snapshot %d: %v; %d slots of small ones are in use", i, err, service.limit.snapshots.used)
 		}
 	}
 }

@@ -26,10 +26,13 @@ type sender struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	credit  int64
-	waiting []*job
-	active  []*job
-	closed  bool
+	credit int64 // of the streams
+	// looseCredit is that of the responses for other nodes' snapshots. A response may overdraw it.
+	looseCredit int64
+	looseSent   bool // in this tick
+	waiting     []*job
+	active      []*job
+	closed      bool
 }
 
 // sendQueueMax limits the waiting transfers. A refused transfer is requested again by its receiver.
@@ -77,7 +80,9 @@ var (
 )
 
 func newSender(t base.Transport, submit func(func()), concurrent int, perTick int64) *sender {
-	s := &sender{transport: t, submit: submit, concurrent: concurrent, perTick: perTick, credit: perTick}
+	s := &sender{
+		transport: t, submit: submit, concurrent: concurrent, perTick: perTick, credit: perTick, looseCredit: perTick,
+	}
 	s.ctx, s.cancelAll = context.WithCancel(context.Background())
 	return s
 }
@@ -104,11 +109,16 @@ func (s *sender) send(j *job) error {
 	return nil
 }
 
-// tick grants the next tick's bytes. Unused bytes do not accumulate.
+// tick grants the next tick's bytes. Unused bytes do not accumulate. Streams and loose bodies get half each
+// while both are sent.
 func (s *sender) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.credit = s.perTick
+	share := s.perTick
+	if s.looseSent && len(s.active) > 0 {
+		share /= 2
+	}
+	s.credit, s.looseCredit, s.looseSent = share, min(s.looseCredit, 0)+share, false
 	for _, j := range s.active {
 		if !j.running {
 			j.idleTicks = 0

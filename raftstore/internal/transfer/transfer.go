@@ -53,7 +53,7 @@ func New(o Options) *Service {
 	s.Pool.Limit = workersMax
 	s.sender = newSender(o.Transport, s.Pool.Submit, o.Concurrent, max(o.BytesPerTick, chunkBytes))
 	s.pusher.transport, s.pusher.pool = o.Transport, &s.Pool
-	s.limit.bodies.max, s.limit.snapshots.max = receiveBodiesMax, receiveSnapshotsMax
+	s.limit.bodies.max, s.limit.snapshots.max, s.limit.deep.max = receiveBodiesMax, receiveSnapshotsMax, receiveDeepMax
 	return s
 }
 
@@ -90,6 +90,23 @@ func (s *Service) SendBody(to base.NodeID, log *wal.Log, head codec.StreamHead, 
 	err := s.sender.send(&job{key: jobKey{group: head.Group, to: to, ref: c.Ref}, open: open, done: done})
 	if errors.Is(err, errQueueFull) {
 		failed(err)
+	}
+}
+
+// MayRead reports whether the rate limit allows a response to the request in this tick.
+func (s *Service) MayRead(r Request) bool {
+	s.sender.mu.Lock()
+	defer s.sender.mu.Unlock()
+	return !r.IsLoose() || s.sender.looseCredit > 0
+}
+
+// CountResponse counts a response against the rate limit, if it is for a snapshot.
+func (s *Service) CountResponse(f *Fetched) {
+	s.sender.mu.Lock()
+	defer s.sender.mu.Unlock()
+	if f.loose {
+		s.sender.looseCredit -= int64(f.bytes)
+		s.sender.looseSent = true
 	}
 }
 
