@@ -78,6 +78,9 @@ type Config struct {
 	Connectors string
 	// Drivers are the protocols of connectors besides file. Every node of a cluster should have the same ones.
 	Drivers []driver.Driver
+	// TransferBytes limits the bytes per second that this node sends to replicas which copy a snapshot with its
+	// messages, or request large bodies. It is 64 MiB if zero, and at least 1 MiB.
+	TransferBytes int64
 	// ScrubBytes limits how many stored bytes are read again per second to find damage; 8 MiB if zero. A negative value
 	// turns scrubbing off.
 	ScrubBytes int64
@@ -108,6 +111,9 @@ type Config struct {
 	versionLimit uint32        // the highest cluster version that the node supports
 }
 
+// transferBytesMin is the rate below which the install of a snapshot could time out.
+const transferBytesMin = 1 << 20
+
 // setDefaults fills in the values that are not set, and checks the consensus settings.
 func (c *Config) setDefaults() (err error) {
 	if c.files == nil {
@@ -122,6 +128,10 @@ func (c *Config) setDefaults() (err error) {
 	c.MessageMax = cmp.Or(c.MessageMax, messageMaxDefault)
 	if c.Memory = cmp.Or(c.Memory, memory.Default); c.Memory < 0 {
 		return fmt.Errorf("memory: %d is negative; nothing was started or changed", c.Memory)
+	}
+	if c.TransferBytes != 0 && c.TransferBytes < transferBytesMin {
+		return fmt.Errorf("transferBytesPerSecond: %d is below 1MiB; write the unit, as in 20MiB; nothing was started or "+
+			"changed", c.TransferBytes)
 	}
 	c.versionLimit = cmp.Or(c.versionLimit, control.MaxClusterVersion)
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {

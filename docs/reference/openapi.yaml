@@ -6245,6 +6245,9 @@ components:
         waitingForBodies:
           type: integer
           format: int
+        installBodiesLeft:
+          type: integer
+          format: uint64
         recovering:
           anyOf:
           - $ref: "#/components/schemas/Recovering"

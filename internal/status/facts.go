@@ -90,6 +90,8 @@ type Replication struct {
 	Followers        []Follower `json:"followers"` // of the leader: a row for each current member, itself included
 	Quiesced         bool       `json:"quiesced"`
 	WaitingForBodies int        `json:"waitingForBodies"`
+	// InstallBodiesLeft counts the bodies that this replica still lacks of the snapshot that it is installing.
+	InstallBodiesLeft uint64 `json:"installBodiesLeft,omitempty"`
 	// Recovering is nil unless this replica is recovering.
 	Recovering *Recovering `json:"recovering,omitempty"`
 }

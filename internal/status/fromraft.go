@@ -41,6 +41,7 @@ func GroupOf(s raftstore.Status, queue string, tick time.Duration) Group {
 		Self: uint64(r.Self), LeaderReplica: uint64(r.Leader.Replica), LeaderNode: uint64(r.Leader.Node),
 		CommittedMembers: replicasOf(r.Committed), CurrentMembers: replicasOf(r.Current), Joint: r.Joint,
 		Followers: []Follower{}, Quiesced: r.Quiesced, WaitingForBodies: r.WaitingForBodies,
+		InstallBodiesLeft: r.InstallBodiesLeft,
 	}
 	for _, p := range r.Progress {
 		t.Followers = append(t.Followers, Follower{

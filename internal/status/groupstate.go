@@ -80,6 +80,11 @@ func (c *Cluster) state(v *view) GroupState {
 	if len(v.recovering) > 0 {
 		c.judgeRecovering(v, &s)
 	}
+	for _, r := range v.installing {
+		if s.Health != Healthy {
+			s.Why += fmt.Sprintf("; %s has %d messages left to copy", c.nameOf(r.node), r.Replication.InstallBodiesLeft)
+		}
+	}
 	return s
 }
 

@@ -355,6 +355,10 @@ func TestVotersThatCatchUpAnswer(t *testing.T) {
 		{"both are probed", "probe", func(*fixture) {}, Degraded, both, wait},
 		{"both get a snapshot", "snapshot", func(*fixture) {}, Degraded, both, wait},
 		{
+			"one installs it", "snapshot", func(c *fixture) { c.QueueOn(2).Replication.InstallBodiesLeft = 7000 }, Degraded,
+			both + "; n2 has 7000 messages left to copy", wait,
+		},
+		{
 			"one is down", "probe", func(c *fixture) { c.Down(3) }, Degraded,
 			"1 of 3 voters are in sync, 1 more answers and is catching up", "bring back the voters that do not answer",
 		},

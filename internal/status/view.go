@@ -33,6 +33,8 @@ type view struct {
 	problems []replicaProblem
 	// recovering are the replicas that say so of themselves.
 	recovering []replicaOn
+	// installing are the replicas that still lack bodies of a snapshot.
+	installing []replicaOn
 	// replicated says that some node runs it as a Raft group, whatever the spec says.
 	replicated bool
 	// unmet is why the queue's latest spec cannot take effect, or nil.
@@ -138,6 +140,9 @@ func (v *view) see(f *Facts, g *Group) {
 	}
 	if g.recovering() {
 		v.recovering = append(v.recovering, replicaOn{f, g})
+	}
+	if g.Replication != nil && g.Replication.InstallBodiesLeft > 0 {
+		v.installing = append(v.installing, replicaOn{f, g})
 	}
 	if g.Damage != nil && g.Damage.Open > 0 {
 		v.damaged = append(v.damaged, replicaOn{f, g})

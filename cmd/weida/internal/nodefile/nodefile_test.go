@@ -85,6 +85,16 @@ func TestConsensusSettings(t *testing.T) {
 	}
 }
 
+func TestTransferRate(t *testing.T) {
+	var f File
+	if err := decodeYAML("node.yaml", []byte("name: n1\ntransferBytesPerSecond: 20MiB\n"), &f); err != nil {
+		t.Fatal(err)
+	}
+	if f.TransferBytes != 20<<20 {
+		t.Errorf("%d bytes a second", f.TransferBytes)
+	}
+}
+
 // Any bytes are a node file or an error, and what was read is written in a form that reads the same.
 func FuzzNodeFile(f *testing.F) {
 	f.Add([]byte("name: n1\ndata: n1\nlisten: 127.0.0.1:0\nadmin: 127.0.0.1:0\n" +

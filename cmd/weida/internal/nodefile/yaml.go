@@ -29,7 +29,8 @@ func Read(path string, into any) error {
 }
 
 var configSchema = document.Schema{
-	Tag: "yaml", Sizes: []string{"messageMax", "memory", "bytesPerSecond"}, Signed: []string{"bytesPerSecond"},
+	Tag: "yaml", Sizes: []string{"messageMax", "memory", "bytesPerSecond", "transferBytesPerSecond"},
+	Signed: []string{"bytesPerSecond"},
 }
 
 // warnedFiles holds the paths whose second document was reported. Some commands read a file more than once.
