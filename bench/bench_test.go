@@ -141,6 +141,25 @@ func TestDelayed(t *testing.T) {
 	}
 }
 
+func TestDepth(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	r := measured(t, newCommand(new(depthBench)), "--depths 10,1000 --messages 1000 --runs 1")
+	if len(r.Depths) != 2 || r.Depths[1].Seconds.Median <= 0 || r.Depths[1].PeakRSS == 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
+// TestCatchUp fails unless both replicas reach the leader's commit index while the producer goes on.
+func TestCatchUp(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	r := measured(t, newCommand(new(catchUpBench)), "--messages 2000 --runs 1 --load 0.05")
+	if len(r.CatchUps) != 1 || r.CatchUps[0].NewReplica <= 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
 // TestKeys runs at a size without a target. The run fails unless every key is remembered after the restart.
 func TestKeys(t *testing.T) {
 	tier.System(t)

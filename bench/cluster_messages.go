@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math/rand/v2"
 	"slices"
 
 	"weida/bench/internal/load"
@@ -30,6 +31,21 @@ func (n *cluster) fill(ctx context.Context, list iter.Seq[client.Message]) error
 func smallMessages(count int) iter.Seq[client.Message] {
 	return testbed.Repeated(count, new(load.Bodies).Next(smallBody))
 }
+
+// mixedMessages yields count messages whose sizes are spread evenly from least to most bytes.
+func mixedMessages(count, least, most int) iter.Seq[client.Message] {
+	return func(yield func(client.Message) bool) {
+		body, rng := new(load.Bodies).Next(most), rand.New(rand.NewPCG(1, 1))
+		for range count {
+			if !yield(client.Message{Bytes: body[:least+rng.IntN(most-least+1)]}) {
+				return
+			}
+		}
+	}
+}
+
+// anySize stands for the size of bodies that differ.
+const anySize = -1
 
 // streamed returns a message whose body is read from bodies while it is sent.
 func streamed(bodies *load.Bodies, size int64) client.Message {
@@ -82,7 +98,7 @@ func settleAll(ctx context.Context, k *client.Consumer, size int64, settled func
 		if err != nil {
 			return err
 		}
-		if n != size {
+		if n != size && size != anySize {
 			return fmt.Errorf("a body has %d bytes, want %d", n, size)
 		}
 		if err := d.Accept(ctx); err != nil {

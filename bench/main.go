@@ -1,11 +1,13 @@
 // Command bench measures weida against simple baselines that run on the same disk, interleaved with it. It refuses
-// in-memory file systems, and any failed call ends the run. docs/internals/benchmarks.md gives the methods and targets.
+// in-memory file systems, and any failed call ends the run. docs/internals/benchmarks.md gives the methods.
 //
 //	bench sweep   replicated throughput against queues and body size, beside NATS JetStream and RabbitMQ
 //	bench wal     the store: flush rounds, appends, memory, reopening after kill -9
 //	bench pub     publish rate and latency, compared with the raw disk and with QUIC alone
 //	bench sub     consumers that compete for one queue
 //	bench scale   many queues and many messages
+//	bench depth   messages that pass through a shallow and a deep queue
+//	bench catchup a follower that has missed messages, and a new replica
 //	bench coldstart  a restart of all nodes with many queues, and the death and return of one
 //	bench failover   the pause of producers after their leader is killed or cut off
 //	bench delayed many delayed messages
@@ -46,7 +48,8 @@ func main() {
 	for _, b := range []benchmark{
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
-		new(keysBench), new(exchangeBench), new(connectionsBench), new(budgetBench),
+		new(keysBench), new(exchangeBench), new(connectionsBench), new(budgetBench), new(depthBench),
+		new(catchUpBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

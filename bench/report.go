@@ -33,6 +33,8 @@ type report struct {
 	Consume     []subRow         `json:"consume,omitempty"`
 	Queues      *manyQueues      `json:"queues,omitempty"`
 	Backlog     *backlog         `json:"backlog,omitempty"`
+	Depths      []depthCost      `json:"depths,omitempty"`
+	CatchUps    []catchUp        `json:"catch_ups,omitempty"`
 	ColdStarts  []coldStart      `json:"cold_starts,omitempty"`
 	Failovers   []failover       `json:"failovers,omitempty"`
 	Delayed     *delayedCost     `json:"delayed,omitempty"`
@@ -97,6 +99,8 @@ func (r *report) writeText(w io.Writer) error {
 	r.backupLines(w)
 	r.subLines(w)
 	r.scaleLines(w)
+	r.depthLines(w)
+	r.catchUpLines(w)
 	r.coldStartLines(w)
 	r.failoverLines(w)
 	r.delayedLines(w)
