@@ -81,7 +81,7 @@ func (s *spaceReclaimer) step(log *wal.Log, snap *snapshotter, applied Index, li
 	if s.due == 0 || now < s.due {
 		return
 	}
-	if s.phase == spaceWaiting && !s.beginPass(log, snap, now) {
+	if s.phase == spaceWaiting && !s.beginPass(log, &snap.releases, now) {
 		return
 	}
 	s.due = now + 1
@@ -101,18 +101,18 @@ func (s *spaceReclaimer) step(log *wal.Log, snap *snapshotter, applied Index, li
 }
 
 // beginPass begins a pass if one is worth its cost. Otherwise it sets the time of the next check.
-func (s *spaceReclaimer) beginPass(log *wal.Log, snap *snapshotter, now int64) bool {
+func (s *spaceReclaimer) beginPass(log *wal.Log, settled *releases, now int64) bool {
 	idleAt := s.last + spaceIdleTicks
 	if s.due = min(idleAt, s.since+spaceBusyTicks); now < s.due {
 		return false
 	}
-	s.burst = 0
-	gain := log.Reclaimable(snap.releases.all)
-	least := max(spaceIdleBytes, costPerBody*gain.Live) // a drained queue returns its space, however many keys it has
+	least := int64(spaceIdleBytes)
 	if now < idleAt {
-		least = max(spaceBusyBytes, snap.cost(gain.Live))
+		least = spaceBusyBytes
 	}
-	if gain.Bytes < least {
+	s.burst = 0
+	gain := log.Reclaimable(settled.all)
+	if gain.Bytes < max(least, costPerBody*gain.Live) {
 		if s.since, s.due = now, idleAt; now >= idleAt {
 			s.due = 0
 		}
