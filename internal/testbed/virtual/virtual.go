@@ -9,6 +9,8 @@
 package virtual
 
 import (
+	"context"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -59,9 +61,16 @@ func init() {
 	}
 }
 
+// prepareResolver makes package net create its channels on the real clock. If the first lookup of the process were in
+// virtual time, any later one outside that test would end the process.
+var prepareResolver = sync.OnceFunc(func() {
+	_, _ = (&net.Resolver{PreferGo: true}).LookupHost(context.Background(), "localhost") // only the attempt matters
+})
+
 // Test runs a test's body in virtual time. The body must not call t.Run or t.Parallel.
 func Test(t *testing.T, body func(t *testing.T)) {
 	t.Helper()
+	prepareResolver()
 	number := started.Add(1)
 	n := newNetwork(netip.AddrFrom4([4]byte{127, 192 + byte(number>>16), byte(number >> 8), byte(number)}))
 	byHost.Store(n.host, n)
