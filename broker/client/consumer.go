@@ -31,6 +31,9 @@ type ConsumerOptions struct {
 	Patience time.Duration
 	// Manual leaves the credit to the application, which calls Allow or Pull. Credit is then not used.
 	Manual bool
+	// DelayAccepts lets the broker store an accept up to 5 ms later, together with the queue's next change. That saves a
+	// flush on every replica. Flush ends the wait. Older nodes ignore it.
+	DelayAccepts bool
 }
 
 const (
@@ -148,7 +151,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 func (k *Consumer) opening() *wire.OpenConsumer {
 	return &wire.OpenConsumer{
 		Queue: k.queue, Subscription: k.o.Subscription, Notices: true, Withdraws: true, Token: k.token,
-		Decompresses: true,
+		Decompresses: true, DelaysAccepts: k.o.DelayAccepts,
 	}
 }
 
@@ -300,6 +303,10 @@ func (k *Consumer) sendSettleLocked(s pendingSettle) {
 func (k *Consumer) Flush(ctx context.Context) ([]Stale, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if a := k.stream; a != nil && k.o.DelayAccepts && len(k.settling) > 0 {
+		a.buf = wire.Append(a.buf, &wire.Credit{})
+		k.writeNowLocked(a)
+	}
 	err := waitFor(ctx, k.changed, &k.err, func() bool { return len(k.settling) == 0 })
 	stale := k.stale
 	k.stale = nil

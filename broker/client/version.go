@@ -88,6 +88,12 @@ func (l *link) openResumable(ctx context.Context, first wire.Frame, older func()
 
 // openConsumer opens a consumer's stream, with the newest first frame that the node knows.
 func (l *link) openConsumer(ctx context.Context, open wire.OpenConsumer) (*opened, error) {
+	if open.DelaysAccepts {
+		if o, err := l.open(ctx, &open); !hasCode(err, wire.Malformed) {
+			return o, err
+		}
+		open.DelaysAccepts = false
+	}
 	return l.openResumable(ctx, &open, func() (o *opened, err error) {
 		open.Withdraws, open.Token = false, 0
 		err = l.withFallback(true, func(newer bool) error {

@@ -43,15 +43,16 @@ type ExtendingStream interface {
 // Consumer is the session of one stream on a subscription, during one LeaderTerm. Attach and Propose return the errors
 // of raftstore.Group.Propose.
 type Consumer struct {
-	q            *Queue
-	term         *LeaderTerm
-	stream       ConsumerStream
-	session      uint64
-	subscription string
-	identity     [32]byte
-	token        uint64
-	proposed     bool        // the group took the attach command
-	dropped      atomic.Bool // the group then dropped it
+	q             *Queue
+	term          *LeaderTerm
+	stream        ConsumerStream
+	session       uint64
+	subscription  string
+	identity      [32]byte
+	token         uint64
+	delaysAccepts bool
+	proposed      bool        // the group took the attach command
+	dropped       atomic.Bool // the group then dropped it
 }
 
 // NewConsumer returns a consumer that is not attached yet. An empty subscription and wire.PullSubscription ask for
@@ -101,6 +102,9 @@ func (c *Consumer) Propose(commands ...queue.Command) error {
 		if err := checkDuration("delay or extension", commands[i].Delay); err != nil {
 			return err
 		}
+	}
+	if c.mayHold(commands) && !closed(c.term.done) && c.q.proposer.hold(c, commands) {
+		return nil
 	}
 	return c.propose(&proposal{overdue: c.overdue, dropped: c.stream.Dropped}, commands...)
 }

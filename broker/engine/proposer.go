@@ -31,6 +31,7 @@ type proposer struct {
 	tags    atomic.Uint64
 	// logged is the highest cluster version that an applied command needed. Only the shard changes it.
 	logged atomic.Uint32
+	held   heldAccepts
 
 	mu       sync.Mutex
 	pending  map[uint64]*proposal // guarded by mu; by tag
@@ -41,6 +42,14 @@ type proposer struct {
 
 // propose hands items to the group. If it returns nil, the proposal is appended or dropped exactly once.
 func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
+	if err := r.proposeHeld(); err != nil {
+		return err
+	}
+	return r.submit(p, items)
+}
+
+// submit is propose without the held accepts.
+func (r *proposer) submit(p *proposal, items []raftstore.Item) error {
 	tag := r.tags.Add(1)
 	p.began = r.clock.Now()
 	items = r.stamped(p, items)
@@ -58,11 +67,20 @@ func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
 }
 
 func (r *proposer) proposeCommands(p *proposal, commands ...queue.Command) error {
+	items, err := r.encode(p, commands)
+	if err != nil {
+		return err
+	}
+	return r.propose(p, items)
+}
+
+// encode returns the items for commands, and notes in p what they need.
+func (r *proposer) encode(p *proposal, commands []queue.Command) ([]raftstore.Item, error) {
 	items := make([]raftstore.Item, len(commands))
 	for i, c := range commands {
 		if c.Extended() {
 			if err := r.checkVersion(c.ClusterVersion(), "this request"); err != nil {
-				return err
+				return nil, err
 			}
 			if p.need == tickIfDue {
 				p.need = tickAlways
@@ -72,7 +90,7 @@ func (r *proposer) proposeCommands(p *proposal, commands ...queue.Command) error
 		p.flush = p.flush || c.Kind == queue.Claim || c.Kind == queue.EndMove
 		items[i].Command = c.Append(nil)
 	}
-	return r.propose(p, items)
+	return items, nil
 }
 
 // take removes a pending proposal and returns it.

@@ -95,7 +95,16 @@ type OpenConsumer struct {
 	Token uint64
 	// Decompresses, with Withdraws, lets the node deliver compressed bodies as they are stored.
 	Decompresses bool
+	// DelaysAccepts, with Withdraws, lets an accept wait a few milliseconds for the queue's next entry. A Credit that does
+	// not raise the limit ends that wait. A node below cluster version 8 may refuse the flag as Malformed.
+	DelaysAccepts bool
 }
+
+// The flags of OPEN_RESUMABLE.
+const (
+	flagDecompresses = 1 << iota
+	flagDelaysAccepts
+)
 
 // Type is TypeOpenConsumer, TypeOpenNotified or TypeOpenResumable.
 func (f *OpenConsumer) Type() Type {
@@ -114,7 +123,14 @@ func (f *OpenConsumer) encode(e *enc) {
 	e.uint(f.Credit)
 	if f.Withdraws {
 		e.uint(f.Token)
-		e.bool(f.Decompresses)
+		var flags uint64
+		if f.Decompresses {
+			flags |= flagDecompresses
+		}
+		if f.DelaysAccepts {
+			flags |= flagDelaysAccepts
+		}
+		e.uint(flags)
 	}
 }
 
@@ -123,7 +139,12 @@ func (f *OpenConsumer) decode(d *dec) {
 	f.Subscription = d.text(IDMax, "subscription id")
 	f.Credit = d.uint()
 	if f.Withdraws {
-		f.Token, f.Decompresses = d.uint(), d.bool()
+		f.Token = d.uint()
+		flags := d.byte()
+		if flags&^(flagDecompresses|flagDelaysAccepts) != 0 {
+			d.fail("a flag is unknown")
+		}
+		f.Decompresses, f.DelaysAccepts = flags&flagDecompresses != 0, flags&flagDelaysAccepts != 0
 	}
 }
 

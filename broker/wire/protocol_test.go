@@ -179,6 +179,10 @@ func TestPageReadsTheVectors(t *testing.T) {
 			}
 			v.field(f, got)
 		}
+		if flags, ok := got["Flags"].(uint64); ok {
+			delete(got, "Flags")
+			got["Decompresses"], got["DelaysAccepts"] = flags&1 != 0, flags&2 != 0
+		}
 		if len(v.b) > 0 {
 			t.Errorf("%s: %d bytes are left over: %s", s.name, len(v.b), hex.EncodeToString(b))
 		}

@@ -69,6 +69,9 @@ func (s *consumerStream) open() {
 	s.token = s.n.allowedToken(s.token)
 	s.engine.SetIdentity(s.client.identity)
 	s.engine.SetToken(s.token)
+	if s.n.seed%4 == 3 {
+		s.engine.DelayAccepts()
+	}
 	s.r.streams = append(s.r.streams, s)
 }
 

@@ -67,7 +67,8 @@ func (ch *channel) awaitEarlier(ctx context.Context) error {
 	if err := ch.awaitPublishes(ctx); err != nil {
 		return err
 	}
-	return ch.awaitSettles(ctx)
+	ch.awaitSettles(ctx, func(*subscription) bool { return true })
+	return nil
 }
 
 // end releases what the channel holds. The caller holds conn.turn, and may call it again.

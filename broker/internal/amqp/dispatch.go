@@ -19,6 +19,8 @@ func (ch *channel) dispatch(m frame.Method) error {
 		return ch.basicReject(m)
 	case *frame.BasicCancelOk: // some clients answer the server's basic.cancel
 		return nil
+	case *frame.BasicGet:
+		return ch.basicGet(m)
 	}
 	if err := ch.awaitEarlier(ch.ctx); err != nil || ch.ctx.Err() != nil {
 		return err
@@ -36,8 +38,6 @@ func (ch *channel) dispatchSynchronous(m frame.Method) error {
 		return ch.basicConsume(m)
 	case *frame.BasicCancel:
 		return ch.basicCancel(m)
-	case *frame.BasicGet:
-		return ch.basicGet(m)
 	case *frame.BasicRecover:
 		return ch.basicRecover(m)
 	case *frame.BasicRecoverAsync:

@@ -17,6 +17,13 @@ const getLinger = time.Second
 // basicGet takes one message. All gets of a channel from one queue share a subscription, so their number is not
 // limited by that of the queue's subscriptions.
 func (ch *channel) basicGet(m *frame.BasicGet) error {
+	if err := ch.awaitPublishes(ch.ctx); err != nil {
+		return err
+	}
+	// The settles of earlier gets precede this one on the stream of their subscription, and can share its entry.
+	if ch.awaitSettles(ch.ctx, func(s *subscription) bool { return !s.prefetch.pulls }); ch.ctx.Err() != nil {
+		return nil
+	}
 	q, err := ch.resolveQueue(m.Queue)
 	if err != nil {
 		return err

@@ -150,12 +150,12 @@ func (ch *channel) settleWritten(o openDelivery, failure error) {
 	}()
 }
 
-// awaitSettles waits until the channel's settles are applied. A queue without a leader delays it only once.
-func (ch *channel) awaitSettles(ctx context.Context) error {
+// awaitSettles waits until the settles of some subscriptions are applied. A queue without a leader delays it only once.
+func (ch *channel) awaitSettles(ctx context.Context, of func(*subscription) bool) {
 	var list []*subscription
 	ch.deliveryMu.Lock()
 	for _, s := range ch.subscriptions {
-		if s.unflushed {
+		if s.unflushed && of(s) {
 			s.unflushed = false
 			list = append(list, s)
 		}
@@ -164,5 +164,4 @@ func (ch *channel) awaitSettles(ctx context.Context) error {
 	for _, s := range list {
 		s.flush(ctx)
 	}
-	return nil
 }

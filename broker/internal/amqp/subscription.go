@@ -67,7 +67,7 @@ func (ch *channel) subscribe(q *control.Queue, id string) (*subscription, error)
 	s.prefetch = prefetch{ch: ch, s: s, pulls: id == wire.PullSubscription, urgent: ttl > 0 && ttl <= urgentTTL}
 	var err error
 	s.consumer, err = ch.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), name,
-		client.ConsumerOptions{Subscription: id, Manual: true, Patience: resumePatience})
+		client.ConsumerOptions{Subscription: id, Manual: true, DelayAccepts: true, Patience: resumePatience})
 	if err != nil {
 		return nil, ch.queueError(name, err)
 	}

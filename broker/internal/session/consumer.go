@@ -188,6 +188,9 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 	c.creditWithdrawn, c.markWithdrawn = context.WithCancel(context.Background())
 	c.engine.SetIdentity(s.owner)
 	c.engine.SetToken(open.Token)
+	if open.DelaysAccepts {
+		c.engine.DelayAccepts()
+	}
 	return c, nil
 }
 

@@ -17,6 +17,7 @@ type requests struct {
 	granted  uint64 // by this stream
 	noops    int    // frames without effect
 	any      bool   // the client has sent a frame
+	urgent   bool   // the client waits for the answers to its accepts
 }
 
 // due reports whether the commands must be proposed, or the frames without effect paid for, before the next frame.
@@ -82,6 +83,7 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 		}
 		if len(q.commands) == n {
 			q.noops++
+			q.urgent = true
 		}
 		return true
 	case *wire.Settle, *wire.Extend:
@@ -171,6 +173,7 @@ func answerFrame(f wire.Settled, extends bool) wire.Frame {
 
 // propose hands the gathered commands to the engine.
 func (c *consumer) propose(ctx context.Context) *wire.Error {
+	defer c.proposeDelayed()
 	commands := c.requests.commands
 	if len(commands) == 0 {
 		return nil
@@ -180,6 +183,14 @@ func (c *consumer) propose(ctx context.Context) *wire.Error {
 		return c.session.server.locator.refusal(c.queue, err)
 	}
 	return nil
+}
+
+// proposeDelayed follows the proposal of the gathered commands.
+func (c *consumer) proposeDelayed() {
+	if q := &c.requests; q.urgent && len(q.commands) == 0 {
+		q.urgent = false
+		c.engine.ProposeDelayed()
+	}
 }
 
 // grant appends a credit command to cmds, or raises the limit if the last command is one.

@@ -1,0 +1,100 @@
+package engine
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/queue"
+	"weida/raftstore"
+)
+
+const (
+	// acceptDelay is the longest time for which an accept is held.
+	acceptDelay = 5 * time.Millisecond
+	// heldAcceptsMax limits the accepts that are held for one consumer.
+	heldAcceptsMax = BatchMax / 4
+)
+
+// heldAccepts keeps the accepts for whose answers nobody waits until the queue's next proposal. They then share its
+// entry, which saves a flush on every replica. No proposal overtakes them.
+type heldAccepts struct {
+	any atomic.Bool // list is not empty; it changes under mu
+
+	mu   sync.Mutex
+	list []consumerAccepts // guarded by mu
+	stop func() bool       // guarded by mu; of the timer, while list is not empty
+}
+
+type consumerAccepts struct {
+	consumer *Consumer
+	commands []queue.Command
+}
+
+// DelayAccepts lets the consumer's accepts wait briefly for the queue's next entry. It is called before Attach.
+func (c *Consumer) DelayAccepts() { c.delaysAccepts = true }
+
+// ProposeDelayed ends that wait for the accepts so far.
+func (c *Consumer) ProposeDelayed() { _ = c.q.proposer.proposeHeld() } // after an error, the timer tries again
+
+// mayHold reports whether commands may wait. In a queue with limits, a publisher may be waiting for their space.
+func (c *Consumer) mayHold(commands []queue.Command) bool {
+	limits := &c.q.spec.Load().Limits
+	urgent := func(c queue.Command) bool { return c.Kind != queue.Settle || c.Verb != queue.Accept }
+	return c.delaysAccepts && limits.Messages|limits.Bytes == 0 && !slices.ContainsFunc(commands, urgent)
+}
+
+// hold reports whether it has taken a consumer's accepts.
+func (r *proposer) hold(c *Consumer, commands []queue.Command) bool {
+	h := &r.held
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i := slices.IndexFunc(h.list, func(a consumerAccepts) bool { return a.consumer == c })
+	switch {
+	case i >= 0 && len(h.list[i].commands)+len(commands) <= heldAcceptsMax:
+		h.list[i].commands = append(h.list[i].commands, commands...)
+		return true
+	case i >= 0 || len(h.list) == heldAcceptsMax:
+		return false
+	}
+	h.list = append(h.list, consumerAccepts{c, slices.Clone(commands)})
+	if !h.any.Swap(true) {
+		h.stop = r.clock.AfterFunc(acceptDelay, r.heldDue)
+	}
+	return true
+}
+
+func (r *proposer) heldDue() { _ = r.proposeHeld() } // after an error, the timer runs again
+
+// proposeHeld proposes the held accepts. The only error is raftstore.ErrFull, after which some are still held.
+func (r *proposer) proposeHeld() error {
+	h := &r.held
+	if !h.any.Load() {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.list) == 0 {
+		return nil
+	}
+	h.stop()
+	for ; len(h.list) > 0; h.list = slices.Delete(h.list, 0, 1) {
+		c := h.list[0].consumer
+		if closed(c.term.done) { // its stream ends, and its client sends the accepts to the next leader
+			continue
+		}
+		p := &proposal{overdue: c.overdue, dropped: c.stream.Dropped}
+		items, _ := r.encode(p, h.list[0].commands) // an accept needs no cluster version
+		if err := r.submit(p, items); errors.Is(err, raftstore.ErrFull) {
+			h.stop = r.clock.AfterFunc(acceptDelay, r.heldDue)
+			return err
+		} else if err != nil {
+			r.clock.AfterFunc(0, func() { c.stream.Dropped(err) }) // the caller may hold a lock of the stream
+		}
+	}
+	h.list = nil
+	h.any.Store(false)
+	return nil
+}
