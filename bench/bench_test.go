@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -226,5 +227,16 @@ func TestNodeFile(t *testing.T) {
 	got := scrubSettings{config.ScrubBytes, config.ScrubEvery}
 	if got != scrub || len(config.Seeds) != 3 || config.WatermarkDir == "" {
 		t.Errorf("%+v", config)
+	}
+}
+
+// TestTraffic runs every workload at a small size. A workload fails unless its messages are confirmed and delivered.
+func TestTraffic(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	r := measured(t, newCommand(new(trafficBench)), "--rabbitmq=false --runs 1 --scale 0.02")
+	stalled := func(row trafficRow) bool { return row.Weida.Median <= 0 }
+	if len(r.Traffic) < len(workloadNames()) || slices.ContainsFunc(r.Traffic, stalled) || len(r.Gates) > 0 {
+		t.Errorf("%+v", r)
 	}
 }

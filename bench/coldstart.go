@@ -14,6 +14,7 @@ import (
 	"weida/internal/adminclient"
 	"weida/internal/status"
 	"weida/internal/testbed"
+	"weida/internal/testbed/usage"
 )
 
 // coldStartBench is `bench coldstart`.
@@ -33,11 +34,12 @@ type coldStart struct {
 
 // recovery has the seconds from an event until each stage.
 type recovery struct {
-	Open     float64 `json:"open_seconds"`   // the started nodes have opened their logs
+	Open     float64 `json:"open_seconds"`   // the started nodes have opened all their logs
 	Served   float64 `json:"served_seconds"` // a message for the newest queue is confirmed
 	Done     float64 `json:"done_seconds"`   // see coldStartLines
-	Work     float64 `json:"cpu_seconds"`    // of all nodes, from Open to Done
+	Work     float64 `json:"cpu_seconds"`    // of all nodes, until Done
 	TermRise uint64  `json:"term_rise"`      // the largest of any queue
+	PeakRSS  int64   `json:"peak_rss"`       // of the largest node since its start, in bytes
 }
 
 // recoveryTimeout ends a run whose cluster does not recover.
@@ -132,28 +134,47 @@ func (n *cluster) recover(ctx context.Context, kill, start []*testbed.Node, queu
 	for _, api := range n.admins {
 		api.Close()
 	}
-	began := time.Now()
+	cpuBefore, _, err := n.runningUsage()
+	if err != nil {
+		return m, err
+	}
+	began, served := time.Now(), make(chan error, 1)
+	var servedAfter time.Duration
+	go func() {
+		err := n.publishOne(ctx, queue)
+		servedAfter = time.Since(began)
+		served <- err
+	}()
 	if err := n.Start(start...); err != nil {
 		return m, err
 	}
 	m.Open = time.Since(began).Seconds()
-	work := meter{}
-	for _, x := range n.Running() {
-		work.pids = append(work.pids, x.Pid())
-	}
-	if err := errors.Join(work.read(), n.publishOne(ctx, queue)); err != nil {
+	if err := errors.Join(<-served, done(ctx)); err != nil {
 		return m, err
 	}
-	m.Served = time.Since(began).Seconds()
-	if err := errors.Join(done(ctx), work.read()); err != nil {
+	m.Served, m.Done = servedAfter.Seconds(), time.Since(began).Seconds()
+	cpu, peak, err := n.runningUsage()
+	if err != nil {
 		return m, err
 	}
-	m.Done, m.Work = time.Since(began).Seconds(), work.used.broker().Seconds()
+	m.Work, m.PeakRSS = (cpu - cpuBefore).Seconds(), peak
 	after, err := n.terms(ctx)
 	for name, term := range after {
 		m.TermRise = max(m.TermRise, term-before[name])
 	}
 	return m, err
+}
+
+// runningUsage returns the CPU time of the running nodes, and the largest peak RSS among them.
+func (n *cluster) runningUsage() (cpu time.Duration, peak int64, _ error) {
+	for _, x := range n.Running() {
+		p, err := usage.Of(x.Pid())
+		if err != nil {
+			return 0, 0, err
+		}
+		cpu, peak = cpu+p.CPU, max(peak, p.PeakRSS)
+	}
+	return cpu, peak, nil
 }
 
 // publishOne publishes a message through a new client, and tries again until it is confirmed.
@@ -231,18 +252,20 @@ func (r *report) coldStartLines(w io.Writer) {
 
 func (m *recovery) write(w io.Writer, event, done string) {
 	fmt.Fprintf(w, "  %s: ", event)
+	fmt.Fprintf(w, "a requested queue serves after %.2f s, ", m.Served)
 	if m.Open >= 0.001 {
-		fmt.Fprintf(w, "logs open after %.2f s, ", m.Open)
+		fmt.Fprintf(w, "all logs are open after %.2f s, ", m.Open)
 	}
-	fmt.Fprintf(w, "a requested queue serves after %.2f s, %s after %.2f s; %.2f s of CPU; terms rose by at most %d\n",
-		m.Served, done, m.Done, m.Work, m.TermRise)
+	fmt.Fprintf(w, "%s after %.2f s; %.2f s of CPU; peak RSS %s; terms rose by at most %d\n",
+		done, m.Done, m.Work, mib(m.PeakRSS), m.TermRise)
 }
 
 func (r *report) checkColdStarts() {
 	for _, m := range r.ColdStarts {
 		of := plural(m.Queues, "queue") + ": "
 		r.atMost(of+"largest rise of a term", float64(m.Start.TermRise), 3)
-		r.atMost(of+"seconds from open logs until a requested queue serves", m.Start.Served-m.Start.Open, 5)
+		r.atMost(of+"seconds until a requested queue serves", m.Start.Served, 5)
+		r.below(of+"peak RSS of a node, in MiB", float64(m.Start.PeakRSS)/(1<<20), 400)
 		if m.Queues != 10*scaleQueues {
 			continue
 		}

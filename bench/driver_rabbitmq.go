@@ -34,42 +34,58 @@ func (c rabbitCluster) Pids() (list []int) {
 	return list
 }
 
-// serveRabbitMQ is the child that runs RabbitMQ for a sweep. The nodes lead the queues in turn.
-func serveRabbitMQ(dir string, count int) (err error) {
-	defer removeOnSignal(dir)()
+// rabbitNodes is a running cluster of RabbitMQ.
+type rabbitNodes struct {
+	nodes []*rabbitmq.Node
+	urls  []string
+}
+
+// withRabbitMQ calls f while a cluster runs in dir. config has further lines for each rabbitmq.conf.
+func withRabbitMQ(ctx context.Context, dir, config string, f func(rabbitNodes) error) (err error) {
 	installation, err := rabbitmq.Find()
 	if err != nil {
 		return err
 	}
-	o := rabbitmq.Options{Dir: dir, Nodes: load.Nodes, User: "bench", Password: rand.Text(), Config: rabbitConfig}
+	o := rabbitmq.Options{Dir: dir, Nodes: load.Nodes, User: "bench", Password: rand.Text(), Config: config}
 	c, err := installation.New(o)
 	if err != nil {
 		return err
 	}
 	defer children.add(c.End)()
 	defer func() { err = errors.Join(err, c.End()) }()
-	if err := c.Start(context.Background()); err != nil {
+	if err := c.Start(ctx); err != nil {
 		return err
 	}
-	var urls []string
+	running := rabbitNodes{nodes: c.Nodes}
 	for _, x := range c.Nodes {
-		urls = append(urls, fmt.Sprintf("amqp://%s:%s@%s", o.User, o.Password, x.Addr))
+		running.urls = append(running.urls, fmt.Sprintf("amqp://%s:%s@%s", o.User, o.Password, x.Addr))
 	}
+	return f(running)
+}
+
+// serveRabbitMQ is the child that runs RabbitMQ for a sweep.
+func serveRabbitMQ(dir string, count int) error {
+	defer removeOnSignal(dir)()
+	return withRabbitMQ(context.Background(), dir, rabbitConfig, func(c rabbitNodes) error { return c.serve(count) })
+}
+
+// serve declares the queues of a sweep, and runs its passes. The nodes lead the queues in turn.
+func (c rabbitNodes) serve(count int) error {
 	queues := make([]amqp.Queue, count)
 	for i := range queues {
 		queues[i] = amqp.Queue{Name: queueName(i), Node: i % load.Nodes}
 	}
-	d, err := amqp.Dial(urls, queues) // the connections end with the nodes
+	d, err := amqp.Dial(c.urls, queues) // the connections end with the nodes
 	if err != nil {
 		return err
 	}
 	if err := d.DeclareQuorumQueues(); err != nil {
 		return err
 	}
-	if err := checkQuorumQueues(c.Nodes, queues); err != nil {
+	if err := checkQuorumQueues(c.nodes, queues); err != nil {
 		return err
 	}
-	return load.Serve(os.Stdin, os.Stdout, rabbitCluster{d, c.Nodes}, count, d.Version())
+	return load.Serve(os.Stdin, os.Stdout, rabbitCluster{d, c.nodes}, count, d.Version())
 }
 
 // checkQuorumQueues checks that each queue has a running member on every node, and that its own node leads it.

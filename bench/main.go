@@ -2,6 +2,7 @@
 // in-memory file systems, and any failed call ends the run. docs/internals/benchmarks.md gives the methods.
 //
 //	bench sweep   replicated throughput against queues and body size, beside NATS JetStream and RabbitMQ
+//	bench traffic the AMQP traffic of ordinary applications, beside RabbitMQ
 //	bench wal     the store: flush rounds, appends, memory, reopening after kill -9
 //	bench pub     publish rate and latency, compared with the raw disk and with QUIC alone
 //	bench sub     consumers that compete for one queue
@@ -49,7 +50,7 @@ func main() {
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
 		new(keysBench), new(exchangeBench), new(connectionsBench), new(budgetBench), new(depthBench),
-		new(catchUpBench),
+		new(catchUpBench), new(trafficBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

@@ -35,6 +35,7 @@ type report struct {
 	Backlog     *backlog         `json:"backlog,omitempty"`
 	Depths      []depthCost      `json:"depths,omitempty"`
 	CatchUps    []catchUp        `json:"catch_ups,omitempty"`
+	Traffic     []trafficRow     `json:"traffic,omitempty"`
 	ColdStarts  []coldStart      `json:"cold_starts,omitempty"`
 	Failovers   []failover       `json:"failovers,omitempty"`
 	Delayed     *delayedCost     `json:"delayed,omitempty"`
@@ -92,6 +93,9 @@ func (r *report) writeText(w io.Writer) error {
 	}
 	r.storeLines(w)
 	if err := r.sweepTables(w); err != nil {
+		return err
+	}
+	if err := r.trafficTable(w); err != nil {
 		return err
 	}
 	r.largeLines(w)

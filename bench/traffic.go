@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weida/bench/internal/load"
+	"weida/bench/internal/traffic"
+)
+
+// trafficBench is `bench traffic`.
+type trafficBench struct {
+	workloads []string
+	rival     bool
+	scale     float64
+	bin       string
+}
+
+// trafficRow is one figure of a workload.
+type trafficRow struct {
+	Name     string  `json:"name"`
+	Latency  bool    `json:"latency"` // the figures are milliseconds, and otherwise rates per second
+	Weida    sample  `json:"weida"`
+	RabbitMQ *sample `json:"rabbitmq,omitempty"`
+}
+
+// ratio is above 1 if weida is better.
+func (row trafficRow) ratio() float64 {
+	if row.Latency {
+		return row.RabbitMQ.Median / row.Weida.Median
+	}
+	return row.Weida.Median / row.RabbitMQ.Median
+}
+
+// trafficTargets are the least ratios to RabbitMQ.
+var trafficTargets = map[string]float64{
+	"confirm-each": 1.2, "prefetch-1": 1.2, "workers-50": 1.2, "get": 1.2, "rpc": 1.2, "backlog": 2,
+	"bodies-100KB": 0.8, "bodies-8MB": 0.8,
+}
+
+func (o *trafficBench) command(r *run) *cobra.Command {
+	c := &cobra.Command{Use: "traffic", Short: "The AMQP traffic of ordinary applications, beside RabbitMQ"}
+	f := c.Flags()
+	f.StringSliceVar(&o.workloads, "workloads", workloadNames(), "the workloads to run")
+	f.BoolVar(&o.rival, "rabbitmq", true, "also run each workload on RabbitMQ")
+	f.Float64Var(&o.scale, "scale", 1, "multiplies the duration, the messages and the clients of each workload")
+	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes, in place of this program")
+	f.IntVar(&r.Samples, "runs", 3, "runs of each workload, in which the brokers alternate")
+	f.BoolVar(&r.gate, "gate", false, gateUsage)
+	return c
+}
+
+func workloadNames() (names []string) {
+	for _, w := range traffic.Workloads {
+		names = append(names, w.Name)
+	}
+	return names
+}
+
+func (o *trafficBench) prepare(r *run) error {
+	for _, name := range o.workloads {
+		if !slices.Contains(workloadNames(), name) {
+			return fmt.Errorf("--workloads %s: want some of %v", name, workloadNames())
+		}
+	}
+	if r.Samples < 1 || o.scale <= 0 {
+		return errors.New("--runs and --scale must be positive")
+	}
+	return nil
+}
+
+func (o *trafficBench) measure(ctx context.Context, r *run) error {
+	spec := clusterSpec{queues: 1, replicas: load.Nodes, amqp: true, bin: o.bin}
+	return r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) (err error) {
+		urls, err := n.amqpURLs(ctx)
+		if err != nil {
+			return err
+		}
+		if !o.rival {
+			return o.measureBrokers(ctx, r, urls)
+		}
+		dir, err := os.MkdirTemp(r.dir, "rabbitmq-")
+		if err != nil {
+			return err
+		}
+		return withRabbitMQ(ctx, dir, "", func(rival rabbitNodes) error { return o.measureBrokers(ctx, r, urls, rival.urls) })
+	})
+}
+
+// measureBrokers takes the URLs of weida's nodes, and then perhaps those of RabbitMQ's.
+func (o *trafficBench) measureBrokers(ctx context.Context, r *run, brokers ...[]string) error {
+	for _, w := range traffic.Workloads {
+		if !slices.Contains(o.workloads, w.Name) {
+			continue
+		}
+		runs := make([][][]traffic.Figure, len(brokers))
+		for i := range r.Samples * len(brokers) {
+			b := i % len(brokers)
+			figures, err := w.Run(ctx, brokers[b], o.scale)
+			if err != nil {
+				return fmt.Errorf("%s: %w", []string{"weida", rabbitName}[b], err)
+			}
+			r.announce(fmt.Sprintf("%s: %s %.1f", []string{"weida", rabbitName}[b], figures[0].Name, figures[0].Value))
+			runs[b] = append(runs[b], figures)
+			time.Sleep(time.Duration(min(o.scale, 1) * float64(time.Second))) // the broker removes the queues' files
+		}
+		r.addTraffic(runs)
+	}
+	return nil
+}
+
+// addTraffic adds the rows of one workload. Its figures are listed by broker and by run.
+func (r *report) addTraffic(runs [][][]traffic.Figure) {
+	for i, first := range runs[0][0] {
+		value := func(figures []traffic.Figure) float64 { return figures[i].Value }
+		row := trafficRow{Name: first.Name, Latency: first.Latency, Weida: summarizeBy(runs[0], value)}
+		if len(runs) > 1 {
+			row.RabbitMQ = new(summarizeBy(runs[1], value))
+			if want, ok := trafficTargets[row.Name]; ok {
+				r.atLeast(row.Name+" against RabbitMQ", row.ratio(), want)
+			}
+		}
+		r.Traffic = append(r.Traffic, row)
+	}
+}
+
+func (r *report) trafficTable(w io.Writer) error {
+	if len(r.Traffic) == 0 {
+		return nil
+	}
+	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "\nworkload\tweida\tRabbitMQ\tratio; above 1 weida is better")
+	for _, row := range r.Traffic {
+		text := func(s *sample) string {
+			unit := "/s"
+			if row.Latency {
+				unit = " ms"
+			}
+			return fmt.Sprintf("%.1f%s (%.1f to %.1f)", s.Median, unit, s.Min, s.Max)
+		}
+		if fmt.Fprintf(tw, "%s\t%s", row.Name, text(&row.Weida)); row.RabbitMQ != nil {
+			fmt.Fprintf(tw, "\t%s\t%.2f", text(row.RabbitMQ), row.ratio())
+		}
+		fmt.Fprintln(tw)
+	}
+	return tw.Flush()
+}
