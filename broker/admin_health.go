@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"slices"
 
 	"weida/broker/admin"
@@ -22,6 +23,12 @@ func (v *adminView) Health() (h admin.Health) {
 	if v.clients.Context().Err() != nil {
 		h.Ready = append(h.Ready, admin.Problem{
 			Object: "node", What: "the node is stopping", Effect: "new work is refused", Remedy: "wait until it is back",
+		})
+	}
+	if n := v.cluster.Unopened(); n > 0 {
+		h.Ready = append(h.Ready, admin.Problem{
+			Object: "node", What: fmt.Sprintf("the node has just started, and has %d logs left to open", n),
+			Effect: "a queue that a client asks for is opened first", Remedy: "wait",
 		})
 	}
 	if err := v.registry.Err(); err != nil {

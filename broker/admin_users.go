@@ -80,6 +80,7 @@ func (v *adminView) End(ctx context.Context, uid uint64, r admin.EndRequest) ([]
 
 // serveUsers answers a request on the queue's leader. Any other node does nothing, and returns wire.NotLeader.
 func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply usersReply, err *wire.Error) {
+	v.cluster.Hasten(r.UID)
 	q := v.openQueue(r.UID)
 	if q == nil || !q.Ready() {
 		return reply, notLeading()

@@ -184,6 +184,7 @@ func (v *adminView) queuesOf(group uint64) (records []control.Queue, open []*eng
 	}
 	if k, ok := v.registry.QueueOf(group); ok {
 		records = append(records, k)
+		v.cluster.Hasten(group)
 		if q := v.cluster.Queues.Of(&k); q != nil {
 			open = append(open, q)
 		}

@@ -15,6 +15,8 @@ const (
 	collectorBusyBytes = 4 << 20
 	// collectorExtraBytes is how much further the heap may grow between collections under load.
 	collectorExtraBytes = 32 << 20
+	// collectorScannedBytes is the memory with pointers beyond which only half counts towards the heap's growth.
+	collectorScannedBytes = 32 << 20
 	// collectorRestIntervals is after how many intervals without load the extra memory is returned.
 	collectorRestIntervals = 2
 	// defaultGCPercent is Go's default, and heapMinBytes the heap size below which Go does not collect at that value.
@@ -25,8 +27,8 @@ const (
 )
 
 // TuneCollector paces Go's garbage collector while the process is under load: between two collections, the heap grows
-// by 32 MiB and by the size of the memory with pointers. Free memory returns to the operating system when the load
-// ends. The setting is that of the whole process, so only a program whose work is to run a node should call it. It does
+// by 32 MiB and by up to the size of the memory with pointers. Free memory returns to the operating system when the
+// load ends. The setting is that of the whole process, so only a program whose work is to run a node should call it. It does
 // nothing if GOGC or GOMEMLIMIT is set.
 //
 // stop restores the default.
@@ -91,7 +93,7 @@ func (p *collectorPolicy) next(allocated, live, scannable uint64) (percent int, 
 	p.allocated = allocated
 	if busy {
 		p.restLeft = collectorRestIntervals
-		growth := max(p.scanned, heapMinBytes) + collectorExtraBytes
+		growth := max(min(p.scanned, (p.scanned+collectorScannedBytes)/2), heapMinBytes) + collectorExtraBytes
 		return max(int(100*growth/max(live, heapMinBytes)), minGCPercent), false
 	}
 	if p.restLeft == 0 {

@@ -16,7 +16,7 @@ func TestCollectorPolicy(t *testing.T) {
 		{allocated: collectorBusyBytes - 1, live: 8 * mib},
 		{allocated: collectorBusyBytes, live: 8 * mib, percent: 500},
 		{allocated: 100 * mib, live: 0, percent: 900},
-		{allocated: 100 * mib, live: 3200 * mib, percent: 101},
+		{allocated: 100 * mib, live: 3200 * mib, percent: 51},
 		{allocated: 100 * mib, live: 128 * mib, pointerless: 96 * mib, percent: 50},
 		{allocated: 100 * mib, live: 128 * mib, percent: 50}, // garbage with pointers, and no collection
 		{allocated: 100 * mib, live: 3200 * mib, pointerless: 3100 * mib, percent: minGCPercent},

@@ -43,7 +43,8 @@ type Node struct {
 	drains   clientDrains
 }
 
-// Open opens the data directory and the queues, and listens. The caller must close the node.
+// Open opens the data directory, listens, and returns when the queues are open. The node already serves while it opens
+// them. The caller must close the node.
 func Open(c Config) (*Node, error) {
 	n := &Node{c: c, log: newNodeLog(c.Log)}
 	n.c.Log = slog.New(n.log.handler)
@@ -138,6 +139,7 @@ func (n *Node) open() (err error) {
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
 	n.serveAMQP(amqpPort, keys)
 	n.cluster.Go(n.leaveBeforeRemoval)
+	n.cluster.OpenQueues()
 	return nil
 }
 
@@ -158,7 +160,7 @@ func (n *Node) sessionOptions() session.Options {
 }
 
 // listen opens the node's UDP port, unless it is open. A node that has to join its cluster needs the port early; any
-// other opens it once its queues are open.
+// other opens it once its control log is open.
 func (n *Node) listen() (_ *endpoint.Listener, err error) {
 	if n.listener != nil {
 		return n.listener, nil

@@ -108,6 +108,9 @@ func groupEvent(log *slog.Logger, r *registry.Registry, e raftstore.Event) {
 	case raftstore.DiskDegraded, raftstore.DiskRecovered:
 		write, attrs = log.Warn, []any{"node", uint64(e.Node)}
 		go r.WakeAll()
+	case raftstore.NodeOpened:
+		go r.WakeAll()
+		return
 	case raftstore.DamageHarmless, raftstore.Shortage:
 		write = log.Warn
 	case raftstore.DamageFound:

@@ -228,7 +228,9 @@ func (d *disk) updateLocked() bool {
 func (d *disk) announce() (state DiskState, all bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	state = DiskState(d.state.Load())
+	if state = DiskState(d.state.Load()); d.host.opening(d.host.o.Node) {
+		state |= base.NodeOpening
+	}
 	if all = d.changed || state != 0 && d.now-d.announced >= diskAnnounceTicks; all {
 		d.changed, d.announced = false, d.now
 	}

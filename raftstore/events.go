@@ -24,6 +24,8 @@ const (
 	DiskDegraded EventKind = "disk_ails"
 	// DiskRecovered: the disk of Node is healthy again.
 	DiskRecovered EventKind = "disk_well"
+	// NodeOpened: Node has opened all its groups after its start.
+	NodeOpened EventKind = "node_opened"
 	// SnapshotTaken: a snapshot is flushed and the log was trimmed as far as it allows.
 	SnapshotTaken EventKind = "snapshot_taken"
 	// SnapshotFailed: a snapshot could not be written. The log is unchanged, and another attempt follows.

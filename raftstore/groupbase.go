@@ -20,7 +20,7 @@ type shardGroup interface {
 	beginTask()                              // 8. starts slow work
 	canWrite() bool                          // reports whether there is work for another round
 
-	// nodeChanged says that node n came or went; or, if n is this node, that the disk state of some node changed. It
+	// nodeChanged says that node n came or went; or, if n is this node, that the announced state of a node changed. It
 	// reports whether the group takes part in the round.
 	nodeChanged(n NodeID) bool
 	// ticked is called before a round in which n ticks passed. It reports whether the group takes part in the round.

@@ -35,6 +35,7 @@ type Host struct {
 	scrub     scrubber
 	elections electionSlots
 	snapshots snapshotSlots
+	wanted    atomic.Pointer[func(GroupID)] // of BeginOpening; nil unless the node is opening its groups
 
 	mu sync.RWMutex
 	// guarded by mu
@@ -87,6 +88,7 @@ func (h *Host) Tick() {
 	h.staging.Tick()
 	if h.o.Transport != nil {
 		h.sendBeats(true)
+		h.expireOpening()
 		h.transfers.Tick()
 	}
 	h.scrub.tick()

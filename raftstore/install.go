@@ -108,10 +108,14 @@ func (b *bodyReplicator) appendArrived() (wrote bool, _ error) {
 
 // arrivedBatch returns the first pending bodies that have arrived and fit into one batch, and that batch's limit.
 func (b *bodyReplicator) arrivedBatch() (list []segment.Commit, limit int64) {
-	size := int64(segment.BatchOverhead)
+	size, missing := int64(segment.BatchOverhead), 0
 	for _, c := range b.install.pending {
 		content := b.staged.Peek(c.Ref)
 		if !content.Arrived() {
+			// Bodies mostly arrive in order, so only the first round of a tick looks far beyond the missing ones.
+			if missing++; missing > 2*installLargeMax && b.install.claimed {
+				break
+			}
 			continue
 		}
 		list = append(list, c)

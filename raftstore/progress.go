@@ -10,6 +10,7 @@ import (
 type nodeView interface {
 	epochOf(NodeID) (epoch uint64, up bool)
 	DiskOf(NodeID) DiskState
+	opening(NodeID) bool // the node has groups left to open after its start
 }
 
 // peers tracks what the other members have told this replica in the current term. It combines that with raft's progress
@@ -191,7 +192,7 @@ func (p *peers) heldBy(own, last Index, clock int64) (held [MaxVoters]Index) {
 }
 
 // allCaughtUp reports whether a majority of the voters is up, and every member that is up has acknowledged the leader's
-// last index in the current epoch of its node.
+// last index in the current epoch of its node. An unopened member counts as down.
 func (p *peers) allCaughtUp(last Index, now int64) bool {
 	voters, upVoters, all := 0, 0, true
 	for _, pr := range p.raft.progress() {
@@ -204,7 +205,7 @@ func (p *peers) allCaughtUp(last Index, now int64) bool {
 		if !m.Learner {
 			voters++
 		}
-		if !up && !self {
+		if !self && (!up || p.unopened(m, epoch)) {
 			continue
 		}
 		if !m.Learner {
@@ -214,6 +215,11 @@ func (p *peers) allCaughtUp(last Index, now int64) bool {
 		all = all && pr.match == last && (self || one.acked == epoch && replicating(pr) && p.responsive(one, now))
 	}
 	return all && upVoters > voters/2
+}
+
+// unopened reports whether a member's node is opening its groups, and the member has not responded in that epoch.
+func (p *peers) unopened(m Member, epoch uint64) bool {
+	return p.of(m.Replica).acked != epoch && p.nodes.opening(m.Node)
 }
 
 // wake credits the peers that were up during quiescence with a response.

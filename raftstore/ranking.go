@@ -16,11 +16,15 @@ type ranking struct {
 
 	preferred ReplicaID // ReplicaOptions.Preferred; 0 once a leader was known
 	former    ReplicaID // the last leader that was known; 0 for none
+	idle      bool      // nobody waits for the election, so a node that opens its groups counts as down
 }
 
 // turn returns this replica's turn, without firstBusy.
 func (k *ranking) turn() (t turn) {
 	conf, self := k.members.conf, Member{Replica: k.members.self, Node: k.members.node}
+	if k.idle && k.nodes.opening(self.Node) {
+		return turn{alone: true}
+	}
 	for _, m := range conf.members {
 		if !conf.votes(m.Replica) || !k.up(m) || k.compare(m, self) >= 0 {
 			continue
@@ -56,7 +60,7 @@ func (k *ranking) compare(a, b Member) int {
 
 func (k *ranking) up(m Member) bool {
 	_, up := k.nodes.epochOf(m.Node)
-	return up || m.Replica == k.members.self
+	return up && !(k.idle && k.nodes.opening(m.Node)) || m.Replica == k.members.self
 }
 
 func (k *ranking) majorityUp(voters []ReplicaID) bool {

@@ -5,6 +5,8 @@ import "testing"
 // downNodes is a nodeView of sound disks in which all other nodes are up.
 type downNodes map[NodeID]bool
 
+func (downNodes) opening(NodeID) bool { return false }
+
 func (d downNodes) epochOf(n NodeID) (uint64, bool) { return 1, !d[n] }
 func (downNodes) DiskOf(NodeID) DiskState           { return 0 }
 

@@ -34,6 +34,8 @@ type nodeState struct {
 	diskAt int64
 	// electingUntil is an election timeout after the tick at which the node last came up or asked for a vote.
 	electingUntil int64
+	// openingUntil is the tick at which the node's announcement that it opens its groups expires; 0 if there is none.
+	openingUntil int64
 }
 
 // epochOf returns the present epoch of a node, and whether it is up.
@@ -94,13 +96,17 @@ func (h *Host) PeerUp(n NodeID, incarnation uint64) {
 	}
 	changed := !s.up || s.incarnation != incarnation
 	if changed {
-		s.up, s.incarnation, s.disk = true, incarnation, 0
+		s.up, s.incarnation, s.disk, s.openingUntil = true, incarnation, 0, 0
 		s.epoch++
 		s.electingUntil = h.clock.Load() + int64(h.o.ElectionTicks)
 	}
 	h.nodes.mu.Unlock()
-	if changed {
-		h.announceChange(n)
+	if !changed {
+		return
+	}
+	h.announceChange(n)
+	if h.opening(h.o.Node) {
+		h.announceState()
 	}
 }
 
@@ -112,7 +118,7 @@ func (h *Host) PeerDown(n NodeID) {
 	s := h.nodes.list[n]
 	changed := s != nil && s.up
 	if changed {
-		s.up, s.disk = false, 0
+		s.up, s.disk, s.openingUntil = false, 0, 0
 		s.epoch++
 	}
 	h.nodes.mu.Unlock()
@@ -146,6 +152,9 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 		r, known := h.served(f.Group)
 		if r == nil {
 			if !known {
+				if !codec.IsNotice(f.Data) {
+					h.want(f.Group)
+				}
 				refused = append(refused, h.refusal(f.Group))
 			}
 			continue
@@ -239,7 +248,9 @@ func (h *Host) ReceiveRefusals(from NodeID, list []Refusal) {
 func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	epoch, _ := h.epochOf(from)
 	disk, err := codec.ParseBeats(data, func(g GroupID, m *raftpb.Message) {
-		if r, _ := h.served(g); r != nil && r.received.put(inboundMessage{from: from, epoch: epoch, m: m}) {
+		if r, _ := h.served(g); r == nil {
+			h.want(g)
+		} else if r.received.put(inboundMessage{from: from, epoch: epoch, m: m}) {
 			r.handle.enqueueFor(workMessages)
 		}
 	})
@@ -248,6 +259,7 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 		return
 	}
 	h.receiveDiskState(from, disk)
+	h.receiveOpening(from, disk)
 }
 
 // inboundMessage is a decoded Raft message, notice, recovery frame or refusal from a peer.

@@ -34,6 +34,7 @@ func (r *replica) elect() {
 	if !e.needsStep(r.now) {
 		return
 	}
+	r.ranking.idle = !e.prompt && !e.requested && !e.inUse && !e.outOfTurn
 	t := r.ranking.turn()
 	t.firstBusy = t.rank > 0 && r.host.electing(t.first.Node)
 	switch e.step(r.now, t) {

@@ -210,15 +210,19 @@ func (r *replica) loadState(g *Genesis, created bool) (fresh bool, err error) {
 		r.resetTo(wal.Mark{Term: g.Term, Index: g.Index}, newConfig(g.Index, g.Members).head())
 		return true, nil
 	}
-	if !created {
-		if owned, err := isOwnersLog(r.log); err != nil {
-			return false, err
-		} else if owned {
-			return false, r.adopt(g)
+	if !created && r.log.Recovered().Snapshot.Index != 0 {
+		err := withSnapshot(r.log, r.restore)
+		if err != nil { // restore changes nothing if the snapshot is an owner's
+			if owned, unread := isOwnersLog(r.log); owned && unread == nil {
+				return false, r.adopt(g)
+			}
 		}
+		return false, err
 	}
-	fresh = created || r.log.Recovered().Snapshot.Index == 0
-	if fresh && g.founds() { // the log of an owner that never appended
+	if !created && r.log.Last().Index > 0 {
+		return false, r.adopt(g)
+	}
+	if g.founds() { // the log of an owner that never appended
 		o, err := g.origin(r.rid)
 		if err != nil {
 			return false, err
@@ -227,7 +231,7 @@ func (r *replica) loadState(g *Genesis, created bool) (fresh bool, err error) {
 			return false, err
 		}
 	}
-	return fresh, withSnapshot(r.log, r.restore)
+	return true, withSnapshot(r.log, r.restore)
 }
 
 // restore makes a snapshot the state of the replica and its machine.

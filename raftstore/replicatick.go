@@ -114,12 +114,10 @@ func (r *replica) nodeChanged(n NodeID) bool {
 		}
 		r.quiescer.wakeForNode()
 		return true
-	case diskChanged:
-		return false
-	case r.election.phase != settled && hasNode(r.members.conf.members, n):
+	case r.election.phase != settled && (diskChanged || hasNode(r.members.conf.members, n)):
 		r.election.nodeChanged(r.now)
 		return true
-	case !r.quiescer.wakesFollower(n):
+	case diskChanged, !r.quiescer.wakesFollower(n):
 		return false
 	}
 	r.quiescer.wakeForNode()

@@ -83,7 +83,8 @@ func (s *sender) sendQuiesce() {
 		if pr.match != last {
 			return
 		}
-		_, s.peers.of(m.Replica).assumedUp = s.peers.nodes.epochOf(m.Node)
+		epoch, up := s.peers.nodes.epochOf(m.Node)
+		s.peers.of(m.Replica).assumedUp = up && !s.peers.unopened(m, epoch)
 		q := codec.Notice{From: s.members.self, To: m.Replica, Term: s.raft.term, Commit: last}
 		s.sendFrame(m.Node, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
 	})

@@ -447,7 +447,7 @@ func (s *SnapshotReader) Read(p []byte) (int, error) {
 
 // WriteTo writes the whole content.
 func (s *SnapshotReader) WriteTo(w io.Writer) (n int64, err error) {
-	buf := make([]byte, segment.FrameMax)
+	buf := make([]byte, min(max(s.plain, 0)+1, segment.FrameMax))
 	for {
 		k, err := s.Read(buf)
 		wrote, werr := w.Write(buf[:k])

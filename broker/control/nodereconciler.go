@@ -53,10 +53,13 @@ func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 	if t.uid == keySelf {
 		return r.self(s), true
 	}
+	o := s.objectOf(t.uid)
+	if r.o.Postponed != nil && r.o.Postponed(t.uid, o.queue == nil || o.queue.changing()) {
+		return outcome{}, true
+	}
 	if out, over := r.retired(t, s.retired.byUID[t.uid]); !over {
 		return out, true
 	}
-	o := s.objectOf(t.uid)
 	switch {
 	case o.queue != nil:
 		return r.queue(t, o.queue, s), true
@@ -64,6 +67,11 @@ func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 		return r.connector(t, o.connector, s), true
 	}
 	return outcome{}, false
+}
+
+// changing reports whether a queue is being deleted, or has a spec that is not in effect yet.
+func (q *Queue) changing() bool {
+	return q.Metadata.DeletionTimestamp != 0 || q.Status.ObservedGeneration != q.Metadata.Generation
 }
 
 // self registers this node unless its record is up to date.

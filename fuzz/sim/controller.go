@@ -19,8 +19,9 @@ type controller struct {
 	n          *node
 	state      *control.State
 	reconciler *control.Reconciler
-	leads      bool   // the node believes that it leads the control group
-	stepAt     micros // of the next step; 0 if none is scheduled
+	leads      bool            // the node believes that it leads the control group
+	stepAt     micros          // of the next step; 0 if none is scheduled
+	unopened   map[uint64]bool // the queues that wait for their turn after the start
 }
 
 // newController restores the node's copy of the registry.
@@ -31,10 +32,37 @@ func newController(n *node) *controller {
 	}
 	c.reconciler = control.NewReconciler(c, control.Options{ // short times, so that a run sees several changes finish
 		Node: n.key(), Name: n.String(), Disk: "disk-" + n.String(), Incarnation: n.incarnation, Founded: true,
-		Poll: 200, BackoffMax: 2000, Patience: 3000,
+		Poll: 200, BackoffMax: 2000, Patience: 3000, Postponed: c.postponed,
 	})
 	c.reconciler.Load(c.state)
 	return c
+}
+
+// openSlowly makes the node behave like one with many logs. For a while it opens only those that are asked for.
+func (c *controller) openSlowly() {
+	c.unopened = map[uint64]bool{}
+	for _, k := range c.state.Queues() {
+		c.unopened[k.Metadata.UID] = true
+	}
+	end := c.n.host.BeginOpening(func(g raftstore.GroupID) {
+		if uid := uint64(g); c.unopened[uid] {
+			delete(c.unopened, uid)
+			c.wakeQueue(uid)
+		}
+	})
+	c.n.schedule(c.n.between(millisecond, second), func() {
+		c.unopened = nil
+		c.wakeAll()
+		end()
+	})
+}
+
+// postponed is control.Options.Postponed.
+func (c *controller) postponed(uid uint64, wanted bool) bool {
+	if wanted {
+		delete(c.unopened, uid)
+	}
+	return c.unopened[uid]
 }
 
 // catchUp applies the first end entries of the control log.

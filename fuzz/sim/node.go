@@ -117,6 +117,9 @@ func (n *node) boot() {
 	})
 	n.up = true
 	n.note("%v is up in incarnation %d", n, n.incarnation)
+	if n.seed%3 == 2 && n.controlApplied > 0 {
+		n.controller.openSlowly()
+	}
 	n.net.nodeUp(n)
 	n.scheduleTick()
 	n.controller.wake()

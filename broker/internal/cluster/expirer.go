@@ -18,7 +18,6 @@ const expiryRetry = 250 * time.Millisecond
 // It has a goroutine for each such queue that is unused now.
 type expirer struct {
 	registry *registry.Registry
-	queues   *Queues
 	catchUp  func(context.Context) bool // Manager.CatchUp
 
 	mu      sync.Mutex
@@ -28,13 +27,8 @@ type expirer struct {
 
 func (e *expirer) start() {
 	e.mu.Lock()
+	defer e.mu.Unlock()
 	e.tasks, e.running = newTasks(), make(map[*engine.Queue]chan struct{})
-	e.mu.Unlock()
-	for _, q := range e.queues.All() {
-		if _, unused := q.UntilUnused(); unused {
-			e.watch(q)
-		}
-	}
 }
 
 func (e *expirer) stop() {

@@ -7,6 +7,7 @@
 //   - membership and displacement notice that the node was removed, or that another process has taken its place.
 //   - linker keeps the links in line with the members, and ownAddress decides the address that the node registers.
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
+//   - startup opens the replicas that the node has at its start.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - [Movers] moves dead letters to their dead-letter queues, and back.
 //   - expirer deletes the queues that have been unused for longer than their lifetime allows.
@@ -83,8 +84,8 @@ type Config struct {
 	recovered *recovery.Record // set by New; nil if the directory was never recovered
 }
 
-// Manager is a node's part in its cluster. Its methods are called in this order: New, Configure, Open, Start, Stop,
-// Close. The others may be called from any goroutine after Open.
+// Manager is a node's part in its cluster. Its methods are called in this order: New, Configure, Open, Start,
+// OpenQueues, Stop, Close. The others may be called from any goroutine after Open.
 type Manager struct {
 	Registry *registry.Registry
 	Queues   *Queues
@@ -106,6 +107,8 @@ type Manager struct {
 	fence      fence
 	connectors *connectorRuntime
 	expirer    *expirer
+	startup    *startup
+	endOpening func() // see raftstore.Host.BeginOpening
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -134,10 +137,10 @@ func New(c Config) (_ *Manager, err error) {
 		running: make(map[uint64]*runningConnector),
 	}
 	m.Movers = &Movers{
-		registry: m.Registry, queues: m.Queues, client: moverClient{options: c.Client},
+		registry: m.Registry, client: moverClient{options: c.Client},
 		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
 	}
-	m.expirer = &expirer{registry: m.Registry, queues: m.Queues, catchUp: m.CatchUp}
+	m.expirer = &expirer{registry: m.Registry, catchUp: m.CatchUp}
 	m.Revocations = newRevocations(m.Queues)
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
@@ -147,6 +150,7 @@ func New(c Config) (_ *Manager, err error) {
 			m.Revocations.schedule(uid)
 		},
 	}
+	m.startup = newStartup(m.Replicas, m.queueOpened)
 	if err := errors.Join(m.Replicas.load(), m.versions.load()); err != nil {
 		m.Close()
 		return nil, err
@@ -165,7 +169,7 @@ func (m *Manager) Configure(o *raftstore.HostOptions) {
 	}
 }
 
-// Open opens the control log and the queues. If the node has to join its cluster first, ctx ends the wait.
+// Open opens the control log. If the node has to join its cluster first, ctx ends the wait.
 func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	m.Replicas.host = host
 	o := m.reconcilerOptions()
@@ -179,7 +183,9 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	} else if err := m.openSharedControl(ctx, host, &o); err != nil {
 		return err
 	}
-	m.Replicas.openAll()
+	m.startup.list()
+	m.endOpening = host.BeginOpening(m.startup.wantedByPeer)
+	o.Postponed = m.startup.postponed
 	m.Registry.SetReconciler(control.NewReconciler(&reconcilerRuntime{
 		self: m.self, host: host, registry: m.Registry, peers: m.Peers, queues: m.Queues, replicas: m.Replicas,
 		tasks: m.tasks, jobs: jobRunner{tasks: m.tasks, done: m.Registry.Wake}, destroyed: make(map[uint64]uint64),
@@ -243,14 +249,50 @@ func (m *Manager) reconcilerOptions() control.Options {
 // Start starts the links and the background work. A node without seeds raises its cluster version before it returns.
 func (m *Manager) Start(l *endpoint.Listener) {
 	m.versions.start(m.tasks)
+	m.Movers.start()
+	m.expirer.start()
 	if m.Peers != nil {
 		m.Peers.start(l, m.Replicas.host)
 		m.tasks.run(m.bootstrap)
 		m.tasks.run(m.linker.run)
 	}
 	m.tasks.run(m.Registry.Reconcile)
-	m.Movers.start()
-	m.expirer.start()
+}
+
+// OpenQueues returns when the replicas that the node had at its start are open, or are left to the reconciler.
+func (m *Manager) OpenQueues() {
+	m.startup.run()
+	m.endOpening()
+}
+
+// Unopened counts the replicas for which OpenQueues still waits.
+func (m *Manager) Unopened() int { return m.startup.remaining() }
+
+// queueOpened starts the background work of a queue that startup has opened.
+func (m *Manager) queueOpened(uid uint64) {
+	if q := m.Queues.byGroup(uid); q != nil {
+		if q.MoveDue() {
+			m.Movers.due(q)
+		}
+		if _, unused := q.UntilUnused(); unused {
+			m.expirer.watch(q)
+		}
+	}
+	m.Replicas.changed(uid)
+}
+
+// Hasten says that a request waits for a queue. Its replica is then opened, and elects, before those of idle queues.
+func (m *Manager) Hasten(uid uint64) {
+	if !m.startup.postponed(uid, true) {
+		m.expedite(m.Queues.byGroup(uid))
+	}
+}
+
+// expedite hastens the election of a queue that has no leader. q may be nil.
+func (m *Manager) expedite(q *engine.Queue) {
+	if q != nil && q.Replicated() && q.Leadership().Leader.Node == 0 {
+		m.Replicas.host.Expedite(q.ID())
+	}
 }
 
 // Go runs f as background work. Its context ends with Stop.
@@ -348,12 +390,10 @@ func (m *Manager) linkEvent(e peer.Event) {
 	go m.Registry.WakeAll() // the caller may hold the registry's lock
 }
 
-// Local implements session.Queues. A queue without a leader then elects before those for which nobody has asked.
+// Local implements session.Queues. It hastens the queue, as Hasten does.
 func (m *Manager) Local(name string) (*engine.Queue, *wire.Error) {
 	q, refused := m.readyQueue(name)
-	if q != nil && q.Replicated() && q.Leadership().Leader.Node == 0 {
-		m.Replicas.host.Expedite(q.ID())
-	}
+	m.expedite(q)
 	return q, refused
 }
 
@@ -371,6 +411,9 @@ func (m *Manager) readyQueue(name string) (*engine.Queue, *wire.Error) {
 	}
 	for _, condition := range k.Status.Conditions {
 		detail = condition.Message
+	}
+	if m.startup.postponed(k.Metadata.UID, true) {
+		detail = "The node has just started, and is opening the queue's log"
 	}
 	return nil, &wire.Error{Code: wire.NotReady, Detail: detail}
 }
@@ -390,12 +433,12 @@ func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
 // Opening implements session.Queues. A client waits for a replica that is about to open, because the other nodes would
 // redirect it back here.
 func (m *Manager) Opening(name string) <-chan struct{} {
-	if m.Peers == nil {
-		return nil
-	}
 	changed := m.Registry.Changed()
 	k, ok := m.Registry.Queue(name)
-	if !ok || k.Metadata.DeletionTimestamp != 0 || m.self.replica(&k) == nil || m.Replicas.Diverged(&k) != nil {
+	if ok && m.startup.postponed(k.Metadata.UID, false) {
+		return changed
+	}
+	if m.Peers == nil || !ok || k.Metadata.DeletionTimestamp != 0 || m.self.replica(&k) == nil || m.Replicas.Diverged(&k) != nil {
 		return nil
 	}
 	return changed

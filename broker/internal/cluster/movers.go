@@ -17,7 +17,6 @@ const moverLinger = time.Second
 // call its exported methods.
 type Movers struct {
 	registry *registry.Registry
-	queues   *Queues
 	client   moverClient
 	orphans  orphans // sweeps while the movers run
 
@@ -35,14 +34,9 @@ type moverTask struct {
 
 func (ms *Movers) start() {
 	ms.mu.Lock()
+	defer ms.mu.Unlock()
 	ms.tasks, ms.running = newTasks(), make(map[*engine.Queue]*moverTask)
 	ms.tasks.run(ms.orphans.run)
-	ms.mu.Unlock()
-	for _, q := range ms.queues.All() {
-		if q.MoveDue() {
-			ms.due(q)
-		}
-	}
 }
 
 func (ms *Movers) stop() {

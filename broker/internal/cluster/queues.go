@@ -13,7 +13,8 @@ import (
 // Queues lists the queues that are open on this node. The zero value is empty. Any goroutine may call it.
 type Queues struct {
 	mu     sync.RWMutex
-	byName map[string]*engine.Queue // guarded by mu
+	byName map[string]*engine.Queue // guarded by mu; the newest queue of each name
+	byUID  map[uint64]*engine.Queue // guarded by mu
 }
 
 // Lookup returns the open queue with a name, or nil.
@@ -40,26 +41,24 @@ func (t *Queues) All() []*engine.Queue {
 	return list
 }
 
-// Put lists an open queue, in place of any other of its name.
+// Put lists an open queue, in place of any older one of its name.
 func (t *Queues) Put(q *engine.Queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byName == nil {
-		t.byName = make(map[string]*engine.Queue)
+		t.byName, t.byUID = make(map[string]*engine.Queue), make(map[uint64]*engine.Queue)
 	}
-	t.byName[q.Name()] = q
+	t.byUID[uint64(q.ID())] = q
+	if other := t.byName[q.Name()]; other == nil || other.ID() <= q.ID() {
+		t.byName[q.Name()] = q
+	}
 }
 
 // byGroup returns the open queue of a group, or nil.
 func (t *Queues) byGroup(group uint64) *engine.Queue {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, q := range t.byName {
-		if uint64(q.ID()) == group {
-			return q
-		}
-	}
-	return nil
+	return t.byUID[group]
 }
 
 // close stops a queue and removes it from the list. q may be nil.
@@ -72,6 +71,9 @@ func (t *Queues) close(q *engine.Queue) {
 	defer t.mu.Unlock()
 	if t.byName[q.Name()] == q {
 		delete(t.byName, q.Name())
+	}
+	if uid := uint64(q.ID()); t.byUID[uid] == q {
+		delete(t.byUID, uid)
 	}
 }
 

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -52,55 +50,6 @@ func (r *Replicas) load() error {
 	return r.diverged.load(r.dir)
 }
 
-// openAll opens the queues that are placed on this node, in parallel. It leaves to the reconciler those that fail, and
-// those for which something must be destroyed, set aside or learned first.
-//
-// No client can connect until the last log is open, so no queue starts the grace for its consumers before that.
-func (r *Replicas) openAll() {
-	slots := make(chan struct{}, 16*runtime.GOMAXPROCS(0)) // after a crash each waits for a flush, which they share
-	queues := r.registry.Copy().Queues
-	opened := make([]*engine.Queue, len(queues))
-	var all sync.WaitGroup
-	for i := range queues {
-		k := &queues[i]
-		uid, row := k.Metadata.UID, r.self.replica(k)
-		var retired bool
-		r.registry.Read(func(s *control.State) { retired = len(s.RetiredOf(uid)) > 0 })
-		if k.Status.Destroying || row == nil || retired || len(r.toSetAside(uid, k.Status.Placement)) > 0 {
-			continue
-		}
-		if wait, err := r.mustCatchUp(k, row); err == nil && wait {
-			continue
-		}
-		slots <- struct{}{}
-		all.Go(func() {
-			var err error
-			opened[i], err = r.openLog(k, row, nil)
-			<-slots
-			r.logNotOpened(k, err)
-		})
-	}
-	all.Wait()
-	for i, q := range opened {
-		if k := &queues[i]; q != nil {
-			all.Go(func() {
-				err := r.start(k, r.self.replica(k), q)
-				if r.logNotOpened(k, err); err == nil && k.Status.ObservedGeneration > 0 {
-					q.SetReady()
-				}
-			})
-		}
-	}
-	all.Wait()
-}
-
-// logNotOpened logs an error of openAll, unless classify has done so. err may be nil.
-func (r *Replicas) logNotOpened(k *control.Queue, err error) {
-	if _, reported := errors.AsType[*control.Trouble](err); err != nil && !reported {
-		r.dir.Log.Error("queue not opened", "queue", k.Metadata.Name, "err", err)
-	}
-}
-
 // mustCatchUp reports whether the registry must catch up before a replica is opened.
 //
 // Opening creates a replica that has no log here and is not marked Made. After a start the mark may be missing only
@@ -123,13 +72,16 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, earlier *engine.
 	if err != nil {
 		return nil, err
 	}
-	if err := r.start(k, row, q); err != nil {
-		return nil, err
+	// Session numbers start above those of all earlier incarnations.
+	if err := q.Start(r.self.id.Incarnation << 32); err != nil {
+		q.Group().Stop()
+		return nil, r.classify(k, row, err)
 	}
+	r.queues.Put(q)
 	return q, nil
 }
 
-// openLog is the first part of open. It opens the group and replays its log.
+// openLog opens a queue's group and replays its log.
 func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engine.Queue) (*engine.Queue, error) {
 	if err := r.Diverged(k); err != nil {
 		return nil, err
@@ -166,17 +118,6 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 		return nil, r.classify(k, row, err)
 	}
 	return q, nil
-}
-
-// start is the second part of open. It stops the group if it fails.
-func (r *Replicas) start(k *control.Queue, row *control.Replica, q *engine.Queue) error {
-	// Session numbers start above those of all earlier incarnations.
-	if err := q.Start(r.self.id.Incarnation << 32); err != nil {
-		q.Group().Stop()
-		return r.classify(k, row, err)
-	}
-	r.queues.Put(q)
-	return nil
 }
 
 // openRaft opens a replica of a Raft group. A replica that is marked Made must have its log, which may be that of the

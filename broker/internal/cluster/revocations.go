@@ -75,13 +75,18 @@ func (r *Revocations) Run(ctx context.Context, table *access.Table) {
 // there.
 func (r *Revocations) check(ctx context.Context, table *access.Table, all bool) {
 	due := r.takeDue()
+	if all {
+		for _, q := range r.queues.All() {
+			due[uint64(q.ID())] = true
+		}
+	}
 	// A client that this node does not know may have been added just now, and have leases from an earlier leader.
 	refresh := slowlock.OnceFunc(func() { table.Refresh(ctx) })
 	var ending sync.WaitGroup
 	defer ending.Wait()
-	for _, q := range r.queues.All() {
-		uid := uint64(q.ID())
-		if !all && !due[uid] || servedTerm(q) == nil || q.Err() != nil {
+	for uid := range due {
+		q := r.queues.byGroup(uid)
+		if q == nil || servedTerm(q) == nil || q.Err() != nil {
 			continue
 		}
 		mayConsume := func(identity [32]byte) bool { return table.LookupOwner(identity).May(access.Consume, q.Name()) }

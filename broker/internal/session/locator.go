@@ -91,7 +91,8 @@ func (loc *locator) replica(ctx context.Context, name string, timeout <-chan tim
 			continue
 		}
 		opening := loc.queues.Opening(name)
-		if opening == nil {
+		// The replica may have opened before that call.
+		if q, refused = loc.queues.Local(name); refused == nil || opening == nil {
 			break
 		}
 		select {

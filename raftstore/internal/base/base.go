@@ -83,8 +83,11 @@ const (
 	// NodeStopping means that the node is about to stop. Like a degraded disk, it makes the node a worse leader than
 	// any other. A node that does not know the bit ignores it.
 	NodeStopping
+	// NodeOpening means that the node has groups left to open after its start. It is sent with the other bits, but says
+	// nothing of the disk.
+	NodeOpening
 
-	// DiskStates is the mask of all known bits.
+	// DiskStates is the mask of the bits that make a node a worse leader.
 	DiskStates = DiskSlow | DiskNoSpace | NodeStopping
 )
 

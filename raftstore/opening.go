@@ -1,0 +1,79 @@
+package raftstore
+
+import "weida/raftstore/internal/base"
+
+// A node with many groups links to its peers before it has opened them all. It announces that with a bit beside the
+// state of its disk. Idle groups treat such a node as down: they neither campaign with it nor stay awake for it. Only
+// groups that are in use therefore send it messages, and it opens those first.
+
+// BeginOpening says that this node has groups left to open. Until end is called, the host calls wanted with each group
+// that is not open and for which a peer sends a message. wanted must not block.
+func (h *Host) BeginOpening(wanted func(GroupID)) (end func()) {
+	h.setOpening(&wanted)
+	return func() { h.setOpening(nil) }
+}
+
+func (h *Host) setOpening(wanted *func(GroupID)) {
+	h.wanted.Store(wanted)
+	h.announceChange(h.o.Node)
+	h.announceState()
+}
+
+// announceState tells all peers this node's state now.
+func (h *Host) announceState() {
+	h.disk.mu.Lock()
+	h.disk.changed = true
+	h.disk.mu.Unlock()
+	h.sendBeats(false)
+}
+
+// want reports a message for a group that is not open.
+func (h *Host) want(g GroupID) {
+	if wanted := h.wanted.Load(); wanted != nil {
+		(*wanted)(g)
+	}
+}
+
+// opening implements nodeView.
+func (h *Host) opening(n NodeID) bool {
+	if n == h.o.Node {
+		return h.wanted.Load() != nil
+	}
+	return h.stateOf(n).openingUntil != 0
+}
+
+// receiveOpening records whether a node announces that it is opening its groups.
+func (h *Host) receiveOpening(n NodeID, state DiskState) {
+	opening := state&base.NodeOpening != 0
+	if !opening && !h.opening(n) {
+		return
+	}
+	now := h.clock.Load()
+	h.nodes.mu.Lock()
+	s := h.nodes.list[n]
+	changed := s != nil && s.up && opening != (s.openingUntil != 0)
+	switch {
+	case s == nil || !s.up:
+	case opening:
+		s.openingUntil = now + diskExpireTicks
+	default:
+		s.openingUntil, s.electingUntil = 0, now+int64(h.o.ElectionTicks)
+	}
+	h.nodes.mu.Unlock()
+	if !changed {
+		return
+	}
+	h.announceChange(h.o.Node) // not n, because the followers of a leader on n would forget it
+	if !opening {
+		h.o.Event(Event{Kind: NodeOpened, Node: n})
+	}
+}
+
+// expireOpening ends the announcements that were not repeated, because the last one may have been lost.
+func (h *Host) expireOpening() {
+	for _, n := range h.nodesUp() {
+		if until := h.stateOf(n).openingUntil; until != 0 && until < h.clock.Load() {
+			h.receiveOpening(n, 0)
+		}
+	}
+}
