@@ -68,8 +68,8 @@ func (o *scaleBench) prepare(r *run) error {
 	if o.queues < 0 || o.messages < 0 || o.rest <= 0 {
 		return errors.New("--queues and --messages must not be negative, and --rest must be positive")
 	}
-	if o.priorities < 1 || o.priorities > wire.PriorityMax+1 {
-		return fmt.Errorf("--priorities must be from 1 to %d", wire.PriorityMax+1)
+	if o.priorities < 1 || o.priorities > wire.RaisedPriorityMax+1 {
+		return fmt.Errorf("--priorities must be from 1 to %d", wire.RaisedPriorityMax+1)
 	}
 	return checkReplicas(o.replicas)
 }

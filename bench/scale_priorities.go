@@ -75,7 +75,7 @@ func (n *cluster) drain(ctx context.Context, count int, order *priorityOrder) er
 // drainByPriority consumes the backlog. It restarts the node after one half, when the settled messages are scattered
 // most.
 func (n *cluster) drainByPriority(ctx context.Context, b *backlog) error {
-	order, half := priorityOrder{priority: wire.PriorityMax}, b.Messages/2
+	order, half := priorityOrder{priority: wire.RaisedPriorityMax}, b.Messages/2
 	first, _, err := n.timed(func() error { return n.drain(ctx, half, &order) })
 	if err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
-	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/retry"
 )
@@ -44,11 +43,5 @@ func (l ledUsers) count(ctx context.Context, r *countRequest) (amqp.QueueCounts,
 
 func countsOf(q *engine.Queue) amqp.QueueCounts {
 	messages := q.Counts()
-	n := amqp.QueueCounts{Ready: messages.Ready, Present: messages.Present()}
-	for _, s := range q.Subscriptions() {
-		if s.Connected && !s.Withdrawing && !queue.IsPull(s.ID) {
-			n.Consumers++
-		}
-	}
-	return n
+	return amqp.QueueCounts{Ready: messages.Ready, Present: messages.Present(), Consumers: q.Consumers()}
 }

@@ -127,7 +127,7 @@ func (v *adminView) Live(uid uint64) (admin.Live, bool) {
 		live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
 		live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
 		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*k.Present()
-		live.Delayed, live.Dead, live.TimedOut = k.Delayed, k.Dead, k.TimedOut
+		live.Delayed, live.Dead, live.TimedOut, live.Dropped = k.Delayed, k.Dead, k.TimedOut, k.Dropped
 		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
 		live.DataLoss = dataLossOf(s)

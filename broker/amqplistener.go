@@ -32,9 +32,9 @@ type AMQPListener struct {
 	// Guest makes the user guest with the password guest an admin. It needs a loopback address.
 	Guest bool
 	// TemporaryQueues limits the exclusive, auto-delete, expiring and server-named queues that one client has created
-	// through this node. 0 is the default of 1,000.
+	// through this node. With 0, only the cluster's limit applies.
 	TemporaryQueues int
-	// TemporaryQueuesPerSecond limits how fast it creates them. 0 is the default of 20.
+	// TemporaryQueuesPerSecond limits how fast it creates them. 0 is the default of 1,000.
 	TemporaryQueuesPerSecond int
 	// StopWait is how long a stopping node waits for the acks of open deliveries. 0 is 30 s, which is also the limit.
 	StopWait time.Duration
@@ -170,7 +170,11 @@ func amqpLimits() []LimitRow {
 		{"body published over AMQP", size(amqp.BodyMax), "the channel closes with 406"},
 		{"unfinished messages of an AMQP connection", size(amqp.PartialBytesMax), closed + "506"},
 		{
-			"temporary queues of one AMQP client through a node", fmt.Sprint(amqp.TemporaryQueuesDefault, " by default"),
+			"messages in the open transactions of an AMQP connection", size(amqp.TransactionBytesMax),
+			"the channel closes with 406",
+		},
+		{
+			"temporary queues of one AMQP client through a node", "none by default",
 			"the channel closes with 506",
 		},
 		{

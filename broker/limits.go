@@ -71,7 +71,7 @@ func routingLimits() []LimitRow {
 			"time for a copy's replicas beyond the commit", fmt.Sprint(exchange.CopyWithin, ", unless the message sets one"),
 			code(wire.NotReached) + ", with the evidence reached",
 		},
-		{"priority", fmt.Sprint("0 to ", wire.PriorityMax), code(wire.OutOfRange)},
+		{"priority", raised("0 to ", wire.RaisedPriorityMax, wire.PriorityMax), code(wire.OutOfRange)},
 	}
 }
 
@@ -138,8 +138,11 @@ func queueLimits() []LimitRow {
 			"queue name; producer or subscription id", fmt.Sprintf("%d; %d bytes", wire.QueueMax, wire.IDMax),
 			code(wire.InvalidResource) + "; " + code(wire.Malformed),
 		},
-		{"subscriptions per queue", fmt.Sprint(queue.SubscriptionsMax), code(wire.TooManySubs)},
-		{"open deliveries per subscription", fmt.Sprint(queue.UnsettledMax), "no more are made until some are settled"},
+		{"subscriptions per queue", raised("", queue.RaisedSubscriptionsMax, queue.SubscriptionsMax), code(wire.TooManySubs)},
+		{
+			"open deliveries per subscription", raised("", queue.RaisedUnsettledMax, queue.UnsettledMax),
+			"no more are made until some are settled",
+		},
 		{
 			"messages in one answer to a peek", fmt.Sprintf("%d, and %d large bodies", session.PeekMax, session.PeekBodiesMax),
 			"the client asks again",
@@ -155,6 +158,11 @@ func queueLimits() []LimitRow {
 		{
 			"messages of one receive; its wait", fmt.Sprintf("%d; %v", wire.ReceiveMax, wire.WaitMax*time.Millisecond),
 			code(wire.OutOfRange),
+		},
+		{
+			"exclusive, auto-delete and expiring queues of a cluster",
+			fmt.Sprintf("%d%% of the places that the other queues leave", 100*control.TemporaryQueuesMax/control.QueuesMax),
+			code(wire.RegistryFull),
 		},
 		{"queues; connectors", fmt.Sprintf("%d; %d", control.QueuesMax, control.ConnectorsMax), code(wire.RegistryFull)},
 		{"clients", fmt.Sprint(control.ClientsMax), code(wire.RegistryFull)},
@@ -297,4 +305,9 @@ func size(n int64) string {
 		}
 	}
 	return fmt.Sprintf("%d bytes", n)
+}
+
+// raised describes a limit that was lower before feature.RaisedLimits.
+func raised(lead string, now, before int) string {
+	return fmt.Sprintf("%s%d, or %d below cluster version %d", lead, now, before, feature.RaisedLimits)
 }

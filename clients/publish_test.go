@@ -145,7 +145,7 @@ func (s *scene) badArguments() {
 	s.expect(c.Publish(s.queue, driver.Message{}, patient), "Argument", "a body is")
 	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Key: "a b"}, patient), "Argument", "visible ASCII")
 	s.expect(c.Publish(s.queue, driver.Message{Text: "x", DelayMS: -1}, patient), "Argument", "delay")
-	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Priority: 32}, patient), "Argument", "from 0 to 31")
+	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Priority: 256}, patient), "Argument", "from 0 to 255")
 	s.expect(c.PublishBatch(s.queue, []driver.Message{routed("a", "x")}, patient), "Argument", "only a message to an")
 	s.expect(c.PublishToExchange("..", text("x"), patient), "Argument", "name of an exchange")
 	s.expect(c.PublishToExchange(s.queue, routed(strings.Repeat("ü", 128), "x"), patient), "Argument", "255 bytes")

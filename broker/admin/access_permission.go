@@ -18,7 +18,10 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 		return mayDeadLetter(c, m.Name, &m.Queue.Delivery)
 	}
 	if m.Kind == control.KindExchange {
-		return s.auth.Authorize(c, httpapi.ExchangeAdmin, m.Name)
+		if err := s.auth.Authorize(c, httpapi.ExchangeAdmin, m.Name); err != nil || m.Exchange == nil {
+			return err
+		}
+		return maySetAlternate(c, m.Name, m.Exchange.AlternateExchange)
 	}
 	return s.auth.Authorize(c, httpapi.ClusterAdmin, "")
 }
@@ -66,8 +69,25 @@ func mayDeadLetter(c *httpapi.Call, source string, p *control.DeliveryPolicy) er
 	return needs(what, who, access.Consume, source)
 }
 
-// setter returns the client on whose behalf a mutation sets a dead-letter queue or a connector, or "". That is the
-// caller, unless an admin names another client, as a restore does.
+// maySetAlternate is mayDeadLetter for an alternate exchange.
+func maySetAlternate(c *httpapi.Call, source, alternate string) error {
+	if alternate == "" {
+		return nil
+	}
+	const text = "spec.alternateExchange needs the permission %s on the exchange %s, which %v does not have"
+	switch who, err := c.Caller.Principal(); {
+	case err != nil:
+		return err
+	case !who.MayExchange(access.Publish, alternate):
+		return httpapi.NotAllowed(text, access.Publish, httpapi.Quoted(alternate), who)
+	case !who.MayExchange(access.Consume, source):
+		return httpapi.NotAllowed(text, access.Consume, httpapi.Quoted(source), who)
+	}
+	return nil
+}
+
+// setter returns the client on whose behalf a mutation sets a dead-letter queue, an alternate exchange or a connector,
+// or "". That is the caller, unless an admin names another client, as a restore does.
 func (s *resourceRoutes) setter(c *httpapi.Call, m *control.Mutation) (string, error) {
 	name, named := c.Query[paramSetBy.Name]
 	if !named {
@@ -75,7 +95,8 @@ func (s *resourceRoutes) setter(c *httpapi.Call, m *control.Mutation) (string, e
 	} else if err := s.auth.Authorize(c, httpapi.ClusterAdmin, ""); err != nil {
 		return "", err
 	}
-	if m.Connector == nil && (m.Queue == nil || !m.Queue.Delivery.KeepsDeadLetters()) {
+	if m.Connector == nil && (m.Queue == nil || !m.Queue.Delivery.KeepsDeadLetters()) &&
+		(m.Exchange == nil || m.Exchange.AlternateExchange == "") {
 		return "", nil
 	}
 	return name, nil

@@ -8,14 +8,14 @@ import (
 
 // flows count the messages that passed through a queue.
 type flows struct {
-	in, accepted, rejected, purged, released, repeats    uint64
-	deadLettered, redriven, expired, exhausted, timedOut uint64
+	in, accepted, rejected, purged, released, repeats             uint64
+	deadLettered, redriven, expired, exhausted, timedOut, dropped uint64
 }
 
 func flowsOf(l Live) flows {
 	return flows{
 		l.In, l.Accepted, l.Rejected, l.Purged, l.Released, l.Repeats,
-		l.DeadLettered, l.Redriven, l.Expired, l.Exhausted, l.TimedOut,
+		l.DeadLettered, l.Redriven, l.Expired, l.Exhausted, l.TimedOut, l.Dropped,
 	}
 }
 
@@ -78,5 +78,6 @@ func (f *flows) add(before, now flows) {
 	rise(&f.redriven, before.redriven, now.redriven)
 	rise(&f.expired, before.expired, now.expired)
 	rise(&f.exhausted, before.exhausted, now.exhausted)
+	rise(&f.dropped, before.dropped, now.dropped)
 	rise(&f.timedOut, before.timedOut, now.timedOut)
 }

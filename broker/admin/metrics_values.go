@@ -160,6 +160,7 @@ func emitSums(e emit, s Sums, f flows) {
 	e.count("weida_queues_messages_out_total", f.redriven, "redriven")
 	e.count("weida_queues_messages_out_total", f.expired, "expired")
 	e.count("weida_queues_messages_out_total", f.exhausted, "exhausted")
+	e.count("weida_queues_messages_out_total", f.dropped, "dropped")
 	e.count("weida_queues_messages_released_total", f.released)
 	e.count("weida_queues_ack_timeouts_total", f.timedOut)
 	e.count("weida_queues_repeats_total", f.repeats)
@@ -222,7 +223,7 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 		e.count("weida_queue_data_loss_from_offset", d.Events[len(d.Events)-1].FromOffset, name)
 	}
 	// Queues that use none of the following leave it out, so that a scrape of many queues stays small.
-	used := l.Delayed|l.Dead|l.DeadLettered|l.Redriven|l.Expired|l.Exhausted|l.TimedOut != 0
+	used := l.Delayed|l.Dead|l.DeadLettered|l.Redriven|l.Expired|l.Exhausted|l.TimedOut|l.Dropped != 0
 	if used || q.Spec.Delivery != (control.DeliveryPolicy{}) {
 		emitDelivery(e, name, l)
 	}
@@ -243,6 +244,7 @@ func emitDelivery(e emit, name string, l Live) {
 	e.count("weida_queue_messages_out_total", l.Redriven, name, "redriven")
 	e.count("weida_queue_messages_out_total", l.Expired, name, "expired")
 	e.count("weida_queue_messages_out_total", l.Exhausted, name, "exhausted")
+	e.count("weida_queue_messages_out_total", l.Dropped, name, "dropped")
 	e.count("weida_queue_ack_timeouts_total", l.TimedOut, name)
 }
 

@@ -209,11 +209,13 @@ var enums = map[reflect.Type][]any{
 	reflect.TypeFor[control.Kind](): {
 		control.KindQueue, control.KindConnector, control.KindClient, control.KindNode, control.KindExchange,
 	},
-	reflect.TypeFor[control.ExchangeType](): {control.ExchangeDirect, control.ExchangeFanout, control.ExchangeTopic},
-	reflect.TypeFor[control.Phase]():        {control.Pending, control.Ready, control.Degraded, control.Deleting},
-	reflect.TypeFor[control.Durability]():   {control.Flushed, control.Written},
-	reflect.TypeFor[GroupHealth]():          {Healthy, Changing, Degraded, Unknown, Unavailable},
-	reflect.TypeFor[Role]():                 {RoleFollower, RoleCandidate, RoleLeader, RoleOwner, RoleLearner},
+	reflect.TypeFor[control.ExchangeType](): {
+		control.ExchangeDirect, control.ExchangeFanout, control.ExchangeTopic, control.ExchangeHeaders,
+	},
+	reflect.TypeFor[control.Phase]():      {control.Pending, control.Ready, control.Degraded, control.Deleting},
+	reflect.TypeFor[control.Durability](): {control.Flushed, control.Written},
+	reflect.TypeFor[GroupHealth]():        {Healthy, Changing, Degraded, Unknown, Unavailable},
+	reflect.TypeFor[Role]():               {RoleFollower, RoleCandidate, RoleLeader, RoleOwner, RoleLearner},
 	reflect.TypeFor[control.Compression](): {
 		control.CompressionNone, control.CompressionS2, control.CompressionZstd,
 	},

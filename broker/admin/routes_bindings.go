@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"iter"
 	"slices"
@@ -40,7 +41,10 @@ func (s *resourceRoutes) bindingRoutes() []httpapi.Route {
 		httpapi.JSON(s.route, httpapi.Route{
 			Method: "GET", Path: "/v1/exchanges/{name}/route", Needs: httpapi.ExchangeUser,
 			Summary: "list the queues that a routing key reaches",
-			Params:  []httpapi.Param{{Name: "key", Doc: "the routing key; the default is the empty key"}},
+			Params: []httpapi.Param{
+				{Name: "key", Doc: "the routing key; the default is the empty key"},
+				{Name: "headers", Doc: "the message's headers, for headers exchanges: a JSON object of strings"},
+			},
 		}),
 		httpapi.JSON(s.queueBindings, httpapi.Route{
 			Method: "GET", Path: "/v1/queues/{name}/bindings", Needs: httpapi.QueueUser,
@@ -152,6 +156,14 @@ func (s *resourceRoutes) route(c *httpapi.Call) (status.RouteResponse, error) {
 	if len(a.Key) > routing.KeyMax {
 		return a, httpapi.Bad("key has %d bytes: at most %d are allowed", len(a.Key), routing.KeyMax)
 	}
+	var headers map[string]string
+	if text := c.Query["headers"]; text != "" && json.Unmarshal([]byte(text), &headers) != nil {
+		return a, httpapi.Bad("headers is a JSON object of strings, not %q", status.Clip(text))
+	}
+	m := routing.Message{Key: a.Key, Header: func(name string) (string, bool) {
+		value, ok := headers[name]
+		return value, ok
+	}}
 	who, err := c.Caller.Principal()
 	if err != nil {
 		return a, err
@@ -159,7 +171,7 @@ func (s *resourceRoutes) route(c *httpapi.Call) (status.RouteResponse, error) {
 	var targets []routing.Target
 	err = s.withResource(c, exchanges, func(state *control.State, uid uint64) {
 		var err error
-		targets, err = control.RoutesOf(state).Route(nil, uid, a.Key)
+		targets, err = control.RoutesOf(state).RouteMessage(nil, uid, &m)
 		a.Routable, a.TooManyTargets = len(targets) > 0, errors.Is(err, routing.ErrTooManyTargets)
 	})
 	for _, t := range targets {
@@ -237,24 +249,17 @@ func (p *bindingsPage) read(state *control.State, uid uint64) status.BindingList
 			list.Next = last.String()
 			break
 		}
-		list.Items, last = append(list.Items, redactBinding(p.who, bindingStatus(state, b))), bindingCursor{other, b.Key}
+		list.Items, last = append(list.Items, redactBinding(p.who, bindingStatus(state, b))), bindingCursor{other, b.ID()}
 	}
 	return list
 }
 
 func bindingStatus(state *control.State, b routing.Binding) status.BindingStatus {
 	why := state.WhyNotRouting(b)
-	item := status.BindingStatus{Source: b.Source.Name, Routes: why == "", Why: why}
-	item.Key, item.CreatedBy = b.Key, b.Creators
-	if b.Target.Exchange {
-		item.Exchange = b.Target.Name
-	} else {
-		item.Queue = b.Target.Name
-	}
-	return item
+	return status.BindingStatus{Source: b.Source.Name, Binding: control.BindingOf(b), Routes: why == "", Why: why}
 }
 
-// bindingCursor is a place in a list of bindings: the end that the path does not name, and the key.
+// bindingCursor is a place in a list of bindings: the end that the path does not name, and the binding's ID.
 type bindingCursor struct {
 	end routing.End
 	key string

@@ -26,13 +26,17 @@ type dependents struct {
 	bindings   []routing.Binding
 	queues     []control.Queue
 	connectors []control.Connector
+	alternates []control.Exchange
 }
 
-func (d dependents) count() int { return len(d.bindings) + len(d.queues) + len(d.connectors) }
+func (d dependents) count() int {
+	return len(d.bindings) + len(d.queues) + len(d.connectors) + len(d.alternates)
+}
 
 func (s *resourceRoutes) dependentsOf(m *control.Mutation) (d dependents) {
 	s.node.ReadState(func(state *control.State) {
 		d.bindings, d.queues, d.connectors = state.StoppedBy(m.Name, m.Client)
+		d.alternates = state.AlternatesStoppedBy(m.Name, m.Client)
 	})
 	return d
 }
@@ -43,6 +47,9 @@ func (d dependents) warnings() (list []string) {
 	}
 	for i := range d.queues {
 		list = append(list, fmt.Sprintf("the dead letters of the queue %q stop", d.queues[i].Metadata.Name))
+	}
+	for i := range d.alternates {
+		list = append(list, fmt.Sprintf("the alternate exchange of %q stops", d.alternates[i].Metadata.Name))
 	}
 	for _, b := range d.bindings[:min(len(d.bindings), dependentsShown)] {
 		list = append(list, status.DescribeBinding(b)+" stops")
@@ -86,7 +93,7 @@ func (s *resourceRoutes) changeClient(c *httpapi.Call, m control.Mutation, dry b
 	return res, stopping.warnings(), err
 }
 
-// takeOver makes the bindings again, and applies the queues and connectors unchanged, as the caller.
+// takeOver makes the bindings again, and applies the other resources unchanged, as the caller.
 func (s *resourceRoutes) takeOver(c *httpapi.Call, d dependents) error {
 	by := c.Caller.Who.Name
 	for _, bind := range bindsOf(d.bindings, by) {
@@ -105,6 +112,12 @@ func (s *resourceRoutes) takeOver(c *httpapi.Call, d dependents) error {
 	for _, k := range d.connectors {
 		m := control.Mutation{Verb: control.Apply, Kind: k.Kind, Name: k.Metadata.Name, Connector: &k.Spec, By: by}
 		if err := s.applyUnchanged(c, m, k.Metadata); err != nil {
+			return err
+		}
+	}
+	for _, e := range d.alternates {
+		m := control.Mutation{Verb: control.Apply, Kind: e.Kind, Name: e.Metadata.Name, Exchange: &e.Spec, By: by}
+		if err := s.applyUnchanged(c, m, e.Metadata); err != nil {
 			return err
 		}
 	}
@@ -150,10 +163,8 @@ func bindsOf(bindings []routing.Binding, by string) (commands []control.Bind) {
 		exchange := bindings[0].Source.Name
 		var list []control.Binding
 		for ; len(bindings) > 0 && bindings[0].Source.Name == exchange; bindings = bindings[1:] {
-			b := control.Binding{Queue: bindings[0].Target.Name, Key: bindings[0].Key}
-			if bindings[0].Target.Exchange {
-				b.Queue, b.Exchange = "", b.Queue
-			}
+			b := control.BindingOf(bindings[0])
+			b.CreatedBy = nil
 			list = append(list, b)
 		}
 		for n := 0; len(list) > 0; list = list[n:] {

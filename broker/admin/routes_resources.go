@@ -51,7 +51,7 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	base := "/v1/" + k.plural
 	paramsList := []httpapi.Param{paramLimit, paramAfter, paramLocal, paramCurrent, paramWatch, paramWatchFrom}
 	paramsCreate := []httpapi.Param{paramExpected, paramDryRun}
-	if k.kind == control.KindQueue || k.kind == control.KindConnector {
+	if k.kind != control.KindClient {
 		paramsCreate = append(paramsCreate, paramSetBy)
 	}
 	paramsApply := []httpapi.Param{paramExpected, paramDryRun}

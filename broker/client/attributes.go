@@ -61,8 +61,6 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 	headers := m.Headers.Lower()
 	switch {
-	case m.Priority > wire.PriorityMax:
-		return nil, outOfRange("The priority is %d; it must be from 0 to %d", m.Priority, wire.PriorityMax)
 	case len(m.RoutingKey) > wire.RoutingKeyMax:
 		return nil, &wire.Error{Code: wire.BadRoutingKey, Detail: fmt.Sprintf("It has %d bytes", len(m.RoutingKey))}
 	case p.exchange:
@@ -71,7 +69,7 @@ func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 		return nil, &wire.Error{Code: wire.BadRoutingKey, Detail: "The message goes to a queue"}
 	}
 	if m.Priority > 0 {
-		if err := p.c.requireMaintenance(ctx, p.queue, p.o.Patience); err != nil {
+		if err := p.requirePriority(ctx, m.Priority); err != nil {
 			return nil, err
 		}
 		headers = headers.With(wire.HeaderPriority, strconv.Itoa(int(m.Priority)))
@@ -84,6 +82,23 @@ func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 		return encoded, p.c.requireLargeHeaders(ctx, p.queue, len(encoded), p.o.Patience)
 	}
 	return encoded, nil
+}
+
+// requirePriority refuses a priority that the cluster does not have yet.
+func (p *Producer) requirePriority(ctx context.Context, priority uint8) error {
+	switch {
+	case priority <= wire.PriorityMax:
+		return p.c.requireMaintenance(ctx, p.queue, p.o.Patience)
+	case p.c.raisedLimits.Load():
+		return nil
+	}
+	err := p.c.requireVersion(ctx, p.queue, feature.RaisedLimits, p.o.Patience)
+	if hasCode(err, wire.NeedsUpgrade) {
+		return outOfRange("The priority is %d; it must be from 0 to %d below cluster version %d", priority,
+			wire.PriorityMax, feature.RaisedLimits)
+	}
+	p.c.raisedLimits.Store(err == nil)
+	return err
 }
 
 // requireLargeHeaders refuses headers of a size unless every node knows large ones. An older node would end the stream.

@@ -57,6 +57,7 @@ type Client struct {
 	maintenance atomic.Bool     // the cluster has reached wire.MaintenanceVersion
 
 	largeHeaders atomic.Bool // the cluster has reached feature.LargeHeaders
+	raisedLimits atomic.Bool // likewise, feature.RaisedLimits
 	absent       absences
 	leaders      leaderHints
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/internal/memory"
 )
 
@@ -34,6 +35,9 @@ type ConsumerOptions struct {
 	// DelayAccepts lets the broker store an accept up to 5 ms later, together with the queue's next change. That saves a
 	// flush on every replica. Flush ends the wait. Older nodes ignore it.
 	DelayAccepts bool
+	// Exclusive makes this the queue's only consumer. It is refused with wire.InExclusiveUse while there is another one,
+	// and so are others until it ends or withdraws. It needs cluster version 8.
+	Exclusive bool
 }
 
 const (
@@ -132,6 +136,11 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	}
 	cautious := o.Patience == 0
 	o.defaults()
+	if o.Exclusive {
+		if err := c.requireVersion(ctx, queue, feature.ExclusiveConsumers, o.Patience); err != nil {
+			return nil, err
+		}
+	}
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
 	k.gate = memory.GateOf[*Delivery](ctx)
 	if o.Patience > 0 {
@@ -151,7 +160,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 func (k *Consumer) opening() *wire.OpenConsumer {
 	return &wire.OpenConsumer{
 		Queue: k.queue, Subscription: k.o.Subscription, Notices: true, Withdraws: true, Token: k.token,
-		Decompresses: true, DelaysAccepts: k.o.DelayAccepts,
+		Decompresses: true, DelaysAccepts: k.o.DelayAccepts, Exclusive: k.o.Exclusive,
 	}
 }
 

@@ -43,7 +43,7 @@ type Message struct {
 	// headers is refused with wire.KeyConflict. The client therefore sends the message again if its outcome is unknown.
 	// The key needs wire.MaintenanceVersion, and raises a Want of accepted to stored:written.
 	IdempotencyKey string
-	// Priority is from 0 to wire.PriorityMax. A queue delivers its ready messages of the highest priority first. A
+	// Priority is at most 31 below cluster version 8. A queue delivers its ready messages of the highest priority first. A
 	// priority above 0 is stored as a header, and needs wire.MaintenanceVersion.
 	Priority uint8
 	// RoutingKey selects the queues of a message to an exchange. It has at most 255 bytes, and is stored as a header.

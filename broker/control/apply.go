@@ -86,7 +86,7 @@ func (s *State) admit(m *Mutation, o object) *Error {
 		if count >= limit {
 			return refuse(TooMany, "the registry is at its limit of %d; delete one first", count)
 		}
-		return nil
+		return s.admitTemporary(m)
 	}
 	deleting := o.meta.DeletionTimestamp != 0
 	if m.Verb == Create && deleting {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/internal/feature"
 	"weida/internal/routing"
 	"weida/internal/varint"
 )
@@ -25,10 +26,15 @@ const numberBind = 33
 type Binding struct {
 	Queue    string `json:"queue,omitempty"`
 	Exchange string `json:"exchange,omitempty"`
-	Key      string `json:"key"` // a fanout exchange keeps it, and ignores it when it routes
+	Key      string `json:"key"` // a fanout or headers exchange keeps it, and ignores it when it routes
 	// CreatedBy names the Clients that made the binding. It routes while one of them has the permissions to make it.
 	// The list is empty once a key of the trust list or the loopback port has made it, and then it always routes.
 	CreatedBy []string `json:"createdBy,omitempty"`
+	// Headers are what a headers exchange compares with a message's, as text. An empty value matches any value.
+	Headers map[string]string `json:"headers,omitempty"`
+	// Match says whether "all" of them must match, which is the default, or "any". Both leave out the names that begin
+	// with "x-"; "all-with-x" and "any-with-x" do not.
+	Match string `json:"match,omitempty"`
 }
 
 // Bind adds or removes bindings of one exchange: all of them, or none if it is refused. It is idempotent. To add a
@@ -69,7 +75,7 @@ func (c *Bind) Validate() *Error {
 func BindBatchLen(list []Binding) int {
 	size := 0
 	for i, b := range list {
-		size += len(b.Queue) + len(b.Exchange) + len(b.Key)
+		size += len(b.Queue) + len(b.Exchange) + len(b.Key) + len(b.filter())
 		for _, name := range b.CreatedBy {
 			size += len(name)
 		}
@@ -82,6 +88,9 @@ func BindBatchLen(list []Binding) int {
 
 // CheckVersion returns why the command must not enter the log at a cluster version, or nil.
 func (c *Bind) CheckVersion(clusterVersion uint32) *Error {
+	if c.hasFilters() {
+		return needsVersion(KindExchange, c.Exchange, "a binding with headers", feature.RoutingOptions, clusterVersion)
+	}
 	return exchangesTooEarly(KindExchange, c.Exchange, clusterVersion)
 }
 
@@ -98,6 +107,9 @@ func (b *Binding) flaw() (field, why string) {
 	}
 	if why := flaw(b.Key, 0, routing.KeyMax); why != "" {
 		return "key", why
+	}
+	if field, why := b.filterFlaw(); why != "" {
+		return field, why
 	}
 	return "createdBy", creatorsFlaw(b.CreatedBy)
 }
@@ -127,10 +139,14 @@ func (c *Bind) apply(s *State) Result {
 	if e == nil {
 		return Result{Err: notFound(KindExchange, c.Exchange)}
 	}
+	if c.hasFilters() && e.Spec.Type != ExchangeHeaders {
+		return Result{Err: invalid(KindExchange, c.Exchange, "bindings", "only a headers exchange takes bindings with "+
+			"headers or match, and this is a %s exchange", e.Spec.Type)}
+	}
 	var res Result
 	if c.Remove {
 		for i := range c.Bindings {
-			if b := &c.Bindings[i]; s.routes.Delete(e.Metadata.UID, b.target(), b.Key) {
+			if b := &c.Bindings[i]; s.routes.Delete(e.Metadata.UID, b.target(), b.ID()) {
 				res.Bindings++
 			}
 		}
@@ -155,15 +171,15 @@ func notFound(k Kind, name string) *Error {
 func (s *State) addBindings(e *Exchange, list []Binding, by string) (changed int, err *Error) {
 	type identity struct {
 		target uint64
-		key    string
+		id     string
 	}
 	targets, fresh := make([]routing.End, len(list)), make(map[identity]bool)
 	for i := range list {
 		if targets[i], err = s.bindable(list[i].target()); err != nil {
 			return 0, err
 		}
-		if _, exists := s.routes.Find(e.Metadata.UID, targets[i], list[i].Key); !exists {
-			fresh[identity{targets[i].UID, list[i].Key}] = true
+		if _, exists := s.routes.Find(e.Metadata.UID, targets[i], list[i].ID()); !exists {
+			fresh[identity{targets[i].UID, list[i].ID()}] = true
 		}
 	}
 	if len(fresh) > 0 && s.routes.Len()+len(fresh) > BindingsMax {
@@ -171,8 +187,8 @@ func (s *State) addBindings(e *Exchange, list []Binding, by string) (changed int
 			"would have more than its limit of %d bindings; remove some first", BindingsMax)}
 	}
 	for i := range list {
-		b := routing.Binding{Source: e.end(), Target: targets[i], Key: list[i].Key}
-		old, exists := s.routes.Find(e.Metadata.UID, b.Target, b.Key)
+		b := routing.Binding{Source: e.end(), Target: targets[i], Key: list[i].Key, Filter: list[i].filter()}
+		old, exists := s.routes.Find(e.Metadata.UID, b.Target, b.ID())
 		creators := list[i].CreatedBy
 		if len(creators) == 0 && by != "" {
 			creators = []string{by}
@@ -240,18 +256,18 @@ func (c *Bind) append(b []byte) []byte {
 func (d *decoder) bind() *Bind {
 	c := &Bind{Exchange: d.text(), Remove: d.Bool(), By: d.text()}
 	for range d.count(4) {
-		c.Bindings = append(c.Bindings, Binding{d.text(), d.text(), d.text(), d.texts()})
+		c.Bindings = append(c.Bindings, Binding{Queue: d.text(), Exchange: d.text(), Key: d.text(), CreatedBy: d.texts()})
 	}
 	return c
 }
 
-// writeBindings adds the uids of the ends, the key and the creators of each binding, in the order of
+// writeBindings adds the uids of the ends, the ID and the creators of each binding, in the order of
 // routing.Table.From.
 func writeBindings(s *State, add func([]byte)) {
 	var value []byte
 	for _, e := range s.Exchanges() {
 		for b := range s.routes.From(e.Metadata.UID, routing.End{}, "") {
-			value = appendTexts(appendText(varint.Append(value[:0], b.Source.UID, b.Target.UID), b.Key), b.Creators)
+			value = appendTexts(appendText(varint.Append(value[:0], b.Source.UID, b.Target.UID), b.ID()), b.Creators)
 			add(value)
 		}
 	}
@@ -267,9 +283,13 @@ func readBinding(s *State, d *decoder) {
 			target, known = routing.End{Name: queue.Metadata.Name, UID: uid}, true
 		}
 	}
-	b := routing.Binding{Source: source, Target: target, Key: d.text(), Creators: d.texts()}
-	if !source.Exchange || !known || flaw(b.Key, 0, routing.KeyMax) != "" || creatorsFlaw(b.Creators) != "" {
-		d.Fail("an end is unknown, or the key or a creator is invalid")
+	id := d.text()
+	b := routing.Binding{Source: source, Target: target, Creators: d.texts()}
+	b.Key, b.Filter = routing.SplitID(id)
+	stated := BindingOf(b)
+	if _, why := stated.flaw(); !source.Exchange || !known || why != "" || stated.ID() != id ||
+		b.Filter != "" && s.exchanges[source.Name].Spec.Type != ExchangeHeaders {
+		d.Fail("an end is unknown, or the key, the headers or a creator is invalid")
 		return
 	}
 	b.Suspended = s.clients.suspends(b)

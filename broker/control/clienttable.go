@@ -94,6 +94,7 @@ func (t *ClientTable) mutate(s *State, m *Mutation) Result {
 	}
 	s.reviewBindings(m.Name, old, t.byName[m.Name])
 	s.reviewSetters()
+	s.reviewAlternates()
 	return res
 }
 

@@ -30,26 +30,37 @@ func (s *State) deadLettersByKey(q *Queue) bool {
 	return ok && s.routesDeadLetters() && s.exchanges[q.Spec.Delivery.DeadLetterExchange] == nil
 }
 
-// DeadLetterTargets returns the queues that get a dead letter of the queue with a uid, or why there is none. key is the
-// message's own routing key. The caller also asks DeadLettersDenied.
-func (s *State) DeadLetterTargets(uid uint64, key string) (_ []Queue, whyNot string) {
+// DeadLetterTargets returns the queues that get a dead letter of the queue with a uid, or why there is none. m has the
+// message's own routing keys. The caller also asks DeadLettersDenied.
+func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, whyNot string) {
 	source := s.findUID(KindQueue, uid).queue
 	if source == nil || !source.Spec.Delivery.KeepsDeadLetters() {
 		return nil, "the queue has no dead-letter queue or exchange"
 	}
 	p := &source.Spec.Delivery
 	if fixed, ok := p.DeadLetterKey(); ok {
-		key = fixed
+		m.Key, m.FurtherKeys = fixed, nil
 	}
 	switch {
 	case s.deadLettersByKey(source):
-		return s.targetByKey(source, key)
+		return s.targetsByKeys(source, &m)
 	case p.DeadLetterExchange != "":
-		return s.boundTargets(p.DeadLetterExchange, key)
+		return s.boundTargets(p.DeadLetterExchange, &m)
 	case s.queues[p.DeadLetterQueue] == nil:
 		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; %s", p.DeadLetterQueue, createFor(source))
 	}
 	return []Queue{s.queues[p.DeadLetterQueue].clone()}, ""
+}
+
+// targetsByKeys returns the queues that the keys of a message name, or why its first key names none.
+func (s *State) targetsByKeys(source *Queue, m *routing.Message) (list []Queue, whyNot string) {
+	list, whyNot = s.targetByKey(source, m.Key)
+	for _, key := range slices.Compact(slices.Sorted(slices.Values(m.FurtherKeys))) {
+		if further, why := s.targetByKey(source, key); why == "" && key != m.Key {
+			list, whyNot = append(list, further...), ""
+		}
+	}
+	return list, whyNot
 }
 
 // targetByKey checks the permission before it tells whether the queue exists.
@@ -83,21 +94,24 @@ func createFor(source *Queue) string {
 	return "create it"
 }
 
-func (s *State) boundTargets(exchange, key string) (list []Queue, whyNot string) {
+func (s *State) boundTargets(exchange string, m *routing.Message) (list []Queue, whyNot string) {
 	e := s.exchanges[exchange]
 	if e == nil {
 		return nil, fmt.Sprintf("the dead-letter exchange %q does not exist; create it, and bind a queue to it", exchange)
 	}
-	targets, err := s.routes.Route(nil, e.Metadata.UID, key)
+	targets, err := s.routes.RouteMessage(nil, e.Metadata.UID, m)
 	for _, t := range targets {
 		list = append(list, s.queues[t.Name].clone())
 	}
-	where := fmt.Sprintf("the routing key %.255q in the dead-letter exchange %q", key, exchange)
+	where := fmt.Sprintf("the routing key %.255q in the dead-letter exchange %q", m.Key, exchange)
 	switch {
 	case err != nil:
 		return nil, fmt.Sprintf("%s fails: %v; change the bindings, or set deadLetterRoutingKey", where, err)
-	case len(list) == 0 && s.routes.WouldRoute(e.Metadata.UID, key):
+	case len(list) == 0 && s.routes.WouldRoute(e.Metadata.UID, m):
 		return nil, where + " has only stopped bindings; `weida get bindings` says why, and `weida bind` starts them again"
+	case len(list) == 0 && e.Spec.Type == ExchangeHeaders:
+		return nil, fmt.Sprintf("no binding of the dead-letter exchange %q matches a message's headers; add one with "+
+			"`weida bind`", exchange)
 	case len(list) == 0:
 		return nil, where + " reaches no queue; bind one with `weida bind`, and give that key as --key"
 	}
@@ -118,8 +132,8 @@ func (s *State) DeadLettersReach(from, to uint64) bool {
 			s.visitDeadLetterTargets(q, visit)
 			continue
 		}
-		for b := range s.routes.From(pending[0], routing.End{}, "") {
-			visit(b.Target.UID)
+		for next := range s.routes.Next(pending[0]) {
+			visit(next.UID)
 		}
 	}
 	return seen[to]

@@ -43,11 +43,27 @@ type DeliveryPolicy struct {
 	DeadLetterRoutingKey string `json:"deadLetterRoutingKey,omitzero"`
 	// DeadLetterEmptyKey gives all dead messages the empty routing key.
 	DeadLetterEmptyKey bool `json:"deadLetterEmptyKey,omitzero"`
+	// MaxLength bounds the ready messages; 0 is no limit. Beyond it, the one that would be delivered next is dead. It
+	// needs cluster version 8.
+	MaxLength uint64 `json:"maxLength,omitzero"`
+	// MaxLengthBytes is the same for the bytes of their bodies.
+	MaxLengthBytes uint64 `json:"maxLengthBytes,omitzero"`
 }
 
 // addedPolicyFields lists the fields of DeliveryPolicy that its fixed layout lacks, by their JSON names. A row gives a
 // field its encoding in commands and snapshots, and the check of its cluster version.
-var addedPolicyFields = extension.Numbers[DeliveryPolicy]{}
+var addedPolicyFields = extension.Numbers[DeliveryPolicy]{
+	{
+		Tag: 1, Name: "maxLength", Version: feature.MaxLength,
+		Get: func(p *DeliveryPolicy) uint64 { return p.MaxLength },
+		Set: func(p *DeliveryPolicy, v uint64) { p.MaxLength = v },
+	},
+	{
+		Tag: 2, Name: "maxLengthBytes", Version: feature.MaxLength,
+		Get: func(p *DeliveryPolicy) uint64 { return p.MaxLengthBytes },
+		Set: func(p *DeliveryPolicy, v uint64) { p.MaxLengthBytes = v },
+	},
+}
 
 // IsZero reports whether the policy changes nothing.
 func (p DeliveryPolicy) IsZero() bool { return p == DeliveryPolicy{} }
@@ -120,21 +136,28 @@ func (p *DeliveryPolicy) validate(refuse func(string, string, ...any) *Error) *E
 
 // checkPolicyVersion refuses a queue's policy below the cluster version that its fields need.
 func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
-	if m.Queue == nil || m.Queue.Delivery.IsZero() && m.Queue.VirtualHost == "" {
+	if m.Queue == nil || m.Queue.Delivery.IsZero() && m.Queue.VirtualHost == "" && m.Queue.IgnoredArguments == "" {
 		return nil
 	}
 	field, needed := "spec.delivery", DeliveryVersion
 	if m.Queue.VirtualHost != "" {
 		field, needed = fieldVirtualHost, feature.RoutedDeadLetters
+	} else if m.Queue.IgnoredArguments != "" {
+		field, needed = fieldIgnoredArguments, feature.IgnoredArguments
 	} else if added := addedPolicyFields.Newest(&m.Queue.Delivery); added.Version != 0 {
 		field, needed = field+"."+added.Name, added.Version
 	} else if m.Queue.Delivery.namesExchange() {
 		field, needed = fieldDeadLetterExchange, MaintenanceVersion
 	}
+	return needsVersion(m.Kind, m.Name, field, needed, clusterVersion)
+}
+
+// needsVersion refuses a field below the cluster version that it needs.
+func needsVersion(k Kind, name, field string, needed, clusterVersion uint32) *Error {
 	if clusterVersion >= needed {
 		return nil
 	}
-	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("%s needs cluster version "+
+	return &Error{Reason: Unsafe, Kind: k, Name: name, Message: fmt.Sprintf("%s needs cluster version "+
 		"%d, and the cluster is at version %d; start every member with this build; `weida status` names the members "+
 		"that hold the version back", field, needed, clusterVersion)}
 }

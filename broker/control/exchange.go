@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"weida/internal/feature"
 	"weida/internal/routing"
 	"weida/internal/varint"
 )
@@ -20,10 +21,12 @@ const (
 	ExchangeDirect = ExchangeType(routing.Direct) // the keys are equal
 	ExchangeFanout = ExchangeType(routing.Fanout) // every binding matches
 	ExchangeTopic  = ExchangeType(routing.Topic)  // the binding's key is a pattern with * and #
+	// ExchangeHeaders compares a message's headers with those of the binding. It needs cluster version 8.
+	ExchangeHeaders = ExchangeType(routing.Headers)
 )
 
 func (t ExchangeType) known() bool {
-	return t == ExchangeDirect || t == ExchangeFanout || t == ExchangeTopic
+	return t == ExchangeDirect || t == ExchangeFanout || t == ExchangeTopic || t == ExchangeHeaders
 }
 
 // ExchangeSpec is what a user wants of an exchange.
@@ -34,6 +37,28 @@ type ExchangeSpec struct {
 	// Transient records that an AMQP client has declared the exchange as not durable, so a durable declare differs from
 	// it. The exchange is stored like any other.
 	Transient bool `json:"transient,omitzero"`
+
+	// The fields below need cluster version 8.
+
+	// Internal refuses publishers. The exchange still takes dead letters, and messages from other exchanges.
+	Internal bool `json:"internal,omitzero"`
+	// AlternateExchange names the exchange that gets the messages which no binding matches. It need not exist.
+	AlternateExchange string `json:"alternateExchange,omitzero"`
+	// IgnoredArguments lists the arguments of the exchange's AMQP declare that have no effect.
+	IgnoredArguments string `json:"ignoredArguments,omitzero"`
+}
+
+// addedField returns the first field that needs cluster version 8, or "".
+func (s *ExchangeSpec) addedField() string {
+	switch {
+	case s.Internal:
+		return "spec.internal"
+	case s.AlternateExchange != "":
+		return "spec.alternateExchange"
+	case s.IgnoredArguments != "":
+		return fieldIgnoredArguments
+	}
+	return ""
 }
 
 // WithDefaults returns the spec as it is stored.
@@ -58,6 +83,24 @@ type ExchangeStatus struct {
 	ObservedGeneration uint64 `json:"observedGeneration"`
 	Phase              Phase  `json:"phase"`
 	Bindings           int    `json:"bindings"` // whose source it is
+	// SetBy is a client whose permissions the alternate exchange needs, or "".
+	SetBy string `json:"setBy,omitempty"`
+	// AlternateStopped says why the alternate exchange gets no messages, or is "".
+	AlternateStopped string `json:"alternateStopped,omitempty"`
+}
+
+func (e *Exchange) options() routing.Options {
+	return routing.Options{
+		Internal: e.Spec.Internal, Alternate: e.Spec.AlternateExchange, AlternateStopped: e.Status.AlternateStopped != "",
+	}
+}
+
+// exchangeOf returns the exchange with a uid, or nil.
+func (s *State) exchangeOf(uid uint64) *Exchange {
+	if end, _ := s.routes.End(uid); end.Exchange {
+		return s.exchanges[end.Name]
+	}
+	return nil
 }
 
 func (e *Exchange) end() routing.End {
@@ -91,9 +134,24 @@ func (m *Mutation) validateExchange(refuse func(string, string, ...any) *Error) 
 		return refuse("drain", "an exchange holds no messages and is deleted at once, so it takes no drain deadline")
 	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.Exchange == nil) != (m.Verb == Delete):
 		return refuse("spec", "a change of an exchange carries an exchange's spec, and its deletion carries none")
-	case m.Verb != Delete && !m.Exchange.WithDefaults().Type.known():
-		return refuse("spec.type", "spec.type %.40q is not known: use %s, %s or %s", m.Exchange.Type, ExchangeDirect,
-			ExchangeFanout, ExchangeTopic)
+	case m.Verb != Delete:
+		return ValidateExchange(m.Name, *m.Exchange)
+	}
+	return nil
+}
+
+// ValidateExchange returns an error for the first invalid field of a spec, or nil.
+func ValidateExchange(name string, s ExchangeSpec) *Error {
+	refuse := func(field, why string) *Error { return invalid(KindExchange, name, field, "%s %s", field, why) }
+	if !s.WithDefaults().Type.known() {
+		return refuse("spec.type", fmt.Sprintf("%.40q is not known: use %s, %s, %s or %s", s.Type, ExchangeDirect,
+			ExchangeFanout, ExchangeTopic, ExchangeHeaders))
+	}
+	if why := flaw(s.AlternateExchange, 0, NameMax); why != "" {
+		return refuse("spec.alternateExchange", why)
+	}
+	if why := flaw(s.IgnoredArguments, 0, IgnoredArgumentsMax); why != "" {
+		return refuse(fieldIgnoredArguments, why)
 	}
 	return nil
 }
@@ -103,7 +161,17 @@ func (m *Mutation) checkExchangeVersion(clusterVersion uint32) *Error {
 	if m.Kind != KindExchange && m.Exchange == nil && !m.hasExchangePermissions() && !m.Connector.namesExchange() {
 		return nil
 	}
-	return exchangesTooEarly(m.Kind, m.Name, clusterVersion)
+	if err := exchangesTooEarly(m.Kind, m.Name, clusterVersion); err != nil || m.Exchange == nil {
+		return err
+	}
+	field := m.Exchange.addedField()
+	if m.Exchange.Type == ExchangeHeaders {
+		field = "the type headers"
+	}
+	if field == "" {
+		return nil
+	}
+	return needsVersion(m.Kind, m.Name, field, feature.RoutingOptions, clusterVersion)
 }
 
 func exchangesTooEarly(k Kind, name string, clusterVersion uint32) *Error {
@@ -136,19 +204,37 @@ func (s *State) mutateExchange(m *Mutation) Result {
 	case e == nil:
 		meta := Metadata{Name: m.Name, UID: s.version, Generation: 1, ResourceVersion: s.version, CreationTimestamp: m.At}
 		e = s.putExchange(meta, m.Exchange.WithDefaults())
+		s.setAlternateSetters(e, m.alternateSetters())
 		s.recordExchange(Added, e)
 		res = Result{Exchange: new(*e), Changed: true}
 	case m.Exchange.WithDefaults().Type != e.Spec.Type:
 		res.Err = invalid(KindExchange, m.Name, "spec.type", "spec.type is %s and cannot become %s; delete the exchange, "+
 			"which removes its bindings, and create it again", e.Spec.Type, m.Exchange.WithDefaults().Type)
 	case m.Exchange.WithDefaults() != e.Spec:
+		setters := m.alternateSetters()
+		if m.Exchange.AlternateExchange == e.Spec.AlternateExchange {
+			setters = s.alternateSettersWith(e, m.By)
+		}
 		e.Spec = m.Exchange.WithDefaults()
+		s.setAlternateSetters(e, setters)
 		e.Metadata.Generation++
 		e.Metadata.ResourceVersion, e.Status.ObservedGeneration = s.version, e.Metadata.Generation
 		s.recordExchange(Modified, e)
 		res = Result{Exchange: new(*e), Changed: true}
+	case s.setAlternateSetters(e, s.alternateSettersWith(e, m.By)):
+		e.Metadata.ResourceVersion = s.version
+		s.recordExchange(Modified, e)
+		res = Result{Exchange: new(*e), Changed: true}
 	}
 	return res
+}
+
+// alternateSetters returns the setters of the alternate exchange that the mutation gives its exchange.
+func (m *Mutation) alternateSetters() []string {
+	if m.By == "" || m.Exchange.AlternateExchange == "" {
+		return nil
+	}
+	return []string{m.By}
 }
 
 // dropExchanges deletes exchanges with their bindings, and then the auto-delete exchanges that this leaves unbound.
@@ -157,6 +243,7 @@ func (s *State) dropExchanges(list []*Exchange) {
 		e := list[i]
 		s.recordExchange(Deleted, e)
 		delete(s.exchanges, e.Metadata.Name)
+		delete(s.alternateSetters, e.Metadata.UID)
 		list = append(list, s.dropBindings(e.Metadata.UID)...)
 	}
 }
@@ -164,10 +251,14 @@ func (s *State) dropExchanges(list []*Exchange) {
 // unbound reports whether an exchange that has just lost a binding is to be deleted.
 func (e *Exchange) unbound() bool { return e.Spec.AutoDelete && e.Status.Bindings == 0 }
 
-// append appends the type. The flags follow only if one is set.
+// append appends the type. The two flags and the added fields follow only as far as any of them is set.
 func (s *ExchangeSpec) append(b []byte) []byte {
-	if b = appendText(b, string(s.Type)); s.AutoDelete || s.Transient {
+	added := s.addedField() != ""
+	if b = appendText(b, string(s.Type)); s.AutoDelete || s.Transient || added {
 		b = varint.AppendBool(varint.AppendBool(b, s.AutoDelete), s.Transient)
+	}
+	if added {
+		b = appendText(appendText(varint.AppendBool(b, s.Internal), s.AlternateExchange), s.IgnoredArguments)
 	}
 	return b
 }
@@ -178,8 +269,14 @@ func (d *decoder) exchangeSpec() ExchangeSpec {
 	if len(d.Rest) == 0 {
 		return s
 	}
-	if s.AutoDelete, s.Transient = d.Bool(), d.Bool(); !s.AutoDelete && !s.Transient {
-		d.Fail("the flags have their defaults")
+	s.AutoDelete, s.Transient = d.Bool(), d.Bool()
+	set := s.AutoDelete || s.Transient
+	if len(d.Rest) > 0 {
+		s.Internal, s.AlternateExchange, s.IgnoredArguments = d.Bool(), d.text(), d.text()
+		set = s.addedField() != ""
+	}
+	if !set {
+		d.Fail("the last fields have their defaults")
 	}
 	return s
 }
@@ -188,6 +285,7 @@ func (s *State) putExchange(meta Metadata, spec ExchangeSpec) *Exchange {
 	e := &Exchange{KindExchange, meta, spec, ExchangeStatus{ObservedGeneration: meta.Generation, Phase: Ready}}
 	insert(&s.exchanges, meta.Name, e)
 	s.routes.AddExchange(meta.Name, meta.UID, routing.Type(spec.Type))
+	s.routes.Configure(meta.UID, e.options())
 	return e
 }
 
@@ -223,8 +321,8 @@ func writeExchanges(s *State, add func([]byte)) {
 func readExchange(s *State, d *decoder) {
 	meta, spec := d.metadata(), d.exchangeSpec()
 	why := ""
-	if _, taken := s.routes.End(meta.UID); taken || s.exchanges[meta.Name] != nil || !spec.Type.known() {
-		why = "the name or the uid is repeated, or the type is unknown"
+	if _, taken := s.routes.End(meta.UID); taken || s.exchanges[meta.Name] != nil || ValidateExchange("", spec) != nil {
+		why = "the name or the uid is repeated, or the spec is invalid"
 	}
 	if d.check(s, KindExchange, &meta, &Status{Phase: Ready}, "", why); d.Err == nil {
 		s.putExchange(meta, spec)

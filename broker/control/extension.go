@@ -40,6 +40,8 @@ var (
 		},
 		{tag: 31, name: "the omitted delivery count", write: writeMutationOmitCount, read: readMutationOmitCount},
 		{tag: 32, name: "the virtual host", write: writeMutationVirtualHost, read: readMutationVirtualHost},
+		{tag: 33, name: "the ignored arguments", write: writeMutationIgnored, read: readMutationIgnored},
+		{tag: 34, name: "the headers of bindings", write: writeBindFilters, read: readBindFilters},
 	}
 	snapshotFields = []extensionField[State]{
 		{tag: 7, name: "a dead-letter exchange", write: writeDeadLetterExchanges, read: readDeadLetterExchange, list: true},
@@ -55,6 +57,8 @@ var (
 		{tag: 30, name: "the other setters", write: writeOtherSetters, read: readOtherSetters, list: true},
 		{tag: 31, name: "an omitted delivery count", write: writeOmitCounts, read: readOmitCount, list: true},
 		{tag: 32, name: "a virtual host", write: writeVirtualHosts, read: readVirtualHost, list: true},
+		{tag: 33, name: "ignored arguments", write: writeIgnored, read: readIgnored, list: true},
+		{tag: 34, name: "an alternate's setters", write: writeAlternateSetters, read: readAlternateSetters, list: true},
 		{tag: 40, name: "the upgrade from version 7", write: writeFromVersion7, read: readFromVersion7},
 	}
 )

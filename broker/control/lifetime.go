@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"weida/internal/feature"
 	"weida/internal/varint"
 )
 
@@ -192,4 +193,27 @@ func readLifetime(s *State, d *decoder) {
 	s.loads.count(o, -1) // an exclusive queue is another kind of load
 	d.lifetime(&o.queue.Spec)
 	s.loads.count(o, 1)
+}
+
+// TemporaryQueuesMax is the most queues with a lifetime that a cluster without other queues takes. In any cluster, they
+// get this share of the places that the other queues leave.
+const TemporaryQueuesMax = QueuesMax * 9 / 10
+
+// admitTemporary refuses a new queue with a lifetime if it would take one of the last places.
+func (s *State) admitTemporary(m *Mutation) *Error {
+	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || len(s.queues) < TemporaryQueuesMax ||
+		s.ClusterVersion() < feature.TemporaryQueuesLimit {
+		return nil
+	}
+	temporary := 0
+	for _, q := range s.queues {
+		if q.Spec.Lifetime != (Lifetime{}) {
+			temporary++
+		}
+	}
+	if places := QueuesMax - (len(s.queues) - temporary); temporary*QueuesMax < places*TemporaryQueuesMax {
+		return nil
+	}
+	return &Error{Reason: TooMany, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("the cluster has %d temporary "+
+		"queues, and keeps its last places for lasting ones; delete some first", temporary)}
 }

@@ -83,10 +83,7 @@ func (s *State) StoppedBy(client string, spec *ClientSpec) (bindings []routing.B
 	if old == nil {
 		return nil, nil, nil
 	}
-	after := ClientTable{byName: maps.Clone(s.clients.byName)}
-	if delete(after.byName, client); spec != nil {
-		after.byName[client] = newClient(old.Metadata, spec.WithDefaults())
-	}
+	after := s.clients.with(client, spec)
 	if bindingRights(old) != bindingRights(after.byName[client]) {
 		for _, e := range s.Exchanges() {
 			for b := range s.routes.From(e.Metadata.UID, routing.End{}, "") {
@@ -108,6 +105,15 @@ func (s *State) StoppedBy(client string, spec *ClientSpec) (bindings []routing.B
 		}
 	}
 	return bindings, queues, connectors
+}
+
+// with returns the names of a table in which an existing client has another spec, or is revoked if that is nil.
+func (t *ClientTable) with(client string, spec *ClientSpec) ClientTable {
+	after := ClientTable{byName: maps.Clone(t.byName)}
+	if delete(after.byName, client); spec != nil {
+		after.byName[client] = newClient(t.byName[client].Metadata, spec.WithDefaults())
+	}
+	return after
 }
 
 // writeOtherSetters adds a uid and a list of names for each resource that has other setters, in order of uid.

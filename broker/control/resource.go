@@ -73,6 +73,8 @@ type QueueSpec struct {
 	// OmitDeliveryCount leaves the header x-delivery-count out of redeliveries over AMQP, as RabbitMQ's classic queues
 	// do. It needs cluster version 8.
 	OmitDeliveryCount bool `json:"omitDeliveryCount,omitzero"`
+	// IgnoredArguments lists the arguments of the queue's AMQP declare that have no effect. It needs cluster version 8.
+	IgnoredArguments string `json:"ignoredArguments,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

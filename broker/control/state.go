@@ -29,8 +29,10 @@ type State struct {
 	exchanges      map[string]*Exchange
 	routes         routing.Table       // the bindings
 	otherSetters   map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
-	cluster        Cluster
-	retired        retiredSet
+	// alternateSetters are the clients that have set an alternate exchange, by the uid of its exchange.
+	alternateSetters map[uint64][]string
+	cluster          Cluster
+	retired          retiredSet
 
 	// These are derived, and not in snapshots.
 	names       map[uint64]named // every queue, connector and node by uid
@@ -275,6 +277,7 @@ func (o object) result(changed bool, err *Error) Result {
 func sameQueueSpec(a, b *QueueSpec) bool {
 	return a.Delivery == b.Delivery && a.Compression == b.Compression && a.Deduplication == b.Deduplication &&
 		a.Lifetime == b.Lifetime && a.VirtualHost == b.VirtualHost && a.OmitDeliveryCount == b.OmitDeliveryCount &&
+		a.IgnoredArguments == b.IgnoredArguments &&
 		string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
 }
 

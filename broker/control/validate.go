@@ -226,6 +226,9 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 		return refuse("spec.drainDeadline", "%v: above 0s and at most %v are allowed",
 			time.Duration(s.DrainDeadline), DrainMax)
 	}
+	if why := flaw(s.IgnoredArguments, 0, IgnoredArgumentsMax); why != "" {
+		return refuse(fieldIgnoredArguments, "%s", why)
+	}
 	return cmp.Or(s.Delivery.validate(refuse), s.validateVirtualHost(name, refuse))
 }
 

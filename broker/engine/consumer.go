@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // IsEphemeral reports whether a subscription ends with its consumer. Clients cannot choose the id of such a one.
@@ -51,6 +52,7 @@ type Consumer struct {
 	identity      [32]byte
 	token         uint64
 	delaysAccepts bool
+	exclusive     bool
 	proposed      bool        // the group took the attach command
 	dropped       atomic.Bool // the group then dropped it
 }
@@ -78,12 +80,16 @@ func (c *Consumer) Subscription() string { return c.subscription }
 // SetIdentity names the consumer's client. It is called before Attach. Below control.DeliveryVersion it has no effect.
 func (c *Consumer) SetIdentity(identity [32]byte) { c.identity = identity }
 
+// SetExclusive asks to be the queue's only consumer. It is called before Attach.
+func (c *Consumer) SetExclusive() { c.exclusive = true }
+
 // Attach proposes the subscription with its first credit. The caller closes the consumer, also after an error.
 func (c *Consumer) Attach(credit uint64) error {
 	attach := queue.Command{Kind: queue.Attach, Subscription: c.subscription, Session: c.session, Limit: credit}
 	if c.q.proposer.mayTick() || c.token != 0 {
 		attach.Identity, attach.Token = c.identity, c.token
 	}
+	attach.RaisesLimits, attach.Exclusive = c.q.proposer.reached(feature.RaisedLimits), c.exclusive
 	c.q.streams.addConsumer(c.session, c.stream)
 	err := c.propose(&proposal{overdue: c.overdue, dropped: func(err error) {
 		c.dropped.Store(true)
@@ -99,6 +105,7 @@ func (c *Consumer) Attach(credit uint64) error {
 func (c *Consumer) Propose(commands ...queue.Command) error {
 	for i := range commands {
 		commands[i].Subscription, commands[i].Session = c.subscription, c.session
+		commands[i].Cancels = commands[i].Cancels && c.q.proposer.reached(feature.ExclusiveConsumers)
 		if err := checkDuration("delay or extension", commands[i].Delay); err != nil {
 			return err
 		}

@@ -222,7 +222,7 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 			}
 			m.settles = append(m.settles, pendingSettle{i, c, f, extends})
 		case queue.Attached, queue.Resumed, queue.Superseded, queue.Ended, queue.Assigned, queue.SubscriptionsFull,
-			queue.TimedOut, queue.Withdrawn, queue.ResumedElsewhere:
+			queue.TimedOut, queue.Withdrawn, queue.ResumedElsewhere, queue.Excluded:
 			if c := m.q.streams.consumer(e.Session); c != nil && c.Event(e) > backlogMax {
 				m.pacer.backlogged = true
 			}

@@ -9,6 +9,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/deaths"
+	"weida/internal/routing"
 )
 
 // movedHeaders returns the headers with which a message of the queue source reaches its target. They depend only on the
@@ -52,11 +53,11 @@ func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wi
 	})
 	switch h = withoutOrigin(h.With(deaths.Header, "")); {
 	case stamp.Exchange != "" && stamp.Fixed:
-		h = withRoute(h, stamp.Exchange, stamp.RoutingKey, stamp.LargeHeaders)
+		h = withRoute(h.With(routing.HeaderFurtherKeys, ""), stamp.Exchange, stamp.RoutingKey, stamp.LargeHeaders)
 	case stamp.Exchange != "":
 		h = withRoute(h, stamp.Exchange, routingOf(h).or(stamp.RoutingKey), stamp.LargeHeaders)
 	case stamp.DefaultExchange || stamp.DefaultExchangeIfAMQP && amqp:
-		h = withRoute(h, "", "", false) // the key of such a message is the name of its queue
+		h = withRoute(h.With(routing.HeaderFurtherKeys, ""), "", "", false) // the key of such a message is the name of its queue
 	}
 	if stamp.LargeHeaders {
 		return deaths.WithLarge(h, list)
@@ -83,7 +84,12 @@ func redrivenHeaders(h wire.Headers) wire.Headers {
 }
 
 func isReason(s string) bool {
-	return s == wire.ReasonRejected || s == wire.ReasonMaxAttempts || s == wire.ReasonExpired
+	return s == wire.ReasonRejected || s == wire.ReasonMaxAttempts || isAutomatic(s)
+}
+
+// isAutomatic reports whether a message can die for a reason without a consumer.
+func isAutomatic(reason string) bool {
+	return reason == wire.ReasonExpired || reason == wire.ReasonMaxLength
 }
 
 func isNumber(s string) bool {

@@ -14,8 +14,13 @@ import (
 // messagePast is what the headers of a dead message say about its way so far.
 type messagePast struct {
 	own routedBy
-	// expiredIn has the queues in which it has expired since a consumer last failed on it, the most recent first.
+	// expiredIn has the queues in which it has expired or was dropped since a consumer last failed on it, the most
+	// recent first.
 	expiredIn []string
+	// unrouted is why its headers reach no queue from an exchange in the routes of a version, or nil.
+	unrouted      *deadLetterRoute
+	exchange      string
+	routesVersion uint64
 }
 
 // messagePasts has the pasts of the dead messages that a Mover has examined.
@@ -36,9 +41,9 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 		return messagePast{}, f
 	}
 	past := messagePast{own: routingOf(headers)}
-	past.own.key = strings.Clone(past.own.key)
+	past.own.key, past.own.further = strings.Clone(past.own.key), strings.Clone(past.own.further)
 	for _, d := range deaths.Of(headers) {
-		if d.Reason != wire.ReasonExpired {
+		if !isAutomatic(d.Reason) {
 			break
 		}
 		past.expiredIn = append(past.expiredIn, strings.Clone(d.Queue))
@@ -65,32 +70,40 @@ func (m *Mover) forgetPasts() {
 	}
 }
 
-// circles returns a failure if a message would return to a queue in which it has expired, by expiry alone and through
-// queues that all have a ttl. It would do so for ever.
+// circles returns a failure if a message would return to a queue in which it has died, without a consumer and through
+// queues that all have a ttl or a maximum length. It could do so for ever.
 func (p *deadLetterPlanner) circles(msg *queue.Message, target *control.Queue) *moveFailure {
-	if msg.Dead != queue.DeadExpired || p.router.policy.TTL == 0 || target.Spec.Delivery.TTL == 0 || !p.m.routed() {
+	if !isAutomatic(msg.Dead.String()) || !discards(&p.router.policy) || !discards(&target.Spec.Delivery) ||
+		!p.m.routed() {
 		return nil
 	}
 	if name := target.Metadata.Name; name != p.m.q.o.Name {
 		past, f := p.m.pastOf(msg)
 		i := slices.Index(past.expiredIn, name)
-		if f != nil || i < 0 || !p.haveTTL(past.expiredIn[:i]) {
+		if f != nil || i < 0 || !p.allDiscard(past.expiredIn[:i]) {
 			return f
 		}
+	}
+	if msg.Dead == queue.DeadMaxLength {
+		return failure(wire.Unsafe, "a dropped message would return to the queue %q, and could circle for ever; give this "+
+			"queue another dead-letter route, or purge it", target.Metadata.Name)
 	}
 	return failure(wire.Unsafe, "a message would return to the queue %q by expiry alone, and would circle for ever; "+
 		"to return it to its consumers, remove the ttl of their queue until it is handled; purge this queue to drop it",
 		target.Metadata.Name)
 }
 
-func (p *deadLetterPlanner) haveTTL(names []string) (all bool) {
+// discards reports whether messages can die under a policy without a consumer.
+func discards(p *control.DeliveryPolicy) bool { return p.TTL != 0 || p.MaxLength|p.MaxLengthBytes != 0 }
+
+func (p *deadLetterPlanner) allDiscard(names []string) (all bool) {
 	if len(names) == 0 {
 		return true
 	}
 	p.m.port.Registry(func(s *control.State) {
 		all = !slices.ContainsFunc(names, func(name string) bool {
 			q, _ := s.Queue(name)
-			return q.Spec.Delivery.TTL == 0
+			return !discards(&q.Spec.Delivery)
 		})
 	})
 	return all

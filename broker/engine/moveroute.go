@@ -1,13 +1,17 @@
 package engine
 
 import (
+	"math"
 	"slices"
 	"strings"
 
 	"weida/broker/control"
+	"weida/broker/internal/amqp/properties"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/deaths"
 	"weida/internal/feature"
+	"weida/internal/routing"
 )
 
 // This file finds the queues that get a dead message.
@@ -20,13 +24,17 @@ type deadLetterRouter struct {
 	// defaultKey is the routing key of the messages that have none of their own, or with fixed of all.
 	defaultKey string
 	fixed      bool
-	routes     map[string]*deadLetterRoute // by routing key
+	routes     map[routedBy]*deadLetterRoute
+	// routesVersion is that of the registry's routes when the step began.
+	routesVersion uint64
 }
 
 // deadLetterRoute has the targets of a routing key, the optional ones last, or says why there is none.
 type deadLetterRoute struct {
 	targets []deadLetterTarget
 	why     *moveFailure
+	// byHeaders says that the keys reach a headers exchange, so that each message has a route of its own.
+	byHeaders bool
 }
 
 // deadLetterTarget is a queue that gets dead letters.
@@ -40,7 +48,7 @@ type deadLetterTarget struct {
 
 func (m *Mover) newRouter() *deadLetterRouter {
 	spec := m.q.spec.Load()
-	r := &deadLetterRouter{m: m, policy: spec.Delivery, routes: make(map[string]*deadLetterRoute)}
+	r := &deadLetterRouter{m: m, policy: spec.Delivery, routes: make(map[routedBy]*deadLetterRoute)}
 	r.stamp.LargeHeaders = m.q.proposer.reached(feature.LargeHeaders)
 	r.stamp.DefaultExchangeIfAMQP = m.routed() && r.policy.DeadLetterExchange == ""
 	if r.policy.DeadLetterExchange == "" {
@@ -51,6 +59,7 @@ func (m *Mover) newRouter() *deadLetterRouter {
 	m.port.Registry(func(s *control.State) {
 		_, exists := s.Exchange(r.policy.DeadLetterExchange)
 		byKey = byKey && !exists && m.routed()
+		r.routesVersion = control.RoutesOf(s).Version()
 	})
 	switch r.defaultKey, r.fixed = r.policy.DeadLetterKey(); {
 	case r.fixed:
@@ -92,13 +101,14 @@ func withoutSharedPath(name, other string) string {
 
 // routedBy is a message's own routing key.
 type routedBy struct {
-	key    string
-	routed bool // it has a key, even if that is empty
+	key     string
+	further string // the value of routing.HeaderFurtherKeys
+	routed  bool   // it has a key, even if that is empty
 }
 
 func routingOf(h wire.Headers) routedBy {
 	key := h.Get(wire.HeaderRoutingKey)
-	return routedBy{key, key != "" || h.Get(wire.HeaderExchange) != ""}
+	return routedBy{key, h.Get(routing.HeaderFurtherKeys), key != "" || h.Get(wire.HeaderExchange) != ""}
 }
 
 // or returns the message's own key, or the other one if it has none.
@@ -111,30 +121,77 @@ func (own routedBy) or(other string) string {
 
 // route returns the targets of a message.
 func (r *deadLetterRouter) route(msg *queue.Message) *deadLetterRoute {
-	if r.fixed {
-		return r.routeKey(r.defaultKey)
+	keys := routedBy{key: r.defaultKey}
+	if !r.fixed {
+		past, f := r.m.pastOf(msg)
+		if f != nil {
+			return &deadLetterRoute{why: f}
+		}
+		keys = routedBy{key: past.own.or(r.defaultKey), further: past.own.further}
 	}
-	past, f := r.m.pastOf(msg)
-	if f != nil {
-		return &deadLetterRoute{why: f}
+	if route := r.routeKeys(keys); !route.byHeaders {
+		return route
 	}
-	return r.routeKey(past.own.or(r.defaultKey))
+	return r.routeHeaders(msg, keys)
 }
 
-// routeKey asks the registry and not the adopted spec, because only the registry has a policy together with the client
-// that set it. If the key has no target, the code of the failure is wire.UnknownQueue.
 func (r *deadLetterRouter) routeKey(key string) *deadLetterRoute {
-	route := r.routes[key]
+	return r.routeKeys(routedBy{key: key})
+}
+
+// routeKeys returns the route of all messages with some keys.
+func (r *deadLetterRouter) routeKeys(keys routedBy) *deadLetterRoute {
+	route := r.routes[keys]
 	if route != nil {
 		return route
 	}
-	route = new(deadLetterRoute)
-	r.routes[key] = route
+	byHeaders := false
+	route = r.lookUp(keys, func(string) (string, bool) {
+		byHeaders = true
+		return "", false
+	})
+	if byHeaders {
+		route = &deadLetterRoute{byHeaders: true}
+	}
+	r.routes[keys] = route
+	return route
+}
+
+// routeHeaders returns the route of one message through a headers exchange. It reads the headers of a message that
+// reaches no queue only once for each version of the routes.
+func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *deadLetterRoute {
+	past, f := r.m.pastOf(msg)
+	switch {
+	case f != nil:
+		return &deadLetterRoute{why: f}
+	case past.unrouted != nil && past.routesVersion == r.routesVersion && past.exchange == r.policy.DeadLetterExchange:
+		return past.unrouted
+	}
+	headers, err := r.m.source.headersOf(msg)
+	if err != nil {
+		return &deadLetterRoute{why: unreadable(msg.Offset, err)}
+	}
+	died := deaths.Add(deaths.Of(headers), deaths.Death{
+		Queue: r.m.q.o.Name, Reason: msg.Dead.String(), Time: math.MaxInt64, Exchange: headers.Get(wire.HeaderExchange),
+	})
+	route := r.lookUp(keys, properties.LookupDead(headers, died, r.m.q.spec.Load().VirtualHost+"/"))
+	if route.why != nil && route.why.code == wire.UnknownQueue {
+		past.unrouted, past.routesVersion, past.exchange = route, r.routesVersion, r.policy.DeadLetterExchange
+		r.m.pasts.byOffset[msg.Offset] = past
+	}
+	return route
+}
+
+// lookUp asks the registry and not the adopted spec, because only the registry has a policy together with the client
+// that set it. If the message has no target, the code of the failure is wire.UnknownQueue.
+func (r *deadLetterRouter) lookUp(keys routedBy, header routing.Lookup) *deadLetterRoute {
+	route := new(deadLetterRoute)
+	m := routing.Message{Key: keys.key, FurtherKeys: routing.SplitKeys(keys.further), Header: header}
 	r.m.port.Registry(func(s *control.State) {
 		if route.why = r.checkPolicy(s); route.why == nil && r.m.routed() {
-			route.targets, route.why = r.allTargets(s, key)
+			route.targets, route.why = r.allTargets(s, m)
 		} else if route.why == nil {
-			route.targets, route.why = r.onlyTarget(s, key)
+			route.targets, route.why = r.onlyTarget(s, keys.key)
 		}
 	})
 	return route
@@ -156,8 +213,8 @@ func (r *deadLetterRouter) checkPolicy(s *control.State) *moveFailure {
 	return nil
 }
 
-func (r *deadLetterRouter) allTargets(s *control.State, key string) ([]deadLetterTarget, *moveFailure) {
-	queues, whyNot := s.DeadLetterTargets(uint64(r.m.q.o.ID), key)
+func (r *deadLetterRouter) allTargets(s *control.State, m routing.Message) ([]deadLetterTarget, *moveFailure) {
+	queues, whyNot := s.DeadLetterTargets(uint64(r.m.q.o.ID), m)
 	if whyNot != "" {
 		return nil, failure(wire.UnknownQueue, "%s", whyNot)
 	}
@@ -180,7 +237,7 @@ func (r *deadLetterRouter) onlyTarget(s *control.State, key string) ([]deadLette
 	if r.policy.DeadLetterExchange != "" {
 		target, whyNot = s.RouteDeadLetter(uint64(r.m.q.o.ID), key)
 	} else if !found {
-		_, whyNot = s.DeadLetterTargets(uint64(r.m.q.o.ID), key)
+		_, whyNot = s.DeadLetterTargets(uint64(r.m.q.o.ID), routing.Message{Key: key})
 	}
 	if whyNot != "" {
 		return nil, failure(wire.UnknownQueue, "%s", whyNot)

@@ -22,6 +22,7 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 		SingleActiveConsumer: d.SingleActiveConsumer,
 		Keys:                 spec.Deduplication.Keys, KeyWindow: ms(spec.Deduplication.Window),
 		AutoDelete: ms(autoDelete), Expires: ms(spec.Lifetime.Expires),
+		MaxLength: d.MaxLength, MaxLengthBytes: d.MaxLengthBytes,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/raftstore"
 )
 
@@ -243,7 +244,9 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 	}
 	// A header that is no valid priority is an ordinary one, as any is below the cluster version of priorities.
 	if priority, ok := wire.PriorityOf(f.Headers); ok && p.q.proposer.reached(control.MaintenanceVersion) {
-		c.Priority = priority
+		if c.Priority = priority; priority > wire.PriorityMax && !p.q.proposer.reached(feature.RaisedLimits) {
+			c.Priority = wire.PriorityMax
+		}
 	}
 	p.describeRestored(c, f)
 }

@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // pollEndWait is how long a poll that is over waits for the log to end its subscription. After that it is answered with
@@ -49,7 +50,7 @@ type Receiver struct {
 func (q *Queue) StartReceive(t *LeaderTerm, poll Poll) (*Receiver, error) {
 	lease := queue.Command{
 		Kind: queue.Lease, Identity: poll.Identity, Limit: uint64(poll.Max), Delay: millis(poll.AckTimeout),
-		Token: poll.Token,
+		Token: poll.Token, RaisesLimits: q.proposer.reached(feature.RaisedLimits),
 	}
 	if err := cmp.Or(q.CheckDelivery("leases"), checkCount("messages", poll.Max, wire.ReceiveMax),
 		checkDuration("ack timeout", lease.Delay)); err != nil {
@@ -190,7 +191,9 @@ func (s pollStream) Event(e queue.Effect) (backlog int) {
 		s.r.end(err)
 	case queue.SubscriptionsFull:
 		s.r.end(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf(
-			"The limit is %d, and each waiting receive counts as one", queue.SubscriptionsMax)})
+			"The limit is %d, and each waiting receive counts as one", s.r.q.SubscriptionsMax())})
+	case queue.Excluded:
+		s.r.end(&wire.Error{Code: wire.InExclusiveUse})
 	default:
 	}
 	return 0

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // This file holds what only an admin's producer may do: restore a message, and name a message's origin.
@@ -19,7 +20,7 @@ func (p *Producer) ofAdmin() bool { return p.client != nil && p.client.IsAdmin()
 
 var deadReasons = map[string]queue.DeadReason{
 	wire.ReasonRejected: queue.DeadRejected, wire.ReasonMaxAttempts: queue.DeadMaxAttempts,
-	wire.ReasonExpired: queue.DeadExpired,
+	wire.ReasonExpired: queue.DeadExpired, wire.ReasonMaxLength: queue.DeadMaxLength,
 }
 
 // checkRestored refuses a restored message that the client may not publish, or that no queue can have held.
@@ -29,11 +30,13 @@ func (p *Producer) checkRestored(f *wire.Publish) *wire.Error {
 	case !p.ofAdmin():
 		return &wire.Error{Code: wire.NotAllowed, Detail: "A restore needs the role admin"}
 	case r.Dead == "":
-	case reason == 0 || r.Attempts == 0 && reason != queue.DeadExpired || r.Attempts > math.MaxUint32:
+	case reason == 0 || r.Attempts == 0 && !isAutomatic(r.Dead) || r.Attempts > math.MaxUint32:
 		return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
 			"No message is dead with the reason %.40q after %d attempts", r.Dead, r.Attempts)}
 	case f.Delay|f.TTL != 0:
 		return &wire.Error{Code: wire.OutOfRange, Detail: "A dead message has no delay and no time to live"}
+	case reason == queue.DeadMaxLength:
+		return p.q.proposer.checkVersion(feature.MaxLength, "a message that a full queue has dropped")
 	}
 	return p.q.proposer.checkVersion(control.MaintenanceVersion, "a restored message")
 }

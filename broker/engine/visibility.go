@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // Use describes a subscription or a producer id, as the queue's leader sees it.
@@ -50,6 +51,27 @@ func (q *Queue) Subscriptions() []Use {
 		}
 	}
 	return sortedByID(list)
+}
+
+// Consumers counts the connected subscriptions that ask for messages. A pull is not among them.
+func (q *Queue) Consumers() (n uint64) {
+	q.Read(func(s *queue.State) {
+		for session := range s.ConsumerSessions {
+			stream := q.streams.consumer(session)
+			if w, tells := stream.(interface{ Withdrawing() bool }); stream != nil && (!tells || !w.Withdrawing()) {
+				n++
+			}
+		}
+	})
+	return n
+}
+
+// SubscriptionsMax returns how many subscriptions the queue may have.
+func (q *Queue) SubscriptionsMax() int {
+	if q.proposer.reached(feature.RaisedLimits) {
+		return queue.RaisedSubscriptionsMax
+	}
+	return queue.SubscriptionsMax
 }
 
 // Producers returns the queue's producer ids, sorted by id.

@@ -64,7 +64,7 @@ const (
 
 // hasCredit reports whether a subscription may be assigned a message.
 func (t *subscriptionTable) hasCredit(sub *subscription) bool {
-	return sub.session != 0 && sub.delivered < sub.limit && sub.open.len < UnsettledMax && !sub.suspended &&
+	return sub.session != 0 && sub.delivered < sub.limit && sub.open.len < t.unsettledMax() && !sub.suspended &&
 		(!sub.poll || t.mayLease(&sub.identity))
 }
 
@@ -80,13 +80,17 @@ func (t *subscriptionTable) taker(single, hasFresh bool) (int, offer) {
 		return 0, offerNone
 	}
 	stalled := false
-	for k := range t.list {
-		i := (t.turn + k) % len(t.list)
-		if sub := t.list[i]; t.hasCredit(sub) {
-			if !sub.stalled {
+	for _, part := range [...]struct{ first, end int }{{t.turn, len(t.list)}, {0, t.turn}} {
+		for i := t.spent.nextMissing(part.first); i < part.end; i = t.spent.nextMissing(i + 1) {
+			switch sub := t.list[i]; {
+			case sub.delivered >= sub.limit:
+				t.spent.add(i)
+			case !t.hasCredit(sub):
+			case sub.stalled:
+				stalled = true
+			default:
 				return i, offerAny
 			}
-			stalled = true
 		}
 	}
 	if !stalled {

@@ -16,7 +16,11 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 	if c.Kind == Lease && c.Token != 0 && s.subs.leaseSettles.has(pollKey(c)) { // the withdrawal overtook the poll
 		return append(out, Effect{Kind: Ended, Session: c.Session})
 	}
-	if sub == nil && len(s.subs.list) >= SubscriptionsMax ||
+	if s.subs.excludes(c, sub) {
+		return append(out, Effect{Kind: Excluded, Session: c.Session})
+	}
+	s.subs.raised = s.subs.raised || c.RaisesLimits
+	if sub == nil && len(s.subs.list) >= s.subs.subscriptionsMax() ||
 		c.Kind == Lease && len(s.subs.leases) >= SubscriptionsMax && s.subs.leasesOf(&c.Identity) == nil {
 		return append(out, Effect{Kind: SubscriptionsFull, Session: c.Session})
 	}
@@ -24,6 +28,7 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 		sub = &subscription{id: c.Subscription}
 		s.subs.add(sub)
 	}
+	s.subs.spent.remove(sub.index)
 	if sub.resumedBy(c) {
 		return s.subs.resume(sub, c, &s.clock, out)
 	}
@@ -42,6 +47,9 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 	out = s.detach(sub, out)
 	sub.session, sub.identity, sub.active = c.Session, c.Identity, s.clock.now
 	sub.token = c.Token
+	if c.Exclusive && !IsPull(sub.id) {
+		s.subs.setRole(sub, roleExclusive)
+	}
 	s.subs.setPoll(sub, c.Kind == Lease, c.Delay)
 	return out
 }
@@ -50,10 +58,11 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 func (s *State) detach(sub *subscription, out []Effect) []Effect {
 	sub.session, sub.stalled, sub.suspended = 0, false, false
 	sub.token, sub.timeouts = 0, timeouts{}
+	s.subs.setRole(sub, roleShared)
 	s.subs.unsettled -= uint64(sub.open.len)
 	// If all of them simply return, the smaller tree is merged into the larger.
 	simple := s.policy.MaxAttempts|s.policy.TTL == 0 && s.subs.deadlines.len+s.expiries.paused.len == 0 &&
-		s.backlog.priorities.empty()
+		s.backlog.priorities.empty() && !s.backlog.readyBytes.counted
 	if simple && s.backlog.returned.len < sub.open.len {
 		s.backlog.returned, sub.open = sub.open, s.backlog.returned
 	}

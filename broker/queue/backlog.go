@@ -24,10 +24,11 @@ type backlog struct {
 	returned       tree[uint64] // attempts so far, by offset
 	priorities     priorities
 	delays         delays
-	dead           column // messages that wait for a move; see packDead
-	trustedOrigins ranges // see backlog_origins.go
-	seen           ranges // see backlog_seen.go
-	copies         copies // see copies.go
+	dead           column     // messages that wait for a move; see packDead
+	trustedOrigins ranges     // see backlog_origins.go
+	seen           ranges     // see backlog_seen.go
+	copies         copies     // see copies.go
+	readyBytes     readyBytes // see maxlength.go
 }
 
 func (b *backlog) freeze() backlog {
@@ -55,7 +56,7 @@ func (b *backlog) reset(left messages) {
 		}
 		return true
 	})
-	b.present, b.priorities = left, kept
+	b.present, b.priorities, b.readyBytes = left, kept, readyBytes{}
 	b.returned.clear()
 	b.skipped.clear()
 	b.delays.due.clear()
@@ -87,7 +88,7 @@ func (b *backlog) prioritize(offset uint64, priority uint8) {
 		}
 		b.cursor = offset + 1
 	} else {
-		b.takeWaiting(offset)
+		b.passCursor(offset)
 	}
 	b.priorities.set(offset, priority)
 	b.priorities.markReady(offset, readyFresh)
@@ -131,6 +132,7 @@ func (b *backlog) take(fresh bool) (offset, attempts uint64, m message) {
 	if !ok {
 		panic("bug: queue: a ready message that is not present")
 	}
+	b.leaveReady(offset)
 	return offset, attempts, m
 }
 
@@ -142,15 +144,14 @@ func (b *backlog) isReady(offset uint64) bool {
 // takeWaiting removes a ready or delayed message from its place, and returns its attempts so far. It stays present.
 func (b *backlog) takeWaiting(offset uint64) (attempts uint64) {
 	if offset >= b.cursor {
-		if first, _, _ := b.present.next(b.cursor); first < offset {
-			b.skipped.add(first, offset)
-		}
-		b.cursor = offset + 1
+		b.passCursor(offset)
+		b.leaveReady(offset)
 		return 0
 	}
 	if attempts, ok := b.delays.take(offset); ok {
 		return attempts
 	}
+	b.leaveReady(offset)
 	if attempts, ok := b.returned.get(offset); ok {
 		b.returned.del(offset)
 		b.priorities.unmarkReady(offset, readyReturned)
@@ -162,8 +163,17 @@ func (b *backlog) takeWaiting(offset uint64) (attempts uint64) {
 	return 0
 }
 
+// passCursor moves the cursor past a message. The messages before that one stay ready.
+func (b *backlog) passCursor(offset uint64) {
+	if first, _, _ := b.present.next(b.cursor); first < offset {
+		b.skipped.add(first, offset)
+	}
+	b.cursor = offset + 1
+}
+
 // requeue makes a message below the cursor ready.
 func (b *backlog) requeue(offset, attempts uint64) {
+	b.enterReady(offset)
 	switch prioritized := b.priorities.of(offset) > 0; {
 	case attempts > 0:
 		b.returned.put(offset, attempts)

@@ -83,12 +83,18 @@ type Command struct {
 	TrustedOrigin bool
 	// Redeliver, of a Settle that withdraws, marks the later deliveries of the message as redeliveries.
 	Redeliver bool
+	// RaisesLimits, of an Attach or a Lease, gives the queue the limits of cluster version 8 for good.
+	RaisesLimits bool
+	// Exclusive, of an Attach, makes the subscription the only consumer; see subscriptions_exclusive.go.
+	Exclusive bool
+	// Cancels, of a WithdrawCredit, says that the consumer will ask for no more messages.
+	Cancels bool
 	// Dead, of a publish, restores a message that was dead after Attempt deliveries. It has no Delay and no TTL.
 	Dead DeadReason
 	// Codec, of a publish, is not 0 if what follows the headers is stored compressed. Length and Digest then describe
 	// the headers and the original bytes, and are encoded in the command.
 	Codec Codec
-	// Priority, of a publish, is from 0 to 31. Ready messages of a higher one are assigned first.
+	// Priority, of a publish, is at most 31 below cluster version 8. Ready messages of a higher one are assigned first.
 	Priority uint8
 	// HeaderBytes, of a publish, is the length of the encoded headers at the start of the body.
 	HeaderBytes uint32

@@ -10,6 +10,7 @@ const (
 	DeadRejected DeadReason = iota + 1
 	DeadMaxAttempts
 	DeadExpired
+	DeadMaxLength // it needs cluster version 8
 )
 
 // String returns the reason as a dead letter's header has it, or "" for a message that is not dead.
@@ -21,19 +22,34 @@ func (r DeadReason) String() string {
 		return "max-attempts"
 	case DeadExpired:
 		return "expired"
+	case DeadMaxLength:
+		return "maxlen"
 	}
 	return ""
 }
 
 // possibleAfter reports whether a message can be dead for this reason after a number of deliveries.
 func (r DeadReason) possibleAfter(attempts uint64) bool {
-	return r == DeadExpired || r != 0 && attempts > 0
+	return r == DeadExpired || r == DeadMaxLength || r != 0 && attempts > 0
 }
 
-// packDead returns the value of a message in backlog.dead.
-func packDead(attempts uint64, reason DeadReason) uint64 { return attempts<<2 | uint64(reason) }
+// packedMaxLength marks DeadMaxLength in a packed value, whose two low bits have room only for the other reasons.
+const packedMaxLength = 1<<63 | 3
 
-func unpackDead(v uint64) (attempts uint64, reason DeadReason) { return v >> 2, DeadReason(v & 3) }
+// packDead returns the value of a message in backlog.dead.
+func packDead(attempts uint64, reason DeadReason) uint64 {
+	if reason == DeadMaxLength {
+		return attempts<<2 | packedMaxLength
+	}
+	return attempts<<2 | uint64(reason)
+}
+
+func unpackDead(v uint64) (attempts uint64, reason DeadReason) {
+	if v&packedMaxLength == packedMaxLength {
+		return v &^ packedMaxLength >> 2, DeadMaxLength
+	}
+	return v >> 2, DeadReason(v & 3)
+}
 
 // isSink reports whether the subscription has the id of a connector's. A sink fails because of its file and not because
 // of a message, so Policy.MaxAttempts does not apply to it. Otherwise a full disk would empty the queue.
@@ -73,6 +89,8 @@ func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) [
 		s.counts.Exhausted++
 	case DeadExpired:
 		s.counts.Expired++
+	case DeadMaxLength:
+		s.counts.Dropped++
 	}
 	return append(out, freed(s.remove(offset)))
 }

@@ -17,7 +17,8 @@
 //     with the next attempt unless it was withdrawn.
 //   - A settle names an offset, an attempt and a term. It changes nothing unless they match the open delivery.
 //   - Only a settle, a purge, the end of a move, or its death without a dead-letter queue removes a message. At a
-//     limit, new messages are refused; OverflowMoverID describes the one exception.
+//     limit, new messages are refused; OverflowMoverID describes the one exception. Only a policy with a maximum length
+//     drops the oldest instead; see maxlength.go.
 //   - A message is not assigned before its delay has ended, or after its time to live.
 //   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
 //     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused
@@ -88,7 +89,7 @@
 // about 30 bytes more. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most SequencesMax)
 // and 32 for each consecutive range of them. A delay, a time to live, a deadline and being dead each cost about 10
 // bytes per message. Publish times take at most about 100 KiB, a tombstone about 25 bytes, and an idempotency key
-// about 43. Priorities cost about one byte for each offset from the first message that has one to the last.
+// about 43. Priorities cost under two bytes for each offset from the first message that has one to the last.
 //
 // # Use
 //

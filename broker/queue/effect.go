@@ -12,7 +12,7 @@ const (
 	Settled                                 // Session's settle of Offset, Attempt took effect
 	Stale                                   // Session's settle of Offset, Attempt changed nothing
 	Freed                                   // Count bodies, from Ref on in rising Seq, are no longer needed
-	SubscriptionsFull                       // Session's subscription was not created: there are SubscriptionsMax
+	SubscriptionsFull                       // Session's subscription was not created: the queue is at its limit
 	Duplicate                               // the message is already stored at Offset, Term; the new body is freed
 	Refused                                 // a publish or Claim changed nothing: Reason, Low; a body is freed
 	Registered                              // Session's producer has Slot; Next, Low, Epoch
@@ -31,6 +31,7 @@ const (
 	Withdrawn                               // Session has no credit left, or its WithdrawPoll withdrew Count leases
 	ResumedElsewhere                        // another session of Session's consumer has resumed the subscription
 	MovesHeld                               // a HoldMoves took effect; moves have removed Count messages so far
+	Excluded                                // Session's subscription was not attached: it or another consumer is exclusive
 )
 
 // Reason says why a publish or a Claim was refused.
@@ -96,6 +97,7 @@ type Counts struct {
 	DeadLettered, Redriven uint64 // removed by a move
 	Expired, Exhausted     uint64 // removed without a dead-letter queue: at their time to live, after the last attempt
 	TimedOut               uint64 // deliveries that passed their deadline
+	Dropped                uint64 // removed without a dead-letter queue, because the queue was too long
 }
 
 // Present counts the messages that are in the queue.
@@ -103,5 +105,5 @@ func (c Counts) Present() uint64 { return c.Ready + c.Unsettled + c.Delayed + c.
 
 // Removed counts the messages that have left the queue.
 func (c Counts) Removed() uint64 {
-	return c.Accepted + c.Rejected + c.Purged + c.DeadLettered + c.Redriven + c.Expired + c.Exhausted
+	return c.Accepted + c.Rejected + c.Purged + c.DeadLettered + c.Redriven + c.Expired + c.Exhausted + c.Dropped
 }

@@ -38,6 +38,9 @@ const (
 	tagMoveStamp     extension.Tag = 16 // MoveRequest.Stamp, without its flags
 
 	tagMoveFlags extension.Tag = 32 // the flags of MoveRequest.Stamp
+	tagRaises    extension.Tag = 33 // RaisesLimits
+	tagExclusive extension.Tag = 34
+	tagCancels   extension.Tag = 35
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -45,6 +48,12 @@ func (c *Command) ClusterVersion() uint32 {
 	switch {
 	case c.Kind == EndDead || c.Kind == ForgetTarget || c.moveFlags() != 0 || IsOverflowMover(c.Producer):
 		return feature.RoutedDeadLetters
+	case c.RaisesLimits || c.Priority > lowPriorityMax:
+		return feature.RaisedLimits
+	case c.Exclusive || c.Cancels:
+		return feature.ExclusiveConsumers
+	case c.Dead == DeadMaxLength:
+		return feature.MaxLength
 	case c.Kind == SetPolicy && c.Policy != nil && addedPolicyFields.Newest(c.Policy).Version != 0:
 		return addedPolicyFields.Newest(c.Policy).Version
 	case c.traced():
@@ -120,6 +129,15 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagMoveStamp, c.Move.Stamp.append(nil))
 	}
 	w.Uint(tagMoveFlags, c.moveFlags())
+	if c.RaisesLimits {
+		w.Uint(tagRaises, 1)
+	}
+	if c.Exclusive {
+		w.Uint(tagExclusive, 1)
+	}
+	if c.Cancels {
+		w.Uint(tagCancels, 1)
+	}
 	return w.Finish()
 }
 
@@ -176,6 +194,15 @@ func (c *Command) decodeExtensions(d *decoder) {
 			valid = c.decodeStamp(&value)
 		case tagMoveFlags:
 			valid = c.Kind == BeginMove && c.Move.Dead && c.Move.Stamp.setFlags(value.Uint())
+		case tagRaises:
+			c.RaisesLimits = value.Uint() == 1
+			valid = c.RaisesLimits && (c.Kind == Attach || c.Kind == Lease)
+		case tagExclusive:
+			c.Exclusive = value.Uint() == 1
+			valid = c.Exclusive && c.Kind == Attach
+		case tagCancels:
+			c.Cancels = value.Uint() == 1
+			valid = c.Cancels && c.Kind == WithdrawCredit
 		default:
 			return f.Unknown()
 		}
@@ -221,6 +248,9 @@ var snapshotFields = []snapshotField{
 	{18, "holds", func(s *State, add addValue) { s.holds.write(add) }, (*Restorer).hold},
 	{32, "the flags of the move", func(s *State, add addValue) { s.move.stamp.writeFlags(add) }, (*Restorer).moveFlags},
 	{33, "copies of dead messages", func(s *State, add addValue) { s.backlog.copies.write(add) }, (*Restorer).copies},
+	{34, "dropped messages", (*State).writeDropped, (*Restorer).dropped},
+	{35, "raised limits", func(s *State, add addValue) { s.subs.writeRaised(add) }, (*Restorer).raisedLimits},
+	{36, "roles of subscriptions", func(s *State, add addValue) { s.subs.writeRoles(add) }, (*Restorer).role},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -228,6 +258,8 @@ func (s *State) ClusterVersion() uint32 {
 	switch {
 	case s.move.stamp.flags() != 0 || len(s.backlog.copies) > 0:
 		return feature.RoutedDeadLetters
+	case s.subs.raised || s.counts.Dropped > 0:
+		return feature.RaisedLimits
 	case s.hasExtensions():
 		return max(s.keys.clusterVersion(), addedPolicyFields.Newest(&s.policy).Version)
 	case s.extended:

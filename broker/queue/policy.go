@@ -2,6 +2,7 @@ package queue
 
 import (
 	"weida/internal/extension"
+	"weida/internal/feature"
 	"weida/internal/varint"
 )
 
@@ -20,6 +21,8 @@ type Policy struct {
 	Keys, KeyWindow uint64
 	// Expires is how long the queue may be unused. AutoDelete is the same once it has had a consumer. 0 means for ever.
 	AutoDelete, Expires uint64
+	// MaxLength and MaxLengthBytes bound the ready messages and their bodies; see maxlength.go. 0 means no limit.
+	MaxLength, MaxLengthBytes uint64
 }
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in
@@ -45,6 +48,16 @@ var addedPolicyFields = extension.Numbers[Policy]{
 		Get: func(p *Policy) uint64 { return p.Expires },
 		Set: func(p *Policy, v uint64) { p.Expires = v },
 	},
+	{
+		Tag: 5, Name: "maxLength", Version: feature.MaxLength,
+		Get: func(p *Policy) uint64 { return p.MaxLength },
+		Set: func(p *Policy, v uint64) { p.MaxLength = v },
+	},
+	{
+		Tag: 6, Name: "maxLengthBytes", Version: feature.MaxLength,
+		Get: func(p *Policy) uint64 { return p.MaxLengthBytes },
+		Set: func(p *Policy, v uint64) { p.MaxLengthBytes = v },
+	},
 }
 
 // Policy returns what the last SetPolicy set.
@@ -59,6 +72,7 @@ func (s *State) setPolicy(p Policy) {
 	}
 	before := s.policy
 	s.policy = p
+	s.backlog.readyBytes = readyBytes{}
 	if p.AutoDelete != before.AutoDelete || p.Expires != before.Expires {
 		s.restartLifetime()
 	}

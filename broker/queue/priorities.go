@@ -2,19 +2,23 @@ package queue
 
 import (
 	"math/bits"
+	"slices"
 
 	"weida/internal/varint"
 )
 
 const (
-	priorityBits = 5
+	priorityBits = 8
 	priorityMax  = 1<<priorityBits - 1
+	// lowPriorityBits are those that a priority has below cluster version 8.
+	lowPriorityBits = 5
+	lowPriorityMax  = 1<<lowPriorityBits - 1
 	// anyPriority stands for all priorities in an index.
 	anyPriority = priorityMax + 1
 	// wordBits is how many low bits of an offset choose its bit in a word.
 	wordBits = 6
 	// indexShift is the position of the priority in the key of an index.
-	indexShift = 56
+	indexShift = 55
 )
 
 // readiness says how a message became ready.
@@ -61,8 +65,10 @@ func (b *priorityBlock) prioritized() (word uint64) {
 	return word
 }
 
+func (b *priorityBlock) hasHighDigits() bool { return slices.Max(b.digits[lowPriorityBits:]) != 0 }
+
 // readyWith returns the ready messages of a priority, or with anyPriority all.
-func (b *priorityBlock) readyWith(how readiness, priority uint8) uint64 {
+func (b *priorityBlock) readyWith(how readiness, priority uint16) uint64 {
 	word := b.ready[how]
 	if priority == anyPriority {
 		return word
@@ -77,8 +83,8 @@ func (b *priorityBlock) readyWith(how readiness, priority uint8) uint64 {
 }
 
 // indexKey returns the key of a block's bit in an index. Keys rise as priorities fall, and anyPriority comes last.
-func indexKey(priority uint8, block uint64) uint64 {
-	return uint64(priorityMax-priority)<<indexShift | block>>wordBits
+func indexKey(priority uint16, block uint64) uint64 {
+	return uint64(priority^priorityMax)<<indexShift | block>>wordBits
 }
 
 func (p *priorities) freeze() priorities {
@@ -138,7 +144,7 @@ func (p *priorities) remove(offset uint64) {
 // markReady marks a message as ready.
 func (p *priorities) markReady(offset uint64, how readiness) {
 	b := p.edit(offset)
-	for _, priority := range [...]uint8{b.priority(bitOf(offset)), anyPriority} {
+	for _, priority := range [...]uint16{uint16(b.priority(bitOf(offset))), anyPriority} {
 		if b.readyWith(how, priority) == 0 {
 			p.index(how, priority, offset>>wordBits)
 		}
@@ -153,7 +159,7 @@ func (p *priorities) unmarkReady(offset uint64, how readiness) bool {
 		return false
 	}
 	b.ready[how] &^= bitOf(offset)
-	for _, priority := range [...]uint8{b.priority(bitOf(offset)), anyPriority} {
+	for _, priority := range [...]uint16{uint16(b.priority(bitOf(offset))), anyPriority} {
 		if b.readyWith(how, priority) == 0 {
 			p.unindex(how, priority, offset>>wordBits)
 		}
@@ -164,13 +170,13 @@ func (p *priorities) unmarkReady(offset uint64, how readiness) bool {
 	return true
 }
 
-func (p *priorities) index(how readiness, priority uint8, block uint64) {
+func (p *priorities) index(how readiness, priority uint16, block uint64) {
 	key := indexKey(priority, block)
 	word, _ := p.indexes[how].get(key)
 	p.indexes[how].put(key, word|bitOf(block))
 }
 
-func (p *priorities) unindex(how readiness, priority uint8, block uint64) {
+func (p *priorities) unindex(how readiness, priority uint16, block uint64) {
 	key := indexKey(priority, block)
 	word := p.indexes[how].edit(key)
 	if *word &^= bitOf(block); *word == 0 {
@@ -179,11 +185,11 @@ func (p *priorities) unindex(how readiness, priority uint8, block uint64) {
 }
 
 // search returns the lowest offset of the first priority that has a ready message, from a priority downwards.
-func (p *priorities) search(how readiness, from uint8) (offset uint64, priority uint8, ok bool) {
+func (p *priorities) search(how readiness, from uint16) (offset uint64, priority uint16, ok bool) {
 	p.indexes[how].from(indexKey(from, 0), func(key uint64, word *uint64) bool {
 		block := key&(1<<indexShift-1)<<wordBits | uint64(bits.TrailingZeros64(*word))
 		b, _ := p.blocks.get(block)
-		priority, ok = priorityMax-uint8(key>>indexShift), true
+		priority, ok = uint16(key>>indexShift)^priorityMax, true
 		offset = block<<wordBits | uint64(bits.TrailingZeros64(b.readyWith(how, priority)))
 		return false
 	})
@@ -198,7 +204,7 @@ func (p *priorities) lowestFresh() (offset uint64, ok bool) {
 
 // highest returns the marked message with the highest priority, and of those the one with the lowest offset. With
 // fresh, it considers only messages that were never assigned.
-func (p *priorities) highest(fresh bool) (offset uint64, priority uint8, ok bool) {
+func (p *priorities) highest(fresh bool) (offset uint64, priority uint16, ok bool) {
 	offset, priority, ok = p.search(readyFresh, priorityMax)
 	if fresh {
 		return offset, priority, ok
@@ -210,11 +216,15 @@ func (p *priorities) highest(fresh bool) (offset uint64, priority uint8, ok bool
 	return offset, priority, ok
 }
 
-// write adds one value for each block: its key, its digits and its fresh messages.
+// write adds one value for each block: its key, its low digits and its fresh messages. The high digits follow if
+// a message has any.
 func (p *priorities) write(add addValue) {
 	var value []byte
 	p.blocks.from(0, func(key uint64, b *priorityBlock) bool {
-		value = varint.Append(varint.Append(varint.Append(value[:0], key), b.digits[:]...), b.ready[readyFresh])
+		value = varint.Append(varint.Append(value[:0], key), b.digits[:lowPriorityBits]...)
+		if value = varint.Append(value, b.ready[readyFresh]); b.hasHighDigits() {
+			value = varint.Append(value, b.digits[lowPriorityBits:]...)
+		}
 		return add(value)
 	})
 }
@@ -222,15 +232,21 @@ func (p *priorities) write(add addValue) {
 func (r *Restorer) priorityBlock(d *decoder) string {
 	backlog, key := &r.s.backlog, d.Uint()
 	var b priorityBlock
-	for i := range b.digits {
+	for i := range lowPriorityBits {
 		b.digits[i] = d.Uint()
 	}
 	b.ready[readyFresh] = d.Uint()
+	high := len(d.Rest) > 0
+	for i := lowPriorityBits; high && i < priorityBits; i++ {
+		b.digits[i] = d.Uint()
+	}
 	first, all := key<<wordBits, b.prioritized()|b.ready[readyFresh]
 	p := &backlog.priorities
 	switch last, _ := p.blocks.editLast(); {
 	case d.Err != nil:
 		return ""
+	case high != b.hasHighDigits():
+		return "the high digits are empty"
 	case !p.empty() && key <= last:
 		return outOfOrder
 	case all == 0 || key > offsetMax>>wordBits || first+uint64(bits.Len64(all)) > backlog.cursor:
@@ -256,10 +272,13 @@ func (r *Restorer) priorityBlock(d *decoder) string {
 func (p *priorities) addBlock(key uint64, b priorityBlock) {
 	p.blocks.put(key, b)
 	for _, how := range [...]readiness{readyFresh, readyReturned} {
-		for priority := range uint8(anyPriority + 1) {
-			if b.readyWith(how, priority) != 0 {
-				p.index(how, priority, key)
-			}
+		if b.ready[how] != 0 {
+			p.index(how, anyPriority, key)
+		}
+		for left := b.ready[how]; left != 0; {
+			priority := uint16(b.priority(left & -left))
+			p.index(how, priority, key)
+			left &^= b.readyWith(how, priority)
 		}
 	}
 }

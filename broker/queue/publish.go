@@ -61,6 +61,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 		s.expiries.keepAge(&b.present, offset, c.Age, s.clock.now)
 	}
 	b.present.add(offset, m)
+	b.enterReady(offset)
 	if p != nil {
 		p.record(c.Seq, offset, c.Body.Term)
 		p.recordDigest(c.Seq, c.lastingDigest())
@@ -74,7 +75,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 		b.trustedOrigins.add(offset, offset+1)
 	}
 	if c.Priority != 0 {
-		b.prioritize(offset, min(c.Priority, priorityMax))
+		b.prioritize(offset, c.Priority)
 	}
 	if c.Dead != 0 {
 		b.takeWaiting(offset)

@@ -78,6 +78,7 @@ func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
 		}
 		return true
 	})
+	s.backlog.readyBytes = readyBytes{}
 	at := len(out)
 	for _, offset := range offsets {
 		s.displace(offset)

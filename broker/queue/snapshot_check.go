@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"math"
 )
@@ -79,13 +80,15 @@ func (r *Restorer) checkLists(open []delivery) error {
 	case len(s.move.messages) == 0 && s.move.target != 0:
 		return errors.New("a target without a move")
 	}
-	return s.subs.checkLeases()
+	return cmp.Or(s.subs.checkLimits(), s.subs.checkLeases())
 }
 
 // balances reports whether the counts of present and removed messages add up to the next offset, without overflow.
 func (r *Restorer) balances() bool {
 	c, sum := &r.s.counts, r.s.backlog.present.count
-	for _, n := range [...]uint64{c.Accepted, c.Rejected, c.Purged, c.DeadLettered, c.Redriven, c.Expired, c.Exhausted} {
+	for _, n := range [...]uint64{
+		c.Accepted, c.Rejected, c.Purged, c.DeadLettered, c.Redriven, c.Expired, c.Exhausted, c.Dropped,
+	} {
 		if n > math.MaxUint64-sum {
 			return false
 		}

@@ -30,9 +30,11 @@ type Restorer struct {
 	below      uint64            // present messages below the cursor
 	inSkipped  uint64            // present messages in the skipped ranges, and fresh ones in priorities
 	detailed   int               // subscriptions whose details were read
-	claims     bool              // the snapshot has a list of claims
-	counted    bool              // the snapshot has the number of compressed messages
-	block      extension.Reader
+	// nextToken and nextRole are the lowest indexes of subscriptions that may still get one.
+	nextToken, nextRole uint64
+	claims              bool // the snapshot has a list of claims
+	counted             bool // the snapshot has the number of compressed messages
+	block               extension.Reader
 
 	lastKey      keyRecord // the idempotency key that was read last
 	repeatedSlot uint64    // the last producer whose repeated sequence was read
@@ -183,7 +185,7 @@ func (r *Restorer) head(d *decoder) string {
 		return "messages beyond the end"
 	case max(s.counts.Accepted, s.counts.Rejected, s.counts.Purged) > next:
 		return "more went out than came in"
-	case turn >= SubscriptionsMax || left > min(2*ProducersMax, used) || used > offsetMax:
+	case turn >= RaisedSubscriptionsMax || left > min(2*ProducersMax, used) || used > offsetMax:
 		return "more subscriptions or producers than a queue has"
 	}
 	s.subs.turn = int(turn)
@@ -246,7 +248,7 @@ var snapshotSections = []struct {
 	{snapshotVersionExtended, (*Restorer).secondHead},
 	{snapshotVersionExtended, list("publish times", marksMax, (*Restorer).mark)},
 	{snapshotVersionExtended, list("producer activity", ProducersMax, (*Restorer).activity)},
-	{snapshotVersionExtended, list("subscription details", SubscriptionsMax, (*Restorer).subDetails)},
+	{snapshotVersionExtended, list("subscription details", RaisedSubscriptionsMax, (*Restorer).subDetails)},
 	{snapshotVersionExtended, list("lease holders", SubscriptionsMax, (*Restorer).leaseHolder)},
 	{snapshotVersionExtended, list("leases", offsetMax, (*Restorer).lease)},
 	{snapshotVersionExtended, list("skipped messages", offsetMax, (*Restorer).skipped)},

@@ -63,7 +63,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	s.extended = s.extended || c.Extended()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
-		return s.assign(s.publish(&c, out))
+		return s.dropOldest(s.assign(s.publish(&c, out)))
 	case Register:
 		return append(out, s.producers.register(&c, s.clock.now))
 	case Claim:
@@ -112,7 +112,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		out = s.applyToSubscriptions(&c, out)
 	}
 	s.subs.idle = false
-	return s.assign(out)
+	return s.dropOldest(s.assign(out))
 }
 
 // applyToSubscriptions applies a command that begins or ends subscriptions, or gives them credit.
@@ -137,12 +137,16 @@ func (s *State) applyToSubscriptions(c *Command, out []Effect) []Effect {
 	case WithdrawCredit:
 		if sub := s.subs.get(c.Subscription); sub != nil && sub.session == c.Session {
 			sub.limit = sub.delivered
+			if c.Cancels && sub.session != 0 {
+				s.subs.setRole(sub, roleCancelled)
+			}
 		}
 		out = append(out, Effect{Kind: Withdrawn, Session: c.Session})
 	case Limit, Grant:
 		// Ignore a grant from a superseded session, because the current holder does not know of that credit.
 		if sub := s.subs.get(c.Subscription); sub != nil && (c.Kind == Limit || sub.session == c.Session) {
 			sub.limit, sub.active = max(sub.limit, c.Limit), s.clock.now
+			s.subs.spent.remove(sub.index)
 		}
 	case Suspend:
 		out = s.suspend(c, out)

@@ -5,16 +5,11 @@ import (
 	"slices"
 )
 
-const (
-	// UnsettledMax bounds the open deliveries of one subscription, whatever its credit.
-	UnsettledMax = 1 << 16
-	// SubscriptionsMax bounds the subscriptions of a queue, attached or not. As many identities may hold leases.
-	SubscriptionsMax = 1024
-)
-
 // subscription is a consumer's position in the queue: its credit and its open deliveries.
 type subscription struct {
 	id        string
+	index     int // in subscriptionTable.list
+	role      role
 	session   uint64       // 0 if detached
 	limit     uint64       // total deliveries allowed
 	delivered uint64       // deliveries made, redeliveries included
@@ -42,18 +37,22 @@ type subscriptionTable struct {
 	lastRank     uint64          // highest rank given to a subscription
 	deadlines    deadlines
 	leaseSettles recentSet // see settleKey and pollKey
+	raised       bool      // see subscriptions_limits.go
 
 	// Derived: they are not part of a snapshot, and no output follows their order.
 	byID      map[string]*subscription
-	unsettled uint64 // open deliveries, including leases
-	polls     int    // subscriptions that are polls
-	idle      bool   // no subscription has credit; reset by the next consumer command
+	exclusive *subscription // the one with roleExclusive, or nil
+	spent     bitSet        // the indexes of subscriptions that are known to have used their credit
+	unsettled uint64        // open deliveries, including leases
+	polls     int           // subscriptions that are polls
+	idle      bool          // no subscription has credit; reset by the next consumer command
 }
 
 // freeze returns a copy for a View. It cannot find a subscription by id.
 func (t *subscriptionTable) freeze() subscriptionTable {
 	c := *t
 	c.list, c.leases, c.byID = freezeSubs(t.list), freezeSubs(t.leases), nil
+	c.exclusive, c.spent = nil, nil
 	c.deadlines.column, c.leaseSettles = t.deadlines.freeze(), t.leaseSettles.freeze()
 	return c
 }
@@ -71,6 +70,7 @@ func freezeSubs(subs []*subscription) []*subscription {
 func (t *subscriptionTable) get(id string) *subscription { return t.byID[id] }
 
 func (t *subscriptionTable) add(sub *subscription) {
+	sub.index = len(t.list)
 	t.list = append(t.list, sub)
 	if t.byID == nil {
 		t.byID = make(map[string]*subscription)
@@ -86,7 +86,11 @@ func (t *subscriptionTable) remove(sub *subscription) {
 	}
 	t.setPoll(sub, false, 0)
 	delete(t.byID, sub.id)
-	t.list = slices.DeleteFunc(t.list, func(x *subscription) bool { return x == sub })
+	t.list = slices.Delete(t.list, sub.index, sub.index+1)
+	for _, later := range t.list[sub.index:] {
+		later.index--
+	}
+	clear(t.spent)
 	t.turn = 0
 }
 

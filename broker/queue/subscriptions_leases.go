@@ -47,7 +47,7 @@ func (t *subscriptionTable) closeLeases(sub *subscription) {
 // mayLease reports whether an identity may be given one more lease.
 func (t *subscriptionTable) mayLease(identity *[32]byte) bool {
 	if sub := t.leasesOf(identity); sub != nil {
-		return sub.open.len < UnsettledMax
+		return sub.open.len < t.unsettledMax()
 	}
 	return len(t.leases) < SubscriptionsMax
 }

@@ -24,7 +24,7 @@ func (r *Restorer) subsCount(d *decoder) string {
 	n := d.Uint()
 	switch {
 	case d.Err != nil:
-	case n > SubscriptionsMax:
+	case n > RaisedSubscriptionsMax:
 		return "more subscriptions than a queue has"
 	case r.s.subs.turn > 0 && uint64(r.s.subs.turn) >= n:
 		return "the round-robin position is beyond the last subscription"
@@ -44,7 +44,7 @@ func (r *Restorer) sub(d *decoder) string {
 		return "two subscriptions of one id"
 	case sub.delivered > sub.limit:
 		return "a subscription beyond its credit"
-	case n > min(sub.delivered, UnsettledMax) || n > 0 && sub.session == 0:
+	case n > min(sub.delivered, RaisedUnsettledMax) || n > 0 && sub.session == 0:
 		return "more open deliveries than a subscription has"
 	case sub.delivered > 0 && r.s.backlog.cursor == 0:
 		return "deliveries of a queue that never assigned a message"
@@ -125,7 +125,7 @@ func (r *Restorer) lease(d *decoder) string {
 	switch {
 	case d.Err != nil:
 		return ""
-	case holder >= uint64(len(r.s.subs.leases)) || r.s.subs.leases[holder].open.len == UnsettledMax:
+	case holder >= uint64(len(r.s.subs.leases)) || r.s.subs.leases[holder].open.len == RaisedUnsettledMax:
 		return "the holder is unknown or has too many"
 	case r.step.done > 0 && (holder < r.value || holder == r.value && offset <= r.key):
 		return outOfOrder
@@ -175,13 +175,13 @@ func (r *Restorer) token(d *decoder) string {
 	for len(d.Rest) > 0 && len(t.latest) < timeoutsMax {
 		t.latest = append(t.latest, delivery{d.Uint(), d.Uint()})
 	}
-	hasToken := func(sub *subscription) bool { return sub.token != 0 }
 	switch {
-	case i >= uint64(len(r.s.subs.list)) || slices.ContainsFunc(r.s.subs.list[i:], hasToken):
+	case i >= uint64(len(r.s.subs.list)) || i < r.nextToken:
 		return "the subscription is unknown or out of order"
 	case token == 0 || r.s.subs.list[i].session == 0:
 		return "the token is 0, or the subscription is not attached"
 	}
+	r.nextToken = i + 1
 	r.s.subs.list[i].token, r.s.subs.list[i].timeouts = token, t
 	return ""
 }

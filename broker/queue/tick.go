@@ -11,6 +11,9 @@ const TickInterval = 1000
 // NextDeadline returns the queue time at which a Tick has work. That is not after Time if the last Tick left some. The
 // queue changes only by other commands until then, or for ever if ok is false.
 func (s *State) NextDeadline() (ms uint64, ok bool) {
+	if s.tooLong() {
+		return s.clock.now, true
+	}
 	_, byPolicy := s.nextExpiryByPolicy()
 	ms = min(s.subs.deadlines.least(), s.backlog.delays.due.least(), s.expiries.running.least(), byPolicy, s.keysEnd())
 	if ms = min(ms, s.nextUnusedTick(), s.holds.nextEnd()); ms == math.MaxUint64 {

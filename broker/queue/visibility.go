@@ -116,3 +116,12 @@ func (s *State) Vacant(id string) bool {
 	_, p := s.producers.find(id)
 	return p != nil && s.producers.vacant(p)
 }
+
+// ConsumerSessions yields the sessions of the attached subscriptions, apart from pulls.
+func (s *State) ConsumerSessions(yield func(session uint64) bool) {
+	for _, sub := range s.subs.list {
+		if sub.session != 0 && !IsPull(sub.id) && !yield(sub.session) {
+			return
+		}
+	}
+}

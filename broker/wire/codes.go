@@ -73,6 +73,7 @@ const (
 	TooManySubs      Code = 3004
 	QueueDeleted     Code = 3005
 	Unsubscribed     Code = 3006
+	InExclusiveUse   Code = 3007
 	ConnectionLost   Code = 4001
 	Untrusted        Code = 4002
 

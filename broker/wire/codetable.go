@@ -241,6 +241,11 @@ var Codes = []Info{
 		"Its unsettled messages returned to the queue.", "Attach again to create a new subscription.", RetryFix,
 	},
 	{
+		InExclusiveUse, "in_exclusive_use", "The queue has an exclusive consumer, or has consumers and one asked to be " +
+			"exclusive.", "Nothing was changed.", "Try again when the other consumers have ended; `weida get subscriptions " +
+			"QUEUE` lists them.", RetryFix,
+	},
+	{
 		ConnectionLost, "connection_lost", "The connection ended before the answer came.",
 		"The message may or may not be in the queue.",
 		"Send it again; without a producer id a second copy is possible.", RetryNow,

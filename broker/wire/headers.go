@@ -35,7 +35,7 @@ const (
 const (
 	HeaderOriginQueue  = "weida-origin-queue"  // the queue that it came from
 	HeaderOriginOffset = "weida-origin-offset" // its offset there, in decimal
-	HeaderReason       = "weida-reason"        // ReasonRejected, ReasonMaxAttempts or ReasonExpired
+	HeaderReason       = "weida-reason"        // why it died, such as ReasonRejected
 	HeaderAttempts     = "weida-attempts"      // its deliveries there, in decimal
 )
 
@@ -52,6 +52,7 @@ const (
 	ReasonRejected    = "rejected"
 	ReasonMaxAttempts = "max-attempts"
 	ReasonExpired     = "expired"
+	ReasonMaxLength   = "maxlen"
 )
 
 // IsDeadLetterHeader reports whether key is one of the four headers of a dead letter.

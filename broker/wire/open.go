@@ -98,12 +98,15 @@ type OpenConsumer struct {
 	// DelaysAccepts, with Withdraws, lets an accept wait a few milliseconds for the queue's next entry. A Credit that does
 	// not raise the limit ends that wait. A node below cluster version 8 may refuse the flag as Malformed.
 	DelaysAccepts bool
+	// Exclusive, with Withdraws, asks to be the only consumer of the queue. It needs cluster version 8.
+	Exclusive bool
 }
 
 // The flags of OPEN_RESUMABLE.
 const (
 	flagDecompresses = 1 << iota
 	flagDelaysAccepts
+	flagExclusive
 )
 
 // Type is TypeOpenConsumer, TypeOpenNotified or TypeOpenResumable.
@@ -130,6 +133,9 @@ func (f *OpenConsumer) encode(e *enc) {
 		if f.DelaysAccepts {
 			flags |= flagDelaysAccepts
 		}
+		if f.Exclusive {
+			flags |= flagExclusive
+		}
 		e.uint(flags)
 	}
 }
@@ -141,10 +147,11 @@ func (f *OpenConsumer) decode(d *dec) {
 	if f.Withdraws {
 		f.Token = d.uint()
 		flags := d.byte()
-		if flags&^(flagDecompresses|flagDelaysAccepts) != 0 {
+		if flags&^(flagDecompresses|flagDelaysAccepts|flagExclusive) != 0 {
 			d.fail("a flag is unknown")
 		}
 		f.Decompresses, f.DelaysAccepts = flags&flagDecompresses != 0, flags&flagDelaysAccepts != 0
+		f.Exclusive = flags&flagExclusive != 0
 	}
 }
 

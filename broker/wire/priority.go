@@ -3,8 +3,11 @@ package wire
 // HeaderPriority is the header that holds a message's priority, in decimal. It takes effect from MaintenanceVersion on.
 const HeaderPriority = "weida-priority"
 
-// PriorityMax is the highest priority. The lowest, and the default, is 0.
-const PriorityMax = 31
+// The highest priority. The lowest, and the default, is 0.
+const (
+	PriorityMax       = 31  // below cluster version 8
+	RaisedPriorityMax = 255 // from then on
+)
 
 // PriorityOf returns the priority in the headers field of a frame, or false if it has no valid one.
 func PriorityOf(headers []byte) (uint8, bool) {
@@ -24,18 +27,18 @@ func (h Headers) Priority() uint8 {
 }
 
 func parsePriority[T string | []byte](value T) (uint8, bool) {
-	if len(value) == 0 || len(value) > 2 {
+	if len(value) == 0 || len(value) > 3 {
 		return 0, false
 	}
-	var p uint8
+	var p int
 	for i := range len(value) {
 		if value[i] < '0' || value[i] > '9' {
 			return 0, false
 		}
-		p = 10*p + value[i] - '0'
+		p = 10*p + int(value[i]-'0')
 	}
-	if p > PriorityMax {
+	if p > RaisedPriorityMax {
 		return 0, false
 	}
-	return p, true
+	return uint8(p), true
 }

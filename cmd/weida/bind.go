@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
+	"weida/internal/routing"
 	"weida/internal/status"
 )
 
@@ -24,10 +26,11 @@ func newBind() *cobra.Command {
 		Short: "route an exchange's messages to a queue or another exchange",
 		Long: "Adds a binding. A direct exchange routes by it if the message's routing key equals --key, and a fanout\n" +
 			"exchange always does. In a topic exchange, --key is a pattern of words between dots: * matches one word,\n" +
-			"and # any number of words.\n\n" +
+			"and # any number of words. A headers exchange compares the message's headers with those of --header.\n\n" +
 			"It needs the permission consume on the exchange and admin on the target. A client's binding stops routing\n" +
 			"when the client loses them.",
-		Example: "  weida bind orders billing --key 'order.*.paid'\n  weida bind orders exchange/archive --key 'order.*.*'",
+		Example: "  weida bind orders billing --key 'order.*.paid'\n  weida bind orders exchange/archive --key 'order.*.*'\n" +
+			"  weida bind documents print --header format=pdf --header urgent= --match any",
 	})
 }
 
@@ -35,8 +38,8 @@ func newUnbind() *cobra.Command {
 	return runBind(true, &cobra.Command{
 		Use:   "unbind EXCHANGE QUEUE|exchange/NAME",
 		Short: "remove a binding",
-		Long: "Removes the binding with this target and key, whoever has made it. It needs the permissions of `bind`, and\n" +
-			"succeeds if there is no such binding. Messages that the binding has routed stay in their queues.",
+		Long: "Removes the binding with this target, key and headers, whoever has made it. It needs the permissions of\n" +
+			"`bind`, and succeeds if there is no such binding. Messages that the binding has routed stay in their queues.",
 		Example: "  weida unbind orders billing --key 'order.*.paid'",
 	})
 }
@@ -53,6 +56,10 @@ func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(2), completeBinding
 	keys := cmd.Flags().StringArray("key", nil, "the binding's `KEY`, empty if omitted; can be repeated")
 	_ = cmd.RegisterFlagCompletionFunc("key", completeBindingKeys) // the flag exists
+	headers := cmd.Flags().StringArray("header", nil,
+		"a header of the binding, as `NAME=VALUE`; an empty value matches any; can be repeated")
+	match := cmd.Flags().String("match", "", "`HOW` many headers must match: all, which is the default, or any")
+	_ = cmd.RegisterFlagCompletionFunc("match", completeFlag(routing.Matches...))
 	dry := dryFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		r := bindRun{
@@ -64,12 +71,30 @@ func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
 		if len(r.keys) == 0 {
 			r.keys = []string{""}
 		}
+		var err error
+		if r.target.Headers, err = parseHeaderFlags(*headers); err != nil {
+			return fmt.Errorf("%w; nothing was changed", err)
+		}
+		r.target.Match = *match
 		a, err := adminOf(cmd)
 		if err != nil {
 			return err
 		}
 		return r.run(cmd.Context(), a, asJSON)
 	})
+}
+
+// parseHeaderFlags reads the values of --header.
+func parseHeaderFlags(flags []string) (map[string]string, error) {
+	headers := make(map[string]string, len(flags))
+	for _, flag := range flags {
+		name, value, found := strings.Cut(flag, "=")
+		if _, twice := headers[name]; twice || !found {
+			return nil, fmt.Errorf("--header %.80q: use NAME=VALUE, once for each name", flag)
+		}
+		headers[name] = value
+	}
+	return headers, nil
 }
 
 // exchangeName reads NAME or exchange/NAME.
@@ -99,7 +124,7 @@ func (r bindRun) run(ctx context.Context, a *adminclient.Client, asJSON bool) er
 			"count", answer.Count)
 	}
 	_, err = fmt.Printf("%s -> %s %s %s\n", wording.Resource(control.KindExchange, r.exchange),
-		wording.Resource(kind, target), quoteKeys(r.keys), r.result(answer))
+		wording.Resource(kind, target), cmp.Or(apply.DescribeHeaders(r.target), quoteKeys(r.keys)), r.result(answer))
 	return err
 }
 
@@ -123,8 +148,10 @@ func (r bindRun) send(ctx context.Context, a *adminclient.Client) (status.BindRe
 func inArguments(invalid *control.Error) string {
 	why := strings.TrimPrefix(invalid.Message, invalid.Field)
 	switch _, field, _ := strings.Cut(invalid.Field, "]."); field {
-	case "key":
-		return "--key" + why
+	case "key", "match":
+		return "--" + field + why
+	case "headers":
+		return "--header" + why
 	case "queue", "exchange":
 		return "the name of the target " + field + why
 	}

@@ -47,7 +47,7 @@ func newCreate() *cobra.Command {
 // createFlags are the flags of `create`.
 type createFlags struct {
 	files               []string
-	exchangeType        string
+	exchange            control.ExchangeSpec
 	messages            uint64
 	bytes, messageBytes string
 	replicas            int
@@ -87,10 +87,15 @@ func (f *createFlags) add(cmd *cobra.Command) {
 		"delete the queue with its messages once it has been unused for `TIME`")
 	cmd.Flags().BoolVar(&f.lifetime.AutoDelete, "auto-delete", false,
 		"delete a queue 5s after its last consumer has left, or an exchange with its last binding")
-	cmd.Flags().StringVar(&f.exchangeType, "type", "direct", "`TYPE` of an exchange: direct, fanout or topic")
+	cmd.Flags().StringVar((*string)(&f.exchange.Type), "type", "direct",
+		"`TYPE` of an exchange: direct, fanout, topic or headers")
+	cmd.Flags().BoolVar(&f.exchange.Internal, "internal", false,
+		"let an exchange take messages only from other exchanges, and dead letters")
+	cmd.Flags().StringVar(&f.exchange.AlternateExchange, "alternate-exchange", "",
+		"pass the messages that no binding of an exchange matches to `EXCHANGE`")
 	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag exists
 	_ = cmd.RegisterFlagCompletionFunc("compression", completeFlag("none", "s2", "zstd"))
-	_ = cmd.RegisterFlagCompletionFunc("type", completeFlag("direct", "fanout", "topic"))
+	_ = cmd.RegisterFlagCompletionFunc("type", completeFlag("direct", "fanout", "topic", "headers"))
 }
 
 // specFlags are the flags that set a field of the queue's spec.
@@ -101,8 +106,10 @@ var specFlags = append([]string{
 
 func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclient.Manifest, error) {
 	isExchange := len(args) > 0 && strings.HasPrefix(args[0], "exchange")
-	if cmd.Flags().Changed("type") && !isExchange {
-		return nil, errors.New("--type requires `create exchange NAME`; nothing was changed")
+	for _, flag := range []string{"type", "internal", "alternate-exchange"} {
+		if cmd.Flags().Changed(flag) && !isExchange {
+			return nil, fmt.Errorf("--%s requires `create exchange NAME`; nothing was changed", flag)
+		}
 	}
 	queueFlag := slices.IndexFunc(specFlags, cmd.Flags().Changed)
 	if len(f.files) > 0 {
@@ -134,8 +141,8 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclie
 		return nil, fmt.Errorf("--%s applies to queues, and an exchange stores no messages; nothing was changed",
 			specFlags[queueFlag])
 	case isExchange:
-		spec := control.ExchangeSpec{Type: control.ExchangeType(f.exchangeType), AutoDelete: f.lifetime.AutoDelete}
-		return []*adminclient.Manifest{adminclient.NewManifest(t.kind, t.names[0], spec)}, nil
+		f.exchange.AutoDelete = f.lifetime.AutoDelete
+		return []*adminclient.Manifest{adminclient.NewManifest(t.kind, t.names[0], f.exchange)}, nil
 	}
 	spec, err := f.spec(cmd)
 	if err != nil {
@@ -196,6 +203,12 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	if changed("dead-letter-routing-key") && f.delivery.policy.DeadLetterRoutingKey == "" {
 		f.delivery.policy.DeadLetterEmptyKey = true
 	}
+	if changed("max-length-bytes") {
+		var err error
+		if f.delivery.policy.MaxLengthBytes, err = parseSize(f.delivery.maxLengthBytes); err != nil {
+			return nil, fmt.Errorf("--max-length-bytes: %w", err)
+		}
+	}
 	if !f.delivery.policy.IsZero() {
 		spec["delivery"] = f.delivery.policy
 	}
@@ -216,11 +229,14 @@ func parseSize(s string) (uint64, error) {
 }
 
 // policyFlags are the flags of `create queue` that set spec.delivery.
-type policyFlags struct{ policy control.DeliveryPolicy }
+type policyFlags struct {
+	policy         control.DeliveryPolicy
+	maxLengthBytes string
+}
 
 var policyFlagNames = []string{
 	"max-attempts", "backoff", "max-backoff", "ack-timeout", "dead-letter-queue", "ttl", "single-active-consumer",
-	"dead-letter-exchange", "dead-letter-routing-key", "dead-letter-empty-key",
+	"dead-letter-exchange", "dead-letter-routing-key", "dead-letter-empty-key", "max-length", "max-length-bytes",
 }
 
 func (f *policyFlags) add(cmd *cobra.Command) {
@@ -240,6 +256,8 @@ func (f *policyFlags) add(cmd *cobra.Command) {
 		"route dead messages by `KEY` instead of their own routing keys")
 	flags.BoolVar(&p.DeadLetterEmptyKey, "dead-letter-empty-key", false, "route dead messages by the empty routing key")
 	flags.DurationVar((*time.Duration)(&p.TTL), "ttl", 0, "let a message expire `TIME` after its publish")
+	flags.Uint64Var(&p.MaxLength, "max-length", 0, "keep at most `N` ready messages, and drop the oldest; 0 is no limit")
+	flags.StringVar(&f.maxLengthBytes, "max-length-bytes", "", "likewise for `N` bytes of their bodies")
 	flags.BoolVar(&p.SingleActiveConsumer, "single-active-consumer", false,
 		"deliver only to the consumer that has been attached longest")
 }

@@ -212,11 +212,18 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	if spec.OmitDeliveryCount {
 		s.row("AMQP", "redeliveries have no x-delivery-count")
 	}
+	s.ignoredArguments(spec.IgnoredArguments)
 	s.lifetime(spec.Lifetime)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.setBy(it)
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
 		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))
+	}
+}
+
+func (s sheet) ignoredArguments(text string) {
+	if text != "" {
+		s.row("no effect", "%s", wording.Printable(text))
 	}
 }
 
@@ -275,6 +282,18 @@ func (s sheet) exchange(e control.Exchange) {
 	if e.Spec.AutoDelete {
 		s.row("lifetime", "deleted with its last binding")
 	}
+	if e.Spec.Internal {
+		s.row("internal", "only other exchanges and dead letters reach it")
+	}
+	if name := e.Spec.AlternateExchange; name != "" {
+		s.row("alternate", "exchange %s gets what no binding matches", wording.Printable(name))
+	}
+	if why := e.Status.AlternateStopped; why != "" {
+		s.row("", "! it gets nothing: %s", wording.Printable(why))
+	} else if e.Status.SetBy != "" {
+		s.row("set by", "client %s", wording.Printable(e.Status.SetBy))
+	}
+	s.ignoredArguments(e.Spec.IgnoredArguments)
 	s.row("bindings", "%d lead from it", e.Status.Bindings)
 }
 
@@ -378,6 +397,12 @@ func (s sheet) policy(p control.DeliveryPolicy) {
 	if p.TTL != 0 {
 		parts = append(parts, fmt.Sprint("ttl ", time.Duration(p.TTL)))
 	}
+	if p.MaxLength != 0 {
+		parts = append(parts, fmt.Sprintf("drops the oldest beyond %d ready messages", p.MaxLength))
+	}
+	if p.MaxLengthBytes != 0 {
+		parts = append(parts, "drops the oldest beyond "+wording.Size(p.MaxLengthBytes))
+	}
 	if p.SingleActiveConsumer {
 		parts = append(parts, "single active consumer")
 	}
@@ -415,7 +440,8 @@ func accountOf(l *status.Live) string {
 		wording.UnlessZero(" + %d delayed", l.Delayed) + wording.UnlessZero(" + %d dead", l.Dead) +
 		fmt.Sprintf(" + out: %d accepted, %d rejected, %d purged", l.Accepted, l.Rejected, l.Purged) +
 		wording.UnlessZero(", %d dead-lettered", l.DeadLettered) + wording.UnlessZero(", %d redriven", l.Redriven) +
-		wording.UnlessZero(", %d expired", l.Expired) + wording.UnlessZero(", %d out of attempts", l.Exhausted)
+		wording.UnlessZero(", %d expired", l.Expired) + wording.UnlessZero(", %d out of attempts", l.Exhausted) +
+		wording.UnlessZero(", %d dropped", l.Dropped)
 }
 
 // phaseOf returns the phase to show. The stored phase of a paused connector is what its node reported last.

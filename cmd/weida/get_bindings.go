@@ -132,8 +132,12 @@ func printBindings(out io.Writer, list []status.BindingStatus) error {
 		if !b.Routes {
 			routes = "no: " + wording.Printable(b.Why)
 		}
+		key := wording.Word(b.Key)
+		if headers := apply.DescribeHeaders(b.Binding); headers != "" {
+			key += " (" + headers + ")"
+		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", wording.Resource(control.KindExchange, b.Source),
-			wording.Resource(apply.TargetOf(b.Binding)), wording.Word(b.Key),
+			wording.Resource(apply.TargetOf(b.Binding)), key,
 			wording.OrDash(wording.Printable(strings.Join(b.CreatedBy, ","))), routes)
 	}
 	return w.Flush()

@@ -53,7 +53,7 @@ func newPub() *cobra.Command {
 	cmd.Flags().StringArrayVar(&f.Headers, "header", nil, "add the header `KEY=VALUE`; may be repeated")
 	cmd.Flags().DurationVar(&f.Delay, "delay", 0, "deliver a message no earlier than `D` after it is published")
 	cmd.Flags().DurationVar(&f.TTL, "ttl", 0, "let a message expire `D` after it is published; 0 leaves it to the queue")
-	cmd.Flags().IntVar(&f.Priority, "priority", 0, "priority `N` from 0 to 31; a queue delivers the highest first")
+	cmd.Flags().IntVar(&f.Priority, "priority", 0, "priority `N` from 0 to 255; a queue delivers the highest first")
 	exchange := cmd.Flags().String("exchange", "", "publish to `EXCHANGE` instead of a queue")
 	cmd.Flags().StringVar(&f.RoutingKey, "key", "", "with --exchange: the routing `KEY`")
 	cmd.Flags().BoolVar(&f.AllowUnroutable, "allow-unroutable", false,

@@ -25,6 +25,7 @@ func newRoute() *cobra.Command {
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: completeNames(control.KindExchange),
 	}
+	flags := cmd.Flags().StringArray("header", nil, "a header of the message, as `NAME=VALUE`; can be repeated")
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		exchange, key := exchangeName(args[0]), ""
 		if len(args) == 2 {
@@ -33,7 +34,11 @@ func newRoute() *cobra.Command {
 		if exchange == "" {
 			return errors.New("the name of the exchange is empty")
 		}
-		route, err := a.Route(cmd.Context(), exchange, key)
+		headers, err := parseHeaderFlags(*flags)
+		if err != nil {
+			return err
+		}
+		route, err := a.RouteHeaders(cmd.Context(), exchange, key, headers)
 		if err != nil {
 			return explainOldKind(control.KindExchange, wording.AsRead(err))
 		}

@@ -17,7 +17,7 @@ func (m *message) prioritize() {
 // priority returns the priority that a message's headers ask for.
 func (m *message) priority() uint8 {
 	n, err := strconv.ParseUint(m.headers.Get(wire.HeaderPriority), 10, 8)
-	if err != nil || n > wire.PriorityMax {
+	if err != nil || n > wire.RaisedPriorityMax {
 		return 0
 	}
 	return uint8(n)

@@ -2,6 +2,7 @@ package adminclient
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/url"
 
@@ -83,7 +84,17 @@ func (c *Client) BindingsTo(ctx context.Context, kind control.Kind, name string)
 
 // Route returns the queues that a routing key reaches from an exchange.
 func (c *Client) Route(ctx context.Context, exchange, key string) (*status.RouteResponse, error) {
-	return call[status.RouteResponse](ctx, c, Request{
-		Path: Path(control.KindExchange, exchange) + "/route", Query: url.Values{"key": {key}},
-	})
+	return c.RouteHeaders(ctx, exchange, key, nil)
+}
+
+// RouteHeaders is Route for a message with headers.
+func (c *Client) RouteHeaders(ctx context.Context, exchange, key string, headers map[string]string) (
+	*status.RouteResponse, error,
+) {
+	query := url.Values{"key": {key}}
+	if len(headers) > 0 {
+		encoded, _ := json.Marshal(headers) // strings can always be encoded
+		query.Set("headers", string(encoded))
+	}
+	return call[status.RouteResponse](ctx, c, Request{Path: Path(control.KindExchange, exchange) + "/route", Query: query})
 }

@@ -61,7 +61,7 @@ type Resource struct {
 	Kind string          `json:"kind"`
 	Name string          `json:"name"`
 	Spec json.RawMessage `json:"spec"`
-	// SetBy is the client that set a connector, or a queue's dead-letter queue.
+	// SetBy is the client that set a connector, a queue's dead-letter queue, or an alternate exchange.
 	SetBy string `json:"setBy,omitempty"`
 	// Bindings lead from an exchange. They have records of their own.
 	Bindings []Binding `json:"-"`
@@ -69,14 +69,16 @@ type Resource struct {
 
 // Binding leads from an exchange to a target. Exactly one of Queue and Exchange names the target.
 type Binding struct {
-	Queue     string   `json:"queue,omitempty"`
-	Exchange  string   `json:"exchange,omitempty"`
-	Key       string   `json:"key"`
-	CreatedBy []string `json:"createdBy,omitempty"` // the clients on whose permissions it depends
+	Queue     string            `json:"queue,omitempty"`
+	Exchange  string            `json:"exchange,omitempty"`
+	Key       string            `json:"key"`
+	CreatedBy []string          `json:"createdBy,omitempty"` // the clients on whose permissions it depends
+	Headers   map[string]string `json:"headers,omitempty"`   // of a headers exchange
+	Match     string            `json:"match,omitempty"`
 }
 
-// bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest names and keys.
-const bindingsPerRecord = 256
+// bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest names, keys and headers.
+const bindingsPerRecord = 64
 
 // DamagedError reports a file that is truncated, changed, or no backup.
 type DamagedError struct {

@@ -44,7 +44,7 @@ const agedHead = 8 + 1
 const propertiesHead = 3*8 + 1 + 2
 
 // deadReasons lists the values of Properties.Dead. A file holds the index.
-var deadReasons = []string{"", wire.ReasonRejected, wire.ReasonMaxAttempts, wire.ReasonExpired}
+var deadReasons = []string{"", wire.ReasonRejected, wire.ReasonMaxAttempts, wire.ReasonExpired, wire.ReasonMaxLength}
 
 func (p *Properties) isZero() bool {
 	return len(p.Headers) == 0 && p.Delay == 0 && p.TTL == 0 && p.Dead == "" && p.kind() == kindExtended

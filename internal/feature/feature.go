@@ -16,6 +16,20 @@ const (
 	LongTimes = 8
 	// OmitDeliveryCount lets a queue leave x-delivery-count out of its AMQP deliveries.
 	OmitDeliveryCount = 8
+	// MaxLength lets a queue drop its oldest messages.
+	MaxLength = 8
+	// RaisedLimits gives a queue more subscriptions, more open deliveries and more priorities.
+	RaisedLimits = 8
+	// ExclusiveConsumers lets a consumer keep all others from its queue.
+	ExclusiveConsumers = 8
+	// RoutingOptions are headers exchanges, internal and alternate exchanges, and further routing keys.
+	RoutingOptions = 8
+	// IgnoredArguments lets a spec record the AMQP arguments that have no effect.
+	IgnoredArguments = 8
+	// SharedReplyQueues lets all consumers of direct reply-to on a node share one queue.
+	SharedReplyQueues = 8
+	// TemporaryQueuesLimit keeps a part of the registry free of temporary queues.
+	TemporaryQueuesLimit = 8
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

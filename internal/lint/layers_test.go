@@ -60,7 +60,8 @@ var layerTable = []layer{
 	{"internal/deaths", "broker/wire", "", system},
 	{"internal/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
 	{
-		"broker/engine", "broker/queue broker/control broker/wire internal/compression internal/deaths raftstore segment",
+		"broker/engine", "broker/queue broker/control broker/wire internal/compression internal/deaths raftstore segment " +
+			"internal/routing broker/internal/amqp/properties",
 		"", "os net syscall math/rand",
 	},
 	{
@@ -91,7 +92,7 @@ var layerTable = []layer{
 	{"broker/internal/amqp/frame", "", "", system},
 	{"broker/internal/access", "broker/endpoint broker/control", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
-	{"broker/internal/amqp/properties", "broker/internal/amqp/frame internal/deaths " + drivers, "", system},
+	{"broker/internal/amqp/properties", "broker/internal/amqp/frame internal/deaths internal/routing " + drivers, "", system},
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/input " +
 			"internal/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
@@ -106,7 +107,8 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/exchange",
-		"broker/client broker/control broker/queue broker/wire internal/copies internal/routing", "", system,
+		"broker/client broker/control broker/queue broker/wire internal/copies internal/routing " +
+			"broker/internal/amqp/properties", "", system,
 	},
 	{
 		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint internal/status raftstore " +

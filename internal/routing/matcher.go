@@ -13,7 +13,14 @@ type matcher struct {
 	keys     keyIndex // of Direct, and of Topic with at most one #
 	shapes   countedSet[shape]
 	patterns patternSet
-	fanout   countedSet[uint32] // the targets; each may have bindings with several keys
+	fanout   countedSet[uint32]   // the targets; each may have bindings with several keys
+	filters  countedSet[filtered] // of Headers
+}
+
+// filtered is a target with the filter of one of its bindings.
+type filtered struct {
+	filter Filter
+	target uint32
 }
 
 // add adds a pair that the matcher does not have.
@@ -22,6 +29,9 @@ func (m *matcher) add(key string, target uint32) {
 	switch m.typ {
 	case Fanout:
 		m.fanout.add(target)
+	case Headers:
+		_, filter := SplitID(key)
+		m.filters.add(filtered{filter, target})
 	case Direct:
 		m.keys.add(key, target)
 	case Topic:
@@ -40,6 +50,9 @@ func (m *matcher) remove(key string, target uint32) {
 	switch m.typ {
 	case Fanout:
 		m.fanout.remove(target)
+	case Headers:
+		_, filter := SplitID(key)
+		m.filters.remove(filtered{filter, target})
 	case Direct:
 		m.keys.remove(key, target)
 	case Topic:
@@ -50,6 +63,25 @@ func (m *matcher) remove(key string, target uint32) {
 			m.patterns.remove(key, target)
 		}
 	}
+}
+
+// appendMatches appends the ids of the targets that a message matches. An id may repeat. m may be nil.
+func (m *matcher) appendMatches(ids []uint32, msg *Message) []uint32 {
+	switch {
+	case m == nil:
+	case m.typ == Headers:
+		for _, f := range m.filters.items {
+			if f.filter.matches(msg.Header) {
+				ids = append(ids, f.target)
+			}
+		}
+	default:
+		ids = m.appendTargets(ids, msg.Key)
+		for i := 0; i < len(msg.FurtherKeys) && m.typ != Fanout; i++ {
+			ids = m.appendTargets(ids, msg.FurtherKeys[i])
+		}
+	}
+	return ids
 }
 
 // appendTargets appends the ids of the targets that a routing key matches. An id may repeat.

@@ -14,27 +14,32 @@ var (
 	ErrNoExchange     = errors.New("the exchange does not exist")
 )
 
-// Route appends to dst the queues that a routing key reaches from an exchange: each once, in order of uid. It follows
-// bindings to other exchanges, and leaves out closed queues. After an error it returns dst unchanged.
+// Route is RouteMessage for a message that has only a routing key.
 func (t *Table) Route(dst []Target, exchange uint64, key string) ([]Target, error) {
-	start := t.byUID[exchange]
+	return t.RouteMessage(dst, exchange, &Message{Key: key})
+}
+
+// RouteMessage appends to dst the queues that a message reaches from an exchange: each once, in order of uid. It follows
+// bindings to other exchanges and alternate exchanges, and leaves out closed queues. After an error it returns dst
+// unchanged.
+func (t *Table) RouteMessage(dst []Target, exchange uint64, m *Message) ([]Target, error) {
+	start, tooLong := t.byUID[exchange], func(key string) bool { return len(key) > KeyMax }
 	switch {
 	case start == nil || !start.Exchange:
 		return dst, ErrNoExchange
-	case len(key) > KeyMax:
+	case tooLong(m.Key) || slices.ContainsFunc(m.FurtherKeys, tooLong):
 		return dst, ErrKeyTooLong
 	}
 	before := len(dst)
 	seen := idSet{size: len(t.vertices.items)}
-	seen.add(start.id)
-	pending := start.matcher.appendTargets(make([]uint32, 0, 32), key)
+	pending := append(make([]uint32, 0, 32), start.id)
 	for len(pending) > 0 {
 		v := t.vertices.items[pending[len(pending)-1]]
 		pending = pending[:len(pending)-1]
 		switch {
 		case v.closed || !seen.add(v.id):
 		case v.Exchange:
-			pending = v.matcher.appendTargets(pending, key)
+			pending = t.appendNext(pending, v, m, false)
 		case len(dst)-before == TargetsMax:
 			return dst[:before], ErrTooManyTargets
 		default:
@@ -45,9 +50,31 @@ func (t *Table) Route(dst []Target, exchange uint64, key string) ([]Target, erro
 	return dst, nil
 }
 
-// WouldRoute reports whether a routing key would reach a queue if no binding were suspended. Route must accept the
+// appendNext appends the ids to which an exchange passes a message. With stopped, it includes the stopped routes.
+//
+// A message that a suspended binding matches does not go to the alternate exchange. It would get a confirm, although
+// the queue that should have it does not.
+func (t *Table) appendNext(ids []uint32, v *vertex, m *Message, stopped bool) []uint32 {
+	before := len(ids)
+	ids = v.matcher.appendMatches(ids, m)
+	if v.Alternate == "" && !stopped {
+		return ids
+	}
+	routing := len(ids)
+	ids = v.suspended.appendMatches(ids, m)
+	matched := slices.ContainsFunc(ids[before:], func(id uint32) bool { return !t.vertices.items[id].closed })
+	if !stopped {
+		ids = ids[:routing]
+	}
+	if alternate := t.exchanges[v.Alternate]; alternate != nil && !matched && (stopped || !v.AlternateStopped) {
+		ids = append(ids, alternate.id)
+	}
+	return ids
+}
+
+// WouldRoute reports whether a message would reach a queue if no route were stopped. RouteMessage must accept the
 // arguments.
-func (t *Table) WouldRoute(exchange uint64, key string) bool {
+func (t *Table) WouldRoute(exchange uint64, m *Message) bool {
 	seen := idSet{size: len(t.vertices.items)}
 	pending := append(make([]uint32, 0, 32), t.byUID[exchange].id)
 	for len(pending) > 0 {
@@ -57,10 +84,8 @@ func (t *Table) WouldRoute(exchange uint64, key string) bool {
 		case v.closed || !seen.add(v.id):
 		case !v.Exchange:
 			return true
-		case v.suspended != nil:
-			pending = v.suspended.appendTargets(v.matcher.appendTargets(pending, key), key)
 		default:
-			pending = v.matcher.appendTargets(pending, key)
+			pending = t.appendNext(pending, v, m, true)
 		}
 	}
 	return false

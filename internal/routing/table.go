@@ -15,9 +15,10 @@ type Type string
 
 // The types.
 const (
-	Direct Type = "direct" // the keys are equal
-	Fanout Type = "fanout" // every binding matches
-	Topic  Type = "topic"  // the binding's key is a pattern of words, with * for one word and # for any number
+	Direct  Type = "direct"  // the keys are equal
+	Fanout  Type = "fanout"  // every binding matches
+	Topic   Type = "topic"   // the binding's key is a pattern of words, with * for one word and # for any number
+	Headers Type = "headers" // the binding's Filter matches; keys do not count
 )
 
 // Limits of routing. Package wire has the same values.
@@ -43,8 +44,20 @@ type End struct {
 type Binding struct {
 	Source, Target End
 	Key            string
+	Filter         Filter   // of a headers exchange
 	Creators       []string // shared, and must not be changed
 	Suspended      bool     // the binding routes nothing
+}
+
+// ID returns what tells the binding from the others with the same ends.
+func (b Binding) ID() string { return ID(b.Key, b.Filter) }
+
+// Options are the settings of an exchange that can change.
+type Options struct {
+	Internal bool // it takes messages only from other exchanges and from dead-letter routes
+	// Alternate names the exchange that gets the messages which no binding matches. It need not exist.
+	Alternate        string
+	AlternateStopped bool // the alternate exchange gets nothing, like the target of a suspended binding
 }
 
 // Table holds exchanges and bindings. The zero value is empty. Many goroutines may read it while none changes it.
@@ -59,6 +72,7 @@ type Table struct {
 // vertex is an exchange or a queue.
 type vertex struct {
 	End
+	Options
 	id        uint32     // names it in a matcher
 	closed    bool       // a queue that takes no messages
 	matcher   *matcher   // of the bindings that route
@@ -70,13 +84,14 @@ type vertex struct {
 // binding is the stored form of a Binding.
 type binding struct {
 	source, target *vertex
-	key            string
+	key            string // its ID
 	creators       []string
 	suspended      bool
 }
 
 func (b *binding) export() Binding {
-	return Binding{b.source.End, b.target.End, b.key, b.creators, b.suspended}
+	key, filter := SplitID(b.key)
+	return Binding{b.source.End, b.target.End, key, filter, b.creators, b.suspended}
 }
 
 // byTarget orders the bindings of one source: queues before exchanges, then by name and key.
@@ -137,6 +152,30 @@ func (t *Table) AddExchange(name string, uid uint64, typ Type) {
 	v := t.addVertex(End{name, uid, true})
 	v.matcher = &matcher{typ: typ}
 	t.exchanges[name] = v
+}
+
+// Configure sets the options of an exchange, which must exist.
+func (t *Table) Configure(exchange uint64, o Options) { t.byUID[exchange].Options = o }
+
+// IsInternal reports whether there is an internal exchange with a uid.
+func (t *Table) IsInternal(exchange uint64) bool {
+	return cmp.Or(t.byUID[exchange], &noVertex).Internal
+}
+
+// Next returns all that an exchange can pass messages to: the targets of its bindings, and its alternate exchange. An
+// end may repeat.
+func (t *Table) Next(exchange uint64) iter.Seq[End] {
+	return func(yield func(End) bool) {
+		v := cmp.Or(t.byUID[exchange], &noVertex)
+		for b := range v.outgoing.all() {
+			if !yield(b.target.End) {
+				return
+			}
+		}
+		if alternate := t.exchanges[v.Alternate]; alternate != nil {
+			yield(alternate.End)
+		}
+	}
 }
 
 func (t *Table) addVertex(e End) *vertex {
@@ -218,24 +257,24 @@ func (b *binding) setSuspended(suspended bool) {
 }
 
 // Find returns the binding from an exchange, which must exist, to a target.
-func (t *Table) Find(source uint64, target End, key string) (Binding, bool) {
-	if b := t.byUID[source].outgoing.find(byTarget(&target, key)); b != nil {
+func (t *Table) Find(source uint64, target End, id string) (Binding, bool) {
+	if b := t.byUID[source].outgoing.find(byTarget(&target, id)); b != nil {
 		return b.export(), true
 	}
 	return Binding{}, false
 }
 
-// Put adds a binding, or replaces the one with the same ends and key. The exchanges that it names must exist, and its
+// Put adds a binding, or replaces the one with the same ends and ID. The exchanges that it names must exist, and its
 // key has at most KeyMax bytes.
 func (t *Table) Put(b Binding) {
 	source, target := t.byUID[b.Source.UID], t.byUID[b.Target.UID]
 	if target == nil {
 		target = t.addVertex(b.Target)
 	}
-	fresh := &binding{source: source, target: target, key: b.Key, suspended: b.Suspended}
-	stored := source.outgoing.insert(fresh, byTarget(&target.End, b.Key))
+	fresh := &binding{source: source, target: target, key: b.ID(), suspended: b.Suspended}
+	stored := source.outgoing.insert(fresh, byTarget(&target.End, fresh.key))
 	if stored == fresh {
-		target.incoming.insert(fresh, bySource(source.Name, b.Key))
+		target.incoming.insert(fresh, bySource(source.Name, fresh.key))
 		fresh.enterMatcher()
 		t.bindings++
 	}
@@ -244,12 +283,12 @@ func (t *Table) Put(b Binding) {
 }
 
 // Delete removes a binding from an exchange, which must exist. It reports whether there was one.
-func (t *Table) Delete(source uint64, target End, key string) bool {
-	b := t.byUID[source].outgoing.remove(byTarget(&target, key))
+func (t *Table) Delete(source uint64, target End, id string) bool {
+	b := t.byUID[source].outgoing.remove(byTarget(&target, id))
 	if b == nil {
 		return false
 	}
-	b.target.incoming.remove(bySource(b.source.Name, key))
+	b.target.incoming.remove(bySource(b.source.Name, id))
 	b.leaveMatcher()
 	t.bindings--
 	return true
@@ -282,13 +321,13 @@ func (t *Table) Suspended(exchange uint64) iter.Seq[Binding] {
 	}
 }
 
-// From returns the bindings of an exchange that follow a target and a key: those to queues and then those to exchanges,
-// each by name and key. The zero End is before the first. The target need not exist, and its uid is ignored.
+// From returns the bindings of an exchange that follow a target and an ID: those to queues and then those to exchanges,
+// each by name and ID. The zero End is before the first. The target need not exist, and its uid is ignored.
 func (t *Table) From(exchange uint64, afterTarget End, afterKey string) iter.Seq[Binding] {
 	return exported(&cmp.Or(t.byUID[exchange], &noVertex).outgoing, byTarget(&afterTarget, afterKey))
 }
 
-// To returns the bindings that lead to a queue or an exchange and that follow a source and a key, by source and key.
+// To returns the bindings that lead to a queue or an exchange and that follow a source and an ID, by source and ID.
 func (t *Table) To(target uint64, afterSource, afterKey string) iter.Seq[Binding] {
 	return exported(&cmp.Or(t.byUID[target], &noVertex).incoming, bySource(afterSource, afterKey))
 }

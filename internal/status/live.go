@@ -31,6 +31,7 @@ type Live struct {
 	Redriven     uint64 `json:"redriven,omitempty"`     // moved from this queue by a redrive
 	Expired      uint64 `json:"expired,omitempty"`      // removed at their ttl, without a dead-letter queue
 	Exhausted    uint64 `json:"exhausted,omitempty"`    // removed after maxAttempts, without a dead-letter queue
+	Dropped      uint64 `json:"dropped,omitempty"`      // removed beyond maxLength, without a dead-letter queue
 	TimedOut     uint64 `json:"timedOut,omitempty"`     // deliveries that reached their ack timeout
 	// OldestAgeSeconds is the age of the oldest present message. It is 0 if there is none, or if its age is not known.
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds,omitempty"`
@@ -49,7 +50,7 @@ func (l Live) Present() uint64 { return l.Ready + l.Unsettled + l.Delayed + l.De
 
 // Removed returns the number of messages that have left the queue.
 func (l Live) Removed() uint64 {
-	return l.Accepted + l.Rejected + l.Purged + l.DeadLettered + l.Redriven + l.Expired + l.Exhausted
+	return l.Accepted + l.Rejected + l.Purged + l.DeadLettered + l.Redriven + l.Expired + l.Exhausted + l.Dropped
 }
 
 // DataLoss lists the power cuts and forced recoveries after which a queue may have lacked confirmed messages.

@@ -22,9 +22,12 @@ type StoppedBindings struct {
 func StoppedBindingsOf(s *control.State, exchanges []control.Exchange) (list []StoppedBindings) {
 	for i := range exchanges {
 		stopped := StoppedBindings{Exchange: exchanges[i].Metadata.Name}
+		if why := exchanges[i].Status.AlternateStopped; why != "" {
+			stopped.Count, stopped.First = 1, "its alternate exchange gets nothing: "+why
+		}
 		for b := range control.RoutesOf(s).Suspended(exchanges[i].Metadata.UID) {
 			if stopped.Count++; stopped.Count == 1 {
-				stopped.First = fmt.Sprintf("%s routes nothing: %s", DescribeBinding(b), s.WhyNotRouting(b))
+				stopped.First = fmt.Sprintf("%s routes nothing: %s", DescribeBinding(b), s.WhyNotRouting(b)+", or unbind it")
 			}
 		}
 		if stopped.Count > 0 {
@@ -46,7 +49,7 @@ func DescribeBinding(b routing.Binding) string {
 // stoppedNotices lists the exchanges that have stopped bindings. Their queues miss messages, so that is not healthy.
 func (c *Cluster) stoppedNotices() (list []Notice) {
 	for _, s := range c.Registry.Stopped {
-		message := s.First + ", or unbind it"
+		message := s.First
 		if s.Count > 1 {
 			message += fmt.Sprintf("; %d more are stopped, and `weida get bindings` lists them", s.Count-1)
 		}

@@ -32,18 +32,18 @@ interface QueueSpec {
   limits?: Partial<Record<"messages" | "bytes" | "messageBytes", number | bigint>>;
   delivery?: DeliveryPolicy;
   deduplication?: { keys?: number; window?: string };
-  lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean;
+  lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean; ignoredArguments?: string;
 }
 interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node: string; connection: number } }
 interface DeliveryPolicy {
   maxAttempts?: number; backoff?: string | { initial: string; max?: string }; ackTimeout?: string; ttl?: string;
-  deadLetterQueue?: string; singleActiveConsumer?: boolean;
+  deadLetterQueue?: string; singleActiveConsumer?: boolean; maxLength?: number; maxLengthBytes?: number;
   deadLetterExchange?: string; deadLetterRoutingKey?: string; deadLetterEmptyKey?: boolean;
 }
 interface LiveCounts {
   in: number; ready: number; unsettled: number; accepted: number; rejected: number; purged: number; released: number;
   delayed?: number; dead?: number; deadLettered?: number; redriven?: number; expired?: number; exhausted?: number;
-  timedOut?: number; keys?: number; repeats?: number;
+  timedOut?: number; dropped?: number; keys?: number; repeats?: number;
 }
 interface Live extends LiveCounts {
   bytes: number; diskBytes: number; subscriptions: number; consumers: number; producers: number;
@@ -81,11 +81,15 @@ interface PublishResult {
   outcome: string; evidence: Evidence; offset?: number; repeat?: boolean; detail: string; latency_ms: number;
 }
 
-interface Exchange extends Resource<{ type: string; autoDelete?: boolean }> {
-  status: { phase: string; bindings: number };
+interface ExchangeSpec {
+  type: string; autoDelete?: boolean; internal?: boolean; alternateExchange?: string; ignoredArguments?: string;
+}
+interface Exchange extends Resource<ExchangeSpec> {
+  status: { phase: string; bindings: number; alternateStopped?: string };
 }
 interface Binding {
   source: string; queue?: string; exchange?: string; key: string; createdBy?: string[]; routes: boolean; why?: string;
+  headers?: Record<string, string>; match?: string;
 }
 interface Route { key: string; queues: string[]; routable: boolean; tooManyTargets: boolean }
 

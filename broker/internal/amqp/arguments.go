@@ -20,6 +20,7 @@ type queueRequest struct {
 	exclusive bool
 	prefix    string
 	arguments frame.Table
+	ignored   frame.Table // those of the arguments that have no effect
 }
 
 // argument is an argument of queue.declare that the listener knows.
@@ -27,7 +28,8 @@ type argument struct {
 	// set checks a value and writes it to the request.
 	set func(*queueRequest, frame.Value) error
 	// show returns the value that a spec has. It is nil for an argument that is not compared.
-	show func(*control.QueueSpec) string
+	show     func(*control.QueueSpec) string
+	noEffect bool
 }
 
 const (
@@ -36,6 +38,7 @@ const (
 	argOverflow           = "x-overflow"
 	bytesMin              = control.MessageOverhead // an empty message counts as many
 	unset                 = "none"
+	rejectPublish         = "reject-publish"
 )
 
 var queueArguments = map[string]argument{
@@ -44,25 +47,50 @@ var queueArguments = map[string]argument{
 	"x-consumer-timeout": milliseconds(1, func(s *control.QueueSpec) *control.Duration { return &s.Delivery.AckTimeout }),
 	"x-expires":          milliseconds(1, func(s *control.QueueSpec) *control.Duration { return &s.Lifetime.Expires }),
 
-	"x-max-length":       lengthLimit(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.Messages }),
-	"x-max-length-bytes": lengthLimit(bytesMin, func(s *control.QueueSpec) *uint64 { return &s.Limits.Bytes }),
-	argOverflow:          oneOf("a full queue refuses new messages and drops none", "reject-publish"),
+	// Likewise, the lowest length is 1.
+	"x-max-length":       length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLength }),
+	"x-max-length-bytes": length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLengthBytes }),
+	argOverflow:          oneOf("a refused message is no dead letter", "drop-head", rejectPublish),
 
-	"x-delivery-limit": {setDeliveryLimit, showDeliveryLimit},
-	"x-single-active-consumer": {setSingleActiveConsumer, func(s *control.QueueSpec) string {
+	"x-delivery-limit": {set: setDeliveryLimit, show: showDeliveryLimit},
+	"x-single-active-consumer": {set: setSingleActiveConsumer, show: func(s *control.QueueSpec) string {
 		return strconv.FormatBool(s.Delivery.SingleActiveConsumer)
 	}},
-	argDeadLetterExchange:    {setDeadLetterExchange, showDeadLetterExchange},
-	argDeadLetterKey:         {checkDeadLetterKey, showDeadLetterKey},
+	argDeadLetterExchange:    {set: setDeadLetterExchange, show: showDeadLetterExchange},
+	argDeadLetterKey:         {set: checkDeadLetterKey, show: showDeadLetterKey},
 	"x-dead-letter-strategy": oneOf("dead letters are never lost", "at-least-once", "at-most-once"),
 
 	"x-queue-type":                oneOf("a queue removes the messages that are acknowledged", "classic", "quorum"),
-	"x-queue-mode":                oneOf("messages are always on disk", "default", "lazy"),
-	"x-queue-version":             integerWithin(1, 2),
+	"x-queue-mode":                ignored(oneOf("messages are always on disk", "default", "lazy")),
+	"x-queue-version":             ignored(integerWithin(1, 2)),
 	"x-max-priority":              integerWithin(0, math.MaxUint8),
 	"x-quorum-initial-group-size": {set: setGroupSize},
-	"x-queue-leader-locator":      {set: checkLocator},
-	"x-queue-master-locator":      {set: checkLocator},
+	"x-queue-leader-locator":      locator,
+	"x-queue-master-locator":      locator,
+
+	"x-max-age":                       unsupported("there are no streams"),
+	"x-stream-max-segment-size-bytes": unsupported("there are no streams"),
+	"x-message-deduplication":         unsupported("there are no plugins"),
+}
+
+var locator = ignored(oneOf("the cluster balances the leaders", "balanced", "client-local", "min-masters", "random"))
+
+// rejectingArguments replace those of queueArguments with x-overflow: reject-publish.
+var rejectingArguments = map[string]argument{
+	"x-max-length":       length(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.Messages }),
+	"x-max-length-bytes": length(bytesMin, func(s *control.QueueSpec) *uint64 { return &s.Limits.Bytes }),
+}
+
+// argument returns what the request makes of the argument with a name.
+func (r *queueRequest) argument(name string) argument {
+	value, _ := r.arguments.Get(argOverflow)
+	if overflow, _ := value.Text(); overflow == rejectPublish && rejectingArguments[name].set != nil {
+		return rejectingArguments[name]
+	}
+	if a, known := queueArguments[name]; known {
+		return a
+	}
+	return ignored(argument{set: func(*queueRequest, frame.Value) error { return nil }})
 }
 
 // newQueueRequest maps a declare's flags and arguments. It returns an exception for the first that is not supported.
@@ -74,11 +102,10 @@ func newQueueRequest(m *frame.QueueDeclare, prefix string) (*queueRequest, error
 		r.spec.Durability = control.Flushed
 	}
 	for i, f := range m.Arguments {
-		a, known := queueArguments[f.Name]
-		if !known {
-			return nil, unsupportedArgument(f.Name, "a queue")
-		}
-		if _, twice := m.Arguments[:i].Get(f.Name); twice {
+		a := r.argument(f.Name)
+		if a.noEffect {
+			r.ignored = append(r.ignored, f)
+		} else if _, twice := m.Arguments[:i].Get(f.Name); twice {
 			return nil, mismatch("the argument %s is given twice", f.Name)
 		}
 		if err := a.set(r, f.Value); err != nil {
@@ -111,7 +138,7 @@ func (r *queueRequest) compare(q *control.Queue) error {
 		return differs("queue", name, "auto-delete", have.Lifetime.AutoDelete, want.Lifetime.AutoDelete)
 	}
 	for _, f := range r.arguments {
-		if show := queueArguments[f.Name].show; show != nil && show(have) != show(want) {
+		if show := r.argument(f.Name).show; show != nil && show(have) != show(want) {
 			return differs("queue", name, f.Name, show(have), show(want))
 		}
 	}
@@ -124,23 +151,26 @@ func differs[T ~string | bool](kind, name, what string, have, want T) error {
 		fmt.Sprint(have), fmt.Sprint(want))
 }
 
-func unsupportedArgument(name, of string) error {
-	return mismatch("the argument %.100q of %s is not supported", name, of)
-}
-
-// noArguments returns an exception for the first argument of an exchange or a binding.
-func noArguments(arguments frame.Table, of string) error {
-	if len(arguments) == 0 {
-		return nil
-	}
-	return unsupportedArgument(arguments[0].Name, of)
-}
-
 func integer(v frame.Value, least, most int64) (int64, error) {
 	if n, ok := v.Int(); ok && least <= n && n <= most {
 		return n, nil
 	}
 	return 0, fmt.Errorf("it must be an integer from %d to %d", least, most)
+}
+
+func ignored(a argument) argument {
+	a.noEffect = true
+	return a
+}
+
+// unsupported returns an argument that has an effect in RabbitMQ and would have none here. It may be false.
+func unsupported(reason string) argument {
+	return argument{set: func(_ *queueRequest, v frame.Value) error {
+		if set, isFlag := v.Bool(); isFlag && !set {
+			return nil
+		}
+		return errors.New("it is not supported, because " + reason)
+	}}
 }
 
 func integerWithin(least, most int64) argument {
@@ -166,7 +196,7 @@ func milliseconds(least int64, field func(*control.QueueSpec) *control.Duration)
 		*field(&r.spec) = control.Duration(max(time.Duration(n)*time.Millisecond, control.DelayMin))
 		return err
 	}
-	return argument{set, func(s *control.QueueSpec) string {
+	return argument{set: set, show: func(s *control.QueueSpec) string {
 		if *field(s) == 0 {
 			return unset
 		}
@@ -174,16 +204,13 @@ func milliseconds(least int64, field func(*control.QueueSpec) *control.Duration)
 	}}
 }
 
-func lengthLimit(least int64, field func(*control.QueueSpec) *uint64) argument {
+func length(least int64, field func(*control.QueueSpec) *uint64) argument {
 	set := func(r *queueRequest, v frame.Value) error {
-		if _, stated := r.arguments.Get(argOverflow); !stated {
-			return errors.New("dropping the oldest message is not supported; add x-overflow: reject-publish")
-		}
 		n, err := integer(v, least, math.MaxInt64-control.MessageOverhead)
-		*field(&r.spec) = uint64(n)
+		*field(&r.spec) = uint64(max(n, 1))
 		return err
 	}
-	return argument{set, func(s *control.QueueSpec) string {
+	return argument{set: set, show: func(s *control.QueueSpec) string {
 		if *field(s) == 0 {
 			return unset
 		}
@@ -274,13 +301,4 @@ func setGroupSize(r *queueRequest, v frame.Value) error {
 		r.spec.Replicas = 3
 	}
 	return err
-}
-
-func checkLocator(r *queueRequest, v frame.Value) error {
-	switch text, _ := v.Text(); {
-	case text == "balanced" || text == "min-masters" || text == "random" || text == "client-local" && r.exclusive:
-		return nil
-	default:
-		return errors.New("the cluster balances the leaders; only an exclusive queue is client-local")
-	}
 }

@@ -13,12 +13,12 @@ type channel struct {
 	cancel context.CancelFunc
 	outlet outlet
 
-	partial partialMessage // guarded by conn.turn
-	ended   bool           // guarded by conn.turn
+	ended bool // guarded by conn.turn
 
-	publishing
-	consuming
-	declaring
+	publishing publishing
+	consuming  consuming
+	declaring  declaring
+	tx         *transaction // guarded by conn.turn; nil before tx.select
 }
 
 // number returns the channel's number in its connection.
@@ -30,6 +30,14 @@ func (ch *channel) send(m frame.Method) { ch.conn.out.send(&ch.outlet, m, false)
 // sendContent is send for a method with a message, and reports whether that was queued. A delivery must first wait for
 // conn.out.awaitRoom.
 func (ch *channel) sendContent(m content) bool { return ch.conn.out.sendContent(&ch.outlet, m) }
+
+// reply sends a method's answer, unless the client wants none.
+func (ch *channel) reply(noWait bool, m frame.Method) error {
+	if !noWait {
+		ch.send(m)
+	}
+	return nil
+}
 
 // fail closes the channel or its connection, as a *frame.Error says. Any other error closes the connection as an
 // internal one, and nil does nothing. It may be called from any goroutine and does not block. Only the first call
@@ -52,7 +60,7 @@ func (ch *channel) fail(err error) {
 		if e.Method != 0 {
 			method = e.Method.String()
 		}
-		c.server.o.AuditDenial(c.caller, c.remoteAddr(), method, e.Reason)
+		c.server.o.AuditDenial(c.caller(), c.remoteAddr(), method, e.Reason)
 	}
 	ch.cancel()
 	go func() { // the client may never answer
@@ -64,10 +72,10 @@ func (ch *channel) fail(err error) {
 
 // awaitEarlier waits for the outcomes of the channel's publishes and settles so far.
 func (ch *channel) awaitEarlier(ctx context.Context) error {
-	if err := ch.awaitPublishes(ctx); err != nil {
+	if err := ch.publishing.awaitPublishes(ctx); err != nil {
 		return err
 	}
-	ch.awaitSettles(ctx, func(*subscription) bool { return true })
+	_ = ch.consuming.awaitSettles(ctx, anySubscription) // AMQP cannot report that a settle has failed
 	return nil
 }
 
@@ -79,8 +87,11 @@ func (ch *channel) end() {
 	ch.ended = true
 	ch.conn.out.close(&ch.outlet)
 	ch.cancel()
-	ch.dropPartial()
-	ch.endConsuming()
+	ch.publishing.dropPartial()
+	if ch.tx != nil {
+		ch.tx.discard()
+	}
+	ch.consuming.endConsuming()
 }
 
 // handleChannel handles a frame on a channel other than 0. It returns an error that closes the connection.
@@ -110,7 +121,7 @@ func (c *connection) handleChannel(f frame.Frame) error {
 		return frame.ConnectionError(frame.ChannelErrorCode, "channel %d is not open", f.Channel)
 	case ch.ctx.Err() != nil: // the client has not seen channel.close yet
 	case m == nil:
-		ch.fail(causedBy(ch.receiveContent(f), (*frame.BasicPublish).ID(nil)))
+		ch.fail(causedBy(ch.publishing.receiveContent(f), (*frame.BasicPublish).ID(nil)))
 	default:
 		ch.fail(causedBy(ch.dispatch(m), m.ID()))
 	}
@@ -129,6 +140,7 @@ func (c *connection) openChannel(number uint16) error {
 	c.account.channels.Add(1)
 	ch := &channel{conn: c, outlet: outlet{number: number}}
 	ch.ctx, ch.cancel = context.WithCancel(c.ctx)
+	ch.publishing.channel, ch.consuming.channel, ch.declaring.channel = ch, ch, ch
 	c.mu.Lock()
 	c.channels[number] = ch
 	c.mu.Unlock()

@@ -7,9 +7,6 @@ import (
 	"weida/broker/internal/amqp/frame"
 )
 
-// publishing is a channel's state as a publisher.
-type publishing struct{ outstanding outstanding }
-
 // outstanding lists the messages of a channel that have no outcome yet, oldest first.
 type outstanding struct {
 	mu             sync.Mutex
@@ -17,6 +14,12 @@ type outstanding struct {
 	lastTag        uint64        // guarded by mu
 	oldest, newest *publication  // guarded by mu
 	drained        chan struct{} // guarded by mu; nil, or closed when the list becomes empty
+}
+
+func (o *outstanding) hasConfirms() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.confirms
 }
 
 // add appends a message, and gives it the next tag if the channel has confirms.
@@ -54,35 +57,38 @@ func (o *outstanding) removeLocked(p *publication) {
 	}
 }
 
-func (ch *channel) confirmSelect(m *frame.ConfirmSelect) error {
-	ch.outstanding.mu.Lock()
-	ch.outstanding.confirms = true
-	ch.outstanding.mu.Unlock()
+func (pub *publishing) confirmSelect(m *frame.ConfirmSelect) error {
+	if pub.tx != nil {
+		return mismatch("cannot switch from tx to confirm mode")
+	}
+	pub.outstanding.mu.Lock()
+	pub.outstanding.confirms = true
+	pub.outstanding.mu.Unlock()
 	if !m.NoWait {
-		ch.send(&frame.ConfirmSelectOk{})
+		pub.send(&frame.ConfirmSelectOk{})
 	}
 	return nil
 }
 
 // finish ends the wait for a message, and sends its confirm if it has a tag. It does not wait for earlier messages, so
 // a slow queue delays no confirm of another.
-func (ch *channel) finish(p *publication, ok bool) {
-	o := &ch.outstanding
+func (pub *publishing) finish(p *publication, ok bool) {
+	o := &pub.outstanding
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
 	case p.tag == 0:
 	case ok:
-		ch.conn.out.sendAck(&ch.outlet, p.tag, p == o.oldest)
+		pub.conn.out.sendAck(&pub.outlet, p.tag, p == o.oldest)
 	default:
-		ch.send(&frame.BasicNack{DeliveryTag: p.tag})
+		pub.send(&frame.BasicNack{DeliveryTag: p.tag})
 	}
 	o.removeLocked(p)
 }
 
 // awaitPublishes waits until the channel's publishes have their outcomes, and their confirms are sent.
-func (ch *channel) awaitPublishes(ctx context.Context) error {
-	o := &ch.outstanding
+func (pub *publishing) awaitPublishes(ctx context.Context) error {
+	o := &pub.outstanding
 	o.mu.Lock()
 	if o.oldest != nil && o.drained == nil {
 		o.drained = make(chan struct{})

@@ -38,8 +38,7 @@ type connection struct {
 	id         uint64 // unique in this run of the node
 	since      time.Time
 	secure     bool
-	user       string         // the name that the client logged in with
-	caller     httpapi.Caller // see principal
+	user       string // the name that the client logged in with
 	account    *account
 	client     *client.Client // the account's
 	vhost      string
@@ -48,6 +47,8 @@ type connection struct {
 	channelMax uint16
 	heartbeat  time.Duration // 0 without heartbeats
 	peer       peerProperties
+
+	loggedIn atomic.Pointer[httpapi.Caller] // see caller
 
 	closedByClient bool // used only by serve; the client has sent connection.close
 
@@ -74,7 +75,7 @@ func newConnection(s *Server, socket net.Conn) *connection {
 
 // principal returns the client's current rights. After a revocation, it may do nothing.
 func (c *connection) principal() access.Principal {
-	who, _ := c.caller.Principal() // an error comes with the zero Principal
+	who, _ := c.caller().Principal() // an error comes with the zero Principal
 	return who
 }
 
@@ -170,7 +171,7 @@ func (c *connection) handle(f frame.Frame) (done bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	switch m.(type) {
+	switch m := m.(type) {
 	case *frame.ConnectionClose:
 		c.awaitChannels(c.ctx)
 		c.end()
@@ -178,8 +179,7 @@ func (c *connection) handle(f frame.Frame) (done bool, _ error) {
 		c.sendCloseOk()
 		return true, nil
 	case *frame.ConnectionUpdateSecret:
-		err = frame.ConnectionError(frame.NotImplemented,
-			"update-secret is not supported, because tokens do not expire; connect again with the new token")
+		err = c.updateSecret(m)
 	case *frame.ConnectionBlocked, *frame.ConnectionUnblocked: // a client may send them; its socket has the same effect
 		return false, nil
 	default:

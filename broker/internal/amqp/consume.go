@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/internal/memory"
 	"weida/internal/status"
 )
@@ -25,11 +26,15 @@ type connectionConsuming struct {
 	outgoing  *memory.Holder // counts a delivery from its arrival until it is written
 }
 
-// consuming is what a channel has for its consumers.
+// consuming serves a channel's consumers, gets and settles.
 type consuming struct {
+	*channel
+	replyTo string // guarded by conn.turn; the address of the consumer of direct reply-to, or ""
+
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
 	deliveryMu    sync.Mutex
 	subscriptions []*subscription // until they are closed
+	requester     *replyConsumer  // changed under conn.turn too
 	unacked       unackedList
 	lastTag       uint64
 	prefetch      uint64        // of each consumer; 0 is no limit
@@ -38,27 +43,27 @@ type consuming struct {
 	freed         chan struct{} // nil, or closed when a delivery ends or a limit changes
 }
 
-func (ch *channel) basicQos(m *frame.BasicQos) error {
+func (con *consuming) basicQos(m *frame.BasicQos) error {
 	if m.PrefetchSize != 0 {
 		return frame.ConnectionError(frame.NotImplemented, "prefetch-size is not supported; set only a prefetch count")
 	}
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
 	if m.Global {
-		ch.sharedLimit = uint64(m.PrefetchCount)
+		con.sharedLimit = uint64(m.PrefetchCount)
 	} else {
-		ch.prefetch = uint64(m.PrefetchCount)
+		con.prefetch = uint64(m.PrefetchCount)
 	}
-	ch.send(&frame.BasicQosOk{})
-	for _, s := range ch.subscriptions {
+	con.send(&frame.BasicQosOk{})
+	for _, s := range con.subscriptions {
 		s.allowed = 0 // so that it may fall
-		ch.grantLocked(s)
+		con.grantLocked(s)
 	}
-	ch.notifyLocked()
+	con.notifyLocked()
 	return nil
 }
 
-func (ch *channel) basicConsume(m *frame.BasicConsume) error {
+func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	if err := checkConsume(m); err != nil {
 		return err
 	}
@@ -66,28 +71,33 @@ func (ch *channel) basicConsume(m *frame.BasicConsume) error {
 	if tag == "" {
 		tag = "amq.ctag-" + rand.Text()
 	}
-	if ch.findConsumer(tag) != nil {
+	if con.findConsumer(tag) != nil || con.requester != nil && con.requester.tag == tag {
 		return frame.ConnectionError(frame.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 	}
-	s, err := ch.openConsumer(m)
+	if m.Queue == replyToName {
+		if served, err := con.consumeReplies(m, tag); served {
+			return err
+		}
+	}
+	s, err := con.openConsumer(m)
 	if err != nil {
 		return err
 	}
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
 	s.tag, s.noAck, s.exclusive, s.listed = tag, m.NoAck, m.Exclusive, true
 	s.idle = make(chan struct{})
-	ch.subscriptions = append(ch.subscriptions, s)
+	con.subscriptions = append(con.subscriptions, s)
 	if !m.NoWait {
-		ch.send(&frame.BasicConsumeOk{ConsumerTag: tag})
+		con.send(&frame.BasicConsumeOk{ConsumerTag: tag})
 	}
-	if ch.conn.draining.Load() && !s.private {
+	if con.conn.draining.Load() && !s.private {
 		s.halt()
 	}
 	s.holds++ // for deliverAll
-	ch.conn.countConsumers(1)
-	ch.grantLocked(s)
-	go ch.deliverAll(s)
+	con.conn.countConsumers(1)
+	con.grantLocked(s)
+	go con.deliverAll(s)
 	return nil
 }
 
@@ -96,167 +106,145 @@ func (c *connection) countConsumers(n int64) {
 	c.server.consumers.Add(n)
 }
 
-// checkConsume refuses the options that are not supported.
+// checkConsume refuses the arguments that have an effect in RabbitMQ and would have none here.
 func checkConsume(m *frame.BasicConsume) error {
-	if m.NoLocal {
-		return frame.ChannelError(frame.PreconditionFailed,
-			"no-local is not supported: a consumer also gets the messages of its own connection; set it to false")
-	}
 	for _, f := range m.Arguments {
-		n, isNumber := f.Value.Int()
-		set, isFlag := f.Value.Bool()
 		var reason string
-		switch {
-		case f.Name == "x-priority" && isNumber && n == 0, f.Name == "x-cancel-on-ha-failover" && isFlag && !set:
-			continue // these state the default
-		case f.Name == "x-priority":
+		switch n, isNumber := f.Value.Int(); {
+		case f.Name == "x-priority" && (!isNumber || n != 0):
 			reason = "consumers have no priorities, and take turns"
-		case f.Name == "x-cancel-on-ha-failover":
-			reason = "a consumer continues after a change of leader"
 		case f.Name == "x-stream-offset":
 			reason = "there are no streams"
 		case f.Name == "x-consumer-timeout":
 			reason = "declare the queue with it"
 		default:
-			reason = "it is unknown"
+			continue
 		}
-		return frame.ChannelError(frame.PreconditionFailed, "the consumer argument '%.100s' is not supported: %s",
-			f.Name, reason)
+		return mismatch("the consumer argument '%s' is not supported: %s", f.Name, reason)
 	}
 	return nil
 }
 
 // openConsumer opens the subscription for a basic.consume.
-func (ch *channel) openConsumer(m *frame.BasicConsume) (*subscription, error) {
+func (con *consuming) openConsumer(m *frame.BasicConsume) (*subscription, error) {
 	if m.Queue == replyToName {
-		return ch.openReplyConsumer(m.NoAck)
+		return con.subscribeToOwnReplies()
 	}
-	q, err := ch.resolveQueue(m.Queue)
+	q, err := con.declaring.resolveQueue(m.Queue)
 	if err != nil {
 		return nil, err
 	}
-	if err := ch.conn.checkExclusiveUse(&q, m.Exclusive); err != nil {
+	// Only its own connection can use an exclusive queue over AMQP, so that needs no decision of the queue.
+	exclusive := m.Exclusive && !q.Spec.IsExclusive()
+	if exclusive && !con.conn.server.o.AwaitVersion(con.ctx, feature.ExclusiveConsumers) {
+		return nil, frame.ChannelError(frame.AccessRefused, "an exclusive consumer of the shared queue '%s' needs cluster "+
+			"version %d", q.Metadata.Name, feature.ExclusiveConsumers)
+	}
+	if err := con.conn.checkExclusiveUse(&q, m.Exclusive); err != nil {
 		return nil, err
 	}
-	s, err := ch.subscribe(&q, "")
-	if err == nil && ch.expectsBurst(s, &q) {
+	s, err := con.subscribe(&q, client.ConsumerOptions{Exclusive: exclusive})
+	if err == nil && con.expectsBurst(s, &q) {
 		s.size = smallCost
 	}
 	return s, err
 }
 
-func (ch *channel) openReplyConsumer(noAck bool) (*subscription, error) {
-	q, err := ch.openReplyQueue(noAck)
-	if err != nil {
-		return nil, err
-	}
-	s, err := ch.subscribe(&q, "")
-	if err != nil {
-		ch.closeReplyQueue()
-		return nil, err
-	}
-	s.replies = true
-	return s, nil
-}
-
-// checkExclusiveUse refuses a consumer that would share a queue with an exclusive one. That can be known only for an
-// exclusive queue, whose consumers are all on this connection.
+// checkExclusiveUse refuses a consumer that would share an exclusive queue with an exclusive consumer.
 func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
-	name := q.Metadata.Name
 	if !q.Spec.IsExclusive() {
-		if exclusive {
-			return frame.ChannelError(frame.AccessRefused, "an exclusive consumer is not supported on the shared queue "+
-				"'%s'; declare the queue as exclusive, or with x-single-active-consumer", name)
-		}
 		return nil
 	}
 	for _, ch := range c.openChannels() {
-		if ch.find(func(s *subscription) bool {
+		if ch.consuming.find(func(s *subscription) bool {
 			return s.listed && s.uid == q.Metadata.UID && (exclusive || s.exclusive)
 		}) != nil {
-			return frame.ChannelError(frame.AccessRefused, "queue '%s' in exclusive use", name)
+			return frame.ChannelError(frame.AccessRefused, "queue '%s' in exclusive use", q.Metadata.Name)
 		}
 	}
 	return nil
 }
 
 // basicCancel ends a consumer. Its open deliveries stay open, and what was fetched ahead returns to the queue.
-func (ch *channel) basicCancel(m *frame.BasicCancel) error {
-	if s := ch.findConsumer(m.ConsumerTag); s != nil && ch.unlist(s) {
-		awaitBriefly(ch.ctx, s.idle)
+func (con *consuming) basicCancel(m *frame.BasicCancel) error {
+	if con.requester != nil && con.requester.tag == m.ConsumerTag {
+		con.cancelReplies()
+	}
+	if s := con.findConsumer(m.ConsumerTag); s != nil && con.unlist(s) {
+		awaitBriefly(con.ctx, s.idle)
 	}
 	if !m.NoWait {
-		ch.send(&frame.BasicCancelOk{ConsumerTag: m.ConsumerTag})
+		con.send(&frame.BasicCancelOk{ConsumerTag: m.ConsumerTag})
 	}
 	return nil
 }
 
 // unlist cancels a consumer. It returns false if that was done before. The caller holds conn.turn.
-func (ch *channel) unlist(s *subscription) bool {
-	ch.deliveryMu.Lock()
+func (con *consuming) unlist(s *subscription) bool {
+	con.deliveryMu.Lock()
 	listed := s.listed
 	if listed {
 		s.listed = false
 		s.halt()
-		ch.dropHoldLocked(s)
+		con.dropHoldLocked(s)
 	}
-	ch.deliveryMu.Unlock()
+	con.deliveryMu.Unlock()
 	if listed && s.replies {
-		ch.closeReplyQueue()
+		con.replyTo = ""
 	}
 	return listed
 }
 
 // deliverAll sends a consumer its deliveries until it is halted or fails.
-func (ch *channel) deliverAll(s *subscription) {
+func (con *consuming) deliverAll(s *subscription) {
 	var failure error
 	for d, err := range s.consumer.Deliveries(s.ctx) {
 		if failure = err; err == nil {
-			ch.deliver(s, d)
+			con.deliver(s, d)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	_ = s.consumer.Withdraw(ctx) // after a failure, the messages return when the subscription ends
 	cancel()
 	close(s.idle)
-	ch.conn.countConsumers(-1)
-	ch.dropHold(s)
+	con.conn.countConsumers(-1)
+	con.dropHold(s)
 	if failure != nil {
-		ch.consumerFailed(s, failure)
+		con.consumerFailed(s, failure)
 	}
 }
 
 // deliver sends one delivery as soon as the limits allow it, or gives it back.
-func (ch *channel) deliver(s *subscription, d *client.Delivery) {
+func (con *consuming) deliver(s *subscription, d *client.Delivery) {
 	o := openDelivery{from: s, delivery: d, cost: costOf(d), noAck: s.noAck, limited: !s.noAck}
-	if !ch.admit(s, d, o.cost) {
-		ch.conn.outgoing.Release(o.cost)
-		ch.settleOne(context.Background(), d, (*client.Delivery).Withdraw)
+	if !con.admit(s, d, o.cost) {
+		con.conn.outgoing.Release(o.cost)
+		con.settleOne(context.Background(), d, (*client.Delivery).Withdraw)
 		return
 	}
-	if !ch.awaitSocket(o) {
+	if !con.awaitSocket(o) {
 		return
 	}
-	ch.sendDelivery(o, func(e envelope) frame.Method {
+	con.sendDelivery(o, func(e envelope) frame.Method {
 		return &frame.BasicDeliver{
 			ConsumerTag: s.tag, DeliveryTag: e.tag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,
 		}
 	})
-	ch.awaitBody(s)
+	con.awaitBody(s)
 }
 
 // consumerFailed tells the client that a consumer has ended by itself.
-func (ch *channel) consumerFailed(s *subscription, cause error) {
-	if !hasEnded(cause) || !ch.conn.peer.takesCancel {
+func (con *consuming) consumerFailed(s *subscription, cause error) {
+	if !hasEnded(cause) || !con.conn.peer.takesCancel {
 		if s.ctx.Err() == nil {
-			ch.fail(ch.queueError(s.queue, cause))
+			con.fail(con.queueError(s.queue, cause))
 		}
 		return
 	}
-	ch.conn.turn.Lock()
-	defer ch.conn.turn.Unlock()
-	if ch.unlist(s) {
-		ch.send(&frame.BasicCancel{ConsumerTag: s.tag, NoWait: true})
+	con.conn.turn.Lock()
+	defer con.conn.turn.Unlock()
+	if con.unlist(s) {
+		con.send(&frame.BasicCancel{ConsumerTag: s.tag, NoWait: true})
 	}
 }
 
@@ -266,21 +254,24 @@ func hasEnded(err error) bool {
 }
 
 // findConsumer returns the consumer with a tag, or nil.
-func (ch *channel) findConsumer(tag string) *subscription {
-	return ch.find(func(s *subscription) bool { return s.listed && s.tag == tag })
+func (con *consuming) findConsumer(tag string) *subscription {
+	return con.find(func(s *subscription) bool { return s.listed && s.tag == tag })
 }
 
 // describeConsumers returns the channel's consumers. It is called from any goroutine, and does not hold turn.
-func (ch *channel) describeConsumers() (list []status.AMQPConsumer) {
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
-	for _, s := range ch.subscriptions {
+func (con *consuming) describeConsumers() (list []status.AMQPConsumer) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	if k := con.requester; k != nil {
+		list = append(list, status.AMQPConsumer{Channel: con.number(), Tag: k.tag, Queue: replyToName, NoAck: true})
+	}
+	for _, s := range con.subscriptions {
 		if !s.listed {
 			continue
 		}
-		k := status.AMQPConsumer{Channel: ch.number(), Tag: s.tag, Queue: s.queue, NoAck: s.noAck}
+		k := status.AMQPConsumer{Channel: con.number(), Tag: s.tag, Queue: s.queue, NoAck: s.noAck}
 		if !s.noAck {
-			k.Prefetch, k.Unacked = int(ch.limitLocked()), int(s.open)
+			k.Prefetch, k.Unacked = int(con.limitLocked()), int(s.open)
 		}
 		list = append(list, k)
 	}

@@ -17,19 +17,19 @@ func (c *connection) drainDeliveries(ctx context.Context) (consumes bool) {
 	c.draining.Store(true)
 	channels := c.openChannels()
 	for _, ch := range channels {
-		consumes = ch.haltShared() || consumes
+		consumes = ch.consuming.haltShared() || consumes
 	}
 	for _, ch := range channels {
-		ch.awaitAcks(ctx)
+		ch.consuming.awaitAcks(ctx)
 	}
 	return consumes
 }
 
 // haltShared halts the subscriptions to shared queues, and reports whether one of them is a consumer.
-func (ch *channel) haltShared() (consumes bool) {
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
-	for _, s := range ch.subscriptions {
+func (con *consuming) haltShared() (consumes bool) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	for _, s := range con.subscriptions {
 		if !s.private {
 			s.halt()
 			consumes = consumes || s.listed
@@ -38,51 +38,52 @@ func (ch *channel) haltShared() (consumes bool) {
 	return consumes
 }
 
-func (ch *channel) awaitAcks(ctx context.Context) {
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
-	ch.awaitLocked(ctx, func() bool {
-		return !slices.ContainsFunc(ch.subscriptions, func(s *subscription) bool { return s.open > 0 && !s.private })
+func (con *consuming) awaitAcks(ctx context.Context) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	con.awaitLocked(ctx, func() bool {
+		return !slices.ContainsFunc(con.subscriptions, func(s *subscription) bool { return s.open > 0 && !s.private })
 	})
 }
 
 // endConsuming is called once, after the channel's context has ended. The client may ask for the channel's messages on
 // another one as soon as it has close-ok, so it waits for their return.
-func (ch *channel) endConsuming() {
-	ch.deliveryMu.Lock()
-	list := slices.Clone(ch.subscriptions)
-	ch.deliveryMu.Unlock()
+func (con *consuming) endConsuming() {
+	con.cancelReplies()
+	con.deliveryMu.Lock()
+	list := slices.Clone(con.subscriptions)
+	con.deliveryMu.Unlock()
 	if len(list) == 0 {
 		return
 	}
 	for _, s := range list {
-		ch.unlist(s)
-		ch.endLinger(s)
+		con.unlist(s)
+		con.endLinger(s)
 	}
 	returned := make(chan struct{})
-	ch.conn.returning.Go(func() {
-		ch.returnDeliveries(list)
+	con.conn.returning.Go(func() {
+		con.returnDeliveries(list)
 		close(returned)
 	})
-	awaitBriefly(ch.conn.ctx, returned)
+	awaitBriefly(con.conn.ctx, returned)
 }
 
 // returnDeliveries returns the unacked messages of a channel that has ended, and waits for its subscriptions to close.
 // The messages lose an attempt, unless the node stops.
-func (ch *channel) returnDeliveries(list []*subscription) {
+func (con *consuming) returnDeliveries(list []*subscription) {
 	for _, s := range list {
-		ch.awaitBody(s)
+		con.awaitBody(s)
 		if s.idle != nil { // with credit left, the consumer would get the messages again
 			<-s.idle
 		}
 	}
 	v := (*client.Delivery).Release
-	if ch.conn.draining.Load() {
+	if con.conn.draining.Load() {
 		v = (*client.Delivery).Return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
-	_ = ch.settle(ctx, 0, true, v) // these arguments name no tag that could be unknown
+	con.settleUnacked(ctx, v)
 	for _, s := range list {
 		select {
 		case <-s.closed:

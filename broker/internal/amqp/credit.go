@@ -46,37 +46,37 @@ func (c *connection) window(cost int64) uint64 {
 // expectsBurst reports whether a new consumer begins with the largest window. A message with a time to live of 0
 // expires unless credit waits for it, so a consumer of an empty queue does. A backlog may be of large messages, and is
 // shared out in smaller parts.
-func (ch *channel) expectsBurst(s *subscription, q *control.Queue) bool {
-	ch.deliveryMu.Lock()
-	limit := ch.limitLocked()
-	ch.deliveryMu.Unlock()
+func (con *consuming) expectsBurst(s *subscription, q *control.Queue) bool {
+	con.deliveryMu.Lock()
+	limit := con.limitLocked()
+	con.deliveryMu.Unlock()
 	if s.prefetch.urgent || limit > 0 && limit <= windowFirst {
 		return s.prefetch.urgent
 	}
-	ctx, cancel := context.WithTimeout(ch.ctx, emptyCheckTimeout)
+	ctx, cancel := context.WithTimeout(con.ctx, emptyCheckTimeout)
 	defer cancel()
-	counts, _ := ch.conn.server.o.Declare.Count(ctx, q, false) // without an answer, the queue may be empty
+	counts, _ := con.conn.server.o.Declare.Count(ctx, q, false) // without an answer, the queue may be empty
 	return counts.Ready == 0
 }
 
 // limitLocked returns the most open deliveries that one consumer with acks may have, or 0 without a limit.
-func (ch *channel) limitLocked() uint64 {
-	if ch.prefetch == 0 || ch.sharedLimit == 0 {
-		return max(ch.prefetch, ch.sharedLimit)
+func (con *consuming) limitLocked() uint64 {
+	if con.prefetch == 0 || con.sharedLimit == 0 {
+		return max(con.prefetch, con.sharedLimit)
 	}
-	return min(ch.prefetch, ch.sharedLimit)
+	return min(con.prefetch, con.sharedLimit)
 }
 
 // grantLocked raises a consumer's credit as far as the limits allow.
-func (ch *channel) grantLocked(s *subscription) {
+func (con *consuming) grantLocked(s *subscription) {
 	if !s.listed || s.ctx.Err() != nil || s.prefetch.pauses.Load() > 0 {
 		return
 	}
-	window := ch.conn.window(s.size)
+	window := con.conn.window(s.size)
 	total := s.taken + window
 	if s.noAck { // its deliveries end when they are written
 		total = s.ended + window
-	} else if limit := ch.limitLocked(); limit > 0 {
+	} else if limit := con.limitLocked(); limit > 0 {
 		total = min(total, s.ended+limit)
 	}
 	if total > s.allowed {
@@ -91,72 +91,72 @@ func (ch *channel) grantLocked(s *subscription) {
 // admit waits until the prefetch counts allow one more open delivery of a consumer, and counts it. The credit cannot
 // ensure that, because each consumer has credit for the whole of a shared limit. It returns false if the consumer
 // halts.
-func (ch *channel) admit(s *subscription, d *client.Delivery, cost int64) bool {
+func (con *consuming) admit(s *subscription, d *client.Delivery, cost int64) bool {
 	if cost > smallCost && s.prefetch.isUrgent(d) {
 		cost = smallCost
 	}
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
 	s.taken++
 	s.size = max(cost, s.size/2)
 	below := func(open, limit uint64) bool { return limit == 0 || open < limit }
-	if !ch.awaitLocked(s.ctx, func() bool {
-		return s.noAck || below(s.open, ch.prefetch) && below(ch.sharedOpen, ch.sharedLimit)
+	if !con.awaitLocked(s.ctx, func() bool {
+		return s.noAck || below(s.open, con.prefetch) && below(con.sharedOpen, con.sharedLimit)
 	}) {
 		return false
 	}
 	s.open++
 	s.holds++
 	if !s.noAck {
-		ch.sharedOpen++
+		con.sharedOpen++
 	}
-	ch.grantLocked(s)
+	con.grantLocked(s)
 	return true
 }
 
 // endDeliveries stops counting deliveries whose settles have been sent. Credit must not precede a settle, or a message
 // that is requeued would be overtaken.
-func (ch *channel) endDeliveries(list ...openDelivery) {
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
+func (con *consuming) endDeliveries(list ...openDelivery) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
 	for _, o := range list {
 		o.from.open--
 		o.from.ended++
 		o.from.unflushed = o.from.unflushed || !o.noAck
 		if o.limited {
-			ch.sharedOpen--
+			con.sharedOpen--
 		}
 	}
 	for _, o := range list {
-		ch.grantLocked(o.from)
-		ch.dropHoldLocked(o.from)
+		con.grantLocked(o.from)
+		con.dropHoldLocked(o.from)
 	}
-	ch.notifyLocked()
+	con.notifyLocked()
 }
 
 // awaitLocked waits until a condition on the channel's deliveries holds. It returns false if ctx ends first.
-func (ch *channel) awaitLocked(ctx context.Context, holds func() bool) bool {
+func (con *consuming) awaitLocked(ctx context.Context, holds func() bool) bool {
 	for ctx.Err() == nil {
 		if holds() {
 			return true
 		}
-		if ch.freed == nil {
-			ch.freed = make(chan struct{})
+		if con.freed == nil {
+			con.freed = make(chan struct{})
 		}
-		freed := ch.freed
-		ch.deliveryMu.Unlock()
+		freed := con.freed
+		con.deliveryMu.Unlock()
 		select {
 		case <-freed:
 		case <-ctx.Done():
 		}
-		ch.deliveryMu.Lock()
+		con.deliveryMu.Lock()
 	}
 	return false
 }
 
-func (ch *channel) notifyLocked() {
-	if ch.freed != nil {
-		close(ch.freed)
-		ch.freed = nil
+func (con *consuming) notifyLocked() {
+	if con.freed != nil {
+		close(con.freed)
+		con.freed = nil
 	}
 }

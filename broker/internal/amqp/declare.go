@@ -68,9 +68,10 @@ type connectionDeclaring struct {
 	unboundExchanges map[string]control.ExchangeSpec
 }
 
+// declaring serves a channel's methods of the classes queue and exchange.
 type declaring struct {
+	*channel
 	lastQueue string // the name that an empty one stands for, without the prefix
-	replyTo   string // the address of the channel's reply consumer, or ""
 }
 
 func (s *Server) startDeclaring() {
@@ -79,37 +80,27 @@ func (s *Server) startDeclaring() {
 	s.temporary.most = cmp.Or(s.o.Declare.TemporaryQueues, TemporaryQueuesDefault)
 	s.temporary.perSecond = cmp.Or(s.o.Declare.TemporaryQueuesPerSecond, TemporaryQueuesPerSecondDefault)
 	s.watching.Go(s.recordLater)
-	if s.o.DeclareAdmin {
-		s.watching.Go(s.sweepExclusive)
-	}
+	s.watching.Go(s.sweepExclusive)
 }
 
 // beginDeclare returns the context of a method. It first brings the registry up to date, because the client may just
 // have changed something through another node. Without a control leader, the method goes on with this node's copy.
-func (ch *channel) beginDeclare() (context.Context, context.CancelFunc) {
-	s := ch.conn.server
+func (dec *declaring) beginDeclare() (context.Context, context.CancelFunc) {
+	s := dec.conn.server
 	if !s.lacksControlLeader() {
-		brief, cancel := context.WithTimeout(ch.ctx, briefCatchUp)
+		brief, cancel := context.WithTimeout(dec.ctx, briefCatchUp)
 		defer cancel()
-		if !s.o.CatchUp(brief) && ch.ctx.Err() == nil {
+		if !s.o.CatchUp(brief) && dec.ctx.Err() == nil {
 			s.catchUpFailed.Store(new(time.Now()))
 		}
 	}
-	return context.WithTimeout(ch.ctx, declareTimeout)
+	return context.WithTimeout(dec.ctx, declareTimeout)
 }
 
 // lacksControlLeader reports whether the control leader has recently failed to answer.
 func (s *Server) lacksControlLeader() bool {
 	failed := s.catchUpFailed.Load()
 	return failed != nil && time.Since(*failed) <= catchUpPause
-}
-
-// reply sends a method's answer, unless the client wants none.
-func (ch *channel) reply(noWait bool, m frame.Method) error {
-	if !noWait {
-		ch.send(m)
-	}
-	return nil
 }
 
 // awaitRegistry waits until the registry meets a condition. It returns false if ctx ends first.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
@@ -27,7 +29,11 @@ type requester struct {
 }
 
 func (c *connection) admin() requester {
-	return requester{c.server, c.caller, "amqp://" + c.remoteAddr()}
+	return requester{c.server, c.caller(), "amqp://" + c.remoteAddr()}
+}
+
+func (s *Server) asNode(from string) requester {
+	return requester{s, httpapi.Caller{Who: access.Trusted(s.o.Declare.NodeKey, endpoint.RoleAdmin)}, from}
 }
 
 // call sends one request, and waits until the registry has the version that it returns. The error is errOvertaken or
@@ -110,11 +116,11 @@ func (c *connection) maySee(ctx context.Context, kind control.Kind, name string)
 	if kind == control.KindExchange {
 		need = httpapi.ExchangeUser
 	}
-	if c.caller.May(need, name) == nil {
+	if c.caller().May(need, name) == nil {
 		return nil
 	}
 	c.server.o.Access.Refresh(ctx) // it may have been granted just now through another node
-	if err := c.caller.May(need, name); err != nil {
+	if err := c.caller().May(need, name); err != nil {
 		return frame.ChannelError(frame.AccessRefused, "%v", err)
 	}
 	return nil

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"strings"
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/amqp/properties"
 	"weida/internal/adminclient"
 	"weida/internal/routing"
 )
@@ -21,66 +24,94 @@ type bindRequest struct {
 	remove     bool
 }
 
-func (ch *channel) queueBind(m *frame.QueueBind) error {
+func (dec *declaring) queueBind(m *frame.QueueBind) error {
 	r := bindRequest{source: m.Exchange, target: m.Queue, key: m.RoutingKey, arguments: m.Arguments}
-	return ch.changeBinding(r, m.NoWait, &frame.QueueBindOk{})
+	return dec.changeBinding(r, m.NoWait, &frame.QueueBindOk{})
 }
 
-func (ch *channel) queueUnbind(m *frame.QueueUnbind) error {
+func (dec *declaring) queueUnbind(m *frame.QueueUnbind) error {
 	r := bindRequest{source: m.Exchange, target: m.Queue, key: m.RoutingKey, arguments: m.Arguments, remove: true}
-	return ch.changeBinding(r, false, &frame.QueueUnbindOk{})
+	return dec.changeBinding(r, false, &frame.QueueUnbindOk{})
 }
 
-func (ch *channel) exchangeBind(m *frame.ExchangeBind) error {
+func (dec *declaring) exchangeBind(m *frame.ExchangeBind) error {
 	r := bindRequest{source: m.Source, target: m.Destination, toExchange: true, key: m.RoutingKey, arguments: m.Arguments}
-	return ch.changeBinding(r, m.NoWait, &frame.ExchangeBindOk{})
+	return dec.changeBinding(r, m.NoWait, &frame.ExchangeBindOk{})
 }
 
-func (ch *channel) exchangeUnbind(m *frame.ExchangeUnbind) error {
+func (dec *declaring) exchangeUnbind(m *frame.ExchangeUnbind) error {
 	r := bindRequest{
 		source: m.Source, target: m.Destination, toExchange: true, key: m.RoutingKey, arguments: m.Arguments, remove: true,
 	}
-	return ch.changeBinding(r, m.NoWait, &frame.ExchangeUnbindOk{})
+	return dec.changeBinding(r, m.NoWait, &frame.ExchangeUnbindOk{})
 }
 
-func (ch *channel) changeBinding(r bindRequest, noWait bool, answer frame.Method) error {
-	if err := noArguments(r.arguments, "a binding"); err != nil {
-		return err
-	}
+func (dec *declaring) changeBinding(r bindRequest, noWait bool, answer frame.Method) error {
 	if r.target == "" && r.key == "" {
-		r.key = ch.lastQueue // as the specification says
+		r.key = dec.lastQueue // as the specification says
 	}
-	ctx, cancel := ch.beginDeclare()
+	ctx, cancel := dec.beginDeclare()
 	defer cancel()
-	step := ch.addBinding
+	step := dec.addBinding
 	if r.remove {
-		step = ch.removeBinding
+		step = dec.removeBinding
 	}
 	if err := untilDecided(func() error { return step(ctx, r) }); err != nil {
 		return err
 	}
-	delete(ch.conn.unboundExchanges, r.source)
-	return ch.reply(noWait, answer)
+	delete(dec.conn.unboundExchanges, r.source)
+	return dec.reply(noWait, answer)
 }
 
 // bindingOf returns the full name of a request's source, and its binding. It returns an exception if the client may not
 // know of one of the ends, or if the queue of a new binding is missing.
-func (ch *channel) bindingOf(ctx context.Context, r bindRequest) (source string, b control.Binding, err error) {
-	if source, err = ch.conn.fullExchangeName(ctx, r.source); err != nil {
+func (dec *declaring) bindingOf(ctx context.Context, r bindRequest) (source string, b control.Binding, err error) {
+	if source, err = dec.conn.fullExchangeName(ctx, r.source); err != nil {
 		return "", b, err
 	}
-	b.Key = r.key
+	if b.Key = r.key; dec.conn.exchangeType(r.source) == control.ExchangeHeaders {
+		if b.Match, b.Headers, err = filterOf(r.arguments); err != nil {
+			return "", b, err
+		}
+	}
 	if r.toExchange {
-		b.Exchange, err = ch.conn.fullExchangeName(ctx, r.target)
+		b.Exchange, err = dec.conn.fullExchangeName(ctx, r.target)
 	} else {
 		var q control.Queue
 		var found bool
-		if q, found, err = ch.findQueue(ctx, r.target); err == nil && !found && !r.remove {
+		if q, found, err = dec.findQueue(ctx, r.target); err == nil && !found && !r.remove {
 			err = notFound("queue", q.Metadata.Name)
 		}
 		b.Queue = q.Metadata.Name
 	}
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
+}
+
+// exchangeType returns the type that an exchange has or will be created with, or "".
+func (c *connection) exchangeType(name string) control.ExchangeType {
+	typ := cmp.Or(standardExchanges[name], c.unboundExchanges[name].Type)
+	c.server.o.Read(func(state *control.State) {
+		if e, ok := state.Exchange(c.prefix + name); ok {
+			typ = e.Spec.Type
+		}
+	})
+	return typ
+}
+
+// filterOf maps the arguments of a binding of a headers exchange. Other exchanges ignore them, as in RabbitMQ.
+func filterOf(arguments frame.Table) (match string, headers map[string]string, _ error) {
+	value, stated := arguments.Get("x-match")
+	if match, _ = value.Text(); stated && !slices.Contains(routing.Matches, match) {
+		return "", nil, mismatch("the argument x-match is %.40v: use %s", value, strings.Join(routing.Matches, ", "))
+	}
+	headers = make(map[string]string)
+	for _, f := range arguments.Without("x-match") {
+		headers[f.Name] = properties.Text(f.Value)
+	}
+	if match == routing.MatchAll {
+		match = "" // the default
+	}
+	return match, headers, nil
 }
 
 // findBinding returns the registry's record of a binding.
@@ -90,13 +121,13 @@ func findBinding(state *control.State, source string, b control.Binding) (routin
 	if !exists {
 		return routing.Binding{}, false
 	}
-	return routes.Find(uid, routing.End{Name: cmp.Or(b.Queue, b.Exchange), Exchange: b.Exchange != ""}, b.Key)
+	return routes.Find(uid, routing.End{Name: cmp.Or(b.Queue, b.Exchange), Exchange: b.Exchange != ""}, b.ID())
 }
 
 // addBinding adds the client to the creators of a binding that routes. It makes any other binding.
-func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
-	c := ch.conn
-	source, b, err := ch.bindingOf(ctx, r)
+func (dec *declaring) addBinding(ctx context.Context, r bindRequest) error {
+	c := dec.conn
+	source, b, err := dec.bindingOf(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -157,9 +188,9 @@ func (c *connection) requireExchange(ctx context.Context, name string) error {
 }
 
 // removeBinding succeeds if there is no such binding.
-func (ch *channel) removeBinding(ctx context.Context, r bindRequest) error {
-	c := ch.conn
-	source, b, err := ch.bindingOf(ctx, r)
+func (dec *declaring) removeBinding(ctx context.Context, r bindRequest) error {
+	c := dec.conn
+	source, b, err := dec.bindingOf(ctx, r)
 	if err != nil {
 		return err
 	}

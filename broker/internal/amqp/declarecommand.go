@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,6 +57,8 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	duration("--expires", spec.Lifetime.Expires)
 	number("--messages", spec.Limits.Messages)
 	number("--bytes", spec.Limits.Bytes)
+	number("--max-length", p.MaxLength)
+	number("--max-length-bytes", p.MaxLengthBytes)
 	duration("--ttl", p.TTL)
 	duration("--ack-timeout", p.AckTimeout)
 	number("--max-attempts", p.MaxAttempts)
@@ -72,6 +75,8 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 func createExchangeCommand(name string, spec control.ExchangeSpec) command {
 	c := command{verb: "create exchange", operands: []string{name}, flags: []string{"--type", string(spec.Type)}}
 	c.flag(spec.AutoDelete, "--auto-delete")
+	c.flag(spec.Internal, "--internal")
+	c.flag(spec.AlternateExchange != "", "--alternate-exchange", spec.AlternateExchange)
 	return c
 }
 
@@ -93,6 +98,10 @@ func bindCommand(verb, source string, b control.Binding) command {
 		c.operands[1] = "exchange/" + b.Exchange
 	}
 	c.flag(b.Key != "", "--key", b.Key)
+	c.flag(b.Match != "", "--match", b.Match)
+	for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
+		c.flag(true, "--header", name+"="+b.Headers[name])
+	}
 	return c
 }
 
@@ -106,7 +115,7 @@ func (c *connection) refuseWithCommand(fact string, cmd command) error {
 		}
 	}
 	if c.server.commandLines.Allow() {
-		c.server.o.Log.Warn("a declare needs a command that is too long for its reply", "who", c.caller.Who.String(),
+		c.server.o.Log.Warn("a declare needs a command that is too long for its reply", "who", c.caller().Who.String(),
 			"from", c.remoteAddr(), "command", cmd.String())
 	}
 	return frame.ChannelError(frame.AccessRefused, "%sthe node's log has the long `weida %s` command", why, cmd.verb)

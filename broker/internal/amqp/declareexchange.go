@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -16,12 +17,15 @@ const (
 	lastBindingsWait = 5 * time.Second
 	// unboundExchangesMax limits connectionDeclaring.unboundExchanges.
 	unboundExchangesMax = 256
+
+	argAlternate = "alternate-exchange"
 )
 
 // standardExchanges are those that clients use without a declare. The first bind creates one. Until then it behaves
 // like an exchange without bindings.
 var standardExchanges = map[string]control.ExchangeType{
 	"amq.direct": control.ExchangeDirect, "amq.fanout": control.ExchangeFanout, "amq.topic": control.ExchangeTopic,
+	"amq.headers": control.ExchangeHeaders, "amq.match": control.ExchangeHeaders,
 }
 
 // isStandardExchange takes a name without the connection's prefix.
@@ -47,10 +51,10 @@ func (s *Server) findExchange(ctx context.Context, name string) (e control.Excha
 	return e, found, err
 }
 
-func (ch *channel) exchangeDeclare(m *frame.ExchangeDeclare) error {
-	ctx, cancel := ch.beginDeclare()
+func (dec *declaring) exchangeDeclare(m *frame.ExchangeDeclare) error {
+	ctx, cancel := dec.beginDeclare()
 	defer cancel()
-	c := ch.conn
+	c := dec.conn
 	name, err := c.fullExchangeName(ctx, m.Exchange)
 	if err != nil {
 		return err
@@ -64,7 +68,7 @@ func (ch *channel) exchangeDeclare(m *frame.ExchangeDeclare) error {
 	if err != nil {
 		return err
 	}
-	return ch.reply(m.NoWait, &frame.ExchangeDeclareOk{})
+	return dec.reply(m.NoWait, &frame.ExchangeDeclareOk{})
 }
 
 // awaitLastBindings waits while an auto-delete exchange is bound only to queues that are being deleted. It is deleted
@@ -106,20 +110,26 @@ func (c *connection) inspectExchange(ctx context.Context, name string) error {
 }
 
 // exchangeSpec maps a declare.
-func exchangeSpec(m *frame.ExchangeDeclare) (control.ExchangeSpec, error) {
-	spec := control.ExchangeSpec{Type: control.ExchangeType(m.Type), AutoDelete: m.AutoDelete, Transient: !m.Durable}
-	switch {
-	case spec.Type != control.ExchangeDirect && spec.Type != control.ExchangeFanout && spec.Type != control.ExchangeTopic:
-		return spec, mismatch("the exchange type %.100q is not supported; use direct, fanout or topic", m.Type)
-	case m.Internal:
-		return spec, mismatch("internal exchanges are not supported; give no client the permission publish on it instead")
+func (c *connection) exchangeSpec(m *frame.ExchangeDeclare) (control.ExchangeSpec, error) {
+	spec := control.ExchangeSpec{
+		Type: control.ExchangeType(m.Type), AutoDelete: m.AutoDelete, Transient: !m.Durable, Internal: m.Internal,
 	}
-	return spec, noArguments(m.Arguments, "an exchange")
+	if m.Type == "" || control.ValidateExchange(m.Exchange, spec) != nil {
+		return spec, mismatch("the exchange type %.100q is not supported; use direct, fanout, topic or headers", m.Type)
+	}
+	value, stated := m.Arguments.Get(argAlternate)
+	if name, isText := value.Text(); stated && !isText {
+		return spec, mismatch("the argument %s is %.40v: it must be a string", argAlternate, value)
+	} else if name != "" {
+		spec.AlternateExchange = c.prefix + name
+	}
+	spec.IgnoredArguments = c.server.describeIgnored(m.Arguments.Without(argAlternate))
+	return spec, invalid(control.ValidateExchange(m.Exchange, spec))
 }
 
 // ensureExchange compares a declare with the exchange of its name, or creates that exchange.
 func (c *connection) ensureExchange(ctx context.Context, m *frame.ExchangeDeclare) error {
-	want, err := exchangeSpec(m)
+	want, err := c.exchangeSpec(m)
 	if err != nil {
 		return err
 	}
@@ -141,8 +151,15 @@ func (c *connection) ensureExchange(ctx context.Context, m *frame.ExchangeDeclar
 		return differs("exchange", name, "durable", false, true)
 	case have.AutoDelete != want.AutoDelete:
 		return differs("exchange", name, "auto-delete", have.AutoDelete, want.AutoDelete)
+	case have.Internal != want.Internal:
+		return differs("exchange", name, "internal", have.Internal, want.Internal)
+	case want.AlternateExchange != "" && have.AlternateExchange != want.AlternateExchange:
+		return differs("exchange", name, argAlternate, cmp.Or(have.AlternateExchange, unset), want.AlternateExchange)
 	case have.AutoDelete:
 		c.expectBind(m.Exchange, have)
+	}
+	if want.AlternateExchange != "" {
+		c.record(ctx, declaration{client: c.caller().Who.Name, alternateOf: name})
 	}
 	return nil
 }
@@ -168,10 +185,10 @@ func (c *connection) createExchange(ctx context.Context, name string, spec contr
 }
 
 // exchangeDelete succeeds if there is no such exchange.
-func (ch *channel) exchangeDelete(m *frame.ExchangeDelete) error {
-	ctx, cancel := ch.beginDeclare()
+func (dec *declaring) exchangeDelete(m *frame.ExchangeDelete) error {
+	ctx, cancel := dec.beginDeclare()
 	defer cancel()
-	c := ch.conn
+	c := dec.conn
 	name, err := c.fullExchangeName(ctx, m.Exchange)
 	if err != nil {
 		return err
@@ -183,7 +200,7 @@ func (ch *channel) exchangeDelete(m *frame.ExchangeDelete) error {
 	if err := untilDecided(func() error { return c.deleteExchange(ctx, name, m.IfUnused) }); err != nil {
 		return err
 	}
-	return ch.reply(m.NoWait, &frame.ExchangeDeleteOk{})
+	return dec.reply(m.NoWait, &frame.ExchangeDeleteOk{})
 }
 
 func (c *connection) deleteExchange(ctx context.Context, name string, ifUnused bool) error {

@@ -24,35 +24,45 @@ const (
 	deletionWait = 15 * time.Second
 )
 
-func (ch *channel) queueDeclare(m *frame.QueueDeclare) error {
-	ctx, cancel := ch.beginDeclare()
+func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
+	ctx, cancel := dec.beginDeclare()
 	defer cancel()
 	if m.Queue == replyToName || strings.HasPrefix(m.Queue, replyAddressPrefix) {
-		return ch.declareReplyTo(ctx, m)
+		return dec.declareReplyTo(ctx, m)
 	}
-	declare := ch.declareQueue
+	declare := dec.declareQueue
 	if m.Passive {
-		declare = ch.inspectQueue
+		declare = dec.inspectQueue
 	}
 	name, counts, err := declare(ctx, m)
 	if err != nil {
 		return err
 	}
-	ch.lastQueue = ch.conn.localName(name)
-	return ch.reply(m.NoWait, &frame.QueueDeclareOk{
-		Queue: ch.lastQueue, MessageCount: count32(counts.Ready), ConsumerCount: count32(counts.Consumers),
+	dec.lastQueue = dec.conn.localName(name)
+	return dec.reply(m.NoWait, &frame.QueueDeclareOk{
+		Queue: dec.lastQueue, MessageCount: count32(counts.Ready), ConsumerCount: count32(counts.Consumers),
 	})
+}
+
+// declareReplyTo creates nothing. With an address, it tells a responder whether the requester still waits.
+func (dec *declaring) declareReplyTo(ctx context.Context, m *frame.QueueDeclare) error {
+	if to, isAddress := parseReplyAddress(m.Queue); isAddress {
+		if waits, err := dec.conn.server.requesterWaits(ctx, to); !waits {
+			return cmp.Or[error](err, frame.ChannelError(frame.NotFound, "the reply address has no consumer"))
+		}
+	}
+	return dec.reply(m.NoWait, &frame.QueueDeclareOk{Queue: m.Queue, ConsumerCount: 1})
 }
 
 func count32(n uint64) uint32 { return uint32(min(n, math.MaxUint32)) }
 
 // inspectQueue serves a passive declare, of which only the name counts.
-func (ch *channel) inspectQueue(ctx context.Context, m *frame.QueueDeclare) (string, QueueCounts, error) {
-	q, err := ch.resolveQueue(m.Queue)
+func (dec *declaring) inspectQueue(ctx context.Context, m *frame.QueueDeclare) (string, QueueCounts, error) {
+	q, err := dec.resolveQueue(m.Queue)
 	if err != nil {
 		return "", QueueCounts{}, err
 	}
-	counts, err := ch.conn.server.useQueue(ctx, &q)
+	counts, err := dec.conn.server.useQueue(ctx, &q)
 	if errors.Is(err, errEnding) {
 		err = notFound("queue", q.Metadata.Name)
 	}
@@ -60,8 +70,8 @@ func (ch *channel) inspectQueue(ctx context.Context, m *frame.QueueDeclare) (str
 }
 
 // declareQueue returns once a queue that matches takes messages.
-func (ch *channel) declareQueue(ctx context.Context, m *frame.QueueDeclare) (name string, n QueueCounts, _ error) {
-	c := ch.conn
+func (dec *declaring) declareQueue(ctx context.Context, m *frame.QueueDeclare) (name string, n QueueCounts, _ error) {
+	c := dec.conn
 	r, err := newQueueRequest(m, c.prefix)
 	if err != nil {
 		return "", n, err
@@ -126,6 +136,7 @@ func (c *connection) createQueue(ctx context.Context, name string, r *queueReque
 		spec.Replicas = s.replicasFor(spec.Replicas)
 	}
 	spec.OmitDeliveryCount = !r.asksForDeliveryCount() && s.omitsDeliveryCount()
+	spec.IgnoredArguments = s.describeIgnored(r.ignored)
 	if err := c.completeDeadLetters(&spec); err != nil {
 		return q, err
 	}
@@ -262,18 +273,18 @@ func (s *Server) awaitFreeName(ctx context.Context, q *control.Queue) error {
 }
 
 // queueName returns the full name of the queue that a method names.
-func (ch *channel) queueName(name string) (string, error) {
-	if name = cmp.Or(name, ch.lastQueue); name == "" {
+func (dec *declaring) queueName(name string) (string, error) {
+	if name = cmp.Or(name, dec.lastQueue); name == "" {
 		return "", frame.ChannelError(frame.NotFound, "the queue's name is empty, and the channel has declared no queue")
 	}
-	return ch.conn.prefix + name, nil
+	return dec.conn.prefix + name, nil
 }
 
 // findQueue returns the queue that a method names, or false if there is none. It returns an exception if the client
 // may not know of it, or if it belongs to another connection.
-func (ch *channel) findQueue(ctx context.Context, name string) (q control.Queue, found bool, err error) {
-	c := ch.conn
-	if name, err = ch.queueName(name); err != nil {
+func (dec *declaring) findQueue(ctx context.Context, name string) (q control.Queue, found bool, err error) {
+	c := dec.conn
+	if name, err = dec.queueName(name); err != nil {
 		return q, false, err
 	}
 	if err := c.maySee(ctx, control.KindQueue, name); err != nil {
@@ -291,8 +302,8 @@ func (ch *channel) findQueue(ctx context.Context, name string) (q control.Queue,
 }
 
 // resolveQueue is findQueue for a method that needs the queue.
-func (ch *channel) resolveQueue(name string) (control.Queue, error) {
-	q, found, err := ch.findQueue(ch.ctx, name)
+func (dec *declaring) resolveQueue(name string) (control.Queue, error) {
+	q, found, err := dec.findQueue(dec.ctx, name)
 	if err == nil && !found {
 		err = notFound("queue", q.Metadata.Name)
 	}
@@ -300,16 +311,16 @@ func (ch *channel) resolveQueue(name string) (control.Queue, error) {
 }
 
 // queuePurge changes no resource, so it does not depend on the setting declare.
-func (ch *channel) queuePurge(m *frame.QueuePurge) error {
-	ctx, cancel := ch.beginDeclare()
+func (dec *declaring) queuePurge(m *frame.QueuePurge) error {
+	ctx, cancel := dec.beginDeclare()
 	defer cancel()
 	var purged uint64
 	err := untilDecided(func() error {
-		q, err := ch.resolveQueue(m.Queue)
+		q, err := dec.resolveQueue(m.Queue)
 		if err != nil {
 			return err
 		}
-		return ch.conn.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+		return dec.conn.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
 			response, err := api.Purge(ctx, q.Metadata.Name, false)
 			if err == nil {
 				purged = response.Purged
@@ -320,25 +331,25 @@ func (ch *channel) queuePurge(m *frame.QueuePurge) error {
 	if err != nil {
 		return err
 	}
-	return ch.reply(m.NoWait, &frame.QueuePurgeOk{MessageCount: count32(purged)})
+	return dec.reply(m.NoWait, &frame.QueuePurgeOk{MessageCount: count32(purged)})
 }
 
 // queueDelete succeeds if there is no such queue.
-func (ch *channel) queueDelete(m *frame.QueueDelete) error {
-	ctx, cancel := ch.beginDeclare()
+func (dec *declaring) queueDelete(m *frame.QueueDelete) error {
+	ctx, cancel := dec.beginDeclare()
 	defer cancel()
 	var counts QueueCounts
 	err := untilDecided(func() error {
-		q, found, err := ch.findQueue(ctx, m.Queue)
+		q, found, err := dec.findQueue(ctx, m.Queue)
 		if found && err == nil {
-			counts, err = ch.conn.deleteQueue(ctx, &q, m)
+			counts, err = dec.conn.deleteQueue(ctx, &q, m)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return ch.reply(m.NoWait, &frame.QueueDeleteOk{MessageCount: count32(counts.Ready)})
+	return dec.reply(m.NoWait, &frame.QueueDeleteOk{MessageCount: count32(counts.Ready)})
 }
 
 func (c *connection) deleteQueue(ctx context.Context, q *control.Queue, m *frame.QueueDelete) (QueueCounts, error) {

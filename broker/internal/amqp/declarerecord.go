@@ -10,11 +10,12 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/internal/adminclient"
+	"weida/internal/routing"
 )
 
-// A binding and a dead-letter route work only while a client that made them has the permissions. A bind or a declare
-// that matches therefore records its client too, if that could have made them. The method succeeds also if the control
-// group cannot commit now, and the listener then records the client later.
+// A binding, a dead-letter route and an alternate exchange work only while a client that made them has the
+// permissions. A bind or a declare that matches therefore records its client too, if that could have made them. The
+// method succeeds also if the control group cannot commit now, and the listener then records the client later.
 
 const (
 	// recordInterval is the time between two attempts to record the clients of earlier methods.
@@ -25,10 +26,11 @@ const (
 
 // declaration is a client's bind or declare that has matched.
 type declaration struct {
-	client string
-	queue  uint64 // the uid of a queue with a dead-letter route; 0 for a binding
+	client      string
+	queue       uint64 // the uid of a queue with a dead-letter route, or 0
+	alternateOf string // an exchange with an alternate exchange, or ""
 
-	source, toQueue, toExchange, key string // of a binding
+	source, toQueue, toExchange, id string // of a binding
 }
 
 // unrecorded holds the declarations whose clients could not be recorded yet. The zero value is empty.
@@ -63,13 +65,13 @@ func (u *unrecorded) list() map[declaration]requester {
 // recordCreator adds the client to the creators of a binding, if that exists.
 func (c *connection) recordCreator(ctx context.Context, source string, b control.Binding) {
 	c.record(ctx, declaration{
-		client: c.caller.Who.Name, source: source, toQueue: b.Queue, toExchange: b.Exchange, key: b.Key,
+		client: c.caller().Who.Name, source: source, toQueue: b.Queue, toExchange: b.Exchange, id: b.ID(),
 	})
 }
 
 // recordSetter adds the client to those that have set a queue's dead-letter route.
 func (c *connection) recordSetter(ctx context.Context, queue uint64) {
-	c.record(ctx, declaration{client: c.caller.Who.Name, queue: queue})
+	c.record(ctx, declaration{client: c.caller().Who.Name, queue: queue})
 }
 
 func (c *connection) record(ctx context.Context, d declaration) {
@@ -80,38 +82,47 @@ func (c *connection) record(ctx context.Context, d declaration) {
 }
 
 func (d declaration) binding() control.Binding {
-	return control.Binding{Queue: d.toQueue, Exchange: d.toExchange, Key: d.key}
+	key, filter := routing.SplitID(d.id)
+	b := control.Binding{Queue: d.toQueue, Exchange: d.toExchange, Key: key}
+	b.Match, b.Headers = filter.Parts()
+	return b
 }
 
-// lacksClient reports whether the registry can record the client of a declaration, and has not. It also returns the
-// declaration's queue, if that has one.
-func (s *Server) lacksClient(d declaration) (q control.Queue, lacks bool) {
+// lacksClient reports whether the registry can record the client of a declaration, and has not. Unless the
+// declaration is of a binding, it also returns the resource as it is.
+func (s *Server) lacksClient(d declaration) (m *adminclient.Manifest, lacks bool) {
 	s.o.Read(func(state *control.State) {
-		if d.queue == 0 {
+		switch {
+		case d.source != "":
 			b, found := findBinding(state, d.source, d.binding())
 			lacks = found && state.AddsCreator(b, d.client)
-		} else if lacks = state.AddsSetter(d.queue, d.client); lacks {
-			q, _ = state.QueueOf(d.queue)
+		case d.alternateOf != "" && state.AddsAlternateSetter(d.alternateOf, d.client):
+			e, _ := state.Exchange(d.alternateOf)
+			m, lacks = adminclient.NewManifest(e.Kind, e.Metadata.Name, e.Spec), true
+			m.Version = e.Metadata.ResourceVersion
+		case d.queue != 0 && state.AddsSetter(d.queue, d.client):
+			q, _ := state.QueueOf(d.queue)
+			m, lacks = adminclient.NewManifest(q.Kind, q.Metadata.Name, q.Spec), true
+			m.Version = q.Metadata.ResourceVersion
 		}
 	})
-	return q, lacks
+	return m, lacks
 }
 
-// record makes the binding or applies the queue again, as the client.
+// record makes the binding or applies the resource again, as the client.
 func (d declaration) record(ctx context.Context, r requester) error {
 	ctx, cancel := context.WithTimeout(ctx, briefCatchUp)
 	defer cancel()
 	return r.call(ctx, func(api *adminclient.Client) (uint64, error) {
-		q, needed := r.server.lacksClient(d) // another connection of the client may have come first
+		m, needed := r.server.lacksClient(d) // another connection of the client may have come first
 		switch {
 		case !needed:
 			return 0, nil
-		case d.queue == 0:
+		case m == nil:
 			response, err := api.Bind(ctx, d.source, []control.Binding{d.binding()}, adminclient.BindOptions{})
 			return response.ResourceVersion, err
 		}
-		unchanged := adminclient.ChangeOptions{Expected: &q.Metadata.ResourceVersion}
-		_, err := api.Apply(ctx, adminclient.NewManifest(control.KindQueue, q.Metadata.Name, q.Spec), unchanged)
+		_, err := api.Apply(ctx, m, adminclient.ChangeOptions{Expected: &m.Version})
 		return 0, err
 	})
 }

@@ -38,35 +38,35 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
 // sendDelivery sends an open delivery with the method that methodOf returns. If it cannot, it gives the delivery back
 // and returns false.
-func (ch *channel) sendDelivery(o openDelivery, methodOf func(envelope) frame.Method) bool {
+func (con *consuming) sendDelivery(o openDelivery, methodOf func(envelope) frame.Method) bool {
 	buffers := scratches.Get().(*scratch)
 	defer scratches.Put(buffers)
 	d := o.delivery
 	died := deaths.Of(d.Headers)
-	e := ch.conn.envelopeOf(d, died)
-	buffers.properties = ch.conn.appendProperties(buffers.properties[:0], d, died)
+	e := con.conn.envelopeOf(d, died)
+	buffers.properties = con.conn.appendProperties(buffers.properties[:0], d, died)
 	d.Headers = nil // the delivery may stay open for long
 	m := content{properties: buffers.properties}
-	err := ch.readBody(&m, d, buffers)
-	if err != nil || !ch.enqueue(o, m, e, methodOf) {
-		ch.giveBack(o, err)
+	err := con.readBody(&m, d, buffers)
+	if err != nil || !con.enqueue(o, m, e, methodOf) {
+		con.giveBack(o, err)
 		return false
 	}
 	if !o.noAck {
-		d.AfterTimeout(func() { ch.fail(ch.ackTimeoutError(d.Queue)) })
+		d.AfterTimeout(func() { con.fail(con.ackTimeoutError(d.Queue)) })
 	}
 	return true
 }
 
-func (ch *channel) ackTimeoutError(queue string) error {
+func (con *consuming) ackTimeoutError(queue string) error {
 	return frame.ChannelError(frame.PreconditionFailed,
 		"delivery acknowledgement on channel %d timed out: the ack timeout of queue '%s' has passed",
-		ch.number(), ch.conn.localName(queue))
+		con.number(), con.conn.localName(queue))
 }
 
 // enqueue gives a message the next delivery tag, and passes it to the writer. It returns false if the subscription has
 // halted.
-func (ch *channel) enqueue(o openDelivery, m content, e envelope, methodOf func(envelope) frame.Method) bool {
+func (con *consuming) enqueue(o openDelivery, m content, e envelope, methodOf func(envelope) frame.Method) bool {
 	var streaming chan struct{}
 	if m.stream != nil {
 		streaming = make(chan struct{})
@@ -75,37 +75,37 @@ func (ch *channel) enqueue(o openDelivery, m content, e envelope, methodOf func(
 	if o.noAck || large {
 		m.written = func(err error) {
 			if large {
-				ch.conn.outgoing.Release(o.cost)
+				con.conn.outgoing.Release(o.cost)
 			}
 			if o.noAck {
-				ch.settleWritten(o, err)
+				con.settleWritten(o, err)
 			}
 			if streaming != nil {
 				close(streaming)
 			}
 		}
 	}
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
-	e.tag = ch.lastTag + 1
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	e.tag = con.lastTag + 1
 	m.method = methodOf(e)
-	if o.from.ctx.Err() != nil || !ch.sendContent(m) {
+	if o.from.ctx.Err() != nil || !con.sendContent(m) {
 		return false
 	}
 	if !large {
-		ch.conn.outgoing.Release(o.cost)
+		con.conn.outgoing.Release(o.cost)
 	}
-	ch.lastTag = e.tag
+	con.lastTag = e.tag
 	o.from.streaming = streaming
 	if !o.noAck {
-		ch.unacked = append(ch.unacked, unacked{e.tag, o})
+		con.unacked = append(con.unacked, unacked{e.tag, o})
 	}
 	return true
 }
 
 // readBody sets the body or the stream of m. It reads the start even of a large body, because only an error before the
 // first frame can leave the connection open.
-func (ch *channel) readBody(m *content, d *client.Delivery, buffers *scratch) error {
+func (con *consuming) readBody(m *content, d *client.Delivery, buffers *scratch) error {
 	var start []byte
 	if d.Length <= copiedBodyMax {
 		buffers.body = slices.Grow(buffers.body[:0], int(d.Length))
@@ -117,7 +117,7 @@ func (ch *channel) readBody(m *content, d *client.Delivery, buffers *scratch) er
 		return err
 	}
 	if d.Length > wholeBodyMax {
-		m.stream, m.size = io.MultiReader(bytes.NewReader(start), &streamedBody{ch, d}), d.Length
+		m.stream, m.size = io.MultiReader(bytes.NewReader(start), &streamedBody{con, d}), d.Length
 		return nil
 	}
 	m.body = start
@@ -129,7 +129,7 @@ func (ch *channel) readBody(m *content, d *client.Delivery, buffers *scratch) er
 
 // streamedBody is the rest of a large body.
 type streamedBody struct {
-	ch       *channel
+	ch       *consuming
 	delivery *client.Delivery
 }
 
@@ -148,38 +148,38 @@ func isDamaged(err error) bool {
 }
 
 // putOff releases a message whose body is damaged with a delay, so that those behind it are delivered.
-func (ch *channel) putOff(d *client.Delivery, cause error) {
-	ch.conn.server.o.Log.Error("a message is damaged and is not delivered; it stays in its queue",
+func (con *consuming) putOff(d *client.Delivery, cause error) {
+	con.conn.server.o.Log.Error("a message is damaged and is not delivered; it stays in its queue",
 		"queue", d.Queue, "offset", d.Offset, "err", cause)
-	ch.settleOne(context.Background(), d, func(d *client.Delivery, ctx context.Context) error {
+	con.settleOne(context.Background(), d, func(d *client.Delivery, ctx context.Context) error {
 		return d.ReleaseAfter(ctx, damagedDelay)
 	})
 }
 
 // giveBack ends a delivery that the client has not got. cause is the error of its body, or nil.
-func (ch *channel) giveBack(o openDelivery, cause error) {
-	ch.conn.outgoing.Release(o.cost)
+func (con *consuming) giveBack(o openDelivery, cause error) {
+	con.conn.outgoing.Release(o.cost)
 	if isDamaged(cause) {
-		ch.putOff(o.delivery, cause)
+		con.putOff(o.delivery, cause)
 	} else {
-		ch.settleOne(context.Background(), o.delivery, (*client.Delivery).Withdraw)
+		con.settleOne(context.Background(), o.delivery, (*client.Delivery).Withdraw)
 	}
-	ch.endDeliveries(o)
+	con.endDeliveries(o)
 }
 
 // awaitBody waits until the writer is done with the subscription's last large body, which the next delivery would
 // cancel. A connection that closes has closeTimeout to take it.
-func (ch *channel) awaitBody(s *subscription) {
-	ch.deliveryMu.Lock()
+func (con *consuming) awaitBody(s *subscription) {
+	con.deliveryMu.Lock()
 	streaming := s.streaming
-	ch.deliveryMu.Unlock()
+	con.deliveryMu.Unlock()
 	if streaming == nil {
 		return
 	}
 	select {
 	case <-streaming:
 		return
-	case <-ch.conn.ctx.Done():
+	case <-con.conn.ctx.Done():
 	}
 	select {
 	case <-streaming:

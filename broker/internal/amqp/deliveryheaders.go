@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"slices"
 
 	"weida/broker/client"
@@ -8,6 +9,7 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
 	"weida/internal/deaths"
+	"weida/internal/routing"
 )
 
 // This file has what a consumer learns of a message's way: its exchange and routing key, its deaths and its attempts.
@@ -24,6 +26,9 @@ func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelop
 	}
 	e := envelope{redelivered: d.Redelivered()}
 	e.exchange, e.key = c.routeOf(exchange, key, d.Queue)
+	if len(list) == 0 && d.Headers.Get(routing.HeaderFurtherKeys) != "" { // another key may have named the queue
+		e.key = key
+	}
 	return e
 }
 
@@ -57,7 +62,7 @@ func (c *connection) appendWholeProperties(dst []byte, d *client.Delivery, list 
 		return dst
 	}
 	if len(list) > 0 {
-		c.addDeaths(&p, list)
+		c.addDeaths(&p, list, d.Headers.Get(routing.HeaderFurtherKeys) != "")
 	}
 	if counted {
 		p.Headers = p.Headers.With("x-delivery-count", frame.Int(int64(d.Attempt-1)))
@@ -71,14 +76,17 @@ func (s *Server) countsDeliveries(queue string) bool {
 }
 
 // addDeaths writes the headers of a dead letter. It continues the x-death of a message that a client has published
-// again, because retry loops count on that. A dead letter does not expire, so its expiration moves into x-death.
-func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death) {
+// again, because retry loops count on that. A dead letter does not expire, so its expiration moves into x-death. So does
+// its header CC, once a dead-letter routing key has replaced its keys.
+func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death, hasFurtherKeys bool) {
+	cc, _ := p.Headers.Get("CC")
+	copied, _ := cc.Array()
 	stated, _ := p.Headers.Get("x-death")
 	earlier, _ := stated.Array()
 	first := deaths.First(list)
 	entries := make([]frame.Value, len(list))
 	for i, d := range list {
-		queue, reason := c.localName(d.Queue), deathReason(d.Reason)
+		queue, reason := c.localName(d.Queue), properties.DeathReason(d.Reason)
 		count := int64(d.Count)
 		if at := slices.IndexFunc(earlier, func(v frame.Value) bool { return isDeathIn(v, queue, reason) }); at >= 0 {
 			n, _ := fieldOf(earlier[at], "count").Int()
@@ -86,18 +94,25 @@ func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death) {
 			earlier = slices.Delete(earlier, at, at+1)
 		}
 		exchange, key := c.routeOf(d.Exchange, d.RoutingKey, d.Queue)
+		keys := []frame.Value{frame.String(key)}
+		if len(copied) > 0 && (d == first || hasFurtherKeys) {
+			keys = append([]frame.Value{frame.String(cmp.Or(d.RoutingKey, key))}, copied...)
+		}
 		entry := frame.Table{
 			{Name: "count", Value: frame.Int(count)},
 			{Name: "reason", Value: frame.String(reason)},
 			{Name: "queue", Value: frame.String(queue)},
 			{Name: "time", Value: frame.Timestamp(d.Time / 1000)},
 			{Name: "exchange", Value: frame.String(exchange)},
-			{Name: "routing-keys", Value: frame.Array(frame.String(key))},
+			{Name: "routing-keys", Value: frame.Array(keys...)},
 		}
 		if d == first && p.Expiration != "" {
 			entry = entry.With("original-expiration", frame.String(p.Expiration))
 		}
 		entries[i] = frame.Nested(entry)
+	}
+	if len(copied) > 0 && !hasFurtherKeys {
+		p.Headers = p.Headers.Without("CC")
 	}
 	p.Expiration, p.Flags = "", p.Flags&^frame.HasExpiration
 	p.Headers = p.Headers.With("x-death", frame.Array(append(entries, earlier...)...))
@@ -110,16 +125,8 @@ func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death) {
 // withDeath returns the headers with three that describe one death.
 func (c *connection) withDeath(h frame.Table, prefix string, d deaths.Death) frame.Table {
 	h = h.With(prefix+"queue", frame.String(c.localName(d.Queue)))
-	h = h.With(prefix+"reason", frame.String(deathReason(d.Reason)))
+	h = h.With(prefix+"reason", frame.String(properties.DeathReason(d.Reason)))
 	return h.With(prefix+"exchange", frame.String(c.localName(d.Exchange)))
-}
-
-// deathReason returns RabbitMQ's name for a reason.
-func deathReason(reason string) string {
-	if reason == wire.ReasonMaxAttempts {
-		return "delivery_limit"
-	}
-	return reason
 }
 
 // isDeathIn reports whether an entry of x-death has a queue and a reason.

@@ -37,7 +37,7 @@ func (s *Server) Describe(q status.AMQPQuery) (a status.AMQPAnswer) {
 	list := s.openConnections()
 	slices.SortFunc(list, func(a, b *connection) int { return cmp.Compare(a.id, b.id) })
 	for _, c := range list {
-		own := q.SeesAll || q.Caller != "" && q.Caller == c.caller.Who.Name
+		own := q.SeesAll || q.Caller != "" && q.Caller == c.caller().Who.Name
 		switch {
 		case len(a.Connections)+len(a.Consumers) >= q.Limit:
 			return a
@@ -56,13 +56,13 @@ func (s *Server) Describe(q status.AMQPQuery) (a status.AMQPAnswer) {
 
 func (c *connection) describe() status.AMQPConnection {
 	d := status.AMQPConnection{
-		ID: c.id, Client: c.user, Token: c.caller.Who.Token, From: c.remoteAddr(), Name: c.peer.name,
+		ID: c.id, Client: c.user, Token: c.caller().Who.Token, From: c.remoteAddr(), Name: c.peer.name,
 		Product: c.peer.product, VirtualHost: cmp.Or(strings.TrimSuffix(c.prefix, "/"), "/"), TLS: c.secure,
 		Heartbeat: int(c.heartbeat / time.Second), AgeSeconds: int64(time.Since(c.since) / time.Second),
 	}
 	for _, ch := range c.openChannels() {
 		d.Channels++
-		for _, consumer := range ch.describeConsumers() {
+		for _, consumer := range ch.consuming.describeConsumers() {
 			d.Consumers++
 			d.Unacked += consumer.Unacked
 		}
@@ -73,7 +73,7 @@ func (c *connection) describe() status.AMQPConnection {
 // matchingConsumers returns the consumers that a query asks for, in order. own says that its caller may see them all.
 func (c *connection) matchingConsumers(q status.AMQPQuery, own bool) (list []status.AMQPConsumer) {
 	for _, ch := range c.openChannels() {
-		for _, d := range ch.describeConsumers() {
+		for _, d := range ch.consuming.describeConsumers() {
 			d.Node, d.Connection, d.Client, d.Channel = q.Node, c.id, c.user, ch.number()
 			d.Tag = strings.ToValidUTF8(d.Tag, "\uFFFD")
 			visible := own || control.Covers(q.AdminOf, d.Queue)

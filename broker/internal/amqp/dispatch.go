@@ -4,23 +4,23 @@ import "weida/broker/internal/amqp/frame"
 
 // dispatch handles a method on an open channel. The handler sends the reply, and its error is passed to channel.fail.
 func (ch *channel) dispatch(m frame.Method) error {
-	if ch.partial.method != nil {
+	if ch.publishing.partial.method != nil {
 		return frame.ConnectionError(frame.UnexpectedFrame, "%s came before the end of a message", m.ID())
 	}
 	switch m := m.(type) {
 	case *frame.BasicPublish:
-		ch.partial.method = m
+		ch.publishing.partial.method = m
 		return nil
 	case *frame.BasicAck:
-		return ch.basicAck(m)
+		return ch.consuming.basicAck(m)
 	case *frame.BasicNack:
-		return ch.basicNack(m)
+		return ch.consuming.basicNack(m)
 	case *frame.BasicReject:
-		return ch.basicReject(m)
+		return ch.consuming.basicReject(m)
 	case *frame.BasicCancelOk: // some clients answer the server's basic.cancel
 		return nil
 	case *frame.BasicGet:
-		return ch.basicGet(m)
+		return ch.consuming.basicGet(m)
 	}
 	if err := ch.awaitEarlier(ch.ctx); err != nil || ch.ctx.Err() != nil {
 		return err
@@ -31,35 +31,35 @@ func (ch *channel) dispatch(m frame.Method) error {
 func (ch *channel) dispatchSynchronous(m frame.Method) error {
 	switch m := m.(type) {
 	case *frame.ConfirmSelect:
-		return ch.confirmSelect(m)
+		return ch.publishing.confirmSelect(m)
 	case *frame.BasicQos:
-		return ch.basicQos(m)
+		return ch.consuming.basicQos(m)
 	case *frame.BasicConsume:
-		return ch.basicConsume(m)
+		return ch.consuming.basicConsume(m)
 	case *frame.BasicCancel:
-		return ch.basicCancel(m)
+		return ch.consuming.basicCancel(m)
 	case *frame.BasicRecover:
-		return ch.basicRecover(m)
+		return ch.consuming.basicRecover(m)
 	case *frame.BasicRecoverAsync:
-		return ch.basicRecoverAsync(m)
+		return ch.consuming.basicRecoverAsync(m)
 	case *frame.QueueDeclare:
-		return ch.queueDeclare(m)
+		return ch.declaring.queueDeclare(m)
 	case *frame.QueueBind:
-		return ch.queueBind(m)
+		return ch.declaring.queueBind(m)
 	case *frame.QueueUnbind:
-		return ch.queueUnbind(m)
+		return ch.declaring.queueUnbind(m)
 	case *frame.QueuePurge:
-		return ch.queuePurge(m)
+		return ch.declaring.queuePurge(m)
 	case *frame.QueueDelete:
-		return ch.queueDelete(m)
+		return ch.declaring.queueDelete(m)
 	case *frame.ExchangeDeclare:
-		return ch.exchangeDeclare(m)
+		return ch.declaring.exchangeDeclare(m)
 	case *frame.ExchangeDelete:
-		return ch.exchangeDelete(m)
+		return ch.declaring.exchangeDelete(m)
 	case *frame.ExchangeBind:
-		return ch.exchangeBind(m)
+		return ch.declaring.exchangeBind(m)
 	case *frame.ExchangeUnbind:
-		return ch.exchangeUnbind(m)
+		return ch.declaring.exchangeUnbind(m)
 	case *frame.ChannelFlow:
 		if !m.Active {
 			return frame.ConnectionError(frame.NotImplemented,
@@ -70,8 +70,12 @@ func (ch *channel) dispatchSynchronous(m frame.Method) error {
 	case *frame.AccessRequest: // clients of AMQP 0-8 send it, and ignore the ticket
 		ch.send(&frame.AccessRequestOk{Ticket: 1})
 		return nil
-	case *frame.TxSelect, *frame.TxCommit, *frame.TxRollback:
-		return frame.ConnectionError(frame.NotImplemented, "transactions are not supported; use publisher confirms")
+	case *frame.TxSelect:
+		return ch.txSelect()
+	case *frame.TxCommit:
+		return ch.tx.commit()
+	case *frame.TxRollback:
+		return ch.tx.rollback()
 	}
 	return frame.ConnectionError(frame.CommandInvalid, "a client cannot send %s on channel %d", m.ID(), ch.number())
 }

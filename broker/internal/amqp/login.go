@@ -11,53 +11,106 @@ import (
 )
 
 const (
-	mechanisms = "PLAIN"
+	mechanisms = "PLAIN AMQPLAIN"
 	guest      = "guest"
 )
 
-// login identifies the client by the response of SASL PLAIN: an identity to act as, a user and a password.
-func (c *connection) login(ctx context.Context, m *frame.ConnectionStartOk) (err error) {
-	refuse := func(format string, args ...any) error {
-		return frame.ConnectionError(frame.AccessRefused, format, args...)
+func refuseLogin(format string, args ...any) error {
+	return frame.ConnectionError(frame.AccessRefused, format, args...)
+}
+
+// credentials returns the user and the password in the response of a mechanism.
+func credentials(m *frame.ConnectionStartOk) (user, password string, _ error) {
+	switch m.Mechanism {
+	case "PLAIN": // an identity to act as, a user and a password
+		switch parts := strings.SplitN(m.Response, "\x00", 4); {
+		case len(parts) != 3:
+		case parts[0] != "" && parts[0] != parts[1]:
+			return "", "", refuseLogin("a client cannot act as another")
+		default:
+			return parts[1], parts[2], nil
+		}
+	case "AMQPLAIN":
+		fields, _ := frame.ParseFields(m.Response) // without the two fields, any error has the same answer
+		login, _ := fields.Get("LOGIN")
+		secret, _ := fields.Get("PASSWORD")
+		user, hasUser := login.Text()
+		if password, ok := secret.Text(); ok && hasUser {
+			return user, password, nil
+		}
+	default:
+		return "", "", refuseLogin("the mechanism %.40q is not supported; use PLAIN with a client's name and token",
+			m.Mechanism)
 	}
-	parts := strings.SplitN(m.Response, "\x00", 4)
-	switch {
-	case m.Mechanism != mechanisms:
-		return refuse("the mechanism %.40q is not supported; use PLAIN with a client's name and token", m.Mechanism)
-	case len(parts) != 3:
-		return refuse("the response is not that of the mechanism PLAIN")
-	case parts[0] != "" && parts[0] != parts[1]:
-		return refuse("a client cannot act as another")
+	return "", "", refuseLogin("the response is not that of the mechanism %s", m.Mechanism)
+}
+
+// login identifies the client.
+func (c *connection) login(ctx context.Context, m *frame.ConnectionStartOk) error {
+	user, password, err := credentials(m)
+	if err != nil {
+		return err
 	}
-	c.user = strings.Clone(parts[1]) // the token must not stay in memory
-	if c.server.o.Guest && c.user == guest && parts[2] == guest {
-		c.caller = httpapi.Caller{Who: access.Loopback()}
-		return nil
+	c.user = strings.Clone(user) // the token must not stay in memory
+	caller, err := c.authenticate(ctx, password)
+	if err == nil {
+		c.loggedIn.Store(&caller)
+	}
+	return err
+}
+
+// authenticate returns the client that the connection's user and a password stand for.
+func (c *connection) authenticate(ctx context.Context, password string) (httpapi.Caller, error) {
+	if c.server.o.Guest && c.user == guest && password == guest {
+		return httpapi.Caller{Who: access.Loopback()}, nil
 	}
 	if !c.server.o.Access.AwaitClients(ctx) {
-		return frame.ConnectionError(frame.ConnectionForced, "%v", access.ErrStarting)
+		return httpapi.Caller{}, frame.ConnectionError(frame.ConnectionForced, "%v", access.ErrStarting)
 	}
-	if c.caller, err = c.server.o.Login(ctx, c.remoteAddr(), c.user, parts[2]); err != nil {
-		return refuse("the login is refused: the user is a client's name, and the password is one of its tokens; " +
-			"`weida client token add` makes one")
+	caller, err := c.server.o.Login(ctx, c.remoteAddr(), c.user, password)
+	if err != nil {
+		return caller, refuseLogin("the login is refused: the user is a client's name, and the password is one of its " +
+			"tokens; `weida client token add` makes one")
 	}
+	return caller, nil
+}
+
+// updateSecret lets the connection go on with another token of its client, so that the former can be revoked.
+func (c *connection) updateSecret(m *frame.ConnectionUpdateSecret) error {
+	ctx, cancel := context.WithTimeout(c.ctx, LoginTimeout)
+	defer cancel()
+	caller, err := c.authenticate(ctx, m.NewSecret)
+	if err != nil || caller.Who.Key != c.caller().Who.Key {
+		return frame.ConnectionError(frame.NotAllowed, "the new secret is no token of the client %s", c.user)
+	}
+	c.loggedIn.Store(&caller)
+	c.checkLogin() // the token may have been revoked just now
+	c.send(&frame.ConnectionUpdateSecretOk{})
 	return nil
+}
+
+// caller returns the client with its latest token. It is the zero value before the login.
+func (c *connection) caller() httpapi.Caller {
+	if caller := c.loggedIn.Load(); caller != nil {
+		return *caller
+	}
+	return httpapi.Caller{}
 }
 
 // key returns the key that the connection acts as.
 func (c *connection) key() endpoint.Fingerprint {
-	if c.caller.Keys == nil {
+	if c.caller().Keys == nil {
 		return access.LoopbackKey
 	}
-	return c.caller.Who.Key
+	return c.caller().Who.Key
 }
 
 // checkLogin closes the connection if its token no longer stands for the key that it acts as.
 func (c *connection) checkLogin() {
-	switch who, err := c.caller.Principal(); {
-	case err != nil || who.Name != c.caller.Who.Name:
+	switch who, err := c.caller().Principal(); {
+	case err != nil || who.Name != c.caller().Who.Name:
 		c.fail(frame.ConnectionError(frame.ConnectionForced, "the token was revoked"))
-	case who.Key != c.caller.Who.Key:
+	case who.Key != c.caller().Who.Key:
 		c.fail(frame.ConnectionError(frame.ConnectionForced, "the client's key was rotated; connect again"))
 	}
 }

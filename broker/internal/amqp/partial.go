@@ -20,26 +20,26 @@ type partialMessage struct {
 const bodyStart = 16 << 10
 
 // receiveContent adds a header or body frame to the channel's message, and publishes that when it is complete.
-func (ch *channel) receiveContent(f frame.Frame) error {
-	p := &ch.partial
+func (pub *publishing) receiveContent(f frame.Frame) error {
+	p := &pub.partial
 	var err error
 	switch {
 	case p.method == nil || (f.Type == frame.TypeHeader) != (p.properties == nil):
 		return frame.ConnectionError(frame.UnexpectedFrame,
 			"a message is basic.publish, one content header and then its body")
 	case f.Type == frame.TypeHeader:
-		err = ch.receiveHeader(f.Payload)
+		err = pub.receiveHeader(f.Payload)
 	default:
-		err = ch.addBody(f.Payload)
+		err = pub.addBody(f.Payload)
 	}
 	if err != nil || len(p.body) < p.size {
 		return err
 	}
-	defer ch.dropPartial() // the message stays counted while it waits for memory
-	return ch.publish(p.method, p.properties, p.body)
+	defer pub.dropPartial() // the message stays counted while it waits for memory
+	return pub.publish(p.method, p.properties, p.body)
 }
 
-func (ch *channel) receiveHeader(payload []byte) error {
+func (pub *publishing) receiveHeader(payload []byte) error {
 	h, err := frame.ParseHeader(payload)
 	if err != nil {
 		return err
@@ -49,13 +49,13 @@ func (ch *channel) receiveHeader(payload []byte) error {
 			h.BodySize, BodyMax)
 	}
 	// The properties are later in memory as headers too; see publication.cost.
-	if err := ch.countPartial(publicationOverhead + 2*len(h.Properties) + min(int(h.BodySize), bodyStart)); err != nil {
+	if err := pub.countPartial(publicationOverhead + 2*len(h.Properties) + min(int(h.BodySize), bodyStart)); err != nil {
 		return err
 	}
-	ch.partial.properties = slices.Clone(h.Properties)
-	ch.partial.size = int(h.BodySize)
-	ch.conn.partialBytes += ch.partial.size + len(h.Properties)
-	if ch.conn.partialBytes > PartialBytesMax {
+	pub.partial.properties = slices.Clone(h.Properties)
+	pub.partial.size = int(h.BodySize)
+	pub.conn.partialBytes += pub.partial.size + len(h.Properties)
+	if pub.conn.partialBytes > PartialBytesMax {
 		return frame.ConnectionError(frame.ResourceError,
 			"the unfinished messages of the connection have more than %d bytes", PartialBytesMax)
 	}
@@ -63,14 +63,14 @@ func (ch *channel) receiveHeader(payload []byte) error {
 }
 
 // addBody allocates only what is counted, so a header alone takes little.
-func (ch *channel) addBody(part []byte) error {
-	p := &ch.partial
+func (pub *publishing) addBody(part []byte) error {
+	p := &pub.partial
 	have := len(p.body) + len(part)
 	if have > p.size {
 		return frame.ConnectionError(frame.FrameError, "the body is longer than the %d bytes that its header states", p.size)
 	}
 	if len(p.body) <= bodyStart && have > bodyStart {
-		if err := ch.countPartial(p.size - bodyStart); err != nil {
+		if err := pub.countPartial(p.size - bodyStart); err != nil {
 			return err
 		}
 	}
@@ -86,17 +86,17 @@ func (ch *channel) addBody(part []byte) error {
 }
 
 // countPartial waits until the channel's message may have n more bytes.
-func (ch *channel) countPartial(n int) error {
-	err := ch.conn.awaitUnfinished(ch.ctx, int64(n))
+func (pub *publishing) countPartial(n int) error {
+	err := pub.conn.awaitUnfinished(pub.ctx, int64(n))
 	if err == nil {
-		ch.partial.counted += int64(n)
+		pub.partial.counted += int64(n)
 	}
 	return err
 }
 
 // dropPartial removes the channel's message.
-func (ch *channel) dropPartial() {
-	ch.conn.partialBytes -= ch.partial.size + len(ch.partial.properties)
-	ch.conn.releaseUnfinished(ch.partial.counted)
-	ch.partial = partialMessage{}
+func (pub *publishing) dropPartial() {
+	pub.conn.partialBytes -= pub.partial.size + len(pub.partial.properties)
+	pub.conn.releaseUnfinished(pub.partial.counted)
+	pub.partial = partialMessage{}
 }

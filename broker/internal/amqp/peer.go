@@ -17,9 +17,7 @@ var capabilities = []string{
 func (s *Server) properties() frame.Table {
 	var offered frame.Table
 	for _, name := range capabilities {
-		if name != "direct_reply_to" || s.o.DeclareAdmin {
-			offered = append(offered, frame.Field{Name: name, Value: frame.Bool(true)})
-		}
+		offered = append(offered, frame.Field{Name: name, Value: frame.Bool(true)})
 	}
 	return frame.Table{
 		{Name: "product", Value: frame.String("weida")},

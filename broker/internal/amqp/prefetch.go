@@ -45,7 +45,7 @@ func costOf(d *client.Delivery) int64 {
 
 // prefetch is the memory.Gate of a subscription.
 type prefetch struct {
-	ch     *channel
+	ch     *consuming
 	s      *subscription
 	pulls  bool // the subscription serves basic.get
 	urgent bool // the queue's time to live is at most urgentTTL
@@ -122,8 +122,8 @@ func (p *prefetch) resume(cost int64) {
 
 // awaitSocket waits until a delivery may be sent. It gives the delivery back and returns false if the consumer halts,
 // or if the client does not read and its memory is needed. The consumer then pauses until the client reads again.
-func (ch *channel) awaitSocket(o openDelivery) bool {
-	c, s := ch.conn, o.from
+func (con *consuming) awaitSocket(o openDelivery) bool {
+	c, s := con.conn, o.from
 	for !c.out.hasRoom() {
 		writes := c.out.completedWrites()
 		ctx, cancel := context.WithTimeout(s.ctx, giveBackAfter)
@@ -134,14 +134,14 @@ func (ch *channel) awaitSocket(o openDelivery) bool {
 		case err == nil:
 			return true
 		case s.ctx.Err() != nil:
-			ch.giveBack(o, nil)
+			con.giveBack(o, nil)
 			return false
 		case c.out.completedWrites() == writes && needed:
-			ch.deliveryMu.Lock()
+			con.deliveryMu.Lock()
 			s.prefetch.pauses.Add(1)
 			s.consumer.Allow(s.taken) // first, so that no later message overtakes this one
-			ch.deliveryMu.Unlock()
-			ch.giveBack(o, nil)
+			con.deliveryMu.Unlock()
+			con.giveBack(o, nil)
 			go s.prefetch.resume(o.cost)
 			return false
 		}

@@ -5,10 +5,8 @@ import (
 	"time"
 
 	"weida/broker/client"
-	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
-	"weida/broker/internal/exchange"
 	"weida/broker/wire"
 	"weida/internal/feature"
 )
@@ -16,140 +14,87 @@ import (
 // wantHeader is the entry of a message's header table that names the evidence for its confirm.
 const wantHeader = "x-weida-want"
 
+// publishing serves a channel's publishes and confirms.
+type publishing struct {
+	*channel
+	partial     partialMessage // guarded by conn.turn
+	outstanding outstanding
+}
+
 // publish sends a complete message to its queues. It keeps the arguments until the message has its outcome. raw are the
 // encoded properties.
-func (ch *channel) publish(m *frame.BasicPublish, raw, body []byte) error {
+func (pub *publishing) publish(m *frame.BasicPublish, raw, body []byte) error {
 	if m.Immediate {
 		return frame.ConnectionError(frame.NotImplemented,
 			"immediate is not supported; to drop a message that no consumer takes, set its expiration")
 	}
-	p := &publication{ch: ch, method: m, properties: raw, body: body}
-	if err := ch.conn.awaitUnanswered(ch.ctx, p.cost()); err != nil {
-		return err
-	}
-	routed, refused, err := ch.route(p)
+	p := &publication{ch: pub, method: m, properties: raw, body: body}
+	err := pub.accept(p)
 	if err != nil {
-		ch.conn.releaseUnanswered(p.cost())
-		_ = ch.awaitPublishes(ch.ctx) // earlier messages get their confirms, unless the channel closes anyway
+		_ = pub.awaitPublishes(pub.ctx) // earlier messages get their confirms, unless the channel closes anyway
+	}
+	return err
+}
+
+// accept routes a message. It then sends the message, or leaves it to the channel's transaction.
+func (pub *publishing) accept(p *publication) error {
+	if pub.tx != nil {
+		return pub.tx.holdPublish(p)
+	}
+	if err := pub.conn.awaitUnanswered(pub.ctx, p.cost()); err != nil {
 		return err
 	}
-	ch.outstanding.add(p)
-	if refused != nil {
-		p.refuse(refused)
-	} else {
-		routed.Send(body, p.answer)
+	if err := pub.route(p); err != nil {
+		pub.conn.releaseUnanswered(p.cost())
+		return err
 	}
+	pub.sendToQueues(p)
 	return nil
 }
 
-// route returns the message with its queues. A refusal is the outcome of the message, and an error is an exception.
-func (ch *channel) route(p *publication) (routed *exchange.Message, refused *wire.Error, _ error) {
-	var m client.Message
-	if err := ch.describe(&m, p.properties); err != nil {
-		return nil, nil, err
+// sendToQueues sends a message that is routed, and that counts as unanswered. It does not wait for the outcome.
+func (pub *publishing) sendToQueues(p *publication) {
+	pub.outstanding.add(p)
+	if p.refused != nil {
+		p.refuse(p.refused)
+	} else {
+		p.routed.Send(p.body, p.answer)
 	}
-	name, key := p.method.Exchange, p.method.RoutingKey
-	if name != "" {
-		name = ch.conn.prefix + name
-		m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderExchange, Value: name})
-		if key != "" {
-			m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderRoutingKey, Value: key})
-		}
-	}
-	if err := ch.checkVersion(&m); err != nil {
-		return nil, nil, err
-	}
-	if name == "" {
-		return ch.routeToQueue(key, &m, len(p.body))
-	}
-	if !ch.permitted(func(who access.Principal) bool { return who.MayExchange(access.Publish, name) }) {
-		return nil, nil, ch.denied("exchange", name)
-	}
-	routed, refused = ch.conn.sender().ToExchange(ch.ctx, name, key, &m, len(p.body))
-	switch {
-	case refused == nil || refused.Code != wire.UnknownExchange:
-		return routed, refused, nil
-	case isStandardExchange(p.method.Exchange): // nothing was bound to it yet
-		return nil, &wire.Error{Code: wire.Unroutable}, nil
-	}
-	return nil, nil, frame.ChannelError(frame.NotFound, "there is no exchange %q", name)
 }
 
-// routeToQueue is route for the default exchange.
-func (ch *channel) routeToQueue(key string, m *client.Message, size int) (*exchange.Message, *wire.Error, error) {
-	if key == "" { // it names no queue, so it needs no permission
-		return nil, &wire.Error{Code: wire.Unroutable}, nil
-	}
-	queue, reply := ch.publishQueue(key)
-	if !reply && !ch.permitted(func(who access.Principal) bool { return who.May(access.Publish, queue) }) {
-		return nil, nil, ch.denied("queue", queue)
-	}
-	routed, refused := ch.conn.sender().ToQueue(ch.ctx, queue, m, size)
-	return routed, refused, nil
-}
-
-// permitted reports whether the client has a permission. That may have been granted just now through another node, so
-// this node catches up before it says no.
-func (ch *channel) permitted(may func(access.Principal) bool) bool {
-	if may(ch.conn.principal()) {
-		return true
-	}
-	ch.conn.server.o.Access.Refresh(ch.ctx)
-	return may(ch.conn.principal())
-}
-
-func (ch *channel) denied(kind, name string) error {
-	return frame.ChannelError(frame.AccessRefused, "client %s has no publish permission for the %s %q",
-		ch.conn.user, kind, name)
-}
-
-// sender returns what sends the connection's messages. The caller holds turn.
-func (c *connection) sender() exchange.Sender {
-	if c.routing == (exchange.Sender{}) {
-		c.routing = c.server.o.Router.Sender(c.user)
-	}
-	return c.routing
-}
-
-// describe gives m what the encoded properties say.
-func (ch *channel) describe(m *client.Message, raw []byte) error {
+// describe returns a message with what the encoded properties say, and its further routing keys.
+func (pub *publishing) describe(raw []byte) (m client.Message, further []string, _ error) {
 	p, err := frame.ParseProperties(raw)
 	if err != nil {
-		return err
+		return m, nil, err
 	}
-	if p.Flags&frame.HasUserID != 0 && p.UserID != ch.conn.user {
-		return frame.ChannelError(frame.PreconditionFailed, "the property user-id is %q, but the client logged in as %q",
-			p.UserID, ch.conn.user)
+	if p.Flags&frame.HasUserID != 0 && p.UserID != pub.conn.user {
+		return m, nil, mismatch("the property user-id is %q, but the client logged in as %q", p.UserID, pub.conn.user)
 	}
-	if err := refuseFurtherKeys(p.Headers); err != nil {
-		return err
+	if further, err = furtherKeys(p.Headers); err != nil {
+		return m, nil, err
 	}
 	if m.TTL, err = timeToLive(&p); err != nil {
-		return err
+		return m, nil, err
 	}
 	if m.Want, err = wantOf(p.Headers); err != nil {
-		return err
+		return m, nil, err
+	}
+	if _, blind := p.Headers.Get("BCC"); blind {
+		p.Headers, p.Flags = p.Headers.Without("BCC"), p.Flags|frame.HasHeaders
+		raw = p.Append(nil)
 	}
 	if p.ReplyTo == replyToName {
-		if p.ReplyTo, err = ch.replyAddress(p.ReplyTo); err != nil {
-			return err
+		if p.ReplyTo, err = pub.consuming.replyAddress(); err != nil {
+			return m, nil, err
 		}
 		raw = p.Append(nil)
 	}
-	m.Headers = properties.Headers(raw, &p)
-	return nil
-}
-
-// refuseFurtherKeys refuses the headers with which RabbitMQ routes a message by further keys.
-func refuseFurtherKeys(headers frame.Table) error {
-	for _, name := range []string{"CC", "BCC"} {
-		v, _ := headers.Get(name)
-		if keys, _ := v.Array(); len(keys) > 0 {
-			return frame.ChannelError(frame.PreconditionFailed,
-				"routing by the header %s is not supported; publish the message once for each routing key", name)
-		}
+	if p.Priority > wire.PriorityMax && !pub.conn.server.reached(feature.RaisedLimits) {
+		p.Priority = wire.PriorityMax // the stored properties keep theirs
 	}
-	return nil
+	m.Headers = properties.Headers(raw, &p)
+	return m, further, nil
 }
 
 // timeToLive returns the property expiration, or 0 if there is none.
@@ -183,16 +128,19 @@ func wantOf(headers frame.Table) (wire.Want, error) {
 	return want, nil
 }
 
-// checkVersion refuses large properties and a long expiration while a node may run a release without them.
-func (ch *channel) checkVersion(m *client.Message) error {
+// checkVersion refuses large properties, a long expiration and further routing keys while a node may run a release
+// without them.
+func (pub *publishing) checkVersion(m *client.Message, furtherKeys bool) error {
 	const othersMax = 2 << 10 // the headers beside the properties
 	raw := m.Headers[0].Value
 	large := len(raw) > wire.HeaderBytesMax-othersMax && wire.HeadersAreLarge(m.Headers.Append(nil))
-	switch s := ch.conn.server; {
-	case large && !s.o.AwaitVersion(ch.ctx, feature.LargeHeaders):
+	switch s := pub.conn.server; {
+	case large && !s.o.AwaitVersion(pub.ctx, feature.LargeHeaders):
 		return mismatch("the properties have %d bytes; together with the exchange and the routing key, the limit is %d "+
 			"below cluster version %d", len(raw), wire.HeaderBytesMax, feature.LargeHeaders)
-	case m.TTL > wire.DurationMax*time.Millisecond && !s.o.AwaitVersion(ch.ctx, feature.LongTimes):
+	case furtherKeys && !s.o.AwaitVersion(pub.ctx, feature.RoutingOptions):
+		return mismatch("routing by the headers CC and BCC needs cluster version %d", feature.RoutingOptions)
+	case m.TTL > wire.DurationMax*time.Millisecond && !s.o.AwaitVersion(pub.ctx, feature.LongTimes):
 		return mismatch("the property expiration is above 365 days, which needs cluster version %d", feature.LongTimes)
 	}
 	return nil

@@ -30,6 +30,8 @@ type connectionPublishing struct {
 	incoming   *memory.Holder  // counts a message from its content header to its outcome
 	unfinished atomic.Int64    // changed under turn; the part of incoming that the channels' partial messages have
 	unanswered unanswered
+	// transactionBytes is the part of unfinished that open transactions have. It is guarded by turn.
+	transactionBytes int64
 }
 
 // unanswered counts the bytes of a connection's messages that wait for their outcome. The zero value is empty.
@@ -128,12 +130,12 @@ func (c *connection) announceBlocked(reason string) (end func()) {
 
 // sendReturn sends basic.return. A large body stays counted until it is written, so a client that does not read its
 // returns cannot publish further large messages.
-func (ch *channel) sendReturn(m content) {
+func (pub *publishing) sendReturn(m content) {
 	if size := int64(len(m.body)); size > copiedBodyMax {
-		ch.conn.incoming.Add(size)
-		m.written = func(error) { ch.conn.incoming.Release(size) }
+		pub.conn.incoming.Add(size)
+		m.written = func(error) { pub.conn.incoming.Release(size) }
 	}
-	if !ch.sendContent(m) && m.written != nil {
+	if !pub.sendContent(m) && m.written != nil {
 		m.written(nil)
 	}
 }

@@ -15,11 +15,16 @@ import (
 
 // publication is a published message that waits for its outcome.
 type publication struct {
-	ch         *channel
+	ch         *publishing
 	method     *frame.BasicPublish
 	properties []byte
 	body       []byte
-	tag        uint64 // the number of its confirm; 0 on a channel without confirms
+	tag        uint64       // the number of its confirm; 0 on a channel without confirms
+	tx         *transaction // that is committing it, or nil
+
+	// Routing sets one of these two.
+	routed  *exchange.Message
+	refused *wire.Error
 
 	earlier, later *publication // guarded by outstanding.mu
 }
@@ -79,6 +84,10 @@ func worstCopy(copies []wire.Copy) *wire.Copy {
 // and stopped bindings are the exceptions: a limit was asked for, and the status names the bindings.
 func (p *publication) reportFailure(c *wire.Copy) {
 	conn := p.ch.conn
+	if p.tx != nil && c.Answer != wire.TypeIndeterminate {
+		p.tx.failure.CompareAndSwap(nil, new(describeFailure(c)))
+		return
+	}
 	if p.tag == 0 {
 		conn.server.counters.unconfirmedRefused.Add(1)
 	}
@@ -90,7 +99,7 @@ func (p *publication) reportFailure(c *wire.Copy) {
 		e = frame.ConnectionError(frame.ResourceError, "a message was not stored as requested: %s", describeFailure(c))
 	default:
 		if conn.server.refusalLog.due() { // a nack has no text
-			conn.server.o.Log.Warn("a message over AMQP was not stored as requested", "who", conn.caller.Who.String(),
+			conn.server.o.Log.Warn("a message over AMQP was not stored as requested", "who", conn.caller().Who.String(),
 				"from", conn.remoteAddr(), "why", describeFailure(c))
 		}
 		return

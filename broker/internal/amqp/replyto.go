@@ -2,104 +2,132 @@ package amqp
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/hex"
+	"encoding/binary"
 	"strings"
-	"time"
 
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/feature"
 )
 
-// Direct reply-to: a consumer of replyToName gets an exclusive queue, and an address that replaces that name in the
-// reply-to property of its channel's messages. Whoever has the address may publish to the queue. The queue's name has
-// only a hash of the address's secret, so a list of the queues allows no replies.
+// Direct reply-to: a consumer of replyToName gets an address, which replaces that name in the reply-to property of its
+// channel's messages. Whoever has the address may send it replies. A stored reply has only a hash of the address's
+// secret, so a look at the node's reply queue allows no replies.
 
 const (
 	replyToName = "amq.rabbitmq.reply-to"
-	// An address is replyAddressPrefix, a secret, a dot, and the prefix of the queue's name.
+	// An address is replyAddressPrefix, the id of a node's reply queue, replySeparator and a secret.
 	replyAddressPrefix = replyToName + "."
-	replyQueuePrefix   = "amq.reply-"
-	// replyQueueExpiry deletes a reply queue whose consumer has failed to open.
-	replyQueueExpiry = time.Minute
+	replySeparator     = "@"
 )
 
-// replyQueueName returns the name of a reply queue, without the client's prefix.
-func replyQueueName(secret string) string {
+// replyConsumer is a channel's consumer of replyToName.
+type replyConsumer struct {
+	*consuming
+	tag     string
+	address string
+	number  uint64 // see requesterOf
+}
+
+// requesterOf returns the number of the consumer with a secret. It is above those of all connections.
+func requesterOf(secret string) uint64 {
 	hash := sha256.Sum256([]byte(secret))
-	return replyQueuePrefix + hex.EncodeToString(hash[:16])
+	return binary.BigEndian.Uint64(hash[:]) | 1<<63
 }
 
-// publishQueue returns the queue of a message to the default exchange. If reply is true, the routing key is a reply
-// address, and the publisher needs no permission.
-func (ch *channel) publishQueue(routingKey string) (queue string, reply bool) {
-	if rest, ok := strings.CutPrefix(routingKey, replyAddressPrefix); ok {
-		secret, prefix, _ := strings.Cut(rest, ".")
-		return prefix + replyQueueName(secret), true
-	}
-	return ch.conn.prefix + routingKey, false
+// replyTarget is where the messages to an address go.
+type replyTarget struct {
+	queue     string
+	requester uint64 // 0 if the consumer has the queue for itself
 }
 
-// replyAddress returns what a message's reply-to property becomes.
-func (ch *channel) replyAddress(replyTo string) (string, error) {
-	if replyTo != replyToName {
-		return replyTo, nil
+// parseReplyAddress returns false for a routing key that is no address.
+func parseReplyAddress(key string) (replyTarget, bool) {
+	rest, ok := strings.CutPrefix(key, replyAddressPrefix)
+	if !ok {
+		return replyTarget{}, false
 	}
-	if ch.replyTo != "" {
-		return ch.replyTo, nil
+	if id, secret, shared := strings.Cut(rest, replySeparator); shared && !strings.Contains(id, ".") {
+		return replyTarget{replyQueuePrefix + id, requesterOf(secret)}, true
 	}
-	return "", mismatch("a message with reply-to %s needs a consumer of that name on its channel", replyToName)
+	secret, prefix, _ := strings.Cut(rest, ".")
+	return replyTarget{queue: prefix + ownReplyQueueName(secret)}, true
 }
 
-// openReplyQueue creates the queue for a consumer of replyToName. Each consumer has its own, so that it never gets a
-// reply to another channel's request, or a late one to its predecessor's.
-func (ch *channel) openReplyQueue(noAck bool) (q control.Queue, err error) {
-	c := ch.conn
+// replyAddress returns what the reply-to property replyToName becomes.
+func (con *consuming) replyAddress() (string, error) {
+	if con.replyTo == "" {
+		return "", mismatch("a message with reply-to %s needs a consumer of that name on its channel", replyToName)
+	}
+	return con.replyTo, nil
+}
+
+// consumeReplies serves a basic.consume of replyToName. It returns false if the consumer needs a queue of its own.
+func (con *consuming) consumeReplies(m *frame.BasicConsume, tag string) (served bool, _ error) {
+	s := con.conn.server
 	switch {
-	case !c.server.o.DeclareAdmin:
-		return q, needsDeclareAdmin("direct reply-to")
-	case !noAck:
-		return q, mismatch("a consumer of %s must use no-ack", replyToName)
-	case ch.replyTo != "":
-		return q, mismatch("the channel has a consumer of %s already", replyToName)
+	case !m.NoAck:
+		return true, mismatch("a consumer of %s must use no-ack", replyToName)
+	case con.replyTo != "":
+		return true, mismatch("the channel has a consumer of %s already", replyToName)
+	case !s.o.AwaitVersion(con.ctx, feature.SharedReplyQueues):
+		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ch.ctx, declareTimeout)
+	ctx, cancel := context.WithTimeout(con.ctx, declareTimeout)
 	defer cancel()
-	secret := rand.Text()
-	name := replyQueueName(secret)
-	prefix := ownPrefix(c.principal(), c.prefix, name)
-	r := &queueRequest{exclusive: true, spec: control.QueueSpec{
-		Durability: control.Written,
-		Lifetime:   control.Lifetime{AutoDelete: true, Expires: control.Duration(replyQueueExpiry)},
-	}}
-	if q, err = c.createQueue(ctx, prefix+name, r, true); err == nil {
-		ch.replyTo = replyAddressPrefix + secret + "." + prefix
+	k := &replyConsumer{consuming: con, tag: tag}
+	if err := s.addRequester(ctx, k); err != nil {
+		return true, err
 	}
-	return q, err
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	con.requester, con.replyTo = k, k.address
+	return true, con.reply(m.NoWait, &frame.BasicConsumeOk{ConsumerTag: tag})
 }
 
-// closeReplyQueue is called when the reply consumer has ended. The queue's lifetime deletes it.
-func (ch *channel) closeReplyQueue() { ch.replyTo = "" }
-
-// declareReplyTo creates nothing. With an address, it tells a responder whether the requester still waits.
-func (ch *channel) declareReplyTo(ctx context.Context, m *frame.QueueDeclare) error {
-	if name, isAddress := ch.publishQueue(m.Queue); isAddress {
-		waits, err := ch.conn.server.hasConsumer(ctx, name)
-		if err != nil {
-			return err
-		}
-		if !waits {
-			return frame.ChannelError(frame.NotFound, "the reply address has no consumer")
-		}
+// cancelReplies ends the channel's replyConsumer, if it has one. The caller holds conn.turn.
+func (con *consuming) cancelReplies() {
+	if k := con.requester; k != nil {
+		con.conn.server.replies.remove(k)
+		con.deliveryMu.Lock()
+		defer con.deliveryMu.Unlock()
+		con.requester, con.replyTo = nil, ""
 	}
-	return ch.reply(m.NoWait, &frame.QueueDeclareOk{Queue: m.Queue, ConsumerCount: 1})
 }
 
-func (s *Server) hasConsumer(ctx context.Context, name string) (bool, error) {
+// takeMemory counts a reply, unless the client does not read or the node has no memory for it now.
+func (k *replyConsumer) takeMemory(ctx context.Context, cost int64) bool {
+	held := k.conn.outgoing
+	if held.Held() >= stalledPrefetchMax && !k.conn.out.hasRoom() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, replyMemoryWait)
+	defer cancel()
+	return held.Take(ctx, cost, 0) == nil
+}
+
+// deliver sends a reply for which takeMemory has counted cost. It drops the reply if the consumer has ended.
+func (k *replyConsumer) deliver(d *client.Delivery, body []byte, cost int64) {
+	c := k.conn
+	m := content{properties: c.appendProperties(nil, d, nil), body: body}
+	m.written = func(error) { c.outgoing.Release(cost) }
+	k.deliveryMu.Lock()
+	defer k.deliveryMu.Unlock()
+	m.method = &frame.BasicDeliver{ConsumerTag: k.tag, DeliveryTag: k.lastTag + 1, RoutingKey: k.address}
+	if k.requester == k && k.sendContent(m) {
+		k.lastTag++
+	} else {
+		m.written(nil)
+	}
+}
+
+// requesterWaits reports whether the consumer of an address is still there.
+func (s *Server) requesterWaits(ctx context.Context, to replyTarget) (bool, error) {
 	var q control.Queue
 	found, err := s.exists(ctx, func(state *control.State) (ok bool) {
-		q, ok = state.Queue(name)
+		q, ok = state.Queue(to.queue)
 		return ok
 	})
 	if !found || isDeleting(&q) {
@@ -107,6 +135,10 @@ func (s *Server) hasConsumer(ctx context.Context, name string) (bool, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
+	if owner := q.Spec.Lifetime.Exclusive; to.requester != 0 {
+		owner.Connection = to.requester
+		return s.o.Declare.Owner(ctx, owner) != OwnerGone, nil
+	}
 	counts, _ := s.o.Declare.Count(ctx, &q, false) // the consumer is on the queue's node, so it is gone with that
 	return counts.Consumers > 0, nil
 }

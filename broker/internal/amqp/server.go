@@ -84,6 +84,7 @@ type Server struct {
 	counters    counters
 	logins      pendingLogins
 	accounts    accounts
+	replies     replyQueue
 	consumers   atomic.Int64  // of all connections
 	closedLines *rate.Limiter // see logClosed
 	closeOnce   func() error
@@ -161,6 +162,14 @@ func (s *Server) add(c *connection) error {
 	return nil
 }
 
+// newID returns a number that no connection has.
+func (s *Server) newID() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastID++
+	return s.lastID
+}
+
 func (s *Server) remove(c *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -205,6 +214,7 @@ func (s *Server) close() error {
 	err := s.listener.Close()
 	s.stopConnections()
 	s.serving.Wait()
+	s.deleteReplyQueue()
 	s.cancel()
 	s.watching.Wait()
 	s.accounts.closeAll()

@@ -32,7 +32,7 @@ type unackedList []unacked
 
 // take removes the delivery with a tag, and with multiple all earlier ones too. With multiple, the tag 0 means all. It
 // returns false for an unknown tag.
-func (l *unackedList) take(tag uint64, multiple bool) ([]openDelivery, bool) {
+func (l *unackedList) take(tag uint64, multiple bool) (unackedList, bool) {
 	list := *l
 	first, last := 0, len(list)-1
 	if tag != 0 || !multiple {
@@ -45,10 +45,7 @@ func (l *unackedList) take(tag uint64, multiple bool) ([]openDelivery, bool) {
 	if !multiple {
 		first = last
 	}
-	taken := make([]openDelivery, last+1-first)
-	for i := range taken {
-		taken[i] = list[first+i].openDelivery
-	}
+	taken := slices.Clone(list[first : last+1])
 	if first < len(list)/2 { // move the shorter part
 		copy(list[len(taken):], list[:first])
 		clear(list[:len(taken)])
@@ -69,61 +66,84 @@ func refusalVerb(requeue bool) verb {
 	return (*client.Delivery).Reject
 }
 
-func (ch *channel) basicAck(m *frame.BasicAck) error {
-	return ch.settle(ch.ctx, m.DeliveryTag, m.Multiple, (*client.Delivery).Accept)
+func (con *consuming) basicAck(m *frame.BasicAck) error {
+	return con.settle(m.DeliveryTag, m.Multiple, (*client.Delivery).Accept)
 }
 
-func (ch *channel) basicNack(m *frame.BasicNack) error {
-	return ch.settle(ch.ctx, m.DeliveryTag, m.Multiple, refusalVerb(m.Requeue))
+func (con *consuming) basicNack(m *frame.BasicNack) error {
+	return con.settle(m.DeliveryTag, m.Multiple, refusalVerb(m.Requeue))
 }
 
-func (ch *channel) basicReject(m *frame.BasicReject) error {
-	return ch.settle(ch.ctx, m.DeliveryTag, false, refusalVerb(m.Requeue))
+func (con *consuming) basicReject(m *frame.BasicReject) error {
+	return con.settle(m.DeliveryTag, false, refusalVerb(m.Requeue))
 }
 
-func (ch *channel) basicRecover(m *frame.BasicRecover) error {
-	if err := ch.basicRecoverAsync(&frame.BasicRecoverAsync{Requeue: m.Requeue}); err != nil {
+func (con *consuming) basicRecover(m *frame.BasicRecover) error {
+	if err := con.basicRecoverAsync(&frame.BasicRecoverAsync{Requeue: m.Requeue}); err != nil {
 		return err
 	}
-	ch.send(&frame.BasicRecoverOk{})
+	con.send(&frame.BasicRecoverOk{})
 	return nil
 }
 
-func (ch *channel) basicRecoverAsync(m *frame.BasicRecoverAsync) error {
+func (con *consuming) basicRecoverAsync(m *frame.BasicRecoverAsync) error {
 	if !m.Requeue {
 		return frame.ConnectionError(frame.NotImplemented, "basic.recover without requeue is not supported; set requeue")
 	}
-	return ch.settle(ch.ctx, 0, true, (*client.Delivery).Release)
+	con.settleUnacked(con.ctx, (*client.Delivery).Release)
+	return nil
 }
 
-// settle settles the deliveries that unackedList.take selects. It does not wait for the answers.
-func (ch *channel) settle(ctx context.Context, tag uint64, multiple bool, v verb) error {
-	ch.deliveryMu.Lock()
-	list, known := ch.unacked.take(tag, multiple)
-	ch.deliveryMu.Unlock()
-	if !known {
+// settle settles the deliveries that unackedList.take selects. It does not wait for the answers. In a
+// transaction, the settle waits for the commit.
+func (con *consuming) settle(tag uint64, multiple bool, v verb) error {
+	con.deliveryMu.Lock()
+	list, known := con.unacked.take(tag, multiple)
+	con.deliveryMu.Unlock()
+	switch {
+	case !known:
 		return frame.ChannelError(frame.PreconditionFailed, "unknown delivery tag %d", tag)
+	case con.tx != nil:
+		con.tx.settles = append(con.tx.settles, heldSettle{list, v})
+	default:
+		con.settleAll(con.ctx, list, v)
+	}
+	return nil
+}
+
+// settleUnacked settles all unacknowledged deliveries at once, also in a transaction.
+func (con *consuming) settleUnacked(ctx context.Context, v verb) {
+	con.deliveryMu.Lock()
+	list := con.unacked
+	con.unacked = nil
+	con.deliveryMu.Unlock()
+	con.settleAll(ctx, list, v)
+}
+
+func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) {
+	list := make([]openDelivery, len(taken))
+	for i := range taken {
+		list[i] = taken[i].openDelivery
 	}
 	// A message that is requeued may be delivered again at once, so the earliest must return first.
 	slices.SortFunc(list, func(a, b openDelivery) int { return cmp.Compare(a.delivery.Offset, b.delivery.Offset) })
 	for _, o := range list {
-		ch.settleOne(ctx, o.delivery, v)
+		con.settleOne(ctx, o.delivery, v)
 	}
-	ch.endDeliveries(list...)
-	return nil
+	con.endDeliveries(list...)
 }
 
 // settleOne sends a settle. That waits while the queue leaves many earlier ones unanswered. After subscribeTimeout the
 // connection closes, so that its messages return. After any other failure, the message is delivered again or its queue
 // is gone.
-func (ch *channel) settleOne(ctx context.Context, d *client.Delivery, v verb) {
+func (con *consuming) settleOne(ctx context.Context, d *client.Delivery, v verb) {
 	if !errors.Is(v(d, noWait), context.Canceled) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
 	if err := v(d, ctx); errors.Is(err, context.DeadlineExceeded) {
-		ch.fail(ch.queueError(d.Queue, err))
+		con.fail(con.queueError(d.Queue, err))
 	}
 }
 
@@ -135,33 +155,37 @@ var noWait = func() context.Context {
 }()
 
 // settleWritten settles a delivery without acks, after the socket has taken it or has failed. It does not block.
-func (ch *channel) settleWritten(o openDelivery, failure error) {
+func (con *consuming) settleWritten(o openDelivery, failure error) {
 	v := (*client.Delivery).Accept
 	if failure != nil {
 		v = (*client.Delivery).Return
 	}
 	if !errors.Is(v(o.delivery, noWait), context.Canceled) {
-		ch.endDeliveries(o)
+		con.endDeliveries(o)
 		return
 	}
 	go func() { // the subscription's window bounds these
-		ch.settleOne(ch.conn.server.ctx, o.delivery, v)
-		ch.endDeliveries(o)
+		con.settleOne(con.conn.server.ctx, o.delivery, v)
+		con.endDeliveries(o)
 	}()
 }
 
+func anySubscription(*subscription) bool { return true }
+
 // awaitSettles waits until the settles of some subscriptions are applied. A queue without a leader delays it only once.
-func (ch *channel) awaitSettles(ctx context.Context, of func(*subscription) bool) {
+// It returns the errors of subscription.flush.
+func (con *consuming) awaitSettles(ctx context.Context, of func(*subscription) bool) (err error) {
 	var list []*subscription
-	ch.deliveryMu.Lock()
-	for _, s := range ch.subscriptions {
+	con.deliveryMu.Lock()
+	for _, s := range con.subscriptions {
 		if s.unflushed && of(s) {
 			s.unflushed = false
 			list = append(list, s)
 		}
 	}
-	ch.deliveryMu.Unlock()
+	con.deliveryMu.Unlock()
 	for _, s := range list {
-		s.flush(ctx)
+		err = errors.Join(err, s.flush(ctx))
 	}
+	return err
 }

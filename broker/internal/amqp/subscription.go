@@ -41,7 +41,7 @@ type subscription struct {
 	tag       string
 	noAck     bool
 	exclusive bool
-	replies   bool          // it is the channel's consumer of direct replies
+	replies   bool          // see subscribeToOwnReplies
 	idle      chan struct{} // closed when it has stopped delivering and returned what it fetched ahead
 
 	linger *time.Timer // of a subscription for basic.get; guarded by connection.turn
@@ -54,9 +54,9 @@ type subscription struct {
 	credit
 }
 
-// subscribe opens a subscription that has one hold. id is "" or wire.PullSubscription.
-func (ch *channel) subscribe(q *control.Queue, id string) (*subscription, error) {
-	ctx, cancel := context.WithTimeout(ch.ctx, subscribeTimeout)
+// subscribe opens a subscription that has one hold. The options may ask for pulls or for exclusive use.
+func (con *consuming) subscribe(q *control.Queue, o client.ConsumerOptions) (*subscription, error) {
+	ctx, cancel := context.WithTimeout(con.ctx, subscribeTimeout)
 	defer cancel()
 	name := q.Metadata.Name
 	s := &subscription{
@@ -64,26 +64,30 @@ func (ch *channel) subscribe(q *control.Queue, id string) (*subscription, error)
 		credit: credit{size: windowBytes / windowFirst},
 	}
 	ttl := time.Duration(q.Spec.Delivery.TTL)
-	s.prefetch = prefetch{ch: ch, s: s, pulls: id == wire.PullSubscription, urgent: ttl > 0 && ttl <= urgentTTL}
-	var err error
-	s.consumer, err = ch.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), name,
-		client.ConsumerOptions{Subscription: id, Manual: true, DelayAccepts: true, Patience: resumePatience})
-	if err != nil {
-		return nil, ch.queueError(name, err)
+	s.prefetch = prefetch{
+		ch: con, s: s, pulls: o.Subscription == wire.PullSubscription, urgent: ttl > 0 && ttl <= urgentTTL,
 	}
-	s.ctx, s.halt = context.WithCancel(ch.ctx)
+	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
+	var err error
+	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), name, o)
+	if err != nil {
+		return nil, con.queueError(name, err)
+	}
+	s.ctx, s.halt = context.WithCancel(con.ctx)
 	return s, nil
 }
 
 // queueError returns the exception for a subscription that could not be opened, or has ended.
-func (ch *channel) queueError(queue string, err error) error {
-	name := ch.conn.localName(queue)
+func (con *consuming) queueError(queue string, err error) error {
+	name := con.conn.localName(queue)
 	switch wireCodeOf(err) {
 	case wire.UnknownQueue, wire.QueueDeleted, wire.QueueClosing:
-		return frame.ChannelError(frame.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.vhost)
+		return frame.ChannelError(frame.NotFound, "no queue '%s' in vhost '%s'", name, con.conn.vhost)
 	case wire.NotAllowed:
 		return frame.ChannelError(frame.AccessRefused, "user '%s' lacks the permission consume on queue '%s'",
-			ch.conn.user, queue)
+			con.conn.user, queue)
+	case wire.InExclusiveUse:
+		return frame.ChannelError(frame.AccessRefused, "queue '%s' in vhost '%s' in exclusive use", name, con.conn.vhost)
 	case wire.TooManySubs, wire.Unsubscribed:
 		return frame.ChannelError(frame.PreconditionFailed, "queue '%s': %v", name, err)
 	default:
@@ -106,44 +110,45 @@ func wireCodeOf(err error) wire.Code {
 func (c *connection) localName(name string) string { return strings.TrimPrefix(name, c.prefix) }
 
 // find returns the first subscription that matches, or nil. matches runs under deliveryMu.
-func (ch *channel) find(matches func(*subscription) bool) *subscription {
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
-	if i := slices.IndexFunc(ch.subscriptions, matches); i >= 0 {
-		return ch.subscriptions[i]
+func (con *consuming) find(matches func(*subscription) bool) *subscription {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	if i := slices.IndexFunc(con.subscriptions, matches); i >= 0 {
+		return con.subscriptions[i]
 	}
 	return nil
 }
 
-func (ch *channel) dropHold(s *subscription) {
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
-	ch.dropHoldLocked(s)
+func (con *consuming) dropHold(s *subscription) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	con.dropHoldLocked(s)
 }
 
-func (ch *channel) dropHoldLocked(s *subscription) {
+func (con *consuming) dropHoldLocked(s *subscription) {
 	if s.holds--; s.holds == 0 {
 		s.halt()
-		go ch.unsubscribe(s)
+		go con.unsubscribe(s)
 	}
 }
 
 // unsubscribe closes a subscription once its settles are applied.
-func (ch *channel) unsubscribe(s *subscription) {
-	s.flush(context.Background())
+func (con *consuming) unsubscribe(s *subscription) {
+	_ = s.flush(context.Background()) // AMQP cannot report that a settle has failed
 	s.consumer.Close()
-	ch.deliveryMu.Lock()
-	defer ch.deliveryMu.Unlock()
-	ch.subscriptions = slices.DeleteFunc(ch.subscriptions, func(other *subscription) bool { return other == s })
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	con.subscriptions = slices.DeleteFunc(con.subscriptions, func(other *subscription) bool { return other == s })
 	close(s.closed)
 }
 
-// flush waits up to settleTimeout for the answers to the subscription's settles. AMQP cannot report that one has
-// failed; its message is then delivered again.
-func (s *subscription) flush(ctx context.Context) {
+// flush waits up to settleTimeout for the answers to the subscription's settles. The message of one that has
+// failed is delivered again.
+func (s *subscription) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	_, _ = s.consumer.Flush(ctx)
+	_, err := s.consumer.Flush(ctx)
+	return err
 }
 
 // awaitBriefly waits up to replyDelayMax until done is closed or ctx ends.

@@ -32,12 +32,14 @@ const (
 	ownerPoll = 200 * time.Millisecond
 )
 
-// OwnerState returns the state of a connection to this node. A nil Server may be about to start.
+// OwnerState returns the state of a connection to this node, or of a consumer of direct reply-to. A nil Server may be
+// about to start.
 func (s *Server) OwnerState(owner control.Exclusive) OwnerState {
 	switch {
 	case s == nil:
 		return OwnerUnknown
-	case owner == s.o.Declare.Exclusive(owner.Connection) && s.liveConnections()[owner.Connection]:
+	case owner != s.o.Declare.Exclusive(owner.Connection):
+	case s.replies.isLive(owner.Connection) || s.liveConnections()[owner.Connection]:
 		return OwnerConnected
 	}
 	return OwnerGone

@@ -19,8 +19,8 @@ import (
 
 // The default limits of one client's temporary queues on a node.
 const (
-	TemporaryQueuesDefault          = 1000
-	TemporaryQueuesPerSecondDefault = 20
+	TemporaryQueuesDefault          = control.QueuesMax // so the cluster's limit comes first
+	TemporaryQueuesPerSecondDefault = 1000
 )
 
 const (
@@ -113,7 +113,7 @@ func (t *temporaryQueues) exclusiveTo(client endpoint.Fingerprint, connection ui
 // reserveTemporary waits until the client may create a temporary queue. The caller must call finish with the queue's
 // uid, or with 0.
 func (c *connection) reserveTemporary(ctx context.Context, exclusive bool) (finish func(uid uint64), _ error) {
-	t, client := &c.server.temporary, c.caller.Who.Owner
+	t, client := &c.server.temporary, c.caller().Who.Owner
 	delay, err := t.reserve(client, c.server.o.Read)
 	if err != nil {
 		return nil, err

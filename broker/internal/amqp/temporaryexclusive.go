@@ -7,10 +7,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/endpoint"
-	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
-	"weida/broker/internal/httpapi"
 )
 
 // This file keeps other connections from an exclusive queue, and deletes it when its connection has ended. The control
@@ -51,13 +48,13 @@ func (c *connection) endDeclaring() {
 	}
 	ctx, cancel := context.WithTimeout(c.server.ctx, exclusiveEndWait)
 	defer cancel()
-	c.server.deleteExclusive(ctx, c.server.temporary.exclusiveTo(c.caller.Who.Owner, c.id), c.admin().from)
+	c.server.deleteExclusive(ctx, c.server.temporary.exclusiveTo(c.caller().Who.Owner, c.id), c.admin().from)
 }
 
 // deleteExclusive deletes queues as the node, because their client may have lost its permissions. The audit log has the
 // failures.
 func (s *Server) deleteExclusive(ctx context.Context, uids []uint64, from string) {
-	node := requester{s, httpapi.Caller{Who: access.Trusted(s.o.Declare.NodeKey, endpoint.RoleAdmin)}, from}
+	node := s.asNode(from)
 	var deleting sync.WaitGroup
 	for _, uid := range uids {
 		deleting.Go(func() {
@@ -110,7 +107,7 @@ func (s *Server) orphansOf(queues []control.Queue) (uids []uint64) {
 	}
 	live := s.liveConnections()
 	for i := range queues {
-		if !live[queues[i].Spec.Lifetime.Exclusive.Connection] {
+		if owner := queues[i].Spec.Lifetime.Exclusive.Connection; !live[owner] && !s.replies.isLive(owner) {
 			uids = append(uids, queues[i].Metadata.UID)
 		}
 	}

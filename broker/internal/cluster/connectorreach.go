@@ -65,14 +65,14 @@ func (c *connectorRuntime) reach(ctx context.Context, exchange string) connector
 func queuesBehind(s *control.State, exchange uint64) (queues []routing.End) {
 	seen := map[uint64]bool{exchange: true}
 	for pending := []uint64{exchange}; len(pending) > 0; pending = pending[1:] {
-		for b := range control.RoutesOf(s).From(pending[0], routing.End{}, "") {
-			if seen[b.Target.UID] {
+		for next := range control.RoutesOf(s).Next(pending[0]) {
+			if seen[next.UID] {
 				continue
 			}
-			if seen[b.Target.UID] = true; b.Target.Exchange {
-				pending = append(pending, b.Target.UID)
-			} else if q, ok := s.QueueOf(b.Target.UID); ok && q.Metadata.DeletionTimestamp == 0 {
-				queues = append(queues, b.Target)
+			if seen[next.UID] = true; next.Exchange {
+				pending = append(pending, next.UID)
+			} else if q, ok := s.QueueOf(next.UID); ok && q.Metadata.DeletionTimestamp == 0 {
+				queues = append(queues, next)
 			}
 		}
 	}

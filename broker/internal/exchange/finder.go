@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"weida/broker/control"
+	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
 	"weida/internal/routing"
 )
@@ -12,6 +13,12 @@ import (
 // ErrStopped refuses a message that only stopped bindings would lead to a queue. It is shared, and must not be changed.
 var ErrStopped = &wire.Error{Code: wire.Unroutable, Detail: "The bindings that match the routing key are stopped, " +
 	"because no client that made them has the permissions; `weida status` names them"}
+
+// Keys are the routing keys of a message. Each has at most routing.KeyMax bytes.
+type Keys struct {
+	First   string
+	Further []string
+}
 
 // finder finds the queues of messages. It keeps what it has read from one version of the registry. The zero value is
 // ready.
@@ -34,16 +41,24 @@ func (f *finder) update(s *control.State) {
 	}
 }
 
-// route returns the queues that a routing key reaches from the exchange with a uid and a name.
-func (f *finder) route(s *control.State, exchange uint64, name, key string) ([]*destination, *wire.Error) {
+// route returns the queues that a message reaches from the exchange with a uid and a name.
+func (f *finder) route(s *control.State, exchange uint64, name string, keys Keys, headers wire.Headers) (
+	[]*destination, *wire.Error,
+) {
 	f.update(s)
+	routes, table, key := control.RoutesOf(s), properties.Table{Headers: headers}, keys.First
+	if routes.IsInternal(exchange) {
+		return nil, &wire.Error{Code: wire.NotAllowed, Detail: fmt.Sprintf(
+			"The exchange %.80q is internal, so only other exchanges and dead letters reach it", name)}
+	}
+	m := routing.Message{Key: key, FurtherKeys: keys.Further, Header: table.Lookup}
 	var err error
-	switch f.routed, err = control.RoutesOf(s).Route(f.routed[:0], exchange, key); {
+	switch f.routed, err = routes.RouteMessage(f.routed[:0], exchange, &m); {
 	case errors.Is(err, routing.ErrTooManyTargets):
 		return nil, &wire.Error{Code: wire.TooManyTargets, Detail: fmt.Sprintf("The routing key is %q", key)}
 	case err != nil:
 		return nil, unknownExchange(name)
-	case len(f.routed) == 0 && control.RoutesOf(s).WouldRoute(exchange, key):
+	case len(f.routed) == 0 && routes.WouldRoute(exchange, &m):
 		return nil, ErrStopped
 	case len(f.routed) == 0:
 		return nil, &wire.Error{Code: wire.Unroutable, Detail: fmt.Sprintf(

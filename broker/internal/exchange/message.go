@@ -51,6 +51,9 @@ func (m *Message) check(size uint64) *wire.Error {
 // counts as unbound, so the results may be empty. done may be called from any goroutine, and must not block.
 func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 	m.message.Bytes, m.done = body, done
+	if time.Since(m.began) > routesAge { // it has waited in a transaction
+		m.began = time.Now()
+	}
 	m.results = make([]wire.Copy, len(m.queues))
 	m.left.Store(int32(len(m.queues)))
 	for i, q := range m.queues {

@@ -80,7 +80,7 @@ func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 	p.router.follower.await(m.began)
 	p.router.o.Read(func(s *control.State) {
 		p.update(s)
-		m.queues, refused = p.finder.route(s, p.exchange, p.open.Exchange, key)
+		m.queues, refused = p.finder.route(s, p.exchange, p.open.Exchange, Keys{First: key}, m.message.Headers)
 	})
 	if refused != nil {
 		return nil, p.router.refuse(refused)

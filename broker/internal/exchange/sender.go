@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"weida/broker/client"
@@ -53,16 +54,33 @@ func (s Sender) ToQueue(ctx context.Context, queue string, m *client.Message, si
 	return routed, routed.check(uint64(size))
 }
 
-// ToExchange is ToQueue for the queues that a routing key reaches. The message must have the headers
+// ToQueues is ToQueue for several names. It leaves out those of no queue.
+func (s Sender) ToQueues(ctx context.Context, queues []string, m *client.Message, size int) (*Message, *wire.Error) {
+	all := s.begin(m)
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(queues))) {
+		switch one, refused := s.ToQueue(ctx, name, m, size); {
+		case refused == nil:
+			all.queues = append(all.queues, one.queues...)
+		case refused.Code != wire.Unroutable:
+			return nil, refused
+		}
+	}
+	if len(all.queues) == 0 {
+		return nil, &wire.Error{Code: wire.Unroutable, Detail: "There are no such queues"}
+	}
+	return all, nil
+}
+
+// ToExchange is ToQueue for the queues that an exchange routes to. The message must have the headers
 // wire.HeaderExchange and wire.HeaderRoutingKey.
-func (s Sender) ToExchange(ctx context.Context, exchange, key string, m *client.Message, size int) (
+func (s Sender) ToExchange(ctx context.Context, exchange string, keys Keys, m *client.Message, size int) (
 	*Message, *wire.Error,
 ) {
 	routed := s.begin(m)
 	var refused *wire.Error
 	find := func(state *control.State) {
 		uid, _ := control.RoutesOf(state).Exchange(exchange)
-		routed.queues, refused = s.router.finder.route(state, uid, exchange, key)
+		routed.queues, refused = s.router.finder.route(state, uid, exchange, keys, m.Headers)
 	}
 	if s.router.o.Read(find); refused != nil && refused.Code == wire.UnknownExchange {
 		current := s.catchUp(ctx)

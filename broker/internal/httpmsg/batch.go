@@ -140,8 +140,8 @@ func (b *BatchMessage) decode(to gateway.Destination) (m gateway.Message, no *ht
 			return m, no
 		}
 	}
-	if b.Priority < 0 || b.Priority > wire.PriorityMax {
-		return m, badField("priority", "%d is not from 0 to %d", b.Priority, wire.PriorityMax)
+	if b.Priority < 0 || b.Priority > wire.RaisedPriorityMax {
+		return m, badField("priority", "%d is not from 0 to %d", b.Priority, wire.RaisedPriorityMax)
 	}
 	m.Priority, m.RoutingKey = uint8(b.Priority), b.RoutingKey
 	m.Delay, m.TTL = time.Duration(b.Delay), time.Duration(b.TTL)

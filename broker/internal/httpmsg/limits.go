@@ -8,13 +8,15 @@ import (
 
 // Limits of the message routes. They are apart from those of the admin API, so neither can starve the other.
 const (
-	callerMessageRequestsMax = 256      // of each class
-	messageRequestsMax       = 1024     // of each class, for all callers
-	callerBodyMemoryMax      = 64 << 20 // bytes of decoded batches, and of bodies above wire.InlineMax that are held
+	callerBriefRequestsMax = 256
+	briefRequestsMax       = 1024 // of all callers
+	callerReceivesMax      = 10_000
+	receivesMax            = 12_000   // of all callers
+	callerBodyMemoryMax    = 64 << 20 // bytes of decoded batches, and of bodies above wire.InlineMax that are held
 )
 
 // RequestsMax is the most message requests that a node serves at a time.
-const RequestsMax = int(requestClasses) * messageRequestsMax
+const RequestsMax = briefRequestsMax + receivesMax
 
 // requestClass separates long polls from other requests, so that a caller's polls leave it free to settle and publish.
 type requestClass int
@@ -24,6 +26,14 @@ const (
 	longPoll
 	requestClasses
 )
+
+var classLimits = [requestClasses]struct {
+	name        string
+	caller, all int
+}{
+	briefRequest: {"message requests", callerBriefRequestsMax, briefRequestsMax},
+	longPoll:     {"receives", callerReceivesMax, receivesMax},
+}
 
 // usage is what requests in progress have taken.
 type usage struct {
@@ -50,12 +60,12 @@ type share struct {
 func (l *messageLimits) begin(caller endpoint.Fingerprint, class requestClass) (*share, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	own, what := l.byCaller[caller], [...]string{"message requests", "receives"}[class]
+	own, most := l.byCaller[caller], classLimits[class]
 	switch {
-	case own.requests[class] >= callerMessageRequestsMax:
-		return nil, overloaded("this client has %d %s under way", callerMessageRequestsMax, what)
-	case l.total.requests[class] >= messageRequestsMax:
-		return nil, overloaded("this node has %d %s under way", messageRequestsMax, what)
+	case own.requests[class] >= most.caller:
+		return nil, overloaded("this client has %d %s under way", most.caller, most.name)
+	case l.total.requests[class] >= most.all:
+		return nil, overloaded("this node has %d %s under way", most.all, most.name)
 	}
 	s := &share{limits: l, caller: caller, class: class}
 	s.addLocked(1, 0)

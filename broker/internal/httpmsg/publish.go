@@ -107,7 +107,7 @@ func (x *call) publish() error {
 	m.TTL, ttlErr = x.Duration("ttl", messageTimeMax)
 	m.Headers, headersErr = messageHeaders(x.Header)
 	m.Key, keyErr = idempotencyKey(x.Header)
-	priority, priorityErr := x.Number("priority", 0, 0, wire.PriorityMax)
+	priority, priorityErr := x.Number("priority", 0, 0, wire.RaisedPriorityMax)
 	m.Priority, m.RoutingKey = uint8(priority), x.Query["routingKey"]
 	if err := cmp.Or(delayErr, ttlErr, headersErr, keyErr, priorityErr); err != nil {
 		return err

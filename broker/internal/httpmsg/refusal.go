@@ -21,7 +21,8 @@ var statuses = map[wire.Code]int{
 	wire.SequenceConflict: http.StatusConflict, wire.ProducerOwned: http.StatusConflict,
 	wire.ProducerFenced: http.StatusConflict, wire.UnknownProducer: http.StatusConflict,
 	wire.TooManyProducers: http.StatusConflict, wire.TooManySubs: http.StatusConflict,
-	wire.QueueClosing: http.StatusConflict, wire.StaleSettle: http.StatusConflict, wire.NeedsUpgrade: http.StatusConflict,
+	wire.InExclusiveUse: http.StatusConflict,
+	wire.QueueClosing:   http.StatusConflict, wire.StaleSettle: http.StatusConflict, wire.NeedsUpgrade: http.StatusConflict,
 	wire.KeyConflict: http.StatusConflict,
 
 	wire.UnknownExchange: http.StatusNotFound, wire.Unroutable: http.StatusUnprocessableEntity,

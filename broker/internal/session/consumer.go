@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/internal/memory"
 	"weida/internal/slowlock"
 )
@@ -191,6 +192,10 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 	if open.DelaysAccepts {
 		c.engine.DelayAccepts()
 	}
+	if open.Exclusive {
+		s.awaitVersion(ctx, feature.ExclusiveConsumers) // the client may have learned of the version before this node
+		c.engine.SetExclusive()
+	}
 	return c, nil
 }
 
@@ -261,7 +266,7 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 	c.mu.Lock()
 	if len(c.events) >= eventsMax {
 		c.mu.Unlock()
-		c.fail(&wire.Error{Code: wire.Overloaded, Detail: "The consumer does not read its deliveries, and they time out"})
+		c.fail(&wire.Error{Code: wire.Overloaded, Detail: "The consumer does not read its deliveries"})
 		return eventsMax
 	}
 	c.events = append(c.events, e)
@@ -406,7 +411,10 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 	case drained:
 		return wire.Append(buf, &wire.Drained{Ready: e.Count}), nil
 	case queue.SubscriptionsFull:
-		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", queue.SubscriptionsMax)})
+		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", c.queue.SubscriptionsMax())})
+		return buf, nil
+	case queue.Excluded:
+		c.fail(&wire.Error{Code: wire.InExclusiveUse})
 		return buf, nil
 	case queue.Ended:
 		if e.Reason == queue.Closed {

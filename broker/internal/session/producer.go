@@ -247,7 +247,7 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 		}
 		if p.session.ignoresPriority(m) { // the client may have learned of the version before this node
 			p.propose(ctx)
-			p.session.awaitVersion(p.reading, wire.MaintenanceVersion)
+			p.session.awaitVersion(p.reading, priorityVersion(m))
 		}
 		p.publish(ctx, m)
 	}

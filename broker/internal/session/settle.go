@@ -63,7 +63,7 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 	switch f := f.(type) {
 	case *wire.WithdrawCredit:
 		if c.withdraws && !c.withdrawing.Swap(true) {
-			q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit})
+			q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit, Cancels: true})
 			return true
 		}
 	case *wire.Drain:

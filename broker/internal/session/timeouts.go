@@ -13,8 +13,8 @@ import (
 // was still waiting to be written, it is dropped, and the stream adds one to all of the client's credit limits. That
 // happens only as the stream is written, so a client that does not read attracts no further messages.
 
-// eventsMax limits the events that wait for a client. Only a client that reads nothing while its deliveries time out
-// again and again reaches it.
+// eventsMax limits the events that wait for a client. Only a client that reads nothing reaches it: with a very large
+// credit, or while its deliveries time out again and again.
 const eventsMax = 3 * queue.UnsettledMax
 
 // attempt identifies a delivery.
@@ -45,7 +45,7 @@ func (c *consumer) timeOut(buf []byte, e *queue.Effect) []byte {
 		c.timedOut = nil
 	}
 	c.open--
-	c.late = min(c.late+1, queue.UnsettledMax)
+	c.late = min(c.late+1, queue.RaisedUnsettledMax)
 	if i >= 0 {
 		c.later = slices.Delete(c.later, i, i+1)
 		c.unsent--

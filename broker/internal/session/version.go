@@ -37,7 +37,15 @@ func (s *session) needsUpgrade(m *wire.Publish) bool {
 // is not refused: its header is an ordinary one.
 func (s *session) ignoresPriority(m *wire.Publish) bool {
 	priority, _ := wire.PriorityOf(m.Headers)
-	return priority > 0 && s.server.o.ClusterVersion() < wire.MaintenanceVersion
+	return priority > 0 && s.server.o.ClusterVersion() < priorityVersion(m)
+}
+
+// priorityVersion returns the cluster version from which a message's priority counts in full.
+func priorityVersion(m *wire.Publish) uint32 {
+	if priority, _ := wire.PriorityOf(m.Headers); priority > wire.PriorityMax {
+		return feature.RaisedLimits
+	}
+	return wire.MaintenanceVersion
 }
 
 // readable returns a message's encoded headers as the client can read them. A released client would end its stream at

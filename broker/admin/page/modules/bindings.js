@@ -2,7 +2,7 @@
 
 import { get } from "./api.js";
 import { el, enable, onAction, onPress, render } from "./dom.js";
-import { mayUnbind, targetOf, unbind } from "./exchangeactions.js";
+import { describeHeaders, mayUnbind, targetOf, unbind } from "./exchangeactions.js";
 import { actionButton, badge, exchangeLink, queueLink, sentence, table } from "./parts.js";
 
 const pageSize = 25;
@@ -10,7 +10,8 @@ const pageSize = 25;
 /** @typedef {import("./parts.js").Column<Binding>} Column */
 
 /** @param {Binding} binding */
-const idOf = ({ source, queue, exchange, key }) => JSON.stringify([source, queue, exchange, key]);
+const idOf = ({ source, queue, exchange, key, headers, match }) =>
+  JSON.stringify([source, queue, exchange, key, headers, match]);
 
 /** @type {Column} */
 const from = ["From exchange", (b) => exchangeLink(b.source)];
@@ -19,7 +20,7 @@ const to = ["To", (b) => b.queue ? queueLink(b.queue) : [el("span.soft", "exchan
 
 /** @type {Column[]} */
 const details = [
-  ["Key", (b) => b.key ? el("code.key", b.key) : el("span.soft", "empty"), ".wrap"],
+  ["Key", (b) => describeHeaders(b) || (b.key ? el("code.key", b.key) : el("span.soft", "empty")), ".wrap"],
   ["Created by", (b) => b.createdBy?.join(", "), ".wrap.minor"],
   ["State", (b) => b.routes ? badge("routes", "good") : [badge("stopped", "warn"), el("small", sentence(b.why ?? ""))],
     ".wrap"],

@@ -5,7 +5,7 @@ import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
 import { bind, deleteExchange } from "./exchangeactions.js";
 import * as format from "./format.js";
-import { actionButton, badge, queueLink } from "./parts.js";
+import { actionButton, badge, exchangeLink, queueLink } from "./parts.js";
 import { exchangePatterns, mayExchange, patterns, seesCluster } from "./session.js";
 
 /**
@@ -80,9 +80,14 @@ function showAbsent(why) {
 function show(view, exchange) {
   view.exchange = exchange;
   byId("exchange-body").hidden = false;
-  render(byId("exchange-notices"));
-  const { type, autoDelete } = exchange.spec;
-  render(byId("exchange-type"), badge(autoDelete ? type + ", auto-delete" : type, "soft"));
+  const { type, autoDelete, internal, alternateExchange, ignoredArguments } = exchange.spec;
+  const { alternateStopped } = exchange.status;
+  render(byId("exchange-notices"),
+    alternateExchange && el(alternateStopped ? "p.notice.warn" : "p", "What no binding matches goes to ",
+      exchangeLink(alternateExchange), alternateStopped ? `, but that is stopped: ${alternateStopped}.` : "."),
+    ignoredArguments && el("p.soft", "AMQP arguments without effect: ", ignoredArguments));
+  const traits = [type, autoDelete && "auto-delete", internal && "internal"];
+  render(byId("exchange-type"), badge(traits.filter(Boolean).join(", "), "soft"));
   setText(byId("outgoing-count"), format.counted(exchange.status.bindings, "binding"));
   const hasTargets = patterns("admin").length + exchangePatterns("admin").length > 0;
   render(byId("exchange-actions"),

@@ -3,7 +3,7 @@
 import { exchangePath, Refusal, request } from "./api.js";
 import { FieldError, openDialog } from "./dialog.js";
 import { el } from "./dom.js";
-import { text, word } from "./fields.js";
+import { flag, lines, text, word } from "./fields.js";
 import * as format from "./format.js";
 import { stringify } from "./json.js";
 import { exchangeFragment } from "./parts.js";
@@ -25,18 +25,28 @@ export function createExchange() {
     label: "Type", kind: word, hint: "The type cannot be changed later.",
     options: [
       ["direct", "direct: routes by equal keys"], ["topic", "topic: routes by patterns"],
-      ["fanout", "fanout: routes to all that are bound"],
+      ["fanout", "fanout: routes to all that are bound"], ["headers", "headers: routes by a message's headers"],
     ],
+  });
+  const alternate = labelled("spec.alternateExchange", {
+    label: "Alternate exchange", kind: text, blank: "none", hint: "It gets the messages that no binding matches.",
+  });
+  const internal = labelled("spec.internal", {
+    label: "Takes messages from", kind: flag, options: [["", "publishers and exchanges"], ["yes", "exchanges only"]],
   });
   openDialog({
     title: "New exchange",
-    content: [element, type.element],
+    content: [element, type.element, alternate.element, internal.element],
     submit: "Create",
     async action(dialog) {
       const name = input.value;
       if (name.trim() === "") throw new FieldError(input.name, "An exchange needs a name.");
       if (name.trim() !== name) throw new FieldError(input.name, "The name begins or ends with a space.");
-      const body = stringify({ metadata: { name }, spec: { type: type.input.value } });
+      const spec = {
+        type: type.input.value, alternateExchange: alternate.input.value || undefined,
+        internal: internal.input.value ? true : undefined,
+      };
+      const body = stringify({ metadata: { name }, spec });
       await request("POST", "v1/exchanges", { body });
       if (dialog.isOpen) location.hash = exchangeFragment(name);
       return `Created ${name}.`;
@@ -61,6 +71,18 @@ export function deleteExchange(exchange) {
   });
 }
 
+/**
+ * @param {{name: string, value: string}} input has one NAME=VALUE on each line
+ * @returns {Record<string, string>}
+ */
+function headersOf({ name, value }) {
+  return Object.fromEntries(value.split("\n").filter((line) => line.trim()).map((line) => {
+    const at = line.indexOf("=");
+    if (at < 1) throw new FieldError(name, "Write each header as NAME=VALUE.");
+    return [line.slice(0, at), line.slice(at + 1)];
+  }));
+}
+
 /** @param {Exchange} exchange */
 export function bind({ metadata: { name }, spec }) {
   const allowed = Object.entries({ queue: patterns("admin"), exchange: exchangePatterns("admin") })
@@ -70,14 +92,27 @@ export function bind({ metadata: { name }, spec }) {
     "You may bind " + allowed.map(([noun, list]) => `the ${noun}s ${list.join(", ")}`).join(" and ");
   const target = labelled("target", { label: "Name", kind: text, hint });
   const key = labelled("key", { label: "Key", kind: text, blank: "empty", hint: keyHints[spec.type] });
+  const headers = labelled("headers", {
+    label: "Headers", kind: lines, blank: "format=pdf", hint: "One NAME=VALUE on each line. An empty value matches any.",
+  });
+  const match = labelled("match", {
+    label: "A message needs", kind: word,
+    options: [
+      ["all", "all of them"], ["any", "any of them"], ["all-with-x", "all, also those that begin with x-"],
+      ["any-with-x", "any, also those that begin with x-"],
+    ],
+  });
+  const byHeaders = spec.type === "headers";
   openDialog({
     title: `Bind to ${name}`,
-    content: [kind.element, target.element, spec.type !== "fanout" && key.element],
+    content: [kind.element, target.element,
+      byHeaders ? [headers.element, match.element] : spec.type !== "fanout" && key.element],
     submit: "Bind",
     async action() {
       const noun = kind.input.value, bound = target.input.value;
       if (bound === "") throw new FieldError(target.input.name, `Name the ${noun}.`);
-      const body = stringify({ bindings: [{ [noun]: bound, key: key.input.value }] });
+      const filter = byHeaders ? { headers: headersOf(headers.input), match: match.input.value } : {};
+      const body = stringify({ bindings: [{ [noun]: bound, key: key.input.value, ...filter }] });
       /** @type {{changed: boolean}} */
       const { changed } = await request("POST", exchangePath(name, "bindings"), { body }).catch((error) => {
         if (!(error instanceof Refusal) || !error.body.field?.endsWith(".key")) throw error;
@@ -92,20 +127,26 @@ export function bind({ metadata: { name }, spec }) {
 export const targetOf = ({ queue, exchange }) => queue ? "queue " + queue : "exchange " + exchange;
 
 /** @param {Binding} binding */
+export const describeHeaders = ({ headers, match }) => Boolean(headers || match) && [
+  `${match ?? "all"} of`, Object.entries(headers ?? {}).map((pair) => [" ", el("code.key", pair.join("="))]),
+];
+
+/** @param {Binding} binding */
 export const mayUnbind = ({ source, queue, exchange = "" }) =>
   mayExchange("consume", source) && (queue ? may("admin", queue) : mayExchange("admin", exchange));
 
 /** @param {Binding} binding */
 export function unbind(binding) {
-  const { source, queue, exchange, key } = binding;
+  const { source, queue, exchange, key, headers, match } = binding;
   openDialog({
     title: `Unbind the ${targetOf(binding)} from ${source}?`,
-    content: el("p", "This removes the binding with ", key ? ["the key ", el("code.key", key)] : "the empty key",
+    content: el("p", "This removes the binding with ",
+      describeHeaders(binding) || (key ? ["the key ", el("code.key", key)] : "the empty key"),
       ". Messages that it has routed stay in their queues."),
     submit: "Unbind",
     destroys: true,
     async action() {
-      const body = stringify({ bindings: [{ queue, exchange, key }] });
+      const body = stringify({ bindings: [{ queue, exchange, key, headers, match }] });
       await request("POST", exchangePath(source, "unbind"), { body });
       return `Unbound the ${targetOf(binding)} from ${source}.`;
     },

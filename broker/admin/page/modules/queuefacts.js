@@ -54,13 +54,17 @@ const endsOf = ({ autoDelete, expires, exclusive }) => [
 /** @param {QueueSpec} spec */
 export function showPolicy(spec) {
   const { replicas, durability, compression, limits = {}, delivery = {}, deduplication = {}, lifetime } = spec;
-  const { virtualHost, omitDeliveryCount } = spec;
+  const { virtualHost, omitDeliveryCount, ignoredArguments } = spec;
   /** @type {(value: Child, otherwise: string) => Child} */
   const or = (value, otherwise) => value || el("span.soft", otherwise);
   const bounds = [
     limits.messages && format.counted(limits.messages, "message"), limits.bytes && format.bytes(limits.bytes),
     limits.messageBytes && format.bytes(limits.messageBytes) + " each",
   ];
+  const length = [
+    delivery.maxLength && format.counted(delivery.maxLength, "message"),
+    delivery.maxLengthBytes && format.bytes(delivery.maxLengthBytes),
+  ].filter(Boolean).join(" or ");
   const keys = [
     deduplication.keys && "at most " + format.count(deduplication.keys),
     deduplication.window && "for " + format.duration(deduplication.window),
@@ -69,6 +73,7 @@ export function showPolicy(spec) {
     ["Storage", `${format.counted(replicas, "replica")}, ${durability}`],
     ["Compression", or(compression, "none")],
     ["Limits", or(bounds.filter(Boolean).join(", "), "default")],
+    length ? ["Drops the oldest beyond", length] : false,
     ["Attempts", or(delivery.maxAttempts && "at most " + format.count(delivery.maxAttempts), "unlimited")],
     ["Backoff", or(backoff(delivery.backoff), "none")],
     ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],
@@ -77,6 +82,7 @@ export function showPolicy(spec) {
       ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
     virtualHost ? ["AMQP virtual host", virtualHost] : false,
     omitDeliveryCount ? ["AMQP redeliveries", "without x-delivery-count"] : false,
+    ignoredArguments ? ["AMQP arguments without effect", ignoredArguments] : false,
     ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
     ["Idempotency keys", or(keys.filter(Boolean).join(" "), "default")],
     lifetime ? ["Is deleted", endsOf(lifetime)] : false,
@@ -94,6 +100,7 @@ export function showCounts(live) {
     ["Dead-lettered / redriven", counts("deadLettered", "redriven")],
     ["Rejected / purged", counts("rejected", "purged")],
     ["Expired / out of attempts", counts("expired", "exhausted")],
+    live?.dropped ? ["Dropped as the oldest", counts("dropped")] : false,
     ["Keys remembered / repeats", counts("keys", "repeats")],
     live?.keyWindowSeconds ? ["Keys last only", el("span.warn", format.age(live.keyWindowSeconds))] : false,
     ["Size of the messages", format.bytes(live?.bytes)],

@@ -42,6 +42,8 @@ const sections = {
     { path: "limits.messages", label: "Messages", kind: count, blank: "unlimited" },
     { path: "limits.bytes", label: "Total size", kind: size, blank: "unlimited; such as 1GiB" },
     { path: "limits.messageBytes", label: "Size of one message", kind: size, blank: "the node's limit" },
+    { path: "delivery.maxLength", label: "Drop the oldest beyond", kind: count, blank: "never; ready messages" },
+    { path: "delivery.maxLengthBytes", label: "Or beyond a size of", kind: size, blank: "never; such as 1GiB" },
   ],
   "Idempotency keys": [
     { path: "deduplication.keys", label: "Keys to remember", kind: count, blank: "100000" },
@@ -128,6 +130,9 @@ function risks(before, after) {
       `Messages older than ${now.ttl} will be deleted, because there is no dead-letter queue.`,
     removes && Boolean(now.maxAttempts) && now.maxAttempts !== was.maxAttempts &&
       `Messages that fail ${now.maxAttempts} times will be deleted, because there is no dead-letter queue.`,
+    removes && Boolean(now.maxLength && now.maxLength !== was.maxLength ||
+      now.maxLengthBytes && now.maxLengthBytes !== was.maxLengthBytes) &&
+      "The oldest messages beyond that length will be deleted, because there is no dead-letter queue.",
   ];
 }
 

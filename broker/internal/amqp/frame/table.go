@@ -102,6 +102,16 @@ func (c *codec) readTable(depth int) (t Table) {
 	return t
 }
 
+// ParseFields decodes the fields of a table that has no length before it, as in the response of the mechanism AMQPLAIN.
+func ParseFields(fields string) (Table, error) {
+	c := codec{buf: append(binary.BigEndian.AppendUint32(nil, uint32(len(fields))), fields...), decoding: true}
+	t := c.readTable(1)
+	if err := c.end("the table"); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
 func (c *codec) readValue(depth int) Value {
 	c.values++
 	if c.values > MaxValues {

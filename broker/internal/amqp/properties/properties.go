@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
 	"weida/internal/deaths"
+	"weida/internal/routing"
 )
 
 // persistent is the delivery mode of a message that survives a restart.
@@ -25,6 +26,9 @@ const (
 	headerPriority  = "amqp-priority"
 	headerTimestamp = "amqp-timestamp"
 )
+
+// HeaderRequester names the consumer of direct reply-to that a reply is for.
+const HeaderRequester = "amqp.requester"
 
 // textProperty is a property that is a string, and the name of its header.
 type textProperty struct {
@@ -54,7 +58,7 @@ func Headers(raw []byte, p *frame.Properties) wire.Headers {
 		h = append(h, wire.Header{Key: driver.HeaderContentType, Value: p.ContentType})
 	}
 	if p.Priority > 0 {
-		h = append(h, wire.Header{Key: wire.HeaderPriority, Value: strconv.Itoa(int(min(p.Priority, wire.PriorityMax)))})
+		h = append(h, wire.Header{Key: wire.HeaderPriority, Value: strconv.Itoa(int(p.Priority))})
 	}
 	return h
 }
@@ -71,7 +75,7 @@ func Append(dst []byte, h wire.Headers) []byte {
 		case driver.HeaderContentType:
 			return header.Value != p.ContentType
 		case wire.HeaderPriority:
-			return h.Priority() != min(p.Priority, wire.PriorityMax)
+			return !standsFor(h.Priority(), p.Priority)
 		}
 		return !isOwn(header.Key) || header.Key == wire.HeaderAMQPExpanded
 	}
@@ -83,6 +87,12 @@ func Append(dst []byte, h wire.Headers) []byte {
 	}
 	merge(&p, h)
 	return p.Append(dst[:start])
+}
+
+// standsFor reports whether a message's priority is what its property has become. Below cluster version 8, a high
+// property becomes wire.PriorityMax.
+func standsFor(priority, property uint8) bool {
+	return priority == property || priority == min(property, wire.PriorityMax)
 }
 
 // parse decodes stored properties. Any producer can set their header, so they may be malformed.
@@ -98,7 +108,7 @@ func parse(raw []byte) (p frame.Properties, ok bool) {
 func isOwn(key string) bool {
 	switch key {
 	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority, deaths.Header,
-		wire.HeaderAMQPExpanded:
+		wire.HeaderAMQPExpanded, routing.HeaderFurtherKeys, HeaderRequester:
 		return true
 	}
 	return wire.IsDeadLetterHeader(key)
@@ -106,13 +116,13 @@ func isOwn(key string) bool {
 
 // merge applies the edits in the headers to p, and adds the headers that p does not have.
 func merge(p *frame.Properties, h wire.Headers) {
-	stored := min(p.Priority, wire.PriorityMax)
+	stored := p.Priority
 	for _, f := range applyEdits(p, h) {
 		if !setProperty(p, f) {
 			p.Headers = addEntry(p.Headers, f)
 		}
 	}
-	if priority := h.Priority(); priority != 0 && (p.Priority == 0 || stored != 0 && priority != stored) {
+	if priority := h.Priority(); priority != 0 && (p.Priority == 0 || stored != 0 && !standsFor(priority, stored)) {
 		p.Priority = priority
 	}
 	// Other brokers carry these as headers with capitals. Such a header stays, and also sets the property.

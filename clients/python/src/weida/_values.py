@@ -26,7 +26,7 @@ class Message:
     delay: Duration | None = None
     ttl: Duration | None = None
     priority: int = 0
-    """From 0 to 31. A queue delivers its ready messages of the highest priority first."""
+    """From 0 to 255. A queue delivers its ready messages of the highest priority first."""
     routing_key: str = ""
     """Selects the queues of a message to an exchange."""
 

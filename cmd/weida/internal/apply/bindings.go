@@ -6,12 +6,15 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
+	"weida/internal/routing"
 	"weida/internal/status"
 )
 
@@ -22,17 +25,14 @@ func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, []control.Bi
 	if m.Kind != control.KindExchange || json.Unmarshal(m.Spec, &spec) != nil {
 		return m, nil
 	}
-	own := control.ExchangeSpec{Type: spec.Type, AutoDelete: spec.AutoDelete, Transient: spec.Transient}
-	plain := adminclient.NewManifest(m.Kind, m.Name, own)
+	plain := adminclient.NewManifest(m.Kind, m.Name, spec.Own())
 	plain.Version = m.Version
 	return plain, spec.Bindings
 }
 
 // WithBindings returns an exchange with its bindings in spec.bindings, as a manifest has them.
 func WithBindings(it *adminclient.Resource, bindings []status.BindingStatus) (*adminclient.Resource, error) {
-	own := adminclient.As[control.Exchange](it).Spec
-	spec := manifest.ExchangeSpec{Type: own.Type, AutoDelete: own.AutoDelete, Transient: own.Transient}
-	spec.Bindings = make([]control.Binding, len(bindings))
+	spec := manifest.NewExchangeSpec(adminclient.As[control.Exchange](it).Spec, make([]control.Binding, len(bindings)))
 	for i := range bindings {
 		spec.Bindings[i] = bindings[i].Binding
 	}
@@ -52,10 +52,10 @@ func typeOf(exchange *adminclient.Resource) control.ExchangeType {
 }
 
 // BindingID identifies a binding among those of one exchange.
-type BindingID struct{ queue, exchange, key string }
+type BindingID struct{ queue, exchange, id string }
 
 // IDOf returns a binding's identity.
-func IDOf(b control.Binding) BindingID { return BindingID{b.Queue, b.Exchange, b.Key} }
+func IDOf(b control.Binding) BindingID { return BindingID{b.Queue, b.Exchange, b.ID()} }
 
 // TargetOf returns the kind and the name of a binding's target.
 func TargetOf(b control.Binding) (control.Kind, string) {
@@ -221,11 +221,35 @@ func (c bindingChanges) lines() []string {
 	write := func(sign string, list []control.Binding) {
 		for _, b := range list {
 			kind, _ := TargetOf(b)
-			lines = append(lines, fmt.Sprintf("%s     - {%s: %q, key: %q}", sign, adminclient.Word(kind),
-				cmp.Or(b.Queue, b.Exchange), b.Key))
+			lines = append(lines, fmt.Sprintf("%s     - {%s: %q, key: %q%s}", sign, adminclient.Word(kind),
+				cmp.Or(b.Queue, b.Exchange), b.Key, flowHeaders(b)))
 		}
 	}
 	write("-", c.remove)
 	write("+", c.add)
 	return lines
+}
+
+// flowHeaders returns the match and the headers of a binding as further entries of a YAML flow mapping.
+func flowHeaders(b control.Binding) (text string) {
+	if b.Match != "" {
+		text = ", match: " + b.Match
+	}
+	if len(b.Headers) > 0 {
+		encoded, _ := json.Marshal(b.Headers) // strings can always be encoded
+		text += ", headers: " + string(encoded)
+	}
+	return text
+}
+
+// DescribeHeaders returns the match and the headers of a binding for a line of output, or "" if it has none.
+func DescribeHeaders(b control.Binding) string {
+	if b.Match == "" && len(b.Headers) == 0 {
+		return ""
+	}
+	words := []string{cmp.Or(b.Match, routing.MatchAll) + " of"}
+	for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
+		words = append(words, wording.Word(name+"="+b.Headers[name]))
+	}
+	return strings.Join(words, " ")
 }

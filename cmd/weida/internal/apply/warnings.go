@@ -96,6 +96,8 @@ func KeyWarning(typ control.ExchangeType, key string) string {
 	switch {
 	case typ == control.ExchangeFanout && key != "" && key != "#":
 		return "a fanout exchange ignores the keys of its bindings, and routes every message by each"
+	case typ == control.ExchangeHeaders && key != "" && key != "#":
+		return "a headers exchange ignores the keys of its bindings, and routes by their headers"
 	case typ == control.ExchangeDirect && slices.ContainsFunc(words, isWildcard):
 		return fmt.Sprintf("a direct exchange takes the key %q literally; only a topic exchange has wildcards", key)
 	case typ == control.ExchangeTopic && key == "":

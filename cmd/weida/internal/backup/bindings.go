@@ -37,6 +37,7 @@ func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, repo
 		return fmt.Errorf("%s: %w", wording.Resource(it.Kind, it.Metadata.Name), err)
 	}
 	r := resourceOf(it)
+	b.graph.addAlternate(r.Name, adminclient.As[control.Exchange](it).Spec.AlternateExchange)
 	for _, one := range list {
 		if b.exclusive[one.Queue] {
 			continue

@@ -39,6 +39,12 @@ func (g deadLetterGraph) addBinding(exchange string, b control.Binding) {
 	g[source] = append(g[source], place{kind, name})
 }
 
+func (g deadLetterGraph) addAlternate(exchange, alternate string) {
+	if alternate != "" {
+		g.addBinding(exchange, control.Binding{Exchange: alternate})
+	}
+}
+
 // addDefaultExchanges lets each default exchange that a queue names lead to all queues with its prefix.
 func (g deadLetterGraph) addDefaultExchanges(queues []string) {
 	prefixes := make(map[place]string)

@@ -178,7 +178,8 @@ func (p *restorePlanner) settledStatus(ctx context.Context) (cluster *adminclien
 
 func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep {
 	m := &adminclient.Manifest{Kind: control.Kind(r.Kind), Name: r.Name, Spec: r.Spec}
-	if m.Kind != control.KindClient && m.Kind != control.KindExchange && p.version >= control.MaintenanceVersion {
+	hasSetter := m.Kind != control.KindClient && (m.Kind != control.KindExchange || r.SetBy != "")
+	if hasSetter && p.version >= control.MaintenanceVersion {
 		m.SetBy = &r.SetBy
 	}
 	s := &restoreStep{manifest: m, existing: p.existing[wording.Resource(m.Kind, m.Name)], queue: q}

@@ -11,11 +11,27 @@ import (
 
 // ExchangeSpec is the spec of an exchange in a manifest. In the admin API, the bindings have routes of their own.
 type ExchangeSpec struct {
-	Type       control.ExchangeType `json:"type,omitempty"`
-	AutoDelete bool                 `json:"autoDelete,omitzero"`
-	Transient  bool                 `json:"transient,omitzero"`
+	Type              control.ExchangeType `json:"type,omitempty"`
+	AutoDelete        bool                 `json:"autoDelete,omitzero"`
+	Transient         bool                 `json:"transient,omitzero"`
+	Internal          bool                 `json:"internal,omitzero"`
+	AlternateExchange string               `json:"alternateExchange,omitzero"`
+	IgnoredArguments  string               `json:"ignoredArguments,omitzero"`
 	// Bindings are all bindings that lead from the exchange. Nil keeps the current ones, and an empty list removes them.
 	Bindings []control.Binding `json:"bindings,omitzero"`
+}
+
+// NewExchangeSpec returns the spec of an exchange with its bindings.
+func NewExchangeSpec(s control.ExchangeSpec, bindings []control.Binding) ExchangeSpec {
+	return ExchangeSpec{s.Type, s.AutoDelete, s.Transient, s.Internal, s.AlternateExchange, s.IgnoredArguments, bindings}
+}
+
+// Own returns the spec without its bindings.
+func (s ExchangeSpec) Own() control.ExchangeSpec {
+	return control.ExchangeSpec{
+		Type: s.Type, AutoDelete: s.AutoDelete, Transient: s.Transient, Internal: s.Internal,
+		AlternateExchange: s.AlternateExchange, IgnoredArguments: s.IgnoredArguments,
+	}
 }
 
 // checkBindings refuses the bindings of a spec that no node would take. written is the spec as JSON.
@@ -27,6 +43,9 @@ func checkBindings(spec document.Value, written json.RawMessage) error {
 		Type       document.Value   `json:"type"`
 		AutoDelete document.Value   `json:"autoDelete"`
 		Transient  document.Value   `json:"transient"`
+		Internal   document.Value   `json:"internal"`
+		Alternate  document.Value   `json:"alternateExchange"`
+		Ignored    document.Value   `json:"ignoredArguments"`
 		Bindings   []document.Value `json:"bindings"`
 	}
 	if err := manifestSchema.Decode(spec, &parts); err != nil {

@@ -36,7 +36,8 @@ type manifestOf[Spec any] struct {
 }
 
 var manifestSchema = document.Schema{
-	Tag: "json", Sizes: []string{"bytes", "messageBytes"}, Short: []reflect.Type{reflect.TypeFor[control.Backoff]()},
+	Tag: "json", Sizes: []string{"bytes", "messageBytes", "maxLengthBytes"},
+	Short: []reflect.Type{reflect.TypeFor[control.Backoff]()},
 }
 
 // Read reads all documents of all files, before anything is sent.

@@ -85,8 +85,8 @@ func (f *PubOptions) checkTimes() error {
 // checkRouting checks the priority, and the options that concern exchanges.
 func (f *PubOptions) checkRouting(name string) error {
 	switch {
-	case f.Priority < 0 || f.Priority > wire.PriorityMax:
-		return fmt.Errorf("--priority %d: must be between 0 and %d; nothing was sent", f.Priority, wire.PriorityMax)
+	case f.Priority < 0 || f.Priority > wire.RaisedPriorityMax:
+		return fmt.Errorf("--priority %d: must be between 0 and %d; nothing was sent", f.Priority, wire.RaisedPriorityMax)
 	case !f.ToExchange:
 	case name == "" || len(name) > wire.QueueMax:
 		return fmt.Errorf("the exchange name has %d bytes; it must have 1 to %d; nothing was sent", len(name), wire.QueueMax)

@@ -181,7 +181,7 @@ func consume(
 		if err != nil {
 			return err
 		}
-		if open++; f.Settle == "none" && open == queue.UnsettledMax && f.Count != uint64(open) {
+		if open++; f.Settle == "none" && open == queue.RaisedUnsettledMax && f.Count != uint64(open) {
 			fmt.Fprintf(os.Stderr, "%s: %d deliveries are open, which is the limit of a subscription. None was settled, so "+
 				"all stay in the queue. Run sub with another --settle, or see the rest with `%s peek %s --from %d`\n",
 				d.Queue, open, wording.Self(), d.Queue, d.Offset+1)

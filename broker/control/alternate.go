@@ -1,0 +1,118 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"weida/internal/varint"
+)
+
+// An alternate exchange gets the messages that no binding of its exchange matches. Like a binding, it routes on behalf
+// of the clients that have set it, and only while one of them has the permissions. It always routes once a key of the
+// trust list has set it.
+
+// alternateDenial returns why the client of a name may not set the alternate exchange of e, or "".
+func (t *ClientTable) alternateDenial(name string, e *Exchange) string {
+	switch c := t.byName[name]; {
+	case c == nil:
+		return "does not exist"
+	case c.Spec.Role == AdminRole:
+	case !Covers(c.Spec.Exchanges.Publish, e.Spec.AlternateExchange):
+		return "lacks the permission publish on the alternate exchange"
+	case !Covers(c.Spec.Exchanges.Consume, e.Metadata.Name):
+		return "lacks the permission consume on the exchange"
+	}
+	return ""
+}
+
+// allowedAlternateSetter returns the first of some clients that may set the alternate exchange of e, or "".
+func (t *ClientTable) allowedAlternateSetter(names []string, e *Exchange) string {
+	if i := slices.IndexFunc(names, func(name string) bool { return t.alternateDenial(name, e) == "" }); i >= 0 {
+		return names[i]
+	}
+	return ""
+}
+
+// alternateSettersWith returns the setters of an alternate exchange after a client has applied its exchange unchanged.
+func (s *State) alternateSettersWith(e *Exchange, client string) []string {
+	setters := s.alternateSetters[e.Metadata.UID]
+	if client == "" || len(setters) == 0 {
+		return nil
+	}
+	return joinClients(setters, []string{client}, func(name string) bool { return s.clients.alternateDenial(name, e) != "" })
+}
+
+// AddsAlternateSetter reports whether a client may set the alternate exchange of an exchange, and would be recorded if
+// it applied the exchange unchanged. The empty name stands for a key of the trust list.
+func (s *State) AddsAlternateSetter(exchange, client string) bool {
+	e, c := s.exchanges[exchange], s.clients.byName[client]
+	if e == nil || client != "" && (s.clients.alternateDenial(client, e) != "" ||
+		c.Spec.Role != AdminRole && !Covers(c.Spec.Exchanges.Admin, exchange)) {
+		return false
+	}
+	return !slices.Equal(s.alternateSettersWith(e, client), s.alternateSetters[e.Metadata.UID])
+}
+
+// setAlternateSetters replaces the setters, and updates the status and the routes. It reports whether the status has
+// changed.
+func (s *State) setAlternateSetters(e *Exchange, setters []string) bool {
+	before := e.Status
+	e.Status.SetBy, e.Status.AlternateStopped = "", ""
+	if delete(s.alternateSetters, e.Metadata.UID); len(setters) > 0 {
+		insert(&s.alternateSetters, e.Metadata.UID, setters)
+		allowed := s.clients.allowedAlternateSetter(setters, e)
+		if e.Status.SetBy = cmp.Or(allowed, setters[0]); allowed == "" {
+			e.Status.AlternateStopped = fmt.Sprintf("it was set by client %s, which %s; apply the exchange again with a "+
+				"key that has the permissions", setters[0], s.clients.alternateDenial(setters[0], e))
+		}
+	}
+	s.routes.Configure(e.Metadata.UID, e.options())
+	return e.Status != before
+}
+
+// reviewAlternates stops or resumes the alternate exchanges after a client has changed.
+func (s *State) reviewAlternates() {
+	for _, uid := range slices.Sorted(maps.Keys(s.alternateSetters)) {
+		if e := s.exchangeOf(uid); s.setAlternateSetters(e, s.alternateSetters[uid]) {
+			e.Metadata.ResourceVersion = s.version
+			s.recordExchange(Modified, e)
+		}
+	}
+}
+
+// AlternatesStoppedBy returns the exchanges whose alternate exchanges route now, and would stop if a client had another
+// spec. A nil spec revokes the client.
+func (s *State) AlternatesStoppedBy(client string, spec *ClientSpec) (list []Exchange) {
+	if s.clients.byName[client] == nil {
+		return nil
+	}
+	after := s.clients.with(client, spec)
+	for _, uid := range slices.Sorted(maps.Keys(s.alternateSetters)) {
+		e := s.exchangeOf(uid)
+		if e.Status.AlternateStopped == "" && after.allowedAlternateSetter(s.alternateSetters[uid], e) == "" {
+			list = append(list, *e)
+		}
+	}
+	return list
+}
+
+// writeAlternateSetters adds a uid and a list of names for each exchange that has setters, in order of uid.
+func writeAlternateSetters(s *State, add func([]byte)) {
+	for _, uid := range slices.Sorted(maps.Keys(s.alternateSetters)) {
+		add(appendTexts(varint.Append(nil, uid), s.alternateSetters[uid]))
+	}
+}
+
+func readAlternateSetters(s *State, d *decoder) {
+	e, names := s.exchangeOf(d.Uint()), d.texts()
+	switch {
+	case e == nil || e.Spec.AlternateExchange == "" || e.Status.SetBy != "":
+		d.Fail("the exchange is unknown or repeated, or has no alternate exchange")
+	case len(names) == 0 || creatorsFlaw(names) != "":
+		d.Fail("the list is empty or too long, or a name is invalid")
+	default:
+		s.setAlternateSetters(e, names)
+	}
+}

@@ -1,0 +1,151 @@
+package amqp
+
+import (
+	"slices"
+	"strconv"
+
+	"weida/broker/client"
+	"weida/broker/internal/access"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/amqp/properties"
+	"weida/broker/internal/exchange"
+	"weida/broker/wire"
+	"weida/internal/routing"
+)
+
+// This file finds the queues of a published message, and checks the publisher's permissions.
+
+var unroutable = &wire.Error{Code: wire.Unroutable}
+
+// route gives a message its queues, or the refusal that is its outcome. An error is an exception.
+func (pub *publishing) route(p *publication) error {
+	m, further, err := pub.describe(p.properties)
+	if err != nil {
+		return err
+	}
+	name, keys := p.method.Exchange, exchange.Keys{First: p.method.RoutingKey, Further: further}
+	if name != "" {
+		name = pub.conn.prefix + name
+		m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderExchange, Value: name})
+	}
+	if keys.First != "" && (name != "" || further != nil) {
+		m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderRoutingKey, Value: keys.First})
+	}
+	if further != nil {
+		m.Headers = append(m.Headers, wire.Header{Key: routing.HeaderFurtherKeys, Value: routing.JoinKeys(further)})
+	}
+	if err := pub.checkVersion(&m, further != nil); err != nil {
+		return err
+	}
+	if name == "" {
+		return pub.routeToQueues(p, keys, &m)
+	}
+	if !pub.permitted(func(who access.Principal) bool { return who.MayExchange(access.Publish, name) }) {
+		return pub.denied("exchange", name)
+	}
+	switch p.routed, p.refused = pub.conn.sender().ToExchange(pub.ctx, name, keys, &m, len(p.body)); {
+	case p.refused == nil:
+	case p.refused.Code == wire.NotAllowed:
+		return frame.ChannelError(frame.AccessRefused, "cannot publish to internal exchange %q", name)
+	case p.refused.Code != wire.UnknownExchange:
+	case isStandardExchange(p.method.Exchange): // nothing was bound to it yet
+		p.refused = unroutable
+	default:
+		return frame.ChannelError(frame.NotFound, "there is no exchange %q", name)
+	}
+	return nil
+}
+
+// routeToQueues is route for the default exchange.
+func (pub *publishing) routeToQueues(p *publication, keys exchange.Keys, m *client.Message) error {
+	queues := make([]string, 0, 1)
+	for _, key := range slices.Concat([]string{keys.First}, keys.Further) {
+		queue, err := pub.queueOfKey(key, m, p.method.Mandatory)
+		if err != nil {
+			return err
+		}
+		if queue != "" {
+			queues = append(queues, queue)
+		}
+	}
+	switch sender := pub.conn.sender(); len(queues) {
+	case 0:
+		p.routed, p.refused = nil, unroutable
+	case 1:
+		p.routed, p.refused = sender.ToQueue(pub.ctx, queues[0], m, len(p.body))
+	default:
+		p.routed, p.refused = sender.ToQueues(pub.ctx, queues, m, len(p.body))
+	}
+	return nil
+}
+
+// queueOfKey returns the queue that a routing key names in the default exchange, or "" if it names none. A reply
+// address needs no permission, and adds its requester to the message's headers.
+func (pub *publishing) queueOfKey(key string, m *client.Message, mandatory bool) (string, error) {
+	to, isAddress := parseReplyAddress(key)
+	switch queue := pub.conn.prefix + key; {
+	case key == "":
+		return "", nil
+	case isAddress:
+	case pub.permitted(func(who access.Principal) bool { return who.May(access.Publish, queue) }):
+		return queue, nil
+	default:
+		return "", pub.denied("queue", queue)
+	}
+	if to.requester == 0 {
+		return to.queue, nil
+	}
+	if m.Headers.Get(properties.HeaderRequester) != "" {
+		return "", mismatch("a message can go to only one address of direct reply-to")
+	}
+	m.Headers = append(m.Headers, wire.Header{Key: properties.HeaderRequester, Value: strconv.FormatUint(to.requester, 10)})
+	if mandatory {
+		if waits, err := pub.conn.server.requesterWaits(pub.ctx, to); !waits && err == nil {
+			return "", nil
+		}
+	}
+	return to.queue, nil
+}
+
+// furtherKeys returns the routing keys in the headers CC and BCC. As in RabbitMQ, only strings count.
+func furtherKeys(headers frame.Table) (keys []string, _ error) {
+	for _, name := range [...]string{"CC", "BCC"} {
+		v, stated := headers.Get(name)
+		items, isArray := v.Array()
+		if stated && !isArray {
+			return nil, mismatch("the header %s is %.40v; it must be an array of routing keys", name, v)
+		}
+		for _, item := range items {
+			if key, _ := item.Text(); item.Kind() == frame.KindString && len(key) <= routing.KeyMax {
+				keys = append(keys, key)
+			}
+		}
+	}
+	if len(keys) > routing.TargetsMax {
+		return nil, mismatch("the headers CC and BCC have %d keys; the limit is %d", len(keys), routing.TargetsMax)
+	}
+	return keys, nil
+}
+
+// permitted reports whether the client has a permission. That may have been granted just now through another node, so
+// this node catches up before it says no.
+func (pub *publishing) permitted(may func(access.Principal) bool) bool {
+	if may(pub.conn.principal()) {
+		return true
+	}
+	pub.conn.server.o.Access.Refresh(pub.ctx)
+	return may(pub.conn.principal())
+}
+
+func (pub *publishing) denied(kind, name string) error {
+	return frame.ChannelError(frame.AccessRefused, "client %s has no publish permission for the %s %q",
+		pub.conn.user, kind, name)
+}
+
+// sender returns what sends the connection's messages. The caller holds turn.
+func (c *connection) sender() exchange.Sender {
+	if c.routing == (exchange.Sender{}) {
+		c.routing = c.server.o.Router.Sender(c.user)
+	}
+	return c.routing
+}

@@ -1,0 +1,182 @@
+package amqp
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"strconv"
+	"sync"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/internal/access"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/amqp/properties"
+	"weida/internal/adminclient"
+	"weida/internal/slowlock"
+)
+
+// All replies to the requesters on one node go through one queue, so a confirm says that a reply is stored. The node
+// creates the queue for its first requester, consumes it, and hands each reply to the connection that it is for.
+
+const (
+	// replyQueuePrefix begins the name of such a queue.
+	replyQueuePrefix = "amq.replies-"
+	// replyRetry is how long a reply waits in the queue when its requester does not read.
+	replyRetry = 250 * time.Millisecond
+	// replyMemoryWait is how long a large reply waits for its turn at the node's memory before that.
+	replyMemoryWait = time.Millisecond
+)
+
+// replyQueue is the node's queue for direct reply-to. The zero value has none yet.
+type replyQueue struct {
+	opening slowlock.Mutex
+
+	mu         sync.Mutex
+	id         string                    // guarded by mu; the end of the queue's name, or "" while there is no queue
+	uid        uint64                    // guarded by mu
+	owner      uint64                    // guarded by mu; the number that the queue is exclusive to, like a connection's
+	requesters map[uint64]*replyConsumer // guarded by mu; by requesterOf
+}
+
+// isLive reports whether a number is that of the queue's owner or of a requester.
+func (r *replyQueue) isLive(number uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return number == r.owner || r.requesters[number] != nil
+}
+
+// addRequester gives a consumer its address, and passes it replies from then on.
+func (s *Server) addRequester(ctx context.Context, k *replyConsumer) error {
+	r := &s.replies
+	r.opening.Lock()
+	defer r.opening.Unlock()
+	for !r.add(k) {
+		if err := s.openReplyQueue(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add returns false if there is no queue.
+func (r *replyQueue) add(k *replyConsumer) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.id == "" {
+		return false
+	}
+	secret := rand.Text()
+	k.address, k.number = replyAddressPrefix+r.id+replySeparator+secret, requesterOf(secret)
+	r.requesters[k.number] = k
+	return true
+}
+
+func (r *replyQueue) remove(k *replyConsumer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.requesters, k.number)
+}
+
+// reset replaces the queue, and returns the requesters of the former one. sweepExclusive deletes that one.
+func (r *replyQueue) reset(id string, uid, owner uint64) map[uint64]*replyConsumer {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	former := r.requesters
+	r.id, r.uid, r.owner, r.requesters = id, uid, owner, make(map[uint64]*replyConsumer)
+	return former
+}
+
+// openReplyQueue creates the queue as the node, so it needs neither a client's permission nor the setting declare.
+func (s *Server) openReplyQueue(ctx context.Context) (err error) {
+	id, owner := rand.Text(), s.newID()
+	s.replies.reset("", 0, owner)
+	defer func() {
+		if err != nil {
+			s.replies.reset("", 0, 0)
+		}
+	}()
+	name, spec := replyQueuePrefix+id, control.QueueSpec{Replicas: 1, Durability: control.Written}
+	spec.Lifetime.Exclusive = s.o.Declare.Exclusive(owner)
+	uid, err := s.asNode("amqp").create(ctx, adminclient.NewManifest(control.KindQueue, name, spec))
+	if err == nil {
+		_, err = s.awaitReady(ctx, uid)
+	}
+	if _, exception := errors.AsType[*frame.Error](err); exception {
+		return err
+	}
+	if err == nil {
+		err = s.consumeReplies(ctx, id, uid, owner)
+	}
+	if err != nil {
+		return unavailable("the node's queue for replies is not available: %v", err)
+	}
+	return nil
+}
+
+func (s *Server) consumeReplies(ctx context.Context, id string, uid, owner uint64) error {
+	own, err := s.o.Dial(ctx, access.LoopbackKey)
+	if err != nil {
+		return err
+	}
+	consumer, err := own.Consumer(ctx, replyQueuePrefix+id,
+		client.ConsumerOptions{Exclusive: true, DelayAccepts: true, Patience: resumePatience})
+	if err != nil {
+		own.Close()
+		return err
+	}
+	s.replies.reset(id, uid, owner)
+	s.watching.Go(func() {
+		defer own.Close()
+		var failure error
+		for d, err := range consumer.Deliveries(s.ctx) {
+			if failure = err; err == nil {
+				s.passReply(d)
+			}
+		}
+		for _, k := range s.replies.reset("", 0, 0) {
+			k.conn.fail(frame.ConnectionError(frame.ConnectionForced,
+				"the node's queue for replies has ended: %.150v; connect again", failure))
+		}
+	})
+	return nil
+}
+
+// passReply never waits for a requester. A reply that cannot be sent now stays in the queue for replyRetry.
+func (s *Server) passReply(d *client.Delivery) {
+	number, _ := strconv.ParseUint(d.Headers.Get(properties.HeaderRequester), 10, 64) // no requester has the number 0
+	s.replies.mu.Lock()
+	k := s.replies.requesters[number]
+	s.replies.mu.Unlock()
+	// If a settle fails, the consumer has ended.
+	switch cost := d.Length + costOf(d); {
+	case k == nil || d.Length > BodyMax:
+		s.counters.unroutableDropped.Add(1)
+	case !k.takeMemory(s.ctx, cost):
+		_ = d.ReleaseAfter(s.ctx, replyRetry)
+		return
+	default:
+		body := make([]byte, d.Length)
+		if _, err := io.ReadFull(d.Body(), body); err != nil {
+			k.conn.outgoing.Release(cost)
+			_ = d.ReleaseAfter(s.ctx, replyRetry)
+			return
+		}
+		k.deliver(d, body, cost)
+	}
+	_ = d.Accept(s.ctx)
+}
+
+// deleteReplyQueue is called when the last connection has ended.
+func (s *Server) deleteReplyQueue() {
+	s.replies.mu.Lock()
+	uid := s.replies.uid
+	s.replies.mu.Unlock()
+	if uid != 0 {
+		ctx, cancel := context.WithTimeout(s.ctx, exclusiveEndWait)
+		defer cancel()
+		s.deleteExclusive(ctx, []uint64{uid}, "amqp")
+	}
+}

@@ -1,0 +1,50 @@
+package amqp
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+)
+
+// Below feature.SharedReplyQueues, a responder's node may not know the addresses of a shared queue. Each consumer of
+// replyToName then gets an exclusive queue. Its address is replyAddressPrefix, a secret, a dot, and the prefix of the
+// queue's name.
+
+// ownReplyQueueExpiry deletes such a queue if its consumer has failed to open.
+const ownReplyQueueExpiry = time.Minute
+
+// ownReplyQueueName returns the name of such a queue, without the client's prefix.
+func ownReplyQueueName(secret string) string {
+	hash := sha256.Sum256([]byte(secret))
+	return "amq.reply-" + hex.EncodeToString(hash[:16])
+}
+
+// subscribeToOwnReplies creates the queue and subscribes to it. The queue's lifetime deletes it after the consumer.
+func (con *consuming) subscribeToOwnReplies() (*subscription, error) {
+	c := con.conn
+	if !c.server.o.DeclareAdmin {
+		return nil, needsDeclareAdmin("below cluster version 8, direct reply-to")
+	}
+	ctx, cancel := context.WithTimeout(con.ctx, declareTimeout)
+	defer cancel()
+	secret := rand.Text()
+	name := ownReplyQueueName(secret)
+	prefix := ownPrefix(c.principal(), c.prefix, name)
+	q, err := c.createQueue(ctx, prefix+name, &queueRequest{exclusive: true, spec: control.QueueSpec{
+		Durability: control.Written,
+		Lifetime:   control.Lifetime{AutoDelete: true, Expires: control.Duration(ownReplyQueueExpiry)},
+	}}, true)
+	if err != nil {
+		return nil, err
+	}
+	s, err := con.subscribe(&q, client.ConsumerOptions{})
+	if err == nil {
+		s.replies, con.replyTo = true, replyAddressPrefix+secret+"."+prefix
+	}
+	return s, err
+}

@@ -1,0 +1,155 @@
+package amqp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"weida/broker/internal/amqp/frame"
+)
+
+// A transaction holds a channel's publishes and settles in the node's memory. A commit stores the publishes with the
+// evidence of a confirm, and only then applies the settles. It is not atomic across queues: after a failure, some
+// publishes may be stored. The channel then closes, and its deliveries return to their queues.
+
+// TransactionBytesMax limits the messages in the open transactions of one connection. Each message counts
+// publicationOverhead beside its body and properties.
+const TransactionBytesMax = 64 << 20
+
+// transaction is the state of a channel after tx.select. It is guarded by connection.turn.
+type transaction struct {
+	*channel
+	publishes []*publication
+	settles   []heldSettle
+	// accessChanged is closed if the clients have changed since the first of the publishes was routed.
+	accessChanged <-chan struct{}
+	// failure is the first publish of the running commit that was not stored as requested. Any goroutine may set it.
+	failure atomic.Pointer[string]
+}
+
+// heldSettle is an ack, a nack or a reject that waits for the commit.
+type heldSettle struct {
+	deliveries unackedList
+	verb       verb
+}
+
+func (ch *channel) txSelect() error {
+	if ch.publishing.outstanding.hasConfirms() {
+		return mismatch("cannot switch from confirm to tx mode")
+	}
+	ch.tx = cmp.Or(ch.tx, &transaction{channel: ch})
+	ch.send(&frame.TxSelectOk{})
+	return nil
+}
+
+// holdPublish keeps a routed message. It counts as an unfinished one, so a client that never commits cannot keep the
+// memory from others.
+func (tx *transaction) holdPublish(p *publication) error {
+	c := tx.conn
+	if len(tx.publishes) == 0 {
+		tx.accessChanged = c.server.o.Access.Changed()
+	}
+	if err := tx.publishing.route(p); err != nil {
+		return err
+	}
+	if c.transactionBytes+p.cost() > TransactionBytesMax {
+		return mismatch("the open transactions of the connection have more than %d bytes; commit more often",
+			TransactionBytesMax)
+	}
+	c.transactionBytes += p.cost()
+	c.unfinished.Add(p.cost())
+	c.incoming.Add(p.cost())
+	tx.publishes = append(tx.publishes, p)
+	return nil
+}
+
+// takePublish removes the oldest message.
+func (tx *transaction) takePublish() *publication {
+	p := tx.publishes[0]
+	if tx.publishes[0], tx.publishes = nil, tx.publishes[1:]; len(tx.publishes) == 0 {
+		tx.publishes = nil
+	}
+	tx.conn.transactionBytes -= p.cost()
+	tx.conn.releaseUnfinished(p.cost())
+	return p
+}
+
+// commit may be called on nil. After an error, the end of the channel rolls the rest back.
+func (tx *transaction) commit() error {
+	if tx == nil {
+		return errNoTransaction
+	}
+	if err := tx.storePublishes(); err != nil || tx.ctx.Err() != nil {
+		return err
+	}
+	for _, held := range tx.settles {
+		tx.consuming.settleAll(tx.ctx, held.deliveries, held.verb)
+	}
+	tx.settles = nil
+	if errors.Is(tx.consuming.awaitSettles(tx.ctx, anySubscription), context.DeadlineExceeded) {
+		return frame.ChannelError(frame.ResourceError, "partial tx completion: the publishes are stored, but a queue has "+
+			"not confirmed the acks within %v, and may deliver their messages again", settleTimeout)
+	}
+	tx.send(&frame.TxCommitOk{})
+	return nil
+}
+
+// storePublishes returns once every message has its outcome.
+func (tx *transaction) storePublishes() error {
+	select {
+	case <-tx.accessChanged: // the client may have lost a permission
+		for _, p := range tx.publishes {
+			if err := tx.publishing.route(p); err != nil {
+				return err
+			}
+		}
+	default:
+	}
+	for len(tx.publishes) > 0 && tx.failure.Load() == nil {
+		if err := tx.conn.awaitUnanswered(tx.ctx, tx.publishes[0].cost()); err != nil {
+			return err
+		}
+		p := tx.takePublish()
+		p.tx = tx
+		tx.publishing.sendToQueues(p)
+	}
+	if err := tx.publishing.awaitPublishes(tx.ctx); err != nil {
+		return err
+	}
+	if why := tx.failure.Load(); why != nil {
+		return mismatch("partial tx completion: no ack was applied, and other messages may be stored: %s", *why)
+	}
+	return nil
+}
+
+// rollback may be called on nil.
+func (tx *transaction) rollback() error {
+	if tx == nil {
+		return errNoTransaction
+	}
+	tx.discard()
+	tx.send(&frame.TxRollbackOk{})
+	return nil
+}
+
+// discard drops the publishes. The deliveries of the settles are unacknowledged again.
+func (tx *transaction) discard() {
+	for len(tx.publishes) > 0 {
+		tx.takePublish()
+	}
+	if len(tx.settles) == 0 {
+		return
+	}
+	con := &tx.consuming
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	for _, held := range tx.settles {
+		con.unacked = append(con.unacked, held.deliveries...)
+	}
+	slices.SortFunc(con.unacked, func(a, b unacked) int { return cmp.Compare(a.tag, b.tag) })
+	tx.settles = nil
+}
+
+var errNoTransaction = mismatch("channel is not transactional")

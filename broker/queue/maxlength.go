@@ -1,0 +1,92 @@
+package queue
+
+import "weida/internal/varint"
+
+// Policy.MaxLength and Policy.MaxLengthBytes bound the ready messages. Beyond either, the message that would be
+// assigned next is dead. A consumer with credit gets its messages first.
+
+// readyBytes is the size of the ready messages without their headers. It is derived, and is kept up to date only from
+// the first time that a policy needs it.
+type readyBytes struct {
+	counted bool
+	sum     uint64
+}
+
+func (m message) payloadBytes() uint64 { return m.length - uint64(m.headers) }
+
+func (b *backlog) payloadAt(offset uint64) uint64 {
+	m, _ := b.present.get(offset)
+	return m.payloadBytes()
+}
+
+// enterReady counts a present message that has become ready.
+func (b *backlog) enterReady(offset uint64) {
+	if b.readyBytes.counted {
+		b.readyBytes.sum += b.payloadAt(offset)
+	}
+}
+
+// leaveReady undoes enterReady.
+func (b *backlog) leaveReady(offset uint64) {
+	if b.readyBytes.counted {
+		b.readyBytes.sum -= b.payloadAt(offset)
+	}
+}
+
+// countReadyBytes returns the size of the ready messages. Only its first call looks at all messages.
+func (s *State) countReadyBytes() uint64 {
+	b := &s.backlog
+	if b.readyBytes.counted {
+		return b.readyBytes.sum
+	}
+	b.readyBytes = readyBytes{counted: true}
+	b.present.stretches(0, func(_, n uint64, m message) bool {
+		b.readyBytes.sum += n * m.payloadBytes()
+		return true
+	})
+	leave := func(offset, _ uint64) bool {
+		b.leaveReady(offset)
+		return true
+	}
+	b.delays.due.all(leave)
+	b.dead.all(leave)
+	for _, d := range s.subs.openOffsets(0, offsetMax) {
+		b.leaveReady(d.offset)
+	}
+	for _, m := range s.move.messages {
+		b.leaveReady(m.offset)
+	}
+	return b.readyBytes.sum
+}
+
+// tooLong reports whether the ready messages exceed a bound of the policy.
+func (s *State) tooLong() bool {
+	p := &s.policy
+	return p.MaxLength != 0 && s.ready() > p.MaxLength || p.MaxLengthBytes != 0 && s.countReadyBytes() > p.MaxLengthBytes
+}
+
+// dropOldest drops up to FireMax messages of a queue that is too long. NextDeadline asks for a Tick to drop the rest.
+func (s *State) dropOldest(out []Effect) []Effect {
+	if !s.tooLong() || s.CanAssign() {
+		return out
+	}
+	for n := 0; n < FireMax && s.tooLong(); n++ {
+		offset, attempts, _ := s.backlog.take(false)
+		out = s.kill(offset, attempts, DeadMaxLength, out)
+	}
+	return out
+}
+
+func (s *State) writeDropped(add addValue) {
+	if s.counts.Dropped > 0 {
+		add(varint.Append(nil, s.counts.Dropped))
+	}
+}
+
+func (r *Restorer) dropped(d *decoder) string {
+	before := r.s.counts.Dropped
+	if r.s.counts.Dropped = d.Uint(); before != 0 || r.s.counts.Dropped == 0 {
+		return "the count is 0 or repeated"
+	}
+	return ""
+}
