@@ -44,7 +44,11 @@ func (row trafficRow) ratio() float64 {
 var trafficTargets = map[string]float64{
 	"confirm-each": 1.2, "prefetch-1": 1.2, "workers-50": 1.2, "get": 1.2, "rpc": 1.2, "backlog": 2,
 	"bodies-100KB": 0.8, "bodies-8MB": 0.8,
+	"workers-2000": 1, "rpc-new-queue": 1, "fanout-50-subscribe": 1, "broadcast-200-subscribe": 1,
 }
+
+// trafficMemoryMax is the target for the peak RSS of a node, in MiB.
+const trafficMemoryMax = 512
 
 func (o *trafficBench) command(r *run) *cobra.Command {
 	c := &cobra.Command{Use: "traffic", Short: "The AMQP traffic of ordinary applications, beside RabbitMQ"}
@@ -84,6 +88,11 @@ func (o *trafficBench) measure(ctx context.Context, r *run) error {
 		if err != nil {
 			return err
 		}
+		defer func() {
+			if _, peak, unknown := n.memory(); err == nil && unknown == nil {
+				r.below("peak RSS of a node, in MiB", float64(peak)/(1<<20), trafficMemoryMax)
+			}
+		}()
 		if !o.rival {
 			return o.measureBrokers(ctx, r, urls)
 		}

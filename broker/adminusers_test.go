@@ -120,7 +120,7 @@ func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 		live := r.consumer("live", 1)
 		r.producer(wire.Stored(wire.Flushed)).put(1, "one")
 		held := live.get(0, 1, "one")
-		r.fillDemo(queue.SubscriptionsMax-1, func(id string, session uint64) []queue.Command {
+		r.fillDemo(queue.RaisedSubscriptionsMax-1, func(id string, session uint64) []queue.Command {
 			return []queue.Command{
 				{Kind: queue.Attach, Subscription: id, Session: session}, {Kind: queue.Detach, Subscription: id, Session: session},
 			}
@@ -129,7 +129,7 @@ func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 			endsWith(wire.TooManySubs, "weida delete subscriptions QUEUE --idle")
 
 		list, err := broker.ViewOf(r.Nodes[0]).Subscriptions(r.Ctx, r.demoUID(), admin.UsersPage{Limit: admin.UsersPageMax})
-		if err != nil || len(list.Items) != queue.SubscriptionsMax {
+		if err != nil || len(list.Items) != admin.UsersPageMax {
 			t.Fatalf("listed %d: %v", len(list.Items), err)
 		}
 		if s := list.Items[0]; s.ID != "live" || !s.Attached || !s.Active || s.Unsettled != 1 || s.LastActivity == "" ||
@@ -139,7 +139,7 @@ func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 		ended := 0
 		r.Until("the idle ones have ended", func() bool {
 			ended += len(r.endUsers(admin.EndRequest{Kind: admin.Subscriptions}))
-			return ended >= queue.SubscriptionsMax-1
+			return ended >= queue.RaisedSubscriptionsMax-1
 		})
 		live.settle(held, wire.Accept, wire.OK)
 		r.consumer("new", 1)

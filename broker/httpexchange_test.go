@@ -151,7 +151,7 @@ func TestHTTPExchangeRefusals(t *testing.T) {
 			{422, wire.Unroutable, onX + "?routingKey=%FF", "", ""},
 			{413, wire.TooLarge, onX + "?routingKey=a", strings.Repeat("x", wire.RoutedBodyMax+1), ""},
 			{400, wire.BadRoutingKey, onX + "?routingKey=" + long, "", "routingKey"},
-			{400, wire.BadRequest, onX + "?priority=32", "", ""},
+			{400, wire.BadRequest, onX + "?priority=256", "", ""},
 			{400, wire.BadRequest, onX + "?allowUnroutable=yes", "", ""},
 			{400, wire.BadRequest, onX + "?producer=p", "", ""},
 			{400, wire.BadRequest, onQ + "?routingKey=a", "", ""},

@@ -119,7 +119,7 @@ func TestHTTPLongPollEnds(t *testing.T) {
 	})
 }
 
-// A client's polls and stalled uploads fill its own limits. They leave it free to publish, and leave others alone.
+// A client's stalled uploads fill its own limit. They and its polls leave it free to go on, and leave others alone.
 func TestHTTPRequestsAreBounded(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestHTTPRequestsAreBounded(t *testing.T) {
 		r.MakeQueue("other", control.QueueSpec{})
 		r.addClient("app", control.ClientSpec{Publish: []string{"*"}, Consume: []string{"*"}}, "a")
 		u, app := r.keyless(0), r.bearer(0, tokenOf("a"))
-		const polls, uploads, size = 256, 64, wire.InlineMax + 1
+		const polls, uploads, size = 320, 64, wire.InlineMax + 1
 		const other = "/v1/queues/other/messages"
 		for i := range polls {
 			u.begin(longPoll, 0)
@@ -135,7 +135,7 @@ func TestHTTPRequestsAreBounded(t *testing.T) {
 				r.Until("the polls wait", func() bool { return r.Live("q").Consumers == i+1 })
 			}
 		}
-		u.want(http.StatusServiceUnavailable, wire.Overloaded, "POST", receiveNow, "")
+		u.post(receiveNow, "")
 		app.post(receiveNow, "")
 
 		body := string(make([]byte, size))

@@ -225,7 +225,7 @@ func TestPriorityHeaderThatIsOrdinary(t *testing.T) {
 		current, older := newCluster(t, 1), newCluster(t, 1, atVersion(control.MaintenanceVersion-1))
 		current.awaitNewestVersion()
 		for r, values := range map[*clusterRig][]string{
-			current: {"", "32", "-1", "high", "261", "1.5"},
+			current: {"", "256", "-1", "high", "261", "1.5"},
 			older:   {"1", "31"},
 		} {
 			r.MakeQueue("q", on("n1"))

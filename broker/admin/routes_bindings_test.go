@@ -128,7 +128,8 @@ func TestBindingsShowOnlyWhatTheCallerMaySee(t *testing.T) {
 			app.want(http.StatusOK, "GET", "/v1/exchanges/events/bindings?limit=1&after="+after, ""))
 		got, after = append(got, fmt.Sprint(page.Items[0].Binding, page.Items[0].Routes)), page.Next
 	}
-	if want := "[{mine   [app]} true {mine  k []} false { events  []} true]"; fmt.Sprint(got) != want {
+	want := "[{mine   [app] map[] } true {mine  k [] map[] } false { events  [] map[] } true]"
+	if fmt.Sprint(got) != want {
 		t.Errorf("the pages have %v, want %s", got, want)
 	}
 	app.want(http.StatusBadRequest, "GET", "/v1/queues/mine/bindings?after=x", "")

@@ -211,12 +211,13 @@ func TestEveryFieldIsRead(t *testing.T) {
 		Placement:     control.PlacementSpec{Nodes: []string{"a", "b"}, PreferredLeader: "a"},
 		DrainDeadline: control.Duration(90 * time.Second), Compression: control.CompressionZstd,
 		Deduplication: control.Deduplication{Keys: 9, Window: 10}, VirtualHost: "/", OmitDeliveryCount: true,
+		IgnoredArguments: "team=billing",
 		Lifetime: control.Lifetime{
 			AutoDelete: true, Expires: 11, Exclusive: control.Exclusive{Node: "a", Incarnation: 12, Connection: 13},
 		},
 		Delivery: control.DeliveryPolicy{
 			MaxAttempts: 4, Backoff: control.Backoff{Initial: 5, Max: 6}, AckTimeout: 7, DeadLetterQueue: "d", TTL: 8,
-			SingleActiveConsumer: true,
+			SingleActiveConsumer: true, MaxLength: 11, MaxLengthBytes: 12,
 		},
 	}
 	c := control.ConnectorSpec{

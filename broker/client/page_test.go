@@ -23,7 +23,7 @@ func TestPageHasTheNumbers(t *testing.T) {
 		fmt.Sprintf("| %d unidirectional, none bidirectional |", endpoint.BodyStreamsMax),
 		fmt.Sprintf("| ends after %v; %v |", endpoint.HandshakeIdle, endpoint.IdleMax),
 		fmt.Sprintf("| %d or more above `low` |", queue.SequencesMax),
-		fmt.Sprintf("more than %d that are not settled", queue.UnsettledMax),
+		fmt.Sprintf("more than %d that are not settled", queue.RaisedUnsettledMax),
 	} {
 		if !strings.Contains(page, says) {
 			t.Errorf("the page does not say %q", says)

@@ -67,8 +67,13 @@ func commands() []Command {
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = addedPolicyFields.Without(mutation.Queue.Delivery.withoutExchange())
 	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
+	mutation.Queue.IgnoredArguments = ""
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
 	mutation.Connector.Exchange, mutation.Connector.RoutingKey = "", ""
+	bind := filled[Bind]()
+	for i := range bind.Bindings {
+		bind.Bindings[i].Headers, bind.Bindings[i].Match = nil, ""
+	}
 	old := &Observe{Kind: KindQueue, UID: 7, Generation: 1, Status: Status{
 		Phase: Ready, Placement: []Replica{{Node: "n", Disk: "d", Owner: true}}, Conditions: []Condition{{"t", "r", "m"}},
 	}}
@@ -84,7 +89,7 @@ func commands() []Command {
 		{Lost: filled[Lost]()},
 		{Stuck: filled[Stuck]()},
 		{Recover: filled[Recover]()},
-		{Bind: filled[Bind]()},
+		{Bind: bind},
 		{Bind: &Bind{}},
 		{Rules: 1, Observe: old},
 		{Rules: 1, Remove: &Remove{Kind: KindQueue, UID: 7}},

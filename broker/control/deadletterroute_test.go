@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weida/internal/feature"
+	"weida/internal/routing"
 )
 
 // Each of these retry loops is refused at cluster version 7, and accepted from the next.
@@ -39,7 +40,7 @@ func TestDeadLetterQueueKeepsItsReplicas(t *testing.T) {
 // leads checks the names of the targets of a key, or a part of the reason why it has none.
 func (r *policyRegistry) leads(uid uint64, key string, want ...string) {
 	r.Helper()
-	queues, why := r.s.DeadLetterTargets(uid, key)
+	queues, why := r.s.DeadLetterTargets(uid, routing.Message{Key: key})
 	var got []string
 	for _, q := range queues {
 		got = append(got, q.Metadata.Name)

@@ -288,7 +288,7 @@ func TestExchangeRefusals(t *testing.T) {
 	}{
 		{exchangeChange(Create, "x", ExchangeTopic), Exists},
 		{exchangeChange(Apply, "x", ExchangeFanout), Invalid},
-		{exchangeChange(Apply, "y", "headers"), Invalid},
+		{exchangeChange(Apply, "y", "random"), Invalid},
 		{exchangeChange(Delete, "q", ""), NotFound},
 		{bindAs("", "y", good), NotFound},
 		{bindAs("", "x"), Invalid},

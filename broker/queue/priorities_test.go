@@ -111,7 +111,7 @@ func TestPrioritiesOfALostConsumer(t *testing.T) {
 }
 
 func TestInvalidPriorityCommands(t *testing.T) {
-	for _, c := range []Command{{Kind: Publish, Priority: priorityMax + 1}, {Kind: Purge, Priority: 1}} {
+	for _, c := range []Command{{Kind: Purge, Priority: 1}} {
 		if _, err := Decode(c.Append(nil)); err == nil {
 			t.Errorf("%+v was decoded", c)
 		}

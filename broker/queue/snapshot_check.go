@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"errors"
 	"math"
 )
@@ -80,7 +79,7 @@ func (r *Restorer) checkLists(open []delivery) error {
 	case len(s.move.messages) == 0 && s.move.target != 0:
 		return errors.New("a target without a move")
 	}
-	return cmp.Or(s.subs.checkLimits(), s.subs.checkLeases())
+	return s.subs.checkLeases()
 }
 
 // balances reports whether the counts of present and removed messages add up to the next offset, without overflow.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -129,7 +130,7 @@ func (r *Restorer) Finish() (*State, error) {
 	if r.begun && len(r.pending) == 0 {
 		err = r.check()
 	}
-	if err != nil {
+	if err = cmp.Or(err, r.s.subs.checkLimits()); err != nil {
 		r.err = fmt.Errorf("queue: snapshot: %w", err)
 		return nil, r.err
 	}

@@ -181,7 +181,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"more went out", func(s *State) { s.counts.Accepted = s.backlog.next + 1 }},
 		{"more went out", func(s *State) { s.counts.Rejected = s.backlog.next + 1 }},
 		{"more went out", func(s *State) { s.counts.Purged = s.backlog.next + 1 }},
-		{"than a queue has", func(s *State) { s.subs.turn = SubscriptionsMax }},
+		{"than a queue has", func(s *State) { s.subs.turn = RaisedSubscriptionsMax }},
 		{"than a queue has", func(s *State) { s.producers.slotsUsed = 1 }},
 		{"than a queue has", func(s *State) { s.producers.slotsUsed = offsetMax + 1 }},
 		{"do not add up", func(s *State) { s.backlog.next++ }},

@@ -89,7 +89,7 @@ func (s *scripted) serve(stream *quic.Stream) error {
 			answer = &wire.Opened{Offer: wire.Stored(wire.Flushed), MessageMax: 1 << 20, Low: 1, Next: 1}
 		case *wire.Credit:
 			var frames []byte
-			for delivered < f.Limit && open < queue.UnsettledMax {
+			for delivered < f.Limit && open < queue.RaisedUnsettledMax {
 				frames = wire.Append(frames, &wire.Deliver{Offset: delivered, Attempt: 1, Term: 1, Digest: empty})
 				delivered++
 				open++

@@ -54,6 +54,7 @@ type amqpLoad struct {
 	*amqpDialer
 	r      *run
 	ledger amqpLedger
+	relay  *relayLedger // nil if the program is too old for it
 
 	consumers     sync.WaitGroup
 	stopConsumers context.CancelFunc
@@ -74,17 +75,15 @@ func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
 	a = &amqpLoad{amqpDialer: g.r.newAMQPDialer(login), r: g.r, stopConsumers: func() {}}
 	spec := control.QueueSpec{Replicas: min(3, g.r.o.nodes), Durability: control.Flushed}
 	for _, name := range amqpQueues {
-		if _, err := g.apply(ctx, &slot{name: name}, spec); err != nil {
-			return nil, fmt.Errorf("make queue %s: %w", name, err)
+		if err := g.makeAMQPQueue(ctx, name, spec); err != nil {
+			return nil, err
 		}
-		err := testbed.Poll(ctx, 100*time.Millisecond, func() error {
-			return g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
-				return testbed.QueueReady(ctx, api, name)
-			})
-		})
-		if err != nil {
-			return nil, fmt.Errorf("queue %s was made and is not ready: %w", name, err)
+	}
+	if hasRelay(g.r.o.bin) {
+		if err := g.createRelay(ctx, spec); err != nil {
+			return nil, err
 		}
+		a.relay = new(relayLedger)
 	}
 	if _, err = g.createExchange(ctx, amqpExchange, control.ExchangeTopic); err == nil {
 		_, err = g.bind(ctx, amqpExchange, amqpBindings, true)
@@ -95,6 +94,21 @@ func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
 	return a, nil
 }
 
+func (g *operator) makeAMQPQueue(ctx context.Context, name string, spec control.QueueSpec) error {
+	if _, err := g.apply(ctx, &slot{name: name}, spec); err != nil {
+		return fmt.Errorf("make queue %s: %w", name, err)
+	}
+	err := testbed.Poll(ctx, 100*time.Millisecond, func() error {
+		return g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
+			return testbed.QueueReady(ctx, api, name)
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("queue %s was made and is not ready: %w", name, err)
+	}
+	return nil
+}
+
 // start starts the producers and the transfers of leadership, which end with ctx, and the consumers, which go on until
 // stop.
 func (a *amqpLoad) start(ctx context.Context, work *sync.WaitGroup) {
@@ -103,6 +117,9 @@ func (a *amqpLoad) start(ctx context.Context, work *sync.WaitGroup) {
 	for _, s := range a.r.nodes {
 		rng := a.r.newOperator(6000 + uint64(s.index)).rng
 		work.Go(func() { a.reconnect(ctx, s, func(ch *amqp.Channel) { a.produce(ctx, ch, rng) }) })
+		if a.relay != nil {
+			a.startRelay(ctx, consuming, s, work)
+		}
 		for i, queue := range amqpQueues {
 			rng := a.r.newOperator(6100 + uint64(s.index*len(amqpQueues)+i)).rng
 			a.consumers.Go(func() {
@@ -207,7 +224,11 @@ func (a *amqpLoad) drain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, queue := range amqpQueues {
+	queues := amqpQueues
+	if a.relay != nil {
+		queues = append([]string{relaySource, relayTarget}, queues...)
+	}
+	for _, queue := range queues {
 		if err := g.awaitNoMessages(ctx, queue); err != nil {
 			return fmt.Errorf("queue %s: %w", queue, err)
 		}

@@ -102,6 +102,7 @@ func (l *amqpLedger) end(e amqpEnd) {
 type amqpReport struct {
 	sent, confirmed, delivered int
 	repeated                   int // deliveries after the first of a message in a queue
+	committed, dropped         int // of the relay
 	violations                 []string
 }
 

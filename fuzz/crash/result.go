@@ -45,6 +45,9 @@ func (r *run) finish() (*result, error) {
 	if r.amqp != nil {
 		r.amqp.stop()
 		res.amqpReport = r.amqp.ledger.check(r.bars)
+		if relay := r.amqp.relay; relay != nil {
+			relay.check(r.amqp.ledger.drained, &res.amqpReport)
+		}
 		for _, text := range res.amqpReport.violations {
 			r.wrong("AMQP: %s", text)
 		}
@@ -114,6 +117,7 @@ func (res *result) table() string {
 	if a := res.amqpReport; res.amqp != nil {
 		row("AMQP: sent, confirmed\t%d, %d", a.sent, a.confirmed)
 		row("AMQP: delivered, of these again\t%d, %d", a.delivered, a.repeated)
+		row("AMQP: committed in transactions, dropped\t%d, %d", a.committed, a.dropped)
 	}
 	row("faults\t%s", faultsOf(res.begun))
 	cut := 0

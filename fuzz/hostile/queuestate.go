@@ -26,7 +26,7 @@ func crowdProducers(f *attacker) {
 
 // crowdSubscriptions creates durable subscriptions up to the limit, and keeps trying.
 func crowdSubscriptions(f *attacker) {
-	f.crowdIDs("subscriptions", queue.SubscriptionsMax, func(id string) []wire.Frame {
+	f.crowdIDs("subscriptions", queue.RaisedSubscriptionsMax, func(id string) []wire.Frame {
 		return []wire.Frame{&wire.OpenConsumer{Queue: f.Queue, Subscription: id, Credit: 10}}
 	})
 }

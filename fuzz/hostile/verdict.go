@@ -84,7 +84,7 @@ func (p *played) limit(what string, n, most int64) {
 // checkCounters compares a queue's counters with its limits and with what the attacker sent.
 func (p *played) checkCounters(l *status.Live) {
 	p.limit("producers", int64(l.Producers), queue.ProducersMax)
-	p.limit("subscriptions", int64(l.Subscriptions), queue.SubscriptionsMax)
+	p.limit("subscriptions", int64(l.Subscriptions), queue.RaisedSubscriptionsMax)
 	if l.In != l.Present()+l.Removed() {
 		p.problems = append(p.problems, fmt.Errorf("the queue counts %d messages stored, %d present and %d removed", l.In,
 			l.Present(), l.Removed()))

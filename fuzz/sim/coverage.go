@@ -30,6 +30,7 @@ const (
 	queueTTL            rule = "time to live of the queue"
 	expired             rule = "removed as expired"
 	exhausted           rule = "removed after maxAttempts"
+	droppedOldest       rule = "dropped beyond the maximum length"
 	singleActive        rule = "single active consumer, while another waits"
 	deadLettered        rule = "dead letter, " // and its reason
 	redriven            rule = "redrive"
@@ -85,7 +86,7 @@ var workCases = []rule{
 	headersDelivered, headersOfLargeBody, publishDelay, releaseDelay, backoff, doubledBackoff, ackTimeout, extension,
 	compressedDelivered, compressedLargeBody, priorityPasses,
 	restOfTimeout, leaseTimeout, leaseSettled, messageTTL, queueTTL, expired, exhausted, singleActive,
-	deadLettered + "rejected", deadLettered + "max-attempts", deadLettered + "expired",
+	deadLettered + "rejected", deadLettered + "max-attempts", deadLettered + "expired", droppedOldest,
 	redriven, moveRepeated, targetFull, targetLeaderless, moveTrouble, policyChanged, purged, producerEnded,
 	moveLeavesOut,
 	endedIDRefused, subscriptionEnded, needsUpgrade, wallForward, wallBack, leaderFromMonotonic, leaderFromWall,

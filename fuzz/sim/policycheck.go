@@ -57,6 +57,7 @@ type tracked struct {
 	doomed   queue.DeadReason
 	dead     queue.DeadReason
 	move     *move // nil unless it is being moved
+	surplus  bool  // the queue has dropped it for its maximum length
 	left     bool
 }
 
@@ -106,6 +107,7 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 		return
 	}
 	m.command(c, effects)
+	m.noteDrops(effects)
 	for _, e := range effects {
 		switch t := m.byOff[e.Offset]; e.Kind {
 		case queue.Published:
@@ -138,6 +140,7 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 		}
 	}
 	m.findDead()
+	m.checkLength()
 }
 
 // freed judges the messages of n bodies that are no longer needed.
@@ -404,6 +407,10 @@ func (m *model) died(t *tracked) queue.DeadReason {
 	if t.doomed != 0 {
 		return t.doomed
 	}
+	if t.surplus {
+		m.checkDrop(t)
+		return queue.DeadMaxLength
+	}
 	life := span{t.published, t.m.ttl, messageTTL}
 	if d := microsOf(m.policy.TTL); d != 0 && (life.length == 0 || d < life.length) {
 		life.length, life.what = d, queueTTL
@@ -422,6 +429,7 @@ func (m *model) findDead() {
 	}
 	for _, x := range m.l.state.View().Peek(0, len(m.present)) {
 		if t := m.byOff[x.Offset]; t != nil && x.Dead != 0 && t.dead == 0 {
+			t.surplus = x.Dead == queue.DeadMaxLength
 			if t.dead = m.died(t); t.dead != x.Dead || !m.hasDeadLetterQueue() {
 				m.k.fail("W4 g%d: %v is dead as %v, for the reason %v and with the policy %+v", m.g, t.m, x.Dead, t.dead, m.policy)
 			}
@@ -465,6 +473,8 @@ func (m *model) dropped(why queue.DeadReason) {
 	case queue.DeadExpired:
 		m.counts.Expired++
 		m.count(expired)
+	case queue.DeadMaxLength:
+		m.counts.Dropped++
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 // prioritize gives some messages of every second producer a priority, or a header of that name that is none.
 func (m *message) prioritize() {
-	values := [...]string{"", "1", "", "31", "1", "0", "", "7", "32"}
+	values := [...]string{"", "1", "", "31", "1", "0", "256", "200", "32"}
 	if v := values[m.seq%uint64(len(values))]; v != "" && m.instance%2 == 0 {
 		m.headers = append(m.headers, wire.Header{Key: wire.HeaderPriority, Value: v})
 	}
@@ -17,17 +17,18 @@ func (m *message) prioritize() {
 // priority returns the priority that a message's headers ask for.
 func (m *message) priority() uint8 {
 	n, err := strconv.ParseUint(m.headers.Get(wire.HeaderPriority), 10, 8)
-	if err != nil || n > wire.RaisedPriorityMax {
+	if err != nil {
 		return 0
 	}
 	return uint8(n)
 }
 
-// notePriority checks the priority with which a message is stored. It may have none if the cluster began at a version
-// without priorities.
+// notePriority checks the priority with which a message is stored. It may be lower if the cluster began at a version
+// with fewer priorities.
 func (m *model) notePriority(c *appliedCommand, t *tracked) {
 	beganOlder := m.k.o.raiseAt+m.k.o.upgradeAt > 0
-	if t.priority = c.Priority; t.priority != t.m.priority() && (t.priority != 0 || !beganOlder) {
+	lowered := c.Priority == 0 || c.Priority == min(t.m.priority(), wire.PriorityMax)
+	if t.priority = c.Priority; t.priority != t.m.priority() && (!beganOlder || !lowered) {
 		m.k.fail("W9 g%d: %v has the priority %d, and is stored with %d", m.g, t.m, t.m.priority(), t.priority)
 	}
 	m.prioritized = m.prioritized || t.priority > 0

@@ -11,6 +11,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // resendingID is the producer id whose program sends its messages again after it has lost the id.
@@ -132,6 +133,8 @@ func (c *cluster) changePolicy(g *group) {
 		c.closeCycle(g, &p)
 	} else if g.bound != nil {
 		c.fanOut(g, &p)
+	} else if v >= feature.MaxLength && p.MaxAttempts == 2 {
+		p.MaxLength = 3
 	}
 	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
 }

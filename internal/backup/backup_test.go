@@ -337,7 +337,7 @@ func TestInvalidContentIsRefused(t *testing.T) {
 		"a falling offset":    func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 4, 15: 0})) },
 		"short properties":    func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 41: 0})) },
 		"an endless delay":    func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 16: 1, 42: 0})) },
-		"an unknown reason":   func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 40: 4, 42: 0})) },
+		"an unknown reason":   func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 40: 5, 42: 0})) },
 		"an unknown origin":   func(w *Writer) { must(t, w.write(kindAged, []byte{7: 9, 24: 3, 51: 0})) },
 		"an endless age":      func(w *Writer) { must(t, w.write(kindAged, []byte{7: 9, 16: 1, 51: 0})) },
 		"a short age":         func(w *Writer) { must(t, w.write(kindAged, []byte{7: 9, 50: 0})) },

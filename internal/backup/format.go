@@ -13,7 +13,8 @@ import (
 )
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
-// version 2, which has no Age, Origin, SetBy and Bindings, and version 3, which has no large headers.
+// version 2, which has no Age, Origin, SetBy and Bindings, and version 3, which has no large headers, no headers
+// of bindings and no reason maxlen.
 const Version = 4
 
 const magic = "WEIDABAK"

@@ -1,9 +1,6 @@
 package routing
 
-import (
-	"net/url"
-	"strings"
-)
+import "strings"
 
 // Message is what exchanges read of a message.
 type Message struct {
@@ -17,11 +14,17 @@ type Message struct {
 // HeaderFurtherKeys is the header in which a stored message keeps its further keys, for its dead letters.
 const HeaderFurtherKeys = "weida-further-keys"
 
-// JoinKeys returns the value of HeaderFurtherKeys. Each key is escaped as in a URL, and is followed by a comma.
+var (
+	escape   = strings.NewReplacer("%", "%25", ",", "%2C")
+	unescape = strings.NewReplacer("%25", "%", "%2C", ",")
+)
+
+// JoinKeys returns the value of HeaderFurtherKeys. Each key is followed by a comma, and has "%" and "," escaped as in
+// a URL.
 func JoinKeys(keys []string) string {
 	var b strings.Builder
 	for _, key := range keys {
-		b.WriteString(url.QueryEscape(key))
+		b.WriteString(escape.Replace(key))
 		b.WriteByte(',')
 	}
 	return b.String()
@@ -34,7 +37,7 @@ func SplitKeys(joined string) (keys []string) {
 		if !found {
 			break
 		}
-		if key, err := url.QueryUnescape(escaped); err == nil && len(key) <= KeyMax {
+		if key := unescape.Replace(escaped); len(key) <= KeyMax {
 			keys = append(keys, key)
 		}
 		joined = rest

@@ -95,7 +95,14 @@ func (s *session) steady() error {
 }
 
 // calls has a client that sends a request to a server, and waits for the reply in a temporary queue.
-func (s *session) calls(queuePerCall bool) error {
+func (s *session) calls(queuePerCall bool) error { return s.callsWith(declareTemporary, queuePerCall) }
+
+// directCalls is calls with a new consumer of direct reply-to for each request.
+func (s *session) directCalls() error {
+	return s.callsWith(func(*amqp091.Channel) (string, error) { return "amq.rabbitmq.reply-to", nil }, true)
+}
+
+func (s *session) callsWith(replyQueue func(*amqp091.Channel) (string, error), consumerPerCall bool) error {
 	queue, err := s.queue()
 	if err != nil {
 		return err
@@ -114,8 +121,8 @@ func (s *session) calls(queuePerCall bool) error {
 	var replyTo string
 	var replies <-chan amqp091.Delivery
 	return s.repeat(1, func(int) (err error) {
-		if replies == nil || queuePerCall {
-			if replyTo, err = declareTemporary(caller); err != nil {
+		if replies == nil || consumerPerCall {
+			if replyTo, err = replyQueue(caller); err != nil {
 				return err
 			}
 			if replies, err = caller.Consume(replyTo, replyTo, true, false, false, false, nil); err != nil {
@@ -130,7 +137,7 @@ func (s *session) calls(queuePerCall bool) error {
 		if _, ok := <-replies; !ok {
 			return errors.New("the consumer of replies has ended")
 		}
-		if queuePerCall {
+		if consumerPerCall {
 			return caller.Cancel(replyTo, false)
 		}
 		return nil

@@ -84,9 +84,28 @@ func TestBrowserExchanges(t *testing.T) {
 	c.refusedAs(reader, owner, remove)
 	c.submit("Deleted " + name)
 	c.shows("#exchanges", "There are no exchanges that you may use.")
+	c.checkHeadersExchange(queue)
 	c.visit("#/exchanges/eu%2Fabsent")
 	c.shows("#exchange", "There is no exchange with this name.")
 	c.assert(`document.querySelector("img") === null && window.ran === undefined`)
+}
+
+// checkHeadersExchange creates one with an alternate exchange, and adds and removes a binding.
+func (c *console) checkHeadersExchange(queue string) {
+	c.become(control.ClientSpec{Role: control.AdminRole})
+	c.open("#exchange-create", "New exchange")
+	c.set("metadata.name", "documents", "spec.type", "headers", "spec.alternateExchange", "hidden", "spec.internal", "yes")
+	c.submit("Created documents")
+	c.shows("#exchange", "documents headers, internal", "What no binding matches goes to hidden")
+	c.open(action("bind"), "Bind to documents")
+	c.set("target", queue, "headers", "format", "match", "any")
+	c.submit("NAME=VALUE")
+	c.set("headers", "format="+markup)
+	c.submit("Bound the queue " + queue)
+	c.shows("#outgoing-card", "any of format="+markup)
+	c.open(`#outgoing-card [data-action="unbind"]`, "any of format="+markup)
+	c.submit("Unbound the queue " + queue)
+	c.shows("#exchange", "0 bindings")
 }
 
 // checkExchangePermissions edits the permissions of a client, and returns a spec that has them.

@@ -45,6 +45,9 @@ func TestArgumentsAreMapped(t *testing.T) {
 		{frame.Table{intField("x-delivery-limit", -1)}, spec{}},
 		{frame.Table{intField("x-max-length", 7), reject}, spec{Limits: control.QueueLimits{Messages: 7}}},
 		{frame.Table{reject, intField("x-max-length-bytes", 999)}, spec{Limits: control.QueueLimits{Bytes: 999}}},
+		{frame.Table{intField("x-max-length", 0)}, spec{Delivery: policy{MaxLength: 1}}},
+		{frame.Table{intField("x-max-length-bytes", 9)}, spec{Delivery: policy{MaxLengthBytes: 9}}},
+		{frame.Table{textField("color", "red"), textField("x-queue-master-locator", "client-local")}, spec{}},
 		{frame.Table{intField("x-quorum-initial-group-size", 5)}, spec{Replicas: 5}},
 		{frame.Table{textField("x-queue-type", "quorum"), intField("x-max-priority", 255)}, spec{}},
 		{
@@ -81,21 +84,19 @@ func TestArgumentsAreMapped(t *testing.T) {
 func TestArgumentsAreRefused(t *testing.T) {
 	reject := textField("x-overflow", "reject-publish")
 	for part, arguments := range map[string]frame.Table{
-		`"x-max-age" of a queue is not supported`: {textField("x-max-age", "1D")},
-		`"color" of a queue is not supported`:     {textField("color", "red")},
-		"only classic or quorum":                  {textField("x-queue-type", "stream")},
-		"dropping the oldest":                     {intField("x-max-length", 5)},
-		"drops none":                              {textField("x-overflow", "drop-head")},
-		"x-max-length is 0":                       {intField("x-max-length", 0), reject},
-		"x-message-ttl is -1":                     {intField("x-message-ttl", -1)},
-		"from 0 to 31536000000":                   {intField("x-message-ttl", math.MaxInt64)},
-		"must be an integer":                      {textField("x-expires", strings.Repeat("9", 999))},
-		"x-expires is 0":                          {intField("x-expires", 0)},
-		"given twice":                             {intField("x-expires", 1), intField("x-expires", 2)},
-		"must be a boolean":                       {intField("x-single-active-consumer", 1)},
-		"it needs x-dead-letter-exchange":         {textField(argDeadLetterKey, "k")},
-		"is 3: it must be a string":               {textField(argDeadLetterExchange, "x"), intField(argDeadLetterKey, 3)},
-		"only an exclusive queue":                 {textField("x-queue-master-locator", "client-local")},
+		"there are no streams":            {textField("x-max-age", "1D")},
+		"only classic or quorum":          {textField("x-queue-type", "stream")},
+		"is no dead letter":               {textField("x-overflow", "reject-publish-dlx")},
+		"x-max-length is 0":               {intField("x-max-length", 0), reject},
+		"x-message-ttl is -1":             {intField("x-message-ttl", -1)},
+		"from 0 to 31536000000":           {intField("x-message-ttl", math.MaxInt64)},
+		"must be an integer":              {textField("x-expires", strings.Repeat("9", 999))},
+		"x-expires is 0":                  {intField("x-expires", 0)},
+		"given twice":                     {intField("x-expires", 1), intField("x-expires", 2)},
+		"must be a boolean":               {intField("x-single-active-consumer", 1)},
+		"it needs x-dead-letter-exchange": {textField(argDeadLetterKey, "k")},
+		"is 3: it must be a string":       {textField(argDeadLetterExchange, "x"), intField(argDeadLetterKey, 3)},
+		"balances the leaders":            {textField("x-queue-master-locator", "nearest")},
 	} {
 		_, err := durableRequest(arguments...)
 		wantChannelError(t, err, frame.PreconditionFailed, part)

@@ -76,8 +76,8 @@ func (s *Server) countsDeliveries(queue string) bool {
 }
 
 // addDeaths writes the headers of a dead letter. It continues the x-death of a message that a client has published
-// again, because retry loops count on that. A dead letter does not expire, so its expiration moves into x-death. So does
-// its header CC, once a dead-letter routing key has replaced its keys.
+// again, because retry loops count on that. A dead letter does not expire, so its expiration moves into x-death. The
+// keys in its header CC count until a dead-letter routing key has replaced them.
 func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death, hasFurtherKeys bool) {
 	cc, _ := p.Headers.Get("CC")
 	copied, _ := cc.Array()
@@ -110,9 +110,6 @@ func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death, hasFurt
 			entry = entry.With("original-expiration", frame.String(p.Expiration))
 		}
 		entries[i] = frame.Nested(entry)
-	}
-	if len(copied) > 0 && !hasFurtherKeys {
-		p.Headers = p.Headers.Without("CC")
 	}
 	p.Expiration, p.Flags = "", p.Flags&^frame.HasExpiration
 	p.Headers = p.Headers.With("x-death", frame.Array(append(entries, earlier...)...))

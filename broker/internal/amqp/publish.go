@@ -81,7 +81,7 @@ func (pub *publishing) describe(raw []byte) (m client.Message, further []string,
 		return m, nil, err
 	}
 	if _, blind := p.Headers.Get("BCC"); blind {
-		p.Headers, p.Flags = p.Headers.Without("BCC"), p.Flags|frame.HasHeaders
+		p.Headers = p.Headers.Without("BCC")
 		raw = p.Append(nil)
 	}
 	if p.ReplyTo == replyToName {

@@ -136,6 +136,6 @@ func (p *publication) sendBack() {
 			ReplyCode: frame.NoRoute, ReplyText: frame.NoRoute.String(), Exchange: p.method.Exchange,
 			RoutingKey: p.method.RoutingKey,
 		},
-		properties: p.properties, body: p.body,
+		properties: withoutBlindKeys(p.properties), body: p.body,
 	})
 }

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -21,7 +22,7 @@ var unroutable = &wire.Error{Code: wire.Unroutable}
 func (pub *publishing) route(p *publication) error {
 	m, further, err := pub.describe(p.properties)
 	if err != nil {
-		return err
+		return cmp.Or(pub.checkExchange(p.method.Exchange), err) // RabbitMQ checks in this order
 	}
 	name, keys := p.method.Exchange, exchange.Keys{First: p.method.RoutingKey, Further: further}
 	if name != "" {
@@ -46,14 +47,40 @@ func (pub *publishing) route(p *publication) error {
 	switch p.routed, p.refused = pub.conn.sender().ToExchange(pub.ctx, name, keys, &m, len(p.body)); {
 	case p.refused == nil:
 	case p.refused.Code == wire.NotAllowed:
-		return frame.ChannelError(frame.AccessRefused, "cannot publish to internal exchange %q", name)
+		return internalExchange(name)
 	case p.refused.Code != wire.UnknownExchange:
 	case isStandardExchange(p.method.Exchange): // nothing was bound to it yet
 		p.refused = unroutable
 	default:
-		return frame.ChannelError(frame.NotFound, "there is no exchange %q", name)
+		return noExchange(name)
 	}
 	return nil
+}
+
+// checkExchange returns the exception for an exchange that takes no message from the client, or nil.
+func (pub *publishing) checkExchange(local string) error {
+	name := pub.conn.prefix + local
+	if local == "" || isStandardExchange(local) {
+		return nil
+	}
+	if !pub.permitted(func(who access.Principal) bool { return who.MayExchange(access.Publish, name) }) {
+		return pub.denied("exchange", name)
+	}
+	switch e, found, err := pub.conn.server.findExchange(pub.ctx, name); {
+	case !found && err == nil:
+		return noExchange(name)
+	case e.Spec.Internal:
+		return internalExchange(name)
+	}
+	return nil
+}
+
+func noExchange(name string) error {
+	return frame.ChannelError(frame.NotFound, "there is no exchange %q", name)
+}
+
+func internalExchange(name string) error {
+	return frame.ChannelError(frame.AccessRefused, "cannot publish to internal exchange %q", name)
 }
 
 // routeToQueues is route for the default exchange.
@@ -125,6 +152,16 @@ func furtherKeys(headers frame.Table) (keys []string, _ error) {
 		return nil, mismatch("the headers CC and BCC have %d keys; the limit is %d", len(keys), routing.TargetsMax)
 	}
 	return keys, nil
+}
+
+// withoutBlindKeys returns encoded properties without the header BCC.
+func withoutBlindKeys(raw []byte) []byte {
+	p, _ := frame.ParseProperties(raw) // routing has parsed them before
+	if _, blind := p.Headers.Get("BCC"); !blind {
+		return raw
+	}
+	p.Headers = p.Headers.Without("BCC")
+	return p.Append(nil)
 }
 
 // permitted reports whether the client has a permission. That may have been granted just now through another node, so

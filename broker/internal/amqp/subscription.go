@@ -87,7 +87,7 @@ func (con *consuming) queueError(queue string, err error) error {
 		return frame.ChannelError(frame.AccessRefused, "user '%s' lacks the permission consume on queue '%s'",
 			con.conn.user, queue)
 	case wire.InExclusiveUse:
-		return frame.ChannelError(frame.AccessRefused, "queue '%s' in vhost '%s' in exclusive use", name, con.conn.vhost)
+		return frame.ChannelError(frame.AccessRefused, "queue '%s' in exclusive use", queue)
 	case wire.TooManySubs, wire.Unsubscribed:
 		return frame.ChannelError(frame.PreconditionFailed, "queue '%s': %v", name, err)
 	default:

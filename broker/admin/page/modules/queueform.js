@@ -60,6 +60,7 @@ const sections = {
   ],
   "AMQP": [
     { path: "omitDeliveryCount", label: "Omit x-delivery-count", kind: flag, options: noOrYes },
+    { path: "ignoredArguments", label: "Arguments without effect", kind: text, blank: "none" },
   ],
   "Lifetime": [
     { path: "lifetime.autoDelete", label: "Delete after the last consumer", kind: flag, options: noOrYes },

@@ -21,15 +21,9 @@ func TestUnsupportedMethodsAreRefusedWithTheReason(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1)
 		r.Check(r.channel(r.connect(0)).Flow(true))
-		for part, frames := range map[string][]byte{
-			"use publisher confirms": methodFrames(1, &frame.TxSelect{}),
-			"prefetch":               methodFrames(1, &frame.ChannelFlow{}),
-			"tokens do not expire":   methodFrames(0, &frame.ConnectionUpdateSecret{}),
-		} {
-			c := r.openRaw(0, frame.ConnectionTuneOk{})
-			c.write(frames)
-			c.wantClose(frame.NotImplemented, part)
-		}
+		c := r.openRaw(0, frame.ConnectionTuneOk{})
+		c.write(methodFrames(1, &frame.ChannelFlow{}))
+		c.wantClose(frame.NotImplemented, "prefetch")
 	})
 }
 

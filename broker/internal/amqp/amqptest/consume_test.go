@@ -243,11 +243,10 @@ func TestConsumeRefusals(t *testing.T) {
 			_, err := r.channel(r.connect(0)).Consume(q, "", false, exclusive, noLocal, false, arguments)
 			return err
 		}
-		r.wantException(consume(true, false, nil), amqp091.AccessRefused, "x-single-active-consumer")
-		r.wantException(consume(false, true, nil), amqp091.PreconditionFailed, "no-local")
+		r.Check(consume(false, true, nil))
+		r.wantException(consume(true, false, nil), amqp091.AccessRefused, "exclusive use")
 		r.wantException(consume(false, false, amqp091.Table{"x-priority": 5}), amqp091.PreconditionFailed, "no priorities")
-		r.wantException(consume(false, false, amqp091.Table{"x-new": "1"}), amqp091.PreconditionFailed, "'x-new'")
-		r.Check(consume(false, false, amqp091.Table{"x-priority": 0, "x-cancel-on-ha-failover": false}))
+		r.Check(consume(false, false, amqp091.Table{"x-priority": 0, "x-cancel-on-ha-failover": true, "own": "1"}))
 		raw := r.openRaw(0, frame.ConnectionTuneOk{})
 		raw.write(methodFrames(1, &frame.BasicQos{PrefetchSize: 4096}))
 		raw.wantClose(frame.NotImplemented, "prefetch-size")
@@ -318,6 +317,7 @@ func TestRefusalsHaveTheFullName(t *testing.T) {
 		full := "'" + vhost + "/jobs'"
 		admin := r.connectTo(r.url(0) + vhost)
 		r.Check(errorOf(declareDurable(r, admin, "jobs", nil)))
+		r.subscribe(r.channel(admin), "jobs")
 		r.wantException(errorOf(r.channel(admin).Consume("jobs", "", false, true, false, false, nil)), 403, full)
 
 		spec := control.ClientSpec{Publish: []string{vhost + "/*"}}

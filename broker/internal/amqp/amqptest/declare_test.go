@@ -201,18 +201,19 @@ func TestDeclareExchanges(t *testing.T) {
 		r.Check(ch.ExchangeDeclare(source, "topic", false, false, false, false, nil))
 		r.Check(ch.ExchangeDeclare(transient, "topic", false, false, false, false, nil))
 		r.wantException(declare(transient, "topic", nil), 406, "'durable'")
-		r.wantException(declare(target, "headers", nil), 406, `"headers" is not supported`)
-		r.wantException(declare(target, "direct", amqp091.Table{"alternate-exchange": "x"}), 406, "alternate-exchange")
+		r.wantException(declare(target, "x-random", nil), 406, `"x-random" is not supported`)
+		r.wantException(declare(source, "topic", amqp091.Table{"alternate-exchange": "x"}), 406, "alternate-exchange")
 		r.wantException(declare("", "direct", nil), 403, "default exchange")
 		r.wantException(declare("amq.mine", "direct", nil), 403, "reserved")
-		r.wantException(r.channel(conn).ExchangeDeclare(target, "direct", true, false, true, false, nil), 406, "internal")
+		r.wantException(r.channel(conn).ExchangeDeclare(source, "topic", true, false, true, false, nil), 406, "internal")
 
 		r.wantException(r.channel(conn).ExchangeBind(target, "#", source, false, nil), 404, target)
 		r.wantException(r.channel(conn).QueueBind(queue, "#", source, false, nil), 404, queue)
 		r.Check(declare(target, "fanout", nil))
 		r.Check(errorOf(declareExclusive(r, conn, queue)))
 		r.wantException(r.channel(conn).QueueBind(queue, "\xff", source, false, nil), 406, "UTF-8")
-		r.wantException(r.channel(conn).QueueBind(queue, "", source, false, amqp091.Table{"x-match": "all"}), 406, "x-match")
+		r.wantException(r.channel(conn).QueueBind(queue, "", "amq.match", false, amqp091.Table{"x-match": "most"}), 406,
+			"x-match")
 		r.Check(ch.ExchangeBind(target, "a.*", source, false, nil))
 		r.Check(ch.QueueBind(queue, "", target, false, nil))
 		wantRoute(r, source, "a.b", queue)
@@ -341,8 +342,6 @@ func TestDeclareCheck(t *testing.T) {
 		r.wantException(notDeleted, 403, "amqp.declare: check; set that to admin, or run: weida delete")
 		r.wantException(errorOf(declareDurable(r, conn, long[:120], nil)), 403,
 			"check; run: weida create queue "+long[:120]+" --omit-delivery-count")
-		_, err := ch.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
-		r.wantException(err, 403, "direct reply-to needs amqp.declare: admin")
 		log.awaitLine(r, "weida create queue "+long)
 		reg := r.Any().Registry()
 		if len(reg.Queues) != 1 || len(reg.Exchanges) != 1 || reg.Exchanges[0].Status.Bindings != 1 {
@@ -431,5 +430,17 @@ func TestDeclareWithoutMajority(t *testing.T) {
 		r.wantException(<-refused, 506, "")
 		r.Start(1)
 		r.AwaitGone("mine")
+	})
+}
+
+func TestArgumentsWithoutEffectAreRecorded(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connect(0)
+		r.Check(errorOf(declareDurable(r, conn, "jobs", amqp091.Table{"x-ha-policy": "all\n", "x-message-ttl": 5})))
+		r.Check(errorOf(declareDurable(r, conn, "jobs", amqp091.Table{"x-max-in-memory-length": 1})))
+		if got := r.Queue("jobs").Spec.IgnoredArguments; got != "x-ha-policy=all?" {
+			t.Errorf("the spec has %q", got)
+		}
 	})
 }

@@ -3,6 +3,7 @@ package amqptest
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"encoding/pem"
 	"log/slog"
 	"os"
@@ -172,5 +173,52 @@ func TestMistakesInTheSettings(t *testing.T) {
 				t.Fatalf("%+v: got %v, want %q", settings, err, part)
 			}
 		}
+	})
+}
+
+func TestLoginByAMQPLAIN(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		url := r.addClient(0, "php", control.ClientSpec{})
+		login := func(password string) (*amqp091.Connection, error) {
+			return dial(url, amqp091.Config{SASL: []amqp091.Authentication{&amqplain{"php", password}}})
+		}
+		conn, err := login(tokenOf("php"))
+		r.Check(err)
+		r.Check(conn.Close())
+		if _, err := login("wrong"); err == nil {
+			t.Error("a wrong password is accepted")
+		}
+	})
+}
+
+// amqplain is the mechanism as php-amqplib has it.
+type amqplain struct{ user, password string }
+
+func (*amqplain) Mechanism() string { return "AMQPLAIN" }
+
+func (a *amqplain) Response() string {
+	text := func(s string) string { return "S" + string(binary.BigEndian.AppendUint32(nil, uint32(len(s)))) + s }
+	return "\x05LOGIN" + text(a.user) + "\x08PASSWORD" + text(a.password)
+}
+
+func TestUpdateSecretOutlastsTheFormerToken(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connectTo(r.addClient(0, "app", control.ClientSpec{}))
+		r.addClient(0, "other", control.ClientSpec{})
+		setTokens := func(names ...string) {
+			spec := control.ClientSpec{Fingerprint: r.Identity("app").Fingerprint().String()}
+			for _, name := range names {
+				spec.Tokens = append(spec.Tokens, control.Token{Name: name, Hash: control.HashToken(tokenOf(name))})
+			}
+			r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindClient, Name: "app", Client: &spec})
+		}
+		setTokens("app", "next")
+		r.Check(conn.UpdateSecret(tokenOf("next"), "rotation"))
+		setTokens("next")
+		time.Sleep(time.Second)
+		r.channel(conn)
+		r.wantException(conn.UpdateSecret(tokenOf("other"), ""), amqp091.NotAllowed, "no token of the client app")
 	})
 }

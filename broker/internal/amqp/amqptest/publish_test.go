@@ -164,7 +164,7 @@ func TestInvalidPublishesAreRefusedWithTheReason(t *testing.T) {
 			"ten years":          {Expiration: "315360000001"},
 			"must be a string":   {Headers: amqp091.Table{"x-weida-want": int32(3)}},
 			"names no level":     {Headers: amqp091.Table{"x-weida-want": "stored"}},
-			"BCC":                {Headers: amqp091.Table{"BCC": []any{"other"}}},
+			"BCC":                {Headers: amqp091.Table{"BCC": "other"}},
 			"the limit over AMQ": {Body: make([]byte, amqp.BodyMax+1)},
 		} {
 			r.publisher(conn).wantException("", queue, m, amqp091.PreconditionFailed, part)

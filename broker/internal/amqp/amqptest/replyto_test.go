@@ -3,10 +3,13 @@ package amqptest
 import (
 	"strings"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker"
 	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
 	"weida/internal/testbed/virtual"
 )
 
@@ -16,15 +19,12 @@ func consumeReplies(ch *amqp091.Channel, noAck bool) (<-chan amqp091.Delivery, e
 	return ch.Consume(replyTo, unique("replies"), noAck, false, false, false, nil)
 }
 
-// The requester's permissions are a prefix. The responder uses another node, and may publish nowhere.
+// The requester may create nothing. The responder uses another node, and may publish nowhere.
 func TestDirectReplyTo(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
-		r := start(t, 3)
-		service, prefix := r.queueForPublishing(control.QueueSpec{}), unique("app")+"."
-		own := []string{prefix + "*"}
-		requester := r.connectTo(r.addClient(0, unique("requester"), control.ClientSpec{
-			Publish: []string{service}, Consume: own, Admin: own,
-		}))
+		r := start(t, 3, func(c *broker.Config) { c.AMQP.Declare = "check" })
+		service := r.queueForPublishing(control.QueueSpec{})
+		requester := r.connectTo(r.addClient(0, unique("requester"), control.ClientSpec{Publish: []string{service}}))
 		responder := r.connectTo(r.addClient(1, unique("responder"), control.ClientSpec{Consume: []string{service}}))
 		requests, answers := r.subscribe(r.channel(responder), service), r.publisher(responder)
 
@@ -47,24 +47,61 @@ func TestDirectReplyTo(t *testing.T) {
 			}
 		}
 
-		// The names of the queues allow no reply.
-		secret, _, _ := strings.Cut(strings.TrimPrefix(addresses[0], replyTo+"."), ".")
-		found := 0
-		for _, q := range r.Any().Registry().Queues {
-			if name := q.Metadata.Name; strings.HasPrefix(name, prefix+"amq.reply-") && !strings.Contains(name, secret) {
-				found++
-				r.publisher(responder).wantException("", name, amqp091.Publishing{}, 403, "publish")
-			}
+		// The name of the queue allows no reply.
+		queues := r.Any().Registry().Queues
+		if name := queues[0].Metadata.Name; len(queues) != 2 || !strings.HasPrefix(name, "amq.replies-") {
+			t.Fatalf("the queues are %+v", queues)
 		}
-		if found != len(channels) {
-			t.Errorf("found %d reply queues", found)
-		}
+		r.publisher(responder).wantException("", queues[0].Metadata.Name, amqp091.Publishing{}, 403, "publish")
 
+		version := r.Any().Registry().Version
 		r.Check(channels[0].Close())
-		check := func() error { return errorOf(declarePassive(r, responder, addresses[0])) }
-		r.Until("the address has no consumer", func() bool { return check() != nil })
-		r.wantException(check(), 404, "no consumer")
-		r.wantException(errorOf(consumeReplies(r.channel(responder), true)), 403, "permission admin")
+		r.wantException(errorOf(declarePassive(r, responder, addresses[0])), 404, "no consumer")
+		returns := answers.NotifyReturn(make(chan amqp091.Return, 1))
+		r.Check(answers.Publish("", addresses[0], true, false, amqp091.Publishing{}))
+		receive(r, returns)
+		r.Check(errorOf(consumeReplies(r.channel(responder), true)))
+		r.Until("the second node has its queue", func() bool { return r.Any().Registry().Version > version })
+		time.Sleep(10 * time.Second)
+		version = r.Any().Registry().Version
+		for range 20 {
+			ch := r.channel(requester)
+			r.Check(errorOf(consumeReplies(ch, true)))
+			r.Check(ch.Close())
+		}
+		if time.Sleep(10 * time.Second); r.Any().Registry().Version != version {
+			t.Error("the consumers have changed the registry")
+		}
+	})
+}
+
+// One requester reads nothing until all its replies are stored. It then gets every one of them.
+func TestRequesterThatDoesNotReadDelaysNoOther(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const replies = 150
+		r := start(t, 1)
+		service, conn := r.queueForPublishing(control.QueueSpec{}), r.connect(0)
+		requests, answers := r.subscribe(r.channel(conn), service), r.publisher(conn)
+		slow := r.openRaw(0, frame.ConnectionTuneOk{})
+		slow.write(methodFrames(1, &frame.BasicConsume{Queue: replyTo, NoAck: true}, &frame.BasicPublish{RoutingKey: service}),
+			frame.AppendHeader(nil, 1, 0, (&frame.Properties{ReplyTo: replyTo}).Append(nil)))
+		address := receive(r, requests).ReplyTo
+		for i := range replies {
+			answers.store("", address, amqp091.Publishing{Body: make([]byte, 40_000+i*1000)})
+		}
+		ch := r.channel(conn)
+		own, err := consumeReplies(ch, true)
+		r.Check(err)
+		r.Check(ch.Publish("", service, false, false, amqp091.Publishing{ReplyTo: replyTo}))
+		answers.store("", receive(r, requests).ReplyTo, amqp091.Publishing{})
+		receive(r, own)
+		queue := r.Any().Registry().Queues[0].Metadata.Name
+		if r.Live(queue).Present() < 2 {
+			t.Error("no replies wait in the queue")
+		}
+		for range replies {
+			awaitMethod[*frame.BasicDeliver](slow)
+		}
 	})
 }
 

@@ -55,7 +55,7 @@ func TestStoredPropertiesAreDeliveredUnchanged(t *testing.T) {
 			}
 		}
 	}
-	if _, h := store(task()); h.Priority() != wire.PriorityMax || h.Get("content-type") != "application/json" {
+	if _, h := store(task()); h.Priority() != 200 || h.Get("content-type") != "application/json" {
 		t.Errorf("the headers are %q", h)
 	}
 }
@@ -111,7 +111,7 @@ func TestExpandGivesTheTextForm(t *testing.T) {
 		got[header.Key] = header.Value
 	}
 	want := map[string]string{
-		"content-type": "application/json", "weida-priority": "31", "correlation-id": "c1", "reply-to": "replies",
+		"content-type": "application/json", "weida-priority": "200", "correlation-id": "c1", "reply-to": "replies",
 		"amqp-timestamp": "2023-11-14T22:13:20Z", "amqp-priority": "200", "task": "add", "retries": "-2", "eta": "",
 		"timelimit": `[null,9223372036854775807,"\""]`, "stamps": `{"ok":true}`, "weida-names": "task=Task",
 		wire.HeaderAMQPExpanded: "1",

@@ -1,0 +1,127 @@
+package amqptest
+
+import (
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/adminclient"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
+)
+
+func TestHeadersExchangeServesAllClients(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1, inprocess.AdminRole)
+		p, queue := r.publisher(r.connect(0)), r.queueForPublishing(control.QueueSpec{})
+		filter := amqp091.Table{"x-match": "all", "Format": "pdf", "pages": 3, "signed": nil}
+		r.Check(p.QueueBind(queue, "", "amq.headers", false, filter))
+		r.Restart(0)
+		p = r.publisher(r.connect(0))
+		signed := amqp091.Table{"Format": "pdf", "pages": 3, "signed": 1}
+		publish := func(headers amqp091.Table) {
+			p := r.publisher(r.connect(0))
+			p.await(p.begin("amq.headers", "", amqp091.Publishing{Headers: headers}), true)
+		}
+		publish(signed)
+		publish(amqp091.Table{"Format": "pdf", "pages": 3})
+		own, err := r.Client().ExchangeProducer(r.Ctx, "amq.headers", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		r.Check(err)
+		headers := wire.Headers{{Key: "format", Value: "pdf"}, {Key: "pages", Value: "3"}, {Key: "signed", Value: "yes"}}
+		r.Publish(own, client.Message{Headers: headers})
+		r.awaitCounts(queue, 2, 0)
+
+		r.Check(p.QueueUnbind(queue, "", "amq.headers", amqp091.Table{"Format": "pdf"}))
+		publish(signed)
+		r.Check(p.QueueUnbind(queue, "", "amq.headers", filter))
+		publish(signed)
+		r.awaitCounts(queue, 3, 0)
+	})
+}
+
+func TestAlternateExchangeKeepsItsPermissions(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		queue := r.queueForPublishing(control.QueueSpec{})
+		r.MakeExchange("rest", control.ExchangeFanout, control.Binding{Queue: queue})
+		declare := func(name string, spec control.ClientSpec) error {
+			return r.channel(r.connectTo(r.addClient(0, name, spec))).
+				ExchangeDeclare("orders", "direct", true, false, false, false, amqp091.Table{"alternate-exchange": "rest"})
+		}
+		weak := application()
+		weak.Exchanges.Publish = []string{"orders"}
+		r.wantException(declare("weak", weak), 403, `publish on the exchange "rest"`)
+		r.Check(declare("old", application()))
+		r.Check(declare("new", application()))
+		r.Check(declare("weak", weak))
+		p := r.publisher(r.connect(0))
+		if warnings := r.revoke("old", adminclient.ChangeOptions{}); len(warnings) > 0 {
+			t.Errorf("the other client does not count: %q", warnings)
+		}
+		p.store("orders", "unknown", amqp091.Publishing{})
+
+		if warnings := r.revoke("new", adminclient.ChangeOptions{}); len(warnings) != 1 {
+			t.Errorf("the warnings are %q", warnings)
+		}
+		r.Restart(0)
+		p = r.publisher(r.connect(0))
+		p.await(p.begin("orders", "unknown", amqp091.Publishing{}), false)
+		if notices, healthy := r.stoppedNotices(); healthy || !strings.Contains(notices[0].Message, "alternate") {
+			t.Errorf("the status has %+v", notices)
+		}
+		r.Check(declare("next", application()))
+		r.publisher(r.connect(0)).store("orders", "unknown", amqp091.Publishing{})
+		r.awaitCounts(queue, 2, 0)
+	})
+}
+
+func TestInternalExchangeRefusesAllPublishers(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1, inprocess.AdminRole)
+		p, queue := r.publisher(r.connect(0)), r.queueForPublishing(control.QueueSpec{})
+		r.Check(p.ExchangeDeclare("inner", "fanout", true, false, true, false, nil))
+		r.Check(p.QueueBind(queue, "", "inner", false, nil))
+		r.MakeExchange("outer", control.ExchangeFanout, control.Binding{Exchange: "inner"})
+		p.store("outer", "", amqp091.Publishing{})
+		p.wantException("inner", "", amqp091.Publishing{}, 403, "internal")
+		own, err := r.Client().ExchangeProducer(r.Ctx, "inner", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		r.Check(err)
+		if result, _ := own.Publish(r.Ctx, client.Message{}); result.Err == nil || result.Err.Code != wire.NotAllowed {
+			t.Errorf("the result is %+v", result)
+		}
+		r.awaitCounts(queue, 1, 0)
+	})
+}
+
+func TestFurtherKeysNeedThePermissions(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		own, other := r.queueForPublishing(control.QueueSpec{}), r.queueForPublishing(control.QueueSpec{})
+		conn := r.connectTo(r.addClient(0, "app", control.ClientSpec{Publish: []string{own}}))
+		for _, header := range []string{"CC", "BCC"} {
+			r.publisher(conn).wantException("", own, amqp091.Publishing{Headers: amqp091.Table{header: []any{other}}}, 403, other)
+		}
+		r.wantNothingStored(own)
+		r.wantNothingStored(other)
+	})
+}
+
+// A queue that gets its own dropped messages back would drop one after the other for ever.
+func TestDroppedMessageDoesNotCircle(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connect(0)
+		r.Check(errorOf(declareDurable(r, conn, "latest", amqp091.Table{"x-max-length": 1, "x-dead-letter-exchange": ""})))
+		p := r.publisher(conn)
+		p.store("", "latest", amqp091.Publishing{})
+		p.store("", "latest", amqp091.Publishing{})
+		r.Until("the status says why", func() bool { return strings.Contains(r.Live("latest").DeadLetterTrouble, "circle") })
+		if l := r.Live("latest"); l.In != 2 || l.Ready != 1 || l.Dead != 1 {
+			t.Errorf("the counts are %+v", l)
+		}
+	})
+}
