@@ -1,22 +1,11 @@
 package main
 
-import (
-	"slices"
+import "weida/broker/queue"
 
-	"weida/broker/queue"
-)
-
-// noteDrops finds the messages that a command has removed because the queue was too long. Their effects are its last.
-func (m *model) noteDrops(effects []queue.Effect) {
-	left := m.l.state.Counts().Dropped - m.counts.Dropped
-	for _, e := range slices.Backward(effects) {
-		if t := m.present[e.Ref]; left > 0 && e.Kind == queue.Freed && t != nil {
-			t.surplus = true
-		}
-		if left > 0 && e.Kind == queue.Freed {
-			left--
-		}
-	}
+// firstDrop returns the index of a command's first effect that removes a message because the queue was too long. Such
+// effects are its last.
+func (m *model) firstDrop(effects []queue.Effect) int {
+	return len(effects) - int(m.l.state.Counts().Dropped-m.counts.Dropped)
 }
 
 // checkDrop checks that a message was dropped only to make the queue as long as its policy allows.

@@ -107,8 +107,8 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 		return
 	}
 	m.command(c, effects)
-	m.noteDrops(effects)
-	for _, e := range effects {
+	firstDrop := m.firstDrop(effects)
+	for i, e := range effects {
 		switch t := m.byOff[e.Offset]; e.Kind {
 		case queue.Published:
 			m.published(c, e.Offset)
@@ -121,6 +121,9 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 		case queue.TimedOut:
 			m.timedOut(c, t)
 		case queue.Freed:
+			if dropped := m.present[e.Ref]; dropped != nil && i >= firstDrop {
+				dropped.surplus = true
+			}
 			m.freed(c, e.Ref, e.Count)
 			if e.Scattered != nil {
 				for first, n := range e.Scattered.BodyRuns {
