@@ -72,11 +72,11 @@ type jsonParser struct {
 	text                 source
 	dec                  *json.Decoder
 	offset, line, column int // of the last token
-	values               int // in the current document
+	values, valuesMax    int // in the current document
 }
 
 func newJSONParser(text source) *jsonParser {
-	p := &jsonParser{text: text, dec: json.NewDecoder(bytes.NewReader(text)), line: 1, column: 1}
+	p := &jsonParser{text: text, dec: json.NewDecoder(bytes.NewReader(text)), line: 1, column: 1, valuesMax: ValuesMax}
 	p.dec.UseNumber()
 	return p
 }
@@ -103,8 +103,8 @@ func (p *jsonParser) advance() {
 func (p *jsonParser) value(depth int) (*yaml.Node, error) {
 	p.advance()
 	n := &yaml.Node{Kind: yaml.ScalarNode, Line: p.line, Column: p.column}
-	if p.values++; p.values > ValuesMax {
-		return nil, p.text.errorAt(n, "the document is too large: it has more than %d keys and values", ValuesMax)
+	if p.values++; p.values > p.valuesMax {
+		return nil, p.text.errorAt(n, "the document is too large: it has more than %d keys and values", p.valuesMax)
 	}
 	token, err := p.dec.Token()
 	if err != nil {
