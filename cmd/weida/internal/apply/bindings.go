@@ -26,7 +26,7 @@ func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, []control.Bi
 		return m, nil
 	}
 	plain := adminclient.NewManifest(m.Kind, m.Name, spec.Own())
-	plain.Version = m.Version
+	plain.Version, plain.SetBy = m.Version, m.SetBy
 	return plain, spec.Bindings
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
@@ -28,7 +29,7 @@ func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, erro
 	if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
 		return "", err
 	}
-	would, err := a.Apply(ctx, m, adminclient.ChangeOptions{DryRun: true})
+	would, err := put(ctx, a, m, control.Apply, adminclient.ChangeOptions{DryRun: true})
 	var changes bindingChanges
 	if err == nil && bindings != nil {
 		changes, err = d.binder.plan(ctx, m.Name, now != nil, bindings)

@@ -60,12 +60,9 @@ func Send(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifes
 func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, show func(*adminclient.Manifest, reply) bool,
 ) {
-	put := func(m *adminclient.Manifest) (*adminclient.Resource, error) {
+	putSpec := func(m *adminclient.Manifest) (*adminclient.Resource, error) {
 		m, _ = splitBindings(m)
-		if verb == control.Create {
-			return a.Create(ctx, m, o)
-		}
-		return a.Apply(ctx, m, o)
+		return put(ctx, a, m, verb, o)
 	}
 	for len(all) > 0 {
 		var again []*adminclient.Manifest
@@ -74,7 +71,7 @@ func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Ma
 		for sent := 0; goOn && sent < len(all) && ctx.Err() == nil; {
 			next := all[sent:][:batchSize(all, sent)]
 			sent += len(next)
-			for i, x := range sendBatch(next, put) {
+			for i, x := range sendBatch(next, putSpec) {
 				m := next[i]
 				sameName := func(o *adminclient.Manifest) bool { return o != m && o.Kind == m.Kind && o.Name == m.Name }
 				if !o.DryRun && x.dependsOnOrder() && !slices.ContainsFunc(all, sameName) {
@@ -94,6 +91,19 @@ func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Ma
 		}
 		all = again
 	}
+}
+
+// put applies or creates one resource.
+func put(ctx context.Context, a *adminclient.Client, m *adminclient.Manifest, verb control.Verb,
+	o adminclient.ChangeOptions,
+) (*adminclient.Resource, error) {
+	if m.SetBy != nil {
+		return putOnBehalf(ctx, a, m, verb, o)
+	}
+	if verb == control.Create {
+		return a.Create(ctx, m, o)
+	}
+	return a.Apply(ctx, m, o)
 }
 
 // Each change costs a flush on a majority of nodes, and concurrent changes share one. Long lists are therefore sent in

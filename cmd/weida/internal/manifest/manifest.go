@@ -1,4 +1,4 @@
-// Package manifest reads resources from users' YAML and JSON files.
+// Package manifest reads resources from users' YAML and JSON files, and writes such files.
 package manifest
 
 import (
@@ -28,6 +28,7 @@ type manifestOf[Spec any] struct {
 	Kind     control.Kind     `json:"kind"`
 	Metadata control.Metadata `json:"metadata"`
 	Spec     Spec             `json:"spec"`
+	SetBy    *string          `json:"setBy"`
 	Status   document.Value   `json:"status"`
 	Live     document.Value   `json:"live"`
 	Activity document.Value   `json:"activity"`
@@ -142,6 +143,8 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Exchange, Connector and Client", head.Kind)
 	case head.Metadata.Name == "":
 		return nil, doc.Errorf("metadata.name is missing; a name such as null, ~ or #1 needs quotes")
+	case head.SetBy != nil && (*head.SetBy == "" || head.Kind == control.KindClient):
+		return nil, doc.Errorf("setBy has to name the client that has set up a queue, an exchange or a connector")
 	case head.Spec.IsNull():
 		return nil, doc.Errorf("spec is missing; `spec: {}` takes every default")
 	}
@@ -155,6 +158,7 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	}
 	return &adminclient.Manifest{
 		Kind: head.Kind, Name: head.Metadata.Name, Version: head.Metadata.ResourceVersion, Spec: written,
+		SetBy: head.SetBy,
 	}, nil
 }
 
