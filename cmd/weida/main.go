@@ -53,7 +53,8 @@ func newRoot() *cobra.Command {
 	root.AddCommand(newInit(), newDev(), newServe(), newApply(), newCreate(), newGet(), newDescribe(), newDelete(),
 		newPub(), newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newClient(), newKey(), newTLS(), newLog(), newDoctor(),
-		newExplain(), newVersion(), newBackup(), newRestore(), newRedrive(), newUI(), newBind(), newUnbind(), newRoute())
+		newExplain(), newVersion(), newBackup(), newRestore(), newRedrive(), newUI(), newBind(), newUnbind(), newRoute(),
+		newExport(), newImport())
 	addVersionFlag(root)
 	usageOnBadArgs(root)
 	readFlagsAsFiles(root)

@@ -93,6 +93,7 @@ func TestScripts(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"node": cmdNode, "said": cmdSaid, "status": cmdStatus, "copied": cmdCopied, "complete": cmdComplete,
 			"fake": cmdFake, "seen": cmdSeen, "ended": cmdEnded, "until": cmdUntil, "kafka": cmdKafka,
+			"declare": cmdDeclare,
 		},
 	})
 }

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"weida/cmd/weida/internal/definitions"
+	"weida/internal/input"
+)
+
+func newImport() *cobra.Command {
+	return withSubcommands(&cobra.Command{
+		Use:   "import",
+		Short: "convert another broker's definitions to manifests",
+		Long:  "Prints manifests for `apply`. It needs no cluster, and changes nothing.",
+	}, newImportRabbitMQ())
+}
+
+func newImportRabbitMQ() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rabbitmq FILE|-",
+		Short: "print manifests for RabbitMQ's definitions export",
+		Long: "Prints manifests for the queues, exchanges, bindings and users in the output of\n" +
+			"`rabbitmqctl export_definitions`, with its policies applied. It needs no cluster, and changes nothing.\n\n" +
+			"Standard error names all that is not carried over. No client gets a permission that its user lacks.\n" +
+			"Passwords are left out: after the apply, `client token add NAME` prints a client's AMQP password.",
+		Example: "  weida import rabbitmq definitions.json > rabbitmq.yaml\n" +
+			"  weida import rabbitmq shop.json --vhost shop --replicas 1 | weida apply -f -",
+		Args: cobra.ExactArgs(1),
+	}
+	var o definitions.Options
+	f := cmd.Flags()
+	f.IntVar(&o.Replicas, "replicas", 3, "give every queue `N` replicas; use 1 for a single node")
+	f.StringVar(&o.VirtualHost, "vhost", "", "the virtual `HOST` of an export that has only one")
+	f.BoolVar(&o.SoleHost, "sole-vhost", false, "the cluster will have no virtual host but /, so grant * where a user "+
+		"may use every name")
+	f.BoolVar(&o.KeepArguments, "keep-arguments", false, "let a queue's arguments win over policies, so that its "+
+		"declares match")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if err := checkReplicas(o.Replicas); err != nil {
+			return err
+		}
+		name, text, err := readDefinitions(args[0])
+		if err != nil {
+			return err
+		}
+		result, err := definitions.Convert(text, o)
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		return printSet(&result.Set, result.Notes)
+	}
+	return cmd
+}
+
+func readDefinitions(path string) (name string, text []byte, err error) {
+	if path == "-" {
+		name = "standard input"
+		text, err = input.Read(os.Stdin, name, definitions.FileMax)
+		return name, text, err
+	}
+	text, err = input.ReadFile(path, definitions.FileMax)
+	return path, text, err
+}

@@ -1,0 +1,218 @@
+package definitions
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+	"unicode/utf16"
+
+	"weida/cmd/weida/internal/manifest"
+)
+
+func convert(t *testing.T, text string, o Options) *Result {
+	t.Helper()
+	o.Replicas = 1
+	r, err := Convert([]byte(text), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func yamlOf(t *testing.T, r *Result) string {
+	t.Helper()
+	text, err := r.YAML()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func wantNotes(t *testing.T, r *Result, parts ...string) {
+	t.Helper()
+	notes := strings.Join(r.Notes, "\n")
+	for _, part := range parts {
+		if !strings.Contains(notes, part) {
+			t.Errorf("no note has %q:\n%s", part, notes)
+		}
+	}
+}
+
+func TestPolicies(t *testing.T) {
+	policy := func(name, pattern, applyTo string, priority int, definition string) string {
+		return fmt.Sprintf(`{"name":%q,"pattern":%q,"apply-to":%q,"priority":%d,"definition":{%s}}`,
+			name, pattern, applyTo, priority, definition)
+	}
+	all := func(definition string) string { return policy("p", "", "all", 0, definition) }
+	const isQuorum = `"x-queue-type":"quorum"`
+	for name, c := range map[string]struct {
+		arguments, policies, operator string
+		keep                          bool
+		want, note                    string // want is the delivery policy and limits.messages
+	}{
+		"only the highest priority": {
+			policies: all(`"max-length":1`) + "," + policy("q", "ob", "queues", 2, `"message-ttl":1000`),
+			want:     `{"ttl":"1s"} 0`,
+		},
+		"same priority": {
+			policies: all(`"max-length":1`) + "," + policy("q", "", "all", 0, `"max-length":2`),
+			want:     `{"maxLength":1} 0`, note: "the same priority",
+		},
+		"other kinds": {
+			policies: policy("p", "", "exchanges", 0, `"max-length":1`) + "," +
+				policy("q", "", "quorum_queues", 0, `"max-length":2`),
+			want: `{} 0`,
+		},
+		"a key of another type": {policies: all(`"max-length":1,"delivery-limit":2`), want: `{} 0`},
+		"lookahead":             {policies: policy("p", `^(?!amq\.).*`, "all", 0, `"max-length":1`), want: `{"maxLength":1} 0`},
+		"backreference":         {policies: policy("p", `(a)\1`, "all", 0, `"expires":1`), want: `{} 0`, note: "be evaluated"},
+		"mirrors":               {policies: all(`"ha-mode":"all"`), want: `{} 0`, note: "ha-mode; --replicas"},
+		"lower argument":        {arguments: `"x-max-length":5`, policies: all(`"max-length":9`), want: `{"maxLength":5} 0`},
+		"lower policy": {
+			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), want: `{"maxLength":2} 0`, note: "is refused",
+		},
+		"kept argument": {
+			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), keep: true, want: `{"maxLength":5} 0`,
+			note: "keeps x-max-length 5",
+		},
+		"operator": {
+			policies: all(`"max-length":9,"message-ttl":1000`), operator: `"max-length":3,"message-ttl":2000`,
+			want: `{"ttl":"1s","maxLength":3} 0`,
+		},
+		"dead letters": {
+			arguments: `"x-dead-letter-exchange":""`, want: `{"deadLetterQueue":"k"} 0`,
+			policies: all(`"dead-letter-exchange":"x","dead-letter-routing-key":"k"`),
+		},
+		"overflow of a classic queue": {
+			arguments: `"x-overflow":"drop-head"`, policies: all(`"overflow":"reject-publish","max-length":4`),
+			want: `{"maxLength":4} 0`,
+		},
+		"overflow of a quorum queue": {
+			arguments: isQuorum + `,"x-overflow":"drop-head"`, policies: all(`"overflow":"reject-publish","max-length":4`),
+			want: `{} 4`,
+		},
+		"no delivery limit in the argument": {
+			arguments: isQuorum + `,"x-delivery-limit":-1`, policies: all(`"delivery-limit":4`), want: `{"maxAttempts":5} 0`,
+		},
+		"too long": {arguments: `"x-message-ttl":9e15`, want: `{} 0`, note: "message-ttl is left out"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := convert(t, fmt.Sprintf(`{"queues":[{"name":"jobs","arguments":{%s}}],"policies":[%s],"parameters":[
+				{"component":"operator_policy","name":"o","value":{"pattern":"","definition":{%s}}}]}`,
+				c.arguments, c.policies, c.operator), Options{KeepArguments: c.keep})
+			spec := r.Queues[0].Spec
+			delivery, _ := json.Marshal(spec.Delivery)
+			if got := fmt.Sprintf("%s %d", delivery, spec.Limits.Messages); got != c.want {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+			wantNotes(t, r, c.note)
+		})
+	}
+}
+
+func TestWhatIsLeftOutIsNamed(t *testing.T) {
+	r := convert(t, `{"vhosts":[{"name":"/"},{"name":"a","limits":[["max-queues",1]]},{"name":"/a"},
+			{"name":"s","metadata":{"default_queue_type":"stream"}}],
+		"users":[{"name":"two words"},{"name":"idle","tags":"administrator","limits":{"max-channels":1}}],
+		"queues":[{"vhost":"s","name":"log"},{"vhost":"/","name":"a/q"},{"vhost":"/a","name":"q"},{"vhost":"/","name":"q"}],
+		"exchanges":[{"vhost":"/","name":"later","type":"x-delayed-message"}],
+		"bindings":[{"vhost":"/","source":"later","destination":"q","destination_type":"queue"},
+			{"vhost":"/","source":"inner","destination":"q","destination_type":"queue"}],
+		"parameters":[{"vhost":"/","component":"federation-upstream","name":"up"}],
+		"global_parameters":[{"name":"mqtt_port_to_vhost_mapping"}], "queus":[]}`, Options{})
+	if len(r.Queues) != 1 || len(r.Exchanges)+len(r.Clients) != 0 {
+		t.Errorf("converted %+v", r.Set)
+	}
+	wantNotes(t, r, "virtual host a: its limits", "virtual host /a: left out", "client/two words: left out",
+		"client/idle: its tags", "client/idle: its limits", "queue type stream", "queue/a/q: left out",
+		"type x-delayed-message", "binding of exchange/later", "exchange/inner: the file uses it", "federation-upstream up",
+		"mqtt_port_to_vhost_mapping", "section queus")
+}
+
+func TestSingleVirtualHost(t *testing.T) {
+	const queues = `"queues":[{"name":"q"}]}`
+	for _, c := range []struct{ text, flag, want string }{
+		{"{" + queues, "", "q"},
+		{"{" + queues, "shop", "shop/q"},
+		{`{"original_vhost_name":"old",` + queues, "", "old/q"},
+		{`{"original_vhost_name":"old",` + queues, "/", "q"},
+	} {
+		if got := convert(t, c.text, Options{VirtualHost: c.flag}).Queues[0].Name; got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+	if _, err := Convert([]byte(`{"queues":[{"vhost":"a","name":"q"}]}`), Options{VirtualHost: "a"}); err == nil {
+		t.Error("--vhost was ignored")
+	}
+}
+
+func TestEncodings(t *testing.T) {
+	const text = "{\n\t\"queues\": [{\"name\": \"größe\"}]\n}\n"
+	wide := []byte{0xff, 0xfe}
+	for _, unit := range utf16.Encode([]rune(text)) {
+		wide = append(wide, byte(unit), byte(unit>>8))
+	}
+	want := yamlOf(t, convert(t, text, Options{}))
+	for _, variant := range []string{"\ufeff" + text, strings.ReplaceAll(text, "\n", "\r\n"), string(wide)} {
+		if got := yamlOf(t, convert(t, variant, Options{})); got != want {
+			t.Errorf("%q gives\n%s", variant, got)
+		}
+	}
+}
+
+func TestBadFiles(t *testing.T) {
+	for text, want := range map[string]string{
+		" \n":                                   "the file is empty",
+		"{\n\"queues\": [\n":                    "[2:11] this is not JSON: unexpected end",
+		"{\"queues\": [],\n}":                   "[2:1] this is not JSON",
+		"[]":                                    "not RabbitMQ's definitions",
+		`{"error":"not_authorised"}`:            "not RabbitMQ's definitions",
+		"{\n\"queues\": {}}":                    "[2:11] queues has to be a list",
+		"{\"queues\": [\n{}]}":                  "[2:1] queues[0].name is missing",
+		"{\"queues\": [],\n\"queues\": []}":     "[2:1] mapping key",
+		`{"bindings":[{"source":1}]}`:           "bindings[0].source is 1; it has to be a string",
+		`{"users":[{"password":"p","name":7}]}`: "users[0].name has to be a string",
+		`{"queues":[{"name":"q","arguments":{"x-message-ttl":"5"}}]}`: "arguments.x-message-ttl is 5; it has to be a whole",
+	} {
+		if _, err := Convert([]byte(text), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %s", text, err, want)
+		}
+	}
+}
+
+func TestTextStaysText(t *testing.T) {
+	names := []string{"null", "~", "0x10", "1e3", "no", "*a", "&a", "#", "a: b", "---", " a ", "!x", "\"", "a\u2028b", "<<"}
+	var queues, bindings []string
+	for _, name := range append(slices.Clone(names), "a\n---\nkind: Client", "\x1b[2J") {
+		quoted, _ := json.Marshal(name)
+		queues = append(queues, fmt.Sprintf(`{"name":%s,"arguments":{%[1]s:%[1]s}}`, quoted))
+		bindings = append(bindings, fmt.Sprintf(`{"source":"amq.match","destination":%s,"destination_type":"queue",
+			"routing_key":%[1]s,"arguments":{%[1]s:%[1]s}}`, quoted))
+	}
+	r := convert(t, `{"queues":[`+strings.Join(queues, ",")+`],"bindings":[`+strings.Join(bindings, ",")+`]}`, Options{})
+	if notes := strings.Join(r.Notes, " "); strings.ContainsFunc(notes, func(c rune) bool { return !unicode.IsPrint(c) }) {
+		t.Errorf("the notes are %q", notes)
+	}
+	path := filepath.Join(t.TempDir(), "imported.yaml")
+	if err := os.WriteFile(path, []byte(yamlOf(t, r)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	read, err := manifest.Read([]string{path})
+	if err != nil || len(read) != len(names)+1 {
+		t.Fatalf("read %d manifests: %v", len(read), err)
+	}
+	var exchange manifest.ExchangeSpec
+	if err := json.Unmarshal(read[len(names)].Spec, &exchange); err != nil {
+		t.Fatal(err)
+	}
+	for i, name := range slices.Sorted(slices.Values(names)) {
+		if b := exchange.Bindings[i]; read[i].Name != name || b.Queue != name || b.Key != name || b.Headers[name] != name {
+			t.Errorf("%q became %q and %+v", name, read[i].Name, b)
+		}
+	}
+}

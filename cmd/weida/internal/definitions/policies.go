@@ -1,0 +1,128 @@
+package definitions
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/input/document"
+)
+
+// The types of queues. A resource that is no queue has the type exchangeKind here.
+const (
+	classic      = "classic"
+	quorum       = "quorum"
+	exchangeKind = "exchange"
+)
+
+// foreignKeys has the keys for which RabbitMQ withholds a whole policy from a type of queue.
+var foreignKeys = map[string][]string{
+	classic: {
+		"max-age", "stream-max-segment-size-bytes", "initial-cluster-size", "delivery-limit", "dead-letter-strategy",
+		"max-in-memory-length", "max-in-memory-bytes", "target-group-size",
+	},
+	quorum: {
+		"max-age", "stream-max-segment-size-bytes", "initial-cluster-size", "max-priority", "queue-mode", "ha-mode",
+		"ha-params", "ha-sync-mode", "ha-promote-on-shutdown", "ha-promote-on-failure", "queue-master-locator",
+	},
+}
+
+// carriedKeys are the keys of a policy that become fields of a spec, or that ask for what every queue does.
+var carriedKeys = []string{
+	keyTTL, keyConsumerTimeout, keyExpires, keyMaxLength, keyMaxLengthBytes, keyDeliveryLimit, keyOverflow,
+	keyDeadLetterExchange, keyDeadLetterKey, keyAlternate, "dead-letter-strategy",
+}
+
+type compiledPolicy struct {
+	policy
+	compiled pattern
+}
+
+func (p *policy) subject() string {
+	if p.operator {
+		return inHost("operator policy", p.name, p.host)
+	}
+	return inHost("policy", p.name, p.host)
+}
+
+func (c *converter) compilePolicies() {
+	for _, p := range c.file.policies {
+		compiled, ok := compilePattern(p.pattern)
+		if !ok {
+			c.note(p.subject(), "left out, because its pattern %s cannot be evaluated; a policy of lower priority may "+
+				"take its place", shown(p.pattern))
+			continue
+		}
+		c.policies = append(c.policies, compiledPolicy{p, compiled})
+		var lost []string
+		for _, key := range p.definition.Keys() {
+			if !slices.Contains(carriedKeys, key) {
+				lost = append(lost, shown(key))
+			}
+		}
+		if len(lost) > 0 {
+			c.note(p.subject(), "left out of it: %s%s", wording.Join(lost, "and"), replicasHint(lost))
+		}
+	}
+	if len(c.policies) > 0 {
+		c.note("policies", "they are applied to the queues and exchanges of this file; later ones do not get them")
+	}
+	slices.SortStableFunc(c.policies, func(a, b compiledPolicy) int { return cmp.Compare(b.priority, a.priority) })
+}
+
+func replicasHint(keys []string) string {
+	if slices.Contains(keys, "ha-mode") || slices.Contains(keys, "target-group-size") {
+		return "; --replicas sets the replicas"
+	}
+	return ""
+}
+
+func (p *compiledPolicy) appliesTo(h *host, kind, name string) bool {
+	fits := p.applyTo == "all" || p.applyTo == kind+"_queues" || p.applyTo == "exchanges" && kind == exchangeKind ||
+		p.applyTo == "queues" && kind != exchangeKind
+	isSet := func(key string) bool { return !p.definition.Field(key).IsNull() }
+	return p.host == h.name && fits && p.compiled.matches(name) && !slices.ContainsFunc(foreignKeys[kind], isSet)
+}
+
+// definitionFor returns the definition of the one policy, or operator policy, that a resource has. It may be null.
+func (c *converter) definitionFor(h *host, kind, name string, operator bool) document.Value {
+	var first *compiledPolicy
+	for i := range c.policies {
+		switch p := &c.policies[i]; {
+		case first != nil && p.priority < first.priority:
+			return first.definition
+		case p.operator != operator || !p.appliesTo(h, kind, name):
+		case first == nil:
+			first = p
+		default:
+			c.note(p.subject(), "not applied where %s matches too; they have the same priority, so RabbitMQ uses either",
+				shown(first.name))
+		}
+	}
+	if first == nil {
+		return document.Value{}
+	}
+	return first.definition
+}
+
+// firstSet returns the first value that is not null.
+func firstSet(values ...document.Value) document.Value {
+	for _, v := range values {
+		if !v.IsNull() {
+			return v
+		}
+	}
+	return document.Value{}
+}
+
+// optionalText returns a string, or "" for a null.
+func optionalText(v document.Value) (string, error) {
+	if !v.IsNull() && v.Kind() != document.String {
+		return "", v.Expected("a string")
+	}
+	return v.Text(), nil
+}
+
+// isVersion3 reports whether RabbitMQ 3 has written the file.
+func (f *file) isVersion3() bool { return strings.HasPrefix(f.version, "3.") }

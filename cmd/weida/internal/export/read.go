@@ -1,0 +1,82 @@
+// Package export turns a cluster's resources into manifests that apply to any cluster.
+package export
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+)
+
+// Snapshot is what one caller sees of a cluster.
+type Snapshot struct {
+	Role       string // of the caller
+	Clients    []Item[control.ClientSpec]
+	Queues     []Item[control.QueueSpec]
+	Exchanges  []Item[control.ExchangeSpec]
+	Connectors []Item[control.ConnectorSpec]
+	Bindings   map[string][]status.BindingStatus // by their source
+}
+
+// Item is one resource of a Snapshot.
+type Item[Spec any] struct {
+	Name     string
+	Deleting bool
+	SetBy    string
+	Spec     Spec
+}
+
+// current makes a node refuse while it lags, because it could list a permission that was taken away.
+var current = adminclient.ListOptions{Current: true}
+
+// Read lists the resources. The lists are not taken at one instant.
+func Read(ctx context.Context, a *adminclient.Client) (*Snapshot, error) {
+	me, err := a.Whoami(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &Snapshot{Role: me.Role, Bindings: make(map[string][]status.BindingStatus)}
+	if s.Queues, err = list[control.QueueSpec](ctx, a, control.KindQueue); err != nil {
+		return nil, err
+	}
+	if s.Exchanges, err = list[control.ExchangeSpec](ctx, a, control.KindExchange); err != nil {
+		return nil, err
+	}
+	for _, e := range s.Exchanges {
+		s.Bindings[e.Name], err = a.Bindings(ctx, e.Name, current)
+		if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
+			return nil, err
+		}
+	}
+	if s.Role == control.ClientRole {
+		return s, nil
+	}
+	if s.Connectors, err = list[control.ConnectorSpec](ctx, a, control.KindConnector); err != nil {
+		return nil, err
+	}
+	s.Clients, err = list[control.ClientSpec](ctx, a, control.KindClient)
+	return s, err
+}
+
+func list[Spec any](ctx context.Context, a *adminclient.Client, kind control.Kind) ([]Item[Spec], error) {
+	resources, _, err := a.ListWith(ctx, kind, current)
+	if err != nil {
+		return nil, err
+	}
+	items := make([]Item[Spec], len(resources))
+	for i, r := range resources {
+		items[i] = Item[Spec]{Name: r.Metadata.Name, Deleting: r.Metadata.DeletionTimestamp != 0, SetBy: r.Status.SetBy}
+		dec := json.NewDecoder(bytes.NewReader(r.Spec))
+		dec.DisallowUnknownFields() // the export would lack that field
+		if err := dec.Decode(&items[i].Spec); err != nil {
+			return nil, fmt.Errorf("%s: %w; use the release of the nodes", wording.Resource(kind, r.Metadata.Name), err)
+		}
+	}
+	return items, nil
+}
