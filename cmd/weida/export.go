@@ -22,12 +22,12 @@ func newExport() *cobra.Command {
 			"What belongs to this cluster is left out: ids, versions, status, exclusive queues and the names of nodes.\n" +
 			"Standard error names the resources that this changes. What has stopped with a client's permissions stays\n" +
 			"stopped.",
-		Example: "  weida export > cluster.yaml\n  weida export --replicas 1 | weida apply --context weida-dev -f -",
+		Example: "  weida export\n  weida export --replicas 1 | weida apply --context weida-dev -f -",
 		Args:    cobra.NoArgs,
 	}
 	var o export.Options
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "give every queue `N` replicas; 0 keeps its own")
-	cmd.Flags().BoolVar(&o.Tokens, "tokens", false, "keep the hashes of tokens, so that they work in the other cluster too")
+	cmd.Flags().BoolVar(&o.Tokens, "tokens", false, "keep the hashes of tokens, so that they work in both clusters")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkReplicas(o.Replicas); o.Replicas != 0 && err != nil {
 			return err

@@ -26,7 +26,7 @@ func newImportRabbitMQ() *cobra.Command {
 			"`rabbitmqctl export_definitions`, with its policies applied. It needs no cluster, and changes nothing.\n\n" +
 			"Standard error names all that is not carried over. No client gets a permission that its user lacks.\n" +
 			"Passwords are left out: after the apply, `client token add NAME` prints a client's AMQP password.",
-		Example: "  weida import rabbitmq definitions.json > rabbitmq.yaml\n" +
+		Example: "  weida import rabbitmq definitions.json\n" +
 			"  weida import rabbitmq shop.json --vhost shop --replicas 1 | weida apply -f -",
 		Args: cobra.ExactArgs(1),
 	}

@@ -69,10 +69,14 @@ func TestPolicies(t *testing.T) {
 			want: `{} 0`,
 		},
 		"a key of another type": {policies: all(`"max-length":1,"delivery-limit":2`), want: `{} 0`},
-		"lookahead":             {policies: policy("p", `^(?!amq\.).*`, "all", 0, `"max-length":1`), want: `{"maxLength":1} 0`},
-		"backreference":         {policies: policy("p", `(a)\1`, "all", 0, `"expires":1`), want: `{} 0`, note: "be evaluated"},
-		"mirrors":               {policies: all(`"ha-mode":"all"`), want: `{} 0`, note: "ha-mode; --replicas"},
-		"lower argument":        {arguments: `"x-max-length":5`, policies: all(`"max-length":9`), want: `{"maxLength":5} 0`},
+		"lookahead": {
+			policies: policy("p", `^(?!amq\.).*`, "all", 0, `"max-length":1`), want: `{"maxLength":1} 0`,
+		},
+		"backreference": {
+			policies: policy("p", `(a)\1`, "all", 0, `"expires":1`), want: `{} 0`, note: "be evaluated",
+		},
+		"mirrors":        {policies: all(`"ha-mode":"all"`), want: `{} 0`, note: "ha-mode; --replicas"},
+		"lower argument": {arguments: `"x-max-length":5`, policies: all(`"max-length":9`), want: `{"maxLength":5} 0`},
 		"lower policy": {
 			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), want: `{"maxLength":2} 0`, note: "is refused",
 		},
@@ -186,7 +190,7 @@ func TestBadFiles(t *testing.T) {
 }
 
 func TestTextStaysText(t *testing.T) {
-	names := []string{"null", "~", "0x10", "1e3", "no", "*a", "&a", "#", "a: b", "---", " a ", "!x", "\"", "a\u2028b", "<<"}
+	names := append(strings.Fields(`null ~ 0x10 1e3 no *a &a # --- !x " <<`), "a: b", " a ", "a\u2028b")
 	var queues, bindings []string
 	for _, name := range append(slices.Clone(names), "a\n---\nkind: Client", "\x1b[2J") {
 		quoted, _ := json.Marshal(name)

@@ -46,7 +46,7 @@ func TestExpressions(t *testing.T) {
 
 // TestRandomExpressions checks that a client has exactly its user's rights on the file's names, and no more on others.
 func TestRandomExpressions(t *testing.T) {
-	parts := []string{"a", "b", "^", "^", "^a", "$", ".", ".*", ".+", "|", "(a|b)", "(^a|b$)", "a*", "b?", "[ab]", `\*`, "a+"}
+	parts := strings.Fields(`a b ^ ^ ^a $ . .* .+ | (a|b) (^a|b$) a* b? [ab] \* a+`)
 	random := rand.New(rand.NewPCG(1, 2))
 	expression := func() (text string) {
 		for range 1 + random.IntN(4) {
