@@ -24,7 +24,8 @@ func TestAMQPInAMixedCluster(t *testing.T) {
 		c.MakeQueue("jobs", control.QueueSpec{Replicas: 3})
 		var conn *amqp091.Connection
 		c.Until("the listener serves", func() bool {
-			conn, _ = amqp091.DialConfig("amqp://guest:guest@"+c.Nodes[0].AMQPAddr().String(), amqp091.Config{Dial: virtual.Dial})
+			url := "amqp://guest:guest@" + c.Nodes[0].AMQPAddr().String()
+			conn, _ = amqp091.DialConfig(url, amqp091.Config{Dial: virtual.Dial})
 			return conn != nil && !conn.IsClosed()
 		})
 		defer conn.Close()

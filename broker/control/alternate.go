@@ -41,7 +41,8 @@ func (s *State) alternateSettersWith(e *Exchange, client string) []string {
 	if client == "" || len(setters) == 0 {
 		return nil
 	}
-	return joinClients(setters, []string{client}, func(name string) bool { return s.clients.alternateDenial(name, e) != "" })
+	denied := func(name string) bool { return s.clients.alternateDenial(name, e) != "" }
+	return joinClients(setters, []string{client}, denied)
 }
 
 // AddsAlternateSetter reports whether a client may set the alternate exchange of an exchange, and would be recorded if

@@ -57,7 +57,8 @@ func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wi
 	case stamp.Exchange != "":
 		h = withRoute(h, stamp.Exchange, routingOf(h).or(stamp.RoutingKey), stamp.LargeHeaders)
 	case stamp.DefaultExchange || stamp.DefaultExchangeIfAMQP && amqp:
-		h = withRoute(h.With(routing.HeaderFurtherKeys, ""), "", "", false) // the key of such a message is the name of its queue
+		// The key of such a message is the name of its queue.
+		h = withRoute(h.With(routing.HeaderFurtherKeys, ""), "", "", false)
 	}
 	if stamp.LargeHeaders {
 		return deaths.WithLarge(h, list)

@@ -29,7 +29,8 @@ func newBind() *cobra.Command {
 			"and # any number of words. A headers exchange compares the message's headers with those of --header.\n\n" +
 			"It needs the permission consume on the exchange and admin on the target. A client's binding stops routing\n" +
 			"when the client loses them.",
-		Example: "  weida bind orders billing --key 'order.*.paid'\n  weida bind orders exchange/archive --key 'order.*.*'\n" +
+		Example: "  weida bind orders billing --key 'order.*.paid'\n" +
+			"  weida bind orders exchange/archive --key 'order.*.*'\n" +
 			"  weida bind documents print --header format=pdf --header urgent= --match any",
 	})
 }

@@ -799,6 +799,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: setBy
+        in: query
+        description: the status.setBy of the new resource, instead of the caller; needs the role admin
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1082,6 +1087,11 @@ paths:
       - name: key
         in: query
         description: the routing key; the default is the empty key
+        schema:
+          type: string
+      - name: headers
+        in: query
+        description: "the message's headers, for headers exchanges: a JSON object of strings"
         schema:
           type: string
       responses:
@@ -3194,6 +3204,12 @@ components:
           type: array
           items:
             type: string
+        headers:
+          type: object
+          additionalProperties:
+            type: string
+        match:
+          type: string
       additionalProperties: false
     BindingList:
       type: object
@@ -3225,6 +3241,12 @@ components:
           type: array
           items:
             type: string
+        headers:
+          type: object
+          additionalProperties:
+            type: string
+        match:
+          type: string
         routes:
           type: boolean
         why:
@@ -3901,6 +3923,12 @@ components:
           type: string
         deadLetterEmptyKey:
           type: boolean
+        maxLength:
+          type: integer
+          format: uint64
+        maxLengthBytes:
+          type: integer
+          format: uint64
     DeliveryPolicyInput:
       type: object
       properties:
@@ -3925,6 +3953,12 @@ components:
           type: string
         deadLetterEmptyKey:
           type: boolean
+        maxLength:
+          type: integer
+          format: uint64
+        maxLengthBytes:
+          type: integer
+          format: uint64
       additionalProperties: false
     Disk:
       type: object
@@ -4215,10 +4249,17 @@ components:
           - direct
           - fanout
           - topic
+          - headers
         autoDelete:
           type: boolean
         transient:
           type: boolean
+        internal:
+          type: boolean
+        alternateExchange:
+          type: string
+        ignoredArguments:
+          type: string
       required:
       - type
     ExchangeSpecInput:
@@ -4230,11 +4271,18 @@ components:
           - direct
           - fanout
           - topic
+          - headers
           - ""
         autoDelete:
           type: boolean
         transient:
           type: boolean
+        internal:
+          type: boolean
+        alternateExchange:
+          type: string
+        ignoredArguments:
+          type: string
       additionalProperties: false
     ExchangeStatus:
       type: object
@@ -4252,6 +4300,10 @@ components:
         bindings:
           type: integer
           format: int
+        setBy:
+          type: string
+        alternateStopped:
+          type: string
       required:
       - observedGeneration
       - phase
@@ -4949,6 +5001,9 @@ components:
           type: integer
           format: uint64
         exhausted:
+          type: integer
+          format: uint64
+        dropped:
           type: integer
           format: uint64
         timedOut:
@@ -5848,6 +5903,8 @@ components:
           type: string
         omitDeliveryCount:
           type: boolean
+        ignoredArguments:
+          type: string
       required:
       - replicas
       - durability
@@ -5889,6 +5946,8 @@ components:
           type: string
         omitDeliveryCount:
           type: boolean
+        ignoredArguments:
+          type: string
       additionalProperties: false
     QueueStatus:
       type: object

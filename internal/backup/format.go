@@ -78,7 +78,7 @@ type Binding struct {
 	Match     string            `json:"match,omitempty"`
 }
 
-// bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest names, keys and headers.
+// bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest bindings.
 const bindingsPerRecord = 64
 
 // DamagedError reports a file that is truncated, changed, or no backup.

@@ -92,7 +92,10 @@ var layerTable = []layer{
 	{"broker/internal/amqp/frame", "", "", system},
 	{"broker/internal/access", "broker/endpoint broker/control", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
-	{"broker/internal/amqp/properties", "broker/internal/amqp/frame internal/deaths internal/routing " + drivers, "", system},
+	{
+		"broker/internal/amqp/properties", "broker/internal/amqp/frame internal/deaths internal/routing " + drivers, "",
+		system,
+	},
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/input " +
 			"internal/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +

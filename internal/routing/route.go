@@ -19,9 +19,9 @@ func (t *Table) Route(dst []Target, exchange uint64, key string) ([]Target, erro
 	return t.RouteMessage(dst, exchange, &Message{Key: key})
 }
 
-// RouteMessage appends to dst the queues that a message reaches from an exchange: each once, in order of uid. It follows
-// bindings to other exchanges and alternate exchanges, and leaves out closed queues. After an error it returns dst
-// unchanged.
+// RouteMessage appends to dst the queues that a message reaches from an exchange: each once, in order of uid. It
+// follows bindings to other exchanges and alternate exchanges, and leaves out closed queues. After an error it returns
+// dst unchanged.
 func (t *Table) RouteMessage(dst []Target, exchange uint64, m *Message) ([]Target, error) {
 	start, tooLong := t.byUID[exchange], func(key string) bool { return len(key) > KeyMax }
 	switch {

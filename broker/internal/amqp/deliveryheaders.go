@@ -1,10 +1,10 @@
 package amqp
 
 import (
-	"cmp"
 	"slices"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
@@ -26,9 +26,6 @@ func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelop
 	}
 	e := envelope{redelivered: d.Redelivered()}
 	e.exchange, e.key = c.routeOf(exchange, key, d.Queue)
-	if len(list) == 0 && d.Headers.Get(routing.HeaderFurtherKeys) != "" { // another key may have named the queue
-		e.key = key
-	}
 	return e
 }
 
@@ -37,7 +34,15 @@ func (c *connection) routeOf(exchange, key, queue string) (localExchange, localK
 	if exchange == "" {
 		return "", c.localName(queue)
 	}
-	return c.localName(exchange), key
+	return c.localExchange(exchange), key
+}
+
+// localExchange is localName for an exchange. Only a message with further keys names the default one.
+func (c *connection) localExchange(name string) string {
+	if name = c.localName(name); name != control.DefaultExchange {
+		return name
+	}
+	return ""
 }
 
 // appendProperties appends the encoded properties of a delivery. They must fit one frame, so it shortens those that do
@@ -95,8 +100,8 @@ func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death, hasFurt
 		}
 		exchange, key := c.routeOf(d.Exchange, d.RoutingKey, d.Queue)
 		keys := []frame.Value{frame.String(key)}
-		if len(copied) > 0 && (d == first || hasFurtherKeys) {
-			keys = append([]frame.Value{frame.String(cmp.Or(d.RoutingKey, key))}, copied...)
+		if d == first || hasFurtherKeys {
+			keys = append(keys, copied...)
 		}
 		entry := frame.Table{
 			{Name: "count", Value: frame.Int(count)},
@@ -123,7 +128,7 @@ func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death, hasFurt
 func (c *connection) withDeath(h frame.Table, prefix string, d deaths.Death) frame.Table {
 	h = h.With(prefix+"queue", frame.String(c.localName(d.Queue)))
 	h = h.With(prefix+"reason", frame.String(properties.DeathReason(d.Reason)))
-	return h.With(prefix+"exchange", frame.String(c.localName(d.Exchange)))
+	return h.With(prefix+"exchange", frame.String(c.localExchange(d.Exchange)))
 }
 
 // isDeathIn reports whether an entry of x-death has a queue and a reason.

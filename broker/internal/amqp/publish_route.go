@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
@@ -28,6 +29,9 @@ func (pub *publishing) route(p *publication) error {
 	if name != "" {
 		name = pub.conn.prefix + name
 		m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderExchange, Value: name})
+	}
+	if name == "" && further != nil { // the queue's name then does not tell the routing key
+		m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderExchange, Value: pub.conn.prefix + control.DefaultExchange})
 	}
 	if keys.First != "" && (name != "" || further != nil) {
 		m.Headers = append(m.Headers, wire.Header{Key: wire.HeaderRoutingKey, Value: keys.First})
@@ -125,7 +129,7 @@ func (pub *publishing) queueOfKey(key string, m *client.Message, mandatory bool)
 	if m.Headers.Get(properties.HeaderRequester) != "" {
 		return "", mismatch("a message can go to only one address of direct reply-to")
 	}
-	m.Headers = append(m.Headers, wire.Header{Key: properties.HeaderRequester, Value: strconv.FormatUint(to.requester, 10)})
+	m.Headers = m.Headers.With(properties.HeaderRequester, strconv.FormatUint(to.requester, 10))
 	if mandatory {
 		if waits, err := pub.conn.server.requesterWaits(pub.ctx, to); !waits && err == nil {
 			return "", nil

@@ -72,7 +72,8 @@ func (con *consuming) consumeReplies(m *frame.BasicConsume, tag string) (served 
 		return true, mismatch("a consumer of %s must use no-ack", replyToName)
 	case con.replyTo != "":
 		return true, mismatch("the channel has a consumer of %s already", replyToName)
-	case !s.o.AwaitVersion(con.ctx, feature.SharedReplyQueues):
+	case s.reached(feature.SharedReplyQueues):
+	case s.o.DeclareAdmin || !s.o.AwaitVersion(con.ctx, feature.SharedReplyQueues):
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(con.ctx, declareTimeout)

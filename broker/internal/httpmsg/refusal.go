@@ -22,8 +22,9 @@ var statuses = map[wire.Code]int{
 	wire.ProducerFenced: http.StatusConflict, wire.UnknownProducer: http.StatusConflict,
 	wire.TooManyProducers: http.StatusConflict, wire.TooManySubs: http.StatusConflict,
 	wire.InExclusiveUse: http.StatusConflict,
-	wire.QueueClosing:   http.StatusConflict, wire.StaleSettle: http.StatusConflict, wire.NeedsUpgrade: http.StatusConflict,
-	wire.KeyConflict: http.StatusConflict,
+	wire.QueueClosing:   http.StatusConflict, wire.StaleSettle: http.StatusConflict,
+	wire.NeedsUpgrade: http.StatusConflict,
+	wire.KeyConflict:  http.StatusConflict,
 
 	wire.UnknownExchange: http.StatusNotFound, wire.Unroutable: http.StatusUnprocessableEntity,
 	wire.TooManyTargets: http.StatusConflict, wire.BadRoutingKey: http.StatusBadRequest,

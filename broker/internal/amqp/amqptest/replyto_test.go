@@ -83,7 +83,8 @@ func TestRequesterThatDoesNotReadDelaysNoOther(t *testing.T) {
 		service, conn := r.queueForPublishing(control.QueueSpec{}), r.connect(0)
 		requests, answers := r.subscribe(r.channel(conn), service), r.publisher(conn)
 		slow := r.openRaw(0, frame.ConnectionTuneOk{})
-		slow.write(methodFrames(1, &frame.BasicConsume{Queue: replyTo, NoAck: true}, &frame.BasicPublish{RoutingKey: service}),
+		slow.write(methodFrames(1, &frame.BasicConsume{Queue: replyTo, NoAck: true}),
+			methodFrames(1, &frame.BasicPublish{RoutingKey: service}),
 			frame.AppendHeader(nil, 1, 0, (&frame.Properties{ReplyTo: replyTo}).Append(nil)))
 		address := receive(r, requests).ReplyTo
 		for i := range replies {

@@ -103,7 +103,8 @@ func TestFurtherKeysNeedThePermissions(t *testing.T) {
 		own, other := r.queueForPublishing(control.QueueSpec{}), r.queueForPublishing(control.QueueSpec{})
 		conn := r.connectTo(r.addClient(0, "app", control.ClientSpec{Publish: []string{own}}))
 		for _, header := range []string{"CC", "BCC"} {
-			r.publisher(conn).wantException("", own, amqp091.Publishing{Headers: amqp091.Table{header: []any{other}}}, 403, other)
+			m := amqp091.Publishing{Headers: amqp091.Table{header: []any{other}}}
+			r.publisher(conn).wantException("", own, m, 403, other)
 		}
 		r.wantNothingStored(own)
 		r.wantNothingStored(other)

@@ -181,10 +181,14 @@ func (c *connection) readMessage(exchange, key string, redelivered bool) string 
 		key, redelivered, headers, properties)
 }
 
-// describeTable ignores the order of the fields, and the times of deaths.
+// describeTable ignores the order of the fields, the times of deaths, and the order of their routing keys. RabbitMQ
+// reverses those if the message had the header BCC.
 func describeTable(t frame.Table) string {
 	list := make([]string, len(t))
 	for i, f := range t {
+		if keys, _ := f.Value.Array(); f.Name == "routing-keys" {
+			slices.SortFunc(keys, func(a, b frame.Value) int { return strings.Compare(a.String(), b.String()) })
+		}
 		if list[i] = f.Name + ":" + describeValue(f.Value); f.Name == "time" {
 			list[i] = f.Name
 		}

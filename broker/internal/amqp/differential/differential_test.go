@@ -17,8 +17,8 @@ import (
 	"weida/internal/testbed/tier"
 )
 
-// Both brokers move dead letters and deliver in the background. A run goes on as soon as they agree, which may be before
-// one of them is done. A difference therefore counts only if it also shows in a run that pauses after each step.
+// Both brokers move dead letters and deliver in the background. A run goes on as soon as they agree, which may be
+// before one of them is done. A difference therefore counts only if it also shows in a run that pauses after each step.
 const (
 	quickPatience, carefulPatience = 300 * time.Millisecond, 2 * time.Second
 	carefulPause                   = 50 * time.Millisecond
