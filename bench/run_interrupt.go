@@ -6,6 +6,8 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // children holds the running children and clusters, so that an interrupted run can kill them.
@@ -44,15 +46,21 @@ func removeOnSignal(dir string) func() {
 	done, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
-		select {
-		case s := <-signals:
-			children.killAll()
-			fmt.Fprintf(os.Stderr, "\nbench: %v: removing %s\n", s, dir)
-			if err := removeAll(dir); err != nil {
-				fmt.Fprintln(os.Stderr, "bench:", err)
+		for {
+			select {
+			case s := <-signals:
+				if s == syscall.SIGPIPE && !outputClosed() {
+					continue // a write to a closed socket raises the signal too
+				}
+				children.killAll()
+				fmt.Fprintf(os.Stderr, "\nbench: %v: removing %s\n", s, dir)
+				if err := removeAll(dir); err != nil {
+					fmt.Fprintln(os.Stderr, "bench:", err)
+				}
+				os.Exit(1)
+			case <-done:
+				return
 			}
-			os.Exit(1)
-		case <-done:
 		}
 	}()
 	return func() {
@@ -60,4 +68,11 @@ func removeOnSignal(dir string) func() {
 		close(done)
 		<-stopped
 	}
+}
+
+// outputClosed reports whether the reader of the standard output or of the standard error has gone.
+func outputClosed() bool {
+	outputs := []unix.PollFd{{Fd: int32(unix.Stdout)}, {Fd: int32(unix.Stderr)}}
+	failed, _ := unix.Poll(outputs, 0)
+	return failed > 0
 }
