@@ -171,7 +171,8 @@ func (r *run) loop() error {
 	return nil
 }
 
-// awaitAnswers lets the workers run until a random number of calls were answered, or until loadMS has passed.
+// awaitAnswers lets the workers run until a random number of calls were answered, or until loadMS has passed. The
+// first kill also waits for a confirmed message, which can take longer on a busy machine.
 func (r *run) awaitAnswers() {
 	goal := r.rng.IntN(800)
 	if r.rng.IntN(10) == 0 {
@@ -182,6 +183,14 @@ func (r *run) awaitAnswers() {
 	for r.answers() < from+goal && time.Now().Before(end) && r.history.Broken() == 0 {
 		time.Sleep(time.Duration(r.rng.IntN(2000)) * time.Microsecond)
 	}
+	for end := time.Now().Add(workMax); !r.confirmedAny() && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (r *run) confirmedAny() bool {
+	c := r.history.Counted()
+	return c.Written+c.Flushed > 0
 }
 
 func (r *run) answers() int {
