@@ -151,7 +151,7 @@ func (v *adminView) facts(group uint64) admin.Facts {
 		Node: v.number(), Name: v.c.Name, At: time.Now().UnixMilli(), MaxClusterVersion: v.c.versionLimit, Disk: &disk,
 		Groups: []admin.Group{admin.GroupOf(v.registry.Group().Status(), "", tickTime)},
 	}
-	f.Latency, f.Kafka = v.latency.Histograms(), v.kafka.Load()
+	f.Latency, f.Kafka, f.Unopened = v.latency.Histograms(), v.kafka.Load(), v.cluster.Unopened()
 	records, open := v.queuesOf(group)
 	for _, q := range open {
 		status, counts := q.Group().Status(), q.Counts()

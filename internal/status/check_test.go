@@ -32,6 +32,17 @@ func TestCanStop(t *testing.T) {
 		{"a follower that is brought up counts for nothing", 3, func(c *fixture) {
 			c.QueueOn(1).Replication.Followers[1].State = "snapshot"
 		}, 3, false, "1 of its 3"},
+		{"a follower that streams an old part of the log", 3, func(c *fixture) {
+			f := &c.QueueOn(1).Replication.Followers[1]
+			f.Match, f.CaughtUpMS = 3, 14_000
+		}, 3, false, "1 of its 3"},
+		{"a follower that has never caught up with this leader", 3, func(c *fixture) {
+			f := &c.QueueOn(1).Replication.Followers[1]
+			f.Match, f.CaughtUpMS = 3, -1
+		}, 3, false, "1 of its 3"},
+		{"a follower that is a moment behind", 3, func(c *fixture) {
+			c.QueueOn(1).Replication.Followers[1].Match = 3
+		}, 3, true, ""},
 		{"a follower that is only probed", 3, func(c *fixture) {
 			c.QueueOn(1).Replication.Followers[1].State = "probe"
 		}, 3, false, "1 of its 3"},

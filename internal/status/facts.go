@@ -28,6 +28,8 @@ type Facts struct {
 	Certificate CertificateState `json:"certificate,omitzero"`
 	// Memory is left out by a node of an earlier release.
 	Memory Memory `json:"memory,omitzero"`
+	// Unopened counts the logs that the node has yet to open after its start.
+	Unopened int `json:"unopened,omitempty"`
 }
 
 // Role is a replica's part in its group.

@@ -2,6 +2,7 @@ package status_test
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -490,3 +491,16 @@ func TestRecoveringReplicaCountsAsAbsent(t *testing.T) {
 }
 
 type fixture = statustest.Cluster
+
+// A queue whose log is still being opened needs no recovery.
+func TestOpeningNodesAreWaitedFor(t *testing.T) {
+	c := statustest.New(3)
+	for i := range c.Facts {
+		q := &c.Registry.Queues[0]
+		q.Status.Placement = append(q.Status.Placement, control.Replica{Number: uint64(i + 1), Node: fmt.Sprint("f", i+1)})
+		c.Facts[i].Groups, c.Facts[i].Unopened = c.Facts[i].Groups[:1], 1
+	}
+	if g := c.Group("queue/a"); g.Remedy != "wait" || !strings.Contains(g.Why, "n1 has just started") {
+		t.Errorf("%+v", g)
+	}
+}

@@ -43,7 +43,7 @@ func (c *Cluster) follow(s *GroupState, v *view) (a attendance) {
 		case lag == 0:
 			ms = 0
 		}
-		unknown = unknown || lag < 0
+		unknown = unknown || lag < 0 || ms < 0
 		s.BehindEntries, s.BehindMS = max(s.BehindEntries, lag), max(s.BehindMS, ms)
 	}
 	switch {
@@ -69,9 +69,14 @@ func (c *Cluster) inStep(v *view, f Follower) bool {
 	return replicating(g, f) && (f.Replica.Replica == g.Replication.Self || c.answers(f.Node)) && !v.recovers(f.Node)
 }
 
-// replicating reports whether the leader hears from a member and streams entries to it, without probes or snapshots.
+// caughtUpMaxMS is how recently a member that lacks committed entries must have held the whole log to be in sync.
+const caughtUpMaxMS = 2_000
+
+// replicating reports whether the leader hears from a member and streams its latest entries to it, without probes or
+// snapshots.
 func replicating(g *Group, f Follower) bool {
-	return heardLately(g, f) && (f.Replica.Replica == g.Replication.Self || f.State == "replicate")
+	caughtUp := f.Match >= g.Committed || f.CaughtUpMS >= 0 && f.CaughtUpMS <= caughtUpMaxMS
+	return heardLately(g, f) && (f.Replica.Replica == g.Replication.Self || f.State == "replicate" && caughtUp)
 }
 
 // heardLately says whether a leader hears a member. Raft's progress state does not matter: a follower that is probed

@@ -36,6 +36,22 @@ func (c *Cluster) leaderless(v *view, s *GroupState) {
 	if v.queue != nil {
 		c.unserved(v, s)
 	}
+	if node := c.opening(v); node != "" && s.Health == Unavailable {
+		s.Why, s.Remedy = fmt.Sprintf("no node leads it yet: %s has just started, and is opening its logs", node), "wait"
+	}
+}
+
+// opening returns the name of a node that has yet to open its replica of a queue after its start, or "".
+func (c *Cluster) opening(v *view) string {
+	if v.queue == nil {
+		return ""
+	}
+	for _, r := range v.queue.Status.Placement {
+		if f := c.factsOf(r.Number); f != nil && f.Unopened > 0 && !f.runs(v.id) {
+			return c.nameOf(f)
+		}
+	}
+	return ""
 }
 
 // disksGone returns the nodes that no longer have the disk of their voter, and the number of voters. Such a node was
