@@ -91,7 +91,7 @@ func helpUnlessArgs(cmd *cobra.Command, args []string) error {
 
 // withSubcommands completes a command that takes no arguments and prints its help.
 func withSubcommands(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
-	cmd.Args, cmd.RunE = cobra.NoArgs, helpUnlessArgs
+	cmd.Args, cmd.RunE = cobra.ArbitraryArgs, helpUnlessArgs
 	cmd.AddCommand(subcommands...)
 	return cmd
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -152,7 +153,14 @@ func parseTarget(args []string) (target, error) {
 		return target{}, fmt.Errorf("bindings belong to their exchange; `%[1]s get exchange NAME` shows them, and "+
 			"`%[1]s bind` and `%[1]s unbind` change them", wording.Self())
 	}
-	return target{}, fmt.Errorf("unknown resource kind %q; %s", args[0], forms)
+	return target{}, fmt.Errorf("unknown resource kind %q; %s", args[0], cmp.Or(rabbitMQKinds[args[0]], forms))
+}
+
+// rabbitMQKinds says what takes the place of the things that RabbitMQ lists.
+var rabbitMQKinds = map[string]string{
+	"users":    "an application's login is a client",
+	"vhosts":   "a virtual host is the prefix of names, as in shop/jobs",
+	"policies": "each queue and exchange has its own settings, in its spec",
 }
 
 // fetchAll fetches the resources that args name. It can return both an error and the items that were found.

@@ -64,7 +64,8 @@ func (c *converter) noteUnlistedExchanges(listed map[string]bool) {
 	}
 }
 
-// usedStandardExchanges returns those that a binding names, or to which a policy gives an alternate exchange.
+// usedStandardExchanges returns those that a binding names, to which a policy gives an alternate exchange, or that a
+// user may read and could not create with its first binding.
 func (c *converter) usedStandardExchanges() (list []exchange) {
 	add := func(host, name string) {
 		if typ := standardExchanges[name]; typ != "" {
@@ -74,6 +75,13 @@ func (c *converter) usedStandardExchanges() (list []exchange) {
 	for _, b := range c.file.bindings {
 		if add(b.host, b.source); b.toExchange {
 			add(b.host, b.destination)
+		}
+	}
+	for _, p := range c.file.permissions {
+		for _, name := range slices.Sorted(maps.Keys(standardExchanges)) {
+			if allows(p.read, name) && (!allows(p.configure, name) || !allows(p.write, name)) {
+				add(p.host, name)
+			}
 		}
 	}
 	for _, p := range c.policies {

@@ -32,6 +32,9 @@ func (b *clientBuilder) grant(h *host, p permission) {
 	if !admin.includes(configure, slices.Concat(h.queues, h.exchanges)) {
 		b.noteIn(h, "it gets admin only where it has both configure and write, because admin also allows binding")
 	}
+	if !admin.includes(right{matches: read.matches}, h.queues) {
+		b.noteIn(h, "it cannot purge the queues that it may only read, because a purge needs admin")
+	}
 	s, x := &b.spec, &b.spec.Exchanges
 	if write.matches(control.DefaultExchange) { // that exchange reaches every queue
 		s.Publish = append(s.Publish, b.list(h, everyName, h.queues)...)
@@ -62,6 +65,12 @@ func (b *clientBuilder) rightOf(h *host, action, source string) right {
 		b.noteIn(h, "%s %s is no name or prefix; it gets only the names in the file that match", action, shown(source))
 	}
 	return right{entries, p.matches}
+}
+
+// allows reports whether the expression of a permission matches a name.
+func allows(source, name string) bool {
+	p, _ := compilePattern(cmp.Or(source, "^$"))
+	return p.matches(name)
 }
 
 // restrict takes an exchange out of a right, unless its topic permission allows every routing key.

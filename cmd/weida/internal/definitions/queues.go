@@ -29,8 +29,7 @@ const (
 // mappedArguments are those that the AMQP listener does not record as ignored, without "x-".
 var mappedArguments = []string{
 	keyTTL, keyConsumerTimeout, keyExpires, keyMaxLength, keyMaxLengthBytes, keyDeliveryLimit, keyOverflow,
-	keyDeadLetterExchange, keyDeadLetterKey, "dead-letter-strategy", "single-active-consumer", "queue-type",
-	"max-priority", "quorum-initial-group-size",
+	keyDeadLetterExchange, keyDeadLetterKey, "single-active-consumer", "queue-type", "quorum-initial-group-size",
 }
 
 // refusedArguments are those with which the AMQP listener refuses a declare, unless they are false.

@@ -2,6 +2,7 @@
 package manifest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -123,6 +124,9 @@ func parseManifests(b []byte) (all []*adminclient.Manifest, err error) {
 func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	var head manifestOf[document.Value]
 	whole, spec := reflect.TypeFor[manifestOf[control.QueueSpec]](), reflect.TypeFor[control.QueueSpec]()
+	if keys := doc.Keys(); slices.Contains(keys, "queues") && slices.Contains(keys, "exchanges") {
+		return nil, errors.New("this looks like RabbitMQ's definitions; `weida import rabbitmq FILE` converts them")
+	}
 	if err := manifestSchema.Decode(doc, &head); err != nil {
 		return nil, withNearestPath(err, whole)
 	}
