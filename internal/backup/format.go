@@ -13,7 +13,8 @@ import (
 )
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
-// version 2, which has no Age, Origin, SetBy and Bindings, and version 3, which has no large headers.
+// version 2, which has no Age, Origin, SetBy and Bindings, and version 3, which has no large headers, no headers
+// of bindings and no reason maxlen.
 const Version = 4
 
 const magic = "WEIDABAK"
@@ -77,7 +78,7 @@ type Binding struct {
 	Match     string            `json:"match,omitempty"`
 }
 
-// bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest names, keys and headers.
+// bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest bindings.
 const bindingsPerRecord = 64
 
 // DamagedError reports a file that is truncated, changed, or no backup.
