@@ -48,13 +48,13 @@ func checkRestarts(t *testing.T, servers []server) {
 	for i, a := range reconnecting {
 		all = append(all, &sender{name: a.name, program: launch(t, a.command, servers[i%len(servers)].url)})
 	}
-	awaitTraffic(t, all, "at first")
+	awaitTraffic(t, all, hang, "at first")
 	for i := range restarts {
 		x := servers[i%len(servers)]
 		must(t, x.StopBy(syscall.SIGTERM))
 		time.Sleep(downtime)
 		must(t, x.Start())
-		awaitTraffic(t, all, fmt.Sprint("after restart ", i+1))
+		awaitTraffic(t, all, recovery, fmt.Sprint("after restart ", i+1))
 	}
 	for _, s := range all {
 		t.Run(s.name, func(t *testing.T) {
@@ -120,12 +120,12 @@ func (n tally) check(messages int) error {
 }
 
 // awaitTraffic waits until each sender has sent fresh messages, and has handled them and all earlier ones.
-func awaitTraffic(t *testing.T, all []*sender, when string) {
+func awaitTraffic(t *testing.T, all []*sender, limit time.Duration, when string) {
 	began, goals := time.Now(), make([]int, len(all))
 	for i, s := range all {
 		goals[i] = len(s.count(t).sent) + fresh
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), recovery)
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	for i, s := range all {
 		if s.failure != nil {
