@@ -68,7 +68,7 @@ func TestAMQPInAMixedCluster(t *testing.T) {
 
 		broker.SupportVersion(&c.Configs[2], control.MaxClusterVersion)
 		c.Restart(2)
-		c.Until("the version has risen", func() bool { return c.Nodes[0].ClusterVersion() == control.MaxClusterVersion })
+		c.Until("the version has risen", func() bool { return broker.ClusterVersionOf(c.Nodes[0]) == newest })
 		c.Check(ch.Publish("", request.ReplyTo, false, false, amqp091.Publishing{Body: []byte("late")}))
 		if reply := <-replies; string(reply.Body) != "late" || request.Priority != 200 {
 			t.Errorf("the reply is %q, and the request has the priority %d", reply.Body, request.Priority)

@@ -26,11 +26,7 @@ var needsRabbitmqctl = exception{"it needs rabbitmqctl to set a memory alarm", "
 
 var (
 	rabbitExceptions = map[string]exception{memoryAlarmTest: needsRabbitmqctl}
-	weidaExceptions  = map[string]exception{
-		memoryAlarmTest:             needsRabbitmqctl,
-		"TestIntegrationTxCommit":   {"weida refuses transactions", "tx.select failed"},
-		"TestIntegrationTxRollback": {"weida refuses transactions", "tx.select failed"},
-	}
+	weidaExceptions  = rabbitExceptions
 )
 
 // checkAMQP091Suite runs amqp091-go's own broker tests, at the version in go.mod. Exactly the exceptions must not pass.
