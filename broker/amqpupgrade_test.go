@@ -16,12 +16,15 @@ import (
 func TestAMQPInAMixedCluster(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		c := inprocess.New(t, 3, func(c *broker.Config) {
+		c := inprocess.Start(t, 3, atVersion(control.MaintenanceVersion), func(c *broker.Config) {
 			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
 		})
-		broker.SupportVersion(&c.Configs[2], control.MaintenanceVersion)
-		c.StartAll()
 		c.MakeQueue("jobs", control.QueueSpec{Replicas: 3})
+		c.Until("version 7", func() bool { return broker.ClusterVersionOf(c.Nodes[2]) == control.MaintenanceVersion })
+		for i := range 2 {
+			broker.SupportVersion(&c.Configs[i], control.MaxClusterVersion)
+			c.Restart(i)
+		}
 		var conn *amqp091.Connection
 		c.Until("the listener serves", func() bool {
 			url := "amqp://guest:guest@" + c.Nodes[0].AMQPAddr().String()

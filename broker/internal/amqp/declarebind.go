@@ -82,6 +82,9 @@ func (dec *declaring) bindingOf(ctx context.Context, r bindRequest) (source stri
 		if q, found, err = dec.findQueue(ctx, r.target); err == nil && !found && !r.remove {
 			err = notFound("queue", q.Metadata.Name)
 		}
+		if found && r.remove && dec.conn.exchangeType(r.source) == "" {
+			err = nil // there is no binding to remove, so it does not matter whose queue it is
+		}
 		b.Queue = q.Metadata.Name
 	}
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))

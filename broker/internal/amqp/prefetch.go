@@ -48,7 +48,7 @@ type prefetch struct {
 	ch     *consuming
 	s      *subscription
 	pulls  bool // the subscription serves basic.get
-	urgent bool // the queue's time to live is at most urgentTTL
+	urgent bool // the queue drops its oldest messages, or its time to live is at most urgentTTL
 
 	unsized  atomic.Bool  // the consumer has more than windowFirst credit, and no delivery has arrived yet
 	reserved atomic.Int64 // the bytes that were taken for the next delivery
@@ -81,7 +81,7 @@ func (p *prefetch) Keep(d *client.Delivery) bool {
 // Drop implements memory.Gate.
 func (p *prefetch) Drop(d *client.Delivery) { p.ch.conn.outgoing.Release(costOf(d)) }
 
-// isUrgent reports whether messages such as d expire unless a consumer has credit for them when they are published.
+// isUrgent reports whether messages such as d may die unless a consumer has credit for them when they are published.
 func (p *prefetch) isUrgent(d *client.Delivery) bool {
 	if p.urgent {
 		return true

@@ -63,9 +63,11 @@ func (con *consuming) subscribe(q *control.Queue, o client.ConsumerOptions) (*su
 		queue: name, uid: q.Metadata.UID, private: q.Spec.IsExclusive(), closed: make(chan struct{}), holds: 1,
 		credit: credit{size: windowBytes / windowFirst},
 	}
-	ttl := time.Duration(q.Spec.Delivery.TTL)
+	policy := &q.Spec.Delivery
+	expires := policy.TTL > 0 && time.Duration(policy.TTL) <= urgentTTL
 	s.prefetch = prefetch{
-		ch: con, s: s, pulls: o.Subscription == wire.PullSubscription, urgent: ttl > 0 && ttl <= urgentTTL,
+		ch: con, s: s, pulls: o.Subscription == wire.PullSubscription,
+		urgent: expires || policy.MaxLength > 0 || policy.MaxLengthBytes > 0,
 	}
 	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
 	var err error

@@ -3,6 +3,7 @@ package amqptest
 import (
 	"strings"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -123,6 +124,25 @@ func TestDroppedMessageDoesNotCircle(t *testing.T) {
 		r.Until("the status says why", func() bool { return strings.Contains(r.Live("latest").DeadLetterTrouble, "circle") })
 		if l := r.Live("latest"); l.In != 2 || l.Ready != 1 || l.Dead != 1 {
 			t.Errorf("the counts are %+v", l)
+		}
+	})
+}
+
+// A large message is not given back to a queue that would drop it.
+func TestWaitingConsumerGetsAMessageBeyondTheMaximumLength(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connect(0)
+		r.Check(errorOf(declareDurable(r, conn, "q", amqp091.Table{"x-max-length-bytes": 30})))
+		ch, err := conn.Channel()
+		r.Check(err)
+		deliveries, err := ch.Consume("q", "", false, false, false, false, nil)
+		r.Check(err)
+		r.publisher(conn).store("", "q", amqp091.Publishing{Body: make([]byte, 150_000)})
+		select {
+		case <-deliveries:
+		case <-time.After(time.Minute):
+			t.Errorf("the counts are %+v", r.Live("q"))
 		}
 	})
 }

@@ -34,6 +34,8 @@ type channel struct {
 	unacked   []delivery
 	noAck     map[string]bool // by consumer tag
 	confirmed map[uint64]bool
+
+	uncommitted bool // its transaction has a publish
 }
 
 // delivery is an unacknowledged message. The brokers may give it different tags, but it has the same name in both.

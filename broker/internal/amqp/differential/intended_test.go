@@ -20,6 +20,8 @@ var intended = []struct{ subject, avoided string }{
 	{"expiry", "a message's own expiration outlasts the sequence"},
 	{"priorities", "messages have priorities only if every queue has an x-max-priority above them"},
 	{"lowest limits", "no time to live and no maximum length is 0"},
+	{"maximum length", "no message returns to a queue that drops its oldest while that has a consumer"},
+	{"transactions", "no queue is deleted while a transaction holds a publish"},
 	{"headers exchanges", "no two values of a header have the same text, and no value is empty"},
 	{"arguments of bindings", "only the bindings of a headers exchange have any"},
 	{"not supported", "no sequence asks for them"},

@@ -85,6 +85,9 @@ func (s *session) changeQueue(ch *channel, x step, q place) (reply frame.Method)
 	case "purge":
 		return ch.call(&frame.QueuePurge{Queue: q.name})
 	case "delete-queue":
+		if s.hasUncommitted() {
+			return nil
+		}
 		ifEmpty := x.Other && !slices.ContainsFunc(s.channels[:], s.mayHoldMessages)
 		if reply = ch.call(&frame.QueueDelete{Queue: q.name, IfUnused: x.Flag, IfEmpty: ifEmpty}); reply != nil {
 			s.forgetQueue(q)
@@ -101,6 +104,11 @@ func (s *session) changeQueue(ch *channel, x step, q place) (reply frame.Method)
 // mayHoldMessages reports whether a channel may have deliveries that their queues count as unacknowledged.
 func (s *session) mayHoldMessages(ch *channel) bool {
 	return ch != nil && (len(ch.unacked) > 0 || s.Modes[ch.number-1] == "tx")
+}
+
+// hasUncommitted reports whether a transaction holds a publish, whose queue must not be deleted.
+func (s *session) hasUncommitted() bool {
+	return slices.ContainsFunc(s.channels[:], func(ch *channel) bool { return ch != nil && ch.uncommitted })
 }
 
 func (s *session) forgetQueue(q place) {
@@ -154,6 +162,7 @@ func (s *session) bind(ch *channel, x step) frame.Method {
 }
 
 func (s *session) publish(ch *channel, x step) {
+	ch.uncommitted = s.Modes[x.Channel] == "tx"
 	p := frame.Properties{Headers: table(x.Headers)}
 	for name, keys := range map[string][]string{"CC": x.CC, "BCC": x.BCC} {
 		var items []frame.Value
@@ -210,10 +219,10 @@ func (s *session) receive(ch *channel, x step, q place) (reply frame.Method) {
 	case "consume":
 		// Several consumers of a queue may take turns in any order, so a second one only asks to be exclusive. A message
 		// may expire or be refused before a consumer has credit for it.
-		if limited && (s.Limit == reject || s.Limit == expire) {
+		if limited && (s.Limit == reject || s.Limit == expire || slices.ContainsFunc(s.channels[:], s.mayHoldMessages)) {
 			return nil
 		}
-		m := &frame.BasicConsume{Queue: q.name, ConsumerTag: q.name, NoAck: x.Flag && x.Other, Exclusive: x.Rare}
+		m := &frame.BasicConsume{Queue: q.name, ConsumerTag: q.name, NoAck: x.Flag && x.Other || limited, Exclusive: x.Rare}
 		if m.NoLocal = x.Number == 3; consumed {
 			m.ConsumerTag, m.Exclusive = "second", true
 		}
@@ -257,8 +266,10 @@ func (s *session) settle(ch *channel, x step) frame.Method {
 func (s *session) changeChannel(ch *channel, x step) (reply frame.Method) {
 	switch inTransaction := s.Modes[x.Channel] == "tx"; {
 	case x.Kind == "commit" && (inTransaction || x.Rare):
+		ch.uncommitted = false
 		return ch.call(&frame.TxCommit{})
 	case x.Kind == "rollback" && (inTransaction || x.Rare):
+		ch.uncommitted = false
 		return ch.call(&frame.TxRollback{})
 	case x.Kind == "wrong-mode" && inTransaction:
 		return ch.call(&frame.ConfirmSelect{})
@@ -267,7 +278,7 @@ func (s *session) changeChannel(ch *channel, x step) (reply frame.Method) {
 	case x.Kind == "close-channel":
 		reply = ch.call(&frame.ChannelClose{ReplyCode: 200})
 		s.forget(x.Channel)
-	case x.Kind == "close-connection":
+	case x.Kind == "close-connection" && !s.hasUncommitted(): // it may delete an exclusive queue
 		s.closeConnection(connectionOf[x.Channel])
 	}
 	return reply

@@ -104,7 +104,7 @@ func TestTopicPermissionTakesItsExchangeAway(t *testing.T) {
 	spec, r := clientOf(t, permission{host: "v", write: ".*", read: ".*"},
 		`"exchanges":[{"vhost":"v","name":"a","type":"topic"},{"vhost":"v","name":"b"}],
 		"topic_permissions":[{"user":"u","vhost":"v","exchange":"a","write":"^eu","read":".*"}]`, Options{})
-	if got := fmt.Sprint(spec.Exchanges); got != "{[v/b] [v/*] []}" {
+	if got := fmt.Sprint(spec.Exchanges); got != "{[v/amq.direct v/amq.fanout v/amq.headers v/amq.match v/amq.topic v/b] [v/*] []}" {
 		t.Errorf("got %s", got)
 	}
 	wantNotes(t, r, "no publish on the exchange a")
@@ -119,5 +119,14 @@ func TestLongListsAreCut(t *testing.T) {
 	if invalid := control.ValidateClient("u", spec); invalid != nil {
 		t.Error(invalid)
 	}
-	wantNotes(t, r, "4 of its 260 permissions are left out")
+	wantNotes(t, r, "9 of its 265 permissions are left out") // with the five standard exchanges
+}
+
+// A subscriber cannot create a standard exchange with its first binding, and cannot purge.
+func TestUserWhoOnlyReads(t *testing.T) {
+	_, r := clientOf(t, permission{host: "v", read: `^(jobs|amq\.topic)$`}, queuesIn("v", "jobs"), Options{})
+	if len(r.Exchanges) != 1 || r.Exchanges[0].Name != "v/amq.topic" {
+		t.Errorf("the exchanges are %+v", r.Exchanges)
+	}
+	wantNotes(t, r, "cannot purge")
 }
