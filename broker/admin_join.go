@@ -2,10 +2,13 @@ package broker
 
 import (
 	"cmp"
+	"net"
 	"slices"
+	"strconv"
 
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/internal/status"
 )
 
 // JoinSettings implements admin.Joinable.
@@ -25,7 +28,31 @@ func (v *adminView) JoinSettings() admin.JoinSettings {
 		c := v.c.Consensus
 		s.Election, s.Heartbeat, s.Streams = control.Duration(c.Election), control.Duration(c.Heartbeat), c.Streams
 	}
+	s.AMQP = joinAMQP(v.c)
 	return s
+}
+
+// joinAMQP returns nil unless the node has a listener that another node can copy. One on loopback is copied only from a
+// node that is on loopback itself.
+func joinAMQP(c *Config) *status.JoinAMQP {
+	portOf := func(address string) int {
+		_, digits, _ := net.SplitHostPort(address) // a malformed address has no port
+		port, _ := strconv.Atoi(digits)
+		return port
+	}
+	a := c.AMQP
+	if portOf(a.Listen) == 0 || portOf(c.Listen) == 0 || a.Guest || a.loopback() != isLoopback(c.Listen) {
+		return nil
+	}
+	j := &status.JoinAMQP{
+		PortOffset: portOf(a.Listen) - portOf(c.Listen), Declare: a.Declare, Plaintext: a.Plaintext,
+		DeliveryCount: a.DeliveryCount, TemporaryQueues: a.TemporaryQueues,
+		TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond,
+	}
+	if a.StopWait != 0 {
+		j.StopWait = new(control.Duration(a.StopWait))
+	}
+	return j
 }
 
 // JoinSettings implements admin.Joinable.

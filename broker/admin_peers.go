@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
+	"weida/broker/internal/slownode"
 	"weida/broker/wire"
 	"weida/internal/status"
 	"weida/raftstore"
@@ -39,6 +40,7 @@ type nodeRequest struct {
 	Users   *usersRequest          `json:"users,omitempty"`   // needs control.DeliveryVersion
 	Redrive *engine.RedriveRequest `json:"redrive,omitempty"` // with Group; from control.DeliveryVersion on
 	AMQP    status.AMQPQuery       `json:"amqp,omitzero"`     // needs control.MaintenanceVersion
+	Slow    slowRequest            `json:"slow,omitzero"`     // needs feature.SlowNodes
 }
 
 // nodeReply answers a nodeRequest, as JSON compressed with gzip: the facts of many groups are much alike.
@@ -54,6 +56,7 @@ type nodeReply struct {
 
 	Owner    amqp.OwnerState `json:"owner,omitempty"`
 	LinkLost bool            `json:"linkLost,omitempty"`
+	Slow     slownode.Report `json:"slow,omitzero"`
 }
 
 // serveNode answers another node's request.
@@ -86,6 +89,8 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 			return nil, errors.New("a redrive without its request")
 		}
 		reply.Redrive = new(v.redriveHere(ctx, req.Group, *req.Redrive))
+	case "slow":
+		reply.Slow = v.slow.Receive(req.Slow.From, req.Slow.Report)
 	case "transfer":
 		if err := v.Transfer(ctx, req.Group, req.To, true); err != nil {
 			reply.Code, reply.Text = uint64(admin.CodeOf(err)), err.Error()

@@ -24,7 +24,7 @@ func (v *adminView) Transfer(ctx context.Context, group, to uint64, stay bool) e
 	if disk := v.storage.host.DiskOf(raftstore.NodeID(to)); disk > raftstore.DiskSlow|raftstore.DiskNoSpace {
 		return &wire.Error{Code: wire.Unsafe, Detail: "That node is stopping"}
 	} else if disk != 0 {
-		return &wire.Error{Code: wire.Unsafe, Detail: "The disk of that node is " + disk.String() +
+		return &wire.Error{Code: wire.Unsafe, Detail: "That node or its disk is " + disk.String() +
 			": it would transfer the leadership away again"}
 	}
 	placed, err := v.placeLeader(ctx, group, to)

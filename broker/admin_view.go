@@ -18,6 +18,7 @@ import (
 	"weida/broker/internal/latency"
 	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
+	"weida/broker/internal/slownode"
 	"weida/broker/queue"
 	"weida/internal/memory"
 	"weida/internal/status"
@@ -38,6 +39,7 @@ type adminView struct {
 	logDropped  func() uint64
 	https       *httpsPort
 	httpsOthers httpsDirectory
+	slow        slownode.Monitor
 	listener    atomic.Pointer[endpoint.Listener] // nil until the UDP port is open
 	// kafka is nil unless the Kafka listener is open.
 	kafka       atomic.Pointer[admin.KafkaListener]
@@ -152,6 +154,7 @@ func (v *adminView) facts(group uint64) admin.Facts {
 		Groups: []admin.Group{admin.GroupOf(v.registry.Group().Status(), "", tickTime)},
 	}
 	f.Latency, f.Kafka, f.Unopened = v.latency.Histograms(), v.kafka.Load(), v.cluster.Unopened()
+	f.Slow = string(v.slow.Sign())
 	records, open := v.queuesOf(group)
 	for _, q := range open {
 		status, counts := q.Group().Status(), q.Counts()

@@ -81,8 +81,10 @@ func (a AMQPListener) check(certificate bool) (err error) {
 	return fmt.Errorf("%w; nothing was started", err)
 }
 
-func (a AMQPListener) loopback() bool {
-	host, _, _ := net.SplitHostPort(a.Listen) // a malformed address has no host
+func (a AMQPListener) loopback() bool { return isLoopback(a.Listen) }
+
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // a malformed address has no host
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"time"
 
 	"weida/broker/admin"
@@ -32,6 +33,8 @@ type Config struct {
 	Trust *endpoint.Trust
 	// Name is the node's name for people. Its key identifies it.
 	Name string
+	// Zone names the nodes that can fail together with this one. A queue's replicas spread over the zones.
+	Zone string
 	// Admin is the TCP address of the admin API, on the loopback interface. Port 0 takes a free one; "" disables it.
 	Admin string
 	// AdminMessages lets everybody who can reach Admin publish, peek, receive and settle there, without a key.
@@ -114,6 +117,8 @@ type Config struct {
 // transferBytesMin is the rate below which the install of a snapshot could time out.
 const transferBytesMin = 1 << 20
 
+var zoneName = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
+
 // setDefaults fills in the values that are not set, and checks the consensus settings.
 func (c *Config) setDefaults() (err error) {
 	if c.files == nil {
@@ -132,6 +137,10 @@ func (c *Config) setDefaults() (err error) {
 	if c.TransferBytes != 0 && c.TransferBytes < transferBytesMin {
 		return fmt.Errorf("transferBytesPerSecond: %d is below 1MiB; write the unit, as in 20MiB; nothing was started or "+
 			"changed", c.TransferBytes)
+	}
+	if !zoneName.MatchString(c.Zone) {
+		return fmt.Errorf("zone: %.80q is invalid: use up to 63 letters, digits, '.', '_' and '-'; nothing was started or "+
+			"changed", c.Zone)
 	}
 	c.versionLimit = cmp.Or(c.versionLimit, control.MaxClusterVersion)
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {

@@ -41,6 +41,7 @@ type Node struct {
 	kafka    *kafkaquorum.Server
 	amqp     *amqp.Server
 	drains   clientDrains
+	usages   usageCache
 }
 
 // Open opens the data directory, listens, and returns when the queues are open. The node already serves while it opens
@@ -83,6 +84,7 @@ func (n *Node) open() (err error) {
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, DrainClients: n.drainClientsOf,
+		Zone: c.Zone, Usage: n.usage,
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
 			return n.view.producerIDs(ctx, uid)
 		},
@@ -131,6 +133,9 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster.Start(n.listener)
 	n.cluster.Go(follower.Run)
+	if n.cluster.Peers != nil {
+		n.cluster.Go(n.view.watchOwnSpeed)
+	}
 	if n.https.source != nil {
 		n.cluster.Go(func(ctx context.Context) { n.https.follow(ctx, c.Log, n.view.address) })
 		n.cluster.Go(n.view.learnHTTPS)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"weida/broker/internal/cluster"
-	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
 	"weida/fsync"
 	"weida/raftstore"
@@ -91,7 +90,7 @@ func (s *storage) startHost(c *Config, m *cluster.Manager) {
 				go s.probe(c.files, c.Dir)
 			}
 			if !recoveries.note(e.Kind) {
-				groupEvent(c.Log, m.Registry, e)
+				groupEvent(c.Log, m, e)
 			}
 		},
 	}
@@ -102,11 +101,14 @@ func (s *storage) startHost(c *Config, m *cluster.Manager) {
 
 // groupEvent logs an event of the host, and wakes the reconciler if the event may change its plan. The wake-up runs on
 // a new goroutine, because the host may have been called with the registry locked.
-func groupEvent(log *slog.Logger, r *registry.Registry, e raftstore.Event) {
+func groupEvent(log *slog.Logger, m *cluster.Manager, e raftstore.Event) {
+	r := m.Registry
 	write, attrs := log.Info, []any{"group", uint64(e.Group), "index", uint64(e.Index)}
 	switch e.Kind {
 	case raftstore.DiskDegraded, raftstore.DiskRecovered:
-		write, attrs = log.Warn, []any{"node", uint64(e.Node)}
+		if attrs = []any{"node", uint64(e.Node), "name", m.NodeName(e.Node)}; e.Kind == raftstore.DiskDegraded {
+			write = log.Warn
+		}
 		go r.WakeAll()
 	case raftstore.NodeOpened:
 		go r.WakeAll()

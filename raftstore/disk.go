@@ -73,6 +73,7 @@ type disk struct {
 	refused   int64 // tick until which the disk counts as full because it refused a write
 	level     int   // of lateness
 	slow      bool
+	nodeSlow  bool  // see Host.SetSlow
 	stopping  bool  // Host.HandOver was called
 	changed   bool  // the state has changed since it was last announced
 	announced int64 // tick of the last announcement to all nodes
@@ -105,7 +106,21 @@ func (h *Host) Disk() DiskStatus {
 	d := &h.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return DiskStatus{State: DiskState(d.state.Load()) &^ base.NodeStopping, Space: d.space, Reserve: reserveOf(d.space)}
+	state := DiskState(d.state.Load()) &^ base.NodeStopping
+	if !d.slow {
+		state &^= DiskSlow
+	}
+	return DiskStatus{State: state, Space: d.space, Reserve: reserveOf(d.space)}
+}
+
+// SetSlow says whether this node is slow for another reason than its disk. All groups, also on the other nodes, then
+// treat it as they treat DiskSlow.
+func (h *Host) SetSlow(slow bool) {
+	d := &h.disk
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.nodeSlow = slow
+	d.updateLocked()
 }
 
 // tick polls the disk when that is due, and expires the announcements of other nodes.
@@ -208,7 +223,7 @@ func (d *disk) updateLocked() bool {
 	if d.low || d.now < d.refused {
 		now |= DiskNoSpace
 	}
-	if d.slow {
+	if d.slow || d.nodeSlow {
 		now |= DiskSlow
 	}
 	if d.stopping {

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"weida/broker/control"
+	"weida/broker/internal/slownode"
 	"weida/internal/status"
 )
 
@@ -70,6 +71,9 @@ func emitCounters(e emit, c Counters) {
 	e.put("weida_disk_total_bytes", float64(c.Disk.TotalBytes))
 	e.put("weida_disk_reserve_bytes", float64(c.Disk.ReserveBytes))
 	e.put("weida_disk_state", 1, c.Disk.State)
+	for _, sign := range []slownode.Sign{slownode.Pauses, slownode.PacketLoss} {
+		e.flag("weida_node_slow", c.Slow == string(sign), string(sign))
+	}
 	e.count("weida_scrub_bytes_total", c.Scrub.Bytes)
 	e.put("weida_consensus_election_seconds", c.Consensus.Election)
 	e.put("weida_consensus_heartbeat_seconds", c.Consensus.Heartbeat)

@@ -82,6 +82,10 @@ func (partialNode) Bind(context.Context, control.Bind, bool) (control.Result, er
 	return control.Result{}, notImplemented(wire.BadRequest, "has no exchanges")
 }
 
+func (partialNode) SetPlacement(context.Context, control.SetPlacement) (control.Result, error) {
+	return control.Result{}, notImplemented(wire.BadRequest, "cannot move replicas")
+}
+
 func (p partialNode) Recover(ctx context.Context, c control.Recover) (control.Result, error) {
 	if n, ok := p.Node.(Recoverer); ok {
 		return n.Recover(ctx, c)

@@ -60,6 +60,10 @@ func (s *quorumRoutes) routes() []httpapi.Route {
 			Method: "GET", Path: "/v1/check/" + CheckCanStop + "/{name}", Needs: httpapi.ClusterViewer,
 			Summary: "whether every group keeps its majority of committed voters without the node",
 		}),
+		httpapi.JSON(s.canStopZone, httpapi.Route{
+			Method: "GET", Path: "/v1/check/" + status.CheckCanStopZone + "/{name}", Needs: httpapi.ClusterViewer,
+			Summary: "whether every group keeps its majority of committed voters without the zone's nodes",
+		}),
 		judging(s.observer, (*Cluster).Leaderless, "/v1/check/"+CheckLeaderless, "which groups have no leader"),
 		judging(s.observer, (*Cluster).UnderReplicated, "/v1/check/"+CheckUnderReplicated,
 			"which groups have fewer voters in sync than are wanted"),
@@ -81,6 +85,14 @@ func judging[T any](o *observer, rule func(*Cluster) T, path, summary string) ht
 // canStop serves the can-stop check for the node named in the path.
 func (s *quorumRoutes) canStop(c *httpapi.Call) (Verdict, error) {
 	v, err := status.CanStopNamed(s.cluster(c.Context()), c.Name)
+	if err != nil {
+		return v, refusedByRule(err)
+	}
+	return v, nil
+}
+
+func (s *quorumRoutes) canStopZone(c *httpapi.Call) (Verdict, error) {
+	v, err := status.CanStopZone(s.cluster(c.Context()), c.Name)
 	if err != nil {
 		return v, refusedByRule(err)
 	}

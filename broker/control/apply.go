@@ -124,7 +124,7 @@ func (s *State) create(m *Mutation) object {
 	s.put(o)
 	s.record(Added, o)
 	if o.queue != nil && len(m.Want) == o.queue.Spec.Replicas && s.nodes.spotsFlaw(KindQueue, m.Want, nil) == "" {
-		s.placeQueue(o, m.Want, false)
+		s.placeQueue(o, &Place{Want: m.Want})
 	}
 	return o
 }

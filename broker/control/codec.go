@@ -148,13 +148,14 @@ const (
 	isLearner
 	leads
 	isMade
-	replicaBits = isOwner | isLearner | leads | isMade
+	// The bits from reasonShift on are the number of the MoveReason, since cluster version 8.
+	reasonShift = iota
 )
 
 func appendReplica(b []byte, r *Replica) []byte {
 	b = varint.Append(b, r.Replica, r.Number)
 	b = appendText(appendText(b, r.Node), r.Disk)
-	bits := byte(0)
+	bits := r.Reason.number() << reasonShift
 	for i, set := range []bool{r.Owner, r.Learner, r.Lead, r.Made} {
 		if set {
 			bits |= 1 << i
@@ -169,9 +170,7 @@ const replicaSizeMin = 7
 func (d *decoder) replica() Replica {
 	r := Replica{Replica: d.Uint(), Number: d.Uint(), Node: d.text(), Disk: d.text()}
 	bits := d.Byte()
-	if bits&^replicaBits != 0 {
-		d.Fail("a replica has unknown flags")
-	}
+	r.Reason = d.moveReason(bits >> reasonShift)
 	r.Owner, r.Learner, r.Lead, r.Made = bits&isOwner != 0, bits&isLearner != 0, bits&leads != 0, bits&isMade != 0
 	r.Next, r.Lost = Next(d.text()), d.text()
 	return r

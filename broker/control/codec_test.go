@@ -74,6 +74,8 @@ func commands() []Command {
 	for i := range bind.Bindings {
 		bind.Bindings[i].Headers, bind.Bindings[i].Match = nil, ""
 	}
+	register, place := filled[Register](), filled[Place]()
+	register.Zone, place.Reason = nil, ""
 	old := &Observe{Kind: KindQueue, UID: 7, Generation: 1, Status: Status{
 		Phase: Ready, Placement: []Replica{{Node: "n", Disk: "d", Owner: true}}, Conditions: []Condition{{"t", "r", "m"}},
 	}}
@@ -82,8 +84,10 @@ func commands() []Command {
 		{Observe: observe},
 		{Remove: filled[Remove]()},
 		{Found: filled[Found]()},
-		{Register: filled[Register]()},
-		{Place: filled[Place]()},
+		{Register: register},
+		{Place: place},
+		{SetPlacement: filled[SetPlacement]()},
+		{SetPlacement: &SetPlacement{}},
 		{Reached: filled[Reached]()},
 		{Gone: filled[Gone]()},
 		{Lost: filled[Lost]()},
@@ -161,7 +165,7 @@ func TestCommandBytes(t *testing.T) {
 			NodeSpec: NodeSpec{"f", "a:", ""}, Name: "n", Disk: "d", Incarnation: 3, At: 1, Nonce: "x", After: "w",
 		}},
 		"0206055175657565" + "070102" + "02" + "010001" + "020100": {
-			Place: &Place{KindQueue, 7, 1, 2, []Spot{{1, false, true}, {2, true, false}}, false},
+			Place: &Place{KindQueue, 7, 1, 2, []Spot{{1, false, true}, {2, true, false}}, false, ""},
 		},
 		"0207055175657565" + "0702": {Reached: &Reached{KindQueue, 7, 2}},
 		"020a055175657565" + "0702": {Stuck: &Stuck{KindQueue, 7, 2}},
@@ -244,7 +248,7 @@ func sampled(t testing.TB) *State {
 			DrainDeadline: 7,
 		}}},
 		{Mutation: &Mutation{Verb: Apply, Kind: KindConnector, Name: "a", Connector: &cs, At: 3}},
-		{Place: &Place{KindQueue, 22, 1, 0, []Spot{{1, false, true}}, false}},
+		{Place: &Place{KindQueue, 22, 1, 0, []Spot{{1, false, true}}, false, ""}},
 		{Observe: &Observe{Kind: KindQueue, UID: 22, Generation: 1, Epoch: 1, Status: Status{
 			ObservedGeneration: 1, Phase: Ready,
 		}}},
@@ -257,15 +261,15 @@ func sampled(t testing.TB) *State {
 		{Mutation: &Mutation{Verb: NodeAdd, Kind: KindNode, Name: "m", Node: &NodeSpec{"g", "b:1", ""}, At: 6}},
 		{Register: &Register{NodeSpec: NodeSpec{"g", "b:1", ""}, Name: "n", Disk: "e", Incarnation: 1, At: 1}},
 		{Mutation: &Mutation{Verb: Apply, Kind: KindQueue, Name: "y", Queue: &QueueSpec{}, At: 6}},
-		{Place: &Place{KindQueue, 32, 1, 0, []Spot{{1, false, true}}, false}},
+		{Place: &Place{KindQueue, 32, 1, 0, []Spot{{1, false, true}}, false, ""}},
 		{Mutation: &Mutation{Verb: Delete, Kind: KindQueue, Name: "y", At: 6}},
 		{Observe: &Observe{Kind: KindQueue, UID: 32, Generation: 1, Epoch: 1, Status: Status{
 			Phase: Deleting, Destroying: true,
 		}}},
 		{Remove: &Remove{KindQueue, 32, 0}}, // which leaves something retired
-		{Place: &Place{KindQueue, 29, 1, 0, []Spot{{2, false, true}}, false}},
-		{Place: &Place{KindQueue, 29, 1, 0, []Spot{{30, false, true}}, false}},
-		{Place: &Place{KindQueue, 29, 1, 1, []Spot{{1, false, true}}, false}},
+		{Place: &Place{KindQueue, 29, 1, 0, []Spot{{2, false, true}}, false, ""}},
+		{Place: &Place{KindQueue, 29, 1, 0, []Spot{{30, false, true}}, false, ""}},
+		{Place: &Place{KindQueue, 29, 1, 1, []Spot{{1, false, true}}, false, ""}},
 		{Remove: &Remove{KindQueue, 99, 0}},
 	} {
 		res := s.Apply(uint64(i+20), c)

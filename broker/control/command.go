@@ -34,6 +34,8 @@ type Command struct {
 	Raise    *Raise    // from the control leader
 	Recover  *Recover  // from an operator
 	Bind     *Bind     // from a user
+
+	SetPlacement *SetPlacement // from an operator, and from the control leader at the end of a rebalance
 }
 
 // Observe records a reconciler's report on a resource. For a node only Status.Conditions is used, and for the control
@@ -145,6 +147,8 @@ func (c Command) appendFixed(dst []byte) []byte {
 		return c.Recover.append(dst)
 	case c.Bind != nil:
 		return c.Bind.append(dst)
+	case c.SetPlacement != nil:
+		return c.SetPlacement.append(dst)
 	default:
 		dst = varint.Append(appendText(append(dst, numberRemove), string(c.Remove.Kind)), c.Remove.UID)
 		if c.rules() >= 2 {
@@ -160,7 +164,7 @@ func (c Command) one() {
 	for _, set := range []bool{
 		c.Mutation != nil, c.Observe != nil, c.Remove != nil, c.Found != nil, c.Register != nil, c.Place != nil,
 		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil, c.Raise != nil, c.Recover != nil,
-		c.Bind != nil,
+		c.Bind != nil, c.SetPlacement != nil,
 	} {
 		if set {
 			n++
@@ -269,6 +273,8 @@ func (d *decoder) command(c *Command, n byte) bool {
 		c.Recover = &Recover{UID: d.Uint(), Epoch: d.Uint(), Number: d.Uint(), Replica: d.Uint()}
 	case numberBind:
 		c.Bind = d.bind()
+	case numberSetPlacement:
+		c.SetPlacement = d.setPlacement()
 	case numberGone:
 		c.Gone = &Gone{Kind: Kind(d.text()), UID: d.Uint(), Replica: d.Uint()}
 	case numberLost:

@@ -42,6 +42,8 @@ var (
 		{tag: 32, name: "the virtual host", write: writeMutationVirtualHost, read: readMutationVirtualHost},
 		{tag: 33, name: "the ignored arguments", write: writeMutationIgnored, read: readMutationIgnored},
 		{tag: 34, name: "the headers of bindings", write: writeBindFilters, read: readBindFilters},
+		{tag: 35, name: "the zone", write: writeRegisterZone, read: readRegisterZone},
+		{tag: 36, name: "the reason of a move", write: writePlaceReason, read: readPlaceReason},
 	}
 	snapshotFields = []extensionField[State]{
 		{tag: 7, name: "a dead-letter exchange", write: writeDeadLetterExchanges, read: readDeadLetterExchange, list: true},
@@ -59,6 +61,8 @@ var (
 		{tag: 32, name: "a virtual host", write: writeVirtualHosts, read: readVirtualHost, list: true},
 		{tag: 33, name: "ignored arguments", write: writeIgnored, read: readIgnored, list: true},
 		{tag: 34, name: "an alternate's setters", write: writeAlternateSetters, read: readAlternateSetters, list: true},
+		{tag: 35, name: "a zone", write: writeZones, read: readZone, list: true},
+		{tag: 36, name: "the placement policy", write: writePlacementPolicy, read: readPlacementPolicy},
 		{tag: 40, name: "the upgrade from version 7", write: writeFromVersion7, read: readFromVersion7},
 	}
 )

@@ -30,6 +30,13 @@ func randomFleet(t *testing.T, seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	c := &chaos{newFleet(t, 3+2*rnd.IntN(2), 2), map[uint64]int{}}
 	c.note("seed %d", seed)
+	if seed%2 == 1 { // with zones, repairs and rebalances
+		for _, n := range c.nodes {
+			n.o.Zone = []string{"", "a", "b", "c"}[rnd.IntN(4)]
+		}
+		c.append(Command{Raise: &Raise{To: MaxClusterVersion}})
+		c.append(Command{SetPlacement: &SetPlacement{RepairAfter: new(repairAfterMin)}})
+	}
 	c.settle("beginning")
 	c.rnd = rnd
 	for range 150 {
@@ -45,10 +52,15 @@ func randomFleet(t *testing.T, seed uint64) {
 			c.hardware(rnd)
 		case 5, 6:
 			c.publish(rnd)
+		case 7:
+			if seed%2 == 1 && rnd.IntN(4) == 0 {
+				c.rebalance()
+			}
 		}
 		c.round()
 	}
 	c.end()
+	c.check(!c.truth.policy.Rebalancing, "the rebalance does not end")
 }
 
 func (c *chaos) queue(rnd *rand.Rand) string { return string(rune('a' + rnd.IntN(3))) }
@@ -119,7 +131,7 @@ func (c *chaos) hardware(rnd *rand.Rand) {
 		}
 		n.boot()
 	case rnd.IntN(2) == 0:
-		n.die()
+		c.setUp(false, slices.Index(c.nodes, n))
 	default:
 		c.noQuorum = !c.noQuorum
 	}

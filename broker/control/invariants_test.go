@@ -70,7 +70,7 @@ func (w *wild) draw(t *rapid.T) Command {
 			Incarnation: drawSmall(t, 2), At: 1, Nonce: rapid.SampledFrom([]string{"", "x", "y"}).Draw(t, "nonce"),
 		}}
 	case "place":
-		return Command{Place: &Place{kind, uid, gen, epoch, w.spots(t, kind), rapid.Bool().Draw(t, "fromScratch")}}
+		return Command{Place: &Place{kind, uid, gen, epoch, w.spots(t, kind), rapid.Bool().Draw(t, "fromScratch"), ""}}
 	case "reached":
 		return Command{Reached: &Reached{kind, uid, epoch}}
 	case "stuck":

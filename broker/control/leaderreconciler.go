@@ -15,12 +15,15 @@ type LeaderReconciler struct {
 	rt LeaderRuntime
 	// drainedLeaders are the nodes that were reported to Options.LeaderStays.
 	drainedLeaders map[uint64]bool
+	mover          mover
+	proposed       proposedReplicas
 }
 
 // NewLeaderReconciler returns a reconciler with no tasks. Call Load next.
 func NewLeaderReconciler(rt Runtime, o Options) *LeaderReconciler {
 	r := &LeaderReconciler{loop: newLoop(o), rt: rt, drainedLeaders: make(map[uint64]bool)}
 	r.loop.work, r.loop.propose = r.work, rt.Propose
+	r.mover.r = r
 	return r
 }
 
@@ -35,14 +38,35 @@ func (r *LeaderReconciler) Load(s *State) {
 	r.changes++
 	r.restart(keyCluster)
 	r.restart(keyBalance)
+	r.replan()
 	r.load(s)
+}
+
+// WakeAll wakes every resource. Call it when a node becomes reachable or unreachable.
+func (r *LeaderReconciler) WakeAll() {
+	r.loop.WakeAll()
+	r.replan()
+}
+
+// replan discards the moves that have not begun, because the nodes or the policy have changed.
+func (r *LeaderReconciler) replan() {
+	r.mover.plannedAt = 0
+	r.restart(keyMoves)
 }
 
 // Applied must be called with every applied command and its result, whoever proposed it.
 func (r *LeaderReconciler) Applied(c Command, res Result) {
 	r.applied(c, res)
+	if c.Place != nil {
+		r.proposed.set(c.Place.UID, nil)
+	}
 	if !res.Changed {
 		return
+	}
+	if c.SetPlacement != nil || c.Raise != nil || res.Node != nil && c.Observe == nil {
+		r.replan()
+	} else if res.Queue != nil {
+		r.restart(keyMoves)
 	}
 	if res.Node != nil && acceptsReplicas(res.Node) {
 		delete(r.drainedLeaders, res.Node.Number())
@@ -76,7 +100,10 @@ func (r *LeaderReconciler) work(t *task, s *State) (outcome, bool) {
 		return r.cluster(t, s), true
 	case keyBalance:
 		return r.balance(s), true
+	case keyMoves:
+		return r.mover.work(t, s), true
 	}
+	r.proposed.set(t.uid, nil)
 	o := s.objectOf(t.uid)
 	switch {
 	case o.queue != nil && o.meta.DeletionTimestamp != 0:
@@ -110,7 +137,9 @@ func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
 	if st.Step == Switching && base != nil || st.Step == Recovering && s.nodes.dataLoss(st) == nil {
 		return outcome{} // the entry that ends the step wakes this task
 	}
-	want, why := s.planner(r.suitable).wanted(q)
+	plan := s.planner(r.suitable)
+	plan.proposed = r.proposed.byNode
+	want, why := plan.wanted(q)
 	switch {
 	case why != nil && base == nil:
 		return outcome{status: st.with(Pending, *why)}
@@ -118,7 +147,7 @@ func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
 		return outcome{status: st.with(Degraded, *why)}
 	case why != nil && st.Step == Adding:
 		// The change cannot be completed, so roll it back. The queue's leader then reports why.
-		if want = s.planner(r.suitable).unchanged(st.Placement); want == nil {
+		if want = plan.unchanged(st.Placement); want == nil {
 			return outcome{}
 		}
 	case why != nil:
@@ -133,6 +162,7 @@ func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
 	if !place && (!lead || st.Step != Steady) {
 		return outcome{wait: wait}
 	}
+	r.proposed.set(t.uid, added(base, want))
 	return outcome{wait: wait, command: placing(q, want)}
 }
 
@@ -241,7 +271,7 @@ const blockedMax = 64
 // node reports the progress of a node that is draining or being removed, and finally removes it.
 func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 	removing := n.Metadata.DeletionTimestamp != 0
-	if !removing && n.Status.State != NodeDraining {
+	if !n.emptying() {
 		return outcome{}
 	}
 	report := func(c Condition) outcome { return outcome{status: &Status{Phase: Ready, Conditions: []Condition{c}}} }
@@ -274,12 +304,8 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 		if looked++; looked > blockedMax {
 			break
 		}
-		want, why := plan.wanted(q)
-		if why != nil {
-			return blocked("queue", q.Metadata.Name, why.Message)
-		}
-		if slices.ContainsFunc(want, func(w Spot) bool { return w.Number == n.Number() }) {
-			return blocked("queue", q.Metadata.Name, plan.whyStays(q, n))
+		if why := plan.whyStays(q, n); why != "" {
+			return blocked("queue", q.Metadata.Name, why)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
@@ -307,7 +333,7 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 		return outcome{}
 	}
 	for _, n := range s.nodes.sorted() {
-		if n.Metadata.DeletionTimestamp != 0 || n.Status.State == NodeDraining {
+		if n.emptying() {
 			r.restart(n.Number())
 		}
 	}
@@ -322,7 +348,7 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 	if made := newlyCaughtUp(c.Replicas, g.Members); len(made) > 0 {
 		return outcome{command: &Command{Observe: &Observe{Kind: KindCluster, Made: made}}}
 	}
-	want := s.planner(r.rt.Reachable).controlWanted(c.Replicas, r.awaitsClients)
+	want := s.planner(r.rt.Reachable).controlWanted(c.Replicas, r.awaitsClients, r.mover.isAbsent)
 	if want != nil && c.Step != Switching {
 		if place, _ := s.nodes.differs(c.Replicas, want); place {
 			return outcome{command: &Command{Place: &Place{Kind: KindCluster, Epoch: c.Epoch, Want: want}}}

@@ -1,5 +1,7 @@
 package control
 
+import "slices"
+
 // Load is what is placed on a node.
 type Load struct {
 	Replicas   int // of queues, including those being added or removed
@@ -48,4 +50,33 @@ func (t *loadTable) set(number uint64, l Load) {
 	if insert((*map[uint64]Load)(t), number, l); l == (Load{}) {
 		delete(*t, number)
 	}
+}
+
+// proposedReplicas counts the new replicas of the Place entries that are proposed and not yet applied. Decisions that
+// are made at the same time thus do not all choose the same node.
+type proposedReplicas struct {
+	byQueue map[uint64][]uint64 // node numbers
+	byNode  map[uint64]int
+}
+
+// set replaces the nodes that are proposed for a queue.
+func (p *proposedReplicas) set(uid uint64, nodes []uint64) {
+	for _, n := range p.byQueue[uid] {
+		p.byNode[n]--
+	}
+	delete(p.byQueue, uid)
+	for _, n := range nodes {
+		insert(&p.byNode, n, p.byNode[n]+1)
+		insert(&p.byQueue, uid, nodes)
+	}
+}
+
+// added returns the nodes of a decision that have no replica yet.
+func added(rows []Replica, want []Spot) (nodes []uint64) {
+	for _, w := range want {
+		if !slices.ContainsFunc(rows, func(r Replica) bool { return r.Number == w.Number }) {
+			nodes = append(nodes, w.Number)
+		}
+	}
+	return nodes
 }

@@ -14,6 +14,7 @@ const (
 	keySelf    = math.MaxUint64 - iota // this node's own record
 	keyCluster                         // the members of the control group
 	keyBalance                         // the balance of leaderships
+	keyMoves                           // repairs, drains and rebalances
 )
 
 // loop is the work queue of both reconcilers. It tracks only resources with outstanding work, so the cost of a step

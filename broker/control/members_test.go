@@ -94,7 +94,7 @@ func TestTwoAreNeverCounted(t *testing.T) {
 			}
 		}
 		seen[voters] = true
-		want := r.s.planner(anywhere).controlWanted(c.Replicas, noClients)
+		want := r.s.planner(anywhere).controlWanted(c.Replicas, noClients, nowhere)
 		if place, _ := r.s.nodes.differs(c.Replicas, want); c.Step == Steady && place {
 			r.do(Command{Place: &Place{Kind: KindCluster, Epoch: c.Epoch, Want: want}})
 		} else if c.Step != Steady {

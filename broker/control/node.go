@@ -35,6 +35,8 @@ type NodeStatus struct {
 	// incarnation with a different nonce.
 	Nonce      string      `json:"nonce,omitempty"`
 	Conditions []Condition `json:"conditions,omitempty"`
+	// Zone names the nodes that can fail together with this one. A node without a zone is alone in its own.
+	Zone string `json:"zone,omitempty"`
 }
 
 // Node is one member of the cluster. Its Metadata.UID is its number, which is never reused: the index of the entry that

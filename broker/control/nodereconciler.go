@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"weida/internal/feature"
 )
 
 // NodeReconciler brings one node in line with the registry. It opens, changes and destroys the node's replicas, even
@@ -42,6 +44,9 @@ func (r *NodeReconciler) Applied(c Command, res Result) {
 		r.resource(c, res)
 	}
 	r.all = r.all || res.Client != nil // it may have set a connector
+	if c.Raise != nil {
+		r.restart(keySelf) // the node may now register its zone
+	}
 	if res.Node != nil || c.Found != nil {
 		r.restart(keySelf)
 		r.all = true
@@ -87,10 +92,14 @@ func (r *NodeReconciler) self(s *State) outcome {
 	if n != nil && c.Address == "" && r.o.AddressFor != nil {
 		c.Address = r.o.AddressFor(n.Spec.Address)
 	}
+	if n != nil && n.Status.Zone != r.o.Zone && s.ClusterVersion() >= feature.Placement {
+		c.Zone = &r.o.Zone
+	}
 	switch {
 	case n == nil && (s.nodes.len() > 0 || r.o.Founded):
 		return outcome{wait: r.o.BackoffMax} // this node is not in the registry yet, or was removed
-	case n != nil && n.Spec == c.over(n.Spec) && n.Status.Disk == c.Disk && n.Status.Incarnation >= c.Incarnation:
+	case n != nil && n.Spec == c.over(n.Spec) && n.Status.Disk == c.Disk && n.Status.Incarnation >= c.Incarnation &&
+		(c.Zone == nil || n.Status.Incarnation > c.Incarnation):
 		return outcome{}
 	}
 	if n != nil && n.Status.Disk == c.Disk && n.Status.Nonce != "" {
@@ -293,6 +302,8 @@ func (r *NodeReconciler) batchMade(t *task, q *Queue, out outcome) outcome {
 	return out
 }
 
+const reasonReplicaAbsent = "ReplicaAbsent"
+
 // reportAbsent marks a queue degraded once n of its replicas have been absent for Options.Patience.
 func (r *NodeReconciler) reportAbsent(t *task, q *Queue, out outcome, n int) outcome {
 	if n == 0 {
@@ -303,7 +314,7 @@ func (r *NodeReconciler) reportAbsent(t *task, q *Queue, out outcome, n int) out
 	switch {
 	case long:
 		conds := append([]Condition{{
-			CondGroup, "ReplicaAbsent", fmt.Sprintf(
+			CondGroup, reasonReplicaAbsent, fmt.Sprintf(
 				"%d of %d replicas do not answer or are behind; what is confirmed is on a majority", n, len(q.Status.Placement)),
 		}}, out.status.Conditions...)
 		out.status.Phase, out.status.Conditions = Degraded, conds

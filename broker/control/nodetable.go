@@ -142,7 +142,7 @@ func (t *nodeTable) relocate(rows []Replica, want []Spot, index uint64) (to, gon
 		switch {
 		case i >= 0 && t.usable(&r) && !kept[r.Number]:
 			kept[r.Number] = true
-			r.Lead, r.Next = want[i].Lead, Stays
+			r.Lead, r.Next, r.Reason = want[i].Lead, Stays, ""
 			if r.Learner && !want[i].Learner {
 				r.Next = Rises
 			} else if !r.Learner && want[i].Learner {

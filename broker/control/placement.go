@@ -55,6 +55,8 @@ type Replica struct {
 	// recreated.
 	Made bool `json:"made,omitempty"`
 	Next Next `json:"next,omitempty"`
+	// Reason says why it leaves, unless that follows from the queue's spec or from a drain.
+	Reason MoveReason `json:"reason,omitempty"`
 	// Lost is the reason why it can never be opened again, or "".
 	Lost string `json:"lost,omitempty"`
 }
@@ -88,6 +90,8 @@ type Place struct {
 	// Anew discards the existing replicas and places the queue from scratch. It is refused unless the queue was never
 	// ready, and so holds no messages.
 	Anew bool
+	// Reason is recorded with the voters that leave by this decision. It needs cluster version 8.
+	Reason MoveReason
 }
 
 // Reached reports that the step of this epoch is complete.
@@ -163,18 +167,22 @@ func (s *State) place(c *Place) Result {
 		s.moveConnector(c, o)
 		return o.result(true, nil)
 	}
-	return o.result(s.placeQueue(o, c.Want, c.Anew), nil)
+	return o.result(s.placeQueue(o, c), nil)
 }
 
-// placeQueue applies a placement decision to a queue and reports whether anything changed. fromScratch discards the
-// existing replicas.
-func (s *State) placeQueue(o object, want []Spot, fromScratch bool) bool {
+// placeQueue applies a placement decision to a queue and reports whether anything changed.
+func (s *State) placeQueue(o object, c *Place) bool {
 	st := o.status
 	was := s.nodes.basePlacement(st)
-	if fromScratch {
+	if c.Anew {
 		was = nil
 	}
-	rows, away := s.nodes.relocate(was, want, s.version)
+	rows, away := s.nodes.relocate(was, c.Want, s.version)
+	for i := range rows {
+		if r := &rows[i]; r.Next == Leaves && r.Reason == "" {
+			r.Reason = c.Reason
+		}
+	}
 	if was == nil {
 		away = st.Placement // the queue is empty, so all its replicas are discarded
 	}

@@ -9,11 +9,13 @@ import (
 // planner is the placement policy. It reads the nodes and their loads, and changes nothing.
 //
 // Pins come first. A replica then stays where it is as long as it may, and the replacement of a damaged one is created
-// on the same disk. Any other goes to the least loaded node without a replica of the queue: the one with the fewest
-// replicas, then the fewest leaderships, then the smallest number. Replicas are not moved to even out the load.
+// on the same disk. Any other goes to the zone that has the fewest of the queue's replicas, and there to the least
+// loaded node: the one with the fewest replicas, then the fewest leaderships, then the smallest number. Only the mover
+// takes a usable replica off its node.
 type planner struct {
 	nodes     *nodeTable
 	loads     loadTable
+	proposed  map[uint64]int // replicas that are about to be added to the loads, by node
 	retired   *retiredSet
 	available func(number uint64) bool // the planner avoids nodes for which this is false
 }
@@ -24,6 +26,8 @@ func (s *State) planner(available func(number uint64) bool) planner {
 
 // anywhere treats every node as available.
 func anywhere(uint64) bool { return true }
+
+func nowhere(uint64) bool { return false }
 
 // acceptsReplicas reports whether new replicas may be placed on a node.
 func acceptsReplicas(n *Node) bool { return n.Status.State == NodeMember && n.Status.Disk != "" }
@@ -44,11 +48,13 @@ func (p planner) wanted(q *Queue) ([]Spot, *Condition) {
 			pick = append(pick, number)
 		}
 	}
-	stay := p.staying(rows)
-	for _, r := range stay {
-		if acceptsReplicas(p.nodes.get(r.Number)) {
-			add(r.Number)
+	addSpread := func(candidates []uint64) {
+		for ; len(pick) < n && len(candidates) > 0; candidates = without(candidates, pick) {
+			add(slices.MinFunc(candidates, func(a, b uint64) int { return p.sharing(a, pick) - p.sharing(b, pick) }))
 		}
+	}
+	for _, group := range p.staying(rows) {
+		addSpread(group)
 	}
 	for _, number := range p.rebuilt(rows) {
 		add(number)
@@ -56,13 +62,8 @@ func (p planner) wanted(q *Queue) ([]Spot, *Condition) {
 	if l := p.nodes.find(q.Spec.Placement.PreferredLeader); l != nil && acceptsReplicas(l) && len(rows) == 0 {
 		add(l.Number())
 	}
-	for _, number := range p.byLoad() {
-		add(number)
-	}
-	for _, r := range stay {
-		if !r.Learner {
-			add(r.Number) // it stays on a draining node until there is another
-		}
+	if len(pick) < n {
+		addSpread(p.byLoad())
 	}
 	if len(pick) < n {
 		return nil, p.tooFew(n)
@@ -121,19 +122,44 @@ func (p planner) pinned(q *Queue) (pick []uint64, why *Condition) {
 	return pick, nil
 }
 
-// staying returns the replicas that may stay. It sorts voters first, then available nodes, then the designated leader.
-func (p planner) staying(rows []Replica) []Replica {
-	list := make([]Replica, 0, len(rows))
+// staying returns the nodes of the replicas that may stay, in groups of falling preference: voters, learners, and the
+// voters that a move would replace. A move therefore goes on as long as its learner may stay, and is otherwise rolled
+// back. Within each kind, available nodes come first. Each group begins with the designated leader, if it has it.
+func (p planner) staying(rows []Replica) (groups [6][]uint64) {
 	for _, r := range rows {
-		if p.nodes.usable(&r) && (!r.Learner || r.Made || p.available(r.Number)) {
-			list = append(list, r)
+		if !p.nodes.usable(&r) {
+			continue
+		}
+		kind, accepts, available := 0, acceptsReplicas(p.nodes.get(r.Number)), p.available(r.Number)
+		switch {
+		case r.Learner && (!accepts || !r.Made && !available):
+			continue
+		case r.Learner:
+			kind = 1
+		case !accepts || r.Reason != "":
+			kind = 2
+		}
+		if g := &groups[2*kind+rank(!available)]; r.Lead {
+			*g = slices.Insert(*g, 0, r.Number)
+		} else {
+			*g = append(*g, r.Number)
 		}
 	}
-	slices.SortStableFunc(list, func(a, b Replica) int {
-		return cmp.Or(cmp.Compare(rank(a.Learner), rank(b.Learner)),
-			cmp.Compare(rank(!p.available(a.Number)), rank(!p.available(b.Number))), cmp.Compare(rank(!a.Lead), rank(!b.Lead)))
-	})
-	return list
+	return groups
+}
+
+// sharing counts the picked nodes that are in the zone of another one.
+func (p planner) sharing(number uint64, pick []uint64) (n int) {
+	zone := p.nodes.get(number).Status.Zone
+	for _, other := range pick {
+		n += rank(zone != "" && p.nodes.get(other).Status.Zone == zone)
+	}
+	return n
+}
+
+// without removes the picked nodes from a list.
+func without(list, pick []uint64) []uint64 {
+	return slices.DeleteFunc(list, func(n uint64) bool { return slices.Contains(pick, n) })
 }
 
 // rebuilt returns the nodes that have a lost replica and still have its disk. The replacement is created there.
@@ -166,7 +192,8 @@ func (p planner) byLoad() []uint64 {
 	}
 	slices.SortStableFunc(list, func(a, b uint64) int {
 		x, y := p.loads[a], p.loads[b]
-		return cmp.Or(cmp.Compare(away[a], away[b]), cmp.Compare(x.Replicas, y.Replicas), cmp.Compare(x.Leads, y.Leads))
+		return cmp.Or(cmp.Compare(away[a], away[b]), cmp.Compare(x.Replicas+p.proposed[a], y.Replicas+p.proposed[b]),
+			cmp.Compare(x.Leads, y.Leads))
 	})
 	return list
 }
@@ -181,16 +208,23 @@ func (p planner) takers() (n int) {
 	return n
 }
 
-// whyStays says what keeps a queue on a draining node: a pin, too few other nodes, or both.
+// whyStays says what keeps a queue on a draining node: its spec, a pin, or too few other nodes. It returns "" if the
+// queue can move.
 func (p planner) whyStays(q *Queue, n *Node) string {
+	if _, why := p.wanted(q); why != nil {
+		return why.Message
+	}
 	const pin = "spec.placement.nodes pins it there; take the node out of that list"
 	few := fmt.Sprintf("it has %d replicas, each needs a node of its own, and the other nodes can hold only %d; "+
 		"add or undrain a node, or lower spec.replicas", q.Spec.Replicas, p.takers())
 	if p.takers() == 0 {
 		few = "no other node takes replicas; add or undrain a node"
 	}
-	pins, _ := p.pinned(q) // the caller has reported pins that cannot be met
+	pins, _ := p.pinned(q)
+	drainedPins := without(slices.Clone(pins), p.byLoad())
 	switch {
+	case !slices.Contains(pins, n.Number()) && p.takers()+len(drainedPins) >= q.Spec.Replicas:
+		return ""
 	case !slices.Contains(pins, n.Number()):
 		return few
 	case p.takers() < q.Spec.Replicas:
@@ -267,10 +301,9 @@ func (p planner) warnings(q *Queue) []Condition {
 }
 
 // controlWanted returns the members that the control group should have, or nil to keep the current ones. Every
-// registered node that is not being removed is a member. An odd number of them vote, at most ControlVotersMax. Current
-// voters are preferred, then available nodes. Draining nodes vote only if no other can. A node that is being removed
-// stays as a learner while it needs the log or waits for its clients.
-func (p planner) controlWanted(rows []Replica, awaitsClients func(node uint64) bool) []Spot {
+// registered node that is not being removed is a member. An odd number of them vote, at most ControlVotersMax. A node
+// that is being removed stays as a learner while it needs the log or waits for its clients.
+func (p planner) controlWanted(rows []Replica, awaitsClients, absent func(node uint64) bool) []Spot {
 	votes, here := make(map[uint64]bool), make(map[uint64]bool)
 	now, fresh := 0, 0
 	for _, r := range rows {
@@ -300,27 +333,36 @@ func (p planner) controlWanted(rows []Replica, awaitsClients func(node uint64) b
 			able++
 		}
 	}
-	order := slices.Clone(list)
-	slices.SortStableFunc(order, func(a, b *Node) int {
-		return cmp.Or(cmp.Compare(rank(a.Status.State == NodeDraining), rank(b.Status.State == NodeDraining)),
-			cmp.Compare(rank(!votes[a.Number()]), rank(!votes[b.Number()])),
-			cmp.Compare(rank(!p.available(a.Number())), rank(!p.available(b.Number()))))
-	})
 	voters := max(votersOf(able), 1)
 	if voters < min(now, 3) {
 		return nil // keep the current voters until enough nodes are available
 	}
-	elected := make(map[uint64]bool, voters)
-	for _, n := range order {
-		if len(elected) < voters && (votes[n.Number()] || p.available(n.Number())) {
-			elected[n.Number()] = true
-		}
-	}
+	elected := p.electVoters(list, voters, votes, absent)
 	spots := make([]Spot, len(list))
 	for i, n := range list {
-		spots[i] = Spot{Number: n.Number(), Learner: !elected[n.Number()]}
+		spots[i] = Spot{Number: n.Number(), Learner: !slices.Contains(elected, n.Number())}
 	}
 	return append(spots, leaving...)
+}
+
+// electVoters chooses n voters of the control group from the nodes that vote already or are available. Draining nodes
+// vote only if no other can. The voters then spread over the zones. Next an absent voter yields to a learner, and any
+// other voter stays.
+func (p planner) electVoters(nodes []*Node, n int, votes map[uint64]bool, absent func(node uint64) bool) []uint64 {
+	var candidates, elected []uint64
+	for _, node := range nodes {
+		if votes[node.Number()] || p.available(node.Number()) {
+			candidates = append(candidates, node.Number())
+		}
+	}
+	draining := func(number uint64) int { return rank(p.nodes.get(number).emptying()) }
+	for ; len(elected) < n && len(candidates) > 0; candidates = without(candidates, elected) {
+		elected = append(elected, slices.MinFunc(candidates, func(a, b uint64) int {
+			return cmp.Or(draining(a)-draining(b), p.sharing(a, elected)-p.sharing(b, elected),
+				rank(absent(a))-rank(absent(b)), rank(!votes[a])-rank(!votes[b]), rank(!p.available(a))-rank(!p.available(b)))
+		}))
+	}
+	return elected
 }
 
 // needsLog reports whether a node has work that it learns of from the control log. It may lead a queue that has to

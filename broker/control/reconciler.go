@@ -1,10 +1,13 @@
 package control
 
+import "weida/internal/placement"
+
 // Options configure a reconciler. Node and Disk are required.
 type Options struct {
 	Node        string // the node's fingerprint
 	Name        string // the name under which the first node of a cluster registers; optional
 	Disk        string // id of the data directory's disk
+	Zone        string // see NodeStatus.Zone
 	Incarnation uint64 // counts the starts of the node on that disk; none if 0
 	Nonce       string // drawn for that start; none if empty
 	// Follows reports whether this start descends from the start of the same disk with that incarnation and nonce. nil
@@ -35,6 +38,9 @@ type Options struct {
 	// leaves the queue alone until Wake is called. wanted says that a change waits for the replica. It must not block,
 	// and may be nil.
 	Postponed func(uid uint64, wanted bool) bool
+	// Usage is called on the control leader before it plans moves. It returns a recent report of the nodes, or nil while
+	// they are being asked. It must not block. If it is nil, every queue counts as empty.
+	Usage func() *placement.Usage
 
 	BackoffMin int64 // milliseconds before the first retry; 100 if 0
 	BackoffMax int64 // longest wait between retries, in milliseconds; 30,000 if 0

@@ -14,9 +14,12 @@ func (r *NodeReconciler) advanceStep(
 	st := &q.Status
 	want := Members(st.Step, st.Placement)
 	rest, stuck := s.nodes.withoutUnpromotable(st.Step, st.Placement, g.Members, s.version)
+	cancel := s.planner(anywhere).cancelledRepair(q, g.Members)
 	switch {
 	case g.Changing:
 		return r.changing(t, q, poll), true, nil
+	case cancel != nil:
+		return outcome{command: cancel}, true, nil
 	case stuck:
 		return outcome{command: &Command{Stuck: &Stuck{KindQueue, q.Metadata.UID, st.Epoch}}}, true, nil
 	case rest != nil:

@@ -12,6 +12,8 @@ type Register struct {
 	// Nonce is the random value of this incarnation. After is the nonce of the registered incarnation that it descends
 	// from. If another nonce is registered, the command is refused and the node checks again. "" means no nonce.
 	Nonce, After string
+	// Zone replaces the node's zone unless it is nil. It needs cluster version 8.
+	Zone *string
 }
 
 // register applies a Register.
@@ -49,9 +51,9 @@ func (s *State) register(c *Register) Result {
 			o.node.Status.Incarnation, c.Incarnation)
 	}
 	n := o.node
-	spec := c.over(n.Spec)
+	spec, zone := c.over(n.Spec), c.zoneOver(n.Status.Zone)
 	if n.Spec == spec && n.Status.Disk == c.Disk && n.Status.Incarnation == c.Incarnation &&
-		n.Status.Nonce == c.Nonce {
+		n.Status.Nonce == c.Nonce && n.Status.Zone == zone {
 		return o.result(false, nil)
 	}
 	if n.Status.Disk == "" {
@@ -62,6 +64,7 @@ func (s *State) register(c *Register) Result {
 	}
 	s.retired.forgetNode(n.Number(), c.Disk)
 	n.Spec, n.Status.Disk, n.Status.Incarnation, n.Status.Nonce = spec, c.Disk, c.Incarnation, c.Nonce
+	n.Status.Zone = zone
 	s.bumpVersion(o)
 	return o.result(true, nil)
 }
@@ -85,6 +88,14 @@ func (c *Register) over(s NodeSpec) NodeSpec {
 	return to
 }
 
+// zoneOver returns the node's reported zone, or the registered one if it reports none.
+func (c *Register) zoneOver(registered string) string {
+	if c.Zone != nil {
+		return *c.Zone
+	}
+	return registered
+}
+
 func (c *Register) flaw() string {
 	for _, f := range []struct {
 		name, text  string
@@ -95,6 +106,7 @@ func (c *Register) flaw() string {
 		{"disk", c.Disk, 1, memberMax},
 		{"nonce", c.Nonce, 0, memberMax},
 		{"previous nonce", c.After, 0, memberMax},
+		{"zone", c.zoneOver(""), 0, memberMax},
 		{"address", c.Address, 0, textMax},
 		{"admin", c.Admin, 0, textMax},
 	} {

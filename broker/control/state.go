@@ -32,6 +32,7 @@ type State struct {
 	// alternateSetters are the clients that have set an alternate exchange, by the uid of its exchange.
 	alternateSetters map[uint64][]string
 	cluster          Cluster
+	policy           PlacementPolicy
 	retired          retiredSet
 
 	// These are derived, and not in snapshots.
@@ -143,6 +144,8 @@ func (s *State) apply(c Command) Result {
 		return c.Recover.apply(s)
 	case c.Bind != nil:
 		return c.Bind.apply(s)
+	case c.SetPlacement != nil:
+		return c.SetPlacement.apply(s)
 	case c.Raise != nil:
 		return s.raise(c.Raise)
 	default:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"weida/internal/feature"
 	"weida/internal/varint"
 )
 
@@ -30,7 +31,11 @@ const raiseCommandVersion = 3
 
 // Raise raises the cluster version. The control leader proposes it only when every node supports that version, because
 // an entry is sent to every node even if it changes nothing.
-type Raise struct{ To uint32 }
+type Raise struct {
+	To uint32
+	// New says that this build has founded the cluster, which then repairs itself by default. It needs version 8.
+	New bool
+}
 
 // ClusterVersion returns the cluster version. It never decreases.
 func (s *State) ClusterVersion() uint32 { return max(s.clusterVersion, FirstClusterVersion) }
@@ -41,12 +46,18 @@ func (s *State) raise(c *Raise) Result {
 		return Result{}
 	}
 	s.fromVersion7 = s.fromVersion7 || s.clusterVersion == MaintenanceVersion
+	if c.New && s.ClusterVersion() == FirstClusterVersion {
+		s.policy.RepairAfter = repairAfterDefault
+	}
 	s.clusterVersion = c.To
 	return Result{Changed: true}
 }
 
 func (c *Raise) append(b []byte) []byte {
-	return varint.Append(append(b, raiseCommandVersion, numberRaise), uint64(c.To))
+	if b = varint.Append(append(b, raiseCommandVersion, numberRaise), uint64(c.To)); c.New {
+		b = append(b, 1)
+	}
+	return b
 }
 
 // decodeRaise decodes a command of raiseCommandVersion, without its first byte.
@@ -56,6 +67,11 @@ func decodeRaise(b []byte) (Command, error) {
 		d.Fail(fmt.Sprintf("unknown number %d", n))
 	}
 	c := Command{Raise: &Raise{To: d.clusterVersion()}}
+	if len(d.Rest) > 0 && c.Raise.To >= feature.Placement {
+		if c.Raise.New = d.Bool(); !c.Raise.New {
+			d.Fail("a raise ends with a default")
+		}
+	}
 	if err := d.End(); err != nil {
 		return Command{}, fmt.Errorf("control: command: %w", err)
 	}

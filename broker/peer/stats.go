@@ -50,6 +50,8 @@ type Stats struct {
 	Refused     uint64 // refusals, other than transient ones
 	// RaftWire and PayloadWire count the bytes of both directions, including QUIC's packet overhead.
 	RaftWire, PayloadWire uint64
+	// PacketsSent and PacketsLost count on both connections since the link last came up.
+	PacketsSent, PacketsLost uint64
 }
 
 // traffic counts one direction.
@@ -115,6 +117,7 @@ func (k *link) stats() Stats {
 	raft := p.conn[kindRaft].ConnectionStats()
 	body := p.conn[kindPayload].ConnectionStats()
 	s.RTT = raft.SmoothedRTT
+	s.PacketsSent, s.PacketsLost = raft.PacketsSent+body.PacketsSent, raft.PacketsLost+body.PacketsLost
 	s.RaftWire += raft.BytesSent + raft.BytesReceived
 	s.PayloadWire += body.BytesSent + body.BytesReceived
 	s.Flying, s.Pending = p.exchanges.load()

@@ -26,7 +26,7 @@ func (c *Client) Cluster(ctx context.Context) (*Cluster, error) {
 	return get[Cluster](ctx, c, "/v1/cluster")
 }
 
-// Check runs a check, such as status.CheckLeaderless. Only status.CheckCanStop takes a node's name.
+// Check runs a check, such as status.CheckLeaderless. The checks for a stop take the name of a node or a zone.
 func (c *Client) Check(ctx context.Context, check string, node ...string) (*Verdict, error) {
 	path := "/v1/check/" + check
 	for _, name := range node {

@@ -30,6 +30,10 @@ const (
 	SharedReplyQueues = 8
 	// TemporaryQueuesLimit keeps a part of the registry free of temporary queues.
 	TemporaryQueuesLimit = 8
+	// Placement lets the registry hold the zones of nodes, repairs and rebalances.
+	Placement = 8
+	// SlowNodes lets nodes compare their pauses and their lost packets.
+	SlowNodes = 8
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -45,14 +45,15 @@ var layerTable = []layer{
 	{"internal/shell", "", "", system},
 	{"internal/extension", "internal/varint", "", system},
 	{"internal/routing", "", "", system},
+	{"internal/placement", "", "", "time" + system},
 	{"internal/slowlock", "", "", system},
 	{"internal/socket", "", "", "os log"},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 
 	{"broker/queue", "broker/queue internal/extension internal/varint", "", "time io/fs io/ioutil sync context" + system},
 	{
-		"broker/control", "broker/control internal/extension internal/varint internal/duration internal/routing", "",
-		system,
+		"broker/control", "broker/control internal/extension internal/varint internal/duration internal/routing " +
+			"internal/placement", "", system,
 	},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
 	{"internal/retry", "broker/wire", "", system},
@@ -65,8 +66,8 @@ var layerTable = []layer{
 		"", "os net syscall math/rand",
 	},
 	{
-		"internal/status", "internal/status internal/routing broker/control broker/wire raftstore", "",
-		"os net/http log syscall math/rand",
+		"internal/status", "internal/status internal/routing internal/placement internal/duration broker/control " +
+			"broker/wire raftstore", "", "os net/http log syscall math/rand",
 	},
 	{"internal/backup", "broker/wire", "", system},
 	{"broker/internal/udp", "internal/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
@@ -145,7 +146,7 @@ var layerTable = []layer{
 	{ // broker/admin is above every package in broker/internal
 		"broker/internal", "broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal " +
 			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status internal/copies " +
-			"internal/memory internal/routing internal/deaths",
+			"internal/memory internal/routing internal/deaths internal/placement",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"weida/broker/wire"
 )
 
 // Verdict is the result of a check.
@@ -26,6 +28,7 @@ type Finding struct {
 // Checks of a cluster.
 const (
 	CheckCanStop         = "can-stop"
+	CheckCanStopZone     = "can-stop-zone"
 	CheckLeaderless      = "leaderless"
 	CheckUnderReplicated = "under-replicated"
 )
@@ -45,37 +48,42 @@ func (v *Verdict) done() Verdict {
 
 // CanStop checks whether every group keeps a majority of its committed voters while a node is stopped. Doubt fails the
 // check: a group is a finding if its members are changing or its leader did not answer.
-func (c *Cluster) CanStop(node uint64) Verdict {
+func (c *Cluster) CanStop(node uint64) Verdict { return c.canStop([]uint64{node}, "the node") }
+
+// canStop is CanStop for nodes that stop together. what names them in a finding.
+func (c *Cluster) canStop(nodes []uint64, what string) Verdict {
 	v := newVerdict(CheckCanStop)
 	for _, g := range c.judgedViews() {
-		c.canLose(v, g, node)
+		c.canLose(v, g, nodes, what)
 	}
 	return v.done()
 }
 
-func (c *Cluster) canLose(v *Verdict, g *view, node uint64) {
+func (c *Cluster) canLose(v *Verdict, g *view, nodes []uint64, what string) {
+	stops := func(node uint64) bool { return slices.Contains(nodes, node) }
+	member := func(m Replica) bool { return stops(m.Node) }
 	if g.leader == nil {
 		if o := g.owner(); o != nil { // a single replica has no majority to lose
-			if !c.ownedElsewhere(g, node) {
+			if !c.ownedElsewhere(g, stops) {
 				v.Pauses = append(v.Pauses, g.queue.Metadata.Name)
 			}
 			return
 		}
 		s := c.state(g)
-		if slices.Contains(s.CommittedVoters, node) || len(s.CommittedVoters) == 0 && s.Health != Changing &&
-			!c.ownedElsewhere(g, node) {
-			v.find(g.name, "a leader that answers", "it cannot be told whether it needs the node: %s", s.Why)
+		if slices.ContainsFunc(s.CommittedVoters, stops) || len(s.CommittedVoters) == 0 && s.Health != Changing &&
+			!c.ownedElsewhere(g, stops) {
+			v.find(g.name, "a leader that answers", "it cannot be told whether it needs %s: %s", what, s.Why)
 		}
 		return
 	}
 	r := g.leader.Replication
 	if r == nil {
-		if g.node.Node == node && g.queue != nil {
+		if stops(g.node.Node) && g.queue != nil {
 			v.Pauses = append(v.Pauses, g.queue.Metadata.Name)
 		}
 		return
 	}
-	if !names(r.CommittedMembers, node) && !names(r.CurrentMembers, node) {
+	if !slices.ContainsFunc(r.CommittedMembers, member) && !slices.ContainsFunc(r.CurrentMembers, member) {
 		return
 	}
 	if changing(r) {
@@ -84,38 +92,34 @@ func (c *Cluster) canLose(v *Verdict, g *view, node uint64) {
 		return
 	}
 	voters := voterNodes(r.CommittedMembers)
-	if !slices.Contains(voters, node) {
+	if !slices.ContainsFunc(voters, stops) {
 		return // a learner does not count toward the majority
 	}
 	left := 0
 	for _, f := range r.Followers {
-		if !f.Learner && f.Node != node && c.inStep(g, f) {
+		if !f.Learner && !stops(f.Node) && c.inStep(g, f) {
 			left++
 		}
 	}
 	if need := len(voters)/2 + 1; left < need {
 		v.find(g.name, fmt.Sprintf("%d more voters in sync", need-left),
-			"without the node %d of its %d committed voters are in sync, a majority is %d", left, len(voters), need)
+			"without %s %d of its %d committed voters are in sync, a majority is %d", what, left, len(voters), need)
 	}
 }
 
-// ownedElsewhere reports whether a queue with one replica is known not to be on the node.
-func (c *Cluster) ownedElsewhere(g *view, node uint64) bool {
+// ownedElsewhere reports whether a queue with one replica is known not to be on a node that stops.
+func (c *Cluster) ownedElsewhere(g *view, stops func(node uint64) bool) bool {
 	if g.queue == nil || len(g.queue.Status.Placement) == 0 {
 		return g.queue != nil
 	}
 	for _, p := range g.queue.Status.Placement {
 		for _, m := range c.Registry.Nodes {
-			if m.Spec.Fingerprint == p.Node && m.Metadata.UID == node {
+			if m.Spec.Fingerprint == p.Node && stops(m.Metadata.UID) {
 				return false
 			}
 		}
 	}
 	return true
-}
-
-func names(list []Replica, node uint64) bool {
-	return slices.ContainsFunc(list, func(m Replica) bool { return m.Node == node })
 }
 
 // Leaderless finds the groups for which no node reports a leader.
@@ -161,5 +165,21 @@ func CanStopNamed(c *Cluster, name string) (Verdict, error) {
 	}
 	v := c.CanStop(n.Number())
 	v.Check += " " + n.Metadata.Name
+	return v, nil
+}
+
+// CanStopZone is Cluster.CanStop for all nodes of a zone at once.
+func CanStopZone(c *Cluster, zone string) (Verdict, error) {
+	var nodes []uint64
+	for i := range c.Registry.Nodes {
+		if n := &c.Registry.Nodes[i]; n.Status.Zone == zone {
+			nodes = append(nodes, n.Number())
+		}
+	}
+	if len(nodes) == 0 {
+		return Verdict{}, refuse(wire.NoSuchResource, "No node is in the zone %q", Clip(zone))
+	}
+	v := c.canStop(nodes, "the zone")
+	v.Check += " zone " + zone
 	return v, nil
 }

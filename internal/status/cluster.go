@@ -25,13 +25,14 @@ type ClusterStatus struct {
 	Groups          []GroupState        `json:"groups"`
 	ClusterVersion  ClusterVersion      `json:"clusterVersion"`
 	Notices         []Notice            `json:"notices"`
+	Placement       Placement           `json:"placement,omitzero"`
 }
 
 // Status computes the health of the whole cluster.
 func (c *Cluster) Status() ClusterStatus {
 	s := ClusterStatus{
 		InSync: true, ResourceVersion: c.Registry.Version, Counts: make(map[GroupHealth]int), Nodes: []Member{},
-		Groups: c.Groups(), ClusterVersion: c.clusterVersion(), Notices: c.notices(),
+		Groups: c.Groups(), ClusterVersion: c.clusterVersion(), Notices: c.notices(), Placement: PlacementOf(&c.Registry),
 	}
 	for _, x := range healths {
 		s.Counts[x] = 0

@@ -31,6 +31,7 @@ type Counters struct {
 	Scrub ScrubCounters `json:"scrub"`
 
 	Memory Memory `json:"memory,omitzero"`
+	Slow   string `json:"slow,omitempty"` // as in Facts
 
 	Consensus ConsensusSettings `json:"consensus"`
 

@@ -14,6 +14,8 @@ type Facts struct {
 	Why    string  `json:"why"`  // why the node did not answer, or ""
 	Disk   *Disk   `json:"disk"` // nil: not known
 	Groups []Group `json:"groups"`
+	// Slow is how the node is much slower than its peers: pauses or packet_loss. It is "" if it is not.
+	Slow string `json:"slow,omitempty"`
 	// Kafka is nil unless the node has a Kafka listener.
 	Kafka *KafkaListener `json:"kafka,omitempty"`
 	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.

@@ -35,6 +35,19 @@ type JoinSettings struct {
 	Election   control.Duration `json:"election,omitempty"`
 	Heartbeat  control.Duration `json:"heartbeat,omitempty"`
 	Streams    int              `json:"streams,omitempty"`
+	// AMQP is nil unless the member has an AMQP listener on a fixed port.
+	AMQP *JoinAMQP `json:"amqp,omitempty"`
+}
+
+// JoinAMQP is what a new node takes over from a member's section amqp.
+type JoinAMQP struct {
+	PortOffset               int               `json:"portOffset"` // from the messaging port
+	Declare                  string            `json:"declare,omitempty"`
+	Plaintext                bool              `json:"plaintext,omitempty"`
+	StopWait                 *control.Duration `json:"stopWait,omitempty"`
+	DeliveryCount            string            `json:"deliveryCount,omitempty"`
+	TemporaryQueues          int               `json:"temporaryQueues,omitempty"`
+	TemporaryQueuesPerSecond int               `json:"temporaryQueuesPerSecond,omitempty"`
 }
 
 // TrustedKey is an entry of a node file's trust list.

@@ -79,8 +79,8 @@ func (c *Cluster) notices() []Notice {
 		}
 	}
 	views := c.views()
-	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(),
-		c.certificateNotices(), c.memoryNotices())...)
+	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
+		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views))...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

@@ -13,6 +13,7 @@ type Registry struct {
 	Stopped    []StoppedBindings // by exchange
 	// ClusterVersion is the committed cluster version; 0 means 1.
 	ClusterVersion uint32
+	Placement      control.PlacementPolicy
 }
 
 // Change is the creation, modification or deletion of one resource.

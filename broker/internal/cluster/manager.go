@@ -13,6 +13,7 @@
 //   - expirer deletes the queues that have been unused for longer than their lifetime allows.
 //   - orphans removes the producer ids and subscriptions of deleted queues and connectors.
 //   - [Revocations] takes back the deliveries of clients that have lost their permission.
+//   - nodeLog logs what happens to the other nodes.
 //   - versionKeeper raises the cluster version.
 //
 // A node without seeds is a cluster of its own. It has no Peers, and owns the control log without Raft.
@@ -38,6 +39,7 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
+	"weida/internal/placement"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -53,6 +55,7 @@ type Config struct {
 	Store *wal.Store
 	Key   endpoint.Fingerprint
 	Name  string
+	Zone  string
 
 	Seeds         []control.Seed
 	Number        raftstore.NodeID
@@ -78,6 +81,8 @@ type Config struct {
 	Producers func(ctx context.Context, uid uint64) (map[string]driver.Progress, error)
 	// DrainClients is control.Options.DrainClients.
 	DrainClients func(node uint64) (done bool)
+	// Usage is control.Options.Usage.
+	Usage func() *placement.Usage
 	// Observe is engine.Options.Observe for every queue. It may be nil.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 
@@ -105,6 +110,7 @@ type Manager struct {
 	vacate     func() // closes vacated, unless it is closed
 	linker     linker
 	fence      fence
+	nodeLog    nodeLog
 	connectors *connectorRuntime
 	expirer    *expirer
 	startup    *startup
@@ -117,6 +123,7 @@ func New(c Config) (_ *Manager, err error) {
 		return nil, err
 	}
 	m := &Manager{Registry: registry.New(c.Dir.Log), Queues: new(Queues), c: c, self: newSelf(&c), tasks: newTasks()}
+	m.nodeLog = nodeLog{log: c.Dir.Log, away: make(map[raftstore.NodeID]*time.Timer)}
 	m.vacated = make(chan struct{})
 	m.vacate = sync.OnceFunc(func() { close(m.vacated) })
 	m.displaced = displacement{log: c.Dir.Log, done: make(chan struct{}), closeLinks: m.Close}
@@ -125,6 +132,8 @@ func New(c Config) (_ *Manager, err error) {
 		if m.Peers, err = newPeers(&c, m.Registry, m.linkEvent, m.versions.required); err != nil {
 			return nil, err
 		}
+		m.nodeLog.setMembers(m.Peers.named, false)
+		m.versions.founding = m.Peers.founder && m.self.id.Incarnation == 1 && c.recovered == nil
 		m.versions.peers, m.membership.self, m.membership.key = m.Peers, m.Peers.number, m.self.fingerprint
 		m.linker = linker{peers: m.Peers, membership: &m.membership, failed: func(err error) {
 			c.Dir.Log.Error("cannot link to the nodes of the registry", "err", err)
@@ -233,7 +242,7 @@ func (m *Manager) reconcilerOptions() control.Options {
 	o := control.Options{
 		Node: s.fingerprint, Name: s.name, Disk: s.disk, Incarnation: s.id.Incarnation, Nonce: s.nonce,
 		Patience: m.c.AbsentTimeout.Milliseconds(), Connectors: m.connectors, NoConnectorDir: m.c.Connectors == "",
-		DrainClients: m.c.DrainClients,
+		DrainClients: m.c.DrainClients, Zone: m.c.Zone, Usage: m.c.Usage,
 		LeaderStays: func(queue, node string) {
 			m.c.Dir.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
 				"queue", queue, "leader", node)
@@ -307,6 +316,7 @@ func (m *Manager) Stop() {
 
 // Close ends the links, which then no longer call the host. It may be called more than once.
 func (m *Manager) Close() {
+	m.nodeLog.close()
 	if m.Peers != nil {
 		m.Peers.links.Close()
 	}
@@ -366,7 +376,19 @@ func (m *Manager) follow(s *control.State) bool {
 	if ok && n.Metadata.DeletionTimestamp != 0 && s.LoadOf(uint64(number)) == (control.Load{}) {
 		m.vacate()
 	}
-	return m.membership.offer(memberList{s.Version(), s.Nodes()})
+	changed := m.membership.offer(memberList{s.Version(), s.Nodes()})
+	if changed && ok {
+		m.nodeLog.setMembers(s.Nodes(), m.Peers.serving.Load())
+	}
+	return changed
+}
+
+// NodeName returns the name of a member, or "". The caller may hold any lock.
+func (m *Manager) NodeName(id raftstore.NodeID) string {
+	if m.Peers == nil {
+		return m.c.Name
+	}
+	return m.nodeLog.name(id)
 }
 
 func (m *Manager) linkEvent(e peer.Event) {
@@ -378,14 +400,10 @@ func (m *Manager) linkEvent(e peer.Event) {
 	} else if e.Kind == peer.Up {
 		m.membership.acceptedBy(e.Node)
 	}
-	log := m.c.Dir.Log.With("node", uint64(e.Node))
-	switch e.Kind {
-	case peer.Up:
-		log.Info("link up")
-	case peer.Displaced:
+	if e.Kind == peer.Displaced {
 		m.displaced.set(e.Err)
-	default:
-		log.Warn("link "+e.Kind.String(), WithErr(e.Err)...)
+	} else {
+		m.nodeLog.link(e)
 	}
 	go m.Registry.WakeAll() // the caller may hold the registry's lock
 }

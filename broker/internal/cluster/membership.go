@@ -166,7 +166,7 @@ type displacement struct {
 func (d *displacement) set(err error) {
 	d.once.Do(func() {
 		if _, removed := errors.AsType[*RemovedError](err); removed {
-			d.log.Warn("this node was removed from its cluster or replaced, and serves nothing more")
+			d.log.Info("this node was removed from its cluster or replaced, and serves nothing more")
 		} else {
 			d.log.Error("this process is not the node that the cluster knows; it has left the cluster and must exit", "err", err)
 		}

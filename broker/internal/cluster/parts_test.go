@@ -90,7 +90,7 @@ func TestDamageIsCountedOnceAndSetAsideSlowly(t *testing.T) {
 
 // An operator has asked for a removal, so it must not set off an alert on errors in the log.
 func TestOnlyUnplannedDisplacementLogsAnError(t *testing.T) {
-	for level, cause := range map[string]error{"WARN": &RemovedError{Number: 4}, "ERROR": &peer.DisplacedError{}} {
+	for level, cause := range map[string]error{"INFO": &RemovedError{Number: 4}, "ERROR": &peer.DisplacedError{}} {
 		var log strings.Builder
 		d := displacement{log: slog.New(slog.NewTextHandler(&log, nil)), closeLinks: func() {}, done: make(chan struct{})}
 		d.set(cause)

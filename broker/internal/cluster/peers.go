@@ -42,6 +42,9 @@ type Peers struct {
 	routes     atomic.Pointer[routeTable]
 }
 
+// Number returns this node's number.
+func (p *Peers) Number() raftstore.NodeID { return p.number }
+
 // routeTable lists the other nodes. It is immutable.
 type routeTable struct {
 	addresses map[raftstore.NodeID]session.NodeAddress

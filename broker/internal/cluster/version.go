@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
+	"weida/internal/feature"
 	"weida/raftstore"
 )
 
@@ -27,6 +28,7 @@ type versionKeeper struct {
 	registry *registry.Registry
 	peers    *Peers // nil without seeds
 	max      uint32 // the highest version that this node supports
+	founding bool   // this is the first start of a seed
 
 	current  atomic.Uint32 // durable on this node; new formats may be used
 	proposed atomic.Uint32 // by this node as control leader, and possibly in the log
@@ -134,7 +136,8 @@ func (k *versionKeeper) raise(ctx context.Context) error {
 	}
 	err := registry.ErrNotLeader
 	if k.canRaise() {
-		_, err = k.registry.ProposeLocal(ctx, control.Command{Raise: &control.Raise{To: k.max}}.Append(nil))
+		raise := control.Raise{To: k.max, New: k.founding && k.max >= feature.Placement}
+		_, err = k.registry.ProposeLocal(ctx, control.Command{Raise: &raise}.Append(nil))
 	}
 	if errors.Is(err, registry.ErrNotLeader) { // the raise is in no log
 		k.proposed.Store(before)

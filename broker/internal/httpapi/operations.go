@@ -36,6 +36,8 @@ type Operations interface {
 	Bind(ctx context.Context, c control.Bind, dry bool) (control.Result, error)
 	// Recover commits the command, as admin.Node's Mutate does.
 	Recover(ctx context.Context, c control.Recover) (control.Result, error)
+	// SetPlacement commits the command, as admin.Node's Mutate does.
+	SetPlacement(ctx context.Context, c control.SetPlacement) (control.Result, error)
 	// AcknowledgeLoss acknowledges a queue's data-loss events up to a term. It returns the events as they were before,
 	// or nil if there are none.
 	AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*status.DataLoss, error)

@@ -433,7 +433,7 @@ func (r *Registry) Copy() status.Registry {
 		r.copied = status.Registry{
 			Version: r.state.Version(), Nodes: nodes, Queues: r.state.Queues(),
 			Connectors: r.state.Connectors(), Clients: clients, ClusterVersion: r.state.ClusterVersion(),
-			Exchanges: r.state.Exchanges(),
+			Exchanges: r.state.Exchanges(), Placement: r.state.PlacementPolicy(),
 		}
 		r.copied.Stopped = status.StoppedBindingsOf(r.state, r.copied.Exchanges)
 	}

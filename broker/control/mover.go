@@ -1,0 +1,224 @@
+package control
+
+import (
+	"slices"
+	"time"
+
+	"weida/internal/placement"
+)
+
+// mover begins the moves of repairs, drains and rebalances, one entry at a time. It is the work of one task on the
+// control leader. The registry holds the moves that have begun, so a new leader only plans the rest again.
+type mover struct {
+	r *LeaderReconciler
+	// unreachableSince is by node number. It starts empty under each leader.
+	unreachableSince map[uint64]int64
+	absent           map[uint64]bool
+
+	moves     []placement.Move // that have not begun
+	usage     *placement.Usage // on which they are based
+	plannedAt int64            // 0 if the plan is out of date
+	changes   uint64           // loop.changes at that time
+	waits     bool             // the plan has left out a queue that may be able to move later
+}
+
+const (
+	// planLifetime is after how many milliseconds a plan that still has moves is made again.
+	planLifetime = 10_000
+	// reasonAbsent is why a learner on an absent node is lost.
+	reasonAbsent = "NodeAbsent"
+)
+
+func (m *mover) isAbsent(number uint64) bool { return m.absent[number] }
+
+// work returns the next move, or when to look again.
+func (m *mover) work(t *task, s *State) outcome {
+	r := m.r
+	nextAbsence := m.timeAbsences(s)
+	needed := s.policy.Rebalancing || slices.ContainsFunc(s.nodes.sorted(), func(n *Node) bool {
+		return (n.emptying() || m.absent[n.Number()]) && s.LoadOf(n.Number()).Replicas > 0
+	})
+	if !needed {
+		m.moves, m.usage, m.plannedAt = nil, nil, 0
+		return outcome{wait: nextAbsence}
+	}
+	if c := m.giveUpLearner(s); c != nil {
+		return outcome{command: c}
+	}
+	if !m.plan(s) {
+		return outcome{wait: r.o.BackoffMin}
+	}
+	budget, rebalancing := m.underWay(s)
+	if c := m.next(s, budget); c != nil {
+		t.since = 0
+		return outcome{command: c}
+	}
+	if len(m.moves) > 0 || rebalancing || m.changes != r.changes && m.plannedAt != r.now {
+		return outcome{wait: r.o.Poll}
+	}
+	if s.policy.Rebalancing {
+		if long, _ := r.overdue(t); long || !m.waits {
+			t.since = 0
+			return outcome{command: &Command{SetPlacement: &SetPlacement{Rebalancing: new(false)}}}
+		}
+	}
+	if m.waits {
+		return outcome{wait: r.o.Poll}
+	}
+	return outcome{wait: nextAbsence}
+}
+
+// timeAbsences updates which nodes are absent. It returns the milliseconds until the next one may be, or 0. No node is
+// absent while more than a third are unreachable, because this node may then be the one that is cut off.
+func (m *mover) timeAbsences(s *State) (next int64) {
+	r, after := m.r, time.Duration(s.policy.RepairAfter).Milliseconds()
+	since := make(map[uint64]int64)
+	for number := range s.nodes.byNumber {
+		if at, known := m.unreachableSince[number]; !r.rt.Reachable(number) && known && at <= r.now {
+			since[number] = at
+		} else if !r.rt.Reachable(number) {
+			since[number] = r.now
+		}
+	}
+	m.unreachableSince = since
+	for number := range s.nodes.byNumber {
+		at, unreachable := since[number]
+		counts := unreachable && after > 0 && 3*len(since) <= s.nodes.len()
+		if left := at + after - r.now; counts && left > 0 {
+			next = earlier(next, left)
+		}
+		if absent := counts && r.now >= at+after; absent != m.absent[number] {
+			insert(&m.absent, number, absent)
+			m.plannedAt = 0
+			r.restart(keyCluster)
+		}
+	}
+	return next
+}
+
+// plan makes a new plan if that is due. It returns false if it has to wait for the nodes' usage.
+func (m *mover) plan(s *State) bool {
+	r := m.r
+	age := r.now - m.plannedAt
+	exhausted := len(m.moves) == 0 && m.changes != r.changes && age >= r.o.Poll
+	if m.plannedAt != 0 && age >= 0 && age < planLifetime && !exhausted {
+		return true
+	}
+	h := nodeHealth{r.rt.Reachable, r.suitable, m.isAbsent}
+	plan := s.planMoves(nil, h, s.policy.Rebalancing) // the nodes are asked only if something may move
+	possible := len(plan.Moves)
+	if possible > 0 && r.o.Usage != nil {
+		u := r.o.Usage()
+		if u == nil {
+			return false
+		}
+		m.usage, plan = u, s.planMoves(u, h, s.policy.Rebalancing)
+	}
+	m.moves, m.plannedAt, m.changes, m.waits = plan.Moves, r.now, r.changes, len(plan.Moves) < possible
+	return true
+}
+
+// underWay counts the moves that have begun, and reports whether one of them belongs to a rebalance. A move without a
+// leader or with an unreachable target does not use the budget, because it copies nothing.
+func (m *mover) underWay(s *State) (budget placement.Budget, rebalancing bool) {
+	budget = make(placement.Budget)
+	for _, q := range s.queues {
+		if q.Status.Step == Steady || !s.hasMajority(&q.Status, m.r.rt.Reachable) {
+			continue
+		}
+		for _, p := range q.Status.Placement {
+			rebalancing = rebalancing || p.Reason == MoveRebalance
+			if p.Learner && m.usage != nil {
+				budget.Add(p.Number, m.usage.Queues[q.Metadata.UID].Bytes)
+			} else if p.Learner {
+				budget.Add(p.Number, 0)
+			}
+		}
+	}
+	return budget, rebalancing
+}
+
+// next takes the first move that can begin from the plan, and returns its entry. It drops the moves before it that no
+// longer apply.
+func (m *mover) next(s *State, budget placement.Budget) (c *Command) {
+	waiting := make(map[uint64]bool) // queues with an earlier move in the plan
+	m.moves = slices.DeleteFunc(m.moves, func(move placement.Move) bool {
+		if c != nil {
+			return false
+		}
+		q := s.objectOf(move.Queue.UID).queue
+		if q == nil {
+			return true
+		}
+		if waiting[move.Queue.UID] || q.Status.Step != Steady || !m.r.rt.Reachable(move.To.Number) ||
+			!budget.Allows(move.To.Number, move.Queue.Bytes) {
+			waiting[move.Queue.UID] = true
+			return false
+		}
+		c = m.entry(s, q, move)
+		return true
+	})
+	return c
+}
+
+// entry returns the Place that begins a move, or nil if the queue or the nodes have changed since the plan.
+func (m *mover) entry(s *State, q *Queue, move placement.Move) *Command {
+	p := s.planner(m.r.suitable)
+	var pick []uint64
+	for _, r := range q.Status.Placement {
+		pick = append(pick, r.Number)
+	}
+	from, to := slices.Index(pick, move.From.Number), s.nodes.get(move.To.Number)
+	pins, _ := p.pinned(q)
+	if fits, _ := p.fits(q); !fits || from < 0 || to == nil || !acceptsReplicas(to) ||
+		slices.Contains(pick, to.Number()) || slices.Contains(pins, pick[from]) || q.Metadata.DeletionTimestamp != 0 {
+		return nil
+	}
+	pick[from] = to.Number()
+	c := placing(q, p.withLeader(q, pick))
+	switch move.Reason {
+	case placement.Repair:
+		c.Place.Reason = MoveRepair
+	case placement.Zones, placement.Counts:
+		c.Place.Reason = MoveRebalance
+	case placement.Drain:
+	}
+	return c
+}
+
+// giveUpLearner returns the entry that marks a learner on an absent node as lost, or nil. Such a learner keeps its
+// queue in the step Switching. It may have become a voter already, so the others must be a majority without it.
+func (m *mover) giveUpLearner(s *State) *Command {
+	var first *Lost
+	for _, q := range s.queues {
+		if q.Status.Step != Switching || first != nil && first.UID < q.Metadata.UID {
+			continue
+		}
+		for _, p := range q.Status.Placement {
+			if p.Next == Rises && p.Lost == "" && m.absent[p.Number] && s.hasMajority(&q.Status, m.r.rt.Reachable) {
+				first = &Lost{KindQueue, q.Metadata.UID, p.Replica, reasonAbsent}
+			}
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	return &Command{Lost: first}
+}
+
+// cancelledRepair returns the entry that ends a repair because the old replica has caught up before its replacement,
+// or nil. The queue's leader calls it with the members of its group.
+func (p planner) cancelledRepair(q *Queue, have []Member) *Command {
+	rows := q.Status.Placement
+	returned := slices.ContainsFunc(rows, func(r Replica) bool {
+		m := memberOf(have, r.Replica)
+		return r.Reason == MoveRepair && m != nil && m.CaughtUp && !m.Lags
+	})
+	if q.Status.Step != Adding || !returned || p.nodes.readyToSwitch(rows, have) {
+		return nil
+	}
+	if want := p.unchanged(rows); want != nil {
+		return placing(q, want)
+	}
+	return nil
+}

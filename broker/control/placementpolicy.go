@@ -1,0 +1,166 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"weida/internal/feature"
+	"weida/internal/varint"
+)
+
+// This file holds what the registry stores for zones, repairs and rebalances. All of it needs feature.Placement.
+
+// PlacementPolicy says when replicas move without a change of their queue.
+type PlacementPolicy struct {
+	// RepairAfter is how long a node must be unreachable before its replicas are replaced. 0 is never.
+	RepairAfter Duration
+	Rebalancing bool
+}
+
+const (
+	repairAfterDefault = Duration(15 * time.Minute)
+	repairAfterMin     = Duration(10 * time.Second)
+)
+
+// PlacementPolicy returns the cluster's policy.
+func (s *State) PlacementPolicy() PlacementPolicy { return s.policy }
+
+// SetPlacement changes the fields of the PlacementPolicy that are not nil.
+type SetPlacement struct {
+	RepairAfter *Duration
+	Rebalancing *bool
+}
+
+const numberSetPlacement = 34
+
+// Check returns why the command must not be proposed at a cluster version, or nil.
+func (c *SetPlacement) Check(clusterVersion uint32) *Error {
+	switch d := c.RepairAfter; {
+	case d != nil && *d != 0 && *d < repairAfterMin:
+		return invalid(KindCluster, "", "repairAfter", "repairAfter is %v; it must be off, or at least %v, and longer "+
+			"than a node takes to restart", time.Duration(*d), time.Duration(repairAfterMin))
+	case clusterVersion < feature.Placement:
+		return &Error{Reason: Unsafe, Kind: KindCluster, Message: fmt.Sprintf("repairs and rebalances need cluster "+
+			"version %d, and the cluster is at version %d; start every member with this build", feature.Placement,
+			clusterVersion)}
+	}
+	return nil
+}
+
+func (c *SetPlacement) apply(s *State) Result {
+	if err := c.Check(s.ClusterVersion()); err != nil {
+		return Result{Err: err}
+	}
+	was := s.policy
+	if c.RepairAfter != nil {
+		s.policy.RepairAfter = *c.RepairAfter
+	}
+	if c.Rebalancing != nil {
+		s.policy.Rebalancing = *c.Rebalancing
+	}
+	return Result{Changed: s.policy != was}
+}
+
+func (c *SetPlacement) append(b []byte) []byte {
+	if b = varint.AppendBool(append(b, numberSetPlacement), c.RepairAfter != nil); c.RepairAfter != nil {
+		b = varint.Append(b, uint64(*c.RepairAfter))
+	}
+	if b = varint.AppendBool(b, c.Rebalancing != nil); c.Rebalancing != nil {
+		b = varint.AppendBool(b, *c.Rebalancing)
+	}
+	return b
+}
+
+func (d *decoder) setPlacement() *SetPlacement {
+	c := new(SetPlacement)
+	if d.Bool() {
+		c.RepairAfter = new(Duration(d.Uint()))
+	}
+	if d.Bool() {
+		c.Rebalancing = new(d.Bool())
+	}
+	return c
+}
+
+func writePlacementPolicy(s *State, add func([]byte)) {
+	if s.policy != (PlacementPolicy{}) {
+		add(varint.AppendBool(varint.Append(nil, uint64(s.policy.RepairAfter)), s.policy.Rebalancing))
+	}
+}
+
+func readPlacementPolicy(s *State, d *decoder) {
+	if s.policy = (PlacementPolicy{Duration(d.Uint()), d.Bool()}); s.policy == (PlacementPolicy{}) {
+		d.Fail("the policy has its default")
+	}
+}
+
+func writeRegisterZone(c *Command, add func([]byte)) {
+	if c.Register != nil && c.Register.Zone != nil {
+		add(appendText(nil, *c.Register.Zone))
+	}
+}
+
+func readRegisterZone(c *Command, d *decoder) {
+	if c.Register == nil {
+		d.Fail("the command is no registration")
+		return
+	}
+	c.Register.Zone = new(d.text())
+}
+
+// writeZones adds a number and a zone for each node that has one, in order of name.
+func writeZones(s *State, add func([]byte)) {
+	for _, name := range slices.Sorted(maps.Keys(s.nodes.byName)) {
+		if n := s.nodes.byName[name]; n.Status.Zone != "" {
+			add(appendText(varint.Append(nil, n.Number()), n.Status.Zone))
+		}
+	}
+}
+
+func readZone(s *State, d *decoder) {
+	n, zone := s.nodes.get(d.Uint()), d.text()
+	if n == nil || n.Status.Zone != "" || zone == "" {
+		d.Fail("the node is unknown or repeated, or the zone is empty")
+		return
+	}
+	n.Status.Zone = zone
+}
+
+// MoveReason is why a replica leaves a node that is not draining.
+type MoveReason string
+
+// The reasons.
+const (
+	MoveRepair    MoveReason = "repair"
+	MoveRebalance MoveReason = "rebalance"
+)
+
+// moveReasons are in the order of their numbers on disk.
+var moveReasons = []MoveReason{"", MoveRepair, MoveRebalance}
+
+func (r MoveReason) number() byte { return byte(slices.Index(moveReasons, r)) }
+
+func (d *decoder) moveReason(number byte) MoveReason {
+	if int(number) >= len(moveReasons) {
+		d.Fail("the reason of a move is unknown")
+		return ""
+	}
+	return moveReasons[number]
+}
+
+func writePlaceReason(c *Command, add func([]byte)) {
+	if c.Place != nil && c.Place.Reason != "" {
+		add([]byte{c.Place.Reason.number()})
+	}
+}
+
+func readPlaceReason(c *Command, d *decoder) {
+	reason := d.moveReason(d.Byte())
+	if c.Place == nil || reason == "" {
+		d.Fail("the command is no placement, or has no reason")
+		return
+	}
+	c.Place.Reason = reason
+}

@@ -1,0 +1,39 @@
+package placement
+
+// Usage is what the nodes have reported of their disks and queues at one time. It is in no log.
+type Usage struct {
+	Disks  map[uint64]Disk       // by node number
+	Queues map[uint64]QueueUsage // by uid; a queue without a leader is missing
+}
+
+// QueueUsage is what the nodes report of one queue.
+type QueueUsage struct {
+	Bytes      int64    // that a new replica has to copy
+	Heard      []uint64 // the nodes whose replicas answer the leader
+	Recovering bool     // a replica may have lost unflushed entries
+}
+
+const (
+	// A node receives at most this many large and small queues at a time.
+	largeMovesMax = 2
+	smallMovesMax = 32
+)
+
+// Budget counts the moves that each node is receiving.
+type Budget map[budgetKey]int
+
+type budgetKey struct {
+	node  uint64
+	large bool
+}
+
+// Add counts a move of a queue of that size to a node.
+func (b Budget) Add(node uint64, bytes int64) { b[budgetKey{node, bytes > LargeBytes}]++ }
+
+// Allows reports whether a node may receive another queue of that size now.
+func (b Budget) Allows(node uint64, bytes int64) bool {
+	if bytes > LargeBytes {
+		return b[budgetKey{node, true}] < largeMovesMax
+	}
+	return b[budgetKey{node, false}] < smallMovesMax
+}
