@@ -206,6 +206,7 @@ func testStatefulSet(t *testing.T, dist string) {
 	w.run(t, "weida create queue orders --replicas 3 --wait")
 	w.run(t, "weida pub orders hello --want replicated:3:flushed --within 1m")
 	checkCredentialIsRead(t, w, "weida-1")
+	w.run(t, "bash -c ': </dev/tcp/"+s.addresses[0]+"/5671'")
 	metrics, err := w.get("http://" + s.addresses[0] + ":7444/metrics")
 	if want := fmt.Sprintln("\ngo_gc_gomemlimit_bytes", 0.8*podMemory); err != nil || !strings.Contains(metrics, want) {
 		t.Errorf("the metrics lack %q: %v", want, err)

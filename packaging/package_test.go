@@ -60,6 +60,10 @@ func TestPackage(t *testing.T) {
 		t.Parallel()
 		testStatefulSet(t, dist)
 	})
+	t.Run("Compose", func(t *testing.T) {
+		t.Parallel()
+		testCompose(t, dist)
+	})
 }
 
 // testInstalledCluster follows the operations page on three hosts and a workstation.

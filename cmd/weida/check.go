@@ -20,7 +20,8 @@ func newCheck() *cobra.Command {
 	}
 	stop := newCheckOf(status.CheckCanStop, "NODE", "check that every group keeps a majority if a node stops",
 		"Counts committed voters. The check fails if a group is changing its members or its leader does not answer.\n"+
-			"Single-replica queues on the node are listed, but do not fail the check.", "weida check can-stop n2")
+			"Single-replica queues on the node are listed, but do not fail the check.",
+		"weida check can-stop n2\n  weida check can-stop --zone eu-1a")
 	stop.ValidArgsFunction = completeNames(control.KindNode)
 	cmd.AddCommand(stop,
 		newCheckOf(status.CheckLeaderless, "", "list groups that have no leader",
@@ -39,11 +40,22 @@ func newCheckOf(name, arg, short, long, example string) *cobra.Command {
 		Example: "  " + example,
 		Args:    cobra.NoArgs,
 	}
+	zone := new(string)
 	if arg != "" {
-		cmd.Use, cmd.Args = name+" "+arg, cobra.ExactArgs(1)
+		zone = cmd.Flags().String("zone", "", "check all nodes of this `ZONE` at once, in place of NODE")
+		cmd.Use, cmd.Args = name+" "+arg, func(cmd *cobra.Command, args []string) error {
+			if *zone != "" {
+				return cobra.NoArgs(cmd, args)
+			}
+			return cobra.ExactArgs(1)(cmd, args)
+		}
 	}
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
-		v, err := a.Check(cmd.Context(), name, args...)
+		check := name
+		if *zone != "" {
+			check, args = status.CheckCanStopZone, []string{*zone}
+		}
+		v, err := a.Check(cmd.Context(), check, args...)
 		if err != nil {
 			return err
 		}

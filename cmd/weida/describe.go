@@ -322,6 +322,9 @@ func (s sheet) node(it *adminclient.Resource, n status.Member, now time.Time) {
 	fmt.Fprintf(s.w, "%s %s\n", it.Kind, m.Name)
 	s.row("number", "%d · version %d · added %s ago", m.UID, m.ResourceVersion, age(m.CreationTimestamp, now))
 	s.row("state", "%s · %s of the control group", n.Status.State, part)
+	if n.Status.Zone != "" {
+		s.row("zone", "%s", n.Status.Zone)
+	}
 	s.row("key", "%s", n.Spec.Fingerprint)
 	s.row("address", "%s · admin %s", wording.OrDash(n.Spec.Address), wording.OrDash(n.Spec.Admin))
 	s.row("disk", "%s · incarnation %d", wording.OrDash(n.Status.Disk), n.Status.Incarnation)

@@ -16,9 +16,11 @@ func newDev() *cobra.Command {
 		Long: "Runs nodes on the loopback interface, with the same code and authentication as serve, and creates\n" +
 			"the queue demo. In a cluster each node is a separate process with its data in DIR/n1, DIR/n2 and so\n" +
 			"on, so you can kill one and bring it back with `dev restart`.\n\n" +
-			"The first start creates keys, node files and a context file in DIR. Later starts reuse them.",
-		Example: "  weida dev\n  weida dev --data /tmp/try --reset",
-		Args:    cobra.NoArgs,
+			"The first start creates keys, node files and a context file in DIR. Later starts reuse them.\n\n" +
+			"Each flag but --reset and --yes can also come from the environment, as WEIDA_DEV_AMQP does for --amqp.",
+		Example: "  weida dev\n  weida dev --data /tmp/try --reset\n" +
+			"  weida dev --nodes 1 --amqp 127.0.0.1:5672 --apply queues.yaml",
+		Args: cobra.NoArgs,
 	}
 	dir := cmd.Flags().String("data", dev.DefaultDir, "`DIR` for keys, configuration and data")
 	nodes := cmd.Flags().Int("nodes", dev.DefaultNodes,
@@ -26,9 +28,18 @@ func newDev() *cobra.Command {
 	budget := cmd.Flags().String("memory", "", "give each node a memory budget of `SIZE`, such as 512MiB; 0 removes it")
 	reset := cmd.Flags().Bool("reset", false, "delete DIR, including its keys and messages, before starting")
 	yes := cmd.Flags().Bool("yes", false, "with --reset: skip the confirmation prompt")
+	var setup devSetup
+	setup.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		bytes, err := parseMemory(*budget)
+		err := flagsFromEnvironment(cmd, "data", "nodes", "memory", "listen", "amqp", "user", "password", "apply")
 		if err != nil {
+			return err
+		}
+		o := dev.Options{Dir: *dir, Nodes: *nodes, NodesGiven: cmd.Flags().Changed("nodes"), Version: buildVersion()}
+		if o.Memory, err = parseMemory(*budget); err != nil {
+			return err
+		}
+		if err := setup.complete(&o); err != nil {
 			return err
 		}
 		if *reset {
@@ -38,10 +49,8 @@ func newDev() *cobra.Command {
 		}
 		con := openConsole(cmd)
 		defer con.close()
-		return dev.Run(cmd.Context(), dev.Options{
-			Dir: *dir, Nodes: *nodes, NodesGiven: cmd.Flags().Changed("nodes"), Version: buildVersion(),
-			Memory: bytes, Stdout: con.out, Stderr: con.err,
-		})
+		o.Stdout, o.Stderr = con.out, con.err
+		return dev.Run(cmd.Context(), o)
 	}
 	cmd.AddCommand(newDevRestart())
 	return cmd
@@ -73,6 +82,9 @@ func newDevRestart() *cobra.Command {
 	}
 	dir := cmd.Flags().String("data", dev.DefaultDir, "data `DIR` of the running dev cluster")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := flagsFromEnvironment(cmd, "data"); err != nil {
+			return err
+		}
 		pid, err := dev.Restart(cmd.Context(), *dir, args[0])
 		if err == nil {
 			fmt.Printf("%s is back, process %s\n", args[0], pid)

@@ -280,6 +280,7 @@ func (r *row) addNode(it *adminclient.Resource, wide bool, created string) {
 		r.add("DISK", wording.OrDash(n.Status.Disk))
 		r.add("INCARNATION", n.Status.Incarnation)
 		r.add("VERSION", it.Metadata.ResourceVersion)
+		r.add("ZONE", wording.OrDash(n.Status.Zone))
 	}
 }
 

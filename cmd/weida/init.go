@@ -29,6 +29,11 @@ func newInit() *cobra.Command {
 		Args: cobra.MinimumNArgs(1),
 	}
 	layout := addLayoutFlags(cmd, "`DIR` in which to create the folders (required)")
+	cmd.Flags().Func("zones", "give the nodes these `ZONES` in turn, such as a,b,c", func(zones string) error {
+		layout.Zones = strings.Split(zones, ",")
+		return nil
+	})
+	cmd.Flags().BoolVar(&layout.AMQP, "amqp", false, "give each node an AMQP listener, which is on 5671 if PORT is 7443")
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		written, err := setup.Init(layout, args)
 		if err != nil {

@@ -27,7 +27,7 @@ func newNode() *cobra.Command {
 			"The node stays a member and serves its remaining replicas. `get nodes` shows how many are left.",
 			"weida node drain n3 --wait"),
 		newNodeVerb(control.NodeUndrain, "allow replicas on a drained node again",
-			"Existing replicas are not moved back. The node is considered for future placements.",
+			"The node is considered for future placements. `rebalance` moves existing replicas back.",
 			"weida node undrain n3"),
 		newNodeVerb(control.NodeRemove, "remove a node from the cluster permanently",
 			"The node's replicas move to other nodes, and its AMQP consumers finish their jobs. The node then exits.\n"+
@@ -56,6 +56,7 @@ func newNodeAdd() *cobra.Command {
 		"node reports it when it joins")
 	change := changeFlags(cmd)
 	layout := addLayoutFlags(cmd, "`DIR` in which to create the node's folder")
+	addZoneFlag(cmd, layout)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		e := &setup.Enrolment{Verb: control.NodeAdd, Layout: layout, Change: change()}
 		switch {
@@ -70,6 +71,8 @@ func newNodeAdd() *cobra.Command {
 				"make one; nothing was changed")
 		case layout.Data != "" || layout.Loopback:
 			return errors.New("--data and --loopback-admin need --out; nothing was changed")
+		case layout.Zones != nil:
+			return errors.New("--zone needs --out; write `zone` into the node's own file; nothing was changed")
 		case layout.HTTPS.Port != 0 || layout.HTTPS.Names != nil:
 			return errors.New("--https-port and --https-name need --out; nothing was changed")
 		}
@@ -81,6 +84,13 @@ func newNodeAdd() *cobra.Command {
 		r := &resultPrinter{out: os.Stdout, json: asJSON}
 		r.printNodeChange(control.NodeAdd, args[0], e.Change.DryRun, answer, err)
 		return r.end(cmd.Context(), 1)
+	})
+}
+
+func addZoneFlag(cmd *cobra.Command, l *setup.Layout) {
+	cmd.Flags().Func("zone", "the node's `ZONE`; a replaced node keeps its own by default", func(zone string) error {
+		l.Zones = []string{zone}
+		return nil
 	})
 }
 
@@ -185,6 +195,7 @@ func newNodeReplace() *cobra.Command {
 	}
 	e, change := &setup.Enrolment{Verb: control.NodeReplace}, changeFlags(cmd)
 	e.Layout = addLayoutFlags(cmd, "`DIR` in which to create the node's folder (required)")
+	addZoneFlag(cmd, e.Layout)
 	cmd.Flags().BoolVar(&e.Force, "force", false, "replace a node that still answers, or that has a queue's only copy "+
 		"or is needed for its majority")
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {

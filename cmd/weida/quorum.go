@@ -239,7 +239,9 @@ func printReplication(out io.Writer, g *status.GroupQuorum, human bool, now time
 	}
 	leader := leaderAmong(g.CurrentVoters, g)
 	row := func(s *status.ReplicaState, status string) {
-		if s.Disk != "" && s.Disk != "ok" {
+		if s.Disk == "slow" {
+			status += ", node or disk slow"
+		} else if s.Disk != "" && s.Disk != "ok" {
 			status += ", disk " + s.Disk
 		}
 		if s.Lost != "" {

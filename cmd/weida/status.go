@@ -181,6 +181,9 @@ func statusText(c *status.ClusterStatus, all bool) []byte {
 	fmt.Fprintf(&b, "%s: %d of %d groups are healthy, %d of %d nodes answer%s\n", word, len(c.Groups)-unhealthy,
 		len(c.Groups), len(c.Nodes)-away, len(c.Nodes), otherCauses(c))
 	writeVersion(&b, &c.ClusterVersion)
+	if p := c.Placement; p.Rebalancing {
+		fmt.Fprintf(&b, "a rebalance is running, and is moving %s now\n", wording.Amount(uint64(p.Moving), "queue"))
+	}
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
 		if n.Live != nil && !n.Live.Reached {

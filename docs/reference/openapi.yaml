@@ -2416,6 +2416,29 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/check/can-stop-zone/{name}:
+    get:
+      summary: whether every group keeps its majority of committed voters without the zone's nodes
+      x-permission: cluster-viewer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Verdict"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/check/leaderless:
     get:
       summary: which groups have no leader
@@ -2444,6 +2467,101 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Verdict"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/cluster/placement:
+    get:
+      summary: when replicas are repaired, and whether any are moving
+      x-permission: cluster-viewer
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Placement"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: set how long a node is unreachable before its replicas are replaced
+      x-permission: cluster-admin
+      parameters:
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/PlacementRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Placement"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/cluster/rebalance:
+    post:
+      summary: spread the replicas over the zones, and even out their counts
+      x-permission: cluster-admin
+      parameters:
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/RebalancePlan"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: begin no further moves of a rebalance
+      x-permission: cluster-admin
+      parameters:
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Placement"
         default:
           description: refused
           content:
@@ -3255,6 +3373,22 @@ components:
       - source
       - key
       - routes
+    BlockedMove:
+      type: object
+      properties:
+        queue:
+          type: string
+        from:
+          type: string
+        reason:
+          type: string
+        why:
+          type: string
+      required:
+      - queue
+      - from
+      - reason
+      - why
     Caller:
       type: object
       properties:
@@ -3457,6 +3591,8 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Notice"
+        placement:
+          $ref: "#/components/schemas/Placement"
       required:
       - healthy
       - inSync
@@ -3817,6 +3953,8 @@ components:
           $ref: "#/components/schemas/ScrubCounters"
         memory:
           $ref: "#/components/schemas/Memory"
+        slow:
+          type: string
         consensus:
           $ref: "#/components/schemas/ConsensusSettings"
         kafka:
@@ -4360,6 +4498,8 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Group"
+        slow:
+          type: string
         kafka:
           anyOf:
           - $ref: "#/components/schemas/KafkaListener"
@@ -4387,6 +4527,9 @@ components:
           $ref: "#/components/schemas/CertificateState"
         memory:
           $ref: "#/components/schemas/Memory"
+        unopened:
+          type: integer
+          format: int
       required:
       - node
       - name
@@ -4789,6 +4932,28 @@ components:
       required:
       - uid
       - moved
+    JoinAMQP:
+      type: object
+      properties:
+        portOffset:
+          type: integer
+          format: int
+        declare:
+          type: string
+        plaintext:
+          type: boolean
+        stopWait:
+          type: string
+        deliveryCount:
+          type: string
+        temporaryQueues:
+          type: integer
+          format: int
+        temporaryQueuesPerSecond:
+          type: integer
+          format: int
+      required:
+      - portOffset
     JoinSettings:
       type: object
       properties:
@@ -4808,6 +4973,10 @@ components:
         streams:
           type: integer
           format: int
+        amqp:
+          anyOf:
+          - $ref: "#/components/schemas/JoinAMQP"
+          - type: "null"
       required:
       - cluster
       - trust
@@ -5415,6 +5584,8 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Condition"
+        zone:
+          type: string
       required:
       - state
       - voter
@@ -5569,12 +5740,22 @@ components:
           type: boolean
         next:
           type: string
+        reason:
+          type: string
         lost:
           type: string
       required:
       - node
       - disk
       - owner
+    PlacementRequest:
+      type: object
+      properties:
+        repairAfter:
+          type: string
+      additionalProperties: false
+      required:
+      - repairAfter
     PlacementSpec:
       type: object
       properties:
@@ -5594,6 +5775,26 @@ components:
         preferredLeader:
           type: string
       additionalProperties: false
+    PlannedMove:
+      type: object
+      properties:
+        queue:
+          type: string
+        from:
+          type: string
+        to:
+          type: string
+        reason:
+          type: string
+        bytes:
+          type: integer
+          format: int64
+      required:
+      - queue
+      - from
+      - to
+      - reason
+      - bytes
     Problem:
       type: object
       properties:
@@ -6062,6 +6263,27 @@ components:
       required:
       - in
       - out
+    RebalancePlan:
+      type: object
+      properties:
+        dryRun:
+          type: boolean
+        moves:
+          type: array
+          items:
+            $ref: "#/components/schemas/PlannedMove"
+        bytes:
+          type: integer
+          format: int64
+        blocked:
+          type: array
+          items:
+            $ref: "#/components/schemas/BlockedMove"
+      required:
+      - dryRun
+      - moves
+      - bytes
+      - blocked
     ReceivedMessages:
       type: object
       properties:

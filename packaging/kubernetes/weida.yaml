@@ -14,6 +14,7 @@ spec:
     - {name: api, port: 7443, protocol: TCP}
     - {name: monitor, port: 7444, protocol: TCP}
     - {name: https, port: 8443, protocol: TCP}
+    - {name: amqps, port: 5671, protocol: TCP}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -63,6 +64,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: weida}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: weida}
       containers:
         - name: weida
           image: weida # replace with the image that you built from packaging/Containerfile
@@ -78,6 +85,7 @@ spec:
             - {name: api, containerPort: 7443, protocol: TCP}
             - {name: monitor, containerPort: 7444, protocol: TCP}
             - {name: https, containerPort: 8443, protocol: TCP}
+            - {name: amqps, containerPort: 5671, protocol: TCP}
           # The monitor port opens after recovery, which may take up to an hour here.
           startupProbe:
             httpGet: {path: /livez, port: monitor}

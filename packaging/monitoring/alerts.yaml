@@ -125,6 +125,13 @@ groups:
         annotations:
           summary: Flushes on {{ $labels.instance }} keep taking over a second.
           description: Run weida doctor on the node.
+      - alert: WeidaNodeSlow
+        expr: weida_node_slow > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than its peers. The sign is {{ $labels.sign }}."
+          description: Other nodes lead meanwhile. Check its CPU limit, its host's load and its network.
       - alert: WeidaPublishesIndeterminate
         expr: increase(weida_publishes_indeterminate_total[5m]) > 0
         for: 10m

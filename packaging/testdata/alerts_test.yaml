@@ -192,6 +192,17 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaDiskFull", alertstate="firing", job="weida", instance="n1", severity="critical", state="full"}
+  - name: WeidaNodeSlow
+    interval: 1m
+    input_series:
+      - {series: 'weida_node_slow{job="weida",instance="n1",sign="pauses"}', values: 0x29 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaNodeSlow"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaNodeSlow"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaNodeSlow", alertstate="firing", job="weida", instance="n1", severity="warning", sign="pauses"}
   - name: WeidaDiskSlow
     interval: 1m
     input_series:

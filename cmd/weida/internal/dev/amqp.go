@@ -23,13 +23,23 @@ func addAMQP(f *nodefile.File) (added bool, _ error) {
 }
 
 // announceAMQP prints the URL of a node's AMQP listener, if it has one.
-func announceAMQP(w io.Writer, f *nodefile.File) {
+func announceAMQP(w io.Writer, f *nodefile.File, user string) {
 	if f.AMQP == nil || f.AMQP.Listen == "" {
 		return
 	}
 	login := "CLIENT:TOKEN"
-	if f.AMQP.Guest {
+	if user != "" {
+		login = user + ":PASSWORD"
+	} else if f.AMQP.Guest {
 		login = "guest:guest"
 	}
 	fmt.Fprintf(w, "amqp      amqp://%s@%s/     # %s, for RabbitMQ's clients\n", login, f.AMQP.Listen, f.Name)
+}
+
+// reach says from where a node can be reached.
+func reach(f *nodefile.File) string {
+	if f.AMQP != nil && f.AMQP.Plaintext {
+		return "loopback only apart from AMQP"
+	}
+	return "loopback only"
 }

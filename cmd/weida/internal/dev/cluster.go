@@ -42,8 +42,8 @@ func runCluster(ctx context.Context, o Options, nodes int) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, n := range files {
-		if err := setMemory(n.Config, o.Memory); err != nil {
+	for i := range files {
+		if files[i].File, err = o.write(files[i].Config, i); err != nil {
 			return err
 		}
 	}
@@ -65,11 +65,14 @@ func runCluster(ctx context.Context, o Options, nodes int) (err error) {
 			return err
 		}
 	}
+	awaitLeaders(ctx, o.Stderr, a)
+	if err := o.setUp(ctx, a); err != nil {
+		return err
+	}
 	if err := nodefile.Write(contextPath, c); err != nil {
 		return err
 	}
-	awaitLeaders(ctx, o.Stderr, a)
-	announceCluster(o.Stdout, dir, contextPath, files)
+	announceCluster(&o, contextPath, files)
 	restarts.serve(f)
 	<-ctx.Done()
 	return nil
@@ -254,10 +257,11 @@ func awaitLeaders(ctx context.Context, w io.Writer, a *adminclient.Client) {
 }
 
 // announceCluster prints commands that the user can copy and run.
-func announceCluster(w io.Writer, dir, contextPath string, nodes []Node) {
+func announceCluster(o *Options, contextPath string, nodes []Node) {
+	w, dir := o.Stdout, o.Dir
 	me, with, where := wording.Self(), contextArg(dir, contextPath), dataArg(dir)
 	for _, n := range nodes {
-		fmt.Fprintf(w, "weida %s is ready at %s, loopback only, data in %s\n", n.File.Name, n.File.Listen,
+		fmt.Fprintf(w, "weida %s is ready at %s, %s, data in %s\n", n.File.Name, n.File.Listen, reach(&n.File),
 			filepath.Join(dir, n.File.Name))
 	}
 	pid := wording.ShellQuote(filepath.Join(dir, nodes[0].File.Name, nodefile.PIDFile))
@@ -265,7 +269,7 @@ func announceCluster(w io.Writer, dir, contextPath string, nodes []Node) {
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 1\n", me, with)
 	announceCurl(w, firstWithAdmin(nodes), "replicated:2:flushed")
 	for i := range nodes {
-		announceAMQP(w, &nodes[i].File)
+		announceAMQP(w, &nodes[i].File, o.User)
 	}
 	fmt.Fprintf(w, "leaders   %s get queues -o wide%s\n", me, with)
 	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)

@@ -22,6 +22,7 @@ import (
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
+	"weida/internal/adminclient"
 	"weida/internal/status"
 )
 
@@ -36,24 +37,37 @@ const nodesMax = 9
 
 // Options describe a local cluster.
 type Options struct {
-	Dir            string
-	Nodes          int
-	NodesGiven     bool   // otherwise a directory that exists decides the number of nodes
-	Memory         *int64 // if not nil, the memory budget to write into the node files; 0 removes it
+	Dir        string
+	Nodes      int
+	NodesGiven bool // otherwise a directory that exists decides the number of nodes
+	Settings
+	User string // of the login that Setup creates, or ""
+	// Setup runs at each start, before the cluster is announced. It may be nil.
+	Setup          func(context.Context, *adminclient.Client) error
 	Version        status.Version
 	Stdout, Stderr io.Writer // must not block
 }
 
 // Run runs a local cluster until ctx ends. It creates the keys and files that are missing.
 func Run(ctx context.Context, o Options) error {
-	switch n, err := countNodes(o.Dir, o.Nodes, o.NodesGiven); {
-	case err != nil:
+	n, err := countNodes(o.Dir, o.Nodes, o.NodesGiven)
+	if err != nil {
 		return err
-	case n == 1:
-		return runSingle(ctx, o)
-	default:
-		return runCluster(ctx, o, n)
 	}
+	if err := o.check(n, o.User != ""); err != nil {
+		return fmt.Errorf("%w; nothing was started", err)
+	}
+	if n == 1 {
+		return runSingle(ctx, o)
+	}
+	return runCluster(ctx, o, n)
+}
+
+func (o *Options) setUp(ctx context.Context, a *adminclient.Client) error {
+	if o.Setup == nil {
+		return nil
+	}
+	return o.Setup(ctx, a)
 }
 
 // countNodes returns the number of nodes to run: the number the directory was created with, or else the requested one.
@@ -88,19 +102,6 @@ func nodeName(i int) string { return fmt.Sprintf("n%d", i) }
 
 func nodeConfig(dir string, i int) string { return filepath.Join(dir, nodeName(i)+".yaml") }
 
-// setMemory writes a memory budget into a node file, unless that is nil.
-func setMemory(config string, bytes *int64) error {
-	if bytes == nil {
-		return nil
-	}
-	var f nodefile.File
-	if err := nodefile.Read(config, &f); err != nil || f.Memory == *bytes {
-		return err
-	}
-	f.Memory = *bytes
-	return nodefile.Write(config, f)
-}
-
 // runSingle runs one node in this process.
 func runSingle(ctx context.Context, o Options) error {
 	dir := o.Dir
@@ -108,7 +109,7 @@ func runSingle(ctx context.Context, o Options) error {
 	if err := prepare(dir, config); err != nil {
 		return err
 	}
-	if err := setMemory(config, o.Memory); err != nil {
+	if _, err := o.write(config, 0); err != nil {
 		return err
 	}
 	// The context file is written last, so its absence marks the first start.
@@ -129,6 +130,9 @@ func runSingle(ctx context.Context, o Options) error {
 				return err
 			}
 		}
+		if err := o.setUp(ctx, adminclient.New("http://"+admin)); err != nil {
+			return err
+		}
 		c := client.ContextFile{
 			Addresses: []string{listen}, Nodes: []string{n.Fingerprint().String()}, Admin: "http://" + admin,
 			Keys: "keys", Name: "client",
@@ -136,16 +140,17 @@ func runSingle(ctx context.Context, o Options) error {
 		if err := nodefile.Write(contextPath, c); err != nil {
 			return err
 		}
-		announce(o.Stdout, n, f, dir, contextPath)
+		announce(&o, n, f, contextPath)
 		return nil
 	})
 }
 
 // announce prints commands that the user can copy and run.
-func announce(w io.Writer, n *broker.Node, f *nodefile.File, dir, contextPath string) {
+func announce(o *Options, n *broker.Node, f *nodefile.File, contextPath string) {
+	w, dir := o.Stdout, o.Dir
 	me, with := wording.Self(), contextArg(dir, contextPath)
 	data := filepath.Join(dir, "n1")
-	fmt.Fprintf(w, "weida n1 is ready at %v, loopback only, data in %s\n\n", n.Addr(), data)
+	fmt.Fprintf(w, "weida n1 is ready at %v, %s, data in %s\n\n", n.Addr(), reach(f), data)
 	if !hasDemo(n) { // the user deleted it
 		fmt.Fprintf(w, "a queue   %s create queue demo%s --wait   # it was deleted\n", me, with)
 	}
@@ -153,7 +158,7 @@ func announce(w io.Writer, n *broker.Node, f *nodefile.File, dir, contextPath st
 	fmt.Fprintf(w, "a file    %s pub demo%s --file README.md --want stored:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 2\n", me, with)
 	announceCurl(w, f, "stored:flushed")
-	announceAMQP(w, f)
+	announceAMQP(w, f, o.User)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: acknowledged messages survive\n",
 		wording.ShellQuote(filepath.Join(data, nodefile.PIDFile)))
 	fmt.Fprintf(w, "look      %s log stat %s\n", me, wording.ShellQuote(data))

@@ -21,7 +21,8 @@ func TestDevNodeWithoutAdminPort(t *testing.T) {
 		t.Errorf("the context is %+v", c)
 	}
 	var out strings.Builder
-	if announceCluster(&out, "d", "d/context.yaml", nodes); !strings.Contains(out.String(), " http://127.0.0.1:2/ ") {
+	announceCluster(&Options{Stdout: &out, Dir: "d"}, "d/context.yaml", nodes)
+	if !strings.Contains(out.String(), " http://127.0.0.1:2/ ") {
 		t.Error(out.String())
 	}
 }

@@ -16,7 +16,7 @@ func TestMemoryStaysInTheNodeFileUntilItIsRemoved(t *testing.T) {
 		want int64
 	}{{new(int64(512 << 20)), 512 << 20}, {nil, 512 << 20}, {new(int64), 0}} {
 		var f nodefile.File
-		if err := setMemory(config, step.flag); err != nil {
+		if _, err := (Settings{Memory: step.flag}).write(config, 0); err != nil {
 			t.Fatal(err)
 		}
 		if err := nodefile.Read(config, &f); err != nil || f.Memory != step.want || f.Name != "n1" {

@@ -24,7 +24,7 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 		Monitor: n.Monitor, Kafka: broker.KafkaListener(n.Kafka), MessageMax: n.MessageMax, Keep: []string{PIDFile},
 		Connectors: n.connectors(config), Consensus: n.Consensus.numbers(), HurryLargeBodies: n.HurryLargeBodies,
 		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config), Memory: n.Memory,
-		TransferBytes: n.TransferBytes,
+		TransferBytes: n.TransferBytes, Zone: n.Zone,
 	}
 	if n.AMQP != nil {
 		c.AMQP = n.AMQP.listener()
@@ -38,6 +38,9 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 	if n.Memory != 0 && n.Memory < memory.Min {
 		return c, fmt.Errorf("memory: %d bytes are too few for a node; write at least %dMiB, with the unit", n.Memory,
 			memory.Min>>20)
+	}
+	if n.LogFormat != "" && n.LogFormat != "text" && n.LogFormat != "json" {
+		return c, fmt.Errorf("logFormat: %.80q is neither text nor json", n.LogFormat)
 	}
 	c.Trust, _ = n.trust() // check has found no error in it
 	if c.Dir, err = n.DataDir(config); err != nil {

@@ -16,6 +16,8 @@ type File struct {
 	Advertise  string `yaml:"advertise,omitempty"` // where other nodes and clients reach Listen
 	Admin      string `yaml:"admin,omitempty"`     // TCP address of the HTTP side, on the loopback interface
 	MessageMax int64  `yaml:"messageMax,omitempty"`
+	// Zone names the nodes that can fail together with this one.
+	Zone string `yaml:"zone,omitempty"`
 	// Memory is the node's memory budget in bytes. The container's limit applies if that is lower.
 	Memory int64 `yaml:"memory,omitempty"`
 	// AdminMessages makes the port Admin serve the message routes. dev sets it unless the file says false.
@@ -54,6 +56,8 @@ type File struct {
 	Scrub *Scrub `yaml:"scrub,omitempty"`
 	// FlushInterval bounds how long a replica of a written queue waits to flush; 1s by default.
 	FlushInterval *control.Duration `yaml:"flushInterval,omitempty"`
+	// LogFormat is "text", the default, or "json" for one object on each line.
+	LogFormat string `yaml:"logFormat,omitempty"`
 	// Consensus holds the Raft settings, which must be the same on all nodes.
 	Consensus Consensus `yaml:"consensus,omitempty"`
 	// Trust is last so that an entry can be appended to the file.

@@ -54,7 +54,7 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 		return err
 	}
 	defer broker.TuneCollector()()
-	log, closeLog := openNodeLog()
+	log, closeLog := openNodeLog(f.LogFormat)
 	defer closeLog()
 	if c.Connectors != "" {
 		if err := fsync.MkdirAll(fsync.OS(), c.Connectors); err != nil {
@@ -65,6 +65,7 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 	defer followMemoryLimit(log, limit, memoryLimitEvery)()
 	c.Memory = int64(lowerLimit(limit(), machineMemory()))
 	c.Version, c.Wait, c.Drivers, c.Log = version, ctx, connectorDrivers, log
+	log.Info("node starting", "name", f.Name, "version", version.Version, "commit", version.Commit, "data", c.Dir)
 	n, err := broker.Open(c)
 	var displaced *peer.DisplacedError
 	if errors.As(err, &displaced) {
@@ -87,6 +88,7 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 		err = ready(n, &f)
 	}
 	if err == nil {
+		log.Info("node started", "name", f.Name, "address", n.Addr().String())
 		select {
 		case <-ctx.Done():
 		case <-n.Failed():
@@ -96,13 +98,19 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 			err = exit.With(exit.Displaced, n.DisplacedBy())
 		}
 	}
+	log.Info("node stopping", "name", f.Name)
+	defer log.Info("node stopped", "name", f.Name)
 	return errors.Join(err, n.Close(), os.Remove(pid))
 }
 
 // openNodeLog returns the log of a node on standard error, and a function that closes it. Until then it also takes
 // what libraries such as quic-go write with package log.
-func openNodeLog() (_ *slog.Logger, closeLog func()) {
-	h := asynclog.NewHandler(slog.NewTextHandler(os.Stderr, nil))
+func openNodeLog(format string) (_ *slog.Logger, closeLog func()) {
+	var lines slog.Handler = slog.NewTextHandler(os.Stderr, nil)
+	if format == "json" {
+		lines = slog.NewJSONHandler(os.Stderr, nil)
+	}
+	h := asynclog.NewHandler(lines)
 	writer, flags := log.Writer(), log.Flags()
 	log.SetOutput(slog.NewLogLogger(h, slog.LevelWarn).Writer())
 	log.SetFlags(0)

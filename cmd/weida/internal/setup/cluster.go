@@ -35,7 +35,7 @@ func planCluster(l *Layout, args []string) (nodes []plannedNode, err error) {
 	if l.Out == "" {
 		return nil, errors.New("init needs --out DIR")
 	}
-	if err := l.HTTPS.check(); err != nil {
+	if err := cmp.Or(l.HTTPS.check(), l.checkZones()); err != nil {
 		return nil, err
 	}
 	for _, arg := range args {
@@ -170,6 +170,14 @@ func stageCluster(dir string, l *Layout, nodes []plannedNode) (w Cluster, err er
 				return w, err
 			}
 			f.HTTPS, f.Issuer, w.Nodes[i].HTTPS = port.Listen, issuerFileName, port.URL
+		}
+		if len(l.Zones) > 0 {
+			f.Zone = l.Zones[i%len(l.Zones)]
+		}
+		if l.AMQP {
+			if f.AMQP, err = amqpSection(n, newAMQP, ca != nil); err != nil {
+				return w, err
+			}
 		}
 		f.Seeds, f.Trust = seeds, []nodefile.TrustedKey{{Fingerprint: adminKey, Role: string(endpoint.RoleAdmin)}}
 		if err := nodefile.Write(filepath.Join(dir, n.name, nodeFileName), f); err != nil {

@@ -71,6 +71,8 @@ type Layout struct {
 	Data     string
 	Loopback bool // the node also gets the admin port that needs no key
 	HTTPS    HTTPSLayout
+	Zones    []string // are given to the nodes in turn
+	AMQP     bool     // of init: the nodes get an AMQP listener
 }
 
 // lastOffset is the offset of a node's highest port.
@@ -99,6 +101,16 @@ func (l *Layout) check(n plannedNode, others []plannedNode) error {
 		case sameHost && max(a.Port-b.Port, b.Port-a.Port) <= last:
 			return fmt.Errorf("the ports of %s (%v) and %s (%v) overlap, because a node uses the ports from PORT to "+
 				"PORT+%d; choose ports at least %d apart", o.name, b, n.name, a, last, last+1)
+		}
+	}
+	return nil
+}
+
+// checkZones refuses a zone that a node would refuse.
+func (l *Layout) checkZones() error {
+	for _, zone := range l.Zones {
+		if !folderName.MatchString(zone) {
+			return fmt.Errorf("the zone %q is invalid: use up to 63 letters, digits, '.', '_' and '-'", zone)
 		}
 	}
 	return nil

@@ -67,7 +67,7 @@ func (e *Enrolment) Prepare(ctx context.Context, cluster remote.Cluster, arg str
 	} else {
 		e.node.name, err = arg, checkFolderName(arg)
 	}
-	if err := cmp.Or(err, e.Layout.HTTPS.check()); err != nil {
+	if err := cmp.Or(err, e.Layout.HTTPS.check(), e.Layout.checkZones()); err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
 	if e.api, err = cluster.Admin(); err != nil {
@@ -78,6 +78,9 @@ func (e *Enrolment) Prepare(ctx context.Context, cluster remote.Cluster, arg str
 	}
 	if list, err := e.api.AMQPConnections(ctx, "", ""); err == nil { // only for a warning; a release lacks the route
 		e.amqp = list.Nodes
+	}
+	if m := e.member(); m != nil && m.Status.Zone != "" && len(e.Layout.Zones) == 0 {
+		e.Layout.Zones = []string{m.Status.Zone}
 	}
 	if e.https, err = e.api.HTTPS(ctx); err != nil || e.Layout.HTTPS.Off {
 		return err
@@ -121,12 +124,21 @@ func (e Enrolled) HTTPSWarning() string {
 	return ""
 }
 
+// amqpSection returns a listener like that of the member which answered, or nil.
+func (e *Enrolment) amqpSection() *nodefile.AMQP {
+	if e.settings.AMQP == nil {
+		return nil
+	}
+	section, _ := amqpSection(e.node, *e.settings.AMQP, e.ca != nil) // AMQPWarning reports its absence
+	return section
+}
+
 // AMQPWarning says that another member has an AMQP listener and the node's file has none, or is "".
 func (e *Enrolment) AMQPWarning() string {
 	path := filepath.Join(e.folder(), nodeFileName)
 	var f nodefile.File
 	i := slices.IndexFunc(e.amqp, func(n status.AMQPNode) bool { return n.Listen != "" })
-	if i < 0 || nodefile.Read(path, &f) == nil && f.AMQP != nil {
+	if i < 0 || nodefile.Read(path, &f) == nil && f.AMQP != nil || e.Change.DryRun && e.amqpSection() != nil {
 		return ""
 	}
 	return fmt.Sprintf("%s has no AMQP listener; to give it one, copy the section amqp from the node file of %s into %s, "+
@@ -338,6 +350,10 @@ func (e *Enrolment) complete(number uint64, key string) error {
 			return err
 		}
 		f.HTTPS, f.Issuer, e.url = port.Listen, issuerFileName, port.URL
+	}
+	f.AMQP = e.amqpSection()
+	if len(e.Layout.Zones) > 0 {
+		f.Zone = e.Layout.Zones[0]
 	}
 	if err := nodefile.Write(filepath.Join(e.pending(), nodeFileName), f); err != nil {
 		return err

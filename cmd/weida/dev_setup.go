@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/dev"
+	"weida/cmd/weida/internal/manifest"
+	"weida/cmd/weida/internal/nodefile"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+)
+
+// devSetup holds the flags with which dev prepares a cluster for an application.
+type devSetup struct {
+	listen, amqp, user, password string
+	files                        []string
+}
+
+func (s *devSetup) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&s.listen, "listen", "", "loopback `ADDRESS` of n1's messaging and admin ports; further nodes take the "+
+		"next ports")
+	f.StringVar(&s.amqp, "amqp", "", "`ADDRESS` of n1's AMQP listener; beyond loopback it needs --password")
+	f.StringVar(&s.user, "user", "app", "with --password: the `NAME` of the login")
+	f.StringVar(&s.password, "password", "", "create an admin login for AMQP with this `PASSWORD`")
+	f.StringArrayVar(&s.files, "apply", nil, "apply the manifests in this `FILE` or directory at each start; can be "+
+		"repeated")
+}
+
+// flagsFromEnvironment gives each flag that the command line lacks the value of WEIDA_DEV_NAME, if that is not empty.
+func flagsFromEnvironment(cmd *cobra.Command, names ...string) error {
+	for _, name := range names {
+		variable := "WEIDA_DEV_" + strings.ToUpper(name)
+		if value := os.Getenv(variable); value != "" && !cmd.Flags().Changed(name) {
+			if err := cmd.Flags().Set(name, value); err != nil {
+				return fmt.Errorf("%s: %w; nothing was started", variable, err)
+			}
+		}
+	}
+	return nil
+}
+
+// complete checks the flags, reads the manifests, and fills in their part of the options.
+func (s *devSetup) complete(o *dev.Options) (err error) {
+	if o.Listen, err = parseListenAddress("--listen", s.listen); err != nil {
+		return err
+	}
+	if o.AMQP, err = parseListenAddress("--amqp", s.amqp); err != nil {
+		return err
+	}
+	var all []*adminclient.Manifest
+	if len(s.files) > 0 {
+		if all, err = manifest.Read(s.files); err != nil {
+			return err
+		}
+	}
+	if s.password != "" {
+		spec := control.ClientSpec{
+			// This hash is of no public key, so no key has it.
+			Fingerprint: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("no key; made by dev: "+s.user))),
+			Role:        control.AdminRole, Tokens: []control.Token{{Name: "dev", Hash: control.HashToken(s.password)}},
+		}
+		if invalid := control.ValidateClient(s.user, spec); invalid != nil {
+			return fmt.Errorf("--user: %s; nothing was started", invalid.Message)
+		}
+		all, o.User = append(all, adminclient.NewManifest(control.KindClient, s.user, spec)), s.user
+	}
+	o.Setup = func(ctx context.Context, a *adminclient.Client) error { return applyAtStart(ctx, a, all, o.Stderr) }
+	return nil
+}
+
+// parseListenAddress reads HOST:PORT, or nothing. Unlike a node's own address, it may name all interfaces.
+func parseListenAddress(flag, text string) (nodefile.Address, error) {
+	if text == "" {
+		return nodefile.Address{}, nil
+	}
+	host, digits, err := net.SplitHostPort(text)
+	port, portErr := strconv.ParseUint(digits, 10, 16)
+	if err != nil || portErr != nil || host == "" || port == 0 {
+		return nodefile.Address{}, fmt.Errorf("%s: %q is not of the form HOST:PORT, such as 127.0.0.1:5672; nothing was "+
+			"started", flag, text)
+	}
+	return nodefile.Address{Host: host, Port: int(port)}, nil
+}
+
+// applyAtStart applies manifests, and waits until their queues are ready.
+func applyAtStart(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, log io.Writer) (err error) {
+	note := func(m *adminclient.Manifest, _ *adminclient.Resource, refused error) bool {
+		if refused != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", wording.Resource(m.Kind, m.Name), refused))
+		}
+		return true
+	}
+	applied := apply.Send(ctx, a, all, control.Apply, adminclient.ChangeOptions{}, note)
+	wait := apply.NewWait(a, func(it *adminclient.Resource) {
+		fmt.Fprintf(log, "weida: still waiting for %s\n", wording.Resource(it.Kind, it.Metadata.Name))
+	})
+	for i, it := range applied {
+		if err == nil && it.Kind == control.KindQueue {
+			_, err = wait.Ready(ctx, it, len(applied)-i)
+		}
+	}
+	return err
+}
