@@ -11,7 +11,8 @@ import (
 // fleet simulates a cluster: nodes with disks and possibly stale copies of the registry, consensus groups, and users.
 // It checks the reconcilers' safety rules, and can kill a node at any call.
 type fleet struct {
-	lagging bool // every follower lags
+	lagging bool   // every follower lags
+	slow    uint64 // the node that is not sound, or 0
 
 	t        *testing.T
 	rnd      *rand.Rand // nil goes the same way every time

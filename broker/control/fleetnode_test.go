@@ -184,7 +184,8 @@ func (n *fnode) Propose(c Command) error {
 	return nil
 }
 
-func (n *fnode) Sound(uint64) bool { return true }
+func (n *fnode) Sound(number uint64) bool { return number != n.f.slow }
+
 func (n *fnode) Reachable(number uint64) bool {
 	m := n.f.nodeOf(number)
 	return m != nil && m.up

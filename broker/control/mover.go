@@ -19,7 +19,7 @@ type mover struct {
 	usage     *placement.Usage // on which they are based
 	plannedAt int64            // 0 if the plan is out of date
 	changes   uint64           // loop.changes at that time
-	waits     bool             // the plan has left out a queue that may be able to move later
+	waits     uint             // counts the latest plans that have left out a queue which may be able to move later
 }
 
 const (
@@ -51,18 +51,19 @@ func (m *mover) work(t *task, s *State) outcome {
 	budget, rebalancing := m.underWay(s)
 	if c := m.next(s, budget); c != nil {
 		t.since = 0
+		m.changes = 0 // another plan follows, because the proposal may be dropped
 		return outcome{command: c}
 	}
 	if len(m.moves) > 0 || rebalancing || m.changes != r.changes && m.plannedAt != r.now {
 		return outcome{wait: r.o.Poll}
 	}
 	if s.policy.Rebalancing {
-		if long, _ := r.overdue(t); long || !m.waits {
+		if long, _ := r.overdue(t); long || m.waits == 0 {
 			t.since = 0
 			return outcome{command: &Command{SetPlacement: &SetPlacement{Rebalancing: new(false)}}}
 		}
 	}
-	if m.waits {
+	if m.waits > 0 {
 		return outcome{wait: r.o.Poll}
 	}
 	return outcome{wait: nextAbsence}
@@ -100,8 +101,9 @@ func (m *mover) timeAbsences(s *State) (next int64) {
 func (m *mover) plan(s *State) bool {
 	r := m.r
 	age := r.now - m.plannedAt
-	exhausted := len(m.moves) == 0 && m.changes != r.changes && age >= r.o.Poll
-	if m.plannedAt != 0 && age >= 0 && age < planLifetime && !exhausted {
+	due := m.plannedAt == 0 || age < 0 || len(m.moves) > 0 && age >= planLifetime ||
+		len(m.moves) == 0 && age >= r.o.Poll && (m.changes != r.changes || m.waits > 0 && age >= r.backoff(m.waits))
+	if !due {
 		return true
 	}
 	h := nodeHealth{r.rt.Reachable, r.suitable, m.isAbsent}
@@ -114,7 +116,10 @@ func (m *mover) plan(s *State) bool {
 		}
 		m.usage, plan = u, s.planMoves(u, h, s.policy.Rebalancing)
 	}
-	m.moves, m.plannedAt, m.changes, m.waits = plan.Moves, r.now, r.changes, len(plan.Moves) < possible
+	m.moves, m.plannedAt, m.changes = plan.Moves, r.now, r.changes
+	if m.waits++; len(plan.Moves) >= possible {
+		m.waits = 0
+	}
 	return true
 }
 

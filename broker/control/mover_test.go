@@ -23,7 +23,7 @@ func zonedFleet(t *testing.T, zones string, queues int) *fleet {
 	f.append(Command{SetPlacement: &SetPlacement{RepairAfter: new(Duration(time.Minute))}})
 	f.settle("the start")
 	for i := range queues {
-		f.user(Mutation{Verb: Apply, Kind: KindQueue, Name: fmt.Sprint("q", i), Queue: &QueueSpec{Replicas: 3}})
+		f.apply(fmt.Sprint("q", i), QueueSpec{Replicas: 3})
 	}
 	f.settle("the queues")
 	return f
@@ -91,7 +91,18 @@ func TestDrainSpreadsItsReplicas(t *testing.T) {
 	f.user(Mutation{Verb: NodeDrain, Kind: KindNode, Name: "n5"})
 	f.settle("the drain")
 	counts := f.replicaCounts()
-	f.check(counts[4] == 0 && slices.Min(counts[:4]) >= 14 && slices.Max(counts) <= 16, "the nodes have %v replicas", counts)
+	f.check(counts[4] == 0 && slices.Min(counts[:4]) >= 14 && slices.Max(counts) <= 16, "the counts are %v", counts)
+}
+
+func TestDrainTakesASlowNodeIfNoOtherFits(t *testing.T) {
+	for _, zones := range []string{"----", "abcca"} {
+		f := zonedFleet(t, zones, 1)
+		f.slow = 4
+		f.user(Mutation{Verb: NodeDrain, Kind: KindNode, Name: "n3"})
+		f.settle("the drain")
+		q, _ := f.truth.Queue("q0")
+		f.check(f.replicaCounts()[3] == 1 && q.Status.Epoch < 8, "%s: %+v", zones, q.Status)
+	}
 }
 
 func TestRepair(t *testing.T) {
@@ -152,7 +163,7 @@ func TestRebalanceCorrectsZones(t *testing.T) {
 		n.o.Zone = "aabbcc"[i : i+1]
 		n.boot()
 	}
-	f.user(Mutation{Verb: Apply, Kind: KindQueue, Name: "q0", Queue: &QueueSpec{Replicas: 3, Limits: QueueLimits{Messages: 9}}})
+	f.apply("q0", QueueSpec{Replicas: 3, Limits: QueueLimits{Messages: 9}})
 	f.settle("the zones")
 	q, _ := f.truth.Queue("q0")
 	f.check(slices.Equal(q.Status.Placement, before.Status.Placement) && q.Status.ObservedGeneration == 2,
@@ -173,7 +184,7 @@ func TestRebalanceCorrectsZones(t *testing.T) {
 	f.check(len(f.log) == entries+2 && !f.truth.policy.Rebalancing, "it took %d entries", len(f.log)-entries)
 }
 
-// A move whose target dies is rolled back in the step Adding. In the step Switching that takes until the node is absent.
+// A move whose target dies is rolled back in the step Adding. In Switching that waits until the node is absent.
 func TestMoveOutlivesItsTarget(t *testing.T) {
 	for _, step := range []Step{Adding, Switching} {
 		f := zonedFleet(t, "-----", 1)

@@ -132,7 +132,7 @@ func (p planner) staying(rows []Replica) (groups [6][]uint64) {
 		}
 		kind, accepts, available := 0, acceptsReplicas(p.nodes.get(r.Number)), p.available(r.Number)
 		switch {
-		case r.Learner && (!accepts || !r.Made && !available):
+		case r.Learner && (!accepts || !r.Made && !available && !p.onlyTarget(r.Number, rows)):
 			continue
 		case r.Learner:
 			kind = 1
@@ -146,6 +146,23 @@ func (p planner) staying(rows []Replica) (groups [6][]uint64) {
 		}
 	}
 	return groups
+}
+
+// onlyTarget reports whether a drain needs a learner's node, because no available node is in an equally good zone.
+func (p planner) onlyTarget(number uint64, rows []Replica) bool {
+	var all, others []uint64
+	draining := false
+	for _, r := range rows {
+		all = append(all, r.Number)
+		if n := p.nodes.get(r.Number); n != nil && n.emptying() {
+			draining = true
+		} else if n != nil && r.Number != number {
+			others = append(others, r.Number)
+		}
+	}
+	return draining && !slices.ContainsFunc(without(p.byLoad(), all), func(n uint64) bool {
+		return p.available(n) && p.sharing(n, others) <= p.sharing(number, others)
+	})
 }
 
 // sharing counts the picked nodes that are in the zone of another one.

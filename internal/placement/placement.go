@@ -261,7 +261,8 @@ func (p *planner) best(q *Queue, from *Node, allowed func(*Node) bool) (to *Node
 			continue
 		}
 		if to == nil || cmp.Or(trueLast(n.Absent, to.Absent), cmp.Compare(p.sharing(q, from, n), p.sharing(q, from, to)),
-			trueLast(!p.takes(n, q), !p.takes(to, q)), cmp.Compare(p.counts[n], p.counts[to])) < 0 {
+			trueLast(!n.Suitable, !to.Suitable), trueLast(!p.takes(n, q), !p.takes(to, q)),
+			cmp.Compare(p.counts[n], p.counts[to])) < 0 {
 			to = n
 		}
 	}
