@@ -52,9 +52,9 @@ import (
 //	W7 single active Only the consumer that has been attached longest gets messages, and only when no other has any.
 //	W8 version       No command of a cluster version is in a log before the cluster has that version.
 //	W9 priority      A message has the priority of its header, and passes no ready one that is before it in order.
-//	W10 length       A queue drops only ready messages, and only as many as its maximum length requires.
 //	W10 every target A dead letter leaves only after each queue that was always bound has stored it (fanoutrun.go).
 //	W11 bounded loop Moves exceed the limit of a queue only in a loop, and never double it.
+//	W12 length       A queue drops only ready messages, and only as many as its maximum length requires.
 //	T1 lifetime      A queue ends only after it has been unused for its lifetime, and then refuses every use.
 //	T2 hold          No message leaves by a move while the queue has a hold.
 //	H1 true answer   A confirmed settle took effect with its verb. An open delivery's settle or a repeat is not refused.

@@ -12,7 +12,7 @@ func (m *model) firstDrop(effects []queue.Effect) int {
 func (m *model) checkDrop(t *tracked) {
 	ready := m.l.state.Counts().Ready
 	if t.holder != nil || t.move != nil || m.policy.MaxLength == 0 || ready != m.policy.MaxLength {
-		m.k.fail("W10 g%d: %v is dropped; %d messages are ready, and the maximum length is %d", m.g, t.m, ready,
+		m.k.fail("W12 g%d: %v is dropped; %d messages are ready, and the maximum length is %d", m.g, t.m, ready,
 			m.policy.MaxLength)
 	}
 	m.count(droppedOldest)
@@ -22,6 +22,6 @@ func (m *model) checkDrop(t *tracked) {
 func (m *model) checkLength() {
 	ready, most := m.l.state.Counts().Ready, m.policy.MaxLength
 	if most != 0 && ready > most && !m.l.state.CanAssign() {
-		m.k.fail("W10 g%d: %d messages are ready, and the maximum length is %d", m.g, ready, most)
+		m.k.fail("W12 g%d: %d messages are ready, and the maximum length is %d", m.g, ready, most)
 	}
 }

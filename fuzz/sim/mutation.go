@@ -78,7 +78,7 @@ var mutationList = []mutation{
 	bugOf(workOptions, "wallAsMonotonic", "W2", "queue time follows the wall clock"),
 	bugOf(workOptions, "shortDelay", "W2", "the delay of a message is 2 ms too short"),
 	bugOf(workOptions, "shortTTL", "W2", "the time to live of a message is halved"),
-	bugOf(workOptions, "shortLength", "W10", "a queue drops one message too many"),
+	bugOf(workOptions, "shortLength", "W12", "a queue drops one message too many"),
 	bugOf(workOptions, "shortRelease", "W2", "the delay of a release or an extension is too short"),
 	bugOf(workOptions, "shortBackoff", "W2", "the backoff does not double"),
 	bugOf(workOptions, "shortTimeout", "W2", "the ack timeout is halved"),

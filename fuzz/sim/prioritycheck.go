@@ -26,7 +26,7 @@ func (m *message) priority() uint8 {
 // notePriority checks the priority with which a message is stored. It may be lower if the cluster began at a version
 // with fewer priorities.
 func (m *model) notePriority(c *appliedCommand, t *tracked) {
-	beganOlder := m.k.o.raiseAt+m.k.o.upgradeAt > 0
+	beganOlder := m.k.o.raiseAt+m.k.o.upgradeAt+m.k.o.routedAt > 0
 	lowered := c.Priority == 0 || c.Priority == min(t.m.priority(), wire.PriorityMax)
 	if t.priority = c.Priority; t.priority != t.m.priority() && (!beganOlder || !lowered) {
 		m.k.fail("W9 g%d: %v has the priority %d, and is stored with %d", m.g, t.m, t.m.priority(), t.priority)
