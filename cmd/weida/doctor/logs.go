@@ -2,7 +2,9 @@ package doctor
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -64,7 +66,7 @@ var logKeys = map[string]bool{
 	"time": true, "level": true, "msg": true, "err": true, "queue": true, "group": true, "index": true, "node": true,
 	"peer": true, "offset": true, "path": true, "target": true, "took": true, "detail": true, "uid": true, "number": true,
 	"key": true, "code": true, "reason": true, "changed": true, "verb": true, "kind": true, "name": true, "from": true,
-	"to": true, "frame": true, "version": true, "last": true, "method": true,
+	"to": true, "frame": true, "version": true, "last": true, "method": true, "sign": true,
 }
 
 var (
@@ -99,6 +101,9 @@ func tellLine(l string) (string, bool) {
 	if m := devName.FindStringSubmatch(l); m != nil && knownNode.MatchString(m[1]) {
 		prefix, l = m[0], l[len(m[0]):]
 	}
+	if at := strings.Index(l, `{"time":"`); at >= 0 && !logLine.MatchString(l[:at]) {
+		l = cmp.Or(jsonAsText(l[at:]), l)
+	}
 	if at := logLine.FindStringIndex(l); at != nil {
 		l = l[at[0]:]
 		return prefix + filterAttrs(strings.TrimLeft(l, " |")), true
@@ -108,6 +113,30 @@ func tellLine(l string) (string, bool) {
 		return prefix + scrub(l), true
 	}
 	return "", l == ""
+}
+
+// jsonAsText converts a line of a log with logFormat json to the text format, as far as the line is valid.
+func jsonAsText(l string) string {
+	var attrs []string
+	d := json.NewDecoder(strings.NewReader(l))
+	_, err := d.Token()
+	for err == nil && d.More() {
+		var value json.RawMessage
+		key, keyErr := d.Token()
+		if err = cmp.Or(keyErr, d.Decode(&value)); err != nil {
+			break
+		}
+		name, text := fmt.Sprint(key), string(value)
+		_ = json.Unmarshal(value, &text) // a value that is no string stays as it is
+		if !logKeys[name] {
+			name = "other"
+		}
+		if name != "time" && name != "level" {
+			text = strconv.Quote(text)
+		}
+		attrs = append(attrs, name+"="+text)
+	}
+	return strings.Join(attrs, " ")
 }
 
 // knownNode is what `dev` calls its nodes.
