@@ -28,8 +28,8 @@ const (
 
 // TuneCollector paces Go's garbage collector while the process is under load: between two collections, the heap grows
 // by 32 MiB and by up to the size of the memory with pointers. Free memory returns to the operating system when the
-// load ends. The setting is that of the whole process, so only a program whose work is to run a node should call it. It does
-// nothing if GOGC or GOMEMLIMIT is set.
+// load ends. The setting is that of the whole process, so only a program whose work is to run a node should call it.
+// It does nothing if GOGC or GOMEMLIMIT is set.
 //
 // stop restores the default.
 func TuneCollector() (stop func()) {

@@ -274,7 +274,7 @@ func TestTooManySubscriptions(t *testing.T) {
 		attach := func(subscription string) *line {
 			return r.line(conn, &wire.OpenConsumer{Queue: "demo", Subscription: subscription})
 		}
-		for i := range queue.SubscriptionsMax {
+		for i := range queue.RaisedSubscriptionsMax {
 			c := attach(fmt.Sprint(i))
 			frame[*wire.Opened](c)
 			r.Check(c.stream.Close())

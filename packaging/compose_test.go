@@ -7,7 +7,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// testCompose runs the service's command, environment and health check on a host of its own, without a container engine.
+// testCompose runs the service's command, environment and health check on a host of its own.
 func testCompose(t *testing.T, dist string) {
 	var file struct {
 		Services map[string]struct {

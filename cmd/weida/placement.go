@@ -124,7 +124,8 @@ func planText(p *status.RebalancePlan) []byte {
 	if len(p.Moves) == 0 {
 		b.WriteString("no replica has to move\n")
 	} else {
-		fmt.Fprintf(&b, "%s %s with %s\n", verb, wording.Amount(uint64(len(p.Moves)), "replica"), wording.Size(uint64(p.Bytes)))
+		fmt.Fprintf(&b, "%s %s with %s\n", verb, wording.Amount(uint64(len(p.Moves)), "replica"),
+			wording.Size(uint64(p.Bytes)))
 		w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 		fmt.Fprintln(w, "FROM\tTO\tREPLICAS\tBYTES\tREASON")
 		for _, r := range routes {

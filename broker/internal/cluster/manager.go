@@ -456,7 +456,8 @@ func (m *Manager) Opening(name string) <-chan struct{} {
 	if ok && m.startup.postponed(k.Metadata.UID, false) {
 		return changed
 	}
-	if m.Peers == nil || !ok || k.Metadata.DeletionTimestamp != 0 || m.self.replica(&k) == nil || m.Replicas.Diverged(&k) != nil {
+	if m.Peers == nil || !ok || k.Metadata.DeletionTimestamp != 0 || m.self.replica(&k) == nil ||
+		m.Replicas.Diverged(&k) != nil {
 		return nil
 	}
 	return changed

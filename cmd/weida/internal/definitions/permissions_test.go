@@ -104,7 +104,8 @@ func TestTopicPermissionTakesItsExchangeAway(t *testing.T) {
 	spec, r := clientOf(t, permission{host: "v", write: ".*", read: ".*"},
 		`"exchanges":[{"vhost":"v","name":"a","type":"topic"},{"vhost":"v","name":"b"}],
 		"topic_permissions":[{"user":"u","vhost":"v","exchange":"a","write":"^eu","read":".*"}]`, Options{})
-	if got := fmt.Sprint(spec.Exchanges); got != "{[v/amq.direct v/amq.fanout v/amq.headers v/amq.match v/amq.topic v/b] [v/*] []}" {
+	const want = "{[v/amq.direct v/amq.fanout v/amq.headers v/amq.match v/amq.topic v/b] [v/*] []}"
+	if got := fmt.Sprint(spec.Exchanges); got != want {
 		t.Errorf("got %s", got)
 	}
 	wantNotes(t, r, "no publish on the exchange a")
