@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log"
 	"log/slog"
 	"os"
@@ -82,7 +83,7 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 		log.Warn("cannot record the start; a later start on an empty data directory is not refused", "err", err)
 	}
 	pid := filepath.Join(c.Dir, nodefile.PIDFile)
-	if err = os.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600); err != nil {
+	if err = writePID(pid); err != nil {
 		err = exit.Errorf(exit.Storage, "%w; the node is stopping, and no data is lost; free some space", err)
 	} else {
 		err = ready(n, &f)
@@ -101,6 +102,19 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 	log.Info("node stopping", "name", f.Name)
 	defer log.Info("node stopped", "name", f.Name)
 	return errors.Join(err, n.Close(), os.Remove(pid))
+}
+
+// writePID uses the store's reserve of descriptors, because a node that serves already may have no other.
+func writePID(path string) error {
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f, err := fsync.OS().Create(path)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
+	return errors.Join(err, f.Close())
 }
 
 // openNodeLog returns the log of a node on standard error, and a function that closes it. Until then it also takes
