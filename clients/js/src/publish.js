@@ -17,7 +17,7 @@ const INLINE_BYTES = 1 << 20;
 // A node limits the header of a request, so a message with more bytes of headers goes in a batch too.
 const REQUEST_HEADER_BYTES = 8 << 10;
 const MESSAGE_DAYS_MAX = 3650; // of a delay and a time to live
-const PRIORITY_MAX = 31;
+const PRIORITY_MAX = 255;
 const ROUTING_KEY_MAX = 255;
 const PLAIN_HEADER = /^[\w.-]+:([!-~\x80-\xff]([ -~\x80-\xff]*[!-~\x80-\xff])?)?$/;
 

@@ -22,7 +22,7 @@ export interface MessageOptions {
   key?: string;
   delayMs?: number;
   ttlMs?: number;
-  /** From 0, the default, to 31. A queue delivers its ready messages of the highest priority first. */
+  /** From 0, the default, to 255. A queue delivers its ready messages of the highest priority first. */
   priority?: number;
 }
 

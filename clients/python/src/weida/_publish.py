@@ -25,7 +25,7 @@ INLINE_BYTES = 1 << 20
 # A node limits the header of a request, so a message with more bytes of headers goes in a batch too.
 REQUEST_HEADER_BYTES = 8 << 10
 MESSAGE_DAYS_MAX = 3650  # of a delay and a time to live
-PRIORITY_MAX = 31
+PRIORITY_MAX = 255
 ROUTING_KEY_MAX = 255
 _PLAIN_HEADER = re.compile(rb"[\w.-]+:([!-~\x80-\xff]([ -~\x80-\xff]*[!-~\x80-\xff])?)?")
 
