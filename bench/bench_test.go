@@ -231,12 +231,13 @@ func TestNodeFile(t *testing.T) {
 }
 
 // TestTraffic runs every workload at a small size. A workload fails unless its messages are confirmed and delivered.
+// Without RabbitMQ, only the memory has a target.
 func TestTraffic(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	r := measured(t, newCommand(new(trafficBench)), "--rabbitmq=false --runs 1 --scale 0.02")
 	stalled := func(row trafficRow) bool { return row.Weida.Median <= 0 }
-	if len(r.Traffic) < len(workloadNames()) || slices.ContainsFunc(r.Traffic, stalled) || len(r.Gates) > 0 {
+	if len(r.Traffic) < len(workloadNames()) || slices.ContainsFunc(r.Traffic, stalled) || len(r.Gates) != 1 {
 		t.Errorf("%+v", r)
 	}
 }
