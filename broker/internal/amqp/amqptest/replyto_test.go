@@ -54,6 +54,11 @@ func TestDirectReplyTo(t *testing.T) {
 		}
 		r.publisher(responder).wantException("", queues[0].Metadata.Name, amqp091.Publishing{}, 403, "publish")
 
+		// A node that cannot ask the requester's node assumes that the requester waits.
+		r.Until("the responder's node reaches the others", func() bool {
+			c, err := r.Admin(1).Cluster(r.Ctx)
+			return err == nil && c.Healthy
+		})
 		version := r.Any().Registry().Version
 		r.Check(channels[0].Close())
 		r.wantException(errorOf(declarePassive(r, responder, addresses[0])), 404, "no consumer")
