@@ -157,7 +157,8 @@ func (p *planner) drain(q *Queue, from *Node) {
 func (p *planner) spread(q *Queue, _ *Node) {
 	from := p.crowded(q)
 	better := func(n *Node) bool { return p.sharing(q, from, n) < p.sharing(q, from, from) }
-	if p.best(q, from, better) == nil || slices.ContainsFunc(p.lastBlocked(), func(b Blocked) bool { return b.Queue == q }) {
+	blocked := p.plan.Blocked
+	if p.best(q, from, better) == nil || len(blocked) > 0 && blocked[len(blocked)-1].Queue == q {
 		return
 	}
 	var to *Node
@@ -166,8 +167,6 @@ func (p *planner) spread(q *Queue, _ *Node) {
 	}
 	p.add(Move{q, from, to, Zones}, "one of its nodes, or each node of the other zones, is down, slow or too full")
 }
-
-func (p *planner) lastBlocked() []Blocked { return p.plan.Blocked[max(len(p.plan.Blocked)-1, 0):] }
 
 // crowded returns the node whose replica should leave for another zone: one that may move, in the zone that has the
 // most of the queue's replicas, with the most replicas of all queues.
