@@ -17,8 +17,8 @@ test("a misspelt option or a value without JSON is an error", async () => {
   const client = new Client("shop");
   assert.throws(() => new Client("shop", { ca: "ca.pem" }), TypeError);
   await assert.rejects(client.publish(QUEUE, "x", { delay: 5 }), /no option "delay"/);
-  await assert.rejects(client.publish(QUEUE, "x", { priority: "3" }), /to 31, not a value of type string$/);
-  await assert.rejects(client.publish(QUEUE, "x", { priority: 32 }), /to 31, not 32$/);
+  await assert.rejects(client.publish(QUEUE, "x", { priority: "3" }), /to 255, not a value of type string$/);
+  await assert.rejects(client.publish(QUEUE, "x", { priority: 256 }), /to 255, not 256$/);
   await assert.rejects(client.publishBatch(QUEUE, ["x"]), /object with a body/);
   await assert.rejects(client.work(QUEUE, () => {}, { ackTimeout: 5 }), /no option "ackTimeout"/);
   for (const body of [Promise.resolve("x"), new Map(), new Blob(["x"]), () => {}]) {
