@@ -71,10 +71,10 @@ func (k *Consumer) receiveNow(a *consumerStream, data []byte) (n int, idle bool)
 	return n, true
 }
 
-// writeNowLocked gives the frames in a.buf to the channel, or else wakes the writer.
+// writeNowLocked gives the frames in a.buf to the channel, or else starts the writer.
 func (k *Consumer) writeNowLocked(a *consumerStream) {
 	if a.channel == nil || a.writing || !a.channel.TryAppend(func(b []byte) []byte { return append(b, a.buf...) }) {
-		k.work.Signal()
+		k.startWriterLocked(a)
 		return
 	}
 	a.buf = a.buf[:0]

@@ -74,7 +74,6 @@ type Consumer struct {
 
 	mu      sync.Mutex
 	changed *sync.Cond // on mu
-	work    *sync.Cond // on mu: there are frames to write, or the writer must stop
 
 	// guarded by mu
 	stream    *consumerStream // the current stream, or nil
@@ -150,7 +149,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	if err != nil {
 		return nil, err
 	}
-	k.changed, k.work = sync.NewCond(&k.mu), sync.NewCond(&k.mu)
+	k.changed = sync.NewCond(&k.mu)
 	k.ctx, k.cancel = context.WithCancel(context.Background())
 	k.attach(first, nil, nil)
 	k.ended.Go(k.run)
@@ -260,7 +259,6 @@ func (k *Consumer) discardLocked() {
 func (k *Consumer) wakeAll() {
 	k.mu.Lock()
 	k.changed.Broadcast()
-	k.work.Broadcast()
 	k.mu.Unlock()
 }
 
@@ -345,6 +343,9 @@ func (k *Consumer) Close() {
 	k.mu.Lock()
 	k.ending = true
 	a := k.stream
+	if a != nil {
+		k.startWriterLocked(a)
+	}
 	k.dropReadyLocked()
 	k.mu.Unlock()
 	k.wakeAll()

@@ -16,6 +16,7 @@ type consumerStream struct {
 	*opened
 	origin *origin // the source of large bodies; its ctx ends with the stream, or with Close
 	cancel context.CancelFunc
+	writer sync.WaitGroup
 
 	// guarded by Consumer.mu
 	buf       []byte // frames to write
@@ -25,7 +26,7 @@ type consumerStream struct {
 	taken     uint64 // deliveries passed to the application
 	withdrawn bool   // the broker has taken back the credit
 	over      bool   // reading has ended
-	writing   bool   // the writer has taken frames that it has not written yet
+	writing   bool   // the writer runs, or has ended the stream or failed
 	manual    manualCredit
 	seen      *wire.Redelivery // the notice for the next delivery, or nil
 }
@@ -65,6 +66,7 @@ func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 		k.withdrawLocked(a)
 	}
 	k.grantLocked(a, inHand)
+	k.startWriterLocked(a)
 	k.changed.Broadcast()
 	return true
 }
@@ -110,19 +112,16 @@ func (k *Consumer) serve(a *consumerStream) error {
 	if a.channel != nil {
 		a.channel.SetReceiver(func(data []byte) (int, bool) { return k.receiveNow(a, data) })
 	}
-	var writer sync.WaitGroup
-	writer.Go(func() { k.write(a) })
 	stop := context.AfterFunc(k.ctx, a.cancel)
 	err := k.readFrames(a)
 	stop()
 	a.cancel()
 	k.mu.Lock()
 	a.over = true
-	k.work.Broadcast()
 	k.changed.Broadcast()
 	k.mu.Unlock()
 	abandon(a.stream)
-	writer.Wait()
+	a.writer.Wait()
 	a.finish()
 	return err
 }
@@ -135,25 +134,30 @@ func (k *Consumer) fail(err error) {
 	k.cancel()
 }
 
+// startWriterLocked starts a goroutine if there is something to write. An idle consumer has none.
+func (k *Consumer) startWriterLocked(a *consumerStream) {
+	if !a.writing && !a.over && (len(a.buf) > 0 || k.ending) {
+		a.writing = true
+		a.writer.Go(func() { k.write(a) })
+	}
+}
+
+// write writes until no frame is left. It then ends the stream if the consumer is ending.
 func (k *Consumer) write(a *consumerStream) {
-	var spare []byte
 	for {
 		k.mu.Lock()
-		a.writing = false
-		for len(a.buf) == 0 && !k.ending && !a.over {
-			k.work.Wait()
-		}
-		out := a.buf
-		a.buf, a.writing = spare[:0], true
+		out, ending := a.buf, k.ending
+		a.buf, a.writing = nil, len(out) > 0 || ending
 		k.mu.Unlock()
 		if len(out) == 0 {
-			_ = a.stream.Close() // an error means that the stream has ended already
+			if ending {
+				_ = a.stream.Close() // an error means that the stream has ended already
+			}
 			return
 		}
 		if _, err := a.stream.Write(out); err != nil {
 			return // the reader sees the failure too
 		}
-		spare = out
 	}
 }
 

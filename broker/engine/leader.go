@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,7 +19,9 @@ const ReattachGrace = 10 * time.Second
 // Producers and consumers belong to one LeaderTerm and end with it.
 type LeaderTerm struct {
 	term      raftstore.Term
-	done      chan struct{}
+	ctx       context.Context
+	end       context.CancelFunc
+	done      <-chan struct{} // of ctx
 	sessions  *sessionCounter
 	holders   holders
 	anonymous anonymousStreams
@@ -32,6 +35,9 @@ func (t *LeaderTerm) ended(q *Queue) error {
 
 // Done is closed when the term ends.
 func (t *LeaderTerm) Done() <-chan struct{} { return t.done }
+
+// Context ends with the term.
+func (t *LeaderTerm) Context() context.Context { return t.ctx }
 
 // NewSession returns an unused session number for a command.
 func (t *LeaderTerm) NewSession() uint64 { return t.sessions.last.Add(1) }
@@ -186,7 +192,9 @@ func (m *Machine) logTakeover(serves bool, leader raftstore.NodeID, term raftsto
 func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	q := m.q
 	l := q.leftovers(uint64(term) << 32)
-	t := &LeaderTerm{term: term, done: make(chan struct{}), sessions: &q.sessions}
+	t := &LeaderTerm{term: term, sessions: &q.sessions}
+	t.ctx, t.end = context.WithCancel(context.Background())
+	t.done = t.ctx.Done()
 	firstOwn := q.sessions.skipTo(l.above) + 1
 	m.leading, m.marks.Held = true, [raftstore.MaxVoters]raftstore.Index{}
 	q.clock.setLeading(true)
@@ -242,6 +250,6 @@ func (m *Machine) stepDown(t *LeaderTerm, leader raftstore.Leader, term raftstor
 	for _, p := range m.waiting.clear() {
 		p.conclude(m.reached(p), why)
 	}
-	close(t.done)
+	t.end()
 	q.proposer.signalProgress()
 }

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -91,9 +92,10 @@ func New(o Options) *Queue {
 		o: o, state: new(queue.State),
 		clock:    queueClock{source: o.Clock, wall: o.WallClock, epoch: o.Clock.Now()},
 		proposer: proposer{clock: o.Clock, version: o.ClusterVersion, log: o.Log, pending: make(map[uint64]*proposal)},
-		streams:  streamSet{gone: make(chan struct{}), consumers: make(map[uint64]ConsumerStream)},
+		streams:  streamSet{consumers: make(map[uint64]ConsumerStream)},
 	}
 	q.proposer.time, q.proposer.spec, q.timer.proposer = &q.clock, &q.spec, &q.proposer
+	q.streams.ctx, q.streams.end = context.WithCancel(context.Background())
 	q.spec.Store(&o.Spec)
 	return q
 }

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -11,7 +12,8 @@ import (
 
 // streamSet tracks the open streams of a queue, so that a deletion can end them and wait for them.
 type streamSet struct {
-	gone chan struct{} // closed by disconnect
+	ctx context.Context // ends with disconnect
+	end context.CancelFunc
 
 	mu        sync.Mutex
 	open      int                       // guarded by mu
@@ -21,7 +23,7 @@ type streamSet struct {
 func (s *streamSet) enter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if closed(s.gone) {
+	if s.ctx.Err() != nil {
 		return false
 	}
 	s.open++
@@ -38,9 +40,7 @@ func (s *streamSet) leave() {
 func (s *streamSet) disconnect() (ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !closed(s.gone) {
-		close(s.gone)
-	}
+	s.end()
 	return s.open == 0
 }
 
@@ -106,7 +106,7 @@ func (q *Queue) Enter() bool { return q.streams.enter() }
 func (q *Queue) Leave() { q.streams.leave() }
 
 // Gone is closed when the queue's streams must end, because the queue is deleted or this replica stops.
-func (q *Queue) Gone() <-chan struct{} { return q.streams.gone }
+func (q *Queue) Gone() <-chan struct{} { return q.streams.ctx.Done() }
 
 // Stop tells the streams to end and stops the group.
 func (q *Queue) Stop() {
@@ -151,3 +151,6 @@ func (q *Queue) Disconnect() (ended bool, d control.Drain) {
 	d.Requeued = q.requeued.Load() - min(d.Unsettled, q.requeued.Load())
 	return ended, d
 }
+
+// Context ends when Gone is closed.
+func (q *Queue) Context() context.Context { return q.streams.ctx }

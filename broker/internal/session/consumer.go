@@ -96,18 +96,12 @@ func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Re
 	defer s.forwarder.afterSilence(func() { c.leaveForwarder(stream) })()
 	session := ctx
 	ctx, cancel := context.WithCancel(ctx)
-	go func() { // ends with ctx
-		select {
-		case <-q.Gone():
-			c.fail(s.server.locator.gone(q))
-		case <-c.term.Done():
-			c.fail(s.server.locator.moved(q))
-		case <-s.revoked().Done():
-			c.fail(s.denial())
-			cancel() // ends a large body that is being delivered
-		case <-ctx.Done():
-		}
-	}()
+	defer context.AfterFunc(q.Context(), func() { c.fail(s.server.locator.gone(q)) })()
+	defer context.AfterFunc(c.term.Context(), func() { c.fail(s.server.locator.moved(q)) })()
+	defer context.AfterFunc(s.revoked(), func() {
+		c.fail(s.denial())
+		cancel() // ends a large body that is being delivered
+	})()
 	err := q.RetryWhileFull(ctx, func() error { return c.engine.Attach(open.Credit) })
 	var end *wire.Error
 	switch {
@@ -135,10 +129,12 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream
 	out := &sharedWriter{stream: stream, memory: c.session.server.o.Memory.Outgoing.NewHolder()}
 	var writers sync.WaitGroup
 	writers.Go(func() { c.deliver(ctx, out); stream.CancelRead(0) })
-	writers.Go(func() {
-		if err := c.out.run(out); err != nil {
-			stream.CancelRead(0) // the client is gone, so end the reader too
-		}
+	c.out.onDemand(func() {
+		writers.Go(func() {
+			if err := c.out.drain(out); err != nil {
+				stream.CancelRead(0) // the client is gone, so end the reader too
+			}
+		})
 	})
 	err := c.read(ctx, r)
 	c.end()

@@ -20,6 +20,7 @@ type outbox struct {
 	failed  bool               // guarded by mu; run has ended
 	writing bool               // guarded by mu; run has taken frames that it has not written yet
 	channel *channel.Channel   // guarded by mu; the stream if it is a channel
+	start   func()             // guarded by mu; see onDemand
 }
 
 func newOutbox() *outbox {
@@ -90,7 +91,7 @@ func (o *outbox) flush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.channel == nil || o.writing || !o.channel.TryAppend(o.moveLocked) {
-		o.wake()
+		o.wakeLocked()
 	}
 }
 
@@ -109,7 +110,35 @@ func (o *outbox) use(c *channel.Channel) {
 	o.channel = c
 }
 
-func (o *outbox) wake() {
+// onDemand replaces run. start must call drain on a new goroutine, so an idle stream needs none.
+func (o *outbox) onDemand(start func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.start = start
+}
+
+// drain writes until no frame is left, or until the stream fails.
+func (o *outbox) drain(w io.Writer) (err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for len(o.buf) > 0 && err == nil {
+		out := o.buf
+		o.buf = nil
+		o.drained.Broadcast()
+		o.mu.Unlock()
+		err = write(w, out)
+		o.mu.Lock()
+	}
+	o.writing, o.failed = false, err != nil
+	o.drained.Broadcast()
+	return err
+}
+
+func (o *outbox) wakeLocked() {
+	if o.start != nil && len(o.buf) > 0 && !o.writing && !o.failed && !o.done {
+		o.writing = true
+		o.start()
+	}
 	select {
 	case o.wakeup <- struct{}{}:
 	default:
@@ -119,9 +148,9 @@ func (o *outbox) wake() {
 // close lets run return once everything added before is written.
 func (o *outbox) close() {
 	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.wakeLocked()
 	o.done = true
-	o.mu.Unlock()
-	o.wake()
 }
 
 // run writes until close, or until the stream fails. Frames are written whole.
