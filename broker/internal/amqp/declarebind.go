@@ -82,9 +82,6 @@ func (dec *declaring) bindingOf(ctx context.Context, r bindRequest) (source stri
 		if q, found, err = dec.findQueue(ctx, r.target); err == nil && !found && !r.remove {
 			err = notFound("queue", q.Metadata.Name)
 		}
-		if found && r.remove && dec.conn.exchangeType(r.source) == "" {
-			err = nil // there is no binding to remove, so it does not matter whose queue it is
-		}
 		b.Queue = q.Metadata.Name
 	}
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
@@ -131,7 +128,9 @@ func findBinding(state *control.State, source string, b control.Binding) (routin
 func (dec *declaring) addBinding(ctx context.Context, r bindRequest) error {
 	c := dec.conn
 	source, b, err := dec.bindingOf(ctx, r)
-	if err != nil {
+	if isLocked(err) && c.exchangeType(r.source) == "" { // RabbitMQ checks in this order
+		return notFound("exchange", source)
+	} else if err != nil {
 		return err
 	}
 	routes := func(state *control.State) bool {
@@ -190,12 +189,12 @@ func (c *connection) requireExchange(ctx context.Context, name string) error {
 	return notFound("exchange", c.prefix+name)
 }
 
-// removeBinding succeeds if there is no such binding.
+// removeBinding succeeds if there is no such binding, whoever owns the queue.
 func (dec *declaring) removeBinding(ctx context.Context, r bindRequest) error {
 	c := dec.conn
-	source, b, err := dec.bindingOf(ctx, r)
-	if err != nil {
-		return err
+	source, b, refused := dec.bindingOf(ctx, r)
+	if refused != nil && !isLocked(refused) {
+		return refused
 	}
 	bound, err := c.server.exists(ctx, func(state *control.State) bool {
 		_, ok := findBinding(state, source, b)
@@ -204,6 +203,8 @@ func (dec *declaring) removeBinding(ctx context.Context, r bindRequest) error {
 	switch {
 	case !bound:
 		return err
+	case refused != nil:
+		return refused
 	case !c.server.o.DeclareAdmin:
 		return c.refuseWithCommand("the binding exists", bindCommand("unbind", source, b))
 	}

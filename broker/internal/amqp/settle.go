@@ -125,9 +125,15 @@ func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) 
 	for i := range taken {
 		list[i] = taken[i].openDelivery
 	}
-	// A message that is requeued may be delivered again at once, so the earliest must return first.
-	slices.SortFunc(list, func(a, b openDelivery) int { return cmp.Compare(a.delivery.Offset, b.delivery.Offset) })
-	for _, o := range list {
+	// A message that is requeued may be delivered again at once, so they must return in the order of their queue.
+	slices.SortFunc(list, func(a, b openDelivery) int {
+		return cmp.Or(cmp.Compare(a.from.uid, b.from.uid), cmp.Compare(b.delivery.Priority(), a.delivery.Priority()),
+			cmp.Compare(a.delivery.Offset, b.delivery.Offset))
+	})
+	for i, o := range list {
+		if before := list[max(i, 1)-1].from; before.uid == o.from.uid && (before.tag == "") != (o.from.tag == "") {
+			_ = before.flush(ctx) // basic.get has a stream of its own; without an answer, only the order is lost
+		}
 		con.settleOne(ctx, o.delivery, v)
 	}
 	con.endDeliveries(list...)

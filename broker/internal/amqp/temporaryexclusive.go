@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -29,6 +30,11 @@ func (c *connection) isLockedOut(q *control.Queue) bool {
 
 func locked(q *control.Queue) error {
 	return frame.ChannelError(frame.ResourceLocked, "the queue %.160q is exclusive to another connection", q.Metadata.Name)
+}
+
+func isLocked(err error) bool {
+	e, ok := errors.AsType[*frame.Error](err)
+	return ok && e.Code == frame.ResourceLocked
 }
 
 // liveConnections returns the ids of the connections that have not begun to close.

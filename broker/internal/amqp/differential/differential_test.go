@@ -31,6 +31,9 @@ const (
 	differencesMax = 6
 )
 
+// rareSeeds bind and unbind the exclusive queue of another connection, and requeue messages of several priorities.
+var rareSeeds = []int{970214510, 970215556, 970216215, 970216244, 970216574, 970216693, 970216805}
+
 // comparison runs sequences on both brokers.
 type comparison struct {
 	rabbit, weida string // addresses
@@ -45,6 +48,9 @@ func TestSameAsRabbitMQ(t *testing.T) {
 	first, count := must(strconv.Atoi(cmp.Or(os.Getenv("WEIDA_SEED"), "1"))), 100
 	if tier.IsLong() {
 		count = 5000
+	}
+	for _, seed := range rareSeeds {
+		c.check(t, seed)
 	}
 	var all sync.WaitGroup
 	for worker := range workers {
