@@ -82,6 +82,32 @@ func TestGrowAndLoseANode(t *testing.T) {
 	})
 }
 
+// Beside a node of an earlier release, zones wait and moves are refused. After the upgrade, repair is still off.
+func TestZonesWaitForTheUpgrade(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminPort, func(c *broker.Config) { c.Zone = "z" + c.Name },
+			only("n3", atVersion(control.MaintenanceVersion)))
+		r.MakeQueue("a", control.QueueSpec{Replicas: 3})
+		hasZone := func(m admin.Member) bool { return m.Status.Zone != "" }
+		r.awaitStatus(0, "no zones", func(s admin.ClusterStatus) bool {
+			return s.Healthy && !slices.ContainsFunc(s.Nodes, hasZone)
+		})
+		_, rebalance := r.Admin(0).Rebalance(r.Ctx, false)
+		_, repair := r.Admin(0).SetRepairAfter(r.Ctx, "1m")
+		for _, err := range []error{rebalance, repair} {
+			if err == nil || !strings.Contains(err.Error(), "cluster version 8") {
+				t.Errorf("before the upgrade: %v", err)
+			}
+		}
+		broker.SupportVersion(&r.Configs[2], control.MaxClusterVersion)
+		r.Restart(2)
+		r.awaitStatus(0, "the zones", func(s admin.ClusterStatus) bool {
+			return s.Placement.RepairAfter == "off" && hasZone(s.Nodes[0]) && hasZone(s.Nodes[1]) && hasZone(s.Nodes[2])
+		})
+	})
+}
+
 func TestAnyZoneCanStop(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
