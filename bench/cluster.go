@@ -17,9 +17,10 @@ import (
 	"weida/internal/testbed/usage"
 )
 
-// clusterSpec describes a cluster in which every node has a replica of every queue.
+// clusterSpec describes a cluster.
 type clusterSpec struct {
 	queues, replicas int
+	nodes            int                // 0 for as many as replicas
 	durability       control.Durability // empty for the default
 	compression      control.Compression
 	deduplication    control.Deduplication
@@ -51,7 +52,7 @@ func queueName(i int) string { return fmt.Sprintf("q%04d", i+1) }
 func startCluster(ctx context.Context, parent string, spec clusterSpec) (n *cluster, err error) {
 	n = &cluster{spec: spec}
 	o := testbed.Options{
-		Bin: cmp.Or(spec.bin, self), Nodes: spec.replicas, Standalone: spec.replicas == 1,
+		Bin: cmp.Or(spec.bin, self), Nodes: cmp.Or(spec.nodes, spec.replicas), Standalone: spec.replicas == 1,
 		Configure: spec.configure, Data: spec.data, AMQP: spec.amqp,
 	}
 	if o.Dir, err = os.MkdirTemp(parent, "nodes-"); err != nil {

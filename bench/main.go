@@ -11,6 +11,7 @@
 //	bench catchup a follower that has missed messages, and a new replica
 //	bench coldstart  a restart of all nodes with many queues, and the death and return of one
 //	bench failover   the pause of producers after their leader is killed or cut off
+//	bench placement  repairs, rebalances and slow nodes
 //	bench delayed many delayed messages
 //	bench keys    many idempotency keys
 //	bench connections  many idle AMQP connections
@@ -50,7 +51,7 @@ func main() {
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
 		new(keysBench), new(exchangeBench), new(connectionsBench), new(budgetBench), new(depthBench),
-		new(catchUpBench), new(trafficBench),
+		new(catchUpBench), new(trafficBench), new(placementBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}
