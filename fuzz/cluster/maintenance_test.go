@@ -45,6 +45,7 @@ type maintenance struct {
 	workers []*runningWorker
 	added   int // nodes, including the first ones
 	clients int // so far
+	repairs int // likewise
 
 	publishing     context.Context
 	stopPublishing context.CancelFunc
@@ -77,8 +78,9 @@ func newMaintenanceWith(t *testing.T, nodes int, o testbed.Options) *maintenance
 }
 
 // Workers of every kind count the runs of their handlers, and producers publish steadily, while an operator restarts,
-// drains, adds, replaces and removes nodes, moves leaderships, changes replicas and restarts workers. Every job runs
-// once, none is dead-lettered, no worker or producer ends, and no publish is refused or takes long.
+// drains, adds, replaces and removes nodes, moves leaderships, changes replicas, lets the cluster repair and rebalance
+// itself, and restarts workers. Every job runs once, none is dead-lettered, no worker or producer ends, and no publish
+// is refused or takes long.
 func TestMaintenance(t *testing.T) {
 	tier.System(t)
 	// It runs alone: beside other clusters, a large body takes longer to arrive than shortAckTimeout

@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/internal/adminclient"
 	"weida/internal/status"
 	"weida/internal/testbed"
 )
@@ -29,6 +30,7 @@ var events = []event{
 	{"node replace", (*maintenance).replace},
 	{"change of replicas", (*maintenance).changeReplicas},
 	{"worker restart", (*maintenance).restartWorkers},
+	{"repair and rebalance", (*maintenance).repair},
 }
 
 // perform carries out an event, and waits until the cluster is ready for the next.
@@ -168,6 +170,34 @@ func (m *maintenance) enrol(verb, name, arg, amqp string) {
 	m.nodes = append(m.nodes, &node{Node: x})
 	m.http.set(m.nodes)
 	m.must(m.Start(x))
+}
+
+// repair stops a node until others take over its replicas, and then rebalances. Every second time, the node returns as
+// soon as the first move has begun.
+func (m *maintenance) repair() {
+	m.repairs++
+	x := m.leader(pick(m, m.queues).name)
+	m.operate("cluster", "set", "--repair-after", "10s")
+	m.terminate(x)
+	m.within(hang, "the replicas of "+x.Name+" move", func() error {
+		queues, err := m.api().Queues(m.ctx, adminclient.ListOptions{Local: true})
+		left, moving := 0, false
+		for _, q := range queues {
+			moving = moving || q.Status.Step != control.Steady
+			if slices.ContainsFunc(q.Status.Placement, func(r control.Replica) bool { return r.Node == x.Key.String() }) {
+				left++
+			}
+		}
+		if err == nil && left > 0 && (!moving || m.repairs%2 == 0) {
+			return fmt.Errorf("it has %d", left)
+		}
+		m.note("%s has %d replicas left", x.Name, left)
+		return err
+	})
+	m.start(x)
+	m.operate("cluster", "set", "--repair-after", "15m")
+	m.awaitInSync()
+	m.operate("rebalance", "--wait")
 }
 
 // changeReplicas takes each queue to one replica or to one on every node, and back to three.
