@@ -21,6 +21,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/copies"
 	"weida/internal/retry"
+	"weida/internal/status"
 )
 
 // This file lists and ends the subscriptions and producer ids of a queue that this node leads.
@@ -42,6 +43,8 @@ type usersRequest struct {
 	Hold *holdRequest      `json:"hold,omitempty"` // needs control.MaintenanceVersion
 
 	Count *countRequest `json:"count,omitempty"` // needs control.MaintenanceVersion
+
+	Backlog *status.BacklogQuery `json:"backlog,omitempty"` // needs feature.Holders
 }
 
 // changes reports whether the request may change the queue.
@@ -58,6 +61,7 @@ type usersReply struct {
 	Moved         uint64                 `json:"moved,omitempty"`
 	Loss          *admin.DataLoss        `json:"loss,omitempty"`
 	Counts        amqp.QueueCounts       `json:"counts,omitzero"`
+	Backlog       status.Backlog         `json:"backlog,omitzero"`
 }
 
 // Subscriptions implements admin.QueueUsers.
@@ -93,6 +97,8 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 	switch {
 	case r.Count != nil:
 		reply.Counts, err = users.count(ctx, r.Count)
+	case r.Backlog != nil:
+		reply.Backlog, err = v.backlogOf(q, r.Backlog)
 	case r.Loss != nil:
 		reply.Loss, err = users.acknowledgeLoss(ctx, r.Loss)
 	case r.Hold != nil:

@@ -20,6 +20,7 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/internal/slownode"
 	"weida/broker/queue"
+	"weida/internal/feature"
 	"weida/internal/memory"
 	"weida/internal/status"
 	"weida/raftstore"
@@ -70,7 +71,11 @@ func (v *adminView) Features(ctx context.Context) []string {
 	if !v.cluster.ReportVersion(ctx, control.MaintenanceVersion) {
 		return nil
 	}
-	return []string{status.FeatureIdempotencyKeys}
+	features := []string{status.FeatureIdempotencyKeys}
+	if v.cluster.ReportVersion(ctx, feature.HandlerErrors) {
+		features = append(features, status.FeatureHandlerErrors)
+	}
+	return features
 }
 
 // CatchUp implements httpapi.Operations.
@@ -132,6 +137,7 @@ func (v *adminView) Live(uid uint64) (admin.Live, bool) {
 		live.Delayed, live.Dead, live.TimedOut, live.Dropped = k.Delayed, k.Dead, k.TimedOut, k.Dropped
 		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
+		live.Consumers += s.BusyPolls()
 		live.DataLoss = dataLossOf(s)
 	})
 	if status.ReadOnly != nil {

@@ -194,6 +194,11 @@ func queueLimits() []LimitRow {
 			code(wire.NotReached) + ", with the evidence reached",
 		},
 		{
+			"errors of handlers that a queue keeps",
+			fmt.Sprintf("%d bytes each; %d, and as many again for dead messages", wire.SettleErrorMax, queue.ErrorsMax),
+			"a longer one is shortened; a further message keeps none",
+		},
+		{
 			"time for a consumer to come back under a new leader", engine.ReattachGrace.String(),
 			"what it had not settled is offered to others",
 		},

@@ -121,6 +121,13 @@ var frameCases = map[wire.Type]frameCase{
 
 	wire.TypeRouted: cannotStart(&wire.Routed{}),
 
+	wire.TypeSettleFailed:   cannotStart(&wire.Settle{Verb: wire.Reject, Error: "e"}),
+	wire.TypeMessageDetails: cannotStart(&wire.MessageDetails{}),
+	wire.TypeOpenPeekDetails: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenPeekDetails{Queue: q, Count: 1}
+	}},
+	wire.TypeForwardedFrom: {ends: wire.NotAllowed, frame: func(string) wire.Frame { return &wire.Forwarded{From: "h"} }},
+
 	wire.TypeCompression:       cannotStart(&wire.Compression{}),
 	wire.TypePublishCompressed: cannotStart(&wire.Publish{Seq: 1, Low: 1, Codec: wire.S2, OriginalLength: 1}),
 	wire.TypePublishKeyed:      cannotStart(&wire.Publish{Seq: 1, Low: 1, Key: "k"}),

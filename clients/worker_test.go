@@ -2,8 +2,10 @@ package clients
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -92,6 +94,21 @@ func (s *scene) verdicts() {
 
 	if s.stop(w); !s.logged("attempt 3 of offset 0 failed") {
 		s.t.Error("the failure is not in the log")
+	}
+}
+
+func (s *scene) errorsOfDeadLetters() {
+	dead := s.queue + "-dead"
+	s.create(s.t, dead, control.QueueSpec{})
+	c := s.begin(control.QueueSpec{Delivery: control.DeliveryPolicy{MaxAttempts: 1, DeadLetterQueue: dead}})
+	s.publish(c, text(string(driver.Fail)))
+	w := c.Work(s.queue, driver.Options{}, func(driver.Job) driver.Verdict { return driver.Fail })
+	s.awaitLive(s.t, dead, func(l status.Live) bool { return l.Ready == 1 })
+	s.stop(w)
+	var page json.RawMessage
+	await(s.t, func() error { return s.get(s.t, s.urls[0]+"/v1/queues/"+url.PathEscape(dead)+"/messages", &page) })
+	if !regexp.MustCompile(`"weida-error".*Error: the handler fails`).Match(page) {
+		s.t.Errorf("the dead letter lacks the handler's error: %s", page)
 	}
 }
 

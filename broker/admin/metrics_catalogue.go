@@ -193,7 +193,7 @@ var queueFamilies = []metric{
 	gauge("weida_queue_body_bytes", "Size of the message bodies in the queue.", "queue"),
 	gauge("weida_queue_disk_bytes", "Size of the queue's directory.", "queue"),
 	gauge("weida_queue_subscriptions", "Subscriptions of the queue.", "queue"),
-	gauge("weida_queue_consumers", "Consumers attached to the queue.", "queue"),
+	gauge("weida_queue_consumers", "Consumers attached to the queue, and HTTP receives that wait or hold messages.", "queue"),
 	gauge("weida_queue_producers", "Producers of the queue.", "queue"),
 	counter("weida_queue_messages_in_total", "Messages that entered the queue since it was created.", "queue"),
 	counter("weida_queue_messages_out_total",

@@ -136,6 +136,10 @@ func (p partialNode) End(ctx context.Context, uid uint64, r EndRequest) ([]strin
 	return nil, noQueueUsers()
 }
 
+func (partialNode) Backlog(context.Context, uint64, status.BacklogQuery) (status.Backlog, error) {
+	return status.Backlog{}, noQueueUsers()
+}
+
 func noQueueUsers() error {
 	return notImplemented(wire.NotOffered, "does not know the users of queues")
 }

@@ -58,8 +58,11 @@ type Client struct {
 
 	largeHeaders atomic.Bool // the cluster has reached feature.LargeHeaders
 	raisedLimits atomic.Bool // likewise, feature.RaisedLimits
-	absent       absences
-	leaders      leaderHints
+	settleErrors atomic.Bool // likewise, feature.HandlerErrors
+	// errorsRefused is when the cluster was last found below that version; nil if it never was.
+	errorsRefused atomic.Pointer[time.Time]
+	absent        absences
+	leaders       leaderHints
 
 	mu        sync.Mutex
 	home      *link                                  // guarded by mu; used for queues with no known leader; may be nil

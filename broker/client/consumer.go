@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/feature"
 	"weida/internal/memory"
@@ -150,7 +151,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 		return nil, err
 	}
 	k.changed = sync.NewCond(&k.mu)
-	k.ctx, k.cancel = context.WithCancel(context.Background())
+	k.ctx, k.cancel = context.WithCancel(transport.WithOrigin(context.Background(), transport.OriginOf(ctx)))
 	k.attach(first, nil, nil)
 	k.ended.Go(k.run)
 	return k, nil

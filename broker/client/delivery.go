@@ -30,7 +30,8 @@ type Delivery struct {
 	Producer string
 	Seq      uint64
 	Headers  wire.Headers
-	State    *State // of a message from a Peek with States; otherwise nil
+	State    *State   // of a message from a Peek with States; otherwise nil
+	Details  *Details // likewise, with Details
 
 	// Poll, of a message from Receive, is what Settlement.Poll needs. It is 0 below cluster version 7.
 	Poll uint64

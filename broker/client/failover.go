@@ -120,7 +120,7 @@ func (l *link) reportsDown(ctx context.Context, silent *link) bool {
 	}
 	defer abandon(stream)
 	defer context.AfterFunc(ctx, func() { abandon(stream) })()
-	if _, err := stream.Write(l.encodeFirst(&wire.WatchNode{Node: silent.conn.Peer()})); err != nil {
+	if _, err := stream.Write(l.encodeFirst(ctx, &wire.WatchNode{Node: silent.conn.Peer()})); err != nil {
 		return false
 	}
 	f, _ := wire.NewReader(stream).Next() // f is nil after an error

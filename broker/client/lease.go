@@ -173,6 +173,9 @@ type Settlement struct {
 	Extend time.Duration // moves the deadline to this long from now
 	// Poll is Delivery.Poll, or 0. wire.Withdraw needs it. With it, the result is known after a change of leader.
 	Poll uint64
+	// Error, with wire.Release or wire.Reject, says why the work has failed. Its first 256 bytes become the header
+	// wire.HeaderError if the message dies. It is left out below cluster version 8.
+	Error string
 }
 
 func (s Settlement) frame() (wire.Frame, error) {
@@ -183,6 +186,8 @@ func (s Settlement) frame() (wire.Frame, error) {
 		return nil, outOfRange("A settlement needs either accept, release, reject or withdraw, or an extension above 0")
 	case s.Delay != 0 && s.Verb != wire.Release:
 		return nil, outOfRange("Only a release can have a delay")
+	case s.Error != "" && s.Verb != wire.Release && s.Verb != wire.Reject:
+		return nil, outOfRange("Only a release or a reject can have an error")
 	case s.Verb == wire.Withdraw && s.Poll == 0:
 		return nil, cannotWithdraw()
 	case s.Verb == wire.Withdraw:
@@ -192,7 +197,7 @@ func (s Settlement) frame() (wire.Frame, error) {
 		return &wire.Extend{Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Timeout: ms}, err
 	}
 	ms, err := millis("delay", s.Delay)
-	return &wire.Settle{Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: s.Verb, Delay: ms}, err
+	return &wire.Settle{Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: s.Verb, Delay: ms, Error: s.Error}, err
 }
 
 // Settle settles or extends deliveries that Receive leased to this client's identity. It returns one code for each
@@ -255,6 +260,9 @@ func (c *Client) settleOnce(ctx context.Context, queue string, settlements []Set
 		f, err := s.frame()
 		if err != nil {
 			return nil, err
+		}
+		if settle, ok := f.(*wire.Settle); ok {
+			settle.Error = c.failureText(ctx, queue, settle.Error)
 		}
 		frames[s.Group] = wire.Append(frames[s.Group], f)
 	}

@@ -14,6 +14,8 @@ type PeekOptions struct {
 	From   uint64 // lowest offset
 	Count  uint64 // the most messages to return; no limit if zero
 	States bool   // set each Delivery's State
+	// Details sets each Delivery's State and Details. Details stays nil if a node is of a release before cluster version 8.
+	Details bool
 }
 
 // State says when a message in a queue can be delivered. The zero value means now, and without a time limit.
@@ -21,6 +23,25 @@ type State struct {
 	Delay time.Duration // until the message may be delivered
 	TTL   time.Duration // until it expires, by its own ttl or the queue's; at least 1 ms, or 0 if it does not
 	Dead  string        // why it waits for the dead-letter queue, as in wire.HeaderReason; empty if it does not
+}
+
+// Details say how long a message has waited, and who has it.
+type Details struct {
+	Age     time.Duration // since its publish
+	Error   string        // the last one that a handler has reported
+	Held    bool          // a consumer has the message
+	HeldFor time.Duration
+	// These name that consumer, if it is the caller's own or the caller has the permission admin on the queue. Client is
+	// empty for a key of the trust list, and From if the queue's leader has not learned the address.
+	Subscription, Client, From string
+}
+
+// detailsOf returns nil if f describes an earlier message, or none.
+func detailsOf(f *wire.MessageDetails, offset uint64) *Details {
+	if f == nil || f.Offset != offset {
+		return nil
+	}
+	return &Details{duration(f.Age), f.Error, f.Held, duration(f.HeldFor), f.Subscription, f.Client, f.From}
 }
 
 // stateOf returns the state of the message at offset. info may describe an earlier message.
@@ -53,11 +74,20 @@ func (c *Client) Peek(ctx context.Context, queue string, o PeekOptions) iter.Seq
 			left = ^uint64(0)
 		}
 		for left > 0 {
-			page := &peek{queue: queue, from: from, count: min(left, peekPage), states: o.States}
+			page := &peek{queue: queue, from: from, count: min(left, peekPage), states: o.States || o.Details}
 			var end *wire.PeekEnd
-			err := c.do(ctx, queue, true, func(l *link) error {
-				return l.withFallback(o.States, func(newer bool) (err error) {
-					end, err = page.run(ctx, l, newer, yield)
+			err := c.do(ctx, queue, true, func(l *link) (err error) {
+				if o.Details {
+					if end, err = page.run(ctx, l, wire.TypeOpenPeekDetails, yield); !hasCode(err, wire.Malformed) {
+						return err
+					}
+				}
+				return l.withFallback(page.states, func(newer bool) (err error) {
+					request := wire.TypeOpenPeek
+					if newer {
+						request = wire.TypeOpenPeekAll
+					}
+					end, err = page.run(ctx, l, request, yield)
 					return err
 				})
 			})
@@ -86,7 +116,9 @@ type peek struct {
 
 // run passes the messages of one stream to yield. If the stream is lost, another run resumes after the last message. It
 // returns nil, nil if the caller stopped iterating.
-func (p *peek) run(ctx context.Context, l *link, all bool, yield func(*Delivery, error) bool) (*wire.PeekEnd, error) {
+func (p *peek) run(ctx context.Context, l *link, kind wire.Type, yield func(*Delivery, error) bool) (
+	*wire.PeekEnd, error,
+) {
 	ctx, cancel := context.WithCancel(ctx) // the bodies end with the page
 	defer cancel()
 	if p.seen == p.count {
@@ -94,8 +126,12 @@ func (p *peek) run(ctx context.Context, l *link, all bool, yield func(*Delivery,
 	}
 	open := &wire.OpenPeek{Queue: p.queue, From: p.from, Count: p.count - p.seen}
 	var request wire.Frame = open
-	if all {
+	switch kind {
+	case wire.TypeOpenPeekAll:
 		request = (*wire.OpenPeekAll)(open)
+	case wire.TypeOpenPeekDetails:
+		request = (*wire.OpenPeekDetails)(open)
+	default:
 	}
 	o, err := l.ask(ctx, request)
 	if err != nil {
@@ -104,6 +140,7 @@ func (p *peek) run(ctx context.Context, l *link, all bool, yield func(*Delivery,
 	defer o.end()
 	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
 	var info wire.MessageInfo
+	var details *wire.MessageDetails
 	for {
 		f, err := o.next(ctx)
 		if err != nil {
@@ -114,6 +151,8 @@ func (p *peek) run(ctx context.Context, l *link, all bool, yield func(*Delivery,
 			return f, nil
 		case *wire.MessageInfo:
 			info = *f
+		case *wire.MessageDetails:
+			details = f
 		case *wire.Deliver:
 			if p.seen == p.count || f.Offset < p.from {
 				return nil, protocolError("a peek returned offset %d, which was not requested", f.Offset)
@@ -121,7 +160,7 @@ func (p *peek) run(ctx context.Context, l *link, all bool, yield func(*Delivery,
 			p.from, p.seen = f.Offset+1, p.seen+1
 			more, err := l.show(ctx, p.queue, f, func(d *Delivery) bool {
 				if p.states {
-					d.State = new(stateOf(&info, d.Offset))
+					d.State, d.Details = new(stateOf(&info, d.Offset)), detailsOf(details, d.Offset)
 				}
 				return yield(d, nil)
 			})

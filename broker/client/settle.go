@@ -9,24 +9,24 @@ import (
 )
 
 // Accept removes the message from the queue as processed. Consumer.Flush waits until the broker has stored that.
-func (d *Delivery) Accept(ctx context.Context) error { return d.settle(ctx, wire.Accept, 0) }
+func (d *Delivery) Accept(ctx context.Context) error { return d.settle(ctx, wire.Accept, 0, "") }
 
 // Release returns the message to the queue. It is delivered again with the next attempt number, after the queue's
 // backoff, unless it has used up the queue's attempts.
-func (d *Delivery) Release(ctx context.Context) error { return d.settle(ctx, wire.Release, 0) }
+func (d *Delivery) Release(ctx context.Context) error { return d.settle(ctx, wire.Release, 0, "") }
 
 // ReleaseAfter is Release with a delay of at most 365 days in place of the queue's backoff. With a delay of zero it is
 // Release. After wire.NeedsUpgrade or wire.OutOfRange the delivery is still unsettled.
 func (d *Delivery) ReleaseAfter(ctx context.Context, delay time.Duration) error {
-	return d.settle(ctx, wire.Release, delay)
+	return d.settle(ctx, wire.Release, delay, "")
 }
 
 // Reject removes the message from the queue as not processed. If the queue has a dead-letter queue, it moves there.
-func (d *Delivery) Reject(ctx context.Context) error { return d.settle(ctx, wire.Reject, 0) }
+func (d *Delivery) Reject(ctx context.Context) error { return d.settle(ctx, wire.Reject, 0, "") }
 
 // Withdraw returns a message on which the application has not begun to work. It is delivered again at once, with the
 // same attempt number. In a cluster that is not upgraded the error is wire.NeedsUpgrade, and the delivery stays open.
-func (d *Delivery) Withdraw(ctx context.Context) error { return d.settle(ctx, wire.Withdraw, 0) }
+func (d *Delivery) Withdraw(ctx context.Context) error { return d.settle(ctx, wire.Withdraw, 0, "") }
 
 // Return is Withdraw for a message on which the application may have begun to work. Redelivered is true for its later
 // deliveries. Only a Consumer's delivery can be returned.
@@ -41,20 +41,21 @@ func (d *Delivery) Return(ctx context.Context) error {
 // Consumer's delivery, after Return.
 func (d *Delivery) Redelivered() bool { return d.Attempt > 1 || d.seen }
 
-func (d *Delivery) settle(ctx context.Context, v wire.Verb, delay time.Duration) error {
+// settle settles the delivery. failure is the error of a handler, or "".
+func (d *Delivery) settle(ctx context.Context, v wire.Verb, delay time.Duration, failure string) (err error) {
 	switch {
 	case d.lessor != nil:
 		return d.lessor.settleOne(ctx, d.Queue, Settlement{Receipt: d.Receipt(), Verb: v, Delay: delay, Poll: d.Poll})
 	case d.consumer == nil:
 		return ErrPeeked
-	case delay == 0:
-		return d.consumer.settle(ctx, d, wire.Settle{Verb: v})
 	}
-	ms, err := d.consumer.checkDuration(ctx, "delay", delay)
-	if err != nil {
-		return err
+	f := wire.Settle{Verb: v, Error: d.consumer.c.failureText(ctx, d.Queue, failure)}
+	if delay != 0 {
+		if f.Delay, err = d.consumer.checkDuration(ctx, "delay", delay); err != nil {
+			return err
+		}
 	}
-	return d.consumer.settle(ctx, d, wire.Settle{Verb: v, Delay: ms})
+	return d.consumer.settle(ctx, d, f)
 }
 
 // Extend moves the delivery's deadline to timeout from now, and waits for the broker's answer. The error is

@@ -65,10 +65,10 @@ func (c *Client) begin(ctx context.Context, queue string, timeout time.Duration,
 
 // encodeFirst encodes a stream's first frame, preceded by FORWARDED if the link acts for another key, or else by
 // SINGLE if it asks for forwarding.
-func (l *link) encodeFirst(first wire.Frame) []byte {
+func (l *link) encodeFirst(ctx context.Context, first wire.Frame) []byte {
 	var b []byte
 	if l.onBehalfOf != (endpoint.Fingerprint{}) {
-		b = wire.Append(b, &wire.Forwarded{Client: l.onBehalfOf})
+		b = wire.Append(b, &wire.Forwarded{Client: l.onBehalfOf, From: transport.OriginOf(ctx)})
 	} else if l.single {
 		b = wire.Append(b, &wire.Single{})
 	}
@@ -85,7 +85,7 @@ func (l *link) newStream(ctx context.Context, first wire.Frame) (*opened, error)
 	o.channel, _ = stream.(*channel.Channel)
 	o.reader = wire.NewReader(o.frames)
 	switch first.(type) {
-	case *wire.OpenConsumer, *wire.OpenPeek, *wire.OpenPeekAll, *wire.OpenReceive:
+	case *wire.OpenConsumer, *wire.OpenPeek, *wire.OpenPeekAll, *wire.OpenPeekDetails, *wire.OpenReceive:
 		o.frames.Watch()
 	}
 	return o, nil
@@ -98,7 +98,7 @@ func (l *link) open(ctx context.Context, first wire.Frame) (*opened, error) {
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { abandon(o.stream) })
-	err = o.handshake(first)
+	err = o.handshake(l.encodeFirst(ctx, first))
 	if !stop() { // ctx ended and cancelled the stream
 		err = ctx.Err()
 	}
@@ -123,8 +123,8 @@ func (o *opened) finish() {
 	o.link.finish()
 }
 
-func (o *opened) handshake(first wire.Frame) error {
-	if _, err := o.stream.Write(o.link.encodeFirst(first)); err != nil {
+func (o *opened) handshake(first []byte) error {
+	if _, err := o.stream.Write(first); err != nil {
 		return err
 	}
 	for {
@@ -162,7 +162,7 @@ func (l *link) ask(ctx context.Context, request wire.Frame) (*opened, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := o.stream.Write(l.encodeFirst(request)); err != nil {
+	if _, err := o.stream.Write(l.encodeFirst(ctx, request)); err != nil {
 		o.end()
 		return nil, l.requestError(ctx, err)
 	}

@@ -141,20 +141,21 @@ func (w *worker) call(ctx context.Context, job Job, done func(error)) {
 // settle settles a delivery by the result of its handler. A settle that does not have to wait succeeds after the
 // worker's context has ended, so finished work is not repeated.
 func (w *worker) settle(d *Delivery, result error) error {
-	ctx, policy := w.running, w.consumer.currentPolicy()
+	if result == nil {
+		return d.Accept(w.running)
+	}
+	ctx, policy, failure := w.running, w.consumer.currentPolicy(), fmt.Sprint(result) // Sprint survives a nil pointer
 	retry, asked := errors.AsType[*retryError](result)
 	pause := backoff(int(min(max(d.Attempt, 1)-1, 16)), 1)
 	switch {
-	case result == nil:
-		return d.Accept(ctx)
 	case errors.Is(result, ErrReject):
-		return d.Reject(ctx)
+		return d.settle(ctx, wire.Reject, 0, failure)
 	case asked:
-		return d.ReleaseAfter(ctx, retry.delay)
+		return d.settle(ctx, wire.Release, retry.delay, failure)
 	case policy.Backoff > 0:
-		return d.Release(ctx)
+		return d.settle(ctx, wire.Release, 0, failure)
 	case policy != wire.Policy{}: // holding the message would use up its ack timeout
-		return d.ReleaseAfter(ctx, pause)
+		return d.settle(ctx, wire.Release, pause, failure)
 	}
 	select {
 	case w.releasing <- struct{}{}:
@@ -164,7 +165,8 @@ func (w *worker) settle(d *Delivery, result error) error {
 	w.releases.Go(func() {
 		defer func() { <-w.releasing }()
 		if open := w.consumer.ctx; sleep(open, pause) {
-			_ = d.Release(open) // fails only if the consumer has lost the delivery, which releases the message too
+			// This fails only if the consumer has lost the delivery, which releases the message too.
+			_ = d.settle(open, wire.Release, 0, failure)
 		}
 	})
 	return nil

@@ -19,7 +19,8 @@ func ephemeralID(session uint64) string { return fmt.Sprintf("%s%x", queue.Ephem
 
 // ConsumerStream receives what the queue has for a consumer. Its methods must not block. All but PendingSettles are
 // called on the shard. If it also has a method PolicyChanged(), Queue.SetSpec calls that when Queue.Delivery changes.
-// A method Withdrawing() bool, which any goroutine may call, gives Use.Withdrawing.
+// A method Withdrawing() bool, which any goroutine may call, gives Use.Withdrawing. A method From() string
+// likewise gives Held.From.
 type ConsumerStream interface {
 	// Event passes on a delivery, its timeout, a repeated settle or a change of the subscription. It returns how many
 	// events wait to be written.
@@ -106,6 +107,7 @@ func (c *Consumer) Propose(commands ...queue.Command) error {
 	for i := range commands {
 		commands[i].Subscription, commands[i].Session = c.subscription, c.session
 		commands[i].Cancels = commands[i].Cancels && c.q.proposer.reached(feature.ExclusiveConsumers)
+		commands[i].Error = c.q.storableError(commands[i].Error)
 		if err := checkDuration("delay or extension", commands[i].Delay); err != nil {
 			return err
 		}

@@ -26,6 +26,8 @@ type LeaderTerm struct {
 	holders   holders
 	anonymous anonymousStreams
 	polls     pollSet
+
+	leaseHosts leaseHosts
 }
 
 // ended returns the error for something that is asked of the term after its end.

@@ -9,6 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // Settlement settles or extends one leased delivery.
@@ -18,6 +19,8 @@ type Settlement struct {
 	Delay                 time.Duration // of queue.Release: replaces the backoff, unless it is 0
 	Extend                time.Duration // the time until the new deadline; 0 with queue.Extend is the default of a lease
 	Poll                  uint64        // of queue.Withdraw: Poll.Token
+	Error                 string        // as in queue.Command; it is left out below its cluster version
+	From                  string        // the client's address, for Held
 }
 
 // command returns the log command of a settlement, or refuses it.
@@ -52,6 +55,7 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 		if commands[i], err = list[i].command(identity); err != nil {
 			return err
 		}
+		commands[i].Error = q.storableError(list[i].Error)
 		if commands[i].Verb == queue.Extend {
 			q.clock.noteExtension(commands[i].Delay)
 		}
@@ -66,6 +70,8 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 		result: func(k int, e queue.Effect) {
 			if e.Kind == queue.Stale {
 				codes[k] = wire.StaleSettle
+			} else if t := q.Leadership().Local; t != nil && commands[k].Verb == queue.Extend {
+				t.leaseHosts.note(q.state, e.Offset, list[k].From) // an earlier leader may have given the lease
 			}
 		},
 		durable: func(queue.Effect) { finish(codes, nil) },
@@ -76,6 +82,14 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 		q.leaseSettles.Add(-1)
 	}
 	return err
+}
+
+// storableError returns the error of a handler, or "" if the log cannot have it yet.
+func (q *Queue) storableError(text string) string {
+	if text != "" && q.proposer.reached(feature.HandlerErrors) {
+		return text
+	}
+	return ""
 }
 
 // SettleLeases is the blocking form of ProposeSettlements.

@@ -25,6 +25,9 @@ func movedHeaders(source string, m *queue.Message, own wire.Headers, stamp *queu
 			reason, attempts = r, a
 		}
 	}
+	if failed := own.With(wire.HeaderError, m.Error); m.Error != "" && deaths.Fits(own, failed, stamp.LargeHeaders) {
+		own = failed
+	}
 	if stamp.Time != 0 {
 		own = withDeath(own, source, reason, stamp)
 	}
@@ -80,6 +83,9 @@ func redrivenHeaders(h wire.Headers) wire.Headers {
 	list := deaths.Of(h)
 	if _, counted := h.Lookup(deaths.Header); counted && len(list) > 0 {
 		h = withRoute(h.With(deaths.Header, ""), list[0].Exchange, list[0].RoutingKey, wire.HeadersAreLarge(h.Append(nil)))
+	}
+	if len(list) > 0 {
+		h = h.With(wire.HeaderError, "")
 	}
 	return withoutOrigin(h)
 }

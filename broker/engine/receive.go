@@ -25,6 +25,7 @@ type Poll struct {
 	Max        int           // the most deliveries; 1 to wire.ReceiveMax
 	AckTimeout time.Duration // of the leases; 0 is the policy's, or else queue.LeaseTimeout
 	Token      uint64        // names the poll in withdrawals; 0 for none, and below control.MaintenanceVersion
+	From       string        // the client's address, for Held
 }
 
 // Receiver is one poll. It takes part in the round-robin of the consumers until it has a delivery or is canceled. Its
@@ -158,6 +159,7 @@ func (r *Receiver) end(err *wire.Error) {
 
 // assigned takes a delivery. It is called on the shard.
 func (r *Receiver) assigned(e queue.Effect) {
+	r.term.leaseHosts.note(r.q.state, e.Offset, r.poll.From)
 	r.mu.Lock()
 	late := closed(r.done)
 	if !late {

@@ -53,9 +53,11 @@ func (q *Queue) Subscriptions() []Use {
 	return sortedByID(list)
 }
 
-// Consumers counts the connected subscriptions that ask for messages. A pull is not among them.
+// Consumers counts the connected subscriptions that ask for messages, and the polls whose messages are still leased. A
+// pull is not among them.
 func (q *Queue) Consumers() (n uint64) {
 	q.Read(func(s *queue.State) {
+		n = uint64(s.BusyPolls())
 		for session := range s.ConsumerSessions {
 			stream := q.streams.consumer(session)
 			if w, tells := stream.(interface{ Withdrawing() bool }); stream != nil && (!tells || !w.Withdrawing()) {

@@ -76,6 +76,7 @@ func (s *State) detach(sub *subscription, out []Effect) []Effect {
 		return true
 	})
 	sub.open.clear()
+	sub.since.clear()
 	return out
 }
 

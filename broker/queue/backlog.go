@@ -28,6 +28,7 @@ type backlog struct {
 	trustedOrigins ranges     // see backlog_origins.go
 	seen           ranges     // see backlog_seen.go
 	copies         copies     // see copies.go
+	failures       failures   // see failures.go
 	readyBytes     readyBytes // see maxlength.go
 }
 
@@ -36,7 +37,7 @@ func (b *backlog) freeze() backlog {
 		next: b.next, present: b.present.freeze(), cursor: b.cursor, skipped: ranges{b.skipped.freeze()},
 		returned: b.returned.freeze(), delays: delays{b.delays.due.freeze(), b.delays.attempts.freeze()},
 		dead: b.dead.freeze(), trustedOrigins: ranges{b.trustedOrigins.freeze()}, priorities: b.priorities.freeze(),
-		seen: ranges{b.seen.freeze()}, copies: b.copies.freeze(),
+		seen: ranges{b.seen.freeze()}, copies: b.copies.freeze(), failures: failures{b.failures.freeze()},
 	}
 }
 

@@ -109,6 +109,9 @@ type Command struct {
 	Attempt uint64
 	Term    uint64
 
+	// Error, of a settle that releases or rejects, is what the handler has reported. It has at most 256 bytes.
+	Error string
+
 	Producer string   // of Register, Claim, Retire: 1 to ProducerMax bytes
 	Identity [32]byte // of Register, Claim, Retire: the owner of the producer id; of Attach and leases: the client
 	Slot     uint64   // of PublishFrom, from Registered

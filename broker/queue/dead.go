@@ -108,6 +108,7 @@ func (s *State) remove(offset uint64) Ref {
 	if len(b.copies) > 0 {
 		b.copies.edit(func(x *targetCopies) { x.offsets.forget(offset, &b.present) })
 	}
+	b.failures.del(offset)
 	if !b.priorities.empty() {
 		b.priorities.remove(offset)
 	}

@@ -85,8 +85,8 @@
 //
 // Messages are stored in runs in which offset, ref and sequence rise together. A uniform run costs almost nothing per
 // message. Otherwise a run holds up to 64 messages, with a column for each field that differs, and a ready message
-// costs at most 16 bytes. A large message is a run of its own, about 150 bytes. An unsettled or returned message costs
-// about 30 bytes more. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most SequencesMax)
+// costs at most 16 bytes. A large message is a run of its own, about 150 bytes. An unsettled message costs about 50
+// bytes more, and a returned one 30. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most SequencesMax)
 // and 32 for each consecutive range of them. A delay, a time to live, a deadline and being dead each cost about 10
 // bytes per message. Publish times take at most about 100 KiB, a tombstone about 25 bytes, and an idempotency key
 // about 43. Priorities cost under two bytes for each offset from the first message that has one to the last.

@@ -41,6 +41,7 @@ const (
 	tagRaises    extension.Tag = 33 // RaisesLimits
 	tagExclusive extension.Tag = 34
 	tagCancels   extension.Tag = 35
+	tagError     extension.Tag = 36
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -52,6 +53,8 @@ func (c *Command) ClusterVersion() uint32 {
 		return feature.RaisedLimits
 	case c.Exclusive || c.Cancels:
 		return feature.ExclusiveConsumers
+	case c.Error != "":
+		return feature.HandlerErrors
 	case c.Dead == DeadMaxLength:
 		return feature.MaxLength
 	case c.Kind == SetPolicy && c.Policy != nil && addedPolicyFields.Newest(c.Policy).Version != 0:
@@ -138,6 +141,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.Cancels {
 		w.Uint(tagCancels, 1)
 	}
+	if c.Error != "" {
+		w.Bytes(tagError, []byte(c.Error))
+	}
 	return w.Finish()
 }
 
@@ -203,6 +209,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagCancels:
 			c.Cancels = value.Uint() == 1
 			valid = c.Cancels && c.Kind == WithdrawCredit
+		case tagError:
+			c.Error = string(value.Take(uint64(len(f.Value))))
+			valid = c.Error != "" && len(c.Error) <= errorMax && (c.Verb == Release || c.Verb == Reject)
 		default:
 			return f.Unknown()
 		}
@@ -251,6 +260,7 @@ var snapshotFields = []snapshotField{
 	{34, "dropped messages", (*State).writeDropped, (*Restorer).dropped},
 	{35, "raised limits", func(s *State, add addValue) { s.subs.writeRaised(add) }, (*Restorer).raisedLimits},
 	{36, "roles of subscriptions", func(s *State, add addValue) { s.subs.writeRoles(add) }, (*Restorer).role},
+	{37, "errors of handlers", func(s *State, add addValue) { s.backlog.failures.write(add) }, (*Restorer).failure},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -260,6 +270,8 @@ func (s *State) ClusterVersion() uint32 {
 		return feature.RoutedDeadLetters
 	case s.subs.raised || s.counts.Dropped > 0:
 		return feature.RaisedLimits
+	case s.backlog.failures.len > 0:
+		return feature.HandlerErrors
 	case s.hasExtensions():
 		return max(s.keys.clusterVersion(), addedPolicyFields.Newest(&s.policy).Version)
 	case s.extended:

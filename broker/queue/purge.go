@@ -15,6 +15,7 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 	slices.SortFunc(open, func(a, b delivery) int { return cmp.Compare(a.offset, b.offset) })
 	s.backlog.trustedOrigins.keep(open)
 	s.backlog.seen.keep(open)
+	s.backlog.failures.keep(open)
 	s.backlog.copies.edit(func(x *targetCopies) { x.offsets.keep(open) })
 	at := len(out)
 	out = append(out, Effect{Kind: Purged, Session: c.Session, Left: uint64(len(open))})

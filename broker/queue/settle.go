@@ -37,22 +37,22 @@ func (s *State) settle(sub *subscription, c *Command, out []Effect) []Effect {
 	switch c.Verb {
 	case Release:
 		s.counts.Released++
-		if c.Delay != 0 {
-			return s.fail(sub, c.Offset, attempt, c.Delay, out)
-		}
-		return s.fail(sub, c.Offset, attempt, s.policy.backoff(attempt), out)
+		out = s.fail(sub, c.Offset, attempt, cmp.Or(c.Delay, s.policy.backoff(attempt)), out)
 	case Reject:
-		return s.kill(c.Offset, attempt, DeadRejected, out)
+		out = s.kill(c.Offset, attempt, DeadRejected, out)
 	case Withdraw:
 		if c.Redeliver && attempt == 1 {
 			s.backlog.markSeen(c.Offset)
 		}
 		s.takeBack(c.Offset, attempt)
-		return out
 	default:
 		s.counts.Accepted++
-		return append(out, freed(s.remove(c.Offset)))
+		out = append(out, freed(s.remove(c.Offset)))
 	}
+	if c.Error != "" && s.Holds(c.Offset) {
+		s.backlog.failures.record(c.Offset, c.Error, s.backlog.dead.has(c.Offset))
+	}
+	return out
 }
 
 // settleDelivery applies a Settle.

@@ -14,6 +14,7 @@ type subscription struct {
 	limit     uint64       // total deliveries allowed
 	delivered uint64       // deliveries made, redeliveries included
 	open      tree[uint64] // deliveries without a settle: attempt by offset
+	since     tree[uint64] // the queue time of each; see Held.Since
 
 	stalled   bool     // a delivery timed out, and the session has settled nothing since
 	suspended bool     // the session has lost its stream; of a lease subscription, see postponeLeases
@@ -61,7 +62,7 @@ func freezeSubs(subs []*subscription) []*subscription {
 	frozen := make([]*subscription, len(subs))
 	for i, sub := range subs {
 		c := *sub
-		c.open, c.polls = sub.open.freeze(), sub.polls.freeze()
+		c.open, c.since, c.polls = sub.open.freeze(), sub.since.freeze(), sub.polls.freeze()
 		frozen[i] = &c
 	}
 	return frozen
@@ -119,6 +120,7 @@ func (t *subscriptionTable) openDelivery(to *subscription, offset, attempt, ackT
 		to.active, holder.active = clock.now, clock.now
 	}
 	holder.open.put(offset, attempt)
+	holder.since.put(offset, clock.now)
 	if to.poll && to.token != 0 {
 		holder.polls.put(offset, to.token)
 	}
@@ -131,6 +133,7 @@ func (t *subscriptionTable) openDelivery(to *subscription, offset, attempt, ackT
 // closeDelivery ends an open delivery. The caller gives the message a new place.
 func (t *subscriptionTable) closeDelivery(sub *subscription, offset uint64) {
 	sub.open.del(offset)
+	sub.since.del(offset)
 	t.unsettled--
 	if t.deadlines.len > 0 {
 		t.deadlines.take(offset)

@@ -48,6 +48,7 @@ type Message struct {
 	// TrustedOrigin says that a mover or an admin wrote the headers that name its origin, if it has any.
 	TrustedOrigin bool
 	Age           uint64 // of a restored message: how long before Published it was first published, in milliseconds
+	Error         string // the last one that a handler has reported, or ""
 
 	// These are queue times.
 	Published uint64 // 0 before the first Tick
@@ -95,12 +96,14 @@ func (v *View) Peek(from uint64, n int) []Message {
 	return list
 }
 
-// Dead yields the dead messages that are in no move, in order. It sets only their offset, body, attempts and reason.
+// Dead yields the dead messages that are in no move, in order. It sets only their offset, body, attempts, reason
+// and error.
 func (v *View) Dead(yield func(Message) bool) {
 	v.s.backlog.dead.all(func(offset, packed uint64) bool {
 		m, _ := v.s.backlog.present.get(offset)
 		msg := Message{Offset: offset, Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec}
 		msg.Attempt, msg.Dead = unpackDead(packed)
+		msg.Error = v.s.backlog.failures.of(offset)
 		return yield(msg)
 	})
 }
@@ -116,6 +119,7 @@ func (s *State) describe(offset uint64, m message) Message {
 	if offset >= b.cursor {
 		return msg
 	}
+	msg.Error = b.failures.of(offset)
 	if i, ok := s.move.find(offset); ok {
 		msg.Attempt, msg.Dead, msg.Moving = s.move.messages[i].attempts, s.move.messages[i].reason, true
 	} else if v, ok := b.dead.get(offset); ok {

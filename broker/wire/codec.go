@@ -127,6 +127,15 @@ func (d *dec) bytes(limit uint64, what string) []byte {
 
 func (d *dec) text(limit uint64, what string) string { return string(d.bytes(limit, what)) }
 
+// someText reads a text that must not be empty. It returns "?" after a failure, so that the frame keeps its type.
+func (d *dec) someText(limit uint64, what string) string {
+	if text := d.text(limit, what); text != "" {
+		return text
+	}
+	d.fail("the " + what + " is empty")
+	return "?"
+}
+
 func (d *dec) digest() (v [16]byte) {
 	copy(v[:], d.take(16))
 	return v

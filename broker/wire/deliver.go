@@ -91,8 +91,9 @@ func (v Verb) String() string {
 	return "undefined"
 }
 
-// Settle settles one delivery. Offset, attempt and term together can never match another message. With Delay it
-// is a SETTLE_AFTER on the wire, and with the verb Withdraw a WITHDRAW or a WITHDRAW_SEEN.
+// Settle settles one delivery. Offset, attempt and term together can never match another message. With Error it
+// is a SETTLE_FAILED on the wire, otherwise with Delay a SETTLE_AFTER, and with the verb Withdraw a WITHDRAW or a
+// WITHDRAW_SEEN.
 type Settle struct {
 	Offset  uint64
 	Attempt uint64
@@ -101,15 +102,19 @@ type Settle struct {
 	Delay   uint64 // of a Release: milliseconds before the next delivery, in place of the queue's backoff
 	Poll    uint64 // of a Withdraw of a lease: the token of its poll
 	Seen    bool   // of a Withdraw on a consumer's stream: the application has seen the message; see Redelivery
+	Error   string // of a Release or a Reject: what the handler has reported; it needs cluster version 8
 }
 
-// Type is TypeSettle, TypeSettleAfter, TypeWithdraw or TypeWithdrawSeen.
+// Type is TypeSettle, TypeSettleAfter, TypeSettleFailed, TypeWithdraw or TypeWithdrawSeen.
 func (f *Settle) Type() Type {
 	if f != nil && f.Verb == Withdraw && f.Seen {
 		return TypeWithdrawSeen
 	}
 	if f != nil && f.Verb == Withdraw {
 		return TypeWithdraw
+	}
+	if f != nil && f.Error != "" {
+		return TypeSettleFailed
 	}
 	if f != nil && f.Delay > 0 {
 		return TypeSettleAfter
@@ -128,8 +133,11 @@ func (f *Settle) encode(e *enc) {
 		return
 	}
 	e.byte(byte(f.Verb))
-	if f.Delay > 0 {
+	if f.Delay > 0 || f.Error != "" {
 		e.uint(f.Delay)
+	}
+	if f.Error != "" {
+		e.text(f.Error)
 	}
 }
 
@@ -148,6 +156,13 @@ func (f *Settle) decode(d *dec) {
 		f.Verb = verb
 	} else {
 		d.fail("an undefined verb")
+	}
+	if f.Error != "" {
+		f.Delay, f.Error = d.uint(), d.someText(SettleErrorMax, "error")
+		if f.Verb != Release && (f.Verb != Reject || f.Delay != 0) {
+			d.fail("the verb is neither release, nor reject without a delay")
+		}
+		return
 	}
 	if f.Delay == 0 {
 		return

@@ -101,6 +101,11 @@ const (
 
 	TypeOpenExchange Type = 82
 	TypeRouted       Type = 83
+
+	TypeSettleFailed    Type = 84
+	TypeForwardedFrom   Type = 85
+	TypeOpenPeekDetails Type = 86
+	TypeMessageDetails  Type = 87
 )
 
 // Limits of a frame's fields, in bytes.
@@ -117,6 +122,8 @@ const (
 	HeadersMax = 8 << 10
 	// DetailMax bounds the text of an error.
 	DetailMax = 2 << 10
+	// SettleErrorMax bounds the error of a handler in a settle.
+	SettleErrorMax = 256
 	// FrameMax bounds a frame's payload. Large headers come on top of it.
 	FrameMax = InlineMax + HeadersMax + 1<<10
 
@@ -176,6 +183,9 @@ var frameNames = [...]string{
 	TypePublishKeyed: "PUBLISH_KEYED", TypeRepeat: "REPEAT",
 
 	TypeOpenExchange: "OPEN_EXCHANGE", TypeRouted: "ROUTED",
+
+	TypeSettleFailed: "SETTLE_FAILED", TypeForwardedFrom: "FORWARDED_FROM",
+	TypeOpenPeekDetails: "OPEN_PEEK_DETAILS", TypeMessageDetails: "MESSAGE_DETAILS",
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.
@@ -277,6 +287,11 @@ var makers = [...]func() Frame{
 
 	TypeOpenExchange: func() Frame { return new(OpenExchange) },
 	TypeRouted:       func() Frame { return new(Routed) },
+
+	TypeSettleFailed:    func() Frame { return &Settle{Error: "?"} },
+	TypeForwardedFrom:   func() Frame { return &Forwarded{From: "?"} },
+	TypeOpenPeekDetails: func() Frame { return new(OpenPeekDetails) },
+	TypeMessageDetails:  func() Frame { return new(MessageDetails) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }

@@ -39,6 +39,10 @@ const (
 	HeaderAttempts     = "weida-attempts"      // its deliveries there, in decimal
 )
 
+// HeaderError is the header of a dead letter with the last error that a handler has reported. Unlike those above, it
+// counts towards the limits, and is left out if it does not fit.
+const HeaderError = "weida-error"
+
 // HeaderAMQPProperties has the properties of a message from an AMQP 0-9-1 publisher, as its content header encodes
 // them: the property flags, and then the list of properties.
 const HeaderAMQPProperties = "amqp.properties"

@@ -36,15 +36,32 @@ func (f *Redirect) decode(d *dec) {
 }
 
 // Forwarded precedes the first frame of a stream that a node opens on behalf of a client. Only a node may send it.
+// With From it is a FORWARDED_FROM on the wire, which needs cluster version 8.
 type Forwarded struct {
 	Client [32]byte // fingerprint of the key that the client proved to the node
+	From   string   // the address of the client
 }
 
-// Type is TypeForwarded.
-func (*Forwarded) Type() Type { return TypeForwarded }
+// Type is TypeForwarded or TypeForwardedFrom.
+func (f *Forwarded) Type() Type {
+	if f != nil && f.From != "" {
+		return TypeForwardedFrom
+	}
+	return TypeForwarded
+}
 
-func (f *Forwarded) encode(e *enc) { e.raw(f.Client[:]) }
-func (f *Forwarded) decode(d *dec) { f.Client = d.fingerprint() }
+func (f *Forwarded) encode(e *enc) {
+	if e.raw(f.Client[:]); f.From != "" {
+		e.text(f.From)
+	}
+}
+
+// decode reads the frame that f.Type names.
+func (f *Forwarded) decode(d *dec) {
+	if f.Client = d.fingerprint(); f.From != "" {
+		f.From = d.someText(HostMax, "address")
+	}
+}
 
 // Single precedes a stream's first frame. It asks the node to forward the stream instead of redirecting the client.
 type Single struct{}

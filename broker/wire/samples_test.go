@@ -153,6 +153,12 @@ var samples = []sample{
 		{Queue: "a", Answer: wire.TypeEvidence, Evidence: wire.Replicated(2, wire.Flushed), Offset: 17, Term: 6},
 		{Queue: "b", Answer: wire.TypeRefused, Code: wire.QueueFull, Detail: "full"},
 	}}},
+	{"settle failed", &wire.Settle{Offset: 17, Attempt: 1, Term: 6, Verb: wire.Release, Delay: 1500, Error: "no"}},
+	{"forwarded from", &wire.Forwarded{Client: [32]byte{1}, From: "10.0.0.7"}},
+	{"open peek details", &wire.OpenPeekDetails{Queue: "demo", From: 17, Count: 10}},
+	{"message details", &wire.MessageDetails{
+		Offset: 17, Age: 1500, Error: "no", Held: true, HeldFor: 20, Subscription: "s", Client: "c", From: "10.0.0.7",
+	}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)
@@ -506,6 +512,25 @@ func anyExchangeFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		}).Draw(t, "copy")
 		count := rapid.IntRange(1, wire.RoutedCopiesMax).Draw(t, "copies")
 		return &wire.Routed{Seq: n, More: n%2 == 0, Copies: slices.Repeat([]wire.Copy{c}, count)}
+	}
+	return anyHolderFrame(t, kind)
+}
+
+func anyHolderFrame(t *rapid.T, kind wire.Type) wire.Frame {
+	n, failure := number(t, "n"), "e"+string(blob(t, wire.SettleErrorMax-1, "error"))
+	from, id := "h"+string(blob(t, wire.HostMax-1, "from")), string(blob(t, wire.IDMax, "id"))
+	switch kind {
+	case wire.TypeSettleFailed:
+		if n%2 == 0 {
+			return &wire.Settle{Offset: n, Verb: wire.Reject, Error: failure}
+		}
+		return &wire.Settle{Offset: n, Verb: wire.Release, Delay: number(t, "delay"), Error: failure}
+	case wire.TypeForwardedFrom:
+		return &wire.Forwarded{Client: fingerprint(t), From: from}
+	case wire.TypeOpenPeekDetails:
+		return &wire.OpenPeekDetails{Queue: id, From: n, Count: number(t, "count")}
+	case wire.TypeMessageDetails:
+		return &wire.MessageDetails{Age: n, Error: failure, Held: n%2 == 0, Subscription: id, Client: id, From: from}
 	}
 	panic("no generator for " + kind.String())
 }

@@ -28,8 +28,8 @@ func newDescribe() *cobra.Command {
 		Use:   "describe queue NAME…|exchange NAME…|connector NAME…|client NAME…|node NAME…",
 		Short: "show the details of a resource",
 		Long: "Shows the spec, status, conditions and placement of a resource. For a queue it also accounts for\n" +
-			"every message, whether it is present or has left, and shows the age of the oldest one. A queue or\n" +
-			"an exchange is followed by its bindings.",
+			"every message, whether it is present or has left, and shows the age of the oldest one. It then says\n" +
+			"why messages wait, and who holds them. A queue or an exchange is followed by its bindings.",
 		Example:           "  weida describe queue orders\n  weida describe queue orders -o json",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeTarget(false),
@@ -55,7 +55,7 @@ func newDescribe() *cobra.Command {
 			if err := describe(os.Stdout, it, members, time.Now()); err != nil {
 				return err
 			}
-			if err := showBindings(cmd, it); err != nil {
+			if err := errors.Join(showBacklog(cmd, it), showBindings(cmd, it)); err != nil {
 				return err
 			}
 		}

@@ -113,9 +113,9 @@ func printUsers(k userKind, list []adminclient.User, wide bool) error {
 		if k == producerUsers {
 			counts = fmt.Sprintf("%d\t%d", u.NextSeq, u.Messages)
 		}
-		client := wording.OrDash(u.Client)
-		if strings.HasPrefix(client, "sha256:") && !wide {
-			client = client[:min(len(client), shortKeyLength)] + "…"
+		client := shortClient(u.Client)
+		if wide {
+			client = wording.OrDash(u.Client)
 		}
 		idle := "-"
 		if u.LastActivity != "" {
@@ -129,6 +129,14 @@ func printUsers(k userKind, list []adminclient.User, wide bool) error {
 
 // shortKeyLength is how much of a fingerprint the narrow table shows.
 const shortKeyLength = len("sha256:") + 12
+
+// shortClient returns the name of a client, or the start of its key.
+func shortClient(client string) string {
+	if strings.HasPrefix(client, "sha256:") {
+		return client[:min(len(client), shortKeyLength)] + "…"
+	}
+	return wording.OrDash(client)
+}
 
 // leased reports whether u is the subscription that holds the messages which one client has received over HTTP.
 func leased(u adminclient.User) bool {

@@ -16,8 +16,9 @@ func newPeek() *cobra.Command {
 		Use:   "peek QUEUE",
 		Short: "show messages without consuming them",
 		Long: "Prints messages in queue order without delivering or settling them. The output has the format of\n" +
-			"`sub`; attempt is the number of deliveries so far. Headers, a remaining delay or time to live,\n" +
-			"and the reason why a message is dead go to standard error, or with -o json into the message's object.",
+			"`sub`; attempt is the number of deliveries so far. The age of a message, its holder, its last\n" +
+			"error, its headers, a remaining delay or time to live, and the reason why it is dead go to\n" +
+			"standard error, or with -o json into the message's object.",
 		Example: "  weida peek demo\n  weida peek demo --from 4211 --count 1 -o json\n" +
 			"  weida peek demo --count 0 --out bodies",
 		Args:              cobra.ExactArgs(1),
@@ -28,7 +29,7 @@ func newPeek() *cobra.Command {
 	dir := cmd.Flags().String("out", "-", "write each body to the file `DIR`/OFFSET; - is standard output")
 	singleFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		o := client.PeekOptions{From: *from, Count: *count, States: true}
+		o := client.PeekOptions{From: *from, Count: *count, Details: true}
 		return explainExchange(cmd, args[0], messages.Peek(cmd.Context(), remoteOf(cmd), args[0], o, *dir, asJSON))
 	})
 }

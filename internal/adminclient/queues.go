@@ -44,6 +44,11 @@ func (c *Client) Users(ctx context.Context, queue string, kind status.UserKind) 
 	return users, err
 }
 
+// Backlog says why a queue has messages, and who holds them.
+func (c *Client) Backlog(ctx context.Context, queue string) (*status.Backlog, error) {
+	return call[status.Backlog](ctx, c, Request{Path: usersPath(queue, "backlog")})
+}
+
 // EndOptions select the subscriptions or producer ids to end.
 type EndOptions struct {
 	ID     string        // end this one, even if it is connected

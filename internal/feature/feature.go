@@ -34,6 +34,10 @@ const (
 	Placement = 8
 	// SlowNodes lets nodes compare their pauses and their lost packets.
 	SlowNodes = 8
+	// Holders lets a node tell a queue's leader the address of a client, and ask it who holds messages.
+	Holders = 8
+	// HandlerErrors lets a release or a reject carry the error of the handler.
+	HandlerErrors = 8
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

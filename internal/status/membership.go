@@ -18,6 +18,9 @@ type MemberList struct {
 // FeatureIdempotencyKeys says that every node honours the header Idempotency-Key.
 const FeatureIdempotencyKeys = "idempotency-keys"
 
+// FeatureHandlerErrors says that every node takes the field error of a settlement.
+const FeatureHandlerErrors = "handler-errors"
+
 // MemberAddress says where a node is, and which key it proves.
 type MemberAddress struct {
 	Name        string `json:"name"`

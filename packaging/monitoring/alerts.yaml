@@ -59,6 +59,28 @@ groups:
           description: >-
             Bind a queue to its dead-letter exchange, or create its dead-letter queue or make room there. Run weida status
             for the cause and its remedy.
+      - alert: WeidaQueueNotDraining
+        # A queue that has never had a consumer, such as a dead-letter queue, does not count.
+        expr: >-
+          max by (job, queue) (weida_queue_messages{state="ready"}) > 0
+          and max by (job, queue) (weida_queue_messages_out_total{reason="accepted"} > 0 or weida_queue_consumers > 0)
+          unless sum by (job, queue) (increase(weida_queue_messages_out_total{reason="accepted"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The queue {{ $labels.queue }} has ready messages, and its consumers accept none.
+          description: Run weida describe queue. It says why the messages wait, and who holds the others.
+      - alert: WeidaQueueBehind
+        # The age counts from the publish, so a queue with delayed messages is left out.
+        expr: >-
+          max by (job, queue) (weida_queue_oldest_message_age_seconds) > 3600
+          and max by (job, queue) (weida_queue_consumers) > 0
+          unless max by (job, queue) (weida_queue_messages{state="delayed"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The queue {{ $labels.queue }} has consumers, and a message that is over an hour old.
+          description: Run weida describe queue. Restart a worker that holds a message for too long, or add workers.
       - alert: WeidaBindingsStopped
         expr: max by (job, exchange) (weida_bindings_stopped) > 0
         for: 1m

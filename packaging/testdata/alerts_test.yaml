@@ -289,3 +289,37 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaAtMemoryBudget", alertstate="firing", job="weida", instance="n1", pool="outgoing", severity="warning"}
+  - name: WeidaQueueNotDraining
+    interval: 1m
+    input_series:
+      - {series: 'weida_queue_messages{job="weida",instance="n1",queue="stuck",state="ready"}', values: 5x60}
+      - {series: 'weida_queue_messages_out_total{job="weida",instance="n1",queue="stuck",reason="accepted"}', values: 0+1x20 20x40}
+      - {series: 'weida_queue_messages{job="weida",instance="n1",queue="busy",state="ready"}', values: 5x60}
+      - {series: 'weida_queue_messages_out_total{job="weida",instance="n1",queue="busy",reason="accepted"}', values: 0+1x60}
+      - {series: 'weida_queue_messages{job="weida",instance="n1",queue="dead-letters",state="ready"}', values: 5x60}
+      - {series: 'weida_queue_messages_out_total{job="weida",instance="n1",queue="dead-letters",reason="accepted"}', values: 0x60}
+      - {series: 'weida_queue_consumers{job="weida",instance="n1",queue="dead-letters"}', values: 0x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaQueueNotDraining"}', eval_time: 19m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaQueueNotDraining"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueueNotDraining", alertstate="firing", job="weida", queue="stuck", severity="warning"}
+  - name: WeidaQueueBehind
+    interval: 1m
+    input_series:
+      - {series: 'weida_queue_oldest_message_age_seconds{job="weida",instance="n1",queue="slow"}', values: 2400+60x60}
+      - {series: 'weida_queue_consumers{job="weida",instance="n1",queue="slow"}', values: 1x60}
+      - {series: 'weida_queue_oldest_message_age_seconds{job="weida",instance="n1",queue="scheduled"}', values: 2400+60x60}
+      - {series: 'weida_queue_consumers{job="weida",instance="n1",queue="scheduled"}', values: 1x60}
+      - {series: 'weida_queue_messages{job="weida",instance="n1",queue="scheduled",state="delayed"}', values: 1x60}
+      - {series: 'weida_queue_oldest_message_age_seconds{job="weida",instance="n1",queue="dead-letters"}', values: 2400+60x60}
+      - {series: 'weida_queue_consumers{job="weida",instance="n1",queue="dead-letters"}', values: 0x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaQueueBehind"}', eval_time: 19m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaQueueBehind"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueueBehind", alertstate="firing", job="weida", queue="slow", severity="warning"}

@@ -65,6 +65,11 @@ interface QueueUser {
   id: string; client: string; lastActivity?: string; idleSeconds: number;
   attached?: boolean; active?: boolean; unsettled?: number; connected?: boolean; nextSeq?: number; messages?: number;
 }
+interface Holder {
+  subscription: string; client: string; from: string; state: string; messages: number; offset: number;
+  heldSeconds: number;
+}
+interface Backlog { reasons: string[]; holders: Holder[]; otherHolders: number }
 interface RedriveResponse {
   moved: number; pending: number; done: boolean; next: number; end: number;
   targets: Record<string, number> | null; skipped: Record<string, number> | null;
@@ -73,7 +78,8 @@ interface RedriveResponse {
 interface Message {
   offset: number; attempt: number; size: number; truncated: boolean; body?: string; bodyBase64?: string;
   bodyError?: string; headers: Record<string, string>; headersBase64?: Record<string, string>;
-  delaySeconds?: number; ttlSeconds?: number; dead?: string;
+  delaySeconds?: number; ttlSeconds?: number; dead?: string; ageSeconds?: number; lastError?: string;
+  holder?: { heldSeconds: number; subscription?: string; client?: string; from?: string };
 }
 interface PeekedMessages { messages: Message[]; next: number; more: boolean }
 interface Evidence { level: string; flushed: boolean; n?: number }

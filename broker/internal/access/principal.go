@@ -64,6 +64,9 @@ func (p Principal) IsAdmin() bool { return p.Role == endpoint.RoleAdmin }
 // SeesStatus reports whether the principal may read the status of the cluster and of all its resources.
 func (p Principal) SeesStatus() bool { return p.IsAdmin() || p.Role == RoleViewer }
 
+// SeesConsumersOf reports whether the principal may know the consumers of a queue that are not its own.
+func (p Principal) SeesConsumersOf(queue string) bool { return p.SeesStatus() || p.May(Admin, queue) }
+
 // May reports whether the principal may do the action with a queue of that name, whether or not the queue exists.
 func (p Principal) May(a Action, queue string) bool {
 	return p.IsAdmin() || p.Role == endpoint.RoleClient && p.Permissions.allow(a, queue)

@@ -10,6 +10,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/memory"
 )
@@ -70,6 +71,7 @@ func (con *consuming) subscribe(q *control.Queue, o client.ConsumerOptions) (*su
 		urgent: expires || policy.MaxLength > 0 || policy.MaxLengthBytes > 0,
 	}
 	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
+	ctx = transport.WithOrigin(ctx, con.conn.remoteAddr())
 	var err error
 	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), name, o)
 	if err != nil {

@@ -47,6 +47,8 @@ type Operations interface {
 	// Redrive works for a few seconds at most, unless one message takes longer. After an error, the response says what
 	// was done before it.
 	Redrive(ctx context.Context, r status.Redrive) (status.RedriveResponse, error)
+	// Backlog asks a queue's leader why it has messages, and who holds them.
+	Backlog(ctx context.Context, uid uint64, q status.BacklogQuery) (status.Backlog, error)
 
 	// The methods of admin.QueueUsers.
 	Subscriptions(ctx context.Context, uid uint64, page status.UsersPage) (status.SubscriptionList, error)

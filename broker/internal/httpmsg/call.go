@@ -1,6 +1,8 @@
 package httpmsg
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -8,6 +10,7 @@ import (
 
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
+	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/memory"
 )
@@ -66,6 +69,12 @@ func (s *Server) admit(class requestClass, serve func(*call) error) func(http.Re
 		defer x.gateway.OnStop(x.body.stop)()
 		return serve(x)
 	}
+}
+
+// withHost adds the caller's host to a context. A worker has many connections, so their ports are left out.
+func (x *call) withHost(ctx context.Context) context.Context {
+	host, _, _ := net.SplitHostPort(x.RemoteAddr) // "" after an error
+	return transport.WithOrigin(ctx, host)
 }
 
 // writeStalls is how many stall times one write of a response may take. A socket reports progress in large steps.

@@ -50,6 +50,11 @@ func describeMessage(d *client.Delivery) *Message {
 	if s := d.State; s != nil {
 		m.DelaySeconds, m.TTLSeconds, m.Dead = s.Delay.Seconds(), s.TTL.Seconds(), s.Dead
 	}
+	if x := d.Details; x != nil {
+		if m.AgeSeconds, m.LastError = x.Age.Seconds(), x.Error; x.Held {
+			m.Holder = &Holder{x.HeldFor.Seconds(), x.Subscription, x.Client, x.From}
+		}
+	}
 	return m
 }
 

@@ -28,11 +28,22 @@ type Message struct {
 	DelaySeconds  float64           `json:"delaySeconds,omitempty"`  // of a peek: until it may be delivered
 	TTLSeconds    float64           `json:"ttlSeconds,omitempty"`    // of a peek: until it expires
 	Dead          string            `json:"dead,omitempty"`          // of a peek: why it waits for the dead-letter queue
+	AgeSeconds    float64           `json:"ageSeconds,omitempty"`    // of a peek: since its publish
+	LastError     string            `json:"lastError,omitempty"`     // of a peek: what a worker has reported last
+	Holder        *Holder           `json:"holder,omitempty"`        // of a peek: the consumer that has it
 	Size          int64             `json:"size"`                    // of the whole body, in bytes
 	Truncated     bool              `json:"truncated"`
 	BodyError     string            `json:"bodyError,omitempty"` // of a peek: why the body cannot be read
 	Body          *string           `json:"body,omitempty"`
 	BodyBase64    *string           `json:"bodyBase64,omitempty"`
+}
+
+// Holder is the consumer that has a message. It is named only if the caller may know it.
+type Holder struct {
+	HeldSeconds  float64 `json:"heldSeconds"`
+	Subscription string  `json:"subscription,omitempty"`
+	Client       string  `json:"client,omitempty"`
+	From         string  `json:"from,omitempty"`
 }
 
 // ReceivedMessages is the answer to a receive.
@@ -64,7 +75,7 @@ func (x *call) receive() error {
 	}
 	ctx, release := x.untilInputEnds(grace)
 	defer release()
-	failure := x.gateway.Receive(ctx, x.Caller.Who.Key, x.Name, o, func(d *client.Delivery) bool {
+	failure := x.gateway.Receive(x.withHost(ctx), x.Caller.Who.Key, x.Name, o, func(d *client.Delivery) bool {
 		lease := client.Settlement{Receipt: d.Receipt(), Verb: wire.Withdraw, Poll: d.Poll}
 		if d.Poll == 0 { // below cluster version 7
 			lease.Verb = wire.Release
@@ -130,7 +141,7 @@ func (x *call) peek() error {
 		return err
 	}
 	list, more := newMessageList(x), false
-	o := client.PeekOptions{From: next, Count: count + 1, States: true}
+	o := client.PeekOptions{From: next, Count: count + 1, Details: true}
 	failure := x.gateway.Peek(x.Context(), x.Caller.Who.Key, x.Name, o, func(d *client.Delivery) bool {
 		if more = uint64(list.count) == count; more {
 			return false

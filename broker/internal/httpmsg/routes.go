@@ -50,7 +50,7 @@ var (
 	messageParams = []httpapi.Param{
 		{Name: "delay", Doc: "how long the message waits before its first delivery"},
 		{Name: "ttl", Doc: "how long after its publish the message expires"},
-		{Name: "priority", Doc: "from 0, the default, to 31; the highest is delivered first"},
+		{Name: "priority", Doc: "from 0, the default, to 255; the highest is delivered first"},
 	}
 	messageHeaderParams = []httpapi.Param{
 		{Name: keyHeader, Doc: "1 to 255 visible ASCII characters, by which the queue recognizes a repeat"},

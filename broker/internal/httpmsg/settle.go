@@ -27,6 +27,7 @@ type Settlement struct {
 	Verb       string           `json:"verb"`                 // accept, release, reject, withdraw or extend
 	Delay      control.Duration `json:"delay,omitempty"`      // with release: in place of the queue's backoff
 	AckTimeout control.Duration `json:"ackTimeout,omitempty"` // with extend: the new deadline, from now
+	Error      string           `json:"error,omitempty"`      // with release or reject: why the work has failed
 }
 
 // SettleResults has the result of each settlement, in order.
@@ -57,7 +58,7 @@ func (x *call) settle() error {
 			return inItem(no, fmt.Sprintf("settlements[%d]", i))
 		}
 	}
-	codes, failure := x.gateway.Settle(x.Context(), x.Caller.Who.Key, x.Name, list)
+	codes, failure := x.gateway.Settle(x.withHost(x.Context()), x.Caller.Who.Key, x.Name, list)
 	if failure != nil {
 		return refusedWith(failure)
 	}
@@ -88,7 +89,7 @@ func (s Settlement) decode() (client.Settlement, *httpapi.Refusal) {
 	verb, known := verbs[s.Verb]
 	d, valid := decodeReceipt(s.Receipt)
 	d.Verb, d.Delay, d.Extend = verb, time.Duration(s.Delay), time.Duration(s.AckTimeout)
-	switch {
+	switch d.Error = s.Error; {
 	case !valid:
 		return d, badField("receipt", "%q is not a receipt; pass on the one that the receive returned",
 			status.Clip(s.Receipt))
@@ -96,6 +97,8 @@ func (s Settlement) decode() (client.Settlement, *httpapi.Refusal) {
 		return d, badField("verb", "%q is not accept, release, reject, withdraw or extend", status.Clip(s.Verb))
 	case d.Delay != 0 && verb != wire.Release:
 		return d, badField("delay", "only release takes a delay")
+	case d.Error != "" && verb != wire.Release && verb != wire.Reject:
+		return d, badField("error", "only release and reject take an error")
 	case (d.Extend != 0) != (verb == 0):
 		return d, badField("ackTimeout", "extend needs an ackTimeout above 0s, and no other verb takes one")
 	}

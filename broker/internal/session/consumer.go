@@ -289,6 +289,9 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 // Withdrawing is called by the engine.
 func (c *consumer) Withdrawing() bool { return c.withdrawing.Load() }
 
+// From is called by the engine.
+func (c *consumer) From() string { return c.session.from }
+
 // ready counts the queue's ready messages.
 func (c *consumer) ready() (n uint64) {
 	c.queue.Read(func(s *queue.State) { n = s.Counts().Ready })

@@ -10,6 +10,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/deaths"
 	"weida/raftstore"
 )
 
@@ -141,6 +142,7 @@ func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
 		info := e.times.describe(m)
 		if e.request == wire.TypeOpenBackup {
 			info.Backup = e.times.forBackup(m)
+			headers = withError(headers, m)
 		}
 		if info.Attempt, info.Headers = m.Attempt, e.readable(headers); informs(&info) {
 			e.out.add(&info)
@@ -160,6 +162,19 @@ func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
 			return nil
 		}
 	}
+}
+
+// withError adds its last error to the headers of a dead message, so that it reaches the dead-letter queue after a
+// restore.
+func withError(headers []byte, m *queue.Message) []byte {
+	if m.Dead == 0 || m.Error == "" {
+		return headers
+	}
+	own, err := wire.ParseHeaders(headers)
+	if failed := own.With(wire.HeaderError, m.Error); err == nil && deaths.Fits(own, failed, true) {
+		return failed.Append(nil)
+	}
+	return headers
 }
 
 // readPiece fills piece. After the last piece it reads on to the end, where a large body's digest is checked.

@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/internal/slowlock"
 )
 
@@ -145,7 +146,7 @@ func (s *session) forwarded(ctx context.Context, f *wire.Forwarded) (*session, *
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "The node that leads the queue does not trust this client"}
 	}
 	as := *s
-	as.caller = caller{key: key, role: p.Role, throttle: s.server.throttle(key), single: own}
+	as.caller = caller{key: key, from: f.From, role: p.Role, throttle: s.server.throttle(key), single: own}
 	return &as, nil
 }
 
@@ -286,7 +287,7 @@ func (r *relay) whyNoWork() *wire.Error {
 // endsBeforeBodies reports whether the leader ends a stream without waiting for the client to read its bodies.
 func endsBeforeBodies(first wire.Frame) bool {
 	t := first.Type()
-	return t == wire.TypeOpenPeek || t == wire.TypeOpenPeekAll || isReceive(first)
+	return t == wire.TypeOpenPeek || t == wire.TypeOpenPeekAll || t == wire.TypeOpenPeekDetails || isReceive(first)
 }
 
 // open opens the stream at the leader, following redirects, and returns the leader's first frame.
@@ -320,8 +321,11 @@ func (r *relay) openAt(ctx context.Context, first wire.Frame, to *wire.Redirect)
 	stop := context.AfterFunc(ctx, func() { up.CancelRead(0); up.CancelWrite(0) })
 	defer stop()
 	r.up, r.conn, r.theirs = up, conn, theirs
-	b := wire.Append(nil, &wire.Forwarded{Client: [32]byte(r.key)})
-	if _, err := up.Write(wire.Append(b, first)); err != nil {
+	client := wire.Forwarded{Client: [32]byte(r.key)}
+	if r.server.o.ClusterVersion() >= feature.Holders {
+		client.From = r.from
+	}
+	if _, err := up.Write(wire.Append(wire.Append(nil, &client), first)); err != nil {
 		return nil, nil, err
 	}
 	r.frames = theirs.Frames(up)

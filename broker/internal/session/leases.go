@@ -86,7 +86,9 @@ func (s *session) poll(ctx context.Context, stream channel.Stream, f wire.OpenRe
 	defer stopWaiting()
 	defer context.AfterFunc(s.work(), stopWaiting)()
 	defer s.forwarder.afterSilence(stopWaiting)()
-	poll := engine.Poll{Identity: s.owner, Max: int(f.Count), AckTimeout: duration(f.AckTimeout), Token: f.Token}
+	poll := engine.Poll{
+		Identity: s.owner, Max: int(f.Count), AckTimeout: duration(f.AckTimeout), Token: f.Token, From: s.from,
+	}
 	leases, refused := q.Receive(waiting, term, poll, duration(f.Wait))
 	switch {
 	case len(leases) > 0:
@@ -137,6 +139,7 @@ func (d *delivery) leases(ctx context.Context, leases []queue.Effect) (unsent []
 
 // leaseBatch is the settles and extensions that a stream of leases has read and not answered.
 type leaseBatch struct {
+	from    string              // the address of the client
 	answers []leaseAnswer       // in the order of the requests
 	list    []engine.Settlement // one for each answer whose code is wire.OK so far
 }
@@ -153,7 +156,9 @@ func (b *leaseBatch) add(c queue.Command, stale bool) {
 		Settled: wire.Settled{Offset: c.Offset, Attempt: c.Attempt, Code: checkDelay(&c)},
 		extends: c.Verb == queue.Extend, withdraws: c.Verb == queue.Withdraw,
 	}
-	settlement := engine.Settlement{Offset: c.Offset, Attempt: c.Attempt, Term: c.Term, Verb: c.Verb, Poll: c.Token}
+	settlement := engine.Settlement{
+		Offset: c.Offset, Attempt: c.Attempt, Term: c.Term, Verb: c.Verb, Poll: c.Token, Error: c.Error, From: b.from,
+	}
 	switch {
 	case a.Code != wire.OK:
 	case stale:
@@ -175,7 +180,7 @@ func (s *session) leases(ctx context.Context, stream channel.Stream, r *wire.Rea
 		return
 	}
 	for {
-		var b leaseBatch
+		b := leaseBatch{from: s.from}
 		var f wire.Frame
 		var err error
 		for more := true; more; more = len(b.answers) < engine.BatchMax && r.Buffered() {

@@ -72,8 +72,9 @@ func (s *session) reply(w io.Writer, f wire.Frame, err *wire.Error) {
 	}
 }
 
-// peek sends the queue's current messages and changes nothing. With states, it also sends MESSAGE_INFO frames.
-func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPeek, states bool) {
+// peek sends the queue's current messages and changes nothing. The type of the request says how much it tells of
+// each.
+func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPeek, request wire.Type) {
 	q, _, refused := s.server.locator.find(ctx, f.Queue)
 	if refused == nil && q.Replicated() {
 		// Committing an entry proves that this node still leads, so its state is the latest.
@@ -106,10 +107,17 @@ func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPe
 		}
 		s.throttle.pay(ctx, costOf(found))
 		times := newDescriber(q)
+		var details detailer
+		if request == wire.TypeOpenPeekDetails {
+			details = s.newDetailer(q, times, found)
+		}
 		for i := range found {
 			giveWay(i)
-			if info := times.describe(&found[i]); states && informs(&info) {
+			if info := times.describe(&found[i]); request != wire.TypeOpenPeek && informs(&info) {
 				buf = wire.Append(buf, &info)
+			}
+			if request == wire.TypeOpenPeekDetails {
+				buf = wire.Append(buf, details.describe(&found[i]))
 			}
 			var err error
 			if buf, err = d.append(ctx, buf, &found[i]); err != nil || s.denial() != nil {

@@ -43,6 +43,8 @@ func needOf(f wire.Frame) (need, bool) {
 		return need{access.Consume, f.Queue}, true
 	case *wire.OpenPeekAll:
 		return need{access.Consume, f.Queue}, true
+	case *wire.OpenPeekDetails:
+		return need{access.Consume, f.Queue}, true
 	case *wire.OpenReceive:
 		return need{access.Consume, f.Queue}, true
 	case *wire.WithdrawPoll:

@@ -175,7 +175,7 @@ func (s *Server) accept(conn transport.Conn) {
 		medium:   mediumMemory{s.o.Memory.Incoming.NewHolder(), s.o.Memory.Outgoing.NewHolder()},
 		channels: new(channelStream),
 		backups:  &rate.Sometimes{Interval: backupAuditInterval},
-		caller:   caller{key: conn.Peer(), role: conn.Role(), throttle: key.throttle},
+		caller:   caller{key: conn.Peer(), from: conn.RemoteAddr().String(), role: conn.Role(), throttle: key.throttle},
 	}
 	if inProcess(conn) {
 		c.key = s.o.Shared

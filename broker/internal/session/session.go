@@ -33,6 +33,7 @@ type session struct {
 // caller is the client that a stream acts for: the connection's peer, or the client of a node that forwards.
 type caller struct {
 	key      endpoint.Fingerprint
+	from     string               // its address; "" if the node that forwards has not named it
 	role     endpoint.Role        // of the connection's key; it tells nodes from clients
 	owner    endpoint.Fingerprint // the identity that producer ids are bound to; set by guardStream
 	permit   *permit              // set by guardStream; nil for a key of the trust list
@@ -231,9 +232,11 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 	case *wire.OpenConsumer:
 		s.consume(ctx, stream, r, *f)
 	case *wire.OpenPeek:
-		s.peek(ctx, stream, *f, false)
+		s.peek(ctx, stream, *f, f.Type())
 	case *wire.OpenPeekAll:
-		s.peek(ctx, stream, wire.OpenPeek(*f), true)
+		s.peek(ctx, stream, wire.OpenPeek(*f), f.Type())
+	case *wire.OpenPeekDetails:
+		s.peek(ctx, stream, wire.OpenPeek(*f), f.Type())
 	case *wire.OpenReceive:
 		s.poll(ctx, stream, *f)
 	case *wire.OpenLeases:

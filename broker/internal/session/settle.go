@@ -132,8 +132,12 @@ func (c *consumer) takeSettle(command queue.Command, wait bool) bool {
 }
 
 func isSettle(f wire.Frame) bool {
-	t := f.Type()
-	return t == wire.TypeSettle || t == wire.TypeSettleAfter || t == wire.TypeExtend || t == wire.TypeWithdraw
+	switch f.Type() {
+	case wire.TypeSettle, wire.TypeSettleAfter, wire.TypeSettleFailed, wire.TypeExtend, wire.TypeWithdraw:
+		return true
+	default:
+		return false
+	}
 }
 
 // settleCommand returns the command for a settle or an extension.
@@ -152,6 +156,7 @@ func settleCommand(f wire.Frame) queue.Command {
 	}
 	return queue.Command{
 		Kind: queue.Settle, Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: queue.Verb(s.Verb), Delay: s.Delay,
+		Error: s.Error,
 	}
 }
 

@@ -63,6 +63,8 @@ export class Cluster {
   publishing = new Semaphore(PUBLISHES_IN_FLIGHT);
   /** The cluster has idempotency keys, and the other features of their cluster version. */
   hasKeys = false;
+  /** @type {Set<string>} As the nodes name them. */
+  features = new Set();
   #config;
   #token;
   #names = new Names();
@@ -207,7 +209,8 @@ export class Cluster {
   #learn({ features, members }) {
     this.#membersAt = performance.now();
     // A node that lags may not list the feature yet, but a cluster never loses it.
-    this.hasKeys ||= features?.includes("idempotency-keys") ?? false;
+    for (const feature of features ?? []) this.features.add(feature);
+    this.hasKeys = this.features.has("idempotency-keys");
     if (this.#config.followsMembers) this.#follow((members ?? []).flatMap((member) => member.https || []));
     if (!this.#config.proxy) for (const node of this.#nodes) this.#names.prepare(new URL(node.url).hostname);
   }

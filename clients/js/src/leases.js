@@ -84,7 +84,7 @@ export class Leases {
   /**
    * @param {string} receipt
    * @param {"accept" | "release" | "reject" | "withdraw" | "extend"} verb
-   * @param {{ delay?: string, ackTimeout?: string }} [fields]
+   * @param {{ delay?: string, ackTimeout?: string, error?: string }} [fields]
    */
   settle(receipt, verb, fields) {
     if (!this.held.has(receipt)) return;

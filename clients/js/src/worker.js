@@ -2,6 +2,7 @@
 /** @import * as api from "./weida.js" */
 /** @import { Cluster } from "./cluster.js" */
 /** @import { Json, Request } from "./node.js" */
+import { inspect } from "node:util";
 import { queuePath } from "./cluster.js";
 import { Refused, Reject, RetryAfter } from "./errors.js";
 import { Condition, Leases, Retries, SETTLE_MAX } from "./leases.js";
@@ -14,8 +15,19 @@ const DEFAULT_ACK_TIMEOUT_MS = 30_000;
 const RECEIVE_WAIT_MS = 2000;
 // How often a worker looks at the times of its leases, unless they are very short.
 const LEASE_POLL_MS = 50;
+// A node keeps 256 bytes of an error, and marks a longer one as shortened.
+const ERROR_MAX = 300;
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/**
+ * Returns the start of what a handler has thrown, as valid Unicode.
+ * @param {unknown} error
+ */
+function describe(error) {
+  const text = error instanceof Error ? `${error.name}: ${error.message}` : inspect(error);
+  return Buffer.from(text.slice(0, ERROR_MAX)).toString();
+}
 
 /** @implements {api.Job} */
 class Job {
@@ -236,14 +248,15 @@ export class Worker {
       await (async () => handler(new Job(message, interrupt)))(); // a synchronous throw must not dispatch recursively
       this.#leases.settle(receipt, "accept");
     } catch (error) {
+      const failure = this.#cluster.features.has("handler-errors") ? { error: describe(error) } : {};
       if (error instanceof Reject) {
-        this.#leases.settle(receipt, "reject");
+        this.#leases.settle(receipt, "reject", failure);
       } else if (error instanceof RetryAfter) {
-        this.#leases.settle(receipt, "release", { delay: formatDuration(Math.max(error.delayMs, 1)) });
+        this.#leases.settle(receipt, "release", { delay: formatDuration(Math.max(error.delayMs, 1)), ...failure });
       } else {
         // Without a pause, a message that always fails would keep the worker and the cluster busy.
         const pause = { delay: formatDuration(Math.min(25 * 2 ** attempt, 2000)) };
-        this.#leases.settle(receipt, "release", this.#hasBackoff ? {} : pause);
+        this.#leases.settle(receipt, "release", this.#hasBackoff ? failure : { ...pause, ...failure });
         const queue = JSON.stringify(this.#queue);
         this.#logger.error(`weida: queue ${queue}: attempt ${attempt} of offset ${offset} failed:`, error);
       }

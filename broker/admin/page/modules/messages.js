@@ -116,6 +116,12 @@ async function download(queue, offset) {
   saveFile(`${queue.slice(0, 64)}-${offset}.bin`, m.bodyBase64 ? decode(m.bodyBase64) : m.body ?? "");
 }
 
+/** @param {NonNullable<Message["holder"]>} holder */
+const holderText = ({ heldSeconds, subscription, client, from }) => [
+  "Held for " + format.age(heldSeconds), subscription && "by " + subscription, client && "of client " + client,
+  from && "from " + from,
+].filter(Boolean).join(" ");
+
 /** @param {Message} m */
 function messageItem(m) {
   const {
@@ -130,6 +136,7 @@ function messageItem(m) {
   const body = m.bodyBase64 ? hex(m.bodyBase64) : m.body;
   const facts = [
     format.bytes(m.size), m.bodyBase64 && "binary", m.truncated && "only the start is shown",
+    m.ageSeconds && format.age(m.ageSeconds) + " old",
     m.attempt > 0 && "delivered " + format.counted(m.attempt, "time"),
     m.ttlSeconds && "expires in " + format.age(m.ttlSeconds),
   ];
@@ -142,6 +149,8 @@ function messageItem(m) {
       el("span.soft.end", facts.filter(Boolean).join(" · ")),
       body && m.size <= downloadBytesMax && actionButton("download", "Download", ".link",
         { "data-offset": m.offset, "aria-label": "Download the body at offset " + m.offset })),
+    m.holder && el("p.soft", holderText(m.holder)),
+    m.lastError && el("p.warn", "Last error: ", m.lastError),
     allHeaders.length > 0 && el("dl.headers", pairs(allHeaders)),
     m.bodyError && el("p.bad", "The body cannot be read: ", m.bodyError),
     body && el("pre", body));

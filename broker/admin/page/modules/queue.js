@@ -2,6 +2,7 @@
 
 import { Activity } from "./activity.js";
 import { get, queuePath, Refusal } from "./api.js";
+import { clearBacklog, refreshBacklog } from "./backlog.js";
 import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
 import * as format from "./format.js";
@@ -50,6 +51,7 @@ export function open(name) {
   showAbsent(null);
   activity.clear();
   clearUsers();
+  clearBacklog();
   bindings.clear();
   publish.open(name ?? "", () => peek.reload());
 }
@@ -70,6 +72,7 @@ export async function refresh(current) {
     if (!current()) return;
     show(view, answer);
     await Promise.all([
+      refreshBacklog(answer.queue, current),
       refreshUsers(answer.queue, current),
       seesExchanges() ? bindings.refresh(queuePath(view.name, "bindings"), {}, current) : bindings.clear(),
     ]);

@@ -49,6 +49,7 @@ class Cluster:
             _random.shuffle(self._nodes)
         self.publishing = runtime.semaphore(PUBLISHES_IN_FLIGHT)
         self.has_keys = False  # and the other features of their cluster version
+        self.features: set[str] = set()  # as the nodes name them
         self._closed = False
         self._members_at: float | None = None  # when the members were last asked for; None before the first answer
         self._lookups: dict[str, Task[Json]] = {}  # those in flight, by path
@@ -150,7 +151,8 @@ class Cluster:
     def _learn(self, answer: Json) -> None:
         self._members_at = time.monotonic()
         # A node that lags may not list the feature yet, but a cluster never loses it.
-        self.has_keys = self.has_keys or "idempotency-keys" in (answer.get("features") or [])
+        self.features.update(answer.get("features") or [])
+        self.has_keys = "idempotency-keys" in self.features
         if self._config.follows_members:
             urls = {*self._config.urls, *(m["https"] for m in answer.get("members") or [] if m.get("https"))}
             added = urls - {node.url for node in self._nodes}

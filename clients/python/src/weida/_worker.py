@@ -3,6 +3,7 @@
 import base64
 import math
 import time
+import traceback
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -21,6 +22,8 @@ DEFAULT_ACK_TIMEOUT = 30.0
 # A stopping worker waits for its receive. If it left, an answer on its way would cost the messages an attempt.
 RECEIVE_WAIT = 2.0
 STOP_POLL = 0.05
+# A node keeps 256 bytes of an error, and marks a longer one as shortened.
+ERROR_MAX = 300
 
 
 class Options:
@@ -109,16 +112,18 @@ class Worker:
 
     def finish(self, receipt: str, job: Job, error: BaseException | None) -> None:
         """Settles a job whose handler has returned, or has raised error."""
+        reports = "handler-errors" in self._cluster.features
+        failure = {"error": _describe(error)} if error is not None and reports else {}
         if error is None:
             self._leases.settle(receipt, "accept")
         elif isinstance(error, Reject):
-            self._leases.settle(receipt, "reject")
+            self._leases.settle(receipt, "reject", **failure)
         elif isinstance(error, RetryAfter):
-            self._leases.settle(receipt, "release", delay=format_duration(max(error.delay, 0.001)))
+            self._leases.settle(receipt, "release", delay=format_duration(max(error.delay, 0.001)), **failure)
         else:
             # Without a pause, a message that always fails would keep the worker and the cluster busy.
             pause = {"delay": format_duration(min(0.025 * 2.0 ** min(job.attempt, 10), 2))}
-            self._leases.settle(receipt, "release", **({} if self._has_backoff else pause))
+            self._leases.settle(receipt, "release", **({} if self._has_backoff else pause), **failure)
         del self._running[receipt]
         self._dispatch()
 
@@ -220,6 +225,14 @@ class Worker:
                 handlers.interrupt(receipt)
                 text = "queue %r: the lease of offset %d has ended, because its handler has passed extend_limit"
                 log.warning(text, self._queue, running.offset)
+
+
+def _describe(error: BaseException) -> str:
+    """Returns the type and the text of an exception, and of the one that a verdict was raised from."""
+    text = "".join(traceback.format_exception_only(error)).strip()
+    if isinstance(error, Reject | RetryAfter) and (cause := error.__cause__ or error.__context__):
+        text += ": " + "".join(traceback.format_exception_only(cause)).strip()
+    return text[:ERROR_MAX].encode(errors="replace").decode()
 
 
 def _decode_job(message: Json) -> Job:

@@ -72,7 +72,7 @@ func writeJSON(d *client.Delivery, out *bufio.Writer, body bool) error {
 // writeNote prints a message's headers and state to stderr, if it has any. Standard output keeps only the bodies. It is
 // flushed first, so that the two stay in order where they go to the same place.
 func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
-	var parts []string
+	parts := detailsText(d.Details)
 	if s := d.State; s != nil {
 		if s.Dead != "" {
 			parts = append(parts, "dead ("+wording.Printable(s.Dead)+")")
@@ -102,6 +102,27 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 	return nil
 }
 
+// detailsText describes the age of a message, its holder and its last error. x may be nil.
+func detailsText(x *client.Details) (parts []string) {
+	if x == nil {
+		return nil
+	}
+	parts = append(parts, fmt.Sprint("age ", x.Age.Truncate(time.Second)))
+	if x.Held {
+		held := fmt.Sprint("held for ", x.HeldFor.Truncate(time.Second))
+		for _, name := range [][2]string{{" by ", x.Subscription}, {" of client ", x.Client}, {" from ", x.From}} {
+			if name[1] != "" {
+				held += name[0] + wording.Word(name[1])
+			}
+		}
+		parts = append(parts, held)
+	}
+	if x.Error != "" {
+		parts = append(parts, "last error "+wording.Word(x.Error))
+	}
+	return parts
+}
+
 // remaining formats a time that is running out, in whole seconds.
 func remaining(d time.Duration) string { return max(d.Round(time.Second), time.Second).String() }
 
@@ -115,11 +136,22 @@ type attributes struct {
 	DelaySeconds  float64           `json:"delaySeconds,omitempty"`
 	TTLSeconds    float64           `json:"ttlSeconds,omitempty"`
 	Dead          string            `json:"dead,omitempty"`
+	AgeSeconds    float64           `json:"ageSeconds,omitempty"`
+	LastError     string            `json:"lastError,omitempty"`
+	Holder        *holder           `json:"holder,omitempty"`
+}
+
+// holder is the JSON form of the consumer that has a message.
+type holder struct {
+	HeldSeconds  float64 `json:"heldSeconds"`
+	Subscription string  `json:"subscription,omitempty"`
+	Client       string  `json:"client,omitempty"`
+	From         string  `json:"from,omitempty"`
 }
 
 // writeAttributes adds a message's attributes to an open JSON object, if it has any.
 func writeAttributes(d *client.Delivery, out *bufio.Writer) error {
-	if len(d.Headers) == 0 && (d.State == nil || *d.State == client.State{}) {
+	if len(d.Headers) == 0 && d.State == nil {
 		return nil
 	}
 	a := attributes{Headers: make(map[string]string), HeadersBase64: make(map[string][]byte)}
@@ -134,8 +166,13 @@ func writeAttributes(d *client.Delivery, out *bufio.Writer) error {
 	if s := d.State; s != nil {
 		a.DelaySeconds, a.TTLSeconds, a.Dead = s.Delay.Seconds(), s.TTL.Seconds(), s.Dead
 	}
+	if x := d.Details; x != nil {
+		if a.AgeSeconds, a.LastError = x.Age.Seconds(), x.Error; x.Held {
+			a.Holder = &holder{x.HeldFor.Seconds(), x.Subscription, x.Client, x.From}
+		}
+	}
 	object, err := json.Marshal(a)
-	if err != nil {
+	if err != nil || string(object) == "{}" {
 		return err
 	}
 	object[0] = ','

@@ -1,0 +1,94 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/feature"
+	"weida/internal/status"
+)
+
+// Backlog implements httpapi.Operations.
+func (v *adminView) Backlog(ctx context.Context, uid uint64, query status.BacklogQuery) (status.Backlog, error) {
+	if !v.cluster.AwaitVersion(ctx, feature.Holders) {
+		return status.Backlog{}, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
+			"Listing the holders needs cluster version %d, and the cluster has %d", feature.Holders, v.cluster.Version())}
+	}
+	reply, err := v.askLeader(ctx, usersRequest{UID: uid, Backlog: &query})
+	return reply.Backlog, err
+}
+
+// holding is the open deliveries of one holder.
+type holding struct {
+	longest  engine.Held
+	messages uint64
+}
+
+// holdingsOf returns the holders of a queue, the longest first.
+func holdingsOf(q *engine.Queue) []holding {
+	type holder struct{ subscription, from string }
+	all := make(map[holder]holding)
+	for h := range q.Held(0, math.MaxUint64) {
+		key := holder{h.Subscription, h.From}
+		sum := all[key]
+		if sum.messages++; sum.messages == 1 || h.For > sum.longest.For {
+			sum.longest = h
+		}
+		all[key] = sum
+	}
+	return slices.SortedFunc(maps.Values(all), func(a, b holding) int {
+		return cmp.Or(cmp.Compare(b.longest.For, a.longest.For), cmp.Compare(a.longest.Offset, b.longest.Offset))
+	})
+}
+
+func holderState(h *engine.Held) string {
+	switch {
+	case h.Leased:
+		return status.HolderLeased
+	case !h.Connected:
+		return status.HolderDisconnected
+	case h.Stalled:
+		return status.HolderStalled
+	}
+	return status.HolderConnected
+}
+
+// backlogOf describes a queue that this node leads.
+func (v *adminView) backlogOf(q *engine.Queue, query *status.BacklogQuery) (status.Backlog, *wire.Error) {
+	live, leads := v.Live(uint64(q.ID()))
+	if !leads {
+		return status.Backlog{}, notLeading()
+	}
+	holdings, policy, now := holdingsOf(q), q.Policy(), q.Time()
+	facts := status.BacklogFacts{Holders: len(holdings), SingleActive: policy.SingleActiveConsumer}
+	if len(holdings) > 0 {
+		first := &holdings[0].longest
+		facts.Longest, facts.NeverReturns = first.For, policy.AckTimeout == 0 && !first.Leased
+	}
+	q.Read(func(s *queue.State) {
+		if retries, due := s.Delays(); s.Counts().Delayed > 0 {
+			facts.Retries, facts.FirstDue = retries, time.Duration(due-min(due, now))*time.Millisecond
+		}
+	})
+	b, names := status.Backlog{Reasons: facts.Reasons(&live), Holders: []status.Holder{}}, v.identityNames()
+	for i := range holdings {
+		h := &holdings[i].longest
+		if len(b.Holders) == status.HoldersMax || !query.SeesAll && h.Identity != query.Owner {
+			b.OtherHolders++
+			continue
+		}
+		b.Holders = append(b.Holders, status.Holder{
+			Subscription: h.Subscription, Client: names.of(h.Identity), From: h.From, State: holderState(h),
+			Messages: holdings[i].messages, Offset: h.Offset, HeldSeconds: h.For.Seconds(),
+		})
+	}
+	return b, nil
+}

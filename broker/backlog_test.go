@@ -1,0 +1,219 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
+)
+
+func (r *clusterRig) backlog(node int, queue string) *status.Backlog {
+	r.T.Helper()
+	b, err := r.Admin(node).Backlog(r.Ctx, queue)
+	r.Check(err)
+	return b
+}
+
+func (r *clusterRig) peekDetails(c *client.Client, queue string) (list []*client.Delivery) {
+	return slices.Collect(r.Each(c.Peek(r.Ctx, queue, client.PeekOptions{Details: true})))
+}
+
+func withGuests(c *broker.Config) {
+	c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
+}
+
+func (r *clusterRig) guestChannel(node int) *amqp091.Channel {
+	var conn *amqp091.Connection
+	r.Until("the listener serves", func() (ok bool) {
+		var err error
+		url := "amqp://guest:guest@" + r.Nodes[node].AMQPAddr().String()
+		conn, err = amqp091.DialConfig(url, amqp091.Config{Dial: virtual.Dial})
+		return err == nil
+	})
+	r.T.Cleanup(func() { _ = conn.Close() }) // the node may have closed it
+	ch, err := conn.Channel()
+	r.Check(err)
+	return ch
+}
+
+// The leader names a Go, an AMQP and an HTTP worker that reach it through other nodes, also after a change of leader.
+func TestBacklogNamesEveryKindOfHolder(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3, withGuests)
+		r.awaitNewestVersion()
+		r.ledBy("jobs", 0)
+		c := r.Client()
+		r.publish(r.Producer(c, "jobs", replicatedAs("p")), 0, 5)
+		r.keyless(1).post("/v1/queues/jobs/messages?delay=1h", "later")
+		if got := r.backlog(1, "jobs").Reasons; len(got) != 2 || got[0] != "5 ready: no consumer is connected" ||
+			!strings.HasPrefix(got[1], "1 delayed: the first is due in ") {
+			t.Errorf("without consumers: %q", got)
+		}
+
+		options := r.ClientOptions(1)
+		options.Single = true
+		k := r.Consumer(r.Dial(options), "jobs", client.ConsumerOptions{Subscription: "s", Manual: true})
+		k.Allow(1)
+		time.Sleep(time.Minute)
+		ch := r.guestChannel(2)
+		r.Check(ch.Qos(1, 0, false))
+		_, err := ch.Consume("jobs", "", false, false, false, false, nil)
+		r.Check(err)
+		time.Sleep(time.Minute)
+		web := r.keyless(1)
+		receipt := web.post("/v1/queues/jobs/messages/receive?ackTimeout=1h", "").Messages[0].Receipt
+		web.post("/v1/queues/jobs/messages/receive?ackTimeout=1h", "")
+		time.Sleep(time.Minute)
+
+		expect := func(leases int) {
+			t.Helper()
+			b := r.backlog(2, "jobs")
+			if len(b.Holders) != 2+leases || !strings.Contains(b.Reasons[0], "1 ready: every consumer is busy") ||
+				!strings.Contains(b.Reasons[1], "no ack timeout") {
+				t.Fatalf("the backlog is %+v", b)
+			}
+			if h := b.Holders[0]; h.Subscription != "s" || h.HeldSeconds < 179 || !strings.HasPrefix(h.From, "127.0.0.1:") {
+				t.Errorf("the Go consumer is %+v", h)
+			}
+			if h := b.Holders[2]; h.From != "127.0.0.1" || h.State != status.HolderLeased || h.Offset != 2 {
+				t.Errorf("the HTTP workers are %+v", h)
+			}
+			if l := r.Live("jobs"); l.Consumers != 4 {
+				t.Errorf("%d consumers", l.Consumers)
+			}
+		}
+		expect(1)
+		connections, err := r.Admin(0).AMQPConnections(r.Ctx, "", "")
+		r.Check(err)
+		if h := r.backlog(0, "jobs").Holders[1]; h.From != connections.Items[0].From || h.Offset != 1 {
+			t.Errorf("the AMQP consumer is %+v, and its connection %+v", h, connections.Items)
+		}
+		peeked := r.peekDetails(c, "jobs")
+		if x := peeked[0].Details; !x.Held || x.HeldFor < 179*time.Second || x.Age < x.HeldFor || peeked[4].Details.Held {
+			t.Errorf("peek has %+v and %+v", x, peeked[4].Details)
+		}
+
+		r.Stop(0)
+		r.awaitLive("jobs", "the consumers are back", func(l admin.Live) bool { return l.Leader != "n1" && l.Consumers == 4 })
+		web.post("/v1/queues/jobs/messages/settle", settlement(receipt, "extend", `, "ackTimeout": "1h"`))
+		expect(2) // the other lease has no host yet
+	})
+}
+
+func TestHoldersFollowPermissions(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		r.awaitNewestVersion()
+		all := []string{"*"}
+		for name, spec := range map[string]control.ClientSpec{
+			"holder": {Consume: all}, "other": {Consume: all}, "owner": {Consume: all, Admin: all},
+			"viewer": {Role: control.ViewerRole}, "stranger": {Consume: []string{"x"}},
+		} {
+			r.addClient(name, spec, name)
+		}
+		r.keyless(0).post("/v1/queues/q/messages", "job")
+		r.bearer(0, tokenOf("holder")).post("/v1/queues/q/messages/receive", "")
+		for name, sees := range map[string]bool{"holder": true, "other": false, "owner": true, "viewer": true} {
+			u := r.bearer(0, tokenOf(name))
+			for _, route := range []string{"backlog", "messages"} {
+				if name == "viewer" && route == "messages" {
+					u.want(403, wire.NotAllowed, "GET", "/v1/queues/q/messages", "")
+					continue
+				}
+				text := u.get("/v1/queues/q/" + route).text
+				if strings.Contains(text, `"client":"holder"`) != sees || strings.Contains(text, "127.0.0.1") != sees {
+					t.Errorf("%s gets the %s %s", name, route, text)
+				}
+			}
+		}
+		r.bearer(0, tokenOf("stranger")).want(403, wire.NotAllowed, "GET", "/v1/queues/q/backlog", "")
+	})
+}
+
+// failAll runs a worker whose handler returns an error, until the test ends.
+func (r *clusterRig) failAll(c *client.Client, queue string, failure func(client.Job) error) {
+	ctx, cancel := context.WithCancel(r.Ctx)
+	ended := make(chan error)
+	go func() {
+		ended <- c.Work(ctx, queue, func(_ context.Context, job client.Job) error { return failure(job) })
+	}()
+	r.T.Cleanup(func() {
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			r.T.Errorf("the worker has ended with %v", err)
+		}
+	})
+}
+
+func TestDeadLetterHasTheLastError(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminPort)
+		r.awaitNewestVersion()
+		r.MakeQueue("jobs", control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{
+			MaxAttempts: 2, DeadLetterQueue: "dead", Backoff: control.Backoff{Initial: control.Duration(time.Minute)},
+		}})
+		c := r.Client()
+		r.publish(r.Producer(c, "jobs", replicatedAs("p")), 0, 2)
+		r.failAll(c, "jobs", func(job client.Job) error {
+			if job.Offset == 1 {
+				return fmt.Errorf("%w: \xff%s", client.ErrReject, strings.Repeat("é", 500))
+			}
+			return fmt.Errorf("attempt %d\nhas failed", job.Attempt)
+		})
+		r.awaitLive("jobs", "both have failed", func(l admin.Live) bool { return l.Delayed == 1 && l.Dead == 1 })
+		if got := r.peekDetails(c, "jobs")[0].Details.Error; got != "attempt 1\nhas failed" {
+			t.Errorf("the message in backoff has the error %q", got)
+		}
+		leader := r.awaitLive("jobs", "the second attempt", func(l admin.Live) bool { return l.Dead == 2 })
+		r.Restart(leader)
+		r.MakeQueue("dead", control.QueueSpec{Replicas: 3})
+		r.awaitLive("dead", "the move", func(l admin.Live) bool { return l.Ready == 2 })
+		dead := r.peekDetails(c, "dead")
+		last, long := dead[0].Headers.Get(wire.HeaderError), dead[1].Headers.Get(wire.HeaderError)
+		if last != "attempt 2\nhas failed" || len(long) > wire.SettleErrorMax || !strings.HasSuffix(long, "éé…") {
+			t.Errorf("the dead letters have the errors %q and %q", last, long)
+		}
+	})
+}
+
+// A cluster that is not upgraded settles without the error, and says that it cannot name holders.
+func TestErrorsAndHoldersBeforeTheUpgrade(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3, only("n3", atVersion(control.MaintenanceVersion)))
+		r.MakeQueue("jobs", dyingTo("q", control.QueueSpec{Replicas: 3}))
+		c := r.Client()
+		r.publish(r.Producer(c, "jobs", replicatedAs("p")), 0, 2)
+		web := r.keyless(0)
+		receipt := web.post("/v1/queues/jobs/messages/receive", "").Messages[0].Receipt
+		web.post("/v1/queues/jobs/messages/settle", settlement(receipt, "reject", `, "error": "no"`))
+		r.failAll(c, "jobs", func(client.Job) error { return client.ErrReject })
+		r.awaitLive("q", "the moves", func(l admin.Live) bool { return l.Ready == 2 })
+		for _, d := range r.peekDetails(c, "q") {
+			if _, has := d.Headers.Lookup(wire.HeaderError); has {
+				t.Errorf("the headers are %v", d.Headers)
+			}
+		}
+		if _, err := r.Admin(0).Backlog(r.Ctx, "q"); !adminclient.HasCode(err, wire.NeedsUpgrade) {
+			t.Errorf("the backlog: %v", err)
+		}
+	})
+}

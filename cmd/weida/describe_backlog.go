@@ -1,0 +1,67 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+)
+
+// holdersShown is how many holders `describe` lists.
+const holdersShown = 10
+
+// showBacklog prints why a queue has messages, if it has any.
+func showBacklog(cmd *cobra.Command, it *adminclient.Resource) error {
+	if it.Live == nil || it.Live.Present() == 0 {
+		return nil
+	}
+	a, err := adminOf(cmd)
+	if err != nil {
+		return err
+	}
+	b, err := a.Backlog(cmd.Context(), it.Metadata.Name)
+	switch _, refused := errors.AsType[*adminclient.Error](err); {
+	case err == nil:
+		return printBacklog(os.Stdout, b)
+	// The queue may be gone by now. An earlier release refuses the route in one of three ways.
+	case adminclient.HasCode(err, wire.NoSuchResource, wire.BadRequest, wire.NotAllowed, wire.NeedsUpgrade):
+		return nil
+	case refused:
+		fmt.Fprintln(os.Stderr, "who holds its messages is not known:", wording.Error(err))
+		return nil
+	}
+	return err
+}
+
+func printBacklog(out io.Writer, b *status.Backlog) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	if len(b.Reasons) > 0 {
+		fmt.Fprintln(w, "\nWHY MESSAGES WAIT")
+	}
+	for _, reason := range b.Reasons {
+		fmt.Fprintln(w, wording.Printable(reason))
+	}
+	shown := b.Holders[:min(len(b.Holders), holdersShown)]
+	if len(shown) > 0 {
+		fmt.Fprintln(w, "\nHOLDER\tCLIENT\tFROM\tSTATE\tMESSAGES\tLONGEST\tOFFSET")
+	}
+	for _, h := range shown {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%d\n", wording.Word(h.Subscription), wording.Word(shortClient(h.Client)),
+			wording.Word(wording.OrDash(h.From)), wording.Word(h.State), h.Messages, roughSeconds(h.HeldSeconds), h.Offset)
+	}
+	switch others := uint64(len(b.Holders) - len(shown) + b.OtherHolders); {
+	case others > 0 && len(shown) == holdersShown:
+		fmt.Fprintf(w, "and %s\n", wording.Amount(others, "more holder"))
+	case others > 0:
+		fmt.Fprintf(w, "not shown without the permission admin on the queue: %s\n", wording.Amount(others, "holder"))
+	}
+	return w.Flush()
+}
