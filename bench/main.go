@@ -12,6 +12,7 @@
 //	bench coldstart  a restart of all nodes with many queues, and the death and return of one
 //	bench failover   the pause of producers after their leader is killed or cut off
 //	bench placement  repairs, rebalances and slow nodes
+//	bench groups  message groups
 //	bench delayed many delayed messages
 //	bench keys    many idempotency keys
 //	bench connections  many idle AMQP connections
@@ -51,7 +52,7 @@ func main() {
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
 		new(keysBench), new(exchangeBench), new(connectionsBench), new(budgetBench), new(depthBench),
-		new(catchUpBench), new(trafficBench), new(placementBench),
+		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

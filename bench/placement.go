@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -23,12 +22,6 @@ type placementBench struct {
 	queues  int
 	rest    time.Duration // for which the latency is measured without a fault
 	loadFor time.Duration
-}
-
-// placementFigure is one result of `bench placement`.
-type placementFigure struct {
-	What  string  `json:"what"`
-	Value float64 `json:"value"`
 }
 
 // repairAfter is the shortest time that a cluster takes.
@@ -79,10 +72,6 @@ func (o *placementBench) measure(ctx context.Context, r *run) error {
 		}
 	}
 	return nil
-}
-
-func (r *run) placementFigure(what string, value float64) {
-	r.Placement = append(r.Placement, placementFigure{what, value})
 }
 
 func (o *placementBench) repair(ctx context.Context, r *run) error {
@@ -183,8 +172,8 @@ func (o *placementBench) timeMoves(ctx context.Context, r *run, n *cluster, what
 	}
 	calm, busy := latency.Summarize(probe.Within(before).Confirmed), latency.Summarize(probe.Within(during).Confirmed)
 	seconds := during.To.Sub(during.From).Seconds()
-	r.placementFigure("seconds of the "+what, seconds)
-	r.placementFigure("ms of another queue's p99 before it", calm.P99.Seconds()*1000)
+	r.figure("seconds of the "+what, seconds)
+	r.figure("ms of another queue's p99 before it", calm.P99.Seconds()*1000)
 	r.atMost("p99 of another queue during the "+what+" against before", busy.Ratio(calm), 2)
 	return seconds, nil
 }
@@ -216,10 +205,4 @@ func (n *cluster) replicaCounts(ctx context.Context) (counts []int, moving int, 
 		}
 	}
 	return counts, moving, err
-}
-
-func (r *report) placementLines(w io.Writer) {
-	for _, f := range r.Placement {
-		fmt.Fprintf(w, "  %s: %.1f\n", f.What, f.Value)
-	}
 }

@@ -79,8 +79,8 @@ func (o *placementBench) timeSlowLeader(ctx context.Context, r *run, n *cluster,
 		return err
 	}
 	calm, slow := latency.Summarize(probe.Within(before).Confirmed), latency.Summarize(probe.Within(after).Confirmed)
-	r.placementFigure("ms of the median publish before the "+what, calm.P50.Seconds()*1000)
-	r.placementFigure("p99 after 30 s of "+what+" against before", slow.Ratio(calm))
+	r.figure("ms of the median publish before the "+what, calm.P50.Seconds()*1000)
+	r.figure("p99 after 30 s of "+what+" against before", slow.Ratio(calm))
 	r.atMost("median after 30 s of "+what+" against before", slow.P50.Seconds()/calm.P50.Seconds(), 3)
 	return nil
 }

@@ -15,41 +15,51 @@ import (
 
 // report is everything one run measured.
 type report struct {
-	Bench       string            `json:"bench"`
-	Commit      string            `json:"commit"`
-	Go          string            `json:"go"`
-	Kernel      string            `json:"kernel"`
-	CPUs        int               `json:"cpus"`
-	FileSystem  string            `json:"file_system"`
-	Samples     int               `json:"samples"`
-	Before      probe             `json:"probe_before"`
-	After       probe             `json:"probe_after"`
-	Rounds      []roundRow        `json:"rounds,omitempty"`
-	Appends     []appendRow       `json:"appends,omitempty"`
-	Memory      *memory           `json:"memory,omitempty"`
-	Reopen      *reopen           `json:"reopen,omitempty"`
-	Publish     []pubCell         `json:"publish,omitempty"`
-	Beside      *beside           `json:"beside,omitempty"`
-	Consume     []subRow          `json:"consume,omitempty"`
-	Queues      *manyQueues       `json:"queues,omitempty"`
-	Backlog     *backlog          `json:"backlog,omitempty"`
-	Depths      []depthCost       `json:"depths,omitempty"`
-	CatchUps    []catchUp         `json:"catch_ups,omitempty"`
-	Traffic     []trafficRow      `json:"traffic,omitempty"`
-	ColdStarts  []coldStart       `json:"cold_starts,omitempty"`
-	Failovers   []failover        `json:"failovers,omitempty"`
-	Placement   []placementFigure `json:"placement,omitempty"`
-	Delayed     *delayedCost      `json:"delayed,omitempty"`
-	Keys        *keysCost         `json:"keys,omitempty"`
-	Connections *connectionsCost  `json:"connections,omitempty"`
-	Budget      *budgetResult     `json:"budget,omitempty"`
-	FanOuts     []fanOut          `json:"fan_outs,omitempty"`
-	Routing     []routingTime     `json:"routing,omitempty"`
-	Sweep       *sweep            `json:"sweep,omitempty"`
-	Body        *oneBody          `json:"body,omitempty"`
-	Backup      *oneBackup        `json:"backup,omitempty"`
-	Profile     *profile          `json:"profile,omitempty"`
-	Gates       []gate            `json:"gates,omitempty"`
+	Bench       string           `json:"bench"`
+	Commit      string           `json:"commit"`
+	Go          string           `json:"go"`
+	Kernel      string           `json:"kernel"`
+	CPUs        int              `json:"cpus"`
+	FileSystem  string           `json:"file_system"`
+	Samples     int              `json:"samples"`
+	Before      probe            `json:"probe_before"`
+	After       probe            `json:"probe_after"`
+	Rounds      []roundRow       `json:"rounds,omitempty"`
+	Appends     []appendRow      `json:"appends,omitempty"`
+	Memory      *memory          `json:"memory,omitempty"`
+	Reopen      *reopen          `json:"reopen,omitempty"`
+	Publish     []pubCell        `json:"publish,omitempty"`
+	Beside      *beside          `json:"beside,omitempty"`
+	Consume     []subRow         `json:"consume,omitempty"`
+	Queues      *manyQueues      `json:"queues,omitempty"`
+	Backlog     *backlog         `json:"backlog,omitempty"`
+	Depths      []depthCost      `json:"depths,omitempty"`
+	CatchUps    []catchUp        `json:"catch_ups,omitempty"`
+	Traffic     []trafficRow     `json:"traffic,omitempty"`
+	ColdStarts  []coldStart      `json:"cold_starts,omitempty"`
+	Failovers   []failover       `json:"failovers,omitempty"`
+	Figures     []figure         `json:"figures,omitempty"`
+	Delayed     *delayedCost     `json:"delayed,omitempty"`
+	Keys        *keysCost        `json:"keys,omitempty"`
+	Connections *connectionsCost `json:"connections,omitempty"`
+	Budget      *budgetResult    `json:"budget,omitempty"`
+	FanOuts     []fanOut         `json:"fan_outs,omitempty"`
+	Routing     []routingTime    `json:"routing,omitempty"`
+	Sweep       *sweep           `json:"sweep,omitempty"`
+	Body        *oneBody         `json:"body,omitempty"`
+	Backup      *oneBackup       `json:"backup,omitempty"`
+	Profile     *profile         `json:"profile,omitempty"`
+	Gates       []gate           `json:"gates,omitempty"`
+}
+
+// figure is a result that is one number and has no target.
+type figure struct {
+	What  string  `json:"what"`
+	Value float64 `json:"value"`
+}
+
+func (r *report) figure(what string, value float64) {
+	r.Figures = append(r.Figures, figure{what, value})
 }
 
 // gate is one target and the value that this run reached.
@@ -108,7 +118,9 @@ func (r *report) writeText(w io.Writer) error {
 	r.catchUpLines(w)
 	r.coldStartLines(w)
 	r.failoverLines(w)
-	r.placementLines(w)
+	for _, f := range r.Figures {
+		fmt.Fprintf(w, "  %s: %.1f\n", f.What, f.Value)
+	}
 	r.delayedLines(w)
 	r.keysLines(w)
 	r.connectionsLines(w)

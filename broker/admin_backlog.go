@@ -49,6 +49,14 @@ func holdingsOf(q *engine.Queue) []holding {
 	})
 }
 
+func (x *holding) describe(names identityNames) status.Holder {
+	h := &x.longest
+	return status.Holder{
+		Subscription: h.Subscription, Client: names.of(h.Identity), From: h.From, State: holderState(h),
+		Messages: x.messages, Offset: h.Offset, HeldSeconds: h.For.Seconds(),
+	}
+}
+
 func holderState(h *engine.Held) string {
 	switch {
 	case h.Leased:
@@ -80,15 +88,11 @@ func (v *adminView) backlogOf(q *engine.Queue, query *status.BacklogQuery) (stat
 	})
 	b, names := status.Backlog{Reasons: facts.Reasons(&live), Holders: []status.Holder{}}, v.identityNames()
 	for i := range holdings {
-		h := &holdings[i].longest
-		if len(b.Holders) == status.HoldersMax || !query.SeesAll && h.Identity != query.Owner {
+		if len(b.Holders) == status.HoldersMax || !query.Sees(holdings[i].longest.Identity) {
 			b.OtherHolders++
 			continue
 		}
-		b.Holders = append(b.Holders, status.Holder{
-			Subscription: h.Subscription, Client: names.of(h.Identity), From: h.From, State: holderState(h),
-			Messages: holdings[i].messages, Offset: h.Offset, HeldSeconds: h.For.Seconds(),
-		})
+		b.Holders = append(b.Holders, holdings[i].describe(names))
 	}
 	return b, nil
 }

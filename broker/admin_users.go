@@ -44,7 +44,8 @@ type usersRequest struct {
 
 	Count *countRequest `json:"count,omitempty"` // needs control.MaintenanceVersion
 
-	Backlog *status.BacklogQuery `json:"backlog,omitempty"` // needs feature.Holders
+	Backlog *status.BacklogQuery       `json:"backlog,omitempty"` // needs feature.Holders
+	Groups  *status.MessageGroupsQuery `json:"groups,omitempty"`  // needs feature.MessageGroups
 }
 
 // changes reports whether the request may change the queue.
@@ -54,14 +55,15 @@ func (r *usersRequest) changes() bool {
 
 // usersReply answers a usersRequest.
 type usersReply struct {
-	Subscriptions admin.SubscriptionList `json:"subscriptions,omitzero"`
-	Producers     admin.ProducerList     `json:"producers,omitzero"`
-	Lows          map[string]uint64      `json:"lows,omitempty"` // of the Producers that are a connector's copies
-	Ended         []string               `json:"ended,omitempty"`
-	Moved         uint64                 `json:"moved,omitempty"`
-	Loss          *admin.DataLoss        `json:"loss,omitempty"`
-	Counts        amqp.QueueCounts       `json:"counts,omitzero"`
-	Backlog       status.Backlog         `json:"backlog,omitzero"`
+	Subscriptions admin.SubscriptionList  `json:"subscriptions,omitzero"`
+	Producers     admin.ProducerList      `json:"producers,omitzero"`
+	Lows          map[string]uint64       `json:"lows,omitempty"` // of the Producers that are a connector's copies
+	Ended         []string                `json:"ended,omitempty"`
+	Moved         uint64                  `json:"moved,omitempty"`
+	Loss          *admin.DataLoss         `json:"loss,omitempty"`
+	Counts        amqp.QueueCounts        `json:"counts,omitzero"`
+	Backlog       status.Backlog          `json:"backlog,omitzero"`
+	Groups        status.MessageGroupList `json:"groups,omitzero"`
 }
 
 // Subscriptions implements admin.QueueUsers.
@@ -99,6 +101,8 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 		reply.Counts, err = users.count(ctx, r.Count)
 	case r.Backlog != nil:
 		reply.Backlog, err = v.backlogOf(q, r.Backlog)
+	case r.Groups != nil:
+		reply.Groups = v.messageGroupsOf(q, r.Groups)
 	case r.Loss != nil:
 		reply.Loss, err = users.acknowledgeLoss(ctx, r.Loss)
 	case r.Hold != nil:

@@ -137,6 +137,7 @@ func (v *adminView) Live(uid uint64) (admin.Live, bool) {
 		live.Delayed, live.Dead, live.TimedOut, live.Dropped = k.Delayed, k.Dead, k.TimedOut, k.Dropped
 		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
+		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
 		live.Consumers += s.BusyPolls()
 		live.DataLoss = dataLossOf(s)
 	})

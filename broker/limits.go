@@ -49,6 +49,11 @@ func routingLimits() []LimitRow {
 			code(wire.InvalidResource),
 		},
 		{"routing key", fmt.Sprintf("%d bytes", wire.RoutingKeyMax), code(wire.BadRoutingKey)},
+		{"name of a message group", fmt.Sprintf("%d bytes", wire.GroupMax), code(wire.BadGroup)},
+		{
+			"message groups of a queue; messages of one group",
+			fmt.Sprintf("%d; none, or `limits.groupMessages`", queue.MessageGroupsMax), code(wire.QueueFull),
+		},
 		{"queues that one message is routed to", fmt.Sprint(wire.TargetsMax), code(wire.TooManyTargets)},
 		{
 			"body of a message to an exchange", size(wire.RoutedBodyMax) + "; a node holds all of it in memory",

@@ -131,6 +131,7 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeCompression:       cannotStart(&wire.Compression{}),
 	wire.TypePublishCompressed: cannotStart(&wire.Publish{Seq: 1, Low: 1, Codec: wire.S2, OriginalLength: 1}),
 	wire.TypePublishKeyed:      cannotStart(&wire.Publish{Seq: 1, Low: 1, Key: "k"}),
+	wire.TypePublishGrouped:    cannotStart(&wire.Publish{Seq: 1, Low: 1, Grouped: true}),
 	wire.TypeRepeat:            cannotStart(&wire.Repeat{Seq: 1}),
 	wire.TypeDeliverCompressed: cannotStart(&wire.Deliver{Codec: wire.S2, OriginalLength: 1}),
 

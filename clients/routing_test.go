@@ -100,6 +100,24 @@ func (s *scene) exchangesAndPriorities() {
 	s.expectStored(4)
 }
 
+func (s *scene) messageGroups() {
+	c := s.begin(control.QueueSpec{Delivery: control.DeliveryPolicy{GroupConcurrency: 1}})
+	const group = "ü &+"
+	s.publish(c, driver.Message{Text: "small", Group: group})
+	s.publish(c, driver.Message{Bytes: randomBytes(1<<20 + 1), Group: group})
+	must(s.t, c.PublishBatch(s.queue, []driver.Message{{Text: "in a batch", Group: group}}, patient).Err())
+	s.awaitLive(s.t, s.queue, func(l status.Live) bool { return l.Blocked == 2 })
+	jobs, w := s.collect(c, driver.Options{})
+	for offset := range uint64(3) {
+		if j := next(s.t, jobs); j.Offset != offset || j.Group != group {
+			s.t.Errorf("got the job %d of the group %q, want %d", j.Offset, j.Group, offset)
+		}
+	}
+	s.stop(w)
+	s.create(s.t, s.queue+"-plain", control.QueueSpec{})
+	s.expect(c.Publish(s.queue+"-plain", driver.Message{Text: "x", Group: group}, patient), "Refused", "E1028")
+}
+
 // The retries add the copy that an unavailable queue has refused, although one of them has no answer.
 func (s *scene) missingCopies() {
 	s.beginExchange(control.QueueSpec{})

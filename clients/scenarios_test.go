@@ -39,6 +39,7 @@ var scenarios = map[string]func(*scene){
 	"token and certificate":        (*scene).credentials,
 
 	"exchanges and priorities":  (*scene).exchangesAndPriorities,
+	"message groups":            (*scene).messageGroups,
 	"missing copies":            (*scene).missingCopies,
 	"copies in doubt":           (*scene).copiesInDoubt,
 	"batch past a waiting copy": (*scene).batchPastWaitingCopy,

@@ -2,6 +2,7 @@
 // module of its own, so that weida does not depend on NATS.
 //
 //	nats child nats-always|nats-always-s2|nats-default --dir DIR QUEUES
+//	nats child nats-ordered --dir DIR MESSAGES
 //
 // It runs the nats-server binary in its own directory.
 package main
@@ -23,7 +24,7 @@ import (
 // setupTimeout limits the start of the cluster with its streams, and the opening of a session.
 const setupTimeout = 5 * time.Minute
 
-var kinds = []string{"nats-always", "nats-always-s2", "nats-default"}
+var kinds = []string{"nats-always", "nats-always-s2", "nats-default", orderedKind}
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -54,7 +55,9 @@ func run(args []string) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
 	defer cancel()
 	d := &driver{nodes: nodes, queues: queues}
-	if args[1] == "nats-always-s2" {
+	if args[1] == orderedKind {
+		d.queues = 1
+	} else if args[1] == "nats-always-s2" {
 		d.compression = jetstream.S2Compression
 	}
 	defer d.close()
@@ -62,6 +65,13 @@ func run(args []string) (err error) {
 		return err
 	}
 	if err := d.createStreams(ctx); err != nil {
+		return err
+	}
+	if args[1] == orderedKind {
+		rate, err := d.drainInOrder(ctx, queues)
+		if err == nil {
+			_, err = fmt.Println(rate)
+		}
 		return err
 	}
 	return load.Serve(os.Stdin, os.Stdout, d, queues, "nats-server "+d.conns[0].nats.ConnectedServerVersion())

@@ -140,6 +140,10 @@ func (partialNode) Backlog(context.Context, uint64, status.BacklogQuery) (status
 	return status.Backlog{}, noQueueUsers()
 }
 
+func (partialNode) MessageGroups(context.Context, uint64, status.MessageGroupsQuery) (status.MessageGroupList, error) {
+	return status.MessageGroupList{}, noQueueUsers()
+}
+
 func noQueueUsers() error {
 	return notImplemented(wire.NotOffered, "does not know the users of queues")
 }

@@ -13,18 +13,23 @@ func (s *queueRoutes) backlogRoute() httpapi.Route {
 	})
 }
 
-func (s *queueRoutes) backlog(c *httpapi.Call) (b status.Backlog, err error) {
+// holdersQuery returns the queue of a request, and which of its holders the caller may know.
+func (s *queueRoutes) holdersQuery(c *httpapi.Call) (uid uint64, query status.BacklogQuery, err error) {
 	who, err := c.Caller.Principal()
 	if err != nil {
-		return b, err
+		return 0, query, err
 	}
-	uid, err := s.queueUID(c)
+	uid, err = s.queueUID(c)
+	return uid, status.BacklogQuery{SeesAll: who.SeesConsumersOf(c.Name), Owner: who.Owner}, err
+}
+
+func (s *queueRoutes) backlog(c *httpapi.Call) (b status.Backlog, err error) {
+	uid, query, err := s.holdersQuery(c)
 	if err != nil {
 		return b, err
 	}
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
-	query := status.BacklogQuery{SeesAll: who.SeesConsumersOf(c.Name), Owner: who.Owner}
 	if b, err = s.node.Backlog(ctx, uid, query); err != nil {
 		return b, refusedByQueue(err, wire.Unsafe)
 	}

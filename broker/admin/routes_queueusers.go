@@ -30,7 +30,7 @@ func (s *queueRoutes) userRoutes() []httpapi.Route {
 	}
 	const subscriptions, producers = "/v1/queues/{name}/subscriptions", "/v1/queues/{name}/producers"
 	return []httpapi.Route{
-		s.backlogRoute(),
+		s.backlogRoute(), s.messageGroupsRoute(),
 		httpapi.JSON(listUsers(s, fullNode.Subscriptions), httpapi.Route{
 			Method: "GET", Path: subscriptions, Needs: httpapi.QueueViewer,
 			Summary: "list a queue's subscriptions by id", Params: paging,

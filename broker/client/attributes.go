@@ -20,12 +20,13 @@ type attributes struct {
 	originalLength  uint64
 	key             string
 	allowUnroutable bool
+	grouped         bool
 }
 
 // attributesOf validates and copies m's attributes. It returns nil if m has none.
 func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes, err error) {
 	if len(m.Headers) == 0 && m.Delay == 0 && m.TTL == 0 && m.Low == 0 && m.Restored == nil && m.IdempotencyKey == "" &&
-		m.Priority == 0 && m.RoutingKey == "" && !m.AllowUnroutable {
+		m.Priority == 0 && m.Group == "" && m.RoutingKey == "" && !m.AllowUnroutable {
 		return nil, nil
 	}
 	headers, err := p.headersOf(ctx, m)
@@ -33,6 +34,7 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 		return nil, err
 	}
 	a := &attributes{headers: headers, low: m.Low, key: m.IdempotencyKey, allowUnroutable: m.AllowUnroutable}
+	a.grouped = m.Group != "" && !p.exchange
 	if a.delay, err = millisUpTo("delay", m.Delay, longTimeMax); err != nil {
 		return nil, err
 	}
@@ -57,7 +59,7 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 	return a, err
 }
 
-// headersOf returns the encoded headers of m, with those of its priority and its routing key.
+// headersOf returns the encoded headers of m, with those of its priority, its group and its routing key.
 func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 	headers := m.Headers.Lower()
 	switch {
@@ -73,6 +75,12 @@ func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 			return nil, err
 		}
 		headers = headers.With(wire.HeaderPriority, strconv.Itoa(int(m.Priority)))
+	}
+	if m.Group != "" {
+		if err := p.requireGroup(ctx, m.Group); err != nil {
+			return nil, err
+		}
+		headers = headers.With(wire.HeaderGroup, m.Group)
 	}
 	encoded, refused := headers.Encode()
 	if refused != nil {
@@ -98,6 +106,22 @@ func (p *Producer) requirePriority(ctx context.Context, priority uint8) error {
 			wire.PriorityMax, feature.RaisedLimits)
 	}
 	p.c.raisedLimits.Store(err == nil)
+	return err
+}
+
+// requireGroup refuses a name that is too long, and a cluster that would ignore the group.
+func (p *Producer) requireGroup(ctx context.Context, name string) error {
+	if err := wire.CheckGroupLength(len(name)); err != nil {
+		return err
+	}
+	if p.c.messageGroups.Load() {
+		return nil
+	}
+	err := p.c.requireVersion(ctx, p.queue, feature.MessageGroups, p.o.Patience)
+	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.NeedsUpgrade {
+		return &wire.Error{Code: e.Code, Detail: "The message has a group. " + e.Detail}
+	}
+	p.c.messageGroups.Store(err == nil)
 	return err
 }
 
@@ -139,7 +163,7 @@ func (a *attributes) apply(f *wire.Publish) {
 		return
 	}
 	f.Headers, f.Delay, f.TTL, f.Restored = a.headers, a.delay, a.ttl, a.restored
-	f.Codec, f.OriginalLength, f.Key = a.codec, a.originalLength, a.key
+	f.Codec, f.OriginalLength, f.Key, f.Grouped = a.codec, a.originalLength, a.key, a.grouped
 	if a.low > 0 {
 		f.Low = a.low
 	}

@@ -151,6 +151,9 @@ func failureOf(list []wire.Copy, answer wire.Type) *wire.Error {
 // Priority returns the message's priority.
 func (d *Delivery) Priority() uint8 { return d.Headers.Priority() }
 
+// Group returns the name of the message's group, or "".
+func (d *Delivery) Group() string { return d.Headers.Get(wire.HeaderGroup) }
+
 // Exchange returns the exchange that the message was published to, or "".
 func (d *Delivery) Exchange() string { return d.Headers.Get(wire.HeaderExchange) }
 
@@ -159,6 +162,9 @@ func (d *Delivery) RoutingKey() string { return d.Headers.Get(wire.HeaderRouting
 
 // Priority returns the message's priority.
 func (j Job) Priority() uint8 { return j.Headers.Priority() }
+
+// Group returns the name of the message's group, or "".
+func (j Job) Group() string { return j.Headers.Get(wire.HeaderGroup) }
 
 // Exchange returns the exchange that the message was published to, or "".
 func (j Job) Exchange() string { return j.Headers.Get(wire.HeaderExchange) }

@@ -46,6 +46,9 @@ type Message struct {
 	// Priority is at most 31 below cluster version 8. A queue delivers its ready messages of the highest priority first. A
 	// priority above 0 is stored as a header, and needs wire.MaintenanceVersion.
 	Priority uint8
+	// Group names the message's group, in at most 255 bytes. It is stored as a header, and needs cluster version 8. A
+	// queue without delivery.groupConcurrency refuses the message with wire.BadGroup, unless an exchange routes it there.
+	Group string
 	// RoutingKey selects the queues of a message to an exchange. It has at most 255 bytes, and is stored as a header.
 	RoutingKey string
 	// AllowUnroutable makes a message to an exchange ok if it matches no queue. It then has no copies and no evidence.

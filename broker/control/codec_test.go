@@ -65,7 +65,8 @@ func commands() []Command {
 	mutation := filled[Mutation]()
 	// A command is complete without its extension block, so these have none. Other tests cover its fields.
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
-	mutation.Queue.Delivery = addedPolicyFields.Without(mutation.Queue.Delivery.withoutExchange())
+	mutation.Queue.Delivery = mutation.Queue.Delivery.withoutExchange()
+	*mutation.Queue = addedPolicyFields.Without(*mutation.Queue)
 	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
 	mutation.Queue.IgnoredArguments = ""
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
@@ -244,7 +245,7 @@ func sampled(t testing.TB) *State {
 		}},
 		{Mutation: &Mutation{Verb: Apply, Kind: KindQueue, Name: "a", Queue: &QueueSpec{}, At: 1}},
 		{Mutation: &Mutation{Verb: Apply, Kind: KindQueue, Name: "b", At: 2, Queue: &QueueSpec{
-			Durability: Written, Limits: QueueLimits{1, 1000, 500}, Placement: PlacementSpec{[]string{"n"}, "n"},
+			Durability: Written, Limits: QueueLimits{1, 1000, 500, 0}, Placement: PlacementSpec{[]string{"n"}, "n"},
 			DrainDeadline: 7,
 		}}},
 		{Mutation: &Mutation{Verb: Apply, Kind: KindConnector, Name: "a", Connector: &cs, At: 3}},

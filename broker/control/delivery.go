@@ -48,20 +48,33 @@ type DeliveryPolicy struct {
 	MaxLength uint64 `json:"maxLength,omitzero"`
 	// MaxLengthBytes is the same for the bytes of their bodies.
 	MaxLengthBytes uint64 `json:"maxLengthBytes,omitzero"`
+	// GroupConcurrency is how many messages of one message group may be ready or unsettled at once; 0 means that the
+	// queue has no groups. With 1, each group is delivered in order. It needs cluster version 8.
+	GroupConcurrency uint64 `json:"groupConcurrency,omitzero"`
 }
 
-// addedPolicyFields lists the fields of DeliveryPolicy that its fixed layout lacks, by their JSON names. A row gives a
-// field its encoding in commands and snapshots, and the check of its cluster version.
-var addedPolicyFields = extension.Numbers[DeliveryPolicy]{
+// addedPolicyFields lists the fields of a queue's policy that the fixed layouts lack, by their JSON paths. A row gives
+// a field its encoding in commands and snapshots, and the check of its cluster version.
+var addedPolicyFields = extension.Numbers[QueueSpec]{
 	{
-		Tag: 1, Name: "maxLength", Version: feature.MaxLength,
-		Get: func(p *DeliveryPolicy) uint64 { return p.MaxLength },
-		Set: func(p *DeliveryPolicy, v uint64) { p.MaxLength = v },
+		Tag: 1, Name: "spec.delivery.maxLength", Version: feature.MaxLength,
+		Get: func(s *QueueSpec) uint64 { return s.Delivery.MaxLength },
+		Set: func(s *QueueSpec, v uint64) { s.Delivery.MaxLength = v },
 	},
 	{
-		Tag: 2, Name: "maxLengthBytes", Version: feature.MaxLength,
-		Get: func(p *DeliveryPolicy) uint64 { return p.MaxLengthBytes },
-		Set: func(p *DeliveryPolicy, v uint64) { p.MaxLengthBytes = v },
+		Tag: 2, Name: "spec.delivery.maxLengthBytes", Version: feature.MaxLength,
+		Get: func(s *QueueSpec) uint64 { return s.Delivery.MaxLengthBytes },
+		Set: func(s *QueueSpec, v uint64) { s.Delivery.MaxLengthBytes = v },
+	},
+	{
+		Tag: 3, Name: fieldGroupConcurrency, Version: feature.MessageGroups,
+		Get: func(s *QueueSpec) uint64 { return s.Delivery.GroupConcurrency },
+		Set: func(s *QueueSpec, v uint64) { s.Delivery.GroupConcurrency = v },
+	},
+	{
+		Tag: 4, Name: fieldGroupMessages, Version: feature.MessageGroups,
+		Get: func(s *QueueSpec) uint64 { return s.Limits.GroupMessages },
+		Set: func(s *QueueSpec, v uint64) { s.Limits.GroupMessages = v },
 	},
 }
 
@@ -144,8 +157,8 @@ func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
 		field, needed = fieldVirtualHost, feature.RoutedDeadLetters
 	} else if m.Queue.IgnoredArguments != "" {
 		field, needed = fieldIgnoredArguments, feature.IgnoredArguments
-	} else if added := addedPolicyFields.Newest(&m.Queue.Delivery); added.Version != 0 {
-		field, needed = field+"."+added.Name, added.Version
+	} else if added := addedPolicyFields.Newest(m.Queue); added.Version != 0 {
+		field, needed = added.Name, added.Version
 	} else if m.Queue.Delivery.namesExchange() {
 		field, needed = fieldDeadLetterExchange, MaintenanceVersion
 	}
@@ -165,7 +178,7 @@ func needsVersion(k Kind, name, field string, needed, clusterVersion uint32) *Er
 func (m *Mutation) hasPolicy() bool { return m.Queue != nil && m.Queue.Delivery.usesFixedLayout() }
 
 func (p *DeliveryPolicy) usesFixedLayout() bool {
-	return !p.IsZero() && !addedPolicyFields.Without(p.withoutExchange()).IsZero()
+	return !p.IsZero() && !addedPolicyFields.Without(QueueSpec{Delivery: p.withoutExchange()}).Delivery.IsZero()
 }
 
 // append appends the fixed layout, which never changes; see addedPolicyFields. A policy is encoded apart from the rest
@@ -230,7 +243,7 @@ func (d *decoder) policies(s *State) {
 
 func writeMutationPolicy(c *Command, add func([]byte)) {
 	if c.Mutation != nil && c.Mutation.Queue != nil {
-		add(addedPolicyFields.Append(nil, &c.Mutation.Queue.Delivery))
+		add(addedPolicyFields.Append(nil, c.Mutation.Queue))
 	}
 }
 
@@ -239,13 +252,13 @@ func readMutationPolicy(c *Command, d *decoder) {
 		d.Fail("the command has no queue's spec")
 		return
 	}
-	addedPolicyFields.Read(&d.Reader, &c.Mutation.Queue.Delivery)
+	addedPolicyFields.Read(&d.Reader, c.Mutation.Queue)
 }
 
 // writeQueuePolicies adds a uid and the added fields for each queue that has any, in order of uid.
 func writeQueuePolicies(s *State, add func([]byte)) {
 	for _, q := range s.queues.byUID() {
-		if block := addedPolicyFields.Append(nil, &q.Spec.Delivery); block != nil {
+		if block := addedPolicyFields.Append(nil, &q.Spec); block != nil {
 			add(append(varint.Append(nil, q.Metadata.UID), block...))
 		}
 	}
@@ -257,5 +270,5 @@ func readQueuePolicy(s *State, d *decoder) {
 		d.Fail("the queue is unknown")
 		return
 	}
-	addedPolicyFields.Read(&d.Reader, &q.Spec.Delivery)
+	addedPolicyFields.Read(&d.Reader, &q.Spec)
 }

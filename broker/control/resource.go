@@ -82,6 +82,8 @@ type QueueLimits struct {
 	Messages     uint64 `json:"messages"`     // messages in the queue
 	Bytes        uint64 `json:"bytes"`        // of their bodies, with 256 bytes more for each
 	MessageBytes uint64 `json:"messageBytes"` // of one body
+	// GroupMessages bounds the messages of one message group. It needs cluster version 8.
+	GroupMessages uint64 `json:"groupMessages,omitzero"`
 }
 
 // PlacementSpec pins replicas to nodes, by fingerprint or by name of a member.

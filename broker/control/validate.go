@@ -229,7 +229,7 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 	if why := flaw(s.IgnoredArguments, 0, IgnoredArgumentsMax); why != "" {
 		return refuse(fieldIgnoredArguments, "%s", why)
 	}
-	return cmp.Or(s.Delivery.validate(refuse), s.validateVirtualHost(name, refuse))
+	return cmp.Or(s.Delivery.validate(refuse), s.validateMessageGroups(refuse), s.validateVirtualHost(name, refuse))
 }
 
 func replicasFlaw(n, rules int) string {

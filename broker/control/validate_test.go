@@ -27,7 +27,7 @@ var queueRules = []struct {
 }{
 	{"empty", "a", QueueSpec{}, "", ""},
 	{"all", "a/b c", QueueSpec{
-		Replicas: 1, Durability: Written, Limits: QueueLimits{1, 300, 44}, Placement: PlacementSpec{[]string{"n1"}, "n1"},
+		Replicas: 1, Durability: Written, Limits: QueueLimits{1, 300, 44, 0}, Placement: PlacementSpec{[]string{"n1"}, "n1"},
 		DrainDeadline: Duration(DrainMax), Deduplication: Deduplication{DeduplicationKeysMax, Duration(DelayMax)},
 	}, "", ""},
 	{"no name", "", QueueSpec{}, "metadata.name", "between 1 and 512"},
@@ -48,6 +48,19 @@ var queueRules = []struct {
 	{"durability", "a", QueueSpec{Durability: "fast"}, "spec.durability", "use flushed or written"},
 	{"written", "a", QueueSpec{Durability: Written}, "", ""},
 	{"bytes", "a", QueueSpec{Limits: QueueLimits{Bytes: 255}}, "spec.limits.bytes", "at least 256"},
+	{"no groups", "a", QueueSpec{Limits: QueueLimits{GroupMessages: 1}}, "spec.limits.groupMessages", "needs"},
+	{"groups", "a", QueueSpec{Delivery: DeliveryPolicy{GroupConcurrency: GroupConcurrencyMax}}, "", ""},
+	{"wide groups", "a", QueueSpec{Delivery: DeliveryPolicy{GroupConcurrency: 10_001}}, fieldGroupConcurrency, "at most"},
+	{
+		"groups and one consumer", "a",
+		QueueSpec{Delivery: DeliveryPolicy{GroupConcurrency: 1, SingleActiveConsumer: true}},
+		fieldGroupConcurrency, "singleActiveConsumer",
+	},
+	{
+		"groups and a length", "a",
+		QueueSpec{Delivery: DeliveryPolicy{GroupConcurrency: 1, MaxLength: 1}},
+		fieldGroupConcurrency, "maxLength",
+	},
 	{"bytes for one", "a", QueueSpec{Limits: QueueLimits{Bytes: 256}}, "", ""},
 	{"one does not fit", "a", QueueSpec{Limits: QueueLimits{Bytes: 355, MessageBytes: 100}}, "spec.limits.bytes", "356"},
 	{"one fits", "a", QueueSpec{Limits: QueueLimits{Bytes: 356, MessageBytes: 100}}, "", ""},

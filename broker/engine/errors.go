@@ -96,14 +96,18 @@ func idError(code wire.Code, id string) *wire.Error {
 
 // refusalError returns the error for a message that the state machine refused.
 func (m *Message) refusalError(q *Queue) *wire.Error {
-	if m.refusal == wire.QueueFull {
+	if err := q.groupRefusal(m.refusal); err != nil {
+		return err
+	}
+	code := refusalCodes[m.refusal]
+	if code == wire.QueueFull {
 		if err := q.checkFitsEmpty(m.stored); err != nil { // Admit lets a possible duplicate pass
 			return err
 		}
 	}
 	if m.next != 0 {
-		return &wire.Error{Code: m.refusal, Detail: fmt.Sprintf(
+		return &wire.Error{Code: code, Detail: fmt.Sprintf(
 			"The producer id was deleted or retired after it had reached this sequence; its next sequence is %d", m.next)}
 	}
-	return &wire.Error{Code: m.refusal, Detail: refusalDetails[m.refusal]}
+	return &wire.Error{Code: code, Detail: refusalDetails[code]}
 }

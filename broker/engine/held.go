@@ -22,20 +22,24 @@ func (q *Queue) Held(first, last uint64) iter.Seq[Held] {
 	return func(yield func(Held) bool) {
 		var v *queue.View
 		q.Read(func(s *queue.State) { v = s.View() })
-		term, now := q.Leadership().Local, q.Time()
+		now := q.Time()
 		for open := range v.Held(first, last) {
-			stream := q.streams.consumer(open.Session)
-			h := Held{Held: open, For: elapsed(open.Since, now), Connected: stream != nil}
-			if s, tells := stream.(interface{ From() string }); tells {
-				h.From = s.From()
-			} else if open.Leased && term != nil {
-				h.From = term.leaseHosts.of(open.Offset)
-			}
-			if !yield(h) {
+			if !yield(q.describeHeld(open, now)) {
 				return
 			}
 		}
 	}
+}
+
+func (q *Queue) describeHeld(open queue.Held, now uint64) Held {
+	stream := q.streams.consumer(open.Session)
+	h := Held{Held: open, For: elapsed(open.Since, now), Connected: stream != nil}
+	if s, tells := stream.(interface{ From() string }); tells {
+		h.From = s.From()
+	} else if term := q.Leadership().Local; open.Leased && term != nil {
+		h.From = term.leaseHosts.of(open.Offset)
+	}
+	return h
 }
 
 // leaseHosts remembers which host has leased or extended a message during one LeaderTerm. The zero value is ready.

@@ -23,6 +23,7 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 		Keys:                 spec.Deduplication.Keys, KeyWindow: ms(spec.Deduplication.Window),
 		AutoDelete: ms(autoDelete), Expires: ms(spec.Lifetime.Expires),
 		MaxLength: d.MaxLength, MaxLengthBytes: d.MaxLengthBytes,
+		GroupConcurrency: d.GroupConcurrency, GroupMessages: spec.Limits.GroupMessages,
 	}
 }
 

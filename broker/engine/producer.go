@@ -46,7 +46,7 @@ type Message struct {
 	want         wire.Want
 	timeout      time.Duration // for want, from the commit on
 	offset, term uint64        // set when it is applied
-	refusal      wire.Code     // set when it is applied and the state machine refuses it
+	refusal      queue.Reason  // set when it is applied and the state machine refuses it
 	next         uint64        // with refusal: the id's next sequence, if Seq is from before it was deleted or retired
 	answered     bool
 	timed        bool // it has a delay, a time to live or an idempotency key
@@ -160,6 +160,9 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	if err := p.q.checkOptions(f); err != nil {
 		return m, err
 	}
+	if err := p.checkGroup(f); err != nil {
+		return m, err
+	}
 	if m.keyed {
 		if err := p.q.checkKey(f.Key); err != nil {
 			return m, err
@@ -191,7 +194,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	case lookup: // a duplicate needs no capacity
 		return m, nil
 	}
-	err := p.q.checkCapacity(m.stored)
+	err := cmp.Or(p.q.checkCapacity(m.stored), p.q.checkGroupCapacity(f))
 	if err != nil && err.Code == wire.QueueFull && queue.IsOverflowMover(p.id) { // the state machine decides
 		return m, nil
 	}
@@ -247,6 +250,9 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 		if c.Priority = priority; priority > wire.PriorityMax && !p.q.proposer.reached(feature.RaisedLimits) {
 			c.Priority = wire.PriorityMax
 		}
+	}
+	if name := wire.GroupOf(f.Headers); len(name) > 0 && p.q.proposer.reached(feature.MessageGroups) {
+		c.Group = GroupHash(name)
 	}
 	p.describeRestored(c, f)
 }

@@ -69,7 +69,7 @@ func (p *proposal) applied(k int, effects []queue.Effect) {
 	case queue.Duplicate:
 		m.offset, m.term, m.repeat = e.Offset, e.Term, m.keyed
 	case queue.Refused:
-		m.refusal, m.next = refusalCodes[e.Reason], e.Next
+		m.refusal, m.next = e.Reason, e.Next
 	default:
 		panic(fmt.Sprintf("bug: engine: a publish had effect %d", e.Kind))
 	}
@@ -97,7 +97,7 @@ func (p *proposal) sendRefusals() {
 	for i := range p.messages {
 		switch m := &p.messages[i]; {
 		case !m.unanswered():
-		case m.refusal != wire.OK:
+		case m.refusal != 0:
 			m.answered = true
 			p.producer.stream.Refused(*m, m.refusalError(p.producer.q))
 		default:

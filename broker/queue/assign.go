@@ -13,7 +13,7 @@ func (s *State) assign(out []Effect) []Effect {
 			s.subs.idle = offer == offerNone
 			return out
 		}
-		offset, attempts, m := s.backlog.take(offer == offerFresh)
+		offset, attempts, m := s.take(offer == offerFresh)
 		if s.expiries.running.len > 0 || s.policy.TTL != 0 {
 			if s.expiries.expired(offset, s.policy.TTL, s.clock.now) {
 				out = s.kill(offset, attempts, DeadExpired, out)
@@ -44,7 +44,9 @@ func (s *State) CanAssign() bool {
 }
 
 // hasFresh reports whether a ready message was never assigned.
-func (s *State) hasFresh() bool { return s.ready() > uint64(s.backlog.returned.len) }
+func (s *State) hasFresh() bool {
+	return s.ready() > uint64(s.backlog.returned.len+s.groups.lines[readyReturned].len)
+}
 
 // Continue returns a command that only triggers assignment: a Grant to no subscription.
 func Continue() Command { return Command{Kind: Grant} }

@@ -7,7 +7,7 @@ import (
 )
 
 // backlog holds the present messages, and records which are ready, delayed or dead. Any other message is under
-// delivery or in a move. A ready message is in one of four places:
+// delivery, in a move, or ready or blocked in messageGroups. A ready message is in one of four places:
 //
 //   - at or above cursor, where every present message is ready and was never assigned;
 //   - in skipped or in priorities, if it was never assigned but the cursor has passed it;

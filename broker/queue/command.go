@@ -99,6 +99,10 @@ type Command struct {
 	// HeaderBytes, of a publish, is the length of the encoded headers at the start of the body.
 	HeaderBytes uint32
 
+	// Group, of a publish, is the hash of the name of its message group, or 0. It has no effect without
+	// Policy.GroupConcurrency.
+	Group uint64
+
 	Subscription string
 	// Session is the subscription's holder for Attach, Detach and Grant, and the requester for Settle, Register, Claim,
 	// Retire, Purge, SettleLease, the moves and an admin's commands. For DetachBelow it is the lowest session that stays

@@ -69,7 +69,7 @@ func (s *State) fail(sub *subscription, offset, attempt, delay uint64, out []Eff
 	case delay != 0:
 		s.backlog.delays.add(offset, attempt, s.clock.after(delay))
 	default:
-		s.backlog.requeue(offset, attempt)
+		s.requeue(offset, attempt)
 	}
 	s.expiries.resume(offset)
 	return out
@@ -79,6 +79,7 @@ func (s *State) fail(sub *subscription, offset, attempt, delay uint64, out []Eff
 func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) []Effect {
 	if s.policy.DeadLetter {
 		s.expiries.remove(offset)
+		s.leaveGroup(offset)
 		s.backlog.dead.put(offset, packDead(attempts, reason))
 		return out
 	}
@@ -99,6 +100,7 @@ func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) [
 func (s *State) remove(offset uint64) Ref {
 	b := &s.backlog
 	s.expiries.remove(offset)
+	s.leaveGroup(offset)
 	if b.trustedOrigins.len > 0 {
 		b.trustedOrigins.forget(offset, &b.present)
 	}

@@ -10,6 +10,9 @@
 //   - Offsets have no gaps and follow the commit order.
 //   - The ready message with the highest priority is assigned first, and within a priority the lowest offset. A message
 //     keeps its priority while it is present.
+//   - Message groups take turns instead, and each has at most Policy.GroupConcurrency messages that are ready or under
+//     delivery. With 1, a message is assigned only after all earlier ones of its group are dead or removed. See
+//     groups.go.
 //   - A message is assigned to one subscription at a time, and never beyond its credit. Credit is an absolute limit on
 //     deliveries: it starts at 0, and only a withdrawal or an Attach with a token lowers it. One command assigns at
 //     most AssignMax messages; CanAssign reports that another is needed.
@@ -32,9 +35,9 @@
 //
 // # Parts
 //
-// State has these parts: backlog, expiries, subscriptionTable, producerTable, keyTable, move and losses. A part knows
-// no other part, and its files also write and read its section of a snapshot. State.Apply passes a command to the file
-// of its topic, such as publish.go, attach.go, settle.go or tick.go, and then assigns messages (assign.go).
+// State has these parts: backlog, expiries, messageGroups, subscriptionTable, producerTable, keyTable, move and losses.
+// A part knows no other part, and its files also write and read its section of a snapshot. State.Apply passes a command
+// to the file of its topic, such as publish.go, attach.go, settle.go or tick.go, and then assigns messages (assign.go).
 //
 // # States of a message
 //
@@ -90,6 +93,7 @@
 // and 32 for each consecutive range of them. A delay, a time to live, a deadline and being dead each cost about 10
 // bytes per message. Publish times take at most about 100 KiB, a tombstone about 25 bytes, and an idempotency key
 // about 43. Priorities cost under two bytes for each offset from the first message that has one to the last.
+// A blocked message costs about 10 bytes more, and a message group about 250.
 //
 // # Use
 //

@@ -47,7 +47,12 @@ const (
 	Fenced                            // another instance has claimed the producer id
 	SeqConflict                       // the sequence already stored a message with another digest
 	KeyConflict                       // the idempotency key already stored a message with another digest
+	GroupFull                         // the message group has Policy.GroupMessages messages
+	TooManyGroups                     // the message group is new, and the queue has MessageGroupsMax
 )
+
+// lacksRoom reports whether a publish that was refused for this reason can succeed when messages have left the queue.
+func (r Reason) lacksRoom() bool { return r == Full || r == GroupFull || r == TooManyGroups }
 
 // Effect is one consequence of a command. Effects are returned in order. The first effect of a publish is its result:
 // Published, Duplicate or Refused. So is the first effect of a settle, a lease, a move and an admin's command.
@@ -59,8 +64,9 @@ type Effect struct {
 	// HeaderBytes, of Assigned, is the length of the encoded headers at the start of the body. Length includes it.
 	HeaderBytes uint32
 
-	// Scattered, of Freed, is not nil if the queue had priorities when it was purged. Count is then 0, and all bodies of
-	// this view are no longer needed. They may lie in millions of ranges, which would otherwise need an effect each.
+	// Scattered, of Freed, is not nil if the queue had priorities or message groups when it was purged. Count is then 0,
+	// and all bodies of this view are no longer needed. They may lie in millions of ranges, which would otherwise need
+	// an effect each.
 	Scattered *View
 
 	Session   uint64 // the session to notify, or 0
@@ -98,6 +104,7 @@ type Counts struct {
 	Expired, Exhausted     uint64 // removed without a dead-letter queue: at their time to live, after the last attempt
 	TimedOut               uint64 // deliveries that passed their deadline
 	Dropped                uint64 // removed without a dead-letter queue, because the queue was too long
+	Blocked                uint64 // of Ready: those that wait for earlier messages of their group
 }
 
 // Present counts the messages that are in the queue.

@@ -6,7 +6,7 @@ import "math"
 type expiries struct {
 	// running and paused hold the expiry times of the messages that have their own time to live.
 	running column // of ready and delayed messages
-	paused  column // of messages that are under delivery or being redriven, and so cannot expire now
+	paused  column // of messages that are under delivery, blocked or being redriven, and so cannot expire now
 
 	published      publishTimes
 	firstPublished publishTimes // of restored messages; see keepAge
@@ -33,6 +33,18 @@ func (e *expiries) remove(offset uint64) {
 	if e.running.len+e.paused.len > 0 {
 		e.running.take(offset)
 		e.paused.take(offset)
+	}
+}
+
+// keep forgets the expiry times of all messages but those in a list, which are under delivery or in a move.
+func (e *expiries) keep(list []delivery) {
+	before := e.paused.freeze()
+	e.running.clear()
+	e.paused.clear()
+	for _, d := range list {
+		if at, ok := before.get(d.offset); ok {
+			e.paused.put(d.offset, at)
+		}
 	}
 }
 
@@ -74,6 +86,9 @@ func (s *State) nextExpiryByPolicy() (offset, at uint64) {
 	}
 	offset, ok := s.backlog.firstReady()
 	if first, delayed := s.backlog.delays.due.first(); delayed && (!ok || first < offset) {
+		offset, ok = first, true
+	}
+	if first := s.groups.firstReady(); first != math.MaxUint64 && (!ok || first < offset) {
 		offset, ok = first, true
 	}
 	if !ok {

@@ -35,7 +35,7 @@ func (r *Restorer) mark(d *decoder) string {
 // checkRunning needs the whole snapshot, because the extension block has ready messages too.
 func (r *Restorer) checkRunning() error {
 	for offset := range r.s.expiries.running.all {
-		if !r.s.backlog.isReady(offset) && !r.s.backlog.delays.due.has(offset) {
+		if !r.s.backlog.isReady(offset) && !r.s.groups.isReady(offset) && !r.s.backlog.delays.due.has(offset) {
 			return errors.New("expiry times: the message is neither ready nor delayed")
 		}
 	}

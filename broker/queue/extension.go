@@ -42,6 +42,7 @@ const (
 	tagExclusive extension.Tag = 34
 	tagCancels   extension.Tag = 35
 	tagError     extension.Tag = 36
+	tagGroup     extension.Tag = 37 // of a publish
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -55,6 +56,8 @@ func (c *Command) ClusterVersion() uint32 {
 		return feature.ExclusiveConsumers
 	case c.Error != "":
 		return feature.HandlerErrors
+	case c.Group != 0:
+		return feature.MessageGroups
 	case c.Dead == DeadMaxLength:
 		return feature.MaxLength
 	case c.Kind == SetPolicy && c.Policy != nil && addedPolicyFields.Newest(c.Policy).Version != 0:
@@ -144,6 +147,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.Error != "" {
 		w.Bytes(tagError, []byte(c.Error))
 	}
+	w.Uint(tagGroup, c.Group)
 	return w.Finish()
 }
 
@@ -212,6 +216,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagError:
 			c.Error = string(value.Take(uint64(len(f.Value))))
 			valid = c.Error != "" && len(c.Error) <= errorMax && (c.Verb == Release || c.Verb == Reject)
+		case tagGroup:
+			c.Group = value.Uint()
+			valid = c.Group != 0 && c.publishes()
 		default:
 			return f.Unknown()
 		}
@@ -261,6 +268,9 @@ var snapshotFields = []snapshotField{
 	{35, "raised limits", func(s *State, add addValue) { s.subs.writeRaised(add) }, (*Restorer).raisedLimits},
 	{36, "roles of subscriptions", func(s *State, add addValue) { s.subs.writeRoles(add) }, (*Restorer).role},
 	{37, "errors of handlers", func(s *State, add addValue) { s.backlog.failures.write(add) }, (*Restorer).failure},
+	{38, "turns of message groups", func(s *State, add addValue) { s.groups.writeTurns(add) }, (*Restorer).groupTurns},
+	{39, "message groups", func(s *State, add addValue) { s.groups.writeGroups(add) }, (*Restorer).messageGroups},
+	{40, "messages of groups", func(s *State, add addValue) { s.groups.writeColumns(add) }, (*Restorer).groupColumn},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -272,6 +282,8 @@ func (s *State) ClusterVersion() uint32 {
 		return feature.RaisedLimits
 	case s.backlog.failures.len > 0:
 		return feature.HandlerErrors
+	case !s.groups.empty():
+		return feature.MessageGroups
 	case s.hasExtensions():
 		return max(s.keys.clusterVersion(), addedPolicyFields.Newest(&s.policy).Version)
 	case s.extended:

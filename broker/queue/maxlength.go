@@ -50,6 +50,7 @@ func (s *State) countReadyBytes() uint64 {
 	}
 	b.delays.due.all(leave)
 	b.dead.all(leave)
+	s.groups.next.all(leave)
 	for _, d := range s.subs.openOffsets(0, offsetMax) {
 		b.leaveReady(d.offset)
 	}
@@ -71,7 +72,7 @@ func (s *State) dropOldest(out []Effect) []Effect {
 		return out
 	}
 	for n := 0; n < FireMax && s.tooLong(); n++ {
-		offset, attempts, _ := s.backlog.take(false)
+		offset, attempts, _ := s.take(false)
 		out = s.kill(offset, attempts, DeadMaxLength, out)
 	}
 	return out

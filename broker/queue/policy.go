@@ -23,6 +23,9 @@ type Policy struct {
 	AutoDelete, Expires uint64
 	// MaxLength and MaxLengthBytes bound the ready messages and their bodies; see maxlength.go. 0 means no limit.
 	MaxLength, MaxLengthBytes uint64
+	// GroupConcurrency is how many messages of a message group are admitted at once; see groups.go. 0 means no groups.
+	GroupConcurrency uint64
+	GroupMessages    uint64 // how many messages a message group may have; 0 means no limit
 }
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in
@@ -57,6 +60,16 @@ var addedPolicyFields = extension.Numbers[Policy]{
 		Tag: 6, Name: "maxLengthBytes", Version: feature.MaxLength,
 		Get: func(p *Policy) uint64 { return p.MaxLengthBytes },
 		Set: func(p *Policy, v uint64) { p.MaxLengthBytes = v },
+	},
+	{
+		Tag: 7, Name: "groupConcurrency", Version: feature.MessageGroups,
+		Get: func(p *Policy) uint64 { return p.GroupConcurrency },
+		Set: func(p *Policy, v uint64) { p.GroupConcurrency = v },
+	},
+	{
+		Tag: 8, Name: "groupMessages", Version: feature.MessageGroups,
+		Get: func(p *Policy) uint64 { return p.GroupMessages },
+		Set: func(p *Policy, v uint64) { p.GroupMessages = v },
 	},
 }
 

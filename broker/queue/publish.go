@@ -49,7 +49,10 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	} else if e.Kind == Refused && e.Reason == 0 {
 		e.Reason = s.limits.refusal(&b.present, m.length)
 	}
-	if e.Reason == Full && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.move.messages) > 0 {
+	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 && c.Age == 0 { // a restore keeps all of a group
+		e.Reason = s.GroupRefusal(c.Group)
+	}
+	if e.Reason.lacksRoom() && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.move.messages) > 0 {
 		e.Reason = 0
 	}
 	if e.Kind == Duplicate || e.Reason != 0 {
@@ -81,11 +84,13 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 		b.takeWaiting(offset)
 		b.dead.put(offset, packDead(c.Attempt, c.Dead))
 	}
-	if c.Delay != 0 {
-		b.delays.add(offset, b.takeWaiting(offset), s.clock.after(c.Delay))
-	}
 	if c.TTL != 0 {
 		s.expiries.running.put(offset, s.clock.after(c.TTL))
+	}
+	if c.Group != 0 && c.Dead == 0 && s.policy.GroupConcurrency != 0 {
+		s.addToGroup(c, offset)
+	} else if c.Delay != 0 {
+		b.delays.add(offset, b.takeWaiting(offset), s.clock.after(c.Delay))
 	}
 	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})
 }

@@ -16,12 +16,14 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 	s.backlog.trustedOrigins.keep(open)
 	s.backlog.seen.keep(open)
 	s.backlog.failures.keep(open)
+	s.expiries.keep(open)
+	scattered := !s.backlog.priorities.empty() || !s.groups.empty()
+	s.groups.keep(open)
 	s.backlog.copies.edit(func(x *targetCopies) { x.offsets.keep(open) })
 	at := len(out)
 	out = append(out, Effect{Kind: Purged, Session: c.Session, Left: uint64(len(open))})
 	var left messages
 	var count uint64
-	scattered := !s.backlog.priorities.empty()
 	s.backlog.present.stretches(0, func(offset, n uint64, m message) bool {
 		for n > 0 {
 			take := n
@@ -50,7 +52,6 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 		out = append(out, Effect{Kind: Freed, Scattered: viewWithout(s.backlog.present, &left)})
 	}
 	s.backlog.reset(left)
-	s.expiries.running.clear()
 	return out
 }
 
@@ -80,9 +81,16 @@ func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
 		return true
 	})
 	s.backlog.readyBytes = readyBytes{}
+	blocked := s.groups.next.freeze()
+	s.groups.dropBlocked(func(offset uint64) bool {
+		_, lacking := slices.BinarySearch(offsets, offset)
+		return lacking
+	})
 	at := len(out)
 	for _, offset := range offsets {
-		s.displace(offset)
+		if !blocked.has(offset) {
+			s.displace(offset)
+		}
 		s.counts.Purged++
 		out = free(out, at, s.remove(offset), 1)
 	}
@@ -100,7 +108,7 @@ func (s *State) displace(offset uint64) {
 	} else if i, moving := s.move.find(offset); moving {
 		s.move.keep(slices.Concat(s.move.messages[:i], s.move.messages[i+1:]))
 	} else if _, dead := s.backlog.dead.take(offset); !dead {
-		s.backlog.takeWaiting(offset)
+		s.takeWaiting(offset)
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *State) settleLease(c *Command, out []Effect) []Effect {
 
 // takeBack requeues a message whose delivery has been closed, as if that delivery had not been made.
 func (s *State) takeBack(offset, attempt uint64) {
-	s.backlog.requeue(offset, attempt-1)
+	s.requeue(offset, attempt-1)
 	s.expiries.resume(offset)
 }
 

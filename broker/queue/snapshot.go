@@ -44,7 +44,7 @@ const pieceBytes = 32 << 10
 //	dead        a column: offset, attempts times four plus the reason
 //	deadlines   a column: offset of an open delivery, its deadline
 //	running     a column: offset, when it expires
-//	paused      the same, for messages that are under delivery or being redriven
+//	paused      the same, for messages that are under delivery, blocked or being redriven
 //	tombstones  two lists, old and young, each: hash (a key), next sequence
 //
 // loss.go describes version 5, and extension.go version 6. Each part writes and reads its lists in its own files.

@@ -21,7 +21,7 @@ func (r *Restorer) check() error {
 	if s.counts.Released > 0 && s.backlog.cursor == 0 {
 		return errors.New("a release of a message that was never assigned")
 	}
-	if uint64(s.backlog.returned.len)+r.inSkipped+s.backlog.present.count-s.ready() != r.below {
+	if uint64(s.backlog.returned.len+s.groups.ready())+r.inSkipped+s.backlog.present.count-s.ready() != r.below {
 		return errors.New("an assigned message is neither open nor returned, or is both")
 	}
 	if s.backlog.present.compressed > 0 && !r.counted {
@@ -38,6 +38,9 @@ func (r *Restorer) check() error {
 			return err
 		}
 	}
+	if err := r.checkGroups(open); err != nil {
+		return err
+	}
 	return r.checkProducers()
 }
 
@@ -51,6 +54,11 @@ func (r *Restorer) checkLists(open []delivery) error {
 			deadlines++
 		}
 		if s.expiries.paused.has(d.offset) {
+			paused++
+		}
+	}
+	for offset := range s.expiries.paused.all {
+		if s.groups.next.has(offset) {
 			paused++
 		}
 	}

@@ -23,6 +23,7 @@ type Restorer struct {
 	begun   bool   // pending has been filled
 	rest    []byte // the start of an incomplete item
 	err     error
+	groups  groupsRestorer
 
 	key, value uint64            // of the previous item of the step
 	slot       uint64            // of the producer that is being read

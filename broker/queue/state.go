@@ -8,6 +8,7 @@ import "slices"
 type State struct {
 	backlog   backlog
 	expiries  expiries
+	groups    messageGroups
 	subs      subscriptionTable
 	producers producerTable
 	keys      keyTable
@@ -16,7 +17,7 @@ type State struct {
 	losses    losses
 	lifetime  lifetime
 
-	counts Counts // In, Ready, Unsettled, Delayed, Dead and Bytes are derived from the parts
+	counts Counts // In, Ready, Blocked, Unsettled, Delayed, Dead and Bytes are derived from the parts
 	limits limits
 	policy Policy
 	clock  clock
@@ -29,7 +30,8 @@ type State struct {
 func (s *State) Counts() Counts {
 	c, b := s.counts, &s.backlog
 	c.In, c.Bytes = b.next, b.present.bytes
-	c.Ready, c.Unsettled = s.ready(), s.subs.unsettled
+	c.Blocked, c.Unsettled = uint64(s.groups.next.len), s.subs.unsettled
+	c.Ready = s.ready() + c.Blocked
 	c.Delayed, c.Dead = uint64(b.delays.due.len), uint64(b.dead.len+len(s.move.messages))
 	return c
 }
@@ -37,7 +39,7 @@ func (s *State) Counts() Counts {
 // ready counts the messages that may be assigned.
 func (s *State) ready() uint64 {
 	b := &s.backlog
-	return b.present.count - s.subs.unsettled - uint64(b.delays.due.len+b.dead.len+len(s.move.messages))
+	return b.present.count - s.subs.unsettled - uint64(b.delays.due.len+b.dead.len+len(s.move.messages)+s.groups.next.len)
 }
 
 // Next is the offset that the next message gets.

@@ -62,14 +62,14 @@ func (s *State) fire(out []Effect) ([]Effect, bool) {
 		return s.timeOut(s.subs.deadlines.leastKey(), out), true
 	case s.backlog.delays.due.least() <= now:
 		offset := s.backlog.delays.due.leastKey()
-		s.backlog.requeue(offset, s.backlog.takeWaiting(offset))
+		s.requeue(offset, s.takeWaiting(offset))
 		return out, true
 	case s.expiries.running.least() <= now:
 		offset := s.expiries.running.leastKey()
-		return s.kill(offset, s.backlog.takeWaiting(offset), DeadExpired, out), true
+		return s.kill(offset, s.takeWaiting(offset), DeadExpired, out), true
 	}
 	if offset, at := s.nextExpiryByPolicy(); at <= now {
-		return s.kill(offset, s.backlog.takeWaiting(offset), DeadExpired, out), true
+		return s.kill(offset, s.takeWaiting(offset), DeadExpired, out), true
 	}
 	return out, false
 }

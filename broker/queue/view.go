@@ -9,6 +9,7 @@ func (s *State) View() *View {
 	v := &View{*s}
 	v.s.backlog = s.backlog.freeze()
 	v.s.expiries = s.expiries.freeze()
+	v.s.groups = s.groups.freeze()
 	v.s.subs = s.subs.freeze()
 	v.s.producers = s.producers.freeze()
 	v.s.keys = s.keys.freeze()
@@ -44,6 +45,7 @@ type Message struct {
 	HeaderBytes uint32     // of the encoded headers at the start of the body; Length includes them
 	Codec       Codec      // of what follows the headers
 	Dead        DeadReason // 0 unless it waits for the dead-letter queue
+	Blocked     bool       // it waits for earlier messages of its group
 	Moving      bool       // it belongs to the move under way
 	// TrustedOrigin says that a mover or an admin wrote the headers that name its origin, if it has any.
 	TrustedOrigin bool
@@ -126,8 +128,12 @@ func (s *State) describe(offset uint64, m message) Message {
 		msg.Attempt, msg.Dead = unpackDead(v)
 	} else if msg.Due, ok = b.delays.due.get(offset); ok {
 		msg.Attempt, _ = b.delays.attempts.get(offset)
-	} else {
-		msg.Attempt, _ = b.returned.get(offset)
+	} else if msg.Blocked = s.groups.next.has(offset); msg.Blocked {
+		if due, _ := s.groups.due.get(offset); due > s.clock.now {
+			msg.Due = due
+		}
+	} else if msg.Attempt, ok = b.returned.get(offset); !ok {
+		msg.Attempt, _ = s.groups.attempts.get(offset)
 	}
 	return msg
 }

@@ -51,6 +51,7 @@ const (
 	PartlyStored     Code = 1025
 	TooManyTargets   Code = 1026
 	BadRoutingKey    Code = 1027
+	BadGroup         Code = 1028
 	Malformed        Code = 1101
 	BodyMismatch     Code = 1102
 	BodyBroken       Code = 1103

@@ -135,6 +135,10 @@ var Codes = []Info{
 		"Use at most 255 bytes, and only in a message to an exchange.", RetryFix,
 	},
 	{
+		BadGroup, "bad_group", "The message group cannot be used.", notStored,
+		"Use a name of at most 255 bytes, and a queue with delivery.groupConcurrency.", RetryFix,
+	},
+	{
 		Malformed, "malformed", "A frame could not be read; the stream is closed.",
 		"Messages of this stream without an answer are indeterminate.",
 		"Use a client of the same protocol version; if you already do, report a bug.", RetryNever,

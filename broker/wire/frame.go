@@ -106,6 +106,8 @@ const (
 	TypeForwardedFrom   Type = 85
 	TypeOpenPeekDetails Type = 86
 	TypeMessageDetails  Type = 87
+
+	TypePublishGrouped Type = 88
 )
 
 // Limits of a frame's fields, in bytes.
@@ -134,7 +136,7 @@ const (
 func (t Type) payloadMax() int {
 	switch t {
 	case TypePublish, TypePublishWithin, TypePublishTimed, TypePublishRestored, TypePublishCompressed, TypePublishKeyed,
-		TypeDeliver, TypeDeliverCompressed, TypeMessageInfo, TypeBackupInfo:
+		TypePublishGrouped, TypeDeliver, TypeDeliverCompressed, TypeMessageInfo, TypeBackupInfo:
 		return largeFrameMax
 	default:
 		return FrameMax
@@ -186,6 +188,8 @@ var frameNames = [...]string{
 
 	TypeSettleFailed: "SETTLE_FAILED", TypeForwardedFrom: "FORWARDED_FROM",
 	TypeOpenPeekDetails: "OPEN_PEEK_DETAILS", TypeMessageDetails: "MESSAGE_DETAILS",
+
+	TypePublishGrouped: "PUBLISH_GROUPED",
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.
@@ -292,6 +296,8 @@ var makers = [...]func() Frame{
 	TypeForwardedFrom:   func() Frame { return &Forwarded{From: "?"} },
 	TypeOpenPeekDetails: func() Frame { return new(OpenPeekDetails) },
 	TypeMessageDetails:  func() Frame { return new(MessageDetails) },
+
+	TypePublishGrouped: func() Frame { return &Publish{Grouped: true} },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }
@@ -477,6 +483,9 @@ func (r *Reader) parse(b []byte) (Frame, int, error) {
 		f = &r.publish
 	case TypePublishKeyed:
 		r.publish = Publish{Key: "?"}
+		f = &r.publish
+	case TypePublishGrouped:
+		r.publish = Publish{Grouped: true}
 		f = &r.publish
 	case TypeChannelData:
 		f = &r.data

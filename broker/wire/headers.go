@@ -87,6 +87,17 @@ func (h Headers) Lookup(key string) (value string, ok bool) {
 	return "", false
 }
 
+// headerOf returns the value of a key in the headers field of a frame, or nil.
+func headerOf(headers []byte, name string) []byte {
+	for d := (dec{b: headers}); len(d.b) > 0; {
+		key, value := d.bytes(largeHeadersMax, "key"), d.bytes(largeHeadersMax, "value")
+		if string(key) == name {
+			return value
+		}
+	}
+	return nil
+}
+
 // Lower returns the headers with their keys in lower case. It returns h itself if that changes nothing.
 func (h Headers) Lower() Headers {
 	if !slices.ContainsFunc(h, func(header Header) bool { return lowerKey(header.Key) != header.Key }) {

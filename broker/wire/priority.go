@@ -11,13 +11,7 @@ const (
 
 // PriorityOf returns the priority in the headers field of a frame, or false if it has no valid one.
 func PriorityOf(headers []byte) (uint8, bool) {
-	for d := (dec{b: headers}); len(d.b) > 0; {
-		key, value := d.bytes(largeHeadersMax, "key"), d.bytes(largeHeadersMax, "value")
-		if string(key) == HeaderPriority {
-			return parsePriority(value)
-		}
-	}
-	return 0, false
+	return parsePriority(headerOf(headers, HeaderPriority))
 }
 
 // Priority returns the priority in the headers, or 0 if they have no valid one.

@@ -1,9 +1,9 @@
 package wire
 
 // Publish is one message. A body above InlineMax is Large: it follows on the sender's unidirectional
-// stream of number Stream, which starts with a BodyHead. With Key it is a PUBLISH_KEYED on the wire, otherwise with
-// Codec a PUBLISH_COMPRESSED, otherwise with Restored a PUBLISH_RESTORED, otherwise with Delay or TTL a PUBLISH_TIMED,
-// and otherwise with Within a PUBLISH_WITHIN.
+// stream of number Stream, which starts with a BodyHead. With Grouped it is a PUBLISH_GROUPED on the wire, otherwise
+// with Key a PUBLISH_KEYED, otherwise with Codec a PUBLISH_COMPRESSED, otherwise with Restored a PUBLISH_RESTORED,
+// otherwise with Delay or TTL a PUBLISH_TIMED, and otherwise with Within a PUBLISH_WITHIN.
 type Publish struct {
 	Seq  uint64
 	Low  uint64 // the producer's lowest unresolved sequence
@@ -25,6 +25,8 @@ type Publish struct {
 	OriginalLength uint64
 
 	Key string // the idempotency key; "" if it has none
+	// Grouped says that the message must be refused unless the queue heeds its HeaderGroup. It needs cluster version 8.
+	Grouped bool
 }
 
 // WithinMax bounds Publish.Within, in milliseconds.
@@ -32,12 +34,18 @@ const WithinMax = 60_000
 
 // timed reports whether the frame has the fields of PUBLISH_TIMED.
 func (f *Publish) timed() bool {
-	return f.Delay|f.TTL != 0 || f.Restored != nil || f.Codec != NoCodec || f.Key != ""
+	return f.Delay|f.TTL != 0 || f.Restored != nil || f.Codec != NoCodec || f.keyed()
 }
 
-// Type is TypePublish, TypePublishWithin, TypePublishTimed, TypePublishRestored, TypePublishCompressed or
-// TypePublishKeyed.
+// keyed reports whether the frame has the fields of PUBLISH_KEYED.
+func (f *Publish) keyed() bool { return f.Key != "" || f.Grouped }
+
+// Type is TypePublish, TypePublishWithin, TypePublishTimed, TypePublishRestored, TypePublishCompressed,
+// TypePublishKeyed or TypePublishGrouped.
 func (f *Publish) Type() Type {
+	if f.Grouped {
+		return TypePublishGrouped
+	}
 	if f.Key != "" {
 		return TypePublishKeyed
 	}
@@ -67,13 +75,13 @@ func (f *Publish) encode(e *enc) {
 	} else if f.Within > 0 {
 		e.uint(f.Within)
 	}
-	if f.Key != "" {
+	if f.keyed() {
 		f.encodeKey(e)
 	}
 	if f.Codec != NoCodec {
 		e.original(f.Codec, f.OriginalLength)
 	}
-	if f.Codec != NoCodec || f.Key != "" {
+	if f.Codec != NoCodec || f.keyed() {
 		e.bool(f.Restored != nil)
 	}
 	if f.Restored != nil {
@@ -95,13 +103,13 @@ func (f *Publish) decode(d *dec) {
 			d.fail("within is 0 or above its limit")
 		}
 	}
-	if f.Key != "" {
+	if f.keyed() {
 		f.decodeKey(d)
 	}
 	if f.Codec != NoCodec {
 		f.Codec, f.OriginalLength = d.original()
 	}
-	if f.Codec != NoCodec || f.Key != "" {
+	if f.Codec != NoCodec || f.keyed() {
 		if f.Restored = nil; d.bool() {
 			f.Restored = new(Restored)
 		}
@@ -121,7 +129,7 @@ func (f *Publish) decodeTimes(d *dec) {
 	switch {
 	case within > WithinMax:
 		d.fail("within is above its limit")
-	case delay|ttl == 0 && f.Restored == nil && f.Codec == NoCodec && f.Key == "":
+	case delay|ttl == 0 && f.Restored == nil && f.Codec == NoCodec && !f.keyed():
 		d.fail("delay and ttl are both 0")
 	default:
 		f.Within, f.Delay, f.TTL = within, delay, ttl

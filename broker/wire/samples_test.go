@@ -159,6 +159,9 @@ var samples = []sample{
 	{"message details", &wire.MessageDetails{
 		Offset: 17, Age: 1500, Error: "no", Held: true, HeldFor: 20, Subscription: "s", Client: "c", From: "10.0.0.7",
 	}},
+	{"publish grouped", &wire.Publish{
+		Seq: 3, Low: 1, Grouped: true, Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}.Append(nil), Body: []byte("x"),
+	}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)
@@ -477,12 +480,12 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.Compression{Codec: codec - wire.Codec(a%2)}
 	case wire.TypeRepeat:
 		return &wire.Repeat{Seq: a}
-	case wire.TypePublishCompressed, wire.TypePublishKeyed:
+	case wire.TypePublishCompressed, wire.TypePublishKeyed, wire.TypePublishGrouped:
 		f := &wire.Publish{Seq: a, Delay: b, Headers: headers, Codec: codec, OriginalLength: length}
 		if f.Large, f.Stream, f.Length, f.Body = anyBody(t); a > b {
 			f.Restored = &wire.Restored{Age: a, Dead: id}
 		}
-		if kind == wire.TypePublishKeyed {
+		if f.Grouped = kind == wire.TypePublishGrouped; kind == wire.TypePublishKeyed || f.Grouped && a%2 == 0 {
 			if f.Key = "k" + string(blob(t, wire.IdempotencyKeyMax-1, "key")); b%2 == 0 {
 				f.Codec, f.OriginalLength = wire.NoCodec, 0
 			}

@@ -84,18 +84,18 @@ func withUsers(resources completer) completer {
 	}
 }
 
-// withAMQP adds the connections and consumers of the AMQP listeners to a completer.
-func withAMQP(others completer) completer {
+// withListings adds message groups, and the connections and consumers of the AMQP listeners, to a completer.
+func withListings(others completer) completer {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		switch {
 		case len(args) == 1 && args[0] == amqpConnections.plural:
 			return namesOf(cmd, control.KindClient), cobra.ShellCompDirectiveNoFileComp
-		case len(args) == 1 && args[0] == amqpConsumers.plural:
+		case len(args) == 1 && (args[0] == amqpConsumers.plural || args[0] == messageGroupsWord):
 			return namesOf(cmd, control.KindQueue), cobra.ShellCompDirectiveNoFileComp
 		}
 		words, how := others(cmd, args, prefix)
 		if len(args) == 0 {
-			words = append(words, amqpConnections.plural, amqpConsumers.plural)
+			words = append(words, amqpConnections.plural, amqpConsumers.plural, messageGroupsWord)
 		}
 		return words, how
 	}

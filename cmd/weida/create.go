@@ -49,6 +49,7 @@ type createFlags struct {
 	files               []string
 	exchange            control.ExchangeSpec
 	messages            uint64
+	groupMessages       uint64
 	bytes, messageBytes string
 	replicas            int
 	durability          string
@@ -64,6 +65,7 @@ type createFlags struct {
 func (f *createFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "`FILE` or directory to read instead of "+
 		"flags, or - for standard input")
+	cmd.Flags().Uint64Var(&f.groupMessages, "group-messages", 0, "hold at most `N` messages of one message group")
 	cmd.Flags().Uint64Var(&f.messages, "messages", 0, "hold at most `N` messages; 0 uses the default")
 	cmd.Flags().StringVar(&f.bytes, "bytes", "",
 		"hold at most `N` bytes, counting 256 extra per message; accepts units such as 512Mi, 512MiB and 1GB")
@@ -100,7 +102,7 @@ func (f *createFlags) add(cmd *cobra.Command) {
 
 // specFlags are the flags that set a field of the queue's spec.
 var specFlags = append([]string{
-	"messages", "bytes", "message-bytes", "replicas", "durability", "compression", "drain-deadline",
+	"messages", "bytes", "message-bytes", "replicas", "durability", "compression", "drain-deadline", "group-messages",
 	"deduplication-keys", "deduplication-window", "expires", "virtual-host", "omit-delivery-count",
 }, policyFlagNames...)
 
@@ -157,6 +159,9 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	changed := cmd.Flags().Changed
 	if changed("messages") {
 		limits["messages"] = f.messages
+	}
+	if f.groupMessages != 0 {
+		limits["groupMessages"] = f.groupMessages
 	}
 	for _, b := range []struct{ flag, key, text string }{
 		{"bytes", "bytes", f.bytes}, {"message-bytes", "messageBytes", f.messageBytes},
@@ -237,6 +242,7 @@ type policyFlags struct {
 var policyFlagNames = []string{
 	"max-attempts", "backoff", "max-backoff", "ack-timeout", "dead-letter-queue", "ttl", "single-active-consumer",
 	"dead-letter-exchange", "dead-letter-routing-key", "dead-letter-empty-key", "max-length", "max-length-bytes",
+	"group-concurrency",
 }
 
 func (f *policyFlags) add(cmd *cobra.Command) {
@@ -258,6 +264,8 @@ func (f *policyFlags) add(cmd *cobra.Command) {
 	flags.DurationVar((*time.Duration)(&p.TTL), "ttl", 0, "let a message expire `TIME` after its publish")
 	flags.Uint64Var(&p.MaxLength, "max-length", 0, "keep at most `N` ready messages, and drop the oldest; 0 is no limit")
 	flags.StringVar(&f.maxLengthBytes, "max-length-bytes", "", "likewise for `N` bytes of their bodies")
+	flags.Uint64Var(&p.GroupConcurrency, "group-concurrency", 0,
+		"deliver at most `N` messages of one message group at once; 1 keeps each group in order")
 	flags.BoolVar(&p.SingleActiveConsumer, "single-active-consumer", false,
 		"deliver only to the consumer that has been attached longest")
 }

@@ -199,9 +199,9 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	s.row("spec", "replicas %d · durability %s · drain deadline %v", spec.Replicas, spec.Durability,
 		time.Duration(spec.DrainDeadline))
 	l := spec.Limits
-	s.row("limits", "messages %s · bytes %s · bytes of a message %s",
+	s.row("limits", "messages %s · bytes %s · bytes of a message %s%s",
 		limit(l.Messages, func(n uint64) string { return fmt.Sprint(n) }), limit(l.Bytes, wording.Size),
-		limit(l.MessageBytes, wording.Size))
+		limit(l.MessageBytes, wording.Size), wording.UnlessZero(" · messages of a group %d", l.GroupMessages))
 	if spec.Compression != "" {
 		s.row("compression", "%s", wording.Printable(string(spec.Compression)))
 	}
@@ -357,6 +357,9 @@ func (s sheet) live(it *adminclient.Resource) {
 	if l.Present() > 0 {
 		s.row("oldest", "%s", oldestAge(l))
 	}
+	if l.MessageGroups > 0 {
+		s.row("groups", "%d have messages · %d of the ready messages are blocked", l.MessageGroups, l.Blocked)
+	}
 	s.row("returned", "%d times a message was released%s", l.Released,
 		wording.UnlessZero(" · %d times an ack timed out", l.TimedOut))
 	s.row("bytes", "%s of bodies · %s on disk", wording.Size(l.Bytes), wording.Size(l.DiskBytes))
@@ -405,6 +408,9 @@ func (s sheet) policy(p control.DeliveryPolicy) {
 	}
 	if p.MaxLengthBytes != 0 {
 		parts = append(parts, "drops the oldest beyond "+wording.Size(p.MaxLengthBytes))
+	}
+	if p.GroupConcurrency != 0 {
+		parts = append(parts, fmt.Sprint("group concurrency ", p.GroupConcurrency))
 	}
 	if p.SingleActiveConsumer {
 		parts = append(parts, "single active consumer")

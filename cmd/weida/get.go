@@ -27,7 +27,7 @@ import (
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "get queues|queue NAME…|exchanges|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE|" +
-			"connections [CLIENT]|consumers [QUEUE]",
+			"connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
@@ -37,20 +37,29 @@ func newGet() *cobra.Command {
 			"`get exchange NAME` also shows the bindings from and to the exchange.\n\n" +
 			"`get subscriptions QUEUE` and `get producers QUEUE` show who uses a queue, and when each was last\n" +
 			"active. They need the permission admin on the queue.\n\n" +
-			"`get connections` and `get consumers` show who uses the AMQP listeners of all nodes.",
+			"`get connections` and `get consumers` show who uses the AMQP listeners of all nodes.\n\n" +
+			"`get message-groups QUEUE` shows the deepest message groups, and who holds each. It needs the\n" +
+			"permission consume on the queue.",
 		Example: "  weida get queues\n  weida get queues -o wide\n  weida get queue orders -o yaml\n" +
 			"  weida get all -o json | jq -r .metadata.name\n  weida get queues --watch\n" +
 			"  weida get exchange events\n  weida get subscriptions orders\n  weida get producers orders -o json\n" +
-			"  weida get connections -o wide\n  weida get consumers orders",
+			"  weida get connections -o wide\n  weida get consumers orders\n  weida get message-groups jobs --oldest",
 		Args:              cobra.MinimumNArgs(1),
-		ValidArgsFunction: withAMQP(withUsers(completeTarget(true))),
+		ValidArgsFunction: withListings(withUsers(completeTarget(true))),
 	}
 	format := formatFlag(cmd, "table", "wide", "json", "yaml")
 	follow := cmd.Flags().BoolP("watch", "w", false, "keep running and print each change")
+	var groups messageGroupFlags
+	groups.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		form, err := format()
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
+		case args[0] == messageGroupsWord || args[0]+"s" == messageGroupsWord:
+			return groups.get(cmd, args[1:], form)
+		case cmd.Flags().Changed("oldest") || cmd.Flags().Changed("limit"):
+			return errors.New("--oldest and --limit apply only to " + messageGroupsWord)
 		}
 		if k, ok := userKindOf(args[0]); ok {
 			return getUsers(cmd, k, args[1:], form)

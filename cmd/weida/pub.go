@@ -24,12 +24,13 @@ func newPub() *cobra.Command {
 			"--exchange takes the place of QUEUE. Each queue that --key reaches gets a copy, and the evidence is\n" +
 			"the weakest of all copies. If only some queues store a message, the exit status is 6. Run the command\n" +
 			"again with its --idempotency-key, or its --producer and --seq, to add only the missing copies.\n\n" +
-			"--header, --priority, --delay and --ttl apply to every message of the run.",
+			"--header, --priority, --group, --delay and --ttl apply to every message of the run.",
 		Example: "  weida pub demo hello --want stored:flushed\n" +
 			"  weida pub demo --lines orders.txt -o json\n" +
 			"  weida pub demo hello --header trace=4f1c --delay 10m --ttl 24h\n" +
 			"  weida pub demo hello --idempotency-key order-17   # safe to run again\n" +
 			"  weida pub demo hello --priority 9\n" +
+			"  weida pub jobs 'ship 17' --group acme\n" +
 			"  weida pub --exchange orders --key order.eu.paid hello --want replicated:2:flushed\n" +
 			"  weida pub demo hello --producer till-7\n" +
 			"  weida pub demo hello --producer till-7 --seq 1   # safe retry",
@@ -54,6 +55,7 @@ func newPub() *cobra.Command {
 	cmd.Flags().DurationVar(&f.Delay, "delay", 0, "deliver a message no earlier than `D` after it is published")
 	cmd.Flags().DurationVar(&f.TTL, "ttl", 0, "let a message expire `D` after it is published; 0 leaves it to the queue")
 	cmd.Flags().IntVar(&f.Priority, "priority", 0, "priority `N` from 0 to 255; a queue delivers the highest first")
+	cmd.Flags().StringVar(&f.Group, "group", "", "put the message into the message group `NAME`")
 	exchange := cmd.Flags().String("exchange", "", "publish to `EXCHANGE` instead of a queue")
 	cmd.Flags().StringVar(&f.RoutingKey, "key", "", "with --exchange: the routing `KEY`")
 	cmd.Flags().BoolVar(&f.AllowUnroutable, "allow-unroutable", false,
@@ -65,6 +67,9 @@ func newPub() *cobra.Command {
 		f.JSON = asJSON
 		if f.Seq != 0 && f.Producer == "" || cmd.Flags().Changed("seq") && f.Seq == 0 {
 			return errors.New("--seq must be at least 1 and requires --producer; nothing was sent")
+		}
+		if cmd.Flags().Changed("group") && f.Group == "" {
+			return errors.New("--group is empty; name a group, or leave the flag out; nothing was sent")
 		}
 		if cmd.Flags().Changed("idempotency-key") {
 			f.Key = key

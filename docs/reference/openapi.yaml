@@ -1145,6 +1145,67 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/backlog:
+    get:
+      summary: say why messages are still in a queue, and who holds them; a client without admin on it gets only itself
+      x-permission: queue-user
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Backlog"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/message-groups:
+    get:
+      summary: list a queue's deepest or oldest message groups; only admin on it shows other clients as holders
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: order
+        in: query
+        description: deepest, the default, or oldest
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: how many groups to list; 20 by default, at most 1000
+        schema:
+          type: string
+      - name: group
+        in: query
+        description: the name of the only group to list
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MessageGroupList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}/subscriptions:
     get:
       summary: list a queue's subscriptions by id
@@ -1484,7 +1545,12 @@ paths:
           type: string
       - name: priority
         in: query
-        description: from 0, the default, to 31; the highest is delivered first
+        description: from 0, the default, to 255; the highest is delivered first
+        schema:
+          type: string
+      - name: group
+        in: query
+        description: the message group, of at most 255 bytes; a queue needs delivery.groupConcurrency for it
         schema:
           type: string
       - name: want
@@ -1780,7 +1846,12 @@ paths:
           type: string
       - name: priority
         in: query
-        description: from 0, the default, to 31; the highest is delivered first
+        description: from 0, the default, to 255; the highest is delivered first
+        schema:
+          type: string
+      - name: group
+        in: query
+        description: the message group, of at most 255 bytes; a queue needs delivery.groupConcurrency for it
         schema:
           type: string
       - name: want
@@ -3216,6 +3287,24 @@ components:
       - node
       - listen
       - why
+    Backlog:
+      type: object
+      properties:
+        reasons:
+          type: array
+          items:
+            type: string
+        holders:
+          type: array
+          items:
+            $ref: "#/components/schemas/Holder"
+        otherHolders:
+          type: integer
+          format: int
+      required:
+      - reasons
+      - holders
+      - otherHolders
     Backoff:
       type: object
       properties:
@@ -3257,6 +3346,8 @@ components:
         priority:
           type: integer
           format: int
+        group:
+          type: string
         routingKey:
           type: string
       additionalProperties: false
@@ -4067,6 +4158,9 @@ components:
         maxLengthBytes:
           type: integer
           format: uint64
+        groupConcurrency:
+          type: integer
+          format: uint64
     DeliveryPolicyInput:
       type: object
       properties:
@@ -4095,6 +4189,9 @@ components:
           type: integer
           format: uint64
         maxLengthBytes:
+          type: integer
+          format: uint64
+        groupConcurrency:
           type: integer
           format: uint64
       additionalProperties: false
@@ -4932,6 +5029,33 @@ components:
       required:
       - uid
       - moved
+    Holder:
+      type: object
+      properties:
+        subscription:
+          type: string
+        client:
+          type: string
+        from:
+          type: string
+        state:
+          type: string
+        messages:
+          type: integer
+          format: uint64
+        offset:
+          type: integer
+          format: uint64
+        heldSeconds:
+          type: number
+      required:
+      - subscription
+      - client
+      - from
+      - state
+      - messages
+      - offset
+      - heldSeconds
     JoinAMQP:
       type: object
       properties:
@@ -5178,6 +5302,12 @@ components:
         timedOut:
           type: integer
           format: uint64
+        blocked:
+          type: integer
+          format: uint64
+        messageGroups:
+          type: integer
+          format: int
         oldestAgeSeconds:
           type: number
         deadLetterTrouble:
@@ -5360,6 +5490,8 @@ components:
         priority:
           type: integer
           format: uint8
+        group:
+          type: string
         exchange:
           type: string
         routingKey:
@@ -5378,6 +5510,14 @@ components:
           type: number
         dead:
           type: string
+        ageSeconds:
+          type: number
+        lastError:
+          type: string
+        holder:
+          anyOf:
+          - $ref: "#/components/schemas/Holder"
+          - type: "null"
         size:
           type: integer
           format: int64
@@ -5399,6 +5539,53 @@ components:
       - headers
       - size
       - truncated
+    MessageGroup:
+      type: object
+      properties:
+        name:
+          type: string
+        waiting:
+          type: integer
+          format: uint64
+        blocked:
+          type: integer
+          format: uint64
+        unsettled:
+          type: integer
+          format: uint64
+        offset:
+          type: integer
+          format: uint64
+        oldestAgeSeconds:
+          type: number
+        delaySeconds:
+          type: number
+        lastError:
+          type: string
+        holder:
+          anyOf:
+          - $ref: "#/components/schemas/Holder"
+          - type: "null"
+      required:
+      - name
+      - waiting
+      - blocked
+      - unsettled
+      - offset
+      - oldestAgeSeconds
+    MessageGroupList:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/MessageGroup"
+        total:
+          type: integer
+          format: int
+      required:
+      - items
+      - total
     Metadata:
       type: object
       properties:
@@ -5957,6 +6144,9 @@ components:
         messageBytes:
           type: integer
           format: uint64
+        groupMessages:
+          type: integer
+          format: uint64
       required:
       - messages
       - bytes
@@ -5971,6 +6161,9 @@ components:
           type: integer
           format: uint64
         messageBytes:
+          type: integer
+          format: uint64
+        groupMessages:
           type: integer
           format: uint64
       additionalProperties: false
@@ -6720,6 +6913,8 @@ components:
         delay:
           type: string
         ackTimeout:
+          type: string
+        error:
           type: string
       additionalProperties: false
       required:

@@ -21,12 +21,26 @@ var breakable = map[string]string{
 	"incarnation":       "raftstore.incarnation",
 }
 
-// breakables lists the values of --break.
-func breakables() string { return strings.Join(slices.Sorted(maps.Keys(breakable)), ", ") }
+// patches are the further values of --break. Only a run with --jobs notices them.
+var patches = map[string]mutant.Patch{
+	"group-order": { // a message that returns goes to the end of its group
+		Package: "weida/broker/queue", File: "groups_admit.go", Old: "s.enterLine(offset, attempts)",
+		New: "s.groups.owner.take(offset); s.groups.edit(hash).admitted--; s.block(s.groups.edit(hash), offset)",
+	},
+	"group-cap": {
+		Package: "weida/broker/queue", File: "groups_admit.go", Old: "g.admitted < g.concurrency",
+		New: "g.admitted < g.concurrency+g.concurrency/2",
+	},
+}
 
-// breakRule disables a safety rule in all nodes that start afterwards. It does nothing for "".
+// breakables lists the values of --break.
+func breakables() string {
+	return strings.Join(append(slices.Sorted(maps.Keys(breakable)), slices.Sorted(maps.Keys(patches))...), ", ")
+}
+
+// breakRule disables a safety rule in all nodes that start afterwards. It does nothing for "" or a patch.
 func breakRule(name string) error {
-	if name == "" {
+	if _, patched := patches[name]; patched || name == "" {
 		return nil
 	}
 	if switches, ok := breakable[name]; ok {

@@ -72,6 +72,13 @@ func (r *run) drainAll(ctx context.Context) {
 			}
 		})
 	}
+	if r.groups != nil {
+		work.Go(func() {
+			if err := r.groups.drain(ctx); err != nil {
+				r.late("the groups were not drained %v after the last fault: %v", time.Since(began).Round(time.Second), err)
+			}
+		})
+	}
 	for i, s := range r.slots {
 		work.Go(func() {
 			g := r.newOperator(5000 + uint64(i))

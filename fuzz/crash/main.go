@@ -47,7 +47,7 @@ func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 	flags.StringVar(&o.bin, "bin", "", "the weida `PROGRAM` to run; built from this source tree if empty")
 	flags.StringVar(&o.target, "target", "", "load and check the cluster of this context `FILE`, without faults")
 	flags.StringVar(&o.broken, "break", "", "disable a safety `RULE` and succeed if that is detected: "+breakables())
-	flags.BoolVar(&o.jobs, "jobs", false, "also follow jobs through failing workers, retry loops and rotations of clients")
+	flags.BoolVar(&o.jobs, "jobs", false, "also follow jobs through failing workers, retry loops, message groups and new clients")
 	plan := flags.Bool("plan", false, "print the schedule and exit")
 	if err := flags.Parse(args); err != nil {
 		return false, err
@@ -131,7 +131,9 @@ func (o *options) build() (err error) {
 	if err != nil {
 		return fmt.Errorf("%w; move the files of the earlier run away, or use another seed", err)
 	}
-	if o.broken != "" {
+	if p, patched := patches[o.broken]; patched {
+		o.bin, err = p.Build(dir)
+	} else if o.broken != "" {
 		o.bin, err = mutant.Build(dir)
 	} else {
 		o.bin, err = testbed.Build(dir)

@@ -54,6 +54,7 @@ func (r *run) finish() (*result, error) {
 	}
 	if r.jobs != nil {
 		r.jobs.stop()
+		r.groups.stop()
 		for _, text := range r.jobs.report.violations {
 			r.wrong("jobs: %s", text)
 		}
@@ -118,6 +119,10 @@ func (res *result) table() string {
 		row("AMQP: sent, confirmed\t%d, %d", a.sent, a.confirmed)
 		row("AMQP: delivered, of these again\t%d, %d", a.delivered, a.repeated)
 		row("AMQP: committed in transactions, dropped\t%d, %d", a.committed, a.dropped)
+	}
+	if res.groups != nil {
+		confirmed, _ := res.groups.ledger.count()
+		row("confirmed messages of groups\t%d", confirmed)
 	}
 	row("faults\t%s", faultsOf(res.begun))
 	cut := 0

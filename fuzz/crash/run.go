@@ -33,7 +33,7 @@ type options struct {
 	dir           string // parent of the run's directory
 	bin           string // the binary; built if empty
 	keep          bool
-	jobs          bool          // the run has a jobLoad
+	jobs          bool          // the run has a jobLoad and a groupLoad
 	live          io.Writer     // for the progress line; optional
 	plan          []fault       // replaces the seed's schedule, for tests
 	lieAt         time.Duration // for tests: when the disks start to ignore flushes; 0 is never
@@ -64,6 +64,7 @@ type run struct {
 	exchanges *exchanges // nil in a run without them
 	amqp      *amqpLoad  // nil in a run without AMQP clients
 	jobs      *jobLoad   // nil in a run without --jobs
+	groups    *groupLoad // likewise
 
 	names   []string // of nodes
 	client  client.Options
@@ -216,6 +217,9 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 		if r.jobs, err = g.createJobs(making); err != nil {
 			return fmt.Errorf("create the queues of the jobs: %w", err)
 		}
+		if r.groups, err = g.createGroups(making); err != nil {
+			return err
+		}
 	}
 	if newest {
 		if r.exchanges, err = g.createExchanges(making); err != nil {
@@ -249,6 +253,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	}
 	if r.jobs != nil {
 		r.jobs.start(ctx)
+		r.groups.start(ctx)
 	}
 	work.Go(func() {
 		<-ctx.Done()
@@ -316,6 +321,9 @@ func (r *run) cleanUp(good bool) (err error) {
 	}
 	if r.jobs != nil {
 		r.jobs.stop()
+	}
+	if r.groups != nil {
+		r.groups.stop()
 	}
 	if r.cluster != nil {
 		_ = r.cluster.End() // a node may exit by itself meanwhile

@@ -22,7 +22,7 @@ import (
 //	Q3 offset        An offset names one message, on every replica and in every answer and delivery.
 //	Q4 agreement     Replicas apply the same entries, and their final states are equal.
 //	Q5 order         Messages that a producer sent once are stored in the order of their sequences.
-//	Q5b deliveries   The first deliveries of a stream have rising offsets, except with a delay or a priority.
+//	Q5b deliveries   The first deliveries of a stream have rising offsets, except with a delay, a priority or a group.
 //	Q6 duplicates    A producer's sequence is stored once.
 //	Q6c attempts     Each assignment of a message has the next attempt number, or the same after a withdrawal.
 //	Q7 after settle  A message whose settle was confirmed is not delivered again.
@@ -55,6 +55,9 @@ import (
 //	W10 every target A dead letter leaves only after each queue that was always bound has stored it (fanoutrun.go).
 //	W11 bounded loop Moves exceed the limit of a queue only in a loop, and never double it.
 //	W12 length       A queue drops only ready messages, and only as many as its maximum length requires.
+//	W13 group order  With a group concurrency of 1, a message is assigned only after the earlier ones of its group have
+//	                 ended (groupcheck.go).
+//	W14 group cap    A message group has no more open deliveries than its concurrency.
 //	T1 lifetime      A queue ends only after it has been unused for its lifetime, and then refuses every use.
 //	T2 hold          No message leaves by a move while the queue has a hold.
 //	H1 true answer   A confirmed settle took effect with its verb. An open delivery's settle or a repeat is not refused.

@@ -17,6 +17,8 @@ const (
 	compressedDelivered rule = "compressed body"
 	compressedLargeBody rule = "compressed large body"
 	priorityPasses      rule = "priority passes an earlier message"
+	groupWaitsForRetry  rule = "message group waits for a retry"
+	groupAtItsCap       rule = "message group at its concurrency"
 	publishDelay        rule = "delay"
 	releaseDelay        rule = "delay of a release"
 	backoff             rule = "backoff"
@@ -84,7 +86,7 @@ const (
 // workCases must all happen in the work runs.
 var workCases = []rule{
 	headersDelivered, headersOfLargeBody, publishDelay, releaseDelay, backoff, doubledBackoff, ackTimeout, extension,
-	compressedDelivered, compressedLargeBody, priorityPasses,
+	compressedDelivered, compressedLargeBody, priorityPasses, groupWaitsForRetry, groupAtItsCap,
 	restOfTimeout, leaseTimeout, leaseSettled, messageTTL, queueTTL, expired, exhausted, singleActive,
 	deadLettered + "rejected", deadLettered + "max-attempts", deadLettered + "expired", droppedOldest,
 	redriven, moveRepeated, targetFull, targetLeaderless, moveTrouble, policyChanged, purged, producerEnded,

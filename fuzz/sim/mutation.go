@@ -86,6 +86,8 @@ var mutationList = []mutation{
 	bugOf(workOptions, "noDeadLetters", "W4", "dead messages are dropped"),
 	bugOf(workOptions, "noSingleActive", "W7", "every consumer is active"),
 	bugOf(workOptions, "lowPriority", "W9", "the highest priority counts as the lowest"),
+	bugOf(workOptions, "splitGroup", "W13", "some messages of an ordered group get another one"),
+	bugOf(workOptions, "wideGroup", "W14", "a group admits one message too many"),
 	bugOf(workOptions, "forgetEnded", "Q6", "an ended producer id is forgotten"),
 	bugOf(workOptions, "unconfirmedMove", "W5", "a move ends without its confirmations"),
 	bugOf(workOptions, "weakCopy", "W5", "a move asks for too little evidence"),
@@ -199,6 +201,8 @@ func (m bugName) items(items []raftstore.Item) []raftstore.Item {
 			c.Delay -= 2
 		case m == "lowPriority" && c.Priority == wire.PriorityMax:
 			c.Priority = 1
+		case m == "splitGroup" && c.Group != 0 && c.Seq%5 == 0:
+			c.Group++
 		case m == "shortTTL" && c.TTL > 1:
 			c.TTL /= 2
 		case m == "shortRelease" && c.Kind == queue.Settle:
@@ -234,6 +238,8 @@ func (m bugName) spec(s control.QueueSpec) control.QueueSpec {
 		p.DeadLetterQueue = ""
 	case m == "shortLength" && p.MaxLength > 1:
 		p.MaxLength--
+	case m == "wideGroup" && p.GroupConcurrency > 1:
+		p.GroupConcurrency++
 	case m == "noSingleActive":
 		p.SingleActiveConsumer = false
 	case m == "shortKeyWindow":

@@ -43,10 +43,13 @@ type model struct {
 // tracked is a message that the queue has stored.
 type tracked struct {
 	*stored
-	offset    uint64
-	priority  uint8
-	published micros
-	wait      span // before its next delivery
+	offset   uint64
+	priority uint8
+	group    string // "" if it has none in this queue
+	// concurrency is the highest that the queue has given its groups since the publish.
+	concurrency uint64
+	published   micros
+	wait        span // before its next delivery
 
 	attempts uint64
 	holder   *holder     // nil unless it is under delivery
@@ -144,6 +147,7 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 	}
 	m.findDead()
 	m.checkLength()
+	m.checkGroups(effects)
 }
 
 // freed judges the messages of n bodies that are no longer needed.
@@ -207,6 +211,7 @@ func (m *model) setPolicy(c *appliedCommand) {
 		m.count(policyChanged)
 	}
 	for _, t := range m.present {
+		t.concurrency = max(t.concurrency, m.policy.GroupConcurrency)
 		if t.holder != nil && t.timeout.length == 0 {
 			t.timeout = span{c.proposed, microsOf(m.policy.AckTimeout), ackTimeout}
 		}
@@ -253,6 +258,7 @@ func (m *model) published(c *appliedCommand, offset uint64) {
 	t := &tracked{stored: s, offset: offset, published: c.proposed, wait: span{c.proposed, s.m.delay, publishDelay}}
 	m.present[c.Body], m.byOff[offset] = t, t
 	m.notePriority(c, t)
+	m.noteGroup(c, t)
 	if s.m.origin != nil {
 		m.copied(t)
 	}

@@ -23,12 +23,13 @@ func (m *message) priority() uint8 {
 	return uint8(n)
 }
 
+func (m *model) beganOlder() bool { return m.k.o.raiseAt+m.k.o.upgradeAt+m.k.o.routedAt > 0 }
+
 // notePriority checks the priority with which a message is stored. It may be lower if the cluster began at a version
 // with fewer priorities.
 func (m *model) notePriority(c *appliedCommand, t *tracked) {
-	beganOlder := m.k.o.raiseAt+m.k.o.upgradeAt+m.k.o.routedAt > 0
 	lowered := c.Priority == 0 || c.Priority == min(t.m.priority(), wire.PriorityMax)
-	if t.priority = c.Priority; t.priority != t.m.priority() && (!beganOlder || !lowered) {
+	if t.priority = c.Priority; t.priority != t.m.priority() && (!m.beganOlder() || !lowered) {
 		m.k.fail("W9 g%d: %v has the priority %d, and is stored with %d", m.g, t.m, t.m.priority(), t.priority)
 	}
 	m.prioritized = m.prioritized || t.priority > 0
@@ -44,6 +45,7 @@ func (m *model) checkPriority(t *tracked) {
 	for _, other := range m.all() {
 		switch {
 		case other.holder != nil || other.move != nil || other.dead != 0 || other.doomed != 0:
+		case other.group != "" || t.group != "" && other.priority == t.priority: // it may be blocked, and groups take turns
 		case other.m.delay+other.m.ttl > 0 || other.wait.length > 0 || other.attempts > 0 && (t.attempts == 0 || m.k.o.work):
 		case other.priority > t.priority || other.priority == t.priority && other.offset < t.offset:
 			m.k.fail("W9 g%d: %v of priority %d is assigned before %v of priority %d", m.g, t.m, t.priority, other.m,

@@ -133,6 +133,10 @@ func (c *cluster) changePolicy(g *group) {
 		c.closeCycle(g, &p)
 	} else if g.bound != nil {
 		c.fanOut(g, &p)
+	} else if c.hasGroups() {
+		if v >= feature.MessageGroups && !p.SingleActiveConsumer && len(c.sourcesOf(g)) == 0 {
+			p.GroupConcurrency = pick(c.loop, []uint64{1, 1, 2})
+		}
 	} else if v >= feature.MaxLength && p.MaxAttempts == 2 {
 		p.MaxLength = 3
 	}
@@ -230,11 +234,12 @@ func (c *cluster) redrive(g *group, request engine.RedriveRequest) {
 	}
 }
 
-// drawOptions gives some messages headers, a priority, a delay, a time to live or a compressible body.
+// drawOptions gives some messages headers, a group, a priority, a delay, a time to live or a compressible body.
 func (l *loop) drawOptions(m *message) {
 	m.makeCompressible()
 	if l.chance(2) {
 		m.headers = wire.Headers{{Key: "name", Value: m.String()}, {Key: "empty"}}
+		m.headers = m.headers.With(wire.HeaderGroup, [...]string{"a", "a", "b"}[m.seq%3])
 	}
 	if l.chance(30) { // these can make a medium body of an inline payload
 		m.headers = append(m.headers, wire.Header{Key: "long", Value: strings.Repeat("\x00\xff", 3000)})

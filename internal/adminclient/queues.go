@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 
 	"weida/broker/control"
@@ -47,6 +48,20 @@ func (c *Client) Users(ctx context.Context, queue string, kind status.UserKind) 
 // Backlog says why a queue has messages, and who holds them.
 func (c *Client) Backlog(ctx context.Context, queue string) (*status.Backlog, error) {
 	return call[status.Backlog](ctx, c, Request{Path: usersPath(queue, "backlog")})
+}
+
+// MessageGroups lists the message groups that a query chooses.
+func (c *Client) MessageGroups(ctx context.Context, queue string, q status.MessageGroupsQuery) (
+	*status.MessageGroupList, error,
+) {
+	query := url.Values{"limit": {strconv.Itoa(q.Limit)}}
+	if q.Oldest {
+		query.Set("order", "oldest")
+	}
+	if len(q.Name) > 0 {
+		query.Set("group", string(q.Name))
+	}
+	return call[status.MessageGroupList](ctx, c, Request{Path: usersPath(queue, "message-groups"), Query: query})
 }
 
 // EndOptions select the subscriptions or producer ids to end.

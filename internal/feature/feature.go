@@ -38,6 +38,8 @@ const (
 	Holders = 8
 	// HandlerErrors lets a release or a reject carry the error of the handler.
 	HandlerErrors = 8
+	// MessageGroups lets a queue keep the order of each group of its messages, and give the groups turns.
+	MessageGroups = 8
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -41,6 +41,9 @@ type BacklogQuery struct {
 	Owner   [32]byte `json:"owner"` // the identity of the caller, who knows its own
 }
 
+// Sees reports whether the caller may know a holder with an identity.
+func (q *BacklogQuery) Sees(identity [32]byte) bool { return q.SeesAll || identity == q.Owner }
+
 // BacklogFacts is what a queue's leader knows beyond Live.
 type BacklogFacts struct {
 	Holders      int
@@ -59,7 +62,8 @@ func (f *BacklogFacts) Reasons(l *Live) []string {
 			reasons = append(reasons, fmt.Sprintf("%d %s: %s", n, state, why))
 		}
 	}
-	add(l.Ready, "ready", f.whyReady(l))
+	add(l.Ready-l.Blocked, "ready", f.whyReady(l))
+	add(l.Blocked, "blocked", "they wait for earlier messages of their groups, which `weida get message-groups` lists")
 	add(l.Unsettled, "unsettled", f.whyUnsettled())
 	add(l.Delayed, "delayed", f.whyDelayed())
 	if l.DeadLetterTrouble != "" {

@@ -25,14 +25,16 @@ type Live struct {
 	Producers     int    `json:"producers"`
 	Trouble       string `json:"trouble"` // why it takes no messages, "" if it does
 
-	Delayed      uint64 `json:"delayed,omitempty"`      // present, and not due yet
-	Dead         uint64 `json:"dead,omitempty"`         // present, and waiting for the move to the dead-letter queue
-	DeadLettered uint64 `json:"deadLettered,omitempty"` // moved to the dead-letter queue
-	Redriven     uint64 `json:"redriven,omitempty"`     // moved from this queue by a redrive
-	Expired      uint64 `json:"expired,omitempty"`      // removed at their ttl, without a dead-letter queue
-	Exhausted    uint64 `json:"exhausted,omitempty"`    // removed after maxAttempts, without a dead-letter queue
-	Dropped      uint64 `json:"dropped,omitempty"`      // removed beyond maxLength, without a dead-letter queue
-	TimedOut     uint64 `json:"timedOut,omitempty"`     // deliveries that reached their ack timeout
+	Delayed       uint64 `json:"delayed,omitempty"`       // present, and not due yet
+	Dead          uint64 `json:"dead,omitempty"`          // present, and waiting for the move to the dead-letter queue
+	DeadLettered  uint64 `json:"deadLettered,omitempty"`  // moved to the dead-letter queue
+	Redriven      uint64 `json:"redriven,omitempty"`      // moved from this queue by a redrive
+	Expired       uint64 `json:"expired,omitempty"`       // removed at their ttl, without a dead-letter queue
+	Exhausted     uint64 `json:"exhausted,omitempty"`     // removed after maxAttempts, without a dead-letter queue
+	Dropped       uint64 `json:"dropped,omitempty"`       // removed beyond maxLength, without a dead-letter queue
+	TimedOut      uint64 `json:"timedOut,omitempty"`      // deliveries that reached their ack timeout
+	Blocked       uint64 `json:"blocked,omitempty"`       // of Ready: those that wait for earlier messages of their group
+	MessageGroups int    `json:"messageGroups,omitempty"` // that have messages
 	// OldestAgeSeconds is the age of the oldest present message. It is 0 if there is none, or if its age is not known.
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds,omitempty"`
 	// DeadLetterTrouble says why dead messages cannot be moved; "" if they can.

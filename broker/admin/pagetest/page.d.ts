@@ -29,7 +29,7 @@ interface QueueSpec {
   durability: string;
   compression?: string;
   drainDeadline?: string;
-  limits?: Partial<Record<"messages" | "bytes" | "messageBytes", number | bigint>>;
+  limits?: Partial<Record<"messages" | "bytes" | "messageBytes" | "groupMessages", number | bigint>>;
   delivery?: DeliveryPolicy;
   deduplication?: { keys?: number; window?: string };
   lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean; ignoredArguments?: string;
@@ -38,7 +38,7 @@ interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node:
 interface DeliveryPolicy {
   maxAttempts?: number; backoff?: string | { initial: string; max?: string }; ackTimeout?: string; ttl?: string;
   deadLetterQueue?: string; singleActiveConsumer?: boolean; maxLength?: number; maxLengthBytes?: number;
-  deadLetterExchange?: string; deadLetterRoutingKey?: string; deadLetterEmptyKey?: boolean;
+  deadLetterExchange?: string; deadLetterRoutingKey?: string; deadLetterEmptyKey?: boolean; groupConcurrency?: number;
 }
 interface LiveCounts {
   in: number; ready: number; unsettled: number; accepted: number; rejected: number; purged: number; released: number;
@@ -48,6 +48,7 @@ interface LiveCounts {
 interface Live extends LiveCounts {
   bytes: number; diskBytes: number; subscriptions: number; consumers: number; producers: number;
   oldestAgeSeconds?: number; deadLetterTrouble?: string; dataLoss?: DataLoss; keyWindowSeconds?: number;
+  messageGroups?: number;
 }
 interface DataLoss { count: number; acknowledged?: number; events: { fromOffset: number; term: number }[] }
 interface Queue extends Resource<QueueSpec> { live: Live | null }
@@ -70,6 +71,11 @@ interface Holder {
   heldSeconds: number;
 }
 interface Backlog { reasons: string[]; holders: Holder[]; otherHolders: number }
+interface MessageGroup {
+  name: string; waiting: number; unsettled: number; oldestAgeSeconds: number; delaySeconds?: number; lastError?: string;
+  holder?: Holder;
+}
+interface MessageGroupList { items: MessageGroup[]; total: number }
 interface RedriveResponse {
   moved: number; pending: number; done: boolean; next: number; end: number;
   targets: Record<string, number> | null; skipped: Record<string, number> | null;

@@ -119,3 +119,21 @@ func (p *tab) awaitRefresh() {
 	p.run(`performance.clearResourceTimings()`)
 	p.await(`performance.getEntriesByType("resource").filter((r) => r.name.includes("/v1/overview?")).length >= 2`)
 }
+
+// The deepest and the oldest groups show with their holders, and their names stay text.
+func TestBrowserMessageGroups(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	c := newCluster(t, 1, true)
+	c.MakeQueue("jobs", control.QueueSpec{Delivery: control.DeliveryPolicy{GroupConcurrency: 1}})
+	old, deep := client.Message{Group: "old" + markup}, client.Message{Group: "deep"}
+	c.publish("jobs", "shop", old, old, deep, deep, deep)
+	rejectOneAndHoldOne(c, "jobs", "worker"+markup)
+
+	p := openTab(t, c.url+"#/queues/jobs")
+	p.shows("#policy", "Group concurrency 1")
+	p.shows("#message-groups-count", "2 of 2")
+	p.shows("#message-groups tbody tr:first-child", "deep 2 1", "held for", "by worker"+markup)
+	p.fill("#message-groups-order", "oldest")
+	p.shows("#message-groups tbody tr:first-child", "old"+markup)
+}

@@ -52,6 +52,9 @@ var queueArguments = map[string]argument{
 	"x-max-length-bytes": length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLengthBytes }),
 	argOverflow:          oneOf("a refused message is no dead letter", "drop-head", rejectPublish),
 
+	"x-weida-group-concurrency": length(1, func(s *control.QueueSpec) *uint64 { return &s.Delivery.GroupConcurrency }),
+	"x-weida-group-messages":    length(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.GroupMessages }),
+
 	"x-delivery-limit": {set: setDeliveryLimit, show: showDeliveryLimit},
 	"x-single-active-consumer": {set: setSingleActiveConsumer, show: func(s *control.QueueSpec) string {
 		return strconv.FormatBool(s.Delivery.SingleActiveConsumer)

@@ -59,6 +59,8 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	number("--bytes", spec.Limits.Bytes)
 	number("--max-length", p.MaxLength)
 	number("--max-length-bytes", p.MaxLengthBytes)
+	number("--group-concurrency", p.GroupConcurrency)
+	number("--group-messages", spec.Limits.GroupMessages)
 	duration("--ttl", p.TTL)
 	duration("--ack-timeout", p.AckTimeout)
 	number("--max-attempts", p.MaxAttempts)

@@ -80,6 +80,10 @@ func (pub *publishing) describe(raw []byte) (m client.Message, further []string,
 	if m.Want, err = wantOf(p.Headers); err != nil {
 		return m, nil, err
 	}
+	if n := len(properties.Group(&p)); n > wire.GroupMax {
+		return m, nil, frame.ChannelError(frame.PreconditionFailed, "the header %s has %d bytes; at most %d are allowed",
+			properties.GroupEntry, n, wire.GroupMax)
+	}
 	if _, blind := p.Headers.Get("BCC"); blind {
 		p.Headers = p.Headers.Without("BCC")
 		raw = p.Append(nil)

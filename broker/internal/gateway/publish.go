@@ -28,6 +28,7 @@ type Message struct {
 	Delay, TTL time.Duration
 	Key        string // the idempotency key; "" for none
 	Priority   uint8
+	Group      string
 	RoutingKey string // only for an exchange
 }
 
@@ -84,7 +85,7 @@ func (r *Request) message(i int, want wire.Want) client.Message {
 	from := &r.Messages[i]
 	m := client.Message{
 		Want: want, Within: r.Within, Headers: from.Headers, Delay: from.Delay, TTL: from.TTL, IdempotencyKey: from.Key,
-		Priority: from.Priority, RoutingKey: from.RoutingKey, AllowUnroutable: r.AllowUnroutable,
+		Priority: from.Priority, Group: from.Group, RoutingKey: from.RoutingKey, AllowUnroutable: r.AllowUnroutable,
 	}
 	if r.Producer != "" {
 		m.Seq = r.Seq + uint64(i)

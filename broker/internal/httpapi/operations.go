@@ -49,6 +49,8 @@ type Operations interface {
 	Redrive(ctx context.Context, r status.Redrive) (status.RedriveResponse, error)
 	// Backlog asks a queue's leader why it has messages, and who holds them.
 	Backlog(ctx context.Context, uid uint64, q status.BacklogQuery) (status.Backlog, error)
+	// MessageGroups asks a queue's leader for some of its message groups.
+	MessageGroups(ctx context.Context, uid uint64, q status.MessageGroupsQuery) (status.MessageGroupList, error)
 
 	// The methods of admin.QueueUsers.
 	Subscriptions(ctx context.Context, uid uint64, page status.UsersPage) (status.SubscriptionList, error)

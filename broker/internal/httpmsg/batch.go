@@ -34,6 +34,7 @@ type BatchMessage struct {
 	TTL            control.Duration  `json:"ttl,omitempty"`
 	IdempotencyKey *string           `json:"idempotencyKey,omitempty"`
 	Priority       int               `json:"priority,omitempty"`
+	Group          string            `json:"group,omitempty"`
 	RoutingKey     string            `json:"routingKey,omitempty"` // only for an exchange
 }
 
@@ -143,7 +144,7 @@ func (b *BatchMessage) decode(to gateway.Destination) (m gateway.Message, no *ht
 	if b.Priority < 0 || b.Priority > wire.RaisedPriorityMax {
 		return m, badField("priority", "%d is not from 0 to %d", b.Priority, wire.RaisedPriorityMax)
 	}
-	m.Priority, m.RoutingKey = uint8(b.Priority), b.RoutingKey
+	m.Priority, m.Group, m.RoutingKey = uint8(b.Priority), b.Group, b.RoutingKey
 	m.Delay, m.TTL = time.Duration(b.Delay), time.Duration(b.TTL)
 	return m, cmp.Or(checkDuration("delay", m.Delay, messageTimeMax), checkDuration("ttl", m.TTL, messageTimeMax),
 		checkExpiry(&m), checkRouting(to, &m))

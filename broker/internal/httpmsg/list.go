@@ -47,6 +47,7 @@ func describeMessage(d *client.Delivery) *Message {
 		m.HeadersBase64[h.Key] = base64.StdEncoding.EncodeToString([]byte(h.Value))
 	}
 	m.Priority, m.Exchange, m.RoutingKey = d.Priority(), m.Headers[wire.HeaderExchange], m.Headers[wire.HeaderRoutingKey]
+	m.Group = m.Headers[wire.HeaderGroup]
 	if s := d.State; s != nil {
 		m.DelaySeconds, m.TTLSeconds, m.Dead = s.Delay.Seconds(), s.TTL.Seconds(), s.Dead
 	}

@@ -108,7 +108,7 @@ func (x *call) publish() error {
 	m.Headers, headersErr = messageHeaders(x.Header)
 	m.Key, keyErr = idempotencyKey(x.Header)
 	priority, priorityErr := x.Number("priority", 0, 0, wire.RaisedPriorityMax)
-	m.Priority, m.RoutingKey = uint8(priority), x.Query["routingKey"]
+	m.Priority, m.Group, m.RoutingKey = uint8(priority), x.Query["group"], x.Query["routingKey"]
 	if err := cmp.Or(delayErr, ttlErr, headersErr, keyErr, priorityErr); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func checkExpiry(m *gateway.Message) *httpapi.Refusal {
 	return nil
 }
 
-// checkRouting refuses a routing key, and headers that leave no room for those of the priority and the exchange.
+// checkRouting refuses a routing key, a group, and headers that leave no room for those that weida adds.
 func checkRouting(to gateway.Destination, m *gateway.Message) *httpapi.Refusal {
 	headers := m.Headers
 	switch {
@@ -174,17 +174,24 @@ func checkRouting(to gateway.Destination, m *gateway.Message) *httpapi.Refusal {
 		no := badField("routingKey", "it has %d bytes, and at most %d are allowed", len(m.RoutingKey), wire.RoutingKeyMax)
 		no.Code = wire.BadRoutingKey
 		return no
+	case len(m.Group) > wire.GroupMax:
+		no := badField("group", "it has %d bytes, and at most %d are allowed", len(m.Group), wire.GroupMax)
+		no.Code = wire.BadGroup
+		return no
 	case to.Exchange:
 		headers = headers.With(wire.HeaderRoutingKey, m.RoutingKey).With(wire.HeaderExchange, to.Name)
-	case m.Priority == 0:
+	case m.Priority == 0 && m.Group == "":
 		return nil
+	}
+	if m.Group != "" {
+		headers = headers.With(wire.HeaderGroup, m.Group)
 	}
 	if m.Priority > 0 {
 		headers = headers.With(wire.HeaderPriority, strconv.Itoa(int(m.Priority)))
 	}
 	if _, e := headers.Encode(); e != nil {
 		no := refusedWith(e)
-		no.Field, no.Detail = "headers", "headers: with those of the priority and the exchange: "+no.Detail
+		no.Field, no.Detail = "headers", "headers: with those of the priority, the group and the exchange: "+no.Detail
 		return no
 	}
 	return nil

@@ -21,6 +21,7 @@ type Message struct {
 	Producer      string            `json:"producer,omitempty"`
 	Seq           uint64            `json:"seq,omitempty"`
 	Priority      uint8             `json:"priority,omitempty"`
+	Group         string            `json:"group,omitempty"`      // unless it is not UTF-8
 	Exchange      string            `json:"exchange,omitempty"`   // that the message was published to
 	RoutingKey    string            `json:"routingKey,omitempty"` // unless it is not UTF-8
 	Headers       map[string]string `json:"headers"`

@@ -28,6 +28,7 @@ var statuses = map[wire.Code]int{
 
 	wire.UnknownExchange: http.StatusNotFound, wire.Unroutable: http.StatusUnprocessableEntity,
 	wire.TooManyTargets: http.StatusConflict, wire.BadRoutingKey: http.StatusBadRequest,
+	wire.BadGroup: http.StatusBadRequest,
 }
 
 func statusOf(code wire.Code) int {

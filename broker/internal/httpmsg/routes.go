@@ -51,6 +51,7 @@ var (
 		{Name: "delay", Doc: "how long the message waits before its first delivery"},
 		{Name: "ttl", Doc: "how long after its publish the message expires"},
 		{Name: "priority", Doc: "from 0, the default, to 255; the highest is delivered first"},
+		{Name: "group", Doc: "the message group, of at most 255 bytes; a queue needs delivery.groupConcurrency for it"},
 	}
 	messageHeaderParams = []httpapi.Param{
 		{Name: keyHeader, Doc: "1 to 255 visible ASCII characters, by which the queue recognizes a repeat"},

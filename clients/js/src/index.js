@@ -23,8 +23,8 @@ export class Client {
   }
 
   /** @type {api.Client["publish"]} */
-  async publish(queue, body, { headers, key, delayMs, ttlMs, priority, ...options } = {}) {
-    const message = { body, headers, key, delayMs, ttlMs, priority };
+  async publish(queue, body, { headers, key, delayMs, ttlMs, priority, group, ...options } = {}) {
+    const message = { body, headers, key, delayMs, ttlMs, priority, group };
     return onlyPublished(await new Publication(this.#cluster, { name: queue }, [message], options).run());
   }
 
@@ -35,8 +35,8 @@ export class Client {
 
   /** @type {api.Client["publishToExchange"]} */
   async publishToExchange(exchange, body, options = {}) {
-    const { headers, key, delayMs, ttlMs, priority, routingKey, allowUnroutable, ...rest } = options;
-    const message = { body, headers, key, delayMs, ttlMs, priority, routingKey };
+    const { headers, key, delayMs, ttlMs, priority, group, routingKey, allowUnroutable, ...rest } = options;
+    const message = { body, headers, key, delayMs, ttlMs, priority, group, routingKey };
     const to = { name: exchange, isExchange: true, allowUnroutable };
     return onlyPublished(await new Publication(this.#cluster, to, [message], rest).run());
   }

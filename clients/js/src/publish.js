@@ -18,7 +18,7 @@ const INLINE_BYTES = 1 << 20;
 const REQUEST_HEADER_BYTES = 8 << 10;
 const MESSAGE_DAYS_MAX = 3650; // of a delay and a time to live
 const PRIORITY_MAX = 255;
-const ROUTING_KEY_MAX = 255;
+const NAME_MAX = 255; // of a routing key and a group, in bytes
 const PLAIN_HEADER = /^[\w.-]+:([!-~\x80-\xff]([ -~\x80-\xff]*[!-~\x80-\xff])?)?$/;
 
 /** @typedef {{ name: string, isExchange?: boolean, allowUnroutable?: boolean }} Destination */
@@ -66,7 +66,7 @@ class Outgoing {
   /** @param {api.ExchangeMessage} message */
   constructor(message) {
     if (!("body" in Object(message))) throw new TypeError("a message of a batch is an object with a body");
-    const { body, headers, key, delayMs, ttlMs, priority = 0, routingKey = "", ...unknown } = message;
+    const { body, headers, key, delayMs, ttlMs, priority = 0, group = "", routingKey = "", ...unknown } = message;
     refuseUnknown(unknown);
     if (key !== undefined && !(typeof key === "string" && /^[!-~]{1,255}$/.test(key))) {
       throw new TypeError("a key is a string of 1 to 255 characters of visible ASCII");
@@ -75,9 +75,10 @@ class Outgoing {
       const given = typeof priority === "number" ? priority : `a value of type ${typeof priority}`;
       throw new RangeError(`a priority is an integer from 0 to ${PRIORITY_MAX}, not ${given}`);
     }
-    const isText = typeof routingKey === "string" && !/\p{Surrogate}/u.test(routingKey);
-    if (!isText || Buffer.byteLength(routingKey) > ROUTING_KEY_MAX) {
-      throw new TypeError(`a routing key is a string of at most ${ROUTING_KEY_MAX} bytes in UTF-8`);
+    for (const [what, name] of [["routing key", routingKey], ["group", group]]) {
+      if (typeof name !== "string" || /\p{Surrogate}/u.test(name) || Buffer.byteLength(name) > NAME_MAX) {
+        throw new TypeError(`a ${what} is a string of at most ${NAME_MAX} bytes in UTF-8`);
+      }
     }
     this.key = key;
     this.priority = priority;
@@ -86,7 +87,7 @@ class Outgoing {
     this.body = bytes ?? jsonOf(body);
     /** @type {Map<string, Buffer>} */
     this.headers = new Map(bytes ? [] : [["content-type", Buffer.from("application/json")]]);
-    this.size = this.body.length + Buffer.byteLength(JSON.stringify(routingKey)) + 512;
+    this.size = this.body.length + Buffer.byteLength(JSON.stringify(routingKey + group)) + 512;
     this.large = this.body.length > INLINE_BYTES;
     for (const [name, given] of entriesOf(headers ?? {})) {
       const value = bytesOf(given);
@@ -97,11 +98,12 @@ class Outgoing {
     }
     const headerBytes = [...this.headers].reduce((sum, [name, value]) => sum + name.length + value.length + 8, 0);
     this.large &&= headerBytes <= REQUEST_HEADER_BYTES;
-    /** @type {Json} The fields of a batch that are also parameters. Older nodes refuse the last two. */
+    /** @type {Json} The fields of a batch that are also parameters. Older nodes refuse the last three. */
     this.options = {};
     if (delayMs !== undefined) this.options.delay = formatDuration(milliseconds("delayMs", delayMs, MESSAGE_DAYS_MAX));
     if (ttlMs !== undefined) this.options.ttl = formatDuration(milliseconds("ttlMs", ttlMs, MESSAGE_DAYS_MAX));
     if (priority) this.options.priority = priority;
+    if (group) this.options.group = group;
     if (routingKey) this.options.routingKey = routingKey;
   }
 

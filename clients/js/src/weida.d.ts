@@ -24,6 +24,8 @@ export interface MessageOptions {
   ttlMs?: number;
   /** From 0, the default, to 255. A queue delivers its ready messages of the highest priority first. */
   priority?: number;
+  /** Names the message group. A queue needs delivery.groupConcurrency for it. */
+  group?: string;
 }
 
 export interface Message extends MessageOptions {
@@ -93,6 +95,8 @@ export interface Job {
   /** Counts from 1. */
   attempt: number;
   priority: number;
+  /** The name of the message group, or an empty string. */
+  group: string;
   /** The exchange that the message was published to, or an empty string. */
   exchange: string;
   routingKey: string;

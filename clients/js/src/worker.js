@@ -47,6 +47,7 @@ class Job {
     this.offset = offset;
     this.attempt = attempt;
     this.priority = routing.priority ?? 0;
+    this.group = routing.group ?? "";
     this.exchange = routing.exchange ?? "";
     this.routingKey = routing.routingKey ?? "";
   }

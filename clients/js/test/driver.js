@@ -30,8 +30,9 @@ async function handle(id, job) {
   const number = ++jobs;
   const json = job.headers["content-type"] === "application/json" ? job.json() : undefined;
   const headers = mapValues({ ...job.headers, ...job.binaryHeaders }, base64);
-  const { offset, attempt, priority, exchange, routingKey } = job;
-  emit({ id, job: { number, body: base64(job.body), json, headers, offset, attempt, priority, exchange, routingKey } });
+  const { offset, attempt, priority, group, exchange, routingKey } = job;
+  const routing = { priority, group, exchange, routingKey };
+  emit({ id, job: { number, body: base64(job.body), json, headers, offset, attempt, ...routing } });
   const verdict = await new Promise((resolve) => verdicts.set(number, resolve));
   verdicts.delete(number);
   if (verdict === "fail") throw new Error("the handler fails");

@@ -88,6 +88,7 @@ def announce(work, job):
         "json": job.json() if job.headers.get("content-type") == "application/json" else None,
         "headers": {name: base64.b64encode(value).decode() for name, value in headers.items()},
         "priority": job.priority,
+        "group": job.group,
         "exchange": job.exchange,
         "routingKey": job.routing_key,
     }

@@ -30,6 +30,7 @@ type remote struct {
 
 	group      string // source; empty for the default
 	startAtEnd bool   // source
+	groupByKey bool   // source: a record's key names its message group
 	// asked has the queue's answers by partition, until an attempt of the source has all that it needs.
 	asked map[string]driver.Progress
 
@@ -47,14 +48,15 @@ const (
 )
 
 var (
-	sourceKeys = []string{"topic", "sasl", "group", "startAt"}
+	sourceKeys = []string{"topic", "sasl", "group", "startAt", "messageGroup"}
 	sinkKeys   = []string{"topic", "sasl", "acks", "compression"}
 	// choices has the values of the policy keys that have a fixed set.
 	choices = map[string][]string{
-		"sasl":        {saslPlain, saslScram256, saslScram512, saslOAuth},
-		"startAt":     {"begin", "end"},
-		"acks":        {"all", "1"},
-		"compression": {"none", "gzip", "snappy", "lz4", "zstd"},
+		"sasl":         {saslPlain, saslScram256, saslScram512, saslOAuth},
+		"startAt":      {"begin", "end"},
+		"messageGroup": {"none", "key"},
+		"acks":         {"all", "1"},
+		"compression":  {"none", "gzip", "snappy", "lz4", "zstd"},
 	}
 	validName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 	validHost = regexp.MustCompile(`^[a-zA-Z0-9._:-]+$`)
@@ -68,7 +70,7 @@ func (Driver) Parse(spec driver.Spec) (driver.Remote, error) {
 	r := &remote{
 		source: spec.Source, topic: p["topic"], mechanism: p["sasl"], group: p["group"],
 		startAtEnd: p["startAt"] == "end", leaderAck: p["acks"] == "1", compression: p["compression"],
-		asked: make(map[string]driver.Progress),
+		groupByKey: p["messageGroup"] == "key", asked: make(map[string]driver.Progress),
 	}
 	if !r.parseAddress(spec.Address) {
 		return nil, &driver.SpecError{

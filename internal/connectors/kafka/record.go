@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,6 +61,14 @@ func headersOf(r *kgo.Record) (wire.Headers, error) {
 		return nil, err
 	}
 	return slices.Delete(headers, used, reserved), nil
+}
+
+// groupOf returns the message group of a record's key. A key that is too long for a name is hashed.
+func groupOf(key []byte) string {
+	if len(key) > wire.GroupMax {
+		return fmt.Sprintf("sha256:%x", sha256.Sum256(key))
+	}
+	return string(key)
 }
 
 // recordOf reverses headersOf. A message with a body is never a tombstone.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weida/broker/connector/driver"
+	"weida/broker/wire"
 )
 
 const (
@@ -213,7 +214,11 @@ func (s *source) track(p *partition, r *kgo.Record) driver.Received {
 		m.Partition, m.Position = identify(p, r)
 	}
 	var err error
-	if m.Headers, err = headersOf(r); err != nil {
+	if m.Headers, err = headersOf(r); err == nil && s.groupByKey {
+		m.Headers = m.Headers.With(wire.HeaderGroup, groupOf(r.Key))
+		err = m.Headers.Validate()
+	}
+	if err != nil {
 		m.Unfit = fmt.Errorf("its key and headers do not fit: %w", err)
 	}
 	p.unacked++

@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"weida/broker/connector/driver"
+	"weida/broker/wire"
 )
 
 func (r *rig) wantCommitted(want int64) {
@@ -41,6 +44,20 @@ func TestSourceCommitsOnlyAcknowledged(t *testing.T) {
 	again := r.expect(r.source(nil), "d")[0]
 	if again.Partition != first[3].Partition || again.Position != 4 || first[3].Position != 4 {
 		t.Fatalf("the record was %+v, and is now %+v", first[3], again)
+	}
+}
+
+func TestSourceGroupsByKey(t *testing.T) {
+	t.Parallel()
+	r, long := newRig(t, 1, nil), strings.Repeat("k", 256)
+	for _, key := range []string{"acme", "", long} {
+		must(t, r.bare().ProduceSync(r.ctx, kgo.KeyStringRecord(key, "job")).FirstErr())
+	}
+	got := r.expect(r.source(policy{"messageGroup": "key"}), "job job job")
+	for i, want := range []string{"acme", "", fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(long)))} {
+		if group := got[i].Headers.Get(wire.HeaderGroup); group != want {
+			t.Errorf("record %d has the group %q, want %q", i, group, want)
+		}
 	}
 }
 

@@ -32,6 +32,7 @@ type Message struct {
 	DelayMS       int               `json:"delayMs,omitzero"`
 	TTLMS         int               `json:"ttlMs,omitzero"`
 	Priority      int               `json:"priority,omitzero"`
+	Group         string            `json:"group,omitzero"`
 	RoutingKey    string            `json:"routingKey,omitzero"`
 }
 
@@ -74,8 +75,8 @@ type Job struct {
 	Offset  uint64
 	Attempt uint64
 
-	Priority             int
-	Exchange, RoutingKey string
+	Priority                    int
+	Group, Exchange, RoutingKey string
 }
 
 // Verdict is how a handler ends.

@@ -6,6 +6,7 @@ import { clearBacklog, refreshBacklog } from "./backlog.js";
 import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
 import * as format from "./format.js";
+import { clearMessageGroups, refreshMessageGroups } from "./messagegroups.js";
 import { MessageList } from "./messages.js";
 import { actionButton, badge, queueLink, sentence, toneOf } from "./parts.js";
 import * as publish from "./publish.js";
@@ -52,6 +53,7 @@ export function open(name) {
   activity.clear();
   clearUsers();
   clearBacklog();
+  clearMessageGroups();
   bindings.clear();
   publish.open(name ?? "", () => peek.reload());
 }
@@ -73,6 +75,7 @@ export async function refresh(current) {
     show(view, answer);
     await Promise.all([
       refreshBacklog(answer.queue, current),
+      refreshMessageGroups(answer.queue, current),
       refreshUsers(answer.queue, current),
       seesExchanges() ? bindings.refresh(queuePath(view.name, "bindings"), {}, current) : bindings.clear(),
     ]);

@@ -60,6 +60,7 @@ export function showPolicy(spec) {
   const bounds = [
     limits.messages && format.counted(limits.messages, "message"), limits.bytes && format.bytes(limits.bytes),
     limits.messageBytes && format.bytes(limits.messageBytes) + " each",
+    limits.groupMessages && format.count(limits.groupMessages) + " in a group",
   ];
   const length = [
     delivery.maxLength && format.counted(delivery.maxLength, "message"),
@@ -74,6 +75,7 @@ export function showPolicy(spec) {
     ["Compression", or(compression, "none")],
     ["Limits", or(bounds.filter(Boolean).join(", "), "default")],
     length ? ["Drops the oldest beyond", length] : false,
+    delivery.groupConcurrency ? ["Group concurrency", format.count(delivery.groupConcurrency)] : false,
     ["Attempts", or(delivery.maxAttempts && "at most " + format.count(delivery.maxAttempts), "unlimited")],
     ["Backoff", or(backoff(delivery.backoff), "none")],
     ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],

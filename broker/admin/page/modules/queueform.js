@@ -45,6 +45,13 @@ const sections = {
     { path: "delivery.maxLength", label: "Drop the oldest beyond", kind: count, blank: "never; ready messages" },
     { path: "delivery.maxLengthBytes", label: "Or beyond a size of", kind: size, blank: "never; such as 1GiB" },
   ],
+  "Message groups": [
+    {
+      path: "delivery.groupConcurrency", label: "Messages of a group at once", kind: count, blank: "no groups",
+      hint: "With 1, the messages of each group are delivered in order.",
+    },
+    { path: "limits.groupMessages", label: "Most messages of a group", kind: count, blank: "unlimited" },
+  ],
   "Idempotency keys": [
     { path: "deduplication.keys", label: "Keys to remember", kind: count, blank: "100000" },
     { path: "deduplication.window", label: "Time to remember a key", kind: duration, blank: "10m" },

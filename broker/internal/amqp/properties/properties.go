@@ -60,7 +60,19 @@ func Headers(raw []byte, p *frame.Properties) wire.Headers {
 	if p.Priority > 0 {
 		h = append(h, wire.Header{Key: wire.HeaderPriority, Value: strconv.Itoa(int(p.Priority))})
 	}
+	if group := Group(p); group != "" {
+		h = append(h, wire.Header{Key: wire.HeaderGroup, Value: group})
+	}
 	return h
+}
+
+// GroupEntry is the entry of a header table that names the message's group.
+const GroupEntry = "x-weida-group"
+
+// Group returns the name of the message's group, or "". A number counts as its text.
+func Group(p *frame.Properties) string {
+	v, _ := p.Headers.Get(GroupEntry)
+	return textOf(v)
 }
 
 // Append appends the encoded properties of a message with these headers. Stored properties are appended unchanged,
@@ -76,6 +88,8 @@ func Append(dst []byte, h wire.Headers) []byte {
 			return header.Value != p.ContentType
 		case wire.HeaderPriority:
 			return !standsFor(h.Priority(), p.Priority)
+		case wire.HeaderGroup:
+			return header.Value != Group(&p)
 		}
 		return !isOwn(header.Key) || header.Key == wire.HeaderAMQPExpanded
 	}
@@ -108,7 +122,7 @@ func parse(raw []byte) (p frame.Properties, ok bool) {
 func isOwn(key string) bool {
 	switch key {
 	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority, deaths.Header,
-		wire.HeaderAMQPExpanded, routing.HeaderFurtherKeys, HeaderRequester:
+		wire.HeaderAMQPExpanded, routing.HeaderFurtherKeys, HeaderRequester, wire.HeaderGroup:
 		return true
 	}
 	return wire.IsDeadLetterHeader(key)
@@ -124,6 +138,9 @@ func merge(p *frame.Properties, h wire.Headers) {
 	}
 	if priority := h.Priority(); priority != 0 && (p.Priority == 0 || stored != 0 && !standsFor(priority, stored)) {
 		p.Priority = priority
+	}
+	if group := h.Get(wire.HeaderGroup); group != "" && group != Group(p) {
+		p.Headers = append(p.Headers.Without(GroupEntry), frame.Field{Name: GroupEntry, Value: frame.String(group)})
 	}
 	// Other brokers carry these as headers with capitals. Such a header stays, and also sets the property.
 	for _, name := range []string{driver.HeaderContentType, driver.HeaderContentEncoding} {

@@ -33,12 +33,13 @@ class AsyncClient:
         delay: Duration | None = None,
         ttl: Duration | None = None,
         priority: int = 0,
+        group: str = "",
         want: str | None = None,
         within: Duration | None = None,
         timeout: Duration = 30,
     ) -> Published:
         """Is like Client.publish. After a cancellation, the message may or may not be stored."""
-        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority)
+        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, group=group)
         return only_published(await Publication(queue, [message], want, within, timeout).run(self._cluster))
 
     async def publish_batch(
@@ -65,13 +66,14 @@ class AsyncClient:
         delay: Duration | None = None,
         ttl: Duration | None = None,
         priority: int = 0,
+        group: str = "",
         want: str | None = None,
         within: Duration | None = None,
         timeout: Duration = 30,
     ) -> Published:
         """Is like Client.publish_to_exchange."""
         message = Message(
-            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, routing_key=routing_key
+            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, group=group, routing_key=routing_key
         )
         publication = Publication(Exchange(exchange, allow_unroutable), [message], want, within, timeout)
         return only_published(await publication.run(self._cluster))

@@ -54,6 +54,7 @@ class Client:
         delay: Duration | None = None,
         ttl: Duration | None = None,
         priority: int = 0,
+        group: str = "",
         want: str | None = None,
         within: Duration | None = None,
         timeout: Duration = 30,
@@ -63,7 +64,7 @@ class Client:
         It tries other nodes for up to timeout, and stores the message at most once. It raises Refused, BelowRequest or
         Indeterminate for any other outcome.
         """
-        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority)
+        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, group=group)
         return only_published(self._publish(Publication(queue, [message], want, within, timeout)))
 
     def publish_batch(
@@ -90,6 +91,7 @@ class Client:
         delay: Duration | None = None,
         ttl: Duration | None = None,
         priority: int = 0,
+        group: str = "",
         want: str | None = None,
         within: Duration | None = None,
         timeout: Duration = 30,
@@ -100,7 +102,7 @@ class Client:
         have refused it. A message that reaches no queue is Refused, unless allow_unroutable is set.
         """
         message = Message(
-            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, routing_key=routing_key
+            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, group=group, routing_key=routing_key
         )
         publication = Publication(Exchange(exchange, allow_unroutable), [message], want, within, timeout)
         return only_published(self._publish(publication))

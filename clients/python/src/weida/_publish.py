@@ -27,6 +27,7 @@ REQUEST_HEADER_BYTES = 8 << 10
 MESSAGE_DAYS_MAX = 3650  # of a delay and a time to live
 PRIORITY_MAX = 255
 ROUTING_KEY_MAX = 255
+GROUP_MAX = 255
 _PLAIN_HEADER = re.compile(rb"[\w.-]+:([!-~\x80-\xff]([ -~\x80-\xff]*[!-~\x80-\xff])?)?")
 
 
@@ -61,13 +62,15 @@ class Outgoing:
             for name, value in times.items()
             if value is not None
         }
-        self.priority, self.routing_key = message.priority, message.routing_key
+        self.priority, self.group, self.routing_key = message.priority, message.group, message.routing_key
         if not (isinstance(self.priority, int) and 0 <= self.priority <= PRIORITY_MAX):
             raise ValueError(f"a priority is an int from 0 to {PRIORITY_MAX}, not {self.priority!r}")
         if not isinstance(self.routing_key, str) or len(self.routing_key.encode()) > ROUTING_KEY_MAX:
             raise ValueError(f"a routing key is a str of at most {ROUTING_KEY_MAX} bytes in UTF-8")
+        if not isinstance(self.group, str) or len(self.group.encode()) > GROUP_MAX:
+            raise ValueError(f"a group is a str of at most {GROUP_MAX} bytes in UTF-8")
         header_bytes = sum(len(name) + len(value) + 8 for name, value in self.headers.items())
-        self.size = len(self.body) + header_bytes + 512 + len(json.dumps(self.routing_key))
+        self.size = len(self.body) + header_bytes + 512 + len(json.dumps(self.routing_key + self.group))
         self.large = (
             len(self.body) > INLINE_BYTES
             and header_bytes <= REQUEST_HEADER_BYTES
@@ -79,7 +82,7 @@ class Outgoing:
 
     def options(self) -> Json:
         """Returns the fields of a batch that are also parameters. Older nodes refuse them, so defaults are left out."""
-        routing = {"priority": int(self.priority), "routingKey": self.routing_key}
+        routing = {"priority": int(self.priority), "group": self.group, "routingKey": self.routing_key}
         return self.times | {name: value for name, value in routing.items() if value}
 
     def in_batch(self) -> Json:

@@ -27,6 +27,8 @@ class Message:
     ttl: Duration | None = None
     priority: int = 0
     """From 0 to 255. A queue delivers its ready messages of the highest priority first."""
+    group: str = ""
+    """Names the message group. A queue needs delivery.groupConcurrency for it."""
     routing_key: str = ""
     """Selects the queues of a message to an exchange."""
 
@@ -90,6 +92,11 @@ class Job:
     exchange: str = ""
     """The exchange that the message was published to, if any."""
     routing_key: str = ""
+
+    @property
+    def group(self) -> str:
+        """The name of the message group, if any."""
+        return self.headers.get("weida-group", "")
 
     @property
     def text(self) -> str:

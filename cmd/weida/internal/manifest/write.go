@@ -85,9 +85,10 @@ type shortQueueSpec struct {
 }
 
 type shortLimits struct {
-	Messages     uint64 `json:"messages,omitzero"`
-	Bytes        uint64 `json:"bytes,omitzero"`
-	MessageBytes uint64 `json:"messageBytes,omitzero"`
+	Messages      uint64 `json:"messages,omitzero"`
+	Bytes         uint64 `json:"bytes,omitzero"`
+	MessageBytes  uint64 `json:"messageBytes,omitzero"`
+	GroupMessages uint64 `json:"groupMessages,omitzero"`
 }
 
 func shorten(spec control.QueueSpec) shortQueueSpec {

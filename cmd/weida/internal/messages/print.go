@@ -131,6 +131,7 @@ type attributes struct {
 	Headers       map[string]string `json:"headers,omitempty"`
 	HeadersBase64 map[string][]byte `json:"headersBase64,omitempty"` // those whose values are not UTF-8
 	Priority      uint8             `json:"priority,omitempty"`
+	Group         string            `json:"group,omitempty"`
 	Exchange      string            `json:"exchange,omitempty"`
 	RoutingKey    string            `json:"routingKey,omitempty"`
 	DelaySeconds  float64           `json:"delaySeconds,omitempty"`
@@ -155,7 +156,7 @@ func writeAttributes(d *client.Delivery, out *bufio.Writer) error {
 		return nil
 	}
 	a := attributes{Headers: make(map[string]string), HeadersBase64: make(map[string][]byte)}
-	a.Priority, a.Exchange, a.RoutingKey = d.Priority(), d.Exchange(), d.RoutingKey()
+	a.Priority, a.Group, a.Exchange, a.RoutingKey = d.Priority(), d.Group(), d.Exchange(), d.RoutingKey()
 	for _, h := range client.ExpandHeaders(d.Headers) {
 		if utf8.ValidString(h.Value) {
 			a.Headers[h.Key] = h.Value

@@ -34,6 +34,7 @@ type PubOptions struct {
 	Delay, TTL time.Duration
 	Key        *string // the idempotency key, or nil; see keyOf
 	Priority   int
+	Group      string
 
 	ToExchange      bool // the name is that of an exchange
 	RoutingKey      string
@@ -82,11 +83,13 @@ func (f *PubOptions) checkTimes() error {
 		checkDuration("ttl", f.TTL, messageTimeMax, unsent))
 }
 
-// checkRouting checks the priority, and the options that concern exchanges.
+// checkRouting checks the priority, the group, and the options that concern exchanges.
 func (f *PubOptions) checkRouting(name string) error {
 	switch {
 	case f.Priority < 0 || f.Priority > wire.RaisedPriorityMax:
 		return fmt.Errorf("--priority %d: must be between 0 and %d; nothing was sent", f.Priority, wire.RaisedPriorityMax)
+	case len(f.Group) > wire.GroupMax:
+		return fmt.Errorf("--group has %d bytes; at most %d are allowed; nothing was sent", len(f.Group), wire.GroupMax)
 	case !f.ToExchange:
 	case name == "" || len(name) > wire.QueueMax:
 		return fmt.Errorf("the exchange name has %d bytes; it must have 1 to %d; nothing was sent", len(name), wire.QueueMax)
@@ -225,7 +228,7 @@ func send(ctx context.Context, s *sender, src *source, f PubOptions, r *pubRepor
 			}
 		}
 		m.Seq, m.Within, m.IdempotencyKey = seq, f.Within, f.keyOf(seq-r.first+1)
-		m.Headers, m.Delay, m.TTL = f.parsed, f.Delay, f.TTL
+		m.Headers, m.Delay, m.TTL, m.Group = f.parsed, f.Delay, f.TTL, f.Group
 		m.Priority, m.RoutingKey, m.AllowUnroutable = uint8(f.Priority), f.RoutingKey, f.AllowUnroutable
 		m.Body = r.bar.Count(m.Body)
 		if err := s.send(ctx, m); err != nil {

@@ -1,0 +1,47 @@
+// The deepest or oldest message groups of a queue, and who holds each.
+
+import { get, queuePath, Refusal } from "./api.js";
+import { byId, el, render, setText } from "./dom.js";
+import * as format from "./format.js";
+import { table } from "./parts.js";
+
+const order = /** @type {HTMLSelectElement} */ (byId("message-groups-order"));
+
+/** @param {MessageGroup} group */
+function stateOf({ holder, delaySeconds }) {
+  if (!holder) return delaySeconds ? "due in " + format.age(delaySeconds) : "ready";
+  return [
+    "held for " + format.age(holder.heldSeconds), holder.subscription && "by " + holder.subscription,
+    holder.from && "from " + holder.from,
+  ].filter(Boolean).join(" ");
+}
+
+/** @type {import("./parts.js").Column<MessageGroup>[]} */
+const columns = [
+  ["Group", (g) => el("div.clip", { title: g.name }, g.name || format.unknown)],
+  ["Waiting", (g) => format.count(g.waiting), ".n"],
+  ["Unsettled", (g) => format.count(g.unsettled), ".n.minor"],
+  ["Oldest", (g) => format.age(g.oldestAgeSeconds), ".n"],
+  ["State", stateOf],
+  ["Last error", (g) => el("div.clip", { title: g.lastError ?? "" }, g.lastError ?? ""), ".minor"],
+];
+
+export function clearMessageGroups() {
+  byId("message-groups-card").hidden = true;
+}
+
+/** @type {(queue: Queue, current: () => boolean) => Promise<void>} */
+export async function refreshMessageGroups({ metadata: { name }, live }, current) {
+  /** @type {MessageGroupList | null} */
+  let list = null;
+  try {
+    if (live?.messageGroups) list = await get(queuePath(name, "message-groups"), { order: order.value });
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error; // the names need the permission consume
+  }
+  if (!current()) return;
+  byId("message-groups-card").hidden = !list?.items.length;
+  if (!list) return;
+  setText(byId("message-groups-count"), `${list.items.length} of ${format.count(list.total)}`);
+  render(byId("message-groups"), table(columns, list.items, (g) => g.name));
+}

@@ -1,0 +1,51 @@
+package broker
+
+import (
+	"context"
+
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/internal/feature"
+	"weida/internal/status"
+)
+
+// MessageGroups implements httpapi.Operations.
+func (v *adminView) MessageGroups(ctx context.Context, uid uint64, query status.MessageGroupsQuery) (
+	status.MessageGroupList, error,
+) {
+	if !v.cluster.AwaitVersion(ctx, feature.MessageGroups) { // no queue has groups yet
+		return status.MessageGroupList{Items: []status.MessageGroup{}}, nil
+	}
+	reply, err := v.askLeader(ctx, usersRequest{UID: uid, Groups: &query})
+	return reply.Groups, err
+}
+
+// messageGroupsOf lists the message groups of a queue that this node leads.
+func (v *adminView) messageGroupsOf(q *engine.Queue, query *status.MessageGroupsQuery) status.MessageGroupList {
+	groups, total := q.MessageGroups(queue.GroupSelection{
+		Limit: min(max(query.Limit, 1), status.MessageGroupsMax), Oldest: query.Oldest, Hash: engine.GroupHash(query.Name),
+	})
+	list, names := status.MessageGroupList{Items: make([]status.MessageGroup, len(groups)), Total: total}, v.identityNames()
+	for i := range groups {
+		g, unsettled := &groups[i], uint64(len(groups[i].Held))
+		list.Items[i] = status.MessageGroup{
+			Name: g.Name, Waiting: g.Messages - unsettled, Blocked: g.Blocked, Unsettled: unsettled, Offset: g.Oldest.Offset,
+			OldestAgeSeconds: g.Age.Seconds(), DelaySeconds: g.DueIn.Seconds(), LastError: g.Oldest.Error,
+		}
+		if unsettled == 0 {
+			continue
+		}
+		holder := holding{g.Longest, 0}
+		for _, h := range g.Held {
+			if h.Subscription == g.Longest.Subscription {
+				holder.messages++
+			}
+		}
+		h := holder.describe(names)
+		if !query.Sees(g.Longest.Identity) {
+			h.Subscription, h.Client, h.From = "", "", ""
+		}
+		list.Items[i].Holder = &h
+	}
+	return list
+}

@@ -1,0 +1,216 @@
+package broker_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+	"weida/internal/testbed/virtual"
+)
+
+func inOrder(replicas int) control.QueueSpec {
+	return control.QueueSpec{Replicas: replicas, Delivery: control.DeliveryPolicy{GroupConcurrency: 1}}
+}
+
+func (r *clusterRig) messageGroups(node int, queue string, oldest bool) []status.MessageGroup {
+	r.T.Helper()
+	list, err := r.Admin(node).MessageGroups(r.Ctx, queue, status.MessageGroupsQuery{Limit: 10, Oldest: oldest})
+	r.Check(err)
+	return list.Items
+}
+
+// publishCode returns the code with which a message is refused, by the client or by the node.
+func (r *clusterRig) publishCode(p *client.Producer, m client.Message) wire.Code {
+	r.T.Helper()
+	res, err := p.Publish(r.Ctx, m)
+	if refused, ok := errors.AsType[*wire.Error](err); ok {
+		return refused.Code
+	}
+	if r.Check(err); res.Err != nil {
+		return res.Err.Code
+	}
+	return wire.OK
+}
+
+// Every protocol names the same group, directly and through an exchange, and an AMQP consumer gets it in order.
+func TestGroupOfEveryProtocol(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3, withGuests)
+		r.awaitNewestVersion()
+		ch, web := r.guestChannel(1), r.keyless(2)
+		_, err := ch.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-weida-group-concurrency": 1})
+		r.Check(errors.Join(err, ch.ExchangeDeclare("all", "fanout", true, false, false, false, nil)))
+		r.Check(errors.Join(ch.QueueBind("jobs", "", "all", false, nil), ch.QueueBind("q", "", "all", false, nil)))
+		r.Check(ch.Confirm(false))
+
+		web.post("/v1/queues/jobs/messages?group=early", "early")
+		time.Sleep(time.Minute)
+		p := r.Producer(r.Client(), "jobs", client.ProducerOptions{ID: "p"})
+		if code := r.publishCode(p, client.Message{Bytes: []byte("0"), Group: "17"}); code != wire.OK {
+			t.Fatal(code)
+		}
+		web.post("/v1/queues/jobs/messages?group=17", "1")
+		web.post("/v1/queues/jobs/messages/batch", `{"messages": [{"body": "2", "group": "17"}]}`)
+		web.post("/v1/exchanges/all/messages?group=17", "3") // the queue q has no groups
+		for i, group := range []any{"17", 17} {
+			confirm, err := ch.PublishWithDeferredConfirm([]string{"", "all"}[i], "jobs", false, false,
+				amqp091.Publishing{Body: fmt.Append(nil, 4+i), Headers: amqp091.Table{"x-weida-group": group}})
+			if r.Check(err); !confirm.Wait() {
+				t.Fatal("no confirm")
+			}
+		}
+		if g := r.messageGroups(0, "jobs", true)[0]; g.Name != "early" || g.OldestAgeSeconds < 60 || g.Holder != nil {
+			t.Errorf("the oldest group is %+v", g)
+		}
+
+		deliveries, err := ch.Consume("jobs", "", false, false, false, false, nil)
+		r.Check(err)
+		<-deliveries
+		for i := range 6 {
+			d := <-deliveries
+			time.Sleep(time.Second)
+			g := r.messageGroups(i%3, "jobs", false)[0]
+			if string(d.Body) != fmt.Sprint(i) || fmt.Sprint(d.Headers["x-weida-group"]) != "17" || len(d.Headers) != 1 {
+				t.Fatalf("delivery %d is %q with %v", i, d.Body, d.Headers)
+			}
+			if i < 5 && (g.Name != "17" || g.Unsettled != 1 || g.Waiting != uint64(5-i) || g.Holder.From == "") {
+				t.Fatalf("the deepest group is %+v", g)
+			}
+			if reasons := r.backlog(0, "jobs").Reasons; i == 0 && !strings.HasPrefix(reasons[0], "5 blocked: ") {
+				t.Errorf("the reasons are %q", reasons)
+			}
+			r.Check(d.Ack(false))
+		}
+	})
+}
+
+func TestBadGroupsAreRefused(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1, withGuests)
+		r.awaitNewestVersion()
+		spec := inOrder(1)
+		spec.Limits.GroupMessages = 1
+		r.MakeQueue("jobs", spec)
+		longest, web := strings.Repeat("g", wire.GroupMax), r.keyless(0)
+		header := func(name string) wire.Headers { return wire.Headers{{Key: wire.HeaderGroup, Value: name}} }
+		for _, c := range []struct {
+			queue string
+			m     client.Message
+			want  wire.Code
+		}{
+			{"q", client.Message{Group: "a"}, wire.BadGroup},
+			{"q", client.Message{Headers: header(longest + "g")}, wire.OK},
+			{"jobs", client.Message{Group: longest + "g"}, wire.BadGroup},
+			{"jobs", client.Message{Headers: header(longest + "g")}, wire.BadGroup},
+			{"jobs", client.Message{Group: longest, IdempotencyKey: "k"}, wire.OK},
+			{"jobs", client.Message{Group: longest, IdempotencyKey: "k"}, wire.OK},
+			{"jobs", client.Message{Group: longest}, wire.QueueFull},
+			{"jobs", client.Message{Group: longest, Want: wire.Accepted()}, wire.QueueFull},
+			{"jobs", client.Message{Group: "another"}, wire.OK},
+		} {
+			if got := r.publishCode(r.Producer(r.Client(), c.queue, client.ProducerOptions{}), c.m); got != c.want {
+				t.Errorf("%s: %.60v: %v, want %v", c.queue, c.m, got, c.want)
+			}
+		}
+		web.want(400, wire.BadGroup, "POST", "/v1/queues/q/messages?group=a", "")
+		web.want(400, wire.BadGroup, "POST", "/v1/queues/jobs/messages?group=g"+longest, "")
+		web.want(409, wire.Unsafe, "POST", "/v1/queues/jobs/redrive?to=q", "")
+		ch := r.guestChannel(0)
+		closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
+		r.Check(ch.Publish("", "jobs", false, false, amqp091.Publishing{Headers: amqp091.Table{"x-weida-group": longest + "g"}}))
+		if e := <-closed; e.Code != amqp091.PreconditionFailed || !strings.Contains(e.Reason, "256 bytes") {
+			t.Errorf("the channel ends with %v", e)
+		}
+		if jobs, q := r.Live("jobs"), r.Live("q"); jobs.In != 2 || q.In != 1 {
+			t.Errorf("the queues have stored %d and %d messages", jobs.In, q.In)
+		}
+	})
+}
+
+func TestGroupNamesNeedConsume(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		r.awaitNewestVersion()
+		r.MakeQueue("jobs", inOrder(1))
+		all := []string{"*"}
+		for name, spec := range map[string]control.ClientSpec{
+			"holder": {Consume: all}, "other": {Consume: all}, "viewer": {Role: control.ViewerRole},
+			"publisher": {Publish: all, Admin: all},
+		} {
+			r.addClient(name, spec, name)
+		}
+		const path = "/v1/queues/jobs/message-groups"
+		r.keyless(0).post("/v1/queues/jobs/messages?group=acme", "job")
+		r.bearer(0, tokenOf("holder")).post("/v1/queues/jobs/messages/receive", "")
+		for name, sees := range map[string]bool{"holder": true, "other": false} {
+			text := r.bearer(0, tokenOf(name)).get(path).text
+			if !strings.Contains(text, `"name":"acme"`) || strings.Contains(text, `"client":"holder"`) != sees {
+				t.Errorf("%s gets %s", name, text)
+			}
+		}
+		r.bearer(0, tokenOf("viewer")).want(403, wire.NotAllowed, "GET", path, "")
+		r.bearer(0, tokenOf("publisher")).want(403, wire.NotAllowed, "GET", path, "")
+	})
+}
+
+// A death unblocks a group, and the redriven message joins its end, also after a change of leader.
+func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3)
+		r.awaitNewestVersion()
+		spec := inOrder(3)
+		spec.Delivery.DeadLetterQueue = "q"
+		r.MakeQueue("jobs", spec)
+		web := r.keyless(0)
+		receive := func(want string) (receipt string) {
+			t.Helper()
+			got := web.post("/v1/queues/jobs/messages/receive?max=10&wait=5s", "").Messages
+			if len(got) != 1 || *got[0].Body != want || got[0].Group != "g" {
+				t.Fatalf("want only %q, got %+v", want, got)
+			}
+			return got[0].Receipt
+		}
+		for _, body := range []string{"a", "b"} {
+			web.post("/v1/queues/jobs/messages?group=g", body)
+		}
+		web.post("/v1/queues/jobs/messages/settle", settlement(receive("a"), "reject", ""))
+		r.awaitLive("q", "the move", func(l admin.Live) bool { return l.Ready == 1 })
+		web.post("/v1/queues/q/redrive", "")
+		r.Restart(r.awaitLive("jobs", "the redrive", func(l admin.Live) bool { return l.Blocked == 1 }))
+		web = r.keyless(0)
+		web.post("/v1/queues/jobs/messages/settle", settlement(receive("b"), "accept", ""))
+		receive("a")
+	})
+}
+
+func TestGroupsBeforeTheUpgrade(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3, only("n3", atVersion(control.MaintenanceVersion)))
+		if _, err := r.Admin(0).ApplyQueue(r.Ctx, "jobs", inOrder(3)); !adminclient.HasCode(err, wire.Unsafe) {
+			t.Errorf("a queue with groups: %v", err)
+		}
+		p := r.Producer(r.Client(), "q", client.ProducerOptions{ID: "p"})
+		stated, header := client.Message{Group: "g"}, client.Message{Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}}
+		if a, b := r.publishCode(p, stated), r.publishCode(p, header); a != wire.NeedsUpgrade || b != wire.OK {
+			t.Errorf("the option gets %v, and the header %v", a, b)
+		}
+		if list := r.messageGroups(0, "q", false); len(list) > 0 {
+			t.Errorf("the groups are %+v", list)
+		}
+	})
+}

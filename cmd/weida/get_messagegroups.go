@@ -1,0 +1,111 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"weida/cmd/weida/internal/exit"
+	"weida/cmd/weida/internal/messages"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+)
+
+const messageGroupsWord = "message-groups"
+
+// messageGroupFlags are the flags of `get message-groups`.
+type messageGroupFlags struct {
+	oldest bool
+	limit  int
+}
+
+func (f *messageGroupFlags) add(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.oldest, "oldest", false, "list the message groups with the oldest messages, not the deepest")
+	cmd.Flags().IntVar(&f.limit, "limit", 20, "list at most `N` message groups, up to 1000")
+}
+
+// get runs `get message-groups`. args are the queue and, optionally, one group.
+func (f *messageGroupFlags) get(cmd *cobra.Command, args []string, form string) error {
+	switch {
+	case len(args) == 0 || len(args) > 2:
+		return fmt.Errorf("name the queue: `%s get %s QUEUE [GROUP]`", wording.Self(), messageGroupsWord)
+	case cmd.Flags().Changed("watch"):
+		return errors.New("--watch does not apply to message groups")
+	case f.limit < 1 || f.limit > status.MessageGroupsMax:
+		return fmt.Errorf("--limit %d: must be between 1 and %d", f.limit, status.MessageGroupsMax)
+	}
+	if err := messages.CheckNames(args[0], "", ""); err != nil {
+		return err
+	}
+	a, err := adminOf(cmd)
+	if err != nil {
+		return err
+	}
+	query := status.MessageGroupsQuery{Limit: f.limit, Oldest: f.oldest}
+	if len(args) == 2 {
+		query.Name = []byte(args[1])
+	}
+	list, err := a.MessageGroups(cmd.Context(), args[0], query)
+	switch {
+	case err != nil:
+		return explainOldNode(err, userKind{plural: "message groups"})
+	case len(list.Items) == 0 && len(args) == 2:
+		return exit.Errorf(exit.Refused, "queue/%s has no message of the group %q", args[0], args[1])
+	case form == "json" || form == "yaml":
+		return printGroupDocuments(list.Items, form)
+	case len(list.Items) == 0:
+		fmt.Fprintf(os.Stderr, "queue/%s has no message groups\n", args[0])
+		return nil
+	}
+	if err = printMessageGroups(os.Stdout, list.Items); len(args) == 1 && list.Total > len(list.Items) {
+		fmt.Fprintf(os.Stderr, "%d of %d message groups; see --limit and --oldest\n", len(list.Items), list.Total)
+	}
+	return err
+}
+
+func printGroupDocuments(groups []status.MessageGroup, form string) (err error) {
+	items := make([]*adminclient.Resource, len(groups))
+	for i := range groups {
+		items[i] = new(adminclient.Resource)
+		if items[i].JSON, err = json.Marshal(groups[i]); err != nil {
+			return err
+		}
+	}
+	return printDocuments(os.Stdout, items, form)
+}
+
+func printMessageGroups(out io.Writer, groups []status.MessageGroup) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "GROUP\tWAITING\tUNSETTLED\tOLDEST\tOFFSET\tSTATE")
+	for i := range groups {
+		g := &groups[i]
+		fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%d\t%s\n", wording.Word(wording.OrDash(g.Name)), g.Waiting, g.Unsettled,
+			roughSeconds(g.OldestAgeSeconds), g.Offset, groupState(g))
+	}
+	return w.Flush()
+}
+
+// groupState says what a group waits for.
+func groupState(g *status.MessageGroup) string {
+	state := "ready"
+	if h := g.Holder; h != nil {
+		if state = "held for " + roughSeconds(h.HeldSeconds); h.Subscription != "" {
+			state += " by " + wording.Word(h.Subscription)
+		}
+		if h.From != "" {
+			state += " from " + wording.Word(h.From)
+		}
+	} else if g.DelaySeconds > 0 {
+		state = "due in " + roughSeconds(g.DelaySeconds)
+	}
+	if g.LastError != "" {
+		state += fmt.Sprintf("; last error %q", g.LastError)
+	}
+	return state
+}

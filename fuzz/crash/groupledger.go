@@ -1,0 +1,88 @@
+package main
+
+import (
+	"fmt"
+	"strconv"
+	"sync"
+)
+
+// groupLedger judges what the handlers of groupLoad see. A message can end only after a handler has finished it, so
+// the rules hold however late a delivery arrives. They concern only confirmed messages: another may be stored late.
+type groupLedger struct {
+	mu     sync.Mutex
+	groups map[groupID][]groupMessage // guarded by mu; by number
+}
+
+type groupID struct{ queue, name string }
+
+type groupMessage struct{ confirmed, seen, finished bool }
+
+// add returns the number of a new message.
+func (l *groupLedger) add(id groupID) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.groups == nil {
+		l.groups = make(map[groupID][]groupMessage)
+	}
+	l.groups[id] = append(l.groups[id], groupMessage{})
+	return len(l.groups[id]) - 1
+}
+
+func (l *groupLedger) confirm(id groupID, number int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.groups[id][number].confirmed = true
+}
+
+// see is called when a handler starts. It returns the message's number, or -1, and the rule that is broken.
+func (l *groupLedger) see(id groupID, body string) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list, concurrency := l.groups[id], groupQueues[id.queue]
+	number, err := strconv.Atoi(body)
+	if err != nil || number < 0 || number >= len(list) {
+		return -1, fmt.Errorf("nobody has sent the message %.20q", body)
+	}
+	list[number].seen = true
+	open := 0
+	for i, m := range list {
+		switch {
+		case !m.confirmed || m.finished:
+		case concurrency == 1 && i < number:
+			return number, fmt.Errorf("order: message %d is delivered before message %d is finished", number, i)
+		case m.seen:
+			open++
+		}
+	}
+	if open > concurrency {
+		return number, fmt.Errorf("cap: with message %d, %d are begun and not finished; %d are allowed", number, open,
+			concurrency)
+	}
+	return number, nil
+}
+
+// finish is called before a handler sends its ack.
+func (l *groupLedger) finish(id groupID, number int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if number >= 0 {
+		l.groups[id][number].finished = true
+	}
+}
+
+// count returns how many messages are confirmed, and how many of those are not finished.
+func (l *groupLedger) count() (confirmed, unfinished int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, list := range l.groups {
+		for _, m := range list {
+			if m.confirmed {
+				confirmed++
+			}
+			if m.confirmed && !m.finished {
+				unfinished++
+			}
+		}
+	}
+	return confirmed, unfinished
+}
