@@ -69,11 +69,12 @@ func TestBacklogNamesEveryKindOfHolder(t *testing.T) {
 		options := r.ClientOptions(1)
 		options.Single = true
 		k := r.Consumer(r.Dial(options), "jobs", client.ConsumerOptions{Subscription: "s", Manual: true})
-		k.Allow(1)
+		_, _, err := k.Pull(r.Ctx)
+		r.Check(err)
 		time.Sleep(time.Minute)
 		ch := r.guestChannel(2)
 		r.Check(ch.Qos(1, 0, false))
-		_, err := ch.Consume("jobs", "", false, false, false, false, nil)
+		_, err = ch.Consume("jobs", "", false, false, false, false, nil)
 		r.Check(err)
 		time.Sleep(time.Minute)
 		web := r.keyless(1)
@@ -81,6 +82,9 @@ func TestBacklogNamesEveryKindOfHolder(t *testing.T) {
 		web.post("/v1/queues/jobs/messages/receive?ackTimeout=1h", "")
 		time.Sleep(time.Minute)
 
+		connections, err := r.Admin(0).AMQPConnections(r.Ctx, "", "")
+		r.Check(err)
+		host, _, _ := strings.Cut(connections.Items[0].From, ":") // of all clients
 		expect := func(leases int) {
 			t.Helper()
 			b := r.backlog(2, "jobs")
@@ -88,10 +92,11 @@ func TestBacklogNamesEveryKindOfHolder(t *testing.T) {
 				!strings.Contains(b.Reasons[1], "no ack timeout") {
 				t.Fatalf("the backlog is %+v", b)
 			}
-			if h := b.Holders[0]; h.Subscription != "s" || h.HeldSeconds < 179 || !strings.HasPrefix(h.From, "127.0.0.1:") {
-				t.Errorf("the Go consumer is %+v", h)
+			if h := b.Holders[0]; h.Subscription != "s" || h.HeldSeconds < 179 || !strings.HasPrefix(h.From, host+":") {
+				t.Errorf("the Go consumer is not the first of %+v", b.Holders)
 			}
-			if h := b.Holders[2]; h.From != "127.0.0.1" || h.State != status.HolderLeased || h.Offset != 2 {
+			leased := func(h status.Holder) bool { return h.Offset == 2 }
+			if h := b.Holders[slices.IndexFunc(b.Holders, leased)]; h.From != host || h.State != status.HolderLeased {
 				t.Errorf("the HTTP workers are %+v", h)
 			}
 			if l := r.Live("jobs"); l.Consumers != 4 {
@@ -99,8 +104,6 @@ func TestBacklogNamesEveryKindOfHolder(t *testing.T) {
 			}
 		}
 		expect(1)
-		connections, err := r.Admin(0).AMQPConnections(r.Ctx, "", "")
-		r.Check(err)
 		if h := r.backlog(0, "jobs").Holders[1]; h.From != connections.Items[0].From || h.Offset != 1 {
 			t.Errorf("the AMQP consumer is %+v, and its connection %+v", h, connections.Items)
 		}
@@ -138,7 +141,7 @@ func TestHoldersFollowPermissions(t *testing.T) {
 					continue
 				}
 				text := u.get("/v1/queues/q/" + route).text
-				if strings.Contains(text, `"client":"holder"`) != sees || strings.Contains(text, "127.0.0.1") != sees {
+				if strings.Contains(text, `"client":"holder"`) != sees || strings.Contains(text, `"from":"127.`) != sees {
 					t.Errorf("%s gets the %s %s", name, route, text)
 				}
 			}
@@ -194,11 +197,21 @@ func TestDeadLetterHasTheLastError(t *testing.T) {
 	})
 }
 
+// upgrade waits for cluster version 7, and restarts some nodes as the present build.
+func (r *clusterRig) upgrade(nodes ...int) {
+	for _, i := range nodes {
+		r.Until("version 7", func() bool { return broker.ClusterVersionOf(r.Nodes[i]) == control.MaintenanceVersion })
+		broker.SupportVersion(&r.Configs[i], control.MaxClusterVersion)
+		r.Restart(i)
+	}
+}
+
 // A cluster that is not upgraded settles without the error, and says that it cannot name holders.
 func TestErrorsAndHoldersBeforeTheUpgrade(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := newHTTPRig(t, 3, only("n3", atVersion(control.MaintenanceVersion)))
+		r := newHTTPRig(t, 3, atVersion(control.MaintenanceVersion))
+		r.upgrade(0, 1)
 		r.MakeQueue("jobs", dyingTo("q", control.QueueSpec{Replicas: 3}))
 		c := r.Client()
 		r.publish(r.Producer(c, "jobs", replicatedAs("p")), 0, 2)

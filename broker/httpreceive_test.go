@@ -112,7 +112,8 @@ func TestHTTPLongPollEnds(t *testing.T) {
 		}
 
 		waiting, uploading := u.begin(longPoll, 0), u.begin(onQ, 1<<20).send("part")
-		r.Until("both wait", func() bool { return r.Live("q").Consumers == 1 && r.Nodes[0].Counters().BodyBytes > 0 })
+		// The receive that holds the message counts as a consumer too.
+		r.Until("both wait", func() bool { return r.Live("q").Consumers == 2 && r.Nodes[0].Counters().BodyBytes > 0 })
 		r.Stop(0)
 		waiting.want(http.StatusServiceUnavailable, wire.Stopping)
 		uploading.want(http.StatusServiceUnavailable, wire.Stopping)

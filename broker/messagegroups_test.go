@@ -18,6 +18,10 @@ import (
 	"weida/internal/testbed/virtual"
 )
 
+func flushedAs(id string) client.ProducerOptions {
+	return client.ProducerOptions{ID: id, Want: wire.Stored(wire.Flushed)}
+}
+
 func inOrder(replicas int) control.QueueSpec {
 	return control.QueueSpec{Replicas: replicas, Delivery: control.DeliveryPolicy{GroupConcurrency: 1}}
 }
@@ -56,7 +60,7 @@ func TestGroupOfEveryProtocol(t *testing.T) {
 
 		web.post("/v1/queues/jobs/messages?group=early", "early")
 		time.Sleep(time.Minute)
-		p := r.Producer(r.Client(), "jobs", client.ProducerOptions{ID: "p"})
+		p := r.Producer(r.Client(), "jobs", flushedAs("p"))
 		if code := r.publishCode(p, client.Message{Bytes: []byte("0"), Group: "17"}); code != wire.OK {
 			t.Fatal(code)
 		}
@@ -120,7 +124,7 @@ func TestBadGroupsAreRefused(t *testing.T) {
 			{"jobs", client.Message{Group: longest, Want: wire.Accepted()}, wire.QueueFull},
 			{"jobs", client.Message{Group: "another"}, wire.OK},
 		} {
-			if got := r.publishCode(r.Producer(r.Client(), c.queue, client.ProducerOptions{}), c.m); got != c.want {
+			if got := r.publishCode(r.Producer(r.Client(), c.queue, flushedAs("")), c.m); got != c.want {
 				t.Errorf("%s: %.60v: %v, want %v", c.queue, c.m, got, c.want)
 			}
 		}
@@ -200,11 +204,12 @@ func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
 func TestGroupsBeforeTheUpgrade(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := newHTTPRig(t, 3, only("n3", atVersion(control.MaintenanceVersion)))
+		r := newHTTPRig(t, 3, atVersion(control.MaintenanceVersion))
+		r.upgrade(0, 1)
 		if _, err := r.Admin(0).ApplyQueue(r.Ctx, "jobs", inOrder(3)); !adminclient.HasCode(err, wire.Unsafe) {
 			t.Errorf("a queue with groups: %v", err)
 		}
-		p := r.Producer(r.Client(), "q", client.ProducerOptions{ID: "p"})
+		p := r.Producer(r.Client(), "q", flushedAs("p"))
 		stated, header := client.Message{Group: "g"}, client.Message{Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}}
 		if a, b := r.publishCode(p, stated), r.publishCode(p, header); a != wire.NeedsUpgrade || b != wire.OK {
 			t.Errorf("the option gets %v, and the header %v", a, b)

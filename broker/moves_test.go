@@ -87,7 +87,8 @@ func TestZonesWaitForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, inprocess.AdminPort, func(c *broker.Config) { c.Zone = "z" + c.Name },
-			only("n3", atVersion(control.MaintenanceVersion)))
+			atVersion(control.MaintenanceVersion))
+		r.upgrade(0, 1)
 		r.MakeQueue("a", control.QueueSpec{Replicas: 3})
 		hasZone := func(m admin.Member) bool { return m.Status.Zone != "" }
 		r.awaitStatus(0, "no zones", func(s admin.ClusterStatus) bool {
@@ -100,8 +101,7 @@ func TestZonesWaitForTheUpgrade(t *testing.T) {
 				t.Errorf("before the upgrade: %v", err)
 			}
 		}
-		broker.SupportVersion(&r.Configs[2], control.MaxClusterVersion)
-		r.Restart(2)
+		r.upgrade(2)
 		r.awaitStatus(0, "the zones", func(s admin.ClusterStatus) bool {
 			return s.Placement.RepairAfter == "off" && hasZone(s.Nodes[0]) && hasZone(s.Nodes[1]) && hasZone(s.Nodes[2])
 		})

@@ -183,7 +183,8 @@ var openRoutes = map[string]httpapi.Need{
 	"GET /v1/exchanges/{name}": httpapi.ExchangeUser, "GET /v1/exchanges/{name}/route": httpapi.ExchangeUser,
 	"GET /v1/exchanges/{name}/bindings": httpapi.ExchangeUser, "GET /v1/queues/{name}/bindings": httpapi.QueueUser,
 	"POST /v1/exchanges/{name}/bindings": httpapi.ExchangeConsumer,
-	"POST /v1/exchanges/{name}/unbind":   httpapi.ExchangeConsumer,
+	"GET /v1/queues/{name}/backlog":      httpapi.QueueUser, "GET /v1/queues/{name}/message-groups": httpapi.QueueConsumer,
+	"POST /v1/exchanges/{name}/unbind": httpapi.ExchangeConsumer,
 
 	"POST " + httpmsg.ExchangePath: httpapi.ExchangePublisher, "POST " + keyWindowPath: httpapi.ExchangePublisher,
 	"POST " + httpmsg.ExchangePath + "/batch": httpapi.ExchangePublisher,

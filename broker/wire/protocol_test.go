@@ -148,7 +148,8 @@ func TestPageReadsTheVectors(t *testing.T) {
 		"queue": wire.QueueMax, "producer": wire.IDMax, "subscription": wire.IDMax, "headers": wire.HeadersMax,
 		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax, "dead": wire.IDMax,
 		"open": wire.SubscribedMax, "seen": wire.ReceiveMax, "key": wire.IdempotencyKeyMax,
-		"exchange": wire.QueueMax, "copies": wire.RoutedCopiesMax,
+		"exchange": wire.QueueMax, "copies": wire.RoutedCopiesMax, "error": wire.SettleErrorMax,
+		"FORWARDED_FROM from": wire.HostMax, "MESSAGE_DETAILS from": wire.HostMax, "MESSAGE_DETAILS client": wire.QueueMax,
 	}
 	for _, s := range samples {
 		d := frames[slices.Index(allTypes, s.frame.Type())]
@@ -168,14 +169,16 @@ func TestPageReadsTheVectors(t *testing.T) {
 			got["Notices"], got["Withdraws"] = true, true
 		case wire.TypeOpenCompressing:
 			got["Compresses"] = true
+		case wire.TypePublishGrouped:
+			got["Grouped"] = true
 		case wire.TypeWithdraw:
 			got["Verb"] = wire.Withdraw
 		case wire.TypeWithdrawSeen:
 			got["Verb"], got["Seen"] = wire.Withdraw, true
 		}
 		for _, f := range d.fields {
-			if f.bound != bounds[f.name] {
-				t.Errorf("%s: %s has the bound %d, want %d", d.name, f.name, f.bound, bounds[f.name])
+			if want := max(bounds[f.name], bounds[d.name+" "+f.name]); f.bound != want {
+				t.Errorf("%s: %s has the bound %d, want %d", d.name, f.name, f.bound, want)
 			}
 			v.field(f, got)
 		}

@@ -49,22 +49,17 @@ func newGet() *cobra.Command {
 	}
 	format := formatFlag(cmd, "table", "wide", "json", "yaml")
 	follow := cmd.Flags().BoolP("watch", "w", false, "keep running and print each change")
-	var groups messageGroupFlags
-	groups.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		form, err := format()
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case args[0] == messageGroupsWord || args[0]+"s" == messageGroupsWord:
-			return groups.get(cmd, args[1:], form)
-		case cmd.Flags().Changed("oldest") || cmd.Flags().Changed("limit"):
-			return errors.New("--oldest and --limit apply only to " + messageGroupsWord)
 		}
 		if k, ok := userKindOf(args[0]); ok {
 			return getUsers(cmd, k, args[1:], form)
 		}
 		switch args[0] {
+		case "message-group", messageGroupsWord:
+			return getMessageGroups(cmd, args[1:], form)
 		case "connection", "connections":
 			return amqpConnections.get(cmd, args[1:], form)
 		case "consumer", "consumers":

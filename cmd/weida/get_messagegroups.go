@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -19,26 +20,31 @@ import (
 
 const messageGroupsWord = "message-groups"
 
-// messageGroupFlags are the flags of `get message-groups`.
-type messageGroupFlags struct {
-	oldest bool
-	limit  int
+// withMessageGroups adds the flags of `get message-groups` to the command `get`.
+func withMessageGroups(cmd *cobra.Command) *cobra.Command {
+	flags, get := cmd.Flags(), cmd.RunE
+	flags.Bool("oldest", false, "list the message groups with the oldest messages, not the deepest")
+	flags.Int("limit", 20, "list at most `N` message groups, up to 1000")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if (flags.Changed("oldest") || flags.Changed("limit")) && !strings.HasPrefix(args[0], "message-group") {
+			return errors.New("--oldest and --limit apply only to " + messageGroupsWord)
+		}
+		return get(cmd, args)
+	}
+	return cmd
 }
 
-func (f *messageGroupFlags) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.oldest, "oldest", false, "list the message groups with the oldest messages, not the deepest")
-	cmd.Flags().IntVar(&f.limit, "limit", 20, "list at most `N` message groups, up to 1000")
-}
-
-// get runs `get message-groups`. args are the queue and, optionally, one group.
-func (f *messageGroupFlags) get(cmd *cobra.Command, args []string, form string) error {
+// getMessageGroups runs `get message-groups`. args are the queue and, optionally, one group.
+func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
+	oldest, _ := cmd.Flags().GetBool("oldest") // both flags exist
+	limit, _ := cmd.Flags().GetInt("limit")
 	switch {
 	case len(args) == 0 || len(args) > 2:
 		return fmt.Errorf("name the queue: `%s get %s QUEUE [GROUP]`", wording.Self(), messageGroupsWord)
 	case cmd.Flags().Changed("watch"):
 		return errors.New("--watch does not apply to message groups")
-	case f.limit < 1 || f.limit > status.MessageGroupsMax:
-		return fmt.Errorf("--limit %d: must be between 1 and %d", f.limit, status.MessageGroupsMax)
+	case limit < 1 || limit > status.MessageGroupsMax:
+		return fmt.Errorf("--limit %d: must be between 1 and %d", limit, status.MessageGroupsMax)
 	}
 	if err := messages.CheckNames(args[0], "", ""); err != nil {
 		return err
@@ -47,7 +53,7 @@ func (f *messageGroupFlags) get(cmd *cobra.Command, args []string, form string) 
 	if err != nil {
 		return err
 	}
-	query := status.MessageGroupsQuery{Limit: f.limit, Oldest: f.oldest}
+	query := status.MessageGroupsQuery{Limit: limit, Oldest: oldest}
 	if len(args) == 2 {
 		query.Name = []byte(args[1])
 	}

@@ -50,7 +50,8 @@ func newRoot() *cobra.Command {
 	root.PersistentFlags().String("context", "", "context `FILE`; defaults to $WEIDA_CONTEXT, then "+
 		"./weida-dev/context.yaml")
 	root.SetFlagErrorFunc(flagError)
-	root.AddCommand(newInit(), newDev(), newServe(), newApply(), newCreate(), newGet(), newDescribe(), newDelete(),
+	root.AddCommand(newInit(), newDev(), newServe(), newApply(), newCreate(), withMessageGroups(newGet()),
+		newDescribe(), newDelete(),
 		newPub(), newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newClient(), newKey(), newTLS(), newLog(), newDoctor(),
 		newExplain(), newVersion(), newBackup(), newRestore(), newRedrive(), newUI(), newBind(), newUnbind(), newRoute(),

@@ -30,7 +30,7 @@ func newPub() *cobra.Command {
 			"  weida pub demo hello --header trace=4f1c --delay 10m --ttl 24h\n" +
 			"  weida pub demo hello --idempotency-key order-17   # safe to run again\n" +
 			"  weida pub demo hello --priority 9\n" +
-			"  weida pub jobs 'ship 17' --group acme\n" +
+			"  weida pub jobs hello --group acme\n" +
 			"  weida pub --exchange orders --key order.eu.paid hello --want replicated:2:flushed\n" +
 			"  weida pub demo hello --producer till-7\n" +
 			"  weida pub demo hello --producer till-7 --seq 1   # safe retry",

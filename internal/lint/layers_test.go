@@ -116,6 +116,7 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint internal/status raftstore " +
+			"internal/deaths " +
 			"wal segment fsync broker/internal/channel broker/internal/access broker/internal/transport " +
 			"broker/internal/bodystream broker/internal/memconn broker/internal/liveness " +
 			"internal/memory internal/compression broker/internal/exchange internal/copies broker/internal/amqp/properties",
@@ -132,6 +133,7 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/httpmsg", "broker/client broker/control broker/endpoint broker/wire broker/internal/gateway " +
+			"broker/internal/transport " +
 			"broker/internal/httpapi internal/status internal/memory", "github.com/go-json-experiment/json", "syscall",
 	},
 	{
