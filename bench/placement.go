@@ -24,8 +24,8 @@ type placementBench struct {
 	loadFor time.Duration
 }
 
-// repairAfter is the shortest time that a cluster takes.
-const repairAfter = 10 * time.Second
+// repairAfter is long enough for the leaders of all queues to have missed a node.
+const repairAfter = 45 * time.Second
 
 var placementScenarios = map[string]func(*placementBench, context.Context, *run) error{
 	"repair": (*placementBench).repair, "grow": (*placementBench).grow, "pauses": (*placementBench).pauses,

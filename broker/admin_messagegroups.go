@@ -31,6 +31,7 @@ func (v *adminView) messageGroupsOf(q *engine.Queue, query *status.MessageGroups
 		list.Items[i] = status.MessageGroup{
 			Name: g.Name, Waiting: g.Messages - unsettled, Blocked: g.Blocked, Unsettled: unsettled, Offset: g.Oldest.Offset,
 			OldestAgeSeconds: g.Age.Seconds(), DelaySeconds: g.DueIn.Seconds(), LastError: g.Oldest.Error,
+			Attempts: g.Oldest.Attempt,
 		}
 		if unsettled == 0 {
 			continue

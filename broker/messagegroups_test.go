@@ -130,7 +130,7 @@ func TestBadGroupsAreRefused(t *testing.T) {
 		}
 		web.want(400, wire.BadGroup, "POST", "/v1/queues/q/messages?group=a", "")
 		web.want(400, wire.BadGroup, "POST", "/v1/queues/jobs/messages?group=g"+longest, "")
-		web.want(409, wire.Unsafe, "POST", "/v1/queues/jobs/redrive?to=q", "")
+		web.want(409, wire.BadRequest, "POST", "/v1/queues/jobs/redrive?to=q", "")
 		ch := r.guestChannel(0)
 		closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
 		r.Check(ch.Publish("", "jobs", false, false, amqp091.Publishing{Headers: amqp091.Table{"x-weida-group": longest + "g"}}))
@@ -170,14 +170,14 @@ func TestGroupNamesNeedConsume(t *testing.T) {
 	})
 }
 
-// A death unblocks a group, and the redriven message joins its end, also after a change of leader.
+// A death unblocks a group, and the redriven message joins its end, also beyond its limit and after a change of leader.
 func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newHTTPRig(t, 3)
 		r.awaitNewestVersion()
 		spec := inOrder(3)
-		spec.Delivery.DeadLetterQueue = "q"
+		spec.Delivery.DeadLetterQueue, spec.Limits.GroupMessages = "q", 2
 		r.MakeQueue("jobs", spec)
 		web := r.keyless(0)
 		receive := func(want string) (receipt string) {
@@ -193,10 +193,12 @@ func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
 		}
 		web.post("/v1/queues/jobs/messages/settle", settlement(receive("a"), "reject", ""))
 		r.awaitLive("q", "the move", func(l admin.Live) bool { return l.Ready == 1 })
+		web.post("/v1/queues/jobs/messages?group=g", "c")
 		web.post("/v1/queues/q/redrive", "")
-		r.Restart(r.awaitLive("jobs", "the redrive", func(l admin.Live) bool { return l.Blocked == 1 }))
+		r.Restart(r.awaitLive("jobs", "the redrive", func(l admin.Live) bool { return l.Blocked == 2 }))
 		web = r.keyless(0)
 		web.post("/v1/queues/jobs/messages/settle", settlement(receive("b"), "accept", ""))
+		web.post("/v1/queues/jobs/messages/settle", settlement(receive("c"), "accept", ""))
 		receive("a")
 	})
 }

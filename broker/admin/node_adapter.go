@@ -137,7 +137,7 @@ func (p partialNode) End(ctx context.Context, uid uint64, r EndRequest) ([]strin
 }
 
 func (partialNode) Backlog(context.Context, uint64, status.BacklogQuery) (status.Backlog, error) {
-	return status.Backlog{}, noQueueUsers()
+	return status.Backlog{Reasons: []string{}, Holders: []status.Holder{}}, nil
 }
 
 func (partialNode) MessageGroups(context.Context, uint64, status.MessageGroupsQuery) (status.MessageGroupList, error) {

@@ -42,7 +42,7 @@ func (s *queueRoutes) redrive(c *httpapi.Call) (res RedriveResponse, err error) 
 	c.Note("moved", strconv.FormatUint(res.Moved, 10))
 	c.Audit.Unchanged = res.Moved == 0
 	if err != nil {
-		no := refusedByQueue(err, wire.QueueFull, wire.QueueClosing, wire.QueueDeleted, wire.TooLarge, wire.Unsafe)
+		no := refusedByQueue(err, wire.QueueFull, wire.QueueClosing, wire.QueueDeleted, wire.TooLarge, wire.BadRequest)
 		no.Now = &res // what was done before the error
 		return res, no
 	}

@@ -510,3 +510,13 @@ func TestClusterVersionInLogAndSnapshot(t *testing.T) {
 		}
 	}
 }
+
+// An apply that changes only a field outside the fixed layouts is a change too.
+func TestEachAddedFieldChangesTheSpec(t *testing.T) {
+	for _, field := range addedPolicyFields {
+		var plain, changed QueueSpec
+		if field.Set(&changed, 1); sameQueueSpec(&plain, &changed) {
+			t.Errorf("a change of %s is ignored", field.Name)
+		}
+	}
+}

@@ -14,6 +14,7 @@ type mover struct {
 	// unreachableSince is by node number. It starts empty under each leader.
 	unreachableSince map[uint64]int64
 	absent           map[uint64]bool
+	repairing        map[uint64]bool // the absent nodes that had replicas at the last call of reportRepairs
 
 	moves     []placement.Move // that have not begun
 	usage     *placement.Usage // on which they are based
@@ -35,6 +36,7 @@ func (m *mover) isAbsent(number uint64) bool { return m.absent[number] }
 func (m *mover) work(t *task, s *State) outcome {
 	r := m.r
 	nextAbsence := m.timeAbsences(s)
+	m.reportRepairs(s)
 	needed := s.policy.Rebalancing || slices.ContainsFunc(s.nodes.sorted(), func(n *Node) bool {
 		return (n.emptying() || m.absent[n.Number()]) && s.LoadOf(n.Number()).Replicas > 0
 	})
@@ -67,6 +69,18 @@ func (m *mover) work(t *task, s *State) outcome {
 		return outcome{wait: r.o.Poll}
 	}
 	return outcome{wait: nextAbsence}
+}
+
+// reportRepairs calls Options.Repairs for the repairs that have begun or ended.
+func (m *mover) reportRepairs(s *State) {
+	for _, n := range s.nodes.sorted() {
+		number, replicas := n.Number(), s.LoadOf(n.Number()).Replicas
+		repairing := m.absent[number] && replicas > 0
+		if repairing != m.repairing[number] && m.absent[number] && m.r.o.Repairs != nil {
+			m.r.o.Repairs(n.Metadata.Name, replicas)
+		}
+		insert(&m.repairing, number, repairing)
+	}
 }
 
 // timeAbsences updates which nodes are absent. It returns the milliseconds until the next one may be, or 0. No node is

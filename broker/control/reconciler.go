@@ -30,6 +30,9 @@ type Options struct {
 	LeaderStays func(queue, node string)
 	// Expired is called on the control leader when it has deleted an exclusive queue. It must not block, and may be nil.
 	Expired func(queue, why string)
+	// Repairs is called on the control leader when a node's replicas become due for a repair, and with 0 when it has none
+	// left. It must not block, and may be nil.
+	Repairs func(node string, replicas int)
 	// DrainClients is called on the control leader for a reachable node that is being removed, once its replicas and
 	// connectors have moved. The node keeps its membership and its exclusive queues until a call returns true. It must
 	// not block, and may be nil.

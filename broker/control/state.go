@@ -280,7 +280,7 @@ func (o object) result(changed bool, err *Error) Result {
 func sameQueueSpec(a, b *QueueSpec) bool {
 	return a.Delivery == b.Delivery && a.Compression == b.Compression && a.Deduplication == b.Deduplication &&
 		a.Lifetime == b.Lifetime && a.VirtualHost == b.VirtualHost && a.OmitDeliveryCount == b.OmitDeliveryCount &&
-		a.IgnoredArguments == b.IgnoredArguments &&
+		a.IgnoredArguments == b.IgnoredArguments && a.Limits == b.Limits &&
 		string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
 }
 

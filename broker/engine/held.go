@@ -42,7 +42,7 @@ func (q *Queue) describeHeld(open queue.Held, now uint64) Held {
 	return h
 }
 
-// leaseHosts remembers which host has leased or extended a message during one LeaderTerm. The zero value is ready.
+// leaseHosts remembers which address has leased or extended a message during one LeaderTerm. The zero value is ready.
 type leaseHosts struct {
 	mu       sync.Mutex
 	byOffset map[uint64]string // guarded by mu; it may have messages that are no longer leased

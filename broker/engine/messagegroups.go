@@ -33,13 +33,14 @@ func (p *Producer) checkGroup(f *wire.Publish) *wire.Error {
 }
 
 // checkGroupCapacity is checkCapacity for the group of a message.
-func (q *Queue) checkGroupCapacity(f *wire.Publish) *wire.Error {
-	if q.spec.Load().Delivery.GroupConcurrency == 0 || f.Restored != nil {
+func (p *Producer) checkGroupCapacity(f *wire.Publish) *wire.Error {
+	q := p.q
+	if q.spec.Load().Delivery.GroupConcurrency == 0 {
 		return nil
 	}
 	var reason queue.Reason
 	hash := GroupHash(wire.GroupOf(f.Headers))
-	q.Read(func(s *queue.State) { reason = s.GroupRefusal(hash) })
+	q.Read(func(s *queue.State) { reason = s.GroupRefusal(hash, f.Restored != nil || queue.IsMover(p.id)) })
 	return q.groupRefusal(reason)
 }
 
@@ -48,7 +49,7 @@ func (q *Queue) groupRefusal(reason queue.Reason) *wire.Error {
 	switch reason {
 	case queue.GroupFull:
 		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf(
-			"The message's group holds %d messages, which is the queue's limits.groupMessages",
+			"The message's group has reached the queue's limits.groupMessages of %d",
 			q.spec.Load().Limits.GroupMessages)}
 	case queue.TooManyGroups:
 		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf(

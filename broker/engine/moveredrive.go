@@ -71,8 +71,8 @@ func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
 
 func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveResult) *moveFailure {
 	if m.q.Delivery().GroupConcurrency != 0 {
-		return failure(wire.Unsafe, "a queue with delivery.groupConcurrency cannot be redriven, because its messages "+
-			"leave only in the order of their groups; a dead-letter queue does not need that setting")
+		return failure(wire.BadRequest, "a queue with delivery.groupConcurrency cannot be redriven, because its messages "+
+			"leave only in the order of their groups; consume them, and give a dead-letter queue no such setting")
 	}
 	if !req.DryRun {
 		if f := m.finish(ctx); f != nil && !f.takenBack {

@@ -194,7 +194,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	case lookup: // a duplicate needs no capacity
 		return m, nil
 	}
-	err := cmp.Or(p.q.checkCapacity(m.stored), p.q.checkGroupCapacity(f))
+	err := cmp.Or(p.q.checkCapacity(m.stored), p.checkGroupCapacity(f))
 	if err != nil && err.Code == wire.QueueFull && queue.IsOverflowMover(p.id) { // the state machine decides
 		return m, nil
 	}

@@ -2,10 +2,14 @@ package queue
 
 import "cmp"
 
-// GroupRefusal returns why the message group with a hash cannot take a message now, or 0.
-func (s *State) GroupRefusal(hash uint64) Reason {
-	if hash == 0 || s.policy.GroupConcurrency == 0 {
+// GroupRefusal returns why the message group with a hash cannot take a message now, or 0. A message that is moved
+// or restored passes Policy.GroupMessages, because its refusal would hold up those of other groups.
+func (s *State) GroupRefusal(hash uint64, movedOrRestored bool) Reason {
+	switch {
+	case hash == 0 || s.policy.GroupConcurrency == 0:
 		return 0
+	case movedOrRestored:
+		return s.groups.refusal(hash, 0)
 	}
 	return s.groups.refusal(hash, s.policy.GroupMessages)
 }

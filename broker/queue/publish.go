@@ -49,8 +49,8 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	} else if e.Kind == Refused && e.Reason == 0 {
 		e.Reason = s.limits.refusal(&b.present, m.length)
 	}
-	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 && c.Age == 0 { // a restore keeps all of a group
-		e.Reason = s.GroupRefusal(c.Group)
+	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 {
+		e.Reason = s.GroupRefusal(c.Group, c.Age != 0 || p != nil && IsMover(p.id))
 	}
 	if e.Reason.lacksRoom() && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.move.messages) > 0 {
 		e.Reason = 0

@@ -54,7 +54,8 @@ var Codes = []Info{
 			"`weida get producers QUEUE` and frees the id with `weida delete producer QUEUE ID`.", RetryFix,
 	},
 	{
-		QueueFull, "queue_full", "The queue holds as many messages or bytes as it may.", notStored,
+		QueueFull, "queue_full", "The queue holds as many messages or bytes as it may, in all or of one group.",
+		notStored,
 		"Consume or purge messages, or raise the queue's limits. Confirmed messages are never dropped to free space.",
 		RetryLater,
 	},

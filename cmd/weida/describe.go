@@ -358,7 +358,7 @@ func (s sheet) live(it *adminclient.Resource) {
 		s.row("oldest", "%s", oldestAge(l))
 	}
 	if l.MessageGroups > 0 {
-		s.row("groups", "%d have messages · %d of the ready messages are blocked", l.MessageGroups, l.Blocked)
+		s.row("groups", "%d with messages · blocked among the ready messages: %d", l.MessageGroups, l.Blocked)
 	}
 	s.row("returned", "%d times a message was released%s", l.Released,
 		wording.UnlessZero(" · %d times an ack timed out", l.TimedOut))

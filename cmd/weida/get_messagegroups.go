@@ -39,8 +39,8 @@ func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
 	oldest, _ := cmd.Flags().GetBool("oldest") // both flags exist
 	limit, _ := cmd.Flags().GetInt("limit")
 	switch {
-	case len(args) == 0 || len(args) > 2:
-		return fmt.Errorf("name the queue: `%s get %s QUEUE [GROUP]`", wording.Self(), messageGroupsWord)
+	case len(args) == 0 || len(args) > 2 || args[len(args)-1] == "":
+		return fmt.Errorf("name the queue, and at most one group: `%s get %s QUEUE [GROUP]`", wording.Self(), messageGroupsWord)
 	case cmd.Flags().Changed("watch"):
 		return errors.New("--watch does not apply to message groups")
 	case limit < 1 || limit > status.MessageGroupsMax:
@@ -69,7 +69,7 @@ func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
 		fmt.Fprintf(os.Stderr, "queue/%s has no message groups\n", args[0])
 		return nil
 	}
-	if err = printMessageGroups(os.Stdout, list.Items); len(args) == 1 && list.Total > len(list.Items) {
+	if err = printMessageGroups(os.Stdout, list.Items, form == "wide"); len(args) == 1 && list.Total > len(list.Items) {
 		fmt.Fprintf(os.Stderr, "%d of %d message groups; see --limit and --oldest\n", len(list.Items), list.Total)
 	}
 	return err
@@ -86,11 +86,14 @@ func printGroupDocuments(groups []status.MessageGroup, form string) (err error) 
 	return printDocuments(os.Stdout, items, form)
 }
 
-func printMessageGroups(out io.Writer, groups []status.MessageGroup) error {
+func printMessageGroups(out io.Writer, groups []status.MessageGroup, wide bool) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "GROUP\tWAITING\tUNSETTLED\tOLDEST\tOFFSET\tSTATE")
 	for i := range groups {
 		g := &groups[i]
+		if !wide {
+			g.Name = status.Clip(g.Name)
+		}
 		fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%d\t%s\n", wording.Word(wording.OrDash(g.Name)), g.Waiting, g.Unsettled,
 			roughSeconds(g.OldestAgeSeconds), g.Offset, groupState(g))
 	}
@@ -107,6 +110,8 @@ func groupState(g *status.MessageGroup) string {
 		if h.From != "" {
 			state += " from " + wording.Word(h.From)
 		}
+	} else if g.DelaySeconds > 0 && g.Attempts > 0 {
+		state = "retry in " + roughSeconds(g.DelaySeconds)
 	} else if g.DelaySeconds > 0 {
 		state = "due in " + roughSeconds(g.DelaySeconds)
 	}

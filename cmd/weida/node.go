@@ -225,8 +225,10 @@ func enrol(cmd *cobra.Command, e *setup.Enrolment, arg string, asJSON bool) erro
 	if warning := done.HTTPSWarning(); err == nil && !e.Layout.HTTPS.Off && warning != "" {
 		fmt.Fprintln(os.Stderr, "! "+warning)
 	}
-	if warning := e.AMQPWarning(); err == nil && warning != "" {
-		fmt.Fprintln(os.Stderr, "! "+warning)
+	for _, warning := range []string{e.AMQPWarning(), e.ZoneWarning()} {
+		if err == nil && warning != "" {
+			fmt.Fprintln(os.Stderr, "! "+warning)
+		}
 	}
 	if exit.Status(err) == exit.Indeterminate {
 		fmt.Fprintf(os.Stderr, "the new key is kept in %s; run the same command again\n", done.Pending)

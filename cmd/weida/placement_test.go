@@ -22,13 +22,13 @@ func TestZonesRebalanceAndRepair(t *testing.T) {
 	s.run(0, "", fmt.Sprintf("init --out c --zones a,b,c n1=%s n2=%s n3=%s", s.address(), s.address(), s.address()))
 	s.write("c/n3/node.yaml", s.text("c/n3/node.yaml")+"logFormat: json\n")
 	third := s.serve("c/n3", "")
-	s.serve("c/n1", "")
-	s.serve("c/n2", "")
+	first, second := s.serve("c/n1", ""), s.serve("c/n2", "")
 	s.until("15m0s", 1, "cluster get")
 	s.run(0, "", "create queue a --replicas 3 --wait")
 	s.run(0, "", "create queue b --replicas 3 --wait")
+	s.run(0, "n4 has no zone", "node add --out c --dry-run n4="+s.address())
 	s.run(0, "", "node add --out c --zone c n4="+s.address())
-	s.serve("c/n4", "")
+	fourth := s.serve("c/n4", "")
 	s.until("member", 4, "get nodes")
 	s.until("zone ", 1, "describe node n4")
 	s.until("would move 1 replica", 1, "rebalance --dry-run")
@@ -42,6 +42,9 @@ func TestZonesRebalanceAndRepair(t *testing.T) {
 	s.check(third.stop())
 	s.untilStatusSays("unreachable for 10s")
 	s.untilStatusSays("3 of 3 groups are healthy, 3 of 4 nodes answer")
+	if logs := first.output() + second.output() + fourth.output(); !strings.Contains(logs, "repair begins") {
+		t.Errorf("no node has logged the repair:\n%s", logs)
+	}
 	var messages []string
 	for line := range strings.Lines(third.output()) {
 		var record struct{ Msg, Name string }

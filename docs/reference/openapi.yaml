@@ -5558,6 +5558,9 @@ components:
           format: uint64
         oldestAgeSeconds:
           type: number
+        attempts:
+          type: integer
+          format: uint64
         delaySeconds:
           type: number
         lastError:

@@ -16,7 +16,7 @@ type Backlog struct {
 	OtherHolders int `json:"otherHolders"`
 }
 
-// Holder is a consumer with unsettled messages. The leases of one client on one host count as one holder.
+// Holder is a consumer with unsettled messages. The leases of one client from one address count as one holder.
 type Holder struct {
 	Subscription string  `json:"subscription"`
 	Client       string  `json:"client"` // as in Subscription

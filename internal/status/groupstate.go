@@ -207,7 +207,8 @@ func (s *GroupState) judge(g *Group, a attendance) {
 		say(Degraded, "%d of %d voters are in sync, %d more %s catching up", remedy, s.InStep, voters,
 			a.answering-s.InStep, verbs)
 	case s.InStep < min(s.Factor, voters):
-		remedy := "restart or reconnect the missing voters, or wait until they have caught up"
+		remedy := "restart or reconnect the missing voters, or wait until they have caught up; `weida node remove` " +
+			"removes a node that is gone for good"
 		if a.reached >= voters {
 			remedy = "wait: the voters' nodes answer, and open or rebuild the missing replicas; if it lasts, see their logs"
 		}

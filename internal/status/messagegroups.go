@@ -19,6 +19,7 @@ type MessageGroup struct {
 	// These describe its oldest message.
 	Offset           uint64  `json:"offset"`
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds"`
+	Attempts         uint64  `json:"attempts,omitempty"`     // that have failed, unless it is under delivery
 	DelaySeconds     float64 `json:"delaySeconds,omitempty"` // until its delay or backoff ends
 	LastError        string  `json:"lastError,omitempty"`    // what a worker has reported last
 

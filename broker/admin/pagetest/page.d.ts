@@ -73,7 +73,7 @@ interface Holder {
 interface Backlog { reasons: string[]; holders: Holder[]; otherHolders: number }
 interface MessageGroup {
   name: string; waiting: number; unsettled: number; oldestAgeSeconds: number; delaySeconds?: number; lastError?: string;
-  holder?: Holder;
+  holder?: Holder; attempts?: number;
 }
 interface MessageGroupList { items: MessageGroup[]; total: number }
 interface RedriveResponse {

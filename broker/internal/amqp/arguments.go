@@ -52,8 +52,10 @@ var queueArguments = map[string]argument{
 	"x-max-length-bytes": length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLengthBytes }),
 	argOverflow:          oneOf("a refused message is no dead letter", "drop-head", rejectPublish),
 
-	"x-weida-group-concurrency": length(1, func(s *control.QueueSpec) *uint64 { return &s.Delivery.GroupConcurrency }),
-	"x-weida-group-messages":    length(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.GroupMessages }),
+	"x-weida-group-concurrency": count(1, control.GroupConcurrencyMax, func(s *control.QueueSpec) *uint64 {
+		return &s.Delivery.GroupConcurrency
+	}),
+	"x-weida-group-messages": length(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.GroupMessages }),
 
 	"x-delivery-limit": {set: setDeliveryLimit, show: showDeliveryLimit},
 	"x-single-active-consumer": {set: setSingleActiveConsumer, show: func(s *control.QueueSpec) string {
@@ -208,8 +210,12 @@ func milliseconds(least int64, field func(*control.QueueSpec) *control.Duration)
 }
 
 func length(least int64, field func(*control.QueueSpec) *uint64) argument {
+	return count(least, math.MaxInt64-control.MessageOverhead, field)
+}
+
+func count(least, most int64, field func(*control.QueueSpec) *uint64) argument {
 	set := func(r *queueRequest, v frame.Value) error {
-		n, err := integer(v, least, math.MaxInt64-control.MessageOverhead)
+		n, err := integer(v, least, most)
 		*field(&r.spec) = uint64(max(n, 1))
 		return err
 	}

@@ -248,6 +248,14 @@ func (m *Manager) reconcilerOptions() control.Options {
 				"queue", queue, "leader", node)
 		},
 		Expired: func(queue, why string) { m.c.Dir.Log.Info("exclusive queue deleted", "queue", queue, "why", why) },
+		Repairs: func(node string, replicas int) {
+			if replicas == 0 {
+				m.c.Dir.Log.Info("repair done: other nodes have all replicas of an unreachable node", "node", node)
+				return
+			}
+			m.c.Dir.Log.Warn("repair begins: other nodes take over the replicas of an unreachable node", "node", node,
+				"replicas", replicas)
+		},
 		Follows: func(incarnation uint64, nonce string) bool {
 			return s.follows(&control.NodeStatus{Disk: s.disk, Incarnation: incarnation, Nonce: nonce})
 		},

@@ -2,7 +2,6 @@ package httpmsg
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -71,10 +70,9 @@ func (s *Server) admit(class requestClass, serve func(*call) error) func(http.Re
 	}
 }
 
-// withHost adds the caller's host to a context. A worker has many connections, so their ports are left out.
-func (x *call) withHost(ctx context.Context) context.Context {
-	host, _, _ := net.SplitHostPort(x.RemoteAddr) // "" after an error
-	return transport.WithOrigin(ctx, host)
+// withOrigin adds the caller's address to a context. Its port tells the workers of one host apart.
+func (x *call) withOrigin(ctx context.Context) context.Context {
+	return transport.WithOrigin(ctx, x.RemoteAddr)
 }
 
 // writeStalls is how many stall times one write of a response may take. A socket reports progress in large steps.

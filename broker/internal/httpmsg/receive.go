@@ -76,7 +76,7 @@ func (x *call) receive() error {
 	}
 	ctx, release := x.untilInputEnds(grace)
 	defer release()
-	failure := x.gateway.Receive(x.withHost(ctx), x.Caller.Who.Key, x.Name, o, func(d *client.Delivery) bool {
+	failure := x.gateway.Receive(x.withOrigin(ctx), x.Caller.Who.Key, x.Name, o, func(d *client.Delivery) bool {
 		lease := client.Settlement{Receipt: d.Receipt(), Verb: wire.Withdraw, Poll: d.Poll}
 		if d.Poll == 0 { // below cluster version 7
 			lease.Verb = wire.Release

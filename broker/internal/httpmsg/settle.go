@@ -58,7 +58,7 @@ func (x *call) settle() error {
 			return inItem(no, fmt.Sprintf("settlements[%d]", i))
 		}
 	}
-	codes, failure := x.gateway.Settle(x.withHost(x.Context()), x.Caller.Who.Key, x.Name, list)
+	codes, failure := x.gateway.Settle(x.withOrigin(x.Context()), x.Caller.Who.Key, x.Name, list)
 	if failure != nil {
 		return refusedWith(failure)
 	}

@@ -8,8 +8,8 @@ import { table } from "./parts.js";
 const order = /** @type {HTMLSelectElement} */ (byId("message-groups-order"));
 
 /** @param {MessageGroup} group */
-function stateOf({ holder, delaySeconds }) {
-  if (!holder) return delaySeconds ? "due in " + format.age(delaySeconds) : "ready";
+function stateOf({ holder, delaySeconds, attempts }) {
+  if (!holder) return delaySeconds ? (attempts ? "retry in " : "due in ") + format.age(delaySeconds) : "ready";
   return [
     "held for " + format.age(holder.heldSeconds), holder.subscription && "by " + holder.subscription,
     holder.from && "from " + holder.from,

@@ -138,7 +138,7 @@ function messageItem(m) {
     format.bytes(m.size), m.bodyBase64 && "binary", m.truncated && "only the start is shown",
     m.ageSeconds && format.age(m.ageSeconds) + " old",
     m.attempt > 0 && "delivered " + format.counted(m.attempt, "time"),
-    m.ttlSeconds && "expires in " + format.age(m.ttlSeconds),
+    m.ttlSeconds && (m.ttlSeconds > 0.001 ? "expires in " + format.age(m.ttlSeconds) : "expired"),
   ];
   const failed = `after ${attempts} attempt${attempts === "1" ? "" : "s"} in `;
   return el("article.message", { "data-key": m.offset },

@@ -69,9 +69,13 @@ func Headers(raw []byte, p *frame.Properties) wire.Headers {
 // GroupEntry is the entry of a header table that names the message's group.
 const GroupEntry = "x-weida-group"
 
-// Group returns the name of the message's group, or "". A number counts as its text.
+// Group returns the name of the message's group, or "". A number counts as its text. Without GroupEntry, an entry with
+// the name of weida's header counts.
 func Group(p *frame.Properties) string {
-	v, _ := p.Headers.Get(GroupEntry)
+	v, stated := p.Headers.Get(GroupEntry)
+	if !stated {
+		v, _ = p.Headers.Get(wire.HeaderGroup)
+	}
 	return textOf(v)
 }
 

@@ -62,7 +62,8 @@ class Outgoing:
             for name, value in times.items()
             if value is not None
         }
-        self.priority, self.group, self.routing_key = message.priority, message.group, message.routing_key
+        self.priority, self.routing_key = message.priority, message.routing_key
+        self.group = "" if message.group is None else message.group
         if not (isinstance(self.priority, int) and 0 <= self.priority <= PRIORITY_MAX):
             raise ValueError(f"a priority is an int from 0 to {PRIORITY_MAX}, not {self.priority!r}")
         if not isinstance(self.routing_key, str) or len(self.routing_key.encode()) > ROUTING_KEY_MAX:

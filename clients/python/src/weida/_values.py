@@ -27,7 +27,7 @@ class Message:
     ttl: Duration | None = None
     priority: int = 0
     """From 0 to 255. A queue delivers its ready messages of the highest priority first."""
-    group: str = ""
+    group: str | None = None
     """Names the message group. A queue needs delivery.groupConcurrency for it."""
     routing_key: str = ""
     """Selects the queues of a message to an exchange."""

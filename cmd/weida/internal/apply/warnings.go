@@ -152,6 +152,8 @@ func PolicyWarnings(ctx context.Context, a *adminclient.Client, applied []*admin
 		switch own := spec.Limits.MessageBytes; {
 		case target == nil:
 			warning("its dead-letter queue %q does not exist; dead messages wait until it is created", name)
+		case target.Delivery.GroupConcurrency != 0:
+			warning("its dead-letter queue %q has a group concurrency, so its messages cannot be redriven", name)
 		case target.Limits.MessageBytes != 0 && (own == 0 || own > target.Limits.MessageBytes):
 			warning("its dead-letter queue %q takes bodies of at most %s; a larger dead message stays in this queue",
 				name, wording.Size(target.Limits.MessageBytes))

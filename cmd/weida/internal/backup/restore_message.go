@@ -56,6 +56,9 @@ func (t *restoreTarget) message(p *archive.Properties) client.Message {
 	if p.Dead != "" && t.keepsDead {
 		restored.Dead, restored.Attempts = p.Dead, p.Attempts
 	}
+	if t.exact && p.Headers.Get(wire.HeaderGroup) != "" {
+		restored.Age = max(restored.Age, 1) // with an age, it passes the queue's limits.groupMessages
+	}
 	switch {
 	case !t.exact:
 		t.approximate(&m, &restored)

@@ -72,7 +72,7 @@ func writeJSON(d *client.Delivery, out *bufio.Writer, body bool) error {
 // writeNote prints a message's headers and state to stderr, if it has any. Standard output keeps only the bodies. It is
 // flushed first, so that the two stay in order where they go to the same place.
 func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
-	parts := detailsText(d.Details)
+	var parts []string
 	if s := d.State; s != nil {
 		if s.Dead != "" {
 			parts = append(parts, "dead ("+wording.Printable(s.Dead)+")")
@@ -80,7 +80,9 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 		if s.Delay > 0 {
 			parts = append(parts, "delayed for "+remaining(s.Delay))
 		}
-		if s.TTL > 0 && s.Dead == "" {
+		if s.TTL == time.Millisecond && s.Dead == "" { // what is left of one that has ended
+			parts = append(parts, "expired")
+		} else if s.TTL > 0 && s.Dead == "" {
 			parts = append(parts, "expires in "+remaining(s.TTL))
 		}
 	}
@@ -92,7 +94,7 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 		}
 		parts = append(parts, strings.Join(words, " "))
 	}
-	if len(parts) == 0 {
+	if parts = append(parts, detailsText(d.Details)...); len(parts) == 0 {
 		return nil
 	}
 	if err := out.Flush(); err != nil {

@@ -133,6 +133,16 @@ func (e *Enrolment) amqpSection() *nodefile.AMQP {
 	return section
 }
 
+// ZoneWarning says that other members have a zone and the node's file has none, or is "".
+func (e *Enrolment) ZoneWarning() string {
+	hasZone := func(m status.Member) bool { return m.Status.Zone != "" }
+	if len(e.Layout.Zones) > 0 || e.member() != nil || !slices.ContainsFunc(e.members, hasZone) {
+		return ""
+	}
+	return e.node.name + " has no zone although other members have one, so it counts as alone in its own; set zone in " +
+		"its node file before you start it"
+}
+
 // AMQPWarning says that another member has an AMQP listener and the node's file has none, or is "".
 func (e *Enrolment) AMQPWarning() string {
 	path := filepath.Join(e.folder(), nodeFileName)
