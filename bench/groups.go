@@ -78,7 +78,9 @@ func (o *groupsBench) measure(ctx context.Context, r *run) error {
 func (o *groupsBench) scaled(n int) int { return max(int(float64(n)*o.scale), 1) }
 
 // withGroups runs f on a cluster with a plain queue and with orderedQueue.
-func withGroups(ctx context.Context, r *run, replicas int, f func(context.Context, *cluster, *client.Client) error) error {
+func withGroups(ctx context.Context, r *run, replicas int,
+	f func(context.Context, *cluster, *client.Client) error,
+) error {
 	spec := clusterSpec{queues: 1, replicas: replicas, configure: setting("scrub", scrubSettings{BytesPerSecond: -1})}
 	return r.withCluster(ctx, spec, func(ctx context.Context, _ *run, n *cluster) error {
 		if err := n.createOrdered(ctx, orderedQueue); err != nil {

@@ -25,7 +25,8 @@ func (v *adminView) messageGroupsOf(q *engine.Queue, query *status.MessageGroups
 	groups, total := q.MessageGroups(queue.GroupSelection{
 		Limit: min(max(query.Limit, 1), status.MessageGroupsMax), Oldest: query.Oldest, Hash: engine.GroupHash(query.Name),
 	})
-	list, names := status.MessageGroupList{Items: make([]status.MessageGroup, len(groups)), Total: total}, v.identityNames()
+	list := status.MessageGroupList{Items: make([]status.MessageGroup, len(groups)), Total: total}
+	names := v.identityNames()
 	for i := range groups {
 		g, unsettled := &groups[i], uint64(len(groups[i].Held))
 		list.Items[i] = status.MessageGroup{

@@ -96,7 +96,8 @@ func TestBacklogNamesEveryKindOfHolder(t *testing.T) {
 				t.Errorf("the Go consumer is not the first of %+v", b.Holders)
 			}
 			leased := func(h status.Holder) bool { return h.Offset == 2 }
-			if h := b.Holders[slices.IndexFunc(b.Holders, leased)]; !strings.HasPrefix(h.From, host+":") || h.State != status.HolderLeased {
+			h := b.Holders[slices.IndexFunc(b.Holders, leased)]
+			if !strings.HasPrefix(h.From, host+":") || h.State != status.HolderLeased {
 				t.Errorf("the HTTP workers are %+v", h)
 			}
 			if l := r.Live("jobs"); l.Consumers != 4 {

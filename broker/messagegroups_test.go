@@ -133,7 +133,8 @@ func TestBadGroupsAreRefused(t *testing.T) {
 		web.want(409, wire.BadRequest, "POST", "/v1/queues/jobs/redrive?to=q", "")
 		ch := r.guestChannel(0)
 		closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-		r.Check(ch.Publish("", "jobs", false, false, amqp091.Publishing{Headers: amqp091.Table{"x-weida-group": longest + "g"}}))
+		tooLong := amqp091.Publishing{Headers: amqp091.Table{"x-weida-group": longest + "g"}}
+		r.Check(ch.Publish("", "jobs", false, false, tooLong))
 		if e := <-closed; e.Code != amqp091.PreconditionFailed || !strings.Contains(e.Reason, "256 bytes") {
 			t.Errorf("the channel ends with %v", e)
 		}
@@ -212,7 +213,8 @@ func TestGroupsBeforeTheUpgrade(t *testing.T) {
 			t.Errorf("a queue with groups: %v", err)
 		}
 		p := r.Producer(r.Client(), "q", flushedAs("p"))
-		stated, header := client.Message{Group: "g"}, client.Message{Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}}
+		stated := client.Message{Group: "g"}
+		header := client.Message{Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}}
 		if a, b := r.publishCode(p, stated), r.publishCode(p, header); a != wire.NeedsUpgrade || b != wire.OK {
 			t.Errorf("the option gets %v, and the header %v", a, b)
 		}

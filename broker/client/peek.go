@@ -14,7 +14,7 @@ type PeekOptions struct {
 	From   uint64 // lowest offset
 	Count  uint64 // the most messages to return; no limit if zero
 	States bool   // set each Delivery's State
-	// Details sets each Delivery's State and Details. Details stays nil if a node is of a release before cluster version 8.
+	// Details sets each Delivery's State and Details. Details stays nil at a node of an earlier release.
 	Details bool
 }
 

@@ -74,9 +74,9 @@ const workPatience = 100 * 365 * 24 * time.Hour
 // Work calls handle for the messages of a queue, one at a time. If handle returns nil, the message is accepted. If it
 // returns an error or panics, the attempt has failed. The message is then released after a pause that doubles with each
 // attempt, from 50 ms to 2 s, and is delivered again. A backoff in the queue's policy replaces that pause. Work writes
-// a panic to standard error, and does not log an error. The queue keeps the first 256 bytes of either for a peek and for
-// the dead letter. See also ErrReject and RetryAfter. If the queue has an ack timeout, the handler's context ends when
-// it passes.
+// a panic to standard error, and does not log an error. The queue keeps the first 256 bytes of either for a peek and
+// for the dead letter. See also ErrReject and RetryAfter. If the queue has an ack timeout, the handler's context ends
+// when it passes.
 //
 // A job goes on through a change of leader and a restart of its node. It may be handled twice if the worker stays cut
 // off for 10 s. Calls of Work on one queue, in any process, share its messages. Use a Consumer to stream a body instead

@@ -89,11 +89,11 @@
 // Messages are stored in runs in which offset, ref and sequence rise together. A uniform run costs almost nothing per
 // message. Otherwise a run holds up to 64 messages, with a column for each field that differs, and a ready message
 // costs at most 16 bytes. A large message is a run of its own, about 150 bytes. An unsettled message costs about 50
-// bytes more, and a returned one 30. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most SequencesMax)
-// and 32 for each consecutive range of them. A delay, a time to live, a deadline and being dead each cost about 10
-// bytes per message. Publish times take at most about 100 KiB, a tombstone about 25 bytes, and an idempotency key
-// about 43. Priorities cost under two bytes for each offset from the first message that has one to the last.
-// A blocked message costs about 10 bytes more, and a message group about 250.
+// bytes more, and a returned one 30. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most
+// SequencesMax) and 32 for each consecutive range of them. A delay, a time to live, a deadline, being blocked and being
+// dead each cost about 10 bytes per message. Publish times take at most about 100 KiB, a tombstone about 25 bytes, an
+// idempotency key about 43, and a message group about 250. Priorities cost under two bytes for each offset from the
+// first message that has one to the last.
 //
 // # Use
 //

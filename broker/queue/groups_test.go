@@ -143,8 +143,14 @@ func TestDeepGroupHidesNoOther(t *testing.T) {
 func TestGroupsWithPrioritiesDelaysAndExpiry(t *testing.T) {
 	r := newGroupRig(t, Policy{GroupConcurrency: 1})
 	for _, c := range []Command{
-		{Group: 1}, {Group: 1, Priority: 9}, {Group: 2, Priority: 1}, {Priority: 2},
-		{Group: 3, Delay: 50}, {Group: 3, TTL: 10}, {Group: 3, Delay: 80}, {Group: 3},
+		{Group: 1},
+		{Group: 1, Priority: 9},
+		{Group: 2, Priority: 1},
+		{Priority: 2},
+		{Group: 3, Delay: 50},
+		{Group: 3, TTL: 10},
+		{Group: 3, Delay: 80},
+		{Group: 3},
 	} {
 		r.publish(c)
 	}

@@ -40,7 +40,8 @@ func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
 	limit, _ := cmd.Flags().GetInt("limit")
 	switch {
 	case len(args) == 0 || len(args) > 2 || args[len(args)-1] == "":
-		return fmt.Errorf("name the queue, and at most one group: `%s get %s QUEUE [GROUP]`", wording.Self(), messageGroupsWord)
+		return fmt.Errorf("name the queue, and at most one group: `%s get message-groups QUEUE [GROUP]`",
+			wording.Self())
 	case cmd.Flags().Changed("watch"):
 		return errors.New("--watch does not apply to message groups")
 	case limit < 1 || limit > status.MessageGroupsMax:

@@ -39,7 +39,8 @@ func newClusterSet() *cobra.Command {
 			"long. Choose a time that is longer than a reboot. The node stays a member.",
 		Example: "  weida cluster set --repair-after 15m\n  weida cluster set --repair-after off",
 	}
-	after := cmd.Flags().String("repair-after", "", "replace a node's replicas after this `TIME`, at least 10s, or never with off")
+	after := cmd.Flags().String("repair-after", "",
+		"replace a node's replicas after this `TIME`, at least 10s, or never with off")
 	return runWithAdmin(cmd, func(a *adminclient.Client, _ []string, asJSON bool) error {
 		if _, err := status.ParseRepairAfter(*after); err != nil {
 			return fmt.Errorf("--repair-after: %w; nothing was changed", err)

@@ -47,7 +47,8 @@ func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 	flags.StringVar(&o.bin, "bin", "", "the weida `PROGRAM` to run; built from this source tree if empty")
 	flags.StringVar(&o.target, "target", "", "load and check the cluster of this context `FILE`, without faults")
 	flags.StringVar(&o.broken, "break", "", "disable a safety `RULE` and succeed if that is detected: "+breakables())
-	flags.BoolVar(&o.jobs, "jobs", false, "also follow jobs through failing workers, retry loops, message groups and new clients")
+	flags.BoolVar(&o.jobs, "jobs", false,
+		"also follow jobs through failing workers, retry loops, message groups and new clients")
 	plan := flags.Bool("plan", false, "print the schedule and exit")
 	if err := flags.Parse(args); err != nil {
 		return false, err

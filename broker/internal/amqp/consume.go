@@ -216,7 +216,7 @@ func (con *consuming) deliverAll(s *subscription) {
 
 // deliver sends one delivery as soon as the limits allow it, or gives it back.
 func (con *consuming) deliver(s *subscription, d *client.Delivery) {
-	o := openDelivery{from: s, delivery: d, cost: costOf(d), noAck: s.noAck, limited: !s.noAck}
+	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: s.noAck, limited: !s.noAck}
 	if !con.admit(s, d, o.cost) {
 		con.conn.outgoing.Release(o.cost)
 		con.settleOne(context.Background(), d, (*client.Delivery).Withdraw)

@@ -18,7 +18,8 @@ import (
 func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelope {
 	exchange, key := d.Headers.Get(wire.HeaderExchange), d.Headers.Get(wire.HeaderRoutingKey)
 	// A dead-letter exchange replaces these headers. A dead-letter queue does not, and stands for the default exchange.
-	if len(list) > 0 && list[0].Exchange == exchange && list[0].RoutingKey == key && list[0].Queue != d.Queue {
+	if len(list) > 0 && list[0].Exchange == exchange && list[0].RoutingKey == key && list[0].Queue != d.Queue &&
+		!c.deadLettersTo(list[0].Queue, exchange) {
 		exchange = ""
 	}
 	if len(list) > 0 && key == list[0].Queue { // the spec of that queue does not name its virtual host
@@ -27,6 +28,17 @@ func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelop
 	e := envelope{redelivered: d.Redelivered()}
 	e.exchange, e.key = c.routeOf(exchange, key, d.Queue)
 	return e
+}
+
+// deadLettersTo reports whether an exchange is the dead-letter exchange of a queue.
+func (c *connection) deadLettersTo(queue, exchange string) (does bool) {
+	if exchange != "" {
+		c.server.o.Read(func(state *control.State) {
+			q, _ := state.Queue(queue)
+			does = q.Spec.Delivery.DeadLetterExchange == exchange
+		})
+	}
+	return does
 }
 
 // routeOf returns the exchange and the routing key with which a message has reached a queue, as the client names them.

@@ -119,7 +119,7 @@ func (con *consuming) pull(s *subscription, noAck bool) (answered bool, _ error)
 	s.open++
 	s.holds++
 	con.deliveryMu.Unlock()
-	o := openDelivery{from: s, delivery: d, cost: costOf(d), noAck: noAck}
+	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: noAck}
 	return con.sendDelivery(o, func(e envelope) frame.Method {
 		return &frame.BasicGetOk{
 			DeliveryTag: e.tag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,

@@ -17,6 +17,7 @@ type openDelivery struct {
 	from     *subscription
 	delivery *client.Delivery
 	cost     int64 // see costOf
+	priority uint8 // the delivery forgets its headers when it is written
 	noAck    bool  // it is accepted when it is written
 	limited  bool  // it counts against the prefetch counts
 }
@@ -127,7 +128,7 @@ func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) 
 	}
 	// A message that is requeued may be delivered again at once, so they must return in the order of their queue.
 	slices.SortFunc(list, func(a, b openDelivery) int {
-		return cmp.Or(cmp.Compare(a.from.uid, b.from.uid), cmp.Compare(b.delivery.Priority(), a.delivery.Priority()),
+		return cmp.Or(cmp.Compare(a.from.uid, b.from.uid), cmp.Compare(b.priority, a.priority),
 			cmp.Compare(a.delivery.Offset, b.delivery.Offset))
 	})
 	for i, o := range list {

@@ -39,7 +39,8 @@ func (p Patch) Build(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if out, err := exec.Command("go", "build", "-overlay", overlay, "-o", bin, "weida/cmd/weida").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-overlay", overlay, "-o", bin, "weida/cmd/weida")
+	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build weida with a bug in %s: %w\n%s", p.File, err, out)
 	}
 	return bin, nil
