@@ -20,12 +20,16 @@ type mover struct {
 	usage     *placement.Usage // on which they are based
 	plannedAt int64            // 0 if the plan is out of date
 	changes   uint64           // loop.changes at that time
+	begunAt   int64            // when the last move began
 	waits     uint             // counts the latest plans that have left out a queue which may be able to move later
 }
 
 const (
 	// planLifetime is after how many milliseconds a plan that still has moves is made again.
 	planLifetime = 10_000
+	// moveInterval is the least time between the starts of two moves, in milliseconds. A new replica costs several
+	// flushes however small it is, so a burst of them would delay the other queues.
+	moveInterval = 70
 	// reasonAbsent is why a learner on an absent node is lost.
 	reasonAbsent = "NodeAbsent"
 )
@@ -50,9 +54,12 @@ func (m *mover) work(t *task, s *State) outcome {
 	if !m.plan(s) {
 		return outcome{wait: r.o.BackoffMin}
 	}
+	if left := m.begunAt + moveInterval - r.now; left > 0 && left <= moveInterval {
+		return outcome{wait: left}
+	}
 	budget, rebalancing := m.underWay(s)
 	if c := m.next(s, budget); c != nil {
-		t.since = 0
+		t.since, m.begunAt = 0, r.now
 		m.changes = 0 // another plan follows, because the proposal may be dropped
 		return outcome{command: c}
 	}

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// A sample is sleepsPerSample sleeps. Their length is no multiple of a container's usual period of 100 ms, so a
-	// process that uses up its quota wakes late.
-	sleepTime       = 110 * time.Millisecond
-	sleepsPerSample = 9
+	// A sample is sleeps until sampleTime has passed. Their length is no multiple of a container's usual period of 100 ms,
+	// so a process that uses up its quota wakes late.
+	sleepTime  = 110 * time.Millisecond
+	sampleTime = 9 * sleepTime
 	// A sample shows pauses if the sleeps that end later than lateMin add up to pausedPercent of its time.
 	lateMin       = 20 * time.Millisecond
 	pausedPercent = 30
@@ -101,7 +101,8 @@ func (m *Monitor) Run(ctx context.Context) {
 // sleep lets the time of one sample pass, and reports whether the sample shows pauses.
 func sleep(ctx context.Context) bool {
 	var lost time.Duration
-	for range sleepsPerSample {
+	start := time.Now()
+	for time.Since(start) < sampleTime {
 		began := time.Now()
 		select {
 		case <-time.After(sleepTime):
@@ -112,7 +113,7 @@ func sleep(ctx context.Context) bool {
 			lost += late
 		}
 	}
-	return 100*lost >= pausedPercent*(sleepsPerSample*sleepTime+lost)
+	return 100*lost >= pausedPercent*time.Since(start)
 }
 
 // sampleLinks adds a sample to each link. A link that has been down starts again.

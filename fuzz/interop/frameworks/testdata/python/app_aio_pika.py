@@ -3,7 +3,7 @@
 import asyncio
 
 import aio_pika
-from aio_pika.exceptions import MessageProcessError
+from aio_pika.exceptions import ChannelPreconditionFailed, MessageProcessError
 from aio_pika.patterns import RPC, Master, NackMessage
 from checks import URL, WAIT, end, soon, step
 
@@ -51,8 +51,12 @@ async def main():
     with step("retry"):
         await master.create_task("aio.work", {"x": "flaky", "failures": 2})
         await soon(lambda: seen.count("flaky") == 3)
-    await client.close()
-    await server.close()
+    for rpc in client, server:
+        try:
+            await rpc.close()
+        except ChannelPreconditionFailed:
+            # RabbitMQ can refuse to delete an auto-delete queue that it is deleting by itself.
+            assert connection.transport.connection.server_properties["product"] == "RabbitMQ"
     await connection.close()
     end()
 
