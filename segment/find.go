@@ -30,6 +30,16 @@ func LastEntry(r io.ReaderAt, t Footer) (Row, error) { return readRow(r, t, int(
 
 // FindBody looks for the row of a body in a sealed segment's footer, as FindEntry does.
 func FindBody(r io.ReaderAt, t Footer, ref BodyRef) (Row, bool, error) {
+	// The bodies of one term have consecutive refs unless some were refused or compacted.
+	if first, n := t.rows(bodyRows); n > rowsPerRead {
+		row, err := readRow(r, t, first)
+		if guess := ref.Seq - row.Ref.Seq; err == nil && ref.Term == row.Ref.Term && guess < uint64(n) {
+			row, err = readRow(r, t, first+int(guess))
+		}
+		if err == nil && row.Ref == ref { // the search may get past a damaged row
+			return row, true, nil
+		}
+	}
 	return search(r, t, bodyRows, func(row Row) int { return compareRef(row.Ref, ref) })
 }
 
@@ -45,10 +55,10 @@ func EachOther(r io.ReaderAt, t Footer, fn func(Row) error) error {
 }
 
 func eachRow(r io.ReaderAt, t Footer, first, n int, fn func(Row) error) error {
-	var buf [rowsPerRead * rowSize]byte
+	buf := make([]byte, min(n, rowsPerRead)*rowSize)
 	for n > 0 {
 		k := min(n, rowsPerRead)
-		rows, err := readRows(r, t, first, k, buf[:])
+		rows, err := readRows(r, t, first, k, buf)
 		if err != nil {
 			return err
 		}

@@ -27,6 +27,7 @@ type bodyTable struct {
 	maxRef       segment.BodyRef           // greatest of an inline body
 	holder       holder                    // result of the last lookup
 	hint         readHint                  // position after the last body read
+	surveys      surveyDebt                // needs no lock
 	recent       recentBodies              // has its own lock
 }
 

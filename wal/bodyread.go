@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
+	"sync/atomic"
 
 	"weida/segment"
 	"weida/wal/internal/format"
@@ -198,14 +199,17 @@ func (bt *bodyTable) readBody(ref segment.BodyRef) ([]byte, error) {
 		return nil, err
 	}
 	defer bt.segs.release(w.h)
-	body := w.readAhead(ref)
+	body, noted := w.readAhead(ref)
+	if noted {
+		bt.surveys.hit()
+	}
 	if body == nil {
 		inOrder := w.hint.s == nil || ref.Seq == w.hint.seq+1
 		bt.look(&w, ref)
 		if body, err = w.read(ref); err != nil {
 			return nil, bt.readError(w.s, err)
 		}
-		if body != nil && !inOrder {
+		if body != nil && !inOrder && bt.surveys.take() {
 			w.survey()
 		}
 	}
@@ -245,22 +249,22 @@ func (bt *bodyTable) look(w *bodyLocation, ref segment.BodyRef) {
 	}
 }
 
-// readAhead looks for the body with one small read, at its cached position or else at the hint. It returns nil on any
-// failure; read then finds the body or reports the damage.
-func (w *bodyLocation) readAhead(ref segment.BodyRef) []byte {
+// readAhead looks for the body with one small read, at its cached position if that is noted, or else at the hint. It
+// returns nil on any failure; read then finds the body or reports the damage.
+func (w *bodyLocation) readAhead(ref segment.BodyRef) (_ []byte, noted bool) {
 	x, noted := w.h.positions.Load().Get(ref)
 	if !noted {
 		from := w.hint.pos
 		if w.hint.s != w.s || from >= w.end {
-			return nil
+			return nil, false
 		}
 		x = index.Extent{From: from, End: min(from+2*w.hint.size+hintGapBytes, w.end)}
 	}
 	body, err := w.find(ref, x)
 	if err != nil {
-		return nil
+		return nil, false
 	}
-	return body
+	return body, noted && body != nil
 }
 
 func (w *bodyLocation) read(ref segment.BodyRef) (body []byte, err error) {
@@ -319,6 +323,32 @@ func (w *bodyLocation) find(ref segment.BodyRef, x index.Extent) (body []byte, e
 		err = damage
 	}
 	return body, err
+}
+
+// surveyDebt keeps a log from surveying while the cached positions are not used, as when bodies are read in random
+// order. It counts the hits that are needed to pay for the surveys so far.
+type surveyDebt struct{ hits, skipped atomic.Int32 }
+
+const (
+	hitsPerSurvey = 2
+	surveyDebtMax = 256
+	// surveyRetry is how many reads share one survey at surveyDebtMax, so that a new order of reads is noticed.
+	surveyRetry = 32
+)
+
+func (d *surveyDebt) hit() {
+	if d.hits.Load() > 0 {
+		d.hits.Add(-1)
+	}
+}
+
+// take reports whether to survey now.
+func (d *surveyDebt) take() bool {
+	if d.hits.Load() >= surveyDebtMax {
+		return d.skipped.Add(1)%surveyRetry == 0
+	}
+	d.hits.Add(hitsPerSurvey)
+	return true
 }
 
 // survey caches the positions of the bodies in one span's length after the body that was just read.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"testing"
 
 	"weida/fsync"
@@ -126,6 +127,31 @@ func TestCompetingReadersReadLittle(t *testing.T) {
 				t.Errorf("%d bodies took %d reads of %d bytes", n, c.reads, c.bytes)
 			}
 		})
+	}
+}
+
+// Reads in random order, as of message groups, neither search the footer nor survey for each body.
+func TestRandomReadsReadLittle(t *testing.T) {
+	const n = 40_000
+	smallSegments(t, 8<<20)
+	l := mustProcess(t, memfs.New(), processOptions{segBytes: 8 << 20})
+	appendPlaced(t, l, 1, n)
+	l.log.Roll()
+	must(t, l.flush())
+	must(t, l.jobs())
+	readPlaced(t, l, segment.BodyRef{Term: 1, Seq: 1})
+	s, rng := l.log.segs.list[0], rand.New(rand.NewPCG(1, 1))
+	if s.state != format.Sealed {
+		t.Fatal("the segment is not sealed")
+	}
+	c := &readCounter{File: s.h.f}
+	s.h.f = c
+	const reads = 4000
+	for range reads {
+		readPlaced(t, l, segment.BodyRef{Term: 1, Seq: 1 + rng.Uint64N(s.MaxRef.Seq)})
+	}
+	if c.reads > 5*reads || c.bytes > reads*index.SpanBytes/3 {
+		t.Errorf("%d bodies took %d reads of %d bytes", reads, c.reads, c.bytes)
 	}
 }
 

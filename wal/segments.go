@@ -99,8 +99,9 @@ func (h *handle) ReadAt(p []byte, off int64) (int, error) {
 	return h.set.flush.buf.readAt(h.f, h.seg.file.Segment, p, off)
 }
 
-// sealedOpenMax bounds the idle files of sealed segments that one log keeps open.
-const sealedOpenMax = 2
+// sealedOpenMax bounds the idle files of sealed segments that one log keeps open. Message groups that take turns
+// read from many segments.
+const sealedOpenMax = 16
 
 // HasSegment reports whether the log has segment n. If sealed is true, the segment must also be sealed.
 func (l *Log) HasSegment(n segment.Number, sealed bool) bool { return l.segs.has(n, sealed) }
