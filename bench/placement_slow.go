@@ -97,8 +97,9 @@ func (o *placementBench) load(ctx context.Context, r *run) error {
 		if err != nil {
 			return err
 		}
-		loading, cancel := context.WithTimeout(ctx, o.loadFor)
+		loading, cancel := context.WithCancel(ctx) // a deadline would fail a dial before the context reports its end
 		defer cancel()
+		time.AfterFunc(o.loadFor, cancel)
 		var all errgroup.Group
 		for i := range spec.queues {
 			all.Go(func() error { return untilEnd(loading, publishAtFullSpeed(loading, c, queueName(i))) })
