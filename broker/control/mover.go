@@ -25,7 +25,7 @@ type mover struct {
 }
 
 const (
-	// planLifetime is after how many milliseconds a plan that still has moves is made again.
+	// planLifetime is after how many milliseconds a plan is made again.
 	planLifetime = 10_000
 	// moveInterval is the least time between the starts of two moves, in milliseconds. A new replica costs several
 	// flushes however small it is, so a burst of them would delay the other queues.
@@ -75,7 +75,7 @@ func (m *mover) work(t *task, s *State) outcome {
 	if m.waits > 0 {
 		return outcome{wait: r.o.Poll}
 	}
-	return outcome{wait: nextAbsence}
+	return outcome{wait: earlier(nextAbsence, planLifetime)} // no entry announces that a node has become suitable
 }
 
 // reportRepairs calls Options.Repairs for the repairs that have begun or ended.
@@ -122,7 +122,7 @@ func (m *mover) timeAbsences(s *State) (next int64) {
 func (m *mover) plan(s *State) bool {
 	r := m.r
 	age := r.now - m.plannedAt
-	due := m.plannedAt == 0 || age < 0 || len(m.moves) > 0 && age >= planLifetime ||
+	due := m.plannedAt == 0 || age < 0 || age >= planLifetime ||
 		len(m.moves) == 0 && age >= r.o.Poll && (m.changes != r.changes || m.waits > 0 && age >= r.backoff(m.waits))
 	if !due {
 		return true

@@ -160,7 +160,8 @@ var samples = []sample{
 		Offset: 17, Age: 1500, Error: "no", Held: true, HeldFor: 20, Subscription: "s", Client: "c", From: "10.0.0.7",
 	}},
 	{"publish grouped", &wire.Publish{
-		Seq: 3, Low: 1, Grouped: true, Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}.Append(nil), Body: []byte("x"),
+		Seq: 3, Low: 1, Grouped: true, Body: []byte("x"),
+		Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}.Append(nil),
 	}},
 }
 

@@ -139,7 +139,7 @@ func TestRestoreGivesNoNewPermission(t *testing.T) {
 	if !strings.Contains(out, "its dead-letter queue was set by client/app, which is missing") {
 		t.Error(out)
 	}
-	s.until("client app, which does not exist", 1, "describe queue own"+onTarget)
+	s.until("client app, which does not exist", 2, "describe queue own"+onTarget) // as trouble, and as why it waits
 	s.apply("own", "delivery: {deadLetterQueue: failed}", onTarget)
 	s.until("weida-origin-queue=own", 1, "peek failed"+onTarget)
 }
