@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -101,14 +102,16 @@ func (o *placementBench) load(ctx context.Context, r *run) error {
 		defer cancel()
 		time.AfterFunc(o.loadFor, cancel)
 		var all errgroup.Group
+		var accepted atomic.Int64
 		for i := range spec.queues {
 			all.Go(func() error { return untilEnd(loading, publishAtFullSpeed(loading, c, queueName(i))) })
-			all.Go(func() error { return untilEnd(loading, acceptAll(loading, c, queueName(i))) })
+			all.Go(func() error { return untilEnd(loading, acceptAll(loading, c, queueName(i), &accepted)) })
 		}
 		if err := all.Wait(); err != nil {
 			return err
 		}
 		after, err := n.sumOfTerms(ctx)
+		r.figure("messages a second under full load", float64(accepted.Load())/o.loadFor.Seconds())
 		r.atMost("changes of leader under full load", float64(after-before)/float64(spec.replicas), 0)
 		return err
 	})
@@ -133,7 +136,7 @@ func publishAtFullSpeed(ctx context.Context, c *client.Client, queue string) err
 	return err
 }
 
-func acceptAll(ctx context.Context, c *client.Client, queue string) error {
+func acceptAll(ctx context.Context, c *client.Client, queue string, count *atomic.Int64) error {
 	k, err := c.Consumer(ctx, queue, client.ConsumerOptions{Subscription: "s", Credit: 1024})
 	if err != nil {
 		return err
@@ -146,6 +149,7 @@ func acceptAll(ctx context.Context, c *client.Client, queue string) error {
 		if err != nil {
 			return err
 		}
+		count.Add(1)
 	}
 	return nil
 }

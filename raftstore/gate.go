@@ -15,7 +15,7 @@ const (
 	// progress.
 	gateAppendsMax = 2 * inflightMessages
 	gateBytesMax   = 2 * inflightBytes // it fits what a leader sends ahead, with the heads of the entries
-	gateTicksMax   = 10
+	gateTicksMax   = 5 * ticksPerSecond // a leader under load needs seconds to answer a request for bodies
 	// gatesBytesMax is the budget of all gates of a node. Each gate may hold about a megabyte regardless.
 	gatesBytesMax = 32 << 20
 	// gateClaimBytes bounds the entries whose bodies are claimed at a time, by entryCost.

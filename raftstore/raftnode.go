@@ -14,9 +14,10 @@ const (
 	applyBytes = 1 << 20
 	// uncommittedBytes bounds the entries that a leader has appended and that are not committed.
 	uncommittedBytes = 16 << 20
-	// inflightMessages and inflightBytes bound the unacknowledged appends to one follower.
+	// inflightMessages and inflightBytes bound the unacknowledged appends to one follower. The bytes fit the entries of
+	// a pacer's window. More would overflow the gates of a node that is behind in many groups, and be sent twice.
 	inflightMessages = 256
-	inflightBytes    = 4 << 20
+	inflightBytes    = 3 << 19
 )
 
 // raftNode wraps raft's RawNode and its storage. It turns a failed read of the log, on which raft panics, into a call

@@ -394,15 +394,17 @@ func TestFirstEntry(t *testing.T) {
 	c, lead := threeNodes(t, 8)
 	m := lead.kvs[1]
 	c.drop = func(p *packet) bool { return p.to == lead.id } // so that it commits nothing
-	for i := range 12 {
-		m.must(note(fmt.Sprint(i, ":", strings.Repeat("x", 200<<10))))
+	const size = 200 << 10
+	const sent = inflightBytes/size + 1 // without an acknowledgement
+	for i := range sent {
+		m.must(note(fmt.Sprint(i, ":", strings.Repeat("x", size))))
 		c.settle()
 	}
 	c.drop = nil
 	c.crash(lead, false, 0)
 	next := c.leader(1)
-	if len(next.kvs[1].applied) != 12 {
-		t.Errorf("it leads and has applied %d of 12", len(next.kvs[1].applied))
+	if len(next.kvs[1].applied) != sent || sent*size <= applyBytes+size {
+		t.Errorf("it leads and has applied %d of %d", len(next.kvs[1].applied), sent)
 	}
 }
 

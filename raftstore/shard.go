@@ -36,6 +36,7 @@ type shard struct {
 	checkpoints  checkpointSpread
 	commitWrites tickQuota
 	load         shardLoad
+	long         longRound
 }
 
 func newShard(h *Host, id int) *shard {
@@ -75,6 +76,7 @@ func (s *shard) tick() {
 // round performs one round and reports whether there was any work. It never waits for a write, a flush, a worker or a
 // peer. The package comment lists the steps.
 func (s *shard) round() bool {
+	s.long.began = s.host.clock.Load()
 	// 1. Collect the groups that have work.
 	ticks, flushed := s.drain()
 	if ticks == 0 && !flushed && len(s.groups) == 0 {
@@ -91,6 +93,7 @@ func (s *shard) round() bool {
 			served = i + 1
 		}
 		budget -= m.group.writeAll(&s.plan, budget)
+		s.heartbeatIfLate()
 	}
 	// 5. Send to the peers. Request flushes only after all writes, so that one flush round covers them.
 	s.out.send(s.host.o.Transport, s.id)
@@ -106,6 +109,7 @@ func (s *shard) round() bool {
 	// 6. Apply the committed entries. For an owner, that is the one that has been written.
 	for _, m := range s.groups {
 		m.group.apply(&s.plan)
+		s.heartbeatIfLate()
 	}
 	s.out.send(s.host.o.Transport, s.id) // messages that applying produced
 	// 7. Report the new watermarks, and return the proposers' buffers.

@@ -1,0 +1,54 @@
+package raftstore
+
+import "go.etcd.io/raft/v3/raftpb"
+
+// Raft sends heartbeats only when a round ticks it. On an overloaded node a round can outlast an election timeout, and
+// the groups would elect leaders on nodes that are just as overloaded. A long round therefore sends heartbeats between
+// two groups. A shard that is stuck in one group sends none, and loses its leaderships.
+
+// longRoundTicks is the number of ticks within one round that makes it long.
+const longRoundTicks = 2
+
+// longRound times the heartbeats of a shard's long rounds. All times are ticks of the host.
+type longRound struct {
+	began  int64 // of the current round
+	sentAt int64
+}
+
+// heartbeatDue reports whether the current round has to send heartbeats now.
+func (l *longRound) heartbeatDue(clock, interval int64) bool {
+	if clock-l.began < longRoundTicks || clock-l.sentAt < interval {
+		return false
+	}
+	l.sentAt = clock
+	return true
+}
+
+// heartbeatIfLate is called after a group's share of a step of a round.
+func (s *shard) heartbeatIfLate() {
+	if !s.long.heartbeatDue(s.host.clock.Load(), int64(s.host.o.HeartbeatTicks)) {
+		return
+	}
+	for _, m := range s.awake {
+		if r, ok := m.group.(*replica); ok {
+			r.heartbeat()
+		}
+	}
+}
+
+// heartbeat tells the followers that their leader is alive, or a leader that this follower is. The messages carry no
+// commit index and confirm no read.
+func (r *replica) heartbeat() {
+	if !r.state.running() || r.quiescer.quiescent || r.recovery != nil || !r.writer.hard.durable() {
+		return
+	}
+	kind := raftpb.MsgHeartbeatResp
+	if r.raft.isLeader() {
+		kind = raftpb.MsgHeartbeat
+	}
+	for _, m := range r.members.conf.members {
+		if m.Node != r.members.node && (r.raft.isLeader() || m.Replica == r.raft.leader()) {
+			r.host.beats.add(m.Node, r.id, newMessage(kind, r.rid, m.Replica, r.raft.term))
+		}
+	}
+}
