@@ -63,7 +63,7 @@ func (m *mover) work(t *task, s *State) outcome {
 		m.changes = 0 // another plan follows, because the proposal may be dropped
 		return outcome{command: c}
 	}
-	if len(m.moves) > 0 || rebalancing || m.changes != r.changes && m.plannedAt != r.now {
+	if len(m.moves) > 0 || rebalancing || m.changes != r.changes {
 		return outcome{wait: r.o.Poll}
 	}
 	if s.policy.Rebalancing {
