@@ -30,17 +30,43 @@ func LastEntry(r io.ReaderAt, t Footer) (Row, error) { return readRow(r, t, int(
 
 // FindBody looks for the row of a body in a sealed segment's footer, as FindEntry does.
 func FindBody(r io.ReaderAt, t Footer, ref BodyRef) (Row, bool, error) {
-	// The bodies of one term have consecutive refs unless some were refused or compacted.
-	if first, n := t.rows(bodyRows); n > rowsPerRead {
-		row, err := readRow(r, t, first)
-		if guess := ref.Seq - row.Ref.Seq; err == nil && ref.Term == row.Ref.Term && guess < uint64(n) {
-			row, err = readRow(r, t, first+int(guess))
-		}
-		if err == nil && row.Ref == ref { // the search may get past a damaged row
-			return row, true, nil
-		}
+	if row, ok := guessBody(r, t, ref); ok {
+		return row, true, nil
 	}
 	return search(r, t, bodyRows, func(row Row) int { return compareRef(row.Ref, ref) })
+}
+
+// guessesMax is the number of rows that guessBody reads at most.
+const guessesMax = 10
+
+// guessBody finds most bodies of a large footer with a few reads. The refs of one term come in consecutive runs, with
+// gaps where appends were refused or bodies compacted. The guesses therefore alternate between counting from the last
+// row, which hits within a run, and interpolating. If it reports false, only a search can tell.
+func guessBody(r io.ReaderAt, t Footer, ref BodyRef) (Row, bool) {
+	first, n := t.rows(bodyRows)
+	if n <= rowsPerRead {
+		return Row{}, false
+	}
+	var loSeq, hiSeq float64 // of the rows lo and hi, once they are read
+	lo, hi, at := first-1, first+n, first
+	for i := 0; i < guessesMax && hi-lo > 1; i++ {
+		row, err := readRow(r, t, at)
+		if err != nil || row.Ref.Term != ref.Term || row.Ref == ref {
+			return row, err == nil && row.Ref == ref
+		}
+		seq, want := float64(row.Ref.Seq), float64(ref.Seq)
+		if seq < want {
+			lo, loSeq = at, seq
+		} else {
+			hi, hiSeq = at, seq
+		}
+		next := float64(at) + want - seq
+		if hiSeq > loSeq && (i%2 == 1 || next <= float64(lo) || next >= float64(hi)) {
+			next = float64(lo) + (want-loSeq)/(hiSeq-loSeq)*float64(hi-lo)
+		}
+		at = int(min(max(next, float64(lo+1)), float64(hi-1)))
+	}
+	return Row{}, false
 }
 
 // EachRow calls fn for every row of the footer, in the order of the file, reading a few at a time.

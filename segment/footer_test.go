@@ -3,6 +3,8 @@ package segment
 import (
 	"bytes"
 	"errors"
+	"io"
+	"math/rand/v2"
 	"testing"
 )
 
@@ -222,5 +224,53 @@ func TestEachBatch(t *testing.T) {
 	_, _, err = EachBatch(bytes.NewReader(p.data), p.pos, p.file, FirstBatch, func(*Batch) error { return stop })
 	if !errors.Is(err, stop) {
 		t.Error(err)
+	}
+}
+
+type countingReader struct {
+	io.ReaderAt
+	reads int
+}
+
+func (c *countingReader) ReadAt(p []byte, off int64) (int, error) {
+	c.reads++
+	return c.ReaderAt.ReadAt(p, off)
+}
+
+// Refs have gaps where appends were refused, and where a compaction kept only some bodies.
+func TestFindBodyAmongGaps(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	for name, gap := range map[string]func(batch int) uint64{
+		"refused":   func(batch int) uint64 { return uint64(batch % 500 / 499 * 300) },
+		"compacted": func(int) uint64 { return rng.Uint64N(8) },
+	} {
+		l, stored := newLab(t), map[uint64]bool{}
+		l.cur().data = append(l.cur().data, make([]byte, 4<<20)...)
+		for batch := range 4000 {
+			l.seq += gap(batch)
+			l.batch(1)
+			stored[l.seq] = true
+		}
+		p := l.cur()
+		end := p.pos + l.footer()
+		r := &countingReader{ReaderAt: bytes.NewReader(p.data[:end])}
+		footer, err := LocateFooter(r, p.file, end)
+		if err != nil {
+			t.Fatal(err)
+		}
+		reads := 0
+		for seq := range l.seq + 10 {
+			r.reads = 0
+			row, ok, err := FindBody(r, footer, BodyRef{l.term, seq})
+			if err != nil || ok != stored[seq] || ok && row.Ref.Seq != seq {
+				t.Fatalf("%s: body %d: %+v, %v, %v", name, seq, row, ok, err)
+			}
+			if ok {
+				reads += r.reads
+			}
+		}
+		if reads > 7*len(stored) {
+			t.Errorf("%s: %d bodies took %d reads", name, len(stored), reads)
+		}
 	}
 }

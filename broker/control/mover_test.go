@@ -94,18 +94,14 @@ func TestDrainSpreadsItsReplicas(t *testing.T) {
 	f.check(counts[4] == 0 && slices.Min(counts[:4]) >= 14 && slices.Max(counts) <= 16, "the counts are %v", counts)
 }
 
-// Neither an entry nor a change of a link announces the target here.
-func TestWaitingDrainIsPlannedAgain(t *testing.T) {
+func TestDrainGoesOnWhenItsOnlyTargetReturns(t *testing.T) {
 	f := zonedFleet(t, "----", 1)
 	f.setUp(false, 3)
 	f.user(Mutation{Verb: NodeDrain, Kind: KindNode, Name: "n3"})
 	f.pass(5 * time.Second)
 	f.wantCounts(1, 1, 1, 0)
-	f.nodes[3].o.Incarnation-- // so that it does not register again
-	f.nodes[3].boot()
-	for end := f.now + 2*planLifetime; f.now < end; {
-		f.round()
-	}
+	f.setUp(true, 3)
+	f.settle("the drain")
 	f.wantCounts(1, 1, 0, 1)
 }
 
