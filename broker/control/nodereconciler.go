@@ -15,11 +15,14 @@ type NodeReconciler struct {
 	loop
 	rt        NodeRuntime
 	transfers transferBackoff
+	// reachable tells of a node's death at once. Its replicas count as caught up for a while, and nothing signals the end
+	// of that.
+	reachable func(number uint64) bool
 }
 
 // NewNodeReconciler returns a reconciler with no tasks. Call Load next.
 func NewNodeReconciler(rt NodeRuntime, o Options) *NodeReconciler {
-	r := &NodeReconciler{loop: newLoop(o), rt: rt}
+	r := &NodeReconciler{loop: newLoop(o), rt: rt, reachable: anywhere}
 	r.transfers = transferBackoff{first: r.o.Poll, limit: r.o.BackoffMax}
 	r.loop.work, r.loop.propose = r.work, rt.Propose
 	return r
@@ -269,7 +272,7 @@ func (r *NodeReconciler) report(t *task, q *Queue, s *State, g *Group) outcome {
 		p := &st.Placement[i]
 		m := memberOf(g.Members, p.Replica)
 		switch {
-		case m == nil || !m.CaughtUp:
+		case m == nil || !m.CaughtUp || !r.reachable(p.Number):
 			absent++
 		case p.Lead && !r.mine(p) && m.Ails:
 			out.wait = r.o.BackoffMax // it would give the leadership up again; WakeAll follows when its disk recovers

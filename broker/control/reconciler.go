@@ -69,7 +69,9 @@ type Reconciler struct {
 
 // NewReconciler returns a reconciler with no tasks. Call Load next.
 func NewReconciler(rt Runtime, o Options) *Reconciler {
-	return &Reconciler{rt: rt, o: o, node: NewNodeReconciler(rt, o)}
+	node := NewNodeReconciler(rt, o)
+	node.reachable = rt.Reachable
+	return &Reconciler{rt: rt, o: o, node: node}
 }
 
 // Load schedules every resource. Call it after the log is replayed, and after a snapshot replaces the state.

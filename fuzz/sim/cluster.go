@@ -32,6 +32,7 @@ type options struct {
 	interruptMoves int  // a leader dies after one in so many confirmations of a moved message; 0 for never
 
 	maintenance bool // the only events are planned ones and the deaths of leaders (maintenancerun.go)
+	repairs     bool // a maintenance run with a repair, a drain and a rebalance (repairrun.go)
 
 	cycles bool // a work run with a cycle of dead-letter queues, and a queue with a lifetime (cyclerun.go)
 	fanOut bool // a work run whose dead letters go to several queues (fanoutrun.go)

@@ -81,6 +81,9 @@ const (
 	stoppedInOrder       rule = "node stops in order"
 	handedOver           rule = "node hands over its leaderships"
 	leaderKilled         rule = "kill -9 of a leader"
+	repaired             rule = "replicas of a lost node replaced"
+	returnsInRepair      rule = "lost node returns during its repair"
+	drained              rule = "node drained"
 )
 
 // workCases must all happen in the work runs.
@@ -149,7 +152,7 @@ var writtenCases = []rule{
 var maintenanceCases = []rule{
 	resumeKeeps, resumeWithdraws, resumeAtOwner, streamSuspended, snapshotInSuspension, deadlineWaited, leaseWaited,
 	consumerStopped, stopWithdraws, leaseWithdrawn, pollWithdrawn, pollOvertaken, settleRepeated, leaseSettleRepeated,
-	resumeOvertakes, resumeByOldStream, stoppedInOrder, handedOver, leaderKilled,
+	resumeOvertakes, resumeByOldStream, stoppedInOrder, handedOver, leaderKilled, repaired, returnsInRepair, drained,
 }
 
 // The cases of keys runs.

@@ -83,6 +83,9 @@
 // at a time. Jobs take up to 15 s, and their workers extend them after each third of the ack timeout. The queues allow
 // one attempt. Every job must run exactly once, no delivery may fail or time out, and no consumer may end.
 //
+// In one seed of four, the control leader moves the replicas instead (repairrun.go). A node is lost, and returns during
+// or after its repair. Then a node is drained, and the cluster is rebalanced.
+//
 // # Keys runs
 //
 // The keys run (keysrun.go) is a plain, a work or a written run in which most messages have idempotency keys. Producers

@@ -12,6 +12,9 @@ func maintenanceOptions(o *options) {
 	o.maintenance, o.raiseAt, o.upgradeAt = true, 0, 0
 	o.heldEvery, o.proveEvery, o.fat, o.largePerMille, o.pace = 0, 100, false, 0, 100*millisecond
 	o.snapshotBytes /= 8
+	if o.repairs = o.seed%4 == 3; o.repairs {
+		o.faultTime = repairAfter + 15*second
+	}
 }
 
 // addMaintenanceQueues creates two queues in which a message is dead after one failed attempt.
@@ -19,6 +22,9 @@ func (c *cluster) addMaintenanceQueues() {
 	c.registry.raiseVersion()
 	for range 2 {
 		spec := pinned(control.QueueSpec{}, c.shuffled()[:c.drawReplicas()]...)
+		if c.o.repairs {
+			spec = control.QueueSpec{Replicas: 3}
+		}
 		spec.Delivery = control.DeliveryPolicy{MaxAttempts: 1, SingleActiveConsumer: c.chance(4)}
 		if !c.chance(3) {
 			spec.Delivery.AckTimeout = control.Duration(c.between(400*millisecond, 1500*millisecond).duration())
@@ -42,7 +48,11 @@ func (c *cluster) startMaintenance() {
 		c.after(0, c.newPoller(g, pick(c.loop, []micros{0, 400 * millisecond, 700 * millisecond})).run)
 		c.after(0, c.newPoller(g, 400*millisecond).run) // its leases may end during a change of leader
 	}
-	c.after(c.between(0, second), c.maintain)
+	operate := c.maintain
+	if c.o.repairs {
+		operate = c.loseNode
+	}
+	c.after(c.between(0, second), operate)
 }
 
 // maintain causes one planned event or leader's death after another. At most one node is down at a time.
