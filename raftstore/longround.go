@@ -4,7 +4,7 @@ import "go.etcd.io/raft/v3/raftpb"
 
 // Raft sends heartbeats only when a round ticks it. On an overloaded node a round can outlast an election timeout, and
 // the groups would elect leaders on nodes that are just as overloaded. A long round therefore sends heartbeats between
-// two groups. A shard that is stuck in one group sends none, and loses its leaderships.
+// its groups, messages and entries. A shard that is stuck in one call sends none, and loses its leaderships.
 
 // longRoundTicks is the number of ticks within one round that makes it long.
 const longRoundTicks = 2
@@ -24,7 +24,13 @@ func (l *longRound) heartbeatDue(clock, interval int64) bool {
 	return true
 }
 
-// heartbeatIfLate is called after a group's share of a step of a round.
+// heartbeatIfLate may be called while Raft has a Ready left. Its messages then equal earlier ones that were delayed.
+func (r *replica) heartbeatIfLate() {
+	if r.handle.work != 0 { // otherwise the replica is being opened, on another goroutine than its shard's
+		r.shard.heartbeatIfLate()
+	}
+}
+
 func (s *shard) heartbeatIfLate() {
 	if !s.long.heartbeatDue(s.host.clock.Load(), int64(s.host.o.HeartbeatTicks)) {
 		return

@@ -42,9 +42,9 @@ func TestLongRoundMovesNoLeader(t *testing.T) {
 		follower     bool // the slow node is one
 		moves        bool
 	}{
-		"a slow leader":                     {nodes: 3, ticks: 4},
-		"the only follower is slow":         {nodes: 2, ticks: 4, follower: true},
-		"a leader that is stuck in a group": {nodes: 3, ticks: 3 * ElectionTicksDefault, moves: true},
+		"a slow leader":                    {nodes: 3, ticks: 4},
+		"the only follower is slow":        {nodes: 2, ticks: 4, follower: true},
+		"a leader that is stuck in a call": {nodes: 3, ticks: 3 * ElectionTicksDefault, moves: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			net := newClusterWith(t, c.nodes, 1, HostOptions{Shards: 1})

@@ -26,6 +26,7 @@ func (r *replica) receiveAll(routine bool) (cost int) {
 		if !r.state.halted() {
 			cost += r.receive(&r.inbound[i])
 		}
+		r.heartbeatIfLate()
 	}
 	return cost
 }

@@ -324,6 +324,7 @@ func (r *replica) ready() {
 			default:
 				r.send(m)
 			}
+			r.heartbeatIfLate()
 		}
 	}
 }
@@ -424,6 +425,7 @@ func (r *replica) apply(p *plan) {
 				return
 			}
 			r.lead.applied(r.last.Term)
+			r.heartbeatIfLate()
 		}
 		for _, resp := range m.GetResponses() {
 			r.raft.step(resp)

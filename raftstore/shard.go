@@ -109,7 +109,6 @@ func (s *shard) round() bool {
 	// 6. Apply the committed entries. For an owner, that is the one that has been written.
 	for _, m := range s.groups {
 		m.group.apply(&s.plan)
-		s.heartbeatIfLate()
 	}
 	s.out.send(s.host.o.Transport, s.id) // messages that applying produced
 	// 7. Report the new watermarks, and return the proposers' buffers.
