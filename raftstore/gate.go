@@ -14,7 +14,7 @@ const (
 	// gateAppendsMax and gateBytesMax bound the appends that wait, and gateTicksMax how long they wait without
 	// progress.
 	gateAppendsMax = 2 * inflightMessages
-	gateBytesMax   = 2 * inflightBytes // it fits what a leader sends ahead, with the heads of the entries
+	gateBytesMax   = 2 * inflightBytes  // it fits what a leader sends ahead, with the heads of the entries
 	gateTicksMax   = 5 * ticksPerSecond // a leader under load needs seconds to answer a request for bodies
 	// gatesBytesMax is the budget of all gates of a node. Each gate may hold about a megabyte regardless.
 	gatesBytesMax = 32 << 20
