@@ -63,7 +63,8 @@ func TestLeadershipLeavesAPausedNode(t *testing.T) {
 	tier.Long(t)
 	s := newSite(t)
 	nodes := s.serveThree()
-	s.run(0, "", "create queue q --replicas 3 --preferred-leader n3 --wait")
+	s.write("q.yaml", "{kind: Queue, metadata: {name: q}, spec: {replicas: 3, placement: {preferredLeader: n3}}}\n")
+	s.run(0, "", "apply -f q.yaml --wait")
 	s.until("n3 · term", 1, "describe queue q")
 	ctx, resume := context.WithCancel(t.Context())
 	var pausing sync.WaitGroup
