@@ -73,7 +73,14 @@ class AsyncClient:
     ) -> Published:
         """Is like Client.publish_to_exchange."""
         message = Message(
-            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, group=group, routing_key=routing_key
+            body,
+            headers=headers,
+            key=key,
+            delay=delay,
+            ttl=ttl,
+            priority=priority,
+            group=group,
+            routing_key=routing_key,
         )
         publication = Publication(Exchange(exchange, allow_unroutable), [message], want, within, timeout)
         return only_published(await publication.run(self._cluster))

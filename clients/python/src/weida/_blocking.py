@@ -102,7 +102,14 @@ class Client:
         have refused it. A message that reaches no queue is Refused, unless allow_unroutable is set.
         """
         message = Message(
-            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, group=group, routing_key=routing_key
+            body,
+            headers=headers,
+            key=key,
+            delay=delay,
+            ttl=ttl,
+            priority=priority,
+            group=group,
+            routing_key=routing_key,
         )
         publication = Publication(Exchange(exchange, allow_unroutable), [message], want, within, timeout)
         return only_published(self._publish(publication))

@@ -6,9 +6,12 @@ import sys
 import time
 
 import pika
+from pika.adapters.blocking_connection import BlockingChannel
+from pika.spec import Basic
 
 
-def handle(channel, method, _properties, body):
+def handle(channel: BlockingChannel, method: Basic.Deliver, _properties: pika.BasicProperties, body: bytes) -> None:
+    assert method.delivery_tag is not None
     time.sleep(random.random() / 50)
     if random.random() < 0.05:
         channel.basic_nack(method.delivery_tag)
