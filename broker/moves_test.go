@@ -16,6 +16,7 @@ import (
 	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -42,6 +43,7 @@ func hasNotice(s admin.ClusterStatus, object, reason string) bool {
 
 // A cluster grows, is rebalanced, loses a node and repairs itself, while a producer gets only confirms.
 func TestGrowAndLoseANode(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, inprocess.AdminPort)
