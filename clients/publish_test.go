@@ -35,7 +35,9 @@ func (s *scene) bodiesAndHeaders() {
 	if long {
 		large = 20 << 20
 	}
-	c, messages := s.begin(control.QueueSpec{}), []driver.Message{
+	var spec control.QueueSpec
+	spec.Delivery.AckTimeout = control.Duration(time.Hour) // a driver extends no lease while it encodes the large body
+	c, messages := s.begin(spec), []driver.Message{
 		{Text: "\ufeffgrüße 🙂", Headers: awkward, BinaryHeaders: binary},
 		{Bytes: []byte{}},
 		{Bytes: []byte{0, 0xff, 0x80}},
