@@ -25,14 +25,14 @@ func field(name string, value any) yaml.Entry { return yaml.Entry{Key: name, Val
 
 // describeAPI is the description of a table of routes.
 func describeAPI(routes []httpapi.Route) []byte {
-	s := schemas{named: make(map[string]fields)}
+	s := schemas{named: make(map[string]fields), types: make(map[string]reflect.Type)}
 	refused := s.of(reflect.TypeFor[status.Refusal]())
 	for _, rt := range routes {
 		for _, a := range rt.Answers {
 			s.contents(a)
 		}
 	}
-	requests := schemas{named: s.named, answered: maps.Clone(s.named)}
+	requests := schemas{named: s.named, types: s.types, answered: maps.Clone(s.named)}
 	var paths fields
 	for _, rt := range routes {
 		i := slices.IndexFunc(paths, func(p yaml.Entry) bool { return p.Key == rt.Path })
@@ -78,7 +78,8 @@ func describeAPI(routes []httpapi.Route) []byte {
 // does, and must have no null and no unknown field.
 type schemas struct {
 	named    map[string]fields
-	answered map[string]fields // the schemas of responses; nil unless these are the schemas of requests
+	types    map[string]reflect.Type // of the named schemas
+	answered map[string]fields       // the schemas of responses; nil unless these are the schemas of requests
 }
 
 func (s *schemas) ofRequests() bool { return s.answered != nil }
@@ -275,15 +276,21 @@ func (s *schemas) of(t reflect.Type) fields {
 }
 
 func (s *schemas) object(t reflect.Type) fields {
+	if t == reflect.TypeFor[status.ErrorBody]() {
+		t = reflect.TypeFor[status.Refusal]() // one schema describes both
+	}
 	name := schemaName(t)
 	if _, shared := s.answered[name]; shared {
 		name += inputSuffix
 	}
 	ref := fields{field("$ref", "#/components/schemas/"+name)}
-	if _, known := s.named[name]; known {
+	switch known := s.types[name]; {
+	case known == t:
 		return ref
+	case known != nil:
+		panic("bug: admin: " + known.String() + " and " + t.String() + " have the schema name " + name)
 	}
-	s.named[name] = nil // ends the recursion of a type that refers to itself
+	s.types[name] = t // ends the recursion of a type that refers to itself
 	var properties fields
 	var required []string
 	s.properties(t, nil, &properties, &required)
@@ -349,6 +356,10 @@ func schemaName(t reflect.Type) string {
 	switch {
 	case t == reflect.TypeFor[control.Replica]():
 		return "Placement"
+	case t == reflect.TypeFor[status.Placement]():
+		return "ClusterPlacement"
+	case t == reflect.TypeFor[httpmsg.Holder]():
+		return "MessageHolder"
 	case t == reflect.TypeFor[status.Refusal]():
 		return "ErrorBody"
 	case t == reflect.TypeFor[status.AcknowledgedLosses]():

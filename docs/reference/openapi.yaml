@@ -2554,7 +2554,7 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Placement"
+                $ref: "#/components/schemas/ClusterPlacement"
         default:
           description: refused
           content:
@@ -2582,7 +2582,7 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Placement"
+                $ref: "#/components/schemas/ClusterPlacement"
         default:
           description: refused
           content:
@@ -2632,7 +2632,7 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Placement"
+                $ref: "#/components/schemas/ClusterPlacement"
         default:
           description: refused
           content:
@@ -3653,6 +3653,20 @@ components:
           items:
             $ref: "#/components/schemas/TokenInput"
       additionalProperties: false
+    ClusterPlacement:
+      type: object
+      properties:
+        repairAfter:
+          type: string
+        rebalancing:
+          type: boolean
+        moving:
+          type: integer
+          format: int
+      required:
+      - repairAfter
+      - rebalancing
+      - moving
     ClusterStatus:
       type: object
       properties:
@@ -3683,7 +3697,7 @@ components:
           items:
             $ref: "#/components/schemas/Notice"
         placement:
-          $ref: "#/components/schemas/Placement"
+          $ref: "#/components/schemas/ClusterPlacement"
       required:
       - healthy
       - inSync
@@ -5516,7 +5530,7 @@ components:
           type: string
         holder:
           anyOf:
-          - $ref: "#/components/schemas/Holder"
+          - $ref: "#/components/schemas/MessageHolder"
           - type: "null"
         size:
           type: integer
@@ -5589,6 +5603,19 @@ components:
       required:
       - items
       - total
+    MessageHolder:
+      type: object
+      properties:
+        heldSeconds:
+          type: number
+        subscription:
+          type: string
+        client:
+          type: string
+        from:
+          type: string
+      required:
+      - heldSeconds
     Metadata:
       type: object
       properties:

@@ -28,6 +28,7 @@ NAMES = {
     "clients": ["admin", "viewer", "client"],
     "nodes": ["n1", "n2", "n3", "n4"],
     "can-stop": ["n1", "n4"],
+    "can-stop-zone": ["a"],
     "modules": ["api.js"],
 }
 ROLES = ["client", "viewer", "nobody", "admin"]
@@ -200,6 +201,8 @@ def valid_body(case: Case, kind: str, name: str) -> Json:
             return {"version": rng.randrange(4), "groups": rng.sample(GROUPS, 2) + body.get("groups", [])}
         case "transfer-leader":
             return {"group": rng.choice(GROUPS), "to": rng.choice(NAMES["nodes"])}
+        case "placement":
+            return {"repairAfter": rng.choice(["1h", "off"])}
         case "recover":
             request = {"group": "queue/" + rng.choice([*LOST, "orders"])}
             return request | {"plan": admin("POST", case.path, request, dryRun="1").get("plan", "")}

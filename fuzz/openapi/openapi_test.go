@@ -84,7 +84,7 @@ func TestSchemathesis(t *testing.T) {
 func startCluster(t *testing.T) *inprocess.Cluster {
 	files := t.TempDir()
 	c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
-		c.API, c.Connectors = "127.0.0.1:0", files
+		c.API, c.Connectors, c.Zone = "127.0.0.1:0", files, "a"
 	})
 	c.Check(os.WriteFile(filepath.Join(files, "lines"), []byte("one\ntwo\n"), 0o600))
 	c.Until("the version rises", func() bool { return c.Any().Registry().ClusterVersion == control.MaxClusterVersion })
