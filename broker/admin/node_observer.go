@@ -80,6 +80,21 @@ func (o *observer) presenter(ctx context.Context, reg Registry) *status.Presente
 	return o.localPresenter().WithCluster(k)
 }
 
+// queuePresenter is presenter for the queue reg.Queues[i]. It asks the nodes about no other queue.
+func (o *observer) queuePresenter(ctx context.Context, reg Registry, i int) *status.Presenter {
+	if len(reg.Nodes) < 2 {
+		return o.localPresenter()
+	}
+	return o.localPresenter().WithCluster(o.clusterOfQueue(ctx, reg, i))
+}
+
+// clusterOfQueue returns a cluster that has only the queue reg.Queues[i], with the facts of all nodes.
+func (o *observer) clusterOfQueue(ctx context.Context, reg Registry, i int) *Cluster {
+	reg.Queues = reg.Queues[i : i+1]
+	facts := o.groupFacts(ctx, reg.Queues[0].Metadata.UID)
+	return &Cluster{Now: facts[0].At, Registry: reg, Facts: facts}
+}
+
 // localPresenter asks no node, so that a mutation's response does not wait.
 func (o *observer) localPresenter() *status.Presenter { return status.NewPresenter(o.node.Live) }
 

@@ -96,9 +96,7 @@ func (o *observer) queueOverview(c *httpapi.Call) (QueueOverview, error) {
 	if !ok {
 		return QueueOverview{}, queues.notFound(c.Name)
 	}
-	reg.Queues = reg.Queues[i : i+1]
-	facts := o.groupFacts(c.Context(), reg.Queues[0].Metadata.UID)
-	return status.OverviewOfQueue(&Cluster{Now: facts[0].At, Registry: reg, Facts: facts}, o.node.Live), nil
+	return status.OverviewOfQueue(o.clusterOfQueue(c.Context(), reg, i), o.node.Live), nil
 }
 
 func (s *overviewRoutes) latency(c *httpapi.Call) (list LatencyList, err error) {

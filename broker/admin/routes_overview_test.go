@@ -67,6 +67,15 @@ func (n *clusterNode) overview(after time.Duration, query string) Overview {
 	return decoded[Overview](n.t, n.want(http.StatusOK, "GET", "/v1/overview"+query, ""))
 }
 
+func TestOneQueueNeedsNoFactsOfOthers(t *testing.T) {
+	t.Parallel()
+	n := newClusterNode(t, 12)
+	q := decoded[Queue](t, n.want(http.StatusOK, "GET", "/v1/queues/q00003", ""))
+	if q.Live == nil || q.Live.Ready != 3 || q.Status.Leader != "n1" || n.gathered != 0 {
+		t.Errorf("the queue is %+v, after %d requests for the facts of all queues", q, n.gathered)
+	}
+}
+
 func TestOverviewPages(t *testing.T) {
 	t.Parallel()
 	n := newClusterNode(t, 12)

@@ -273,8 +273,13 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	if !ok {
 		return k.notFound(c.Name)
 	}
-	seen := s.localPresenter()
-	if k.kind != control.KindExchange {
+	var seen *status.Presenter
+	switch k.kind {
+	case control.KindExchange:
+		seen = s.localPresenter()
+	case control.KindQueue:
+		seen = s.queuePresenter(c.Context(), reg, i)
+	default:
 		seen = s.presenter(c.Context(), reg)
 	}
 	httpapi.WriteJSON(w, http.StatusOK, redacted(who, k.view(seen, &reg, i)))
