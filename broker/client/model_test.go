@@ -289,13 +289,14 @@ func (f *flight) publish(p *wire.Publish, body string) {
 		}
 	}
 	k.next = max(k.next, p.Seq+1)
+	offset, had := k.offsets[p.Seq]
 	if m.refuse != nil {
-		if code := m.refuse(body); code != wire.OK { // before it looks whether it has the message
+		// Like a queue, the model looks a sequence up before it checks its limits, and after its other checks.
+		if code := m.refuse(body); code != wire.OK && (code != wire.QueueFull || !had) {
 			f.open = append(f.open, &wire.Refused{Seq: p.Seq, Code: code})
 			return
 		}
 	}
-	offset, had := k.offsets[p.Seq]
 	if !had {
 		offset = uint64(len(m.stored))
 		m.stored = append(m.stored, body)

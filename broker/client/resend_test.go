@@ -157,10 +157,11 @@ func TestRandomEnds(t *testing.T) {
 		m.inFlight = uint64(rapid.IntRange(1, 9).Draw(t, "in flight"))
 		m.size = uint64(rapid.SampledFrom([]int{1, 20, 1 << 20}).Draw(t, "bytes in flight"))
 		refusing := rapid.IntRange(0, 1).Draw(t, "refusals") * 3
+		code := rapid.SampledFrom([]wire.Code{wire.QueueFull, wire.DiskFull}).Draw(t, "code")
 		asked := 0
 		m.refuse = func(string) wire.Code {
 			if asked++; refusing > 0 && asked%refusing == 0 {
-				return wire.QueueFull
+				return code
 			}
 			return wire.OK
 		}
