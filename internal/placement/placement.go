@@ -87,6 +87,8 @@ const (
 	// A large queue may fill its target's disk to largeFullPercent, and a small one to smallFullPercent.
 	largeFullPercent = 80
 	smallFullPercent = 95
+	// In a repair, a queue also counts as small up to this share of its target's disk.
+	repairSmallPercent = 1
 )
 
 // planner holds the cluster as it will be after the moves so far.
@@ -141,7 +143,10 @@ func (p *planner) repair(q *Queue, from *Node) {
 	if !from.Absent || from.State != Member || !slices.Contains(q.Absent, from.Number) {
 		return
 	}
-	to := p.best(q, from, func(n *Node) bool { return p.takes(n, q) && p.sharing(q, from, n) <= p.sharing(q, from, from) })
+	to := p.best(q, from, func(n *Node) bool {
+		large := q.Bytes > max(LargeBytes, n.Disk.Total/100*repairSmallPercent)
+		return p.takesAs(n, q, large) && p.sharing(q, from, n) <= p.sharing(q, from, from)
+	})
 	p.add(Move{q, from, to, Repair}, "no node in a fitting zone has room for it")
 }
 
@@ -279,9 +284,12 @@ func (p *planner) sharing(q *Queue, without, n *Node) (count int) {
 }
 
 // takes reports whether a node is suitable, and has room for a queue beside those that are on their way to it.
-func (p *planner) takes(n *Node, q *Queue) bool {
+func (p *planner) takes(n *Node, q *Queue) bool { return p.takesAs(n, q, q.Bytes > LargeBytes) }
+
+// takesAs is takes for a queue that counts as large or as small.
+func (p *planner) takesAs(n *Node, q *Queue, large bool) bool {
 	limit := int64(smallFullPercent)
-	if q.Bytes > LargeBytes {
+	if large {
 		limit = largeFullPercent
 	}
 	used := n.Disk.Total - n.Disk.Free + p.incoming[n] + q.Bytes

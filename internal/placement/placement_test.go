@@ -83,6 +83,14 @@ func TestOneReplica(t *testing.T) {
 			absent(n)
 			q.Bytes, n[3].Disk, n[4].Disk = 2*gib, Disk{21 * gib, 100 * gib}, Disk{23 * gib, 100 * gib}
 		}, "repair n3 to n5"},
+		"a repair needs little of a large disk": {"----", func(n []*Node, q *Queue) {
+			absent(n)
+			q.Bytes, n[3].Disk = gib, Disk{16 * gib, 100 * gib}
+		}, "repair n3 to n4"},
+		"a repair needs much of a full disk": {"----", func(n []*Node, q *Queue) {
+			absent(n)
+			q.Bytes, n[3].Disk = 2*gib, Disk{16 * gib, 100 * gib}
+		}, "repair n3: no node in a fitting zone has room for it"},
 		"a drain takes any member": {"abca", func(n []*Node, q *Queue) {
 			n[2].State, q.Bytes, n[3].Disk = Draining, gib, Disk{10 * gib, 100 * gib}
 		}, "drain n3 to n4"},
