@@ -137,13 +137,26 @@ func (m *maintenance) addOrRemove() {
 	x := pick(m, slices.DeleteFunc(slices.Clone(m.nodes), func(x *node) bool {
 		return x.Name == "n1" || x.Name == "n2" || x.Name == "n3"
 	}))
+	m.awaitVoters()
 	if m.rng.IntN(2) == 0 {
 		m.operate("node", "drain", x.Name, "--wait")
 	}
+	m.within(hang, x.Name+" can be removed", func() error { return m.command("node", "remove", x.Name, "--dry-run") })
 	m.operate("node", "remove", x.Name)
 	m.awaitExit(x)
 	m.note("%s has exited", x.Name)
 	m.forget(x)
+}
+
+// awaitVoters waits until all five nodes vote in the control group. A removal is refused while they are promoted.
+func (m *maintenance) awaitVoters() {
+	m.within(hang, "every node votes", func() error {
+		nodes, err := m.api().Nodes(m.ctx)
+		if i := slices.IndexFunc(nodes, func(n status.Member) bool { return !n.Status.Voter }); i >= 0 {
+			return fmt.Errorf("%s is a learner", nodes[i].Metadata.Name)
+		}
+		return err
+	})
 }
 
 func (m *maintenance) replace() {
