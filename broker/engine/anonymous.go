@@ -48,9 +48,8 @@ func (a *anonymousStreams) remove(p *Producer) {
 
 // markReplaced ends the stream as a change of leader does. When it returns, the producer proposes nothing more.
 func (p *Producer) markReplaced() {
-	p.markMoved()
 	p.fenceMu.Lock()
-	p.replaced = true
+	p.markMoved()
 	p.fenceMu.Unlock()
 	p.q.proposer.signalProgress() // Publish may be waiting for a full inbox
 }

@@ -13,6 +13,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/feature"
+	"weida/internal/retry"
 	"weida/raftstore"
 )
 
@@ -79,7 +80,6 @@ type Producer struct {
 	closeOnce sync.Once     // closes moved
 	fenceMu   sync.Mutex    // held while the producer proposes
 	fenced    chan struct{} // closed under fenceMu
-	replaced  bool          // guarded by fenceMu; a later stream of the same instance has opened
 	retired   atomic.Bool   // a client has asked to retire the id
 	unused    atomic.Bool   // the id has never stored a message
 	ended     atomic.Bool   // an admin ends the id; set before fenced is closed
@@ -282,6 +282,8 @@ func (p *Producer) explain(err error) *wire.Error {
 func (p *Producer) RefuseBody(m Message, why *wire.Error) {
 	if p.over() {
 		why = p.explain(new(raftstore.NotLeaderError))
+	} else if retry.Is(why, retry.LeaderMoved) { // a replica that stops ends its streams before its leader term
+		p.markMoved()
 	}
 	p.refuse(m, why)
 }
@@ -319,7 +321,7 @@ func (p *Producer) propose(b Batch) error {
 		return errFenced
 	}
 	// The node may lead again. Registrations of that term do not fence p, and its messages would overtake refused ones.
-	if closed(p.term.done) || p.replaced {
+	if p.over() {
 		return p.term.ended(p.q)
 	}
 	need := tickIfDue

@@ -166,3 +166,27 @@ func TestForwardingEndsBeforeWork(t *testing.T) {
 		t.Error("work has not ended")
 	}
 }
+
+// A replica that stops ends its streams before its leader term. A producer with an id gets no refusal for a body that
+// is still arriving, so it sends that message again. The next message must not be stored before it.
+func TestStoppingReplicaLeavesABodyUnanswered(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		l := listen(t)
+		p := openStream(t, l.dial(t, 0), &wire.OpenProducer{Queue: "demo", Producer: "p", Want: storedFlushed})
+		for l.append() == 0 {
+			time.Sleep(time.Millisecond)
+		}
+		l.commit(l.last())
+		receive[*wire.Opened](t, p)
+		large := wire.Append(nil, &wire.Publish{Seq: 1, Low: 1, Large: true, Stream: 2, Length: 1 << 20})
+		must(p.stream.Write(wire.Append(large, &wire.Publish{Seq: 2, Low: 1})))
+		time.Sleep(BodyStall / 2)
+		l.q.Disconnect()
+		if f := receive[*wire.ErrorFrame](t, p); f.Code != wire.LeaderChanged {
+			t.Errorf("%+v", f)
+		}
+		if list := l.commands(); len(list) > 0 {
+			t.Errorf("proposed %+v", list)
+		}
+	})
+}
