@@ -28,37 +28,43 @@ func (l *groupLedger) add(id groupID) int {
 	return len(l.groups[id]) - 1
 }
 
-func (l *groupLedger) confirm(id groupID, number int) {
+// confirm returns the rule that is broken, if a handler has started before the confirm arrived.
+func (l *groupLedger) confirm(id groupID, number int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.groups[id][number].confirmed = true
+	return l.checkCapLocked(id, number)
 }
 
 // see is called when a handler starts. It returns the message's number, or -1, and the rule that is broken.
 func (l *groupLedger) see(id groupID, body string) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list, concurrency := l.groups[id], groupQueues[id.queue]
+	list := l.groups[id]
 	number, err := strconv.Atoi(body)
 	if err != nil || number < 0 || number >= len(list) {
 		return -1, fmt.Errorf("nobody has sent the message %.20q", body)
 	}
 	list[number].seen = true
-	open := 0
-	for i, m := range list {
-		switch {
-		case !m.confirmed || m.finished:
-		case concurrency == 1 && i < number:
+	for i, m := range list[:number] {
+		if groupQueues[id.queue] == 1 && m.confirmed && !m.finished {
 			return number, fmt.Errorf("order: message %d is delivered before message %d is finished", number, i)
-		case m.seen:
+		}
+	}
+	return number, l.checkCapLocked(id, number)
+}
+
+func (l *groupLedger) checkCapLocked(id groupID, number int) error {
+	open, concurrency := 0, groupQueues[id.queue]
+	for _, m := range l.groups[id] {
+		if m.confirmed && m.seen && !m.finished {
 			open++
 		}
 	}
 	if open > concurrency {
-		return number, fmt.Errorf("cap: with message %d, %d are begun and not finished; %d are allowed", number, open,
-			concurrency)
+		return fmt.Errorf("cap: with message %d, %d are begun and not finished; %d are allowed", number, open, concurrency)
 	}
-	return number, nil
+	return nil
 }
 
 // finish is called before a handler sends its ack.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -10,8 +11,9 @@ func TestGroupLedgerNoticesOrderAndCap(t *testing.T) {
 	var l groupLedger
 	ordered, capped := groupID{"groups-ordered", "a"}, groupID{"groups-capped", "a"}
 	for range 5 {
-		l.confirm(ordered, l.add(ordered))
-		l.confirm(capped, l.add(capped))
+		if err := errors.Join(l.confirm(ordered, l.add(ordered)), l.confirm(capped, l.add(capped))); err != nil {
+			t.Fatal(err)
+		}
 	}
 	expect := func(id groupID, number int, rule string) {
 		t.Helper()
@@ -30,6 +32,20 @@ func TestGroupLedgerNoticesOrderAndCap(t *testing.T) {
 		expect(capped, number, "")
 	}
 	expect(capped, 3, "cap")
+}
+
+func TestGroupLedgerNoticesTheCapAtALateConfirm(t *testing.T) {
+	var l groupLedger
+	id := groupID{"groups-capped", "a"}
+	for range 4 {
+		number, err := l.see(id, strconv.Itoa(l.add(id)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.confirm(id, number); (err != nil) != (number == 3) {
+			t.Errorf("the confirm of message %d: %v", number, err)
+		}
+	}
 }
 
 func TestPatchesFitTheSource(t *testing.T) {

@@ -32,21 +32,31 @@ type groupLoad struct {
 	*amqpDialer
 	r      *run
 	ledger groupLedger
+	// bursts has a lock for each group. No handler of the group finishes while its publisher holds the lock.
+	bursts map[groupID]*sync.Mutex
 
 	publishers, workers sync.WaitGroup
 	stopWorkers         context.CancelFunc
 }
 
 func (g *operator) createGroups(ctx context.Context) (*groupLoad, error) {
+	bursts := make(map[groupID]*sync.Mutex)
 	for name, concurrency := range groupQueues {
+		for _, s := range g.r.nodes {
+			for i := range groupsPerNode {
+				bursts[groupOf(name, s, i)] = new(sync.Mutex)
+			}
+		}
 		spec := control.QueueSpec{Replicas: min(3, g.r.o.nodes)}
 		spec.Delivery.GroupConcurrency = uint64(concurrency)
 		if err := g.makeAMQPQueue(ctx, name, spec); err != nil {
 			return nil, err
 		}
 	}
-	return &groupLoad{amqpDialer: g.r.amqp.amqpDialer, r: g.r, stopWorkers: func() {}}, nil
+	return &groupLoad{amqpDialer: g.r.amqp.amqpDialer, r: g.r, bursts: bursts, stopWorkers: func() {}}, nil
 }
+
+func groupOf(queue string, s *node, i int) groupID { return groupID{queue, fmt.Sprint(s.Name, "-", i)} }
 
 // start starts the publishers and the transfers of leadership, which end with ctx, and the workers, which go on until
 // stop.
@@ -76,10 +86,26 @@ func (l *groupLoad) start(ctx context.Context) {
 // produce sends each message after the answer to the one before, so the confirmed ones are stored in their order.
 func (l *groupLoad) produce(ctx context.Context, ch *amqp.Channel, queue string, s *node, rng *rand.Rand) {
 	for err := ch.Confirm(false); err == nil && testbed.Sleep(ctx, groupPause); {
-		id := groupID{queue, fmt.Sprint(s.Name, "-", rng.IntN(groupsPerNode))}
-		for i := 0; i < groupBurst && err == nil; i++ {
-			err = l.publish(ctx, ch, id)
-		}
+		err = l.burst(ctx, ch, groupOf(queue, s, rng.IntN(groupsPerNode)), rng.IntN(2) == 0)
+	}
+}
+
+// burst publishes several messages of one group. With held, its handlers wait for the last one, so the group reaches
+// its concurrency however slow the publishes are.
+func (l *groupLoad) burst(ctx context.Context, ch *amqp.Channel, id groupID, held bool) (err error) {
+	if held {
+		l.bursts[id].Lock()
+		defer l.bursts[id].Unlock()
+	}
+	for i := 0; i < groupBurst && err == nil; i++ {
+		err = l.publish(ctx, ch, id)
+	}
+	return err
+}
+
+func (l *groupLoad) report(id groupID, broken error) {
+	if broken != nil {
+		l.r.wrong("groups: queue %s: group %q: %v", id.queue, id.name, broken)
 	}
 }
 
@@ -93,7 +119,7 @@ func (l *groupLoad) publish(ctx context.Context, ch *amqp.Channel, id groupID) e
 	}
 	confirmed, err := answer.WaitContext(ctx)
 	if confirmed {
-		l.ledger.confirm(id, number)
+		l.report(id, l.ledger.confirm(id, number))
 	}
 	return err
 }
@@ -113,19 +139,24 @@ func (l *groupLoad) work(ch *amqp.Channel, queue string, rng *rand.Rand) {
 		name, _ := d.Headers["x-weida-group"].(string)
 		id, hold, fails := groupID{queue, name}, time.Duration(rng.Int64N(int64(groupHoldMax))), rng.IntN(8) == 0
 		number, err := l.ledger.see(id, string(d.Body))
-		if err != nil {
-			l.r.wrong("groups: queue %s: group %q: %v", queue, name, err)
-		}
-		handlers.Go(func() {
-			// If the channel has ended, the message is delivered again.
-			if time.Sleep(hold); fails {
-				_ = d.Nack(false, true)
-				return
-			}
-			l.ledger.finish(id, number)
-			_ = d.Ack(false)
-		})
+		l.report(id, err)
+		handlers.Go(func() { l.handle(d, id, number, hold, fails) })
 	}
+}
+
+// handle settles a delivery after the time hold. If the channel has ended, the message is delivered again.
+func (l *groupLoad) handle(d amqp.Delivery, id groupID, number int, hold time.Duration, fails bool) {
+	time.Sleep(hold)
+	if fails {
+		_ = d.Nack(false, true)
+		return
+	}
+	if burst := l.bursts[id]; burst != nil { // otherwise nobody has sent the message
+		burst.Lock()
+		l.ledger.finish(id, number)
+		burst.Unlock()
+	}
+	_ = d.Ack(false)
 }
 
 // drain waits until the queues are empty, and checks that every confirmed message was handled.
