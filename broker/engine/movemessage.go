@@ -63,8 +63,8 @@ func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wi
 		// The key of such a message is the name of its queue.
 		h = withRoute(h.With(routing.HeaderFurtherKeys, ""), "", "", false)
 	}
-	if stamp.LargeHeaders {
-		return deaths.WithLarge(h, list)
+	if stamp.LargeHeaders { // every stamp of version 8 has this flag
+		return deaths.WithVersion8(h, list)
 	}
 	return deaths.With(h, list)
 }
@@ -82,7 +82,8 @@ func withRoute(h wire.Headers, exchange, key string, large bool) wire.Headers {
 func redrivenHeaders(h wire.Headers) wire.Headers {
 	list := deaths.Of(h)
 	if _, counted := h.Lookup(deaths.Header); counted && len(list) > 0 {
-		h = withRoute(h.With(deaths.Header, ""), list[0].Exchange, list[0].RoutingKey, wire.HeadersAreLarge(h.Append(nil)))
+		exchange, key := list[0].LastRoute()
+		h = withRoute(h.With(deaths.Header, ""), exchange, key, wire.HeadersAreLarge(h.Append(nil)))
 	}
 	if len(list) > 0 {
 		h = h.With(wire.HeaderError, "")

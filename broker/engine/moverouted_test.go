@@ -366,6 +366,25 @@ func TestDefaultExchangeReplacesTheRoute(t *testing.T) {
 	}
 }
 
+// A message that has died in a queue before dies there again, after it came in another way.
+func TestRedriveRestoresTheLatestRouteFromItsVersion(t *testing.T) {
+	t.Parallel()
+	for want, w := range map[string]*moveWorld{"first": newUpgradedWorld(t), "second": newRoutedWorld(t)} {
+		d := w.apply("d", control.QueueSpec{})
+		q := w.fanOut("q", control.QueueSpec{}, d)
+		q.publish(wire.Headers{
+			{Key: deaths.Header, Value: "q;rejected;1;10;first;first"},
+			{Key: wire.HeaderExchange, Value: "second"}, {Key: wire.HeaderRoutingKey, Value: "second"},
+		}, "x")
+		q.reject()
+		q.wantIdle()
+		d.redrive(RedriveRequest{To: q.uid()})
+		if _, got := q.contents(); got[0].Get(wire.HeaderExchange) != want || got[0].Get(wire.HeaderRoutingKey) != want {
+			t.Errorf("at cluster version %d the headers are %q", w.registry.ClusterVersion(), got[0])
+		}
+	}
+}
+
 // Headers that are just within the old limit get their route and their deaths once the cluster takes large ones.
 func TestMoveMakesHeadersLargeOnlyFromItsVersion(t *testing.T) {
 	t.Parallel()

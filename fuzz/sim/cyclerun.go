@@ -149,8 +149,8 @@ func (k *checker) countedHeaders(r *replica, t *tracked, stamp queue.MoveStamp, 
 	before, after := deaths.Of(t.m.headers), deaths.Of(sent)
 	switch {
 	case t.dead == 0 && own.Get(deaths.Header) != "":
-		return own.With(deaths.Header, "").With(wire.HeaderRoutingKey, before[0].RoutingKey).
-			With(wire.HeaderExchange, before[0].Exchange)
+		exchange, key := before[0].LastRoute()
+		return own.With(deaths.Header, "").With(wire.HeaderRoutingKey, key).With(wire.HeaderExchange, exchange)
 	case t.dead == 0 || stamp.Time == 0 || before == nil && stamp.Exchange == "":
 		return own
 	}

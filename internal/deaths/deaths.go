@@ -2,6 +2,9 @@
 //
 // The header has one entry for each queue and reason, the most recent first. Entries are separated by ",". Each has the
 // fields of a Death, separated by ";", with "%", "," and ";" escaped as in a URL.
+//
+// From cluster version 8, the first entry may be followed by one of two fields: the exchange and the routing key of the
+// latest death, if they differ from those in the first entry. Older nodes skip it.
 package deaths
 
 import (
@@ -24,7 +27,8 @@ const (
 	bytesMax   = 2 << 10
 )
 
-// Death says how often a message has died in one queue for one reason. The last three fields are of the first time.
+// Death says how often a message has died in one queue for one reason. Time, Exchange and RoutingKey are of
+// the first time.
 type Death struct {
 	Queue      string
 	Reason     string // as in wire.HeaderReason
@@ -32,6 +36,19 @@ type Death struct {
 	Time       int64  // when its move began, in milliseconds since 1970; 0 if unknown
 	Exchange   string // through which it had reached the queue; "" if none
 	RoutingKey string
+
+	last *route // of the latest time, if it is known and differs
+}
+
+type route struct{ exchange, key string }
+
+// LastRoute returns the exchange and the routing key with which the message had reached the queue the latest time.
+// Only the first Death of a list knows them. The others return those of the first time.
+func (d *Death) LastRoute() (exchange, key string) {
+	if d.last != nil {
+		return d.last.exchange, d.last.key
+	}
+	return d.Exchange, d.RoutingKey
 }
 
 var (
@@ -45,6 +62,9 @@ func Of(h wire.Headers) (list []Death) {
 	for entry := range strings.SplitSeq(h.Get(Header), ",") {
 		if d, ok := parse(entry); ok && len(list) < entriesMax {
 			list = append(list, d)
+		} else if len(list) == 1 && strings.Count(entry, ";") == 1 {
+			exchange, key, _ := strings.Cut(entry, ";")
+			list[0].last = &route{unescape.Replace(exchange), unescape.Replace(key)}
 		}
 	}
 	if origin := h.Get(wire.HeaderOriginQueue); len(list) == 0 && origin != "" {
@@ -63,7 +83,10 @@ func parse(entry string) (Death, bool) {
 	}
 	count, countErr := strconv.ParseUint(f[2], 10, 63)
 	at, timeErr := strconv.ParseInt(f[3], 10, 64)
-	d := Death{unescape.Replace(f[0]), unescape.Replace(f[1]), count, at, unescape.Replace(f[4]), unescape.Replace(f[5])}
+	d := Death{
+		Queue: unescape.Replace(f[0]), Reason: unescape.Replace(f[1]), Count: count, Time: at,
+		Exchange: unescape.Replace(f[4]), RoutingKey: unescape.Replace(f[5]),
+	}
 	return d, cmp.Or(countErr, timeErr) == nil && count > 0
 }
 
@@ -81,10 +104,16 @@ func First(list []Death) Death {
 // Add counts one more death, and returns the list with its entry first. It ignores d.Count, and may change the list.
 func Add(list []Death, d Death) []Death {
 	d.Count = 1
+	if len(list) > 0 {
+		list[0].last = nil
+	}
 	if i := slices.IndexFunc(list, func(x Death) bool { return x.Queue == d.Queue && x.Reason == d.Reason }); i >= 0 {
-		now := d.Time
+		now, last := d.Time, route{d.Exchange, d.RoutingKey}
 		d = list[i]
 		d.Count, d.Time = min(d.Count+1, math.MaxInt64), cmp.Or(d.Time, now)
+		if last != (route{d.Exchange, d.RoutingKey}) {
+			d.last = &last
+		}
 		list = slices.Delete(list, i, i+1)
 	}
 	return slices.Insert(list, 0, d)
@@ -100,10 +129,11 @@ func Fits(from, made wire.Headers, large bool) bool {
 // With returns a copy of the headers with as many entries of the list as their limits allow. It makes no headers large.
 func With(h wire.Headers, list []Death) wire.Headers { return with(h, list, false) }
 
-// WithLarge is With for a cluster that takes large headers.
-func WithLarge(h wire.Headers, list []Death) wire.Headers { return with(h, list, true) }
+// WithVersion8 is With for a cluster of version 8 or later. It may make the headers large, and it records the route of
+// the latest death.
+func WithVersion8(h wire.Headers, list []Death) wire.Headers { return with(h, list, true) }
 
-func with(h wire.Headers, list []Death, large bool) wire.Headers {
+func with(h wire.Headers, list []Death, version8 bool) wire.Headers {
 	entries := make([]string, min(len(list), entriesMax))
 	for i := range entries {
 		d := &list[i]
@@ -112,9 +142,12 @@ func with(h wire.Headers, list []Death, large bool) wire.Headers {
 			strconv.FormatInt(d.Time, 10), escape.Replace(d.Exchange), escape.Replace(d.RoutingKey),
 		}, ";")
 	}
+	if version8 && len(list) > 0 && list[0].last != nil {
+		entries = slices.Insert(entries, 1, escape.Replace(list[0].last.exchange)+";"+escape.Replace(list[0].last.key))
+	}
 	for ; len(entries) > 0; entries = entries[:len(entries)-1] {
 		if value := strings.Join(entries, ","); len(value) <= bytesMax {
-			if made := h.With(Header, value); Fits(h, made, large) {
+			if made := h.With(Header, value); Fits(h, made, version8) {
 				return made
 			}
 		}

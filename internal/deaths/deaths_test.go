@@ -25,6 +25,30 @@ func TestCountsByQueueAndReason(t *testing.T) {
 	}
 }
 
+func TestLatestRouteIsRecordedFromVersion8(t *testing.T) {
+	const first = "q;rejected;2;10;x;k"
+	for _, c := range []struct{ exchange, key, want string }{
+		{"x", "k", first}, {"", "", first + ",;"}, {"y;", "k,", first + ",y%3B;k%2C"},
+	} {
+		for _, before := range []string{"q;rejected;1;10;x;k", "q;rejected;1;10;x;k,other;route"} {
+			h := wire.Headers{{Key: Header, Value: before}}
+			list := Add(Of(h), Death{Queue: "q", Reason: wire.ReasonRejected, Exchange: c.exchange, RoutingKey: c.key})
+			if got := With(h, list).Get(Header); got != first {
+				t.Errorf("%+v at version 7: %q", c, got)
+			}
+			h = WithVersion8(h, list)
+			exchange, key := Of(h)[0].LastRoute()
+			if h.Get(Header) != c.want || exchange != c.exchange || key != c.key {
+				t.Errorf("%+v: %q has the route %q, %q", c, h.Get(Header), exchange, key)
+			}
+			h = WithVersion8(h, Add(Of(h), Death{Queue: "wait", Reason: wire.ReasonExpired}))
+			if got := h.Get(Header); got != "wait;expired;1;0;;,"+first {
+				t.Errorf("%+v after a death elsewhere: %q", c, got)
+			}
+		}
+	}
+}
+
 func TestDeadLetterWithoutTheHeader(t *testing.T) {
 	h := wire.Headers{{Key: Header, Value: "q;rejected;-1;0;;,junk"}}
 	if got := Of(h); got != nil {

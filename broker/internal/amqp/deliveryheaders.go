@@ -18,7 +18,7 @@ import (
 func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelope {
 	exchange, key := d.Headers.Get(wire.HeaderExchange), d.Headers.Get(wire.HeaderRoutingKey)
 	// A dead-letter exchange replaces these headers. A dead-letter queue does not, and stands for the default exchange.
-	if len(list) > 0 && list[0].Exchange == exchange && list[0].RoutingKey == key && list[0].Queue != d.Queue &&
+	if len(list) > 0 && keptRoute(d.Headers, &list[0]) && list[0].Queue != d.Queue &&
 		!c.deadLettersTo(list[0].Queue, exchange) {
 		exchange = ""
 	}
@@ -28,6 +28,18 @@ func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelop
 	e := envelope{redelivered: d.Redelivered()}
 	e.exchange, e.key = c.routeOf(exchange, key, d.Queue)
 	return e
+}
+
+// keptRoute reports whether a dead letter may still have the exchange and the routing key from before its move.
+func keptRoute(h wire.Headers, last *deaths.Death) bool {
+	exchange, key := last.LastRoute()
+	if exchange != last.Exchange || key != last.RoutingKey {
+		// Only a move of cluster version 8 records a second route, and it replaces the route of every AMQP message.
+		if _, amqp := h.Lookup(wire.HeaderAMQPProperties); amqp {
+			return false
+		}
+	}
+	return exchange == h.Get(wire.HeaderExchange) && key == h.Get(wire.HeaderRoutingKey)
 }
 
 // deadLettersTo reports whether an exchange is the dead-letter exchange of a queue.
@@ -131,16 +143,17 @@ func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death, hasFurt
 	p.Expiration, p.Flags = "", p.Flags&^frame.HasExpiration
 	p.Headers = p.Headers.With("x-death", frame.Array(append(entries, earlier...)...))
 	if _, stated := p.Headers.Get("x-first-death-queue"); !stated {
-		p.Headers = c.withDeath(p.Headers, "x-first-death-", first)
+		p.Headers = c.withDeath(p.Headers, "x-first-death-", first, first.Exchange)
 	}
-	p.Headers = c.withDeath(p.Headers, "x-last-death-", list[0])
+	lastExchange, _ := list[0].LastRoute()
+	p.Headers = c.withDeath(p.Headers, "x-last-death-", list[0], lastExchange)
 }
 
 // withDeath returns the headers with three that describe one death.
-func (c *connection) withDeath(h frame.Table, prefix string, d deaths.Death) frame.Table {
+func (c *connection) withDeath(h frame.Table, prefix string, d deaths.Death, exchange string) frame.Table {
 	h = h.With(prefix+"queue", frame.String(c.localName(d.Queue)))
 	h = h.With(prefix+"reason", frame.String(properties.DeathReason(d.Reason)))
-	return h.With(prefix+"exchange", frame.String(c.localExchange(d.Exchange)))
+	return h.With(prefix+"exchange", frame.String(c.localExchange(exchange)))
 }
 
 // isDeathIn reports whether an entry of x-death has a queue and a reason.

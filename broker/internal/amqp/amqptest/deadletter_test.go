@@ -250,6 +250,37 @@ func TestSecondDeathHasTheKeyOfTheMove(t *testing.T) {
 	})
 }
 
+// A message dies twice in one queue. It comes through the exchange in the first time, and through dead the second.
+func TestLastDeathNamesTheLatestExchange(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 1))
+		h.declare("jobs", true, amqp091.Table{argExchange: "dead"})
+		h.declare("parked", true, nil)
+		h.exchange("in", "fanout", "", "jobs")
+		h.exchange("dead", "headers", "")
+		for queue, from := range map[string]string{"jobs": "in", "parked": "dead"} {
+			h.Check(h.ch.QueueBind(queue, "", "dead", false,
+				amqp091.Table{"x-match": "all-with-x", "x-last-death-exchange": from}))
+		}
+		h.publisher(h.conn).store("in", "key", numbered(0))
+		jobs := h.subscribe(h.ch, "jobs")
+		for range 2 {
+			h.Check(h.expect(jobs, false, 0).Reject(false))
+		}
+		h.awaitMoved("jobs", 2)
+		h.Check(errorOf(h.ch.QueueDelete("jobs", false, false, false)))
+		d := h.expect(h.subscribe(h.ch, "parked"), false, 0)
+		entry := d.Headers["x-death"].([]any)[0].(amqp091.Table)
+		got := []any{
+			d.Exchange, entry["count"], entry["exchange"], d.Headers["x-first-death-exchange"],
+			d.Headers["x-last-death-exchange"],
+		}
+		if fmt.Sprint(got) != "[dead 2 in in dead]" {
+			t.Errorf("it came from %s with %v", d.Exchange, d.Headers)
+		}
+	})
+}
+
 // A publisher's routing key must not reach a queue to which the client that declared the source may not publish.
 func TestDefaultExchangeNeedsThePermissionOfItsSetter(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {

@@ -31,9 +31,9 @@ const (
 	differencesMax = 6
 )
 
-// rareSeeds bind and unbind the exclusive queue of another connection, requeue messages of several priorities, and let
-// a message die into the exchange that it came from.
-var rareSeeds = []int{970214510, 970215556, 970216215, 970216244, 970216574, 970216693, 970216805, 623618076}
+// rareSeeds bind and unbind the exclusive queue of another connection, requeue messages of several priorities, let a
+// message die into the exchange that it came from, and let one die twice in a queue that it reached in two ways.
+var rareSeeds = []int{970214510, 970215556, 970216215, 970216244, 970216574, 970216693, 970216805, 623618076, 18601673}
 
 // comparison runs sequences on both brokers.
 type comparison struct {

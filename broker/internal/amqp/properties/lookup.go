@@ -37,11 +37,13 @@ func LookupDead(h wire.Headers, list []deaths.Death, prefix string) routing.Look
 	own := Table{Headers: h}
 	return func(name string) (string, bool) {
 		death, field := list[0], strings.TrimPrefix(name, "x-last-death-")
+		exchange, _ := death.LastRoute()
 		if field == name {
 			if value, ok := own.Lookup(name); ok || !strings.HasPrefix(name, "x-first-death-") {
 				return value, ok
 			}
 			death, field = deaths.First(list), strings.TrimPrefix(name, "x-first-death-")
+			exchange = death.Exchange
 		}
 		switch field {
 		case "reason":
@@ -49,7 +51,7 @@ func LookupDead(h wire.Headers, list []deaths.Death, prefix string) routing.Look
 		case "queue":
 			return strings.TrimPrefix(death.Queue, prefix), true
 		case "exchange":
-			return strings.TrimPrefix(death.Exchange, prefix), true
+			return strings.TrimPrefix(exchange, prefix), true
 		}
 		return "", false
 	}
