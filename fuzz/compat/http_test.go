@@ -172,17 +172,47 @@ func (l *load) consumeOverHTTP(q *ledger) {
 			if err != nil {
 				return err
 			}
+			var accepts []string
 			for _, m := range r.Messages {
 				q.receive(messageID{m.Producer, m.Seq}, m.Offset, append(m.BodyBase64, m.Body...))
-				accept := fmt.Sprintf(`{"settlements": [{"receipt": %q, "verb": "accept"}]}`, m.Receipt)
-				if _, err := postJSON[struct{}](l.ctx, next(), path+"/settle", accept); err != nil {
-					w.lastErr.Store(&err) // the message returns after its ack timeout
-					continue
-				}
-				q.settle(m.Offset)
+				accepts = append(accepts, fmt.Sprintf(`{"receipt": %q, "verb": "accept"}`, m.Receipt))
+			}
+			if len(accepts) == 0 {
+				continue
+			}
+			settled, err := next().settle(l.ctx, path, accepts)
+			for _, offset := range settled {
+				q.settle(offset)
 				w.done.Add(1)
+			}
+			if err != nil {
+				return err // the other messages return after their ack timeout
 			}
 		}
 	}
 	l.consumers.Go(func() { l.repeat(w, attempt) })
+}
+
+// settle sends settlements in one request, and returns the offsets of those that are ok.
+func (n *node) settle(ctx context.Context, path string, settlements []string) (settled []uint64, err error) {
+	a, err := n.send(ctx, http.MethodPost, path+"/settle", `{"settlements": [`+strings.Join(settlements, ", ")+`]}`)
+	if err != nil {
+		return nil, err
+	}
+	var r struct {
+		Results []struct {
+			Offset  uint64
+			Outcome string
+		}
+	}
+	err = json.Unmarshal(a.body, &r)
+	for _, result := range r.Results {
+		if result.Outcome == "ok" {
+			settled = append(settled, result.Offset)
+		}
+	}
+	if err != nil || a.status != http.StatusOK {
+		err = fmt.Errorf("POST %s/settle to %s: %d %.500s", path, n.name, a.status, a.body)
+	}
+	return settled, err
 }

@@ -23,8 +23,15 @@ const bulkProducer = "bulk"
 // throughout.
 func TestRollingUpgrade(t *testing.T) {
 	tier.System(t)
-	t.Parallel()
-	forRunningReleases(t, 1, rollingUpgrade)
+	if !tier.IsLong() {
+		t.Parallel()
+		forRunningReleases(t, 1, rollingUpgrade)
+		return
+	}
+	// The load of the long tier takes all processors, so one cluster runs at a time.
+	for _, r := range releases {
+		t.Run(r.commit, func(t *testing.T) { rollingUpgrade(t, r) })
+	}
 }
 
 func rollingUpgrade(t *testing.T, r *release) {
