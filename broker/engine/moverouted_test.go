@@ -374,7 +374,8 @@ func TestRedriveRestoresTheLatestRouteFromItsVersion(t *testing.T) {
 		q := w.fanOut("q", control.QueueSpec{}, d)
 		q.publish(wire.Headers{
 			{Key: deaths.Header, Value: "q;rejected;1;10;first;first"},
-			{Key: wire.HeaderExchange, Value: "second"}, {Key: wire.HeaderRoutingKey, Value: "second"},
+			{Key: wire.HeaderExchange, Value: "second"},
+			{Key: wire.HeaderRoutingKey, Value: "second"},
 		}, "x")
 		q.reject()
 		q.wantIdle()
