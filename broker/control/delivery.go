@@ -147,20 +147,27 @@ func (p *DeliveryPolicy) validate(refuse func(string, string, ...any) *Error) *E
 	return nil
 }
 
-// checkPolicyVersion refuses a queue's policy below the cluster version that its fields need.
+// checkPolicyVersion refuses a queue's policy below the highest cluster version that one of its fields needs.
 func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
-	if m.Queue == nil || m.Queue.Delivery.IsZero() && m.Queue.VirtualHost == "" && m.Queue.IgnoredArguments == "" {
+	if m.Queue == nil {
 		return nil
 	}
-	field, needed := "spec.delivery", DeliveryVersion
-	if m.Queue.VirtualHost != "" {
-		field, needed = fieldVirtualHost, feature.RoutedDeadLetters
-	} else if m.Queue.IgnoredArguments != "" {
-		field, needed = fieldIgnoredArguments, feature.IgnoredArguments
-	} else if added := addedPolicyFields.Newest(m.Queue); added.Version != 0 {
-		field, needed = added.Name, added.Version
-	} else if m.Queue.Delivery.namesExchange() {
-		field, needed = fieldDeadLetterExchange, MaintenanceVersion
+	added := addedPolicyFields.Newest(m.Queue)
+	field, needed := "", uint32(0)
+	for _, f := range []struct {
+		isSet   bool
+		name    string
+		version uint32
+	}{
+		{m.Queue.VirtualHost != "", fieldVirtualHost, feature.RoutedDeadLetters},
+		{m.Queue.IgnoredArguments != "", fieldIgnoredArguments, feature.IgnoredArguments},
+		{added.Version != 0, added.Name, added.Version},
+		{m.Queue.Delivery.namesExchange(), fieldDeadLetterExchange, MaintenanceVersion},
+		{!m.Queue.Delivery.IsZero(), "spec.delivery", DeliveryVersion},
+	} {
+		if f.isSet && f.version > needed {
+			field, needed = f.name, f.version
+		}
 	}
 	return needsVersion(m.Kind, m.Name, field, needed, clusterVersion)
 }

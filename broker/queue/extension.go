@@ -47,6 +47,14 @@ const (
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
 func (c *Command) ClusterVersion() uint32 {
+	if c.Kind == SetPolicy && c.Policy != nil {
+		return max(c.fieldsVersion(), addedPolicyFields.Newest(c.Policy).Version)
+	}
+	return c.fieldsVersion()
+}
+
+// fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
+func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Kind == EndDead || c.Kind == ForgetTarget || c.moveFlags() != 0 || IsOverflowMover(c.Producer):
 		return feature.RoutedDeadLetters
@@ -60,8 +68,6 @@ func (c *Command) ClusterVersion() uint32 {
 		return feature.MessageGroups
 	case c.Dead == DeadMaxLength:
 		return feature.MaxLength
-	case c.Kind == SetPolicy && c.Policy != nil && addedPolicyFields.Newest(c.Policy).Version != 0:
-		return addedPolicyFields.Newest(c.Policy).Version
 	case c.traced():
 		return feature.UntracedRepeats
 	case c.Kind > Suspend || c.Verb == Withdraw || c.Token != 0 || c.Seen != nil || c.suspendsOne():
@@ -275,6 +281,11 @@ var snapshotFields = []snapshotField{
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
 func (s *State) ClusterVersion() uint32 {
+	return max(s.fieldsVersion(), addedPolicyFields.Newest(&s.policy).Version)
+}
+
+// fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
+func (s *State) fieldsVersion() uint32 {
 	switch {
 	case s.move.stamp.flags() != 0 || len(s.backlog.copies) > 0:
 		return feature.RoutedDeadLetters
@@ -285,7 +296,7 @@ func (s *State) ClusterVersion() uint32 {
 	case !s.groups.empty():
 		return feature.MessageGroups
 	case s.hasExtensions():
-		return max(s.keys.clusterVersion(), addedPolicyFields.Newest(&s.policy).Version)
+		return s.keys.clusterVersion()
 	case s.extended:
 		return deliveryVersion
 	}
