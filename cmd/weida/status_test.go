@@ -56,7 +56,8 @@ func TestStatusShowsTroubleWithItsReason(t *testing.T) {
 		{"! control is still available: replica 1 on n1 has diverged", false, func(c *status.Cluster) {
 			c.Facts[0].Diverged = []status.Divergence{{Group: 1, Replica: 1, Index: 70}}
 		}},
-		{"cluster version 1; version 8 is held back by n1 (supports only version 1)\n", true, func(*status.Cluster) {}},
+		{fmt.Sprintf("cluster version 1; version %d is held back by n1 (supports only version 1)\n",
+			control.MaxClusterVersion), true, func(*status.Cluster) {}},
 	} {
 		c := oneNode()
 		tc.change(c)
