@@ -98,6 +98,14 @@ var httpSession = []session{{deliveryVersion, []string{
 	"POST /v1/queues/paid/messages/receive?wait=20s",
 	"GET /v1/exchanges/events/bindings",
 	"GET /v1/exchanges/events/route?key=order.eu.paid",
+}}, {groupsVersion, []string{
+	"POST /v1/queues/turns/messages?group=b&priority=200 hello",
+	`POST /v1/queues/turns/messages/batch {"messages": [{"body": "two", "group": "b"}, {"body": "full", "group": "b"}]}`,
+	"POST /v1/queues/recent/messages?group=b hello",
+	"POST /v1/queues/turns/messages/receive?wait=20s",
+	`POST /v1/queues/turns/messages/settle {"settlements": [{"receipt": "RECEIPT6", "verb": "release", ` +
+		`"delay": "1h", "error": "no route to host"}]}`,
+	"GET /v1/queues/turns/messages",
 }}}
 
 // listHTTPSession runs httpSession through a follower of its queue, and lists the statuses and the JSON of the answers.

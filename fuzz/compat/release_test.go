@@ -21,6 +21,7 @@ var releases = []*release{
 	{commit: "e8dceff", clusterVersion: 1},
 	{commit: "5f86120", clusterVersion: 6},
 	{commit: "c214c2e5", clusterVersion: 7},
+	{commit: "525cea92", clusterVersion: 8},
 }
 
 // release is a released commit. The files that record it are in testdata/COMMIT.
@@ -36,6 +37,7 @@ const (
 	deliveryVersion = 5 // headers, delays, leases, delivery policies, tokens and messages over HTTP
 	writtenVersion  = 6 // replicated queues whose durability is written
 	routingVersion  = 7 // exchanges, priorities, idempotency keys, compression, the https port and AMQP
+	groupsVersion   = 8 // message groups, routed dead letters, maximum lengths, headers exchanges and zones
 )
 
 func latestRelease() *release { return releases[len(releases)-1] }
