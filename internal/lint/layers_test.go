@@ -46,6 +46,7 @@ var layerTable = []layer{
 	{"internal/extension", "internal/varint", "", system},
 	{"internal/routing", "", "", system},
 	{"internal/placement", "", "", "time" + system},
+	{"internal/cgroup", "", "", "net log syscall"},
 	{"internal/slowlock", "", "", system},
 	{"internal/socket", "", "", "os log"},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
@@ -148,7 +149,7 @@ var layerTable = []layer{
 	{ // broker/admin is above every package in broker/internal
 		"broker/internal", "broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal " +
 			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status internal/copies " +
-			"internal/memory internal/routing internal/deaths internal/placement",
+			"internal/memory internal/routing internal/deaths internal/placement internal/cgroup",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{

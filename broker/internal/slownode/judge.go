@@ -1,8 +1,8 @@
 // Package slownode finds out whether this node is much slower than its peers.
 //
-// Each node samples two signs about once a second: how late its timers fire, and how many packets each link loses. A
-// node that keeps seeing a sign exchanges its counts with the others. Every node then judges only itself, against what
-// the others report, so load on all nodes makes none of them slow. A healthy cluster sends nothing.
+// Each node samples two signs about once a second: how long it waits for a processor, and how many packets each link
+// loses. A node that keeps seeing a sign exchanges its counts with the others. Every node then judges only itself,
+// against what the others report, so load on all nodes makes none of them slow. A healthy cluster sends nothing.
 package slownode
 
 import (

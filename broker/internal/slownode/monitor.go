@@ -14,6 +14,8 @@ const (
 	// A sample shows pauses if the sleeps that end later than lateMin add up to pausedPercent of its time.
 	lateMin       = 20 * time.Millisecond
 	pausedPercent = 30
+	// The throttling is read only after a sample in which a sleep has ended later than this, so an idle node reads nothing.
+	throttledLateMin = 5 * time.Millisecond
 	// A sample shows a lossy link if that has sent packetsMin packets, and has lost lossPercent of them.
 	packetsMin  = 10
 	lossPercent = 5
@@ -75,12 +77,16 @@ func (m *Monitor) Run(ctx context.Context) {
 	var exchanges sync.WaitGroup
 	defer exchanges.Wait()
 	var paused history
+	var limits throttle
 	var links map[uint64]link
 	j := judge{self: m.Self}
 	for {
-		late := sleep(ctx)
+		late, latest := sleep(ctx)
 		if ctx.Err() != nil {
 			return
+		}
+		if latest > throttledLateMin && limits.update(readThrottling(), time.Now()) {
+			late = true
 		}
 		paused, links = paused.add(late), sampleLinks(links, m.Links())
 		own := Report{Paused: paused.count(), Lossy: make(map[uint64]int)}
@@ -98,8 +104,9 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// sleep lets the time of one sample pass, and reports whether the sample shows pauses.
-func sleep(ctx context.Context) bool {
+// sleep lets the time of one sample pass, and reports whether the sample shows pauses. latest is the most by
+// which a sleep has ended late.
+func sleep(ctx context.Context) (paused bool, latest time.Duration) {
 	var lost time.Duration
 	start := time.Now()
 	for time.Since(start) < sampleTime {
@@ -107,13 +114,14 @@ func sleep(ctx context.Context) bool {
 		select {
 		case <-time.After(sleepTime):
 		case <-ctx.Done():
-			return false
+			return false, 0
 		}
-		if late := time.Since(began) - sleepTime; late > lateMin {
+		late := time.Since(began) - sleepTime
+		if latest = max(latest, late); late > lateMin {
 			lost += late
 		}
 	}
-	return 100*lost >= pausedPercent*time.Since(start)
+	return 100*lost >= pausedPercent*time.Since(start), latest
 }
 
 // sampleLinks adds a sample to each link. A link that has been down starts again.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weida/cmd/weida/internal/cgroup"
 	"weida/fsync"
+	"weida/internal/cgroup"
 )
 
 func probeKernel() Kernel {

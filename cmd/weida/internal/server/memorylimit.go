@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weida/cmd/weida/internal/cgroup"
+	"weida/internal/cgroup"
 	"weida/internal/memory"
 )
 

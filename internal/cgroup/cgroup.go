@@ -1,4 +1,4 @@
-// Package cgroup reads the memory limit of a process's control group, in versions 1 and 2.
+// Package cgroup reads the memory limit and the throttling of a process's control group, in versions 1 and 2.
 package cgroup
 
 import (
@@ -19,8 +19,9 @@ const Root = "/sys/fs/cgroup"
 // A container without a cgroup namespace sees the host's path in groups, and its own group at the root. The way to the
 // root covers that case too.
 func MemoryLimit(root, groups string) (limit uint64) {
+	version1, version2 := []string{"memory.limit_in_bytes"}, []string{"memory.max", "memory.high"}
 	for line := range strings.Lines(groups) {
-		for _, file := range limitFiles(root, strings.TrimSpace(line)) {
+		for _, file := range filesOf(root, line, "memory", version1, version2) {
 			if n := readLimit(file); n > 0 && (limit == 0 || n < limit) {
 				limit = n
 			}
@@ -29,18 +30,19 @@ func MemoryLimit(root, groups string) (limit uint64) {
 	return limit
 }
 
-// limitFiles returns the files that may hold a memory limit for one line of /proc/PID/cgroup.
-func limitFiles(root, line string) (files []string) {
-	fields := strings.SplitN(line, ":", 3)
+// filesOf returns the paths of a controller's files for one line of /proc/PID/cgroup, from that group up to the root.
+// The files have other names in each version.
+func filesOf(root, line, controller string, version1, version2 []string) (files []string) {
+	fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
 	if len(fields) < 3 {
 		return nil
 	}
 	var mounts, names []string
 	switch id, controllers := fields[0], fields[1]; {
 	case id == "0":
-		mounts, names = []string{root, filepath.Join(root, "unified")}, []string{"memory.max", "memory.high"}
-	case slices.Contains(strings.Split(controllers, ","), "memory"):
-		mounts, names = []string{filepath.Join(root, controllers)}, []string{"memory.limit_in_bytes"}
+		mounts, names = []string{root, filepath.Join(root, "unified")}, version2
+	case slices.Contains(strings.Split(controllers, ","), controller):
+		mounts, names = []string{filepath.Join(root, controllers)}, version1
 	}
 	for group := filepath.Clean("/" + fields[2]); ; group = filepath.Dir(group) {
 		for _, mount := range mounts {
