@@ -36,6 +36,7 @@ type restoreRun struct {
 	producer string                           // the id under which the messages are published
 	version  uint32                           // the cluster version
 	listed   map[uint64]*adminclient.Resource // the queues as awaitReady last saw them, by uid
+	skipped  []Line                           // the queues that the plan leaves out
 }
 
 // Restore loads a backup file into a cluster. It verifies the file and checks the cluster before it changes
@@ -73,6 +74,7 @@ func Restore(ctx context.Context, cluster remote.Cluster, path string, o Restore
 	for _, s := range steps {
 		report.add(s.line())
 	}
+	report.Resources = append(report.Resources, r.skipped...)
 	if report.DryRun = r.DryRun; r.DryRun {
 		report.Summary = fmt.Sprintf("dry run, nothing was changed; %s is intact and would load", path)
 		return report, nil
@@ -174,7 +176,8 @@ func postponeExpiry(queues []*restoreStep) (expiring []*adminclient.Manifest, _ 
 	for _, s := range queues {
 		whole := *s.manifest
 		err := changeSpec(s, func(_ *restoreStep, spec *control.QueueSpec) (changed bool, _ error) {
-			if changed = s.existing == nil && spec.Lifetime.Expires != 0; changed {
+			expires := spec.Lifetime.Expires
+			if changed = s.existing == nil && expires != 0 && expires < subscriberWait; changed {
 				spec.Lifetime, expiring = control.Lifetime{}, append(expiring, &whole)
 			}
 			return changed, nil

@@ -95,6 +95,7 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 	if err := p.survey(ctx); err != nil {
 		return nil, err
 	}
+	r.skipServerNamed(b)
 	var steps, connectors []*restoreStep
 	for _, q := range b.Queues {
 		steps = append(steps, p.step(q.Resource, q))
@@ -267,7 +268,7 @@ func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (chan
 		s.note("spec.placement is dropped")
 		spec.Placement, changed = control.PlacementSpec{}, true
 	}
-	return changed, nil
+	return limitSubscriberWait(s, &spec.Lifetime) || changed, nil
 }
 
 // fitConnector is fitQueue for a connector.
