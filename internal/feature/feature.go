@@ -32,6 +32,12 @@ const (
 	TemporaryQueuesLimit = 8
 	// Placement lets the registry hold the zones of nodes, repairs and rebalances.
 	Placement = 8
+	// ChosenLeaders lets a leadership stay where an operator has transferred it.
+	ChosenLeaders = 9
+	// AbandonedPromotions lets the control group take back a change of its voters that cannot be completed.
+	AbandonedPromotions = 9
+	// StoredMembers lets a node list the members in its data directory. An older build would quarantine that file.
+	StoredMembers = 9
 	// SlowNodes lets nodes compare their pauses and their lost packets.
 	SlowNodes = 8
 	// Holders lets a node tell a queue's leader the address of a client, and ask it who holds messages.

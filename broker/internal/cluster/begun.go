@@ -32,7 +32,7 @@ type begunSet struct {
 	set     map[replicaKey]bool // guarded by mu; the value is false until the file has the entry
 	changes uint64              // guarded by mu; counts the additions to set
 	// After the file was damaged, any replica that the registry had placed by then may have been listed. Ids up to floor
-	// therefore count as listed. damaged is true until has learns the floor.
+	// therefore count as listed. damaged is true until rewrite or has learns the floor.
 	damaged bool                // guarded by mu
 	floor   raftstore.ReplicaID // guarded by mu
 
@@ -57,6 +57,23 @@ func (b *begunSet) load(dir datadir.Dir) error {
 		b.set[replicaKey{binary.BigEndian.Uint64(entry), binary.BigEndian.Uint64(entry[8:])}] = true
 	}
 	return nil
+}
+
+// rewrite replaces a damaged file. newest is at least the highest id that the file can have listed.
+func (b *begunSet) rewrite(newest raftstore.ReplicaID) error {
+	b.writing.Lock()
+	defer b.writing.Unlock()
+	b.mu.Lock()
+	damaged := b.damaged
+	if damaged {
+		b.damaged, b.floor = false, newest
+	}
+	b.mu.Unlock()
+	if !damaged {
+		return nil
+	}
+	data, _ := b.encode(func(uint64, uint64) bool { return false })
+	return b.dir.Write(begunFile, data)
 }
 
 // has reports whether a replica may have been created here. newest is the highest id that was assigned so far.

@@ -57,7 +57,7 @@ func decodeNumber(b []byte) (n uint64, repair bool) {
 // members, becomes a learner of the control log, and asks for its replica id. The id is stored in joinedFile, so later
 // starts need no other node.
 //
-// If the log is damaged or missing and there are at least three seeds, the node rejoins:
+// If the log is damaged or missing and other members have it, the node rejoins:
 //
 //	opening fails ─▶ the others mark the replica lost ─▶ set aside ─▶ a new id is assigned ─▶ it catches up
 //
@@ -75,6 +75,8 @@ type joiner struct {
 	damage    *DamageLog
 	displaced *displacement
 	listen    func() (*endpoint.Listener, error)
+	// lastMembers are those of membersFile, or nil.
+	lastMembers []control.Node
 
 	replica raftstore.ReplicaID // of the control log; 0 until it is known
 	stored  bool                // joinedFile holds replica
@@ -132,6 +134,7 @@ func (j *joiner) findReplica(ctx context.Context) (wasMember bool, err error) {
 		if err != nil {
 			return false, err
 		}
+		j.recallMembers()
 	case j.peers.founder:
 		j.replica = raftstore.ReplicaID(j.peers.number)
 		return j.store.IsAside(j.aside()), nil
@@ -196,9 +199,13 @@ func (j *joiner) givenUp() (lost bool) {
 
 // rejoin gives up this node's replica of the control log and opens a new one.
 func (j *joiner) rejoin(ctx context.Context, reason string, cause error) error {
-	if seeds := len(j.peers.birth.Members); seeds > 0 && seeds < 3 {
-		return fmt.Errorf("%w; fewer than two other seeds have the control log, so nothing was moved or changed; "+
-			"restore %s from a backup; the queues' logs are not affected", cause, j.dir.Group(uint64(registry.GroupID)))
+	j.recallMembers()
+	// Of two nodes, only the first votes.
+	if others := len(j.peers.others()); others == 0 || others == 1 && j.peers.founder {
+		return fmt.Errorf("%w; this node knows no other voter that has the control log, so nothing was moved or changed, "+
+			"and the queues' logs are not affected; if the cluster has three nodes or more, run `weida node replace %s` "+
+			"there, and put back no copy; otherwise restore %s from a backup", cause, j.self.name,
+			j.dir.Group(uint64(registry.GroupID)))
 	}
 	old := j.aside()
 	j.damage.found(old, reason)
@@ -221,6 +228,13 @@ func (j *joiner) rejoin(ctx context.Context, reason string, cause error) error {
 	}
 	j.registry.Reset()
 	return j.openReplica()
+}
+
+// recallMembers links to the members that the node knew at its last run. Any of them then provides the current list.
+func (j *joiner) recallMembers() {
+	if m := j.linker.membership; m.offer(memberList{m.current().Version, j.lastMembers}) {
+		j.linker.relink()
+	}
 }
 
 // withLinks runs f while the node accepts other nodes and refuses clients.

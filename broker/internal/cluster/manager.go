@@ -46,7 +46,9 @@ import (
 
 // Files returns the names of the files that this package keeps in the data directory.
 func Files() []string {
-	return []string{joinedFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile}
+	return []string{
+		joinedFile, membersFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile,
+	}
 }
 
 // Config is what a Manager needs from its node. See broker.Config for the fields of the same name.
@@ -105,6 +107,7 @@ type Manager struct {
 	tasks      *tasks
 	versions   versionKeeper
 	membership membership
+	members    storedMembers
 	displaced  displacement
 	vacated    chan struct{}
 	vacate     func() // closes vacated, unless it is closed
@@ -160,7 +163,7 @@ func New(c Config) (_ *Manager, err error) {
 		},
 	}
 	m.startup = newStartup(m.Replicas, m.queueOpened)
-	if err := errors.Join(m.Replicas.load(), m.versions.load()); err != nil {
+	if err := errors.Join(m.Replicas.load(), m.versions.load(), m.members.load(c.Dir)); err != nil {
 		m.Close()
 		return nil, err
 	}
@@ -192,6 +195,7 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	} else if err := m.openSharedControl(ctx, host, &o); err != nil {
 		return err
 	}
+	m.Replicas.rewriteBegun()
 	m.startup.list()
 	m.endOpening = host.BeginOpening(m.startup.wantedByPeer)
 	o.Postponed = m.startup.postponed
@@ -211,6 +215,7 @@ func (m *Manager) openSharedControl(ctx context.Context, host *raftstore.Host, o
 	j := joiner{
 		self: m.self, dir: m.c.Dir, store: m.c.Store, host: host, registry: m.Registry, peers: m.Peers, linker: &m.linker,
 		damage: &m.Replicas.Damage, displaced: &m.displaced, listen: m.c.Listen, address: address.stated,
+		lastMembers: m.members.nodes(),
 	}
 	if err := j.open(ctx, m.c.recovered); err != nil {
 		return err
@@ -272,6 +277,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 		m.Peers.start(l, m.Replicas.host)
 		m.tasks.run(m.bootstrap)
 		m.tasks.run(m.linker.run)
+		m.tasks.run(func(ctx context.Context) { m.members.run(ctx, m.Registry, &m.membership, m.Peers.named) })
 	}
 	m.tasks.run(m.Registry.Reconcile)
 }

@@ -50,6 +50,27 @@ func (r *Replicas) load() error {
 	return r.diverged.load(r.dir)
 }
 
+// rewriteBegun replaces a damaged begunFile once the control log is open, before it places another replica here.
+//
+// The node has created only replicas that its control log had placed, so the end of that log bounds their ids. A control
+// log that is being copied again bounds nothing until it has reached the entry that placed it.
+func (r *Replicas) rewriteBegun() {
+	status := r.registry.Group().Status()
+	whole := status.Replication == nil
+	r.registry.Read(func(s *control.State) {
+		whole = whole || slices.ContainsFunc(s.Cluster().Replicas, func(p control.Replica) bool {
+			return p.Replica == uint64(status.Replication.Self)
+		})
+	})
+	if !whole {
+		return
+	}
+	newest := raftstore.ReplicaID((uint64(status.Marks.Written)+1)*control.ReplicasPerEntry - 1)
+	if err := r.begun.rewrite(max(newest, r.newestReplica())); err != nil {
+		r.dir.Log.Warn("a damaged file is not rewritten yet", "file", begunFile, "err", err)
+	}
+}
+
 // mustCatchUp reports whether the registry must catch up before a replica is opened.
 //
 // Opening creates a replica that has no log here and is not marked Made. After a start the mark may be missing only
