@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/raftstore"
 )
 
@@ -112,6 +113,9 @@ func leaderPlacement(s *control.State, group, to uint64) (*control.Place, error)
 	}
 	place := &control.Place{
 		Kind: control.KindQueue, UID: q.Metadata.UID, Generation: q.Metadata.Generation, Epoch: q.Status.Epoch,
+	}
+	if s.ClusterVersion() >= feature.ChosenLeaders {
+		place.Reason = control.MoveChosenLeader
 	}
 	for _, r := range q.Status.Placement {
 		if r.Lead && r.Number == to || r.Owner {

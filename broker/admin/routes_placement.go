@@ -62,6 +62,7 @@ func (s placementRoutes) rebalance(c *httpapi.Call) (p status.RebalancePlan, err
 	k := s.cluster(c.Context())
 	usage := k.Usage()
 	s.node.ReadState(func(state *control.State) { p = status.RebalancePlanOf(state.PlanRebalance(usage, k.Suitable)) })
+	p.Unused = k.UnusedNodes()
 	if p.DryRun = dry; dry {
 		return p, nil
 	}

@@ -295,6 +295,7 @@ func (s *State) drop(o object) Result {
 	s.record(Deleted, o)
 	delete(s.names, o.meta.UID)
 	delete(s.otherSetters, o.meta.UID)
+	delete(s.chosenLeaders, o.meta.UID)
 	switch {
 	case o.queue != nil:
 		delete(s.queues, o.meta.Name)

@@ -63,6 +63,7 @@ var (
 		{tag: 34, name: "an alternate's setters", write: writeAlternateSetters, read: readAlternateSetters, list: true},
 		{tag: 35, name: "a zone", write: writeZones, read: readZone, list: true},
 		{tag: 36, name: "the placement policy", write: writePlacementPolicy, read: readPlacementPolicy},
+		{tag: 37, name: "a chosen leader", write: writeChosenLeaders, read: readChosenLeader, list: true},
 		{tag: 40, name: "the upgrade from version 7", write: writeFromVersion7, read: readFromVersion7},
 	}
 )

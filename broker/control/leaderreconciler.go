@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"weida/internal/placement"
 )
 
 // LeaderReconciler decides the placement of queues and connectors, the members of the control group, and the balance of
@@ -17,6 +19,7 @@ type LeaderReconciler struct {
 	drainedLeaders map[uint64]bool
 	mover          mover
 	proposed       proposedReplicas
+	promotion      promotion
 }
 
 // NewLeaderReconciler returns a reconciler with no tasks. Call Load next.
@@ -111,7 +114,11 @@ func (r *LeaderReconciler) work(t *task, s *State) (outcome, bool) {
 	case o.queue != nil && o.queue.Spec.IsExclusive():
 		return r.exclusive(t, o.queue, s), true
 	case o.queue != nil:
-		return r.queue(t, o.queue, s), true
+		out := r.queue(t, o.queue, s)
+		if !t.failure.fresh {
+			t.succeeded()
+		}
+		return out, true
 	case o.connector != nil:
 		return r.connector(o.connector, s), true
 	case o.node != nil:
@@ -161,6 +168,11 @@ func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
 	place, lead := s.nodes.differs(base, want)
 	if !place && (!lead || st.Step != Steady) {
 		return outcome{wait: wait}
+	}
+	if st.ObservedGeneration > 0 && r.o.Usage != nil && len(s.nodes.newReplicas(base, want)) > 0 {
+		if want, wait = r.withRoom(t, q, s, plan); want == nil {
+			return outcome{wait: wait}
+		}
 	}
 	r.proposed.set(t.uid, added(base, want))
 	return outcome{wait: wait, command: placing(q, want)}
@@ -295,7 +307,7 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 		}
 		return report(Condition{CondRemoval, "Drained", "nothing is on it any more; it can be stopped"})
 	}
-	plan, looked := s.planner(anywhere), 0
+	plan, looked, moving := s.planner(anywhere), 0, false
 	for _, q := range s.queues.byUID() {
 		i := slices.IndexFunc(q.Status.Placement, func(p Replica) bool { return p.Number == n.Number() })
 		if i < 0 || q.Metadata.DeletionTimestamp != 0 || q.Spec.IsExclusive() {
@@ -307,6 +319,10 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 		if why := plan.whyStays(q, n); why != "" {
 			return blocked("queue", q.Metadata.Name, why)
 		}
+		moving = moving || q.Status.Step != Steady
+	}
+	if name := r.mover.withoutRoom[n.Number()]; name != "" && !moving { // during a move its bytes count twice
+		return blocked("queue", name, placement.NoRoom)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
 		c := s.connectors[name]
@@ -348,8 +364,11 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 	if made := newlyCaughtUp(c.Replicas, g.Members); len(made) > 0 {
 		return outcome{command: &Command{Observe: &Observe{Kind: KindCluster, Made: made}}}
 	}
+	if command := r.resolvePromotion(s, &g); command != nil {
+		return outcome{command: command}
+	}
 	want := s.planner(r.rt.Reachable).controlWanted(c.Replicas, r.awaitsClients, r.mover.isAbsent)
-	if want != nil && c.Step != Switching {
+	if want != nil && c.Step != Switching && !g.Changing {
 		if place, _ := s.nodes.differs(c.Replicas, want); place {
 			return outcome{command: &Command{Place: &Place{Kind: KindCluster, Epoch: c.Epoch, Want: want}}}
 		}
@@ -408,7 +427,7 @@ func newlyCaughtUp(rows []Replica, have []Member) []uint64 {
 
 // balance proposes the next transfer of leadership that evens out the nodes, if there is one.
 func (r *LeaderReconciler) balance(s *State) outcome {
-	q, to := s.planner(r.rt.Sound).rebalance(s.queues.byUID)
+	q, to := s.planner(r.rt.Sound).rebalance(s.queuesToBalance)
 	if q == nil {
 		return outcome{}
 	}

@@ -30,7 +30,7 @@ func (s *State) planMoves(u *placement.Usage, h nodeHealth, rebalance bool) plac
 			to.State = placement.Draining
 		}
 		if u != nil {
-			to.Disk = u.Disks[to.Number]
+			u.Describe(to)
 		}
 		nodes = append(nodes, to)
 	}

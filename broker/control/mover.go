@@ -1,6 +1,7 @@
 package control
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -22,6 +23,8 @@ type mover struct {
 	changes   uint64           // loop.changes at that time
 	begunAt   int64            // when the last move began
 	waits     uint             // counts the latest plans that have left out a queue which may be able to move later
+	// withoutRoom names a queue of each draining node for which the plan has found no room, by node number.
+	withoutRoom map[uint64]string
 }
 
 const (
@@ -30,7 +33,9 @@ const (
 	// moveInterval is the least time between the starts of two moves, in milliseconds. A new replica costs several
 	// flushes however small it is, so a burst of them would delay the other queues.
 	moveInterval = 70
-	// reasonAbsent is why a learner on an absent node is lost.
+	// learnerPatience is how long a move waits for an unreachable learner, in multiples of Options.Patience.
+	learnerPatience = 6
+	// reasonAbsent is why such a learner is lost.
 	reasonAbsent = "NodeAbsent"
 )
 
@@ -41,15 +46,17 @@ func (m *mover) work(t *task, s *State) outcome {
 	r := m.r
 	nextAbsence := m.timeAbsences(s)
 	m.reportRepairs(s)
+	lost, nextLoss := m.giveUpLearner(s)
+	if lost != nil {
+		return outcome{command: &Command{Lost: lost}}
+	}
+	nextAbsence = earlier(nextAbsence, nextLoss)
 	needed := s.policy.Rebalancing || slices.ContainsFunc(s.nodes.sorted(), func(n *Node) bool {
 		return (n.emptying() || m.absent[n.Number()]) && s.LoadOf(n.Number()).Replicas > 0
 	})
 	if !needed {
-		m.moves, m.usage, m.plannedAt = nil, nil, 0
+		m.moves, m.usage, m.plannedAt, m.withoutRoom = nil, nil, 0, nil
 		return outcome{wait: nextAbsence}
-	}
-	if c := m.giveUpLearner(s); c != nil {
-		return outcome{command: c}
 	}
 	if !m.plan(s) {
 		return outcome{wait: r.o.BackoffMin}
@@ -67,15 +74,31 @@ func (m *mover) work(t *task, s *State) outcome {
 		return outcome{wait: r.o.Poll}
 	}
 	if s.policy.Rebalancing {
-		if long, _ := r.overdue(t); long || m.waits == 0 {
-			t.since = 0
-			return outcome{command: &Command{SetPlacement: &SetPlacement{Rebalancing: new(false)}}}
-		}
+		return m.endRebalance(t, s)
 	}
 	if m.waits > 0 {
 		return outcome{wait: r.o.Poll}
 	}
 	return outcome{wait: earlier(nextAbsence, planLifetime)} // no entry announces that a node has become suitable
+}
+
+// endRebalance ends a rebalance that has no move left. It waits for a joining node that answers. For one that does not,
+// and for a queue that may be able to move later, it waits Options.Patience.
+func (m *mover) endRebalance(t *task, s *State) outcome {
+	r, waits := m.r, m.waits > 0
+	for _, n := range s.nodes.byNumber {
+		if n.Status.State != NodeJoining || s.nodes.len() < 3 { // the second node joins only together with a third
+			continue
+		}
+		if waits = true; r.rt.Reachable(n.Number()) {
+			t.since = 0
+		}
+	}
+	if long, _ := r.overdue(t); waits && !long {
+		return outcome{wait: r.o.Poll}
+	}
+	t.since = 0
+	return outcome{command: &Command{SetPlacement: &SetPlacement{Rebalancing: new(false)}}}
 }
 
 // reportRepairs calls Options.Repairs for the repairs that have begun or ended.
@@ -90,8 +113,7 @@ func (m *mover) reportRepairs(s *State) {
 	}
 }
 
-// timeAbsences updates which nodes are absent. It returns the milliseconds until the next one may be, or 0. No node is
-// absent while more than a third are unreachable, because this node may then be the one that is cut off.
+// timeAbsences updates which nodes are absent. It returns the milliseconds until the next one may be, or 0.
 func (m *mover) timeAbsences(s *State) (next int64) {
 	r, after := m.r, time.Duration(s.policy.RepairAfter).Milliseconds()
 	since := make(map[uint64]int64)
@@ -103,9 +125,10 @@ func (m *mover) timeAbsences(s *State) (next int64) {
 		}
 	}
 	m.unreachableSince = since
+	repairs := after > 0 && !m.tooManyUnreachable(s)
 	for number := range s.nodes.byNumber {
 		at, unreachable := since[number]
-		counts := unreachable && after > 0 && 3*len(since) <= s.nodes.len()
+		counts := unreachable && repairs
 		if left := at + after - r.now; counts && left > 0 {
 			next = earlier(next, left)
 		}
@@ -116,6 +139,31 @@ func (m *mover) timeAbsences(s *State) (next int64) {
 		}
 	}
 	return next
+}
+
+// tooManyUnreachable reports whether more than a third of the nodes are unreachable and need a repair. The network is
+// then more likely at fault than they are. A node that has been repaired does not count.
+func (m *mover) tooManyUnreachable(s *State) bool {
+	if 3*len(m.unreachableSince) <= s.nodes.len() {
+		return false
+	}
+	p, needy := s.planner(anywhere), make(map[uint64]bool)
+	takers := p.takers()
+	for _, q := range s.queues {
+		if q.Spec.Replicas == 1 || q.Spec.Replicas >= takers {
+			continue // there is nothing to copy from, or nowhere to copy to
+		}
+		pins, _ := p.pinned(q)
+		for _, r := range q.Status.Placement {
+			if _, unreachable := m.unreachableSince[r.Number]; unreachable && !slices.Contains(pins, r.Number) {
+				needy[r.Number] = true
+			}
+		}
+		if 3*len(needy) > s.nodes.len() {
+			return true
+		}
+	}
+	return false
 }
 
 // plan makes a new plan if that is due. It returns false if it has to wait for the nodes' usage.
@@ -141,7 +189,22 @@ func (m *mover) plan(s *State) bool {
 	if m.waits++; len(plan.Moves) >= possible {
 		m.waits = 0
 	}
+	m.noteLackOfRoom(plan.Blocked)
 	return true
+}
+
+// noteLackOfRoom sets withoutRoom, and has the draining nodes report a change.
+func (m *mover) noteLackOfRoom(blocked []placement.Blocked) {
+	was := m.withoutRoom
+	m.withoutRoom = nil
+	for _, b := range blocked {
+		if b.Why == placement.NoRoom && m.withoutRoom[b.From.Number] == "" {
+			insert(&m.withoutRoom, b.From.Number, b.Queue.Name)
+		}
+	}
+	if !maps.Equal(was, m.withoutRoom) {
+		m.r.restart(keyCluster)
+	}
 }
 
 // underWay counts the moves that have begun, and reports whether one of them belongs to a rebalance. A move without a
@@ -212,24 +275,35 @@ func (m *mover) entry(s *State, q *Queue, move placement.Move) *Command {
 	return c
 }
 
-// giveUpLearner returns the entry that marks a learner on an absent node as lost, or nil. Such a learner keeps its
-// queue in the step Switching. It may have become a voter already, so the others must be a majority without it.
-func (m *mover) giveUpLearner(s *State) *Command {
-	var first *Lost
+// giveUpLearner returns the entry that marks a learner as lost, because its node is absent or has been unreachable for
+// learnerPatience. Such a learner keeps its queue in the step Switching. It may have become a voter already, so the
+// others must be a majority without it. Without an entry, next is the milliseconds until there may be one, or 0.
+func (m *mover) giveUpLearner(s *State) (first *Lost, next int64) {
+	r := m.r
+	var away []uint64
+	for number, since := range m.unreachableSince {
+		switch left := since + learnerPatience*r.o.Patience - r.now; {
+		case s.LoadOf(number).Replicas == 0:
+		case left > 0 && !m.absent[number]:
+			next = earlier(next, left)
+		default:
+			away = append(away, number)
+		}
+	}
+	if len(away) == 0 {
+		return nil, next
+	}
 	for _, q := range s.queues {
 		if q.Status.Step != Switching || first != nil && first.UID < q.Metadata.UID {
 			continue
 		}
 		for _, p := range q.Status.Placement {
-			if p.Next == Rises && p.Lost == "" && m.absent[p.Number] && s.hasMajority(&q.Status, m.r.rt.Reachable) {
+			if p.Next == Rises && p.Lost == "" && slices.Contains(away, p.Number) && s.hasMajority(&q.Status, r.rt.Reachable) {
 				first = &Lost{KindQueue, q.Metadata.UID, p.Replica, reasonAbsent}
 			}
 		}
 	}
-	if first == nil {
-		return nil
-	}
-	return &Command{Lost: first}
+	return first, next
 }
 
 // cancelledRepair returns the entry that ends a repair because the old replica has caught up before its replacement,

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"weida/internal/feature"
 )
 
 // Step is the stage of a placement change. Each step is recorded in the control log, so a new leader resumes it.
@@ -102,7 +104,7 @@ type Reached struct {
 }
 
 // Stuck reports that the switching of this epoch cannot complete: a learner that was to become a voter is lost and has
-// left the group's configuration. Another replica will replace it.
+// left the group's configuration. Another replica will replace it. For the control group, see also promotion.go.
 type Stuck struct {
 	Kind  Kind
 	UID   uint64
@@ -167,7 +169,9 @@ func (s *State) place(c *Place) Result {
 		s.moveConnector(c, o)
 		return o.result(true, nil)
 	}
-	return o.result(s.placeQueue(o, c), nil)
+	changed := s.placeQueue(o, c)
+	s.noteChosenLeader(c)
+	return o.result(changed, nil)
 }
 
 // placeQueue applies a placement decision to a queue and reports whether anything changed.
@@ -335,7 +339,8 @@ func (s *State) stuck(c *Stuck) Result {
 		return Result{Err: gone(c.Kind, c.UID)}
 	}
 	lost := slices.ContainsFunc(rows, func(r Replica) bool { return s.nodes.unpromotable(&r) })
-	if c.Epoch != *epoch || *step != Switching || !lost {
+	abandoned := c.Kind == KindCluster && s.ClusterVersion() >= feature.AbandonedPromotions
+	if c.Epoch != *epoch || *step != Switching || !lost && !abandoned {
 		err := &Error{Reason: Conflict, Kind: c.Kind, Message: fmt.Sprintf(
 			"its placement is at epoch %d and step %q, and is not stuck", *epoch, *step)}
 		if o.meta == nil {

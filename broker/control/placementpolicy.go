@@ -60,6 +60,9 @@ func (c *SetPlacement) apply(s *State) Result {
 	if c.Rebalancing != nil {
 		s.policy.Rebalancing = *c.Rebalancing
 	}
+	if s.policy.Rebalancing && !was.Rebalancing {
+		s.chosenLeaders = nil
+	}
 	return Result{Changed: s.policy != was}
 }
 
@@ -135,10 +138,12 @@ type MoveReason string
 const (
 	MoveRepair    MoveReason = "repair"
 	MoveRebalance MoveReason = "rebalance"
+	// MoveChosenLeader moves no replica: an operator has named the queue's leader. It needs cluster version 9.
+	MoveChosenLeader MoveReason = "chosen leader"
 )
 
 // moveReasons are in the order of their numbers on disk.
-var moveReasons = []MoveReason{"", MoveRepair, MoveRebalance}
+var moveReasons = []MoveReason{"", MoveRepair, MoveRebalance, MoveChosenLeader}
 
 func (r MoveReason) number() byte { return byte(slices.Index(moveReasons, r)) }
 

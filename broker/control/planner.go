@@ -33,7 +33,10 @@ func nowhere(uint64) bool { return false }
 func acceptsReplicas(n *Node) bool { return n.Status.State == NodeMember && n.Status.Disk != "" }
 
 // wanted returns the nodes that a queue should be on, or why it cannot be placed.
-func (p planner) wanted(q *Queue) ([]Spot, *Condition) {
+func (p planner) wanted(q *Queue) ([]Spot, *Condition) { return p.wantedWithRoom(q, nowhere) }
+
+// wantedWithRoom is wanted, and gives a new replica to a node that lacks room only if a pin or no other is left.
+func (p planner) wantedWithRoom(q *Queue, lacksRoom func(number uint64) bool) ([]Spot, *Condition) {
 	rows := p.nodes.basePlacement(&q.Status)
 	if why := p.nodes.dataLoss(&q.Status); why != nil {
 		return nil, why
@@ -56,11 +59,14 @@ func (p planner) wanted(q *Queue) ([]Spot, *Condition) {
 	for _, group := range p.staying(rows) {
 		addSpread(group)
 	}
-	for _, number := range p.rebuilt(rows) {
+	for _, number := range slices.DeleteFunc(p.rebuilt(rows), lacksRoom) {
 		add(number)
 	}
 	if l := p.nodes.find(q.Spec.Placement.PreferredLeader); l != nil && acceptsReplicas(l) && len(rows) == 0 {
 		add(l.Number())
+	}
+	if len(pick) < n {
+		addSpread(slices.DeleteFunc(p.byLoad(), lacksRoom))
 	}
 	if len(pick) < n {
 		addSpread(p.byLoad())

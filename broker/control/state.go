@@ -31,6 +31,7 @@ type State struct {
 	otherSetters   map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
 	// alternateSetters are the clients that have set an alternate exchange, by the uid of its exchange.
 	alternateSetters map[uint64][]string
+	chosenLeaders    map[uint64]uint64 // node numbers, by the uid of a queue; see chosenleader.go
 	cluster          Cluster
 	policy           PlacementPolicy
 	retired          retiredSet

@@ -122,9 +122,12 @@ func planText(p *status.RebalancePlan) []byte {
 	if p.DryRun {
 		verb = "would move"
 	}
-	if len(p.Moves) == 0 {
+	switch {
+	case len(p.Moves) == 0 && len(p.Unused) > 0:
+		b.WriteString("no replica can move now\n")
+	case len(p.Moves) == 0:
 		b.WriteString("no replica has to move\n")
-	} else {
+	default:
 		fmt.Fprintf(&b, "%s %s with %s\n", verb, wording.Amount(uint64(len(p.Moves)), "replica"),
 			wording.Size(uint64(p.Bytes)))
 		w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
@@ -133,6 +136,9 @@ func planText(p *status.RebalancePlan) []byte {
 			fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", r.from, r.to, replicas[r], wording.Size(uint64(size[r])), r.reason)
 		}
 		_ = w.Flush() // writes to a buffer cannot fail
+	}
+	for _, x := range p.Unused {
+		fmt.Fprintf(&b, "! node/%s takes no replicas now: %s\n", x.Node, x.Why)
 	}
 	for _, x := range p.Blocked[:min(len(p.Blocked), blockedShown)] {
 		fmt.Fprintf(&b, "! queue/%s cannot leave %s: %s\n", wording.Printable(x.Queue), x.From, x.Why)

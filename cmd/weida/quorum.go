@@ -294,6 +294,9 @@ func newQuorumTransfer() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if t.Warning != "" {
+			fmt.Fprintln(os.Stderr, "warning:", t.Warning)
+		}
 		if *wait && !*dry {
 			if err := maintenance.WaitLeader(cmd.Context(), a, t.Group, args[1], transferWait); err != nil {
 				return err

@@ -20,6 +20,16 @@ type Node struct {
 	// Absent says that the node has been unreachable for so long that its replicas are replaced.
 	Absent bool
 	Disk   Disk
+	// Reserve is the part of Disk.Free that messages may not use.
+	Reserve int64
+	// Silent says that the node was asked for its disk and has not answered.
+	Silent bool
+}
+
+// HasRoom reports whether so many more bytes fit on the node's disk. It adds a quarter, for the log's own records and
+// for the messages that arrive during the copy.
+func (n *Node) HasRoom(bytes int64) bool {
+	return bytes == 0 || n.Disk.Total == 0 || bytes+bytes/4 < n.Disk.Free-n.Reserve
 }
 
 // NodeState says whether a node takes replicas.
@@ -74,6 +84,9 @@ type Blocked struct {
 	Reason Reason
 	Why    string
 }
+
+// NoRoom is the Why of a drain for which no node has room.
+const NoRoom = "no node that could take it has room for it; free disk space there, or add a node"
 
 // Plan lists the moves in the order in which they should begin.
 type Plan struct {
@@ -150,12 +163,19 @@ func (p *planner) repair(q *Queue, from *Node) {
 	p.add(Move{q, from, to, Repair}, "no node in a fitting zone has room for it")
 }
 
-// drain moves a replica off a draining node. An operator has asked for that, so any member is a target.
+// drain moves a replica off a draining node. An operator has asked for that, so any member with room is a target.
 func (p *planner) drain(q *Queue, from *Node) {
-	if from.State == Draining {
-		to := p.best(q, from, func(*Node) bool { return true })
-		p.add(Move{q, from, to, Drain}, "every other node has a replica of it")
+	if from.State != Draining {
+		return
 	}
+	to, why := p.best(q, from, func(n *Node) bool { return p.fits(n, q) }), NoRoom
+	switch {
+	case to != nil && to.Silent:
+		to, why = nil, to.Name+" is to take it, and does not answer"
+	case to == nil && p.best(q, from, func(*Node) bool { return true }) == nil:
+		why = "every other node has a replica of it"
+	}
+	p.add(Move{q, from, to, Drain}, why)
 }
 
 // spread moves a replica to a zone that has fewer of the queue's replicas than its own.
@@ -293,8 +313,11 @@ func (p *planner) takesAs(n *Node, q *Queue, large bool) bool {
 		limit = largeFullPercent
 	}
 	used := n.Disk.Total - n.Disk.Free + p.incoming[n] + q.Bytes
-	return n.Suitable && (n.Disk.Total == 0 || used < n.Disk.Total/100*limit)
+	return n.Suitable && !n.Silent && p.fits(n, q) && (n.Disk.Total == 0 || used < n.Disk.Total/100*limit)
 }
+
+// fits reports whether a queue fits on a node's disk at all, beside those that are on their way to it.
+func (p *planner) fits(n *Node, q *Queue) bool { return n.HasRoom(p.incoming[n] + q.Bytes) }
 
 // whole reports whether all replicas of a queue are on suitable nodes.
 func (p *planner) whole(q *Queue) bool {

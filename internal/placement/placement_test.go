@@ -94,6 +94,12 @@ func TestOneReplica(t *testing.T) {
 		"a drain takes any member": {"abca", func(n []*Node, q *Queue) {
 			n[2].State, q.Bytes, n[3].Disk = Draining, gib, Disk{10 * gib, 100 * gib}
 		}, "drain n3 to n4"},
+		"a drain fills no disk": {"abca", func(n []*Node, q *Queue) {
+			n[2].State, q.Bytes, n[3].Disk, n[3].Reserve = Draining, gib, Disk{2 * gib, 100 * gib}, gib
+		}, "drain n3: " + NoRoom},
+		"a drain waits for the size of a disk": {"abca", func(n []*Node, _ *Queue) {
+			n[2].State, n[3].Silent = Draining, true
+		}, "drain n3: n4 is to take it, and does not answer"},
 		"two in one zone":            {"aabc", func([]*Node, *Queue) {}, "zones n1 to n4"},
 		"the preferred leader stays": {"aabc", func(_ []*Node, q *Queue) { q.Preferred = 1 }, "zones n2 to n4"},
 		"a queue that waits":         {"aabc", func(_ []*Node, q *Queue) { q.Waits = "why" }, "zones n1: why"},

@@ -2,8 +2,22 @@ package placement
 
 // Usage is what the nodes have reported of their disks and queues at one time. It is in no log.
 type Usage struct {
-	Disks  map[uint64]Disk       // by node number
-	Queues map[uint64]QueueUsage // by uid; a queue without a leader is missing
+	Disks    map[uint64]Disk       // by node number; a node that has not answered is missing
+	Reserves map[uint64]int64      // by node number; see Node.Reserve
+	Queues   map[uint64]QueueUsage // by uid; a queue without a leader is missing
+}
+
+// Describe sets what a node has reported of its disk.
+func (u *Usage) Describe(n *Node) {
+	disk, answered := u.Disks[n.Number]
+	n.Disk, n.Reserve, n.Silent = disk, u.Reserves[n.Number], !answered
+}
+
+// HasRoom is Node.HasRoom for the node with a number.
+func (u *Usage) HasRoom(node uint64, bytes int64) bool {
+	n := Node{Number: node}
+	u.Describe(&n)
+	return n.HasRoom(bytes)
 }
 
 // QueueUsage is what the nodes report of one queue.

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"fmt"
 	"slices"
 
 	"weida/broker/control"
@@ -44,18 +43,12 @@ func (c *Cluster) notices() []Notice {
 			})
 		}
 	}
-	for i := range c.Registry.Nodes {
-		n := &c.Registry.Nodes[i]
-		for _, x := range n.Status.Conditions {
-			if x.Reason == control.ReasonBlocked {
-				list = append(list, Notice{
-					Object: "node/" + n.Metadata.Name, State: string(n.Status.State), Reason: x.Reason, Message: x.Message,
-				})
-			}
-		}
-	}
+	list = append(list, c.nodeWaitNotices()...)
+	changing := map[uint64]bool{ControlID: true} // by uid
 	for i := range c.Registry.Queues {
-		objects[c.Registry.Queues[i].Metadata.UID] = QueueGroup(c.Registry.Queues[i].Metadata.Name)
+		q := &c.Registry.Queues[i]
+		objects[q.Metadata.UID] = QueueGroup(q.Metadata.Name)
+		changing[q.Metadata.UID] = q.Status.Step != control.Steady
 	}
 	for i := range c.Facts {
 		node := c.nameOf(&c.Facts[i])
@@ -65,9 +58,7 @@ func (c *Cluster) notices() []Notice {
 				object = "node/" + node // it cannot clean up after a resource that is gone
 			}
 			if object != "" && f.Reason != ReasonDiverged {
-				list = append(list, Notice{
-					Object: object, State: "failing", Reason: f.Reason, Message: fmt.Sprintf("on %s: %s", node, f.Message),
-				})
+				list = append(list, failureNotice(object, node, f, changing[f.UID] || !known))
 			}
 		}
 		for _, g := range c.Facts[i].Groups {
@@ -80,7 +71,7 @@ func (c *Cluster) notices() []Notice {
 	}
 	views := c.views()
 	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
-		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views))...)
+		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views), c.learnerNotices(views))...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

@@ -58,6 +58,35 @@ type RebalancePlan struct {
 	Moves   []PlannedMove `json:"moves"`
 	Bytes   int64         `json:"bytes"` // that the moves copy
 	Blocked []BlockedMove `json:"blocked"`
+	// Unused are the nodes that the plan gives no replicas, apart from those that are drained.
+	Unused []UnusedNode `json:"unused,omitempty"`
+}
+
+// UnusedNode is a node that takes no replicas in a rebalance now.
+type UnusedNode struct {
+	Node string `json:"node"`
+	Why  string `json:"why"`
+}
+
+// UnusedNodes lists the nodes that are joining, and the members that are not Suitable.
+func (c *Cluster) UnusedNodes() (list []UnusedNode) {
+	for i := range c.Registry.Nodes {
+		n, why := &c.Registry.Nodes[i], ""
+		switch joining := n.Status.State == control.NodeJoining; {
+		case !joining && (n.Status.State != control.NodeMember || c.Suitable(n.Number())):
+			continue
+		case joining && c.lacksThirdNode():
+			why = whySecondNodeWaits
+		case joining:
+			why = "it is still joining; the rebalance waits for it as long as it is reachable"
+		case !c.answers(n.Number()):
+			why = "it does not answer"
+		default:
+			why = "it is slow, or short of disk space"
+		}
+		list = append(list, UnusedNode{n.Metadata.Name, why})
+	}
+	return list
 }
 
 // PlannedMove is one replica that changes its node.
@@ -92,10 +121,14 @@ func RebalancePlanOf(plan placement.Plan) RebalancePlan {
 
 // Usage returns what the planning of moves needs of the facts.
 func (c *Cluster) Usage() *placement.Usage {
-	u := &placement.Usage{Disks: make(map[uint64]placement.Disk), Queues: make(map[uint64]placement.QueueUsage)}
+	u := &placement.Usage{
+		Disks: make(map[uint64]placement.Disk), Reserves: make(map[uint64]int64),
+		Queues: make(map[uint64]placement.QueueUsage),
+	}
 	for i := range c.Facts {
 		if d := c.Facts[i].Disk; d != nil {
 			u.Disks[c.Facts[i].Node] = placement.Disk{Free: d.FreeBytes, Total: d.TotalBytes}
+			u.Reserves[c.Facts[i].Node] = d.ReserveBytes
 		}
 	}
 	for _, v := range c.views() {
@@ -187,7 +220,7 @@ func (c *Cluster) repairNotices() (list []Notice) {
 	message := "repair is off, so its replicas are not replaced; `weida cluster set --repair-after 15m` turns it on"
 	if after := PlacementOf(&c.Registry).RepairAfter; after != repairOff {
 		message = fmt.Sprintf("its replicas are replaced once it has been unreachable for %s, unless they are pinned, "+
-			"their zone has no other node with room, or more than a third of the nodes are down", after)
+			"their zone has no other node with room, or more than a third of the nodes need a repair", after)
 	}
 	for i := range c.Registry.Nodes {
 		n := &c.Registry.Nodes[i]

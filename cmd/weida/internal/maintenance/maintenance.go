@@ -16,8 +16,8 @@ import (
 	"weida/internal/status"
 )
 
-// WaitLeader waits until a node leads a group. The node may lead too briefly to be seen, if the transfer has made the
-// leaderships uneven.
+// WaitLeader waits until a node leads a group. Below feature.ChosenLeaders the node may lead too briefly to be seen, if
+// the transfer has made the leaderships uneven.
 func WaitLeader(ctx context.Context, a *adminclient.Client, group, node string, limit time.Duration) error {
 	began := time.Now()
 	return adminclient.Poll(ctx, func() (bool, error) {

@@ -1,0 +1,32 @@
+package control
+
+import (
+	"maps"
+	"testing"
+)
+
+func TestChosenLeaderStays(t *testing.T) {
+	f := zonedFleet(t, "---", 1)
+	for _, name := range []string{"n2", "n3"} {
+		f.apply(name, QueueSpec{Replicas: 1, Placement: PlacementSpec{Nodes: []string{name}}})
+	}
+	f.settle("the queues")
+	choose := func() {
+		q, _ := f.truth.Queue("q0")
+		c := placing(&q, leadBy(q.Status.Placement, f.nodes[1].number))
+		c.Place.Reason = MoveChosenLeader
+		f.append(*c)
+		f.settle("the transfer")
+		f.check(f.placed("q0") == "Ready k1 k2* k3", "after the transfer: %s", f.placed("q0"))
+	}
+	choose()
+	s, err := Restore(f.truth.Snapshot())
+	f.check(err == nil && len(s.chosenLeaders) == 1 && maps.Equal(s.chosenLeaders, f.truth.chosenLeaders), "%v", err)
+	f.rebalance()
+	f.settle("the rebalance")
+	f.check(f.placed("q0") == "Ready k1* k2 k3", "after a rebalance: %s", f.placed("q0"))
+	choose()
+	f.user(Mutation{Verb: NodeDrain, Kind: KindNode, Name: "n2"})
+	f.settle("the drain")
+	f.check(len(f.truth.chosenLeaders) == 0, "after a drain: %s", f.placed("q0"))
+}

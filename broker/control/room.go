@@ -1,0 +1,55 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+
+	"weida/internal/placement"
+)
+
+// withRoom decides again for a queue that gets new replicas, and avoids the nodes that have no room for its messages.
+// If it cannot decide yet, it returns when to try again.
+func (r *LeaderReconciler) withRoom(t *task, q *Queue, s *State, plan planner) (want []Spot, wait int64) {
+	u := r.o.Usage()
+	if u == nil {
+		t.failure.fresh = t.failure.err != nil // an earlier lack of room stands until the nodes have answered
+		return nil, r.o.BackoffMin
+	}
+	bytes := u.Queues[q.Metadata.UID].Bytes
+	var incoming map[uint64]int64
+	if bytes > placement.LargeBytes { // this reads every queue
+		incoming = r.incomingBytes(s, u)
+	}
+	lacksRoom := func(number uint64) bool { return !u.HasRoom(number, bytes+incoming[number]) }
+	want, _ = plan.wantedWithRoom(q, lacksRoom)
+	fresh := s.nodes.newReplicas(q.Status.Placement, want)
+	i := slices.IndexFunc(fresh, lacksRoom)
+	if i < 0 {
+		return want, 0
+	}
+	return nil, min(planLifetime, r.failedWith(t, &Trouble{Reason: "NoRoom", Message: fmt.Sprintf("the disk of node %q "+
+		"has no room for a new replica of it; free space there, add a node with `weida node add`, or change "+
+		"spec.replicas or spec.placement", s.nodes.get(fresh[i]).Metadata.Name)}))
+}
+
+// newReplicas returns the nodes on which a decision creates a replica, also in place of a lost one.
+func (t *nodeTable) newReplicas(rows []Replica, want []Spot) []uint64 {
+	return added(slices.DeleteFunc(slices.Clone(rows), func(r Replica) bool { return !t.usable(&r) }), want)
+}
+
+// incomingBytes returns how much each node has to copy for its learners, and for those that are proposed.
+func (r *LeaderReconciler) incomingBytes(s *State, u *placement.Usage) map[uint64]int64 {
+	incoming := make(map[uint64]int64)
+	for _, q := range s.queues {
+		bytes := u.Queues[q.Metadata.UID].Bytes
+		for _, p := range q.Status.Placement {
+			if p.Learner {
+				incoming[p.Number] += bytes
+			}
+		}
+		for _, number := range r.proposed.byQueue[q.Metadata.UID] {
+			incoming[number] += bytes
+		}
+	}
+	return incoming
+}

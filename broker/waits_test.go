@@ -1,0 +1,212 @@
+package broker_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fsync"
+	"weida/internal/status"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/relay"
+	"weida/internal/testbed/virtual"
+)
+
+func (r *clusterRig) awaitVoters(n int) {
+	r.T.Helper()
+	r.awaitStatus(0, "the voters", func(s admin.ClusterStatus) bool {
+		return s.Healthy && len(s.Nodes) == n &&
+			!slices.ContainsFunc(s.Nodes, func(m admin.Member) bool { return !m.Status.Voter })
+	})
+}
+
+// awaitRemedy waits until the cluster is not healthy because of a notice that has a text.
+func (r *clusterRig) awaitRemedy(node int, object, text string) {
+	r.T.Helper()
+	r.awaitStatus(node, "the remedy "+text, func(s admin.ClusterStatus) bool {
+		return !s.Healthy && slices.ContainsFunc(s.Notices, func(n status.Notice) bool {
+			return n.Object == object && n.Unhealthy && strings.Contains(n.Message, text)
+		})
+	})
+}
+
+func (r *clusterRig) changeNode(verb control.Verb, name string) {
+	r.T.Helper()
+	r.Change(control.Mutation{Verb: verb, Kind: control.KindNode, Name: name})
+}
+
+// The node files name only the first node. Its control log is damaged twice.
+func TestGrownClusterRebuildsItsControlLogs(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1)
+		r.MakeQueue("one", on("n1"))
+		r.Join("n2")
+		r.Join("n3")
+		r.awaitVoters(3)
+		r.MakeQueue("three", control.QueueSpec{Replicas: 3})
+		r.publishOne(r.Client(0), "one", "p", []byte("kept"))
+		for _, damaged := range []int{0, 0, 1} {
+			before := r.member(damaged)
+			r.Stop(damaged)
+			r.Check(flipLog(t, filepath.Join(r.Configs[damaged].Dir, "groups", "1")))
+			r.Configs[damaged].Wait = r.Ctx
+			r.Start(damaged)
+			if r.member(damaged) == before {
+				t.Fatalf("node %d has kept its replica", damaged)
+			}
+			r.awaitVoters(3)
+		}
+		if got := r.consume(r.Client(0), "one", 1); got[0] != "kept" {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
+func TestDamagedListsAreRewritten(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		said := new(logCapture)
+		r := newCluster(t, 3, only("n2", said.attach))
+		r.awaitNewestVersion()
+		r.MakeQueue("before", control.QueueSpec{Replicas: 3})
+		r.placed("before", allMade)
+		r.Stop(1)
+		files := []string{"begun", "members"}
+		for _, name := range files {
+			r.Check(os.WriteFile(filepath.Join(r.Configs[1].Dir, name), []byte("damaged"), 0o600))
+		}
+		for i := range 2 {
+			r.Restart(1)
+			r.MakeQueue(fmt.Sprint("after", i), control.QueueSpec{Replicas: 3})
+			r.awaitVoters(3)
+		}
+		if len(said.with("level=ERROR")) != len(files) || len(said.with("file damaged")) != len(files) {
+			t.Errorf("the errors are %q", said.with("level=ERROR"))
+		}
+	})
+}
+
+// smallDisk reports a size of its own.
+type smallDisk struct {
+	fsync.FS
+	bytes int64
+}
+
+func (d smallDisk) Space(string) (fsync.Space, error) {
+	return fsync.Space{Free: d.bytes, Total: d.bytes}, nil
+}
+
+func TestDrainToASmallDiskIsReported(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 4, only("n4", func(c *broker.Config) { broker.OnFiles(c, smallDisk{fsync.OS(), 1 << 20}) }))
+		r.awaitNewestVersion()
+		r.MakeQueue("q", on("n1", "n2", "n3"))
+		r.publishOne(r.Client(), "q", "p", make([]byte, 2<<20))
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		r.changeNode(control.NodeDrain, "n3")
+		r.awaitRemedy(0, "node/n3", "has room for it")
+		r.awaitRemedy(0, "node/n3", "`weida node undrain n3`")
+		if got := r.replicasOn(); got[3] != 0 {
+			t.Errorf("the nodes have %v replicas", got)
+		}
+		r.Join("n5")
+		r.awaitStatus(0, "the end of the drain", func(s admin.ClusterStatus) bool {
+			return s.Healthy && slices.Equal(r.replicasOn(), []int{1, 1, 0, 0, 1})
+		})
+	})
+}
+
+func TestJoiningNodeIsNamed(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminPort)
+		r.awaitNewestVersion()
+		r.Change(control.Mutation{Verb: control.NodeAdd, Kind: control.KindNode, Name: "n4", Node: &control.NodeSpec{
+			Fingerprint: r.Identity("n4").Fingerprint().String(), Address: r.FreeAddr(),
+		}})
+		r.awaitRemedy(0, "node/n4", "`weida node remove n4`")
+		plan, err := r.Admin(0).Rebalance(r.Ctx, false)
+		r.Check(err)
+		if !strings.Contains(string(plan.JSON), `"node":"n4"`) || !strings.Contains(string(plan.JSON), "joining") {
+			t.Errorf("the plan is %s", plan.JSON)
+		}
+		r.Check(r.Admin(0).AwaitRebalance(r.Ctx))
+		r.changeNode(control.NodeRemove, "n4")
+		r.awaitVoters(3)
+	})
+}
+
+// Every node answers the control leader, but the queue's leader does not reach the new replica.
+func TestMoveOverACutLinkIsReported(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		network := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort))
+		r := &clusterRig{network.Cluster}
+		r.StartAll()
+		r.awaitNewestVersion()
+		r.MakeQueue("q", on("n2"))
+		r.Until("n1 leads the control group", func() bool {
+			res, err := r.Admin(0).TransferLeader(r.Ctx, "control", "n1", false)
+			return err == nil && !res.Begun
+		})
+		network.Network.Set(relay.Faults{Cut: func(from, to int) bool { return from == 1 && to == 2 || from == 2 && to == 1 }})
+		r.ApplyQueue("q", on("n3"))
+		r.awaitRemedy(0, "queue/q", "its learner on n3 does not answer its leader on n2")
+		network.Network.Set(relay.Faults{})
+		r.awaitStatus(0, "the end of the move", func(s admin.ClusterStatus) bool { return s.Healthy && r.replicasOn()[1] == 0 })
+	})
+}
+
+// The transfer makes the leaderships uneven, and no other queue can even them out.
+func TestTransferredLeadershipStays(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminPort)
+		r.awaitNewestVersion()
+		r.MakeQueue("two", on("n2"))
+		r.MakeQueue("three", on("n3"))
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		r.Publish(r.Producer(r.Client(), "q", client.ProducerOptions{Want: wire.Replicated(3, wire.Flushed)}), client.Message{})
+		r.awaitVoters(3)
+		_, err := r.Admin(0).TransferLeader(r.Ctx, "queue/q", "n2", false)
+		r.Check(err)
+		time.Sleep(20 * time.Second)
+		if leader := r.Live("q").Leader; leader != "n2" {
+			t.Errorf("%s leads", leader)
+		}
+		r.changeNode(control.NodeDrain, "n3")
+		r.awaitRemedy(0, "node/n3", "undrain")
+		if _, err = r.Admin(0).TransferLeader(r.Ctx, "queue/q", "n3", true); err == nil ||
+			!strings.Contains(err.Error(), "n3 is draining") {
+			t.Errorf("a transfer to a draining node: %v", err)
+		}
+	})
+}
+
+func TestTransferWarnsBelowItsVersion(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminPort, only("n3", atVersion(8)))
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		r.awaitVoters(3)
+		to := "n1"
+		if r.Live("q").Leader == to {
+			to = "n2"
+		}
+		res, err := r.Admin(0).TransferLeader(r.Ctx, "queue/q", to, false)
+		if r.Check(err); !strings.Contains(string(res.JSON), "may move again") {
+			t.Errorf("the answer is %s", res.JSON)
+		}
+	})
+}
