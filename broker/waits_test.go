@@ -11,9 +11,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/admin"
-	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/fsync"
 	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
@@ -160,11 +158,13 @@ func TestMoveOverACutLinkIsReported(t *testing.T) {
 			res, err := r.Admin(0).TransferLeader(r.Ctx, "control", "n1", false)
 			return err == nil && !res.Begun
 		})
-		network.Network.Set(relay.Faults{Cut: func(from, to int) bool { return from == 1 && to == 2 || from == 2 && to == 1 }})
+		network.Network.Set(relay.Faults{Cut: func(from, to int) bool { return min(from, to) == 1 && max(from, to) == 2 }})
 		r.ApplyQueue("q", on("n3"))
 		r.awaitRemedy(0, "queue/q", "its learner on n3 does not answer its leader on n2")
 		network.Network.Set(relay.Faults{})
-		r.awaitStatus(0, "the end of the move", func(s admin.ClusterStatus) bool { return s.Healthy && r.replicasOn()[1] == 0 })
+		r.awaitStatus(0, "the end of the move", func(s admin.ClusterStatus) bool {
+			return s.Healthy && r.replicasOn()[1] == 0
+		})
 	})
 }
 
@@ -177,7 +177,6 @@ func TestTransferredLeadershipStays(t *testing.T) {
 		r.MakeQueue("two", on("n2"))
 		r.MakeQueue("three", on("n3"))
 		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
-		r.Publish(r.Producer(r.Client(), "q", client.ProducerOptions{Want: wire.Replicated(3, wire.Flushed)}), client.Message{})
 		r.awaitVoters(3)
 		_, err := r.Admin(0).TransferLeader(r.Ctx, "queue/q", "n2", false)
 		r.Check(err)

@@ -15,8 +15,8 @@ type promotion struct {
 }
 
 // resolvePromotion returns the entry that takes the control group's change back to Adding, once the future voters have
-// not been ready for Options.Patience. If another leader has switched meanwhile, it returns the entry that follows that.
-// Otherwise it returns nil.
+// not been ready for Options.Patience. If another leader has switched meanwhile, it returns the entry that returns to
+// Switching. Otherwise it returns nil.
 func (r *LeaderReconciler) resolvePromotion(s *State, g *Group) *Command {
 	c, p := &s.cluster, &r.promotion
 	if g.Changing || c.Step == Steady || s.ClusterVersion() < feature.AbandonedPromotions {

@@ -58,7 +58,8 @@ func TestDrainSaysThatNoNodeHasRoom(t *testing.T) {
 	f.wantCounts(1, 1, 1, 0)
 	n, _ := f.truth.Node("n3")
 	c := n.Status.Conditions[0]
-	f.check(c.Reason == ReasonBlocked && strings.Contains(c.Message, `"q0"`) && strings.Contains(c.Message, "room"), "%+v", c)
+	f.check(c.Reason == ReasonBlocked && strings.Contains(c.Message, `"q0"`) && strings.Contains(c.Message, "room"),
+		"%+v", c)
 	clear(free)
 	f.settle("the space")
 	f.wantCounts(1, 1, 0, 1)
@@ -142,7 +143,8 @@ func TestOtherLearnerVotesIfOneDiesInItsPromotion(t *testing.T) {
 	f.wantControlVoters("n1 n2 n4 n5 n7")
 	f.setUp(true, target)
 	f.settle("the return")
-	f.check(!slices.ContainsFunc(f.truth.cluster.Replicas, func(r Replica) bool { return r.Lost != "" }), "a replica is lost")
+	f.check(!slices.ContainsFunc(f.truth.cluster.Replicas, func(r Replica) bool { return r.Lost != "" }),
+		"a replica is lost")
 	f.wantControlVoters("n1 n2 n4 n5 n7")
 }
 

@@ -6502,6 +6502,10 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/BlockedMove"
+        unused:
+          type: array
+          items:
+            $ref: "#/components/schemas/UnusedNode"
       required:
       - dryRun
       - moves
@@ -7162,6 +7166,8 @@ components:
           type: boolean
         dryRun:
           type: boolean
+        warning:
+          type: string
       required:
       - group
       - from
@@ -7178,6 +7184,16 @@ components:
       required:
       - fingerprint
       - role
+    UnusedNode:
+      type: object
+      properties:
+        node:
+          type: string
+        why:
+          type: string
+      required:
+      - node
+      - why
     Verdict:
       type: object
       properties:

@@ -2,16 +2,22 @@
 package cgroup
 
 import (
+	"errors"
+	"io"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"weida/fsync"
 )
 
 // Root is where Linux mounts the hierarchies of control groups.
 const Root = "/sys/fs/cgroup"
+
+// Own returns the text of this process's /proc/PID/cgroup, or "".
+func Own() string { return read("/proc/self/cgroup") }
 
 // MemoryLimit returns the smallest memory limit on the way from a control group to the root, or 0 if there is none.
 // groups is the text of /proc/PID/cgroup, and root is where the hierarchies are mounted.
@@ -59,13 +65,24 @@ func filesOf(root, line, controller string, version1, version2 []string) (files 
 // readLimit returns 0 if the file is missing or sets no limit. Version 2 then says "max", and version 1 a number
 // close to the largest int64.
 func readLimit(file string) uint64 {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return 0
-	}
-	n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
+	n, err := strconv.ParseUint(strings.TrimSpace(read(file)), 10, 64)
 	if err != nil || n >= math.MaxInt64/2 {
 		return 0
 	}
 	return n
+}
+
+// read returns the text of a small file of the kernel, or "" if it cannot be read. Such a file does not tell its size.
+func read(file string) string {
+	f, err := fsync.OS().Open(file, fsync.ReadOnly)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = f.Close() }() // read only
+	b := make([]byte, 16<<10)
+	n, err := f.ReadAt(b, 0)
+	if !errors.Is(err, io.EOF) {
+		return ""
+	}
+	return string(b[:n])
 }

@@ -1,7 +1,6 @@
 package cgroup
 
 import (
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -29,11 +28,7 @@ func CPUThrottling(root, groups string) map[string]Throttling {
 
 // readThrottling returns zero if the file is missing.
 func readThrottling(file string) (t Throttling) {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return t
-	}
-	for line := range strings.Lines(string(b)) {
+	for line := range strings.Lines(read(file)) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		n, err := strconv.ParseInt(value, 10, 64)
 		switch {

@@ -46,7 +46,7 @@ var layerTable = []layer{
 	{"internal/extension", "internal/varint", "", system},
 	{"internal/routing", "", "", system},
 	{"internal/placement", "", "", "time" + system},
-	{"internal/cgroup", "", "", "net log syscall"},
+	{"internal/cgroup", "fsync", "", system},
 	{"internal/slowlock", "", "", system},
 	{"internal/socket", "", "", "os log"},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},

@@ -52,8 +52,8 @@ func (r *Replicas) load() error {
 
 // rewriteBegun replaces a damaged begunFile once the control log is open, before it places another replica here.
 //
-// The node has created only replicas that its control log had placed, so the end of that log bounds their ids. A control
-// log that is being copied again bounds nothing until it has reached the entry that placed it.
+// The node has created only replicas that its control log had placed, so the end of that log bounds their ids. A
+// control log that is being copied again bounds nothing until it has reached the entry that placed it.
 func (r *Replicas) rewriteBegun() {
 	status := r.registry.Group().Status()
 	whole := status.Replication == nil

@@ -13,8 +13,8 @@ import (
 )
 
 // membersFile lists the members as JSON, followed by a digest. A node that has lost its control log finds the others
-// with it, because its node file may name none of today's members: the first node of a cluster that has grown names only
-// itself. The file does not exist while the node file names exactly the members.
+// with it, because its node file may name none of today's members: the first node of a cluster that has grown names
+// only itself. The file does not exist while the node file names exactly the members.
 const membersFile = "members"
 
 // membersRetry is the wait after a failed write of membersFile.

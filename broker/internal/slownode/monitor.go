@@ -14,7 +14,7 @@ const (
 	// A sample shows pauses if the sleeps that end later than lateMin add up to pausedPercent of its time.
 	lateMin       = 20 * time.Millisecond
 	pausedPercent = 30
-	// The throttling is read only after a sample in which a sleep has ended later than this, so an idle node reads nothing.
+	// The throttling is read only after a sample in which a sleep has ended later than this. An idle node reads none.
 	throttledLateMin = 5 * time.Millisecond
 	// A sample shows a lossy link if that has sent packetsMin packets, and has lost lossPercent of them.
 	packetsMin  = 10

@@ -21,8 +21,8 @@ const subscriberWait = control.Duration(24 * time.Hour)
 // serverName matches a name that the AMQP listener has made up. It follows a virtual host, or a client's own prefix.
 var serverName = regexp.MustCompile(`(^|/)amq\.gen-|amq\.gen-[A-Z2-7]{26}$`)
 
-// skipServerNamed removes from b the auto-delete queues that the server has named, and their bindings. A subscriber that
-// returns asks for a new name. It keeps a queue that --queue names, and one that another resource needs.
+// skipServerNamed removes from b the auto-delete queues that the server has named, and their bindings. A subscriber
+// that returns asks for a new name. It keeps a queue that --queue names, and one that another resource needs.
 func (r *restoreRun) skipServerNamed(b *archive.Backup) {
 	needed, skipped := make(map[string]bool), make(map[string]bool)
 	for _, name := range r.Selection.Only {
