@@ -29,7 +29,7 @@ var loadLengths = []int{100, 0, 3000, 64 << 10, 20, 64<<10 + 1, 700, 1, 300_000,
 
 func (id messageID) body() []byte {
 	switch id.producer {
-	case cliProducer:
+	case cliProducer, groupedProducer:
 		return fmt.Appendf(nil, "line %d", id.seq)
 	case bulkProducer:
 		return body(id.producer, id.seq, snapshotBytes)

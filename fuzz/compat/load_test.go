@@ -28,6 +28,7 @@ type load struct {
 	ledgers []*ledger
 	workers []*worker
 	amqp    *amqpLedger // nil without addAMQP
+	grouped *ledger     // nil without addGroups
 
 	ctx                   context.Context // ends with the test
 	stopping              atomic.Bool     // publishers end once their present message is confirmed
@@ -106,6 +107,9 @@ func publishOne(ctx context.Context, p *client.Producer, q *ledger, id messageID
 	m.Seq = id.seq
 	if id.producer == tracedProducer {
 		m.Headers, m.Delay, m.TTL = traceHeader, time.Millisecond, time.Hour
+	}
+	if id.producer == groupedProducer {
+		m.Group = fmt.Sprint(id.seq % loadGroups)
 	}
 	r, err := p.Publish(ctx, m)
 	switch {
@@ -293,6 +297,9 @@ func (l *load) finish() {
 			t.Errorf("%s stored %d messages and confirmed %d", q.queue, live.In, confirmed)
 		}
 		q.checkComplete()
+	}
+	if l.grouped != nil {
+		l.checkDeadLetters()
 	}
 	if l.amqp != nil {
 		l.amqp.awaitComplete()

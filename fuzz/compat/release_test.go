@@ -97,6 +97,7 @@ func records() []record {
 		{routingFile, routingVersion, generateRouting},
 		{pythonFile, routingVersion, generatePython},
 		{javaScriptFile, routingVersion, generateJavaScript},
+		{groupsFile, groupsVersion, generateGroups},
 	}
 }
 

@@ -53,6 +53,9 @@ func rollingUpgrade(t *testing.T, r *release) {
 	if r.has(routingVersion) {
 		busy = append(busy, l.addAMQP()...)
 	}
+	if r.has(groupsVersion) {
+		busy = append(busy, l.addGroups(released)...)
+	}
 	l.awaitProgress("before the upgrade")
 
 	c.stop(n1)
