@@ -49,9 +49,13 @@ export class Condition {
     for (const resolve of this.#waiting.splice(0)) resolve();
   };
 
+  next() {
+    return new Promise((resolve) => this.#waiting.push(resolve));
+  }
+
   /** @param {() => unknown} holds */
   async until(holds) {
-    while (!holds()) await new Promise((resolve) => this.#waiting.push(resolve));
+    while (!holds()) await this.next();
   }
 }
 

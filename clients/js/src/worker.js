@@ -15,6 +15,8 @@ const DEFAULT_ACK_TIMEOUT_MS = 30_000;
 const RECEIVE_WAIT_MS = 2000;
 // How often a worker looks at the times of its leases, unless they are very short.
 const LEASE_POLL_MS = 50;
+// If it has not looked for this long, something has blocked the event loop.
+const BLOCKED_MS = 100;
 // A node keeps 256 bytes of an error, and marks a longer one as shortened.
 const ERROR_MAX = 300;
 
@@ -82,6 +84,9 @@ export class Worker {
   #waiting = [];
   #receivedAt = 0;
   #extendedAt = 0;
+  #polledAt = 0;
+  #wasBlocked = false;
+  #pausedUntil = 0;
   /** @type {Map<string, Running>} By receipt. */
   #running = new Map();
   #stopping = false;
@@ -131,6 +136,7 @@ export class Worker {
     let keeping;
     try {
       await this.#readPolicy();
+      this.#polledAt = performance.now();
       keeping = setInterval(() => this.#keepLeases(), Math.min(LEASE_POLL_MS, this.#ackTimeoutMs / 6));
       const receiving = this.#receive().finally(async () => {
         this.#stop();
@@ -206,6 +212,9 @@ export class Worker {
 
   #keepLeases() {
     const [now, count] = [performance.now(), this.#waiting.length];
+    this.#wasBlocked ||= now > this.#polledAt + BLOCKED_MS;
+    this.#polledAt = now;
+    if (this.#pausedUntil > 0) this.#changed.notify();
     // A cluster without keys cannot withdraw either, and a release would cost the messages an attempt.
     if (count > 0 && now > this.#receivedAt + this.#ackTimeoutMs && this.#cluster.hasKeys) {
       this.#withdrawWaiting();
@@ -214,6 +223,22 @@ export class Worker {
     }
     if (now > this.#extendedAt + this.#ackTimeoutMs / 3) this.#extend(now);
     if (this.#extendLimitMs < Infinity) this.#interruptOverdue(now);
+  }
+
+  /**
+   * Reports whether the next handler must wait. Nothing is sent while a handler blocks the event loop, so after such a
+   * handler the worker first extends its leases and stores its settlements.
+   */
+  #mustPause() {
+    const now = performance.now();
+    if (this.#wasBlocked || now > this.#polledAt + BLOCKED_MS) {
+      this.#wasBlocked = false;
+      this.#polledAt = now;
+      this.#pausedUntil = now + this.#ackTimeoutMs / 3;
+      this.#extend(now);
+    }
+    if (this.#leases.unsent.size === 0 || now > this.#pausedUntil) this.#pausedUntil = 0;
+    return this.#pausedUntil > 0;
   }
 
   /** @param {number} now */
@@ -246,6 +271,13 @@ export class Worker {
     const leaseEnd = Math.max(this.#receivedAt, this.#extendedAt) + this.#ackTimeoutMs;
     this.#running.set(receipt, { offset, extendUntil: performance.now() + this.#extendLimitMs, leaseEnd, interrupt });
     try {
+      while (this.#mustPause()) {
+        await this.#changed.next();
+        if (this.#stopping || !this.#leases.held.has(receipt)) {
+          this.#leases.settle(receipt, "withdraw");
+          return;
+        }
+      }
       await (async () => handler(new Job(message, interrupt)))(); // a synchronous throw must not dispatch recursively
       this.#leases.settle(receipt, "accept");
     } catch (error) {

@@ -61,6 +61,24 @@ test("more publishes at once than a node takes reach a handler that throws at fi
   assert.equal(process.listenerCount("SIGTERM"), 0);
 });
 
+for (const concurrency of [1, 16]) {
+  test(`handlers that block the event loop run each job once, with a concurrency of ${concurrency}`, async () => {
+    const [client, attempts, stop] = [new Client("shop", { logger: { warn() {} } }), [], new AbortController()];
+    await client.publishBatch(QUEUE, Array(16).fill({ body: "x" }));
+    const handle = (job) => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
+      if (attempts.push(job.attempt) === 16) stop.abort();
+    };
+    await client.work(QUEUE, handle, { concurrency, batch: 16, ackTimeoutMs: 3000, signal: stop.signal });
+    assert.deepEqual(attempts, Array(16).fill(1));
+    // A job whose accept came too late would be delivered before this one.
+    await client.publish(QUEUE, "last");
+    const [next, end] = [[], new AbortController()];
+    await client.work(QUEUE, (job) => next.push(job.text()) && end.abort(), { signal: end.signal });
+    assert.deepEqual(next, ["last"]);
+  });
+}
+
 test("a settle leaves time for a retry within the lease", async () => {
   const [timeouts, stop] = [[], new AbortController()];
   const send = async (_, { path }, timeoutMs) => {

@@ -228,6 +228,29 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 await client.work(QUEUE, hang_once, ack_timeout=2, extend_limit=timedelta(seconds=-1), stop=stop)
         self.assertEqual(attempts, [1, 2])
 
+    async def test_handlers_that_block_the_loop_run_each_job_once(self) -> None:
+        for concurrency in (1, 16):
+            with self.subTest(concurrency=concurrency):
+                await self.run_blocking_handlers(concurrency)
+
+    async def run_blocking_handlers(self, concurrency: int) -> None:
+        stop, seen = asyncio.Event(), []
+
+        async def block(job: weida.Job) -> None:
+            time.sleep(0.25)  # noqa: ASYNC251
+            seen.append((job.text, job.attempt))
+            if len(seen) >= 16:
+                stop.set()
+
+        async with weida.AsyncClient("shop") as client:
+            await client.publish_batch(QUEUE, ["x"] * 16)
+            await client.work(QUEUE, block, concurrency=concurrency, batch=16, ack_timeout=3, stop=stop)
+            # A job whose accept came too late would be delivered before this one.
+            await client.publish(QUEUE, "last")
+            stop.clear()
+            await client.work(QUEUE, block, stop=stop)
+        self.assertEqual(seen, [("x", 1)] * 16 + [("last", 1)])
+
     async def test_settle_leaves_time_for_a_retry_within_the_lease(self):
         cluster = mock.Mock(send=mock.AsyncMock(side_effect=[Failure("slow")] * 3 + [Failure("end", temporary=False)]))
         cluster.runtime = AsyncRuntime()

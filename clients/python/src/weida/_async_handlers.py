@@ -36,6 +36,8 @@ class AsyncHandlers:
             task.cancel()
 
     async def _handle(self, receipt: str, job: Job) -> None:
+        if not await self._worker.await_turn(receipt):
+            return
         try:
             if inspect.isawaitable(result := self._handler(job)):
                 await result
@@ -49,4 +51,4 @@ class AsyncHandlers:
 
     def _end(self, receipt: str, _: asyncio.Task[None]) -> None:
         del self._tasks[receipt]
-        self._worker.withdraw(receipt)  # it is unfinished only if the task was cancelled before it began
+        self._worker.withdraw(receipt)  # it is unfinished only if its handler was never called

@@ -22,6 +22,8 @@ DEFAULT_ACK_TIMEOUT = 30.0
 # A stopping worker waits for its receive. If it left, an answer on its way would cost the messages an attempt.
 RECEIVE_WAIT = 2.0
 STOP_POLL = 0.05
+# If a worker has not looked at its leases for this long, something has blocked the event loop.
+BLOCKED = 0.1
 # A node keeps 256 bytes of an error, and marks a longer one as shortened.
 ERROR_MAX = 300
 
@@ -77,6 +79,9 @@ class Worker:
         self._waiting: deque[tuple[str, Job]] = deque()
         self._received_at = 0.0
         self._extended_at = 0.0
+        self._polled_at = math.inf
+        self._was_blocked = False
+        self._paused_until = 0.0
         self._running: dict[str, _Running] = {}  # by receipt
         self._ending = False  # stays set, also if the program clears its stop event
 
@@ -109,6 +114,29 @@ class Worker:
 
     def stopping(self) -> bool:
         return self._ending or self._stop()
+
+    async def await_turn(self, receipt: str) -> bool:
+        """Waits until a handler may begin on the worker's event loop. Returns False if its job must not begin.
+
+        Nothing is sent while a handler blocks the loop, so after such a handler the worker first extends its leases
+        and stores its settlements.
+        """
+        while True:
+            now = time.monotonic()
+            if self._was_blocked or now > self._polled_at + BLOCKED:
+                self._was_blocked = False
+                self._polled_at = now
+                self._paused_until = now + self._ack_timeout / 3
+                self._extend(now)
+            if self._pause_is_over():
+                self._paused_until = 0.0
+                return True
+            await self._changed.until(self._pause_is_over)
+            if self.stopping() or receipt not in self._leases.held:
+                return False
+
+    def _pause_is_over(self) -> bool:
+        return not self._leases.unsent or time.monotonic() > self._paused_until
 
     def finish(self, receipt: str, job: Job, error: BaseException | None) -> None:
         """Settles a job whose handler has returned, or has raised error."""
@@ -197,6 +225,10 @@ class Worker:
 
     def _keep_leases(self, handlers: Handlers) -> None:
         now = time.monotonic()
+        self._was_blocked |= now > self._polled_at + BLOCKED
+        self._polled_at = now
+        if self._paused_until:
+            self._changed.notify()
         # A cluster without keys cannot withdraw either, and a release would cost the messages an attempt.
         if self._waiting and now > self._received_at + self._ack_timeout and self._cluster.has_keys:
             count = len(self._waiting)
