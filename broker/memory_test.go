@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"weida/broker"
 	"weida/broker/client"
@@ -90,6 +91,29 @@ func TestHTTPRequestsWaitAtTheMemoryBudget(t *testing.T) {
 		batch.Wait()
 		if got := u.post("/v1/queues/q/messages/receive?max=3", "").Messages; len(got) != 3 {
 			t.Errorf("%d messages were received", len(got))
+		}
+		r.awaitEmptyPools()
+	})
+}
+
+// Uploads before it have the memory for much longer than any single one may stall. A publish waits for its turn.
+func TestHTTPPublishWaitsForItsTurn(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newTinyPoolRig(t)
+		const size, uploads = 1 << 20, 4
+		u, half := r.keyless(0), strings.Repeat("a", size/2)
+		var slow []*rawConn
+		for i := range uploads {
+			slow = append(slow, u.begin(onX, size))
+			r.Until("the upload is counted", func() bool {
+				m := r.Nodes[0].Counters().Memory.Incoming
+				return m.Used >= size && m.Waiting == i
+			})
+		}
+		for _, upload := range slow {
+			time.Sleep(memory.TurnStall / 2)
+			upload.send(half).send(half).want(http.StatusOK, wire.OK)
 		}
 		r.awaitEmptyPools()
 	})

@@ -1,9 +1,11 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync/atomic"
+	"time"
 )
 
 // Holder counts what one connection, stream or request has of a pool. Its user releases all that it has taken or added.
@@ -66,9 +68,7 @@ func (h *Holder) Take(ctx context.Context, n, unfinished int64) error {
 		h.Add(n)
 		return nil
 	}
-	h.pool.noteDenial()
-	w := &waiter{holder: h, n: n, unfinished: unfinished, granted: make(chan struct{})}
-	h.pool.enqueue(w)
+	w := h.wait(n, unfinished)
 	select {
 	case <-w.granted:
 	case <-ctx.Done():
@@ -77,6 +77,39 @@ func (h *Holder) Take(ctx context.Context, n, unfinished int64) error {
 		}
 	}
 	return nil
+}
+
+// TakeInTurn is h.Take that also fails once no holder has got the overdraft for TurnStall. A wait therefore lasts
+// for as long as the holders before it move on.
+func TakeInTurn(ctx context.Context, h *Holder, n, unfinished int64) error {
+	if h == nil || h.fits(n, unfinished) {
+		h.Add(n)
+		return nil
+	}
+	w := h.wait(n, unfinished)
+	for {
+		turns := h.pool.turns.Load()
+		select {
+		case <-w.granted:
+			return nil
+		case <-ctx.Done():
+		case <-time.After(TurnStall):
+			if h.pool.turns.Load() != turns {
+				continue
+			}
+		}
+		if h.pool.cancel(w) {
+			return cmp.Or(ctx.Err(), context.DeadlineExceeded)
+		}
+		return nil
+	}
+}
+
+func (h *Holder) wait(n, unfinished int64) *waiter {
+	h.pool.noteDenial()
+	w := &waiter{holder: h, n: n, unfinished: unfinished, granted: make(chan struct{})}
+	h.pool.enqueue(w)
+	return w
 }
 
 // Add counts n bytes that are in memory already, whatever the limit.

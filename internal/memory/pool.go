@@ -12,6 +12,8 @@ const (
 	OwnBytes = 32 << 10
 	// SmallMax is the size up to which a holder's only message may use the last quarter of a pool.
 	SmallMax = 256 << 10
+	// TurnStall is how long a publish waits for memory while the holders do not take turns.
+	TurnStall = 30 * time.Second
 	// fullFor is how long a pool counts as full after it has denied a request.
 	fullFor = 5 * time.Second
 	// reviewDelay is how long after a release the waiters of other holders are looked at. One review serves many releases.
@@ -35,6 +37,7 @@ type Pool struct {
 	used      atomic.Int64
 	waiting   atomic.Int64 // the length of waiters
 	overdraft atomic.Pointer[Holder]
+	turns     atomic.Uint64 // how often the overdraft has passed to another holder
 	reviewDue atomic.Bool
 	waits     atomic.Uint64
 	deniedAt  atomic.Pointer[time.Time]
@@ -134,7 +137,9 @@ func (p *Pool) grantLocked(w *waiter) bool {
 		if has := p.overdraft.Load(); !h.hasNoOther(w.unfinished) || has != nil && has != h {
 			return false
 		}
-		p.overdraft.Store(h)
+		if p.overdraft.Swap(h) != h {
+			p.turns.Add(1)
+		}
 	}
 	h.Add(w.n)
 	p.endOverdraftLocked() // the holder may have released its other bytes meanwhile

@@ -1,6 +1,7 @@
 package httpmsg
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -13,9 +14,9 @@ import (
 // in vain is refused before it has changed anything.
 
 const (
-	// publishMemoryWait is how long a publish waits for memory, and receiveMemoryWait how long a received message does.
-	// The second is short, because the start of that message is in memory meanwhile.
-	publishMemoryWait, receiveMemoryWait = 10 * time.Second, 2 * time.Second
+	// receiveMemoryWait is how long a received message waits for memory. It is short, because the start of that message
+	// is in memory meanwhile.
+	receiveMemoryWait = 2 * time.Second
 
 	// bodyCopies is how many times a body that is read whole is in memory: as it arrived, decoded, and in its producer.
 	bodyCopies = 3
@@ -39,8 +40,17 @@ func (x *call) raise(h *memory.Holder, n int64, patience time.Duration) bool {
 
 // takeIncoming waits until the request may have n bytes in all for its body, or refuses it.
 func (x *call) takeIncoming(n int64) error {
-	if !x.raise(x.incoming, n, publishMemoryWait) {
-		return refusedWith(errNoMemory)
+	held := x.incoming.Held()
+	if n <= held || held == 0 && x.incoming.TryTake(n) {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(x.Context())
+	defer cancel()
+	defer x.gateway.OnStop(cancel)()
+	defer x.body.restartPace()
+	defer x.allowWrite() // for 100 Continue
+	if memory.TakeInTurn(ctx, x.incoming, n-held, held) != nil {
+		return cmp.Or(x.body.refusal(), refusedWith(errNoMemory))
 	}
 	return nil
 }

@@ -221,9 +221,7 @@ func (p *exchangeProducer) takeMemory(f *wire.Publish, cost int64) *wire.Error {
 		p.memory.Add(cost)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(p.reading, BodyStall)
-	defer cancel()
-	if p.memory.Take(ctx, cost, 0) == nil {
+	if memory.TakeInTurn(p.reading, p.memory, cost, 0) == nil {
 		return nil
 	}
 	return cmp.Or(p.whyEnded(), &wire.Error{Code: wire.Overloaded, Detail: "The node is at its memory budget"})
