@@ -133,3 +133,4 @@ for (const view of [queue, exchanges, exchange, connectors, clients, connections
 onChangeMade(refresh);
 addEventListener("hashchange", navigate);
 navigate();
+byId("unloaded").remove();
