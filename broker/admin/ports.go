@@ -38,7 +38,8 @@ func (p Ports) API(keys Keys) http.Handler {
 			}
 			// The message routes have limits of their own. They need no X-Weida, because anotherSite stops other pages.
 			messages, unmarked := httpmsg.IsRequest(r), unmarkedChange(r)
-			if messages && !slices.ContainsFunc(browserHeaders, func(name string) bool { return r.Header[name] != nil }) {
+			fromBrowser := slices.ContainsFunc(browserHeaders, func(name string) bool { return r.Header[name] != nil })
+			if unmarked != "" && !fromBrowser && (messages || h.isMistyped(r.URL.EscapedPath())) { // the latter gets 404
 				unmarked = ""
 			}
 			if err := h.origin.admitUnless(r, anotherSite(r), unmarked); err != nil {

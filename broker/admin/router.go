@@ -3,6 +3,7 @@ package admin
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -17,24 +18,7 @@ import (
 func (h *handler) serveRoute(w *response, c *httpapi.Call) error {
 	r := c.Request
 	path := r.URL.EscapedPath()
-	var allow []string
-	var found *httpapi.Route
-	segment := ""
-	for i := range h.routes {
-		rt := &h.routes[i]
-		s, fits := rt.Fits(path)
-		if !fits || found != nil && len(found.Path) > len(rt.Path) {
-			continue
-		}
-		if found == nil || found.Path != rt.Path {
-			allow = nil
-		}
-		found, segment = rt, s
-		allow = append(allow, rt.Method)
-		if rt.Method == "GET" {
-			allow = append(allow, "HEAD")
-		}
-	}
+	found, segment, allow := h.match(path)
 	if found == nil && h.profile && strings.HasPrefix(path, profilePath) {
 		if !httpapi.Reads(r) {
 			return wrongMethod(r, "GET, HEAD")
@@ -59,24 +43,62 @@ func (h *handler) serveRoute(w *response, c *httpapi.Call) error {
 	return wrongMethod(r, strings.Join(allow, ", "))
 }
 
-// likelyPath returns the path that a request probably means, if the segment that found takes for a name is a name and
-// a misspelled route below it. Otherwise it returns "".
-func (h *handler) likelyPath(found *httpapi.Route, path, segment string) string {
-	_, typed, ok := strings.Cut(segment, "/")
-	if !ok {
-		return ""
-	}
-	var below []string
+// match returns a route with the longest path that fits, the segment for its name, and the methods of that path.
+func (h *handler) match(path string) (found *httpapi.Route, segment string, allow []string) {
 	for i := range h.routes {
-		if rest, ok := strings.CutPrefix(h.routes[i].Path, found.Path+"/"); ok {
-			below = append(below, rest)
+		rt := &h.routes[i]
+		s, fits := rt.Fits(path)
+		if !fits || found != nil && len(found.Path) > len(rt.Path) {
+			continue
+		}
+		if found == nil || found.Path != rt.Path {
+			allow = nil
+		}
+		found, segment = rt, s
+		allow = append(allow, rt.Method)
+		if rt.Method == "GET" {
+			allow = append(allow, "HEAD")
 		}
 	}
-	i := spelling.Nearest(typed, below)
-	if i < 0 || below[i] == typed {
+	return found, segment, allow
+}
+
+// likelyPath returns the path that a request probably means, if the segment that found takes for a name is a name and
+// a route below it. The name may have slashes that are not escaped, and the route may be misspelled. Otherwise it
+// returns "".
+func (h *handler) likelyPath(found *httpapi.Route, path, segment string) string {
+	if !strings.Contains(segment, "/") {
 		return ""
 	}
-	return strings.TrimSuffix(path, typed) + below[i]
+	parts := strings.Split(segment, "/")
+	likely := ""
+	for n := max(1, len(parts)-routeDepthMax); n < len(parts); n++ {
+		typed := strings.Join(parts[n:], "/")
+		var below []string
+		for i := range h.routes {
+			rest, ok := strings.CutPrefix(h.routes[i].Path, found.Path+"/")
+			if ok && strings.Count(rest, "/") >= strings.Count(typed, "/") {
+				below = append(below, rest)
+			}
+		}
+		named := strings.TrimSuffix(path, segment) + strings.Join(parts[:n], "%2F") + "/"
+		if slices.Contains(below, typed) {
+			return named + typed
+		}
+		if i := spelling.Nearest(typed, below); i >= 0 && likely == "" {
+			likely = named + below[i]
+		}
+	}
+	return likely
+}
+
+// routeDepthMax is the most segments that a route has after a name.
+const routeDepthMax = 2
+
+// isMistyped reports whether serveRoute answers a path with the one that it probably means.
+func (h *handler) isMistyped(path string) bool {
+	found, segment, _ := h.match(path)
+	return found != nil && h.likelyPath(found, path, segment) != ""
 }
 
 // dispatch parses the name, checks the caller's permission, parses the query, and serves the request.

@@ -26,7 +26,7 @@ type delivery struct {
 	session  *session
 	queue    *engine.Queue
 	stream   io.Writer
-	peek     bool // a damaged body is left out
+	peek     bool // a body that cannot be read is reported as damaged, also during its repair
 	asStored bool // the client decompresses
 	gone     bool // set by append: the message has left the queue meanwhile
 	later    bool // set by append: the body is being repaired from another replica, so try again later
@@ -40,8 +40,8 @@ func giveWay(i int) {
 	}
 }
 
-// append appends a message's frame to buf, and writes buf once it is large. A message whose body cannot be read is
-// skipped and stays in the queue.
+// append appends a message's frame to buf, and writes buf once it is large. A message whose body cannot be read stays
+// in the queue. A consumer gets it only if no replica can repair it.
 func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]byte, error) {
 	headers, body, err := openWith(ctx, d.queue.OpenStored, m)
 	d.later, d.gone = false, errors.Is(err, wal.ErrAbsent) && (d.peek || !holds(d.queue, m))
@@ -55,9 +55,13 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 	if err != nil {
 		var damaged *raftstore.DamagedError
 		switch d.later = errors.As(err, &damaged) && !damaged.Alone; {
+		case d.peek:
+			d.queue.Log().Warn("a peek cannot read a message", "offset", f.Offset, "err", err)
+			f.Length = payloadLength(m)
+			return d.unreadable(ctx, buf, f)
 		case d.later:
 			return buf, nil
-		case damaged != nil && !d.peek:
+		case damaged != nil:
 			d.queue.Log().Error("a message is damaged", "offset", f.Offset, "err", err)
 			f.Length = payloadLength(m)
 			return d.unreadable(ctx, buf, f)
@@ -124,8 +128,8 @@ func (d *delivery) forClient(f *wire.Deliver, m *queue.Message, stored io.Reader
 	return stored
 }
 
-// unreadable delivers a message whose only copy is damaged, so that the consumer can settle it. The body's stream is
-// reset with wire.BodyDamaged.
+// unreadable delivers a message without its body, so that a peek lists it and a consumer can settle it. The body's
+// stream is reset with wire.BodyDamaged. It writes buf, because the client frees the stream once it has the frame.
 func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) ([]byte, error) {
 	to, err := d.session.conn.OpenUniStreamSync(ctx)
 	if err != nil {
@@ -133,7 +137,7 @@ func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) 
 	}
 	to.CancelWrite(quic.StreamErrorCode(wire.BodyDamaged))
 	f.Large, f.Stream = true, uint64(to.StreamID())
-	return wire.Append(buf, f), nil
+	return buf[:0], write(d.stream, wire.Append(buf, f))
 }
 
 // streamed writes buf, and then delivers a message whose body needs a stream of its own. f has the body's length and

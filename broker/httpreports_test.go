@@ -1,0 +1,63 @@
+package broker_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
+)
+
+func TestSlashInANameGetsTheEscapedPath(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		r.awaitNewestVersion()
+		r.addClient("shop", control.ClientSpec{Publish: []string{"*"}}, "t")
+		for path, likely := range map[string]string{
+			"/v1/queues/shop/py/messages":          "/v1/queues/shop%2Fpy/messages",
+			"/v1/queues/shop/py/mesages":           "/v1/queues/shop%2Fpy/messages",
+			"/v1/queues/shop/eu/py/messages/batch": "/v1/queues/shop%2Feu%2Fpy/messages/batch",
+			"/v1/exchanges/shop/x/messages":        "/v1/exchanges/shop%2Fx/messages",
+			"/v1/queues/shop/mesages":              "/v1/queues/shop/messages",
+		} {
+			for _, u := range []*httpUser{r.bearer(0, tokenOf("t")), r.keyless(0)} {
+				a := u.want(http.StatusNotFound, wire.BadRequest, "POST", path, "hello")
+				if !strings.Contains(a.text, "did you mean "+likely+"?") {
+					t.Errorf("%s: %s", path, a.text)
+				}
+			}
+		}
+		r.bearer(0, tokenOf("t")).want(http.StatusForbidden, wire.BadRequest, "DELETE", "/v1/queues/q", "")
+	})
+}
+
+func TestPeekListsADamagedBody(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 3} {
+		virtual.Run(t, fmt.Sprint(nodes), func(t *testing.T) {
+			r := newHTTPRig(t, nodes)
+			r.awaitNewestVersion()
+			for i := range 5 {
+				r.keyless(0).post(onQ, fmt.Sprint("the body of message ", i))
+			}
+			leader := 0
+			if nodes > 1 {
+				leader = r.leads("q")
+			}
+			r.flip(leader, "the body of message 2")
+			a := r.keyless((leader + 1) % nodes).get(onQ)
+			if len(a.Messages) != 5 || a.More {
+				t.Fatal(a.text)
+			}
+			for i, m := range a.Messages {
+				if damaged := i == 2; (m.BodyError != "") != damaged || (m.Body == nil) != damaged {
+					t.Errorf("message %d: %+v", i, m)
+				}
+			}
+		})
+	}
+}
