@@ -130,8 +130,10 @@ func (s Schema) entry(parent Value, key, value *yaml.Node, target reflect.Value)
 	}
 	t := target.Type()
 	if t.Kind() == reflect.Map {
-		if err := v.text.strayKey(parent.node, key, value); err != nil {
-			return nil, err
+		if isNull(value) || value.Kind != yaml.ScalarNode { // any other entry may have any key, such as app:tenant
+			if err := v.text.strayKey(parent.node, key, value); err != nil {
+				return nil, err
+			}
 		}
 		if target.IsNil() {
 			target.Set(reflect.MakeMap(t))

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"regexp"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -131,8 +133,25 @@ func Marshal(v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return yaml.Dump(root, yaml.WithIndent(2), yaml.WithCompactSeqIndent(true), yaml.WithLineWidth(-1),
+	text, err := yaml.Dump(root, yaml.WithIndent(2), yaml.WithCompactSeqIndent(true), yaml.WithLineWidth(-1),
 		yaml.WithQuotePreference(yaml.QuoteDouble))
+	return escapeUnprintable(text), err
+}
+
+// escapeUnprintable escapes the characters that the library writes although a terminal would hide or obey them, such as
+// U+202E. setStyles has put each of them in double quotes.
+func escapeUnprintable(text []byte) (escaped []byte) {
+	for _, r := range string(text) {
+		switch {
+		case r == '\n' || unicode.IsPrint(r):
+			escaped = utf8.AppendRune(escaped, r)
+		case r <= math.MaxUint16:
+			escaped = fmt.Appendf(escaped, `\u%04X`, r)
+		default:
+			escaped = fmt.Appendf(escaped, `\U%08X`, r)
+		}
+	}
+	return escaped
 }
 
 // Mapping is a YAML mapping that keeps the order of its entries.
@@ -153,7 +172,7 @@ func nodeOf(v any) (*yaml.Node, error) {
 		return v, nil
 	case string:
 		n = &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: v}
-		if setStyles(n); v == "y" || v == "n" || strings.Contains(v, "- ") { // the released OpenAPI text quotes these
+		if setStyles(n); strings.Contains(v, "- ") { // the released OpenAPI text quotes these
 			n.Style = yaml.DoubleQuotedStyle
 		}
 	case Mapping:
@@ -189,6 +208,10 @@ func FromJSON(raw []byte) ([]byte, error) {
 	return Marshal(root)
 }
 
+// typedInYAML11 matches the words, numbers and times that only YAML 1.1 reads as something else than text.
+var typedInYAML11 = regexp.MustCompile(`^(?:[=yYnN]|\d{4}-\d\d?-\d\d?(?:[Tt ].*)?|` +
+	`[-+]?(?:0b[01_]+|0x[\da-fA-F_]+|(?:\d[\d_]*(?::[0-5]?\d)*(?:\.[\d_]*)?|\.[\d_]+)(?:[eE][-+]\d+)?))$`)
+
 // setStyles puts quotes around the strings that this package or a YAML 1.1 reader would misread without them.
 // The library quotes those that look like YAML 1.2 numbers.
 func setStyles(n *yaml.Node) {
@@ -196,7 +219,7 @@ func setStyles(n *yaml.Node) {
 		n.Style = 0
 		_, boolean := parseBool(n.Value)
 		unprintable := strings.ContainsFunc(n.Value, func(r rune) bool { return !unicode.IsPrint(r) })
-		if boolean || unprintable || n.Value == "<<" || pastedCharacter(n.Value) != "" {
+		if boolean || unprintable || n.Value == "<<" || typedInYAML11.MatchString(n.Value) || pastedCharacter(n.Value) != "" {
 			n.Style = yaml.DoubleQuotedStyle
 		}
 	}
