@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"weida/broker/client"
 	"weida/broker/control"
@@ -21,19 +23,20 @@ type clientSetup struct {
 	caller client.ContextFile // the context of the admin who runs the command
 	folder clientFolder
 	https  httpsFiles
+	moved  bool // contextFile has replaced the nodes of another cluster
 }
 
 // ClientKey is the result of adding a client or rotating its key.
 type ClientKey struct {
 	Kind        control.Kind `json:"kind"`
 	Name        string       `json:"name"`
-	Result      string       `json:"result"` // created, unchanged or rotated
+	Result      string       `json:"result"` // created, unchanged, configured or rotated
 	Fingerprint string       `json:"fingerprint"`
 	Key         string       `json:"key"`             // the path of the key
 	Context     string       `json:"context"`         // the path of the context file
 	LacksAdmin  bool         `json:"-"`               // the client may administer, but its context has no admin address
 	HTTPS       string       `json:"https,omitempty"` // the path of https.json
-	Warnings    []string     `json:"-"`               // about the files for the https port
+	Warnings    []string     `json:"-"`               // about the folder's files
 }
 
 // newClientSetup checks the name and the spec, and changes nothing.
@@ -121,7 +124,8 @@ func AddClientHTTPS(ctx context.Context, cluster remote.Cluster, dir, name strin
 	if err != nil {
 		return nil, err
 	}
-	if _, _, err := s.folder.readContext(key != ""); err != nil {
+	file, err := s.contextFile(ctx, key != "")
+	if err != nil {
 		return nil, err
 	}
 	if err := s.https.checkAdd(name, now.Spec.Tokens, key != ""); err != nil {
@@ -131,10 +135,16 @@ func AddClientHTTPS(ctx context.Context, cluster remote.Cluster, dir, name strin
 		return nil, err
 	}
 	done := &ClientKey{Kind: control.KindClient, Name: name, Result: "unchanged", Fingerprint: now.Spec.Fingerprint}
-	if s.https.token != "" {
+	if s.https.token != "" || s.moved {
 		done.Result = "configured"
 	}
+	if s.moved {
+		if err := file.Write(s.folder.contextPath()); err != nil {
+			return nil, fmt.Errorf("the context file was not written: %w; run the same command again", err)
+		}
+	}
 	done.HTTPS, done.Warnings, err = s.https.write()
+	done.Warnings = append(done.Warnings, s.moveWarnings()...)
 	return done, err
 }
 
@@ -176,14 +186,43 @@ func RotateClient(ctx context.Context, cluster remote.Cluster, dir, name string)
 	return s.finish(file, key, now.Spec, "rotated")
 }
 
-// contextFile returns the context for the client, without its key. That is the folder's own file if it has one,
-// which is allowed only if the folder has the client's current key.
+// contextFile returns the context for the client. That is the folder's own file if it has one, which is allowed only if
+// the folder has the client's current key. A file that names no member is from the cluster of a backup or an export,
+// and gets this cluster's nodes.
 func (s *clientSetup) contextFile(ctx context.Context, hasKey bool) (client.ContextFile, error) {
-	if file, found, err := s.folder.readContext(hasKey); found || err != nil {
-		return file, err
+	own, found, err := s.folder.readContext(hasKey)
+	if err != nil {
+		return own, err
 	}
 	members, err := s.api.Nodes(ctx)
-	return clientContext(s.caller, members), err
+	if err != nil {
+		return own, err
+	}
+	file := clientContext(s.caller, members)
+	if !found {
+		return file, nil
+	}
+	isMember := func(key string) bool {
+		return slices.ContainsFunc(file.Nodes, func(member string) bool { return strings.EqualFold(member, key) })
+	}
+	if slices.ContainsFunc(own.Nodes, isMember) {
+		return own, nil
+	}
+	file.Name, s.moved = own.Name, true
+	return file, nil
+}
+
+// moveWarnings says that the folder has changed its cluster, if it has.
+func (s *clientSetup) moveWarnings() (warnings []string) {
+	if !s.moved {
+		return nil
+	}
+	warnings = append(warnings, s.folder.contextPath()+" named another cluster, and now names this one")
+	if path := s.https.path(httpsFileName); !s.https.served() && checkAbsent(path) != nil {
+		warnings = append(warnings, fmt.Sprintf("%s still names the other cluster, because no node of this one serves "+
+			"https; run `%s tls init`, and then `%[2]s client https`", path, wording.Self()))
+	}
+	return warnings
 }
 
 // registerNewKey makes a key, and sends the spec with its fingerprint. It returns the key's name in the folder. version
@@ -214,7 +253,10 @@ func (s *clientSetup) finish(file client.ContextFile, key string, spec control.C
 	*ClientKey, error,
 ) {
 	name, path := s.folder.client, s.folder.contextPath()
-	if file.Name != key {
+	if s.moved && result == "unchanged" {
+		result = "configured"
+	}
+	if file.Name != key || s.moved {
 		file.Name = key
 		if err := file.Write(path); err != nil {
 			return nil, fmt.Errorf("client %s has the key %s now, but its context file was not written: %w; run the same "+
@@ -230,6 +272,6 @@ func (s *clientSetup) finish(file client.ContextFile, key string, spec control.C
 		len(spec.Admin)+len(spec.Exchanges.Admin) > 0
 	return &ClientKey{
 		control.KindClient, name, result, spec.Fingerprint, s.folder.keyPath(key), path,
-		administers && file.Admin == "" && len(file.Admins) == 0, https, warnings,
+		administers && file.Admin == "" && len(file.Admins) == 0, https, append(warnings, s.moveWarnings()...),
 	}, nil
 }
