@@ -129,7 +129,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		o.TLS = n.https.source.TLS()
 		o.TLS.NextProtos = nil
 	}
-	n.amqp = amqp.Serve(port, o)
+	n.amqp = amqp.Serve(n.newSetUpWait().hold(port), o)
 	n.view.amqp.Store(n.amqp)
 	n.cluster.Replicas.OnExclusiveLost(n.amqp.ExclusiveLost)
 }

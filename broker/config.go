@@ -51,6 +51,9 @@ type Config struct {
 	Kafka KafkaListener
 	// AMQP configures the listener for AMQP 0-9-1. It is off by default.
 	AMQP AMQPListener
+	// SetUp, unless it is nil, is closed once the cluster has the resources that applications expect. AMQP connections
+	// and HTTP requests for messages wait until then.
+	SetUp <-chan struct{}
 	// Version is what the admin API reports as the node's version.
 	Version admin.Version
 	// Profile makes the admin API serve profiles.

@@ -40,8 +40,15 @@ func (n *Node) dialAs(ctx context.Context, key endpoint.Fingerprint) (*client.Cl
 
 // newGateway returns the gateway of the HTTP message routes.
 func (n *Node) newGateway() *gateway.Gateway {
+	setUp := n.newSetUpWait()
 	return gateway.New(gateway.Options{
-		Running: n.clients.Context(), CheckVersion: n.checkMessageVersion, Memory: n.memory,
+		Running: n.clients.Context(), Memory: n.memory,
+		CheckVersion: func(ctx context.Context) *wire.Error {
+			if !setUp.await(ctx) {
+				return &wire.Error{Code: wire.Stopping}
+			}
+			return n.checkMessageVersion(ctx)
+		},
 		Dial: func(ctx context.Context, caller endpoint.Fingerprint) (*client.Client, error) {
 			if caller == access.Loopback().Key {
 				caller = access.LoopbackKey

@@ -1,19 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/dev"
 	"weida/cmd/weida/internal/manifest"
@@ -66,18 +70,57 @@ func (s *devSetup) complete(o *dev.Options) (err error) {
 			return err
 		}
 	}
-	if s.password != "" {
-		spec := control.ClientSpec{
-			// This hash is of no public key, so no key has it.
-			Fingerprint: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("no key; made by dev: "+s.user))),
-			Role:        control.AdminRole, Tokens: []control.Token{{Name: "dev", Hash: control.HashToken(s.password)}},
+	for _, m := range all {
+		var spec control.QueueSpec
+		if m.Kind == control.KindQueue && json.Unmarshal(m.Spec, &spec) == nil && spec.Replicas > o.Largest.Replicas {
+			o.Largest = dev.Queue{Name: m.Name, Replicas: spec.Replicas}
 		}
-		if invalid := control.ValidateClient(s.user, spec); invalid != nil {
+	}
+	if s.password != "" {
+		if invalid := control.ValidateClient(s.user, s.login(control.ClientSpec{})); invalid != nil {
 			return fmt.Errorf("--user: %s; nothing was started", invalid.Message)
 		}
-		all, o.User = append(all, adminclient.NewManifest(control.KindClient, s.user, spec)), s.user
+		o.User, o.NoGuest = s.user, s.user == "guest"
 	}
-	o.Setup = func(ctx context.Context, a *adminclient.Client) error { return applyAtStart(ctx, a, all, o.Stderr) }
+	if len(all) == 0 && s.password == "" {
+		return nil
+	}
+	o.Setup = func(ctx context.Context, a *adminclient.Client) error {
+		if err := applyAtStart(ctx, a, all, o.Stderr); err != nil || s.password == "" {
+			return err
+		}
+		return s.applyLogin(ctx, a)
+	}
+	return nil
+}
+
+// devToken is the name of the token that holds the password.
+const devToken = "dev"
+
+// login returns a client's spec with the role admin and the password. The client keeps its key and its other tokens.
+func (s *devSetup) login(now control.ClientSpec) control.ClientSpec {
+	hash := control.HashToken(s.password)
+	others := slices.DeleteFunc(now.Tokens, func(t control.Token) bool { return t.Name == devToken || t.Hash == hash })
+	// This hash is of no public key, so no key has it.
+	noKey := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("no key; made by dev: "+s.user)))
+	return control.ClientSpec{
+		Fingerprint: cmp.Or(now.Fingerprint, noKey), Role: control.AdminRole,
+		Tokens: append(others, control.Token{Name: devToken, Hash: hash}),
+	}
+}
+
+func (s *devSetup) applyLogin(ctx context.Context, a *adminclient.Client) error {
+	var now control.ClientSpec
+	it, err := a.Get(ctx, control.KindClient, s.user)
+	if err == nil {
+		err = json.Unmarshal(it.Spec, &now)
+	}
+	if err == nil || adminclient.HasCode(err, wire.NoSuchResource) {
+		_, err = a.Apply(ctx, adminclient.NewManifest(control.KindClient, s.user, s.login(now)), adminclient.ChangeOptions{})
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", wording.Resource(control.KindClient, s.user), err)
+	}
 	return nil
 }
 
@@ -95,7 +138,7 @@ func parseListenAddress(flag, text string) (nodefile.Address, error) {
 	return nodefile.Address{Host: host, Port: int(port)}, nil
 }
 
-// applyAtStart applies manifests, and waits until their queues are ready.
+// applyAtStart applies manifests, and waits until their queues are ready. It keeps the bindings of applications.
 func applyAtStart(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, log io.Writer) (err error) {
 	note := func(m *adminclient.Manifest, _ *adminclient.Resource, refused error) bool {
 		if refused != nil {
@@ -103,9 +146,13 @@ func applyAtStart(ctx context.Context, a *adminclient.Client, all []*adminclient
 		}
 		return true
 	}
-	applied := apply.Send(ctx, a, all, control.Apply, adminclient.ChangeOptions{}, note)
+	applied := apply.KeepingBindings(ctx, a, all, note)
 	wait := apply.NewWait(a, func(it *adminclient.Resource) {
-		fmt.Fprintf(log, "weida: still waiting for %s\n", wording.Resource(it.Kind, it.Metadata.Name))
+		line := "weida: still waiting for " + wording.Resource(it.Kind, it.Metadata.Name)
+		for _, c := range it.Status.Conditions {
+			line += "; " + wording.Printable(c.Message)
+		}
+		fmt.Fprintln(log, line)
 	})
 	for i, it := range applied {
 		if err == nil && it.Kind == control.KindQueue {

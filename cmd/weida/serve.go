@@ -34,14 +34,15 @@ func newServe() *cobra.Command {
 			return errors.New("serve needs --config FILE; `weida init` and `weida dev` create one")
 		}
 		ctx := cmd.Context()
+		var setUp <-chan struct{}
 		if *child {
-			ctx = untilEOF(ctx, os.Stdin)
+			ctx, setUp = followParent(ctx, os.Stdin)
 		}
 		con := openConsole(cmd)
 		defer con.close()
 		manager := server.StartService(ctx, con.err)
 		defer manager.Close()
-		return server.Run(ctx, *config, buildVersion(), func(n *broker.Node, f *nodefile.File) error {
+		return server.RunWithSetUp(ctx, *config, buildVersion(), setUp, func(n *broker.Node, f *nodefile.File) error {
 			fmt.Fprintf(con.out, "weida %s is ready at %v, key %v\n", f.Name, n.Addr(), n.Fingerprint())
 			if a := n.AdminAddr(); a != nil {
 				fmt.Fprintf(con.out, "admin     http://%v\n", a)
@@ -68,12 +69,16 @@ func newServe() *cobra.Command {
 	return cmd
 }
 
-// untilEOF returns a context that is cancelled when r ends.
-func untilEOF(ctx context.Context, r io.Reader) context.Context {
+// followParent returns a context that is cancelled when r ends, and a channel that is closed at its first byte.
+func followParent(ctx context.Context, r io.Reader) (_ context.Context, setUp <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
+	first := make(chan struct{})
 	go func() {
-		_, _ = io.Copy(io.Discard, r) // any error also means that the parent is gone
+		if _, err := io.CopyN(io.Discard, r, 1); err == nil {
+			close(first)
+			_, _ = io.Copy(io.Discard, r) // any error also means that the parent is gone
+		}
 		cancel()
 	}()
-	return ctx
+	return ctx, first
 }

@@ -98,10 +98,11 @@ type binder struct {
 	api *adminclient.Client
 	// pending are the resources that a dry run may not have created, by KIND/NAME.
 	pending map[string]bool
+	keeps   bool // bindings that a manifest does not list stay
 }
 
 func newDryBinder(a *adminclient.Client, input []*adminclient.Manifest) *binder {
-	b := &binder{a, make(map[string]bool, len(input))}
+	b := &binder{api: a, pending: make(map[string]bool, len(input))}
 	for _, m := range input {
 		b.pending[wording.Resource(m.Kind, m.Name)] = true
 	}
@@ -119,7 +120,9 @@ func (b *binder) plan(ctx context.Context, exchange string, exists bool, wanted 
 			return c, err
 		}
 	}
-	c = compareBindings(now, wanted)
+	if c = compareBindings(now, wanted); b.keeps {
+		c.remove = nil
+	}
 	if err := b.omitOwnName(ctx, c.add); err != nil {
 		return c, err
 	}
@@ -237,7 +240,7 @@ func flowHeaders(b control.Binding) (text string) {
 	}
 	if len(b.Headers) > 0 {
 		encoded, _ := json.Marshal(b.Headers) // strings can always be encoded
-		text += ", headers: " + string(encoded)
+		text += ", headers: " + string(wording.PrintableJSON(encoded))
 	}
 	return text
 }

@@ -22,6 +22,23 @@ import (
 func Send(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
 ) (applied []*adminclient.Resource) {
+	b := &binder{api: a}
+	if o.DryRun {
+		b = newDryBinder(a, all)
+	}
+	return send(ctx, b, all, verb, o, report)
+}
+
+// KeepingBindings applies the resources as Send does, but removes no binding.
+func KeepingBindings(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest,
+	report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
+) (applied []*adminclient.Resource) {
+	return send(ctx, &binder{api: a, keeps: true}, all, control.Apply, adminclient.ChangeOptions{}, report)
+}
+
+func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb control.Verb,
+	o adminclient.ChangeOptions, report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
+) (applied []*adminclient.Resource) {
 	show := func(m *adminclient.Manifest, x reply) bool {
 		if x.item != nil {
 			applied = append(applied, x.item)
@@ -34,7 +51,7 @@ func Send(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifes
 		bindings []control.Binding
 	}
 	var unbound []unboundExchange
-	sendSpecs(ctx, a, all, verb, o, func(m *adminclient.Manifest, x reply) bool {
+	sendSpecs(ctx, b.api, all, verb, o, func(m *adminclient.Manifest, x reply) bool {
 		if m.Kind == control.KindExchange && x.item != nil {
 			x.item.Created = x.item.Changed // also in a dry run, because an exchange's own spec never changes
 		}
@@ -44,10 +61,6 @@ func Send(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifes
 		}
 		return show(m, x)
 	})
-	b := &binder{api: a}
-	if o.DryRun {
-		b = newDryBinder(a, all)
-	}
 	for _, e := range unbound {
 		if !show(e.manifest, b.apply(ctx, e.item, e.bindings, o.DryRun)) || ctx.Err() != nil {
 			break

@@ -69,6 +69,7 @@ func runCluster(ctx context.Context, o Options, nodes int) (err error) {
 	if err := o.setUp(ctx, a); err != nil {
 		return err
 	}
+	f.endSetUp()
 	if err := nodefile.Write(contextPath, c); err != nil {
 		return err
 	}

@@ -41,11 +41,18 @@ type Options struct {
 	Nodes      int
 	NodesGiven bool // otherwise a directory that exists decides the number of nodes
 	Settings
-	User string // of the login that Setup creates, or ""
-	// Setup runs at each start, before the cluster is announced. It may be nil.
+	User    string // of the login that Setup creates, or ""
+	Largest Queue  // of those that Setup creates, the one with the most replicas
+	// Setup runs at each start, before the cluster is announced or serves applications. It may be nil.
 	Setup          func(context.Context, *adminclient.Client) error
 	Version        status.Version
 	Stdout, Stderr io.Writer // must not block
+}
+
+// Queue is a queue that needs a number of nodes.
+type Queue struct {
+	Name     string
+	Replicas int
 }
 
 // Run runs a local cluster until ctx ends. It creates the keys and files that are missing.
@@ -56,6 +63,10 @@ func Run(ctx context.Context, o Options) error {
 	}
 	if err := o.check(n, o.User != ""); err != nil {
 		return fmt.Errorf("%w; nothing was started", err)
+	}
+	if q := o.Largest; q.Replicas > n {
+		return fmt.Errorf("%s has %d replicas, which need %[2]d nodes, and dev runs %d; nothing was started; lower its "+
+			"replicas, or use --nodes %[2]d with a new --data", wording.Resource(control.KindQueue, q.Name), q.Replicas, n)
 	}
 	if n == 1 {
 		return runSingle(ctx, o)
@@ -114,7 +125,8 @@ func runSingle(ctx context.Context, o Options) error {
 	}
 	// The context file is written last, so its absence marks the first start.
 	_, made := os.Lstat(contextPath)
-	return server.Run(ctx, config, o.Version, func(n *broker.Node, f *nodefile.File) error {
+	setUp := make(chan struct{})
+	return server.RunWithSetUp(ctx, config, o.Version, setUp, func(n *broker.Node, f *nodefile.File) error {
 		listen, admin := n.Addr().String(), n.AdminAddr().String()
 		if f.Listen != listen || f.Admin != admin { // keep the ports for the next start
 			f.Listen, f.Admin = listen, admin
@@ -133,6 +145,7 @@ func runSingle(ctx context.Context, o Options) error {
 		if err := o.setUp(ctx, adminclient.New("http://"+admin)); err != nil {
 			return err
 		}
+		close(setUp)
 		c := client.ContextFile{
 			Addresses: []string{listen}, Nodes: []string{n.Fingerprint().String()}, Admin: "http://" + admin,
 			Keys: "keys", Name: "client",

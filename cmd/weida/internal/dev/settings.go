@@ -12,6 +12,7 @@ type Settings struct {
 	Memory *int64 // the memory budget; 0 removes it
 	// Listen and AMQP are the addresses of n1. Each further node has the next port.
 	Listen, AMQP nodefile.Address
+	NoGuest      bool // the password guest no longer lets the user guest in
 }
 
 // check returns why a cluster of some nodes cannot have the settings. login says that a password was stated.
@@ -53,6 +54,9 @@ func (s Settings) write(config string, i int) (f nodefile.File, err error) {
 			f.AMQP = &nodefile.AMQP{Declare: "admin"}
 		}
 		f.AMQP.Listen, f.AMQP.Guest, f.AMQP.Plaintext = next(s.AMQP, i), s.AMQP.Loopback(), !s.AMQP.Loopback()
+	}
+	if s.NoGuest && f.AMQP != nil {
+		f.AMQP.Guest = false
 	}
 	return f, nodefile.Write(config, f)
 }

@@ -15,8 +15,8 @@ import (
 	"weida/cmd/weida/internal/wording"
 )
 
-// ChildFlag marks a node started by `dev`. Such a node stops cleanly when its standard input closes, so it does not
-// outlive a killed parent.
+// ChildFlag marks a node started by `dev`. Such a node serves applications once a byte arrives on its standard input. It
+// stops cleanly when that input closes, so it does not outlive a killed parent.
 const ChildFlag = "child"
 
 // supervisor runs nodes as child processes. It is safe for concurrent use.
@@ -27,6 +27,7 @@ type supervisor struct {
 
 	mu       sync.Mutex
 	children map[string]*child // guarded by mu; running nodes
+	setUp    bool              // guarded by mu; the nodes may serve applications
 	stopping bool              // guarded by mu
 	failed   []error           // guarded by mu; errors from unclean stops
 	ended    sync.WaitGroup
@@ -36,7 +37,7 @@ type supervisor struct {
 type child struct {
 	name  string
 	cmd   *exec.Cmd
-	input io.Closer
+	input io.WriteCloser
 	ready chan error    // receives nil when the node is ready, or the reason it exited first
 	gone  chan struct{} // closed when the process has exited
 }
@@ -64,6 +65,20 @@ func (f *supervisor) startAll(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// endSetUp lets the nodes serve applications, also after a restart.
+func (f *supervisor) endSetUp() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.setUp = true
+	for _, c := range f.children {
+		c.endSetUp()
+	}
+}
+
+func (c *child) endSetUp() {
+	_, _ = io.WriteString(c.input, "\n") // the node may have exited
 }
 
 // restart starts a node that has ended, and returns when it is ready.
@@ -123,6 +138,9 @@ func (f *supervisor) launch(n Node) (*child, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	f.children[name] = c
+	if f.setUp {
+		c.endSetUp()
+	}
 	f.ended.Go(func() { f.monitor(c, out, stderr) })
 	return c, nil
 }

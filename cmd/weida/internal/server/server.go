@@ -35,6 +35,13 @@ const spareDescriptors = 64
 // Run runs the node of a configuration file until ctx ends or its storage fails. It calls ready once
 // the node serves.
 func Run(ctx context.Context, config string, version status.Version, ready func(*broker.Node, *nodefile.File) error,
+) error {
+	return RunWithSetUp(ctx, config, version, nil, ready)
+}
+
+// RunWithSetUp is Run for a node whose applications wait until setUp is closed; see broker.Config.SetUp.
+func RunWithSetUp(ctx context.Context, config string, version status.Version, setUp <-chan struct{},
+	ready func(*broker.Node, *nodefile.File) error,
 ) (err error) {
 	var f nodefile.File
 	if err := nodefile.Read(config, &f); err != nil {
@@ -66,6 +73,7 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 	defer followMemoryLimit(log, limit, memoryLimitEvery)()
 	c.Memory = int64(lowerLimit(limit(), machineMemory()))
 	c.Version, c.Wait, c.Drivers, c.Log = version, ctx, connectorDrivers, log
+	c.SetUp = setUp
 	log.Info("node starting", "name", f.Name, "version", version.Version, "commit", version.Commit, "data", c.Dir)
 	n, err := broker.Open(c)
 	var displaced *peer.DisplacedError
