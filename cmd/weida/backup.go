@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"os"
 
@@ -52,7 +51,7 @@ func selectionFlags(cmd *cobra.Command, s *backup.Selection) {
 // printReport prints the result of a backup or a restore.
 func printReport(r *backup.Report, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(os.Stdout).Encode(r)
+		return wording.WriteJSON(os.Stdout, r)
 	}
 	var b bytes.Buffer
 	for _, line := range r.Resources {

@@ -60,7 +60,7 @@ func newCheckOf(name, arg, short, long, example string) *cobra.Command {
 			return err
 		}
 		if asJSON {
-			_, err = fmt.Fprintf(os.Stdout, "%s\n", v.JSON)
+			_, err = fmt.Fprintf(os.Stdout, "%s\n", wording.PrintableJSON(v.JSON))
 		} else {
 			word := "yes"
 			if !v.OK {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -148,7 +147,7 @@ func runClientSetup(cmd *cobra.Command, setUp func(dir, name string) (*setup.Cli
 			fmt.Fprintln(os.Stderr, "! "+text)
 		}
 		if asJSON {
-			return json.NewEncoder(os.Stdout).Encode(key)
+			return wording.WriteJSON(os.Stdout, key)
 		}
 		_, err = fmt.Printf("client/%s %s\n", key.Name, key.Result)
 		if key.Key != "" {
@@ -200,7 +199,7 @@ func newTokenAdd() *cobra.Command {
 		case err != nil:
 			return err
 		case asJSON:
-			return json.NewEncoder(os.Stdout).Encode(line)
+			return wording.WriteJSON(os.Stdout, line)
 		}
 		fmt.Fprintf(os.Stderr, "client/%s has the token %s now; it is shown only this once\n", line.Client, line.Name)
 		_, err = fmt.Println(line.Token)
@@ -223,7 +222,7 @@ func newTokenRevoke() *cobra.Command {
 		case err != nil:
 			return err
 		case asJSON:
-			return json.NewEncoder(os.Stdout).Encode(line)
+			return wording.WriteJSON(os.Stdout, line)
 		}
 		_, err = fmt.Printf("client/%s token %s revoked\n", line.Client, line.Name)
 		return err

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -21,6 +20,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/terminal"
+	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
 	"weida/internal/certs"
 )
@@ -50,7 +50,7 @@ func newDoctor() *cobra.Command {
 			return errors.New("interrupted; nothing was changed, and partial results are not shown")
 		}
 		if asJSON {
-			err = json.NewEncoder(os.Stdout).Encode(r)
+			err = wording.WriteJSON(os.Stdout, r)
 		} else {
 			_, err = os.Stdout.Write(r.Text(columns(os.Stdout)))
 		}
@@ -194,7 +194,7 @@ func newDoctorBundle() *cobra.Command {
 			return err
 		}
 		if asJSON {
-			return json.NewEncoder(os.Stdout).Encode(struct {
+			return wording.WriteJSON(os.Stdout, struct {
 				File string `json:"file"`
 				*doctor.Contents
 			}{*out, c})

@@ -228,6 +228,6 @@ func printJSON(pairs ...any) error {
 		line = append(append(line, b...), ":,"[i%2])
 	}
 	line[len(line)-1] = '}'
-	_, err := os.Stdout.Write(append(line, '\n'))
+	_, err := os.Stdout.Write(append(wording.PrintableJSON(line), '\n'))
 	return err
 }

@@ -212,7 +212,7 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource,
 func printDocuments(out io.Writer, items []*adminclient.Resource, form string) (err error) {
 	for i, it := range items {
 		if form == "json" {
-			_, err = fmt.Fprintf(out, "%s\n", it.JSON)
+			_, err = fmt.Fprintf(out, "%s\n", wording.PrintableJSON(it.JSON))
 		} else {
 			if i > 0 {
 				fmt.Fprintln(out, "---")
@@ -279,7 +279,7 @@ func (w *watcher) print(e adminclient.Event) error {
 		return nil
 	}
 	if w.form == "json" {
-		return json.NewEncoder(w.out).Encode(watchLine{e.Type, e.Version, e.Object.JSON})
+		return wording.WriteJSON(w.out, watchLine{e.Type, e.Version, e.Object.JSON})
 	}
 	r := rowOf(e.Object, w.form == "wide", time.Now())
 	if e.Object.Kind == control.KindClient {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -40,7 +39,7 @@ func newInit() *cobra.Command {
 			return fmt.Errorf("%w; nothing was written", err)
 		}
 		if asJSON {
-			return json.NewEncoder(os.Stdout).Encode(written)
+			return wording.WriteJSON(os.Stdout, written)
 		}
 		return printWritten(os.Stdout, written)
 	})

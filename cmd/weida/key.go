@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/setup"
+	"weida/cmd/weida/internal/wording"
 )
 
 func newKey() *cobra.Command {
@@ -92,7 +92,7 @@ func keyWanted(cmd *cobra.Command, args []string) (dir, name string, err error) 
 func showKey(id *endpoint.Identity, path string, role endpoint.Role, asJSON bool) error {
 	f := id.Fingerprint().String()
 	if asJSON {
-		return json.NewEncoder(os.Stdout).Encode(struct {
+		return wording.WriteJSON(os.Stdout, struct {
 			Fingerprint string `json:"fingerprint"`
 			Role        string `json:"role"`
 			Path        string `json:"path"`

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -39,7 +38,7 @@ func newLogStat() *cobra.Command {
 			return err
 		}
 		if asJSON {
-			return json.NewEncoder(os.Stdout).Encode(statJSON(s))
+			return wording.WriteJSON(os.Stdout, statJSON(s))
 		}
 		w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', tabwriter.AlignRight)
 		fmt.Fprintln(w, "group\tterm\tfirst\tlast\tsegments\tsealed\tbodies\tbytes\ton disk\t")
@@ -190,7 +189,7 @@ func dumpLine(w *bufio.Writer, g segment.GroupID, l wal.DumpLine, asJSON bool) e
 		for _, f := range l.Fields {
 			m[f.Name] = f.Value
 		}
-		return json.NewEncoder(w).Encode(m)
+		return wording.WriteJSON(w, m)
 	}
 	fmt.Fprintf(w, "%d/%s@%d  %s", uint64(g), l.File, l.Pos, l.Kind)
 	for _, f := range l.Fields {

@@ -55,7 +55,7 @@ func printPlacement(p *adminclient.Placement, asJSON bool, err error) error {
 	switch {
 	case err != nil:
 	case asJSON:
-		_, err = fmt.Printf("%s\n", p.JSON)
+		_, err = fmt.Printf("%s\n", wording.PrintableJSON(p.JSON))
 	default:
 		_, err = fmt.Printf("repair after  %s\nrebalancing   %t\nmoving        %s\n", p.RepairAfter, p.Rebalancing,
 			wording.Amount(uint64(p.Moving), "queue"))
@@ -88,7 +88,7 @@ func newRebalance() *cobra.Command {
 		}
 		text := planText(&plan.RebalancePlan)
 		if asJSON {
-			text = fmt.Appendf(nil, "%s\n", plan.JSON)
+			text = fmt.Appendf(nil, "%s\n", wording.PrintableJSON(plan.JSON))
 		}
 		if _, err := os.Stdout.Write(text); err != nil || !*wait || *dry {
 			return err

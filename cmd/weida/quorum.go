@@ -76,7 +76,7 @@ func newQuorumDescribe() *cobra.Command {
 			return err
 		}
 		if asJSON {
-			if _, err := fmt.Fprintf(os.Stdout, "%s\n", q.JSON); err != nil {
+			if _, err := fmt.Fprintf(os.Stdout, "%s\n", wording.PrintableJSON(q.JSON)); err != nil {
 				return err
 			}
 		}
@@ -303,7 +303,7 @@ func newQuorumTransfer() *cobra.Command {
 			}
 		}
 		if asJSON {
-			_, err = fmt.Fprintf(os.Stdout, "%s\n", t.JSON)
+			_, err = fmt.Fprintf(os.Stdout, "%s\n", wording.PrintableJSON(t.JSON))
 			return err
 		}
 		fmt.Println(transferText(&t.TransferResponse, *wait))

@@ -97,7 +97,7 @@ func (k *lossAcknowledgement) acknowledge(ctx context.Context, name string) erro
 		return err
 	}
 	if k.json {
-		_, err := fmt.Printf("%s\n", answer.JSON)
+		_, err := fmt.Printf("%s\n", wording.PrintableJSON(answer.JSON))
 		return err
 	}
 	result := "acknowledged"

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -128,7 +127,7 @@ func printIfJSON[T any](o *recoverFlags, v T) error {
 	if !o.json {
 		return nil
 	}
-	return json.NewEncoder(os.Stdout).Encode(v)
+	return wording.WriteJSON(os.Stdout, v)
 }
 
 // survivorColumns heads the table of what the survivors hold.

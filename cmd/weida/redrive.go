@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -83,7 +82,7 @@ func checkRedrive(cmd *cobra.Command, queue string, o adminclient.RedriveOptions
 
 func printRedrive(t *status.RedriveResponse, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(os.Stdout).Encode(t)
+		return wording.WriteJSON(os.Stdout, t)
 	}
 	queue := wording.Printable(t.Queue)
 	moved, skipped := "moved", "skipped"

@@ -59,7 +59,7 @@ func (r *resultPrinter) print(k control.Kind, name, result string, it *adminclie
 	}
 	switch {
 	case r.json:
-		if err := json.NewEncoder(r.out).Encode(line); err != nil {
+		if err := wording.WriteJSON(r.out, line); err != nil {
 			fmt.Fprintf(os.Stderr, "weida: %v\n", err)
 			r.worst = exit.Worse(r.worst, exit.Usage)
 			return false

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -43,7 +42,7 @@ func newRoute() *cobra.Command {
 			return explainOldKind(control.KindExchange, wording.AsRead(err))
 		}
 		if asJSON {
-			return json.NewEncoder(os.Stdout).Encode(route)
+			return wording.WriteJSON(os.Stdout, route)
 		}
 		return printRoute(route)
 	})

@@ -82,7 +82,7 @@ func (s *statusCommand) once(ctx context.Context) error {
 
 func (s *statusCommand) print(c *adminclient.Cluster) error {
 	if s.json {
-		_, err := fmt.Fprintf(s.out, "%s\n", c.JSON)
+		_, err := fmt.Fprintf(s.out, "%s\n", wording.PrintableJSON(c.JSON))
 		return err
 	}
 	_, err := s.out.Write(statusText(&c.ClusterStatus, s.all))

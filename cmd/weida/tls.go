@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -67,7 +66,7 @@ func runIssuance(cmd *cobra.Command, s *setup.Issuance) *cobra.Command {
 		case err != nil:
 			return err
 		case asJSON:
-			return json.NewEncoder(os.Stdout).Encode(done)
+			return wording.WriteJSON(os.Stdout, done)
 		}
 		return printIssued(os.Stdout, done)
 	})

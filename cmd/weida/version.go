@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"os"
 	"runtime"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/cmd/weida/internal/wording"
 	"weida/internal/status"
 	"weida/segment"
 )
@@ -30,7 +30,7 @@ func newVersion() *cobra.Command {
 	return runWithOutput(cmd, func(_ []string, asJSON bool) error {
 		v := buildVersion()
 		if asJSON {
-			return json.NewEncoder(os.Stdout).Encode(v)
+			return wording.WriteJSON(os.Stdout, v)
 		}
 		fmt.Printf("weida %s, commit %s, %s, store format %d\n", v.Version, v.Commit, v.Go, v.StoreFormat)
 		return nil

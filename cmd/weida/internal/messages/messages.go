@@ -69,9 +69,14 @@ func Peek(ctx context.Context, cluster remote.Cluster, queue string, o client.Pe
 	}
 	defer c.Close()
 	out := bufio.NewWriterSize(os.Stdout, 64<<10)
+	var damaged error
 	for d, perr := range c.Peek(ctx, queue, o) {
 		if err = wording.AsRead(waits.End(ctx, perr)); err == nil {
 			err = write(d, out, bodies, asJSON)
+		}
+		if e, ok := errors.AsType[*wire.Error](err); ok && perr == nil && e.Code == wire.BodyDamaged {
+			damaged = errors.Join(damaged, fmt.Errorf("offset %d: %w", d.Offset, err))
+			err = endDamaged(d, e, out, bodies, asJSON)
 		}
 		if err != nil {
 			break
@@ -81,7 +86,7 @@ func Peek(ctx context.Context, cluster remote.Cluster, queue string, o client.Pe
 	if ctx.Err() != nil {
 		err = errors.New("interrupted; nothing was changed")
 	}
-	return errors.Join(err, out.Flush())
+	return errors.Join(err, damaged, out.Flush())
 }
 
 // Request makes one change over the messaging port. A missing answer makes the result indeterminate.

@@ -35,6 +35,32 @@ func write(d *client.Delivery, out *bufio.Writer, dir *outDir, asJSON bool) erro
 	return out.WriteByte('\n')
 }
 
+// endDamaged completes what write has begun for a message whose body is damaged, so that further messages can follow.
+func endDamaged(d *client.Delivery, why *wire.Error, out *bufio.Writer, dir *outDir, asJSON bool) error {
+	switch {
+	case !asJSON && dir != nil:
+		return nil
+	case !asJSON:
+		if out.Flush() != nil { // a Writer that copies directly keeps the reader's error as its own
+			out.Reset(os.Stdout)
+		}
+		return out.WriteByte('\n')
+	case dir == nil:
+		fmt.Fprint(out, `"`) // write has stopped inside the body
+	default:
+		if err := beginJSON(d, out); err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Fprintf(out, `,"bodyError":%s}`+"\n", quoteJSON(why.Error()))
+	return err
+}
+
+func quoteJSON(text string) []byte {
+	quoted, _ := json.Marshal(text) // every string has an encoding
+	return wording.PrintableJSON(quoted)
+}
+
 func writeFile(d *client.Delivery, dir *outDir, out *bufio.Writer, asJSON bool) error {
 	path, err := dir.store(d.Offset, bodyReader{d})
 	if err != nil {
@@ -43,17 +69,21 @@ func writeFile(d *client.Delivery, dir *outDir, out *bufio.Writer, asJSON bool) 
 	if asJSON {
 		return writeJSON(d, out, false)
 	}
-	_, err = fmt.Fprintf(out, "%s/%d  %d bytes · attempt %d · %s\n", d.Queue, d.Offset, d.Length, d.Attempt, path)
+	_, err = fmt.Fprintf(out, "%s/%d  %d bytes · attempt %d · %s\n", wording.Printable(d.Queue), d.Offset, d.Length,
+		d.Attempt, path)
 	return err
+}
+
+// beginJSON prints a message's object without its body, and leaves it open.
+func beginJSON(d *client.Delivery, out *bufio.Writer) error {
+	fmt.Fprintf(out, `{"queue":%s,"offset":%d,"attempt":%d,"term":%d,"producer":%s,"seq":%d,"length":%d,"digest":"%x"`,
+		quoteJSON(d.Queue), d.Offset, d.Attempt, d.Term, quoteJSON(d.Producer), d.Seq, d.Length, d.Digest)
+	return writeAttributes(d, out)
 }
 
 // writeJSON prints one object; the body is encoded as it arrives, so memory does not grow with it.
 func writeJSON(d *client.Delivery, out *bufio.Writer, body bool) error {
-	name, _ := json.Marshal(d.Queue) // every string has an encoding
-	producer, _ := json.Marshal(d.Producer)
-	fmt.Fprintf(out, `{"queue":%s,"offset":%d,"attempt":%d,"term":%d,"producer":%s,"seq":%d,"length":%d,"digest":"%x"`,
-		name, d.Offset, d.Attempt, d.Term, producer, d.Seq, d.Length, d.Digest)
-	if err := writeAttributes(d, out); err != nil {
+	if err := beginJSON(d, out); err != nil {
 		return err
 	}
 	if body {
@@ -100,7 +130,7 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 	if err := out.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintf(stderr, "%s/%d  %s\n", d.Queue, d.Offset, strings.Join(parts, " · "))
+	fmt.Fprintf(stderr, "%s/%d  %s\n", wording.Printable(d.Queue), d.Offset, strings.Join(parts, " · "))
 	return nil
 }
 
@@ -179,6 +209,6 @@ func writeAttributes(d *client.Delivery, out *bufio.Writer) error {
 		return err
 	}
 	object[0] = ','
-	_, err = out.Write(object[:len(object)-1])
+	_, err = out.Write(wording.PrintableJSON(object[:len(object)-1]))
 	return err
 }

@@ -2,7 +2,6 @@ package messages
 
 import (
 	"bufio"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -163,9 +162,9 @@ func (r *pubReport) print(res client.Result) error {
 		return nil
 	}
 	if r.copies != nil {
-		return json.NewEncoder(r.out).Encode(exchangeResultOf(r.queue, res))
+		return wording.WriteJSON(r.out, exchangeResultOf(r.queue, res))
 	}
-	return json.NewEncoder(r.out).Encode(admin.PublishResultOf(r.queue, res))
+	return wording.WriteJSON(r.out, admin.PublishResultOf(r.queue, res))
 }
 
 // printText prints failures, with one line for each run of equal ones.
