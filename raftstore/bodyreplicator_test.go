@@ -212,6 +212,8 @@ func TestNoPayloadInRaft(t *testing.T) {
 	m := lead.kvs[1]
 	gone := c.rest(lead)[1]
 	size := map[int]int{}
+	m.must(note("the first entry has a mark"))
+	c.settle()
 	for _, n := range []int{16, segment.InlineMax} {
 		tag := m.must(put("k", strings.Repeat(mark, n/len(mark)+1)[:n]))
 		c.settle()

@@ -19,7 +19,13 @@ import (
 // copy of its disk and elects a leader with the third node, which was down. The full replica stays down.
 func outvote(t *testing.T, confirm func(c *cluster, m *kv)) (c *cluster, full, next *node) {
 	t.Helper()
-	c = newClusterWith(t, 3, 2, HostOptions{Shards: 1, SnapshotBytes: 300_000})
+	return outvoteWith(t, true, confirm)
+}
+
+// outvoteWith is outvote in a cluster that compares its replicas, or in one of an earlier version.
+func outvoteWith(t *testing.T, compare bool, confirm func(c *cluster, m *kv)) (c *cluster, full, next *node) {
+	t.Helper()
+	c = newClusterWith(t, 3, 2, HostOptions{Shards: 1, SnapshotBytes: 300_000, Compare: func() bool { return compare }})
 	c.openAll(1, 3)
 	full = c.leader(1)
 	c.tick(4)
@@ -126,11 +132,21 @@ func TestSnapshotDoesNotReplaceCommittedEntries(t *testing.T) {
 
 // The snapshot's own term and index contradict the replica, and the frames that precede it are lost.
 func TestOlderSnapshotShowsDivergence(t *testing.T) {
-	c, full, next := outvote(t, func(c *cluster, m *kv) { putEach(c, m, 60) })
-	c.trimmed(next, next.kvs[1].lastI+1)
-	c.drop = func(p *packet) bool { return p.kind == "raft" && p.to == full.id }
-	if m := c.reopen(full); !errors.Is(m.halted, ErrDiverged) {
-		t.Errorf("the full replica says %v", m.halted)
+	for _, compare := range []bool{false, true} {
+		c, full, next := outvoteWith(t, compare, func(c *cluster, m *kv) { putEach(c, m, 60) })
+		c.trimmed(next, next.kvs[1].lastI+1)
+		c.drop = func(p *packet) bool { return p.kind == "raft" && p.to == full.id }
+		m := c.reopen(full)
+		if m.group.Status().Replication.Conflict == nil || m.read("k0") != "confirmed" {
+			t.Errorf("the full replica has the status %+v", m.group.Status().Replication)
+		}
+		if compare { // it halts only when the leader says that a majority follows it
+			c.drop = nil
+			c.tick(10)
+		}
+		if !errors.Is(m.halted, ErrDiverged) {
+			t.Errorf("the full replica says %v", m.halted)
+		}
 	}
 }
 
@@ -175,7 +191,7 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 	c.drop = func(p *packet) bool { // what is sent together with a known frame is lost
 		var known []Frame
 		for _, f := range p.frames {
-			if p.kind == "raft" && f.Data[0] == codec.KnownFrame {
+			if p.kind == "raft" && withoutHistory(f)[0] == codec.KnownFrame {
 				known = append(known, f)
 			}
 		}

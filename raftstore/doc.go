@@ -63,6 +63,12 @@
 // best log of all voters. If a majority was recovering, the term jumps by LossTerms, and every replica's machine is
 // told of the possible loss before the next entry (see LossRecorder).
 //
+// # Replicas that differ
+//
+// A disk that goes back in time breaks Raft's assumptions. With HostOptions.Compare, each term has a random ID (see
+// termHistory), and replicas compare hashes of their states (see stateCheck). A replica does not follow or elect one
+// whose log contradicts its own. It halts with ErrDiverged only when a majority contradicts it, and deletes nothing.
+//
 // # Damage
 //
 // The scrubber rereads the node's logs at a limited rate. Damage that it or a reader finds is repaired: a body is

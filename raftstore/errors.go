@@ -24,8 +24,9 @@ var (
 // to an older state. The replica is read-only, does not vote and counts for no evidence.
 var ErrForgot = errors.New("the log ends before entries that this replica acknowledged")
 
-// ErrDiverged means that the leader's log contradicts an entry that this replica has committed. The replica is
-// read-only and counts for no evidence. It is not rebuilt automatically, because it may hold the last copy.
+// ErrDiverged means that the leader's log contradicts this replica's, or that a majority has another state after the
+// same entries. The replica is read-only and counts for no evidence. It is not rebuilt automatically, because it may
+// hold the last copy.
 var ErrDiverged = errors.New("the leader's log contradicts what is committed here")
 
 // errOpening refuses proposals of a machine that is still being replayed.

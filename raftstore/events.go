@@ -4,7 +4,7 @@ package raftstore
 type Event struct {
 	Kind  EventKind
 	Group GroupID
-	Index Index  // of the snapshot, 0 otherwise
+	Index Index  // of the snapshot or the entry, 0 otherwise
 	Node  NodeID // that sent the frame or snapshot, or whose disk changed; 0 otherwise
 	Err   error
 }
@@ -62,6 +62,9 @@ const (
 	// RecoveredFromBestLog: the group had no leader. The replica has copied the best log, which is on Node and ends at
 	// Index, and takes part again. Whether confirmed entries may be gone is told by LossRecorder.
 	RecoveredFromBestLog EventKind = "recovered_from_best_log"
+	// ReplicasDiffer: the log or the state of the replica on Node differs from this one's at Index. The one that a
+	// majority contradicts halts with ErrDiverged.
+	ReplicasDiffer EventKind = "replicas_differ"
 	// CloseFailed: a log could not be flushed or closed.
 	CloseFailed EventKind = "close_failed"
 )

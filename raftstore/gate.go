@@ -54,7 +54,7 @@ type admitFunc func(*raftpb.Message) (cost int, rest *raftpb.Message)
 
 // offer admits an append, unless earlier ones wait, and queues what is left of it.
 func (g *gate) offer(m *raftpb.Message, admit admitFunc) (cost int) {
-	if len(g.waiting) > 0 && g.waiting[0].m.GetTerm() < m.GetTerm() {
+	if len(g.waiting) > 0 && g.waiting[0].m.GetTerm() <= m.GetTerm() && senderOf(g.waiting[0].m) != senderOf(m) {
 		g.drop()
 	}
 	if len(g.waiting) == 0 {

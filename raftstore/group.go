@@ -185,6 +185,20 @@ type Replication struct {
 	InstallBodiesLeft uint64
 	// Recovering is nil unless this replica is recovering.
 	Recovering *Recovering
+	// Conflict is nil unless this replica differs from another, and no majority has agreed with this one. It stays when
+	// the replica halts with ErrDiverged.
+	Conflict *Conflict
+}
+
+// Conflict is a difference between two replicas that Raft cannot repair. A disk has gone back in time, or a state
+// machine has a fault.
+type Conflict struct {
+	Node NodeID // of the other replica
+	// Index is the first entry at which the logs are known to differ, and Term the higher of their terms there.
+	Index Index
+	Term  Term
+	// State says that the machines differ after the entry at Index, although the logs agree. Term is then 0.
+	State bool
 }
 
 // Recovering describes a replica that may have lost entries which it had acknowledged. It neither votes nor counts

@@ -52,6 +52,12 @@ type HostOptions struct {
 	ScrubEvery int
 	// ScrubOff disables the scrubber. Damage that a reader finds is still repaired.
 	ScrubOff bool
+	// Compare reports whether every node that has or may get a replica can compare logs and states. Leaders then give
+	// their terms IDs, and replicas compare hashes of Machine.Snapshot, whose bytes must depend on the applied entries
+	// alone. Once it has returned true, a group goes on with both. Any goroutine may call it. nil means false.
+	Compare func() bool
+	// CompareTicks is the least number of ticks between two comparisons of a group's states; 300 if zero.
+	CompareTicks int
 	// Retired reports whether a group has been deleted, so that a message for it is refused with RetiredGroup. Any
 	// goroutine may call it. nil means that no group has.
 	Retired func(GroupID) bool
@@ -79,6 +85,7 @@ const (
 	defaultJobWorkers    = 64
 	defaultSnapshotBytes = 16 << 20
 	defaultParkTicks     = 10
+	defaultCompareTicks  = 30 * ticksPerSecond
 	defaultTransfers     = 2
 	defaultTransferBytes = 64 << 20
 	defaultStagingBytes  = 64 << 20
@@ -102,6 +109,7 @@ func (o HostOptions) withDefaults() HostOptions {
 	setDefault(&o.JobWorkers, defaultJobWorkers)
 	setDefault(&o.SnapshotBytes, defaultSnapshotBytes)
 	setDefault(&o.ParkTicks, defaultParkTicks)
+	setDefault(&o.CompareTicks, defaultCompareTicks)
 	setDefault(&o.FlushTicks, FlushTicksDefault)
 	setDefault(&o.ElectionTicks, ElectionTicksDefault)
 	setDefault(&o.HeartbeatTicks, HeartbeatTicksDefault)

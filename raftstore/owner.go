@@ -243,7 +243,7 @@ func (o *owner) writeAll(_ *plan, budget int) (cost int) {
 // beginWrite hands one entry to the log and returns its size, or 0 if the log does not take it.
 func (o *owner) beginWrite() int {
 	e := pendingEntries.Get().(*pendingEntry)
-	n, size := e.plan.build(o.proposals.unanswered(), &o.refs, o.marks.Written+1, o.marks.Committed)
+	n, size := e.plan.build(o.proposals.unanswered(), &o.refs, o.marks.Written+1, o.marks.Committed, false)
 	if err := o.writes.Begin(&e.plan.app); err != nil {
 		e.free()
 		o.appendFailed(n, err)

@@ -21,8 +21,9 @@ type plan struct {
 }
 
 // build encodes the entry at an index from as many of the pending proposals as fit into one batch, and at least one. It
-// returns their number and size. commit is the commit index that the append records.
-func (p *plan) build(pending []proposal, refs *refs, index, commit Index) (proposals, size int) {
+// returns their number and size. commit is the commit index that the append records. compare marks the entry for a
+// stateCheck.
+func (p *plan) build(pending []proposal, refs *refs, index, commit Index, compare bool) (proposals, size int) {
 	items, written := 0, pending[0].batch.Written
 	for _, q := range pending {
 		if proposals > 0 && (size+q.size > MaxBatchBytes || q.batch.Alone || q.batch.Written != written) {
@@ -38,6 +39,9 @@ func (p *plan) build(pending []proposal, refs *refs, index, commit Index) (propo
 	p.clear()
 	if p.command = p.command[:0]; written {
 		p.command = codec.AppendWrittenMark(p.command) // MaxBatchBytes leaves space, because the count is short
+	}
+	if compare {
+		p.command = codec.AppendCompareMark(p.command)
 	}
 	p.command = codec.AppendCommandCount(p.command, items)
 	for _, q := range pending[:proposals] {

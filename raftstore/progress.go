@@ -45,7 +45,11 @@ type peer struct {
 	ackedSentAt int64
 	assumedUp   bool // its node was up when the group quiesced, which counts as responding until the group wakes
 	probed      bool // it responded to a heartbeat in this round, so raft's next append to it may be a probe
+	overstates  bool // it has acknowledged entries that the leader never had
 }
+
+// overstated is overstates of a peer that may be nil.
+func (p *peer) overstated() bool { return p != nil && p.overstates }
 
 // sends notes an outgoing append.
 func (p *peer) sends(last Index, now int64) {

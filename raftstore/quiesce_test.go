@@ -114,7 +114,7 @@ func TestLateQuiesceFrame(t *testing.T) {
 	c, lead := threeNodes(t, 35)
 	var late []packet
 	c.drop = func(p *packet) bool {
-		if p.kind == "raft" && len(p.frames) == 1 && p.frames[0].Data[0] == codec.QuiesceFrame {
+		if p.kind == "raft" && len(p.frames) == 1 && withoutHistory(p.frames[0])[0] == codec.QuiesceFrame {
 			late = append(late, *p)
 			return true
 		}

@@ -152,7 +152,7 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 		r, known := h.served(f.Group)
 		if r == nil {
 			if !known {
-				if !codec.IsNotice(f.Data) {
+				if _, data, _ := codec.CutHistory(f.Data); !codec.IsNotice(data) && !codec.IsStateHash(data) {
 					h.want(f.Group)
 				}
 				refused = append(refused, h.refusal(f.Group))
@@ -160,17 +160,7 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 			continue
 		}
 		l := inboundMessage{from: from, epoch: epoch}
-		var err error
-		if codec.IsNotice(f.Data) {
-			l.notice, err = codec.ParseNotice(f.Data)
-		} else if codec.IsRecovery(f.Data) {
-			if l.recovery, err = codec.ParseRecovery(f.Data); err == nil {
-				l.size = messageSize(l.recovery.Append)
-			}
-		} else if l.m, err = codec.ParseMessage(f.Data); err == nil {
-			l.size = messageSize(l.m)
-		}
-		if err != nil {
+		if err := l.parse(f.Data); err != nil {
 			h.badFrame(from, f.Group, err)
 			continue
 		}
@@ -262,17 +252,39 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	h.receiveOpening(from, disk)
 }
 
-// inboundMessage is a decoded Raft message, notice, recovery frame or refusal from a peer.
+// inboundMessage is a decoded Raft message, notice, recovery frame, state hash or refusal from a peer.
 type inboundMessage struct {
 	from NodeID
 	// epoch is the sender's nodeState.epoch on arrival. An acknowledgement from an earlier epoch is no evidence.
 	epoch    uint64
 	m        *raftpb.Message // nil for the other kinds
 	recovery *codec.Recovery
+	hash     *codec.StateHash
 	notice   codec.Notice
-	size     int // bytes of entries
+	history  codec.History // of the sender; its Terms are nil if the frame has none
+	size     int           // bytes of entries
 	// refused, if not zero, means that the sender does not have this group.
 	refused RefusalKind
+}
+
+// parse decodes a frame of the Raft connection.
+func (in *inboundMessage) parse(frame []byte) (err error) {
+	switch in.history, frame, err = codec.CutHistory(frame); {
+	case err != nil:
+	case codec.IsNotice(frame):
+		in.notice, err = codec.ParseNotice(frame)
+	case codec.IsStateHash(frame):
+		in.hash, err = codec.ParseStateHash(frame)
+	case codec.IsRecovery(frame):
+		if in.recovery, err = codec.ParseRecovery(frame); err == nil {
+			in.size = messageSize(in.recovery.Append)
+		}
+	default:
+		if in.m, err = codec.ParseMessage(frame); err == nil {
+			in.size = messageSize(in.m)
+		}
+	}
+	return err
 }
 
 // receiveQueue holds the inbound messages of one replica until its next round. When it is full it drops new ones, like

@@ -1,8 +1,6 @@
 package raftstore
 
 import (
-	"crypto/rand"
-	"encoding/binary"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -77,9 +75,7 @@ func beginRecovery(e *recoveryEnv) *recovery {
 
 // restart begins an attempt. What was copied stays in the log.
 func (c *recovery) restart(now int64) {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
-	c.nonce, c.since = binary.LittleEndian.Uint64(b[:])|1, now
+	c.nonce, c.since = randomID(), now
 	c.reports, c.copy = logReports{{node: c.members.node}}, nil
 	c.askAt, c.askPause = now, askTicksMin
 	c.gate.drop()

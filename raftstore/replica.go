@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -36,6 +37,9 @@ type replica struct {
 	raft       raftNode
 	gate       gate
 	divergence divergenceCheck
+	history    termHistory
+	leaders    leaderChecks
+	states     stateCheck
 	writer     logWriter
 	sender     sender
 	pacer      pacer
@@ -49,6 +53,9 @@ type replica struct {
 	disks      diskPolicy
 	recovery   *recovery  // nil unless the replica is recovering
 	source     *logSource // nil until a recovering replica has asked
+
+	conflict         *Conflict // with another log; nil once the replica follows a leader
+	reportedConflict Index     // of the last event about a conflict
 
 	now           int64 // ticks since the replica was opened, except while it is quiescent and parked
 	ticks         int   // not yet given to raft
@@ -183,6 +190,7 @@ func (r *replica) publishReplication() {
 	s.rep = r.members.describe(r.marks.Committed)
 	s.rep.Joint = s.rep.Joint || r.flushes.extraUnflushed // see recordJointEnd
 	s.rep.Quiesced, s.rep.WaitingForBodies = r.quiescer.quiescent, r.gate.entries()
+	s.rep.Conflict = cmp.Or(r.conflict, r.states.mismatch)
 	if in := r.bodies.install; in != nil {
 		s.rep.InstallBodiesLeft = in.left
 	}
@@ -204,13 +212,23 @@ func (r *replica) onHalt() {
 	r.received.close()
 	r.gate.drop()
 	r.bodies.close()
+	r.publishHalt()
 }
 
-// replicaSnapshots is the snapshotHooks of a replica. It adds the configuration to each snapshot, keeps local and
-// received snapshots from overlapping, and offers a committed snapshot to raft.
+// publishHalt shows the halt and its conflict in Status before the machine is told, which may wake its readers.
+func (r *replica) publishHalt() {
+	r.published.mu.Lock()
+	defer r.published.mu.Unlock()
+	r.published.status.ReadOnly, r.replication.rep.Conflict = r.state.haltErr, cmp.Or(r.conflict, r.states.mismatch)
+}
+
+// replicaSnapshots is the snapshotHooks of a replica. It adds the configuration and the terms to each snapshot, keeps
+// local and received snapshots from overlapping, and offers a committed snapshot to raft.
 type replicaSnapshots struct {
 	members  *membership
 	storage  *raftLog
+	history  *termHistory
+	applied  *wal.Mark
 	receiver *transfer.Receiver
 	conf     *config // of the snapshot that is being written
 }
@@ -220,7 +238,9 @@ func (s *replicaSnapshots) end()           { s.receiver.EndLocalSnapshot() }
 
 func (s *replicaSnapshots) wrap(src Source) Source {
 	s.conf = s.members.conf
-	return replicaSource{head: s.conf.head(), src: src}
+	head := s.conf.head()
+	head.Terms = s.history.forSnapshot(s.applied.Index, s.storage.log.First())
+	return replicaSource{head: head, src: src}
 }
 
 func (s *replicaSnapshots) committed(m wal.Mark) { s.storage.snap, s.storage.conf = m, s.conf }

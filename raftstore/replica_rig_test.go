@@ -14,6 +14,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/raftstore/internal/codec"
 )
 
 // cluster is several rigs on a network that loses, delays and reorders packets as the test directs. Everything is
@@ -66,6 +67,9 @@ func newCluster(t *testing.T, n int, seed uint64) *cluster {
 func newClusterWith(t *testing.T, n int, seed uint64, o HostOptions) *cluster {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, seed)
+	if o.Compare == nil {
+		o.Compare = func() bool { return true }
+	}
 	c := &cluster{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]NodeID]bool{}, opts: o}
 	c.faulty = map[*node]bool{}
 	for i := range n {
@@ -174,6 +178,12 @@ func copyFrames(list []Frame) (out []Frame) {
 		out = append(out, Frame{Group: f.Group, Data: append(NewPayloadBuffer(len(f.Data))[:0], f.Data...)})
 	}
 	return out
+}
+
+// withoutHistory returns the data of a frame of the Raft connection after its history.
+func withoutHistory(f Frame) []byte {
+	_, rest, _ := codec.CutHistory(f.Data)
+	return rest
 }
 
 func (n *node) Raft(to NodeID, _ int, frames []Frame) {

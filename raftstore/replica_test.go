@@ -64,7 +64,8 @@ func TestResponseInSameRound(t *testing.T) {
 		Term: new(uint64(r.raft.term)), Index: new(uint64(last.Index)), LogTerm: new(uint64(last.Term)),
 		Commit: new(uint64(last.Index)),
 	}
-	n.host.ReceiveRaft(lead.id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, m)}})
+	history := codec.AppendHistory(nil, codec.History{Terms: r.history.list})
+	n.host.ReceiveRaft(lead.id, []Frame{{Group: 1, Data: codec.AppendMessage(history, m)}})
 	n.host.shardOf(1).round()
 	if len(c.net) != 1 || c.net[0].from != n.id || len(messages(t, &c.net[0])) != 1 {
 		t.Errorf("said in one round: %+v", c.net)

@@ -62,7 +62,7 @@ func (r *replica) updateElection() bool {
 	case r.raft.leader() != 0:
 		r.leaderKnown()
 		return false
-	case r.recovery != nil || !r.members.conf.votes(r.rid):
+	case r.recovery != nil || r.leaders.forgot() || !r.members.conf.votes(r.rid):
 		e.end()
 		return false
 	case e.phase == settled:
@@ -82,6 +82,9 @@ func (r *replica) updateElection() bool {
 // leaderKnown ends the election, if there is one.
 func (r *replica) leaderKnown() {
 	r.ranking.preferred, r.ranking.former = 0, r.raft.leader()
+	if (leaderTerm{r.raft.leader(), r.raft.term}) != r.leaders.refused.leaderTerm {
+		r.conflict = nil
+	}
 	if r.election.phase != settled {
 		r.election.end()
 	}

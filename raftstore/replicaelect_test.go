@@ -57,7 +57,7 @@ func (c *crowd) observe(p *packet) bool {
 		return false
 	}
 	p.frames = slices.DeleteFunc(p.frames, func(f Frame) bool {
-		m, err := codec.ParseMessage(f.Data)
+		m, err := codec.ParseMessage(withoutHistory(f))
 		if err != nil {
 			return false
 		}

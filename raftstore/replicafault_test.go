@@ -263,8 +263,8 @@ func messages(t *testing.T, p *packet) (list []*raftpb.Message) {
 		return nil
 	}
 	for _, f := range p.frames {
-		if f.Data[0] == codec.MessageFrame {
-			m, err := codec.ParseMessage(f.Data)
+		if withoutHistory(f)[0] == codec.MessageFrame {
+			m, err := codec.ParseMessage(withoutHistory(f))
 			if err != nil {
 				t.Errorf("a frame that can't be read: %v", err)
 				continue

@@ -39,16 +39,23 @@ func (r *replica) beginInstall(s *transfer.Snapshot) {
 	b.install = &install{snapshot: s, left: s.Bodies}
 }
 
-// refusesSnapshot reports whether a snapshot contradicts the applied entries. It halts the replica unless the sender's
-// term is stale.
+// refusesSnapshot reports whether a snapshot contradicts this log, or comes from a refused leader.
 func (r *replica) refusesSnapshot(s *transfer.Snapshot) bool {
-	if !r.state.running() || r.bodies.committing() || !r.divergence.contradicts(s.Mark, r.last) {
+	if !r.state.running() || r.bodies.committing() {
 		return false
 	}
-	if s.Term >= r.raft.term && r.members.checkSender(s.Sender, s.Node) {
-		r.state.halt(ErrDiverged)
+	var at wal.Mark
+	if s.Writer != nil { // the head of an obsolete snapshot is not read
+		at = r.history.contradiction(snapshotTerms(s.Mark, s.Head.Terms), min(s.Mark.Index, r.last.Index))
 	}
-	return true
+	if at.Index == 0 && r.divergence.contradicts(s.Mark, r.last) {
+		at = r.afterApplied()
+	}
+	from := leaderTerm{s.Sender, s.Term}
+	if at.Index != 0 && s.Term >= r.raft.term && r.members.checkSender(s.Sender, s.Node) {
+		r.refuseLeader(s.Node, from, at)
+	}
+	return at.Index != 0 || r.leaders.refused.nonce != 0 && r.leaders.refused.leaderTerm == from
 }
 
 // answerOldSnapshot steps a snapshot that is not newer than the commit index, so that Raft tells the leader that index.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"weida/raftstore/internal/codec"
+	"weida/segment"
 	"weida/wal"
 )
 
@@ -109,10 +110,12 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 	r.writer.log = log
 	r.saver = newTickSaver(&h.o, o.Prompt)
 	r.divergence = divergenceCheck{raft: &r.raft, writer: &r.writer}
+	r.history.allowed = h.o.Compare
+	r.states = stateCheck{groupEnv: r.groupEnv, state: &r.state, members: &r.members, sender: &r.sender, snap: &r.snap}
 	r.peers = peers{raft: &r.raft, members: &r.members, nodes: h, election: int64(h.o.ElectionTicks)}
 	r.sender = sender{
 		group: id, log: log, raft: &r.raft, members: &r.members, peers: &r.peers, out: &r.shard.out, beats: &h.beats,
-		heartbeat: int64(h.o.HeartbeatTicks), prompt: o.Prompt,
+		history: &r.history, heartbeat: int64(h.o.HeartbeatTicks), prompt: o.Prompt,
 	}
 	r.quiescer = quiescer{
 		raft: &r.raft, writer: &r.writer, members: &r.members, peers: &r.peers, lead: &r.lead, clock: &h.clock,
@@ -129,7 +132,9 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 		report: h.o.Event, workers: &h.pool, transfers: h.transfers, budget: &h.staging,
 	})
 	r.gate.staged, r.gate.budget = r.bodies.staged, &h.gates
-	r.snap.hooks = &replicaSnapshots{members: &r.members, storage: &r.raft.storage, receiver: r.bodies.receiver}
+	r.snap.hooks = &replicaSnapshots{
+		members: &r.members, storage: &r.raft.storage, history: &r.history, applied: &r.last, receiver: r.bodies.receiver,
+	}
 	return r
 }
 
@@ -140,7 +145,11 @@ func (r *replica) start(g *Genesis, created bool) error {
 	if err != nil {
 		return err
 	}
-	if err := eachEntry(r.log, r.last.Index+1, r.members.appended); err != nil {
+	err = eachEntry(r.log, r.last.Index+1, func(e *segment.Entry) error {
+		r.history.appended(e)
+		return r.members.appended(e)
+	})
+	if err != nil {
 		return err
 	}
 	r.raft.storage.loadInitialState(r.members.impliedCommit())
@@ -179,6 +188,7 @@ func (r *replica) start(g *Genesis, created bool) error {
 		r.ranking.preferred = g.Members[0].Replica
 	}
 	r.quiescer.unused = true
+	r.states.opened = true
 	return r.state.haltErr
 }
 
@@ -199,6 +209,7 @@ func (r *replica) adopt(g *Genesis) error {
 		return err
 	}
 	r.snap.hooks.committed(r.last)
+	r.history.reset(r.last, nil)
 	r.marks.Applied, r.marks.Committed = r.last.Index, r.last.Index
 	return nil
 }
@@ -263,6 +274,7 @@ func (r *replica) restore(s *wal.SnapshotReader) error {
 // resetTo takes the position and the configuration of a snapshot.
 func (r *replica) resetTo(m wal.Mark, h codec.SnapshotHead) {
 	r.last = m
+	r.history.reset(m, h.Terms)
 	r.members.conf = &config{index: m.Index, term: m.Term, state: h.Conf, members: h.Members}
 	r.raft.storage.snap, r.raft.storage.conf = m, r.members.conf
 	r.snap.taken, r.snap.done = m.Index, m.Index

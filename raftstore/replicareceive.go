@@ -102,8 +102,13 @@ func (r *replica) repair() {
 
 // receive passes one message from a peer on according to its kind.
 func (r *replica) receive(in *inboundMessage) (cost int) {
+	r.history.active = r.history.active || in.history.Terms != nil
 	switch q := &in.notice; {
 	case r.source.fenced(in):
+	case in.hash != nil:
+		if r.members.checkAddress(in.hash.To, in.hash.From, in.from) {
+			r.states.receive(in.hash)
+		}
 	case in.recovery != nil:
 		return r.receiveRecovery(in)
 	case r.recovery != nil:
@@ -117,8 +122,8 @@ func (r *replica) receive(in *inboundMessage) (cost int) {
 		return r.receiveRaft(in)
 	case !r.members.checkAddress(q.To, q.From, in.from):
 	case q.Known:
-		r.receiveKnown(q.From, wal.Mark{Term: q.Term, Index: q.Commit})
-	default:
+		r.receiveKnown(in)
+	case r.followsLeader(in, leaderTerm{q.From, q.Term}):
 		r.receiveQuiesce(q.From, wal.Mark{Term: q.Term, Index: q.Commit})
 	}
 	return 0
@@ -136,14 +141,16 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 		switch {
 		case r.bodies.install != nil:
 			return 0 // a snapshot is about to replace the log
+		case !r.followsLeader(in, senderOf(m)):
+			return 0
 		case r.divergence.appendDiverges(m, r.last):
-			r.state.halt(ErrDiverged)
+			r.refuseLeader(in.from, senderOf(m), r.afterApplied())
 			return 0
 		case Term(m.GetTerm()) >= r.raft.term: // raft stores nothing of a stale leader's append, but responds
 			return r.receiveAppend(m)
 		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
-		if r.divergence.overstates(m) {
+		if r.distrusts(in.from, m) {
 			return 0
 		}
 		if isCampaignRequest(m) {
@@ -153,12 +160,22 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 		r.peers.responded(m, in.epoch, r.now, r.host.clock.Load())
 		r.pacer.responded(in.from, m, r.raft.term)
 	case raftpb.MsgHeartbeat:
-		if r.divergence.lostEntries(m) {
-			r.state.halt(ErrForgot)
+		if !r.followsLeader(in, senderOf(m)) {
 			return 0
 		}
+		if r.divergence.lostEntries(m) {
+			r.suspectForgot(in.from, senderOf(m))
+			return 0
+		}
+		if r.history.inUse() {
+			r.leaders.limitCommit(m, r.raft.commit)
+		}
 	case raftpb.MsgVote, raftpb.MsgPreVote:
+		if r.leaders.forgot() {
+			return 0
+		}
 		r.sendKnown(in.from, m)
+		r.checkCandidate(in)
 		r.receiveCandidate(in.from, m)
 		return 0
 	case raftpb.MsgPreVoteResp:
@@ -175,10 +192,15 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 // receiveAppend offers the gate an append of the leader, or of the log that a recovering replica copies.
 func (r *replica) receiveAppend(m *raftpb.Message) (cost int) {
 	r.machine.LeaderCommitted(Index(m.GetCommit()))
-	if list := m.GetEntries(); len(list) > 0 && len(list[len(list)-1].GetData()) > 0 { // not a leader's first entry
+	if list := m.GetEntries(); len(list) > 0 && !beginsTerm(list[len(list)-1]) {
 		r.quiescer.unused = false
 	}
 	return r.gate.offer(m, r.admit)
+}
+
+// beginsTerm reports whether an entry is the one that a new leader appends.
+func beginsTerm(e *raftpb.Entry) bool {
+	return len(e.GetData()) == 0 || e.GetType() == raftpb.EntryNormal && codec.TermID(e.GetData()) != 0
 }
 
 // retryGate admits the appends that no longer have to wait, and requests the bodies that the others lack.
@@ -266,12 +288,19 @@ func (r *replica) sendKnown(from NodeID, vote *raftpb.Message) {
 
 // receiveKnown commits an entry that another member knows to be committed, if this replica has no leader and stores
 // that entry. Raft sees a heartbeat of the sender, and then forgets it as leader.
-func (r *replica) receiveKnown(from ReplicaID, entry wal.Mark) {
-	r.ready()
-	if !r.state.halted() && r.divergence.knownDiverges(from, entry, r.last) {
-		r.state.halt(ErrDiverged)
+func (r *replica) receiveKnown(in *inboundMessage) {
+	from, entry := in.notice.From, wal.Mark{Term: in.notice.Term, Index: in.notice.Commit}
+	if r.ready(); r.state.halted() {
+		return
 	}
-	if r.state.halted() || r.raft.leader() != 0 || entry.Index <= r.raft.commit || !r.writer.stores(entry) {
+	if r.divergence.knownDiverges(from, entry, r.last) {
+		if from == r.raft.leader() || !r.history.inUse() {
+			r.refuseLeader(in.from, leaderTerm{from, r.raft.term}, r.afterApplied())
+		}
+		return
+	}
+	if r.raft.leader() != 0 || entry.Index <= r.raft.commit || !r.writer.stores(entry) ||
+		r.history.list.differsAt(in.history.Terms, entry.Index) {
 		return
 	}
 	r.sender.muted = true
@@ -288,10 +317,7 @@ func (r *replica) receiveRecovery(in *inboundMessage) (cost int) {
 		return 0
 	}
 	if f.Kind != codec.RecoveryAsk && f.Kind != codec.RecoveryPull {
-		if m := r.recovery.receiveResponse(in, r.now); m != nil {
-			return r.receiveAppend(m)
-		}
-		return 0
+		return r.receiveRecoveryResponse(in)
 	}
 	if r.source == nil {
 		r.source = &logSource{
@@ -315,6 +341,26 @@ func (r *replica) receiveRecovery(in *inboundMessage) (cost int) {
 	}
 	r.source.sendReport(in.from, f, r.recovery != nil, false)
 	return 0
+}
+
+// receiveRecoveryResponse handles the response to an ask or a pull. A recovering replica must not continue its log with
+// one that has another leader in one of its terms.
+func (r *replica) receiveRecoveryResponse(in *inboundMessage) (cost int) {
+	if r.recovery == nil {
+		r.receiveRefusedReport(in)
+		return 0
+	}
+	m := r.recovery.receiveResponse(in, r.now)
+	if c := r.recovery.copy; c != nil && c.source.Replica == in.recovery.From && in.recovery.Nonce == c.nonce {
+		if at := r.history.contradiction(in.history.Terms, 0); at.Index != 0 {
+			r.refuseLeader(in.from, leaderTerm{}, at)
+			return 0
+		}
+	}
+	if m == nil {
+		return 0
+	}
+	return r.receiveAppend(m)
 }
 
 // confirmAsk begins a leader's ReadIndex for an ask. The log is reported again once a majority has responded.

@@ -76,6 +76,7 @@ func (r *replica) send(m *raftpb.Message) {
 	if r.recovery != nil || r.writer.deferMessage(m) {
 		return
 	}
+	r.leaders.sent(m)
 	switch to, ok := r.members.nodeOf(ReplicaID(m.GetTo())); {
 	case !ok || to == r.host.o.Node:
 	case m.GetType() == raftpb.MsgSnap:
@@ -101,6 +102,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	if !routine || r.handle.work&workMessages != 0 {
 		cost += r.receiveAll(routine)
 	}
+	r.states.collect()
 	cost += r.retryGate()
 	r.tickRaft()
 	if !routine || r.disks.concerned() {
@@ -266,7 +268,8 @@ func (r *replica) mayPropose() bool {
 // replica.
 func (r *replica) proposeOne(p *plan, pending []proposal) int {
 	index, lead := r.log.Last().Index+1, r.lead.refs.Load()
-	n, size := p.build(pending, lead, index, r.marks.Committed)
+	compare := r.history.inUse() && r.states.due()
+	n, size := p.build(pending, lead, index, r.marks.Committed, compare)
 	if err := r.log.Reserve(p.app.Size()); err != nil {
 		p.discard()
 		switch {
@@ -290,6 +293,7 @@ func (r *replica) proposeOne(p *plan, pending []proposal) int {
 		r.writer.planned, r.proposePaused = plannedEntry{}, true
 		return 0
 	}
+	r.states.proposed(size, compare)
 	if r.ready(); r.writer.planned.index != 0 && !r.state.halted() {
 		panic(fmt.Sprintf("bug: raftstore: group %d: raft accepted entry %d and did not append it", uint64(r.id), index))
 	}
@@ -315,6 +319,7 @@ func (r *replica) ready() {
 		if r.lead.lost() {
 			r.stepDown()
 		}
+		r.noteTerms(rd.Entries)
 		for _, m := range rd.Messages {
 			switch m.GetType() {
 			case raftpb.MsgStorageAppend:
@@ -326,6 +331,17 @@ func (r *replica) ready() {
 			}
 			r.heartbeatIfLate()
 		}
+	}
+}
+
+// noteTerms adds the new entries of raft's log to the history.
+func (r *replica) noteTerms(entries []*raftpb.Entry) {
+	if r.raft.isLeader() {
+		r.history.addTermID(entries, r.raft.term)
+	}
+	for _, e := range entries {
+		entry := fromRaftEntry(e)
+		r.history.appended(&entry)
 	}
 }
 
@@ -445,7 +461,11 @@ func (r *replica) applyOne(p *plan, e *raftpb.Entry) error {
 		r.bodies.committed(mark.Term)
 	}
 	if e.GetType() == raftpb.EntryNormal {
-		return r.applyEntry(p, mark.Term, mark.Index, e.GetData())
+		err := r.applyEntry(p, mark.Term, mark.Index, e.GetData())
+		if err == nil && codec.IsCompared(e.GetData()) {
+			r.states.begin(mark)
+		}
+		return err
 	}
 	c, err := codec.ParseConfChange(e.GetData())
 	if err != nil {

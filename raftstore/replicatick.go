@@ -52,6 +52,10 @@ func (r *replica) tickRaft() {
 	if r.ticks = 0; n == 0 {
 		return
 	}
+	if r.leaders.forgot() && r.now >= r.leaders.refused.haltAt {
+		r.state.halt(ErrForgot)
+		return
+	}
 	r.gate.now += n
 	r.bodies.staged.Tick(n)
 	if r.bodies.tickInstall(n) {

@@ -14,6 +14,7 @@ type sender struct {
 	raft      *raftNode
 	members   *membership
 	peers     *peers
+	history   *termHistory
 	out       *outbox
 	beats     *beats
 	heartbeat int64 // interval, in ticks
@@ -55,7 +56,29 @@ func (s *sender) commitOnly(m *raftpb.Message) bool {
 }
 
 func (s *sender) sendMessage(to NodeID, m *raftpb.Message) {
-	s.sendFrame(to, func(dst []byte) []byte { return codec.AppendMessage(dst, m) })
+	var terms termList
+	switch m.GetType() {
+	case raftpb.MsgApp:
+		terms = s.history.since(Index(m.GetIndex()))
+	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgHeartbeat:
+		terms = s.history.recent()
+	default:
+	}
+	s.sendFrame(to, func(dst []byte) []byte { return codec.AppendMessage(s.appendHistory(dst, terms), m) })
+}
+
+// appendHistory begins a frame with some of this log's terms, if the group compares them.
+func (s *sender) appendHistory(dst []byte, terms termList) []byte {
+	if len(terms) == 0 || !s.history.inUse() {
+		return dst
+	}
+	return codec.AppendHistory(dst, codec.History{Terms: terms, Commit: s.raft.commit})
+}
+
+// sendNotice sends a notice with the terms from that of its entry on.
+func (s *sender) sendNotice(to NodeID, q codec.Notice) {
+	terms := s.history.since(q.Commit)
+	s.sendFrame(to, func(dst []byte) []byte { return codec.AppendNotice(s.appendHistory(dst, terms), q) })
 }
 
 // sendFrame drops frames to this node: the configuration may still name an earlier replica here, which is gone.
@@ -69,8 +92,7 @@ func (s *sender) sendFrame(to NodeID, encode func(dst []byte) []byte) {
 // sendKnown tells a replica that entries are committed.
 func (s *sender) sendKnown(node NodeID, to ReplicaID, entries ...wal.Mark) {
 	for _, e := range entries {
-		q := codec.Notice{Known: true, From: s.members.self, To: to, Term: e.Term, Commit: e.Index}
-		s.sendFrame(node, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
+		s.sendNotice(node, codec.Notice{Known: true, From: s.members.self, To: to, Term: e.Term, Commit: e.Index})
 	}
 }
 
@@ -85,8 +107,7 @@ func (s *sender) sendQuiesce() {
 		}
 		epoch, up := s.peers.nodes.epochOf(m.Node)
 		s.peers.of(m.Replica).assumedUp = up && !s.peers.unopened(m, epoch)
-		q := codec.Notice{From: s.members.self, To: m.Replica, Term: s.raft.term, Commit: last}
-		s.sendFrame(m.Node, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
+		s.sendNotice(m.Node, codec.Notice{From: s.members.self, To: m.Replica, Term: s.raft.term, Commit: last})
 	})
 }
 
@@ -136,7 +157,13 @@ func isCampaignRequest(m *raftpb.Message) bool {
 // sendRecovery sends a recovery frame in this replica's name and term.
 func (s *sender) sendRecovery(to NodeID, f *codec.Recovery) {
 	f.From, f.Term = s.members.self, s.raft.term
-	s.sendFrame(to, func(dst []byte) []byte { return codec.AppendRecovery(dst, f) })
+	var terms termList
+	if f.Kind == codec.RecoveryReport {
+		terms = s.history.recent()
+	} else if f.Append != nil {
+		terms = s.history.since(Index(f.Append.GetIndex()))
+	}
+	s.sendFrame(to, func(dst []byte) []byte { return codec.AppendRecovery(s.appendHistory(dst, terms), f) })
 }
 
 // logReport describes this replica's log.

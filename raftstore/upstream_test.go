@@ -61,7 +61,7 @@ func TestQuiesceSkipsUnmatchedMember(t *testing.T) {
 	}
 	c.drop = func(p *packet) bool {
 		for _, f := range p.frames {
-			if p.kind == "raft" && p.to == old.id && f.Data[0] == codec.QuiesceFrame {
+			if p.kind == "raft" && p.to == old.id && withoutHistory(f)[0] == codec.QuiesceFrame {
 				t.Error("a quiesce frame was sent to a member whose log does not match")
 			}
 		}

@@ -63,10 +63,10 @@ func newScenarioWith(t *testing.T, voters, learners int, o HostOptions) *scenari
 func (s *scenario) filter(p *packet) bool {
 	if p.kind == "raft" {
 		p.frames = slices.DeleteFunc(p.frames, func(f Frame) bool {
-			if f.Data[0] != codec.MessageFrame {
+			if withoutHistory(f)[0] != codec.MessageFrame {
 				return false
 			}
-			m, err := codec.ParseMessage(f.Data)
+			m, err := codec.ParseMessage(withoutHistory(f))
 			if err != nil {
 				s.t.Fatalf("node %d sends what can't be read: %v", p.from, err)
 			}

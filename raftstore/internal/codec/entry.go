@@ -6,6 +6,7 @@
 package codec
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -22,31 +23,71 @@ import (
 // The data of a normal entry is segment's commit table, followed by the commands of its items:
 //
 //	00 01     only in a written entry
+//	00 02     only in an entry after which the replicas compare their states
+//	00 03     only in the first entry of a term with an ID; the 8 bytes of the ID follow
 //	uvarint   number of items
 //	per item: uvarint of 2*len(command), plus 1 if the item has a body; then the command
 //
 // The n-th item with a body owns the n-th commit record. An entry with empty data has no items.
 //
 // A written entry may be acknowledged before it is flushed. A release without written entries reads the mark as zero
-// items with trailing bytes, and rejects the entry.
+// items with trailing bytes, and rejects the entry. So does a release without the other marks.
 
-// writtenMark precedes the commands of a written entry.
-const writtenMark = "\x00\x01"
+// The marks that may precede the commands of an entry, in their order.
+const (
+	writtenMark = "\x00\x01"
+	compareMark = "\x00\x02"
+	termIDMark  = "\x00\x03"
+	termIDSize  = 8
+)
+
+// entryMarks is what the marks of an entry say.
+type entryMarks struct {
+	written, compare bool
+	termID           uint64
+}
+
+// cutMarks returns the marks of a normal entry, and the commands after them.
+func cutMarks(data []byte) (m entryMarks, commands []byte, err error) {
+	b, err := segment.Commands(data)
+	if err != nil || len(b) == 0 || b[0] != 0 {
+		return m, b, err
+	}
+	b, m.written = bytes.CutPrefix(b, []byte(writtenMark))
+	b, m.compare = bytes.CutPrefix(b, []byte(compareMark))
+	if id, ok := bytes.CutPrefix(b, []byte(termIDMark)); ok && len(id) >= termIDSize {
+		m.termID, b = binary.LittleEndian.Uint64(id), id[termIDSize:]
+	}
+	return m, b, nil
+}
 
 // AppendWrittenMark begins the commands of a written entry.
 func AppendWrittenMark(dst []byte) []byte { return append(dst, writtenMark...) }
 
 // IsWritten reports whether data is that of a written entry. It must be the data of a normal entry.
 func IsWritten(data []byte) bool {
-	if len(data) == 0 {
-		return false
-	}
-	b, err := segment.Commands(data)
-	return err == nil && hasWrittenMark(b)
+	m, _, _ := cutMarks(data)
+	return m.written
 }
 
-func hasWrittenMark(commands []byte) bool {
-	return len(commands) >= len(writtenMark) && string(commands[:len(writtenMark)]) == writtenMark
+// AppendCompareMark marks an entry after which the replicas compare their states.
+func AppendCompareMark(dst []byte) []byte { return append(dst, compareMark...) }
+
+// IsCompared reports whether the data of a normal entry has the mark of AppendCompareMark.
+func IsCompared(data []byte) bool {
+	m, _, _ := cutMarks(data)
+	return m.compare
+}
+
+// TermIDEntry returns the data of the first entry of a term with an ID. The entry has no items.
+func TermIDEntry(id uint64) []byte {
+	return segment.AppendData(nil, nil, AppendCommandCount(binary.LittleEndian.AppendUint64([]byte(termIDMark), id), 0))
+}
+
+// TermID returns the ID in the data of a normal entry, or 0.
+func TermID(data []byte) uint64 {
+	m, _, _ := cutMarks(data)
+	return m.termID
 }
 
 // ErrCommands means that the commands of an entry are malformed or do not match its commit table.
@@ -66,12 +107,9 @@ func AppendCommand(dst, command []byte, hasBody bool) []byte {
 
 // EachCommand calls fn for each item in the data of a normal entry. command aliases data.
 func EachCommand(data []byte, fn func(command []byte, hasBody bool)) error {
-	b, err := segment.Commands(data)
+	_, b, err := cutMarks(data)
 	if err != nil {
 		return err
-	}
-	if hasWrittenMark(b) {
-		b = b[len(writtenMark):]
 	}
 	r := varint.Reader{Rest: b}
 	count := r.Uint()

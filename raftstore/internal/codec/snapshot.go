@@ -21,6 +21,7 @@ import (
 //	flags     1 byte: the machine is empty; the configuration leaves joint consensus automatically
 //	replicas  four lists (voters, learners, outgoing voters, future learners), each: count, IDs
 //	members   count, each: replica, node, learner (0 or 1)
+//	terms     only in version 2, which a log with a term ID writes; see history.go
 //	runs      of live bodies, each: 1, term, sequence, count; or 2, term, sequence, length, digest; then 0
 //	machine   the state machine's bytes, up to the end
 //
@@ -30,6 +31,8 @@ const (
 	// SnapshotMagic starts a replica's snapshot. An owner's snapshot has only the machine's bytes.
 	SnapshotMagic   = "weida/rs"
 	snapshotVersion = 1
+	// snapshotVersionTerms is the version of a snapshot that lists its terms.
+	snapshotVersionTerms = 2
 
 	snapshotEmpty     = 1 << 0
 	snapshotAutoLeave = 1 << 1
@@ -59,6 +62,8 @@ type SnapshotHead struct {
 	Conf ConfState
 	// Members has a row for every replica that Conf names.
 	Members []base.Member
+	// Terms lists the last terms up to the snapshot. It is empty if none has an ID.
+	Terms []TermStart
 	// Empty means that the snapshot has no machine state, because the group begins with it.
 	Empty bool
 }
@@ -118,6 +123,10 @@ func writeHead(b *bufio.Writer, h *SnapshotHead) error {
 			learner = 1
 		}
 		buf = append(buf, learner)
+	}
+	if len(h.Terms) > 0 {
+		buf[len(SnapshotMagic)] = snapshotVersionTerms
+		buf = appendTerms(buf, h.Terms)
 	}
 	_, err := b.Write(buf)
 	return err
@@ -181,8 +190,9 @@ func ReadSnapshot(r io.Reader) (*SnapshotReader, error) {
 	switch {
 	case string(fixed[:len(SnapshotMagic)]) != SnapshotMagic:
 		return nil, fmt.Errorf("%w: wrong magic", ErrSnapshot)
-	case version != snapshotVersion:
-		return nil, fmt.Errorf("%w: version %d, this build reads %d", ErrSnapshot, version, snapshotVersion)
+	case version != snapshotVersion && version != snapshotVersionTerms:
+		return nil, fmt.Errorf("%w: version %d, this build reads up to %d", ErrSnapshot, version,
+			snapshotVersionTerms)
 	case flags > snapshotEmpty|snapshotAutoLeave:
 		return nil, fmt.Errorf("%w: flags %#x", ErrSnapshot, flags)
 	}
@@ -202,6 +212,11 @@ func ReadSnapshot(r io.Reader) (*SnapshotReader, error) {
 	}
 	if err := f.members(); err != nil {
 		return nil, err
+	}
+	if version == snapshotVersionTerms {
+		if err := f.terms(); err != nil {
+			return nil, err
+		}
 	}
 	return f, f.Head.check()
 }

@@ -113,7 +113,7 @@ func TestSnapshotFileStrict(t *testing.T) {
 			t.Fatalf("%+v: %v", h, err)
 		}
 	}
-	for at, v := range map[int]byte{0: 'x', len(SnapshotMagic): 2, len(SnapshotMagic) + 1: 4} {
+	for at, v := range map[int]byte{0: 'x', len(SnapshotMagic): 3, len(SnapshotMagic) + 1: 4} {
 		bad := bytes.Clone(b)
 		bad[at] = v
 		if err := readAll(bad); !errors.Is(err, ErrSnapshot) {
