@@ -60,6 +60,10 @@ import (
 //	W14 group cap    A message group has no more open deliveries than its concurrency.
 //	T1 lifetime      A queue ends only after it has been unused for its lifetime, and then refuses every use.
 //	T2 hold          No message leaves by a move while the queue has a hold.
+//	R1 healthy       After a rollback, nothing is lost that is confirmed once all replicas agree (rollbackrun.go).
+//	R2 no secret     A message that is confirmed after the last rollback is lost only if a divergence is reported.
+//	R3 same state    Replicas that have caught up have the same state, or one of them is reported.
+//	R4 no alarm      Replicas are reported to differ only after a rollback, a data loss or a change of a state.
 //	H1 true answer   A confirmed settle took effect with its verb. An open delivery's settle or a repeat is not refused.
 //	H2 one handler   No handler sees a delivery that is withdrawn, so no two see the same attempt (handlercheck.go).
 //	H3 resume        A consumer that returns with its token keeps its deliveries, and gets nothing while it is away.
@@ -170,7 +174,7 @@ func (k *checker) created(m *message) {
 // leads records that a replica serves its queue in a term.
 func (k *checker) leads(r *replica, t raftstore.Term) {
 	l := k.ledger(r.id)
-	if other, ok := l.leaders[t]; ok && other != r.n.id {
+	if other, ok := l.leaders[t]; ok && other != r.n.id && !k.o.rollbacks {
 		k.fail("L1 g%d: n%d and n%d both lead in term %d", r.id, other, r.n.id, t)
 	}
 	l.leaders[t], l.lastTerm = r.n.id, max(l.lastTerm, t)
@@ -309,6 +313,9 @@ func (k *checker) confirmed(r *replica, m *message, c confirmation) {
 	}
 	if m.routed != nil {
 		k.copyConfirmed(r.n, m.routed, c.evidence)
+	}
+	if k.o.rollbacks {
+		k.rollbacks.confirmed(m, c.evidence)
 	}
 	if c.evidence.Replicas == 0 || k.outdated(r) {
 		return

@@ -37,6 +37,8 @@ type options struct {
 	cycles bool // a work run with a cycle of dead-letter queues, and a queue with a lifetime (cyclerun.go)
 	fanOut bool // a work run whose dead letters go to several queues (fanoutrun.go)
 
+	rollbacks bool // disks are put back to earlier states (rollbackrun.go)
+
 	keys bool // messages have idempotency keys (keysrun.go)
 
 	exchanges bool // the clients publish to exchanges (exchangerun.go)
@@ -73,6 +75,8 @@ type cluster struct {
 	stats     stats
 	producers []*producer
 	instances uint64 // of producers, consumers, pollers, and moved and routed messages, so far
+
+	rollbacks *rollbackRun // nil in other runs
 
 	// Of an exchange run.
 	callers   []*caller

@@ -122,6 +122,9 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 	row := k.Status.Placement[slices.IndexFunc(k.Status.Placement, func(p control.Replica) bool {
 		return p.Number == uint64(c.n.id) && (p.Lost == "" || k.Status.Destroying)
 	})]
+	if err := c.n.rollbacks.trouble(c.n, row.Replica); err != nil {
+		return false, err
+	}
 	r := c.replica(k)
 	if r == nil || r.queue.Owned() != row.Owner || r.queue.Replica() != row.Replica {
 		c.n.closeReplica(r)
@@ -174,6 +177,9 @@ func injected(err error) bool {
 // Group implements control.NodeRuntime.
 func (c *controller) Group(k control.Queue) (control.Group, error) {
 	q := c.replica(k).queue
+	if err := c.n.rollbacks.trouble(c.n, q.Replica()); err != nil {
+		return control.Group{}, err
+	}
 	g := engine.GroupOf(q.Group().Status())
 	spec := c.n.o.bug.spec(k.Spec)
 	g.Serves = g.Serves && q.Leadership().Local != nil && q.Policy() == engine.PolicyOf(&spec)

@@ -38,6 +38,9 @@ func (k *checker) hasLeft(g raftstore.GroupID, offset uint64) bool {
 // deliveries.
 func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *uint64) {
 	k.note("%v delivers offset %d, attempt %d, to session %x", r, e.Offset, e.Attempt, e.Session)
+	if k.o.rollbacks {
+		k.rollbacks.delivered[segment.DigestOf(body)] = true
+	}
 	if k.stats.deliveries++; k.outdated(r) {
 		return
 	}

@@ -10,6 +10,7 @@
 //	go run ./fuzz/sim --runs exchanges      run only the clients that publish to exchanges
 //	go run ./fuzz/sim --runs cycles         run only a cycle of dead-letter queues, and a queue with a lifetime
 //	go run ./fuzz/sim --runs fanout         run only a queue whose dead letters go to several queues
+//	go run ./fuzz/sim --runs rollback       run only disks that are put back to earlier states
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -36,8 +37,9 @@
 //   - An operator moves a queue between one, three and five replicas on any nodes, moves its leader, or restarts a node
 //     in order. The cluster version rises.
 //
-// Disks never lose flushed data and bytes never rot, so every message that is confirmed as flushed must survive. After
-// the faults end, the cluster must converge within a bound. Then its final state is checked and its queues are deleted.
+// Outside of a rollback run, disks never lose flushed data and bytes never rot, so every message that is confirmed as
+// flushed must survive. After the faults end, the cluster must converge within a bound. Then its final state is checked
+// and its queues are deleted.
 //
 // # Consumers
 //
@@ -48,7 +50,7 @@
 //
 // # Work runs
 //
-// Each seed has eight runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has nine runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
@@ -112,6 +114,13 @@
 // The fan-out run (fanoutrun.go) is a work run whose dead letters go through an exchange to three queues. These may be
 // full, written, or have fewer replicas, and the binding of one comes and goes. Each dead letter must arrive exactly
 // once in the two others. In a third of the seeds, the cluster gets the version for that during the run.
+//
+// # Rollback runs
+//
+// The rollback run (rollbackrun.go) puts a node's disk back to an earlier state, once or twice, among other faults.
+// Mostly it arranges that the node then meets only one that was down. A queue may so get two histories, and the checker
+// follows neither: the rules R1 to R3 judge what is confirmed, delivered and reported. Afterwards an operator replaces
+// the diverged replicas, and every replica leads once. In one seed of five, the state of one replica is then changed.
 //
 // # Checks
 //

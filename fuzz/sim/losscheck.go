@@ -65,8 +65,9 @@ func (l *lossLedger) abandoned(m wal.Mark) bool {
 }
 
 // outdated reports whether a replica has applied entries that a data-loss event has replaced. Its clients are not
-// checked, because they hear of a history that the event has declared lost.
-func (k *checker) outdated(r *replica) bool { return k.ledger(r.id).abandoned(r.last) }
+// checked, because they hear of a history that the event has declared lost. A rollback run has no single history, and
+// its own checks.
+func (k *checker) outdated(r *replica) bool { return k.o.rollbacks || k.ledger(r.id).abandoned(r.last) }
 
 // votersAmong returns the nodes of the members that vote.
 func votersAmong(members []raftstore.Member) (set []raftstore.NodeID) {
@@ -195,7 +196,7 @@ func (k *checker) watchRecovery(r *replica) {
 		k.recovered(r.n, r.id)
 		return
 	}
-	if !k.ledger(r.id).harmed[r.n.id] {
+	if !k.ledger(r.id).harmed[r.n.id] && !k.o.rollbacks {
 		k.fail("P4 %v is recovering, and has lost no write", r)
 	}
 	if k.updateMajority(r.id, false); rep.Recovering.Source != r.source {
@@ -280,7 +281,7 @@ func (k *checker) checkLoss(r *replica, e lossEvent) {
 // givenUp checks a replica that has found that its log contradicts the leader's. Only a replica that took no part in a
 // recovery from the best log may do so. The reconcilers must then replace it.
 func (k *checker) givenUp(r *replica, err error) {
-	if k.ledger(r.id).majorityCuts == 0 {
+	if k.ledger(r.id).majorityCuts == 0 && !k.o.rollbacks {
 		k.fail("Q4 %v halts, and no majority has lost power: %v", r, err)
 	}
 }

@@ -31,6 +31,7 @@ func command(args []string, out io.Writer) error {
 	runs := f.String("runs", "all", "the runs of each seed: plain, work (queues with a policy), written (replicated "+
 		"queues that acknowledge before they flush), maintenance (planned events), keys (idempotency keys), "+
 		"exchanges (routed messages), cycles (retry loops), fanout (dead letters for several queues), "+
+		"rollback (disks that are put back), "+
 		"both (plain and work) or all")
 	written := f.Bool("written", false, "the same as --runs written")
 	if err := f.Parse(args); err != nil {
@@ -43,7 +44,7 @@ func command(args []string, out io.Writer) error {
 	}
 	if len(kindsOf(*runs)) == 0 {
 		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, cycles, fanout, "+
-			"both or all", *runs)
+			"rollback, both or all", *runs)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })

@@ -111,6 +111,7 @@ var mutationList = []mutation{
 		"the engine is told that one replica too many has written an entry"),
 	bugOf(writtenOptions, "alwaysWritten", "", "an entry with flushed evidence is acknowledged after its write"),
 	bugOf(writtenOptions, "noWatermarks", "P4", "a kill counts as a power cut"),
+	bugOf(rollbackOptions, "noComparison", "R3", "replicas compare neither the IDs of their terms nor their states"),
 	needsLoss(bug("hideLoss", "a queue does not record a data-loss event")),
 	needsLoss(bug("lateLoss", "a data-loss event begins one offset too late")),
 	needsLoss(replicaRule("recovery", "a replica takes part at once after a power cut", "")),

@@ -10,6 +10,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/feature"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -113,6 +114,9 @@ func (n *node) boot() {
 		Store: n.store, Shards: 1 + int(n.seed%2), ParkTicks: 5, SnapshotBytes: n.o.snapshotBytes,
 		Node: n.id, Transport: n, TransferBytes: n.o.transferBytes, RoomBytes: 1 << 20,
 		InboxMessages: n.o.inboxMessages, Event: n.hostEvent, FlushTicks: n.o.flushTicks,
+		CompareTicks: 5, Compare: func() bool {
+			return n.controller.state.ClusterVersion() >= feature.ComparedReplicas && n.o.bug != "noComparison"
+		},
 		Retired: func(g raftstore.GroupID) bool { return n.controller.state.GroupRetired(uint64(g)) },
 	})
 	n.up = true
@@ -154,6 +158,9 @@ func (n *node) hostEvent(e raftstore.Event) {
 	}
 	if e.Kind == raftstore.CloseFailed && n.flushFails {
 		n.check.closeFailed(n, e.Group)
+	}
+	if e.Kind == raftstore.ReplicasDiffer && !n.o.rollbacks && n.check.ledger(e.Group).majorityCuts == 0 {
+		n.fail("R4 %v g%d differs from n%d at entry %d", n, e.Group, e.Node, e.Index)
 	}
 	if e.Group == 0 { // the state of a disk has changed
 		n.controller.wakeAll()

@@ -154,7 +154,7 @@ var _ interface {
 
 // Apply implements raftstore.Machine.
 func (r *replica) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
-	items = r.n.o.bug.items(items)
+	items = r.n.rollbacks.changeState(r, r.n.o.bug.items(items))
 	r.n.check.applied(r, t, i, items)
 	r.Machine.Apply(t, i, items)
 	r.noteTick()
@@ -211,6 +211,9 @@ func (r *replica) Halted(err error) {
 	n := r.n
 	n.note("%v halted: %v", r, err)
 	r.Machine.Halted(err)
+	if n.o.rollbacks && n.rollbacks.halted(r, err) {
+		return
+	}
 	if errors.Is(err, raftstore.ErrForgot) {
 		n.fail("Q4 %v halts: %v", r, err)
 	}

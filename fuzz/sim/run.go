@@ -31,11 +31,14 @@ var runKinds = []runKind{
 	{"exchanges", exchangeOptions, exchangeCases},
 	{"cycles", cycleOptions, cycleCases},
 	{"fanout", fanOutOptions, fanOutCases},
+	{"rollback", rollbackOptions, rollbackCases},
 }
 
 // runName returns the name of the kind of a run.
 func (o *options) runName() string {
 	switch {
+	case o.rollbacks:
+		return "rollback"
 	case o.exchanges:
 		return "exchanges"
 	case o.cycles:
@@ -136,6 +139,9 @@ func (c *cluster) startClients(g *group) {
 func (c *cluster) play() {
 	var kinds []func(*cluster)
 	switch {
+	case c.o.rollbacks:
+		newRollbackRun(c).play()
+		return
 	case c.o.maintenance:
 		c.addMaintenanceQueues()
 		c.start()

@@ -46,6 +46,8 @@ const (
 	HandlerErrors = 8
 	// MessageGroups lets a queue keep the order of each group of its messages, and give the groups turns.
 	MessageGroups = 8
+	// ComparedReplicas gives terms IDs, and lets replicas compare their logs and the hashes of their states.
+	ComparedReplicas = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.
