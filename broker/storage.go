@@ -115,6 +115,8 @@ func groupEvent(log *slog.Logger, m *cluster.Manager, e raftstore.Event) {
 		return
 	case raftstore.DamageHarmless, raftstore.Shortage:
 		write = log.Warn
+	case raftstore.ReplicasDiffer:
+		write, attrs = log.Error, append(attrs, "node", uint64(e.Node), "name", m.NodeName(e.Node))
 	case raftstore.DamageFound:
 		write = log.Error
 	case raftstore.DamageStays:

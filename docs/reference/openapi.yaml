@@ -4251,6 +4251,17 @@ components:
         messages:
           type: integer
           format: uint64
+        fromTerm:
+          type: integer
+          format: uint64
+        fromOffset:
+          type: integer
+          format: uint64
+        state:
+          type: boolean
+        against:
+          type: integer
+          format: uint64
       required:
       - group
       - replica

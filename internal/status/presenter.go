@@ -136,7 +136,8 @@ func (c *Cluster) withProblems(v *view, stored []control.Condition) []control.Co
 		x := control.Condition{Type: control.CondGroup}
 		switch {
 		case p.divergence != nil:
-			x.Reason, x.Message = ReasonDiverged, p.divergence.Why(node, v.leader)+"; "+p.divergence.Remedy(node)
+			why, remedy := c.describeDivergence(v, p)
+			x.Reason, x.Message = ReasonDiverged, why+"; "+remedy
 		case slices.ContainsFunc(stored, func(s control.Condition) bool { return s.Message == p.failure.Message }):
 			continue
 		default:

@@ -45,6 +45,7 @@ type candidate struct {
 	row        *control.Replica
 	halted     bool // it is open, but takes no part in its group
 	recovering bool // it votes only after it has heard from a leader or from every voter
+	conflicts  bool // its log contradicts another survivor's, so they do not vote for each other
 	damage     int  // found in its files and not repaired
 }
 
@@ -111,20 +112,24 @@ func (c *Cluster) controlLost() bool {
 	return voters > 0 && answering <= voters/2
 }
 
-// recoverable returns the queue of a group, or why it cannot be recovered whatever its replicas hold.
-func (c *Cluster) recoverable(group string) (*control.Queue, error) {
-	i := slices.IndexFunc(c.Registry.Queues, func(q control.Queue) bool { return QueueGroup(q.Metadata.Name) == group })
-	led := slices.ContainsFunc(c.Facts, func(f Facts) bool {
+// controlLeaderless reports whether no node says that it leads the control group.
+func (c *Cluster) controlLeaderless() bool {
+	return !slices.ContainsFunc(c.Facts, func(f Facts) bool {
 		return slices.ContainsFunc(f.Groups, func(g Group) bool {
 			return g.Queue == "" && (g.Role == RoleLeader || g.Role == RoleOwner)
 		})
 	})
+}
+
+// recoverable returns the queue of a group, or why it cannot be recovered whatever its replicas hold.
+func (c *Cluster) recoverable(group string) (*control.Queue, error) {
+	i := slices.IndexFunc(c.Registry.Queues, func(q control.Queue) bool { return QueueGroup(q.Metadata.Name) == group })
 	switch {
 	case group == ControlName:
 		return nil, unsafe("a running node cannot recover the control group; %s", recoverOffline)
 	case i < 0:
 		return nil, refuse(wire.NoSuchResource, "Group %q", Clip(group))
-	case !led:
+	case c.controlLeaderless():
 		return nil, unsafe("the control group has no leader; if its majority is lost too, %s", recoverOffline)
 	case c.Registry.ClusterVersion < control.OperationsVersion:
 		return nil, unsafe("a running cluster recovers a queue from cluster version %d on, and this one has "+
@@ -184,7 +189,7 @@ func PlanRecovery(c *Cluster, group string) (a RecoverResponse, command control.
 func goesOn(q *control.Queue, survivors []candidate) bool {
 	running := func(p *control.Replica, orRecovering bool) bool {
 		return slices.ContainsFunc(survivors, func(r candidate) bool {
-			return r.row.Replica == p.Replica && !r.halted && (orRecovering || !r.recovering)
+			return r.row.Replica == p.Replica && !r.halted && !r.conflicts && (orRecovering || !r.recovering)
 		})
 	}
 	rows := q.Status.Placement
@@ -220,6 +225,9 @@ func (c *Cluster) surveyReplica(q *control.Queue, row *control.Replica) (r candi
 		r.Term, r.Index, r.Messages, r.NextOffset = g.Tail.Term, g.Written, g.Tail.Messages, g.Tail.NextOffset
 		r.halted = g.Trouble != "" && !g.DiskFull && g.Role != RoleOwner
 		r.recovering = g.recovering()
+		r.conflicts = slices.ContainsFunc(f.Diverged, func(d Divergence) bool {
+			return d.Group == uid && d.Against != 0 && !d.State
+		})
 		if g.Damage != nil {
 			r.damage = g.Damage.Open
 		}

@@ -10,13 +10,12 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/datadir"
-	"weida/broker/internal/registry"
 	"weida/internal/status"
 	"weida/raftstore"
 )
 
-// A replica has diverged when the leader's log contradicts entries that are committed here. It may hold the last copy
-// of confirmed messages, so it is never opened again, replaced or removed without the operator. The one exception is
+// A replica has diverged when a majority contradicts its log or its state. It may hold the last copy of confirmed
+// messages, so it is never opened again, replaced or removed without the operator. The one exception is
 // aheadOfBlackout.
 
 // divergedFile lists the diverged replicas of this node as JSON. Without it a restarted replica could be overwritten by
@@ -90,13 +89,50 @@ func (r *Replicas) openDivergence(q *engine.Queue) (status.Divergence, bool) {
 	if q == nil || !errors.Is(q.Err(), raftstore.ErrDiverged) {
 		return status.Divergence{}, false
 	}
-	marks, counts := q.Group().Status().Marks, q.Counts()
-	d := status.Divergence{
-		Group: uint64(q.ID()), Replica: q.Replica(), Dir: r.dir.Group(uint64(q.ID())), Index: uint64(marks.Applied),
-		Term: uint64(marks.Term), NextOffset: counts.In, Messages: counts.Present(),
+	d, differs := r.queueDivergence(q)
+	return d, differs && d.Against == 0
+}
+
+// groupDivergence describes an open replica that has diverged, or that differs from another.
+func (r *Replicas) groupDivergence(g raftstore.Group) (d status.Divergence, differs bool) {
+	s := g.Status()
+	if s.Replication == nil {
+		return d, false
 	}
-	if terms := q.TermStarts(); len(terms) > 0 {
+	d = status.Divergence{
+		Group: uint64(s.Group), Replica: uint64(s.Replication.Self), Index: uint64(s.Marks.Applied), Term: uint64(s.Marks.Term),
+	}
+	halted, c := errors.Is(s.ReadOnly, raftstore.ErrDiverged), s.Replication.Conflict
+	if c == nil && !halted {
+		return d, false
+	}
+	if d.Dir = r.dir.Group(d.Group); c == nil {
+		return d, true
+	}
+	if d.FromTerm, d.State = uint64(c.Term), c.State; c.State {
+		d.Index = uint64(c.Index)
+	}
+	if !halted {
+		d.Against = uint64(c.Node)
+	}
+	return d, true
+}
+
+// queueDivergence is groupDivergence with the messages of a queue.
+func (r *Replicas) queueDivergence(q *engine.Queue) (status.Divergence, bool) {
+	d, differs := r.groupDivergence(q.Group())
+	if !differs {
+		return d, false
+	}
+	counts, terms := q.Counts(), q.TermStarts()
+	d.NextOffset, d.Messages = counts.In, counts.Present()
+	if len(terms) > 0 {
 		d.Term = terms[len(terms)-1].Term
+	}
+	if k := slices.IndexFunc(terms, func(t engine.TermStart) bool { return t.Term >= d.FromTerm }); d.FromTerm != 0 {
+		if d.FromOffset = counts.In; k >= 0 {
+			d.FromOffset = terms[k].Offset
+		}
 	}
 	return d, true
 }
@@ -115,21 +151,25 @@ func (r *Replicas) divergence(open *engine.Queue, group, replica uint64) (status
 	return d, exists || err != nil
 }
 
-// Divergences lists this node's diverged replicas of the given queues and of the control group.
+// Divergences lists this node's diverged replicas of the given queues and of the control group, and those that differ
+// from another while no majority has decided.
 func (r *Replicas) Divergences(queues []control.Queue) (list []status.Divergence) {
-	if errors.Is(r.registry.Err(), raftstore.ErrDiverged) {
-		s := r.registry.Group().Status()
-		list = append(list, status.Divergence{
-			Group: uint64(registry.GroupID), Replica: uint64(s.Replication.Self), Dir: r.dir.Group(uint64(registry.GroupID)),
-			Index: uint64(s.Marks.Applied), Term: uint64(s.Marks.Term),
-		})
+	if d, ok := r.groupDivergence(r.registry.Group()); ok {
+		list = append(list, d)
 	}
 	for i := range queues {
 		k := &queues[i]
-		if row := r.self.replica(k); row != nil {
-			if d, ok := r.divergence(r.queues.Of(k), k.Metadata.UID, row.Replica); ok {
-				list = append(list, d)
-			}
+		row := r.self.replica(k)
+		if row == nil {
+			continue
+		}
+		q := r.queues.Of(k)
+		d, ok := r.divergence(q, k.Metadata.UID, row.Replica)
+		if !ok && q != nil {
+			d, ok = r.queueDivergence(q)
+		}
+		if ok {
+			list = append(list, d)
 		}
 	}
 	return list

@@ -39,6 +39,7 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/internal/placement"
 	"weida/raftstore"
 	"weida/wal"
@@ -176,6 +177,7 @@ func (m *Manager) Configure(o *raftstore.HostOptions) {
 		m.Registry.Read(func(s *control.State) { retired = s.GroupRetired(uint64(g)) })
 		return retired
 	}
+	o.Compare = func() bool { return m.Version() >= feature.ComparedReplicas }
 	if m.Peers != nil {
 		o.Node, o.Transport = m.Peers.number, m.Peers.links
 	}
