@@ -68,6 +68,6 @@ func printReport(r *backup.Report, asJSON bool) error {
 		b.WriteByte('\n')
 	}
 	fmt.Fprintf(&b, "%s: %s\n", r.Summary, wording.Amount(r.Messages, "message"))
-	_, err := os.Stdout.Write(b.Bytes())
+	_, err := os.Stdout.WriteString(wording.Visible(b.String()))
 	return err
 }

@@ -109,7 +109,7 @@ func (d *userDeletion) end(cmd *cobra.Command, id string) error {
 		if d.json {
 			err = printJSON("queue", d.queue, d.kind.word, id, "result", result)
 		} else {
-			_, err = fmt.Printf("queue/%s %s %s %s\n", d.queue, d.kind.word, wording.Word(id), result)
+			_, err = fmt.Printf("queue/%s %s %s %s\n", wording.Visible(d.queue), d.kind.word, wording.Word(id), result)
 		}
 		if err != nil {
 			return err

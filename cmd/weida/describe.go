@@ -68,7 +68,7 @@ func newDescribe() *cobra.Command {
 type sheet struct{ w *tabwriter.Writer }
 
 func (s sheet) row(name, format string, args ...any) {
-	fmt.Fprintf(s.w, "  %s\t%s\n", name, fmt.Sprintf(format, args...))
+	fmt.Fprintf(s.w, "  %s\t%s\n", name, wording.Visible(fmt.Sprintf(format, args...)))
 }
 
 // membersOf returns the nodes' names by key, or nil if the names are not needed or not available.
@@ -90,7 +90,7 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 		return errors.Join(decoded("node", it.JSON, func(n status.Member) { s.node(it, n, now) }), s.w.Flush())
 	}
 	m := it.Metadata
-	fmt.Fprintf(s.w, "%s %s\n", it.Kind, m.Name)
+	fmt.Fprintf(s.w, "%s %s\n", it.Kind, wording.Visible(m.Name))
 	s.row("phase", "%s · generation %d, %s", phaseOf(it), m.Generation, generationState(it))
 	s.row("version", "%d · uid %d · made %s (%s ago)", m.ResourceVersion, m.UID, when(m.CreationTimestamp),
 		age(m.CreationTimestamp, now))
@@ -319,7 +319,7 @@ func (s sheet) node(it *adminclient.Resource, n status.Member, now time.Time) {
 	if n.Status.Voter {
 		part = "voter"
 	}
-	fmt.Fprintf(s.w, "%s %s\n", it.Kind, m.Name)
+	fmt.Fprintf(s.w, "%s %s\n", it.Kind, wording.Visible(m.Name))
 	s.row("number", "%d · version %d · added %s ago", m.UID, m.ResourceVersion, age(m.CreationTimestamp, now))
 	s.row("state", "%s · %s of the control group", n.Status.State, part)
 	if n.Status.Zone != "" {

@@ -86,7 +86,7 @@ type row struct{ headings, cells []string }
 
 // add appends a cell.
 func (r *row) add(heading string, value any) {
-	r.headings, r.cells = append(r.headings, heading), append(r.cells, fmt.Sprint(value))
+	r.headings, r.cells = append(r.headings, heading), append(r.cells, wording.Visible(fmt.Sprint(value)))
 }
 
 // addIf appends a cell that is a dash unless the value is known.

@@ -9,6 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/terminal"
+	"weida/cmd/weida/internal/wording"
 )
 
 func newPurge() *cobra.Command {
@@ -43,7 +44,8 @@ func newPurge() *cobra.Command {
 		case asJSON:
 			return printJSON("queue", args[0], "purged", p.Count, "left", p.Left)
 		}
-		fmt.Printf("queue/%s purged: %d messages taken out, %d left under delivery\n", args[0], p.Count, p.Left)
+		fmt.Printf("queue/%s purged: %d messages taken out, %d left under delivery\n", wording.Visible(args[0]),
+			p.Count, p.Left)
 		return nil
 	})
 }

@@ -47,7 +47,8 @@ func TestOutputOfUnusualMessages(t *testing.T) {
 	}
 	for _, command := range []string{
 		"get message-groups Q -o yaml", "get message-groups Q -o json", "get queue Q -o yaml", "get queues -o json",
-		"peek Q -o json", "quorum describe Q -o json", "export",
+		"peek Q -o json", "quorum describe Q -o json", "export", "get queues", "describe queue Q", "status --all",
+		"peek Q", "backup --out backup",
 	} {
 		out := s.run(0, "", strings.ReplaceAll(command, "Q", name))
 		if strings.Contains(out, name) || !strings.Contains(strings.ToLower(out), `a\u202eb`) {

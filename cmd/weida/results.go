@@ -65,7 +65,7 @@ func (r *resultPrinter) print(k control.Kind, name, result string, it *adminclie
 			return false
 		}
 	case err == nil:
-		fmt.Fprintf(r.out, "%s/%s %s\n", adminclient.Word(k), name, result)
+		fmt.Fprintf(r.out, "%s/%s %s\n", adminclient.Word(k), wording.Visible(name), result)
 		if it != nil && !it.Changed { // after a change, the conditions are still stale
 			warn(it)
 		}

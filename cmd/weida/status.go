@@ -216,7 +216,7 @@ func statusText(c *status.ClusterStatus, all bool) []byte {
 	if hidden > 0 {
 		fmt.Fprintf(&b, "and %d more that are healthy; --all shows them\n", hidden)
 	}
-	return b.Bytes()
+	return []byte(wording.Visible(b.String()))
 }
 
 // otherCauses returns the causes of an unhealthy cluster that the headline's two counts do not show.

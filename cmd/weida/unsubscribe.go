@@ -9,6 +9,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/messages"
+	"weida/cmd/weida/internal/wording"
 )
 
 func newUnsubscribe() *cobra.Command {
@@ -52,7 +53,7 @@ func manageCommand(cmd *cobra.Command, what, result string,
 		case asJSON:
 			return printJSON("queue", args[0], what, args[1], "result", result)
 		}
-		fmt.Printf("queue/%s %s %s %s\n", args[0], what, args[1], result)
+		fmt.Printf("queue/%s %s %s %s\n", wording.Visible(args[0]), what, wording.Visible(args[1]), result)
 		return nil
 	})
 }

@@ -15,8 +15,8 @@ import (
 	"weida/cmd/weida/internal/wording"
 )
 
-// ChildFlag marks a node started by `dev`. Such a node serves applications once a byte arrives on its standard input. It
-// stops cleanly when that input closes, so it does not outlive a killed parent.
+// ChildFlag marks a node started by `dev`. Such a node serves applications once a byte arrives on its standard input.
+// It stops cleanly when that input closes, so it does not outlive a killed parent.
 const ChildFlag = "child"
 
 // supervisor runs nodes as child processes. It is safe for concurrent use.

@@ -22,6 +22,12 @@ func Printable(s string) string {
 	return s
 }
 
+// Visible escapes the characters of a formatted text that are invisible or reorder a line, such as U+202E. Line ends
+// and tabs stay.
+func Visible(s string) string { return escape(s, isInvisible) }
+
+func isInvisible(r rune) bool { return unicode.In(r, unicode.Cf, unicode.Zl, unicode.Zp) }
+
 // Word is printable for text among other words, so it also quotes empty text, spaces and quotes.
 func Word(s string) string {
 	if s == "" || strings.ContainsAny(s, ` "`) {
@@ -70,9 +76,13 @@ func withoutMiddle(s string, limit, keep int) string {
 func cutText(s string, n int) string { return strings.ToValidUTF8(s[:n], "") }
 
 func escapeControls(s string) string {
+	return escape(s, func(r rune) bool { return unicode.IsControl(r) && r != '\t' || isInvisible(r) })
+}
+
+func escape(s string, selects func(rune) bool) string {
 	var b strings.Builder
 	for _, r := range s {
-		if unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) && r != '\t' {
+		if selects(r) {
 			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
 		} else {
 			b.WriteRune(r)
