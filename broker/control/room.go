@@ -15,7 +15,11 @@ func (r *LeaderReconciler) withRoom(t *task, q *Queue, s *State, plan planner) (
 		t.failure.fresh = t.failure.err != nil // an earlier lack of room stands until the nodes have answered
 		return nil, r.o.BackoffMin
 	}
-	bytes := u.Queues[q.Metadata.UID].Bytes
+	usage, led := u.Queues[q.Metadata.UID]
+	if !led {
+		return nil, r.o.Poll // its size is unknown, and there is no leader to copy from
+	}
+	bytes := usage.Bytes
 	var incoming map[uint64]int64
 	if bytes > placement.LargeBytes { // this reads every queue
 		incoming = r.incomingBytes(s, u)
@@ -27,8 +31,8 @@ func (r *LeaderReconciler) withRoom(t *task, q *Queue, s *State, plan planner) (
 	if i < 0 {
 		return want, 0
 	}
-	return nil, min(planLifetime, r.failedWith(t, &Trouble{Reason: "NoRoom", Message: fmt.Sprintf("the disk of node %q "+
-		"has no room for a new replica of it; free space there, add a node with `weida node add`, or change "+
+	return nil, min(planLifetime, r.failedWith(t, &Trouble{Reason: "NoRoom", Message: fmt.Sprintf("node %q has no room "+
+		"for a new replica of it, or does not answer; free space there, add a node with `weida node add`, or change "+
 		"spec.replicas or spec.placement", s.nodes.get(fresh[i]).Metadata.Name)}))
 }
 

@@ -13,11 +13,14 @@ func (u *Usage) Describe(n *Node) {
 	n.Disk, n.Reserve, n.Silent = disk, u.Reserves[n.Number], !answered
 }
 
-// HasRoom is Node.HasRoom for the node with a number.
+// negligibleBytes is a size for which a node of unknown size has room.
+const negligibleBytes = 1 << 20
+
+// HasRoom is Node.HasRoom for the node with a number. One that has not answered has room only for very little.
 func (u *Usage) HasRoom(node uint64, bytes int64) bool {
 	n := Node{Number: node}
 	u.Describe(&n)
-	return n.HasRoom(bytes)
+	return n.HasRoom(bytes) && (!n.Silent || bytes <= negligibleBytes)
 }
 
 // QueueUsage is what the nodes report of one queue.

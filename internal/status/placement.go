@@ -132,12 +132,13 @@ func (c *Cluster) Usage() *placement.Usage {
 		}
 	}
 	for _, v := range c.views() {
-		if v.leader == nil {
+		if v.leader == nil || v.leader.Live == nil { // a new leader does not know the size yet
 			continue
 		}
-		q := placement.QueueUsage{Recovering: len(v.recovering) > 0}
-		if l := v.leader.Live; l != nil {
-			q.Bytes = int64(l.Bytes + control.MessageOverhead*(l.Ready+l.Unsettled+l.Delayed+l.Dead))
+		l := v.leader.Live
+		q := placement.QueueUsage{
+			Bytes:      int64(l.Bytes + control.MessageOverhead*(l.Ready+l.Unsettled+l.Delayed+l.Dead)),
+			Recovering: len(v.recovering) > 0,
 		}
 		if r := v.leader.Replication; r != nil {
 			for _, f := range r.Followers {
