@@ -25,7 +25,7 @@ const (
 // DiskStatus describes a node's own disk.
 type DiskStatus struct {
 	State DiskState
-	// Space is the result of the last poll. Total is 0 before the first poll, and if the file system has no limit.
+	// Space is the result of the last poll. Total is 0 if the file system has no limit.
 	Space fsync.Space
 	// Reserve is the number of free bytes that messages may not use.
 	Reserve int64

@@ -53,6 +53,9 @@ type Host struct {
 func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
 	h.pool.Limit, h.disk.poller.Limit, h.disk.host = h.o.JobWorkers, 1, h
+	if space, err := h.o.Store.Space(); err == nil { // a size of 0 would read as no limit until the first poll
+		h.disk.space = space
+	}
 	h.elections.free = electionSlotsMax
 	h.staging.Limit, h.gates.Limit = h.o.RoomBytes, gatesBytesMax
 	h.windows.limit = h.o.RoomBytes / 4 // a follower has several leaders
