@@ -33,6 +33,7 @@ type options struct {
 
 	maintenance bool // the only events are planned ones and the deaths of leaders (maintenancerun.go)
 	repairs     bool // a maintenance run with a repair, a drain and a rebalance (repairrun.go)
+	growsTo     int  // the cluster begins with one node, and grows to so many (growthrun.go); 0 if it does not
 
 	cycles bool // a work run with a cycle of dead-letter queues, and a queue with a lifetime (cyclerun.go)
 	fanOut bool // a work run whose dead letters go to several queues (fanoutrun.go)
@@ -114,9 +115,12 @@ func seeded(seed uint64, fn func()) {
 	fn()
 }
 
-func (c *cluster) node(id raftstore.NodeID) *node { return c.nodes[id-1] }
+// node returns the node with an id. That of a node which has joined is an index of the control log.
+func (c *cluster) node(id raftstore.NodeID) *node {
+	return c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.id == id })]
+}
 
-func (c *cluster) anyNode() raftstore.NodeID { return raftstore.NodeID(1 + c.rng.IntN(len(c.nodes))) }
+func (c *cluster) anyNode() raftstore.NodeID { return c.nodes[c.rng.IntN(len(c.nodes))].id }
 
 // addQueue creates a queue in the registry.
 func (c *cluster) addQueue(spec control.QueueSpec) *group {
@@ -180,7 +184,7 @@ func (c *cluster) heal() {
 	c.net.heal()
 	c.net.loss, c.net.double, c.net.late, c.net.transferCuts, c.net.corrupt, c.net.stalls = 0, 0, 0, 0, 0, 0
 	for _, n := range c.nodes {
-		n.disk.SetCapacity(0)
+		n.disk.SetCapacity(n.diskBytes)
 		n.speed, n.flushTakes = 1, quickFlush
 		if n.up {
 			n.fs.DieBefore(0) // a process that is dead already is noticed at its next step

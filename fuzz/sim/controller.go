@@ -10,6 +10,7 @@ import (
 	"weida/broker/queue"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/placement"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -30,9 +31,13 @@ func newController(n *node) *controller {
 	for i, command := range n.registry.log[:n.controlApplied] {
 		c.state.Apply(controlIndex(i), command)
 	}
+	var usage func() *placement.Usage
+	if n.o.growsTo > 0 {
+		usage = func() *placement.Usage { return n.survey().Usage() }
+	}
 	c.reconciler = control.NewReconciler(c, control.Options{ // short times, so that a run sees several changes finish
 		Node: n.key(), Name: n.String(), Disk: "disk-" + n.String(), Incarnation: n.incarnation, Founded: true,
-		Poll: 200, BackoffMax: 2000, Patience: 3000, Postponed: c.postponed,
+		Poll: 200, BackoffMax: 2000, Patience: 3000, Postponed: c.postponed, Usage: usage,
 	})
 	c.reconciler.Load(c.state)
 	return c
@@ -268,6 +273,9 @@ func (c *controller) Sound(number uint64) bool { return c.n.host.DiskOf(raftstor
 
 // ControlGroup implements control.LeaderRuntime.
 func (c *controller) ControlGroup() (control.Group, error) {
+	if c.n.o.growsTo > 0 {
+		return c.n.registry.groupAt(c.n), nil
+	}
 	return control.Group{Serves: c.leads, Members: c.n.registry.members}, nil
 }
 
@@ -299,7 +307,7 @@ func (n *node) forgetLog(id raftstore.GroupID) {
 	delete(n.check.ledger(id).voters, n.id)
 }
 
-// ReconfigureControl implements control.LeaderRuntime. No node joins or leaves a simulated cluster.
+// ReconfigureControl implements control.LeaderRuntime.
 func (c *controller) ReconfigureControl(members []control.Replica) error {
-	panic(fmt.Sprintf("the control group is changed to %v, and no node has joined or left", members))
+	return c.n.registry.reconfigure(c.n, members)
 }

@@ -11,6 +11,7 @@
 //	go run ./fuzz/sim --runs cycles         run only a cycle of dead-letter queues, and a queue with a lifetime
 //	go run ./fuzz/sim --runs fanout         run only a queue whose dead letters go to several queues
 //	go run ./fuzz/sim --runs rollback       run only disks that are put back to earlier states
+//	go run ./fuzz/sim --runs growth         run only a cluster that grows from one node, on disks of different sizes
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -50,7 +51,7 @@
 //
 // # Work runs
 //
-// Each seed has nine runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has ten runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
@@ -121,6 +122,13 @@
 // Mostly it arranges that the node then meets only one that was down. A queue may so get two histories, and the checker
 // follows neither: the rules R1 to R3 judge what is confirmed, delivered and reported. Afterwards an operator replaces
 // the diverged replicas, and every replica leads once. In one seed of five, the state of one replica is then changed.
+//
+// # Growth runs
+//
+// The growth run (growthrun.go) begins with one node, and adds four or five. One of their disks is smaller than a queue.
+// A learner dies as it is about to vote. Two nodes are lost, one after the other's repair, and a queue is deleted
+// meanwhile. Then a node is drained and the cluster is rebalanced, under the faults of the plain run. Every change must
+// end, unless no node has room. The real internal/status must then be unhealthy, and name a command (waitcheck.go).
 //
 // # Checks
 //

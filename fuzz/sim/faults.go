@@ -130,7 +130,7 @@ func (c *cluster) dieInCall(how func(*node)) {
 
 func (c *cluster) shuffled() (ids []raftstore.NodeID) {
 	for _, i := range c.rng.Perm(len(c.nodes)) {
-		ids = append(ids, raftstore.NodeID(i+1))
+		ids = append(ids, c.nodes[i].id)
 	}
 	return ids
 }
@@ -141,7 +141,7 @@ func (c *cluster) fillDisk() {
 	c.stats.fault("full disk")
 	n.disk.SetCapacity(n.disk.Used() + int64(c.rng.IntN(128<<10)))
 	c.note("%v disk full", n)
-	c.after(c.between(100*millisecond, 4*second), func() { n.disk.SetCapacity(0) })
+	c.after(c.between(100*millisecond, 4*second), func() { n.disk.SetCapacity(n.diskBytes) })
 }
 
 // failFlush makes one flush fail. The data that it covered is lost, although reads still return it.

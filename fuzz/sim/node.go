@@ -31,6 +31,7 @@ type node struct {
 	*cluster
 	id             raftstore.NodeID
 	disk           *memfs.FS
+	diskBytes      int64                      // the size of the disk; 0 is unlimited
 	logs           map[raftstore.GroupID]bool // that may be on the disk
 	controlApplied int                        // entries of the control log that the node has stored
 	images         images                     // the oracle's copies of the disk

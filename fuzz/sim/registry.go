@@ -17,6 +17,8 @@ type registry struct {
 	log     []control.Command
 	state   *control.State // the whole log applied
 	leader  *node          // nil if there is none
+	// committed is called after each entry. It may be nil.
+	committed func(control.Command, control.Result)
 }
 
 func newRegistry(c *cluster) *registry {
@@ -46,6 +48,9 @@ func (r *registry) commit(command control.Command) control.Result {
 	if q := result.Queue; q != nil && result.Changed {
 		r.c.note("registry: g%d is %s, step %q, on %v", q.Metadata.UID, q.Status.Phase, q.Status.Step, placed(q))
 	}
+	if r.committed != nil {
+		r.committed(command, result)
+	}
 	r.replicate()
 	return result
 }
@@ -71,13 +76,18 @@ func (r *registry) run() {
 }
 
 func (r *registry) hasQuorum(leader *node) bool {
-	reached := 0
-	for _, n := range r.c.nodes {
-		if r.c.net.connected(leader, n) {
+	voters, reached, votes := 0, 0, false
+	for _, m := range r.members {
+		if m.Learner {
+			continue
+		}
+		n := r.c.node(raftstore.NodeID(m.Number))
+		if voters++; r.c.net.connected(leader, n) {
 			reached++
 		}
+		votes = votes || n == leader
 	}
-	return reached > len(r.c.nodes)/2
+	return votes && reached > voters/2
 }
 
 // reaches reports whether a node is connected to a leader that has a quorum.

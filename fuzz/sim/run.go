@@ -32,6 +32,7 @@ var runKinds = []runKind{
 	{"cycles", cycleOptions, cycleCases},
 	{"fanout", fanOutOptions, fanOutCases},
 	{"rollback", rollbackOptions, rollbackCases},
+	{"growth", growthOptions, growthCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -39,6 +40,8 @@ func (o *options) runName() string {
 	switch {
 	case o.rollbacks:
 		return "rollback"
+	case o.growsTo > 0:
+		return "growth"
 	case o.exchanges:
 		return "exchanges"
 	case o.cycles:
@@ -142,6 +145,9 @@ func (c *cluster) play() {
 	case c.o.rollbacks:
 		newRollbackRun(c).play()
 		return
+	case c.o.growsTo > 0:
+		c.playGrowth()
+		return
 	case c.o.maintenance:
 		c.addMaintenanceQueues()
 		c.start()
@@ -225,6 +231,9 @@ func (c *cluster) conclude() {
 			if len(n.logs) > 0 {
 				return fmt.Sprintf("%v still has the logs %v", n, sortedKeys(n.logs))
 			}
+		}
+		if queues := c.registry.state.Queues(); len(queues) > 0 {
+			return fmt.Sprintf("the registry still has g%d with %+v", queues[0].Metadata.UID, queues[0].Status)
 		}
 		return ""
 	})
