@@ -23,11 +23,11 @@ type disk struct {
 	full bool       // guarded by mu; a diskfull fault is in progress
 }
 
-// diskBytes is the size of a disk that can be filled.
-const diskBytes = 512 << 20
+// diskBytesOf returns the size of a node's disk, if that can be filled. Neighbours have different sizes.
+func diskBytesOf(node int) int64 { return int64(512+node%3*64) << 20 }
 
 // newDisk creates a disk of the kind that --fs names.
-func newDisk(dir, kind string, seed uint64) (*disk, error) {
+func newDisk(dir, kind string, seed uint64, diskBytes int64) (*disk, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}

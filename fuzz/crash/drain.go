@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/load"
@@ -200,8 +202,8 @@ func (e *drainer) audit(ctx context.Context) error {
 	return nil
 }
 
-// healthy waits until the cluster reports no problem, and records its last report. After a flipped bit it returns the
-// problems instead, because some damage needs an operator.
+// healthy waits until the cluster reports no problem and moves no replica, and records its last report. After a flipped
+// bit it returns the problems instead, because some damage needs an operator.
 func (r *run) healthy(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, r.o.heal)
 	defer cancel()
@@ -210,12 +212,12 @@ func (r *run) healthy(ctx context.Context) []string {
 	for ctx.Err() == nil {
 		if api := r.anyone(rng); api != nil {
 			s, err := api.Cluster(ctx)
-			if err == nil && s.Healthy {
+			if err == nil && s.Healthy && s.Placement.Moving == 0 {
 				h.Wrong = nil
 				break
 			}
 			if err == nil {
-				h.Wrong = nil
+				h.Wrong = unfinishedChanges(&s.ClusterStatus)
 				for _, g := range s.Groups {
 					if g.Why != "" {
 						h.Wrong = append(h.Wrong, fmt.Sprintf("%s is %s: %s", g.Group, g.Health, g.Why))
@@ -230,4 +232,17 @@ func (r *run) healthy(ctx context.Context) []string {
 	}
 	r.history.Note(h)
 	return nil
+}
+
+// unfinishedChanges describes the moves and drains that have not ended.
+func unfinishedChanges(s *status.ClusterStatus) (list []string) {
+	if n := s.Placement.Moving; n > 0 {
+		list = append(list, fmt.Sprintf("the replicas of %d queues are still being changed", n))
+	}
+	for _, n := range s.Notices {
+		if n.Reason == control.ReasonBlocked || n.Reason == status.ReasonLearnerSilent {
+			list = append(list, fmt.Sprintf("%s is %s: %s", n.Object, n.State, n.Message))
+		}
+	}
+	return list
 }

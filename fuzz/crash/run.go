@@ -151,7 +151,7 @@ func (r *run) build() (err error) {
 		return err
 	}
 	for i := range r.o.nodes {
-		d, err := newDisk(filepath.Join(r.dir, "disks", fmt.Sprintf("n%d", i+1)), r.o.fs, r.o.seed+uint64(i))
+		d, err := newDisk(filepath.Join(r.dir, "disks", fmt.Sprintf("n%d", i+1)), r.o.fs, r.o.seed+uint64(i), diskBytesOf(i))
 		if err != nil {
 			return err
 		}
