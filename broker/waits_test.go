@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -147,6 +149,7 @@ func TestJoiningNodeIsNamed(t *testing.T) {
 
 // Every node answers the control leader, but the queue's leader does not reach the new replica.
 func TestMoveOverACutLinkIsReported(t *testing.T) {
+	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		network := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort))
@@ -207,5 +210,57 @@ func TestTransferWarnsBelowItsVersion(t *testing.T) {
 		if r.Check(err); !strings.Contains(string(res.JSON), "may move again") {
 			t.Errorf("the answer is %s", res.JSON)
 		}
+	})
+}
+
+// The links are slow, so the learner is gone before the entry that begins its promotion is committed.
+func TestOtherLearnerOfTheControlGroupVotes(t *testing.T) {
+	tier.Volume(t)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		network := inprocess.Relay(inprocess.New(t, 7, inprocess.AdminPort))
+		r := &clusterRig{network.Cluster}
+		r.StartAll()
+		r.awaitNewestVersion()
+		r.awaitStatus(0, "health", func(s admin.ClusterStatus) bool { return s.Healthy })
+		s := r.statusOf(0)
+		index := func(number uint64) int {
+			return slices.IndexFunc(r.Nodes, func(n *broker.Node) bool { return n.Local().Node == number })
+		}
+		leader := index(s.Groups[0].LeaderNode)
+		drained := s.Nodes[slices.IndexFunc(s.Nodes, func(m admin.Member) bool {
+			return m.Status.Voter && m.Number() != s.Groups[0].LeaderNode
+		})]
+		slow := relay.Faults{Delay: 300 * time.Millisecond}
+		network.Network.Set(slow)
+		var dying uint64
+		var watching sync.WaitGroup
+		watching.Go(func() {
+			err := broker.AwaitRegistry(r.Ctx, r.Nodes[leader], func(s *control.State) bool {
+				for _, p := range s.Cluster().Replicas {
+					if p.Next == control.Rises {
+						dying = p.Number
+					}
+				}
+				return dying != 0
+			})
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			slow.Cut = relay.Isolate(index(dying), false)
+			network.Network.Set(slow)
+		})
+		r.changeNode(control.NodeDrain, drained.Metadata.Name)
+		watching.Wait()
+		_, err := r.Admin(leader).SetRepairAfter(r.Ctx, "10s") // in case the learner has become a voter after all
+		r.Check(err)
+		r.Until("the other learner votes", func() bool {
+			return !slices.ContainsFunc(r.Nodes[leader].Registry().Nodes, func(n control.Node) bool {
+				return n.Status.Voter == (n.Number() == dying || n.Number() == drained.Number())
+			})
+		})
+		network.Network.Set(relay.Faults{})
+		r.awaitStatus(leader, "the return of the learner", func(s admin.ClusterStatus) bool { return s.Healthy })
 	})
 }

@@ -125,8 +125,8 @@
 //
 // # Growth runs
 //
-// The growth run (growthrun.go) begins with one node, and adds four or five. One of their disks is smaller than a queue.
-// A learner dies as it is about to vote. Two nodes are lost, one after the other's repair, and a queue is deleted
+// The growth run (growthrun.go) begins with one node, and adds four or five. One disk is smaller than a queue. A
+// learner dies as it is about to vote. Two nodes are lost, one after the other's repair, and a queue is deleted
 // meanwhile. Then a node is drained and the cluster is rebalanced, under the faults of the plain run. Every change must
 // end, unless no node has room. The real internal/status must then be unhealthy, and name a command (waitcheck.go).
 //

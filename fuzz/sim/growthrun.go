@@ -168,8 +168,8 @@ func (g *growth) nodeOf(q *group) *node {
 	return pick(g.loop, slices.DeleteFunc(slices.Clone(g.nodes), func(n *node) bool { return !n.up || !holds(&k, n) }))
 }
 
-// drainUnderFaults drains one or two nodes of the large queue, and asks for a rebalance. If a drain is blocked after the
-// faults, the operator follows the advice and provides room.
+// drainUnderFaults drains one or two nodes of the large queue, and asks for a rebalance. If a drain is blocked after
+// the faults, the operator follows the advice and provides room.
 func (g *growth) drainUnderFaults() {
 	for range 1 + g.rng.IntN(2) {
 		name := g.nodeOf(g.large).String()
