@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/internal/feature"
 	"weida/internal/status"
 	"weida/internal/testbed/tier"
@@ -111,6 +113,41 @@ func TestTermWithTwoLeaders(t *testing.T) {
 			r.within(hang, "the queue has its messages", func() error { return r.holds("q", 110) })
 		})
 	}
+}
+
+// Under load, a random node's directory is put back to a random moment of its run, six times. The others are a
+// majority, so nothing is lost. The cluster ends healthy, by itself or by the remedy that the status gives.
+func TestDirectoryPutBackUnderLoad(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	rng := seeded(t)
+	r := newRig(t, 3)
+	r.awaitVersion(feature.ComparedReplicas)
+	r.voters(3)
+	queues := []*recorder{r.create("a"), r.create("b"), r.create("c")}
+	finish := r.inUse(wire.Stored(wire.Flushed), 100, 5*time.Millisecond, queues...)
+	for round := range 6 {
+		x := r.nodes[rng.IntN(len(r.nodes))]
+		time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
+		r.must(x.Freeze())
+		putBack := r.copyOf(x)
+		r.must(x.Thaw())
+		r.apply(fmt.Sprint("later", round), control.QueueSpec{Replicas: 3})
+		r.awaitTraffic(queues...)
+		r.kill(x)
+		r.awaitTraffic(queues...)
+		putBack()
+		r.start(x)
+		r.within(hang, "the cluster is healthy", func() error {
+			if g, err := r.group(status.ControlName); err == nil && strings.Contains(g.Remedy, "move groups/1 out of") {
+				r.stop(x)
+				r.must(os.RemoveAll(filepath.Join(x.Dir, "groups", "1")))
+				r.start(x)
+			}
+			return r.unhealthy()
+		})
+	}
+	finish()
 }
 
 // awaitCommitKnown waits until a node has applied its whole log of the queue q.

@@ -106,7 +106,7 @@ func TestLateCommitNamesTheLikelyCause(t *testing.T) {
 // Nothing replaces a control replica that halts while it runs, so its error must tell the operator what to do.
 func TestHaltedRegistryGivesAdvice(t *testing.T) {
 	for cause, advice := range map[error]string{
-		raftstore.ErrForgot: "erase its data", raftstore.ErrDiverged: "to a safe place",
+		raftstore.ErrForgot: "move groups/1 out of", raftstore.ErrDiverged: "to a safe place",
 	} {
 		r, _ := formerLeader(t)
 		r.Halted(cause)

@@ -194,7 +194,7 @@ func (r *Registry) Halted(err error) {
 	switch {
 	case errors.Is(err, raftstore.ErrForgot):
 		err = fmt.Errorf("%w: its data directory was put back to an older state; the other replicas have the entries; "+
-			"remove this node, erase its data, and add it again", err)
+			"stop this node, move groups/%d out of its data directory, and start it again", err, GroupID)
 	case errors.Is(err, raftstore.ErrDiverged):
 		err = fmt.Errorf("%w: other replicas have lost changes that may be on this disk alone; stop this node, move the "+
 			"group's directory to a safe place, and start it again", err)
@@ -330,8 +330,11 @@ func broadcast(c *chan struct{}) {
 func (r *Registry) Failures(now int64) (list []status.Failure) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if errors.Is(r.halted, raftstore.ErrForgot) {
+		list = append(list, status.Failure{UID: uint64(GroupID), Reason: status.ReasonForgot, Message: r.halted.Error()})
+	}
 	if r.reconciler == nil {
-		return nil
+		return list
 	}
 	for _, f := range r.reconciler.Failures(now) {
 		list = append(list, status.Failure{UID: max(f.UID, uint64(GroupID)), Reason: f.Reason, Message: f.Message})
