@@ -20,6 +20,7 @@ func (v *adminView) Counters() admin.Counters {
 	out.AMQP = v.amqp.Load().Counters()
 	out.Certificate = v.https.certificate(v.address())
 	out.Memory, out.Slow = v.memoryState(), string(v.slow.Sign())
+	out.ClockOffsetMS = v.cluster.Clocks.Offset().Milliseconds()
 	flushes := v.storage.flusher.Stats()
 	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)

@@ -18,8 +18,19 @@ import (
 // catchUpTimeout is how long the answer to a change waits for this node's own copy of the registry.
 const catchUpTimeout = 2 * time.Second
 
+// timeOf returns the time of a mutation. A repeated deletion is never earlier than the first, because that would cut
+// its drain short.
+func (v *adminView) timeOf(m *control.Mutation) int64 {
+	at := v.cluster.Clocks.Latest().UnixMilli()
+	if m.Verb == control.Delete && m.Kind == control.KindQueue {
+		k, _ := v.registry.Queue(m.Name)
+		return max(at, k.Metadata.DeletionTimestamp)
+	}
+	return at
+}
+
 func (v *adminView) Try(m control.Mutation) control.Result {
-	m.At = time.Now().UnixMilli()
+	m.At = v.timeOf(&m)
 	if err := validate(&m, v.c); err != nil {
 		return control.Result{Err: err}
 	}
@@ -30,7 +41,10 @@ func (v *adminView) Try(m control.Mutation) control.Result {
 }
 
 func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Result, error) {
-	m.At = time.Now().UnixMilli()
+	if m.Verb == control.Delete && m.Kind == control.KindQueue {
+		v.awaitClocks(ctx)
+	}
+	m.At = v.timeOf(&m)
 	if err := validate(&m, v.c); err != nil {
 		return control.Result{Err: err}, nil
 	}

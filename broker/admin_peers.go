@@ -57,6 +57,7 @@ type nodeReply struct {
 	Owner    amqp.OwnerState `json:"owner,omitempty"`
 	LinkLost bool            `json:"linkLost,omitempty"`
 	Slow     slownode.Report `json:"slow,omitzero"`
+	Clock    int64           `json:"clock,omitempty"` // in microseconds since 1970
 }
 
 // serveNode answers another node's request.
@@ -73,6 +74,8 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 		if err := v.serveApplied(ctx, req.Version); err != nil {
 			return nil, err
 		}
+	case "clock": // needs feature.ClockReadings
+		reply.Clock = v.cluster.Clocks.Own().UnixMicro()
 	case "closeAMQP": // needs control.MaintenanceVersion
 		v.closeAMQP()
 	case "groups":

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"weida/broker/admin"
 	"weida/broker/control"
@@ -157,7 +156,8 @@ func (v *adminView) Local() admin.Facts { return v.facts(allGroups) }
 func (v *adminView) facts(group uint64) admin.Facts {
 	disk := admin.DiskOf(v.storage.host.Disk())
 	f := admin.Facts{
-		Node: v.number(), Name: v.c.Name, At: time.Now().UnixMilli(), MaxClusterVersion: v.c.versionLimit, Disk: &disk,
+		Node: v.number(), Name: v.c.Name, At: v.cluster.Clocks.Own().UnixMilli(), Disk: &disk,
+		MaxClusterVersion: v.c.versionLimit, ClockOffsetMS: v.cluster.Clocks.Offset().Milliseconds(),
 		Groups: []admin.Group{admin.GroupOf(v.registry.Group().Status(), "", tickTime)},
 	}
 	f.Latency, f.Kafka, f.Unopened = v.latency.Histograms(), v.kafka.Load(), v.cluster.Unopened()
@@ -179,7 +179,7 @@ func (v *adminView) facts(group uint64) admin.Facts {
 		}
 		f.Groups = append(f.Groups, g)
 	}
-	f.Diverged, f.Failures = v.cluster.Replicas.Divergences(records), v.registry.Failures(f.At)
+	f.Diverged, f.Failures = v.cluster.Replicas.Divergences(records), v.registry.Failures()
 	if group == allGroups {
 		f.Connectors, f.Certificate = v.Connectors(), v.https.certificate(v.address())
 		f.Memory = v.memoryState()

@@ -109,12 +109,13 @@ type Config struct {
 
 	// Tests set these. Zero values select the defaults.
 	files        fsync.FS
-	router       Router        // for a node without seeds
-	absent       time.Duration // the reconciler's timeout
-	segmentBytes int64         // the size at which a segment is rolled
-	shards       int           // the number of shards
-	httpStall    time.Duration // admin.Options.StallTime
-	versionLimit uint32        // the highest cluster version that the node supports
+	router       Router           // for a node without seeds
+	absent       time.Duration    // the reconciler's timeout
+	segmentBytes int64            // the size at which a segment is rolled
+	shards       int              // the number of shards
+	httpStall    time.Duration    // admin.Options.StallTime
+	wallClock    func() time.Time // the node's time of day
+	versionLimit uint32           // the highest cluster version that the node supports
 }
 
 // transferBytesMin is the rate below which the install of a snapshot could time out.
@@ -126,6 +127,9 @@ var zoneName = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
 func (c *Config) setDefaults() (err error) {
 	if c.files == nil {
 		c.files = fsync.OS()
+	}
+	if c.wallClock == nil {
+		c.wallClock = time.Now
 	}
 	if c.router == nil {
 		c.router = alone{}

@@ -78,3 +78,6 @@ func ReportUnreachable(n *Node, addr netip.AddrPort) {
 
 // LinksOf returns the state of a node's links.
 func LinksOf(n *Node) []peer.Stats { return n.cluster.Peers.Links().Stats() }
+
+// UseWallClock gives a node another wall clock than the system's.
+func UseWallClock(c *Config, now func() time.Time) { c.wallClock = now }

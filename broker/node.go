@@ -84,7 +84,7 @@ func (n *Node) open() (err error) {
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, DrainClients: n.drainClientsOf,
-		Zone: c.Zone, Usage: n.usage,
+		Zone: c.Zone, Usage: n.usage, WallClock: c.wallClock,
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
 			return n.view.producerIDs(ctx, uid)
 		},
@@ -133,6 +133,7 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster.Start(n.listener)
 	n.cluster.Go(follower.Run)
+	n.cluster.Go(n.view.watchClocks)
 	if n.cluster.Peers != nil {
 		n.cluster.Go(n.view.watchOwnSpeed)
 	}
@@ -144,6 +145,9 @@ func (n *Node) open() (err error) {
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
 	n.serveAMQP(amqpPort, keys)
 	n.cluster.Go(n.leaveBeforeRemoval)
+	if n.cluster.Unopened() > 0 { // a queue counts the time for which the node was down
+		n.view.awaitClocks(context.Background())
+	}
 	n.cluster.OpenQueues()
 	return nil
 }

@@ -64,6 +64,7 @@ var sumFamilies = []metric{
 	gauge("weida_disk_reserve_bytes", "Free space that messages cannot use, reserved for settles and other commands."),
 	gauge("weida_disk_state", "Always 1; the label gives the disk's state: ok, slow, full, or full and slow.", "state"),
 	gauge("weida_node_slow", "1 while the node is much slower than its peers, by sign: pauses or packet_loss.", "sign"),
+	gauge("weida_node_clock_offset_seconds", "How far the node's clock is ahead of its peers'; negative if behind."),
 	counter("weida_scrub_bytes_total", "Bytes that the scrubber has checked for damage since the node started."),
 	gauge("weida_consensus_election_seconds",
 		"Election timeout. A follower waits between one and two times this long for its leader."),

@@ -74,6 +74,7 @@ func emitCounters(e emit, c Counters) {
 	for _, sign := range []slownode.Sign{slownode.Pauses, slownode.PacketLoss} {
 		e.flag("weida_node_slow", c.Slow == string(sign), string(sign))
 	}
+	e.put("weida_node_clock_offset_seconds", float64(c.ClockOffsetMS)/1000)
 	e.count("weida_scrub_bytes_total", c.Scrub.Bytes)
 	e.put("weida_consensus_election_seconds", c.Consensus.Election)
 	e.put("weida_consensus_heartbeat_seconds", c.Consensus.Heartbeat)

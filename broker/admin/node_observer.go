@@ -24,7 +24,7 @@ type observer struct {
 func (o *observer) local() *Cluster {
 	facts := o.node.Local()
 	o.stalls.Note(&facts)
-	return &Cluster{Now: facts.At, Registry: o.node.Registry(), Facts: []Facts{facts}}
+	return &Cluster{Now: facts.At - facts.ClockOffsetMS, Registry: o.node.Registry(), Facts: []Facts{facts}}
 }
 
 // cluster returns a cluster with the facts of all nodes.
@@ -92,7 +92,7 @@ func (o *observer) queuePresenter(ctx context.Context, reg Registry, i int) *sta
 func (o *observer) clusterOfQueue(ctx context.Context, reg Registry, i int) *Cluster {
 	reg.Queues = reg.Queues[i : i+1]
 	facts := o.groupFacts(ctx, reg.Queues[0].Metadata.UID)
-	return &Cluster{Now: facts[0].At, Registry: reg, Facts: facts}
+	return &Cluster{Now: facts[0].At - facts[0].ClockOffsetMS, Registry: reg, Facts: facts}
 }
 
 // localPresenter asks no node, so that a mutation's response does not wait.

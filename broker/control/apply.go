@@ -160,7 +160,7 @@ func (s *State) markDeleted(m *Mutation, o object) bool {
 	if m.Drain != nil {
 		drain = *m.Drain
 	}
-	until := m.At + (int64(drain)+999_999)/1_000_000 // rounded up: no consumer is cut short
+	until := m.At + drainMillis(drain)
 	if o.meta.DeletionTimestamp != 0 {
 		until = max(until, o.meta.DeletionTimestamp)
 		if m.Drain == nil || until >= o.meta.DrainUntil {

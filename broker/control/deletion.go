@@ -34,7 +34,7 @@ func (r *NodeReconciler) removal(t *task, q Queue, row *Replica) outcome {
 // does not serve the queue only stops admission.
 func (r *NodeReconciler) drain(t *task, q Queue, row *Replica) outcome {
 	st := q.Status
-	left := q.Metadata.DrainUntil - r.now
+	left := r.drainLeft(&q.Metadata)
 	reason := "DrainDeadline"
 	switch {
 	case st.ObservedGeneration == 0:

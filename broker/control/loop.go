@@ -33,6 +33,7 @@ type loop struct {
 	now           int64            // of the last step
 
 	dampers map[uint64]*statusDamper // by uid; of resources that had an error
+	drains  drainEnds                // the reconcilers of one node share it
 	changes uint64                   // counts entries that changed the registry, and loads of it
 }
 
@@ -79,12 +80,13 @@ func newLoop(o Options) loop {
 	}
 	return loop{
 		o: o, tasks: make(map[uint64]*task), proposals: make(map[string]*task), changedQueues: make(map[string]bool),
-		dampers: make(map[uint64]*statusDamper),
+		dampers: make(map[uint64]*statusDamper), drains: make(drainEnds),
 	}
 }
 
 // load schedules every resource, in order of uid.
 func (r *loop) load(s *State) {
+	r.drains.retain(s)
 	uids := make([]uint64, 0, len(s.names)+len(s.retired.byUID))
 	for uid := range s.names {
 		uids = append(uids, uid)
@@ -117,6 +119,7 @@ func (r *loop) applied(c Command, res Result) {
 	if t := r.resolve(c, res.Err != nil); t != nil && !res.Changed {
 		t.futile = futile{futileKey(c), r.changes}
 	}
+	r.noteDeletion(c, res)
 }
 
 // resolve ends the wait for a proposal and returns its task, or nil if another node or incarnation proposed it.

@@ -44,6 +44,10 @@ type Options struct {
 	// Usage is called on the control leader before it plans moves. It returns a recent report of the nodes, or nil while
 	// they are being asked. It must not block. If it is nil, every queue counts as empty.
 	Usage func() *placement.Usage
+	// AgreedTime returns a time of day that has passed even if one node's clock is wrong, in milliseconds since 1970. ok
+	// is false while the node knows no other clock. It must not block. If it is nil, the time of Step tells how much
+	// is left of a drain that began before Load.
+	AgreedTime func() (ms int64, ok bool)
 
 	BackoffMin int64 // milliseconds before the first retry; 100 if 0
 	BackoffMax int64 // longest wait between retries, in milliseconds; 30,000 if 0
@@ -87,6 +91,7 @@ func (r *Reconciler) Load(s *State) {
 func (r *Reconciler) Lead(s *State) {
 	if r.leader == nil {
 		r.leader = NewLeaderReconciler(r.rt, r.o)
+		r.leader.drains = r.node.drains
 		r.leader.Load(s)
 	}
 }
@@ -134,8 +139,9 @@ func (r *Reconciler) WakeAll() {
 	}
 }
 
-// Step works on the tasks that are ready at the time now, in milliseconds since 1970. It returns the milliseconds until
-// it should be called again: 0 if more is ready, or Idle if nothing is outstanding.
+// Step works on the tasks that are ready at the time now, in milliseconds since 1970. That time must not follow the
+// steps of a wall clock. Step returns the milliseconds until it should be called again: 0 if more is ready, or Idle if
+// nothing is outstanding.
 func (r *Reconciler) Step(now int64, s *State) (wait int64) {
 	wait = r.node.Step(now, s)
 	if r.leader == nil {

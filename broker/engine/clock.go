@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -39,9 +40,10 @@ func duration(ms uint64) time.Duration { return time.Duration(min(ms, 1<<40)) * 
 // queueClock is one replica's clock of queue time. The leader writes its readings into Ticks. [Queue.Time] states what
 // the clock guarantees.
 type queueClock struct {
-	source Clock
-	wall   func() time.Time
-	epoch  time.Time // the origin of nextStamp
+	source   Clock
+	wall     func() time.Time         // Options.WallClock
+	earliest func() (time.Time, bool) // Options.EarliestWallClock
+	epoch    time.Time                // the origin of nextStamp
 
 	ticked    atomic.Bool  // the log has a Tick
 	always    atomic.Bool  // every proposal needs a Tick
@@ -53,6 +55,8 @@ type queueClock struct {
 	live      reading       // the last Tick that was applied as it was made
 	fromWall  time.Duration // how much of now the wall clock has supplied
 	last      tick          // the last one applied
+	missed    missedTick    // zero unless last may be old, and this replica has not led since
+	assumed   uint64        // the queue time up to which the wall clock has advanced last, or 0
 	earlier   *pastClock    // nil unless this replica was open in this process before
 	issued    uint64        // the time of the last Tick that this leader made
 	leading   bool
@@ -69,11 +73,19 @@ type tick struct {
 	wall int64
 }
 
+// missedTick describes a Tick whose age only the wall clock can tell.
+type missedTick struct {
+	appliedAt time.Time
+	ageMax    uint64 // at that moment, in milliseconds
+}
+
 // pastClock is the clock of a replica that was closed in order to be opened again.
 type pastClock struct {
 	last     tick
 	now      reading
 	fromWall time.Duration
+	missed   missedTick
+	assumed  uint64
 }
 
 // timing is what the state and its delivery policy ask of the clock.
@@ -95,8 +107,10 @@ type timing struct {
 //  3. The one exception to rule 1 is a new leader that missed the last Tick: it read the Tick from disk after a
 //     restart, got it in a snapshot, or caught up on it after it had no leader. It also adds the wall time between the
 //     Tick and the moment at which it applied it, if that is positive. If it had applied an earlier Tick live, it adds
-//     at most what its monotonic clock allows since that one. Deadlines are then early or late by at most the
-//     difference between the errors of the two wall clocks. [Queue.TimeFromWall] reports such a leader.
+//     at most what its monotonic clock allows since that one. That wall time is from Options.WallClock of the Tick's
+//     leader to Options.EarliestWallClock of the new one. Deadlines are early or late by at most the difference between
+//     their errors. From feature.AssumedTime on, it does not count for idempotency keys or for the queue's lifetime.
+//     [Queue.TimeFromWall] reports such a leader.
 //  4. An ack timeout counts from the proposal of the command that made the delivery. While the log is slow to commit,
 //     queue time stops at half the ack timeout after that proposal, or at 50 ms if that is more. The rest of the
 //     timeout is therefore left when the delivery is made. Other deadlines are late by as long as queue time stopped.
@@ -116,6 +130,19 @@ func (q *Queue) TimeFromWall() time.Duration {
 	return q.clock.fromWall
 }
 
+// RecordWallClock makes a leader with messages or a deadline propose a Tick. The node calls it after a step of
+// Options.WallClock, which a later leader would otherwise count as time that has passed.
+func (q *Queue) RecordWallClock() {
+	var waits bool
+	q.Read(func(s *queue.State) {
+		_, waits = s.NextDeadline()
+		waits = waits || s.Counts().Present() > 0
+	})
+	if waits && q.Ready() && q.Leadership().Local != nil && q.clock.ticked.Load() {
+		q.proposer.cleanUp(tickAlways, queue.Continue())
+	}
+}
+
 // StopTime stops the queue time for good. A node that stops calls it before it refuses requests, so that no deadline
 // passes while clients cannot settle or extend.
 func (q *Queue) StopTime() {
@@ -131,7 +158,7 @@ func (q *Queue) StopTime() {
 func (q *Queue) ContinueClock(earlier *Queue) {
 	from, to := &earlier.clock, &q.clock
 	from.mu.Lock()
-	past, live := pastClock{last: from.last, now: from.now, fromWall: from.fromWall}, from.live
+	past, live := pastClock{from.last, from.now, from.fromWall, from.missed, from.assumed}, from.live
 	from.mu.Unlock()
 	to.mu.Lock()
 	defer to.mu.Unlock()
@@ -184,9 +211,9 @@ func (c *queueClock) due(now time.Time) bool {
 	return c.always.Load() || int64(now.Sub(c.epoch)) >= c.nextStamp.Load()
 }
 
-// stamp returns the queue time and the wall time for a new Tick. The caller passes the queue time to resolved when the
+// stamp returns the fields Time, Wall and Assumed of a new Tick. The caller passes the queue time to resolved when the
 // Tick is applied or lost. The wall time is rounded up, so that no later leader adds too much.
-func (c *queueClock) stamp() (t uint64, wall int64) {
+func (c *queueClock) stamp() (t uint64, wall int64, assumed uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.source.Now()
@@ -198,7 +225,7 @@ func (c *queueClock) stamp() (t uint64, wall int64) {
 		c.unapplied = append(c.unapplied, t)
 	}
 	c.issued = t
-	return t, c.wall().Add(time.Millisecond - 1).UnixMilli()
+	return t, c.wall().Add(time.Millisecond - 1).UnixMilli(), c.assumed
 }
 
 // proposed notes that the group has taken a Tick that was made at a moment or later. Until then other proposals get
@@ -229,22 +256,33 @@ func (c *queueClock) applied(t uint64, wall int64, missed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.source.Now()
-	c.last = tick{t, wall}
+	c.last, c.missed, c.assumed = tick{t, wall}, missedTick{}, 0
 	if e := c.earlier; e != nil && missed && !c.leading && e.last == c.last {
-		c.now, c.fromWall = e.now, e.fromWall
+		c.now, c.fromWall, c.missed, c.assumed = e.now, e.fromWall, e.missed, e.assumed
 		return
 	}
-	var age uint64
 	if missed && !c.leading {
-		age = uint64(max(c.wall().UnixMilli()-wall, 0))
+		c.missed = missedTick{now, math.MaxUint64}
 		if c.live.time != 0 {
-			age = min(age, max(c.live.advanced(now), t)-t)
+			c.missed.ageMax = max(c.live.advanced(now), t) - t
 		}
-	} else {
-		c.live = reading{t, now}
+		c.addMissedLocked()
+		return
 	}
+	c.live = reading{t, now}
 	if !c.leading {
-		c.now, c.fromWall = reading{t + age, now}, duration(age)
+		c.now, c.fromWall = c.live, 0
+	}
+}
+
+// addMissedLocked sets the clock to the missed Tick plus its age.
+func (c *queueClock) addMissedLocked() {
+	wall, _ := c.earliest()
+	appliedAt := wall.Add(c.missed.appliedAt.Sub(c.source.Now()))
+	age := min(uint64(max(appliedAt.UnixMilli()-c.last.wall, 0)), c.missed.ageMax)
+	c.now, c.fromWall = reading{c.last.time + age, c.missed.appliedAt}, duration(age)
+	if c.assumed = 0; age > 0 {
+		c.assumed = c.now.time
 	}
 }
 
@@ -252,6 +290,12 @@ func (c *queueClock) applied(t uint64, wall int64, missed bool) {
 func (c *queueClock) setLeading(leading bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if leading && c.missed != (missedTick{}) && !c.stopped {
+		if _, compared := c.earliest(); compared { // the node may have read its peers' clocks since
+			c.addMissedLocked()
+		}
+		c.missed = missedTick{}
+	}
 	c.readLocked(c.source.Now())
 	c.leading, c.unapplied, c.issued = leading, nil, 0
 	c.nextStamp.Store(0)

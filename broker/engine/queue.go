@@ -38,6 +38,9 @@ type Options struct {
 	ClusterVersion func() uint32
 	// WallClock returns the time of day, which may step in either direction. If it is nil, Clock.Now is used.
 	WallClock func() time.Time
+	// EarliestWallClock returns the lower bound of the time of day, of which WallClock is then the upper bound. compared
+	// says that it rests on the clocks of several nodes. If it is nil, WallClock is used.
+	EarliestWallClock func() (_ time.Time, compared bool)
 	// Observe, unless it is nil, is told when messages of one proposal are answered with evidence of storage. latency
 	// counts from the proposal. It is called on the shard, and must not block.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
@@ -88,9 +91,12 @@ func New(o Options) *Queue {
 	if o.WallClock == nil {
 		o.WallClock = o.Clock.Now
 	}
+	if o.EarliestWallClock == nil {
+		o.EarliestWallClock = func() (time.Time, bool) { return o.WallClock(), false }
+	}
 	q := &Queue{
 		o: o, state: new(queue.State),
-		clock:    queueClock{source: o.Clock, wall: o.WallClock, epoch: o.Clock.Now()},
+		clock:    queueClock{source: o.Clock, wall: o.WallClock, earliest: o.EarliestWallClock, epoch: o.Clock.Now()},
 		proposer: proposer{clock: o.Clock, version: o.ClusterVersion, log: o.Log, pending: make(map[uint64]*proposal)},
 		streams:  streamSet{consumers: make(map[uint64]ConsumerStream)},
 	}

@@ -8,11 +8,13 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 	"weida/raftstore"
 )
 
 const (
-	// tickCommandMax is the longest encoding of a Tick.
+	// tickCommandMax is the longest encoding of a Tick without queue.Command.Assumed. One with it is less than twice as
+	// long.
 	tickCommandMax = 1 + 2*binary.MaxVarintLen64
 	// BatchBytesMax limits the size of a Batch, as raftstore.Batch.Size counts it. It leaves space for a Tick.
 	BatchBytesMax = raftstore.MaxBatchBytes - 2*tickCommandMax
@@ -63,7 +65,9 @@ func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item
 		return items
 	}
 	tick := queue.Command{Kind: queue.Tick}
-	tick.Time, tick.Wall = r.time.stamp()
+	if tick.Time, tick.Wall, tick.Assumed = r.time.stamp(); tick.Assumed != 0 && !r.reached(feature.AssumedTime) {
+		tick.Assumed = 0
+	}
 	p.tick = tick.Time
 	first := raftstore.Item{Command: tick.Append(make([]byte, 0, tickCommandMax))}
 	return append(append(make([]raftstore.Item, 0, 1+len(items)), first), items...)

@@ -153,6 +153,8 @@ type Command struct {
 
 	Time uint64 // of Tick: the new queue time; an earlier one leaves the time as it is
 	Wall int64  // of Tick: the leader's wall clock at Time, since 1970
+	// Assumed, of Tick, is the queue time up to which only a wall clock says that time has passed, or 0.
+	Assumed uint64
 
 	Policy *Policy      // of SetPolicy; nil is the zero policy
 	Move   *MoveRequest // of BeginMove, EndDead and ForgetTarget

@@ -43,6 +43,8 @@ const (
 	tagCancels   extension.Tag = 35
 	tagError     extension.Tag = 36
 	tagGroup     extension.Tag = 37 // of a publish
+
+	tagAssumed extension.Tag = 48 // of Tick
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -56,6 +58,8 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.Assumed != 0:
+		return feature.AssumedTime
 	case c.Kind == EndDead || c.Kind == ForgetTarget || c.moveFlags() != 0 || IsOverflowMover(c.Producer):
 		return feature.RoutedDeadLetters
 	case c.RaisesLimits || c.Priority > lowPriorityMax:
@@ -154,6 +158,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagError, []byte(c.Error))
 	}
 	w.Uint(tagGroup, c.Group)
+	w.Uint(tagAssumed, c.Assumed)
 	return w.Finish()
 }
 
@@ -225,6 +230,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagGroup:
 			c.Group = value.Uint()
 			valid = c.Group != 0 && c.publishes()
+		case tagAssumed:
+			c.Assumed = value.Uint()
+			valid = c.Assumed != 0 && c.Kind == Tick
 		default:
 			return f.Unknown()
 		}

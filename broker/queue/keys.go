@@ -207,6 +207,14 @@ func (t *keyTable) expired(window, now uint64, clock *clock) (n uint64) {
 	return n
 }
 
+// postpone makes every key younger by ms.
+func (t *keyTable) postpone(ms uint64) {
+	first := t.oldest >> chunkBits
+	for number := range uint64(t.chunks.len) {
+		t.chunks.edit(first + number).time += ms
+	}
+}
+
 // drop forgets the n oldest keys. Its cost depends on their chunks, not on their number.
 func (t *keyTable) drop(n uint64) {
 	if t.count -= n; t.count == 0 {

@@ -36,6 +36,9 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 		s.clock = clock{now: now, wall: c.Wall, first: now, ticked: true}
 	case now > s.clock.now:
 		s.expiries.published.close(&s.backlog.present, s.backlog.next, s.clock.now)
+		if assumed := min(c.Assumed, now); assumed > s.clock.now {
+			s.skipAssumed(assumed - s.clock.now)
+		}
 		s.clock.now, s.clock.wall = now, c.Wall
 	case now == s.clock.now:
 		s.clock.wall = c.Wall
@@ -51,6 +54,15 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 		out, more = s.fire(out)
 	}
 	return out
+}
+
+// skipAssumed keeps time that may not have passed from counting for the keys and for the lifetime. Their late end does
+// no harm.
+func (s *State) skipAssumed(ms uint64) {
+	s.keys.postpone(ms)
+	if l := &s.lifetime; l.unusedSince != 0 && !l.ended {
+		l.unusedSince += ms
+	}
 }
 
 // fire handles one deadline that has passed, and reports whether there was one. Deadlines of one kind fire in order of

@@ -1,6 +1,12 @@
 package main
 
-import "time"
+import (
+	"time"
+
+	"weida/internal/clocks"
+	"weida/internal/feature"
+	"weida/raftstore"
+)
 
 const (
 	minute = 60 * second
@@ -57,13 +63,73 @@ func (l *loop) drawWallStep() micros {
 	return pick(l, []micros{d, -d})
 }
 
-// stepWalls steps wall clocks while the faults last. Half of the steps hit the leader of a queue. The clocks stay wrong
-// afterwards.
+// skewWalls gives wall clocks their first errors. In half of the runs only one node's clock is ever wrong.
+func (c *cluster) skewWalls() {
+	if c.chance(2) {
+		c.wrongClock = pick(c.loop, c.nodes)
+		c.wrongClock.wallError = c.drawLargeStep()
+		return
+	}
+	for _, n := range c.nodes {
+		if c.chance(2) {
+			n.wallError = c.drawWallStep()
+		}
+	}
+}
+
+// drawLargeStep returns a step that is longer than every deadline of a run.
+func (l *loop) drawLargeStep() micros {
+	d := pick(l, []micros{15 * minute, 2 * hour, 24 * hour})
+	return pick(l, []micros{d, -d})
+}
+
+// startClocks is called when the process starts. It knows no peer's clock yet.
+func (n *node) startClocks() { n.clocks = clocks.NewSet(n.Now, n.wallClock) }
+
+// readClock records the wall clock of a peer, if the link to it is up.
+func (n *node) readClock(id raftstore.NodeID) {
+	if n.up && n.peers[id] && n.node(id).up && n.controller.state.ClusterVersion() >= feature.ClockReadings {
+		n.clocks.Record(uint64(id), n.node(id).wallClock(), n.Now())
+	}
+}
+
+func (c *cluster) readClocks() {
+	for _, n := range c.nodes {
+		for _, peer := range c.nodes {
+			n.readClock(peer.id)
+		}
+	}
+}
+
+// timeOfDay returns the bounds of the time of day that the node's queues use.
+func (n *node) timeOfDay() (earliest func() (time.Time, bool), latest func() time.Time) {
+	if n.o.bug == "ownWallClock" {
+		return func() (time.Time, bool) { return n.wallClock(), false }, n.wallClock
+	}
+	return n.clocks.Earliest, n.clocks.Latest
+}
+
+// excusedError returns how wrong a bound of the node's time of day is, as far as the guarantee excuses that. It excuses
+// nothing if only one clock is wrong and the node has read another.
+func (n *node) excusedError(bound time.Time) micros {
+	if n.wrongClock != nil && n.clocks.Compared() {
+		return 0
+	}
+	return micros(bound.UnixMicro()) - wallOrigin - n.now
+}
+
+// stepWalls steps wall clocks while the faults last, after the nodes have read each other's. Half of the steps hit the
+// leader of a queue, unless only one clock may be wrong. The clocks stay wrong afterwards.
 func (c *cluster) stepWalls() {
 	if c.calm {
 		return
 	}
 	c.after(c.between(200*millisecond, 2*second), c.stepWalls)
+	c.readClocks()
+	if c.wrongClock != nil {
+		c.wrongClock.stepWall(c.drawLargeStep())
+		return
+	}
 	n := pick(c.loop, c.nodes)
 	if r := c.leader(pick(c.loop, c.groups)); r != nil && c.chance(2) {
 		n = r.n

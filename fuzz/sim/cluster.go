@@ -77,7 +77,8 @@ type cluster struct {
 	producers []*producer
 	instances uint64 // of producers, consumers, pollers, and moved and routed messages, so far
 
-	rollbacks *rollbackRun // nil in other runs
+	rollbacks  *rollbackRun // nil in other runs
+	wrongClock *node        // the only node whose wall clock is ever wrong; nil if any may be
 
 	// Of an exchange run.
 	callers   []*caller
@@ -134,6 +135,7 @@ func (c *cluster) addQueue(spec control.QueueSpec) *group {
 // deleteQueue deletes a queue in the registry.
 func (c *cluster) deleteQueue(g *group) {
 	c.check.ledger(g.id).deleted = true
+	c.check.drainBegins(g)
 	c.registry.mutate(control.Mutation{Verb: control.Delete, Name: c.registry.queue(g).Metadata.Name})
 }
 

@@ -236,6 +236,7 @@ func (c *controller) Disconnect(k control.Queue) (ended bool, d control.Drain, _
 	if r == nil {
 		return true, d, nil
 	}
+	c.n.check.drainEnds(r)
 	ended, d = r.queue.Disconnect()
 	return ended, d, nil
 }

@@ -33,11 +33,7 @@ func (c *cluster) addCycleQueues() {
 	work.deadLetters, wait.deadLetters = wait, work
 	work.startsCycle, wait.byExchange = true, c.chance(2)
 	add(0).temporary = true
-	for _, n := range c.nodes {
-		if c.chance(2) {
-			n.wallError = c.drawWallStep()
-		}
-	}
+	c.skewWalls()
 }
 
 // closeCycle adapts a drawn policy to a cycle run.
@@ -129,7 +125,7 @@ func (m *model) followUse(c *appliedCommand, effects []queue.Effect) (refused bo
 		m.k.fail("T1 g%d: a use is refused: %v, and the queue has ended: %v", m.g, refused, u.ended)
 	case refused:
 		m.count(lateUseRefused)
-	case ended && !u.ended && (attached || expires.length == 0 || m.l.early(expires, m.now+millisecond) > 0):
+	case ended && !u.ended && (attached || expires.length == 0 || m.l.earlyUnassumed(expires, m.now+millisecond) > 0):
 		m.k.fail("T1 g%d ends at %v, with a consumer: %v; its lifetime is %+v", m.g, m.now, attached, expires)
 	case ended && !u.ended:
 		m.count(lifetimeEnded)

@@ -60,8 +60,9 @@
 //     a target has confirmed a message.
 //   - An admin changes policies, redrives, purges, and ends subscriptions and producer ids. A producer that has lost
 //     its id sends old messages again.
-//   - Every node's wall clock is wrong by its own amount, and steps in both directions by up to a day. Monotonic clocks
-//     have different origins and the same rate.
+//   - In half of the runs, every node's wall clock is wrong by its own amount, and steps in both directions by up to a
+//     day. In the others, one node's clock steps by 15 minutes to a day, and that may end nothing early. Monotonic
+//     clocks have different origins and the same rate.
 //
 // # Written runs
 //

@@ -117,7 +117,7 @@ func (k *checker) checkKey(g raftstore.GroupID, c *appliedCommand, e queue.Effec
 	case last == nil:
 	case later >= spec.Keys:
 		k.stats.rule(keyEvicted)
-	case l.early(span{from: last.proposed, length: microsOf(time.Duration(spec.Window))}, c.proposed) == 0:
+	case l.earlyUnassumed(span{from: last.proposed, length: microsOf(time.Duration(spec.Window))}, c.proposed) == 0:
 		k.stats.rule(keyExpired)
 	default:
 		k.fail("K1 %v has the result %+v, and its key %s was stored %v and %d keys earlier; the spec is %+v", m, e, m.key,

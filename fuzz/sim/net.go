@@ -132,6 +132,7 @@ func (n *node) linkChanged(other raftstore.NodeID, incarnation uint64, up bool) 
 		n.host.PeerDown(other)
 	}
 	n.peers[other], n.peerIncarnations[other] = up, incarnation
+	n.readClock(other)
 	n.controller.wakeAll()
 	n.wake()
 }

@@ -10,6 +10,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/clocks"
 	"weida/internal/feature"
 	"weida/raftstore"
 	"weida/segment"
@@ -43,6 +44,7 @@ type node struct {
 	incarnation    uint64 // rises at every start and end of the process
 
 	// The fields below belong to the running process.
+	clocks            *clocks.Set
 	fs                *faultfs.FS
 	flush             *fsync.Flusher
 	store             *wal.Store
@@ -89,6 +91,7 @@ func (n *node) boot() {
 		return
 	}
 	n.incarnation++
+	n.startClocks()
 	n.fs = faultfs.New(n.disk)
 	n.fs.Count(faultfs.Changes...)
 	n.mutateDisk()

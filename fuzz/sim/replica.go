@@ -51,10 +51,12 @@ type stream interface {
 func newReplica(n *node, k control.Queue, row control.Replica) *replica {
 	r := &replica{n: n, id: raftstore.GroupID(k.Metadata.UID), registering: map[string]bool{}}
 	r.time.proposals, r.written = map[uint64][]micros{}, map[uint64]bool{}
+	earliest, latest := n.timeOfDay()
 	r.queue = engine.New(engine.Options{
 		Name: k.Metadata.Name, ID: r.id, Spec: k.Spec, Replica: row.Replica, Owned: row.Owner,
 		Log: slog.New(slog.DiscardHandler), Clock: n, Changed: func(uid uint64) { n.controller.wakeQueue(uid) },
-		ClusterVersion: func() uint32 { return n.controller.state.ClusterVersion() }, WallClock: n.wallClock,
+		ClusterVersion: func() uint32 { return n.controller.state.ClusterVersion() },
+		WallClock:      latest, EarliestWallClock: earliest,
 		MoveDue: func(*engine.Queue) { r.startMover() },
 	})
 	r.Machine = engine.NewMachine(r.queue)

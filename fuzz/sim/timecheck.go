@@ -1,18 +1,22 @@
 package main
 
 import (
+	"slices"
+
 	"weida/broker/queue"
+	"weida/internal/feature"
 	"weida/raftstore"
 	"weida/wal"
 )
 
 // timeline ties the log of one queue to true time. It checks the guarantee of engine.Queue.Time: a duration counts from
-// the proposal of its command, and only a leader that missed the last Tick may end it early, by as much as its wall
-// clock is further ahead than that of the Tick's leader.
+// the proposal of its command, and only a leader that missed the last Tick may end it early, by as much as its time
+// of day is further ahead than that of the Tick's leader. One wrong clock among several excuses nothing.
 type timeline struct {
 	proposed map[wal.Mark][]micros // when each item of an entry was proposed
 	ticks    map[tickID]tickOrigin
 	leaps    []leap
+	drain    span // of the queue's deletion
 }
 
 // tickID names a Tick by what a state keeps of it.
@@ -21,11 +25,14 @@ type tickID struct {
 	wall int64
 }
 
-// tickOrigin is when a Tick was proposed, and how wrong the wall clock of its leader was.
+// tickOrigin is when a Tick was proposed, and the excused error of its wall time.
 type tickOrigin struct{ at, wallError micros }
 
 // leap is the most by which a new leader may have advanced the queue time beyond true time.
-type leap struct{ at, by micros }
+type leap struct {
+	at, by  micros
+	assumed bool // the leader has told the queue of it
+}
 
 // span is a duration that a user has asked for. The zero value has always ended.
 type span struct {
@@ -44,6 +51,27 @@ func (l *timeline) early(s span, now micros) micros {
 	return max(missing, 0)
 }
 
+// earlyUnassumed is early for a key's window and a queue's lifetime, which no leap that the queue knows of may shorten.
+func (l *timeline) earlyUnassumed(s span, now micros) micros {
+	unknown := timeline{leaps: slices.DeleteFunc(slices.Clone(l.leaps), func(x leap) bool { return x.assumed })}
+	return unknown.early(s, now)
+}
+
+// drainBegins notes the request to delete a queue.
+func (k *checker) drainBegins(g *group) {
+	if l := k.ledger(g.id); l.drain.from == 0 {
+		l.drain = span{from: k.now, length: microsOf(k.registry.queue(g).Spec.DrainDeadline)}
+	}
+}
+
+// drainEnds checks that consumers have had the whole drain if messages are left. A reconciler counts in milliseconds.
+func (k *checker) drainEnds(r *replica) {
+	s := k.ledger(r.id).drain
+	if early := s.from + s.length - millisecond - k.now; early > 0 && r.queue.Drained().Left > 0 {
+		k.fail("W2 %v ends its drain %v early", r, early.duration())
+	}
+}
+
 // replicaTime is what the checker knows of one replica's part in the timeline.
 type replicaTime struct {
 	proposals map[uint64][]micros // by tag, until they are appended: the time of each item
@@ -51,6 +79,7 @@ type replicaTime struct {
 	term      raftstore.Term      // of that leader
 	joinedAt  micros              // when it last learned of one, or restored a snapshot
 	tick      tickID              // the last one that it applied
+	missed    bool                // that Tick may be old, and the replica has not led since
 	mayLeap   micros              // if it leads now
 }
 
@@ -70,7 +99,7 @@ func (g watchedGroup) Propose(b *raftstore.Batch) error {
 	for i := range b.Items {
 		times[i] = n.now
 		if c, err := queue.Decode(b.Items[i].Command); err == nil && c.Kind == queue.Tick {
-			n.check.ledger(r.id).ticks[tickID{c.Time, c.Wall}] = tickOrigin{n.now, n.wallError}
+			n.check.ledger(r.id).ticks[tickID{c.Time, c.Wall}] = tickOrigin{n.now, n.excusedError(n.clocks.Latest())}
 		}
 	}
 	written := b.Written
@@ -122,9 +151,16 @@ func (r *replica) noteTick() {
 	})
 	if t := &r.time; id != t.tick {
 		origin := r.n.check.ledger(r.id).ticks[id]
-		if t.tick, t.mayLeap = id, 0; !t.leader || origin.at <= t.joinedAt {
-			t.mayLeap = max(r.n.wallError-origin.wallError, 0)
-		}
+		t.tick, t.mayLeap, t.missed = id, 0, !t.leader || origin.at <= t.joinedAt
+		r.excuseLeap()
+	}
+}
+
+// excuseLeap is called whenever the engine may take the age of a missed Tick from the time of day.
+func (r *replica) excuseLeap() {
+	if t := &r.time; t.missed {
+		earliest, _ := r.n.clocks.Earliest()
+		t.mayLeap = r.n.excusedError(earliest) - r.n.check.ledger(r.id).ticks[t.tick].wallError
 	}
 }
 
@@ -158,8 +194,12 @@ func (k *checker) tookOver(r *replica) {
 		}
 	}
 	l.model.countStoppedTime(l.ticks[r.time.tick].at, fromWall)
+	if r.n.clocks.Compared() {
+		r.excuseLeap()
+	}
+	r.time.missed = false
 	if by := min(r.time.mayLeap, fromWall); by > 0 {
 		k.note("%v may be early by %v", r, by.duration())
-		l.leaps = append(l.leaps, leap{k.now, by})
+		l.leaps = append(l.leaps, leap{k.now, by, r.n.controller.state.ClusterVersion() >= feature.AssumedTime})
 	}
 }

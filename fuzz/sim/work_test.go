@@ -152,6 +152,51 @@ func TestDelayAcrossBlackout(t *testing.T) {
 	}
 }
 
+// One clock is wrong by a large step, and the followers restart before the leader dies. The delay ends on time.
+func TestDelayWithOneWrongClock(t *testing.T) {
+	for _, wrong := range []raftstore.NodeID{1, 2} {
+		for _, step := range []micros{-15 * minute, 2 * hour} {
+			stage(t, 3, func(s *scene) {
+				s.wrongClock = s.node(wrong)
+				s.wrongClock.stepWall(step)
+				s.Receives("s", func(*consumer, queue.Effect) {})
+				s.Run(2 * second)
+				s.readClocks()
+				sent := s.now
+				s.PublishWith(func(m *message) { m.delay = 30 * second })
+				for _, id := range []raftstore.NodeID{2, 3} {
+					s.Kill(id)
+					s.Boot(id)
+					s.Run(3 * second)
+				}
+				s.Kill(1)
+				s.expectDelivery(sent+30*second, sent+31*second)
+			})
+		}
+	}
+}
+
+// The clock of the node that takes the request is behind. The drain lasts for its whole length.
+func TestDrainWithOneWrongClock(t *testing.T) {
+	stage(t, 3, func(s *scene) {
+		s.wrongClock = s.node(2)
+		s.wrongClock.stepWall(-15 * minute)
+		s.registry.change(s.g, func(spec *control.QueueSpec) {
+			spec.DrainDeadline = control.Duration(10 * second.duration())
+		})
+		s.PublishWith(func(*message) {})
+		s.deleteQueue(s.g)
+		s.Run(5 * second)
+		if s.registry.queue(s.g).Status.Destroying || s.leader(s.g) == nil {
+			s.fail("W2 the drain has ended after 5 s")
+		}
+		s.RunUntil("the queue is gone", func() bool {
+			return !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.logs[s.g.id] })
+		})
+		s.groups = nil
+	})
+}
+
 // A hung consumer with credit to spare does not get a message back while a healthy one is attached.
 func TestHungConsumerLosesItsMessage(t *testing.T) {
 	stage(t, 3, func(s *scene) {

@@ -48,11 +48,7 @@ func (c *cluster) addWorkQueues() {
 	case 2:
 		add(pick(c.loop, []int{1, 3}), 0)
 	}
-	for _, n := range c.nodes {
-		if c.chance(2) {
-			n.wallError = c.drawWallStep()
-		}
-	}
+	c.skewWalls()
 }
 
 // sourcesOf returns the uids of the queues whose dead-letter queue is g.

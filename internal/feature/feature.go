@@ -48,6 +48,11 @@ const (
 	MessageGroups = 8
 	// ComparedReplicas gives terms IDs, and lets replicas compare their logs and the hashes of their states.
 	ComparedReplicas = 9
+
+	// ClockReadings lets a node read the wall clocks of its peers.
+	ClockReadings = 9
+	// AssumedTime lets a Tick say how much of its time only a wall clock has supplied.
+	AssumedTime = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

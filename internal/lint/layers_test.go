@@ -47,6 +47,7 @@ var layerTable = []layer{
 	{"internal/routing", "", "", system},
 	{"internal/placement", "", "", "time" + system},
 	{"internal/cgroup", "fsync", "", system},
+	{"internal/clocks", "", "", system},
 	{"internal/slowlock", "", "", system},
 	{"internal/socket", "", "", "os log"},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
@@ -68,7 +69,7 @@ var layerTable = []layer{
 	},
 	{
 		"internal/status", "internal/status internal/routing internal/placement internal/duration broker/control " +
-			"broker/wire raftstore", "", "os net/http log syscall math/rand",
+			"broker/wire raftstore internal/clocks", "", "os net/http log syscall math/rand",
 	},
 	{"internal/backup", "broker/wire", "", system},
 	{"broker/internal/udp", "internal/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},

@@ -33,6 +33,8 @@ type Counters struct {
 	Memory Memory `json:"memory,omitzero"`
 	Slow   string `json:"slow,omitempty"` // as in Facts
 
+	ClockOffsetMS int64 `json:"clockOffsetMs,omitempty"` // as in Facts
+
 	Consensus ConsensusSettings `json:"consensus"`
 
 	Kafka KafkaCounters `json:"kafka,omitzero"`

@@ -16,6 +16,8 @@ type Facts struct {
 	Groups []Group `json:"groups"`
 	// Slow is how the node is much slower than its peers: pauses or packet_loss. It is "" if it is not.
 	Slow string `json:"slow,omitempty"`
+	// ClockOffsetMS is how far the node's wall clock is ahead of those of its peers. It is negative if it is behind.
+	ClockOffsetMS int64 `json:"clockOffsetMs,omitempty"`
 	// Kafka is nil unless the node has a Kafka listener.
 	Kafka *KafkaListener `json:"kafka,omitempty"`
 	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.

@@ -154,6 +154,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is much slower than its peers. The sign is {{ $labels.sign }}."
           description: Other nodes lead meanwhile. Check its CPU limit, its host's load and its network.
+      - alert: WeidaClockDiffers
+        expr: abs(weida_node_clock_offset_seconds) > 5
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from those of its peers by {{ $value | humanizeDuration }}.
+          description: A second wrong clock could end deadlines early. Run weida doctor on the node.
       - alert: WeidaPublishesIndeterminate
         expr: increase(weida_publishes_indeterminate_total[5m]) > 0
         for: 10m

@@ -203,6 +203,17 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaNodeSlow", alertstate="firing", job="weida", instance="n1", severity="warning", sign="pauses"}
+  - name: WeidaClockDiffers
+    interval: 1m
+    input_series:
+      - {series: 'weida_node_clock_offset_seconds{job="weida",instance="n1"}', values: 1x29 -900x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaClockDiffers"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaClockDiffers"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaClockDiffers", alertstate="firing", job="weida", instance="n1", severity="warning"}
   - name: WeidaDiskSlow
     interval: 1m
     input_series:

@@ -39,6 +39,7 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
+	"weida/internal/clocks"
 	"weida/internal/feature"
 	"weida/internal/placement"
 	"weida/raftstore"
@@ -88,6 +89,8 @@ type Config struct {
 	Usage func() *placement.Usage
 	// Observe is engine.Options.Observe for every queue. It may be nil.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
+	// WallClock returns the node's time of day.
+	WallClock func() time.Time
 
 	recovered *recovery.Record // set by New; nil if the directory was never recovered
 }
@@ -102,6 +105,7 @@ type Manager struct {
 	Peers    *Peers // nil without seeds
 
 	Revocations *Revocations // the node runs it
+	Clocks      *clocks.Set  // the node records the readings
 
 	c          Config
 	self       *self
@@ -110,6 +114,7 @@ type Manager struct {
 	membership membership
 	members    storedMembers
 	displaced  displacement
+	linked     chan struct{} // capacity 1
 	vacated    chan struct{}
 	vacate     func() // closes vacated, unless it is closed
 	linker     linker
@@ -128,6 +133,7 @@ func New(c Config) (_ *Manager, err error) {
 	}
 	m := &Manager{Registry: registry.New(c.Dir.Log), Queues: new(Queues), c: c, self: newSelf(&c), tasks: newTasks()}
 	m.nodeLog = nodeLog{log: c.Dir.Log, away: make(map[raftstore.NodeID]*time.Timer)}
+	m.Clocks, m.linked = clocks.NewSet(time.Now, c.WallClock), make(chan struct{}, 1)
 	m.vacated = make(chan struct{})
 	m.vacate = sync.OnceFunc(func() { close(m.vacated) })
 	m.displaced = displacement{log: c.Dir.Log, done: make(chan struct{}), closeLinks: m.Close}
@@ -158,6 +164,7 @@ func New(c Config) (_ *Manager, err error) {
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
 		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due, unused: m.expirer.watch,
+		clocks: m.Clocks,
 		changed: func(uid uint64) {
 			m.Registry.Wake(uid)
 			m.Revocations.schedule(uid)
@@ -250,6 +257,10 @@ func (m *Manager) reconcilerOptions() control.Options {
 		Node: s.fingerprint, Name: s.name, Disk: s.disk, Incarnation: s.id.Incarnation, Nonce: s.nonce,
 		Patience: m.c.AbsentTimeout.Milliseconds(), Connectors: m.connectors, NoConnectorDir: m.c.Connectors == "",
 		DrainClients: m.c.DrainClients, Zone: m.c.Zone, Usage: m.c.Usage,
+		AgreedTime: func() (int64, bool) {
+			now, compared := m.Clocks.Earliest()
+			return now.UnixMilli(), compared
+		},
 		LeaderStays: func(queue, node string) {
 			m.c.Dir.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
 				"queue", queue, "leader", node)
@@ -319,6 +330,9 @@ func (m *Manager) expedite(q *engine.Queue) {
 		m.Replicas.host.Expedite(q.ID())
 	}
 }
+
+// Linked signals to one receiver that a link has come up.
+func (m *Manager) Linked() <-chan struct{} { return m.linked }
 
 // Go runs f as background work. Its context ends with Stop.
 func (m *Manager) Go(f func(context.Context)) { m.tasks.run(f) }
@@ -415,6 +429,10 @@ func (m *Manager) linkEvent(e peer.Event) {
 		}
 	} else if e.Kind == peer.Up {
 		m.membership.acceptedBy(e.Node)
+		select {
+		case m.linked <- struct{}{}:
+		default:
+		}
 	}
 	if e.Kind == peer.Displaced {
 		m.displaced.set(e.Err)

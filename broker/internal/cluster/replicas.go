@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
+	"weida/internal/clocks"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -27,6 +28,7 @@ type Replicas struct {
 	registry *registry.Registry
 	queues   *Queues
 	alone    bool // the node has no seeds
+	clocks   *clocks.Set
 	version  func() uint32
 	observe  func(wire.Evidence, time.Duration, int) // may be nil
 	moveDue  func(*engine.Queue)
@@ -111,7 +113,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica,
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.changed,
 		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
-		Lost: r.LossTimes.recorder(k.Metadata.UID),
+		Lost: r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
 	})
 	if earlier != nil {
 		q.ContinueClock(earlier)

@@ -39,6 +39,7 @@ type Registry struct {
 	group          raftstore.Group
 	wakeup         chan struct{} // capacity 1; the reconciler may have work
 	clusterVersion atomic.Uint32 // of state
+	started        time.Time
 
 	// Set by Connect; nil on a node without seeds.
 	forward Forwarder
@@ -79,7 +80,7 @@ type appliedEntry struct {
 // New returns an empty registry, ready to be opened as the control group's machine.
 func New(log *slog.Logger) *Registry {
 	return &Registry{
-		log: log, wakeup: make(chan struct{}, 1), state: control.NewState(),
+		log: log, wakeup: make(chan struct{}, 1), state: control.NewState(), started: time.Now(),
 		changed: make(chan struct{}), turnover: make(chan struct{}),
 	}
 }
@@ -258,7 +259,7 @@ func (r *Registry) SetReconciler(rec *control.Reconciler) {
 		rec.Lead(r.state)
 	}
 	if r.applied <= r.durable {
-		rec.Step(time.Now().UnixMilli(), r.state) // the node registers itself before it serves any request
+		rec.Step(r.now(), r.state) // the node registers itself before it serves any request
 	}
 	r.signal()
 }
@@ -280,10 +281,14 @@ func (r *Registry) Reconcile(ctx context.Context) {
 	}
 }
 
+// now returns the reconciler's time. It starts at the time of day and then follows the monotonic clock, so a step of
+// the wall clock fires no timer.
+func (r *Registry) now() int64 { return r.started.Add(time.Since(r.started)).UnixMilli() }
+
 // step steps the reconciler and returns the milliseconds until the next step; a negative result waits for a signal.
 // The reconciler sees only durable state, so that a change to the disk never outlasts the entry that caused it.
 func (r *Registry) step() int64 {
-	now := time.Now().UnixMilli()
+	now := r.now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.applied > r.durable || r.reconciler == nil {
@@ -326,8 +331,8 @@ func broadcast(c *chan struct{}) {
 	*c = make(chan struct{})
 }
 
-// Failures returns the errors that the reconciler keeps meeting. now is in Unix milliseconds.
-func (r *Registry) Failures(now int64) (list []status.Failure) {
+// Failures returns the errors that the reconciler keeps meeting.
+func (r *Registry) Failures() (list []status.Failure) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if errors.Is(r.halted, raftstore.ErrForgot) {
@@ -336,7 +341,7 @@ func (r *Registry) Failures(now int64) (list []status.Failure) {
 	if r.reconciler == nil {
 		return list
 	}
-	for _, f := range r.reconciler.Failures(now) {
+	for _, f := range r.reconciler.Failures(r.now()) {
 		list = append(list, status.Failure{UID: max(f.UID, uint64(GroupID)), Reason: f.Reason, Message: f.Message})
 	}
 	return list
