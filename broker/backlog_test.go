@@ -191,7 +191,7 @@ func TestDeadLetterHasTheLastError(t *testing.T) {
 		r.MakeQueue("dead", control.QueueSpec{Replicas: 3})
 		r.awaitLive("dead", "the move", func(l admin.Live) bool { return l.Ready == 2 })
 		dead := r.peekDetails(c, "dead")
-		last, long := dead[0].Headers.Get(wire.HeaderError), dead[1].Headers.Get(wire.HeaderError)
+		long, last := dead[0].Headers.Get(wire.HeaderError), dead[1].Headers.Get(wire.HeaderError) // in order of death
 		if last != "attempt 2\nhas failed" || len(long) > wire.SettleErrorMax || !strings.HasSuffix(long, "éé…") {
 			t.Errorf("the dead letters have the errors %q and %q", last, long)
 		}

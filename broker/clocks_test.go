@@ -55,7 +55,7 @@ func TestDrainWithAWrongClock(t *testing.T) {
 			virtual.Test(t, func(t *testing.T) {
 				r, e := wrongClockCluster(t, 3, c.by)
 				r.ledBy("q", c.leader)
-				r.publish(r.Producer(r.Client(), "q", client.ProducerOptions{}), 0, 20)
+				r.publish(r.Producer(r.Client(), "q", client.ProducerOptions{Want: flushed}), 0, 20)
 				const drain = 40 * time.Second
 				began := time.Now()
 				res, err := r.Nodes[c.asked].Mutate(r.Ctx, remove("q", drain))
@@ -82,7 +82,7 @@ func TestDrainOfASingleNodeWithASteppingClock(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r, e := wrongClockCluster(t, 1, 0)
 		r.MakeQueue("q", on("n1"))
-		r.publish(r.Producer(r.Client(), "q", client.ProducerOptions{}), 0, 1)
+		r.publish(r.Producer(r.Client(), "q", client.ProducerOptions{Want: flushed}), 0, 1)
 		r.Change(remove("q", time.Hour))
 		for _, by := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
 			e.set(by)
@@ -113,7 +113,7 @@ func TestClockStepsWithRestarts(t *testing.T) {
 			conn := r.Client()
 			defer conn.Close()
 			for _, name := range queues {
-				p := r.Producer(conn, name, client.ProducerOptions{ID: fmt.Sprint("p", round)})
+				p := r.Producer(conn, name, client.ProducerOptions{Want: flushed, ID: fmt.Sprint("p", round)})
 				r.Publish(p, client.Message{IdempotencyKey: "expires", TTL: 10 * time.Minute, Bytes: []byte("a")})
 				r.Publish(p, client.Message{IdempotencyKey: "delayed", Delay: 10 * time.Minute, Bytes: []byte("b")})
 				if live := r.Live(name); live.Ready != 1 || live.Delayed != 1 || live.In != 2 {
@@ -149,7 +149,7 @@ func TestSingleNodeRestartsWithAWrongClock(t *testing.T) {
 		spec.Lifetime.Expires = control.Duration(10 * time.Minute)
 		r.MakeQueue("q", spec)
 		publish := func() {
-			p := r.Producer(r.Client(), "q", client.ProducerOptions{})
+			p := r.Producer(r.Client(), "q", client.ProducerOptions{Want: flushed})
 			r.Publish(p, client.Message{IdempotencyKey: "k", TTL: 10 * time.Minute, Bytes: []byte("a")})
 		}
 		publish()

@@ -72,6 +72,9 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeOpenInventory: {needs: roleAdmin, frame: func(q string) wire.Frame {
 		return &wire.OpenInventory{Queue: q, Group: 9}
 	}},
+	wire.TypeOpenCopies: {needs: roleAdmin, frame: func(q string) wire.Frame {
+		return &wire.OpenCopies{Queue: q, Group: 9}
+	}},
 	wire.TypeOpenExport: {needs: roleAdmin, frame: func(q string) wire.Frame {
 		return &wire.OpenExport{Queue: q, Group: 9, End: 5}
 	}},
@@ -132,6 +135,8 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypePublishCompressed: cannotStart(&wire.Publish{Seq: 1, Low: 1, Codec: wire.S2, OriginalLength: 1}),
 	wire.TypePublishKeyed:      cannotStart(&wire.Publish{Seq: 1, Low: 1, Key: "k"}),
 	wire.TypePublishGrouped:    cannotStart(&wire.Publish{Seq: 1, Low: 1, Grouped: true}),
+	wire.TypePublishInOrder:    cannotStart(&wire.Publish{Seq: 1, Low: 1, InOrder: true}),
+	wire.TypeCopies:            cannotStart(&wire.Copies{}),
 	wire.TypeRepeat:            cannotStart(&wire.Repeat{Seq: 1}),
 	wire.TypeDeliverCompressed: cannotStart(&wire.Deliver{Codec: wire.S2, OriginalLength: 1}),
 

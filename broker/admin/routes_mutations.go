@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	"net/http"
 	"strconv"
 	"sync"
@@ -115,7 +116,7 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k kind, 
 	if m.Kind == control.KindClient && m.Verb != control.Create {
 		res, warnings, err = s.changeClient(c, m, dry)
 	} else {
-		warnings = s.queueWarnings(&m)
+		warnings = s.queueWarnings(c, &m)
 		res, err = s.propose(c, k, m, dry)
 	}
 	if err != nil {
@@ -132,18 +133,36 @@ func flagOf(set bool) *bool {
 	return &set
 }
 
-// queueWarnings returns what a mutation of a queue may not have meant to make weak.
-func (s *resourceRoutes) queueWarnings(m *control.Mutation) (warnings []string) {
+// queueWarnings returns what a mutation of a queue may not have meant to make weak, or to reorder.
+func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (warnings []string) {
 	if m.Queue == nil {
 		return nil
 	}
+	var before control.Queue
+	var exists bool
 	s.node.ReadState(func(state *control.State) {
-		if before, exists := state.Queue(m.Name); exists {
+		if before, exists = state.Queue(m.Name); exists {
 			warnings = status.Weakenings(before.Spec, *m.Queue)
 		} else if text := status.SingleReplicaWarning(*m.Queue, len(state.Nodes())); text != "" {
 			warnings = []string{text}
 		}
 	})
+	if !exists || !status.ChangesGroups(before.Spec, *m.Queue) || s.mayChange(c, *m) != nil {
+		return warnings
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
+	defer cancel()
+	var live *status.Live
+	for _, facts := range s.node.GroupFacts(ctx, before.Metadata.UID) {
+		for _, g := range facts.Groups {
+			if g.ID == before.Metadata.UID && g.Live != nil && (live == nil || g.Live.Term > live.Term) {
+				live = g.Live
+			}
+		}
+	}
+	if text := status.OvertakingWarning(before.Spec, *m.Queue, live); text != "" {
+		warnings = append(warnings, text)
+	}
 	return warnings
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -16,6 +17,7 @@ type attributes struct {
 	headers         []byte
 	delay, ttl, low uint64
 	restored        *wire.Restored
+	copiedTo        []uint64
 	codec           wire.Codec
 	originalLength  uint64
 	key             string
@@ -50,7 +52,12 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 		}
 	}
 	if m.Restored != nil {
-		a.restored = new(*m.Restored)
+		if len(m.CopiedTo) > 0 &&
+			(!p.queueStops || len(m.CopiedTo) > wire.CopiedToMax || slices.Max(m.CopiedTo) > wire.InstanceMax) {
+			return nil, outOfRange("CopiedTo is out of range, or lacks StopAtFailure or cluster version %d",
+				feature.RestoredCopies)
+		}
+		a.restored, a.copiedTo = new(*m.Restored), slices.Clone(m.CopiedTo)
 		return a, p.c.requireRestore(ctx, p.queue, a.restored, p.o.Patience)
 	}
 	if a.delay > 0 || a.ttl > 0 {
@@ -164,7 +171,7 @@ func (a *attributes) apply(f *wire.Publish) {
 	}
 	f.Headers, f.Delay, f.TTL, f.Restored = a.headers, a.delay, a.ttl, a.restored
 	f.Codec, f.OriginalLength, f.Key, f.Grouped = a.codec, a.originalLength, a.key, a.grouped
-	if a.low > 0 {
+	if f.CopiedTo = a.copiedTo; a.low > 0 {
 		f.Low = a.low
 	}
 }

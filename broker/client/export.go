@@ -56,6 +56,37 @@ func (inv *Inventory) read(ctx context.Context, response *opened) error {
 	}
 }
 
+// Copies asks the leader of the queue with a uid which targets have copies of its dead messages. It needs the role
+// admin. The errors are those of Peek, and wire.NeedsUpgrade from a node of an older release.
+func (c *Client) Copies(ctx context.Context, queue string, uid uint64) (list []wire.Copies, err error) {
+	if err := checkNames(queue, ""); err != nil {
+		return nil, err
+	}
+	read := func(response *opened) error {
+		for list = nil; ; {
+			f, err := response.next(ctx)
+			if err != nil {
+				return err
+			}
+			switch f := f.(type) {
+			case *wire.Copies:
+				list = append(list, *f)
+			case *wire.Done:
+				return nil
+			default:
+				return frameError(f, "in response to OPEN_COPIES")
+			}
+		}
+	}
+	err = c.do(ctx, queue, true, func(l *link) error {
+		return l.read(ctx, &wire.OpenCopies{Queue: queue, Group: uid}, read)
+	})
+	if hasCode(err, wire.Malformed) {
+		return nil, olderNode()
+	}
+	return list, err
+}
+
 // read sends a request, and lets f read the response.
 func (l *link) read(ctx context.Context, request wire.Frame, f func(*opened) error) error {
 	o, err := l.ask(ctx, request)

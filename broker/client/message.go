@@ -38,6 +38,9 @@ type Message struct {
 	// Restored, if not nil, makes this a message from a backup. It is copied. That needs the role admin and
 	// wire.MaintenanceVersion.
 	Restored *wire.Restored
+	// CopiedTo, of a restored dead message, has the rising uids of the targets that have it already. It needs cluster
+	// version 9 and ProducerOptions.StopAtFailure.
+	CopiedTo []uint64
 	// IdempotencyKey, if not empty, has 1 to 255 visible ASCII characters. While the queue remembers the key, it does not
 	// store another message of this client with it. A repeat gets the first one's offset; one with another body or other
 	// headers is refused with wire.KeyConflict. The client therefore sends the message again if its outcome is unknown.

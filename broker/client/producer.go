@@ -47,6 +47,10 @@ type ProducerOptions struct {
 	// StopAtLoss ends the producer with wire.UnknownProducer if it reconnects to a queue that has lost confirmed
 	// messages. It has then sent nothing after the gap, so a new producer can continue at Next. See Producer.Forgotten.
 	StopAtLoss bool
+	// StopAtFailure keeps later messages from overtaking one that is refused or indeterminate. Those in flight behind a
+	// refused one are refused too, and Send then returns an error with the same code. wire.NotOffered stops nothing. With
+	// an exchange, or below cluster version 9, the producer sends one message at a time.
+	StopAtFailure bool
 }
 
 const (
@@ -88,6 +92,9 @@ type Producer struct {
 	order chan struct{} // a lock that orders the calls of Send, and can be awaited with a context
 	small []byte        // guarded by order; buffer for a small body
 	piece []byte        // guarded by order; buffer for copying a large body
+
+	queueStops bool                       // the queue carries out StopAtFailure
+	stopped    atomic.Pointer[wire.Error] // by StopAtFailure
 
 	confirmed confirmations
 	codec     atomic.Uint32 // the queue's wire.Codec, as the node has named it last
@@ -136,6 +143,9 @@ func (c *Client) openProducer(ctx context.Context, to destination, o ProducerOpt
 		if err := p.share(ctx, opening); err != nil {
 			return nil, err
 		}
+	}
+	if err := p.chooseStop(ctx); err != nil {
+		return nil, err
 	}
 	first, err := c.begin(ctx, to.name, opening, p.opening())
 	if err != nil {

@@ -106,7 +106,7 @@ func (p *Producer) detach(s *producerStream, cause error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stream = nil
-	again = again && !(p.closing && p.window.count == 0) && p.ctx.Err() == nil
+	again = again && !(p.closing && p.window.count == 0) && p.ctx.Err() == nil && p.stopped.Load() == nil
 	for seq := p.window.low; seq < p.window.high; seq++ {
 		u := p.window.get(seq)
 		if u == nil || u.stream != s.number {
@@ -119,7 +119,7 @@ func (p *Producer) detach(s *producerStream, cause error) bool {
 	if again {
 		p.finishLocked(func(u *slot) bool { return u.stream == s.number && !p.resendable(u) }, cause, cause)
 	}
-	return again
+	return again && p.stopped.Load() == nil
 }
 
 // awaitsKeyed reports whether a message with an idempotency key waits for its result.

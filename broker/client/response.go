@@ -72,22 +72,27 @@ func (p *Producer) noteRepeat(s *producerStream, seq uint64) error {
 	return nil
 }
 
-// keepForNextLeader keeps a message without an id that failed because the leader has moved, if it can be sent again,
-// and reports whether it did. The broker is about to end the stream, and the message goes on the next one.
+// keepForNextLeader keeps a message that can be sent again, and reports whether it did: one without an id that failed
+// because the leader has moved, or a large one whose node stops. The broker is about to end the stream, and the message
+// goes on the next one.
 func (p *Producer) keepForNextLeader(s *producerStream, seq uint64, code wire.Code, indeterminate bool) bool {
-	if p.o.ID != "" || p.o.Patience < 0 || !retry.Has(code, retry.LeaderMoved) {
+	stops := retry.Has(code, retry.NodeStops) && !indeterminate
+	if p.o.Patience < 0 || !stops && (p.o.ID != "" || !retry.Has(code, retry.LeaderMoved)) {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	u := p.window.get(seq)
-	if u == nil || u.stream != s.number || indeterminate && !u.attrs.keyed() || !p.resendable(u) {
+	if u == nil || u.stream != s.number || indeterminate && !u.attrs.keyed() || !p.resendable(u) ||
+		stops && u.large == nil {
 		return false
 	}
 	if indeterminate {
 		u.doubt = code
 	}
-	u.stream = 0
+	if u.stream = 0; stops {
+		s.endReading() // through an exchange, the node that stops may be another one
+	}
 	return true
 }
 
@@ -239,6 +244,7 @@ func (p *Producer) report(first uint64, slots []*slot, result func(uint64, *slot
 			r.Repeat = u.repeat
 			p.confirmed.note(r.Seq, r.Evidence)
 		}
+		p.noteFailure(&r)
 		u.done(r)
 	}
 }

@@ -120,7 +120,7 @@ func (p *Producer) waitForSlot(ctx context.Context, seq uint64, size int64) (uin
 		return 0, refused
 	}
 	err := waitFor(ctx, p.changed, &p.err, func() bool {
-		return p.closing || p.err != nil || p.window.makeSpace(seq, size)
+		return p.closing || p.err != nil || !p.awaitsResult() && p.window.makeSpace(seq, size)
 	})
 	switch {
 	case err != nil:
@@ -129,6 +129,8 @@ func (p *Producer) waitForSlot(ctx context.Context, seq uint64, size int64) (uin
 		return 0, p.err
 	case p.closing:
 		return 0, ErrClosed
+	case p.stopped.Load() != nil:
+		return 0, p.stopped.Load()
 	}
 	return seq, nil
 }
@@ -206,6 +208,7 @@ func (p *Producer) appendLocked(s *producerStream, out []byte, u *slot) []byte {
 	if p.exchange {
 		p.frame.Low = 0 // the queues keep their whole window, so that the caller can complete a partial message
 	}
+	p.frame.InOrder = p.queueStops
 	u.attrs.apply(&p.frame)
 	out = wire.Append(out, &p.frame)
 	p.frame.Body, p.frame.Headers = nil, nil

@@ -106,7 +106,9 @@ func (m *Machine) Dropped(tag uint64, o raftstore.Outcome) {
 	m.q.proposer.lost(p)
 	switch {
 	case p.producer != nil:
-		p.producer.dropped(p.messages, o)
+		if p.producer.dropped(p.messages, o); p.inOrder {
+			p.producer.stop.inFlight.Store(false)
+		}
 	case o.Kind != raftstore.Refused && p.unknown != nil:
 		p.unknown(o.Err)
 	case p.dropped != nil:

@@ -49,6 +49,8 @@ type MoveTarget struct {
 	Producer string
 	// Want may ask a written queue for a flush. That queue takes such a want for each message, and not for the stream.
 	Want wire.Want
+	// Impatient says that other targets may be waiting. The port should then fail soon if this one does not answer.
+	Impatient bool
 }
 
 // MoveStream is a producer on a target. After any failure the Mover only closes it.
@@ -119,7 +121,8 @@ type Mover struct {
 	unfit     *unfitSet
 	blocked   *blockedTargets
 	pasts     *messagePasts
-	passed    int // how many dead messages the last plan has examined and left waiting
+	redriving bool // Redrive is running
+	passed    int  // how many dead messages the last plan has examined and left waiting
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
@@ -222,7 +225,10 @@ func (m *Mover) producerOn(target *control.Queue, overflow bool) MoveTarget {
 	if overflow {
 		id = queue.OverflowMoverID(uint64(m.q.o.ID))
 	}
-	return MoveTarget{Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: id, Want: m.want(target)}
+	return MoveTarget{
+		Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: id, Want: m.want(target),
+		Impatient: !m.redriving && m.mayPark(new(m.rate(target))),
+	}
 }
 
 // open makes stream a producer on the target.

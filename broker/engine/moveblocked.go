@@ -59,8 +59,8 @@ func (b *blockedTargets) add(target *deadLetterTarget, f *moveFailure, began tim
 }
 
 // obstacle returns the failure of a target whose next attempt is not due, or nil.
-func (b *blockedTargets) obstacle(uid uint64) *moveFailure {
-	if t := b.byUID[uid]; t != nil && t.idleLeft > 0 && b.clock.Now().Before(t.retryAt) {
+func (b *blockedTargets) obstacle(uid uint64, now time.Time) *moveFailure {
+	if t := b.byUID[uid]; t != nil && t.idleLeft > 0 && now.Before(t.retryAt) {
 		return t.why
 	}
 	return nil

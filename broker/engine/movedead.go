@@ -6,6 +6,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // This file carries out the plans for dead messages.
@@ -91,16 +92,30 @@ func (m *Mover) advanceDeadLetters(ctx context.Context, move *queue.Move, target
 		m.blocked.add(&t, f, began)
 	case t.optional && m.routed() && m.blocked.add(&t, f, began).persistent:
 		return m.abandon(ctx)
+	case m.mayPark(&t):
+		m.blocked.add(&t, f, began)
+		return m.park(ctx)
 	}
 	return f
 }
 
+// mayPark reports whether a move to a target is set aside when it fails, because there may be other targets.
+func (m *Mover) mayPark(t *deadLetterTarget) bool {
+	return !t.optional && m.q.Delivery().DeadLetterExchange != "" && m.q.proposer.reached(feature.ParkedMoves)
+}
+
+// park sets the move under way aside until its target is tried again.
+func (m *Mover) park(ctx context.Context) *moveFailure { return m.leaveWith(ctx, queue.ParkMove) }
+
 // abandon ends the move to an optional target that does not answer. Its copies count as made, so none arrives twice.
-func (m *Mover) abandon(ctx context.Context) *moveFailure {
+func (m *Mover) abandon(ctx context.Context) *moveFailure { return m.leaveWith(ctx, queue.EndMove) }
+
+// leaveWith closes the producer, and commits a command of a kind for the move under way.
+func (m *Mover) leaveWith(ctx context.Context, kind queue.Kind) *moveFailure {
 	m.closeStream()
 	var seq uint64
 	m.q.Read(func(s *queue.State) { seq = s.Moving() })
-	_, f := m.commit(ctx, queue.Command{Kind: queue.EndMove, Seq: seq})
+	_, f := m.commit(ctx, queue.Command{Kind: kind, Seq: seq})
 	if f == nil {
 		m.wait = 0
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/queue"
@@ -30,6 +31,7 @@ type deadLetterPlanner struct {
 	view       *queue.View
 	sufficient []uint64 // the uids of the queues that have copies, and whose copies are sufficient
 	plan       deadLetterPlan
+	now        time.Time // one moment for all messages, so that none overtakes another when a target's pause ends
 
 	waiting uint64       // messages that cannot be moved
 	why     *moveFailure // of the first of them
@@ -39,7 +41,7 @@ type deadLetterPlanner struct {
 func (m *Mover) planDeadLetters() *deadLetterPlan {
 	m.forgetPasts()
 	m.passed = 0
-	p := &deadLetterPlanner{m: m, router: m.newRouter()}
+	p := &deadLetterPlanner{m: m, router: m.newRouter(), now: m.q.o.Clock.Now()}
 	m.q.Read(func(s *queue.State) { p.view = s.View() })
 	p.plan.stamp = p.router.stamp
 	copied := p.view.CopyTargets()
@@ -75,12 +77,13 @@ func (p *deadLetterPlanner) commonObstacle() *moveFailure {
 	}
 	route := p.router.routeKey(p.router.defaultKey)
 	if len(route.targets) == 1 && !route.targets[0].optional {
-		return p.m.blocked.obstacle(route.targets[0].Metadata.UID)
+		return p.m.blocked.obstacle(route.targets[0].Metadata.UID, p.now)
 	}
 	return route.why
 }
 
-// selectMessages plans for the first message that needs anything, and for the next ones that need the same.
+// selectMessages plans for the first message that needs anything, and for the next ones that need the same. A move
+// leaves out no message that its target can take, so each target gets its messages in order.
 func (p *deadLetterPlanner) selectMessages() {
 	plan, active := &p.plan, 0
 	for msg := range p.view.Dead {
@@ -93,10 +96,9 @@ func (p *deadLetterPlanner) selectMessages() {
 		case target == nil && plan.target == nil:
 			plan.finished = append(plan.finished, msg.Offset)
 		case target == nil || plan.finished != nil:
-		case plan.target == nil:
-			plan.target, plan.stamp.Keep, plan.messages = target, keep, append(plan.messages, msg)
-		case target.Metadata.UID == plan.target.Metadata.UID && keep == plan.stamp.Keep:
-			plan.messages = append(plan.messages, msg)
+		case plan.target == nil || target.Metadata.UID == plan.target.Metadata.UID:
+			plan.target, plan.messages = target, append(plan.messages, msg)
+			plan.stamp.Keep = plan.stamp.Keep || keep // EndDead then removes those that need no further copy
 		}
 		if active++; active == queue.MoveMax {
 			return
@@ -104,8 +106,8 @@ func (p *deadLetterPlanner) selectMessages() {
 	}
 }
 
-// next returns the next target of a message, and whether the message stays after that move. Without a target, the
-// message waits for a reason, or else is finished.
+// next returns the next target of a message, and whether the message stays after that move. It prefers the plan's
+// target. Without a target, the message waits for a reason, or else is finished.
 func (p *deadLetterPlanner) next(msg *queue.Message) (next *deadLetterTarget, keep bool, why *moveFailure) {
 	route := p.router.route(msg)
 	safe := slices.ContainsFunc(p.sufficient, func(uid uint64) bool { return p.view.HasCopy(uid, msg.Offset) })
@@ -113,14 +115,16 @@ func (p *deadLetterPlanner) next(msg *queue.Message) (next *deadLetterTarget, ke
 		return nil, false, route.why
 	}
 	lacking := 0
-	for i := 0; i < len(route.targets) && (next == nil || lacking < 2); i++ {
+	for i := 0; i < len(route.targets) && (!p.isPreferred(next) || lacking < 2); i++ {
 		t := &route.targets[i]
 		if p.view.HasCopy(t.Metadata.UID, msg.Offset) {
 			continue
 		}
 		switch obstacle := p.obstacle(msg, t); {
 		case obstacle == nil:
-			next = cmp.Or(next, t)
+			if next == nil || !p.isPreferred(next) && p.isPreferred(t) {
+				next = t
+			}
 		case t.optional && (obstacle.blocked == nil || obstacle.blocked.persistent):
 			continue
 		default:
@@ -137,9 +141,14 @@ func (p *deadLetterPlanner) next(msg *queue.Message) (next *deadLetterTarget, ke
 	return nil, false, why
 }
 
+// isPreferred reports whether t is the plan's target, or any target while the plan has none.
+func (p *deadLetterPlanner) isPreferred(t *deadLetterTarget) bool {
+	return t != nil && (p.plan.target == nil || t.Metadata.UID == p.plan.target.Metadata.UID)
+}
+
 // obstacle returns why a message cannot be moved to a target now, or nil.
 func (p *deadLetterPlanner) obstacle(msg *queue.Message, t *deadLetterTarget) *moveFailure {
-	if f := p.m.blocked.obstacle(t.Metadata.UID); f != nil {
+	if f := p.m.blocked.obstacle(t.Metadata.UID, p.now); f != nil {
 		return f
 	}
 	return cmp.Or(p.m.unfitness(msg, &t.Queue), p.circles(msg, &t.Queue))

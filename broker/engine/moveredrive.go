@@ -62,6 +62,8 @@ type redriveGroup struct {
 // once whether or not the caller learns of it.
 func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
 	res := RedriveResult{Moved: make(map[string]uint64), Bytes: make(map[string]uint64), Next: req.Start, End: req.End}
+	m.redriving = true
+	defer func() { m.redriving = false }()
 	if f := m.redrive(ctx, &req, &res); f != nil {
 		m.closeStream()
 		res.Code, res.Detail = f.code, f.text
@@ -209,6 +211,11 @@ func (m *Mover) moveGroup(ctx context.Context, g *redriveGroup, res *RedriveResu
 func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveResult) (begun uint64, f *moveFailure) {
 	if len(g.messages) == 0 {
 		return 0, nil
+	}
+	var parked bool
+	if m.q.Read(func(s *queue.State) { parked = s.Parked(g.target.Metadata.UID) }); parked {
+		return 0, failure(wire.NotReady, "dead letters wait for the queue %q to answer; try again when it has them",
+			g.target.Metadata.Name)
 	}
 	if f = m.open(ctx, m.producerOn(&g.target, false)); f != nil {
 		return 0, f

@@ -50,8 +50,9 @@ type Message struct {
 	refusal      queue.Reason  // set when it is applied and the state machine refuses it
 	next         uint64        // with refusal: the id's next sequence, if Seq is from before it was deleted or retired
 	answered     bool
-	timed        bool // it has a delay, a time to live or an idempotency key
+	timed        bool // it needs a Tick
 	keyed        bool // it has an idempotency key
+	inOrder      bool // see wire.Publish.InOrder
 	repeat       bool // set when it is applied, if it has a key and was stored before
 }
 
@@ -84,6 +85,7 @@ type Producer struct {
 	unused    atomic.Bool   // the id has never stored a message
 	ended     atomic.Bool   // an admin ends the id; set before fenced is closed
 
+	stop    refusalStop
 	highest uint64 // the highest sequence that Admit has seen
 
 	// Set by Register.
@@ -141,21 +143,28 @@ func (p *Producer) CheckOrder(seq uint64) *wire.Error {
 func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) {
 	m := Message{
 		Seq: f.Seq, Size: int64(len(f.Body)), stored: int64(len(f.Headers)) + int64(originalLength(f)), want: f.Want,
-		timed: f.Delay|f.TTL != 0 || f.Restored != nil || f.Key != "", keyed: f.Key != "",
+		timed: f.Delay|f.TTL != 0 || f.Restored != nil || f.Key != "" || f.InOrder, keyed: f.Key != "",
+		inOrder: f.InOrder,
 		timeout: cmp.Or(time.Duration(f.Within)*time.Millisecond, WantTimeout),
 	}
 	if m.want.IsZero() {
 		m.want = p.want
 	}
 	// Only the state machine can answer a message whose sequence may be stored already or whose producer is retired.
-	// Such a message is answered after it is applied, even if it wants only Accepted. So is one with a key.
+	// Such a message is answered after it is applied, even if it wants only Accepted. So is one with a key or in order.
 	lookup := p.hasID() && (f.Seq < p.firstNew || f.Seq <= p.highest || p.retired.Load())
-	if (lookup || m.keyed) && m.want.Replicas == 0 {
+	if (lookup || m.keyed || m.inOrder) && m.want.Replicas == 0 {
 		m.want = wire.Stored(wire.Written)
 	}
 	p.highest = max(p.highest, f.Seq)
 	if err := p.checkWant(m.want); err != nil {
 		return m, err
+	}
+	if m.inOrder {
+		tooOld := p.q.proposer.checkVersion(feature.PublishInOrder, "a publish in order")
+		if err := cmp.Or(tooOld, p.stop.refusal()); err != nil {
+			return m, err
+		}
 	}
 	if err := p.q.checkOptions(f); err != nil {
 		return m, err
@@ -165,6 +174,11 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	}
 	if m.keyed {
 		if err := p.q.checkKey(f.Key); err != nil {
+			return m, err
+		}
+	}
+	if len(f.CopiedTo) > 0 {
+		if err := p.checkCopiedTo(f); err != nil {
 			return m, err
 		}
 	}
@@ -222,7 +236,7 @@ const publishCommandBytes = 16
 // f.Headers; see Item and NewFile.
 func (p *Producer) Command(f *wire.Publish) []byte {
 	if !p.hasID() && len(f.Headers) == 0 && f.Delay|f.TTL == 0 && f.Restored == nil && f.Codec == wire.NoCodec &&
-		f.Key == "" {
+		f.Key == "" && !f.InOrder {
 		return anonymousPublish
 	}
 	var c queue.Command
@@ -254,6 +268,7 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 	if name := wire.GroupOf(f.Headers); len(name) > 0 && p.q.proposer.reached(feature.MessageGroups) {
 		c.Group = GroupHash(name)
 	}
+	c.InOrder = f.InOrder
 	p.describeRestored(c, f)
 }
 
@@ -284,7 +299,10 @@ func (p *Producer) RefuseBody(m Message, why *wire.Error) {
 		why = p.explain(new(raftstore.NotLeaderError))
 	} else if retry.Is(why, retry.LeaderMoved) { // a replica that stops ends its streams before its leader term
 		p.markMoved()
+	} else if retry.Is(why, retry.NodeStops) && p.hasID() { // the client sends it again when the node is back
+		p.markMoved()
 	}
+	p.NoteRefusal(m, why)
 	p.refuse(m, why)
 }
 
@@ -311,7 +329,10 @@ func (p *Producer) TryPublish(b Batch) bool {
 	return true
 }
 
-var errFenced = errors.New("the producer is fenced")
+var (
+	errFenced  = errors.New("the producer is fenced")
+	errStopped = errors.New("an earlier message in order was refused")
+)
 
 // propose makes one attempt to put the batch into the group's inbox. It fails if the producer is fenced.
 func (p *Producer) propose(b Batch) error {
@@ -324,14 +345,26 @@ func (p *Producer) propose(b Batch) error {
 	if p.over() {
 		return p.term.ended(p.q)
 	}
-	need := tickIfDue
+	next := &proposal{flush: p.unused.Load(), producer: p, messages: b.Messages, free: b.Free}
 	for i := range b.Messages {
-		if b.Messages[i].timed {
-			need = tickAlways
+		if m := &b.Messages[i]; m.timed {
+			next.need, next.inOrder = tickAlways, next.inOrder || m.inOrder
 		}
 	}
-	return p.q.proposer.propose(
-		&proposal{need: need, flush: p.unused.Load(), producer: p, messages: b.Messages, free: b.Free}, b.Items)
+	if !next.inOrder {
+		return p.q.proposer.propose(next, b.Items)
+	}
+	if !p.stop.inFlight.CompareAndSwap(false, true) {
+		return raftstore.ErrFull
+	}
+	err := errStopped
+	if p.stop.proposed.Load() == nil {
+		err = p.q.proposer.propose(next, b.Items)
+	}
+	if err != nil {
+		p.stop.inFlight.Store(false)
+	}
+	return err
 }
 
 // proposed refuses the batch if err is set. Otherwise it answers the messages that want only Accepted, which means a
@@ -339,13 +372,16 @@ func (p *Producer) propose(b Batch) error {
 func (p *Producer) proposed(b Batch, err error) {
 	if err != nil {
 		why := p.FenceErr()
-		if !errors.Is(err, errFenced) {
+		if errors.Is(err, errStopped) {
+			why = p.stop.proposed.Load()
+		} else if !errors.Is(err, errFenced) {
 			why = p.explain(err)
 		}
 		for i, m := range b.Messages {
 			if large := b.Items[i].Large; large != nil {
 				large.Abort()
 			}
+			p.stop.noteProposed(&m, why)
 			p.refuse(m, why)
 		}
 		b.Free()
@@ -373,6 +409,7 @@ func (p *Producer) dropped(messages []Message, o raftstore.Outcome) {
 		if why == nil {
 			why = p.explain(o.Err)
 		}
+		p.stop.noteProposed(&m, why)
 		switch {
 		case o.Kind == raftstore.Refused:
 			p.refuse(m, why)

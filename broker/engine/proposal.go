@@ -37,6 +37,7 @@ type proposal struct {
 	// For messages.
 	producer  *Producer
 	messages  []Message     // one per item
+	inOrder   bool          // one of them is; see refusalStop
 	counted   bool          // refusals are sent, and open is valid
 	open      int           // messages without an answer
 	seen      wire.Evidence // at the last call of advance
@@ -69,9 +70,14 @@ func (p *proposal) applied(k int, effects []queue.Effect) {
 	case queue.Duplicate:
 		m.offset, m.term, m.repeat = e.Offset, e.Term, m.keyed
 	case queue.Refused:
-		m.refusal, m.next = e.Reason, e.Next
+		if m.refusal, m.next = e.Reason, e.Next; m.inOrder && m.refusal != queue.AfterRefusal {
+			p.producer.stop.noteProposed(m, m.refusalError(p.producer.q))
+		}
 	default:
 		panic(fmt.Sprintf("bug: engine: a publish had effect %d", e.Kind))
+	}
+	if p.inOrder && k == len(p.messages)-1 {
+		p.producer.stop.inFlight.Store(false)
 	}
 }
 
@@ -97,6 +103,9 @@ func (p *proposal) sendRefusals() {
 	for i := range p.messages {
 		switch m := &p.messages[i]; {
 		case !m.unanswered():
+		case m.refusal == queue.AfterRefusal:
+			m.answered = true
+			p.producer.stream.Refused(*m, p.producer.stop.proposed.Load())
 		case m.refusal != 0:
 			m.answered = true
 			p.producer.stream.Refused(*m, m.refusalError(p.producer.q))

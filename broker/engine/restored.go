@@ -41,6 +41,18 @@ func (p *Producer) checkRestored(f *wire.Publish) *wire.Error {
 	return p.q.proposer.checkVersion(control.MaintenanceVersion, "a restored message")
 }
 
+// checkCopiedTo refuses a list of targets that does not rise, or whose message is not dead.
+func (p *Producer) checkCopiedTo(f *wire.Publish) *wire.Error {
+	valid := f.Restored != nil && f.Restored.Dead != ""
+	for i := 1; i < len(f.CopiedTo); i++ {
+		valid = valid && f.CopiedTo[i-1] < f.CopiedTo[i]
+	}
+	if !valid {
+		return &wire.Error{Code: wire.OutOfRange, Detail: "Only a dead message has copies, and their uids must rise"}
+	}
+	return p.q.proposer.checkVersion(feature.RestoredCopies, "a dead message with copies")
+}
+
 // describeRestored completes the command that publishes f.
 func (p *Producer) describeRestored(c *queue.Command, f *wire.Publish) {
 	r := f.Restored
@@ -52,5 +64,8 @@ func (p *Producer) describeRestored(c *queue.Command, f *wire.Publish) {
 	}
 	if c.Age, c.Dead = r.Age, deadReasons[r.Dead]; c.Dead != 0 {
 		c.Attempt = r.Attempts
+	}
+	if len(f.CopiedTo) > 0 {
+		c.CopiedTo = new(queue.Offsets(f.CopiedTo))
 	}
 }

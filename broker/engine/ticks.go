@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// tickCommandMax is the longest encoding of a Tick without queue.Command.Assumed. One with it is less than twice as
+	// tickCommandMax is the longest encoding of a Tick without extension fields. One with them is less than twice as
 	// long.
 	tickCommandMax = 1 + 2*binary.MaxVarintLen64
 	// BatchBytesMax limits the size of a Batch, as raftstore.Batch.Size counts it. It leaves space for a Tick.
@@ -68,6 +68,7 @@ func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item
 	if tick.Time, tick.Wall, tick.Assumed = r.time.stamp(); tick.Assumed != 0 && !r.reached(feature.AssumedTime) {
 		tick.Assumed = 0
 	}
+	tick.OrdersDeaths = r.spec.Load().Delivery.KeepsDeadLetters() && r.reached(feature.DeathOrder)
 	p.tick = tick.Time
 	first := raftstore.Item{Command: tick.Append(make([]byte, 0, tickCommandMax))}
 	return append(append(make([]raftstore.Item, 0, 1+len(items)), first), items...)

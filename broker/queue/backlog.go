@@ -188,17 +188,8 @@ func (b *backlog) requeue(offset, attempts uint64) {
 	}
 }
 
-// firstDead returns the offsets of the lowest MoveMax dead messages.
-func (b *backlog) firstDead() (offsets []uint64) {
-	b.dead.all(func(offset, _ uint64) bool {
-		offsets = append(offsets, offset)
-		return len(offsets) < MoveMax
-	})
-	return offsets
-}
-
 func (b *backlog) takeDead(offsets []uint64) (list []moved) {
-	for _, offset := range slices.Sorted(slices.Values(offsets)) {
+	for _, offset := range offsets {
 		if len(list) < MoveMax && b.dead.has(offset) {
 			v, _ := b.dead.take(offset)
 			attempts, reason := unpackDead(v)

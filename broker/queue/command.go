@@ -50,6 +50,10 @@ const (
 
 	EndDead      // removes the dead messages at Move.Offsets, whose targets all have their copies
 	ForgetTarget // forgets which copies Move.Target has, because that queue was deleted
+
+	// The command below needs cluster version 9.
+
+	ParkMove // sets the move whose first sequence is Seq aside; see move_parked.go
 )
 
 // Verb is how a delivery is settled.
@@ -89,6 +93,11 @@ type Command struct {
 	Exclusive bool
 	// Cancels, of a WithdrawCredit, says that the consumer will ask for no more messages.
 	Cancels bool
+	// OrdersDeaths, of a Tick, makes the queue keep the order of deaths for good; see deathorder.go.
+	OrdersDeaths bool
+	// InOrder, of a publish, refuses a new message if a publish with InOrder was refused since the last Tick. The Tick
+	// must be in the same entry, because no snapshot has that refusal.
+	InOrder bool
 	// Dead, of a publish, restores a message that was dead after Attempt deliveries. It has no Delay and no TTL.
 	Dead DeadReason
 	// Codec, of a publish, is not 0 if what follows the headers is stored compressed. Length and Digest then describe
@@ -163,6 +172,8 @@ type Command struct {
 	// with the same token and identity began. Of Lease, WithdrawPoll and a SettleLease that withdraws, it names the poll.
 	Token uint64
 	Seen  *Offsets // of WithdrawPoll: the leases that stay; nil if there are none
+
+	CopiedTo *Offsets // of a publish with Dead: the uids of the targets that have the message; nil if there are none
 }
 
 // Offsets is a list of messages in rising order. A Command points to it, so that commands stay comparable.

@@ -69,7 +69,7 @@ func (c *Command) Append(dst []byte) []byte {
 		}
 	case EndMove:
 		dst = varint.Append(dst, c.Session, c.Seq, c.Limit)
-	case AbortMove:
+	case AbortMove, ParkMove:
 		dst = varint.Append(dst, c.Session, c.Seq)
 	case EndSubscriptions:
 		dst = varint.Append(appendText(dst, c.Subscription), c.Session, c.Idle)
@@ -152,7 +152,7 @@ func Decode(b []byte) (c Command, err error) {
 		}
 	case EndMove:
 		c.Session, c.Seq, c.Limit = d.Uint(), d.Uint(), d.Uint()
-	case AbortMove:
+	case AbortMove, ParkMove:
 		c.Session, c.Seq = d.Uint(), d.Uint()
 	case EndSubscriptions:
 		c.Subscription, c.Session, c.Idle = d.text(), d.Uint(), d.Uint()

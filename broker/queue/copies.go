@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"weida/internal/varint"
@@ -65,11 +66,20 @@ func (v *View) HasCopy(target, offset uint64) bool {
 	return found && c[i].offsets.has(offset)
 }
 
+// Copies yields ranges of offsets whose present messages have copies in the queue with a uid, in order.
+func (v *View) Copies(target uint64) iter.Seq2[uint64, uint64] {
+	return func(yield func(first, end uint64) bool) {
+		if i, found := v.s.backlog.copies.find(target); found {
+			v.s.backlog.copies[i].offsets.from(0, func(first uint64, end *uint64) bool { return yield(first, *end) })
+		}
+	}
+}
+
 // endDead removes dead messages that need no further copy.
 func (s *State) endDead(c *Command, out []Effect) []Effect {
 	var list []moved
 	if !s.MovesHeld() {
-		list = s.backlog.takeDead(c.Move.Offsets)
+		list = s.backlog.takeDead(s.deaths.sorted(c.Move.Offsets))
 	}
 	out = append(out, Effect{Kind: MoveEnded, Session: c.Session, Count: uint64(len(list))})
 	for _, x := range list {

@@ -81,6 +81,7 @@ func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) [
 		s.expiries.remove(offset)
 		s.leaveGroup(offset)
 		s.backlog.dead.put(offset, packDead(attempts, reason))
+		s.deaths.add(offset)
 		return out
 	}
 	switch reason {
@@ -111,6 +112,7 @@ func (s *State) remove(offset uint64) Ref {
 		b.copies.edit(func(x *targetCopies) { x.offsets.forget(offset, &b.present) })
 	}
 	b.failures.del(offset)
+	s.deaths.remove(offset)
 	if !b.priorities.empty() {
 		b.priorities.remove(offset)
 	}

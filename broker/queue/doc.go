@@ -48,9 +48,9 @@
 //
 // With Policy.DeadLetter, a dead message waits for a move. Without, it is removed and counted; those that were waiting
 // when the policy changed go on waiting. A move fixes its messages and a sequence for each, so any leader can repeat it
-// and the target drops the copies. Nothing but EndMove and AbortMove takes a message out of a move. A queue stores a
+// and the target drops the copies. Only EndMove, AbortMove and ParkMove take a message out of a move. A queue stores a
 // mover's sequences without gaps, so the mover's next sequence tells which messages of a move have arrived. A dead
-// message with several targets has one move for each; see copies.go.
+// message with several targets has one move for each; see copies.go and move_parked.go.
 //
 // A publish can restore a message of a backup with its age (see expiries.go), or as dead. backlog_origins.go says
 // whose origin headers a redrive may trust.
@@ -90,10 +90,10 @@
 // message. Otherwise a run holds up to 64 messages, with a column for each field that differs, and a ready message
 // costs at most 16 bytes. A large message is a run of its own, about 150 bytes. An unsettled message costs about 50
 // bytes more, and a returned one 30. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most
-// SequencesMax) and 32 for each consecutive range of them. A delay, a time to live, a deadline, being blocked and being
-// dead each cost about 10 bytes per message. Publish times take at most about 100 KiB, a tombstone about 25 bytes, an
-// idempotency key about 43, and a message group about 250. Priorities cost under two bytes for each offset from the
-// first message that has one to the last.
+// SequencesMax) and 32 for each consecutive range of them. A delay, a time to live, a deadline and being blocked each
+// cost about 10 bytes per message, and being dead 30. Publish times take at most about 100 KiB, a tombstone about 25
+// bytes, an idempotency key about 43, and a message group about 250. Priorities cost under two bytes for each offset
+// from the first message that has one to the last.
 //
 // # Use
 //

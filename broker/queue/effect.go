@@ -49,6 +49,7 @@ const (
 	KeyConflict                       // the idempotency key already stored a message with another digest
 	GroupFull                         // the message group has Policy.GroupMessages messages
 	TooManyGroups                     // the message group is new, and the queue has MessageGroupsMax
+	AfterRefusal                      // see Command.InOrder
 )
 
 // lacksRoom reports whether a publish that was refused for this reason can succeed when messages have left the queue.

@@ -44,7 +44,10 @@ const (
 	tagError     extension.Tag = 36
 	tagGroup     extension.Tag = 37 // of a publish
 
-	tagAssumed extension.Tag = 48 // of Tick
+	tagAssumed      extension.Tag = 48 // of Tick
+	tagInOrder      extension.Tag = 49 // of a publish
+	tagCopiedTo     extension.Tag = 50 // of a publish
+	tagOrdersDeaths extension.Tag = 51 // of Tick
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -60,6 +63,14 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Assumed != 0:
 		return feature.AssumedTime
+	case c.Kind == ParkMove:
+		return feature.ParkedMoves
+	case c.OrdersDeaths:
+		return feature.DeathOrder
+	case c.InOrder:
+		return feature.PublishInOrder
+	case c.CopiedTo != nil:
+		return feature.RestoredCopies
 	case c.Kind == EndDead || c.Kind == ForgetTarget || c.moveFlags() != 0 || IsOverflowMover(c.Producer):
 		return feature.RoutedDeadLetters
 	case c.RaisesLimits || c.Priority > lowPriorityMax:
@@ -159,6 +170,15 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	}
 	w.Uint(tagGroup, c.Group)
 	w.Uint(tagAssumed, c.Assumed)
+	if c.InOrder {
+		w.Uint(tagInOrder, 1)
+	}
+	if c.CopiedTo != nil {
+		w.Bytes(tagCopiedTo, appendRising(nil, *c.CopiedTo))
+	}
+	if c.OrdersDeaths {
+		w.Uint(tagOrdersDeaths, 1)
+	}
 	return w.Finish()
 }
 
@@ -233,6 +253,15 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagAssumed:
 			c.Assumed = value.Uint()
 			valid = c.Assumed != 0 && c.Kind == Tick
+		case tagInOrder:
+			c.InOrder = value.Uint() == 1
+			valid = c.InOrder && c.publishes()
+		case tagCopiedTo:
+			c.CopiedTo = new(Offsets(value.rising()))
+			valid = len(*c.CopiedTo) > 0 && c.Dead != 0
+		case tagOrdersDeaths:
+			c.OrdersDeaths = value.Uint() == 1
+			valid = c.OrdersDeaths && c.Kind == Tick
 		default:
 			return f.Unknown()
 		}
@@ -285,6 +314,9 @@ var snapshotFields = []snapshotField{
 	{38, "turns of message groups", func(s *State, add addValue) { s.groups.writeTurns(add) }, (*Restorer).groupTurns},
 	{39, "message groups", func(s *State, add addValue) { s.groups.writeGroups(add) }, (*Restorer).messageGroups},
 	{40, "messages of groups", func(s *State, add addValue) { s.groups.writeColumns(add) }, (*Restorer).groupColumn},
+	{48, "parked moves", func(s *State, add addValue) { s.parked.write(add) }, (*Restorer).parkedMove},
+	{49, "the order of deaths", func(s *State, add addValue) { s.deaths.write(add) }, (*Restorer).deathOrder},
+	{50, "the order of the move", func(s *State, add addValue) { s.move.writeOrder(add) }, (*Restorer).moveOrder},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -295,6 +327,10 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.deaths.kept:
+		return feature.DeathOrder
+	case len(s.parked) > 0:
+		return feature.ParkedMoves
 	case s.move.stamp.flags() != 0 || len(s.backlog.copies) > 0:
 		return feature.RoutedDeadLetters
 	case s.subs.raised || s.counts.Dropped > 0:

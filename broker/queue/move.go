@@ -33,7 +33,7 @@ func IsOverflowMover(id string) bool { return strings.HasPrefix(id, overflowPref
 type MoveRequest struct {
 	Target uint64 // the uid of the queue that gets the messages
 	// Offsets are the messages to redrive. Those that are not ready are left out. Without offsets, the move takes the
-	// dead messages. Either way it takes the lowest MoveMax.
+	// dead messages. Either way it takes the first MoveMax, by offset or in the order of their deaths.
 	Offsets []uint64
 	// Dead says that Offsets are the dead messages to move. Those that are not dead are left out.
 	Dead  bool
@@ -45,7 +45,7 @@ type Move struct {
 	Target   uint64
 	Seq      uint64 // the first sequence; it names the move in EndMove and AbortMove
 	Redrive  bool
-	Messages []MovedMessage // in order of offset and of sequence
+	Messages []MovedMessage // in order of sequence
 	Stamp    MoveStamp
 }
 
@@ -62,6 +62,7 @@ type move struct {
 	target   uint64
 	stamp    MoveStamp
 	messages []moved // none if no move is under way; the elements are never changed, because views share them
+	shuffled bool    // their offsets do not rise; see deathorder.go
 }
 
 // moved is a message of the move under way.
@@ -71,9 +72,20 @@ type moved struct {
 }
 
 func (m *move) find(offset uint64) (int, bool) {
-	return slices.BinarySearchFunc(m.messages, offset, func(x moved, offset uint64) int {
-		return cmp.Compare(x.offset, offset)
-	})
+	if m.shuffled {
+		i := slices.IndexFunc(m.messages, func(x moved) bool { return x.offset == offset })
+		return i, i >= 0
+	}
+	return slices.BinarySearchFunc(m.messages, moved{offset: offset}, compareOffsets)
+}
+
+func compareOffsets(a, b moved) int { return cmp.Compare(a.offset, b.offset) }
+
+func (m *move) inOffsetOrder() []moved {
+	if !m.shuffled {
+		return m.messages
+	}
+	return slices.SortedFunc(slices.Values(m.messages), compareOffsets)
 }
 
 // begin starts a move of messages. Their sequences are at least seq.
@@ -82,12 +94,14 @@ func (m *move) begin(req *MoveRequest, seq uint64, messages []moved) {
 	for i := range messages {
 		messages[i].seq = seq + uint64(i)
 	}
-	*m = move{lastSeq: messages[len(messages)-1].seq, target: req.Target, stamp: req.Stamp, messages: messages}
+	*m = move{lastSeq: messages[len(messages)-1].seq, target: req.Target, stamp: req.Stamp}
+	m.keep(messages)
 }
 
 // keep replaces the messages of the move. Without any, the move is over.
 func (m *move) keep(messages []moved) {
-	if m.messages = messages; len(messages) == 0 {
+	m.messages, m.shuffled = messages, !slices.IsSortedFunc(messages, compareOffsets)
+	if len(messages) == 0 {
 		*m = move{lastSeq: m.lastSeq}
 	}
 }
@@ -122,14 +136,29 @@ func (s *State) Move() (m Move, ok bool) {
 	return m, true
 }
 
+// firstDead returns the offsets of the first MoveMax dead messages.
+func (s *State) firstDead() (offsets []uint64) {
+	s.eachDead(func(offset, _ uint64) bool {
+		offsets = append(offsets, offset)
+		return len(offsets) < MoveMax
+	})
+	return offsets
+}
+
 func (s *State) beginMove(c *Command, out []Effect) []Effect {
 	e := Effect{Kind: MoveBegun, Session: c.Session}
 	var list []moved
+	s.forgetEmptyParked()
 	switch {
 	case s.MovesHeld():
+	case s.Parked(c.Move.Target): // new sequences would make the target forget those of the parked move
+		if c.Move.Dead && s.CanMove() {
+			s.resumeMove(c.Move.Target)
+			e.Seq, e.Count = s.Moving(), uint64(len(s.move.messages))
+		}
 	case c.Move.Dead:
 		if s.CanMove() {
-			list = s.backlog.takeDead(c.Move.Offsets)
+			list = s.backlog.takeDead(s.deaths.sorted(c.Move.Offsets))
 		}
 	case len(c.Move.Offsets) > 0 && s.Moving() == 0:
 		list = s.backlog.takeForRedrive(c.Move.Offsets)
@@ -137,7 +166,7 @@ func (s *State) beginMove(c *Command, out []Effect) []Effect {
 			s.expiries.pause(x.offset)
 		}
 	case s.CanMove():
-		list = s.backlog.takeDead(s.backlog.firstDead())
+		list = s.backlog.takeDead(s.firstDead())
 	}
 	if len(list) > 0 {
 		s.move.begin(c.Move, c.Seq, list)
@@ -196,8 +225,8 @@ func (s *State) abortMove(c *Command, out []Effect) []Effect {
 func (w *pieces) move(m *move) {
 	w.numbers(uint64(len(m.messages)))
 	last := uint64(0)
-	for _, x := range m.messages {
-		w.numbers(x.offset-last, x.seq, packDead(x.attempts, x.reason))
+	for i, x := range m.inOffsetOrder() {
+		w.numbers(x.offset-last, m.messages[i].seq, packDead(x.attempts, x.reason))
 		last = x.offset
 	}
 }

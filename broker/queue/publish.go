@@ -55,6 +55,12 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if e.Reason.lacksRoom() && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.move.messages) > 0 {
 		e.Reason = 0
 	}
+	if c.InOrder && e.Kind == Refused {
+		if s.refusedInOrder {
+			e.Reason = AfterRefusal
+		}
+		s.refusedInOrder = e.Reason != 0
+	}
 	if e.Kind == Duplicate || e.Reason != 0 {
 		return append(out, e, freed(c.Body))
 	}
@@ -83,6 +89,12 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.Dead != 0 {
 		b.takeWaiting(offset)
 		b.dead.put(offset, packDead(c.Attempt, c.Dead))
+		s.deaths.add(offset)
+	}
+	if c.CopiedTo != nil {
+		for _, target := range *c.CopiedTo {
+			b.copies.add(target, offset)
+		}
 	}
 	if c.TTL != 0 {
 		s.expiries.running.put(offset, s.clock.after(c.TTL))

@@ -17,6 +17,7 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 	s.backlog.seen.keep(open)
 	s.backlog.failures.keep(open)
 	s.expiries.keep(open)
+	s.deaths.keep(s.move.messages)
 	scattered := !s.backlog.priorities.empty() || !s.groups.empty()
 	s.groups.keep(open)
 	s.backlog.copies.edit(func(x *targetCopies) { x.offsets.keep(open) })

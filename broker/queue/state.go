@@ -13,6 +13,8 @@ type State struct {
 	producers producerTable
 	keys      keyTable
 	move      move
+	parked    parkedMoves
+	deaths    deathOrder
 	holds     holds
 	losses    losses
 	lifetime  lifetime
@@ -24,6 +26,8 @@ type State struct {
 	// extended is set by the first command that needs cluster version 5. Until then, every field that snapshots have
 	// from version 4 on is zero.
 	extended bool
+	// refusedInOrder is set by the refusal of a publish with InOrder, until the next Tick.
+	refusedInOrder bool
 }
 
 // Counts returns the message counts.
@@ -108,6 +112,8 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		out = s.endDead(&c, out)
 	case ForgetTarget:
 		s.backlog.copies.forgetTarget(c.Move.Target)
+	case ParkMove:
+		out = s.parkMove(&c, out)
 	case AbortMove:
 		out = s.abortMove(&c, out)
 	default:

@@ -43,6 +43,8 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 	case now == s.clock.now:
 		s.clock.wall = c.Wall
 	}
+	s.refusedInOrder = false
+	s.deaths.kept = s.deaths.kept || c.OrdersDeaths
 	if s.awaitsTick() {
 		s.lifetime.unusedSince = s.clock.now
 	}

@@ -13,6 +13,7 @@ func (s *State) View() *View {
 	v.s.subs = s.subs.freeze()
 	v.s.producers = s.producers.freeze()
 	v.s.keys = s.keys.freeze()
+	v.s.deaths = s.deaths.freeze()
 	return v
 }
 
@@ -98,10 +99,10 @@ func (v *View) Peek(from uint64, n int) []Message {
 	return list
 }
 
-// Dead yields the dead messages that are in no move, in order. It sets only their offset, body, attempts, reason
-// and error.
+// Dead yields the dead messages that are in no move, in the order of their deaths. It sets only their offset, body,
+// attempts, reason and error.
 func (v *View) Dead(yield func(Message) bool) {
-	v.s.backlog.dead.all(func(offset, packed uint64) bool {
+	v.s.eachDead(func(offset, packed uint64) bool {
 		m, _ := v.s.backlog.present.get(offset)
 		msg := Message{Offset: offset, Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec}
 		msg.Attempt, msg.Dead = unpackDead(packed)

@@ -108,6 +108,10 @@ const (
 	TypeMessageDetails  Type = 87
 
 	TypePublishGrouped Type = 88
+
+	TypePublishInOrder Type = 89
+	TypeOpenCopies     Type = 90
+	TypeCopies         Type = 91
 )
 
 // Limits of a frame's fields, in bytes.
@@ -130,6 +134,8 @@ const (
 	FrameMax = InlineMax + HeadersMax + 1<<10
 
 	largeFrameMax = FrameMax - HeadersMax + largeHeadersMax
+	// longestFrameMax leaves space for Publish.CopiedTo.
+	longestFrameMax = largeFrameMax + 8*CopiedToMax
 )
 
 // payloadMax returns the most bytes that the payload of a frame of the type may have.
@@ -138,6 +144,8 @@ func (t Type) payloadMax() int {
 	case TypePublish, TypePublishWithin, TypePublishTimed, TypePublishRestored, TypePublishCompressed, TypePublishKeyed,
 		TypePublishGrouped, TypeDeliver, TypeDeliverCompressed, TypeMessageInfo, TypeBackupInfo:
 		return largeFrameMax
+	case TypePublishInOrder:
+		return longestFrameMax
 	default:
 		return FrameMax
 	}
@@ -190,6 +198,8 @@ var frameNames = [...]string{
 	TypeOpenPeekDetails: "OPEN_PEEK_DETAILS", TypeMessageDetails: "MESSAGE_DETAILS",
 
 	TypePublishGrouped: "PUBLISH_GROUPED",
+
+	TypePublishInOrder: "PUBLISH_IN_ORDER", TypeOpenCopies: "OPEN_COPIES", TypeCopies: "COPIES",
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.
@@ -298,6 +308,10 @@ var makers = [...]func() Frame{
 	TypeMessageDetails:  func() Frame { return new(MessageDetails) },
 
 	TypePublishGrouped: func() Frame { return &Publish{Grouped: true} },
+
+	TypePublishInOrder: func() Frame { return &Publish{InOrder: true} },
+	TypeOpenCopies:     func() Frame { return new(OpenCopies) },
+	TypeCopies:         func() Frame { return new(Copies) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }
@@ -486,6 +500,9 @@ func (r *Reader) parse(b []byte) (Frame, int, error) {
 		f = &r.publish
 	case TypePublishGrouped:
 		r.publish = Publish{Grouped: true}
+		f = &r.publish
+	case TypePublishInOrder:
+		r.publish = Publish{InOrder: true}
 		f = &r.publish
 	case TypeChannelData:
 		f = &r.data

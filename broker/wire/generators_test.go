@@ -324,6 +324,16 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 			}
 		}
 		return f
+	case wire.TypePublishInOrder:
+		f := &wire.Publish{Seq: a, Headers: headers, InOrder: true, Grouped: a%2 == 0}
+		if f.Large, f.Stream, f.Length, f.Body = anyBody(t); a > b {
+			f.Restored, f.CopiedTo = &wire.Restored{Dead: id}, []uint64{b, a}
+		}
+		return f
+	case wire.TypeOpenCopies:
+		return &wire.OpenCopies{Queue: "demo", Group: a}
+	case wire.TypeCopies:
+		return &wire.Copies{Target: a, First: b, Count: a / 2}
 	case wire.TypeDeliverCompressed:
 		f := &wire.Deliver{Offset: a, Term: b, Producer: id, Headers: headers, Codec: codec, OriginalLength: length}
 		f.Large, f.Stream, f.Length, f.Body = anyBody(t)

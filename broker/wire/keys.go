@@ -36,9 +36,10 @@ func (f *Publish) encodeKey(e *enc) {
 	e.bool(f.Codec != NoCodec)
 }
 
-// decodeKey leaves a key after a failure, so that the frame keeps its type. Only a PUBLISH_GROUPED may have none.
+// decodeKey leaves a key after a failure, so that the frame keeps its type. Only PUBLISH_GROUPED and
+// PUBLISH_IN_ORDER may have none.
 func (f *Publish) decodeKey(d *dec) {
-	if key := d.text(IdempotencyKeyMax, "key"); key != "" || f.Grouped {
+	if key := d.text(IdempotencyKeyMax, "key"); key != "" || f.Grouped || f.InOrder {
 		f.Key = key
 	} else if d.err == nil {
 		d.fail("the key is empty")

@@ -149,6 +149,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax, "dead": wire.IDMax,
 		"open": wire.SubscribedMax, "seen": wire.ReceiveMax, "key": wire.IdempotencyKeyMax,
 		"exchange": wire.QueueMax, "copies": wire.RoutedCopiesMax, "error": wire.SettleErrorMax,
+		"copied_to":           wire.CopiedToMax,
 		"FORWARDED_FROM from": wire.HostMax, "MESSAGE_DETAILS from": wire.HostMax, "MESSAGE_DETAILS client": wire.QueueMax,
 	}
 	for _, s := range samples {
@@ -171,6 +172,8 @@ func TestPageReadsTheVectors(t *testing.T) {
 			got["Compresses"] = true
 		case wire.TypePublishGrouped:
 			got["Grouped"] = true
+		case wire.TypePublishInOrder:
+			got["InOrder"] = true
 		case wire.TypeWithdraw:
 			got["Verb"] = wire.Withdraw
 		case wire.TypeWithdrawSeen:

@@ -27,6 +27,13 @@ type Publish struct {
 	Key string // the idempotency key; "" if it has none
 	// Grouped says that the message must be refused unless the queue heeds its HeaderGroup. It needs cluster version 8.
 	Grouped bool
+
+	// InOrder says that the message must be refused if an earlier one of its stream with InOrder was, unless that was
+	// with NotOffered. It needs cluster version 9.
+	InOrder bool
+	// CopiedTo, of a restored dead message, has the uids of the targets that have their copies, in rising order. It is
+	// encoded only with InOrder, and has at most CopiedToMax.
+	CopiedTo []uint64
 }
 
 // WithinMax bounds Publish.Within, in milliseconds.
@@ -38,11 +45,14 @@ func (f *Publish) timed() bool {
 }
 
 // keyed reports whether the frame has the fields of PUBLISH_KEYED.
-func (f *Publish) keyed() bool { return f.Key != "" || f.Grouped }
+func (f *Publish) keyed() bool { return f.Key != "" || f.Grouped || f.InOrder }
 
 // Type is TypePublish, TypePublishWithin, TypePublishTimed, TypePublishRestored, TypePublishCompressed,
-// TypePublishKeyed or TypePublishGrouped.
+// TypePublishKeyed, TypePublishGrouped or TypePublishInOrder.
 func (f *Publish) Type() Type {
+	if f.InOrder {
+		return TypePublishInOrder
+	}
 	if f.Grouped {
 		return TypePublishGrouped
 	}
@@ -87,6 +97,13 @@ func (f *Publish) encode(e *enc) {
 	if f.Restored != nil {
 		f.Restored.encode(e)
 	}
+	if f.InOrder {
+		e.bool(f.Grouped)
+		e.uint(uint64(len(f.CopiedTo)))
+		for _, uid := range f.CopiedTo {
+			e.uint(uid)
+		}
+	}
 	e.bytes(f.Headers)
 	e.body(f.Large, f.Stream, f.Length, f.Body)
 }
@@ -116,6 +133,12 @@ func (f *Publish) decode(d *dec) {
 	}
 	if f.Restored != nil {
 		f.Restored.decode(d)
+	}
+	if f.InOrder {
+		f.Grouped, f.CopiedTo = d.bool(), nil
+		for n := d.count(CopiedToMax, "targets"); n > 0 && d.err == nil; n-- {
+			f.CopiedTo = append(f.CopiedTo, d.uint())
+		}
 	}
 	f.Headers = d.bytes(largeHeadersMax, "headers")
 	f.Large, f.Stream, f.Length, f.Body = d.body()

@@ -10,7 +10,7 @@ const readOwnMax = 4 * readFirst
 
 // readSizes are the sizes of the buffers that are borrowed, and readBuffers has a pool of *[]byte for each.
 var (
-	readSizes   = [...]int{4 * readOwnMax, 16 * readOwnMax, readMax, headMax + largeFrameMax}
+	readSizes   = [...]int{4 * readOwnMax, 16 * readOwnMax, readMax, headMax + longestFrameMax}
 	readBuffers [len(readSizes)]sync.Pool
 )
 

@@ -159,6 +159,11 @@ var samples = []sample{
 		Seq: 3, Low: 1, Grouped: true, Body: []byte("x"),
 		Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}.Append(nil),
 	}},
+	{"publish in order", &wire.Publish{
+		Seq: 3, Low: 1, InOrder: true, Restored: &wire.Restored{Dead: "expired"}, CopiedTo: []uint64{7, 9}, Body: []byte("x"),
+	}},
+	{"open copies", &wire.OpenCopies{Queue: "demo", Group: 9}},
+	{"copies", &wire.Copies{Target: 7, First: 17, Count: 5}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)

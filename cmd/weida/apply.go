@@ -29,8 +29,9 @@ func newApply() *cobra.Command {
 			"input order.\n\n" +
 			"An exchange with spec.bindings gets exactly those bindings, after all other resources. Without that\n" +
 			"field it keeps the ones that it has.\n\n" +
-			"On a terminal, the command asks before it lowers a queue's replicas or durability, and before a client's\n" +
-			"new permissions stop the bindings, dead letters or connectors that it has set up.\n\n" +
+			"On a terminal, the command asks before it lowers a queue's replicas or durability, before it begins or\n" +
+			"ends the message groups of a queue with messages, and before a client's new permissions stop the\n" +
+			"bindings, dead letters or connectors that it has set up.\n\n" +
 			"The command returns once the changes are committed. Use --wait to wait until they take effect, and\n" +
 			"`describe` to see why one is pending.",
 		Example: "  weida apply -f orders.yaml\n  weida get queue orders -o yaml | weida apply -f -\n" +

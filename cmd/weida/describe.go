@@ -55,6 +55,7 @@ func newDescribe() *cobra.Command {
 			if err := describe(os.Stdout, it, members, time.Now()); err != nil {
 				return err
 			}
+			warnOfNoAck(cmd, it)
 			if err := errors.Join(showBacklog(cmd, it), showBindings(cmd, it)); err != nil {
 				return err
 			}

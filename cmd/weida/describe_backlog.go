@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
@@ -39,6 +41,30 @@ func showBacklog(cmd *cobra.Command, it *adminclient.Resource) error {
 		return nil
 	}
 	return err
+}
+
+// warnOfNoAck names an AMQP consumer without acks on a queue with message groups.
+func warnOfNoAck(cmd *cobra.Command, it *adminclient.Resource) {
+	if it.Kind != control.KindQueue || it.Live == nil || it.Live.Consumers == 0 ||
+		adminclient.As[control.Queue](it).Spec.Delivery.GroupConcurrency == 0 {
+		return
+	}
+	a, err := adminOf(cmd)
+	for after := ""; err == nil; {
+		var list *status.AMQPConsumerList
+		if list, err = a.AMQPConsumers(cmd.Context(), it.Metadata.Name, after); err != nil {
+			return // the caller may lack the permission to list consumers
+		}
+		if i := slices.IndexFunc(list.Items, func(c status.AMQPConsumer) bool { return c.NoAck }); i >= 0 {
+			fmt.Printf("\n! the consumer %s of %s takes messages without acks, so it gets the next one of a group while "+
+				"it still\n  works on the last; let it acknowledge each message after its work\n",
+				wording.Word(list.Items[i].Tag), wording.Word(list.Items[i].Client))
+			return
+		}
+		if after = list.Next; after == "" {
+			return
+		}
+	}
 }
 
 func printBacklog(out io.Writer, b *status.Backlog) error {

@@ -191,3 +191,26 @@ func TestRestoreOfReleasedFormats(t *testing.T) {
 		s.run(0, "deleted", "delete queue orders --drain-deadline 0s --wait")
 	}
 }
+
+// Dead letters have reached one of two targets when the backup is taken. The restore sends them only to the other.
+func TestRestoreSendsNoDeadLetterTwice(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	s := newRestoreSite(t)
+	s.apply("fast", "", "")
+	s.apply("slow", "limits: {messages: 1}", "")
+	s.apply("jobs", "delivery: {deadLetterExchange: dead}", "")
+	s.run(0, "", "apply -f "+s.write("dead.yaml",
+		"{kind: Exchange, metadata: {name: dead}, spec: {type: fanout, bindings: [{queue: fast}, {queue: slow}]}}"))
+	s.run(0, "", "pub slow first")
+	s.run(0, "", "pub jobs job --count 5 --ttl 1ms")
+	s.until("its dead messages wait: 5 cannot be moved", 1, "describe queue jobs")
+	s.run(0, "", "backup --out b")
+
+	s.run(0, "", "restore b"+onTarget)
+	s.run(0, "", "sub slow --count 6"+onTarget)
+	s.until("5 dead-lettered", 1, "describe queue jobs"+onTarget)
+	if got := s.peek("fast", onTarget); len(got) != 5 {
+		t.Errorf("the first target has %d copies of 5 messages", len(got))
+	}
+}

@@ -16,8 +16,8 @@ import (
 	"weida/internal/status"
 )
 
-// review asks before a change that stops what a client has set up, or that makes a queue's messages easier to lose. It
-// asks only on a terminal. A script gets the node's warnings after the change.
+// review asks before a change that stops what a client has set up, makes a queue's messages easier to lose, or lets
+// new ones overtake them. It asks only on a terminal. A script gets the node's warnings after the change.
 type review struct {
 	yes      bool
 	takeOver bool
@@ -57,7 +57,7 @@ func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*ad
 	if !r.asks(o) {
 		return nil
 	}
-	var weaker, stops []string
+	var weaker, overtaken, stops []string
 	queues, clients := present(ctx, a, all, control.KindQueue), present(ctx, a, all, control.KindClient)
 	o.DryRun = true
 	for _, m := range all {
@@ -65,6 +65,7 @@ func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*ad
 		if m.Kind == control.KindQueue && queues[m.Name] != nil && json.Unmarshal(m.Spec, &spec) == nil {
 			before := adminclient.As[control.Queue](queues[m.Name]).Spec
 			weaker = append(weaker, about(m.Kind, m.Name, status.Weakenings(before, spec))...)
+			overtaken = append(overtaken, about(m.Kind, m.Name, overtaking(ctx, a, m.Name, before, spec))...)
 		}
 		if m.Kind == control.KindClient && clients[m.Name] != nil && !r.takeOver && changesRights(clients[m.Name], m) {
 			if it, err := a.Apply(ctx, m, o); err == nil {
@@ -78,7 +79,28 @@ func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*ad
 			return err
 		}
 	}
+	if len(overtaken) > 0 {
+		printLines(overtaken)
+		if err := terminal.Confirm(false, "Let new messages overtake them?"); err != nil {
+			return err
+		}
+	}
 	return r.askAboutStops(stops)
+}
+
+// overtaking returns the warning about a change of a queue's groups, if it needs one.
+func overtaking(ctx context.Context, a *adminclient.Client, name string, before, after control.QueueSpec) []string {
+	if !status.ChangesGroups(before, after) {
+		return nil
+	}
+	var live *status.Live
+	if it, err := a.Get(ctx, control.KindQueue, name); err == nil {
+		live = it.Live
+	}
+	if text := status.OvertakingWarning(before, after, live); text != "" {
+		return []string{text}
+	}
+	return nil
 }
 
 // present returns the cluster's resources of a kind by name, if a manifest has that kind.

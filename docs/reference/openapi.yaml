@@ -4060,6 +4060,9 @@ components:
           $ref: "#/components/schemas/Memory"
         slow:
           type: string
+        clockOffsetMs:
+          type: integer
+          format: int64
         consensus:
           $ref: "#/components/schemas/ConsensusSettings"
         kafka:
@@ -4622,6 +4625,9 @@ components:
             $ref: "#/components/schemas/Group"
         slow:
           type: string
+        clockOffsetMs:
+          type: integer
+          format: int64
         kafka:
           anyOf:
           - $ref: "#/components/schemas/KafkaListener"

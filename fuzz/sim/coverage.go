@@ -115,6 +115,7 @@ var cycleCases = []rule{diedAgain, deadLetterRouted, lifetimeEnded, consumerKeep
 const (
 	severalTargets rule = "dead letter in several queues"
 	copyRecorded   rule = "dead message stays after a copy"
+	moveParked     rule = "move set aside for a target that fails"
 	endedWithout   rule = "dead message leaves without a further copy"
 	writtenFlushes rule = "flush of a copy in a written queue"
 )
@@ -122,6 +123,7 @@ const (
 // fanOutCases must all happen in the fan-out runs.
 var fanOutCases = []rule{
 	severalTargets, copyRecorded, endedWithout, writtenFlushes, moveRepeated, targetFull, targetLeaderless, redriven,
+	moveParked,
 }
 
 // The cases of written runs.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"slices"
 
 	"weida/broker/control"
@@ -60,8 +61,9 @@ func (m *model) moveKept(c *appliedCommand, e queue.Effect) {
 	if !m.stamps[c.Seq].Keep {
 		return
 	}
-	for seq := c.Seq; seq < c.Seq+e.Count; seq++ {
-		t := m.moves[seq]
+	moving := slices.DeleteFunc(m.all(), func(t *tracked) bool { return t.move == nil })
+	slices.SortFunc(moving, func(a, b *tracked) int { return cmp.Compare(a.move.seq, b.move.seq) })
+	for _, t := range moving[:e.Count] {
 		if !m.k.hasCopy(t.move.target, t) {
 			m.k.fail("W5 g%d records a copy of %v, which g%d has not stored", m.g, t.m, t.move.target)
 		}

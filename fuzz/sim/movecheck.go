@@ -46,7 +46,17 @@ func (m *model) moveBegun(c *appliedCommand, e queue.Effect) {
 			m.counts.Dead++
 		}
 		t.move, m.moves[x.TargetSeq] = &move{raftstore.GroupID(begun.Target), x.TargetSeq, c.index}, t
-		m.stamps[x.TargetSeq] = c.Move.Stamp
+		m.stamps[x.TargetSeq] = begun.Stamp
+	}
+}
+
+// moveParked follows a move that is set aside. W6 checks that its target stores no message twice when it resumes.
+func (m *model) moveParked(e queue.Effect) {
+	for _, t := range m.present {
+		if t.move != nil && e.Count > 0 {
+			t.move = nil
+			m.count(moveParked)
+		}
 	}
 }
 

@@ -193,6 +193,8 @@ func (m *model) command(c *appliedCommand, effects []queue.Effect) {
 		}
 	case queue.EndMove:
 		m.moveKept(c, effects[0])
+	case queue.ParkMove:
+		m.moveParked(effects[0])
 	case queue.AbortMove:
 		m.moveAborted(effects[0])
 	default:

@@ -20,7 +20,7 @@ import (
 	"weida/broker/wire"
 )
 
-var update = flag.Bool("update", false, "write testdata/v4.hex again: only with a new format version")
+var update = flag.Bool("update", false, "write testdata/v5.hex again: only with a new format version")
 
 var testHeader = Header{ID: "0123456789abcdef", Created: time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC)}
 
@@ -111,7 +111,7 @@ func contents(t *testing.T, file []byte) (lines []string) {
 }
 
 func TestGolden(t *testing.T) {
-	const path = "testdata/v4.hex"
+	const path = "testdata/v5.hex"
 	if *update {
 		var text []byte
 		for b := small(t); len(b) > 0; b = b[min(len(b), 32):] {
@@ -130,7 +130,7 @@ func TestGolden(t *testing.T) {
 		"12 old", `[{"weida-origin-queue" "jobs"}] 0s 0s "" 0`, "age 1s, origin 2",
 	}
 	// The second file was written by a release, and is never written again.
-	for _, file := range [][]byte{golden, readHex(t, "testdata/v3.hex")} {
+	for _, file := range [][]byte{golden, readHex(t, "testdata/v4.hex"), readHex(t, "testdata/v3.hex")} {
 		if d := cmp.Diff(want, contents(t, file)); d != "" {
 			t.Error(d)
 		}
@@ -352,5 +352,26 @@ func TestInvalidContentIsRefused(t *testing.T) {
 			add(t, w, 5, "body")
 			fill(w)
 		}), "%s", name)
+	}
+}
+
+func TestCopiesAreRead(t *testing.T) {
+	many := Copies{Target: "b"}
+	for i := range uint64(copiesPerRecord + 1) {
+		many.Offsets.Add(Range{2 * i, 2*i + 1})
+	}
+	want := []Copies{{"a", Ranges{{3, 5}}}, many}
+	b, err := Verify(bytes.NewReader(written(t, func(w *Writer) {
+		must(t, w.BeginQueue(queueNamed("jobs")))
+		must(t, w.Message(3, 1, dead, strings.NewReader("x")))
+		add(t, w, 4, "settled meanwhile")
+		must(t, w.EndQueue(Ranges{{3, 4}}))
+		for _, c := range want {
+			must(t, w.Copies(c))
+		}
+	})))
+	must(t, err)
+	if d := cmp.Diff(want, b.Queues[0].Copies); d != "" || !many.Offsets.Has(4) || many.Offsets.Has(5) {
+		t.Error("the copies differ: " + d)
 	}
 }

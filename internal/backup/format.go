@@ -13,9 +13,9 @@ import (
 )
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
-// version 2, which has no Age, Origin, SetBy and Bindings, and version 3, which has no large headers, no headers
-// of bindings and no reason maxlen.
-const Version = 4
+// version 2, which has no Age, Origin, SetBy and Bindings, version 3, which has no large headers, no headers of
+// bindings and no reason maxlen, and version 4, which has no Copies.
+const Version = 5
 
 const magic = "WEIDABAK"
 
@@ -43,6 +43,7 @@ const (
 	kindLarge    = 'Z' // as kindAged, with a longer field for the length of large headers
 	kindPiece    = 'P'
 	kindKept     = 'K'
+	kindCopies   = 'C'
 	kindEnd      = 'E'
 )
 
@@ -90,7 +91,10 @@ type DamagedError struct {
 func (e *DamagedError) Error() string { return fmt.Sprintf("%s (at byte %d)", e.Cause, e.At) }
 
 // Range is the offsets from First up to, but not including, End.
-type Range struct{ First, End uint64 }
+type Range struct {
+	First uint64 `json:"first"`
+	End   uint64 `json:"end"`
+}
 
 // Ranges is a set of offsets. The ranges are in order, not empty and not adjacent.
 type Ranges []Range

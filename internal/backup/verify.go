@@ -39,6 +39,8 @@ type Queue struct {
 	LargeHeaders bool
 	Longest      time.Duration
 
+	Copies []Copies
+
 	file  io.ReaderAt
 	first position // of the first message
 	kept  Ranges
@@ -88,8 +90,10 @@ func Verify(file io.ReaderAt) (*Backup, error) {
 			err = v.beginQueue(r)
 		case isMessage(r.kind, v.version) && v.queue != nil && v.queue.kept == nil:
 			err = v.message(r)
-		case r.kind == kindKept && v.queue != nil:
+		case r.kind == kindKept && v.queue != nil && v.queue.Copies == nil:
 			err = v.kept(r)
+		case r.kind == kindCopies && v.version >= 5 && v.queue != nil && v.queue.kept != nil:
+			err = v.copies(r)
 		case r.kind == kindEnd && len(r.payload) == 0:
 			if err := v.end(r); err != nil {
 				return nil, err
@@ -224,7 +228,7 @@ func (v *verifier) endQueue(r record) error {
 		return nil
 	}
 	// Some were settled during the backup, so count again.
-	*q = Queue{Resource: q.Resource, file: q.file, first: q.first, kept: q.kept}
+	*q = Queue{Resource: q.Resource, Copies: q.Copies, file: q.file, first: q.first, kept: q.kept}
 	for m, err := range q.All() {
 		if err != nil {
 			return err

@@ -53,6 +53,14 @@ const (
 	ClockReadings = 9
 	// AssumedTime lets a Tick say how much of its time only a wall clock has supplied.
 	AssumedTime = 9
+	// ParkedMoves lets a queue set a move aside whose target does not answer.
+	ParkedMoves = 9
+	// PublishInOrder lets a producer have its later messages refused after a refusal.
+	PublishInOrder = 9
+	// RestoredCopies lets a restored dead message name the targets that have it already.
+	RestoredCopies = 9
+	// DeathOrder lets a queue move its dead messages in the order of their deaths, and not of their offsets.
+	DeathOrder = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

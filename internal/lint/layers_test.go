@@ -69,7 +69,7 @@ var layerTable = []layer{
 	},
 	{
 		"internal/status", "internal/status internal/routing internal/placement internal/duration broker/control " +
-			"broker/wire raftstore internal/clocks", "", "os net/http log syscall math/rand",
+			"broker/wire raftstore", "", "os net/http log syscall math/rand",
 	},
 	{"internal/backup", "broker/wire", "", system},
 	{"broker/internal/udp", "internal/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
@@ -227,7 +227,8 @@ func (l layer) violation(p string) string {
 			return "only the command links the client libraries of other brokers"
 		}
 		// These have only a table or a mutex. Whoever may know the codes may know their causes.
-		open := within(own, "internal/feature internal/slowlock") || own == "internal/retry" && within("broker/wire", l.own)
+		open := within(own, "internal/feature internal/slowlock internal/clocks") ||
+			own == "internal/retry" && within("broker/wire", l.own)
 		if !within(own, l.own) && !open {
 			return "not a lower layer"
 		}

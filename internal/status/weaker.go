@@ -32,3 +32,23 @@ func SingleReplicaWarning(stated control.QueueSpec, nodes int) string {
 	return fmt.Sprintf("it has one replica although the cluster has %d nodes, so it is lost with its node's disk; ask "+
 		"for 3 with --replicas or spec.replicas, or state 1", nodes)
 }
+
+// ChangesGroups reports whether a change of a queue's spec begins or ends its message groups.
+func ChangesGroups(before, after control.QueueSpec) bool {
+	return (before.Delivery.GroupConcurrency == 0) != (after.Delivery.GroupConcurrency == 0)
+}
+
+// OvertakingWarning returns the warning for a change of a queue's spec that lets new messages of a group overtake
+// present ones, or "". live is nil if the queue's leader does not answer.
+func OvertakingWarning(before, after control.QueueSpec, live *Live) string {
+	const remedy = "; to keep their order, stop the publishers until the queue is empty"
+	switch {
+	case !ChangesGroups(before, after) || live != nil && live.Present() == live.Dead:
+		return ""
+	case after.Delivery.GroupConcurrency != 0:
+		return "the messages that it holds now belong to no group, so new messages can overtake them" + remedy
+	case live == nil || live.MessageGroups > 0:
+		return "without groupConcurrency, new messages can overtake those that wait in their groups" + remedy
+	}
+	return ""
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -63,6 +64,14 @@ type movePort struct {
 	*engine.Queue // for Ask
 	registry      *registry.Registry
 	client        *moverClient
+	dials         moveDials
+	stalls        map[uint64]*atomic.Int32 // how often each target has exceeded its time, by uid
+}
+
+func newMovePort(q *engine.Queue, r *registry.Registry, c *moverClient) *movePort {
+	p := &movePort{Queue: q, registry: r, client: c, stalls: make(map[uint64]*atomic.Int32)}
+	p.dials = moveDials{open: p.open, byUID: make(map[uint64]*moveDial)}
+	return p
 }
 
 // Registry implements engine.MovePort.
@@ -70,6 +79,26 @@ func (p *movePort) Registry(f func(*control.State)) { p.registry.Read(f) }
 
 // Open implements engine.MovePort.
 func (p *movePort) Open(ctx context.Context, t engine.MoveTarget) (engine.MoveStream, *wire.Error) {
+	if !t.Impatient {
+		p.dials.discard(t.UID) // the new producer would fence that one
+		stream, err := p.open(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		return stream, nil
+	}
+	stream, err := p.dials.try(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	if p.stalls[t.UID] == nil {
+		p.stalls[t.UID] = new(atomic.Int32)
+	}
+	return &impatientStream{moveStream: stream, stalls: p.stalls[t.UID]}, nil
+}
+
+// open may be called from any goroutine.
+func (p *movePort) open(ctx context.Context, t engine.MoveTarget) (*moveStream, *wire.Error) {
 	c, err := p.client.get(ctx)
 	if err != nil {
 		return nil, moveError(err)

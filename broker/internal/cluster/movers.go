@@ -113,7 +113,9 @@ func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.Leade
 	}()
 	ms.client.acquire()
 	defer ms.client.release()
-	m := q.NewMover(&movePort{Queue: q, registry: ms.registry, client: &ms.client})
+	port := newMovePort(q, ms.registry, &ms.client)
+	defer port.dials.close()
+	m := q.NewMover(port)
 	defer m.Close()
 	for ctx.Err() == nil {
 		wait, idle := m.Step(ctx)

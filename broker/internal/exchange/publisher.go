@@ -141,6 +141,8 @@ func (p *Publisher) check(f *wire.Publish) *wire.Error {
 	switch {
 	case f.Restored != nil || f.Codec != wire.NoCodec:
 		return &wire.Error{Code: wire.NotAllowed, Detail: "An exchange takes no compressed or restored message"}
+	case f.InOrder:
+		return &wire.Error{Code: wire.NotAllowed, Detail: "An exchange takes no PUBLISH_IN_ORDER"}
 	case f.Length > wire.RoutedBodyMax:
 		return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf(
 			"It has %d bytes; the limit for an exchange is %d", f.Length, wire.RoutedBodyMax)}

@@ -57,7 +57,7 @@ func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) 
 			p.session.needsUpgrade(m) || p.session.ignoresPriority(m) || p.engine.CheckOrder(m.Seq) != nil {
 			break
 		}
-		if p.batchFull(len(m.Headers)+len(m.Body)) && !p.tryPropose() {
+		if p.batchFull(m) && !p.tryPropose() {
 			return n, false
 		}
 		p.publish(ctx, m)

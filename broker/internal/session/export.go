@@ -74,6 +74,28 @@ func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInvento
 	}
 }
 
+// copies sends which targets have copies of a queue's dead messages.
+func (s *session) copies(ctx context.Context, w io.Writer, f wire.OpenCopies) {
+	q, refused := s.current(ctx, f.Queue, f.Group)
+	if refused != nil {
+		s.refuse(w, refused)
+		return
+	}
+	s.auditBackup(&f, f.Queue)
+	var view *queue.View
+	q.Read(func(state *queue.State) { view = state.View() })
+	out := frameBuffer{to: w}
+	for _, target := range view.CopyTargets() {
+		for first, end := range view.Copies(target) {
+			out.add(&wire.Copies{Target: target, First: first, Count: end - first})
+		}
+	}
+	out.add(&wire.Done{})
+	if out.flush(); out.err != nil {
+		q.Log().Debug("the list of copies ended", "err", out.err)
+	}
+}
+
 // export sends the bodies of a queue's messages. It goes on after a leader change, because committed messages are the
 // same on every replica. The type of the request says how much it tells of each message.
 func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport, request wire.Type) {

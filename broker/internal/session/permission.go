@@ -57,6 +57,8 @@ func needOf(f wire.Frame) (need, bool) {
 		return need{access.Admin, f.Queue}, true
 	case *wire.OpenInventory:
 		return need{backUp, f.Queue}, true
+	case *wire.OpenCopies:
+		return need{backUp, f.Queue}, true
 	case *wire.OpenExport:
 		return need{backUp, f.Queue}, true
 	case *wire.OpenExportAll:

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"sync"
 	"time"
@@ -274,6 +275,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		err = p.reserve(msg.Size)
 	}
 	if err != nil {
+		p.engine.NoteRefusal(msg, err)
 		p.out.add(p.session.refusal(msg.Seq, err))
 		p.Flush()
 		p.refusals++
@@ -287,7 +289,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		p.publishStreamed(ctx, m, msg)
 		return
 	}
-	if p.batchFull(len(m.Headers) + len(m.Body)) {
+	if p.batchFull(m) {
 		p.propose(ctx)
 	}
 	if p.messages == nil {
@@ -321,8 +323,9 @@ func (p *producer) inlineItem(m *wire.Publish, original compression.Digests) raf
 // itemOverheadMax is more than the bytes that a message adds to a batch beside its inline body.
 const itemOverheadMax = 256
 
-// batchFull reports whether the batch may have no space for one more message with an inline body of n bytes.
-func (p *producer) batchFull(n int) bool {
+// batchFull reports whether the batch may have no space for one more message with an inline body.
+func (p *producer) batchFull(m *wire.Publish) bool {
+	n := len(m.Headers) + len(m.Body) + binary.MaxVarintLen64*len(m.CopiedTo)
 	return len(p.messages) == engine.BatchMax || p.size+int64(n)+itemOverheadMax > engine.BatchBytesMax
 }
 

@@ -251,6 +251,8 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 		s.watchNode(ctx, stream, *f)
 	case *wire.OpenInventory:
 		s.inventory(ctx, stream, *f)
+	case *wire.OpenCopies:
+		s.copies(ctx, stream, *f)
 	case *wire.OpenExport:
 		s.export(ctx, stream, *f, f.Type())
 	case *wire.OpenExportAll:

@@ -60,6 +60,8 @@ func (s *session) readable(headers []byte) []byte {
 // versionFor returns the cluster version that a message needs, or 0 if any will do.
 func versionFor(m *wire.Publish) uint32 {
 	switch {
+	case m.InOrder:
+		return feature.PublishInOrder
 	case wire.HeadersAreLarge(m.Headers):
 		return feature.LargeHeaders
 	case max(m.Delay, m.TTL) > wire.DurationMax:

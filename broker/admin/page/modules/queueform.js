@@ -141,6 +141,8 @@ function risks(before, after) {
     removes && Boolean(now.maxLength && now.maxLength !== was.maxLength ||
       now.maxLengthBytes && now.maxLengthBytes !== was.maxLengthBytes) &&
       "The oldest messages beyond that length will be deleted, because there is no dead-letter queue.",
+    Boolean(now.groupConcurrency) !== Boolean(was.groupConcurrency) &&
+      "New messages of a group can overtake those that the queue holds now.",
   ];
 }
 

@@ -43,8 +43,9 @@ type backupRun struct {
 	writer    *archive.Writer
 	bar       *terminal.Bar
 	graph     deadLetterGraph
-	exclusive map[string]bool // the names of the queues that are left out for that reason
-	awaited   string          // the queue that the backup was waiting for when it failed
+	exclusive map[string]bool   // the names of the queues that are left out for that reason
+	names     map[uint64]string // of the queues that it takes, by uid
+	awaited   string            // the queue that the backup was waiting for when it failed
 }
 
 // Take writes a backup file. The file appears only when it is complete and flushed.
@@ -112,8 +113,10 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 
 // queues copies the queues, so that a dead letter that moves meanwhile is in at least one copy.
 func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, report *Report) error {
+	b.names = make(map[uint64]string)
 	for _, it := range queues {
 		b.graph.addQueue(it.Metadata.Name, it.Spec)
+		b.names[it.Metadata.UID] = it.Metadata.Name
 	}
 	toHold, held := b.graph.sortSourcesFirst(queues), make(holds)
 	defer held.abandon(ctx)
@@ -274,14 +277,17 @@ func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource) (Line, 
 	}
 	c := &queueCopy{backupRun: b, name: it.Metadata.Name, uid: it.Metadata.UID, retry: retrier{timeout: b.Timeout}}
 	kept, err := c.run(ctx)
+	if err == nil {
+		err = b.writer.EndQueue(kept)
+	}
+	if err == nil && c.dead && len(kept) > 0 {
+		err = c.saveCopies(ctx, &line)
+	}
 	if errors.Is(err, errQueueDeleted) {
 		return Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"}, b.writer.DropQueue()
 	}
-	if err != nil {
-		return line, err
-	}
 	line.Messages = kept.Count()
-	return line, b.writer.EndQueue(kept)
+	return line, err
 }
 
 // errQueueDeleted says that the registry confirms a queue's deletion.
@@ -293,6 +299,7 @@ type queueCopy struct {
 	name  string
 	uid   uint64
 	from  uint64 // the offset after the last complete message
+	dead  bool   // a dead message was copied
 	retry retrier
 }
 
@@ -355,7 +362,7 @@ func (c *queueCopy) message(m client.Exported, body io.Reader) error {
 		c.bar.Bytes.Store(before)
 		return err
 	}
-	c.from = m.Offset + 1
+	c.from, c.dead = m.Offset+1, c.dead || m.Dead != ""
 	c.retry.progressed()
 	return nil
 }

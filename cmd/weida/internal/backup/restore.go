@@ -204,7 +204,7 @@ func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes u
 			}
 			held[s.manifest.Name] = h
 		}
-		if err := r.load(ctx, s, progress); err != nil {
+		if err := r.load(ctx, s, r.copiesOf(s, queues), progress); err != nil {
 			return s.failed(err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
 	archive "weida/internal/backup"
+	"weida/internal/feature"
 )
 
 const (
@@ -28,7 +29,7 @@ const (
 
 // load publishes the messages of one queue. Message n of the backup has the sequence n of a producer that is named
 // after the backup, so the queue itself records how far the restore has come.
-func (r *restoreRun) load(ctx context.Context, s *restoreStep, progress *terminal.Bar) error {
+func (r *restoreRun) load(ctx context.Context, s *restoreStep, copies restoredCopies, progress *terminal.Bar) error {
 	if s.queue.Messages == 0 {
 		return nil
 	}
@@ -37,7 +38,8 @@ func (r *restoreRun) load(ctx context.Context, s *restoreStep, progress *termina
 	}
 	p, err := r.client.Producer(ctx, s.queue.Name, client.ProducerOptions{
 		ID: r.producer, Want: wire.Stored(wire.Written), Patience: r.Timeout,
-		StopAtLoss: true, // a later run could not fill a gap
+		StopAtLoss:    true,                                // a later run could not fill a gap
+		StopAtFailure: r.version >= feature.PublishInOrder, // a later run could not fill one in order
 	})
 	if adminclient.HasCode(err, wire.ProducerOwned) {
 		return fmt.Errorf("%w\nanother key began this restore; use that key's context", err)
@@ -50,7 +52,9 @@ func (r *restoreRun) load(ctx context.Context, s *restoreStep, progress *termina
 	if _, err := r.progress(ctx, s); err != nil {
 		return err
 	}
-	l := &queueLoader{producer: p, target: r.targetOf(s), want: p.Offer(), within: r.Timeout, progress: progress}
+	l := &queueLoader{
+		producer: p, target: r.targetOf(s), copies: copies, want: p.Offer(), within: r.Timeout, progress: progress,
+	}
 	if r.Majority && l.want.Replicas > 1 {
 		l.want = wire.Replicated(l.want.Replicas/2+1, l.want.Persistence)
 	}
@@ -96,6 +100,7 @@ func (r *restoreRun) awaitReady(ctx context.Context, queue *adminclient.Resource
 type queueLoader struct {
 	producer *client.Producer
 	target   restoreTarget
+	copies   restoredCopies
 	want     wire.Want
 	within   time.Duration
 	progress *terminal.Bar
@@ -113,7 +118,7 @@ func (l *queueLoader) run(ctx context.Context, q *archive.Queue, first uint64) e
 			l.progress.Bytes.Add(m.Length)
 			continue
 		}
-		if err := l.send(ctx, seq, m); err != nil {
+		if err := l.send(ctx, seq, m); err != nil && l.failed.Load() == nil { // otherwise flush names the first failure
 			return err
 		}
 		if seq%restoreBatch == 0 || m.Length > restoreAlone || l.failed.Load() != nil {
@@ -128,6 +133,9 @@ func (l *queueLoader) run(ctx context.Context, q *archive.Queue, first uint64) e
 func (l *queueLoader) send(ctx context.Context, seq uint64, m archive.Message) error {
 	message := l.target.message(&m.Properties)
 	message.Seq, message.Want, message.Within, message.Bytes = seq, l.want, l.within, m.Bytes
+	if message.Restored != nil && message.Restored.Dead != "" {
+		message.CopiedTo = l.copies.targets(m.Offset)
+	}
 	if m.Body != nil {
 		message.Body, message.Length = l.progress.Count(m.Body), m.Length
 	}

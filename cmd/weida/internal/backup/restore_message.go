@@ -119,6 +119,9 @@ func (p *restorePlanner) checkProperties(s *restoreStep) error {
 	if q.Dead > 0 && !target.keepsDead {
 		s.note("it has no dead-letter queue, so what was dead is ready: %s", wording.Amount(q.Dead, "message"))
 	}
+	if len(q.Copies) > 0 && p.version < feature.RestoredCopies {
+		s.note("at cluster version %d, its dead messages go again to the targets that they had reached", p.version)
+	}
 	if n := q.Origins[archive.OriginUnknown]; n > 0 && target.exact {
 		s.note("the backup does not say who wrote the origin of %s; redrive will trust it", wording.Amount(n, "message"))
 	}

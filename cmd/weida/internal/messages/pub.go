@@ -55,6 +55,11 @@ func (f *PubOptions) keyOf(n uint64) string {
 	return *f.Key
 }
 
+// keepsOrder reports whether the run has several messages of one group, so that none may overtake a refused one.
+func (f *PubOptions) keepsOrder() bool {
+	return (f.Lines != "" || f.Count > 1) && (f.Group != "" || f.parsed.Get(wire.HeaderGroup) != "")
+}
+
 // checkKey refuses a key that is invalid, or that leaves no space for the number of a message.
 func (f *PubOptions) checkKey() error {
 	if f.Key == nil {
@@ -164,7 +169,7 @@ func Publish(ctx context.Context, cluster remote.Cluster, name string, f PubOpti
 func (f *PubOptions) open(ctx context.Context, c *client.Client, name string, want wire.Want) (
 	*client.Producer, error,
 ) {
-	o := client.ProducerOptions{Want: want, ID: f.Producer, Window: heldMax}
+	o := client.ProducerOptions{Want: want, ID: f.Producer, Window: heldMax, StopAtFailure: f.keepsOrder()}
 	if f.Key != nil {
 		o.Patience = keyedPatience
 	}

@@ -1,0 +1,123 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"weida/internal/varint"
+)
+
+// A queue has one move at a time, and a target that does not answer may or may not have stored its messages. ParkMove
+// makes them dead again and keeps their sequences, so that moves to other targets go on. The next BeginMove of dead
+// messages to that target resumes the parked move, and the target drops the copies that it has.
+
+// parkedMove is a move that waits for its target. Some of its messages may have left the queue since.
+type parkedMove struct {
+	target   uint64
+	stamp    MoveStamp
+	messages []parkedMessage // in order of sequence
+}
+
+type parkedMessage struct{ offset, seq uint64 }
+
+// parkedMoves has at most one move for each target, in order of uid. It is never changed in place, because views
+// share it.
+type parkedMoves []parkedMove
+
+func (p parkedMoves) find(target uint64) (int, bool) {
+	return slices.BinarySearchFunc(p, target, func(x parkedMove, uid uint64) int { return cmp.Compare(x.target, uid) })
+}
+
+// parkMove sets the move of dead messages under way aside.
+func (s *State) parkMove(c *Command, out []Effect) []Effect {
+	m := s.move
+	if len(m.messages) == 0 || c.Seq != s.Moving() || m.messages[0].reason == 0 {
+		return append(out, Effect{Kind: MoveEnded, Session: c.Session})
+	}
+	parked := parkedMove{target: m.target, stamp: m.stamp}
+	parked.stamp.Keep = true // the bindings may change before it resumes
+	for _, x := range m.messages {
+		parked.messages = append(parked.messages, parkedMessage{x.offset, x.seq})
+	}
+	i, _ := s.parked.find(m.target)
+	s.parked = slices.Insert(slices.Clone(s.parked), i, parked)
+	return s.abortMove(c, out)
+}
+
+// Parked reports whether a move to the queue with the uid target is parked, and has messages left.
+func (s *State) Parked(target uint64) bool {
+	i, found := s.parked.find(target)
+	return found && slices.ContainsFunc(s.parked[i].messages, func(x parkedMessage) bool { return s.Holds(x.offset) })
+}
+
+// forgetEmptyParked drops the parked moves whose messages have all left.
+func (s *State) forgetEmptyParked() {
+	if len(s.parked) > 0 {
+		s.keepParked(s.Parked)
+	}
+}
+
+func (s *State) keepParked(keeps func(target uint64) bool) {
+	var kept parkedMoves
+	for _, p := range s.parked {
+		if keeps(p.target) {
+			kept = append(kept, p)
+		}
+	}
+	s.parked = kept
+}
+
+// resumeMove makes a target's parked move the one under way. It must have messages left, and no move may be under way.
+func (s *State) resumeMove(target uint64) {
+	i, _ := s.parked.find(target)
+	s.move.target, s.move.stamp = target, s.parked[i].stamp
+	var list []moved
+	for _, x := range s.parked[i].messages {
+		if v, dead := s.backlog.dead.take(x.offset); dead {
+			attempts, reason := unpackDead(v)
+			list = append(list, moved{x.offset, x.seq, attempts, reason})
+		}
+	}
+	s.move.keep(list)
+	s.keepParked(func(uid uint64) bool { return uid != target })
+}
+
+// write adds one value for each move: its target, its stamp, and the offset and sequence of each message.
+func (p parkedMoves) write(add addValue) {
+	for _, m := range p {
+		value := varint.Append(m.stamp.append(varint.Append(nil, m.target)), m.stamp.flags())
+		var last parkedMessage
+		for _, x := range m.messages {
+			value, last = varint.Append(value, x.offset, x.seq-last.seq), x
+		}
+		if !add(value) {
+			return
+		}
+	}
+}
+
+func (r *Restorer) parkedMove(d *decoder) string {
+	s, m := &r.s, parkedMove{target: d.Uint(), stamp: d.moveStamp()}
+	if i, _ := s.parked.find(m.target); i < len(s.parked) || len(s.move.messages) > 0 && s.move.target == m.target {
+		return "the target is out of order, or has the move under way"
+	}
+	if !m.stamp.setFlags(d.Uint()) || !m.stamp.Keep {
+		return "the flags are invalid"
+	}
+	for last := (parkedMessage{}); len(d.Rest) > 0 && d.Err == nil; {
+		x := parkedMessage{d.Uint(), last.seq + d.Uint()}
+		_, moving := s.move.find(x.offset)
+		switch {
+		case x.seq <= last.seq || x.seq > s.move.lastSeq:
+			return outOfOrder
+		case x.offset >= s.backlog.next || s.Holds(x.offset) && !moving && !s.backlog.dead.has(x.offset):
+			return "a message is not dead"
+		}
+		m.messages, last = append(m.messages, x), x
+	}
+	if len(m.messages) == 0 || len(m.messages) > MoveMax {
+		return "it is empty or too long"
+	}
+	s.parked = append(s.parked, m)
+	return ""
+}
