@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/nodefile"
+	"weida/internal/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -105,5 +106,12 @@ func TestInitAndNodeAddWriteAMQP(t *testing.T) {
 	want := fmt.Sprint("127.0.0.1:", s.ports[2]+s.ports[1]-s.ports[0])
 	if f.AMQP == nil || f.AMQP.Listen != want || f.AMQP.Declare != "admin" {
 		t.Errorf("the new node has %+v, want %s", f.AMQP, want)
+	}
+}
+
+func TestPlanNamesAJoiningNode(t *testing.T) {
+	text := string(planText(&status.RebalancePlan{Unused: []status.UnusedNode{{Node: "n4", Why: "it is still joining"}}}))
+	if want := "no replica can move now\n! node/n4 takes no replicas now: it is still joining\n"; text != want {
+		t.Errorf("got %q, want %q", text, want)
 	}
 }

@@ -14,7 +14,9 @@ type throttle struct {
 }
 
 // readThrottling looks the groups up each time, because a process can be moved to another.
-func readThrottling() map[string]cgroup.Throttling { return cgroup.CPUThrottling(cgroup.Root, cgroup.Own()) }
+func readThrottling() map[string]cgroup.Throttling {
+	return cgroup.CPUThrottling(cgroup.Root, cgroup.Own())
+}
 
 // update takes new counts, and reports whether a group has waited for pausedPercent of the time since the last ones.
 // That must hold for its periods too, because the waits of many processors add up to more than the time that passed.

@@ -1,0 +1,49 @@
+package status
+
+import (
+	"strings"
+	"testing"
+
+	"weida/broker/control"
+)
+
+func TestWaitsAreReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		change    func(*Cluster)
+		want      string // in the only notice
+		unhealthy bool
+	}{
+		"the second node waits for a third": {func(c *Cluster) {
+			c.Registry.Nodes = c.Registry.Nodes[:2]
+			c.Registry.Nodes[1].Status.State = control.NodeJoining
+		}, "`weida node add`", false},
+		"a node without a vote is down": {func(c *Cluster) {
+			c.Registry.Nodes[2].Status.Voter, c.Facts[2].Why = false, "it is unreachable"
+		}, "`weida node remove n3`", true},
+		"a removal is blocked": {func(c *Cluster) {
+			c.Registry.Nodes[2].Status.State = control.NodeRemoving
+			c.Registry.Nodes[2].Status.Conditions = []control.Condition{{Reason: control.ReasonBlocked, Message: "why"}}
+		}, "why; `weida node add`", true},
+		"a move's new replica fails": {func(c *Cluster) {
+			c.Registry.Queues[0].Status.Step, c.Facts[2].Failures = control.Adding, []Failure{{UID: 70}}
+		}, "`weida node replace n3`", true},
+		"a deleted queue's files stay": {func(c *Cluster) {
+			c.Facts[2].Failures = []Failure{{UID: 71}}
+		}, "`weida node replace n3`", true},
+		"a failure holds no change up": {func(c *Cluster) { c.Facts[2].Failures = []Failure{{UID: 70}} }, "on n3", false},
+	} {
+		cluster := &Cluster{Registry: Registry{Queues: []control.Queue{{Metadata: control.Metadata{Name: "q", UID: 70}}}}}
+		for i, node := range []string{"n1", "n2", "n3"} {
+			cluster.Facts = append(cluster.Facts, Facts{Node: uint64(i + 1), Name: node})
+			cluster.Registry.Nodes = append(cluster.Registry.Nodes, control.Node{
+				Metadata: control.Metadata{Name: node, UID: uint64(i + 1)},
+				Status:   control.NodeStatus{State: control.NodeMember, Voter: true},
+			})
+		}
+		c.change(cluster)
+		list := cluster.notices()
+		if len(list) != 1 || !strings.Contains(list[0].Message, c.want) || list[0].Unhealthy != c.unhealthy {
+			t.Errorf("%s: %+v", name, list)
+		}
+	}
+}
