@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -196,20 +195,19 @@ func TestTransferredLeadershipStays(t *testing.T) {
 	})
 }
 
-func TestTransferWarnsBelowItsVersion(t *testing.T) {
+// A node of an earlier release could not read the entry that records an operator's choice.
+func TestTransferBesideAnOlderNode(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := newCluster(t, 3, inprocess.AdminPort, only("n3", atVersion(8)))
+		r.MakeQueue("two", on("n2"))
+		r.MakeQueue("three", on("n3"))
 		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
 		r.awaitVoters(3)
-		to := "n1"
-		if r.Live("q").Leader == to {
-			to = "n2"
-		}
-		res, err := r.Admin(0).TransferLeader(r.Ctx, "queue/q", to, false)
-		if r.Check(err); !strings.Contains(string(res.JSON), "may move again") {
-			t.Errorf("the answer is %s", res.JSON)
-		}
+		before := r.Queue("q").Status.Epoch
+		_, err := r.Admin(0).TransferLeader(r.Ctx, "queue/q", "n2", false)
+		r.Check(err)
+		r.Until("the balance has undone it", func() bool { return r.Queue("q").Status.Epoch >= before+2 })
 	})
 }
 
@@ -231,29 +229,20 @@ func TestOtherLearnerOfTheControlGroupVotes(t *testing.T) {
 		drained := s.Nodes[slices.IndexFunc(s.Nodes, func(m admin.Member) bool {
 			return m.Status.Voter && m.Number() != s.Groups[0].LeaderNode
 		})]
+		var dying uint64 // the learner with the lowest number is promoted first
+		for _, m := range s.Nodes {
+			if !m.Status.Voter && (dying == 0 || m.Number() < dying) {
+				dying = m.Number()
+			}
+		}
 		slow := relay.Faults{Delay: 300 * time.Millisecond}
 		network.Network.Set(slow)
-		var dying uint64
-		var watching sync.WaitGroup
-		watching.Go(func() {
-			err := broker.AwaitRegistry(r.Ctx, r.Nodes[leader], func(s *control.State) bool {
-				for _, p := range s.Cluster().Replicas {
-					if p.Next == control.Rises {
-						dying = p.Number
-					}
-				}
-				return dying != 0
-			})
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			slow.Cut = relay.Isolate(index(dying), false)
-			network.Network.Set(slow)
+		time.Sleep(3 * time.Second)
+		slow.Cut = relay.Isolate(index(dying), false)
+		network.Network.Set(slow)
+		_, err := r.Nodes[leader].Mutate(r.Ctx, control.Mutation{
+			Verb: control.NodeDrain, Kind: control.KindNode, Name: drained.Metadata.Name,
 		})
-		r.changeNode(control.NodeDrain, drained.Metadata.Name)
-		watching.Wait()
-		_, err := r.Admin(leader).SetRepairAfter(r.Ctx, "10s") // in case the learner has become a voter after all
 		r.Check(err)
 		r.Until("the other learner votes", func() bool {
 			return !slices.ContainsFunc(r.Nodes[leader].Registry().Nodes, func(n control.Node) bool {

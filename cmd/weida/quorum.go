@@ -294,8 +294,8 @@ func newQuorumTransfer() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if t.Warning != "" {
-			fmt.Fprintln(os.Stderr, "warning:", t.Warning)
+		if warning := maintenance.TransferWarning(cmd.Context(), a, &t.TransferResponse); warning != "" {
+			fmt.Fprintln(os.Stderr, "warning:", warning)
 		}
 		if *wait && !*dry {
 			if err := maintenance.WaitLeader(cmd.Context(), a, t.Group, args[1], transferWait); err != nil {

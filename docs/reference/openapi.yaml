@@ -7183,8 +7183,6 @@ components:
           type: boolean
         dryRun:
           type: boolean
-        warning:
-          type: string
       required:
       - group
       - from

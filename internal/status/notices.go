@@ -58,7 +58,7 @@ func (c *Cluster) notices() []Notice {
 				object = "node/" + node // it cannot clean up after a resource that is gone
 			}
 			if object != "" && f.Reason != ReasonDiverged {
-				list = append(list, failureNotice(object, node, f, changing[f.UID] || !known))
+				list = append(list, failureNotice(object, node, f, changing[f.UID] || c.isEmptied(c.Facts[i].Node)))
 			}
 		}
 		for _, g := range c.Facts[i].Groups {

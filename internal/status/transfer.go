@@ -1,12 +1,10 @@
 package status
 
 import (
-	"fmt"
 	"slices"
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/feature"
 )
 
 // TransferRequest asks for another leader.
@@ -22,8 +20,6 @@ type TransferResponse struct {
 	To     string `json:"to"`
 	Begun  bool   `json:"begun"` // false: it leads already
 	DryRun bool   `json:"dryRun"`
-	// Warning says why the leadership may not stay on that node.
-	Warning string `json:"warning,omitempty"`
 }
 
 // Transfer is a transfer of leadership that can succeed.
@@ -62,7 +58,7 @@ func PlanTransfer(c *Cluster, q TransferRequest) (t Transfer, err error) {
 		}
 		response := TransferResponse{Group: q.Group, From: c.nameOf(v.node), To: q.To, Begun: v.node.Node != to}
 		if response.Begun && v.queue != nil {
-			response.Warning, err = c.leadershipStays(v.queue, c.nodeNamed(q.To))
+			err = c.checkNewLeader(v.queue, c.nodeNamed(q.To))
 		}
 		return Transfer{v.id, to, response}, err
 	}
@@ -70,21 +66,17 @@ func PlanTransfer(c *Cluster, q TransferRequest) (t Transfer, err error) {
 		c.names(voterNodes(r.CommittedMembers)))
 }
 
-// leadershipStays returns an error if the cluster would take a queue's leadership from a node at once, and a warning if
-// it might.
-func (c *Cluster) leadershipStays(q *control.Queue, to *control.Node) (warning string, err error) {
+// checkNewLeader returns an error if the cluster would take a queue's leadership from a node again at once.
+func (c *Cluster) checkNewLeader(q *control.Queue, to *control.Node) error {
 	onMember := func(r control.Replica) bool {
 		n := c.nodeNamed(r.Node)
 		return n != nil && n.Status.State == control.NodeMember
 	}
-	switch preferred := q.Spec.Placement.PreferredLeader; {
-	case preferred != "" && c.nodeNamed(preferred) != to:
-		return "", unsafe("spec.placement.preferredLeader is %.80q: change that", preferred)
-	case to.Status.State != control.NodeMember && slices.ContainsFunc(q.Status.Placement, onMember):
-		return "", unsafe("the node %s is %s, and would give the leadership up again", to.Metadata.Name, to.Status.State)
-	case preferred == "" && c.Registry.ClusterVersion < feature.ChosenLeaders:
-		return fmt.Sprintf("below cluster version %d, the leadership may move again to balance the nodes; "+
-			"spec.placement.preferredLeader keeps it on one node", feature.ChosenLeaders), nil
+	if preferred := q.Spec.Placement.PreferredLeader; preferred != "" && c.nodeNamed(preferred) != to {
+		return unsafe("spec.placement.preferredLeader is %.80q: change that", preferred)
 	}
-	return "", nil
+	if to.Status.State != control.NodeMember && slices.ContainsFunc(q.Status.Placement, onMember) {
+		return unsafe("the node %s is %s, and would give the leadership up again", to.Metadata.Name, to.Status.State)
+	}
+	return nil
 }

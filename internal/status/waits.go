@@ -63,6 +63,13 @@ func (c *Cluster) votes(n *control.Node) bool {
 	})
 }
 
+// isEmptied reports whether a node is being drained or removed.
+func (c *Cluster) isEmptied(number uint64) bool {
+	return slices.ContainsFunc(c.Registry.Nodes, func(n control.Node) bool {
+		return n.Number() == number && (n.Status.State == control.NodeDraining || n.Status.State == control.NodeRemoving)
+	})
+}
+
 // failureNotice describes a node's lasting error. holdsUp says that a change waits for the work that fails.
 func failureNotice(object, node string, f Failure, holdsUp bool) Notice {
 	n := Notice{Object: object, State: "failing", Reason: f.Reason, Message: fmt.Sprintf("on %s: %s", node, f.Message)}

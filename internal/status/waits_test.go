@@ -27,8 +27,8 @@ func TestWaitsAreReported(t *testing.T) {
 		"a move's new replica fails": {func(c *Cluster) {
 			c.Registry.Queues[0].Status.Step, c.Facts[2].Failures = control.Adding, []Failure{{UID: 70}}
 		}, "`weida node replace n3`", true},
-		"a deleted queue's files stay": {func(c *Cluster) {
-			c.Facts[2].Failures = []Failure{{UID: 71}}
+		"a removal waits for a deleted queue's files": {func(c *Cluster) {
+			c.Registry.Nodes[2].Status.State, c.Facts[2].Failures = control.NodeRemoving, []Failure{{UID: 71}}
 		}, "`weida node replace n3`", true},
 		"a failure holds no change up": {func(c *Cluster) { c.Facts[2].Failures = []Failure{{UID: 70}} }, "on n3", false},
 	} {

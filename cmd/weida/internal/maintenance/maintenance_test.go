@@ -29,3 +29,19 @@ func TestWaitForALeaderEnds(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestTransferWarnsBelowItsVersion(t *testing.T) {
+	for version, want := range map[uint32]bool{8: true, 9: false} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			s := status.ClusterStatus{ClusterVersion: status.ClusterVersion{Current: version}}
+			if err := json.NewEncoder(w).Encode(s); err != nil {
+				t.Error(err)
+			}
+		}))
+		transfer := &status.TransferResponse{Group: "queue/a", Begun: true}
+		if got := TransferWarning(t.Context(), adminclient.New(node.URL), transfer); (got != "") != want {
+			t.Errorf("at version %d: %q", version, got)
+		}
+		node.Close()
+	}
+}
