@@ -111,7 +111,7 @@ func (p *deadLetterPlanner) selectMessages() {
 func (p *deadLetterPlanner) next(msg *queue.Message) (next *deadLetterTarget, keep bool, why *moveFailure) {
 	route := p.router.route(msg)
 	safe := slices.ContainsFunc(p.sufficient, func(uid uint64) bool { return p.view.HasCopy(uid, msg.Offset) })
-	if route.why != nil && (!safe || route.why.code != wire.UnknownQueue) {
+	if route.why != nil && (!safe || route.why.code != wire.UnknownQueue || p.m.source.isRestored(msg.Offset)) {
 		return nil, false, route.why
 	}
 	lacking := 0

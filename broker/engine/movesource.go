@@ -2,6 +2,7 @@ package engine
 
 import (
 	"io"
+	"strings"
 
 	"weida/broker/control"
 	"weida/broker/queue"
@@ -49,6 +50,16 @@ func (s moveSource) messageAt(offset uint64) (_ queue.Message, present bool) {
 		return found[0], true
 	}
 	return queue.Message{}, false
+}
+
+// restorePrefix begins the producer id of `weida restore`.
+const restorePrefix = "restore-"
+
+// isRestored reports whether a restore has stored the message at an offset. A restore binds exchanges last, so the lack
+// of a route does not show that the message needs no further copy.
+func (s moveSource) isRestored(offset uint64) bool {
+	m, _ := s.messageAt(offset)
+	return strings.HasPrefix(m.Producer, restorePrefix)
 }
 
 func (s moveSource) holds(offset uint64) bool {

@@ -207,6 +207,8 @@ func TestRestoreSendsNoDeadLetterTwice(t *testing.T) {
 	s.until("its dead messages wait: 5 cannot be moved", 1, "describe queue jobs")
 	s.run(0, "", "backup --out b")
 
+	s.run(0, "", "restore b --skip-exchanges"+onTarget) // as if it were interrupted before the bindings
+	s.until("its dead messages wait: 5 cannot be moved", 1, "describe queue jobs"+onTarget)
 	s.run(0, "", "restore b"+onTarget)
 	s.run(0, "", "sub slow --count 6"+onTarget)
 	s.until("5 dead-lettered", 1, "describe queue jobs"+onTarget)

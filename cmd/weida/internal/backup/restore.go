@@ -150,7 +150,9 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err := r.create(ctx, queues); err != nil {
 		return err
 	}
-	if err := r.loadAll(ctx, queues, total); err != nil {
+	held := make(holds)
+	defer held.abandon(ctx)
+	if err := r.loadAll(ctx, queues, total, held); err != nil {
 		return err
 	}
 	if err := r.create(ctx, others); err != nil {
@@ -190,21 +192,21 @@ func postponeExpiry(queues []*restoreStep) (expiring []*adminclient.Manifest, _ 
 }
 
 // loadAll loads the messages of the queues. In a cycle, a queue holds its dead letters until its dead-letter queue is
-// loaded. They would come between the restored messages there, and take their room.
-func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes uint64) error {
+// loaded. They would come between the restored messages there, and take their room. A queue whose dead letters have
+// reached some targets holds them too, because a part of the bindings could make them seem finished.
+func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes uint64, held holds) error {
 	progress := terminal.NewBar("restore", int64(bytes))
 	defer progress.Done()
-	held := make(holds)
-	defer held.abandon(ctx)
 	for _, s := range queues {
-		if s.earlyFor != nil && s.earlyFor.left() > 0 {
+		copies := r.copiesOf(s, queues)
+		if len(copies) > 0 || s.earlyFor != nil && s.earlyFor.left() > 0 {
 			h, err := beginHold(ctx, r.api, s.existing, r.Timeout)
 			if err != nil {
 				return s.failed(err)
 			}
 			held[s.manifest.Name] = h
 		}
-		if err := r.load(ctx, s, r.copiesOf(s, queues), progress); err != nil {
+		if err := r.load(ctx, s, copies, progress); err != nil {
 			return s.failed(err)
 		}
 	}
