@@ -198,15 +198,15 @@ func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes u
 	progress := terminal.NewBar("restore", int64(bytes))
 	defer progress.Done()
 	for _, s := range queues {
-		copies := r.copiesOf(s, queues)
-		if len(copies) > 0 || s.earlyFor != nil && s.earlyFor.left() > 0 {
+		s.copies = r.copiesOf(s, queues)
+		if len(s.copies) > 0 || s.earlyFor != nil && s.earlyFor.left() > 0 {
 			h, err := beginHold(ctx, r.api, s.existing, r.Timeout)
 			if err != nil {
 				return s.failed(err)
 			}
 			held[s.manifest.Name] = h
 		}
-		if err := r.load(ctx, s, copies, progress); err != nil {
+		if err := r.load(ctx, s, progress); err != nil {
 			return s.failed(err)
 		}
 	}

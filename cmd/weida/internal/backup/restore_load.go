@@ -29,7 +29,7 @@ const (
 
 // load publishes the messages of one queue. Message n of the backup has the sequence n of a producer that is named
 // after the backup, so the queue itself records how far the restore has come.
-func (r *restoreRun) load(ctx context.Context, s *restoreStep, copies restoredCopies, progress *terminal.Bar) error {
+func (r *restoreRun) load(ctx context.Context, s *restoreStep, progress *terminal.Bar) error {
 	if s.queue.Messages == 0 {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (r *restoreRun) load(ctx context.Context, s *restoreStep, copies restoredCo
 		return err
 	}
 	l := &queueLoader{
-		producer: p, target: r.targetOf(s), copies: copies, want: p.Offer(), within: r.Timeout, progress: progress,
+		producer: p, target: r.targetOf(s), copies: s.copies, want: p.Offer(), within: r.Timeout, progress: progress,
 	}
 	if r.Majority && l.want.Replicas > 1 {
 		l.want = wire.Replicated(l.want.Replicas/2+1, l.want.Persistence)

@@ -29,6 +29,7 @@ type restoreStep struct {
 	queue    *archive.Queue        // nil for other kinds
 	stored   uint64                // messages that an earlier run has stored
 	bindings []control.Binding     // of an exchange: those to add
+	copies   restoredCopies        // of a queue, once all queues exist
 	notes    []string
 	// earlyFor is a queue that can get this one's dead letters before it is loaded, which happens only in a cycle.
 	earlyFor *restoreStep
