@@ -80,7 +80,7 @@ func TestDamagedListsAreRewritten(t *testing.T) {
 		r.MakeQueue("before", control.QueueSpec{Replicas: 3})
 		r.placed("before", allMade)
 		r.Stop(1)
-		files := []string{"begun", "members"}
+		files := []string{"begun", "members", "diverged"}
 		for _, name := range files {
 			r.Check(os.WriteFile(filepath.Join(r.Configs[1].Dir, name), []byte("damaged"), 0o600))
 		}

@@ -42,7 +42,10 @@ func (d *divergedSet) load(dir datadir.Dir) error {
 	}
 	if json.Unmarshal(data, &d.list) != nil {
 		d.list = nil
-		return dir.KeepDamaged(divergedFile, data, "it listed the diverged replicas of this node")
+		if err := dir.KeepDamaged(divergedFile, data, "it listed the diverged replicas of this node"); err != nil {
+			return err
+		}
+		return dir.Write(divergedFile, []byte("[]"))
 	}
 	d.stored = len(d.list)
 	return nil
