@@ -87,6 +87,8 @@ export class Worker {
   #polledAt = 0;
   #wasBlocked = false;
   #pausedUntil = 0;
+  /** A handler has begun since the last pause. Other code that keeps blocking the loop must not stop all jobs. */
+  #mayPause = false;
   /** @type {Map<string, Running>} By receipt. */
   #running = new Map();
   #stopping = false;
@@ -231,7 +233,8 @@ export class Worker {
    */
   #mustPause() {
     const now = performance.now();
-    if (this.#wasBlocked || now > this.#polledAt + BLOCKED_MS) {
+    if (this.#mayPause && (this.#wasBlocked || now > this.#polledAt + BLOCKED_MS)) {
+      this.#mayPause = false;
       this.#wasBlocked = false;
       this.#polledAt = now;
       this.#pausedUntil = now + this.#ackTimeoutMs / 3;
@@ -278,6 +281,7 @@ export class Worker {
           return;
         }
       }
+      this.#mayPause = true;
       await (async () => handler(new Job(message, interrupt)))(); // a synchronous throw must not dispatch recursively
       this.#leases.settle(receipt, "accept");
     } catch (error) {

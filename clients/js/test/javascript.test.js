@@ -79,6 +79,20 @@ for (const concurrency of [1, 16]) {
   });
 }
 
+test("jobs begin while other code keeps blocking the event loop", async () => {
+  const [seen, stop] = [[], new AbortController()];
+  const send = async (_, { path, body }) => {
+    await sleep(1);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 110);
+    if (path.endsWith("/receive")) return { messages: ["a", "b"].map((receipt) => ({ receipt, body: receipt })) };
+    return { results: JSON.parse(body).settlements.map(() => ({ outcome: "ok" })) };
+  };
+  const cluster = { send, pick() {}, supportsKeys() {}, describe: () => ({}) };
+  const handle = (job) => seen.push(job.text()) === 2 && stop.abort();
+  await new Worker(cluster, console, QUEUE, handle, { batch: 2 }).run(stop.signal);
+  assert.deepEqual(seen, ["a", "b"]);
+});
+
 test("a settle leaves time for a retry within the lease", async () => {
   const [timeouts, stop] = [[], new AbortController()];
   const send = async (_, { path }, timeoutMs) => {

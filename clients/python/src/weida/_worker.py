@@ -82,6 +82,8 @@ class Worker:
         self._polled_at = math.inf
         self._was_blocked = False
         self._paused_until = 0.0
+        # A handler has begun since the last pause. Other code that keeps blocking the loop must not stop all jobs.
+        self._may_pause = False
         self._running: dict[str, _Running] = {}  # by receipt
         self._ending = False  # stays set, also if the program clears its stop event
 
@@ -123,13 +125,15 @@ class Worker:
         """
         while True:
             now = time.monotonic()
-            if self._was_blocked or now > self._polled_at + BLOCKED:
+            if self._may_pause and (self._was_blocked or now > self._polled_at + BLOCKED):
+                self._may_pause = False
                 self._was_blocked = False
                 self._polled_at = now
                 self._paused_until = now + self._ack_timeout / 3
                 self._extend(now)
             if self._pause_is_over():
                 self._paused_until = 0.0
+                self._may_pause = True
                 return True
             await self._changed.until(self._pause_is_over)
             if self.stopping() or receipt not in self._leases.held:
