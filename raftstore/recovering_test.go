@@ -30,7 +30,8 @@ func TestRecoveryCopiesLongLogWithoutPauses(t *testing.T) {
 	pulls := 0
 	s.hold = func(p *packet) bool {
 		for _, f := range p.frames {
-			if frame, err := codec.ParseRecovery(withoutHistory(f)); p.kind == "raft" && err == nil && frame.Kind == codec.RecoveryPull {
+			frame, err := codec.ParseRecovery(withoutHistory(f))
+			if p.kind == "raft" && err == nil && frame.Kind == codec.RecoveryPull {
 				pulls++
 			}
 		}

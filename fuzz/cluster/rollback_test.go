@@ -167,8 +167,8 @@ func (r *rig) awaitCommitKnown(x *node) {
 	})
 }
 
-// A copy from before a node's last start meets only a node that was down meanwhile, and they confirm messages. The third
-// node then exposes the copy, and no majority is left. The status names what is lost, and a recovery ends it.
+// A copy from before a node's last start meets only a node that was down meanwhile, and they confirm messages. The
+// third node then exposes the copy, and no majority is left. The status names what is lost, and a recovery ends it.
 func TestOlderCopyLeavesNoMajority(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
@@ -197,8 +197,8 @@ func TestOlderCopyLeavesNoMajority(t *testing.T) {
 	r.start(full)
 	r.awaitExit(restored)
 	r.awaitQueueState("the status names the messages and the command", func(g status.GroupState) bool {
-		return g.Health == status.Unavailable && strings.Contains(g.Why, "at least 40 confirmed messages (offsets 5 to 44)") &&
-			strings.Contains(g.Remedy, "quorum recover --config")
+		return g.Health == status.Unavailable && strings.Contains(g.Remedy, "quorum recover --config") &&
+			strings.Contains(g.Why, "at least 40 confirmed messages (offsets 5 to 44)")
 	})
 	r.stop(full, behind)
 	r.must(r.command("quorum", "recover", "--config", full.File, "--yes"))

@@ -103,7 +103,8 @@ func (r *Replicas) groupDivergence(g raftstore.Group) (d status.Divergence, diff
 		return d, false
 	}
 	d = status.Divergence{
-		Group: uint64(s.Group), Replica: uint64(s.Replication.Self), Index: uint64(s.Marks.Applied), Term: uint64(s.Marks.Term),
+		Group: uint64(s.Group), Replica: uint64(s.Replication.Self),
+		Index: uint64(s.Marks.Applied), Term: uint64(s.Marks.Term),
 	}
 	halted, c := errors.Is(s.ReadOnly, raftstore.ErrDiverged), s.Replication.Conflict
 	if c == nil && !halted {
