@@ -91,9 +91,10 @@ func TestTermWithTwoLeaders(t *testing.T) {
 			} else {
 				r.kill(alone)
 			}
-			r.kill(restored)
+			// The control group gets a new term, so that its leader has counted nothing that the copy lacks.
+			r.kill(restored, r.nodes[0], r.nodes[1])
 			putBack()
-			r.start(restored, behind)
+			r.start(restored, behind, r.nodes[0], r.nodes[1])
 			r.confirm(2, 70)
 			if v.paused {
 				r.must(alone.Thaw())
@@ -116,7 +117,7 @@ func TestTermWithTwoLeaders(t *testing.T) {
 }
 
 // Under load, a random node's directory is put back to a random moment of its run, six times. The others are a
-// majority, so nothing is lost. The cluster ends healthy, by itself or by the remedy that the status gives.
+// majority, so nothing is lost. The cluster ends healthy, by itself or by the remedy that the node gives.
 func TestDirectoryPutBackUnderLoad(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -137,10 +138,10 @@ func TestDirectoryPutBackUnderLoad(t *testing.T) {
 		r.kill(x)
 		r.awaitTraffic(queues...)
 		putBack()
-		r.start(x)
+		r.must(x.Launch())
 		r.within(hang, "the cluster is healthy", func() error {
-			if g, err := r.group(status.ControlName); err == nil && strings.Contains(g.Remedy, "move groups/1 out of") {
-				r.stop(x)
+			if !x.Alive() {
+				r.checkLeft(x, "move groups/1 out of")
 				r.must(os.RemoveAll(filepath.Join(x.Dir, "groups", "1")))
 				r.start(x)
 			}
@@ -148,6 +149,45 @@ func TestDirectoryPutBackUnderLoad(t *testing.T) {
 		})
 	}
 	finish()
+}
+
+// checkLeft verifies that a node has exited as a copy, and has said something.
+func (r *rig) checkLeft(x *node, says ...string) {
+	r.t.Helper()
+	for _, text := range says {
+		if out := x.Output(1 << 16); x.ExitStatus() != 13 || !strings.Contains(out, text) {
+			r.t.Fatalf("%s has exited with status %d, and has not said %q: %s", x.Name, x.ExitStatus(), text, out)
+		}
+	}
+}
+
+// The control group has two histories. The node that is alone with one of them does not serve from it, and names the
+// queue that the others do not know. It is a member again after the remedy that it gives.
+func TestNodeWithAnotherRegistryLeaves(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	r := newRig(t, 3)
+	r.awaitVersion(feature.ComparedReplicas)
+	r.voters(3)
+	r.healthy(hang)
+	restored, behind, alone := r.nodes[0], r.nodes[1], r.nodes[2]
+	r.kill(behind)
+	r.must(restored.Freeze())
+	putBack := r.copyOf(restored)
+	r.must(restored.Thaw())
+	r.apply("q", control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{alone.Name}}})
+	r.confirm(1, 20)
+	dir := r.groupDir(alone, "q")
+	r.kill(restored, alone)
+	putBack()
+	r.start(restored, behind)
+	r.apply("other", control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{behind.Name}}})
+	r.must(alone.Launch())
+	r.awaitExit(alone)
+	r.checkLeft(alone, "move groups/1 from", `"q" in groups/`+filepath.Base(dir))
+	r.must(errors.Join(os.RemoveAll(dir), os.RemoveAll(filepath.Join(alone.Dir, "groups", "1"))))
+	r.start(alone)
+	r.healthy(hang)
 }
 
 // awaitCommitKnown waits until a node has applied its whole log of the queue q.
@@ -194,8 +234,10 @@ func TestOlderCopyLeavesNoMajority(t *testing.T) {
 	putBack()
 	r.start(restored, behind)
 	r.confirm(2, 3)
+	r.stop(behind)
 	r.start(full)
 	r.awaitExit(restored)
+	r.start(behind)
 	r.awaitQueueState("the status names the messages and the command", func(g status.GroupState) bool {
 		return g.Health == status.Unavailable && strings.Contains(g.Remedy, "quorum recover --config") &&
 			strings.Contains(g.Why, "at least 40 confirmed messages (offsets 5 to 44)")

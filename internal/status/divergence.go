@@ -9,9 +9,6 @@ import (
 // ReasonDiverged is the reason of the condition that names a diverged replica.
 const ReasonDiverged = "Diverged"
 
-// ReasonForgot is the reason of a failure of a replica that lacks entries which it has acknowledged.
-const ReasonForgot = "Forgot"
-
 // Divergence is a replica that differs from the others. Usually they have lost entries that they had confirmed, and
 // this one may hold the last copy.
 type Divergence struct {
@@ -111,8 +108,7 @@ func (c *Cluster) describeDivergence(v *view, p replicaProblem) (why, remedy str
 	return why, remedy + c.recovery(v)
 }
 
-// judgeDiverged makes a group with a diverged replica degraded at best, and says what was lost. It does the same for a
-// replica of the control group that has gone back in time, which no running node can rebuild.
+// judgeDiverged makes a group with a diverged replica degraded at best, and says what was lost.
 func (c *Cluster) judgeDiverged(v *view, s *GroupState) {
 	var whys, remedies []string
 	undecided := false
@@ -121,11 +117,6 @@ func (c *Cluster) judgeDiverged(v *view, s *GroupState) {
 			why, remedy := c.describeDivergence(v, p)
 			whys, remedies = append(whys, why), append(remedies, remedy)
 			undecided = undecided || p.divergence.Against != 0
-		} else if node := c.nameOf(p.node); v.queue == nil && p.failure.Reason == ReasonForgot {
-			whys = append(whys, "the replica on "+node+" lacks entries that it has acknowledged, because its data "+
-				"directory was put back to an older state")
-			remedies = append(remedies, fmt.Sprintf("stop %s, move groups/%d out of its data directory, and start it", node,
-				ControlID))
 		}
 	}
 	if len(whys) == 0 {

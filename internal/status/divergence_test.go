@@ -53,11 +53,3 @@ func TestDivergedStateIsNamed(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 }
-
-func TestControlLogThatWentBackHasARemedy(t *testing.T) {
-	c := twoOfThree(nil, nil)
-	c.Facts[1].Failures = []Failure{{UID: ControlID, Reason: ReasonForgot}}
-	if s := stateOf(c, ControlName); s.Health == Healthy || !strings.Contains(s.Remedy, "stop n2, move groups/1 out") {
-		t.Errorf("%+v", s)
-	}
-}

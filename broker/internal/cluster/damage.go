@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weida/fsync"
-	"weida/internal/status"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -29,6 +28,7 @@ const (
 	reasonCorrupt    = "Corrupt"    // one of its files is damaged, truncated or gone
 	reasonUnreadable = "Unreadable" // the disk fails to read one of its files
 	reasonPoisoned   = "Poisoned"   // a flush failed, so the content of the disk is unknown
+	reasonForgot     = "Forgot"     // it lacks entries that it has acknowledged
 	reasonAhead      = "Ahead"      // it is a learner with entries that the voters lost in a power cut
 )
 
@@ -43,7 +43,7 @@ func damageReason(err error) string {
 	case errors.Is(err, raftstore.ErrNoSuchGroup):
 		return reasonMissing
 	case errors.Is(err, raftstore.ErrForgot):
-		return status.ReasonForgot
+		return reasonForgot
 	case errors.As(err, &corrupt), errors.Is(err, fs.ErrNotExist):
 		return reasonCorrupt
 	case errors.Is(err, fsync.ErrPoisoned):

@@ -290,6 +290,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 		m.Peers.start(l, m.Replicas.host)
 		m.tasks.run(m.bootstrap)
 		m.tasks.run(m.linker.run)
+		m.tasks.run(m.leaveIfStale)
 		m.tasks.run(func(ctx context.Context) { m.members.run(ctx, m.Registry, &m.membership, m.Peers.named) })
 	}
 	m.tasks.run(m.Registry.Reconcile)

@@ -60,6 +60,7 @@ type Registry struct {
 	observed   uint64          // the version of state that observe saw last
 	copied     status.Registry // cache of Copy
 	halted     error
+	stale      chan struct{} // see Stale
 
 	copiedClients uint64 // the version of the clients in copied
 }
@@ -81,7 +82,7 @@ type appliedEntry struct {
 func New(log *slog.Logger) *Registry {
 	return &Registry{
 		log: log, wakeup: make(chan struct{}, 1), state: control.NewState(), started: time.Now(),
-		changed: make(chan struct{}), turnover: make(chan struct{}),
+		changed: make(chan struct{}), turnover: make(chan struct{}), stale: make(chan struct{}),
 	}
 }
 
@@ -96,6 +97,7 @@ func (r *Registry) Reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state, r.unreported, r.applied, r.durable, r.halted = control.NewState(), nil, 0, 0, nil
+	r.stale = make(chan struct{})
 	r.leadership, r.observed = Leadership{}, 0
 }
 
@@ -192,20 +194,32 @@ func (r *Registry) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leade
 
 // Halted implements raftstore.Halter.
 func (r *Registry) Halted(err error) {
+	stale := true
 	switch {
 	case errors.Is(err, raftstore.ErrForgot):
 		err = fmt.Errorf("%w: its data directory was put back to an older state; the other replicas have the entries; "+
-			"stop this node, move groups/%d out of its data directory, and start it again", err, GroupID)
+			"move groups/%d out of the data directory, and start the node again", err, GroupID)
 	case errors.Is(err, raftstore.ErrDiverged):
-		err = fmt.Errorf("%w: other replicas have lost changes that may be on this disk alone; stop this node, move the "+
-			"group's directory to a safe place, and start it again", err)
+		err = fmt.Errorf("%w: other replicas have lost changes that may be on this disk alone; move groups/%d from the "+
+			"data directory to a safe place, and start the node again", err, GroupID)
+	default:
+		stale = false
+		r.log.Error("the control log is read-only: this node cannot change resources; queues keep serving", "err", err)
 	}
-	r.log.Error("the control log is read-only: this node cannot change resources; queues keep serving", "err", err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.halted = err
+	if r.halted = err; stale {
+		close(r.stale)
+	}
 	r.finish(Indeterminate(err.Error()), r.changes.undecided()...)
 	r.proposeWaiting()
+}
+
+// Stale returns a channel that is closed when this registry turns out not to be the cluster's. Err then says why.
+func (r *Registry) Stale() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stale
 }
 
 // Bodies implements raftstore.Holder. The control log has no bodies.
@@ -335,11 +349,8 @@ func broadcast(c *chan struct{}) {
 func (r *Registry) Failures() (list []status.Failure) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if errors.Is(r.halted, raftstore.ErrForgot) {
-		list = append(list, status.Failure{UID: uint64(GroupID), Reason: status.ReasonForgot, Message: r.halted.Error()})
-	}
 	if r.reconciler == nil {
-		return list
+		return nil
 	}
 	for _, f := range r.reconciler.Failures(r.now()) {
 		list = append(list, status.Failure{UID: max(f.UID, uint64(GroupID)), Reason: f.Reason, Message: f.Message})
