@@ -14,6 +14,7 @@ import (
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/manifest"
+	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
 )
 
@@ -100,7 +101,7 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 	}
 	applied := apply.Send(ctx, a, all, o.verb, o.ChangeOptions, show)
 	for _, text := range append(apply.SpecWarnings(applied), apply.PolicyWarnings(ctx, a, applied)...) {
-		fmt.Fprintln(os.Stderr, "warning: "+text)
+		fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(text))
 	}
 	if o.wait && !o.DryRun {
 		if err := waitAll(ctx, a, applied, o.timeout, r); err != nil {
@@ -153,7 +154,7 @@ func waitAll(ctx context.Context, a *adminclient.Client, applied []*adminclient.
 		}
 		if err != nil && limited.Err() != nil {
 			fmt.Fprintf(os.Stderr, "%s/%s is not ready after %v; the changes are committed and can still take effect\n",
-				adminclient.Word(it.Kind), it.Metadata.Name, timeout)
+				adminclient.Word(it.Kind), wording.Visible(it.Metadata.Name), timeout)
 			r.worst = cmp.Or(r.worst, exit.Unhealthy)
 			break
 		}

@@ -181,7 +181,7 @@ func (r bindRun) warnOfKeys(ctx context.Context, a *adminclient.Client) {
 	}
 	for _, key := range r.keys {
 		if text := apply.KeyWarning(e.Spec.Type, key); text != "" {
-			fmt.Fprintln(os.Stderr, "warning: "+text)
+			fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(text))
 		}
 	}
 }

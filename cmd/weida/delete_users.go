@@ -86,7 +86,7 @@ func (d *userDeletion) noteLeases(cmd *cobra.Command) {
 	for _, u := range list {
 		if leased(u) && u.IdleSeconds >= d.idle.Seconds() {
 			fmt.Fprintf(os.Stderr, "queue/%s subscription %s stays: its leases end by themselves at their ack timeout; "+
-				"delete it by its id to end them now\n", d.queue, wording.Word(u.ID))
+				"delete it by its id to end them now\n", wording.Visible(d.queue), wording.Word(u.ID))
 		}
 	}
 }
@@ -99,7 +99,8 @@ func (d *userDeletion) end(cmd *cobra.Command, id string) error {
 		return explainOldNode(err, d.kind)
 	}
 	if len(ended) == 0 {
-		fmt.Fprintf(os.Stderr, "queue/%s has no disconnected %s that have been idle for %v\n", d.queue, d.kind.plural, d.idle)
+		fmt.Fprintf(os.Stderr, "queue/%s has no disconnected %s that have been idle for %v\n", wording.Visible(d.queue),
+			d.kind.plural, d.idle)
 	}
 	result := "deleted"
 	if d.dry {

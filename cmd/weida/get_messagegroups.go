@@ -67,7 +67,7 @@ func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
 	case form == "json" || form == "yaml":
 		return printGroupDocuments(list.Items, form)
 	case len(list.Items) == 0:
-		fmt.Fprintf(os.Stderr, "queue/%s has no message groups\n", args[0])
+		fmt.Fprintf(os.Stderr, "queue/%s has no message groups\n", wording.Visible(args[0]))
 		return nil
 	}
 	if err = printMessageGroups(os.Stdout, list.Items, form == "wide"); len(args) == 1 && list.Total > len(list.Items) {

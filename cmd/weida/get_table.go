@@ -60,11 +60,12 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 		unseen := 0
 		for _, it := range some {
 			if it.Live != nil && it.Live.Trouble != "" {
-				fmt.Fprintf(os.Stderr, "! %s/%s takes no messages: %s\n", adminclient.Word(k), it.Metadata.Name, it.Live.Trouble)
+				fmt.Fprintf(os.Stderr, "! %s/%s takes no messages: %s\n", adminclient.Word(k), wording.Visible(it.Metadata.Name),
+					wording.Visible(it.Live.Trouble))
 			}
 			if it.Live != nil && it.Live.DeadLetterTrouble != "" {
-				fmt.Fprintf(os.Stderr, "! the dead messages of %s/%s wait: %s\n", adminclient.Word(k), it.Metadata.Name,
-					wording.Printable(it.Live.DeadLetterTrouble))
+				fmt.Fprintf(os.Stderr, "! the dead messages of %s/%s wait: %s\n", adminclient.Word(k),
+					wording.Visible(it.Metadata.Name), wording.Printable(it.Live.DeadLetterTrouble))
 			}
 			if k == control.KindQueue && it.Live == nil && it.Status.Phase == control.Ready {
 				unseen++
@@ -212,7 +213,8 @@ func (r *row) addConnector(it *adminclient.Resource, wide bool, created string) 
 
 func warnOfActivity(it *adminclient.Resource) {
 	if problem := unlistedProblem(it); problem != "" {
-		fmt.Fprintf(os.Stderr, "! connector/%s has stopped: %s\n", it.Metadata.Name, problem)
+		fmt.Fprintf(os.Stderr, "! connector/%s has stopped: %s\n", wording.Visible(it.Metadata.Name),
+			wording.Visible(problem))
 	}
 }
 

@@ -83,7 +83,7 @@ func getUsers(cmd *cobra.Command, k userKind, args []string, form string) error 
 	case len(list) > 0:
 		err = printUsers(k, list, form == "wide")
 	case missing == nil:
-		fmt.Fprintf(os.Stderr, "queue/%s has no %s\n", args[0], k.plural)
+		fmt.Fprintf(os.Stderr, "queue/%s has no %s\n", wording.Visible(args[0]), k.plural)
 	}
 	return errors.Join(err, missing)
 }

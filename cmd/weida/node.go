@@ -116,7 +116,7 @@ func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command 
 			return r.end(ctx, 1)
 		}
 		err = await(ctx, a, name, func(why string) {
-			fmt.Fprintf(os.Stderr, "node/%s: the drain is blocked: %s; still waiting\n", name, why)
+			fmt.Fprintf(os.Stderr, "node/%s: the drain is blocked: %s; still waiting\n", name, wording.Visible(why))
 		})
 		if err != nil && ctx.Err() != nil {
 			return errors.New("interrupted; the change is committed and will still take effect")
@@ -178,7 +178,7 @@ const pauseAway = "its only copy is there: it is unavailable while the node is d
 func printVerdict(out io.Writer, v *status.Verdict, pause string) {
 	fmt.Fprint(out, wording.Findings(v.Findings))
 	for _, name := range v.Pauses {
-		fmt.Fprintf(out, "  queue/%s: %s\n", name, pause)
+		fmt.Fprintf(out, "  queue/%s: %s\n", wording.Visible(name), pause)
 	}
 }
 

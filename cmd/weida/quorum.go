@@ -104,11 +104,11 @@ func printQuorum(
 		}
 		switch {
 		case g.ErrorCode == int16(wire.NoGroup) && !statusOnly:
-			fmt.Fprintf(out, "%s: %s\n", g.Group, *g.ErrorMessage)
+			fmt.Fprintln(out, wording.Visible(g.Group+": "+*g.ErrorMessage))
 		case g.ErrorCode == int16(wire.NoGroup):
 		case err != nil:
 			if !statusOnly {
-				fmt.Fprintf(os.Stderr, "%s: %s\n", wording.Name(g.Group), describeError(g, err))
+				fmt.Fprintf(os.Stderr, "%s: %s\n", wording.Name(g.Group), wording.Visible(describeError(g, err)))
 			}
 			worst = exit.Refused
 		case !statusOnly:
@@ -135,7 +135,7 @@ func printVoters(out io.Writer, g *status.GroupQuorum, r *status.QuorumResponse)
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "%s:\t%s\n", name, fmt.Sprintf(format, args...))
 	}
-	row("Group", "%s", g.Group)
+	row("Group", "%s", wording.Visible(g.Group))
 	row("LeaderId", "%d", g.LeaderID)
 	row("LeaderEpoch", "%d", g.LeaderEpoch)
 	row("HighWatermark", "%d", g.HighWatermark)
@@ -224,7 +224,7 @@ func voterList(list []status.ReplicaState, r *status.QuorumResponse) string {
 
 // printReplication prints each replica's progress.
 func printReplication(out io.Writer, g *status.GroupQuorum, human bool, now time.Time) {
-	fmt.Fprintf(out, "%s\n", g.Group)
+	fmt.Fprintf(out, "%s\n", wording.Visible(g.Group))
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "NodeId\tDirectoryId\tLogEndOffset\tLag\tLastFetchTimestamp\tLastCaughtUpTimestamp\tStatus")
 	end := int64(0)
@@ -295,7 +295,7 @@ func newQuorumTransfer() *cobra.Command {
 			return err
 		}
 		if warning := maintenance.TransferWarning(cmd.Context(), a, &t.TransferResponse); warning != "" {
-			fmt.Fprintln(os.Stderr, "warning:", warning)
+			fmt.Fprintln(os.Stderr, "warning:", wording.Visible(warning))
 		}
 		if *wait && !*dry {
 			if err := maintenance.WaitLeader(cmd.Context(), a, t.Group, args[1], transferWait); err != nil {
@@ -306,7 +306,7 @@ func newQuorumTransfer() *cobra.Command {
 			_, err = fmt.Fprintf(os.Stdout, "%s\n", wording.PrintableJSON(t.JSON))
 			return err
 		}
-		fmt.Println(transferText(&t.TransferResponse, *wait))
+		fmt.Println(wording.Visible(transferText(&t.TransferResponse, *wait)))
 		return nil
 	})
 }

@@ -100,6 +100,7 @@ func (k *lossAcknowledgement) acknowledge(ctx context.Context, name string) erro
 		_, err := fmt.Printf("%s\n", wording.PrintableJSON(answer.JSON))
 		return err
 	}
+	name = wording.Visible(name)
 	result := "acknowledged"
 	if k.dry {
 		result = "would be acknowledged"

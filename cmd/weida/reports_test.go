@@ -42,13 +42,13 @@ func TestOutputOfUnusualMessages(t *testing.T) {
 	s.run(0, "", "status --wait healthy")
 	const name = "a\u202eb"
 	s.run(0, "", "create queue "+name+" --group-concurrency 1 --wait")
-	for _, body := range []string{"first-body", "second-body", "third-body"} {
+	for _, body := range []string{"first-body", "second-body"} {
 		s.run(0, "", "pub "+name+" "+body+" --group "+name)
 	}
 	for _, command := range []string{
 		"get message-groups Q -o yaml", "get message-groups Q -o json", "get queue Q -o yaml", "get queues -o json",
 		"peek Q -o json", "quorum describe Q -o json", "export", "get queues", "describe queue Q", "status --all",
-		"peek Q", "backup --out backup",
+		"peek Q", "backup --out backup", "pub Q third-body --group Q", "quorum describe Q", "get subscriptions Q",
 	} {
 		out := s.run(0, "", strings.ReplaceAll(command, "Q", name))
 		if strings.Contains(out, name) || !strings.Contains(strings.ToLower(out), `a\u202eb`) {

@@ -94,7 +94,8 @@ func (r *resultPrinter) follow(k control.Kind, name, result string, it *admincli
 // warn prints a resource's conditions.
 func warn(it *adminclient.Resource) {
 	for _, c := range it.Status.Conditions {
-		fmt.Fprintf(os.Stderr, "  %s/%s: %s\n", adminclient.Word(it.Kind), it.Metadata.Name, conditionText(it.Kind, c))
+		fmt.Fprintf(os.Stderr, "  %s/%s: %s\n", adminclient.Word(it.Kind), wording.Visible(it.Metadata.Name),
+			wording.Visible(conditionText(it.Kind, c)))
 	}
 }
 

@@ -146,7 +146,7 @@ func about(kind control.Kind, name string, sentences []string) (lines []string) 
 
 func printLines(lines []string) {
 	for _, line := range lines {
-		fmt.Fprintln(os.Stderr, line)
+		fmt.Fprintln(os.Stderr, wording.Visible(line))
 	}
 }
 
@@ -156,7 +156,7 @@ func warnOfStops(it *adminclient.Resource) {
 		return
 	}
 	for _, line := range about(it.Kind, it.Metadata.Name, it.Warnings) {
-		fmt.Fprintln(os.Stderr, "warning: "+line)
+		fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(line))
 	}
 	fmt.Fprintln(os.Stderr, "  each works again once a client with the permissions binds, declares or applies it; "+
 		"--take-over would keep them working")

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/shell"
 )
 
 // ErrorBody is the body of every refusal.
@@ -108,5 +109,5 @@ func shellWord(name string) string {
 	if strings.Trim(name, plain) == "" {
 		return name
 	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+	return shell.Quote(name)
 }

@@ -95,7 +95,7 @@ func (r *pubReport) label() string {
 	if r.copies != nil {
 		return wording.Resource(control.KindExchange, r.queue)
 	}
-	return r.queue
+	return wording.Visible(r.queue)
 }
 
 // begin flushes results periodically until end.
@@ -176,7 +176,7 @@ func (r *pubReport) printText(res client.Result) {
 		r.flushRun()
 		return
 	}
-	a, text, now := &r.current, res.Err.Error(), r.now()
+	a, text, now := &r.current, wording.Visible(res.Err.Error()), r.now()
 	if a.text != text || a.outcome != res.Outcome {
 		r.flushRun()
 		*a = resultRun{first: res.Seq, outcome: res.Outcome, text: text, since: now}
@@ -284,9 +284,9 @@ func (r *pubReport) sum(total int) string {
 	took := time.Since(r.start)
 	if total == 1 {
 		if !r.last.Committed {
-			return fmt.Sprintf("%s  %s · %s", r.queue, words(r.last.Evidence), short(r.last.Latency))
+			return fmt.Sprintf("%s  %s · %s", r.label(), words(r.last.Evidence), short(r.last.Latency))
 		}
-		line := fmt.Sprintf("%s/%d  %s · term %d · %s", r.queue, r.last.Offset, words(r.last.Evidence),
+		line := fmt.Sprintf("%s/%d  %s · term %d · %s", r.label(), r.last.Offset, words(r.last.Evidence),
 			r.last.Term, short(r.last.Latency))
 		if r.last.Repeat {
 			line += " · " + repeatNote

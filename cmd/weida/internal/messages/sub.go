@@ -138,7 +138,7 @@ func warnOfAttempts(ctx context.Context, cluster remote.Cluster, name string) {
 	}
 	fmt.Fprintf(os.Stderr, "warning: queue/%s has maxAttempts %d, and --settle none uses up an attempt; a message "+
 		"without attempts left is %s; `%s peek %s` changes nothing\n",
-		name, q.Spec.Delivery.MaxAttempts, fate, wording.Self(), wording.ShellQuote(name))
+		wording.Visible(name), q.Spec.Delivery.MaxAttempts, fate, wording.Self(), wording.ShellQuote(name))
 }
 
 // outputSync returns the call that makes written bodies durable before they are settled, or nil if none is needed.
@@ -223,6 +223,7 @@ func (b bodyReader) Read(p []byte) (int, error) {
 // printStale prints the deliveries that were not settled, or may not have been, grouping runs with the same error. The
 // returned error only carries the exit status.
 func printStale(stderr io.Writer, queue string, stale []client.Stale) error {
+	queue = wording.Visible(queue)
 	worst := 0
 	for len(stale) > 0 {
 		n := 1

@@ -15,6 +15,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
 	"weida/internal/retry"
 )
@@ -93,7 +94,7 @@ func (w *QueueWait) run(ctx context.Context) {
 			return
 		}
 		if why != "" && why != w.printed {
-			fmt.Fprintln(w.stderr, w.line(why))
+			fmt.Fprintln(w.stderr, wording.Visible(w.line(why)))
 			w.printed = why
 		}
 	}

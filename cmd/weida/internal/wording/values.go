@@ -94,5 +94,5 @@ func Findings(findings []status.Finding) string {
 	for _, f := range findings {
 		fmt.Fprintf(&b, "  %s: %s; needed: %s\n", f.Group, f.Why, f.Needed)
 	}
-	return b.String()
+	return Visible(b.String())
 }
