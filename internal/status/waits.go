@@ -15,6 +15,7 @@ const (
 	ReasonJoining       = "Joining"
 	ReasonNoAnswer      = "NoAnswer"
 	ReasonLearnerSilent = "LearnerSilent"
+	ReasonLearnerBehind = "LearnerBehind"
 )
 
 const whySecondNodeWaits = "two nodes tolerate no failure, so it becomes a member together with a third; " +
@@ -80,7 +81,10 @@ func failureNotice(object, node string, f Failure, holdsUp bool) Notice {
 	return n
 }
 
-// learnerNotices lists the learners that their leader has not heard for long, although their nodes answer. A queue's
+// learnerBehindMS is how long a learner of the control group may be behind without a notice.
+const learnerBehindMS = 10_000
+
+// learnerNotices lists the learners that have been silent or behind for long, although their nodes answer. A queue's
 // move waits for such a learner. A node with such a learner of the control group carries out no change.
 func (c *Cluster) learnerNotices(views []*view) (list []Notice) {
 	for _, v := range views {
@@ -88,19 +92,28 @@ func (c *Cluster) learnerNotices(views []*view) (list []Notice) {
 			continue
 		}
 		for _, f := range v.leader.Replication.Followers {
-			if !f.Learner || heardLately(v.leader, f) || !c.answers(f.Node) {
+			if !f.Learner || replicating(v.leader, f) || !c.answers(f.Node) {
 				continue
 			}
 			node, verb := c.nameOfNode(f.Node), "drain"
 			if v.queue == nil {
 				verb = "remove"
 			}
-			list = append(list, Notice{
-				Object: v.name, State: "waiting", Reason: ReasonLearnerSilent, Unhealthy: true,
-				Message: fmt.Sprintf("its learner on %s does not answer its leader on %s; check the network between them "+
-					"and the log of %[1]s, or do without that node: `weida node %[3]s %[4]s`", node, c.nameOf(v.node), verb,
-					shellWord(node)),
-			})
+			n := Notice{Object: v.name, State: "waiting"}
+			switch {
+			case !heardLately(v.leader, f):
+				n.Reason, n.Unhealthy = ReasonLearnerSilent, true
+				n.Message = fmt.Sprintf("its learner on %s does not answer its leader on %s; check the network between "+
+					"them and the log of %[1]s", node, c.nameOf(v.node))
+			case v.queue != nil || f.CaughtUpMS > learnerBehindMS:
+				n.Reason = ReasonLearnerBehind // one report cannot tell a long copy from one that never ends
+				n.Message = fmt.Sprintf("its learner on %s has not caught up, and has %d of %d entries; if that lasts, "+
+					"check the disk, the network and the log of %[1]s", node, f.Match, v.leader.Written)
+			default:
+				continue
+			}
+			n.Message += fmt.Sprintf(", or do without that node: `weida node %s %s`", verb, shellWord(node))
+			list = append(list, n)
 		}
 	}
 	return list

@@ -30,6 +30,14 @@ func TestWaitsAreReported(t *testing.T) {
 		"a removal waits for a deleted queue's files": {func(c *Cluster) {
 			c.Registry.Nodes[2].Status.State, c.Facts[2].Failures = control.NodeRemoving, []Failure{{UID: 71}}
 		}, "`weida node replace n3`", true},
+		"a move's learner answers and stays behind": {func(c *Cluster) {
+			q := &c.Registry.Queues[0]
+			q.Status.Step, q.Status.Conditions = control.Adding, []control.Condition{{Reason: "Changing"}}
+			c.Facts[0].Groups = []Group{{ID: 70, Role: RoleLeader, Written: 9, Committed: 9, Replication: &Replication{
+				Self: 1, Followers: []Follower{{Replica: Replica{3, 3, true}, Match: 4, State: "probe", CaughtUpMS: -1}},
+			}}}
+		}, "4 of 9 entries; if that lasts, check the disk, the network and the log of n3, or do without that node: " +
+			"`weida node drain n3`", false},
 		"a failure holds no change up": {func(c *Cluster) { c.Facts[2].Failures = []Failure{{UID: 70}} }, "on n3", false},
 	} {
 		cluster := &Cluster{Registry: Registry{Queues: []control.Queue{{Metadata: control.Metadata{Name: "q", UID: 70}}}}}
