@@ -8,6 +8,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
@@ -126,4 +127,40 @@ func TestFrozenTargetDelaysNoOther(t *testing.T) {
 			r.consumeNumbered(r.Dial(c.OptionsFrom(2)), "frozen", 6)
 		})
 	}
+}
+
+// A redrive waits for a target that does not answer. The queue's dead letters go on, and the redrive then completes.
+func TestRedriveToFrozenTargetDelaysNoDeadLetter(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort))
+		c.StartAll()
+		r := &clusterRig{c.Cluster}
+		r.awaitNewestVersion()
+		r.MakeQueue("healthy", on("n1"))
+		r.MakeQueue("frozen", on("n3"))
+		spec := on("n1")
+		spec.Delivery.DeadLetterQueue = "healthy"
+		r.MakeQueue("jobs", spec)
+		conn, uid, api := r.Dial(c.OptionsFrom(0)), r.Queue("healthy").Metadata.UID, r.Admin(0)
+		_, err := conn.PublishMessage(r.Ctx, "jobs", client.Message{Bytes: []byte("message 0")})
+		r.Check(err)
+		c.Network.Set(relay.Faults{Cut: relay.Isolate(2, false)})
+		done := make(chan error, 1)
+		go func() {
+			_, err := api.Redrive(r.Ctx, "jobs", adminclient.RedriveOptions{To: "frozen"})
+			done <- err
+		}()
+		time.Sleep(2 * time.Second)
+		r.expireRouted(conn, "jobs", 1, "any")
+		time.Sleep(time.Second)
+		if live, _ := r.Nodes[0].Live(uid); live.In != 1 {
+			t.Errorf("the healthy target has %d messages", live.In)
+		}
+		c.Network.Set(relay.Faults{})
+		r.Check(<-done)
+		if in := r.Live("frozen").In; in != 1 {
+			t.Errorf("the target of the redrive has got %d messages", in)
+		}
+	})
 }

@@ -225,9 +225,10 @@ func (m *Mover) producerOn(target *control.Queue, overflow bool) MoveTarget {
 	if overflow {
 		id = queue.OverflowMoverID(uint64(m.q.o.ID))
 	}
+	impatient := m.redriving && m.q.Delivery().KeepsDeadLetters() || m.mayPark(new(m.rate(target)))
 	return MoveTarget{
 		Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: id, Want: m.want(target),
-		Impatient: !m.redriving && m.mayPark(new(m.rate(target))),
+		Impatient: impatient,
 	}
 }
 

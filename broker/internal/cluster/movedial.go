@@ -37,6 +37,7 @@ func (d *moveDials) try(ctx context.Context, t engine.MoveTarget) (*moveStream, 
 		select {
 		case <-dial.done:
 		case <-time.After(moveOpenWait):
+		case <-ctx.Done():
 		}
 	}
 	select {
@@ -53,7 +54,7 @@ func (d *moveDials) try(ctx context.Context, t engine.MoveTarget) (*moveStream, 
 
 func (d *moveDials) start(ctx context.Context, t engine.MoveTarget) *moveDial {
 	dial, began := &moveDial{target: t, done: make(chan struct{})}, time.Now()
-	ctx, dial.cancel = context.WithCancel(ctx)
+	ctx, dial.cancel = context.WithCancel(context.WithoutCancel(ctx)) // it outlasts one attempt of a redrive
 	d.byUID[t.UID] = dial
 	go func() {
 		defer close(dial.done)

@@ -13,6 +13,9 @@ import (
 // moverLinger is how long a mover that has nothing to do keeps its goroutine and its producer.
 const moverLinger = time.Second
 
+// redriveRetry is the pause of a redrive whose target has not answered yet.
+const redriveRetry = 200 * time.Millisecond
+
 // Movers runs an engine.Mover for each queue that this node leads and that has messages to move. Any goroutine may
 // call its exported methods.
 type Movers struct {
@@ -137,8 +140,28 @@ func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.Leade
 }
 
 // Redrive runs a part of a redrive on the queue's Mover. The code wire.LedElsewhere means that the part is to be asked
-// for again: this node does not lead the queue, or ctx has ended.
+// for again: this node does not lead the queue, a target has stopped answering, or ctx has ended.
+//
+// Redrive waits for a target that does not answer, so that the Mover can move dead letters meanwhile.
 func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req engine.RedriveRequest) engine.RedriveResult {
+	for began := time.Now(); ; {
+		res := ms.tryRedrive(ctx, q, req)
+		switch {
+		case res.Code != wire.NoQuorum || time.Since(began) >= moveReconnect:
+			return res
+		case len(res.Moved) > 0: // the caller must count them first
+			res.Code, res.Detail = wire.LedElsewhere, ""
+			return res
+		}
+		select {
+		case <-time.After(redriveRetry):
+		case <-ctx.Done():
+			return res
+		}
+	}
+}
+
+func (ms *Movers) tryRedrive(ctx context.Context, q *engine.Queue, req engine.RedriveRequest) engine.RedriveResult {
 	unchanged := engine.RedriveResult{Next: req.Start, End: req.End}
 	results := make(chan engine.RedriveResult, 1)
 	job := func(termCtx context.Context, m *engine.Mover) {
