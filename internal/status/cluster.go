@@ -64,10 +64,15 @@ func (c *Cluster) live(number uint64) *MemberLive {
 		return &MemberLive{Why: "nobody asked it"}
 	}
 	l := &MemberLive{Reached: f.Why == "", Why: f.Why, Disk: f.Disk}
-	exclusive := make(map[uint64]bool)
+	// A replica counts while it is placed on the node or open there. It is closed during a restart, and while an owner
+	// becomes a group for a move.
+	exclusive, replicas := make(map[uint64]bool), make(map[uint64]bool)
+	here := func(r control.Replica) bool { return r.Number == number }
 	for i := range c.Registry.Queues {
 		if q := &c.Registry.Queues[i]; q.Spec.IsExclusive() {
 			exclusive[q.Metadata.UID] = true
+		} else if l.Reached && slices.ContainsFunc(q.Status.Placement, here) {
+			replicas[q.Metadata.UID] = true
 		}
 	}
 	for i := range f.Groups {
@@ -75,12 +80,13 @@ func (c *Cluster) live(number uint64) *MemberLive {
 			continue // a drain does not move it
 		}
 		if f.Groups[i].ID != ControlID {
-			l.Replicas++
+			replicas[f.Groups[i].ID] = true
 		}
 		if r := f.Groups[i].Role; r == RoleLeader || r == RoleOwner {
 			l.Leads++
 		}
 	}
+	l.Replicas = len(replicas)
 	return l
 }
 

@@ -77,7 +77,7 @@ type Member struct {
 type MemberLive struct {
 	Reached  bool   `json:"reached"`  // it answered
 	Why      string `json:"why"`      // why it did not answer, or ""
-	Replicas int    `json:"replicas"` // of queues
+	Replicas int    `json:"replicas"` // of queues, open or not
 	Leads    int    `json:"leads"`    // groups that it leads or owns
 	Disk     *Disk  `json:"disk"`     // nil: not known
 }

@@ -66,7 +66,8 @@ type drainWait struct {
 // WaitDrained waits until a node has no queue replicas. It calls blocked with each new obstacle.
 func WaitDrained(ctx context.Context, a *adminclient.Client, name string, blocked func(why string)) error {
 	return followDrain(ctx, a, name, blocked, func(n *status.Member) bool {
-		return n.Live != nil && n.Live.Reached && n.Live.Replicas == 0
+		// A registry that does not have the drain yet may also lack the node's latest replicas.
+		return n.Status.State != control.NodeMember && n.Live != nil && n.Live.Reached && n.Live.Replicas == 0
 	})
 }
 

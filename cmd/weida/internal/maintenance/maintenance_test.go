@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/adminclient"
 	"weida/internal/status"
@@ -43,5 +45,23 @@ func TestTransferWarnsBelowItsVersion(t *testing.T) {
 			t.Errorf("at version %d: %q", version, got)
 		}
 		node.Close()
+	}
+}
+
+func TestDrainWaitOutlastsAStaleRegistry(t *testing.T) {
+	var asked atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		n := status.Member{Live: &status.MemberLive{Reached: true}}
+		n.Kind, n.Metadata.Name, n.Status.State = control.KindNode, "n1", control.NodeDraining
+		if asked.Add(1) == 1 {
+			n.Status.State = control.NodeMember
+		}
+		if err := json.NewEncoder(w).Encode(n); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer node.Close()
+	if err := WaitDrained(t.Context(), adminclient.New(node.URL), "n1", func(string) {}); err != nil || asked.Load() != 2 {
+		t.Errorf("after %d requests: %v", asked.Load(), err)
 	}
 }
