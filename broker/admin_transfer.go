@@ -41,6 +41,11 @@ func (v *adminView) Transfer(ctx context.Context, group, to uint64, stay bool) e
 	return err
 }
 
+// KeepLeader implements httpapi.Operations.
+func (v *adminView) KeepLeader(ctx context.Context, group, node uint64) (bool, error) {
+	return v.placeLeader(ctx, group, node)
+}
+
 // transferNow asks the group's leader for the transfer. If stay is set, it does not ask a leader on another node.
 func (v *adminView) transferNow(ctx context.Context, group, to uint64, stay bool) error {
 	var g raftstore.Group
@@ -104,8 +109,8 @@ func (v *adminView) placeLeader(ctx context.Context, group, to uint64) (bool, er
 	return false, &wire.Error{Code: wire.Conflict, Detail: last}
 }
 
-// leaderPlacement returns a queue's placement with another leader. It returns nil if the group is not a replicated
-// queue, or if that node is already meant to lead.
+// leaderPlacement returns a queue's placement with a chosen leader. It returns nil if the group is not a replicated
+// queue. Below feature.ChosenLeaders it also does if that node is already meant to lead.
 func leaderPlacement(s *control.State, group, to uint64) (*control.Place, error) {
 	q, ok := s.QueueOf(group)
 	if !ok {
@@ -118,7 +123,7 @@ func leaderPlacement(s *control.State, group, to uint64) (*control.Place, error)
 		place.Reason = control.MoveChosenLeader
 	}
 	for _, r := range q.Status.Placement {
-		if r.Lead && r.Number == to || r.Owner {
+		if r.Owner || r.Lead && r.Number == to && place.Reason == "" {
 			return nil, nil
 		}
 		place.Want = append(place.Want, control.Spot{Number: r.Number, Lead: r.Number == to})

@@ -195,6 +195,30 @@ func TestTransferredLeadershipStays(t *testing.T) {
 	})
 }
 
+// The later queues make the leaderships uneven, and only the first can even them out.
+func TestLeaderThatLeadsAlreadyStays(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminPort)
+		r.awaitNewestVersion()
+		r.awaitVoters(3)
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		r.placed("q", allMade)
+		var leader string
+		r.Until("the leader is chosen", func() bool {
+			leader = r.Live("q").Leader
+			res, err := r.Admin(0).TransferLeader(r.Ctx, "queue/q", leader, false)
+			return err == nil && !res.Begun
+		})
+		r.MakeQueue("one", on(leader))
+		r.MakeQueue("two", on(leader))
+		time.Sleep(5 * time.Second)
+		if now := r.Live("q").Leader; now != leader {
+			t.Errorf("%s leads in place of %s", now, leader)
+		}
+	})
+}
+
 // A node of an earlier release could not read the entry that records an operator's choice.
 func TestTransferBesideAnOlderNode(t *testing.T) {
 	t.Parallel()

@@ -86,6 +86,8 @@ func (partialNode) SetPlacement(context.Context, control.SetPlacement) (control.
 	return control.Result{}, notImplemented(wire.BadRequest, "cannot move replicas")
 }
 
+func (partialNode) KeepLeader(context.Context, uint64, uint64) (bool, error) { return false, nil }
+
 func (p partialNode) Recover(ctx context.Context, c control.Recover) (control.Result, error) {
 	if n, ok := p.Node.(Recoverer); ok {
 		return n.Recover(ctx, c)

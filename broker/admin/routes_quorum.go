@@ -181,14 +181,20 @@ func (s *quorumRoutes) transfer(c *httpapi.Call) (a TransferResponse, err error)
 	}
 	a = t.Response
 	a.DryRun = dry
-	if a.Begun && !dry {
-		ctx, cancel := s.changes.withTimeout(c)
-		defer cancel()
-		if err := s.node.Transfer(ctx, t.Group, t.To, stay); err != nil {
-			return a, notTransferred(err)
-		}
+	ctx, cancel := s.changes.withTimeout(c)
+	defer cancel()
+	recorded := false
+	switch {
+	case dry:
+	case a.Begun:
+		err = s.node.Transfer(ctx, t.Group, t.To, stay)
+	case t.MayStay && !stay:
+		recorded, err = s.node.KeepLeader(ctx, t.Group, t.To)
 	}
-	c.Audit.Unchanged = !a.Begun
+	if err != nil {
+		return a, notTransferred(err)
+	}
+	c.Audit.Unchanged = !a.Begun && !recorded
 	return a, nil
 }
 

@@ -10,14 +10,19 @@ import (
 // The balance of leaderships leaves a queue alone whose leader an operator has chosen. The choice ends when another
 // node is designated, as in a drain, and when a rebalance begins. All of this needs feature.ChosenLeaders.
 
-// noteChosenLeader records or ends the choice, after a queue's Place was admitted.
-func (s *State) noteChosenLeader(c *Place) {
+// noteChosenLeader records or ends the choice, after a queue's Place was admitted. It reports whether a new choice
+// was recorded.
+func (s *State) noteChosenLeader(c *Place) bool {
 	lead := c.Want[slices.IndexFunc(c.Want, func(w Spot) bool { return w.Lead })].Number
-	if c.Reason == MoveChosenLeader {
+	switch {
+	case s.chosenLeaders[c.UID] == lead:
+	case c.Reason == MoveChosenLeader:
 		insert(&s.chosenLeaders, c.UID, lead)
-	} else if s.chosenLeaders[c.UID] != lead {
+		return true
+	default:
 		delete(s.chosenLeaders, c.UID)
 	}
+	return false
 }
 
 // queuesToBalance returns the queues without a chosen leader, in order of uid.

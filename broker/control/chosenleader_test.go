@@ -30,3 +30,17 @@ func TestChosenLeaderStays(t *testing.T) {
 	f.settle("the drain")
 	f.check(len(f.truth.chosenLeaders) == 0, "after a drain: %s", f.placed("q0"))
 }
+
+func TestChoiceOfTheDesignatedLeaderRefusesAnEarlierDecision(t *testing.T) {
+	f := zonedFleet(t, "---", 1)
+	f.settle("the queue")
+	q, _ := f.truth.Queue("q0")
+	choice := placing(&q, leadBy(q.Status.Placement, f.nodes[0].number))
+	choice.Place.Reason = MoveChosenLeader
+	balance := placing(&q, leadBy(q.Status.Placement, f.nodes[1].number))
+	f.check(f.placed("q0") == "Ready k1* k2 k3", "before the choice: %s", f.placed("q0"))
+	f.append(*choice)
+	f.append(*balance)
+	f.settle("the choice")
+	f.check(f.placed("q0") == "Ready k1* k2 k3" && len(f.truth.chosenLeaders) == 1, "after it: %s", f.placed("q0"))
+}

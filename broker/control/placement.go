@@ -170,7 +170,11 @@ func (s *State) place(c *Place) Result {
 		return o.result(true, nil)
 	}
 	changed := s.placeQueue(o, c)
-	s.noteChosenLeader(c)
+	if s.noteChosenLeader(c) && !changed {
+		o.status.Epoch++ // a transfer that the balance has proposed meanwhile is refused
+		s.bumpVersion(o)
+		changed = true
+	}
 	return o.result(changed, nil)
 }
 

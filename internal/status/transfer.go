@@ -26,6 +26,7 @@ type TransferResponse struct {
 type Transfer struct {
 	Group, To uint64 // the id of the group, and the number of the node
 	Response  TransferResponse
+	MayStay   bool // the group is a queue, and neither its spec nor a drain takes the leadership from that node
 }
 
 // PlanTransfer returns the transfer that a request asks for, or why it cannot succeed.
@@ -57,10 +58,16 @@ func PlanTransfer(c *Cluster, q TransferRequest) (t Transfer, err error) {
 				"sync first: `weida quorum describe %s --replication` shows it", q.To, shellWord(q.Group))
 		}
 		response := TransferResponse{Group: q.Group, From: c.nameOf(v.node), To: q.To, Begun: v.node.Node != to}
-		if response.Begun && v.queue != nil {
-			err = c.checkNewLeader(v.queue, c.nodeNamed(q.To))
+		t = Transfer{Group: v.id, To: to, Response: response}
+		if v.queue == nil {
+			return t, nil
 		}
-		return Transfer{v.id, to, response}, err
+		err = c.checkNewLeader(v.queue, c.nodeNamed(q.To))
+		if err != nil && response.Begun {
+			return t, err
+		}
+		t.MayStay = err == nil
+		return t, nil
 	}
 	return t, unsafe("%s has no voting replica of it; its voters are %v", q.To,
 		c.names(voterNodes(r.CommittedMembers)))

@@ -38,6 +38,9 @@ type Operations interface {
 	Recover(ctx context.Context, c control.Recover) (control.Result, error)
 	// SetPlacement commits the command, as admin.Node's Mutate does.
 	SetPlacement(ctx context.Context, c control.SetPlacement) (control.Result, error)
+	// KeepLeader records an operator's choice of the node that leads a queue already. It returns false if there is
+	// nothing to record.
+	KeepLeader(ctx context.Context, uid, node uint64) (bool, error)
 	// AcknowledgeLoss acknowledges a queue's data-loss events up to a term. It returns the events as they were before,
 	// or nil if there are none.
 	AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*status.DataLoss, error)

@@ -19,11 +19,11 @@ import (
 
 // TransferWarning says why a leadership may not stay where a transfer takes it, or returns "".
 func TransferWarning(ctx context.Context, a *adminclient.Client, t *status.TransferResponse) string {
-	if !t.Begun || t.Group == status.ControlName {
+	if t.Group == status.ControlName {
 		return ""
 	}
 	if c, err := a.Cluster(ctx); err != nil || c.ClusterVersion.Current >= feature.ChosenLeaders {
-		return "" // the transfer has begun, so an error here must not fail the command
+		return "" // the request has succeeded, so an error here must not fail the command
 	}
 	return fmt.Sprintf("below cluster version %d, the leadership may move again to balance the nodes, unless "+
 		"spec.placement.preferredLeader names the node", feature.ChosenLeaders)

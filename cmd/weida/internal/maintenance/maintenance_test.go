@@ -40,9 +40,11 @@ func TestTransferWarnsBelowItsVersion(t *testing.T) {
 				t.Error(err)
 			}
 		}))
-		transfer := &status.TransferResponse{Group: "queue/a", Begun: true}
-		if got := TransferWarning(t.Context(), adminclient.New(node.URL), transfer); (got != "") != want {
-			t.Errorf("at version %d: %q", version, got)
+		for _, begun := range []bool{true, false} {
+			transfer := &status.TransferResponse{Group: "queue/a", Begun: begun}
+			if got := TransferWarning(t.Context(), adminclient.New(node.URL), transfer); (got != "") != want {
+				t.Errorf("at version %d, begun %t: %q", version, begun, got)
+			}
 		}
 		node.Close()
 	}
