@@ -348,6 +348,9 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 	if err := cmp.Or(p.checkLimits(s, spec.Limits, held, heldBytes), p.checkProperties(s)); err != nil {
 		return err
 	}
+	if err := p.checkMaxLength(s, &spec.Delivery, held, heldBytes); err != nil {
+		return err
+	}
 	if p.DryRun { // a real run waits for the nodes
 		if err := p.checkReplicasAnswer(s, max(spec.Replicas, 1)); err != nil {
 			return err
