@@ -169,6 +169,72 @@ func TestSingleNodeRestartsWithAWrongClock(t *testing.T) {
 	})
 }
 
+// A node starts without its peers and with a wrong clock, and takes messages. Its clock is right at the next start.
+func TestStartAloneWithAWrongClock(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		nodes int
+		by    time.Duration
+	}{
+		"a single node is behind": {1, -2 * time.Hour},
+		"a member is behind":      {3, -2 * time.Hour},
+		"a member is ahead":       {3, 2 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			virtual.Test(t, func(t *testing.T) {
+				r, e := wrongClockCluster(t, c.nodes, 0)
+				r.MakeQueue("q", on("n1"))
+				publish := func(d time.Duration) {
+					conn := r.Client()
+					defer conn.Close()
+					p := r.Producer(conn, "q", client.ProducerOptions{Want: flushed})
+					r.Publish(p, client.Message{TTL: d, Bytes: []byte("a")})
+					r.Publish(p, client.Message{Delay: d, Bytes: []byte("b")})
+				}
+				publish(time.Hour)
+				r.StopAll()
+				time.Sleep(40 * time.Second)
+				e.set(c.by)
+				r.Start(0)
+				publish(30 * time.Second) // shorter than the stop before it
+				r.Stop(0)
+				e.set(0)
+				r.StartAll()
+				time.Sleep(3 * time.Second)
+				if live := r.Live("q"); live.Ready != 2 || live.Delayed != 2 {
+					t.Fatalf("a time to live or a delay has ended early: %+v", live)
+				}
+			})
+		})
+	}
+}
+
+// A member that starts before its peers counts the time for which it was down once it has read their clocks.
+func TestMemberCountsItsStopByItsPeersClocks(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, e := wrongClockCluster(t, 3, 0)
+		r.MakeQueue("q", on("n1"))
+		conn := r.Client()
+		p := r.Producer(conn, "q", client.ProducerOptions{Want: flushed})
+		r.Publish(p, client.Message{Delay: 30 * time.Second, Bytes: []byte("a")})
+		r.Publish(p, client.Message{Delay: time.Hour, Bytes: []byte("b")})
+		conn.Close()
+		r.StopAll()
+		time.Sleep(40 * time.Second)
+		e.set(2 * time.Hour)
+		r.Start(0)
+		time.Sleep(3 * time.Second)
+		r.Start(1)
+		r.Start(2)
+		time.Sleep(5 * time.Second)
+		if live := r.Live("q"); live.Ready != 1 || live.Delayed != 1 {
+			t.Fatalf("only the shorter delay should have ended: %+v", live)
+		}
+	})
+}
+
 func TestStatusNamesAWrongClock(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

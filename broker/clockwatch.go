@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"weida/internal/clocks"
-	"weida/internal/feature"
 )
 
 const (
@@ -27,6 +26,8 @@ type clockWatch struct {
 	read  func(ctx context.Context, node uint64) (time.Time, error)
 	// linked signals that a link has come up.
 	linked <-chan struct{}
+	// compared is called after the first reading of a peer's clock.
+	compared func()
 	// stepped is called when the cluster's time of day has stepped.
 	stepped func()
 	// differs is called when this node's clock begins or ceases to differ from those of its peers.
@@ -59,12 +60,15 @@ func (w *clockWatch) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		was := compared
+		if compared = w.clocks.Compared(); compared && !was {
+			w.compared()
+		}
 		expected := latest.Add(time.Since(checkedAt))
 		checkedAt, latest = time.Now(), w.clocks.Latest().Round(0)
 		if latest.Sub(expected).Abs() > clocks.Tolerance {
 			w.stepped()
 		}
-		compared = w.clocks.Compared()
 		if offset := w.clocks.Offset(); wrong != (offset.Abs() > clocks.Tolerance) {
 			wrong = !wrong
 			w.differs(offset)
@@ -84,10 +88,15 @@ func (w *clockWatch) record(ctx context.Context, node uint64) {
 
 // watchClocks compares the node's wall clock with those of its peers until ctx ends.
 func (v *adminView) watchClocks(ctx context.Context) {
-	w := clockWatch{clocks: v.cluster.Clocks, peers: v.clockPeers, linked: v.cluster.Linked()}
+	w := clockWatch{clocks: v.cluster.Clocks, peers: v.cluster.ClockPeers, linked: v.cluster.Linked()}
 	w.read = func(ctx context.Context, node uint64) (time.Time, error) {
 		reply, err := v.ask(ctx, node, nodeRequest{Op: "clock"})
 		return time.UnixMicro(reply.Clock), err
+	}
+	w.compared = func() {
+		for _, q := range v.cluster.Queues.All() {
+			q.ClocksCompared()
+		}
 	}
 	w.stepped = func() {
 		for _, q := range v.cluster.Queues.All() {
@@ -104,22 +113,9 @@ func (v *adminView) watchClocks(ctx context.Context) {
 	w.run(ctx)
 }
 
-// clockPeers returns the other members, or none below feature.ClockReadings.
-func (v *adminView) clockPeers() (peers []uint64) {
-	if v.cluster.Peers == nil || v.cluster.Version() < feature.ClockReadings {
-		return nil
-	}
-	for _, node := range v.Nodes() {
-		if node.Number() != uint64(v.cluster.Peers.Number()) {
-			peers = append(peers, node.Number())
-		}
-	}
-	return peers
-}
-
 // awaitClocks gives a node that has just started up to clockWait to read a peer's clock.
 func (v *adminView) awaitClocks(ctx context.Context) {
-	if len(v.clockPeers()) == 0 {
+	if len(v.cluster.ClockPeers()) == 0 {
 		return
 	}
 	select {

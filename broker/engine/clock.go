@@ -18,6 +18,11 @@ const (
 	// leadMin is the least that the clock may run ahead of an unapplied Tick, in milliseconds. Without it, one client's
 	// tiny ack timeout would slow the clock at ordinary commit latencies.
 	leadMin = 50
+	// wallDoubt is added to the wall time of a Tick whose leader has reason to doubt its clock. Every release finds such
+	// a Tick in the future, and adds no wall time to it.
+	wallDoubt = 1 << 62
+	// wallSlack is how far a wall clock may go back before it is in doubt, in milliseconds.
+	wallSlack = 5000
 )
 
 // reading is the queue time at a moment of the monotonic clock. The zero value is no reading.
@@ -43,6 +48,7 @@ type queueClock struct {
 	source   Clock
 	wall     func() time.Time         // Options.WallClock
 	earliest func() (time.Time, bool) // Options.EarliestWallClock
+	awaits   func() bool              // Options.AwaitsClocks
 	epoch    time.Time                // the origin of nextStamp
 
 	ticked    atomic.Bool  // the log has a Tick
@@ -55,7 +61,7 @@ type queueClock struct {
 	live      reading       // the last Tick that was applied as it was made
 	fromWall  time.Duration // how much of now the wall clock has supplied
 	last      tick          // the last one applied
-	missed    missedTick    // zero unless last may be old, and this replica has not led since
+	missed    missedTick    // zero unless last may be old, and this replica has not led since with its age known
 	assumed   uint64        // the queue time up to which the wall clock has advanced last, or 0
 	earlier   *pastClock    // nil unless this replica was open in this process before
 	issued    uint64        // the time of the last Tick that this leader made
@@ -71,6 +77,18 @@ type queueClock struct {
 type tick struct {
 	time uint64
 	wall int64
+}
+
+// doubted reports whether the wall time includes wallDoubt.
+func (t tick) doubted() bool { return t.wall > wallDoubt/2 }
+
+// wallAt returns the wall time that the Tick implies for a later queue time, without wallDoubt.
+func (t tick) wallAt(later uint64) int64 {
+	wall := t.wall + int64(later-min(later, t.time))
+	if t.doubted() {
+		wall -= wallDoubt
+	}
+	return wall
 }
 
 // missedTick describes a Tick whose age only the wall clock can tell.
@@ -110,7 +128,8 @@ type timing struct {
 //     at most what its monotonic clock allows since that one. That wall time is from Options.WallClock of the Tick's
 //     leader to Options.EarliestWallClock of the new one. Deadlines are early or late by at most the difference between
 //     their errors. From feature.AssumedTime on, it does not count for idempotency keys or for the queue's lifetime.
-//     [Queue.TimeFromWall] reports such a leader.
+//     [Queue.TimeFromWall] reports such a leader. While Options.AwaitsClocks holds, a leader adds nothing, and nothing
+//     is ever added to its Ticks. The same holds for the Ticks of a clock that has gone back and is not compared.
 //  4. An ack timeout counts from the proposal of the command that made the delivery. While the log is slow to commit,
 //     queue time stops at half the ack timeout after that proposal, or at 50 ms if that is more. The rest of the
 //     timeout is therefore left when the delivery is made. Other deadlines are late by as long as queue time stopped.
@@ -123,7 +142,7 @@ func (q *Queue) Time() uint64 {
 }
 
 // TimeFromWall returns how much wall time this replica has added to the last Tick of an earlier leader, by rule 3 of
-// [Queue.Time]. On a leader it does not change during the term.
+// [Queue.Time]. On a leader it does not change after its first Tick.
 func (q *Queue) TimeFromWall() time.Duration {
 	q.clock.mu.Lock()
 	defer q.clock.mu.Unlock()
@@ -140,6 +159,20 @@ func (q *Queue) RecordWallClock() {
 	})
 	if waits && q.Ready() && q.Leadership().Local != nil && q.clock.ticked.Load() {
 		q.proposer.cleanUp(tickAlways, queue.Continue())
+	}
+}
+
+// ClocksCompared tells the queue that Options.AwaitsClocks has ended. A leader that has made no Tick adds the wall time
+// that it has missed. One that has made Ticks records the time of day in another.
+func (q *Queue) ClocksCompared() {
+	c := &q.clock
+	c.mu.Lock()
+	c.catchUpLocked()
+	doubted := c.last.doubted()
+	c.mu.Unlock()
+	q.timer.update(func() {})
+	if doubted {
+		q.RecordWallClock()
 	}
 }
 
@@ -212,10 +245,13 @@ func (c *queueClock) due(now time.Time) bool {
 }
 
 // stamp returns the fields Time, Wall and Assumed of a new Tick. The caller passes the queue time to resolved when the
-// Tick is applied or lost. The wall time is rounded up, so that no later leader adds too much.
+// Tick is applied or lost.
 func (c *queueClock) stamp() (t uint64, wall int64, assumed uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.catchUpLocked(); c.leading {
+		c.missed = missedTick{} // time that is added later would shorten the durations that count from this Tick
+	}
 	now := c.source.Now()
 	if c.now.time == 0 {
 		c.now = reading{1, now}
@@ -225,7 +261,27 @@ func (c *queueClock) stamp() (t uint64, wall int64, assumed uint64) {
 		c.unapplied = append(c.unapplied, t)
 	}
 	c.issued = t
-	return t, c.wall().Add(time.Millisecond - 1).UnixMilli(), c.assumed
+	return t, c.wallLocked(t), c.assumed
+}
+
+// wallLocked returns the wall time for a Tick of queue time t. It is rounded up, so that no later leader adds too much.
+// Only a clock that is compared with others can take it back behind what the last Tick implies.
+func (c *queueClock) wallLocked(t uint64) int64 {
+	read := func() int64 { return c.wall().Add(time.Millisecond - 1).UnixMilli() }
+	awaits, wall, least := c.awaits(), read(), c.last.wallAt(t)
+	switch {
+	case awaits:
+		return max(wall, least) + wallDoubt
+	case wall >= least || c.last.time == 0:
+		return wall
+	}
+	if _, compared := c.earliest(); compared {
+		return read() // the first reading may be from before the comparison
+	}
+	if least-wall > wallSlack {
+		return least + wallDoubt
+	}
+	return least
 }
 
 // proposed notes that the group has taken a Tick that was made at a moment or later. Until then other proposals get
@@ -275,29 +331,39 @@ func (c *queueClock) applied(t uint64, wall int64, missed bool) {
 	}
 }
 
-// addMissedLocked sets the clock to the missed Tick plus its age.
+// addMissedLocked sets the clock to the missed Tick plus its age, which is 0 while the node awaits its peers' clocks.
 func (c *queueClock) addMissedLocked() {
+	awaits := c.awaits()
 	wall, _ := c.earliest()
 	appliedAt := wall.Add(c.missed.appliedAt.Sub(c.source.Now()))
 	age := min(uint64(max(appliedAt.UnixMilli()-c.last.wall, 0)), c.missed.ageMax)
+	if awaits {
+		age = 0
+	}
 	c.now, c.fromWall = reading{c.last.time + age, c.missed.appliedAt}, duration(age)
 	if c.assumed = 0; age > 0 {
 		c.assumed = c.now.time
 	}
 }
 
+// catchUpLocked fixes the age of a leader's missed Tick, unless the node still awaits its peers' clocks.
+func (c *queueClock) catchUpLocked() {
+	if !c.leading || c.missed == (missedTick{}) || c.stopped || c.awaits() {
+		return
+	}
+	if _, compared := c.earliest(); compared { // the node may have read its peers' clocks since
+		c.addMissedLocked()
+	}
+	c.missed = missedTick{}
+}
+
 // setLeading starts or ends this replica's time as leader.
 func (c *queueClock) setLeading(leading bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if leading && c.missed != (missedTick{}) && !c.stopped {
-		if _, compared := c.earliest(); compared { // the node may have read its peers' clocks since
-			c.addMissedLocked()
-		}
-		c.missed = missedTick{}
-	}
 	c.readLocked(c.source.Now())
 	c.leading, c.unapplied, c.issued = leading, nil, 0
+	c.catchUpLocked()
 	c.nextStamp.Store(0)
 }
 

@@ -41,6 +41,9 @@ type Options struct {
 	// EarliestWallClock returns the lower bound of the time of day, of which WallClock is then the upper bound. compared
 	// says that it rests on the clocks of several nodes. If it is nil, WallClock is used.
 	EarliestWallClock func() (_ time.Time, compared bool)
+	// AwaitsClocks, unless it is nil, reports that the node has peers whose clocks it can read, and has read none yet. It
+	// must not block. The node calls Queue.ClocksCompared after the first reading.
+	AwaitsClocks func() bool
 	// Observe, unless it is nil, is told when messages of one proposal are answered with evidence of storage. latency
 	// counts from the proposal. It is called on the shard, and must not block.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
@@ -94,9 +97,14 @@ func New(o Options) *Queue {
 	if o.EarliestWallClock == nil {
 		o.EarliestWallClock = func() (time.Time, bool) { return o.WallClock(), false }
 	}
+	if o.AwaitsClocks == nil {
+		o.AwaitsClocks = func() bool { return false }
+	}
 	q := &Queue{
 		o: o, state: new(queue.State),
-		clock:    queueClock{source: o.Clock, wall: o.WallClock, earliest: o.EarliestWallClock, epoch: o.Clock.Now()},
+		clock: queueClock{
+			source: o.Clock, wall: o.WallClock, earliest: o.EarliestWallClock, awaits: o.AwaitsClocks, epoch: o.Clock.Now(),
+		},
 		proposer: proposer{clock: o.Clock, version: o.ClusterVersion, log: o.Log, pending: make(map[uint64]*proposal)},
 		streams:  streamSet{consumers: make(map[uint64]ConsumerStream)},
 	}

@@ -28,6 +28,7 @@ type Set struct {
 	mu       sync.Mutex
 	readings map[uint64]reading     // guarded by mu; by node number
 	sorted   atomic.Pointer[bounds] // of readings; never nil
+	hasPeers atomic.Bool
 }
 
 // reading bounds what a peer's wall clock showed at the epoch, in microseconds since 1970.
@@ -55,8 +56,9 @@ func (s *Set) Record(node uint64, wall, asked time.Time) {
 // FirstReading is closed by the first Record.
 func (s *Set) FirstReading() <-chan struct{} { return s.first }
 
-// Retain forgets the readings of all other nodes.
+// Retain names the peers whose clocks can be read, and forgets the readings of all other nodes.
 func (s *Set) Retain(nodes []uint64) {
+	s.hasPeers.Store(len(nodes) > 0)
 	s.update(func() {
 		maps.DeleteFunc(s.readings, func(node uint64, _ reading) bool { return !slices.Contains(nodes, node) })
 	})
@@ -77,6 +79,9 @@ func (s *Set) update(change func()) {
 
 // Compared reports whether the set has a reading of a peer.
 func (s *Set) Compared() bool { return len(s.sorted.Load().lows) > 0 }
+
+// Awaits reports whether Retain has named peers, and the set has no reading.
+func (s *Set) Awaits() bool { return s.hasPeers.Load() && !s.Compared() }
 
 // Own returns the time on this node's wall clock.
 func (s *Set) Own() time.Time { return s.wall() }

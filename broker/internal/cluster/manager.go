@@ -204,6 +204,7 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	} else if err := m.openSharedControl(ctx, host, &o); err != nil {
 		return err
 	}
+	m.Clocks.Retain(m.ClockPeers()) // before any queue opens
 	m.Replicas.rewriteBegun()
 	m.startup.list()
 	m.endOpening = host.BeginOpening(m.startup.wantedByPeer)
@@ -330,6 +331,21 @@ func (m *Manager) expedite(q *engine.Queue) {
 	if q != nil && q.Replicated() && q.Leadership().Leader.Node == 0 {
 		m.Replicas.host.Expedite(q.ID())
 	}
+}
+
+// ClockPeers returns the other members, or none below feature.ClockReadings.
+func (m *Manager) ClockPeers() (peers []uint64) {
+	if m.Peers == nil || m.Version() < feature.ClockReadings {
+		return nil
+	}
+	m.Registry.Read(func(s *control.State) {
+		for _, node := range s.Nodes() {
+			if node.Number() != uint64(m.Peers.Number()) {
+				peers = append(peers, node.Number())
+			}
+		}
+	})
+	return peers
 }
 
 // Linked signals to one receiver that a link has come up.

@@ -114,6 +114,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.changed,
 		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
 		Lost: r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
+		AwaitsClocks: r.clocks.Awaits,
 	})
 	if earlier != nil {
 		q.ContinueClock(earlier)
