@@ -47,6 +47,12 @@ func bugOf(kind func(*options), name bugName, rule, what string) mutation {
 	}}
 }
 
+// noticedBy names the directed test of a mutation.
+func noticedBy(test string, m mutation) mutation {
+	m.directed = test
+	return m
+}
+
 // blackoutTest notices the mutations that need a loss. Written runs notice them too, but take some seeds.
 const blackoutTest = "fuzz/sim: TestBlackoutsNoticeMutations"
 
@@ -76,7 +82,8 @@ var mutationList = []mutation{
 	bug("ignoreFlush", "flushes of segments do nothing"),
 	bug("ignoreDirs", "flushes of directories do nothing"),
 	bugOf(workOptions, "wallAsMonotonic", "W2", "queue time follows the wall clock"),
-	bugOf(workOptions, "ownWallClock", "W2", "a node trusts its own wall clock"),
+	noticedBy("fuzz/sim: TestOwnWallClockIsNoticed",
+		bugOf(workOptions, "ownWallClock", "W2", "a node trusts its own wall clock")),
 	bugOf(workOptions, "shortDelay", "W2", "the delay of a message is 2 ms too short"),
 	bugOf(workOptions, "shortTTL", "W2", "the time to live of a message is halved"),
 	bugOf(workOptions, "shortLength", "W12", "a queue drops one message too many"),

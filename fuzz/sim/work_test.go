@@ -2,6 +2,7 @@ package main
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"weida/broker/control"
@@ -152,27 +153,44 @@ func TestDelayAcrossBlackout(t *testing.T) {
 	}
 }
 
-// One clock is wrong by a large step, and the followers restart before the leader dies. The delay ends on time.
+// delayWithWrongClock makes one clock wrong by a large step, and restarts the followers before the leader dies. The
+// delay must end on time.
+func delayWithWrongClock(wrong raftstore.NodeID, step micros) func(*scene) {
+	return func(s *scene) {
+		s.wrongClock = s.node(wrong)
+		s.wrongClock.stepWall(step)
+		s.Receives("s", func(*consumer, queue.Effect) {})
+		s.Run(2 * second)
+		s.readClocks()
+		sent := s.now
+		s.PublishWith(func(m *message) { m.delay = 30 * second })
+		for _, id := range []raftstore.NodeID{2, 3} {
+			s.Kill(id)
+			s.Boot(id)
+			s.Run(3 * second)
+		}
+		s.Kill(1)
+		s.expectDelivery(sent+30*second, sent+31*second)
+	}
+}
+
 func TestDelayWithOneWrongClock(t *testing.T) {
 	for _, wrong := range []raftstore.NodeID{1, 2} {
 		for _, step := range []micros{-15 * minute, 2 * hour} {
-			stage(t, 3, func(s *scene) {
-				s.wrongClock = s.node(wrong)
-				s.wrongClock.stepWall(step)
-				s.Receives("s", func(*consumer, queue.Effect) {})
-				s.Run(2 * second)
-				s.readClocks()
-				sent := s.now
-				s.PublishWith(func(m *message) { m.delay = 30 * second })
-				for _, id := range []raftstore.NodeID{2, 3} {
-					s.Kill(id)
-					s.Boot(id)
-					s.Run(3 * second)
-				}
-				s.Kill(1)
-				s.expectDelivery(sent+30*second, sent+31*second)
-			})
+			stage(t, 3, delayWithWrongClock(wrong, step))
 		}
+	}
+}
+
+// Either follower may become the leader. If it trusts a clock that is ahead, the delay ends early.
+func TestOwnWallClockIsNoticed(t *testing.T) {
+	var problems []string
+	for _, wrong := range []raftstore.NodeID{2, 3} {
+		c := playScenario(t, 3, delayWithWrongClock(wrong, 2*hour), func(o *options) { o.bug = "ownWallClock" })
+		problems = append(problems, c.problems...)
+	}
+	if len(problems) == 0 || !strings.HasPrefix(problems[0], "W2") {
+		t.Errorf("W2 is to notice it, and the problems are %q", problems)
 	}
 }
 
