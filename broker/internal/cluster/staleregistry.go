@@ -9,7 +9,7 @@ import (
 )
 
 // A node whose replica of the control log has gone back in time or diverged never learns another change. It would route
-// by old bindings, admit revoked clients, and own queues that have moved. So it leaves the cluster, like any other copy.
+// by old bindings, admit revoked clients, and own queues that have moved. So it leaves the cluster, like any copy.
 
 // staleRegistryError says why the node has left, and what the operator must know of its queues.
 type staleRegistryError struct {
