@@ -69,7 +69,7 @@ var layerTable = []layer{
 	},
 	{
 		"internal/status", "internal/status internal/routing internal/placement internal/duration broker/control " +
-			"broker/wire raftstore", "", "os net/http log syscall math/rand",
+			"broker/wire raftstore internal/shell", "", "os net/http log syscall math/rand",
 	},
 	{"internal/backup", "broker/wire", "", system},
 	{"broker/internal/udp", "internal/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
