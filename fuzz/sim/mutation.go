@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -150,18 +151,23 @@ var mutationList = []mutation{
 	replicaRule("known", "an outdated candidate is not corrected", "raftstore: TestCandidateLearnsOfJointEnd"),
 }
 
-// notice runs seeds from first on until one breaks a rule. It returns how many it ran, and the problem or "".
+// notice runs seeds from first on until one breaks the mutation's rule. It returns how many it ran, and that problem.
+// If only other rules were broken, it returns the first of those problems.
 func (m *mutation) notice(first, seeds uint64) (tried uint64, problem string) {
 	if m.off != nil {
 		defer m.off()()
 	}
 	for tried < seeds {
 		out := runSeed(first+tried, m.change)
-		if tried++; len(out.problems) > 0 {
-			return tried, out.problems[0]
+		tried++
+		for _, found := range out.problems {
+			if strings.HasPrefix(found, m.rule) {
+				return tried, found
+			}
+			problem = cmp.Or(problem, found) // a mutation can break another rule first, which ends that run
 		}
 	}
-	return tried, ""
+	return tried, problem
 }
 
 // runMutations prints for each mutation how many seeds it took, and which rule was broken. It fails if random runs
