@@ -191,3 +191,24 @@ func TestOrderlyRestartLogsNoWarning(t *testing.T) {
 		r.Until("the warning", func() bool { return len(said.with("level=WARN", "name=n3", "for a minute")) == 2 })
 	})
 }
+
+// While one of three nodes is drained, applications can still create replicated queues.
+func TestNewQueueBesideADrainedNode(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, inprocess.AdminPort)
+		r.awaitNewestVersion()
+		res, err := r.Nodes[0].Mutate(r.Ctx, control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: "n3"})
+		if err != nil || res.Err != nil {
+			t.Fatal(err, res.Err)
+		}
+		r.MakeQueue("three", control.QueueSpec{Replicas: 3})
+		r.MakeQueue("one", control.QueueSpec{Replicas: 1})
+		r.awaitStatus(0, "the drain waits", func(s admin.ClusterStatus) bool {
+			return hasNotice(s, "node/n3", control.ReasonBlocked) && s.Nodes[2].Live.Replicas == 1
+		})
+		if leader := r.Live("three").Leader; leader == "n3" {
+			t.Error("the drained node leads")
+		}
+	})
+}

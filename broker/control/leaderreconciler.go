@@ -90,6 +90,11 @@ func (r *LeaderReconciler) Applied(c Command, res Result) {
 		if c.Mutation == nil {
 			r.restart(keyBalance)
 		}
+		if res.Queue != nil && res.Queue.Status.ObservedGeneration == 0 {
+			for _, p := range res.Queue.Status.Placement {
+				r.enqueue(p.Number) // a drained node that gets a replica of a new queue is no longer empty
+			}
+		}
 		if c.Reached != nil || c.Remove != nil || c.Gone != nil || c.Place != nil && c.Place.Kind == KindConnector {
 			r.restart(keyCluster) // something may have left a draining node, and this task checks those nodes
 		}

@@ -71,6 +71,9 @@ func (p planner) wantedWithRoom(q *Queue, lacksRoom func(number uint64) bool) ([
 	if len(pick) < n {
 		addSpread(p.byLoad())
 	}
+	if len(rows) == 0 && 2*len(pick) > n {
+		addSpread(p.draining()) // the drain then waits, as it does for every other queue with that many replicas
+	}
 	if len(pick) < n {
 		return nil, p.tooFew(n)
 	}
@@ -221,6 +224,16 @@ func (p planner) byLoad() []uint64 {
 	return list
 }
 
+// draining returns the nodes that are drained and not removed.
+func (p planner) draining() (list []uint64) {
+	for _, n := range p.nodes.sorted() {
+		if n.Status.State == NodeDraining && n.Status.Disk != "" {
+			list = append(list, n.Number())
+		}
+	}
+	return list
+}
+
 // takers counts the nodes that accept replicas.
 func (p planner) takers() (n int) {
 	for _, o := range p.nodes.byName {
@@ -257,8 +270,12 @@ func (p planner) whyStays(q *Queue, n *Node) string {
 }
 
 func (p planner) tooFew(n int) *Condition {
+	var undrain string
+	if drained := p.draining(); len(drained) > 0 {
+		undrain = fmt.Sprintf(", or run `weida node undrain %s`", p.nodes.get(drained[0]).Metadata.Name)
+	}
 	return &Condition{CondPlacement, "NotEnoughNodes", fmt.Sprintf("%d replicas need %d nodes, and only %d can take "+
-		"replicas: add nodes, or ask for fewer replicas", n, n, p.takers())}
+		"replicas: add nodes, or ask for fewer replicas%s", n, n, p.takers(), undrain)}
 }
 
 // withLeader turns the picked nodes into a decision and designates its leader: the preferred one, else the current one,

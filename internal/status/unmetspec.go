@@ -27,9 +27,20 @@ func unmetSpec(q *control.Queue, nodes []control.Node) *control.Condition {
 				"spec.placement.nodes names %q, and no node of that name takes replicas: pin it elsewhere, or pin nothing", pin)}
 		}
 	}
-	if n := q.Spec.Replicas; n > len(usable) {
+	draining, undrain := 0, ""
+	for i := range nodes {
+		if n := &nodes[i]; n.Status.State == control.NodeDraining {
+			draining, undrain = draining+1, ", or run `weida node undrain "+n.Metadata.Name+"`"
+		}
+	}
+	n := q.Spec.Replicas
+	if len(q.Status.Placement) == 0 && 2*len(usable) > n && len(usable)+draining >= n {
+		return nil // a minority of a new queue's replicas may be on draining nodes
+	}
+	if n > len(usable) {
 		return &control.Condition{Type: control.CondPlacement, Reason: "NotEnoughNodes", Message: fmt.Sprintf(
-			"%d replicas need %[1]d nodes, and only %d can take replicas: add nodes, or ask for fewer replicas", n, len(usable))}
+			"%d replicas need %[1]d nodes, and only %d can take replicas: add nodes, or ask for fewer replicas%[3]s",
+			n, len(usable), undrain)}
 	}
 	return nil
 }
