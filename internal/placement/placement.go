@@ -157,11 +157,17 @@ func (p *planner) repair(q *Queue, from *Node) {
 		return
 	}
 	to := p.best(q, from, func(n *Node) bool {
-		large := q.Bytes > max(LargeBytes, n.Disk.Total/100*repairSmallPercent)
-		return p.takesAs(n, q, large) && p.sharing(q, from, n) <= p.sharing(q, from, from)
+		return p.takesAs(n, q, largeInRepair(n, q.Bytes)) && p.sharing(q, from, n) <= p.sharing(q, from, from)
 	})
 	p.add(Move{q, from, to, Repair}, "no node in a fitting zone has room for it")
 }
+
+func largeInRepair(to *Node, bytes int64) bool {
+	return bytes > max(LargeBytes, to.Disk.Total/100*repairSmallPercent)
+}
+
+// RoomForRepair reports whether a node's disk allows a repair to copy a queue of that size to it.
+func RoomForRepair(to *Node, bytes int64) bool { return to.staysBelow(bytes, largeInRepair(to, bytes)) }
 
 // drain moves a replica off a draining node. An operator has asked for that, so any member with room is a target.
 func (p *planner) drain(q *Queue, from *Node) {
@@ -308,12 +314,16 @@ func (p *planner) takes(n *Node, q *Queue) bool { return p.takesAs(n, q, q.Bytes
 
 // takesAs is takes for a queue that counts as large or as small.
 func (p *planner) takesAs(n *Node, q *Queue, large bool) bool {
+	return n.Suitable && !n.Silent && n.staysBelow(p.incoming[n]+q.Bytes, large)
+}
+
+// staysBelow reports whether so many more bytes leave a node's disk below the limit for large or for small queues.
+func (n *Node) staysBelow(bytes int64, large bool) bool {
 	limit := int64(smallFullPercent)
 	if large {
 		limit = largeFullPercent
 	}
-	used := n.Disk.Total - n.Disk.Free + p.incoming[n] + q.Bytes
-	return n.Suitable && !n.Silent && p.fits(n, q) && (n.Disk.Total == 0 || used < n.Disk.Total/100*limit)
+	return n.HasRoom(bytes) && (n.Disk.Total == 0 || n.Disk.Total-n.Disk.Free+bytes < n.Disk.Total/100*limit)
 }
 
 // fits reports whether a queue fits on a node's disk at all, beside those that are on their way to it.

@@ -232,8 +232,37 @@ func (c *Cluster) repairNotices() (list []Notice) {
 		}
 		if c.Registry.ClusterVersion >= feature.Placement && n.Status.State == control.NodeMember &&
 			!c.answers(n.Number()) && slices.ContainsFunc(c.Registry.Queues, replaceable) {
-			list = append(list, Notice{Object: "node/" + n.Metadata.Name, State: "down", Reason: ReasonRepair, Message: message})
+			list = append(list, Notice{
+				Object: "node/" + n.Metadata.Name, State: "down", Reason: ReasonRepair, Message: message + c.lackOfRoom(n),
+			})
 		}
 	}
 	return list
+}
+
+// lackOfRoom names a queue of a node for which every node that could take its replica lacks room. Otherwise it is "".
+func (c *Cluster) lackOfRoom(down *control.Node) string {
+	usage := c.Usage()
+	for i := range c.Registry.Queues {
+		q := &c.Registry.Queues[i]
+		holds := func(n *control.Node) bool {
+			return slices.ContainsFunc(q.Status.Placement, func(r control.Replica) bool { return r.Number == n.Number() })
+		}
+		if !holds(down) || len(q.Status.Placement) == 1 || q.Status.Step != control.Steady {
+			continue
+		}
+		full, room := "", false
+		for j := range c.Registry.Nodes {
+			if n := &c.Registry.Nodes[j]; !holds(n) && n.Status.State == control.NodeMember && c.answers(n.Number()) {
+				to := placement.Node{Number: n.Number()}
+				usage.Describe(&to)
+				full, room = n.Metadata.Name, room || placement.RoomForRepair(&to, usage.Queues[q.Metadata.UID].Bytes)
+			}
+		}
+		if full != "" && !room {
+			return fmt.Sprintf("; no node has room for queue %q: free disk space on %s, or add a node with `weida node add`",
+				q.Metadata.Name, full)
+		}
+	}
+	return ""
 }
