@@ -137,6 +137,7 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypePublishGrouped:    cannotStart(&wire.Publish{Seq: 1, Low: 1, Grouped: true}),
 	wire.TypePublishInOrder:    cannotStart(&wire.Publish{Seq: 1, Low: 1, InOrder: true}),
 	wire.TypeCopies:            cannotStart(&wire.Copies{}),
+	wire.TypeOfPoll:            cannotStart(&wire.OfPoll{Token: 1}),
 	wire.TypeRepeat:            cannotStart(&wire.Repeat{Seq: 1}),
 	wire.TypeDeliverCompressed: cannotStart(&wire.Deliver{Codec: wire.S2, OriginalLength: 1}),
 

@@ -113,6 +113,7 @@ func wireSeeds() [][]byte {
 		&wire.Publish{Seq: 3, Low: 1, InOrder: true, Restored: &wire.Restored{Dead: "expired"}, CopiedTo: []uint64{7}},
 		&wire.OpenCopies{Queue: "demo", Group: 9},
 		&wire.Copies{Target: 7, First: 17, Count: 5},
+		&wire.OfPoll{Token: 77},
 		&wire.OpenBackup{Queue: "demo", Group: 9, End: 27},
 		&wire.MessageInfo{Offset: 17, Backup: &wire.BackupInfo{OwnTTL: 1500}},
 		&wire.OpenExportAll{Queue: "demo", Group: 9, End: 27},

@@ -56,12 +56,11 @@ type Client struct {
 	upgraded    atomic.Bool     // the cluster has reached wire.DeliveryVersion
 	maintenance atomic.Bool     // the cluster has reached wire.MaintenanceVersion
 
-	largeHeaders  atomic.Bool // the cluster has reached feature.LargeHeaders
-	raisedLimits  atomic.Bool // likewise, feature.RaisedLimits
-	messageGroups atomic.Bool // likewise, feature.MessageGroups
-	settleErrors  atomic.Bool // likewise, feature.HandlerErrors
-	// errorsRefused is when the cluster was last found below that version; nil if it never was.
-	errorsRefused atomic.Pointer[time.Time]
+	largeHeaders  atomic.Bool  // the cluster has reached feature.LargeHeaders
+	raisedLimits  atomic.Bool  // likewise, feature.RaisedLimits
+	messageGroups atomic.Bool  // likewise, feature.MessageGroups
+	settleErrors  knownVersion // feature.HandlerErrors
+	settlePolls   knownVersion // feature.PollsInSettles
 	absent        absences
 	leaders       leaderHints
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
 // ReceiveOptions configure Receive. The zero value takes one message if one is ready.
@@ -171,7 +172,8 @@ type Settlement struct {
 	Verb   wire.Verb
 	Delay  time.Duration // with wire.Release: as in Delivery.ReleaseAfter
 	Extend time.Duration // moves the deadline to this long from now
-	// Poll is Delivery.Poll, or 0. wire.Withdraw needs it. With it, the result is known after a change of leader.
+	// Poll is Delivery.Poll, or 0. wire.Withdraw needs it. With it, the result is known after a change of leader,
+	// and a receipt from before a restore is stale.
 	Poll uint64
 	// Error, with wire.Release or wire.Reject, says why the work has failed. Its first 256 bytes become the header
 	// wire.HeaderError if the message dies. It is left out below cluster version 8.
@@ -256,6 +258,8 @@ func (c *Client) settleOnce(ctx context.Context, queue string, settlements []Set
 		return nil, err
 	}
 	frames := make(map[uint64][]byte) // by the uid in the receipt
+	namesPolls := slices.ContainsFunc(settlements, func(s Settlement) bool { return s.Poll != 0 }) &&
+		c.hasVersion(ctx, queue, &c.settlePolls, feature.PollsInSettles)
 	for _, s := range settlements {
 		f, err := s.frame()
 		if err != nil {
@@ -263,6 +267,9 @@ func (c *Client) settleOnce(ctx context.Context, queue string, settlements []Set
 		}
 		if settle, ok := f.(*wire.Settle); ok {
 			settle.Error = c.failureText(ctx, queue, settle.Error)
+		}
+		if s.Poll != 0 && s.Verb != wire.Withdraw && namesPolls {
+			frames[s.Group] = wire.Append(frames[s.Group], &wire.OfPoll{Token: s.Poll})
 		}
 		frames[s.Group] = wire.Append(frames[s.Group], f)
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/wire"
@@ -39,6 +40,35 @@ func (c *Client) requireVersion(ctx context.Context, queue string, version uint6
 			return ctx.Err()
 		}
 	}
+}
+
+const (
+	// versionWait limits how long a settle waits to learn the cluster version.
+	versionWait = time.Second
+	// versionPause is how long the client believes that a cluster is below a version.
+	versionPause = time.Minute
+)
+
+// knownVersion is what the client has learned about one cluster version.
+type knownVersion struct {
+	reached atomic.Bool
+	refused atomic.Pointer[time.Time] // when the cluster was last found below it; nil if it never was
+}
+
+// hasVersion reports whether the cluster is known to have reached a version. It is for what a request can do without.
+func (c *Client) hasVersion(ctx context.Context, queue string, known *knownVersion, version uint64) bool {
+	if refused := known.refused.Load(); known.reached.Load() || refused != nil && time.Since(*refused) < versionPause {
+		return known.reached.Load()
+	}
+	ctx, cancel := context.WithTimeout(ctx, versionWait)
+	defer cancel()
+	switch err := c.requireVersion(ctx, queue, version, 0); {
+	case err == nil:
+		known.reached.Store(true)
+	case hasCode(err, wire.NeedsUpgrade):
+		known.refused.Store(new(time.Now()))
+	}
+	return known.reached.Load()
 }
 
 func (l *link) askVersion(ctx context.Context, version uint64) error {

@@ -18,7 +18,7 @@ type Settlement struct {
 	Verb                  queue.Verb    // may be 0 if Extend is set
 	Delay                 time.Duration // of queue.Release: replaces the backoff, unless it is 0
 	Extend                time.Duration // the time until the new deadline; 0 with queue.Extend is the default of a lease
-	Poll                  uint64        // of queue.Withdraw: Poll.Token
+	Poll                  uint64        // Poll.Token, or 0; queue.Withdraw needs it
 	Error                 string        // as in queue.Command; it is left out below its cluster version
 	From                  string        // the client's address, for Held
 }
@@ -56,6 +56,9 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 			return err
 		}
 		commands[i].Error = q.storableError(list[i].Error)
+		if q.proposer.reached(feature.PollsInSettles) {
+			commands[i].Token = list[i].Poll
+		}
 		if commands[i].Verb == queue.Extend {
 			q.clock.noteExtension(commands[i].Delay)
 		}

@@ -169,7 +169,7 @@ type Command struct {
 	Move   *MoveRequest // of BeginMove, EndDead and ForgetTarget
 
 	// Token is a number that the client drew at random, or 0. With it, an Attach resumes the subscription that an Attach
-	// with the same token and identity began. Of Lease, WithdrawPoll and a SettleLease that withdraws, it names the poll.
+	// with the same token and identity began. Of Lease, WithdrawPoll and SettleLease, it names the poll.
 	Token uint64
 	Seen  *Offsets // of WithdrawPoll: the leases that stay; nil if there are none
 

@@ -65,6 +65,8 @@ func (c *Command) fieldsVersion() uint32 {
 		return feature.AssumedTime
 	case c.Kind == ParkMove:
 		return feature.ParkedMoves
+	case c.Kind == SettleLease && c.Token != 0 && c.Verb != Withdraw:
+		return feature.PollsInSettles
 	case c.OrdersDeaths:
 		return feature.DeathOrder
 	case c.InOrder:
@@ -317,6 +319,7 @@ var snapshotFields = []snapshotField{
 	{48, "parked moves", func(s *State, add addValue) { s.parked.write(add) }, (*Restorer).parkedMove},
 	{49, "the order of deaths", func(s *State, add addValue) { s.deaths.write(add) }, (*Restorer).deathOrder},
 	{50, "the order of the move", func(s *State, add addValue) { s.move.writeOrder(add) }, (*Restorer).moveOrder},
+	{51, "surplus", func(s *State, add addValue) { s.surplus.write(add) }, (*Restorer).surplus},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -329,6 +332,8 @@ func (s *State) fieldsVersion() uint32 {
 	switch {
 	case s.deaths.kept:
 		return feature.DeathOrder
+	case s.surplus != surplus{}:
+		return feature.RestoredSurplus
 	case len(s.parked) > 0:
 		return feature.ParkedMoves
 	case s.move.stamp.flags() != 0 || len(s.backlog.copies) > 0:

@@ -60,20 +60,22 @@ func (s *State) countReadyBytes() uint64 {
 	return b.readyBytes.sum
 }
 
-// tooLong reports whether the ready messages exceed a bound of the policy.
+// tooLong reports whether the ready messages exceed a bound of the policy by more than the surplus.
 func (s *State) tooLong() bool {
-	p := &s.policy
-	return p.MaxLength != 0 && s.ready() > p.MaxLength || p.MaxLengthBytes != 0 && s.countReadyBytes() > p.MaxLengthBytes
+	x := s.excess()
+	return x.messages > s.surplus.messages || x.bytes > s.surplus.bytes
 }
 
 // dropOldest drops up to FireMax messages of a queue that is too long. NextDeadline asks for a Tick to drop the rest.
 func (s *State) dropOldest(out []Effect) []Effect {
-	if !s.tooLong() || s.CanAssign() {
-		return out
+	if s.tooLong() && !s.CanAssign() {
+		for n := 0; n < FireMax && s.tooLong(); n++ {
+			offset, attempts, _ := s.take(false)
+			out = s.kill(offset, attempts, DeadMaxLength, out)
+		}
 	}
-	for n := 0; n < FireMax && s.tooLong(); n++ {
-		offset, attempts, _ := s.take(false)
-		out = s.kill(offset, attempts, DeadMaxLength, out)
+	if s.surplus != (surplus{}) {
+		s.surplus.limitTo(s.excess())
 	}
 	return out
 }

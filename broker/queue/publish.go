@@ -104,5 +104,8 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	} else if c.Delay != 0 {
 		b.delays.add(offset, b.takeWaiting(offset), s.clock.after(c.Delay))
 	}
+	if c.InOrder && c.Age != 0 { // a restore, from feature.RestoredSurplus on
+		s.surplus = s.excess()
+	}
 	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})
 }

@@ -75,8 +75,11 @@ func (s *State) settleLease(c *Command, out []Effect) []Effect {
 	if holder != nil {
 		token, _ = holder.polls.get(c.Offset)
 	}
-	if c.Verb == Withdraw && c.Token != token {
+	if c.Token != token && (c.Verb == Withdraw || c.Token != 0) {
 		holder = nil
+	}
+	if c.Verb != Withdraw {
+		c.Token = 0 // a repeat has the same key, whether or not it names the poll
 	}
 	out = s.settle(holder, c, out)
 	switch {
@@ -91,6 +94,7 @@ func (s *State) settleLease(c *Command, out []Effect) []Effect {
 
 // A withdrawn message is delivered again with the same attempt number, so offset and attempt do not identify a lease
 // that is withdrawn. Each lease therefore records the token of its poll, and a withdrawal names that token.
+// Any other settle may name it too, because a restored queue uses the same offsets, attempts and terms again.
 
 // takeBack requeues a message whose delivery has been closed, as if that delivery had not been made.
 func (s *State) takeBack(offset, attempt uint64) {

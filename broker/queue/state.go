@@ -18,6 +18,7 @@ type State struct {
 	holds     holds
 	losses    losses
 	lifetime  lifetime
+	surplus   surplus
 
 	counts Counts // In, Ready, Blocked, Unsettled, Delayed, Dead and Bytes are derived from the parts
 	limits limits

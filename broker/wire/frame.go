@@ -112,6 +112,7 @@ const (
 	TypePublishInOrder Type = 89
 	TypeOpenCopies     Type = 90
 	TypeCopies         Type = 91
+	TypeOfPoll         Type = 92
 )
 
 // Limits of a frame's fields, in bytes.
@@ -200,6 +201,7 @@ var frameNames = [...]string{
 	TypePublishGrouped: "PUBLISH_GROUPED",
 
 	TypePublishInOrder: "PUBLISH_IN_ORDER", TypeOpenCopies: "OPEN_COPIES", TypeCopies: "COPIES",
+	TypeOfPoll: "OF_POLL",
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.
@@ -312,6 +314,7 @@ var makers = [...]func() Frame{
 	TypePublishInOrder: func() Frame { return &Publish{InOrder: true} },
 	TypeOpenCopies:     func() Frame { return new(OpenCopies) },
 	TypeCopies:         func() Frame { return new(Copies) },
+	TypeOfPoll:         func() Frame { return new(OfPoll) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }

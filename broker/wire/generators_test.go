@@ -332,6 +332,8 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return f
 	case wire.TypeOpenCopies:
 		return &wire.OpenCopies{Queue: "demo", Group: a}
+	case wire.TypeOfPoll:
+		return &wire.OfPoll{Token: a%wire.InstanceMax + 1}
 	case wire.TypeCopies:
 		return &wire.Copies{Target: a, First: b, Count: a / 2}
 	case wire.TypeDeliverCompressed:

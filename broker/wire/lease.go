@@ -116,3 +116,13 @@ func (*OpenLeases) Type() Type { return TypeOpenLeases }
 
 func (f *OpenLeases) encode(e *enc) { e.text(f.Queue); e.uint(f.Group) }
 func (f *OpenLeases) decode(d *dec) { f.Queue = d.text(QueueMax, "queue name"); f.Group = d.uint() }
+
+// OfPoll names the poll of the next request on a stream of leases. That request is stale if another poll has leased
+// the message. OfPoll has no answer, and needs cluster version 9.
+type OfPoll struct{ Token uint64 }
+
+// Type is TypeOfPoll.
+func (*OfPoll) Type() Type { return TypeOfPoll }
+
+func (f *OfPoll) encode(e *enc) { e.uint(f.Token) }
+func (f *OfPoll) decode(d *dec) { f.Token = d.token() }

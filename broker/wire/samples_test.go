@@ -164,6 +164,7 @@ var samples = []sample{
 	}},
 	{"open copies", &wire.OpenCopies{Queue: "demo", Group: 9}},
 	{"copies", &wire.Copies{Target: 7, First: 17, Count: 5}},
+	{"of poll", &wire.OfPoll{Token: 77}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)

@@ -61,6 +61,10 @@ const (
 	RestoredCopies = 9
 	// DeathOrder lets a queue move its dead messages in the order of their deaths, and not of their offsets.
 	DeathOrder = 9
+	// RestoredSurplus lets a restore fill a queue beyond its maximum length.
+	RestoredSurplus = 9
+	// PollsInSettles lets each settle of a lease name its poll, so that a receipt of other data settles nothing.
+	PollsInSettles = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -184,10 +185,13 @@ func (s *session) leases(ctx context.Context, stream channel.Stream, r *wire.Rea
 		var f wire.Frame
 		var err error
 		for more := true; more; more = len(b.answers) < engine.BatchMax && r.Buffered() {
-			if f, err = r.Next(); err != nil || !isSettle(f) {
+			var poll uint64
+			if f, poll, err = nextOfPoll(r); err != nil || !isSettle(f) {
 				break
 			}
-			b.add(settleCommand(f), open.Group != uint64(q.ID()))
+			c := settleCommand(f)
+			c.Token = cmp.Or(c.Token, poll)
+			b.add(c, open.Group != uint64(q.ID()))
 		}
 		refused := s.settleLeases(ctx, stream, q, &b)
 		switch {
@@ -204,6 +208,16 @@ func (s *session) leases(ctx context.Context, stream channel.Stream, r *wire.Rea
 		s.refuse(stream, refused)
 		return
 	}
+}
+
+// nextOfPoll reads a frame, and the token of the OF_POLL before it, or 0.
+func nextOfPoll(r *wire.Reader) (f wire.Frame, poll uint64, err error) {
+	f, err = r.Next()
+	if of, ok := f.(*wire.OfPoll); ok && err == nil {
+		poll = of.Token
+		f, err = r.Next()
+	}
+	return f, poll, err
 }
 
 // settleLeases proposes a batch and writes its answers.

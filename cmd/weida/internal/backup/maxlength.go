@@ -4,13 +4,14 @@ import (
 	"fmt"
 
 	"weida/broker/control"
+	"weida/internal/feature"
 )
 
 // checkMaxLength checks that a queue would drop none of its restored messages. A backup can exceed the maximum length
 // of its own queue, because messages that were unsettled are restored as ready. held and heldBytes describe what the
 // queue has already.
 func (p *restorePlanner) checkMaxLength(s *restoreStep, policy *control.DeliveryPolicy, held, heldBytes uint64) error {
-	if policy.MaxLength|policy.MaxLengthBytes == 0 { // counting reads the queue's part of the file again
+	if policy.MaxLength|policy.MaxLengthBytes == 0 || p.version >= feature.RestoredSurplus {
 		return nil
 	}
 	var ready, bytes uint64

@@ -1,13 +1,16 @@
 package backup
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
+	"weida/internal/adminclient"
+	archive "weida/internal/backup"
+	"weida/internal/feature"
 	"weida/internal/testbed/virtual"
 )
 
@@ -32,22 +35,32 @@ func TestRestoreDropsNothingForAMaximumLength(t *testing.T) {
 			publish(0)
 			publish(time.Hour)
 		}
-		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
-		r.Timeout = inprocess.Timeout
-		_, err := r.plan(target.Ctx, source.backUpAll())
-		for _, want := range []string{"maxLength is 1, and the backup needs 2", "Bytes is 4, and the backup needs 8"} {
-			if err == nil || !strings.Contains(err.Error(), want) {
-				t.Fatalf("the obstacles are %v, want %q", err, want)
+		contents := source.backUpAll()
+		target.restoreAll(contents)
+		for name, want := range map[string]string{"count": "is 1, and the backup needs 2", "size": "the backup needs 8"} {
+			expect := func(when string, ready, dropped uint64) {
+				t.Helper()
+				if live := target.Live(name); live.Ready != ready || live.Dropped != dropped || live.Delayed != 1 {
+					t.Errorf("%s, %s: %+v", name, when, live)
+				}
 			}
-		}
-		target.MakeQueue("count", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 2}})
-		target.MakeQueue("size", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLengthBytes: 8}})
-		steps, err := r.plan(target.Ctx, source.backUpAll())
-		succeed(t, err)
-		succeed(t, r.execute(target.Ctx, steps))
-		for _, name := range []string{"count", "size"} {
-			if live := target.Live(name); live.Ready != 2 || live.Delayed != 1 {
-				t.Errorf("%s: %+v", name, live)
+			publish := func() {
+				_, err := target.client.PublishMessage(target.Ctx, name, client.Message{Bytes: []byte("next")})
+				succeed(t, err)
+			}
+			expect("restored", 2, 0)
+			publish()
+			expect("the queue grows no further", 2, 1)
+			succeed(t, target.lease(name).Accept(target.Ctx))
+			publish()
+			expect("its own limit holds again", 1, 2)
+
+			old := &restorePlanner{restoreRun: &restoreRun{version: feature.RestoredSurplus - 1}}
+			q := contents.Queues[slices.IndexFunc(contents.Queues, func(q *archive.Queue) bool { return q.Name == name })]
+			step := &restoreStep{queue: q, manifest: &adminclient.Manifest{Spec: q.Spec}}
+			err := old.checkMaxLength(step, new(policyOf(q.Spec)), 0, 0)
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("the obstacle in an older cluster is %v, want %q", err, want)
 			}
 		}
 	})

@@ -30,12 +30,14 @@ type restoreTarget struct {
 	keepsDead bool          // otherwise a dead message is restored as ready
 	exact     bool          // the cluster takes wire.Restored
 	longTimes bool          // the cluster has reached feature.LongTimes
+	bounded   bool          // the queue has a maximum length, which restored messages may exceed
 }
 
 func (r *restoreRun) targetOf(s *restoreStep) restoreTarget {
 	policy := policyOf(s.spec())
 	t := restoreTarget{queue: s.queue.Name, ttl: time.Duration(policy.TTL), exact: r.version >= control.MaintenanceVersion}
 	t.longTimes = r.version >= feature.LongTimes
+	t.bounded = policy.MaxLength|policy.MaxLengthBytes != 0 && r.version >= feature.RestoredSurplus
 	// Dead messages also wait in a queue that has lost its dead-letter queue. A queue that an operator has created without
 	// one gets them as ready.
 	t.keepsDead = policy.KeepsDeadLetters() || t.exact && !policyOf(s.queue.Spec).KeepsDeadLetters()
@@ -56,8 +58,8 @@ func (t *restoreTarget) message(p *archive.Properties) client.Message {
 	if p.Dead != "" && t.keepsDead {
 		restored.Dead, restored.Attempts = p.Dead, p.Attempts
 	}
-	if t.exact && p.Headers.Get(wire.HeaderGroup) != "" {
-		restored.Age = max(restored.Age, 1) // with an age, it passes the queue's limits.groupMessages
+	if t.bounded || t.exact && p.Headers.Get(wire.HeaderGroup) != "" {
+		restored.Age = max(restored.Age, 1) // with an age, it passes the queue's limits.groupMessages and its maximum length
 	}
 	switch {
 	case !t.exact:

@@ -1,0 +1,37 @@
+package queue
+
+import "weida/internal/varint"
+
+// surplus is how far a restore has filled the queue beyond Policy.MaxLength and Policy.MaxLengthBytes. A backup of a
+// full queue exceeds them, because its unsettled messages are restored as ready. Only a restored message raises the
+// surplus. It falls as the queue gets shorter.
+type surplus struct{ messages, bytes uint64 }
+
+// excess returns how far the ready messages exceed the bounds of the policy.
+func (s *State) excess() (x surplus) {
+	if most := s.policy.MaxLength; most != 0 {
+		x.messages = max(s.ready(), most) - most
+	}
+	if most := s.policy.MaxLengthBytes; most != 0 {
+		x.bytes = max(s.countReadyBytes(), most) - most
+	}
+	return x
+}
+
+func (x *surplus) limitTo(most surplus) {
+	x.messages, x.bytes = min(x.messages, most.messages), min(x.bytes, most.bytes)
+}
+
+func (x *surplus) write(add addValue) {
+	if *x != (surplus{}) {
+		add(varint.Append(nil, x.messages, x.bytes))
+	}
+}
+
+func (r *Restorer) surplus(d *decoder) string {
+	before := r.s.surplus
+	if r.s.surplus = (surplus{d.Uint(), d.Uint()}); before != (surplus{}) || r.s.surplus == (surplus{}) {
+		return "it is 0 or repeated"
+	}
+	return ""
+}
