@@ -2,6 +2,7 @@ package connector_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"weida/broker/connector"
@@ -27,7 +28,9 @@ func TestSinkFlushesExistingContentFirst(t *testing.T) {
 		flushed := slices.IndexFunc(calls, func(c faultfs.Call) bool {
 			return c.Op == faultfs.OpSync && c.Path == r.path("f")
 		})
-		saved := slices.IndexFunc(calls, func(c faultfs.Call) bool { return c.Op == faultfs.OpRename })
+		saved := slices.IndexFunc(calls, func(c faultfs.Call) bool {
+			return c.Op == faultfs.OpRename && !strings.Contains(c.Path, ".owner")
+		})
 		if flushed < 0 || saved < flushed {
 			t.Errorf("the state was saved in call %d, and the file first flushed in call %d", saved, flushed)
 		}

@@ -18,10 +18,15 @@ func (c *file) Run(ctx context.Context) error { return c.run(ctx, c.attempt) }
 
 // attempt runs the connector once. It returns nil if ctx ended or nothing is left to do.
 func (c *file) attempt(ctx context.Context) error {
-	if c.plan.source {
-		return c.withClient(ctx, c.publish)
-	}
-	return c.withClient(ctx, c.consume)
+	return c.withClient(ctx, func(ctx context.Context, cl *client.Client, at place) error {
+		if err := c.claim(at); err != nil {
+			return err
+		}
+		if c.plan.source {
+			return c.publish(ctx, cl, at)
+		}
+		return c.consume(ctx, cl, at)
+	})
 }
 
 // withClient locks the connector's files, dials the node and calls f.
@@ -62,5 +67,5 @@ func (c *file) forget(ctx context.Context, cl *client.Client, at place) (err err
 	if err != nil && !isNoQueue(err) {
 		return err
 	}
-	return c.removeState(at)
+	return errors.Join(c.removeState(at), c.removeOwn(at, at.owner()))
 }

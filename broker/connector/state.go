@@ -78,8 +78,10 @@ func (c *file) save(at place, f fsync.File, st *state) error {
 	return fsync.WriteFileAtomic(c.o.Files, at.dir, at.state, append(b, '\n'))
 }
 
-func (c *file) removeState(at place) error {
-	err := c.o.Files.Remove(filepath.Join(at.dir, at.state))
+func (c *file) removeState(at place) error { return c.removeOwn(at, at.state) }
+
+func (c *file) removeOwn(at place, name string) error {
+	err := c.o.Files.Remove(filepath.Join(at.dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
