@@ -76,6 +76,25 @@ func TestDrainWithAWrongClock(t *testing.T) {
 	}
 }
 
+// Once a drain runs, no step of the clocks ends it, even if most of them step.
+func TestDrainWhileMostClocksStep(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		e := new(wallError)
+		r := newCluster(t, 3, inprocess.AdminPort, only("n1", e.attach), only("n2", e.attach))
+		r.awaitNewestVersion()
+		r.ledBy("q", 0)
+		r.publish(r.Producer(r.Client(), "q", client.ProducerOptions{Want: flushed}), 0, 5)
+		time.Sleep(2 * time.Second)
+		r.Change(remove("q", time.Hour))
+		time.Sleep(2 * time.Second)
+		e.set(2 * time.Hour)
+		if time.Sleep(40 * time.Second); r.Queue("q").Metadata.UID == 0 {
+			t.Fatal("the step has ended the drain")
+		}
+	})
+}
+
 // A single node's clock steps during a drain. A second request shortens the drain to what it asks for.
 func TestDrainOfASingleNodeWithASteppingClock(t *testing.T) {
 	t.Parallel()

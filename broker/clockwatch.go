@@ -11,7 +11,7 @@ import (
 const (
 	// clockCheckEvery is how often a node looks for a step of its clock, and for peers whose readings are due.
 	clockCheckEvery = time.Second
-	// A peer's clock is read every clockReadEvery, and every clockReadSoon while this node's clock differs.
+	// A peer's clock is read every clockReadEvery, and every clockReadSoon while any clock differs.
 	clockReadEvery = 30 * time.Second
 	clockReadSoon  = 3 * time.Second
 	// clockWait limits the wait for a reading.
@@ -46,7 +46,7 @@ func (w *clockWatch) run(ctx context.Context) {
 		before := len(peers)
 		peers = w.peers()
 		w.clocks.Retain(peers)
-		soon := wrong || !compared
+		soon := w.clocks.Disagrees() || !compared
 		if age := time.Since(readAt); age >= clockReadEvery || soon && age >= clockReadSoon || len(peers) != before {
 			readAt = time.Now()
 			for _, node := range peers {
@@ -67,6 +67,7 @@ func (w *clockWatch) run(ctx context.Context) {
 		expected := latest.Add(time.Since(checkedAt))
 		checkedAt, latest = time.Now(), w.clocks.Latest().Round(0)
 		if latest.Sub(expected).Abs() > clocks.Tolerance {
+			readAt = time.Time{} // a reading may be out of date
 			w.stepped()
 		}
 		if offset := w.clocks.Offset(); wrong != (offset.Abs() > clocks.Tolerance) {

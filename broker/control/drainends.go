@@ -16,6 +16,10 @@ type drainEnd struct {
 	length  int64 // the shortest one that was asked for, in milliseconds
 	at      int64
 	applied bool // this reconciler has seen the request
+	// until is the Metadata.DrainUntil that was compared with the time of day, and peers is what that time rested on. Only
+	// a further peer leads to another comparison, so that no step of the clocks ends the drain.
+	until int64
+	peers int
 }
 
 // limited returns the end of a drain that has at most length left.
@@ -57,14 +61,14 @@ func (d drainEnds) retain(s *State) {
 func (r *loop) drainLeft(m *Metadata) int64 {
 	end := r.drains.limited(m.UID, m.DrainUntil-m.DeletionTimestamp)
 	end.at = min(end.at, r.now+end.length)
+	if r.o.AgreedTime == nil && !end.applied {
+		end.at = min(end.at, m.DrainUntil)
+	} else if r.o.AgreedTime != nil {
+		if now, peers := r.o.AgreedTime(); peers > end.peers || peers > 0 && end.until != m.DrainUntil {
+			end.at, end.until, end.peers = min(end.at, r.now+m.DrainUntil-now), m.DrainUntil, peers
+		}
+	}
 	r.drains[m.UID] = end
-	now, trusted := r.now, !end.applied
-	if r.o.AgreedTime != nil {
-		now, trusted = r.o.AgreedTime()
-	}
-	if trusted {
-		return min(end.at-r.now, m.DrainUntil-now)
-	}
 	return end.at - r.now
 }
 

@@ -44,10 +44,10 @@ type Options struct {
 	// Usage is called on the control leader before it plans moves. It returns a recent report of the nodes, or nil while
 	// they are being asked. It must not block. If it is nil, every queue counts as empty.
 	Usage func() *placement.Usage
-	// AgreedTime returns a time of day that has passed even if one node's clock is wrong, in milliseconds since 1970. ok
-	// is false while the node knows no other clock. It must not block. If it is nil, the time of Step tells how much
-	// is left of a drain that began before Load.
-	AgreedTime func() (ms int64, ok bool)
+	// AgreedTime returns a time of day that has passed even if one node's clock is wrong, in milliseconds since 1970.
+	// peers is the number of other clocks that it rests on; without any, it is not used. If AgreedTime is nil, the time of
+	// Step tells how much is left of a drain that began before Load.
+	AgreedTime func() (ms int64, peers int)
 
 	BackoffMin int64 // milliseconds before the first retry; 100 if 0
 	BackoffMax int64 // longest wait between retries, in milliseconds; 30,000 if 0

@@ -38,7 +38,7 @@ func newController(n *node) *controller {
 	c.reconciler = control.NewReconciler(c, control.Options{ // short times, so that a run sees several changes finish
 		Node: n.key(), Name: n.String(), Disk: "disk-" + n.String(), Incarnation: n.incarnation, Founded: true,
 		Poll: 200, BackoffMax: 2000, Patience: 3000, Postponed: c.postponed, Usage: usage,
-		AgreedTime: func() (int64, bool) { return 0, false }, // the time of a request may be from a wrong clock
+		AgreedTime: func() (int64, int) { return 0, 0 }, // the time of a request may be from a wrong clock
 	})
 	c.reconciler.Load(c.state)
 	return c

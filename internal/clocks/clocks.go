@@ -78,10 +78,19 @@ func (s *Set) update(change func()) {
 }
 
 // Compared reports whether the set has a reading of a peer.
-func (s *Set) Compared() bool { return len(s.sorted.Load().lows) > 0 }
+func (s *Set) Compared() bool { return s.Peers() > 0 }
+
+// Peers returns the number of readings.
+func (s *Set) Peers() int { return len(s.sorted.Load().lows) }
 
 // Awaits reports whether Retain has named peers, and the set has no reading.
 func (s *Set) Awaits() bool { return s.hasPeers.Load() && !s.Compared() }
+
+// Disagrees reports whether any reading differs from this node's wall clock by more than Tolerance.
+func (s *Set) Disagrees() bool {
+	b, own := s.sorted.Load(), s.wall()
+	return s.ranked(own, b.lows, len(b.lows)).Sub(own) > Tolerance || own.Sub(s.ranked(own, b.highs, 0)) > Tolerance
+}
 
 // Own returns the time on this node's wall clock.
 func (s *Set) Own() time.Time { return s.wall() }

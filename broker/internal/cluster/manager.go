@@ -258,9 +258,10 @@ func (m *Manager) reconcilerOptions() control.Options {
 		Node: s.fingerprint, Name: s.name, Disk: s.disk, Incarnation: s.id.Incarnation, Nonce: s.nonce,
 		Patience: m.c.AbsentTimeout.Milliseconds(), Connectors: m.connectors, NoConnectorDir: m.c.Connectors == "",
 		DrainClients: m.c.DrainClients, Zone: m.c.Zone, Usage: m.c.Usage,
-		AgreedTime: func() (int64, bool) {
-			now, compared := m.Clocks.Earliest()
-			return now.UnixMilli(), compared
+		AgreedTime: func() (int64, int) {
+			peers := m.Clocks.Peers() // first, so that the time rests on at least so many
+			now, _ := m.Clocks.Earliest()
+			return now.UnixMilli(), peers
 		},
 		LeaderStays: func(queue, node string) {
 			m.c.Dir.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
