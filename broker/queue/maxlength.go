@@ -75,7 +75,7 @@ func (s *State) dropOldest(out []Effect) []Effect {
 		}
 	}
 	if s.surplus != (surplus{}) {
-		s.surplus.limitTo(s.excess())
+		s.lowerSurplus()
 	}
 	return out
 }

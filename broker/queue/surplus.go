@@ -18,8 +18,17 @@ func (s *State) excess() (x surplus) {
 	return x
 }
 
-func (x *surplus) limitTo(most surplus) {
-	x.messages, x.bytes = min(x.messages, most.messages), min(x.bytes, most.bytes)
+// lowerSurplus gives up the surplus that is no longer needed. Unsettled messages keep their room, because they may
+// return.
+func (s *State) lowerSurplus() {
+	x, held, most := s.excess(), s.subs.unsettled, s.policy.MaxLength
+	if most != 0 {
+		x.messages = max(s.ready()+held, most) - most
+	}
+	s.surplus.messages = min(s.surplus.messages, x.messages)
+	if held == 0 {
+		s.surplus.bytes = min(s.surplus.bytes, x.bytes)
+	}
 }
 
 func (x *surplus) write(add addValue) {

@@ -49,6 +49,8 @@ func TestRestoreDropsNothingForAMaximumLength(t *testing.T) {
 				succeed(t, err)
 			}
 			expect("restored", 2, 0)
+			succeed(t, target.lease(name).Release(target.Ctx))
+			expect("a message has returned", 2, 0)
 			publish()
 			expect("the queue grows no further", 2, 1)
 			succeed(t, target.lease(name).Accept(target.Ctx))

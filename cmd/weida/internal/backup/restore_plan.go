@@ -82,6 +82,7 @@ type restorePlanner struct {
 	connectors []*adminclient.Resource
 	nodes      map[string]bool // names and fingerprints of the members
 	members    int             // that take replicas
+	draining   int             // nodes, which take a minority of a new queue's replicas if the members are too few
 	silent     map[string]bool // fingerprints of those of them that do not answer
 	resumed    bool            // a queue that was checked has messages from an earlier run
 	bodyTaken  int64           // the largest body that the node is known to take, in bytes
@@ -154,6 +155,9 @@ func (p *restorePlanner) survey(ctx context.Context) error {
 	p.version = cluster.ClusterVersion.Current
 	for _, n := range cluster.Nodes {
 		p.nodes[n.Metadata.Name], p.nodes[n.Spec.Fingerprint] = true, true
+		if n.Status.State == control.NodeDraining && n.Live != nil && n.Live.Reached {
+			p.draining++
+		}
 		if n.Status.State != control.NodeMember {
 			continue
 		}
@@ -247,12 +251,20 @@ func changeSpec[Spec any](s *restoreStep, fit func(*restoreStep, *Spec) (changed
 	return err
 }
 
+// nodesFor returns how many nodes can take one of a new queue's replicas.
+func (p *restorePlanner) nodesFor(replicas int) int {
+	if replicas > p.members && 2*p.members > replicas {
+		return p.members + p.draining
+	}
+	return p.members
+}
+
 // fitQueue checks that the cluster can place a queue. With --adapt it changes the spec instead of failing.
 func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (changed bool, err error) {
-	if spec.Replicas > p.members {
+	if spec.Replicas > p.nodesFor(spec.Replicas) {
 		if !p.Adapt {
-			return false, fmt.Errorf("it has %d replicas, and the cluster has %s to place them on; add nodes, or "+
-				"pass --adapt to create it with fewer replicas", spec.Replicas, wording.Amount(uint64(p.members), "node"))
+			return false, fmt.Errorf("it has %d replicas, and the cluster has %s to place them on; add or undrain "+
+				"nodes, or pass --adapt to create it with fewer replicas", spec.Replicas, wording.Amount(uint64(p.members), "node"))
 		}
 		fewer := 1
 		if p.members > 2 { // two replicas are not allowed
@@ -280,7 +292,10 @@ func (p *restorePlanner) fitConnector(s *restoreStep, spec *control.ConnectorSpe
 			"leaves it out")
 	case toBroker:
 		s.note("a restored sink sends the restored messages to the other broker; --skip-connectors leaves it out")
-	case spec.Direction == "source" && spec.Policy["startAt"] != "end":
+	case spec.Direction == "source" && spec.Policy["startAt"] == "end":
+		s.note("a restored source with startAt: end skips the lines that its file has now, also those that were added " +
+			"after the backup; --skip-connectors leaves it out")
+	case spec.Direction == "source":
 		s.note("a restored source publishes its file from the first line; --skip-connectors leaves it out")
 	}
 	for _, key := range []string{"passwordFile", "tokenFile", "caFile", "certFile", "keyFile"} {
@@ -500,7 +515,7 @@ func (p *restorePlanner) noteSetters(steps []*restoreStep) {
 
 // checkReplicasAnswer returns why a queue's messages could not get the evidence that the restore asks for.
 func (p *restorePlanner) checkReplicasAnswer(s *restoreStep, replicas int) error {
-	answering := min(p.members-len(p.silent), replicas)
+	answering := min(p.nodesFor(replicas)-len(p.silent), replicas)
 	if s.existing != nil {
 		answering = replicas
 		for _, r := range s.existing.Status.Placement {
