@@ -58,10 +58,13 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 	return out
 }
 
-// skipAssumed keeps time that may not have passed from counting for the keys and for the lifetime. Their late end does
-// no harm.
+// skipAssumed keeps time that may not have passed from counting for the keys, the remembered settles and the lifetime.
+// Their late end does no harm.
 func (s *State) skipAssumed(ms uint64) {
 	s.keys.postpone(ms)
+	if settles := &s.subs.leaseSettles; settles.since != 0 {
+		settles.since += ms
+	}
 	if l := &s.lifetime; l.unusedSince != 0 && !l.ended {
 		l.unusedSince += ms
 	}

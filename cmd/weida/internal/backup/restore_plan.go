@@ -264,7 +264,8 @@ func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (chan
 	if spec.Replicas > p.nodesFor(spec.Replicas) {
 		if !p.Adapt {
 			return false, fmt.Errorf("it has %d replicas, and the cluster has %s to place them on; add or undrain "+
-				"nodes, or pass --adapt to create it with fewer replicas", spec.Replicas, wording.Amount(uint64(p.members), "node"))
+				"nodes, or pass --adapt to create it with fewer replicas", spec.Replicas,
+				wording.Amount(uint64(p.members), "node"))
 		}
 		fewer := 1
 		if p.members > 2 { // two replicas are not allowed
