@@ -14,7 +14,7 @@ import (
 	"weida/bench/internal/amqp"
 	"weida/bench/internal/load"
 	"weida/broker/client"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 )
 

@@ -14,7 +14,7 @@ import (
 	"weida/bench/internal/amqp"
 	"weida/bench/internal/load"
 	"weida/broker/client"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // tally counts the messages of one load, which has a queue of its own.

@@ -16,7 +16,7 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/broker/client"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/relay"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/usage"
 )

@@ -14,7 +14,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	nodememory "weida/internal/memory"
+	nodememory "weida/internal/host/memory"
 )
 
 // serveCommand stands in for `weida serve` when the test bed starts a node. The nodes are thus part of this binary, and

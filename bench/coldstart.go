@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/bench/internal/load"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/usage"
 )

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weida/bench/internal/load"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // audit compares the nodes' counts before and after a pass, and profiles the pass if its spec asks for that.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weida/bench/internal/load"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 )
 

@@ -13,8 +13,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/routing"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/routing"
 )
 
 // exchangeBench is `bench exchange`.

@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"time"
 
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 )
 
 // The numbers of bindings that the target assumes.

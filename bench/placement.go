@@ -12,7 +12,7 @@ import (
 	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/latency"
 )
 

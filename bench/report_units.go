@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // sizeFlag is a flag that holds a number of bytes.

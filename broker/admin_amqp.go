@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // amqpAskTimeout limits the wait for a member's list of AMQP connections or consumers.

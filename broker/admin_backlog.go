@@ -12,8 +12,8 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
 )
 
 // Backlog implements httpapi.Operations.

@@ -6,7 +6,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/peer"
 	"weida/fsync"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func (v *adminView) Counters() admin.Counters {

@@ -7,7 +7,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 // countRequest asks a queue's leader for the counts that the AMQP listener reports.

@@ -8,7 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 // holdRequest asks a queue's leader to set the end of a hold on the queue's moves. It is safe to repeat.

@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // JoinSettings implements admin.Joinable.

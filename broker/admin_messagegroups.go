@@ -5,8 +5,8 @@ import (
 
 	"weida/broker/engine"
 	"weida/broker/queue"
-	"weida/internal/feature"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
 )
 
 // MessageGroups implements httpapi.Operations.

@@ -18,7 +18,7 @@ import (
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/slownode"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/raftstore"
 )
 

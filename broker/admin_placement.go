@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/feature"
-	"weida/internal/placement"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/cluster/placement"
 )
 
 // SetPlacement implements httpapi.Operations.

@@ -14,7 +14,7 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 // The times after which a request of a redrive begins no further part. A dry run gets longer, because each request

@@ -10,7 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 

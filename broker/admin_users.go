@@ -19,9 +19,9 @@ import (
 	"weida/broker/internal/amqp"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/copies"
-	"weida/internal/retry"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/copies"
+	"weida/internal/protocol/retry"
 )
 
 // This file lists and ends the subscriptions and producer ids of a queue that this node leads.

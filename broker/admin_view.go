@@ -19,9 +19,9 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/internal/slownode"
 	"weida/broker/queue"
-	"weida/internal/feature"
-	"weida/internal/memory"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/host/memory"
 	"weida/raftstore"
 )
 

@@ -16,7 +16,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/tcp"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // AMQPListener configures the port for AMQP 0-9-1. Clients log in with their names and tokens. The port speaks TLS with

@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )

@@ -20,7 +20,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

@@ -13,10 +13,10 @@ import (
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/virtual"
-	"weida/internal/testseed"
 )
 
 // wallError is the error of a node's wall clock.

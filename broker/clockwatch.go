@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weida/internal/clocks"
+	"weida/internal/cluster/clocks"
 )
 
 const (

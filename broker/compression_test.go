@@ -15,7 +15,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/compression"
+	"weida/internal/protocol/compression"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"

@@ -20,7 +20,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/session"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"

@@ -13,8 +13,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fsync"
-	"weida/internal/asynclog"
-	"weida/internal/memory"
+	"weida/internal/host/asynclog"
+	"weida/internal/host/memory"
 	"weida/raftstore"
 )
 

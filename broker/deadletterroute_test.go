@@ -11,8 +11,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/feature"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

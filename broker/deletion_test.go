@@ -14,9 +14,9 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
-	"weida/internal/testseed"
 )
 
 // deletes deletes demo without draining, and waits until it has left the registry. Clients keep their connections.

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

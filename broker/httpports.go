@@ -15,7 +15,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/session"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 )
 
 // httpPorts are the HTTP servers of a node. Each is nil unless it is configured.

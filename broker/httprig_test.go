@@ -18,7 +18,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

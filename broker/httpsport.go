@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"weida/broker/internal/cluster"
-	"weida/internal/certs"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/host/certs"
 )
 
 // HTTPSListener configures the port that serves the routes of Config.API with an ordinary certificate. Callers are

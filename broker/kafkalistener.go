@@ -8,7 +8,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/endpoint"
 	"weida/broker/internal/kafkaquorum"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 )
 
 // KafkaListener configures the read-only port for Kafka's admin clients. The port has no authentication.

@@ -19,7 +19,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

@@ -13,7 +13,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/internal/kafkaquorum"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 	"weida/raftstore"

@@ -15,9 +15,9 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/compression"
-	"weida/internal/feature"
-	"weida/internal/memory"
+	"weida/internal/cluster/feature"
+	"weida/internal/host/memory"
+	"weida/internal/protocol/compression"
 	"weida/raftstore"
 	"weida/segment"
 )

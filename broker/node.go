@@ -20,7 +20,7 @@ import (
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/session"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // Node is a running broker node.

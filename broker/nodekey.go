@@ -10,7 +10,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/datadir"
 	"weida/fsync"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // The files of a node's key pair. No peer can restore a key, and with a new key the node would be a different node, so

@@ -13,7 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 	"weida/segment"

@@ -18,7 +18,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/virtual"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"weida/broker/internal/slownode"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // slowRequest carries a node's report to another node's monitor.

@@ -13,7 +13,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/fsync"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/tier"

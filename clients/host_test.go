@@ -19,9 +19,9 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/adminclient"
-	"weida/internal/certs"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/host/certs"
 	"weida/internal/testbed/driver"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/driver"
 	"weida/internal/testbed/tier"
 )

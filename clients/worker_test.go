@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/driver"
 )

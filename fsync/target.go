@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weida/internal/slowlock"
+	"weida/internal/host/slowlock"
 )
 
 // Target is one group's log as the Flusher sees it: the files and directories that must be durable before a mark counts

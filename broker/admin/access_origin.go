@@ -14,7 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Header must be present on every request that changes something. A browser does not let another site's page send it.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Only a loopback Host is served, which defeats DNS rebinding.

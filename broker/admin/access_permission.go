@@ -6,7 +6,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // mayChange returns a refusal unless the caller may make a mutation now.

@@ -20,7 +20,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // apiRig is a rig that also serves the API port, over real TLS on loopback.

@@ -14,7 +14,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // httpsRig calls the handler of the https port. Each client has a token that is its name.

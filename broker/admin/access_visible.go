@@ -8,8 +8,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
-	"weida/internal/routing"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
 )
 
 // This file removes from a response what only an admin may see. Each function copies what it changes, because responses

@@ -6,11 +6,11 @@ import (
 	"weida/broker/client"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/raftstore"
 )
 
-// The types of requests and responses. Package weida/internal/status declares and documents them.
+// The types of requests and responses. Package weida/internal/admin/status declares and documents them.
 type (
 	Change            = status.Change
 	Changes           = status.Changes

@@ -14,7 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // apiPage is the page that describes the API, with the code blocks of one language.

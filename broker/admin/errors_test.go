@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Each cause is sent for its case, and not for a similar refusal.

@@ -10,7 +10,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Options of a handler. The zero value works.

@@ -3,7 +3,7 @@ package admin
 import (
 	"sync"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // flows count the messages that passed through a queue.

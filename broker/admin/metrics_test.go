@@ -17,7 +17,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 var update = flag.Bool("update", false, "write the golden files again")

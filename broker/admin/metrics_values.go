@@ -5,7 +5,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/slownode"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // sumsOf emits the default metrics.

@@ -8,7 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // fullNode is a Node with all the operations that the routes need.

@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/status/statustest"
+	"weida/internal/admin/status/statustest"
 )
 
 // joinableNode is a Node of another module that has one of the optional methods.

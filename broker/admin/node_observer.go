@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // factsTimeout limits the wait for the other nodes' facts.

@@ -12,8 +12,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
-	yaml "weida/internal/input/document"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	yaml "weida/internal/text/input/document"
 )
 
 // The OpenAPI description is generated from the route table and the request and response types, so it cannot disagree

@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 const openAPIFile = "../../docs/reference/openapi.yaml"

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // rig is a handler over a fake node that has only a real registry.

@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/spelling"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/text/spelling"
 )
 
 // serveRoute dispatches a request. It matches the path as it was sent, because a name may contain an escaped slash.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // amqpRoutes lists the users of all nodes' AMQP listeners.

@@ -3,7 +3,7 @@ package admin
 import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func (s *queueRoutes) backlogRoute() httpapi.Route {

@@ -14,8 +14,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
-	"weida/internal/routing"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
 )
 
 func (s *resourceRoutes) bindingRoutes() []httpapi.Route {

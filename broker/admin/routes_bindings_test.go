@@ -10,7 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // bindingNode gives a rig's node the operations on bindings.

@@ -7,8 +7,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/routing"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
 )
 
 // A change of a client can stop the bindings, dead letters and connectors that it has set up. The response lists them,

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // holdMax is the longest hold on a queue's dead letters.

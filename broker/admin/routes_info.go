@@ -10,7 +10,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // problemsShown limits the lines of a health response, unless it is verbose.

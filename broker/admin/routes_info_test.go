@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func problem(object string) Problem {

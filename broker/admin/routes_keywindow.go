@@ -7,8 +7,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/routing"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
 )
 
 const keyWindowPath = "/v1/exchanges/{name}/key-window"

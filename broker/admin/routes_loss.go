@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func (s *queueRoutes) lossRoutes() []httpapi.Route {

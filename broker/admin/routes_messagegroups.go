@@ -3,7 +3,7 @@ package admin
 import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // messageGroupsDefault is how many groups a request without a limit gets.

@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/internal/duration"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/text/duration"
 )
 
 // put answers an apply, whose name is in the path, or a create, whose name is in the body.

@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func (s *resourceRoutes) nodeRoutes() []httpapi.Route {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/status/statustest"
+	"weida/internal/admin/status/statustest"
 )
 
 // A change of a node is proposed unless a group would lose its majority.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // The number of queues in an overview.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/status/statustest"
+	"weida/internal/admin/status/statustest"
 )
 
 // clusterNode serves a Cluster from its first node, and counts how often the others are asked for all their groups.

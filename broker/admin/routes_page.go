@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 //go:embed page

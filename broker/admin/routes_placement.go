@@ -3,7 +3,7 @@ package admin
 import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // placementRoutes serves the settings and requests that move replicas.

@@ -7,7 +7,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // purgeRoutes purges a queue on behalf of the caller, so the queue's leader checks the permission too.

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/duration"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/text/duration"
 )
 
 // queueRoutes serves the requests that go to a queue's leader.

@@ -12,7 +12,7 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // quorumRoutes serves the state of the groups, the checks, and the changes of a group's leader.

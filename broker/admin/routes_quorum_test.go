@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/status/statustest"
+	"weida/internal/admin/status/statustest"
 	"weida/raftstore"
 )
 

@@ -6,7 +6,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func (s *queueRoutes) redriveRoutes() []httpapi.Route {

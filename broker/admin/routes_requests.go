@@ -3,7 +3,7 @@ package admin
 import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // request is what a client may send to make or change a resource. Spec is the spec of its kind.

@@ -14,7 +14,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // A body that is not one resource is refused with the path of the first wrong field and what would be right.

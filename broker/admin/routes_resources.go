@@ -12,7 +12,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // resourceRoutes serves the resources of the registry: queues, exchanges, connectors, clients and nodes.

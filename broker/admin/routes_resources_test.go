@@ -17,7 +17,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // A watch streams every change of one kind after a version, exactly once and in order. It reads from the registry's

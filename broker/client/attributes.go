@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // attributes are the rarely used fields of a message, as a frame carries them. Its methods accept nil.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // Connect connects with the context file at path. An empty path means $WEIDA_CONTEXT, or else weida-dev/context.yaml,

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/feature"
-	"weida/internal/memory"
+	"weida/internal/cluster/feature"
+	"weida/internal/host/memory"
 )
 
 // ConsumerOptions configure a Consumer. The zero value is an ephemeral subscription.

@@ -10,9 +10,9 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/fsync"
-	"weida/internal/input"
-	"weida/internal/input/document"
-	"weida/internal/spelling"
+	"weida/internal/text/input"
+	"weida/internal/text/input/document"
+	"weida/internal/text/spelling"
 )
 
 // ContextFile is the content of a context file, which tells a client where the nodes are and which key to use.

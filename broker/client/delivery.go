@@ -15,7 +15,7 @@ import (
 	"weida/broker/internal/bodystream"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/compression"
+	"weida/internal/protocol/compression"
 )
 
 // Delivery is one delivery of a message. Settle it with Accept, Release or Reject.

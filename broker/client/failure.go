@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // failureText returns what a settle can carry of a handler's error. That is nothing in an older cluster.

@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 	"weida/internal/testbed/virtual"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // ReceiveOptions configure Receive. The zero value takes one message if one is ready.

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/fsync"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // memberCache is the file beside a context file that keeps the learnt members for the next process. It is optional:

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 const (

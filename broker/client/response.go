@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 const (

@@ -1,5 +1,5 @@
 package client_test
 
-import "weida/internal/testseed"
+import "weida/internal/testbed/testseed"
 
 func init() { testseed.FixRapid() }

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // This file implements ProducerOptions.StopAtFailure.

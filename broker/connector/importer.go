@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/connector/driver"
-	"weida/internal/slowlock"
+	"weida/internal/host/slowlock"
 )
 
 // heldWindows bounds the messages that a source has received and not acknowledged, in windows.

@@ -14,8 +14,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 )
 
 // errand is what a child process runs.

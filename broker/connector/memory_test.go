@@ -12,7 +12,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/slowlock"
+	"weida/internal/host/slowlock"
 )
 
 // memory is another broker, and its driver. Change its fields with set while a connector runs.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weida/fsync"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // ownPrefix begins the names of the files that connectors keep for themselves.

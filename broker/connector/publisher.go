@@ -11,7 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 // interruptedError ends an attempt whose stream to the queue has ended. A new leader is usually there at once.

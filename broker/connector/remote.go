@@ -13,7 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/slowlock"
+	"weida/internal/host/slowlock"
 )
 
 const (

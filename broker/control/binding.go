@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/internal/feature"
-	"weida/internal/routing"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 

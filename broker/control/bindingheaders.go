@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 

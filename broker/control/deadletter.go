@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 const fieldDeadLetterQueue = "spec.delivery.deadLetterQueue"

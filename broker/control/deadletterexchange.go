@@ -3,8 +3,8 @@ package control
 import (
 	"fmt"
 
-	"weida/internal/feature"
-	"weida/internal/routing"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/feature"
-	"weida/internal/routing"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 )
 
 // From feature.RoutedDeadLetters on, a dead letter goes to every queue that a publish to its exchange would reach.

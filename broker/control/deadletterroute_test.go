@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/feature"
-	"weida/internal/routing"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 )
 
 // Each of these retry loops is refused at cluster version 7, and accepted from the next.

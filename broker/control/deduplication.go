@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"weida/internal/extension"
+	"weida/broker/internal/extension"
 	"weida/internal/varint"
 )
 

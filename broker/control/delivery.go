@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"weida/internal/extension"
-	"weida/internal/feature"
+	"weida/broker/internal/extension"
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 

@@ -3,7 +3,7 @@ package control
 import (
 	"fmt"
 
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 

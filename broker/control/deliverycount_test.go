@@ -3,7 +3,7 @@ package control
 import (
 	"testing"
 
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 func TestDeliveryCountSurvivesASnapshot(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 	"weida/internal/testbed/tier"
 	"weida/raftstore"
 )

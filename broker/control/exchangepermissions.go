@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 )
 
 // ExchangePermissions are a client's rights on exchanges. An entry is an exchange's name, or a prefix followed by "*".

@@ -3,7 +3,7 @@ package control
 import (
 	"fmt"
 
-	"weida/internal/extension"
+	"weida/broker/internal/extension"
 )
 
 // From MaintenanceVersion on, a command and a snapshot may end with an extension block. A new field is a new row in

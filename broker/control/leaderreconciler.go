@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/placement"
+	"weida/internal/cluster/placement"
 )
 
 // LeaderReconciler decides the placement of queues and connectors, the members of the control group, and the balance of

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 

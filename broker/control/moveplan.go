@@ -3,7 +3,7 @@ package control
 import (
 	"slices"
 
-	"weida/internal/placement"
+	"weida/internal/cluster/placement"
 )
 
 // nodeHealth is what the control leader knows of the nodes beyond the registry.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weida/internal/placement"
+	"weida/internal/cluster/placement"
 )
 
 // mover begins the moves of repairs, drains and rebalances, one entry at a time. It is the work of one task on the

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // NodeReconciler brings one node in line with the registry. It opens, changes and destroys the node's replicas, even

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/feature"
-	"weida/internal/routing"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 

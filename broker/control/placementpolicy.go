@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/extension"
+	"weida/broker/internal/extension"
 )
 
 // A field of an older version must not hide one of a newer version.

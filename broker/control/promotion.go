@@ -1,6 +1,6 @@
 package control
 
-import "weida/internal/feature"
+import "weida/internal/cluster/feature"
 
 // A learner of the control group may die after the step Switching has begun, and before it has become a voter. It
 // cannot be given up like the learner of a queue, because its node would learn of that only through this very replica.

@@ -1,6 +1,6 @@
 package control
 
-import "weida/internal/placement"
+import "weida/internal/cluster/placement"
 
 // Options configure a reconciler. Node and Disk are required.
 type Options struct {

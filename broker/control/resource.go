@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"weida/internal/duration"
+	"weida/internal/text/duration"
 )
 
 // Kind is a kind of resource. Names are unique within one.

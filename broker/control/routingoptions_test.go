@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/feature"
-	"weida/internal/routing"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 )
 
 func TestRoutingOptionsNeedVersion8AndSurvive(t *testing.T) {

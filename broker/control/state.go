@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 )
 
 // Bounds of the registry. Resources that are being deleted count until their record is gone.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/placement"
+	"weida/internal/cluster/placement"
 )
 
 const mib = 1 << 20

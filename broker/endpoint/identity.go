@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"weida/fsync"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // Fingerprint is the SHA-256 of a public key in its SubjectPublicKeyInfo form: the identity of a node or client.

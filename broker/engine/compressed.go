@@ -7,7 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/compression"
+	"weida/internal/protocol/compression"
 	"weida/raftstore"
 	"weida/segment"
 )

@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // IsEphemeral reports whether a subscription ends with its consumer. Clients cannot choose the id of such a one.

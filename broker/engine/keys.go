@@ -6,8 +6,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/compression"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/compression"
 )
 
 // RepeatStream is a ProducerStream that reports the repeats of idempotency keys.

@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/compression"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/compression"
 	"weida/raftstore"
 	"weida/segment"
 )

@@ -8,7 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // A move takes messages from this queue to another one, the target: dead messages to a dead-letter queue, or ready

@@ -11,7 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // advance takes the next step of the move under way.

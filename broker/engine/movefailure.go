@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 // moveFailure is why a step of a move did not succeed.

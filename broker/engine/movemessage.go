@@ -8,8 +8,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/deaths"
-	"weida/internal/routing"
+	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/routing"
 )
 
 // movedHeaders returns the headers with which a message of the queue source reaches its target. They depend only on the

@@ -8,7 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/deaths"
+	"weida/internal/protocol/deaths"
 )
 
 // messagePast is what the headers of a dead message say about its way so far.

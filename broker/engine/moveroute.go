@@ -9,9 +9,9 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/deaths"
-	"weida/internal/feature"
-	"weida/internal/routing"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/routing"
 )
 
 // This file finds the queues that get a dead message.

@@ -9,8 +9,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/deaths"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/deaths"
 	"weida/internal/testbed/tier"
 )
 

@@ -12,8 +12,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
-	"weida/internal/retry"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/retry"
 	"weida/raftstore"
 )
 

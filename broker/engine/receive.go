@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // pollEndWait is how long a poll that is over waits for the log to end its subscription. After that it is answered with

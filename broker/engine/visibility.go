@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // Use describes a subscription or a producer id, as the queue's leader sees it.

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
-	"weida/internal/testseed"
 	"weida/raftstore"
 )
 

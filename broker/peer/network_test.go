@@ -10,9 +10,9 @@ import (
 	"sync"
 	"testing"
 
-	"weida/internal/socket"
+	"weida/internal/host/socket"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/virtual"
-	"weida/internal/testseed"
 	"weida/raftstore"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testseed"
+	"weida/internal/testbed/testseed"
 	"weida/raftstore"
 )
 

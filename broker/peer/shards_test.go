@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weida/broker/endpoint"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
-	"weida/internal/testseed"
 	"weida/raftstore"
 )
 

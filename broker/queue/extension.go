@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/internal/extension"
-	"weida/internal/feature"
+	"weida/broker/internal/extension"
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/testseed"
+	"weida/internal/testbed/testseed"
 )
 
 // groupRig drives a queue with one consumer.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weida/broker/queue"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // reopened returns the state that a snapshot of s gives.

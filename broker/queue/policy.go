@@ -1,8 +1,8 @@
 package queue
 
 import (
-	"weida/internal/extension"
-	"weida/internal/feature"
+	"weida/broker/internal/extension"
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/extension"
+	"weida/broker/internal/extension"
 )
 
 // A field of an older version must not hide a field of the policy that needs a newer one.

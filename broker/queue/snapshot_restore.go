@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"weida/internal/extension"
+	"weida/broker/internal/extension"
 	"weida/internal/varint"
 )
 

@@ -1,6 +1,6 @@
 package queue
 
-import "weida/internal/feature"
+import "weida/internal/cluster/feature"
 
 // A repeat of a key or a sequence may have other trace headers than the first publish. The queue therefore remembers
 // Command.UntracedDigest where there is one. It compares a repeat by both digests, because it may have stored the first

@@ -20,7 +20,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/tier"
 )
 

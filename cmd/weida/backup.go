@@ -10,7 +10,7 @@ import (
 	"weida/cmd/weida/internal/backup"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 func newBackup() *cobra.Command {

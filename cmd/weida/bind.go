@@ -15,9 +15,9 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/routing"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
 )
 
 func newBind() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/setup"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 func newClient() *cobra.Command {

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // completeTimeout limits how long shell completion waits for names.

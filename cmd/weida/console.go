@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/asynclog"
+	"weida/internal/host/asynclog"
 )
 
 // console is the standard output and standard error of a command that runs nodes. Such a command goes on, and can be

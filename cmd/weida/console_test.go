@@ -19,7 +19,7 @@ import (
 	"weida/cmd/weida/internal/dev"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/tier"
 )
 

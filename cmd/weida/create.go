@@ -14,8 +14,8 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/input"
+	"weida/internal/admin/adminclient"
+	"weida/internal/text/input"
 )
 
 func newCreate() *cobra.Command {

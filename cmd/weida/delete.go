@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 func newDelete() *cobra.Command {

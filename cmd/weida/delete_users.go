@@ -11,7 +11,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // userDeletion is one run of `delete subscriptions` or `delete producers`.

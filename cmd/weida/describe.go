@@ -19,8 +19,8 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 func newDescribe() *cobra.Command {

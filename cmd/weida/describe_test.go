@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // describe shows the latest data-loss event first, and no such row for a queue without one.

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/dev"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 func newDev() *cobra.Command {

@@ -23,7 +23,7 @@ import (
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // devSetup holds the flags with which dev prepares a cluster for an application.

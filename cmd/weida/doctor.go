@@ -21,8 +21,8 @@ import (
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/certs"
+	"weida/internal/admin/adminclient"
+	"weida/internal/host/certs"
 )
 
 func newDoctor() *cobra.Command {

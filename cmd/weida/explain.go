@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/spelling"
+	"weida/internal/text/spelling"
 )
 
 func newExplain() *cobra.Command {

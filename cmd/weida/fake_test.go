@@ -20,7 +20,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // fakeAdmin answers as docs/reference/admin.md says, from a map, and badly where a name asks for it:

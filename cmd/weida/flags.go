@@ -15,9 +15,9 @@ import (
 
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/duration"
-	"weida/internal/input"
+	"weida/internal/admin/adminclient"
+	"weida/internal/text/duration"
+	"weida/internal/text/input"
 )
 
 // flagWords describes the valid values of each flag type.

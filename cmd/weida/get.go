@@ -19,9 +19,9 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/input/document"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/text/input/document"
 )
 
 func newGet() *cobra.Command {

@@ -15,8 +15,8 @@ import (
 
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // amqpList describes how `get` lists the connections or the consumers of the AMQP listeners.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func TestAMQPTablesQuoteWhatClientsSend(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // explainOldKind rewords the answer to a request about exchanges, if the node's release has none.

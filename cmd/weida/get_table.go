@@ -14,8 +14,8 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // printTables prints one table per kind, each followed by its problems.

@@ -15,8 +15,8 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // userKind is the subscriptions or the producer ids of a queue. They are not resources: only the queue knows them.

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 func TestSubscriptionStates(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/testca"
 	"weida/internal/testbed/tier"
 )

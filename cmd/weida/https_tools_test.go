@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/certs"
+	"weida/internal/host/certs"
 	"weida/internal/testbed"
 	"weida/internal/testbed/testca"
 	"weida/internal/testbed/tier"

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/definitions"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 func newImport() *cobra.Command {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/tier"
 )
 

@@ -13,8 +13,8 @@ import (
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/setup"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 func newNode() *cobra.Command {

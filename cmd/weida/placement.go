@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 func newCluster() *cobra.Command {

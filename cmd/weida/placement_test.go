@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 

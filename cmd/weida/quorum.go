@@ -20,8 +20,8 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 func newQuorum() *cobra.Command {

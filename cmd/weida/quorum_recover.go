@@ -19,7 +19,7 @@ import (
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // recoverFlags are the flags of quorum recover.

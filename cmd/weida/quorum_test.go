@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // A stalled follower lags by no entries, and by the whole time it has been silent.

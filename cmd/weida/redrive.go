@@ -14,8 +14,8 @@ import (
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // skipReasons explain why a redrive leaves a message where it is.

@@ -183,7 +183,7 @@ func TestRestoreOfReleasedFormats(t *testing.T) {
 	s.run(0, "", "status --wait healthy")
 	s.until("would be created", 1, "create exchange e --dry-run") // the cluster version has risen
 	for _, format := range []string{"v1", "v2"} {
-		text := readPage(t, "internal/backup/testdata/"+format+".hex")
+		text := readPage(t, "cmd/weida/internal/archive/testdata/"+format+".hex")
 		file, err := hex.DecodeString(strings.ReplaceAll(text, "\n", ""))
 		s.check(err)
 		s.run(0, "queue/orders created", "restore --adapt --skip-connectors "+s.write(format, string(file)))

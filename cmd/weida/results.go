@@ -12,7 +12,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // resultPrinter prints the result for each resource and tracks the worst exit status.

@@ -12,8 +12,8 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // review asks before a change that stops what a client has set up, makes a queue's messages easier to lose, or lets

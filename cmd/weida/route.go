@@ -10,8 +10,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 func newRoute() *cobra.Command {

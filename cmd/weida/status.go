@@ -18,8 +18,8 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 func newStatus() *cobra.Command {

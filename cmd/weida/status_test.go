@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // oneNode is a healthy cluster of one node.

@@ -13,7 +13,7 @@ import (
 
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/tier"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/segment"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/tier"
 )
 

@@ -8,7 +8,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // addExchangePublisher binds queues to an exchange, and publishes short jobs of mixed priority to it with a producer

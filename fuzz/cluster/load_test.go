@@ -14,7 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/usage"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/tier"
 )

@@ -17,8 +17,8 @@ import (
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 )
 
 // powered skips a test unless power cuts are possible. The test runs in parallel with others.

@@ -13,7 +13,7 @@ import (
 
 	"weida/broker/client"
 	"weida/fuzz/powercut"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )

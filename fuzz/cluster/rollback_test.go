@@ -12,8 +12,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/feature"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
 	"weida/internal/testbed/tier"
 )
 

@@ -18,7 +18,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/load"
 	"weida/internal/testbed/tier"

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/load"

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/tier"
 )

@@ -6,8 +6,8 @@ import (
 
 	"weida/fuzz/powercut"
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 )
 
 // Disks that ignore flushes lose confirmed messages in a power cut of all nodes. The run must report that.

@@ -12,7 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/load"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"text/tabwriter"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // jobLedger records what the publishers and workers of jobs have seen, and accounts for every job. No job is published

@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 )

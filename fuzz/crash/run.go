@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weida/broker/client"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 	"weida/internal/testbed/load"

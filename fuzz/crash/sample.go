@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/history"
 )
 

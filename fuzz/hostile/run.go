@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 	"weida/internal/testbed/usage"
 )

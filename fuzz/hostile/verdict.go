@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/broker/queue"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/latency"
 )
 

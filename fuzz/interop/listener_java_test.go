@@ -18,7 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )

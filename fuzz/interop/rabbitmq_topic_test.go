@@ -11,9 +11,9 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"weida/internal/testbed/history"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 )
 
 // TestKillTwice is the default tier's run of real processes.

@@ -12,8 +12,8 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 	"weida/segment"
 	"weida/wal"
 )

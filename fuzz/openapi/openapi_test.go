@@ -20,8 +20,8 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 )
 
 var (

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weida/internal/testseed"
+	"weida/internal/testbed/testseed"
 )
 
 // memory is media in memory.

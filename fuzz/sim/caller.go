@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"weida/broker/wire"
-	"weida/internal/copies"
+	"weida/internal/protocol/copies"
 	"weida/raftstore"
 )
 

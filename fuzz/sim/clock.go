@@ -3,8 +3,8 @@ package main
 import (
 	"time"
 
-	"weida/internal/clocks"
-	"weida/internal/feature"
+	"weida/internal/cluster/clocks"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 

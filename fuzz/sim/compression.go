@@ -10,7 +10,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/compression"
+	"weida/internal/protocol/compression"
 	"weida/segment"
 )
 

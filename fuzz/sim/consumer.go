@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 	"weida/raftstore"
 )
 

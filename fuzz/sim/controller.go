@@ -10,7 +10,7 @@ import (
 	"weida/broker/queue"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/placement"
+	"weida/internal/cluster/placement"
 	"weida/raftstore"
 	"weida/wal"
 )

@@ -7,7 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/deaths"
+	"weida/internal/protocol/deaths"
 )
 
 // The exchange through which the fan-out runs and some cycle runs lead dead letters, and their routing key.

@@ -101,7 +101,7 @@
 // The exchange run (exchangerun.go) has the faults of the plain run, and kills leaders just after they have confirmed a
 // copy. An operator changes bindings, deletes an exchange, and revokes the permissions of a binding's creator. Callers
 // (caller.go) retry by sequence or by key, through any node. A node routes by its own control.State, and uses the real
-// internal/routing and internal/copies. The rest of router.go follows broker/internal/exchange, and must repeat a
+// packages routing and copies. The rest of router.go follows broker/internal/exchange, and must repeat a
 // change to its rules. The checker finds the queues of a key with its own code (topology.go).
 //
 // # Cycle runs
@@ -129,7 +129,7 @@
 // The growth run (growthrun.go) begins with one node, and adds four or five. One disk is smaller than a queue. A
 // learner dies as it is about to vote. Two nodes are lost, one after the other's repair, and a queue is deleted
 // meanwhile. Then a node is drained and the cluster is rebalanced, under the faults of the plain run. Every change must
-// end, unless no node has room. The real internal/status must then be unhealthy, and name a command (waitcheck.go).
+// end, unless no node has room. The real package status must then be unhealthy, and name a command (waitcheck.go).
 //
 // # Checks
 //

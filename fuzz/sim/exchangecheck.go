@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"weida/broker/wire"
-	"weida/internal/copies"
+	"weida/internal/protocol/copies"
 	"weida/raftstore"
 )
 

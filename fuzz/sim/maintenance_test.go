@@ -7,8 +7,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
-	"weida/internal/testseed"
 )
 
 func TestMaintenanceRunsHaveEveryCase(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/compression"
+	"weida/internal/protocol/compression"
 	"weida/raftstore"
 	"weida/segment"
 )

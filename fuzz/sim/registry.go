@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 

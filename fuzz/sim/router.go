@@ -9,8 +9,8 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/copies"
-	"weida/internal/routing"
+	"weida/internal/protocol/copies"
+	"weida/internal/protocol/routing"
 	"weida/raftstore"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"weida/broker/queue"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 	"weida/wal"
 )

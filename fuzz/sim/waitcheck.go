@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // The rules of a growth run:

@@ -11,7 +11,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // resendingID is the producer id whose program sends its messages again after it has lost the id.

@@ -36,49 +36,60 @@ var layerTable = []layer{
 		"go.etcd.io/raft/v3 google.golang.org/protobuf github.com/zeebo/xxh3", system,
 	},
 
-	{"internal/duration", "", "", system},
-	{"internal/feature", "", "", system},
-	{"internal/input", "internal/input internal/duration", "go.yaml.in/yaml/v4", "net log"},
-	{"internal/certs", "internal/input", "", "os syscall math/rand"},
-	{"internal/spelling", "", "", system},
-	{"internal/memory", "", "", system},
-	{"internal/shell", "", "", system},
-	{"internal/extension", "internal/varint", "", system},
-	{"internal/routing", "", "", system},
-	{"internal/placement", "", "", "time" + system},
-	{"internal/cgroup", "fsync", "", system},
-	{"internal/clocks", "", "", system},
-	{"internal/slowlock", "", "", system},
-	{"internal/socket", "", "", "os log"},
-	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
+	{"internal/text/duration", "", "", system},
+	{"internal/cluster/feature", "", "", system},
+	{"internal/text/input", "internal/text/input internal/text/duration", "go.yaml.in/yaml/v4", "net log"},
+	{"internal/host/certs", "internal/text/input", "", "os syscall math/rand"},
+	{"internal/text/spelling", "", "", system},
+	{"internal/host/memory", "", "", system},
+	{"internal/text/shell", "", "", system},
+	{"broker/internal/extension", "internal/varint", "", system},
+	{"internal/protocol/routing", "", "", system},
+	{"internal/cluster/placement", "", "", "time" + system},
+	{"internal/host/cgroup", "fsync", "", system},
+	{"internal/cluster/clocks", "", "", system},
+	{"internal/host/slowlock", "", "", system},
+	{"internal/host/socket", "", "", "os log"},
+	{"internal/host/asynclog", "internal/host/asynclog", "", "os net syscall"},
 
-	{"broker/queue", "broker/queue internal/extension internal/varint", "", "time io/fs io/ioutil sync context" + system},
 	{
-		"broker/control", "broker/control internal/extension internal/varint internal/duration internal/routing " +
-			"internal/placement", "", system,
+		"broker/queue",
+		"broker/internal/extension broker/queue internal/varint",
+		"", "time io/fs io/ioutil sync context" + system,
+	},
+	{
+		"broker/control",
+		"broker/control broker/internal/extension internal/cluster/placement internal/protocol/routing " +
+			"internal/text/duration internal/varint",
+		"", system,
 	},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
-	{"internal/retry", "broker/wire", "", system},
-	{"internal/copies", "broker/wire", "", system},
-	{"internal/deaths", "broker/wire", "", system},
-	{"internal/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
+	{"internal/protocol/retry", "broker/wire", "", system},
+	{"internal/protocol/copies", "broker/wire", "", system},
+	{"internal/protocol/deaths", "broker/wire", "", system},
+	{"internal/protocol/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
 	{
-		"broker/engine", "broker/queue broker/control broker/wire internal/compression internal/deaths raftstore segment " +
-			"internal/routing broker/internal/amqp/properties",
+		"broker/engine",
+		"broker/control broker/internal/amqp/properties broker/queue broker/wire internal/protocol/compression " +
+			"internal/protocol/deaths internal/protocol/routing raftstore segment",
 		"", "os net syscall math/rand",
 	},
 	{
-		"internal/status", "internal/status internal/routing internal/placement internal/duration broker/control " +
-			"broker/wire raftstore internal/shell", "", "os net/http log syscall math/rand",
+		"internal/admin/status",
+		"broker/control broker/wire internal/admin/status internal/cluster/placement internal/protocol/routing " +
+			"internal/text/duration internal/text/shell raftstore",
+		"", "os net/http log syscall math/rand",
 	},
-	{"internal/backup", "broker/wire", "", system},
-	{"broker/internal/udp", "internal/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
-	{"broker/internal/tcp", "internal/socket", "golang.org/x/sys/unix", "log"},
+	{"cmd/weida/internal/archive", "broker/wire", "", system},
+	{"broker/internal/udp", "internal/host/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
+	{"broker/internal/tcp", "internal/host/socket", "golang.org/x/sys/unix", "log"},
 	{"broker/internal/bodystream", "", "github.com/quic-go/quic-go", system},
 	{"broker/internal/liveness", "", "github.com/quic-go/quic-go", system},
 	{
-		"broker/endpoint", "broker/endpoint broker/internal/udp broker/internal/bodystream broker/internal/liveness fsync " +
-			"internal/input", "github.com/quic-go/quic-go", "log syscall",
+		"broker/endpoint",
+		"broker/endpoint broker/internal/bodystream broker/internal/liveness broker/internal/udp fsync " +
+			"internal/text/input",
+		"github.com/quic-go/quic-go", "log syscall",
 	},
 	{
 		"broker/internal/transport", "broker/endpoint broker/internal/bodystream", "github.com/quic-go/quic-go",
@@ -96,36 +107,38 @@ var layerTable = []layer{
 	{"broker/internal/access", "broker/endpoint broker/control", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
-		"broker/internal/amqp/properties", "broker/internal/amqp/frame internal/deaths internal/routing " + drivers, "",
-		system,
+		"broker/internal/amqp/properties",
+		"broker/internal/amqp/frame internal/protocol/deaths internal/protocol/routing " + drivers,
+		"", system,
 	},
 	{
-		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/input " +
-			"internal/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
-			"internal/memory internal/compression internal/copies broker/internal/amqp/properties",
+		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/text/input " +
+			"internal/text/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
+			"internal/host/memory internal/protocol/compression internal/protocol/copies broker/internal/amqp/properties",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{
 		"broker/connector",
 		"broker/connector broker/connector/driver broker/client broker/control broker/wire broker/endpoint fsync " +
-			"broker/internal/amqp/properties internal/input internal/copies",
+			"broker/internal/amqp/properties internal/text/input internal/protocol/copies",
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
 		"broker/internal/exchange",
-		"broker/client broker/control broker/queue broker/wire internal/copies internal/routing " +
+		"broker/client broker/control broker/queue broker/wire internal/protocol/copies internal/protocol/routing " +
 			"broker/internal/amqp/properties", "", system,
 	},
 	{
-		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint internal/status raftstore " +
-			"internal/deaths " +
-			"wal segment fsync broker/internal/channel broker/internal/access broker/internal/transport " +
-			"broker/internal/bodystream broker/internal/memconn broker/internal/liveness " +
-			"internal/memory internal/compression broker/internal/exchange internal/copies broker/internal/amqp/properties",
+		"broker/internal/session",
+		"broker/endpoint broker/engine broker/internal/access broker/internal/amqp/properties " +
+			"broker/internal/bodystream broker/internal/channel broker/internal/exchange broker/internal/liveness " +
+			"broker/internal/memconn broker/internal/transport broker/queue broker/wire fsync internal/admin/status " +
+			"internal/host/memory internal/protocol/compression internal/protocol/copies internal/protocol/deaths " +
+			"raftstore segment wal",
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
-		"broker/internal/kafkaquorum", "internal/status broker/wire",
+		"broker/internal/kafkaquorum", "internal/admin/status broker/wire",
 		"github.com/twmb/franz-go/pkg/kmsg github.com/twmb/franz-go/pkg/kbin github.com/twmb/franz-go/pkg/kerr " +
 			"golang.org/x/time/rate", "os syscall",
 	},
@@ -134,23 +147,29 @@ var layerTable = []layer{
 		"github.com/go-json-experiment/json", "os syscall",
 	},
 	{
-		"broker/internal/httpmsg", "broker/client broker/control broker/endpoint broker/wire broker/internal/gateway " +
-			"broker/internal/transport " +
-			"broker/internal/httpapi internal/status internal/memory", "github.com/go-json-experiment/json", "syscall",
+		"broker/internal/httpmsg",
+		"broker/client broker/control broker/endpoint broker/internal/gateway broker/internal/httpapi " +
+			"broker/internal/transport broker/wire internal/admin/status internal/host/memory",
+		"github.com/go-json-experiment/json", "syscall",
 	},
 	{
-		"internal/adminclient", "broker/client broker/control broker/endpoint broker/wire internal/status internal/socket",
+		"internal/admin/adminclient",
+		"broker/client broker/control broker/endpoint broker/wire internal/admin/status internal/host/socket",
 		"", "os log",
 	},
 	{
-		"broker/internal/amqp", "broker/client broker/control broker/endpoint broker/queue broker/wire broker/internal " +
-			"internal/adminclient internal/memory internal/shell internal/deaths " +
-			"internal/status internal/copies internal/routing internal/spelling", "golang.org/x/time/rate", "syscall",
+		"broker/internal/amqp",
+		"broker/client broker/control broker/endpoint broker/internal broker/queue broker/wire " +
+			"internal/admin/adminclient internal/admin/status internal/host/memory internal/protocol/copies " +
+			"internal/protocol/deaths internal/protocol/routing internal/text/shell internal/text/spelling",
+		"golang.org/x/time/rate", "syscall",
 	},
 	{ // broker/admin is above every package in broker/internal
-		"broker/internal", "broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal " +
-			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status internal/copies " +
-			"internal/memory internal/routing internal/deaths internal/placement internal/cgroup",
+		"broker/internal",
+		"broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal broker/peer " +
+			"broker/queue broker/wire fsync internal/admin/status internal/cluster/placement internal/host/cgroup " +
+			"internal/host/memory internal/protocol/copies internal/protocol/deaths internal/protocol/routing " +
+			"raftstore segment wal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{
@@ -181,8 +200,8 @@ var layerTable = []layer{
 	{"examples", "broker/client", "", ""},
 	{"clients", "", "", ""},
 	{"internal/testbed/inprocess", "broker raftstore fsync internal", "", ""},
-	{"internal/testbed/virtual", "internal/socket internal/compression", "", ""},
-	{"internal/testseed", "internal/testbed/tier", "", ""},
+	{"internal/testbed/virtual", "internal/host/socket internal/protocol/compression", "", ""},
+	{"internal/testbed/testseed", "internal/testbed/tier", "", ""},
 	{"internal/testbed", "internal broker raftstore wal segment fsync", "*", ""},
 	{"fuzz", "fuzz internal broker raftstore wal segment fsync", "*", ""},
 }
@@ -220,15 +239,15 @@ func layerOf(s *source) (best layer, ok bool) {
 // violation returns why the layer may not import package p, or "" if it may.
 func (l layer) violation(p string) string {
 	if own, ok := strings.CutPrefix(p, module+"/"); ok {
-		if within(own, "internal/testbed") && !within(l.dir, "internal/testbed internal/testseed bench fuzz") {
+		if within(own, "internal/testbed") && !within(l.dir, "internal/testbed internal/testbed/testseed bench fuzz") {
 			return "the test bed is not part of the product"
 		}
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
 			return "only the command links the client libraries of other brokers"
 		}
 		// These have only a table or a mutex. Whoever may know the codes may know their causes.
-		open := within(own, "internal/feature internal/slowlock internal/clocks") ||
-			own == "internal/retry" && within("broker/wire", l.own)
+		open := within(own, "internal/cluster/feature internal/host/slowlock internal/cluster/clocks") ||
+			own == "internal/protocol/retry" && within("broker/wire", l.own)
 		if !within(own, l.own) && !open {
 			return "not a lower layer"
 		}
@@ -263,11 +282,11 @@ var fileCalls = words(`Chdir Chmod Chown Chtimes CopyFS Create CreateTemp DirFS 
 
 // TestFileCalls keeps file-system calls in package fsync, so that one place decides what is durable, and so that memfs
 // and faultfs see everything the store does. Commands, benchmarks, the test beds and the rigs are exempt. So is
-// internal/input, which reads users' files and follows their links.
+// internal/text/input, which reads users' files and follows their links.
 func TestFileCalls(t *testing.T) { check(t, fileSystem) }
 
 func fileSystem(s *source) []finding {
-	if s.test() || s.in("fsync", "cmd", "bench", "fuzz", "internal/testbed", "internal/input", "broker/brokertest") {
+	if s.test() || s.in("fsync", "cmd", "bench", "fuzz", "internal/testbed", "internal/text/input", "broker/brokertest") {
 		return nil
 	}
 	var list []finding
@@ -287,13 +306,13 @@ func sockets(s *source) (list []finding) {
 	// FreePorts tries real ports, and hostTowards asks the kernel for a route. Neither sends anything.
 	exempt := s.in("broker/internal/udp", "broker/internal/tcp") || s.name == "broker/endpoint/free.go" ||
 		s.name == "broker/internal/cluster/address.go"
-	if s.test() || exempt || !s.in("broker", "internal/adminclient") {
+	if s.test() || exempt || !s.in("broker", "internal/admin/adminclient") {
 		return nil
 	}
 	for _, c := range s.selectors() {
 		opens := strings.HasPrefix(c.name, "Dial") || strings.HasPrefix(c.name, "Listen") && c.name != "Listener"
 		if opens && (c.pkg == "net" || c.pkg == "crypto/tls") {
-			list = append(list, s.at(c.pos, "%s.%s: use package internal/socket", c.pkg, c.name))
+			list = append(list, s.at(c.pos, "%s.%s: use package internal/host/socket", c.pkg, c.name))
 		}
 	}
 	return list

@@ -44,8 +44,8 @@ func TestRules(t *testing.T) {
 		{fileSystem, "fsync/a.go", "import \"os\"\nvar _ = os.Open", ""},
 		{fileSystem, "wal/a_test.go", "import \"os\"\nvar _ = os.Open", ""},
 
-		{sockets, "broker/a.go", "import \"net\"\nvar _ = net.Listen", "internal/socket"},
-		{sockets, "broker/a.go", "import \"crypto/tls\"\nvar _ tls.Dialer", "internal/socket"},
+		{sockets, "broker/a.go", "import \"net\"\nvar _ = net.Listen", "internal/host/socket"},
+		{sockets, "broker/a.go", "import \"crypto/tls\"\nvar _ tls.Dialer", "internal/host/socket"},
 		{sockets, "broker/a.go", "import \"net\"\nvar _ net.Listener", ""},
 
 		{deterministic, "wal/a.go", "import \"time\"\nvar _ = time.Now", "injected clock"},

@@ -13,8 +13,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/retry"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/retry"
 )
 
 // Dialer connects to a node's admin port.

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // amqpClient is the name of the client that AddAMQPClient registers.

@@ -16,7 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/fsync"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/wal"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 

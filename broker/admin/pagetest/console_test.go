@@ -16,7 +16,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/certs"
+	"weida/internal/host/certs"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )

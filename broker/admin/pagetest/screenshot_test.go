@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // TestScreenshot adds queues to a running development cluster, puts them under a light load for the two minutes that

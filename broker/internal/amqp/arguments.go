@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // queueRequest is a queue.declare in weida's terms.

@@ -7,7 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // RabbitMQ accepts any argument that it does not know, and applications use that for their own purposes. The listener

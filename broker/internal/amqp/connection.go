@@ -17,7 +17,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/httpapi"
-	"weida/internal/slowlock"
+	"weida/internal/host/slowlock"
 )
 
 // connection is one client's connection.

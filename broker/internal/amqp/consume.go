@@ -11,9 +11,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/feature"
-	"weida/internal/memory"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/host/memory"
 )
 
 // This file has basic.consume, basic.cancel and basic.qos.

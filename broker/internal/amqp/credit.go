@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // A consumer's credit in its queue is the lower of two numbers: its ended deliveries plus the prefetch count, and its

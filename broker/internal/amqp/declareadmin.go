@@ -11,7 +11,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // adminCallsMax limits the listener's concurrent requests to the admin API. It is below the API's limit for one key, so

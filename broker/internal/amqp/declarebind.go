@@ -10,8 +10,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
-	"weida/internal/adminclient"
-	"weida/internal/routing"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/routing"
 )
 
 // bindRequest is a bind or an unbind, with the client's names.

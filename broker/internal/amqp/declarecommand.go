@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/shell"
+	"weida/internal/text/shell"
 )
 
 // This file writes the commands that a listener with `declare: check` suggests instead of making a change.

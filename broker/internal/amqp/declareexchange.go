@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/adminclient"
-	"weida/internal/routing"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/routing"
 )
 
 const (

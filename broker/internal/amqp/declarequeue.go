@@ -11,8 +11,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/feature"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
 )
 
 const (

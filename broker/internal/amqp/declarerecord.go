@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/adminclient"
-	"weida/internal/routing"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/routing"
 )
 
 // A binding, a dead-letter route and an alternate exchange work only while a client that made them has the

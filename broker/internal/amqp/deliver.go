@@ -12,7 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/deaths"
+	"weida/internal/protocol/deaths"
 )
 
 // This file turns a delivery of a queue into a message for the connection's writer.

@@ -8,8 +8,8 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
-	"weida/internal/deaths"
-	"weida/internal/routing"
+	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/routing"
 )
 
 // This file has what a consumer learns of a message's way: its exchange and routing key, its deaths and its attempts.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Counters returns the listener's counters. They are zero for a nil Server.

@@ -8,7 +8,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // wantHeader is the entry of a message's header table that names the evidence for its confirm.

@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/exchange"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 const (

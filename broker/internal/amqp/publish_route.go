@@ -12,7 +12,7 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 )
 
 // This file finds the queues of a published message, and checks the publisher's permissions.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // A client that stops in the middle of a message keeps the memory for it. This file closes such connections, but only

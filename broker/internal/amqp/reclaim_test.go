@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 const testPool = 1 << 20

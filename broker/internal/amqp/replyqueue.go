@@ -14,8 +14,8 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
-	"weida/internal/adminclient"
-	"weida/internal/slowlock"
+	"weida/internal/admin/adminclient"
+	"weida/internal/host/slowlock"
 )
 
 // All replies to the requesters on one node go through one queue, so a confirm says that a reply is stored. The node

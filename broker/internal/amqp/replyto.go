@@ -9,7 +9,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // Direct reply-to: a consumer of replyToName gets an address, which replaces that name in the reply-to property of its

@@ -28,8 +28,8 @@ import (
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/memory"
-	"weida/internal/slowlock"
+	"weida/internal/host/memory"
+	"weida/internal/host/slowlock"
 )
 
 // Options connect a Server to its node.

@@ -12,7 +12,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 const (

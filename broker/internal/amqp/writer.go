@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/connector"
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Connectors returns the live state of the connectors that this node runs, in order of uid.

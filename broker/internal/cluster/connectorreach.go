@@ -12,8 +12,8 @@ import (
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/copies"
-	"weida/internal/routing"
+	"weida/internal/protocol/copies"
+	"weida/internal/protocol/routing"
 )
 
 const (

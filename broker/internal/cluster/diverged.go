@@ -10,7 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/datadir"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/raftstore"
 )
 

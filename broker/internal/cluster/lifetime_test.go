@@ -8,8 +8,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/deaths"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/deaths"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

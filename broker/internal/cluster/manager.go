@@ -39,9 +39,9 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
-	"weida/internal/clocks"
-	"weida/internal/feature"
-	"weida/internal/placement"
+	"weida/internal/cluster/clocks"
+	"weida/internal/cluster/feature"
+	"weida/internal/cluster/placement"
 	"weida/raftstore"
 	"weida/wal"
 )

@@ -13,7 +13,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/registry"
 	"weida/broker/queue"
-	"weida/internal/copies"
+	"weida/internal/protocol/copies"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/recovery"
 	"weida/broker/peer"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/raftstore"
 	"weida/wal"
 )

@@ -13,7 +13,7 @@ import (
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
-	"weida/internal/clocks"
+	"weida/internal/cluster/clocks"
 	"weida/raftstore"
 	"weida/wal"
 )

@@ -8,7 +8,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/access"
 	"weida/broker/internal/registry"
-	"weida/internal/slowlock"
+	"weida/internal/host/slowlock"
 )
 
 // revocationPause precedes each check. Meanwhile the streams of a revoked client end, and changes are gathered.

@@ -9,7 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // membersFile lists the members as JSON, followed by a digest. A node that has lost its control log finds the others

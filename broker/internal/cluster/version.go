@@ -10,7 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 

@@ -7,7 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
 )
 
 // ErrStopped refuses a message that only stopped bindings would lead to a queue. It is shared, and must not be changed.

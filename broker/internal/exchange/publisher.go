@@ -12,8 +12,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/copies"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/copies"
 )
 
 // Publisher routes the messages of one client's stream to one exchange. One goroutine at a time calls its methods.

@@ -8,7 +8,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/copies"
+	"weida/internal/protocol/copies"
 )
 
 // The times of a Sender's targets. Its client cannot resend without the risk of a duplicate, so they outlast a slow

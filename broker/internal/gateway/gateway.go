@@ -14,8 +14,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/memory"
-	"weida/internal/retry"
+	"weida/internal/host/memory"
+	"weida/internal/protocol/retry"
 )
 
 // Limits of the pools.

@@ -12,7 +12,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/gateway"
 	"weida/broker/wire"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

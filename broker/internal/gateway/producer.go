@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // producerKey says which requests can use a producer.

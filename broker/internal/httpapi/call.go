@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/duration"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/text/duration"
 )
 
 // Call is a request with its path and query parsed.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Operations is what the routes need of a node beyond admin.Node. That interface is released and cannot grow, so each

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Refusal is an error that the handler sends to the client.

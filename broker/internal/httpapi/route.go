@@ -7,8 +7,8 @@ import (
 	"strings"
 	"unicode"
 
-	"weida/internal/spelling"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/text/spelling"
 )
 
 // Route is one method on one path. The handler and the OpenAPI description use the same table of routes.

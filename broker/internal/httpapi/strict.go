@@ -18,9 +18,9 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"weida/broker/control"
-	"weida/internal/input"
-	"weida/internal/spelling"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/text/input"
+	"weida/internal/text/spelling"
 )
 
 // DepthMax limits how deeply a body nests. A resource needs 5 levels.

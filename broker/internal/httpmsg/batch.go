@@ -12,7 +12,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // batchMax limits the messages of a batch, and the settlements of a settle. It is below gateway.Window, so that a whole

@@ -11,7 +11,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // call is one request of a message route.

@@ -13,7 +13,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // A short text can be a thousand messages, which count against the limit of memory.

@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // This file counts requests against the node's memory budget. Each request is a holder of its own. One that has waited

@@ -13,7 +13,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // PublishResult is how one publish ended. `weida pub -o json` prints the same.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // route is how a client reached this node.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // The addresses are only encoded. Nothing dials them.

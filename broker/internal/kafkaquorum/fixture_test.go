@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // fixture is three nodes, as n2 sees them. n1 leads the control group and the queue "orders", and n3 owns "audit". The

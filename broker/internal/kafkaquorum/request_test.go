@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func TestApiVersions(t *testing.T) {

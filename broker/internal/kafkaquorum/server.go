@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Limits of the port.

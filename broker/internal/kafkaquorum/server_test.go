@@ -16,7 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func startServer(t *testing.T, o Options) *Server {

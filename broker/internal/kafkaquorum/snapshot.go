@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // controlTopic is the name of the control group. Kafka's clients ask for the quorum of this topic.

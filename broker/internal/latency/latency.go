@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // The bounds are 32, 48, 64, 96 … microseconds: two for each doubling, up to about 34 s.

@@ -16,7 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/liveness"
 	"weida/broker/wire"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"

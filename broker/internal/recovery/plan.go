@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/registry"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Plan says which log continues each group, and which members are given up.

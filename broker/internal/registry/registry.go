@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/raftstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/compression"
+	"weida/internal/protocol/compression"
 	"weida/segment"
 )
 

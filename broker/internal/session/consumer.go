@@ -14,9 +14,9 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
-	"weida/internal/memory"
-	"weida/internal/slowlock"
+	"weida/internal/cluster/feature"
+	"weida/internal/host/memory"
+	"weida/internal/host/slowlock"
 )
 
 const (

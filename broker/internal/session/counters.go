@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"weida/broker/wire"
-	"weida/internal/copies"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/copies"
 )
 
 // counters count the server's work since it started. The zero value is ready.

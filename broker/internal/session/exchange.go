@@ -13,8 +13,8 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
-	"weida/internal/copies"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
+	"weida/internal/protocol/copies"
 )
 
 // exchangeProducer is one stream that publishes to one exchange. Any node serves it, so it is never forwarded.

@@ -10,7 +10,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/deaths"
+	"weida/internal/protocol/deaths"
 	"weida/raftstore"
 )
 

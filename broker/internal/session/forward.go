@@ -15,8 +15,8 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/feature"
-	"weida/internal/slowlock"
+	"weida/internal/cluster/feature"
+	"weida/internal/host/slowlock"
 )
 
 // Forwarding serves a client that sent SINGLE. The node opens the same stream at the queue's leader, names the client

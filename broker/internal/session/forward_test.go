@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 	"weida/internal/testbed/virtual"
 )
 

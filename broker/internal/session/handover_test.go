@@ -15,7 +15,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/channel"
 	"weida/broker/wire"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 	"weida/internal/testbed/virtual"
 )
 

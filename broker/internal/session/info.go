@@ -4,7 +4,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // describer makes the MESSAGE_INFO frames for messages that were looked up at about the same time.

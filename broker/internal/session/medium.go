@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/engine"
 	"weida/broker/queue"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 	"weida/raftstore"
 	"weida/segment"
 )

@@ -13,7 +13,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/copies"
+	"weida/internal/protocol/copies"
 )
 
 // need is the permission that a stream requires. The zero value requires only a known key.

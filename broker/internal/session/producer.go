@@ -14,9 +14,9 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/compression"
-	"weida/internal/memory"
-	"weida/internal/retry"
+	"weida/internal/host/memory"
+	"weida/internal/protocol/compression"
+	"weida/internal/protocol/retry"
 	"weida/raftstore"
 )
 

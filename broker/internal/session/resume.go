@@ -13,7 +13,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 // This file decides what becomes of a consumer's deliveries when its stream ends, and begins a stream that resumes.

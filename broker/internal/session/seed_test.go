@@ -1,5 +1,5 @@
 package session
 
-import "weida/internal/testseed"
+import "weida/internal/testbed/testseed"
 
 func init() { testseed.FixRapid() }

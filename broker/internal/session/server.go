@@ -19,7 +19,7 @@ import (
 	"weida/broker/internal/memconn"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 )
 
 // Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies and Memory are

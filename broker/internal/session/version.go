@@ -8,7 +8,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // upgraded reports whether the cluster version allows headers, delays and leases.

@@ -3,7 +3,7 @@ package slownode
 import (
 	"time"
 
-	"weida/internal/cgroup"
+	"weida/internal/host/cgroup"
 )
 
 // throttle follows the CPU limits of the process's control groups. Timers alone miss such a limit: a sleep that ends

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/cgroup"
+	"weida/internal/host/cgroup"
 )
 
 func TestThrottling(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"context"
 	"net"
 
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 )
 
 // Listen is net.Listen for TCP. Linux would otherwise keep megabytes for each client that does not read, and charge

@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/netip"
 
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 )
 
 // Listen opens the socket of a node. Unless unreachable is nil, it receives what ReportUnreachable describes.

@@ -18,7 +18,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/fsync"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/wal"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/fsync"
-	"weida/internal/certs"
+	"weida/internal/host/certs"
 )
 
 // Certificate describes the files of the https port.

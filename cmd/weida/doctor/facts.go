@@ -3,8 +3,8 @@ package doctor
 import (
 	"time"
 
-	"weida/internal/certs"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/host/certs"
 )
 
 // Target is what to check: a data directory, and the settings from its node file.

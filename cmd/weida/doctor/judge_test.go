@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)

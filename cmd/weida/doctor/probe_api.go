@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // API is an admin API, and the keys with which to call it. Without an Identity it is a loopback port.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/fsync"
-	"weida/internal/cgroup"
+	"weida/internal/host/cgroup"
 )
 
 func probeKernel() Kernel {

@@ -16,7 +16,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 const (

@@ -18,9 +18,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/input/document"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/text/input/document"
 )
 
 // The admin API's documents. Those that can hold secrets have a redact method.

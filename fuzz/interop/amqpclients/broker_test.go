@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/certs"
+	"weida/internal/host/certs"
 	"weida/internal/testbed"
 	"weida/internal/testbed/rabbitmq"
 	"weida/internal/testbed/testca"

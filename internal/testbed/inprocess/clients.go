@@ -6,7 +6,7 @@ import (
 	"iter"
 
 	"weida/broker/client"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // ClientOptions returns the options of a client with Key that knows the given nodes, or all nodes if none is given.

@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"weida/broker/client"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/history"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/copies"
+	"weida/internal/protocol/copies"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 )

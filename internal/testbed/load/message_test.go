@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/compression"
+	"weida/internal/protocol/compression"
 	"weida/internal/testbed/history"
 	"weida/segment"
 )

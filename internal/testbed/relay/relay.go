@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 )
 
 // Client stands for any client where the index of a node is expected.

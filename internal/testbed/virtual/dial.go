@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/http"
 
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 )
 
 // TCPConn has the methods of *net.TCPConn that a simulated connection has too.

@@ -18,8 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weida/internal/compression"
-	"weida/internal/socket"
+	"weida/internal/host/socket"
+	"weida/internal/protocol/compression"
 )
 
 // simulated has one host for each test. The hosts are loopback addresses, because some ports of a node accept no other.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/socket"
+	"weida/internal/host/socket"
 )
 
 func must[T any](value T, err error) T {

@@ -9,7 +9,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/testseed"
+	"weida/internal/testbed/testseed"
 	"weida/segment"
 )
 

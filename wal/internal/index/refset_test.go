@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weida/internal/testseed"
+	"weida/internal/testbed/testseed"
 	"weida/segment"
 )
 

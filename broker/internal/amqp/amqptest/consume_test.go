@@ -11,7 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/queue"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )

@@ -16,7 +16,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/slowlock"
+	"weida/internal/host/slowlock"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

@@ -13,7 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
 

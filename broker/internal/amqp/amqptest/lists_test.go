@@ -14,8 +14,8 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/certs"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/host/certs"
 	"weida/internal/testbed/virtual"
 )
 

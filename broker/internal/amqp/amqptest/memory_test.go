@@ -12,9 +12,9 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/adminclient"
-	"weida/internal/memory"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/host/memory"
 	"weida/internal/testbed/virtual"
 )
 

@@ -17,8 +17,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/deaths"
-	"weida/internal/routing"
+	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/routing"
 )
 
 // Table gives a headers exchange the headers of a message. For a message from an AMQP publisher, those are the entries

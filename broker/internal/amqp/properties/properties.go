@@ -14,8 +14,8 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/deaths"
-	"weida/internal/routing"
+	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/routing"
 )
 
 // persistent is the delivery mode of a message that survives a restart.

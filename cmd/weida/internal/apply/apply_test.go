@@ -12,8 +12,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // A resource is never batched with one that it depends on or replaces.

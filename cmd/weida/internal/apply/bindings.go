@@ -13,9 +13,9 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/routing"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
 )
 
 // splitBindings returns a manifest as the node takes it, and the bindings that it lists. Those are nil unless it is an

@@ -8,8 +8,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/input/document"
+	"weida/internal/admin/adminclient"
+	"weida/internal/text/input/document"
 )
 
 // Differ compares the manifests of one command's input with a cluster.

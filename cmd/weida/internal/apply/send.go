@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // Send applies or creates the resources, and returns those that were accepted. It passes each result to report, and

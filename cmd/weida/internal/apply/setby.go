@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // putOnBehalf sends a manifest that has setBy. A new resource depends on that client's permissions, and not on the

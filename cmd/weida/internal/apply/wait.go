@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // silentPolls is the number of polls, about a second's worth, before a wait starts to print its reason.

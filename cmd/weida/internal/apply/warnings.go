@@ -10,7 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // SpecWarnings returns what is valid in applied specs, but cannot take effect or is probably not meant.

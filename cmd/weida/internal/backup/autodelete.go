@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/wording"
-	archive "weida/internal/backup"
 )
 
 // An auto-delete queue ends after its last consumer. A restored one has had no consumer, and its subscriber may never

@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

@@ -1,5 +1,4 @@
-// Package backup copies a running cluster to a file, and restores it. Package weida/internal/backup has the file's
-// format.
+// Package backup copies a running cluster to a file, and restores it. Package archive has the file's format.
 package backup
 
 import (
@@ -15,14 +14,14 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
-	"weida/internal/retry"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/retry"
 )
 
 // Options are the choices of a backup.

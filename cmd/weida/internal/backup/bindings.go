@@ -9,9 +9,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
+	"weida/internal/admin/adminclient"
 )
 
 // This file holds what backup and restore do about exchanges and their bindings.

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
-	"weida/internal/feature"
+	"weida/cmd/weida/internal/archive"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
 )
 
 // A dead message with several targets stays in its queue until all have their copies. This file keeps a restore from

@@ -16,9 +16,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

@@ -10,9 +10,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
+	"weida/internal/admin/adminclient"
 )
 
 // This file holds what backup and restore do about headers, delays and dead letters.

@@ -8,11 +8,11 @@ import (
 	"os"
 	"path/filepath"
 
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/durable"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
-	archive "weida/internal/backup"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // backupFlushBytes is how much is written between two flushes. A node on the same file system would otherwise wait for

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 const (

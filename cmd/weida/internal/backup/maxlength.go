@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"weida/broker/control"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // checkMaxLength checks that a queue would drop none of its restored messages. A backup can exceed the maximum length

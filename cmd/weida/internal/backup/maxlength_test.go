@@ -8,9 +8,9 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
-	"weida/internal/feature"
+	"weida/cmd/weida/internal/archive"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
 

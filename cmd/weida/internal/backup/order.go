@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // This file orders queues by the ways that their dead letters take.

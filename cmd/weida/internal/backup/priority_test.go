@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	archive "weida/internal/backup"
+	"weida/cmd/weida/internal/archive"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	archive "weida/internal/backup"
+	"weida/cmd/weida/internal/archive"
 )
 
 // Selection is the queues that a backup or a restore is limited to.

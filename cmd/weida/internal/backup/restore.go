@@ -8,11 +8,11 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
+	"weida/internal/admin/adminclient"
 )
 
 // RestoreOptions are the choices of a restore.

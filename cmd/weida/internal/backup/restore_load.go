@@ -10,12 +10,12 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
-	"weida/internal/feature"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
 )
 
 const (

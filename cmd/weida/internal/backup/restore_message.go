@@ -10,9 +10,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/wording"
-	archive "weida/internal/backup"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // This file decides how a message of a backup is published. The plan and the load both use it, so they agree.

@@ -14,12 +14,12 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	archive "weida/internal/backup"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // restoreStep is what a restore does for one resource.

@@ -6,7 +6,7 @@ import (
 	"unicode"
 
 	"weida/broker/control"
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // ignoredValueMax limits the text that is kept of an ignored argument's value, in bytes.

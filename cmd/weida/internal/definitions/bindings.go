@@ -7,8 +7,8 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/input/document"
-	"weida/internal/routing"
+	"weida/internal/protocol/routing"
+	"weida/internal/text/input/document"
 )
 
 func (c *converter) convertBindings() {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // Limits of a definitions file.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // The types of queues. A resource that is no queue has the type exchangeKind here.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/feature"
-	"weida/internal/input"
-	"weida/internal/input/document"
+	"weida/internal/cluster/feature"
+	"weida/internal/text/input"
+	"weida/internal/text/input/document"
 )
 
 // This file sets the times, the lengths and the delivery limit of a queue.

@@ -9,7 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // The keys of policies. With "x-" before them, all but the last are arguments of a queue.

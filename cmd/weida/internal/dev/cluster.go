@@ -20,8 +20,8 @@ import (
 	"weida/cmd/weida/internal/server"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/wal"
 )
 

@@ -22,8 +22,8 @@ import (
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // DefaultDir is where `dev` keeps its nodes.

@@ -8,7 +8,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // The exit statuses; see docs/reference/cli.md.

@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // TestStatus: each kind of error has the exit status that the reference names.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func TestWhatEndsWithItsClusterIsLeftOut(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )

@@ -12,9 +12,9 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/feature"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
 )
 
 // TransferWarning says why a leadership may not stay where a transfer takes it, or returns "".

@@ -10,8 +10,8 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // --wait ends if the node does not come to lead, or has led too briefly to be seen.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // redriveRetry is how long a redrive goes on asking after it has lost a node or the queue's leader.

@@ -6,7 +6,7 @@ import (
 	"weida/broker"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/server"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // surveyFileMax bounds a survey file, in bytes.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // ExchangeSpec is the spec of an exchange in a manifest. In the admin API, the bindings have routes of their own.

@@ -12,9 +12,9 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/input"
-	"weida/internal/input/document"
+	"weida/internal/admin/adminclient"
+	"weida/internal/text/input"
+	"weida/internal/text/input/document"
 )
 
 // Kinds are the kinds that can be applied.

@@ -13,7 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // TestParseManifests checks valid documents and the errors for invalid ones.

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // Set is resources that belong to no cluster.

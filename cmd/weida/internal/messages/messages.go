@@ -14,7 +14,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/feature"
+	"weida/internal/cluster/feature"
 )
 
 // CheckNames rejects a queue name or id that does not fit in a frame. what names the kind of id.

@@ -12,7 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/retry"
+	"weida/internal/protocol/retry"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/input"
+	"weida/internal/text/input"
 )
 
 // source produces the messages to publish.

@@ -12,7 +12,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/memory"
+	"weida/internal/host/memory"
 	"weida/raftstore"
 )
 

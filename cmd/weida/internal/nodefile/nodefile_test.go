@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/internal/input/document"
+	"weida/internal/text/input/document"
 )
 
 // A node file never names a queue, and an unknown key is shown with a similar key or all keys of its section.

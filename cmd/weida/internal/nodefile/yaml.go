@@ -12,9 +12,9 @@ import (
 
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
-	"weida/internal/input"
-	"weida/internal/input/document"
-	"weida/internal/spelling"
+	"weida/internal/text/input"
+	"weida/internal/text/input/document"
+	"weida/internal/text/spelling"
 )
 
 const configFileMax = 1 << 20

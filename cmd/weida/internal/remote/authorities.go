@@ -14,8 +14,8 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // Authorities returns the certificate authorities of the members that answer, as PEM. It also fails if one is missing.

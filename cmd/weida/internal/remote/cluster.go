@@ -18,8 +18,8 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/input"
+	"weida/internal/admin/adminclient"
+	"weida/internal/text/input"
 )
 
 // Cluster is the cluster that a context file names. Each call reads the file.

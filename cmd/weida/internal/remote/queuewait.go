@@ -16,8 +16,8 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
-	"weida/internal/retry"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/retry"
 )
 
 const (

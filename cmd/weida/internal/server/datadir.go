@@ -17,7 +17,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/input"
+	"weida/internal/text/input"
 	"weida/wal"
 )
 

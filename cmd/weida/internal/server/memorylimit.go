@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"weida/internal/cgroup"
-	"weida/internal/memory"
+	"weida/internal/host/cgroup"
+	"weida/internal/host/memory"
 )
 
 // memoryLimitEvery is the interval at which the limit is read. It can change while the node runs.

@@ -18,12 +18,12 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/asynclog"
+	"weida/internal/admin/status"
 	"weida/internal/connectors/amqp"
 	"weida/internal/connectors/jetstream"
 	"weida/internal/connectors/kafka"
 	"weida/internal/connectors/rabbitmq"
-	"weida/internal/status"
+	"weida/internal/host/asynclog"
 )
 
 // connectorDrivers are the other brokers that a node can connect to. Only this command links their client libraries.

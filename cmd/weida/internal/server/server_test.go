@@ -15,7 +15,7 @@ import (
 	"weida/broker"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 	"weida/wal"
 )
 

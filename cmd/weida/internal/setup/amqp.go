@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // amqpOffset leads from a node's port to that of its AMQP listener, and from the usual 7443 to the usual 5671.

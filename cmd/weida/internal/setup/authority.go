@@ -19,8 +19,8 @@ import (
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
-	"weida/internal/certs"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/host/certs"
 )
 
 // The files of the authority in the admin's folder, and the file that it issues to a node.

@@ -14,7 +14,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 // clientSetup registers a key for one client, and writes the client's folder.

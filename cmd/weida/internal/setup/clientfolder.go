@@ -17,8 +17,8 @@ import (
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/durable"
 	"weida/fsync"
-	"weida/internal/input"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/text/input"
 )
 
 // clientFolder is the directory that holds a client's context file and keys. The first key is CLIENT.key, and later

@@ -12,9 +12,9 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
-	"weida/internal/certs"
-	"weida/internal/input"
-	"weida/internal/status"
+	"weida/internal/admin/status"
+	"weida/internal/host/certs"
+	"weida/internal/text/input"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 func must(t *testing.T, err error) {

@@ -17,7 +17,7 @@ import (
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Issuance writes issuers for members of a running cluster. It changes nothing in the cluster.

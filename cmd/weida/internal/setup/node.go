@@ -20,8 +20,8 @@ import (
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // Enrolment adds or replaces a member, and writes the folder with which it starts.

@@ -11,7 +11,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 func newToken() string { return control.TokenPrefix + rand.Text() + rand.Text() }

@@ -14,8 +14,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/adminclient"
-	"weida/internal/status"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 )
 
 // localHeaders stay on this machine: the secret, the cookies of other programs on the loopback interface, and the

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weida/internal/adminclient"
+	"weida/internal/admin/adminclient"
 )
 
 const testSecret = "SECRET"

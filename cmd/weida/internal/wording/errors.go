@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/input/document"
-	"weida/internal/spelling"
+	"weida/internal/text/input/document"
+	"weida/internal/text/spelling"
 )
 
 // Distinct joins errors, each text once.

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"weida/broker/control"
-	"weida/internal/adminclient"
-	"weida/internal/shell"
+	"weida/internal/admin/adminclient"
+	"weida/internal/text/shell"
 )
 
 // Printable returns a user's text for a terminal. Text with a control character or invalid UTF-8 is quoted.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/internal/status"
+	"weida/internal/admin/status"
 )
 
 // Size formats a byte count.
