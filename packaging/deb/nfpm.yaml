@@ -24,6 +24,9 @@ contents:
   - {src: packaging/deb/sysctl.conf, dst: /usr/lib/sysctl.d/30-weida.conf}
   - {dst: /etc/weida, type: dir, file_info: {mode: 0o750}}
   - {src: LICENSE, dst: /usr/share/doc/weida/copyright}
+  - {src: LICENSE, dst: /usr/share/doc/weida/LICENSE}
+  - {src: CONTRIBUTING.md, dst: /usr/share/doc/weida/CONTRIBUTING.md}
+  - {src: SECURITY.md, dst: /usr/share/doc/weida/SECURITY.md}
   - {src: README.md, dst: /usr/share/doc/weida/README.md}
   - {src: STORE.md, dst: /usr/share/doc/weida/STORE.md}
   - {src: docs, dst: /usr/share/doc/weida/docs, type: tree}
