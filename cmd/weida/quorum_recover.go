@@ -75,11 +75,19 @@ func newQuorumRecover() *cobra.Command {
 func (o *recoverFlags) report() io.Writer {
 	switch {
 	case !o.json:
-		return os.Stdout
+		return visibleWriter{os.Stdout}
 	case o.dry || o.yes:
 		return io.Discard
 	}
-	return os.Stderr
+	return visibleWriter{os.Stderr}
+}
+
+// visibleWriter escapes the invisible characters of names. A write must not end within a character.
+type visibleWriter struct{ to io.Writer }
+
+func (w visibleWriter) Write(b []byte) (int, error) {
+	_, err := io.WriteString(w.to, wording.Visible(string(b)))
+	return len(b), err
 }
 
 // recoverQueues plans the recovery of all the queues before it changes any.
@@ -134,7 +142,8 @@ func printIfJSON[T any](o *recoverFlags, v T) error {
 const survivorColumns = "GROUP\tNODE\tTERM\tLAST ENTRY\tMESSAGES\tNEXT OFFSET\tPLAN"
 
 func printQueuePlan(out io.Writer, p *status.RecoverResponse) {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	table := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := visibleWriter{table} // a column's width counts the escapes
 	fmt.Fprintln(w, survivorColumns)
 	for _, r := range p.Replicas {
 		if r.Why != "" {
@@ -144,7 +153,7 @@ func printQueuePlan(out io.Writer, p *status.RecoverResponse) {
 		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%d\t%s\n", p.Group, r.Node, r.Term, r.Index, r.Messages, r.NextOffset,
 			keepOrAside(r.Node == p.Keep))
 	}
-	_ = w.Flush() // a write error shows on the next write, or at exit
+	_ = table.Flush() // a write error shows on the next write, or at exit
 	fmt.Fprintf(out, "\nMay be lost:\n  %s: %s\n\n", p.Group, p.Loss)
 }
 
@@ -247,7 +256,8 @@ func printClusterPlan(out io.Writer, p *broker.RecoveryPlan) {
 	}
 	fmt.Fprintf(out, "Plan:       %s\nSurvivors:  %s\nRemoved:    %s\n\n", p.ID, namesOrNone(survivors), namesOrNone(lost))
 	groups := append([]broker.RecoveryGroup{p.Control}, p.Queues...)
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	table := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	w := visibleWriter{table} // a column's width counts the escapes
 	fmt.Fprintln(w, survivorColumns)
 	for _, g := range groups {
 		if len(g.Copies) == 0 {
@@ -269,7 +279,7 @@ func printClusterPlan(out io.Writer, p *broker.RecoveryPlan) {
 		fmt.Fprintf(w, "uid %d\t%s\t%d\t%d\t%d\t%d\tset aside: the kept control log has no such queue\n", c.Group, c.Node,
 			c.Term, c.Index, c.Messages, c.NextOffset)
 	}
-	_ = w.Flush() // a write error shows on the next write, or at exit
+	_ = table.Flush() // a write error shows on the next write, or at exit
 	fmt.Fprintln(out, "\nMay be lost:")
 	for _, g := range groups {
 		fmt.Fprintf(out, "  %s: %s\n", g.Name, g.Loss)

@@ -16,6 +16,8 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -376,4 +378,21 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	d.serve("new/n3", "")
 	d.run(0, "", "status --wait healthy --timeout 2m")
 	d.verify()
+}
+
+func TestRecoveryPlansShowInvisibleCharacters(t *testing.T) {
+	const name = "queue/a\u202eb"
+	var out strings.Builder
+	printQueuePlan(visibleWriter{&out}, &status.RecoverResponse{
+		Group: name, Keep: "n1", Replicas: []status.RecoverReplica{{Node: "n1"}},
+	})
+	printClusterPlan(visibleWriter{&out}, &broker.RecoveryPlan{Queues: []broker.RecoveryGroup{{Name: name}}})
+	shown := wording.Visible(name)
+	header, rows, _ := strings.Cut(out.String(), "\n")
+	if strings.Count(rows, shown) != 4 || strings.Index(header, "NODE") != strings.Index(rows, "n1") {
+		t.Errorf("want %s four times, in aligned columns:\n%s", shown, &out)
+	}
+	if _, ok := new(recoverFlags).report().(visibleWriter); !ok {
+		t.Error("the report is written without escapes")
+	}
 }
