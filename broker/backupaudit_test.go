@@ -32,7 +32,8 @@ func TestEachBackupLeavesOneAuditLine(t *testing.T) {
 			c.Close()
 		}
 		r.Stop(0)
-		if lines := said.with(`msg=audit who="client ops `, " verb=backup result=begun"); len(lines) != 2 {
+		lines := said.with(`msg=audit who="client ops `, ` request="back up" name=a verb=backup result=begun`)
+		if len(lines) != 2 {
 			t.Errorf("two backups left %d lines:\n%s", len(lines), said)
 		}
 	})

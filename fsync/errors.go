@@ -17,8 +17,8 @@ var (
 	// ErrReadOnlyFS means the file system refuses writes (EROFS), usually after the kernel met an
 	// error of its own.
 	ErrReadOnlyFS = errors.New("file system is read-only")
-	// ErrLocked means another process holds the lock.
-	ErrLocked = errors.New("locked by another process")
+	// ErrLocked means that this or another process holds the lock.
+	ErrLocked = errors.New("already locked")
 	// ErrPoisoned means an earlier flush of this target failed. It is permanent: unflushed bytes may be lost although
 	// reads still return them, and no later flush restores them.
 	ErrPoisoned = errors.New("poisoned by a failed flush")

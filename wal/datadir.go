@@ -19,7 +19,7 @@ import (
 // ErrNotStore means that a directory holds files but is not a weida data directory.
 var ErrNotStore = errors.New("not a weida data directory")
 
-// ErrInUse means that another process has the data directory open. It comes with fsync.ErrLocked.
+// ErrInUse means that this or another process has the data directory open. It comes with fsync.ErrLocked.
 var ErrInUse = errors.New("the data directory is in use")
 
 // Subdirectories of a data directory.
@@ -168,8 +168,8 @@ func lockStore(fs fsync.FS, dir string) (io.Closer, error) {
 	case err == nil:
 		return lock, nil
 	case errors.Is(err, fsync.ErrLocked):
-		return nil, fmt.Errorf("wal: open %s: %w: %w; nothing was touched; stop the other weida, or choose another "+
-			"directory", dir, ErrInUse, err)
+		return nil, fmt.Errorf("wal: open %s: %w: %w; nothing was touched; stop or close whatever has it open, or "+
+			"choose another directory", dir, ErrInUse, err)
 	}
 	return nil, fmt.Errorf("wal: open %s: %w", dir, err)
 }

@@ -241,7 +241,7 @@ func TestStoreInUse(t *testing.T) {
 	if !errors.Is(err, ErrInUse) || !errors.Is(err, fsync.ErrLocked) {
 		t.Fatal(err)
 	}
-	mustSay(t, err, under("node"), "nothing was touched", "stop the other weida")
+	mustSay(t, err, under("node"), "nothing was touched", "stop or close whatever has it open")
 	if d := cmp.Diff(before, snapshotOf(t, b.disk)); d != "" {
 		t.Fatal(d)
 	}

@@ -245,7 +245,7 @@ func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, me
 	case res.Exchange != nil && !res.Removed:
 		return &status.Exchange{Exchange: *res.Exchange, Changed: how.changed, DryRun: how.dry}, &res.Exchange.Metadata
 	case res.Node != nil:
-		return &Member{Node: *res.Node, Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
+		return &Member{Node: status.ShownNode(*res.Node), Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
 	}
 	return nil, nil
 }

@@ -118,7 +118,7 @@ func (s *resourceRoutes) changeNode(c *httpapi.Call, verb control.Verb, name str
 	}
 	a.Changed = res.Changed
 	if res.Node != nil {
-		a.Node.Node = *res.Node
+		a.Node.Node = status.ShownNode(*res.Node)
 	}
 	return a, nil
 }

@@ -338,7 +338,10 @@ func (s sheet) node(it *adminclient.Resource, n status.Member, now time.Time) {
 		s.row("groups", "%d replicas of queues · leads or owns %d groups", n.Live.Replicas, n.Live.Leads)
 	}
 	for i, c := range n.Status.Conditions {
-		s.row(onlyFirst(i, "conditions"), "%s (%s): %s", c.Type, c.Reason, c.Message)
+		if c.Type != control.CondMembership { // the reasons of those add nothing to their messages
+			c.Message = fmt.Sprintf("%s (%s): %s", c.Type, c.Reason, c.Message)
+		}
+		s.row(onlyFirst(i, "conditions"), "%s", c.Message)
 	}
 }
 

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -79,6 +80,16 @@ func (s *session) auditBackup(f wire.Frame, queue string) {
 	s.backups.Do(func() { s.audit(slog.LevelInfo, f, queue, "begun", nil, []slog.Attr{slog.String("verb", verb)}) })
 }
 
+// requestName names the request of a stream's first frame. The frames that open a stream have many forms, so the
+// stream's purpose stands for them.
+func requestName(f wire.Frame) string {
+	name := f.Type().String()
+	if n, _ := needOf(f); n.action != "" && strings.HasPrefix(name, "OPEN_") {
+		return string(n.action)
+	}
+	return name
+}
+
 func (s *session) audit(level slog.Level, f wire.Frame, queue, result string, err *wire.Error, more []slog.Attr) {
 	who, known := s.server.o.Access.Lookup(s.key)
 	switch {
@@ -89,7 +100,7 @@ func (s *session) audit(level slog.Level, f wire.Frame, queue, result string, er
 	}
 	attrs := append([]slog.Attr{
 		slog.String("who", who.String()), slog.String("from", s.conn.RemoteAddr().String()),
-		slog.String("request", f.Type().String()), slog.String("name", queue),
+		slog.String("request", requestName(f)), slog.String("name", queue),
 	}, more...)
 	attrs = append(attrs, slog.String("result", result))
 	if err != nil {

@@ -72,7 +72,7 @@ func (c *Cluster) canLose(v *Verdict, g *view, nodes []uint64, what string) {
 		s := c.state(g)
 		if slices.ContainsFunc(s.CommittedVoters, stops) || len(s.CommittedVoters) == 0 && s.Health != Changing &&
 			!c.ownedElsewhere(g, stops) {
-			v.find(g.name, "a leader that answers", "it cannot be told whether it needs %s: %s", what, s.Why)
+			v.find(g.name, "a leader that answers", "it is unknown whether the group needs %s: %s", what, s.Why)
 		}
 		return
 	}

@@ -48,7 +48,7 @@ func (c *Cluster) Status() ClusterStatus {
 		s.InSync = s.InSync && (g.Health == Healthy || ignored[g.ID])
 	}
 	for _, n := range c.Registry.Nodes {
-		m := Member{Node: n, Live: c.live(n.Number())}
+		m := Member{Node: ShownNode(n), Live: c.live(n.Number())}
 		s.Nodes = append(s.Nodes, m)
 		what, _ := m.Live.Disk.problem()
 		s.InSync = s.InSync && m.Live.Reached && what == ""

@@ -42,3 +42,18 @@ func TestReplacingKeepsNeededReplicas(t *testing.T) {
 		}
 	}
 }
+
+func TestJoiningNodeIsShownInPlainWords(t *testing.T) {
+	for reason, want := range map[string]string{
+		"NotCome":  "the node was added, and has not contacted the cluster yet",
+		"Learning": "the node has contacted the cluster, and is copying the control log",
+		"Replaced": "stored",
+	} {
+		var n control.Node
+		n.Status.Conditions = []control.Condition{{Type: control.CondMembership, Reason: reason, Message: "stored"}}
+		shown := NewPresenter(nil).Member(n).Status.Conditions[0]
+		if shown.Reason != reason || shown.Message != want || n.Status.Conditions[0].Message != "stored" {
+			t.Errorf("%s is shown as %+v, and the registry then has %+v", reason, shown, n.Status.Conditions)
+		}
+	}
+}

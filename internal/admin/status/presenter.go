@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -35,9 +36,25 @@ func (s *Presenter) WithSingleNode(gather func() *Cluster) *Presenter {
 	return s
 }
 
+// joiningMessages replace the messages of a joining node's conditions, by reason. The registry's are replicated state,
+// and so cannot be reworded.
+var joiningMessages = map[string]string{
+	"NotCome":  "the node was added, and has not contacted the cluster yet",
+	"Learning": "the node has contacted the cluster, and is copying the control log",
+}
+
+// ShownNode returns a node with the messages that the API shows for its conditions.
+func ShownNode(n control.Node) control.Node {
+	n.Status.Conditions = slices.Clone(n.Status.Conditions)
+	for i, c := range n.Status.Conditions {
+		n.Status.Conditions[i].Message = cmp.Or(joiningMessages[c.Reason], c.Message)
+	}
+	return n
+}
+
 // Member returns a node as the API shows it.
 func (s *Presenter) Member(n control.Node) *Member {
-	m := Member{Node: n}
+	m := Member{Node: ShownNode(n)}
 	switch {
 	case s.cluster != nil:
 		m.Live = s.cluster.live(n.Number())
