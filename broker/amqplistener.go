@@ -16,7 +16,6 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/tcp"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // AMQPListener configures the port for AMQP 0-9-1. Clients log in with their names and tokens. The port speaks TLS with
@@ -193,11 +192,7 @@ func amqpLimits() []LimitRow {
 			"time for which an AMQP client may stop in a message while others wait for memory",
 			fmt.Sprint(amqp.ShortageStall.Seconds(), " s"), closed + "506",
 		},
-		{
-			"properties of an AMQP message",
-			fmt.Sprintf("one frame, or %s below cluster version %d", size(wire.HeaderBytesMax), feature.LargeHeaders),
-			"the channel closes with 406",
-		},
+		{"properties of an AMQP message", "one frame", "the channel closes with 406"},
 		{
 			"AMQP messages of a client that wait on a node for a queue that has not answered for " +
 				exchange.SenderStall.String(),

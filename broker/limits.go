@@ -15,7 +15,6 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/internal/protocol/compression"
 	"weida/raftstore"
@@ -33,10 +32,6 @@ func Limits() []LimitRow {
 }
 
 func budgetPart(divisor int) string { return fmt.Sprintf("1/%d of the memory budget", divisor) }
-
-func longTimes() string {
-	return fmt.Sprintf("ten years, or %.0f days below cluster version %d", control.DelayMax.Hours()/24, feature.LongTimes)
-}
 
 func routingLimits() []LimitRow {
 	return []LimitRow{
@@ -76,7 +71,7 @@ func routingLimits() []LimitRow {
 			"time for a copy's replicas beyond the commit", fmt.Sprint(exchange.CopyWithin, ", unless the message sets one"),
 			code(wire.NotReached) + ", with the evidence reached",
 		},
-		{"priority", raised("0 to ", wire.RaisedPriorityMax, wire.PriorityMax), code(wire.OutOfRange)},
+		{"priority", fmt.Sprint("0 to ", wire.RaisedPriorityMax), code(wire.OutOfRange)},
 	}
 }
 
@@ -84,7 +79,7 @@ func policyLimits() []LimitRow {
 	return []LimitRow{
 		{
 			"`maxAttempts` of a delivery policy; its `backoff`, `ackTimeout` and `ttl`",
-			fmt.Sprintf("%d; %v to %s", control.AttemptsMax, control.DelayMin, longTimes()),
+			fmt.Sprintf("%d; %v to ten years", control.AttemptsMax, control.DelayMin),
 			code(wire.InvalidResource),
 		},
 		{
@@ -96,10 +91,8 @@ func policyLimits() []LimitRow {
 
 func queueLimits() []LimitRow {
 	return []LimitRow{
-		{"messaging port", "UDP 7443 in examples; `dev` takes a free one and keeps it", "address in use"},
-		{"HTTP ports", "TCP; off unless the node file sets `api`, `https`, `monitor` or `admin`", "address in use"},
 		{"inline body", size(wire.InlineMax), "a larger body gets its own stream"},
-		{"medium body", size(segment.MediumMax) + ", from cluster version 3 on", "a larger body also gets its own file"},
+		{"medium body", size(segment.MediumMax), "a larger body also gets its own file"},
 		{
 			"memory for medium bodies on their way from or to clients",
 			size(session.ConnectionMediumMax) + " per connection, within the memory budget",
@@ -143,9 +136,9 @@ func queueLimits() []LimitRow {
 			"queue name; producer or subscription id", fmt.Sprintf("%d; %d bytes", wire.QueueMax, wire.IDMax),
 			code(wire.InvalidResource) + "; " + code(wire.Malformed),
 		},
-		{"subscriptions per queue", raised("", queue.RaisedSubscriptionsMax, queue.SubscriptionsMax), code(wire.TooManySubs)},
+		{"subscriptions per queue", fmt.Sprint(queue.RaisedSubscriptionsMax), code(wire.TooManySubs)},
 		{
-			"open deliveries per subscription", raised("", queue.RaisedUnsettledMax, queue.UnsettledMax),
+			"open deliveries per subscription", fmt.Sprint(queue.RaisedUnsettledMax),
 			"no more are made until some are settled",
 		},
 		{
@@ -153,12 +146,10 @@ func queueLimits() []LimitRow {
 			"the client asks again",
 		},
 		{
-			"headers of a message",
-			fmt.Sprintf("%d, with %s in all; %s below cluster version %d",
-				wire.HeaderCountMax, size(wire.LargeHeaderBytesMax), size(wire.HeaderBytesMax), feature.LargeHeaders),
+			"headers of a message", fmt.Sprintf("%d, with %s in all", wire.HeaderCountMax, size(wire.LargeHeaderBytesMax)),
 			code(wire.HeadersTooLarge),
 		},
-		{"delay or time to live of a message", longTimes(), code(wire.OutOfRange)},
+		{"delay or time to live of a message", "ten years", code(wire.OutOfRange)},
 		{"delay of a release; extension or ack timeout that a client asks for", "365 days", code(wire.OutOfRange)},
 		{
 			"messages of one receive; its wait", fmt.Sprintf("%d; %v", wire.ReceiveMax, wire.WaitMax*time.Millisecond),
@@ -315,9 +306,4 @@ func size(n int64) string {
 		}
 	}
 	return fmt.Sprintf("%d bytes", n)
-}
-
-// raised describes a limit that was lower before feature.RaisedLimits.
-func raised(lead string, now, before int) string {
-	return fmt.Sprintf("%s%d, or %d below cluster version %d", lead, now, before, feature.RaisedLimits)
 }

@@ -124,7 +124,7 @@ func TestPageCommands(t *testing.T) {
 				req.Body, req.ContentLength = fresh.Body, fresh.ContentLength
 				req.Header.Set("Content-Type", "application/x-www-form-urlencoded") // as curl does
 			default:
-				u, err := url.Parse(w)
+				u, err := url.Parse(strings.Replace(strings.Trim(w, `"`), "$URL", "http://localhost:7444", 1))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -246,6 +246,7 @@ func TestMetricsPage(t *testing.T) {
 	kinds := map[prometheus.ValueType]string{
 		prometheus.CounterValue: "counter", prometheus.GaugeValue: "gauge", prometheus.UntypedValue: "histogram",
 	}
+	sinceStart := regexp.MustCompile(`,? since (the node|it) started([.,:])`)
 	known := make(map[string]bool)
 	var want []string
 	for _, m := range append(append([]metric(nil), sumFamilies...), queueFamilies...) {
@@ -253,7 +254,11 @@ func TestMetricsPage(t *testing.T) {
 		if len(m.labels) > 0 {
 			label = " `" + strings.Join(m.labels, "`, `") + "`"
 		}
-		want = append(want, fmt.Sprintf("| `%s` | %s |%s | %s |", m.name, kinds[m.kind], label, m.help))
+		help := m.help
+		if m.kind == prometheus.CounterValue {
+			help = sinceStart.ReplaceAllString(help, "$2") // the page says that once
+		}
+		want = append(want, fmt.Sprintf("| `%s` | %s |%s | %s |", m.name, kinds[m.kind], label, help))
 		known[m.name] = true
 	}
 	if d := cmp.Diff(want, got); d != "" {

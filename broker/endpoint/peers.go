@@ -20,7 +20,7 @@ const (
 	ALPNPayload = "weida-payload/1"
 )
 
-// The limits between nodes (docs/reference/limits.md).
+// The limits between nodes (docs/internals/peer-protocol.md).
 const (
 	// RaftStreamsDefault bounds the bidirectional streams that a node may have open at another.
 	RaftStreamsDefault = 1024

@@ -1,6 +1,7 @@
 package wire_test
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -17,7 +18,7 @@ import (
 	"weida/broker/wire"
 )
 
-// field is a row of a frame's table on the protocol's page.
+// field is a field of a frame on the protocol's page.
 type field struct {
 	name, encoding string
 	bound          uint64 // of text and bytes
@@ -31,31 +32,43 @@ type described struct {
 }
 
 var (
-	frameHead = regexp.MustCompile(`^### (\d+) ([A-Z_]+)$`)
-	fieldRow  = regexp.MustCompile("^\\| `([a-z_]+)` \\| ([^|]+?)(?: ≤ (\\d+))? \\|")
+	frameRow     = regexp.MustCompile(`(?m)^\| (\d+) ([A-Z_]+) \| (?:client|node|both) \|([^|]*)\|`)
+	fieldsRow    = regexp.MustCompile("(?m)^\\| (`[^|]+`) \\| ([^|]+) \\|$")
+	fieldInRow   = regexp.MustCompile("`([a-z_]+)`(?: \\(([^)]+)\\))?")
+	encodingsRow = regexp.MustCompile(`(?m)^\| ([a-z]+) \|`)
 )
 
+// protocolPage returns the page, and its frames with the encodings that the page's rules give their fields.
 func protocolPage(t *testing.T) (text string, frames []described) {
 	t.Helper()
 	b, err := os.ReadFile("../../docs/reference/client-protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(string(b)) {
-		line = strings.TrimSuffix(line, "\n")
-		if m := frameHead.FindStringSubmatch(line); m != nil {
-			frames = append(frames, described{number: wire.Type(atoi(t, m[1])), name: m[2]})
-		}
-		if m := fieldRow.FindStringSubmatch(line); m != nil && len(frames) > 0 {
-			f := field{name: m[1], encoding: m[2]}
-			if m[3] != "" {
-				f.bound = atoi(t, m[3])
-			}
-			last := &frames[len(frames)-1]
-			last.fields = append(last.fields, f)
+	text = string(b)
+	table := func(head string) string {
+		_, rows, _ := strings.Cut(text, "\n"+head+"\n")
+		rows, _, _ = strings.Cut(rows, "\n\n")
+		return rows
+	}
+	byName := make(map[string]string)
+	for _, m := range encodingsRow.FindAllStringSubmatch(table("| encoding | bytes |"), -1) {
+		byName[m[1]] = m[1]
+	}
+	for _, m := range fieldsRow.FindAllStringSubmatch(table("| fields | encoding |"), -1) {
+		for _, f := range fieldInRow.FindAllStringSubmatch(m[1], -1) {
+			byName[f[1]] = m[2]
 		}
 	}
-	return string(b), frames
+	for _, m := range frameRow.FindAllStringSubmatch(text, -1) {
+		d := described{number: wire.Type(atoi(t, m[1])), name: m[2]}
+		for _, f := range fieldInRow.FindAllStringSubmatch(m[3], -1) {
+			encoding, bound, _ := strings.Cut(cmp.Or(f[2], byName[f[1]], "number"), " ≤ ")
+			d.fields = append(d.fields, field{f[1], encoding, atoi(t, cmp.Or(bound, "0"))})
+		}
+		frames = append(frames, d)
+	}
+	return text, frames
 }
 
 func atoi(t *testing.T, s string) uint64 {
@@ -67,7 +80,7 @@ func atoi(t *testing.T, s string) uint64 {
 	return n
 }
 
-// The page names every frame with its number, in order, and its vectors are the golden file.
+// The page names every frame with its number, in order, and the golden file has the vectors that it promises.
 func TestPageHasEveryFrame(t *testing.T) {
 	text, frames := protocolPage(t)
 	if len(frames) != len(allTypes) {
@@ -82,8 +95,13 @@ func TestPageHasEveryFrame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(text, "```text\n"+string(golden)+"```\n") {
-		t.Error("the vectors of the page are not those of testdata/golden.txt")
+	for _, s := range samples {
+		if line := fmt.Sprintf("%s: %x\n", s.name, wire.Append(nil, s.frame)); !strings.Contains(string(golden), line) {
+			t.Errorf("testdata/golden.txt lacks %s", line)
+		}
+	}
+	if !strings.Contains(text, "`broker/wire/testdata/golden.txt`") {
+		t.Error("the page does not name the file of the vectors")
 	}
 }
 

@@ -33,7 +33,10 @@ func leaves(t *testing.T) map[string]*cobra.Command {
 
 var (
 	cliHeading = regexp.MustCompile(`(?m)^## (.+)$`)
-	cliFlag    = regexp.MustCompile("(?m)^\\| (?:`-(\\w)`, )?`--([a-z-]+)(?: ([A-Z=]+))?` \\| (?:`([^`]*)` )?\\|")
+	cliFlagRow = regexp.MustCompile("(?m)^\\| (`-[^|]+) \\| (.+) \\|$")
+	cliFlag    = regexp.MustCompile("(?:`-(\\w)`, )?`--([a-z-]+)(?: ([A-Z=]+))?`")
+	cliDefault = regexp.MustCompile("default `([^`]+)`$")
+	cliCode    = regexp.MustCompile("`([^`]+)`")
 )
 
 // sections are the parts of the page of the command line, by their headings.
@@ -56,12 +59,13 @@ func sections(t *testing.T) map[string]string {
 }
 
 // notCommands are the sections that are about no command.
-var notCommands = []string{"", "Exit status", "Errors", "Files of dev"}
+var notCommands = []string{"", "Shared flags", "Exit status", "Errors", "Files of dev"}
 
 // TestCLIPage: the page has a section for every command with every flag as it is, and no others.
 func TestCLIPage(t *testing.T) {
 	parts := sections(t)
 	commands := leaves(t)
+	shared := sharedFlags(t, parts["Shared flags"], commands)
 	for name, cmd := range commands {
 		text, ok := parts[name]
 		if !ok {
@@ -72,7 +76,8 @@ func TestCLIPage(t *testing.T) {
 		if !strings.Contains(text, "`"+use) {
 			t.Errorf("%s: the page does not show `%s …`", name, use)
 		}
-		want, got := flagsOf(cmd), flagsIn(text)
+		want, got := flagsOf(cmd), append(flagsIn(text), shared[name]...)
+		slices.Sort(got)
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: the page has the flags\n%s\nthe command has\n%s", name, strings.Join(got, "\n"),
 				strings.Join(want, "\n"))
@@ -84,7 +89,7 @@ func TestCLIPage(t *testing.T) {
 		}
 	}
 	for _, cmd := range newRoot().Commands() {
-		if !strings.Contains(parts[""], "`weida "+cmd.Name()) {
+		if !strings.Contains(parts[""], "[`"+cmd.Name()+"`]") {
 			t.Errorf("the page's list has no %s", cmd.Name())
 		}
 	}
@@ -101,7 +106,7 @@ func flagsOf(cmd *cobra.Command) (flags []string) {
 			continue
 		}
 		def := f.DefValue
-		if f.Value.Type() == "stringArray" || f.Name == "expected-version" { // 0 is a value of its own
+		if slices.Contains([]string{"false", "0", "0s", "[]"}, def) { // the page states no such default
 			def = ""
 		}
 		flags = append(flags, fmt.Sprintf("-%s --%s %s %s", m[1], m[2], m[3], def))
@@ -110,11 +115,45 @@ func flagsOf(cmd *cobra.Command) (flags []string) {
 	return flags
 }
 
+// flagsIn returns the flags in the first column of a text's tables, each with the default that ends its row.
 func flagsIn(text string) (flags []string) {
-	for _, m := range cliFlag.FindAllStringSubmatch(text, -1) {
-		flags = append(flags, fmt.Sprintf("-%s --%s %s %s", m[1], m[2], m[3], m[4]))
+	for _, row := range cliFlagRow.FindAllStringSubmatch(text, -1) {
+		def := ""
+		if m := cliDefault.FindStringSubmatch(row[2]); m != nil {
+			def = m[1]
+		}
+		for _, m := range cliFlag.FindAllStringSubmatch(row[1], -1) {
+			flags = append(flags, fmt.Sprintf("-%s --%s %s %s", m[1], m[2], m[3], def))
+		}
 	}
-	slices.Sort(flags)
+	return flags
+}
+
+// sharedFlags returns the flags that the table of shared flags gives each command. "node …" means all below node.
+func sharedFlags(t *testing.T, table string, commands map[string]*cobra.Command) map[string][]string {
+	t.Helper()
+	flags := make(map[string][]string)
+	for _, row := range cliFlagRow.FindAllStringSubmatch(table, -1) {
+		list, _, _ := strings.Cut(row[2], " | ")
+		named := make(map[string]bool)
+		for _, m := range cliCode.FindAllStringSubmatch(list, -1) {
+			before := len(named)
+			prefix, below := strings.CutSuffix(m[1], "…")
+			for name := range commands {
+				if name == m[1] || below && strings.HasPrefix(name, prefix) {
+					named[name] = true
+				}
+			}
+			if len(named) == before {
+				t.Errorf("%s: there is no command %q", row[1], m[1])
+			}
+		}
+		for name := range commands {
+			if named[name] != strings.HasPrefix(list, "all except") {
+				flags[name] = append(flags[name], flagsIn(row[0])...)
+			}
+		}
+	}
 	return flags
 }
 
