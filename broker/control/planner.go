@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"weida/internal/text/shell"
 )
 
 // planner is the placement policy. It reads the nodes and their loads, and changes nothing.
@@ -272,10 +274,10 @@ func (p planner) whyStays(q *Queue, n *Node) string {
 func (p planner) tooFew(n int) *Condition {
 	var undrain string
 	if drained := p.draining(); len(drained) > 0 {
-		undrain = fmt.Sprintf(", or run `weida node undrain %s`", p.nodes.get(drained[0]).Metadata.Name)
+		undrain = fmt.Sprintf(", or run `weida node undrain %s`", shell.Quote(p.nodes.get(drained[0]).Metadata.Name))
 	}
-	return &Condition{CondPlacement, "NotEnoughNodes", fmt.Sprintf("%d replicas need %d nodes, and only %d can take "+
-		"replicas: add nodes, or ask for fewer replicas%s", n, n, p.takers(), undrain)}
+	return &Condition{CondPlacement, "NotEnoughNodes", clip(fmt.Sprintf("%d replicas need %d nodes, and only %d can "+
+		"take replicas: add nodes, or ask for fewer replicas%s", n, n, p.takers(), undrain), messageMax)}
 }
 
 // withLeader turns the picked nodes into a decision and designates its leader: the preferred one, else the current one,

@@ -3,6 +3,7 @@ package control
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -145,5 +146,14 @@ func TestBalanceSkipsAQueueWithLostReplicas(t *testing.T) {
 	p := planner{&nodes, loadTable{1: {Leads: 5}, 2: {Leads: 1}}, nil, new(retiredSet), anywhere}
 	if q, _ := p.rebalance(func() []*Queue { return []*Queue{&lost, &sound} }); q != &sound {
 		t.Errorf("the balance moves %+v", q)
+	}
+}
+
+func TestUndrainHintIsQuoted(t *testing.T) {
+	var nodes nodeTable
+	nodes.put(&Node{Metadata: Metadata{Name: "rack 1; x", UID: 1}, Status: NodeStatus{State: NodeDraining, Disk: "d"}})
+	p := planner{nodes: &nodes, available: anywhere}
+	if got := p.tooFew(3).Message; !strings.Contains(got, "`weida node undrain 'rack 1; x'`") {
+		t.Error(got)
 	}
 }

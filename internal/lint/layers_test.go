@@ -38,6 +38,7 @@ var layerTable = []layer{
 
 	{"internal/text/duration", "", "", system},
 	{"internal/cluster/feature", "", "", system},
+	{"internal/cluster/policyfield", "", "", system},
 	{"internal/text/input", "internal/text/input internal/text/duration", "go.yaml.in/yaml/v4", "net log"},
 	{"internal/host/certs", "internal/text/input", "", "os syscall math/rand"},
 	{"internal/text/spelling", "", "", system},
@@ -60,7 +61,7 @@ var layerTable = []layer{
 	{
 		"broker/control",
 		"broker/control broker/internal/extension internal/cluster/placement internal/protocol/routing " +
-			"internal/text/duration internal/varint",
+			"internal/text/duration internal/text/shell internal/varint",
 		"", system,
 	},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
@@ -246,7 +247,8 @@ func (l layer) violation(p string) string {
 			return "only the command links the client libraries of other brokers"
 		}
 		// These have only a table or a mutex. Whoever may know the codes may know their causes.
-		open := within(own, "internal/cluster/feature internal/host/slowlock internal/cluster/clocks") ||
+		open := within(own, "internal/cluster/feature internal/cluster/policyfield internal/host/slowlock "+
+			"internal/cluster/clocks") ||
 			own == "internal/protocol/retry" && within("broker/wire", l.own)
 		if !within(own, l.own) && !open {
 			return "not a lower layer"

@@ -30,7 +30,7 @@ func unmetSpec(q *control.Queue, nodes []control.Node) *control.Condition {
 	draining, undrain := 0, ""
 	for i := range nodes {
 		if n := &nodes[i]; n.Status.State == control.NodeDraining {
-			draining, undrain = draining+1, ", or run `weida node undrain "+n.Metadata.Name+"`"
+			draining, undrain = draining+1, ", or run `weida node undrain "+shellWord(n.Metadata.Name)+"`"
 		}
 	}
 	n := q.Spec.Replicas
