@@ -87,9 +87,13 @@ func TestOnlyThePageChanges(t *testing.T) {
 
 // The page's form has every field of a queue's spec.
 func TestQueueFormHasEveryField(t *testing.T) {
-	form, err := pageFiles.ReadFile("page/modules/queueform.js")
-	if err != nil {
-		t.Fatal(err)
+	var form []byte
+	for _, name := range []string{"queueform.js", "policyfields.js"} {
+		text, err := pageFiles.ReadFile("page/modules/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		form = append(form, text...)
 	}
 	var check func(prefix string, spec reflect.Type)
 	check = func(prefix string, spec reflect.Type) {

@@ -100,13 +100,13 @@ func (s *State) AlternatesStoppedBy(client string, spec *ClientSpec) (list []Exc
 }
 
 // writeAlternateSetters adds a uid and a list of names for each exchange that has setters, in order of uid.
-func writeAlternateSetters(s *State, add func([]byte)) {
+func (s *State) writeAlternateSetters(add func([]byte)) {
 	for _, uid := range slices.Sorted(maps.Keys(s.alternateSetters)) {
 		add(appendTexts(varint.Append(nil, uid), s.alternateSetters[uid]))
 	}
 }
 
-func readAlternateSetters(s *State, d *decoder) {
+func (s *State) readAlternateSetters(d *decoder) {
 	e, names := s.exchangeOf(d.Uint()), d.texts()
 	switch {
 	case e == nil || e.Spec.AlternateExchange == "" || e.Status.SetBy != "":

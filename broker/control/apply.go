@@ -29,16 +29,11 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Verb == Delete {
 		return o.result(s.markDeleted(m, o), nil)
 	}
-	if m.Queue != nil {
-		v := s.ClusterVersion()
-		err := cmp.Or(m.checkPolicyVersion(v), m.checkWrittenVersion(v), m.checkCompressionVersion(v),
-			m.checkDeduplicationVersion(v), m.checkLifetimeVersion(v), m.checkTimesVersion(v),
-			m.checkDeliveryCountVersion(v), s.admitExclusive(m, o.queue), s.admitDeadLetters(m.Name, m.Queue))
-		if err != nil {
-			return o.result(false, err)
-		}
+	err := m.CheckVersion(s.ClusterVersion())
+	if err == nil && m.Queue != nil {
+		err = cmp.Or(s.admitExclusive(m, o.queue), s.admitDeadLetters(m.Name, m.Queue))
 	}
-	if err := m.checkExchangeVersion(s.ClusterVersion()); err != nil {
+	if err != nil {
 		return o.result(false, err)
 	}
 	if o.meta == nil {

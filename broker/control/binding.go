@@ -88,10 +88,9 @@ func BindBatchLen(list []Binding) int {
 
 // CheckVersion returns why the command must not enter the log at a cluster version, or nil.
 func (c *Bind) CheckVersion(clusterVersion uint32) *Error {
-	if c.hasFilters() {
-		return needsVersion(KindExchange, c.Exchange, "a binding with headers", feature.RoutingOptions, clusterVersion)
-	}
-	return exchangesTooEarly(KindExchange, c.Exchange, clusterVersion)
+	r := requirement{"exchanges need", MaintenanceVersion}
+	r.add(c.hasFilters(), "a binding with headers needs", feature.RoutingOptions)
+	return r.check(KindExchange, c.Exchange, clusterVersion)
 }
 
 // flaw returns the first invalid field of a binding and what is wrong with it, or "".
@@ -263,7 +262,7 @@ func (d *decoder) bind() *Bind {
 
 // writeBindings adds the uids of the ends, the ID and the creators of each binding, in the order of
 // routing.Table.From.
-func writeBindings(s *State, add func([]byte)) {
+func (s *State) writeBindings(add func([]byte)) {
 	var value []byte
 	for _, e := range s.Exchanges() {
 		for b := range s.routes.From(e.Metadata.UID, routing.End{}, "") {
@@ -273,7 +272,7 @@ func writeBindings(s *State, add func([]byte)) {
 	}
 }
 
-func readBinding(s *State, d *decoder) {
+func (s *State) readBinding(d *decoder) {
 	source, _ := s.routes.End(d.Uint())
 	uid := d.Uint()
 	target, known := s.routes.End(uid)

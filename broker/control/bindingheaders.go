@@ -60,13 +60,13 @@ func (c *Bind) hasFilters() bool {
 	return slices.ContainsFunc(c.Bindings, func(b Binding) bool { return b.hasFilter() })
 }
 
-// writeBindFilters adds one value with the match and the headers of every binding, if any binding has them.
-func writeBindFilters(c *Command, add func([]byte)) {
-	if c.Bind == nil || !c.Bind.hasFilters() {
+// writeFilters adds one value with the match and the headers of every binding, if any binding has them.
+func (c *Bind) writeFilters(add func([]byte)) {
+	if !c.hasFilters() {
 		return
 	}
 	var value []byte
-	for _, b := range c.Bind.Bindings {
+	for _, b := range c.Bindings {
 		value = varint.Append(appendText(value, b.Match), uint64(len(b.Headers)))
 		for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
 			value = appendText(appendText(value, name), b.Headers[name])
@@ -75,13 +75,9 @@ func writeBindFilters(c *Command, add func([]byte)) {
 	add(value)
 }
 
-func readBindFilters(c *Command, d *decoder) {
-	if c.Bind == nil {
-		d.Fail("the command has no bindings")
-		return
-	}
-	for i := range c.Bind.Bindings {
-		b, last := &c.Bind.Bindings[i], ""
+func (c *Bind) readFilters(d *decoder) {
+	for i := range c.Bindings {
+		b, last := &c.Bindings[i], ""
 		b.Match = d.text()
 		for n := range d.count(2) {
 			name := d.text()
@@ -92,7 +88,7 @@ func readBindFilters(c *Command, d *decoder) {
 			last = name
 		}
 	}
-	if !c.Bind.hasFilters() {
+	if !c.hasFilters() {
 		d.Fail("no binding has headers")
 	}
 }

@@ -31,13 +31,13 @@ func (s *State) queuesToBalance() []*Queue {
 }
 
 // writeChosenLeaders adds a uid and a node's number for each choice, in order of uid.
-func writeChosenLeaders(s *State, add func([]byte)) {
+func (s *State) writeChosenLeaders(add func([]byte)) {
 	for _, uid := range slices.Sorted(maps.Keys(s.chosenLeaders)) {
 		add(varint.Append(nil, uid, s.chosenLeaders[uid]))
 	}
 }
 
-func readChosenLeader(s *State, d *decoder) {
+func (s *State) readChosenLeader(d *decoder) {
 	uid, number := d.Uint(), d.Uint()
 	if s.findUID(KindQueue, uid).queue == nil || s.chosenLeaders[uid] != 0 || number == 0 {
 		d.Fail("the queue is unknown or repeated, or the node is missing")

@@ -76,7 +76,7 @@ func (s ClientSpec) WithDefaults() ClientSpec {
 func (s ClientSpec) Equal(other ClientSpec) bool {
 	s, other = s.WithDefaults(), other.WithDefaults()
 	return slices.Equal(s.append(nil), other.append(nil)) && slices.Equal(s.Tokens, other.Tokens) &&
-		slices.Equal(s.Exchanges.append(nil), other.Exchanges.append(nil))
+		clientFields.same(&s, &other)
 }
 
 // validateClient is Mutation.validate for a client, apart from the checks that all resources share.
@@ -145,16 +145,6 @@ func ValidateClient(name string, s ClientSpec) *Error {
 
 func knownRole(role string) bool {
 	return role == ClientRole || role == ViewerRole || role == AdminRole
-}
-
-// checkRoleVersion refuses a viewer below MaintenanceVersion. An older node could not read a snapshot that has one.
-func (m *Mutation) checkRoleVersion(clusterVersion uint32) *Error {
-	if m.Client == nil || m.Client.Role != ViewerRole || clusterVersion >= MaintenanceVersion {
-		return nil
-	}
-	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("the role %s needs cluster version "+
-		"%d, and the cluster is at version %d; start every member with this build; `weida status` names the members that "+
-		"hold the version back", ViewerRole, MaintenanceVersion, clusterVersion)}
 }
 
 // clientNameFlaw returns what is wrong with a client's name, or "". A valid name is safe in a log and as a file name.

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -132,24 +131,6 @@ func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
 	return nil
 }
 
-// CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.
-func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
-	err := cmp.Or(m.checkPolicyVersion(clusterVersion), m.checkTokenVersion(clusterVersion),
-		m.checkWrittenVersion(clusterVersion), m.checkCompressionVersion(clusterVersion),
-		m.checkRoleVersion(clusterVersion), m.checkDeduplicationVersion(clusterVersion),
-		m.checkExchangeVersion(clusterVersion), m.checkLifetimeVersion(clusterVersion),
-		m.checkTimesVersion(clusterVersion), m.checkDeliveryCountVersion(clusterVersion))
-	if err != nil {
-		return err
-	}
-	if m.Kind != KindClient && m.Client == nil || clusterVersion >= OperationsVersion {
-		return nil
-	}
-	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("clients need cluster version %d, "+
-		"and the cluster is at version %d; start every member with this build; `weida status` names the members that "+
-		"hold the version back", OperationsVersion, clusterVersion)}
-}
-
 // clientSizeMin is the fewest bytes that a client takes in a snapshot.
 const clientSizeMin = 7 + 5
 
@@ -162,6 +143,23 @@ func (t *ClientTable) append(b []byte, clusterVersion uint32) []byte {
 		}
 	}
 	return b
+}
+
+// specs yields each client's encoded name and its spec, in order of name.
+func (t *ClientTable) specs(yield func([]byte, *ClientSpec) bool) {
+	for _, name := range slices.Sorted(maps.Keys(t.byName)) {
+		if !yield(appendText(nil, name), &t.byName[name].Spec) {
+			return
+		}
+	}
+}
+
+// readSpecKey reads a name of specs. It returns nil unless that client's role has lists of permissions.
+func (t *ClientTable) readSpecKey(d *decoder) *ClientSpec {
+	if c := t.byName[d.text()]; c != nil && c.Spec.Role == ClientRole {
+		return &c.Spec
+	}
+	return nil
 }
 
 // clients reads the clients of a snapshot.

@@ -66,7 +66,7 @@ func commands() []Command {
 	// A command is complete without its extension block, so these have none. Other tests cover its fields.
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = mutation.Queue.Delivery.withoutExchange()
-	*mutation.Queue = addedPolicyFields.Without(*mutation.Queue)
+	*mutation.Queue = policyNumbers.Without(*mutation.Queue)
 	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
 	mutation.Queue.IgnoredArguments = ""
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
@@ -507,16 +507,6 @@ func TestClusterVersionInLogAndSnapshot(t *testing.T) {
 		}
 		if _, err := Decode([]byte{3, 14, version}); err == nil {
 			t.Errorf("a raise to version %d was decoded", version)
-		}
-	}
-}
-
-// An apply that changes only a field outside the fixed layouts is a change too.
-func TestEachAddedFieldChangesTheSpec(t *testing.T) {
-	for _, field := range addedPolicyFields {
-		var plain, changed QueueSpec
-		if field.Set(&changed, 1); sameQueueSpec(&plain, &changed) {
-			t.Errorf("a change of %s is ignored", field.Name)
 		}
 	}
 }

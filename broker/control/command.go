@@ -109,7 +109,7 @@ func (c Command) Append(dst []byte) []byte {
 	if c.Raise != nil {
 		return c.Raise.append(dst)
 	}
-	return appendExtensions(c.appendFixed(dst), commandFields, &c)
+	return appendExtensions(c.appendFixed(dst), c.extensions())
 }
 
 // appendFixed appends what precedes the extension block.
@@ -238,7 +238,7 @@ func Decode(b []byte) (Command, error) {
 			return Command{}, fmt.Errorf("control: command of unknown number %d", n)
 		}
 	}
-	if err := decodeExtensions(&d, commandFields, &c); err != nil {
+	if err := decodeExtensions(&d, c.extensions); err != nil {
 		return Command{}, fmt.Errorf("control: command: %w", err)
 	}
 	return c, nil

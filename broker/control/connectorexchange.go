@@ -1,12 +1,6 @@
 package control
 
-import (
-	"maps"
-	"slices"
-
-	"weida/internal/protocol/routing"
-	"weida/internal/varint"
-)
+import "weida/internal/protocol/routing"
 
 // A source connector may publish to an exchange instead of a queue. That needs MaintenanceVersion.
 
@@ -31,50 +25,4 @@ func (s *ConnectorSpec) destinationFlaw() (field, why string) {
 // namesExchange reports whether a spec, which may be nil, has a field of MaintenanceVersion.
 func (s *ConnectorSpec) namesExchange() bool {
 	return s != nil && (s.Exchange != "" || s.RoutingKey != "")
-}
-
-func appendConnectorExchange(b []byte, s *ConnectorSpec) []byte {
-	return appendText(appendText(b, s.Exchange), s.RoutingKey)
-}
-
-// connectorExchange completes a spec, which may be nil.
-func (d *decoder) connectorExchange(s *ConnectorSpec) {
-	if s == nil || s.namesExchange() {
-		d.Fail("the connector is unknown or repeated")
-		return
-	}
-	if s.Exchange, s.RoutingKey = d.text(), d.text(); !s.namesExchange() {
-		d.Fail("the exchange and the routing key are empty")
-	}
-}
-
-func writeMutationConnectorExchange(c *Command, add func([]byte)) {
-	if c.Mutation != nil && c.Mutation.Connector.namesExchange() {
-		add(appendConnectorExchange(nil, c.Mutation.Connector))
-	}
-}
-
-func readMutationConnectorExchange(c *Command, d *decoder) {
-	if c.Mutation == nil {
-		d.Fail("the command is no mutation")
-		return
-	}
-	d.connectorExchange(c.Mutation.Connector)
-}
-
-// writeConnectorExchanges adds the uid, the exchange and the routing key of each such source, in order of name.
-func writeConnectorExchanges(s *State, add func([]byte)) {
-	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
-		if c := s.connectors[name]; c.Spec.namesExchange() {
-			add(appendConnectorExchange(varint.Append(nil, c.Metadata.UID), &c.Spec))
-		}
-	}
-}
-
-func readConnectorExchange(s *State, d *decoder) {
-	var spec *ConnectorSpec
-	if c := s.findUID(KindConnector, d.Uint()).connector; c != nil {
-		spec = &c.Spec
-	}
-	d.connectorExchange(spec)
 }

@@ -24,9 +24,6 @@ func (p DeliveryPolicy) DeadLetterKey() (key string, fixed bool) {
 	return p.DeadLetterRoutingKey, p.DeadLetterRoutingKey != "" || p.DeadLetterEmptyKey
 }
 
-// namesExchange reports whether the policy has a field of this file.
-func (p *DeliveryPolicy) namesExchange() bool { return *p != p.withoutExchange() }
-
 func (p DeliveryPolicy) withoutExchange() DeliveryPolicy {
 	p.DeadLetterExchange, p.DeadLetterRoutingKey, p.DeadLetterEmptyKey = "", "", false
 	return p
@@ -124,46 +121,6 @@ func (p *DeliveryPolicy) appendExchange(b []byte) []byte {
 	return varint.AppendBool(appendText(appendText(b, p.DeadLetterExchange), p.DeadLetterRoutingKey), p.DeadLetterEmptyKey)
 }
 
-// deadLetterExchange completes a spec, which may be nil.
-func (d *decoder) deadLetterExchange(s *QueueSpec) {
-	if s == nil || s.Delivery.namesExchange() {
-		d.Fail("the queue is unknown or repeated")
-		return
-	}
-	p := &s.Delivery
+func (d *decoder) deadLetterExchange(p *DeliveryPolicy) {
 	p.DeadLetterExchange, p.DeadLetterRoutingKey, p.DeadLetterEmptyKey = d.text(), d.text(), d.Bool()
-	if !p.namesExchange() {
-		d.Fail("the fields are empty")
-	}
-}
-
-func writeMutationDeadLetterExchange(c *Command, add func([]byte)) {
-	if m := c.Mutation; m != nil && m.Queue != nil && m.Queue.Delivery.namesExchange() {
-		add(m.Queue.Delivery.appendExchange(nil))
-	}
-}
-
-func readMutationDeadLetterExchange(c *Command, d *decoder) {
-	if c.Mutation == nil {
-		d.Fail("the command is no mutation")
-		return
-	}
-	d.deadLetterExchange(c.Mutation.Queue)
-}
-
-// writeDeadLetterExchanges adds a uid and the fields for each queue that has a dead-letter exchange, in order of uid.
-func writeDeadLetterExchanges(s *State, add func([]byte)) {
-	for _, q := range s.queues.byUID() {
-		if q.Spec.Delivery.namesExchange() {
-			add(q.Spec.Delivery.appendExchange(varint.Append(nil, q.Metadata.UID)))
-		}
-	}
-}
-
-func readDeadLetterExchange(s *State, d *decoder) {
-	var spec *QueueSpec
-	if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {
-		spec = &q.Spec
-	}
-	d.deadLetterExchange(spec)
 }

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"weida/broker/internal/extension"
-	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 
@@ -51,31 +49,6 @@ type DeliveryPolicy struct {
 	// GroupConcurrency is how many messages of one message group may be ready or unsettled at once; 0 means that the
 	// queue has no groups. With 1, each group is delivered in order. It needs cluster version 8.
 	GroupConcurrency uint64 `json:"groupConcurrency,omitzero"`
-}
-
-// addedPolicyFields lists the fields of a queue's policy that the fixed layouts lack, by their JSON paths. A row gives
-// a field its encoding in commands and snapshots, and the check of its cluster version.
-var addedPolicyFields = extension.Numbers[QueueSpec]{
-	{
-		Tag: 1, Name: "spec.delivery.maxLength", Version: feature.MaxLength,
-		Get: func(s *QueueSpec) uint64 { return s.Delivery.MaxLength },
-		Set: func(s *QueueSpec, v uint64) { s.Delivery.MaxLength = v },
-	},
-	{
-		Tag: 2, Name: "spec.delivery.maxLengthBytes", Version: feature.MaxLength,
-		Get: func(s *QueueSpec) uint64 { return s.Delivery.MaxLengthBytes },
-		Set: func(s *QueueSpec, v uint64) { s.Delivery.MaxLengthBytes = v },
-	},
-	{
-		Tag: 3, Name: fieldGroupConcurrency, Version: feature.MessageGroups,
-		Get: func(s *QueueSpec) uint64 { return s.Delivery.GroupConcurrency },
-		Set: func(s *QueueSpec, v uint64) { s.Delivery.GroupConcurrency = v },
-	},
-	{
-		Tag: 4, Name: fieldGroupMessages, Version: feature.MessageGroups,
-		Get: func(s *QueueSpec) uint64 { return s.Limits.GroupMessages },
-		Set: func(s *QueueSpec, v uint64) { s.Limits.GroupMessages = v },
-	},
 }
 
 // IsZero reports whether the policy changes nothing.
@@ -147,48 +120,13 @@ func (p *DeliveryPolicy) validate(refuse func(string, string, ...any) *Error) *E
 	return nil
 }
 
-// checkPolicyVersion refuses a queue's policy below the highest cluster version that one of its fields needs.
-func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
-	if m.Queue == nil {
-		return nil
-	}
-	added := addedPolicyFields.Newest(m.Queue)
-	field, needed := "", uint32(0)
-	for _, f := range []struct {
-		isSet   bool
-		name    string
-		version uint32
-	}{
-		{m.Queue.VirtualHost != "", fieldVirtualHost, feature.RoutedDeadLetters},
-		{m.Queue.IgnoredArguments != "", fieldIgnoredArguments, feature.IgnoredArguments},
-		{added.Version != 0, added.Name, added.Version},
-		{m.Queue.Delivery.namesExchange(), fieldDeadLetterExchange, MaintenanceVersion},
-		{!m.Queue.Delivery.IsZero(), "spec.delivery", DeliveryVersion},
-	} {
-		if f.isSet && f.version > needed {
-			field, needed = f.name, f.version
-		}
-	}
-	return needsVersion(m.Kind, m.Name, field, needed, clusterVersion)
-}
-
-// needsVersion refuses a field below the cluster version that it needs.
-func needsVersion(k Kind, name, field string, needed, clusterVersion uint32) *Error {
-	if clusterVersion >= needed {
-		return nil
-	}
-	return &Error{Reason: Unsafe, Kind: k, Name: name, Message: fmt.Sprintf("%s needs cluster version "+
-		"%d, and the cluster is at version %d; start every member with this build; `weida status` names the members "+
-		"that hold the version back", field, needed, clusterVersion)}
-}
-
 func (m *Mutation) hasPolicy() bool { return m.Queue != nil && m.Queue.Delivery.usesFixedLayout() }
 
 func (p *DeliveryPolicy) usesFixedLayout() bool {
-	return !p.IsZero() && !addedPolicyFields.Without(QueueSpec{Delivery: p.withoutExchange()}).Delivery.IsZero()
+	return !p.IsZero() && !policyNumbers.Without(QueueSpec{Delivery: p.withoutExchange()}).Delivery.IsZero()
 }
 
-// append appends the fixed layout, which never changes; see addedPolicyFields. A policy is encoded apart from the rest
+// append appends the fixed layout, which never changes; see fields.go. A policy is encoded apart from the rest
 // of its spec, so a spec without one has the same bytes at every version.
 func (p *DeliveryPolicy) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, p.MaxAttempts)
@@ -246,36 +184,4 @@ func (d *decoder) policies(s *State) {
 	if name := s.onRefusedCycle(); name != "" {
 		d.Fail(fmt.Sprintf("%s %.80q: a cycle of dead-letter queues", KindQueue, name))
 	}
-}
-
-func writeMutationPolicy(c *Command, add func([]byte)) {
-	if c.Mutation != nil && c.Mutation.Queue != nil {
-		add(addedPolicyFields.Append(nil, c.Mutation.Queue))
-	}
-}
-
-func readMutationPolicy(c *Command, d *decoder) {
-	if c.Mutation == nil || c.Mutation.Queue == nil {
-		d.Fail("the command has no queue's spec")
-		return
-	}
-	addedPolicyFields.Read(&d.Reader, c.Mutation.Queue)
-}
-
-// writeQueuePolicies adds a uid and the added fields for each queue that has any, in order of uid.
-func writeQueuePolicies(s *State, add func([]byte)) {
-	for _, q := range s.queues.byUID() {
-		if block := addedPolicyFields.Append(nil, &q.Spec); block != nil {
-			add(append(varint.Append(nil, q.Metadata.UID), block...))
-		}
-	}
-}
-
-func readQueuePolicy(s *State, d *decoder) {
-	q := s.findUID(KindQueue, d.Uint()).queue
-	if q == nil {
-		d.Fail("the queue is unknown")
-		return
-	}
-	addedPolicyFields.Read(&d.Reader, &q.Spec)
 }

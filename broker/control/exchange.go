@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
@@ -156,36 +155,9 @@ func ValidateExchange(name string, s ExchangeSpec) *Error {
 	return nil
 }
 
-// checkExchangeVersion refuses an exchange, and a permission on exchanges, below MaintenanceVersion.
-func (m *Mutation) checkExchangeVersion(clusterVersion uint32) *Error {
-	if m.Kind != KindExchange && m.Exchange == nil && !m.hasExchangePermissions() && !m.Connector.namesExchange() {
-		return nil
-	}
-	if err := exchangesTooEarly(m.Kind, m.Name, clusterVersion); err != nil || m.Exchange == nil {
-		return err
-	}
-	field := m.Exchange.addedField()
-	if m.Exchange.Type == ExchangeHeaders {
-		field = "the type headers"
-	}
-	if field == "" {
-		return nil
-	}
-	return needsVersion(m.Kind, m.Name, field, feature.RoutingOptions, clusterVersion)
-}
-
-func exchangesTooEarly(k Kind, name string, clusterVersion uint32) *Error {
-	if clusterVersion >= MaintenanceVersion {
-		return nil
-	}
-	return &Error{Reason: Unsafe, Kind: k, Name: name, Message: fmt.Sprintf("exchanges need cluster version %d, "+
-		"and the cluster is at version %d; start every member with this build; `weida status` names the members that "+
-		"hold the version back", MaintenanceVersion, clusterVersion)}
-}
-
 // mutateExchange applies a valid mutation of an exchange.
 func (s *State) mutateExchange(m *Mutation) Result {
-	if err := m.checkExchangeVersion(s.ClusterVersion()); err != nil {
+	if err := m.CheckVersion(s.ClusterVersion()); err != nil {
 		return Result{Err: err}
 	}
 	e := s.exchanges[m.Name]
@@ -297,28 +269,20 @@ func (s *State) recordExchange(event Event, e *Exchange) {
 	})
 }
 
-func writeMutationExchange(c *Command, add func([]byte)) {
-	if c.Mutation != nil && c.Mutation.Exchange != nil {
-		add(c.Mutation.Exchange.append(nil))
+func (m *Mutation) writeExchange(add func([]byte)) {
+	if m.Exchange != nil {
+		add(m.Exchange.append(nil))
 	}
-}
-
-func readMutationExchange(c *Command, d *decoder) {
-	if c.Mutation == nil {
-		d.Fail("the command is no mutation")
-		return
-	}
-	c.Mutation.Exchange = new(d.exchangeSpec())
 }
 
 // writeExchanges adds the metadata and the spec of each exchange, in order of name.
-func writeExchanges(s *State, add func([]byte)) {
+func (s *State) writeExchanges(add func([]byte)) {
 	for _, e := range s.Exchanges() {
 		add(e.Spec.append(appendMetadata(nil, &e.Metadata)))
 	}
 }
 
-func readExchange(s *State, d *decoder) {
+func (s *State) readExchange(d *decoder) {
 	meta, spec := d.metadata(), d.exchangeSpec()
 	why := ""
 	if _, taken := s.routes.End(meta.UID); taken || s.exchanges[meta.Name] != nil || ValidateExchange("", spec) != nil {

@@ -26,18 +26,6 @@ func (p *ExchangePermissions) append(b []byte) []byte {
 	return appendTexts(appendTexts(appendTexts(b, p.Publish), p.Consume), p.Admin)
 }
 
-func (d *decoder) exchangePermissions() ExchangePermissions {
-	p := ExchangePermissions{d.texts(), d.texts(), d.texts()}
-	if p.empty() {
-		d.Fail("the lists are empty")
-	}
-	return p
-}
-
-func (m *Mutation) hasExchangePermissions() bool {
-	return m.Client != nil && !m.Client.Exchanges.empty()
-}
-
 // bindingDenial returns why the client of a name may not make a binding, or "".
 func (t *ClientTable) bindingDenial(name string, b routing.Binding) string {
 	switch c := t.byName[name]; {
@@ -113,36 +101,4 @@ func (s *State) WhyNotRouting(b routing.Binding) string {
 		reasons[i] = fmt.Sprintf("client %s, which %s", name, s.clients.bindingDenial(name, b))
 	}
 	return "it was made by " + strings.Join(reasons, ", and by ") + "; bind it again with a key that has the permissions"
-}
-
-func writeMutationExchangePermissions(c *Command, add func([]byte)) {
-	if c.Mutation != nil && c.Mutation.hasExchangePermissions() {
-		add(c.Mutation.Client.Exchanges.append(nil))
-	}
-}
-
-func readMutationExchangePermissions(c *Command, d *decoder) {
-	if c.Mutation == nil || c.Mutation.Client == nil {
-		d.Fail("the command has no client's spec")
-		return
-	}
-	c.Mutation.Client.Exchanges = d.exchangePermissions()
-}
-
-// writeExchangePermissions adds a name and three lists for each client that has permissions on exchanges.
-func writeExchangePermissions(s *State, add func([]byte)) {
-	for _, c := range s.clients.List() {
-		if !c.Spec.Exchanges.empty() {
-			add(c.Spec.Exchanges.append(appendText(nil, c.Metadata.Name)))
-		}
-	}
-}
-
-func readExchangePermissions(s *State, d *decoder) {
-	c := s.clients.byName[d.text()]
-	if c == nil || !c.Spec.Exchanges.empty() || c.Spec.Role != ClientRole {
-		d.Fail("the client is unknown or repeated, or its role has no lists")
-		return
-	}
-	c.Spec.Exchanges = d.exchangePermissions()
 }

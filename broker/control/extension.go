@@ -1,102 +1,103 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"weida/broker/internal/extension"
 )
 
-// From MaintenanceVersion on, a command and a snapshot may end with an extension block. A new field is a new row in
-// one of the two tables below. Its proposer must check the cluster version; see Mutation.CheckVersion.
+// From MaintenanceVersion on, a command and a snapshot may end with an extension block. A new field of a spec is a row
+// in fields.go. Any other is a row here, and its proposer must check the cluster version.
 
-// extensionField describes one tag of the block that follows a T.
-type extensionField[T Command | State] struct {
+// extensionField is one tag of the block of one command or state.
+type extensionField struct {
 	tag  extension.Tag
 	name string
-	// write passes the value to add, or each element of a list. It adds nothing for the default.
-	write func(from *T, add func(value []byte))
-	// read decodes one value that write has added. It must fail d for any other.
-	read func(into *T, d *decoder)
 	list bool // the tag may repeat
+	// write passes the value to add, or each element of a list. It adds nothing for the default.
+	write func(add func(value []byte))
+	// read decodes one value that write has added. It must fail d for any other.
+	read func(d *decoder)
 }
 
-// The fields, in the order of their tags.
-var (
-	commandFields = []extensionField[Command]{
-		{tag: 8, name: "the sender of a mutation", write: writeMutationBy, read: readMutationBy},
-		{tag: 9, name: "the delivery policy", write: writeMutationPolicy, read: readMutationPolicy},
-		{tag: 10, name: "the compression", write: writeMutationCompression, read: readMutationCompression},
-		{tag: 16, name: "the deduplication", write: writeMutationDeduplication, read: readMutationDeduplication},
-		{tag: 24, name: "the spec of an exchange", write: writeMutationExchange, read: readMutationExchange},
-		{
-			tag: 25, name: "permissions on exchanges",
-			write: writeMutationExchangePermissions, read: readMutationExchangePermissions,
-		},
-		{tag: 27, name: "a source's exchange", write: writeMutationConnectorExchange, read: readMutationConnectorExchange},
-		{tag: 28, name: "the lifetime", write: writeMutationLifetime, read: readMutationLifetime},
-		{
-			tag: 29, name: "the dead-letter exchange",
-			write: writeMutationDeadLetterExchange, read: readMutationDeadLetterExchange,
-		},
-		{tag: 31, name: "the omitted delivery count", write: writeMutationOmitCount, read: readMutationOmitCount},
-		{tag: 32, name: "the virtual host", write: writeMutationVirtualHost, read: readMutationVirtualHost},
-		{tag: 33, name: "the ignored arguments", write: writeMutationIgnored, read: readMutationIgnored},
-		{tag: 34, name: "the headers of bindings", write: writeBindFilters, read: readBindFilters},
-		{tag: 35, name: "the zone", write: writeRegisterZone, read: readRegisterZone},
-		{tag: 36, name: "the reason of a move", write: writePlaceReason, read: readPlaceReason},
+const once, repeated = false, true
+
+func (c *Command) extensions() []extensionField {
+	switch m := c.Mutation; {
+	case m != nil:
+		return slices.Concat([]extensionField{
+			{8, "the sender of a mutation", once, m.writeBy, m.readBy},
+			{24, "the spec of an exchange", once, m.writeExchange, func(d *decoder) { m.Exchange = new(d.exchangeSpec()) }},
+		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
+	case c.Bind != nil:
+		return []extensionField{{34, "the headers of bindings", once, c.Bind.writeFilters, c.Bind.readFilters}}
+	case c.Register != nil:
+		r := c.Register
+		return []extensionField{{35, "the zone", once, r.writeZone, func(d *decoder) { r.Zone = new(d.text()) }}}
+	case c.Place != nil:
+		return []extensionField{{36, "the reason of a move", once, c.Place.writeReason, c.Place.readReason}}
 	}
-	snapshotFields = []extensionField[State]{
-		{tag: 7, name: "a dead-letter exchange", write: writeDeadLetterExchanges, read: readDeadLetterExchange, list: true},
-		{tag: 8, name: "the client that set a resource", write: writeSetters, read: readSetter, list: true},
-		{tag: 9, name: "a delivery policy", write: writeQueuePolicies, read: readQueuePolicy, list: true},
-		{tag: 10, name: "a compression", write: writeQueueCompressions, read: readQueueCompression, list: true},
-		{tag: 16, name: "a deduplication", write: writeQueueDeduplications, read: readQueueDeduplication, list: true},
-		{tag: 24, name: "an exchange", write: writeExchanges, read: readExchange, list: true},
-		{tag: 25, name: "exchange permissions", write: writeExchangePermissions, read: readExchangePermissions, list: true},
-		{tag: 26, name: "a binding", write: writeBindings, read: readBinding, list: true},
-		{tag: 27, name: "a source's exchange", write: writeConnectorExchanges, read: readConnectorExchange, list: true},
-		{tag: 28, name: "a lifetime", write: writeLifetimes, read: readLifetime, list: true},
-		{tag: 30, name: "the other setters", write: writeOtherSetters, read: readOtherSetters, list: true},
-		{tag: 31, name: "an omitted delivery count", write: writeOmitCounts, read: readOmitCount, list: true},
-		{tag: 32, name: "a virtual host", write: writeVirtualHosts, read: readVirtualHost, list: true},
-		{tag: 33, name: "ignored arguments", write: writeIgnored, read: readIgnored, list: true},
-		{tag: 34, name: "an alternate's setters", write: writeAlternateSetters, read: readAlternateSetters, list: true},
-		{tag: 35, name: "a zone", write: writeZones, read: readZone, list: true},
-		{tag: 36, name: "the placement policy", write: writePlacementPolicy, read: readPlacementPolicy},
-		{tag: 37, name: "a chosen leader", write: writeChosenLeaders, read: readChosenLeader, list: true},
-		{tag: 40, name: "the upgrade from version 7", write: writeFromVersion7, read: readFromVersion7},
-	}
-)
+	return nil
+}
+
+func (s *State) extensions() []extensionField {
+	return slices.Concat([]extensionField{
+		{8, "the client that set a resource", repeated, s.writeSetters, s.readSetter},
+		{24, "an exchange", repeated, s.writeExchanges, s.readExchange},
+		{26, "a binding", repeated, s.writeBindings, s.readBinding},
+		{30, "the other setters", repeated, s.writeOtherSetters, s.readOtherSetters},
+		{34, "an alternate's setters", repeated, s.writeAlternateSetters, s.readAlternateSetters},
+		{35, "a zone", repeated, s.writeZones, s.readZone},
+		{36, "the placement policy", once, s.writePlacementPolicy, s.readPlacementPolicy},
+		{37, "a chosen leader", repeated, s.writeChosenLeaders, s.readChosenLeader},
+		{40, "the upgrade from version 7", once, s.writeFromVersion7, s.readFromVersion7},
+	},
+		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {
+			if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {
+				return &q.Spec
+			}
+			return nil
+		}),
+		connectorFields.inSnapshot(s.connectors.specs, func(d *decoder) *ConnectorSpec {
+			if c := s.findUID(KindConnector, d.Uint()).connector; c != nil {
+				return &c.Spec
+			}
+			return nil
+		}),
+		clientFields.inSnapshot(s.clients.specs, s.clients.readSpecKey))
+}
 
 // appendExtensions appends the block, unless every field has its default.
-func appendExtensions[T Command | State](dst []byte, fields []extensionField[T], from *T) []byte {
+func appendExtensions(dst []byte, fields []extensionField) []byte {
+	slices.SortFunc(fields, func(a, b extensionField) int { return cmp.Compare(a.tag, b.tag) })
 	w := extension.NewWriter(dst)
 	for _, field := range fields {
-		field.write(from, func(value []byte) { w.Bytes(field.tag, value) })
+		field.write(func(value []byte) { w.Bytes(field.tag, value) })
 	}
 	return w.Finish()
 }
 
 // decodeExtensions reads the rest of d as a block, and returns the first error of d.
-func decodeExtensions[T Command | State](d *decoder, fields []extensionField[T], into *T) error {
-	if d.Err != nil {
+func decodeExtensions(d *decoder, table func() []extensionField) error {
+	if d.Err != nil || len(d.Rest) == 0 {
 		return d.Err
 	}
+	fields := table()
 	return extension.Decode(d.Rest, func(f extension.Field) error {
-		for _, field := range fields {
-			if field.tag != f.Tag {
-				continue
-			}
-			value := newDecoder(f.Value)
-			if f.Repeated && !field.list {
-				value.Fail("the field is repeated")
-			}
-			field.read(into, &value)
-			if err := value.End(); err != nil {
-				return fmt.Errorf("%s: %w", field.name, err)
-			}
-			return nil
+		i := slices.IndexFunc(fields, func(field extensionField) bool { return field.tag == f.Tag })
+		if i < 0 {
+			return f.Unknown()
 		}
-		return f.Unknown()
+		value := newDecoder(f.Value)
+		if f.Repeated && !fields[i].list {
+			value.Fail("the field is repeated")
+		}
+		fields[i].read(&value)
+		if err := value.End(); err != nil {
+			return fmt.Errorf("%s (field %d): %w", fields[i].name, f.Tag, err)
+		}
+		return nil
 	})
 }

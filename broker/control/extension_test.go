@@ -5,26 +5,41 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/internal/extension"
 	"weida/internal/varint"
 )
 
 func TestExtensionFields(t *testing.T) {
-	fields := []extensionField[Command]{{
+	rules := uint64(5)
+	fields := []extensionField{{
 		tag: 3, name: "rules",
-		write: func(c *Command, add func([]byte)) { add(varint.Append(nil, uint64(c.Rules))) },
-		read:  func(c *Command, d *decoder) { c.Rules = int(d.Uint()) },
+		write: func(add func([]byte)) { add(varint.Append(nil, rules)) },
+		read:  func(d *decoder) { rules = d.Uint() },
 	}}
-	block := appendExtensions(nil, fields, &Command{Rules: 5})
-	var c Command
-	if err := decodeExtensions(new(newDecoder(block)), fields, &c); err != nil || c.Rules != 5 {
-		t.Errorf("block %x decodes to %d, %v", block, c.Rules, err)
+	block := appendExtensions(nil, fields)
+	table := func() []extensionField { return fields }
+	rules = 0
+	if err := decodeExtensions(new(newDecoder(block)), table); err != nil || rules != 5 {
+		t.Errorf("block %x decodes to %d, %v", block, rules, err)
 	}
 	for block, want := range map[string]string{
-		"\x03\x01\x05\x03\x01\x05\x00": "rules: the field is repeated",
-		"\x03\x02\x05\x05\x00":         "rules: bytes left over",
+		"\x03\x01\x05\x03\x01\x05\x00": "rules (field 3): the field is repeated",
+		"\x03\x02\x05\x05\x00":         "rules (field 3): bytes left over",
 	} {
-		if err := decodeExtensions(new(newDecoder([]byte(block))), fields, &c); err == nil || err.Error() != want {
+		if err := decodeExtensions(new(newDecoder([]byte(block))), table); err == nil || err.Error() != want {
 			t.Errorf("block %x: %v, want %s", block, err, want)
+		}
+	}
+}
+
+func TestTagsAreUnique(t *testing.T) {
+	for _, fields := range [][]extensionField{new(State).extensions(), (&Command{Mutation: &Mutation{}}).extensions()} {
+		seen := make(map[extension.Tag]bool)
+		for _, f := range fields {
+			if seen[f.tag] {
+				t.Errorf("two fields have the tag %d", f.tag)
+			}
+			seen[f.tag] = true
 		}
 	}
 }

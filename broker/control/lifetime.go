@@ -58,16 +58,6 @@ func (s *QueueSpec) validateLifetime(refuse func(string, string, ...any) *Error)
 	return nil
 }
 
-// checkLifetimeVersion refuses a lifetime below MaintenanceVersion.
-func (m *Mutation) checkLifetimeVersion(clusterVersion uint32) *Error {
-	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || clusterVersion >= MaintenanceVersion {
-		return nil
-	}
-	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("spec.lifetime needs cluster "+
-		"version %d, and the cluster is at version %d; start every member with this build; `weida status` names the "+
-		"members that hold the version back", MaintenanceVersion, clusterVersion)}
-}
-
 // admitExclusive refuses a change of a queue's owner, and an owner on a node that cannot have it. old may be nil.
 func (s *State) admitExclusive(m *Mutation, old *Queue) *Error {
 	const field = "spec.lifetime.exclusive"
@@ -144,55 +134,13 @@ func ExpireQueue(q *Queue, at int64) Mutation {
 	}
 }
 
-func (l *Lifetime) append(b []byte) []byte {
+func appendLifetime(b []byte, l Lifetime) []byte {
 	b = varint.Append(varint.AppendBool(b, l.AutoDelete), uint64(l.Expires))
 	return varint.Append(appendText(b, l.Exclusive.Node), l.Exclusive.Incarnation, l.Exclusive.Connection)
 }
 
-// lifetime completes a spec, which may be nil.
-func (d *decoder) lifetime(s *QueueSpec) {
-	if s == nil || s.Lifetime != (Lifetime{}) {
-		d.Fail("the queue is unknown or repeated")
-		return
-	}
-	s.Lifetime = Lifetime{d.Bool(), Duration(d.Uint()), Exclusive{d.text(), d.Uint(), d.Uint()}}
-	if s.Lifetime == (Lifetime{}) {
-		d.Fail("the lifetime is empty")
-	}
-}
-
-func writeMutationLifetime(c *Command, add func([]byte)) {
-	if m := c.Mutation; m != nil && m.Queue != nil && m.Queue.Lifetime != (Lifetime{}) {
-		add(m.Queue.Lifetime.append(nil))
-	}
-}
-
-func readMutationLifetime(c *Command, d *decoder) {
-	if c.Mutation == nil {
-		d.Fail("the command is no mutation")
-		return
-	}
-	d.lifetime(c.Mutation.Queue)
-}
-
-// writeLifetimes adds a uid and a lifetime for each queue that has one, in order of uid.
-func writeLifetimes(s *State, add func([]byte)) {
-	for _, q := range s.queues.byUID() {
-		if q.Spec.Lifetime != (Lifetime{}) {
-			add(q.Spec.Lifetime.append(varint.Append(nil, q.Metadata.UID)))
-		}
-	}
-}
-
-func readLifetime(s *State, d *decoder) {
-	o := s.findUID(KindQueue, d.Uint())
-	if o.queue == nil {
-		d.Fail("the queue is unknown")
-		return
-	}
-	s.loads.count(o, -1) // an exclusive queue is another kind of load
-	d.lifetime(&o.queue.Spec)
-	s.loads.count(o, 1)
+func (d *decoder) lifetime() Lifetime {
+	return Lifetime{d.Bool(), Duration(d.Uint()), Exclusive{d.text(), d.Uint(), d.Uint()}}
 }
 
 // TemporaryQueuesMax is the most queues with a lifetime that a cluster without other queues takes. In any cluster, they

@@ -117,13 +117,13 @@ func (t *ClientTable) with(client string, spec *ClientSpec) ClientTable {
 }
 
 // writeOtherSetters adds a uid and a list of names for each resource that has other setters, in order of uid.
-func writeOtherSetters(s *State, add func([]byte)) {
+func (s *State) writeOtherSetters(add func([]byte)) {
 	for _, uid := range slices.Sorted(maps.Keys(s.otherSetters)) {
 		add(appendTexts(varint.Append(nil, uid), s.otherSetters[uid]))
 	}
 }
 
-func readOtherSetters(s *State, d *decoder) {
+func (s *State) readOtherSetters(d *decoder) {
 	uid, names := d.Uint(), d.texts()
 	invalid := func(name string) bool { return name != "" && clientNameFlaw(name) != "" }
 	switch o := s.objectOf(uid); {

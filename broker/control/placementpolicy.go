@@ -87,34 +87,26 @@ func (d *decoder) setPlacement() *SetPlacement {
 	return c
 }
 
-func writePlacementPolicy(s *State, add func([]byte)) {
+func (s *State) writePlacementPolicy(add func([]byte)) {
 	if s.policy != (PlacementPolicy{}) {
 		add(varint.AppendBool(varint.Append(nil, uint64(s.policy.RepairAfter)), s.policy.Rebalancing))
 	}
 }
 
-func readPlacementPolicy(s *State, d *decoder) {
+func (s *State) readPlacementPolicy(d *decoder) {
 	if s.policy = (PlacementPolicy{Duration(d.Uint()), d.Bool()}); s.policy == (PlacementPolicy{}) {
 		d.Fail("the policy has its default")
 	}
 }
 
-func writeRegisterZone(c *Command, add func([]byte)) {
-	if c.Register != nil && c.Register.Zone != nil {
-		add(appendText(nil, *c.Register.Zone))
+func (c *Register) writeZone(add func([]byte)) {
+	if c.Zone != nil {
+		add(appendText(nil, *c.Zone))
 	}
-}
-
-func readRegisterZone(c *Command, d *decoder) {
-	if c.Register == nil {
-		d.Fail("the command is no registration")
-		return
-	}
-	c.Register.Zone = new(d.text())
 }
 
 // writeZones adds a number and a zone for each node that has one, in order of name.
-func writeZones(s *State, add func([]byte)) {
+func (s *State) writeZones(add func([]byte)) {
 	for _, name := range slices.Sorted(maps.Keys(s.nodes.byName)) {
 		if n := s.nodes.byName[name]; n.Status.Zone != "" {
 			add(appendText(varint.Append(nil, n.Number()), n.Status.Zone))
@@ -122,7 +114,7 @@ func writeZones(s *State, add func([]byte)) {
 	}
 }
 
-func readZone(s *State, d *decoder) {
+func (s *State) readZone(d *decoder) {
 	n, zone := s.nodes.get(d.Uint()), d.text()
 	if n == nil || n.Status.Zone != "" || zone == "" {
 		d.Fail("the node is unknown or repeated, or the zone is empty")
@@ -155,17 +147,14 @@ func (d *decoder) moveReason(number byte) MoveReason {
 	return moveReasons[number]
 }
 
-func writePlaceReason(c *Command, add func([]byte)) {
-	if c.Place != nil && c.Place.Reason != "" {
-		add([]byte{c.Place.Reason.number()})
+func (c *Place) writeReason(add func([]byte)) {
+	if c.Reason != "" {
+		add([]byte{c.Reason.number()})
 	}
 }
 
-func readPlaceReason(c *Command, d *decoder) {
-	reason := d.moveReason(d.Byte())
-	if c.Place == nil || reason == "" {
-		d.Fail("the command is no placement, or has no reason")
-		return
+func (c *Place) readReason(d *decoder) {
+	if c.Reason = d.moveReason(d.Byte()); c.Reason == "" {
+		d.Fail("the reason is empty")
 	}
-	c.Place.Reason = reason
 }

@@ -102,23 +102,20 @@ func (m *Mutation) reroutes(o object) bool {
 	return !sameConnectorSpec(&o.connector.Spec, new(m.Connector.WithDefaults()))
 }
 
-func writeMutationBy(c *Command, add func([]byte)) {
-	if c.Mutation != nil && c.Mutation.By != "" {
-		add(appendText(nil, c.Mutation.By))
+func (m *Mutation) writeBy(add func([]byte)) {
+	if m.By != "" {
+		add(appendText(nil, m.By))
 	}
 }
 
-func readMutationBy(c *Command, d *decoder) {
-	name := d.text()
-	if c.Mutation == nil || name == "" {
-		d.Fail("the name is empty, or the command is no mutation")
-		return
+func (m *Mutation) readBy(d *decoder) {
+	if m.By = d.text(); m.By == "" {
+		d.Fail("the name is empty")
 	}
-	c.Mutation.By = name
 }
 
 // writeSetters adds a uid and a client's name for each resource that has Status.SetBy, in order of uid.
-func writeSetters(s *State, add func([]byte)) {
+func (s *State) writeSetters(add func([]byte)) {
 	for _, uid := range slices.Sorted(maps.Keys(s.names)) {
 		if o := s.objectOf(uid); o.status != nil && o.status.SetBy != "" {
 			add(appendText(varint.Append(nil, uid), o.status.SetBy))
@@ -126,7 +123,7 @@ func writeSetters(s *State, add func([]byte)) {
 	}
 }
 
-func readSetter(s *State, d *decoder) {
+func (s *State) readSetter(d *decoder) {
 	o, name := s.objectOf(d.Uint()), d.text()
 	switch {
 	case o.status == nil || o.status.SetBy != "" || clientNameFlaw(name) != "":

@@ -53,7 +53,7 @@ func (s *State) Snapshot() []byte {
 	if s.ClusterVersion() >= DeliveryVersion {
 		b = s.queues.appendPolicies(b)
 	}
-	return appendExtensions(b, snapshotFields, s)
+	return appendExtensions(b, s.extensions())
 }
 
 // Restore decodes a snapshot. It refuses states that no log can produce, and allocates no more than the input's length
@@ -86,12 +86,15 @@ func Restore(b []byte) (*State, error) {
 	if s.ClusterVersion() >= DeliveryVersion {
 		d.policies(s)
 	}
-	err := decodeExtensions(&d, snapshotFields, s)
+	err := decodeExtensions(&d, s.extensions)
 	if s.ClusterVersion() < MaintenanceVersion {
 		err = d.End()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("control: snapshot: %w", err)
+	}
+	for _, q := range s.queues { // only now is it known which are exclusive
+		s.loads.count(q.object(), 1)
 	}
 	return s, nil
 }
@@ -128,7 +131,6 @@ func (d *decoder) resources(s *State, version byte) {
 		if d.Err == nil {
 			d.check(s, KindQueue, &q.Metadata, &q.Status, last, queueFlaw(&q.Spec))
 			s.put(q.object())
-			s.loads.count(q.object(), 1)
 		}
 		last = q.Metadata.Name
 	}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"weida/internal/protocol/routing"
+	"weida/internal/varint"
 )
 
 // Bounds of the registry. Resources that are being deleted count until their record is gone.
@@ -23,7 +25,7 @@ type State struct {
 	clusterVersion uint32 // of the highest Raise; 0 before the first
 	fromVersion7   bool   // see deliverycount.go
 	queues         queueTable
-	connectors     map[string]*Connector
+	connectors     connectorTable
 	nodes          nodeTable
 	clients        ClientTable
 	exchanges      map[string]*Exchange
@@ -279,15 +281,12 @@ func (o object) result(changed bool, err *Error) Result {
 }
 
 func sameQueueSpec(a, b *QueueSpec) bool {
-	return a.Delivery == b.Delivery && a.Compression == b.Compression && a.Deduplication == b.Deduplication &&
-		a.Lifetime == b.Lifetime && a.VirtualHost == b.VirtualHost && a.OmitDeliveryCount == b.OmitDeliveryCount &&
-		a.IgnoredArguments == b.IgnoredArguments && a.Limits == b.Limits &&
-		string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
+	return bytes.Equal(a.Delivery.append(appendQueueSpec(nil, a)), b.Delivery.append(appendQueueSpec(nil, b))) &&
+		queueFields.same(a, b)
 }
 
 func sameConnectorSpec(a, b *ConnectorSpec) bool {
-	return a.Exchange == b.Exchange && a.RoutingKey == b.RoutingKey &&
-		string(appendConnectorSpec(nil, a)) == string(appendConnectorSpec(nil, b))
+	return bytes.Equal(appendConnectorSpec(nil, a), appendConnectorSpec(nil, b)) && connectorFields.same(a, b)
 }
 
 func sameStatus(a, b *Status) bool {
@@ -326,4 +325,25 @@ func (t queueTable) byUID() []*Queue {
 	return slices.SortedFunc(maps.Values(t), func(a, b *Queue) int {
 		return cmp.Compare(a.Metadata.UID, b.Metadata.UID)
 	})
+}
+
+// specs yields each queue's encoded uid and its spec, in order of uid.
+func (t queueTable) specs(yield func([]byte, *QueueSpec) bool) {
+	for _, q := range t.byUID() {
+		if !yield(varint.Append(nil, q.Metadata.UID), &q.Spec) {
+			return
+		}
+	}
+}
+
+// connectorTable holds the connectors by name.
+type connectorTable map[string]*Connector
+
+// specs yields each connector's encoded uid and its spec, in order of name.
+func (t connectorTable) specs(yield func([]byte, *ConnectorSpec) bool) {
+	for _, name := range slices.Sorted(maps.Keys(t)) {
+		if !yield(varint.Append(nil, t[name].Metadata.UID), &t[name].Spec) {
+			return
+		}
+	}
 }

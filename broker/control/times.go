@@ -18,16 +18,8 @@ func timeFlaw(t Duration) string {
 	return ""
 }
 
-// checkTimesVersion refuses a time above DelayMax below feature.LongTimes. An older node would refuse the entry.
-func (m *Mutation) checkTimesVersion(clusterVersion uint32) *Error {
-	if m.Queue == nil || clusterVersion >= feature.LongTimes {
-		return nil
-	}
-	p := &m.Queue.Delivery
-	if max(p.Backoff.Initial, p.Backoff.Max, p.AckTimeout, p.TTL, m.Queue.Lifetime.Expires) <= Duration(DelayMax) {
-		return nil
-	}
-	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("a time above 365 days needs cluster "+
-		"version %d, and the cluster is at version %d; start every member with this build; `weida status` names the "+
-		"members that hold the version back", feature.LongTimes, clusterVersion)}
+// hasLongTime reports whether a time is above DelayMax.
+func (s *QueueSpec) hasLongTime() bool {
+	p := &s.Delivery
+	return max(p.Backoff.Initial, p.Backoff.Max, p.AckTimeout, p.TTL, s.Lifetime.Expires) > Duration(DelayMax)
 }

@@ -56,16 +56,6 @@ func tokensFlaw(tokens []Token) (field, why string) {
 // hasTokens reports whether the mutation replaces a client's tokens.
 func (m *Mutation) hasTokens() bool { return m.Client != nil && m.Client.Tokens != nil }
 
-// checkTokenVersion is CheckVersion for tokens.
-func (m *Mutation) checkTokenVersion(clusterVersion uint32) *Error {
-	if !m.hasTokens() || clusterVersion >= DeliveryVersion {
-		return nil
-	}
-	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("tokens need cluster version %d, "+
-		"and the cluster is at version %d; start every member with this build; `weida status` names the members that "+
-		"hold the version back", DeliveryVersion, clusterVersion)}
-}
-
 // tokenHolder returns a client other than self that has one of the tokens, or nil.
 func (t *ClientTable) tokenHolder(tokens []Token, self *Client) *Client {
 	for _, token := range tokens {

@@ -10,6 +10,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"weida/internal/cluster/policyfield"
 )
 
 // Bounds of resources (docs/reference/limits.md).
@@ -28,6 +30,11 @@ const (
 	copiesMax     = 16   // replicas in a status
 	messageMax    = 1024 // bytes of a condition's message
 )
+
+// IgnoredArgumentsMax limits the field IgnoredArguments of a queue's or an exchange's spec, in bytes.
+const IgnoredArgumentsMax = 1024
+
+const fieldIgnoredArguments = "spec.ignoredArguments"
 
 // WithDefaults returns the spec as it is stored, with omitted fields filled in. Limits of 0 stay 0, because the node's
 // profile provides them.
@@ -228,6 +235,11 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 	}
 	if why := flaw(s.IgnoredArguments, 0, IgnoredArgumentsMax); why != "" {
 		return refuse(fieldIgnoredArguments, "%s", why)
+	}
+	for i, f := range policyfield.All {
+		if t := Duration(policyNumbers[i].Get(&s)); f.Kind == policyfield.Duration && timeFlaw(t) != "" {
+			return refuse("spec."+f.Path, "%s", timeFlaw(t))
+		}
 	}
 	return cmp.Or(s.Delivery.validate(refuse), s.validateMessageGroups(refuse), s.validateVirtualHost(name, refuse))
 }

@@ -25,6 +25,53 @@ const (
 	MaintenanceVersion uint32 = 7
 )
 
+// requirement is the highest cluster version that a command needs.
+type requirement struct {
+	subject string // what needs it, with the verb
+	version uint32
+}
+
+func (r *requirement) add(applies bool, subject string, version uint32) {
+	if applies && version > r.version {
+		*r = requirement{subject, version}
+	}
+}
+
+func (r *requirement) check(k Kind, name string, clusterVersion uint32) *Error {
+	if clusterVersion >= r.version {
+		return nil
+	}
+	return &Error{Reason: Unsafe, Kind: k, Name: name, Message: fmt.Sprintf("%s cluster version %d, and the cluster is "+
+		"at version %d; start every member with this build; `weida status` names the members that hold the version back",
+		r.subject, r.version, clusterVersion)}
+}
+
+// CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.
+func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
+	var r requirement
+	r.add(m.Kind == KindExchange || m.Exchange != nil || m.Connector.namesExchange(), "exchanges need", MaintenanceVersion)
+	r.add(m.Kind == KindClient || m.Client != nil, "clients need", OperationsVersion)
+	if c := m.Client; c != nil {
+		r.add(m.hasTokens(), "tokens need", DeliveryVersion)
+		r.add(c.Role == ViewerRole, "the role viewer needs", MaintenanceVersion)
+		r.add(!c.Exchanges.empty(), "exchanges need", MaintenanceVersion)
+	}
+	if e := m.Exchange; e != nil {
+		r.add(e.Type == ExchangeHeaders, "the type headers needs", feature.RoutingOptions)
+		r.add(e.addedField() != "", e.addedField()+" needs", feature.RoutingOptions)
+	}
+	queueFields.require(&r, m.Queue)
+	connectorFields.require(&r, m.Connector)
+	clientFields.require(&r, m.Client)
+	if q := m.Queue; q != nil {
+		r.add(!q.Delivery.IsZero(), "spec.delivery needs", DeliveryVersion)
+		r.add(q.Durability == Written && q.Replicas > 1,
+			fmt.Sprintf("spec.durability %q with %d replicas needs", Written, q.Replicas), WrittenVersion)
+		r.add(q.hasLongTime(), "a time above 365 days needs", feature.LongTimes)
+	}
+	return r.check(m.Kind, m.Name, clusterVersion)
+}
+
 // raiseCommandVersion is the first byte of a Raise. It is above commandVersion, so that a build of cluster version 1
 // reports a command that is too new instead of a malformed one.
 const raiseCommandVersion = 3

@@ -5,6 +5,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/internal/cluster/policyfield"
 )
 
 // PolicyOf returns the policy that the log of a queue with a spec must have. Each duration is a millisecond longer than
@@ -16,15 +17,21 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 	if spec.Lifetime.AutoDelete {
 		autoDelete = control.Duration(control.AutoDeleteAfter)
 	}
-	return queue.Policy{
+	policy := queue.Policy{
 		MaxAttempts: d.MaxAttempts, BackoffInitial: ms(d.Backoff.Initial), BackoffMax: ms(d.Backoff.Max),
 		AckTimeout: ms(d.AckTimeout), TTL: ms(d.TTL), DeadLetter: d.KeepsDeadLetters(),
 		SingleActiveConsumer: d.SingleActiveConsumer,
 		Keys:                 spec.Deduplication.Keys, KeyWindow: ms(spec.Deduplication.Window),
 		AutoDelete: ms(autoDelete), Expires: ms(spec.Lifetime.Expires),
-		MaxLength: d.MaxLength, MaxLengthBytes: d.MaxLengthBytes,
-		GroupConcurrency: d.GroupConcurrency, GroupMessages: spec.Limits.GroupMessages,
 	}
+	for _, f := range policyfield.All {
+		value := policyfield.At[control.QueueSpec](f.Path).Get(spec)
+		if f.Kind == policyfield.Duration {
+			value = ms(control.Duration(value))
+		}
+		policyfield.At[queue.Policy](f.Name()).Set(&policy, value)
+	}
+	return policy
 }
 
 // Policy returns the delivery policy that the log has.

@@ -1,9 +1,7 @@
 package engine
 
 import (
-	"os"
 	"reflect"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -42,7 +40,7 @@ func TestEveryPolicyField(t *testing.T) {
 		m := &control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: "q", Queue: &spec, At: 1}
 		command, err := control.Decode(control.Command{Mutation: m}.Append(nil))
 		if err != nil {
-			t.Fatalf("%s needs a row in addedPolicyFields of broker/control: %v", name, err)
+			t.Fatalf("%s needs a row in policyfield.All: %v", name, err)
 		}
 		var registry control.State
 		registry.Apply(1, control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
@@ -62,28 +60,13 @@ func TestEveryPolicyField(t *testing.T) {
 		var s queue.State
 		s.Apply(set, nil)
 		if back, restoreErr := queue.Restore(s.Snapshot()); err != nil || restoreErr != nil || back.Policy() != policy {
-			t.Errorf("%s needs a row in addedPolicyFields of broker/queue: %v, %v", name, err, restoreErr)
+			t.Errorf("%s is lost in the queue's log or its snapshot: %v, %v", name, err, restoreErr)
 		}
 		if spec.Delivery.DeadLetterExchange != "" {
 			continue // the queue's log knows only that dead letters are kept
 		}
 		if v := set.ClusterVersion(); v != s.ClusterVersion() || m.CheckVersion(v) != nil || m.CheckVersion(v-1) == nil {
 			t.Errorf("%s needs cluster version %d in broker/queue, and another in broker/control", name, v)
-		}
-	}
-}
-
-func TestEveryPolicyFieldIsShown(t *testing.T) {
-	for name := range eachPolicy {
-		flag := strings.ToLower(regexp.MustCompile("[A-Z]").ReplaceAllString(name, "-$0"))
-		for file, want := range map[string]string{
-			"../../cmd/weida/create.go":           `"` + flag + `"`,
-			"../admin/page/modules/queuefacts.js": "delivery." + name,
-			"../../docs/reference/manifests.md":   "`" + name + "`",
-		} {
-			if text, err := os.ReadFile(file); !strings.Contains(string(text), want) {
-				t.Errorf("%s lacks %s (%v)", file, want, err)
-			}
 		}
 	}
 }

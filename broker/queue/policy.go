@@ -2,7 +2,7 @@ package queue
 
 import (
 	"weida/broker/internal/extension"
-	"weida/internal/cluster/feature"
+	"weida/internal/cluster/policyfield"
 	"weida/internal/varint"
 )
 
@@ -30,48 +30,18 @@ type Policy struct {
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in
 // SetPolicy and in snapshots, and its cluster version.
-var addedPolicyFields = extension.Numbers[Policy]{
-	{
-		Tag: 1, Name: "keys", Version: maintenanceVersion,
-		Get: func(p *Policy) uint64 { return p.Keys },
-		Set: func(p *Policy, v uint64) { p.Keys = v },
-	},
-	{
-		Tag: 2, Name: "keyWindow", Version: maintenanceVersion,
-		Get: func(p *Policy) uint64 { return p.KeyWindow },
-		Set: func(p *Policy, v uint64) { p.KeyWindow = v },
-	},
-	{
-		Tag: 3, Name: "autoDelete", Version: maintenanceVersion,
-		Get: func(p *Policy) uint64 { return p.AutoDelete },
-		Set: func(p *Policy, v uint64) { p.AutoDelete = v },
-	},
-	{
-		Tag: 4, Name: "expires", Version: maintenanceVersion,
-		Get: func(p *Policy) uint64 { return p.Expires },
-		Set: func(p *Policy, v uint64) { p.Expires = v },
-	},
-	{
-		Tag: 5, Name: "maxLength", Version: feature.MaxLength,
-		Get: func(p *Policy) uint64 { return p.MaxLength },
-		Set: func(p *Policy, v uint64) { p.MaxLength = v },
-	},
-	{
-		Tag: 6, Name: "maxLengthBytes", Version: feature.MaxLength,
-		Get: func(p *Policy) uint64 { return p.MaxLengthBytes },
-		Set: func(p *Policy, v uint64) { p.MaxLengthBytes = v },
-	},
-	{
-		Tag: 7, Name: "groupConcurrency", Version: feature.MessageGroups,
-		Get: func(p *Policy) uint64 { return p.GroupConcurrency },
-		Set: func(p *Policy, v uint64) { p.GroupConcurrency = v },
-	},
-	{
-		Tag: 8, Name: "groupMessages", Version: feature.MessageGroups,
-		Get: func(p *Policy) uint64 { return p.GroupMessages },
-		Set: func(p *Policy, v uint64) { p.GroupMessages = v },
-	},
-}
+var addedPolicyFields = func() extension.Numbers[Policy] {
+	list := extension.Numbers[Policy]{
+		extension.NumberAt[Policy](1, "keys", maintenanceVersion),
+		extension.NumberAt[Policy](2, "keyWindow", maintenanceVersion),
+		extension.NumberAt[Policy](3, "autoDelete", maintenanceVersion),
+		extension.NumberAt[Policy](4, "expires", maintenanceVersion),
+	}
+	for _, f := range policyfield.All {
+		list = append(list, extension.NumberAt[Policy](extension.Tag(f.PolicyTag), f.Name(), f.Version))
+	}
+	return list
+}()
 
 // Policy returns what the last SetPolicy set.
 func (s *State) Policy() Policy { return s.policy }

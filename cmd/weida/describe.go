@@ -21,6 +21,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/policyfield"
 )
 
 func newDescribe() *cobra.Command {
@@ -200,9 +201,10 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	s.row("spec", "replicas %d · durability %s · drain deadline %v", spec.Replicas, spec.Durability,
 		time.Duration(spec.DrainDeadline))
 	l := spec.Limits
-	s.row("limits", "messages %s · bytes %s · bytes of a message %s%s",
+	rest := append([]string{limit(l.MessageBytes, wording.Size)}, plainFields(control.QueueSpec{Limits: l})...)
+	s.row("limits", "messages %s · bytes %s · bytes of a message %s",
 		limit(l.Messages, func(n uint64) string { return fmt.Sprint(n) }), limit(l.Bytes, wording.Size),
-		limit(l.MessageBytes, wording.Size), wording.UnlessZero(" · messages of a group %d", l.GroupMessages))
+		strings.Join(rest, " · "))
 	if spec.Compression != "" {
 		s.row("compression", "%s", wording.Printable(string(spec.Compression)))
 	}
@@ -407,15 +409,7 @@ func (s sheet) policy(p control.DeliveryPolicy) {
 	if p.TTL != 0 {
 		parts = append(parts, fmt.Sprint("ttl ", time.Duration(p.TTL)))
 	}
-	if p.MaxLength != 0 {
-		parts = append(parts, fmt.Sprintf("drops the oldest beyond %d ready messages", p.MaxLength))
-	}
-	if p.MaxLengthBytes != 0 {
-		parts = append(parts, "drops the oldest beyond "+wording.Size(p.MaxLengthBytes))
-	}
-	if p.GroupConcurrency != 0 {
-		parts = append(parts, fmt.Sprint("group concurrency ", p.GroupConcurrency))
-	}
+	parts = append(parts, plainFields(control.QueueSpec{Delivery: p})...)
 	if p.SingleActiveConsumer {
 		parts = append(parts, "single active consumer")
 	}
@@ -429,6 +423,23 @@ func (s sheet) policy(p control.DeliveryPolicy) {
 		dead += fmt.Sprintf(" with the routing key %q", key)
 	}
 	s.row("delivery", "%s", strings.Join(append(parts, dead), " · "))
+}
+
+// plainFields returns a phrase for each field of policyfield.All that a spec sets.
+func plainFields(spec control.QueueSpec) (phrases []string) {
+	for _, f := range policyfield.All {
+		n := policyfield.At[control.QueueSpec](f.Path).Get(&spec)
+		value := fmt.Sprint(n)
+		if f.Kind == policyfield.Size {
+			value = wording.Size(n)
+		} else if f.Kind == policyfield.Duration {
+			value = time.Duration(n).String()
+		}
+		if n != 0 {
+			phrases = append(phrases, strings.Replace(f.Phrase, "%s", value, 1))
+		}
+	}
+	return phrases
 }
 
 // client shows a client's key and permissions.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/internal/cluster/policyfield"
 	"weida/internal/varint"
 )
 
@@ -14,6 +15,12 @@ type Number[T any] struct {
 	Version uint32 // the cluster version that any other value needs
 	Get     func(*T) uint64
 	Set     func(*T, uint64)
+}
+
+// NumberAt describes the field of a T that has a path; see policyfield.At.
+func NumberAt[T any](tag Tag, path string, version uint32) Number[T] {
+	field := policyfield.At[T](path)
+	return Number[T]{tag, path, version, field.Get, field.Set}
 }
 
 // Numbers lists the fields of a T that its fixed layout lacks, in the order of their tags. They are encoded as a block

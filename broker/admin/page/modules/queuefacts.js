@@ -3,6 +3,8 @@
 import { byId, el, render } from "./dom.js";
 import * as format from "./format.js";
 import { badge, pairs, queueLink, table } from "./parts.js";
+import { policyFields } from "./policyfields.js";
+import { textOf } from "./specform.js";
 
 /** @param {Live} live */
 export const depthOf = (live) => live.ready + live.unsettled + (live.delayed ?? 0) + (live.dead ?? 0);
@@ -51,6 +53,13 @@ const endsOf = ({ autoDelete, expires, exclusive }) => [
   expires && "when unused for " + format.duration(expires),
 ].filter(Boolean).join(", or ");
 
+/** These share a line with other fields. */
+const combined = ["delivery.maxLength", "delivery.maxLengthBytes", "limits.groupMessages"];
+
+/** @type {(spec: QueueSpec) => [string, string][]} */
+const plainFacts = (spec) => policyFields.filter((field) => !combined.includes(field.path) && textOf(spec, field))
+  .map((field) => [field.name, textOf(spec, field).replace("true", "yes")]);
+
 /** @param {QueueSpec} spec */
 export function showPolicy(spec) {
   const { replicas, durability, compression, limits = {}, delivery = {}, deduplication = {}, lifetime } = spec;
@@ -75,7 +84,7 @@ export function showPolicy(spec) {
     ["Compression", or(compression, "none")],
     ["Limits", or(bounds.filter(Boolean).join(", "), "default")],
     length ? ["Drops the oldest beyond", length] : false,
-    delivery.groupConcurrency ? ["Group concurrency", format.count(delivery.groupConcurrency)] : false,
+    ...plainFacts(spec),
     ["Attempts", or(delivery.maxAttempts && "at most " + format.count(delivery.maxAttempts), "unlimited")],
     ["Backoff", or(backoff(delivery.backoff), "none")],
     ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],

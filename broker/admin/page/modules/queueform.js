@@ -6,6 +6,7 @@ import { el } from "./dom.js";
 import { count, duration, flag, size, text, word, words } from "./fields.js";
 import { stringify } from "./json.js";
 import { queueFragment } from "./parts.js";
+import { policyFields } from "./policyfields.js";
 import { currentNode, isAdmin, patterns } from "./session.js";
 import { labelled, openEditor, SpecForm } from "./specform.js";
 import { Target } from "./target.js";
@@ -42,16 +43,8 @@ const sections = {
     { path: "limits.messages", label: "Messages", kind: count, blank: "unlimited" },
     { path: "limits.bytes", label: "Total size", kind: size, blank: "unlimited; such as 1GiB" },
     { path: "limits.messageBytes", label: "Size of one message", kind: size, blank: "the node's limit" },
-    { path: "delivery.maxLength", label: "Drop the oldest beyond", kind: count, blank: "never; ready messages" },
-    { path: "delivery.maxLengthBytes", label: "Or beyond a size of", kind: size, blank: "never; such as 1GiB" },
   ],
-  "Message groups": [
-    {
-      path: "delivery.groupConcurrency", label: "Messages of a group at once", kind: count, blank: "no groups",
-      hint: "With 1, the messages of each group are delivered in order.",
-    },
-    { path: "limits.groupMessages", label: "Most messages of a group", kind: count, blank: "unlimited" },
-  ],
+  "Message groups": [],
   "Idempotency keys": [
     { path: "deduplication.keys", label: "Keys to remember", kind: count, blank: "100000" },
     { path: "deduplication.window", label: "Time to remember a key", kind: duration, blank: "10m" },
@@ -79,6 +72,9 @@ const sections = {
     { path: "drainDeadline", label: "Time to drain", kind: duration, blank: "5m" },
   ],
 };
+for (const field of policyFields) {
+  (sections[field.section] ??= []).push(field.kind === flag ? { ...field, options: noOrYes } : field);
+}
 
 /**
  * The node writes a constant backoff as one duration.

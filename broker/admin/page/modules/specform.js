@@ -32,7 +32,7 @@ export function labelled(name, { label, kind, blank = "", hint, options, whole }
 }
 
 /** @type {(spec: Tree, field: Field) => string} */
-function textOf(spec, { path, kind }) {
+export function textOf(spec, { path, kind }) {
   /** @type {unknown} */
   const value = path.split(".").reduce((tree, key) => tree?.[key], spec);
   return value ? kind.show(value) : "";

@@ -13,6 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/policyfield"
 	"weida/internal/text/input"
 	"weida/internal/text/input/document"
 )
@@ -38,8 +39,19 @@ type manifestOf[Spec any] struct {
 }
 
 var manifestSchema = document.Schema{
-	Tag: "json", Sizes: []string{"bytes", "messageBytes", "maxLengthBytes"},
+	Tag: "json", Sizes: sizeFields(),
 	Short: []reflect.Type{reflect.TypeFor[control.Backoff]()},
+}
+
+// sizeFields returns the names of the fields that may have a unit of bytes.
+func sizeFields() []string {
+	names := []string{"bytes", "messageBytes"}
+	for _, f := range policyfield.All {
+		if f.Kind == policyfield.Size {
+			names = append(names, f.Name())
+		}
+	}
+	return names
 }
 
 // Read reads all documents of all files, before anything is sent.

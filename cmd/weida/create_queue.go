@@ -1,0 +1,124 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"weida/broker/control"
+	"weida/internal/cluster/policyfield"
+)
+
+// queueFlags are the flags of `create` that only a queue takes.
+type queueFlags struct {
+	set   *pflag.FlagSet
+	spec  control.QueueSpec
+	sizes []sizeFlag
+}
+
+// sizeFlag is a flag whose text becomes a number of bytes in the spec.
+type sizeFlag struct {
+	name  string
+	field *uint64
+}
+
+func (f *queueFlags) define() *pflag.FlagSet {
+	f.set = pflag.NewFlagSet("queue", pflag.ContinueOnError)
+	s, p := &f.spec, &f.spec.Delivery
+	f.set.IntVar(&s.Replicas, "replicas", 1, "keep `N` replicas")
+	f.set.StringVar((*string)(&s.Durability), "durability", "flushed",
+		"durability `LEVEL` of the replicas: flushed or written")
+	f.set.StringVar((*string)(&s.Compression), "compression", "none", "compress bodies with `CODEC`: none, s2 or zstd")
+	f.set.Uint64Var(&s.Limits.Messages, "messages", 0, "hold at most `N` messages; 0 uses the default")
+	f.size(&s.Limits.Bytes, "bytes",
+		"hold at most `N` bytes, counting 256 extra per message; accepts units such as 512Mi, 512MiB and 1GB")
+	f.size(&s.Limits.MessageBytes, "message-bytes", "accept bodies of at most `N` bytes")
+	f.duration(&s.DrainDeadline, "drain-deadline",
+		"`TIME` that consumers get to drain the queue when it is deleted, such as 30s or 5m")
+	f.set.Uint64Var(&s.Deduplication.Keys, "deduplication-keys", 0,
+		"remember at most `N` idempotency keys; 0 uses the default of 100000")
+	f.duration(&s.Deduplication.Window, "deduplication-window",
+		"remember an idempotency key for `TIME`; 0 uses the default of 10m")
+	f.duration(&s.Lifetime.Expires, "expires", "delete the queue with its messages once it has been unused for `TIME`")
+	f.set.StringVar(&s.VirtualHost, "virtual-host", "",
+		"the AMQP virtual `HOST` of the queue, which the routing keys of its dead letters leave out")
+	f.set.BoolVar(&s.OmitDeliveryCount, "omit-delivery-count", false,
+		"leave the header x-delivery-count out of redeliveries over AMQP")
+	f.set.Uint64Var(&p.MaxAttempts, "max-attempts", 0, "give a message up after `N` failed deliveries; 0 is no limit")
+	f.duration(&p.Backoff.Initial, "backoff", "wait `TIME` before a released or timed-out message is delivered again")
+	f.duration(&p.Backoff.Max, "max-backoff", "double the backoff with each attempt, up to `TIME`")
+	f.duration(&p.AckTimeout, "ack-timeout", "take back a message that a consumer has not settled after `TIME`")
+	f.set.StringVar(&p.DeadLetterQueue, "dead-letter-queue", "",
+		"move rejected, expired and given-up messages to `QUEUE` instead of removing them")
+	f.set.StringVar(&p.DeadLetterExchange, "dead-letter-exchange", "",
+		"move each of those messages to the queues to which `EXCHANGE` routes it")
+	f.set.StringVar(&p.DeadLetterRoutingKey, "dead-letter-routing-key", "",
+		"route dead messages by `KEY` instead of their own routing keys")
+	f.set.BoolVar(&p.DeadLetterEmptyKey, "dead-letter-empty-key", false, "route dead messages by the empty routing key")
+	f.duration(&p.TTL, "ttl", "let a message expire `TIME` after its publish")
+	f.set.BoolVar(&p.SingleActiveConsumer, "single-active-consumer", false,
+		"deliver only to the consumer that has been attached longest")
+	for _, row := range policyfield.All {
+		switch field := policyfield.At[control.QueueSpec](row.Path).Value(s).Addr().Interface(); row.Kind {
+		case policyfield.Count:
+			f.set.Uint64Var(field.(*uint64), row.Flag(), 0, row.Usage)
+		case policyfield.Size:
+			f.size(field.(*uint64), row.Flag(), row.Usage)
+		case policyfield.Duration:
+			f.duration(field.(*control.Duration), row.Flag(), row.Usage)
+		case policyfield.Switch:
+			f.set.BoolVar(field.(*bool), row.Flag(), false, row.Usage)
+		}
+	}
+	return f.set
+}
+
+func (f *queueFlags) duration(field *control.Duration, name, usage string) {
+	f.set.DurationVar((*time.Duration)(field), name, 0, usage)
+}
+
+func (f *queueFlags) size(field *uint64, name, usage string) {
+	f.set.String(name, "", usage)
+	f.sizes = append(f.sizes, sizeFlag{name, field})
+}
+
+// firstGiven returns the name of a flag that was given, or "".
+func (f *queueFlags) firstGiven() (name string) {
+	f.set.VisitAll(func(flag *pflag.Flag) {
+		if flag.Changed && name == "" {
+			name = flag.Name
+		}
+	})
+	return name
+}
+
+// encode returns the spec as JSON. It refuses flags that have no effect as they are given. The node checks the values.
+func (f *queueFlags) encode() (_ []byte, err error) {
+	given, p := f.set.Changed, &f.spec.Delivery
+	for _, size := range f.sizes {
+		if !given(size.name) {
+			continue
+		}
+		if *size.field, err = parseSize(f.set.Lookup(size.name).Value.String()); err != nil {
+			return nil, fmt.Errorf("--%s: %w", size.name, err)
+		}
+	}
+	switch {
+	case p.Backoff.Max != 0 && p.Backoff.Initial == 0:
+		return nil, errors.New("--max-backoff needs --backoff, the first delay")
+	case given("dead-letter-queue") && p.DeadLetterQueue == "":
+		return nil, errors.New("--dead-letter-queue is empty; name a queue, or leave the flag out")
+	case given("dead-letter-exchange") && p.DeadLetterExchange == "":
+		return nil, errors.New("--dead-letter-exchange is empty; name an exchange, or " + control.DefaultExchange +
+			" for the default one")
+	case given("dead-letter-routing-key") && p.DeadLetterRoutingKey == "":
+		p.DeadLetterEmptyKey = true
+	}
+	if !given("compression") {
+		f.spec.Compression = "" // an older node does not know the field
+	}
+	return json.Marshal(f.spec)
+}

@@ -1,0 +1,72 @@
+// Package policyfield lists the plain fields of a queue's policy: the counts, sizes, durations and switches that the
+// fixed layouts of the logs lack. One row gives a field its encodings and its cluster version in packages control and
+// queue, its way from the one to the other, its flag, its text in `weida describe`, and its place in the web console
+// and the reference. CONTRIBUTING.md has the recipe.
+package policyfield
+
+import (
+	"regexp"
+	"strings"
+
+	"weida/internal/cluster/feature"
+)
+
+// Kind says how users write a value. The web console has the same names.
+type Kind string
+
+// The kinds.
+const (
+	Count    Kind = "count"    // a uint64
+	Size     Kind = "size"     // a uint64 of bytes
+	Duration Kind = "duration" // a control.Duration, and milliseconds in queue.Policy
+	Switch   Kind = "flag"     // a bool
+)
+
+// Field is one plain field. Its zero value has no effect and is not stored.
+type Field struct {
+	Path    string // in the JSON of control.QueueSpec, below "delivery" or "limits"
+	Kind    Kind
+	Version uint32 // the cluster version that any other value needs
+	// SpecTag identifies the field in the control log, and PolicyTag in the queue's log. Both rise and are never reused.
+	SpecTag, PolicyTag uint8
+
+	Usage  string // of the flag; a word in backquotes names the value
+	Phrase string // in `weida describe`; %s stands for the value
+	// These are for the console's form. Blank says what an empty input means. Hint is optional.
+	Section, Label, Blank, Hint string
+}
+
+// All lists the fields in the order of their tags.
+var All = []Field{
+	{
+		Path: "delivery.maxLength", Kind: Count, Version: feature.MaxLength, SpecTag: 1, PolicyTag: 5,
+		Usage:   "keep at most `N` ready messages, and drop the oldest; 0 is no limit",
+		Phrase:  "drops the oldest beyond %s ready messages",
+		Section: "Limits", Label: "Drop the oldest beyond", Blank: "never; ready messages",
+	},
+	{
+		Path: "delivery.maxLengthBytes", Kind: Size, Version: feature.MaxLength, SpecTag: 2, PolicyTag: 6,
+		Usage: "likewise for `N` bytes of their bodies", Phrase: "drops the oldest beyond %s",
+		Section: "Limits", Label: "Or beyond a size of", Blank: "never; such as 1GiB",
+	},
+	{
+		Path: "delivery.groupConcurrency", Kind: Count, Version: feature.MessageGroups, SpecTag: 3, PolicyTag: 7,
+		Usage:   "deliver at most `N` messages of one message group at once; 1 keeps each group in order",
+		Phrase:  "group concurrency %s",
+		Section: "Message groups", Label: "Messages of a group at once", Blank: "no groups",
+		Hint: "With 1, the messages of each group are delivered in order.",
+	},
+	{
+		Path: "limits.groupMessages", Kind: Count, Version: feature.MessageGroups, SpecTag: 4, PolicyTag: 8,
+		Usage: "hold at most `N` messages of one message group", Phrase: "messages of a group %s",
+		Section: "Message groups", Label: "Most messages of a group", Blank: "unlimited",
+	},
+}
+
+// Name returns the last part of the path. queue.Policy has a field of that name.
+func (f Field) Name() string { return f.Path[strings.LastIndex(f.Path, ".")+1:] }
+
+var capital = regexp.MustCompile("[A-Z]")
+
+// Flag returns the name of the flag of `weida create queue`.
+func (f Field) Flag() string { return strings.ToLower(capital.ReplaceAllString(f.Name(), "-$0")) }
