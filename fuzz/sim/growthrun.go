@@ -129,7 +129,13 @@ func (g *growth) loseTwoNodes() {
 	after := control.Duration(repairAfter.duration())
 	g.registry.commit(control.Command{SetPlacement: &control.SetPlacement{RepairAfter: &after}})
 	doomed := g.addQueue(control.QueueSpec{Replicas: len(g.nodes) - 1 + len(g.nodes)%2})
-	g.await("the creation of a queue", g.unfinished)
+	g.await("the creation of a queue", func() string {
+		// A killed learner may be the only target of the first repair. The second loss would then not wait for that.
+		if i := slices.IndexFunc(g.nodes, func(n *node) bool { return !n.up }); i >= 0 {
+			return fmt.Sprintf("%v has not started again", g.nodes[i])
+		}
+		return g.unfinished()
+	})
 	var lost []*node
 	for i := range 2 {
 		n := g.nodeOf(g.large)
