@@ -45,7 +45,7 @@ func (s *shard) heartbeatIfLate() {
 // heartbeat tells the followers that their leader is alive, or a leader that this follower is. The messages carry no
 // commit index and confirm no read.
 func (r *replica) heartbeat() {
-	if !r.state.running() || r.quiescer.quiescent || r.recovery != nil || !r.writer.hard.durable() {
+	if !r.state.running() || r.quiescer.quiescent || r.recovering != nil || !r.writer.hard.durable() {
 		return
 	}
 	kind := raftpb.MsgHeartbeatResp

@@ -256,13 +256,13 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 type inboundMessage struct {
 	from NodeID
 	// epoch is the sender's nodeState.epoch on arrival. An acknowledgement from an earlier epoch is no evidence.
-	epoch    uint64
-	m        *raftpb.Message // nil for the other kinds
-	recovery *codec.Recovery
-	hash     *codec.StateHash
-	notice   codec.Notice
-	history  codec.History // of the sender; its Terms are nil if the frame has none
-	size     int           // bytes of entries
+	epoch      uint64
+	m          *raftpb.Message // nil for the other kinds
+	recovering *codec.Recovery
+	hash       *codec.StateHash
+	notice     codec.Notice
+	history    codec.History // of the sender; its Terms are nil if the frame has none
+	size       int           // bytes of entries
 	// refused, if not zero, means that the sender does not have this group.
 	refused RefusalKind
 }
@@ -276,8 +276,8 @@ func (in *inboundMessage) parse(frame []byte) (err error) {
 	case codec.IsStateHash(frame):
 		in.hash, err = codec.ParseStateHash(frame)
 	case codec.IsRecovery(frame):
-		if in.recovery, err = codec.ParseRecovery(frame); err == nil {
-			in.size = messageSize(in.recovery.Append)
+		if in.recovering, err = codec.ParseRecovery(frame); err == nil {
+			in.size = messageSize(in.recovering.Append)
 		}
 	default:
 		if in.m, err = codec.ParseMessage(frame); err == nil {

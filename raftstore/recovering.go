@@ -45,8 +45,8 @@ type recoveryEnv struct {
 	ready      func() // handles raft's Readys
 }
 
-// recovery is the state of a recovering replica.
-type recovery struct {
+// recovering is the state of a recovering replica.
+type recovering struct {
 	*recoveryEnv
 
 	// of the current attempt
@@ -64,17 +64,17 @@ type recovery struct {
 	leaderTerm Term
 }
 
-// beginRecovery makes a replica recovering. It is called before raft has sent anything.
-func beginRecovery(e *recoveryEnv) *recovery {
-	e.writer.hard.flag.beginRecovery()
-	c := &recovery{recoveryEnv: e}
+// beginRecovering makes a replica recovering. It is called before raft has sent anything.
+func beginRecovering(e *recoveryEnv) *recovering {
+	e.writer.hard.flag.beginRecovering()
+	c := &recovering{recoveryEnv: e}
 	c.restart(0)
 	c.report(Event{Kind: RecoveryBegan})
 	return c
 }
 
 // restart begins an attempt. What was copied stays in the log.
-func (c *recovery) restart(now int64) {
+func (c *recovering) restart(now int64) {
 	c.nonce, c.since = randomID(), now
 	c.reports, c.copy = logReports{{node: c.members.node}}, nil
 	c.askAt, c.askPause = now, askTicksMin
@@ -84,16 +84,16 @@ func (c *recovery) restart(now int64) {
 }
 
 // due reports whether the recovery needs a round at this tick. c may be nil.
-func (c *recovery) due(now int64) bool { return c != nil && (c.copy != nil || now >= c.askAt) }
+func (c *recovering) due(now int64) bool { return c != nil && (c.copy != nil || now >= c.askAt) }
 
 // copying reports whether a log has been chosen. c may be nil.
-func (c *recovery) copying() bool { return c != nil && c.copy != nil }
+func (c *recovering) copying() bool { return c != nil && c.copy != nil }
 
 // askBy makes the next ask due at a tick, unless it is due earlier.
-func (c *recovery) askBy(tick int64) { c.askAt, c.askPause = min(c.askAt, tick), askTicksMin }
+func (c *recovering) askBy(tick int64) { c.askAt, c.askPause = min(c.askAt, tick), askTicksMin }
 
 // asked notes that another recovering replica is running, which may have missed the last ask.
-func (c *recovery) asked(by ReplicaID, now int64) {
+func (c *recovering) asked(by ReplicaID, now int64) {
 	if c.reports[1:].of(by) == nil {
 		c.askBy(now + 1)
 	}
@@ -101,7 +101,7 @@ func (c *recovery) asked(by ReplicaID, now int64) {
 
 // observe takes what a recovering replica can use of a Raft message, a notice or a refusal. It reports whether the
 // sender is a candidate that must be told which configuration is applied here.
-func (c *recovery) observe(in *inboundMessage, now int64) (tellKnown bool) {
+func (c *recovering) observe(in *inboundMessage, now int64) (tellKnown bool) {
 	switch m, q := in.m, in.notice; {
 	case c.stored:
 	case in.refused != 0:
@@ -128,11 +128,11 @@ func (c *recovery) observe(in *inboundMessage, now int64) (tellKnown bool) {
 
 // receiveResponse handles the response to an ask or a pull of the current attempt. It returns the append that
 // the replica must offer to its gate, or nil. c may be nil.
-func (c *recovery) receiveResponse(in *inboundMessage, now int64) *raftpb.Message {
+func (c *recovering) receiveResponse(in *inboundMessage, now int64) *raftpb.Message {
 	if c == nil {
 		return nil
 	}
-	f, state := in.recovery, c.host.stateOf(in.from)
+	f, state := in.recovering, c.host.stateOf(in.from)
 	switch {
 	case f.Nonce != c.nonce, c.stored, state.epoch != in.epoch && !off.recoverFence:
 	case c.copy != nil:
@@ -156,7 +156,7 @@ func (c *recovery) receiveResponse(in *inboundMessage, now int64) *raftpb.Messag
 
 // takesSnapshot reports whether a received snapshot may be installed, and if so prepares raft for it. A recovering
 // replica takes only those of its source. c may be nil.
-func (c *recovery) takesSnapshot(s *transfer.Snapshot) bool {
+func (c *recovering) takesSnapshot(s *transfer.Snapshot) bool {
 	if c == nil {
 		return true
 	}
@@ -169,7 +169,7 @@ func (c *recovery) takesSnapshot(s *transfer.Snapshot) bool {
 }
 
 // step advances the recovery as far as this round can, and reports whether its end is durable.
-func (c *recovery) step(now int64) (done bool) {
+func (c *recovering) step(now int64) (done bool) {
 	if c.stored {
 		return c.writer.hard.durable() && !c.writer.hard.flag.stale
 	}
@@ -186,7 +186,7 @@ func (c *recovery) step(now int64) (done bool) {
 }
 
 // dropRestarted forgets the reports of nodes that have restarted since, and reports whether there were any.
-func (c *recovery) dropRestarted() bool {
+func (c *recovering) dropRestarted() bool {
 	kept := slices.DeleteFunc(c.reports[1:], func(p logReport) bool {
 		return c.host.stateOf(p.node).incarnation != p.incarnation && !off.recoverFence
 	})
@@ -196,7 +196,7 @@ func (c *recovery) dropRestarted() bool {
 }
 
 // choose begins to copy the best log if that is known and no leader is to be expected. Otherwise it asks when due.
-func (c *recovery) choose(now int64) {
+func (c *recovering) choose(now int64) {
 	c.reports[0].Recovery = c.sender.logReport(true)
 	s := c.reports.survey()
 	c.waiting = nil
@@ -217,7 +217,7 @@ func (c *recovery) choose(now int64) {
 }
 
 // ask asks the voters and the last known leader for their reports, if the pause is over.
-func (c *recovery) ask(voters []Member, now int64) {
+func (c *recovering) ask(voters []Member, now int64) {
 	if now < c.askAt {
 		return
 	}
@@ -237,13 +237,13 @@ func (c *recovery) ask(voters []Member, now int64) {
 	}
 }
 
-func (c *recovery) beginCopy(from *logCopy, now int64) {
+func (c *recovering) beginCopy(from *logCopy, now int64) {
 	c.copy, c.waiting = from, nil
 	from.begin(c.recoveryEnv, c.nonce, now)
 }
 
 // store has the new term and the cleared flag stored, in one write.
-func (c *recovery) store() {
+func (c *recovering) store() {
 	from := c.copy
 	c.gate.drop()
 	if !from.leads {
@@ -256,7 +256,7 @@ func (c *recovery) store() {
 }
 
 // end makes the replica take part again.
-func (c *recovery) end() {
+func (c *recovering) end() {
 	c.gate.resent = 0
 	c.lead.hidden = false
 	event := Event{Kind: RecoveredFromBestLog, Index: c.copy.target.Index, Node: c.copy.source.Node}
@@ -268,7 +268,7 @@ func (c *recovery) end() {
 }
 
 // status returns Replication.Recovering. c may be nil.
-func (c *recovery) status(now int64) *Recovering {
+func (c *recovering) status(now int64) *Recovering {
 	if c == nil {
 		return nil
 	}

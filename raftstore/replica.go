@@ -51,8 +51,8 @@ type replica struct {
 	ranking    ranking
 	transfer   transferSlot
 	disks      diskPolicy
-	recovery   *recovery  // nil unless the replica is recovering
-	source     *logSource // nil until a recovering replica has asked
+	recovering *recovering // nil unless the replica is recovering
+	source     *logSource  // nil until a recovering replica has asked
 
 	conflict         *Conflict // with another log; nil once the replica follows a leader
 	reportedConflict Index     // of the last event about a conflict
@@ -196,7 +196,7 @@ func (r *replica) publishReplication() {
 	}
 	if !r.state.halted() {
 		r.published.status.Role, s.rep.Leader = r.lead.told.role, r.lead.told.leader
-		s.rep.Recovering = r.recovery.status(r.now)
+		s.rep.Recovering = r.recovering.status(r.now)
 	}
 	if s.leading = !r.state.halted() && r.lead.active(); s.leading {
 		s.held = r.writer.heldIndex(&r.marks)

@@ -133,7 +133,7 @@ func (r *replica) followsLeader(in *inboundMessage, from leaderTerm) bool {
 // asked, and the replica halts at once.
 func (r *replica) refuseLeader(node NodeID, from leaderTerm, at wal.Mark) {
 	r.noteConflict(Conflict{Node: node, Index: at.Index, Term: at.Term})
-	if !r.history.inUse() || r.recovery != nil {
+	if !r.history.inUse() || r.recovering != nil {
 		r.state.halt(ErrDiverged)
 		return
 	}
@@ -184,7 +184,7 @@ func (r *replica) askRefusedLeader() {
 
 // receiveRefusedReport handles the refused leader's response to an ask.
 func (r *replica) receiveRefusedReport(in *inboundMessage) {
-	l, f := &r.leaders.refused, in.recovery
+	l, f := &r.leaders.refused, in.recovering
 	if r.ready(); r.state.halted() || f.Kind != codec.RecoveryReport || f.Nonce != l.nonce || f.From != l.leader {
 		return
 	}

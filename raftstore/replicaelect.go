@@ -62,7 +62,7 @@ func (r *replica) updateElection() bool {
 	case r.raft.leader() != 0:
 		r.leaderKnown()
 		return false
-	case r.recovery != nil || r.leaders.forgot() || !r.members.conf.votes(r.rid):
+	case r.recovering != nil || r.leaders.forgot() || !r.members.conf.votes(r.rid):
 		e.end()
 		return false
 	case e.phase == settled:

@@ -181,7 +181,7 @@ func TestColdStartOfWrittenGroupsAfterPowerCut(t *testing.T) {
 	c.crashAll(true)
 	c.boot(c.nodes...)
 	for g := range c.groups {
-		if c.group(c.nodes[0], g+1).recovery == nil {
+		if c.group(c.nodes[0], g+1).recovering == nil {
 			t.Fatalf("group %d does not recover", g+1)
 		}
 	}

@@ -158,7 +158,7 @@ func (r *replica) start(g *Genesis, created bool) error {
 	r.marks.Written, r.marks.Flushed = r.log.Last().Index, r.log.Flushed().Index
 	r.raft.start(r.rid, r.last.Index, &r.host.o)
 	if r.log.Recovered().MayHaveLost && !off.recovery {
-		r.recovery = beginRecovery(&recoveryEnv{
+		r.recovering = beginRecovering(&recoveryEnv{
 			groupEnv: r.groupEnv, state: &r.state, flushes: &r.flushes, applied: &r.last, raft: &r.raft, writer: &r.writer,
 			sender: &r.sender, members: &r.members, lead: &r.lead, gate: &r.gate, bodies: &r.bodies,
 			divergence: &r.divergence, ready: r.ready,

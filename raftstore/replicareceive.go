@@ -52,13 +52,13 @@ func (r *replica) handleBodyEvents() {
 			b.notSent(e)
 			cannotServe = damaged(e.Err)
 		case transfer.SnapshotReceived:
-			if r.recovery.takesSnapshot(e.Snapshot) {
+			if r.recovering.takesSnapshot(e.Snapshot) {
 				r.beginInstall(e.Snapshot)
 			} else {
 				b.discardSnapshot(e.Snapshot, nil)
 			}
 		case transfer.SnapshotObsolete:
-			if r.recovery.takesSnapshot(e.Snapshot) {
+			if r.recovering.takesSnapshot(e.Snapshot) {
 				r.answerOldSnapshot(e.Snapshot)
 			}
 		case transfer.SnapshotSent:
@@ -109,10 +109,10 @@ func (r *replica) receive(in *inboundMessage) (cost int) {
 		if r.members.checkAddress(in.hash.To, in.hash.From, in.from) {
 			r.states.receive(in.hash)
 		}
-	case in.recovery != nil:
+	case in.recovering != nil:
 		return r.receiveRecovery(in)
-	case r.recovery != nil:
-		if r.recovery.observe(in, r.now) {
+	case r.recovering != nil:
+		if r.recovering.observe(in, r.now) {
 			r.sendKnown(in.from, in.m)
 		}
 	case in.refused != 0:
@@ -312,7 +312,7 @@ func (r *replica) receiveKnown(in *inboundMessage) {
 
 // receiveRecovery handles a recovery frame. A request goes to the logSource, and a response to the recovery.
 func (r *replica) receiveRecovery(in *inboundMessage) (cost int) {
-	f := in.recovery
+	f := in.recovering
 	if !r.members.checkAddress(f.To, f.From, in.from) {
 		return 0
 	}
@@ -333,25 +333,25 @@ func (r *replica) receiveRecovery(in *inboundMessage) (cost int) {
 		r.quiescer.active() // reading may open files
 		return r.source.servePull(in.from, f)
 	}
-	if r.recovery != nil {
-		r.recovery.asked(f.From, r.now)
+	if r.recovering != nil {
+		r.recovering.asked(f.From, r.now)
 	}
 	if _, member := r.members.conf.find(f.From); member && r.raft.isLeader() {
 		r.confirmAsk(in.from, f)
 	}
-	r.source.sendReport(in.from, f, r.recovery != nil, false)
+	r.source.sendReport(in.from, f, r.recovering != nil, false)
 	return 0
 }
 
 // receiveRecoveryResponse handles the response to an ask or a pull. A recovering replica must not continue its log with
 // one that has another leader in one of its terms.
 func (r *replica) receiveRecoveryResponse(in *inboundMessage) (cost int) {
-	if r.recovery == nil {
+	if r.recovering == nil {
 		r.receiveRefusedReport(in)
 		return 0
 	}
-	m := r.recovery.receiveResponse(in, r.now)
-	if c := r.recovery.copy; c != nil && c.source.Replica == in.recovery.From && in.recovery.Nonce == c.nonce {
+	m := r.recovering.receiveResponse(in, r.now)
+	if c := r.recovering.copy; c != nil && c.source.Replica == in.recovering.From && in.recovering.Nonce == c.nonce {
 		if at := r.history.contradiction(in.history.Terms, 0); at.Index != 0 {
 			r.refuseLeader(in.from, leaderTerm{}, at)
 			return 0

@@ -73,7 +73,7 @@ func (r *replica) releaseResponses() {
 
 // send sends a message of raft's to a peer as soon as the hard state is durable. A recovering replica sends none.
 func (r *replica) send(m *raftpb.Message) {
-	if r.recovery != nil || r.writer.deferMessage(m) {
+	if r.recovering != nil || r.writer.deferMessage(m) {
 		return
 	}
 	r.leaders.sent(m)
@@ -200,11 +200,11 @@ func (r *replica) leaveJoint() {
 // stepRecovery sends the reports that recovering replicas wait for, and advances this replica's own recovery.
 func (r *replica) stepRecovery() {
 	r.source.sendConfirmed(&r.lead)
-	c := r.recovery
+	c := r.recovering
 	if c == nil || r.state.halted() || !c.step(r.now) {
 		return
 	}
-	r.recovery = nil
+	r.recovering = nil
 	r.quiescer.active()
 	c.end()
 }

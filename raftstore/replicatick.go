@@ -40,7 +40,7 @@ func (r *replica) needsRound() bool {
 		r.repairs.active() || r.host.anyDiskDegraded() || w.responses.stalled(r.now-r.sender.heartbeat)
 	writing := w.holding() || !w.hard.durable() || len(w.deferred) > 0 || len(r.gate.waiting) > 0 || r.proposePaused ||
 		r.proposals.any() || r.flushes.extraUnflushed
-	return degraded || writing || r.recovery.due(r.now) || r.state.phase != phaseOpen ||
+	return degraded || writing || r.recovering.due(r.now) || r.state.phase != phaseOpen ||
 		r.bodies.busy(r.raft.isLeader()) || r.members.removed || r.members.changing() || !r.members.recorded ||
 		len(r.reads.waiting) > 0
 }
@@ -70,7 +70,7 @@ func (r *replica) tickRaft() {
 		r.quiescer.wake()
 		r.peers.transferToBest(r.now)
 	}
-	if r.recovery != nil || r.quiescer.suspended() || r.raft.leader() == 0 {
+	if r.recovering != nil || r.quiescer.suspended() || r.raft.leader() == 0 {
 		return
 	}
 	busy := r.state.halted() || r.proposals.any() || r.snap.request != notRequested || len(r.reads.waiting) > 0 ||
@@ -104,9 +104,9 @@ func (r *replica) nodeChanged(n NodeID) bool {
 	switch {
 	case r.state.ended():
 		return false
-	case r.recovery != nil:
+	case r.recovering != nil:
 		if !diskChanged {
-			r.recovery.askBy(r.now)
+			r.recovering.askBy(r.now)
 		}
 		return !diskChanged
 	case r.raft.isLeader():
@@ -145,7 +145,7 @@ func (r *replica) tick(n int) bool {
 		r.host.disk.late.Store(true)
 	}
 	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
-		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending() || r.recovery.copying()
+		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending() || r.recovering.copying()
 	if !busy && q.parkDue(r.shard.parkTicks()) {
 		// If the node restarts without reaching a peer, it still knows that the last entries are committed.
 		r.log.Committed(w.recordableCommit(r.raft.commit))

@@ -42,8 +42,8 @@ func (f *unflushedFlag) load(log *wal.Log) {
 	f.stale = f.stored
 }
 
-// beginRecovery keeps the flag set, and lets every response wait for its flush.
-func (f *unflushedFlag) beginRecovery() { f.recovering = true }
+// beginRecovering keeps the flag set, and lets every response wait for its flush.
+func (f *unflushedFlag) beginRecovering() { f.recovering = true }
 
 // endRecovery has the next hard state written without the flag. stale turns false when that is durable.
 func (f *unflushedFlag) endRecovery() { f.recovering, f.want = false, false }

@@ -269,7 +269,7 @@ func TestCrashDuringRecoveryFromLeader(t *testing.T) {
 
 // endStored reports whether the end of a node's recovery has reached its disk, which the replica may not know yet.
 func (s *scenario) endStored(nd *node) bool {
-	c := s.group(nd, 1).recovery
+	c := s.group(nd, 1).recovering
 	return c == nil || c.stored && !s.flagged(nd)
 }
 

@@ -194,7 +194,7 @@ func nextMoveWait(last time.Duration) time.Duration {
 func (m *Mover) failed(ctx context.Context, f *moveFailure) {
 	m.closeStream()
 	m.wait = nextMoveWait(m.wait)
-	if ctx.Err() != nil || f.passing() && m.wait < moveWaitMax/4 {
+	if ctx.Err() != nil || f.isTransient() && m.wait < moveWaitMax/4 {
 		return
 	}
 	m.report(f.text)

@@ -49,7 +49,7 @@ func (b *blockedTargets) add(target *deadLetterTarget, f *moveFailure, began tim
 		b.byUID[target.Metadata.UID] = t
 	}
 	t.why = &moveFailure{code: f.code, text: f.text, blocked: t}
-	t.persistent = !f.passing() || now.Sub(t.since) >= persistentAfter
+	t.persistent = !f.isTransient() || now.Sub(t.since) >= persistentAfter
 	t.backoff = nextMoveWait(t.backoff)
 	pause := max(t.backoff, slowPauseFactor*now.Sub(began))
 	if t.retryAt, t.idleLeft = now.Add(pause), t.backoff; target.optional && t.persistent {

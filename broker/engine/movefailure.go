@@ -65,8 +65,8 @@ func describeTargetError(name string, err *wire.Error) *moveFailure {
 	}
 }
 
-// passing reports whether the failure is usual while a queue starts or changes its leader.
-func (f *moveFailure) passing() bool {
+// isTransient reports whether the failure is usual while a queue starts or changes its leader.
+func (f *moveFailure) isTransient() bool {
 	return f.code == wire.ProducerFenced || // by the mover of this queue's next leader
 		retry.Has(f.code, retry.LeaderMoved|retry.NodeStops|retry.ConnectionLost|retry.NotOpen)
 }

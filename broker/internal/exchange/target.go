@@ -99,7 +99,7 @@ func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
 	}
 	p, err := t.open(ctx, t.key.producer, 2*t.patience)
 	if err != nil {
-		if why, ok := errors.AsType[*wire.Error](err); ok && ctx.Err() == nil && !passes(why) {
+		if why, ok := errors.AsType[*wire.Error](err); ok && ctx.Err() == nil && !isTransient(why) {
 			t.refuseWaiting(why)
 		} else {
 			pause(ctx)
@@ -115,8 +115,8 @@ func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
 	<-closed
 }
 
-// passes reports whether a queue that refuses a producer may soon take one.
-func passes(why *wire.Error) bool {
+// isTransient reports whether a queue that refuses a producer may soon take one.
+func isTransient(why *wire.Error) bool {
 	retry := why.Retry()
 	return why.Code != wire.TooManyProducers &&
 		(retry == wire.RetryNow || retry == wire.RetryLater || retry == wire.RetryOther)
@@ -203,7 +203,7 @@ func (t *target) awaitQueue() {
 			cancel()
 			_ = p.Close(ctx) // it has no messages
 		}
-		if why, ok := errors.AsType[*wire.Error](err); ok && !passes(why) || !pause(ctx) {
+		if why, ok := errors.AsType[*wire.Error](err); ok && !isTransient(why) || !pause(ctx) {
 			break
 		}
 	}

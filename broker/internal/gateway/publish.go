@@ -108,7 +108,7 @@ func (r *Request) mayResend(i int, res client.Result) bool {
 	case r.Upload != nil && r.Upload.Begun():
 		return false
 	case r.Exchange: // the node has already tried each queue again
-		return res.Outcome == client.Refused && r.spoils(res)
+		return res.Outcome == client.Refused && r.invalidatesProducer(res)
 	case res.Outcome == client.Refused:
 		return leaderMoves(res.Err) || outdated(res.Err) || res.Err.Code == wire.BodyBroken || r.guessedWrong(res.Err)
 	}
@@ -118,8 +118,8 @@ func (r *Request) mayResend(i int, res client.Result) bool {
 // guessedWrong reports whether a refusal may come from a change of the queue's durability.
 func (r *Request) guessedWrong(e *wire.Error) bool { return r.guessed && e.Code == wire.NotOffered }
 
-// spoils reports whether a result shows that its producer is of no further use.
-func (r *Request) spoils(res client.Result) bool {
+// invalidatesProducer reports whether a result shows that its producer is of no further use.
+func (r *Request) invalidatesProducer(res client.Result) bool {
 	if r.Exchange { // the failure of a copy, or the offer of its queue, says nothing about the producer
 		return res.Err != nil && res.Copies() == nil && leaderMoves(res.Err)
 	}
@@ -153,7 +153,7 @@ func (g *Gateway) Publish(ctx context.Context, caller endpoint.Fingerprint, r *R
 		for _, i := range unsent {
 			record(i, client.Result{Outcome: client.Refused, Err: g.explain(err)})
 		}
-		if err != nil && (!g.passing(err) || r.Upload != nil && r.Upload.Begun()) {
+		if err != nil && (!g.isTransient(err) || r.Upload != nil && r.Upload.Begun()) {
 			return results
 		}
 		// The unsent messages are the last ones.
@@ -171,8 +171,8 @@ type endedError struct{ error }
 
 func (e endedError) Unwrap() error { return e.error }
 
-// passing reports whether a request that changed nothing may succeed if it is made again soon.
-func (g *Gateway) passing(err error) bool {
+// isTransient reports whether a request that changed nothing may succeed if it is made again soon.
+func (g *Gateway) isTransient(err error) bool {
 	_, ended := err.(endedError) //nolint:errorlint // it is never wrapped
 	e := g.explain(err)
 	return ended || isLost(err) || leaderMoves(e) || outdated(e)
@@ -218,7 +218,7 @@ func (g *Gateway) attempt(
 		i := unsent[0]
 		err = p.Send(sending, r.message(i, want), func(res client.Result) {
 			record(i, res)
-			failed = failed || r.spoils(res)
+			failed = failed || r.invalidatesProducer(res)
 			if r.Upload != nil && !r.mayResend(i, res) {
 				r.Upload.Interrupt() // a refusal must not wait for the rest of the body
 			}
@@ -253,7 +253,7 @@ func (g *Gateway) sendShared(
 ) error {
 	r.guessed = reused && r.Want.IsZero()
 	res, err := s.producer.Publish(ctx, r.message(0, cmp.Or(r.Want, s.producer.DefaultWant())))
-	failed := err != nil || r.spoils(res) // a message that is still unanswered has the code ConnectionLost
+	failed := err != nil || r.invalidatesProducer(res) // a message that is still unanswered has the code ConnectionLost
 	g.leave(s, failed)
 	if failed && ctx.Err() == nil {
 		g.dropProducers(s.key.producerKey)
