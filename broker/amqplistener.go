@@ -120,7 +120,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		},
 		Declare: amqp.DeclareOptions{
 			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), Exclusive: n.cluster.Exclusive,
-			Count: n.view.countQueue, Owner: n.view.ownerState, TemporaryQueues: a.TemporaryQueues,
+			Count: n.ops.CountQueue, Owner: n.ops.OwnerState, TemporaryQueues: a.TemporaryQueues,
 			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount,
 		},
 	}
@@ -129,7 +129,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		o.TLS.NextProtos = nil
 	}
 	n.amqp = amqp.Serve(n.newSetUpWait().hold(port), o)
-	n.view.amqp.Store(n.amqp)
+	n.ops.Ports.AMQP.Store(n.amqp)
 	n.cluster.Replicas.OnExclusiveLost(n.amqp.ExclusiveLost)
 }
 

@@ -8,7 +8,7 @@
 //   - the cluster manager (internal/cluster), which joins the cluster and opens the replicas placed on this node;
 //   - one engine.Queue per open replica, which proposes commands and computes evidence;
 //   - the session server (internal/session), which serves clients, and redirects or forwards them to a queue's leader;
-//   - the admin API (package admin), which sees the node through adminView.
+//   - the admin API (package admin), which sees the node through internal/operations.
 //
 // # Guarantees
 //

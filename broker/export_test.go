@@ -9,6 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/operations"
 	"weida/broker/peer"
 	"weida/fsync"
 )
@@ -60,7 +61,7 @@ func AwaitRegistry(ctx context.Context, n *Node, holds func(*control.State) bool
 func FlushErrors(n *Node) uint64 { return n.storage.flusher.Stats().Errors }
 
 // ViewOf returns what a node's admin API calls.
-func ViewOf(n *Node) *adminView { return n.view }
+func ViewOf(n *Node) *operations.Node { return n.ops }
 
 // HandOver makes a node announce that it stops, and leaves it running.
 func HandOver(n *Node) { n.handOver() }

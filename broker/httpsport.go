@@ -55,7 +55,7 @@ const httpsPollEvery = time.Second
 // follow reloads the certificate and logs each new problem, until ctx ends. messaging returns the node's address.
 func (p *httpsPort) follow(ctx context.Context, log *slog.Logger, messaging func() string) {
 	logged := ""
-	repeat(ctx, httpsPollEvery, func() {
+	for {
 		host, _, _ := net.SplitHostPort(p.address(messaging())) // it is "" while the address is not known
 		reloaded, state := p.source.Poll(host), p.certificate(messaging())
 		if reloaded {
@@ -65,15 +65,8 @@ func (p *httpsPort) follow(ctx context.Context, log *slog.Logger, messaging func
 			log.Warn("the certificate of the https port needs attention", "detail", state.Problem)
 		}
 		logged = state.Problem
-	})
-}
-
-// repeat calls step at once, and again after each pause until ctx ends.
-func repeat(ctx context.Context, pause time.Duration, step func()) {
-	for {
-		step()
 		select {
-		case <-time.After(pause):
+		case <-time.After(httpsPollEvery):
 		case <-ctx.Done():
 			return
 		}

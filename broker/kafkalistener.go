@@ -49,14 +49,14 @@ func (n *Node) listenKafka() error {
 		Survey: n.ports.handlers.Survey, Advertise: k.Advertise, Log: n.c.Log.With("port", "kafka"),
 		ClusterID: n.clusterID,
 	})
-	n.view.kafkaServer.Store(n.kafka)
-	n.view.kafka.Store(&admin.KafkaListener{Listen: l.Addr().String(), Advertise: k.Advertise})
+	n.ops.Ports.KafkaServer.Store(n.kafka)
+	n.ops.Ports.Kafka.Store(&admin.KafkaListener{Listen: l.Addr().String(), Advertise: k.Advertise})
 	return nil
 }
 
 // closeKafka first stops telling the other nodes of the listener, so that they no longer send clients to it.
 func (n *Node) closeKafka() error {
-	n.view.kafka.Store(nil)
+	n.ops.Ports.Kafka.Store(nil)
 	return n.kafka.Close()
 }
 

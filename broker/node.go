@@ -10,7 +10,6 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/connector/driver"
-	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp"
@@ -19,7 +18,9 @@ import (
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
+	"weida/broker/internal/operations"
 	"weida/broker/internal/session"
+	"weida/internal/cluster/placement"
 	"weida/internal/host/memory"
 )
 
@@ -33,15 +34,13 @@ type Node struct {
 	access   *access.Table
 	clients  *session.Server
 	router   *exchange.Router
-	view     *adminView
+	ops      *operations.Node
 	latency  latency.Recorder
 	listener *endpoint.Listener
 	ports    httpPorts
 	https    httpsPort
 	kafka    *kafkaquorum.Server
 	amqp     *amqp.Server
-	drains   clientDrains
-	usages   usageCache
 }
 
 // Open opens the data directory, listens, and returns when the queues are open. The node already serves while it opens
@@ -83,12 +82,13 @@ func (n *Node) open() (err error) {
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
-		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, DrainClients: n.drainClientsOf,
-		Zone: c.Zone, Usage: n.usage, WallClock: c.wallClock,
+		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.wallClock,
+		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
+		Usage:        func() *placement.Usage { return n.ops.Usage() },
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
-			return n.view.producerIDs(ctx, uid)
+			return n.ops.ProducerIDs(ctx, uid)
 		},
-		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.view.serveNode(ctx, request) },
+		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.ops.Serve(ctx, request) },
 	})
 	if err != nil {
 		return err
@@ -105,23 +105,16 @@ func (n *Node) open() (err error) {
 	n.storage.startHost(c, n.cluster)
 	n.router = n.newRouter()
 	n.clients = session.NewServer(n.sessionOptions())
-	n.view = &adminView{
-		memory: n.memory,
-		c:      c, storage: &n.storage, cluster: n.cluster, registry: n.cluster.Registry, clients: n.clients,
-		access: n.access, latency: &n.latency, logDropped: n.log.handler.Dropped, https: &n.https, router: n.router,
-	}
-	if peers := n.cluster.Peers; peers != nil {
-		n.view.askNode = peers.Ask
-	}
+	n.ops = operations.New(n.operationsConfig())
 	if err := n.cluster.Open(c.Wait, n.storage.host); err != nil {
 		return err
 	}
 	if _, err := n.listen(); err != nil {
 		return err
 	}
-	n.view.listener.Store(n.listener)
-	keys := apiKeys{n.access, n.Fingerprint(), n.view.registry}
-	if err := n.ports.listen(c, n.view, keys, n.newGateway(), &n.https); err != nil {
+	n.ops.Ports.UDP.Store(n.listener)
+	keys := apiKeys{n.access, n.Fingerprint(), n.cluster.Registry}
+	if err := n.ports.listen(c, n.ops, keys, n.newGateway(), &n.https); err != nil {
 		return errors.Join(err, n.ports.close())
 	}
 	if err := n.listenKafka(); err != nil {
@@ -133,23 +126,34 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster.Start(n.listener)
 	n.cluster.Go(follower.Run)
-	n.cluster.Go(n.view.watchClocks)
-	if n.cluster.Peers != nil {
-		n.cluster.Go(n.view.watchOwnSpeed)
-	}
+	n.ops.Start()
 	if n.https.source != nil {
-		n.cluster.Go(func(ctx context.Context) { n.https.follow(ctx, c.Log, n.view.address) })
-		n.cluster.Go(n.view.learnHTTPS)
+		n.cluster.Go(func(ctx context.Context) { n.https.follow(ctx, c.Log, n.ops.Address) })
+		n.cluster.Go(n.ops.LearnHTTPS)
 	}
 	n.cluster.Go(func(ctx context.Context) { n.cluster.Revocations.Run(ctx, n.access) })
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
 	n.serveAMQP(amqpPort, keys)
 	n.cluster.Go(n.leaveBeforeRemoval)
 	if n.cluster.Unopened() > 0 { // a queue counts the time for which the node was down
-		n.view.awaitClocks(context.Background())
+		n.ops.AwaitClocks(context.Background())
 	}
 	n.cluster.OpenQueues()
 	return nil
+}
+
+func (n *Node) operationsConfig() operations.Config {
+	c := &n.c
+	return operations.Config{
+		Name: c.Name, Fingerprint: n.Fingerprint().String(), Log: c.Log, Trust: c.Trust, MessageMax: c.MessageMax,
+		Drivers: c.Drivers, MaxVersion: c.versionLimit, Memory: n.memory,
+		Consensus: admin.ConsensusSettings{
+			Election: c.Consensus.Election.Seconds(), Heartbeat: c.Consensus.Heartbeat.Seconds(), Streams: c.Consensus.Streams,
+		},
+		Cluster: n.cluster, Host: n.storage.host, Flusher: n.storage.flusher, Store: n.storage.store, Router: n.router,
+		Clients: n.clients, Access: n.access, Latency: &n.latency, LogDropped: n.log.handler.Dropped,
+		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate,
+	}
 }
 
 func (n *Node) sessionOptions() session.Options {
@@ -219,6 +223,23 @@ func (n *Node) Close() error {
 	return errors.Join(err, n.release())
 }
 
+// leaveBeforeRemoval sends the clients for which this node forwards to other nodes. Its receives can then still
+// withdraw what they were leased.
+func (n *Node) leaveBeforeRemoval(ctx context.Context) {
+	select {
+	case <-n.cluster.Vacated():
+	case <-ctx.Done():
+		return
+	}
+	n.c.Log.Info("this node is being removed; it waits for open AMQP deliveries, and sends its clients to other nodes")
+	var closing sync.WaitGroup
+	closing.Go(func() { _ = n.amqp.Close() }) // Close returns the error
+	n.ports.messages.Drain(drainTimeout)
+	closing.Wait()
+	n.clients.DrainExchanges()
+	n.clients.StopForwarding()
+}
+
 // handOver moves the leaderships to other nodes, as far as there are any to take them.
 func (n *Node) handOver() {
 	host := n.storage.host
@@ -271,65 +292,3 @@ func (n *Node) Displaced() <-chan struct{} { return n.cluster.Displaced() }
 
 // DisplacedBy returns why Displaced is closed: a *peer.DisplacedError or a *RemovedError. Until then it returns nil.
 func (n *Node) DisplacedBy() error { return n.cluster.DisplacedBy() }
-
-// MakeQueue is ApplyQueue followed by AwaitQueue.
-func (n *Node) MakeQueue(ctx context.Context, name string, spec control.QueueSpec) error {
-	if err := n.ApplyQueue(ctx, name, spec); err != nil {
-		return err
-	}
-	return n.AwaitQueue(ctx, name)
-}
-
-// ApplyQueue creates or changes a queue, and returns when its spec is committed. A refusal is a *control.Error.
-func (n *Node) ApplyQueue(ctx context.Context, name string, spec control.QueueSpec) error {
-	result, err := n.Mutate(ctx, control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: name, Queue: &spec})
-	if err == nil && result.Err != nil {
-		return result.Err
-	}
-	return err
-}
-
-// AwaitQueue waits until a queue serves as its spec says, or ctx ends. The queue's conditions say why it is not ready.
-func (n *Node) AwaitQueue(ctx context.Context, name string) error {
-	return n.cluster.AwaitQueue(ctx, name)
-}
-
-// Mutate implements admin.Node.
-func (n *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, error) {
-	return n.view.Mutate(ctx, m)
-}
-
-// Try implements admin.Node.
-func (n *Node) Try(m control.Mutation) control.Result { return n.view.Try(m) }
-
-// Registry implements admin.Node.
-func (n *Node) Registry() admin.Registry { return n.view.Registry() }
-
-// Changes implements admin.Node.
-func (n *Node) Changes(after uint64, most int) admin.Changes { return n.view.Changes(after, most) }
-
-// Moved implements admin.Node.
-func (n *Node) Moved() <-chan struct{} { return n.view.Moved() }
-
-// Done implements admin.Node.
-func (n *Node) Done() <-chan struct{} { return n.view.Done() }
-
-// Live implements admin.Node.
-func (n *Node) Live(uid uint64) (admin.Live, bool) { return n.view.Live(uid) }
-
-// Health implements admin.Node.
-func (n *Node) Health() admin.Health { return n.view.Health() }
-
-// Counters implements admin.Node.
-func (n *Node) Counters() admin.Counters { return n.view.Counters() }
-
-// Local implements admin.Node.
-func (n *Node) Local() admin.Facts { return n.view.Local() }
-
-// Others implements admin.Node.
-func (n *Node) Others(ctx context.Context) []admin.Facts { return n.view.Others(ctx) }
-
-// Transfer implements admin.Node.
-func (n *Node) Transfer(ctx context.Context, group, to uint64, stay bool) error {
-	return n.view.Transfer(ctx, group, to, stay)
-}

@@ -165,7 +165,7 @@ var layerTable = []layer{
 			"internal/protocol/deaths internal/protocol/routing internal/text/shell internal/text/spelling",
 		"golang.org/x/time/rate", "syscall",
 	},
-	{ // broker/admin is above every package in broker/internal
+	{ // broker/admin is above every package in broker/internal but operations
 		"broker/internal",
 		"broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal broker/peer " +
 			"broker/queue broker/wire fsync internal/admin/status internal/cluster/placement internal/host/cgroup " +
@@ -173,6 +173,7 @@ var layerTable = []layer{
 			"raftstore segment wal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
+	{"broker/internal/operations", "broker raftstore wal fsync internal", "", "syscall"},
 	{
 		"broker", "broker raftstore wal segment fsync internal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang " +

@@ -146,7 +146,7 @@ func (p *Peers) catchUp(ctx context.Context) bool {
 		}
 		if l.Leader != 0 {
 			if version, ok := p.callForNumber(ctx, l.Leader, callVersion); ok {
-				return p.registry.AwaitVersion(ctx, version) == nil
+				return p.registry.AwaitIndex(ctx, version) == nil
 			}
 		}
 		select {

@@ -419,9 +419,9 @@ func (r *Registry) Await(ctx context.Context, cond func(*control.State) bool) er
 	}
 }
 
-// AwaitVersion waits until the state has reached a version or ctx ends.
-func (r *Registry) AwaitVersion(ctx context.Context, version uint64) error {
-	return r.Await(ctx, func(s *control.State) bool { return s.Version() >= version })
+// AwaitIndex waits until the state has the entry of the control log with an index, or ctx ends.
+func (r *Registry) AwaitIndex(ctx context.Context, index uint64) error {
+	return r.Await(ctx, func(s *control.State) bool { return s.Version() >= index })
 }
 
 // Queue returns the queue with a name.

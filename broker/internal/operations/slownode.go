@@ -1,8 +1,7 @@
-package broker
+package operations
 
 import (
 	"context"
-	"errors"
 
 	"weida/broker/internal/slownode"
 	"weida/internal/cluster/feature"
@@ -14,30 +13,31 @@ type slowRequest struct {
 	Report slownode.Report `json:"report"`
 }
 
+var exchangeReports = nodeFunc("slow", feature.SlowNodes,
+	func(o *Node, _ context.Context, r slowRequest) (slownode.Report, error) {
+		return o.slow.Receive(r.From, r.Report), nil
+	})
+
 // watchOwnSpeed makes the node give up its leaderships while it is much slower than its peers.
-func (v *adminView) watchOwnSpeed(ctx context.Context) {
-	m := &v.slow
-	m.Self, m.Links = uint64(v.cluster.Peers.Number()), v.linkPackets
+func (o *Node) watchOwnSpeed(ctx context.Context) {
+	m := &o.slow
+	m.Self, m.Links = uint64(o.cluster.Peers.Number()), o.linkPackets
 	m.Exchange = func(ctx context.Context, to uint64, own slownode.Report) (slownode.Report, error) {
-		if v.cluster.Version() < feature.SlowNodes {
-			return slownode.Report{}, errors.ErrUnsupported
-		}
-		reply, err := v.ask(ctx, to, nodeRequest{Op: "slow", Slow: slowRequest{m.Self, own}})
-		return reply.Slow, err
+		return exchangeReports.on(ctx, o, to, slowRequest{m.Self, own})
 	}
 	m.Changed = func(sign slownode.Sign) {
-		if v.storage.host.SetSlow(sign != ""); sign != "" {
-			v.c.Log.Warn("this node is much slower than its peers, so they lead where they can", "sign", sign)
+		if o.c.Host.SetSlow(sign != ""); sign != "" {
+			o.c.Log.Warn("this node is much slower than its peers, so they lead where they can", "sign", sign)
 		} else {
-			v.c.Log.Info("this node is no longer slow")
+			o.c.Log.Info("this node is no longer slow")
 		}
 	}
 	m.Run(ctx)
 }
 
-func (v *adminView) linkPackets() map[uint64]slownode.Packets {
+func (o *Node) linkPackets() map[uint64]slownode.Packets {
 	links := make(map[uint64]slownode.Packets)
-	for _, l := range v.cluster.Peers.Links().Stats() {
+	for _, l := range o.cluster.Peers.Links().Stats() {
 		if l.Up {
 			links[uint64(l.Node)] = slownode.Packets{Sent: int64(l.PacketsSent), Lost: int64(l.PacketsLost)}
 		}

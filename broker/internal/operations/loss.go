@@ -1,8 +1,7 @@
-package broker
+package operations
 
 import (
 	"context"
-	"fmt"
 
 	"weida/broker/admin"
 	"weida/broker/control"
@@ -24,8 +23,8 @@ func dataLossOf(s *queue.State) *admin.DataLoss {
 }
 
 // hasOpenLoss reports whether this node's replica of a queue has a data-loss event that is not acknowledged.
-func (v *adminView) hasOpenLoss(uid uint64) (open bool) {
-	if q := v.openQueue(uid); q != nil {
+func (o *Node) hasOpenLoss(uid uint64) (open bool) {
+	if q := o.openQueue(uid); q != nil {
 		q.Read(func(s *queue.State) {
 			count, _ := s.Losses()
 			open = count > s.AcknowledgedLosses()
@@ -40,20 +39,18 @@ type lossRequest struct {
 	DryRun bool   `json:"dryRun"`
 }
 
+var acknowledgeLoss = declareOnLeader(leaderCall[lossRequest, *admin.DataLoss]{
+	name: "loss", version: control.MaintenanceVersion, what: "Acknowledging a data-loss event",
+	changes: func(r lossRequest) bool { return !r.DryRun }, serve: ledQueue.acknowledgeLoss,
+})
+
 // AcknowledgeLoss implements httpapi.Operations.
-func (v *adminView) AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*admin.DataLoss, error) {
-	if !v.cluster.AwaitVersion(ctx, control.MaintenanceVersion) {
-		return nil, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf("Acknowledging a data-loss event needs "+
-			"cluster version %d, and the cluster is at version %d", control.MaintenanceVersion, v.cluster.Version())}
-	}
-	reply, err := v.askLeader(ctx, usersRequest{UID: uid, Loss: &lossRequest{Term: term, DryRun: dry}})
-	return reply.Loss, err
+func (o *Node) AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*admin.DataLoss, error) {
+	return acknowledgeLoss.onLeader(ctx, o, uid, lossRequest{Term: term, DryRun: dry})
 }
 
 // acknowledgeLoss returns the events as they were before it acknowledged them.
-func (l ledUsers) acknowledgeLoss(ctx context.Context, r *lossRequest) (before *admin.DataLoss, _ *wire.Error) {
-	ctx, cancel := context.WithTimeout(ctx, endTimeout)
-	defer cancel()
+func (l ledQueue) acknowledgeLoss(ctx context.Context, r lossRequest) (before *admin.DataLoss, _ *wire.Error) {
 	if err := l.confirmLeadership(ctx); err != nil {
 		return nil, err
 	}

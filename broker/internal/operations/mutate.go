@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"context"
@@ -20,32 +20,34 @@ const catchUpTimeout = 2 * time.Second
 
 // timeOf returns the time of a mutation. A repeated deletion is never earlier than the first, because that would cut
 // its drain short.
-func (v *adminView) timeOf(m *control.Mutation) int64 {
-	at := v.cluster.Clocks.Latest().UnixMilli()
+func (o *Node) timeOf(m *control.Mutation) int64 {
+	at := o.cluster.Clocks.Latest().UnixMilli()
 	if m.Verb == control.Delete && m.Kind == control.KindQueue {
-		k, _ := v.registry.Queue(m.Name)
+		k, _ := o.registry.Queue(m.Name)
 		return max(at, k.Metadata.DeletionTimestamp)
 	}
 	return at
 }
 
-func (v *adminView) Try(m control.Mutation) control.Result {
-	m.At = v.timeOf(&m)
-	if err := validate(&m, v.c); err != nil {
+// Try implements admin.Node.
+func (o *Node) Try(m control.Mutation) control.Result {
+	m.At = o.timeOf(&m)
+	if err := validate(&m, &o.c); err != nil {
 		return control.Result{Err: err}
 	}
-	if err := checkClientKey(&m, v.c.Trust); err != nil {
+	if err := checkClientKey(&m, o.c.Trust); err != nil {
 		return control.Result{Err: err}
 	}
-	return v.registry.Try(m)
+	return o.registry.Try(m)
 }
 
-func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Result, error) {
+// Mutate implements admin.Node.
+func (o *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, error) {
 	if m.Verb == control.Delete && m.Kind == control.KindQueue {
-		v.awaitClocks(ctx)
+		o.AwaitClocks(ctx)
 	}
-	m.At = v.timeOf(&m)
-	if err := validate(&m, v.c); err != nil {
+	m.At = o.timeOf(&m)
+	if err := validate(&m, &o.c); err != nil {
 		return control.Result{Err: err}, nil
 	}
 	if err := m.Validate(); err != nil { // it may be too large for the control log, and needs no majority to be refused
@@ -54,25 +56,25 @@ func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Res
 	// A change that came before the bootstrap entry would found a cluster of this node alone.
 	wait, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
 	defer cancel()
-	if v.registry.Await(wait, func(s *control.State) bool { return len(s.Nodes()) > 0 }) != nil {
+	if o.registry.Await(wait, func(s *control.State) bool { return len(s.Nodes()) > 0 }) != nil {
 		return control.Result{}, registry.NotCommitted("The nodes of this cluster have not found each other yet: a " +
 			"majority of them must be up for the cluster to start")
 	}
-	if err := v.admitClient(wait, &m); err != nil {
+	if err := o.admitClient(wait, &m); err != nil {
 		return control.Result{Err: err}, nil
 	}
-	if m.By != "" && !v.cluster.AwaitVersion(wait, control.MaintenanceVersion) {
+	if m.By != "" && !o.cluster.AwaitVersion(wait, control.MaintenanceVersion) {
 		m.By = "" // an older node could not read the entry
 	}
-	res, err := v.commit(ctx, control.Command{Mutation: &m})
+	res, err := o.commit(ctx, control.Command{Mutation: &m})
 	if k := res.Queue; err == nil && k != nil && k.Metadata.DeletionTimestamp != 0 {
 		// Once the deletion is answered the queue must refuse messages, even before the reconciler runs.
-		if q := v.cluster.Queues.Of(k); q != nil {
+		if q := o.cluster.Queues.Of(k); q != nil {
 			q.StopAdmission()
 		}
 	}
 	if res.Client != nil {
-		v.access.Reload() // once the change is answered, this node must decide by it
+		o.c.Access.Reload() // once the change is answered, this node must decide by it
 	}
 	return res, err
 }
@@ -80,8 +82,8 @@ func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Res
 // commit proposes a command. It then waits briefly for this node's copy of the registry, so that the caller reads its
 // own write; after a change of an exchange, also for the other nodes. The command is committed even if that wait ends
 // early.
-func (v *adminView) commit(ctx context.Context, c control.Command) (control.Result, error) {
-	res, err := v.registry.Propose(ctx, c)
+func (o *Node) commit(ctx context.Context, c control.Command) (control.Result, error) {
+	res, err := o.registry.Propose(ctx, c)
 	var version uint64
 	switch {
 	case err != nil:
@@ -99,18 +101,18 @@ func (v *adminView) commit(ctx context.Context, c control.Command) (control.Resu
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	if err := v.registry.AwaitVersion(ctx, version); err != nil {
-		v.c.Log.Debug("this node's registry lacks a change that was answered", "version", version, "err", err)
+	if err := o.registry.AwaitIndex(ctx, version); err != nil {
+		o.c.Log.Debug("this node's registry lacks a change that was answered", "version", version, "err", err)
 	}
 	if res.Exchange != nil && res.Err == nil {
-		v.awaitOthers(ctx, version)
+		o.awaitOthers(ctx, version)
 	}
 	return res, nil
 }
 
 // Recover implements admin.Recoverer.
-func (v *adminView) Recover(ctx context.Context, c control.Recover) (control.Result, error) {
-	return v.commit(ctx, control.Command{Recover: &c})
+func (o *Node) Recover(ctx context.Context, c control.Recover) (control.Result, error) {
+	return o.commit(ctx, control.Command{Recover: &c})
 }
 
 // validate makes the checks that package control cannot. It refuses an invalid fingerprint or address, a connector
@@ -140,15 +142,15 @@ func validate(m *control.Mutation, c *Config) *control.Error {
 
 // admitClient returns why a mutation of a client, or of a queue with a delivery policy, must not be proposed, or nil.
 // A new cluster raises its version just after its start, so admitClient waits for that until ctx ends.
-func (v *adminView) admitClient(ctx context.Context, m *control.Mutation) *control.Error {
+func (o *Node) admitClient(ctx context.Context, m *control.Mutation) *control.Error {
 	if m.CheckVersion(control.FirstClusterVersion) == nil {
 		return nil
 	}
-	if err := checkClientKey(m, v.c.Trust); err != nil {
+	if err := checkClientKey(m, o.c.Trust); err != nil {
 		return err
 	}
 	var tooEarly *control.Error
-	_ = v.registry.Await(ctx, func(s *control.State) bool { // tooEarly says why the wait failed
+	_ = o.registry.Await(ctx, func(s *control.State) bool { // tooEarly says why the wait failed
 		tooEarly = m.CheckVersion(s.ClusterVersion())
 		return tooEarly == nil
 	})

@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"context"
@@ -25,15 +25,14 @@ const (
 )
 
 // Redrive implements httpapi.Operations. It asks the queue's leader for one part after another.
-func (v *adminView) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveResponse, error) {
-	k, _ := v.registry.QueueOf(r.Queue)
+func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveResponse, error) {
+	k, _ := o.registry.QueueOf(r.Queue)
 	res := admin.RedriveResponse{
 		Queue: k.Metadata.Name, Targets: map[string]uint64{}, Skipped: map[string]uint64{}, Next: r.Start, End: r.End,
 		DryRun: r.DryRun,
 	}
-	if !v.cluster.AwaitVersion(ctx, control.DeliveryVersion) {
-		return res, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf("A redrive needs cluster version %d, and the "+
-			"cluster is at version %d", control.DeliveryVersion, v.cluster.Version())}
+	if !o.cluster.AwaitVersion(ctx, control.DeliveryVersion) {
+		return res, o.needsUpgrade("A redrive", control.DeliveryVersion)
 	}
 	req := engine.RedriveRequest{To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun}
 	start, limit, bytes := time.Now(), redriveTime, make(map[string]uint64)
@@ -44,7 +43,7 @@ func (v *adminView) Redrive(ctx context.Context, r admin.Redrive) (admin.Redrive
 		if req.Start, req.End = res.Next, res.End; r.Count != 0 {
 			req.Count = r.Count - res.Moved
 		}
-		part := v.redriveAtLeader(ctx, r.Queue, req)
+		part := o.redriveAtLeader(ctx, r.Queue, req)
 		addPart(&res, &part)
 		for name, n := range part.Bytes {
 			bytes[name] += n
@@ -56,28 +55,25 @@ func (v *adminView) Redrive(ctx context.Context, r admin.Redrive) (admin.Redrive
 			return res, &wire.Error{Code: part.Code, Detail: part.Detail}
 		case part.Code == 0 || len(part.Moved) > 0:
 			if progress = time.Now(); progress.Sub(start) > limit {
-				return res, v.checkRoom(ctx, &res, bytes)
+				return res, o.checkRoom(ctx, &res, bytes)
 			}
 		case time.Since(progress) > 2*registry.LeaderTimeout && ctx.Err() == nil:
 			return res, &wire.Error{Code: wire.NoQuorum, Detail: "No node that answers leads the queue"}
 		default:
-			select {
-			case <-time.After(registry.RetryInterval):
-			case <-ctx.Done():
-			}
+			pause(ctx, registry.RetryInterval)
 		}
 	}
-	return res, v.checkRoom(ctx, &res, bytes)
+	return res, o.checkRoom(ctx, &res, bytes)
 }
 
 // checkRoom returns the error with which the real run would end, if res is that of a dry run. bytes is what the
 // messages would add to each target.
-func (v *adminView) checkRoom(ctx context.Context, res *admin.RedriveResponse, bytes map[string]uint64) error {
+func (o *Node) checkRoom(ctx context.Context, res *admin.RedriveResponse, bytes map[string]uint64) error {
 	if !res.DryRun {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(res.Targets)) {
-		k, _ := v.registry.Queue(name)
+		k, _ := o.registry.Queue(name)
 		if k.Metadata.DeletionTimestamp != 0 {
 			return &wire.Error{Code: wire.QueueClosing, Detail: fmt.Sprintf("The queue %q is being deleted", name)}
 		}
@@ -85,7 +81,7 @@ func (v *adminView) checkRoom(ctx context.Context, res *admin.RedriveResponse, b
 		if limits.Messages == 0 && limits.Bytes == 0 {
 			continue
 		}
-		live := v.liveAnywhere(ctx, k.Metadata.UID)
+		live := o.liveAnywhere(ctx, k.Metadata.UID)
 		if limits.Messages != 0 && live.Present()+res.Targets[name] > limits.Messages ||
 			limits.Bytes != 0 && live.Bytes+live.Present()*control.MessageOverhead+bytes[name] > limits.Bytes {
 			return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("The queue %q has no room for all of "+
@@ -96,8 +92,8 @@ func (v *adminView) checkRoom(ctx context.Context, res *admin.RedriveResponse, b
 }
 
 // liveAnywhere returns the counts of a queue's leader, or zeros if none answers.
-func (v *adminView) liveAnywhere(ctx context.Context, uid uint64) admin.Live {
-	for _, facts := range v.GroupFacts(ctx, uid) {
+func (o *Node) liveAnywhere(ctx context.Context, uid uint64) admin.Live {
+	for _, facts := range o.GroupFacts(ctx, uid) {
 		for _, g := range facts.Groups {
 			if g.ID == uid && g.Live != nil {
 				return *g.Live
@@ -122,29 +118,26 @@ func addPart(res *admin.RedriveResponse, part *engine.RedriveResult) {
 }
 
 // redriveAtLeader offers a part to the nodes of the queue's replicas, until one leads.
-func (v *adminView) redriveAtLeader(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
-	k, found := v.registry.QueueOf(uid)
+func (o *Node) redriveAtLeader(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+	k, found := o.registry.QueueOf(uid)
 	if !found {
 		return engine.RedriveResult{Code: wire.NoSuchResource, Detail: "The queue was deleted"}
 	}
-	for _, node := range v.leaderCandidates(&k) {
-		if part := v.redriveAt(ctx, node, uid, req); part.Code != wire.LedElsewhere || len(part.Moved) > 0 {
+	for _, node := range o.leaderCandidates(&k) {
+		if part := o.redriveAt(ctx, node, uid, req); part.Code != wire.LedElsewhere || len(part.Moved) > 0 {
 			return part
 		}
 	}
 	return engine.RedriveResult{Code: wire.LedElsewhere}
 }
 
-func (v *adminView) redriveAt(ctx context.Context, node, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
-	if node == v.number() {
-		return v.redriveHere(ctx, uid, req)
-	}
-	reply, err := v.ask(ctx, node, nodeRequest{Op: "redrive", Group: uid, Redrive: &req})
+func (o *Node) redriveAt(ctx context.Context, node, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+	part, err := redrive.forGroup(ctx, o, node, uid, req)
 	var down *peer.DownError
 	var refused *peer.StreamRefusedError
 	switch {
-	case err == nil && reply.Redrive != nil:
-		return *reply.Redrive
+	case err == nil:
+		return part
 	case req.DryRun || errors.As(err, &down) || errors.As(err, &refused):
 		return engine.RedriveResult{Code: wire.LedElsewhere}
 	}
@@ -154,17 +147,24 @@ func (v *adminView) redriveAt(ctx context.Context, node, uid uint64, req engine.
 	}
 }
 
+var redrive = declare(nodeCall[engine.RedriveRequest, engine.RedriveResult]{
+	name: "redrive", version: control.DeliveryVersion,
+	serve: func(o *Node, ctx context.Context, uid uint64, req engine.RedriveRequest) (engine.RedriveResult, error) {
+		return o.redriveHere(ctx, uid, req), nil
+	},
+})
+
 // redriveHere runs a part of a redrive if this node leads the queue.
-func (v *adminView) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
-	q := v.openQueue(uid)
-	if q == nil || v.cluster.Version() < control.DeliveryVersion {
+func (o *Node) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+	q := o.openQueue(uid)
+	if q == nil || o.cluster.Version() < control.DeliveryVersion {
 		return engine.RedriveResult{Code: wire.LedElsewhere}
 	}
 	// The caller's registry may be ahead of this one, and a target that is unknown here would be skipped.
 	wait, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	if v.registry.AwaitVersion(wait, slices.Max(slices.Concat(req.Allowed, req.Denied, []uint64{req.To}))) != nil {
+	if o.registry.AwaitIndex(wait, slices.Max(slices.Concat(req.Allowed, req.Denied, []uint64{req.To}))) != nil {
 		return engine.RedriveResult{Code: wire.LedElsewhere}
 	}
-	return v.cluster.Movers.Redrive(ctx, q, req)
+	return o.cluster.Movers.Redrive(ctx, q, req)
 }

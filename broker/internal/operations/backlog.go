@@ -1,9 +1,8 @@
-package broker
+package operations
 
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -16,14 +15,13 @@ import (
 	"weida/internal/cluster/feature"
 )
 
+var backlog = declareOnLeader(leaderCall[status.BacklogQuery, status.Backlog]{
+	name: "backlog", version: feature.Holders, what: "Listing the holders", serve: ledQueue.backlog,
+})
+
 // Backlog implements httpapi.Operations.
-func (v *adminView) Backlog(ctx context.Context, uid uint64, query status.BacklogQuery) (status.Backlog, error) {
-	if !v.cluster.AwaitVersion(ctx, feature.Holders) {
-		return status.Backlog{}, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-			"Listing the holders needs cluster version %d, and the cluster has %d", feature.Holders, v.cluster.Version())}
-	}
-	reply, err := v.askLeader(ctx, usersRequest{UID: uid, Backlog: &query})
-	return reply.Backlog, err
+func (o *Node) Backlog(ctx context.Context, uid uint64, query status.BacklogQuery) (status.Backlog, error) {
+	return backlog.onLeader(ctx, o, uid, query)
 }
 
 // holding is the open deliveries of one holder.
@@ -69,9 +67,9 @@ func holderState(h *engine.Held) string {
 	return status.HolderConnected
 }
 
-// backlogOf describes a queue that this node leads.
-func (v *adminView) backlogOf(q *engine.Queue, query *status.BacklogQuery) (status.Backlog, *wire.Error) {
-	live, leads := v.Live(uint64(q.ID()))
+func (l ledQueue) backlog(_ context.Context, query status.BacklogQuery) (status.Backlog, *wire.Error) {
+	o, q := l.node, l.q
+	live, leads := o.Live(uint64(q.ID()))
 	if !leads {
 		return status.Backlog{}, notLeading()
 	}
@@ -86,7 +84,7 @@ func (v *adminView) backlogOf(q *engine.Queue, query *status.BacklogQuery) (stat
 			facts.Retries, facts.FirstDue = retries, time.Duration(due-min(due, now))*time.Millisecond
 		}
 	})
-	b, names := status.Backlog{Reasons: facts.Reasons(&live), Holders: []status.Holder{}}, v.identityNames()
+	b, names := status.Backlog{Reasons: facts.Reasons(&live), Holders: []status.Holder{}}, o.identityNames()
 	for i := range holdings {
 		if len(b.Holders) == status.HoldersMax || !query.Sees(holdings[i].longest.Identity) {
 			b.OtherHolders++

@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"context"
@@ -18,86 +18,101 @@ import (
 const placeAttempts = 5
 
 // Transfer first records the new leader in the registry. Otherwise the reconciler would undo the transfer at once.
-func (v *adminView) Transfer(ctx context.Context, group, to uint64, stay bool) error {
+func (o *Node) Transfer(ctx context.Context, group, to uint64, stay bool) error {
 	if stay {
-		return v.transferNow(ctx, group, to, true)
+		return o.transferNow(ctx, group, to, true)
 	}
-	if disk := v.storage.host.DiskOf(raftstore.NodeID(to)); disk > raftstore.DiskSlow|raftstore.DiskNoSpace {
+	if disk := o.c.Host.DiskOf(raftstore.NodeID(to)); disk > raftstore.DiskSlow|raftstore.DiskNoSpace {
 		return &wire.Error{Code: wire.Unsafe, Detail: "That node is stopping"}
 	} else if disk != 0 {
 		return &wire.Error{Code: wire.Unsafe, Detail: "That node or its disk is " + disk.String() +
 			": it would transfer the leadership away again"}
 	}
-	placed, err := v.placeLeader(ctx, group, to)
+	placed, err := o.placeLeader(ctx, group, to)
 	if err != nil {
 		return err
 	}
-	err = v.transferNow(ctx, group, to, false)
+	err = o.transferNow(ctx, group, to, false)
 	if placed && err != nil {
 		// The reconciler on the leader's node carries out the new placement, and may have started already.
-		v.c.Log.Debug("the leadership transfer is left to the reconciler", "group", group, "to", to, "err", err)
+		o.c.Log.Debug("the leadership transfer is left to the reconciler", "group", group, "to", to, "err", err)
 		return nil
 	}
 	return err
 }
 
 // KeepLeader implements httpapi.Operations.
-func (v *adminView) KeepLeader(ctx context.Context, group, node uint64) (bool, error) {
-	return v.placeLeader(ctx, group, node)
+func (o *Node) KeepLeader(ctx context.Context, group, node uint64) (bool, error) {
+	return o.placeLeader(ctx, group, node)
 }
 
-// transferNow asks the group's leader for the transfer. If stay is set, it does not ask a leader on another node.
-func (v *adminView) transferNow(ctx context.Context, group, to uint64, stay bool) error {
+var transfer = declare(nodeCall[uint64, none]{
+	name: "transfer",
+	serve: func(o *Node, _ context.Context, group, to uint64) (none, error) {
+		return none{}, o.transferHere(group, to)
+	},
+})
+
+// errNoLeaderKnown says that this node has no replica of a group, or has found no leader.
+var errNoLeaderKnown = &wire.Error{Code: wire.NotLeader, Detail: "No leader is known here"}
+
+// transferHere asks this node's replica of a group to transfer its leadership.
+func (o *Node) transferHere(group, to uint64) error {
 	var g raftstore.Group
 	if raftstore.GroupID(group) == registry.GroupID {
-		g = v.registry.Group()
-	} else if q := v.openQueue(group); q != nil {
+		g = o.registry.Group()
+	} else if q := o.openQueue(group); q != nil {
 		g = q.Group()
+	} else {
+		return errNoLeaderKnown
 	}
+	r := g.Status().Replication
+	if r == nil {
+		return raftstore.ErrNoGroup
+	}
+	change := raftstore.Change{}
+	for _, m := range r.Current {
+		if uint64(m.Node) == to && !m.Learner {
+			change.TransferTo = m.Replica
+		}
+	}
+	return g.Reconfigure(change)
+}
+
+// transferNow asks the group's leader for the transfer. If stay is set and this node has a replica, it asks only that.
+func (o *Node) transferNow(ctx context.Context, group, to uint64, stay bool) error {
 	var leader uint64
-	if g != nil {
-		r := g.Status().Replication
-		if r == nil {
-			return raftstore.ErrNoGroup
-		}
-		change := raftstore.Change{}
-		for _, m := range r.Current {
-			if uint64(m.Node) == to && !m.Learner {
-				change.TransferTo = m.Replica
-			}
-		}
-		err := g.Reconfigure(change)
-		var notLeader *raftstore.NotLeaderError
-		if stay || !errors.As(err, &notLeader) {
-			return err
-		}
+	err := o.transferHere(group, to)
+	if notLeader, ok := errors.AsType[*raftstore.NotLeaderError](err); ok && !stay {
 		leader = uint64(notLeader.Leader.Node)
+	} else if !errors.Is(err, errNoLeaderKnown) {
+		return err
 	}
 	if leader == 0 {
-		for _, f := range v.Others(ctx) {
+		for _, f := range o.Others(ctx) {
 			if slices.ContainsFunc(f.Groups, func(g admin.Group) bool { return g.ID == group && g.Role == admin.RoleLeader }) {
 				leader = f.Node
 			}
 		}
 	}
 	if leader == 0 {
-		return &wire.Error{Code: wire.NotLeader, Detail: "No leader is known here"}
+		return errNoLeaderKnown
 	}
-	_, err := v.ask(ctx, leader, nodeRequest{Op: "transfer", Group: group, To: to})
+	_, err = transfer.forGroup(ctx, o, leader, group, to)
 	return err
 }
 
 // placeLeader records in the registry which node is to lead a queue. It returns false if there is nothing to record.
-func (v *adminView) placeLeader(ctx context.Context, group, to uint64) (bool, error) {
+func (o *Node) placeLeader(ctx context.Context, group, to uint64) (bool, error) {
 	var last string
 	for range placeAttempts {
 		var place *control.Place
 		var err error
-		v.registry.Read(func(s *control.State) { place, err = leaderPlacement(s, group, to) })
+		o.registry.Read(func(s *control.State) { place, err = leaderPlacement(s, group, to) })
 		if place == nil {
 			return false, err
 		}
-		res, err := v.commit(ctx, control.Command{Place: place})
+		res, err := o.commit(ctx, control.Command{Place: place})
 		if err != nil || res.Err == nil {
 			return err == nil, err
 		}

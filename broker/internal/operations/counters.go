@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"time"
@@ -7,45 +7,44 @@ import (
 	"weida/broker/peer"
 	"weida/fsync"
 	"weida/internal/admin/status"
+	"weida/raftstore"
 )
 
-func (v *adminView) Counters() admin.Counters {
-	out := v.clients.Counters()
-	out.LogDropped, out.Latency = v.logDropped(), v.latency.Histograms()
-	if l := v.listener.Load(); l != nil {
+// Counters implements admin.Node.
+func (o *Node) Counters() admin.Counters {
+	out := o.c.Clients.Counters()
+	out.LogDropped, out.Latency = o.c.LogDropped(), o.c.Latency.Histograms()
+	if l := o.Ports.UDP.Load(); l != nil {
 		out.UDPDropped = l.DroppedDatagrams()
 	}
-	out.RoutedStopped = v.router.Stopped()
-	out.Kafka = v.kafkaServer.Load().Counters()
-	out.AMQP = v.amqp.Load().Counters()
-	out.Certificate = v.https.certificate(v.address())
-	out.Memory, out.Slow = v.memoryState(), string(v.slow.Sign())
-	out.ClockOffsetMS = v.cluster.Clocks.Offset().Milliseconds()
-	flushes := v.storage.flusher.Stats()
+	out.RoutedStopped = o.c.Router.Stopped()
+	out.Kafka = o.Ports.KafkaServer.Load().Counters()
+	out.AMQP = o.Ports.AMQP.Load().Counters()
+	out.Certificate = o.c.Certificate(o.Address())
+	out.Memory, out.Slow = o.memoryState(), string(o.slow.Sign())
+	out.ClockOffsetMS = o.cluster.Clocks.Offset().Milliseconds()
+	flushes := o.c.Flusher.Stats()
 	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)
 	out.DirectWrites = flushes.Overwrites
-	out.Disk = admin.DiskOf(v.storage.host.Disk())
-	out.Consensus = admin.ConsensusSettings{
-		Election: v.c.Consensus.Election.Seconds(), Heartbeat: v.c.Consensus.Heartbeat.Seconds(),
-		Streams: v.c.Consensus.Streams,
-	}
-	scrub := v.storage.host.Scrub()
+	out.Disk = admin.DiskOf(o.c.Host.Disk())
+	out.Consensus = o.c.Consensus
+	scrub := o.c.Host.Scrub()
 	out.Scrub = admin.ScrubCounters{
 		Bytes: scrub.Bytes, Passes: scrub.Passes, PassAge: -1, Found: scrub.Found, Mended: scrub.Mended, Open: scrub.Open,
 	}
 	if scrub.SincePass >= 0 {
-		out.Scrub.PassAge = (time.Duration(scrub.SincePass) * tickTime).Seconds()
+		out.Scrub.PassAge = (time.Duration(scrub.SincePass) * raftstore.TickEvery).Seconds()
 	}
-	out.Damaged, out.SetAside = v.cluster.Replicas.Damage.Counts()
-	out.LastDataLoss = v.cluster.Replicas.LossTimes.Latest(v.hasOpenLoss)
-	for _, q := range v.cluster.Queues.All() {
+	out.Damaged, out.SetAside = o.cluster.Replicas.Damage.Counts()
+	out.LastDataLoss = o.cluster.Replicas.LossTimes.Latest(o.hasOpenLoss)
+	for _, q := range o.cluster.Queues.All() {
 		if r := q.Group().Status().Replication; r != nil && r.Recovering != nil {
 			out.Recovering++
 		}
 	}
-	out.LyingAside = len(v.storage.store.Asides())
-	if peers := v.cluster.Peers; peers != nil {
+	out.LyingAside = len(o.c.Store.Asides())
+	if peers := o.cluster.Peers; peers != nil {
 		for _, l := range peers.Links().Stats() {
 			out.Links = append(out.Links, linkCounters(l))
 		}
@@ -53,10 +52,10 @@ func (v *adminView) Counters() admin.Counters {
 	return out
 }
 
-func (v *adminView) memoryState() status.Memory {
+func (o *Node) memoryState() status.Memory {
 	return status.Memory{
-		Budget:   v.memory.Bytes,
-		Incoming: status.MemoryPool(v.memory.Incoming.Stats()), Outgoing: status.MemoryPool(v.memory.Outgoing.Stats()),
+		Budget:   o.c.Memory.Bytes,
+		Incoming: status.MemoryPool(o.c.Memory.Incoming.Stats()), Outgoing: status.MemoryPool(o.c.Memory.Outgoing.Stats()),
 	}
 }
 

@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"context"
@@ -15,18 +15,21 @@ type countRequest struct {
 	Keep bool `json:"keep"` // the request is a use of the queue, which postpones the end of its lifetime
 }
 
-// countQueue implements amqp.DeclareOptions.Count.
-func (v *adminView) countQueue(ctx context.Context, k *control.Queue, keep bool) (amqp.QueueCounts, error) {
-	local, _ := v.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
-	reply, err := v.askLeader(ctx, usersRequest{UID: k.Metadata.UID, Count: &countRequest{Keep: keep}})
+var count = declareOnLeader(leaderCall[countRequest, amqp.QueueCounts]{
+	name: "count", version: control.MaintenanceVersion, what: "Counting messages", serve: ledQueue.count,
+})
+
+// CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica.
+func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (amqp.QueueCounts, error) {
+	local, _ := o.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
+	counts, err := count.onLeader(ctx, o, k.Metadata.UID, countRequest{Keep: keep})
 	if err != nil && local != nil {
 		return countsOf(local), err
 	}
-	return reply.Counts, err
+	return counts, err
 }
 
-// count serves a countRequest.
-func (l ledUsers) count(ctx context.Context, r *countRequest) (amqp.QueueCounts, *wire.Error) {
+func (l ledQueue) count(ctx context.Context, r countRequest) (amqp.QueueCounts, *wire.Error) {
 	if !r.Keep {
 		// A deletion may depend on the counts, so they must not be those of a former leader.
 		if err := l.confirmLeadership(ctx); err != nil {

@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"fmt"
@@ -12,40 +12,40 @@ import (
 
 // Health implements admin.Node. A queue's problem never makes the node unready: a load balancer would then take the
 // node from all other queues, and usually every node at once.
-func (v *adminView) Health() (h admin.Health) {
-	if err := v.storage.host.Err(); err != nil {
+func (o *Node) Health() (h admin.Health) {
+	if err := o.c.Host.Err(); err != nil {
 		h.Alive = append(h.Alive, admin.Problem{
 			Object: "node", What: "storage failed: " + err.Error(),
 			Effect: "nothing is confirmed any more; earlier evidence holds if the disk keeps its data",
 			Remedy: "repair the storage, then start the node again",
 		})
 	}
-	if v.clients.Context().Err() != nil {
+	if o.c.Clients.Context().Err() != nil {
 		h.Ready = append(h.Ready, admin.Problem{
 			Object: "node", What: "the node is stopping", Effect: "new work is refused", Remedy: "wait until it is back",
 		})
 	}
-	if n := v.cluster.Unopened(); n > 0 {
+	if n := o.cluster.Unopened(); n > 0 {
 		h.Ready = append(h.Ready, admin.Problem{
 			Object: "node", What: fmt.Sprintf("the node has just started, and has %d logs left to open", n),
 			Effect: "a queue that a client asks for is opened first", Remedy: "wait",
 		})
 	}
-	if err := v.registry.Err(); err != nil {
+	if err := o.registry.Err(); err != nil {
 		h.Ready = append(h.Ready, admin.Problem{
 			Object: "control log", What: err.Error(), Effect: "resources cannot be changed; queues keep serving",
 			Remedy: "repair the disk and restart the node",
 		})
 	}
-	if v.cutOff() {
+	if o.cutOff() {
 		h.Ready = append(h.Ready, admin.Problem{
 			Object: "node", What: "it reaches no majority of the cluster",
 			Effect: "it knows no leader of the control group, or of any replicated queue that it holds",
 			Remedy: "start the other nodes, or check the network; `weida status` names those that do not answer",
 		})
 	}
-	for _, k := range v.registry.Copy().Queues {
-		if what := v.queueProblem(&k); what != "" {
+	for _, k := range o.registry.Copy().Queues {
+		if what := o.queueProblem(&k); what != "" {
 			h.Queues = append(h.Queues, admin.Problem{
 				Object: "queue " + k.Metadata.Name, What: what,
 				Effect: "it takes no messages; confirmed messages stay if the disk keeps its data; other queues keep serving",
@@ -57,11 +57,11 @@ func (v *adminView) Health() (h admin.Health) {
 }
 
 // cutOff reports whether the node has replicated queues, and knows a leader neither of them nor of the control group.
-func (v *adminView) cutOff() bool {
-	if !leaderless(new(v.registry.Group().Status())) {
+func (o *Node) cutOff() bool {
+	if !leaderless(new(o.registry.Group().Status())) {
 		return false
 	}
-	replicated := slices.DeleteFunc(slices.Clone(v.cluster.Queues.All()), func(q *engine.Queue) bool {
+	replicated := slices.DeleteFunc(slices.Clone(o.cluster.Queues.All()), func(q *engine.Queue) bool {
 		return !q.Replicated()
 	})
 	led := func(q *engine.Queue) bool { return !leaderless(new(q.Group().Status())) }
@@ -75,11 +75,11 @@ func leaderless(s *raftstore.Status) bool {
 }
 
 // queueProblem returns why a queue takes no messages on this node although it should, or "".
-func (v *adminView) queueProblem(k *control.Queue) string {
+func (o *Node) queueProblem(k *control.Queue) string {
 	if k.Metadata.DeletionTimestamp != 0 || k.Spec.IsExclusive() {
 		return ""
 	}
-	if q := v.cluster.Queues.Of(k); q != nil {
+	if q := o.cluster.Queues.Of(k); q != nil {
 		status := q.Group().Status()
 		switch r := status.Replication; {
 		case status.ReadOnly != nil:
@@ -91,12 +91,12 @@ func (v *adminView) queueProblem(k *control.Queue) string {
 		}
 		return ""
 	}
-	me := v.c.Identity.Fingerprint().String()
+	me := o.c.Fingerprint
 	here := func(r control.Replica) bool { return r.Node == me } // a lost replica counts too
 	if len(k.Status.Placement) > 0 && !slices.ContainsFunc(k.Status.Placement, here) {
 		return ""
 	}
-	if err := v.cluster.Replicas.Diverged(k); err != nil {
+	if err := o.cluster.Replicas.Diverged(k); err != nil {
 		return err.Error()
 	}
 	if len(k.Status.Conditions) > 0 {

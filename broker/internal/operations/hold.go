@@ -1,8 +1,7 @@
-package broker
+package operations
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"weida/broker/control"
@@ -17,20 +16,17 @@ type holdRequest struct {
 	For time.Duration `json:"for"` // 0 ends the hold
 }
 
+var hold = declareOnLeader(leaderCall[holdRequest, uint64]{
+	name: "hold", version: control.MaintenanceVersion, what: "Holding dead letters", serve: ledQueue.holdMoves,
+})
+
 // HoldMoves implements httpapi.Operations.
-func (v *adminView) HoldMoves(ctx context.Context, uid, id uint64, d time.Duration) (moved uint64, _ error) {
-	if !v.cluster.AwaitVersion(ctx, control.MaintenanceVersion) {
-		return 0, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf("Holding dead letters needs cluster version "+
-			"%d, and the cluster is at version %d", control.MaintenanceVersion, v.cluster.Version())}
-	}
-	reply, err := v.askLeader(ctx, usersRequest{UID: uid, Hold: &holdRequest{ID: id, For: d}})
-	return reply.Moved, err
+func (o *Node) HoldMoves(ctx context.Context, uid, id uint64, d time.Duration) (moved uint64, _ error) {
+	return hold.onLeader(ctx, o, uid, holdRequest{ID: id, For: d})
 }
 
 // holdMoves returns how many messages have left the queue by a move.
-func (l ledUsers) holdMoves(ctx context.Context, r *holdRequest) (moved uint64, _ *wire.Error) {
-	ctx, cancel := context.WithTimeout(ctx, endTimeout)
-	defer cancel()
+func (l ledQueue) holdMoves(ctx context.Context, r holdRequest) (moved uint64, _ *wire.Error) {
 	e, err := l.ask(ctx, queue.Command{Kind: queue.HoldMoves, Token: r.ID, Delay: uint64(r.For.Milliseconds())})
 	switch {
 	case err == nil:

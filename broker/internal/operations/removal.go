@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"context"
@@ -43,62 +43,37 @@ func (d *clientDrains) finish(node uint64) {
 	d.done[node] = true
 }
 
-// drainClientsOf implements control.Options.DrainClients. Only AMQP clients need the time: the others resume their
+// DrainClientsOf implements control.Options.DrainClients. Only AMQP clients need the time: the others resume their
 // deliveries through another node.
-func (n *Node) drainClientsOf(node uint64) bool {
-	if n.cluster.Version() < control.MaintenanceVersion {
+func (o *Node) DrainClientsOf(node uint64) bool {
+	if o.cluster.Version() < control.MaintenanceVersion {
 		return true // no node serves AMQP yet
 	}
-	isNew, done := n.drains.begin(node)
+	isNew, done := o.drains.begin(node)
 	if isNew {
-		n.cluster.Go(func(ctx context.Context) {
-			n.view.closeAMQPOf(ctx, node)
+		o.cluster.Go(func(ctx context.Context) {
+			o.closeAMQPOf(ctx, node)
 			if ctx.Err() == nil { // otherwise this node stops, and the next control leader asks again
-				n.drains.finish(node)
+				o.drains.finish(node)
 			}
 		})
 	}
 	return done
 }
 
+// closeAMQP ends a node's AMQP connections as a stop does.
+var closeAMQP = nodeFunc("closeAMQP", control.MaintenanceVersion, func(o *Node, _ context.Context, _ none) (none, error) {
+	_ = o.Ports.AMQP.Load().Close() // the node returns the error when it stops
+	return none{}, nil
+})
+
 // closeAMQPOf has a member close its AMQP listener, and waits for that for at most clientDrainTimeout.
-func (v *adminView) closeAMQPOf(ctx context.Context, node uint64) {
-	if node == v.number() {
-		v.closeAMQP()
-		return
-	}
+func (o *Node) closeAMQPOf(ctx context.Context, node uint64) {
 	ctx, cancel := context.WithTimeout(ctx, clientDrainTimeout)
 	defer cancel()
 	for {
-		if _, err := v.ask(ctx, node, nodeRequest{Op: "closeAMQP"}); err == nil {
-			return
-		}
-		select {
-		case <-time.After(clientDrainRetry):
-		case <-ctx.Done():
+		if _, err := closeAMQP.on(ctx, o, node, none{}); err == nil || !pause(ctx, clientDrainRetry) {
 			return
 		}
 	}
-}
-
-// closeAMQP ends this node's AMQP connections as a stop does.
-func (v *adminView) closeAMQP() {
-	_ = v.amqp.Load().Close() // Node.Close returns the error
-}
-
-// leaveBeforeRemoval sends the clients for which this node forwards to other nodes. Its receives can then still
-// withdraw what they were leased.
-func (n *Node) leaveBeforeRemoval(ctx context.Context) {
-	select {
-	case <-n.cluster.Vacated():
-	case <-ctx.Done():
-		return
-	}
-	n.c.Log.Info("this node is being removed; it waits for open AMQP deliveries, and sends its clients to other nodes")
-	var closing sync.WaitGroup
-	closing.Go(n.view.closeAMQP)
-	n.ports.messages.Drain(drainTimeout)
-	closing.Wait()
-	n.clients.DrainExchanges()
-	n.clients.StopForwarding()
 }

@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"context"
@@ -59,45 +59,34 @@ func (d *httpsDirectory) lookup(member *control.Node, fresh bool, ask func() sta
 }
 
 // HTTPS implements httpapi.Operations.
-func (v *adminView) HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode {
+func (o *Node) HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode {
 	timeout := httpsAskTimeout
 	if fresh {
 		timeout = httpsFreshTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	list, own := make([]status.HTTPSNode, len(members)), v.c.Identity.Fingerprint().String()
-	var all sync.WaitGroup
-	for i := range members {
-		all.Go(func() {
-			m := &members[i]
-			if m.Spec.Fingerprint == own {
-				list[i] = v.https.describe(m.Spec.Address)
-			} else {
-				list[i] = v.httpsOthers.lookup(m, fresh, func() status.HTTPSNode {
-					reply, _ := v.ask(ctx, m.Number(), nodeRequest{Op: "https"}) // an error leaves the port unknown
-					return reply.HTTPS
-				})
-			}
-			list[i].Name = m.Metadata.Name
-		})
-	}
-	all.Wait()
-	return list
-}
-
-// learnHTTPS asks each member after its start, until ctx ends. A member that is down later is then still listed.
-func (v *adminView) learnHTTPS(ctx context.Context) {
-	repeat(ctx, httpsAskPause, func() { v.HTTPS(ctx, v.Nodes(), false) })
-}
-
-// address returns this node's messaging address in the registry, or "" before it is registered.
-func (v *adminView) address() string {
-	own := v.c.Identity.Fingerprint().String()
-	for _, node := range v.Nodes() {
-		if node.Spec.Fingerprint == own {
-			return node.Spec.Address
+	return askAll(members, func(m *control.Node) (port status.HTTPSNode) {
+		if m.Spec.Fingerprint == o.c.Fingerprint {
+			port = o.c.HTTPS(m.Spec.Address)
+		} else {
+			port = o.httpsOthers.lookup(m, fresh, func() status.HTTPSNode {
+				answer, _ := describeHTTPS.on(ctx, o, m.Number(), none{}) // an error leaves the port unknown
+				return answer
+			})
 		}
+		port.Name = m.Metadata.Name
+		return port
+	})
+}
+
+var describeHTTPS = nodeFunc("https", 0, func(o *Node, _ context.Context, _ none) (status.HTTPSNode, error) {
+	return o.c.HTTPS(o.Address()), nil
+})
+
+// LearnHTTPS asks each member after its start, until ctx ends. A member that is down later is then still listed.
+func (o *Node) LearnHTTPS(ctx context.Context) {
+	for again := true; again; again = pause(ctx, httpsAskPause) {
+		o.HTTPS(ctx, o.Nodes(), false)
 	}
-	return ""
 }

@@ -12,23 +12,23 @@ import (
 )
 
 // JoinSettings implements admin.Joinable.
-func (v *adminView) JoinSettings() admin.JoinSettings {
+func (n *Node) JoinSettings() admin.JoinSettings {
 	s := admin.JoinSettings{Trust: []admin.TrustedKey{}}
-	if v.cluster.Peers != nil {
-		s.Cluster = v.cluster.Peers.ClusterID()
+	if n.cluster.Peers != nil {
+		s.Cluster = n.cluster.Peers.ClusterID()
 	}
-	for key, role := range v.c.Trust.All() {
+	for key, role := range n.c.Trust.All() {
 		s.Trust = append(s.Trust, admin.TrustedKey{Fingerprint: key.String(), Role: string(role)})
 	}
 	slices.SortFunc(s.Trust, func(a, b admin.TrustedKey) int { return cmp.Compare(a.Fingerprint, b.Fingerprint) })
-	if v.c.MessageMax != messageMaxDefault {
-		s.MessageMax = v.c.MessageMax
+	if n.c.MessageMax != messageMaxDefault {
+		s.MessageMax = n.c.MessageMax
 	}
-	if usual, err := (Consensus{}).withDefaults(); err != nil || v.c.Consensus != usual {
-		c := v.c.Consensus
+	if usual, err := (Consensus{}).withDefaults(); err != nil || n.c.Consensus != usual {
+		c := n.c.Consensus
 		s.Election, s.Heartbeat, s.Streams = control.Duration(c.Election), control.Duration(c.Heartbeat), c.Streams
 	}
-	s.AMQP = joinAMQP(v.c)
+	s.AMQP = joinAMQP(&n.c)
 	return s
 }
 
@@ -54,6 +54,3 @@ func joinAMQP(c *Config) *status.JoinAMQP {
 	}
 	return j
 }
-
-// JoinSettings implements admin.Joinable.
-func (n *Node) JoinSettings() admin.JoinSettings { return n.view.JoinSettings() }

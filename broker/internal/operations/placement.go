@@ -1,4 +1,4 @@
-package broker
+package operations
 
 import (
 	"context"
@@ -12,14 +12,14 @@ import (
 )
 
 // SetPlacement implements httpapi.Operations.
-func (v *adminView) SetPlacement(ctx context.Context, c control.SetPlacement) (control.Result, error) {
-	v.cluster.AwaitVersion(ctx, feature.Placement) // Check says why the wait has failed
-	if err := c.Check(v.cluster.Version()); err != nil {
+func (o *Node) SetPlacement(ctx context.Context, c control.SetPlacement) (control.Result, error) {
+	o.cluster.AwaitVersion(ctx, feature.Placement) // Check says why the wait has failed
+	if err := c.Check(o.cluster.Version()); err != nil {
 		return control.Result{Err: err}, nil
 	}
-	res, err := v.registry.Propose(ctx, control.Command{SetPlacement: &c})
+	res, err := o.registry.Propose(ctx, control.Command{SetPlacement: &c})
 	if err == nil {
-		v.cluster.CatchUp(ctx) // so that the caller reads its own write
+		o.cluster.CatchUp(ctx) // so that the caller reads its own write
 	}
 	return res, err
 }
@@ -40,9 +40,9 @@ type usageCache struct {
 	asking bool
 }
 
-// usage implements control.Options.Usage.
-func (n *Node) usage() *placement.Usage {
-	c := &n.usages
+// Usage implements control.Options.Usage.
+func (o *Node) Usage() *placement.Usage {
+	c := &o.usages
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.at) < usageLifetime {
@@ -50,11 +50,11 @@ func (n *Node) usage() *placement.Usage {
 	}
 	if !c.asking {
 		c.asking = true
-		n.cluster.Go(func(ctx context.Context) {
+		o.cluster.Go(func(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 			defer cancel()
-			facts := n.view.GroupFacts(ctx, allGroups)
-			u := (&status.Cluster{Registry: n.view.Registry(), Facts: facts}).Usage()
+			facts := o.GroupFacts(ctx, allGroups)
+			u := (&status.Cluster{Registry: o.Registry(), Facts: facts}).Usage()
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.usage, c.at, c.asking = u, time.Now(), false

@@ -1,0 +1,139 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+
+	"weida/broker/admin"
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/raftstore"
+)
+
+// Live implements admin.Node.
+func (o *Node) Live(uid uint64) (admin.Live, bool) {
+	q := o.openQueue(uid)
+	if q == nil {
+		return admin.Live{}, false
+	}
+	status := q.Group().Status()
+	if status.Role != raftstore.Owner && status.Role != raftstore.LeaderRole {
+		return admin.Live{}, false // only the leader reports these numbers
+	}
+	live := admin.Live{
+		Leader: o.c.Name, Term: uint64(status.Marks.Term), DiskBytes: uint64(status.Store.PhysicalBytes),
+		Consumers: q.Stats().Consumers, OldestAgeSeconds: q.OldestAge().Seconds(),
+	}
+	now := q.Time()
+	q.Read(func(s *queue.State) {
+		keys := s.Keys(now)
+		live.Keys, live.Repeats, live.KeyWindowSeconds = keys.Remembered, keys.Repeats, float64(keys.Window)/1000
+		k := s.Counts()
+		live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
+		live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
+		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*k.Present()
+		live.Delayed, live.Dead, live.TimedOut, live.Dropped = k.Delayed, k.Dead, k.TimedOut, k.Dropped
+		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
+		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
+		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
+		live.Consumers += s.BusyPolls()
+		live.DataLoss = dataLossOf(s)
+	})
+	if status.ReadOnly != nil {
+		live.Trouble = status.ReadOnly.Error()
+	}
+	live.DeadLetterTrouble = q.MoveTrouble()
+	return live, true
+}
+
+// allGroups is no group's id. It selects every group.
+const allGroups = 0
+
+// Local implements admin.Node.
+func (o *Node) Local() admin.Facts { return o.facts(allGroups) }
+
+// facts reports on the control group, and on one other group or allGroups.
+func (o *Node) facts(group uint64) admin.Facts {
+	disk := admin.DiskOf(o.c.Host.Disk())
+	f := admin.Facts{
+		Node: o.number(), Name: o.c.Name, At: o.cluster.Clocks.Own().UnixMilli(), Disk: &disk,
+		MaxClusterVersion: o.c.MaxVersion, ClockOffsetMS: o.cluster.Clocks.Offset().Milliseconds(),
+		Groups: []admin.Group{admin.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
+	}
+	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
+	f.Slow = string(o.slow.Sign())
+	records, open := o.queuesOf(group)
+	for _, q := range open {
+		status, counts := q.Group().Status(), q.Counts()
+		g := admin.GroupOf(status, q.Name(), raftstore.TickEvery)
+		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
+		if live, ok := o.Live(g.ID); ok {
+			g.Live = &live
+			var terms []admin.TermStart
+			for _, t := range q.TermStarts() {
+				terms = append(terms, admin.TermStart(t))
+			}
+			if g.Replication != nil && len(terms) > 0 {
+				g.TermStarts = &terms
+			}
+		}
+		f.Groups = append(f.Groups, g)
+	}
+	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
+	if group == allGroups {
+		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
+		f.Memory = o.memoryState()
+	}
+	return f
+}
+
+// queuesOf returns the records of the queues that a group id selects, and their open replicas on this node.
+func (o *Node) queuesOf(group uint64) (records []control.Queue, open []*engine.Queue) {
+	if group == allGroups {
+		return o.registry.Copy().Queues, o.cluster.Queues.All()
+	}
+	if k, ok := o.registry.QueueOf(group); ok {
+		records = append(records, k)
+		o.cluster.Hasten(group)
+		if q := o.cluster.Queues.Of(&k); q != nil {
+			open = append(open, q)
+		}
+	}
+	return records, open
+}
+
+// Others implements admin.Node.
+func (o *Node) Others(ctx context.Context) []admin.Facts { return o.otherFacts(ctx, allGroups) }
+
+// GroupFacts implements httpapi.Operations.
+func (o *Node) GroupFacts(ctx context.Context, group uint64) []admin.Facts {
+	return append([]admin.Facts{o.facts(group)}, o.otherFacts(ctx, group)...)
+}
+
+// readFacts asks for the facts about one group, or about allGroups. An older node reports on all groups.
+var readFacts = declare(nodeCall[none, *admin.Facts]{
+	name: "groups",
+	serve: func(o *Node, _ context.Context, group uint64, _ none) (*admin.Facts, error) {
+		return new(o.facts(group)), nil
+	},
+})
+
+func (o *Node) otherFacts(ctx context.Context, group uint64) []admin.Facts {
+	return askAll(o.others(), func(node *control.Node) (f admin.Facts) {
+		facts, err := readFacts.forGroup(ctx, o, node.Number(), group, none{})
+		if peers := o.cluster.Peers; err != nil && peers != nil {
+			err = cmp.Or(peers.Links().Outdated(raftstore.NodeID(node.Number())), err)
+		}
+		switch {
+		case err != nil:
+			f.Why = err.Error()
+		case facts == nil:
+			f.Why = "its reply was empty"
+		default:
+			f = *facts
+		}
+		f.Node, f.Name = node.Number(), node.Metadata.Name
+		return f
+	})
+}

@@ -1,0 +1,188 @@
+// Package operations does what the admin API and the listeners ask of a node: it reports on the node, changes the
+// registry, and calls other nodes.
+//
+// Each call is declared once, in the file of its subject, with its types, its cluster version and its handler. A
+// nodeCall goes to a given node, and a leaderCall to the node that leads a queue. Either is served without the network
+// if that is this node.
+package operations
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+
+	"weida/broker/admin"
+	"weida/broker/connector/driver"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/engine"
+	"weida/broker/internal/access"
+	"weida/broker/internal/amqp"
+	"weida/broker/internal/cluster"
+	"weida/broker/internal/exchange"
+	"weida/broker/internal/httpapi"
+	"weida/broker/internal/kafkaquorum"
+	"weida/broker/internal/latency"
+	"weida/broker/internal/registry"
+	"weida/broker/internal/session"
+	"weida/broker/internal/slownode"
+	"weida/fsync"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/host/memory"
+	"weida/raftstore"
+	"weida/wal"
+)
+
+// Config has the settings and the parts of a node.
+type Config struct {
+	Name        string
+	Fingerprint string
+	Log         *slog.Logger
+	Trust       *endpoint.Trust
+	MessageMax  int64
+	Drivers     []driver.Driver
+	MaxVersion  uint32 // the highest cluster version that the node supports
+	Consensus   admin.ConsensusSettings
+	Memory      memory.Budget
+
+	Cluster *cluster.Manager
+	Host    *raftstore.Host
+	Flusher *fsync.Flusher
+	Store   *wal.Store
+	Router  *exchange.Router
+	Clients *session.Server
+	Access  *access.Table
+	Latency *latency.Recorder
+
+	LogDropped   func() uint64
+	JoinSettings func() admin.JoinSettings
+	// HTTPS and Certificate describe the https port of a node with a messaging address.
+	HTTPS       func(messaging string) status.HTTPSNode
+	Certificate func(messaging string) status.CertificateState
+}
+
+// Node implements admin.Node and httpapi.Operations on the parts of a node.
+type Node struct {
+	// Ports open after the node is made. Each is nil while it is not open.
+	Ports struct {
+		UDP         atomic.Pointer[endpoint.Listener]
+		Kafka       atomic.Pointer[admin.KafkaListener]
+		KafkaServer atomic.Pointer[kafkaquorum.Server]
+		AMQP        atomic.Pointer[amqp.Server]
+	}
+
+	c           Config
+	cluster     *cluster.Manager
+	registry    *registry.Registry
+	httpsOthers httpsDirectory
+	slow        slownode.Monitor
+	drains      clientDrains
+	usages      usageCache
+}
+
+// Package admin finds the methods beyond admin.Node at run time, so they are checked here.
+var _ httpapi.Operations = (*Node)(nil)
+
+// New returns the operations of a node.
+func New(c Config) *Node { return &Node{c: c, cluster: c.Cluster, registry: c.Cluster.Registry} }
+
+// Start compares the node's clock and speed with those of its peers, until the cluster manager stops.
+func (o *Node) Start() {
+	o.cluster.Go(o.watchClocks)
+	if o.cluster.Peers != nil {
+		o.cluster.Go(o.watchOwnSpeed)
+	}
+}
+
+// JoinSettings implements httpapi.Operations.
+func (o *Node) JoinSettings() admin.JoinSettings { return o.c.JoinSettings() }
+
+// Registry implements admin.Node.
+func (o *Node) Registry() admin.Registry { return o.registry.Copy() }
+
+// Moved implements admin.Node.
+func (o *Node) Moved() <-chan struct{} { return o.registry.Changed() }
+
+// Done implements admin.Node.
+func (o *Node) Done() <-chan struct{} { return o.c.Clients.Context().Done() }
+
+// Nodes implements httpapi.Operations.
+func (o *Node) Nodes() (nodes []control.Node) {
+	o.registry.Read(func(s *control.State) { nodes = s.Nodes() })
+	return nodes
+}
+
+// Features implements httpapi.Operations.
+func (o *Node) Features(ctx context.Context) []string {
+	if !o.cluster.ReportVersion(ctx, control.MaintenanceVersion) {
+		return nil
+	}
+	features := []string{status.FeatureIdempotencyKeys}
+	if o.cluster.ReportVersion(ctx, feature.HandlerErrors) {
+		features = append(features, status.FeatureHandlerErrors)
+	}
+	return features
+}
+
+// CatchUp implements httpapi.Operations.
+func (o *Node) CatchUp(ctx context.Context) bool { return o.cluster.CatchUp(ctx) }
+
+// Changes implements admin.Node.
+func (o *Node) Changes(after uint64, most int) (page admin.Changes) {
+	o.registry.Read(func(s *control.State) {
+		list, held := s.Changes(after, most)
+		page = admin.Changes{UpTo: s.Version(), Gone: !held}
+		for _, c := range list {
+			change := admin.Change{Version: c.Version, Type: admin.EventType(c.Event), Kind: c.Kind, Object: c.Node}
+			if c.Queue != nil {
+				change.Object = c.Queue
+			} else if c.Connector != nil {
+				change.Object = c.Connector
+			} else if c.Client != nil {
+				change.Object = c.Client
+			} else if c.Exchange != nil {
+				change.Object = c.Exchange
+			}
+			page.List = append(page.List, change)
+		}
+		if len(list) >= most {
+			page.UpTo = list[len(list)-1].Version // there may be more
+		}
+	})
+	return page
+}
+
+// openQueue returns this node's open replica of the queue with a uid, or nil.
+func (o *Node) openQueue(uid uint64) *engine.Queue {
+	if k, ok := o.registry.QueueOf(uid); ok {
+		return o.cluster.Queues.Of(&k)
+	}
+	return nil
+}
+
+// self returns this node's record, or the zero value before it is registered.
+func (o *Node) self() control.Node {
+	for _, node := range o.Nodes() {
+		if node.Spec.Fingerprint == o.c.Fingerprint {
+			return node
+		}
+	}
+	return control.Node{}
+}
+
+func (o *Node) number() uint64 { return new(o.self()).Number() }
+
+// Address returns this node's messaging address, or "" before it is registered.
+func (o *Node) Address() string { return o.self().Spec.Address }
+
+// others returns the other members.
+func (o *Node) others() []control.Node {
+	return slices.DeleteFunc(slices.Clone(o.registry.Copy().Nodes), func(n control.Node) bool {
+		return n.Spec.Fingerprint == o.c.Fingerprint
+	})
+}
+
+// Connectors implements httpapi.Operations.
+func (o *Node) Connectors() []admin.ConnectorActivity { return o.cluster.Connectors() }
