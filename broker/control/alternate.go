@@ -36,49 +36,50 @@ func (t *ClientTable) allowedAlternateSetter(names []string, e *Exchange) string
 }
 
 // alternateSettersWith returns the setters of an alternate exchange after a client has applied its exchange unchanged.
-func (s *State) alternateSettersWith(e *Exchange, client string) []string {
-	setters := s.alternateSetters[e.Metadata.UID]
+func (t *exchangeTable) alternateSettersWith(e *Exchange, client string, clients *ClientTable) []string {
+	setters := t.alternateSetters[e.Metadata.UID]
 	if client == "" || len(setters) == 0 {
 		return nil
 	}
-	denied := func(name string) bool { return s.clients.alternateDenial(name, e) != "" }
+	denied := func(name string) bool { return clients.alternateDenial(name, e) != "" }
 	return joinClients(setters, []string{client}, denied)
 }
 
 // AddsAlternateSetter reports whether a client may set the alternate exchange of an exchange, and would be recorded if
 // it applied the exchange unchanged. The empty name stands for a key of the trust list.
 func (s *State) AddsAlternateSetter(exchange, client string) bool {
-	e, c := s.exchanges[exchange], s.clients.byName[client]
+	e, c := s.exchanges.byName[exchange], s.clients.byName[client]
 	if e == nil || client != "" && (s.clients.alternateDenial(client, e) != "" ||
 		c.Spec.Role != AdminRole && !Covers(c.Spec.Exchanges.Admin, exchange)) {
 		return false
 	}
-	return !slices.Equal(s.alternateSettersWith(e, client), s.alternateSetters[e.Metadata.UID])
+	after := s.exchanges.alternateSettersWith(e, client, &s.clients)
+	return !slices.Equal(after, s.exchanges.alternateSetters[e.Metadata.UID])
 }
 
 // setAlternateSetters replaces the setters, and updates the status and the routes. It reports whether the status has
 // changed.
-func (s *State) setAlternateSetters(e *Exchange, setters []string) bool {
+func (t *exchangeTable) setAlternateSetters(e *Exchange, setters []string, clients *ClientTable) bool {
 	before := e.Status
 	e.Status.SetBy, e.Status.AlternateStopped = "", ""
-	if delete(s.alternateSetters, e.Metadata.UID); len(setters) > 0 {
-		insert(&s.alternateSetters, e.Metadata.UID, setters)
-		allowed := s.clients.allowedAlternateSetter(setters, e)
+	if delete(t.alternateSetters, e.Metadata.UID); len(setters) > 0 {
+		insert(&t.alternateSetters, e.Metadata.UID, setters)
+		allowed := clients.allowedAlternateSetter(setters, e)
 		if e.Status.SetBy = cmp.Or(allowed, setters[0]); allowed == "" {
 			e.Status.AlternateStopped = fmt.Sprintf("it was set by client %s, which %s; apply the exchange again with a "+
-				"key that has the permissions", setters[0], s.clients.alternateDenial(setters[0], e))
+				"key that has the permissions", setters[0], clients.alternateDenial(setters[0], e))
 		}
 	}
-	s.routes.Configure(e.Metadata.UID, e.options())
+	t.routes.Configure(e.Metadata.UID, e.options())
 	return e.Status != before
 }
 
 // reviewAlternates stops or resumes the alternate exchanges after a client has changed.
-func (s *State) reviewAlternates() {
-	for _, uid := range slices.Sorted(maps.Keys(s.alternateSetters)) {
-		if e := s.exchangeOf(uid); s.setAlternateSetters(e, s.alternateSetters[uid]) {
-			e.Metadata.ResourceVersion = s.version
-			s.recordExchange(Modified, e)
+func (t *exchangeTable) reviewAlternates(clients *ClientTable, h *history) {
+	for _, uid := range slices.Sorted(maps.Keys(t.alternateSetters)) {
+		if e := t.get(uid); t.setAlternateSetters(e, t.alternateSetters[uid], clients) {
+			e.Metadata.ResourceVersion = h.index
+			t.record(Modified, e, h)
 		}
 	}
 }
@@ -90,9 +91,9 @@ func (s *State) AlternatesStoppedBy(client string, spec *ClientSpec) (list []Exc
 		return nil
 	}
 	after := s.clients.with(client, spec)
-	for _, uid := range slices.Sorted(maps.Keys(s.alternateSetters)) {
-		e := s.exchangeOf(uid)
-		if e.Status.AlternateStopped == "" && after.allowedAlternateSetter(s.alternateSetters[uid], e) == "" {
+	for _, uid := range slices.Sorted(maps.Keys(s.exchanges.alternateSetters)) {
+		e := s.exchanges.get(uid)
+		if e.Status.AlternateStopped == "" && after.allowedAlternateSetter(s.exchanges.alternateSetters[uid], e) == "" {
 			list = append(list, *e)
 		}
 	}
@@ -100,20 +101,20 @@ func (s *State) AlternatesStoppedBy(client string, spec *ClientSpec) (list []Exc
 }
 
 // writeAlternateSetters adds a uid and a list of names for each exchange that has setters, in order of uid.
-func (s *State) writeAlternateSetters(add func([]byte)) {
-	for _, uid := range slices.Sorted(maps.Keys(s.alternateSetters)) {
-		add(appendTexts(varint.Append(nil, uid), s.alternateSetters[uid]))
+func (t *exchangeTable) writeAlternateSetters(add func([]byte)) {
+	for _, uid := range slices.Sorted(maps.Keys(t.alternateSetters)) {
+		add(appendTexts(varint.Append(nil, uid), t.alternateSetters[uid]))
 	}
 }
 
-func (s *State) readAlternateSetters(d *decoder) {
-	e, names := s.exchangeOf(d.Uint()), d.texts()
+func (t *exchangeTable) readAlternateSetters(d *decoder, clients *ClientTable) {
+	e, names := t.get(d.Uint()), d.texts()
 	switch {
 	case e == nil || e.Spec.AlternateExchange == "" || e.Status.SetBy != "":
 		d.Fail("the exchange is unknown or repeated, or has no alternate exchange")
 	case len(names) == 0 || creatorsFlaw(names) != "":
 		d.Fail("the list is empty or too long, or a name is invalid")
 	default:
-		s.setAlternateSetters(e, names)
+		t.setAlternateSetters(e, names, clients)
 	}
 }

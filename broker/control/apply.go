@@ -16,25 +16,30 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Kind == KindNode {
 		return s.mutateNode(m)
 	}
-	if m.Kind == KindClient {
-		return s.clients.mutate(s, m)
-	}
-	if m.Kind == KindExchange {
-		return s.mutateExchange(m)
+	tooEarly := m.CheckVersion(s.ClusterVersion())
+	switch {
+	case m.Kind == KindClient && tooEarly != nil:
+		return Result{Client: s.clients.byName[m.Name].clone(), Err: tooEarly}
+	case m.Kind == KindClient:
+		return s.mutateClient(m)
+	case m.Kind == KindExchange && tooEarly != nil:
+		return Result{Err: tooEarly}
+	case m.Kind == KindExchange:
+		return s.exchanges.mutate(m, &s.clients, &s.history)
 	}
 	o := s.find(m.Kind, m.Name)
-	if err := s.admit(m, o); err != nil {
+	if err := cmp.Or(s.admit(m, o), tooEarly); err != nil {
 		return o.result(false, err)
 	}
 	if m.Verb == Delete {
 		return o.result(s.markDeleted(m, o), nil)
 	}
-	err := m.CheckVersion(s.ClusterVersion())
-	if err == nil && m.Queue != nil {
-		err = cmp.Or(s.admitExclusive(m, o.queue), s.admitDeadLetters(m.Name, m.Queue))
-	}
-	if err != nil {
-		return o.result(false, err)
+	if m.Queue != nil {
+		err := cmp.Or(s.nodes.admitExclusive(m, o.queue),
+			s.queues.admitDeadLetters(m.Name, m.Queue, s.DeadLetterSources(m.Name), s.ClusterVersion()))
+		if err != nil {
+			return o.result(false, err)
+		}
 	}
 	if o.meta == nil {
 		return s.create(m).result(true, nil)
@@ -49,16 +54,40 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return o.result(false, nil)
 	}
 	o.status.SetBy = setBy
-	s.bumpVersion(o)
+	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
 
-// admit checks a mutation against the current resource, and returns why it is refused or nil.
+// mutateClient changes a client, and then stops or resumes what acts on its behalf.
+func (s *State) mutateClient(m *Mutation) Result {
+	old := s.clients.byName[m.Name]
+	res := s.clients.mutate(m, &s.nodes, &s.history)
+	if res.Changed {
+		s.exchanges.reviewBindings(m.Name, old, s.clients.byName[m.Name], &s.clients, &s.history)
+		s.reviewSetters()
+		s.exchanges.reviewAlternates(&s.clients, &s.history)
+	}
+	return res
+}
+
+// admit is Mutation.admit for a queue or a connector.
 func (s *State) admit(m *Mutation, o object) *Error {
+	if m.Kind == KindConnector {
+		return m.admit(o.meta, len(s.connectors), ConnectorsMax)
+	}
+	if err := m.admit(o.meta, len(s.queues), QueuesMax); err != nil || o.meta != nil {
+		return err
+	}
+	return s.queues.admitTemporary(m, s.ClusterVersion())
+}
+
+// admit checks a mutation against the current resource, and returns why it is refused or nil. old is nil if there is
+// none. count is the number of resources of its kind.
+func (m *Mutation) admit(old *Metadata, count, limit int) *Error {
 	refuse := func(r Reason, format string, args ...any) *Error {
 		return &Error{Reason: r, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf(format, args...)}
 	}
-	if o.meta == nil {
+	if old == nil {
 		if m.Verb == Delete {
 			return notFound(m.Kind, m.Name)
 		}
@@ -68,38 +97,28 @@ func (s *State) admit(m *Mutation, o object) *Error {
 			err.Expected = *m.Expected
 			return err
 		}
-		count, limit := len(s.queues), QueuesMax
-		if m.Kind == KindConnector {
-			count, limit = len(s.connectors), ConnectorsMax
-		}
-		if m.Kind == KindClient {
-			count, limit = len(s.clients.byName), ClientsMax
-		}
-		if m.Kind == KindExchange {
-			count, limit = len(s.exchanges), ExchangesMax
-		}
 		if count >= limit {
 			return refuse(TooMany, "the registry is at its limit of %d; delete one first", count)
 		}
-		return s.admitTemporary(m)
+		return nil
 	}
-	deleting := o.meta.DeletionTimestamp != 0
+	deleting := old.DeletionTimestamp != 0
 	if m.Verb == Create && deleting {
 		return refuse(Exists, "the name is taken by one that is being deleted, uid %d; create it when that is gone",
-			o.meta.UID)
+			old.UID)
 	}
 	if m.Verb == Create {
-		return refuse(Exists, "the name is taken, by uid %d at version %d; apply changes it", o.meta.UID,
-			o.meta.ResourceVersion)
+		return refuse(Exists, "the name is taken, by uid %d at version %d; apply changes it", old.UID,
+			old.ResourceVersion)
 	}
-	if m.Expected != nil && *m.Expected != o.meta.ResourceVersion {
+	if m.Expected != nil && *m.Expected != old.ResourceVersion {
 		err := refuse(Conflict, "version %d was expected, but the current version is %d", *m.Expected,
-			o.meta.ResourceVersion)
-		err.Now, err.Expected = o.meta.ResourceVersion, *m.Expected
+			old.ResourceVersion)
+		err.Now, err.Expected = old.ResourceVersion, *m.Expected
 		return err
 	}
 	if m.Verb == Apply && deleting {
-		return refuse(Removing, "it is being deleted, uid %d, and cannot change; apply again when it is gone", o.meta.UID)
+		return refuse(Removing, "it is being deleted, uid %d, and cannot change; apply again when it is gone", old.UID)
 	}
 	return nil
 }
@@ -117,9 +136,9 @@ func (s *State) create(m *Mutation) object {
 		o = (&Connector{Kind: KindConnector, Metadata: meta, Spec: m.Connector.WithDefaults(), Status: status}).object()
 	}
 	s.put(o)
-	s.record(Added, o)
+	s.history.record(Added, o)
 	if o.queue != nil && len(m.Want) == o.queue.Spec.Replicas && s.nodes.spotsFlaw(KindQueue, m.Want, nil) == "" {
-		s.placeQueue(o, &Place{Want: m.Want})
+		s.placements.placeQueue(&Place{Want: m.Want}, o, &s.nodes, &s.history)
 	}
 	return o
 }
@@ -169,22 +188,19 @@ func (s *State) markDeleted(m *Mutation, o object) bool {
 		if o.queue == nil {
 			o.status.Conditions = []Condition{stopping}
 		}
-		if s.routes.CloseQueue(o.meta.UID) {
-			s.routes.SetVersion(s.version)
+		if s.exchanges.routes.CloseQueue(o.meta.UID) {
+			s.exchanges.routes.SetVersion(s.version)
 		}
 	}
-	s.bumpVersion(o)
+	s.history.bumpVersion(o)
 	return true
 }
 
 // observe records the status that a reconciler reports.
 func (s *State) observe(c *Observe, rules int) Result {
-	if c.Kind == KindCluster {
-		return s.observeCluster(c)
-	}
 	o := s.findUID(c.Kind, c.UID)
 	if o.node != nil {
-		return s.observeNode(c, o)
+		return observeNode(c, o, &s.history)
 	}
 	if o.meta == nil {
 		return Result{Err: gone(c.Kind, c.UID)}
@@ -228,15 +244,15 @@ func (s *State) observe(c *Observe, rules int) Result {
 	if sameStatus(&to, o.status) {
 		return o.result(false, nil)
 	}
-	s.loads.count(o, -1)
+	s.placements.loads.count(o, -1)
 	*o.status = to
-	s.loads.count(o, 1)
-	s.bumpVersion(o)
+	s.placements.loads.count(o, 1)
+	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
 
 // observeNode records a node's conditions. The rest of its status comes from mutations and registrations.
-func (s *State) observeNode(c *Observe, o object) Result {
+func observeNode(c *Observe, o object, h *history) Result {
 	st := Status{Phase: Ready, Conditions: c.Status.Conditions}
 	if err := validateStatus(KindNode, o.meta.Name, &st); err != nil {
 		return o.result(false, err)
@@ -245,7 +261,7 @@ func (s *State) observeNode(c *Observe, o object) Result {
 		return o.result(false, nil)
 	}
 	o.node.Status.Conditions = cloneList(c.Status.Conditions)
-	s.bumpVersion(o)
+	h.bumpVersion(o)
 	return o.result(true, nil)
 }
 
@@ -273,10 +289,10 @@ func (s *State) remove(c *Remove, rules int) Result {
 	if rules >= 2 && o.queue != nil && len(o.status.Placement) > 0 && !o.status.Destroying {
 		return refuse(Conflict, "its data is not yet marked for destruction, so the record stays")
 	}
-	if s.retired.count+len(rows) > RetiredMax {
-		return refuse(TooMany, "%d replicas wait for nodes that are away: bring them back, or remove them", s.retired.count)
+	if waiting := s.placements.retired.count; waiting+len(rows) > RetiredMax {
+		return refuse(TooMany, "%d replicas wait for nodes that are away: bring them back, or remove them", waiting)
 	}
-	s.retire(c.Kind, c.UID, rows)
+	s.placements.retire(c.Kind, c.UID, rows, &s.nodes)
 	return s.drop(o)
 }
 
@@ -285,22 +301,22 @@ func (s *State) drop(o object) Result {
 	res := o.result(true, nil)
 	res.Removed = true
 	if o.status != nil {
-		s.loads.count(o, -1)
+		s.placements.loads.count(o, -1)
 	}
-	s.record(Deleted, o)
+	s.history.record(Deleted, o)
 	delete(s.names, o.meta.UID)
 	delete(s.otherSetters, o.meta.UID)
-	delete(s.chosenLeaders, o.meta.UID)
+	delete(s.placements.chosenLeaders, o.meta.UID)
 	switch {
 	case o.queue != nil:
 		delete(s.queues, o.meta.Name)
 		s.deadLetters.remove(o.queue)
-		s.dropExchanges(s.dropBindings(o.meta.UID))
+		s.exchanges.drop(s.exchanges.dropBindings(o.meta.UID, &s.history), &s.history)
 	case o.connector != nil:
 		delete(s.connectors, o.meta.Name)
 	default:
 		s.nodes.remove(o.node)
-		s.retired.forgetNode(o.meta.UID, "")
+		s.placements.retired.forgetNode(o.meta.UID, "")
 	}
 	return res
 }

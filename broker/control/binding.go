@@ -130,11 +130,9 @@ func (b *Binding) target() routing.End {
 	return routing.End{Name: cmp.Or(b.Queue, b.Exchange), Exchange: b.Exchange != ""}
 }
 
-func (c *Bind) apply(s *State) Result {
-	if err := cmp.Or(c.Validate(), c.CheckVersion(s.ClusterVersion())); err != nil {
-		return Result{Err: err}
-	}
-	e := s.exchanges[c.Exchange]
+// bind applies a valid Bind that the cluster version allows.
+func (t *exchangeTable) bind(c *Bind, queues queueTable, clients *ClientTable, h *history) Result {
+	e := t.byName[c.Exchange]
 	if e == nil {
 		return Result{Err: notFound(KindExchange, c.Exchange)}
 	}
@@ -145,19 +143,19 @@ func (c *Bind) apply(s *State) Result {
 	var res Result
 	if c.Remove {
 		for i := range c.Bindings {
-			if b := &c.Bindings[i]; s.routes.Delete(e.Metadata.UID, b.target(), b.ID()) {
+			if b := &c.Bindings[i]; t.routes.Delete(e.Metadata.UID, b.target(), b.ID()) {
 				res.Bindings++
 			}
 		}
 	} else {
-		res.Bindings, res.Err = s.addBindings(e, c.Bindings, c.By)
+		res.Bindings, res.Err = t.addBindings(e, c, queues, clients)
 	}
 	if res.Changed = res.Bindings > 0; res.Changed {
-		s.bindingsChanged(e)
+		t.bindingsChanged(e, h)
 	}
 	res.Exchange = new(*e)
 	if res.Removed = res.Changed && e.unbound(); res.Removed {
-		s.dropExchanges([]*Exchange{e})
+		t.drop([]*Exchange{e}, h)
 	}
 	return res
 }
@@ -167,37 +165,39 @@ func notFound(k Kind, name string) *Error {
 }
 
 // addBindings adds all bindings or none, and returns how many it has added or given another creator.
-func (s *State) addBindings(e *Exchange, list []Binding, by string) (changed int, err *Error) {
+func (t *exchangeTable) addBindings(e *Exchange, c *Bind, queues queueTable, clients *ClientTable,
+) (changed int, err *Error) {
+	list := c.Bindings
 	type identity struct {
 		target uint64
 		id     string
 	}
 	targets, fresh := make([]routing.End, len(list)), make(map[identity]bool)
 	for i := range list {
-		if targets[i], err = s.bindable(list[i].target()); err != nil {
+		if targets[i], err = t.bindable(list[i].target(), queues); err != nil {
 			return 0, err
 		}
-		if _, exists := s.routes.Find(e.Metadata.UID, targets[i], list[i].ID()); !exists {
+		if _, exists := t.routes.Find(e.Metadata.UID, targets[i], list[i].ID()); !exists {
 			fresh[identity{targets[i].UID, list[i].ID()}] = true
 		}
 	}
-	if len(fresh) > 0 && s.routes.Len()+len(fresh) > BindingsMax {
+	if len(fresh) > 0 && t.routes.Len()+len(fresh) > BindingsMax {
 		return 0, &Error{Reason: TooMany, Kind: KindExchange, Name: e.Metadata.Name, Message: fmt.Sprintf("the cluster "+
 			"would have more than its limit of %d bindings; remove some first", BindingsMax)}
 	}
 	for i := range list {
 		b := routing.Binding{Source: e.end(), Target: targets[i], Key: list[i].Key, Filter: list[i].filter()}
-		old, exists := s.routes.Find(e.Metadata.UID, b.Target, b.ID())
+		old, exists := t.routes.Find(e.Metadata.UID, b.Target, b.ID())
 		creators := list[i].CreatedBy
-		if len(creators) == 0 && by != "" {
-			creators = []string{by}
+		if len(creators) == 0 && c.By != "" {
+			creators = []string{c.By}
 		}
 		if len(creators) > 0 && (!exists || len(old.Creators) > 0) {
-			b.Creators = s.clients.joinCreators(b, old.Creators, creators)
+			b.Creators = clients.joinCreators(b, old.Creators, creators)
 		}
 		if !exists || !slices.Equal(b.Creators, old.Creators) {
-			b.Suspended = s.clients.suspends(b)
-			s.routes.Put(b)
+			b.Suspended = clients.suspends(b)
+			t.routes.Put(b)
 			changed++
 		}
 	}
@@ -205,14 +205,14 @@ func (s *State) addBindings(e *Exchange, list []Binding, by string) (changed int
 }
 
 // bindable returns a target with its uid, or why it cannot be bound.
-func (s *State) bindable(target routing.End) (routing.End, *Error) {
+func (t *exchangeTable) bindable(target routing.End, queues queueTable) (routing.End, *Error) {
 	if target.Exchange {
-		if e := s.exchanges[target.Name]; e != nil {
+		if e := t.byName[target.Name]; e != nil {
 			return e.end(), nil
 		}
 		return target, notFound(KindExchange, target.Name)
 	}
-	switch q := s.queues[target.Name]; {
+	switch q := queues[target.Name]; {
 	case q == nil:
 		return target, notFound(KindQueue, target.Name)
 	case q.Metadata.DeletionTimestamp != 0:
@@ -225,18 +225,18 @@ func (s *State) bindable(target routing.End) (routing.End, *Error) {
 }
 
 // bindingsChanged gives an exchange the version of this entry, and records the change.
-func (s *State) bindingsChanged(e *Exchange) {
-	e.Metadata.ResourceVersion = s.version
-	e.Status.Bindings = s.routes.LenFrom(e.Metadata.UID)
-	s.recordExchange(Modified, e)
+func (t *exchangeTable) bindingsChanged(e *Exchange, h *history) {
+	e.Metadata.ResourceVersion = h.index
+	e.Status.Bindings = t.routes.LenFrom(e.Metadata.UID)
+	t.record(Modified, e, h)
 }
 
 // dropBindings removes the bindings from and to a queue or an exchange whose record is deleted. It returns the
 // auto-delete exchanges that have lost their last binding, which the caller deletes.
-func (s *State) dropBindings(uid uint64) (unbound []*Exchange) {
-	for _, source := range s.routes.Remove(uid) {
-		e := s.exchanges[source.Name]
-		if s.bindingsChanged(e); e.unbound() {
+func (t *exchangeTable) dropBindings(uid uint64, h *history) (unbound []*Exchange) {
+	for _, source := range t.routes.Remove(uid) {
+		e := t.byName[source.Name]
+		if t.bindingsChanged(e, h); e.unbound() {
 			unbound = append(unbound, e)
 		}
 	}
@@ -262,23 +262,23 @@ func (d *decoder) bind() *Bind {
 
 // writeBindings adds the uids of the ends, the ID and the creators of each binding, in the order of
 // routing.Table.From.
-func (s *State) writeBindings(add func([]byte)) {
+func (t *exchangeTable) writeBindings(add func([]byte)) {
 	var value []byte
-	for _, e := range s.Exchanges() {
-		for b := range s.routes.From(e.Metadata.UID, routing.End{}, "") {
+	for _, e := range t.list() {
+		for b := range t.routes.From(e.Metadata.UID, routing.End{}, "") {
 			value = appendTexts(appendText(varint.Append(value[:0], b.Source.UID, b.Target.UID), b.ID()), b.Creators)
 			add(value)
 		}
 	}
 }
 
-func (s *State) readBinding(d *decoder) {
-	source, _ := s.routes.End(d.Uint())
+func (t *exchangeTable) readBinding(d *decoder, find func(Kind, uint64) object, clients *ClientTable) {
+	source, _ := t.routes.End(d.Uint())
 	uid := d.Uint()
-	target, known := s.routes.End(uid)
+	target, known := t.routes.End(uid)
 	var queue *Queue // set at its first binding
 	if !known {
-		if queue = s.findUID(KindQueue, uid).queue; queue != nil {
+		if queue = find(KindQueue, uid).queue; queue != nil {
 			target, known = routing.End{Name: queue.Metadata.Name, UID: uid}, true
 		}
 	}
@@ -287,17 +287,17 @@ func (s *State) readBinding(d *decoder) {
 	b.Key, b.Filter = routing.SplitID(id)
 	stated := BindingOf(b)
 	if _, why := stated.flaw(); !source.Exchange || !known || why != "" || stated.ID() != id ||
-		b.Filter != "" && s.exchanges[source.Name].Spec.Type != ExchangeHeaders {
+		b.Filter != "" && t.byName[source.Name].Spec.Type != ExchangeHeaders {
 		d.Fail("an end is unknown, or the key, the headers or a creator is invalid")
 		return
 	}
-	b.Suspended = s.clients.suspends(b)
-	before := s.routes.Len()
-	if s.routes.Put(b); s.routes.Len() == before {
+	b.Suspended = clients.suspends(b)
+	before := t.routes.Len()
+	if t.routes.Put(b); t.routes.Len() == before {
 		d.Fail("the binding is repeated")
 	}
-	s.exchanges[source.Name].Status.Bindings++
+	t.byName[source.Name].Status.Bindings++
 	if queue != nil && queue.Metadata.DeletionTimestamp != 0 {
-		s.routes.CloseQueue(uid)
+		t.routes.CloseQueue(uid)
 	}
 }

@@ -12,36 +12,36 @@ import (
 
 // noteChosenLeader records or ends the choice, after a queue's Place was admitted. It reports whether a new choice
 // was recorded.
-func (s *State) noteChosenLeader(c *Place) bool {
+func (t *placementTable) noteChosenLeader(c *Place) bool {
 	lead := c.Want[slices.IndexFunc(c.Want, func(w Spot) bool { return w.Lead })].Number
 	switch {
-	case s.chosenLeaders[c.UID] == lead:
+	case t.chosenLeaders[c.UID] == lead:
 	case c.Reason == MoveChosenLeader:
-		insert(&s.chosenLeaders, c.UID, lead)
+		insert(&t.chosenLeaders, c.UID, lead)
 		return true
 	default:
-		delete(s.chosenLeaders, c.UID)
+		delete(t.chosenLeaders, c.UID)
 	}
 	return false
 }
 
 // queuesToBalance returns the queues without a chosen leader, in order of uid.
-func (s *State) queuesToBalance() []*Queue {
-	return slices.DeleteFunc(s.queues.byUID(), func(q *Queue) bool { return s.chosenLeaders[q.Metadata.UID] != 0 })
+func (t *placementTable) queuesToBalance(queues queueTable) []*Queue {
+	return slices.DeleteFunc(queues.byUID(), func(q *Queue) bool { return t.chosenLeaders[q.Metadata.UID] != 0 })
 }
 
 // writeChosenLeaders adds a uid and a node's number for each choice, in order of uid.
-func (s *State) writeChosenLeaders(add func([]byte)) {
-	for _, uid := range slices.Sorted(maps.Keys(s.chosenLeaders)) {
-		add(varint.Append(nil, uid, s.chosenLeaders[uid]))
+func (t *placementTable) writeChosenLeaders(add func([]byte)) {
+	for _, uid := range slices.Sorted(maps.Keys(t.chosenLeaders)) {
+		add(varint.Append(nil, uid, t.chosenLeaders[uid]))
 	}
 }
 
-func (s *State) readChosenLeader(d *decoder) {
+func (t *placementTable) readChosenLeader(d *decoder, find func(Kind, uint64) object) {
 	uid, number := d.Uint(), d.Uint()
-	if s.findUID(KindQueue, uid).queue == nil || s.chosenLeaders[uid] != 0 || number == 0 {
+	if find(KindQueue, uid).queue == nil || t.chosenLeaders[uid] != 0 || number == 0 {
 		d.Fail("the queue is unknown or repeated, or the node is missing")
 		return
 	}
-	insert(&s.chosenLeaders, uid, number)
+	insert(&t.chosenLeaders, uid, number)
 }

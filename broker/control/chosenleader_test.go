@@ -21,14 +21,15 @@ func TestChosenLeaderStays(t *testing.T) {
 	}
 	choose()
 	s, err := Restore(f.truth.Snapshot())
-	f.check(err == nil && len(s.chosenLeaders) == 1 && maps.Equal(s.chosenLeaders, f.truth.chosenLeaders), "%v", err)
+	f.check(err == nil && len(s.placements.chosenLeaders) == 1 &&
+		maps.Equal(s.placements.chosenLeaders, f.truth.placements.chosenLeaders), "%v", err)
 	f.rebalance()
 	f.settle("the rebalance")
 	f.check(f.placed("q0") == "Ready k1* k2 k3", "after a rebalance: %s", f.placed("q0"))
 	choose()
 	f.user(Mutation{Verb: NodeDrain, Kind: KindNode, Name: "n2"})
 	f.settle("the drain")
-	f.check(len(f.truth.chosenLeaders) == 0, "after a drain: %s", f.placed("q0"))
+	f.check(len(f.truth.placements.chosenLeaders) == 0, "after a drain: %s", f.placed("q0"))
 }
 
 func TestChoiceOfTheDesignatedLeaderRefusesAnEarlierDecision(t *testing.T) {
@@ -42,5 +43,6 @@ func TestChoiceOfTheDesignatedLeaderRefusesAnEarlierDecision(t *testing.T) {
 	f.append(*choice)
 	f.append(*balance)
 	f.settle("the choice")
-	f.check(f.placed("q0") == "Ready k1* k2 k3" && len(f.truth.chosenLeaders) == 1, "after it: %s", f.placed("q0"))
+	f.check(f.placed("q0") == "Ready k1* k2 k3" && len(f.truth.placements.chosenLeaders) == 1, "after it: %s",
+		f.placed("q0"))
 }

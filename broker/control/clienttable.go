@@ -53,16 +53,16 @@ func (t *ClientTable) remove(c *Client) {
 	}
 }
 
-// mutate applies a valid mutation of a client. t is the table of s.
-func (t *ClientTable) mutate(s *State, m *Mutation) Result {
+// mutate applies a valid mutation that the cluster version allows.
+func (t *ClientTable) mutate(m *Mutation, nodes *nodeTable, h *history) Result {
 	old := t.byName[m.Name]
-	if err := t.admit(s, m, old); err != nil {
+	if err := t.admit(m, old, nodes); err != nil {
 		return Result{Client: old.clone(), Err: err}
 	}
 	now, event := old, Deleted
 	if m.Verb != Delete {
 		spec := m.Client.WithDefaults()
-		meta := Metadata{Name: m.Name, UID: s.version, CreationTimestamp: m.At}
+		meta := Metadata{Name: m.Name, UID: h.index, CreationTimestamp: m.At}
 		if event = Added; old != nil {
 			if spec.Fingerprint == "" {
 				spec.Fingerprint = old.Spec.Fingerprint
@@ -75,41 +75,35 @@ func (t *ClientTable) mutate(s *State, m *Mutation) Result {
 			}
 			meta, event = old.Metadata, Modified
 		}
-		meta.Generation, meta.ResourceVersion = meta.Generation+1, s.version
+		meta.Generation, meta.ResourceVersion = meta.Generation+1, h.index
 		now = newClient(meta, spec)
 	}
 	if old != nil {
 		t.remove(old)
 	}
-	t.version = s.version
-	s.history.add(Change{
-		Version: s.version, Event: event, Kind: KindClient, Name: m.Name, UID: now.Metadata.UID, Client: now,
+	t.version = h.index
+	h.add(Change{
+		Version: h.index, Event: event, Kind: KindClient, Name: m.Name, UID: now.Metadata.UID, Client: now,
 	})
 	res := Result{Client: now.clone(), Changed: true, Removed: event == Deleted}
 	if res.Removed {
-		res.Client.Metadata.ResourceVersion = s.version
+		res.Client.Metadata.ResourceVersion = h.index
 	} else {
 		t.put(now)
 	}
-	s.reviewBindings(m.Name, old, t.byName[m.Name])
-	s.reviewSetters()
-	s.reviewAlternates()
 	return res
 }
 
 // admit returns why a mutation is refused, or nil. old is the client of that name, or nil.
-func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
+func (t *ClientTable) admit(m *Mutation, old *Client, nodes *nodeTable) *Error {
 	refuse := func(r Reason, format string, args ...any) *Error {
 		return &Error{Reason: r, Kind: KindClient, Name: m.Name, Message: fmt.Sprintf(format, args...)}
 	}
-	if err := m.CheckVersion(s.ClusterVersion()); err != nil {
-		return err
-	}
-	var o object
+	var meta *Metadata
 	if old != nil {
-		o.meta = &old.Metadata
+		meta = &old.Metadata
 	}
-	if err := s.admit(m, o); err != nil || m.Verb == Delete {
+	if err := m.admit(meta, len(t.byName), ClientsMax); err != nil || m.Verb == Delete {
 		return err
 	}
 	key := m.Client.Fingerprint
@@ -123,7 +117,7 @@ func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
 	if other := t.tokenHolder(m.Client.Tokens, old); other != nil {
 		return refuse(Exists, "one of the tokens belongs to client %q; each client needs its own tokens", other.Metadata.Name)
 	}
-	for _, n := range s.nodes.sorted() {
+	for _, n := range nodes.sorted() {
 		if strings.EqualFold(n.Spec.Fingerprint, key) {
 			return refuse(Exists, "the key %s belongs to node %q; a client needs its own key", key, n.Metadata.Name)
 		}

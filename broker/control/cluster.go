@@ -178,104 +178,119 @@ func (s *State) found(c *Found) Result {
 			Status: NodeStatus{State: NodeMember, Voter: !r.Learner},
 		}
 		s.put(n.object())
-		s.record(Added, n.object())
+		s.history.record(Added, n.object())
 	}
 	return Result{Changed: true}
 }
 
 // setDisk records the disk of a node that registers for the first time.
-func (c *Cluster) setDisk(number uint64, disk string) {
-	for i := range c.Replicas {
-		if r := &c.Replicas[i]; r.Number == number && r.Disk == "" {
+func (g *Cluster) setDisk(number uint64, disk string) {
+	for i := range g.Replicas {
+		if r := &g.Replicas[i]; r.Number == number && r.Disk == "" {
 			r.Disk = disk
 		}
 	}
 }
 
-// placeCluster applies a Place to the control group.
-func (s *State) placeCluster(c *Place) Result {
+// apply applies a command that changes the control group's members. ok is false for any other command.
+func (g *Cluster) apply(c Command, nodes *nodeTable, h *history) (res Result, ok bool) {
+	switch {
+	case c.Place != nil && c.Place.Kind == KindCluster:
+		res = g.place(c.Place, nodes, h.index)
+	case c.Reached != nil && c.Reached.Kind == KindCluster:
+		res = g.reached(c.Reached)
+	case c.Observe != nil && c.Observe.Kind == KindCluster:
+		res = g.observe(c.Observe)
+	case c.Lost != nil && c.Lost.Kind == KindCluster:
+		res = g.lost(c.Lost, nodes)
+	default:
+		return Result{}, false
+	}
+	if res.Changed {
+		nodes.syncStatus(g, h)
+	}
+	return res, true
+}
+
+// place applies a Place to the control group.
+func (g *Cluster) place(c *Place, nodes *nodeTable, index uint64) Result {
 	refuse := func(r Reason, format string, args ...any) Result {
 		return Result{Err: &Error{Reason: r, Kind: KindCluster, Message: fmt.Sprintf(format, args...)}}
 	}
 	switch {
-	case c.Epoch != s.cluster.Epoch:
-		return refuse(Conflict, "the control group is at epoch %d, and the decision was made on %d", s.cluster.Epoch, c.Epoch)
-	case s.cluster.Step == Switching:
+	case c.Epoch != g.Epoch:
+		return refuse(Conflict, "the control group is at epoch %d, and the decision was made on %d", g.Epoch, c.Epoch)
+	case g.Step == Switching:
 		return refuse(Conflict, "its members are being switched; the next decision comes when that is done")
 	}
-	if why := s.nodes.spotsFlaw(KindCluster, c.Want, s.cluster.Replicas); why != "" {
+	if why := nodes.spotsFlaw(KindCluster, c.Want, g.Replicas); why != "" {
 		return refuse(Invalid, "%s", why)
 	}
-	rows, _ := s.nodes.relocate(s.cluster.Replicas, c.Want, s.version)
-	if fresh := len(rows) - len(s.cluster.Replicas); fresh > ReplicasPerEntry {
+	rows, _ := nodes.relocate(g.Replicas, c.Want, index)
+	if fresh := len(rows) - len(g.Replicas); fresh > ReplicasPerEntry {
 		return refuse(Invalid, "%d members would be added at once: at most %d are allowed in one entry", fresh,
 			ReplicasPerEntry)
 	}
 	step := stepOf(rows)
-	if step == Steady && len(rows) < len(s.cluster.Replicas) {
+	if step == Steady && len(rows) < len(g.Replicas) {
 		step = Adding // learners leave the configuration
 	}
-	if step == s.cluster.Step && slices.Equal(rows, s.cluster.Replicas) {
+	if step == g.Step && slices.Equal(rows, g.Replicas) {
 		return Result{}
 	}
-	s.setCluster(rows, step)
+	g.set(rows, step)
 	return Result{Changed: true}
 }
 
-// reachedCluster ends a step of the control group.
-func (s *State) reachedCluster(c *Reached) Result {
-	if c.Epoch != s.cluster.Epoch || s.cluster.Step == Steady {
+// reached ends a step of the control group.
+func (g *Cluster) reached(c *Reached) Result {
+	if c.Epoch != g.Epoch || g.Step == Steady {
 		return Result{Err: &Error{Reason: Conflict, Kind: KindCluster, Message: fmt.Sprintf(
-			"the control group is at epoch %d and step %q, but the completed step is of epoch %d", s.cluster.Epoch,
-			s.cluster.Step, c.Epoch)}}
+			"the control group is at epoch %d and step %q, but the completed step is of epoch %d", g.Epoch,
+			g.Step, c.Epoch)}}
 	}
-	rows, _, step := stepped(s.cluster.Step, s.cluster.Replicas)
-	s.setCluster(rows, step)
+	rows, _, step := stepped(g.Step, g.Replicas)
+	g.set(rows, step)
 	return Result{Changed: true}
 }
 
-// setCluster installs the members of the next epoch.
-func (s *State) setCluster(rows []Replica, step Step) {
-	s.cluster.Replicas, s.cluster.Step = rows, step
-	s.cluster.Epoch++
-	s.syncNodeStatus()
+// set installs the members of the next epoch.
+func (g *Cluster) set(rows []Replica, step Step) {
+	g.Replicas, g.Step = rows, step
+	g.Epoch++
 }
 
-// observeCluster records which members hold the control log.
-func (s *State) observeCluster(c *Observe) Result {
-	rows := markMade(s.cluster.Replicas, c.Made)
-	if slices.Equal(rows, s.cluster.Replicas) {
+// observe records which members hold the control log.
+func (g *Cluster) observe(c *Observe) Result {
+	rows := markMade(g.Replicas, c.Made)
+	if slices.Equal(rows, g.Replicas) {
 		return Result{}
 	}
-	s.cluster.Replicas = rows
-	s.syncNodeStatus()
+	g.Replicas = rows
 	return Result{Changed: true}
 }
 
-// syncNodeStatus derives from the control group's members whether each node votes and whether it has joined.
-func (s *State) syncNodeStatus() {
-	voters := 0
-	for _, r := range s.cluster.Replicas {
-		if !r.Learner {
-			voters++
+// lost marks a member as lost.
+func (g *Cluster) lost(c *Lost, nodes *nodeTable) Result {
+	rows, why := nodes.withoutLost(c, g.Step, g.Replicas)
+	if why != nil {
+		why.Kind = KindCluster
+	}
+	if rows == nil {
+		return Result{Err: why}
+	}
+	g.Replicas = rows
+	return Result{Changed: true}
+}
+
+// needs reports whether the control group's usable voters on other nodes are no majority, now or after the
+// change that is under way.
+func (g *Cluster) needs(n *Node, nodes *nodeTable) bool {
+	rows := slices.Clone(g.Replicas)
+	for i := range rows {
+		if rows[i].Number == n.Number() {
+			rows[i].Lost = nodeReplaced.Reason
 		}
 	}
-	for _, n := range s.nodes.sorted() {
-		var mine Replica
-		for _, r := range s.cluster.Replicas {
-			if r.Number == n.Number() && s.nodes.usable(&r) {
-				mine = r
-			}
-		}
-		voter := mine.Number != 0 && !mine.Learner
-		joined := n.Status.State == NodeJoining && mine.Made && s.cluster.Step == Steady && voters > 1
-		if voter == n.Status.Voter && !joined {
-			continue
-		}
-		n.Status.Voter = voter
-		if joined {
-			n.Status.State, n.Status.Conditions = NodeMember, nil
-		}
-		s.bumpVersion(n.object())
-	}
+	return nodes.majorityLost(rows) || nodes.majorityLost(Members(g.Step, rows))
 }

@@ -63,7 +63,8 @@ func TestGrowAndShrink(t *testing.T) {
 	for _, m := range f.nodes {
 		on += len(m.groups)
 	}
-	f.check(on == 3 && len(f.truth.retired.byUID) == 0, "%d replicas on disks, %+v", on, f.truth.retired.byUID)
+	f.check(on == 3 && len(f.truth.placements.retired.byUID) == 0, "%d replicas on disks, %+v", on,
+		f.truth.placements.retired.byUID)
 	if !strings.HasPrefix(f.placed("a"), "Ready ") {
 		t.Error(f.placed("a"))
 	}
@@ -122,7 +123,7 @@ func changes(t *testing.T, at int, fault fault) int {
 	for _, n := range f.nodes[1:] {
 		f.check(len(n.groups) == 0 && len(n.aside) == 0, "%s has %+v", n.o.Name, n.groups)
 	}
-	f.check(len(f.truth.retired.byUID) == 0, "retired: %+v", f.truth.retired.byUID)
+	f.check(len(f.truth.placements.retired.byUID) == 0, "retired: %+v", f.truth.placements.retired.byUID)
 	return f.calls
 }
 
@@ -220,7 +221,7 @@ func TestLeaderlessQueueIsDeleted(t *testing.T) {
 	f.user(Mutation{Verb: Delete, Kind: KindQueue, Name: "a", Drain: &zero})
 	f.settle("deleted")
 	f.is("a", "absent")
-	f.check(len(f.truth.RetiredOf(uid)) == 2 && f.truth.GroupRetired(uid), "%+v", f.truth.retired.byUID)
+	f.check(len(f.truth.RetiredOf(uid)) == 2 && f.truth.GroupRetired(uid), "%+v", f.truth.placements.retired.byUID)
 	// The queue is recreated while two nodes still hold the old one. The two share nothing.
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: []string{"n1", "n2", "n4"}}})
 	f.settle("made again")
@@ -231,7 +232,7 @@ func TestLeaderlessQueueIsDeleted(t *testing.T) {
 	}
 	f.settle("back")
 	old := f.nodes[3].groups[uid] != nil || f.nodes[4].groups[uid] != nil
-	f.check(len(f.truth.retired.byUID) == 0 && !old, "%+v", f.truth.retired.byUID)
+	f.check(len(f.truth.placements.retired.byUID) == 0 && !old, "%+v", f.truth.placements.retired.byUID)
 	f.puts("a", 1)
 	f.keeps("a", 2)
 }

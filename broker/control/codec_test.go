@@ -279,8 +279,8 @@ func sampled(t testing.TB) *State {
 			t.Fatal(i+20, res.Err)
 		}
 	}
-	if len(s.retired.byUID) != 1 || s.queues["z"].Status.Step != Adding {
-		t.Fatalf("%+v, %+v", s.retired.byUID, s.queues["z"].Status)
+	if len(s.placements.retired.byUID) != 1 || s.queues["z"].Status.Step != Adding {
+		t.Fatalf("%+v, %+v", s.placements.retired.byUID, s.queues["z"].Status)
 	}
 	return s
 }
@@ -317,7 +317,8 @@ func TestSnapshotSurvives(t *testing.T) {
 		}
 		s.history, back.history = history{}, history{}
 		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, nodeTable{}, retiredSet{}, named{}, history{}),
-			cmp.AllowUnexported(ClientTable{}), cmp.Transformer("bindings", func(t routing.Table) int { return t.Len() }),
+			cmp.AllowUnexported(ClientTable{}, exchangeTable{}, placementTable{}),
+			cmp.Transformer("bindings", func(t routing.Table) int { return t.Len() }),
 			emptyIsNil); d != "" {
 			t.Error(d)
 		}
@@ -380,8 +381,8 @@ func TestRestoreRefuses(t *testing.T) {
 		"node's state":           func(s *State, _ *Queue) { s.nodes.byName["m"].Status.State = "x" },
 		"node's number":          func(s *State, _ *Queue) { s.nodes.byName["m"].Metadata.UID = 1 },
 		"node's name":            func(s *State, _ *Queue) { s.nodes.byName["m"].Metadata.Name = "" },
-		"retired nowhere":        func(s *State, _ *Queue) { s.retired.byUID[32][0].Replica.Number = 9 },
-		"retired nothing":        func(s *State, _ *Queue) { s.retired.byUID[32][0].Kind = "x" },
+		"retired nowhere":        func(s *State, _ *Queue) { s.placements.retired.byUID[32][0].Replica.Number = 9 },
+		"retired nothing":        func(s *State, _ *Queue) { s.placements.retired.byUID[32][0].Kind = "x" },
 		"cluster nowhere":        func(s *State, _ *Queue) { s.cluster.Replicas[0].Number = 9 },
 		"long condition": func(_ *State, q *Queue) {
 			q.Status.Conditions = []Condition{{Message: strings.Repeat("x", 2000)}}

@@ -39,7 +39,7 @@ func (r *NodeReconciler) connector(t *task, c *Connector, s *State) outcome {
 	if why != nil {
 		return outcome{status: k.Status.with(Pending, *why)}
 	}
-	if len(s.retired.byUID[k.Metadata.UID]) > 0 {
+	if len(s.placements.retired.byUID[k.Metadata.UID]) > 0 {
 		return outcome{status: k.Status.with(Pending, Condition{
 			CondPlacement, "Moving", "it is still to be stopped on the node it was on before",
 		})} // the Gone entry wakes this task
@@ -86,7 +86,7 @@ func (s *State) unattached(c *Connector) *Condition {
 		return &Condition{CondAttachment, "NotAllowed", clip(why, messageMax)}
 	}
 	switch q := s.queues[c.Spec.Queue]; {
-	case c.Spec.Exchange != "" && s.exchanges[c.Spec.Exchange] == nil:
+	case c.Spec.Exchange != "" && s.exchanges.byName[c.Spec.Exchange] == nil:
 		return &Condition{CondAttachment, "ExchangeNotFound", clip(fmt.Sprintf(
 			"there is no exchange %q; it attaches when there is", c.Spec.Exchange), messageMax)}
 	case c.Spec.Exchange != "":

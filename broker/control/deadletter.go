@@ -56,8 +56,8 @@ func (s QueueSpec) WeakerThan(other QueueSpec) string {
 // tooWeak returns why a queue with the spec target cannot be the dead-letter queue of one with the spec source, or "".
 // From feature.RoutedDeadLetters on, a move waits for the flush of a written queue, and an exclusive queue gets copies
 // that do not replace their originals.
-func (s *State) tooWeak(target, source QueueSpec) string {
-	if s.routesDeadLetters() {
+func tooWeak(target, source QueueSpec, clusterVersion uint32) string {
+	if clusterVersion >= feature.RoutedDeadLetters {
 		if target.IsExclusive() {
 			return ""
 		}
@@ -68,38 +68,39 @@ func (s *State) tooWeak(target, source QueueSpec) string {
 
 // admitDeadLetters refuses a queue's spec that leaves a dead-letter queue too weak for a queue that names it. Below
 // feature.RoutedDeadLetters it also refuses a cycle in which messages would move for ever.
+// sources are the queues whose dead-letter queue has that name.
 //
 // The queues of a cycle must give the same evidence, so none of them could be changed first. One that stays in its
 // cycle may therefore differ from its neighbours there. Dead letters wait until they are alike again.
-func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
+func (t queueTable) admitDeadLetters(name string, spec *QueueSpec, sources []string, clusterVersion uint32) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(KindQueue, name, field, field+" "+format, args...)
 	}
-	target := s.queues[spec.Delivery.DeadLetterQueue]
+	target := t[spec.Delivery.DeadLetterQueue]
 	if spec.Delivery.DeadLetterQueue == name {
-		if !s.routesDeadLetters() {
+		if clusterVersion < feature.RoutedDeadLetters {
 			return refuse(fieldDeadLetterQueue, "%q is the queue itself, which needs cluster version %d", name,
 				feature.RoutedDeadLetters)
 		}
 		target = nil
 	}
-	cycle := s.queues.deadLetterPath(target, name)
-	if why := s.cycleFlaw(spec, cycle); why != "" {
+	cycle := t.deadLetterPath(target, name)
+	if why := t.cycleFlaw(spec, cycle, clusterVersion); why != "" {
 		return refuse(fieldDeadLetterQueue, "%q closes a cycle, in which messages would move for ever: %s; %s",
 			cycle[0], formatCycle(name, cycle), why)
 	}
-	if old := s.queues[name]; old == nil || old.Spec.Delivery.DeadLetterQueue != spec.Delivery.DeadLetterQueue {
+	if old := t[name]; old == nil || old.Spec.Delivery.DeadLetterQueue != spec.Delivery.DeadLetterQueue {
 		cycle = nil // it joins the cycle
 	}
 	if target != nil && cycle == nil {
-		if why := s.tooWeak(target.Spec, *spec); why != "" && target.Metadata.DeletionTimestamp == 0 {
+		if why := tooWeak(target.Spec, *spec, clusterVersion); why != "" && target.Metadata.DeletionTimestamp == 0 {
 			return refuse(fieldDeadLetterQueue, "%q gives weaker evidence than this queue: its %s; change that queue first",
 				target.Metadata.Name, why)
 		}
 	}
-	for _, source := range s.DeadLetterSources(name) {
-		q := s.queues[source]
-		why := s.tooWeak(*spec, q.Spec)
+	for _, source := range sources {
+		q := t[source]
+		why := tooWeak(*spec, q.Spec, clusterVersion)
 		if why == "" || source == name || q.Metadata.DeletionTimestamp != 0 || slices.Contains(cycle, source) {
 			continue
 		}
@@ -114,13 +115,13 @@ func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
 }
 
 // cycleFlaw returns what a cycle of a queue with a spec and the other queues lacks, or "". others may be empty.
-func (s *State) cycleFlaw(spec *QueueSpec, others []string) string {
-	withoutTTL := func(name string) bool { return s.queues[name].Spec.Delivery.TTL == 0 }
+func (t queueTable) cycleFlaw(spec *QueueSpec, others []string, clusterVersion uint32) string {
+	withoutTTL := func(name string) bool { return t[name].Spec.Delivery.TTL == 0 }
 	switch {
-	case len(others) == 0 || s.routesDeadLetters():
+	case len(others) == 0 || clusterVersion >= feature.RoutedDeadLetters:
 	case spec.Delivery.TTL != 0 && !slices.ContainsFunc(others, withoutTTL):
 		return "one of its queues must have no ttl"
-	case s.ClusterVersion() < MaintenanceVersion:
+	case clusterVersion < MaintenanceVersion:
 		return fmt.Sprintf("a cycle with a queue that has no ttl needs cluster version %d", MaintenanceVersion)
 	}
 	return ""
@@ -154,12 +155,12 @@ func formatCycle(name string, path []string) string {
 
 // onRefusedCycle returns the name of a queue on a cycle that admitDeadLetters refuses, or "". It visits each queue at
 // most twice.
-func (s *State) onRefusedCycle() string {
-	t, walkOf := s.queues, make(map[string]int)
-	for walk, start := range slices.Sorted(maps.Keys(s.deadLetters)) {
+func (t queueTable) onRefusedCycle(targets deadLetterIndex, clusterVersion uint32) string {
+	walkOf := make(map[string]int)
+	for walk, start := range slices.Sorted(maps.Keys(targets)) {
 		for q := t[start]; q != nil; q = t[q.Spec.Delivery.DeadLetterQueue] {
 			if seen, ok := walkOf[q.Metadata.Name]; ok {
-				if seen == walk && s.cycleFlaw(&q.Spec, t.deadLetterPath(q, q.Metadata.Name)) != "" {
+				if seen == walk && t.cycleFlaw(&q.Spec, t.deadLetterPath(q, q.Metadata.Name), clusterVersion) != "" {
 					return q.Metadata.Name
 				}
 				break

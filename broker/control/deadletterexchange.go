@@ -77,12 +77,12 @@ func (s *State) nextQueue(q *Queue, key string) (_ *Queue, nextKey, whyNot strin
 	if fixed, ok := p.DeadLetterKey(); ok {
 		key = fixed
 	}
-	e := s.exchanges[p.DeadLetterExchange]
+	e := s.exchanges.byName[p.DeadLetterExchange]
 	if e == nil {
 		return nil, key, fmt.Sprintf("the dead-letter exchange %q does not exist; create it", p.DeadLetterExchange)
 	}
 	var found string
-	switch targets, err := s.routes.Route(nil, e.Metadata.UID, key); {
+	switch targets, err := s.exchanges.routes.Route(nil, e.Metadata.UID, key); {
 	case err != nil:
 		found = "fails: " + err.Error()
 	case len(targets) == 0:

@@ -27,7 +27,7 @@ func (s *State) routesDeadLetters() bool { return s.ClusterVersion() >= feature.
 // deadLettersByKey reports whether the routing keys of a queue's dead letters name their targets.
 func (s *State) deadLettersByKey(q *Queue) bool {
 	_, ok := q.Spec.Delivery.DefaultExchangePrefix()
-	return ok && s.routesDeadLetters() && s.exchanges[q.Spec.Delivery.DeadLetterExchange] == nil
+	return ok && s.routesDeadLetters() && s.exchanges.byName[q.Spec.Delivery.DeadLetterExchange] == nil
 }
 
 // DeadLetterTargets returns the queues that get a dead letter of the queue with a uid, or why there is none. m has the
@@ -45,7 +45,7 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 	case s.deadLettersByKey(source):
 		return s.targetsByKeys(source, &m)
 	case p.DeadLetterExchange != "":
-		return s.boundTargets(p.DeadLetterExchange, &m)
+		return s.exchanges.boundTargets(p.DeadLetterExchange, &m, s.queues)
 	case s.queues[p.DeadLetterQueue] == nil:
 		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; %s", p.DeadLetterQueue, createFor(source))
 	}
@@ -94,20 +94,21 @@ func createFor(source *Queue) string {
 	return "create it"
 }
 
-func (s *State) boundTargets(exchange string, m *routing.Message) (list []Queue, whyNot string) {
-	e := s.exchanges[exchange]
+func (t *exchangeTable) boundTargets(exchange string, m *routing.Message, queues queueTable,
+) (list []Queue, whyNot string) {
+	e := t.byName[exchange]
 	if e == nil {
 		return nil, fmt.Sprintf("the dead-letter exchange %q does not exist; create it, and bind a queue to it", exchange)
 	}
-	targets, err := s.routes.RouteMessage(nil, e.Metadata.UID, m)
-	for _, t := range targets {
-		list = append(list, s.queues[t.Name].clone())
+	targets, err := t.routes.RouteMessage(nil, e.Metadata.UID, m)
+	for _, target := range targets {
+		list = append(list, queues[target.Name].clone())
 	}
 	where := fmt.Sprintf("the routing key %.255q in the dead-letter exchange %q", m.Key, exchange)
 	switch {
 	case err != nil:
 		return nil, fmt.Sprintf("%s fails: %v; change the bindings, or set deadLetterRoutingKey", where, err)
-	case len(list) == 0 && s.routes.WouldRoute(e.Metadata.UID, m):
+	case len(list) == 0 && t.routes.WouldRoute(e.Metadata.UID, m):
 		return nil, where + " has only stopped bindings; `weida get bindings` says why, and `weida bind` starts them again"
 	case len(list) == 0 && e.Spec.Type == ExchangeHeaders:
 		return nil, fmt.Sprintf("no binding of the dead-letter exchange %q matches a message's headers; add one with "+
@@ -132,7 +133,7 @@ func (s *State) DeadLettersReach(from, to uint64) bool {
 			s.visitDeadLetterTargets(q, visit)
 			continue
 		}
-		for next := range s.routes.Next(pending[0]) {
+		for next := range s.exchanges.routes.Next(pending[0]) {
 			visit(next.UID)
 		}
 	}
@@ -143,7 +144,7 @@ func (s *State) DeadLettersReach(from, to uint64) bool {
 // letters without one.
 func (s *State) visitDeadLetterTargets(q *Queue, visit func(uid uint64)) {
 	p := &q.Spec.Delivery
-	if e := s.exchanges[p.DeadLetterExchange]; e != nil {
+	if e := s.exchanges.byName[p.DeadLetterExchange]; e != nil {
 		visit(e.Metadata.UID)
 	} else if target := s.queues[p.DeadLetterQueue]; target != nil {
 		visit(target.Metadata.UID)

@@ -181,7 +181,7 @@ func (d *decoder) policies(s *State) {
 		q.Spec.Delivery, last = p, q.Metadata.Name
 		s.deadLetters.add(q)
 	}
-	if name := s.onRefusedCycle(); name != "" {
+	if name := s.queues.onRefusedCycle(s.deadLetters, s.ClusterVersion()); name != "" {
 		d.Fail(fmt.Sprintf("%s %.80q: a cycle of dead-letter queues", KindQueue, name))
 	}
 }

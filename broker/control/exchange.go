@@ -94,10 +94,18 @@ func (e *Exchange) options() routing.Options {
 	}
 }
 
-// exchangeOf returns the exchange with a uid, or nil.
-func (s *State) exchangeOf(uid uint64) *Exchange {
-	if end, _ := s.routes.End(uid); end.Exchange {
-		return s.exchanges[end.Name]
+// exchangeTable is the part of the registry that holds the exchanges and their bindings. The zero value is empty.
+type exchangeTable struct {
+	byName map[string]*Exchange
+	routes routing.Table
+	// alternateSetters are the clients that have set an alternate exchange, by the uid of its exchange.
+	alternateSetters map[uint64][]string
+}
+
+// get returns the exchange with a uid, or nil.
+func (t *exchangeTable) get(uid uint64) *Exchange {
+	if end, _ := t.routes.End(uid); end.Exchange {
+		return t.byName[end.Name]
 	}
 	return nil
 }
@@ -107,21 +115,23 @@ func (e *Exchange) end() routing.End {
 }
 
 // RoutesOf returns a registry's exchanges and bindings. The table changes with the state, and callers only read it.
-func RoutesOf(s *State) *routing.Table { return &s.routes }
+func RoutesOf(s *State) *routing.Table { return &s.exchanges.routes }
 
 // Exchange returns a copy of the exchange of that name.
 func (s *State) Exchange(name string) (Exchange, bool) {
-	if e := s.exchanges[name]; e != nil {
+	if e := s.exchanges.byName[name]; e != nil {
 		return *e, true
 	}
 	return Exchange{}, false
 }
 
 // Exchanges returns copies of all exchanges in order of name.
-func (s *State) Exchanges() []Exchange {
-	list := make([]Exchange, 0, len(s.exchanges))
-	for _, name := range slices.Sorted(maps.Keys(s.exchanges)) {
-		list = append(list, *s.exchanges[name])
+func (s *State) Exchanges() []Exchange { return s.exchanges.list() }
+
+func (t *exchangeTable) list() []Exchange {
+	list := make([]Exchange, 0, len(t.byName))
+	for _, name := range slices.Sorted(maps.Keys(t.byName)) {
+		list = append(list, *t.byName[name])
 	}
 	return list
 }
@@ -155,29 +165,26 @@ func ValidateExchange(name string, s ExchangeSpec) *Error {
 	return nil
 }
 
-// mutateExchange applies a valid mutation of an exchange.
-func (s *State) mutateExchange(m *Mutation) Result {
-	if err := m.CheckVersion(s.ClusterVersion()); err != nil {
-		return Result{Err: err}
-	}
-	e := s.exchanges[m.Name]
-	var o object
+// mutate applies a valid mutation that the cluster version allows.
+func (t *exchangeTable) mutate(m *Mutation, clients *ClientTable, h *history) Result {
+	e := t.byName[m.Name]
+	var meta *Metadata
 	var res Result
 	if e != nil {
-		o.meta, res.Exchange = &e.Metadata, new(*e)
+		meta, res.Exchange = &e.Metadata, new(*e)
 	}
-	res.Err = s.admit(m, o)
+	res.Err = m.admit(meta, len(t.byName), ExchangesMax)
 	switch {
 	case res.Err != nil:
 	case m.Verb == Delete:
-		s.dropExchanges([]*Exchange{e})
-		res.Exchange.Metadata.ResourceVersion = s.version
+		t.drop([]*Exchange{e}, h)
+		res.Exchange.Metadata.ResourceVersion = h.index
 		res.Changed, res.Removed = true, true
 	case e == nil:
-		meta := Metadata{Name: m.Name, UID: s.version, Generation: 1, ResourceVersion: s.version, CreationTimestamp: m.At}
-		e = s.putExchange(meta, m.Exchange.WithDefaults())
-		s.setAlternateSetters(e, m.alternateSetters())
-		s.recordExchange(Added, e)
+		meta = &Metadata{Name: m.Name, UID: h.index, Generation: 1, ResourceVersion: h.index, CreationTimestamp: m.At}
+		e = t.put(*meta, m.Exchange.WithDefaults())
+		t.setAlternateSetters(e, m.alternateSetters(), clients)
+		t.record(Added, e, h)
 		res = Result{Exchange: new(*e), Changed: true}
 	case m.Exchange.WithDefaults().Type != e.Spec.Type:
 		res.Err = invalid(KindExchange, m.Name, "spec.type", "spec.type is %s and cannot become %s; delete the exchange, "+
@@ -185,17 +192,17 @@ func (s *State) mutateExchange(m *Mutation) Result {
 	case m.Exchange.WithDefaults() != e.Spec:
 		setters := m.alternateSetters()
 		if m.Exchange.AlternateExchange == e.Spec.AlternateExchange {
-			setters = s.alternateSettersWith(e, m.By)
+			setters = t.alternateSettersWith(e, m.By, clients)
 		}
 		e.Spec = m.Exchange.WithDefaults()
-		s.setAlternateSetters(e, setters)
+		t.setAlternateSetters(e, setters, clients)
 		e.Metadata.Generation++
-		e.Metadata.ResourceVersion, e.Status.ObservedGeneration = s.version, e.Metadata.Generation
-		s.recordExchange(Modified, e)
+		e.Metadata.ResourceVersion, e.Status.ObservedGeneration = h.index, e.Metadata.Generation
+		t.record(Modified, e, h)
 		res = Result{Exchange: new(*e), Changed: true}
-	case s.setAlternateSetters(e, s.alternateSettersWith(e, m.By)):
-		e.Metadata.ResourceVersion = s.version
-		s.recordExchange(Modified, e)
+	case t.setAlternateSetters(e, t.alternateSettersWith(e, m.By, clients), clients):
+		e.Metadata.ResourceVersion = h.index
+		t.record(Modified, e, h)
 		res = Result{Exchange: new(*e), Changed: true}
 	}
 	return res
@@ -209,14 +216,14 @@ func (m *Mutation) alternateSetters() []string {
 	return []string{m.By}
 }
 
-// dropExchanges deletes exchanges with their bindings, and then the auto-delete exchanges that this leaves unbound.
-func (s *State) dropExchanges(list []*Exchange) {
+// drop deletes exchanges with their bindings, and then the auto-delete exchanges that this leaves unbound.
+func (t *exchangeTable) drop(list []*Exchange, h *history) {
 	for i := 0; i < len(list); i++ {
 		e := list[i]
-		s.recordExchange(Deleted, e)
-		delete(s.exchanges, e.Metadata.Name)
-		delete(s.alternateSetters, e.Metadata.UID)
-		list = append(list, s.dropBindings(e.Metadata.UID)...)
+		t.record(Deleted, e, h)
+		delete(t.byName, e.Metadata.Name)
+		delete(t.alternateSetters, e.Metadata.UID)
+		list = append(list, t.dropBindings(e.Metadata.UID, h)...)
 	}
 }
 
@@ -253,19 +260,19 @@ func (d *decoder) exchangeSpec() ExchangeSpec {
 	return s
 }
 
-func (s *State) putExchange(meta Metadata, spec ExchangeSpec) *Exchange {
+func (t *exchangeTable) put(meta Metadata, spec ExchangeSpec) *Exchange {
 	e := &Exchange{KindExchange, meta, spec, ExchangeStatus{ObservedGeneration: meta.Generation, Phase: Ready}}
-	insert(&s.exchanges, meta.Name, e)
-	s.routes.AddExchange(meta.Name, meta.UID, routing.Type(spec.Type))
-	s.routes.Configure(meta.UID, e.options())
+	insert(&t.byName, meta.Name, e)
+	t.routes.AddExchange(meta.Name, meta.UID, routing.Type(spec.Type))
+	t.routes.Configure(meta.UID, e.options())
 	return e
 }
 
-// recordExchange adds a change of an exchange to the history, and gives the routes the version of this entry.
-func (s *State) recordExchange(event Event, e *Exchange) {
-	s.routes.SetVersion(s.version)
-	s.history.add(Change{
-		Version: s.version, Event: event, Kind: KindExchange, Name: e.Metadata.Name, UID: e.Metadata.UID, Exchange: new(*e),
+// record adds a change of an exchange to the history, and gives the routes the version of this entry.
+func (t *exchangeTable) record(event Event, e *Exchange, h *history) {
+	t.routes.SetVersion(h.index)
+	h.add(Change{
+		Version: h.index, Event: event, Kind: KindExchange, Name: e.Metadata.Name, UID: e.Metadata.UID, Exchange: new(*e),
 	})
 }
 
@@ -275,9 +282,9 @@ func (m *Mutation) writeExchange(add func([]byte)) {
 	}
 }
 
-// writeExchanges adds the metadata and the spec of each exchange, in order of name.
-func (s *State) writeExchanges(add func([]byte)) {
-	for _, e := range s.Exchanges() {
+// write adds the metadata and the spec of each exchange, in order of name.
+func (t *exchangeTable) write(add func([]byte)) {
+	for _, e := range t.list() {
 		add(e.Spec.append(appendMetadata(nil, &e.Metadata)))
 	}
 }
@@ -285,10 +292,11 @@ func (s *State) writeExchanges(add func([]byte)) {
 func (s *State) readExchange(d *decoder) {
 	meta, spec := d.metadata(), d.exchangeSpec()
 	why := ""
-	if _, taken := s.routes.End(meta.UID); taken || s.exchanges[meta.Name] != nil || ValidateExchange("", spec) != nil {
+	_, taken := s.exchanges.routes.End(meta.UID)
+	if taken || s.exchanges.byName[meta.Name] != nil || ValidateExchange("", spec) != nil {
 		why = "the name or the uid is repeated, or the spec is invalid"
 	}
 	if d.check(s, KindExchange, &meta, &Status{Phase: Ready}, "", why); d.Err == nil {
-		s.putExchange(meta, spec)
+		s.exchanges.put(meta, spec)
 	}
 }

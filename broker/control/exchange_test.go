@@ -78,8 +78,8 @@ func routed(t testing.TB) *State {
 }
 
 func queuesReached(s *State, exchange, key string) (names []string) {
-	uid, _ := s.routes.Exchange(exchange)
-	targets, _ := s.routes.Route(nil, uid, key) // an unknown exchange reaches nothing
+	uid, _ := s.exchanges.routes.Exchange(exchange)
+	targets, _ := s.exchanges.routes.Route(nil, uid, key) // an unknown exchange reaches nothing
 	for _, target := range targets {
 		names = append(names, target.Name)
 	}
@@ -200,7 +200,7 @@ func TestExchangeModel(t *testing.T) {
 		var routesBefore string
 		for range 150 {
 			c, accepted := m.step(t, s)
-			version := s.routes.Version()
+			version := s.exchanges.routes.Version()
 			if res := applyEncoded(s, c); accepted != (res.Err == nil) {
 				t.Fatalf("%+v %+v: %v", c.Mutation, c.Bind, res.Err)
 			}
@@ -223,9 +223,9 @@ func TestExchangeModel(t *testing.T) {
 				counted += e.Status.Bindings
 			}
 			switch {
-			case counted != len(m.bindings) || s.routes.Len() != counted:
-				t.Fatalf("%d bindings in statuses and %d in the table, want %d", counted, s.routes.Len(), len(m.bindings))
-			case routesBefore != "" && routes != routesBefore && s.routes.Version() == version:
+			case counted != len(m.bindings) || s.exchanges.routes.Len() != counted:
+				t.Fatalf("%d bindings in statuses and %d in the table, want %d", counted, s.exchanges.routes.Len(), len(m.bindings))
+			case routesBefore != "" && routes != routesBefore && s.exchanges.routes.Version() == version:
 				t.Fatal("routes changed, and their version did not")
 			case string(s.Snapshot()) != string(twin.Snapshot()):
 				t.Fatal("two registries with one history differ")
@@ -256,7 +256,7 @@ func TestBindingFollowsItsCreators(t *testing.T) {
 		{queueChange(Delete, "q"), "being deleted"},
 	} {
 		mustApply(t, s, step.command)
-		b := slices.Collect(s.routes.To(s.queues["q"].Metadata.UID, "", ""))[0]
+		b := slices.Collect(s.exchanges.routes.To(s.queues["q"].Metadata.UID, "", ""))[0]
 		why, routes := s.WhyNotRouting(b), len(queuesReached(s, "x", "a")) == 1
 		if routes != (step.why == "") || routes != (why == "") || !strings.Contains(why, step.why) {
 			t.Errorf("step %d: routes is %v: %q", i, routes, why)
@@ -302,8 +302,8 @@ func TestExchangeRefusals(t *testing.T) {
 		{bindAs("", "x", slices.Repeat([]Binding{long}, bindCountMax)...), Invalid},
 		{clientChange("v", &ClientSpec{Role: ViewerRole, Exchanges: mayBindAll.Exchanges}), Invalid},
 	} {
-		if res := applyEncoded(s, c.command); res.Err == nil || res.Err.Reason != c.want || s.routes.Len() != 1 {
-			t.Errorf("case %d: %v and %d bindings, want %s", i, res.Err, s.routes.Len(), c.want)
+		if res := applyEncoded(s, c.command); res.Err == nil || res.Err.Reason != c.want || s.exchanges.routes.Len() != 1 {
+			t.Errorf("case %d: %v and %d bindings, want %s", i, res.Err, s.exchanges.routes.Len(), c.want)
 		}
 	}
 }
@@ -341,18 +341,18 @@ func TestRefoundingKeepsExchanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := queuesReached(back, "x", "a.b"); !slices.Equal(got, []string{"q"}) || back.routes.Len() != 1 {
-		t.Errorf("reached %v by %d bindings", got, back.routes.Len())
+	if got := queuesReached(back, "x", "a.b"); !slices.Equal(got, []string{"q"}) || back.exchanges.routes.Len() != 1 {
+		t.Errorf("reached %v by %d bindings", got, back.exchanges.routes.Len())
 	}
 }
 
 // withBindings returns the registry of routed with a number of bindings from x to q.
 func withBindings(t testing.TB, count int) *State {
 	s := routed(t)
-	for s.routes.Len() < count {
-		list := make([]Binding, min(bindCountMax, count-s.routes.Len()))
+	for s.exchanges.routes.Len() < count {
+		list := make([]Binding, min(bindCountMax, count-s.exchanges.routes.Len()))
 		for i := range list {
-			list[i] = Binding{Queue: "q", Key: fmt.Sprintf("order.%06d.*", s.routes.Len()+i)}
+			list[i] = Binding{Queue: "q", Key: fmt.Sprintf("order.%06d.*", s.exchanges.routes.Len()+i)}
 		}
 		mustApply(t, s, bindAs("app", "x", list...))
 	}

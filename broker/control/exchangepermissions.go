@@ -73,10 +73,10 @@ func joinClients(creators, added []string, denied func(name string) bool) []stri
 
 // reviewBindings suspends or resumes the bindings of a client that has changed. before and after are nil if the client
 // does not exist then.
-func (s *State) reviewBindings(name string, before, after *Client) {
-	if s.routes.Len() > 0 && bindingRights(before) != bindingRights(after) {
-		s.routes.Review(name, s.clients.suspends)
-		s.routes.SetVersion(s.version)
+func (t *exchangeTable) reviewBindings(name string, before, after *Client, clients *ClientTable, h *history) {
+	if t.routes.Len() > 0 && bindingRights(before) != bindingRights(after) {
+		t.routes.Review(name, clients.suspends)
+		t.routes.SetVersion(h.index)
 	}
 }
 

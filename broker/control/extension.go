@@ -43,15 +43,18 @@ func (c *Command) extensions() []extensionField {
 }
 
 func (s *State) extensions() []extensionField {
+	e, p := &s.exchanges, &s.placements
 	return slices.Concat([]extensionField{
 		{8, "the client that set a resource", repeated, s.writeSetters, s.readSetter},
-		{24, "an exchange", repeated, s.writeExchanges, s.readExchange},
-		{26, "a binding", repeated, s.writeBindings, s.readBinding},
+		{24, "an exchange", repeated, e.write, s.readExchange},
+		{26, "a binding", repeated, e.writeBindings, func(d *decoder) { e.readBinding(d, s.findUID, &s.clients) }},
 		{30, "the other setters", repeated, s.writeOtherSetters, s.readOtherSetters},
-		{34, "an alternate's setters", repeated, s.writeAlternateSetters, s.readAlternateSetters},
-		{35, "a zone", repeated, s.writeZones, s.readZone},
-		{36, "the placement policy", once, s.writePlacementPolicy, s.readPlacementPolicy},
-		{37, "a chosen leader", repeated, s.writeChosenLeaders, s.readChosenLeader},
+		{34, "an alternate's setters", repeated, e.writeAlternateSetters, func(d *decoder) {
+			e.readAlternateSetters(d, &s.clients)
+		}},
+		{35, "a zone", repeated, s.nodes.writeZones, s.nodes.readZone},
+		{36, "the placement policy", once, p.writePolicy, p.readPolicy},
+		{37, "a chosen leader", repeated, p.writeChosenLeaders, func(d *decoder) { p.readChosenLeader(d, s.findUID) }},
 		{40, "the upgrade from version 7", once, s.writeFromVersion7, s.readFromVersion7},
 	},
 		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {

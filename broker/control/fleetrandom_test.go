@@ -60,7 +60,7 @@ func randomFleet(t *testing.T, seed uint64) {
 		c.round()
 	}
 	c.end()
-	c.check(!c.truth.policy.Rebalancing, "the rebalance does not end")
+	c.check(!c.truth.placements.policy.Rebalancing, "the rebalance does not end")
 }
 
 func (c *chaos) queue(rnd *rand.Rand) string { return string(rune('a' + rnd.IntN(3))) }
@@ -193,7 +193,7 @@ func (c *chaos) end() {
 		c.user(Mutation{Verb: NodeUndrain, Kind: KindNode, Name: n.Metadata.Name})
 	}
 	c.settle("end")
-	c.check(len(c.truth.retired.byUID) == 0, "retired: %+v", c.truth.retired.byUID)
+	c.check(len(c.truth.placements.retired.byUID) == 0, "retired: %+v", c.truth.placements.retired.byUID)
 	takers := 0
 	for _, n := range c.truth.Nodes() {
 		if acceptsReplicas(&n) {

@@ -35,11 +35,26 @@ type history struct {
 	list  []Change // a ring once it is full
 	first int      // of the oldest
 	floor uint64   // version of the newest change that was evicted
-	fresh []Change // of the entry that is being applied
+	index uint64   // of the entry that is being applied
+	fresh []Change // of that entry
 }
 
 // add records a change of the entry that is being applied.
 func (h *history) add(c Change) { h.fresh = append(h.fresh, c) }
+
+// bumpVersion gives a modified resource the version of this entry, and records the change.
+func (h *history) bumpVersion(o object) {
+	o.meta.ResourceVersion = h.index
+	h.record(Modified, o)
+}
+
+// record adds a change of a resource to the history.
+func (h *history) record(e Event, o object) {
+	c := Change{Version: h.index, Event: e, Kind: o.kind(), Name: o.meta.Name, UID: o.meta.UID}
+	r := o.result(false, nil)
+	c.Queue, c.Connector, c.Node = r.Queue, r.Connector, r.Node
+	h.add(c)
+}
 
 // end finishes an entry. Several changes to one resource are merged: the last state wins, and an Added stays an Added.
 func (h *history) end() {

@@ -76,8 +76,8 @@ func (w *wild) draw(t *rapid.T) Command {
 	case "stuck":
 		return Command{Stuck: &Stuck{kind, uid, epoch}}
 	case "gone":
-		for _, id := range slices.Sorted(maps.Keys(w.s.retired.byUID)) {
-			r := w.s.retired.byUID[id][0]
+		for _, id := range slices.Sorted(maps.Keys(w.s.placements.retired.byUID)) {
+			r := w.s.placements.retired.byUID[id][0]
 			return Command{Gone: &Gone{r.Kind, r.UID, r.Replica.Replica}}
 		}
 		return Command{Gone: &Gone{KindQueue, uid, replica}}
@@ -184,8 +184,8 @@ func (w *wild) holds(t *rapid.T, c Command, old map[uint64][]Replica, epochs map
 			loads[p.Number] = l
 		}
 	}
-	if fmt.Sprint(loads) != fmt.Sprint(w.s.loads) && len(loads)+len(w.s.loads) > 0 {
-		t.Fatalf("loads %v, counted %v", w.s.loads, loads)
+	if fmt.Sprint(loads) != fmt.Sprint(w.s.placements.loads) && len(loads)+len(w.s.placements.loads) > 0 {
+		t.Fatalf("loads %v, counted %v", w.s.placements.loads, loads)
 	}
 	for uid, rows := range w.rows() {
 		voters, stay := 0, map[uint64]int{}
@@ -221,7 +221,7 @@ func (w *wild) holds(t *rapid.T, c Command, old map[uint64][]Replica, epochs map
 			n := w.s.nodes.get(o.Number)
 			gone := c.Gone != nil && c.Gone.Replica == o.Replica || n == nil || n.Status.Disk != o.Disk
 			same := func(r Retired) bool { return r.Replica.Replica == o.Replica }
-			if !gone && !slices.ContainsFunc(w.s.retired.byUID[uid], same) {
+			if !gone && !slices.ContainsFunc(w.s.placements.retired.byUID[uid], same) {
 				t.Fatalf("replica %d of %d is forgotten", o.Replica, uid)
 			}
 		}

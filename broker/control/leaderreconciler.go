@@ -432,7 +432,7 @@ func newlyCaughtUp(rows []Replica, have []Member) []uint64 {
 
 // balance proposes the next transfer of leadership that evens out the nodes, if there is one.
 func (r *LeaderReconciler) balance(s *State) outcome {
-	q, to := s.planner(r.rt.Sound).rebalance(s.queuesToBalance)
+	q, to := s.planner(r.rt.Sound).rebalance(func() []*Queue { return s.placements.queuesToBalance(s.queues) })
 	if q == nil {
 		return outcome{}
 	}

@@ -59,17 +59,17 @@ func (s *QueueSpec) validateLifetime(refuse func(string, string, ...any) *Error)
 }
 
 // admitExclusive refuses a change of a queue's owner, and an owner on a node that cannot have it. old may be nil.
-func (s *State) admitExclusive(m *Mutation, old *Queue) *Error {
+func (t *nodeTable) admitExclusive(m *Mutation, old *Queue) *Error {
 	const field = "spec.lifetime.exclusive"
 	owner := m.Queue.Lifetime.Exclusive
 	switch {
 	case old != nil && old.Spec.Lifetime.Exclusive != owner:
 		return invalid(KindQueue, m.Name, field, "%s cannot be added, changed or removed; delete the queue first", field)
 	case old != nil || !m.Queue.IsExclusive():
-	case s.nodes.byName[owner.Node] == nil:
+	case t.byName[owner.Node] == nil:
 		return invalid(KindQueue, m.Name, field+".node", "%s.node names %q, and the nodes are %s", field, owner.Node,
-			s.nodes.names())
-	case s.nodes.byName[owner.Node].Metadata.DeletionTimestamp != 0:
+			t.names())
+	case t.byName[owner.Node].Metadata.DeletionTimestamp != 0:
 		return &Error{Reason: Unsafe, Kind: KindQueue, Name: m.Name, Message: fmt.Sprintf("the node %q is being removed "+
 			"and takes no exclusive queue; connect to another node", owner.Node)}
 	}
@@ -148,18 +148,18 @@ func (d *decoder) lifetime() Lifetime {
 const TemporaryQueuesMax = QueuesMax * 9 / 10
 
 // admitTemporary refuses a new queue with a lifetime if it would take one of the last places.
-func (s *State) admitTemporary(m *Mutation) *Error {
-	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || len(s.queues) < TemporaryQueuesMax ||
-		s.ClusterVersion() < feature.TemporaryQueuesLimit {
+func (t queueTable) admitTemporary(m *Mutation, clusterVersion uint32) *Error {
+	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || len(t) < TemporaryQueuesMax ||
+		clusterVersion < feature.TemporaryQueuesLimit {
 		return nil
 	}
 	temporary := 0
-	for _, q := range s.queues {
+	for _, q := range t {
 		if q.Spec.Lifetime != (Lifetime{}) {
 			temporary++
 		}
 	}
-	if places := QueuesMax - (len(s.queues) - temporary); temporary*QueuesMax < places*TemporaryQueuesMax {
+	if places := QueuesMax - (len(t) - temporary); temporary*QueuesMax < places*TemporaryQueuesMax {
 		return nil
 	}
 	return &Error{Reason: TooMany, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("the cluster has %d temporary "+

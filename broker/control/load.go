@@ -14,7 +14,7 @@ type Load struct {
 func (l Load) drained() bool { return l == Load{Exclusive: l.Exclusive} }
 
 // LoadOf returns the load of a node.
-func (s *State) LoadOf(number uint64) Load { return s.loads[number] }
+func (s *State) LoadOf(number uint64) Load { return s.placements.loads[number] }
 
 // loadTable holds the load of each node by its number. Nodes without load have no entry.
 type loadTable map[uint64]Load

@@ -87,11 +87,11 @@ func newLoop(o Options) loop {
 // load schedules every resource, in order of uid.
 func (r *loop) load(s *State) {
 	r.drains.retain(s)
-	uids := make([]uint64, 0, len(s.names)+len(s.retired.byUID))
+	uids := make([]uint64, 0, len(s.names)+len(s.placements.retired.byUID))
 	for uid := range s.names {
 		uids = append(uids, uid)
 	}
-	for uid := range s.retired.byUID {
+	for uid := range s.placements.retired.byUID {
 		if _, known := s.names[uid]; !known {
 			uids = append(uids, uid)
 		}

@@ -318,7 +318,7 @@ func TestUnopenedQueueMovesOffDeadNodes(t *testing.T) {
 		n.boot()
 	}
 	f.settle("back")
-	f.check(len(f.truth.retired.byUID) == 0, "%+v", f.truth.retired.byUID)
+	f.check(len(f.truth.placements.retired.byUID) == 0, "%+v", f.truth.placements.retired.byUID)
 	for _, name := range []string{"one", "three"} {
 		f.puts(name, 1)
 		f.keeps(name, 2)

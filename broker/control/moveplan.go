@@ -37,7 +37,7 @@ func (s *State) planMoves(u *placement.Usage, h nodeHealth, rebalance bool) plac
 	var queues []*placement.Queue
 	for _, q := range s.queues.byUID() {
 		if len(q.Status.Placement) > 0 && q.Metadata.DeletionTimestamp == 0 && !q.Spec.IsExclusive() {
-			queues = append(queues, s.describeForMoves(q, u, h))
+			queues = append(queues, s.nodes.describeForMoves(q, u, h))
 		}
 	}
 	return placement.Make(nodes, queues, rebalance)
@@ -48,7 +48,7 @@ func (n *Node) emptying() bool {
 	return n.Status.State == NodeDraining || n.Status.State == NodeRemoving
 }
 
-func (s *State) describeForMoves(q *Queue, u *placement.Usage, h nodeHealth) *placement.Queue {
+func (t *nodeTable) describeForMoves(q *Queue, u *placement.Usage, h nodeHealth) *placement.Queue {
 	to, st := &placement.Queue{UID: q.Metadata.UID, Name: q.Metadata.Name}, &q.Status
 	var usage placement.QueueUsage
 	led := true
@@ -57,7 +57,7 @@ func (s *State) describeForMoves(q *Queue, u *placement.Usage, h nodeHealth) *pl
 	}
 	degraded := slices.ContainsFunc(st.Conditions, func(c Condition) bool { return c.Reason == reasonReplicaAbsent })
 	for _, r := range st.Placement {
-		if r.Next == Leaves || s.nodes.get(r.Number) == nil {
+		if r.Next == Leaves || t.get(r.Number) == nil {
 			continue
 		}
 		to.Nodes = append(to.Nodes, r.Number)
@@ -68,16 +68,16 @@ func (s *State) describeForMoves(q *Queue, u *placement.Usage, h nodeHealth) *pl
 		}
 	}
 	for _, name := range q.Spec.Placement.Nodes {
-		if n := s.nodes.find(name); n != nil {
+		if n := t.find(name); n != nil {
 			to.Pinned = append(to.Pinned, n.Number())
 		}
 	}
-	if name := q.Spec.Placement.PreferredLeader; name != "" && s.nodes.find(name) != nil {
-		to.Preferred = s.nodes.find(name).Number()
+	if name := q.Spec.Placement.PreferredLeader; name != "" && t.find(name) != nil {
+		to.Preferred = t.find(name).Number()
 	}
 	to.Bytes = usage.Bytes
 	switch {
-	case !led || !s.hasMajority(st, h.reachable):
+	case !led || !t.hasMajority(st, h.reachable):
 		to.Waits = "it has no leader"
 	case usage.Recovering || st.Step == Recovering:
 		to.Waits = "it is recovering"
@@ -88,7 +88,7 @@ func (s *State) describeForMoves(q *Queue, u *placement.Usage, h nodeHealth) *pl
 }
 
 // hasMajority reports whether a queue's usable replicas on reachable nodes can elect a leader.
-func (s *State) hasMajority(st *Status, reachable func(number uint64) bool) bool {
-	alive := func(r *Replica) bool { return s.nodes.usable(r) && reachable(r.Number) }
+func (t *nodeTable) hasMajority(st *Status, reachable func(number uint64) bool) bool {
+	alive := func(r *Replica) bool { return t.usable(r) && reachable(r.Number) }
 	return HasMajority(st.Step, st.Placement, alive)
 }

@@ -51,7 +51,7 @@ func (m *mover) work(t *task, s *State) outcome {
 		return outcome{command: &Command{Lost: lost}}
 	}
 	nextAbsence = earlier(nextAbsence, nextLoss)
-	needed := s.policy.Rebalancing || slices.ContainsFunc(s.nodes.sorted(), func(n *Node) bool {
+	needed := s.placements.policy.Rebalancing || slices.ContainsFunc(s.nodes.sorted(), func(n *Node) bool {
 		return (n.emptying() || m.absent[n.Number()]) && s.LoadOf(n.Number()).Replicas > 0
 	})
 	if !needed {
@@ -73,7 +73,7 @@ func (m *mover) work(t *task, s *State) outcome {
 	if len(m.moves) > 0 || rebalancing || m.changes != r.changes {
 		return outcome{wait: r.o.Poll}
 	}
-	if s.policy.Rebalancing {
+	if s.placements.policy.Rebalancing {
 		return m.endRebalance(t, s)
 	}
 	if m.waits > 0 {
@@ -115,7 +115,7 @@ func (m *mover) reportRepairs(s *State) {
 
 // timeAbsences updates which nodes are absent. It returns the milliseconds until the next one may be, or 0.
 func (m *mover) timeAbsences(s *State) (next int64) {
-	r, after := m.r, time.Duration(s.policy.RepairAfter).Milliseconds()
+	r, after := m.r, time.Duration(s.placements.policy.RepairAfter).Milliseconds()
 	since := make(map[uint64]int64)
 	for number := range s.nodes.byNumber {
 		if at, known := m.unreachableSince[number]; !r.rt.Reachable(number) && known && at <= r.now {
@@ -176,14 +176,14 @@ func (m *mover) plan(s *State) bool {
 		return true
 	}
 	h := nodeHealth{r.rt.Reachable, r.suitable, m.isAbsent}
-	plan := s.planMoves(nil, h, s.policy.Rebalancing) // the nodes are asked only if something may move
+	plan := s.planMoves(nil, h, s.placements.policy.Rebalancing) // the nodes are asked only if something may move
 	possible := len(plan.Moves)
 	if possible > 0 && r.o.Usage != nil {
 		u := r.o.Usage()
 		if u == nil {
 			return false
 		}
-		m.usage, plan = u, s.planMoves(u, h, s.policy.Rebalancing)
+		m.usage, plan = u, s.planMoves(u, h, s.placements.policy.Rebalancing)
 	}
 	m.moves, m.plannedAt, m.changes = plan.Moves, r.now, r.changes
 	if m.waits++; len(plan.Moves) >= possible {
@@ -212,7 +212,7 @@ func (m *mover) noteLackOfRoom(blocked []placement.Blocked) {
 func (m *mover) underWay(s *State) (budget placement.Budget, rebalancing bool) {
 	budget = make(placement.Budget)
 	for _, q := range s.queues {
-		if q.Status.Step == Steady || !s.hasMajority(&q.Status, m.r.rt.Reachable) {
+		if q.Status.Step == Steady || !s.nodes.hasMajority(&q.Status, m.r.rt.Reachable) {
 			continue
 		}
 		for _, p := range q.Status.Placement {
@@ -298,7 +298,8 @@ func (m *mover) giveUpLearner(s *State) (first *Lost, next int64) {
 			continue
 		}
 		for _, p := range q.Status.Placement {
-			if p.Next == Rises && p.Lost == "" && slices.Contains(away, p.Number) && s.hasMajority(&q.Status, r.rt.Reachable) {
+			if p.Next == Rises && p.Lost == "" && slices.Contains(away, p.Number) &&
+				s.nodes.hasMajority(&q.Status, r.rt.Reachable) {
 				first = &Lost{KindQueue, q.Metadata.UID, p.Replica, reasonAbsent}
 			}
 		}

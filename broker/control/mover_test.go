@@ -192,7 +192,7 @@ func TestRebalanceCorrectsZones(t *testing.T) {
 	entries := len(f.log)
 	f.rebalance()
 	f.settle("the second rebalance")
-	f.check(len(f.log) == entries+2 && !f.truth.policy.Rebalancing, "it took %d entries", len(f.log)-entries)
+	f.check(len(f.log) == entries+2 && !f.truth.placements.policy.Rebalancing, "it took %d entries", len(f.log)-entries)
 }
 
 // A move whose target dies is rolled back in the step Adding. In Switching that waits until the node is absent.
@@ -224,7 +224,7 @@ func TestPlacementEncodings(t *testing.T) {
 	f.setUp(false, 2)
 	f.runUntil(Adding)
 	s, err := Restore(f.truth.Snapshot())
-	if err != nil || s.policy != f.truth.policy || !reflect.DeepEqual(s.Nodes(), f.truth.Nodes()) ||
+	if err != nil || s.placements.policy != f.truth.placements.policy || !reflect.DeepEqual(s.Nodes(), f.truth.Nodes()) ||
 		s.Queues()[0].Status.Placement[2].Reason != MoveRepair {
 		t.Errorf("the snapshot has %+v, %v", s, err)
 	}

@@ -119,7 +119,7 @@ func (s *State) mutateNode(m *Mutation) Result {
 		}
 		o.meta.DeletionTimestamp, o.meta.DrainUntil = m.At, m.At
 		o.node.Status.State, o.node.Status.Conditions = NodeRemoving, []Condition{nodeRemoving}
-		s.bumpVersion(o)
+		s.history.bumpVersion(o)
 		return o.result(true, nil)
 	case o.meta.DeletionTimestamp != 0:
 		return refuse(Removing, "it is being removed; that cannot be taken back")
@@ -134,7 +134,7 @@ func (s *State) mutateNode(m *Mutation) Result {
 		return o.result(false, nil)
 	}
 	o.node.Status.State, o.node.Status.Conditions = to, conds
-	s.bumpVersion(o)
+	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
 
@@ -177,6 +177,6 @@ func (s *State) addNode(m *Mutation, o object) Result {
 	}
 	o = n.object()
 	s.put(o)
-	s.record(Added, o)
+	s.history.record(Added, o)
 	return o.result(true, nil)
 }

@@ -65,7 +65,7 @@ func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 	if r.o.Postponed != nil && r.o.Postponed(t.uid, o.queue == nil || o.queue.changing()) {
 		return outcome{}, true
 	}
-	if out, over := r.retired(t, s.retired.byUID[t.uid]); !over {
+	if out, over := r.retired(t, s.placements.retired.byUID[t.uid]); !over {
 		return out, true
 	}
 	switch {

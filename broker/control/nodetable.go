@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"weida/internal/varint"
 )
 
 // nodeTable holds the nodes. It also judges placements against them, because a replica is usable only while its node
@@ -328,4 +330,50 @@ func (t *nodeTable) rowsFlaw(step Step, rows []Replica) string {
 		}
 	}
 	return ""
+}
+
+// syncStatus derives from the control group's members whether each node votes and whether it has joined.
+func (t *nodeTable) syncStatus(g *Cluster, h *history) {
+	voters := 0
+	for _, r := range g.Replicas {
+		if !r.Learner {
+			voters++
+		}
+	}
+	for _, n := range t.sorted() {
+		var mine Replica
+		for _, r := range g.Replicas {
+			if r.Number == n.Number() && t.usable(&r) {
+				mine = r
+			}
+		}
+		voter := mine.Number != 0 && !mine.Learner
+		joined := n.Status.State == NodeJoining && mine.Made && g.Step == Steady && voters > 1
+		if voter == n.Status.Voter && !joined {
+			continue
+		}
+		n.Status.Voter = voter
+		if joined {
+			n.Status.State, n.Status.Conditions = NodeMember, nil
+		}
+		h.bumpVersion(n.object())
+	}
+}
+
+// writeZones adds a number and a zone for each node that has one, in order of name.
+func (t *nodeTable) writeZones(add func([]byte)) {
+	for _, name := range slices.Sorted(maps.Keys(t.byName)) {
+		if n := t.byName[name]; n.Status.Zone != "" {
+			add(appendText(varint.Append(nil, n.Number()), n.Status.Zone))
+		}
+	}
+}
+
+func (t *nodeTable) readZone(d *decoder) {
+	n, zone := t.get(d.Uint()), d.text()
+	if n == nil || n.Status.Zone != "" || zone == "" {
+		d.Fail("the node is unknown or repeated, or the zone is empty")
+		return
+	}
+	n.Status.Zone = zone
 }

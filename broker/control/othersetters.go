@@ -49,7 +49,7 @@ func (s *State) reviewSetters() {
 		if slices.Sort(others); o.status.SetBy == "" {
 			delete(s.otherSetters, uid)
 		}
-		s.bumpVersion(o)
+		s.history.bumpVersion(o)
 	}
 }
 
@@ -86,7 +86,7 @@ func (s *State) StoppedBy(client string, spec *ClientSpec) (bindings []routing.B
 	after := s.clients.with(client, spec)
 	if bindingRights(old) != bindingRights(after.byName[client]) {
 		for _, e := range s.Exchanges() {
-			for b := range s.routes.From(e.Metadata.UID, routing.End{}, "") {
+			for b := range s.exchanges.routes.From(e.Metadata.UID, routing.End{}, "") {
 				if after.suspends(b) && s.WhyNotRouting(b) == "" {
 					bindings = append(bindings, b)
 				}

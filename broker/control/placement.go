@@ -153,39 +153,44 @@ func stepOf(rows []Replica) Step {
 	return Steady
 }
 
-// place applies a Place.
-func (s *State) place(c *Place) Result {
-	if c.Kind == KindCluster {
-		return s.placeCluster(c)
-	}
-	o := s.findUID(c.Kind, c.UID)
+// placementTable is the part of the registry that changes where queues and connectors are. The placement itself is in
+// the status of each resource. The zero value is empty.
+type placementTable struct {
+	policy        PlacementPolicy
+	chosenLeaders map[uint64]uint64 // node numbers, by the uid of a queue; see chosenleader.go
+	retired       retiredSet
+	loads         loadTable // derived, and not in snapshots
+}
+
+// place applies a Place to a queue or a connector.
+func (t *placementTable) place(c *Place, o object, nodes *nodeTable, h *history) Result {
 	if o.meta == nil || o.node != nil {
 		return Result{Err: gone(c.Kind, c.UID)}
 	}
-	if err := s.admitPlace(c, o); err != nil {
+	if err := nodes.admitPlace(c, o); err != nil {
 		return o.result(false, err)
 	}
 	if o.connector != nil {
-		s.moveConnector(c, o)
+		t.moveConnector(c, o, nodes, h)
 		return o.result(true, nil)
 	}
-	changed := s.placeQueue(o, c)
-	if s.noteChosenLeader(c) && !changed {
+	changed := t.placeQueue(c, o, nodes, h)
+	if t.noteChosenLeader(c) && !changed {
 		o.status.Epoch++ // a transfer that the balance has proposed meanwhile is refused
-		s.bumpVersion(o)
+		h.bumpVersion(o)
 		changed = true
 	}
 	return o.result(changed, nil)
 }
 
 // placeQueue applies a placement decision to a queue and reports whether anything changed.
-func (s *State) placeQueue(o object, c *Place) bool {
+func (t *placementTable) placeQueue(c *Place, o object, nodes *nodeTable, h *history) bool {
 	st := o.status
-	was := s.nodes.basePlacement(st)
+	was := nodes.basePlacement(st)
 	if c.Anew {
 		was = nil
 	}
-	rows, away := s.nodes.relocate(was, c.Want, s.version)
+	rows, away := nodes.relocate(was, c.Want, h.index)
 	for i := range rows {
 		if r := &rows[i]; r.Next == Leaves && r.Reason == "" {
 			r.Reason = c.Reason
@@ -213,11 +218,11 @@ func (s *State) placeQueue(o object, c *Place) bool {
 	if step == st.Step && slices.Equal(rows, st.Placement) {
 		return false
 	}
-	s.setRows(o, rows)
+	t.setRows(o, rows)
 	st.Step = step
 	st.Epoch++
-	s.retire(KindQueue, o.meta.UID, away)
-	s.bumpVersion(o)
+	t.retire(KindQueue, o.meta.UID, away, nodes)
+	h.bumpVersion(o)
 	return true
 }
 
@@ -246,7 +251,7 @@ func founders(rows []Replica) []Founder {
 }
 
 // admitPlace checks a Place against the current resource, and returns why it is refused or nil.
-func (s *State) admitPlace(c *Place, o object) *Error {
+func (t *nodeTable) admitPlace(c *Place, o object) *Error {
 	refuse := func(r Reason, format string, args ...any) *Error {
 		return &Error{
 			Reason: r, Kind: c.Kind, Name: o.meta.Name, Message: fmt.Sprintf(format, args...), Now: o.meta.ResourceVersion,
@@ -263,25 +268,21 @@ func (s *State) admitPlace(c *Place, o object) *Error {
 			c.Generation)
 	case c.Anew && (o.queue == nil || st.ObservedGeneration > 0):
 		return refuse(Conflict, "it has been ready and may hold messages, so its replicas cannot be discarded")
-	case st.Step == Switching && s.nodes.basePlacement(st) != nil && !c.Anew:
+	case st.Step == Switching && t.basePlacement(st) != nil && !c.Anew:
 		return refuse(Conflict, "its replicas are being switched; the next decision comes when that is done")
 	case st.Step == Recovering:
 		return refuse(Conflict, "it is being recovered; the next decision comes when that is done")
-	case o.queue != nil && s.nodes.dataLoss(st) != nil:
-		return refuse(Conflict, "%s", s.nodes.dataLoss(st).Message)
+	case o.queue != nil && t.dataLoss(st) != nil:
+		return refuse(Conflict, "%s", t.dataLoss(st).Message)
 	}
-	if why := s.nodes.spotsFlaw(c.Kind, c.Want, o.status.Placement); why != "" {
+	if why := t.spotsFlaw(c.Kind, c.Want, o.status.Placement); why != "" {
 		return refuse(Invalid, "%s", why)
 	}
 	return nil
 }
 
-// reached ends a step.
-func (s *State) reached(c *Reached) Result {
-	if c.Kind == KindCluster {
-		return s.reachedCluster(c)
-	}
-	o := s.findUID(c.Kind, c.UID)
+// reached ends a queue's step.
+func (t *placementTable) reached(c *Reached, o object, nodes *nodeTable, h *history) Result {
 	if o.queue == nil {
 		return Result{Err: gone(c.Kind, c.UID)}
 	}
@@ -298,11 +299,11 @@ func (s *State) reached(c *Reached) Result {
 		rows[0].Owner = true
 		st.Founders = nil
 	}
-	s.setRows(o, rows)
+	t.setRows(o, rows)
 	st.Step = step
 	st.Epoch++
-	s.retire(KindQueue, c.UID, away)
-	s.bumpVersion(o)
+	t.retire(KindQueue, c.UID, away, nodes)
+	h.bumpVersion(o)
 	return o.result(true, nil)
 }
 
@@ -358,27 +359,27 @@ func (s *State) stuck(c *Stuck) Result {
 	if o.meta == nil {
 		return Result{Changed: true}
 	}
-	s.bumpVersion(o)
+	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
 
 // moveConnector assigns a connector to a node. It starts there after the previous node has stopped it.
-func (s *State) moveConnector(c *Place, o object) {
+func (t *placementTable) moveConnector(c *Place, o object, nodes *nodeTable, h *history) {
 	old := o.status.Placement
-	rows, _ := s.nodes.relocate(nil, c.Want, s.version)
-	if len(old) > 0 && old[0].Number == rows[0].Number && s.nodes.usable(&old[0]) {
+	rows, _ := nodes.relocate(nil, c.Want, h.index)
+	if len(old) > 0 && old[0].Number == rows[0].Number && nodes.usable(&old[0]) {
 		rows = old
 	} else {
-		s.retire(KindConnector, c.UID, old)
+		t.retire(KindConnector, c.UID, old, nodes)
 	}
-	s.setRows(o, rows)
+	t.setRows(o, rows)
 	o.status.Epoch++
-	s.bumpVersion(o)
+	h.bumpVersion(o)
 }
 
 // gone removes a replica whose data is destroyed. The queue's record is deleted with its last replica.
 func (s *State) gone(c *Gone) Result {
-	if s.retired.remove(c) {
+	if s.placements.retired.remove(c) {
 		return s.findUID(c.Kind, c.UID).result(true, nil)
 	}
 	o := s.findUID(c.Kind, c.UID)
@@ -395,8 +396,8 @@ func (s *State) gone(c *Gone) Result {
 	if len(o.status.Placement) == 1 {
 		return s.drop(o)
 	}
-	s.setRows(o, slices.Delete(slices.Clone(o.status.Placement), at, at+1))
-	s.bumpVersion(o)
+	s.placements.setRows(o, slices.Delete(slices.Clone(o.status.Placement), at, at+1))
+	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
 
@@ -415,39 +416,26 @@ func markMade(rows []Replica, made []uint64) []Replica {
 }
 
 // setRows sets the placement of a resource and updates the nodes' loads.
-func (s *State) setRows(o object, rows []Replica) {
-	s.loads.count(o, -1)
+func (t *placementTable) setRows(o object, rows []Replica) {
+	t.loads.count(o, -1)
 	o.status.Placement = cloneList(rows)
-	s.loads.count(o, 1)
+	t.loads.count(o, 1)
 }
 
 // lost marks a damaged or missing replica as lost. Its node then sets the files aside, and a replica with a new id
 // replaces it.
-func (s *State) lost(c *Lost) Result {
-	if c.Kind == KindCluster {
-		rows, why := s.nodes.withoutLost(c, s.cluster.Step, s.cluster.Replicas)
-		if why != nil {
-			why.Kind = KindCluster
-		}
-		if rows == nil {
-			return Result{Err: why}
-		}
-		s.cluster.Replicas = rows
-		s.syncNodeStatus()
-		return Result{Changed: true}
-	}
-	o := s.findUID(KindQueue, c.UID)
+func (t *placementTable) lost(c *Lost, o object, nodes *nodeTable, h *history) Result {
 	if o.meta == nil || c.Kind != "" && c.Kind != KindQueue {
 		return Result{Err: gone(KindQueue, c.UID)}
 	}
-	rows, why := s.nodes.withoutLost(c, o.status.Step, o.status.Placement)
+	rows, why := nodes.withoutLost(c, o.status.Step, o.status.Placement)
 	if why != nil {
 		why.Kind, why.Name, why.Now = KindQueue, o.meta.Name, o.meta.ResourceVersion
 	}
 	if rows == nil {
 		return o.result(false, why)
 	}
-	s.setRows(o, rows)
-	s.bumpVersion(o)
+	t.setRows(o, rows)
+	h.bumpVersion(o)
 	return o.result(true, nil)
 }

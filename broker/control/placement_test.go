@@ -99,7 +99,7 @@ func TestSteps(t *testing.T) {
 	// While switching, a Place is refused and only Reached ends the step.
 	_ = r.refused(r.place(uid, n[0]), Conflict)
 	q = r.reach(uid)
-	if q.Status.Step != Steady || ids(q)[0] != first || len(r.s.retired.byUID) != 0 {
+	if q.Status.Step != Steady || ids(q)[0] != first || len(r.s.placements.retired.byUID) != 0 {
 		t.Errorf("%+v", q.Status)
 	}
 	_ = r.refused(r.do(Command{Reached: &Reached{KindQueue, uid, q.Status.Epoch}}), Conflict)
@@ -118,7 +118,7 @@ func TestSteps(t *testing.T) {
 
 	// A replica on a disk that is gone is not retired.
 	r.do(Command{Register: &Register{NodeSpec: NodeSpec{Fingerprint: "f3"}, Disk: "new", At: 1}})
-	if gone := r.s.RetiredOf(uid); len(gone) != 0 || r.s.retired.count != 0 {
+	if gone := r.s.RetiredOf(uid); len(gone) != 0 || r.s.placements.retired.count != 0 {
 		t.Errorf("%+v", gone)
 	}
 

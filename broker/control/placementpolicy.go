@@ -2,7 +2,6 @@ package control
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -25,7 +24,7 @@ const (
 )
 
 // PlacementPolicy returns the cluster's policy.
-func (s *State) PlacementPolicy() PlacementPolicy { return s.policy }
+func (s *State) PlacementPolicy() PlacementPolicy { return s.placements.policy }
 
 // SetPlacement changes the fields of the PlacementPolicy that are not nil.
 type SetPlacement struct {
@@ -49,21 +48,21 @@ func (c *SetPlacement) Check(clusterVersion uint32) *Error {
 	return nil
 }
 
-func (c *SetPlacement) apply(s *State) Result {
-	if err := c.Check(s.ClusterVersion()); err != nil {
+func (t *placementTable) setPolicy(c *SetPlacement, clusterVersion uint32) Result {
+	if err := c.Check(clusterVersion); err != nil {
 		return Result{Err: err}
 	}
-	was := s.policy
+	was := t.policy
 	if c.RepairAfter != nil {
-		s.policy.RepairAfter = *c.RepairAfter
+		t.policy.RepairAfter = *c.RepairAfter
 	}
 	if c.Rebalancing != nil {
-		s.policy.Rebalancing = *c.Rebalancing
+		t.policy.Rebalancing = *c.Rebalancing
 	}
-	if s.policy.Rebalancing && !was.Rebalancing {
-		s.chosenLeaders = nil
+	if t.policy.Rebalancing && !was.Rebalancing {
+		t.chosenLeaders = nil
 	}
-	return Result{Changed: s.policy != was}
+	return Result{Changed: t.policy != was}
 }
 
 func (c *SetPlacement) append(b []byte) []byte {
@@ -87,14 +86,14 @@ func (d *decoder) setPlacement() *SetPlacement {
 	return c
 }
 
-func (s *State) writePlacementPolicy(add func([]byte)) {
-	if s.policy != (PlacementPolicy{}) {
-		add(varint.AppendBool(varint.Append(nil, uint64(s.policy.RepairAfter)), s.policy.Rebalancing))
+func (t *placementTable) writePolicy(add func([]byte)) {
+	if t.policy != (PlacementPolicy{}) {
+		add(varint.AppendBool(varint.Append(nil, uint64(t.policy.RepairAfter)), t.policy.Rebalancing))
 	}
 }
 
-func (s *State) readPlacementPolicy(d *decoder) {
-	if s.policy = (PlacementPolicy{Duration(d.Uint()), d.Bool()}); s.policy == (PlacementPolicy{}) {
+func (t *placementTable) readPolicy(d *decoder) {
+	if t.policy = (PlacementPolicy{Duration(d.Uint()), d.Bool()}); t.policy == (PlacementPolicy{}) {
 		d.Fail("the policy has its default")
 	}
 }
@@ -103,24 +102,6 @@ func (c *Register) writeZone(add func([]byte)) {
 	if c.Zone != nil {
 		add(appendText(nil, *c.Zone))
 	}
-}
-
-// writeZones adds a number and a zone for each node that has one, in order of name.
-func (s *State) writeZones(add func([]byte)) {
-	for _, name := range slices.Sorted(maps.Keys(s.nodes.byName)) {
-		if n := s.nodes.byName[name]; n.Status.Zone != "" {
-			add(appendText(varint.Append(nil, n.Number()), n.Status.Zone))
-		}
-	}
-}
-
-func (s *State) readZone(d *decoder) {
-	n, zone := s.nodes.get(d.Uint()), d.text()
-	if n == nil || n.Status.Zone != "" || zone == "" {
-		d.Fail("the node is unknown or repeated, or the zone is empty")
-		return
-	}
-	n.Status.Zone = zone
 }
 
 // MoveReason is why a replica leaves a node that is not draining.

@@ -23,7 +23,7 @@ type planner struct {
 }
 
 func (s *State) planner(available func(number uint64) bool) planner {
-	return planner{nodes: &s.nodes, loads: s.loads, retired: &s.retired, available: available}
+	return planner{nodes: &s.nodes, loads: s.placements.loads, retired: &s.placements.retired, available: available}
 }
 
 // anywhere treats every node as available.

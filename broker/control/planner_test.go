@@ -40,7 +40,7 @@ func TestPlacementsAreEven(t *testing.T) {
 				t.Fatalf("%+v, %+v", q.Status, why)
 			}
 			if d := spreadOf(s); d > 1 {
-				t.Fatalf("replicas differ by %d: %v", d, s.loads)
+				t.Fatalf("replicas differ by %d: %v", d, s.placements.loads)
 			}
 		}
 		even(t, s, index)
@@ -58,7 +58,7 @@ func even(t *rapid.T, s *State, index uint64) {
 				for _, y := range s.nodes.sorted() {
 					d := s.LoadOf(x.Number()).Leads - s.LoadOf(y.Number()).Leads
 					if hops[hop{x.Number(), y.Number()}] != nil && d > 2 {
-						t.Fatalf("content with %v", s.loads)
+						t.Fatalf("content with %v", s.placements.loads)
 					}
 				}
 			}

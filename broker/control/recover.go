@@ -39,8 +39,7 @@ func (c *Recover) append(b []byte) []byte {
 	return varint.Append(append(b, numberRecover), c.UID, c.Epoch, c.Number, c.Replica)
 }
 
-func (c *Recover) apply(s *State) Result {
-	o := s.findUID(KindQueue, c.UID)
+func (t *placementTable) recover(c *Recover, o object, nodes *nodeTable, h *history) Result {
 	if o.queue == nil {
 		return Result{Err: gone(KindQueue, c.UID)}
 	}
@@ -49,8 +48,8 @@ func (c *Recover) apply(s *State) Result {
 			Reason: r, Kind: KindQueue, Name: o.meta.Name, Now: o.meta.ResourceVersion, Message: fmt.Sprintf(format, args...),
 		})
 	}
-	n := s.nodes.get(c.Number)
-	kept := func(r Replica) bool { return r.Replica == c.Replica && r.Number == c.Number && s.nodes.usable(&r) }
+	n := nodes.get(c.Number)
+	kept := func(r Replica) bool { return r.Replica == c.Replica && r.Number == c.Number && nodes.usable(&r) }
 	switch {
 	case o.meta.DeletionTimestamp != 0:
 		return refuse(Removing, "it is being deleted")
@@ -65,15 +64,15 @@ func (c *Recover) apply(s *State) Result {
 	for i := range others {
 		others[i].Lost = LostInRecovery // its files are set aside, not deleted
 	}
-	s.retire(KindQueue, c.UID, others)
-	beginRecovery(s, o, n, c.Replica != 0)
+	t.retire(KindQueue, c.UID, others, nodes)
+	t.beginRecovery(o, n, c.Replica != 0, h)
 	return o.result(true, nil)
 }
 
 // beginRecovery makes a node the owner of a queue. hasLog is false if the node creates an empty log.
-func beginRecovery(s *State, o object, n *Node, hasLog bool) {
-	s.setRows(o, []Replica{{
-		Replica: s.version * ReplicasPerEntry, Number: n.Number(), Node: n.Spec.Fingerprint, Disk: n.Status.Disk,
+func (t *placementTable) beginRecovery(o object, n *Node, hasLog bool, h *history) {
+	t.setRows(o, []Replica{{
+		Replica: h.index * ReplicasPerEntry, Number: n.Number(), Node: n.Spec.Fingerprint, Disk: n.Status.Disk,
 		Owner: true, Lead: true, Made: hasLog,
 	}})
 	st := o.status
@@ -81,7 +80,7 @@ func beginRecovery(s *State, o object, n *Node, hasLog bool) {
 	st.Epoch++
 	// The report that the queue was ready may be lost, and a queue that was never ready counts as empty.
 	st.ObservedGeneration = max(st.ObservedGeneration, 1)
-	s.bumpVersion(o)
+	h.bumpVersion(o)
 }
 
 // Refounding describes a cluster that continues with some of its nodes.
@@ -95,7 +94,8 @@ type Refounding struct {
 // Apply rewrites a registry. The result is the first snapshot of the new control log.
 func (f *Refounding) Apply(s *State) {
 	s.version, s.clusterVersion = f.Version, max(s.clusterVersion, OperationsVersion)
-	s.retired = retiredSet{} // the survivors set aside every log that is not kept
+	s.history.index = f.Version
+	s.placements.retired = retiredSet{} // the survivors set aside every log that is not kept
 	leader := s.nodes.get(f.Leader)
 	for _, n := range s.nodes.sorted() {
 		disk, stays := f.Disks[n.Number()]
@@ -109,20 +109,21 @@ func (f *Refounding) Apply(s *State) {
 		}
 		n.Metadata.DeletionTimestamp, n.Metadata.DrainUntil = 0, 0
 		n.Status = NodeStatus{State: state, Voter: n == leader, Disk: disk}
-		s.bumpVersion(n.object())
+		s.history.bumpVersion(n.object())
 	}
-	s.setCluster([]Replica{{
+	s.cluster.set([]Replica{{
 		Replica: s.version * ReplicasPerEntry, Number: f.Leader, Node: leader.Spec.Fingerprint, Disk: leader.Status.Disk,
 		Made: true,
 	}}, Steady)
+	s.nodes.syncStatus(&s.cluster, &s.history)
 	for _, q := range s.queues.byUID() {
 		switch number, kept := f.Keep[q.Metadata.UID]; {
 		case kept:
-			beginRecovery(s, q.object(), s.nodes.get(number), true)
+			s.placements.beginRecovery(q.object(), s.nodes.get(number), true, &s.history)
 		case q.Metadata.DeletionTimestamp != 0:
 			s.drop(q.object())
 		default:
-			beginRecovery(s, q.object(), leader, false)
+			s.placements.beginRecovery(q.object(), leader, false, &s.history)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
@@ -131,9 +132,9 @@ func (f *Refounding) Apply(s *State) {
 		for i := range rows {
 			rows[i].Disk = f.Disks[rows[i].Number]
 		}
-		s.setRows(o, rows)
+		s.placements.setRows(o, rows)
 		o.status.Epoch++
-		s.bumpVersion(o)
+		s.history.bumpVersion(o)
 	}
 	s.history.end()
 }

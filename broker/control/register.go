@@ -62,10 +62,10 @@ func (s *State) register(c *Register) Result {
 	if n.Status.State == NodeJoining {
 		n.Status.Conditions = []Condition{nodeRegistered}
 	}
-	s.retired.forgetNode(n.Number(), c.Disk)
+	s.placements.retired.forgetNode(n.Number(), c.Disk)
 	n.Spec, n.Status.Disk, n.Status.Incarnation, n.Status.Nonce = spec, c.Disk, c.Incarnation, c.Nonce
 	n.Status.Zone = zone
-	s.bumpVersion(o)
+	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
 
@@ -135,7 +135,7 @@ func (s *State) registerFirst(c *Register) Result {
 	}
 	o := n.object()
 	s.put(o)
-	s.record(Added, o)
+	s.history.record(Added, o)
 	s.cluster = Cluster{
 		ID: clusterID([]string{c.Fingerprint}), Epoch: 1,
 		Replicas: []Replica{{Replica: 1, Number: 1, Node: c.Fingerprint, Disk: c.Disk, Made: true}},
@@ -152,9 +152,9 @@ func (s *State) registerFirst(c *Register) Result {
 				rows[i].Number = 1
 			}
 		}
-		s.setRows(q.object(), rows)
+		s.placements.setRows(q.object(), rows)
 		q.Status.Epoch = 1
-		s.bumpVersion(q.object())
+		s.history.bumpVersion(q.object())
 	}
 	return o.result(true, nil)
 }

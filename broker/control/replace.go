@@ -54,14 +54,14 @@ func (s *State) replaceNode(m *Mutation, o object) Result {
 	case hasReplicaOf(s, m.Node.Fingerprint):
 		return refuse(Exists, "the key %s belongs to a node that was replaced, and would bring its replicas back into use; "+
 			"make a new key", m.Node.Fingerprint)
-	case s.controlNeeds(n):
+	case s.cluster.needs(n, &s.nodes):
 		return refuse(Unsafe, "the control group has no majority without it; wait until an earlier replacement has joined")
 	}
 	address := cmp.Or(m.Node.Address, n.Spec.Address)
 	n.Spec = NodeSpec{Fingerprint: m.Node.Fingerprint, Address: address, Admin: m.Node.Admin}
 	n.Status = NodeStatus{State: NodeJoining, Conditions: []Condition{nodeReplaced}}
-	s.retired.forgetNode(n.Number(), "")
-	s.bumpVersion(o)
+	s.placements.retired.forgetNode(n.Number(), "")
+	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
 
@@ -70,16 +70,4 @@ func hasReplicaOf(s *State, key string) bool {
 	placed := func(r Replica) bool { return r.Node == key }
 	return slices.ContainsFunc(s.cluster.Replicas, placed) ||
 		slices.ContainsFunc(s.queues.byUID(), func(q *Queue) bool { return slices.ContainsFunc(q.Status.Placement, placed) })
-}
-
-// controlNeeds reports whether the control group's usable voters on other nodes are no majority, now or after the
-// change that is under way.
-func (s *State) controlNeeds(n *Node) bool {
-	rows := slices.Clone(s.cluster.Replicas)
-	for i := range rows {
-		if rows[i].Number == n.Number() {
-			rows[i].Lost = nodeReplaced.Reason
-		}
-	}
-	return s.nodes.majorityLost(rows) || s.nodes.majorityLost(Members(s.cluster.Step, rows))
 }

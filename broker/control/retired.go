@@ -1,6 +1,11 @@
 package control
 
-import "slices"
+import (
+	"maps"
+	"slices"
+
+	"weida/internal/varint"
+)
 
 // Retired is a replica that has left its placement and that its node must still destroy, or a connector that it must
 // still stop. The node does not open the group again before that.
@@ -14,16 +19,16 @@ type Retired struct {
 const RetiredMax = 100_000
 
 // retire records replicas that their nodes must destroy. It skips those on a disk that the node no longer has.
-func (s *State) retire(k Kind, uid uint64, rows []Replica) {
+func (t *placementTable) retire(k Kind, uid uint64, rows []Replica, nodes *nodeTable) {
 	for _, r := range rows {
-		if n := s.nodes.get(r.Number); n != nil && n.Status.Disk == r.Disk {
-			s.retired.add(Retired{k, uid, r})
+		if n := nodes.get(r.Number); n != nil && n.Status.Disk == r.Disk {
+			t.retired.add(Retired{k, uid, r})
 		}
 	}
 }
 
 // RetiredOf returns the retired replicas of a resource.
-func (s *State) RetiredOf(uid uint64) []Retired { return slices.Clone(s.retired.byUID[uid]) }
+func (s *State) RetiredOf(uid uint64) []Retired { return slices.Clone(s.placements.retired.byUID[uid]) }
 
 // retiredSet holds the replicas that their nodes must still destroy. The zero value is empty.
 type retiredSet struct {
@@ -70,6 +75,32 @@ func (t *retiredSet) onNode(number uint64) bool {
 		}
 	}
 	return false
+}
+
+func (t *retiredSet) append(b []byte) []byte {
+	b = varint.Append(b, uint64(t.count))
+	for _, uid := range slices.Sorted(maps.Keys(t.byUID)) {
+		for _, r := range t.byUID[uid] {
+			b = appendReplica(varint.Append(appendText(b, string(r.Kind)), uid), &r.Replica)
+		}
+	}
+	return b
+}
+
+func (t *retiredSet) read(d *decoder, nodes *nodeTable) {
+	last := uint64(0)
+	for range d.count(2 + replicaSizeMin) {
+		r := Retired{Kind: Kind(d.text()), UID: d.Uint(), Replica: d.replica()}
+		switch {
+		case d.Err != nil:
+			return
+		case r.Kind != KindQueue && r.Kind != KindConnector || r.UID < last || nodes.get(r.Replica.Number) == nil:
+			d.Fail("a retired replica is out of order or on an unknown node")
+			return
+		}
+		t.add(r)
+		last = r.UID
+	}
 }
 
 // GroupRetired reports whether a group's queue has been deleted for good.

@@ -40,9 +40,10 @@ func TestRoutingOptionsNeedVersion8AndSurvive(t *testing.T) {
 	if q, _ := back.Queue("short"); q.Spec.Delivery != queue.Delivery || q.Spec.IgnoredArguments != "team=billing" {
 		t.Errorf("the queue has %+v", q.Spec)
 	}
-	uid, _ := back.routes.Exchange("h")
+	uid, _ := back.exchanges.routes.Exchange("h")
 	hasB := func(name string) (string, bool) { return "x", name == "b" }
-	if to, _ := back.routes.RouteMessage(nil, uid, &routing.Message{Header: hasB}); len(to) != 1 || to[0].Name != "short" {
+	to, _ := RoutesOf(back).RouteMessage(nil, uid, &routing.Message{Header: hasB})
+	if len(to) != 1 || to[0].Name != "short" {
 		t.Errorf("the message reaches %v", to)
 	}
 }

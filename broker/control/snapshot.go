@@ -41,12 +41,7 @@ func (s *State) Snapshot() []byte {
 		c := s.connectors[name]
 		b = appendStatus(appendConnectorSpec(appendMetadata(b, &c.Metadata), &c.Spec), &c.Status)
 	}
-	b = binary.AppendUvarint(b, uint64(s.retired.count))
-	for _, uid := range slices.Sorted(maps.Keys(s.retired.byUID)) {
-		for _, r := range s.retired.byUID[uid] {
-			b = appendReplica(binary.AppendUvarint(appendText(b, string(r.Kind)), uid), &r.Replica)
-		}
-	}
+	b = s.placements.retired.append(b)
 	if s.ClusterVersion() >= OperationsVersion {
 		b = s.clients.append(b, s.ClusterVersion())
 	}
@@ -72,13 +67,13 @@ func Restore(b []byte) (*State, error) {
 	}
 	s.version = d.Uint()
 	s.history.floor = s.version
-	s.routes.SetVersion(s.version)
+	s.exchanges.routes.SetVersion(s.version)
 	if b[0] >= 2 {
 		d.members(s, b[0])
 	}
 	d.resources(s, b[0])
 	if b[0] >= 2 {
-		d.retired(s)
+		s.placements.retired.read(&d, &s.nodes)
 	}
 	if s.ClusterVersion() >= OperationsVersion {
 		d.clients(s)
@@ -94,7 +89,7 @@ func Restore(b []byte) (*State, error) {
 		return nil, fmt.Errorf("control: snapshot: %w", err)
 	}
 	for _, q := range s.queues { // only now is it known which are exclusive
-		s.loads.count(q.object(), 1)
+		s.placements.loads.count(q.object(), 1)
 	}
 	return s, nil
 }
@@ -140,26 +135,9 @@ func (d *decoder) resources(s *State, version byte) {
 		if d.Err == nil {
 			d.check(s, KindConnector, &c.Metadata, &c.Status, last, "")
 			s.put(c.object())
-			s.loads.count(c.object(), 1)
+			s.placements.loads.count(c.object(), 1)
 		}
 		last = c.Metadata.Name
-	}
-}
-
-// retired reads the retired replicas.
-func (d *decoder) retired(s *State) {
-	last := uint64(0)
-	for range d.count(2 + replicaSizeMin) {
-		r := Retired{Kind: Kind(d.text()), UID: d.Uint(), Replica: d.replica()}
-		switch {
-		case d.Err != nil:
-			return
-		case r.Kind != KindQueue && r.Kind != KindConnector || r.UID < last || s.nodes.get(r.Replica.Number) == nil:
-			d.Fail("a retired replica is out of order or on an unknown node")
-			return
-		}
-		s.retired.add(r)
-		last = r.UID
 	}
 }
 

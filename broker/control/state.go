@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 
@@ -20,27 +19,26 @@ const (
 
 // State is the registry. It depends only on the entries of the control log. The zero value is empty. It is not safe
 // for concurrent use.
+//
+// It is made of parts. A part owns its fields, and gets the other parts that it needs as arguments. State itself
+// dispatches the commands, and keeps the rules that span most parts: a resource's life, setters and dead-letter routes.
 type State struct {
 	version        uint64 // index of the last entry applied
 	clusterVersion uint32 // of the highest Raise; 0 before the first
 	fromVersion7   bool   // see deliverycount.go
-	queues         queueTable
-	connectors     connectorTable
-	nodes          nodeTable
-	clients        ClientTable
-	exchanges      map[string]*Exchange
-	routes         routing.Table       // the bindings
-	otherSetters   map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
-	// alternateSetters are the clients that have set an alternate exchange, by the uid of its exchange.
-	alternateSetters map[uint64][]string
-	chosenLeaders    map[uint64]uint64 // node numbers, by the uid of a queue; see chosenleader.go
-	cluster          Cluster
-	policy           PlacementPolicy
-	retired          retiredSet
+
+	cluster    Cluster
+	nodes      nodeTable
+	clients    ClientTable
+	queues     queueTable
+	connectors connectorTable
+	exchanges  exchangeTable
+	placements placementTable
+
+	otherSetters map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
 
 	// These are derived, and not in snapshots.
 	names       map[uint64]named // every queue, connector and node by uid
-	loads       loadTable
 	deadLetters deadLetterIndex
 	history     history
 }
@@ -117,13 +115,17 @@ func (s *State) Apply(index uint64, c Command) Result {
 	if index <= s.version {
 		panic(fmt.Sprintf("bug: control: entry %d applied after %d", index, s.version))
 	}
-	s.version = index
+	s.version, s.history.index = index, index
 	res := s.apply(c)
 	s.history.end()
 	return res
 }
 
 func (s *State) apply(c Command) Result {
+	nodes, h := &s.nodes, &s.history
+	if res, ok := s.cluster.apply(c, nodes, h); ok {
+		return res
+	}
 	switch {
 	case c.Mutation != nil:
 		return s.mutate(c.Mutation, c.rules())
@@ -134,40 +136,29 @@ func (s *State) apply(c Command) Result {
 	case c.Register != nil:
 		return s.register(c.Register)
 	case c.Place != nil:
-		return s.place(c.Place)
+		return s.placements.place(c.Place, s.findUID(c.Place.Kind, c.Place.UID), nodes, h)
 	case c.Reached != nil:
-		return s.reached(c.Reached)
+		return s.placements.reached(c.Reached, s.findUID(c.Reached.Kind, c.Reached.UID), nodes, h)
 	case c.Stuck != nil:
 		return s.stuck(c.Stuck)
 	case c.Gone != nil:
 		return s.gone(c.Gone)
 	case c.Lost != nil:
-		return s.lost(c.Lost)
+		return s.placements.lost(c.Lost, s.findUID(KindQueue, c.Lost.UID), nodes, h)
 	case c.Recover != nil:
-		return c.Recover.apply(s)
+		return s.placements.recover(c.Recover, s.findUID(KindQueue, c.Recover.UID), nodes, h)
 	case c.Bind != nil:
-		return c.Bind.apply(s)
+		if err := cmp.Or(c.Bind.Validate(), c.Bind.CheckVersion(s.ClusterVersion())); err != nil {
+			return Result{Err: err}
+		}
+		return s.exchanges.bind(c.Bind, s.queues, &s.clients, h)
 	case c.SetPlacement != nil:
-		return c.SetPlacement.apply(s)
+		return s.placements.setPolicy(c.SetPlacement, s.ClusterVersion())
 	case c.Raise != nil:
 		return s.raise(c.Raise)
 	default:
 		return s.remove(c.Remove, c.rules())
 	}
-}
-
-// bumpVersion gives a modified resource the version of this entry, and records the change.
-func (s *State) bumpVersion(o object) {
-	o.meta.ResourceVersion = s.version
-	s.record(Modified, o)
-}
-
-// record adds a change of a resource to the history.
-func (s *State) record(e Event, o object) {
-	c := Change{Version: s.version, Event: e, Kind: o.kind(), Name: o.meta.Name, UID: o.meta.UID}
-	r := o.result(false, nil)
-	c.Queue, c.Connector, c.Node = r.Queue, r.Connector, r.Node
-	s.history.add(c)
 }
 
 // object points into a resource of any kind. The zero value means none. status is nil for a node.

@@ -94,7 +94,7 @@ func (s *State) raise(c *Raise) Result {
 	}
 	s.fromVersion7 = s.fromVersion7 || s.clusterVersion == MaintenanceVersion
 	if c.New && s.ClusterVersion() == FirstClusterVersion {
-		s.policy.RepairAfter = repairAfterDefault
+		s.placements.policy.RepairAfter = repairAfterDefault
 	}
 	s.clusterVersion = c.To
 	return Result{Changed: true}

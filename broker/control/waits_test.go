@@ -191,5 +191,5 @@ func TestRebalanceWaitsForAJoiningNode(t *testing.T) {
 	f.user(Mutation{Verb: NodeAdd, Kind: KindNode, Name: "n5", Node: &NodeSpec{Fingerprint: "k5", Address: "h:2"}})
 	f.rebalance()
 	f.pass(time.Minute)
-	f.check(!f.truth.policy.Rebalancing, "it waits for a node that never starts")
+	f.check(!f.truth.placements.policy.Rebalancing, "it waits for a node that never starts")
 }
