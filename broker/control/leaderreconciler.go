@@ -17,7 +17,7 @@ type LeaderReconciler struct {
 	rt LeaderRuntime
 	// drainedLeaders are the nodes that were reported to Options.LeaderStays.
 	drainedLeaders map[uint64]bool
-	mover          mover
+	moves          replicaMoves
 	proposed       proposedReplicas
 	promotion      promotion
 }
@@ -26,7 +26,7 @@ type LeaderReconciler struct {
 func NewLeaderReconciler(rt Runtime, o Options) *LeaderReconciler {
 	r := &LeaderReconciler{loop: newLoop(o), rt: rt, drainedLeaders: make(map[uint64]bool)}
 	r.loop.work, r.loop.propose = r.work, rt.Propose
-	r.mover.r = r
+	r.moves.r = r
 	return r
 }
 
@@ -53,7 +53,7 @@ func (r *LeaderReconciler) WakeAll() {
 
 // replan discards the moves that have not begun, because the nodes or the policy have changed.
 func (r *LeaderReconciler) replan() {
-	r.mover.plannedAt = 0
+	r.moves.plannedAt = 0
 	r.restart(keyMoves)
 }
 
@@ -109,7 +109,7 @@ func (r *LeaderReconciler) work(t *task, s *State) (outcome, bool) {
 	case keyBalance:
 		return r.balance(s), true
 	case keyMoves:
-		return r.mover.work(t, s), true
+		return r.moves.work(t, s), true
 	}
 	r.proposed.set(t.uid, nil)
 	o := s.objectOf(t.uid)
@@ -326,7 +326,7 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 		}
 		moving = moving || q.Status.Step != Steady
 	}
-	if name := r.mover.withoutRoom[n.Number()]; name != "" && !moving { // during a move its bytes count twice
+	if name := r.moves.withoutRoom[n.Number()]; name != "" && !moving { // during a move its bytes count twice
 		return blocked("queue", name, placement.NoRoom)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
@@ -372,7 +372,7 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 	if command := r.resolvePromotion(s, &g); command != nil {
 		return outcome{command: command}
 	}
-	want := s.planner(r.rt.Reachable).controlWanted(c.Replicas, r.awaitsClients, r.mover.isAbsent)
+	want := s.planner(r.rt.Reachable).controlWanted(c.Replicas, r.awaitsClients, r.moves.isAbsent)
 	if want != nil && c.Step != Switching && !g.Changing {
 		if place, _ := s.nodes.differs(c.Replicas, want); place {
 			return outcome{command: &Command{Place: &Place{Kind: KindCluster, Epoch: c.Epoch, Want: want}}}

@@ -12,8 +12,8 @@ import (
 //
 // Pins come first. A replica then stays where it is as long as it may, and the replacement of a damaged one is created
 // on the same disk. Any other goes to the zone that has the fewest of the queue's replicas, and there to the least
-// loaded node: the one with the fewest replicas, then the fewest leaderships, then the smallest number. Only the mover
-// takes a usable replica off its node.
+// loaded node: the one with the fewest replicas, then the fewest leaderships, then the smallest number. Only
+// replicaMoves takes a usable replica off its node.
 type planner struct {
 	nodes     *nodeTable
 	loads     loadTable

@@ -8,9 +8,9 @@ import (
 	"weida/internal/cluster/placement"
 )
 
-// mover begins the moves of repairs, drains and rebalances, one entry at a time. It is the work of one task on the
-// control leader. The registry holds the moves that have begun, so a new leader only plans the rest again.
-type mover struct {
+// replicaMoves begins the moves of repairs, drains and rebalances, one entry at a time. It is the work of one task
+// on the control leader. The registry holds the moves that have begun, so a new leader only plans the rest again.
+type replicaMoves struct {
 	r *LeaderReconciler
 	// unreachableSince is by node number. It starts empty under each leader.
 	unreachableSince map[uint64]int64
@@ -39,10 +39,10 @@ const (
 	reasonAbsent = "NodeAbsent"
 )
 
-func (m *mover) isAbsent(number uint64) bool { return m.absent[number] }
+func (m *replicaMoves) isAbsent(number uint64) bool { return m.absent[number] }
 
 // work returns the next move, or when to look again.
-func (m *mover) work(t *task, s *State) outcome {
+func (m *replicaMoves) work(t *task, s *State) outcome {
 	r := m.r
 	nextAbsence := m.timeAbsences(s)
 	m.reportRepairs(s)
@@ -84,7 +84,7 @@ func (m *mover) work(t *task, s *State) outcome {
 
 // endRebalance ends a rebalance that has no move left. It waits for a joining node that answers. For one that does not,
 // and for a queue that may be able to move later, it waits Options.Patience.
-func (m *mover) endRebalance(t *task, s *State) outcome {
+func (m *replicaMoves) endRebalance(t *task, s *State) outcome {
 	r, waits := m.r, m.waits > 0
 	for _, n := range s.nodes.byNumber {
 		if n.Status.State != NodeJoining || s.nodes.len() < 3 { // the second node joins only together with a third
@@ -102,7 +102,7 @@ func (m *mover) endRebalance(t *task, s *State) outcome {
 }
 
 // reportRepairs calls Options.Repairs for the repairs that have begun or ended.
-func (m *mover) reportRepairs(s *State) {
+func (m *replicaMoves) reportRepairs(s *State) {
 	for _, n := range s.nodes.sorted() {
 		number, replicas := n.Number(), s.LoadOf(n.Number()).Replicas
 		repairing := m.absent[number] && replicas > 0
@@ -114,7 +114,7 @@ func (m *mover) reportRepairs(s *State) {
 }
 
 // timeAbsences updates which nodes are absent. It returns the milliseconds until the next one may be, or 0.
-func (m *mover) timeAbsences(s *State) (next int64) {
+func (m *replicaMoves) timeAbsences(s *State) (next int64) {
 	r, after := m.r, time.Duration(s.placements.policy.RepairAfter).Milliseconds()
 	since := make(map[uint64]int64)
 	for number := range s.nodes.byNumber {
@@ -143,7 +143,7 @@ func (m *mover) timeAbsences(s *State) (next int64) {
 
 // tooManyUnreachable reports whether more than a third of the nodes are unreachable and need a repair. The network is
 // then more likely at fault than they are. A node that has been repaired does not count.
-func (m *mover) tooManyUnreachable(s *State) bool {
+func (m *replicaMoves) tooManyUnreachable(s *State) bool {
 	if 3*len(m.unreachableSince) <= s.nodes.len() {
 		return false
 	}
@@ -167,7 +167,7 @@ func (m *mover) tooManyUnreachable(s *State) bool {
 }
 
 // plan makes a new plan if that is due. It returns false if it has to wait for the nodes' usage.
-func (m *mover) plan(s *State) bool {
+func (m *replicaMoves) plan(s *State) bool {
 	r := m.r
 	age := r.now - m.plannedAt
 	due := m.plannedAt == 0 || age < 0 || age >= planLifetime ||
@@ -194,7 +194,7 @@ func (m *mover) plan(s *State) bool {
 }
 
 // noteLackOfRoom sets withoutRoom, and has the draining nodes report a change.
-func (m *mover) noteLackOfRoom(blocked []placement.Blocked) {
+func (m *replicaMoves) noteLackOfRoom(blocked []placement.Blocked) {
 	was := m.withoutRoom
 	m.withoutRoom = nil
 	for _, b := range blocked {
@@ -209,7 +209,7 @@ func (m *mover) noteLackOfRoom(blocked []placement.Blocked) {
 
 // underWay counts the moves that have begun, and reports whether one of them belongs to a rebalance. A move without a
 // leader or with an unreachable target does not use the budget, because it copies nothing.
-func (m *mover) underWay(s *State) (budget placement.Budget, rebalancing bool) {
+func (m *replicaMoves) underWay(s *State) (budget placement.Budget, rebalancing bool) {
 	budget = make(placement.Budget)
 	for _, q := range s.queues {
 		if q.Status.Step == Steady || !s.nodes.hasMajority(&q.Status, m.r.rt.Reachable) {
@@ -229,7 +229,7 @@ func (m *mover) underWay(s *State) (budget placement.Budget, rebalancing bool) {
 
 // next takes the first move that can begin from the plan, and returns its entry. It drops the moves before it that no
 // longer apply.
-func (m *mover) next(s *State, budget placement.Budget) (c *Command) {
+func (m *replicaMoves) next(s *State, budget placement.Budget) (c *Command) {
 	waiting := make(map[uint64]bool) // queues with an earlier move in the plan
 	m.moves = slices.DeleteFunc(m.moves, func(move placement.Move) bool {
 		if c != nil {
@@ -251,7 +251,7 @@ func (m *mover) next(s *State, budget placement.Budget) (c *Command) {
 }
 
 // entry returns the Place that begins a move, or nil if the queue or the nodes have changed since the plan.
-func (m *mover) entry(s *State, q *Queue, move placement.Move) *Command {
+func (m *replicaMoves) entry(s *State, q *Queue, move placement.Move) *Command {
 	p := s.planner(m.r.suitable)
 	var pick []uint64
 	for _, r := range q.Status.Placement {
@@ -278,7 +278,7 @@ func (m *mover) entry(s *State, q *Queue, move placement.Move) *Command {
 // giveUpLearner returns the entry that marks a learner as lost, because its node is absent or has been unreachable for
 // learnerPatience. Such a learner keeps its queue in the step Switching. It may have become a voter already, so the
 // others must be a majority without it. Without an entry, next is the milliseconds until there may be one, or 0.
-func (m *mover) giveUpLearner(s *State) (first *Lost, next int64) {
+func (m *replicaMoves) giveUpLearner(s *State) (first *Lost, next int64) {
 	r := m.r
 	var away []uint64
 	for number, since := range m.unreachableSince {
