@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
 	"weida/internal/protocol/retry"
+	"weida/internal/rabbitspec/header"
 )
 
 // interruptedError ends an attempt whose stream to the queue has ended. A new leader is usually there at once.
@@ -154,6 +156,9 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 	if why := unfitness(m, p.producer.MessageMax(), route); why != nil {
 		return s.refuse(m, why)
 	}
+	if _, repeat := s.c.ungrouped.Load(m.Position); repeat {
+		m.Headers = m.Headers.With(wire.HeaderGroup, "")
+	}
 	out := client.Message{Bytes: m.Body, Headers: m.Headers}
 	if route.routed() {
 		out.RoutingKey, out.AllowUnroutable, answered = route.keyOf(m.Headers), route.drops, s.answeredRouted
@@ -179,12 +184,32 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 	if err != nil {
 		return err
 	}
-	if err = p.producer.Send(ctx, out, func(r client.Result) { answered(p, m, r) }); err != nil {
+	if err = s.send(ctx, p, out, func(r client.Result) { answered(p, m, r) }); err != nil {
 		s.mu.Lock()
 		s.inFlight--
 		s.mu.Unlock()
 	}
 	return err
+}
+
+// loweredFor is how long a source lowers priorities before it asks for the cluster version again.
+const loweredFor = time.Minute
+
+// send lowers a high priority below cluster version 8, as the AMQP listener does. An older node would take it for none.
+// A message with a position stays as it is, because its repeat must be equal.
+func (s *importer) send(ctx context.Context, p *partition, out client.Message, done func(client.Result)) error {
+	if priority := out.Headers.Priority(); priority > wire.PriorityMax && p == s.plain {
+		if time.Since(s.lowered) > loweredFor {
+			out.Priority = priority // the producer then checks the version
+			err := p.producer.Send(ctx, out, done)
+			if refused, ok := errors.AsType[*wire.Error](err); !ok || refused.Code != wire.OutOfRange {
+				return err
+			}
+			s.lowered = time.Now()
+		}
+		out.Priority, out.Headers = 0, out.Headers.With(wire.HeaderPriority, strconv.Itoa(wire.PriorityMax))
+	}
+	return p.producer.Send(ctx, out, done)
 }
 
 // isRepeat settles a message whose position needs no publish. A repeat of a message in flight is acknowledged after
@@ -252,6 +277,10 @@ func (s *importer) answered(p *partition, m *imported, r client.Result) {
 		s.c.update(func(now *Status) { now.Below++ })
 	case r.Err.Code == wire.SequenceConflict && p == s.plain:
 		m.below = false
+	case r.Err.Code == wire.SequenceConflict && m.Headers.Get(header.GroupEntry) != "" &&
+		m.Headers.Get(wire.HeaderGroup) != "":
+		s.c.ungrouped.Store(m.Position, true)
+		err = &wire.Error{Code: wire.LeaderChanged, Detail: "The message may have been stored without its group"}
 	case r.Err.Code == wire.SequenceConflict:
 		where, _ := s.locate(m)
 		err = &stopError{string(driver.PositionLost), where + " is not the message that the queue stored from there: " +

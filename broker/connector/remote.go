@@ -41,6 +41,8 @@ type remote struct {
 	// connector starts with one message, and is Ready when that has moved or when it is idle.
 	troubled bool
 	used     map[string]bool // the producer ids that a source has opened
+	// ungrouped has the positions that an earlier release may have stored without the group of header.GroupEntry.
+	ungrouped sync.Map
 
 	// After a source has found that its topic was created again:
 	reported    string // the new topic's marker

@@ -23,7 +23,7 @@ type layer struct {
 const system = " os net log syscall math/rand"
 
 // drivers lists the directories that a connector's driver may import.
-const drivers = "broker/connector/driver broker/wire"
+const drivers = "broker/connector/driver broker/wire internal/rabbitspec/header"
 
 // layerTable lists the layers from the bottom up. No layer imports a higher one.
 var layerTable = []layer{
@@ -64,6 +64,8 @@ var layerTable = []layer{
 			"internal/text/duration internal/text/shell internal/varint",
 		"", system,
 	},
+	{"internal/rabbitspec", "broker/control internal/protocol/routing", "", system},
+	{"internal/rabbitspec/header", "", "", system},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
 	{"internal/protocol/retry", "broker/wire", "", system},
 	{"internal/protocol/copies", "broker/wire", "", system},
@@ -121,7 +123,7 @@ var layerTable = []layer{
 	{
 		"broker/connector",
 		"broker/connector broker/connector/driver broker/client broker/control broker/wire broker/endpoint fsync " +
-			"broker/internal/amqp/properties internal/text/input internal/protocol/copies",
+			"broker/internal/amqp/properties internal/text/input internal/protocol/copies internal/rabbitspec/header",
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{

@@ -16,13 +16,13 @@ const (
 	HeaderKey = "weida-key"
 )
 
-// WithPriority returns a source's headers with the priority that the other broker gave the message, lowered to
-// wire.PriorityMax. It returns them unchanged if they have weida's header already, or no space for it.
+// WithPriority returns a source's headers with the priority that the other broker gave the message. It returns them
+// unchanged if they have weida's header already, or no space for it.
 func WithPriority(h wire.Headers, priority uint8) wire.Headers {
 	if priority == 0 || h.Get(wire.HeaderPriority) != "" {
 		return h
 	}
-	with := h.With(wire.HeaderPriority, strconv.Itoa(int(min(priority, wire.PriorityMax))))
+	with := h.With(wire.HeaderPriority, strconv.Itoa(int(priority)))
 	if with.Validate() != nil {
 		return h
 	}

@@ -55,7 +55,8 @@ func encode(sent driver.Sent, durable bool) (*goamqp.Message, error) {
 		}
 		properties[f.Name] = v
 	}
-	if p := m.Header.Priority; p > defaultPriority && min(p, wire.PriorityMax) == sent.Headers.Priority() {
+	p, stored := m.Header.Priority, sent.Headers.Priority()
+	if p > defaultPriority && (stored == p || stored == min(p, wire.PriorityMax)) { // lowered below cluster version 8
 		delete(properties, wire.HeaderPriority) // a source has derived it from the field
 	}
 	m.ApplicationProperties = withoutPrefixes(properties)

@@ -98,7 +98,7 @@ func TestHeadersSurvive(t *testing.T) {
 
 func TestPriorityAboveTheDefaultIsKept(t *testing.T) {
 	t.Parallel()
-	for priority, want := range map[uint8]uint8{0: 0, defaultPriority: 0, 5: 5, 200: wire.PriorityMax} {
+	for priority, want := range map[uint8]uint8{0: 0, defaultPriority: 0, 5: 5, 200: 200} {
 		got, err := decode(&goamqp.Message{Value: "", Header: &goamqp.MessageHeader{Priority: priority}})
 		if err != nil || got.Headers.Priority() != want {
 			t.Errorf("priority %d: %q, %v", priority, got.Headers, err)

@@ -8,22 +8,21 @@ import (
 	goamqp "github.com/Azure/go-amqp"
 
 	"weida/broker/connector/driver"
+	"weida/internal/rabbitspec/header"
 )
 
 // The headers for the fields of an AMQP message that the protocols do not have in common.
 const (
-	headerReplyTo        = "reply-to"
 	headerReplyToGroupID = "amqp-reply-to-group-id"
 	headerGroupID        = "amqp-group-id"
 	headerGroupSequence  = "amqp-group-sequence"
 	headerCreationTime   = "amqp-creation-time"
 	headerExpiryTime     = "amqp-absolute-expiry-time"
-	headerPriority       = "amqp-priority"
 	headerTTL            = "amqp-ttl" // in milliseconds
 
 	// A broker routes by to and authenticates user-id. A sink sends both as application properties.
 	headerTo     = "amqp-to"
-	headerUserID = "amqp-user-id"
+	headerUserID = header.UserID
 
 	// headerBody describes a body that is not one data section.
 	headerBody = "amqp-body"
@@ -44,7 +43,7 @@ const defaultPriority = 4
 func (l *fieldList) addProperties(m *goamqp.Message) {
 	if h := m.Header; h != nil {
 		if h.Priority != defaultPriority {
-			l.addText(headerPriority, strconv.Itoa(int(h.Priority)))
+			l.addText(header.Priority, strconv.Itoa(int(h.Priority)))
 		}
 		if h.TTL != 0 {
 			l.addText(headerTTL, strconv.FormatInt(h.TTL.Milliseconds(), 10))
@@ -67,7 +66,7 @@ func (l *fieldList) addProperties(m *goamqp.Message) {
 		{driver.HeaderKey, p.Subject},
 		{driver.HeaderContentType, p.ContentType},
 		{driver.HeaderContentEncoding, p.ContentEncoding},
-		{headerReplyTo, p.ReplyTo},
+		{header.ReplyTo, p.ReplyTo},
 		{headerReplyToGroupID, p.ReplyToGroupID},
 		{headerGroupID, p.GroupID},
 		{headerTo, p.To},
@@ -110,7 +109,7 @@ func setProperty(h *goamqp.MessageHeader, p *goamqp.MessageProperties, name stri
 		return isASCII(text) && set(&p.ContentType, &text)
 	case driver.HeaderContentEncoding:
 		return isASCII(text) && set(&p.ContentEncoding, &text)
-	case headerReplyTo:
+	case header.ReplyTo:
 		return set(&p.ReplyTo, &text)
 	case headerReplyToGroupID:
 		return set(&p.ReplyToGroupID, &text)
@@ -125,7 +124,7 @@ func setProperty(h *goamqp.MessageHeader, p *goamqp.MessageProperties, name stri
 	case headerExpiryTime:
 		t, err := parseTimestamp(text)
 		return err == nil && set(&p.AbsoluteExpiryTime, &t)
-	case headerPriority:
+	case header.Priority:
 		n, err := parseUnsigned[uint8](text, 8)
 		return err == nil && set(&h.Priority, n)
 	case headerTTL:

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,18 +15,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
-)
-
-// The headers for AMQP properties that have no shared name. A sink leaves the last three in the header table, because
-// as properties they would reorder, expire or refuse the message. Only weida's own priority sets that property.
-const (
-	headerReplyTo    = "reply-to"
-	headerType       = "amqp-type"
-	headerAppID      = "amqp-app-id"
-	headerTimestamp  = "amqp-timestamp"
-	headerPriority   = "amqp-priority"
-	headerExpiration = "amqp-expiration"
-	headerUserID     = "amqp-user-id"
+	"weida/internal/rabbitspec/header"
 )
 
 // inertPrefix is what a sink puts before the name of a header that RabbitMQ would act on. A source removes it.
@@ -73,16 +63,16 @@ func received(d *amqp.Delivery) driver.Received {
 	add(driver.HeaderContentEncoding, d.ContentEncoding)
 	add(driver.HeaderMessageID, d.MessageId)
 	add(driver.HeaderCorrelationID, d.CorrelationId)
-	add(headerReplyTo, d.ReplyTo)
-	add(headerType, d.Type)
-	add(headerAppID, d.AppId)
-	add(headerExpiration, d.Expiration)
-	add(headerUserID, d.UserId)
+	add(header.ReplyTo, d.ReplyTo)
+	add(header.Type, d.Type)
+	add(header.AppID, d.AppId)
+	add(header.Expiration, d.Expiration)
+	add(header.UserID, d.UserId)
 	if !d.Timestamp.IsZero() {
-		add(headerTimestamp, d.Timestamp.UTC().Format(time.RFC3339))
+		add(header.Timestamp, d.Timestamp.UTC().Format(time.RFC3339))
 	}
 	if d.Priority != 0 {
-		add(headerPriority, strconv.Itoa(int(d.Priority)))
+		add(header.Priority, strconv.Itoa(int(d.Priority)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(d.Headers)) {
 		original := name
@@ -93,9 +83,18 @@ func received(d *amqp.Delivery) driver.Received {
 			fields = append(fields, driver.Field{Name: original, Value: value})
 		}
 	}
+	var tooLong error
+	if _, stated := d.Headers[header.GroupEntry]; stated { // it wins over an entry with the name of weida's header
+		fields = slices.DeleteFunc(fields, func(f driver.Field) bool { return f.Name == wire.HeaderGroup })
+		group := bytes.Join(texts(d.Headers, header.GroupEntry), []byte(","))
+		if add(wire.HeaderGroup, string(group)); len(group) > wire.GroupMax {
+			tooLong = fmt.Errorf("the header %s has %d bytes; at most %d are allowed", header.GroupEntry, len(group),
+				wire.GroupMax)
+		}
+	}
 	m := driver.Received{Message: driver.Message{Body: d.Body}, Tag: d.DeliveryTag}
 	if m.Headers, m.Unfit = driver.Pack(fields); m.Unfit == nil {
-		m.Headers = withTypes(m.Headers, d.Headers)
+		m.Headers, m.Unfit = withTypes(m.Headers, d.Headers), tooLong
 	}
 	return m
 }
@@ -180,7 +179,8 @@ func (r *remote) publishing(m driver.Sent) (key string, p amqp.Publishing, err e
 
 func isShort(text []byte) bool { return len(text) <= shortMax && utf8.Valid(text) }
 
-// setProperty stores a field in its AMQP property, if it has one that is unset and can hold the value.
+// setProperty stores a field in its AMQP property, if it has one that is unset and can hold the value. The priority,
+// the expiration and the user id stay in the header table, as they would reorder, expire or refuse the message.
 func setProperty(p *amqp.Publishing, f driver.Field) bool {
 	var property *string
 	switch f.Name {
@@ -192,16 +192,16 @@ func setProperty(p *amqp.Publishing, f driver.Field) bool {
 		property = &p.MessageId
 	case driver.HeaderCorrelationID:
 		property = &p.CorrelationId
-	case headerType:
+	case header.Type:
 		property = &p.Type
-	case headerAppID:
+	case header.AppID:
 		property = &p.AppId
-	case headerReplyTo:
+	case header.ReplyTo:
 		if string(f.Value) == "amq.rabbitmq.reply-to" { // RabbitMQ would close the channel
 			return false
 		}
 		property = &p.ReplyTo
-	case headerTimestamp:
+	case header.Timestamp:
 		t, err := time.Parse(time.RFC3339, string(f.Value))
 		if err != nil || t.Unix() < 0 || t.UTC().Format(time.RFC3339) != string(f.Value) || !p.Timestamp.IsZero() {
 			return false

@@ -18,6 +18,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/rabbitspec/header"
 )
 
 type policy = map[string]string
@@ -157,7 +158,7 @@ func TestRoutingByKey(t *testing.T) {
 
 func TestPriorityPassesBothWays(t *testing.T) {
 	t.Parallel()
-	for priority, want := range map[uint8]uint8{0: 0, 3: 3, 200: wire.PriorityMax} {
+	for priority, want := range map[uint8]uint8{0: 0, 3: 3, 200: 200} {
 		first := receivedFromQueue(&amqp.Delivery{Priority: priority, MessageId: "m"})
 		_, p, err := new(remote).publishing(driver.Sent{Message: first.Message})
 		if err != nil || first.Headers.Priority() != want || p.Priority != want {
@@ -170,6 +171,17 @@ func TestPriorityPassesBothWays(t *testing.T) {
 	}
 	if m := receivedFromStream(&amqp.Delivery{Priority: 3}, "s"); m.Headers.Priority() != 0 {
 		t.Errorf("a stream's message has the headers %q", m.Headers)
+	}
+}
+
+func TestGroupOfAMessage(t *testing.T) {
+	t.Parallel()
+	for size, fits := range map[int]bool{0: true, wire.GroupMax: true, wire.GroupMax + 1: false} {
+		want := strings.Repeat("g", size)
+		m := receivedFromStream(&amqp.Delivery{Headers: amqp.Table{header.GroupEntry: want, wire.HeaderGroup: "b"}}, "s")
+		if fits != (m.Unfit == nil) || m.Headers.Get(wire.HeaderGroup) != want {
+			t.Errorf("a group of %d bytes: %q, %v", size, m.Headers, m.Unfit)
+		}
 	}
 }
 

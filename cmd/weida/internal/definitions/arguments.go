@@ -1,42 +1,66 @@
 package definitions
 
 import (
+	"encoding/json"
 	"strconv"
 	"strings"
-	"unicode"
 
-	"weida/broker/control"
+	"weida/internal/rabbitspec"
 	"weida/internal/text/input/document"
 )
 
-// ignoredValueMax limits the text that is kept of an ignored argument's value, in bytes.
-const ignoredValueMax = 60
-
-// valueText returns an argument as the AMQP listener writes it. It reports false for a list or an object.
-func valueText(v document.Value) (string, bool) {
-	if v.Kind() == document.Number && strings.ContainsAny(v.Text(), ".eE") {
-		if f, err := strconv.ParseFloat(v.Text(), 64); err == nil {
-			return strconv.FormatFloat(f, 'g', -1, 64), true
-		}
+// argumentOf returns a value of the file as the AMQP listener would get it from an application.
+func argumentOf(name string, v document.Value) rabbitspec.Argument {
+	text := jsonOf(v)
+	a := rabbitspec.Argument{Name: name, Text: text, Shown: text}
+	switch v.Kind() {
+	case document.String:
+		a.Kind, a.Text = rabbitspec.String, v.Text()
+	case document.Number: // rabbitspec refuses a fraction
+		a.Kind = rabbitspec.Integer
+	case document.Boolean:
+		a.Kind = rabbitspec.Boolean
+	case document.Null:
+		a.Text = ""
+	default:
 	}
-	return v.Text(), v.Kind() != document.List && v.Kind() != document.Object
+	return a
 }
 
-// describeIgnored returns the field IgnoredArguments of a spec, for some of the arguments.
-func describeIgnored(arguments document.Value, names []string) string {
-	list := make([]string, len(names))
-	for i, name := range names {
-		value, ok := valueText(arguments.Field(name))
-		if !ok {
-			value = "..."
-		}
-		list[i] = name + "=" + value[:min(len(value), ignoredValueMax)]
+func argumentsOf(table document.Value) (list rabbitspec.Arguments) {
+	for _, name := range table.Keys() {
+		list = append(list, argumentOf(name, table.Field(name)))
 	}
-	text := strings.Join(list, ", ")
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return '?'
+	return list
+}
+
+// jsonOf writes a value as the listener writes the parts of an array or a table.
+func jsonOf(v document.Value) string {
+	var parts []string
+	switch v.Kind() {
+	case document.Null:
+		return "null"
+	case document.String:
+		return quoted(v.Text())
+	case document.List:
+		for _, item := range v.Items() {
+			parts = append(parts, jsonOf(item))
 		}
-		return r
-	}, strings.ToValidUTF8(text[:min(len(text), control.IgnoredArgumentsMax)], "?"))
+		return "[" + strings.Join(parts, ",") + "]"
+	case document.Object:
+		for _, key := range v.Keys() {
+			parts = append(parts, quoted(key)+":"+jsonOf(v.Field(key)))
+		}
+		return "{" + strings.Join(parts, ",") + "}"
+	default:
+		if f, err := strconv.ParseFloat(v.Text(), 64); err == nil && strings.ContainsAny(v.Text(), ".eE") {
+			return strconv.FormatFloat(f, 'g', -1, 64)
+		}
+		return v.Text()
+	}
+}
+
+func quoted(text string) string {
+	b, _ := json.Marshal(text) // every string can be encoded
+	return string(b)
 }

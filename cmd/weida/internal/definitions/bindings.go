@@ -7,8 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/protocol/routing"
-	"weida/internal/text/input/document"
+	"weida/internal/rabbitspec"
 )
 
 func (c *converter) convertBindings() {
@@ -21,30 +20,42 @@ func (c *converter) convertBindings() {
 		if h == nil || b.source == "" && !b.toExchange && b.key == b.destination { // every queue has that binding
 			continue
 		}
-		if why := addBinding(h, b, sources[h.prefix+b.source]); why != "" {
-			kind := control.KindQueue
-			if b.toExchange {
-				kind = control.KindExchange
-			}
-			c.note(fmt.Sprintf("binding of %s to %s with the key %s", wording.Resource(control.KindExchange,
-				h.prefix+b.source), wording.Resource(kind, h.prefix+b.destination), shown(b.key)), "left out, because %s", why)
+		kind := control.KindQueue
+		if b.toExchange {
+			kind = control.KindExchange
+		}
+		subject := fmt.Sprintf("binding of %s to %s with the key %s", wording.Resource(control.KindExchange,
+			h.prefix+b.source), wording.Resource(kind, h.prefix+b.destination), shown(b.key))
+		if why := c.addBinding(subject, h, b, sources[h.prefix+b.source]); why != "" {
+			c.note(subject, "left out, because %s", why)
 		}
 	}
 }
 
 // addBinding adds a binding to its source, which may be nil. It returns why it cannot, or "".
-func addBinding(h *host, b binding, source *manifest.ExchangeSpec) (why string) {
-	one, targets := control.Binding{Queue: h.prefix + b.destination, Key: b.key}, h.queues
+func (c *converter) addBinding(subject string, h *host, b binding, source *manifest.ExchangeSpec) (why string) {
+	one, targets := control.Binding{Queue: h.prefix + b.destination, Key: b.key}, &h.queues
 	if b.toExchange {
-		one.Queue, one.Exchange, targets = "", one.Queue, h.exchanges
+		one.Queue, one.Exchange, targets = "", one.Queue, &h.exchanges
 	}
 	switch {
-	case !has(h.exchanges, b.source):
+	case !h.exchanges.has(b.source):
 		return "its source is missing or left out"
-	case !has(targets, b.destination):
+	case !targets.has(b.destination):
 		return "its target is missing or left out"
-	case source.Type == control.ExchangeHeaders && !setFilter(&one, b.arguments):
-		return "one of its headers is a list or a table"
+	case source.Type == control.ExchangeHeaders:
+		arguments := argumentsOf(b.arguments)
+		for i, a := range arguments {
+			if a.Text == "undefined" { // RabbitMQ exports a void value so
+				arguments[i].Text = ""
+				c.note(subject, "it asks only that the header %s is present; if the text undefined was meant, change the "+
+					"manifest", shown(a.Name))
+			}
+		}
+		var err error
+		if one.Match, one.Headers, err = rabbitspec.Filter(arguments); err != nil {
+			return err.Error()
+		}
 	}
 	bind := control.Bind{Exchange: h.prefix + b.source, Bindings: []control.Binding{one}}
 	if invalid := bind.Validate(); invalid != nil {
@@ -52,20 +63,4 @@ func addBinding(h *host, b binding, source *manifest.ExchangeSpec) (why string) 
 	}
 	source.Bindings = append(source.Bindings, one)
 	return ""
-}
-
-// setFilter maps the arguments of a binding of a headers exchange. It reports false if a value has no text.
-func setFilter(b *control.Binding, arguments document.Value) bool {
-	b.Headers = make(map[string]string)
-	for _, name := range arguments.Keys() {
-		switch text, ok := valueText(arguments.Field(name)); {
-		case !ok:
-			return false
-		case name != "x-match":
-			b.Headers[name] = text
-		case text != routing.MatchAll: // the default
-			b.Match = text
-		}
-	}
-	return true
 }

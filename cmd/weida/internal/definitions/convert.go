@@ -18,6 +18,7 @@ type Options struct {
 	Replicas      int    // of every queue
 	VirtualHost   string // of the entries that name none; "" is the one that the file names, or else "/"
 	SoleHost      bool   // the cluster will have only the default virtual host, so "*" covers no other
+	OtherHosts    bool   // the cluster will have further virtual hosts, even if the file has none
 	KeepArguments bool   // a queue's argument wins over a policy, so that its declare matches
 }
 
@@ -35,6 +36,8 @@ type converter struct {
 	hosts    hostTable
 	policies []compiledPolicy // the highest priority first
 	noted    map[string]bool
+	rights   map[string]right // by expression
+	lists    map[listKey]permissionList
 }
 
 // Convert converts the text of a file. An error about its content has the line.
@@ -43,7 +46,10 @@ func Convert(text []byte, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &converter{o: o, file: f, noted: make(map[string]bool)}
+	c := &converter{
+		o: o, file: f, noted: make(map[string]bool), rights: make(map[string]right),
+		lists: make(map[listKey]permissionList),
+	}
 	if c.findHosts(); o.SoleHost && c.hosts.hasPrefixes() {
 		return nil, errors.New("--sole-vhost is for a file that has only the default virtual host, and this one has others")
 	}

@@ -138,6 +138,15 @@ func TestWhatIsLeftOutIsNamed(t *testing.T) {
 		"mqtt_port_to_vhost_mapping", "section queus")
 }
 
+func TestUndefinedAsksForPresence(t *testing.T) {
+	r := convert(t, `{"queues":[{"name":"q"}],"bindings":[{"source":"amq.match","destination":"q",
+		"destination_type":"queue","arguments":{"trace":"undefined"}}]}`, Options{})
+	if value, asked := r.Exchanges[0].Spec.Bindings[0].Headers["trace"]; !asked || value != "" {
+		t.Errorf("the bindings are %+v", r.Exchanges[0].Spec.Bindings)
+	}
+	wantNotes(t, r, "header trace is present")
+}
+
 func TestSingleVirtualHost(t *testing.T) {
 	const queues = `"queues":[{"name":"q"}]}`
 	for _, c := range []struct{ text, flag, want string }{

@@ -8,19 +8,14 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/rabbitspec"
 )
-
-// standardExchanges exist in every virtual host of RabbitMQ, so an export does not list them.
-var standardExchanges = map[string]control.ExchangeType{
-	"amq.direct": control.ExchangeDirect, "amq.fanout": control.ExchangeFanout, "amq.topic": control.ExchangeTopic,
-	"amq.headers": control.ExchangeHeaders, "amq.match": control.ExchangeHeaders,
-}
 
 func (c *converter) convertExchanges() error {
 	taken := make(map[string]bool)
 	for _, e := range slices.Concat(c.file.exchanges, c.usedStandardExchanges()) {
 		h := c.hosts.byName[e.host]
-		if h == nil || isRabbitMQsOwn(e.name) || standardExchanges[e.name] != "" && taken[h.prefix+e.name] ||
+		if h == nil || isRabbitMQsOwn(e.name) || rabbitspec.StandardExchanges[e.name] != "" && taken[h.prefix+e.name] ||
 			!c.admit(h, control.KindExchange, e.name, taken) {
 			continue
 		}
@@ -29,7 +24,7 @@ func (c *converter) convertExchanges() error {
 		}
 	}
 	for _, h := range c.hosts.byPrefix {
-		slices.Sort(h.exchanges)
+		slices.Sort(h.exchanges.sorted)
 	}
 	c.noteUnlistedExchanges(taken)
 	return nil
@@ -44,7 +39,7 @@ func isRabbitMQsOwn(name string) bool {
 func (c *converter) noteUnlistedExchanges(listed map[string]bool) {
 	check := func(fullName string) {
 		name := fullName[strings.LastIndexByte(fullName, '/')+1:]
-		if !listed[fullName] && !isRabbitMQsOwn(name) && standardExchanges[name] == "" {
+		if !listed[fullName] && !isRabbitMQsOwn(name) && rabbitspec.StandardExchanges[name] == "" {
 			c.note(wording.Resource(control.KindExchange, fullName), "the file uses it and does not define it; RabbitMQ "+
 				"exports no internal exchanges, so add it to the file")
 		}
@@ -68,7 +63,7 @@ func (c *converter) noteUnlistedExchanges(listed map[string]bool) {
 // user may read and could not create with its first binding.
 func (c *converter) usedStandardExchanges() (list []exchange) {
 	add := func(host, name string) {
-		if typ := standardExchanges[name]; typ != "" {
+		if typ := rabbitspec.StandardExchanges[name]; typ != "" {
 			list = append(list, exchange{host: host, name: name, exchangeType: string(typ), durable: true})
 		}
 	}
@@ -78,14 +73,15 @@ func (c *converter) usedStandardExchanges() (list []exchange) {
 		}
 	}
 	for _, p := range c.file.permissions {
-		for _, name := range slices.Sorted(maps.Keys(standardExchanges)) {
-			if allows(p.read, name) && (!allows(p.configure, name) || !allows(p.write, name)) {
+		configure, write, read := c.permitted(p.configure), c.permitted(p.write), c.permitted(p.read)
+		for _, name := range slices.Sorted(maps.Keys(rabbitspec.StandardExchanges)) {
+			if read.matches(name) && (!configure.matches(name) || !write.matches(name)) {
 				add(p.host, name)
 			}
 		}
 	}
 	for _, p := range c.policies {
-		for _, name := range slices.Sorted(maps.Keys(standardExchanges)) {
+		for _, name := range slices.Sorted(maps.Keys(rabbitspec.StandardExchanges)) {
 			h := c.hosts.byName[p.host]
 			if h != nil && !p.definition.Field(keyAlternate).IsNull() && p.appliesTo(h, exchangeKind, name) {
 				add(p.host, name)
@@ -98,32 +94,33 @@ func (c *converter) usedStandardExchanges() (list []exchange) {
 func (c *converter) convertExchange(h *host, e exchange) error {
 	name := h.prefix + e.name
 	subject := wording.Resource(control.KindExchange, name)
-	spec := control.ExchangeSpec{
-		Type: control.ExchangeType(e.exchangeType), AutoDelete: e.autoDelete, Transient: !e.durable, Internal: e.internal,
+	declare := rabbitspec.Exchange{
+		Name: name, Type: e.exchangeType, Durable: e.durable, AutoDelete: e.autoDelete, Internal: e.internal,
+		Arguments: argumentsOf(e.arguments).Without(keyAlternate),
 	}
-	if spec.Type == "" || control.ValidateExchange(name, spec) != nil {
+	if !declare.HasKnownType() {
 		c.note(subject, "left out, because the exchange type %s is not supported", shown(e.exchangeType))
 		return nil
 	}
 	policy := c.definitionFor(h, exchangeKind, e.name, false)
-	alternate, err := optionalText(firstSet(e.arguments.Field(keyAlternate), policy.Field(keyAlternate)))
-	if err != nil {
-		return err
-	}
-	if !c.hosts.owns(h, alternate) {
+	alternate := firstSet(e.arguments.Field(keyAlternate), policy.Field(keyAlternate))
+	if !c.hosts.owns(h, alternate.Text()) {
 		c.note(subject, "its alternate exchange is left out, because that name belongs to another virtual host")
-	} else if alternate != "" {
-		spec.AlternateExchange = h.prefix + alternate
+	} else if !alternate.IsNull() {
+		declare.Arguments = append(declare.Arguments, argumentOf(keyAlternate, alternate))
 	}
-	ignored := slices.DeleteFunc(e.arguments.Keys(), func(key string) bool { return key == keyAlternate })
-	if spec.IgnoredArguments = describeIgnored(e.arguments, ignored); len(ignored) > 0 {
+	spec, err := declare.Spec(h.prefix)
+	if err != nil {
+		return alternate.Expected("a string")
+	}
+	if spec.IgnoredArguments != "" {
 		c.note(subject, "these arguments have no effect: %s", shorten(spec.IgnoredArguments))
 	}
 	if invalid := control.ValidateExchange(name, spec); invalid != nil {
 		c.note(subject, "left out, because %s", invalid.Message)
 		return nil
 	}
-	h.exchanges = append(h.exchanges, e.name)
+	h.exchanges.sorted = append(h.exchanges.sorted, e.name)
 	c.Exchanges = append(c.Exchanges,
 		manifest.Resource[manifest.ExchangeSpec]{Name: name, Spec: manifest.NewExchangeSpec(spec, nil)})
 	return nil

@@ -29,7 +29,8 @@ type file struct {
 	exchanges        []exchange
 	bindings         []binding
 	unknownSections  []string
-	hostIsGuessed    bool // it is the export of a single virtual host, and nothing names that
+	ofOneHost        bool // it is the export of a single virtual host, so RabbitMQ may have others
+	hostIsGuessed    bool // and nothing names that host
 }
 
 type virtualHost struct {
@@ -84,9 +85,8 @@ var descriptiveKeys = []string{
 // reader builds a file. It keeps the first error.
 type reader struct {
 	file
-	host     string // of the entries that name none
-	usedHost bool
-	err      error
+	host string // of the entries that name none
+	err  error
 }
 
 // parse reads a file. host is the virtual host of the entries that name none, or "" for the file's own.
@@ -114,7 +114,7 @@ func parse(text []byte, host string) (*file, error) {
 			r.unknownSections = append(r.unknownSections, key)
 		}
 	}
-	if r.usedHost {
+	if r.ofOneHost {
 		r.hosts = append(r.hosts, newVirtualHost(cmp.Or(r.host, "/"), root))
 		r.hostIsGuessed = r.host == ""
 	} else if host != "" {
@@ -183,7 +183,7 @@ func (r *reader) table(v document.Value) document.Value {
 
 func (r *reader) hostOf(entry document.Value) string {
 	v := entry.Field("vhost")
-	r.usedHost = r.usedHost || v.IsNull()
+	r.ofOneHost = r.ofOneHost || v.IsNull()
 	return r.textOr(v, cmp.Or(r.host, "/"))
 }
 

@@ -1,33 +1,32 @@
 package definitions
 
 import (
+	"maps"
 	"slices"
 	"strings"
-	"unicode"
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/rabbitspec"
 )
-
-// hostMax is the longest virtual host that the AMQP listener takes, in bytes.
-const hostMax = 128
 
 // host is a virtual host, which is a prefix of names in weida.
 type host struct {
 	virtualHost
 	prefix            string
-	queues, exchanges []string // the names that are carried over, without the prefix
+	queues, exchanges nameSet // the names that are carried over, without the prefix
 }
 
 // hostTable has the virtual hosts that are carried over.
 type hostTable struct {
 	byName   map[string]*host // nil for one that is left out
 	byPrefix map[string]*host
+	prefixes []string // the keys of byPrefix, sorted
 }
 
 // findHosts fills the table. A file that people have written may use a virtual host without listing it.
 func (c *converter) findHosts() {
-	c.hosts = hostTable{make(map[string]*host), make(map[string]*host)}
+	c.hosts = hostTable{byName: make(map[string]*host), byPrefix: make(map[string]*host)}
 	f := c.file
 	for _, h := range f.hosts {
 		c.addHost(h)
@@ -44,6 +43,7 @@ func (c *converter) findHosts() {
 	for _, p := range f.permissions {
 		c.addHost(virtualHost{name: p.host})
 	}
+	c.hosts.prefixes = slices.Sorted(maps.Keys(c.hosts.byPrefix))
 	if f.hostIsGuessed {
 		c.note("virtual host", "the file names none, so it is /; --vhost chooses another")
 	}
@@ -53,13 +53,15 @@ func (c *converter) addHost(v virtualHost) {
 	if _, known := c.hosts.byName[v.name]; known {
 		return
 	}
-	h := &host{virtualHost: v, prefix: strings.TrimPrefix(strings.Trim(v.name, "/")+"/", "/")}
+	prefix, err := rabbitspec.PrefixOf(v.name)
+	h := &host{virtualHost: v, prefix: prefix}
 	c.hosts.byName[v.name] = nil
 	switch subject, other := "virtual host "+shown(v.name), c.hosts.byPrefix[h.prefix]; {
+	case err != nil:
+		c.note(subject, "left out with all that it has; its name may have %d bytes and no control character",
+			rabbitspec.HostMax)
 	case other != nil:
 		c.note(subject, "left out with all that it has, because it would share its names with %s", shown(other.name))
-	case len(h.prefix) > hostMax+1 || strings.ContainsFunc(h.prefix, unicode.IsControl):
-		c.note(subject, "left out with all that it has; its name may have %d bytes and no control character", hostMax)
 	default:
 		c.hosts.byName[v.name], c.hosts.byPrefix[h.prefix] = h, h
 		if v.limited {
@@ -88,12 +90,11 @@ func (t hostTable) owns(h *host, name string) bool {
 
 // ownsAll reports whether h owns every name that begins with start.
 func (t hostTable) ownsAll(h *host, start string) bool {
-	for prefix, other := range t.byPrefix {
-		if other != h && strings.HasPrefix(prefix, h.prefix+start) {
-			return false
-		}
+	i, found := slices.BinarySearch(t.prefixes, h.prefix+start)
+	if found && start == "" { // that is h itself
+		i++
 	}
-	return t.owns(h, start)
+	return (i == len(t.prefixes) || !strings.HasPrefix(t.prefixes[i], h.prefix+start)) && t.owns(h, start)
 }
 
 // admit reports whether a queue or an exchange can have its name. taken has the full names of the earlier ones.
@@ -114,10 +115,4 @@ func (c *converter) admit(h *host, kind control.Kind, name string, taken map[str
 		return true
 	}
 	return false
-}
-
-// has reports whether a sorted list has a name.
-func has(names []string, name string) bool {
-	_, found := slices.BinarySearch(names, name)
-	return found
 }

@@ -3,9 +3,11 @@ package definitions
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"weida/broker/control"
+	"weida/internal/rabbitspec"
 )
 
 // clientBuilder makes the spec of one client. It grants nothing that the user may not do in RabbitMQ.
@@ -13,43 +15,63 @@ type clientBuilder struct {
 	*converter
 	subject string
 	spec    control.ClientSpec
+	cut     int // the permissions beyond the limits of a client
 }
 
 // right is the names in a virtual host for which a user may do something.
 type right struct {
+	key     string            // rights with the same key are equal
 	entries []entry           // all their names are in the right
+	parts   []string          // every name in the right contains one of them
 	matches func(string) bool // decides for any name
+	flaw    string            // why the entries are not the whole expression, or ""
 }
 
-var everyName = right{[]entry{{prefix: true}}, func(string) bool { return true }}
+// permitted returns the right that the expression of a permission gives.
+func (c *converter) permitted(source string) right {
+	r, known := c.rights[source]
+	if known {
+		return r
+	}
+	p, ok := compilePattern(cmp.Or(source, "^$")) // RabbitMQ reads the empty expression in this way
+	r, complete := p.right(strconv.Quote(source))
+	if !ok {
+		r.flaw = "cannot be evaluated, and grants nothing"
+	} else if !complete {
+		r.flaw = "is no name or prefix; it gets only the names in the file that match"
+	}
+	c.rights[source] = r
+	return r
+}
 
 // grant adds a user's permissions in one virtual host.
-func (b *clientBuilder) grant(h *host, p permission) {
+func (b *clientBuilder) grant(h *host, p permission, topics []topicPermission) {
 	configure, write, read := b.rightOf(h, "configure", p.configure), b.rightOf(h, "write", p.write),
 		b.rightOf(h, "read", p.read)
 	// Admin also makes a resource the target of bindings, for which RabbitMQ wants write.
 	admin := configure.and(write)
-	if !admin.includes(configure, slices.Concat(h.queues, h.exchanges)) {
+	if slices.ContainsFunc(configure.entries, func(e entry) bool { return !admin.has(e) }) ||
+		!admin.includes(configure, &h.queues) || !admin.includes(configure, &h.exchanges) {
 		b.noteIn(h, "it gets admin only where it has both configure and write, because admin also allows binding")
 	}
-	if !admin.includes(right{matches: read.matches}, h.queues) {
+	if !admin.includes(read, &h.queues) {
 		b.noteIn(h, "it cannot purge the queues that it may only read, because a purge needs admin")
 	}
 	s, x := &b.spec, &b.spec.Exchanges
 	if write.matches(control.DefaultExchange) { // that exchange reaches every queue
-		s.Publish = append(s.Publish, b.list(h, everyName, h.queues)...)
+		s.Publish = append(s.Publish, b.list(h, b.permitted(".*"), &h.queues)...)
 	}
-	s.Consume = append(s.Consume, b.list(h, read, h.queues)...)
-	s.Admin = append(s.Admin, b.list(h, admin, h.queues)...)
-	for _, t := range b.file.topicPermissions {
-		if t.user == p.user && t.host == p.host && t.exchange != "" {
+	s.Consume = append(s.Consume, b.list(h, read, &h.queues)...)
+	s.Admin = append(s.Admin, b.list(h, admin, &h.queues)...)
+	for _, t := range topics {
+		if t.host == p.host && t.exchange != "" {
 			write = b.restrict(h, write, t.exchange, t.write, "publish")
 			read = b.restrict(h, read, t.exchange, t.read, "consume")
 		}
 	}
-	x.Publish = append(x.Publish, b.list(h, write, h.exchanges)...)
-	x.Consume = append(x.Consume, b.list(h, read, h.exchanges)...)
-	x.Admin = append(x.Admin, b.list(h, admin, h.exchanges)...)
+	x.Publish = append(x.Publish, b.list(h, write, &h.exchanges)...)
+	x.Consume = append(x.Consume, b.list(h, read, &h.exchanges)...)
+	x.Admin = append(x.Admin, b.list(h, admin, &h.exchanges)...)
 }
 
 func (b *clientBuilder) noteIn(h *host, format string, args ...any) {
@@ -57,34 +79,24 @@ func (b *clientBuilder) noteIn(h *host, format string, args ...any) {
 }
 
 func (b *clientBuilder) rightOf(h *host, action, source string) right {
-	p, ok := compilePattern(cmp.Or(source, "^$")) // RabbitMQ reads the empty expression in this way
-	entries, complete := p.entries()
-	if !ok {
-		b.noteIn(h, "%s %s cannot be evaluated, and grants nothing", action, shown(source))
-	} else if !complete {
-		b.noteIn(h, "%s %s is no name or prefix; it gets only the names in the file that match", action, shown(source))
+	r := b.permitted(source)
+	if r.flaw != "" {
+		b.noteIn(h, "%s %s %s", action, shown(source), r.flaw)
 	}
-	return right{entries, p.matches}
-}
-
-// allows reports whether the expression of a permission matches a name.
-func allows(source, name string) bool {
-	p, _ := compilePattern(cmp.Or(source, "^$"))
-	return p.matches(name)
+	return r
 }
 
 // restrict takes an exchange out of a right, unless its topic permission allows every routing key.
 func (b *clientBuilder) restrict(h *host, r right, exchange, keys, action string) right {
-	p, _ := compilePattern(cmp.Or(keys, "^$"))
-	entries, _ := p.entries()
-	if slices.Contains(entries, entry{prefix: true}) && p.matches("") || !r.matches(exchange) {
+	if allowed := b.permitted(keys); allowed.has(entry{prefix: true}) && allowed.matches("") || !r.matches(exchange) {
 		return r
 	}
 	b.noteIn(h, "it gets no %s on the exchange %s, and no prefix that covers it, because a topic permission limits the "+
 		"keys to %s", action, shown(exchange), shown(keys))
 	return right{
-		slices.DeleteFunc(slices.Clone(r.entries), func(e entry) bool { return e.covers(entry{text: exchange}) }),
-		func(name string) bool { return name != exchange && r.matches(name) },
+		key: r.key + "-" + strconv.Quote(exchange), parts: r.parts,
+		entries: slices.DeleteFunc(slices.Clone(r.entries), func(e entry) bool { return e.covers(entry{text: exchange}) }),
+		matches: func(name string) bool { return name != exchange && r.matches(name) },
 	}
 }
 
@@ -98,38 +110,87 @@ func (r right) and(other right) right {
 	entries := slices.DeleteFunc(slices.Concat(r.entries, other.entries), func(e entry) bool {
 		return !r.has(e) || !other.has(e)
 	})
-	return right{entries, func(name string) bool { return r.matches(name) && other.matches(name) }}
+	both := right{key: r.key + "&" + other.key, entries: entries, parts: r.parts}
+	if slices.Contains(r.parts, "") {
+		both.parts = other.parts
+	}
+	both.matches = func(name string) bool { return r.matches(name) && other.matches(name) }
+	return both
 }
 
-// includes reports whether r has the entries of another right, and those of the names that are in it.
-func (r right) includes(other right, names []string) bool {
-	return !slices.ContainsFunc(other.entries, func(e entry) bool { return !r.has(e) }) &&
-		!slices.ContainsFunc(names, func(name string) bool { return other.matches(name) && !r.matches(name) })
+// includes reports whether r has those of the names that are in another right.
+func (r right) includes(other right, names *nameSet) bool {
+	return len(names.matching(r.and(other))) == len(names.matching(other))
 }
 
-// list returns a right as a list of permissions. names are the host's queues or exchanges. They stand in for what no
-// entry expresses.
-func (b *clientBuilder) list(h *host, r right, names []string) (list []string) {
+// permissionList is a right as the permissions of a client.
+type permissionList struct {
+	patterns []string // at most as many as a client may have
+	cut      int      // the further ones
+	notes    []string
+}
+
+// listKey identifies a permissionList. Many users have the same right.
+type listKey struct {
+	names *nameSet
+	right string
+}
+
+// list returns a right on the host's queues or exchanges as permissions.
+func (b *clientBuilder) list(h *host, r right, names *nameSet) []string {
+	l, known := b.lists[listKey{names, r.key}]
+	if !known {
+		l = b.newList(h, r, names)
+		b.lists[listKey{names, r.key}] = l
+	}
+	for _, note := range l.notes {
+		b.noteIn(h, "%s", note)
+	}
+	b.cut += l.cut
+	return l.patterns
+}
+
+// newList lets the names stand in for what no entry expresses.
+func (c *converter) newList(h *host, r right, names *nameSet) (l permissionList) {
 	var prefixes []entry
 	add := func(e entry) {
-		if slices.ContainsFunc(prefixes, func(p entry) bool { return p.covers(e) }) || !b.isGrantable(h, e) {
+		if e == (entry{text: control.DefaultExchange}) || // the permissions on queues stand for it
+			slices.ContainsFunc(prefixes, func(p entry) bool { return p.covers(e) }) {
 			return
 		}
-		if list = append(list, h.prefix+e.text); e.prefix {
-			list[len(list)-1] += "*"
-			prefixes = append(prefixes, e)
+		granted, note := c.review(h, e)
+		if note != "" {
+			l.notes = append(l.notes, note)
+		}
+		if granted && e.prefix {
+			l.patterns, prefixes = append(l.patterns, h.prefix+e.text+"*"), append(prefixes, e)
+		} else if granted {
+			l.patterns = append(l.patterns, h.prefix+e.text)
 		}
 	}
+	serverNames := entry{rabbitspec.ServerNamePrefix, true}
 	for _, e := range slices.SortedFunc(slices.Values(r.entries), widestFirst) {
-		add(e)
-	}
-	for _, name := range names {
-		if r.matches(name) {
-			add(entry{text: name})
+		if names != &h.queues || !reachesReplyQueues(h, e) {
+			add(e)
+		} else if e.covers(serverNames) {
+			add(serverNames)
 		}
 	}
-	slices.Sort(list)
-	return slices.Compact(list)
+	for _, name := range names.matching(r) {
+		add(entry{text: name})
+	}
+	slices.Sort(l.patterns)
+	l.patterns = slices.Compact(l.patterns)
+	l.cut = max(len(l.patterns)-control.PermissionsMax, 0)
+	l.patterns = l.patterns[:len(l.patterns)-l.cut]
+	return l
+}
+
+// reachesReplyQueues reports whether an entry is meant for the server's names, and covers queues of the nodes. Of the
+// server's names, a user of RabbitMQ can use only those with rabbitspec.ServerNamePrefix.
+func reachesReplyQueues(h *host, e entry) bool {
+	replies := entry{rabbitspec.ReplyQueuePrefix, true}
+	return h.prefix == "" && strings.HasPrefix(e.text, "amq") && (e.covers(replies) || replies.covers(e))
 }
 
 func widestFirst(a, b entry) int {
@@ -142,26 +203,24 @@ func widestFirst(a, b entry) int {
 	return cmp.Compare(rank(a), rank(b))
 }
 
-// isGrantable reports whether a permission for an entry covers only that entry, and only in its virtual host.
-func (b *clientBuilder) isGrantable(h *host, e entry) bool {
-	full := h.prefix + e.text
-	switch {
-	case e == entry{text: control.DefaultExchange}: // the permissions on queues stand for it
-	case full == "" && !b.o.SoleHost:
-		hint := ""
-		if !b.hosts.hasPrefixes() {
-			hint = "; --sole-vhost grants *"
-		}
-		b.noteIn(h, "it gets only the names in the file, because * would cover other virtual hosts too%s", hint)
-	case e.prefix && !b.hosts.ownsAll(h, e.text):
-		b.noteIn(h, "it gets only the names in the file, because %s would cover another virtual host", shown(full+"*"))
-	case !b.hosts.owns(h, e.text):
-		b.noteIn(h, "it gets no permission on %s, which belongs to another virtual host", shown(full))
-	case strings.Contains(full, "*") ||
-		control.ValidateQueue(full+"*", control.QueueSpec{}) != nil:
-		b.noteIn(h, "it gets no permission on %s, which a permission cannot name", shown(full))
-	default:
-		return true
+// review grants an entry if its permission covers only that entry, and only in its virtual host.
+func (c *converter) review(h *host, e entry) (granted bool, note string) {
+	const onlyNames = "it gets only the names in the file, because "
+	switch full := h.prefix + e.text; {
+	case full == "" && c.o.SoleHost:
+	case full == "" && c.hosts.hasPrefixes():
+		return false, onlyNames + "* would cover other virtual hosts too"
+	case full == "" && (c.o.OtherHosts || c.file.ofOneHost):
+		return false, onlyNames + "* would cover other virtual hosts too; --sole-vhost grants *"
+	case full == "":
+		return true, "it gets *, because the file has no other virtual host; if the cluster will have one, pass " +
+			"--sole-vhost=false"
+	case e.prefix && !c.hosts.ownsAll(h, e.text):
+		return false, onlyNames + shown(full+"*") + " would cover another virtual host"
+	case !c.hosts.owns(h, e.text):
+		return false, "it gets no permission on " + shown(full) + ", which belongs to another virtual host"
+	case strings.Contains(full, "*") || control.ValidateQueue(full+"*", control.QueueSpec{}) != nil:
+		return false, "it gets no permission on " + shown(full) + ", which a permission cannot name"
 	}
-	return false
+	return true, ""
 }

@@ -79,7 +79,8 @@ func TestPrefixesStayInTheirVirtualHost(t *testing.T) {
 		sole              bool
 		want              string
 	}{
-		{"/", ".*", "/", false, "shop1"},
+		{"/", ".*", "/", false, "*"},
+		{"/", ".*", "eu", false, "shop1"},
 		{"/", ".*", "/", true, "*"},
 		{"/", "^shop", "eu", false, "shop*"},
 		{"/", "^shop", "shop-eu", false, "shop1"},
@@ -116,7 +117,7 @@ func TestLongListsAreCut(t *testing.T) {
 	for i := range control.PermissionsMax + 4 {
 		names = append(names, fmt.Sprint("q", i))
 	}
-	spec, r := clientOf(t, permission{host: "/", read: ".*"}, queuesIn("/", names...), Options{})
+	spec, r := clientOf(t, permission{host: "/", read: ".*"}, queuesIn("/", names...), Options{OtherHosts: true})
 	if invalid := control.ValidateClient("u", spec); invalid != nil {
 		t.Error(invalid)
 	}
@@ -130,4 +131,44 @@ func TestUserWhoOnlyReads(t *testing.T) {
 		t.Errorf("the exchanges are %+v", r.Exchanges)
 	}
 	wantNotes(t, r, "cannot purge")
+}
+
+// The export of one virtual host does not show that there is no other.
+func TestStarNeedsAFileWithAllHosts(t *testing.T) {
+	spec, r := clientOf(t, permission{host: "/", read: ".*"}, `"queues":[{"name":"jobs"}]`, Options{})
+	if got := strings.Join(spec.Consume, " "); got != "jobs" {
+		t.Errorf("got %q", got)
+	}
+	wantNotes(t, r, "--sole-vhost grants *")
+}
+
+func TestServerNamesLeaveOutTheReplyQueues(t *testing.T) {
+	for expression, want := range map[string]string{
+		`^amq\.`: "amq.gen-*", `^amq`: "amq.gen-*", `^amq\.gen.*`: "amq.gen*", `^amq\.re`: "", `^amq\.replies-A`: "",
+	} {
+		p := permission{host: "/", configure: expression, write: expression, read: expression}
+		spec, _ := clientOf(t, p, queuesIn("/", "jobs"), Options{})
+		if strings.Join(spec.Admin, " ") != want || strings.Join(spec.Consume, " ") != want {
+			t.Errorf("%s: got %+v, want %q", expression, spec, want)
+		}
+	}
+}
+
+// Each test of a name allocates, so the allocations count the work.
+func TestWorkGrowsWithTheFile(t *testing.T) {
+	work := func(n int) float64 {
+		var queues, permissions []string
+		for i := range n {
+			host := []string{"/", "shop", fmt.Sprint("own", i)}[i%3]
+			own := fmt.Sprintf([]string{`^app%d\.`, `^app%d\.jobs$`, `app%d\.`, `^app%d\.[a-z]+$`}[i%4], i)
+			queues = append(queues, fmt.Sprintf(`{"vhost":%q,"name":"app%d.jobs"}`, host, i))
+			permissions = append(permissions, fmt.Sprintf(`{"user":"u%d","vhost":%q,"configure":%q,"write":".*","read":%q}`,
+				i, host, own, []string{own, "^$"}[i%2]))
+		}
+		text := `{"queues":[` + strings.Join(queues, ",") + `],"permissions":[` + strings.Join(permissions, ",") + "]}"
+		return testing.AllocsPerRun(1, func() { convert(t, text, Options{}) })
+	}
+	if small, large := work(100), work(1000); large > 11*small {
+		t.Errorf("100 users and queues take %.0f allocations, and 1,000 take %.0f", small, large)
+	}
 }

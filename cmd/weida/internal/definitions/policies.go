@@ -29,10 +29,9 @@ var foreignKeys = map[string][]string{
 }
 
 // carriedKeys are the keys of a policy that become fields of a spec, or that ask for what every queue does.
-var carriedKeys = []string{
-	keyTTL, keyConsumerTimeout, keyExpires, keyMaxLength, keyMaxLengthBytes, keyDeliveryLimit, keyOverflow,
-	keyDeadLetterExchange, keyDeadLetterKey, keyAlternate, "dead-letter-strategy",
-}
+var carriedKeys = append([]string{
+	keyOverflow, keyDeadLetterExchange, keyDeadLetterKey, keyAlternate, "dead-letter-strategy",
+}, limitKeys...)
 
 type compiledPolicy struct {
 	policy
@@ -114,14 +113,6 @@ func firstSet(values ...document.Value) document.Value {
 		}
 	}
 	return document.Value{}
-}
-
-// optionalText returns a string, or "" for a null.
-func optionalText(v document.Value) (string, error) {
-	if !v.IsNull() && v.Kind() != document.String {
-		return "", v.Expected("a string")
-	}
-	return v.Text(), nil
 }
 
 // isVersion3 reports whether RabbitMQ 3 has written the file.

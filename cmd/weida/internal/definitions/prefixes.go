@@ -31,25 +31,42 @@ const (
 	classMax  = 16 // characters of a class that is spelled out
 )
 
-// entries returns names and prefixes that the pattern matches in full. complete says that it matches nothing else.
-func (p pattern) entries() (list []entry, complete bool) {
-	if p.re == nil || len(p.excluded) > 0 {
-		return nil, p.re == nil
+// right returns the names that the pattern matches. complete says that it matches nothing but the entries.
+func (p pattern) right(key string) (r right, complete bool) {
+	r = right{key: key, matches: p.matches}
+	if p.re == nil {
+		return r, true
 	}
-	tree, err := syntax.Parse(p.re.String(), syntax.Perl)
-	if err != nil {
-		return nil, false
+	shapes := []string{opaque}
+	if tree, err := syntax.Parse(p.re.String(), syntax.Perl); err == nil {
+		shapes = shapesOf(tree)
 	}
 	complete = true
-	for _, shape := range shapesOf(tree) {
+	for _, shape := range shapes {
 		switch e, ok := entryOf(shape); {
-		case !ok:
+		case !ok || len(p.excluded) > 0:
 			complete = false
-		case e != entry{}: // no name is empty
-			list = append(list, e)
+		case e == entry{}: // no name is empty
+			continue
+		default:
+			r.entries = append(r.entries, e)
+		}
+		r.parts = append(r.parts, longestLiteral(shape))
+	}
+	return r, complete
+}
+
+// longestLiteral returns the longest run of literal bytes in a shape.
+func longestLiteral(shape string) string {
+	var longest, run []byte
+	for _, r := range shape {
+		if r >= 256 {
+			run = nil
+		} else if run = append(run, byte(r)); len(run) > len(longest) {
+			longest = run
 		}
 	}
-	return list, complete
+	return string(longest)
 }
 
 func shapesOf(re *syntax.Regexp) (shapes []string) {

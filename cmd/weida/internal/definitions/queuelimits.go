@@ -4,23 +4,24 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"time"
 
-	"weida/broker/control"
-	"weida/internal/cluster/feature"
+	"weida/internal/rabbitspec"
 	"weida/internal/text/input"
 	"weida/internal/text/input/document"
 )
 
-// This file sets the times, the lengths and the delivery limit of a queue.
+// This file applies the policies to the times, the lengths and the delivery limit of a queue.
 
 // unlimited is the value of a limit that is not set.
 const unlimited = math.MaxUint64
 
+// limitKeys are the keys of which the lowest value counts.
+var limitKeys = []string{keyTTL, keyConsumerTimeout, keyExpires, keyMaxLength, keyMaxLengthBytes, keyDeliveryLimit}
+
 // The values of overflow.
 const (
 	dropHead         = "drop-head"
-	rejectPublish    = "reject-publish"
+	rejectPublish    = rabbitspec.RejectPublish
 	rejectPublishDLX = "reject-publish-dlx"
 )
 
@@ -36,8 +37,8 @@ func limitOf(key string, v document.Value) (uint64, error) {
 	return n, nil
 }
 
-// limit returns the lowest of the argument and the policies, as RabbitMQ does. A value above most is none.
-func (b *queueBuilder) limit(key string, most uint64) (uint64, error) {
+// limit returns the lowest of the argument and the policies, as RabbitMQ does.
+func (b *queueBuilder) limit(key string) (uint64, error) {
 	var values []uint64
 	for _, v := range []document.Value{b.argument(key), b.policy.Field(key), b.operator.Field(key)} {
 		n, err := limitOf(key, v)
@@ -49,10 +50,6 @@ func (b *queueBuilder) limit(key string, most uint64) (uint64, error) {
 	n := slices.Min(values)
 	if !b.argument(key).IsNull() && n != values[0] && b.overruled(key, b.argument(key).Text(), strconv.FormatUint(n, 10)) {
 		n = values[0]
-	}
-	if n > most && n != unlimited {
-		b.remark("%s is left out, because it is above %d", key, most)
-		return unlimited, nil
 	}
 	return n, nil
 }
@@ -68,43 +65,41 @@ func (b *queueBuilder) overruled(key, stated, policy string) (keep bool) {
 	return b.o.KeepArguments
 }
 
-func (b *queueBuilder) setTimes() error {
-	for _, t := range []struct {
-		key   string
-		field *control.Duration
-	}{
-		{keyTTL, &b.spec.Delivery.TTL},
-		{keyConsumerTimeout, &b.spec.Delivery.AckTimeout},
-		{keyExpires, &b.spec.Lifetime.Expires},
-	} {
-		n, err := b.limit(t.key, feature.LongTimeMaxMS)
+// stateLimits must follow stateOverflow, on which the lowest lengths depend.
+func (b *queueBuilder) stateLimits() error {
+	for _, key := range limitKeys {
+		n, err := b.limit(key)
 		if err != nil {
 			return err
 		}
-		if n != unlimited {
-			*t.field = control.Duration(max(time.Duration(n)*time.Millisecond, control.DelayMin))
+		b.omit(key)
+		switch least, most := b.declare.Range("x-" + key); {
+		case n > uint64(most):
+			if n != unlimited {
+				b.remark("%s is left out, because it is above %d", key, most)
+			}
+			if key == keyDeliveryLimit && !b.argument(key).IsNull() { // the queue still counts deliveries
+				b.state(key, rabbitspec.Integer, "-1")
+			}
+		case int64(n) < least:
+			b.remark("%s is raised from %d to %d, and a declare with the former is refused", key, n, least)
+			b.state(key, rabbitspec.Integer, strconv.FormatInt(least, 10))
+		default:
+			b.state(key, rabbitspec.Integer, strconv.FormatUint(n, 10))
 		}
 	}
 	return nil
 }
 
-func (b *queueBuilder) setDeliveryLimit() error {
-	n, err := b.limit(keyDeliveryLimit, control.AttemptsMax-1)
-	if err == nil && n != unlimited {
-		b.spec.Delivery.MaxAttempts = n + 1 // RabbitMQ counts redeliveries
-	}
-	return err
-}
-
-// rejects reports whether a full queue refuses messages. In a quorum queue, a policy wins over the argument.
-func (b *queueBuilder) rejects() (bool, error) {
+// stateOverflow settles whether a full queue refuses messages. In a quorum queue, a policy wins over the argument.
+func (b *queueBuilder) stateOverflow() error {
 	stated, v := b.argument(keyOverflow), b.setting(keyOverflow)
 	if b.queueType == quorum {
 		v = firstSet(b.operator.Field(keyOverflow), b.policy.Field(keyOverflow), stated)
 	}
 	for _, one := range []document.Value{stated, v} {
 		if !one.IsNull() && !slices.Contains([]string{dropHead, rejectPublish, rejectPublishDLX}, one.Text()) {
-			return false, one.Expected("drop-head, reject-publish or reject-publish-dlx")
+			return one.Expected("drop-head, reject-publish or reject-publish-dlx")
 		}
 	}
 	statesLength := !firstSet(b.argument(keyMaxLength), b.argument(keyMaxLengthBytes)).IsNull()
@@ -118,38 +113,25 @@ func (b *queueBuilder) rejects() (bool, error) {
 	if v.Text() == rejectPublishDLX {
 		b.remark("a message that it refuses is no dead letter")
 	}
-	return !v.IsNull() && v.Text() != dropHead, nil
-}
-
-func (b *queueBuilder) setLengths() error {
-	rejects, err := b.rejects()
-	if err != nil {
-		return err
-	}
-	for _, l := range []struct {
-		key            string
-		drops, refuses *uint64
-		least          uint64 // of refuses
-	}{
-		{keyMaxLength, &b.spec.Delivery.MaxLength, &b.spec.Limits.Messages, 1},
-		{keyMaxLengthBytes, &b.spec.Delivery.MaxLengthBytes, &b.spec.Limits.Bytes, control.MessageOverhead},
-	} {
-		n, err := b.limit(l.key, math.MaxInt64-control.MessageOverhead)
-		if err != nil {
-			return err
-		}
-		if n == unlimited {
-			continue
-		}
-		if rejects {
-			if *l.refuses = max(n, l.least); n < l.least {
-				b.remark("%s is raised from %d to %d, and a declare with the former is refused", l.key, n, l.least)
-			}
-		}
-		// A declare that does not itself ask for refusals is compared with drops. The queue is full before it drops.
-		if !rejects || !b.argument(l.key).IsNull() && b.argument(keyOverflow).Text() != rejectPublish {
-			*l.drops = max(n, 1)
-		}
+	if b.omit(keyOverflow); !v.IsNull() && v.Text() != dropHead {
+		b.state(keyOverflow, rabbitspec.String, rejectPublish)
 	}
 	return nil
+}
+
+// matchStatedLengths serves an application that states a length and not the refusals that its queue has. Its declare
+// is compared with the lengths at which a queue drops messages. The queue is full before it drops.
+func (b *queueBuilder) matchStatedLengths() error {
+	if b.argument(keyOverflow).Text() == rejectPublish {
+		return nil
+	}
+	b.omit(keyOverflow)
+	dropping, err := b.declare.Spec(b.in.prefix)
+	if !b.argument(keyMaxLength).IsNull() {
+		b.spec.Delivery.MaxLength = dropping.Delivery.MaxLength
+	}
+	if !b.argument(keyMaxLengthBytes).IsNull() {
+		b.spec.Delivery.MaxLengthBytes = dropping.Delivery.MaxLengthBytes
+	}
+	return err
 }

@@ -2,6 +2,7 @@ package definitions
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/rabbitspec"
 	"weida/internal/text/input/document"
 )
 
@@ -23,24 +25,16 @@ const (
 	keyOverflow           = "overflow"
 	keyDeadLetterExchange = "dead-letter-exchange"
 	keyDeadLetterKey      = "dead-letter-routing-key"
-	keyAlternate          = "alternate-exchange"
+	keyAlternate          = rabbitspec.AlternateExchange
 )
 
-// mappedArguments are those that the AMQP listener does not record as ignored, without "x-".
-var mappedArguments = []string{
-	keyTTL, keyConsumerTimeout, keyExpires, keyMaxLength, keyMaxLengthBytes, keyDeliveryLimit, keyOverflow,
-	keyDeadLetterExchange, keyDeadLetterKey, "single-active-consumer", "queue-type", "quorum-initial-group-size",
-}
-
-// refusedArguments are those with which the AMQP listener refuses a declare, unless they are false.
-var refusedArguments = []string{"x-max-age", "x-stream-max-segment-size-bytes", "x-message-deduplication"}
-
-// queueBuilder makes the spec of one queue.
+// queueBuilder makes the spec of one queue. It writes the policies into the arguments, and translates that declare.
 type queueBuilder struct {
 	*converter
 	queue
 	in               *host
 	policy, operator document.Value // their definitions
+	declare          rabbitspec.Queue
 	spec             control.QueueSpec
 }
 
@@ -65,11 +59,11 @@ func (c *converter) convertQueues() error {
 		if b.queueType == quorum && b.setting(keyDeliveryLimit).IsNull() {
 			unlimited++
 		}
-		h.queues = append(h.queues, q.name)
+		h.queues.sorted = append(h.queues.sorted, q.name)
 		c.Queues = append(c.Queues, manifest.Resource[control.QueueSpec]{Name: h.prefix + q.name, Spec: b.spec})
 	}
 	for _, h := range c.hosts.byPrefix {
-		slices.Sort(h.queues)
+		slices.Sort(h.queues.sorted)
 	}
 	if unlimited > 0 && !c.file.isVersion3() {
 		c.note(wording.Amount(unlimited, "quorum queue"), "no delivery limit is set; RabbitMQ 4 then uses 20, and weida none")
@@ -112,60 +106,70 @@ func (b *queueBuilder) setting(key string) document.Value {
 func (b *queueBuilder) build() error {
 	b.policy = b.definitionFor(b.in, b.queueType, b.name, false)
 	b.operator = b.definitionFor(b.in, b.queueType, b.name, true)
-	b.spec = control.QueueSpec{
-		Replicas: b.o.Replicas, Durability: control.Written, Lifetime: control.Lifetime{AutoDelete: b.autoDelete},
-		OmitDeliveryCount: b.queueType != quorum && b.argument(keyDeliveryLimit).IsNull(),
-	}
-	if b.durable {
-		b.spec.Durability = control.Flushed
-	}
-	single := b.argument("single-active-consumer")
-	if !single.IsNull() && single.Kind() != document.Boolean {
+	b.declare = rabbitspec.Queue{Durable: b.durable, AutoDelete: b.autoDelete, Arguments: argumentsOf(b.arguments)}
+	b.state("queue-type", rabbitspec.String, b.queueType)
+	if single := b.argument("single-active-consumer"); single.IsNull() {
+		b.omit("single-active-consumer")
+	} else if single.Kind() != document.Boolean {
 		return single.Expected("true or false")
 	}
-	b.spec.Delivery.SingleActiveConsumer = single.Text() == "true"
 	if size := b.argument("quorum-initial-group-size"); !size.IsNull() && size.Text() != strconv.Itoa(b.o.Replicas) {
 		b.remark("x-quorum-initial-group-size is %s, and --replicas gives it %d", shown(size.Text()), b.o.Replicas)
 	}
-	b.setIgnored()
-	return cmp.Or(b.setTimes(), b.setLengths(), b.setDeliveryLimit(), b.setDeadLetters())
-}
-
-func (b *queueBuilder) setIgnored() {
-	var ignored []string
-	for _, name := range b.arguments.Keys() {
-		switch key, prefixed := strings.CutPrefix(name, "x-"); {
-		case prefixed && slices.Contains(mappedArguments, key):
-		case !slices.Contains(refusedArguments, name):
-			ignored = append(ignored, name)
-		case b.arguments.Field(name).Text() != "false":
-			b.remark("%s is left out, and a declare with it is refused", name)
-		}
-	}
-	if b.spec.IgnoredArguments = describeIgnored(b.arguments, ignored); len(ignored) > 0 {
-		b.remark("these arguments have no effect: %s", shorten(b.spec.IgnoredArguments))
-	}
-}
-
-func (b *queueBuilder) setDeadLetters() error {
-	keyValue := b.setting(keyDeadLetterKey)
-	exchange, err := optionalText(b.setting(keyDeadLetterExchange))
-	key, keyErr := optionalText(keyValue)
-	if err = cmp.Or(err, keyErr); err != nil || b.setting(keyDeadLetterExchange).IsNull() {
+	b.omit("quorum-initial-group-size")
+	if err := cmp.Or(b.stateOverflow(), b.stateLimits(), b.stateDeadLetters()); err != nil {
 		return err
 	}
-	p, prefix, emptyKey := &b.spec.Delivery, b.in.prefix, !keyValue.IsNull() && key == ""
-	switch target := cmp.Or(exchange, key); {
-	case !b.hosts.owns(b.in, target):
-		b.remark("its dead letters are dropped, because the name %s belongs to another virtual host", shown(target))
-		return nil
-	case exchange != "":
-		p.DeadLetterExchange, p.DeadLetterRoutingKey, p.DeadLetterEmptyKey = prefix+exchange, key, emptyKey
-	case key == "":
-		p.DeadLetterExchange, p.DeadLetterEmptyKey = prefix+control.DefaultExchange, emptyKey
-	default:
-		p.DeadLetterQueue = prefix + key
+	if err := b.translate(); err != nil {
+		return err
 	}
-	b.spec.VirtualHost = cmp.Or(strings.TrimSuffix(prefix, "/"), "/")
+	b.spec.Replicas = b.o.Replicas
+	if b.spec.IgnoredArguments != "" {
+		b.remark("these arguments have no effect: %s", shorten(b.spec.IgnoredArguments))
+	}
+	return b.matchStatedLengths()
+}
+
+// omit removes the argument of a key from the declare.
+func (b *queueBuilder) omit(key string) {
+	b.declare.Arguments = b.declare.Arguments.Without("x-" + key)
+}
+
+// state sets the argument of a key in the declare.
+func (b *queueBuilder) state(key string, kind rabbitspec.Kind, text string) {
+	b.omit(key)
+	b.declare.Arguments = append(b.declare.Arguments, rabbitspec.Argument{Name: "x-" + key, Kind: kind, Text: text})
+}
+
+// translate sets the spec. It leaves out the arguments that the AMQP listener refuses.
+func (b *queueBuilder) translate() (err error) {
+	for {
+		b.spec, err = b.declare.Spec(b.in.prefix)
+		refused, ok := errors.AsType[*rabbitspec.ArgumentError](err)
+		if !ok {
+			return err
+		}
+		b.remark("%s is left out, and a declare with it is refused", refused.Name)
+		b.declare.Arguments = b.declare.Arguments.Without(refused.Name)
+	}
+}
+
+func (b *queueBuilder) stateDeadLetters() error {
+	exchange := b.setting(keyDeadLetterExchange)
+	target := cmp.Or(exchange.Text(), b.setting(keyDeadLetterKey).Text())
+	foreign := !exchange.IsNull() && !b.hosts.owns(b.in, target)
+	if foreign {
+		b.remark("its dead letters are dropped, because the name %s belongs to another virtual host", shown(target))
+	}
+	for _, key := range []string{keyDeadLetterExchange, keyDeadLetterKey} {
+		switch v := b.setting(key); {
+		case !v.IsNull() && v.Kind() != document.String:
+			return v.Expected("a string")
+		case v.IsNull() || exchange.IsNull() || foreign:
+			b.omit(key)
+		default:
+			b.state(key, rabbitspec.String, v.Text())
+		}
+	}
 	return nil
 }

@@ -20,11 +20,15 @@ func (c *converter) convertUsers() {
 		granted[p.user] = append(slices.DeleteFunc(granted[p.user], replaced), p)
 		users = append(users, user{name: p.user}) // the file need not list it
 	}
+	topics := make(map[string][]topicPermission)
+	for _, t := range c.file.topicPermissions {
+		topics[t.user] = append(topics[t.user], t)
+	}
 	seen := make(map[string]bool)
 	for _, u := range users {
 		if !seen[u.name] {
 			seen[u.name] = true
-			c.convertUser(u, granted[u.name])
+			c.convertUser(u, granted[u.name], topics[u.name])
 		}
 	}
 	if len(c.Clients) > 0 {
@@ -32,7 +36,7 @@ func (c *converter) convertUsers() {
 	}
 }
 
-func (c *converter) convertUser(u user, permissions []permission) {
+func (c *converter) convertUser(u user, permissions []permission, topics []topicPermission) {
 	b := &clientBuilder{converter: c, subject: wording.Resource(control.KindClient, u.name)}
 	b.spec.Fingerprint = unusableFingerprint(u.name)
 	if invalid := control.ValidateClient(u.name, b.spec); invalid != nil {
@@ -48,7 +52,7 @@ func (c *converter) convertUser(u user, permissions []permission) {
 	}
 	for _, p := range permissions {
 		if h := c.hosts.byName[p.host]; h != nil {
-			b.grant(h, p)
+			b.grant(h, p, topics)
 		}
 	}
 	if b.fit() == 0 {
@@ -66,7 +70,7 @@ func unusableFingerprint(name string) string {
 
 // fit cuts the lists to the limits of a client, and returns how many entries remain. Messages come before admin.
 func (b *clientBuilder) fit() (entries int) {
-	s, size, cut := &b.spec, 0, 0
+	s, size, cut := &b.spec, 0, b.cut
 	for _, list := range []*[]string{
 		&s.Consume, &s.Exchanges.Publish, &s.Publish, &s.Exchanges.Consume, &s.Admin, &s.Exchanges.Admin,
 	} {

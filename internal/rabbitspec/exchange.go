@@ -1,0 +1,83 @@
+package rabbitspec
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weida/broker/control"
+	"weida/internal/protocol/routing"
+)
+
+// AlternateExchange is the only argument of an exchange that has an effect.
+const AlternateExchange = "alternate-exchange"
+
+// StandardExchanges are those that every virtual host of RabbitMQ has without a declare.
+var StandardExchanges = map[string]control.ExchangeType{
+	"amq.direct": control.ExchangeDirect, "amq.fanout": control.ExchangeFanout, "amq.topic": control.ExchangeTopic,
+	"amq.headers": control.ExchangeHeaders, "amq.match": control.ExchangeHeaders,
+}
+
+// Exchange is the declare of an exchange.
+type Exchange struct {
+	Name, Type                    string
+	Durable, AutoDelete, Internal bool
+	Arguments                     Arguments
+}
+
+// HasKnownType reports whether weida has the exchange's type.
+func (e Exchange) HasKnownType() bool {
+	spec := control.ExchangeSpec{Type: control.ExchangeType(e.Type)}
+	return e.Type != "" && control.ValidateExchange(e.Name, spec) == nil
+}
+
+// Spec returns the spec of the exchange in the virtual host with a prefix.
+func (e Exchange) Spec(prefix string) (control.ExchangeSpec, error) {
+	spec := control.ExchangeSpec{
+		Type: control.ExchangeType(e.Type), AutoDelete: e.AutoDelete, Transient: !e.Durable, Internal: e.Internal,
+		IgnoredArguments: describeIgnored(e.Arguments.Without(AlternateExchange)),
+	}
+	switch alternate, stated := e.Arguments.Get(AlternateExchange); {
+	case !e.HasKnownType():
+		return spec, fmt.Errorf("the exchange type %.100q is not supported; use direct, fanout, topic or headers", e.Type)
+	case stated && alternate.Kind != String:
+		return spec, &ArgumentError{alternate, errNoString.Error()}
+	case alternate.Text != "":
+		spec.AlternateExchange = prefix + alternate.Text
+	}
+	return spec, nil
+}
+
+// CompareExchange returns the first difference between an exchange and the spec of a declare, or nil.
+func CompareExchange(name string, have, want control.ExchangeSpec) error {
+	switch {
+	case have.Type != want.Type:
+		return differs("exchange", name, "type", have.Type, want.Type)
+	case have.Transient && !want.Transient: // a durable exchange serves a client that asks for less
+		return differs("exchange", name, "durable", false, true)
+	case have.AutoDelete != want.AutoDelete:
+		return differs("exchange", name, "auto-delete", have.AutoDelete, want.AutoDelete)
+	case have.Internal != want.Internal:
+		return differs("exchange", name, "internal", have.Internal, want.Internal)
+	case want.AlternateExchange != "" && have.AlternateExchange != want.AlternateExchange:
+		return differs("exchange", name, AlternateExchange, cmp.Or(have.AlternateExchange, unset), want.AlternateExchange)
+	}
+	return nil
+}
+
+// Filter translates the arguments of a binding of a headers exchange. Other exchanges ignore them, as in RabbitMQ.
+func Filter(arguments Arguments) (match string, headers map[string]string, _ error) {
+	a, stated := arguments.Get("x-match")
+	if stated && !slices.Contains(routing.Matches, a.Text) {
+		return "", nil, &ArgumentError{a, "use " + strings.Join(routing.Matches, ", ")}
+	}
+	if a.Text != routing.MatchAll { // the default
+		match = a.Text
+	}
+	headers = make(map[string]string)
+	for _, a := range arguments.Without("x-match") {
+		headers[a.Name] = a.Text
+	}
+	return match, headers, nil
+}

@@ -1,0 +1,17 @@
+// Package header names the headers that stand for the parts of a RabbitMQ message. Package driver names those that all
+// protocols have. It is apart from package rabbitspec because the Go client links it.
+package header
+
+// The headers of the properties.
+const (
+	ReplyTo    = "reply-to"
+	Type       = "amqp-type"
+	AppID      = "amqp-app-id"
+	Timestamp  = "amqp-timestamp"
+	Priority   = "amqp-priority"
+	Expiration = "amqp-expiration"
+	UserID     = "amqp-user-id"
+)
+
+// GroupEntry is the entry of a header table that names the message's group.
+const GroupEntry = "x-weida-group"
