@@ -12,6 +12,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/tcp"
@@ -109,18 +110,18 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 	}
 	a := n.c.AMQP
 	o := amqp.Options{
-		Plaintext: a.Plaintext || a.loopback(), Guest: a.Guest, DeclareAdmin: a.Declare == "admin",
+		Plaintext: a.Plaintext || a.loopback(), Guest: a.Guest,
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
 		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
-		Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
 		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait, Memory: n.memory,
-		AwaitVersion: n.cluster.AwaitVersion,
+		AwaitVersion: n.cluster.AwaitVersion, Exclusive: n.cluster.Exclusive, Owner: n.ops.OwnerState,
 		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},
-		Declare: amqp.DeclareOptions{
-			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), Exclusive: n.cluster.Exclusive,
-			Count: n.ops.CountQueue, Owner: n.ops.OwnerState, TemporaryQueues: a.TemporaryQueues,
+		Declare: declare.Options{
+			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), MayChange: a.Declare == "admin", Access: n.access,
+			Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
+			Count: n.ops.CountQueue, Log: n.c.Log.With("port", "amqp"), TemporaryQueues: a.TemporaryQueues,
 			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount,
 		},
 	}
@@ -180,7 +181,7 @@ func amqpLimits() []LimitRow {
 		},
 		{
 			"new temporary queues of one AMQP client on a node",
-			fmt.Sprint(amqp.TemporaryQueuesPerSecondDefault, " a second by default"),
+			fmt.Sprint(declare.TemporaryQueuesPerSecondDefault, " a second by default"),
 			"declares wait; after 10 s the channel closes with 506",
 		},
 		{

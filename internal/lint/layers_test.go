@@ -161,10 +161,16 @@ var layerTable = []layer{
 		"", "os log",
 	},
 	{
+		"broker/internal/declare", // it knows no frames
+		"broker/control broker/endpoint broker/internal/access broker/internal/httpapi broker/wire " +
+			"internal/admin/adminclient internal/protocol/routing internal/rabbitspec internal/text/shell",
+		"golang.org/x/time/rate", "os syscall",
+	},
+	{
 		"broker/internal/amqp",
 		"broker/client broker/control broker/endpoint broker/internal broker/queue broker/wire " +
-			"internal/admin/adminclient internal/admin/status internal/host/memory internal/protocol/copies " +
-			"internal/protocol/deaths internal/protocol/routing internal/text/shell internal/text/spelling",
+			"internal/admin/status internal/host/memory internal/protocol/copies internal/protocol/deaths " +
+			"internal/protocol/routing internal/rabbitspec internal/text/spelling",
 		"golang.org/x/time/rate", "syscall",
 	},
 	{ // broker/admin is above every package in broker/internal but operations

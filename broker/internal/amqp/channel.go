@@ -6,13 +6,10 @@ import (
 	"weida/broker/internal/amqp/frame"
 )
 
-// channel is one channel of a connection. It allocates nothing in any queue.
+// channel is one channel of a connection. It allocates nothing in any queue. It passes each method to one of its parts,
+// and serves those that involve several.
 type channel struct {
-	conn   *connection
-	ctx    context.Context // ends when the channel or its connection begins to close
-	cancel context.CancelFunc
-	outlet outlet
-
+	channelLink
 	ended bool // guarded by conn.turn
 
 	publishing publishing
@@ -21,20 +18,40 @@ type channel struct {
 	tx         *transaction // guarded by conn.turn; nil before tx.select
 }
 
+// channelLink is how the parts of a channel reach the client.
+type channelLink struct {
+	conn   *connection
+	ctx    context.Context // ends when the channel or its connection begins to close
+	cancel context.CancelFunc
+	outlet outlet
+	failed func() // is called under conn.turn, after fail has closed the channel
+}
+
+func newChannel(c *connection, number uint16) *channel {
+	ch := new(channel)
+	link := &ch.channelLink
+	*link = channelLink{conn: c, outlet: outlet{number: number}, failed: ch.end}
+	link.ctx, link.cancel = context.WithCancel(c.ctx)
+	ch.declaring = declaring{channelLink: link}
+	ch.consuming = consuming{channelLink: link, resolveQueue: ch.declaring.resolveQueue}
+	ch.publishing = publishing{channelLink: link, replyAddress: ch.consuming.replyAddress}
+	return ch
+}
+
 // number returns the channel's number in its connection.
-func (ch *channel) number() uint16 { return ch.outlet.number }
+func (l *channelLink) number() uint16 { return l.outlet.number }
 
 // send queues a method. It may be called from any goroutine and does not block. A closing channel drops the method.
-func (ch *channel) send(m frame.Method) { ch.conn.out.send(&ch.outlet, m, false) }
+func (l *channelLink) send(m frame.Method) { l.conn.out.send(&l.outlet, m, false) }
 
 // sendContent is send for a method with a message, and reports whether that was queued. A delivery must first wait for
 // conn.out.awaitRoom.
-func (ch *channel) sendContent(m content) bool { return ch.conn.out.sendContent(&ch.outlet, m) }
+func (l *channelLink) sendContent(m content) bool { return l.conn.out.sendContent(&l.outlet, m) }
 
 // reply sends a method's answer, unless the client wants none.
-func (ch *channel) reply(noWait bool, m frame.Method) error {
+func (l *channelLink) reply(noWait bool, m frame.Method) error {
 	if !noWait {
-		ch.send(m)
+		l.send(m)
 	}
 	return nil
 }
@@ -42,16 +59,16 @@ func (ch *channel) reply(noWait bool, m frame.Method) error {
 // fail closes the channel or its connection, as a *frame.Error says. Any other error closes the connection as an
 // internal one, and nil does nothing. It may be called from any goroutine and does not block. Only the first call
 // counts.
-func (ch *channel) fail(err error) {
-	if err == nil || ch.ctx.Err() != nil {
+func (l *channelLink) fail(err error) {
+	if err == nil || l.ctx.Err() != nil {
 		return
 	}
-	c, e := ch.conn, exceptionOf(err)
+	c, e := l.conn, exceptionOf(err)
 	if e.Connection {
 		c.fail(e)
 		return
 	}
-	if !c.out.send(&ch.outlet, &frame.ChannelClose{ReplyCode: e.Code, ReplyText: e.Error(), Cause: e.Method}, true) {
+	if !c.out.send(&l.outlet, &frame.ChannelClose{ReplyCode: e.Code, ReplyText: e.Error(), Cause: e.Method}, true) {
 		return
 	}
 	c.server.counters.channelErrors.Add(1)
@@ -62,11 +79,11 @@ func (ch *channel) fail(err error) {
 		}
 		c.server.o.AuditDenial(c.caller(), c.remoteAddr(), method, e.Reason)
 	}
-	ch.cancel()
+	l.cancel()
 	go func() { // the client may never answer
 		c.turn.Lock()
 		defer c.turn.Unlock()
-		ch.end()
+		l.failed()
 	}()
 }
 
@@ -121,7 +138,7 @@ func (c *connection) handleChannel(f frame.Frame) error {
 		return frame.ConnectionError(frame.ChannelErrorCode, "channel %d is not open", f.Channel)
 	case ch.ctx.Err() != nil: // the client has not seen channel.close yet
 	case m == nil:
-		ch.fail(causedBy(ch.publishing.receiveContent(f), (*frame.BasicPublish).ID(nil)))
+		ch.fail(causedBy(ch.receiveContent(f), (*frame.BasicPublish).ID(nil)))
 	default:
 		ch.fail(causedBy(ch.dispatch(m), m.ID()))
 	}
@@ -138,9 +155,7 @@ func (c *connection) openChannel(number uint16) error {
 		return limitError("the client has %d channels on this node, which is its limit", ClientChannelsMax)
 	}
 	c.account.channels.Add(1)
-	ch := &channel{conn: c, outlet: outlet{number: number}}
-	ch.ctx, ch.cancel = context.WithCancel(c.ctx)
-	ch.publishing.channel, ch.consuming.channel, ch.declaring.channel = ch, ch, ch
+	ch := newChannel(c, number)
 	c.mu.Lock()
 	c.channels[number] = ch
 	c.mu.Unlock()

@@ -58,16 +58,10 @@ func (o *outstanding) removeLocked(p *publication) {
 }
 
 func (pub *publishing) confirmSelect(m *frame.ConfirmSelect) error {
-	if pub.tx != nil {
-		return mismatch("cannot switch from tx to confirm mode")
-	}
 	pub.outstanding.mu.Lock()
 	pub.outstanding.confirms = true
 	pub.outstanding.mu.Unlock()
-	if !m.NoWait {
-		pub.send(&frame.ConfirmSelectOk{})
-	}
-	return nil
+	return pub.reply(m.NoWait, &frame.ConfirmSelectOk{})
 }
 
 // finish ends the wait for a message, and sends its confirm if it has a tag. It does not wait for earlier messages, so

@@ -12,7 +12,7 @@ import (
 // confirmsAfter finishes messages in an order, with a negative tag for a nack, and describes the unwritten output.
 func confirmsAfter(t *testing.T, order ...int) string {
 	t.Helper()
-	ch := &publishing{channel: &channel{conn: new(connection), outlet: outlet{number: 1}}}
+	ch := &publishing{channelLink: &channelLink{conn: new(connection), outlet: outlet{number: 1}}}
 	ch.conn.out.running, ch.outstanding.confirms = true, true // nothing is written
 	messages := make([]publication, 10)
 	for i := range messages {

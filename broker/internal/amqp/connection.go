@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/declare"
 	"weida/broker/internal/httpapi"
 	"weida/internal/host/slowlock"
 )
@@ -54,15 +55,15 @@ type connection struct {
 
 	// turn is held while a frame is handled, and while a channel or the connection ends.
 	turn         slowlock.Mutex
-	partialBytes int  // guarded by turn; of the unfinished messages on all channels
-	ended        bool // guarded by turn
+	partialBytes int            // guarded by turn; of the unfinished messages on all channels
+	ended        bool           // guarded by turn
+	declares     *declare.Scope // guarded by turn; see scope
 
 	mu       sync.Mutex
 	channels map[uint16]*channel // changed under both turn and mu
 
 	connectionPublishing
 	connectionConsuming
-	connectionDeclaring
 }
 
 func newConnection(s *Server, socket net.Conn) *connection {
@@ -320,7 +321,15 @@ func exceptionOf(err error) *frame.Error {
 	if e, ok := errors.AsType[*frame.Error](err); ok {
 		return e
 	}
+	if e, ok := errors.AsType[*declare.Error](err); ok { // the connection's other channels keep serving
+		return &frame.Error{Code: frame.Code(e.Code), Reason: e.Reason, Audited: e.Audited}
+	}
 	return frame.ConnectionError(frame.InternalError, "%v", err)
+}
+
+// mismatch returns the exception for a method that can never succeed as it is.
+func mismatch(format string, args ...any) error {
+	return frame.ChannelError(frame.PreconditionFailed, format, args...)
 }
 
 // causedBy returns the exception for an error of a method.

@@ -28,7 +28,9 @@ type connectionConsuming struct {
 
 // consuming serves a channel's consumers, gets and settles.
 type consuming struct {
-	*channel
+	*channelLink
+	resolveQueue func(name string) (control.Queue, error) // see declaring.resolveQueue
+
 	replyTo string // guarded by conn.turn; the address of the consumer of direct reply-to, or ""
 
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
@@ -130,7 +132,7 @@ func (con *consuming) openConsumer(m *frame.BasicConsume) (*subscription, error)
 	if m.Queue == replyToName {
 		return con.subscribeToOwnReplies()
 	}
-	q, err := con.declaring.resolveQueue(m.Queue)
+	q, err := con.resolveQueue(m.Queue)
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,7 @@ func (con *consuming) expectsBurst(s *subscription, q *control.Queue) bool {
 	}
 	ctx, cancel := context.WithTimeout(con.ctx, emptyCheckTimeout)
 	defer cancel()
-	counts, _ := con.conn.server.o.Declare.Count(ctx, q, false) // without an answer, the queue may be empty
+	counts, _ := con.conn.server.declarer.Count(ctx, q, false) // without an answer, the queue may be empty
 	return counts.Ready == 0
 }
 

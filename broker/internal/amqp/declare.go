@@ -3,167 +3,147 @@ package amqp
 import (
 	"cmp"
 	"context"
-	"net/http"
-	"sync/atomic"
-	"time"
-
-	"golang.org/x/time/rate"
+	"math"
+	"strings"
 
 	"weida/broker/control"
-	"weida/broker/endpoint"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/amqp/properties"
+	"weida/broker/internal/declare"
+	"weida/internal/rabbitspec"
 )
-
-// This file has what the methods of the classes queue and exchange share. They compare a request with the node's
-// registry, and call the admin API only if something has to change.
-
-const (
-	// declareTimeout limits one method, with all its waits.
-	declareTimeout = 30 * time.Second
-	// briefCatchUp is how long a method waits for the control leader before it trusts the node's registry.
-	briefCatchUp = 2 * time.Second
-	// catchUpPause is how long no method waits for it after that has failed.
-	catchUpPause = 5 * time.Second
-	// reservedPrefix begins the names that only the server gives.
-	reservedPrefix = "amq."
-)
-
-// DeclareOptions connect the methods of the classes queue and exchange to the node.
-type DeclareOptions struct {
-	// Admin serves the admin API.
-	Admin http.Handler
-	// NodeKey is the key under which the node deletes the exclusive queues of connections that have ended.
-	NodeKey endpoint.Fingerprint
-	// Exclusive returns the owner of a connection's exclusive queues.
-	Exclusive func(connection uint64) control.Exclusive
-	// Owner asks the other nodes what has become of the connection of an exclusive queue.
-	Owner func(context.Context, control.Exclusive) OwnerState
-	// Count asks a queue's leader for its counts. With keep, the queue counts as used, and the code wire.QueueClosing
-	// says that its lifetime is over. If no leader answers, the error comes with the counts of this node's replica.
-	Count func(ctx context.Context, q *control.Queue, keep bool) (QueueCounts, error)
-	// TemporaryQueues and TemporaryQueuesPerSecond limit each client on this node. 0 is the default.
-	TemporaryQueues, TemporaryQueuesPerSecond int
-	// DeliveryCount is the setting amqp.deliveryCount.
-	DeliveryCount string
-}
-
-// QueueCounts is what a declare or a deletion needs to know of a queue.
-type QueueCounts struct {
-	Ready     uint64 `json:"ready"`
-	Present   uint64 `json:"present"` // also those that are delayed, dead or being delivered
-	Consumers uint64 `json:"consumers"`
-}
-
-type serverDeclaring struct {
-	adminCalls    chan struct{} // a semaphore
-	commandLines  *rate.Limiter // see refuseWithCommand
-	catchUpFailed atomic.Pointer[time.Time]
-	temporary     temporaryQueues
-	unrecorded    unrecorded
-}
-
-type connectionDeclaring struct {
-	hasExclusive bool // it has created an exclusive queue
-	// unboundExchanges are the auto-delete exchanges that it has declared and not bound yet, without the prefix.
-	unboundExchanges map[string]control.ExchangeSpec
-}
 
 // declaring serves a channel's methods of the classes queue and exchange.
 type declaring struct {
-	*channel
+	*channelLink
 	lastQueue string // the name that an empty one stands for, without the prefix
 }
 
-func (s *Server) startDeclaring() {
-	s.adminCalls = make(chan struct{}, adminCallsMax)
-	s.commandLines = rate.NewLimiter(commandLinesPerSecond, commandLinesBurst)
-	s.temporary.most = cmp.Or(s.o.Declare.TemporaryQueues, TemporaryQueuesDefault)
-	s.temporary.perSecond = cmp.Or(s.o.Declare.TemporaryQueuesPerSecond, TemporaryQueuesPerSecondDefault)
-	s.watching.Go(s.recordLater)
-	s.watching.Go(s.sweepExclusive)
-}
-
-// beginDeclare returns the context of a method. It first brings the registry up to date, because the client may just
-// have changed something through another node. Without a control leader, the method goes on with this node's copy.
-func (dec *declaring) beginDeclare() (context.Context, context.CancelFunc) {
-	s := dec.conn.server
-	if !s.lacksControlLeader() {
-		brief, cancel := context.WithTimeout(dec.ctx, briefCatchUp)
-		defer cancel()
-		if !s.o.CatchUp(brief) && dec.ctx.Err() == nil {
-			s.catchUpFailed.Store(new(time.Now()))
+// scope returns what serves the connection's declares. The caller holds turn.
+func (c *connection) scope() *declare.Scope {
+	if c.declares == nil {
+		c.declares = &declare.Scope{
+			Declarer: c.server.declarer, Caller: c.caller, From: "amqp://" + c.remoteAddr(), Prefix: c.prefix,
+			Owner: c.owner(), TakeOver: c.awaitUnlocked,
 		}
 	}
-	return context.WithTimeout(dec.ctx, declareTimeout)
+	return c.declares
 }
 
-// lacksControlLeader reports whether the control leader has recently failed to answer.
-func (s *Server) lacksControlLeader() bool {
-	failed := s.catchUpFailed.Load()
-	return failed != nil && time.Since(*failed) <= catchUpPause
-}
-
-// awaitRegistry waits until the registry meets a condition. It returns false if ctx ends first.
-func (s *Server) awaitRegistry(ctx context.Context, cond func(*control.State) bool) (met bool) {
-	for {
-		changed := s.o.Changed()
-		if s.o.Read(func(state *control.State) { met = cond(state) }); met {
-			return true
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return false
+// argumentsOf converts the arguments of a method.
+func argumentsOf(t frame.Table) rabbitspec.Arguments {
+	list := make(rabbitspec.Arguments, len(t))
+	for i, f := range t {
+		list[i] = rabbitspec.Argument{Name: f.Name, Text: properties.Text(f.Value), Shown: f.Value.String()}
+		if _, ok := f.Value.Text(); ok {
+			list[i].Kind = rabbitspec.String
+		} else if _, ok := f.Value.Int(); ok {
+			list[i].Kind = rabbitspec.Integer
+		} else if _, ok := f.Value.Bool(); ok {
+			list[i].Kind = rabbitspec.Boolean
 		}
 	}
+	return list
 }
 
-// awaitVersion waits until the registry has a change. It returns an exception if ctx ends first.
-func (s *Server) awaitVersion(ctx context.Context, version uint64) error {
-	if s.awaitRegistry(ctx, func(state *control.State) bool { return state.Version() >= version }) {
-		return nil
+// serve runs a request, and sends its answer unless the client wants none.
+func (dec *declaring) serve(noWait bool, answer frame.Method, run func(context.Context, *declare.Scope) error) error {
+	ctx, cancel := dec.conn.server.declarer.Begin(dec.ctx)
+	defer cancel()
+	if err := run(ctx, dec.conn.scope()); err != nil {
+		return err
 	}
-	return unavailable("this node has not learned of the latest changes in time")
+	return dec.reply(noWait, answer)
 }
 
-// exists reports whether find is true of the registry. Only a current registry proves that something is absent, so it
-// returns an exception if the node cannot catch up.
-func (s *Server) exists(ctx context.Context, find func(*control.State) bool) (found bool, _ error) {
-	read := func(state *control.State) { found = find(state) }
-	if s.o.Read(read); found {
-		return true, nil
+// resolveQueue returns the queue that a method means.
+func (dec *declaring) resolveQueue(name string) (control.Queue, error) {
+	return dec.conn.scope().ResolveQueue(dec.ctx, cmp.Or(name, dec.lastQueue))
+}
+
+func count32(n uint64) uint32 { return uint32(min(n, math.MaxUint32)) }
+
+func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
+	ok := &frame.QueueDeclareOk{Queue: m.Queue}
+	return dec.serve(m.NoWait, ok, func(ctx context.Context, s *declare.Scope) (err error) {
+		var n declare.Counts
+		switch {
+		case m.Queue == replyToName || strings.HasPrefix(m.Queue, replyAddressPrefix):
+			ok.ConsumerCount = 1
+			return dec.conn.server.checkRequester(ctx, m.Queue)
+		case !m.Passive:
+			ok.Queue, n, err = s.Queue(ctx, m.Queue, rabbitspec.Queue{
+				Durable: m.Durable, AutoDelete: m.AutoDelete, Exclusive: m.Exclusive, Arguments: argumentsOf(m.Arguments),
+			})
+		default:
+			ok.Queue = cmp.Or(m.Queue, dec.lastQueue)
+			n, err = s.InspectQueue(ctx, ok.Queue)
+		}
+		dec.lastQueue, ok.MessageCount, ok.ConsumerCount = ok.Queue, count32(n.Ready), count32(n.Consumers)
+		return err
+	})
+}
+
+func (dec *declaring) queuePurge(m *frame.QueuePurge) error {
+	ok := new(frame.QueuePurgeOk)
+	return dec.serve(m.NoWait, ok, func(ctx context.Context, s *declare.Scope) error {
+		purged, err := s.Purge(ctx, cmp.Or(m.Queue, dec.lastQueue))
+		ok.MessageCount = count32(purged)
+		return err
+	})
+}
+
+func (dec *declaring) queueDelete(m *frame.QueueDelete) error {
+	ok := new(frame.QueueDeleteOk)
+	return dec.serve(m.NoWait, ok, func(ctx context.Context, s *declare.Scope) error {
+		n, err := s.DeleteQueue(ctx, cmp.Or(m.Queue, dec.lastQueue), m.IfUnused, m.IfEmpty)
+		ok.MessageCount = count32(n.Ready)
+		return err
+	})
+}
+
+func (dec *declaring) exchangeDeclare(m *frame.ExchangeDeclare) error {
+	return dec.serve(m.NoWait, &frame.ExchangeDeclareOk{}, func(ctx context.Context, s *declare.Scope) error {
+		return s.Exchange(ctx, rabbitspec.Exchange{
+			Name: m.Exchange, Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
+			Arguments: argumentsOf(m.Arguments),
+		}, m.Passive)
+	})
+}
+
+func (dec *declaring) exchangeDelete(m *frame.ExchangeDelete) error {
+	return dec.serve(m.NoWait, &frame.ExchangeDeleteOk{}, func(ctx context.Context, s *declare.Scope) error {
+		return s.DeleteExchange(ctx, m.Exchange, m.IfUnused)
+	})
+}
+
+func (dec *declaring) queueBind(m *frame.QueueBind) error {
+	b := declare.Binding{Source: m.Exchange, Target: m.Queue, Key: m.RoutingKey}
+	return dec.bind(b, m.Arguments, m.NoWait, &frame.QueueBindOk{})
+}
+
+func (dec *declaring) queueUnbind(m *frame.QueueUnbind) error {
+	b := declare.Binding{Source: m.Exchange, Target: m.Queue, Key: m.RoutingKey, Remove: true}
+	return dec.bind(b, m.Arguments, false, &frame.QueueUnbindOk{})
+}
+
+func (dec *declaring) exchangeBind(m *frame.ExchangeBind) error {
+	b := declare.Binding{Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey}
+	return dec.bind(b, m.Arguments, m.NoWait, &frame.ExchangeBindOk{})
+}
+
+func (dec *declaring) exchangeUnbind(m *frame.ExchangeUnbind) error {
+	b := declare.Binding{Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Remove: true}
+	return dec.bind(b, m.Arguments, m.NoWait, &frame.ExchangeUnbindOk{})
+}
+
+func (dec *declaring) bind(b declare.Binding, arguments frame.Table, noWait bool, answer frame.Method) error {
+	if b.Target == "" && b.Key == "" {
+		b.Key = dec.lastQueue // as the specification says
 	}
-	current := s.o.CatchUp(ctx)
-	if s.o.Read(read); found || current {
-		return found, nil
+	if !b.ToExchange {
+		b.Target = cmp.Or(b.Target, dec.lastQueue)
 	}
-	return false, unavailable("this node does not know the name, and no leader of the control group confirms that")
-}
-
-// unavailable returns the exception for a method that may succeed later. It closes only the channel, because the
-// connection's other queues keep serving.
-func unavailable(format string, args ...any) error {
-	return frame.ChannelError(frame.ResourceError, format+"; try again", args...)
-}
-
-// mismatch returns the exception for a method that can never succeed as it is.
-func mismatch(format string, args ...any) error {
-	return frame.ChannelError(frame.PreconditionFailed, format, args...)
-}
-
-// invalid returns the exception for a name or a value that the registry would refuse, or nil.
-func invalid(err *control.Error) error {
-	if err == nil {
-		return nil
-	}
-	return mismatch("%s", err.Message)
-}
-
-func notFound(kind, name string) error {
-	return frame.ChannelError(frame.NotFound, "no %s %.200q", kind, name)
-}
-
-func reservedName(kind, name string) error {
-	return frame.ChannelError(frame.AccessRefused, "the %s name %.160q has the reserved prefix %s", kind, name,
-		reservedPrefix)
+	b.Arguments = argumentsOf(arguments)
+	return dec.serve(noWait, answer, func(ctx context.Context, s *declare.Scope) error { return s.Bind(ctx, b) })
 }

@@ -45,7 +45,7 @@ func keptRoute(h wire.Headers, last *deaths.Death) bool {
 // deadLettersTo reports whether an exchange is the dead-letter exchange of a queue.
 func (c *connection) deadLettersTo(queue, exchange string) (does bool) {
 	if exchange != "" {
-		c.server.o.Read(func(state *control.State) {
+		c.server.declarer.Read(func(state *control.State) {
 			q, _ := state.Queue(queue)
 			does = q.Spec.Delivery.DeadLetterExchange == exchange
 		})
@@ -100,7 +100,7 @@ func (c *connection) appendWholeProperties(dst []byte, d *client.Delivery, list 
 }
 
 func (s *Server) countsDeliveries(queue string) bool {
-	q, _ := s.readQueue(queue)
+	q, _ := s.declarer.ReadQueue(queue)
 	return !q.Spec.OmitDeliveryCount
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
+	"weida/internal/rabbitspec"
 )
 
 // Counters returns the listener's counters. They are zero for a nil Server.
@@ -57,7 +58,7 @@ func (s *Server) Describe(q status.AMQPQuery) (a status.AMQPAnswer) {
 func (c *connection) describe() status.AMQPConnection {
 	d := status.AMQPConnection{
 		ID: c.id, Client: c.user, Token: c.caller().Who.Token, From: c.remoteAddr(), Name: c.peer.name,
-		Product: c.peer.product, VirtualHost: cmp.Or(strings.TrimSuffix(c.prefix, "/"), "/"), TLS: c.secure,
+		Product: c.peer.product, VirtualHost: rabbitspec.HostOf(c.prefix), TLS: c.secure,
 		Heartbeat: int(c.heartbeat / time.Second), AgeSeconds: int64(time.Since(c.since) / time.Second),
 	}
 	for _, ch := range c.openChannels() {

@@ -1,6 +1,9 @@
 package amqp
 
-import "weida/broker/internal/amqp/frame"
+import (
+	"weida/broker/client"
+	"weida/broker/internal/amqp/frame"
+)
 
 // dispatch handles a method on an open channel. The handler sends the reply, and its error is passed to channel.fail.
 func (ch *channel) dispatch(m frame.Method) error {
@@ -12,14 +15,17 @@ func (ch *channel) dispatch(m frame.Method) error {
 		ch.publishing.partial.method = m
 		return nil
 	case *frame.BasicAck:
-		return ch.consuming.basicAck(m)
+		return ch.settle(m.DeliveryTag, m.Multiple, (*client.Delivery).Accept)
 	case *frame.BasicNack:
-		return ch.consuming.basicNack(m)
+		return ch.settle(m.DeliveryTag, m.Multiple, refusalVerb(m.Requeue))
 	case *frame.BasicReject:
-		return ch.consuming.basicReject(m)
+		return ch.settle(m.DeliveryTag, false, refusalVerb(m.Requeue))
 	case *frame.BasicCancelOk: // some clients answer the server's basic.cancel
 		return nil
 	case *frame.BasicGet:
+		if err := ch.publishing.awaitPublishes(ch.ctx); err != nil {
+			return err
+		}
 		return ch.consuming.basicGet(m)
 	}
 	if err := ch.awaitEarlier(ch.ctx); err != nil || ch.ctx.Err() != nil {
@@ -28,9 +34,47 @@ func (ch *channel) dispatch(m frame.Method) error {
 	return ch.dispatchSynchronous(m)
 }
 
+// receiveContent handles a header or body frame. It publishes a complete message, or leaves it to the transaction.
+func (ch *channel) receiveContent(f frame.Frame) error {
+	p, err := ch.publishing.receiveContent(f)
+	if p == nil {
+		return err
+	}
+	defer ch.publishing.dropPartial() // the message stays counted while it waits for memory
+	switch {
+	case p.method.Immediate:
+		return frame.ConnectionError(frame.NotImplemented,
+			"immediate is not supported; to drop a message that no consumer takes, set its expiration")
+	case ch.tx != nil:
+		err = ch.tx.holdPublish(p)
+	default:
+		err = ch.publishing.publish(p)
+	}
+	if err != nil {
+		_ = ch.publishing.awaitPublishes(ch.ctx) // earlier messages get their confirms, unless the channel closes anyway
+	}
+	return err
+}
+
+// settle sends a client's settle, or leaves it to the transaction. It does not wait for the answers.
+func (ch *channel) settle(tag uint64, multiple bool, v verb) error {
+	switch list, err := ch.consuming.takeUnacked(tag, multiple); {
+	case err != nil:
+		return err
+	case ch.tx != nil:
+		ch.tx.settles = append(ch.tx.settles, heldSettle{list, v})
+	default:
+		ch.consuming.settleAll(ch.ctx, list, v)
+	}
+	return nil
+}
+
 func (ch *channel) dispatchSynchronous(m frame.Method) error {
 	switch m := m.(type) {
 	case *frame.ConfirmSelect:
+		if ch.tx != nil {
+			return mismatch("cannot switch from tx to confirm mode")
+		}
 		return ch.publishing.confirmSelect(m)
 	case *frame.BasicQos:
 		return ch.consuming.basicQos(m)

@@ -3,7 +3,6 @@ package amqp
 import (
 	"context"
 	"errors"
-	"math"
 	"time"
 
 	"weida/broker/client"
@@ -18,14 +17,11 @@ const getLinger = time.Second
 // basicGet takes one message. All gets of a channel from one queue share a subscription, so their number is not
 // limited by that of the queue's subscriptions.
 func (con *consuming) basicGet(m *frame.BasicGet) error {
-	if err := con.publishing.awaitPublishes(con.ctx); err != nil {
-		return err
-	}
 	// The settles of earlier gets precede this one on the stream of their subscription, and can share its entry.
 	if _ = con.awaitSettles(con.ctx, func(s *subscription) bool { return !s.prefetch.pulls }); con.ctx.Err() != nil {
 		return nil
 	}
-	q, err := con.declaring.resolveQueue(m.Queue)
+	q, err := con.resolveQueue(m.Queue)
 	if err != nil {
 		return err
 	}
@@ -123,7 +119,7 @@ func (con *consuming) pull(s *subscription, noAck bool) (answered bool, _ error)
 	return con.sendDelivery(o, func(e envelope) frame.Method {
 		return &frame.BasicGetOk{
 			DeliveryTag: e.tag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,
-			MessageCount: uint32(min(ready, math.MaxUint32)),
+			MessageCount: count32(ready),
 		}
 	}), nil
 }

@@ -6,12 +6,10 @@ import (
 	"errors"
 	"io"
 	"net"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/rabbitspec"
 )
 
 // tlsHandshakeRecord is the first byte of a TLS client.
@@ -150,8 +148,8 @@ func (c *connection) tune() error {
 // open makes the connection usable.
 func (c *connection) open(ctx context.Context, vhost string) (err error) {
 	c.vhost = vhost
-	if c.prefix, err = prefixOf(vhost); err != nil {
-		return err
+	if c.prefix, err = rabbitspec.PrefixOf(vhost); err != nil {
+		return limitError("%v", err)
 	}
 	if no := c.server.o.CheckVersion(ctx); no != nil {
 		e := frame.ConnectionError(frame.NotAllowed, "%s [E%d]", no.Detail, no.Code)
@@ -179,18 +177,4 @@ func (c *connection) open(ctx context.Context, vhost string) (err error) {
 	c.checkLogin() // the token may have been revoked before the connection was listed
 	c.startHeartbeats()
 	return nil
-}
-
-// prefixOf returns the prefix of the names in a virtual host. The hosts shop and /shop both have the prefix shop/.
-func prefixOf(vhost string) (string, error) {
-	name := strings.Trim(vhost, "/")
-	switch {
-	case name == "":
-		return "", nil
-	case len(name) > VirtualHostMax:
-		return "", limitError("the virtual host has %d bytes, and the limit is %d", len(name), VirtualHostMax)
-	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		return "", limitError("the virtual host %q is not UTF-8 without control characters", vhost)
-	}
-	return name + "/", nil
 }

@@ -4,15 +4,16 @@ import (
 	"time"
 
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/rabbitspec"
 )
 
 // Limits of the listener. Package frame has those of frames and tables.
 const (
-	ConnectionsMax       = 10_000  // of a node
-	ClientConnectionsMax = 8_000   // of one client on a node
-	ChannelsMax          = 2047    // of a connection
-	ClientChannelsMax    = 100_000 // of one client on a node
-	VirtualHostMax       = 128     // bytes
+	ConnectionsMax       = 10_000             // of a node
+	ClientConnectionsMax = 8_000              // of one client on a node
+	ChannelsMax          = 2047               // of a connection
+	ClientChannelsMax    = 100_000            // of one client on a node
+	VirtualHostMax       = rabbitspec.HostMax // bytes
 
 	// BodyMax limits a published body, in bytes.
 	BodyMax = 16 << 20

@@ -19,13 +19,13 @@ type partialMessage struct {
 // all at once, so that a large message that has got its memory can finish.
 const bodyStart = 16 << 10
 
-// receiveContent adds a header or body frame to the channel's message, and publishes that when it is complete.
-func (pub *publishing) receiveContent(f frame.Frame) error {
+// receiveContent adds a header or body frame to the channel's message, and returns that when it is complete. The
+// caller must then call dropPartial.
+func (pub *publishing) receiveContent(f frame.Frame) (_ *publication, err error) {
 	p := &pub.partial
-	var err error
 	switch {
 	case p.method == nil || (f.Type == frame.TypeHeader) != (p.properties == nil):
-		return frame.ConnectionError(frame.UnexpectedFrame,
+		return nil, frame.ConnectionError(frame.UnexpectedFrame,
 			"a message is basic.publish, one content header and then its body")
 	case f.Type == frame.TypeHeader:
 		err = pub.receiveHeader(f.Payload)
@@ -33,10 +33,9 @@ func (pub *publishing) receiveContent(f frame.Frame) error {
 		err = pub.addBody(f.Payload)
 	}
 	if err != nil || len(p.body) < p.size {
-		return err
+		return nil, err
 	}
-	defer pub.dropPartial() // the message stays counted while it waits for memory
-	return pub.publish(p.method, p.properties, p.body)
+	return &publication{ch: pub, method: p.method, properties: p.properties, body: p.body}, nil
 }
 
 func (pub *publishing) receiveHeader(payload []byte) error {

@@ -9,6 +9,7 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/rabbitspec/header"
 )
 
 // wantHeader is the entry of a message's header table that names the evidence for its confirm.
@@ -16,31 +17,14 @@ const wantHeader = "x-weida-want"
 
 // publishing serves a channel's publishes and confirms.
 type publishing struct {
-	*channel
-	partial     partialMessage // guarded by conn.turn
-	outstanding outstanding
+	*channelLink
+	replyAddress func() (string, error) // see consuming.replyAddress
+	partial      partialMessage         // guarded by conn.turn
+	outstanding  outstanding
 }
 
-// publish sends a complete message to its queues. It keeps the arguments until the message has its outcome. raw are the
-// encoded properties.
-func (pub *publishing) publish(m *frame.BasicPublish, raw, body []byte) error {
-	if m.Immediate {
-		return frame.ConnectionError(frame.NotImplemented,
-			"immediate is not supported; to drop a message that no consumer takes, set its expiration")
-	}
-	p := &publication{ch: pub, method: m, properties: raw, body: body}
-	err := pub.accept(p)
-	if err != nil {
-		_ = pub.awaitPublishes(pub.ctx) // earlier messages get their confirms, unless the channel closes anyway
-	}
-	return err
-}
-
-// accept routes a message. It then sends the message, or leaves it to the channel's transaction.
-func (pub *publishing) accept(p *publication) error {
-	if pub.tx != nil {
-		return pub.tx.holdPublish(p)
-	}
+// publish routes a message, and sends it to its queues.
+func (pub *publishing) publish(p *publication) error {
 	if err := pub.conn.awaitUnanswered(pub.ctx, p.cost()); err != nil {
 		return err
 	}
@@ -82,19 +66,19 @@ func (pub *publishing) describe(raw []byte) (m client.Message, further []string,
 	}
 	if n := len(properties.Group(&p)); n > wire.GroupMax {
 		return m, nil, frame.ChannelError(frame.PreconditionFailed, "the header %s has %d bytes; at most %d are allowed",
-			properties.GroupEntry, n, wire.GroupMax)
+			header.GroupEntry, n, wire.GroupMax)
 	}
 	if _, blind := p.Headers.Get("BCC"); blind {
 		p.Headers = p.Headers.Without("BCC")
 		raw = p.Append(nil)
 	}
 	if p.ReplyTo == replyToName {
-		if p.ReplyTo, err = pub.consuming.replyAddress(); err != nil {
+		if p.ReplyTo, err = pub.replyAddress(); err != nil {
 			return m, nil, err
 		}
 		raw = p.Append(nil)
 	}
-	if p.Priority > wire.PriorityMax && !pub.conn.server.reached(feature.RaisedLimits) {
+	if p.Priority > wire.PriorityMax && !pub.conn.server.declarer.Reached(feature.RaisedLimits) {
 		p.Priority = wire.PriorityMax // the stored properties keep theirs
 	}
 	m.Headers = properties.Headers(raw, &p)

@@ -10,6 +10,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
+	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
 	"weida/internal/protocol/routing"
@@ -53,7 +54,7 @@ func (pub *publishing) route(p *publication) error {
 	case p.refused.Code == wire.NotAllowed:
 		return internalExchange(name)
 	case p.refused.Code != wire.UnknownExchange:
-	case isStandardExchange(p.method.Exchange): // nothing was bound to it yet
+	case declare.IsStandardExchange(p.method.Exchange): // nothing was bound to it yet
 		p.refused = unroutable
 	default:
 		return noExchange(name)
@@ -64,13 +65,13 @@ func (pub *publishing) route(p *publication) error {
 // checkExchange returns the exception for an exchange that takes no message from the client, or nil.
 func (pub *publishing) checkExchange(local string) error {
 	name := pub.conn.prefix + local
-	if local == "" || isStandardExchange(local) {
+	if local == "" || declare.IsStandardExchange(local) {
 		return nil
 	}
 	if !pub.permitted(func(who access.Principal) bool { return who.MayExchange(access.Publish, name) }) {
 		return pub.denied("exchange", name)
 	}
-	switch e, found, err := pub.conn.server.findExchange(pub.ctx, name); {
+	switch e, found, err := pub.conn.server.declarer.FindExchange(pub.ctx, name); {
 	case !found && err == nil:
 		return noExchange(name)
 	case e.Spec.Internal:

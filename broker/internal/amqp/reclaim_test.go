@@ -121,7 +121,7 @@ func TestUnfinishedMessageMustKeepItsPaceWhileAnotherWaits(t *testing.T) {
 func TestSettleWaitsForALimitedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := connectInMemory(t, shortServer(t))
-		ch, began := &consuming{channel: &channel{conn: c, ctx: c.ctx}}, time.Now()
+		ch, began := &consuming{channelLink: &channelLink{conn: c, ctx: c.ctx}}, time.Now()
 		ch.settleOne(context.Background(), new(client.Delivery), func(_ *client.Delivery, ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()

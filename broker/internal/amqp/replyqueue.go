@@ -14,16 +14,15 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
-	"weida/internal/admin/adminclient"
+	"weida/broker/internal/declare"
 	"weida/internal/host/slowlock"
+	"weida/internal/rabbitspec"
 )
 
 // All replies to the requesters on one node go through one queue, so a confirm says that a reply is stored. The node
 // creates the queue for its first requester, consumes it, and hands each reply to the connection that it is for.
 
 const (
-	// replyQueuePrefix begins the name of such a queue.
-	replyQueuePrefix = "amq.replies-"
 	// replyRetry is how long a reply waits in the queue when its requester does not read.
 	replyRetry = 250 * time.Millisecond
 	// replyMemoryWait is how long a large reply waits for its turn at the node's memory before that.
@@ -98,20 +97,17 @@ func (s *Server) openReplyQueue(ctx context.Context) (err error) {
 			s.replies.reset("", 0, 0)
 		}
 	}()
-	name, spec := replyQueuePrefix+id, control.QueueSpec{Replicas: 1, Durability: control.Written}
-	spec.Lifetime.Exclusive = s.o.Declare.Exclusive(owner)
-	uid, err := s.asNode("amqp").create(ctx, adminclient.NewManifest(control.KindQueue, name, spec))
-	if err == nil {
-		_, err = s.awaitReady(ctx, uid)
-	}
-	if _, exception := errors.AsType[*frame.Error](err); exception {
+	name, spec := rabbitspec.ReplyQueuePrefix+id, control.QueueSpec{Replicas: 1, Durability: control.Written}
+	spec.Lifetime.Exclusive = s.o.Exclusive(owner)
+	uid, err := s.declarer.CreateAsNode(ctx, "amqp", name, spec)
+	if _, refused := errors.AsType[*declare.Error](err); refused {
 		return err
 	}
 	if err == nil {
 		err = s.consumeReplies(ctx, id, uid, owner)
 	}
 	if err != nil {
-		return unavailable("the node's queue for replies is not available: %v", err)
+		return declare.Unavailable("the node's queue for replies is not available: %v", err)
 	}
 	return nil
 }
@@ -121,7 +117,7 @@ func (s *Server) consumeReplies(ctx context.Context, id string, uid, owner uint6
 	if err != nil {
 		return err
 	}
-	consumer, err := own.Consumer(ctx, replyQueuePrefix+id,
+	consumer, err := own.Consumer(ctx, rabbitspec.ReplyQueuePrefix+id,
 		client.ConsumerOptions{Exclusive: true, DelayAccepts: true, Patience: resumePatience})
 	if err != nil {
 		own.Close()
@@ -137,7 +133,7 @@ func (s *Server) consumeReplies(ctx context.Context, id string, uid, owner uint6
 			}
 		}
 		for _, k := range s.replies.reset("", 0, 0) {
-			k.conn.fail(frame.ConnectionError(frame.ConnectionForced,
+			k.of.conn.fail(frame.ConnectionError(frame.ConnectionForced,
 				"the node's queue for replies has ended: %.150v; connect again", failure))
 		}
 	})
@@ -160,7 +156,7 @@ func (s *Server) passReply(d *client.Delivery) {
 	default:
 		body := make([]byte, d.Length)
 		if _, err := io.ReadFull(d.Body(), body); err != nil {
-			k.conn.outgoing.Release(cost)
+			k.of.conn.outgoing.Release(cost)
 			_ = d.ReleaseAfter(s.ctx, replyRetry)
 			return
 		}

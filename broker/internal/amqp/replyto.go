@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -9,7 +10,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/declare"
 	"weida/internal/cluster/feature"
+	"weida/internal/rabbitspec"
 )
 
 // Direct reply-to: a consumer of replyToName gets an address, which replaces that name in the reply-to property of its
@@ -25,7 +28,7 @@ const (
 
 // replyConsumer is a channel's consumer of replyToName.
 type replyConsumer struct {
-	*consuming
+	of      *consuming
 	tag     string
 	address string
 	number  uint64 // see requesterOf
@@ -50,7 +53,7 @@ func parseReplyAddress(key string) (replyTarget, bool) {
 		return replyTarget{}, false
 	}
 	if id, secret, shared := strings.Cut(rest, replySeparator); shared && !strings.Contains(id, ".") {
-		return replyTarget{replyQueuePrefix + id, requesterOf(secret)}, true
+		return replyTarget{rabbitspec.ReplyQueuePrefix + id, requesterOf(secret)}, true
 	}
 	secret, prefix, _ := strings.Cut(rest, ".")
 	return replyTarget{queue: prefix + ownReplyQueueName(secret)}, true
@@ -72,13 +75,13 @@ func (con *consuming) consumeReplies(m *frame.BasicConsume, tag string) (served 
 		return true, mismatch("a consumer of %s must use no-ack", replyToName)
 	case con.replyTo != "":
 		return true, mismatch("the channel has a consumer of %s already", replyToName)
-	case s.reached(feature.SharedReplyQueues):
-	case s.o.DeclareAdmin || !s.o.AwaitVersion(con.ctx, feature.SharedReplyQueues):
+	case s.declarer.Reached(feature.SharedReplyQueues):
+	case s.declarer.MayChange || !s.o.AwaitVersion(con.ctx, feature.SharedReplyQueues):
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(con.ctx, declareTimeout)
+	ctx, cancel := context.WithTimeout(con.ctx, declare.Timeout)
 	defer cancel()
-	k := &replyConsumer{consuming: con, tag: tag}
+	k := &replyConsumer{of: con, tag: tag}
 	if err := s.addRequester(ctx, k); err != nil {
 		return true, err
 	}
@@ -100,8 +103,8 @@ func (con *consuming) cancelReplies() {
 
 // takeMemory counts a reply, unless the client does not read or the node has no memory for it now.
 func (k *replyConsumer) takeMemory(ctx context.Context, cost int64) bool {
-	held := k.conn.outgoing
-	if held.Held() >= stalledPrefetchMax && !k.conn.out.hasRoom() {
+	held := k.of.conn.outgoing
+	if held.Held() >= stalledPrefetchMax && !k.of.conn.out.hasRoom() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, replyMemoryWait)
@@ -111,35 +114,46 @@ func (k *replyConsumer) takeMemory(ctx context.Context, cost int64) bool {
 
 // deliver sends a reply for which takeMemory has counted cost. It drops the reply if the consumer has ended.
 func (k *replyConsumer) deliver(d *client.Delivery, body []byte, cost int64) {
-	c := k.conn
+	c := k.of.conn
 	m := content{properties: c.appendProperties(nil, d, nil), body: body}
 	m.written = func(error) { c.outgoing.Release(cost) }
-	k.deliveryMu.Lock()
-	defer k.deliveryMu.Unlock()
-	m.method = &frame.BasicDeliver{ConsumerTag: k.tag, DeliveryTag: k.lastTag + 1, RoutingKey: k.address}
-	if k.requester == k && k.sendContent(m) {
-		k.lastTag++
+	k.of.deliveryMu.Lock()
+	defer k.of.deliveryMu.Unlock()
+	m.method = &frame.BasicDeliver{ConsumerTag: k.tag, DeliveryTag: k.of.lastTag + 1, RoutingKey: k.address}
+	if k.of.requester == k && k.of.sendContent(m) {
+		k.of.lastTag++
 	} else {
 		m.written(nil)
 	}
 }
 
+// checkRequester answers the declare of replyToName or of an address, which creates nothing. It tells a responder
+// whether the requester still waits.
+func (s *Server) checkRequester(ctx context.Context, name string) error {
+	if to, isAddress := parseReplyAddress(name); isAddress {
+		if waits, err := s.requesterWaits(ctx, to); !waits {
+			return cmp.Or[error](err, frame.ChannelError(frame.NotFound, "the reply address has no consumer"))
+		}
+	}
+	return nil
+}
+
 // requesterWaits reports whether the consumer of an address is still there.
 func (s *Server) requesterWaits(ctx context.Context, to replyTarget) (bool, error) {
 	var q control.Queue
-	found, err := s.exists(ctx, func(state *control.State) (ok bool) {
+	found, err := s.declarer.Exists(ctx, func(state *control.State) (ok bool) {
 		q, ok = state.Queue(to.queue)
 		return ok
 	})
-	if !found || isDeleting(&q) {
+	if !found || declare.IsDeleting(&q) {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	ctx, cancel := context.WithTimeout(ctx, declare.CountTimeout)
 	defer cancel()
 	if owner := q.Spec.Lifetime.Exclusive; to.requester != 0 {
 		owner.Connection = to.requester
-		return s.o.Declare.Owner(ctx, owner) != OwnerGone, nil
+		return s.o.Owner(ctx, owner) != OwnerGone, nil
 	}
-	counts, _ := s.o.Declare.Count(ctx, &q, false) // the consumer is on the queue's node, so it is gone with that
+	counts, _ := s.declarer.Count(ctx, &q, false) // the consumer is on the queue's node, so it is gone with that
 	return counts.Consumers > 0, nil
 }

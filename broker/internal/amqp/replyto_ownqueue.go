@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/declare"
 )
 
 // Below feature.SharedReplyQueues, a responder's node may not know the addresses of a shared queue. Each consumer of
@@ -27,18 +28,18 @@ func ownReplyQueueName(secret string) string {
 // subscribeToOwnReplies creates the queue and subscribes to it. The queue's lifetime deletes it after the consumer.
 func (con *consuming) subscribeToOwnReplies() (*subscription, error) {
 	c := con.conn
-	if !c.server.o.DeclareAdmin {
-		return nil, needsDeclareAdmin("below cluster version 8, direct reply-to")
+	if !c.server.declarer.MayChange {
+		return nil, declare.NeedsMayChange("below cluster version 8, direct reply-to")
 	}
-	ctx, cancel := context.WithTimeout(con.ctx, declareTimeout)
+	ctx, cancel := context.WithTimeout(con.ctx, declare.Timeout)
 	defer cancel()
 	secret := rand.Text()
 	name := ownReplyQueueName(secret)
-	prefix := ownPrefix(c.principal(), c.prefix, name)
-	q, err := c.createQueue(ctx, prefix+name, &queueRequest{exclusive: true, spec: control.QueueSpec{
-		Durability: control.Written,
-		Lifetime:   control.Lifetime{AutoDelete: true, Expires: control.Duration(ownReplyQueueExpiry)},
-	}}, true)
+	prefix := c.scope().OwnPrefix(name)
+	q, err := c.scope().CreateQueue(ctx, prefix+name, control.QueueSpec{
+		Durability: control.Written, OmitDeliveryCount: true,
+		Lifetime: control.Lifetime{AutoDelete: true, Expires: control.Duration(ownReplyQueueExpiry)},
+	}, true, true)
 	if err != nil {
 		return nil, err
 	}

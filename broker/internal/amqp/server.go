@@ -25,6 +25,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
+	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
@@ -40,8 +41,6 @@ type Options struct {
 	Plaintext bool
 	// Guest lets the user guest log in with the password guest, as an admin.
 	Guest bool
-	// DeclareAdmin lets declares create, bind and delete through the admin API. Otherwise they only check.
-	DeclareAdmin bool
 	// StopWait is how long Close waits for the acks of open deliveries. 0 is StopWaitMax.
 	StopWait time.Duration
 	// Node, Version and ClusterID are told to clients.
@@ -61,18 +60,16 @@ type Options struct {
 	CheckVersion func(context.Context) *wire.Error
 	// AwaitVersion reports whether the cluster has reached a version. It may wait briefly.
 	AwaitVersion func(context.Context, uint32) bool
-	// Read calls its argument with the node's registry, which that must not change or keep.
-	Read func(func(*control.State))
-	// Changed returns a channel that is closed at the registry's next change.
-	Changed func() <-chan struct{}
 	// Router sends the published messages to their queues.
 	Router *exchange.Router
-	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
-	CatchUp func(context.Context) bool
 	// Memory bounds the messages of all connections.
 	Memory memory.Budget
+	// Exclusive returns the owner of a connection's exclusive queues.
+	Exclusive func(connection uint64) control.Exclusive
+	// Owner asks the other nodes what has become of the connection of an exclusive queue.
+	Owner func(context.Context, control.Exclusive) OwnerState
 
-	Declare DeclareOptions
+	Declare declare.Options
 }
 
 // Server serves one port.
@@ -85,6 +82,7 @@ type Server struct {
 	logins      pendingLogins
 	accounts    accounts
 	replies     replyQueue
+	declarer    *declare.Declarer
 	consumers   atomic.Int64  // of all connections
 	closedLines *rate.Limiter // see logClosed
 	closeOnce   func() error
@@ -97,7 +95,6 @@ type Server struct {
 	stopping    bool                     // guarded by mu
 
 	serverPublishing
-	serverDeclaring
 }
 
 // Serve accepts connections until Close is called.
@@ -106,7 +103,9 @@ func Serve(l net.Listener, o Options) *Server {
 	s.closedLines = newClosedLines()
 	s.closeOnce = slowlock.OnceValue(s.close)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.startDeclaring()
+	s.declarer = declare.New(o.Declare)
+	s.watching.Go(func() { s.declarer.RecordLater(s.ctx) })
+	s.watching.Go(s.sweepExclusive)
 	s.serving.Go(s.accept)
 	s.watching.Go(s.followAccess)
 	s.watching.Go(s.reclaimMemory)

@@ -138,11 +138,3 @@ func TestWriterBoundsTheOutputOfAClientThatDoesNotRead(t *testing.T) {
 		}
 	})
 }
-
-func TestPrefixOfVirtualHosts(t *testing.T) {
-	for vhost, want := range map[string]string{"": "", "/": "", "//": "", "shop": "shop/", "/shop/eu": "shop/eu/"} {
-		if got, err := prefixOf(vhost); got != want || err != nil {
-			t.Errorf("%q: got %q, %v, want %q", vhost, got, err, want)
-		}
-	}
-}

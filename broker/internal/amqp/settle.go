@@ -12,7 +12,7 @@ import (
 
 // This file has basic.ack, basic.nack, basic.reject and basic.recover.
 
-// openDelivery is a delivery that a subscription counts until channel.endDeliveries.
+// openDelivery is a delivery that a subscription counts until consuming.endDeliveries.
 type openDelivery struct {
 	from     *subscription
 	delivery *client.Delivery
@@ -67,18 +67,6 @@ func refusalVerb(requeue bool) verb {
 	return (*client.Delivery).Reject
 }
 
-func (con *consuming) basicAck(m *frame.BasicAck) error {
-	return con.settle(m.DeliveryTag, m.Multiple, (*client.Delivery).Accept)
-}
-
-func (con *consuming) basicNack(m *frame.BasicNack) error {
-	return con.settle(m.DeliveryTag, m.Multiple, refusalVerb(m.Requeue))
-}
-
-func (con *consuming) basicReject(m *frame.BasicReject) error {
-	return con.settle(m.DeliveryTag, false, refusalVerb(m.Requeue))
-}
-
 func (con *consuming) basicRecover(m *frame.BasicRecover) error {
 	if err := con.basicRecoverAsync(&frame.BasicRecoverAsync{Requeue: m.Requeue}); err != nil {
 		return err
@@ -95,21 +83,23 @@ func (con *consuming) basicRecoverAsync(m *frame.BasicRecoverAsync) error {
 	return nil
 }
 
-// settle settles the deliveries that unackedList.take selects. It does not wait for the answers. In a
-// transaction, the settle waits for the commit.
-func (con *consuming) settle(tag uint64, multiple bool, v verb) error {
+// takeUnacked is unackedList.take for a client's settle.
+func (con *consuming) takeUnacked(tag uint64, multiple bool) (unackedList, error) {
 	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
 	list, known := con.unacked.take(tag, multiple)
-	con.deliveryMu.Unlock()
-	switch {
-	case !known:
-		return frame.ChannelError(frame.PreconditionFailed, "unknown delivery tag %d", tag)
-	case con.tx != nil:
-		con.tx.settles = append(con.tx.settles, heldSettle{list, v})
-	default:
-		con.settleAll(con.ctx, list, v)
+	if !known {
+		return nil, mismatch("unknown delivery tag %d", tag)
 	}
-	return nil
+	return list, nil
+}
+
+// restoreUnacked undoes takeUnacked.
+func (con *consuming) restoreUnacked(list unackedList) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	con.unacked = append(con.unacked, list...)
+	slices.SortFunc(con.unacked, func(a, b unacked) int { return cmp.Compare(a.tag, b.tag) })
 }
 
 // settleUnacked settles all unacknowledged deliveries at once, also in a transaction.

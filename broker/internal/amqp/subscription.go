@@ -34,7 +34,7 @@ type subscription struct {
 	uid      uint64
 	private  bool               // the queue is exclusive to the connection
 	ctx      context.Context    // ends when no more deliveries may be sent
-	halt     context.CancelFunc // is called under channel.deliveryMu, so no delivery follows it
+	halt     context.CancelFunc // is called under consuming.deliveryMu, so no delivery follows it
 	closed   chan struct{}
 	prefetch prefetch
 
@@ -47,7 +47,7 @@ type subscription struct {
 
 	linger *time.Timer // of a subscription for basic.get; guarded by connection.turn
 
-	// guarded by channel.deliveryMu
+	// guarded by consuming.deliveryMu
 	listed    bool          // it is a consumer that is not cancelled
 	holds     int           // the open deliveries and other users; the subscription closes after the last
 	unflushed bool          // it has settles that awaitSettles has not waited for

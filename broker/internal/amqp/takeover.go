@@ -9,6 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/declare"
 )
 
 // A client that connects again after its node has died finds its exclusive queue still there. Its declare takes the
@@ -38,48 +39,49 @@ func (s *Server) OwnerState(owner control.Exclusive) OwnerState {
 	switch {
 	case s == nil:
 		return OwnerUnknown
-	case owner != s.o.Declare.Exclusive(owner.Connection):
+	case owner != s.o.Exclusive(owner.Connection):
 	case s.replies.isLive(owner.Connection) || s.liveConnections()[owner.Connection]:
 		return OwnerConnected
 	}
 	return OwnerGone
 }
 
-// awaitUnlocked answers the declare of another connection's queue. It returns errOvertaken if the queue is deleted.
+// awaitUnlocked answers the declare of another connection's queue. It is declare.Scope.TakeOver.
 func (c *connection) awaitUnlocked(ctx context.Context, q *control.Queue) error {
 	s, owner, began := c.server, q.Spec.Lifetime.Exclusive, time.Now()
-	ctx, cancel := context.WithTimeout(ctx, deletionWait)
+	ctx, cancel := context.WithTimeout(ctx, declare.DeletionWait)
 	defer cancel()
 	for ctx.Err() == nil {
-		switch s.o.Declare.Owner(ctx, owner) {
+		switch s.o.Owner(ctx, owner) {
 		case OwnerConnected:
 			if owner.Node == c.owner().Node || time.Since(began) >= closeWait {
-				return locked(q)
+				return declare.Locked(q)
 			}
 		case OwnerGone:
-			if !s.o.DeclareAdmin || !c.principal().May(access.Admin, q.Metadata.Name) {
+			if !s.declarer.MayChange || !c.principal().May(access.Admin, q.Metadata.Name) {
 				break
 			}
-			err := c.admin().remove(ctx, control.KindQueue, q.Metadata, new(time.Duration))
-			if err == nil || errors.Is(err, errOvertaken) || isLasting(err) { // the dead node may have led the control group
-				return cmp.Or(err, errOvertaken)
+			err := c.scope().Drop(ctx, q)
+			// The dead node may have led the control group.
+			if err == nil || errors.Is(err, declare.ErrOvertaken) || declare.IsLasting(err) {
+				return cmp.Or(err, declare.ErrOvertaken)
 			}
 		case OwnerUnknown:
 		}
 		if s.awaitDeletion(ctx, q.Metadata.UID) {
-			return errOvertaken
+			return declare.ErrOvertaken
 		}
 	}
-	return locked(q)
+	return declare.Locked(q)
 }
 
 // awaitDeletion reports whether the deletion of a queue begins within ownerPoll.
 func (s *Server) awaitDeletion(ctx context.Context, uid uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, ownerPoll)
 	defer cancel()
-	return s.awaitRegistry(ctx, func(state *control.State) bool {
+	return s.declarer.Await(ctx, func(state *control.State) bool {
 		q, exists := state.QueueOf(uid)
-		return !exists || isDeleting(&q)
+		return !exists || declare.IsDeleting(&q)
 	})
 }
 

@@ -1,10 +1,8 @@
 package amqp
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 
 	"weida/broker/internal/amqp/frame"
@@ -20,7 +18,10 @@ const TransactionBytesMax = 64 << 20
 
 // transaction is the state of a channel after tx.select. It is guarded by connection.turn.
 type transaction struct {
-	*channel
+	*channelLink
+	publishing *publishing
+	consuming  *consuming
+
 	publishes []*publication
 	settles   []heldSettle
 	// accessChanged is closed if the clients have changed since the first of the publishes was routed.
@@ -39,7 +40,9 @@ func (ch *channel) txSelect() error {
 	if ch.publishing.outstanding.hasConfirms() {
 		return mismatch("cannot switch from confirm to tx mode")
 	}
-	ch.tx = cmp.Or(ch.tx, &transaction{channel: ch})
+	if ch.tx == nil {
+		ch.tx = &transaction{channelLink: &ch.channelLink, publishing: &ch.publishing, consuming: &ch.consuming}
+	}
 	ch.send(&frame.TxSelectOk{})
 	return nil
 }
@@ -139,16 +142,13 @@ func (tx *transaction) discard() {
 	for len(tx.publishes) > 0 {
 		tx.takePublish()
 	}
-	if len(tx.settles) == 0 {
-		return
-	}
-	con := &tx.consuming
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	var taken unackedList
 	for _, held := range tx.settles {
-		con.unacked = append(con.unacked, held.deliveries...)
+		taken = append(taken, held.deliveries...)
 	}
-	slices.SortFunc(con.unacked, func(a, b unacked) int { return cmp.Compare(a.tag, b.tag) })
+	if len(taken) > 0 {
+		tx.consuming.restoreUnacked(taken)
+	}
 	tx.settles = nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
+	declarer "weida/broker/internal/declare"
 	"weida/broker/internal/slownode"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -107,7 +108,7 @@ type (
 		Ended         []string                `json:"ended,omitempty"`
 		Moved         uint64                  `json:"moved,omitempty"`
 		Loss          *admin.DataLoss         `json:"loss,omitempty"`
-		Counts        amqp.QueueCounts        `json:"counts,omitzero"`
+		Counts        declarer.Counts         `json:"counts,omitzero"`
 		Backlog       status.Backlog          `json:"backlog,omitzero"`
 		Groups        status.MessageGroupList `json:"groups,omitzero"`
 	}
@@ -187,7 +188,7 @@ func TestReleasedFormsOfLeaderCalls(t *testing.T) {
 	checkLeaderForm(t, acknowledgeLoss, loss, events, req{Loss: &loss}, rep{Loss: events})
 	checkLeaderForm(t, acknowledgeLoss, loss, nil, req{Loss: &loss}, rep{})
 	checkLeaderForm(t, hold, holdRequest{ID: 1}, 4, req{Hold: &holdRequest{ID: 1}}, rep{Moved: 4})
-	counts := amqp.QueueCounts{Ready: 1}
+	counts := declarer.Counts{Ready: 1}
 	checkLeaderForm(t, count, countRequest{}, counts, req{Count: &countRequest{}}, rep{Counts: counts})
 	reasons := status.Backlog{OtherHolders: 1}
 	checkLeaderForm(t, backlog, status.BacklogQuery{}, reasons, req{Backlog: &status.BacklogQuery{}},

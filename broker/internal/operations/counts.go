@@ -5,7 +5,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
-	"weida/broker/internal/amqp"
+	declarer "weida/broker/internal/declare"
 	"weida/broker/wire"
 	"weida/internal/protocol/retry"
 )
@@ -15,12 +15,12 @@ type countRequest struct {
 	Keep bool `json:"keep"` // the request is a use of the queue, which postpones the end of its lifetime
 }
 
-var count = declareOnLeader(leaderCall[countRequest, amqp.QueueCounts]{
+var count = declareOnLeader(leaderCall[countRequest, declarer.Counts]{
 	name: "count", version: control.MaintenanceVersion, what: "Counting messages", serve: ledQueue.count,
 })
 
 // CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica.
-func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (amqp.QueueCounts, error) {
+func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (declarer.Counts, error) {
 	local, _ := o.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
 	counts, err := count.onLeader(ctx, o, k.Metadata.UID, countRequest{Keep: keep})
 	if err != nil && local != nil {
@@ -29,11 +29,11 @@ func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (amq
 	return counts, err
 }
 
-func (l ledQueue) count(ctx context.Context, r countRequest) (amqp.QueueCounts, *wire.Error) {
+func (l ledQueue) count(ctx context.Context, r countRequest) (declarer.Counts, *wire.Error) {
 	if !r.Keep {
 		// A deletion may depend on the counts, so they must not be those of a former leader.
 		if err := l.confirmLeadership(ctx); err != nil {
-			return amqp.QueueCounts{}, err
+			return declarer.Counts{}, err
 		}
 		return countsOf(l.q), nil
 	}
@@ -44,7 +44,7 @@ func (l ledQueue) count(ctx context.Context, r countRequest) (amqp.QueueCounts, 
 	return countsOf(l.q), err
 }
 
-func countsOf(q *engine.Queue) amqp.QueueCounts {
+func countsOf(q *engine.Queue) declarer.Counts {
 	messages := q.Counts()
-	return amqp.QueueCounts{Ready: messages.Ready, Present: messages.Present(), Consumers: q.Consumers()}
+	return declarer.Counts{Ready: messages.Ready, Present: messages.Present(), Consumers: q.Consumers()}
 }

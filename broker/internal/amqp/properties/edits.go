@@ -12,6 +12,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/rabbitspec/header"
 )
 
 // A worker that reads the text form often publishes the message again with its headers, and with some of them changed.
@@ -64,15 +65,15 @@ func applyEdits(p *frame.Properties, h wire.Headers) (added []driver.Field) {
 }
 
 // clearProperty removes the property of a header.
-func clearProperty(p *frame.Properties, header string) {
-	switch header {
-	case headerPriority:
+func clearProperty(p *frame.Properties, name string) {
+	switch name {
+	case header.Priority:
 		p.Priority, p.Flags = 0, p.Flags&^frame.HasPriority
-	case headerTimestamp:
+	case header.Timestamp:
 		p.Timestamp, p.Flags = 0, p.Flags&^frame.HasTimestamp
 	}
 	for _, property := range textProperties(p) {
-		if property.header == header {
+		if property.header == name {
 			*property.value, p.Flags = "", p.Flags&^property.flag
 		}
 	}

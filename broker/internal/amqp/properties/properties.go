@@ -16,16 +16,11 @@ import (
 	"weida/broker/wire"
 	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
+	"weida/internal/rabbitspec/header"
 )
 
 // persistent is the delivery mode of a message that survives a restart.
 const persistent = 2
-
-// The headers of the properties that are not strings.
-const (
-	headerPriority  = "amqp-priority"
-	headerTimestamp = "amqp-timestamp"
-)
 
 // HeaderRequester names the consumer of direct reply-to that a reply is for.
 const HeaderRequester = "amqp.requester"
@@ -43,11 +38,11 @@ func textProperties(p *frame.Properties) []textProperty {
 		{driver.HeaderContentEncoding, &p.ContentEncoding, frame.HasContentEncoding},
 		{driver.HeaderMessageID, &p.MessageID, frame.HasMessageID},
 		{driver.HeaderCorrelationID, &p.CorrelationID, frame.HasCorrelationID},
-		{"reply-to", &p.ReplyTo, frame.HasReplyTo},
-		{"amqp-type", &p.Type, frame.HasType},
-		{"amqp-app-id", &p.AppID, frame.HasAppID},
-		{"amqp-expiration", &p.Expiration, frame.HasExpiration},
-		{"amqp-user-id", &p.UserID, frame.HasUserID},
+		{header.ReplyTo, &p.ReplyTo, frame.HasReplyTo},
+		{header.Type, &p.Type, frame.HasType},
+		{header.AppID, &p.AppID, frame.HasAppID},
+		{header.Expiration, &p.Expiration, frame.HasExpiration},
+		{header.UserID, &p.UserID, frame.HasUserID},
 	}
 }
 
@@ -66,13 +61,10 @@ func Headers(raw []byte, p *frame.Properties) wire.Headers {
 	return h
 }
 
-// GroupEntry is the entry of a header table that names the message's group.
-const GroupEntry = "x-weida-group"
-
 // Group returns the name of the message's group, or "". A number counts as its text. Without GroupEntry, an entry with
 // the name of weida's header counts.
 func Group(p *frame.Properties) string {
-	v, stated := p.Headers.Get(GroupEntry)
+	v, stated := p.Headers.Get(header.GroupEntry)
 	if !stated {
 		v, _ = p.Headers.Get(wire.HeaderGroup)
 	}
@@ -86,16 +78,16 @@ func Append(dst []byte, h wire.Headers) []byte {
 	start := len(dst)
 	dst = append(dst, h.Get(wire.HeaderAMQPProperties)...)
 	p, stored := parse(dst[start:])
-	mayEdit := func(header wire.Header) bool {
-		switch header.Key {
+	mayEdit := func(one wire.Header) bool {
+		switch one.Key {
 		case driver.HeaderContentType:
-			return header.Value != p.ContentType
+			return one.Value != p.ContentType
 		case wire.HeaderPriority:
 			return !standsFor(h.Priority(), p.Priority)
 		case wire.HeaderGroup:
-			return header.Value != Group(&p)
+			return one.Value != Group(&p)
 		}
-		return !isOwn(header.Key) || header.Key == wire.HeaderAMQPExpanded
+		return !isOwn(one.Key) || one.Key == wire.HeaderAMQPExpanded
 	}
 	if normalized := p.Headers.Normalize(); stored && !normalized && !slices.ContainsFunc(h, mayEdit) {
 		return dst
@@ -144,7 +136,7 @@ func merge(p *frame.Properties, h wire.Headers) {
 		p.Priority = priority
 	}
 	if group := h.Get(wire.HeaderGroup); group != "" && group != Group(p) {
-		p.Headers = append(p.Headers.Without(GroupEntry), frame.Field{Name: GroupEntry, Value: frame.String(group)})
+		p.Headers = p.Headers.With(header.GroupEntry, frame.String(group))
 	}
 	// Other brokers carry these as headers with capitals. Such a header stays, and also sets the property.
 	for _, name := range []string{driver.HeaderContentType, driver.HeaderContentEncoding} {
@@ -158,12 +150,12 @@ func setProperty(p *frame.Properties, f driver.Field) bool {
 	switch {
 	case text == "" || len(text) > frame.MaxShortString || !utf8.ValidString(text):
 		return false
-	case f.Name == headerPriority && p.Priority == 0:
+	case f.Name == header.Priority && p.Priority == 0:
 		if n, err := strconv.ParseUint(text, 10, 8); err == nil {
 			p.Priority = uint8(n)
 		}
 		return p.Priority != 0
-	case f.Name == headerTimestamp && p.Timestamp == 0:
+	case f.Name == header.Timestamp && p.Timestamp == 0:
 		if t, err := time.Parse(time.RFC3339, text); err == nil && t.Unix() > 0 {
 			p.Timestamp = uint64(t.Unix())
 		}

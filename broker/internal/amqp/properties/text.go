@@ -11,6 +11,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/rabbitspec/header"
 )
 
 // Expand returns the headers followed by the text form of their stored properties, as far as wire.HeaderCountMax
@@ -73,10 +74,10 @@ func textForm(p *frame.Properties) (fields []driver.Field) {
 		}
 	}
 	if p.Timestamp != 0 {
-		add(headerTimestamp, timeText(int64(p.Timestamp)))
+		add(header.Timestamp, timeText(int64(p.Timestamp)))
 	}
 	if p.Priority != 0 {
-		add(headerPriority, strconv.Itoa(int(p.Priority)))
+		add(header.Priority, strconv.Itoa(int(p.Priority)))
 	}
 	for _, entry := range p.Headers {
 		add(entry.Name, textOf(entry.Value))

@@ -1,4 +1,4 @@
-package amqp
+package declare
 
 import (
 	"os/exec"

@@ -1,8 +1,7 @@
-package amqp
+package declare
 
 import (
 	"context"
-	"crypto/rand"
 	"maps"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
-	"weida/broker/internal/amqp/frame"
 )
 
 // The default limits of one client's temporary queues on a node.
@@ -29,7 +27,6 @@ const (
 	// rateWait is how long a declare may be delayed to keep the rate. Beyond that it is refused.
 	rateWait = 10 * time.Second
 
-	serverNamePrefix = "amq.gen-"
 	// ownPrefixMax leaves room in a short string for what follows a client's own prefix.
 	ownPrefixMax = 200
 )
@@ -67,13 +64,13 @@ func (t *temporaryQueues) reserve(client endpoint.Fingerprint, read func(func(*c
 		read(q.forgetDeleted)
 	}
 	if q.creating+len(q.queues) >= t.most {
-		return 0, frame.ChannelError(frame.ResourceError, "the client has %d temporary queues through this node, which is "+
+		return 0, refuse(ResourceError, "the client has %d temporary queues through this node, which is "+
 			"its limit; delete some, or raise amqp.temporaryQueues", t.most)
 	}
 	turn := q.rate.Reserve()
 	if turn.Delay() > rateWait {
 		turn.Cancel()
-		return 0, frame.ChannelError(frame.ResourceError, "the client creates more than %d temporary queues a second on "+
+		return 0, refuse(ResourceError, "the client creates more than %d temporary queues a second on "+
 			"this node; reuse them, or raise amqp.temporaryQueuesPerSecond", t.perSecond)
 	}
 	q.creating++
@@ -83,7 +80,7 @@ func (t *temporaryQueues) reserve(client endpoint.Fingerprint, read func(func(*c
 func (q *quota) forgetDeleted(state *control.State) {
 	maps.DeleteFunc(q.queues, func(uid, _ uint64) bool {
 		queue, exists := state.QueueOf(uid)
-		return uid <= state.Version() && (!exists || isDeleting(&queue))
+		return uid <= state.Version() && (!exists || IsDeleting(&queue))
 	})
 }
 
@@ -98,8 +95,12 @@ func (t *temporaryQueues) finish(client endpoint.Fingerprint, uid, connection ui
 	}
 }
 
-// exclusiveTo returns the uids of the exclusive queues that a connection has created.
-func (t *temporaryQueues) exclusiveTo(client endpoint.Fingerprint, connection uint64) (uids []uint64) {
+// ExclusiveQueues returns the uids of the exclusive queues that it has created. Some may have been deleted.
+func (s *Scope) ExclusiveQueues() (uids []uint64) {
+	if !s.hasExclusive {
+		return nil
+	}
+	t, client, connection := &s.temporary, s.Caller().Who.Owner, s.Owner.Connection
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for uid, owner := range t.byClient[client].queues {
@@ -112,15 +113,15 @@ func (t *temporaryQueues) exclusiveTo(client endpoint.Fingerprint, connection ui
 
 // reserveTemporary waits until the client may create a temporary queue. The caller must call finish with the queue's
 // uid, or with 0.
-func (c *connection) reserveTemporary(ctx context.Context, exclusive bool) (finish func(uid uint64), _ error) {
-	t, client := &c.server.temporary, c.caller().Who.Owner
-	delay, err := t.reserve(client, c.server.o.Read)
+func (s *Scope) reserveTemporary(ctx context.Context, exclusive bool) (finish func(uid uint64), _ error) {
+	t, client := &s.temporary, s.Caller().Who.Owner
+	delay, err := t.reserve(client, s.Read)
 	if err != nil {
 		return nil, err
 	}
 	var owner uint64
 	if exclusive {
-		owner, c.hasExclusive = c.id, true
+		owner, s.hasExclusive = s.Owner.Connection, true
 	}
 	select {
 	case <-time.After(delay):
@@ -129,15 +130,14 @@ func (c *connection) reserveTemporary(ctx context.Context, exclusive bool) (fini
 	return func(uid uint64) { t.finish(client, uid, owner) }, nil
 }
 
-// serverName returns the full name of a queue whose name the client has left empty.
-func (c *connection) serverName() string {
-	suffix := serverNamePrefix + rand.Text()
-	return ownPrefix(c.principal(), c.prefix, suffix) + suffix
-}
-
-// ownPrefix returns what must precede a name that the server has chosen, so that the client's permissions cover the
+// OwnPrefix returns what must precede a name that the server has chosen, so that the client's permissions cover the
 // queue. That is the prefix of its virtual host, or else a longer one from its permissions. A client therefore needs no
 // permission on the server's names, which would cover the queues of all other clients too.
+func (s *Scope) OwnPrefix(name string) string {
+	who, _ := s.Caller().Principal() // an error comes with the zero Principal
+	return ownPrefix(who, s.Prefix, name)
+}
+
 func ownPrefix(who access.Principal, host, name string) string {
 	candidates := []string{host}
 	for _, pattern := range slices.Concat(who.Permissions.Admin, who.Permissions.Consume, who.Permissions.Publish) {

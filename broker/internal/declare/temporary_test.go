@@ -1,6 +1,7 @@
-package amqp
+package declare
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,7 +10,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
-	"weida/broker/internal/amqp/frame"
 )
 
 func TestTemporaryQueuesAreDelayedAndThenRefused(t *testing.T) {
@@ -25,7 +25,10 @@ func TestTemporaryQueuesAreDelayedAndThenRefused(t *testing.T) {
 			}
 		}
 		_, err := reserve(1)
-		wantChannelError(t, err, frame.ResourceError, "more than 2 temporary queues a second")
+		if e, ok := errors.AsType[*Error](err); !ok || e.Code != ResourceError ||
+			!strings.Contains(e.Reason, "more than 2 temporary queues a second") {
+			t.Errorf("beyond the rate: %v", err)
+		}
 		if delay, err := reserve(2); delay != 0 || err != nil {
 			t.Errorf("another client waits %v, %v", delay, err)
 		}

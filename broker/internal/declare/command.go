@@ -1,4 +1,4 @@
-package amqp
+package declare
 
 import (
 	"maps"
@@ -8,17 +8,19 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/internal/amqp/frame"
 	"weida/internal/text/shell"
 )
 
-// This file writes the commands that a listener with `declare: check` suggests instead of making a change.
+// This file writes the commands that a node with `declare: check` suggests instead of making a change.
 
 // Limits of the log lines about commands that fit no reply.
 const (
 	commandLinesPerSecond = 1
 	commandLinesBurst     = 20
 )
+
+// reasonMax is what the reply text of an AMQP exception leaves for a command.
+const reasonMax = 255 - len("ACCESS_REFUSED - ")
 
 // command is a command of the program weida.
 type command struct {
@@ -107,23 +109,23 @@ func bindCommand(verb, source string, b control.Binding) command {
 	return c
 }
 
-// refuseWithCommand returns the exception for a change that the listener must not make. A command is never cut short:
+// refuseWithCommand returns the error for a change that is not allowed. A command is never cut short:
 // if the reply text has no room for it, it goes to the log.
-func (c *connection) refuseWithCommand(fact string, cmd command) error {
+func (s *Scope) refuseWithCommand(fact string, cmd command) error {
 	why := fact + ", and the node has amqp.declare: check; "
 	for _, lead := range []string{why + "set that to admin, or ", why, fact + "; ", ""} {
-		if e := frame.ChannelError(frame.AccessRefused, "%srun: %v", lead, cmd); len(e.Error()) <= frame.MaxShortString {
+		if e := refuse(AccessRefused, "%srun: %v", lead, cmd); len(e.Error()) <= reasonMax {
 			return e
 		}
 	}
-	if c.server.commandLines.Allow() {
-		c.server.o.Log.Warn("a declare needs a command that is too long for its reply", "who", c.caller().Who.String(),
-			"from", c.remoteAddr(), "command", cmd.String())
+	if s.commandLines.Allow() {
+		s.Log.Warn("a declare needs a command that is too long for its reply", "who", s.Caller().Who.String(),
+			"from", strings.TrimPrefix(s.From, "amqp://"), "command", cmd.String())
 	}
-	return frame.ChannelError(frame.AccessRefused, "%sthe node's log has the long `weida %s` command", why, cmd.verb)
+	return refuse(AccessRefused, "%sthe node's log has the long `weida %s` command", why, cmd.verb)
 }
 
-// needsDeclareAdmin returns the exception for something that no command can prepare.
-func needsDeclareAdmin(what string) error {
-	return frame.ChannelError(frame.AccessRefused, "%s needs amqp.declare: admin in the node file", what)
+// NeedsMayChange returns the error for something that no command can prepare.
+func NeedsMayChange(what string) error {
+	return refuse(AccessRefused, "%s needs amqp.declare: admin in the node file", what)
 }

@@ -1,24 +1,22 @@
-package amqp
+package declare
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"sync"
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/internal/amqp/frame"
 	"weida/internal/admin/adminclient"
 	"weida/internal/protocol/routing"
 )
 
 // A binding, a dead-letter route and an alternate exchange work only while a client that made them has the
 // permissions. A bind or a declare that matches therefore records its client too, if that could have made them. The
-// method succeeds also if the control group cannot commit now, and the listener then records the client later.
+// request succeeds also if the control group cannot commit now, and RecordLater then records the client.
 
 const (
-	// recordInterval is the time between two attempts to record the clients of earlier methods.
+	// recordInterval is the time between two attempts to record the clients of earlier requests.
 	recordInterval = 2 * time.Second
 	// unrecordedMax limits the declarations that wait for that.
 	unrecordedMax = 10_000
@@ -63,21 +61,20 @@ func (u *unrecorded) list() map[declaration]requester {
 }
 
 // recordCreator adds the client to the creators of a binding, if that exists.
-func (c *connection) recordCreator(ctx context.Context, source string, b control.Binding) {
-	c.record(ctx, declaration{
-		client: c.caller().Who.Name, source: source, toQueue: b.Queue, toExchange: b.Exchange, id: b.ID(),
+func (s *Scope) recordCreator(ctx context.Context, source string, b control.Binding) {
+	s.record(ctx, declaration{
+		client: s.Caller().Who.Name, source: source, toQueue: b.Queue, toExchange: b.Exchange, id: b.ID(),
 	})
 }
 
 // recordSetter adds the client to those that have set a queue's dead-letter route.
-func (c *connection) recordSetter(ctx context.Context, queue uint64) {
-	c.record(ctx, declaration{client: c.caller().Who.Name, queue: queue})
+func (s *Scope) recordSetter(ctx context.Context, queue uint64) {
+	s.record(ctx, declaration{client: s.Caller().Who.Name, queue: queue})
 }
 
-func (c *connection) record(ctx context.Context, d declaration) {
-	s := c.server
-	if _, needed := s.lacksClient(d); needed && (s.lacksControlLeader() || d.record(ctx, c.admin()) != nil) {
-		s.unrecorded.add(d, c.admin())
+func (s *Scope) record(ctx context.Context, d declaration) {
+	if _, needed := s.lacksClient(d); needed && (s.lacksControlLeader() || d.record(ctx, s.admin()) != nil) {
+		s.unrecorded.add(d, s.admin())
 	}
 }
 
@@ -90,18 +87,18 @@ func (d declaration) binding() control.Binding {
 
 // lacksClient reports whether the registry can record the client of a declaration, and has not. Unless the
 // declaration is of a binding, it also returns the resource as it is.
-func (s *Server) lacksClient(d declaration) (m *adminclient.Manifest, lacks bool) {
-	s.o.Read(func(state *control.State) {
+func (d *Declarer) lacksClient(made declaration) (m *adminclient.Manifest, lacks bool) {
+	d.Read(func(state *control.State) {
 		switch {
-		case d.source != "":
-			b, found := findBinding(state, d.source, d.binding())
-			lacks = found && state.AddsCreator(b, d.client)
-		case d.alternateOf != "" && state.AddsAlternateSetter(d.alternateOf, d.client):
-			e, _ := state.Exchange(d.alternateOf)
+		case made.source != "":
+			b, found := findBinding(state, made.source, made.binding())
+			lacks = found && state.AddsCreator(b, made.client)
+		case made.alternateOf != "" && state.AddsAlternateSetter(made.alternateOf, made.client):
+			e, _ := state.Exchange(made.alternateOf)
 			m, lacks = adminclient.NewManifest(e.Kind, e.Metadata.Name, e.Spec), true
 			m.Version = e.Metadata.ResourceVersion
-		case d.queue != 0 && state.AddsSetter(d.queue, d.client):
-			q, _ := state.QueueOf(d.queue)
+		case made.queue != 0 && state.AddsSetter(made.queue, made.client):
+			q, _ := state.QueueOf(made.queue)
 			m, lacks = adminclient.NewManifest(q.Kind, q.Metadata.Name, q.Spec), true
 			m.Version = q.Metadata.ResourceVersion
 		}
@@ -114,7 +111,7 @@ func (d declaration) record(ctx context.Context, r requester) error {
 	ctx, cancel := context.WithTimeout(ctx, briefCatchUp)
 	defer cancel()
 	return r.call(ctx, func(api *adminclient.Client) (uint64, error) {
-		m, needed := r.server.lacksClient(d) // another connection of the client may have come first
+		m, needed := r.declarer.lacksClient(d) // another connection of the client may have come first
 		switch {
 		case !needed:
 			return 0, nil
@@ -127,29 +124,23 @@ func (d declaration) record(ctx context.Context, r requester) error {
 	})
 }
 
-// recordLater records the clients of earlier declarations, until the server closes.
-func (s *Server) recordLater() {
+// RecordLater records the clients of earlier declarations, until ctx ends.
+func (d *Declarer) RecordLater(ctx context.Context) {
 	ticker := time.NewTicker(recordInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-		case <-s.ctx.Done():
+		case <-ctx.Done():
 			return
 		}
-		for d, r := range s.unrecorded.list() {
-			if !s.o.CatchUp(s.ctx) { // a binding that was removed meanwhile must not be made again
+		for made, r := range d.unrecorded.list() {
+			if !d.CatchUp(ctx) { // a binding that was removed meanwhile must not be made again
 				break
 			}
-			if err := d.record(s.ctx, r); err == nil || isLasting(err) {
-				s.unrecorded.remove(d)
+			if err := made.record(ctx, r); err == nil || IsLasting(err) {
+				d.unrecorded.remove(made)
 			}
 		}
 	}
-}
-
-// isLasting reports whether an error of requester.call would occur again.
-func isLasting(err error) bool {
-	e, ok := errors.AsType[*frame.Error](err)
-	return ok && e.Code != frame.ResourceError
 }

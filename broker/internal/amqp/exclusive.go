@@ -2,17 +2,16 @@ package amqp
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/declare"
 )
 
-// This file keeps other connections from an exclusive queue, and deletes it when its connection has ended. The control
-// leader deletes those of a node that has restarted or is gone.
+// This file deletes an exclusive queue when its connection has ended. The control leader deletes those of a node that
+// has restarted or is gone.
 
 const (
 	// exclusiveEndWait is how long the end of a connection waits for the deletion of its queues.
@@ -21,21 +20,7 @@ const (
 	sweepInterval = 5 * time.Second
 )
 
-func (c *connection) owner() control.Exclusive { return c.server.o.Declare.Exclusive(c.id) }
-
-// isLockedOut reports whether a queue is exclusive to another connection.
-func (c *connection) isLockedOut(q *control.Queue) bool {
-	return q.Spec.IsExclusive() && q.Spec.Lifetime.Exclusive != c.owner()
-}
-
-func locked(q *control.Queue) error {
-	return frame.ChannelError(frame.ResourceLocked, "the queue %.160q is exclusive to another connection", q.Metadata.Name)
-}
-
-func isLocked(err error) bool {
-	e, ok := errors.AsType[*frame.Error](err)
-	return ok && e.Code == frame.ResourceLocked
-}
+func (c *connection) owner() control.Exclusive { return c.server.o.Exclusive(c.id) }
 
 // liveConnections returns the ids of the connections that have not begun to close.
 func (s *Server) liveConnections() map[uint64]bool {
@@ -49,30 +34,20 @@ func (s *Server) liveConnections() map[uint64]bool {
 // endDeclaring deletes the connection's exclusive queues. It waits briefly, so that a client that has closed its
 // connection finds them gone. sweepExclusive deletes what is left.
 func (c *connection) endDeclaring() {
-	if !c.hasExclusive {
+	if c.declares == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(c.server.ctx, exclusiveEndWait)
 	defer cancel()
-	c.server.deleteExclusive(ctx, c.server.temporary.exclusiveTo(c.caller().Who.Owner, c.id), c.admin().from)
+	c.server.deleteExclusive(ctx, c.declares.ExclusiveQueues(), c.declares.From)
 }
 
 // deleteExclusive deletes queues as the node, because their client may have lost its permissions. The audit log has the
 // failures.
 func (s *Server) deleteExclusive(ctx context.Context, uids []uint64, from string) {
-	node := s.asNode(from)
 	var deleting sync.WaitGroup
 	for _, uid := range uids {
-		deleting.Go(func() {
-			_ = untilDecided(func() error { // the next sweep tries again
-				var q control.Queue
-				var exists bool
-				if s.o.Read(func(state *control.State) { q, exists = state.QueueOf(uid) }); !exists || isDeleting(&q) {
-					return nil
-				}
-				return node.remove(ctx, control.KindQueue, q.Metadata, new(time.Duration))
-			})
-		})
+		deleting.Go(func() { _ = s.declarer.DropAsNode(ctx, from, uid) }) // the next sweep tries again
 	}
 	deleting.Wait()
 }
@@ -90,17 +65,17 @@ func (s *Server) sweepExclusive() {
 		case <-s.ctx.Done():
 			return
 		}
-		process := s.o.Declare.Exclusive(0)
-		s.o.Read(func(state *control.State) {
+		process := s.o.Exclusive(0)
+		s.declarer.Read(func(state *control.State) {
 			if state.Version() != version {
 				queues, version = state.Queues(), state.Version()
 			}
 		})
 		queues = slices.Clone(slices.DeleteFunc(queues, func(q control.Queue) bool { // the copy frees the others
 			owner := q.Spec.Lifetime.Exclusive
-			return owner.Node != process.Node || owner.Incarnation != process.Incarnation || isDeleting(&q)
+			return owner.Node != process.Node || owner.Incarnation != process.Incarnation || declare.IsDeleting(&q)
 		}))
-		if orphans := s.orphansOf(queues); len(orphans) > 0 && s.o.CatchUp(s.ctx) {
+		if orphans := s.orphansOf(queues); len(orphans) > 0 && s.declarer.CatchUp(s.ctx) {
 			s.deleteExclusive(s.ctx, orphans, "amqp")
 		}
 	}

@@ -1,0 +1,161 @@
+package declare
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+)
+
+// adminCallsMax limits the concurrent requests to the admin API. It is below the API's limit for one key, so a burst
+// of declares waits here instead of being refused there.
+const adminCallsMax = 32
+
+// ErrOvertaken says that another change came first, and that the registry now has it. The request must compare again.
+var ErrOvertaken = errors.New("another change came first")
+
+// requester is on whose behalf the admin API is called.
+type requester struct {
+	declarer *Declarer
+	caller   httpapi.Caller
+	from     string // for the audit log
+}
+
+func (s *Scope) admin() requester { return requester{s.Declarer, s.Caller(), s.From} }
+
+func (d *Declarer) asNode(from string) requester {
+	return requester{d, httpapi.Caller{Who: access.Trusted(d.NodeKey, endpoint.RoleAdmin)}, from}
+}
+
+// call sends one request, and waits until the registry has the version that it returns. The error is ErrOvertaken or
+// an *Error.
+func (r requester) call(ctx context.Context, request func(*adminclient.Client) (version uint64, _ error)) error {
+	d := r.declarer
+	select {
+	case d.adminCalls <- struct{}{}:
+	case <-ctx.Done():
+		return Unavailable("too many changes are under way")
+	}
+	api := adminclient.Over(httpapi.InProcess{Handler: d.Admin, Caller: r.caller, From: r.from})
+	version, err := request(api)
+	<-d.adminCalls
+	if err == nil {
+		if !d.Await(ctx, func(state *control.State) bool { return state.Version() >= version }) {
+			return Unavailable("this node has not learned of the latest changes in time")
+		}
+		return nil
+	}
+	refused, ok := errors.AsType[*adminclient.Error](err)
+	if !ok {
+		return Unavailable("the change may have been made: %v", err)
+	}
+	switch refused.Code {
+	case wire.Conflict, wire.NoSuchResource, wire.BeingDeleted:
+		if ctx.Err() != nil || !d.CatchUp(ctx) {
+			return Unavailable("%s", refused.Detail)
+		}
+		return ErrOvertaken
+	case wire.NotAllowed:
+		return &Error{Code: AccessRefused, Reason: refused.Detail, Audited: true}
+	case wire.InvalidResource, wire.BadRequest:
+		return mismatch("%s", refused.Detail)
+	case wire.MutationIndeterminate:
+		return Unavailable("the change may have been made: %s", refused.Detail)
+	default:
+		return refuse(ResourceError, "%s", refused.Detail)
+	}
+}
+
+// create creates a resource, and returns its uid. The caller has validated it, because JSON would replace the bytes of
+// a text that are not UTF-8.
+func (r requester) create(ctx context.Context, m *adminclient.Manifest) (uid uint64, _ error) {
+	err := r.call(ctx, func(api *adminclient.Client) (uint64, error) {
+		created, err := api.Apply(ctx, m, adminclient.ChangeOptions{Expected: new(uint64)}) // it must not exist
+		if err == nil {
+			uid = created.Metadata.UID // also the version that has created it
+		}
+		return uid, err
+	})
+	return uid, err
+}
+
+// remove deletes a resource unless it has changed. drain is nil for an exchange, and for a queue's own deadline.
+func (r requester) remove(ctx context.Context, kind control.Kind, m control.Metadata, drain *time.Duration) error {
+	o := adminclient.DeleteOptions{ChangeOptions: adminclient.ChangeOptions{Expected: &m.ResourceVersion}, Drain: drain}
+	return r.call(ctx, func(api *adminclient.Client) (uint64, error) {
+		deleted, err := api.Delete(ctx, kind, m.Name, o)
+		if err != nil {
+			return 0, err
+		}
+		return deleted.Metadata.ResourceVersion, nil
+	})
+}
+
+// untilDecided repeats a step while other changes overtake it.
+func untilDecided(step func() error) error {
+	for {
+		if err := step(); !errors.Is(err, ErrOvertaken) {
+			return err
+		}
+	}
+}
+
+// maySee returns an error unless the client has some permission on a name. The result does not depend on which
+// resources exist.
+func (s *Scope) maySee(ctx context.Context, kind control.Kind, name string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	need := httpapi.QueueUser
+	if kind == control.KindExchange {
+		need = httpapi.ExchangeUser
+	}
+	if s.Caller().May(need, name) == nil {
+		return nil
+	}
+	s.Access.Refresh(ctx) // it may have been granted just now through another node
+	if err := s.Caller().May(need, name); err != nil {
+		return refuse(AccessRefused, "%v", err)
+	}
+	return nil
+}
+
+// checkName returns an error for a name that no queue or exchange can have. Both have the same rules.
+func checkName(name string) error {
+	if err := control.ValidateQueue(name, control.QueueSpec{}); err != nil {
+		return mismatch("the name %.100q is invalid: %s", name, err.Message)
+	}
+	return nil
+}
+
+// CreateAsNode creates a queue that needs neither a client's permission nor MayChange, and waits until it is ready.
+func (d *Declarer) CreateAsNode(ctx context.Context, from, name string, spec control.QueueSpec) (uint64, error) {
+	uid, err := d.asNode(from).create(ctx, adminclient.NewManifest(control.KindQueue, name, spec))
+	if err == nil {
+		_, err = d.awaitReady(ctx, uid)
+	}
+	return uid, err
+}
+
+// DropAsNode deletes a queue and its messages, if it still exists.
+func (d *Declarer) DropAsNode(ctx context.Context, from string, uid uint64) error {
+	return untilDecided(func() error {
+		var q control.Queue
+		var exists bool
+		if d.Read(func(state *control.State) { q, exists = state.QueueOf(uid) }); !exists || IsDeleting(&q) {
+			return nil
+		}
+		return d.asNode(from).remove(ctx, control.KindQueue, q.Metadata, new(time.Duration))
+	})
+}
+
+// Drop deletes a queue and its messages, whoever owns it. It returns ErrOvertaken if the queue has changed.
+func (s *Scope) Drop(ctx context.Context, q *control.Queue) error {
+	return s.admin().remove(ctx, control.KindQueue, q.Metadata, new(time.Duration))
+}

@@ -1,0 +1,167 @@
+package declare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"weida/broker/control"
+	"weida/internal/admin/adminclient"
+	"weida/internal/protocol/routing"
+	"weida/internal/rabbitspec"
+)
+
+// Binding is a bind or an unbind.
+type Binding struct {
+	Source, Target string
+	ToExchange     bool
+	Key            string
+	Arguments      rabbitspec.Arguments
+	Remove         bool
+}
+
+// Bind adds or removes a binding.
+func (s *Scope) Bind(ctx context.Context, r Binding) error {
+	step := s.addBinding
+	if r.Remove {
+		step = s.removeBinding
+	}
+	err := untilDecided(func() error { return step(ctx, r) })
+	if err == nil {
+		delete(s.unboundExchanges, r.Source)
+	}
+	return err
+}
+
+// bindingOf returns the full name of a request's source, and its binding. It returns an error if the client may not
+// know of one of the ends, or if the queue of a new binding is missing.
+func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b control.Binding, err error) {
+	if source, err = s.fullExchangeName(ctx, r.Source); err != nil {
+		return "", b, err
+	}
+	if b.Key = r.Key; s.exchangeType(r.Source) == control.ExchangeHeaders {
+		if b.Match, b.Headers, err = rabbitspec.Filter(r.Arguments); err != nil {
+			return "", b, mismatch("%v", err)
+		}
+	}
+	if r.ToExchange {
+		b.Exchange, err = s.fullExchangeName(ctx, r.Target)
+	} else {
+		var q control.Queue
+		var found bool
+		if q, found, err = s.findQueue(ctx, r.Target); err == nil && !found && !r.Remove {
+			err = notFound("queue", q.Metadata.Name)
+		}
+		b.Queue = q.Metadata.Name
+	}
+	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
+}
+
+// exchangeType returns the type that an exchange has or will be created with, or "".
+func (s *Scope) exchangeType(name string) control.ExchangeType {
+	typ := cmp.Or(rabbitspec.StandardExchanges[name], s.unboundExchanges[name].Type)
+	s.Read(func(state *control.State) {
+		if e, ok := state.Exchange(s.Prefix + name); ok {
+			typ = e.Spec.Type
+		}
+	})
+	return typ
+}
+
+// findBinding returns the registry's record of a binding.
+func findBinding(state *control.State, source string, b control.Binding) (routing.Binding, bool) {
+	routes := control.RoutesOf(state)
+	uid, exists := routes.Exchange(source)
+	if !exists {
+		return routing.Binding{}, false
+	}
+	return routes.Find(uid, routing.End{Name: cmp.Or(b.Queue, b.Exchange), Exchange: b.Exchange != ""}, b.ID())
+}
+
+// addBinding adds the client to the creators of a binding that routes. It makes any other binding.
+func (s *Scope) addBinding(ctx context.Context, r Binding) error {
+	source, b, err := s.bindingOf(ctx, r)
+	if isLocked(err) && s.exchangeType(r.Source) == "" { // RabbitMQ checks in this order
+		return notFound("exchange", source)
+	} else if err != nil {
+		return err
+	}
+	routes := func(state *control.State) bool {
+		existing, ok := findBinding(state, source, b)
+		return ok && !existing.Suspended
+	}
+	var existing routing.Binding
+	var found bool
+	s.Read(func(state *control.State) { existing, found = findBinding(state, source, b) })
+	if found && !existing.Suspended {
+		s.recordCreator(ctx, source, b)
+		return nil
+	}
+	if err := s.requireExchange(ctx, r.Source); err != nil {
+		return err
+	}
+	if r.ToExchange {
+		if err := s.requireExchange(ctx, r.Target); err != nil {
+			return err
+		}
+	}
+	if !s.MayChange {
+		s.recordCreator(ctx, source, b)               // a stopped binding routes again
+		if bound, _ := s.Exists(ctx, routes); bound { // the command helps also if its absence is not certain
+			return nil
+		}
+		fact := "the binding does not exist"
+		if found {
+			fact = bindingStopped
+		}
+		return s.refuseWithCommand(fact, bindCommand("bind", source, b))
+	}
+	err = s.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+		response, err := api.Bind(ctx, source, []control.Binding{b}, adminclient.BindOptions{})
+		return response.ResourceVersion, err
+	})
+	if refused, ok := errors.AsType[*Error](err); ok && found && refused.Code == AccessRefused {
+		return &Error{Code: refused.Code, Reason: bindingStopped + "; " + refused.Reason, Audited: refused.Audited}
+	}
+	return err
+}
+
+const bindingStopped = "the binding is stopped, because its creators have lost their permissions"
+
+// requireExchange returns an error unless an end of a binding exists. It creates a standard exchange, and one
+// that expectBind has noted.
+func (s *Scope) requireExchange(ctx context.Context, name string) error {
+	switch _, found, err := s.FindExchange(ctx, s.Prefix+name); {
+	case found || err != nil:
+		return err
+	case IsStandardExchange(name):
+		return s.createExchange(ctx, s.Prefix+name, control.ExchangeSpec{Type: rabbitspec.StandardExchanges[name]})
+	case s.unboundExchanges[name].AutoDelete:
+		return s.createExchange(ctx, s.Prefix+name, s.unboundExchanges[name])
+	}
+	return notFound("exchange", s.Prefix+name)
+}
+
+// removeBinding succeeds if there is no such binding, whoever owns the queue.
+func (s *Scope) removeBinding(ctx context.Context, r Binding) error {
+	source, b, refused := s.bindingOf(ctx, r)
+	if refused != nil && !isLocked(refused) {
+		return refused
+	}
+	bound, err := s.Exists(ctx, func(state *control.State) bool {
+		_, ok := findBinding(state, source, b)
+		return ok
+	})
+	switch {
+	case !bound:
+		return err
+	case refused != nil:
+		return refused
+	case !s.MayChange:
+		return s.refuseWithCommand("the binding exists", bindCommand("unbind", source, b))
+	}
+	return s.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+		response, err := api.Unbind(ctx, source, []control.Binding{b}, false)
+		return response.ResourceVersion, err
+	})
+}

@@ -1,0 +1,151 @@
+// Package declare compares, creates, binds and deletes queues and exchanges in RabbitMQ's terms. It needs no
+// connection. It compares a request with the node's registry, and calls the admin API only if something has to change.
+package declare
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/internal/httpapi"
+)
+
+const (
+	// Timeout limits one request, with all its waits.
+	Timeout = 30 * time.Second
+	// briefCatchUp is how long a request waits for the control leader before it trusts the node's registry.
+	briefCatchUp = 2 * time.Second
+	// catchUpPause is how long no request waits for it after that has failed.
+	catchUpPause = 5 * time.Second
+)
+
+// Options connect a Declarer to its node.
+type Options struct {
+	// Admin serves the admin API.
+	Admin http.Handler
+	// MayChange lets requests create, bind and delete. Otherwise they only check.
+	MayChange bool
+	// NodeKey is the key under which the node makes its own changes.
+	NodeKey endpoint.Fingerprint
+	// Access has the clients' current rights.
+	Access *access.Table
+	// Read calls its argument with the node's registry, which that must not change or keep.
+	Read func(func(*control.State))
+	// Changed returns a channel that is closed at the registry's next change.
+	Changed func() <-chan struct{}
+	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
+	CatchUp func(context.Context) bool
+	// Count asks a queue's leader for its counts. With keep, the queue counts as used, and the code wire.QueueClosing
+	// says that its lifetime is over. If no leader answers, the error comes with the counts of this node's replica.
+	Count func(ctx context.Context, q *control.Queue, keep bool) (Counts, error)
+	// TemporaryQueues and TemporaryQueuesPerSecond limit each client on this node. 0 is the default.
+	TemporaryQueues, TemporaryQueuesPerSecond int
+	// DeliveryCount is the setting amqp.deliveryCount.
+	DeliveryCount string
+	Log           *slog.Logger
+}
+
+// Counts is what a declare or a deletion needs to know of a queue.
+type Counts struct {
+	Ready     uint64 `json:"ready"`
+	Present   uint64 `json:"present"` // also those that are delayed, dead or being delivered
+	Consumers uint64 `json:"consumers"`
+}
+
+// Declarer is what all requests on a node share. It is safe for concurrent use.
+type Declarer struct {
+	Options
+	adminCalls    chan struct{} // a semaphore
+	commandLines  *rate.Limiter // see refuseWithCommand
+	catchUpFailed atomic.Pointer[time.Time]
+	temporary     temporaryQueues
+	unrecorded    unrecorded
+}
+
+// New returns a Declarer. The caller must run its method RecordLater.
+func New(o Options) *Declarer {
+	d := &Declarer{Options: o, adminCalls: make(chan struct{}, adminCallsMax)}
+	d.commandLines = rate.NewLimiter(commandLinesPerSecond, commandLinesBurst)
+	d.temporary.most = cmp.Or(o.TemporaryQueues, TemporaryQueuesDefault)
+	d.temporary.perSecond = cmp.Or(o.TemporaryQueuesPerSecond, TemporaryQueuesPerSecondDefault)
+	return d
+}
+
+// Scope serves the requests of one caller in one virtual host, one at a time. It takes names without the prefix. Its
+// errors are *Error.
+type Scope struct {
+	*Declarer
+	Caller func() httpapi.Caller
+	From   string // the caller's origin, for the audit log
+	Prefix string // of the virtual host
+	// Owner gets the caller's exclusive queues. It is zero for a caller without a connection.
+	Owner control.Exclusive
+	// TakeOver, if set, answers the declare of another owner's queue. It returns ErrOvertaken if the queue is deleted.
+	TakeOver func(context.Context, *control.Queue) error
+
+	hasExclusive bool // it has created an exclusive queue
+	// unboundExchanges are the auto-delete exchanges that it has declared and not bound yet.
+	unboundExchanges map[string]control.ExchangeSpec
+}
+
+// Begin returns the context of a request. It first brings the registry up to date, because the client may just have
+// changed something through another node. Without a control leader, the request goes on with this node's copy.
+func (d *Declarer) Begin(ctx context.Context) (context.Context, context.CancelFunc) {
+	if !d.lacksControlLeader() {
+		brief, cancel := context.WithTimeout(ctx, briefCatchUp)
+		defer cancel()
+		if !d.CatchUp(brief) && ctx.Err() == nil {
+			d.catchUpFailed.Store(new(time.Now()))
+		}
+	}
+	return context.WithTimeout(ctx, Timeout)
+}
+
+// lacksControlLeader reports whether the control leader has recently failed to answer.
+func (d *Declarer) lacksControlLeader() bool {
+	failed := d.catchUpFailed.Load()
+	return failed != nil && time.Since(*failed) <= catchUpPause
+}
+
+// Reached reports whether the node's registry is at a cluster version. It does not wait.
+func (d *Declarer) Reached(version uint32) (ok bool) {
+	d.Read(func(state *control.State) { ok = state.ClusterVersion() >= version })
+	return ok
+}
+
+// Await waits until the registry meets a condition. It returns false if ctx ends first.
+func (d *Declarer) Await(ctx context.Context, cond func(*control.State) bool) (met bool) {
+	for {
+		changed := d.Changed()
+		if d.Read(func(state *control.State) { met = cond(state) }); met {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// Exists reports whether find is true of the registry. Only a current registry proves that something is absent, so it
+// returns an error if the node cannot catch up.
+func (d *Declarer) Exists(ctx context.Context, find func(*control.State) bool) (found bool, _ error) {
+	read := func(state *control.State) { found = find(state) }
+	if d.Read(read); found {
+		return true, nil
+	}
+	current := d.CatchUp(ctx)
+	if d.Read(read); found || current {
+		return found, nil
+	}
+	return false, Unavailable("this node does not know the name, and no leader of the control group confirms that")
+}

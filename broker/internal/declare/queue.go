@@ -1,0 +1,333 @@
+package declare
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"strings"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
+	"weida/internal/rabbitspec"
+)
+
+const (
+	// replicasDefault is the number of replicas of a new queue, if the cluster has that many nodes.
+	replicasDefault = 3
+	// CountTimeout is how long a request waits for the queue's leader, unless it depends on the counts.
+	CountTimeout = 3 * time.Second
+	// DeletionWait is how long a declare waits for a name whose queue is being deleted.
+	DeletionWait = 15 * time.Second
+)
+
+// InspectQueue serves a passive declare.
+func (s *Scope) InspectQueue(ctx context.Context, local string) (Counts, error) {
+	q, err := s.ResolveQueue(ctx, local)
+	if err != nil {
+		return Counts{}, err
+	}
+	counts, err := s.useQueue(ctx, &q)
+	if errors.Is(err, errEnding) {
+		err = notFound("queue", q.Metadata.Name)
+	}
+	return counts, err
+}
+
+// Queue returns once a queue that matches a declare takes messages. If local is empty, it chooses a name.
+func (s *Scope) Queue(ctx context.Context, local string, r rabbitspec.Queue) (_ string, n Counts, _ error) {
+	spec, err := r.Spec(s.Prefix)
+	if err != nil {
+		return "", n, mismatch("%v", err)
+	}
+	if local == "" {
+		if !s.MayChange {
+			return "", n, NeedsMayChange("a queue that the server names")
+		}
+		name := rabbitspec.ServerNamePrefix + rand.Text()
+		name = s.OwnPrefix(name) + name
+		_, err = s.CreateQueue(ctx, name, spec, r.Exclusive, true)
+		return strings.TrimPrefix(name, s.Prefix), n, err
+	}
+	if err := s.maySee(ctx, control.KindQueue, s.Prefix+local); err != nil {
+		return "", n, err
+	}
+	err = untilDecided(func() (err error) {
+		n, err = s.ensureQueue(ctx, s.Prefix+local, r, spec)
+		return err
+	})
+	return local, n, err
+}
+
+// ensureQueue compares a declare and its spec with the queue of a name, or creates that queue.
+func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue, spec control.QueueSpec) (
+	n Counts, err error,
+) {
+	q, exists := s.ReadQueue(name)
+	switch {
+	case !exists && strings.HasPrefix(name, s.Prefix+rabbitspec.ReservedPrefix):
+		return n, reservedName("queue", name)
+	case !exists:
+		_, err := s.CreateQueue(ctx, name, spec, r.Exclusive, r.Exclusive || spec.Lifetime != control.Lifetime{})
+		return n, err
+	case IsDeleting(&q):
+		return n, s.awaitFreeName(ctx, &q)
+	case s.isLockedOut(&q) && s.TakeOver != nil:
+		return n, s.TakeOver(ctx, &q)
+	case s.isLockedOut(&q):
+		return n, Locked(&q)
+	case q.Spec.IsExclusive() != r.Exclusive:
+		return n, refuse(ResourceLocked, "the queue %.160q has exclusive=%t, and the declare says %t",
+			name, q.Spec.IsExclusive(), r.Exclusive)
+	}
+	if err := r.Compare(name, &q.Spec, &spec); err != nil {
+		return n, mismatch("%v", err)
+	}
+	if spec.Delivery.KeepsDeadLetters() {
+		s.recordSetter(ctx, q.Metadata.UID)
+	}
+	if n, err = s.useQueue(ctx, &q); errors.Is(err, errEnding) {
+		return n, s.awaitFreeName(ctx, &q)
+	}
+	return n, err
+}
+
+// CreateQueue takes a full name, and returns once the new queue takes messages. A temporary one counts against the
+// client's limits.
+func (s *Scope) CreateQueue(ctx context.Context, name string, spec control.QueueSpec, exclusive, temporary bool) (
+	q control.Queue, err error,
+) {
+	if exclusive {
+		spec.Replicas, spec.Lifetime.Exclusive = 1, s.Owner
+	} else {
+		spec.Replicas = s.replicasFor(spec.Replicas)
+	}
+	if err := s.fitToCluster(&spec); err != nil {
+		return q, err
+	}
+	if err := invalid(control.ValidateQueue(name, spec)); err != nil {
+		return q, err
+	}
+	if !s.MayChange {
+		return q, s.refuseQueue(ctx, name, &spec)
+	}
+	var uid uint64
+	if temporary {
+		finish, err := s.reserveTemporary(ctx, exclusive)
+		if err != nil {
+			return q, err
+		}
+		defer func() { finish(uid) }()
+	}
+	if uid, err = s.admin().create(ctx, adminclient.NewManifest(control.KindQueue, name, spec)); err != nil {
+		return q, err
+	}
+	if q, err = s.awaitReady(ctx, uid); errors.Is(err, errEnding) {
+		q.Metadata.Name, err = name, nil // it was created, and has a very short life
+	}
+	return q, err
+}
+
+// fitToCluster clears the fields of a spec that the cluster version or the setting amqp.deliveryCount rules out.
+func (d *Declarer) fitToCluster(spec *control.QueueSpec) error {
+	var version uint32
+	var upgraded bool
+	d.Read(func(state *control.State) { version, upgraded = state.ClusterVersion(), state.UpgradedFromVersion7() })
+	if version < feature.OmitDeliveryCount || d.DeliveryCount == "always" || d.DeliveryCount == "" && upgraded {
+		spec.OmitDeliveryCount = false
+	}
+	if version < feature.IgnoredArguments {
+		spec.IgnoredArguments = ""
+	}
+	if version < feature.RoutedDeadLetters {
+		spec.VirtualHost = ""
+		if _, byKey := spec.Delivery.DefaultExchangePrefix(); byKey {
+			return mismatch("below cluster version %d, the default exchange needs the name of a queue in %s",
+				feature.RoutedDeadLetters, rabbitspec.DeadLetterKey)
+		}
+	}
+	return nil
+}
+
+// refuseQueue answers the declare of a missing queue on a node that creates none.
+func (s *Scope) refuseQueue(ctx context.Context, name string, spec *control.QueueSpec) error {
+	if spec.IsExclusive() {
+		return NeedsMayChange("an exclusive queue")
+	}
+	find := func(state *control.State) bool { _, ok := state.Queue(name); return ok }
+	if found, _ := s.Exists(ctx, find); found { // the command helps also if its absence is not certain
+		return ErrOvertaken
+	}
+	return s.refuseWithCommand("the queue does not exist", createQueueCommand(name, spec))
+}
+
+// replicasFor returns the replicas of a new queue: those wanted or the default, as far as the cluster has nodes. A
+// cluster of two nodes tolerates no failure, so it gives one.
+func (d *Declarer) replicasFor(wanted int) int {
+	nodes := 0
+	d.Read(func(state *control.State) {
+		for _, n := range state.Nodes() {
+			if n.Metadata.DeletionTimestamp == 0 && (n.Counts() || n.Status.Voter) {
+				nodes++
+			}
+		}
+	})
+	if n := min(cmp.Or(wanted, replicasDefault), nodes); n > 2 {
+		return n
+	}
+	return 1
+}
+
+// ReadQueue returns the queue with a full name from the node's registry.
+func (d *Declarer) ReadQueue(name string) (q control.Queue, exists bool) {
+	d.Read(func(state *control.State) { q, exists = state.Queue(name) })
+	return q, exists
+}
+
+// isLockedOut reports whether a queue is exclusive to another owner.
+func (s *Scope) isLockedOut(q *control.Queue) bool {
+	return q.Spec.IsExclusive() && q.Spec.Lifetime.Exclusive != s.Owner
+}
+
+// IsDeleting reports whether a queue's deletion has begun.
+func IsDeleting(q *control.Queue) bool { return q.Metadata.DeletionTimestamp != 0 }
+
+// errEnding says that a queue's deletion is decided.
+var errEnding = errors.New("the queue is being deleted")
+
+// awaitReady returns the queue with a uid once it has been opened. The error is errEnding or an *Error.
+func (d *Declarer) awaitReady(ctx context.Context, uid uint64) (q control.Queue, _ error) {
+	var exists bool
+	ready := d.Await(ctx, func(state *control.State) bool {
+		q, exists = state.QueueOf(uid)
+		return !exists || IsDeleting(&q) || q.Status.ObservedGeneration > 0
+	})
+	if !exists || IsDeleting(&q) {
+		return q, errEnding
+	}
+	if ready {
+		return q, nil
+	}
+	why := "no node has opened it"
+	for _, condition := range q.Status.Conditions {
+		why = condition.Message
+	}
+	return q, Unavailable("the queue %.60q exists and is not ready: %.130s", q.Metadata.Name, why)
+}
+
+// useQueue keeps a temporary queue, and returns a queue's counts. It does not fail for lack of a leader, because a
+// publish waits for one too. The error is errEnding or an *Error.
+func (d *Declarer) useQueue(ctx context.Context, q *control.Queue) (Counts, error) {
+	if _, err := d.awaitReady(ctx, q.Metadata.UID); err != nil {
+		return Counts{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, CountTimeout)
+	defer cancel()
+	counts, err := d.Count(ctx, q, true)
+	if adminclient.HasCode(err, wire.QueueClosing, wire.NoSuchResource) {
+		return counts, errEnding
+	}
+	return counts, nil
+}
+
+// awaitFreeName waits for the end of a queue's deletion, and then returns ErrOvertaken.
+func (d *Declarer) awaitFreeName(ctx context.Context, q *control.Queue) error {
+	ctx, cancel := context.WithTimeout(ctx, DeletionWait)
+	defer cancel()
+	if d.Await(ctx, func(state *control.State) bool { _, ok := state.QueueOf(q.Metadata.UID); return !ok }) {
+		return ErrOvertaken
+	}
+	return Unavailable("the queue %.160q is being deleted, and its name is not free yet", q.Metadata.Name)
+}
+
+// findQueue returns the queue that a request names, or false if there is none. It returns an error if the client
+// may not know of it, or if it belongs to another connection.
+func (s *Scope) findQueue(ctx context.Context, local string) (q control.Queue, found bool, err error) {
+	if local == "" {
+		return q, false, refuse(NotFound, "the queue's name is empty, and the channel has declared no queue")
+	}
+	name := s.Prefix + local
+	if err := s.maySee(ctx, control.KindQueue, name); err != nil {
+		return q, false, err
+	}
+	found, err = s.Exists(ctx, func(state *control.State) (ok bool) {
+		q, ok = state.Queue(name)
+		return ok && !IsDeleting(&q)
+	})
+	q.Metadata.Name = name
+	if found && s.isLockedOut(&q) {
+		err = Locked(&q)
+	}
+	return q, found, err
+}
+
+// ResolveQueue is findQueue for a request that needs the queue.
+func (s *Scope) ResolveQueue(ctx context.Context, local string) (control.Queue, error) {
+	q, found, err := s.findQueue(ctx, local)
+	if err == nil && !found {
+		err = notFound("queue", q.Metadata.Name)
+	}
+	return q, err
+}
+
+// Purge changes no resource, so it does not depend on MayChange.
+func (s *Scope) Purge(ctx context.Context, local string) (purged uint64, err error) {
+	err = untilDecided(func() error {
+		q, err := s.ResolveQueue(ctx, local)
+		if err != nil {
+			return err
+		}
+		return s.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+			response, err := api.Purge(ctx, q.Metadata.Name, false)
+			if err == nil {
+				purged = response.Purged
+			}
+			return 0, err
+		})
+	})
+	return purged, err
+}
+
+// DeleteQueue succeeds if there is no such queue.
+func (s *Scope) DeleteQueue(ctx context.Context, local string, ifUnused, ifEmpty bool) (n Counts, err error) {
+	err = untilDecided(func() error {
+		q, found, err := s.findQueue(ctx, local)
+		if found && err == nil {
+			n, err = s.deleteQueue(ctx, &q, ifUnused, ifEmpty)
+		}
+		return err
+	})
+	return n, err
+}
+
+func (s *Scope) deleteQueue(ctx context.Context, q *control.Queue, ifUnused, ifEmpty bool) (Counts, error) {
+	name := q.Metadata.Name
+	if !s.MayChange {
+		return Counts{}, s.refuseWithCommand("the queue exists", deleteCommand("queue", name))
+	}
+	wait := CountTimeout
+	if ifUnused || ifEmpty {
+		wait = Timeout
+	}
+	counting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	n, err := s.Count(counting, q, false)
+	switch {
+	case adminclient.HasCode(err, wire.NoSuchResource):
+		return Counts{}, ErrOvertaken
+	case err != nil && (ifUnused || ifEmpty):
+		return n, Unavailable("no leader of the queue %.120q confirms that it is unused or empty", name)
+	case ifUnused && n.Consumers > 0:
+		return n, mismatch("the queue %.160q is in use: it has %d consumers", name, n.Consumers)
+	case ifEmpty && n.Present > 0:
+		return n, mismatch("the queue %.160q is not empty: it has %d messages", name, n.Present)
+	}
+	drain := new(time.Duration)
+	if ifEmpty {
+		drain = nil // a message that has arrived since the count can still be consumed
+	}
+	return n, s.admin().remove(ctx, control.KindQueue, q.Metadata, drain)
+}
