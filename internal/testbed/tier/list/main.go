@@ -1,6 +1,6 @@
 // Command list prints the tests of a tier. Run it in the root of the repository.
 //
-//	go run ./internal/testbed/tier/list search|system|long
+//	go run ./internal/testbed/tier/list search|volume|system|long
 //
 // Each line has a step of .ci/run, a package, and a pattern for the flag -run of go test. The step is "powercut" for
 // the tests that cut power, and otherwise the package's directory. The list of the tier long includes the system tests.
@@ -23,12 +23,13 @@ import (
 
 // calls has the functions whose tests each tier lists.
 var calls = map[string][]string{
-	"search": {"tier.Search", "tier.Volume"}, "system": {"tier.System"}, "long": {"tier.System", "tier.Long"},
+	"search": {"tier.Search", "tier.Volume"}, "volume": {"tier.Volume"},
+	"system": {"tier.System"}, "long": {"tier.System", "tier.Long"},
 }
 
 func main() {
 	if len(os.Args) != 2 || calls[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: list search|system|long")
+		fmt.Fprintln(os.Stderr, "usage: list search|volume|system|long")
 		os.Exit(2)
 	}
 	lines, err := list(os.DirFS("."), os.Args[1])
