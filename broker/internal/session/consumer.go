@@ -22,8 +22,6 @@ import (
 const (
 	// deliverPiece is how many bytes of small deliveries are gathered into one write.
 	deliverPiece = 64 << 10
-	// aheadFree is how many deliveries a stream gets without charge before it has settled any.
-	aheadFree = 8
 	// drained is the kind of the event that replaces a queue.Withdrawn which answers a DRAIN. Count is the ready messages.
 	drained queue.EffectKind = math.MaxUint8
 )
@@ -63,7 +61,7 @@ type consumer struct {
 	late      int               // guarded by mu; deliveries that timed out, and whose stale settle may still come
 	timedOut  map[attempt]bool  // guarded by mu; the deliveries whose TimedOut event deliver has not handled yet
 	charged   int               // guarded by mu; the open deliveries that the key was charged for
-	ahead     int               // guarded by mu; uncharged deliveries, minus two for each settle
+	debt      deliveryDebt      // guarded by mu
 	settling  int               // guarded by mu; unanswered settles and extensions
 	uncounted int               // guarded by mu; those of them that withdraw or repeat, and so settle no message
 	resumed   []wire.DeliveryID // guarded by mu; the open deliveries at the Resumed event, until they are written
@@ -453,16 +451,14 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 }
 
 // chargeAhead returns how long a delivery must wait. On a stream that takes far more than it settles, a delivery costs
-// as much as a peek. Each settle earns two free deliveries, so a consumer that settles soon pays nothing, whatever its
-// credit.
+// as much as a peek.
 func (c *consumer) chargeAhead(e *queue.Effect) time.Duration {
 	if e.Kind != queue.Assigned {
 		return 0
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ahead < aheadFree {
-		c.ahead++
+	if c.debt.takeFree() {
 		return 0
 	}
 	return c.session.throttle.charge(costOf([]queue.Message{{Length: e.Length, Large: e.Large}}))

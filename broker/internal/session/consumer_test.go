@@ -24,7 +24,7 @@ func TestDeliveriesAheadArePaidFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const many = 10_000
 		for settles, want := range map[bool]time.Duration{
-			true: 0, false: (many-aheadFree)*messageCost*ThrottleShare - throttleBurst*ThrottleShare,
+			true: 0, false: (many-freeDeliveries)*messageCost*ThrottleShare - throttleBurst*ThrottleShare,
 		} {
 			c, began := unread(), time.Now()
 			for k := range many {

@@ -246,7 +246,7 @@ func (c *consumer) Settled(f wire.Settled) {
 		c.uncounted--
 	default:
 		c.open--
-		c.ahead -= 2
+		c.debt.settled()
 		c.session.server.counters.settled.Add(1)
 	}
 	c.mu.Unlock()
