@@ -10,11 +10,11 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/internal/access"
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
-	"weida/broker/internal/httpapi"
 	"weida/broker/internal/tcp"
 	"weida/broker/wire"
 )
@@ -104,7 +104,7 @@ func (a AMQPListener) listen() (l net.Listener, err error) {
 }
 
 // serveAMQP starts the listener on its port, unless that is nil. The node must serve its own clients.
-func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
+func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 	if port == nil {
 		return
 	}
@@ -115,7 +115,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
 		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait, Memory: n.memory,
 		AwaitVersion: n.cluster.AwaitVersion, Exclusive: n.cluster.Exclusive, Owner: n.ops.OwnerState,
-		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
+		Login: func(ctx context.Context, from, name, token string) (access.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},
 		Declare: declare.Options{

@@ -16,10 +16,23 @@ type apiKeys struct {
 	*access.Table
 	own      endpoint.Fingerprint
 	registry *registry.Registry
+	logins   *access.Logins
 }
 
+func (n *Node) newAPIKeys() *apiKeys {
+	k := &apiKeys{Table: n.access, own: n.Fingerprint(), registry: n.cluster.Registry}
+	k.logins = access.NewLogins(k)
+	return k
+}
+
+// Package access finds this interface at run time, so it is checked here.
+var _ access.TokenKeys = (*apiKeys)(nil)
+
+// Logins gives all ports one limit on the logins that wait for the registry.
+func (k *apiKeys) Logins() *access.Logins { return k.logins }
+
 // Lookup implements admin.Keys.
-func (k apiKeys) Lookup(key endpoint.Fingerprint) (access.Principal, bool) {
+func (k *apiKeys) Lookup(key endpoint.Fingerprint) (access.Principal, bool) {
 	if key == k.own {
 		return access.Trusted(key, endpoint.RoleAdmin), true
 	}

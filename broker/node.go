@@ -113,7 +113,7 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	n.ops.Ports.UDP.Store(n.listener)
-	keys := apiKeys{n.access, n.Fingerprint(), n.cluster.Registry}
+	keys := n.newAPIKeys()
 	if err := n.ports.listen(c, n.ops, keys, n.newGateway(), &n.https); err != nil {
 		return errors.Join(err, n.ports.close())
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weida/broker/control"
+	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
@@ -63,24 +64,32 @@ func noteMutation(c *httpapi.Call, m control.Mutation) {
 	}
 }
 
-// record logs a request that has ended with a status, or with a refusal if no is not nil.
+// auditLine is what the log says of a request of any protocol, apart from its result.
+type auditLine struct {
+	caller        access.Caller
+	from, request string
+	httpapi.AuditNote
+}
+
+// record logs an HTTP request that has ended with a status, or with a refusal if no is not nil.
 func (a *auditLog) record(c *httpapi.Call, status int, no *httpapi.Refusal) {
-	denied := no != nil && no.Code == wire.NotAllowed
-	if !denied && !c.Audit.Logged {
-		return
+	if c.Audit.Logged || no != nil && no.Code == wire.NotAllowed {
+		a.write(auditLine{c.Caller, c.RemoteAddr, c.Method + " " + c.URL.RequestURI(), c.Audit}, status, no)
 	}
+}
+
+func (a *auditLog) write(l auditLine, status int, no *httpapi.Refusal) {
 	attrs := []slog.Attr{
-		slog.String("who", c.Caller.Who.String()), slog.String("from", c.RemoteAddr),
-		slog.String("request", logged(c.Method+" "+c.URL.RequestURI())),
+		slog.String("who", l.caller.Who.String()), slog.String("from", l.from), slog.String("request", logged(l.request)),
 	}
-	for _, note := range c.Audit.Attrs {
+	for _, note := range l.Attrs {
 		attrs = append(attrs, slog.String(note.Key, logged(note.Value.String())))
 	}
 	level, result := slog.LevelInfo, "done"
 	switch {
-	case denied:
+	case no != nil && no.Code == wire.NotAllowed:
 		level, result = slog.LevelWarn, "denied"
-		skipped, due := a.countDenial(c.Caller)
+		skipped, due := a.countDenial(l.caller)
 		if !due {
 			return
 		}
@@ -95,7 +104,7 @@ func (a *auditLog) record(c *httpapi.Call, status int, no *httpapi.Refusal) {
 		result = "refused"
 	case status == 0:
 		level, result = slog.LevelWarn, "interrupted"
-	case c.Audit.Unchanged:
+	case l.Unchanged:
 		result = "unchanged"
 	}
 	attrs = append(attrs, slog.String("result", result))
@@ -106,7 +115,7 @@ func (a *auditLog) record(c *httpapi.Call, status int, no *httpapi.Refusal) {
 }
 
 // countDenial reports whether a denial is to be logged, and how many before it were not.
-func (a *auditLog) countDenial(c httpapi.Caller) (skipped uint64, due bool) {
+func (a *auditLog) countDenial(c access.Caller) (skipped uint64, due bool) {
 	a.denied.Add(1)
 	d := &a.known
 	if c.Keys == nil {

@@ -2,33 +2,38 @@ package admin
 
 import (
 	"context"
-	"errors"
-	"net/http"
-	"net/url"
+	"log/slog"
 
+	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 )
 
 // Login identifies a client of the AMQP listener by its name and token. A failure shares the limits and the audit log
 // of a request with an unknown token. from is the client's address.
-func (p Ports) Login(ctx context.Context, keys Keys, from, name, token string) (httpapi.Caller, error) {
-	caller, err := p.h.auth.IdentifyNamed(ctx, keys, name, token)
-	if no, refused := errors.AsType[*httpapi.Refusal](err); refused {
-		c := amqpCall(from, "login")
-		c.Note("user", name)
-		p.h.audit.record(c, no.Status, no)
+func (p Ports) Login(ctx context.Context, keys Keys, from, name, token string) (access.Caller, error) {
+	caller, err := loginsTo(keys).Check(ctx, access.Credential{Token: token})
+	if err == nil && caller.Who.Name != name {
+		err = &access.Denial{Why: "the token belongs to client " + caller.Who.Name}
 	}
-	return caller, err
+	if err != nil {
+		line := auditLine{from: from, request: "AMQP login", AuditNote: httpapi.AuditNote{
+			Attrs: []slog.Attr{slog.String("user", name)},
+		}}
+		p.h.audit.write(line, 0, httpapi.NotAllowed("%v", err))
+		return access.Caller{}, err
+	}
+	return caller, nil
 }
 
 // AuditDenial logs that a client of the AMQP listener lacks the permission for a method.
-func (p Ports) AuditDenial(caller httpapi.Caller, from, method, why string) {
-	c := amqpCall(from, method)
-	c.Caller = caller
-	p.h.audit.record(c, http.StatusForbidden, httpapi.NotAllowed("%s", why))
+func (p Ports) AuditDenial(caller access.Caller, from, method, why string) {
+	p.h.audit.write(auditLine{caller: caller, from: from, request: "AMQP " + method}, 0, httpapi.NotAllowed("%s", why))
 }
 
-// amqpCall describes a method of AMQP for the audit log.
-func amqpCall(from, method string) *httpapi.Call {
-	return &httpapi.Call{Request: &http.Request{Method: "AMQP", URL: &url.URL{Opaque: method}, RemoteAddr: from}}
+// loginsTo returns the logins that all ports share if keys has them, as a node's do. Otherwise it returns new ones.
+func loginsTo(keys Keys) *access.Logins {
+	if shared, ok := keys.(interface{ Logins() *access.Logins }); ok {
+		return shared.Logins()
+	}
+	return access.NewLogins(keys)
 }

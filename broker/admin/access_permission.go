@@ -12,18 +12,18 @@ import (
 // mayChange returns a refusal unless the caller may make a mutation now.
 func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 	if m.Kind == control.KindQueue {
-		if err := s.auth.Authorize(c, httpapi.QueueAdmin, m.Name); err != nil || m.Queue == nil {
+		if err := c.Authorize(httpapi.QueueAdmin, m.Name); err != nil || m.Queue == nil {
 			return err
 		}
 		return mayDeadLetter(c, m.Name, &m.Queue.Delivery)
 	}
 	if m.Kind == control.KindExchange {
-		if err := s.auth.Authorize(c, httpapi.ExchangeAdmin, m.Name); err != nil || m.Exchange == nil {
+		if err := c.Authorize(httpapi.ExchangeAdmin, m.Name); err != nil || m.Exchange == nil {
 			return err
 		}
 		return maySetAlternate(c, m.Name, m.Exchange.AlternateExchange)
 	}
-	return s.auth.Authorize(c, httpapi.ClusterAdmin, "")
+	return c.Authorize(httpapi.ClusterAdmin, "")
 }
 
 // mayBind returns a refusal unless the caller may add or remove valid bindings. Both need the same permissions, so
@@ -35,13 +35,13 @@ func (s *resourceRoutes) mayBind(c *httpapi.Call, r status.BindRequest, remove b
 		if b.Exchange != "" {
 			need, target = httpapi.ExchangeAdmin, b.Exchange
 		}
-		if err := s.auth.Authorize(c, need, target); err != nil {
+		if err := c.Authorize(need, target); err != nil {
 			return err
 		}
 		statesCreators = statesCreators || len(b.CreatedBy) > 0
 	}
 	if statesCreators && !remove {
-		return s.auth.Authorize(c, httpapi.ClusterAdmin, "")
+		return c.Authorize(httpapi.ClusterAdmin, "")
 	}
 	return nil
 }
@@ -52,7 +52,7 @@ func mayDeadLetter(c *httpapi.Call, source string, p *control.DeliveryPolicy) er
 	if !p.KeepsDeadLetters() {
 		return nil
 	}
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func maySetAlternate(c *httpapi.Call, source, alternate string) error {
 		return nil
 	}
 	const text = "spec.alternateExchange needs the permission %s on the exchange %s, which %v does not have"
-	switch who, err := c.Caller.Principal(); {
+	switch who, err := c.Principal(); {
 	case err != nil:
 		return err
 	case !who.MayExchange(access.Publish, alternate):
@@ -92,7 +92,7 @@ func (s *resourceRoutes) setter(c *httpapi.Call, m *control.Mutation) (string, e
 	name, named := c.Query[paramSetBy.Name]
 	if !named {
 		name = c.Caller.Who.Name
-	} else if err := s.auth.Authorize(c, httpapi.ClusterAdmin, ""); err != nil {
+	} else if err := c.Authorize(httpapi.ClusterAdmin, ""); err != nil {
 		return "", err
 	}
 	if m.Connector == nil && (m.Queue == nil || !m.Queue.Delivery.KeepsDeadLetters()) &&

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 )
@@ -22,7 +23,7 @@ const watchDelay = 250 * time.Millisecond
 // serveWhileAllowed serves a request for as long as its caller has the route's permission. After that, the request's
 // body cannot be read, its context ends, and its response is cut off.
 func serveWhileAllowed(rt *httpapi.Route, w *response, c *httpapi.Call) error {
-	allowed := func() error { return c.Caller.May(rt.Needs, c.Name) }
+	allowed := func() error { return c.May(rt.Needs, c.Name) }
 	ctx, cancel := c.Context(), c.Cancel
 	body := &checkedBody{ReadCloser: c.Body, allowed: allowed}
 	c.Body = body
@@ -35,7 +36,7 @@ func serveWhileAllowed(rt *httpapi.Route, w *response, c *httpapi.Call) error {
 	watching.Add(1)
 	watch := time.AfterFunc(delay, func() {
 		defer watching.Done()
-		if !awaitRevocation(ctx, c.Caller.Keys, allowed, grace) {
+		if !awaitRevocation(ctx, c, rt.Needs, grace) {
 			return
 		}
 		expired.Store(true)
@@ -60,18 +61,17 @@ func serveWhileAllowed(rt *httpapi.Route, w *response, c *httpapi.Call) error {
 	return err
 }
 
-// awaitRevocation returns true once allowed has failed and the grace time has passed, and false if ctx ends first.
-func awaitRevocation(ctx context.Context, keys Keys, allowed func() error, grace time.Duration) bool {
-	for changed := keys.Changed(); allowed() == nil; changed = keys.Changed() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return false
-		}
-	}
+// awaitRevocation returns true once the caller has lost a permission and the grace time has passed, and false if ctx
+// ends first.
+func awaitRevocation(ctx context.Context, c *httpapi.Call, n httpapi.Need, grace time.Duration) bool {
+	allowed, lose := context.WithCancel(ctx)
+	defer lose()
+	check := func(who access.Principal) error { return n.Check(who, c.Name) }
+	defer access.Watch(c.Caller, check, func(error) { lose() })()
+	<-allowed.Done()
 	select {
 	case <-time.After(grace):
-		return true
+		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}

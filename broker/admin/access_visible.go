@@ -86,7 +86,7 @@ func redacted(who access.Principal, resource any) any {
 func redacting[T any](serve func(*httpapi.Call) (T, error), redact func(T) T) func(*httpapi.Call) (T, error) {
 	return func(c *httpapi.Call) (T, error) {
 		v, err := serve(c)
-		if who, _ := c.Caller.Principal(); err == nil && !who.IsAdmin() { // a revoked caller is nobody
+		if who, _ := c.Principal(); err == nil && !who.IsAdmin() { // a revoked caller is nobody
 			v = redact(v)
 		}
 		return v, err

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"weida/broker/client"
-	"weida/broker/internal/httpapi"
+	"weida/broker/internal/access"
 	"weida/broker/internal/httpmsg"
 	"weida/internal/admin/status"
 	"weida/raftstore"
@@ -122,7 +122,7 @@ type (
 )
 
 // Keys finds the holder of a key, for Ports.API.
-type Keys = httpapi.Keys
+type Keys = access.Keys
 
 // The constants of package status.
 const (

@@ -59,7 +59,6 @@ type handler struct {
 	profile bool // serve profilePath too
 
 	origin  originCheck
-	auth    httpapi.Authorizer
 	clients clientRequests
 	audit   *auditLog
 
@@ -80,7 +79,7 @@ func newHandler(n Node, o Options) *handler {
 	changes := &changeLimits{slots: make(chan struct{}, o.MutationsMax), timeout: o.MutationTime}
 	turnedAway := func() uint64 { return h.origin.count() + h.audit.denied.Load() }
 
-	resources := &resourceRoutes{observer: observer, changes: changes, auth: &h.auth, clients: &h.clients}
+	resources := &resourceRoutes{observer: observer, changes: changes, clients: &h.clients}
 	queue := &queueRoutes{observer, changes}
 	messages := &httpmsg.Server{
 		Gateway: o.Messages, OnLoopback: o.LoopbackMessages, StallTime: o.StallTime, Admitted: countAsMessageConn,

@@ -29,10 +29,10 @@ func (p Ports) Loopback() http.Handler { return p.h }
 
 // API returns the handler of the admin API over TLS. It looks up the caller's key for each request.
 func (p Ports) API(keys Keys) http.Handler {
-	h := p.h
+	h, logins := p.h, loginsTo(keys)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.serve(w, r, func(w *response, c *httpapi.Call) (err error) {
-			if c.Caller, err = h.auth.Identify(r, keys); err != nil {
+			if c.Caller, err = httpapi.Identify(r, logins); err != nil {
 				w.Header().Set("Connection", "close")
 				return err
 			}
@@ -90,7 +90,7 @@ func (p Ports) Monitor() http.Handler {
 // ServeHTTP serves the loopback port.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.serve(w, r, func(w *response, c *httpapi.Call) error {
-		c.Caller = httpapi.Caller{Who: access.Loopback()}
+		c.Caller = access.Caller{Who: access.Loopback()}
 		if err := h.origin.admit(r); err != nil {
 			return err
 		}

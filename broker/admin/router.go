@@ -23,7 +23,7 @@ func (h *handler) serveRoute(w *response, c *httpapi.Call) error {
 		if !httpapi.Reads(r) {
 			return wrongMethod(r, "GET, HEAD")
 		}
-		if err := h.auth.Authorize(c, httpapi.ClusterAdmin, ""); err != nil {
+		if err := c.Authorize(httpapi.ClusterAdmin, ""); err != nil {
 			return err
 		}
 		return run(&profiles, w, c)
@@ -110,7 +110,7 @@ func (h *handler) dispatch(rt *httpapi.Route, w *response, c *httpapi.Call, segm
 	if err != nil {
 		return err
 	}
-	if err := h.auth.Authorize(c, rt.Needs, c.Name); err != nil {
+	if err := c.Authorize(rt.Needs, c.Name); err != nil {
 		return err
 	}
 	if err := rt.ParseQuery(c); err != nil {

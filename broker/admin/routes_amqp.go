@@ -56,7 +56,7 @@ func amqpPage[T interface{ Cursor() string }](
 	if err != nil {
 		return nil, "", nil, err
 	}
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return nil, "", nil, err
 	}

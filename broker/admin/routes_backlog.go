@@ -15,7 +15,7 @@ func (s *queueRoutes) backlogRoute() httpapi.Route {
 
 // holdersQuery returns the queue of a request, and which of its holders the caller may know.
 func (s *queueRoutes) holdersQuery(c *httpapi.Call) (uid uint64, query status.BacklogQuery, err error) {
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return 0, query, err
 	}

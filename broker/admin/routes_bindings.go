@@ -164,7 +164,7 @@ func (s *resourceRoutes) route(c *httpapi.Call) (status.RouteResponse, error) {
 		value, ok := headers[name]
 		return value, ok
 	}}
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return a, err
 	}
@@ -207,7 +207,7 @@ func (s *resourceRoutes) listBindings(c *httpapi.Call, k kind, incoming bool) (l
 	if err := s.awaitCurrent(c); err != nil {
 		return list, err
 	}
-	if page.who, err = c.Caller.Principal(); err != nil {
+	if page.who, err = c.Principal(); err != nil {
 		return list, err
 	}
 	err = s.withResource(c, k, func(state *control.State, uid uint64) { list = page.read(state, uid) })

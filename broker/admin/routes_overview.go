@@ -74,7 +74,7 @@ func (s *overviewRoutes) overview(c *httpapi.Call) (Overview, error) {
 	if err != nil {
 		return Overview{}, err
 	}
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return Overview{}, err
 	}

@@ -76,7 +76,7 @@ func parseRedrive(c *httpapi.Call) (r Redrive, err error) {
 
 // findTargets sets the uids of a redrive. It checks a permission before it tells whether a queue exists.
 func (s *queueRoutes) findTargets(c *httpapi.Call, r *Redrive) error {
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,6 @@ import (
 type resourceRoutes struct {
 	*observer
 	changes *changeLimits
-	auth    *httpapi.Authorizer
 	clients *clientRequests
 	parsing sync.Mutex   // held while a large body is parsed
 	watches atomic.Int64 // that are open
@@ -211,7 +210,7 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	if err := s.awaitCurrent(c); err != nil {
 		return err
 	}
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return err
 	}
@@ -264,7 +263,7 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 }
 
 func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) error {
-	who, err := c.Caller.Principal()
+	who, err := c.Principal()
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func (s *resourceRoutes) watch(w http.ResponseWriter, c *httpapi.Call, k kind) e
 		return httpapi.Refuse(http.StatusServiceUnavailable, wire.Overloaded, "%d watches are open, no more are taken", limit)
 	}
 	defer s.watches.Add(-1)
-	out := stream{w: w, out: http.NewResponseController(w), kind: k, caller: c.Caller, at: at, sent: at}
+	out := stream{w: w, out: http.NewResponseController(w), kind: k, call: c, at: at, sent: at}
 	w.Header().Set("Content-Type", eventKind)
 	w.WriteHeader(http.StatusOK)
 	beat := time.NewTicker(watchBeat)
@@ -154,14 +154,14 @@ func compacted(v, now uint64, k kind) *httpapi.Refusal {
 
 // stream writes the events of one watch.
 type stream struct {
-	w      http.ResponseWriter
-	out    *http.ResponseController
-	kind   kind
-	caller httpapi.Caller
-	at     uint64 // all changes up to this version were read
-	sent   uint64 // the last id
-	open   bool   // an event was written after the last id
-	b      bytes.Buffer
+	w    http.ResponseWriter
+	out  *http.ResponseController
+	kind kind
+	call *httpapi.Call
+	at   uint64 // all changes up to this version were read
+	sent uint64 // the last id
+	open bool   // an event was written after the last id
+	b    bytes.Buffer
 }
 
 // send writes the changes after s.at, and reports whether there may be more. An error ends the watch.
@@ -170,7 +170,7 @@ func (s *stream) send(n Node) (more bool, err error) {
 	if piece.Gone {
 		return false, s.end(compacted(s.at, n.Registry().Version, s.kind))
 	}
-	who, err := s.caller.Principal()
+	who, err := s.call.Principal()
 	if err != nil {
 		return false, err
 	}

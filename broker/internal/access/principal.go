@@ -1,4 +1,5 @@
-// Package access decides what a key may do. It merges the node file's trust list with the Client resources.
+// Package access knows who is calling, and what that caller may do. A Table merges the node file's trust list with the
+// Client resources. Logins turn a key or a token into a Caller, and Watch ends its work when it is revoked.
 package access
 
 import (

@@ -17,7 +17,6 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
-	"weida/broker/internal/httpapi"
 	"weida/internal/host/slowlock"
 )
 
@@ -49,7 +48,8 @@ type connection struct {
 	heartbeat  time.Duration // 0 without heartbeats
 	peer       peerProperties
 
-	loggedIn atomic.Pointer[httpapi.Caller] // see caller
+	loggedIn     atomic.Pointer[access.Caller] // see caller
+	unwatchLogin func()                        // see watchLogin
 
 	closedByClient bool // used only by serve; the client has sent connection.close
 
@@ -95,6 +95,7 @@ func (c *connection) openChannels() []*channel {
 
 // serve runs the connection from its first byte to its end.
 func (c *connection) serve() {
+	c.unwatchLogin = func() {}
 	err := c.handshake()
 	if err == nil {
 		c.server.logins.remove(c.pending)
@@ -103,6 +104,7 @@ func (c *connection) serve() {
 	} else if !errors.Is(err, io.EOF) { // a probe of the port is no refusal
 		c.server.counters.refused.Add(1)
 	}
+	c.unwatchLogin()
 	c.finish(err)
 	c.server.logins.remove(c.pending)
 }

@@ -174,7 +174,7 @@ func (c *connection) open(ctx context.Context, vhost string) (err error) {
 	if err != nil {
 		return err
 	}
-	c.checkLogin() // the token may have been revoked before the connection was listed
+	c.watchLogin()
 	c.startHeartbeats()
 	return nil
 }

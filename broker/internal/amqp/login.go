@@ -2,12 +2,12 @@ package amqp
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
-	"weida/broker/internal/httpapi"
 )
 
 const (
@@ -60,12 +60,12 @@ func (c *connection) login(ctx context.Context, m *frame.ConnectionStartOk) erro
 }
 
 // authenticate returns the client that the connection's user and a password stand for.
-func (c *connection) authenticate(ctx context.Context, password string) (httpapi.Caller, error) {
+func (c *connection) authenticate(ctx context.Context, password string) (access.Caller, error) {
 	if c.server.o.Guest && c.user == guest && password == guest {
-		return httpapi.Caller{Who: access.Loopback()}, nil
+		return access.Caller{Who: access.Loopback()}, nil
 	}
 	if !c.server.o.Access.AwaitClients(ctx) {
-		return httpapi.Caller{}, frame.ConnectionError(frame.ConnectionForced, "%v", access.ErrStarting)
+		return access.Caller{}, frame.ConnectionError(frame.ConnectionForced, "%v", access.ErrStarting)
 	}
 	caller, err := c.server.o.Login(ctx, c.remoteAddr(), c.user, password)
 	if err != nil {
@@ -84,17 +84,17 @@ func (c *connection) updateSecret(m *frame.ConnectionUpdateSecret) error {
 		return frame.ConnectionError(frame.NotAllowed, "the new secret is no token of the client %s", c.user)
 	}
 	c.loggedIn.Store(&caller)
-	c.checkLogin() // the token may have been revoked just now
+	c.watchLogin()
 	c.send(&frame.ConnectionUpdateSecretOk{})
 	return nil
 }
 
 // caller returns the client with its latest token. It is the zero value before the login.
-func (c *connection) caller() httpapi.Caller {
+func (c *connection) caller() access.Caller {
 	if caller := c.loggedIn.Load(); caller != nil {
 		return *caller
 	}
-	return httpapi.Caller{}
+	return access.Caller{}
 }
 
 // key returns the key that the connection acts as.
@@ -105,12 +105,24 @@ func (c *connection) key() endpoint.Fingerprint {
 	return c.caller().Who.Key
 }
 
-// checkLogin closes the connection if its token no longer stands for the key that it acts as.
-func (c *connection) checkLogin() {
-	switch who, err := c.caller().Principal(); {
-	case err != nil || who.Name != c.caller().Who.Name:
-		c.fail(frame.ConnectionError(frame.ConnectionForced, "the token was revoked"))
-	case who.Key != c.caller().Who.Key:
-		c.fail(frame.ConnectionError(frame.ConnectionForced, "the client's key was rotated; connect again"))
-	}
+// watchLogin closes the connection once its latest token no longer stands for the key that it acts as. Only the
+// goroutine that reads the connection calls it.
+func (c *connection) watchLogin() {
+	latest := c.loggedIn.Load()
+	errRevoked := frame.ConnectionError(frame.ConnectionForced, "the token was revoked")
+	c.unwatchLogin()
+	c.unwatchLogin = access.Watch(*latest, func(who access.Principal) error {
+		switch {
+		case who.Name != latest.Who.Name:
+			return errRevoked
+		case who.Key != latest.Who.Key:
+			return frame.ConnectionError(frame.ConnectionForced, "the client's key was rotated; connect again")
+		}
+		return nil
+	}, func(err error) {
+		if errors.As(err, new(*access.Denial)) {
+			err = errRevoked
+		}
+		c.fail(err)
+	})
 }

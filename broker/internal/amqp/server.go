@@ -27,7 +27,6 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
 	"weida/internal/host/slowlock"
@@ -49,9 +48,9 @@ type Options struct {
 	Log           *slog.Logger
 
 	// Login returns the client with a name and a token. It audits a refusal.
-	Login func(ctx context.Context, from, name, token string) (httpapi.Caller, error)
+	Login func(ctx context.Context, from, name, token string) (access.Caller, error)
 	// AuditDenial logs that a client lacks the permission for a method.
-	AuditDenial func(caller httpapi.Caller, from, method, why string)
+	AuditDenial func(caller access.Caller, from, method, why string)
 	// Access has the clients' current rights.
 	Access *access.Table
 	// Dial returns a client that acts for the holder of a key.
@@ -107,7 +106,6 @@ func Serve(l net.Listener, o Options) *Server {
 	s.watching.Go(func() { s.declarer.RecordLater(s.ctx) })
 	s.watching.Go(s.sweepExclusive)
 	s.serving.Go(s.accept)
-	s.watching.Go(s.followAccess)
 	s.watching.Go(s.reclaimMemory)
 	return s
 }
@@ -180,21 +178,6 @@ func (s *Server) openConnections() []*connection {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Collect(maps.Keys(s.connections))
-}
-
-// followAccess applies each change of the clients to the open connections.
-func (s *Server) followAccess() {
-	for {
-		changed := s.o.Access.Changed()
-		for _, c := range s.openConnections() {
-			c.checkLogin()
-		}
-		select {
-		case <-changed:
-		case <-s.ctx.Done():
-			return
-		}
-	}
 }
 
 // Close stops accepting, and ends all connections in order; see stopConnections. The node must still serve its own

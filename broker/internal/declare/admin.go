@@ -23,14 +23,14 @@ var ErrOvertaken = errors.New("another change came first")
 // requester is on whose behalf the admin API is called.
 type requester struct {
 	declarer *Declarer
-	caller   httpapi.Caller
+	caller   access.Caller
 	from     string // for the audit log
 }
 
 func (s *Scope) admin() requester { return requester{s.Declarer, s.Caller(), s.From} }
 
 func (d *Declarer) asNode(from string) requester {
-	return requester{d, httpapi.Caller{Who: access.Trusted(d.NodeKey, endpoint.RoleAdmin)}, from}
+	return requester{d, access.Caller{Who: access.Trusted(d.NodeKey, endpoint.RoleAdmin)}, from}
 }
 
 // call sends one request, and waits until the registry has the version that it returns. The error is ErrOvertaken or

@@ -15,7 +15,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
 )
 
 const (
@@ -83,7 +82,7 @@ func New(o Options) *Declarer {
 // errors are *Error.
 type Scope struct {
 	*Declarer
-	Caller func() httpapi.Caller
+	Caller func() access.Caller
 	From   string // the caller's origin, for the audit log
 	Prefix string // of the virtual host
 	// Owner gets the caller's exclusive queues. It is zero for a caller without a connection.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/internal/access"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/text/duration"
@@ -21,7 +22,7 @@ type Call struct {
 	Input  context.Context    // ends when the client has closed its side of the connection
 	Cancel context.CancelFunc // ends the request's context
 
-	Caller Caller
+	Caller access.Caller
 	Audit  AuditNote
 
 	// Set by a message route.

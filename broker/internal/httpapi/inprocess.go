@@ -7,13 +7,15 @@ import (
 	"errors"
 	"io"
 	"net/http"
+
+	"weida/broker/internal/access"
 )
 
 // InProcess is an http.RoundTripper that passes requests to a handler of this node, on behalf of a caller that
 // another listener has authenticated. The routes check its permissions and write the audit log, as on any port.
 type InProcess struct {
 	Handler http.Handler
-	Caller  Caller
+	Caller  access.Caller
 	From    string // the origin, for the audit log
 }
 
@@ -40,8 +42,8 @@ func (t InProcess) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 }
 
 // InProcessCaller returns the caller of a request that InProcess has sent, and false for any other request.
-func InProcessCaller(r *http.Request) (Caller, bool) {
-	c, ok := r.Context().Value(callerKey{}).(Caller)
+func InProcessCaller(r *http.Request) (access.Caller, bool) {
+	c, ok := r.Context().Value(callerKey{}).(access.Caller)
 	return c, ok
 }
 

@@ -13,14 +13,14 @@ func TestInProcess(t *testing.T) {
 		if r.URL.Path == "/abort" {
 			panic(http.ErrAbortHandler)
 		}
-		caller, err := new(Authorizer).Identify(r, access.NewTable(nil))
+		caller, err := Identify(r, access.NewLogins(access.NewTable(nil)))
 		if err != nil {
 			t.Error(err)
 		}
 		w.WriteHeader(http.StatusCreated)
 		_, _ = io.WriteString(w, caller.Who.Name+" from "+r.RemoteAddr)
 	})
-	shop := Caller{Who: access.Principal{Name: "shop"}}
+	shop := access.Caller{Who: access.Principal{Name: "shop"}}
 	client := http.Client{Transport: InProcess{Handler: handler, Caller: shop, From: "there"}}
 	response, err := client.Get("http://localhost/")
 	if err != nil {

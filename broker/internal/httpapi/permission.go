@@ -33,9 +33,9 @@ func (n Need) String() string {
 	}[n]
 }
 
-// check returns a *Refusal unless who has the permission. queue names the queue or exchange, and is "" while that
+// Check returns a *Refusal unless who has the permission. queue names the queue or exchange, and is "" while that
 // is not known. The result never depends on which resources exist.
-func (n Need) check(who access.Principal, queue string) error {
+func (n Need) Check(who access.Principal, queue string) error {
 	lacks := "the role admin"
 	switch {
 	case who.IsAdmin() || n == AnyKey:

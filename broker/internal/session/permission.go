@@ -2,8 +2,8 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -134,67 +134,32 @@ func leaderDecides(p access.Principal, n need) bool {
 // permit is the use of a permission by one open stream or connection of a Client resource. Keys of the trust list need
 // none, because their rights never change.
 type permit struct {
-	holder access.Principal
-	need   need
-
+	holder  access.Principal
 	revoked context.Context // ends when the permission is lost
-	revoke  context.CancelFunc
 	denial  *wire.Error     // set before revoked ends
 	work    context.Context // ends with revoked, or when the server takes no new work
-	endWork context.CancelFunc
-}
-
-// permits are the permits in use on a node. The zero value is empty.
-type permits struct {
-	mu   sync.Mutex
-	open map[*permit]struct{} // guarded by mu
 }
 
 // watchPermission returns a permit that is revoked once the holder lacks the permission. The caller must release it.
 func (s *Server) watchPermission(holder access.Principal, n need) (_ *permit, release func()) {
-	p := &permit{holder: holder, need: n}
-	p.revoked, p.revoke = context.WithCancel(context.Background())
-	p.work, p.endWork = context.WithCancel(s.work)
-	s.permits.mu.Lock()
-	defer s.permits.mu.Unlock()
-	if s.permits.open == nil {
-		s.permits.open = make(map[*permit]struct{})
-	}
-	s.permits.open[p] = struct{}{}
-	p.review(s.o.Access) // the table may have changed since the holder was looked up
+	revoked, revoke := context.WithCancel(context.Background())
+	work, endWork := context.WithCancel(s.work)
+	p := &permit{holder: holder, revoked: revoked, work: work}
+	unwatch := access.Watch(s.logins.Holder(holder), func(now access.Principal) error {
+		if why := n.check(now, now.Owner == holder.Owner); why != nil {
+			return why
+		}
+		return nil
+	}, func(err error) {
+		if !errors.As(err, &p.denial) {
+			p.denial = n.check(access.Principal{}, false)
+		}
+		revoke()
+		endWork()
+	})
 	return p, func() {
-		s.permits.mu.Lock()
-		defer s.permits.mu.Unlock()
-		delete(s.permits.open, p)
-		p.endWork()
-	}
-}
-
-// review revokes the permit if its holder has lost the permission. The caller holds permits.mu.
-func (p *permit) review(table *access.Table) {
-	now, known := table.Lookup(p.holder.Key)
-	if why := p.need.check(now, known && now.Owner == p.holder.Owner); why != nil && p.denial == nil {
-		p.denial = why
-		p.revoke()
-		p.endWork()
-	}
-}
-
-// reviewPermits reviews all permits after each change of the clients, until the server takes no new work.
-func (s *Server) reviewPermits() {
-	for {
-		changed := s.o.Access.Changed()
-		s.permits.mu.Lock()
-		for p := range s.permits.open {
-			p.review(s.o.Access)
-		}
-		s.permits.mu.Unlock()
-		s.forgetRevokedKeys()
-		select {
-		case <-changed:
-		case <-s.work.Done():
-			return
-		}
+		unwatch()
+		endWork()
 	}
 }
 

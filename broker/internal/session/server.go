@@ -55,7 +55,7 @@ type Server struct {
 	o        Options
 	locator  locator
 	counters counters
-	permits  permits
+	logins   *access.Logins      // set by Start
 	channels *channel.Budget     // the channels of all connections beyond ChannelsMin each
 	windows  *channel.Budget     // the bytes of their windows beyond wire.ChannelWindowMin each
 	denials  *auditLimit         // of streams without a permission
@@ -108,7 +108,8 @@ func NewServer(o Options) *Server {
 // Start accepts connections in the background until Stop. Nodes and clients share one port, so each connection is first
 // offered to takePeer, which returns true if it takes the connection.
 func (s *Server) Start(l *endpoint.Listener, takePeer func(*endpoint.Conn) bool) {
-	s.served.Go(s.reviewPermits)
+	s.logins = access.NewLogins(s.o.Access)
+	context.AfterFunc(s.work, s.logins.OnChange(s.forgetRevokedKeys))
 	s.served.Go(s.acceptInProcess)
 	s.served.Go(func() {
 		for {

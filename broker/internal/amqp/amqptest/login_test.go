@@ -5,7 +5,11 @@ import (
 	"crypto/x509"
 	"encoding/binary"
 	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
 	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,8 +19,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/testca"
 	"weida/internal/testbed/virtual"
@@ -220,5 +226,57 @@ func TestUpdateSecretOutlastsTheFormerToken(t *testing.T) {
 		time.Sleep(time.Second)
 		r.channel(conn)
 		r.wantException(conn.UpdateSecret(tokenOf("other"), ""), amqp091.NotAllowed, "no token of the client app")
+	})
+}
+
+func TestRevocationEndsEveryProtocolOfAClient(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1, func(c *broker.Config) { c.API = "127.0.0.1:0" })
+		name, queue := unique("app"), unique("jobs")
+		r.MakeQueue(queue, control.QueueSpec{})
+		conn := r.connectTo(r.addClient(0, name, control.ClientSpec{Consume: []string{queue}}))
+		closed := conn.NotifyClose(make(chan *amqp091.Error, 1))
+		_, err := r.channel(conn).Consume(queue, "", false, false, false, false, nil)
+		r.Check(err)
+
+		o := r.ClientOptions()
+		o.Identity = r.Identity(name)
+		native, streamEnd := r.Consumer(r.Dial(o), queue, client.ConsumerOptions{}), make(chan error, 1)
+		go func() {
+			for _, err := range native.Deliveries(r.Ctx) {
+				streamEnd <- err
+				return
+			}
+		}()
+
+		url := fmt.Sprint("https://", r.Nodes[0].APIAddr(), "/v1/queues?watch=1")
+		request, err := http.NewRequest(http.MethodGet, url, nil)
+		r.Check(err)
+		request.Header.Set("Authorization", "Bearer "+tokenOf(name))
+		watch, err := virtual.HTTP(&tls.Config{InsecureSkipVerify: true}).Do(request)
+		r.Check(err)
+		defer watch.Body.Close()
+		watchEnd := make(chan error, 1)
+		go func() {
+			_, err := io.Copy(io.Discard, watch.Body)
+			watchEnd <- err
+		}()
+
+		time.Sleep(3 * time.Second)
+		if watch.StatusCode != http.StatusOK || len(closed)+len(streamEnd)+len(watchEnd) > 0 {
+			t.Fatalf("a use has ended before the revocation; the watch has the status %d", watch.StatusCode)
+		}
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindClient, Name: name})
+		time.Sleep(3 * time.Second)
+		if len(closed)+len(streamEnd)+len(watchEnd) != 3 {
+			t.Fatalf("ended: AMQP %d, the stream %d, the watch %d", len(closed), len(streamEnd), len(watchEnd))
+		}
+		r.wantException(<-closed, amqp091.ConnectionForced, "revoked")
+		if no, _ := errors.AsType[*wire.Error](<-streamEnd); no == nil || no.Code != wire.NotAllowed {
+			t.Errorf("the stream ends with %v", no)
+		}
+		if <-watchEnd == nil {
+			t.Error("the watch ends as if it were complete")
+		}
 	})
 }

@@ -1,0 +1,136 @@
+package access
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
+)
+
+// refreshesMax limits the requests that wait for the registry before they are refused.
+const refreshesMax = 16
+
+// Logins turns credentials into callers, and tells their open requests, connections and streams of a revocation.
+type Logins struct {
+	keys       Keys
+	refreshing atomic.Int64 // the requests that wait in Keys.Refresh
+
+	mu      sync.Mutex
+	reviews map[*func()]struct{} // guarded by mu
+	idle    chan struct{}        // guarded by mu; closed when the last review is removed
+}
+
+// NewLogins returns the logins to a set of keys. It has a goroutine only while a caller is watched.
+func NewLogins(keys Keys) *Logins { return &Logins{keys: keys, reviews: make(map[*func()]struct{})} }
+
+// Credential is what a caller shows: a key that its connection has proved, or else a token.
+type Credential struct {
+	Key   endpoint.Fingerprint
+	Token string
+}
+
+// Check returns the holder of a credential, or a *Denial. The client may have been added just now through another node,
+// so this node catches up before it refuses.
+func (l *Logins) Check(ctx context.Context, credential Credential) (Caller, error) {
+	c := l.Holder(Principal{Key: credential.Key})
+	if credential.Key == (endpoint.Fingerprint{}) {
+		c.tokenHash = control.HashToken(strings.TrimSpace(credential.Token))
+	}
+	who, err := c.Principal()
+	if err != nil {
+		l.refresh(ctx)
+		who, err = c.Principal()
+	}
+	if err != nil {
+		return Caller{Who: c.Who}, err
+	}
+	c.Who = who
+	return c, nil
+}
+
+// Holder returns the caller of a principal that was looked up by its key.
+func (l *Logins) Holder(who Principal) Caller { return Caller{Who: who, Keys: l.keys, logins: l} }
+
+// Authorize is Caller.May for a new request. A client may have been granted the permission just now through another
+// node, so this node catches up before it refuses.
+func Authorize(ctx context.Context, c Caller, n Need, name string) error {
+	err := c.May(n, name)
+	if err != nil && c.Who.Name != "" && c.logins != nil {
+		c.logins.refresh(ctx)
+		err = c.May(n, name)
+	}
+	return err
+}
+
+// refresh brings the keys up to date, unless too many requests are waiting for that.
+func (l *Logins) refresh(ctx context.Context) {
+	defer l.refreshing.Add(-1)
+	if l.refreshing.Add(1) <= refreshesMax {
+		l.keys.Refresh(ctx)
+	}
+}
+
+// Watch calls end once, as soon as a caller's credential is revoked or check refuses its current rights. That may be
+// before Watch returns. end gets the *Denial or the error of check, and must not wait. A call of it may still be under
+// way when stop returns.
+func Watch(c Caller, check func(Principal) error, end func(error)) (stop func()) {
+	if c.logins == nil { // its rights never change
+		return func() {}
+	}
+	var ended atomic.Bool
+	review := func() {
+		who, err := c.Principal()
+		if err == nil {
+			err = check(who)
+		}
+		if err != nil && ended.CompareAndSwap(false, true) {
+			end(err)
+		}
+	}
+	remove := c.logins.OnChange(review)
+	review() // the keys may have changed since the login
+	return func() {
+		ended.Store(true)
+		remove()
+	}
+}
+
+// OnChange calls review after each change of the keys, until stop is called.
+func (l *Logins) OnChange(review func()) (stop func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.reviews) == 0 {
+		l.idle = make(chan struct{})
+		go l.reviewAll(l.keys.Changed(), l.idle)
+	}
+	l.reviews[&review] = struct{}{}
+	return sync.OnceFunc(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if delete(l.reviews, &review); len(l.reviews) == 0 {
+			close(l.idle)
+		}
+	})
+}
+
+func (l *Logins) reviewAll(changed, idle <-chan struct{}) {
+	for {
+		select {
+		case <-changed:
+		case <-idle:
+			return
+		}
+		changed = l.keys.Changed()
+		l.mu.Lock()
+		reviews := slices.Collect(maps.Keys(l.reviews))
+		l.mu.Unlock()
+		for _, review := range reviews {
+			(*review)()
+		}
+	}
+}
