@@ -117,8 +117,26 @@ func (f *queueFlags) encode() (_ []byte, err error) {
 	case given("dead-letter-routing-key") && p.DeadLetterRoutingKey == "":
 		p.DeadLetterEmptyKey = true
 	}
-	if !given("compression") {
-		f.spec.Compression = "" // an older node does not know the field
+	return f.marshalGiven()
+}
+
+// marshalGiven leaves out the defaults of flags. An omitted number of replicas gets a warning, and an older node does
+// not know the compression.
+func (f *queueFlags) marshalGiven() ([]byte, error) {
+	var keys map[string]json.RawMessage
+	all, err := json.Marshal(f.spec)
+	if err = errors.Join(err, json.Unmarshal(all, &keys)); err != nil {
+		return nil, err
 	}
-	return json.Marshal(f.spec)
+	for key, flag := range map[string]string{
+		"replicas": "replicas", "durability": "durability", "compression": "compression", "drainDeadline": "drain-deadline",
+	} {
+		if !f.set.Changed(flag) {
+			delete(keys, key)
+		}
+	}
+	if delete(keys, "placement"); f.spec.Limits == (control.QueueLimits{}) {
+		delete(keys, "limits")
+	}
+	return json.Marshal(keys)
 }

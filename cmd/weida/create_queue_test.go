@@ -39,3 +39,16 @@ func TestPlainFieldsHaveFlagsAndAreDescribed(t *testing.T) {
 		}
 	}
 }
+
+func TestCreateSendsOnlyGivenFlags(t *testing.T) {
+	for args, want := range map[string]string{
+		"": `{}`, "--replicas=1": `{"replicas":1}`,
+		"--compression=none --ttl=1s": `{"compression":"none","delivery":{"ttl":"1s"}}`,
+	} {
+		var flags queueFlags
+		must(t, flags.define().Parse(strings.Fields(args)))
+		if got, err := flags.encode(); err != nil || string(got) != want {
+			t.Errorf("%q gives %s, %v", args, got, err)
+		}
+	}
+}
