@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -47,32 +46,34 @@ func TestConsoleFollowsTheTable(t *testing.T) {
 
 func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
-// The reference has a row for each field and its flag. A row that exists may say more than the table.
+// The reference names each field and its flag. A row that exists may say more than the table.
 func TestReferenceFollowsTheTable(t *testing.T) {
-	// addRow puts a row before the one that begins with next, unless the page matches mention.
-	addRow := func(file, mention, next, row string) {
+	// insert puts a text before next, unless the page has mention.
+	insert := func(file, mention, next, added string) {
 		follow(t, "docs/reference/"+file, func(text string) string {
-			if regexp.MustCompile(mention).MatchString(text) {
+			if strings.Count(text, next) != 1 {
+				t.Fatalf("%s must have %q once", file, next)
+			}
+			if strings.Contains(text, mention) {
 				return text
 			}
-			if !strings.Contains(text, "\n"+next) {
-				t.Fatalf("%s has no row %s", file, next)
-			}
-			return strings.Replace(text, "\n"+next, "\n"+row+"\n"+next, 1)
+			return strings.Replace(text, next, added+next, 1)
 		})
 	}
 	for _, f := range All {
-		usage, value := strings.ReplaceAll(f.Usage, "`", ""), ""
-		if _, rest, named := strings.Cut(f.Usage, "`"); named {
-			value = " " + rest[:strings.Index(rest, "`")]
+		shown := "`--" + f.Flag() + "`"
+		if parts := strings.Split(f.Usage, "`"); len(parts) > 1 {
+			shown = "`--" + f.Flag() + " " + parts[1] + "`"
 		}
-		zero := map[Kind]string{Count: "`0` ", Duration: "`0s` ", Switch: "`false` "}[f.Kind]
-		addRow("cli.md", "`--"+f.Flag()+"[ `]", "| `--single-active-consumer`",
-			fmt.Sprintf("| `--%s%s` | %s| %s |", f.Flag(), value, zero, usage))
-		name := strings.TrimPrefix(f.Path, "delivery.")
+		name, inDelivery := strings.CutPrefix(f.Path, "delivery.")
+		next := "`--group-messages N` |"
+		if inDelivery {
+			next = "`--single-active-consumer` |"
+		}
+		insert("cli.md", shown, next, shown+", ")
 		blank, _, _ := strings.Cut(f.Blank, ";")
-		addRow("manifests.md", "`"+name+"`", "| `singleActiveConsumer`", fmt.Sprintf(
-			"| `%s` | %s | %s. |", name, cmp.Or(blank, "`false`"), capitalize(usage)))
+		insert("manifests.md", "`"+name+"`", "| `singleActiveConsumer` |", fmt.Sprintf("| `%s` | %s | %s. |\n", name,
+			cmp.Or(blank, "`false`"), capitalize(strings.ReplaceAll(f.Usage, "`", ""))))
 	}
 }
 
