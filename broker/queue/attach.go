@@ -11,7 +11,7 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 	if s.lifetime.ended {
 		return append(out, Effect{Kind: Ended, Reason: Closed, Session: c.Session})
 	}
-	s.used(c.Kind == Attach && !IsPull(c.Subscription))
+	s.lifetime.used(c.Kind == Attach && !IsPull(c.Subscription), &s.policy)
 	sub := s.subs.get(c.Subscription)
 	if c.Kind == Lease && c.Token != 0 && s.subs.leaseSettles.has(pollKey(c)) { // the withdrawal overtook the poll
 		return append(out, Effect{Kind: Ended, Session: c.Session})

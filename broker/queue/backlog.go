@@ -46,17 +46,36 @@ func (b *backlog) holds(offset uint64) bool {
 	return ok
 }
 
-// reset replaces the present messages with some that are all under delivery or in a move.
-func (b *backlog) reset(left messages) {
+// remove deletes a message that has been taken from its place.
+func (b *backlog) remove(offset uint64) message {
+	if b.trustedOrigins.len > 0 {
+		b.trustedOrigins.forget(offset, &b.present)
+	}
+	if b.seen.len > 0 {
+		b.seen.forget(offset, &b.present)
+	}
+	if len(b.copies) > 0 {
+		b.copies.edit(func(x *targetCopies) { x.offsets.forget(offset, &b.present) })
+	}
+	b.failures.del(offset)
+	if !b.priorities.empty() {
+		b.priorities.remove(offset)
+	}
+	return b.present.remove(offset)
+}
+
+// reset replaces the present messages with some that are all under delivery or in a move. open lists them in order.
+func (b *backlog) reset(left messages, open []delivery) {
+	b.trustedOrigins.keep(open)
+	b.seen.keep(open)
+	b.failures.keep(open)
+	b.copies.edit(func(x *targetCopies) { x.offsets.keep(open) })
 	var kept priorities
-	left.stretches(0, func(first, n uint64, _ message) bool {
-		for offset := first; offset < first+n; offset++ {
-			if priority := b.priorities.of(offset); priority > 0 {
-				kept.set(offset, priority)
-			}
+	for _, d := range open {
+		if priority := b.priorities.of(d.offset); priority > 0 {
+			kept.set(d.offset, priority)
 		}
-		return true
-	})
+	}
 	b.present, b.priorities, b.readyBytes = left, kept, readyBytes{}
 	b.returned.clear()
 	b.skipped.clear()

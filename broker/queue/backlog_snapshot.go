@@ -35,11 +35,6 @@ func (w *pieces) messages(b *backlog) {
 	w.b = append(w.b, 0)
 }
 
-func (w *pieces) returned(b *backlog) {
-	w.b = binary.AppendUvarint(w.b, uint64(b.returned.len))
-	w.attempts(&b.returned)
-}
-
 // stretch is n uniform messages in a snapshot, starting with m.
 type stretch struct {
 	offset, n uint64
@@ -278,14 +273,9 @@ func (r *Restorer) refuse(n *stretch) string {
 
 func (r *Restorer) returned(d *decoder) string { return r.attempt(d, &r.s.backlog.returned) }
 
-func (r *Restorer) skipped(d *decoder) string {
-	gap, n := d.Uint(), d.Uint()
-	if d.Err != nil {
-		return ""
-	}
-	first, ok := r.nextKey(gap)
+func (r *Restorer) skipped(first, n uint64) string {
 	switch {
-	case !ok || first < r.value:
+	case first < r.value:
 		return outOfOrder
 	case n == 0 || first >= r.s.backlog.cursor || n > r.s.backlog.cursor-first || !r.s.Holds(first):
 		return "a range is empty, passes the cursor or starts with a gap"
@@ -298,7 +288,7 @@ func (r *Restorer) skipped(d *decoder) string {
 
 // refusePlace returns why a message cannot be open, delayed, dead or moved, or "". It does not see open deliveries.
 func (r *Restorer) refusePlace(offset uint64) string {
-	_, moving := r.s.move.find(offset)
+	_, moving := r.s.moves.find(offset)
 	switch {
 	case !r.s.Holds(offset):
 		return "the message is not present"

@@ -31,14 +31,8 @@ func (c *Command) decodeOriginal(d *decoder) (valid bool) {
 	return c.publishes() && codec != 0 && codec <= codecMax && length > uint64(c.HeaderBytes) && length <= math.MaxInt64
 }
 
-// writeCompressed adds the number of compressed messages. Their codecs are in their stretches, and this field gives the
+// compressed reads the number of compressed messages. Their codecs are in their stretches, and this field gives the
 // snapshot the version that allows that.
-func (b *backlog) writeCompressed(add addValue) {
-	if n := b.present.compressed; n > 0 {
-		add(varint.Append(nil, n))
-	}
-}
-
 func (r *Restorer) compressed(d *decoder) string {
 	if n := d.Uint(); n == 0 || n != r.s.backlog.present.compressed || r.counted {
 		return "the count is wrong or repeated"

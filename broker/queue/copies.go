@@ -79,12 +79,11 @@ func (v *View) Copies(target uint64) iter.Seq2[uint64, uint64] {
 func (s *State) endDead(c *Command, out []Effect) []Effect {
 	var list []moved
 	if !s.MovesHeld() {
-		list = s.backlog.takeDead(s.deaths.sorted(c.Move.Offsets))
+		list = s.backlog.takeDead(s.moves.deaths.sorted(c.Move.Offsets))
 	}
 	out = append(out, Effect{Kind: MoveEnded, Session: c.Session, Count: uint64(len(list))})
 	for _, x := range list {
-		s.counts.DeadLettered++
-		out = append(out, freed(s.remove(x.offset)))
+		out = s.remove(x.offset, &s.counts.DeadLettered, out)
 	}
 	return out
 }

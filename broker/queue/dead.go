@@ -81,42 +81,28 @@ func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) [
 		s.expiries.remove(offset)
 		s.leaveGroup(offset)
 		s.backlog.dead.put(offset, packDead(attempts, reason))
-		s.deaths.add(offset)
+		s.moves.deaths.add(offset)
 		return out
 	}
-	switch reason {
-	case DeadRejected:
-		s.counts.Rejected++
-	case DeadMaxAttempts:
-		s.counts.Exhausted++
-	case DeadExpired:
-		s.counts.Expired++
-	case DeadMaxLength:
-		s.counts.Dropped++
+	c := &s.counts
+	counts := [...]*uint64{
+		DeadRejected: &c.Rejected, DeadMaxAttempts: &c.Exhausted, DeadExpired: &c.Expired, DeadMaxLength: &c.Dropped,
 	}
-	return append(out, freed(s.remove(offset)))
+	return s.remove(offset, counts[reason], out)
 }
 
-// remove deletes a message that has been taken from its place, and returns its body. The caller counts it.
-func (s *State) remove(offset uint64) Ref {
-	b := &s.backlog
+// remove deletes a message that has been taken from its place, and releases it.
+func (s *State) remove(offset uint64, count *uint64, out []Effect) []Effect {
 	s.expiries.remove(offset)
 	s.leaveGroup(offset)
-	if b.trustedOrigins.len > 0 {
-		b.trustedOrigins.forget(offset, &b.present)
-	}
-	if b.seen.len > 0 {
-		b.seen.forget(offset, &b.present)
-	}
-	if len(b.copies) > 0 {
-		b.copies.edit(func(x *targetCopies) { x.offsets.forget(offset, &b.present) })
-	}
-	b.failures.del(offset)
-	s.deaths.remove(offset)
-	if !b.priorities.empty() {
-		b.priorities.remove(offset)
-	}
-	m := b.present.remove(offset)
-	s.producers.leave(m.slot, 1)
-	return m.ref
+	s.moves.deaths.remove(offset)
+	return s.release(s.backlog.remove(offset), 1, count, out)
+}
+
+// release is the last step of every stored message. It adds n uniform messages, which start with m, to one of the
+// counts of removed messages, and appends the effect that frees their bodies.
+func (s *State) release(m message, n uint64, count *uint64, out []Effect) []Effect {
+	*count += n
+	s.producers.leave(m.slot, n)
+	return append(out, Effect{Kind: Freed, Ref: m.ref, Count: n})
 }

@@ -61,9 +61,9 @@ func (o *deathOrder) sorted(offsets []uint64) []uint64 {
 }
 
 // eachDead yields the entries of backlog.dead in the order of their deaths, until yield returns false.
-func (s *State) eachDead(yield func(offset, packed uint64) bool) {
-	dead, order, more := &s.backlog.dead, &s.deaths, true
-	if unranked := dead.len + len(s.move.messages) - order.rankOf.len; unranked > 0 {
+func (m *moves) eachDead(dead *column, yield func(offset, packed uint64) bool) {
+	order, more := &m.deaths, true
+	if unranked := dead.len + len(m.messages) - order.rankOf.len; unranked > 0 {
 		dead.all(func(offset, packed uint64) bool {
 			if !order.rankOf.has(offset) {
 				more, unranked = yield(offset, packed), unranked-1
@@ -104,7 +104,7 @@ func (o *deathOrder) write(add addValue) {
 }
 
 func (r *Restorer) deathOrder(d *decoder) string {
-	s, o, n := &r.s, &r.s.deaths, d.Uint()
+	s, o, n := &r.s, &r.s.moves.deaths, d.Uint()
 	if n > deathsPerValue || o.kept && (o.last == 0 || o.last%deathsPerValue != 0) {
 		return "a value is too long, or follows the last"
 	}
@@ -112,8 +112,8 @@ func (r *Restorer) deathOrder(d *decoder) string {
 	offset, _ := o.offsets.get(o.last)
 	for ; n > 0 && d.Err == nil; n-- {
 		offset += d.difference()
-		i, moving := s.move.find(offset)
-		if dead := s.backlog.dead.has(offset) || moving && s.move.messages[i].reason != 0; !dead || o.rankOf.has(offset) {
+		i, moving := s.moves.find(offset)
+		if dead := s.backlog.dead.has(offset) || moving && s.moves.messages[i].reason != 0; !dead || o.rankOf.has(offset) {
 			return "a message is not dead, or is repeated"
 		}
 		o.add(offset)
@@ -137,7 +137,7 @@ func (m *move) writeOrder(add addValue) {
 }
 
 func (r *Restorer) moveOrder(d *decoder) string {
-	m := &r.s.move
+	m := &r.s.moves.move
 	if m.shuffled || len(m.messages) == 0 || m.messages[0].reason == 0 {
 		return "it is repeated, or no move of dead messages is under way"
 	}

@@ -35,9 +35,10 @@
 //
 // # Parts
 //
-// State has these parts: backlog, expiries, messageGroups, subscriptionTable, producerTable, keyTable, move and losses.
-// A part knows no other part, and its files also write and read its section of a snapshot. State.Apply passes a command
-// to the file of its topic, such as publish.go, attach.go, settle.go or tick.go, and then assigns messages (assign.go).
+// State has these parts: backlog, expiries, messageGroups, subscriptionTable, producerTable, keyTable, moves, lifetime
+// and losses. A part points to no other part, and its files also have its section of a snapshot. State.Apply passes a
+// command to its part or to the file of its topic, such as publish.go, attach.go, settle.go or tick.go, and then
+// assigns messages (assign.go). Every message leaves through State.release.
 //
 // # States of a message
 //

@@ -16,14 +16,9 @@ func (w *pieces) marks(marks publishTimes) {
 	}
 }
 
-func (r *Restorer) mark(d *decoder) string {
-	gap, time := d.Uint(), d.Uint()
-	if d.Err != nil {
-		return ""
-	}
-	end, ok := r.nextKey(gap)
+func (r *Restorer) mark(end, time uint64) string {
 	switch {
-	case !ok || r.step.done > 0 && time <= r.value:
+	case r.step.done > 0 && time <= r.value:
 		return outOfOrder
 	case end == 0 || end > r.s.backlog.next || time < r.s.clock.first || time >= r.s.clock.now:
 		return "one is out of range"

@@ -120,6 +120,11 @@ func (c *Command) publishes() bool {
 
 func (c *Command) appendExtensions(dst []byte) []byte {
 	w := extension.NewWriter(dst)
+	flag := func(tag extension.Tag, set bool) {
+		if set {
+			w.Uint(tag, 1)
+		}
+	}
 	w.Uint(tagToken, c.Token)
 	if c.Seen != nil {
 		w.Bytes(tagSeen, appendRising(nil, *c.Seen))
@@ -127,22 +132,16 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.suspendsOne() {
 		w.Bytes(tagSubscription, appendText(nil, c.Subscription))
 	}
-	if c.Redeliver {
-		w.Uint(tagRedeliver, 1)
-	}
+	flag(tagRedeliver, c.Redeliver)
 	if c.traced() {
 		w.Bytes(tagUntraced, c.UntracedDigest[:])
 	}
-	if c.TrustedOrigin {
-		w.Uint(tagTrustedOrigin, 1)
-	}
+	flag(tagTrustedOrigin, c.TrustedOrigin)
 	w.Uint(tagAge, c.Age)
 	if c.Dead != 0 {
 		w.Uint(tagDead, packDead(c.Attempt, c.Dead))
 	}
-	if c.Move != nil && c.Move.Dead {
-		w.Uint(tagMoveDead, 1)
-	}
+	flag(tagMoveDead, c.Move != nil && c.Move.Dead)
 	if c.Kind == SetPolicy && c.Policy != nil {
 		w.Bytes(tagPolicy, addedPolicyFields.Append(nil, c.Policy))
 	}
@@ -158,29 +157,19 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagMoveStamp, c.Move.Stamp.append(nil))
 	}
 	w.Uint(tagMoveFlags, c.moveFlags())
-	if c.RaisesLimits {
-		w.Uint(tagRaises, 1)
-	}
-	if c.Exclusive {
-		w.Uint(tagExclusive, 1)
-	}
-	if c.Cancels {
-		w.Uint(tagCancels, 1)
-	}
+	flag(tagRaises, c.RaisesLimits)
+	flag(tagExclusive, c.Exclusive)
+	flag(tagCancels, c.Cancels)
 	if c.Error != "" {
 		w.Bytes(tagError, []byte(c.Error))
 	}
 	w.Uint(tagGroup, c.Group)
 	w.Uint(tagAssumed, c.Assumed)
-	if c.InOrder {
-		w.Uint(tagInOrder, 1)
-	}
+	flag(tagInOrder, c.InOrder)
 	if c.CopiedTo != nil {
 		w.Bytes(tagCopiedTo, appendRising(nil, *c.CopiedTo))
 	}
-	if c.OrdersDeaths {
-		w.Uint(tagOrdersDeaths, 1)
-	}
+	flag(tagOrdersDeaths, c.OrdersDeaths)
 	return w.Finish()
 }
 
@@ -288,38 +277,53 @@ type snapshotField struct {
 // long, and is valid only during the call.
 type addValue func(value []byte) bool
 
+// number adds a value that is one number, unless that is 0.
+func (add addValue) number(n uint64) {
+	if n != 0 {
+		add(varint.Append(nil, n))
+	}
+}
+
+func (add addValue) flag(set bool) {
+	if set {
+		add.number(1)
+	}
+}
+
 // snapshotFields are in the order of their tags.
 var snapshotFields = []snapshotField{
-	{1, "subscription tokens", func(s *State, add addValue) { s.subs.writeTokens(add) }, (*Restorer).token},
-	{2, "polls of leases", func(s *State, add addValue) { s.subs.writePolls(add) }, (*Restorer).poll},
-	{3, "settled leases", func(s *State, add addValue) { s.subs.leaseSettles.write(add) }, (*Restorer).leaseSettles},
-	{4, "acknowledged data-loss events", func(s *State, add addValue) { s.losses.write(add) }, (*Restorer).acknowledged},
-	{5, "seen messages", func(s *State, add addValue) { s.backlog.seen.write(add) }, (*Restorer).seen},
-	{6, "untraced digests", func(s *State, add addValue) { s.keys.writeUntraced(add) }, (*Restorer).untraced},
-	{8, "trusted origins", func(s *State, add addValue) { s.backlog.trustedOrigins.write(add) }, (*Restorer).origins},
-	{9, "ages", func(s *State, add addValue) { s.expiries.writeAges(add) }, (*Restorer).ages},
-	{10, "policy", func(s *State, add addValue) { s.policy.writeAdded(add) }, (*Restorer).addedPolicyFields},
-	{11, "compressed messages", func(s *State, add addValue) { s.backlog.writeCompressed(add) }, (*Restorer).compressed},
-	{12, "idempotency keys", func(s *State, add addValue) { s.keys.write(add) }, (*Restorer).keys},
-	{13, "repeated keys", func(s *State, add addValue) { s.keys.writeRepeats(add) }, (*Restorer).repeats},
-	{14, "sequences of repeats", func(s *State, add addValue) { s.producers.writeRepeated(add) }, (*Restorer).repeatedSeq},
-	{15, "priorities", func(s *State, add addValue) { s.backlog.priorities.write(add) }, (*Restorer).priorityBlock},
-	{16, "the stamp of the move", func(s *State, add addValue) { s.move.stamp.write(add) }, (*Restorer).moveStamp},
-	{17, "lifetime", func(s *State, add addValue) { s.lifetime.write(add) }, (*Restorer).lifetime},
-	{18, "holds", func(s *State, add addValue) { s.holds.write(add) }, (*Restorer).hold},
-	{32, "the flags of the move", func(s *State, add addValue) { s.move.stamp.writeFlags(add) }, (*Restorer).moveFlags},
-	{33, "copies of dead messages", func(s *State, add addValue) { s.backlog.copies.write(add) }, (*Restorer).copies},
-	{34, "dropped messages", (*State).writeDropped, (*Restorer).dropped},
-	{35, "raised limits", func(s *State, add addValue) { s.subs.writeRaised(add) }, (*Restorer).raisedLimits},
-	{36, "roles of subscriptions", func(s *State, add addValue) { s.subs.writeRoles(add) }, (*Restorer).role},
-	{37, "errors of handlers", func(s *State, add addValue) { s.backlog.failures.write(add) }, (*Restorer).failure},
-	{38, "turns of message groups", func(s *State, add addValue) { s.groups.writeTurns(add) }, (*Restorer).groupTurns},
-	{39, "message groups", func(s *State, add addValue) { s.groups.writeGroups(add) }, (*Restorer).messageGroups},
-	{40, "messages of groups", func(s *State, add addValue) { s.groups.writeColumns(add) }, (*Restorer).groupColumn},
-	{48, "parked moves", func(s *State, add addValue) { s.parked.write(add) }, (*Restorer).parkedMove},
-	{49, "the order of deaths", func(s *State, add addValue) { s.deaths.write(add) }, (*Restorer).deathOrder},
-	{50, "the order of the move", func(s *State, add addValue) { s.move.writeOrder(add) }, (*Restorer).moveOrder},
-	{51, "surplus", func(s *State, add addValue) { s.surplus.write(add) }, (*Restorer).surplus},
+	{1, "subscription tokens", func(s *State, a addValue) { s.subs.writeTokens(a) }, (*Restorer).token},
+	{2, "polls of leases", func(s *State, a addValue) { s.subs.writePolls(a) }, (*Restorer).poll},
+	{3, "settled leases", func(s *State, a addValue) { s.subs.leaseSettles.write(a) }, (*Restorer).leaseSettles},
+	{4, "acknowledged data-loss events", func(s *State, a addValue) { a.number(s.losses.acknowledged) },
+		(*Restorer).acknowledged},
+	{5, "seen messages", func(s *State, a addValue) { s.backlog.seen.write(a) }, (*Restorer).seen},
+	{6, "untraced digests", func(s *State, a addValue) { a.flag(s.keys.untraced) }, (*Restorer).untraced},
+	{8, "trusted origins", func(s *State, a addValue) { s.backlog.trustedOrigins.write(a) }, (*Restorer).origins},
+	{9, "ages", func(s *State, a addValue) { s.expiries.writeAges(a) }, (*Restorer).ages},
+	{10, "policy", func(s *State, a addValue) { s.policy.writeAdded(a) }, (*Restorer).addedPolicyFields},
+	{11, "compressed messages", func(s *State, a addValue) { a.number(s.backlog.present.compressed) },
+		(*Restorer).compressed},
+	{12, "idempotency keys", func(s *State, a addValue) { s.keys.write(a) }, (*Restorer).keys},
+	{13, "repeated keys", func(s *State, a addValue) { a.number(s.keys.repeats) }, (*Restorer).repeats},
+	{14, "sequences of repeats", func(s *State, a addValue) { s.producers.writeRepeated(a) }, (*Restorer).repeatedSeq},
+	{15, "priorities", func(s *State, a addValue) { s.backlog.priorities.write(a) }, (*Restorer).priorityBlock},
+	{16, "the stamp of the move", func(s *State, a addValue) { s.moves.stamp.write(a) }, (*Restorer).moveStamp},
+	{17, "lifetime", func(s *State, a addValue) { s.lifetime.write(a) }, (*Restorer).lifetime},
+	{18, "holds", func(s *State, a addValue) { s.moves.holds.write(a) }, (*Restorer).hold},
+	{32, "the flags of the move", func(s *State, a addValue) { a.number(s.moves.stamp.flags()) }, (*Restorer).moveFlags},
+	{33, "copies of dead messages", func(s *State, a addValue) { s.backlog.copies.write(a) }, (*Restorer).copies},
+	{34, "dropped messages", func(s *State, a addValue) { a.number(s.counts.Dropped) }, (*Restorer).dropped},
+	{35, "raised limits", func(s *State, a addValue) { a.flag(s.subs.raised) }, (*Restorer).raisedLimits},
+	{36, "roles of subscriptions", func(s *State, a addValue) { s.subs.writeRoles(a) }, (*Restorer).role},
+	{37, "errors of handlers", func(s *State, a addValue) { s.backlog.failures.write(a) }, (*Restorer).failure},
+	{38, "turns of message groups", func(s *State, a addValue) { s.groups.writeTurns(a) }, (*Restorer).groupTurns},
+	{39, "message groups", func(s *State, a addValue) { s.groups.writeGroups(a) }, (*Restorer).messageGroups},
+	{40, "messages of groups", func(s *State, a addValue) { s.groups.writeColumns(a) }, (*Restorer).groupColumn},
+	{48, "parked moves", func(s *State, a addValue) { s.moves.parked.write(a) }, (*Restorer).parkedMove},
+	{49, "the order of deaths", func(s *State, a addValue) { s.moves.deaths.write(a) }, (*Restorer).deathOrder},
+	{50, "the order of the move", func(s *State, a addValue) { s.moves.writeOrder(a) }, (*Restorer).moveOrder},
+	{51, "surplus", func(s *State, a addValue) { s.surplus.write(a) }, (*Restorer).surplus},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -330,13 +334,13 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
-	case s.deaths.kept:
+	case s.moves.deaths.kept:
 		return feature.DeathOrder
 	case s.surplus != surplus{}:
 		return feature.RestoredSurplus
-	case len(s.parked) > 0:
+	case len(s.moves.parked) > 0:
 		return feature.ParkedMoves
-	case s.move.stamp.flags() != 0 || len(s.backlog.copies) > 0:
+	case s.moves.stamp.flags() != 0 || len(s.backlog.copies) > 0:
 		return feature.RoutedDeadLetters
 	case s.subs.raised || s.counts.Dropped > 0:
 		return feature.RaisedLimits

@@ -21,24 +21,16 @@ type hold struct{ token, until uint64 }
 type holds []hold
 
 // MovesHeld reports whether the queue has a hold.
-func (s *State) MovesHeld() bool { return len(s.holds) > 0 }
+func (s *State) MovesHeld() bool { return len(s.moves.holds) > 0 }
 
-// set gives the hold with a token a new end. With 0 it ends now.
-func (h *holds) set(token, until uint64) {
+// set makes the hold with a token end after a duration. With 0 it ends now.
+func (h *holds) set(token, duration uint64, clock *clock) {
 	list := slices.DeleteFunc(slices.Clone(*h), func(x hold) bool { return x.token == token })
-	if until != 0 {
-		list = append(list[max(len(list)+1-holdsMax, 0):], hold{token, until})
+	if duration != 0 {
+		list = append(list[max(len(list)+1-holdsMax, 0):], hold{token, clock.after(duration)})
 		slices.SortStableFunc(list, func(a, b hold) int { return cmp.Compare(a.until, b.until) })
 	}
 	*h = list
-}
-
-func (s *State) holdMoves(c *Command) {
-	var until uint64
-	if c.Delay != 0 {
-		until = s.clock.after(c.Delay)
-	}
-	s.holds.set(c.Token, until)
 }
 
 // nextEnd returns the queue time at which the first hold ends.
@@ -64,10 +56,10 @@ func (h holds) write(add addValue) {
 }
 
 func (r *Restorer) hold(d *decoder) string {
-	list, x := r.s.holds, hold{d.Uint(), d.Uint()}
+	list, x := r.s.moves.holds, hold{d.Uint(), d.Uint()}
 	if n := len(list); n == holdsMax || x.until <= r.s.clock.now || n > 0 && x.until < list[n-1].until {
 		return "it has ended, is out of order, or is one too many"
 	}
-	r.s.holds = append(list, x)
+	r.s.moves.holds = append(list, x)
 	return ""
 }

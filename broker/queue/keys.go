@@ -243,23 +243,23 @@ func (s *State) forgetKeys() {
 	}
 }
 
-// keysEnd returns a queue time at which all keys have expired, or math.MaxUint64 if there are none. No answer depends
+// end returns a queue time at which all keys have expired, or math.MaxUint64 if there are none. No answer depends
 // on a Tick at that time; it frees the memory of an idle queue. The time is rounded up, so that it rarely changes.
-func (s *State) keysEnd() uint64 {
-	if s.keys.count == 0 {
+func (t *keyTable) end(p *Policy, clock *clock) uint64 {
+	if t.count == 0 {
 		return math.MaxUint64
 	}
 	const step = 10_000
-	_, c, _ := s.keys.chunks.floor(math.MaxUint64)
-	_, window := s.policy.keyLimits()
-	return ((s.clock.known(c.record(uint64(len(c.entries)-1)).time)+window)/step + 1) * step
+	_, c, _ := t.chunks.floor(math.MaxUint64)
+	_, window := p.keyLimits()
+	return ((clock.known(c.record(uint64(len(c.entries)-1)).time)+window)/step + 1) * step
 }
 
-// checkKey looks up the key of a publish that nothing has refused yet. If the queue remembers the key, checkKey makes
+// check looks up the key of a publish that nothing has refused yet. If the queue remembers the key, check makes
 // the result e a Duplicate or gives it a Reason. p is the producer of the publish, or nil.
-func (s *State) checkKey(c *Command, p *producer, e *Effect) {
+func (t *keyTable) check(c *Command, p *producer, e *Effect) {
 	if e.Kind != Duplicate { // a remembered sequence decides first
-		first, found := s.keys.find(c.Key)
+		first, found := t.find(c.Key)
 		if !found {
 			return
 		}
@@ -272,15 +272,15 @@ func (s *State) checkKey(c *Command, p *producer, e *Effect) {
 			p.repeated = max(p.repeated, uint16(c.Seq-p.low+1))
 		}
 	}
-	s.keys.repeats++
+	t.repeats++
 }
 
-// rememberKey records the key of a publish that has stored a message.
-func (s *State) rememberKey(c *Command, offset uint64) {
+// remember records the key of a publish that has stored a message.
+func (t *keyTable) remember(c *Command, offset uint64, p *Policy, now uint64) {
 	digest := c.lastingDigest()
-	s.keys.add(&keyRecord{c.Key, [digestBytes]byte(digest[:]), offset, c.Body.Term, s.clock.now})
-	if keys, _ := s.policy.keyLimits(); s.keys.count > keys {
-		s.keys.drop(1)
+	t.add(&keyRecord{c.Key, [digestBytes]byte(digest[:]), offset, c.Body.Term, now})
+	if keys, _ := p.keyLimits(); t.count > keys {
+		t.drop(1)
 	}
 }
 

@@ -65,12 +65,6 @@ func (t *keyTable) reindex() {
 	})
 }
 
-func (t *keyTable) writeRepeats(add addValue) {
-	if t.repeats > 0 {
-		add(varint.Append(nil, t.repeats))
-	}
-}
-
 func (r *Restorer) repeats(d *decoder) string {
 	n := d.Uint()
 	if n == 0 || r.s.keys.repeats != 0 {

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"math"
 	"slices"
 
 	"weida/internal/varint"
@@ -20,38 +19,28 @@ type lifetime struct {
 }
 
 // unusedMax returns how long the queue may be unused, or 0 for ever.
-func (s *State) unusedMax() uint64 {
-	p := &s.policy
-	if s.lifetime.consumed && (p.Expires == 0 || p.AutoDelete < p.Expires) {
+func (l *lifetime) unusedMax(p *Policy) uint64 {
+	if l.consumed && (p.Expires == 0 || p.AutoDelete < p.Expires) {
 		return p.AutoDelete
 	}
 	return p.Expires
 }
 
-func (s *State) inUse() bool {
-	attached := func(sub *subscription) bool { return sub.session != 0 }
-	return s.subs.unsettled > 0 || slices.ContainsFunc(s.subs.list, attached)
+func (t *subscriptionTable) inUse() bool {
+	return t.unsettled > 0 || slices.ContainsFunc(t.list, func(sub *subscription) bool { return sub.session != 0 })
 }
 
 func (sub *subscription) isConsumer() bool { return sub.session != 0 && !sub.poll && !IsPull(sub.id) }
 
 // used records a use. consumer says that it is by a consumer.
-func (s *State) used(consumer bool) {
-	s.lifetime.unusedSince = 0
-	s.lifetime.consumed = s.lifetime.consumed || consumer && s.policy.AutoDelete != 0
+func (l *lifetime) used(consumer bool, p *Policy) {
+	l.unusedSince = 0
+	l.consumed = l.consumed || consumer && p.AutoDelete != 0
 }
 
 // awaitsTick reports whether the time without use has yet to begin with a Tick.
-func (s *State) awaitsTick() bool {
-	return s.unusedMax() != 0 && s.lifetime.unusedSince == 0 && !s.inUse()
-}
-
-// nextUnusedTick returns the queue time at which the lifetime needs a Tick.
-func (s *State) nextUnusedTick() uint64 {
-	if s.awaitsTick() {
-		return s.clock.now + 1
-	}
-	return math.MaxUint64
+func (l *lifetime) awaitsTick(p *Policy, subs *subscriptionTable) bool {
+	return l.unusedMax(p) != 0 && l.unusedSince == 0 && !subs.inUse()
 }
 
 // restartLifetime is called after the policy's limits have changed. The deletion that an EndUnused has prepared is then
@@ -59,7 +48,7 @@ func (s *State) nextUnusedTick() uint64 {
 func (s *State) restartLifetime() {
 	consumed := s.lifetime.consumed || slices.ContainsFunc(s.subs.list, (*subscription).isConsumer)
 	s.lifetime = lifetime{}
-	s.used(consumed)
+	s.lifetime.used(consumed, &s.policy)
 }
 
 // UnusedUntil returns the queue time from which EndUnused takes effect, unless the queue is used before. ok is false
@@ -68,23 +57,17 @@ func (s *State) UnusedUntil() (ms uint64, ok bool) {
 	if s.lifetime.unusedSince == 0 || !s.lifetime.ended && (s.Moving() != 0 || s.CanMove()) {
 		return 0, false
 	}
-	return s.lifetime.unusedSince + min(s.unusedMax(), durationMax), true
+	return s.lifetime.unusedSince + min(s.lifetime.unusedMax(&s.policy), durationMax), true
 }
 
 // Ended reports whether an EndUnused has taken effect.
 func (s *State) Ended() bool { return s.lifetime.ended }
 
-func (s *State) endUnused() {
-	if at, ok := s.UnusedUntil(); ok && at <= s.clock.now {
-		s.lifetime.ended = true
-	}
-}
-
-func (s *State) keep(out []Effect) []Effect {
-	if s.lifetime.ended {
+func (l *lifetime) keep(out []Effect) []Effect {
+	if l.ended {
 		return append(out, Effect{Kind: Refused, Reason: Closed})
 	}
-	s.used(false)
+	l.unusedSince = 0
 	return out
 }
 
@@ -100,9 +83,9 @@ func (r *Restorer) lifetime(d *decoder) string {
 	switch s.lifetime = l; {
 	case before != lifetime{} || l == lifetime{}:
 		return "it is empty or repeated"
-	case l.consumed && s.policy.AutoDelete == 0 || l.unusedSince != 0 && s.unusedMax() == 0:
+	case l.consumed && s.policy.AutoDelete == 0 || l.unusedSince != 0 && l.unusedMax(&s.policy) == 0:
 		return "the policy has no such limit"
-	case l.ended && l.unusedSince == 0 || l.unusedSince > s.clock.now || l.unusedSince != 0 && s.inUse():
+	case l.ended && l.unusedSince == 0 || l.unusedSince > s.clock.now || l.unusedSince != 0 && s.subs.inUse():
 		return "the queue has not been unused since that time"
 	}
 	return ""

@@ -117,7 +117,7 @@ func TestHoldsKeepMessagesInTheirQueue(t *testing.T) {
 	for token := range uint64(2 * holdsMax) {
 		r.do(hold(token+10, 100+token))
 	}
-	if len(r.s.holds) != holdsMax {
-		t.Errorf("%d holds", len(r.s.holds))
+	if len(r.s.moves.holds) != holdsMax {
+		t.Errorf("%d holds", len(r.s.moves.holds))
 	}
 }

@@ -57,13 +57,6 @@ func (l *losses) acknowledge(term uint64) {
 	}
 }
 
-// write adds the number of acknowledged events.
-func (l *losses) write(add addValue) {
-	if l.acknowledged > 0 {
-		add(varint.Append(nil, l.acknowledged))
-	}
-}
-
 func (r *Restorer) acknowledged(d *decoder) string {
 	n := d.Uint()
 	if n == 0 || n > r.s.losses.count || r.s.losses.acknowledged != 0 {

@@ -1,7 +1,5 @@
 package queue
 
-import "weida/internal/varint"
-
 // Policy.MaxLength and Policy.MaxLengthBytes bound the ready messages. Beyond either, the message that would be
 // assigned next is dead. A consumer with credit gets its messages first.
 
@@ -54,7 +52,7 @@ func (s *State) countReadyBytes() uint64 {
 	for _, d := range s.subs.openOffsets(0, offsetMax) {
 		b.leaveReady(d.offset)
 	}
-	for _, m := range s.move.messages {
+	for _, m := range s.moves.messages {
 		b.leaveReady(m.offset)
 	}
 	return b.readyBytes.sum
@@ -78,12 +76,6 @@ func (s *State) dropOldest(out []Effect) []Effect {
 		s.lowerSurplus()
 	}
 	return out
-}
-
-func (s *State) writeDropped(add addValue) {
-	if s.counts.Dropped > 0 {
-		add(varint.Append(nil, s.counts.Dropped))
-	}
 }
 
 func (r *Restorer) dropped(d *decoder) string {

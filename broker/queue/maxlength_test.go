@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"weida/internal/cluster/feature"
 )
 
 func offsetsOf(s *State, keep func(Message) bool) (offsets []uint64) {
@@ -102,6 +104,22 @@ func TestMaxLengthBytesCountsOnlyReadyBodies(t *testing.T) {
 		if sum > most || sum != s.countReadyBytes() || !slices.Equal(ready, offsetsOf(other, isReadyMessage)) {
 			t.Fatalf("after %+v, the ready messages %v have %d bytes, and count as %d; a restored queue has %v", c, ready, sum,
 				s.countReadyBytes(), offsetsOf(other, isReadyMessage))
+		}
+	}
+}
+
+// A restore may fill a queue beyond its bounds. A replica that starts from a snapshot must not drop those messages.
+func TestSurplusSurvivesASnapshot(t *testing.T) {
+	for _, policy := range []Policy{{MaxLength: 2}, {MaxLengthBytes: 200}} {
+		s := timed(policy)
+		publishN(s, 5, Command{InOrder: true, Age: 1})
+		again := reloaded(t, s)
+		if again.surplus != s.surplus || again.ClusterVersion() != feature.RestoredSurplus {
+			t.Errorf("%+v: the surplus %+v became %+v", policy, s.surplus, again.surplus)
+		}
+		publishN(again, 1, Command{})
+		if got := offsetsOf(again, isReadyMessage); !slices.Equal(got, []uint64{1, 2, 3, 4, 5}) {
+			t.Errorf("%+v: the queue has %v, want the new message in place of only the oldest", policy, got)
 		}
 	}
 }

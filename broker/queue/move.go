@@ -56,7 +56,15 @@ type MovedMessage struct {
 	TargetSeq uint64
 }
 
-// move is the state of moves.
+// moves has the move under way, and what decides the next one.
+type moves struct {
+	move
+	parked parkedMoves
+	deaths deathOrder
+	holds  holds
+}
+
+// move is the move under way.
 type move struct {
 	lastSeq  uint64 // the highest sequence given out
 	target   uint64
@@ -88,8 +96,8 @@ func (m *move) inOffsetOrder() []moved {
 	return slices.SortedFunc(slices.Values(m.messages), compareOffsets)
 }
 
-// begin starts a move of messages. Their sequences are at least seq.
-func (m *move) begin(req *MoveRequest, seq uint64, messages []moved) {
+// start starts a move of messages. Their sequences are at least seq.
+func (m *move) start(req *MoveRequest, seq uint64, messages []moved) {
 	seq = min(max(m.lastSeq+1, seq), seqMax+1)
 	for i := range messages {
 		messages[i].seq = seq + uint64(i)
@@ -107,11 +115,13 @@ func (m *move) keep(messages []moved) {
 }
 
 // Moving returns the first sequence of the move under way, or 0.
-func (s *State) Moving() uint64 {
-	if len(s.move.messages) == 0 {
+func (s *State) Moving() uint64 { return s.moves.firstSeq() }
+
+func (m *move) firstSeq() uint64 {
+	if len(m.messages) == 0 {
 		return 0
 	}
-	return s.move.messages[0].seq
+	return m.messages[0].seq
 }
 
 // CanMove reports whether a BeginMove without offsets would start a move.
@@ -124,11 +134,11 @@ func (s *State) LacksDeadLetterQueue() bool { return s.backlog.dead.len > 0 && !
 
 // Move returns the move under way.
 func (s *State) Move() (m Move, ok bool) {
-	list := s.move.messages
+	list := s.moves.messages
 	if len(list) == 0 {
 		return Move{}, false
 	}
-	m = Move{s.move.target, list[0].seq, list[0].reason == 0, make([]MovedMessage, len(list)), s.move.stamp}
+	m = Move{s.moves.target, list[0].seq, list[0].reason == 0, make([]MovedMessage, len(list)), s.moves.stamp}
 	for i, x := range list {
 		stored, _ := s.backlog.present.get(x.offset)
 		m.Messages[i] = MovedMessage{s.describe(x.offset, stored), x.seq}
@@ -137,42 +147,43 @@ func (s *State) Move() (m Move, ok bool) {
 }
 
 // firstDead returns the offsets of the first MoveMax dead messages.
-func (s *State) firstDead() (offsets []uint64) {
-	s.eachDead(func(offset, _ uint64) bool {
+func (m *moves) firstDead(dead *column) (offsets []uint64) {
+	m.eachDead(dead, func(offset, _ uint64) bool {
 		offsets = append(offsets, offset)
 		return len(offsets) < MoveMax
 	})
 	return offsets
 }
 
-func (s *State) beginMove(c *Command, out []Effect) []Effect {
+// begin applies a BeginMove. canMove is State.CanMove.
+func (m *moves) begin(c *Command, canMove bool, b *backlog, expiries *expiries) Effect {
 	e := Effect{Kind: MoveBegun, Session: c.Session}
 	var list []moved
-	s.forgetEmptyParked()
-	switch {
-	case s.MovesHeld():
-	case s.Parked(c.Move.Target): // new sequences would make the target forget those of the parked move
-		if c.Move.Dead && s.CanMove() {
-			s.resumeMove(c.Move.Target)
-			e.Seq, e.Count = s.Moving(), uint64(len(s.move.messages))
+	m.parked.drop(func(p parkedMove) bool { return !p.hasMessages(b) })
+	switch parked, isParked := m.parked.find(c.Move.Target); {
+	case len(m.holds) > 0:
+	case isParked: // new sequences would make the target forget those of the parked move
+		if c.Move.Dead && canMove {
+			m.resume(m.parked[parked], &b.dead)
+			e.Seq, e.Count = m.firstSeq(), uint64(len(m.messages))
 		}
 	case c.Move.Dead:
-		if s.CanMove() {
-			list = s.backlog.takeDead(s.deaths.sorted(c.Move.Offsets))
+		if canMove {
+			list = b.takeDead(m.deaths.sorted(c.Move.Offsets))
 		}
-	case len(c.Move.Offsets) > 0 && s.Moving() == 0:
-		list = s.backlog.takeForRedrive(c.Move.Offsets)
+	case len(c.Move.Offsets) > 0 && len(m.messages) == 0:
+		list = b.takeForRedrive(c.Move.Offsets)
 		for _, x := range list {
-			s.expiries.pause(x.offset)
+			expiries.pause(x.offset)
 		}
-	case s.CanMove():
-		list = s.backlog.takeDead(s.firstDead())
+	case canMove:
+		list = b.takeDead(m.firstDead(&b.dead))
 	}
 	if len(list) > 0 {
-		s.move.begin(c.Move, c.Seq, list)
+		m.start(c.Move, c.Seq, list)
 		e.Seq, e.Count = list[0].seq, uint64(len(list))
 	}
-	return append(out, e)
+	return e
 }
 
 // endMove takes the first messages out of the move, or all. The target has confirmed them.
@@ -181,7 +192,7 @@ func (s *State) endMove(c *Command, out []Effect) []Effect {
 	if c.Seq != s.Moving() || s.MovesHeld() {
 		return append(out, e)
 	}
-	list := s.move.messages
+	list := s.moves.messages
 	if e.Count = uint64(len(list)); c.Limit != 0 {
 		e.Count = min(e.Count, c.Limit)
 	}
@@ -189,37 +200,35 @@ func (s *State) endMove(c *Command, out []Effect) []Effect {
 	for _, x := range list[:e.Count] {
 		switch {
 		case x.reason == 0:
-			s.counts.Redriven++
-		case s.move.stamp.Keep:
+			out = s.remove(x.offset, &s.counts.Redriven, out)
+		case s.moves.stamp.Keep:
 			s.backlog.dead.put(x.offset, packDead(x.attempts, x.reason))
-			s.backlog.copies.add(s.move.target, x.offset)
-			continue
+			s.backlog.copies.add(s.moves.target, x.offset)
 		default:
-			s.counts.DeadLettered++
+			out = s.remove(x.offset, &s.counts.DeadLettered, out)
 		}
-		out = append(out, freed(s.remove(x.offset)))
 	}
-	s.move.keep(list[e.Count:])
+	s.moves.keep(list[e.Count:])
 	return out
 }
 
-// abortMove puts the messages of the move back. Their sequences are not used again.
-func (s *State) abortMove(c *Command, out []Effect) []Effect {
+// abort puts the messages of the move back. Their sequences are not used again.
+func (m *move) abort(c *Command, b *backlog, expiries *expiries) Effect {
 	e := Effect{Kind: MoveEnded, Session: c.Session}
-	if c.Seq != s.Moving() {
-		return append(out, e)
+	if c.Seq != m.firstSeq() {
+		return e
 	}
-	for _, x := range s.move.messages {
+	for _, x := range m.messages {
 		if x.reason == 0 {
-			s.expiries.resume(x.offset)
-			s.backlog.requeue(x.offset, x.attempts)
+			expiries.resume(x.offset)
+			b.requeue(x.offset, x.attempts)
 		} else {
-			s.backlog.dead.put(x.offset, packDead(x.attempts, x.reason))
+			b.dead.put(x.offset, packDead(x.attempts, x.reason))
 		}
 		e.Count++
 	}
-	s.move.keep(nil)
-	return append(out, e)
+	m.keep(nil)
+	return e
 }
 
 func (w *pieces) move(m *move) {
@@ -238,7 +247,7 @@ func (r *Restorer) moved(d *decoder) string {
 	}
 	offset, ok := r.nextKey(gap)
 	attempts, reason := unpackDead(v)
-	switch m := &r.s.move; {
+	switch m := &r.s.moves.move; {
 	case !ok || seq <= r.value:
 		return outOfOrder
 	case seq > m.lastSeq:
@@ -247,6 +256,6 @@ func (r *Restorer) moved(d *decoder) string {
 		return "some are dead and some are redriven"
 	}
 	cause := r.refusePlace(offset)
-	r.value, r.s.move.messages = seq, append(r.s.move.messages, moved{offset, seq, attempts, reason})
+	r.value, r.s.moves.messages = seq, append(r.s.moves.messages, moved{offset, seq, attempts, reason})
 	return cause
 }

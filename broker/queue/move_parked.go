@@ -28,58 +28,47 @@ func (p parkedMoves) find(target uint64) (int, bool) {
 	return slices.BinarySearchFunc(p, target, func(x parkedMove, uid uint64) int { return cmp.Compare(x.target, uid) })
 }
 
-// parkMove sets the move of dead messages under way aside.
-func (s *State) parkMove(c *Command, out []Effect) []Effect {
-	m := s.move
-	if len(m.messages) == 0 || c.Seq != s.Moving() || m.messages[0].reason == 0 {
-		return append(out, Effect{Kind: MoveEnded, Session: c.Session})
+func (p *parkedMoves) drop(drops func(parkedMove) bool) {
+	*p = slices.DeleteFunc(slices.Clone(*p), drops)
+}
+
+func (p *parkedMove) hasMessages(b *backlog) bool {
+	return slices.ContainsFunc(p.messages, func(x parkedMessage) bool { return b.holds(x.offset) })
+}
+
+// park sets the move of dead messages under way aside.
+func (m *moves) park(c *Command, b *backlog, expiries *expiries) Effect {
+	if len(m.messages) == 0 || c.Seq != m.firstSeq() || m.messages[0].reason == 0 {
+		return Effect{Kind: MoveEnded, Session: c.Session}
 	}
 	parked := parkedMove{target: m.target, stamp: m.stamp}
 	parked.stamp.Keep = true // the bindings may change before it resumes
 	for _, x := range m.messages {
 		parked.messages = append(parked.messages, parkedMessage{x.offset, x.seq})
 	}
-	i, _ := s.parked.find(m.target)
-	s.parked = slices.Insert(slices.Clone(s.parked), i, parked)
-	return s.abortMove(c, out)
+	i, _ := m.parked.find(m.target)
+	m.parked = slices.Insert(slices.Clone(m.parked), i, parked)
+	return m.abort(c, b, expiries)
 }
 
 // Parked reports whether a move to the queue with the uid target is parked, and has messages left.
 func (s *State) Parked(target uint64) bool {
-	i, found := s.parked.find(target)
-	return found && slices.ContainsFunc(s.parked[i].messages, func(x parkedMessage) bool { return s.Holds(x.offset) })
+	i, found := s.moves.parked.find(target)
+	return found && s.moves.parked[i].hasMessages(&s.backlog)
 }
 
-// forgetEmptyParked drops the parked moves whose messages have all left.
-func (s *State) forgetEmptyParked() {
-	if len(s.parked) > 0 {
-		s.keepParked(s.Parked)
-	}
-}
-
-func (s *State) keepParked(keeps func(target uint64) bool) {
-	var kept parkedMoves
-	for _, p := range s.parked {
-		if keeps(p.target) {
-			kept = append(kept, p)
-		}
-	}
-	s.parked = kept
-}
-
-// resumeMove makes a target's parked move the one under way. It must have messages left, and no move may be under way.
-func (s *State) resumeMove(target uint64) {
-	i, _ := s.parked.find(target)
-	s.move.target, s.move.stamp = target, s.parked[i].stamp
+// resume makes a parked move the one under way. It must have messages left, and no move may be under way.
+func (m *moves) resume(parked parkedMove, dead *column) {
+	m.target, m.stamp = parked.target, parked.stamp
 	var list []moved
-	for _, x := range s.parked[i].messages {
-		if v, dead := s.backlog.dead.take(x.offset); dead {
+	for _, x := range parked.messages {
+		if v, isDead := dead.take(x.offset); isDead {
 			attempts, reason := unpackDead(v)
 			list = append(list, moved{x.offset, x.seq, attempts, reason})
 		}
 	}
-	s.move.keep(list)
-	s.keepParked(func(uid uint64) bool { return uid != target })
+	m.keep(list)
+	m.parked.drop(func(p parkedMove) bool { return p.target == parked.target })
 }
 
 // write adds one value for each move: its target, its stamp, and the offset and sequence of each message.
@@ -98,7 +87,8 @@ func (p parkedMoves) write(add addValue) {
 
 func (r *Restorer) parkedMove(d *decoder) string {
 	s, m := &r.s, parkedMove{target: d.Uint(), stamp: d.moveStamp()}
-	if i, _ := s.parked.find(m.target); i < len(s.parked) || len(s.move.messages) > 0 && s.move.target == m.target {
+	i, _ := s.moves.parked.find(m.target)
+	if i < len(s.moves.parked) || len(s.moves.messages) > 0 && s.moves.target == m.target {
 		return "the target is out of order, or has the move under way"
 	}
 	if !m.stamp.setFlags(d.Uint()) || !m.stamp.Keep {
@@ -106,9 +96,9 @@ func (r *Restorer) parkedMove(d *decoder) string {
 	}
 	for last := (parkedMessage{}); len(d.Rest) > 0 && d.Err == nil; {
 		x := parkedMessage{d.Uint(), last.seq + d.Uint()}
-		_, moving := s.move.find(x.offset)
+		_, moving := s.moves.find(x.offset)
 		switch {
-		case x.seq <= last.seq || x.seq > s.move.lastSeq:
+		case x.seq <= last.seq || x.seq > s.moves.lastSeq:
 			return outOfOrder
 		case x.offset >= s.backlog.next || s.Holds(x.offset) && !moving && !s.backlog.dead.has(x.offset):
 			return "a message is not dead"
@@ -118,6 +108,6 @@ func (r *Restorer) parkedMove(d *decoder) string {
 	if len(m.messages) == 0 || len(m.messages) > MoveMax {
 		return "it is empty or too long"
 	}
-	s.parked = append(s.parked, m)
+	s.moves.parked = append(s.moves.parked, m)
 	return ""
 }

@@ -84,14 +84,8 @@ func (m *MoveStamp) write(add addValue) {
 	}
 }
 
-func (m *MoveStamp) writeFlags(add addValue) {
-	if bits := m.flags(); bits != 0 {
-		add(varint.Append(nil, bits))
-	}
-}
-
 func (r *Restorer) moveStamp(d *decoder) string {
-	m := &r.s.move
+	m := &r.s.moves.move
 	before := m.stamp
 	if m.stamp = d.moveStamp(); before != (MoveStamp{}) || !m.stamp.hasValues() || len(m.messages) == 0 {
 		return "it is empty or repeated, or no move is under way"
@@ -100,7 +94,7 @@ func (r *Restorer) moveStamp(d *decoder) string {
 }
 
 func (r *Restorer) moveFlags(d *decoder) string {
-	m := &r.s.move
+	m := &r.s.moves.move
 	if m.stamp.flags() != 0 || !m.stamp.setFlags(d.Uint()) || len(m.messages) == 0 || m.messages[0].reason == 0 {
 		return "they are empty, unknown or repeated, or no move of dead messages is under way"
 	}

@@ -26,7 +26,7 @@ func listScattered(effects []Effect) []Effect {
 	}
 	out := slices.Clone(effects[:at])
 	for ref := range effects[at].Scattered.s.Bodies {
-		out = free(out, at, ref, 1)
+		out = joinFreed(append(out, Effect{Kind: Freed, Ref: ref, Count: 1}), at)
 	}
 	return out
 }

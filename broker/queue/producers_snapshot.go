@@ -209,16 +209,9 @@ func (w *pieces) activity(t *producerTable) {
 	})
 }
 
-func (r *Restorer) activity(d *decoder) string {
-	gap, time := d.Uint(), d.Uint()
-	if d.Err != nil {
-		return ""
-	}
-	slot, ok := r.nextKey(gap)
+func (r *Restorer) activity(slot, time uint64) string {
 	p := r.s.producers.edit(slot)
 	switch {
-	case !ok:
-		return outOfOrder
 	case p == nil || p.retired:
 		return "the producer is not registered"
 	case time == 0 || time > r.s.clock.now:
@@ -228,24 +221,16 @@ func (r *Restorer) activity(d *decoder) string {
 	return ""
 }
 
-func (r *Restorer) oldTombstone(d *decoder) string {
-	return r.tombstone(d, &r.s.producers.tombstones.old)
+func (r *Restorer) oldTombstone(hash, next uint64) string {
+	return restoreTombstone(&r.s.producers.tombstones.old, hash, next)
 }
 
-func (r *Restorer) youngTombstone(d *decoder) string {
-	return r.tombstone(d, &r.s.producers.tombstones.young)
+func (r *Restorer) youngTombstone(hash, next uint64) string {
+	return restoreTombstone(&r.s.producers.tombstones.young, hash, next)
 }
 
-func (r *Restorer) tombstone(d *decoder, t *tree[uint64]) string {
-	gap, next := d.Uint(), d.Uint()
-	if d.Err != nil {
-		return ""
-	}
-	hash, ok := r.nextKey(gap)
-	switch {
-	case !ok:
-		return outOfOrder
-	case next < 2 || next > seqMax+1:
+func restoreTombstone(t *tree[uint64], hash, next uint64) string {
+	if next < 2 || next > seqMax+1 {
 		return "the sequence is out of range"
 	}
 	t.put(hash, next)

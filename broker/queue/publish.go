@@ -42,7 +42,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 		m.slot, m.seq = c.Slot, c.Seq
 	}
 	if c.keyed() && e.Reason == 0 {
-		s.checkKey(c, p, &e)
+		s.keys.check(c, p, &e)
 	}
 	if e.Kind == Refused && e.Reason == 0 && s.lifetime.ended {
 		e.Reason = Closed
@@ -52,7 +52,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 {
 		e.Reason = s.GroupRefusal(c.Group, c.Age != 0 || p != nil && IsMover(p.id))
 	}
-	if e.Reason.lacksRoom() && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.move.messages) > 0 {
+	if e.Reason.lacksRoom() && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.moves.messages) > 0 {
 		e.Reason = 0
 	}
 	if c.InOrder && e.Kind == Refused {
@@ -62,7 +62,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 		s.refusedInOrder = e.Reason != 0
 	}
 	if e.Kind == Duplicate || e.Reason != 0 {
-		return append(out, e, freed(c.Body))
+		return append(out, e, Effect{Kind: Freed, Ref: c.Body, Count: 1})
 	}
 	offset := b.next
 	b.next++
@@ -78,7 +78,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	}
 	s.keys.untraced = s.keys.untraced || c.traced()
 	if c.keyed() {
-		s.rememberKey(c, offset)
+		s.keys.remember(c, offset, &s.policy, s.clock.now)
 	}
 	if c.TrustedOrigin {
 		b.trustedOrigins.add(offset, offset+1)
@@ -89,7 +89,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.Dead != 0 {
 		b.takeWaiting(offset)
 		b.dead.put(offset, packDead(c.Attempt, c.Dead))
-		s.deaths.add(offset)
+		s.moves.deaths.add(offset)
 	}
 	if c.CopiedTo != nil {
 		for _, target := range *c.CopiedTo {

@@ -9,50 +9,43 @@ import (
 // purge removes every message that is neither under delivery nor being moved.
 func (s *State) purge(c *Command, out []Effect) []Effect {
 	open := s.subs.openOffsets(0, math.MaxUint64)
-	for _, m := range s.move.messages {
+	for _, m := range s.moves.messages {
 		open = append(open, delivery{offset: m.offset})
 	}
 	slices.SortFunc(open, func(a, b delivery) int { return cmp.Compare(a.offset, b.offset) })
-	s.backlog.trustedOrigins.keep(open)
-	s.backlog.seen.keep(open)
-	s.backlog.failures.keep(open)
 	s.expiries.keep(open)
-	s.deaths.keep(s.move.messages)
+	s.moves.deaths.keep(s.moves.messages)
 	scattered := !s.backlog.priorities.empty() || !s.groups.empty()
 	s.groups.keep(open)
-	s.backlog.copies.edit(func(x *targetCopies) { x.offsets.keep(open) })
-	at := len(out)
+	at, before, ahead := len(out), s.counts.Purged, open
 	out = append(out, Effect{Kind: Purged, Session: c.Session, Left: uint64(len(open))})
 	var left messages
-	var count uint64
 	s.backlog.present.stretches(0, func(offset, n uint64, m message) bool {
 		for n > 0 {
 			take := n
-			if len(open) > 0 && open[0].offset < offset+n {
-				take = open[0].offset - offset
+			if len(ahead) > 0 && ahead[0].offset < offset+n {
+				take = ahead[0].offset - offset
 			}
 			if take > 0 {
-				count += take
-				s.producers.leave(m.slot, take)
+				out = joinFreed(s.release(m, take, &s.counts.Purged, out), at+1)
 			}
-			if take > 0 && !scattered {
-				out = free(out, at+1, m.ref, take)
+			if scattered { // one effect has all bodies
+				out = out[:at+1]
 			}
 			if take < n {
 				left.add(offset+take, m.shift(take))
-				open = open[1:]
+				ahead = ahead[1:]
 				take++
 			}
 			offset, n, m = offset+take, n-take, m.shift(take)
 		}
 		return true
 	})
-	out[at].Count = count
-	s.counts.Purged += count
+	out[at].Count = s.counts.Purged - before
 	if scattered {
 		out = append(out, Effect{Kind: Freed, Scattered: viewWithout(s.backlog.present, &left)})
 	}
-	s.backlog.reset(left)
+	s.backlog.reset(left, open)
 	return out
 }
 
@@ -92,8 +85,7 @@ func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
 		if !blocked.has(offset) {
 			s.displace(offset)
 		}
-		s.counts.Purged++
-		out = free(out, at, s.remove(offset), 1)
+		out = joinFreed(s.remove(offset, &s.counts.Purged, out), at)
 	}
 	s.subs.idle = false
 	return out
@@ -106,23 +98,18 @@ func (s *State) displace(offset uint64) {
 	}
 	if sub, _ := s.subs.holder(offset); sub != nil {
 		s.subs.closeDelivery(sub, offset)
-	} else if i, moving := s.move.find(offset); moving {
-		s.move.keep(slices.Concat(s.move.messages[:i], s.move.messages[i+1:]))
+	} else if i, moving := s.moves.find(offset); moving {
+		s.moves.keep(slices.Concat(s.moves.messages[:i], s.moves.messages[i+1:]))
 	} else if _, dead := s.backlog.dead.take(offset); !dead {
 		s.takeWaiting(offset)
 	}
 }
 
-func freed(ref Ref) Effect { return Effect{Kind: Freed, Ref: ref, Count: 1} }
-
-// free appends a Freed effect for n bodies. It extends the last effect if that is adjacent and at index from or later.
-func free(out []Effect, from int, ref Ref, n uint64) []Effect {
-	if len(out) > from {
-		last := &out[len(out)-1]
-		if last.Ref.Term == ref.Term && last.Ref.Seq+last.Count == ref.Seq {
-			last.Count += n
-			return out
-		}
+// joinFreed joins the last two effects, if they are at index from or later and free adjacent bodies.
+func joinFreed(out []Effect, from int) []Effect {
+	if i := len(out) - 2; i >= from && out[i+1].Ref == (Ref{out[i].Ref.Term, out[i].Ref.Seq + out[i].Count}) {
+		out[i].Count += out[i+1].Count
+		return out[:i+1]
 	}
-	return append(out, Effect{Kind: Freed, Ref: ref, Count: n})
+	return out
 }

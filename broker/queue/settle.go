@@ -46,8 +46,7 @@ func (s *State) settle(sub *subscription, c *Command, out []Effect) []Effect {
 		}
 		s.takeBack(c.Offset, attempt)
 	default:
-		s.counts.Accepted++
-		out = append(out, freed(s.remove(c.Offset)))
+		out = s.remove(c.Offset, &s.counts.Accepted, out)
 	}
 	if c.Error != "" && s.Holds(c.Offset) {
 		s.backlog.failures.record(c.Offset, c.Error, s.backlog.dead.has(c.Offset))

@@ -59,7 +59,7 @@ func (v *View) Pieces(yield func([]byte) bool) {
 	w.head(&v.s)
 	w.producers(&v.s.producers)
 	w.messages(&v.s.backlog)
-	w.returned(&v.s.backlog)
+	w.keyed(&v.s.backlog.returned, plainValue)
 	w.subs(&v.s.subs)
 	if v.s.producers.claimed > 0 || v.s.extended {
 		w.claims(&v.s.producers)
@@ -127,7 +127,7 @@ func (w *pieces) secondHead(s *State) {
 	w.b = s.policy.append(varint.Append(w.b, s.clock.now, s.clock.first, s.expiries.ttlSince))
 	c := &s.counts
 	w.numbers(c.DeadLettered, c.Redriven, c.Expired, c.Exhausted, c.TimedOut)
-	w.numbers(s.subs.lastRank, s.move.lastSeq, s.move.target)
+	w.numbers(s.subs.lastRank, s.moves.lastSeq, s.moves.target)
 }
 
 // lists writes the second header and the lists, in the order of snapshotSections.
@@ -138,12 +138,12 @@ func (w *pieces) lists(s *State) {
 	w.subDetails(&s.subs)
 	w.leases(&s.subs)
 	w.keyed(&s.backlog.skipped.tree, func(first, end uint64) uint64 { return end - first })
-	w.move(&s.move)
+	w.move(&s.moves.move)
 	for _, c := range columnsOf(s) {
 		w.column(c)
 	}
-	w.keyed(&s.producers.tombstones.old, func(_, next uint64) uint64 { return next })
-	w.keyed(&s.producers.tombstones.young, func(_, next uint64) uint64 { return next })
+	w.keyed(&s.producers.tombstones.old, plainValue)
+	w.keyed(&s.producers.tombstones.young, plainValue)
 }
 
 // columnsOf returns all columns of a state, in the order of a snapshot.
@@ -152,15 +152,9 @@ func columnsOf(s *State) [6]*column {
 	return [...]*column{&b.delays.due, &b.delays.attempts, &b.dead, &s.subs.deadlines.column, &e.running, &e.paused}
 }
 
-func (w *pieces) attempts(t *tree[uint64]) {
-	last := uint64(0)
-	t.from(0, func(offset uint64, attempts *uint64) bool {
-		w.b = varint.Append(w.b, offset-last, *attempts)
-		last = offset
-		return w.more()
-	})
-}
+func plainValue(_, v uint64) uint64 { return v }
 
+// keyed writes the count of a tree, and each key with what value makes of its entry.
 func (w *pieces) keyed(t *tree[uint64], value func(k, v uint64) uint64) {
 	w.numbers(uint64(t.len))
 	last := uint64(0)

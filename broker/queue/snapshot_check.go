@@ -62,7 +62,7 @@ func (r *Restorer) checkLists(open []delivery) error {
 			paused++
 		}
 	}
-	for _, m := range s.move.messages {
+	for _, m := range s.moves.messages {
 		placed = placed || s.backlog.priorities.isFresh(m.offset)
 		if m.reason == 0 && s.expiries.paused.has(m.offset) {
 			paused++
@@ -84,7 +84,7 @@ func (r *Restorer) checkLists(open []delivery) error {
 		return errors.New("a deadline or a paused expiry time of a message that is not under delivery")
 	case r.detailed != len(s.subs.list):
 		return errors.New("a subscription without details")
-	case len(s.move.messages) == 0 && s.move.target != 0:
+	case len(s.moves.messages) == 0 && s.moves.target != 0:
 		return errors.New("a target without a move")
 	}
 	return s.subs.checkLeases()

@@ -88,7 +88,7 @@ func TestRestoreRefusesExtension(t *testing.T) {
 		{"that no Tick sets", func(s *State) { s.expiries.ttlSince = 13 }},
 		{"more went out", func(s *State) { s.counts.Redriven = 8 }},
 		{"do not add up", func(s *State) { s.counts.Expired++ }},
-		{"a sequence of a move", func(s *State) { s.move.lastSeq = 1 << 63 }},
+		{"a sequence of a move", func(s *State) { s.moves.lastSeq = 1 << 63 }},
 		{"headers that are longer", func(s *State) {
 			s.backlog.present.add(7, message{ref: Ref{1, 8}, length: 1, headers: 2})
 			s.backlog.next++
@@ -115,11 +115,11 @@ func TestRestoreRefusesExtension(t *testing.T) {
 		{"an assigned message is neither", func(s *State) { s.backlog.skipped.clear() }},
 		{"a message is in two states", func(s *State) { s.backlog.returned.put(5, 1); s.backlog.dead.clear() }},
 		{"a message is in two states", func(s *State) { s.backlog.dead.clear(); s.backlog.dead.put(2, 5) }},
-		{"moved messages: the sequence was never", func(s *State) { s.move.lastSeq = 4 }},
-		{"moved messages: they are out", func(s *State) { s.move.messages = []moved{{0, 5, 1, 1}, {1, 5, 1, 1}} }},
-		{"moved messages: some are dead", func(s *State) { s.move.messages = []moved{{0, 4, 1, 1}, {1, 5, 1, 0}} }},
-		{"moved messages: the message is in two", func(s *State) { s.move.messages = []moved{{5, 5, 1, 1}} }},
-		{"a target without a move", func(s *State) { s.move.messages = nil; s.backlog.dead.put(0, 5) }},
+		{"moved messages: the sequence was never", func(s *State) { s.moves.lastSeq = 4 }},
+		{"moved messages: they are out", func(s *State) { s.moves.messages = []moved{{0, 5, 1, 1}, {1, 5, 1, 1}} }},
+		{"moved messages: some are dead", func(s *State) { s.moves.messages = []moved{{0, 4, 1, 1}, {1, 5, 1, 0}} }},
+		{"moved messages: the message is in two", func(s *State) { s.moves.messages = []moved{{5, 5, 1, 1}} }},
+		{"a target without a move", func(s *State) { s.moves.messages = nil; s.backlog.dead.put(0, 5) }},
 		{"delayed messages: the time", func(s *State) { s.backlog.delays.due.put(3, 0) }},
 		{"delayed messages: the message is in two", func(s *State) { s.backlog.delays.due.put(0, 20) }},
 		{"delayed messages: the message is not present", func(s *State) { s.backlog.delays.due.put(7, 20) }},

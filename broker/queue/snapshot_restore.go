@@ -210,7 +210,7 @@ func (r *Restorer) secondHead(d *decoder) string {
 	case m.lastSeq > seqMax+MoveMax:
 		return "a sequence of a move beyond its bound"
 	default:
-		r.s.clock, r.s.policy, r.s.counts, r.s.subs.lastRank, r.s.move = t, policy, c, lastRank, m
+		r.s.clock, r.s.policy, r.s.counts, r.s.subs.lastRank, r.s.moves.move = t, policy, c, lastRank, m
 		r.s.expiries.ttlSince = ttlSince
 	}
 	return ""
@@ -248,12 +248,12 @@ var snapshotSections = []struct {
 	{snapshotVersion, (*Restorer).subsCount},
 	{snapshotVersionClaims, (*Restorer).claimsCount},
 	{snapshotVersionExtended, (*Restorer).secondHead},
-	{snapshotVersionExtended, list("publish times", marksMax, (*Restorer).mark)},
-	{snapshotVersionExtended, list("producer activity", ProducersMax, (*Restorer).activity)},
+	{snapshotVersionExtended, list("publish times", marksMax, keyedItem((*Restorer).mark))},
+	{snapshotVersionExtended, list("producer activity", ProducersMax, keyedItem((*Restorer).activity))},
 	{snapshotVersionExtended, list("subscription details", RaisedSubscriptionsMax, (*Restorer).subDetails)},
 	{snapshotVersionExtended, list("lease holders", SubscriptionsMax, (*Restorer).leaseHolder)},
 	{snapshotVersionExtended, list("leases", offsetMax, (*Restorer).lease)},
-	{snapshotVersionExtended, list("skipped messages", offsetMax, (*Restorer).skipped)},
+	{snapshotVersionExtended, list("skipped messages", offsetMax, keyedItem((*Restorer).skipped))},
 	{snapshotVersionExtended, list("moved messages", MoveMax, (*Restorer).moved)},
 	{snapshotVersionExtended, list("delayed messages", offsetMax, columnItem(0, (*Restorer).refuseDue))},
 	{snapshotVersionExtended, list("attempts of delayed messages", offsetMax, columnItem(1, (*Restorer).refuseAttempts))},
@@ -261,8 +261,8 @@ var snapshotSections = []struct {
 	{snapshotVersionExtended, list("deadlines", offsetMax, columnItem(3, (*Restorer).refuseTime))},
 	{snapshotVersionExtended, list("expiry times", offsetMax, columnItem(4, (*Restorer).refuseTime))},
 	{snapshotVersionExtended, list("paused expiry times", offsetMax, columnItem(5, (*Restorer).refuseTime))},
-	{snapshotVersionExtended, list("old tombstones", TombstonesMax/2, (*Restorer).oldTombstone)},
-	{snapshotVersionExtended, list("tombstones", TombstonesMax/2, (*Restorer).youngTombstone)},
+	{snapshotVersionExtended, list("old tombstones", TombstonesMax/2, keyedItem((*Restorer).oldTombstone))},
+	{snapshotVersionExtended, list("tombstones", TombstonesMax/2, keyedItem((*Restorer).youngTombstone))},
 	{snapshotVersionBlock, (*Restorer).extensionField},
 }
 
@@ -283,6 +283,20 @@ func list(name string, limit uint64, item reader) reader {
 		}
 		r.expect(n, name, item)
 		return ""
+	}
+}
+
+// keyedItem returns the reader of an item that has a key and one number.
+func keyedItem(restore func(r *Restorer, key, v uint64) string) reader {
+	return func(r *Restorer, d *decoder) string {
+		gap, v := d.Uint(), d.Uint()
+		if d.Err != nil {
+			return ""
+		}
+		if key, ok := r.nextKey(gap); ok {
+			return restore(r, key, v)
+		}
+		return outOfOrder
 	}
 }
 

@@ -161,7 +161,7 @@ func encode(s *State, list []stretch) []byte {
 		last = x
 	}
 	w.b = append(w.b, 0)
-	w.returned(&s.backlog)
+	w.keyed(&s.backlog.returned, plainValue)
 	w.subs(&s.subs)
 	return w.b
 }

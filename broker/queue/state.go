@@ -4,7 +4,7 @@ import "slices"
 
 // State is one queue. The zero value is an empty queue without limits.
 //
-// Each part owns its fields and knows no other part. The methods of State move a message between the parts.
+// Each part owns its fields and points to no other part. The methods of State move a message between the parts.
 type State struct {
 	backlog   backlog
 	expiries  expiries
@@ -12,10 +12,7 @@ type State struct {
 	subs      subscriptionTable
 	producers producerTable
 	keys      keyTable
-	move      move
-	parked    parkedMoves
-	deaths    deathOrder
-	holds     holds
+	moves     moves
 	losses    losses
 	lifetime  lifetime
 	surplus   surplus
@@ -37,14 +34,14 @@ func (s *State) Counts() Counts {
 	c.In, c.Bytes = b.next, b.present.bytes
 	c.Blocked, c.Unsettled = uint64(s.groups.next.len), s.subs.unsettled
 	c.Ready = s.ready() + c.Blocked
-	c.Delayed, c.Dead = uint64(b.delays.due.len), uint64(b.dead.len+len(s.move.messages))
+	c.Delayed, c.Dead = uint64(b.delays.due.len), uint64(b.dead.len+len(s.moves.messages))
 	return c
 }
 
 // ready counts the messages that may be assigned.
 func (s *State) ready() uint64 {
-	b := &s.backlog
-	return b.present.count - s.subs.unsettled - uint64(b.delays.due.len+b.dead.len+len(s.move.messages)+s.groups.next.len)
+	b, moving := &s.backlog, len(s.moves.messages)
+	return b.present.count - s.subs.unsettled - uint64(b.delays.due.len+b.dead.len+moving+s.groups.next.len)
 }
 
 // Next is the offset that the next message gets.
@@ -86,12 +83,14 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		s.losses.acknowledge(c.Term)
 		return out
 	case HoldMoves:
-		s.holdMoves(&c)
+		s.moves.holds.set(c.Token, c.Delay, &s.clock)
 		return append(out, Effect{Kind: MovesHeld, Count: s.counts.DeadLettered + s.counts.Redriven})
 	case Keep:
-		return s.keep(out)
+		return s.lifetime.keep(out)
 	case EndUnused:
-		s.endUnused()
+		if at, ok := s.UnusedUntil(); ok && at <= s.clock.now {
+			s.lifetime.ended = true
+		}
 		return out
 	case Purge:
 		return s.purge(&c, out)
@@ -106,7 +105,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case SetPolicy:
 		s.setPolicy(c.policy())
 	case BeginMove:
-		out = s.beginMove(&c, out)
+		out = append(out, s.moves.begin(&c, s.CanMove(), &s.backlog, &s.expiries))
 	case EndMove:
 		out = s.endMove(&c, out)
 	case EndDead:
@@ -114,9 +113,9 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case ForgetTarget:
 		s.backlog.copies.forgetTarget(c.Move.Target)
 	case ParkMove:
-		out = s.parkMove(&c, out)
+		out = append(out, s.moves.park(&c, &s.backlog, &s.expiries))
 	case AbortMove:
-		out = s.abortMove(&c, out)
+		out = append(out, s.moves.abort(&c, &s.backlog, &s.expiries))
 	default:
 		out = s.applyToSubscriptions(&c, out)
 	}
@@ -144,19 +143,9 @@ func (s *State) applyToSubscriptions(c *Command, out []Effect) []Effect {
 			}
 		}
 	case WithdrawCredit:
-		if sub := s.subs.get(c.Subscription); sub != nil && sub.session == c.Session {
-			sub.limit = sub.delivered
-			if c.Cancels && sub.session != 0 {
-				s.subs.setRole(sub, roleCancelled)
-			}
-		}
-		out = append(out, Effect{Kind: Withdrawn, Session: c.Session})
+		out = append(out, s.subs.withdrawCredit(c))
 	case Limit, Grant:
-		// Ignore a grant from a superseded session, because the current holder does not know of that credit.
-		if sub := s.subs.get(c.Subscription); sub != nil && (c.Kind == Limit || sub.session == c.Session) {
-			sub.limit, sub.active = max(sub.limit, c.Limit), s.clock.now
-			s.subs.spent.remove(sub.index)
-		}
+		s.subs.grant(c, s.clock.now)
 	case Suspend:
 		out = s.suspend(c, out)
 	case Unsubscribe:

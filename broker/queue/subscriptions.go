@@ -95,6 +95,25 @@ func (t *subscriptionTable) remove(sub *subscription) {
 	t.turn = 0
 }
 
+// grant applies a Limit or a Grant. It ignores a grant from a superseded session, because the current holder does not
+// know of that credit.
+func (t *subscriptionTable) grant(c *Command, now uint64) {
+	if sub := t.get(c.Subscription); sub != nil && (c.Kind == Limit || sub.session == c.Session) {
+		sub.limit, sub.active = max(sub.limit, c.Limit), now
+		t.spent.remove(sub.index)
+	}
+}
+
+func (t *subscriptionTable) withdrawCredit(c *Command) Effect {
+	if sub := t.get(c.Subscription); sub != nil && sub.session == c.Session {
+		sub.limit = sub.delivered
+		if c.Cancels && sub.session != 0 {
+			t.setRole(sub, roleCancelled)
+		}
+	}
+	return Effect{Kind: Withdrawn, Session: c.Session}
+}
+
 // all yields the subscriptions and then the lease subscriptions.
 func (t *subscriptionTable) all(yield func(*subscription) bool) {
 	for _, list := range [...][]*subscription{t.list, t.leases} {

@@ -43,12 +43,6 @@ func (t *subscriptionTable) checkLimits() error {
 	return nil
 }
 
-func (t *subscriptionTable) writeRaised(add addValue) {
-	if t.raised {
-		add([]byte{1})
-	}
-}
-
 func (r *Restorer) raisedLimits(d *decoder) string {
 	if r.s.subs.raised || d.Byte() != 1 {
 		return "the value is repeated or not 1"

@@ -12,8 +12,8 @@ func (w *pieces) subs(t *subscriptionTable) {
 	w.b = binary.AppendUvarint(w.b, uint64(len(t.list)))
 	for _, sub := range t.list {
 		w.b = appendText(w.b, sub.id)
-		w.b = varint.Append(w.b, sub.session, sub.limit, sub.delivered, uint64(sub.open.len))
-		w.attempts(&sub.open)
+		w.b = varint.Append(w.b, sub.session, sub.limit, sub.delivered)
+		w.keyed(&sub.open, plainValue)
 		if !w.more() {
 			return
 		}

@@ -15,8 +15,11 @@ func (s *State) NextDeadline() (ms uint64, ok bool) {
 		return s.clock.now, true
 	}
 	_, byPolicy := s.nextExpiryByPolicy()
-	ms = min(s.subs.deadlines.least(), s.backlog.delays.due.least(), s.expiries.running.least(), byPolicy, s.keysEnd())
-	if ms = min(ms, s.nextUnusedTick(), s.holds.nextEnd()); ms == math.MaxUint64 {
+	ms = min(s.subs.deadlines.least(), s.backlog.delays.due.least(), s.expiries.running.least(), byPolicy)
+	if s.lifetime.awaitsTick(&s.policy, &s.subs) {
+		ms = min(ms, s.clock.now+1)
+	}
+	if ms = min(ms, s.keys.end(&s.policy, &s.clock), s.moves.holds.nextEnd()); ms == math.MaxUint64 {
 		return 0, false
 	}
 	return ms, true
@@ -44,11 +47,11 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 		s.clock.wall = c.Wall
 	}
 	s.refusedInOrder = false
-	s.deaths.kept = s.deaths.kept || c.OrdersDeaths
-	if s.awaitsTick() {
+	s.moves.deaths.kept = s.moves.deaths.kept || c.OrdersDeaths
+	if s.lifetime.awaitsTick(&s.policy, &s.subs) {
 		s.lifetime.unusedSince = s.clock.now
 	}
-	s.holds.expire(s.clock.now)
+	s.moves.holds.expire(s.clock.now)
 	s.forgetKeys()
 	s.subs.leaseSettles.age(s.clock.now)
 	s.subs.postponeLeases(&s.clock)

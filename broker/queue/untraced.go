@@ -22,12 +22,6 @@ func (c *Command) repeats(first [digestBytes]byte) bool {
 	return first == [digestBytes]byte(c.Digest[:]) || c.traced() && first == c.UntracedDigest
 }
 
-func (t *keyTable) writeUntraced(add addValue) {
-	if t.untraced {
-		add([]byte{1})
-	}
-}
-
 func (r *Restorer) untraced(d *decoder) string {
 	if d.Uint() != 1 || r.s.keys.untraced {
 		return "the flag is not 1, or is repeated"

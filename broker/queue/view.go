@@ -13,7 +13,7 @@ func (s *State) View() *View {
 	v.s.subs = s.subs.freeze()
 	v.s.producers = s.producers.freeze()
 	v.s.keys = s.keys.freeze()
-	v.s.deaths = s.deaths.freeze()
+	v.s.moves.deaths = s.moves.deaths.freeze()
 	return v
 }
 
@@ -102,7 +102,7 @@ func (v *View) Peek(from uint64, n int) []Message {
 // Dead yields the dead messages that are in no move, in the order of their deaths. It sets only their offset, body,
 // attempts, reason and error.
 func (v *View) Dead(yield func(Message) bool) {
-	v.s.eachDead(func(offset, packed uint64) bool {
+	v.s.moves.eachDead(&v.s.backlog.dead, func(offset, packed uint64) bool {
 		m, _ := v.s.backlog.present.get(offset)
 		msg := Message{Offset: offset, Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec}
 		msg.Attempt, msg.Dead = unpackDead(packed)
@@ -123,8 +123,8 @@ func (s *State) describe(offset uint64, m message) Message {
 		return msg
 	}
 	msg.Error = b.failures.of(offset)
-	if i, ok := s.move.find(offset); ok {
-		msg.Attempt, msg.Dead, msg.Moving = s.move.messages[i].attempts, s.move.messages[i].reason, true
+	if i, ok := s.moves.find(offset); ok {
+		msg.Attempt, msg.Dead, msg.Moving = s.moves.messages[i].attempts, s.moves.messages[i].reason, true
 	} else if v, ok := b.dead.get(offset); ok {
 		msg.Attempt, msg.Dead = unpackDead(v)
 	} else if msg.Due, ok = b.delays.due.get(offset); ok {
