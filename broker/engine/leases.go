@@ -97,21 +97,9 @@ func (q *Queue) storableError(text string) string {
 
 // SettleLeases is the blocking form of ProposeSettlements.
 func (q *Queue) SettleLeases(ctx context.Context, identity [32]byte, list []Settlement) ([]wire.Code, *wire.Error) {
-	type result struct {
-		codes []wire.Code
-		err   *wire.Error
-	}
-	results := make(chan result, 1)
-	done := func(codes []wire.Code, err *wire.Error) { results <- result{codes, err} }
-	if err := q.RetryWhileFull(ctx, func() error { return q.ProposeSettlements(identity, list, done) }); err != nil {
-		return nil, Refusal(err)
-	}
-	select {
-	case r := <-results:
-		return r.codes, r.err
-	case <-ctx.Done():
-		return nil, &wire.Error{Code: wire.Stopping}
-	}
+	return await(ctx, q, func(done func([]wire.Code, *wire.Error)) error {
+		return q.ProposeSettlements(identity, list, done)
+	})
 }
 
 // ReturnLeases is ReturnUnseen for a poll without a token.

@@ -70,9 +70,7 @@ type MessageGroup struct {
 
 // MessageGroups returns the chosen message groups, and the number of all. It reads one message of each for its name.
 func (q *Queue) MessageGroups(choice queue.GroupSelection) (list []MessageGroup, total int) {
-	var v *queue.View
-	q.Read(func(s *queue.State) { v = s.View() })
-	groups, total := v.MessageGroups(choice)
+	groups, total := q.view().MessageGroups(choice)
 	now := q.Time()
 	for i := range groups {
 		g := MessageGroup{MessageGroup: groups[i]}

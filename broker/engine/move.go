@@ -78,10 +78,7 @@ type MoveMessage struct {
 }
 
 // MoveDue reports whether a move is under way or dead messages wait for one, and no backup holds them.
-func (q *Queue) MoveDue() (due bool) {
-	q.Read(func(s *queue.State) { due = moveDue(s) })
-	return due
-}
+func (q *Queue) MoveDue() bool { return read(q, moveDue) }
 
 func moveDue(s *queue.State) bool { return (s.Moving() != 0 || s.CanMove()) && !s.MovesHeld() }
 

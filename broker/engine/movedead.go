@@ -91,10 +91,10 @@ func (m *Mover) advanceDeadLetters(ctx context.Context, move *queue.Move, target
 	case f.takenBack:
 		m.blocked.add(&t, f, began)
 	case t.optional && m.routed() && m.blocked.add(&t, f, began).persistent:
-		return m.abandon(ctx)
+		return m.leaveWith(ctx, queue.EndMove) // its copies count as made, so none arrives twice
 	case m.mayPark(&t):
 		m.blocked.add(&t, f, began)
-		return m.park(ctx)
+		return m.leaveWith(ctx, queue.ParkMove) // until the target is tried again
 	}
 	return f
 }
@@ -104,17 +104,10 @@ func (m *Mover) mayPark(t *deadLetterTarget) bool {
 	return !t.optional && m.q.Delivery().DeadLetterExchange != "" && m.q.proposer.reached(feature.ParkedMoves)
 }
 
-// park sets the move under way aside until its target is tried again.
-func (m *Mover) park(ctx context.Context) *moveFailure { return m.leaveWith(ctx, queue.ParkMove) }
-
-// abandon ends the move to an optional target that does not answer. Its copies count as made, so none arrives twice.
-func (m *Mover) abandon(ctx context.Context) *moveFailure { return m.leaveWith(ctx, queue.EndMove) }
-
 // leaveWith closes the producer, and commits a command of a kind for the move under way.
 func (m *Mover) leaveWith(ctx context.Context, kind queue.Kind) *moveFailure {
 	m.closeStream()
-	var seq uint64
-	m.q.Read(func(s *queue.State) { seq = s.Moving() })
+	seq := read(m.q, (*queue.State).Moving)
 	_, f := m.commit(ctx, queue.Command{Kind: kind, Seq: seq})
 	if f == nil {
 		m.wait = 0

@@ -108,8 +108,7 @@ func isNumber(s string) bool {
 // EndOrphanedMovers returns the commands that end the producer ids with which deleted queues moved messages to this
 // one. The ids leave tombstones, so a mover that has not noticed the deletion stores nothing twice.
 func (q *Queue) EndOrphanedMovers(registry func(func(*control.State))) (commands []queue.Command) {
-	var producers []queue.ProducerInfo
-	q.Read(func(s *queue.State) { producers = s.ListProducers() })
+	producers := read(q, (*queue.State).ListProducers)
 	for _, p := range producers {
 		if !queue.IsMover(p.ID) {
 			continue

@@ -42,7 +42,7 @@ func (m *Mover) planDeadLetters() *deadLetterPlan {
 	m.forgetPasts()
 	m.passed = 0
 	p := &deadLetterPlanner{m: m, router: m.newRouter(), now: m.q.o.Clock.Now()}
-	m.q.Read(func(s *queue.State) { p.view = s.View() })
+	p.view = m.q.view()
 	p.plan.stamp = p.router.stamp
 	copied := p.view.CopyTargets()
 	if p.rateCopies(copied); p.plan.deleted != 0 {

@@ -83,7 +83,7 @@ func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveRe
 		}
 	}
 	if res.End == 0 {
-		m.q.Read(func(s *queue.State) { res.End = s.Next() })
+		res.End = read(m.q, (*queue.State).Next)
 	}
 	page, next, _ := m.q.Peek(req.Start, queue.MoveMax)
 	skipped := make(map[string]uint64)
@@ -212,8 +212,7 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	if len(g.messages) == 0 {
 		return 0, nil
 	}
-	var parked bool
-	if m.q.Read(func(s *queue.State) { parked = s.Parked(g.target.Metadata.UID) }); parked {
+	if read(m.q, func(s *queue.State) bool { return s.Parked(g.target.Metadata.UID) }) {
 		return 0, failure(wire.NotReady, "dead letters wait for the queue %q to answer; try again when it has them",
 			g.target.Metadata.Name)
 	}

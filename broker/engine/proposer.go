@@ -245,19 +245,25 @@ func (q *Queue) Propose(c queue.Command, done func(queue.Effect, *wire.Error)) e
 
 // Ask is the blocking form of Propose.
 func (q *Queue) Ask(ctx context.Context, c queue.Command) (queue.Effect, *wire.Error) {
+	return await(ctx, q, func(done func(queue.Effect, *wire.Error)) error { return q.Propose(c, done) })
+}
+
+// await calls propose until the inbox takes the proposal, and waits for its result.
+func await[T any](ctx context.Context, q *Queue, propose func(done func(T, *wire.Error)) error) (T, *wire.Error) {
 	type result struct {
-		effect queue.Effect
-		err    *wire.Error
+		value T
+		err   *wire.Error
 	}
+	var none T
 	results := make(chan result, 1)
-	done := func(e queue.Effect, err *wire.Error) { results <- result{e, err} }
-	if err := q.RetryWhileFull(ctx, func() error { return q.Propose(c, done) }); err != nil {
-		return queue.Effect{}, Refusal(err)
+	done := func(value T, err *wire.Error) { results <- result{value, err} }
+	if err := q.RetryWhileFull(ctx, func() error { return propose(done) }); err != nil {
+		return none, Refusal(err)
 	}
 	select {
 	case r := <-results:
-		return r.effect, r.err
+		return r.value, r.err
 	case <-ctx.Done():
-		return queue.Effect{}, &wire.Error{Code: wire.Stopping}
+		return none, &wire.Error{Code: wire.Stopping}
 	}
 }

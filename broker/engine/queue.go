@@ -210,16 +210,20 @@ func (q *Queue) Read(f func(*queue.State)) {
 	f(q.state)
 }
 
-// Counts returns the state's message counts.
-func (q *Queue) Counts() (c queue.Counts) {
-	q.Read(func(s *queue.State) { c = s.Counts() })
-	return c
+// read returns the result of f, which is as for Queue.Read.
+func read[T any](q *Queue, f func(*queue.State) T) (result T) {
+	q.Read(func(s *queue.State) { result = f(s) })
+	return result
 }
+
+func (q *Queue) view() *queue.View { return read(q, (*queue.State).View) }
+
+// Counts returns the state's message counts.
+func (q *Queue) Counts() queue.Counts { return read(q, (*queue.State).Counts) }
 
 // Peek returns up to n messages from an offset on, the offset to continue at, and whether more messages follow.
 func (q *Queue) Peek(from uint64, n int) (found []queue.Message, next uint64, more bool) {
-	var v *queue.View
-	q.Read(func(state *queue.State) { v = state.View() })
+	v := q.view()
 	found = v.Peek(from, n+1)
 	if len(found) > n {
 		return found[:n], found[n].Offset, true

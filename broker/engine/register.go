@@ -69,9 +69,7 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 	}
 	p.slot, p.epoch, p.firstNew = e.Slot, e.Epoch, e.Next
 	p.unused.Store(e.Next <= 1)
-	vacant := false
-	p.q.Read(func(s *queue.State) { vacant = s.Vacant(claim.ID) })
-	if shared || vacant {
+	if shared || read(p.q, func(s *queue.State) bool { return s.Vacant(claim.ID) }) {
 		p.firstNew = math.MaxUint64 // another stream may have stored any sequence, or another identity may take the id
 	}
 	if instance = claim.Instance; e.Epoch != 0 {
@@ -83,8 +81,7 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 
 // checkResume refuses an instance that returns after it has lost its id. The present holder is not disturbed.
 func (p *Producer) checkResume(ctx context.Context, c queue.Command, holder uint64, ask AskFunc) *wire.Error {
-	var reason queue.Reason
-	p.q.Read(func(s *queue.State) { reason = s.CheckClaim(c) })
+	reason := read(p.q, func(s *queue.State) queue.Reason { return s.CheckClaim(c) })
 	if reason == 0 && c.Resume != 0 && holder != 0 && holder != c.Instance {
 		reason = queue.Fenced
 	}

@@ -7,8 +7,7 @@ import "weida/broker/queue"
 //
 // A connected consumer gets no command. Its stream ends by itself, and tells the client why.
 func (q *Queue) EndRevoked(mayConsume func(identity [32]byte) bool) (commands []queue.Command, held bool) {
-	var all []queue.SubscriptionInfo
-	q.Read(func(s *queue.State) { all = s.ListSubscriptions() })
+	all := read(q, (*queue.State).ListSubscriptions)
 	for _, s := range all {
 		if s.Session == 0 && s.Unsettled == 0 || s.Identity == [32]byte{} || mayConsume(s.Identity) {
 			continue

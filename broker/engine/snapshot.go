@@ -14,10 +14,7 @@ func (m *Machine) Bodies(yield func(raftstore.BodyRef) bool) {
 }
 
 // Snapshot implements raftstore.Machine.
-func (m *Machine) Snapshot() (s raftstore.Source) {
-	m.q.Read(func(state *queue.State) { s = snapshot{state.View()} })
-	return s
-}
+func (m *Machine) Snapshot() raftstore.Source { return snapshot{m.q.view()} }
 
 // Restore implements raftstore.Machine.
 func (m *Machine) Restore(s raftstore.Source) error {

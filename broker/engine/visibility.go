@@ -37,8 +37,7 @@ func (u *Use) IdleFor(d time.Duration) bool { return !u.Connected && !u.spared &
 
 // Subscriptions returns the queue's subscriptions, sorted by id.
 func (q *Queue) Subscriptions() []Use {
-	var all []queue.SubscriptionInfo
-	q.Read(func(s *queue.State) { all = s.ListSubscriptions() })
+	all := read(q, (*queue.State).ListSubscriptions)
 	now, list := q.Time(), make([]Use, len(all))
 	for i, s := range all {
 		stream := q.streams.consumer(s.Session)
@@ -78,8 +77,7 @@ func (q *Queue) SubscriptionsMax() int {
 
 // Producers returns the queue's producer ids, sorted by id.
 func (q *Queue) Producers(t *LeaderTerm) []Use {
-	var all []queue.ProducerInfo
-	q.Read(func(s *queue.State) { all = s.ListProducers() })
+	all := read(q, (*queue.State).ListProducers)
 	now, list := q.Time(), make([]Use, len(all))
 	for i, p := range all {
 		list[i] = Use{
