@@ -105,10 +105,15 @@ func TestCost(t *testing.T) {
 	}
 }
 
+func capacity(name string) *cobra.Command {
+	i := slices.IndexFunc(capacityCommands, func(c capacityCommand) bool { return c.name == name })
+	return newCommand(&capacityBench{capacityCommand: capacityCommands[i]})
+}
+
 // TestScale runs both parts at a size without targets. The run fails if a restart loses a message.
 func TestScale(t *testing.T) {
 	tier.System(t)
-	r := measured(t, newCommand(new(scaleBench)), "--queues 3 --messages 1000 --rest 1ms")
+	r := measured(t, capacity("scale"), "--queues 3 --messages 1000 --rest 1ms")
 	if r.Queues == nil || r.Queues.RSSMany == 0 || r.Backlog == nil || r.Backlog.Restart.N != 3 || len(r.Gates) > 0 {
 		t.Errorf("%+v", r)
 	}
@@ -117,7 +122,7 @@ func TestScale(t *testing.T) {
 // The run fails if a delivery is out of order, or if a restart loses a message.
 func TestScaleWithPriorities(t *testing.T) {
 	tier.System(t)
-	r := measured(t, newCommand(new(scaleBench)), "--queues 0 --messages 1000 --priorities 32")
+	r := measured(t, capacity("scale"), "--queues 0 --messages 1000 --priorities 32")
 	if b := r.Backlog; b == nil || b.Priorities != 32 || b.DrainRate == 0 || b.HalfRestart == 0 {
 		t.Errorf("%+v", b)
 	}
@@ -136,7 +141,7 @@ func TestSub(t *testing.T) {
 func TestDelayed(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(delayedBench)), "--messages 1000 --rest 1ms")
+	r := measured(t, capacity("delayed"), "--messages 1000 --rest 1ms")
 	if d := r.Delayed; d == nil || d.Restarted.RSS == 0 || d.Restarted.Entries != 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v", r)
 	}
@@ -145,7 +150,7 @@ func TestDelayed(t *testing.T) {
 func TestDepth(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(depthBench)), "--depths 10,1000 --messages 1000 --runs 1")
+	r := measured(t, capacity("depth"), "--depths 10,1000 --messages 1000 --runs 1")
 	if len(r.Depths) != 2 || r.Depths[1].Seconds.Median <= 0 || r.Depths[1].PeakRSS == 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v", r)
 	}
@@ -165,7 +170,7 @@ func TestCatchUp(t *testing.T) {
 func TestKeys(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(keysBench)), "--keys 1000 --replicas 1 --rest 1ms")
+	r := measured(t, capacity("keys"), "--keys 1000 --replicas 1 --rest 1ms")
 	if k := r.Keys; k == nil || k.Restarted.RSS == 0 || k.RepeatRate <= 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v", r)
 	}
@@ -175,7 +180,7 @@ func TestKeys(t *testing.T) {
 func TestConnections(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(connectionsBench)), "--connections 3 --rest 1ms")
+	r := measured(t, capacity("connections"), "--connections 3 --rest 1ms")
 	if c := r.Connections; c == nil || !c.TLS || c.RSS == 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v", r)
 	}

@@ -245,9 +245,3 @@ func (n *cluster) timed(f func() error) (seconds, cpu float64, err error) {
 	err = errors.Join(err, m.read())
 	return seconds, m.used.broker().Seconds(), err
 }
-
-// idleCores waits for d, and returns the cores that all nodes together used meanwhile.
-func (n *cluster) idleCores(ctx context.Context, d time.Duration) (float64, error) {
-	seconds, cpu, err := n.timed(func() error { return load.Pause(ctx, d) })
-	return cpu / seconds, err
-}

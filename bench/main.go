@@ -22,8 +22,8 @@
 //	bench backup  the memory and speed of a backup
 //	bench beside  the latency of one queue while another has a fault
 //
-// Each command has the files that begin with its name, and implements the interface benchmark. The other files are
-// shared:
+// scale, depth, delayed, keys and connections are the rows of a table in capacity.go. Each other command has the files
+// that begin with its name, and implements the interface benchmark. The other files are shared:
 //
 //	run*      the common flags, the directory of a run, the disk probes and child processes
 //	report*   the results as text and as JSON, and the targets
@@ -50,11 +50,13 @@ func main() {
 	root.AddCommand(sweepCommand(), childCommand(), serveCommand())
 	for _, b := range []benchmark{
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
-		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
-		new(keysBench), new(exchangeBench), new(connectionsBench), new(budgetBench), new(depthBench),
+		new(coldStartBench), new(failoverBench), new(bodyBench), new(backupBench), new(exchangeBench), new(budgetBench),
 		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench),
 	} {
 		root.AddCommand(newCommand(b))
+	}
+	for _, c := range capacityCommands {
+		root.AddCommand(newCommand(&capacityBench{capacityCommand: c}))
 	}
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)

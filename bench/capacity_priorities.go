@@ -74,19 +74,10 @@ func (n *cluster) drain(ctx context.Context, count int, order *priorityOrder) er
 
 // drainByPriority consumes the backlog. It restarts the node after one half, when the settled messages are scattered
 // most.
-func (n *cluster) drainByPriority(ctx context.Context, b *backlog) error {
+func (t *trial) drainByPriority(b *backlog) {
 	order, half := priorityOrder{priority: wire.RaisedPriorityMax}, b.Messages/2
-	first, _, err := n.timed(func() error { return n.drain(ctx, half, &order) })
-	if err != nil {
-		return err
-	}
-	if b.HalfRestart, err = n.restartWith(ctx, b, b.Messages-half); err != nil {
-		return err
-	}
-	second, _, err := n.timed(func() error { return n.drain(ctx, b.Messages-half, &order) })
-	if err != nil {
-		return err
-	}
-	b.DrainRate = float64(b.Messages) / (first + second)
-	return n.notePeak(b)
+	first, _ := t.timed(func() error { return t.n.drain(t.ctx, half, &order) })
+	b.HalfRestart = t.restartWith(b, b.Messages-half)
+	second, _ := t.timed(func() error { return t.n.drain(t.ctx, b.Messages-half, &order) })
+	b.DrainRate, b.PeakRSS = float64(b.Messages)/(first+second), max(b.PeakRSS, t.memory().PeakRSS)
 }

@@ -1,0 +1,284 @@
+package main
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weida/bench/internal/amqp"
+	"weida/bench/internal/load"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/internal/testbed"
+)
+
+const (
+	depthBodyMin, depthBodyMax = 60, 450
+	keysBatch                  = 100_000 // how many messages the queue holds before it is purged
+)
+
+// unscrubbed returns the spec of one node without a scrubber. That reads all stored messages from time to time, whether
+// they are delayed or not, and would disturb another node that is measured.
+func unscrubbed() clusterSpec {
+	return clusterSpec{queues: 1, replicas: 1, configure: setting("scrub", scrubSettings{BytesPerSecond: -1})}
+}
+
+func measureScale(ctx context.Context, r *run, o *capacityBench) (err error) {
+	if o.queues > 0 {
+		err = r.withTrial(ctx, plural(o.queues, "queue"), clusterSpec{queues: 1, replicas: o.replicas}, func(t *trial) {
+			m := &manyQueues{Queues: o.queues, Replicas: o.replicas, RSSOne: t.memory().RSS}
+			m.Seconds, m.Work = t.timed(func() error { return t.n.createQueues(ctx, o.queues) })
+			t.pause(o.rest)
+			m.Idle, m.RSSMany, r.Queues = t.idleCores(o.rest), t.memory().RSS, m
+		})
+	}
+	if o.messages > 0 && err == nil {
+		err = r.withTrial(ctx, plural(o.messages, "message"), clusterSpec{queues: 1, replicas: 1}, func(t *trial) {
+			b, messages := &backlog{Messages: o.messages}, smallMessages(o.messages)
+			if o.priorities > 1 {
+				b.Priorities, messages = o.priorities, withPriorities(messages, o.priorities)
+			}
+			t.fill(messages)
+			times := make([]float64, r.Samples)
+			for i := range times {
+				times[i] = t.restartWith(b, o.messages)
+			}
+			if b.Restart, r.Backlog = summarize(times), b; b.Priorities > 0 {
+				t.drainByPriority(b)
+			}
+		})
+	}
+	r.checkScale()
+	return err
+}
+
+// restartWith restarts the node, checks the number of ready messages, and returns the seconds of the restart.
+func (t *trial) restartWith(b *backlog, ready int) float64 {
+	before, seconds := t.memory(), t.restart()
+	t.verify(func(q replica) error {
+		return refuseIf(q.Live.Ready != uint64(ready),
+			fmt.Sprintf("after a restart the queue has %d messages ready, want %d", q.Live.Ready, ready))
+	})
+	b.PeakRSS = max(b.PeakRSS, before.PeakRSS, t.memory().PeakRSS)
+	return seconds
+}
+
+func measureDepth(ctx context.Context, r *run, o *capacityBench) error {
+	return o.fillNext(ctx, r, nil)
+}
+
+// fillNext starts and fills the node of the next depth. When all run, it measures them.
+func (o *capacityBench) fillNext(ctx context.Context, r *run, nodes []*trial) error {
+	if len(nodes) == len(o.depths) {
+		return o.takeTurns(r, nodes)
+	}
+	depth := o.depths[len(nodes)]
+	return r.withTrial(ctx, "filling a queue with "+plural(depth, "message"), unscrubbed(), func(t *trial) {
+		t.fill(mixedMessages(depth, depthBodyMin, depthBodyMax))
+		t.do(func() error { return o.fillNext(ctx, r, append(nodes, t)) })
+	})
+}
+
+func (o *capacityBench) takeTurns(r *run, nodes []*trial) error {
+	seconds, before := make([][]float64, len(nodes)), make([]int64, len(nodes))
+	for i, t := range nodes {
+		before[i] = t.written()
+	}
+	for run := range r.Samples {
+		for i, t := range nodes {
+			r.announce(fmt.Sprintf("run %d at a depth of %d", run+1, o.depths[i]))
+			took, _ := t.timed(func() error { return o.pass(t.ctx, t.n) })
+			if seconds[i] = append(seconds[i], took); t.err != nil {
+				return t.err
+			}
+		}
+	}
+	for i, t := range nodes {
+		r.Depths = append(r.Depths, depthCost{
+			Depth: o.depths[i], Messages: o.messages, Seconds: summarize(seconds[i]),
+			Written: (t.written() - before[i]) / int64(r.Samples), PeakRSS: t.memory().PeakRSS,
+		})
+		if t.err != nil {
+			return t.err
+		}
+	}
+	if shallow, deep := r.Depths[0], r.Depths[len(nodes)-1]; deep.Depth == depthDeep {
+		r.atMost("time at depth against a shallow queue", deep.Seconds.Median/shallow.Seconds.Median, 1.3)
+		r.atMost("bytes written at depth against a shallow queue", float64(deep.Written)/float64(shallow.Written), 1.3)
+		r.below("MiB of RSS at depth", float64(deep.PeakRSS)/(1<<20), 256)
+	}
+	return nil
+}
+
+// pass publishes messages while it consumes as many.
+func (o *capacityBench) pass(ctx context.Context, n *cluster) error {
+	c, err := n.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	both, ctx := errgroup.WithContext(ctx)
+	both.Go(func() error { return n.fill(ctx, mixedMessages(o.messages, depthBodyMin, depthBodyMax)) })
+	both.Go(func() error {
+		options := client.ConsumerOptions{Limit: uint64(o.messages), Credit: 2048}
+		return consumeAll(ctx, ctx, c, queueName(0), options, anySize, func() {})
+	})
+	return both.Wait()
+}
+
+func measureDelayed(ctx context.Context, r *run, o *capacityBench) error {
+	return r.withTrial(ctx, plural(o.messages, "delayed message"), unscrubbed(), func(t *trial) {
+		d := &delayedCost{Messages: o.messages, Empty: o.measureIdle(t, 0)}
+		t.fill(o.scattered)
+		d.Filled = o.measureIdle(t, o.messages)
+		d.Restart = t.restart()
+		d.Restarted = o.measureIdle(t, o.messages)
+		if r.Delayed = d; d.Messages == delayedMessages {
+			r.below("MiB of RSS while they wait", float64(max(d.Filled.RSS, d.Restarted.RSS))/(1<<20), 128)
+			r.below("% of a core more than an empty node", 100*(max(d.Filled.Cores, d.Restarted.Cores)-d.Empty.Cores), 1)
+			r.below("entries while they wait", float64(d.Filled.Entries+d.Restarted.Entries), 1)
+		}
+	})
+}
+
+// scattered yields messages whose delays are scattered over a day, so that no two neighbours share a deadline.
+func (o *capacityBench) scattered(yield func(client.Message) bool) {
+	body := new(load.Bodies).Next(smallBody)
+	for i := range time.Duration(o.messages) {
+		if !yield(client.Message{Bytes: body, Delay: 24*time.Hour + i*53_398_117%86_400_000*time.Millisecond}) {
+			return
+		}
+	}
+}
+
+// measureIdle lets the node rest, and then measures it for as long again. It checks the count of delayed messages.
+func (o *capacityBench) measureIdle(t *trial, delayed int) idleCost {
+	check := func(q replica) error {
+		return refuseIf(q.Live.Delayed != uint64(delayed),
+			fmt.Sprintf("the queue has %d delayed messages, want %d", q.Live.Delayed, delayed))
+	}
+	t.pause(o.rest)
+	before, cores, after, c := t.verify(check), t.idleCores(o.rest), t.verify(check), t.memory()
+	c.Cores, c.Entries = cores, after-before
+	return c
+}
+
+func measureKeys(ctx context.Context, r *run, o *capacityBench) error {
+	want := uint64(o.keys)
+	spec := clusterSpec{queues: 1, replicas: o.replicas, deduplication: control.Deduplication{
+		Keys: want, Window: control.Duration(24 * time.Hour),
+	}}
+	key := func(i int) string { return "00000000-0000-4000-8000-" + strconv.Itoa(1e11+i) } // as long as a UUID
+	return r.withTrial(ctx, plural(o.keys, "idempotency key"), spec, func(t *trial) {
+		k := &keysCost{Keys: o.keys, Replicas: o.replicas}
+		k.PlainRate, k.Plain = o.publishKeys(t, func(int) string { return "" })
+		k.KeyedRate, k.Filled = o.publishKeys(t, key)
+		for _, x := range t.n.Nodes {
+			t.do(x.Kill)
+		}
+		t.do(func() error { return errors.Join(t.n.Start(t.n.Nodes...), t.n.awaitLeaders(ctx)) })
+		t.pause(o.rest)
+		k.Restarted = t.memory()
+		k.RepeatRate, _ = o.publishKeys(t, key)
+		t.verify(func(q replica) error {
+			return refuseIf(q.Live.Keys != want || q.Live.Repeats != want || q.Live.In != 2*want,
+				fmt.Sprintf("not each of the %d keys was remembered: %+v", want, q.Live))
+		})
+		if r.Keys = k; k.Keys == targetKeys {
+			r.below("MiB of RSS of a node that remembers them", float64(max(k.Filled.RSS, k.Restarted.RSS))/(1<<20), 100)
+		}
+	})
+}
+
+// publishKeys publishes a message for each key, and purges them. It returns their rate, and the memory afterwards.
+func (o *capacityBench) publishKeys(t *trial, key func(int) string) (rate float64, _ idleCost) {
+	body, took := new(load.Bodies).Next(smallBody), time.Duration(0)
+	for first := 0; first < o.keys && t.err == nil; first += keysBatch {
+		began := time.Now()
+		t.fill(func(yield func(client.Message) bool) {
+			for i := first; i < min(first+keysBatch, o.keys); i++ {
+				if !yield(client.Message{Bytes: body, IdempotencyKey: key(i)}) {
+					return
+				}
+			}
+		})
+		if took += time.Since(began); t.err == nil {
+			_, t.err = t.n.admins[0].Purge(t.ctx, queueName(0), false)
+		}
+	}
+	t.pause(o.rest)
+	return float64(o.keys) / took.Seconds(), t.memory()
+}
+
+func measureConnections(ctx context.Context, r *run, o *capacityBench) error {
+	spec, scheme := clusterSpec{queues: 1, replicas: 1, amqp: true}, "amqp:"
+	var config *tls.Config
+	if !o.plaintext {
+		chain, key := filepath.Join(r.dir, "chain.pem"), filepath.Join(r.dir, "key.pem")
+		roots, err := writeCertificate(chain, key)
+		if err != nil {
+			return err
+		}
+		config, scheme = &tls.Config{RootCAs: roots}, "amqps:"
+		spec.configure = func(_ *testbed.Node, file testbed.NodeFile) {
+			file["https"], file["certificate"] = "127.0.0.1:0", map[string]string{"chain": chain, "key": key}
+		}
+	}
+	return r.withTrial(ctx, plural(o.connections, "idle connection"), spec, func(t *trial) {
+		const atOnce = 32
+		var urls []string
+		urls, t.err = t.n.amqpURLs(ctx)
+		c := &connectionsCost{Connections: o.connections, TLS: !o.plaintext, RSSBefore: t.memory().RSS}
+		body, open := new(load.Bodies).Next(smallBody), make([]*amqp.Idle, o.connections)
+		t.do(func() error { // after a failure, the connections end with the node
+			return forEach(len(open), atOnce, func(i int) (err error) {
+				open[i], err = amqp.DialIdle(strings.Replace(urls[0], "amqp:", scheme, 1), config, queueName(0), body)
+				return err
+			})
+		})
+		cores, idle := t.idleCores(o.rest), t.memory()
+		c.Cores, c.RSS, c.PeakRSS = cores, idle.RSS, idle.PeakRSS
+		t.do(func() error { return forEach(len(open), atOnce, func(i int) error { return open[i].Close() }) })
+		if r.Connections = c; o.connections == targetConnections {
+			r.below("MiB of peak RSS of their node", float64(c.PeakRSS)/(1<<20), 256)
+		}
+	})
+}
+
+// writeCertificate writes a self-signed certificate for the loopback address and its key, and returns a pool with it.
+func writeCertificate(chainPath, keyPath string) (*x509.CertPool, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		return nil, err
+	}
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
+	chain, roots := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), x509.NewCertPool()
+	roots.AppendCertsFromPEM(chain)
+	return roots, errors.Join(os.WriteFile(chainPath, chain, 0o600),
+		os.WriteFile(keyPath, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), 0o600))
+}
