@@ -61,17 +61,14 @@ func (c Caller) Principal() (Principal, error) {
 	return Principal{}, &Denial{Why: "the token is not known here: it was never added, or it was revoked", BadToken: true}
 }
 
-// Need is a permission that a request needs.
-type Need interface {
-	// Check returns why a principal lacks the permission on the queue or exchange with a name, or nil.
-	Check(who Principal, name string) error
-}
+// Need returns why a principal lacks a permission on the queue or exchange with a name, or nil.
+type Need func(who Principal, name string) error
 
 // May returns the error of Principal or of the need, unless the caller has the permission now.
-func (c Caller) May(n Need, name string) error {
+func (c Caller) May(need Need, name string) error {
 	who, err := c.Principal()
 	if err != nil {
 		return err
 	}
-	return n.Check(who, name)
+	return need(who, name)
 }

@@ -39,11 +39,11 @@ func (c *Call) Principal() (access.Principal, error) {
 }
 
 // May returns a *Refusal unless the caller has a permission now.
-func (c *Call) May(n Need, name string) error { return refuseDenial(c.Caller.May(n, name)) }
+func (c *Call) May(n Need, name string) error { return refuseDenial(c.Caller.May(n.Check, name)) }
 
 // Authorize is May for a request that has just arrived. It may wait for the registry.
 func (c *Call) Authorize(n Need, name string) error {
-	return refuseDenial(access.Authorize(c.Context(), c.Caller, n, name))
+	return refuseDenial(access.Authorize(c.Context(), c.Caller, n.Check, name))
 }
 
 // refuseDenial converts an *access.Denial into a *Refusal, and returns any other error as it is.
