@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/cluster"
 	"weida/internal/admin/status"
 	"weida/internal/host/certs"
+	"weida/internal/host/wait"
 )
 
 // HTTPSListener configures the port that serves the routes of Config.API with an ordinary certificate. Callers are
@@ -65,9 +66,7 @@ func (p *httpsPort) follow(ctx context.Context, log *slog.Logger, messaging func
 			log.Warn("the certificate of the https port needs attention", "detail", state.Problem)
 		}
 		logged = state.Problem
-		select {
-		case <-time.After(httpsPollEvery):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, httpsPollEvery) {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
+	"weida/internal/host/wait"
 )
 
 // revocationGrace is how long a change may take to answer once its caller has lost the permission. An admin that
@@ -69,12 +70,7 @@ func awaitRevocation(ctx context.Context, c *httpapi.Call, n httpapi.Need, grace
 	check := func(who access.Principal) error { return n.Check(who, c.Name) }
 	defer access.Watch(c.Caller, check, func(error) { lose() })()
 	<-allowed.Done()
-	select {
-	case <-time.After(grace):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Sleep(ctx, grace) && ctx.Err() == nil
 }
 
 // checkedBody is a request's body that withholds the bytes that arrive after a revocation.

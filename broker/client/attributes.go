@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -61,7 +60,7 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 		return a, p.c.requireRestore(ctx, p.queue, a.restored, p.o.Patience)
 	}
 	if a.delay > 0 || a.ttl > 0 {
-		err = p.c.requireUpgrade(ctx, p.queue, p.o.Patience)
+		err = p.c.requireVersion(ctx, p.queue, wire.DeliveryVersion, p.o.Patience)
 	}
 	return a, err
 }
@@ -101,18 +100,14 @@ func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 
 // requirePriority refuses a priority that the cluster does not have yet.
 func (p *Producer) requirePriority(ctx context.Context, priority uint8) error {
-	switch {
-	case priority <= wire.PriorityMax:
-		return p.c.requireMaintenance(ctx, p.queue, p.o.Patience)
-	case p.c.raisedLimits.Load():
-		return nil
+	if priority <= wire.PriorityMax {
+		return p.c.requireVersion(ctx, p.queue, wire.MaintenanceVersion, p.o.Patience)
 	}
 	err := p.c.requireVersion(ctx, p.queue, feature.RaisedLimits, p.o.Patience)
 	if hasCode(err, wire.NeedsUpgrade) {
 		return outOfRange("The priority is %d; it must be from 0 to %d below cluster version %d", priority,
 			wire.PriorityMax, feature.RaisedLimits)
 	}
-	p.c.raisedLimits.Store(err == nil)
 	return err
 }
 
@@ -121,28 +116,16 @@ func (p *Producer) requireGroup(ctx context.Context, name string) error {
 	if err := wire.CheckGroupLength(len(name)); err != nil {
 		return err
 	}
-	if p.c.messageGroups.Load() {
-		return nil
-	}
-	err := p.c.requireVersion(ctx, p.queue, feature.MessageGroups, p.o.Patience)
-	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.NeedsUpgrade {
-		return &wire.Error{Code: e.Code, Detail: "The message has a group. " + e.Detail}
-	}
-	p.c.messageGroups.Store(err == nil)
-	return err
+	return p.c.requireFor(ctx, "a group", p.queue, feature.MessageGroups, p.o.Patience)
 }
 
 // requireLargeHeaders refuses headers of a size unless every node knows large ones. An older node would end the stream.
 func (c *Client) requireLargeHeaders(ctx context.Context, queue string, size int, patience time.Duration) error {
-	if c.largeHeaders.Load() {
-		return nil
-	}
 	err := c.requireVersion(ctx, queue, feature.LargeHeaders, patience)
 	if hasCode(err, wire.NeedsUpgrade) {
 		return &wire.Error{Code: wire.HeadersTooLarge, Detail: fmt.Sprintf(
 			"They have %d bytes; the limit is %d below cluster version %d", size, wire.HeaderBytesMax, feature.LargeHeaders)}
 	}
-	c.largeHeaders.Store(err == nil)
 	return err
 }
 
@@ -181,7 +164,7 @@ func (c *Client) requireRestore(ctx context.Context, queue string, r *wire.Resto
 	if max(r.Age, r.Attempts) > wire.InstanceMax || len(r.Dead) > wire.IDMax {
 		return outOfRange("The age, the attempts or the reason of a restored message is out of range")
 	}
-	return c.requireMaintenance(ctx, queue, patience)
+	return c.requireVersion(ctx, queue, wire.MaintenanceVersion, patience)
 }
 
 // requireKeys refuses an invalid idempotency key, and a cluster that does not know keys.
@@ -189,22 +172,7 @@ func (c *Client) requireKeys(ctx context.Context, queue, key string, patience ti
 	if err := wire.CheckIdempotencyKey(key); err != nil {
 		return err
 	}
-	err := c.requireMaintenance(ctx, queue, patience)
-	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.NeedsUpgrade {
-		return &wire.Error{Code: e.Code, Detail: "The message has an idempotency key. " + e.Detail}
-	}
-	return err
-}
-
-func (c *Client) requireMaintenance(ctx context.Context, queue string, patience time.Duration) error {
-	if c.maintenance.Load() {
-		return nil
-	}
-	err := c.requireVersion(ctx, queue, wire.MaintenanceVersion, patience)
-	if err == nil {
-		c.maintenance.Store(true)
-	}
-	return err
+	return c.requireFor(ctx, "an idempotency key", queue, wire.MaintenanceVersion, patience)
 }
 
 const (

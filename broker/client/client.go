@@ -46,23 +46,19 @@ type Options struct {
 // ended is replaced when it is next needed. The producers and consumers of a connection share one stream if the node
 // allows that.
 type Client struct {
-	o           Options
-	srv         srvOrder
-	ctx         context.Context // ends with Close
-	cancel      context.CancelFunc
-	open        sync.WaitGroup  // connections that have not ended
-	windows     *channel.Budget // of all channels
-	shared      sharedProducers // of Publish
-	upgraded    atomic.Bool     // the cluster has reached wire.DeliveryVersion
-	maintenance atomic.Bool     // the cluster has reached wire.MaintenanceVersion
+	o       Options
+	srv     srvOrder
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+	open    sync.WaitGroup  // connections that have not ended
+	windows *channel.Budget // of all channels
+	shared  sharedProducers // of Publish
 
-	largeHeaders  atomic.Bool  // the cluster has reached feature.LargeHeaders
-	raisedLimits  atomic.Bool  // likewise, feature.RaisedLimits
-	messageGroups atomic.Bool  // likewise, feature.MessageGroups
-	settleErrors  knownVersion // feature.HandlerErrors
-	settlePolls   knownVersion // feature.PollsInSettles
-	absent        absences
-	leaders       leaderHints
+	version        atomic.Uint64                  // the highest cluster version that a node has confirmed
+	refusedVersion atomic.Pointer[versionRefusal] // the latest; nil if there was none
+
+	absent  absences
+	leaders leaderHints
 
 	mu        sync.Mutex
 	home      *link                                  // guarded by mu; used for queues with no known leader; may be nil

@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/internal/liveness"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // A node that does not answer may be dead, or only slow. The client therefore asks another node, the witness. If the
@@ -58,7 +59,7 @@ func (c *Client) confirmDown(ctx context.Context, silent *link) bool {
 				return true
 			}
 		}
-		if !sleep(ctx, witnessPause) {
+		if !wait.Sleep(ctx, witnessPause) {
 			return false
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // failureText returns what a settle can carry of a handler's error. That is nothing in an older cluster.
 func (c *Client) failureText(ctx context.Context, queue, text string) string {
-	if text == "" || !c.hasVersion(ctx, queue, &c.settleErrors, feature.HandlerErrors) {
+	if text == "" || !c.hasVersion(ctx, queue, feature.HandlerErrors) {
 		return ""
 	}
 	const more = "…"

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 )
 
 // ReceiveOptions configure Receive. The zero value takes one message if one is ready.
@@ -70,7 +71,7 @@ func (c *Client) Receive(ctx context.Context, queue string, o ReceiveOptions) it
 			// A poll that loses its leader goes on at the next one.
 			moved := p.link != nil && len(p.seen) == 0 && ctx.Err() == nil && leaderMoving(err) &&
 				(round == 0 || time.Now().Before(end))
-			if !moved || !sleep(ctx, backoff(round, c.o.Jitter())) {
+			if !moved || !wait.Sleep(ctx, backoff(round, c.o.Jitter())) {
 				yield(nil, err)
 				return
 			}
@@ -213,7 +214,7 @@ func (c *Client) Settle(ctx context.Context, queue string, settlements []Settlem
 	codes, first := c.settleOnce(ctx, queue, settlements)
 	err := first
 	for round := 0; codes != nil && leaderMoving(err) && round < settleRepeats; round++ {
-		if !sleep(ctx, backoff(round, c.o.Jitter())) {
+		if !wait.Sleep(ctx, backoff(round, c.o.Jitter())) {
 			break
 		}
 		err = c.repeatSettles(ctx, queue, settlements, codes)
@@ -259,7 +260,7 @@ func (c *Client) settleOnce(ctx context.Context, queue string, settlements []Set
 	}
 	frames := make(map[uint64][]byte) // by the uid in the receipt
 	namesPolls := slices.ContainsFunc(settlements, func(s Settlement) bool { return s.Poll != 0 }) &&
-		c.hasVersion(ctx, queue, &c.settlePolls, feature.PollsInSettles)
+		c.hasVersion(ctx, queue, feature.PollsInSettles)
 	for _, s := range settlements {
 		f, err := s.frame()
 		if err != nil {

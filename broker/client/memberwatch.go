@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // A client with Options.Members asks each node that it connects to for the members, and keeps that stream open for
@@ -73,7 +74,7 @@ func (c *Client) stayConnected() {
 				pause = idleRedialMin
 			}
 		}
-		if !sleep(c.ctx, pause/2+time.Duration(c.o.Jitter()*float64(pause/2))) {
+		if !wait.Sleep(c.ctx, pause/2+time.Duration(c.o.Jitter()*float64(pause/2))) {
 			return
 		}
 		c.redial(min(pause, leaderTry))
@@ -111,16 +112,4 @@ func (c *Client) otherKey(addr string, err error) error {
 		return &endpoint.UnreachableError{Addr: addr, Err: err}
 	}
 	return err
-}
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

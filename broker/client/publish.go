@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // PublishError reports a call of Client.Publish whose outcome is not ok.
@@ -131,7 +132,7 @@ func (c *Client) publish(ctx context.Context, to destination, m Message, doubt *
 
 // pause waits after a failed round of a publish, and reports whether to make another. The second is immediate.
 func (c *Client) pause(ctx context.Context, began time.Time, round int) bool {
-	if round > 0 && (time.Since(began) >= defaultTimeout || !sleep(ctx, backoff(round-1, c.o.Jitter()))) {
+	if round > 0 && (time.Since(began) >= defaultTimeout || !wait.Sleep(ctx, backoff(round-1, c.o.Jitter()))) {
 		return false
 	}
 	return ctx.Err() == nil

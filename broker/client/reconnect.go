@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
 
@@ -245,11 +246,6 @@ func (c *Client) openElsewhere(
 		}
 		moves = false
 		clear(asked)
-		t := time.NewTimer(backoff(round, c.o.Jitter()))
-		select {
-		case <-t.C:
-		case <-within.Done():
-			t.Stop()
-		}
+		wait.Sleep(within, backoff(round, c.o.Jitter()))
 	}
 }

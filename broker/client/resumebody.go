@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // A large body has a stream of its own, which ends with the consumer's stream. The delivery stays open if the consumer
@@ -30,7 +31,7 @@ func (k *Consumer) continueBody(d *Delivery, n int64, cause error) *largeBody {
 			return body
 		}
 		if errors.Is(err, errMessageGone) || isDamaged(err) || hasCode(err, wire.NotAllowed, wire.UnknownQueue) ||
-			!sleep(ctx, backoff(round, k.c.o.Jitter())) {
+			!wait.Sleep(ctx, backoff(round, k.c.o.Jitter())) {
 			break
 		}
 	}

@@ -82,7 +82,7 @@ func (k *Consumer) checkDuration(ctx context.Context, what string, d time.Durati
 	if err != nil {
 		return 0, err
 	}
-	return ms, k.c.requireUpgrade(ctx, k.queue, k.o.Patience)
+	return ms, k.c.requireVersion(ctx, k.queue, wire.DeliveryVersion, k.o.Patience)
 }
 
 // streamGone returns the error for a delivery whose stream has ended.
@@ -152,7 +152,7 @@ func (k *Consumer) setPolicy(f *wire.Policy) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.policy = *f
-	k.c.upgraded.Store(true) // an older cluster has no policies
+	k.c.noteVersion(wire.DeliveryVersion) // an older cluster has no policies
 	k.changed.Broadcast()
 }
 

@@ -13,7 +13,8 @@ func (p *Producer) share(ctx context.Context, patience time.Duration) error {
 		return &wire.Error{Code: wire.BadSequence, Detail: "A shared producer needs an ID"}
 	}
 	p.instance = wire.SharedInstance
-	return p.c.requireUpgrade(ctx, p.queue, patience) // an older leader would end the other producers
+	// An older leader would end the other producers.
+	return p.c.requireVersion(ctx, p.queue, wire.DeliveryVersion, patience)
 }
 
 // restartWindow waits, with mu held, until every message has its result. The next one may then have any sequence.

@@ -2,11 +2,12 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // A node ends a stream at a frame that it does not know, with wire.Malformed. That is harmless for a first frame.
@@ -16,27 +17,22 @@ func olderNode() *wire.Error {
 	return &wire.Error{Code: wire.NeedsUpgrade, Detail: "The node runs an older release"}
 }
 
-// requireUpgrade returns wire.NeedsUpgrade unless the cluster has reached wire.DeliveryVersion. If no node answers, it
-// keeps asking for patience.
-func (c *Client) requireUpgrade(ctx context.Context, queue string, patience time.Duration) error {
-	if c.upgraded.Load() {
+// requireVersion returns wire.NeedsUpgrade unless the cluster has reached a version, from wire.DeliveryVersion on. If
+// no node answers, it keeps asking for patience. A cluster's version never falls, so the client remembers a success.
+func (c *Client) requireVersion(ctx context.Context, queue string, version uint64, patience time.Duration) error {
+	if c.version.Load() >= version {
 		return nil
 	}
-	return c.requireVersion(ctx, queue, wire.DeliveryVersion, patience)
-}
-
-// requireVersion is requireUpgrade for any version from wire.DeliveryVersion on. It always asks.
-func (c *Client) requireVersion(ctx context.Context, queue string, version uint64, patience time.Duration) error {
 	began := time.Now()
 	for round := 0; ; round++ {
 		err := c.do(ctx, queue, true, func(l *link) error { return l.askVersion(ctx, version) })
 		if err == nil {
-			c.upgraded.Store(true)
+			c.noteVersion(version)
 		}
 		if err == nil || !retryable(err) || time.Since(began) >= patience {
 			return err
 		}
-		if !sleep(ctx, backoff(round, c.o.Jitter())) {
+		if !wait.Sleep(ctx, backoff(round, c.o.Jitter())) {
 			return ctx.Err()
 		}
 	}
@@ -49,26 +45,42 @@ const (
 	versionPause = time.Minute
 )
 
-// knownVersion is what the client has learned about one cluster version.
-type knownVersion struct {
-	reached atomic.Bool
-	refused atomic.Pointer[time.Time] // when the cluster was last found below it; nil if it never was
+func (c *Client) noteVersion(version uint64) {
+	for known := c.version.Load(); known < version && !c.version.CompareAndSwap(known, version); {
+		known = c.version.Load()
+	}
 }
 
 // hasVersion reports whether the cluster is known to have reached a version. It is for what a request can do without.
-func (c *Client) hasVersion(ctx context.Context, queue string, known *knownVersion, version uint64) bool {
-	if refused := known.refused.Load(); known.reached.Load() || refused != nil && time.Since(*refused) < versionPause {
-		return known.reached.Load()
+func (c *Client) hasVersion(ctx context.Context, queue string, version uint64) bool {
+	if c.version.Load() >= version {
+		return true
+	}
+	if r := c.refusedVersion.Load(); r != nil && r.version <= version && time.Since(r.at) < versionPause {
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, versionWait)
 	defer cancel()
-	switch err := c.requireVersion(ctx, queue, version, 0); {
-	case err == nil:
-		known.reached.Store(true)
-	case hasCode(err, wire.NeedsUpgrade):
-		known.refused.Store(new(time.Now()))
+	err := c.requireVersion(ctx, queue, version, 0)
+	if hasCode(err, wire.NeedsUpgrade) {
+		c.refusedVersion.Store(&versionRefusal{version, time.Now()})
 	}
-	return known.reached.Load()
+	return err == nil
+}
+
+// versionRefusal says when the cluster was found below a version.
+type versionRefusal struct {
+	version uint64
+	at      time.Time
+}
+
+// requireFor is requireVersion for a message that has something, which the error names.
+func (c *Client) requireFor(ctx context.Context, has, queue string, version uint64, patience time.Duration) error {
+	err := c.requireVersion(ctx, queue, version, patience)
+	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.NeedsUpgrade {
+		return &wire.Error{Code: e.Code, Detail: "The message has " + has + ". " + e.Detail}
+	}
+	return err
 }
 
 func (l *link) askVersion(ctx context.Context, version uint64) error {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // Job is a message that Work gives to its handler.
@@ -114,7 +115,7 @@ func (c *Client) WorkWith(ctx context.Context, queue string, o WorkOptions, hand
 		case !started || isDamaged(err) || !retryable(err) && !leaderLost(err):
 			return err
 		}
-		if !sleep(ctx, backoff(round, c.o.Jitter())) {
+		if !wait.Sleep(ctx, backoff(round, c.o.Jitter())) {
 			return ctx.Err()
 		}
 	}

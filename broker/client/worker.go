@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // releasingMax limits the failed messages that wait for their release. Work then takes no further message.
@@ -164,7 +165,7 @@ func (w *worker) settle(d *Delivery, result error) error {
 	}
 	w.releases.Go(func() {
 		defer func() { <-w.releasing }()
-		if open := w.consumer.ctx; sleep(open, pause) {
+		if open := w.consumer.ctx; wait.Sleep(open, pause) {
 			// This fails only if the consumer has lost the delivery, which releases the message too.
 			_ = d.settle(open, wire.Release, 0, failure)
 		}
@@ -180,7 +181,7 @@ func (w *worker) keepOpen(ctx context.Context, d *Delivery) {
 		ctx, cancel = context.WithTimeout(ctx, w.o.ExtendLimit)
 		defer cancel()
 	}
-	for timeout := w.consumer.awaitAckTimeout(ctx); timeout > 0 && sleep(ctx, timeout/3); {
+	for timeout := w.consumer.awaitAckTimeout(ctx); timeout > 0 && wait.Sleep(ctx, timeout/3); {
 		timeout = cmp.Or(duration(w.consumer.currentPolicy().AckTimeout), timeout)
 		if d.extendedFor() < timeout && d.Extend(ctx, timeout) != nil {
 			return
@@ -192,7 +193,7 @@ func (w *worker) keepOpen(ctx context.Context, d *Delivery) {
 func outlasting(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		sleep(later, d)
+		wait.Sleep(later, d)
 		cancel()
 	})
 	return later, func() {

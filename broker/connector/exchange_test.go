@@ -17,6 +17,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -323,7 +324,7 @@ func TestExchangeSourceRemembersItsTopicAndIsRemovedWithItsProducers(t *testing.
 		r.Until("the producers are gone", func() bool {
 			r.MakeExchange("any", "fanout") // a deletion starts a sweep
 			r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "any"})
-			connector.Pause(r.Ctx, 100*time.Millisecond)
+			wait.Sleep(r.Ctx, 100*time.Millisecond)
 			list, err := api.Users(r.Ctx, "a", status.Producers)
 			return err == nil && len(list) == 0
 		})

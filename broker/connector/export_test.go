@@ -17,9 +17,6 @@ func PathOf(c Connector) (string, error) {
 // Word is the one word of a code.
 var Word = word
 
-// Pause is pause.
-var Pause = pause
-
 // RoutedProducerID is the id with which a source publishes messages without positions to an exchange.
 func RoutedProducerID(c Connector) string {
 	r := c.(*remote)

@@ -12,6 +12,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
@@ -97,7 +98,7 @@ func TestRemoteSinkBoundsTheBytesInFlight(t *testing.T) {
 		m.onSend = holdAll
 		u := r.run(r.through(m, memorySpec("sink", "duplicates")))
 		u.untilTrue("sent", m.holds(1))
-		if connector.Pause(r.Ctx, 50*time.Millisecond); m.holds(2)() {
+		if wait.Sleep(r.Ctx, 50*time.Millisecond); m.holds(2)() {
 			t.Error("a message was sent beyond 16 MiB")
 		}
 		m.release()
@@ -176,7 +177,7 @@ func TestRemoteSinkSendsOnceDespiteAnAckTimeout(t *testing.T) {
 		m.onSend = holdAll
 		u := r.run(r.through(m, memorySpec("sink", "duplicates")))
 		u.untilTrue("sent", m.holds(2))
-		connector.Pause(r.Ctx, 1500*time.Millisecond)
+		wait.Sleep(r.Ctx, 1500*time.Millisecond)
 		m.release()
 		u.untilMoved(2)
 		u.stop()

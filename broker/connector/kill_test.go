@@ -14,6 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/internal/host/wait"
 	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
 )
@@ -40,7 +41,7 @@ func TestErrand(t *testing.T) {
 	go func() {
 		for t.Context().Err() == nil {
 			fmt.Println(c.Status().Messages)
-			connector.Pause(t.Context(), time.Millisecond)
+			wait.Sleep(t.Context(), time.Millisecond)
 		}
 	}()
 	must(t, c.Run(t.Context()))

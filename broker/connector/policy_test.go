@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/host/wait"
 	"weida/internal/testbed/virtual"
 )
 
@@ -73,7 +74,7 @@ func TestSinkWithFlushesBeyondTheAckTimeout(t *testing.T) {
 		o.Files = slowDisk{fsync.OS(), func() {
 			before := r.Live("q").TimedOut
 			for r.Live("q").Unsettled > 0 && r.Live("q").TimedOut == before && r.Ctx.Err() == nil {
-				connector.Pause(r.Ctx, time.Millisecond)
+				wait.Sleep(r.Ctx, time.Millisecond)
 			}
 		}}
 		u := r.run(o)

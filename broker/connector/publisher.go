@@ -12,6 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 	"weida/internal/rabbitspec/header"
 )
@@ -46,7 +47,7 @@ func (s *importer) publish(ctx context.Context) error {
 		if n > 0 || !isInterruption(err) { // a new leader is usually there at once
 			s.c.reportError(err)
 		}
-		if pause(ctx, s.c.backoff(n)); ctx.Err() != nil {
+		if wait.Sleep(ctx, s.c.backoff(n)); ctx.Err() != nil {
 			return ctx.Err()
 		}
 		s.c.update(func(now *Status) { now.Attempts++ })

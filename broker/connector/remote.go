@@ -14,6 +14,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/internal/host/slowlock"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -190,7 +191,7 @@ func (c *remote) probe(ctx context.Context, conn connection) error {
 	if !ok {
 		<-ctx.Done()
 	}
-	for pause(ctx, c.o.Probe); ctx.Err() == nil; pause(ctx, c.o.Probe) {
+	for wait.Sleep(ctx, c.o.Probe); ctx.Err() == nil; wait.Sleep(ctx, c.o.Probe) {
 		call, cancel := context.WithTimeout(ctx, callTimeout)
 		g, err := p.Probe(call)
 		cancel()
@@ -275,7 +276,7 @@ func (s signal) wait(ctx context.Context) bool {
 func linger(ctx context.Context) (context.Context, context.CancelFunc) {
 	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		pause(late, drainTimeout)
+		wait.Sleep(late, drainTimeout)
 		cancel()
 	})
 	return late, func() { stop(); cancel() }

@@ -13,6 +13,7 @@ import (
 	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/testbed/inprocess"
 )
 
@@ -103,7 +104,7 @@ func (u *run) until(what string, ok func(connector.Status) bool) connector.Statu
 		if u.r.Ctx.Err() != nil {
 			u.r.T.Fatalf("never %s: %+v", what, s)
 		}
-		connector.Pause(u.r.Ctx, time.Millisecond)
+		wait.Sleep(u.r.Ctx, time.Millisecond)
 	}
 }
 

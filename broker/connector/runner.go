@@ -11,6 +11,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // runner is the retry loop and the status, which all protocols share.
@@ -82,7 +83,7 @@ func (c *runner) run(ctx context.Context, attempt func(context.Context) error) e
 		if known, ok := errors.AsType[*driver.Error](err); ok && known.Final {
 			<-ctx.Done()
 		}
-		pause(ctx, c.backoff(n))
+		wait.Sleep(ctx, c.backoff(n))
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -93,15 +94,6 @@ func (c *runner) run(ctx context.Context, attempt func(context.Context) error) e
 func (c *runner) backoff(n int) time.Duration {
 	most := min(backoffFirst<<min(n, 16), c.o.BackoffMax)
 	return most/2 + time.Duration(c.o.Jitter()*float64(most/2))
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 func (c *runner) update(change func(*Status)) {

@@ -11,6 +11,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -309,7 +310,7 @@ func (s *source) save() error {
 // first.
 func (s *source) awaitGrowth(ctx context.Context) error {
 	for {
-		pause(ctx, s.c.o.Poll)
+		wait.Sleep(ctx, s.c.o.Poll)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"weida/internal/host/wait"
 )
 
 // retryThreshold is how many connections may start within a second before clients must prove their addresses.
@@ -54,18 +56,12 @@ func (t *handshakePacer) take(ctx context.Context) {
 	if t.next.Before(now) {
 		t.next = now
 	}
-	wait := t.next.Sub(now)
-	if wait < handshakeWait {
+	delay := t.next.Sub(now)
+	if delay < handshakeWait {
 		t.next = t.next.Add(handshakePace)
 	}
 	t.mu.Unlock()
-	if wait <= 0 {
-		return
-	}
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-	}
+	wait.Sleep(ctx, delay)
 }
 
 // penalize records a failed handshake.

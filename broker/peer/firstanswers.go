@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 // Only a peer that has a link to the original can tell a copy from a restart. A peer without one would accept the copy,
@@ -46,9 +48,7 @@ func (k *link) awaitFirstAnswers() error {
 	k.noteAnswer(nil)
 	l := k.links
 	for l.o.Incarnation > 1 && l.awaitsAnswer() { // nothing can be a copy at the node's first start
-		select {
-		case <-time.After(firstAnswersPoll):
-		case <-k.ctx.Done():
+		if !wait.Sleep(k.ctx, firstAnswersPoll) {
 			return k.ctx.Err()
 		}
 	}

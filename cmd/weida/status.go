@@ -20,6 +20,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 )
 
 func newStatus() *cobra.Command {
@@ -153,9 +154,7 @@ func (s *statusCommand) watch(ctx context.Context) error {
 				return err
 			}
 		}
-		select {
-		case <-time.After(adminclient.PollLast):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, adminclient.PollLast) {
 			return nil
 		}
 	}

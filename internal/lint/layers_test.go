@@ -50,6 +50,7 @@ var layerTable = []layer{
 	{"internal/host/cgroup", "fsync", "", system},
 	{"internal/cluster/clocks", "", "", system},
 	{"internal/host/slowlock", "", "", system},
+	{"internal/host/wait", "", "", system},
 	{"internal/host/socket", "", "", "os log"},
 	{"internal/host/asynclog", "internal/host/asynclog", "", "os net syscall"},
 
@@ -255,9 +256,10 @@ func (l layer) violation(p string) string {
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
 			return "only the command links the client libraries of other brokers"
 		}
-		// These have only a table or a mutex. Whoever may know the codes may know their causes.
-		open := within(own, "internal/cluster/feature internal/cluster/policyfield internal/host/slowlock "+
-			"internal/cluster/clocks") ||
+		// These have only a table, a mutex or a timer. Whoever may know the codes may know their causes.
+		open := own == "internal/host/wait" ||
+			within(own, "internal/cluster/feature internal/cluster/policyfield internal/host/slowlock "+
+				"internal/cluster/clocks") ||
 			own == "internal/protocol/retry" && within("broker/wire", l.own)
 		if !within(own, l.own) && !open {
 			return "not a lower layer"

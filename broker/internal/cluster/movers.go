@@ -8,6 +8,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // moverLinger is how long a mover that has nothing to do keeps its goroutine and its producer.
@@ -153,9 +154,7 @@ func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req engine.Redri
 			res.Code, res.Detail = wire.LedElsewhere, ""
 			return res
 		}
-		select {
-		case <-time.After(redriveRetry):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, redriveRetry) {
 			return res
 		}
 	}

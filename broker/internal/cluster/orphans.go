@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/registry"
 	"weida/broker/queue"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/copies"
 )
 
@@ -54,9 +55,7 @@ func (o orphans) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		select {
-		case <-time.After(sweepPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, sweepPause) {
 			return
 		}
 	}

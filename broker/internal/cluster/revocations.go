@@ -9,6 +9,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/registry"
 	"weida/internal/host/slowlock"
+	"weida/internal/host/wait"
 )
 
 // revocationPause precedes each check. Meanwhile the streams of a revoked client end, and changes are gathered.
@@ -54,9 +55,7 @@ func (r *Revocations) Run(ctx context.Context, table *access.Table) {
 	}
 	changed := table.Changed()
 	for all := true; ; {
-		select {
-		case <-time.After(revocationPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, revocationPause) {
 			return
 		}
 		r.check(ctx, table, all)

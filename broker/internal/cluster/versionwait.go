@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -47,11 +48,9 @@ func (m *Manager) ReportVersion(ctx context.Context, version uint32) bool {
 	return m.versions.await(ctx, version, &m.versions.reports, reportWait)
 }
 
-func (k *versionKeeper) await(ctx context.Context, version uint32, w *versionWaiters, wait time.Duration) bool {
-	for k.version() < version && k.mayReach(version) && time.Now().Before(w.deadline(wait)) {
-		select {
-		case <-time.After(versionPoll):
-		case <-ctx.Done():
+func (k *versionKeeper) await(ctx context.Context, version uint32, w *versionWaiters, limit time.Duration) bool {
+	for k.version() < version && k.mayReach(version) && time.Now().Before(w.deadline(limit)) {
+		if !wait.Sleep(ctx, versionPoll) {
 			return false
 		}
 	}

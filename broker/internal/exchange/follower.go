@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 // routesAge is how long a node routes by its registry after it has compared that with the control leader's. It is less
@@ -55,7 +57,7 @@ func (f *follower) isSilent() bool {
 // ask catches up, however long that takes.
 func (f *follower) ask() {
 	began := time.Now()
-	for !f.catchUp(f.ctx) && pause(f.ctx) {
+	for !f.catchUp(f.ctx) && wait.Sleep(f.ctx, retryInterval) {
 		began = time.Now()
 	}
 	f.mu.Lock()
@@ -66,13 +68,3 @@ func (f *follower) ask() {
 
 // retryInterval is the time between two attempts to reach a leader.
 const retryInterval = 100 * time.Millisecond
-
-// pause waits for retryInterval. It returns false if ctx ends first.
-func pause(ctx context.Context) bool {
-	select {
-	case <-time.After(retryInterval):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -83,9 +84,7 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 		case t.closeIfUnused(t.idle):
 			end(errUnused)
 		}
-		select {
-		case <-time.After(min(left, interval)):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, min(left, interval)) {
 			return
 		}
 	}
@@ -102,7 +101,7 @@ func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
 		if why, ok := errors.AsType[*wire.Error](err); ok && ctx.Err() == nil && !isTransient(why) {
 			t.refuseWaiting(why)
 		} else {
-			pause(ctx)
+			wait.Sleep(ctx, retryInterval)
 		}
 		return
 	}
@@ -193,7 +192,7 @@ func (t *target) awaitQueue() {
 	ctx, cancel := context.WithCancel(t.router.ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for pause(ctx) && !t.closeIfUnused(unavailableTime) {
+		for wait.Sleep(ctx, retryInterval) && !t.closeIfUnused(unavailableTime) {
 		}
 		cancel()
 	})
@@ -203,7 +202,7 @@ func (t *target) awaitQueue() {
 			cancel()
 			_ = p.Close(ctx) // it has no messages
 		}
-		if why, ok := errors.AsType[*wire.Error](err); ok && !isTransient(why) || !pause(ctx) {
+		if why, ok := errors.AsType[*wire.Error](err); ok && !isTransient(why) || !wait.Sleep(ctx, retryInterval) {
 			break
 		}
 	}

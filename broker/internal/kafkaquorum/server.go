@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 )
 
 // Limits of the port.
@@ -120,10 +121,7 @@ func (s *Server) accept() {
 				s.o.Log.Warn("the Kafka listener cannot accept connections; it keeps trying", "err", err)
 			}
 			failing = true
-			select {
-			case <-s.ctx.Done():
-			case <-time.After(acceptPause):
-			}
+			wait.Sleep(s.ctx, acceptPause)
 			continue
 		}
 		failing = false

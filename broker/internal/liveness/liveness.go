@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"weida/internal/host/wait"
 )
 
 // Conn is a QUIC connection. quic-go counts a packet as received only after it has authenticated the packet.
@@ -32,16 +34,16 @@ const (
 // Silent calls probe, and reports whether no packet then arrives on any of the connections in time. probe sends
 // something that must be acknowledged, and returns false if it cannot. Silent returns false if ctx ends.
 func Silent(ctx context.Context, probe func() bool, conns ...Conn) bool {
-	before, wait := received(conns), waitMin
+	before, pause := received(conns), waitMin
 	for _, c := range conns {
-		wait = max(wait, waitRoundTrips*c.ConnectionStats().SmoothedRTT)
+		pause = max(pause, waitRoundTrips*c.ConnectionStats().SmoothedRTT)
 	}
 	if !probe() {
 		return false
 	}
-	for step, counted := wait/steps, 0; counted < steps; {
+	for step, counted := pause/steps, 0; counted < steps; {
 		began := time.Now()
-		if !sleep(ctx, step) || received(conns) != before {
+		if !wait.Sleep(ctx, step) || received(conns) != before {
 			return false
 		}
 		if time.Since(began) <= step+stepLateMax {
@@ -56,7 +58,7 @@ func Silent(ctx context.Context, probe func() bool, conns ...Conn) bool {
 func AwaitStall(ctx context.Context, c Conn) (stalled context.Context, cancel context.CancelFunc) {
 	last := c.ConnectionStats()
 	unchanged := func() bool { return c.ConnectionStats().PacketsReceived == last.PacketsReceived }
-	for sleep(ctx, stallCheck) {
+	for wait.Sleep(ctx, stallCheck) {
 		// One packet may be a delayed acknowledgement, which gets no answer. QUIC repeats any other.
 		if now := c.ConnectionStats(); now.PacketsReceived != last.PacketsReceived {
 			last = now
@@ -67,7 +69,7 @@ func AwaitStall(ctx context.Context, c Conn) (stalled context.Context, cancel co
 	stalled, cancel = context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for unchanged() && sleep(stalled, waitMin/steps) {
+		for unchanged() && wait.Sleep(stalled, waitMin/steps) {
 		}
 	}()
 	return stalled, cancel
@@ -78,14 +80,4 @@ func received(conns []Conn) (packets uint64) {
 		packets += c.ConnectionStats().PacketsReceived
 	}
 	return packets
-}
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

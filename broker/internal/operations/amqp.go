@@ -2,10 +2,19 @@ package operations
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/internal/amqp"
+	declarer "weida/broker/internal/declare"
+	"weida/broker/peer"
+	"weida/broker/wire"
 	"weida/internal/admin/status"
+	"weida/internal/protocol/retry"
+	"weida/raftstore"
 )
 
 // amqpAskTimeout limits the wait for a member's list of AMQP connections or consumers.
@@ -31,3 +40,99 @@ func (o *Node) AMQP(ctx context.Context, q status.AMQPQuery) []status.AMQPAnswer
 		return a
 	})
 }
+
+// countRequest asks a queue's leader for the counts that the AMQP listener reports.
+type countRequest struct {
+	Keep bool `json:"keep"` // the request is a use of the queue, which postpones the end of its lifetime
+}
+
+var count = declareOnLeader(leaderCall[countRequest, declarer.Counts]{
+	name: "count", version: control.MaintenanceVersion, what: "Counting messages", serve: ledQueue.count,
+})
+
+// CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica.
+func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (declarer.Counts, error) {
+	local, _ := o.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
+	counts, err := count.onLeader(ctx, o, k.Metadata.UID, countRequest{Keep: keep})
+	if err != nil && local != nil {
+		return countsOf(local), err
+	}
+	return counts, err
+}
+
+func (l ledQueue) count(ctx context.Context, r countRequest) (declarer.Counts, *wire.Error) {
+	if !r.Keep {
+		// A deletion may depend on the counts, so they must not be those of a former leader.
+		if err := l.confirmLeadership(ctx); err != nil {
+			return declarer.Counts{}, err
+		}
+		return countsOf(l.q), nil
+	}
+	err := l.q.Keep(ctx)
+	if retry.Is(err, retry.LeaderMoved) {
+		err = notLeading()
+	}
+	return countsOf(l.q), err
+}
+
+func countsOf(q *engine.Queue) declarer.Counts {
+	messages := q.Counts()
+	return declarer.Counts{Ready: messages.Ready, Present: messages.Present(), Consumers: q.Consumers()}
+}
+
+// ownerAnswerWait is how long each node has to answer.
+const ownerAnswerWait = time.Second
+
+// OwnerState reports whether the connection that owns an exclusive queue can still exist.
+func (o *Node) OwnerState(ctx context.Context, owner control.Exclusive) amqp.OwnerState {
+	var node control.Node
+	if o.registry.Read(func(s *control.State) { node, _ = s.Node(owner.Node) }); node.Number() == 0 ||
+		node.Status.Incarnation > owner.Incarnation {
+		return amqp.OwnerGone
+	}
+	if node.Number() == o.number() || o.reaches(node.Number()) {
+		ctx, cancel := context.WithTimeout(ctx, ownerAnswerWait)
+		defer cancel()
+		return ownerStateOf(askOwner.on(ctx, o, node.Number(), owner))
+	}
+	if o.mostCannotReach(ctx, node.Number()) {
+		return amqp.OwnerGone
+	}
+	return amqp.OwnerUnknown
+}
+
+var askOwner = nodeFunc("owner", 0, func(o *Node, _ context.Context, owner control.Exclusive) (amqp.OwnerState, error) {
+	return o.Ports.AMQP.Load().OwnerState(owner), nil
+})
+
+// ownerStateOf interprets the result of askOwner.
+func ownerStateOf(answer amqp.OwnerState, err error) amqp.OwnerState {
+	if _, refused := errors.AsType[*peer.StreamRefusedError](err); refused {
+		return amqp.OwnerConnected // an older node does not know the question
+	}
+	if err != nil { // the call can fail before the link is reported as down
+		return amqp.OwnerUnknown
+	}
+	return answer
+}
+
+// mostCannotReach reports whether a majority of the members has lost its link to a node.
+func (o *Node) mostCannotReach(ctx context.Context, node uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, ownerAnswerWait)
+	defer cancel()
+	var lost atomic.Int64
+	members := askAll(o.Nodes(), func(member *control.Node) none {
+		if member.Number() == node {
+			return none{}
+		}
+		if isLost, _ := hasLostLink.on(ctx, o, member.Number(), node); isLost {
+			lost.Add(1)
+		}
+		return none{}
+	})
+	return 2*int(lost.Load()) > len(members)
+}
+
+var hasLostLink = nodeFunc("link", 0, func(o *Node, _ context.Context, node uint64) (bool, error) {
+	return o.cluster.Peers != nil && o.cluster.Peers.LinkLost(raftstore.NodeID(node)), nil
+})

@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/peer"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -72,7 +73,7 @@ func (c leaderCall[Q, A]) onLeader(ctx context.Context, o *Node, uid uint64, r Q
 				return zero, err
 			}
 		}
-		if time.Now().After(giveUp) || !pause(ctx, registry.RetryInterval) {
+		if time.Now().After(giveUp) || !wait.Sleep(ctx, registry.RetryInterval) {
 			return zero, notLeading()
 		}
 	}
@@ -102,16 +103,6 @@ func notLeading() *wire.Error {
 
 func queueDeleted() *wire.Error {
 	return &wire.Error{Code: wire.NoSuchResource, Detail: "The queue was deleted"}
-}
-
-// pause returns false if ctx ends before the time has passed.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // leaderCandidates returns the numbers of the nodes that may lead a queue, the likeliest first.

@@ -13,7 +13,9 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
+	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
 
@@ -60,7 +62,7 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 		case time.Since(progress) > 2*registry.LeaderTimeout && ctx.Err() == nil:
 			return res, &wire.Error{Code: wire.NoQuorum, Detail: "No node that answers leads the queue"}
 		default:
-			pause(ctx, registry.RetryInterval)
+			wait.Sleep(ctx, registry.RetryInterval)
 		}
 	}
 	return res, o.checkRoom(ctx, &res, bytes)
@@ -167,4 +169,31 @@ func (o *Node) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRe
 		return engine.RedriveResult{Code: wire.LedElsewhere}
 	}
 	return o.cluster.Movers.Redrive(ctx, q, req)
+}
+
+// holdRequest asks a queue's leader to set the end of a hold on the queue's moves. It is safe to repeat.
+type holdRequest struct {
+	ID  uint64        `json:"id"`
+	For time.Duration `json:"for"` // 0 ends the hold
+}
+
+var hold = declareOnLeader(leaderCall[holdRequest, uint64]{
+	name: "hold", version: control.MaintenanceVersion, what: "Holding dead letters", serve: ledQueue.holdMoves,
+})
+
+// HoldMoves implements httpapi.Operations.
+func (o *Node) HoldMoves(ctx context.Context, uid, id uint64, d time.Duration) (moved uint64, _ error) {
+	return hold.onLeader(ctx, o, uid, holdRequest{ID: id, For: d})
+}
+
+// holdMoves returns how many messages have left the queue by a move.
+func (l ledQueue) holdMoves(ctx context.Context, r holdRequest) (moved uint64, _ *wire.Error) {
+	e, err := l.ask(ctx, queue.Command{Kind: queue.HoldMoves, Token: r.ID, Delay: uint64(r.For.Milliseconds())})
+	switch {
+	case err == nil:
+		return e.Count, nil
+	case retry.Is(err, retry.LeaderMoved):
+		return 0, notLeading()
+	}
+	return 0, &wire.Error{Code: wire.MutationIndeterminate, Detail: causeOf(err)}
 }

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp"
+	"weida/internal/host/wait"
 )
 
 // This file moves the clients off a node that is being removed, while the other nodes still take it for a member.
@@ -72,7 +73,7 @@ func (o *Node) closeAMQPOf(ctx context.Context, node uint64) {
 	ctx, cancel := context.WithTimeout(ctx, clientDrainTimeout)
 	defer cancel()
 	for {
-		if _, err := closeAMQP.on(ctx, o, node, none{}); err == nil || !pause(ctx, clientDrainRetry) {
+		if _, err := closeAMQP.on(ctx, o, node, none{}); err == nil || !wait.Sleep(ctx, clientDrainRetry) {
 			return
 		}
 	}

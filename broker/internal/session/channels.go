@@ -9,6 +9,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // channelStream admits the one stream of a connection that may carry channels. The zero value is ready.
@@ -34,7 +35,7 @@ func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *w
 			if noops++; noops%noopFrames == 0 {
 				const cost time.Duration = noopFrames * noopCost
 				s.throttle.chargeLater(cost)
-				sleep(ctx, cost*ThrottleShare)
+				wait.Sleep(ctx, cost*ThrottleShare)
 			}
 		},
 	})

@@ -17,6 +17,7 @@ import (
 	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/internal/host/slowlock"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -341,10 +342,10 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 		buf := frames.borrow()
 		for i, e := range events {
 			giveWay(i)
-			if wait := c.chargeAhead(&e); wait > 0 || e.Kind == queue.Assigned && ctx.Err() != nil {
-				err := write(stream, buf) // the client can settle these during the wait
+			if delay := c.chargeAhead(&e); delay > 0 || e.Kind == queue.Assigned && ctx.Err() != nil {
+				err := write(stream, buf) // the client can settle these during the delay
 				if err == nil {
-					sleep(ctx, wait)
+					wait.Sleep(ctx, delay)
 				}
 				if err != nil || ctx.Err() != nil {
 					c.putBack(events[i:])

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // unread is a consumer whose deliveries nobody writes.
@@ -28,7 +29,7 @@ func TestDeliveriesAheadArePaidFor(t *testing.T) {
 		} {
 			c, began := unread(), time.Now()
 			for k := range many {
-				sleep(t.Context(), c.chargeAhead(&queue.Effect{Kind: queue.Assigned}))
+				wait.Sleep(t.Context(), c.chargeAhead(&queue.Effect{Kind: queue.Assigned}))
 				if settles && k%2 == 0 {
 					c.Settled(wire.Settled{})
 				}

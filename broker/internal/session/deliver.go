@@ -15,6 +15,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/compression"
 	"weida/raftstore"
 	"weida/segment"
@@ -220,6 +221,6 @@ func openWith(ctx context.Context, open func(queue.Message) ([]byte, raftstore.B
 		if !fsync.IsShortage(err) || ctx.Err() != nil {
 			return headers, body, err
 		}
-		sleep(ctx, ShortagePause)
+		wait.Sleep(ctx, ShortagePause)
 	}
 }

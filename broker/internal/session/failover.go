@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/liveness"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // A connection to a node is given up before its idle timeout if two signs agree: the node does not answer on it, and
@@ -49,7 +50,7 @@ func (s *session) watchNode(ctx context.Context, stream channel.Stream, f wire.W
 				s.reply(stream, &wire.Done{}, nil)
 				return
 			}
-			sleep(ctx, majorityCheck)
+			wait.Sleep(ctx, majorityCheck)
 		case <-ctx.Done():
 		}
 	}
@@ -68,7 +69,7 @@ func watchUpstream(conn *endpoint.Conn, links Links, client endpoint.Fingerprint
 		_, err = stream.Write(wire.Append(wire.Append(nil, &wire.Forwarded{Client: client}), &wire.AskVersion{}))
 		return errors.Join(err, stream.Close()) == nil
 	}
-	for ctx := conn.Context(); ctx.Err() == nil; sleep(ctx, upstreamCheck) {
+	for ctx := conn.Context(); ctx.Err() == nil; wait.Sleep(ctx, upstreamCheck) {
 		select {
 		case <-links.Down(conn.Peer()):
 			if liveness.Silent(ctx, probe, conn) {

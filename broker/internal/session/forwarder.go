@@ -10,6 +10,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/liveness"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // A dead node cannot end the streams that it has forwarded, and its consumers would get messages until the idle
@@ -78,7 +79,7 @@ func (s *session) watchForwarder() {
 			})
 			s.forwarder.reportSilence()
 		}
-		sleep(ctx, pause)
+		wait.Sleep(ctx, pause)
 		pause *= 2
 	}
 }

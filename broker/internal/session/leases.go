@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // repairTries limits how often a receive tries a body that is being repaired. The message then returns at its deadline.
@@ -117,7 +118,7 @@ func (d *delivery) leases(ctx context.Context, leases []queue.Effect) (unsent []
 		}
 		for try := 0; try == 0 || d.later && try < repairTries; try++ {
 			if try > 0 {
-				sleep(ctx, repairRetry)
+				wait.Sleep(ctx, repairRetry)
 			}
 			if ctx.Err() != nil {
 				return leases[written:]

@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/copies"
 )
 
@@ -166,7 +167,7 @@ func (s *Server) watchPermission(holder access.Principal, n need) (_ *permit, re
 // enforce calls abort revokeGrace after the permit is revoked, unless ctx ends first.
 func (p *permit) enforce(ctx context.Context, abort func()) {
 	context.AfterFunc(p.revoked, func() {
-		if sleep(ctx, revokeGrace); ctx.Err() == nil {
+		if wait.Sleep(ctx, revokeGrace); ctx.Err() == nil {
 			abort()
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // session is one client connection. Each stream gets a copy with its own caller.
@@ -113,7 +114,7 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	defer keepReading()
 	frames := s.bodies.Frames(stream)
 	r := wire.NewReader(frames)
-	r.Trickled = func() { sleep(ctx, trickleWait) } // wait for more bytes, so that one wake-up reads many
+	r.Trickled = func() { wait.Sleep(ctx, trickleWait) } // wait for more bytes, so that one wake-up reads many
 	if err := stream.SetReadDeadline(time.Now().Add(OpenTimeout)); err != nil {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // Estimates of the CPU time of work that stores or settles no message. Only their order of magnitude matters.
@@ -72,7 +73,7 @@ func (t *throttle) reserve(now time.Time, cost time.Duration) time.Duration {
 }
 
 // pay records work and waits for it, or until ctx ends.
-func (t *throttle) pay(ctx context.Context, cost time.Duration) { sleep(ctx, t.charge(cost)) }
+func (t *throttle) pay(ctx context.Context, cost time.Duration) { wait.Sleep(ctx, t.charge(cost)) }
 
 // blame charges a key for a stream that ends by the client's fault. An error that a correct client retries, such as a
 // queue without a leader, is free.
@@ -84,15 +85,4 @@ func (t *throttle) blame(code wire.Code) {
 
 var faults = []wire.Code{
 	wire.Malformed, wire.BadSequence, wire.NotAllowed, wire.NotOffered, wire.TooManyProducers, wire.TooManySubs,
-}
-
-// sleep waits for d, or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 const (
@@ -111,9 +113,7 @@ func sleep(ctx context.Context) (paused bool, latest time.Duration) {
 	start := time.Now()
 	for time.Since(start) < sampleTime {
 		began := time.Now()
-		select {
-		case <-time.After(sleepTime):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, sleepTime) {
 			return false, 0
 		}
 		late := time.Since(began) - sleepTime

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
+	"weida/internal/host/wait"
 )
 
 // A response may rightly take minutes, as that of an upload does. So a forwarded request has no timeout. Instead, the
@@ -86,9 +87,7 @@ func (f *Forwarder) send(in *http.Request, address string) (*http.Response, erro
 func (f *Forwarder) fallsSilent(ctx context.Context, address string) bool {
 	interval, timeout := f.probeTimes(address)
 	for {
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, interval) {
 			return false
 		}
 		probe, cancel := context.WithTimeout(ctx, timeout)

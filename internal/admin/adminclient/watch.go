@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 )
 
 // The pauses of Poll double from PollFirst to PollLast.
@@ -30,9 +31,7 @@ func Poll(ctx context.Context, ask func() (bool, error)) error {
 		if ok, err := ask(); ok || err != nil {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
 	}
@@ -82,9 +81,7 @@ func (c *Client) Watch(ctx context.Context, kind control.Kind, report func(Event
 		if err == nil {
 			continue
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return nil
 		}
 		pause = min(2*pause, PollLast)

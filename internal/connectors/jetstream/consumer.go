@@ -16,6 +16,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -191,10 +192,7 @@ func (s *source) findLoss(ctx context.Context, stream js.Stream, newest mark, de
 	if from == 0 || stream.CachedInfo().Config.Replicas < 2 {
 		return from, err
 	}
-	select {
-	case <-time.After(2 * time.Second):
-	case <-ctx.Done():
-	}
+	wait.Sleep(ctx, 2*time.Second)
 	if stream, err = s.lookUp(ctx); err != nil {
 		return 0, err
 	}

@@ -8,6 +8,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 )
 
 // redriveRetry is how long a redrive goes on asking after it has lost a node or the queue's leader.
@@ -49,10 +50,7 @@ func Redrive(ctx context.Context, a *adminclient.Client, queue string, o admincl
 		case time.Since(lost) > redriveRetry:
 			return total, err
 		}
-		select {
-		case <-time.After(adminclient.PollLast / 4):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, adminclient.PollLast/4)
 	}
 	return total, nil
 }

@@ -14,6 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/remote"
+	"weida/internal/host/wait"
 )
 
 // PubOptions are the choices of a publish. Exactly one of Text, File and Lines gives the messages.
@@ -226,9 +227,7 @@ func send(ctx context.Context, s *sender, src *source, f PubOptions, r *pubRepor
 		}
 		if f.Rate > 0 {
 			due := start.Add(time.Duration(float64(seq-r.first) / f.Rate * float64(time.Second)))
-			select {
-			case <-time.After(time.Until(due)):
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, time.Until(due)) {
 				return ctx.Err()
 			}
 		}

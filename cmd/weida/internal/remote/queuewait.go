@@ -17,6 +17,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
 
@@ -82,9 +83,7 @@ func (w *QueueWait) begin(ctx context.Context) {
 
 func (w *QueueWait) run(ctx context.Context) {
 	for pause := w.delay; ; pause = w.interval {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return
 		}
 		lookup, cancel := context.WithTimeout(ctx, LookupTimeout)

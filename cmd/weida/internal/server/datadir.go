@@ -17,6 +17,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
+	"weida/internal/host/wait"
 	"weida/internal/text/input"
 	"weida/wal"
 )
@@ -75,9 +76,7 @@ func AwaitUnlocked(ctx context.Context, name, data string, stderr io.Writer) err
 			fmt.Fprintf(stderr, "%s: process %d%s of an earlier dev still holds %s; waiting for it to exit\n",
 				name, pid, commandOf(pid), data)
 		}
-		select {
-		case <-time.After(unlockPoll):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, unlockPoll) {
 			return fmt.Errorf("%s: process %d%s holds %s and did not stop within %v; no node was started, and nothing was "+
 				"changed; check the process, and stop it with `kill %d`", name, pid, commandOf(pid), data, unlockTimeout, pid)
 		}

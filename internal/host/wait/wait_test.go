@@ -1,0 +1,26 @@
+package wait_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weida/internal/host/wait"
+)
+
+func TestSleepEndsWithItsTimeOrItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		for i, c := range []struct {
+			asked, slept time.Duration
+			whole        bool
+		}{{-time.Second, 0, true}, {time.Second, time.Second, true}, {time.Hour, 2 * time.Second, false}, {0, 0, false}} {
+			began := time.Now()
+			if whole := wait.Sleep(ctx, c.asked); whole != c.whole || time.Since(began) != c.slept {
+				t.Errorf("sleep %d returns %v after %v", i, whole, time.Since(began))
+			}
+		}
+	})
+}
