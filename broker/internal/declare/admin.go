@@ -116,11 +116,11 @@ func (s *Scope) maySee(ctx context.Context, kind control.Kind, name string) erro
 	if kind == control.KindExchange {
 		need = httpapi.ExchangeUser
 	}
-	if s.Caller().May(need, name) == nil {
+	if s.Caller().May(need.Check, name) == nil {
 		return nil
 	}
 	s.Access.Refresh(ctx) // it may have been granted just now through another node
-	if err := s.Caller().May(need, name); err != nil {
+	if err := s.Caller().May(need.Check, name); err != nil {
 		return refuse(AccessRefused, "%v", err)
 	}
 	return nil
