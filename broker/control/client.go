@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"weida/internal/protocol/routing"
 )
 
 // Bounds of clients (docs/reference/limits.md).
@@ -165,7 +167,7 @@ func patternFlaw(pattern string) string {
 	if why := flaw(pattern, 1, NameMax); why != "" {
 		return why
 	}
-	if strings.Contains(strings.TrimSuffix(pattern, "*"), "*") {
+	if strings.Contains(strings.TrimSuffix(pattern, "*"), "*") && pattern != routing.DefaultHostPattern {
 		return fmt.Sprintf("%.80q has a * before its end: write a name, or a prefix followed by *", pattern)
 	}
 	return ""

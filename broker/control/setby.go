@@ -6,15 +6,20 @@ import (
 	"slices"
 	"strings"
 
+	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 
 // A dead-letter queue and a connector move messages on behalf of the client that set them. Status.SetBy names that
 // client, and they work only while it has the permissions that it needed to set them.
 
-// Covers reports whether a list of permissions includes a queue. An entry is a name, or a prefix followed by "*".
+// Covers reports whether a list of permissions includes a queue. An entry is a name, a prefix followed by "*", or
+// "*@/" for the default virtual host.
 func Covers(patterns []string, queue string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		if pattern == routing.DefaultHostPattern {
+			return !strings.Contains(queue, "/") && !strings.HasPrefix(queue, routing.ReplyQueuePrefix)
+		}
 		if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
 			return strings.HasPrefix(queue, prefix)
 		}

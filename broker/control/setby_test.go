@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"weida/internal/protocol/routing"
 )
 
 // Each step is a mutation, and says who has set the resource afterwards and what that client lacks.
@@ -92,5 +94,21 @@ func TestSetByNeedsClusterVersion(t *testing.T) {
 	}
 	if !bytes.Equal(snapshots[0], snapshots[1]) {
 		t.Error("the snapshot has the client's name")
+	}
+}
+
+func TestDefaultHostPattern(t *testing.T) {
+	t.Parallel()
+	patterns := []string{routing.DefaultHostPattern}
+	for name, want := range map[string]bool{"jobs": true, "amq.gen-A": true, "shop/jobs": false, "amq.replies-A": false} {
+		if Covers(patterns, name) != want {
+			t.Errorf("it covers %q: %v", name, !want)
+		}
+	}
+	for _, spec := range []ClientSpec{{Admin: patterns}, {Exchanges: ExchangePermissions{Publish: patterns}}} {
+		m := Mutation{Verb: Apply, Kind: KindClient, Name: "app", Client: &spec}
+		if err := ValidateClient("app", spec); err != nil || m.CheckVersion(8) == nil || m.CheckVersion(9) != nil {
+			t.Errorf("%+v: %v; at version 8: %v; at version 9: %v", spec, err, m.CheckVersion(8), m.CheckVersion(9))
+		}
 	}
 }

@@ -3,8 +3,10 @@ package control
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 
@@ -55,6 +57,8 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		r.add(m.hasTokens(), "tokens need", DeliveryVersion)
 		r.add(c.Role == ViewerRole, "the role viewer needs", MaintenanceVersion)
 		r.add(!c.Exchanges.empty(), "exchanges need", MaintenanceVersion)
+		all := slices.Concat(c.Publish, c.Consume, c.Admin, c.Exchanges.Publish, c.Exchanges.Consume, c.Exchanges.Admin)
+		r.add(slices.Contains(all, routing.DefaultHostPattern), "the permission *@/ needs", feature.DefaultHostPattern)
 	}
 	if e := m.Exchange; e != nil {
 		r.add(e.Type == ExchangeHeaders, "the type headers needs", feature.RoutingOptions)

@@ -35,14 +35,13 @@ func newImportRabbitMQ() *cobra.Command {
 	f.IntVar(&o.Replicas, "replicas", 3, "give every queue `N` replicas; use 1 for a single node")
 	f.StringVar(&o.VirtualHost, "vhost", "", "the virtual `HOST` of an export that has only one")
 	f.BoolVar(&o.SoleHost, "sole-vhost", false, "the cluster will have no virtual host but /, so grant * where a user "+
-		"may use every name; assumed for a full export that has only /")
+		"may use every name")
 	f.BoolVar(&o.KeepArguments, "keep-arguments", false, "let a queue's arguments win over policies, so that its "+
 		"declares match")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if err := checkReplicas(o.Replicas); err != nil {
 			return err
 		}
-		o.OtherHosts = f.Changed("sole-vhost") && !o.SoleHost
 		name, text, err := readDefinitions(args[0])
 		if err != nil {
 			return err

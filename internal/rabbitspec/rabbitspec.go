@@ -19,8 +19,7 @@ const HostMax = 128
 // The prefixes of the names that only the server gives.
 const (
 	ReservedPrefix   = "amq."
-	ServerNamePrefix = "amq.gen-"     // of a queue whose name the client has left empty
-	ReplyQueuePrefix = "amq.replies-" // of a node's queue for direct reply-to, which is in no virtual host
+	ServerNamePrefix = "amq.gen-" // of a queue whose name the client has left empty
 )
 
 // PrefixOf returns the prefix of the names in a virtual host. The hosts shop and /shop both have the prefix shop/.

@@ -16,7 +16,7 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/internal/declare"
 	"weida/internal/host/slowlock"
-	"weida/internal/rabbitspec"
+	"weida/internal/protocol/routing"
 )
 
 // All replies to the requesters on one node go through one queue, so a confirm says that a reply is stored. The node
@@ -97,7 +97,7 @@ func (s *Server) openReplyQueue(ctx context.Context) (err error) {
 			s.replies.reset("", 0, 0)
 		}
 	}()
-	name, spec := rabbitspec.ReplyQueuePrefix+id, control.QueueSpec{Replicas: 1, Durability: control.Written}
+	name, spec := routing.ReplyQueuePrefix+id, control.QueueSpec{Replicas: 1, Durability: control.Written}
 	spec.Lifetime.Exclusive = s.o.Exclusive(owner)
 	uid, err := s.declarer.CreateAsNode(ctx, "amqp", name, spec)
 	if _, refused := errors.AsType[*declare.Error](err); refused {
@@ -117,7 +117,7 @@ func (s *Server) consumeReplies(ctx context.Context, id string, uid, owner uint6
 	if err != nil {
 		return err
 	}
-	consumer, err := own.Consumer(ctx, rabbitspec.ReplyQueuePrefix+id,
+	consumer, err := own.Consumer(ctx, routing.ReplyQueuePrefix+id,
 		client.ConsumerOptions{Exclusive: true, DelayAccepts: true, Patience: resumePatience})
 	if err != nil {
 		own.Close()

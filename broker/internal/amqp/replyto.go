@@ -12,7 +12,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
 	"weida/internal/cluster/feature"
-	"weida/internal/rabbitspec"
+	"weida/internal/protocol/routing"
 )
 
 // Direct reply-to: a consumer of replyToName gets an address, which replaces that name in the reply-to property of its
@@ -53,7 +53,7 @@ func parseReplyAddress(key string) (replyTarget, bool) {
 		return replyTarget{}, false
 	}
 	if id, secret, shared := strings.Cut(rest, replySeparator); shared && !strings.Contains(id, ".") {
-		return replyTarget{rabbitspec.ReplyQueuePrefix + id, requesterOf(secret)}, true
+		return replyTarget{routing.ReplyQueuePrefix + id, requesterOf(secret)}, true
 	}
 	secret, prefix, _ := strings.Cut(rest, ".")
 	return replyTarget{queue: prefix + ownReplyQueueName(secret)}, true

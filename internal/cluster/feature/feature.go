@@ -65,6 +65,8 @@ const (
 	RestoredSurplus = 9
 	// PollsInSettles lets each settle of a lease name its poll, so that a receipt of other data settles nothing.
 	PollsInSettles = 9
+	// DefaultHostPattern lets a permission cover the default virtual host and no other.
+	DefaultHostPattern = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

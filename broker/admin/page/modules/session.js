@@ -95,7 +95,10 @@ export const patterns = (permission) => isAdmin() ? ["*"] : user?.permissions[pe
 export const exchangePatterns = (permission) => user?.exchanges?.[permission] ?? [];
 
 /** @type {(list: string[], name: string) => boolean} */
-const covers = (list, name) => list.some((p) => p.endsWith("*") ? name.startsWith(p.slice(0, -1)) : name === p);
+const covers = (list, name) => list.some((p) => {
+  if (p === "*@/") return !name.includes("/") && !name.startsWith("amq.replies-");
+  return p.endsWith("*") ? name.startsWith(p.slice(0, -1)) : name === p;
+});
 
 /** @type {(permission: Permission, queue: string) => boolean} */
 export const may = (permission, queue) => covers(patterns(permission), queue);

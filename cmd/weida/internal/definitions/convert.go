@@ -18,7 +18,6 @@ type Options struct {
 	Replicas      int    // of every queue
 	VirtualHost   string // of the entries that name none; "" is the one that the file names, or else "/"
 	SoleHost      bool   // the cluster will have only the default virtual host, so "*" covers no other
-	OtherHosts    bool   // the cluster will have further virtual hosts, even if the file has none
 	KeepArguments bool   // a queue's argument wins over a policy, so that its declare matches
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
@@ -153,16 +154,21 @@ func (b *clientBuilder) list(h *host, r right, names *nameSet) []string {
 // newList lets the names stand in for what no entry expresses.
 func (c *converter) newList(h *host, r right, names *nameSet) (l permissionList) {
 	var prefixes []entry
+	defaultHost := h.prefix == "" && !c.o.SoleHost // its pattern for all names leaves out those with a slash
 	add := func(e entry) {
+		hasSlash := defaultHost && strings.Contains(e.text, "/")
+		covers := func(p entry) bool { return p.covers(e) && (p.text != "" || !hasSlash) }
 		if e == (entry{text: control.DefaultExchange}) || // the permissions on queues stand for it
-			slices.ContainsFunc(prefixes, func(p entry) bool { return p.covers(e) }) {
+			slices.ContainsFunc(prefixes, covers) {
 			return
 		}
 		granted, note := c.review(h, e)
 		if note != "" {
 			l.notes = append(l.notes, note)
 		}
-		if granted && e.prefix {
+		if granted && defaultHost && e.text == "" {
+			l.patterns, prefixes = append(l.patterns, routing.DefaultHostPattern), append(prefixes, e)
+		} else if granted && e.prefix {
 			l.patterns, prefixes = append(l.patterns, h.prefix+e.text+"*"), append(prefixes, e)
 		} else if granted {
 			l.patterns = append(l.patterns, h.prefix+e.text)
@@ -189,7 +195,7 @@ func (c *converter) newList(h *host, r right, names *nameSet) (l permissionList)
 // reachesReplyQueues reports whether an entry is meant for the server's names, and covers queues of the nodes. Of the
 // server's names, a user of RabbitMQ can use only those with rabbitspec.ServerNamePrefix.
 func reachesReplyQueues(h *host, e entry) bool {
-	replies := entry{rabbitspec.ReplyQueuePrefix, true}
+	replies := entry{routing.ReplyQueuePrefix, true}
 	return h.prefix == "" && strings.HasPrefix(e.text, "amq") && (e.covers(replies) || replies.covers(e))
 }
 
@@ -207,14 +213,7 @@ func widestFirst(a, b entry) int {
 func (c *converter) review(h *host, e entry) (granted bool, note string) {
 	const onlyNames = "it gets only the names in the file, because "
 	switch full := h.prefix + e.text; {
-	case full == "" && c.o.SoleHost:
-	case full == "" && c.hosts.hasPrefixes():
-		return false, onlyNames + "* would cover other virtual hosts too"
-	case full == "" && (c.o.OtherHosts || c.file.ofOneHost):
-		return false, onlyNames + "* would cover other virtual hosts too; --sole-vhost grants *"
 	case full == "":
-		return true, "it gets *, because the file has no other virtual host; if the cluster will have one, pass " +
-			"--sole-vhost=false"
 	case e.prefix && !c.hosts.ownsAll(h, e.text):
 		return false, onlyNames + shown(full+"*") + " would cover another virtual host"
 	case !c.hosts.owns(h, e.text):

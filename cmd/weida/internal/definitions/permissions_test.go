@@ -79,8 +79,8 @@ func TestPrefixesStayInTheirVirtualHost(t *testing.T) {
 		sole              bool
 		want              string
 	}{
-		{"/", ".*", "/", false, "*"},
-		{"/", ".*", "eu", false, "shop1"},
+		{"/", ".*", "/", false, "*@/"},
+		{"/", ".*", "eu", false, "*@/"},
 		{"/", ".*", "/", true, "*"},
 		{"/", "^shop", "eu", false, "shop*"},
 		{"/", "^shop", "shop-eu", false, "shop1"},
@@ -117,7 +117,7 @@ func TestLongListsAreCut(t *testing.T) {
 	for i := range control.PermissionsMax + 4 {
 		names = append(names, fmt.Sprint("q", i))
 	}
-	spec, r := clientOf(t, permission{host: "/", read: ".*"}, queuesIn("/", names...), Options{OtherHosts: true})
+	spec, r := clientOf(t, permission{host: "/", read: `\d$|^amq\.[a-z]+$`}, queuesIn("/", names...), Options{})
 	if invalid := control.ValidateClient("u", spec); invalid != nil {
 		t.Error(invalid)
 	}
@@ -133,13 +133,11 @@ func TestUserWhoOnlyReads(t *testing.T) {
 	wantNotes(t, r, "cannot purge")
 }
 
-// The export of one virtual host does not show that there is no other.
-func TestStarNeedsAFileWithAllHosts(t *testing.T) {
-	spec, r := clientOf(t, permission{host: "/", read: ".*"}, `"queues":[{"name":"jobs"}]`, Options{})
-	if got := strings.Join(spec.Consume, " "); got != "jobs" {
+func TestDefaultHostKeepsItsNamesWithASlash(t *testing.T) {
+	spec, _ := clientOf(t, permission{host: "/", read: ".*"}, `"queues":[{"name":"jobs"},{"name":"a/b"}]`, Options{})
+	if got := strings.Join(spec.Consume, " "); got != "*@/ a/b" {
 		t.Errorf("got %q", got)
 	}
-	wantNotes(t, r, "--sole-vhost grants *")
 }
 
 func TestServerNamesLeaveOutTheReplyQueues(t *testing.T) {
