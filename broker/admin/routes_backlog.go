@@ -1,8 +1,9 @@
 package admin
 
 import (
+	"context"
+
 	"weida/broker/internal/httpapi"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -13,25 +14,18 @@ func (s *queueRoutes) backlogRoute() httpapi.Route {
 	})
 }
 
-// holdersQuery returns the queue of a request, and which of its holders the caller may know.
-func (s *queueRoutes) holdersQuery(c *httpapi.Call) (uid uint64, query status.BacklogQuery, err error) {
+// holdersQuery returns which holders of a request's queue the caller may know.
+func holdersQuery(c *httpapi.Call) (status.BacklogQuery, error) {
 	who, err := c.Principal()
-	if err != nil {
-		return 0, query, err
-	}
-	uid, err = s.queueUID(c)
-	return uid, status.BacklogQuery{SeesAll: who.SeesConsumersOf(c.Name), Owner: who.Owner}, err
+	return status.BacklogQuery{SeesAll: who.SeesConsumersOf(c.Name), Owner: who.Owner}, err
 }
 
-func (s *queueRoutes) backlog(c *httpapi.Call) (b status.Backlog, err error) {
-	uid, query, err := s.holdersQuery(c)
+func (s *queueRoutes) backlog(c *httpapi.Call) (status.Backlog, error) {
+	query, err := holdersQuery(c)
 	if err != nil {
-		return b, err
+		return status.Backlog{}, err
 	}
-	ctx, cancel := s.changes.withTimeout(c)
-	defer cancel()
-	if b, err = s.node.Backlog(ctx, uid, query); err != nil {
-		return b, refusedByQueue(err, wire.Unsafe)
-	}
-	return b, nil
+	return askQueue(s, c, func(ctx context.Context, uid uint64) (status.Backlog, error) {
+		return s.node.Backlog(ctx, uid, query)
+	})
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"strconv"
 	"time"
@@ -34,19 +35,8 @@ func (s *queueRoutes) hold(c *httpapi.Call) (h status.Hold, err error) {
 	}
 	c.Note("id", strconv.FormatUint(id, 10))
 	c.Note("for", d.String())
-	if err := s.changes.begin(); err != nil {
-		return h, err
-	}
-	defer s.changes.end()
-	uid, err := s.queueUID(c)
-	if err != nil {
-		return h, err
-	}
-	ctx, cancel := s.changes.withTimeout(c)
-	defer cancel()
-	if h.Moved, err = s.node.HoldMoves(ctx, uid, id, d); err != nil {
-		return h, refusedByQueue(err)
-	}
-	h.UID = uid
-	return h, nil
+	return changeQueue(s, c, func(ctx context.Context, uid uint64) (status.Hold, error) {
+		moved, err := s.node.HoldMoves(ctx, uid, id, d)
+		return status.Hold{UID: uid, Moved: moved}, err
+	})
 }

@@ -2,11 +2,11 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"strconv"
 
 	"weida/broker/internal/httpapi"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -29,19 +29,11 @@ func (s *queueRoutes) acknowledgeLoss(c *httpapi.Call) (a status.AcknowledgedLos
 	if err := cmp.Or(termErr, dryErr); err != nil {
 		return a, err
 	}
-	if err := s.changes.begin(); err != nil {
-		return a, err
-	}
-	defer s.changes.end()
-	uid, err := s.queueUID(c)
+	before, err := changeQueue(s, c, func(ctx context.Context, uid uint64) (*status.DataLoss, error) {
+		return s.node.AcknowledgeLoss(ctx, uid, term, dry)
+	})
 	if err != nil {
 		return a, err
-	}
-	ctx, cancel := s.changes.withTimeout(c)
-	defer cancel()
-	before, err := s.node.AcknowledgeLoss(ctx, uid, term, dry)
-	if err != nil {
-		return a, refusedByQueue(err, wire.Unsafe)
 	}
 	a = status.AcknowledgedLosses{Queue: c.Name, DryRun: dry}
 	a.Events, a.Remaining = status.LossesUpTo(before, term)

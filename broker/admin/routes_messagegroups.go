@@ -1,8 +1,9 @@
 package admin
 
 import (
+	"context"
+
 	"weida/broker/internal/httpapi"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -30,17 +31,13 @@ func (s *queueRoutes) messageGroups(c *httpapi.Call) (list status.MessageGroupLi
 	if err != nil {
 		return list, err
 	}
-	uid, asker, err := s.holdersQuery(c)
+	asker, err := holdersQuery(c)
 	if err != nil {
 		return list, err
 	}
-	ctx, cancel := s.changes.withTimeout(c)
-	defer cancel()
-	query := status.MessageGroupsQuery{
-		BacklogQuery: asker, Limit: int(limit), Oldest: order == "oldest", Name: []byte(c.Query["group"]),
-	}
-	if list, err = s.node.MessageGroups(ctx, uid, query); err != nil {
-		return list, refusedByQueue(err, wire.Unsafe)
-	}
-	return list, nil
+	return askQueue(s, c, func(ctx context.Context, uid uint64) (status.MessageGroupList, error) {
+		return s.node.MessageGroups(ctx, uid, status.MessageGroupsQuery{
+			BacklogQuery: asker, Limit: int(limit), Oldest: order == "oldest", Name: []byte(c.Query["group"]),
+		})
+	})
 }

@@ -18,6 +18,29 @@ type queueRoutes struct {
 	changes *changeLimits
 }
 
+// askQueue makes a call for the queue that a request names, and turns its error into a refusal.
+func askQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Context, uint64) (A, error)) (a A, _ error) {
+	uid, err := s.queueUID(c)
+	if err != nil {
+		return a, err
+	}
+	ctx, cancel := s.changes.withTimeout(c)
+	defer cancel()
+	if a, err = call(ctx, uid); err != nil {
+		return a, refusedByQueue(err, wire.Unsafe)
+	}
+	return a, nil
+}
+
+// changeQueue is askQueue for a call that counts against the limit on concurrent changes.
+func changeQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Context, uint64) (A, error)) (a A, _ error) {
+	if err := s.changes.begin(); err != nil {
+		return a, err
+	}
+	defer s.changes.end()
+	return askQueue(s, c, call)
+}
+
 func (s *queueRoutes) userRoutes() []httpapi.Route {
 	paging := []httpapi.Param{
 		{Name: "limit", Doc: "the most items to return, up to " + strconv.Itoa(UsersPageMax) + ", which is the default"},
@@ -59,16 +82,7 @@ func listUsers[L SubscriptionList | ProducerList](
 		if err != nil {
 			return items, err
 		}
-		uid, err := s.queueUID(c)
-		if err != nil {
-			return items, err
-		}
-		ctx, cancel := s.changes.withTimeout(c)
-		defer cancel()
-		if items, err = list(s.node, ctx, uid, page); err != nil {
-			return items, refusedByQueue(err, wire.Unsafe)
-		}
-		return items, nil
+		return askQueue(s, c, func(ctx context.Context, uid uint64) (L, error) { return list(s.node, ctx, uid, page) })
 	}
 }
 
@@ -80,20 +94,12 @@ func (s *queueRoutes) endUsers(c *httpapi.Call, kind UserKind) (a EndResponse, e
 	if err != nil {
 		return a, err
 	}
-	if err := s.changes.begin(); err != nil {
-		return a, err
-	}
-	defer s.changes.end()
-	uid, err := s.queueUID(c)
-	if err != nil {
-		return a, err
-	}
-	ctx, cancel := s.changes.withTimeout(c)
-	defer cancel()
-	ids, err := s.node.End(ctx, uid, r)
+	ids, err := changeQueue(s, c, func(ctx context.Context, uid uint64) ([]string, error) {
+		return s.node.End(ctx, uid, r)
+	})
 	switch {
 	case err != nil:
-		return a, refusedByQueue(err, wire.Unsafe)
+		return a, err
 	case len(r.ID) > 0 && len(ids) == 0:
 		return a, httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "the %s of queue %s do not include %q", kind,
 			httpapi.Quoted(c.Name), r.ID)
