@@ -45,7 +45,9 @@ func serveWhileAllowed(rt *httpapi.Route, w *response, c *httpapi.Call) error {
 		// End a read or write that is blocked. An error means that the connection is closed or has no deadlines.
 		conn := http.NewResponseController(w)
 		_ = conn.SetReadDeadline(time.Now())
-		_ = conn.SetWriteDeadline(time.Now())
+		if grace > 0 || w.writing.Load() {
+			_ = conn.SetWriteDeadline(time.Now())
+		}
 	})
 	err := rt.Serve(w, c)
 	cancel()
@@ -53,6 +55,13 @@ func serveWhileAllowed(rt *httpapi.Route, w *response, c *httpapi.Call) error {
 		watching.Wait()
 	}
 	w.allowed = nil
+	if grace == 0 && w.status == 0 && (w.cut || expired.Load()) { // a read that has sent nothing can still be refused
+		if no := allowed(); no != nil {
+			w.cut, c.Incomplete = false, false
+			w.Header().Set("Connection", "close") // the read deadline has passed
+			return no
+		}
+	}
 	w.cut = w.cut || expired.Load()
 	if body.refused.Load() && err != nil {
 		if no := allowed(); no != nil {
@@ -95,6 +104,7 @@ type response struct {
 	http.ResponseWriter
 	status  int          // 0 until the header is written
 	allowed func() error // checked before each write; nil allows all
+	writing atomic.Bool  // Write has been called
 	cut     bool         // the response is incomplete, so its connection must be aborted
 }
 
@@ -108,6 +118,7 @@ func (w *response) WriteHeader(status int) {
 
 // Write implements http.ResponseWriter.
 func (w *response) Write(p []byte) (int, error) {
+	w.writing.Store(true)
 	if w.allowed != nil {
 		if err := w.allowed(); err != nil {
 			w.cut = true

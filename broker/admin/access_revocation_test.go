@@ -110,3 +110,27 @@ func TestChangeOutlivesItsKey(t *testing.T) {
 	}
 	root.want(http.StatusForbidden, "GET", "/version", "")
 }
+
+// A long poll that has sent nothing is refused, and not cut off.
+func TestRevocationRefusesAWaitingRead(t *testing.T) {
+	waiting := make(chan struct{})
+	r := newAPIRig(t, func(h *handler) {
+		serve := func(_ http.ResponseWriter, c *httpapi.Call) error {
+			close(waiting)
+			<-c.Context().Done()
+			return httpapi.Bad("the wait has ended")
+		}
+		h.routes = append(h.routes, httpapi.Route{Method: "GET", Path: "/poll", Serve: serve})
+	})
+	root := r.add("root", endpoint.RoleAdmin, access.Permissions{})
+	go func() {
+		<-waiting
+		r.set(access.Principal{Key: root.key, Name: "root", Role: endpoint.RoleClient})
+	}()
+	res, err := root.open("GET", "/poll", nil)
+	r.check(err)
+	defer res.Body.Close()
+	if body, err := io.ReadAll(res.Body); res.StatusCode != http.StatusForbidden || err != nil {
+		t.Errorf("the answer is %d %s, %v", res.StatusCode, body, err)
+	}
+}
