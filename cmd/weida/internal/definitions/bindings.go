@@ -50,6 +50,8 @@ func (c *converter) addBinding(subject string, h *host, b binding, source *manif
 				arguments[i].Text = ""
 				c.note(subject, "it asks only that the header %s is present; if the text undefined was meant, change the "+
 					"manifest", shown(a.Name))
+			} else if a.Text == "" && a.Kind == rabbitspec.String {
+				c.note(subject, "it matches every value of the header %s, and not only the empty one", shown(a.Name))
 			}
 		}
 		var err error

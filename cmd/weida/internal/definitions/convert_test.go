@@ -229,3 +229,24 @@ func TestTextStaysText(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyValueOfABindingIsNoted(t *testing.T) {
+	wantNotes(t, convert(t, `{"queues":[{"name":"q"}],"bindings":[{"source":"amq.match","destination":"q",
+		"destination_type":"queue","arguments":{"e":""}}]}`, Options{}), "every value of the header e")
+}
+
+func TestMessageGroupsNeverCostTheirQueue(t *testing.T) {
+	r := convert(t, `{"queues":[{"name":"a","arguments":{"x-weida-group-concurrency":1}},
+		{"name":"b","arguments":{"x-weida-group-concurrency":1,"x-single-active-consumer":true}},
+		{"name":"c","arguments":{"x-weida-group-messages":5}}],
+		"policies":[{"name":"p","pattern":".*","definition":{"max-length":9}}]}`, Options{})
+	var got []string
+	for _, q := range r.Queues {
+		p := q.Spec.Delivery
+		got = append(got, fmt.Sprint(q.Name, p.GroupConcurrency, p.MaxLength, q.Spec.Limits.Messages))
+	}
+	if want := "a1 0 9, b0 9 0, c0 9 0"; strings.Join(got, ", ") != want {
+		t.Errorf("got %q, want %s", got, want)
+	}
+	wantNotes(t, r, "refuses messages at its length", "does not go with singleActiveConsumer", "groupMessages needs")
+}

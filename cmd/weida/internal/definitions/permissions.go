@@ -213,7 +213,9 @@ func widestFirst(a, b entry) int {
 func (c *converter) review(h *host, e entry) (granted bool, note string) {
 	const onlyNames = "it gets only the names in the file, because "
 	switch full := h.prefix + e.text; {
+	case full == "" && (c.o.SoleHost || c.hosts.hasPrefixes()):
 	case full == "":
+		return true, "it can create no name that has a slash; --sole-vhost allows that, and grants *"
 	case e.prefix && !c.hosts.ownsAll(h, e.text):
 		return false, onlyNames + shown(full+"*") + " would cover another virtual host"
 	case !c.hosts.owns(h, e.text):

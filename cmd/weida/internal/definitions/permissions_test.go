@@ -134,7 +134,8 @@ func TestUserWhoOnlyReads(t *testing.T) {
 }
 
 func TestDefaultHostKeepsItsNamesWithASlash(t *testing.T) {
-	spec, _ := clientOf(t, permission{host: "/", read: ".*"}, `"queues":[{"name":"jobs"},{"name":"a/b"}]`, Options{})
+	spec, r := clientOf(t, permission{host: "/", read: ".*"}, `"queues":[{"name":"jobs"},{"name":"a/b"}]`, Options{})
+	wantNotes(t, r, "--sole-vhost allows that")
 	if got := strings.Join(spec.Consume, " "); got != "*@/ a/b" {
 		t.Errorf("got %q", got)
 	}

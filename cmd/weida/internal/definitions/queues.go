@@ -52,6 +52,7 @@ func (c *converter) convertQueues() error {
 		if err := b.build(); err != nil {
 			return err
 		}
+		b.fitGroups()
 		if invalid := control.ValidateQueue(h.prefix+q.name, b.spec); invalid != nil {
 			b.remark("left out, because %s", invalid.Message)
 			continue
@@ -128,6 +129,26 @@ func (b *queueBuilder) build() error {
 		b.remark("these arguments have no effect: %s", shorten(b.spec.IgnoredArguments))
 	}
 	return b.matchStatedLengths()
+}
+
+// fitGroups keeps a queue whose message groups do not go with its other settings, which RabbitMQ does not check.
+func (b *queueBuilder) fitGroups() {
+	p, limits := &b.spec.Delivery, &b.spec.Limits
+	if p.GroupConcurrency != 0 && !p.SingleActiveConsumer && p.MaxLength|p.MaxLengthBytes != 0 {
+		b.remark("it refuses messages at its length, because a queue with message groups drops none")
+		limits.Messages = cmp.Or(limits.Messages, p.MaxLength)
+		if limits.Bytes == 0 && p.MaxLengthBytes != 0 {
+			limits.Bytes = max(p.MaxLengthBytes, control.MessageOverhead)
+		}
+		p.MaxLength, p.MaxLengthBytes = 0, 0
+	}
+	without := b.spec
+	without.Delivery.GroupConcurrency, without.Limits.GroupMessages = 0, 0
+	name := b.in.prefix + b.name
+	if invalid := control.ValidateQueue(name, b.spec); invalid != nil && control.ValidateQueue(name, without) == nil {
+		b.remark("its message groups are left out, because %s", invalid.Message)
+		b.spec = without
+	}
 }
 
 // omit removes the argument of a key from the declare.
