@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -103,12 +104,8 @@ func New(o Options) Connector {
 	if o.Jitter == nil {
 		o.Jitter = rand.Float64
 	}
-	if o.Poll <= 0 {
-		o.Poll = pollDefault
-	}
-	if o.BackoffMax <= 0 {
-		o.BackoffMax = backoffMax
-	}
+	o.Poll = cmp.Or(max(o.Poll, 0), pollDefault)
+	o.BackoffMax = cmp.Or(max(o.BackoffMax, 0), backoffMax)
 	for _, d := range o.Drivers {
 		if d.Protocol() == o.Spec.Protocol {
 			return newRemote(o, d)

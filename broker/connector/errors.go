@@ -103,35 +103,25 @@ func isRefusal(err error, code wire.Code) bool {
 
 // conditionOf returns the phase and the reason that users see for an error.
 func conditionOf(err error) (control.Phase, string) {
-	var (
-		spec        *SpecError
-		path        *PathError
-		changed     *ChangedError
-		forgotten   *ForgottenError
-		unframed    *UnframedError
-		state       *StateError
-		refused     *wire.Error
-		lost        *client.LostError
-		unreachable *endpoint.UnreachableError
-		stop        *stopError
-		foreign     *remoteError
-	)
+	var refused *wire.Error
+	var stop *stopError
+	var foreign *remoteError
 	switch {
 	case errors.As(err, &stop):
 		return control.Degraded, stop.reason
 	case errors.As(err, &foreign):
 		return control.Degraded, foreign.reason()
-	case errors.As(err, &spec):
+	case errors.As(err, new(*SpecError)):
 		return control.Pending, "SpecRefused"
-	case errors.As(err, &path):
+	case errors.As(err, new(*PathError)):
 		return control.Pending, "PathRefused"
-	case errors.As(err, &changed), errors.Is(err, errRotated):
+	case errors.As(err, new(*ChangedError)), errors.Is(err, errRotated):
 		return control.Degraded, "FileChanged"
-	case errors.As(err, &forgotten):
+	case errors.As(err, new(*ForgottenError)):
 		return control.Degraded, "PositionForgotten"
-	case errors.As(err, &unframed):
+	case errors.As(err, new(*UnframedError)):
 		return control.Degraded, "NotOneLine"
-	case errors.As(err, &state):
+	case errors.As(err, new(*StateError)):
 		return control.Degraded, "StateDamaged"
 	case isNoQueue(err):
 		return control.Pending, "QueueNotFound"
@@ -148,7 +138,7 @@ func conditionOf(err error) (control.Phase, string) {
 			return control.Degraded, "Unreachable"
 		}
 		return control.Degraded, word(refused.Code.String())
-	case errors.As(err, &lost), errors.As(err, &unreachable):
+	case errors.As(err, new(*client.LostError)), errors.As(err, new(*endpoint.UnreachableError)):
 		return control.Degraded, "Unreachable"
 	}
 	return control.Degraded, "Error"

@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -54,9 +55,7 @@ type remote struct {
 }
 
 func newRemote(o Options, d driver.Driver) *remote {
-	if o.Probe <= 0 {
-		o.Probe = probeDefault
-	}
+	o.Probe = cmp.Or(max(o.Probe, 0), probeDefault)
 	if o.Queue == nil {
 		o.Queue = func() QueueInfo { return QueueInfo{} }
 	}

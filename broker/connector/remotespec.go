@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -164,12 +165,7 @@ func (c claim) needed(e wire.Evidence, g driver.Guarantee) []string {
 	})
 }
 
-func joinLosses(losses []string) string {
-	if len(losses) == 0 {
-		return LossNone
-	}
-	return strings.Join(losses, ",")
-}
+func joinLosses(losses []string) string { return cmp.Or(strings.Join(losses, ","), LossNone) }
 
 // correction says what a spec with the evidence e must state. It keeps the spec's choices about unfit and unroutable
 // messages.

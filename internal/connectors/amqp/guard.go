@@ -3,13 +3,13 @@ package amqp
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -53,19 +53,18 @@ type guard struct {
 	size   uint64 // of the current message so far
 	kept   int64  // how much of it go-amqp has
 
-	waiting atomic.Int64  // bytes in the complete envelopes that are not opened yet
-	opened  chan struct{} // signalled when waiting falls
-	discard func()        // ends a pause, and drops all further transfers
-	closing chan struct{} // closed by discard
+	waiting atomic.Int64    // bytes in the complete envelopes that are not opened yet
+	opened  chan struct{}   // signalled when waiting falls
+	discard func()          // ends a pause, and drops all further transfers
+	closing context.Context // ended by discard
 }
 
 func newGuard(conn net.Conn, limit uint64) *guard {
-	g := &guard{
+	closing, discard := context.WithCancel(context.Background())
+	return &guard{
 		Conn: conn, limit: limit, in: bufio.NewReaderSize(conn, 32<<10),
-		opened: make(chan struct{}, 1), closing: make(chan struct{}),
+		opened: make(chan struct{}, 1), closing: closing, discard: discard,
 	}
-	g.discard = sync.OnceFunc(func() { close(g.closing) })
-	return g
 }
 
 // open decodes the message in an envelope. The error says why the message is unfit.
@@ -98,15 +97,6 @@ func (g *guard) Close() error {
 	return g.Conn.Close()
 }
 
-func (g *guard) isClosing() bool {
-	select {
-	case <-g.closing:
-		return true
-	default:
-		return false
-	}
-}
-
 // Read returns at most one frame.
 func (g *guard) Read(p []byte) (int, error) {
 	if len(g.unread) == 0 {
@@ -128,10 +118,10 @@ func (g *guard) pause() error {
 	if g.waiting.Load() < prefetchBytes {
 		return nil
 	}
-	for g.waiting.Load() >= prefetchBytes && !g.isClosing() {
+	for g.waiting.Load() >= prefetchBytes && g.closing.Err() == nil {
 		select {
 		case <-g.opened:
-		case <-g.closing:
+		case <-g.closing.Done():
 		}
 	}
 	return g.SetReadDeadline(time.Now().Add(idleTimeout)) // the pause was not the broker's silence
@@ -158,7 +148,7 @@ func (g *guard) readFrame() error {
 		return fmt.Errorf("%w: %w", errFrame, s.err)
 	}
 	switch performative := g.frame[frameHeader : size-len(s.rest)]; {
-	case hasPrefix(performative, startTransfer) && g.isClosing():
+	case hasPrefix(performative, startTransfer) && g.closing.Err() != nil:
 		g.frame = g.frame[:frameHeader] // an empty frame
 	case hasPrefix(performative, startTransfer):
 		g.wrap(performative, len(s.rest))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -152,12 +153,7 @@ func (c *conn) explain(err error) error {
 
 func (r *remote) classify(err error) *driver.Error {
 	is := func(targets ...error) bool {
-		for _, target := range targets {
-			if errors.Is(err, target) {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 	}
 	if known, ok := errors.AsType[*driver.Error](err); ok {
 		return known

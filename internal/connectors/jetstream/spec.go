@@ -44,6 +44,10 @@ type remote struct {
 var (
 	sourceKeys = []string{"stream", "subject", "consumer", "startAt", "domain"}
 	sinkKeys   = []string{"stream", "subject", "subjectFrom", "idFrom", "domain"}
+
+	choices = map[string][2]string{
+		"startAt": {"begin", "end"}, "subjectFrom": {"policy", "key"}, "idFrom": {"queue", "message"},
+	}
 )
 
 // maxSubject keeps a protocol line below the server's default limit of 4096 bytes.
@@ -96,17 +100,9 @@ func (r *remote) invalid(key, value string) string {
 		if !validSubject(value, wildcards) {
 			return "has a wildcard; write one subject, or add subjectFrom: key"
 		}
-	case "startAt":
-		if value != "begin" && value != "end" {
-			return "must be begin or end"
-		}
-	case "subjectFrom":
-		if value != "policy" && value != "key" {
-			return "must be policy or key"
-		}
-	case "idFrom":
-		if value != "queue" && value != "message" {
-			return "must be queue or message"
+	default:
+		if two, ok := choices[key]; ok && value != two[0] && value != two[1] {
+			return "must be " + two[0] + " or " + two[1]
 		}
 	}
 	return ""

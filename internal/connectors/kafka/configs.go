@@ -125,10 +125,5 @@ func (c *conn) supports(ctx context.Context, req kmsg.Request) bool {
 	if err != nil || resp.ErrorCode != 0 {
 		return true
 	}
-	for _, k := range resp.ApiKeys {
-		if k.ApiKey == req.Key() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == req.Key() })
 }

@@ -91,7 +91,7 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 		c.client.Close()
 		return nil, err
 	}
-	stops.forget(s.stopKey())
+	stops.Delete(s.stopKey())
 	return s, nil
 }
 

@@ -133,7 +133,8 @@ func (s *source) resume(ctx context.Context, l layout, st start, logs logs) (off
 	if err != nil {
 		return nil, err
 	}
-	last, stopped := stops.last(s.stopKey())
+	noted, _ := stops.Load(s.stopKey())
+	last, stopped := noted.(stop)
 	newGroup := st.fresh && stopped && last.group != s.group && !s.startAtEnd
 	// A reset after a loss usually covers the whole topic, so it also moves back partitions that have lost nothing.
 	afterLoss := len(lost) > 0 || last.lost

@@ -18,7 +18,7 @@ const adviceNewGroup = "set policy.group to a new name and policy.startAt to beg
 
 // positionLost says that the source cannot continue at an offset.
 func (s *source) positionLost(partition int32, offset int64, why string) error {
-	stops.note(s.stopKey(), stop{group: s.group, lost: true})
+	stops.Store(s.stopKey(), stop{group: s.group, lost: true})
 	return &driver.Error{
 		Reason: driver.PositionLost,
 		Err:    fmt.Errorf("partition %d of topic %s cannot be read from offset %d: %s", partition, s.topic, offset, why),
@@ -30,7 +30,7 @@ func (s *source) positionLost(partition int32, offset int64, why string) error {
 // rewound refuses a reset to before the queue's end. The queue knows only how far it has a partition, not from where,
 // so it would drop older records as repeats even if it never had them.
 func (s *source) rewound(partition int32, offset, end int64) error {
-	stops.note(s.stopKey(), stop{group: s.group})
+	stops.Store(s.stopKey(), stop{group: s.group})
 	return &driver.Error{
 		Reason: driver.PositionLost,
 		Err: fmt.Errorf("partition %d of topic %s was reset to offset %d, but the queue has reached offset %d and takes "+
@@ -44,7 +44,7 @@ func (s *source) rewound(partition int32, offset, end int64) error {
 // stops has the sources of this process that have reported PositionLost and not continued since. In Kafka and in the
 // queue, a new group looks like one whose offsets have expired. Only the earlier report shows that it is a remedy, and
 // the report must outlast the change of the spec. After a restart, the source reports again.
-var stops = stopList{all: make(map[stopKey]stop)}
+var stops sync.Map // from stopKey to stop
 
 type stopKey struct {
 	connector string
@@ -56,28 +56,4 @@ type stop struct {
 	lost  bool // Kafka has lost records; false for a refused reset
 }
 
-type stopList struct {
-	mu  sync.Mutex
-	all map[stopKey]stop // guarded by mu
-}
-
 func (s *source) stopKey() stopKey { return stopKey{s.name, s.id} }
-
-func (l *stopList) note(key stopKey, s stop) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.all[key] = s
-}
-
-func (l *stopList) last(key stopKey) (stop, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	s, ok := l.all[key]
-	return s, ok
-}
-
-func (l *stopList) forget(key stopKey) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.all, key)
-}

@@ -2,6 +2,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"maps"
 	"net"
 	"net/url"
@@ -90,16 +91,8 @@ func (r *remote) parseAddress(address string) error {
 		}
 	}
 	r.host, r.port, r.tls, r.vhost = u.Hostname(), u.Port(), u.Scheme == "amqps", strings.TrimPrefix(u.Path, "/")
-	switch {
-	case r.port != "":
-	case r.tls:
-		r.port = "5671"
-	default:
-		r.port = "5672"
-	}
-	if r.vhost == "" {
-		r.vhost = "/"
-	}
+	r.port = cmp.Or(r.port, map[string]string{"amqp": "5672", "amqps": "5671"}[u.Scheme])
+	r.vhost = cmp.Or(r.vhost, "/")
 	return nil
 }
 

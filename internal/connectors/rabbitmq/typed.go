@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"maps"
 	"math"
+	"reflect"
 	"slices"
 	"time"
 
@@ -74,40 +75,20 @@ func appendValue(b []byte, value any) []byte {
 		}
 		return appendSized(append(b, 'A'), items)
 	}
-	if kind := fixedKind(value); kind != 0 {
+	if kind := fixedKinds[reflect.TypeOf(value)]; kind != 0 {
 		b, _ = binary.Append(append(b, kind), binary.BigEndian, value) // its size is fixed
 		return b
 	}
 	return append(b, 'V')
 }
 
-// fixedKind returns the type octet of a value with a fixed size, or 0.
-func fixedKind(value any) byte {
-	switch value.(type) {
-	case bool:
-		return 't'
-	case int8:
-		return 'b'
-	case uint8:
-		return 'B'
-	case int16:
-		return 's'
-	case uint16:
-		return 'u'
-	case int32:
-		return 'I'
-	case uint32:
-		return 'i'
-	case int64:
-		return 'l'
-	case float32:
-		return 'f'
-	case float64:
-		return 'd'
-	case amqp.Decimal:
-		return 'D'
-	}
-	return 0
+// fixedKinds has the type codes of the values that have a fixed size.
+var fixedKinds = map[reflect.Type]byte{
+	reflect.TypeFor[bool](): 't', reflect.TypeFor[amqp.Decimal](): 'D',
+	reflect.TypeFor[int8](): 'b', reflect.TypeFor[uint8](): 'B',
+	reflect.TypeFor[int16](): 's', reflect.TypeFor[uint16](): 'u',
+	reflect.TypeFor[int32](): 'I', reflect.TypeFor[uint32](): 'i', reflect.TypeFor[int64](): 'l',
+	reflect.TypeFor[float32](): 'f', reflect.TypeFor[float64](): 'd',
 }
 
 // restoreTypes gives the entries of a header table the values that they have in the stored properties.
