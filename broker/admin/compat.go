@@ -6,6 +6,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpmsg"
+	"weida/internal/admin/pubresult"
 	"weida/internal/admin/status"
 	"weida/raftstore"
 )
@@ -110,10 +111,10 @@ type (
 	BatchMessage     = httpmsg.BatchMessage
 	BatchRequest     = httpmsg.BatchRequest
 	BatchResults     = httpmsg.BatchResults
-	Evidence         = httpmsg.Evidence
+	Evidence         = pubresult.Evidence
 	Message          = httpmsg.Message
 	PeekedMessages   = httpmsg.PeekedMessages
-	PublishResult    = httpmsg.PublishResult
+	PublishResult    = pubresult.PublishResult
 	ReceivedMessages = httpmsg.ReceivedMessages
 	SettleRequest    = httpmsg.SettleRequest
 	SettleResult     = httpmsg.SettleResult
@@ -178,5 +179,5 @@ func NextPage(id string) string { return status.NextPage(id) }
 
 // PublishResultOf returns the JSON form of a result.
 func PublishResultOf(queue string, res client.Result) PublishResult {
-	return httpmsg.PublishResultOf(queue, res)
+	return pubresult.PublishResultOf(queue, res)
 }

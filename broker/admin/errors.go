@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"slices"
@@ -75,30 +76,18 @@ func notAnswered(err error) *httpapi.Refusal {
 	return httpapi.Refuse(status, code, "%s [E%d]", text, uint64(e.Code))
 }
 
-// groupCode returns the code for a group's refusal to change.
-func groupCode(err error) (wire.Code, bool) {
-	var elsewhere *raftstore.NotLeaderError
-	var never *raftstore.ChangeError
-	switch {
-	case errors.Is(err, raftstore.ErrChangePending):
-		return wire.ChangePending, true
-	case errors.Is(err, raftstore.ErrNoGroup):
-		return wire.NoGroup, true
-	case errors.As(err, &elsewhere):
-		return wire.NotLeader, true
-	case errors.As(err, &never):
-		return wire.Unsafe, true
-	}
-	return 0, false
-}
-
 // CodeOf returns the code for an error of Node.Transfer, so that it can be sent to another node.
 func CodeOf(err error) wire.Code {
-	var e *wire.Error
-	if code, ok := groupCode(err); ok {
-		return code
-	}
-	if errors.As(err, &e) {
+	switch e, coded := errors.AsType[*wire.Error](err); {
+	case errors.Is(err, raftstore.ErrChangePending):
+		return wire.ChangePending
+	case errors.Is(err, raftstore.ErrNoGroup):
+		return wire.NoGroup
+	case errors.As(err, new(*raftstore.NotLeaderError)):
+		return wire.NotLeader
+	case errors.As(err, new(*raftstore.ChangeError)):
+		return wire.Unsafe
+	case coded:
 		return e.Code
 	}
 	return wire.NotCommitted
@@ -107,14 +96,8 @@ func CodeOf(err error) wire.Code {
 // refusedByRule converts the *wire.Error with which a rule of package status refuses a request.
 func refusedByRule(err error) *httpapi.Refusal {
 	e, _ := errors.AsType[*wire.Error](err)
-	switch e.Code {
-	case wire.NoSuchResource:
-		return httpapi.Refuse(http.StatusNotFound, e.Code, "%s", e.Detail)
-	case wire.NotLeader:
-		return httpapi.Refuse(http.StatusServiceUnavailable, e.Code, "%s", e.Detail)
-	default:
-		return httpapi.Refuse(http.StatusConflict, e.Code, "%s", e.Detail)
-	}
+	other := map[wire.Code]int{wire.NoSuchResource: http.StatusNotFound, wire.NotLeader: http.StatusServiceUnavailable}
+	return httpapi.Refuse(cmp.Or(other[e.Code], http.StatusConflict), e.Code, "%s", e.Detail)
 }
 
 // refusedByQueue converts the error of a request to a queue's leader. The codes in conflicts get the status 409.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -38,18 +39,10 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.MutationsMax == 0 {
-		o.MutationsMax = 128
-	}
-	if o.MutationTime == 0 {
-		o.MutationTime = 30 * time.Second
-	}
-	if o.StallTime == 0 {
-		o.StallTime = httpmsg.DefaultStallTime
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.MutationsMax = cmp.Or(o.MutationsMax, 128)
+	o.MutationTime = cmp.Or(o.MutationTime, 30*time.Second)
+	o.StallTime = cmp.Or(o.StallTime, httpmsg.DefaultStallTime)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return o
 }
 

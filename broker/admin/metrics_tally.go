@@ -63,21 +63,15 @@ func (t *tally) add(n Node, reg *Registry) (Sums, flows) {
 // add adds the increase from before to now. A count that decreased belongs to a log that lost its tail, and adds
 // nothing.
 func (f *flows) add(before, now flows) {
-	rise := func(to *uint64, a, b uint64) {
-		if b > a {
-			*to += b - a
-		}
+	from, to := before.counts(), now.counts()
+	for i, sum := range f.counts() {
+		*sum += max(*to[i], *from[i]) - *from[i]
 	}
-	rise(&f.in, before.in, now.in)
-	rise(&f.accepted, before.accepted, now.accepted)
-	rise(&f.rejected, before.rejected, now.rejected)
-	rise(&f.purged, before.purged, now.purged)
-	rise(&f.released, before.released, now.released)
-	rise(&f.repeats, before.repeats, now.repeats)
-	rise(&f.deadLettered, before.deadLettered, now.deadLettered)
-	rise(&f.redriven, before.redriven, now.redriven)
-	rise(&f.expired, before.expired, now.expired)
-	rise(&f.exhausted, before.exhausted, now.exhausted)
-	rise(&f.dropped, before.dropped, now.dropped)
-	rise(&f.timedOut, before.timedOut, now.timedOut)
+}
+
+func (f *flows) counts() [12]*uint64 {
+	return [...]*uint64{
+		&f.in, &f.accepted, &f.rejected, &f.purged, &f.released, &f.repeats,
+		&f.deadLettered, &f.redriven, &f.expired, &f.exhausted, &f.timedOut, &f.dropped,
+	}
 }

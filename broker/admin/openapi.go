@@ -102,15 +102,13 @@ func (s *schemas) operation(rt httpapi.Route, requests *schemas, refused fields)
 			field("schema", fields{field("type", "string")}),
 		})
 	}
-	for _, p := range rt.Params {
+	for i, p := range slices.Concat(rt.Params, rt.Headers) {
+		in := "query"
+		if i >= len(rt.Params) {
+			in = "header"
+		}
 		params = append(params, fields{
-			field("name", p.Name), field("in", "query"), field("description", p.Doc),
-			field("schema", fields{field("type", "string")}),
-		})
-	}
-	for _, p := range rt.Headers {
-		params = append(params, fields{
-			field("name", p.Name), field("in", "header"), field("description", p.Doc),
+			field("name", p.Name), field("in", in), field("description", p.Doc),
 			field("schema", fields{field("type", "string")}),
 		})
 	}
@@ -341,33 +339,21 @@ func (s *schemas) properties(t reflect.Type, hidden []string, properties *fields
 // schemaName returns a type's name in the description.
 func schemaName(t reflect.Type) string {
 	name := t.Name()
-	for _, generic := range []string{"request", "List"} {
+	for _, generic := range []string{"request", "List", "AMQPList"} {
 		if of, ok := strings.CutPrefix(name, generic+"["); ok {
 			of = strings.TrimSuffix(of[strings.LastIndexByte(of, '.')+1:], "]")
 			if of == "Member" {
 				of = "Node"
 			}
-			if generic == "List" {
+			if generic != "request" {
 				return of + "List"
 			}
 			return strings.TrimSuffix(of, "Spec") + "Request"
 		}
 	}
 	switch {
-	case t == reflect.TypeFor[control.Replica]():
-		return "Placement"
-	case t == reflect.TypeFor[status.Placement]():
-		return "ClusterPlacement"
-	case t == reflect.TypeFor[httpmsg.Holder]():
-		return "MessageHolder"
-	case t == reflect.TypeFor[status.Refusal]():
-		return "ErrorBody"
-	case t == reflect.TypeFor[status.AcknowledgedLosses]():
-		return "acknowledgedLosses"
-	case t == reflect.TypeFor[Member]():
-		return "Node"
-	case t == reflect.TypeFor[requestMeta]():
-		return "RequestMetadata"
+	case schemaNames[t] != "":
+		return schemaNames[t]
 	case t == reflect.TypeFor[control.Queue](), t == reflect.TypeFor[control.Connector](),
 		t == reflect.TypeFor[control.Client](), t == reflect.TypeFor[control.Node]():
 		panic("bug: admin: " + name + " is answered bare")
@@ -379,3 +365,14 @@ func schemaName(t reflect.Type) string {
 
 // anyKind is the media type of a body that may be anything.
 const anyKind = "*/*"
+
+// schemaNames has the types whose schemas are not named after them.
+var schemaNames = map[reflect.Type]string{
+	reflect.TypeFor[control.Replica]():           "Placement",
+	reflect.TypeFor[status.Placement]():          "ClusterPlacement",
+	reflect.TypeFor[httpmsg.Holder]():            "MessageHolder",
+	reflect.TypeFor[status.Refusal]():            "ErrorBody",
+	reflect.TypeFor[status.AcknowledgedLosses](): "acknowledgedLosses",
+	reflect.TypeFor[Member]():                    "Node",
+	reflect.TypeFor[requestMeta]():               "RequestMetadata",
+}

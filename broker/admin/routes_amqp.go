@@ -32,44 +32,41 @@ func (s amqpRoutes) routes() []httpapi.Route {
 	}
 }
 
-func (s amqpRoutes) connections(c *httpapi.Call) (list status.AMQPConnectionList, err error) {
-	list.Items, list.Next, list.Nodes, err = amqpPage(c, s.node, status.AMQPQuery{},
+func (s amqpRoutes) connections(c *httpapi.Call) (status.AMQPConnectionList, error) {
+	return amqpPage(c, s.node, status.AMQPQuery{},
 		func(a status.AMQPAnswer) []status.AMQPConnection { return a.Connections })
-	return list, err
 }
 
-func (s amqpRoutes) consumers(c *httpapi.Call) (list status.AMQPConsumerList, err error) {
-	list.Items, list.Next, list.Nodes, err = amqpPage(c, s.node,
-		status.AMQPQuery{Consumers: true, Queue: c.Query["queue"]},
+func (s amqpRoutes) consumers(c *httpapi.Call) (status.AMQPConsumerList, error) {
+	return amqpPage(c, s.node, status.AMQPQuery{Consumers: true, Queue: c.Query["queue"]},
 		func(a status.AMQPAnswer) []status.AMQPConsumer { return a.Consumers })
-	return list, err
 }
 
 // amqpPage completes a query from the request, asks all nodes, and merges their items into one page.
 func amqpPage[T interface{ Cursor() string }](
 	c *httpapi.Call, node fullNode, q status.AMQPQuery, itemsOf func(status.AMQPAnswer) []T,
-) (items []T, next string, nodes []status.AMQPNode, err error) {
+) (list status.AMQPList[T], err error) {
 	if q.After, err = hex.DecodeString(c.Query["after"]); err != nil {
-		return nil, "", nil, httpapi.Bad("after is the next of the previous page, not %q", status.Clip(c.Query["after"]))
+		return list, httpapi.Bad("after is the next of the previous page, not %q", status.Clip(c.Query["after"]))
 	}
 	limit, err := pageLimit(c, status.AMQPPageMax)
 	if err != nil {
-		return nil, "", nil, err
+		return list, err
 	}
 	who, err := c.Principal()
 	if err != nil {
-		return nil, "", nil, err
+		return list, err
 	}
 	q.Client, q.Limit = c.Query["client"], limit+1 // one more shows that there is another page
 	q.SeesAll, q.Caller, q.AdminOf = who.SeesStatus(), who.Name, who.Permissions.Admin
-	items, nodes = []T{}, []status.AMQPNode{}
+	list.Items, list.Nodes = []T{}, []status.AMQPNode{}
 	answers := node.AMQP(c.Context(), q)
 	slices.SortFunc(answers, func(a, b status.AMQPAnswer) int { return cmp.Compare(a.Node, b.Node) })
 	for _, a := range answers {
-		items, nodes = append(items, itemsOf(a)...), append(nodes, a.AMQPNode)
+		list.Items, list.Nodes = append(list.Items, itemsOf(a)...), append(list.Nodes, a.AMQPNode)
 	}
-	if len(items) > limit {
-		items, next = items[:limit], hex.EncodeToString([]byte(items[limit-1].Cursor()))
+	if items := list.Items; len(items) > limit {
+		list.Items, list.Next = items[:limit], hex.EncodeToString([]byte(items[limit-1].Cursor()))
 	}
-	return items, next, nodes, nil
+	return list, nil
 }

@@ -37,7 +37,10 @@ func (s *infoRoutes) routes() []httpapi.Route {
 		httpapi.JSON(s.status, httpapi.Route{
 			Method: "GET", Path: "/v1/status", Needs: httpapi.ClusterViewer, Summary: "a summary of this node",
 		}),
-		document("/v1/openapi.yaml", "this description", yamlKind, s.description),
+		{
+			Method: "GET", Path: "/v1/openapi.yaml", Needs: httpapi.AnyKey, Serve: s.openAPI,
+			Summary: "this description", Answers: httpapi.OKAs(yamlKind),
+		},
 		{
 			Method: "GET", Path: "/livez", Needs: httpapi.ClusterViewer, Serve: s.livez,
 			Summary: "whether the node should be restarted", Params: verbose, Answers: health,
@@ -76,15 +79,9 @@ func (s *infoRoutes) routes() []httpapi.Route {
 	}
 }
 
-// document returns a route that serves a text to any known key.
-func document(path, summary, kind string, text func() []byte) httpapi.Route {
-	return httpapi.Route{
-		Method: "GET", Path: path, Needs: httpapi.AnyKey, Summary: summary, Answers: httpapi.OKAs(kind),
-		Serve: func(w http.ResponseWriter, _ *httpapi.Call) error {
-			httpapi.Write(w, http.StatusOK, kind, text())
-			return nil
-		},
-	}
+func (s *infoRoutes) openAPI(w http.ResponseWriter, _ *httpapi.Call) error {
+	httpapi.Write(w, http.StatusOK, yamlKind, s.description())
+	return nil
 }
 
 func (s *infoRoutes) status(c *httpapi.Call) (Status, error) {

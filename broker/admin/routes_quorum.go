@@ -56,11 +56,11 @@ func (s *quorumRoutes) routes() []httpapi.Route {
 			Summary: "continue a queue that has lost its majority from its most advanced replica",
 			Params:  []httpapi.Param{paramDryRun}, Body: RecoverRequest{},
 		}),
-		httpapi.JSON(s.canStop, httpapi.Route{
+		httpapi.JSON(s.canStop(status.CanStopNamed), httpapi.Route{
 			Method: "GET", Path: "/v1/check/" + CheckCanStop + "/{name}", Needs: httpapi.ClusterViewer,
 			Summary: "whether every group keeps its majority of committed voters without the node",
 		}),
-		httpapi.JSON(s.canStopZone, httpapi.Route{
+		httpapi.JSON(s.canStop(status.CanStopZone), httpapi.Route{
 			Method: "GET", Path: "/v1/check/" + status.CheckCanStopZone + "/{name}", Needs: httpapi.ClusterViewer,
 			Summary: "whether every group keeps its majority of committed voters without the zone's nodes",
 		}),
@@ -83,20 +83,14 @@ func judging[T any](o *observer, rule func(*Cluster) T, path, summary string) ht
 }
 
 // canStop serves the can-stop check for the node named in the path.
-func (s *quorumRoutes) canStop(c *httpapi.Call) (Verdict, error) {
-	v, err := status.CanStopNamed(s.cluster(c.Context()), c.Name)
-	if err != nil {
-		return v, refusedByRule(err)
+func (s *quorumRoutes) canStop(rule func(*Cluster, string) (Verdict, error)) func(*httpapi.Call) (Verdict, error) {
+	return func(c *httpapi.Call) (Verdict, error) {
+		v, err := rule(s.cluster(c.Context()), c.Name)
+		if err != nil {
+			return v, refusedByRule(err)
+		}
+		return v, nil
 	}
-	return v, nil
-}
-
-func (s *quorumRoutes) canStopZone(c *httpapi.Call) (Verdict, error) {
-	v, err := status.CanStopZone(s.cluster(c.Context()), c.Name)
-	if err != nil {
-		return v, refusedByRule(err)
-	}
-	return v, nil
 }
 
 // describe serves a QuorumRequest. With relay=1 it asks the other nodes too.

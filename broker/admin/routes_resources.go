@@ -2,10 +2,12 @@ package admin
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 	"slices"
 	"sort"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -47,7 +49,7 @@ func (s *resourceRoutes) routes() []httpapi.Route {
 }
 
 func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
-	base := "/v1/" + k.plural
+	base := "/v1/" + k.plural()
 	paramsList := []httpapi.Param{paramLimit, paramAfter, paramLocal, paramCurrent, paramWatch, paramWatchFrom}
 	paramsCreate := []httpapi.Param{paramExpected, paramDryRun}
 	if k.kind != control.KindClient {
@@ -118,49 +120,42 @@ type List[T any] struct {
 
 // kind describes how to find and show the resources of one kind.
 type kind struct {
-	kind   control.Kind
-	plural string // in paths
-	list   string // the kind of a list of them
-	count  func(*Registry) int
-	meta   func(*Registry, int) *control.Metadata
-	view   func(*status.Presenter, *Registry, int) any
+	kind  control.Kind
+	count func(*Registry) int
+	meta  func(*Registry, int) *control.Metadata
+	view  func(*status.Presenter, *Registry, int) any
 }
 
 var queues = kind{
-	kind: control.KindQueue, plural: "queues",
-	list:  "QueueList",
+	kind:  control.KindQueue,
 	count: func(r *Registry) int { return len(r.Queues) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Queues[i].Metadata },
 	view:  func(p *status.Presenter, r *Registry, i int) any { return p.Queue(&r.Queues[i]) },
 }
 
 var connectors = kind{
-	kind: control.KindConnector, plural: "connectors",
-	list:  "ConnectorList",
+	kind:  control.KindConnector,
 	count: func(r *Registry) int { return len(r.Connectors) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Connectors[i].Metadata },
 	view:  func(p *status.Presenter, r *Registry, i int) any { return p.Connector(&r.Connectors[i]) },
 }
 
 var clients = kind{
-	kind: control.KindClient, plural: "clients",
-	list:  "ClientList",
+	kind:  control.KindClient,
 	count: func(r *Registry) int { return len(r.Clients) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Clients[i].Metadata },
 	view:  func(_ *status.Presenter, r *Registry, i int) any { return &Client{Client: r.Clients[i]} },
 }
 
 var exchanges = kind{
-	kind: control.KindExchange, plural: "exchanges",
-	list:  "ExchangeList",
+	kind:  control.KindExchange,
 	count: func(r *Registry) int { return len(r.Exchanges) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Exchanges[i].Metadata },
 	view:  func(_ *status.Presenter, r *Registry, i int) any { return &status.Exchange{Exchange: r.Exchanges[i]} },
 }
 
 var nodes = kind{
-	kind: control.KindNode, plural: "nodes",
-	list:  "NodeList",
+	kind:  control.KindNode,
 	count: func(r *Registry) int { return len(r.Nodes) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Nodes[i].Metadata },
 	view:  func(p *status.Presenter, r *Registry, i int) any { return p.Member(r.Nodes[i]) },
@@ -241,7 +236,7 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 		seen = s.presenter(c.Context(), reg)
 	}
 	w.Header().Set("Content-Type", "application/json")
-	b := []byte(`{"kind":"` + k.list + `","resourceVersion":` + strconv.FormatUint(reg.Version, 10) + `,"items":[`)
+	b := fmt.Appendf(nil, `{"kind":"%sList","resourceVersion":%d,"items":[`, k.kind, reg.Version)
 	for i := from; i < to; i++ {
 		if i > from {
 			b = append(b, ',')
@@ -284,3 +279,6 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	httpapi.WriteJSON(w, http.StatusOK, redacted(who, k.view(seen, &reg, i)))
 	return nil
 }
+
+// plural returns the word for the kind in paths.
+func (k kind) plural() string { return strings.ToLower(string(k.kind)) + "s" }

@@ -116,8 +116,7 @@ func (s *resourceRoutes) watchFrom(c *httpapi.Call, k kind) (uint64, error) {
 	if now = s.caughtUp(c, v); v > now {
 		// The version is from another cluster, or this node is partitioned. Waiting silently would hide that.
 		return 0, httpapi.Refuse(http.StatusGone, wire.WatchCompacted,
-			"version %d is not there, the last is %d; list %s again", v,
-			now, k.plural)
+			"version %d is not there, the last is %d; list %s again", v, now, k.plural())
 	}
 	if s.node.Changes(v, 1).Gone {
 		return 0, compacted(v, now, k)
@@ -148,8 +147,7 @@ func (s *resourceRoutes) caughtUp(c *httpapi.Call, version uint64) uint64 {
 
 func compacted(v, now uint64, k kind) *httpapi.Refusal {
 	return httpapi.Refuse(http.StatusGone, wire.WatchCompacted,
-		"version %d was asked for and the last is %d; list %s again", v,
-		now, k.plural)
+		"version %d was asked for and the last is %d; list %s again", v, now, k.plural())
 }
 
 // stream writes the events of one watch.

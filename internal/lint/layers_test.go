@@ -150,10 +150,11 @@ var layerTable = []layer{
 		"broker/internal/httpapi", "broker/control broker/endpoint broker/wire broker/internal/access internal",
 		"github.com/go-json-experiment/json", "os syscall",
 	},
+	{"internal/admin/pubresult", "broker/client broker/wire", "", system},
 	{
 		"broker/internal/httpmsg",
 		"broker/client broker/control broker/endpoint broker/internal/gateway broker/internal/httpapi " +
-			"broker/internal/transport broker/wire internal/admin/status internal/host/memory",
+			"broker/internal/transport broker/wire internal/admin/pubresult internal/admin/status internal/host/memory",
 		"github.com/go-json-experiment/json", "syscall",
 	},
 	{

@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/admin/pubresult"
 	"weida/internal/cluster/feature"
 )
 
@@ -40,7 +41,7 @@ type BatchMessage struct {
 
 // BatchResults has the result of each message of a batch, in order.
 type BatchResults struct {
-	Results []PublishResult `json:"results"`
+	Results []pubresult.PublishResult `json:"results"`
 }
 
 // headerCost is about how many bytes a decoded header takes in memory, beyond its text.

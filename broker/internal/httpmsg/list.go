@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"unicode/utf8"
@@ -151,10 +150,6 @@ func (l *messageList) end(members string) bool {
 	}
 	l.x.Incomplete = l.err != nil
 	return l.err == nil
-}
-
-func (l *messageList) endPeek(next uint64, more bool) {
-	l.end(fmt.Sprintf(`,"next":%d,"more":%t`, next, more))
 }
 
 // bodyFailure says why a stored body could not be read.

@@ -13,67 +13,9 @@ import (
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/admin/pubresult"
 	"weida/internal/admin/status"
 )
-
-// PublishResult is how one publish ended. `weida pub -o json` prints the same.
-type PublishResult struct {
-	Queue     string    `json:"queue"`
-	Seq       uint64    `json:"seq"`
-	Offset    *uint64   `json:"offset,omitempty"` // only once the message is committed
-	Term      uint64    `json:"term"`             // 0 until then
-	Outcome   string    `json:"outcome"`          // a client.Outcome
-	Evidence  *Evidence `json:"evidence"`
-	Repeat    bool      `json:"repeat,omitempty"` // its idempotency key was stored before, at Offset
-	Code      string    `json:"code"`
-	Detail    string    `json:"detail"`
-	LatencyMS float64   `json:"latency_ms"`
-}
-
-// Evidence is what a message has reached.
-type Evidence struct {
-	Level   string `json:"level"`
-	Flushed *bool  `json:"flushed,omitempty"`
-	N       uint32 `json:"n,omitempty"`
-}
-
-// PublishResultOf returns the JSON form of a result.
-func PublishResultOf(queue string, res client.Result) PublishResult {
-	r := PublishResult{
-		Queue: queue, Seq: res.Seq, Outcome: string(res.Outcome), Repeat: res.Repeat, LatencyMS: milliseconds(res.Latency),
-	}
-	if res.Committed {
-		r.Offset, r.Term = new(res.Offset), res.Term
-	}
-	r.Evidence = evidenceOf(res.Evidence)
-	r.Code, r.Detail = failureText(res.Err)
-	return r
-}
-
-// evidenceOf returns nil if there is no evidence.
-func evidenceOf(from wire.Evidence) *Evidence {
-	if from.IsZero() {
-		return nil
-	}
-	e := &Evidence{Level: from.Level()}
-	if from.Replicas > 0 {
-		e.Flushed = new(from.Persistence == wire.Flushed)
-	}
-	if from.Replicas > 1 {
-		e.N = from.Replicas
-	}
-	return e
-}
-
-// failureText returns empty strings for a success.
-func failureText(e *wire.Error) (code, detail string) {
-	if e == nil {
-		return "", ""
-	}
-	return httpapi.CodeText(e.Code), e.Error()
-}
-
-func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
 // outcomeStatus returns the HTTP status of a result. Only ok is a success.
 func outcomeStatus(res client.Result) int {
@@ -132,7 +74,7 @@ func (x *call) publish() error {
 		return no
 	}
 	if x.to.Exchange {
-		return x.answer(outcomeStatus(res), httpapi.Encode(exchangeResultOf(x.Name, res)), res.Err)
+		return x.answer(outcomeStatus(res), httpapi.Encode(pubresult.ExchangeResultOf(x.Name, res)), res.Err)
 	}
 	return x.answer(outcomeStatus(res), newResultEncoder(x.Name).one(res), res.Err)
 }

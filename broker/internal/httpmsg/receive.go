@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"time"
 
@@ -159,7 +160,7 @@ func (x *call) peek() error {
 	if list.count == 0 && failure != nil {
 		return refusedWith(failure)
 	}
-	list.endPeek(next, more || failure != nil)
+	list.end(fmt.Sprintf(`,"next":%d,"more":%t`, next, more || failure != nil))
 	return nil
 }
 

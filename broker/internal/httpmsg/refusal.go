@@ -1,6 +1,7 @@
 package httpmsg
 
 import (
+	"cmp"
 	"net/http"
 
 	"weida/broker/internal/httpapi"
@@ -31,12 +32,7 @@ var statuses = map[wire.Code]int{
 	wire.BadGroup: http.StatusBadRequest,
 }
 
-func statusOf(code wire.Code) int {
-	if status, ok := statuses[code]; ok {
-		return status
-	}
-	return http.StatusServiceUnavailable
-}
+func statusOf(code wire.Code) int { return cmp.Or(statuses[code], http.StatusServiceUnavailable) }
 
 // refusedWith converts an error after which nothing was changed.
 func refusedWith(e *wire.Error) *httpapi.Refusal {

@@ -7,6 +7,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/admin/pubresult"
 )
 
 // resultSize is about how many bytes a confirmed message's result has in JSON, beside its queue's name.
@@ -39,7 +40,7 @@ func (e resultEncoder) batch(results []client.Result) []byte {
 
 func (e resultEncoder) append(b []byte, res client.Result) []byte {
 	if res.Outcome != client.OK || res.Err != nil || !res.Committed || res.Evidence.Replicas == 0 {
-		return append(b, encodeValue(PublishResultOf(e.queue, res))...)
+		return append(b, encodeValue(pubresult.PublishResultOf(e.queue, res))...)
 	}
 	b = append(append(b, `{"queue":`...), e.quoted...)
 	b = strconv.AppendUint(append(b, `,"seq":`...), res.Seq, 10)
@@ -54,5 +55,5 @@ func (e resultEncoder) append(b []byte, res client.Result) []byte {
 		b = append(b, `,"repeat":true`...)
 	}
 	b = append(b, `,"code":"","detail":"","latency_ms":`...)
-	return append(strconv.AppendFloat(b, milliseconds(res.Latency), 'f', -1, 64), '}')
+	return append(strconv.AppendFloat(b, pubresult.Milliseconds(res.Latency), 'f', -1, 64), '}')
 }

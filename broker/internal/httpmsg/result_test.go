@@ -9,6 +9,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/admin/pubresult"
 )
 
 func TestResultsAreEncodedAsTheirType(t *testing.T) {
@@ -31,8 +32,8 @@ func TestResultsAreEncodedAsTheirType(t *testing.T) {
 	for _, queue := range []string{"q", "a\"<\\\u2028é\n"} {
 		var batch BatchResults
 		for _, res := range results {
-			batch.Results = append(batch.Results, PublishResultOf(queue, res))
-			got, want := newResultEncoder(queue).one(res), httpapi.Encode(PublishResultOf(queue, res))
+			batch.Results = append(batch.Results, pubresult.PublishResultOf(queue, res))
+			got, want := newResultEncoder(queue).one(res), httpapi.Encode(pubresult.PublishResultOf(queue, res))
 			if !bytes.Equal(got, want) {
 				t.Errorf("got  %swant %s", got, want)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
+	"weida/internal/admin/pubresult"
 )
 
 const queuePrefix, exchangePrefix = "/v1/queues/", "/v1/exchanges/"
@@ -76,7 +77,7 @@ func (s *Server) Routes() []httpapi.Route {
 			Serve:   s.admit(briefRequest, (*call).publish),
 			Summary: "publish the body as one message, with its headers as " + headerPrefix + "KEY: VALUE",
 			Headers: messageHeaderParams, Params: slices.Concat(messageParams, publishParams),
-			Body: httpapi.RawBody{}, Answers: outcomes(PublishResult{}),
+			Body: httpapi.RawBody{}, Answers: outcomes(pubresult.PublishResult{}),
 		},
 		{
 			Method: "GET", Path: Path, Needs: httpapi.QueueConsumer,
@@ -117,7 +118,7 @@ func (s *Server) Routes() []httpapi.Route {
 			Serve:   s.admit(briefRequest, (*call).publish),
 			Summary: "publish the body to each queue that the routing key reaches; 424 is below_request or partial",
 			Headers: messageHeaderParams, Params: slices.Concat([]httpapi.Param{routingKey}, messageParams, exchangeParams),
-			Body: httpapi.RawBody{}, Answers: outcomes(ExchangeResult{}),
+			Body: httpapi.RawBody{}, Answers: outcomes(pubresult.ExchangeResult{}),
 		},
 		{
 			Method: "POST", Path: ExchangePath + "/batch", Needs: httpapi.ExchangePublisher,

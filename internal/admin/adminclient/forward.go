@@ -86,10 +86,7 @@ func (f *Forwarder) send(in *http.Request, address string) (*http.Response, erro
 // fallsSilent returns true when the node fails to answer a probe, and false when ctx ends.
 func (f *Forwarder) fallsSilent(ctx context.Context, address string) bool {
 	interval, timeout := f.probeTimes(address)
-	for {
-		if !wait.Sleep(ctx, interval) {
-			return false
-		}
+	for wait.Sleep(ctx, interval) {
 		probe, cancel := context.WithTimeout(ctx, timeout)
 		_, err := f.client.At(address).Version(probe)
 		cancel()
@@ -98,4 +95,5 @@ func (f *Forwarder) fallsSilent(ctx context.Context, address string) bool {
 			return ctx.Err() == nil
 		}
 	}
+	return false
 }

@@ -54,12 +54,9 @@ func (c *Client) Backlog(ctx context.Context, queue string) (*status.Backlog, er
 func (c *Client) MessageGroups(ctx context.Context, queue string, q status.MessageGroupsQuery) (
 	*status.MessageGroupList, error,
 ) {
-	query := url.Values{"limit": {strconv.Itoa(q.Limit)}}
+	query := set(url.Values{"limit": {strconv.Itoa(q.Limit)}}, "group", string(q.Name))
 	if q.Oldest {
 		query.Set("order", "oldest")
-	}
-	if len(q.Name) > 0 {
-		query.Set("group", string(q.Name))
 	}
 	return call[status.MessageGroupList](ctx, c, Request{Path: usersPath(queue, "message-groups"), Query: query})
 }
@@ -122,10 +119,7 @@ func (c *Client) Purge(ctx context.Context, queue string, dry bool) (*status.Pur
 
 // Hold keeps a queue's dead letters in it for a time. With 0 it ends the hold with that id.
 func (c *Client) Hold(ctx context.Context, queue string, id uint64, d time.Duration) (*status.Hold, error) {
-	query := set(url.Values{}, "id", id)
-	if d != 0 {
-		query.Set("for", d.String())
-	}
+	query := set(set(url.Values{}, "id", id), "for", d)
 	path := Path(control.KindQueue, queue) + "/hold"
 	return call[status.Hold](ctx, c, Request{Method: http.MethodPost, Path: path, Query: query})
 }

@@ -52,17 +52,16 @@ type AMQPNode struct {
 }
 
 // AMQPConnectionList is the response of GET /v1/amqp/connections.
-type AMQPConnectionList struct {
-	Items []AMQPConnection `json:"items"`
-	Next  string           `json:"next,omitempty"`
-	Nodes []AMQPNode       `json:"nodes"`
-}
+type AMQPConnectionList = AMQPList[AMQPConnection]
 
 // AMQPConsumerList is the response of GET /v1/amqp/consumers.
-type AMQPConsumerList struct {
-	Items []AMQPConsumer `json:"items"`
-	Next  string         `json:"next,omitempty"`
-	Nodes []AMQPNode     `json:"nodes"`
+type AMQPConsumerList = AMQPList[AMQPConsumer]
+
+// AMQPList is a page of the connections or consumers of all nodes.
+type AMQPList[T any] struct {
+	Items []T        `json:"items"`
+	Next  string     `json:"next,omitempty"`
+	Nodes []AMQPNode `json:"nodes"`
 }
 
 // AMQPQuery asks a node for its first connections or consumers after a cursor.

@@ -127,12 +127,7 @@ func (c *Cluster) clusterVersion() ClusterVersion {
 }
 
 func (c *Cluster) factsOf(node uint64) *Facts {
-	for i := range c.Facts {
-		if c.Facts[i].Node == node {
-			return &c.Facts[i]
-		}
-	}
-	return nil
+	return find(c.Facts, func(f *Facts) bool { return f.Node == node })
 }
 
 // answers reports whether a node answered this request.
@@ -144,21 +139,14 @@ func (c *Cluster) answers(node uint64) bool {
 // away reports whether the node with that fingerprint did not answer.
 func (c *Cluster) away(fingerprint string) bool {
 	n := c.nodeNamed(fingerprint)
-	if n == nil {
-		return false
-	}
-	f := c.factsOf(n.Number())
-	return f == nil || f.Why != ""
+	return n != nil && !c.answers(n.Number())
 }
 
 // nodeNamed is the node of that name or fingerprint, nil if there is none.
 func (c *Cluster) nodeNamed(name string) *control.Node {
-	for i := range c.Registry.Nodes {
-		if n := &c.Registry.Nodes[i]; n.Metadata.Name == name || n.Spec.Fingerprint == name {
-			return n
-		}
-	}
-	return nil
+	return find(c.Registry.Nodes, func(n *control.Node) bool {
+		return n.Metadata.Name == name || n.Spec.Fingerprint == name
+	})
 }
 
 func (c *Cluster) nameOf(f *Facts) string {
@@ -169,20 +157,16 @@ func (c *Cluster) nameOf(f *Facts) string {
 }
 
 func (c *Cluster) nameOfNode(number uint64) string {
-	for i := range c.Registry.Nodes {
-		if m := &c.Registry.Nodes[i]; m.Metadata.UID == number {
-			return m.Metadata.Name
-		}
+	if n := find(c.Registry.Nodes, func(n *control.Node) bool { return n.Metadata.UID == number }); n != nil {
+		return n.Metadata.Name
 	}
 	return fmt.Sprintf("node %d", number)
 }
 
 // nameOfKey is the name of the node with that fingerprint, or the fingerprint.
 func (c *Cluster) nameOfKey(fingerprint string) string {
-	for i := range c.Registry.Nodes {
-		if m := &c.Registry.Nodes[i]; m.Spec.Fingerprint == fingerprint {
-			return m.Metadata.Name
-		}
+	if n := find(c.Registry.Nodes, func(n *control.Node) bool { return n.Spec.Fingerprint == fingerprint }); n != nil {
+		return n.Metadata.Name
 	}
 	return fingerprint
 }
@@ -193,4 +177,14 @@ func (c *Cluster) names(nodes []uint64) []string {
 		list[i] = c.nameOfNode(n)
 	}
 	return list
+}
+
+// find returns the first item that matches, or nil.
+func find[T any](list []T, matches func(*T) bool) *T {
+	for i := range list {
+		if matches(&list[i]) {
+			return &list[i]
+		}
+	}
+	return nil
 }

@@ -182,11 +182,8 @@ type KafkaListener struct {
 }
 
 // runs reports whether the node reported a replica of the group.
-func (f *Facts) runs(id uint64) bool {
-	for i := range f.Groups {
-		if f.Groups[i].ID == id {
-			return f.Why == ""
-		}
-	}
-	return false
+func (f *Facts) runs(id uint64) bool { return f.Why == "" && f.group(id) != nil }
+
+func (f *Facts) group(id uint64) *Group {
+	return find(f.Groups, func(g *Group) bool { return g.ID == id })
 }

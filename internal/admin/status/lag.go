@@ -1,5 +1,7 @@
 package status
 
+import "cmp"
+
 // attendance counts the voters of a group that answer, whether they are in sync or catching up.
 type attendance struct {
 	heard     int // that the leader has heard from recently
@@ -50,17 +52,9 @@ func (c *Cluster) follow(s *GroupState, v *view) (a attendance) {
 	case len(g.Replication.Followers) == 1:
 		s.BehindEntries, s.BehindMS = 0, 0
 	case unknown: // a known lag is still reported, but a lag of 0 proves nothing
-		s.BehindEntries, s.BehindMS = zeroAsUnknown(s.BehindEntries), zeroAsUnknown(s.BehindMS)
+		s.BehindEntries, s.BehindMS = cmp.Or(s.BehindEntries, -1), cmp.Or(s.BehindMS, -1)
 	}
 	return a
-}
-
-// zeroAsUnknown replaces a lag of 0 by -1.
-func zeroAsUnknown(n int64) int64 {
-	if n == 0 {
-		return -1
-	}
-	return n
 }
 
 // inStep reports whether a member keeps up with its leader, its node answers, and it is not recovering.

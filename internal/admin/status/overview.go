@@ -191,12 +191,10 @@ func (c *Cluster) replicaRow(v *view, p control.Replica) ReplicaRow {
 	if row.Reached = c.answers(row.Number); !row.Reached || p.Lost != "" {
 		return row
 	}
-	groups := c.factsOf(row.Number).Groups
-	i := slices.IndexFunc(groups, func(g Group) bool { return g.ID == v.id })
-	if i < 0 {
+	g := c.factsOf(row.Number).group(v.id)
+	if g == nil {
 		return row
 	}
-	g := &groups[i]
 	row.Role, row.Flushed, row.Applied, row.Trouble = string(g.Role), g.Flushed, g.Applied, g.Trouble
 	row.InSync, row.Recovering = g == v.leader, g.recovering()
 	if v.leader != nil && v.leader.Replication != nil {

@@ -137,7 +137,7 @@ func (c *Cluster) Usage() *placement.Usage {
 		}
 		l := v.leader.Live
 		q := placement.QueueUsage{
-			Bytes:      int64(l.Bytes + control.MessageOverhead*(l.Ready+l.Unsettled+l.Delayed+l.Dead)),
+			Bytes:      int64(l.Bytes + control.MessageOverhead*l.Present()),
 			Recovering: len(v.recovering) > 0,
 		}
 		if r := v.leader.Replication; r != nil {

@@ -205,10 +205,5 @@ func (c *Cluster) activityOf(k *control.Connector) *ConnectorActivity {
 	if f == nil {
 		return nil
 	}
-	for i := range f.Connectors {
-		if f.Connectors[i].UID == k.Metadata.UID {
-			return &f.Connectors[i]
-		}
-	}
-	return nil
+	return find(f.Connectors, func(a *ConnectorActivity) bool { return a.UID == k.Metadata.UID })
 }

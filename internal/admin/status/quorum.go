@@ -211,10 +211,8 @@ func (c *Cluster) needed(v *view) string {
 // lastTerm returns the highest term that any node reported for a group.
 func (c *Cluster) lastTerm(id uint64) (t uint64) {
 	for i := range c.Facts {
-		for j := range c.Facts[i].Groups {
-			if g := &c.Facts[i].Groups[j]; g.ID == id {
-				t = max(t, g.Term)
-			}
+		if g := c.Facts[i].group(id); g != nil {
+			t = max(t, g.Term)
 		}
 	}
 	return t
@@ -233,19 +231,13 @@ func (c *Cluster) replicaState(v *view, m Replica) ReplicaState {
 		}
 	}
 	leader, at := v.leader, v.node.At
-	for _, f := range leader.Replication.Followers {
-		if f.Replica.Replica == m.Replica {
-			s.Disk = f.Disk
-		}
+	f := find(leader.Replication.Followers, func(f *Follower) bool { return f.Replica.Replica == m.Replica })
+	if f != nil {
+		s.Disk = f.Disk
 	}
 	if m.Replica == leader.Replication.Self {
 		s.LogEndOffset, s.LastCaughtUpTimestamp = int64(leader.Written)+1, at
-		return s
-	}
-	for _, f := range leader.Replication.Followers {
-		if f.Replica.Replica != m.Replica {
-			continue
-		}
+	} else if f != nil {
 		if f.Match > 0 {
 			s.LogEndOffset = int64(f.Match) + 1
 		}

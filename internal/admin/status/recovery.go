@@ -246,10 +246,7 @@ func (c *Cluster) surveyReplica(q *control.Queue, row *control.Replica) (r candi
 
 // hostOfEmptyQueue returns the first member that answers and takes replicas, or nil.
 func (c *Cluster) hostOfEmptyQueue() *control.Node {
-	for i := range c.Registry.Nodes {
-		if n := &c.Registry.Nodes[i]; n.Status.State == control.NodeMember && c.answers(n.Number()) {
-			return n
-		}
-	}
-	return nil
+	return find(c.Registry.Nodes, func(n *control.Node) bool {
+		return n.Status.State == control.NodeMember && c.answers(n.Number())
+	})
 }

@@ -139,11 +139,7 @@ func Publish(ctx context.Context, cluster remote.Cluster, name string, f PubOpti
 	if err = opening.End(ctx, interruptedAs(ctx, err, "nothing was sent")); err != nil {
 		return refusedAtOnce(name, f, err)
 	}
-	first := f.Seq
-	if first == 0 {
-		first = p.Next()
-	}
-	r := newPubReport(name, f.JSON, src.total, first)
+	r := newPubReport(name, f.JSON, src.total, cmp.Or(f.Seq, p.Next()))
 	r.routed(&f)
 	r.numbered(f.Producer)
 	r.begin()

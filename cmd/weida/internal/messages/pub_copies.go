@@ -6,47 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/cmd/weida/internal/wording"
 )
-
-// exchangeResult is the JSON form of a message to an exchange. The HTTP API answers with the same.
-type exchangeResult struct {
-	Exchange  string          `json:"exchange"`
-	Seq       uint64          `json:"seq"`
-	Outcome   string          `json:"outcome"`
-	Evidence  *admin.Evidence `json:"evidence"`
-	Repeat    bool            `json:"repeat,omitempty"`
-	Code      string          `json:"code"`
-	Detail    string          `json:"detail"`
-	LatencyMS float64         `json:"latency_ms"`
-	Copies    []copyResult    `json:"copies"`
-}
-
-type copyResult struct {
-	Queue    string          `json:"queue"`
-	Offset   *uint64         `json:"offset,omitempty"`
-	Term     uint64          `json:"term"`
-	Outcome  string          `json:"outcome"`
-	Evidence *admin.Evidence `json:"evidence"`
-	Repeat   bool            `json:"repeat,omitempty"`
-	Code     string          `json:"code"`
-	Detail   string          `json:"detail"`
-}
-
-func exchangeResultOf(exchange string, res client.Result) exchangeResult {
-	r := admin.PublishResultOf(exchange, res)
-	copies := []copyResult{}
-	for _, one := range res.Copies() {
-		c := admin.PublishResultOf(one.Queue, client.Result{
-			Outcome: one.Outcome, Evidence: one.Evidence, Committed: one.Committed, Offset: one.Offset, Term: one.Term,
-			Repeat: one.Repeat, Err: one.Err,
-		})
-		copies = append(copies, copyResult{c.Queue, c.Offset, c.Term, c.Outcome, c.Evidence, c.Repeat, c.Code, c.Detail})
-	}
-	return exchangeResult{exchange, r.Seq, r.Outcome, r.Evidence, r.Repeat, r.Code, r.Detail, r.LatencyMS, copies}
-}
 
 // copyTally adds up the copies of a run's messages to an exchange, for the text output.
 type copyTally struct {

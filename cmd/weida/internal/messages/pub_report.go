@@ -2,6 +2,7 @@ package messages
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,13 +11,13 @@ import (
 	"sync"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/pubresult"
 )
 
 // pubReport prints publish results in sequence order and tracks the worst outcome.
@@ -123,9 +124,7 @@ func (r *pubReport) show() {
 	if r.current.text != "" && r.now().Sub(r.current.since) >= runMax {
 		r.flushRun()
 	}
-	if err := r.out.Flush(); err != nil && r.failure == nil {
-		r.failure = err
-	}
+	r.failure = cmp.Or(r.failure, r.out.Flush())
 }
 
 func (r *pubReport) result(res client.Result) {
@@ -147,9 +146,7 @@ func (r *pubReport) result(res client.Result) {
 		if !res.Evidence.IsZero() {
 			r.evidence = res.Evidence
 		}
-		if err := r.print(res); err != nil && r.failure == nil {
-			r.failure = err
-		}
+		r.failure = cmp.Or(r.failure, r.print(res))
 	}
 }
 
@@ -162,9 +159,9 @@ func (r *pubReport) print(res client.Result) error {
 		return nil
 	}
 	if r.copies != nil {
-		return wording.WriteJSON(r.out, exchangeResultOf(r.queue, res))
+		return wording.WriteJSON(r.out, pubresult.ExchangeResultOf(r.queue, res))
 	}
-	return wording.WriteJSON(r.out, admin.PublishResultOf(r.queue, res))
+	return wording.WriteJSON(r.out, pubresult.PublishResultOf(r.queue, res))
 }
 
 // printText prints failures, with one line for each run of equal ones.
