@@ -33,10 +33,7 @@ func newBackup() *cobra.Command {
 	singleFlag(cmd)
 	return runWithOutput(cmd, func(_ []string, asJSON bool) error {
 		report, err := backup.Take(cmd.Context(), remoteOf(cmd), b)
-		if err != nil {
-			return err
-		}
-		return printReport(report, asJSON)
+		return printResult(report, err, asJSON, printReport)
 	})
 }
 
@@ -49,10 +46,7 @@ func selectionFlags(cmd *cobra.Command, s *backup.Selection) {
 }
 
 // printReport prints the result of a backup or a restore.
-func printReport(r *backup.Report, asJSON bool) error {
-	if asJSON {
-		return wording.WriteJSON(os.Stdout, r)
-	}
+func printReport(r *backup.Report) error {
 	var b bytes.Buffer
 	for _, line := range r.Resources {
 		fmt.Fprintf(&b, "%s/%s %s", adminclient.Word(line.Kind), line.Name, line.Result)

@@ -238,11 +238,10 @@ func completeBinding(cmd *cobra.Command, args []string, prefix string) ([]string
 }
 
 func completeBindingKeys(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	a, err := adminOf(cmd)
-	if err != nil || len(args) != 2 {
+	if len(args) != 2 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completeTimeout)
-	defer cancel()
-	return boundKeys(ctx, a, exchangeName(args[0]), parseBindingTarget(args[1])), cobra.ShellCompDirectiveNoFileComp
+	return askForCompletion(cmd, func(ctx context.Context, a *adminclient.Client) []string {
+		return boundKeys(ctx, a, exchangeName(args[0]), parseBindingTarget(args[1]))
+	}), cobra.ShellCompDirectiveNoFileComp
 }

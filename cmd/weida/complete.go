@@ -101,19 +101,23 @@ func withListings(others completer) completer {
 	}
 }
 
-func namesOf(cmd *cobra.Command, k control.Kind) (names []string) {
+func namesOf(cmd *cobra.Command, k control.Kind) []string {
+	return askForCompletion(cmd, func(ctx context.Context, a *adminclient.Client) (names []string) {
+		items, _ := a.List(ctx, k) // empty after an error
+		for _, it := range items {
+			names = append(names, it.Metadata.Name)
+		}
+		return names
+	})
+}
+
+// askForCompletion gives ask the cluster's admin API for completeTimeout.
+func askForCompletion(cmd *cobra.Command, ask func(context.Context, *adminclient.Client) []string) []string {
 	a, err := adminOf(cmd)
 	if err != nil {
 		return nil // completion cannot show errors
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completeTimeout)
 	defer cancel()
-	items, err := a.List(ctx, k)
-	if err != nil {
-		return nil
-	}
-	for _, it := range items {
-		names = append(names, it.Metadata.Name)
-	}
-	return names
+	return ask(ctx, a)
 }

@@ -41,14 +41,25 @@ func newDescribe() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		items, ferr := fetchAll(cmd, args)
+		t, err := parseTarget(args)
+		if err != nil {
+			return err
+		}
+		a, err := adminOf(cmd)
+		if err != nil {
+			return err
+		}
+		items, ferr := fetchAll(cmd.Context(), a, t)
 		if ferr != nil && len(items) == 0 {
 			return ferr
 		}
 		if form != "text" {
-			return errors.Join(printManifests(cmd, items, form), ferr)
+			return errors.Join(printManifests(cmd, a, items, form), ferr)
 		}
-		members := membersOf(cmd, items)
+		var members map[string]string // the names of nodes, by fingerprint
+		if slices.ContainsFunc(items, func(it *adminclient.Resource) bool { return len(it.Status.Placement) > 0 }) {
+			members = remote.NodeNames(cmd.Context(), a)
+		}
 		for i, it := range items {
 			if i > 0 {
 				fmt.Println()
@@ -56,8 +67,8 @@ func newDescribe() *cobra.Command {
 			if err := describe(os.Stdout, it, members, time.Now()); err != nil {
 				return err
 			}
-			warnOfNoAck(cmd, it)
-			if err := errors.Join(showBacklog(cmd, it), showBindings(cmd, it)); err != nil {
+			warnOfNoAck(cmd, a, it)
+			if err := errors.Join(showBacklog(cmd, a, it), showBindings(cmd, a, it)); err != nil {
 				return err
 			}
 		}
@@ -71,18 +82,6 @@ type sheet struct{ w *tabwriter.Writer }
 
 func (s sheet) row(name, format string, args ...any) {
 	fmt.Fprintf(s.w, "  %s\t%s\n", name, wording.Visible(fmt.Sprintf(format, args...)))
-}
-
-// membersOf returns the nodes' names by key, or nil if the names are not needed or not available.
-func membersOf(cmd *cobra.Command, items []*adminclient.Resource) map[string]string {
-	if !slices.ContainsFunc(items, func(it *adminclient.Resource) bool { return len(it.Status.Placement) > 0 }) {
-		return nil
-	}
-	a, err := adminOf(cmd)
-	if err != nil {
-		return nil
-	}
-	return remote.NodeNames(cmd.Context(), a)
 }
 
 // describe prints a resource as text. members maps node keys to names.
@@ -205,28 +204,25 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	s.row("limits", "messages %s · bytes %s · bytes of a message %s",
 		limit(l.Messages, func(n uint64) string { return fmt.Sprint(n) }), limit(l.Bytes, wording.Size),
 		strings.Join(rest, " · "))
-	if spec.Compression != "" {
-		s.row("compression", "%s", wording.Printable(string(spec.Compression)))
-	}
+	s.optional("compression", "%s", string(spec.Compression))
 	s.policy(spec.Delivery)
-	if spec.VirtualHost != "" {
-		s.row("virtual host", "%s", wording.Printable(spec.VirtualHost))
-	}
+	s.optional("virtual host", "%s", spec.VirtualHost)
 	if spec.OmitDeliveryCount {
 		s.row("AMQP", "redeliveries have no x-delivery-count")
 	}
-	s.ignoredArguments(spec.IgnoredArguments)
+	s.optional("no effect", "%s", spec.IgnoredArguments)
 	s.lifetime(spec.Lifetime)
 	s.deduplication(spec.Deduplication, it.Live)
-	s.setBy(it)
+	s.optional("set by", "client %s", it.Status.SetBy)
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
 		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))
 	}
 }
 
-func (s sheet) ignoredArguments(text string) {
+// optional adds a row about a user's text, unless that is empty.
+func (s sheet) optional(name, format, text string) {
 	if text != "" {
-		s.row("no effect", "%s", wording.Printable(text))
+		s.row(name, format, wording.Printable(text))
 	}
 }
 
@@ -266,13 +262,6 @@ func (s sheet) deduplication(spec control.Deduplication, l *status.Live) {
 	}
 }
 
-// setBy shows the client whose permissions a connector or a dead-letter queue needs.
-func (s sheet) setBy(it *adminclient.Resource) {
-	if name := it.Status.SetBy; name != "" {
-		s.row("set by", "client %s", wording.Printable(name))
-	}
-}
-
 func limit(n uint64, text func(uint64) string) string {
 	if n == 0 {
 		return "default"
@@ -288,29 +277,25 @@ func (s sheet) exchange(e control.Exchange) {
 	if e.Spec.Internal {
 		s.row("internal", "only other exchanges and dead letters reach it")
 	}
-	if name := e.Spec.AlternateExchange; name != "" {
-		s.row("alternate", "exchange %s gets what no binding matches", wording.Printable(name))
+	s.optional("alternate", "exchange %s gets what no binding matches", e.Spec.AlternateExchange)
+	if s.optional("", "! it gets nothing: %s", e.Status.AlternateStopped); e.Status.AlternateStopped == "" {
+		s.optional("set by", "client %s", e.Status.SetBy)
 	}
-	if why := e.Status.AlternateStopped; why != "" {
-		s.row("", "! it gets nothing: %s", wording.Printable(why))
-	} else if e.Status.SetBy != "" {
-		s.row("set by", "client %s", wording.Printable(e.Status.SetBy))
-	}
-	s.ignoredArguments(e.Spec.IgnoredArguments)
+	s.optional("no effect", "%s", e.Spec.IgnoredArguments)
 	s.row("bindings", "%d lead from it", e.Status.Bindings)
 }
 
 func (s sheet) connector(it *adminclient.Resource, spec control.ConnectorSpec) {
-	if spec.Exchange == "" {
-		s.row("spec", "%s %s · address %s · queue %s", spec.Protocol, spec.Direction, spec.Address, spec.Queue)
-	} else {
-		s.row("spec", "%s %s · address %s · exchange %s", spec.Protocol, spec.Direction, spec.Address, spec.Exchange)
+	end := "queue " + spec.Queue
+	if spec.Exchange != "" {
+		end = "exchange " + spec.Exchange
 	}
+	s.row("spec", "%s %s · address %s · %s", spec.Protocol, spec.Direction, spec.Address, end)
 	if spec.RoutingKey != "" {
 		s.row("key", "%s", spec.RoutingKey)
 	}
 	s.row("evidence", "%s · loss %s", spec.Evidence, spec.Loss)
-	s.setBy(it)
+	s.optional("set by", "client %s", it.Status.SetBy)
 	for i, name := range slices.Sorted(maps.Keys(spec.Policy)) {
 		s.row(onlyFirst(i, "policy"), "%s: %s", name, spec.Policy[name])
 	}
@@ -374,9 +359,7 @@ func (s sheet) live(it *adminclient.Resource) {
 	if l.Trouble != "" {
 		s.row("trouble", "! it takes no messages: %s", l.Trouble)
 	}
-	if l.DeadLetterTrouble != "" {
-		s.row("trouble", "! its dead messages wait: %s", wording.Printable(l.DeadLetterTrouble))
-	}
+	s.optional("trouble", "! its dead messages wait: %s", l.DeadLetterTrouble)
 	if d := l.DataLoss; d != nil {
 		mark := "!"
 		if d.Acknowledged == d.Count {

@@ -21,13 +21,9 @@ import (
 const holdersShown = 10
 
 // showBacklog prints why a queue has messages, if it has any.
-func showBacklog(cmd *cobra.Command, it *adminclient.Resource) error {
+func showBacklog(cmd *cobra.Command, a *adminclient.Client, it *adminclient.Resource) error {
 	if it.Live == nil || it.Live.Present() == 0 {
 		return nil
-	}
-	a, err := adminOf(cmd)
-	if err != nil {
-		return err
 	}
 	b, err := a.Backlog(cmd.Context(), it.Metadata.Name)
 	switch _, refused := errors.AsType[*adminclient.Error](err); {
@@ -44,15 +40,14 @@ func showBacklog(cmd *cobra.Command, it *adminclient.Resource) error {
 }
 
 // warnOfNoAck names an AMQP consumer without acks on a queue with message groups.
-func warnOfNoAck(cmd *cobra.Command, it *adminclient.Resource) {
+func warnOfNoAck(cmd *cobra.Command, a *adminclient.Client, it *adminclient.Resource) {
 	if it.Kind != control.KindQueue || it.Live == nil || it.Live.Consumers == 0 ||
 		adminclient.As[control.Queue](it).Spec.Delivery.GroupConcurrency == 0 {
 		return
 	}
-	a, err := adminOf(cmd)
-	for after := ""; err == nil; {
-		var list *status.AMQPConsumerList
-		if list, err = a.AMQPConsumers(cmd.Context(), it.Metadata.Name, after); err != nil {
+	for after := ""; ; {
+		list, err := a.AMQPConsumers(cmd.Context(), it.Metadata.Name, after)
+		if err != nil {
 			return // the caller may lack the permission to list consumers
 		}
 		if i := slices.IndexFunc(list.Items, func(c status.AMQPConsumer) bool { return c.NoAck }); i >= 0 {

@@ -231,3 +231,14 @@ func printJSON(pairs ...any) error {
 	_, err := os.Stdout.Write(append(wording.PrintableJSON(line), '\n'))
 	return err
 }
+
+// printResult prints the result of a command as JSON or with asText, unless the command has ended with err.
+func printResult[T any](v T, err error, asJSON bool, asText func(T) error) error {
+	switch {
+	case err != nil:
+		return err
+	case asJSON:
+		return wording.WriteJSON(os.Stdout, v)
+	}
+	return asText(v)
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -65,10 +66,24 @@ func newGet() *cobra.Command {
 		case "consumer", "consumers":
 			return amqpConsumers.get(cmd, args[1:], form)
 		}
-		if *follow {
-			return watch(cmd, args, form)
+		t, err := parseTarget(args)
+		switch {
+		case err != nil:
+			return err
+		case *follow && t.all:
+			return errors.New("--watch needs a single resource kind; use `queues`, `exchanges`, `connectors`, `clients` " +
+				"or `nodes`")
+		case *follow && form == "yaml":
+			return errors.New("--watch does not support -o yaml; use a table or -o json")
 		}
-		items, ferr := fetchAll(cmd, args)
+		a, err := adminOf(cmd)
+		if err != nil {
+			return err
+		}
+		if *follow {
+			return watch(cmd.Context(), a, t, form)
+		}
+		items, ferr := fetchAll(cmd.Context(), a, t)
 		if ferr != nil && len(items) == 0 {
 			return ferr
 		}
@@ -77,11 +92,11 @@ func newGet() *cobra.Command {
 			return nil
 		}
 		if form == "json" || form == "yaml" {
-			return errors.Join(printManifests(cmd, items, form), ferr)
+			return errors.Join(printManifests(cmd, a, items, form), ferr)
 		}
 		err = printTables(os.Stdout, items, form == "wide", time.Now())
-		if t, _ := parseTarget(args); err == nil && t.kind == control.KindExchange && len(t.names) > 0 {
-			err = showBindings(cmd, items...)
+		if err == nil && t.kind == control.KindExchange && len(t.names) > 0 {
+			err = showBindings(cmd, a, items...)
 		}
 		return errors.Join(err, ferr)
 	}
@@ -90,22 +105,16 @@ func newGet() *cobra.Command {
 
 // sayEmpty prints that no resources of a kind exist, and how to create one.
 func sayEmpty(what string) {
-	how := "create queue NAME"
-	switch what {
-	case "all":
-		what = "resources"
-	case "exchange", "exchanges":
-		what, how = "exchanges", "create exchange NAME --type TYPE"
-	case "connector", "connectors":
-		what, how = "connectors", "apply -f FILE"
-	case "client", "clients":
-		what, how = "clients", "client add NAME"
-	case "node", "nodes":
-		what, how = "nodes", "node add NAME"
-	default:
-		what = "queues"
+	kind := strings.TrimSuffix(what, "s")
+	how := map[string]string{
+		"exchange": "create exchange NAME --type TYPE", "connector": "apply -f FILE", "client": "client add NAME",
+		"node": "node add NAME",
+	}[kind]
+	if what == "all" {
+		kind = "resource"
 	}
-	fmt.Fprintf(os.Stderr, "there are no %s; create one with `%s %s`\n", what, wording.Self(), how)
+	fmt.Fprintf(os.Stderr, "there are no %ss; create one with `%s %s`\n", kind, wording.Self(),
+		cmp.Or(how, "create queue NAME"))
 }
 
 // listedKinds are the kinds that `get` shows. Nodes are listed like resources, but changed by their own commands.
@@ -167,19 +176,11 @@ var rabbitMQKinds = map[string]string{
 	"policies": "each queue and exchange has its own settings, in its spec",
 }
 
-// fetchAll fetches the resources that args name. It can return both an error and the items that were found.
-func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource, err error) {
-	t, err := parseTarget(args)
-	if err != nil {
-		return nil, err
-	}
-	a, err := adminOf(cmd)
-	if err != nil {
-		return nil, err
-	}
+// fetchAll fetches the resources of t. It can return both an error and the items that were found.
+func fetchAll(ctx context.Context, a *adminclient.Client, t target) (items []*adminclient.Resource, err error) {
 	if t.all || len(t.names) == 0 {
 		for _, k := range t.kinds() {
-			some, err := a.List(cmd.Context(), k)
+			some, err := a.List(ctx, k)
 			if t.all && k != control.KindQueue && adminclient.HasCode(err, wire.NotAllowed) {
 				continue // "all" is all that the key may see
 			}
@@ -194,7 +195,7 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource,
 	}
 	worst := 0
 	for _, name := range t.names {
-		it, err := a.Get(cmd.Context(), t.kind, name)
+		it, err := a.Get(ctx, t.kind, name)
 		if err = explainOldKind(t.kind, err); err != nil {
 			if len(t.names) == 1 || exit.Status(err) == exit.Unreachable {
 				return items, err
@@ -208,16 +209,22 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource,
 	return items, exit.Silent(worst)
 }
 
-// printDocuments prints items as they were received, in the format json or yaml.
-func printDocuments(out io.Writer, items []*adminclient.Resource, form string) (err error) {
-	for i, it := range items {
-		if form == "json" {
-			_, err = fmt.Fprintf(out, "%s\n", wording.PrintableJSON(it.JSON))
-		} else {
+// printDocuments prints the JSON that encode returns for each item, in the format json or yaml.
+func printDocuments[T any](items []T, form string, encode func(T) ([]byte, error)) error {
+	for i, item := range items {
+		text, err := encode(item)
+		switch {
+		case err != nil:
+		case form == "json":
+			text = fmt.Appendf(nil, "%s\n", wording.PrintableJSON(text))
+		default:
 			if i > 0 {
-				fmt.Fprintln(out, "---")
+				fmt.Println("---")
 			}
-			err = printYAML(out, it.JSON)
+			text, err = document.FromJSON(text)
+		}
+		if err == nil {
+			_, err = os.Stdout.Write(text)
 		}
 		if err != nil {
 			return err
@@ -226,15 +233,7 @@ func printDocuments(out io.Writer, items []*adminclient.Resource, form string) (
 	return nil
 }
 
-// printYAML prints a JSON object as YAML, in the same order.
-func printYAML(out io.Writer, raw []byte) error {
-	b, err := document.FromJSON(raw)
-	if err != nil {
-		return err
-	}
-	_, err = out.Write(b)
-	return err
-}
+func marshal[T any](v T) ([]byte, error) { return json.Marshal(v) }
 
 // watchLine is one change as JSON.
 type watchLine struct {
@@ -244,23 +243,9 @@ type watchLine struct {
 }
 
 // watch lists resources, then prints each change until interrupted.
-func watch(cmd *cobra.Command, args []string, form string) error {
-	t, err := parseTarget(args)
-	switch {
-	case err != nil:
-		return err
-	case t.all:
-		return errors.New("--watch needs a single resource kind; use `queues`, `exchanges`, `connectors`, `clients` " +
-			"or `nodes`")
-	case form == "yaml":
-		return errors.New("--watch does not support -o yaml; use a table or -o json")
-	}
-	a, err := adminOf(cmd)
-	if err != nil {
-		return err
-	}
+func watch(ctx context.Context, a *adminclient.Client, t target, form string) error {
 	w := &watcher{target: t, form: form, out: os.Stdout}
-	return a.Watch(cmd.Context(), t.kind, w.print, func() {
+	return a.Watch(ctx, t.kind, w.print, func() {
 		fmt.Fprintln(os.Stderr, "the watch history was compacted; listing the current state again")
 	})
 }

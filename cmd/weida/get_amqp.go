@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
@@ -23,32 +20,16 @@ import (
 type amqpList[T status.AMQPConnection | status.AMQPConsumer] struct {
 	plural, filter string
 	// page returns the items after a cursor, the next cursor, and the nodes that were asked.
-	page  func(ctx context.Context, a *adminclient.Client, name, after string) ([]T, string, []status.AMQPNode, error)
+	page  func(a *adminclient.Client, ctx context.Context, name, after string) (*status.AMQPList[T], error)
 	print func(w io.Writer, items []T, wide bool)
 }
 
 var amqpConnections = amqpList[status.AMQPConnection]{
-	plural: "connections", filter: "CLIENT", print: printAMQPConnections,
-	page: func(ctx context.Context, a *adminclient.Client, client, after string,
-	) ([]status.AMQPConnection, string, []status.AMQPNode, error) {
-		list, err := a.AMQPConnections(ctx, client, after)
-		if err != nil {
-			return nil, "", nil, err
-		}
-		return list.Items, list.Next, list.Nodes, nil
-	},
+	plural: "connections", filter: "CLIENT", page: (*adminclient.Client).AMQPConnections, print: printAMQPConnections,
 }
 
 var amqpConsumers = amqpList[status.AMQPConsumer]{
-	plural: "consumers", filter: "QUEUE", print: printAMQPConsumers,
-	page: func(ctx context.Context, a *adminclient.Client, queue, after string,
-	) ([]status.AMQPConsumer, string, []status.AMQPNode, error) {
-		list, err := a.AMQPConsumers(ctx, queue, after)
-		if err != nil {
-			return nil, "", nil, err
-		}
-		return list.Items, list.Next, list.Nodes, nil
-	},
+	plural: "consumers", filter: "QUEUE", page: (*adminclient.Client).AMQPConsumers, print: printAMQPConsumers,
 }
 
 // get runs the command. args may name the client or the queue.
@@ -64,11 +45,8 @@ func (l amqpList[T]) get(cmd *cobra.Command, args []string, form string) error {
 		return err
 	}
 	items, nodes, err := l.fetch(cmd.Context(), a, append(args, "")[0])
-	if refused, ok := errors.AsType[*adminclient.Error](err); ok && refused.Cause == status.CauseUnknownPath {
-		return exit.Errorf(exit.Refused, "the node is too old to have an AMQP listener; upgrade all nodes of the cluster")
-	}
 	if err != nil {
-		return err
+		return explainOldNode(err, "to have an AMQP listener")
 	}
 	for _, n := range nodes {
 		if n.Why != "" {
@@ -77,7 +55,7 @@ func (l amqpList[T]) get(cmd *cobra.Command, args []string, form string) error {
 	}
 	switch {
 	case form == "json" || form == "yaml":
-		return l.printDocuments(items, form)
+		return printDocuments(items, form, marshal)
 	case len(items) > 0:
 		w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
 		l.print(w, items, form == "wide")
@@ -92,30 +70,25 @@ func (l amqpList[T]) get(cmd *cobra.Command, args []string, form string) error {
 
 // fetch reads all pages. It returns the nodes of the first, each with the reason why any page lacks its items.
 func (l amqpList[T]) fetch(ctx context.Context, a *adminclient.Client, name string) ([]T, []status.AMQPNode, error) {
-	items, next, nodes, err := l.page(ctx, a, name, "")
-	for err == nil && next != "" {
-		var more []T
-		var asked []status.AMQPNode
-		more, next, asked, err = l.page(ctx, a, name, next)
-		items = append(items, more...)
-		for _, n := range asked {
+	var items []T
+	var nodes []status.AMQPNode
+	for after := ""; ; {
+		page, err := l.page(a, ctx, name, after)
+		if err != nil {
+			return nil, nil, err
+		}
+		if items = append(items, page.Items...); after == "" {
+			nodes = page.Nodes
+		}
+		for _, n := range page.Nodes {
 			if i := slices.IndexFunc(nodes, func(o status.AMQPNode) bool { return o.Node == n.Node }); i >= 0 && n.Why != "" {
 				nodes[i].Why = n.Why
 			}
 		}
-	}
-	return items, nodes, err
-}
-
-func (amqpList[T]) printDocuments(items []T, form string) (err error) {
-	documents := make([]*adminclient.Resource, len(items))
-	for i, item := range items {
-		documents[i] = new(adminclient.Resource)
-		if documents[i].JSON, err = json.Marshal(item); err != nil {
-			return err
+		if after = page.Next; after == "" {
+			return items, nodes, nil
 		}
 	}
-	return printDocuments(os.Stdout, documents, form)
 }
 
 func printAMQPConnections(w io.Writer, items []status.AMQPConnection, wide bool) {

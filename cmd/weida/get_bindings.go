@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,7 +14,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
-	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
@@ -24,12 +22,10 @@ import (
 
 // explainOldKind rewords the answer to a request about exchanges, if the node's release has none.
 func explainOldKind(k control.Kind, err error) error {
-	refused, ok := errors.AsType[*adminclient.Error](err)
-	if ok && k == control.KindExchange && refused.Cause == status.CauseUnknownPath {
-		return exit.Errorf(exit.Refused, "the node is too old for exchanges; nothing was changed; upgrade all nodes of "+
-			"the cluster")
+	if k != control.KindExchange {
+		return err
 	}
-	return err
+	return explainOldNode(err, "for exchanges; nothing was changed")
 }
 
 // explainExchange adds a hint to the error for an unknown queue, if the name is that of an exchange.
@@ -71,11 +67,7 @@ func bindingsFrom(cmd *cobra.Command, a *adminclient.Client, it *adminclient.Res
 }
 
 // printManifests prints resources as JSON or YAML that `apply` takes. An exchange gets its bindings.
-func printManifests(cmd *cobra.Command, items []*adminclient.Resource, form string) error {
-	a, err := adminOf(cmd)
-	if err != nil {
-		return err
-	}
+func printManifests(cmd *cobra.Command, a *adminclient.Client, items []*adminclient.Resource, form string) error {
 	for i, it := range items {
 		if it.Kind != control.KindExchange {
 			continue
@@ -88,15 +80,11 @@ func printManifests(cmd *cobra.Command, items []*adminclient.Resource, form stri
 			return err
 		}
 	}
-	return printDocuments(os.Stdout, items, form)
+	return printDocuments(items, form, func(it *adminclient.Resource) ([]byte, error) { return it.JSON, nil })
 }
 
 // showBindings prints the bindings from and to some queues or exchanges, if there are any.
-func showBindings(cmd *cobra.Command, items ...*adminclient.Resource) error {
-	a, err := adminOf(cmd)
-	if err != nil {
-		return err
-	}
+func showBindings(cmd *cobra.Command, a *adminclient.Client, items ...*adminclient.Resource) error {
 	var all []status.BindingStatus
 	for _, it := range items {
 		if it.Kind != control.KindQueue && it.Kind != control.KindExchange {

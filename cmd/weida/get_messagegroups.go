@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +13,6 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 )
 
@@ -61,11 +59,11 @@ func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
 	list, err := a.MessageGroups(cmd.Context(), args[0], query)
 	switch {
 	case err != nil:
-		return explainOldNode(err, userKind{plural: "message groups"})
+		return userKind{plural: "message groups"}.explain(err)
 	case len(list.Items) == 0 && len(args) == 2:
 		return exit.Errorf(exit.Refused, "queue/%s has no message of the group %q", args[0], args[1])
 	case form == "json" || form == "yaml":
-		return printGroupDocuments(list.Items, form)
+		return printDocuments(list.Items, form, marshal)
 	case len(list.Items) == 0:
 		fmt.Fprintf(os.Stderr, "queue/%s has no message groups\n", wording.Visible(args[0]))
 		return nil
@@ -74,17 +72,6 @@ func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
 		fmt.Fprintf(os.Stderr, "%d of %d message groups; see --limit and --oldest\n", len(list.Items), list.Total)
 	}
 	return err
-}
-
-func printGroupDocuments(groups []status.MessageGroup, form string) (err error) {
-	items := make([]*adminclient.Resource, len(groups))
-	for i := range groups {
-		items[i] = new(adminclient.Resource)
-		if items[i].JSON, err = json.Marshal(groups[i]); err != nil {
-			return err
-		}
-	}
-	return printDocuments(os.Stdout, items, form)
 }
 
 func printMessageGroups(out io.Writer, groups []status.MessageGroup, wide bool) error {

@@ -21,12 +21,7 @@ import (
 // printTables prints one table per kind, each followed by its problems.
 func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now time.Time) error {
 	for i, k := range listedKinds {
-		var some []*adminclient.Resource
-		for _, it := range items {
-			if it.Kind == k {
-				some = append(some, it)
-			}
-		}
+		some := slices.DeleteFunc(slices.Clone(items), func(it *adminclient.Resource) bool { return it.Kind != k })
 		if len(some) == 0 {
 			continue
 		}

@@ -41,13 +41,16 @@ func userKindOf(word string) (userKind, bool) {
 	return userKind{}, false
 }
 
-// explainOldNode rewords the answer of a node without these routes.
-func explainOldNode(err error, k userKind) error {
+// explainOldNode replaces the refusal of a node that lacks a route. lack continues "the node is too old".
+func explainOldNode(err error, lack string) error {
 	if refused, ok := errors.AsType[*adminclient.Error](err); ok && refused.Cause == status.CauseUnknownPath {
-		return exit.Errorf(exit.Refused, "the node is too old to list or delete %s; nothing was changed; "+
-			"upgrade all nodes of the cluster", k.plural)
+		return exit.Errorf(exit.Refused, "the node is too old %s; upgrade all nodes of the cluster", lack)
 	}
 	return err
+}
+
+func (k userKind) explain(err error) error {
+	return explainOldNode(err, "to list or delete "+string(k.plural)+"; nothing was changed")
 }
 
 // getUsers runs `get subscriptions` and `get producers`. args are the queue and, optionally, ids.
@@ -67,7 +70,7 @@ func getUsers(cmd *cobra.Command, k userKind, args []string, form string) error 
 	}
 	list, err := a.Users(cmd.Context(), args[0], k.plural)
 	if err != nil {
-		return explainOldNode(err, k)
+		return k.explain(err)
 	}
 	var missing error
 	if len(args) > 1 {
@@ -75,11 +78,7 @@ func getUsers(cmd *cobra.Command, k userKind, args []string, form string) error 
 	}
 	switch {
 	case form == "json" || form == "yaml":
-		items := make([]*adminclient.Resource, len(list))
-		for i := range list {
-			items[i] = &adminclient.Resource{Raw: list[i].Raw}
-		}
-		err = printDocuments(os.Stdout, items, form)
+		err = printDocuments(list, form, func(u adminclient.User) ([]byte, error) { return u.JSON, nil })
 	case len(list) > 0:
 		err = printUsers(k, list, form == "wide")
 	case missing == nil:
@@ -156,21 +155,17 @@ func userState(u adminclient.User) string {
 }
 
 // completeUsers completes the queue, and then the ids of its users. args follow the kind.
-func completeUsers(cmd *cobra.Command, k userKind, args []string) (words []string) {
+func completeUsers(cmd *cobra.Command, k userKind, args []string) []string {
 	if len(args) == 0 {
 		return namesOf(cmd, control.KindQueue)
 	}
-	a, err := adminOf(cmd)
-	if err != nil {
-		return nil // completion cannot show errors
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completeTimeout)
-	defer cancel()
-	list, _ := a.Users(ctx, args[0], k.plural) // empty after an error
-	for _, u := range list {
-		if wording.Word(u.ID) == u.ID {
-			words = append(words, u.ID)
+	return askForCompletion(cmd, func(ctx context.Context, a *adminclient.Client) (words []string) {
+		list, _ := a.Users(ctx, args[0], k.plural) // empty after an error
+		for _, u := range list {
+			if wording.Word(u.ID) == u.ID {
+				words = append(words, u.ID)
+			}
 		}
-	}
-	return words
+		return words
+	})
 }

@@ -2,12 +2,11 @@ package main
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/definitions"
-	"weida/internal/text/input"
+	"weida/cmd/weida/internal/manifest"
 )
 
 func newImport() *cobra.Command {
@@ -42,7 +41,7 @@ func newImportRabbitMQ() *cobra.Command {
 		if err := checkReplicas(o.Replicas); err != nil {
 			return err
 		}
-		name, text, err := readDefinitions(args[0])
+		text, name, err := manifest.ReadInput(args[0], definitions.FileMax)
 		if err != nil {
 			return err
 		}
@@ -53,14 +52,4 @@ func newImportRabbitMQ() *cobra.Command {
 		return printSet(&result.Set, result.Notes)
 	}
 	return cmd
-}
-
-func readDefinitions(path string) (name string, text []byte, err error) {
-	if path == "-" {
-		name = "standard input"
-		text, err = input.Read(os.Stdin, name, definitions.FileMax)
-		return name, text, err
-	}
-	text, err = input.ReadFile(path, definitions.FileMax)
-	return path, text, err
 }

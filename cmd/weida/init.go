@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"strings"
 	"text/tabwriter"
@@ -38,10 +37,7 @@ func newInit() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%w; nothing was written", err)
 		}
-		if asJSON {
-			return wording.WriteJSON(os.Stdout, written)
-		}
-		return printWritten(os.Stdout, written)
+		return printResult(written, nil, asJSON, printWritten)
 	})
 }
 
@@ -58,7 +54,7 @@ func addLayoutFlags(cmd *cobra.Command, outUsage string) *setup.Layout {
 }
 
 // printWritten lists the files and the next steps.
-func printWritten(out io.Writer, w setup.Cluster) error {
+func printWritten(w setup.Cluster) error {
 	var b strings.Builder
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, n := range w.Nodes {
@@ -77,6 +73,6 @@ func printWritten(out io.Writer, w setup.Cluster) error {
 	}
 	fmt.Fprintf(&b, "\nThen, from any host that has the admin folder:\n  %s status --wait healthy --context %s\n",
 		wording.Self(), wording.ShellQuote(w.Context))
-	_, err := io.WriteString(out, b.String())
+	_, err := os.Stdout.WriteString(b.String())
 	return err
 }

@@ -62,7 +62,7 @@ func newRedrive() *cobra.Command {
 			fmt.Fprintln(os.Stderr, "lost contact with a node; trying again; the count of moved messages may be too low")
 		})
 		if err == nil || total.Moved > 0 {
-			err = errors.Join(err, printRedrive(total, asJSON))
+			err = errors.Join(err, printResult(total, nil, asJSON, printRedrive))
 		}
 		return err
 	})
@@ -80,10 +80,7 @@ func checkRedrive(cmd *cobra.Command, queue string, o adminclient.RedriveOptions
 	return messages.CheckNames(queue, "", "")
 }
 
-func printRedrive(t *status.RedriveResponse, asJSON bool) error {
-	if asJSON {
-		return wording.WriteJSON(os.Stdout, t)
-	}
+func printRedrive(t *status.RedriveResponse) error {
 	queue := wording.Printable(t.Queue)
 	moved, skipped := "moved", "skipped"
 	if t.DryRun {

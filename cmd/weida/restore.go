@@ -38,9 +38,6 @@ func newRestore() *cobra.Command {
 			return errors.New("--timeout must be above 0s; nothing was changed")
 		}
 		report, err := backup.Restore(cmd.Context(), remoteOf(cmd), args[0], r)
-		if err != nil {
-			return err
-		}
-		return printReport(report, asJSON)
+		return printResult(report, err, asJSON, printReport)
 	})
 }

@@ -38,13 +38,7 @@ func newRoute() *cobra.Command {
 			return err
 		}
 		route, err := a.RouteHeaders(cmd.Context(), exchange, key, headers)
-		if err != nil {
-			return explainOldKind(control.KindExchange, wording.AsRead(err))
-		}
-		if asJSON {
-			return wording.WriteJSON(os.Stdout, route)
-		}
-		return printRoute(route)
+		return printResult(route, explainOldKind(control.KindExchange, wording.AsRead(err)), asJSON, printRoute)
 	})
 }
 

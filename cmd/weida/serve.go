@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -44,24 +45,17 @@ func newServe() *cobra.Command {
 		defer manager.Close()
 		return server.RunWithSetUp(ctx, *config, buildVersion(), setUp, func(n *broker.Node, f *nodefile.File) error {
 			fmt.Fprintf(con.out, "weida %s is ready at %v, key %v\n", f.Name, n.Addr(), n.Fingerprint())
-			if a := n.AdminAddr(); a != nil {
-				fmt.Fprintf(con.out, "admin     http://%v\n", a)
+			announce := func(format string, a net.Addr) {
+				if a != nil {
+					fmt.Fprintf(con.out, format+"\n", a)
+				}
 			}
-			if a := n.APIAddr(); a != nil {
-				fmt.Fprintf(con.out, "api       https://%v\n", a)
-			}
-			if a := n.HTTPSAddr(); a != nil {
-				fmt.Fprintf(con.out, "https     https://%v\n", a)
-			}
-			if a := n.MonitorAddr(); a != nil {
-				fmt.Fprintf(con.out, "monitor   http://%v/metrics\n", a)
-			}
-			if a := n.KafkaAddr(); a != nil {
-				fmt.Fprintf(con.out, "kafka     %v\n", a)
-			}
-			if a := n.AMQPAddr(); a != nil {
-				fmt.Fprintf(con.out, "amqp      %v\n", a)
-			}
+			announce("admin     http://%v", n.AdminAddr())
+			announce("api       https://%v", n.APIAddr())
+			announce("https     https://%v", n.HTTPSAddr())
+			announce("monitor   http://%v/metrics", n.MonitorAddr())
+			announce("kafka     %v", n.KafkaAddr())
+			announce("amqp      %v", n.AMQPAddr())
 			manager.Notify("READY=1")
 			return nil
 		})

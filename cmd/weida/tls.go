@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"strings"
 
@@ -62,18 +61,12 @@ func runIssuance(cmd *cobra.Command, s *setup.Issuance) *cobra.Command {
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		s.Nodes = args
 		done, err := s.Run(cmd.Context(), remoteOf(cmd))
-		switch {
-		case err != nil:
-			return err
-		case asJSON:
-			return wording.WriteJSON(os.Stdout, done)
-		}
-		return printIssued(os.Stdout, done)
+		return printResult(done, err, asJSON, printIssued)
 	})
 }
 
 // printIssued lists the files and the next steps.
-func printIssued(out io.Writer, done setup.Issued) error {
+func printIssued(done setup.Issued) error {
 	var b, steps strings.Builder
 	if done.Created {
 		fmt.Fprintf(&b, "wrote %s for browsers and HTTP clients; keep ca.key beside it off the nodes\n", done.CA)
@@ -100,6 +93,6 @@ func printIssued(out io.Writer, done setup.Issued) error {
 		fmt.Fprintf(&b, "\nThe other nodes need this release, a changed node file and a restart, one at a time:\n%s"+
 			"\nThen give each client that uses HTTP its files:\n  %s client https NAME\n", &steps, wording.Self())
 	}
-	_, err := io.WriteString(out, b.String())
+	_, err := os.Stdout.WriteString(b.String())
 	return err
 }

@@ -3,14 +3,12 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"runtime"
 	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/status"
 	"weida/segment"
 )
@@ -28,12 +26,10 @@ func newVersion() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	return runWithOutput(cmd, func(_ []string, asJSON bool) error {
-		v := buildVersion()
-		if asJSON {
-			return wording.WriteJSON(os.Stdout, v)
-		}
-		fmt.Printf("weida %s, commit %s, %s, store format %d\n", v.Version, v.Commit, v.Go, v.StoreFormat)
-		return nil
+		return printResult(buildVersion(), nil, asJSON, func(v status.Version) error {
+			fmt.Printf("weida %s, commit %s, %s, store format %d\n", v.Version, v.Commit, v.Go, v.StoreFormat)
+			return nil
+		})
 	})
 }
 

@@ -170,8 +170,7 @@ func flushSpeed(f *Flush) Check {
 }
 
 func preallocation(a *Allocate) Check {
-	switch {
-	case !a.Kept:
+	if !a.Kept {
 		return warn("prefer ext4 or xfs: without preallocation a full disk is noticed later, and "+
 			"flushes have more to write",
 			"the file system does not reserve preallocated space (fallocate)")

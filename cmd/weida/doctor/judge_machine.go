@@ -70,8 +70,7 @@ func udpBuffers(u *UDP) Check {
 }
 
 func clock(c *Clock) Check {
-	switch {
-	case !c.Synced:
+	if !c.Synced {
 		return warn("run chrony or systemd-timesyncd; ignore this in a virtual machine whose host sets the clock",
 			"the kernel reports that the clock is not synchronised; no guarantee depends on it, but log timestamps, drain "+
 				"deadlines and comparisons between nodes do")
@@ -84,8 +83,7 @@ const jumpMax = 50 * time.Millisecond
 
 func clockJumps(c *Clock) Check {
 	watched := c.Watched.Round(time.Millisecond)
-	switch {
-	case c.Jump.Abs() > jumpMax:
+	if c.Jump.Abs() > jumpMax {
 		return warn("check for two time services running at once, or a hypervisor that adjusts the clock",
 			"the clock jumped by %s within %v", span(c.Jump), watched)
 	}

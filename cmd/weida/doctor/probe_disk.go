@@ -245,8 +245,7 @@ func probeFlushMethod(m *Mount) FlushMethod {
 }
 
 func flushMethod(m *FlushMethod) Check {
-	switch {
-	case m.SyncFS:
+	if m.SyncFS {
 		return ok("one flush for all queues: %s", m.Reason)
 	}
 	return warn("if many queues are busy at once, use ext4 or xfs on Linux 5.17 or later, where they share one flush",

@@ -228,38 +228,24 @@ func tellMetrics(text string) []byte {
 	for l := range strings.Lines(text) {
 		l = strings.TrimRight(l, "\n")
 		fine := metricLine.MatchString(l)
-		if labels, _, value := cutLabels(l); fine && !strings.HasPrefix(l, "#") {
+		if strings.HasPrefix(l, "#") {
+			l = scrub(l) // a sample is checked instead
+		} else if fine {
+			at := strings.LastIndexByte(l, ' ') // metricLine has one
+			_, labels, _ := strings.Cut(l[:at], "{")
 			for _, m := range metricLabel.FindAllStringSubmatch(labels, -1) {
 				fine = fine && metricLabels[m[1]] && metricValue.MatchString(m[2])
 			}
-			fine = fine && metricNumber.MatchString(value)
+			fine = fine && metricNumber.MatchString(l[at+1:])
 		}
 		if fine {
-			out.WriteString(scrubComment(l) + "\n")
+			out.WriteString(l + "\n")
 		}
 	}
 	return out.Bytes()
 }
 
 var metricNumber = regexp.MustCompile(`^[-+0-9.eE]+$|^[-+]?Inf$|^NaN$`)
-
-// cutLabels takes a line of a scrape apart.
-func cutLabels(l string) (labels, name, value string) {
-	at := strings.LastIndexByte(l, ' ')
-	name, value = l[:max(at, 0)], l[at+1:]
-	if from := strings.IndexByte(name, '{'); from >= 0 {
-		name, labels = name[:from], name[from:]
-	}
-	return labels, name, value
-}
-
-// scrubComment scrubs a comment line. Samples were already checked.
-func scrubComment(l string) string {
-	if strings.HasPrefix(l, "#") {
-		return scrub(l)
-	}
-	return l
-}
 
 // stackLine is a line of a goroutine profile: a count with addresses, or a frame.
 var stackLine = regexp.MustCompile(`^(goroutine profile: total \d+|\d+ @( 0x[0-9a-f]+)*|#\t0x[0-9a-f]+\t.*|)$`)

@@ -29,7 +29,7 @@ func (r *restoreRun) skipServerNamed(b *archive.Backup) {
 		needed[name] = true
 	}
 	for _, q := range b.Queues {
-		needed[queueSpec(q).Delivery.DeadLetterQueue] = true
+		needed[policyOf(q.Spec).DeadLetterQueue] = true
 	}
 	for _, other := range b.Resources {
 		if control.Kind(other.Kind) == control.KindConnector {
@@ -37,7 +37,7 @@ func (r *restoreRun) skipServerNamed(b *archive.Backup) {
 		}
 	}
 	b.Queues = slices.DeleteFunc(b.Queues, func(q *archive.Queue) bool {
-		if needed[q.Name] || !serverName.MatchString(q.Name) || !queueSpec(q).Lifetime.AutoDelete {
+		if needed[q.Name] || !serverName.MatchString(q.Name) || !specOf[control.QueueSpec](q.Spec).Lifetime.AutoDelete {
 			return false
 		}
 		skipped[q.Name] = true
@@ -55,11 +55,10 @@ func (r *restoreRun) skipServerNamed(b *archive.Backup) {
 	}
 }
 
-// queueSpec returns the zero value for a spec that cannot be read. The plan reports that.
-func queueSpec(q *archive.Queue) control.QueueSpec {
-	var spec control.QueueSpec
-	if json.Unmarshal(q.Spec, &spec) != nil {
-		return control.QueueSpec{}
+// specOf decodes a spec. It returns the zero value for one that cannot be read. The plan reports that.
+func specOf[Spec any](text json.RawMessage) (spec Spec) {
+	if json.Unmarshal(text, &spec) != nil {
+		return *new(Spec)
 	}
 	return spec
 }

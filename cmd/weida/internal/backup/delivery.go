@@ -19,11 +19,7 @@ import (
 
 // policyOf returns the delivery policy in a queue's spec. It is empty if this build cannot decode the spec.
 func policyOf(spec json.RawMessage) control.DeliveryPolicy {
-	var q control.QueueSpec
-	if json.Unmarshal(spec, &q) != nil {
-		return control.DeliveryPolicy{}
-	}
-	return q.Delivery
+	return specOf[control.QueueSpec](spec).Delivery
 }
 
 // noteRedrives adds a note to each queue from which messages were redriven since before was listed. Such a message may

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -50,13 +51,8 @@ func beginHold(ctx context.Context, a *adminclient.Client, queue *adminclient.Re
 
 func (h *hold) renew(ctx context.Context) {
 	defer close(h.stopped)
-	for {
-		select {
-		case <-time.After(holdRenewal):
-			_, _ = h.set(ctx, holdTime) // end finds out whether the hold has lasted
-		case <-ctx.Done():
-			return
-		}
+	for wait.Sleep(ctx, holdRenewal) {
+		_, _ = h.set(ctx, holdTime) // end finds out whether the hold has lasted
 	}
 }
 

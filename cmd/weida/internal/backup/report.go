@@ -27,13 +27,7 @@ func (s *Selection) takes(r archive.Resource) bool {
 }
 
 // connectorQueue returns the queue that a connector's spec names, or "".
-func connectorQueue(spec json.RawMessage) string {
-	var c control.ConnectorSpec
-	if json.Unmarshal(spec, &c) != nil {
-		return ""
-	}
-	return c.Queue
-}
+func connectorQueue(spec json.RawMessage) string { return specOf[control.ConnectorSpec](spec).Queue }
 
 // check refuses a selection that names a queue that does not exist.
 func (s *Selection) check(names []string, where string) error {

@@ -102,10 +102,7 @@ func countNodes(dir string, nodes int, asked bool) (int, error) {
 		return 0, fmt.Errorf("%s was made with %d nodes, not %d; nothing was started; use --reset to delete it, or "+
 			"choose another --data", dir, have, nodes)
 	}
-	if have > 0 {
-		return have, nil
-	}
-	return nodes, nil
+	return cmp.Or(have, nodes), nil
 }
 
 // nodeName returns the name of dev node i, counting from 1.

@@ -4,6 +4,7 @@ package exit
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
@@ -64,17 +65,13 @@ func IsSilent(err error) bool {
 // Status returns the exit status for an error.
 func Status(err error) int {
 	var exit *statusError
-	var unreachable *endpoint.UnreachableError
-	var untrusted *endpoint.UntrustedError
 	var refused *wire.Error
-	var lost *client.LostError
-	var protocol *client.ProtocolError
-	var foreign *adminclient.BadResponseError
 	switch {
 	case errors.As(err, &exit):
 		return exit.status
-	case errors.As(err, &unreachable), errors.As(err, &untrusted), errors.As(err, &lost), errors.As(err, &protocol),
-		errors.As(err, &foreign):
+	case errors.As(err, new(*endpoint.UnreachableError)), errors.As(err, new(*endpoint.UntrustedError)),
+		errors.As(err, new(*client.LostError)), errors.As(err, new(*client.ProtocolError)),
+		errors.As(err, new(*adminclient.BadResponseError)):
 		return Unreachable
 	case errors.As(err, &refused) && refused.Code == wire.MutationIndeterminate:
 		return Indeterminate
@@ -89,13 +86,8 @@ var severity = []int{0, Usage, Unreachable, Refused, Below, Partial, Indetermina
 
 // Worse is the worse of two exit statuses.
 func Worse(a, b int) int {
-	for _, s := range severity {
-		if s == a {
-			return b
-		}
-		if s == b {
-			return a
-		}
+	if i, j := slices.Index(severity, a), slices.Index(severity, b); i >= 0 && (j < 0 || i < j) {
+		return b
 	}
 	return a
 }

@@ -62,7 +62,7 @@ func Read(paths []string) (all []*adminclient.Manifest, err error) {
 			return nil, fmt.Errorf("%w; nothing was changed", err)
 		}
 		for _, file := range files {
-			b, name, err := readManifestFile(file)
+			b, name, err := ReadInput(file, manifestMax)
 			if err != nil {
 				return nil, fmt.Errorf("%w; nothing was changed", err)
 			}
@@ -110,13 +110,14 @@ func manifestFiles(path string) (files []string, err error) {
 	return files, nil
 }
 
-func readManifestFile(path string) (b []byte, name string, err error) {
+// ReadInput reads a file, or standard input for "-", and returns its name for messages.
+func ReadInput(path string, limit int) (b []byte, name string, err error) {
 	if path == "-" {
 		name = "standard input"
-		b, err = input.Read(os.Stdin, name, manifestMax)
+		b, err = input.Read(os.Stdin, name, limit)
 		return b, name, err
 	}
-	b, err = input.ReadFile(path, manifestMax)
+	b, err = input.ReadFile(path, limit)
 	return b, path, err
 }
 

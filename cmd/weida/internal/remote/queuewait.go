@@ -82,10 +82,7 @@ func (w *QueueWait) begin(ctx context.Context) {
 }
 
 func (w *QueueWait) run(ctx context.Context) {
-	for pause := w.delay; ; pause = w.interval {
-		if !wait.Sleep(ctx, pause) {
-			return
-		}
+	for pause := w.delay; wait.Sleep(ctx, pause); pause = w.interval {
 		lookup, cancel := context.WithTimeout(ctx, LookupTimeout)
 		why := w.why(lookup)
 		cancel()

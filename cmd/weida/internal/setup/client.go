@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +22,8 @@ import (
 type clientSetup struct {
 	api    *adminclient.Client
 	caller client.ContextFile // the context of the admin who runs the command
+	now    control.Client     // as the cluster has it; zero for a client that is to be added
+	key    string             // the folder's file with the current key of the client, or ""
 	folder clientFolder
 	https  httpsFiles
 	moved  bool // contextFile has replaced the nodes of another cluster
@@ -39,11 +42,11 @@ type ClientKey struct {
 	Warnings    []string     `json:"-"`               // about the folder's files
 }
 
-// newClientSetup checks the name and the spec, and changes nothing.
-func newClientSetup(ctx context.Context, cluster remote.Cluster, dir, name string, spec control.ClientSpec) (
+// newClientSetup reads the client and its key, and changes nothing. added is the spec of a client that need not exist.
+func newClientSetup(ctx context.Context, cluster remote.Cluster, dir, name string, added *control.ClientSpec) (
 	s *clientSetup, err error,
 ) {
-	if invalid := control.ValidateClient(name, spec); invalid != nil {
+	if invalid := control.ValidateClient(name, *cmp.Or(added, new(control.ClientSpec))); invalid != nil {
 		return nil, fmt.Errorf("%w; nothing was changed", invalid)
 	}
 	s = &clientSetup{folder: clientFolder{dir: dir, client: name}}
@@ -54,7 +57,14 @@ func newClientSetup(ctx context.Context, cluster remote.Cluster, dir, name strin
 		return nil, err
 	}
 	s.https.dir = dir
-	s.https.nodes, err = s.api.HTTPS(ctx)
+	if s.https.nodes, err = s.api.HTTPS(ctx); err != nil {
+		return nil, err
+	}
+	s.now, err = readClient(ctx, s.api, name)
+	if err != nil && (added == nil || !adminclient.HasCode(err, wire.NoSuchResource)) {
+		return nil, err
+	}
+	s.key, err = s.folder.keyWith(s.now.Spec.Fingerprint)
 	return s, err
 }
 
@@ -72,18 +82,11 @@ func readClient(ctx context.Context, a *adminclient.Client, name string) (c cont
 func AddClient(ctx context.Context, cluster remote.Cluster, dir, name string, spec control.ClientSpec) (
 	*ClientKey, error,
 ) {
-	s, err := newClientSetup(ctx, cluster, dir, name, spec)
+	s, err := newClientSetup(ctx, cluster, dir, name, &spec)
 	if err != nil {
 		return nil, err
 	}
-	now, err := readClient(ctx, s.api, name)
-	if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
-		return nil, err
-	}
-	key, err := s.folder.keyWith(now.Spec.Fingerprint)
-	if err != nil {
-		return nil, err
-	}
+	now, key := s.now, s.key
 	spec.Fingerprint, spec.Tokens = now.Spec.Fingerprint, now.Spec.Tokens
 	switch exists := now.Metadata.UID != 0; {
 	case exists && key == "":
@@ -112,18 +115,11 @@ func AddClient(ctx context.Context, cluster remote.Cluster, dir, name string, sp
 
 // AddClientHTTPS writes the files for the https port into the folder of a client that exists. It changes no key.
 func AddClientHTTPS(ctx context.Context, cluster remote.Cluster, dir, name string) (*ClientKey, error) {
-	s, err := newClientSetup(ctx, cluster, dir, name, control.ClientSpec{})
+	s, err := newClientSetup(ctx, cluster, dir, name, nil)
 	if err != nil {
 		return nil, err
 	}
-	now, err := readClient(ctx, s.api, name)
-	if err != nil {
-		return nil, err
-	}
-	key, err := s.folder.keyWith(now.Spec.Fingerprint)
-	if err != nil {
-		return nil, err
-	}
+	now, key := s.now, s.key
 	file, err := s.contextFile(ctx, key != "")
 	if err != nil {
 		return nil, err
@@ -162,19 +158,12 @@ func (s *clientSetup) registerToken(ctx context.Context, now control.Client) err
 // RotateClient replaces a client's key, and the token of its folder. It never reuses a key in dir, because that key may
 // be the one to shut out.
 func RotateClient(ctx context.Context, cluster remote.Cluster, dir, name string) (*ClientKey, error) {
-	s, err := newClientSetup(ctx, cluster, dir, name, control.ClientSpec{})
+	s, err := newClientSetup(ctx, cluster, dir, name, nil)
 	if err != nil {
 		return nil, err
 	}
-	now, err := readClient(ctx, s.api, name)
-	if err != nil {
-		return nil, err
-	}
-	old, err := s.folder.keyWith(now.Spec.Fingerprint)
-	if err != nil {
-		return nil, err
-	}
-	file, err := s.contextFile(ctx, old != "")
+	now := s.now
+	file, err := s.contextFile(ctx, s.key != "")
 	if err != nil {
 		return nil, err
 	}

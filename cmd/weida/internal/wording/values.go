@@ -1,6 +1,7 @@
 package wording
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -39,12 +40,7 @@ func UnlessZero(format string, n uint64) string {
 }
 
 // OrDash returns v, or a dash if it is empty.
-func OrDash(v string) string {
-	if v == "" {
-		return "-"
-	}
-	return v
-}
+func OrDash(v string) string { return cmp.Or(v, "-") }
 
 // Join joins words with commas, and the last two with the conjunction last.
 func Join(words []string, last string) string {
