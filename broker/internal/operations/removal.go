@@ -63,10 +63,11 @@ func (o *Node) DrainClientsOf(node uint64) bool {
 }
 
 // closeAMQP ends a node's AMQP connections as a stop does.
-var closeAMQP = nodeFunc("closeAMQP", control.MaintenanceVersion, func(o *Node, _ context.Context, _ none) (none, error) {
-	_ = o.Ports.AMQP.Load().Close() // the node returns the error when it stops
-	return none{}, nil
-})
+var closeAMQP = nodeFunc("closeAMQP", control.MaintenanceVersion,
+	func(o *Node, _ context.Context, _ none) (none, error) {
+		_ = o.Ports.AMQP.Load().Close() // the node returns the error when it stops
+		return none{}, nil
+	})
 
 // closeAMQPOf has a member close its AMQP listener, and waits for that for at most clientDrainTimeout.
 func (o *Node) closeAMQPOf(ctx context.Context, node uint64) {
