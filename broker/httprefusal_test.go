@@ -172,9 +172,7 @@ func TestHTTPTokens(t *testing.T) {
 		polling, uploading := leaked.begin(longPoll, 0), leaked.begin(onQ, size).send(strings.Repeat("x", size-1))
 		r.Until("both wait", func() bool { return r.Live("q").Consumers == 1 && r.Nodes[0].Counters().BodyBytes > 0 })
 		r.addClient("app", spec, "kept")
-		if a, err := polling.answer(); err == nil {
-			t.Errorf("the poll was answered: %s", a.text)
-		}
+		polling.want(http.StatusUnauthorized, wire.NotAllowed)
 		if a, err := uploading.send("x").answer(); err == nil && a.status != http.StatusUnauthorized {
 			t.Errorf("the upload was answered: %s", a.text)
 		}
