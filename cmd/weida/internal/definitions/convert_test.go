@@ -245,8 +245,8 @@ func TestMessageGroupsNeverCostTheirQueue(t *testing.T) {
 		p := q.Spec.Delivery
 		got = append(got, fmt.Sprint(q.Name, p.GroupConcurrency, p.MaxLength, q.Spec.Limits.Messages))
 	}
-	if want := "a1 0 9, b0 9 0, c0 9 0"; strings.Join(got, ", ") != want {
+	if want := "a1 0 0, b0 9 0, c0 9 0"; strings.Join(got, ", ") != want {
 		t.Errorf("got %q, want %s", got, want)
 	}
-	wantNotes(t, r, "refuses messages at its length", "does not go with singleActiveConsumer", "groupMessages needs")
+	wantNotes(t, r, "its length is left out", "does not go with singleActiveConsumer", "groupMessages needs")
 }

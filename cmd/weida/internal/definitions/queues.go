@@ -133,20 +133,16 @@ func (b *queueBuilder) build() error {
 
 // fitGroups keeps a queue whose message groups do not go with its other settings, which RabbitMQ does not check.
 func (b *queueBuilder) fitGroups() {
-	p, limits := &b.spec.Delivery, &b.spec.Limits
-	if p.GroupConcurrency != 0 && !p.SingleActiveConsumer && p.MaxLength|p.MaxLengthBytes != 0 {
-		b.remark("it refuses messages at its length, because a queue with message groups drops none")
-		limits.Messages = cmp.Or(limits.Messages, p.MaxLength)
-		if limits.Bytes == 0 && p.MaxLengthBytes != 0 {
-			limits.Bytes = max(p.MaxLengthBytes, control.MessageOverhead)
-		}
+	if p := &b.spec.Delivery; p.GroupConcurrency != 0 && !p.SingleActiveConsumer && p.MaxLength|p.MaxLengthBytes != 0 {
+		b.remark("its length is left out, and a declare with one is refused, because a queue with message groups drops " +
+			"no messages; spec.limits refuses new ones instead")
 		p.MaxLength, p.MaxLengthBytes = 0, 0
 	}
 	without := b.spec
 	without.Delivery.GroupConcurrency, without.Limits.GroupMessages = 0, 0
 	name := b.in.prefix + b.name
 	if invalid := control.ValidateQueue(name, b.spec); invalid != nil && control.ValidateQueue(name, without) == nil {
-		b.remark("its message groups are left out, because %s", invalid.Message)
+		b.remark("its message groups are left out, and a declare with them is refused, because %s", invalid.Message)
 		b.spec = without
 	}
 }
