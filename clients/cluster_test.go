@@ -260,10 +260,12 @@ func (c *cluster) awaitLive(t *testing.T, queue string, holds func(status.Live) 
 	t.Helper()
 	await(t, func() error {
 		q, err := c.api.Queue(t.Context(), queue)
-		if err != nil || q.Live == nil || !holds(*q.Live) {
+		if err != nil || q.Live == nil {
 			return errors.Join(err, fmt.Errorf("the queue is %+v", q))
 		}
-		live = *q.Live
+		if live = *q.Live; !holds(live) {
+			return fmt.Errorf("the queue has %+v", live)
+		}
 		return nil
 	})
 	return live

@@ -79,7 +79,8 @@ func (s *scene) extendLimit() {
 		handle, begun, finish := holding()
 		w := limited.Work(s.queue, driver.Options{AckTimeoutMS: 300, ExtendLimitMS: limit}, handle)
 		next(s.t, begun)
-		s.awaitLive(s.t, s.queue, func(l status.Live) bool { return l.TimedOut == uint64(i+1) })
+		// A cancelled asyncio handler releases its message. After a late extension, that comes before the timeout.
+		s.awaitLive(s.t, s.queue, func(l status.Live) bool { return l.TimedOut+l.Released == uint64(i+1) })
 		s.awaitLogged(fmt.Sprintf("the lease of offset %d has ended", i))
 		close(finish)
 		if s.stop(w); limit < 0 && extended.Load() {
