@@ -39,8 +39,8 @@ func TestSchedule(t *testing.T) {
 			}
 			for _, f := range list {
 				seen[string(f.Kind)+" "+f.How] = true
-				spoils := slices.Contains([]kind{bitflip, rollback, emptied}, f.Kind)
-				if spoils && !slices.Equal(f.Nodes, []int{fragileOf(seed, nodes)}) {
+				damages := slices.Contains([]kind{bitflip, rollback, emptied}, f.Kind)
+				if damages && !slices.Equal(f.Nodes, []int{fragileOf(seed, nodes)}) {
 					t.Errorf("seed %d: %v", seed, f)
 				}
 			}
