@@ -227,7 +227,9 @@ func (o *Node) reaches(node uint64) bool {
 	return o.cluster.Peers != nil && o.cluster.Peers.Links().Reachable(raftstore.NodeID(node))
 }
 
-var awaitApplied = nodeFunc("applied", control.MaintenanceVersion,
+// awaitApplied needs no check of the version, because every node of a cluster with exchanges knows it. The version in
+// effect on this node may be behind that of its registry.
+var awaitApplied = nodeFunc("applied", 0,
 	func(o *Node, ctx context.Context, index uint64) (none, error) {
 		ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 		defer cancel()
