@@ -41,9 +41,12 @@ func (pub *publishing) sendToQueues(p *publication) {
 	pub.outstanding.add(p)
 	if p.refused != nil {
 		p.refuse(p.refused)
-	} else {
-		p.routed.Send(p.body, p.answer)
+		return
 	}
+	if p.copyBytes = p.routed.CopyBytes(); p.copyBytes > 0 {
+		pub.conn.addUnanswered(p.copyBytes)
+	}
+	p.routed.Send(p.body, p.answer)
 }
 
 // describe returns a message with what the encoded properties say, and its further routing keys.

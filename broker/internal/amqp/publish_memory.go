@@ -85,6 +85,14 @@ func (c *connection) awaitUnanswered(ctx context.Context, cost int64) error {
 	return nil
 }
 
+// addUnanswered counts more bytes for a message that is unanswered already. The next message waits for them.
+func (c *connection) addUnanswered(bytes int64) {
+	c.unanswered.mu.Lock()
+	c.unanswered.bytes += bytes
+	c.unanswered.mu.Unlock()
+	c.incoming.Add(bytes)
+}
+
 func (c *connection) releaseUnanswered(cost int64) {
 	c.unanswered.release(cost)
 	c.incoming.Release(cost)

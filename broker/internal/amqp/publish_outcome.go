@@ -26,6 +26,8 @@ type publication struct {
 	routed  *exchange.Message
 	refused *wire.Error
 
+	copyBytes int64 // the memory for its further queues, once it is sent
+
 	earlier, later *publication // guarded by outstanding.mu
 }
 
@@ -34,7 +36,7 @@ const publicationOverhead = 1 << 10
 
 // cost returns the bytes that the message counts against the limits of unanswered messages.
 func (p *publication) cost() int64 {
-	return int64(len(p.body) + 2*len(p.properties) + publicationOverhead)
+	return int64(len(p.body)+2*len(p.properties)+publicationOverhead) + p.copyBytes
 }
 
 // refuse is answer for a message that was sent to no queue.

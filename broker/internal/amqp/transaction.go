@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/exchange"
 )
 
 // A transaction holds a channel's publishes and settles in the node's memory. A commit stores the publishes with the
@@ -13,7 +14,7 @@ import (
 // publishes may be stored. The channel then closes, and its deliveries return to their queues.
 
 // TransactionBytesMax limits the messages in the open transactions of one connection. Each message counts
-// publicationOverhead beside its body and properties.
+// publicationOverhead beside its body and properties. Each distinct list of many queues counts too.
 const TransactionBytesMax = 64 << 20
 
 // transaction is the state of a channel after tx.select. It is guarded by connection.turn.
@@ -23,6 +24,8 @@ type transaction struct {
 	consuming  *consuming
 
 	publishes []*publication
+	lists     exchange.Lists // of publishes
+	listBytes int64          // what lists counts
 	settles   []heldSettle
 	// accessChanged is closed if the clients have changed since the first of the publishes was routed.
 	accessChanged <-chan struct{}
@@ -50,32 +53,52 @@ func (ch *channel) txSelect() error {
 // holdPublish keeps a routed message. It counts as an unfinished one, so a client that never commits cannot keep the
 // memory from others.
 func (tx *transaction) holdPublish(p *publication) error {
-	c := tx.conn
 	if len(tx.publishes) == 0 {
-		tx.accessChanged = c.server.o.Access.Changed()
+		tx.accessChanged = tx.conn.server.o.Access.Changed()
 	}
-	if err := tx.publishing.route(p); err != nil {
+	if err := tx.count(p.cost()); err != nil {
 		return err
 	}
-	if c.transactionBytes+p.cost() > TransactionBytesMax {
+	tx.publishes = append(tx.publishes, p)
+	return tx.route(p) // after an error, the end of the channel discards the message
+}
+
+// route gives a held message its queues.
+func (tx *transaction) route(p *publication) error {
+	if err := tx.publishing.route(p); err != nil || p.refused != nil {
+		return err
+	}
+	bytes := tx.lists.Share(p.routed)
+	if err := tx.count(bytes); err != nil {
+		return err
+	}
+	tx.listBytes += bytes
+	return nil
+}
+
+// count adds to the memory of the connection's transactions, unless that would exceed their limit.
+func (tx *transaction) count(bytes int64) error {
+	c := tx.conn
+	if c.transactionBytes+bytes > TransactionBytesMax {
 		return mismatch("the open transactions of the connection have more than %d bytes; commit more often",
 			TransactionBytesMax)
 	}
-	c.transactionBytes += p.cost()
-	c.unfinished.Add(p.cost())
-	c.incoming.Add(p.cost())
-	tx.publishes = append(tx.publishes, p)
+	c.transactionBytes += bytes
+	c.unfinished.Add(bytes)
+	c.incoming.Add(bytes)
 	return nil
 }
 
 // takePublish removes the oldest message.
 func (tx *transaction) takePublish() *publication {
 	p := tx.publishes[0]
+	bytes := p.cost()
 	if tx.publishes[0], tx.publishes = nil, tx.publishes[1:]; len(tx.publishes) == 0 {
-		tx.publishes = nil
+		bytes += tx.listBytes
+		tx.publishes, tx.lists, tx.listBytes = nil, exchange.Lists{}, 0
 	}
-	tx.conn.transactionBytes -= p.cost()
-	tx.conn.releaseUnfinished(p.cost())
+	tx.conn.transactionBytes -= bytes
+	tx.conn.releaseUnfinished(bytes)
 	return p
 }
 
@@ -104,7 +127,7 @@ func (tx *transaction) storePublishes() error {
 	select {
 	case <-tx.accessChanged: // the client may have lost a permission
 		for _, p := range tx.publishes {
-			if err := tx.publishing.route(p); err != nil {
+			if err := tx.route(p); err != nil {
 				return err
 			}
 		}

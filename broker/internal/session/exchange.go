@@ -172,6 +172,7 @@ func (p *exchangeProducer) publish(f *wire.Publish) *wire.Error {
 	cost := size + int64(f.Length) + 2*int64(len(f.Headers)) + routedCost // the router parses and encodes them
 	m, refused := p.route(f)
 	if refused == nil {
+		cost += m.CopyBytes()
 		refused = p.takeMemory(f, cost)
 	}
 	if refused != nil {

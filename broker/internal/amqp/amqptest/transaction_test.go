@@ -92,3 +92,28 @@ func TestTransactionsHaveALimit(t *testing.T) {
 		r.wantNothingStored(queue)
 	})
 }
+
+func TestQueuesOfAMessageCountAgainstTheBudget(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const queues, messages, messageBytes, queueBytes = 40, 50, 1 << 10, 128
+		r := start(t, 1)
+		ch := r.transacted(r.connect(0))
+		r.Check(ch.ExchangeDeclare("all", "fanout", true, false, false, false, nil))
+		var last string
+		for range queues {
+			last = r.queueForPublishing(control.QueueSpec{Durability: control.Written})
+			r.Check(ch.QueueBind(last, "", "all", false, nil))
+		}
+		for range messages {
+			r.Check(ch.Publish("all", "", false, false, amqp091.Publishing{}))
+		}
+		r.Check(ch.Qos(1, 0, false))
+		lists := float64(r.memory().Incoming.Used-messages*messageBytes) / (queues * queueBytes)
+		if lists < 0.9 || lists > 1.1 {
+			t.Errorf("the transaction counts %.1f lists of queues, want one", lists)
+		}
+		r.Check(ch.TxCommit())
+		r.awaitCounts(last, messages, 0)
+		r.awaitEmptyPools()
+	})
+}
