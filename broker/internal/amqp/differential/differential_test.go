@@ -45,7 +45,7 @@ type comparison struct {
 
 func TestSameAsRabbitMQ(t *testing.T) {
 	tier.System(t)
-	c := &comparison{rabbit: startRabbitMQ(t), weida: startWeida(t)}
+	c := &comparison{rabbit: startRabbitMQ(t), weida: startWeida(t, 1)[0]}
 	first, count := must(strconv.Atoi(cmp.Or(os.Getenv("WEIDA_SEED"), "1"))), 100
 	if tier.IsLong() {
 		count = 5000
@@ -182,12 +182,16 @@ func onBoth(sessions [2]*session, f func(*session) string) (difference string) {
 	return difference
 }
 
-func startWeida(t *testing.T) string {
-	o := testbed.Options{Bin: must(testbed.Build(t.TempDir())), Nodes: 1, Standalone: true, AMQP: true}
+// startWeida returns the addresses of the nodes.
+func startWeida(t *testing.T, nodes int) (addrs []string) {
+	o := testbed.Options{Bin: must(testbed.Build(t.TempDir())), Nodes: nodes, Standalone: nodes == 1, AMQP: true}
 	o.Configure = func(x *testbed.Node, file testbed.NodeFile) {
 		file["amqp"] = testbed.NodeFile{"listen": x.AMQP, "declare": "admin", "guest": true}
 	}
-	return testbed.Launch(t, o).Nodes[0].AMQP
+	for _, x := range testbed.Launch(t, o).Nodes {
+		addrs = append(addrs, x.AMQP)
+	}
+	return addrs
 }
 
 func startRabbitMQ(t *testing.T) string {

@@ -25,6 +25,8 @@ const (
 	dropBytes  = "drop-head-bytes"
 	reject     = "reject-publish"
 	expire     = "ttl"
+
+	rejectToDeadLetters = "reject-publish-dlx"
 )
 
 // sequence is one test case.
