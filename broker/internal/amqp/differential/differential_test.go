@@ -50,6 +50,7 @@ func TestSameAsRabbitMQ(t *testing.T) {
 	if tier.IsLong() {
 		count = 5000
 	}
+	c.checkRefusals(t)
 	for _, seed := range rareSeeds {
 		c.check(t, seed)
 	}

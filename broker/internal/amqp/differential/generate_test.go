@@ -15,7 +15,9 @@ const (
 	// loopQueue may be bound to the dead-letter exchange. limitedQueue alone may drop messages or let them expire. The
 	// dead letters of several queues would reach loopQueue in any order.
 	loopQueue, limitedQueue = 0, 1
-	priorityMax             = 40
+	// temporaryQueue may be auto-delete.
+	temporaryQueue = 0
+	priorityMax    = 40
 )
 
 // The limits that limitedQueue may have.
@@ -26,6 +28,7 @@ const (
 	reject     = "reject-publish"
 	expire     = "ttl"
 
+	rejectBytes         = "reject-publish-bytes"
 	rejectToDeadLetters = "reject-publish-dlx"
 )
 
@@ -37,9 +40,15 @@ type sequence struct {
 	DeadLetters [queueCount]string  // none, own-key or fixed-key
 	DeadType    string              // of the dead-letter exchange
 	Limit       string
-	Priorities  bool
+	Lowest      bool // the limit is 0
+	Priorities  bool // of the messages
+	MaxPriority int  // of the queues; 0 leaves the argument out
+	AutoDelete  bool
 	Steps       []step
 }
+
+// refuses reports whether limitedQueue may refuse a publish.
+func (s *sequence) refuses() bool { return strings.HasPrefix(s.Limit, reject) }
 
 // step is one method. Each kind reads only some of the fields.
 type step struct {
@@ -67,15 +76,16 @@ type header struct {
 	Value int // an index of values
 }
 
-// values have all kinds of a header. No two have the same text.
+// values have all kinds of a header. Some have the same text.
 var values = []frame.Value{
 	frame.String("pdf"), frame.String("zip"), frame.Int(7), frame.Int32(-3), frame.Bool(true), frame.Float(2.5),
+	frame.String(""), frame.String("7"), frame.Int32(7), frame.String("true"), frame.String("two\nlines\xff"),
 	frame.Timestamp(1700000000), frame.Array(frame.Int(1), frame.String("a")),
 	frame.Nested(frame.Table{{Name: "k", Value: frame.String("v")}}), frame.String(strings.Repeat("long", 4000)),
 }
 
 // matchedValues is how many of values a binding may have.
-const matchedValues = 5
+const matchedValues = 11
 
 func table(headers []header) (t frame.Table) {
 	for _, h := range headers {
@@ -136,8 +146,15 @@ var sequences = rapid.Custom(func(t *rapid.T) (s sequence) {
 	for i := range s.DeadLetters {
 		s.DeadLetters[i] = oneOf(t, "none", "own-key", "fixed-key")
 	}
-	s.DeadType, s.Limit = oneOf(t, "topic", "headers"), oneOf(t, noLimit, dropOldest, expire, dropBytes, reject)
-	s.Priorities = sometimes(t, 13)
+	s.DeadType, s.Limit = oneOf(t, "topic", "headers"), oneOf(t, noLimit, dropOldest, expire, dropBytes, reject,
+		rejectBytes, rejectToDeadLetters)
+	s.Lowest, s.Priorities, s.MaxPriority = sometimes(t, 3), sometimes(t, 5), oneOf(t, 0, 0, 3, priorityMax)
+	s.AutoDelete = sometimes(t, 5)
+	for i, mode := range s.Modes {
+		if mode == "tx" && s.AutoDelete {
+			s.Modes[i] = "confirm"
+		}
+	}
 	s.Steps = rapid.SliceOfN(rapid.Custom(drawStep), 15, 60).Draw(t, "")
 	return s
 })

@@ -119,6 +119,11 @@ func (s *session) observe() (text string, expiring bool) {
 			ch.call(&frame.ChannelFlow{Active: true})
 		}
 	}
+	for q, i := range s.consumers { // only RabbitMQ deletes such a queue at once after an exception
+		if s.AutoDelete && q.name == s.queueName(temporaryQueue) && s.channels[i].closed != 0 {
+			s.probe(s.queues[q]).call(&frame.QueueDelete{Queue: q.name})
+		}
+	}
 	byName := func(a, b place) int { return cmp.Compare(a.host+a.name, b.host+b.name) }
 	for _, q := range slices.SortedFunc(maps.Keys(s.queues), byName) {
 		reply := s.probe(s.queues[q]).call(&frame.QueueDeclare{Queue: q.name, Passive: true})

@@ -45,6 +45,7 @@ func (s *session) do(x step) (_ string, sent bool) {
 
 func (s *session) queueDeclare(x step) *frame.QueueDeclare {
 	m := &frame.QueueDeclare{Queue: s.queueName(x.Queue), Durable: true, Exclusive: x.Flag && x.Other}
+	m.AutoDelete = s.AutoDelete && x.Queue == temporaryQueue
 	set := func(name string, v frame.Value) { m.Arguments = m.Arguments.With(name, v) }
 	if s.DeadLetters[x.Queue] != "none" {
 		set("x-dead-letter-exchange", frame.String(s.exchangeName(exchangeCount)))
@@ -52,28 +53,34 @@ func (s *session) queueDeclare(x step) *frame.QueueDeclare {
 	if s.DeadLetters[x.Queue] == "fixed-key" {
 		set("x-dead-letter-routing-key", frame.String("a.b"))
 	}
-	if s.Priorities {
-		set("x-max-priority", frame.Int(priorityMax))
+	if s.MaxPriority > 0 {
+		set("x-max-priority", frame.Int(int64(s.MaxPriority)))
 	}
 	if x.Number%2 == 1 {
 		set("x-ha-policy", frame.String("all"))
 		set("team", frame.Int(int64(x.Number)))
 	}
-	var other int64 // makes the declare differ from others
-	if x.Rare {
-		other = 1
+	length, bytes, ttl := int64(2), int64(30), int32(5)
+	if s.Lowest {
+		length, bytes, ttl = 0, 0, 0
+	}
+	if x.Rare { // the declare differs from others
+		length, bytes, ttl = length+2, bytes+2, ttl+2
 	}
 	switch limit := s.Limit; {
 	case x.Queue != limitedQueue:
 	case limit == dropOldest:
-		set("x-max-length", frame.Int(2+other))
+		set("x-max-length", frame.Int(length))
 	case limit == dropBytes:
-		set("x-max-length-bytes", frame.Int(30+other))
-	case limit == reject:
-		set("x-max-length", frame.Int(2+other))
+		set("x-max-length-bytes", frame.Int(bytes))
+	case limit == reject, limit == rejectToDeadLetters:
+		set("x-max-length", frame.Int(length))
+		set("x-overflow", frame.String(limit))
+	case limit == rejectBytes:
+		set("x-max-length-bytes", frame.Int(bytes))
 		set("x-overflow", frame.String(reject))
 	case limit == expire:
-		set("x-message-ttl", frame.Int32(int32(5+other)))
+		set("x-message-ttl", frame.Int32(ttl))
 	}
 	return m
 }
@@ -141,7 +148,7 @@ func (s *session) bind(ch *channel, x step) frame.Method {
 		x.Queue, toExchange = loopQueue, false
 	}
 	var arguments frame.Table
-	if s.typeOf(x.Exchange) == "headers" {
+	if s.typeOf(x.Exchange) == "headers" || x.Other {
 		if arguments = table(x.Headers); x.Match != "" && x.Match != "all" {
 			arguments = arguments.With("x-match", frame.String(x.Match))
 		}
@@ -198,7 +205,8 @@ func (s *session) publish(ch *channel, x step) {
 }
 
 func (s *session) receive(ch *channel, x step, q place) (reply frame.Method) {
-	limited := x.Queue == limitedQueue && s.Limit != noLimit
+	drops := x.Queue == limitedQueue && s.Limit != noLimit && !s.refuses()
+	noAck := x.Flag && x.Other || s.AutoDelete && x.Queue == temporaryQueue
 	channel, consumed := s.consumers[q]
 	switch x.Kind {
 	case "qos":
@@ -211,18 +219,22 @@ func (s *session) receive(ch *channel, x step, q place) (reply frame.Method) {
 		}
 		reply = ch.call(&frame.BasicCancel{ConsumerTag: q.name})
 	case "get":
-		noAck := x.Flag && x.Other || limited && s.Limit == reject
 		reply = ch.call(&frame.BasicGet{Queue: q.name, NoAck: noAck})
 		if got, ok := reply.(*frame.BasicGetOk); ok && !noAck {
 			ch.unacked = append(ch.unacked, delivery{q.name + " " + ch.events["get"][0], got.DeliveryTag})
 		}
 	case "consume":
-		// Several consumers of a queue may take turns in any order, so a second one only asks to be exclusive. A message
-		// may expire or be refused before a consumer has credit for it.
-		if limited && (s.Limit == reject || s.Limit == expire || slices.ContainsFunc(s.channels[:], s.mayHoldMessages)) {
+		// Several consumers of a queue may take turns in any order, so a second one only asks to be exclusive.
+		if drops && slices.ContainsFunc(s.channels[:], s.mayHoldMessages) {
 			return nil
 		}
-		m := &frame.BasicConsume{Queue: q.name, ConsumerTag: q.name, NoAck: x.Flag && x.Other || limited, Exclusive: x.Rare}
+		if x.Target == 0 {
+			ch.call(&frame.BasicQos{PrefetchCount: uint16(x.Number)})
+		}
+		m := &frame.BasicConsume{Queue: q.name, ConsumerTag: q.name, NoAck: noAck || drops, Exclusive: x.Rare}
+		if x.Number == 2 {
+			m.Arguments = m.Arguments.With("x-priority", frame.Int(-5)).With("x-consumer-timeout", frame.Int(600_000))
+		}
 		if m.NoLocal = x.Number == 3; consumed {
 			m.ConsumerTag, m.Exclusive = "second", true
 		}
