@@ -17,6 +17,7 @@
 //	bench keys    many idempotency keys
 //	bench connections  many idle AMQP connections
 //	bench budget  nodes with a memory budget under overload
+//	bench bounds  the latency of a small publisher while another AMQP client sends large inputs
 //	bench exchange   publishing through an exchange, and the time to route a key
 //	bench body    one large body
 //	bench backup  the memory and speed of a backup
@@ -51,7 +52,7 @@ func main() {
 	for _, b := range []benchmark{
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(coldStartBench), new(failoverBench), new(bodyBench), new(backupBench), new(exchangeBench), new(budgetBench),
-		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench),
+		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench), new(boundsBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

@@ -43,6 +43,7 @@ type report struct {
 	Keys        *keysCost        `json:"keys,omitempty"`
 	Connections *connectionsCost `json:"connections,omitempty"`
 	Budget      *budgetResult    `json:"budget,omitempty"`
+	Bounds      []boundRow       `json:"bounds,omitempty"`
 	FanOuts     []fanOut         `json:"fan_outs,omitempty"`
 	Routing     []routingTime    `json:"routing,omitempty"`
 	Sweep       *sweep           `json:"sweep,omitempty"`
@@ -107,6 +108,9 @@ func (r *report) writeText(w io.Writer) error {
 		return err
 	}
 	if err := r.trafficTable(w); err != nil {
+		return err
+	}
+	if err := r.boundsTable(w); err != nil {
 		return err
 	}
 	r.largeLines(w)
