@@ -96,11 +96,15 @@ func TestInitAndNodeAddWriteAMQP(t *testing.T) {
 	if text := s.text("far/n1/node.yaml"); !strings.Contains(text, "listen: 0.0.0.0:5671") {
 		t.Errorf("the node file is\n%s", text)
 	}
-	s.run(0, "", "init --no-https --out c n1="+s.address())
-	s.write("c/n1/node.yaml", s.text("c/n1/node.yaml")+"amqp: {listen: '"+s.address()+"', declare: admin}\n")
+	// The new listener keeps the distance between the first two ports. Only a positive one always gives a valid port.
+	addresses := []string{s.address(), s.address(), s.address()}
+	slices.Sort(addresses)
+	slices.Sort(s.ports)
+	s.run(0, "", "init --no-https --out c n1="+addresses[0])
+	s.write("c/n1/node.yaml", s.text("c/n1/node.yaml")+"amqp: {listen: '"+addresses[1]+"', declare: admin}\n")
 	s.serve("c/n1", "")
 	s.awaitNewestVersion()
-	s.run(0, "", "node add --out c n2="+s.address())
+	s.run(0, "", "node add --out c n2="+addresses[2])
 	var f nodefile.File
 	s.check(nodefile.Read(s.path("c/n2/node.yaml"), &f))
 	want := fmt.Sprint("127.0.0.1:", s.ports[2]+s.ports[1]-s.ports[0])
