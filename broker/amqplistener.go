@@ -42,6 +42,10 @@ type AMQPListener struct {
 	// "quorum" for those with that type or a delivery limit. The default is "quorum", unless the cluster has been upgraded
 	// from version 7.
 	DeliveryCount string
+	// AutoDelete says when the auto-delete queues that declares create are deleted after an orderly end of their last
+	// consumer: "immediate", or "delayed" by five seconds. The default is "immediate", unless the cluster has been
+	// upgraded from version 7 or 8.
+	AutoDelete string
 }
 
 // check returns the first mistake. certificate says whether the node has one.
@@ -62,6 +66,8 @@ func (a AMQPListener) check(certificate bool) (err error) {
 		err = fmt.Errorf("amqp.declare: %.80q is neither check nor admin", a.Declare)
 	case a.DeliveryCount != "" && a.DeliveryCount != "always" && a.DeliveryCount != "quorum":
 		err = fmt.Errorf("amqp.deliveryCount: %.80q is neither always nor quorum", a.DeliveryCount)
+	case a.AutoDelete != "" && a.AutoDelete != "immediate" && a.AutoDelete != "delayed":
+		err = fmt.Errorf("amqp.autoDelete: %.80q is neither immediate nor delayed", a.AutoDelete)
 	case a.TemporaryQueues < 0 || a.TemporaryQueues > control.QueuesMax:
 		err = fmt.Errorf("amqp.temporaryQueues: %d is not from 1 to %d", a.TemporaryQueues, control.QueuesMax)
 	case a.TemporaryQueuesPerSecond < 0 || a.TemporaryQueuesPerSecond > control.QueuesMax:
@@ -123,6 +129,7 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 			Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
 			Count: n.ops.CountQueue, Log: n.c.Log.With("port", "amqp"), TemporaryQueues: a.TemporaryQueues,
 			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount,
+			AutoDelete: a.AutoDelete, DeleteAbandoned: n.ops.DeleteAbandoned,
 		},
 	}
 	if n.https.source != nil {

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/connector/driver"
+	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp"
@@ -89,6 +90,7 @@ func (n *Node) open() (err error) {
 			return n.ops.ProducerIDs(ctx, uid)
 		},
 		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.ops.Serve(ctx, request) },
+		Held:       func(ctx context.Context, k *control.Queue) time.Duration { return n.ops.Held(ctx, k) },
 	})
 	if err != nil {
 		return err

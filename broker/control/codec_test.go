@@ -68,7 +68,7 @@ func commands() []Command {
 	mutation.Queue.Delivery = mutation.Queue.Delivery.withoutExchange()
 	*mutation.Queue = policyNumbers.Without(*mutation.Queue)
 	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
-	mutation.Queue.IgnoredArguments = ""
+	mutation.Queue.IgnoredArguments, mutation.Queue.DeleteOnCancel = "", false
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
 	mutation.Connector.Exchange, mutation.Connector.RoutingKey = "", ""
 	bind := filled[Bind]()

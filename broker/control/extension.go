@@ -56,6 +56,7 @@ func (s *State) extensions() []extensionField {
 		{36, "the placement policy", once, p.writePolicy, p.readPolicy},
 		{37, "a chosen leader", repeated, p.writeChosenLeaders, func(d *decoder) { p.readChosenLeader(d, s.findUID) }},
 		{40, "the upgrade from version 7", once, s.writeFromVersion7, s.readFromVersion7},
+		{45, "the upgrade to version 9", once, s.writeUpgradedTo9, s.readUpgradedTo9},
 	},
 		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {
 			if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {

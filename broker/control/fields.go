@@ -35,6 +35,7 @@ var queueFields = specFields[QueueSpec]{
 		func(s *QueueSpec) *string { return &s.VirtualHost }),
 	valueField(33, fieldIgnoredArguments, feature.IgnoredArguments, appendText, (*decoder).text,
 		func(s *QueueSpec) *string { return &s.IgnoredArguments }),
+	flagField(44, "spec.deleteOnCancel", feature.DeleteOnCancel, func(s *QueueSpec) *bool { return &s.DeleteOnCancel }),
 }
 
 var connectorFields = specFields[ConnectorSpec]{{

@@ -73,6 +73,9 @@ type QueueSpec struct {
 	// OmitDeliveryCount leaves the header x-delivery-count out of redeliveries over AMQP, as RabbitMQ's classic queues
 	// do. It needs cluster version 8.
 	OmitDeliveryCount bool `json:"omitDeliveryCount,omitzero"`
+	// DeleteOnCancel deletes a queue with Lifetime.AutoDelete as soon as an AMQP client has cancelled or closed its last
+	// consumer, with no message unsettled. It needs cluster version 9.
+	DeleteOnCancel bool `json:"deleteOnCancel,omitzero"`
 	// IgnoredArguments lists the arguments of the queue's AMQP declare that have no effect. It needs cluster version 8.
 	IgnoredArguments string `json:"ignoredArguments,omitzero"`
 }

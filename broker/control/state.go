@@ -26,6 +26,7 @@ type State struct {
 	version        uint64 // index of the last entry applied
 	clusterVersion uint32 // of the highest Raise; 0 before the first
 	fromVersion7   bool   // see deliverycount.go
+	upgradedTo9    bool   // see upgraded.go
 
 	cluster    Cluster
 	nodes      nodeTable

@@ -97,6 +97,7 @@ func (s *State) raise(c *Raise) Result {
 		return Result{}
 	}
 	s.fromVersion7 = s.fromVersion7 || s.clusterVersion == MaintenanceVersion
+	s.noteUpgrade(c.To)
 	if c.New && s.ClusterVersion() == FirstClusterVersion {
 		s.placements.policy.RepairAfter = repairAfterDefault
 	}

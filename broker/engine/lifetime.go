@@ -2,14 +2,29 @@ package engine
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/slowlock"
 )
 
 // firstUseGrace is the least time for which a new queue is ready, so that its creator can use it.
 const firstUseGrace = time.Second
+
+// lastDeadLettersWait limits how long the end of a queue waits for messages that are about to become dead letters.
+const lastDeadLettersWait = 30 * time.Second
+
+// ending is what the leader knows of the end of a queue's lifetime, beside the log.
+type ending struct {
+	// mu is held while an EndUnused is proposed. A Keep therefore either prevents that command, or follows it in the log.
+	mu    slowlock.Mutex
+	keeps atomic.Uint64 // changed under mu; counts the calls of Keep
+
+	deadline   uint64 // guarded by mu; the time of State.UnusedUntil that lastExpiry is for
+	lastExpiry uint64 // guarded by mu; the queue waits for the messages that expire up to this queue time
+}
 
 func hasLifetime(p queue.Policy) bool { return p.AutoDelete|p.Expires != 0 }
 
@@ -52,12 +67,75 @@ func (q *Queue) UntilUnused() (wait time.Duration, ok bool) {
 	return max(wait, q.keptUntil.Load().Sub(q.o.Clock.Now())), true
 }
 
+// EndUnused ends a queue that has been unused for its lifetime. It returns how long to wait first, or 0 after an
+// attempt. delay is asked in the same way.
+//
+// A queue with a dead-letter route first waits for the messages that are about to expire. They may have been stored
+// late, and a queue that delays messages would otherwise delete them.
+func (q *Queue) EndUnused(ctx context.Context, delay func() time.Duration) time.Duration {
+	keeps := q.ending.keeps.Load()
+	if wait, _ := q.UntilUnused(); wait > 0 {
+		return wait
+	}
+	if wait := q.untilLastDeadLetter(false); wait > 0 {
+		return wait
+	}
+	if wait := delay(); wait > 0 {
+		return wait
+	}
+	if wait := q.untilLastDeadLetter(true); wait > 0 {
+		return wait
+	}
+	q.endUnlessKept(ctx, keeps, queue.Command{Kind: queue.EndUnused})
+	return 0
+}
+
+// untilLastDeadLetter returns the time until the next expiry that the queue's end waits for, or 0. The first call with
+// begin after a use decides which expiries those are, so later messages cannot keep the queue for ever.
+func (q *Queue) untilLastDeadLetter(begin bool) (wait time.Duration) {
+	e, now := &q.ending, q.Time()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	q.Read(func(s *queue.State) {
+		deadline, unused := s.UnusedUntil()
+		if begin && unused && e.deadline != deadline {
+			e.deadline = deadline
+			e.lastExpiry = now + min(s.Policy().Expires, millis(lastDeadLettersWait))
+		}
+		if next, ok := s.NextDeadLetter(); ok && !s.Ended() && e.deadline == deadline && next <= e.lastExpiry {
+			wait = duration(max(next, now+1) - now)
+		}
+	})
+	return wait
+}
+
+// EndAbandoned ends the queue if queue.State.Abandoned holds, and allowed then returns true.
+func (q *Queue) EndAbandoned(ctx context.Context, allowed func() bool) {
+	keeps := q.ending.keeps.Load()
+	var abandoned bool
+	if q.Read(func(s *queue.State) { abandoned = s.Abandoned() }); abandoned && allowed() {
+		q.endUnlessKept(ctx, keeps, queue.Command{Kind: queue.EndUnused, AtOnce: true})
+	}
+}
+
+// endUnlessKept proposes an EndUnused, unless Keep was called since ending.keeps had a value.
+func (q *Queue) endUnlessKept(ctx context.Context, keeps uint64, end queue.Command) {
+	q.ending.mu.Lock()
+	defer q.ending.mu.Unlock()
+	if q.ending.keeps.Load() == keeps {
+		_, _ = q.Ask(ctx, end) // the caller reads the result from the state
+	}
+}
+
 // Keep counts as a use of a queue whose lifetime depends on its use. The code wire.QueueClosing says that it is too
 // late, and the queue is about to be deleted. The other errors are those of Ask.
 func (q *Queue) Keep(ctx context.Context) *wire.Error {
 	if !hasLifetime(q.Policy()) {
 		return nil
 	}
+	q.ending.mu.Lock()
+	q.ending.keeps.Add(1)
+	q.ending.mu.Unlock()
 	e, err := q.Ask(ctx, queue.Command{Kind: queue.Keep})
 	if e.Kind == queue.Refused {
 		return &wire.Error{Code: wire.QueueClosing, Detail: UnusedDetail}

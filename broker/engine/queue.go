@@ -74,6 +74,7 @@ type Queue struct {
 	timer       deadlineTimer
 	moveTrouble atomic.Pointer[string]    // set by the Mover
 	keptUntil   atomic.Pointer[time.Time] // see graceLifetime
+	ending      ending
 
 	proposer proposer
 	leader   leaderState

@@ -93,6 +93,8 @@ type Command struct {
 	Exclusive bool
 	// Cancels, of a WithdrawCredit, says that the consumer will ask for no more messages.
 	Cancels bool
+	// AtOnce, of an EndUnused, ends an abandoned queue before its time; see State.Abandoned.
+	AtOnce bool
 	// OrdersDeaths, of a Tick, makes the queue keep the order of deaths for good; see deathorder.go.
 	OrdersDeaths bool
 	// InOrder, of a publish, refuses a new message if a publish with InOrder was refused since the last Tick. The Tick

@@ -48,6 +48,8 @@ const (
 	tagInOrder      extension.Tag = 49 // of a publish
 	tagCopiedTo     extension.Tag = 50 // of a publish
 	tagOrdersDeaths extension.Tag = 51 // of Tick
+
+	tagAtOnce extension.Tag = 60 // of EndUnused
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -63,6 +65,8 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Assumed != 0:
 		return feature.AssumedTime
+	case c.AtOnce:
+		return feature.DeleteOnCancel
 	case c.Kind == ParkMove:
 		return feature.ParkedMoves
 	case c.Kind == SettleLease && c.Token != 0 && c.Verb != Withdraw:
@@ -170,6 +174,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagCopiedTo, appendRising(nil, *c.CopiedTo))
 	}
 	flag(tagOrdersDeaths, c.OrdersDeaths)
+	flag(tagAtOnce, c.AtOnce)
 	return w.Finish()
 }
 
@@ -253,6 +258,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagOrdersDeaths:
 			c.OrdersDeaths = value.Uint() == 1
 			valid = c.OrdersDeaths && c.Kind == Tick
+		case tagAtOnce:
+			c.AtOnce = value.Uint() == 1
+			valid = c.AtOnce && c.Kind == EndUnused
 		default:
 			return f.Unknown()
 		}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"slices"
 
 	"weida/internal/varint"
@@ -58,6 +59,39 @@ func (s *State) UnusedUntil() (ms uint64, ok bool) {
 		return 0, false
 	}
 	return s.lifetime.unusedSince + min(s.lifetime.unusedMax(&s.policy), durationMax), true
+}
+
+// Abandoned reports whether an auto-delete queue has had a consumer, and now has only cancelled ones and pulls. It is
+// false while a message is unsettled or waits for a move.
+func (s *State) Abandoned() bool {
+	consumes := func(sub *subscription) bool { return sub.session != 0 && sub.role != roleCancelled && !IsPull(sub.id) }
+	return s.lifetime.consumed && s.subs.unsettled == 0 && s.Moving() == 0 && !s.CanMove() &&
+		!slices.ContainsFunc(s.subs.list, consumes)
+}
+
+func (s *State) endUnused(c *Command, out []Effect) []Effect {
+	if at, ok := s.UnusedUntil(); ok && at <= s.clock.now {
+		s.lifetime.ended = true
+	}
+	if !c.AtOnce || s.lifetime.ended || s.clock.now == 0 || !s.Abandoned() {
+		return out
+	}
+	for _, sub := range slices.Clone(s.subs.list) {
+		if sub.session != 0 {
+			out = s.unsubscribe(sub, out)
+		}
+	}
+	s.lifetime.ended = true
+	s.lifetime.unusedSince = s.clock.now
+	return out
+}
+
+// NextDeadLetter returns the queue time at which the next waiting message expires. ok is false if none does, or if the
+// policy keeps no dead letters.
+func (s *State) NextDeadLetter() (ms uint64, ok bool) {
+	_, ms = s.nextExpiryByPolicy()
+	ms = min(ms, s.expiries.running.least())
+	return ms, s.policy.DeadLetter && ms != math.MaxUint64
 }
 
 // Ended reports whether an EndUnused has taken effect.

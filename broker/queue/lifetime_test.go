@@ -121,3 +121,28 @@ func TestHoldsKeepMessagesInTheirQueue(t *testing.T) {
 		t.Errorf("%d holds", len(r.s.moves.holds))
 	}
 }
+
+func TestAbandonedQueueEndsAtOnce(t *testing.T) {
+	r := &replicated{t, timed(Policy{AutoDelete: 5000})}
+	stays := func(why string) {
+		t.Helper()
+		if r.do(Command{Kind: EndUnused, AtOnce: true}); r.s.Ended() {
+			t.Fatalf("the queue has ended, although %s", why)
+		}
+	}
+	stays("it has had no consumer")
+	publishN(r.s, 1, Command{})
+	r.do(Command{Kind: Attach, Subscription: "a", Session: 1, Limit: 1})
+	r.do(Command{Kind: WithdrawCredit, Subscription: "a", Session: 1, Cancels: true})
+	stays("a message is unsettled")
+	r.do(Command{Kind: Detach, Subscription: "a", Session: 1}, attachTo("b"), attachTo(pullPrefix))
+	stays("it has a consumer")
+	r.do(Command{Kind: WithdrawCredit, Subscription: "b", Session: 1, Cancels: true})
+	if r.do(Command{Kind: EndUnused}); r.s.Ended() {
+		t.Fatal("the command of version 7 has ended the queue early")
+	}
+	end := Command{Kind: EndUnused, AtOnce: true}
+	if out := r.do(end); !r.s.Ended() || len(out) != 2 || end.ClusterVersion() != 9 {
+		t.Errorf("ended: %v, with the effects %+v", r.s.Ended(), out)
+	}
+}

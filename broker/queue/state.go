@@ -88,10 +88,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case Keep:
 		return s.lifetime.keep(out)
 	case EndUnused:
-		if at, ok := s.UnusedUntil(); ok && at <= s.clock.now {
-			s.lifetime.ended = true
-		}
-		return out
+		return s.endUnused(&c, out)
 	case Purge:
 		return s.purge(&c, out)
 	case Settle:

@@ -211,7 +211,7 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 		s.row("AMQP", "redeliveries have no x-delivery-count")
 	}
 	s.optional("no effect", "%s", spec.IgnoredArguments)
-	s.lifetime(spec.Lifetime)
+	s.lifetime(spec.Lifetime, spec.DeleteOnCancel)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.optional("set by", "client %s", it.Status.SetBy)
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
@@ -227,7 +227,7 @@ func (s sheet) optional(name, format, text string) {
 }
 
 // lifetime shows when a queue is deleted without a request.
-func (s sheet) lifetime(l control.Lifetime) {
+func (s sheet) lifetime(l control.Lifetime, onCancel bool) {
 	var parts []string
 	if owner := l.Exclusive; owner.Node != "" {
 		parts = append(parts, fmt.Sprintf("exclusive to connection %d of node %s", owner.Connection,
@@ -235,6 +235,9 @@ func (s sheet) lifetime(l control.Lifetime) {
 	}
 	if l.AutoDelete {
 		parts = append(parts, fmt.Sprintf("deleted %v after its last consumer has left", control.AutoDeleteAfter))
+	}
+	if l.AutoDelete && onCancel {
+		parts = append(parts, "at once after a cancel or a close over AMQP")
 	}
 	if l.Expires != 0 {
 		parts = append(parts, fmt.Sprint("deleted when unused for ", time.Duration(l.Expires)))

@@ -98,15 +98,16 @@ func (c *cluster) useTemporary(g *group) {
 			use.Kind = queue.Detach
 			_, _ = t.Ask(t.ctx, use)
 		default:
-			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.EndUnused})
+			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.EndUnused, AtOnce: k == 8})
 		}
 	})
 }
 
 // usage is what the model knows of a queue's lifetime.
 type usage struct {
-	last  micros // when the queue was last known to be in use, or got its lifetime
-	ended bool
+	last     micros // when the queue was last known to be in use, or got its lifetime
+	ended    bool
+	consumed bool // a consumer has been attached
 }
 
 // followUse checks that a queue ends only after it has been unused for its lifetime, and then takes no consumer. The
@@ -125,6 +126,8 @@ func (m *model) followUse(c *appliedCommand, effects []queue.Effect) (refused bo
 		m.k.fail("T1 g%d: a use is refused: %v, and the queue has ended: %v", m.g, refused, u.ended)
 	case refused:
 		m.count(lateUseRefused)
+	case ended && !u.ended && c.AtOnce && !attached && u.consumed:
+		m.count(lifetimeEnded)
 	case ended && !u.ended && (attached || expires.length == 0 || m.l.earlyUnassumed(expires, m.now+millisecond) > 0):
 		m.k.fail("T1 g%d ends at %v, with a consumer: %v; its lifetime is %+v", m.g, m.now, attached, expires)
 	case ended && !u.ended:
@@ -135,6 +138,7 @@ func (m *model) followUse(c *appliedCommand, effects []queue.Effect) (refused bo
 		u.last = c.proposed
 	}
 	u.ended = ended
+	u.consumed = u.consumed || c.Kind == queue.Attach && !refused
 	return refused
 }
 

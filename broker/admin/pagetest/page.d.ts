@@ -33,6 +33,7 @@ interface QueueSpec {
   delivery?: DeliveryPolicy;
   deduplication?: { keys?: number; window?: string };
   lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean; ignoredArguments?: string;
+  deleteOnCancel?: boolean;
 }
 interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node: string; connection: number } }
 interface DeliveryPolicy {

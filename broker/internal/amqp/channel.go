@@ -169,7 +169,9 @@ func (c *connection) closeChannel(number uint16) {
 		if ch.ctx.Err() == nil {
 			ch.fail(ch.awaitEarlier(ch.ctx))
 		}
+		leaving := ch.consuming.settledConsumers()
 		c.removeChannel(ch)
+		c.consumersLeft(leaving)
 	}
 	c.out.send(&outlet{number: number}, &frame.ChannelCloseOk{}, true)
 }

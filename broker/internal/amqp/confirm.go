@@ -67,6 +67,7 @@ func (pub *publishing) confirmSelect(m *frame.ConfirmSelect) error {
 // finish ends the wait for a message, and sends its confirm if it has a tag. It does not wait for earlier messages, so
 // a slow queue delays no confirm of another.
 func (pub *publishing) finish(p *publication, ok bool) {
+	p.clock.Resume()
 	o := &pub.outstanding
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -147,7 +147,9 @@ func (c *connection) read() error {
 			return err
 		}
 		c.turn.Lock()
+		clock := c.declares.StopClock()
 		done, err := c.handle(f)
+		clock.Resume()
 		c.turn.Unlock()
 		if done || err != nil {
 			return err
@@ -177,7 +179,9 @@ func (c *connection) handle(f frame.Frame) (done bool, _ error) {
 	switch m := m.(type) {
 	case *frame.ConnectionClose:
 		c.awaitChannels(c.ctx)
+		leaving := c.settledSharedConsumers()
 		c.end()
+		c.consumersLeft(leaving)
 		c.beginClose(nil)
 		c.sendCloseOk()
 		return true, nil

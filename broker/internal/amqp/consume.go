@@ -174,6 +174,7 @@ func (con *consuming) basicCancel(m *frame.BasicCancel) error {
 	}
 	if s := con.findConsumer(m.ConsumerTag); s != nil && con.unlist(s) {
 		awaitBriefly(con.ctx, s.idle)
+		con.cancelled(s)
 	}
 	if !m.NoWait {
 		con.send(&frame.BasicCancelOk{ConsumerTag: m.ConsumerTag})

@@ -39,6 +39,7 @@ func (pub *publishing) publish(p *publication) error {
 // sendToQueues sends a message that is routed, and that counts as unanswered. It does not wait for the outcome.
 func (pub *publishing) sendToQueues(p *publication) {
 	pub.outstanding.add(p)
+	p.clock = pub.conn.declares.StopClock()
 	if p.refused != nil {
 		p.refuse(p.refused)
 		return

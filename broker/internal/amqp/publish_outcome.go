@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
 )
@@ -27,6 +28,8 @@ type publication struct {
 	refused *wire.Error
 
 	copyBytes int64 // the memory for its further queues, once it is sent
+
+	clock *declare.ClientClock // is stopped until the outcome, or nil
 
 	earlier, later *publication // guarded by outstanding.mu
 }

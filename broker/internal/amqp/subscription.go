@@ -38,6 +38,8 @@ type subscription struct {
 	closed   chan struct{}
 	prefetch prefetch
 
+	deleteOnCancel bool // of the queue
+
 	// Of a consumer. These fields do not change once it is listed.
 	tag       string
 	noAck     bool
@@ -64,6 +66,7 @@ func (con *consuming) subscribe(q *control.Queue, o client.ConsumerOptions) (*su
 		queue: name, uid: q.Metadata.UID, private: q.Spec.IsExclusive(), closed: make(chan struct{}), holds: 1,
 		credit: credit{size: windowBytes / windowFirst},
 	}
+	s.deleteOnCancel = q.Spec.DeleteOnCancel
 	policy := &q.Spec.Delivery
 	expires := policy.TTL > 0 && time.Duration(policy.TTL) <= urgentTTL
 	s.prefetch = prefetch{

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -14,11 +15,16 @@ import (
 // expiryRetry is the wait after an attempt to delete an unused queue.
 const expiryRetry = 250 * time.Millisecond
 
+// holdsPatience is how long after the end of a lifetime the expirer still asks for holds. No hold lasts that long, so
+// it only limits the wait for a node that does not answer.
+const holdsPatience = 3 * time.Minute
+
 // expirer deletes the queues that this node leads, once they have been unused for longer than their lifetime allows.
 // It has a goroutine for each such queue that is unused now.
 type expirer struct {
 	registry *registry.Registry
-	catchUp  func(context.Context) bool // Manager.CatchUp
+	catchUp  func(context.Context) bool                          // Manager.CatchUp
+	held     func(context.Context, *control.Queue) time.Duration // Config.Held
 
 	mu      sync.Mutex
 	tasks   *tasks                          // guarded by mu; nil unless the node runs
@@ -80,8 +86,7 @@ func (e *expirer) run(ctx context.Context, q *engine.Queue, wake <-chan struct{}
 			return
 		}
 		if wait == 0 {
-			e.expire(ctx, q)
-			wait = expiryRetry
+			wait = cmp.Or(e.expire(ctx, q), expiryRetry)
 		}
 		select {
 		case <-time.After(wait):
@@ -93,27 +98,66 @@ func (e *expirer) run(ctx context.Context, q *engine.Queue, wake <-chan struct{}
 	}
 }
 
-// expire makes one attempt to delete a queue. It ends the queue only if the control group has a leader, because an
-// ended queue is of no use until it is deleted.
-func (e *expirer) expire(ctx context.Context, q *engine.Queue) {
-	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
-	defer cancel()
+// current returns a queue's record if the queue may end now. The control group must have a leader, because an ended
+// queue is of no use until it is deleted.
+func (e *expirer) current(ctx context.Context, q *engine.Queue) (control.Queue, bool) {
 	if !e.catchUp(ctx) {
-		return
+		return control.Queue{}, false
 	}
 	k, exists := e.registry.QueueOf(uint64(q.ID()))
-	policy := engine.PolicyOf(&k.Spec)
-	if !exists || k.Metadata.DeletionTimestamp != 0 || q.Policy() != policy {
-		return
+	return k, exists && k.Metadata.DeletionTimestamp == 0 && q.Policy() == engine.PolicyOf(&k.Spec)
+}
+
+// expire makes one attempt to delete a queue. It returns how long to wait before the next one, or 0.
+func (e *expirer) expire(ctx context.Context, q *engine.Queue) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
+	defer cancel()
+	var k control.Queue
+	wait := q.EndUnused(ctx, func() time.Duration {
+		var ok bool
+		if k, ok = e.current(ctx, q); !ok {
+			return expiryRetry
+		}
+		return e.untilReleased(ctx, q, &k)
+	})
+	if wait == 0 && hasEnded(q, &k) {
+		e.delete(ctx, q, &k)
 	}
-	if _, err := q.Ask(ctx, queue.Command{Kind: queue.EndUnused}); err != nil {
-		return
+	return wait
+}
+
+// untilReleased returns how long the clients that have declared a queue still hold it.
+func (e *expirer) untilReleased(ctx context.Context, q *engine.Queue, k *control.Queue) time.Duration {
+	var deadline uint64
+	q.Read(func(s *queue.State) { deadline, _ = s.UnusedUntil() })
+	if e.held == nil || hasEnded(q, k) || q.Time() > deadline+uint64(holdsPatience.Milliseconds()) {
+		return 0
 	}
-	var ended bool
-	if q.Read(func(s *queue.State) { ended = s.Ended() && s.Policy() == policy }); !ended {
-		return
+	return e.held(ctx, k)
+}
+
+// hasEnded reports whether a queue has ended under the spec of its record.
+func hasEnded(q *engine.Queue, k *control.Queue) (ended bool) {
+	q.Read(func(s *queue.State) { ended = s.Ended() && s.Policy() == engine.PolicyOf(&k.Spec) })
+	return ended
+}
+
+// EndAbandoned ends a queue with DeleteOnCancel that this node leads, if its last consumer has left. It reports whether
+// the queue has ended. Its deletion follows.
+func (m *Manager) EndAbandoned(ctx context.Context, q *engine.Queue) (ended bool) {
+	q.EndAbandoned(ctx, func() bool {
+		k, ok := m.expirer.current(ctx, q)
+		return ok && k.Spec.DeleteOnCancel
+	})
+	if q.Read(func(s *queue.State) { ended = s.Ended() }); ended {
+		m.expirer.watch(q)
 	}
-	messages, deletion := q.Counts().Present(), control.ExpireQueue(&k, time.Now().UnixMilli())
+	return ended
+}
+
+// delete deletes a queue that has ended.
+func (e *expirer) delete(ctx context.Context, q *engine.Queue, k *control.Queue) {
+	messages, deletion := q.Counts().Present(), control.ExpireQueue(k, time.Now().UnixMilli())
 	switch res, err := e.registry.Propose(ctx, control.Command{Mutation: &deletion}); {
 	case err != nil:
 		q.Log().Warn("the deletion of an unused queue may not be committed", "messages", messages, "err", err)

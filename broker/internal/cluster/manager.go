@@ -80,6 +80,8 @@ type Config struct {
 	Client func() client.Options
 	// ServeAdmin answers another node's Peers.Ask.
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
+	// Held, unless it is nil, returns how long the expiry of an unused queue must still wait for its clients.
+	Held func(context.Context, *control.Queue) time.Duration
 	// Producers lists the producer ids of the queue with a uid, as its leader knows them. Those of the copies of a
 	// connector have their progress.
 	Producers func(ctx context.Context, uid uint64) (map[string]driver.Progress, error)
@@ -159,7 +161,7 @@ func New(c Config) (_ *Manager, err error) {
 		registry: m.Registry, client: moverClient{options: c.Client},
 		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
 	}
-	m.expirer = &expirer{registry: m.Registry, catchUp: m.CatchUp}
+	m.expirer = &expirer{registry: m.Registry, catchUp: m.CatchUp, held: c.Held}
 	m.Revocations = newRevocations(m.Queues)
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,

@@ -49,7 +49,11 @@ type Options struct {
 	TemporaryQueues, TemporaryQueuesPerSecond int
 	// DeliveryCount is the setting amqp.deliveryCount.
 	DeliveryCount string
-	Log           *slog.Logger
+	// AutoDelete is the setting amqp.autoDelete.
+	AutoDelete string
+	// DeleteAbandoned deletes the queue with a uid if it has DeleteOnCancel, no consumer and no unsettled message.
+	DeleteAbandoned func(ctx context.Context, uid uint64)
+	Log             *slog.Logger
 }
 
 // Counts is what a declare or a deletion needs to know of a queue.
@@ -67,6 +71,7 @@ type Declarer struct {
 	catchUpFailed atomic.Pointer[time.Time]
 	temporary     temporaryQueues
 	unrecorded    unrecorded
+	holds         holds
 }
 
 // New returns a Declarer. The caller must run its method RecordLater.
@@ -90,7 +95,8 @@ type Scope struct {
 	// TakeOver, if set, answers the declare of another owner's queue. It returns ErrOvertaken if the queue is deleted.
 	TakeOver func(context.Context, *control.Queue) error
 
-	hasExclusive bool // it has created an exclusive queue
+	clock        *ClientClock // nil before the first hold
+	hasExclusive bool         // it has created an exclusive queue
 	// unboundExchanges are the auto-delete exchanges that it has declared and not bound yet.
 	unboundExchanges map[string]control.ExchangeSpec
 }

@@ -12,6 +12,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 	"weida/internal/rabbitspec"
 )
 
@@ -20,6 +21,8 @@ const (
 	replicasDefault = 3
 	// CountTimeout is how long a request waits for the queue's leader, unless it depends on the counts.
 	CountTimeout = 3 * time.Second
+	// renewalRetry is the pause between two attempts to renew a queue that expires.
+	renewalRetry = 100 * time.Millisecond
 	// DeletionWait is how long a declare waits for a name whose queue is being deleted.
 	DeletionWait = 15 * time.Second
 )
@@ -114,6 +117,8 @@ func (s *Scope) CreateQueue(ctx context.Context, name string, spec control.Queue
 	if !s.MayChange {
 		return q, s.refuseQueue(ctx, name, &spec)
 	}
+	spec.DeleteOnCancel = spec.Lifetime.AutoDelete && s.deletesOnCancel()
+	defer s.hold(name, &spec).Resume()
 	var uid uint64
 	if temporary {
 		finish, err := s.reserveTemporary(ctx, exclusive)
@@ -219,18 +224,26 @@ func (d *Declarer) awaitReady(ctx context.Context, uid uint64) (q control.Queue,
 }
 
 // useQueue keeps a temporary queue, and returns a queue's counts. It does not fail for lack of a leader, because a
-// publish waits for one too. The error is errEnding or an *Error.
-func (d *Declarer) useQueue(ctx context.Context, q *control.Queue) (Counts, error) {
-	if _, err := d.awaitReady(ctx, q.Metadata.UID); err != nil {
+// publish waits for one too. A queue that expires soon is the exception: only its leader knows that it has not ended.
+// The error is errEnding or an *Error.
+func (s *Scope) useQueue(ctx context.Context, q *control.Queue) (Counts, error) {
+	defer s.hold(q.Metadata.Name, &q.Spec).Resume()
+	if _, err := s.awaitReady(ctx, q.Metadata.UID); err != nil {
 		return Counts{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, CountTimeout)
-	defer cancel()
-	counts, err := d.Count(ctx, q, true)
-	if adminclient.HasCode(err, wire.QueueClosing, wire.NoSuchResource) {
-		return counts, errEnding
+	for {
+		counting, cancel := context.WithTimeout(ctx, CountTimeout)
+		counts, err := s.Count(counting, q, true)
+		cancel()
+		switch {
+		case adminclient.HasCode(err, wire.QueueClosing, wire.NoSuchResource):
+			return counts, errEnding
+		case err == nil || !CanBeHeld(&q.Spec):
+			return counts, nil
+		case !wait.Sleep(ctx, renewalRetry):
+			return counts, Unavailable("no leader of the queue %.120q confirms that it has not expired", q.Metadata.Name)
+		}
 	}
-	return counts, nil
 }
 
 // awaitFreeName waits for the end of a queue's deletion, and then returns ErrOvertaken.

@@ -49,6 +49,7 @@ type JoinAMQP struct {
 	Plaintext                bool              `json:"plaintext,omitempty"`
 	StopWait                 *control.Duration `json:"stopWait,omitempty"`
 	DeliveryCount            string            `json:"deliveryCount,omitempty"`
+	AutoDelete               string            `json:"autoDelete,omitempty"`
 	TemporaryQueues          int               `json:"temporaryQueues,omitempty"`
 	TemporaryQueuesPerSecond int               `json:"temporaryQueuesPerSecond,omitempty"`
 }

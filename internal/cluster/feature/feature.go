@@ -49,6 +49,13 @@ const (
 	// ComparedReplicas gives terms IDs, and lets replicas compare their logs and the hashes of their states.
 	ComparedReplicas = 9
 
+	// ExpiryHolds lets a queue's leader ask the nodes whether a client that has declared the queue is still being served.
+	ExpiryHolds = 9
+	// DeleteOnCancel lets an auto-delete queue end as soon as its last consumer has left in order.
+	DeleteOnCancel = 9
+	// TypedBindings lets a binding have the types of its AMQP arguments, in an exchange of any type.
+	TypedBindings = 9
+
 	// ClockReadings lets a node read the wall clocks of its peers.
 	ClockReadings = 9
 	// AssumedTime lets a Tick say how much of its time only a wall clock has supplied.

@@ -63,7 +63,7 @@ const plainFacts = (spec) => policyFields.filter((field) => !combined.includes(f
 /** @param {QueueSpec} spec */
 export function showPolicy(spec) {
   const { replicas, durability, compression, limits = {}, delivery = {}, deduplication = {}, lifetime } = spec;
-  const { virtualHost, omitDeliveryCount, ignoredArguments } = spec;
+  const { virtualHost, omitDeliveryCount, deleteOnCancel, ignoredArguments } = spec;
   /** @type {(value: Child, otherwise: string) => Child} */
   const or = (value, otherwise) => value || el("span.soft", otherwise);
   const bounds = [
@@ -93,6 +93,7 @@ export function showPolicy(spec) {
       ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
     virtualHost ? ["AMQP virtual host", virtualHost] : false,
     omitDeliveryCount ? ["AMQP redeliveries", "without x-delivery-count"] : false,
+    deleteOnCancel ? ["AMQP auto-delete", "at once after a cancel or a close"] : false,
     ignoredArguments ? ["AMQP arguments without effect", ignoredArguments] : false,
     ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
     ["Idempotency keys", or(keys.filter(Boolean).join(" "), "default")],

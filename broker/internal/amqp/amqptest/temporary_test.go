@@ -80,12 +80,13 @@ func TestDeclareKeepsAutoDeleteQueue(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 3)
 		name, ch := unique("results"), r.channel(r.connect(0))
-		r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, nil)))
+		expires := amqp091.Table{"x-expires": 86_400_000}
+		r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, expires)))
 		uid := r.Queue(name).Metadata.UID
 		r.subscribe(ch, name)
 		r.Check(ch.Cancel(name, false))
 		for end := time.Now().Add(control.AutoDeleteAfter + time.Second); time.Now().Before(end); {
-			r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, nil)))
+			r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, expires)))
 			time.Sleep(100 * time.Millisecond)
 		}
 		if r.Queue(name).Metadata.UID != uid {

@@ -96,6 +96,7 @@ type AMQP struct {
 	StopWait *control.Duration `yaml:"stopWait,omitempty"` // default 30s
 
 	DeliveryCount string `yaml:"deliveryCount,omitempty"`
+	AutoDelete    string `yaml:"autoDelete,omitempty"`
 }
 
 // Scrub configures the background search for damage.

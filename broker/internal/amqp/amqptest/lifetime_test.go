@@ -1,0 +1,95 @@
+package amqptest
+
+import (
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/control"
+	"weida/internal/testbed/virtual"
+)
+
+// subscribeAutoDelete declares an auto-delete queue that is bound to the exchange "events", and consumes from it.
+func (r rig) subscribeAutoDelete(conn *amqp091.Connection, name string) (*amqp091.Channel, <-chan amqp091.Delivery) {
+	r.T.Helper()
+	ch := r.channel(conn)
+	r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, nil)))
+	r.Check(ch.QueueBind(name, name, "events", false, nil))
+	return ch, r.subscribe(ch, name)
+}
+
+func TestAutoDeleteQueueEndsWithAnOrderlyConsumer(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		p := r.publisher(r.connect(2))
+		r.MakeQueue("rest", control.QueueSpec{})
+		r.MakeExchange("rest", control.ExchangeFanout, control.Binding{Queue: "rest"})
+		r.Check(p.ExchangeDeclare("events", "direct", true, false, false, false, amqp091.Table{"alternate-exchange": "rest"}))
+		for i, leave := range []func(*amqp091.Connection, *amqp091.Channel) error{
+			func(_ *amqp091.Connection, ch *amqp091.Channel) error { return ch.Cancel("q", false) },
+			func(_ *amqp091.Connection, ch *amqp091.Channel) error { return ch.Close() },
+			func(conn *amqp091.Connection, _ *amqp091.Channel) error { return conn.Close() },
+		} {
+			conn := r.connect(i % 2)
+			first, _ := r.subscribeAutoDelete(conn, "q")
+			ch, deliveries := r.subscribeAutoDelete(conn, "q")
+			uid := r.Queue("q").Metadata.UID
+			r.Check(first.Cancel("q", false))
+			r.wantNoneReady(first, "q")
+			p.store("events", "q", amqp091.Publishing{})
+			r.Check(receive(r, deliveries).Ack(false))
+			r.Check(leave(conn, ch))
+
+			p.store("events", "q", amqp091.Publishing{})
+			if n := r.Live("rest").In; n != uint64(i+1) {
+				t.Fatalf("way %d: the alternate exchange has got %d messages", i, n)
+			}
+			p.await(p.begin("", "q", amqp091.Publishing{}), true)
+			receive(r, p.returns)
+			if r.Check(errorOf(p.QueueDeclare("q", false, true, false, false, nil))); r.Queue("q").Metadata.UID == uid {
+				t.Fatalf("way %d: the declare has found the old queue", i)
+			}
+		}
+	})
+}
+
+func TestAutoDeleteQueueWaitsAfterAnyOtherEnd(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.MakeExchange("events", control.ExchangeDirect)
+		p := r.publisher(r.connect(0))
+		waits := func(name string) {
+			t.Helper()
+			time.Sleep(time.Second)
+			p.store("events", name, amqp091.Publishing{})
+		}
+		ch, deliveries := r.subscribeAutoDelete(r.connect(0), "unsettled")
+		p.store("events", "unsettled", amqp091.Publishing{})
+		receive(r, deliveries)
+		r.Check(ch.Close())
+		waits("unsettled")
+
+		ch, _ = r.subscribeAutoDelete(r.connect(0), "failed")
+		r.wantException(errorOf(ch.QueueDeclarePassive("missing", false, false, false, false, nil)), 404, "missing")
+		waits("failed")
+
+		socket, err := virtual.Dial("tcp", r.addr(0))
+		r.Check(err)
+		lost, err := amqp091.Open(socket, amqp091.Config{
+			SASL: []amqp091.Authentication{&amqp091.PlainAuth{Username: "guest", Password: "guest"}}, Vhost: "/",
+		})
+		r.Check(err)
+		r.subscribeAutoDelete(lost, "lost")
+		r.Check(socket.Close())
+		waits("lost")
+
+		r.MakeQueue("manifest", control.QueueSpec{Durability: control.Written, Lifetime: control.Lifetime{AutoDelete: true}})
+		ch, _ = r.subscribeAutoDelete(r.connect(0), "manifest")
+		r.Check(ch.Cancel("manifest", false))
+		waits("manifest")
+		for _, name := range []string{"unsettled", "failed", "lost", "manifest"} {
+			r.AwaitGone(name)
+		}
+	})
+}

@@ -1,0 +1,72 @@
+package amqp
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// This file tells the queues that have a lifetime what the listener knows of their clients.
+
+// Held is declare.Declarer.Held. s may be nil.
+func (s *Server) Held(queue string) time.Duration {
+	if s == nil {
+		return 0
+	}
+	return s.declarer.Held(queue)
+}
+
+// settledConsumers returns the channel's consumers of queues with DeleteOnCancel that have nothing to settle. A channel
+// that has failed has none. The caller holds conn.turn.
+func (con *consuming) settledConsumers() (list []*subscription) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	for _, s := range con.subscriptions {
+		if s.listed && con.ctx.Err() == nil && s.leavesInOrderLocked() {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// leavesInOrderLocked reports whether the end of a consumer may delete its queue at once.
+func (s *subscription) leavesInOrderLocked() bool {
+	return s.deleteOnCancel && (s.noAck || s.open == 0)
+}
+
+// cancelled is consumersLeft for a basic.cancel.
+func (con *consuming) cancelled(s *subscription) {
+	con.deliveryMu.Lock()
+	inOrder := s.leavesInOrderLocked()
+	con.deliveryMu.Unlock()
+	if inOrder {
+		con.conn.consumersLeft([]*subscription{s})
+	}
+}
+
+// settledSharedConsumers is settledConsumers for all channels. It leaves out exclusive queues, which end with the
+// connection anyway.
+func (c *connection) settledSharedConsumers() (list []*subscription) {
+	for _, ch := range c.channels {
+		list = append(list, ch.consuming.settledConsumers()...)
+	}
+	return slices.DeleteFunc(list, func(s *subscription) bool { return s.private })
+}
+
+// consumersLeft deletes the queues whose last consumers the client has just ended. It comes before the reply, so that
+// the client's next publish or declare does not meet such a queue. The client of a stopping node may come back through
+// another node, so its queues stay.
+func (c *connection) consumersLeft(list []*subscription) {
+	if len(list) == 0 || c.draining.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.server.ctx, replyDelayMax)
+	defer cancel()
+	uids := make([]uint64, len(list))
+	for i, s := range list {
+		awaitBriefly(ctx, s.closed)
+		uids[i] = s.uid
+	}
+	slices.Sort(uids)
+	c.server.declarer.ConsumersLeft(ctx, slices.Compact(uids))
+}

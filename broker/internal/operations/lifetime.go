@@ -1,0 +1,63 @@
+package operations
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weida/broker/control"
+	declarer "weida/broker/internal/declare"
+	"weida/broker/wire"
+	"weida/internal/cluster/feature"
+)
+
+// heldRetry is how long a queue's expiry waits for a node that has a link, and has not answered.
+const heldRetry = time.Second
+
+var askHeld = nodeFunc("held", feature.ExpiryHolds, func(o *Node, _ context.Context, queue string) (time.Duration, error) {
+	return o.Ports.AMQP.Load().Held(queue), nil
+})
+
+// Held returns how long the AMQP clients of all nodes still hold a queue; see declare.Declarer.Held.
+func (o *Node) Held(ctx context.Context, k *control.Queue) time.Duration {
+	if !declarer.CanBeHeld(&k.Spec) || o.cluster.Version() < feature.ExpiryHolds {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, amqpAskTimeout)
+	defer cancel()
+	others := askAll(o.others(), func(member *control.Node) time.Duration {
+		if !o.reaches(member.Number()) {
+			return 0
+		}
+		left, err := askHeld.on(ctx, o, member.Number(), k.Metadata.Name)
+		if err != nil {
+			return heldRetry
+		}
+		return left
+	})
+	return slices.Max(append(others, o.Ports.AMQP.Load().Held(k.Metadata.Name)))
+}
+
+var endAbandoned = declareOnLeader(leaderCall[none, bool]{
+	name: "endAbandoned", version: feature.DeleteOnCancel, what: "Deleting a queue with its last consumer",
+	changes: func(none) bool { return true },
+	serve: func(l ledQueue, ctx context.Context, _ none) (bool, *wire.Error) {
+		return l.node.cluster.EndAbandoned(ctx, l.q), nil
+	},
+})
+
+// DeleteAbandoned deletes a queue with DeleteOnCancel if it has no consumer and no unsettled message. It waits until no
+// node routes to the queue any more. After a failure, the queue ends at its usual time.
+func (o *Node) DeleteAbandoned(ctx context.Context, uid uint64) {
+	if ended, _ := endAbandoned.onLeader(ctx, o, uid, none{}); !ended {
+		return
+	}
+	var version uint64
+	if o.registry.Await(ctx, func(s *control.State) bool {
+		k, exists := s.QueueOf(uid)
+		version = s.Version()
+		return !exists || declarer.IsDeleting(&k)
+	}) == nil {
+		o.awaitOthers(ctx, version)
+	}
+}
