@@ -46,6 +46,10 @@ type AMQPListener struct {
 	// consumer: "immediate", or "delayed" by five seconds. The default is "immediate", unless the cluster has been
 	// upgraded from version 7 or 8.
 	AutoDelete string
+	// Priorities says which of the queues that declares create have all priorities: "always", or "declared" for those
+	// that have priorities in RabbitMQ. The default is "declared", unless the cluster has been upgraded from version 7
+	// or 8.
+	Priorities string
 }
 
 // check returns the first mistake. certificate says whether the node has one.
@@ -68,6 +72,8 @@ func (a AMQPListener) check(certificate bool) (err error) {
 		err = fmt.Errorf("amqp.deliveryCount: %.80q is neither always nor quorum", a.DeliveryCount)
 	case a.AutoDelete != "" && a.AutoDelete != "immediate" && a.AutoDelete != "delayed":
 		err = fmt.Errorf("amqp.autoDelete: %.80q is neither immediate nor delayed", a.AutoDelete)
+	case a.Priorities != "" && a.Priorities != "always" && a.Priorities != "declared":
+		err = fmt.Errorf("amqp.priorities: %.80q is neither always nor declared", a.Priorities)
 	case a.TemporaryQueues < 0 || a.TemporaryQueues > control.QueuesMax:
 		err = fmt.Errorf("amqp.temporaryQueues: %d is not from 1 to %d", a.TemporaryQueues, control.QueuesMax)
 	case a.TemporaryQueuesPerSecond < 0 || a.TemporaryQueuesPerSecond > control.QueuesMax:
@@ -128,7 +134,7 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), MayChange: a.Declare == "admin", Access: n.access,
 			Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
 			Count: n.ops.CountQueue, Log: n.c.Log.With("port", "amqp"), TemporaryQueues: a.TemporaryQueues,
-			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount,
+			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount, Priorities: a.Priorities,
 			AutoDelete: a.AutoDelete, DeleteAbandoned: n.ops.DeleteAbandoned,
 		},
 	}

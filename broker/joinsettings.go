@@ -47,7 +47,7 @@ func joinAMQP(c *Config) *status.JoinAMQP {
 	j := &status.JoinAMQP{
 		PortOffset: portOf(a.Listen) - portOf(c.Listen), Declare: a.Declare, Plaintext: a.Plaintext,
 		DeliveryCount: a.DeliveryCount, TemporaryQueues: a.TemporaryQueues,
-		TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, AutoDelete: a.AutoDelete,
+		TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, AutoDelete: a.AutoDelete, Priorities: a.Priorities,
 	}
 	if a.StopWait != 0 {
 		j.StopWait = new(control.Duration(a.StopWait))

@@ -52,6 +52,20 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 	return []Queue{s.queues[p.DeadLetterQueue].clone()}, ""
 }
 
+// DeadLetterMatchesNothing reports whether the dead-letter exchange of the queue with a uid exists, and has no route
+// for a message, not even one that is stopped or whose end is absent. m has the message's own routing keys.
+func (s *State) DeadLetterMatchesNothing(uid uint64, m routing.Message) bool {
+	source := s.findUID(KindQueue, uid).queue
+	if source == nil {
+		return false
+	}
+	if fixed, ok := source.Spec.Delivery.DeadLetterKey(); ok {
+		m.Key, m.FurtherKeys = fixed, nil
+	}
+	e := s.exchanges.byName[source.Spec.Delivery.DeadLetterExchange]
+	return e != nil && s.exchanges.routes.MatchesNothing(e.Metadata.UID, &m)
+}
+
 // targetsByKeys returns the queues that the keys of a message name, or why its first key names none.
 func (s *State) targetsByKeys(source *Queue, m *routing.Message) (list []Queue, whyNot string) {
 	list, whyNot = s.targetByKey(source, m.Key)

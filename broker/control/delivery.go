@@ -49,10 +49,29 @@ type DeliveryPolicy struct {
 	// GroupConcurrency is how many messages of one message group may be ready or unsettled at once; 0 means that the
 	// queue has no groups. With 1, each group is delivered in order. It needs cluster version 8.
 	GroupConcurrency uint64 `json:"groupConcurrency,omitzero"`
+
+	// The fields below need cluster version 9.
+
+	// MaxLengthZero sets MaxLength to 0 messages, and MaxLengthBytesZero sets MaxLengthBytes to 0 bytes.
+	MaxLengthZero      bool `json:"maxLengthZero,omitzero"`
+	MaxLengthBytesZero bool `json:"maxLengthBytesZero,omitzero"`
+	// TTLZero sets TTL to 0: a message is dead unless a consumer takes it at once.
+	TTLZero bool `json:"ttlZero,omitzero"`
+	// RejectPublish refuses a message that would exceed a maximum length. No message is dropped then.
+	RejectPublish bool `json:"rejectPublish,omitzero"`
+	// RejectPublishDLX does the same, and makes a dead letter of the message if it comes from AMQP or another queue.
+	RejectPublishDLX bool `json:"rejectPublishDlx,omitzero"`
+	// KeepUnroutable keeps a message that is dead for a maximum length, although no binding matches it.
+	KeepUnroutable bool `json:"keepUnroutable,omitzero"`
 }
 
 // IsZero reports whether the policy changes nothing.
 func (p DeliveryPolicy) IsZero() bool { return p == DeliveryPolicy{} }
+
+// HasMaxLength reports whether the policy bounds the ready messages or their bytes.
+func (p DeliveryPolicy) HasMaxLength() bool {
+	return p.MaxLength|p.MaxLengthBytes != 0 || p.MaxLengthZero || p.MaxLengthBytesZero
+}
 
 // Backoff is a delay that starts at Initial and doubles with each attempt up to Max. An omitted Max is Initial. In
 // JSON a constant delay is a string, such as "5s", and any other is an object.
@@ -116,6 +135,24 @@ func (p *DeliveryPolicy) validate(refuse func(string, string, ...any) *Error) *E
 	}
 	if field, why := p.exchangeFlaw(); why != "" {
 		return refuse(field, "%s", why)
+	}
+	return p.validateAlternatives(refuse)
+}
+
+// validateAlternatives refuses two fields that set the same thing.
+func (p *DeliveryPolicy) validateAlternatives(refuse func(string, string, ...any) *Error) *Error {
+	for _, f := range []struct {
+		field, other string
+		both         bool
+	}{
+		{"maxLengthZero", "maxLength", p.MaxLengthZero && p.MaxLength != 0},
+		{"maxLengthBytesZero", "maxLengthBytes", p.MaxLengthBytesZero && p.MaxLengthBytes != 0},
+		{"ttlZero", "ttl", p.TTLZero && p.TTL != 0},
+		{"rejectPublishDlx", "rejectPublish", p.RejectPublishDLX && p.RejectPublish},
+	} {
+		if f.both {
+			return refuse("spec.delivery."+f.field, "does not go with %s: set only one of them", f.other)
+		}
 	}
 	return nil
 }

@@ -1,6 +1,8 @@
 package control
 
 import (
+	"encoding/binary"
+
 	"weida/broker/internal/extension"
 	"weida/internal/cluster/feature"
 	"weida/internal/cluster/policyfield"
@@ -36,6 +38,10 @@ var queueFields = specFields[QueueSpec]{
 	valueField(33, fieldIgnoredArguments, feature.IgnoredArguments, appendText, (*decoder).text,
 		func(s *QueueSpec) *string { return &s.IgnoredArguments }),
 	flagField(44, "spec.deleteOnCancel", feature.DeleteOnCancel, func(s *QueueSpec) *bool { return &s.DeleteOnCancel }),
+	valueField(56, fieldAcceptedArguments, feature.AcceptedArguments, appendText, (*decoder).text,
+		func(s *QueueSpec) *string { return &s.AcceptedArguments }),
+	valueField(57, fieldPriorityLevels, feature.PriorityLevels, binary.AppendUvarint, (*decoder).Uint,
+		func(s *QueueSpec) *uint64 { return &s.PriorityLevels }),
 }
 
 var connectorFields = specFields[ConnectorSpec]{{

@@ -19,7 +19,7 @@ func (s *QueueSpec) validateMessageGroups(refuse func(string, string, ...any) *E
 	case p.SingleActiveConsumer:
 		return refuse(fieldGroupConcurrency, "does not go with singleActiveConsumer: groups keep their order with any "+
 			"number of consumers")
-	case p.MaxLength|p.MaxLengthBytes != 0:
+	case p.HasMaxLength():
 		return refuse(fieldGroupConcurrency, "does not go with maxLength or maxLengthBytes, which would drop messages of "+
 			"any group: use %s or spec.limits.messages", fieldGroupMessages)
 	}

@@ -78,6 +78,12 @@ type QueueSpec struct {
 	DeleteOnCancel bool `json:"deleteOnCancel,omitzero"`
 	// IgnoredArguments lists the arguments of the queue's AMQP declare that have no effect. It needs cluster version 8.
 	IgnoredArguments string `json:"ignoredArguments,omitzero"`
+	// AcceptedArguments lists arguments that an AMQP declare may state although the queue has other values, as in
+	// "x-max-length=100, x-overflow=drop-head". It needs cluster version 9.
+	AcceptedArguments string `json:"acceptedArguments,omitzero"`
+	// PriorityLevels is how many priorities the queue tells apart; 0 is all. A new message with a higher priority counts
+	// as one with the highest, so with 1 the queue keeps the order of publishing. It needs cluster version 9.
+	PriorityLevels uint64 `json:"priorityLevels,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

@@ -34,7 +34,14 @@ const (
 // IgnoredArgumentsMax limits the field IgnoredArguments of a queue's or an exchange's spec, in bytes.
 const IgnoredArgumentsMax = 1024
 
-const fieldIgnoredArguments = "spec.ignoredArguments"
+// priorityLevelsMax is the number of all priorities.
+const priorityLevelsMax = 256
+
+const (
+	fieldIgnoredArguments  = "spec.ignoredArguments"
+	fieldAcceptedArguments = "spec.acceptedArguments"
+	fieldPriorityLevels    = "spec.priorityLevels"
+)
 
 // WithDefaults returns the spec as it is stored, with omitted fields filled in. Limits of 0 stay 0, because the node's
 // profile provides them.
@@ -235,6 +242,12 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 	}
 	if why := flaw(s.IgnoredArguments, 0, IgnoredArgumentsMax); why != "" {
 		return refuse(fieldIgnoredArguments, "%s", why)
+	}
+	if why := flaw(s.AcceptedArguments, 0, IgnoredArgumentsMax); why != "" {
+		return refuse(fieldAcceptedArguments, "%s", why)
+	}
+	if s.PriorityLevels > priorityLevelsMax {
+		return refuse(fieldPriorityLevels, "%d: at most %d are allowed; 0 means all", s.PriorityLevels, priorityLevelsMax)
 	}
 	for i, f := range policyfield.All {
 		if t := Duration(policyNumbers[i].Get(&s)); f.Kind == policyfield.Duration && timeFlaw(t) != "" {

@@ -77,6 +77,7 @@ var refusalCodes = map[queue.Reason]wire.Code{
 	queue.SeqConflict:     wire.SequenceConflict,
 	queue.KeyConflict:     wire.KeyConflict,
 	queue.Full:            wire.QueueFull,
+	queue.TooLong:         wire.QueueFull,
 	queue.Closed:          wire.QueueClosing,
 }
 
@@ -100,6 +101,9 @@ func (m *Message) refusalError(q *Queue) *wire.Error {
 		return err
 	}
 	code := refusalCodes[m.refusal]
+	if m.refusal == queue.TooLong {
+		return &wire.Error{Code: code, Detail: "Its ready messages would exceed its maximum length"}
+	}
 	if code == wire.QueueFull {
 		if err := q.checkFitsEmpty(m.stored); err != nil { // Admit lets a possible duplicate pass
 			return err

@@ -133,6 +133,9 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 		m.effects = q.state.Apply(c, m.effects[:0])
 		q.stateMu.Unlock()
 		q.proposer.noteLogged(c.ClusterVersion())
+		if c.OrdersDeaths {
+			q.proposer.ordersDeaths.Store(true)
+		}
 		own.applied(m.effects)
 		if c.Kind == queue.Tick && c.Time == q.state.Time() {
 			q.clock.applied(c.Time, c.Wall, m.missed.has(t, i))

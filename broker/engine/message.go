@@ -65,8 +65,9 @@ func (q *Queue) checkDelay(f *wire.Publish) *wire.Error {
 	if f.Delay == 0 || f.TTL != 0 && f.TTL <= f.Delay || f.Restored != nil {
 		return nil
 	}
-	ttl, delay := time.Duration(q.Delivery().TTL), time.Duration(f.Delay)*time.Millisecond
-	if ttl == 0 || delay < ttl {
+	policy := q.Delivery()
+	ttl, delay := time.Duration(policy.TTL), time.Duration(f.Delay)*time.Millisecond
+	if !policy.TTLZero && (ttl == 0 || delay < ttl) {
 		return nil
 	}
 	return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(

@@ -118,8 +118,9 @@ type Mover struct {
 	unfit     *unfitSet
 	blocked   *blockedTargets
 	pasts     *messagePasts
-	redriving bool // Redrive is running
-	passed    int  // how many dead messages the last plan has examined and left waiting
+	dropsFrom time.Time // until then, unroutable messages wait because the registry could not catch up
+	redriving bool      // Redrive is running
+	passed    int       // how many dead messages the last plan has examined and left waiting
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.

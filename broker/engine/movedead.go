@@ -16,7 +16,14 @@ func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure)
 	if !m.q.proposer.reached(control.MaintenanceVersion) {
 		return true, m.beginOldest(ctx)
 	}
-	switch plan := m.planDeadLetters(); {
+	plan := m.planDeadLetters()
+	dropped := plan.unroutable != nil
+	if dropped {
+		if plan, f = m.dropUnroutable(ctx, plan.unroutable); f != nil {
+			return true, f
+		}
+	}
+	switch {
 	case plan.deleted != 0:
 		_, f = m.commit(ctx, queue.Command{Kind: queue.ForgetTarget, Move: &queue.MoveRequest{Target: plan.deleted}})
 	case plan.finished != nil:
@@ -29,7 +36,7 @@ func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure)
 			return true, nil
 		}
 	default:
-		return false, nil
+		return dropped, nil
 	}
 	return true, f
 }

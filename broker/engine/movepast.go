@@ -94,7 +94,9 @@ func (p *deadLetterPlanner) circles(msg *queue.Message, target *control.Queue) *
 }
 
 // discards reports whether messages can die under a policy without a consumer.
-func discards(p *control.DeliveryPolicy) bool { return p.TTL != 0 || p.MaxLength|p.MaxLengthBytes != 0 }
+func discards(p *control.DeliveryPolicy) bool {
+	return p.TTL != 0 || p.TTLZero || p.HasMaxLength() && !p.RejectPublish
+}
 
 func (p *deadLetterPlanner) allDiscard(names []string) (all bool) {
 	if len(names) == 0 {

@@ -14,7 +14,7 @@ import (
 // A dead message needs one move for each of its targets. All but the last keep it, and record its copy. It is removed
 // once every target that is not optional has a copy, and one of the copies is sufficient.
 
-// deadLetterPlan is the next thing to do for the dead messages. It has at most one of its three parts.
+// deadLetterPlan is the next thing to do for the dead messages. It has at most one of its first three parts.
 type deadLetterPlan struct {
 	deleted  uint64   // the uid of a deleted queue whose copies are still recorded
 	finished []uint64 // the offsets of messages that need no further copy
@@ -22,6 +22,8 @@ type deadLetterPlan struct {
 	target   *deadLetterTarget // of a move
 	messages []queue.Message
 	stamp    queue.MoveStamp
+
+	unroutable []uint64 // the offsets of messages to drop; see moveunroutable.go
 }
 
 // deadLetterPlanner makes one plan from one view of the queue.
@@ -33,6 +35,8 @@ type deadLetterPlanner struct {
 	plan       deadLetterPlan
 	now        time.Time // one moment for all messages, so that none overtakes another when a target's pause ends
 
+	drops bool // the plan may drop unroutable messages
+
 	waiting uint64       // messages that cannot be moved
 	why     *moveFailure // of the first of them
 }
@@ -42,7 +46,7 @@ func (m *Mover) planDeadLetters() *deadLetterPlan {
 	m.forgetPasts()
 	m.passed = 0
 	p := &deadLetterPlanner{m: m, router: m.newRouter(), now: m.q.o.Clock.Now()}
-	p.view = m.q.view()
+	p.view, p.drops = m.q.view(), m.mayDrop(p.now)
 	p.plan.stamp = p.router.stamp
 	copied := p.view.CopyTargets()
 	if p.rateCopies(copied); p.plan.deleted != 0 {
@@ -79,6 +83,9 @@ func (p *deadLetterPlanner) commonObstacle() *moveFailure {
 	if len(route.targets) == 1 && !route.targets[0].optional {
 		return p.m.blocked.obstacle(route.targets[0].Metadata.UID, p.now)
 	}
+	if route.unmatched && p.drops {
+		return nil
+	}
 	return route.why
 }
 
@@ -89,6 +96,8 @@ func (p *deadLetterPlanner) selectMessages() {
 	for msg := range p.view.Dead {
 		target, keep, why := p.next(&msg)
 		switch {
+		case why != nil && p.isUnroutable(&msg):
+			plan.unroutable = append(plan.unroutable, msg.Offset)
 		case why != nil:
 			p.wait(1, why)
 			p.m.passed++

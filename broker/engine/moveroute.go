@@ -33,6 +33,8 @@ type deadLetterRouter struct {
 type deadLetterRoute struct {
 	targets []deadLetterTarget
 	why     *moveFailure
+	// unmatched says that the dead-letter exchange exists, and that none of its bindings matches.
+	unmatched bool
 	// byHeaders says that the keys reach a headers exchange, so that each message has a route of its own.
 	byHeaders bool
 }
@@ -190,6 +192,7 @@ func (r *deadLetterRouter) lookUp(keys routedBy, header routing.Lookup) *deadLet
 	r.m.port.Registry(func(s *control.State) {
 		if route.why = r.checkPolicy(s); route.why == nil && r.m.routed() {
 			route.targets, route.why = r.allTargets(s, m)
+			route.unmatched = route.why != nil && s.DeadLetterMatchesNothing(uint64(r.m.q.o.ID), m)
 		} else if route.why == nil {
 			route.targets, route.why = r.onlyTarget(s, keys.key)
 		}

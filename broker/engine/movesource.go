@@ -77,16 +77,18 @@ func (s moveSource) movedLength(m *queue.Message) uint64 {
 	return payloadLength(m) + uint64(len(movedHeaders(s.Name(), m, headers, new(queue.MoveStamp)).Append(nil)))
 }
 
-// exceededLimit returns the field of the target's spec.limits that a message exceeds all by itself, or "".
+// exceededLimit returns the field of the target's spec that a message exceeds all by itself, or "".
 func (s moveSource) exceededLimit(msg *queue.Message, target *control.Queue) string {
 	limits, payload := target.Spec.Limits, payloadLength(msg)
 	switch {
 	case limits.MessageBytes != 0 && payload > limits.MessageBytes:
-		return "messageBytes"
+		return "limits.messageBytes"
+	case exceedsLength(&target.Spec.Delivery, payload):
+		return "delivery.maxLengthBytes"
 	case limits.Bytes == 0 || msg.Length+wire.HeadersMax+queue.MessageCost <= limits.Bytes: // whatever the move adds
 		return ""
 	case payload+queue.MessageCost > limits.Bytes || s.movedLength(msg)+queue.MessageCost > limits.Bytes:
-		return "bytes"
+		return "limits.bytes"
 	}
 	return ""
 }

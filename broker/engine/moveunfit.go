@@ -57,7 +57,7 @@ func (m *Mover) unfitness(msg *queue.Message, target *control.Queue) *moveFailur
 		return f
 	}
 	if limit := m.source.exceededLimit(msg, target); limit != "" {
-		return failure(wire.TooLarge, "the message at offset %d is too large for the queue %q; raise its limits.%s",
+		return failure(wire.TooLarge, "the message at offset %d is too large for the queue %q; raise its %s",
 			msg.Offset, target.Metadata.Name, limit)
 	}
 	if refusal, ok := m.unfit.tooLarge[target.Metadata.UID]; ok && payloadLength(msg) >= refusal.payload {

@@ -24,6 +24,9 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 		Keys:                 spec.Deduplication.Keys, KeyWindow: ms(spec.Deduplication.Window),
 		AutoDelete: ms(autoDelete), Expires: ms(spec.Lifetime.Expires),
 	}
+	if d.TTLZero { // for the messages that are present already
+		policy.TTL = ms(control.Duration(control.DelayMin))
+	}
 	for _, f := range policyfield.All {
 		value := policyfield.At[control.QueueSpec](f.Path).Get(spec)
 		if f.Kind == policyfield.Duration {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/internal/amqp/properties"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
@@ -151,9 +152,10 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		m.want = p.want
 	}
 	// Only the state machine can answer a message whose sequence may be stored already or whose producer is retired.
-	// Such a message is answered after it is applied, even if it wants only Accepted. So is one with a key or in order.
+	// Such a message is answered after it is applied, even if it wants only Accepted. So is one with a key or in order,
+	// and one that a maximum length may refuse.
 	lookup := p.hasID() && (f.Seq < p.firstNew || f.Seq <= p.highest || p.retired.Load())
-	if (lookup || m.keyed || m.inOrder) && m.want.Replicas == 0 {
+	if m.want.Replicas == 0 && (lookup || m.keyed || m.inOrder || rejects(&p.q.spec.Load().Delivery)) {
 		m.want = wire.Stored(wire.Written)
 	}
 	p.highest = max(p.highest, f.Seq)
@@ -208,7 +210,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	case lookup: // a duplicate needs no capacity
 		return m, nil
 	}
-	err := cmp.Or(p.q.checkCapacity(m.stored), p.checkGroupCapacity(f))
+	err := cmp.Or(p.q.checkCapacity(m.stored), p.checkGroupCapacity(f), p.q.checkLength(f))
 	if err != nil && err.Code == wire.QueueFull && queue.IsOverflowMover(p.id) { // the state machine decides
 		return m, nil
 	}
@@ -264,7 +266,12 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 		if c.Priority = priority; priority > wire.PriorityMax && !p.q.proposer.reached(feature.RaisedLimits) {
 			c.Priority = wire.PriorityMax
 		}
+		if levels := p.q.spec.Load().PriorityLevels; levels != 0 {
+			c.Priority = uint8(min(uint64(c.Priority), levels-1))
+		}
 	}
+	// The protocol has no time to live of 0, so the AMQP listener asks for 1 ms.
+	c.Immediate = f.TTL == 1 && p.q.proposer.reached(feature.ZeroLimits) && properties.ExpiresAtOnce(f.Headers)
 	if name := wire.GroupOf(f.Headers); len(name) > 0 && p.q.proposer.reached(feature.MessageGroups) {
 		c.Group = GroupHash(name)
 	}

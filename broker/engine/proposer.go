@@ -31,7 +31,9 @@ type proposer struct {
 	tags    atomic.Uint64
 	// logged is the highest cluster version that an applied command needed. Only the shard changes it.
 	logged atomic.Uint32
-	held   heldAccepts
+	// ordersDeaths says that a Tick with OrdersDeaths has been applied. Only the shard changes it.
+	ordersDeaths atomic.Bool
+	held         heldAccepts
 
 	mu       sync.Mutex
 	pending  map[uint64]*proposal // guarded by mu; by tag

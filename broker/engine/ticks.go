@@ -61,17 +61,18 @@ func (r *proposer) mayTick() bool { return r.reached(control.DeliveryVersion) }
 // stamped returns the items of a proposal, after a Tick if it needs one. The Tick is part of the proposal, so the
 // commands never reach the log without it.
 func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item {
-	if p.need == tickNever || p.need == tickIfDue && !r.time.due(p.began) || !r.mayTick() {
+	ordersDeaths := r.spec.Load().Delivery.KeepsDeadLetters() && r.reached(feature.DeathOrder)
+	first := ordersDeaths && !r.ordersDeaths.Load() // a death before that Tick counts as one from before the upgrade
+	if p.need == tickNever || p.need == tickIfDue && !first && !r.time.due(p.began) || !r.mayTick() {
 		return items
 	}
-	tick := queue.Command{Kind: queue.Tick}
+	tick := queue.Command{Kind: queue.Tick, OrdersDeaths: ordersDeaths}
 	if tick.Time, tick.Wall, tick.Assumed = r.time.stamp(); tick.Assumed != 0 && !r.reached(feature.AssumedTime) {
 		tick.Assumed = 0
 	}
-	tick.OrdersDeaths = r.spec.Load().Delivery.KeepsDeadLetters() && r.reached(feature.DeathOrder)
 	p.tick = tick.Time
-	first := raftstore.Item{Command: tick.Append(make([]byte, 0, tickCommandMax))}
-	return append(append(make([]raftstore.Item, 0, 1+len(items)), first), items...)
+	item := raftstore.Item{Command: tick.Append(make([]byte, 0, tickCommandMax))}
+	return append(append(make([]raftstore.Item, 0, 1+len(items)), item), items...)
 }
 
 // lost tells the clock that a proposal will not be applied, or not as this node's.

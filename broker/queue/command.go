@@ -100,6 +100,11 @@ type Command struct {
 	// InOrder, of a publish, refuses a new message if a publish with InOrder was refused since the last Tick. The Tick
 	// must be in the same entry, because no snapshot has that refusal.
 	InOrder bool
+	// Immediate, of a publish, gives it a time to live of 0 in place of TTL.
+	Immediate bool
+	// Unroutable, of EndDead, says that no binding matches the messages. It removes only those for which View.MayDrop
+	// holds, and counts them as dropped.
+	Unroutable bool
 	// Dead, of a publish, restores a message that was dead after Attempt deliveries. It has no Delay and no TTL.
 	Dead DeadReason
 	// Codec, of a publish, is not 0 if what follows the headers is stored compressed. Length and Digest then describe

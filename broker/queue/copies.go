@@ -75,15 +75,29 @@ func (v *View) Copies(target uint64) iter.Seq2[uint64, uint64] {
 	}
 }
 
-// endDead removes dead messages that need no further copy.
+// MayDrop reports whether a dead message is dropped if no binding matches it. It must have died for a maximum length,
+// and at cluster version 9 or later. Only those deaths have a rank.
+func (v *View) MayDrop(offset uint64) bool { return v.s.mayDrop(offset) }
+
+func (s *State) mayDrop(offset uint64) bool {
+	packed, _ := s.backlog.dead.get(offset)
+	_, reason := unpackDead(packed)
+	return reason == DeadMaxLength && !s.policy.KeepUnroutable && s.moves.deaths.rankOf.has(offset)
+}
+
+// endDead removes dead messages that need no further copy, or that are unroutable.
 func (s *State) endDead(c *Command, out []Effect) []Effect {
+	offsets, count := s.moves.deaths.sorted(c.Move.Offsets), &s.counts.DeadLettered
+	if c.Unroutable {
+		offsets, count = slices.DeleteFunc(offsets, func(o uint64) bool { return !s.mayDrop(o) }), &s.counts.Dropped
+	}
 	var list []moved
 	if !s.MovesHeld() {
-		list = s.backlog.takeDead(s.moves.deaths.sorted(c.Move.Offsets))
+		list = s.backlog.takeDead(offsets)
 	}
 	out = append(out, Effect{Kind: MoveEnded, Session: c.Session, Count: uint64(len(list))})
 	for _, x := range list {
-		out = s.remove(x.offset, &s.counts.DeadLettered, out)
+		out = s.remove(x.offset, count, out)
 	}
 	return out
 }

@@ -21,11 +21,11 @@
 //   - A settle names an offset, an attempt and a term. It changes nothing unless they match the open delivery.
 //   - Only a settle, a purge, the end of a move, or its death without a dead-letter queue removes a message. At a
 //     limit, new messages are refused; OverflowMoverID describes the one exception. Only a policy with a maximum length
-//     drops the oldest instead; see maxlength.go.
+//     drops the oldest instead; see maxlength.go. A dead letter of that kind is also removed if it is unroutable.
 //   - A message is not assigned before its delay has ended, or after its time to live.
 //   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
 //     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused
-//     sequence is not remembered and can be used again.
+//     sequence is not remembered and can be used again, unless it has become a dead letter; see maxlength_reject.go.
 //   - An idempotency key identifies one message too. A publish with a remembered key gets the offset and term of the
 //     first, or is refused if its digest is another. The queue remembers the keys of its last Policy.Keys stored
 //     messages that have one, each for Policy.KeyWindow, whether or not the message is still present.

@@ -31,12 +31,15 @@ func (a *audit) applied(t *rapid.T, c Command, effects []Effect, withdrawn []uin
 	a.now = max(a.now, c.Time)
 	for _, e := range effects {
 		switch e.Kind {
-		case Published:
+		case Published, Refused:
+			if e.Kind == Refused && (e.Reason != TooLong || len(effects) > 1 && effects[1].Ref == c.Body) {
+				continue // nothing is stored
+			}
 			m := audited{notBefore: a.now + c.Delay}
 			if c.TTL != 0 {
 				m.expires = a.now + c.TTL
 			}
-			a.messages, a.byBody[c.Body] = append(a.messages, m), e.Offset
+			a.messages, a.byBody[c.Body] = append(a.messages, m), uint64(len(a.messages))
 		case Settled:
 			if c.Verb == Release {
 				a.messages[e.Offset].notBefore = a.now + c.Delay
@@ -123,13 +126,22 @@ func (b *both) tick(t *rapid.T) {
 }
 
 func (b *both) setPolicy(t *rapid.T) {
-	b.apply(t, Command{Kind: SetPolicy, Policy: &Policy{
+	p := &Policy{
 		MaxAttempts:    rapid.Uint64Range(0, 4).Draw(t, "attempts"),
 		BackoffInitial: durations.Draw(t, "initial"), BackoffMax: durations.Draw(t, "max"),
 		AckTimeout: rapid.SampledFrom([]uint64{10, 0, 100}).Draw(t, "timeout"), TTL: lifetimes.Draw(t, "ttl"),
 		DeadLetter:           rapid.IntRange(0, 3).Draw(t, "dead letter") < 3,
 		SingleActiveConsumer: rapid.IntRange(0, 4).Draw(t, "single") == 4,
-	}})
+	}
+	if b.lengths {
+		length, bytes := rapid.IntRange(-1, 4).Draw(t, "length"), rapid.SampledFrom([]int{-1, -1, 0, 320}).Draw(t, "bytes")
+		p.MaxLength, p.MaxLengthZero = uint64(max(length, 0)), length == 0
+		p.MaxLengthBytes, p.MaxLengthBytesZero = uint64(max(bytes, 0)), bytes == 0
+		overflow := rapid.IntRange(0, 3).Draw(t, "overflow")
+		p.RejectPublish, p.RejectPublishDLX = overflow == 2, overflow < 2
+		p.TTLZero = rapid.IntRange(0, 5).Draw(t, "ttl 0") == 5
+	}
+	b.apply(t, Command{Kind: SetPolicy, Policy: p})
 }
 
 // poll leases messages, and usually ends the poll at once.
@@ -287,6 +299,10 @@ func TestDeliveryModel(t *testing.T) {
 			step(t)
 		}
 		b.options, b.priorities = true, priorityMixes.Draw(t, "priorities")
+		if b.lengths = rapid.Bool().Draw(t, "lengths"); b.lengths {
+			b.apply(t, Command{Kind: Register, Producer: amqpID, Identity: [32]byte{1}})
+			b.apply(t, Command{Kind: Tick, Time: 1}) // as before every publish with a time to live
+		}
 		b.setPolicy(t)
 		rarely := func(steps ...func(*rapid.T)) func(*rapid.T) {
 			return func(t *rapid.T) { steps[rapid.IntRange(0, len(steps)-1).Draw(t, "which")](t) }

@@ -38,6 +38,7 @@ type both struct {
 	options bool // draw headers, delays and times to live
 	// priorities are drawn from, if options is set and there are any.
 	priorities []uint8
+	lengths    bool // draw maximum lengths and times to live of 0
 	audit      audit
 }
 
@@ -50,10 +51,13 @@ type saved struct {
 	counts   Counts
 }
 
+// amqpID is a producer id of an AMQP listener.
+const amqpID = amqpPrefix + "r"
+
 var (
 	subscriptions = rapid.SampledFrom([]string{"a", "b", "c"})
 	sessions      = rapid.Uint64Range(1, 5)
-	ids           = rapid.SampledFrom([]string{"p", "q", "r"})
+	ids           = rapid.SampledFrom([]string{"p", "q", amqpID})
 	identities    = rapid.SampledFrom([][32]byte{{1}, {1}, {1}, {2}})
 )
 
@@ -97,6 +101,12 @@ func (b *both) body(t *rapid.T, c Command) Command {
 	}
 	if b.options {
 		c = drawOptions(t, c)
+	}
+	if b.lengths {
+		c.Immediate = c.Dead == 0 && rapid.IntRange(0, 5).Draw(t, "immediate") == 5
+		if rapid.IntRange(0, 4).Draw(t, "restored") < 4 {
+			c.Age = 0
+		}
 	}
 	if b.options && len(b.priorities) > 0 {
 		c.Priority = rapid.SampledFrom(b.priorities).Draw(t, "priority")

@@ -37,7 +37,7 @@ const (
 // Reason says why a publish or a Claim was refused.
 type Reason uint8
 
-// The reasons. Nothing was recorded: the same sequence may come again.
+// The reasons. Nothing was recorded, so the same sequence may come again. Policy.RejectPublishDLX is the exception.
 const (
 	Full            Reason = iota + 1 // the queue's limit of messages or bytes is reached
 	Closed                            // the queue takes no messages any more
@@ -50,6 +50,7 @@ const (
 	GroupFull                         // the message group has Policy.GroupMessages messages
 	TooManyGroups                     // the message group is new, and the queue has MessageGroupsMax
 	AfterRefusal                      // see Command.InOrder
+	TooLong                           // the ready messages are at a maximum length; see maxlength_reject.go
 )
 
 // lacksRoom reports whether a publish that was refused for this reason can succeed when messages have left the queue.
@@ -104,7 +105,7 @@ type Counts struct {
 	DeadLettered, Redriven uint64 // removed by a move
 	Expired, Exhausted     uint64 // removed without a dead-letter queue: at their time to live, after the last attempt
 	TimedOut               uint64 // deliveries that passed their deadline
-	Dropped                uint64 // removed without a dead-letter queue, because the queue was too long
+	Dropped                uint64 // removed because the queue was too long, and no dead letter had a route
 	Blocked                uint64 // of Ready: those that wait for earlier messages of their group
 }
 

@@ -49,7 +49,9 @@ const (
 	tagCopiedTo     extension.Tag = 50 // of a publish
 	tagOrdersDeaths extension.Tag = 51 // of Tick
 
-	tagAtOnce extension.Tag = 60 // of EndUnused
+	tagAtOnce     extension.Tag = 60 // of EndUnused
+	tagImmediate  extension.Tag = 61 // of a publish
+	tagUnroutable extension.Tag = 62 // of EndDead
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -67,6 +69,10 @@ func (c *Command) fieldsVersion() uint32 {
 		return feature.AssumedTime
 	case c.AtOnce:
 		return feature.DeleteOnCancel
+	case c.Immediate:
+		return feature.ZeroLimits
+	case c.Unroutable:
+		return feature.UnroutableDrops
 	case c.Kind == ParkMove:
 		return feature.ParkedMoves
 	case c.Kind == SettleLease && c.Token != 0 && c.Verb != Withdraw:
@@ -175,6 +181,8 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	}
 	flag(tagOrdersDeaths, c.OrdersDeaths)
 	flag(tagAtOnce, c.AtOnce)
+	flag(tagImmediate, c.Immediate)
+	flag(tagUnroutable, c.Unroutable)
 	return w.Finish()
 }
 
@@ -261,6 +269,12 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagAtOnce:
 			c.AtOnce = value.Uint() == 1
 			valid = c.AtOnce && c.Kind == EndUnused
+		case tagImmediate:
+			c.Immediate = value.Uint() == 1
+			valid = c.Immediate && c.publishes() && c.Dead == 0
+		case tagUnroutable:
+			c.Unroutable = value.Uint() == 1
+			valid = c.Unroutable && c.Kind == EndDead
 		default:
 			return f.Unknown()
 		}
@@ -336,6 +350,7 @@ var snapshotFields = []snapshotField{
 	{49, "the order of deaths", func(s *State, a addValue) { s.moves.deaths.write(a) }, (*Restorer).deathOrder},
 	{50, "the order of the move", func(s *State, a addValue) { s.moves.writeOrder(a) }, (*Restorer).moveOrder},
 	{51, "surplus", func(s *State, a addValue) { s.surplus.write(a) }, (*Restorer).surplus},
+	{60, "rejected sequences", func(s *State, a addValue) { s.producers.writeRejected(a) }, (*Restorer).rejectedSeqs},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -348,6 +363,8 @@ func (s *State) fieldsVersion() uint32 {
 	switch {
 	case s.moves.deaths.kept:
 		return feature.DeathOrder
+	case s.producers.hasRejected():
+		return feature.RejectPublish
 	case s.surplus != surplus{}:
 		return feature.RestoredSurplus
 	case len(s.moves.parked) > 0:

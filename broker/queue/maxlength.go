@@ -1,7 +1,20 @@
 package queue
 
+import "math"
+
 // Policy.MaxLength and Policy.MaxLengthBytes bound the ready messages. Beyond either, the message that would be
 // assigned next is dead. A consumer with credit gets its messages first.
+
+// maxLength returns the two bounds. Where the policy has none, it is math.MaxUint64.
+func (p *Policy) maxLength() (messages, bytes uint64) {
+	bound := func(n uint64, zero bool) uint64 {
+		if n == 0 && !zero {
+			return math.MaxUint64
+		}
+		return n
+	}
+	return bound(p.MaxLength, p.MaxLengthZero), bound(p.MaxLengthBytes, p.MaxLengthBytesZero)
+}
 
 // readyBytes is the size of the ready messages without their headers. It is derived, and is kept up to date only from
 // the first time that a policy needs it.

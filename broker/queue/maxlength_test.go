@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weida/internal/cluster/feature"
+	routed "weida/internal/protocol/copies"
 )
 
 func offsetsOf(s *State, keep func(Message) bool) (offsets []uint64) {
@@ -120,6 +121,51 @@ func TestSurplusSurvivesASnapshot(t *testing.T) {
 		publishN(again, 1, Command{})
 		if got := offsetsOf(again, isReadyMessage); !slices.Equal(got, []uint64{1, 2, 3, 4, 5}) {
 			t.Errorf("%+v: the queue has %v, want the new message in place of only the oldest", policy, got)
+		}
+	}
+}
+
+// Only a message that has died for a maximum length since the upgrade may be dropped for lack of a binding.
+func TestUnroutableDropsOnlyNewMaxLengthLetters(t *testing.T) {
+	s := timed(Policy{MaxLength: 1, DeadLetter: true})
+	publishN(s, 2, Command{})
+	s.Apply(Command{Kind: Tick, Time: s.Time(), OrdersDeaths: true}, nil)
+	publishN(s, 2, Command{})
+	publishN(s, 1, Command{Dead: DeadExpired})
+	drop, err := Decode((&Command{
+		Kind: EndDead, Unroutable: true, Move: &MoveRequest{Offsets: []uint64{0, 1, 2, 3, 4}},
+	}).Append(nil))
+	if err != nil || drop.ClusterVersion() != feature.UnroutableDrops {
+		t.Fatalf("the command needs version %d; %v", drop.ClusterVersion(), err)
+	}
+	for keep, want := range map[bool][]uint64{false: {0, 3, 4}, true: {0, 1, 2, 3, 4}} {
+		q := reloaded(t, s)
+		q.Apply(Command{Kind: SetPolicy, Policy: &Policy{MaxLength: 1, DeadLetter: true, KeepUnroutable: keep}}, nil)
+		q.Apply(drop, nil)
+		got, c := offsetsOf(reloaded(t, q), func(Message) bool { return true }), q.Counts()
+		if !slices.Equal(got, want) || c.Dropped != uint64(5-len(want)) || c.DeadLettered != 0 {
+			t.Errorf("with KeepUnroutable %t, the queue has %v and counts %+v", keep, got, c)
+		}
+	}
+}
+
+// Each producer sends its sequence twice, with a snapshot in between.
+func TestRejectedPublishIsDeadLetteredOnce(t *testing.T) {
+	for id, want := range map[string]struct {
+		first, second EffectKind
+		dead          uint64
+	}{
+		routed.SenderID([32]byte{1}, "shop"): {Refused, Refused, 1},
+		MoverID(7):                           {Published, Duplicate, 1},
+		"other":                              {Refused, Refused, 0},
+	} {
+		s := timed(Policy{MaxLengthZero: true, RejectPublishDLX: true, DeadLetter: true})
+		slot := s.Apply(Command{Kind: Register, Producer: id}, nil)[0].Slot
+		first := s.Apply(Command{Kind: PublishFrom, Slot: slot, Seq: 1, Low: 1, Body: Ref{1, 1}}, nil)[0]
+		s = reloaded(t, s)
+		second := s.Apply(Command{Kind: PublishFrom, Slot: slot, Seq: 1, Low: 1, Body: Ref{2, 1}}, nil)[0]
+		if c := s.Counts(); first.Kind != want.first || second.Kind != want.second || c.Dead != want.dead || c.In != c.Dead {
+			t.Errorf("%s gets %+v and %+v, and the counts are %+v", id, first, second, c)
 		}
 	}
 }

@@ -139,6 +139,7 @@ func (m *model) kill(o uint64, reason DeadReason) []Effect {
 	}
 	counts := map[DeadReason]*uint64{
 		DeadRejected: &m.counts.Rejected, DeadMaxAttempts: &m.counts.Exhausted, DeadExpired: &m.counts.Expired,
+		DeadMaxLength: &m.counts.Dropped,
 	}
 	return []Effect{m.remove(o, counts[reason])}
 }

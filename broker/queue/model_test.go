@@ -76,6 +76,7 @@ type modelProducer struct {
 type modelDone struct {
 	offset, term uint64
 	digest       [16]byte
+	rejected     bool // it is stored as dead, and answered as refused
 	local        bool // a snapshot does not have the digest
 }
 
@@ -97,6 +98,7 @@ func newModel() *model {
 // apply does one command in the plainest way.
 func (m *model) apply(c Command) []Effect {
 	var out []Effect
+	next := m.next
 	m.extended = m.extended || c.Extended()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
@@ -142,7 +144,35 @@ func (m *model) apply(c Command) []Effect {
 	case Register, Claim, Retire, Configure, Purge, EndProducers: // which let nobody take more
 		return out
 	}
-	return m.assign(out)
+	out = m.dropOldest(m.assign(out))
+	if msg := m.messages[next]; msg != nil && msg.dead == 0 && (c.Immediate || m.policy.TTLZero) {
+		if msg.expires = m.now; msg.sub == "" {
+			out = append(out, m.kill(next, DeadExpired)...)
+		}
+	}
+	return out
+}
+
+// exceeds reports whether the ready messages and some more are beyond a maximum length.
+func (m *model) exceeds(messages, bytes uint64) bool {
+	for _, msg := range m.messages {
+		if msg.ready() {
+			messages, bytes = messages+1, bytes+msg.length-uint64(msg.headers)
+		}
+	}
+	p := m.policy
+	return (p.MaxLength != 0 || p.MaxLengthZero) && messages > p.MaxLength ||
+		(p.MaxLengthBytes != 0 || p.MaxLengthBytesZero) && bytes > p.MaxLengthBytes
+}
+
+func (m *model) dropOldest(out []Effect) []Effect {
+	for !m.policy.RejectPublish && !m.policy.RejectPublishDLX && m.exceeds(0, 0) {
+		first := slices.MaxFunc(m.where((*modelMessage).ready), func(a, b uint64) int {
+			return cmp.Or(cmp.Compare(m.messages[a].priority, m.messages[b].priority), cmp.Compare(b, a))
+		})
+		out = append(out, m.kill(first, DeadMaxLength)...)
+	}
+	return out
 }
 
 func (m *model) publish(c Command) []Effect {
@@ -181,6 +211,9 @@ func (m *model) publish(c Command) []Effect {
 			if none := [16]byte{}; d.digest != none && c.Digest != none && d.digest != c.Digest {
 				return refused(SeqConflict)
 			}
+			if d.rejected {
+				return refused(TooLong)
+			}
 			return []Effect{{Kind: Duplicate, Offset: d.offset, Term: d.term, Low: p.low}, free}
 		}
 		if c.Seq >= p.low+SequencesMax {
@@ -194,6 +227,22 @@ func (m *model) publish(c Command) []Effect {
 		m.limits.messages > 0 && uint64(len(m.messages)) > m.limits.messages,
 		m.limits.bytes > 0 && b.Bytes+uint64(c.Length)+MessageCost > m.limits.bytes:
 		return refused(Full)
+	}
+	if (c.Immediate || m.policy.TTLZero) && c.Dead == 0 {
+		c.TTL = 1
+	}
+	rejected := false
+	if m.policy.RejectPublish || m.policy.RejectPublishDLX {
+		if id == amqpID && c.Seq < p.next() {
+			return refused(TooLong)
+		}
+		rejected = c.Dead == 0 && c.Age == 0 && m.exceeds(1, uint64(c.Length)-uint64(c.HeaderBytes))
+	}
+	if rejected {
+		if id != amqpID || !m.policy.RejectPublishDLX || !m.policy.DeadLetter {
+			return refused(TooLong)
+		}
+		c.Dead, c.Delay, c.TTL = DeadMaxLength, 0, 0
 	}
 	msg := &modelMessage{
 		body: c.Body, length: uint64(c.Length), large: c.Large, producer: id, seq: c.Seq,
@@ -209,9 +258,11 @@ func (m *model) publish(c Command) []Effect {
 		}
 	}
 	if p != nil {
-		p.done[c.Seq] = modelDone{m.next, c.Body.Term, c.Digest, c.Kind == PublishFrom}
+		p.done[c.Seq] = modelDone{m.next, c.Body.Term, c.Digest, rejected, c.Kind == PublishFrom}
 	}
-	m.next++
+	if m.next++; rejected {
+		return refused(TooLong)[:1]
+	}
 	return []Effect{{Kind: Published, Offset: m.next - 1, Term: c.Body.Term}}
 }
 

@@ -26,6 +26,11 @@ type Policy struct {
 	// GroupConcurrency is how many messages of a message group are admitted at once; see groups.go. 0 means no groups.
 	GroupConcurrency uint64
 	GroupMessages    uint64 // how many messages a message group may have; 0 means no limit
+	// MaxLengthZero and MaxLengthBytesZero make a bound 0. TTLZero treats every publish as Command.Immediate.
+	MaxLengthZero, MaxLengthBytesZero, TTLZero bool
+	// RejectPublish and RejectPublishDLX refuse new messages at a bound, and drop none; see maxlength_reject.go.
+	RejectPublish, RejectPublishDLX bool
+	KeepUnroutable                  bool // an EndDead with Unroutable removes nothing
 }
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in

@@ -29,7 +29,8 @@ type producer struct {
 	present  uint64 // messages that are in the queue
 	low      uint64 // at least 1
 	known    []outcomes
-	active   uint64 // the queue time of its last registration or publish
+	rejected []uint64 // the known sequences that were answered as refused, in order; see maxlength_reject.go
+	active   uint64   // the queue time of its last registration or publish
 
 	epoch    uint64  // rises when a Claim changes the holder; 0 before the first Claim
 	instance uint64  // the holder; 0 if its client named no instance
@@ -75,6 +76,9 @@ func (p *producer) forget(low uint64) {
 	p.localDigests.drop(low - p.low)
 	p.repeated -= uint16(min(uint64(p.repeated), low-p.low))
 	p.low = low
+	if p.rejected != nil {
+		p.forgetRejected()
+	}
 	i, in := p.find(low)
 	if in {
 		o := &p.known[i]

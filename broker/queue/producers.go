@@ -50,7 +50,7 @@ func (t *producerTable) edit(slot uint64) *producer {
 	}
 	if p := *at; p.gen != t.bySlot.gen {
 		q := *p
-		q.gen, q.known = t.bySlot.gen, slices.Clone(p.known)
+		q.gen, q.known, q.rejected = t.bySlot.gen, slices.Clone(p.known), slices.Clone(p.rejected)
 		q.digests, q.localDigests = slices.Clone(p.digests), slices.Clone(p.localDigests)
 		*at = &q
 	}
@@ -92,6 +92,8 @@ func (t *producerTable) admit(c *Command, now uint64, extended bool, e *Effect) 
 		}
 	case known && p.conflicts(c.Seq, c.Digest) && p.conflicts(c.Seq, c.lastingDigest()):
 		e.Reason = SeqConflict
+	case known && p.wasRejected(c.Seq):
+		e.Reason = TooLong
 	case known:
 		o := p.known[i]
 		e.Kind, e.Offset, e.Term = Duplicate, o.offset+(c.Seq-o.seq), o.term

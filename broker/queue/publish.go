@@ -55,15 +55,31 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if e.Reason.lacksRoom() && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.moves.messages) > 0 {
 		e.Reason = 0
 	}
+	rejected := false // the message is stored as dead, and answered as refused
+	if e.Kind == Refused && e.Reason == 0 && s.policy.rejects() {
+		e.Reason = s.rejectAtLength(c, p, m.payloadBytes())
+		rejected = e.Reason != 0 && c.Dead != 0
+	}
 	if c.InOrder && e.Kind == Refused {
 		if s.refusedInOrder {
 			e.Reason = AfterRefusal
 		}
 		s.refusedInOrder = e.Reason != 0
 	}
-	if e.Kind == Duplicate || e.Reason != 0 {
+	if e.Kind == Duplicate || e.Reason != 0 && !rejected {
 		return append(out, e, Effect{Kind: Freed, Ref: c.Body, Count: 1})
 	}
+	offset := s.store(c, p, m)
+	if rejected {
+		p.noteRejected(c.Seq)
+		return append(out, e)
+	}
+	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})
+}
+
+// store adds the message of a publish, and returns its offset. p may be nil.
+func (s *State) store(c *Command, p *producer, m message) uint64 {
+	b := &s.backlog
 	offset := b.next
 	b.next++
 	if c.Age != 0 {
@@ -107,5 +123,20 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.InOrder && c.Age != 0 { // a restore, from feature.RestoredSurplus on
 		s.surplus = s.excess()
 	}
-	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})
+	return offset
+}
+
+// publishImmediate applies the publish of a message with a time to live of 0. The message is dead unless this command
+// assigns it, and it is dead when it returns.
+func (s *State) publishImmediate(c *Command, out []Effect) []Effect {
+	offset := s.backlog.next
+	c.TTL = 1
+	out = s.dropOldest(s.assign(s.publish(c, out)))
+	switch {
+	case s.expiries.running.has(offset):
+		return s.kill(offset, s.takeWaiting(offset), DeadExpired, out)
+	case s.expiries.paused.has(offset):
+		s.expiries.paused.put(offset, max(s.clock.now, 1))
+	}
+	return out
 }

@@ -40,6 +40,7 @@ type Restorer struct {
 
 	lastKey      keyRecord // the idempotency key that was read last
 	repeatedSlot uint64    // the last producer whose repeated sequence was read
+	rejectedSlot uint64    // likewise for rejected sequences
 }
 
 // reader reads one item, and returns why it is invalid, or "". It changes nothing if the input ends within the item.

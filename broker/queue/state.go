@@ -67,6 +67,9 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	s.extended = s.extended || c.Extended()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
+		if (c.Immediate || s.policy.TTLZero) && c.Dead == 0 {
+			return s.publishImmediate(&c, out)
+		}
 		return s.dropOldest(s.assign(s.publish(&c, out)))
 	case Register:
 		return append(out, s.producers.register(&c, s.clock.now))

@@ -1,19 +1,27 @@
 package queue
 
-import "weida/internal/varint"
+import (
+	"math"
+
+	"weida/internal/varint"
+)
 
 // surplus is how far a restore has filled the queue beyond Policy.MaxLength and Policy.MaxLengthBytes. A backup of a
 // full queue exceeds them, because its unsettled messages are restored as ready. Only a restored message raises the
 // surplus. It falls as the queue gets shorter.
 type surplus struct{ messages, bytes uint64 }
 
-// excess returns how far the ready messages exceed the bounds of the policy.
+// excess returns how far the ready messages exceed the bounds of a policy that drops messages.
 func (s *State) excess() (x surplus) {
-	if most := s.policy.MaxLength; most != 0 {
-		x.messages = max(s.ready(), most) - most
+	if s.policy.rejects() {
+		return x
 	}
-	if most := s.policy.MaxLengthBytes; most != 0 {
-		x.bytes = max(s.countReadyBytes(), most) - most
+	messages, bytes := s.policy.maxLength()
+	if messages != math.MaxUint64 {
+		x.messages = max(s.ready(), messages) - messages
+	}
+	if bytes != math.MaxUint64 {
+		x.bytes = max(s.countReadyBytes(), bytes) - bytes
 	}
 	return x
 }
@@ -21,13 +29,11 @@ func (s *State) excess() (x surplus) {
 // lowerSurplus gives up the surplus that is no longer needed. Unsettled messages keep their room, because they may
 // return.
 func (s *State) lowerSurplus() {
-	x, held, most := s.excess(), s.subs.unsettled, s.policy.MaxLength
-	if most != 0 {
-		x.messages = max(s.ready()+held, most) - most
-	}
-	s.surplus.messages = min(s.surplus.messages, x.messages)
+	held := s.subs.unsettled
+	most, _ := s.policy.maxLength()
+	s.surplus.messages = min(s.surplus.messages, max(s.ready()+held, most)-most)
 	if held == 0 {
-		s.surplus.bytes = min(s.surplus.bytes, x.bytes)
+		s.surplus.bytes = min(s.surplus.bytes, s.excess().bytes)
 	}
 }
 

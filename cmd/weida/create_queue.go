@@ -47,6 +47,10 @@ func (f *queueFlags) define() *pflag.FlagSet {
 		"the AMQP virtual `HOST` of the queue, which the routing keys of its dead letters leave out")
 	f.set.BoolVar(&s.OmitDeliveryCount, "omit-delivery-count", false,
 		"leave the header x-delivery-count out of redeliveries over AMQP")
+	f.set.StringVar(&s.AcceptedArguments, "accepted-arguments", "",
+		"let an AMQP declare state the arguments in `LIST`, such as x-max-length=100, whatever the queue has")
+	f.set.Uint64Var(&s.PriorityLevels, "priority-levels", 0,
+		"tell only the lowest `N` priorities apart; 1 keeps the order of publishing, and 0 is all")
 	f.set.Uint64Var(&p.MaxAttempts, "max-attempts", 0, "give a message up after `N` failed deliveries; 0 is no limit")
 	f.duration(&p.Backoff.Initial, "backoff", "wait `TIME` before a released or timed-out message is delivered again")
 	f.duration(&p.Backoff.Max, "max-backoff", "double the backoff with each attempt, up to `TIME`")

@@ -211,6 +211,12 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 		s.row("AMQP", "redeliveries have no x-delivery-count")
 	}
 	s.optional("no effect", "%s", spec.IgnoredArguments)
+	s.optional("accepts", "%s", spec.AcceptedArguments)
+	if spec.PriorityLevels == 1 {
+		s.row("priorities", "have no effect")
+	} else if spec.PriorityLevels > 1 {
+		s.row("priorities", "count up to %d", spec.PriorityLevels-1)
+	}
 	s.lifetime(spec.Lifetime, spec.DeleteOnCancel)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.optional("set by", "client %s", it.Status.SetBy)
@@ -421,8 +427,12 @@ func plainFields(spec control.QueueSpec) (phrases []string) {
 		} else if f.Kind == policyfield.Duration {
 			value = time.Duration(n).String()
 		}
+		phrase := f.Phrase
+		if spec.Delivery.RejectPublish || spec.Delivery.RejectPublishDLX {
+			phrase = strings.Replace(phrase, "drops the oldest beyond", "maximum length", 1)
+		}
 		if n != 0 {
-			phrases = append(phrases, strings.Replace(f.Phrase, "%s", value, 1))
+			phrases = append(phrases, strings.Replace(phrase, "%s", value, 1))
 		}
 	}
 	return phrases

@@ -35,8 +35,7 @@ func newImportRabbitMQ() *cobra.Command {
 	f.StringVar(&o.VirtualHost, "vhost", "", "the virtual `HOST` of an export that has only one")
 	f.BoolVar(&o.SoleHost, "sole-vhost", false, "the cluster will have no virtual host but /, so grant * where a user "+
 		"may use every name")
-	f.BoolVar(&o.KeepArguments, "keep-arguments", false, "let a queue's arguments win over policies, so that its "+
-		"declares match")
+	f.BoolVar(&o.KeepArguments, "keep-arguments", false, "let a queue's arguments win over policies")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if err := checkReplicas(o.Replicas); err != nil {
 			return err

@@ -4178,6 +4178,18 @@ components:
         groupConcurrency:
           type: integer
           format: uint64
+        maxLengthZero:
+          type: boolean
+        maxLengthBytesZero:
+          type: boolean
+        ttlZero:
+          type: boolean
+        rejectPublish:
+          type: boolean
+        rejectPublishDlx:
+          type: boolean
+        keepUnroutable:
+          type: boolean
     DeliveryPolicyInput:
       type: object
       properties:
@@ -4211,6 +4223,18 @@ components:
         groupConcurrency:
           type: integer
           format: uint64
+        maxLengthZero:
+          type: boolean
+        maxLengthBytesZero:
+          type: boolean
+        ttlZero:
+          type: boolean
+        rejectPublish:
+          type: boolean
+        rejectPublishDlx:
+          type: boolean
+        keepUnroutable:
+          type: boolean
       additionalProperties: false
     Disk:
       type: object
@@ -5100,6 +5124,10 @@ components:
         stopWait:
           type: string
         deliveryCount:
+          type: string
+        autoDelete:
+          type: string
+        priorities:
           type: string
         temporaryQueues:
           type: integer
@@ -6344,8 +6372,15 @@ components:
           type: string
         omitDeliveryCount:
           type: boolean
+        deleteOnCancel:
+          type: boolean
         ignoredArguments:
           type: string
+        acceptedArguments:
+          type: string
+        priorityLevels:
+          type: integer
+          format: uint64
       required:
       - replicas
       - durability
@@ -6387,8 +6422,15 @@ components:
           type: string
         omitDeliveryCount:
           type: boolean
+        deleteOnCancel:
+          type: boolean
         ignoredArguments:
           type: string
+        acceptedArguments:
+          type: string
+        priorityLevels:
+          type: integer
+          format: uint64
       additionalProperties: false
     QueueStatus:
       type: object

@@ -8,10 +8,22 @@ func (m *model) firstDrop(effects []queue.Effect) int {
 	return len(effects) - int(m.l.state.Counts().Dropped-m.counts.Dropped)
 }
 
+func (m *model) drops() bool { return m.policy.HasMaxLength() && !m.policy.RejectPublish }
+
+// checkRejection checks that a queue refuses a publish for its length only at that length, and stores none beyond it.
+// before is the number of messages that were ready.
+func (m *model) checkRejection(e queue.Effect, before uint64) {
+	full := m.policy.RejectPublish && before >= m.policy.MaxLength
+	if e.Kind == queue.Published && full || e.Reason == queue.TooLong && !full {
+		m.k.fail("W12 g%d: a publish has the effect %+v; %d messages were ready, and the policy is %+v", m.g, e, before,
+			m.policy)
+	}
+}
+
 // checkDrop checks that a message was dropped only to make the queue as long as its policy allows.
 func (m *model) checkDrop(t *tracked) {
 	ready := m.l.state.Counts().Ready
-	if t.holder != nil || t.move != nil || m.policy.MaxLength == 0 || ready != m.policy.MaxLength {
+	if t.holder != nil || t.move != nil || !m.drops() || ready != m.policy.MaxLength {
 		m.k.fail("W12 g%d: %v is dropped; %d messages are ready, and the maximum length is %d", m.g, t.m, ready,
 			m.policy.MaxLength)
 	}
@@ -21,7 +33,7 @@ func (m *model) checkDrop(t *tracked) {
 // checkLength checks that a queue is too long only while a consumer is about to take messages.
 func (m *model) checkLength() {
 	ready, most := m.l.state.Counts().Ready, m.policy.MaxLength
-	if most != 0 && ready > most && !m.l.state.CanAssign() {
+	if m.drops() && ready > most && !m.l.state.CanAssign() {
 		m.k.fail("W12 g%d: %d messages are ready, and the maximum length is %d", m.g, ready, most)
 	}
 }

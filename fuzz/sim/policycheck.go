@@ -26,6 +26,8 @@ type model struct {
 	byOff   map[uint64]*tracked // also those that have left
 	counts  queue.Counts        // Dead, TimedOut and the removals
 
+	ready uint64 // messages that were ready after the last command
+
 	holders map[string]*holder // by subscription
 	line    uint64             // places given out in the line of a single active consumer
 
@@ -112,6 +114,7 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 	m.command(c, effects)
 	firstDrop := m.firstDrop(effects)
 	for i, e := range effects {
+		m.checkRejection(e, m.ready)
 		switch t := m.byOff[e.Offset]; e.Kind {
 		case queue.Published:
 			m.published(c, e.Offset)
@@ -147,6 +150,7 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 	}
 	m.findDead()
 	m.checkLength()
+	m.ready = m.l.state.Counts().Ready
 	m.checkGroups(effects)
 }
 

@@ -135,6 +135,13 @@ func (c *cluster) changePolicy(g *group) {
 		}
 	} else if v >= feature.MaxLength && p.MaxAttempts == 2 {
 		p.MaxLength = 3
+		if v >= feature.RejectPublish && len(c.sourcesOf(g)) == 0 {
+			p.RejectPublish = c.o.seed%2 == 0
+			p.MaxLengthZero = c.o.seed%4 == 1
+		}
+		if p.MaxLengthZero {
+			p.MaxLength = 0
+		}
 	}
 	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
 }

@@ -14,7 +14,7 @@ import (
 	"weida/internal/cluster/feature"
 )
 
-// The arguments that others depend on, and the value of Overflow with which a full queue refuses messages.
+// The arguments that others depend on, and the values of Overflow with which a full queue refuses messages.
 const (
 	DeadLetterExchange = "x-dead-letter-exchange"
 	DeadLetterKey      = "x-dead-letter-routing-key"
@@ -22,12 +22,18 @@ const (
 	QueueType          = "x-queue-type"
 	Overflow           = "x-overflow"
 	RejectPublish      = "reject-publish"
+	RejectPublishDLX   = "reject-publish-dlx"
+	GroupConcurrency   = "x-weida-group-concurrency"
 )
 
 // Queue is the declare of a queue.
 type Queue struct {
 	Durable, AutoDelete, Exclusive bool
 	Arguments                      Arguments
+	// Version8 asks for the spec that cluster version 8 gives the declare.
+	Version8 bool
+	// AllPriorities asks for a queue with all priorities, whatever x-max-priority says.
+	AllPriorities bool
 }
 
 // rule says what an argument of a queue means.
@@ -45,21 +51,27 @@ type rule struct {
 
 const (
 	singleActiveConsumer = "x-single-active-consumer"
+	maxPriority          = "x-max-priority"
+	deadLetterStrategy   = "x-dead-letter-strategy"
+	dropHead             = "drop-head"
 	groupSize            = "x-quorum-initial-group-size"
 )
 
 var queueRules = map[string]rule{
-	// A time to live of 0 means that only a waiting consumer gets the message. The shortest one comes closest.
-	"x-message-ttl":      milliseconds(0, func(s *control.QueueSpec) *control.Duration { return &s.Delivery.TTL }),
+	"x-message-ttl":      orZero(messageTTL, func(s *control.QueueSpec) *bool { return &s.Delivery.TTLZero }),
 	"x-consumer-timeout": milliseconds(1, func(s *control.QueueSpec) *control.Duration { return &s.Delivery.AckTimeout }),
 	"x-expires":          milliseconds(1, func(s *control.QueueSpec) *control.Duration { return &s.Lifetime.Expires }),
 
-	// Likewise, the lowest length is 1.
-	"x-max-length":       length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLength }),
-	"x-max-length-bytes": length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLengthBytes }),
-	Overflow:             oneOf("a refused message is no dead letter", "drop-head", RejectPublish),
+	"x-max-length": orZero(maxLength, func(s *control.QueueSpec) *bool { return &s.Delivery.MaxLengthZero }),
+	"x-max-length-bytes": orZero(maxLengthBytes, func(s *control.QueueSpec) *bool {
+		return &s.Delivery.MaxLengthBytesZero
+	}),
+	Overflow: {
+		check: oneOf("a full queue drops or refuses messages", dropHead, RejectPublish, RejectPublishDLX).check,
+		show:  showOverflow,
+	},
 
-	"x-weida-group-concurrency": count(1, control.GroupConcurrencyMax, func(s *control.QueueSpec) *uint64 {
+	GroupConcurrency: count(1, control.GroupConcurrencyMax, func(s *control.QueueSpec) *uint64 {
 		return &s.Delivery.GroupConcurrency
 	}),
 	"x-weida-group-messages": length(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.GroupMessages }),
@@ -68,14 +80,14 @@ var queueRules = map[string]rule{
 	singleActiveConsumer: {check: ofKind(Boolean, errNoBoolean), show: func(s *control.QueueSpec) string {
 		return strconv.FormatBool(s.Delivery.SingleActiveConsumer)
 	}},
-	DeadLetterExchange:       {check: ofKind(String, errNoString), show: showDeadLetterExchange},
-	DeadLetterKey:            {check: ofKind(String, errNoString), show: showDeadLetterKey},
-	"x-dead-letter-strategy": ignored(oneOf("dead letters are never lost", "at-least-once", "at-most-once")),
+	DeadLetterExchange: {check: ofKind(String, errNoString), show: showDeadLetterExchange},
+	DeadLetterKey:      {check: ofKind(String, errNoString), show: showDeadLetterKey},
+	deadLetterStrategy: strategy,
 
 	QueueType:                oneOf("a queue removes the messages that are acknowledged", "classic", "quorum"),
 	"x-queue-mode":           ignored(oneOf("messages are always on disk", "default", "lazy")),
 	"x-queue-version":        {least: 1, most: 2, noEffect: true},
-	"x-max-priority":         {most: math.MaxUint8, noEffect: true},
+	maxPriority:              {most: math.MaxUint8, set: setMaxPriority},
 	groupSize:                {least: 1, most: control.ReplicasMax, set: setGroupSize},
 	"x-queue-leader-locator": locator,
 	"x-queue-master-locator": locator,
@@ -87,7 +99,26 @@ var queueRules = map[string]rule{
 
 var locator = ignored(oneOf("the cluster balances the leaders", "balanced", "client-local", "min-masters", "random"))
 
-// rejectingRules replace those of queueRules with RejectPublish. An empty message counts as MessageOverhead bytes.
+var strategy = oneOf("a dead letter is kept or dropped", "at-least-once", "at-most-once")
+
+// These three rules raise 0 to 1.
+var (
+	messageTTL     = milliseconds(0, func(s *control.QueueSpec) *control.Duration { return &s.Delivery.TTL })
+	maxLength      = length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLength })
+	maxLengthBytes = length(0, func(s *control.QueueSpec) *uint64 { return &s.Delivery.MaxLengthBytes })
+)
+
+// version8Rules replace those of queueRules with Queue.Version8.
+var version8Rules = map[string]rule{
+	"x-message-ttl":      messageTTL,
+	"x-max-length":       maxLength,
+	"x-max-length-bytes": maxLengthBytes,
+	Overflow:             oneOf("the cluster is below version 9", dropHead, RejectPublish),
+	deadLetterStrategy:   ignored(strategy),
+}
+
+// rejectingRules replace all others for RejectPublish in a queue that cannot have it in its policy. An empty message
+// counts as MessageOverhead bytes.
 var rejectingRules = map[string]rule{
 	"x-max-length":       length(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.Messages }),
 	"x-max-length-bytes": length(control.MessageOverhead, func(s *control.QueueSpec) *uint64 { return &s.Limits.Bytes }),
@@ -100,14 +131,26 @@ func QueueArguments() []string { return slices.Sorted(maps.Keys(queueRules)) }
 
 // rule returns what the declare makes of the argument with a name.
 func (q Queue) rule(name string) rule {
-	if r, isLength := rejectingRules[name]; isLength {
-		if overflow, _ := q.Arguments.Get(Overflow); overflow.Text == RejectPublish {
-			return r
-		}
+	if r, isLength := rejectingRules[name]; isLength && q.rejectsByLimits() {
+		return r
+	}
+	if r, differs := version8Rules[name]; differs && q.Version8 {
+		return r
 	}
 	r, known := queueRules[name]
+	if name == maxPriority && (q.Version8 || q.AllPriorities) {
+		r.set, r.noEffect = nil, true
+	}
 	r.noEffect = r.noEffect || !known
 	return r
+}
+
+// rejectsByLimits reports whether the lengths of the declare become the queue's limits. A queue with message groups has
+// no maximum length.
+func (q Queue) rejectsByLimits() bool {
+	overflow, _ := q.Arguments.Get(Overflow)
+	_, groups := q.Arguments.Get(GroupConcurrency)
+	return overflow.Text == RejectPublish && (q.Version8 || groups)
 }
 
 // Range returns the values that an integer argument may have in the declare.
@@ -139,6 +182,18 @@ func (q Queue) Spec(prefix string) (control.QueueSpec, error) {
 	spec.Delivery.SingleActiveConsumer = single.Text == "true"
 	spec.IgnoredArguments = describeIgnored(ignored)
 	q.setDeadLetters(&spec, prefix)
+	if q.Version8 {
+		return spec, nil
+	}
+	overflow, _ := q.Arguments.Get(Overflow)
+	spec.Delivery.RejectPublish = overflow.Text == RejectPublish && !q.rejectsByLimits()
+	spec.Delivery.RejectPublishDLX = overflow.Text == RejectPublishDLX
+	keeps, _ := q.Arguments.Get(deadLetterStrategy)
+	spec.Delivery.KeepUnroutable = keeps.Text == "at-least-once"
+	// RabbitMQ's quorum queues have priorities without an argument, and its classic queues have none.
+	if spec.PriorityLevels == 0 && queueType.Text != "quorum" && !q.AllPriorities {
+		spec.PriorityLevels = 1
+	}
 	return spec, nil
 }
 
@@ -181,7 +236,21 @@ func (q Queue) setDeadLetters(spec *control.QueueSpec, prefix string) {
 }
 
 // Compare returns the first flag or stated argument in which a queue differs from the declare's spec, or nil.
+// A queue also matches if the declare would have created it at cluster version 8.
 func (q Queue) Compare(name string, have, want *control.QueueSpec) error {
+	err := q.compare(name, have, want)
+	if err == nil || showOverflow(have) != dropHead {
+		return err
+	}
+	q.Version8 = true
+	prefix, _ := PrefixOf(want.VirtualHost) // Spec has made the host from a prefix
+	if former, refused := q.Spec(prefix); refused == nil && q.compare(name, have, &former) == nil {
+		return nil
+	}
+	return err
+}
+
+func (q Queue) compare(name string, have, want *control.QueueSpec) error {
 	if have.Durability != want.Durability {
 		return differs("queue", name, "durable", have.Durability == control.Flushed, want.Durability == control.Flushed)
 	}
@@ -189,12 +258,56 @@ func (q Queue) Compare(name string, have, want *control.QueueSpec) error {
 		return differs("queue", name, "auto-delete", have.Lifetime.AutoDelete, want.Lifetime.AutoDelete)
 	}
 	for _, a := range q.Arguments {
-		if show := q.rule(a.Name).show; show != nil && show(have) != show(want) {
+		if show := q.rule(a.Name).show; show != nil && show(have) != show(want) && !accepts(have, a) {
 			return differs("queue", name, a.Name, show(have), show(want))
 		}
 	}
 	return nil
 }
+
+// accepts reports whether a spec lists an argument in AcceptedArguments.
+func accepts(s *control.QueueSpec, a Argument) bool {
+	return slices.ContainsFunc(strings.Split(s.AcceptedArguments, ","), func(entry string) bool {
+		return strings.TrimSpace(entry) == a.Name+"="+a.Text
+	})
+}
+
+// Accept adds the value of an argument to the AcceptedArguments of a spec.
+func Accept(s *control.QueueSpec, a Argument) {
+	if !accepts(s, a) {
+		s.AcceptedArguments = strings.TrimPrefix(s.AcceptedArguments+", "+a.Name+"="+a.Text, ", ")
+	}
+}
+
+// orZero lets an integer be 0, which sets a switch in place of the rule's field.
+func orZero(r rule, zero func(*control.QueueSpec) *bool) rule {
+	set, show := r.set, r.show
+	r.set = func(s *control.QueueSpec, n int64) {
+		if *zero(s) = n == 0; n != 0 {
+			set(s, n)
+		}
+	}
+	r.show = func(s *control.QueueSpec) string {
+		if *zero(s) {
+			return "0"
+		}
+		return show(s)
+	}
+	return r
+}
+
+func showOverflow(s *control.QueueSpec) string {
+	switch {
+	case s.Delivery.RejectPublishDLX:
+		return RejectPublishDLX
+	case s.Delivery.RejectPublish:
+		return RejectPublish
+	}
+	return dropHead
+}
+
+// setMaxPriority takes 0 for 1, as RabbitMQ does. An operator may change the levels later, so they are not compared.
+func setMaxPriority(s *control.QueueSpec, n int64) { s.PriorityLevels = uint64(max(n, 1)) + 1 }
 
 func ignored(r rule) rule {
 	r.noEffect = true
@@ -220,7 +333,7 @@ func unsupported(reason string) rule {
 	}}
 }
 
-// oneOf is for an argument that changes nothing, because every queue does what its values ask for.
+// oneOf is for an argument that has one of some texts.
 func oneOf(reason string, values ...string) rule {
 	return rule{check: func(a Argument) error {
 		if slices.Contains(values, a.Text) {

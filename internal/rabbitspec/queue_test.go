@@ -35,22 +35,29 @@ func TestArgumentsAreMapped(t *testing.T) {
 		want      spec
 	}{
 		{Arguments{intField("x-message-ttl", 1000)}, spec{Delivery: policy{TTL: second}}},
-		{Arguments{intField("x-message-ttl", 0)}, spec{Delivery: policy{TTL: second / 1000}}},
+		{Arguments{intField("x-message-ttl", 0)}, spec{Delivery: policy{TTLZero: true}}},
 		{Arguments{intField("x-consumer-timeout", 1000)}, spec{Delivery: policy{AckTimeout: second}}},
 		{Arguments{intField("x-expires", 1000)}, spec{Lifetime: control.Lifetime{Expires: second}}},
 		{Arguments{intField("x-delivery-limit", 0)}, spec{Delivery: policy{MaxAttempts: 1}}},
 		{Arguments{intField("x-delivery-limit", -1)}, spec{}},
-		{Arguments{intField("x-max-length", 7), reject}, spec{Limits: control.QueueLimits{Messages: 7}}},
-		{Arguments{reject, intField("x-max-length-bytes", 999)}, spec{Limits: control.QueueLimits{Bytes: 999}}},
-		{Arguments{intField("x-max-length", 0)}, spec{Delivery: policy{MaxLength: 1}}},
+		{Arguments{intField("x-max-length", 7), reject}, spec{Delivery: policy{MaxLength: 7, RejectPublish: true}}},
+		{Arguments{intField("x-max-length", 7), reject, intField(GroupConcurrency, 1)}, spec{
+			Limits: control.QueueLimits{Messages: 7}, Delivery: policy{GroupConcurrency: 1},
+		}},
+		{Arguments{textField(Overflow, RejectPublishDLX)}, spec{Delivery: policy{RejectPublishDLX: true}}},
+		{Arguments{textField("x-dead-letter-strategy", "at-least-once")}, spec{Delivery: policy{KeepUnroutable: true}}},
+		{Arguments{intField("x-max-priority", 0)}, spec{PriorityLevels: 2}},
+		{Arguments{textField("x-queue-type", "quorum")}, spec{}},
+		{Arguments{reject, intField("x-max-length-bytes", 0)}, spec{
+			Delivery: policy{MaxLengthBytesZero: true, RejectPublish: true},
+		}},
+		{Arguments{intField("x-max-length", 0)}, spec{Delivery: policy{MaxLengthZero: true}}},
 		{Arguments{intField("x-max-length-bytes", 9)}, spec{Delivery: policy{MaxLengthBytes: 9}}},
 		{Arguments{textField("color", "red"), textField("x-queue-master-locator", "client-local")}, spec{
 			IgnoredArguments: "color=red, x-queue-master-locator=client-local",
 		}},
 		{Arguments{intField("x-quorum-initial-group-size", 5)}, spec{Replicas: 5}},
-		{Arguments{textField("x-queue-type", "quorum"), intField("x-max-priority", 255)}, spec{
-			IgnoredArguments: "x-max-priority=255",
-		}},
+		{Arguments{textField("x-queue-type", "quorum"), intField("x-max-priority", 255)}, spec{PriorityLevels: 256}},
 		{
 			Arguments{{Name: "x-single-active-consumer", Kind: Boolean, Text: "true"}},
 			spec{Delivery: policy{SingleActiveConsumer: true}},
@@ -73,6 +80,9 @@ func TestArgumentsAreMapped(t *testing.T) {
 	} {
 		c.want.Durability = control.Flushed
 		c.want.OmitDeliveryCount = c.arguments[0].Name != DeliveryLimit && c.arguments[0].Text != "quorum"
+		if c.want.PriorityLevels == 0 && c.arguments[0].Text != "quorum" {
+			c.want.PriorityLevels = 1
+		}
 		if c.want.Delivery.KeepsDeadLetters() {
 			c.want.VirtualHost = "shop"
 		}
@@ -92,8 +102,8 @@ func TestArgumentsAreRefused(t *testing.T) {
 	for part, arguments := range map[string]Arguments{
 		"there are no streams":            {textField("x-max-age", "1D")},
 		"only classic or quorum":          {textField("x-queue-type", "stream")},
-		"is no dead letter":               {textField("x-overflow", "reject-publish-dlx")},
-		"x-max-length is 0":               {intField("x-max-length", 0), reject},
+		"drops or refuses":                {textField("x-overflow", "block")},
+		"x-max-length is -1":              {intField("x-max-length", -1), reject},
 		"x-message-ttl is -1":             {intField("x-message-ttl", -1)},
 		"from 0 to 31536000000":           {intField("x-message-ttl", math.MaxInt64)},
 		"must be an integer":              {textField("x-expires", strings.Repeat("9", 999))},
@@ -131,6 +141,58 @@ func TestOnlyStatedArgumentsAreCompared(t *testing.T) {
 			wantError(t, err, part)
 		} else if err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func TestQueuesOfVersion8MatchTheirDeclares(t *testing.T) {
+	reject := textField(Overflow, RejectPublish)
+	spec := func(q Queue) *control.QueueSpec {
+		s, err := q.Spec("shop/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return &s
+	}
+	for _, arguments := range []Arguments{
+		{reject},
+		{reject, intField("x-max-length", 7), intField("x-max-length-bytes", 999), textField(DeadLetterExchange, "x")},
+		{intField("x-max-length", 0), intField("x-max-length-bytes", 0), intField("x-message-ttl", 0)},
+		{intField("x-max-priority", 3), textField("x-dead-letter-strategy", "at-least-once")},
+	} {
+		q, old := Queue{Arguments: arguments}, spec(Queue{Arguments: arguments, Version8: true})
+		if err := (&control.Mutation{Queue: old}).CheckVersion(8); err != nil {
+			t.Errorf("%v: %v", arguments, err)
+		}
+		if err := q.Compare("q", old, spec(q)); err != nil {
+			t.Errorf("%v: %v", arguments, err)
+		}
+	}
+	overflows := []string{dropHead, RejectPublish, RejectPublishDLX}
+	with := func(overflow string, version8 bool) Queue {
+		return Queue{Arguments: Arguments{intField("x-max-length", 7), textField(Overflow, overflow)}, Version8: version8}
+	}
+	for _, have := range []Queue{
+		with(dropHead, false), with(RejectPublish, false), with(RejectPublishDLX, false), with(RejectPublish, true),
+	} {
+		for _, overflow := range overflows {
+			q := with(overflow, false)
+			if err := q.Compare("q", spec(have), spec(q)); (err == nil) != (overflow == have.Arguments[1].Text) {
+				t.Errorf("%s for the queue of %+v: %v", overflow, have, err)
+			}
+		}
+	}
+}
+
+func TestAcceptedArgumentsMatch(t *testing.T) {
+	have := &control.QueueSpec{Durability: control.Written, Delivery: control.DeliveryPolicy{MaxLength: 5}}
+	Accept(have, intField("x-expires", 9))
+	Accept(have, intField("x-max-length", 100))
+	for length, matches := range map[int64]bool{5: true, 100: true, 10: false, 1000: false} {
+		q := Queue{Arguments: Arguments{intField("x-max-length", length)}}
+		want, _ := q.Spec("")
+		if err := q.Compare("q", have, &want); (err == nil) != matches {
+			t.Errorf("the length %d: %v", length, err)
 		}
 	}
 }

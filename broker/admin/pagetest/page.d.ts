@@ -34,11 +34,14 @@ interface QueueSpec {
   deduplication?: { keys?: number; window?: string };
   lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean; ignoredArguments?: string;
   deleteOnCancel?: boolean;
+  acceptedArguments?: string; priorityLevels?: number;
 }
 interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node: string; connection: number } }
 interface DeliveryPolicy {
   maxAttempts?: number; backoff?: string | { initial: string; max?: string }; ackTimeout?: string; ttl?: string;
   deadLetterQueue?: string; singleActiveConsumer?: boolean; maxLength?: number; maxLengthBytes?: number;
+  maxLengthZero?: boolean; maxLengthBytesZero?: boolean; ttlZero?: boolean; rejectPublish?: boolean;
+  rejectPublishDlx?: boolean;
   deadLetterExchange?: string; deadLetterRoutingKey?: string; deadLetterEmptyKey?: boolean; groupConcurrency?: number;
 }
 interface LiveCounts {

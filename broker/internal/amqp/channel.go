@@ -34,7 +34,9 @@ func newChannel(c *connection, number uint16) *channel {
 	link.ctx, link.cancel = context.WithCancel(c.ctx)
 	ch.declaring = declaring{channelLink: link}
 	ch.consuming = consuming{channelLink: link, resolveQueue: ch.declaring.resolveQueue}
-	ch.publishing = publishing{channelLink: link, replyAddress: ch.consuming.replyAddress}
+	ch.publishing = publishing{
+		channelLink: link, replyAddress: ch.consuming.replyAddress, awaitSettles: ch.consuming.awaitSettles,
+	}
 	return ch
 }
 

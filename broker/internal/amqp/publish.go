@@ -1,6 +1,8 @@
 package amqp
 
 import (
+	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -18,8 +20,9 @@ const wantHeader = "x-weida-want"
 // publishing serves a channel's publishes and confirms.
 type publishing struct {
 	*channelLink
-	replyAddress func() (string, error) // see consuming.replyAddress
-	partial      partialMessage         // guarded by conn.turn
+	replyAddress func() (string, error)                                // see consuming.replyAddress
+	awaitSettles func(context.Context, func(*subscription) bool) error // see consuming.awaitSettles
+	partial      partialMessage                                        // guarded by conn.turn
 	outstanding  outstanding
 }
 
@@ -32,8 +35,19 @@ func (pub *publishing) publish(p *publication) error {
 		pub.conn.releaseUnanswered(p.cost())
 		return err
 	}
+	if p.refused == nil {
+		pub.awaitRoom(p.routed.ImmediateQueues())
+	}
 	pub.sendToQueues(p)
 	return nil
+}
+
+// awaitRoom waits until some queues have applied the channel's earlier settles. A message that only a consumer with
+// room can get must not overtake the ack that makes that room.
+func (pub *publishing) awaitRoom(uids []uint64) {
+	if uids != nil { // after an error, the message takes its chance
+		_ = pub.awaitSettles(pub.ctx, func(s *subscription) bool { return slices.Contains(uids, s.uid) })
+	}
 }
 
 // sendToQueues sends a message that is routed, and that counts as unanswered. It does not wait for the outcome.

@@ -22,6 +22,14 @@ type openDelivery struct {
 	limited  bool  // it counts against the prefetch counts
 }
 
+// rank returns the priority that counts in the delivery's queue.
+func (o *openDelivery) rank() uint64 {
+	if levels := o.from.priorityLevels; levels != 0 {
+		return min(uint64(o.priority), levels-1)
+	}
+	return uint64(o.priority)
+}
+
 // unacked is a delivery that the client must settle.
 type unacked struct {
 	tag uint64
@@ -118,7 +126,7 @@ func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) 
 	}
 	// A message that is requeued may be delivered again at once, so they must return in the order of their queue.
 	slices.SortFunc(list, func(a, b openDelivery) int {
-		return cmp.Or(cmp.Compare(a.from.uid, b.from.uid), cmp.Compare(b.priority, a.priority),
+		return cmp.Or(cmp.Compare(a.from.uid, b.from.uid), cmp.Compare(b.rank(), a.rank()),
 			cmp.Compare(a.delivery.Offset, b.delivery.Offset))
 	})
 	for i, o := range list {

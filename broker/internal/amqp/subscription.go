@@ -55,6 +55,8 @@ type subscription struct {
 	unflushed bool          // it has settles that awaitSettles has not waited for
 	streaming chan struct{} // nil, or closed when the last large body is written
 	credit
+
+	priorityLevels uint64 // of the queue
 }
 
 // subscribe opens a subscription that has one hold. The options may ask for pulls or for exclusive use.
@@ -67,11 +69,12 @@ func (con *consuming) subscribe(q *control.Queue, o client.ConsumerOptions) (*su
 		credit: credit{size: windowBytes / windowFirst},
 	}
 	s.deleteOnCancel = q.Spec.DeleteOnCancel
+	s.priorityLevels = q.Spec.PriorityLevels
 	policy := &q.Spec.Delivery
-	expires := policy.TTL > 0 && time.Duration(policy.TTL) <= urgentTTL
+	expires := policy.TTLZero || policy.TTL > 0 && time.Duration(policy.TTL) <= urgentTTL
 	s.prefetch = prefetch{
 		ch: con, s: s, pulls: o.Subscription == wire.PullSubscription,
-		urgent: expires || policy.MaxLength > 0 || policy.MaxLengthBytes > 0,
+		urgent: expires || policy.HasMaxLength(),
 	}
 	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
 	ctx = transport.WithOrigin(ctx, con.conn.remoteAddr())

@@ -158,6 +158,7 @@ func New(c Config) (_ *Manager, err error) {
 		running: make(map[uint64]*runningConnector),
 	}
 	m.Movers = &Movers{
+		catchUp:  m.CatchUp,
 		registry: m.Registry, client: moverClient{options: c.Client},
 		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
 	}

@@ -63,19 +63,23 @@ func (s *moverClient) get(ctx context.Context) (_ *client.Client, err error) {
 type movePort struct {
 	*engine.Queue // for Ask
 	registry      *registry.Registry
+	catchUp       func(context.Context) bool
 	client        *moverClient
 	dials         moveDials
 	stalls        map[uint64]*atomic.Int32 // how often each target has exceeded its time, by uid
 }
 
-func newMovePort(q *engine.Queue, r *registry.Registry, c *moverClient) *movePort {
-	p := &movePort{Queue: q, registry: r, client: c, stalls: make(map[uint64]*atomic.Int32)}
+func newMovePort(q *engine.Queue, r *registry.Registry, catchUp func(context.Context) bool, c *moverClient) *movePort {
+	p := &movePort{Queue: q, registry: r, catchUp: catchUp, client: c, stalls: make(map[uint64]*atomic.Int32)}
 	p.dials = moveDials{open: p.open, byUID: make(map[uint64]*moveDial)}
 	return p
 }
 
 // Registry implements engine.MovePort.
 func (p *movePort) Registry(f func(*control.State)) { p.registry.Read(f) }
+
+// CatchUp lets the mover drop unroutable messages.
+func (p *movePort) CatchUp(ctx context.Context) bool { return p.catchUp(ctx) }
 
 // Open implements engine.MovePort.
 func (p *movePort) Open(ctx context.Context, t engine.MoveTarget) (engine.MoveStream, *wire.Error) {

@@ -21,6 +21,7 @@ const redriveRetry = 200 * time.Millisecond
 // call its exported methods.
 type Movers struct {
 	registry *registry.Registry
+	catchUp  func(context.Context) bool // Manager.CatchUp
 	client   moverClient
 	orphans  orphans // sweeps while the movers run
 
@@ -117,7 +118,7 @@ func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.Leade
 	}()
 	ms.client.acquire()
 	defer ms.client.release()
-	port := newMovePort(q, ms.registry, &ms.client)
+	port := newMovePort(q, ms.registry, ms.catchUp, &ms.client)
 	defer port.dials.close()
 	m := q.NewMover(port)
 	defer m.Close()

@@ -61,9 +61,14 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	number("--bytes", spec.Limits.Bytes)
 	number("--max-length", p.MaxLength)
 	number("--max-length-bytes", p.MaxLengthBytes)
+	c.flag(p.MaxLengthZero, "--max-length-zero")
+	c.flag(p.MaxLengthBytesZero, "--max-length-bytes-zero")
+	c.flag(p.RejectPublish, "--reject-publish")
+	c.flag(p.RejectPublishDLX, "--reject-publish-dlx")
 	number("--group-concurrency", p.GroupConcurrency)
 	number("--group-messages", spec.Limits.GroupMessages)
 	duration("--ttl", p.TTL)
+	c.flag(p.TTLZero, "--ttl-zero")
 	duration("--ack-timeout", p.AckTimeout)
 	number("--max-attempts", p.MaxAttempts)
 	c.flag(p.SingleActiveConsumer, "--single-active-consumer")
@@ -71,8 +76,10 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	c.flag(p.DeadLetterExchange != "", "--dead-letter-exchange", p.DeadLetterExchange)
 	key, fixed := p.DeadLetterKey()
 	c.flag(fixed, "--dead-letter-routing-key", key)
+	c.flag(p.KeepUnroutable, "--keep-unroutable")
 	c.flag(spec.VirtualHost != "", "--virtual-host", spec.VirtualHost)
 	c.flag(spec.OmitDeliveryCount, "--omit-delivery-count")
+	number("--priority-levels", spec.PriorityLevels)
 	return c
 }
 

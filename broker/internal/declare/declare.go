@@ -47,8 +47,8 @@ type Options struct {
 	Count func(ctx context.Context, q *control.Queue, keep bool) (Counts, error)
 	// TemporaryQueues and TemporaryQueuesPerSecond limit each client on this node. 0 is the default.
 	TemporaryQueues, TemporaryQueuesPerSecond int
-	// DeliveryCount is the setting amqp.deliveryCount.
-	DeliveryCount string
+	// DeliveryCount and Priorities are the settings amqp.deliveryCount and amqp.priorities.
+	DeliveryCount, Priorities string
 	// AutoDelete is the setting amqp.autoDelete.
 	AutoDelete string
 	// DeleteAbandoned deletes the queue with a uid if it has DeleteOnCancel, no consumer and no unsettled message.

@@ -42,6 +42,10 @@ func (s *Scope) InspectQueue(ctx context.Context, local string) (Counts, error) 
 
 // Queue returns once a queue that matches a declare takes messages. If local is empty, it chooses a name.
 func (s *Scope) Queue(ctx context.Context, local string, r rabbitspec.Queue) (_ string, n Counts, _ error) {
+	s.Read(func(state *control.State) {
+		r.Version8 = state.ClusterVersion() < feature.RejectPublish
+		r.AllPriorities = s.Priorities == "always" || s.Priorities == "" && state.UpgradedToVersion9()
+	})
 	spec, err := r.Spec(s.Prefix)
 	if err != nil {
 		return "", n, mismatch("%v", err)

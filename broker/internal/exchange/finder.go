@@ -96,6 +96,7 @@ type destination struct {
 	uid         uint64
 	offer       wire.Evidence
 	messageMax  uint64 // 0 if only the nodes limit a body
+	zeroLimit   bool   // its maximum length or its time to live is 0
 	exclusiveTo string // the fingerprint of the node of an exclusive queue; otherwise ""
 }
 
@@ -106,6 +107,7 @@ func newDestination(s *control.State, q *control.Queue) *destination {
 		offer.Persistence = wire.Written
 	}
 	d := &destination{name: q.Metadata.Name, uid: q.Metadata.UID, offer: offer, messageMax: spec.Limits.MessageBytes}
+	d.zeroLimit = spec.Delivery.MaxLengthZero || spec.Delivery.MaxLengthBytesZero || spec.Delivery.TTLZero
 	if spec.IsExclusive() {
 		node, _ := s.Node(spec.Lifetime.Exclusive.Node) // the queue ends with its node
 		d.exclusiveTo = node.Spec.Fingerprint

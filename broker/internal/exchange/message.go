@@ -45,6 +45,16 @@ func (m *Message) check(size uint64) *wire.Error {
 	return nil
 }
 
+// ImmediateQueues returns the uids of the queues that keep the message only if a consumer takes it at once.
+func (m *Message) ImmediateQueues() (uids []uint64) {
+	for _, q := range m.queues {
+		if q.zeroLimit || m.message.TTL == time.Millisecond {
+			uids = append(uids, q.uid)
+		}
+	}
+	return uids
+}
+
 // Send sends the copies without waiting, and returns how many producers it opens for them. It keeps body.
 //
 // Send calls done once, with a result for each queue. A queue that has refused its copy because it is being deleted

@@ -31,7 +31,7 @@ type Live struct {
 	Redriven      uint64 `json:"redriven,omitempty"`      // moved from this queue by a redrive
 	Expired       uint64 `json:"expired,omitempty"`       // removed at their ttl, without a dead-letter queue
 	Exhausted     uint64 `json:"exhausted,omitempty"`     // removed after maxAttempts, without a dead-letter queue
-	Dropped       uint64 `json:"dropped,omitempty"`       // removed beyond maxLength, without a dead-letter queue
+	Dropped       uint64 `json:"dropped,omitempty"`       // removed beyond maxLength, without a dead-letter route
 	TimedOut      uint64 `json:"timedOut,omitempty"`      // deliveries that reached their ack timeout
 	Blocked       uint64 `json:"blocked,omitempty"`       // of Ready: those that wait for earlier messages of their group
 	MessageGroups int    `json:"messageGroups,omitempty"` // that have messages

@@ -50,6 +50,7 @@ type JoinAMQP struct {
 	StopWait                 *control.Duration `json:"stopWait,omitempty"`
 	DeliveryCount            string            `json:"deliveryCount,omitempty"`
 	AutoDelete               string            `json:"autoDelete,omitempty"`
+	Priorities               string            `json:"priorities,omitempty"`
 	TemporaryQueues          int               `json:"temporaryQueues,omitempty"`
 	TemporaryQueuesPerSecond int               `json:"temporaryQueuesPerSecond,omitempty"`
 }

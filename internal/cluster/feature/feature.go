@@ -70,6 +70,16 @@ const (
 	DeathOrder = 9
 	// RestoredSurplus lets a restore fill a queue beyond its maximum length.
 	RestoredSurplus = 9
+	// RejectPublish lets a queue refuse new messages at its maximum length.
+	RejectPublish = 9
+	// ZeroLimits lets a maximum length or a time to live be 0.
+	ZeroLimits = 9
+	// PriorityLevels lets a queue have fewer than all priorities.
+	PriorityLevels = 9
+	// UnroutableDrops lets a queue drop a message that is dead for its maximum length and that no binding matches.
+	UnroutableDrops = 9
+	// AcceptedArguments lets a spec name AMQP arguments that a declare may state although the queue has other values.
+	AcceptedArguments = 9
 	// PollsInSettles lets each settle of a lease name its poll, so that a receipt of other data settles nothing.
 	PollsInSettles = 9
 	// DefaultHostPattern lets a permission cover the default virtual host and no other.

@@ -61,6 +61,38 @@ var All = []Field{
 		Usage: "hold at most `N` messages of one message group", Phrase: "messages of a group %s",
 		Section: "Message groups", Label: "Most messages of a group", Blank: "unlimited",
 	},
+	{
+		Path: "delivery.maxLengthZero", Kind: Switch, Version: feature.ZeroLimits, SpecTag: 5, PolicyTag: 9,
+		Usage: "set a maximum length of 0 ready messages", Phrase: "maximum length 0",
+		Section: "Limits", Label: "Maximum length of 0",
+	},
+	{
+		Path: "delivery.maxLengthBytesZero", Kind: Switch, Version: feature.ZeroLimits, SpecTag: 6, PolicyTag: 10,
+		Usage: "set a maximum length of 0 bytes", Phrase: "maximum length 0 B",
+		Section: "Limits", Label: "Maximum size of 0",
+	},
+	{
+		Path: "delivery.ttlZero", Kind: Switch, Version: feature.ZeroLimits, SpecTag: 7, PolicyTag: 11,
+		Usage: "let a message expire unless a consumer takes it at once", Phrase: "ttl 0",
+		Section: "Delivery", Label: "Time to live of 0",
+	},
+	{
+		Path: "delivery.rejectPublish", Kind: Switch, Version: feature.RejectPublish, SpecTag: 8, PolicyTag: 12,
+		Usage: "at the maximum length, refuse new messages and drop none", Phrase: "refuses new messages at its length",
+		Section: "Limits", Label: "Refuse instead of dropping",
+	},
+	{
+		Path: "delivery.rejectPublishDlx", Kind: Switch, Version: feature.RejectPublish, SpecTag: 9, PolicyTag: 13,
+		Usage:   "likewise, and make a dead letter of each that AMQP has published",
+		Phrase:  "refuses and dead-letters new messages at its length",
+		Section: "Limits", Label: "Refuse and dead-letter instead",
+	},
+	{
+		Path: "delivery.keepUnroutable", Kind: Switch, Version: feature.UnroutableDrops, SpecTag: 10, PolicyTag: 14,
+		Usage:   "keep a message beyond the maximum length also if no binding matches its dead letter",
+		Phrase:  "keeps all unroutable dead letters",
+		Section: "Dead-letter exchange", Label: "Keep all unroutable dead letters",
+	},
 }
 
 // Name returns the last part of the path. queue.Policy has a field of that name.

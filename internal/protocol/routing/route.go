@@ -91,6 +91,26 @@ func (t *Table) WouldRoute(exchange uint64, m *Message) bool {
 	return false
 }
 
+// MatchesNothing reports whether a message gets only to exchanges in which no further binding matches it. A stopped
+// route counts as a match, and so do a target that is being deleted and an alternate exchange that does not exist.
+func (t *Table) MatchesNothing(exchange uint64, m *Message) bool {
+	if _, err := t.RouteMessage(nil, exchange, m); err != nil {
+		return false
+	}
+	seen := idSet{size: len(t.vertices.items)}
+	for pending := []uint32{t.byUID[exchange].id}; len(pending) > 0; {
+		v := t.vertices.items[pending[len(pending)-1]]
+		pending = pending[:len(pending)-1]
+		switch {
+		case v.closed || !v.Exchange || v.Alternate != "" && t.exchanges[v.Alternate] == nil:
+			return false
+		case seen.add(v.id):
+			pending = t.appendNext(pending, v, m, true)
+		}
+	}
+	return true
+}
+
 // idSet is a set of ids below size. It allocates only when it has many.
 type idSet struct {
 	size  int

@@ -54,7 +54,7 @@ const endsOf = ({ autoDelete, expires, exclusive }) => [
 ].filter(Boolean).join(", or ");
 
 /** These share a line with other fields. */
-const combined = ["delivery.maxLength", "delivery.maxLengthBytes", "limits.groupMessages"];
+const combined = ["delivery.maxLength", "delivery.maxLengthBytes", "delivery.ttlZero", "limits.groupMessages"];
 
 /** @type {(spec: QueueSpec) => [string, string][]} */
 const plainFacts = (spec) => policyFields.filter((field) => !combined.includes(field.path) && textOf(spec, field))
@@ -63,7 +63,7 @@ const plainFacts = (spec) => policyFields.filter((field) => !combined.includes(f
 /** @param {QueueSpec} spec */
 export function showPolicy(spec) {
   const { replicas, durability, compression, limits = {}, delivery = {}, deduplication = {}, lifetime } = spec;
-  const { virtualHost, omitDeliveryCount, deleteOnCancel, ignoredArguments } = spec;
+  const { virtualHost, omitDeliveryCount, deleteOnCancel, ignoredArguments, acceptedArguments, priorityLevels } = spec;
   /** @type {(value: Child, otherwise: string) => Child} */
   const or = (value, otherwise) => value || el("span.soft", otherwise);
   const bounds = [
@@ -75,6 +75,7 @@ export function showPolicy(spec) {
     delivery.maxLength && format.counted(delivery.maxLength, "message"),
     delivery.maxLengthBytes && format.bytes(delivery.maxLengthBytes),
   ].filter(Boolean).join(" or ");
+  const rejects = delivery.rejectPublish || delivery.rejectPublishDlx;
   const keys = [
     deduplication.keys && "at most " + format.count(deduplication.keys),
     deduplication.window && "for " + format.duration(deduplication.window),
@@ -83,18 +84,20 @@ export function showPolicy(spec) {
     ["Storage", `${format.counted(replicas, "replica")}, ${durability}`],
     ["Compression", or(compression, "none")],
     ["Limits", or(bounds.filter(Boolean).join(", "), "default")],
-    length ? ["Drops the oldest beyond", length] : false,
+    length ? [rejects ? "Refuses messages beyond" : "Drops the oldest beyond", length] : false,
     ...plainFacts(spec),
     ["Attempts", or(delivery.maxAttempts && "at most " + format.count(delivery.maxAttempts), "unlimited")],
     ["Backoff", or(backoff(delivery.backoff), "none")],
     ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],
-    ["Time to live", or(format.duration(delivery.ttl), "unlimited")],
+    ["Time to live", or(delivery.ttlZero ? "0" : format.duration(delivery.ttl), "unlimited")],
     delivery.deadLetterExchange ? ["Dead-letter exchange", deadLetterExchange(delivery)] :
       ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
     virtualHost ? ["AMQP virtual host", virtualHost] : false,
     omitDeliveryCount ? ["AMQP redeliveries", "without x-delivery-count"] : false,
     deleteOnCancel ? ["AMQP auto-delete", "at once after a cancel or a close"] : false,
     ignoredArguments ? ["AMQP arguments without effect", ignoredArguments] : false,
+    acceptedArguments ? ["AMQP arguments also accepted", acceptedArguments] : false,
+    priorityLevels ? ["Priorities", priorityLevels > 1 ? `up to ${priorityLevels - 1}` : "have no effect"] : false,
     ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
     ["Idempotency keys", or(keys.filter(Boolean).join(" "), "default")],
     lifetime ? ["Is deleted", endsOf(lifetime)] : false,

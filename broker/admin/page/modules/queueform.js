@@ -61,6 +61,8 @@ const sections = {
   "AMQP": [
     { path: "omitDeliveryCount", label: "Omit x-delivery-count", kind: flag, options: noOrYes },
     { path: "ignoredArguments", label: "Arguments without effect", kind: text, blank: "none" },
+    { path: "acceptedArguments", label: "Arguments also accepted", kind: text, blank: "none; such as x-expires=900" },
+    { path: "priorityLevels", label: "Priority levels", kind: count, blank: "all; 1 keeps the order of publishing" },
   ],
   "Lifetime": [
     { path: "lifetime.autoDelete", label: "Delete after the last consumer", kind: flag, options: noOrYes },
@@ -134,8 +136,9 @@ function risks(before, after) {
       `Messages older than ${now.ttl} will be deleted, because there is no dead-letter queue.`,
     removes && Boolean(now.maxAttempts) && now.maxAttempts !== was.maxAttempts &&
       `Messages that fail ${now.maxAttempts} times will be deleted, because there is no dead-letter queue.`,
-    removes && Boolean(now.maxLength && now.maxLength !== was.maxLength ||
-      now.maxLengthBytes && now.maxLengthBytes !== was.maxLengthBytes) &&
+    removes && Boolean(now.ttlZero) && !was.ttlZero &&
+      "Messages that no consumer takes at once will be deleted, because there is no dead-letter queue.",
+    removes && dropsBeyond(now) !== "" && dropsBeyond(now) !== dropsBeyond(was) &&
       "The oldest messages beyond that length will be deleted, because there is no dead-letter queue.",
     Boolean(now.groupConcurrency) !== Boolean(was.groupConcurrency) &&
       "New messages of a group can overtake those that the queue holds now.",
@@ -146,4 +149,14 @@ function risks(before, after) {
 export function editQueue(queue) {
   const form = new SpecForm(queue.spec, expandBackoff);
   openEditor({ target: new Target(queuePath(queue.metadata.name), queue), form, content: specFields(form), risks });
+}
+
+/**
+ * Returns the lengths beyond which a policy drops messages, or "" if it drops none.
+ * @param {NonNullable<QueueSpec["delivery"]>} policy
+ */
+function dropsBeyond(policy) {
+  const lengths = [policy.maxLength, policy.maxLengthBytes, policy.maxLengthZero, policy.maxLengthBytesZero];
+  if (policy.rejectPublish || policy.rejectPublishDlx || !lengths.some(Boolean)) return "";
+  return lengths.map((length) => length || 0).join();
 }

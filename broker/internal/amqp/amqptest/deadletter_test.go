@@ -108,7 +108,7 @@ func TestDeadLetterCopiesOutlastTheLeader(t *testing.T) {
 		r.Stop(r.leaderOf(h.prefix + "jobs"))
 		h.awaitTrouble("jobs", "is full")
 		spec := r.Queue(h.prefix + "full").Spec
-		spec.Limits = control.QueueLimits{}
+		spec.Delivery.MaxLength = 0
 		r.ApplyQueue(h.prefix+"full", spec)
 		h.awaitMoved("jobs", 4)
 		for _, queue := range []string{"free", "full"} {
@@ -159,7 +159,13 @@ func TestRetryLoopsReturnTheJob(t *testing.T) {
 }
 
 func TestFullRetryLoopGoesOn(t *testing.T) {
-	virtual.Test(t, func(t *testing.T) {
+	fullRetryLoop(t, "limits", true)
+	fullRetryLoop(t, "maximum length", false)
+}
+
+// fullRetryLoop runs with the queues that reject-publish gives, or with limits, which also count dead messages.
+func fullRetryLoop(t *testing.T, name string, limits bool) {
+	virtual.Run(t, name, func(t *testing.T) {
 		const limit = 4
 		h := newHost(start(t, 1))
 		for queue, arguments := range map[string]amqp091.Table{
@@ -167,6 +173,11 @@ func TestFullRetryLoopGoesOn(t *testing.T) {
 		} {
 			arguments[argExchange], arguments["x-max-length"], arguments["x-overflow"] = "", limit, "reject-publish"
 			h.declare(queue, true, arguments)
+			if spec := h.Queue(h.prefix + queue).Spec; limits {
+				spec.Limits.Messages, spec.Delivery.MaxLength, spec.Delivery.RejectPublish = limit, 0, false
+				h.ApplyQueue(h.prefix+queue, spec)
+				h.declare(queue, true, arguments)
+			}
 		}
 		p := h.publisher(h.conn)
 		for i := range 2 * limit {
@@ -185,8 +196,8 @@ func TestFullRetryLoopGoesOn(t *testing.T) {
 				h.Check(d.Ack(false))
 				done++
 			}
-			if n := h.Live(h.prefix + "work").Present(); n > limit+2 {
-				t.Fatalf("the queue holds %d messages", n)
+			if live := h.Live(h.prefix + "work"); limits && live.Present() > limit+2 || !limits && live.Ready > limit {
+				t.Fatalf("the queue holds %+v", live)
 			}
 		}
 		for i := range 2 * limit {

@@ -340,8 +340,8 @@ func TestDeclareCheck(t *testing.T) {
 			r.wantException(err, 403, want)
 		}
 		r.wantException(notDeleted, 403, "amqp.declare: check; set that to admin, or run: weida delete")
-		r.wantException(errorOf(declareDurable(r, conn, long[:120], nil)), 403,
-			"check; run: weida create queue "+long[:120]+" --omit-delivery-count")
+		r.wantException(errorOf(declareDurable(r, conn, long[:100], nil)), 403,
+			"check; run: weida create queue "+long[:100]+" --omit-delivery-count --priority-levels 1")
 		log.awaitLine(r, "weida create queue "+long)
 		reg := r.Any().Registry()
 		if len(reg.Queues) != 1 || len(reg.Exchanges) != 1 || reg.Exchanges[0].Status.Bindings != 1 {

@@ -8,6 +8,7 @@ package properties
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -183,4 +184,11 @@ func addEntry(t frame.Table, f driver.Field) frame.Table {
 	}
 	t[i].Value = frame.Array(append(items, value)...)
 	return t
+}
+
+// ExpiresAtOnce reports whether encoded headers have AMQP properties with an expiration of 0.
+func ExpiresAtOnce(encoded []byte) bool {
+	h, _ := wire.ParseHeaders(encoded) // invalid headers have no properties
+	p, _ := parse([]byte(h.Get(wire.HeaderAMQPProperties)))
+	return p.Expiration != "" && strings.Trim(p.Expiration, "0") == ""
 }

@@ -37,7 +37,7 @@ func (r *restoreRun) targetOf(s *restoreStep) restoreTarget {
 	policy := policyOf(s.spec())
 	t := restoreTarget{queue: s.queue.Name, ttl: time.Duration(policy.TTL), exact: r.version >= control.MaintenanceVersion}
 	t.longTimes = r.version >= feature.LongTimes
-	t.bounded = policy.MaxLength|policy.MaxLengthBytes != 0 && r.version >= feature.RestoredSurplus
+	t.bounded = policy.HasMaxLength() && r.version >= feature.RestoredSurplus
 	// Dead messages also wait in a queue that has lost its dead-letter queue. A queue that an operator has created without
 	// one gets them as ready.
 	t.keepsDead = policy.KeepsDeadLetters() || t.exact && !policyOf(s.queue.Spec).KeepsDeadLetters()

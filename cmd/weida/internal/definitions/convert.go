@@ -18,7 +18,7 @@ type Options struct {
 	Replicas      int    // of every queue
 	VirtualHost   string // of the entries that name none; "" is the one that the file names, or else "/"
 	SoleHost      bool   // the cluster will have only the default virtual host, so "*" covers no other
-	KeepArguments bool   // a queue's argument wins over a policy, so that its declare matches
+	KeepArguments bool   // a queue's argument wins over a policy
 }
 
 // Result is a converted file.

@@ -12,6 +12,7 @@ import (
 	"unicode/utf16"
 
 	"weida/cmd/weida/internal/manifest"
+	"weida/internal/rabbitspec"
 )
 
 func convert(t *testing.T, text string, o Options) *Result {
@@ -78,7 +79,7 @@ func TestPolicies(t *testing.T) {
 		"mirrors":        {policies: all(`"ha-mode":"all"`), want: `{} 0`, note: "ha-mode; --replicas"},
 		"lower argument": {arguments: `"x-max-length":5`, policies: all(`"max-length":9`), want: `{"maxLength":5} 0`},
 		"lower policy": {
-			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), want: `{"maxLength":2} 0`, note: "is refused",
+			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), want: `{"maxLength":2} 0`, note: "still state",
 		},
 		"kept argument": {
 			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), keep: true, want: `{"maxLength":5} 0`,
@@ -98,7 +99,7 @@ func TestPolicies(t *testing.T) {
 		},
 		"overflow of a quorum queue": {
 			arguments: isQuorum + `,"x-overflow":"drop-head"`, policies: all(`"overflow":"reject-publish","max-length":4`),
-			want: `{} 4`,
+			want: `{"maxLength":4,"rejectPublish":true} 0`,
 		},
 		"no delivery limit in the argument": {
 			arguments: isQuorum + `,"x-delivery-limit":-1`, policies: all(`"delivery-limit":4`), want: `{"maxAttempts":5} 0`,
@@ -116,6 +117,35 @@ func TestPolicies(t *testing.T) {
 			}
 			wantNotes(t, r, c.note)
 		})
+	}
+}
+
+// On RabbitMQ, a policy does not change what an application has to declare.
+func TestDeclaresMatchDespitePolicies(t *testing.T) {
+	const policy = `"max-length":2,"message-ttl":0,"delivery-limit":3,"overflow":"reject-publish"`
+	for _, arguments := range []string{
+		`"x-max-length":5,"x-message-ttl":1000,"x-delivery-limit":-1`,
+		`"x-max-length":1`,
+		`"x-max-length":5,"x-overflow":"drop-head"`,
+		`"x-max-length":5,"x-overflow":"reject-publish-dlx"`,
+		`"x-max-length":1,"x-weida-group-concurrency":1`,
+	} {
+		r := convert(t, fmt.Sprintf(`{"queues":[{"name":"jobs","durable":true,"type":"quorum","arguments":{%s}}],
+			"policies":[{"name":"p","pattern":"","definition":{%s}}]}`, arguments, policy), Options{})
+		declare := rabbitspec.Queue{Durable: true}
+		for entry := range strings.SplitSeq(strings.ReplaceAll(arguments, `"`, ""), ",") {
+			a := rabbitspec.Argument{Kind: rabbitspec.Integer}
+			a.Name, a.Text, _ = strings.Cut(entry, ":")
+			declare.Arguments = append(declare.Arguments, a)
+		}
+		have := &r.Queues[0].Spec
+		want, err := declare.Spec("")
+		if err == nil {
+			err = declare.Compare("jobs", have, &want)
+		}
+		if err != nil || !have.Delivery.TTLZero || have.Delivery.MaxLength+have.Limits.Messages > 2 {
+			t.Errorf("%s gives %+v; %v", arguments, *have, err)
+		}
 	}
 }
 

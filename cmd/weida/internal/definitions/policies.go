@@ -30,7 +30,7 @@ var foreignKeys = map[string][]string{
 
 // carriedKeys are the keys of a policy that become fields of a spec, or that ask for what every queue does.
 var carriedKeys = append([]string{
-	keyOverflow, keyDeadLetterExchange, keyDeadLetterKey, keyAlternate, "dead-letter-strategy",
+	keyOverflow, keyDeadLetterExchange, keyDeadLetterKey, keyAlternate, keyDeadLetterStrategy,
 }, limitKeys...)
 
 type compiledPolicy struct {

@@ -22,7 +22,7 @@ var limitKeys = []string{keyTTL, keyConsumerTimeout, keyExpires, keyMaxLength, k
 const (
 	dropHead         = "drop-head"
 	rejectPublish    = rabbitspec.RejectPublish
-	rejectPublishDLX = "reject-publish-dlx"
+	rejectPublishDLX = rabbitspec.RejectPublishDLX
 )
 
 // limitOf reads the value of a key. A negative delivery limit is none.
@@ -59,8 +59,8 @@ func (b *queueBuilder) overruled(key, stated, policy string) (keep bool) {
 	if b.o.KeepArguments {
 		b.remark("it keeps x-%s %s, where RabbitMQ uses a policy's %s", key, stated, policy)
 	} else {
-		b.remark("a policy changes x-%s from %s to %s, so a declare with the former is refused; change the "+
-			"application, or pass --keep-arguments", key, stated, policy)
+		b.remark("a policy changes x-%s from %s to %s; a declare may still state the former", key, stated, policy)
+		b.accepted = append(b.accepted, rabbitspec.Argument{Name: "x-" + key, Text: stated})
 	}
 	return b.o.KeepArguments
 }
@@ -102,36 +102,31 @@ func (b *queueBuilder) stateOverflow() error {
 			return one.Expected("drop-head, reject-publish or reject-publish-dlx")
 		}
 	}
-	statesLength := !firstSet(b.argument(keyMaxLength), b.argument(keyMaxLengthBytes)).IsNull()
-	if stated.Text() == rejectPublish && v.Text() == dropHead && statesLength &&
-		b.overruled(keyOverflow, rejectPublish, dropHead) {
+	if !stated.IsNull() && stated.Text() != v.Text() && b.overruled(keyOverflow, stated.Text(), v.Text()) {
 		v = stated
 	}
-	if stated.Text() == rejectPublishDLX {
-		b.remark("a declare with x-overflow %s is refused; use %s", rejectPublishDLX, rejectPublish)
+	overflow := v.Text()
+	if _, groups := b.declare.Arguments.Get(rabbitspec.GroupConcurrency); groups && overflow == rejectPublishDLX {
+		b.remark("a message that it refuses is no dead letter, because it has message groups")
+		overflow = rejectPublish
 	}
-	if v.Text() == rejectPublishDLX {
-		b.remark("a message that it refuses is no dead letter")
-	}
-	if b.omit(keyOverflow); !v.IsNull() && v.Text() != dropHead {
-		b.state(keyOverflow, rabbitspec.String, rejectPublish)
+	if b.omit(keyOverflow); !v.IsNull() {
+		b.state(keyOverflow, rabbitspec.String, overflow)
 	}
 	return nil
 }
 
-// matchStatedLengths serves an application that states a length and not the refusals that its queue has. Its declare
-// is compared with the lengths at which a queue drops messages. The queue is full before it drops.
-func (b *queueBuilder) matchStatedLengths() error {
-	if b.argument(keyOverflow).Text() == rejectPublish {
-		return nil
+// acceptStated lets the application's declare match although the policies have changed what it states.
+func (b *queueBuilder) acceptStated() {
+	// With message groups, the lengths of a queue that refuses messages are its limits.
+	if l := b.spec.Limits; l.Messages|l.Bytes != 0 && b.argument(keyOverflow).Text() != rejectPublish {
+		for _, key := range []string{keyMaxLength, keyMaxLengthBytes, keyOverflow} {
+			if v := b.argument(key); !v.IsNull() {
+				b.accepted = append(b.accepted, rabbitspec.Argument{Name: "x-" + key, Text: v.Text()})
+			}
+		}
 	}
-	b.omit(keyOverflow)
-	dropping, err := b.declare.Spec(b.in.prefix)
-	if !b.argument(keyMaxLength).IsNull() {
-		b.spec.Delivery.MaxLength = dropping.Delivery.MaxLength
+	for _, a := range b.accepted {
+		rabbitspec.Accept(&b.spec, a)
 	}
-	if !b.argument(keyMaxLengthBytes).IsNull() {
-		b.spec.Delivery.MaxLengthBytes = dropping.Delivery.MaxLengthBytes
-	}
-	return err
 }

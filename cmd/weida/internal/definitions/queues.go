@@ -25,6 +25,7 @@ const (
 	keyOverflow           = "overflow"
 	keyDeadLetterExchange = "dead-letter-exchange"
 	keyDeadLetterKey      = "dead-letter-routing-key"
+	keyDeadLetterStrategy = "dead-letter-strategy"
 	keyAlternate          = rabbitspec.AlternateExchange
 )
 
@@ -35,6 +36,7 @@ type queueBuilder struct {
 	in               *host
 	policy, operator document.Value // their definitions
 	declare          rabbitspec.Queue
+	accepted         rabbitspec.Arguments // what the application states, where a policy has another value
 	spec             control.QueueSpec
 }
 
@@ -118,6 +120,9 @@ func (b *queueBuilder) build() error {
 		b.remark("x-quorum-initial-group-size is %s, and --replicas gives it %d", shown(size.Text()), b.o.Replicas)
 	}
 	b.omit("quorum-initial-group-size")
+	if strategy := b.setting(keyDeadLetterStrategy); !strategy.IsNull() {
+		b.state(keyDeadLetterStrategy, rabbitspec.String, strategy.Text())
+	}
 	if err := cmp.Or(b.stateOverflow(), b.stateLimits(), b.stateDeadLetters()); err != nil {
 		return err
 	}
@@ -128,15 +133,16 @@ func (b *queueBuilder) build() error {
 	if b.spec.IgnoredArguments != "" {
 		b.remark("these arguments have no effect: %s", shorten(b.spec.IgnoredArguments))
 	}
-	return b.matchStatedLengths()
+	b.acceptStated()
+	return nil
 }
 
 // fitGroups keeps a queue whose message groups do not go with its other settings, which RabbitMQ does not check.
 func (b *queueBuilder) fitGroups() {
-	if p := &b.spec.Delivery; p.GroupConcurrency != 0 && !p.SingleActiveConsumer && p.MaxLength|p.MaxLengthBytes != 0 {
+	if p := &b.spec.Delivery; p.GroupConcurrency != 0 && !p.SingleActiveConsumer && p.HasMaxLength() {
 		b.remark("its length is left out, and a declare with one is refused, because a queue with message groups drops " +
 			"no messages; spec.limits refuses new ones instead")
-		p.MaxLength, p.MaxLengthBytes = 0, 0
+		p.MaxLength, p.MaxLengthBytes, p.MaxLengthZero, p.MaxLengthBytesZero = 0, 0, false, false
 	}
 	without := b.spec
 	without.Delivery.GroupConcurrency, without.Limits.GroupMessages = 0, 0

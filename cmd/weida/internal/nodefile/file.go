@@ -97,6 +97,7 @@ type AMQP struct {
 
 	DeliveryCount string `yaml:"deliveryCount,omitempty"`
 	AutoDelete    string `yaml:"autoDelete,omitempty"`
+	Priorities    string `yaml:"priorities,omitempty"`
 }
 
 // Scrub configures the background search for damage.

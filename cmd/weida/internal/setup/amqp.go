@@ -26,6 +26,6 @@ func amqpSection(n plannedNode, like status.JoinAMQP, hasHTTPS bool) (*nodefile.
 	return &nodefile.AMQP{
 		Listen: n.address.Bind(like.PortOffset), Declare: like.Declare, Plaintext: like.Plaintext, StopWait: like.StopWait,
 		DeliveryCount: like.DeliveryCount, TemporaryQueues: like.TemporaryQueues,
-		TemporaryQueuesPerSecond: like.TemporaryQueuesPerSecond, AutoDelete: like.AutoDelete,
+		TemporaryQueuesPerSecond: like.TemporaryQueuesPerSecond, AutoDelete: like.AutoDelete, Priorities: like.Priorities,
 	}, nil
 }

@@ -1,0 +1,32 @@
+package engine
+
+import (
+	"fmt"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// rejects reports whether a policy refuses new messages at a maximum length.
+func rejects(p *control.DeliveryPolicy) bool {
+	return (p.RejectPublish || p.RejectPublishDLX) && p.HasMaxLength()
+}
+
+// checkLength refuses a message before it is written, if the queue is at its maximum length and would not keep it as a
+// dead letter. The state machine checks again, and also checks the bytes.
+func (q *Queue) checkLength(f *wire.Publish) *wire.Error {
+	p := &q.spec.Load().Delivery
+	if !p.RejectPublish || p.MaxLength == 0 && !p.MaxLengthZero || f.Restored != nil {
+		return nil
+	}
+	if ready := q.Counts().Ready; ready >= p.MaxLength {
+		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("It has %d ready messages of %d", ready, p.MaxLength)}
+	}
+	return nil
+}
+
+// exceedsLength reports whether a queue with a policy refuses a mover's payload of n bytes even when it is empty.
+func exceedsLength(p *control.DeliveryPolicy, n uint64) bool {
+	refuses := p.RejectPublish || p.RejectPublishDLX && !p.KeepsDeadLetters()
+	return refuses && (p.MaxLengthBytes != 0 || p.MaxLengthBytesZero) && n > p.MaxLengthBytes
+}
