@@ -54,6 +54,8 @@ type Consumer struct {
 	token         uint64
 	delaysAccepts bool
 	exclusive     bool
+	priority      int32
+	owner         string
 	proposed      bool        // the group took the attach command
 	dropped       atomic.Bool // the group then dropped it
 }
@@ -84,6 +86,13 @@ func (c *Consumer) SetIdentity(identity [32]byte) { c.identity = identity }
 // SetExclusive asks to be the queue's only consumer. It is called before Attach.
 func (c *Consumer) SetExclusive() { c.exclusive = true }
 
+// SetPriority makes the queue prefer the consumer to those of a lower priority. It is called before Attach, and needs
+// cluster version 9.
+func (c *Consumer) SetPriority(priority int32) { c.priority = priority }
+
+// SetOwner gives the subscription a queue.Command.Owner. It is called before Attach, and needs cluster version 9.
+func (c *Consumer) SetOwner(owner string) { c.owner = owner }
+
 // Attach proposes the subscription with its first credit. The caller closes the consumer, also after an error.
 func (c *Consumer) Attach(credit uint64) error {
 	attach := queue.Command{Kind: queue.Attach, Subscription: c.subscription, Session: c.session, Limit: credit}
@@ -91,6 +100,7 @@ func (c *Consumer) Attach(credit uint64) error {
 		attach.Identity, attach.Token = c.identity, c.token
 	}
 	attach.RaisesLimits, attach.Exclusive = c.q.proposer.reached(feature.RaisedLimits), c.exclusive
+	attach.ConsumerPriority, attach.Owner = c.priority, c.owner
 	c.q.streams.addConsumer(c.session, c.stream)
 	err := c.propose(&proposal{overdue: c.overdue, dropped: func(err error) {
 		c.dropped.Store(true)

@@ -54,6 +54,12 @@ func (c *Consumer) SuspendFor(grace time.Duration) {
 	})
 }
 
+// Detach ends a suspended session whose consumer is known not to resume. It does nothing if the subscription has another
+// session by then.
+func (q *Queue) Detach(subscription string, session uint64) {
+	q.proposer.proposeCleanup(queue.Command{Kind: queue.Detach, Subscription: subscription, Session: session})
+}
+
 // WithdrawPoll ends the poll that had an identity and a token, and withdraws its leases except for those at the offsets
 // in seen. It returns once that is as durable as the queue is. The poll may have run under an earlier leader.
 func (q *Queue) WithdrawPoll(ctx context.Context, identity [32]byte, token uint64, seen []uint64) *wire.Error {

@@ -1,5 +1,7 @@
 package queue
 
+import "cmp"
+
 // AssignMax limits the assignments of one command, so that a large credit does not delay other queues. Later commands
 // assign the rest; CanAssign reports that one is needed.
 const AssignMax = 256
@@ -23,6 +25,7 @@ func (s *State) assign(out []Effect) []Effect {
 		}
 		sub := s.subs.list[i]
 		s.subs.turn = (i + 1) % len(s.subs.list)
+		s.subs.endTurn(sub)
 		s.subs.openDelivery(sub, offset, attempts+1, s.policy.AckTimeout, &s.clock)
 		out = append(out, Effect{
 			Kind: Assigned, Session: sub.session, Offset: offset, Attempt: attempts + 1, Term: m.ref.Term,
@@ -81,6 +84,9 @@ func (t *subscriptionTable) taker(single, hasFresh bool) (int, offer) {
 		}
 		return 0, offerNone
 	}
+	if t.prioritized > 0 {
+		return t.takerByPriority(hasFresh)
+	}
 	stalled := false
 	for _, part := range [...]struct{ first, end int }{{t.turn, len(t.list)}, {0, t.turn}} {
 		for i := t.spent.nextMissing(part.first); i < part.end; i = t.spent.nextMissing(i + 1) {
@@ -125,15 +131,16 @@ func (t *subscriptionTable) stalledTaker(hasFresh bool) (int, offer) {
 	return 0, offerNone
 }
 
-// singleActive returns the index of the subscription that has been attached longest, or -1. Those that were attached
-// before the first extended command have rank 0, and their sessions give the order.
+// singleActive returns the index of the subscription of the highest priority that has been attached longest, or -1.
+// Those that were attached before the first extended command have rank 0, and their sessions give the order.
 func (t *subscriptionTable) singleActive() int {
 	best := -1
 	for i, sub := range t.list {
 		if sub.session == 0 {
 			continue
 		}
-		if best < 0 || sub.rank < t.list[best].rank || sub.rank == t.list[best].rank && sub.session < t.list[best].session {
+		if best < 0 || cmp.Or(t.compareForActive(sub, t.list[best]), cmp.Compare(sub.rank, t.list[best].rank),
+			cmp.Compare(sub.session, t.list[best].session)) < 0 {
 			best = i
 		}
 	}

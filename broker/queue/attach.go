@@ -46,7 +46,9 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 	out = append(out, Effect{Kind: Attached, Session: c.Session, Delivered: sub.delivered, Limit: sub.limit})
 	out = s.detach(sub, out)
 	sub.session, sub.identity, sub.active = c.Session, c.Identity, s.clock.now
-	sub.token = c.Token
+	sub.token, sub.owner = c.Token, c.Owner
+	s.subs.setPriority(sub, c.ConsumerPriority)
+	s.subs.endTurn(sub)
 	if c.Exclusive && !IsPull(sub.id) {
 		s.subs.setRole(sub, roleExclusive)
 	}
@@ -58,6 +60,8 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 func (s *State) detach(sub *subscription, out []Effect) []Effect {
 	sub.session, sub.stalled, sub.suspended = 0, false, false
 	sub.token, sub.timeouts = 0, timeouts{}
+	sub.owner, sub.lastTurn = "", 0
+	s.subs.setPriority(sub, 0)
 	s.subs.setRole(sub, roleShared)
 	s.subs.unsettled -= uint64(sub.open.len)
 	// If all of them simply return, the smaller tree is merged into the larger.

@@ -112,6 +112,8 @@ type Command struct {
 	Codec Codec
 	// Priority, of a publish, is at most 31 below cluster version 8. Ready messages of a higher one are assigned first.
 	Priority uint8
+	// ConsumerPriority, of an Attach, ranks the subscription; see subscriptions_priority.go.
+	ConsumerPriority int32
 	// HeaderBytes, of a publish, is the length of the encoded headers at the start of the body.
 	HeaderBytes uint32
 
@@ -131,6 +133,9 @@ type Command struct {
 
 	// Error, of a settle that releases or rejects, is what the handler has reported. It has at most 256 bytes.
 	Error string
+
+	// Owner, of an Attach, names what the consumer cannot outlive; see subscriptions_owner.go. It has at most 255 bytes.
+	Owner string
 
 	Producer string   // of Register, Claim, Retire: 1 to ProducerMax bytes
 	Identity [32]byte // of Register, Claim, Retire: the owner of the producer id; of Attach and leases: the client

@@ -49,6 +49,9 @@ const (
 	tagCopiedTo     extension.Tag = 50 // of a publish
 	tagOrdersDeaths extension.Tag = 51 // of Tick
 
+	tagConsumerPriority extension.Tag = 56 // of Attach
+	tagOwner            extension.Tag = 57 // of Attach
+
 	tagAtOnce     extension.Tag = 60 // of EndUnused
 	tagImmediate  extension.Tag = 61 // of a publish
 	tagUnroutable extension.Tag = 62 // of EndDead
@@ -67,6 +70,8 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Assumed != 0:
 		return feature.AssumedTime
+	case c.ConsumerPriority != 0 || c.Owner != "":
+		return feature.PacedConsumers
 	case c.AtOnce:
 		return feature.DeleteOnCancel
 	case c.Immediate:
@@ -180,6 +185,10 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagCopiedTo, appendRising(nil, *c.CopiedTo))
 	}
 	flag(tagOrdersDeaths, c.OrdersDeaths)
+	w.Uint(tagConsumerPriority, uint64(uint32(c.ConsumerPriority)))
+	if c.Owner != "" {
+		w.Bytes(tagOwner, []byte(c.Owner))
+	}
 	flag(tagAtOnce, c.AtOnce)
 	flag(tagImmediate, c.Immediate)
 	flag(tagUnroutable, c.Unroutable)
@@ -266,6 +275,12 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagOrdersDeaths:
 			c.OrdersDeaths = value.Uint() == 1
 			valid = c.OrdersDeaths && c.Kind == Tick
+		case tagConsumerPriority:
+			c.ConsumerPriority = int32(value.uint32())
+			valid = c.ConsumerPriority != 0 && c.Kind == Attach
+		case tagOwner:
+			c.Owner = string(value.Take(uint64(len(f.Value))))
+			valid = c.Owner != "" && len(c.Owner) <= ownerMax && c.Kind == Attach
 		case tagAtOnce:
 			c.AtOnce = value.Uint() == 1
 			valid = c.AtOnce && c.Kind == EndUnused
@@ -350,6 +365,8 @@ var snapshotFields = []snapshotField{
 	{49, "the order of deaths", func(s *State, a addValue) { s.moves.deaths.write(a) }, (*Restorer).deathOrder},
 	{50, "the order of the move", func(s *State, a addValue) { s.moves.writeOrder(a) }, (*Restorer).moveOrder},
 	{51, "surplus", func(s *State, a addValue) { s.surplus.write(a) }, (*Restorer).surplus},
+	{56, "priorities of consumers", func(s *State, a addValue) { s.subs.writePriorities(a) }, (*Restorer).subPriority},
+	{57, "owners of consumers", func(s *State, a addValue) { s.subs.writeOwners(a) }, (*Restorer).owner},
 	{60, "rejected sequences", func(s *State, a addValue) { s.producers.writeRejected(a) }, (*Restorer).rejectedSeqs},
 }
 
@@ -363,6 +380,8 @@ func (s *State) fieldsVersion() uint32 {
 	switch {
 	case s.moves.deaths.kept:
 		return feature.DeathOrder
+	case slices.ContainsFunc(s.subs.list, func(sub *subscription) bool { return sub.ranked() || sub.owner != "" }):
+		return feature.PacedConsumers
 	case s.producers.hasRejected():
 		return feature.RejectPublish
 	case s.surplus != surplus{}:

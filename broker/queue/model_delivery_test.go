@@ -255,8 +255,29 @@ func (m *model) longestAttached() *modelSub {
 		return nil
 	}
 	return slices.MinFunc(attached, func(a, b *modelSub) int {
-		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.session, b.session))
+		byPriority := 0
+		switch {
+		case !m.prioritized():
+		case !a.stalled && !b.stalled:
+			byPriority = cmp.Compare(b.priority, a.priority)
+		case !a.stalled:
+			byPriority = -1
+		case !b.stalled:
+			byPriority = 1
+		}
+		return cmp.Or(byPriority, cmp.Compare(a.rank, b.rank), cmp.Compare(a.session, b.session))
 	})
+}
+
+func (m *model) prioritized() bool {
+	return slices.ContainsFunc(m.subs, func(s *modelSub) bool { return s.priority != 0 })
+}
+
+func (m *model) endTurn(s *modelSub) {
+	if m.prioritized() {
+		m.turns++
+		s.lastTurn = m.turns
+	}
 }
 
 // choose returns the next assignment: the index of a subscription, and a message.
@@ -279,8 +300,14 @@ func (m *model) choose() (sub int, offset uint64, ok bool) {
 			return s == m.longestAttached() && uint64(m.open(s.id)) == m.books().Unsettled
 		})
 	}
-	if sub, offset, ok = try(ready, func(s *modelSub) bool { return !s.stalled }); ok {
-		return sub, offset, ok
+	line := slices.Clone(m.subs)
+	slices.SortStableFunc(line, func(a, b *modelSub) int {
+		return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.lastTurn, b.lastTurn))
+	})
+	for _, next := range line {
+		if sub, offset, ok = try(ready, func(s *modelSub) bool { return !s.stalled && (s == next || !m.prioritized()) }); ok {
+			return sub, offset, ok
+		}
 	}
 	healthy := func(s *modelSub) bool { return s.session != 0 && s.limit > 0 && !s.stalled && !s.suspended }
 	if !slices.ContainsFunc(m.subs, healthy) {

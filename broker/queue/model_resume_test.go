@@ -140,6 +140,8 @@ func (b *both) attachWithToken(t *rapid.T) {
 	if sub := b.m.sub(c.Subscription); sub != nil {
 		c.Limit = sub.delivered
 	}
+	c.ConsumerPriority = rapid.SampledFrom([]int32{0, 0, 0, 5, 5, -1}).Draw(t, "priority")
+	c.Owner = rapid.SampledFrom([]string{"", "1/2/n1"}).Draw(t, "owner")
 	c.Limit += rapid.Uint64Range(0, 6).Draw(t, "credit")
 	b.apply(t, c)
 }

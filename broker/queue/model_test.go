@@ -13,6 +13,7 @@ type model struct {
 	messages map[uint64]*modelMessage
 	subs     []*modelSub
 	turn     int
+	turns    uint64 // counts those that ended while a subscription had a priority
 	counts   Counts
 
 	producers map[string]*modelProducer
@@ -63,6 +64,9 @@ type modelSub struct {
 
 	token    uint64
 	timedOut []delivery
+
+	priority int32
+	lastTurn uint64
 }
 
 type modelProducer struct {
@@ -392,12 +396,15 @@ func (m *model) attach(c Command) (out []Effect) {
 	out = append(out, m.detach(sub)...)
 	sub.session, sub.identity, sub.active = c.Session, c.Identity, m.now
 	sub.poll, sub.timeout, sub.token = c.Kind == Lease, c.Delay, c.Token
+	sub.priority = c.ConsumerPriority
+	m.endTurn(sub)
 	return out
 }
 
 func (m *model) detach(s *modelSub) (out []Effect) {
 	s.session, s.stalled, s.suspended = 0, false, false
 	s.token, s.timedOut = 0, nil
+	s.priority, s.lastTurn = 0, 0
 	for _, o := range m.offsets() {
 		if m.messages[o].sub == s.id {
 			out = append(out, m.fail(o, 0)...)
@@ -468,6 +475,7 @@ func (m *model) assign(out []Effect) []Effect {
 			to.active, holder.active = m.now, m.now
 		}
 		m.turn, msg.sub = (i+1)%len(m.subs), holder.id
+		m.endTurn(m.subs[i])
 		m.startDeadline(holder, msg, to.timeout)
 		msg.attempts++
 		msg.poll = to.token

@@ -32,11 +32,11 @@ type Restorer struct {
 	below      uint64            // present messages below the cursor
 	inSkipped  uint64            // present messages in the skipped ranges, and fresh ones in priorities
 	detailed   int               // subscriptions whose details were read
-	// nextToken and nextRole are the lowest indexes of subscriptions that may still get one.
-	nextToken, nextRole uint64
-	claims              bool // the snapshot has a list of claims
-	counted             bool // the snapshot has the number of compressed messages
-	block               extension.Reader
+	// These are the lowest indexes of subscriptions that may still get a token, a role, a priority and an owner.
+	nextToken, nextRole, nextRanked, nextOwner uint64
+	claims                                     bool // the snapshot has a list of claims
+	counted                                    bool // the snapshot has the number of compressed messages
+	block                                      extension.Reader
 
 	lastKey      keyRecord // the idempotency key that was read last
 	repeatedSlot uint64    // the last producer whose repeated sequence was read

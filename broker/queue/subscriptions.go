@@ -25,6 +25,10 @@ type subscription struct {
 	active    uint64   // the queue time of its last activity
 	identity  [32]byte // of the client that attached last
 
+	priority int32  // see subscriptions_priority.go
+	lastTurn uint64 // among those of one priority, a lower one has waited longer for a message
+	owner    string // see subscriptions_owner.go
+
 	token    uint64       // of the Attach or Lease that began its session, or 0
 	timeouts timeouts     // the latest deliveries that timed out, while it has a token
 	polls    tree[uint64] // of a lease subscription: the token of the poll by offset, if it had one
@@ -41,12 +45,13 @@ type subscriptionTable struct {
 	raised       bool      // see subscriptions_limits.go
 
 	// Derived: they are not part of a snapshot, and no output follows their order.
-	byID      map[string]*subscription
-	exclusive *subscription // the one with roleExclusive, or nil
-	spent     bitSet        // the indexes of subscriptions that are known to have used their credit
-	unsettled uint64        // open deliveries, including leases
-	polls     int           // subscriptions that are polls
-	idle      bool          // no subscription has credit; reset by the next consumer command
+	byID        map[string]*subscription
+	exclusive   *subscription // the one with roleExclusive, or nil
+	spent       bitSet        // the indexes of subscriptions that are known to have used their credit
+	unsettled   uint64        // open deliveries, including leases
+	polls       int           // subscriptions that are polls
+	prioritized int           // subscriptions whose priority is not 0
+	idle        bool          // no subscription has credit; reset by the next consumer command
 }
 
 // freeze returns a copy for a View. It cannot find a subscription by id.

@@ -72,3 +72,29 @@ func TestHighPriorities(t *testing.T) {
 		t.Errorf("the order is %s", got)
 	}
 }
+
+func TestBlockers(t *testing.T) {
+	s := timed(Policy{})
+	blockers := func(attach *Command) (owners string) {
+		reloaded(t, s).Blockers(attach, func(_ string, _ uint64, owner string) { owners += owner })
+		return owners
+	}
+	old := Command{Kind: Attach, Subscription: "old", Session: 1, Token: 7, Owner: "1/2/n1"}
+	next := Command{Kind: Attach, Subscription: "next", Session: 2, Exclusive: true}
+	s.Apply(old, nil)
+	if got := blockers(&next); got != "" {
+		t.Errorf("%s has its stream, and is a blocker", got)
+	}
+	s.Apply(Command{Kind: Suspend, Session: 2}, nil)
+	if got := blockers(&next); got != old.Owner || blockers(&old) != "" {
+		t.Errorf("the blockers are %q, and for a resume %q", got, blockers(&old))
+	}
+	s.Apply(Command{Kind: SetPolicy, Policy: &Policy{SingleActiveConsumer: true}}, nil)
+	if got := blockers(nil); got != "" {
+		t.Errorf("nobody waits for %s", got)
+	}
+	next.Exclusive = false
+	if s.Apply(next, nil); blockers(nil) != old.Owner {
+		t.Errorf("the single active consumer waits for %q", blockers(nil))
+	}
+}

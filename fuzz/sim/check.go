@@ -49,7 +49,7 @@ import (
 //	W4 removal       A message leaves only for a reason, and a dead one only by a move if there is a dead-letter queue.
 //	W5 move          A message leaves by a move only after its target has confirmed it, at no weaker evidence.
 //	W6 moved once    No queue stores a moved message twice, or one that another has stored, unless both are bound.
-//	W7 single active Only the consumer that has been attached longest gets messages, and only when no other has any.
+//	W7 single active Only the first consumer by priority and age gets messages, and only when no other has any.
 //	W8 version       No command of a cluster version is in a log before the cluster has that version.
 //	W9 priority      A message has the priority of its header, and passes no ready one that is before it in order.
 //	W10 every target A dead letter leaves only after each queue that was always bound has stored it (fanoutrun.go).

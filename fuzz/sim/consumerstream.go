@@ -7,6 +7,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -69,6 +70,9 @@ func (s *consumerStream) open() {
 	s.token = s.n.allowedToken(s.token)
 	s.engine.SetIdentity(s.client.identity)
 	s.engine.SetToken(s.token)
+	if s.n.seed%8 == 5 && s.n.controller.state.ClusterVersion() >= feature.PacedConsumers {
+		s.engine.SetPriority(int32(s.token%3) - 1)
+	}
 	if s.n.seed%4 == 3 {
 		s.engine.DelayAccepts()
 	}

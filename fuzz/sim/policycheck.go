@@ -74,6 +74,8 @@ type holder struct {
 	identity  [32]byte
 	token     uint64 // 0 if it has none; a poll keeps it for its leases
 	suspended bool
+	priority  int32
+	timedOut  bool // a delivery has timed out, so its priority may not count
 }
 
 func newModel(k *checker, l *ledger, g raftstore.GroupID) *model {
@@ -318,9 +320,16 @@ func (m *model) assigned(c *appliedCommand, t *tracked, e queue.Effect) {
 
 // checkSingleActive checks that h is the first in the line, and that nobody else has a delivery.
 func (m *model) checkSingleActive(t *tracked, h *holder) {
+	prioritized := false
+	for _, other := range m.holders {
+		prioritized = prioritized || other.session != 0 && other.priority != 0
+	}
 	for _, id := range sortedKeys(m.holders) {
 		switch other := m.holders[id]; {
 		case other == h || other.session == 0:
+		case prioritized && (h.timedOut || other.timedOut), other.priority < h.priority:
+		case other.priority > h.priority:
+			m.k.fail("W7 g%d: %v goes to session %x, and %q has a higher priority", m.g, t.m, h.session, id)
 		case other.place < h.place:
 			m.k.fail("W7 g%d: %v goes to session %x, and %q has been attached longer", m.g, t.m, h.session, id)
 		default:
@@ -398,6 +407,7 @@ func (m *model) timedOut(c *appliedCommand, t *tracked) {
 	if t.open.timedOut = true; t.holder.awaited() {
 		m.k.fail("H3 g%d: %v times out while its consumer may resume", m.g, t.m)
 	}
+	t.holder.timedOut = true
 	if m.counts.TimedOut++; m.policy.SingleActiveConsumer && !t.holder.poll {
 		t.holder.place = m.endOfLine()
 	}

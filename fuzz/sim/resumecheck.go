@@ -37,6 +37,7 @@ func (m *model) attach(c *appliedCommand, effects []queue.Effect) {
 		m.resume(c, h)
 	} else {
 		m.lose(h)
+		h.priority, h.timedOut = c.ConsumerPriority, false
 	}
 	h.session, h.poll, h.identity, h.token = c.Session, c.Kind == queue.Lease, c.Identity, c.Token
 }

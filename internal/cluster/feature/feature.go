@@ -60,6 +60,8 @@ const (
 	ClockReadings = 9
 	// AssumedTime lets a Tick say how much of its time only a wall clock has supplied.
 	AssumedTime = 9
+	// PacedConsumers lets a consumer limit the bytes that are sent ahead, and name its priority and its owner.
+	PacedConsumers = 9
 	// ParkedMoves lets a queue set a move aside whose target does not answer.
 	ParkedMoves = 9
 	// PublishInOrder lets a producer have its later messages refused after a refusal.
