@@ -93,6 +93,9 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeOpenReceive: {needs: access.Consume, frame: func(q string) wire.Frame {
 		return &wire.OpenReceive{Queue: q, Count: 5}
 	}},
+	wire.TypeOpenPaced: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenConsumer{Queue: q, Credit: 5, Notices: true, Withdraws: true, Token: 8, Window: 1 << 20}
+	}},
 	wire.TypeOpenResumable: {needs: access.Consume, frame: func(q string) wire.Frame {
 		return &wire.OpenConsumer{Queue: q, Credit: 5, Notices: true, Withdraws: true, Token: 7}
 	}},
@@ -187,6 +190,7 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeWithdrawSeen:    cannotStart(&wire.Settle{Attempt: 1, Verb: wire.Withdraw, Seen: true}),
 	wire.TypeRedelivery:      cannotStart(&wire.Redelivery{}),
 	wire.TypeDrain:           cannotStart(&wire.Drain{}),
+	wire.TypeFetch:           cannotStart(&wire.Fetch{}),
 	wire.TypeDrained:         cannotStart(&wire.Drained{}),
 }
 

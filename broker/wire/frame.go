@@ -113,6 +113,9 @@ const (
 	TypeOpenCopies     Type = 90
 	TypeCopies         Type = 91
 	TypeOfPoll         Type = 92
+
+	TypeOpenPaced Type = 93
+	TypeFetch     Type = 94
 )
 
 // Limits of a frame's fields, in bytes.
@@ -255,6 +258,8 @@ var frameTypes = [...]struct {
 	TypeOpenCopies:        {"OPEN_COPIES", func() Frame { return new(OpenCopies) }},
 	TypeCopies:            {"COPIES", func() Frame { return new(Copies) }},
 	TypeOfPoll:            {"OF_POLL", func() Frame { return new(OfPoll) }},
+	TypeOpenPaced:         {"OPEN_PACED", func() Frame { return &OpenConsumer{Notices: true, Withdraws: true, Window: 1} }},
+	TypeFetch:             {"FETCH", func() Frame { return new(Fetch) }},
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.

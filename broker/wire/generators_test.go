@@ -332,6 +332,10 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return f
 	case wire.TypeOpenCopies:
 		return &wire.OpenCopies{Queue: "demo", Group: a}
+	case wire.TypeOpenPaced:
+		return &wire.OpenConsumer{Notices: true, Withdraws: true, Window: max(a, 1), Priority: int32(b), Owner: "n1"}
+	case wire.TypeFetch:
+		return &wire.Fetch{Limit: a}
 	case wire.TypeOfPoll:
 		return &wire.OfPoll{Token: a%wire.InstanceMax + 1}
 	case wire.TypeCopies:

@@ -1,5 +1,7 @@
 package wire
 
+import "math"
+
 // OpenProducer is the first frame of a stream that publishes to one queue. With Compresses it is an
 // OPEN_COMPRESSING on the wire, otherwise with Group an OPEN_BOUND, and otherwise with Instance an OPEN_INSTANCE.
 type OpenProducer struct {
@@ -83,7 +85,7 @@ func (f *OpenProducer) decodeBound(d *dec) {
 }
 
 // OpenConsumer is the first frame of a stream that consumes from one queue. With Withdraws it is an OPEN_RESUMABLE on
-// the wire, which implies Notices, and otherwise with Notices an OPEN_NOTIFIED.
+// the wire, which implies Notices, or with a Window too an OPEN_PACED. Otherwise with Notices it is an OPEN_NOTIFIED.
 type OpenConsumer struct {
 	Queue        string
 	Subscription string
@@ -100,6 +102,12 @@ type OpenConsumer struct {
 	DelaysAccepts bool
 	// Exclusive, with Withdraws, asks to be the only consumer of the queue. It needs cluster version 8.
 	Exclusive bool
+	// Window, with Withdraws, is the stream's first Fetch.Limit. Unless it is 0, it needs cluster version 9.
+	Window uint64
+	// Priority, with a Window, makes the queue prefer this consumer to those of a lower one.
+	Priority int32
+	// Owner, with a Window, names the AMQP connection that a node's own consumer serves. It has at most HostMax bytes.
+	Owner string
 }
 
 // The flags of OPEN_RESUMABLE.
@@ -109,8 +117,11 @@ const (
 	flagExclusive
 )
 
-// Type is TypeOpenConsumer, TypeOpenNotified or TypeOpenResumable.
+// Type is TypeOpenConsumer, TypeOpenNotified, TypeOpenResumable or TypeOpenPaced.
 func (f *OpenConsumer) Type() Type {
+	if f != nil && f.Withdraws && f.Window != 0 {
+		return TypeOpenPaced
+	}
 	if f != nil && f.Withdraws {
 		return TypeOpenResumable
 	}
@@ -138,6 +149,11 @@ func (f *OpenConsumer) encode(e *enc) {
 		}
 		e.uint(flags)
 	}
+	if f.Type() == TypeOpenPaced {
+		e.uint(f.Window)
+		e.uint(uint64(uint32(f.Priority)))
+		e.text(f.Owner)
+	}
 }
 
 func (f *OpenConsumer) decode(d *dec) {
@@ -152,6 +168,14 @@ func (f *OpenConsumer) decode(d *dec) {
 		}
 		f.Decompresses, f.DelaysAccepts = flags&flagDecompresses != 0, flags&flagDelaysAccepts != 0
 		f.Exclusive = flags&flagExclusive != 0
+	}
+	if f.Type() == TypeOpenPaced {
+		window, priority := d.uint(), d.uint()
+		if f.Owner = d.text(HostMax, "owner"); window == 0 || priority > math.MaxUint32 {
+			d.fail("the window is 0, or the priority has more than 32 bits")
+			return
+		}
+		f.Window, f.Priority = window, int32(priority)
 	}
 }
 

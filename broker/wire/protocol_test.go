@@ -167,7 +167,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax, "dead": wire.IDMax,
 		"open": wire.SubscribedMax, "seen": wire.ReceiveMax, "key": wire.IdempotencyKeyMax,
 		"exchange": wire.QueueMax, "copies": wire.RoutedCopiesMax, "error": wire.SettleErrorMax,
-		"copied_to":           wire.CopiedToMax,
+		"copied_to": wire.CopiedToMax, "owner": wire.HostMax,
 		"FORWARDED_FROM from": wire.HostMax, "MESSAGE_DETAILS from": wire.HostMax, "MESSAGE_DETAILS client": wire.QueueMax,
 	}
 	for _, s := range samples {
@@ -184,7 +184,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 		switch d.number { // what the type says
 		case wire.TypeOpenNotified:
 			got["Notices"] = true
-		case wire.TypeOpenResumable:
+		case wire.TypeOpenResumable, wire.TypeOpenPaced:
 			got["Notices"], got["Withdraws"] = true, true
 		case wire.TypeOpenCompressing:
 			got["Compresses"] = true
@@ -267,6 +267,8 @@ func (v *vector) field(f field, got map[string]any) {
 		if f.encoding != "number" {
 			got[name] = wire.Code(n)
 		}
+	case "signed":
+		got[name] = int32(v.number())
 	case "number unless accepted":
 		if got["Evidence"] != wire.Accepted() {
 			got[name] = v.number()

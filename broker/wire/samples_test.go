@@ -165,6 +165,10 @@ var samples = []sample{
 	{"open copies", &wire.OpenCopies{Queue: "demo", Group: 9}},
 	{"copies", &wire.Copies{Target: 7, First: 17, Count: 5}},
 	{"of poll", &wire.OfPoll{Token: 77}},
+	{"open paced", &wire.OpenConsumer{
+		Queue: "q", Credit: 1000, Notices: true, Withdraws: true, Token: 300, Window: 1 << 20, Priority: -2, Owner: "1/7/n1",
+	}},
+	{"fetch", &wire.Fetch{Limit: 2 << 20}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)

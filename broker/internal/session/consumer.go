@@ -48,8 +48,9 @@ type consumer struct {
 	markWithdrawn   context.CancelFunc
 	readErr         error // why the client's frames ended; nil if this node ended them
 
+	window   sendWindow
 	limit    atomic.Uint64 // the client's credit limit
-	dropped  atomic.Uint64 // deliveries that timed out before they were written
+	dropped  atomic.Uint64 // deliveries that timed out or were withdrawn before they were written
 	refunded uint64        // used only by deliver; the dropped deliveries whose credit was given back
 	policy   wire.Policy   // used only by deliver; what the client was told last
 	opened   bool          // used only by deliver; the client has got SUBSCRIBED and OPENED
@@ -61,6 +62,7 @@ type consumer struct {
 	unsent    int               // guarded by mu; the open deliveries that the client cannot have seen yet
 	late      int               // guarded by mu; deliveries that timed out, and whose stale settle may still come
 	timedOut  map[attempt]bool  // guarded by mu; the deliveries whose TimedOut event deliver has not handled yet
+	returning map[attempt]int   // guarded by mu; the unanswered settles of withdrawUnsent; they count as unsent
 	charged   int               // guarded by mu; the open deliveries that the key was charged for
 	debt      deliveryDebt      // guarded by mu
 	settling  int               // guarded by mu; unanswered settles and extensions
@@ -191,6 +193,20 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 		s.awaitVersion(ctx, feature.ExclusiveConsumers) // the client may have learned of the version before this node
 		c.engine.SetExclusive()
 	}
+	if open.Type() == wire.TypeOpenPaced {
+		if s.awaitVersion(ctx, feature.PacedConsumers); s.server.o.ClusterVersion() < feature.PacedConsumers {
+			return nil, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
+				"A consumer with a window or a priority needs cluster version %d", feature.PacedConsumers)}
+		}
+		c.window.start(open.Window)
+		c.engine.SetPriority(open.Priority)
+		c.engine.SetOwner(open.Owner)
+	}
+	s.server.endBlockers(ctx, q, &queue.Command{
+		Kind: queue.Attach, Subscription: c.engine.Subscription(), Identity: s.owner, Token: open.Token,
+		Exclusive: open.Exclusive,
+	})
+	c.watchOwners()
 	return c, nil
 }
 
@@ -339,33 +355,57 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 		case <-ctx.Done():
 			return
 		}
-		buf := frames.borrow()
-		for i, e := range events {
-			giveWay(i)
-			if delay := c.chargeAhead(&e); delay > 0 || e.Kind == queue.Assigned && ctx.Err() != nil {
-				err := write(stream, buf) // the client can settle these during the delay
-				if err == nil {
-					wait.Sleep(ctx, delay)
-				}
-				if err != nil || ctx.Err() != nil {
-					c.putBack(events[i:])
-					return
-				}
-				buf = buf[:0]
-			}
-			var err error
-			if buf, err = c.eventFrame(ctx, stream, buf, e); err != nil {
-				c.putBack(events[i+1:])
-				c.queue.Log().Debug("delivery ended", "subscription", c.engine.Subscription(), "err", err)
-				return
-			}
-		}
-		if err := write(stream, buf); err != nil {
+		buf, ok := c.writeEvents(ctx, stream, frames.borrow(), events)
+		if !ok {
 			return
 		}
 		frames.giveBack(buf)
 		c.refund(ctx)
 	}
+}
+
+// writeEvents writes events with the help of buf, which it returns. It returns false if the stream is ending.
+func (c *consumer) writeEvents(ctx context.Context, stream io.Writer, buf []byte, events []queue.Effect) (
+	[]byte, bool,
+) {
+	for i := 0; i < len(events); i++ {
+		e := &events[i]
+		giveWay(i)
+		if delay := c.chargeAhead(e); delay > 0 || e.Kind == queue.Assigned && (ctx.Err() != nil || c.window.holdsBack()) {
+			err := write(stream, buf) // the client can settle these during the delay
+			if err == nil {
+				wait.Sleep(ctx, delay)
+				c.window.await(ctx)
+			}
+			if err != nil || ctx.Err() != nil {
+				c.putBack(events[i:])
+				return buf, false
+			}
+			buf = buf[:0]
+		}
+		if e.Kind == queue.Assigned && c.window.unwanted.Load() > 0 {
+			n, err := c.withdrawUnsent(ctx, events[i:])
+			if err != nil {
+				c.putBack(events[i:])
+				return buf, false
+			}
+			i += n - 1
+			continue
+		}
+		var err error
+		if c.window.paced() && e.Kind == queue.Assigned && e.Length > wire.InlineMax {
+			buf, events, err = c.writeLarge(ctx, stream, buf, events[i:])
+			i = 0
+		} else {
+			buf, err = c.eventFrame(ctx, stream, buf, *e)
+		}
+		if err != nil {
+			c.putBack(events[i+1:])
+			c.queue.Log().Debug("delivery ended", "subscription", c.engine.Subscription(), "err", err)
+			return buf, false
+		}
+	}
+	return buf, write(stream, buf) == nil
 }
 
 // putBack returns the events that deliver has taken and will not write.
@@ -405,8 +445,10 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		c.opened = true
 		return c.appendPolicy(wire.Append(c.appendSubscribed(buf, e.Kind == queue.Resumed), opened)), nil
 	case queue.Withdrawn:
+		c.window.addUnwanted(-1)
 		return wire.Append(buf, &wire.CreditWithdrawn{}), nil
 	case drained:
+		c.window.addUnwanted(-1)
 		return wire.Append(buf, &wire.Drained{Ready: e.Count}), nil
 	case queue.SubscriptionsFull:
 		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", c.queue.SubscriptionsMax())})
@@ -439,6 +481,7 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		buf = wire.Append(buf, &wire.Redelivery{Offset: e.Offset})
 	}
 	buf, err := d.append(ctx, c.appendPolicy(buf), &m)
+	c.window.sent += d.sent
 	if d.gone { // it has timed out just now
 		c.dropped.Add(1)
 	}

@@ -27,10 +27,11 @@ type delivery struct {
 	session  *session
 	queue    *engine.Queue
 	stream   io.Writer
-	peek     bool // a body that cannot be read is reported as damaged, also during its repair
-	asStored bool // the client decompresses
-	gone     bool // set by append: the message has left the queue meanwhile
-	later    bool // set by append: the body is being repaired from another replica, so try again later
+	peek     bool   // a body that cannot be read is reported as damaged, also during its repair
+	asStored bool   // the client decompresses
+	gone     bool   // set by append: the message has left the queue meanwhile
+	later    bool   // set by append: the body is being repaired from another replica, so try again later
+	sent     uint64 // raised by append: the wire.Deliver.Size of its frame
 }
 
 // giveWay lets other goroutines run before every eighth message. Otherwise a dozen consumers that catch up would each
@@ -109,6 +110,7 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 		f.Codec, f.OriginalLength = wire.Codec(m.Codec), payloadLength(m)
 	}
 	f.Body = whole
+	d.sent += f.Size()
 	buf = wire.Append(buf, f)
 	if len(buf) < deliverPiece && (len(buf) < memory.OwnBytes || !d.session.server.o.Memory.Outgoing.Tight()) {
 		return buf, nil
@@ -138,6 +140,7 @@ func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) 
 	}
 	to.CancelWrite(quic.StreamErrorCode(wire.BodyDamaged))
 	f.Large, f.Stream = true, uint64(to.StreamID())
+	d.sent += f.Size()
 	return buf[:0], write(d.stream, wire.Append(buf, f))
 }
 
@@ -155,6 +158,7 @@ func (d *delivery) streamed(ctx context.Context, buf []byte, f *wire.Deliver, bo
 	// A client that has left reads no more, so unblock the writes below.
 	defer context.AfterFunc(ctx, func() { to.CancelWrite(0) })()
 	f.Large, f.Stream = true, uint64(to.StreamID())
+	d.sent += f.Size()
 	if err := write(d.stream, wire.Append(nil, f)); err != nil {
 		to.CancelWrite(0)
 		return err

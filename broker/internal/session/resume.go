@@ -82,6 +82,7 @@ func (c *consumer) close(ctx context.Context, end *wire.Error) {
 			grace += endpoint.ClientIdleMax
 		}
 		c.engine.SuspendFor(grace)
+		c.watchOwners()
 		return
 	}
 	c.engine.CloseUnseen(c.unwritten(ctx, end))

@@ -22,8 +22,8 @@ import (
 	"weida/internal/host/memory"
 )
 
-// Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies and Memory are
-// required.
+// Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies, Memory and
+// OwnerGone are required.
 type Options struct {
 	Log        *slog.Logger
 	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
@@ -48,6 +48,8 @@ type Options struct {
 	InlineBodies func() uint64
 	// Memory bounds the messages that the node holds for all connections.
 	Memory memory.Budget
+	// OwnerGone reports whether the wire.OpenConsumer.Owner of a consumer is known to have ended. It may ask other nodes.
+	OwnerGone func(ctx context.Context, owner string) bool
 }
 
 // Server serves a node's client connections. Its methods may be called from any goroutine.
@@ -55,6 +57,7 @@ type Server struct {
 	o        Options
 	locator  locator
 	counters counters
+	owners   ownerWatches
 	logins   *access.Logins      // set by Start
 	channels *channel.Budget     // the channels of all connections beyond ChannelsMin each
 	windows  *channel.Budget     // the bytes of their windows beyond wire.ChannelWindowMin each

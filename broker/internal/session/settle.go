@@ -64,15 +64,22 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 	case *wire.WithdrawCredit:
 		if c.withdraws && !c.withdrawing.Swap(true) {
 			q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit, Cancels: true})
+			c.window.addUnwanted(1)
 			return true
 		}
 	case *wire.Drain:
 		if c.withdraws && !c.withdrawing.Load() {
 			c.drains.Add(1)
 			c.limit.Store(0)
+			c.window.addUnwanted(1)
 			q.granted = 0
 			q.noops += int(extendCost / noopCost)
 			q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit})
+			return true
+		}
+	case *wire.Fetch:
+		if q.noops++; c.window.paced() {
+			c.window.raise(f.Limit)
 			return true
 		}
 	case *wire.Credit:
@@ -234,6 +241,9 @@ func (c *consumer) admitSettle(wait bool) (admitted, stale bool) {
 
 // Settled implements engine.ConsumerStream.
 func (c *consumer) Settled(f wire.Settled) {
+	if c.returned(&f) {
+		return
+	}
 	c.out.add(&f)
 	c.mu.Lock()
 	c.settling--
