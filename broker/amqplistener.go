@@ -147,6 +147,12 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 	n.cluster.Replicas.OnExclusiveLost(n.amqp.ExclusiveLost)
 }
 
+// amqpOwnerGone reports whether the AMQP connection that a consumer has named as its owner is known to have ended.
+func (n *Node) amqpOwnerGone(ctx context.Context, text string) bool {
+	owner, valid := amqp.ParseOwner(text)
+	return valid && n.ops.OwnerState(ctx, owner) == amqp.OwnerGone
+}
+
 func (n *Node) clusterID() (id string) {
 	n.cluster.Registry.Read(func(s *control.State) { id = s.Cluster().ID })
 	return id
@@ -201,6 +207,7 @@ func amqpLimits() []LimitRow {
 			"AMQP messages without an outcome, of a connection", size(amqp.ConnectionUnansweredBytesMax),
 			"the connection is not read",
 		},
+		{"replies that wait for a consumer of direct reply-to", size(amqp.WaitingRepliesMax), "further ones are refused"},
 		{"messages fetched ahead for an AMQP connection", size(amqp.ConnectionPrefetchMax), "they stay in their queues"},
 		{
 			"time for which an AMQP client may stop in a message while others wait for memory",

@@ -55,6 +55,13 @@ func TestAMQPInAMixedCluster(t *testing.T) {
 				channel().ExchangeDeclare("inner", "direct", true, false, true, false, nil),
 			}
 		}
+		withPriority := func() error {
+			_, err := channel().Consume("jobs", "", false, false, false, false, amqp091.Table{"x-priority": 5})
+			return err
+		}
+		if err := withPriority(); err == nil || !strings.Contains(err.Error(), "version 9") {
+			t.Errorf("a consumer with a priority: %v", err)
+		}
 		for i, err := range needVersion8() {
 			if err == nil || !strings.Contains(err.Error(), "version 8") {
 				t.Errorf("request %d: %v", i, err)
@@ -79,5 +86,6 @@ func TestAMQPInAMixedCluster(t *testing.T) {
 		for _, err := range needVersion8() {
 			c.Check(err)
 		}
+		c.Check(withPriority())
 	})
 }

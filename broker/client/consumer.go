@@ -39,6 +39,9 @@ type ConsumerOptions struct {
 	// Exclusive makes this the queue's only consumer. It is refused with wire.InExclusiveUse while there is another one,
 	// and so are others until it ends or withdraws. It needs cluster version 8.
 	Exclusive bool
+	// Priority makes the queue prefer this consumer to those of a lower one, as long as it has credit. It may be negative.
+	// It also chooses the single active consumer. Unless it is 0, it needs cluster version 9.
+	Priority int32
 }
 
 const (
@@ -72,6 +75,8 @@ type Consumer struct {
 	cautious bool                   // Patience was not set
 	token    uint64                 // with which it resumes its subscription; 0 if it does not reconnect
 	gate     memory.Gate[*Delivery] // counts ready; nil unless the consumer is a node's own
+	owner    string                 // see wire.OpenConsumer
+	window   uint64                 // of each stream, at its start; 0 if the streams are not paced
 
 	mu      sync.Mutex
 	changed *sync.Cond // on mu
@@ -142,11 +147,22 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 		}
 	}
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
-	k.gate = memory.GateOf[*Delivery](ctx)
+	k.gate, k.owner = memory.GateOf[*Delivery](ctx), transport.OwnerOf(ctx)
+	if k.gate != nil {
+		k.allowed, k.window = k.gate.FirstCredit(), k.gate.Window()
+	}
+	if o.Priority != 0 && k.window == 0 {
+		if err := c.requireVersion(ctx, queue, feature.PacedConsumers, o.Patience); err != nil {
+			return nil, err
+		}
+		k.window = wire.InstanceMax
+	}
 	if o.Patience > 0 {
 		k.token = newInstance()
 	}
-	first, err := c.begin(ctx, queue, opening, k.opening())
+	open := k.opening()
+	open.Credit = k.allowed
+	first, err := c.begin(ctx, queue, opening, open)
 	if err != nil {
 		return nil, err
 	}
@@ -161,6 +177,7 @@ func (k *Consumer) opening() *wire.OpenConsumer {
 	return &wire.OpenConsumer{
 		Queue: k.queue, Subscription: k.o.Subscription, Notices: true, Withdraws: true, Token: k.token,
 		Decompresses: true, DelaysAccepts: k.o.DelayAccepts, Exclusive: k.o.Exclusive,
+		Window: k.window, Priority: k.o.Priority, Owner: k.owner,
 	}
 }
 
@@ -219,6 +236,7 @@ func (k *Consumer) takeLocked() *Delivery {
 		k.ready = nil
 	}
 	a := d.stream
+	k.fetchBeyondLocked(d)
 	strict := k.strictLocked() // d's credit is then renewed later
 	if strict {
 		k.grantLocked(a, 0)
@@ -369,6 +387,7 @@ func (k *Consumer) dropReadyLocked() {
 
 // drop gives up a delivery of ready.
 func (k *Consumer) drop(d *Delivery) {
+	k.fetchBeyondLocked(d)
 	d.discard()
 	if k.gate != nil {
 		k.gate.Drop(d)

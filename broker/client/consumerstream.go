@@ -28,6 +28,7 @@ type consumerStream struct {
 	over      bool   // reading has ended
 	writing   bool   // the writer runs, or has ended the stream or failed
 	manual    manualCredit
+	fetch     fetchWindow
 	seen      *wire.Redelivery // the notice for the next delivery, or nil
 }
 
@@ -36,7 +37,7 @@ type consumerStream struct {
 func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 	delivered := o.answer.Delivered
 	a := &consumerStream{opened: o, received: delivered, taken: delivered, granted: max(o.answer.Limit, delivered)}
-	a.manual.asked = a.granted
+	a.manual.asked, a.fetch = a.granted, fetchWindow{limit: k.window, size: k.window}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var inHand uint64
@@ -219,7 +220,7 @@ func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
 	if err != nil {
 		return err
 	}
-	d.consumer, d.stream = k, a
+	d.consumer, d.stream, d.size = k, a, f.Size()
 	if d.large != nil {
 		d.verified.resume = func(n int64, cause error) *largeBody { return k.continueBody(d, n, cause) }
 	}

@@ -49,6 +49,7 @@ type Delivery struct {
 	// guarded by Consumer.mu
 	epoch    uint64    // Consumer.epoch when it arrived
 	verb     wire.Verb // of its last settle; 0 before the first
+	size     uint64    // see wire.Deliver.Size; 0 once the stream's window has moved beyond it
 	timedOut bool      // while it waited in Consumer.ready
 	extended time.Time // the deadline that the last Extend asked for
 }

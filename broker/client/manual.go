@@ -78,6 +78,7 @@ func (k *Consumer) drainLocked(a *consumerStream) {
 // refuseLocked withdraws a delivery that the application has not taken.
 func (k *Consumer) refuseLocked(a *consumerStream, d *Delivery) {
 	a.taken++
+	k.fetchBeyondLocked(d)
 	d.discard()
 	k.withdrawOneLocked(d.wireID())
 }

@@ -130,6 +130,9 @@ func (l *link) openResumable(ctx context.Context, first wire.Frame, older func()
 
 // openConsumer opens a consumer's stream, with the newest first frame that the node knows.
 func (l *link) openConsumer(ctx context.Context, open wire.OpenConsumer) (*opened, error) {
+	if open.Type() == wire.TypeOpenPaced {
+		return l.openNewer(ctx, &open)
+	}
 	if open.DelaysAccepts {
 		if o, err := l.open(ctx, &open); !hasCode(err, wire.Malformed) {
 			return o, err

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/internal/protocol/routing"
 )
 
 // Action is something that a principal does with a queue. No action implies another.
@@ -68,9 +69,11 @@ func (p Principal) SeesStatus() bool { return p.IsAdmin() || p.Role == RoleViewe
 // SeesConsumersOf reports whether the principal may know the consumers of a queue that are not its own.
 func (p Principal) SeesConsumersOf(queue string) bool { return p.SeesStatus() || p.May(Admin, queue) }
 
-// May reports whether the principal may do the action with a queue of that name, whether or not the queue exists.
+// May reports whether the principal may do the action with a queue of that name, whether or not the queue exists. No
+// client's permissions cover a node's queue for replies.
 func (p Principal) May(a Action, queue string) bool {
-	return p.IsAdmin() || p.Role == endpoint.RoleClient && p.Permissions.allow(a, queue)
+	return p.IsAdmin() || p.Role == endpoint.RoleClient && p.Permissions.allow(a, queue) &&
+		(p.Key == ExchangeKey || !routing.IsReplyQueue(queue))
 }
 
 // MayExchange is May for an exchange. Publish sends messages through it, Consume binds targets to it, and Admin creates

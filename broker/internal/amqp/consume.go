@@ -3,6 +3,7 @@ package amqp
 import (
 	"context"
 	"crypto/rand"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,7 @@ import (
 	"weida/internal/host/memory"
 )
 
-// This file has basic.consume, basic.cancel and basic.qos.
+// This file has basic.consume and basic.cancel.
 
 // connectionConsuming is what a connection has for its consumers.
 type connectionConsuming struct {
@@ -39,34 +40,14 @@ type consuming struct {
 	requester     *replyConsumer  // changed under conn.turn too
 	unacked       unackedList
 	lastTag       uint64
-	prefetch      uint64        // of each consumer; 0 is no limit
-	sharedLimit   uint64        // of all consumers together; 0 is no limit
-	sharedOpen    uint64        // the open deliveries that count against sharedLimit
+	qos           consumerQos
+	shared        sharedQos
 	freed         chan struct{} // nil, or closed when a delivery ends or a limit changes
 }
 
-func (con *consuming) basicQos(m *frame.BasicQos) error {
-	if m.PrefetchSize != 0 {
-		return frame.ConnectionError(frame.NotImplemented, "prefetch-size is not supported; set only a prefetch count")
-	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	if m.Global {
-		con.sharedLimit = uint64(m.PrefetchCount)
-	} else {
-		con.prefetch = uint64(m.PrefetchCount)
-	}
-	con.send(&frame.BasicQosOk{})
-	for _, s := range con.subscriptions {
-		s.allowed = 0 // so that it may fall
-		con.grantLocked(s)
-	}
-	con.notifyLocked()
-	return nil
-}
-
 func (con *consuming) basicConsume(m *frame.BasicConsume) error {
-	if err := checkConsume(m); err != nil {
+	priority, err := consumerPriority(m)
+	if err != nil {
 		return err
 	}
 	tag := m.ConsumerTag
@@ -81,13 +62,13 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 			return err
 		}
 	}
-	s, err := con.openConsumer(m)
+	s, err := con.openConsumer(m, priority)
 	if err != nil {
 		return err
 	}
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	s.tag, s.noAck, s.exclusive, s.listed = tag, m.NoAck, m.Exclusive, true
+	s.tag, s.exclusive, s.listed = tag, m.Exclusive, true
 	s.idle = make(chan struct{})
 	con.subscriptions = append(con.subscriptions, s)
 	if !m.NoWait {
@@ -98,6 +79,12 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	}
 	s.holds++ // for deliverAll
 	con.conn.countConsumers(1)
+	if !s.noAck {
+		con.dropQosChangeLocked()
+	}
+	if s.burst.possible && !s.burst.expected {
+		con.reviewBurstLaterLocked(s)
+	}
 	con.grantLocked(s)
 	go con.deliverAll(s)
 	return nil
@@ -108,27 +95,25 @@ func (c *connection) countConsumers(n int64) {
 	c.server.consumers.Add(n)
 }
 
-// checkConsume refuses the arguments that have an effect in RabbitMQ and would have none here.
-func checkConsume(m *frame.BasicConsume) error {
-	for _, f := range m.Arguments {
-		var reason string
-		switch n, isNumber := f.Value.Int(); {
-		case f.Name == "x-priority" && (!isNumber || n != 0):
-			reason = "consumers have no priorities, and take turns"
-		case f.Name == "x-stream-offset":
-			reason = "there are no streams"
-		case f.Name == "x-consumer-timeout":
-			reason = "declare the queue with it"
-		default:
-			continue
-		}
-		return mismatch("the consumer argument '%s' is not supported: %s", f.Name, reason)
+// consumerPriority returns the argument x-priority. It refuses the arguments that have an effect in RabbitMQ and would
+// have none here.
+func consumerPriority(m *frame.BasicConsume) (int32, error) {
+	if _, stated := m.Arguments.Get("x-stream-offset"); stated {
+		return 0, mismatch("the consumer argument 'x-stream-offset' is not supported: there are no streams")
 	}
-	return nil
+	v, stated := m.Arguments.Get("x-priority")
+	if !stated {
+		return 0, nil
+	}
+	n, isNumber := v.Int()
+	if !isNumber {
+		return 0, mismatch("the consumer argument 'x-priority' is %.40v; it must be an integer", v)
+	}
+	return int32(min(max(n, math.MinInt32), math.MaxInt32)), nil
 }
 
 // openConsumer opens the subscription for a basic.consume.
-func (con *consuming) openConsumer(m *frame.BasicConsume) (*subscription, error) {
+func (con *consuming) openConsumer(m *frame.BasicConsume, priority int32) (*subscription, error) {
 	if m.Queue == replyToName {
 		return con.subscribeToOwnReplies()
 	}
@@ -142,14 +127,16 @@ func (con *consuming) openConsumer(m *frame.BasicConsume) (*subscription, error)
 		return nil, frame.ChannelError(frame.AccessRefused, "an exclusive consumer of the shared queue '%s' needs cluster "+
 			"version %d", q.Metadata.Name, feature.ExclusiveConsumers)
 	}
+	if priority != 0 && !con.conn.server.o.AwaitVersion(con.ctx, feature.PacedConsumers) {
+		return nil, mismatch("the consumer argument 'x-priority' needs cluster version %d", feature.PacedConsumers)
+	}
 	if err := con.conn.checkExclusiveUse(&q, m.Exclusive); err != nil {
 		return nil, err
 	}
-	s, err := con.subscribe(&q, client.ConsumerOptions{Exclusive: exclusive})
-	if err == nil && con.expectsBurst(s, &q) {
-		s.size = smallCost
-	}
-	return s, err
+	s := con.newSubscription(&q)
+	s.noAck = m.NoAck
+	con.setFirstCredit(s, &q)
+	return s, con.subscribe(s, client.ConsumerOptions{Exclusive: exclusive, Priority: priority})
 }
 
 // checkExclusiveUse refuses a consumer that would share an exclusive queue with an exclusive consumer.
@@ -221,12 +208,14 @@ func (con *consuming) deliverAll(s *subscription) {
 func (con *consuming) deliver(s *subscription, d *client.Delivery) {
 	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: s.noAck, limited: !s.noAck}
 	if !con.admit(s, d, o.cost) {
-		con.conn.outgoing.Release(o.cost)
-		con.settleOne(context.Background(), d, (*client.Delivery).Withdraw)
+		con.turnAway(o)
 		return
 	}
 	if !con.awaitSocket(o) {
 		return
+	}
+	if d.Length > wholeBodyMax { // the next delivery waits for this body
+		con.noteBehind(s, d)
 	}
 	con.sendDelivery(o, func(e envelope) frame.Method {
 		return &frame.BasicDeliver{
@@ -274,7 +263,7 @@ func (con *consuming) describeConsumers() (list []status.AMQPConsumer) {
 		}
 		k := status.AMQPConsumer{Channel: con.number(), Tag: s.tag, Queue: s.queue, NoAck: s.noAck}
 		if !s.noAck {
-			k.Prefetch, k.Unacked = int(con.limitLocked()), int(s.open)
+			k.Prefetch, k.Unacked = int(lowerLimit(con.limitLocked(s), con.shared.limit)), int(s.open)
 		}
 		list = append(list, k)
 	}

@@ -6,11 +6,13 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 )
 
 // A consumer's credit in its queue is the lower of two numbers: its ended deliveries plus the prefetch count, and its
 // sent deliveries plus a window. The window bounds what a client that does not read keeps from other consumers.
+// burst.go widens it for a consumer that keeps up.
 const (
 	windowMin, windowMax = 4, 256
 	// windowBytes is the size that the messages of a window should have together, if there is memory for that.
@@ -25,32 +27,53 @@ const (
 
 // credit counts the deliveries of one subscription.
 type credit struct {
-	taken   uint64 // from the queue, including one that waits for admit
-	ended   uint64 // settled or given back
-	open    uint64 // admitted and not ended
-	allowed uint64 // the total that the queue was told last
-	size    int64  // an estimate of the next messages' cost, in bytes, which follows a rise at once
+	limit      uint64 // its prefetch count; 0 is no limit
+	passedOver bool   // see sharedQos
+	taken      uint64 // from the queue, including one that waits for admit
+	ended      uint64 // settled or given back
+	open       uint64 // admitted and not ended
+	allowed    uint64 // the total that the queue was told last
+	size       int64  // an estimate of the next messages' cost, in bytes, which follows a rise at once
+}
+
+// windowBytes returns how many bytes to fetch ahead for one of the connection's consumers.
+func (c *connection) windowBytes() int64 {
+	return min(
+		windowBytes, c.outgoing.Room(), ConnectionPrefetchMax/max(c.consumers.Load(), 1),
+		c.server.o.Memory.Part(memory.PoolDivisor)/max(c.server.consumers.Load(), 1))
 }
 
 // window returns how many messages of a cost to fetch ahead for one of the connection's consumers.
 func (c *connection) window(cost int64) uint64 {
-	bytes := min(
-		windowBytes, c.outgoing.Room(), ConnectionPrefetchMax/max(c.consumers.Load(), 1),
-		c.server.o.Memory.Part(memory.PoolDivisor)/max(c.server.consumers.Load(), 1))
+	bytes := c.windowBytes()
 	if bytes < windowBytes {
 		return uint64(min(max(bytes/cost, 1), windowMax))
 	}
 	return uint64(min(max(bytes/cost, windowMin), windowMax))
 }
 
+// setFirstCredit decides the credit with which a consumer opens, so that it has that before basic.consume-ok.
+func (con *consuming) setFirstCredit(s *subscription, q *control.Queue) {
+	s.burst.possible = con.conn.server.declarer.Reached(feature.PacedConsumers)
+	s.burst.costly = q.Spec.Delivery.MaxAttempts > 0 || q.Spec.Delivery.AckTimeout > 0
+	con.deliveryMu.Lock()
+	s.limit = con.qos.count
+	con.deliveryMu.Unlock()
+	if con.expectsBurst(s, q) {
+		s.size, s.burst.expected = smallCost, s.burst.possible
+	}
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	if !con.conn.draining.Load() || s.private {
+		con.raiseLocked(s)
+	}
+}
+
 // expectsBurst reports whether a new consumer begins with the largest window. A message with a time to live of 0
 // expires unless credit waits for it, so a consumer of an empty queue does. A backlog may be of large messages, and is
 // shared out in smaller parts.
 func (con *consuming) expectsBurst(s *subscription, q *control.Queue) bool {
-	con.deliveryMu.Lock()
-	limit := con.limitLocked()
-	con.deliveryMu.Unlock()
-	if s.prefetch.urgent || limit > 0 && limit <= windowFirst {
+	if s.prefetch.urgent || !s.noAck && s.limit > 0 && s.limit <= windowFirst {
 		return s.prefetch.urgent
 	}
 	ctx, cancel := context.WithTimeout(con.ctx, emptyCheckTimeout)
@@ -59,38 +82,57 @@ func (con *consuming) expectsBurst(s *subscription, q *control.Queue) bool {
 	return counts.Ready == 0
 }
 
-// limitLocked returns the most open deliveries that one consumer with acks may have, or 0 without a limit.
-func (con *consuming) limitLocked() uint64 {
-	if con.prefetch == 0 || con.sharedLimit == 0 {
-		return max(con.prefetch, con.sharedLimit)
-	}
-	return min(con.prefetch, con.sharedLimit)
-}
-
 // grantLocked raises a consumer's credit as far as the limits allow.
 func (con *consuming) grantLocked(s *subscription) {
-	if !s.listed || s.ctx.Err() != nil || s.prefetch.pauses.Load() > 0 {
-		return
-	}
-	window := con.conn.window(s.size)
-	total := s.taken + window
-	if s.noAck { // its deliveries end when they are written
-		total = s.ended + window
-	} else if limit := con.limitLocked(); limit > 0 {
-		total = min(total, s.ended+limit)
-	}
-	if total > s.allowed {
-		if s.taken == 0 && s.size == smallCost && total > windowFirst {
-			s.prefetch.unsized.Store(true)
-		}
-		s.allowed = total
-		s.consumer.Allow(total)
+	if s.mayGetCredit() && con.raiseLocked(s) {
+		s.consumer.Allow(s.allowed)
 	}
 }
 
-// admit waits until the prefetch counts allow one more open delivery of a consumer, and counts it. The credit cannot
-// ensure that, because each consumer has credit for the whole of a shared limit. It returns false if the consumer
-// halts.
+// regrantLocked is grantLocked after a limit has changed, so the credit may also fall.
+func (con *consuming) regrantLocked(s *subscription) {
+	if s.mayGetCredit() {
+		s.allowed = 0
+		con.raiseLocked(s)
+		s.consumer.Allow(s.allowed)
+	}
+}
+
+func (s *subscription) mayGetCredit() bool {
+	return s.listed && s.ctx.Err() == nil && s.prefetch.pauses.Load() == 0
+}
+
+// raiseLocked raises s.allowed as far as the limits allow, and reports whether it has risen.
+func (con *consuming) raiseLocked(s *subscription) bool {
+	limit := con.limitLocked(s)
+	window := s.burstWindow(lowerLimit(limit, con.shared.limit))
+	bursts := window > 0
+	if !bursts {
+		window = con.conn.window(s.size)
+	}
+	total := s.ended + window // deliveries without acks end when they are written
+	if !s.noAck {
+		total = s.taken + window
+		if limit > 0 {
+			total = min(total, s.ended+limit)
+		}
+		if con.shared.limit > 0 {
+			total = min(total, s.ended+s.open+con.shared.roomFor(s))
+		}
+	}
+	if total <= s.allowed {
+		return false
+	}
+	if !bursts && s.taken == 0 && s.size == smallCost && total > windowFirst {
+		s.prefetch.unsized.Store(true)
+	}
+	s.allowed = total
+	return true
+}
+
+// admit counts one more open delivery of a consumer if the prefetch counts allow that. The credit cannot ensure it,
+// because a count may fall, and each consumer has credit for all that is free of a shared one. So admit waits briefly
+// for a shared count. If it returns false, the consumer is paused until turnAway.
 func (con *consuming) admit(s *subscription, d *client.Delivery, cost int64) bool {
 	if cost > smallCost && s.prefetch.isUrgent(d) {
 		cost = smallCost
@@ -99,19 +141,40 @@ func (con *consuming) admit(s *subscription, d *client.Delivery, cost int64) boo
 	defer con.deliveryMu.Unlock()
 	s.taken++
 	s.size = max(cost, s.size/2)
-	below := func(open, limit uint64) bool { return limit == 0 || open < limit }
-	if !con.awaitLocked(s.ctx, func() bool {
-		return s.noAck || below(s.open, con.prefetch) && below(con.sharedOpen, con.sharedLimit)
-	}) {
+	if s.ctx.Err() != nil || !s.noAck && !con.takePlaceLocked(s) {
+		s.prefetch.pauses.Add(1)
+		if s.ctx.Err() == nil {
+			s.consumer.Allow(s.taken) // first, so that no later message overtakes this one
+		}
 		return false
 	}
 	s.open++
 	s.holds++
-	if !s.noAck {
-		con.sharedOpen++
-	}
 	con.grantLocked(s)
 	return true
+}
+
+// takePlaceLocked counts a delivery against the shared prefetch count, if both counts have a place for it.
+func (con *consuming) takePlaceLocked(s *subscription) bool {
+	if con.shared.full() && !con.awaitSharedLocked(s) {
+		return false
+	}
+	if limit := con.limitLocked(s); limit > 0 && s.open >= limit {
+		return false
+	}
+	con.countSharedLocked(s)
+	return true
+}
+
+// turnAway returns a delivery that admit has refused to its queue.
+func (con *consuming) turnAway(o openDelivery) {
+	con.conn.outgoing.Release(o.cost)
+	con.settleOne(context.Background(), o.delivery, (*client.Delivery).Withdraw)
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	o.from.ended++
+	o.from.prefetch.pauses.Add(-1)
+	con.regrantLocked(o.from)
 }
 
 // endDeliveries stops counting deliveries whose settles have been sent. Credit must not precede a settle, or a message
@@ -124,8 +187,13 @@ func (con *consuming) endDeliveries(list ...openDelivery) {
 		o.from.ended++
 		o.from.unflushed = o.from.unflushed || !o.noAck
 		if o.limited {
-			con.sharedOpen--
+			con.shared.open--
+			con.shared.changes++
+			con.shared.stuck = false
 		}
+	}
+	if con.shared.limit > 0 {
+		con.grantSharedLocked()
 	}
 	for _, o := range list {
 		con.grantLocked(o.from)

@@ -31,6 +31,7 @@ func (ch *channel) dispatch(m frame.Method) error {
 	if err := ch.awaitEarlier(ch.ctx); err != nil || ch.ctx.Err() != nil {
 		return err
 	}
+	defer ch.consuming.postponeQos(m)
 	return ch.dispatchSynchronous(m)
 }
 

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,20 @@ const (
 )
 
 func (c *connection) owner() control.Exclusive { return c.server.o.Exclusive(c.id) }
+
+// ownerFormat is the text of a connection as the owner of its consumers: the incarnation, the number and the node.
+const ownerFormat = "%d/%d/%s"
+
+func (c *connection) ownerText() string {
+	owner := c.owner()
+	return fmt.Sprintf(ownerFormat, owner.Incarnation, owner.Connection, owner.Node)
+}
+
+// ParseOwner returns the connection that a consumer has named as its owner.
+func ParseOwner(text string) (owner control.Exclusive, valid bool) {
+	_, err := fmt.Sscanf(text, ownerFormat, &owner.Incarnation, &owner.Connection, &owner.Node)
+	return owner, err == nil
+}
 
 // liveConnections returns the ids of the connections that have not begun to close.
 func (s *Server) liveConnections() map[uint64]bool {

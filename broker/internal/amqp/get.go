@@ -61,7 +61,8 @@ func (con *consuming) holdPuller(q *control.Queue) (s *subscription, reused bool
 	if closing := con.find(func(s *subscription) bool { return isPuller(s) && s.holds == 0 }); closing != nil {
 		awaitBriefly(con.ctx, closing.closed)
 	}
-	if s, err = con.subscribe(q, client.ConsumerOptions{Subscription: wire.PullSubscription}); err != nil {
+	s = con.newSubscription(q)
+	if err = con.subscribe(s, client.ConsumerOptions{Subscription: wire.PullSubscription}); err != nil {
 		return nil, false, err
 	}
 	con.deliveryMu.Lock()

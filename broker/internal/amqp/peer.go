@@ -10,7 +10,7 @@ import (
 // capabilities are the extensions of the protocol that the server has.
 var capabilities = []string{
 	"authentication_failure_close", "basic.nack", "connection.blocked", "consumer_cancel_notify",
-	"direct_reply_to", "exchange_exchange_bindings", "per_consumer_qos", "publisher_confirms",
+	"consumer_priorities", "direct_reply_to", "exchange_exchange_bindings", "per_consumer_qos", "publisher_confirms",
 }
 
 // properties returns what the server says about itself in connection.start.

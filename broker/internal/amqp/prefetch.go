@@ -78,6 +78,17 @@ func (p *prefetch) Keep(d *client.Delivery) bool {
 	return false
 }
 
+// FirstCredit implements memory.Gate.
+func (p *prefetch) FirstCredit() uint64 { return p.s.allowed }
+
+// Window implements memory.Gate. A delivery may cost twice its size.
+func (p *prefetch) Window() uint64 {
+	if !p.s.burst.possible {
+		return 0
+	}
+	return uint64(max(p.ch.conn.windowBytes()/2, 1))
+}
+
 // Drop implements memory.Gate.
 func (p *prefetch) Drop(d *client.Delivery) { p.ch.conn.outgoing.Release(costOf(d)) }
 
@@ -125,6 +136,7 @@ func (p *prefetch) resume(cost int64) {
 func (con *consuming) awaitSocket(o openDelivery) bool {
 	c, s := con.conn, o.from
 	for !c.out.hasRoom() {
+		con.noteBehind(s, o.delivery)
 		writes := c.out.completedWrites()
 		ctx, cancel := context.WithTimeout(s.ctx, giveBackAfter)
 		err := c.out.awaitRoom(ctx)

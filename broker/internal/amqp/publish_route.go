@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strconv"
 
@@ -92,7 +93,11 @@ func internalExchange(name string) error {
 func (pub *publishing) routeToQueues(p *publication, keys exchange.Keys, m *client.Message) error {
 	queues := make([]string, 0, 1)
 	for _, key := range slices.Concat([]string{keys.First}, keys.Further) {
-		queue, err := pub.queueOfKey(key, m, p.method.Mandatory)
+		queue, err := pub.queueOfKey(key, m, p)
+		if errors.Is(err, errRequesterFull) {
+			p.routed, p.refused = nil, errRequesterFull
+			return nil
+		}
 		if err != nil {
 			return err
 		}
@@ -113,7 +118,7 @@ func (pub *publishing) routeToQueues(p *publication, keys exchange.Keys, m *clie
 
 // queueOfKey returns the queue that a routing key names in the default exchange, or "" if it names none. A reply
 // address needs no permission, and adds its requester to the message's headers.
-func (pub *publishing) queueOfKey(key string, m *client.Message, mandatory bool) (string, error) {
+func (pub *publishing) queueOfKey(key string, m *client.Message, p *publication) (string, error) {
 	to, isAddress := parseReplyAddress(key)
 	switch queue := pub.conn.prefix + key; {
 	case key == "":
@@ -131,10 +136,8 @@ func (pub *publishing) queueOfKey(key string, m *client.Message, mandatory bool)
 		return "", mismatch("a message can go to only one address of direct reply-to")
 	}
 	m.Headers = m.Headers.With(properties.HeaderRequester, strconv.FormatUint(to.requester, 10))
-	if mandatory {
-		if waits, err := pub.conn.server.requesterWaits(pub.ctx, to); !waits && err == nil {
-			return "", nil
-		}
+	if admitted, err := pub.conn.server.admitReply(pub.ctx, to, len(p.body), p.method.Mandatory); !admitted {
+		return "", err
 	}
 	return to.queue, nil
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"io"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -22,16 +22,14 @@ import (
 // All replies to the requesters on one node go through one queue, so a confirm says that a reply is stored. The node
 // creates the queue for its first requester, consumes it, and hands each reply to the connection that it is for.
 
-const (
-	// replyRetry is how long a reply waits in the queue when its requester does not read.
-	replyRetry = 250 * time.Millisecond
-	// replyMemoryWait is how long a large reply waits for its turn at the node's memory before that.
-	replyMemoryWait = time.Millisecond
-)
+// replyMemoryWait is how long a large reply waits for its turn at the node's memory, before it waits in the queue.
+const replyMemoryWait = time.Millisecond
 
 // replyQueue is the node's queue for direct reply-to. The zero value has none yet.
 type replyQueue struct {
 	opening slowlock.Mutex
+	waiting atomic.Int64 // the replies in the waitingReplies of all requesters
+	sent    sentReplies
 
 	mu         sync.Mutex
 	id         string                    // guarded by mu; the end of the queue's name, or "" while there is no queue
@@ -45,6 +43,13 @@ func (r *replyQueue) isLive(number uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return number == r.owner || r.requesters[number] != nil
+}
+
+// requester returns the requester with a number, or nil.
+func (r *replyQueue) requester(number uint64) *replyConsumer {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.requesters[number]
 }
 
 // addRequester gives a consumer its address, and passes it replies from then on.
@@ -129,7 +134,7 @@ func (s *Server) consumeReplies(ctx context.Context, id string, uid, owner uint6
 		var failure error
 		for d, err := range consumer.Deliveries(s.ctx) {
 			if failure = err; err == nil {
-				s.passReply(d)
+				s.passReply(own, d)
 			}
 		}
 		for _, k := range s.replies.reset("", 0, 0) {
@@ -140,29 +145,17 @@ func (s *Server) consumeReplies(ctx context.Context, id string, uid, owner uint6
 	return nil
 }
 
-// passReply never waits for a requester. A reply that cannot be sent now stays in the queue for replyRetry.
-func (s *Server) passReply(d *client.Delivery) {
+// passReply never waits for a requester. A reply that cannot be sent now stays in the queue, which own can read.
+func (s *Server) passReply(own *client.Client, d *client.Delivery) {
 	number, _ := strconv.ParseUint(d.Headers.Get(properties.HeaderRequester), 10, 64) // no requester has the number 0
-	s.replies.mu.Lock()
-	k := s.replies.requesters[number]
-	s.replies.mu.Unlock()
-	// If a settle fails, the consumer has ended.
-	switch cost := d.Length + costOf(d); {
+	switch k := s.replies.requester(number); {
 	case k == nil || d.Length > BodyMax:
 		s.counters.unroutableDropped.Add(1)
-	case !k.takeMemory(s.ctx, cost):
-		_ = d.ReleaseAfter(s.ctx, replyRetry)
+	case k.waiting.size() > 0 || !k.takeMemory(replyCost(d)) || k.deliver(d, replyCost(d)) != nil:
+		k.keepWaiting(own, d)
 		return
-	default:
-		body := make([]byte, d.Length)
-		if _, err := io.ReadFull(d.Body(), body); err != nil {
-			k.of.conn.outgoing.Release(cost)
-			_ = d.ReleaseAfter(s.ctx, replyRetry)
-			return
-		}
-		k.deliver(d, body, cost)
 	}
-	_ = d.Accept(s.ctx)
+	_ = d.Accept(s.ctx) // if that fails, the consumer has ended
 }
 
 // deleteReplyQueue is called when the last connection has ended.

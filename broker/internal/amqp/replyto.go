@@ -5,10 +5,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"io"
 	"strings"
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
 	"weida/internal/cluster/feature"
@@ -30,7 +32,10 @@ const (
 type replyConsumer struct {
 	of      *consuming
 	tag     string
-	address string
+	ctx     context.Context // ends with the consumer
+	cancel  context.CancelFunc
+	waiting waitingReplies
+	address string // "" while the client is a viewer
 	number  uint64 // see requesterOf
 }
 
@@ -64,7 +69,26 @@ func (con *consuming) replyAddress() (string, error) {
 	if con.replyTo == "" {
 		return "", mismatch("a message with reply-to %s needs a consumer of that name on its channel", replyToName)
 	}
+	if con.replyTo == replyToName {
+		err := con.giveAddress(con.requester)
+		return con.replyTo, err
+	}
 	return con.replyTo, nil
+}
+
+// giveAddress sets con.replyTo. A viewer can send no request, so it gets no address and causes no queue.
+func (con *consuming) giveAddress(k *replyConsumer) error {
+	if con.conn.principal().Role == access.RoleViewer {
+		con.replyTo = replyToName
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(con.ctx, declare.Timeout)
+	defer cancel()
+	err := con.conn.server.addRequester(ctx, k)
+	if err == nil {
+		con.replyTo = k.address
+	}
+	return err
 }
 
 // consumeReplies serves a basic.consume of replyToName. It returns false if the consumer needs a queue of its own.
@@ -79,15 +103,15 @@ func (con *consuming) consumeReplies(m *frame.BasicConsume, tag string) (served 
 	case s.declarer.MayChange || !s.o.AwaitVersion(con.ctx, feature.SharedReplyQueues):
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(con.ctx, declare.Timeout)
-	defer cancel()
 	k := &replyConsumer{of: con, tag: tag}
-	if err := s.addRequester(ctx, k); err != nil {
+	k.ctx, k.cancel = context.WithCancel(con.ctx)
+	if err := con.giveAddress(k); err != nil {
+		k.cancel()
 		return true, err
 	}
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	con.requester, con.replyTo = k, k.address
+	con.requester = k
 	return true, con.reply(m.NoWait, &frame.BasicConsumeOk{ConsumerTag: tag})
 }
 
@@ -95,26 +119,35 @@ func (con *consuming) consumeReplies(m *frame.BasicConsume, tag string) (served 
 func (con *consuming) cancelReplies() {
 	if k := con.requester; k != nil {
 		con.conn.server.replies.remove(k)
+		k.cancel()
 		con.deliveryMu.Lock()
 		defer con.deliveryMu.Unlock()
 		con.requester, con.replyTo = nil, ""
 	}
 }
 
+// replyCost returns the bytes that a reply counts until it is written.
+func replyCost(d *client.Delivery) int64 { return d.Length + costOf(d) }
+
 // takeMemory counts a reply, unless the client does not read or the node has no memory for it now.
-func (k *replyConsumer) takeMemory(ctx context.Context, cost int64) bool {
-	held := k.of.conn.outgoing
-	if held.Held() >= stalledPrefetchMax && !k.of.conn.out.hasRoom() {
+func (k *replyConsumer) takeMemory(cost int64) bool {
+	c := k.of.conn
+	if (c.outgoing.Held() >= stalledPrefetchMax || c.server.o.Memory.Outgoing.Tight()) && !c.out.hasRoom() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, replyMemoryWait)
+	ctx, cancel := context.WithTimeout(k.ctx, replyMemoryWait)
 	defer cancel()
-	return held.Take(ctx, cost, 0) == nil
+	return c.outgoing.Take(ctx, cost, 0) == nil
 }
 
-// deliver sends a reply for which takeMemory has counted cost. It drops the reply if the consumer has ended.
-func (k *replyConsumer) deliver(d *client.Delivery, body []byte, cost int64) {
-	c := k.of.conn
+// deliver sends a reply for which cost is counted. It drops and counts the reply if the consumer has ended. The error is
+// that of the body.
+func (k *replyConsumer) deliver(d *client.Delivery, cost int64) error {
+	c, body := k.of.conn, make([]byte, d.Length)
+	if _, err := io.ReadFull(d.Body(), body); err != nil {
+		c.outgoing.Release(cost)
+		return err
+	}
 	m := content{properties: c.appendProperties(nil, d, nil), body: body}
 	m.written = func(error) { c.outgoing.Release(cost) }
 	k.of.deliveryMu.Lock()
@@ -124,36 +157,44 @@ func (k *replyConsumer) deliver(d *client.Delivery, body []byte, cost int64) {
 		k.of.lastTag++
 	} else {
 		m.written(nil)
+		c.server.counters.unroutableDropped.Add(1)
 	}
+	return nil
 }
 
 // checkRequester answers the declare of replyToName or of an address, which creates nothing. It tells a responder
 // whether the requester still waits.
 func (s *Server) checkRequester(ctx context.Context, name string) error {
 	if to, isAddress := parseReplyAddress(name); isAddress {
-		if waits, err := s.requesterWaits(ctx, to); !waits {
+		if state, err := s.requesterState(ctx, to); state == OwnerGone || err != nil {
 			return cmp.Or[error](err, frame.ChannelError(frame.NotFound, "the reply address has no consumer"))
 		}
 	}
 	return nil
 }
 
-// requesterWaits reports whether the consumer of an address is still there.
-func (s *Server) requesterWaits(ctx context.Context, to replyTarget) (bool, error) {
+// requesterState returns what has become of the consumer of an address.
+func (s *Server) requesterState(ctx context.Context, to replyTarget) (OwnerState, error) {
 	var q control.Queue
 	found, err := s.declarer.Exists(ctx, func(state *control.State) (ok bool) {
 		q, ok = state.Queue(to.queue)
 		return ok
 	})
+	if err != nil {
+		return OwnerUnknown, err
+	}
 	if !found || declare.IsDeleting(&q) {
-		return false, err
+		return OwnerGone, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, declare.CountTimeout)
 	defer cancel()
 	if owner := q.Spec.Lifetime.Exclusive; to.requester != 0 {
 		owner.Connection = to.requester
-		return s.o.Owner(ctx, owner) != OwnerGone, nil
+		return s.o.Owner(ctx, owner), nil
 	}
 	counts, _ := s.declarer.Count(ctx, &q, false) // the consumer is on the queue's node, so it is gone with that
-	return counts.Consumers > 0, nil
+	if counts.Consumers == 0 {
+		return OwnerGone, nil
+	}
+	return OwnerConnected, nil
 }

@@ -43,8 +43,9 @@ func (con *consuming) subscribeToOwnReplies() (*subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := con.subscribe(&q, client.ConsumerOptions{})
-	if err == nil {
+	s := con.newSubscription(&q)
+	s.noAck = true
+	if err = con.subscribe(s, client.ConsumerOptions{}); err == nil {
 		s.replies, con.replyTo = true, replyAddressPrefix+secret+"."+prefix
 	}
 	return s, err

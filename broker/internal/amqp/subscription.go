@@ -55,36 +55,40 @@ type subscription struct {
 	unflushed bool          // it has settles that awaitSettles has not waited for
 	streaming chan struct{} // nil, or closed when the last large body is written
 	credit
+	burst burst
 
 	priorityLevels uint64 // of the queue
 }
 
-// subscribe opens a subscription that has one hold. The options may ask for pulls or for exclusive use.
-func (con *consuming) subscribe(q *control.Queue, o client.ConsumerOptions) (*subscription, error) {
-	ctx, cancel := context.WithTimeout(con.ctx, subscribeTimeout)
-	defer cancel()
-	name := q.Metadata.Name
+// newSubscription returns a subscription that has one hold, and is not open yet.
+func (con *consuming) newSubscription(q *control.Queue) *subscription {
 	s := &subscription{
-		queue: name, uid: q.Metadata.UID, private: q.Spec.IsExclusive(), closed: make(chan struct{}), holds: 1,
+		queue: q.Metadata.Name, uid: q.Metadata.UID, private: q.Spec.IsExclusive(), closed: make(chan struct{}), holds: 1,
 		credit: credit{size: windowBytes / windowFirst},
 	}
 	s.deleteOnCancel = q.Spec.DeleteOnCancel
 	s.priorityLevels = q.Spec.PriorityLevels
 	policy := &q.Spec.Delivery
 	expires := policy.TTLZero || policy.TTL > 0 && time.Duration(policy.TTL) <= urgentTTL
-	s.prefetch = prefetch{
-		ch: con, s: s, pulls: o.Subscription == wire.PullSubscription,
-		urgent: expires || policy.HasMaxLength(),
-	}
-	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
-	ctx = transport.WithOrigin(ctx, con.conn.remoteAddr())
-	var err error
-	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), name, o)
-	if err != nil {
-		return nil, con.queueError(name, err)
-	}
+	s.prefetch = prefetch{ch: con, s: s, urgent: expires || policy.HasMaxLength()}
 	s.ctx, s.halt = context.WithCancel(con.ctx)
-	return s, nil
+	return s
+}
+
+// subscribe opens a subscription. The options may ask for pulls, a priority or exclusive use.
+func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error {
+	ctx, cancel := context.WithTimeout(con.ctx, subscribeTimeout)
+	defer cancel()
+	s.prefetch.pulls = o.Subscription == wire.PullSubscription
+	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
+	ctx = transport.WithOwner(transport.WithOrigin(ctx, con.conn.remoteAddr()), con.conn.ownerText())
+	var err error
+	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), s.queue, o)
+	if err != nil {
+		s.halt()
+		return con.queueError(s.queue, err)
+	}
+	return nil
 }
 
 // queueError returns the exception for a subscription that could not be opened, or has ended.

@@ -23,6 +23,7 @@ const (
 	OwnerUnknown   OwnerState = iota // its node does not answer, and a majority has not given that node up yet
 	OwnerConnected                   // it is open
 	OwnerGone                        // it has ended, or a majority cannot reach its node
+	OwnerFull                        // it is a consumer of direct reply-to for which too many replies wait
 )
 
 const (
@@ -40,6 +41,8 @@ func (s *Server) OwnerState(owner control.Exclusive) OwnerState {
 	case s == nil:
 		return OwnerUnknown
 	case owner != s.o.Exclusive(owner.Connection):
+	case s.replies.isFull(owner.Connection, s.waitingRepliesMax()):
+		return OwnerFull
 	case s.replies.isLive(owner.Connection) || s.liveConnections()[owner.Connection]:
 		return OwnerConnected
 	}
@@ -66,7 +69,7 @@ func (c *connection) awaitUnlocked(ctx context.Context, q *control.Queue) error 
 			if err == nil || errors.Is(err, declare.ErrOvertaken) || declare.IsLasting(err) {
 				return cmp.Or(err, declare.ErrOvertaken)
 			}
-		case OwnerUnknown:
+		case OwnerUnknown, OwnerFull:
 		}
 		if s.awaitDeletion(ctx, q.Metadata.UID) {
 			return declare.ErrOvertaken

@@ -10,6 +10,10 @@ type Gate[D any] interface {
 	Keep(D) bool
 	// Drop releases the memory of a delivery that was kept and that nobody will take.
 	Drop(D)
+	// FirstCredit returns the total of deliveries that the consumer allows when it opens.
+	FirstCredit() uint64
+	// Window returns how many bytes the queue's leader may send ahead now. It is always or never 0, which is no limit.
+	Window() uint64
 }
 
 type gateKey struct{}

@@ -95,14 +95,14 @@ func TestGlobalPrefetchIsShared(t *testing.T) {
 		r.Check(ch.Qos(2, 0, true))
 		r.expect(r.subscribe(ch, first), false, 0, 1)
 		deliveries := r.subscribe(ch, second)
-		r.awaitCounts(second, 1, 2)
-		if d := r.take(ch, second, false, 2); d.DeliveryTag != 3 {
+		r.awaitCounts(second, 3, 0)
+		if d := r.take(ch, second, false, 0); d.DeliveryTag != 3 {
 			t.Fatalf("%d deliveries have exceeded the limit", d.DeliveryTag-3)
 		}
 		r.Check(ch.Ack(1, false))
-		r.expect(deliveries, false, 0)
+		r.expect(deliveries, false, 1)
 		r.Check(ch.Cancel(second, false))
-		r.take(ch, second, false, 1) // it was held back, so it has used no attempt
+		r.take(ch, second, false, 2)
 	})
 }
 
@@ -245,7 +245,8 @@ func TestConsumeRefusals(t *testing.T) {
 		}
 		r.Check(consume(false, true, nil))
 		r.wantException(consume(true, false, nil), amqp091.AccessRefused, "exclusive use")
-		r.wantException(consume(false, false, amqp091.Table{"x-priority": 5}), amqp091.PreconditionFailed, "no priorities")
+		r.wantException(consume(false, false, amqp091.Table{"x-priority": "5"}), amqp091.PreconditionFailed, "an integer")
+		r.Check(consume(false, false, amqp091.Table{"x-priority": int64(1 << 40), "x-consumer-timeout": 100}))
 		r.Check(consume(false, false, amqp091.Table{"x-priority": 0, "x-cancel-on-ha-failover": true, "own": "1"}))
 		raw := r.openRaw(0, frame.ConnectionTuneOk{})
 		raw.write(methodFrames(1, &frame.BasicQos{PrefetchSize: 4096}))

@@ -1,0 +1,133 @@
+package amqp
+
+import (
+	"time"
+
+	"weida/broker/internal/amqp/frame"
+)
+
+// In RabbitMQ, a basic.qos without global applies only to later consumers. Celery sends it to change its running ones,
+// if the server has another name. To serve both, a count that a basic.consume follows at once is for that and later
+// consumers. Any other count is for the running ones too. Until that is known, they have the lower of the two counts.
+
+const (
+	// qosWait is how soon a basic.consume must follow a basic.qos, or a declare or bind after it.
+	qosWait = 200 * time.Millisecond
+	// qosWaitMax limits that wait in all.
+	qosWaitMax = 2 * time.Second
+)
+
+// consumerQos is a channel's prefetch count for each consumer.
+type consumerQos struct {
+	count   uint64     // of the next consumer; 0 is no limit
+	change  *qosChange // nil unless count may yet apply to the running consumers
+	adjusts bool       // a count has been applied to running consumers
+}
+
+// qosChange is the wait for a basic.consume. Its fields are guarded by connection.turn.
+type qosChange struct{ due, latest time.Time }
+
+// lowerLimit returns the stricter of two limits, of which 0 is none.
+func lowerLimit(a, b uint64) uint64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// limitLocked returns a consumer's own prefetch count.
+func (con *consuming) limitLocked(s *subscription) uint64 {
+	if con.qos.change != nil {
+		return lowerLimit(s.limit, con.qos.count)
+	}
+	return s.limit
+}
+
+func (con *consuming) basicQos(m *frame.BasicQos) error {
+	if m.PrefetchSize != 0 {
+		return frame.ConnectionError(frame.NotImplemented, "prefetch-size is not supported; set only a prefetch count")
+	}
+	running := con.find(func(s *subscription) bool { return s.listed && !s.noAck }) != nil
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	if m.Global {
+		con.shared.limit, con.shared.stuck = uint64(m.PrefetchCount), false
+		con.shared.changes++
+	} else {
+		con.setCountLocked(uint64(m.PrefetchCount), running)
+	}
+	con.send(&frame.BasicQosOk{})
+	con.applyLimitsLocked()
+	return nil
+}
+
+// setCountLocked handles a basic.qos without global. Celery raises the count for each task that it holds back, and
+// gets the next ones only then. So on a channel that is known to do that, a small step does not wait.
+func (con *consuming) setCountLocked(count uint64, running bool) {
+	q := &con.qos
+	small := count <= 2*q.count && q.count <= 2*count
+	q.count = count
+	switch {
+	case !running || q.change != nil:
+	case q.adjusts && small:
+		con.adjustLocked()
+	default:
+		change := &qosChange{due: time.Now().Add(qosWait), latest: time.Now().Add(qosWaitMax)}
+		q.change = change
+		time.AfterFunc(qosWait, func() { con.endQosWait(change) })
+	}
+}
+
+// postponeQos is called after each synchronous method. A declare or a bind may prepare a basic.consume.
+func (con *consuming) postponeQos(m frame.Method) {
+	switch m.(type) {
+	case *frame.QueueDeclare, *frame.QueueBind, *frame.ExchangeDeclare:
+		con.deliveryMu.Lock()
+		defer con.deliveryMu.Unlock()
+		if change := con.qos.change; change != nil {
+			change.due = time.Now().Add(min(qosWait, time.Until(change.latest)))
+		}
+	}
+}
+
+// endQosWait applies the count to the running consumers, unless a basic.consume has come.
+func (con *consuming) endQosWait(change *qosChange) {
+	con.conn.turn.Lock() // the basic.consume may be under way
+	defer con.conn.turn.Unlock()
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	switch left := time.Until(change.due); {
+	case con.qos.change != change:
+	case left > 0:
+		time.AfterFunc(left, func() { con.endQosWait(change) })
+	default:
+		con.qos.change, con.qos.adjusts = nil, true
+		con.adjustLocked()
+		con.applyLimitsLocked()
+	}
+}
+
+func (con *consuming) adjustLocked() {
+	for _, s := range con.subscriptions {
+		s.limit = con.qos.count
+	}
+}
+
+// dropQosChangeLocked leaves the running consumers their counts, because a new consumer has taken the channel's.
+func (con *consuming) dropQosChangeLocked() {
+	if con.qos.change != nil {
+		con.qos.change = nil
+		con.applyLimitsLocked()
+	}
+}
+
+// applyLimitsLocked adapts the credit of the consumers with acks to their prefetch counts.
+func (con *consuming) applyLimitsLocked() {
+	for _, s := range con.subscriptions {
+		if !s.noAck {
+			con.regrantLocked(s)
+		}
+	}
+	con.watchSharedLocked()
+	con.notifyLocked()
+}

@@ -1,0 +1,16 @@
+package transport
+
+import "context"
+
+type ownerKey struct{}
+
+// WithOwner returns the context with which a node opens a consumer that has a wire.OpenConsumer.Owner.
+func WithOwner(ctx context.Context, owner string) context.Context {
+	return context.WithValue(ctx, ownerKey{}, owner)
+}
+
+// OwnerOf returns the argument of WithOwner, or "".
+func OwnerOf(ctx context.Context) string {
+	owner, _ := ctx.Value(ownerKey{}).(string)
+	return owner
+}
