@@ -3,6 +3,7 @@ package broker_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -87,5 +88,18 @@ func TestAMQPInAMixedCluster(t *testing.T) {
 			c.Check(err)
 		}
 		c.Check(withPriority())
+
+		// An upgraded cluster keeps a global prefetch count beside a later one for each consumer.
+		ch = channel()
+		c.Check(ch.Qos(1, 0, true))
+		c.Check(ch.Qos(5, 0, false))
+		for range 2 {
+			c.Check(ch.Publish("", "own", false, false, amqp091.Publishing{}))
+		}
+		_, err = ch.Consume("own", "", false, false, false, false, nil)
+		c.Check(err)
+		if time.Sleep(5 * time.Second); c.Live("own").Unsettled != 1 {
+			t.Errorf("the counts are %+v", c.Live("own"))
+		}
 	})
 }

@@ -54,8 +54,8 @@ func (c *Consumer) SuspendFor(grace time.Duration) {
 	})
 }
 
-// Detach ends a suspended session whose consumer is known not to resume. It does nothing if the subscription has another
-// session by then.
+// Detach ends a suspended session whose consumer is known not to resume. It does nothing if the subscription has
+// another session by then.
 func (q *Queue) Detach(subscription string, session uint64) {
 	q.proposer.proposeCleanup(queue.Command{Kind: queue.Detach, Subscription: subscription, Session: session})
 }

@@ -258,8 +258,9 @@ var frameTypes = [...]struct {
 	TypeOpenCopies:        {"OPEN_COPIES", func() Frame { return new(OpenCopies) }},
 	TypeCopies:            {"COPIES", func() Frame { return new(Copies) }},
 	TypeOfPoll:            {"OF_POLL", func() Frame { return new(OfPoll) }},
-	TypeOpenPaced:         {"OPEN_PACED", func() Frame { return &OpenConsumer{Notices: true, Withdraws: true, Window: 1} }},
-	TypeFetch:             {"FETCH", func() Frame { return new(Fetch) }},
+
+	TypeOpenPaced: {"OPEN_PACED", func() Frame { return &OpenConsumer{Notices: true, Withdraws: true, Window: 1} }},
+	TypeFetch:     {"FETCH", func() Frame { return new(Fetch) }},
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.

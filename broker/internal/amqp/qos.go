@@ -3,7 +3,9 @@ package amqp
 import (
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
+	"weida/internal/cluster/feature"
 )
 
 // In RabbitMQ, a basic.qos without global applies only to later consumers. Celery sends it to change its running ones,
@@ -48,17 +50,30 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 		return frame.ConnectionError(frame.NotImplemented, "prefetch-size is not supported; set only a prefetch count")
 	}
 	running := con.find(func(s *subscription) bool { return s.listed && !s.noAck }) != nil
+	keepsShared := con.conn.server.keepsSharedQos()
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	if m.Global {
-		con.shared.limit, con.shared.stuck = uint64(m.PrefetchCount), false
-		con.shared.changes++
-	} else {
-		con.setCountLocked(uint64(m.PrefetchCount), running)
+	switch count := uint64(m.PrefetchCount); {
+	case m.Global:
+		con.shared.setLimit(count)
+	case keepsShared || con.shared.limit == 0:
+		con.setCountLocked(count, running)
+	default:
+		con.setCountLocked(count, running)
+		con.shared.setLimit(0)
 	}
 	con.send(&frame.BasicQosOk{})
 	con.applyLimitsLocked()
 	return nil
+}
+
+// keepsSharedQos reports whether a basic.qos without global leaves the global count in force. In RabbitMQ it does not,
+// but programs on a cluster of an earlier release may rely on both counts.
+func (s *Server) keepsSharedQos() (keeps bool) {
+	s.declarer.Read(func(state *control.State) {
+		keeps = state.ClusterVersion() < feature.PacedConsumers || state.UpgradedToVersion9()
+	})
+	return keeps
 }
 
 // setCountLocked handles a basic.qos without global. Celery raises the count for each task that it holds back, and

@@ -21,6 +21,11 @@ type sharedQos struct {
 	watching   bool   // reviewShared is scheduled
 }
 
+func (q *sharedQos) setLimit(limit uint64) {
+	q.limit, q.stuck = limit, false
+	q.changes++
+}
+
 func (q *sharedQos) full() bool { return q.limit > 0 && q.open >= q.limit }
 
 // roomFor returns the free places that a consumer may have credit for.

@@ -140,8 +140,8 @@ func (k *replyConsumer) takeMemory(cost int64) bool {
 	return c.outgoing.Take(ctx, cost, 0) == nil
 }
 
-// deliver sends a reply for which cost is counted. It drops and counts the reply if the consumer has ended. The error is
-// that of the body.
+// deliver sends a reply for which cost is counted. It drops and counts the reply if the consumer has ended. The error
+// is that of the body.
 func (k *replyConsumer) deliver(d *client.Delivery, cost int64) error {
 	c, body := k.of.conn, make([]byte, d.Length)
 	if _, err := io.ReadFull(d.Body(), body); err != nil {

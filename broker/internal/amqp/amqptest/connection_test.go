@@ -32,7 +32,7 @@ func TestServerProperties(t *testing.T) {
 		conn := start(t, 1).connect(0)
 		offered, _ := conn.Properties["capabilities"].(amqp091.Table)
 		if conn.Properties["product"] != "weida" || offered["publisher_confirms"] != true ||
-			offered["consumer_priorities"] != nil {
+			offered["consumer_priorities"] != true {
 			t.Errorf("the properties are %v", conn.Properties)
 		}
 	})

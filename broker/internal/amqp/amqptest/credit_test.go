@@ -144,6 +144,20 @@ func TestQosBeforeAConsumeLeavesRunningConsumers(t *testing.T) {
 	})
 }
 
+func TestCountForEachConsumerEndsTheGlobalOne(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		first, second, ch := r.backlog(control.QueueSpec{}, 9), r.backlog(control.QueueSpec{}, 9), r.channel(r.connect(0))
+		r.Check(ch.Qos(1, 0, true))
+		r.Check(ch.Qos(3, 0, false))
+		r.subscribe(ch, first)
+		r.wantHeld(first, 3)
+		r.Check(ch.Qos(20, 0, true)) // the reverse does not hold
+		r.subscribe(ch, second)
+		r.wantHeld(second, 3)
+	})
+}
+
 func TestFullChannelLeavesMessagesToOthers(t *testing.T) {
 	for name, fillsFirst := range map[string]bool{"full before": true, "full after": false} {
 		virtual.Run(t, name, func(t *testing.T) {
