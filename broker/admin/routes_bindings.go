@@ -169,11 +169,14 @@ func (s *resourceRoutes) route(c *httpapi.Call) (status.RouteResponse, error) {
 		return a, err
 	}
 	var targets []routing.Target
-	err = s.withResource(c, exchanges, func(state *control.State, uid uint64) {
-		var err error
-		targets, err = control.RoutesOf(state).RouteMessage(nil, uid, &m)
-		a.Routable, a.TooManyTargets = len(targets) > 0, errors.Is(err, routing.ErrTooManyTargets)
-	})
+	m.Deferral = new(routing.Deferral)
+	for again := true; again && err == nil; again = m.Deferral.Run(m) {
+		err = s.withResource(c, exchanges, func(state *control.State, uid uint64) {
+			var err error
+			targets, err = control.RoutesOf(state).RouteMessage(nil, uid, &m)
+			a.Routable, a.TooManyTargets = len(targets) > 0, errors.Is(err, routing.ErrTooManyTargets)
+		})
+	}
 	for _, t := range targets {
 		if httpapi.MaySee(who, t.Name) {
 			a.Queues = append(a.Queues, t.Name)

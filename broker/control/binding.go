@@ -35,6 +35,13 @@ type Binding struct {
 	// Match says whether "all" of them must match, which is the default, or "any". Both leave out the names that begin
 	// with "x-"; "all-with-x" and "any-with-x" do not.
 	Match string `json:"match,omitempty"`
+	// Types has the AMQP type of some of Headers: string, bytes, integer, float, decimal, boolean, timestamp, array, table
+	// or void. Such a header matches only an equal value that has this type or none, and a void one matches any value.
+	// The value of bytes is in base64. Other exchanges take only headers with types, which tell their bindings apart.
+	Types map[string]string `json:"types,omitempty"`
+	// Exact says that a binding without Types stands only for itself. Otherwise it also stands for each AMQP binding that
+	// differs from it only in types, or in arguments that its exchange ignores. It is no part of the binding's identity.
+	Exact bool `json:"exact,omitzero"`
 }
 
 // Bind adds or removes bindings of one exchange: all of them, or none if it is refused. It is idempotent. To add a
@@ -90,6 +97,7 @@ func BindBatchLen(list []Binding) int {
 func (c *Bind) CheckVersion(clusterVersion uint32) *Error {
 	r := requirement{"exchanges need", MaintenanceVersion}
 	r.add(c.hasFilters(), "a binding with headers needs", feature.RoutingOptions)
+	r.add(c.hasTypes(), "a binding with types or exact needs", feature.TypedBindings)
 	return r.check(KindExchange, c.Exchange, clusterVersion)
 }
 
@@ -136,16 +144,14 @@ func (t *exchangeTable) bind(c *Bind, queues queueTable, clients *ClientTable, h
 	if e == nil {
 		return Result{Err: notFound(KindExchange, c.Exchange)}
 	}
-	if c.hasFilters() && e.Spec.Type != ExchangeHeaders {
+	if e.Spec.Type != ExchangeHeaders && slices.ContainsFunc(c.Bindings, Binding.needsHeadersExchange) {
 		return Result{Err: invalid(KindExchange, c.Exchange, "bindings", "only a headers exchange takes bindings with "+
 			"headers or match, and this is a %s exchange", e.Spec.Type)}
 	}
 	var res Result
 	if c.Remove {
 		for i := range c.Bindings {
-			if b := &c.Bindings[i]; t.routes.Delete(e.Metadata.UID, b.target(), b.ID()) {
-				res.Bindings++
-			}
+			res.Bindings += t.removeBinding(e, &c.Bindings[i])
 		}
 	} else {
 		res.Bindings, res.Err = t.addBindings(e, c, queues, clients)
@@ -188,6 +194,7 @@ func (t *exchangeTable) addBindings(e *Exchange, c *Bind, queues queueTable, cli
 	for i := range list {
 		b := routing.Binding{Source: e.end(), Target: targets[i], Key: list[i].Key, Filter: list[i].filter()}
 		old, exists := t.routes.Find(e.Metadata.UID, b.Target, b.ID())
+		b.Exact = old.Exact || !exists && list[i].Exact
 		creators := list[i].CreatedBy
 		if len(creators) == 0 && c.By != "" {
 			creators = []string{c.By}
@@ -267,6 +274,9 @@ func (t *exchangeTable) writeBindings(add func([]byte)) {
 	for _, e := range t.list() {
 		for b := range t.routes.From(e.Metadata.UID, routing.End{}, "") {
 			value = appendTexts(appendText(varint.Append(value[:0], b.Source.UID, b.Target.UID), b.ID()), b.Creators)
+			if b.Exact { // it needs feature.TypedBindings
+				value = append(value, 1)
+			}
 			add(value)
 		}
 	}
@@ -284,10 +294,13 @@ func (t *exchangeTable) readBinding(d *decoder, find func(Kind, uint64) object, 
 	}
 	id := d.text()
 	b := routing.Binding{Source: source, Target: target, Creators: d.texts()}
+	if b.Exact = len(d.Rest) > 0; b.Exact && d.Byte() != 1 {
+		d.Fail("the flag exact is not 1")
+	}
 	b.Key, b.Filter = routing.SplitID(id)
 	stated := BindingOf(b)
 	if _, why := stated.flaw(); !source.Exchange || !known || why != "" || stated.ID() != id ||
-		b.Filter != "" && t.byName[source.Name].Spec.Type != ExchangeHeaders {
+		stated.needsHeadersExchange() && t.byName[source.Name].Spec.Type != ExchangeHeaders {
 		d.Fail("an end is unknown, or the key, the headers or a creator is invalid")
 		return
 	}

@@ -20,14 +20,14 @@ const (
 
 func (b *Binding) hasFilter() bool { return b.Match != "" || len(b.Headers) > 0 }
 
-func (b *Binding) filter() routing.Filter { return routing.NewFilter(b.Match, b.Headers) }
+func (b *Binding) filter() routing.Filter { return routing.NewTypedFilter(b.Match, b.Headers, b.Types) }
 
 // ID tells a binding from the others with the same source and target. Its form may change.
 func (b Binding) ID() string { return routing.ID(b.Key, b.filter()) }
 
 // BindingOf returns a binding of RoutesOf as a Bind has it.
 func BindingOf(b routing.Binding) Binding {
-	one := Binding{Queue: b.Target.Name, Key: b.Key, CreatedBy: b.Creators}
+	one := Binding{Queue: b.Target.Name, Key: b.Key, CreatedBy: b.Creators, Types: routing.TypesOf(b.Filter), Exact: b.Exact}
 	if one.Match, one.Headers = b.Filter.Parts(); b.Target.Exchange {
 		one.Queue, one.Exchange = "", b.Target.Name
 	}
@@ -38,6 +38,9 @@ func BindingOf(b routing.Binding) Binding {
 func (b *Binding) filterFlaw() (field, why string) {
 	if b.Match != "" && !slices.Contains(routing.Matches, b.Match) {
 		return "match", fmt.Sprintf("%.40q is not known: use %s", b.Match, strings.Join(routing.Matches, ", "))
+	}
+	if why := b.typesFlaw(); why != "" {
+		return "types", why
 	}
 	size := 0
 	for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
@@ -67,28 +70,37 @@ func (c *Bind) writeFilters(add func([]byte)) {
 	}
 	var value []byte
 	for _, b := range c.Bindings {
-		value = varint.Append(appendText(value, b.Match), uint64(len(b.Headers)))
-		for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
-			value = appendText(appendText(value, name), b.Headers[name])
-		}
+		value = appendTextMap(appendText(value, b.Match), b.Headers)
 	}
 	add(value)
 }
 
 func (c *Bind) readFilters(d *decoder) {
 	for i := range c.Bindings {
-		b, last := &c.Bindings[i], ""
-		b.Match = d.text()
-		for n := range d.count(2) {
-			name := d.text()
-			if n > 0 && name <= last {
-				d.Fail("the names are out of order")
-			}
-			insert(&b.Headers, name, d.text())
-			last = name
-		}
+		c.Bindings[i].Match, c.Bindings[i].Headers = d.text(), d.textMap()
 	}
 	if !c.hasFilters() {
 		d.Fail("no binding has headers")
 	}
+}
+
+func appendTextMap(b []byte, m map[string]string) []byte {
+	b = varint.Append(b, uint64(len(m)))
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		b = appendText(appendText(b, name), m[name])
+	}
+	return b
+}
+
+func (d *decoder) textMap() (m map[string]string) {
+	var last string
+	for n := range d.count(2) {
+		name := d.text()
+		if n > 0 && name <= last {
+			d.Fail("the names are out of order")
+		}
+		insert(&m, name, d.text())
+		last = name
+	}
+	return m
 }

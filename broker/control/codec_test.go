@@ -74,6 +74,7 @@ func commands() []Command {
 	bind := filled[Bind]()
 	for i := range bind.Bindings {
 		bind.Bindings[i].Headers, bind.Bindings[i].Match = nil, ""
+		bind.Bindings[i].Types, bind.Bindings[i].Exact = nil, false
 	}
 	register, place := filled[Register](), filled[Place]()
 	register.Zone, place.Reason = nil, ""

@@ -32,7 +32,10 @@ func (c *Command) extensions() []extensionField {
 			{24, "the spec of an exchange", once, m.writeExchange, func(d *decoder) { m.Exchange = new(d.exchangeSpec()) }},
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
 	case c.Bind != nil:
-		return []extensionField{{34, "the headers of bindings", once, c.Bind.writeFilters, c.Bind.readFilters}}
+		return []extensionField{
+			{34, "the headers of bindings", once, c.Bind.writeFilters, c.Bind.readFilters},
+			{46, "the types of bindings", once, c.Bind.writeTypes, c.Bind.readTypes},
+		}
 	case c.Register != nil:
 		r := c.Register
 		return []extensionField{{35, "the zone", once, r.writeZone, func(d *decoder) { r.Zone = new(d.text()) }}}

@@ -148,10 +148,10 @@ func (r *deadLetterRouter) routeKeys(keys routedBy) *deadLetterRoute {
 		return route
 	}
 	byHeaders := false
-	route = r.lookUp(keys, func(string) (string, bool) {
+	route = r.lookUp(keys, routing.Message{Header: func(string) (string, bool) {
 		byHeaders = true
 		return "", false
-	})
+	}})
 	if byHeaders {
 		route = &deadLetterRoute{byHeaders: true}
 	}
@@ -176,7 +176,7 @@ func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *dead
 	died := deaths.Add(deaths.Of(headers), deaths.Death{
 		Queue: r.m.q.o.Name, Reason: msg.Dead.String(), Time: math.MaxInt64, Exchange: headers.Get(wire.HeaderExchange),
 	})
-	route := r.lookUp(keys, properties.LookupDead(headers, died, r.m.q.spec.Load().VirtualHost+"/"))
+	route := r.lookUp(keys, properties.DeadLetter(headers, died, r.m.q.spec.Load().VirtualHost+"/"))
 	if route.why != nil && route.why.code == wire.UnknownQueue {
 		past.unrouted, past.routesVersion, past.exchange = route, r.routesVersion, r.policy.DeadLetterExchange
 		r.m.pasts.byOffset[msg.Offset] = past
@@ -186,9 +186,18 @@ func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *dead
 
 // lookUp asks the registry and not the adopted spec, because only the registry has a policy together with the client
 // that set it. If the message has no target, the code of the failure is wire.UnknownQueue.
-func (r *deadLetterRouter) lookUp(keys routedBy, header routing.Lookup) *deadLetterRoute {
+func (r *deadLetterRouter) lookUp(keys routedBy, m routing.Message) *deadLetterRoute {
+	m.Key, m.FurtherKeys, m.Deferral = keys.key, routing.SplitKeys(keys.further), new(routing.Deferral)
+	for {
+		if route := r.readRoute(keys, m); !m.Deferral.Run(m) {
+			return route
+		}
+	}
+}
+
+// readRoute is one attempt of lookUp.
+func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLetterRoute {
 	route := new(deadLetterRoute)
-	m := routing.Message{Key: keys.key, FurtherKeys: routing.SplitKeys(keys.further), Header: header}
 	r.m.port.Registry(func(s *control.State) {
 		if route.why = r.checkPolicy(s); route.why == nil && r.m.routed() {
 			route.targets, route.why = r.allTargets(s, m)

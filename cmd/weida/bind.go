@@ -59,6 +59,8 @@ func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
 	_ = cmd.RegisterFlagCompletionFunc("key", completeBindingKeys) // the flag exists
 	headers := cmd.Flags().StringArray("header", nil,
 		"a header of the binding, as `NAME=VALUE`; an empty value matches any; can be repeated")
+	types := cmd.Flags().StringArray("header-type", nil,
+		"the AMQP type that a header must have, as `NAME=TYPE`, such as string or integer; can be repeated")
 	match := cmd.Flags().String("match", "", "`HOW` many headers must match: all, which is the default, or any")
 	_ = cmd.RegisterFlagCompletionFunc("match", completeFlag(routing.Matches...))
 	dry := dryFlag(cmd)
@@ -75,6 +77,9 @@ func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
 		var err error
 		if r.target.Headers, err = parseHeaderFlags(*headers); err != nil {
 			return fmt.Errorf("%w; nothing was changed", err)
+		}
+		if r.target.Types, err = parseHeaderFlags(*types); err != nil {
+			return errors.New("--header-type: use NAME=TYPE, once for each name; nothing was changed")
 		}
 		r.target.Match = *match
 		a, err := adminOf(cmd)
@@ -153,6 +158,8 @@ func inArguments(invalid *control.Error) string {
 		return "--" + field + why
 	case "headers":
 		return "--header" + why
+	case "types":
+		return "--header-type" + why
 	case "queue", "exchange":
 		return "the name of the target " + field + why
 	}

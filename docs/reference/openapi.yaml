@@ -3419,6 +3419,12 @@ components:
             type: string
         match:
           type: string
+        types:
+          type: object
+          additionalProperties:
+            type: string
+        exact:
+          type: boolean
       additionalProperties: false
     BindingList:
       type: object
@@ -3456,6 +3462,12 @@ components:
             type: string
         match:
           type: string
+        types:
+          type: object
+          additionalProperties:
+            type: string
+        exact:
+          type: boolean
         routes:
           type: boolean
         why:

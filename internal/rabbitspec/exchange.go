@@ -2,9 +2,14 @@ package rabbitspec
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"weida/broker/control"
 	"weida/internal/protocol/routing"
@@ -66,8 +71,45 @@ func CompareExchange(name string, have, want control.ExchangeSpec) error {
 	return nil
 }
 
-// Filter translates the arguments of a binding of a headers exchange. Other exchanges ignore them, as in RabbitMQ.
-func Filter(arguments Arguments) (match string, headers map[string]string, _ error) {
+// Untyped returns the form of a binding's arguments that cluster version 8 stores, in a binding without ends. Only a
+// headers exchange has one.
+func Untyped(typ control.ExchangeType, arguments Arguments) (b control.Binding, err error) {
+	if typ == control.ExchangeHeaders {
+		b.Match, b.Headers, err = filter(arguments)
+	}
+	return b, err
+}
+
+// Typed is Untyped for the form that keeps the types. The form of arguments that are not compared is never invalid.
+func Typed(typ control.ExchangeType, arguments Arguments) (control.Binding, error) {
+	b, err := Untyped(typ, arguments)
+	if typ == control.ExchangeHeaders {
+		arguments = arguments.Without("x-match")
+	}
+	if err != nil || len(arguments) == 0 {
+		return b, err
+	}
+	b.Headers, b.Types = make(map[string]string), make(map[string]string)
+	for _, a := range arguments {
+		if a.Type == routing.String && (!utf8.ValidString(a.Text) || strings.ContainsFunc(a.Text, unicode.IsControl)) {
+			a.Text, a.Type = base64.StdEncoding.EncodeToString([]byte(a.Text)), routing.Bytes
+		}
+		b.Headers[a.Name], b.Types[a.Name] = a.Text, string(a.Type)
+	}
+	trial := control.Binding{Queue: "any", Headers: b.Headers, Types: b.Types}
+	bind := control.Bind{Exchange: "any", Bindings: []control.Binding{trial}}
+	if typ != control.ExchangeHeaders && bind.Validate() != nil {
+		digest := sha256.Sum256(fmt.Appendf(nil, "%q %q", b.Headers, b.Types)) // fmt sorts the keys
+		b.Headers = map[string]string{digestArgument: hex.EncodeToString(digest[:])}
+		b.Types = map[string]string{digestArgument: string(routing.String)}
+	}
+	return b, nil
+}
+
+// digestArgument stands for the arguments of a binding that the registry cannot hold.
+const digestArgument = "x-weida-arguments-sha256"
+
+func filter(arguments Arguments) (match string, headers map[string]string, _ error) {
 	a, stated := arguments.Get("x-match")
 	if stated && !slices.Contains(routing.Matches, a.Text) {
 		return "", nil, &ArgumentError{a, "use " + strings.Join(routing.Matches, ", ")}

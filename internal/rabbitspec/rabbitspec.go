@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"weida/broker/control"
+	"weida/internal/protocol/routing"
 )
 
 // HostMax is the longest virtual host, in bytes.
@@ -54,8 +55,9 @@ const (
 type Argument struct {
 	Name  string
 	Kind  Kind
-	Text  string // the value as a headers exchange compares it
-	Shown string // the value for an error
+	Type  routing.ValueType // by which a headers exchange compares the value
+	Text  string            // the value as a headers exchange compares it
+	Shown string            // the value for an error
 }
 
 // Arguments are in the client's order.

@@ -105,7 +105,7 @@ interface Exchange extends Resource<ExchangeSpec> {
 }
 interface Binding {
   source: string; queue?: string; exchange?: string; key: string; createdBy?: string[]; routes: boolean; why?: string;
-  headers?: Record<string, string>; match?: string;
+  headers?: Record<string, string>; match?: string; types?: Record<string, string>; exact?: boolean;
 }
 interface Route { key: string; queues: string[]; routable: boolean; tooManyTargets: boolean }
 

@@ -34,7 +34,9 @@ func (c *connection) scope() *declare.Scope {
 func argumentsOf(t frame.Table) rabbitspec.Arguments {
 	list := make(rabbitspec.Arguments, len(t))
 	for i, f := range t {
-		list[i] = rabbitspec.Argument{Name: f.Name, Text: properties.Text(f.Value), Shown: f.Value.String()}
+		list[i] = rabbitspec.Argument{
+			Name: f.Name, Type: properties.TypeOf(f.Value), Text: properties.Text(f.Value), Shown: f.Value.String(),
+		}
 		if _, ok := f.Value.Text(); ok {
 			list[i].Kind = rabbitspec.String
 		} else if _, ok := f.Value.Int(); ok {

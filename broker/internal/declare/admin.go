@@ -29,6 +29,11 @@ type requester struct {
 
 func (s *Scope) admin() requester { return requester{s.Declarer, s.Caller(), s.From} }
 
+// adminAs is admin for a call for which the client gets other permissions than it has. The audit log has its name.
+func (s *Scope) adminAs(who access.Principal) requester {
+	return requester{s.Declarer, access.Caller{Who: who}, s.From}
+}
+
 func (d *Declarer) asNode(from string) requester {
 	return requester{d, access.Caller{Who: access.Trusted(d.NodeKey, endpoint.RoleAdmin)}, from}
 }

@@ -6,7 +6,9 @@ import (
 	"errors"
 
 	"weida/broker/control"
+	"weida/broker/internal/access"
 	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
@@ -39,10 +41,8 @@ func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b cont
 	if source, err = s.fullExchangeName(ctx, r.Source); err != nil {
 		return "", b, err
 	}
-	if b.Key = r.Key; s.exchangeType(r.Source) == control.ExchangeHeaders {
-		if b.Match, b.Headers, err = rabbitspec.Filter(r.Arguments); err != nil {
-			return "", b, mismatch("%v", err)
-		}
+	if b, err = s.formOf(r); err != nil {
+		return "", b, mismatch("%v", err)
 	}
 	if r.ToExchange {
 		b.Exchange, err = s.fullExchangeName(ctx, r.Target)
@@ -54,7 +54,40 @@ func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b cont
 		}
 		b.Queue = q.Metadata.Name
 	}
+	b = s.storedForm(source, b, r)
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
+}
+
+// formOf returns a request's binding without its target, in the newest form that the cluster takes.
+func (s *Scope) formOf(r Binding) (b control.Binding, err error) {
+	if typ := s.exchangeType(r.Source); s.Reached(feature.TypedBindings) {
+		b, err = rabbitspec.Typed(typ, r.Arguments)
+		b.Exact = len(b.Types) == 0
+	} else {
+		b, err = rabbitspec.Untyped(typ, r.Arguments)
+	}
+	b.Key = r.Key
+	return b, err
+}
+
+// storedForm returns the binding that stands for b, or else b. That is one without types which a manifest, a command
+// or an earlier release has stored.
+func (s *Scope) storedForm(source string, b control.Binding, r Binding) control.Binding {
+	if len(b.Types) == 0 {
+		return b
+	}
+	untyped, _ := rabbitspec.Untyped(s.exchangeType(r.Source), r.Arguments) // formOf has had the same error
+	untyped.Queue, untyped.Exchange, untyped.Key = b.Queue, b.Exchange, b.Key
+	if (&control.Bind{Exchange: source, Bindings: []control.Binding{untyped}}).Validate() != nil {
+		return b
+	}
+	s.Read(func(state *control.State) {
+		_, exists := findBinding(state, source, b)
+		if stored, ok := findBinding(state, source, untyped); ok && !stored.Exact && !exists {
+			b = untyped
+		}
+	})
+	return b
 }
 
 // exchangeType returns the type that an exchange has or will be created with, or "".
@@ -97,6 +130,9 @@ func (s *Scope) addBinding(ctx context.Context, r Binding) error {
 		s.recordCreator(ctx, source, b)
 		return nil
 	}
+	if err := s.createStandardSource(ctx, r.Source, b); err != nil {
+		return err
+	}
 	if err := s.requireExchange(ctx, r.Source); err != nil {
 		return err
 	}
@@ -123,6 +159,28 @@ func (s *Scope) addBinding(ctx context.Context, r Binding) error {
 	if refused, ok := errors.AsType[*Error](err); ok && found && refused.Code == AccessRefused {
 		return &Error{Code: refused.Code, Reason: bindingStopped + "; " + refused.Reason, Audited: refused.Audited}
 	}
+	return err
+}
+
+// createStandardSource creates a standard exchange for a client that may make a binding from it. RabbitMQ has these
+// exchanges without a declare, so the client needs no permission admin on them.
+func (s *Scope) createStandardSource(ctx context.Context, local string, b control.Binding) error {
+	if !IsStandardExchange(local) || !s.MayChange {
+		return nil
+	}
+	name := s.Prefix + local
+	who, _ := s.Caller().Principal() // an error comes with the zero Principal
+	mayTarget := b.Queue != "" && who.May(access.Admin, b.Queue) ||
+		b.Exchange != "" && who.MayExchange(access.Admin, b.Exchange)
+	if !mayTarget || !who.MayExchange(access.Consume, name) {
+		return nil
+	}
+	if _, found, err := s.FindExchange(ctx, name); found || err != nil {
+		return err
+	}
+	who.Exchanges = access.Permissions{Admin: []string{name}}
+	spec := control.ExchangeSpec{Type: rabbitspec.StandardExchanges[local]}
+	_, err := s.adminAs(who).create(ctx, adminclient.NewManifest(control.KindExchange, name, spec))
 	return err
 }
 

@@ -112,6 +112,7 @@ func bindCommand(verb, source string, b control.Binding) command {
 	c.flag(b.Match != "", "--match", b.Match)
 	for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
 		c.flag(true, "--header", name+"="+b.Headers[name])
+		c.flag(b.Types[name] != "", "--header-type", name+"="+b.Types[name])
 	}
 	return c
 }

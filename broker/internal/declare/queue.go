@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/internal/access"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/cluster/feature"
@@ -297,7 +298,7 @@ func (s *Scope) Purge(ctx context.Context, local string) (purged uint64, err err
 		if err != nil {
 			return err
 		}
-		return s.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+		return s.purger(q.Metadata.Name).call(ctx, func(api *adminclient.Client) (uint64, error) {
 			response, err := api.Purge(ctx, q.Metadata.Name, false)
 			if err == nil {
 				purged = response.Purged
@@ -306,6 +307,17 @@ func (s *Scope) Purge(ctx context.Context, local string) (purged uint64, err err
 		})
 	})
 	return purged, err
+}
+
+// purger returns who purges a queue for the client. As in RabbitMQ, the permission consume is enough, because a
+// consumer can discard the messages too. The queue's leader wants admin, so it gets the request from the node.
+func (s *Scope) purger(queue string) requester {
+	who, _ := s.Caller().Principal() // an error comes with the zero Principal
+	if who.May(access.Admin, queue) || !who.May(access.Consume, queue) {
+		return s.admin()
+	}
+	who.Key, who.Permissions = access.LoopbackKey, access.Permissions{Admin: []string{queue}}
+	return s.adminAs(who)
 }
 
 // DeleteQueue succeeds if there is no such queue.

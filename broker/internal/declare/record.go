@@ -80,7 +80,7 @@ func (s *Scope) record(ctx context.Context, d declaration) {
 
 func (d declaration) binding() control.Binding {
 	key, filter := routing.SplitID(d.id)
-	b := control.Binding{Queue: d.toQueue, Exchange: d.toExchange, Key: key}
+	b := control.Binding{Queue: d.toQueue, Exchange: d.toExchange, Key: key, Types: routing.TypesOf(filter)}
 	b.Match, b.Headers = filter.Parts()
 	return b
 }

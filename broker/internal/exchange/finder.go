@@ -41,17 +41,31 @@ func (f *finder) update(s *control.State) {
 	}
 }
 
-// route returns the queues that a message reaches from the exchange with a uid and a name.
-func (f *finder) route(s *control.State, exchange uint64, name string, keys Keys, headers wire.Headers) (
+// route calls find with the registry. If find has deferred the routing, route does that without the registry's lock,
+// and calls find again.
+func (m *Message) route(keys Keys, find func(*control.State)) {
+	for m.router.o.Read(find); m.deferral.Pending(); m.router.o.Read(find) {
+		table := properties.Table{Headers: m.message.Headers}
+		m.deferral.Run(routing.Message{FurtherKeys: keys.Further, Header: table.Lookup, HeaderType: table.Type})
+	}
+	m.deferral = routing.Deferral{}
+}
+
+// route returns the queues that a message reaches from the exchange with a uid and a name. It is for the argument of
+// Message.route.
+func (f *finder) route(s *control.State, exchange uint64, name string, keys Keys, routed *Message) (
 	[]*destination, *wire.Error,
 ) {
 	f.update(s)
-	routes, table, key := control.RoutesOf(s), properties.Table{Headers: headers}, keys.First
+	routes, table, key := control.RoutesOf(s), properties.Table{Headers: routed.message.Headers}, keys.First
 	if routes.IsInternal(exchange) {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: fmt.Sprintf(
 			"The exchange %.80q is internal, so only other exchanges and dead letters reach it", name)}
 	}
-	m := routing.Message{Key: key, FurtherKeys: keys.Further, Header: table.Lookup}
+	m := routing.Message{
+		Key: key, FurtherKeys: keys.Further, Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes(),
+		Deferral: &routed.deferral,
+	}
 	var err error
 	switch f.routed, err = routes.RouteMessage(f.routed[:0], exchange, &m); {
 	case errors.Is(err, routing.ErrTooManyTargets):

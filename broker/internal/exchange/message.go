@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/protocol/routing"
 )
 
 const (
@@ -29,6 +30,7 @@ type Message struct {
 	numbered bool           // the message is a Sender's
 	message  client.Message // without a want, each copy asks for its queue's durability
 	queues   []*destination
+	deferral routing.Deferral
 
 	results []wire.Copy // by the index in queues
 	left    atomic.Int32

@@ -78,9 +78,9 @@ func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 		return nil, refused
 	}
 	p.router.follower.await(m.began)
-	p.router.o.Read(func(s *control.State) {
+	m.route(Keys{First: key}, func(s *control.State) {
 		p.update(s)
-		m.queues, refused = p.finder.route(s, p.exchange, p.open.Exchange, Keys{First: key}, m.message.Headers)
+		m.queues, refused = p.finder.route(s, p.exchange, p.open.Exchange, Keys{First: key}, m)
 	})
 	if refused != nil {
 		return nil, p.router.refuse(refused)

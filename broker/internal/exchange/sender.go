@@ -57,13 +57,25 @@ func (s Sender) ToQueue(ctx context.Context, queue string, m *client.Message, si
 // ToQueues is ToQueue for several names. It leaves out those of no queue.
 func (s Sender) ToQueues(ctx context.Context, queues []string, m *client.Message, size int) (*Message, *wire.Error) {
 	all := s.begin(m)
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(queues))) {
-		switch one, refused := s.ToQueue(ctx, name, m, size); {
-		case refused == nil:
-			all.queues = append(all.queues, one.queues...)
-		case refused.Code != wire.Unroutable:
-			return nil, refused
+	names := slices.Compact(slices.Sorted(slices.Values(queues)))
+	var missing string
+	find := func(state *control.State) {
+		all.queues, missing = nil, ""
+		for _, name := range names {
+			one := s.router.finder.queue(state, name)
+			if all.queues = append(all.queues, one...); one == nil {
+				missing = name
+			}
 		}
+	}
+	if s.router.o.Read(find); missing != "" {
+		current := s.catchUp(ctx)
+		if s.router.o.Read(find); missing != "" && !current {
+			return nil, cannotAsk("queue", missing)
+		}
+	}
+	if refused := all.check(uint64(size)); refused != nil {
+		return nil, refused
 	}
 	if len(all.queues) == 0 {
 		return nil, &wire.Error{Code: wire.Unroutable, Detail: "There are no such queues"}
@@ -80,11 +92,11 @@ func (s Sender) ToExchange(ctx context.Context, exchange string, keys Keys, m *c
 	var refused *wire.Error
 	find := func(state *control.State) {
 		uid, _ := control.RoutesOf(state).Exchange(exchange)
-		routed.queues, refused = s.router.finder.route(state, uid, exchange, keys, m.Headers)
+		routed.queues, refused = s.router.finder.route(state, uid, exchange, keys, routed)
 	}
-	if s.router.o.Read(find); refused != nil && refused.Code == wire.UnknownExchange {
+	if routed.route(keys, find); refused != nil && refused.Code == wire.UnknownExchange {
 		current := s.catchUp(ctx)
-		if s.router.o.Read(find); !current && refused != nil && refused.Code == wire.UnknownExchange {
+		if routed.route(keys, find); !current && refused != nil && refused.Code == wire.UnknownExchange {
 			refused = cannotAsk("exchange", exchange)
 		}
 	}

@@ -14,9 +14,10 @@ import (
 // heldRetry is how long a queue's expiry waits for a node that has a link, and has not answered.
 const heldRetry = time.Second
 
-var askHeld = nodeFunc("held", feature.ExpiryHolds, func(o *Node, _ context.Context, queue string) (time.Duration, error) {
-	return o.Ports.AMQP.Load().Held(queue), nil
-})
+var askHeld = nodeFunc("held", feature.ExpiryHolds,
+	func(o *Node, _ context.Context, queue string) (time.Duration, error) {
+		return o.Ports.AMQP.Load().Held(queue), nil
+	})
 
 // Held returns how long the AMQP clients of all nodes still hold a queue; see declare.Declarer.Held.
 func (o *Node) Held(ctx context.Context, k *control.Queue) time.Duration {

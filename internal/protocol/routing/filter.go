@@ -22,20 +22,33 @@ var Matches = []string{MatchAll, MatchAny, MatchAllWithX, MatchAnyWithX}
 type Lookup func(name string) (value string, ok bool)
 
 // Filter is what a binding of a headers exchange asks of a message. Equal filters are equal strings. The empty filter
-// has no headers, and matches every message.
+// has no headers, and matches every message. In other exchanges, a filter only tells two bindings apart.
 type Filter string
 
 // separator stands between the parts of a Filter, and between the key and the filter of an ID. No part has it.
 const separator = "\x00"
 
-// NewFilter returns a filter. An empty match is MatchAll. A header with an empty value matches any value.
+// typeMark stands between a value and its type, if it has one. No value has it.
+const typeMark = "\x01"
+
+// NewFilter returns a filter without types. An empty match is MatchAll. A header with an empty value matches any value.
 func NewFilter(match string, headers map[string]string) Filter {
+	return NewTypedFilter(match, headers, nil)
+}
+
+// NewTypedFilter is NewFilter for headers of which some have a ValueType. Such a header matches only an equal value
+// that has this type or none.
+func NewTypedFilter(match string, headers, types map[string]string) Filter {
 	if match == MatchAll {
 		match = ""
 	}
 	parts := []string{match}
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		parts = append(parts, name, headers[name])
+		value := headers[name]
+		if typ := types[name]; typ != "" {
+			value += typeMark + typ
+		}
+		parts = append(parts, name, value)
 	}
 	return Filter(strings.Join(parts, separator))
 }
@@ -44,9 +57,26 @@ func NewFilter(match string, headers map[string]string) Filter {
 func (f Filter) Parts() (match string, headers map[string]string) {
 	match, rest, found := strings.Cut(string(f), separator)
 	if found {
-		headers = maps.Collect(pairs(rest))
+		headers = make(map[string]string)
+	}
+	for name, value := range pairs(rest) {
+		headers[name], _, _ = strings.Cut(value, typeMark)
 	}
 	return match, headers
+}
+
+// TypesOf returns the types of a filter's headers, or nil if none has one.
+func TypesOf(f Filter) (types map[string]string) {
+	_, rest, _ := strings.Cut(string(f), separator)
+	if strings.Contains(rest, typeMark) {
+		types = make(map[string]string)
+	}
+	for name, value := range pairs(rest) {
+		if _, typ, typed := strings.Cut(value, typeMark); typed {
+			types[name] = typ
+		}
+	}
+	return types
 }
 
 // pairs yields the names and values of a filter.
@@ -62,20 +92,16 @@ func pairs(text string) iter.Seq2[string, string] {
 	}
 }
 
-// matches reports whether a message passes the filter. header is nil for a message without headers.
-func (f Filter) matches(header Lookup) bool {
+// matches reports whether a message passes the filter.
+func (f Filter) matches(m *Message) bool {
 	match, rest, _ := strings.Cut(string(f), separator)
 	one, withX := match == MatchAny || match == MatchAnyWithX, match == MatchAllWithX || match == MatchAnyWithX
 	for name, want := range pairs(rest) {
 		if !withX && strings.HasPrefix(name, "x-") {
 			continue
 		}
-		var value string
-		var found bool
-		if header != nil {
-			value, found = header(name)
-		}
-		if equal := found && (want == "" || want == value); equal == one {
+		want, typ, _ := strings.Cut(want, typeMark)
+		if m.has(name, want, ValueType(typ)) == one {
 			return one
 		}
 	}

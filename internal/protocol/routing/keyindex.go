@@ -55,7 +55,7 @@ func (x *keyIndex) appendTargets(ids []uint32, key []byte) []uint32 {
 	}
 }
 
-// add adds a target that the key does not have.
+// add adds a target to a key. A target that is added twice is listed twice.
 func (x *keyIndex) add(key string, target uint32) {
 	if 5*(x.used+1) > 4*len(x.slots) {
 		x.rebuild(max(4, 2*len(x.slots)))

@@ -1,6 +1,9 @@
 package routing
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // matcher finds the targets of one exchange's bindings that match a routing key.
 //
@@ -9,7 +12,7 @@ import "strings"
 // shape, however many they are. Patterns with several # are compared with the key; see patternSet.
 type matcher struct {
 	typ      Type
-	len      int      // pairs of a key and a target
+	len      int      // bindings
 	keys     keyIndex // of Direct, and of Topic with at most one #
 	shapes   countedSet[shape]
 	patterns patternSet
@@ -23,14 +26,14 @@ type filtered struct {
 	target uint32
 }
 
-// add adds a pair that the matcher does not have.
-func (m *matcher) add(key string, target uint32) {
+// add adds a binding that the matcher does not have.
+func (m *matcher) add(id string, target uint32) {
+	key, filter := SplitID(id)
 	m.len++
 	switch m.typ {
 	case Fanout:
 		m.fanout.add(target)
 	case Headers:
-		_, filter := SplitID(key)
 		m.filters.add(filtered{filter, target})
 	case Direct:
 		m.keys.add(key, target)
@@ -44,14 +47,14 @@ func (m *matcher) add(key string, target uint32) {
 	}
 }
 
-// remove removes a pair that the matcher has.
-func (m *matcher) remove(key string, target uint32) {
+// remove removes a binding that the matcher has.
+func (m *matcher) remove(id string, target uint32) {
+	key, filter := SplitID(id)
 	m.len--
 	switch m.typ {
 	case Fanout:
 		m.fanout.remove(target)
 	case Headers:
-		_, filter := SplitID(key)
 		m.filters.remove(filtered{filter, target})
 	case Direct:
 		m.keys.remove(key, target)
@@ -65,42 +68,66 @@ func (m *matcher) remove(key string, target uint32) {
 	}
 }
 
-// appendMatches appends the ids of the targets that a message matches. An id may repeat. m may be nil.
+// repeatsMax is how many ids the further keys of a message may add before the repeated ones are removed.
+const repeatsMax = 1 << 12
+
+// appendMatches appends the ids of the targets that a message matches. An id may repeat. m may be nil. The result is
+// incomplete if the message has run out of steps.
 func (m *matcher) appendMatches(ids []uint32, msg *Message) []uint32 {
 	switch {
 	case m == nil:
 	case m.typ == Headers:
+		msg.spend(msg.HeaderBytes / 2)
 		for _, f := range m.filters.items {
-			if f.filter.matches(msg.Header) {
+			if !msg.spend(1 + len(f.filter)/8) {
+				break
+			}
+			if f.filter.matches(msg) {
 				ids = append(ids, f.target)
 			}
 		}
 	default:
-		ids = m.appendTargets(ids, msg.Key)
-		for i := 0; i < len(msg.FurtherKeys) && m.typ != Fanout; i++ {
-			ids = m.appendTargets(ids, msg.FurtherKeys[i])
+		start := len(ids)
+		ids = m.appendTargets(ids, msg.Key, msg)
+		for i, distinct := 0, len(ids); i < len(msg.FurtherKeys) && m.typ != Fanout && msg.spend(1); i++ {
+			if ids = m.appendTargets(ids, msg.FurtherKeys[i], msg); len(ids) > distinct+repeatsMax {
+				ids = ids[:start+len(withoutRepeats(ids[start:]))]
+				distinct = len(ids)
+			}
 		}
 	}
 	return ids
 }
 
-// appendTargets appends the ids of the targets that a routing key matches. An id may repeat.
-func (m *matcher) appendTargets(ids []uint32, key string) []uint32 {
+// withoutRepeats removes the repeated ids from a list that is not empty.
+func withoutRepeats(ids []uint32) []uint32 {
+	seen := idSet{size: int(slices.Max(ids))}
+	return slices.DeleteFunc(ids, func(id uint32) bool { return !seen.add(id) })
+}
+
+// appendTargets appends the ids of the targets that one routing key of a message matches. An id may repeat.
+func (m *matcher) appendTargets(ids []uint32, key string, msg *Message) []uint32 {
 	var text [KeyMax + 1]byte
+	before := len(ids)
 	switch m.typ {
 	case Fanout:
-		return append(ids, m.fanout.items...)
+		ids = append(ids, m.fanout.items...)
 	case Direct:
-		return m.keys.appendTargets(ids, append(text[:0], key...))
+		ids = m.keys.appendTargets(ids, append(text[:0], key...))
 	default:
 		words := appendWords(make([]string, 0, 16), key)
+		if !msg.spend((1 + len(m.shapes.items)) * (2 + len(words)/2)) {
+			return ids
+		}
 		for _, s := range m.shapes.items {
 			if s.fits(len(words)) {
 				ids = m.keys.appendTargets(ids, s.appendPattern(text[:0], words))
 			}
 		}
-		return m.patterns.appendTargets(ids, words)
+		ids = m.patterns.appendTargets(ids, words, msg)
 	}
+	msg.spend(len(ids) - before)
+	return ids
 }
 
 // appendWords splits a key or a pattern at its dots. A word may be empty, but the empty key has no words.

@@ -9,6 +9,15 @@ type Message struct {
 	FurtherKeys []string
 	// Header is nil for a message without headers. Only a headers exchange calls it.
 	Header Lookup
+	// HeaderType returns the type of a header that Header has found. It is nil if none has a type.
+	HeaderType func(name string) ValueType
+	// HeaderBytes is the size of what the first call of Header has to decode.
+	HeaderBytes int
+	// Deferral, unless it is nil, takes over the routing if that needs more than a few steps.
+	Deferral *Deferral
+
+	limited bool // the walk under way may take only stepsMax steps
+	steps   int
 }
 
 // HeaderFurtherKeys is the header in which a stored message keeps its further keys, for its dead letters.

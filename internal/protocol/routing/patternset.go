@@ -63,9 +63,9 @@ func (s *patternSet) remove(text string, target uint32) {
 	}
 }
 
-// appendTargets appends the targets of the patterns that match a key.
-func (s *patternSet) appendTargets(ids []uint32, key []string) []uint32 {
-	if len(s.byText) == 0 {
+// appendTargets appends the targets of the patterns that match one key of a message.
+func (s *patternSet) appendTargets(ids []uint32, key []string, m *Message) []uint32 {
+	if len(s.byText) == 0 || !m.spend(4*len(key)) {
 		return ids
 	}
 	places := map[string]positions{anyWords: {}} // of each word of the key
@@ -76,6 +76,9 @@ func (s *patternSet) appendTargets(ids []uint32, key []string) []uint32 {
 	}
 	for anchor := range places {
 		for _, p := range s.byAnchor[anchor] {
+			if !m.spend(1 + len(p.text)/2) {
+				return ids
+			}
 			if matches(p.text, places, len(key)) {
 				ids = append(ids, p.targets...)
 			}

@@ -11,6 +11,7 @@ import (
 var (
 	ErrTooManyTargets = fmt.Errorf("the routing key reaches more than %d queues", TargetsMax)
 	ErrKeyTooLong     = fmt.Errorf("the routing key has more than %d bytes", KeyMax)
+	ErrDeferred       = errors.New("the routing is left to the message's Deferral")
 	ErrNoExchange     = errors.New("the exchange does not exist")
 )
 
@@ -30,10 +31,32 @@ func (t *Table) RouteMessage(dst []Target, exchange uint64, m *Message) ([]Targe
 	case tooLong(m.Key) || slices.ContainsFunc(m.FurtherKeys, tooLong):
 		return dst, ErrKeyTooLong
 	}
+	if done := m.Deferral.result(exchange, m); done != nil {
+		return t.appendOpen(dst, done.targets), done.err
+	}
+	m.limit()
+	routed, err := t.route(dst, start, m)
+	if t.deferIfSpent(start, m) {
+		return dst, ErrDeferred
+	}
+	return routed, err
+}
+
+// appendOpen appends the targets that still take messages.
+func (t *Table) appendOpen(dst, targets []Target) []Target {
+	for _, target := range targets {
+		if v := t.byUID[target.UID]; v != nil && !v.closed {
+			dst = append(dst, target)
+		}
+	}
+	return dst
+}
+
+func (t *Table) route(dst []Target, start *vertex, m *Message) ([]Target, error) {
 	before := len(dst)
 	seen := idSet{size: len(t.vertices.items)}
 	pending := append(make([]uint32, 0, 32), start.id)
-	for len(pending) > 0 {
+	for len(pending) > 0 && m.spend(1) {
 		v := t.vertices.items[pending[len(pending)-1]]
 		pending = pending[:len(pending)-1]
 		switch {
@@ -75,9 +98,18 @@ func (t *Table) appendNext(ids []uint32, v *vertex, m *Message, stopped bool) []
 // WouldRoute reports whether a message would reach a queue if no route were stopped. RouteMessage must accept the
 // arguments.
 func (t *Table) WouldRoute(exchange uint64, m *Message) bool {
+	if done := m.Deferral.result(exchange, m); done != nil {
+		return done.wouldRoute
+	}
+	m.limit()
+	would := t.wouldRoute(exchange, m)
+	return !t.deferIfSpent(t.byUID[exchange], m) && would
+}
+
+func (t *Table) wouldRoute(exchange uint64, m *Message) bool {
 	seen := idSet{size: len(t.vertices.items)}
 	pending := append(make([]uint32, 0, 32), t.byUID[exchange].id)
-	for len(pending) > 0 {
+	for len(pending) > 0 && m.spend(1) {
 		v := t.vertices.items[pending[len(pending)-1]]
 		pending = pending[:len(pending)-1]
 		switch {
@@ -97,8 +129,17 @@ func (t *Table) MatchesNothing(exchange uint64, m *Message) bool {
 	if _, err := t.RouteMessage(nil, exchange, m); err != nil {
 		return false
 	}
+	if done := m.Deferral.result(exchange, m); done != nil {
+		return done.matchesNothing && done.version == t.version // its caller may drop the message
+	}
+	m.limit()
+	nothing := t.matchesNothing(exchange, m)
+	return !t.deferIfSpent(t.byUID[exchange], m) && nothing
+}
+
+func (t *Table) matchesNothing(exchange uint64, m *Message) bool {
 	seen := idSet{size: len(t.vertices.items)}
-	for pending := []uint32{t.byUID[exchange].id}; len(pending) > 0; {
+	for pending := []uint32{t.byUID[exchange].id}; len(pending) > 0 && m.spend(1); {
 		v := t.vertices.items[pending[len(pending)-1]]
 		pending = pending[:len(pending)-1]
 		switch {

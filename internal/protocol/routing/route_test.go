@@ -206,7 +206,7 @@ func TestAgainstModel(t *testing.T) {
 					}
 				}
 			case n < 800 && step < 2000 || n < 100 || len(made) == 0:
-				b := Binding{ends[r.IntN(4)], ends[i], randomKey(r), "", []string{fmt.Sprint(r.IntN(3))}, r.IntN(9) == 0}
+				b := Binding{ends[r.IntN(4)], ends[i], randomKey(r), "", []string{fmt.Sprint(r.IntN(3))}, r.IntN(9) == 0, i%2 == 0}
 				table.Put(b)
 				m.bindings[modelKey{b.Source.UID, b.Target.UID, b.Key}], made = b, append(made, b)
 			default:

@@ -44,9 +44,10 @@ type End struct {
 type Binding struct {
 	Source, Target End
 	Key            string
-	Filter         Filter   // of a headers exchange
+	Filter         Filter
 	Creators       []string // shared, and must not be changed
 	Suspended      bool     // the binding routes nothing
+	Exact          bool     // see control.Binding
 }
 
 // ID returns what tells the binding from the others with the same ends.
@@ -61,12 +62,14 @@ type Options struct {
 }
 
 // Table holds exchanges and bindings. The zero value is empty. Many goroutines may read it while none changes it.
+// Routing a message with a Deferral counts as a change.
 type Table struct {
 	version   uint64
 	exchanges map[string]*vertex
 	byUID     map[uint64]*vertex // all exchanges, and the queues that were ever bound
 	vertices  slab[*vertex]      // by vertex.id
 	bindings  int
+	copies    copies
 }
 
 // vertex is an exchange or a queue.
@@ -87,11 +90,12 @@ type binding struct {
 	key            string // its ID
 	creators       []string
 	suspended      bool
+	exact          bool
 }
 
 func (b *binding) export() Binding {
 	key, filter := SplitID(b.key)
-	return Binding{b.source.End, b.target.End, key, filter, b.creators, b.suspended}
+	return Binding{b.source.End, b.target.End, key, filter, b.creators, b.suspended, b.exact}
 }
 
 // byTarget orders the bindings of one source: queues before exchanges, then by name and key.
@@ -123,7 +127,10 @@ func compareNames(name, key, otherName, otherKey string) int {
 func (t *Table) Version() uint64 { return t.version }
 
 // SetVersion sets what Version returns. The table's owner calls it with every change.
-func (t *Table) SetVersion(version uint64) { t.version = version }
+func (t *Table) SetVersion(version uint64) {
+	t.version = version
+	t.copies = copies{}
+}
 
 // Exchange returns the uid of the exchange with a name.
 func (t *Table) Exchange(name string) (uid uint64, ok bool) {
@@ -279,6 +286,7 @@ func (t *Table) Put(b Binding) {
 		t.bindings++
 	}
 	stored.creators = b.Creators
+	stored.exact = b.Exact
 	stored.setSuspended(b.Suspended)
 }
 

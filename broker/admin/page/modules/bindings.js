@@ -10,8 +10,15 @@ const pageSize = 25;
 /** @typedef {import("./parts.js").Column<Binding>} Column */
 
 /** @param {Binding} binding */
-const idOf = ({ source, queue, exchange, key, headers, match }) =>
-  JSON.stringify([source, queue, exchange, key, headers, match]);
+const idOf = ({ source, queue, exchange, key, headers, match, types }) =>
+  JSON.stringify([source, queue, exchange, key, headers, match, types]);
+
+/** @param {Binding} b */
+function keyOf(b) {
+  const key = b.key && el("code.key", b.key);
+  const headers = describeHeaders(b);
+  return key && b.types ? [key, " ", headers] : headers || key || el("span.soft", "empty");
+}
 
 /** @type {Column} */
 const from = ["From exchange", (b) => exchangeLink(b.source)];
@@ -20,7 +27,7 @@ const to = ["To", (b) => b.queue ? queueLink(b.queue) : [el("span.soft", "exchan
 
 /** @type {Column[]} */
 const details = [
-  ["Key", (b) => describeHeaders(b) || (b.key ? el("code.key", b.key) : el("span.soft", "empty")), ".wrap"],
+  ["Key", keyOf, ".wrap"],
   ["Created by", (b) => b.createdBy?.join(", "), ".wrap.minor"],
   ["State", (b) => b.routes ? badge("routes", "good") : [badge("stopped", "warn"), el("small", sentence(b.why ?? ""))],
     ".wrap"],

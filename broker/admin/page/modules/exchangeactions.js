@@ -127,8 +127,9 @@ export function bind({ metadata: { name }, spec }) {
 export const targetOf = ({ queue, exchange }) => queue ? "queue " + queue : "exchange " + exchange;
 
 /** @param {Binding} binding */
-export const describeHeaders = ({ headers, match }) => Boolean(headers || match) && [
-  `${match ?? "all"} of`, Object.entries(headers ?? {}).map((pair) => [" ", el("code.key", pair.join("="))]),
+export const describeHeaders = ({ headers, match, types }) => Boolean(headers || match) && [
+  `${match ?? "all"} of`, Object.entries(headers ?? {}).map(([name, value]) =>
+    [" ", el("code.key", `${name}=${value}`), types && Object.hasOwn(types, name) ? ` as ${types[name]}` : ""]),
 ];
 
 /** @param {Binding} binding */
@@ -137,7 +138,7 @@ export const mayUnbind = ({ source, queue, exchange = "" }) =>
 
 /** @param {Binding} binding */
 export function unbind(binding) {
-  const { source, queue, exchange, key, headers, match } = binding;
+  const { source, queue, exchange, key, headers, match, types, exact } = binding;
   openDialog({
     title: `Unbind the ${targetOf(binding)} from ${source}?`,
     content: el("p", "This removes the binding with ",
@@ -146,7 +147,7 @@ export function unbind(binding) {
     submit: "Unbind",
     destroys: true,
     async action() {
-      const body = stringify({ bindings: [{ queue, exchange, key, headers, match }] });
+      const body = stringify({ bindings: [{ queue, exchange, key, headers, match, types, exact }] });
       await request("POST", exchangePath(source, "unbind"), { body });
       return `Unbound the ${targetOf(binding)} from ${source}.`;
     },

@@ -242,6 +242,10 @@ func flowHeaders(b control.Binding) (text string) {
 		encoded, _ := json.Marshal(b.Headers) // strings can always be encoded
 		text += ", headers: " + string(wording.PrintableJSON(encoded))
 	}
+	if len(b.Types) > 0 {
+		encoded, _ := json.Marshal(b.Types) // strings can always be encoded
+		text += ", types: " + string(wording.PrintableJSON(encoded))
+	}
 	return text
 }
 
@@ -253,6 +257,9 @@ func DescribeHeaders(b control.Binding) string {
 	words := []string{cmp.Or(b.Match, routing.MatchAll) + " of"}
 	for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
 		words = append(words, wording.Word(name+"="+b.Headers[name]))
+		if typ := b.Types[name]; typ != "" {
+			words = append(words, "as", wording.Word(typ))
+		}
 	}
 	return strings.Join(words, " ")
 }

@@ -14,7 +14,7 @@ import (
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
 // version 2, which has no Age, Origin, SetBy and Bindings, version 3, which has no large headers, no headers of
-// bindings and no reason maxlen, and version 4, which has no Copies.
+// bindings and no reason maxlen, and version 4, which has no Copies and no types of bindings.
 const Version = 5
 
 const magic = "WEIDABAK"
@@ -77,10 +77,12 @@ type Binding struct {
 	CreatedBy []string          `json:"createdBy,omitempty"` // the clients on whose permissions it depends
 	Headers   map[string]string `json:"headers,omitempty"`   // of a headers exchange
 	Match     string            `json:"match,omitempty"`
+	Types     map[string]string `json:"types,omitempty"` // of Headers
+	Exact     bool              `json:"exact,omitzero"`
 }
 
 // bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest bindings.
-const bindingsPerRecord = 64
+const bindingsPerRecord = 32
 
 // DamagedError reports a file that is truncated, changed, or no backup.
 type DamagedError struct {

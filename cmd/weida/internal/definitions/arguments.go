@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 	"weida/internal/text/input/document"
 )
@@ -24,7 +25,29 @@ func argumentOf(name string, v document.Value) rabbitspec.Argument {
 		a.Text = ""
 	default:
 	}
+	a.Type = typeOf(v)
 	return a
+}
+
+// typeOf returns the type of a value. The file does not tell a timestamp from an integer, or a decimal from a float.
+func typeOf(v document.Value) routing.ValueType {
+	switch v.Kind() {
+	case document.String:
+		return routing.String
+	case document.Boolean:
+		return routing.Boolean
+	case document.List:
+		return routing.Array
+	case document.Object:
+		return routing.Nested
+	case document.Null:
+		return routing.Void
+	default:
+	}
+	if strings.ContainsAny(v.Text(), ".eE") {
+		return routing.Float
+	}
+	return routing.Integer
 }
 
 func argumentsOf(table document.Value) (list rabbitspec.Arguments) {

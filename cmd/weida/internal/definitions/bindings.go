@@ -7,6 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
@@ -34,30 +35,33 @@ func (c *converter) convertBindings() {
 
 // addBinding adds a binding to its source, which may be nil. It returns why it cannot, or "".
 func (c *converter) addBinding(subject string, h *host, b binding, source *manifest.ExchangeSpec) (why string) {
-	one, targets := control.Binding{Queue: h.prefix + b.destination, Key: b.key}, &h.queues
+	targets := &h.queues
 	if b.toExchange {
-		one.Queue, one.Exchange, targets = "", one.Queue, &h.exchanges
+		targets = &h.exchanges
 	}
 	switch {
 	case !h.exchanges.has(b.source):
 		return "its source is missing or left out"
 	case !targets.has(b.destination):
 		return "its target is missing or left out"
-	case source.Type == control.ExchangeHeaders:
-		arguments := argumentsOf(b.arguments)
-		for i, a := range arguments {
-			if a.Text == "undefined" { // RabbitMQ exports a void value so
-				arguments[i].Text = ""
-				c.note(subject, "it asks only that the header %s is present; if the text undefined was meant, change the "+
-					"manifest", shown(a.Name))
-			} else if a.Text == "" && a.Kind == rabbitspec.String {
-				c.note(subject, "it matches every value of the header %s, and not only the empty one", shown(a.Name))
-			}
+	}
+	arguments := argumentsOf(b.arguments)
+	for i, a := range arguments {
+		if a.Text != "undefined" {
+			continue
 		}
-		var err error
-		if one.Match, one.Headers, err = rabbitspec.Filter(arguments); err != nil {
-			return err.Error()
+		arguments[i].Text, arguments[i].Type = "", routing.Void // RabbitMQ exports a void value so
+		if source.Type == control.ExchangeHeaders {
+			c.note(subject, "it asks only that the header %s is present; if the text undefined was meant, change the "+
+				"manifest", shown(a.Name))
 		}
+	}
+	one, err := rabbitspec.Typed(source.Type, arguments)
+	if err != nil {
+		return err.Error()
+	}
+	if one.Queue, one.Key = h.prefix+b.destination, b.key; b.toExchange {
+		one.Queue, one.Exchange = "", one.Queue
 	}
 	bind := control.Bind{Exchange: h.prefix + b.source, Bindings: []control.Binding{one}}
 	if invalid := bind.Validate(); invalid != nil {

@@ -260,9 +260,16 @@ func TestTextStaysText(t *testing.T) {
 	}
 }
 
-func TestEmptyValueOfABindingIsNoted(t *testing.T) {
-	wantNotes(t, convert(t, `{"queues":[{"name":"q"}],"bindings":[{"source":"amq.match","destination":"q",
-		"destination_type":"queue","arguments":{"e":""}}]}`, Options{}), "every value of the header e")
+func TestArgumentsOfABindingKeepTheirTypes(t *testing.T) {
+	for _, source := range []string{"amq.match", "amq.topic"} {
+		r := convert(t, `{"queues":[{"name":"q"}],"bindings":[{"source":"`+source+`","destination":"q",
+			"destination_type":"queue","arguments":{"e":"","f":1.0,"i":1,"l":"\n","v":"undefined"}}]}`, Options{})
+		b := r.Exchanges[0].Spec.Bindings[0]
+		want := "map[e: f:1 i:1 l:Cg== v:] map[e:string f:float i:integer l:bytes v:void]"
+		if got := fmt.Sprint(b.Headers, b.Types); got != want {
+			t.Errorf("%s has %s", source, got)
+		}
+	}
 }
 
 func TestMessageGroupsNeverCostTheirQueue(t *testing.T) {

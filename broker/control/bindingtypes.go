@@ -1,0 +1,87 @@
+package control
+
+import (
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"slices"
+
+	"weida/internal/protocol/routing"
+	"weida/internal/varint"
+)
+
+// The headers of a binding may have types, and a binding without them may be exact. Both need feature.TypedBindings.
+
+// needsHeadersExchange reports whether the binding has a match, or a header without a type.
+func (b Binding) needsHeadersExchange() bool { return b.Match != "" || len(b.Types) < len(b.Headers) }
+
+// typesFlaw returns what is wrong with the field Types, or "".
+func (b *Binding) typesFlaw() string {
+	for _, name := range slices.Sorted(maps.Keys(b.Types)) {
+		value, stated := b.Headers[name]
+		switch typ := routing.ValueType(b.Types[name]); {
+		case !stated:
+			return fmt.Sprintf("names %.40q, which is not in headers", name)
+		case !slices.Contains(routing.ValueTypes, typ):
+			return fmt.Sprintf("has the unknown type %.40q: use one of %v", typ, routing.ValueTypes)
+		case typ == routing.Void && value != "":
+			return fmt.Sprintf("says that %.40q is void, so its value must be empty", name)
+		case typ == routing.Bytes:
+			if raw, _ := base64.StdEncoding.DecodeString(value); base64.StdEncoding.EncodeToString(raw) != value {
+				return fmt.Sprintf("says that %.40q is bytes, so its value must be in base64", name)
+			}
+		}
+	}
+	return ""
+}
+
+// removeBinding returns how many bindings it has removed. If there is no such binding, it removes those that the
+// binding stands for. A program that knows no types can therefore remove what an AMQP client has bound.
+func (t *exchangeTable) removeBinding(e *Exchange, b *Binding) int {
+	uid, target := e.Metadata.UID, b.target()
+	if t.routes.Delete(uid, target, b.ID()) {
+		return 1
+	}
+	if b.Exact || len(b.Types) > 0 {
+		return 0
+	}
+	var ids []string
+	for other := range t.routes.From(uid, target, b.Key) {
+		if other.Target.Name != target.Name || other.Target.Exchange != target.Exchange || other.Key != b.Key {
+			break
+		}
+		untyped := routing.NewFilter(other.Filter.Parts())
+		if untyped != other.Filter && (e.Spec.Type != ExchangeHeaders || untyped == b.filter()) {
+			ids = append(ids, other.ID())
+		}
+	}
+	for _, id := range ids {
+		t.routes.Delete(uid, target, id)
+	}
+	return len(ids)
+}
+
+func (c *Bind) hasTypes() bool {
+	return slices.ContainsFunc(c.Bindings, func(b Binding) bool { return b.Exact || len(b.Types) > 0 })
+}
+
+// writeTypes adds one value with the flag Exact and the types of every binding, if any binding has them.
+func (c *Bind) writeTypes(add func([]byte)) {
+	if !c.hasTypes() {
+		return
+	}
+	var value []byte
+	for _, b := range c.Bindings {
+		value = appendTextMap(varint.AppendBool(value, b.Exact), b.Types)
+	}
+	add(value)
+}
+
+func (c *Bind) readTypes(d *decoder) {
+	for i := range c.Bindings {
+		c.Bindings[i].Exact, c.Bindings[i].Types = d.Bool(), d.textMap()
+	}
+	if !c.hasTypes() {
+		d.Fail("no binding has types")
+	}
+}
