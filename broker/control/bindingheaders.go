@@ -27,7 +27,8 @@ func (b Binding) ID() string { return routing.ID(b.Key, b.filter()) }
 
 // BindingOf returns a binding of RoutesOf as a Bind has it.
 func BindingOf(b routing.Binding) Binding {
-	one := Binding{Queue: b.Target.Name, Key: b.Key, CreatedBy: b.Creators, Types: routing.TypesOf(b.Filter), Exact: b.Exact}
+	one := Binding{Queue: b.Target.Name, Key: b.Key, CreatedBy: b.Creators, Exact: b.Exact}
+	one.Types = routing.TypesOf(b.Filter)
 	if one.Match, one.Headers = b.Filter.Parts(); b.Target.Exchange {
 		one.Queue, one.Exchange = "", b.Target.Name
 	}

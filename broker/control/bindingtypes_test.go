@@ -16,7 +16,10 @@ func TestTypedBindingsNeedVersion9AndSurviveASnapshot(t *testing.T) {
 	}})
 	want := []Binding{
 		{Exchange: "x", Exact: true},
-		{Exchange: "x", Headers: map[string]string{"a": "", "b": "Cg=="}, Types: map[string]string{"a": "void", "b": "bytes"}},
+		{
+			Exchange: "x", Headers: map[string]string{"a": "", "b": "Cg=="},
+			Types: map[string]string{"a": "void", "b": "bytes"},
+		},
 	}
 	for _, b := range want {
 		bind := &Bind{Exchange: "x", Bindings: []Binding{b}}
