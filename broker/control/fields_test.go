@@ -43,6 +43,7 @@ func TestPolicyNeedsItsHighestVersion(t *testing.T) {
 // fieldVersions has a value for each field that needs a cluster version, as the JSON of a queue's spec.
 func fieldVersions() map[string]uint32 {
 	versions := map[string]uint32{
+		`{"acceptedArguments":"x"}`: 9, `{"priorityLevels":1}`: 9,
 		`{"delivery":{"maxAttempts":1}}`: 5, `{"replicas":3,"durability":"written"}`: 6, `{"compression":"s2"}`: 7,
 		`{"deduplication":{"keys":1}}`: 7, `{"deduplication":{"window":"1s"}}`: 7, `{"lifetime":{"autoDelete":true}}`: 7,
 		`{"delivery":{"deadLetterExchange":"x"}}`: 7, `{"delivery":{"ttl":"400d"}}`: 8, `{"omitDeliveryCount":true}`: 8,

@@ -54,7 +54,9 @@ import (
 //	W9 priority      A message has the priority of its header, and passes no ready one that is before it in order.
 //	W10 every target A dead letter leaves only after each queue that was always bound has stored it (fanoutrun.go).
 //	W11 bounded loop Moves exceed the limit of a queue only in a loop, and never double it.
-//	W12 length       A queue drops only ready messages, and only as many as its maximum length requires.
+//	W12 length       A queue drops only ready messages, and only as many as its maximum length requires. With
+//	                 rejectPublish, it drops none, and refuses a publish exactly when it is that long. Only a
+//	                 message that was dropped in this way is removed for lack of a binding.
 //	W13 group order  With a group concurrency of 1, a message is assigned only after the earlier ones of its group have
 //	                 ended (groupcheck.go).
 //	W14 group cap    A message group has no more open deliveries than its concurrency.

@@ -33,6 +33,9 @@ const (
 	expired             rule = "removed as expired"
 	exhausted           rule = "removed after maxAttempts"
 	droppedOldest       rule = "dropped beyond the maximum length"
+	refusedAtLength     rule = "publish refused at the maximum length"
+	droppedUnroutable   rule = "unroutable dead letter dropped"
+	expiredAtOnce       rule = "expiry at a time to live of 0"
 	singleActive        rule = "single active consumer, while another waits"
 	deadLettered        rule = "dead letter, " // and its reason
 	redriven            rule = "redrive"
@@ -92,6 +95,7 @@ var workCases = []rule{
 	compressedDelivered, compressedLargeBody, priorityPasses, groupWaitsForRetry, groupAtItsCap,
 	restOfTimeout, leaseTimeout, leaseSettled, messageTTL, queueTTL, expired, exhausted, singleActive,
 	deadLettered + "rejected", deadLettered + "max-attempts", deadLettered + "expired", droppedOldest,
+	refusedAtLength, expiredAtOnce,
 	redriven, moveRepeated, targetFull, targetLeaderless, moveTrouble, policyChanged, purged, producerEnded,
 	moveLeavesOut,
 	endedIDRefused, subscriptionEnded, needsUpgrade, wallForward, wallBack, leaderFromMonotonic, leaderFromWall,
@@ -122,6 +126,7 @@ const (
 
 // fanOutCases must all happen in the fan-out runs.
 var fanOutCases = []rule{
+	droppedUnroutable,
 	severalTargets, copyRecorded, endedWithout, writtenFlushes, moveRepeated, targetFull, targetLeaderless, redriven,
 	moveParked,
 }

@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -46,6 +47,23 @@ func (c *cluster) fanOut(g *group, p *control.DeliveryPolicy) {
 	}
 	c.bindForDeadLetters(p.DeadLetterQueue, c.chance(2))
 	p.DeadLetterQueue, p.DeadLetterExchange, p.DeadLetterRoutingKey = "", retryExchange, retryKey
+	// Only the first policy has no route, because a message that has some of its copies would then need no others.
+	first := c.registry.queue(g).Metadata.Generation == 1
+	if first && !c.calm && c.o.seed%3 == 2 && c.registry.state.ClusterVersion() >= feature.UnroutableDrops {
+		p.MaxLength, p.DeadLetterRoutingKey = 1, unboundKey
+	}
+}
+
+// unboundKey is a routing key that no binding matches.
+const unboundKey = "unbound"
+
+// droppedAsUnroutable checks a dead letter that leaves its queue without a move.
+func (m *model) droppedAsUnroutable(t *tracked) {
+	if t.dead != queue.DeadMaxLength || t.move != nil || !m.hadUnboundKey {
+		m.k.fail("W12 g%d: %v is dropped as unroutable, and is dead as %v", m.g, t.m, t.dead)
+	}
+	m.counts.Dropped++
+	m.count(droppedUnroutable)
 }
 
 // boundTo returns the queues that must each get every dead letter of a queue. It is empty outside a fan-out run.

@@ -17,6 +17,8 @@ func (m *model) checkRejection(e queue.Effect, before uint64) {
 	if e.Kind == queue.Published && full || e.Reason == queue.TooLong && !full {
 		m.k.fail("W12 g%d: a publish has the effect %+v; %d messages were ready, and the policy is %+v", m.g, e, before,
 			m.policy)
+	} else if e.Reason == queue.TooLong {
+		m.count(refusedAtLength)
 	}
 }
 

@@ -61,6 +61,13 @@ func (m *mover) run(t *task) {
 // Registry implements engine.MovePort.
 func (m *mover) Registry(f func(*control.State)) { f(m.r.n.controller.state) }
 
+// CatchUp lets the mover drop unroutable messages.
+func (m *mover) CatchUp(context.Context) bool {
+	n := m.r.n
+	version := n.registry.state.Version()
+	return m.within(second, func() bool { return n.controller.state.Version() >= version })
+}
+
 // Open implements engine.MovePort. Like the real client, it follows redirects for a while.
 func (m *mover) Open(_ context.Context, to engine.MoveTarget) (engine.MoveStream, *wire.Error) {
 	n, g := m.r.n, &group{id: raftstore.GroupID(to.UID)}

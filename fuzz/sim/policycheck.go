@@ -31,7 +31,8 @@ type model struct {
 	holders map[string]*holder // by subscription
 	line    uint64             // places given out in the line of a single active consumer
 
-	prioritized bool // a message with a priority has been stored
+	prioritized   bool // a message with a priority has been stored
+	hadUnboundKey bool // a policy has had unboundKey
 
 	withdrawnPolls map[uint64]bool // by token
 
@@ -53,17 +54,18 @@ type tracked struct {
 	published   micros
 	wait        span // before its next delivery
 
-	attempts uint64
-	holder   *holder     // nil unless it is under delivery
-	open     *assignment // the last one
-	timeout  span        // of the open delivery; without a length it has none
-	rest     span        // of the timeout, from when the consumer got the delivery
-	grace    span        // of the timeout, from a resume or a change of leader
-	doomed   queue.DeadReason
-	dead     queue.DeadReason
-	move     *move // nil unless it is being moved
-	surplus  bool  // the queue has dropped it for its maximum length
-	left     bool
+	attempts  uint64
+	holder    *holder     // nil unless it is under delivery
+	open      *assignment // the last one
+	timeout   span        // of the open delivery; without a length it has none
+	rest      span        // of the timeout, from when the consumer got the delivery
+	grace     span        // of the timeout, from a resume or a change of leader
+	doomed    queue.DeadReason
+	dead      queue.DeadReason
+	move      *move // nil unless it is being moved
+	surplus   bool  // the queue has dropped it for its maximum length
+	immediate bool  // its time to live is 0
+	left      bool
 }
 
 // holder is a subscription, or a poll with its leases.
@@ -218,6 +220,7 @@ func (m *model) setPolicy(c *appliedCommand) {
 	if m.policy = m.l.policies[*c.Policy]; len(m.present) > 0 {
 		m.count(policyChanged)
 	}
+	m.hadUnboundKey = m.hadUnboundKey || m.policy.DeadLetterRoutingKey == unboundKey
 	for _, t := range m.present {
 		t.concurrency = max(t.concurrency, m.policy.GroupConcurrency)
 		if t.holder != nil && t.timeout.length == 0 {
@@ -265,6 +268,7 @@ func (m *model) published(c *appliedCommand, offset uint64) {
 	}
 	t := &tracked{stored: s, offset: offset, published: c.proposed, wait: span{c.proposed, s.m.delay, publishDelay}}
 	m.present[c.Body], m.byOff[offset] = t, t
+	t.immediate = m.policy.TTLZero
 	m.notePriority(c, t)
 	m.noteGroup(c, t)
 	if s.m.origin != nil {
@@ -299,6 +303,8 @@ func (m *model) assigned(c *appliedCommand, t *tracked, e queue.Effect) {
 		m.k.fail("W3 g%d: %v is assigned for attempt %d, and is dead: %v", m.g, t.m, e.Attempt, cmp.Or(t.dead, t.doomed))
 	case e.Attempt != t.attempts+1:
 		m.k.fail("Q6c g%d: %v is assigned for attempt %d after %d attempts", m.g, t.m, e.Attempt, t.attempts)
+	case t.immediate && c.Body != e.Ref:
+		m.k.fail("W2 g%d: %v has a time to live of 0, and is assigned after its publish", m.g, t.m)
 	case h.suspended:
 		m.k.fail("H3 g%d: %v is assigned to session %x, which is suspended", m.g, t.m, e.Session)
 	}
@@ -436,6 +442,10 @@ func (m *model) died(t *tracked) queue.DeadReason {
 		m.checkDrop(t)
 		return queue.DeadMaxLength
 	}
+	if (t.immediate || m.policy.TTLZero) && t.holder == nil && t.move == nil {
+		m.count(expiredAtOnce)
+		return queue.DeadExpired
+	}
 	life := span{t.published, t.m.ttl, messageTTL}
 	if d := microsOf(m.policy.TTL); d != 0 && (life.length == 0 || d < life.length) {
 		life.length, life.what = d, queueTTL
@@ -473,6 +483,8 @@ func (m *model) removed(c *appliedCommand, t *tracked) {
 	switch {
 	case t.left:
 		m.counts.Accepted++
+	case c.Unroutable:
+		m.droppedAsUnroutable(t)
 	case t.move != nil || c.Kind == queue.EndDead && t.dead != 0:
 		m.moved(c, t)
 	case c.Kind == queue.Purge && t.holder == nil:

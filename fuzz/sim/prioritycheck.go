@@ -39,12 +39,12 @@ func (m *model) notePriority(c *appliedCommand, t *tracked) {
 // are certainly ready: they have no delay and no time to live. A stalled consumer gets only first attempts, so a first
 // attempt may pass a message that has had one.
 func (m *model) checkPriority(t *tracked) {
-	if !m.prioritized || m.policy.TTL != 0 {
+	if !m.prioritized || m.policy.TTL != 0 || m.policy.TTLZero {
 		return
 	}
 	for _, other := range m.all() {
 		switch {
-		case other.holder != nil || other.move != nil || other.dead != 0 || other.doomed != 0:
+		case other.holder != nil || other.move != nil || other.dead != 0 || other.doomed != 0 || other.immediate:
 		case other.group != "" || t.group != "" && other.priority == t.priority: // it may be blocked, and groups take turns
 		case other.m.delay+other.m.ttl > 0 || other.wait.length > 0 || other.attempts > 0 && (t.attempts == 0 || m.k.o.work):
 		case other.priority > t.priority || other.priority == t.priority && other.offset < t.offset:

@@ -135,13 +135,13 @@ func (c *cluster) changePolicy(g *group) {
 		}
 	} else if v >= feature.MaxLength && p.MaxAttempts == 2 {
 		p.MaxLength = 3
-		if v >= feature.RejectPublish && len(c.sourcesOf(g)) == 0 {
-			p.RejectPublish = c.o.seed%2 == 0
-			p.MaxLengthZero = c.o.seed%4 == 1
+		if v >= feature.ZeroLimits && c.o.seed%4 == 1 {
+			p.MaxLength, p.MaxLengthZero = 0, true
 		}
-		if p.MaxLengthZero {
-			p.MaxLength = 0
-		}
+	} else if v >= feature.RejectPublish && p.MaxAttempts == 1 && len(c.sourcesOf(g)) == 0 {
+		p.MaxLength, p.RejectPublish = 3, true
+	} else if v >= feature.ZeroLimits && p.MaxAttempts == 5 && len(c.sourcesOf(g)) == 0 {
+		p.TTL, p.TTLZero = 0, true
 	}
 	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
 }

@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"errors"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -8,6 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/adminclient"
 	"weida/internal/cluster/feature"
@@ -64,6 +67,35 @@ func TestRestoreDropsNothingForAMaximumLength(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("the obstacle in an older cluster is %v, want %q", err, want)
 			}
+		}
+	})
+}
+
+// The queue is full, and has an unsettled message besides. Its priorities have no effect.
+func TestRestoreExceedsTheLengthOfAQueueThatRefuses(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		source.MakeQueue("q", control.QueueSpec{
+			Delivery: control.DeliveryPolicy{MaxLength: 1, RejectPublish: true}, PriorityLevels: 1,
+			AcceptedArguments: "x-max-length=5",
+		})
+		_, err := source.client.PublishMessage(source.Ctx, "q", client.Message{Bytes: []byte("first")})
+		succeed(t, err)
+		source.lease("q")
+		_, err = source.client.PublishMessage(source.Ctx, "q", client.Message{Bytes: []byte("second"), Priority: 9})
+		succeed(t, err)
+		target.restoreAll(source.backUpAll())
+		if got, want := target.Queue("q").Spec, source.Queue("q").Spec; !reflect.DeepEqual(got, want) {
+			t.Errorf("the spec is %+v, want %+v", got, want)
+		}
+		_, err = target.client.PublishMessage(target.Ctx, "q", client.Message{Bytes: []byte("third")})
+		refusal, refused := errors.AsType[*wire.Error](err)
+		if live := target.Live("q"); !refused || refusal.Code != wire.QueueFull || live.Ready != 2 {
+			t.Errorf("a further publish gets %v, and the queue has %+v", err, live)
+		}
+		if first := target.lease("q"); first.Offset != 0 {
+			t.Errorf("the message at offset %d comes first", first.Offset)
 		}
 	})
 }
