@@ -108,7 +108,7 @@ var layerTable = []layer{
 		"github.com/quic-go/quic-go", "os log",
 	},
 	{"broker/internal/amqp/frame", "", "", system},
-	{"broker/internal/access", "broker/endpoint broker/control", "", system},
+	{"broker/internal/access", "broker/endpoint broker/control internal/protocol/routing", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
 		"broker/internal/amqp/properties",

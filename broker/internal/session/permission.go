@@ -89,6 +89,8 @@ func (n need) check(p access.Principal, known bool) *wire.Error {
 		detail = fmt.Sprintf("Client %s has no publish permission for the exchange %s", p.Name, quote(n.queue))
 	case n.action == backUp:
 		detail = "A backup or restore needs the role admin"
+	case p.Name == "" && n.action != access.Admin: // such a key has these permissions for all other queues
+		detail = "A node's queue for replies needs the role admin"
 	case p.Name == "":
 		detail = "A purge needs the role admin; this key has the role " + string(p.Role)
 	default:

@@ -9,8 +9,11 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/amqp"
+	"weida/broker/wire"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -18,6 +21,7 @@ import (
 type requester struct {
 	address string
 	replies <-chan amqp091.Delivery
+	closed  <-chan *amqp091.Error
 	resume  func()
 }
 
@@ -32,7 +36,7 @@ func (r rig) pausedRequester(node int) requester {
 	link.stalled.Lock()
 	resume := sync.OnceFunc(link.stalled.Unlock)
 	r.T.Cleanup(resume)
-	return requester{address, replies, resume}
+	return requester{address, replies, conn.NotifyClose(make(chan *amqp091.Error, 1)), resume}
 }
 
 func TestRepliesToPausedRequestersStayInOrder(t *testing.T) {
@@ -92,6 +96,38 @@ func TestRepliesBeyondTheBoundAreRefused(t *testing.T) {
 		}
 		answers.store("", stalled.address, amqp091.Publishing{})
 		receive(r, stalled.replies)
+	})
+}
+
+// A node of an earlier release does not ask whether the requester is full. weida's own client stands in for it.
+func TestRequesterFarBeyondTheBoundIsClosed(t *testing.T) {
+	tier.Volume(t)
+	virtual.Test(t, func(t *testing.T) {
+		const replies = 17_000 // four times the bound of a small node, and more than its sockets take
+		r := startWithPools(t, 1<<20)
+		k, answers := r.pausedRequester(0), r.publisher(r.connect(0))
+		for range 4 {
+			answers.store("", k.address, amqp091.Publishing{Body: make([]byte, 200<<10)})
+		}
+		answers.store("", k.address, amqp091.Publishing{})
+		queue := r.Any().Registry().Queues[0].Metadata.Name
+		r.addClient(0, "operator", control.ClientSpec{Role: control.AdminRole})
+		o := r.ClientOptions()
+		o.Identity = r.Identity("operator")
+		admin := r.Dial(o)
+		var reply client.Message
+		for d := range r.Each(admin.Peek(r.Ctx, queue, client.PeekOptions{})) {
+			reply.Headers = d.Headers
+		}
+		p := r.Producer(admin, queue, client.ProducerOptions{Want: wire.Stored(wire.Written)})
+		for range replies {
+			r.Check(p.Send(r.Ctx, reply, func(client.Result) {}))
+		}
+		r.Until("the replies are dropped and counted", func() bool {
+			return r.Nodes[0].Counters().AMQP.UnroutableDropped >= replies
+		})
+		k.resume()
+		r.wantException(receive(r, k.closed), amqp091.ResourceError, "does not read")
 	})
 }
 
