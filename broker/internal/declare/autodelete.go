@@ -21,6 +21,9 @@ func (d *Declarer) deletesOnCancel() (ok bool) {
 // ConsumersLeft is called when a client has ended consumers in order, with the uids of their queues. It returns once
 // those that end with their last consumer are deleted, or when ctx ends.
 func (d *Declarer) ConsumersLeft(ctx context.Context, uids []uint64) {
+	if !d.MayChange { // the client could not declare the queues again
+		return
+	}
 	var deleting sync.WaitGroup
 	for _, uid := range uids {
 		var ends bool

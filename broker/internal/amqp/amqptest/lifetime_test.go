@@ -6,6 +6,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/testbed/virtual"
 )
@@ -51,6 +52,19 @@ func TestAutoDeleteQueueEndsWithAnOrderlyConsumer(t *testing.T) {
 				t.Fatalf("way %d: the declare has found the old queue", i)
 			}
 		}
+	})
+}
+
+func TestNodeThatOnlyChecksDeletesNoQueueAtOnce(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1, func(c *broker.Config) { c.AMQP.Declare = "check" })
+		r.MakeQueue("q", control.QueueSpec{Lifetime: control.Lifetime{AutoDelete: true}, DeleteOnCancel: true})
+		ch := r.channel(r.connect(0))
+		for range 2 {
+			r.subscribe(ch, "q")
+			r.Check(ch.Cancel("q", false))
+		}
+		r.AwaitGone("q")
 	})
 }
 

@@ -168,6 +168,7 @@ func (b *queueBuilder) state(key string, kind rabbitspec.Kind, text string) {
 func (b *queueBuilder) translate() (err error) {
 	for {
 		b.spec, err = b.declare.Spec(b.in.prefix)
+		b.spec.DeleteOnCancel = b.spec.Lifetime.AutoDelete // as a declare sets it
 		refused, ok := errors.AsType[*rabbitspec.ArgumentError](err)
 		if !ok {
 			return err
