@@ -13,10 +13,12 @@ import (
 )
 
 func intField(name string, n int64) Argument {
-	return Argument{name, Integer, fmt.Sprint(n), fmt.Sprint(n)}
+	return Argument{Name: name, Kind: Integer, Text: fmt.Sprint(n), Shown: fmt.Sprint(n)}
 }
 
-func textField(name, s string) Argument { return Argument{name, String, s, strconv.Quote(s)} }
+func textField(name, s string) Argument {
+	return Argument{Name: name, Kind: String, Text: s, Shown: strconv.Quote(s)}
+}
 
 // wantError also checks that the error fits the reply text of an AMQP exception.
 func wantError(t *testing.T, err error, part string) {
