@@ -114,10 +114,12 @@ func TestExpiryWaitsForTheLastDeadLetters(t *testing.T) {
 		for range 2 { // the second declare renews the queue
 			r.Check(sendDelayed(conn, "delay", delayArguments(1000, 2000), late))
 		}
+		r.Check(sendDelayed(conn, "paused", delayArguments(500, 1000), func() { time.Sleep(5 * time.Second) }))
+		r.AwaitGone("paused")
 		r.Check(sendDelayed(conn, "distant", delayArguments(60_000, 2000), func() {}))
 		r.AwaitGone("delay")
 		r.AwaitGone("distant")
-		if n := r.Live("tasks").Ready; n != 2 {
+		if n := r.Live("tasks").Ready; n != 3 {
 			t.Errorf("%d tasks have arrived", n)
 		}
 

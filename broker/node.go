@@ -90,7 +90,9 @@ func (n *Node) open() (err error) {
 			return n.ops.ProducerIDs(ctx, uid)
 		},
 		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.ops.Serve(ctx, request) },
-		Held:       func(ctx context.Context, k *control.Queue) time.Duration { return n.ops.Held(ctx, k) },
+		Held: func(ctx context.Context, k *control.Queue, overdue time.Duration) time.Duration {
+			return n.ops.Held(ctx, k, overdue)
+		},
 	})
 	if err != nil {
 		return err

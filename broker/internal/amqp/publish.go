@@ -53,7 +53,11 @@ func (pub *publishing) awaitRoom(uids []uint64) {
 // sendToQueues sends a message that is routed, and that counts as unanswered. It does not wait for the outcome.
 func (pub *publishing) sendToQueues(p *publication) {
 	pub.outstanding.add(p)
-	p.clock = pub.conn.declares.StopClock()
+	if p.clock = pub.conn.declares.StopClock(); p.clock != nil && p.refused == nil {
+		for queue := range p.routed.Queues {
+			pub.conn.declares.Publishes(queue)
+		}
+	}
 	if p.refused != nil {
 		p.refuse(p.refused)
 		return

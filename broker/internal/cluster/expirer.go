@@ -23,8 +23,8 @@ const holdsPatience = 3 * time.Minute
 // It has a goroutine for each such queue that is unused now.
 type expirer struct {
 	registry *registry.Registry
-	catchUp  func(context.Context) bool                          // Manager.CatchUp
-	held     func(context.Context, *control.Queue) time.Duration // Config.Held
+	catchUp  func(context.Context) bool                                         // Manager.CatchUp
+	held     func(context.Context, *control.Queue, time.Duration) time.Duration // Config.Held
 
 	mu      sync.Mutex
 	tasks   *tasks                          // guarded by mu; nil unless the node runs
@@ -130,10 +130,11 @@ func (e *expirer) expire(ctx context.Context, q *engine.Queue) time.Duration {
 func (e *expirer) untilReleased(ctx context.Context, q *engine.Queue, k *control.Queue) time.Duration {
 	var deadline uint64
 	q.Read(func(s *queue.State) { deadline, _ = s.UnusedUntil() })
-	if e.held == nil || hasEnded(q, k) || q.Time() > deadline+uint64(holdsPatience.Milliseconds()) {
+	overdue := time.Duration(max(q.Time(), deadline)-deadline) * time.Millisecond
+	if e.held == nil || hasEnded(q, k) || overdue > holdsPatience {
 		return 0
 	}
-	return e.held(ctx, k)
+	return e.held(ctx, k, overdue)
 }
 
 // hasEnded reports whether a queue has ended under the spec of its record.

@@ -81,7 +81,7 @@ type Config struct {
 	// ServeAdmin answers another node's Peers.Ask.
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
 	// Held, unless it is nil, returns how long the expiry of an unused queue must still wait for its clients.
-	Held func(context.Context, *control.Queue) time.Duration
+	Held func(_ context.Context, _ *control.Queue, overdue time.Duration) time.Duration
 	// Producers lists the producer ids of the queue with a uid, as its leader knows them. Those of the copies of a
 	// connector have their progress.
 	Producers func(ctx context.Context, uid uint64) (map[string]driver.Progress, error)

@@ -16,6 +16,9 @@ import (
 const (
 	// holdMin is the least time for which a declare holds a queue. It covers the network and the node's scheduling.
 	holdMin = time.Second
+	// firstPublishWait replaces holdMin for a queue with a dead-letter route, until the client has published to it. Such
+	// a queue may delay messages, and the node cannot measure all its own pauses.
+	firstPublishWait = 15 * time.Second
 	// holdDelayMax limits how much the stops of a client's clock lengthen a hold.
 	holdDelayMax = time.Minute
 	// heldExpiryMax is the longest x-expires for which declares hold a queue. Few delays matter to a longer one.
@@ -83,12 +86,15 @@ type holds struct {
 }
 
 type hold struct {
-	end    time.Time // on the client's clock
-	forget *time.Timer
+	end time.Time // on the client's clock
+	// patience is the end until the client's first publish to the queue, or zero.
+	patience time.Time
+	forget   *time.Timer
 }
 
 // put replaces a client's hold on a queue.
-func (h *holds) put(queue string, clock *ClientClock, length time.Duration) {
+func (h *holds) put(queue string, clock *ClientClock, spec *control.QueueSpec) {
+	length := max(time.Duration(spec.Lifetime.Expires), holdMin)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.byQueue == nil {
@@ -103,6 +109,9 @@ func (h *holds) put(queue string, clock *ClientClock, length time.Duration) {
 		clock.holds.Add(1)
 	}
 	one := &hold{end: clock.now().Add(length)}
+	if spec.Delivery.KeepsDeadLetters() {
+		one.patience = clock.now().Add(firstPublishWait)
+	}
 	one.forget = time.AfterFunc(length+holdDelayMax, func() { h.remove(queue, clock, one) })
 	h.byQueue[queue][clock] = one
 }
@@ -129,8 +138,23 @@ func (s *Scope) hold(queue string, spec *control.QueueSpec) *ClientClock {
 		s.clock = new(ClientClock)
 	}
 	s.clock.stop()
-	s.holds.put(queue, s.clock, max(time.Duration(spec.Lifetime.Expires), holdMin))
+	s.holds.put(queue, s.clock, spec)
 	return s.clock
+}
+
+// Publishes says that the client sends a message to the queue with a full name. Its clock must be stopped until the
+// message has its outcome. The first such message keeps the queue for that long.
+func (s *Scope) Publishes(queue string) {
+	s.holds.mu.Lock()
+	defer s.holds.mu.Unlock()
+	one := s.holds.byQueue[queue][s.clock]
+	if one == nil || one.patience.IsZero() {
+		return
+	}
+	one.patience = time.Time{}
+	if stored := s.clock.now().Add(heldPoll); one.end.Before(stored) {
+		one.end = stored
+	}
 }
 
 // Held returns the least time for which this node's clients still hold the queue with a full name, or 0.
@@ -138,7 +162,7 @@ func (d *Declarer) Held(queue string) (left time.Duration) {
 	d.holds.mu.Lock()
 	defer d.holds.mu.Unlock()
 	for clock, one := range d.holds.byQueue[queue] {
-		left = max(left, one.end.Sub(clock.now()))
+		left = max(left, one.end.Sub(clock.now()), min(one.patience.Sub(clock.now()), holdMin))
 	}
 	if left == 0 {
 		return 0

@@ -57,6 +57,15 @@ func (m *Message) ImmediateQueues() (uids []uint64) {
 	return uids
 }
 
+// Queues yields the names of the message's queues.
+func (m *Message) Queues(yield func(string) bool) {
+	for _, q := range m.queues {
+		if !yield(q.name) {
+			return
+		}
+	}
+}
+
 // Send sends the copies without waiting, and returns how many producers it opens for them. It keeps body.
 //
 // Send calls done once, with a result for each queue. A queue that has refused its copy because it is being deleted

@@ -11,16 +11,21 @@ import (
 	"weida/internal/cluster/feature"
 )
 
-// heldRetry is how long a queue's expiry waits for a node that has a link, and has not answered.
-const heldRetry = time.Second
+const (
+	// heldRetry is how long a queue's expiry waits for a node that has not answered.
+	heldRetry = time.Second
+	// absentPatience limits that wait for a node without a link. A node that has only paused is back by then.
+	absentPatience = 15 * time.Second
+)
 
 var askHeld = nodeFunc("held", feature.ExpiryHolds,
 	func(o *Node, _ context.Context, queue string) (time.Duration, error) {
 		return o.Ports.AMQP.Load().Held(queue), nil
 	})
 
-// Held returns how long the AMQP clients of all nodes still hold a queue; see declare.Declarer.Held.
-func (o *Node) Held(ctx context.Context, k *control.Queue) time.Duration {
+// Held returns how long the AMQP clients of all nodes still hold a queue; see declare.Declarer.Held. overdue is the
+// time since the end of its lifetime.
+func (o *Node) Held(ctx context.Context, k *control.Queue, overdue time.Duration) time.Duration {
 	if !declarer.CanBeHeld(&k.Spec) || o.cluster.Version() < feature.ExpiryHolds {
 		return 0
 	}
@@ -28,7 +33,7 @@ func (o *Node) Held(ctx context.Context, k *control.Queue) time.Duration {
 	defer cancel()
 	others := askAll(o.others(), func(member *control.Node) time.Duration {
 		if !o.reaches(member.Number()) {
-			return 0
+			return min(absentPatience-overdue, heldRetry)
 		}
 		left, err := askHeld.on(ctx, o, member.Number(), k.Metadata.Name)
 		if err != nil {
