@@ -128,7 +128,8 @@ func TestBindingsShowOnlyWhatTheCallerMaySee(t *testing.T) {
 			app.want(http.StatusOK, "GET", "/v1/exchanges/events/bindings?limit=1&after="+after, ""))
 		got, after = append(got, fmt.Sprint(page.Items[0].Binding, page.Items[0].Routes)), page.Next
 	}
-	want := "[{mine   [app] map[] } true {mine  k [] map[] } false { events  [] map[] } true]"
+	want := "[{mine   [app] map[]  map[] false} true {mine  k [] map[]  map[] false} false " +
+		"{ events  [] map[]  map[] false} true]"
 	if fmt.Sprint(got) != want {
 		t.Errorf("the pages have %v, want %s", got, want)
 	}

@@ -60,6 +60,7 @@ const sections = {
   ],
   "AMQP": [
     { path: "omitDeliveryCount", label: "Omit x-delivery-count", kind: flag, options: noOrYes },
+    { path: "deleteOnCancel", label: "Auto-delete at once after an AMQP cancel", kind: flag, options: noOrYes },
     { path: "ignoredArguments", label: "Arguments without effect", kind: text, blank: "none" },
     { path: "acceptedArguments", label: "Arguments also accepted", kind: text, blank: "none; such as x-expires=900" },
     { path: "priorityLevels", label: "Priority levels", kind: count, blank: "all; 1 keeps the order of publishing" },
