@@ -10,11 +10,9 @@ import (
 	"text/tabwriter"
 	"time"
 
-	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
-	"weida/bench/internal/load"
+	"weida/bench/internal/bounds"
 )
 
 // boundsBench is `bench bounds`.
@@ -23,11 +21,7 @@ type boundsBench struct {
 	scale float64
 }
 
-const (
-	boundsBudget = 512 << 20
-	// smallEvery is the small publisher's pause between a confirm and its next message.
-	smallEvery = 2 * time.Millisecond
-)
+const boundsBudget = 512 << 20
 
 // boundRow is one input at one size.
 type boundRow struct {
@@ -49,9 +43,9 @@ func (o *boundsBench) command(*run) *cobra.Command {
 	return c
 }
 
-func (o *boundsBench) inputs() []largeInput {
-	other := func(x largeInput) bool { return !strings.Contains(x.name, o.only) }
-	return slices.DeleteFunc(slices.Clone(largeInputs), other)
+func (o *boundsBench) inputs() []bounds.Input {
+	other := func(x bounds.Input) bool { return !strings.Contains(x.Name, o.only) }
+	return slices.DeleteFunc(slices.Clone(bounds.Inputs), other)
 }
 
 func (o *boundsBench) prepare(*run) error {
@@ -64,13 +58,13 @@ func (o *boundsBench) prepare(*run) error {
 func (o *boundsBench) measure(ctx context.Context, r *run) error {
 	spec := clusterSpec{queues: 1, replicas: 1, amqp: true, configure: setting("memory", boundsBudget)}
 	for _, input := range o.inputs() {
-		r.announce(input.name)
+		r.announce(input.Name)
 		err := r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) error {
 			urls, err := n.amqpURLs(ctx)
 			if err != nil {
 				return err
 			}
-			for _, size := range input.sizes {
+			for _, size := range input.Sizes {
 				row, err := n.sendBesideSmall(ctx, urls[0], input, max(int(float64(size)*o.scale), 1))
 				if err != nil {
 					return err
@@ -80,50 +74,20 @@ func (o *boundsBench) measure(ctx context.Context, r *run) error {
 			return nil
 		})
 		if err != nil {
-			return fmt.Errorf("%s: %w", input.name, err)
+			return fmt.Errorf("%s: %w", input.Name, err)
 		}
 	}
 	return nil
 }
 
-// sendBesideSmall measures one input. An exception of the node is its result, and any other error fails the run.
-func (n *cluster) sendBesideSmall(ctx context.Context, url string, input largeInput, size int) (boundRow, error) {
-	row := boundRow{Input: input.name, Size: size}
-	large, small := newSender(url, fmt.Sprint("n", size)), newSender(url, queueName(0))
-	defer large.close()
-	defer small.close()
-	send := input.prepare(large, size)
-	small.publish("", small.name, 1, amqp091.Publishing{}) // opens its producer
-	if err := errors.Join(large.failure(), small.failure()); err != nil {
-		return row, err
+func (n *cluster) sendBesideSmall(ctx context.Context, url string, input bounds.Input, size int) (boundRow, error) {
+	result, err := input.Send(ctx, url, queueName(0), size)
+	if err != nil {
+		return boundRow{}, err
 	}
-	sending, sent := context.WithCancel(ctx)
-	var times []float64
-	var beside errgroup.Group
-	beside.Go(func() error {
-		for more := true; more; more = load.Pause(sending, smallEvery) == nil {
-			began := time.Now()
-			small.publish("", small.name, 1, amqp091.Publishing{})
-			times = append(times, micros(time.Since(began))/1000)
-		}
-		return small.failure()
-	})
-	began := time.Now()
-	send()
-	row.Seconds = time.Since(began).Seconds()
-	sent()
-	err := beside.Wait()
-	if refusal, ok := errors.AsType[*amqp091.Error](large.failure()); ok && refusal.Server {
-		row.Refusal = refusal.Reason
-	} else if errors.Is(large.failure(), errNack) {
-		row.Refusal = errNack.Error()
-	} else {
-		err = errors.Join(err, large.failure())
-	}
-	all := summarize(times)
-	_, peak, failure := n.memory()
-	row.Median, row.Max, row.PeakRSS = all.Median, all.Max, peak
-	return row, errors.Join(err, failure)
+	small := summarizeBy(result.Small, func(d time.Duration) float64 { return micros(d) / 1000 })
+	_, peak, err := n.memory()
+	return boundRow{input.Name, size, result.Took.Seconds(), result.Refusal, peak, small.Median, small.Max}, err
 }
 
 func (r *report) boundsTable(w io.Writer) error {

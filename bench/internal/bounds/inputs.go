@@ -1,4 +1,4 @@
-package main
+package bounds
 
 import (
 	"fmt"
@@ -8,11 +8,11 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// largeInput is what a client may send with a size N.
-type largeInput struct {
-	name string
-	// sizes are ten times the usual one, and then the limit and more, or as much as can be prepared in some seconds.
-	sizes []int
+// Input is what a client may send with a size N.
+type Input struct {
+	Name string
+	// Sizes are ten times the usual one, and then the limit and more, or as much as can be prepared in some seconds.
+	Sizes []int
 	// prepare returns the part that is measured.
 	prepare func(s *sender, n int) (send func())
 }
@@ -20,7 +20,8 @@ type largeInput struct {
 // routedMessages is how many messages an input for routing publishes.
 const routedMessages = 200
 
-var largeInputs = []largeInput{
+// Inputs cover every method whose cost can grow, and every type of exchange.
+var Inputs = []Input{
 	{"nothing", []int{2000}, func(_ *sender, n int) func() {
 		return func() { time.Sleep(time.Duration(n) * time.Millisecond) }
 	}},

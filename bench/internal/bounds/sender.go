@@ -1,4 +1,4 @@
-package main
+package bounds
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ var errNack = errors.New("basic.nack")
 // parallelSenders is how many connections declare at the same time.
 const parallelSenders = 32
 
-// sender is an AMQP client of `bench bounds`. It keeps its first error, and its methods do nothing after that.
+// sender is an AMQP client. It keeps its first error, and its methods do nothing after that.
 type sender struct {
 	*amqp091.Channel
 	url  string
