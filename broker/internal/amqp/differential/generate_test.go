@@ -79,13 +79,13 @@ type header struct {
 // values have all kinds of a header. Some have the same text.
 var values = []frame.Value{
 	frame.String("pdf"), frame.String("zip"), frame.Int(7), frame.Int32(-3), frame.Bool(true), frame.Float(2.5),
-	frame.String(""), frame.String("7"), frame.Int32(7), frame.String("true"), frame.String("two\nlines\xff"),
+	frame.String(""), frame.String("7"), frame.String("true"), frame.String("two\nlines\xff"), frame.Int32(7),
 	frame.Timestamp(1700000000), frame.Array(frame.Int(1), frame.String("a")),
 	frame.Nested(frame.Table{{Name: "k", Value: frame.String("v")}}), frame.String(strings.Repeat("long", 4000)),
 }
 
 // matchedValues is how many of values a binding may have.
-const matchedValues = 11
+const matchedValues = 10
 
 func table(headers []header) (t frame.Table) {
 	for _, h := range headers {

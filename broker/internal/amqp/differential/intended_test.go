@@ -7,24 +7,23 @@ import (
 	"testing"
 )
 
-// intended lists the differences that weida keeps, by their subjects in the manual. It says how the generated sequences
+// intended lists the differences that weida keeps, by their subjects in the manual. It says how the generated tests
 // stay clear of each. Any other difference fails the test.
 var intended = []struct{ subject, avoided string }{
-	{"prefetch", "a channel changes its prefetch count only while it has no consumer"},
-	{"auto-delete queues", "no queue has the flag"},
+	{"prefetch", "a channel with consumers changes its prefetch count only just before a consume"},
+	{"auto-delete queues", "their messages need no ack, and the test deletes one whose consumer has had an exception"},
+	{"expiring queues", "x-expires ends after the messages have left"},
 	{"virtual hosts", "RabbitMQ gets both hosts before the run"},
 	{"declares", "all declares of a name state the same arguments, and every exchange is durable"},
-	{"unacknowledged messages", "if-empty and reject-publish meet only queues that have none"},
-	{"delivery limit", "no queue has the type quorum"},
+	{"unacknowledged messages", "if-empty meets only queues that have none"},
+	{"quorum queues", "no queue has that type"},
 	{"dead letters", "the dead-letter exchange always reaches a queue, and no message circles without a consumer"},
 	{"expiry", "a message's own expiration outlasts the sequence"},
-	{"priorities", "messages have priorities only if every queue has an x-max-priority above them"},
-	{"lowest limits", "no time to live and no maximum length is 0"},
 	{"maximum length", "no message returns to a queue that drops its oldest while that has a consumer"},
 	{"transactions", "no queue is deleted while a transaction holds a publish"},
-	{"headers exchanges", "no two values of a header have the same text, and no value is empty"},
-	{"arguments of bindings", "only the bindings of a headers exchange have any"},
-	{"not supported", "no sequence asks for them"},
+	{"values of bindings", "bindings have only strings, numbers and booleans, each number in one width"},
+	{"stalled clients", "a requester that reads again has less than the bound waiting, and bursts are smaller"},
+	{"upgraded clusters", "the cluster is new"},
 }
 
 func TestManualListsTheIntendedDifferences(t *testing.T) {
@@ -37,6 +36,9 @@ func TestManualListsTheIntendedDifferences(t *testing.T) {
 	var listed, want []string
 	for line := range strings.Lines(section) {
 		if cells := strings.Split(line, "|"); len(cells) > 2 && strings.HasPrefix(line, "| ") {
+			if len(cells) < 5 || strings.TrimSpace(cells[3]) == "" {
+				t.Errorf("the row %q gives no reason", cells[1])
+			}
 			listed = append(listed, strings.TrimSpace(cells[1]))
 		}
 	}
