@@ -22,13 +22,15 @@ type sender struct {
 	mu          sync.Mutex
 	err         error
 	connections []*amqp091.Connection
-	exceptions  []chan *amqp091.Error // of its channels
+	exception   chan *amqp091.Error // of its own channel
 	confirms    bool
 }
 
 func newSender(url, name string) *sender {
 	s := &sender{url: url, name: name}
-	s.Channel = s.open(s.dial())
+	if s.Channel = s.open(s.dial()); s.Channel != nil {
+		s.exception = s.NotifyClose(make(chan *amqp091.Error, 1))
+	}
 	return s
 }
 
@@ -44,9 +46,9 @@ func (s *sender) do(f func() error) {
 		return
 	}
 	s.err = err
-	for _, exceptions := range s.exceptions { // a method without a reply reports only that its channel is closed
-		if len(exceptions) > 0 {
-			s.err = <-exceptions
+	if s.Channel != nil && s.IsClosed() { // a method without a reply reports only that
+		if e := <-s.exception; e != nil {
+			s.err = e
 		}
 	}
 }
@@ -71,11 +73,7 @@ func (s *sender) dial() (conn *amqp091.Connection) {
 
 func (s *sender) open(conn *amqp091.Connection) (ch *amqp091.Channel) {
 	s.do(func() (err error) {
-		if ch, err = conn.Channel(); err == nil {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.exceptions = append(s.exceptions, ch.NotifyClose(make(chan *amqp091.Error, 1)))
-		}
+		ch, err = conn.Channel()
 		return err
 	})
 	return ch

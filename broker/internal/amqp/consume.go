@@ -38,7 +38,7 @@ type consuming struct {
 	deliveryMu    sync.Mutex
 	subscriptions []*subscription // until they are closed
 	requester     *replyConsumer  // changed under conn.turn too
-	unacked       unackedList
+	unacked       unackedSet
 	lastTag       uint64
 	qos           consumerQos
 	shared        sharedQos

@@ -98,7 +98,7 @@ func (con *consuming) enqueue(o openDelivery, m content, e envelope, methodOf fu
 	con.lastTag = e.tag
 	o.from.streaming = streaming
 	if !o.noAck {
-		con.unacked = append(con.unacked, unacked{e.tag, o})
+		con.unacked.add(unacked{e.tag, o})
 	}
 	return true
 }

@@ -30,41 +30,6 @@ func (o *openDelivery) rank() uint64 {
 	return uint64(o.priority)
 }
 
-// unacked is a delivery that the client must settle.
-type unacked struct {
-	tag uint64
-	openDelivery
-}
-
-// unackedList is in order of tag.
-type unackedList []unacked
-
-// take removes the delivery with a tag, and with multiple all earlier ones too. With multiple, the tag 0 means all. It
-// returns false for an unknown tag.
-func (l *unackedList) take(tag uint64, multiple bool) (unackedList, bool) {
-	list := *l
-	first, last := 0, len(list)-1
-	if tag != 0 || !multiple {
-		var found bool
-		last, found = slices.BinarySearchFunc(list, tag, func(u unacked, tag uint64) int { return cmp.Compare(u.tag, tag) })
-		if !found {
-			return nil, false
-		}
-	}
-	if !multiple {
-		first = last
-	}
-	taken := slices.Clone(list[first : last+1])
-	if first < len(list)/2 { // move the shorter part
-		copy(list[len(taken):], list[:first])
-		clear(list[:len(taken)])
-		*l = list[len(taken):]
-	} else {
-		*l = slices.Delete(list, first, last+1)
-	}
-	return taken, true
-}
-
 // verb is a method of client.Delivery that settles it.
 type verb func(*client.Delivery, context.Context) error
 
@@ -91,7 +56,7 @@ func (con *consuming) basicRecoverAsync(m *frame.BasicRecoverAsync) error {
 	return nil
 }
 
-// takeUnacked is unackedList.take for a client's settle.
+// takeUnacked is unackedSet.take for a client's settle.
 func (con *consuming) takeUnacked(tag uint64, multiple bool) (unackedList, error) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
@@ -106,15 +71,13 @@ func (con *consuming) takeUnacked(tag uint64, multiple bool) (unackedList, error
 func (con *consuming) restoreUnacked(list unackedList) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	con.unacked = append(con.unacked, list...)
-	slices.SortFunc(con.unacked, func(a, b unacked) int { return cmp.Compare(a.tag, b.tag) })
+	con.unacked.restore(list)
 }
 
 // settleUnacked settles all unacknowledged deliveries at once, also in a transaction.
 func (con *consuming) settleUnacked(ctx context.Context, v verb) {
 	con.deliveryMu.Lock()
-	list := con.unacked
-	con.unacked = nil
+	list := con.unacked.takeAll()
 	con.deliveryMu.Unlock()
 	con.settleAll(ctx, list, v)
 }
