@@ -30,13 +30,51 @@ func (k *Consumer) Allow(total uint64) {
 		return
 	}
 	if lowered && k.withdraws && !k.withdrawing && max(a.manual.asked, a.received) > k.wantedLocked(a) {
-		k.refuseFurtherLocked(a)
-		for _, d := range k.ready {
-			k.refuseLocked(a, d)
-		}
-		k.dropReadyLocked()
+		k.refuseUntakenLocked(a)
 	}
 	k.grantLocked(a, 0)
+}
+
+// Pause is Allow(0), and waits until the messages that were fetched ahead have returned to the queue. Unlike after
+// Withdraw, the consumer still counts as one, and an exclusive one keeps others out.
+//
+// Pause needs ConsumerOptions.Manual. Its errors are those of Withdraw.
+func (k *Consumer) Pause(ctx context.Context) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !k.o.Manual {
+		return outOfRange("Pause needs a consumer with manual credit")
+	}
+	k.allowed = 0
+	var asked *consumerStream
+	err := waitFor(ctx, k.changed, &k.err, func() bool {
+		a := k.stream
+		switch {
+		case !k.withdraws:
+			return true
+		case a == nil || k.err != nil:
+			return false
+		case k.withdrawing:
+			return a.withdrawn && len(k.settling) == 0
+		case a != asked: // a stream that resumes may begin with credit
+			asked = a
+			k.refuseUntakenLocked(a)
+		}
+		return !a.manual.unwanted() && len(k.settling) == 0
+	})
+	if err == nil && !k.withdraws {
+		return cannotWithdraw()
+	}
+	return err
+}
+
+// refuseUntakenLocked takes back the credit, and withdraws all deliveries that the application has not taken.
+func (k *Consumer) refuseUntakenLocked(a *consumerStream) {
+	k.refuseFurtherLocked(a)
+	for _, d := range k.ready {
+		k.refuseLocked(a, d)
+	}
+	k.dropReadyLocked()
 }
 
 // refuseFurtherLocked takes back the credit. The deliveries that are on their way are withdrawn when they arrive.

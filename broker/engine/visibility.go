@@ -52,14 +52,13 @@ func (q *Queue) Subscriptions() []Use {
 	return sortedByID(list)
 }
 
-// Consumers counts the connected subscriptions that ask for messages, and the polls whose messages are still leased. A
-// pull is not among them.
+// Consumers counts the attached subscriptions that ask for messages, and the polls whose messages are still leased. A
+// pull is not among them. One that has lost its stream is, because it holds its messages and may resume.
 func (q *Queue) Consumers() (n uint64) {
 	q.Read(func(s *queue.State) {
 		n = uint64(s.BusyPolls())
 		for session := range s.ConsumerSessions {
-			stream := q.streams.consumer(session)
-			if w, tells := stream.(interface{ Withdrawing() bool }); stream != nil && (!tells || !w.Withdrawing()) {
+			if w, tells := q.streams.consumer(session).(interface{ Withdrawing() bool }); !tells || !w.Withdrawing() {
 				n++
 			}
 		}

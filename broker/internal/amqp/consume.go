@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"context"
 	"crypto/rand"
 	"math"
 	"slices"
@@ -193,9 +192,7 @@ func (con *consuming) deliverAll(s *subscription) {
 			con.deliver(s, d)
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
-	_ = s.consumer.Withdraw(ctx) // after a failure, the messages return when the subscription ends
-	cancel()
+	con.stopDeliveries(s)
 	close(s.idle)
 	con.conn.countConsumers(-1)
 	con.dropHold(s)

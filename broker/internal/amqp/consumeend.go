@@ -46,6 +46,17 @@ func (con *consuming) awaitAcks(ctx context.Context) {
 	})
 }
 
+// stopDeliveries returns what a consumer has fetched ahead. Its queue counts it until then, so that a successor who
+// waits for its end gets the messages in order. If the channel has ended, that lasts until the unacked ones have
+// returned too. After an error, the messages return when the subscription ends.
+func (con *consuming) stopDeliveries(s *subscription) {
+	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
+	defer cancel()
+	if err := s.consumer.Pause(ctx); err != nil || con.ctx.Err() == nil {
+		_ = s.consumer.Withdraw(ctx)
+	}
+}
+
 // endConsuming is called once, after the channel's context has ended. The client may ask for the channel's messages on
 // another one as soon as it has close-ok, so it waits for their return.
 func (con *consuming) endConsuming() {
@@ -87,7 +98,8 @@ func (con *consuming) returnDeliveries(list []*subscription) {
 	for _, s := range list {
 		select {
 		case <-s.closed:
-		case <-ctx.Done():
+		case <-ctx.Done(): // a delivery without acks may wait for the socket
+			_ = s.consumer.Withdraw(ctx) // this only begins it
 		}
 	}
 }

@@ -76,8 +76,9 @@ func (l ledQueue) count(ctx context.Context, r countRequest) (declarer.Counts, *
 }
 
 func countsOf(q *engine.Queue) declarer.Counts {
+	consumers := q.Consumers() // first, because a consumer returns its messages before it ends
 	messages := q.Counts()
-	return declarer.Counts{Ready: messages.Ready, Present: messages.Present(), Consumers: q.Consumers()}
+	return declarer.Counts{Ready: messages.Ready, Present: messages.Present(), Consumers: consumers}
 }
 
 // ownerAnswerWait is how long each node has to answer.
