@@ -53,7 +53,8 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 }
 
 // DeadLetterMatchesNothing reports whether the dead-letter exchange of the queue with a uid exists, and has no route
-// for a message, not even one that is stopped or whose end is absent. m has the message's own routing keys.
+// for a message, not even one that is stopped or whose end is absent. m has the message's own routing keys. A
+// standard exchange of AMQP counts as existing before its first bind creates it.
 func (s *State) DeadLetterMatchesNothing(uid uint64, m routing.Message) bool {
 	source := s.findUID(KindQueue, uid).queue
 	if source == nil {
@@ -63,7 +64,16 @@ func (s *State) DeadLetterMatchesNothing(uid uint64, m routing.Message) bool {
 		m.Key, m.FurtherKeys = fixed, nil
 	}
 	e := s.exchanges.byName[source.Spec.Delivery.DeadLetterExchange]
-	return e != nil && s.exchanges.routes.MatchesNothing(e.Metadata.UID, &m)
+	if e == nil {
+		return isStandardExchange(source.Spec.Delivery.DeadLetterExchange)
+	}
+	return s.exchanges.routes.MatchesNothing(e.Metadata.UID, &m)
+}
+
+// isStandardExchange reports whether every virtual host has the exchange with a full name without a declare.
+func isStandardExchange(name string) bool {
+	local := name[strings.LastIndexByte(name, '/')+1:]
+	return slices.Contains([]string{"amq.direct", "amq.fanout", "amq.topic", "amq.headers", "amq.match"}, local)
 }
 
 // targetsByKeys returns the queues that the keys of a message name, or why its first key names none.

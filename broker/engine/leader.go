@@ -28,6 +28,7 @@ type LeaderTerm struct {
 	polls     pollSet
 
 	leaseHosts leaseHosts
+	returning  returningConsumers
 }
 
 // ended returns the error for something that is asked of the term after its end.
@@ -198,6 +199,9 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	t.ctx, t.end = context.WithCancel(context.Background())
 	t.done = t.ctx.Done()
 	firstOwn := q.sessions.skipTo(l.above) + 1
+	if l.resumable && q.Replicated() {
+		t.returning = returningConsumers{below: firstOwn, until: q.o.Clock.Now().Add(returnWait)}
+	}
 	m.leading, m.marks.Held = true, [raftstore.MaxVoters]raftstore.Index{}
 	q.clock.setLeading(true)
 	m.watchTime()

@@ -86,6 +86,8 @@ type Producer struct {
 	unused    atomic.Bool   // the id has never stored a message
 	ended     atomic.Bool   // an admin ends the id; set before fenced is closed
 
+	returning returningConsumers // of the term; zero once no message needs to wait for them
+
 	stop    refusalStop
 	highest uint64 // the highest sequence that Admit has seen
 
@@ -109,6 +111,7 @@ func (q *Queue) NewProducer(t *LeaderTerm, want wire.Want, stream ProducerStream
 	}
 	return &Producer{
 		q: q, term: t, stream: stream, want: want, moved: make(chan struct{}), fenced: make(chan struct{}),
+		returning: t.returning,
 	}, nil
 }
 

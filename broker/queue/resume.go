@@ -35,6 +35,18 @@ func (s *State) Resumable(id string) bool {
 	return sub != nil && sub.token != 0 && !sub.poll
 }
 
+// Returning describes the resumable consumers. away says that the session of one is below a number, and full that one
+// has no credit.
+func (s *State) Returning(below uint64) (away, full bool) {
+	for _, sub := range s.subs.list {
+		if sub.token != 0 && sub.isConsumer() && sub.role != roleCancelled {
+			away = away || sub.session < below
+			full = full || !s.subs.hasCredit(sub)
+		}
+	}
+	return away, full
+}
+
 // OpenDeliveries returns the open deliveries of a subscription, in order of offset.
 func (s *State) OpenDeliveries(id string) (list []Delivery) {
 	if sub := s.subs.get(id); sub != nil {

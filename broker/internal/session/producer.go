@@ -250,6 +250,10 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			p.propose(ctx)
 			p.session.awaitVersion(p.reading, priorityVersion(m))
 		}
+		if p.engine.AwaitsConsumers(m) {
+			p.propose(ctx)
+			p.engine.AwaitConsumers(p.reading)
+		}
 		p.publish(ctx, m)
 	}
 }

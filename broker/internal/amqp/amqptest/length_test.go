@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
+	"weida/internal/rabbitspec"
 	"weida/internal/testbed/virtual"
 )
 
@@ -192,6 +193,47 @@ func TestRejectedPublishesThroughALossOfTheLeader(t *testing.T) {
 	})
 }
 
+// Whether the publisher or the consumer finds a new leader first is chance, so the leader changes several times.
+func TestConsumerWithRoomMissesNothingThroughChangesOfLeader(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		p, ch := r.publisher(r.connect(1)), r.channel(r.connect(0))
+		for queue, arguments := range map[string]amqp091.Table{
+			"ttl": {argTTL: 0}, "expiration": nil, "length": {argLength: 1}, "bytes": {argBytes: 0},
+			"refusal": {argLength: 1, argOverflow: "reject-publish"},
+		} {
+			r.Check(errorOf(ch.QueueDeclare(queue, true, false, false, false, arguments)))
+			deliveries := r.subscribe(ch, queue)
+			for range 6 {
+				next := (network.Leader(queue) + 1) % 3
+				r.Until("the transfer begins", func() bool {
+					return errorOf(r.Admin(0).TransferLeader(r.Ctx, "queue/"+queue, fmt.Sprint("n", next+1), false)) == nil
+				})
+				r.Until("the leader changes", func() bool {
+					changed := network.Leader(queue) == next
+					var confirms []*amqp091.DeferredConfirmation
+					for i := range 3 {
+						m := numbered(i)
+						if arguments == nil {
+							m.Expiration = "0"
+						}
+						confirms = append(confirms, p.begin("", queue, m))
+					}
+					for i, confirm := range confirms {
+						p.await(confirm, true)
+						d := receive(r, deliveries)
+						if r.Check(d.Ack(false)); string(d.Body) != string(numbered(i).Body) {
+							t.Fatalf("%s: delivery %d is %q", queue, i, d.Body)
+						}
+					}
+					return changed
+				})
+			}
+		}
+	})
+}
+
 // flood publishes numbered messages, and waits for their acks.
 func flood(p publisher, queue string, n int) {
 	var confirms []*amqp091.DeferredConfirmation
@@ -226,6 +268,22 @@ func TestUnroutableMaxLengthLettersAreDropped(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		h.Until("the queues expire", func() bool { return len(h.Any().Registry().Queues) == 1 })
+	})
+}
+
+func TestStandardExchangeWithoutABindingBoundsAQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 1))
+		for exchange := range rabbitspec.StandardExchanges {
+			queue := unique("q")
+			h.declare(queue, true, amqp091.Table{argLength: 1, argExchange: exchange})
+			flood(h.publisher(h.conn), queue, 3)
+			h.Until(exchange+" drops the letters", func() bool {
+				live := h.Live(h.prefix + queue)
+				return live.Dropped == 2 && live.Present() == 1
+			})
+		}
 	})
 }
 
