@@ -11,6 +11,7 @@ import (
 // In RabbitMQ, a basic.qos without global applies only to later consumers. Celery sends it to change its running ones,
 // if the server has another name. To serve both, a count that a basic.consume follows at once is for that and later
 // consumers. Any other count is for the running ones too. Until that is known, they have the lower of the two counts.
+// The exception is a client that sets a count for one consumer, and then restores the channel's former count.
 
 const (
 	// qosWait is how soon a basic.consume must follow a basic.qos, or a declare or bind after it.
@@ -24,6 +25,8 @@ type consumerQos struct {
 	count   uint64     // of the next consumer; 0 is no limit
 	change  *qosChange // nil unless count may yet apply to the running consumers
 	adjusts bool       // a count has been applied to running consumers
+	former  uint64     // the count before this one
+	used    bool       // a consumer has begun with count
 }
 
 // qosChange is the wait for a basic.consume. Its fields are guarded by connection.turn.
@@ -81,9 +84,10 @@ func (s *Server) keepsSharedQos() (keeps bool) {
 func (con *consuming) setCountLocked(count uint64, running bool) {
 	q := &con.qos
 	small := count <= 2*q.count && q.count <= 2*count
-	q.count = count
+	restores := q.used && count == q.former && count != 0
+	q.former, q.count, q.used = q.count, count, false
 	switch {
-	case !running || q.change != nil:
+	case !running || restores || q.change != nil:
 	case q.adjusts && small:
 		con.adjustLocked()
 	default:
@@ -130,6 +134,7 @@ func (con *consuming) adjustLocked() {
 
 // dropQosChangeLocked leaves the running consumers their counts, because a new consumer has taken the channel's.
 func (con *consuming) dropQosChangeLocked() {
+	con.qos.used = true
 	if con.qos.change != nil {
 		con.qos.change = nil
 		con.applyLimitsLocked()

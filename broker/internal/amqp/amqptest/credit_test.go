@@ -144,6 +144,25 @@ func TestQosBeforeAConsumeLeavesRunningConsumers(t *testing.T) {
 	})
 }
 
+func TestRestoredQosLeavesRunningConsumers(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const usual = 20
+		r := start(t, 1)
+		ch := r.channel(r.connect(0))
+		r.Check(ch.Qos(usual, 0, false))
+		queues := make(map[int]string)
+		for _, count := range []int{1, 10, 2} {
+			queues[count] = r.backlog(control.QueueSpec{}, 30)
+			r.Check(ch.Qos(count, 0, false))
+			r.subscribe(ch, queues[count])
+			r.Check(ch.Qos(usual, 0, false))
+		}
+		for count, queue := range queues {
+			r.wantHeld(queue, uint64(count))
+		}
+	})
+}
+
 func TestCountForEachConsumerEndsTheGlobalOne(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1)

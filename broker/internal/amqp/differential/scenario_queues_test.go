@@ -86,7 +86,7 @@ func (w delays) run(r *run) {
 	r.report("%s", compare(slices.Concat(confirmed...), take(worker.consume(queue, 0), w.Tasks, true)))
 }
 
-// waitingConsumer has room for a burst that its queue would not keep.
+// waitingConsumer has room for a burst that its queue would not keep. RabbitMQ drops a part of bursts above 400.
 type waitingConsumer struct {
 	Argument        string
 	Value, Prefetch int
@@ -98,7 +98,7 @@ func drawWaitingConsumer(d draw, _ int) workload {
 	if d.oneIn(3) {
 		w.Argument, w.Value = "x-message-ttl", 0
 	}
-	w.Burst = burst{Count: d.between(300, 1000), Size: pick(d, 10, 1000), Transaction: !d.oneIn(3)}
+	w.Burst = burst{Count: d.between(360, 400), Size: pick(d, 10, 1000), Transaction: !d.oneIn(3)}
 	return w
 }
 
