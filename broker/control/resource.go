@@ -71,7 +71,7 @@ type QueueSpec struct {
 	// routing key is the queue's name, it leaves out the host. It needs cluster version 8.
 	VirtualHost string `json:"virtualHost,omitzero"`
 	// OmitDeliveryCount leaves the header x-delivery-count out of redeliveries over AMQP, as RabbitMQ's classic queues
-	// do. It needs cluster version 8.
+	// do. As in those, no priority displaces a single active consumer. It needs cluster version 8.
 	OmitDeliveryCount bool `json:"omitDeliveryCount,omitzero"`
 	// DeleteOnCancel deletes a queue with Lifetime.AutoDelete as soon as an AMQP client has cancelled or closed its last
 	// consumer, with no message unsettled. It needs cluster version 9.

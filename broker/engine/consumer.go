@@ -101,6 +101,10 @@ func (c *Consumer) Attach(credit uint64) error {
 	}
 	attach.RaisesLimits, attach.Exclusive = c.q.proposer.reached(feature.RaisedLimits), c.exclusive
 	attach.ConsumerPriority, attach.Owner = c.priority, c.owner
+	// OmitDeliveryCount marks the queues that behave as RabbitMQ's classic ones.
+	spec := c.q.spec.Load()
+	attach.KeepsActive = spec.OmitDeliveryCount && spec.Delivery.SingleActiveConsumer &&
+		c.q.proposer.reached(feature.PacedConsumers)
 	c.q.streams.addConsumer(c.session, c.stream)
 	err := c.propose(&proposal{overdue: c.overdue, dropped: func(err error) {
 		c.dropped.Store(true)

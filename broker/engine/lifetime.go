@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/slowlock"
 )
 
@@ -136,7 +137,8 @@ func (q *Queue) Keep(ctx context.Context) *wire.Error {
 	q.ending.mu.Lock()
 	q.ending.keeps.Add(1)
 	q.ending.mu.Unlock()
-	e, err := q.Ask(ctx, queue.Command{Kind: queue.Keep})
+	declares := q.Policy().AutoDelete != 0 && q.proposer.reached(feature.DeleteOnCancel)
+	e, err := q.Ask(ctx, queue.Command{Kind: queue.Keep, Declares: declares})
 	if e.Kind == queue.Refused {
 		return &wire.Error{Code: wire.QueueClosing, Detail: UnusedDetail}
 	}

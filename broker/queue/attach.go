@@ -32,6 +32,10 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 	if sub.resumedBy(c) {
 		return s.subs.resume(sub, c, &s.clock, out)
 	}
+	if c.Kind == Attach && !IsPull(sub.id) {
+		s.lifetime.redeclared = false
+	}
+	active, activePriority := s.activeToKeep(c)
 	if sub.session != 0 && sub.session != c.Session {
 		out = append(out, Effect{Kind: Superseded, Session: sub.session})
 	}
@@ -49,6 +53,10 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 	sub.token, sub.owner = c.Token, c.Owner
 	s.subs.setPriority(sub, c.ConsumerPriority)
 	s.subs.endTurn(sub)
+	if active != nil && active.priority != activePriority {
+		s.subs.setPriority(active, activePriority)
+		s.subs.endTurn(active)
+	}
 	if c.Exclusive && !IsPull(sub.id) {
 		s.subs.setRole(sub, roleExclusive)
 	}

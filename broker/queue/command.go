@@ -95,6 +95,10 @@ type Command struct {
 	Cancels bool
 	// AtOnce, of an EndUnused, ends an abandoned queue before its time; see State.Abandoned.
 	AtOnce bool
+	// Declares, of a Keep, says that a consumer may follow. A queue that has none is not abandoned until one has come.
+	Declares bool
+	// KeepsActive, of an Attach, does not let its priority displace the single active consumer.
+	KeepsActive bool
 	// OrdersDeaths, of a Tick, makes the queue keep the order of deaths for good; see deathorder.go.
 	OrdersDeaths bool
 	// InOrder, of a publish, refuses a new message if a publish with InOrder was refused since the last Tick. The Tick

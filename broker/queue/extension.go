@@ -51,10 +51,12 @@ const (
 
 	tagConsumerPriority extension.Tag = 56 // of Attach
 	tagOwner            extension.Tag = 57 // of Attach
+	tagKeepsActive      extension.Tag = 58 // of Attach
 
 	tagAtOnce     extension.Tag = 60 // of EndUnused
 	tagImmediate  extension.Tag = 61 // of a publish
 	tagUnroutable extension.Tag = 62 // of EndDead
+	tagDeclares   extension.Tag = 63 // of Keep
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -70,9 +72,9 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Assumed != 0:
 		return feature.AssumedTime
-	case c.ConsumerPriority != 0 || c.Owner != "":
+	case c.ConsumerPriority != 0 || c.Owner != "" || c.KeepsActive:
 		return feature.PacedConsumers
-	case c.AtOnce:
+	case c.AtOnce || c.Declares:
 		return feature.DeleteOnCancel
 	case c.Immediate:
 		return feature.ZeroLimits
@@ -189,9 +191,11 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.Owner != "" {
 		w.Bytes(tagOwner, []byte(c.Owner))
 	}
+	flag(tagKeepsActive, c.KeepsActive)
 	flag(tagAtOnce, c.AtOnce)
 	flag(tagImmediate, c.Immediate)
 	flag(tagUnroutable, c.Unroutable)
+	flag(tagDeclares, c.Declares)
 	return w.Finish()
 }
 
@@ -281,6 +285,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagOwner:
 			c.Owner = string(value.Take(uint64(len(f.Value))))
 			valid = c.Owner != "" && len(c.Owner) <= ownerMax && c.Kind == Attach
+		case tagKeepsActive:
+			c.KeepsActive = value.Uint() == 1
+			valid = c.KeepsActive && c.Kind == Attach
 		case tagAtOnce:
 			c.AtOnce = value.Uint() == 1
 			valid = c.AtOnce && c.Kind == EndUnused
@@ -290,6 +297,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagUnroutable:
 			c.Unroutable = value.Uint() == 1
 			valid = c.Unroutable && c.Kind == EndDead
+		case tagDeclares:
+			c.Declares = value.Uint() == 1
+			valid = c.Declares && c.Kind == Keep
 		default:
 			return f.Unknown()
 		}
@@ -368,6 +378,7 @@ var snapshotFields = []snapshotField{
 	{56, "priorities of consumers", func(s *State, a addValue) { s.subs.writePriorities(a) }, (*Restorer).subPriority},
 	{57, "owners of consumers", func(s *State, a addValue) { s.subs.writeOwners(a) }, (*Restorer).owner},
 	{60, "rejected sequences", func(s *State, a addValue) { s.producers.writeRejected(a) }, (*Restorer).rejectedSeqs},
+	{61, "redeclared", func(s *State, a addValue) { a.flag(s.lifetime.redeclared) }, (*Restorer).redeclared},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -382,6 +393,8 @@ func (s *State) fieldsVersion() uint32 {
 		return feature.DeathOrder
 	case slices.ContainsFunc(s.subs.list, func(sub *subscription) bool { return sub.ranked() || sub.owner != "" }):
 		return feature.PacedConsumers
+	case s.lifetime.redeclared:
+		return feature.DeleteOnCancel
 	case s.producers.hasRejected():
 		return feature.RejectPublish
 	case s.surplus != surplus{}:

@@ -14,6 +14,8 @@ import (
 type lifetime struct {
 	consumed bool // a consumer has been attached, and the policy has AutoDelete
 	ended    bool // the queue takes no consumer and no message
+	// redeclared says that a Keep with Declares has followed the last consumer.
+	redeclared bool
 	// unusedSince is the time of the first Tick after the last use, or 0. The time of the use itself may be far behind,
 	// because the commands that remove the consumers of an earlier leader precede the new leader's first Tick.
 	unusedSince uint64
@@ -48,7 +50,7 @@ func (l *lifetime) awaitsTick(p *Policy, subs *subscriptionTable) bool {
 // refused, because it names the former spec.
 func (s *State) restartLifetime() {
 	consumed := s.lifetime.consumed || slices.ContainsFunc(s.subs.list, (*subscription).isConsumer)
-	s.lifetime = lifetime{}
+	s.lifetime = lifetime{redeclared: s.lifetime.redeclared && s.policy.AutoDelete != 0}
 	s.lifetime.used(consumed, &s.policy)
 }
 
@@ -61,19 +63,25 @@ func (s *State) UnusedUntil() (ms uint64, ok bool) {
 	return s.lifetime.unusedSince + min(s.lifetime.unusedMax(&s.policy), durationMax), true
 }
 
+// hasConsumer reports whether a subscription is attached that is neither cancelled nor a pull.
+func (t *subscriptionTable) hasConsumer() bool {
+	return slices.ContainsFunc(t.list, func(sub *subscription) bool {
+		return sub.session != 0 && sub.role != roleCancelled && !IsPull(sub.id)
+	})
+}
+
 // Abandoned reports whether an auto-delete queue has had a consumer, and now has only cancelled ones and pulls. It is
-// false while a message is unsettled or waits for a move.
+// false while a message is unsettled, and if a client has declared the queue since. An abandoned queue cannot end while
+// a message waits for a move.
 func (s *State) Abandoned() bool {
-	consumes := func(sub *subscription) bool { return sub.session != 0 && sub.role != roleCancelled && !IsPull(sub.id) }
-	return s.lifetime.consumed && s.subs.unsettled == 0 && s.Moving() == 0 && !s.CanMove() &&
-		!slices.ContainsFunc(s.subs.list, consumes)
+	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.unsettled == 0 && !s.subs.hasConsumer()
 }
 
 func (s *State) endUnused(c *Command, out []Effect) []Effect {
 	if at, ok := s.UnusedUntil(); ok && at <= s.clock.now {
 		s.lifetime.ended = true
 	}
-	if !c.AtOnce || s.lifetime.ended || s.clock.now == 0 || !s.Abandoned() {
+	if !c.AtOnce || s.lifetime.ended || s.clock.now == 0 || !s.Abandoned() || s.Moving() != 0 || s.CanMove() {
 		return out
 	}
 	for _, sub := range slices.Clone(s.subs.list) {
@@ -97,11 +105,13 @@ func (s *State) NextDeadLetter() (ms uint64, ok bool) {
 // Ended reports whether an EndUnused has taken effect.
 func (s *State) Ended() bool { return s.lifetime.ended }
 
-func (l *lifetime) keep(out []Effect) []Effect {
+func (s *State) keep(declares bool, out []Effect) []Effect {
+	l := &s.lifetime
 	if l.ended {
 		return append(out, Effect{Kind: Refused, Reason: Closed})
 	}
 	l.unusedSince = 0
+	l.redeclared = l.redeclared || declares && l.consumed && !s.subs.hasConsumer()
 	return out
 }
 
@@ -112,7 +122,7 @@ func (l *lifetime) write(add addValue) {
 }
 
 func (r *Restorer) lifetime(d *decoder) string {
-	s, l := &r.s, lifetime{d.Bool(), d.Bool(), d.Uint()}
+	s, l := &r.s, lifetime{consumed: d.Bool(), ended: d.Bool(), unusedSince: d.Uint()}
 	before := s.lifetime
 	switch s.lifetime = l; {
 	case before != lifetime{} || l == lifetime{}:
@@ -122,5 +132,14 @@ func (r *Restorer) lifetime(d *decoder) string {
 	case l.ended && l.unusedSince == 0 || l.unusedSince > s.clock.now || l.unusedSince != 0 && s.subs.inUse():
 		return "the queue has not been unused since that time"
 	}
+	return ""
+}
+
+func (r *Restorer) redeclared(d *decoder) string {
+	l := &r.s.lifetime
+	if d.Uint() != 1 || l.redeclared || !l.consumed {
+		return "it is not 1, is repeated, or the queue has had no consumer"
+	}
+	l.redeclared = true
 	return ""
 }

@@ -146,3 +146,22 @@ func TestAbandonedQueueEndsAtOnce(t *testing.T) {
 		t.Errorf("ended: %v, with the effects %+v", r.s.Ended(), out)
 	}
 }
+
+func TestRedeclaredQueueIsNotAbandoned(t *testing.T) {
+	r := &replicated{t, timed(Policy{AutoDelete: 5000})}
+	declare := Command{Kind: Keep, Declares: true}
+	cancel := func(id string) Command {
+		return Command{Kind: WithdrawCredit, Subscription: id, Session: 1, Cancels: true}
+	}
+	r.do(attachTo("a"), declare, cancel("a"), Command{Kind: Keep})
+	if !r.s.Abandoned() {
+		t.Fatal("a declare before the cancel, or the command of version 7, keeps the queue")
+	}
+	r.do(declare, attachTo(pullPrefix), Command{Kind: EndUnused, AtOnce: true})
+	if r.s.Ended() || r.s.ClusterVersion() != 9 || declare.ClusterVersion() != 9 {
+		t.Fatalf("ended: %v, at version %d", r.s.Ended(), r.s.ClusterVersion())
+	}
+	if r.do(attachTo("b"), cancel("b"), Command{Kind: EndUnused, AtOnce: true}); !r.s.Ended() {
+		t.Error("the queue has outlived the successor")
+	}
+}

@@ -141,6 +141,7 @@ func (b *both) attachWithToken(t *rapid.T) {
 		c.Limit = sub.delivered
 	}
 	c.ConsumerPriority = rapid.SampledFrom([]int32{0, 0, 0, 5, 5, -1}).Draw(t, "priority")
+	c.KeepsActive = rapid.Bool().Draw(t, "keepsActive")
 	c.Owner = rapid.SampledFrom([]string{"", "1/2/n1"}).Draw(t, "owner")
 	c.Limit += rapid.Uint64Range(0, 6).Draw(t, "credit")
 	b.apply(t, c)

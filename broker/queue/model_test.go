@@ -381,6 +381,14 @@ func (m *model) attach(c Command) (out []Effect) {
 	if c.Kind == Attach && !sub.poll && c.Token != 0 && sub.token == c.Token && sub.identity == c.Identity {
 		return m.resume(sub, c)
 	}
+	if active := m.longestAttached(); c.KeepsActive && m.policy.SingleActiveConsumer && active != nil && !active.stalled {
+		defer func(priority int32) {
+			if active.priority != priority {
+				active.priority = priority
+				m.endTurn(active)
+			}
+		}(max(active.priority, c.ConsumerPriority))
+	}
 	if sub.session != 0 && sub.session != c.Session {
 		out = append(out, Effect{Kind: Superseded, Session: sub.session})
 	}

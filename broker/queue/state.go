@@ -89,7 +89,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		s.moves.holds.set(c.Token, c.Delay, &s.clock)
 		return append(out, Effect{Kind: MovesHeld, Count: s.counts.DeadLettered + s.counts.Redriven})
 	case Keep:
-		return s.lifetime.keep(out)
+		return s.keep(c.Declares, out)
 	case EndUnused:
 		return s.endUnused(&c, out)
 	case Purge:

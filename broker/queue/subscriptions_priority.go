@@ -60,6 +60,19 @@ func (t *subscriptionTable) compareForActive(a, b *subscription) int {
 	return cmp.Compare(priority(b), priority(a))
 }
 
+// activeToKeep returns the single active consumer that an Attach must not displace, or nil. It also returns the
+// priority with which that one stays active. An equal priority is enough, because it has been attached longer.
+func (s *State) activeToKeep(c *Command) (*subscription, int32) {
+	if !c.KeepsActive || !s.policy.SingleActiveConsumer {
+		return nil, 0
+	}
+	i := s.subs.singleActive()
+	if i < 0 || s.subs.list[i].stalled {
+		return nil, 0
+	}
+	return s.subs.list[i], max(s.subs.list[i].priority, c.ConsumerPriority)
+}
+
 func (sub *subscription) ranked() bool { return sub.priority != 0 || sub.lastTurn != 0 }
 
 // writePriorities adds the index, the priority and the last turn of each subscription that has one of these two.

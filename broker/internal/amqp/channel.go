@@ -143,6 +143,7 @@ func (c *connection) handleChannel(f frame.Frame) error {
 		ch.fail(causedBy(ch.receiveContent(f), (*frame.BasicPublish).ID(nil)))
 	default:
 		ch.fail(causedBy(ch.dispatch(m), m.ID()))
+		ch.consuming.endSettled()
 	}
 	return nil
 }

@@ -32,6 +32,8 @@ type consuming struct {
 	resolveQueue func(name string) (control.Queue, error) // see declaring.resolveQueue
 
 	replyTo string // guarded by conn.turn; the address of the consumer of direct reply-to, or ""
+	// settling is guarded by conn.turn. It has the cancelled consumers whose last settle may delete their queue.
+	settling []*subscription
 
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
 	deliveryMu    sync.Mutex

@@ -34,14 +34,30 @@ func (s *subscription) leavesInOrderLocked() bool {
 	return s.deleteOnCancel && (s.noAck || s.open == 0)
 }
 
-// cancelled is consumersLeft for a basic.cancel.
+// cancelled notes a basic.cancel. The caller holds conn.turn.
 func (con *consuming) cancelled(s *subscription) {
-	con.deliveryMu.Lock()
-	inOrder := s.leavesInOrderLocked()
-	con.deliveryMu.Unlock()
-	if inOrder {
-		con.conn.consumersLeft([]*subscription{s})
+	if s.deleteOnCancel {
+		con.settling = append(con.settling, s)
+		con.endSettled()
 	}
+}
+
+// endSettled is consumersLeft for the cancelled consumers that have nothing left to settle. The caller holds conn.turn.
+func (con *consuming) endSettled() {
+	if len(con.settling) == 0 || con.ctx.Err() != nil {
+		return
+	}
+	var settled []*subscription
+	con.deliveryMu.Lock()
+	con.settling = slices.DeleteFunc(con.settling, func(s *subscription) bool {
+		leaves := s.leavesInOrderLocked()
+		if leaves {
+			settled = append(settled, s)
+		}
+		return leaves
+	})
+	con.deliveryMu.Unlock()
+	con.conn.consumersLeft(settled)
 }
 
 // settledSharedConsumers is settledConsumers for all channels. It leaves out exclusive queues, which end with the

@@ -10,6 +10,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/registry"
 	"weida/broker/queue"
+	"weida/internal/host/wait"
 )
 
 // expiryRetry is the wait after an attempt to delete an unused queue.
@@ -18,6 +19,12 @@ const expiryRetry = 250 * time.Millisecond
 // holdsPatience is how long after the end of a lifetime the expirer still asks for holds. No hold lasts that long, so
 // it only limits the wait for a node that does not answer.
 const holdsPatience = 3 * time.Minute
+
+// An abandoned queue waits up to lastMovesWait for its dead letters to leave, and looks every lastMovesPoll.
+const (
+	lastMovesWait = 3 * time.Second
+	lastMovesPoll = 5 * time.Millisecond
+)
 
 // expirer deletes the queues that this node leads, once they have been unused for longer than their lifetime allows.
 // It has a goroutine for each such queue that is unused now.
@@ -71,25 +78,25 @@ func (e *expirer) next(q *engine.Queue) (*engine.LeaderTerm, time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	term := servedTerm(q)
-	wait, unused := q.UntilUnused()
+	left, unused := q.UntilUnused()
 	if term == nil || !unused {
 		delete(e.running, q)
 		return nil, 0
 	}
-	return term, wait
+	return term, left
 }
 
 func (e *expirer) run(ctx context.Context, q *engine.Queue, wake <-chan struct{}) {
 	for ctx.Err() == nil {
-		term, wait := e.next(q)
+		term, left := e.next(q)
 		if term == nil {
 			return
 		}
-		if wait == 0 {
-			wait = cmp.Or(e.expire(ctx, q), expiryRetry)
+		if left == 0 {
+			left = cmp.Or(e.expire(ctx, q), expiryRetry)
 		}
 		select {
-		case <-time.After(wait):
+		case <-time.After(left):
 		case <-wake:
 		case <-term.Done():
 		case <-q.Gone():
@@ -113,17 +120,17 @@ func (e *expirer) expire(ctx context.Context, q *engine.Queue) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
 	defer cancel()
 	var k control.Queue
-	wait := q.EndUnused(ctx, func() time.Duration {
+	left := q.EndUnused(ctx, func() time.Duration {
 		var ok bool
 		if k, ok = e.current(ctx, q); !ok {
 			return expiryRetry
 		}
 		return e.untilReleased(ctx, q, &k)
 	})
-	if wait == 0 && hasEnded(q, &k) {
+	if left == 0 && hasEnded(q, &k) {
 		e.delete(ctx, q, &k)
 	}
-	return wait
+	return left
 }
 
 // untilReleased returns how long the clients that have declared a queue still hold it.
@@ -146,6 +153,7 @@ func hasEnded(q *engine.Queue, k *control.Queue) (ended bool) {
 // EndAbandoned ends a queue with DeleteOnCancel that this node leads, if its last consumer has left. It reports whether
 // the queue has ended. Its deletion follows.
 func (m *Manager) EndAbandoned(ctx context.Context, q *engine.Queue) (ended bool) {
+	awaitLastMoves(ctx, q)
 	q.EndAbandoned(ctx, func() bool {
 		k, ok := m.expirer.current(ctx, q)
 		return ok && k.Spec.DeleteOnCancel
@@ -154,6 +162,19 @@ func (m *Manager) EndAbandoned(ctx context.Context, q *engine.Queue) (ended bool
 		m.expirer.watch(q)
 	}
 	return ended
+}
+
+// awaitLastMoves waits for the dead letters of an abandoned queue to leave, unless their move is in trouble.
+func awaitLastMoves(ctx context.Context, q *engine.Queue) {
+	ctx, cancel := context.WithTimeout(ctx, lastMovesWait)
+	defer cancel()
+	for {
+		var moves bool
+		q.Read(func(s *queue.State) { moves = s.Abandoned() && (s.Moving() != 0 || s.CanMove()) })
+		if !moves || q.MoveTrouble() != "" || !wait.Sleep(ctx, lastMovesPoll) {
+			return
+		}
+	}
 }
 
 // delete deletes a queue that has ended.

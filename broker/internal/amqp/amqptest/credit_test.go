@@ -275,6 +275,32 @@ func TestPriorityChoosesTheSingleActiveConsumer(t *testing.T) {
 	})
 }
 
+func TestPriorityOnlyChoosesTheSuccessorInAClassicQueue(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connect(0)
+		r.Check(errorOf(r.channel(conn).QueueDeclare("q", true, false, false, false,
+			amqp091.Table{"x-single-active-consumer": true})))
+		consume := func(priority int) (*amqp091.Channel, <-chan amqp091.Delivery) {
+			return r.consumeWith(conn, "q", 1, amqp091.Table{"x-priority": priority})
+		}
+		gets := func(deliveries <-chan amqp091.Delivery) {
+			t.Helper()
+			r.store("q", []byte("0"))
+			r.Check(r.expect(deliveries, false, 0).Ack(false))
+		}
+		firstChannel, first := consume(-1)
+		consume(0)
+		highChannel, high := consume(5)
+		gets(first)
+		r.Check(firstChannel.Close())
+		_, highest := consume(9)
+		gets(high)
+		r.Check(highChannel.Close())
+		gets(highest)
+	})
+}
+
 // A subscription has at least 10 s to resume, and the successor does not wait for that.
 func TestConsumerOfADeadNodeKeepsNobodyOut(t *testing.T) {
 	for _, c := range []struct {

@@ -55,6 +55,74 @@ func TestAutoDeleteQueueEndsWithAnOrderlyConsumer(t *testing.T) {
 	})
 }
 
+func TestAutoDeleteQueueEndsWithItsLastSettle(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		r.MakeExchange("events", control.ExchangeDirect)
+		r.MakeQueue("dead", control.QueueSpec{Replicas: 3})
+		p, conn := r.publisher(r.connect(2)), r.connect(0)
+		arguments := amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+		for _, c := range []struct {
+			steps []string
+			dead  uint64 // of all cases so far
+		}{
+			{[]string{"cancel", "ack", "close"}, 0},
+			{[]string{"reject", "cancel"}, 1},
+			{[]string{"cancel", "reject", "close"}, 2},
+			{[]string{"select", "cancel", "ack", "commit", "close"}, 2},
+		} {
+			ch := r.channel(conn)
+			r.Check(errorOf(ch.QueueDeclare("q", false, true, false, false, arguments)))
+			r.Check(ch.QueueBind("q", "q", "events", false, nil))
+			p.store("events", "q", amqp091.Publishing{})
+			d := receive(r, r.subscribe(ch, "q"))
+			for _, step := range c.steps {
+				r.Check(map[string]func() error{
+					"cancel": func() error { return ch.Cancel("q", false) },
+					"ack":    func() error { return d.Ack(false) },
+					"reject": func() error { return d.Reject(false) },
+					"select": ch.Tx, "commit": ch.TxCommit, "close": ch.Close,
+				}[step]())
+			}
+			p.await(p.begin("events", "q", amqp091.Publishing{}), true)
+			receive(r, p.returns)
+			if n := r.Live("dead").In; n != c.dead {
+				t.Fatalf("%v: %d dead letters, want %d", c.steps, n, c.dead)
+			}
+		}
+	})
+}
+
+func TestLastSettleLeavesTheQueueToASuccessor(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		r.MakeExchange("events", control.ExchangeDirect)
+		p := r.publisher(r.connect(2))
+		for _, consumesFirst := range []bool{false, true} {
+			ch, deliveries := r.subscribeAutoDelete(r.connect(0), "q")
+			p.store("events", "q", amqp091.Publishing{})
+			d := receive(r, deliveries)
+			r.Check(ch.Cancel("q", false))
+			successor := r.channel(r.connect(1))
+			if consumesFirst {
+				deliveries = r.subscribe(successor, "q")
+			} else {
+				r.Check(errorOf(successor.QueueDeclare("q", false, true, false, false, nil)))
+			}
+			r.Check(d.Ack(false))
+			r.Check(ch.Close())
+			p.store("events", "q", amqp091.Publishing{})
+			if !consumesFirst {
+				deliveries = r.subscribe(successor, "q")
+			}
+			r.Check(receive(r, deliveries).Ack(false))
+			r.Check(successor.Close())
+			p.await(p.begin("events", "q", amqp091.Publishing{}), true)
+			receive(r, p.returns)
+		}
+	})
+}
+
 func TestNodeThatOnlyChecksDeletesNoQueueAtOnce(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1, func(c *broker.Config) { c.AMQP.Declare = "check" })
