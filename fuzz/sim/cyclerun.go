@@ -7,6 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 )
 
@@ -87,10 +88,11 @@ func (c *cluster) useTemporary(g *group) {
 		c.registry.change(g, func(s *control.QueueSpec) { s.Lifetime = l })
 		return
 	}
+	declares := c.registry.state.ClusterVersion() >= feature.DeleteOnCancel
 	c.onLeader(g, func(t *task) {
 		switch k {
 		case 6:
-			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Keep})
+			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Keep, Declares: declares})
 		case 7:
 			use := queue.Command{Kind: queue.Attach, Subscription: "s", Session: t.term.NewSession()}
 			_, _ = t.Ask(t.ctx, use)
@@ -108,6 +110,7 @@ type usage struct {
 	last     micros // when the queue was last known to be in use, or got its lifetime
 	ended    bool
 	consumed bool // a consumer has been attached
+	declared bool // a Keep with Declares has followed the last consumer
 }
 
 // followUse checks that a queue ends only after it has been unused for its lifetime, and then takes no consumer. The
@@ -126,7 +129,7 @@ func (m *model) followUse(c *appliedCommand, effects []queue.Effect) (refused bo
 		m.k.fail("T1 g%d: a use is refused: %v, and the queue has ended: %v", m.g, refused, u.ended)
 	case refused:
 		m.count(lateUseRefused)
-	case ended && !u.ended && c.AtOnce && !attached && u.consumed:
+	case ended && !u.ended && c.AtOnce && !attached && u.consumed && !u.declared:
 		m.count(lifetimeEnded)
 	case ended && !u.ended && (attached || expires.length == 0 || m.l.earlyUnassumed(expires, m.now+millisecond) > 0):
 		m.k.fail("T1 g%d ends at %v, with a consumer: %v; its lifetime is %+v", m.g, m.now, attached, expires)
@@ -138,6 +141,7 @@ func (m *model) followUse(c *appliedCommand, effects []queue.Effect) (refused bo
 		u.last = c.proposed
 	}
 	u.ended = ended
+	u.declared = u.declared && c.Kind != queue.Attach && c.Kind != queue.SetPolicy || c.Declares && !attached && !refused
 	u.consumed = u.consumed || c.Kind == queue.Attach && !refused
 	return refused
 }
