@@ -154,7 +154,8 @@ var Inputs = []Input{
 	}},
 	{"basic.recover: N deliveries", []int{10_000, 200_000}, func(s *sender, n int) func() {
 		s.hold(n)
-		return func() { s.do(func() error { return s.Recover(true) }); s.await() }
+		requeue := func() error { return s.Recover(true) } //nolint:staticcheck // deprecated, but clients send it
+		return func() { s.do(requeue); s.await() }
 	}},
 	{"channel.close: N deliveries", []int{10_000, 200_000}, func(s *sender, n int) func() {
 		s.hold(n)
