@@ -20,7 +20,7 @@ var intended = []struct{ subject, avoided string }{
 	{"quorum queues", "no queue has that type"},
 	{"dead letters", "the dead-letter exchange always reaches a queue, and no message circles without a consumer"},
 	{"expiry", "a message's own expiration outlasts the sequence"},
-	{"maximum length", "no message returns to a full queue that has a consumer, and no burst exceeds 400"},
+	{"maximum length", "no message returns to a full queue that has a consumer, and only weida must deliver a burst"},
 	{"transactions", "no queue is deleted while a transaction holds a publish"},
 	{"values of bindings", "bindings have only strings, numbers and booleans, each number in one width"},
 	{"stalled clients", "a requester that reads again has less than the bound waiting, and bursts are smaller"},

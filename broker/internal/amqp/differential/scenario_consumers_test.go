@@ -61,7 +61,7 @@ func (w sharedPrefetch) run(r *run) {
 		must(busy.Consume(second, "", false, false, false, false, nil))
 	})
 	deliveries := r.dial().consume(second, 0)
-	confirmed, _ := c.send("", second, 0, burst{Count: w.Messages})
+	confirmed, _ := r.sendAtOnce("", second, 1, burst{Count: w.Messages})
 	r.report("the idle worker: %s", compare(confirmed, take(deliveries, w.Messages, true)))
 }
 

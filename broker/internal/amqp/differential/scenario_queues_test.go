@@ -83,10 +83,11 @@ func (w delays) run(r *run) {
 		check(clients[i].QueueBind(own, own, exchange, false, nil))
 		confirmed[i], _ = clients[i].send(exchange, own, i, burst{Count: 1})
 	})
+	r.report("%d are confirmed", len(slices.Concat(confirmed...)))
 	r.report("%s", compare(slices.Concat(confirmed...), take(worker.consume(queue, 0), w.Tasks, true)))
 }
 
-// waitingConsumer has room for a burst that its queue would not keep. RabbitMQ drops a part of bursts above 400.
+// waitingConsumer has room for a burst that its queue would not keep.
 type waitingConsumer struct {
 	Argument        string
 	Value, Prefetch int
@@ -98,7 +99,7 @@ func drawWaitingConsumer(d draw, _ int) workload {
 	if d.oneIn(3) {
 		w.Argument, w.Value = "x-message-ttl", 0
 	}
-	w.Burst = burst{Count: d.between(360, 400), Size: pick(d, 10, 1000), Transaction: !d.oneIn(3)}
+	w.Burst = burst{Count: d.between(360, 1000), Size: pick(d, 10, 1000), Transaction: !d.oneIn(3)}
 	return w
 }
 
@@ -107,6 +108,14 @@ func (w waitingConsumer) run(r *run) {
 	queue := c.queue("short", amqp091.Table{w.Argument: w.Value})
 	deliveries := c.consume(queue, w.Prefetch)
 	confirmed, _ := r.sendAtOnce("", queue, 1, w.Burst)
+	if r.dropsBursts { // so only its order is compared, and weida must deliver all
+		got := take(deliveries, 1, true)
+		confirmed = slices.DeleteFunc(confirmed, func(i id) bool {
+			return !slices.ContainsFunc(got, func(d amqp091.Delivery) bool { return idOf(&d) == i })
+		})
+		r.report("%s", compare(confirmed, got))
+		return
+	}
 	r.report("%s", compare(confirmed, take(deliveries, len(confirmed), true)))
 }
 
@@ -171,7 +180,7 @@ func (w broadcast) run(r *run) {
 		check(clients[i].QueueBind(queue, "", exchange, false, nil))
 		deliveries[i] = must(clients[i].Consume(queue, "news", false, false, false, false, nil))
 	})
-	confirmed, _ := c.send(exchange, "", 0, w.Burst)
+	confirmed, _ := r.sendAtOnce(exchange, "", 1, w.Burst)
 	r.each(w.Subscribers, func(i int) {
 		r.report("%s", compare(confirmed, take(deliveries[i], len(confirmed), true)))
 		switch w.Leave {
@@ -184,6 +193,7 @@ func (w broadcast) run(r *run) {
 		}
 	})
 	time.Sleep(time.Second) // RabbitMQ deletes the queues after its replies
+	check(c.Confirm(false))
 	returns := c.NotifyReturn(make(chan amqp091.Return, 1))
 	acked := must(c.PublishWithDeferredConfirm(exchange, "", true, false, amqp091.Publishing{})).Wait()
 	r.report("a later message has an ack: %t, and %d returns", acked, len(returns))

@@ -20,9 +20,16 @@ const (
 // failure begins the report of an error.
 const failure = "failed: "
 
+// server is a broker that runs scenarios.
+type server struct {
+	addrs []string
+	// dropsBursts says that its queues drop a part of a burst of some hundred messages although a consumer has room.
+	dropsBursts bool
+}
+
 // run is one workload on one broker. Its methods panic after an error, and each reports that.
 type run struct {
-	addrs  []string
+	server
 	prefix string // of its names
 
 	mu                sync.Mutex
@@ -193,7 +200,9 @@ func (c *client) send(exchange, key string, publisher int, b burst) (confirmed, 
 func (r *run) sendAtOnce(exchange, key string, publishers int, b burst) (confirmed, refused []id) {
 	confirmedOf, refusedOf := make([][]id, publishers), make([][]id, publishers)
 	r.each(publishers, func(i int) { confirmedOf[i], refusedOf[i] = r.dial().send(exchange, key, i, b) })
-	return slices.Concat(confirmedOf...), slices.Concat(refusedOf...)
+	confirmed = slices.Concat(confirmedOf...)
+	r.report("%d are confirmed", len(confirmed))
+	return confirmed, slices.Concat(refusedOf...)
 }
 
 // take returns the deliveries once it has a number of them and no more follow, or after a silence.
@@ -242,6 +251,5 @@ func compare(expected []id, deliveries []amqp091.Delivery) string {
 		delete(missing, i)
 		seen[i] = true
 	}
-	return fmt.Sprintf("of %d messages, %d are missing, %d repeated and %d late; %d are unexpected", len(expected),
-		len(missing), repeated, late, unexpected)
+	return fmt.Sprintf("%d missing, %d repeated, %d late, %d unexpected", len(missing), repeated, late, unexpected)
 }

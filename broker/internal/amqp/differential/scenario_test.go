@@ -18,8 +18,8 @@ const (
 	scenarioCount = 200
 	// connectionsMax is about how many connections the workloads of a scenario have together.
 	connectionsMax = 100
-	// rabbitRuns is how often RabbitMQ may run a scenario until it agrees. On a busy machine it also lets messages expire
-	// or drops them before a consumer has them. weida runs a scenario once.
+	// rabbitRuns is how often RabbitMQ may run a scenario until it agrees. On a busy machine its delay queues may expire
+	// too early. weida runs a scenario once.
 	rabbitRuns = 3
 )
 
@@ -54,7 +54,8 @@ func drawScenario(seed int) (scenario []workload) {
 
 func TestSameAsRabbitMQUnderConcurrency(t *testing.T) {
 	tier.Long(t)
-	rabbit, weida := []string{startRabbitMQ(t)}, startWeida(t, 3)
+	rabbit := server{addrs: []string{startRabbitMQ(t)}, dropsBursts: true}
+	weida := server{addrs: startWeida(t, 3)}
 	first := must(strconv.Atoi(cmp.Or(os.Getenv("WEIDA_SEED"), "1")))
 	count := must(strconv.Atoi(cmp.Or(os.Getenv("WEIDA_RUNS"), strconv.Itoa(scenarioCount))))
 	repeated := 0
@@ -79,12 +80,12 @@ func TestSameAsRabbitMQUnderConcurrency(t *testing.T) {
 }
 
 // play runs the workloads of a scenario on one broker, and returns their reports.
-func play(scenario []workload, addrs []string, prefix string) []string {
+func play(scenario []workload, on server, prefix string) []string {
 	reports := make([]string, len(scenario))
 	var all sync.WaitGroup
 	for i, w := range scenario {
 		all.Go(func() {
-			r := &run{addrs: addrs, prefix: fmt.Sprint(prefix, "-", i, "-")}
+			r := &run{server: on, prefix: fmt.Sprint(prefix, "-", i, "-")}
 			r.each(1, func(int) { w.run(r) })
 			r.each(1, func(int) { r.end() })
 			slices.Sort(r.lines)

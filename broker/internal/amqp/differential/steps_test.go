@@ -170,6 +170,9 @@ func (s *session) bind(ch *channel, x step) frame.Method {
 
 func (s *session) publish(ch *channel, x step) {
 	ch.uncommitted = s.Modes[x.Channel] == "tx"
+	if x.Kind == "publish-many" && s.Limit != noLimit { // its dead letters and its copies would meet in any order
+		x.CC, x.BCC = nil, nil
+	}
 	p := frame.Properties{Headers: table(x.Headers)}
 	for name, keys := range map[string][]string{"CC": x.CC, "BCC": x.BCC} {
 		var items []frame.Value
