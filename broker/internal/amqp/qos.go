@@ -18,6 +18,8 @@ const (
 	qosWait = 200 * time.Millisecond
 	// qosWaitMax limits that wait in all.
 	qosWaitMax = 2 * time.Second
+	// qosUndoFor is how long after that wait a basic.consume of a slow client still takes the count for itself.
+	qosUndoFor = 5 * time.Second
 )
 
 // consumerQos is a channel's prefetch count for each consumer.
@@ -27,6 +29,10 @@ type consumerQos struct {
 	adjusts bool       // a count has been applied to running consumers
 	former  uint64     // the count before this one
 	used    bool       // a consumer has begun with count
+
+	// If count is the first that was applied to running consumers, these are their counts before it.
+	replaced   map[*subscription]uint64
+	replacedAt time.Time
 }
 
 // qosChange is the wait for a basic.consume. Its fields are guarded by connection.turn.
@@ -85,7 +91,7 @@ func (con *consuming) setCountLocked(count uint64, running bool) {
 	q := &con.qos
 	small := count <= 2*q.count && q.count <= 2*count
 	restores := q.used && count == q.former && count != 0
-	q.former, q.count, q.used = q.count, count, false
+	q.former, q.count, q.used, q.replaced = q.count, count, false, nil
 	switch {
 	case !running || restores || q.change != nil:
 	case q.adjusts && small:
@@ -120,6 +126,12 @@ func (con *consuming) endQosWait(change *qosChange) {
 	case left > 0:
 		time.AfterFunc(left, func() { con.endQosWait(change) })
 	default:
+		if !con.qos.adjusts {
+			con.qos.replaced, con.qos.replacedAt = make(map[*subscription]uint64), time.Now()
+			for _, s := range con.subscriptions {
+				con.qos.replaced[s] = s.limit
+			}
+		}
 		con.qos.change, con.qos.adjusts = nil, true
 		con.adjustLocked()
 		con.applyLimitsLocked()
@@ -134,9 +146,17 @@ func (con *consuming) adjustLocked() {
 
 // dropQosChangeLocked leaves the running consumers their counts, because a new consumer has taken the channel's.
 func (con *consuming) dropQosChangeLocked() {
-	con.qos.used = true
-	if con.qos.change != nil {
-		con.qos.change = nil
+	q := &con.qos
+	undoes := q.replaced != nil && time.Since(q.replacedAt) < qosUndoFor
+	if undoes {
+		for s, limit := range q.replaced {
+			s.limit = limit
+		}
+		q.adjusts = false
+	}
+	q.used, q.replaced = true, nil
+	if q.change != nil || undoes {
+		q.change = nil
 		con.applyLimitsLocked()
 	}
 }

@@ -144,6 +144,22 @@ func TestQosBeforeAConsumeLeavesRunningConsumers(t *testing.T) {
 	})
 }
 
+func TestLateConsumeGivesRunningConsumersTheirCountsBack(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		first, second, ch := r.backlog(control.QueueSpec{}, 30), r.backlog(control.QueueSpec{}, 30), r.channel(r.connect(0))
+		r.Check(ch.Qos(10, 0, false))
+		r.subscribe(ch, first)
+		r.wantHeld(first, 10)
+		r.Check(ch.Qos(2, 0, false))
+		time.Sleep(time.Second)
+		r.subscribe(ch, second)
+		r.Check(ch.Ack(10, true))
+		r.wantHeld(first, 10)
+		r.wantHeld(second, 2)
+	})
+}
+
 func TestRestoredQosLeavesRunningConsumers(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		const usual = 20
