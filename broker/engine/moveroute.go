@@ -218,6 +218,9 @@ func (r *deadLetterRouter) checkPolicy(s *control.State) *moveFailure {
 		return failure(wire.NotReady, "this node has not learned the name of the dead-letter queue yet")
 	case have.DeadLetterQueue != r.policy.DeadLetterQueue || have.DeadLetterExchange != r.policy.DeadLetterExchange:
 		return failure(wire.NotReady, "the queue has yet to adopt its new dead-letter queue or exchange")
+	case have.DeadLetterRoutingKey != r.policy.DeadLetterRoutingKey,
+		have.DeadLetterEmptyKey != r.policy.DeadLetterEmptyKey:
+		return failure(wire.NotReady, "the queue has yet to adopt its new dead-letter routing key")
 	}
 	if why := s.DeadLettersDenied(uid); why != "" {
 		return failure(wire.NotAllowed, "%s", why)
