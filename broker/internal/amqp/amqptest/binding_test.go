@@ -66,6 +66,24 @@ func TestHeadersExchangeComparesTypes(t *testing.T) {
 	})
 }
 
+func TestEmptyValueOfABindingIsNoWildcard(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		p, queue := r.publisher(r.connect(0)), r.queueForPublishing(control.QueueSpec{})
+		r.Check(p.QueueBind(queue, "", "amq.headers", false, amqp091.Table{"tenant": ""}))
+		r.Check(p.QueueBind(queue, "", "amq.headers", false, amqp091.Table{"n": 1}))
+		for _, c := range []struct {
+			name  string
+			value any
+			want  bool
+		}{{"tenant", "", true}, {"tenant", "other", false}, {"n", 1, true}, {"n", "1", false}} {
+			if got := p.routes("amq.headers", "", amqp091.Table{c.name: c.value}); got != c.want {
+				t.Errorf("a message with %s %#v is routed: %t", c.name, c.value, got)
+			}
+		}
+	})
+}
+
 func TestArgumentsTellBindingsApart(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1)
