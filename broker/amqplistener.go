@@ -215,7 +215,7 @@ func amqpLimits() []LimitRow {
 		},
 		{"properties of an AMQP message", "one frame", "the channel closes with 406"},
 		{
-			"AMQP messages of a client that wait on a node for a queue that has not answered for " +
+			"AMQP messages of a client that wait on a node for a queue whose leader has not answered for " +
 				exchange.SenderStall.String(),
 			fmt.Sprintf("%d, with %s", exchange.StalledCopiesMax, size(exchange.StalledBytesMax)), "they are refused",
 		},

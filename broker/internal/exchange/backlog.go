@@ -18,7 +18,11 @@ const (
 )
 
 // timing has the times of one target.
-type timing struct{ stall, patience, idle time.Duration }
+type timing struct {
+	stall, patience, idle time.Duration
+	// waitsForLeader says that a silent queue has not stalled while its leader answers. It is only slow.
+	waitsForLeader bool
+}
 
 // streamTiming is for the copies from a client's stream.
 var streamTiming = timing{stall: stallTime, patience: Patience, idle: idleTime}
@@ -45,6 +49,7 @@ type backlog struct {
 	bytes    int           // guarded by mu; their size
 	grace    time.Duration // guarded by mu; the longest messageCopy.grace since count was 0
 	progress time.Time     // guarded by mu; the last answer, or the arrival of the first copy after it
+	led      time.Time     // guarded by mu; the last time at which the queue's leader answered a probe
 	used     time.Time     // guarded by mu; the arrival of the last copy
 	refusal  *wire.Error   // guarded by mu; the answer to new copies while the queue is unavailable
 	closed   bool          // guarded by mu
@@ -84,7 +89,25 @@ func (b *backlog) add(c messageCopy) bool {
 
 // overfullLocked reports whether the queue has stalled, and the backlog with further copies would exceed its limits.
 func (b *backlog) overfullLocked(now time.Time, count, bytes int) bool {
-	return (b.count+count > StalledCopiesMax || b.bytes+bytes > StalledBytesMax) && now.Sub(b.progress) > b.stall+b.grace
+	return (b.count+count > StalledCopiesMax || b.bytes+bytes > StalledBytesMax) &&
+		now.Sub(b.progress) > b.stall+b.grace && now.Sub(b.led) > b.stall
+}
+
+// silence returns for how long copies have waited without an answer.
+func (b *backlog) silence() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.count == 0 {
+		return 0
+	}
+	return time.Since(b.progress)
+}
+
+// noteLeader records that the queue's leader has answered.
+func (b *backlog) noteLeader() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.led = time.Now()
 }
 
 // next removes the oldest waiting copy. It counts until release is called.

@@ -14,13 +14,13 @@ import (
 // The times of a Sender's targets. Its client cannot resend without the risk of a duplicate, so they outlast a slow
 // change of leader.
 const (
-	// SenderStall is how long a queue may leave all its copies unanswered before its backlog is limited.
+	// SenderStall is how long a queue without a leader may leave all its copies unanswered before its backlog is limited.
 	SenderStall = 5 * time.Second
-	// SenderPatience is how long it may do so before it counts as unavailable.
+	// SenderPatience is how long any queue may do so before it counts as unavailable.
 	SenderPatience = 30 * time.Second
 )
 
-var senderTiming = timing{stall: SenderStall, patience: SenderPatience, idle: time.Minute}
+var senderTiming = timing{stall: SenderStall, patience: SenderPatience, idle: time.Minute, waitsForLeader: true}
 
 // Sender routes the messages of a client that has no producer ids, for a front end in the node's process. The front end
 // checks the client's permissions, and bounds the memory of unanswered messages. Any goroutine may call the methods.

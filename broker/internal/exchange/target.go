@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -70,12 +71,23 @@ func (t *target) run() {
 
 // watch ends the current producer when the queue has used up the patience or is abandoned, or the target is unused.
 func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
-	interval := t.stall / 2
+	interval := t.stall / 4
 	if t.queue.exclusiveTo != "" {
 		interval = stallTime / 4
 	}
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	var probing atomic.Bool
 	for {
 		left := t.review(time.Now())
+		if t.waitsForLeader && t.silence() > t.stall/4 && probing.CompareAndSwap(false, true) {
+			probes.Go(func() {
+				defer probing.Store(false)
+				if t.probe(ctx) == nil {
+					t.noteLeader()
+				}
+			})
+		}
 		switch {
 		case left <= 0, left < t.patience && t.router.abandoned(t.queue):
 			t.refuseNew(t.unavailable())
@@ -130,6 +142,16 @@ func (t *target) open(ctx context.Context, id string, patience time.Duration) (*
 		Want: wire.Stored(wire.Written), ID: id, Shared: id != "" && !t.key.numbered, UID: t.key.uid,
 		Window: StalledCopiesMax, WindowBytes: StalledBytesMax, Patience: patience,
 	})
+}
+
+// probe returns nil if the queue's leader takes a producer. That costs the queue no log entry.
+func (t *target) probe(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	p, err := t.open(ctx, "", -1) // with the id, it would fence the producer that has the copies
+	if cancel(); err == nil {
+		_ = p.Close(ctx) // it has no messages
+	}
+	return err
 }
 
 // awaitCopy waits until a copy is waiting. It returns false if ctx ends first.
@@ -197,12 +219,9 @@ func (t *target) awaitQueue() {
 		cancel()
 	})
 	for {
-		p, err := t.open(ctx, "", -1) // with the id, it could fence the producer of the next target
-		if err == nil {
-			cancel()
-			_ = p.Close(ctx) // it has no messages
-		}
-		if why, ok := errors.AsType[*wire.Error](err); ok && !isTransient(why) || !wait.Sleep(ctx, retryInterval) {
+		err := t.probe(ctx)
+		why, refused := errors.AsType[*wire.Error](err)
+		if err == nil || refused && !isTransient(why) || !wait.Sleep(ctx, retryInterval) {
 			break
 		}
 	}
