@@ -1,11 +1,9 @@
 package amqp
 
 import (
-	"context"
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -175,27 +173,4 @@ func (k *replyConsumer) sendAgain(own *client.Client, list []waitingReply) (n in
 		}
 	}
 	return max(n, 1), nil // an admin may have removed the first
-}
-
-// sentReplies counts the bytes that this node has sent to requesters since it has found them not to be full. Requesters
-// that share a counter only cause more questions.
-type sentReplies [256]atomic.Int64
-
-// errRequesterFull is the outcome of a reply beyond the bound.
-var errRequesterFull = &wire.Error{Code: wire.QueueFull, Detail: "Too many replies wait for the requester"}
-
-// admitReply reports whether a reply with a body of a size is sent to its queue. It does not send a mandatory one whose
-// requester has gone. The error is errRequesterFull.
-func (s *Server) admitReply(ctx context.Context, to replyTarget, size int, mandatory bool) (bool, error) {
-	sent := &s.replies.sent[to.requester%uint64(len(s.replies.sent))]
-	if sent.Add(int64(size)+replyOverhead) < askAfterBytes && !mandatory {
-		return true, nil
-	}
-	state, _ := s.requesterState(ctx, to) // OwnerUnknown after an error
-	if state == OwnerFull {
-		sent.Store(askAfterBytes)
-		return false, errRequesterFull
-	}
-	sent.Store(0)
-	return state != OwnerGone || !mandatory, nil
 }
