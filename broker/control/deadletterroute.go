@@ -72,8 +72,7 @@ func (s *State) DeadLetterMatchesNothing(uid uint64, m routing.Message) bool {
 
 // isStandardExchange reports whether every virtual host has the exchange with a full name without a declare.
 func isStandardExchange(name string) bool {
-	local := name[strings.LastIndexByte(name, '/')+1:]
-	return slices.Contains([]string{"amq.direct", "amq.fanout", "amq.topic", "amq.headers", "amq.match"}, local)
+	return routing.StandardExchanges[name[strings.LastIndexByte(name, '/')+1:]] != ""
 }
 
 // targetsByKeys returns the queues that the keys of a message name, or why its first key names none.

@@ -18,10 +18,9 @@ import (
 // AlternateExchange is the only argument of an exchange that has an effect.
 const AlternateExchange = "alternate-exchange"
 
-// StandardExchanges are those that every virtual host of RabbitMQ has without a declare.
-var StandardExchanges = map[string]control.ExchangeType{
-	"amq.direct": control.ExchangeDirect, "amq.fanout": control.ExchangeFanout, "amq.topic": control.ExchangeTopic,
-	"amq.headers": control.ExchangeHeaders, "amq.match": control.ExchangeHeaders,
+// StandardType returns the type of one of routing.StandardExchanges, or "" for another name.
+func StandardType(name string) control.ExchangeType {
+	return control.ExchangeType(routing.StandardExchanges[name])
 }
 
 // Exchange is the declare of an exchange.

@@ -92,7 +92,7 @@ func (s *Scope) storedForm(source string, b control.Binding, r Binding) control.
 
 // exchangeType returns the type that an exchange has or will be created with, or "".
 func (s *Scope) exchangeType(name string) control.ExchangeType {
-	typ := cmp.Or(rabbitspec.StandardExchanges[name], s.unboundExchanges[name].Type)
+	typ := cmp.Or(rabbitspec.StandardType(name), s.unboundExchanges[name].Type)
 	s.Read(func(state *control.State) {
 		if e, ok := state.Exchange(s.Prefix + name); ok {
 			typ = e.Spec.Type
@@ -179,7 +179,7 @@ func (s *Scope) createStandardSource(ctx context.Context, local string, b contro
 		return err
 	}
 	who.Exchanges = access.Permissions{Admin: []string{name}}
-	spec := control.ExchangeSpec{Type: rabbitspec.StandardExchanges[local]}
+	spec := control.ExchangeSpec{Type: rabbitspec.StandardType(local)}
 	_, err := s.adminAs(who).create(ctx, adminclient.NewManifest(control.KindExchange, name, spec))
 	return err
 }
@@ -193,7 +193,7 @@ func (s *Scope) requireExchange(ctx context.Context, name string) error {
 	case found || err != nil:
 		return err
 	case IsStandardExchange(name):
-		return s.createExchange(ctx, s.Prefix+name, control.ExchangeSpec{Type: rabbitspec.StandardExchanges[name]})
+		return s.createExchange(ctx, s.Prefix+name, control.ExchangeSpec{Type: rabbitspec.StandardType(name)})
 	case s.unboundExchanges[name].AutoDelete:
 		return s.createExchange(ctx, s.Prefix+name, s.unboundExchanges[name])
 	}

@@ -21,7 +21,7 @@ const (
 
 // IsStandardExchange takes a name without the prefix. The first bind creates such an exchange. Until then it behaves
 // like an exchange without bindings.
-func IsStandardExchange(name string) bool { return rabbitspec.StandardExchanges[name] != "" }
+func IsStandardExchange(name string) bool { return rabbitspec.StandardType(name) != "" }
 
 var errDefaultExchange = refuse(AccessRefused,
 	"the default exchange cannot be declared, deleted or bound")
@@ -106,7 +106,7 @@ func (s *Scope) ensureExchange(ctx context.Context, m rabbitspec.Exchange) error
 		return err
 	}
 	name := s.Prefix + m.Name
-	have := control.ExchangeSpec{Type: rabbitspec.StandardExchanges[m.Name]}
+	have := control.ExchangeSpec{Type: rabbitspec.StandardType(m.Name)}
 	s.Read(func(state *control.State) {
 		if e, ok := state.Exchange(name); ok {
 			have = e.Spec

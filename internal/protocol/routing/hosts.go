@@ -16,3 +16,8 @@ func IsReplyQueue(name string) bool {
 	id, found := strings.CutPrefix(name, ReplyQueuePrefix)
 	return found && len(id) >= 26 && strings.Trim(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
 }
+
+// StandardExchanges are those that every virtual host has without a declare.
+var StandardExchanges = map[string]Type{
+	"amq.direct": Direct, "amq.fanout": Fanout, "amq.topic": Topic, "amq.headers": Headers, "amq.match": Headers,
+}

@@ -12,7 +12,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
-	"weida/internal/rabbitspec"
+	"weida/internal/protocol/routing"
 	"weida/internal/testbed/virtual"
 )
 
@@ -275,7 +275,7 @@ func TestStandardExchangeWithoutABindingBoundsAQueue(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h := newHost(start(t, 1))
-		for exchange := range rabbitspec.StandardExchanges {
+		for exchange := range routing.StandardExchanges {
 			queue := unique("q")
 			h.declare(queue, true, amqp091.Table{argLength: 1, argExchange: exchange})
 			flood(h.publisher(h.conn), queue, 3)

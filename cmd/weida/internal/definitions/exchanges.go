@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
@@ -15,7 +16,7 @@ func (c *converter) convertExchanges() error {
 	taken := make(map[string]bool)
 	for _, e := range slices.Concat(c.file.exchanges, c.usedStandardExchanges()) {
 		h := c.hosts.byName[e.host]
-		if h == nil || isRabbitMQsOwn(e.name) || rabbitspec.StandardExchanges[e.name] != "" && taken[h.prefix+e.name] ||
+		if h == nil || isRabbitMQsOwn(e.name) || rabbitspec.StandardType(e.name) != "" && taken[h.prefix+e.name] ||
 			!c.admit(h, control.KindExchange, e.name, taken) {
 			continue
 		}
@@ -39,7 +40,7 @@ func isRabbitMQsOwn(name string) bool {
 func (c *converter) noteUnlistedExchanges(listed map[string]bool) {
 	check := func(fullName string) {
 		name := fullName[strings.LastIndexByte(fullName, '/')+1:]
-		if !listed[fullName] && !isRabbitMQsOwn(name) && rabbitspec.StandardExchanges[name] == "" {
+		if !listed[fullName] && !isRabbitMQsOwn(name) && rabbitspec.StandardType(name) == "" {
 			c.note(wording.Resource(control.KindExchange, fullName), "the file uses it and does not define it; RabbitMQ "+
 				"exports no internal exchanges, so add it to the file")
 		}
@@ -63,7 +64,7 @@ func (c *converter) noteUnlistedExchanges(listed map[string]bool) {
 // user may read and could not create with its first binding.
 func (c *converter) usedStandardExchanges() (list []exchange) {
 	add := func(host, name string) {
-		if typ := rabbitspec.StandardExchanges[name]; typ != "" {
+		if typ := rabbitspec.StandardType(name); typ != "" {
 			list = append(list, exchange{host: host, name: name, exchangeType: string(typ), durable: true})
 		}
 	}
@@ -74,14 +75,14 @@ func (c *converter) usedStandardExchanges() (list []exchange) {
 	}
 	for _, p := range c.file.permissions {
 		configure, write, read := c.permitted(p.configure), c.permitted(p.write), c.permitted(p.read)
-		for _, name := range slices.Sorted(maps.Keys(rabbitspec.StandardExchanges)) {
+		for _, name := range slices.Sorted(maps.Keys(routing.StandardExchanges)) {
 			if read.matches(name) && (!configure.matches(name) || !write.matches(name)) {
 				add(p.host, name)
 			}
 		}
 	}
 	for _, p := range c.policies {
-		for _, name := range slices.Sorted(maps.Keys(rabbitspec.StandardExchanges)) {
+		for _, name := range slices.Sorted(maps.Keys(routing.StandardExchanges)) {
 			h := c.hosts.byName[p.host]
 			if h != nil && !p.definition.Field(keyAlternate).IsNull() && p.appliesTo(h, exchangeKind, name) {
 				add(p.host, name)
