@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/broker/wire"
 )
 
 // Dead messages outlast a policy without a dead-letter queue, also those of a move. They need no mover and no Tick.
@@ -97,5 +98,31 @@ func TestDeposedMoverStoresNothingAfterAnAbort(t *testing.T) {
 		old.run(stale)
 		d.wantPayloads()
 		e.wantPayloads("x")
+	}
+}
+
+// The registry has a new dead-letter routing key, and the queue's spec still has the old one.
+func TestDeadLetterWaitsForItsNewRoutingKey(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ before, after control.DeliveryPolicy }{
+		{control.DeliveryPolicy{DeadLetterRoutingKey: "old"}, control.DeliveryPolicy{DeadLetterRoutingKey: "new"}},
+		{control.DeliveryPolicy{}, control.DeliveryPolicy{DeadLetterEmptyKey: true}},
+	} {
+		w := newRoutedWorld(t)
+		d := w.apply("d", control.QueueSpec{})
+		q := w.fanOut("q", control.QueueSpec{Delivery: c.before}, d)
+		q.reject("a")
+		old := q.spec.Load()
+		w.fanOut("q", control.QueueSpec{Delivery: c.after})
+		adopted := q.spec.Swap(old)
+		q.move()
+		d.wantPayloads()
+
+		q.spec.Store(adopted)
+		q.wantIdle()
+		_, headers := d.contents()
+		if len(headers) != 1 || headers[0].Get(wire.HeaderRoutingKey) != c.after.DeadLetterRoutingKey {
+			t.Errorf("with the key %q, the dead letters have the headers %v", c.after.DeadLetterRoutingKey, headers)
+		}
 	}
 }
