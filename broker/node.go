@@ -93,6 +93,9 @@ func (n *Node) open() (err error) {
 		Held: func(ctx context.Context, k *control.Queue, overdue time.Duration) time.Duration {
 			return n.ops.Held(ctx, k, overdue)
 		},
+		RequesterIsFull: func(ctx context.Context, requester control.Exclusive) bool {
+			return n.ops.OwnerState(ctx, requester) == amqp.OwnerFull
+		},
 	})
 	if err != nil {
 		return err

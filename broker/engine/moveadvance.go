@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 )
 
 // advance takes the next step of the move under way.
@@ -115,6 +116,9 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		if err != nil {
 			f = unreadable(msg.Offset, err)
 			break
+		}
+		if !move.Redrive && routing.IsReplyQueue(m.target.Name) {
+			headers = withRequester(headers, &move.Stamp)
 		}
 		body := &movedBody{ReadCloser: payload}
 		_, ttl := msg.Remaining(m.q.Time()) // a dead message has none

@@ -17,9 +17,9 @@ func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure)
 		return true, m.beginOldest(ctx)
 	}
 	plan := m.planDeadLetters()
-	dropped := plan.unroutable != nil
+	dropped := plan.unroutable != nil || plan.unawaited != nil
 	if dropped {
-		if plan, f = m.dropUnroutable(ctx, plan.unroutable); f != nil {
+		if plan, f = m.dropUnroutable(ctx, plan); f != nil {
 			return true, f
 		}
 	}
@@ -53,6 +53,11 @@ func (m *Mover) beginOldest(ctx context.Context) *moveFailure {
 // beginPlanned begins the move of a plan.
 func (m *Mover) beginPlanned(ctx context.Context, plan *deadLetterPlan) *moveFailure {
 	req, list := &queue.MoveRequest{Dead: true, Stamp: plan.stamp}, plan.messages
+	if plan.target.replies {
+		if list = m.admitReplies(ctx, plan); list == nil {
+			return nil
+		}
+	}
 	if t := m.blocked.byUID[plan.target.Metadata.UID]; t != nil {
 		var n int
 		if t.why.code == wire.QueueFull && m.routed() {

@@ -5,6 +5,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 )
 
 // This file decides which evidence a move asks for, and whether that lets the source remove its message.
@@ -12,13 +14,15 @@ import (
 // sourceStrength says how safe the messages of a mover's own queue are.
 type sourceStrength struct {
 	spec     *control.QueueSpec
-	replicas int // those that it has, but no more than its spec asks for
+	replicas int  // those that it has, but no more than its spec asks for
+	replies  bool // the cluster has reached feature.DeadReplies
 }
 
 func (m *Mover) strength(s *control.State) sourceStrength {
 	spec := m.q.spec.Load()
 	source, _ := s.QueueOf(uint64(m.q.o.ID))
-	return sourceStrength{spec, min(spec.Replicas, cmp.Or(len(source.Status.Placement), spec.Replicas))}
+	replicas := min(spec.Replicas, cmp.Or(len(source.Status.Placement), spec.Replicas))
+	return sourceStrength{spec, replicas, m.q.proposer.reached(feature.DeadReplies)}
 }
 
 // voters returns the replicas whose majority commits a queue's messages now. They are fewer than its spec asks for
@@ -36,6 +40,9 @@ func majority(replicas int) int { return replicas/2 + 1 }
 
 // rate says what a copy in a queue is worth. The durability of a lasting queue does not matter; see want.
 func (s sourceStrength) rate(target *control.Queue) deadLetterTarget {
+	if s.replies && target.Spec.IsExclusive() && routing.IsReplyQueue(target.Metadata.Name) {
+		return deadLetterTarget{Queue: *target, sufficient: true, replies: true}
+	}
 	optional := target.Spec.IsExclusive() && target.Spec.WeakerThan(*s.spec) != ""
 	enough := target.Spec.Replicas >= s.spec.Replicas && majority(voters(target)) >= majority(s.replicas)
 	return deadLetterTarget{Queue: *target, sufficient: enough && !optional, optional: optional}

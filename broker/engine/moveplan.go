@@ -19,11 +19,13 @@ type deadLetterPlan struct {
 	deleted  uint64   // the uid of a deleted queue whose copies are still recorded
 	finished []uint64 // the offsets of messages that need no further copy
 
-	target   *deadLetterTarget // of a move
-	messages []queue.Message
-	stamp    queue.MoveStamp
+	target     *deadLetterTarget // of a move
+	messages   []queue.Message
+	requesters []uint64 // of each of the messages, if the target is a reply queue
+	stamp      queue.MoveStamp
 
 	unroutable []uint64 // the offsets of messages to drop; see moveunroutable.go
+	unawaited  []uint64 // the same for replies whose requester has gone; see movereply.go
 }
 
 // deadLetterPlanner makes one plan from one view of the queue.
@@ -35,7 +37,8 @@ type deadLetterPlanner struct {
 	plan       deadLetterPlan
 	now        time.Time // one moment for all messages, so that none overtakes another when a target's pause ends
 
-	drops bool // the plan may drop unroutable messages
+	current bool // the registry can catch up, so the plan may drop replies whose requester has gone
+	drops   bool // the plan may drop unroutable messages
 
 	waiting uint64       // messages that cannot be moved
 	why     *moveFailure // of the first of them
@@ -46,7 +49,8 @@ func (m *Mover) planDeadLetters() *deadLetterPlan {
 	m.forgetPasts()
 	m.passed = 0
 	p := &deadLetterPlanner{m: m, router: m.newRouter(), now: m.q.o.Clock.Now()}
-	p.view, p.drops = m.q.view(), m.mayDrop(p.now)
+	p.view, p.current = m.q.view(), m.canCatchUp(p.now)
+	p.drops = p.current && m.mayDrop()
 	p.plan.stamp = p.router.stamp
 	copied := p.view.CopyTargets()
 	if p.rateCopies(copied); p.plan.deleted != 0 {
@@ -83,7 +87,7 @@ func (p *deadLetterPlanner) commonObstacle() *moveFailure {
 	if len(route.targets) == 1 && !route.targets[0].optional {
 		return p.m.blocked.obstacle(route.targets[0].Metadata.UID, p.now)
 	}
-	if route.unmatched && p.drops {
+	if route.unmatched && p.drops || route.requesterGone && p.current {
 		return nil
 	}
 	return route.why
@@ -94,9 +98,12 @@ func (p *deadLetterPlanner) commonObstacle() *moveFailure {
 func (p *deadLetterPlanner) selectMessages() {
 	plan, active := &p.plan, 0
 	for msg := range p.view.Dead {
-		target, keep, why := p.next(&msg)
+		route := p.router.route(&msg)
+		target, keep, why := p.next(&msg, route)
 		switch {
-		case why != nil && p.isUnroutable(&msg):
+		case why != nil && route.requesterGone && p.current:
+			plan.unawaited = append(plan.unawaited, msg.Offset)
+		case why != nil && p.isUnroutable(&msg, route):
 			plan.unroutable = append(plan.unroutable, msg.Offset)
 		case why != nil:
 			p.wait(1, why)
@@ -108,6 +115,9 @@ func (p *deadLetterPlanner) selectMessages() {
 		case plan.target == nil || target.Metadata.UID == plan.target.Metadata.UID:
 			plan.target, plan.messages = target, append(plan.messages, msg)
 			plan.stamp.Keep = plan.stamp.Keep || keep // EndDead then removes those that need no further copy
+			if target.replies {
+				plan.requesters = append(plan.requesters, route.requester)
+			}
 		}
 		if active++; active == queue.MoveMax {
 			return
@@ -117,8 +127,8 @@ func (p *deadLetterPlanner) selectMessages() {
 
 // next returns the next target of a message, and whether the message stays after that move. It prefers the plan's
 // target. Without a target, the message waits for a reason, or else is finished.
-func (p *deadLetterPlanner) next(msg *queue.Message) (next *deadLetterTarget, keep bool, why *moveFailure) {
-	route := p.router.route(msg)
+func (p *deadLetterPlanner) next(msg *queue.Message, route *deadLetterRoute,
+) (next *deadLetterTarget, keep bool, why *moveFailure) {
 	safe := slices.ContainsFunc(p.sufficient, func(uid uint64) bool { return p.view.HasCopy(uid, msg.Offset) })
 	if route.why != nil && (!safe || route.why.code != wire.UnknownQueue || p.m.source.isRestored(msg.Offset)) {
 		return nil, false, route.why
@@ -129,7 +139,7 @@ func (p *deadLetterPlanner) next(msg *queue.Message) (next *deadLetterTarget, ke
 		if p.view.HasCopy(t.Metadata.UID, msg.Offset) {
 			continue
 		}
-		switch obstacle := p.obstacle(msg, t); {
+		switch obstacle := p.obstacle(msg, route, t); {
 		case obstacle == nil:
 			if next == nil || !p.isPreferred(next) && p.isPreferred(t) {
 				next = t
@@ -156,8 +166,11 @@ func (p *deadLetterPlanner) isPreferred(t *deadLetterTarget) bool {
 }
 
 // obstacle returns why a message cannot be moved to a target now, or nil.
-func (p *deadLetterPlanner) obstacle(msg *queue.Message, t *deadLetterTarget) *moveFailure {
+func (p *deadLetterPlanner) obstacle(msg *queue.Message, route *deadLetterRoute, t *deadLetterTarget) *moveFailure {
 	if f := p.m.blocked.obstacle(t.Metadata.UID, p.now); f != nil {
+		return f
+	}
+	if f := p.m.full.obstacle(route.requester, p.now); f != nil && t.replies {
 		return f
 	}
 	return cmp.Or(p.m.unfitness(msg, &t.Queue), p.circles(msg, &t.Queue))

@@ -24,6 +24,7 @@ type deadLetterRouter struct {
 	// defaultKey is the routing key of the messages that have none of their own, or with fixed of all.
 	defaultKey string
 	fixed      bool
+	replies    bool // a key may be an address of direct reply-to; see movereply.go
 	routes     map[routedBy]*deadLetterRoute
 	// routesVersion is that of the registry's routes when the step began.
 	routesVersion uint64
@@ -37,6 +38,10 @@ type deadLetterRoute struct {
 	unmatched bool
 	// byHeaders says that the keys reach a headers exchange, so that each message has a route of its own.
 	byHeaders bool
+	// requester is the consumer of direct reply-to whose reply queue is among the targets, or 0.
+	requester uint64
+	// requesterGone says that the only key is an address, and that the registry lacks its reply queue.
+	requesterGone bool
 }
 
 // deadLetterTarget is a queue that gets dead letters.
@@ -46,6 +51,8 @@ type deadLetterTarget struct {
 	sufficient bool
 	// optional says that the queue is exclusive, and weaker than the source. No original waits for it.
 	optional bool
+	// replies says that the queue is a node's queue for direct reply-to.
+	replies bool
 }
 
 func (m *Mover) newRouter() *deadLetterRouter {
@@ -55,6 +62,7 @@ func (m *Mover) newRouter() *deadLetterRouter {
 	r.stamp.DefaultExchangeIfAMQP = m.routed() && r.policy.DeadLetterExchange == ""
 	if r.policy.DeadLetterExchange == "" {
 		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != "" && m.routed()
+		r.allowReplies()
 		return r
 	}
 	prefix, byKey := r.policy.DefaultExchangePrefix()
@@ -70,7 +78,9 @@ func (m *Mover) newRouter() *deadLetterRouter {
 	default:
 		r.defaultKey = r.nameAsKey(spec.VirtualHost)
 	}
-	if r.stamp.DefaultExchange = byKey; !byKey {
+	if r.stamp.DefaultExchange = byKey; byKey {
+		r.allowReplies()
+	} else {
 		r.stamp.Exchange, r.stamp.RoutingKey, r.stamp.Fixed = r.policy.DeadLetterExchange, r.defaultKey, r.fixed
 	}
 	return r
@@ -202,6 +212,9 @@ func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLett
 		if route.why = r.checkPolicy(s); route.why == nil && r.m.routed() {
 			route.targets, route.why = r.allTargets(s, m)
 			route.unmatched = route.why != nil && s.DeadLetterMatchesNothing(uint64(r.m.q.o.ID), m)
+			if r.replies {
+				r.addRequester(s, &m, route)
+			}
 		} else if route.why == nil {
 			route.targets, route.why = r.onlyTarget(s, keys.key)
 		}
@@ -236,11 +249,17 @@ func (r *deadLetterRouter) allTargets(s *control.State, m routing.Message) ([]de
 	var lasting, optional []deadLetterTarget
 	source := r.m.strength(s)
 	for i := range queues {
-		if t := source.rate(&queues[i]); t.optional {
+		switch t := source.rate(&queues[i]); {
+		case t.replies: // only an address leads there
+		case t.optional:
 			optional = append(optional, t)
-		} else {
+		default:
 			lasting = append(lasting, t)
 		}
+	}
+	if lasting == nil && optional == nil {
+		return nil, failure(wire.UnknownQueue, "the queue %q takes only replies to an address of direct reply-to; let the "+
+			"dead letters reach another queue", queues[0].Metadata.Name)
 	}
 	return append(lasting, optional...), nil
 }

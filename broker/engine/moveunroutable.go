@@ -23,32 +23,48 @@ type currentPort interface {
 	CatchUp(ctx context.Context) bool
 }
 
-// mayDrop reports whether a plan may drop unroutable messages now.
-func (m *Mover) mayDrop(now time.Time) bool {
-	spec := m.q.spec.Load()
+// canCatchUp reports whether the registry may be asked to catch up now.
+func (m *Mover) canCatchUp(now time.Time) bool {
 	_, current := m.port.(currentPort)
+	return current && !now.Before(m.dropsFrom)
+}
+
+// mayDrop reports whether the queue drops unroutable messages.
+func (m *Mover) mayDrop() bool {
+	spec := m.q.spec.Load()
 	// Up to cluster version 8, only the ignored arguments record this strategy.
 	keeps := spec.Delivery.KeepUnroutable ||
 		strings.Contains(spec.IgnoredArguments, "x-dead-letter-strategy=at-least-once")
-	return current && !keeps && spec.Delivery.HasMaxLength() && !now.Before(m.dropsFrom) &&
-		m.q.proposer.reached(feature.UnroutableDrops)
+	return !keeps && spec.Delivery.HasMaxLength() && m.q.proposer.reached(feature.UnroutableDrops)
 }
 
-func (p *deadLetterPlanner) isUnroutable(msg *queue.Message) bool {
-	return p.drops && p.view.MayDrop(msg.Offset) && p.router.route(msg).unmatched && !p.m.source.isRestored(msg.Offset)
+func (p *deadLetterPlanner) isUnroutable(msg *queue.Message, route *deadLetterRoute) bool {
+	return p.drops && p.view.MayDrop(msg.Offset) && route.unmatched && !p.m.source.isRestored(msg.Offset)
 }
 
-// dropUnroutable drops those of some dead messages that the current bindings do not match either. It returns the plan
-// for the other messages.
-func (m *Mover) dropUnroutable(ctx context.Context, offsets []uint64) (*deadLetterPlan, *moveFailure) {
+// dropUnroutable drops those dead messages of a plan for which the current registry has no route either. It returns the
+// plan for the other messages.
+func (m *Mover) dropUnroutable(ctx context.Context, earlier *deadLetterPlan) (*deadLetterPlan, *moveFailure) {
 	if port, ok := m.port.(currentPort); !ok || !port.CatchUp(ctx) {
 		m.dropsFrom = m.q.o.Clock.Now().Add(catchUpPause)
 	}
 	plan := m.planDeadLetters()
-	offsets = slices.DeleteFunc(offsets, func(offset uint64) bool { return !slices.Contains(plan.unroutable, offset) })
+	if offsets := inBoth(earlier.unawaited, plan.unawaited); len(offsets) > 0 {
+		e, f := m.commit(ctx, queue.Command{Kind: queue.EndDead, Move: &queue.MoveRequest{Offsets: offsets}})
+		if f != nil {
+			return plan, f
+		}
+		m.q.o.Log.Info("dead letters were dropped, because their consumer of direct reply-to has gone", "messages", e.Count)
+	}
+	offsets := inBoth(earlier.unroutable, plan.unroutable)
 	if len(offsets) == 0 {
 		return plan, nil
 	}
 	_, f := m.commit(ctx, queue.Command{Kind: queue.EndDead, Unroutable: true, Move: &queue.MoveRequest{Offsets: offsets}})
 	return plan, f
+}
+
+// inBoth removes from a the offsets that b lacks.
+func inBoth(a, b []uint64) []uint64 {
+	return slices.DeleteFunc(a, func(offset uint64) bool { return !slices.Contains(b, offset) })
 }

@@ -10,6 +10,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/internal/declare"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
@@ -70,7 +71,7 @@ func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
 	return dec.serve(m.NoWait, ok, func(ctx context.Context, s *declare.Scope) (err error) {
 		var n declare.Counts
 		switch {
-		case m.Queue == replyToName || strings.HasPrefix(m.Queue, replyAddressPrefix):
+		case m.Queue == replyToName || strings.HasPrefix(m.Queue, routing.ReplyAddressPrefix):
 			ok.ConsumerCount = 1
 			return dec.conn.server.checkRequester(ctx, m.Queue)
 		case !m.Passive:

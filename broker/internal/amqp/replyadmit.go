@@ -18,7 +18,7 @@ const countedRequestersMax = 1 << 14
 // does not learn when a requester ends, so it forgets counts when it has too many.
 type sentReplies struct {
 	mu    sync.Mutex
-	bytes map[uint64]int64 // guarded by mu; by requesterOf
+	bytes map[uint64]int64 // guarded by mu; by routing.RequesterOf
 }
 
 // add counts a reply, and reports whether a question is due. It stays due until set is called.

@@ -35,7 +35,7 @@ type replyQueue struct {
 	id         string                    // guarded by mu; the end of the queue's name, or "" while there is no queue
 	uid        uint64                    // guarded by mu
 	owner      uint64                    // guarded by mu; the number that the queue is exclusive to, like a connection's
-	requesters map[uint64]*replyConsumer // guarded by mu; by requesterOf
+	requesters map[uint64]*replyConsumer // guarded by mu; by routing.RequesterOf
 }
 
 // isLive reports whether a number is that of the queue's owner or of a requester.
@@ -73,7 +73,8 @@ func (r *replyQueue) add(k *replyConsumer) bool {
 		return false
 	}
 	secret := rand.Text()
-	k.address, k.number = replyAddressPrefix+r.id+replySeparator+secret, requesterOf(secret)
+	k.address = routing.ReplyAddressPrefix + r.id + routing.ReplySeparator + secret
+	k.number = routing.RequesterOf(secret)
 	r.requesters[k.number] = k
 	return true
 }

@@ -3,8 +3,6 @@ package amqp
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"io"
 	"strings"
 
@@ -14,19 +12,15 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
 	"weida/internal/cluster/feature"
+	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
 )
 
 // Direct reply-to: a consumer of replyToName gets an address, which replaces that name in the reply-to property of its
-// channel's messages. Whoever has the address may send it replies. A stored reply has only a hash of the address's
-// secret, so a look at the node's reply queue allows no replies.
+// channel's messages. Whoever has the address may send it replies. A stored reply names its requester by a hash of
+// the address's secret. Only a dead letter also has the address, in the record of its death.
 
-const (
-	replyToName = "amq.rabbitmq.reply-to"
-	// An address is replyAddressPrefix, the id of a node's reply queue, replySeparator and a secret.
-	replyAddressPrefix = replyToName + "."
-	replySeparator     = "@"
-)
+const replyToName = "amq.rabbitmq.reply-to"
 
 // replyConsumer is a channel's consumer of replyToName.
 type replyConsumer struct {
@@ -36,13 +30,7 @@ type replyConsumer struct {
 	cancel  context.CancelFunc
 	waiting waitingReplies
 	address string // "" while the client is a viewer
-	number  uint64 // see requesterOf
-}
-
-// requesterOf returns the number of the consumer with a secret. It is above those of all connections.
-func requesterOf(secret string) uint64 {
-	hash := sha256.Sum256([]byte(secret))
-	return binary.BigEndian.Uint64(hash[:]) | 1<<63
+	number  uint64 // see routing.RequesterOf
 }
 
 // replyTarget is where the messages to an address go.
@@ -53,12 +41,12 @@ type replyTarget struct {
 
 // parseReplyAddress returns false for a routing key that is no address.
 func parseReplyAddress(key string) (replyTarget, bool) {
-	rest, ok := strings.CutPrefix(key, replyAddressPrefix)
+	if queue, requester, shared := routing.ParseReplyAddress(key); shared {
+		return replyTarget{queue, requester}, true
+	}
+	rest, ok := strings.CutPrefix(key, routing.ReplyAddressPrefix)
 	if !ok {
 		return replyTarget{}, false
-	}
-	if id, secret, shared := strings.Cut(rest, replySeparator); shared && !strings.Contains(id, ".") {
-		return replyTarget{routing.ReplyQueuePrefix + id, requesterOf(secret)}, true
 	}
 	secret, prefix, _ := strings.Cut(rest, ".")
 	return replyTarget{queue: prefix + ownReplyQueueName(secret)}, true
@@ -148,7 +136,7 @@ func (k *replyConsumer) deliver(d *client.Delivery, cost int64) error {
 		c.outgoing.Release(cost)
 		return err
 	}
-	m := content{properties: c.appendProperties(nil, d, nil), body: body}
+	m := content{properties: c.appendProperties(nil, d, deaths.Of(d.Headers)), body: body}
 	m.written = func(error) { c.outgoing.Release(cost) }
 	k.of.deliveryMu.Lock()
 	defer k.of.deliveryMu.Unlock()

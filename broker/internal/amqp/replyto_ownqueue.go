@@ -10,11 +10,12 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/declare"
+	"weida/internal/protocol/routing"
 )
 
 // Below feature.SharedReplyQueues, a responder's node may not know the addresses of a shared queue. Each consumer of
-// replyToName then gets an exclusive queue. Its address is replyAddressPrefix, a secret, a dot, and the prefix of the
-// queue's name.
+// replyToName then gets an exclusive queue. Its address is routing.ReplyAddressPrefix, a secret, a dot, and the prefix
+// of the queue's name.
 
 // ownReplyQueueExpiry deletes such a queue if its consumer has failed to open.
 const ownReplyQueueExpiry = time.Minute
@@ -46,7 +47,7 @@ func (con *consuming) subscribeToOwnReplies() (*subscription, error) {
 	s := con.newSubscription(&q)
 	s.noAck = true
 	if err = con.subscribe(s, client.ConsumerOptions{}); err == nil {
-		s.replies, con.replyTo = true, replyAddressPrefix+secret+"."+prefix
+		s.replies, con.replyTo = true, routing.ReplyAddressPrefix+secret+"."+prefix
 	}
 	return s, err
 }

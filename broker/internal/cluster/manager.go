@@ -82,6 +82,8 @@ type Config struct {
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
 	// Held, unless it is nil, returns how long the expiry of an unused queue must still wait for its clients.
 	Held func(_ context.Context, _ *control.Queue, overdue time.Duration) time.Duration
+	// RequesterIsFull reports whether too many replies are known to wait for a consumer of direct reply-to.
+	RequesterIsFull func(context.Context, control.Exclusive) bool
 	// Producers lists the producer ids of the queue with a uid, as its leader knows them. Those of the copies of a
 	// connector have their progress.
 	Producers func(ctx context.Context, uid uint64) (map[string]driver.Progress, error)
@@ -158,7 +160,7 @@ func New(c Config) (_ *Manager, err error) {
 		running: make(map[uint64]*runningConnector),
 	}
 	m.Movers = &Movers{
-		catchUp:  m.CatchUp,
+		catchUp: m.CatchUp, isFull: c.RequesterIsFull,
 		registry: m.Registry, client: moverClient{options: c.Client},
 		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
 	}

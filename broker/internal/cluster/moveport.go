@@ -64,13 +64,17 @@ type movePort struct {
 	*engine.Queue // for Ask
 	registry      *registry.Registry
 	catchUp       func(context.Context) bool
+	isFull        func(context.Context, control.Exclusive) bool
 	client        *moverClient
 	dials         moveDials
 	stalls        map[uint64]*atomic.Int32 // how often each target has exceeded its time, by uid
 }
 
-func newMovePort(q *engine.Queue, r *registry.Registry, catchUp func(context.Context) bool, c *moverClient) *movePort {
-	p := &movePort{Queue: q, registry: r, catchUp: catchUp, client: c, stalls: make(map[uint64]*atomic.Int32)}
+func (ms *Movers) newPort(q *engine.Queue) *movePort {
+	p := &movePort{
+		Queue: q, registry: ms.registry, catchUp: ms.catchUp, isFull: ms.isFull, client: &ms.client,
+		stalls: make(map[uint64]*atomic.Int32),
+	}
 	p.dials = moveDials{open: p.open, byUID: make(map[uint64]*moveDial)}
 	return p
 }
@@ -80,6 +84,11 @@ func (p *movePort) Registry(f func(*control.State)) { p.registry.Read(f) }
 
 // CatchUp lets the mover drop unroutable messages.
 func (p *movePort) CatchUp(ctx context.Context) bool { return p.catchUp(ctx) }
+
+// RequesterIsFull lets the mover hold back the replies to a requester that does not read.
+func (p *movePort) RequesterIsFull(ctx context.Context, requester control.Exclusive) bool {
+	return p.isFull(ctx, requester)
+}
 
 // Open implements engine.MovePort.
 func (p *movePort) Open(ctx context.Context, t engine.MoveTarget) (engine.MoveStream, *wire.Error) {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
@@ -21,7 +22,8 @@ const redriveRetry = 200 * time.Millisecond
 // call its exported methods.
 type Movers struct {
 	registry *registry.Registry
-	catchUp  func(context.Context) bool // Manager.CatchUp
+	catchUp  func(context.Context) bool                    // Manager.CatchUp
+	isFull   func(context.Context, control.Exclusive) bool // Config.RequesterIsFull
 	client   moverClient
 	orphans  orphans // sweeps while the movers run
 
@@ -118,7 +120,7 @@ func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.Leade
 	}()
 	ms.client.acquire()
 	defer ms.client.release()
-	port := newMovePort(q, ms.registry, ms.catchUp, &ms.client)
+	port := ms.newPort(q)
 	defer port.dials.close()
 	m := q.NewMover(port)
 	defer m.Close()

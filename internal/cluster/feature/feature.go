@@ -86,6 +86,8 @@ const (
 	PollsInSettles = 9
 	// DefaultHostPattern lets a permission cover the default virtual host and no other.
 	DefaultHostPattern = 9
+	// DeadReplies lets a dead letter go to an address of direct reply-to.
+	DeadReplies = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -1,0 +1,147 @@
+package engine
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/amqp/properties"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
+)
+
+// A dead letter whose key in the default exchange is an address of direct reply-to goes to the reply queue of the
+// requester's node. As with a publish, the secret in the address is the permission. The copy there replaces the
+// original, because the requester does not outlast that queue.
+//
+// If the requester has gone, its node drops the reply. If the reply queue has gone too, the Mover does.
+
+const (
+	// requesterAnswerWait bounds the questions about the requesters of one move.
+	requesterAnswerWait = time.Second
+	// fullRequesterPause is how long the replies to a full requester wait before it is asked about again.
+	fullRequesterPause = time.Second
+)
+
+// requesterPort is a MovePort that can ask a requester's node. With any other, no requester is full.
+type requesterPort interface {
+	// RequesterIsFull reports whether too many replies are known to wait for a requester.
+	RequesterIsFull(ctx context.Context, requester control.Exclusive) bool
+}
+
+// deadReply is where an address leads.
+type deadReply struct {
+	queue     string
+	requester uint64
+}
+
+// repliesOf returns where the addresses among some routing keys lead, each once.
+func repliesOf(first string, further []string) (list []deadReply) {
+	for _, key := range slices.Concat([]string{first}, further) {
+		name, requester, ok := routing.ParseReplyAddress(key)
+		if to := (deadReply{name, requester}); ok && !slices.Contains(list, to) {
+			list = append(list, to)
+		}
+	}
+	return list
+}
+
+// allowReplies is called for a router whose keys name queues. If the fixed key is an address, the stamp records it.
+func (r *deadLetterRouter) allowReplies() {
+	if r.replies = r.m.q.proposer.reached(feature.DeadReplies); !r.replies || !r.fixed {
+		return
+	}
+	key := r.defaultKey
+	if name := r.policy.DeadLetterQueue; name != "" {
+		key = name[strings.LastIndexByte(name, '/')+1:] // an address is in no virtual host
+	}
+	if _, _, ok := routing.ParseReplyAddress(key); ok {
+		r.defaultKey, r.stamp.RoutingKey, r.stamp.Fixed = key, key, true
+	}
+}
+
+// addRequester adds the reply queue of a message's address, if it has one, to its route.
+func (r *deadLetterRouter) addRequester(s *control.State, m *routing.Message, route *deadLetterRoute) {
+	list := repliesOf(m.Key, m.FurtherKeys)
+	if len(list) > 1 {
+		*route = deadLetterRoute{why: failure(wire.NotAllowed,
+			"a message has several addresses of direct reply-to, and can go to only one; purge this queue to drop it")}
+	}
+	if len(list) != 1 {
+		return
+	}
+	switch q, found := s.Queue(list[0].queue); {
+	case found && q.Metadata.DeletionTimestamp == 0:
+		route.targets, route.why = slices.Insert(route.targets, 0, r.m.strength(s).rate(&q)), nil
+		route.requester = list[0].requester
+	case route.why != nil && !slices.ContainsFunc(m.FurtherKeys, func(key string) bool { return key != m.Key }):
+		route.why = failure(wire.UnknownQueue, "the requester of a reply is not known, and the control leader does not "+
+			"say whether it has gone; see `weida status`")
+		route.requesterGone = true
+	}
+}
+
+// withRequester names the requester in the headers of a dead message that is moved to a reply queue.
+func withRequester(h wire.Headers, stamp *queue.MoveStamp) wire.Headers {
+	keys := routingOf(h)
+	if stamp.Fixed {
+		keys = routedBy{key: stamp.RoutingKey}
+	}
+	for _, to := range repliesOf(keys.key, routing.SplitKeys(keys.further)) {
+		h = h.With(properties.HeaderRequester, strconv.FormatUint(to.requester, 10))
+	}
+	return h
+}
+
+// fullRequesters has the time until which the replies to each full requester wait.
+type fullRequesters map[uint64]time.Time
+
+// obstacle returns why a requester gets no replies now, or nil.
+func (f fullRequesters) obstacle(requester uint64, now time.Time) *moveFailure {
+	if now.Before(f[requester]) {
+		return failure(wire.QueueFull, "too many replies wait for a consumer of direct reply-to; let it read, or close "+
+			"its connection")
+	}
+	return nil
+}
+
+// admitReplies returns those messages of a plan for a reply queue that may be moved now. It leaves out the replies to
+// full requesters, and ends the list after MoveBytesMax, so that none gets far beyond its bound.
+func (m *Mover) admitReplies(ctx context.Context, plan *deadLetterPlan) (admitted []queue.Message) {
+	port, ok := m.port.(requesterPort)
+	if !ok {
+		return plan.messages
+	}
+	ctx, cancel := context.WithTimeout(ctx, requesterAnswerWait)
+	defer cancel()
+	owner, answers := plan.target.Spec.Lifetime.Exclusive, make(map[uint64]bool)
+	var size uint64
+	for i, msg := range plan.messages {
+		if size >= MoveBytesMax || i > 0 && ctx.Err() != nil {
+			break
+		}
+		owner.Connection = plan.requesters[i]
+		full, asked := answers[owner.Connection]
+		if !asked {
+			full = port.RequesterIsFull(ctx, owner)
+			answers[owner.Connection] = full
+		}
+		if !full {
+			admitted, size = append(admitted, msg), size+msg.Length
+		}
+	}
+	now := m.q.o.Clock.Now()
+	maps.DeleteFunc(m.full, func(_ uint64, until time.Time) bool { return !now.Before(until) })
+	for requester, full := range answers {
+		if full {
+			m.full[requester] = now.Add(fullRequesterPause)
+		}
+	}
+	return admitted
+}
