@@ -24,6 +24,8 @@ type publishing struct {
 	awaitSettles func(context.Context, func(*subscription) bool) error // see consuming.awaitSettles
 	partial      partialMessage                                        // guarded by conn.turn
 	outstanding  outstanding
+
+	transacted bool // guarded by conn.turn; set by tx.select
 }
 
 // publish routes a message, and sends it to its queues.

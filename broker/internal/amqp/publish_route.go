@@ -136,7 +136,9 @@ func (pub *publishing) queueOfKey(key string, m *client.Message, p *publication)
 		return "", mismatch("a message can go to only one address of direct reply-to")
 	}
 	m.Headers = m.Headers.With(properties.HeaderRequester, strconv.FormatUint(to.requester, 10))
-	if admitted, err := pub.conn.server.admitReply(pub.ctx, to, len(p.body), p.method.Mandatory); !admitted {
+	admitted, err := pub.conn.server.admitReply(pub.ctx, to, len(p.body), p.method.Mandatory)
+	// A failed commit returns the request to its queue. Its responder would repeat it, and serve no other requester.
+	if admitted = admitted || pub.transacted && errors.Is(err, errRequesterFull); !admitted {
 		return "", err
 	}
 	return to.queue, nil

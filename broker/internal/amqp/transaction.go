@@ -45,6 +45,7 @@ func (ch *channel) txSelect() error {
 	}
 	if ch.tx == nil {
 		ch.tx = &transaction{channelLink: &ch.channelLink, publishing: &ch.publishing, consuming: &ch.consuming}
+		ch.publishing.transacted = true
 	}
 	ch.send(&frame.TxSelectOk{})
 	return nil

@@ -65,7 +65,8 @@ func TestRepliesToPausedRequestersStayInOrder(t *testing.T) {
 	})
 }
 
-// Every confirmed reply arrives. The replies beyond the bound are refused, and other requesters get theirs.
+// Every confirmed reply arrives. The replies beyond the bound are refused, except in a transaction, and other
+// requesters get theirs.
 func TestRepliesBeyondTheBoundAreRefused(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		const size = 1 << 20
@@ -88,8 +89,11 @@ func TestRepliesBeyondTheBoundAreRefused(t *testing.T) {
 		}
 		answers.store("", other.address, amqp091.Publishing{})
 		receive(r, other.replies)
+		tx := r.transacted(r.connect(1))
+		r.Check(tx.Publish("", stalled.address, false, false, amqp091.Publishing{MessageId: strconv.Itoa(confirmed)}))
+		r.Check(tx.TxCommit())
 		stalled.resume()
-		for i := range confirmed {
+		for i := range confirmed + 1 {
 			if id := receive(r, stalled.replies).MessageId; id != strconv.Itoa(i) {
 				t.Fatalf("reply %d is %s", i, id)
 			}
