@@ -52,29 +52,6 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 	return []Queue{s.queues[p.DeadLetterQueue].clone()}, ""
 }
 
-// DeadLetterMatchesNothing reports whether the dead-letter exchange of the queue with a uid exists, and has no route
-// for a message, not even one that is stopped or whose end is absent. m has the message's own routing keys. A
-// standard exchange of AMQP counts as existing before its first bind creates it.
-func (s *State) DeadLetterMatchesNothing(uid uint64, m routing.Message) bool {
-	source := s.findUID(KindQueue, uid).queue
-	if source == nil {
-		return false
-	}
-	if fixed, ok := source.Spec.Delivery.DeadLetterKey(); ok {
-		m.Key, m.FurtherKeys = fixed, nil
-	}
-	e := s.exchanges.byName[source.Spec.Delivery.DeadLetterExchange]
-	if e == nil {
-		return isStandardExchange(source.Spec.Delivery.DeadLetterExchange)
-	}
-	return s.exchanges.routes.MatchesNothing(e.Metadata.UID, &m)
-}
-
-// isStandardExchange reports whether every virtual host has the exchange with a full name without a declare.
-func isStandardExchange(name string) bool {
-	return routing.StandardExchanges[name[strings.LastIndexByte(name, '/')+1:]] != ""
-}
-
 // targetsByKeys returns the queues that the keys of a message name, or why its first key names none.
 func (s *State) targetsByKeys(source *Queue, m *routing.Message) (list []Queue, whyNot string) {
 	list, whyNot = s.targetByKey(source, m.Key)

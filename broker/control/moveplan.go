@@ -30,7 +30,7 @@ func (s *State) planMoves(u *placement.Usage, h nodeHealth, rebalance bool) plac
 			to.State = placement.Draining
 		}
 		if u != nil {
-			u.Describe(to)
+			placement.SetDisk(to, u)
 		}
 		nodes = append(nodes, to)
 	}

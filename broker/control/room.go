@@ -24,7 +24,7 @@ func (r *LeaderReconciler) withRoom(t *task, q *Queue, s *State, plan planner) (
 	if bytes > placement.LargeBytes { // this reads every queue
 		incoming = r.incomingBytes(s, u)
 	}
-	lacksRoom := func(number uint64) bool { return !u.HasRoom(number, bytes+incoming[number]) }
+	lacksRoom := func(number uint64) bool { return !placement.HasRoom(u, number, bytes+incoming[number]) }
 	want, _ = plan.wantedWithRoom(q, lacksRoom)
 	fresh := s.nodes.newReplicas(q.Status.Placement, want)
 	i := slices.IndexFunc(fresh, lacksRoom)

@@ -211,7 +211,7 @@ func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLett
 	r.m.port.Registry(func(s *control.State) {
 		if route.why = r.checkPolicy(s); route.why == nil && r.m.routed() {
 			route.targets, route.why = r.allTargets(s, m)
-			route.unmatched = route.why != nil && s.DeadLetterMatchesNothing(uint64(r.m.q.o.ID), m)
+			route.unmatched = route.why != nil && matchesNothing(s, r.policy.DeadLetterExchange, m)
 			if r.replies {
 				r.addRequester(s, &m, route)
 			}

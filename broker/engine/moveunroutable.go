@@ -6,8 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
 )
 
 // A maximum length asks the queue to discard messages. Its dead letters would undo that if they waited for a binding,
@@ -40,6 +42,15 @@ func (m *Mover) mayDrop() bool {
 
 func (p *deadLetterPlanner) isUnroutable(msg *queue.Message, route *deadLetterRoute) bool {
 	return p.drops && p.view.MayDrop(msg.Offset) && route.unmatched && !p.m.source.isRestored(msg.Offset)
+}
+
+// matchesNothing reports whether an exchange exists, and has no route for a message, not even one that is stopped or
+// whose end is absent. A standard exchange of AMQP counts as existing before its first bind creates it.
+func matchesNothing(s *control.State, exchange string, m routing.Message) bool {
+	if e, found := s.Exchange(exchange); found {
+		return routing.MatchesNothing(control.RoutesOf(s), e.Metadata.UID, &m)
+	}
+	return routing.StandardExchanges[exchange[strings.LastIndexByte(exchange, '/')+1:]] != ""
 }
 
 // dropUnroutable drops those dead messages of a plan for which the current registry has no route either. It returns the

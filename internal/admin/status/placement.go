@@ -255,7 +255,7 @@ func (c *Cluster) lackOfRoom(down *control.Node) string {
 		for j := range c.Registry.Nodes {
 			if n := &c.Registry.Nodes[j]; !holds(n) && n.Status.State == control.NodeMember && c.answers(n.Number()) {
 				to := placement.Node{Number: n.Number()}
-				usage.Describe(&to)
+				placement.SetDisk(&to, usage)
 				full, room = n.Metadata.Name, room || placement.RoomForRepair(&to, usage.Queues[q.Metadata.UID].Bytes)
 			}
 		}

@@ -26,9 +26,9 @@ type Node struct {
 	Silent bool
 }
 
-// HasRoom reports whether so many more bytes fit on the node's disk. It adds a quarter, for the log's own records and
+// hasRoom reports whether so many more bytes fit on the node's disk. It adds a quarter, for the log's own records and
 // for the messages that arrive during the copy.
-func (n *Node) HasRoom(bytes int64) bool {
+func (n *Node) hasRoom(bytes int64) bool {
 	return bytes == 0 || n.Disk.Total == 0 || bytes+bytes/4 < n.Disk.Free-n.Reserve
 }
 
@@ -323,11 +323,11 @@ func (n *Node) staysBelow(bytes int64, large bool) bool {
 	if large {
 		limit = largeFullPercent
 	}
-	return n.HasRoom(bytes) && (n.Disk.Total == 0 || n.Disk.Total-n.Disk.Free+bytes < n.Disk.Total/100*limit)
+	return n.hasRoom(bytes) && (n.Disk.Total == 0 || n.Disk.Total-n.Disk.Free+bytes < n.Disk.Total/100*limit)
 }
 
 // fits reports whether a queue fits on a node's disk at all, beside those that are on their way to it.
-func (p *planner) fits(n *Node, q *Queue) bool { return n.HasRoom(p.incoming[n] + q.Bytes) }
+func (p *planner) fits(n *Node, q *Queue) bool { return n.hasRoom(p.incoming[n] + q.Bytes) }
 
 // whole reports whether all replicas of a queue are on suitable nodes.
 func (p *planner) whole(q *Queue) bool {

@@ -7,8 +7,8 @@ type Usage struct {
 	Queues   map[uint64]QueueUsage // by uid; a queue without a leader is missing
 }
 
-// Describe sets what a node has reported of its disk.
-func (u *Usage) Describe(n *Node) {
+// SetDisk sets what a node has reported of its disk.
+func SetDisk(n *Node, u *Usage) {
 	disk, answered := u.Disks[n.Number]
 	n.Disk, n.Reserve, n.Silent = disk, u.Reserves[n.Number], !answered
 }
@@ -16,11 +16,11 @@ func (u *Usage) Describe(n *Node) {
 // negligibleBytes is a size for which a node of unknown size has room.
 const negligibleBytes = 1 << 20
 
-// HasRoom is Node.HasRoom for the node with a number. One that has not answered has room only for very little.
-func (u *Usage) HasRoom(node uint64, bytes int64) bool {
+// HasRoom is Node.hasRoom for the node with a number. One that has not answered has room only for very little.
+func HasRoom(u *Usage, node uint64, bytes int64) bool {
 	n := Node{Number: node}
-	u.Describe(&n)
-	return n.HasRoom(bytes) && (!n.Silent || bytes <= negligibleBytes)
+	SetDisk(&n, u)
+	return n.hasRoom(bytes) && (!n.Silent || bytes <= negligibleBytes)
 }
 
 // QueueUsage is what the nodes report of one queue.

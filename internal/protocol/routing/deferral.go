@@ -65,7 +65,7 @@ func (d *Deferral) Run(m Message) bool {
 	m.Key, m.FurtherKeys, m.Deferral = j.key, m.FurtherKeys[:j.furtherKeys], nil
 	j.targets, j.err = t.RouteMessage(nil, j.exchange, &m)
 	j.wouldRoute = len(j.targets) > 0 || t.WouldRoute(j.exchange, &m)
-	j.matchesNothing = !j.wouldRoute && t.MatchesNothing(j.exchange, &m)
+	j.matchesNothing = !j.wouldRoute && MatchesNothing(t, j.exchange, &m)
 	j.table = nil
 	return true
 }

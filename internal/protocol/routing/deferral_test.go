@@ -77,7 +77,7 @@ func TestLongChainIsDeferred(t *testing.T) {
 	}
 	table.Delete(length, queue(length+1), "")
 	table.SetVersion(2)
-	if m.Deferral = new(Deferral); table.MatchesNothing(1, &m) || !m.Deferral.Run(m) || !table.MatchesNothing(1, &m) {
+	if m.Deferral = new(Deferral); MatchesNothing(table, 1, &m) || !m.Deferral.Run(m) || !MatchesNothing(table, 1, &m) {
 		t.Error("only the finished walk may say that nothing matches")
 	}
 }

@@ -125,7 +125,7 @@ func (t *Table) wouldRoute(exchange uint64, m *Message) bool {
 
 // MatchesNothing reports whether a message gets only to exchanges in which no further binding matches it. A stopped
 // route counts as a match, and so do a target that is being deleted and an alternate exchange that does not exist.
-func (t *Table) MatchesNothing(exchange uint64, m *Message) bool {
+func MatchesNothing(t *Table, exchange uint64, m *Message) bool {
 	if _, err := t.RouteMessage(nil, exchange, m); err != nil {
 		return false
 	}
