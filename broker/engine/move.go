@@ -118,7 +118,7 @@ type Mover struct {
 	unfit     *unfitSet
 	blocked   *blockedTargets
 	pasts     *messagePasts
-	full      fullRequesters
+	full      *fullRequesters
 	dropsFrom time.Time // until then, unroutable messages wait because the registry could not catch up
 	redriving bool      // Redrive is running
 	passed    int       // how many dead messages the last plan has examined and left waiting
@@ -128,7 +128,8 @@ type Mover struct {
 func (q *Queue) NewMover(port MovePort) *Mover {
 	return &Mover{
 		q: q, source: moveSource{q}, port: port, unfit: new(unfitSet), pasts: &messagePasts{make(map[uint64]messagePast)},
-		blocked: &blockedTargets{q.o.Clock, make(map[uint64]*blockedTarget)}, full: make(fullRequesters),
+		blocked: &blockedTargets{q.o.Clock, make(map[uint64]*blockedTarget)},
+		full:    &fullRequesters{make(map[uint64]time.Time)},
 	}
 }
 

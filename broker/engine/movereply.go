@@ -100,11 +100,11 @@ func withRequester(h wire.Headers, stamp *queue.MoveStamp) wire.Headers {
 }
 
 // fullRequesters has the time until which the replies to each full requester wait.
-type fullRequesters map[uint64]time.Time
+type fullRequesters struct{ until map[uint64]time.Time }
 
 // obstacle returns why a requester gets no replies now, or nil.
-func (f fullRequesters) obstacle(requester uint64, now time.Time) *moveFailure {
-	if now.Before(f[requester]) {
+func (f *fullRequesters) obstacle(requester uint64, now time.Time) *moveFailure {
+	if now.Before(f.until[requester]) {
 		return failure(wire.QueueFull, "too many replies wait for a consumer of direct reply-to; let it read, or close "+
 			"its connection")
 	}
@@ -137,10 +137,10 @@ func (m *Mover) admitReplies(ctx context.Context, plan *deadLetterPlan) (admitte
 		}
 	}
 	now := m.q.o.Clock.Now()
-	maps.DeleteFunc(m.full, func(_ uint64, until time.Time) bool { return !now.Before(until) })
+	maps.DeleteFunc(m.full.until, func(_ uint64, until time.Time) bool { return !now.Before(until) })
 	for requester, full := range answers {
 		if full {
-			m.full[requester] = now.Add(fullRequesterPause)
+			m.full.until[requester] = now.Add(fullRequesterPause)
 		}
 	}
 	return admitted
