@@ -3,6 +3,7 @@ package exchange
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/wire"
@@ -41,7 +42,8 @@ func (t timing) unavailable() *wire.Error {
 // backlog holds the copies for one target that have no result yet. Its methods may be called from any goroutine.
 type backlog struct {
 	timing
-	added chan struct{} // capacity 1; a copy may be waiting
+	added  chan struct{} // capacity 1; a copy may be waiting
+	listed atomic.Bool   // the waker will signal added
 
 	mu       sync.Mutex
 	waiting  []messageCopy // guarded by mu; not yet given to the producer, oldest first
@@ -78,13 +80,20 @@ func (b *backlog) add(c messageCopy) bool {
 		return false
 	case refusal != nil:
 		c.refuse(refusal)
+	case c.isWide():
+		c.router.waker.add(b)
 	default:
-		select {
-		case b.added <- struct{}{}:
-		default:
-		}
+		b.wake()
 	}
 	return true
+}
+
+// wake tells the target that a copy may be waiting.
+func (b *backlog) wake() {
+	select {
+	case b.added <- struct{}{}:
+	default:
+	}
 }
 
 // overfullLocked reports whether the queue has stalled, and the backlog with further copies would exceed its limits.

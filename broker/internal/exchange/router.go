@@ -11,6 +11,7 @@ package exchange
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -41,6 +42,7 @@ type Router struct {
 	spawning sync.Mutex // orders cancel and running.Go
 	running  sync.WaitGroup
 	follower follower
+	waker    waker
 	finder   finder        // of all senders; used only within o.Read
 	stopped  atomic.Uint64 // messages that were refused with ErrStopped
 
@@ -56,6 +58,7 @@ func NewRouter(o Options) *Router {
 	r := &Router{o: o, targets: make(map[targetKey]*target)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.follower = follower{ctx: r.ctx, catchUp: o.CatchUp, spawn: r.spawn}
+	r.waker = waker{spawn: r.spawn, yield: runtime.Gosched}
 	return r
 }
 
