@@ -51,7 +51,7 @@ type backlog struct {
 	bytes    int           // guarded by mu; their size
 	grace    time.Duration // guarded by mu; the longest messageCopy.grace since count was 0
 	progress time.Time     // guarded by mu; the last answer, or the arrival of the first copy after it
-	led      time.Time     // guarded by mu; the last time at which the queue's leader answered a probe
+	probed   time.Time     // guarded by mu; the first probe since the last answer of the queue or its leader; or zero
 	used     time.Time     // guarded by mu; the arrival of the last copy
 	refusal  *wire.Error   // guarded by mu; the answer to new copies while the queue is unavailable
 	closed   bool          // guarded by mu
@@ -67,7 +67,7 @@ func (b *backlog) add(c messageCopy) bool {
 	}
 	if !closed && refusal == nil {
 		if b.count == 0 {
-			b.progress, b.grace = c.began, 0
+			b.progress, b.grace, b.probed = c.began, 0, time.Time{}
 		}
 		b.waiting = append(b.waiting, c)
 		b.count++
@@ -98,25 +98,29 @@ func (b *backlog) wake() {
 
 // overfullLocked reports whether the queue has stalled, and the backlog with further copies would exceed its limits.
 func (b *backlog) overfullLocked(now time.Time, count, bytes int) bool {
-	return (b.count+count > StalledCopiesMax || b.bytes+bytes > StalledBytesMax) &&
-		now.Sub(b.progress) > b.stall+b.grace && now.Sub(b.led) > b.stall
+	if b.waitsForLeader && (b.probed.IsZero() || now.Sub(b.probed) < b.stall/2) {
+		return false
+	}
+	return (b.count+count > StalledCopiesMax || b.bytes+bytes > StalledBytesMax) && now.Sub(b.progress) > b.stall+b.grace
 }
 
-// silence returns for how long copies have waited without an answer.
-func (b *backlog) silence() time.Duration {
+// beginProbe reports whether the queue's leader has to be probed, because the backlog may soon be limited.
+func (b *backlog) beginProbe(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.count == 0 {
-		return 0
+	due := b.waitsForLeader && (b.count >= StalledCopiesMax || b.bytes >= StalledBytesMax) &&
+		now.Sub(b.progress) > b.stall/4
+	if due && b.probed.IsZero() {
+		b.probed = now
 	}
-	return time.Since(b.progress)
+	return due
 }
 
 // noteLeader records that the queue's leader has answered.
 func (b *backlog) noteLeader() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.led = time.Now()
+	b.probed = time.Time{}
 }
 
 // next removes the oldest waiting copy. It counts until release is called.
@@ -146,7 +150,7 @@ func (b *backlog) release(c messageCopy, answered bool) {
 	b.count--
 	b.bytes -= c.size()
 	if answered {
-		b.progress = now
+		b.progress, b.probed = now, time.Time{}
 	}
 }
 

@@ -80,7 +80,7 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 	var probing atomic.Bool
 	for {
 		left := t.review(time.Now())
-		if t.waitsForLeader && t.silence() > t.stall/4 && probing.CompareAndSwap(false, true) {
+		if t.beginProbe(time.Now()) && probing.CompareAndSwap(false, true) {
 			probes.Go(func() {
 				defer probing.Store(false)
 				if t.probe(ctx) == nil {
