@@ -191,6 +191,7 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeRedelivery:      cannotStart(&wire.Redelivery{}),
 	wire.TypeDrain:           cannotStart(&wire.Drain{}),
 	wire.TypeFetch:           cannotStart(&wire.Fetch{}),
+	wire.TypeSync:            cannotStart(&wire.Sync{}),
 	wire.TypeDrained:         cannotStart(&wire.Drained{}),
 }
 

@@ -192,6 +192,8 @@ func (k *Consumer) handle(a *consumerStream, f wire.Frame) error {
 		return nil
 	case *wire.Drained:
 		return k.drained(a, f)
+	case *wire.Sync:
+		return k.synced(a)
 	case *wire.Redelivery:
 		k.noteRedelivery(a, *f)
 		return nil

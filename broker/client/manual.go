@@ -16,6 +16,8 @@ type manualCredit struct {
 	// unwantedUntil is a count of drained. The deliveries that arrive before it is reached are withdrawn.
 	unwantedUntil uint64
 	backlog       uint64 // the ready messages in the last answer, less the deliveries since
+
+	syncs, synced uint64 // SYNC frames sent, and their answers
 }
 
 // Allow sets how many deliveries a consumer with ConsumerOptions.Manual gets in all, counted from its beginning. If
@@ -33,6 +35,41 @@ func (k *Consumer) Allow(total uint64) {
 		k.refuseUntakenLocked(a)
 	}
 	k.grantLocked(a, 0)
+}
+
+// Sync waits until the credit of the last Allow counts for every message that is published afterwards. It returns at
+// once, or early, if the consumer has lost its stream; the next stream begins with that credit. It does nothing unless
+// the consumer has a Priority or is a node's own. The error is ctx's, or the reason why the consumer ended.
+func (k *Consumer) Sync(ctx context.Context) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	a := k.stream
+	if a == nil || k.window == 0 {
+		return k.err
+	}
+	m, lost := &a.manual, func() bool { return a.over || k.withdrawing }
+	if err := waitFor(ctx, k.changed, &k.err, func() bool { return lost() || !m.unwanted() }); err != nil || lost() {
+		return err
+	}
+	if want := min(k.wantedLocked(a), a.limit); want > max(m.asked, a.received) { // a small step was saved for later
+		k.askLocked(a, want)
+	}
+	m.syncs++
+	sent := m.syncs
+	a.buf = wire.Append(a.buf, &wire.Sync{})
+	k.writeNowLocked(a)
+	return waitFor(ctx, k.changed, &k.err, func() bool { return lost() || m.synced >= sent })
+}
+
+func (k *Consumer) synced(a *consumerStream) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if a.manual.synced == a.manual.syncs {
+		return protocolError("SYNC without a request")
+	}
+	a.manual.synced++
+	k.changed.Broadcast()
+	return nil
 }
 
 // Pause is Allow(0), and waits until the messages that were fetched ahead have returned to the queue. Unlike after

@@ -92,7 +92,7 @@ func (m *Machine) resign() {
 // Appended implements raftstore.Machine.
 func (m *Machine) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
 	p := m.q.proposer.take(tag)
-	p.index, p.term = i, t
+	p.tag, p.index, p.term = tag, i, t
 	if !m.leading {
 		p.abandon(&raftstore.NotLeaderError{Group: m.q.o.ID, Term: t})
 		return
@@ -146,6 +146,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 		}
 	}
 	for _, p := range proposals {
+		q.appliedTag.Store(max(p.tag, q.appliedTag.Load()))
 		if p.tick != 0 {
 			q.clock.resolved(p.tick, false)
 		}

@@ -16,7 +16,7 @@ func rejects(p *control.DeliveryPolicy) bool {
 // dead letter. The state machine checks again, and also checks the bytes.
 func (q *Queue) checkLength(f *wire.Publish) *wire.Error {
 	p := &q.spec.Load().Delivery
-	if !p.RejectPublish || p.MaxLength == 0 && !p.MaxLengthZero || f.Restored != nil {
+	if !p.RejectPublish || p.MaxLength == 0 && !p.MaxLengthZero || f.Restored != nil || q.creditUnderWay() {
 		return nil
 	}
 	if ready := q.Counts().Ready; ready >= p.MaxLength {
@@ -24,6 +24,12 @@ func (q *Queue) checkLength(f *wire.Publish) *wire.Error {
 	}
 	return nil
 }
+
+// Sync makes the credit that was proposed so far count for all later messages, although it may not be applied yet.
+func (c *Consumer) Sync() { c.q.syncedTag.Store(c.q.proposer.tags.Load()) }
+
+// creditUnderWay reports whether credit from before a Consumer.Sync may still shorten the queue.
+func (q *Queue) creditUnderWay() bool { return q.appliedTag.Load() < q.syncedTag.Load() }
 
 // exceedsLength reports whether a queue with a policy refuses a mover's payload of n bytes even when it is empty.
 func exceedsLength(p *control.DeliveryPolicy, n uint64) bool {

@@ -11,6 +11,7 @@ import (
 
 // proposal is a batch in flight: either messages of one producer, or other commands.
 type proposal struct {
+	tag   uint64
 	items int // with its Tick
 	need  tickNeed
 	tick  uint64          // the time of the Tick that is its first item; 0 if it has none

@@ -68,7 +68,9 @@ type Queue struct {
 	drainBase atomic.Uint64
 	requeued  atomic.Uint64 // deliveries that were unsettled when the streams were told to end
 
-	leaseSettles atomic.Int64 // proposals of ProposeSettlements without an answer
+	syncedTag    atomic.Uint64 // of the latest proposal at the last Consumer.Sync
+	appliedTag   atomic.Uint64 // the highest of this node's proposals that are applied
+	leaseSettles atomic.Int64  // proposals of ProposeSettlements without an answer
 
 	clock       queueClock
 	timer       deadlineTimer

@@ -116,6 +116,7 @@ const (
 
 	TypeOpenPaced Type = 93
 	TypeFetch     Type = 94
+	TypeSync      Type = 95
 )
 
 // Limits of a frame's fields, in bytes.
@@ -261,6 +262,7 @@ var frameTypes = [...]struct {
 
 	TypeOpenPaced: {"OPEN_PACED", func() Frame { return &OpenConsumer{Notices: true, Withdraws: true, Window: 1} }},
 	TypeFetch:     {"FETCH", func() Frame { return new(Fetch) }},
+	TypeSync:      {"SYNC", func() Frame { return new(Sync) }},
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.

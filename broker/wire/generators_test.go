@@ -336,6 +336,8 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.OpenConsumer{Notices: true, Withdraws: true, Window: max(a, 1), Priority: int32(b), Owner: "n1"}
 	case wire.TypeFetch:
 		return &wire.Fetch{Limit: a}
+	case wire.TypeSync:
+		return &wire.Sync{}
 	case wire.TypeOfPoll:
 		return &wire.OfPoll{Token: a%wire.InstanceMax + 1}
 	case wire.TypeCopies:

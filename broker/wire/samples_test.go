@@ -169,6 +169,7 @@ var samples = []sample{
 		Queue: "q", Credit: 1000, Notices: true, Withdraws: true, Token: 300, Window: 1 << 20, Priority: -2, Owner: "1/7/n1",
 	}},
 	{"fetch", &wire.Fetch{Limit: 2 << 20}},
+	{"sync", &wire.Sync{}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)

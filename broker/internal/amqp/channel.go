@@ -35,7 +35,7 @@ func newChannel(c *connection, number uint16) *channel {
 	ch.declaring = declaring{channelLink: link}
 	ch.consuming = consuming{channelLink: link, resolveQueue: ch.declaring.resolveQueue}
 	ch.publishing = publishing{
-		channelLink: link, replyAddress: ch.consuming.replyAddress, awaitSettles: ch.consuming.awaitSettles,
+		channelLink: link, replyAddress: ch.consuming.replyAddress, awaitRoom: ch.consuming.awaitRoom,
 	}
 	return ch
 }

@@ -35,10 +35,13 @@ type consuming struct {
 	// settling is guarded by conn.turn. It has the cancelled consumers whose last settle may delete their queue.
 	settling []*subscription
 
+	hasUrgent bool // guarded by conn.turn; a consumer has had prefetch.urgent
+
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
 	deliveryMu    sync.Mutex
-	subscriptions []*subscription // until they are closed
-	requester     *replyConsumer  // changed under conn.turn too
+	subscriptions []*subscription   // until they are closed
+	requester     *replyConsumer    // changed under conn.turn too
+	unsynced      subscriptionMarks // they have credit that awaitCredit has not waited for
 	unacked       unackedSet
 	lastTag       uint64
 	qos           consumerQos
@@ -71,6 +74,7 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	defer con.deliveryMu.Unlock()
 	s.tag, s.exclusive, s.listed = tag, m.Exclusive, true
 	s.idle = make(chan struct{})
+	con.hasUrgent = con.hasUrgent || s.prefetch.urgent
 	con.subscriptions = append(con.subscriptions, s)
 	if !m.NoWait {
 		con.send(&frame.BasicConsumeOk{ConsumerTag: tag})

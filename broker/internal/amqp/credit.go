@@ -86,15 +86,22 @@ func (con *consuming) expectsBurst(s *subscription, q *control.Queue) bool {
 func (con *consuming) grantLocked(s *subscription) {
 	if s.mayGetCredit() && con.raiseLocked(s) {
 		s.consumer.Allow(s.allowed)
+		if !s.noAck && s.limit|con.shared.limit != 0 { // otherwise the client has not made this room
+			con.unsynced.add(s)
+		}
 	}
 }
 
 // regrantLocked is grantLocked after a limit has changed, so the credit may also fall.
 func (con *consuming) regrantLocked(s *subscription) {
 	if s.mayGetCredit() {
+		before := s.allowed
 		s.allowed = 0
 		con.raiseLocked(s)
 		s.consumer.Allow(s.allowed)
+		if s.allowed != before {
+			con.unsynced.add(s)
+		}
 	}
 }
 

@@ -1,14 +1,13 @@
 package amqp
 
 import (
-	"context"
-	"slices"
 	"strconv"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
+	"weida/broker/internal/exchange"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
 	"weida/internal/rabbitspec/header"
@@ -20,9 +19,9 @@ const wantHeader = "x-weida-want"
 // publishing serves a channel's publishes and confirms.
 type publishing struct {
 	*channelLink
-	replyAddress func() (string, error)                                // see consuming.replyAddress
-	awaitSettles func(context.Context, func(*subscription) bool) error // see consuming.awaitSettles
-	partial      partialMessage                                        // guarded by conn.turn
+	replyAddress func() (string, error)  // see consuming.replyAddress
+	awaitRoom    func(*exchange.Message) // see consuming.awaitRoom
+	partial      partialMessage          // guarded by conn.turn
 	outstanding  outstanding
 
 	transacted bool // guarded by conn.turn; set by tx.select
@@ -38,18 +37,10 @@ func (pub *publishing) publish(p *publication) error {
 		return err
 	}
 	if p.refused == nil {
-		pub.awaitRoom(p.routed.ImmediateQueues())
+		pub.awaitRoom(p.routed)
 	}
 	pub.sendToQueues(p)
 	return nil
-}
-
-// awaitRoom waits until some queues have applied the channel's earlier settles. A message that only a consumer with
-// room can get must not overtake the ack that makes that room.
-func (pub *publishing) awaitRoom(uids []uint64) {
-	if uids != nil { // after an error, the message takes its chance
-		_ = pub.awaitSettles(pub.ctx, func(s *subscription) bool { return slices.Contains(uids, s.uid) })
-	}
 }
 
 // sendToQueues sends a message that is routed, and that counts as unanswered. It does not wait for the outcome.

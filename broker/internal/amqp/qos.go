@@ -58,6 +58,17 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 	if m.PrefetchSize != 0 {
 		return frame.ConnectionError(frame.NotImplemented, "prefetch-size is not supported; set only a prefetch count")
 	}
+	con.setLimits(m)
+	began := time.Now()
+	con.awaitCredit(anySubscription)
+	if change := con.qos.change; change != nil { // the client could not send a basic.consume meanwhile
+		change.due = change.due.Add(min(time.Since(began), change.latest.Sub(change.due)))
+	}
+	con.send(&frame.BasicQosOk{})
+	return nil
+}
+
+func (con *consuming) setLimits(m *frame.BasicQos) {
 	running := con.find(func(s *subscription) bool { return s.listed && !s.noAck }) != nil
 	keepsShared := con.conn.server.keepsSharedQos()
 	con.deliveryMu.Lock()
@@ -71,9 +82,7 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 		con.setCountLocked(count, running)
 		con.shared.setLimit(0)
 	}
-	con.send(&frame.BasicQosOk{})
 	con.applyLimitsLocked()
-	return nil
 }
 
 // keepsSharedQos reports whether a basic.qos without global leaves the global count in force. In RabbitMQ it does not,

@@ -153,6 +153,7 @@ func (con *consuming) unsubscribe(s *subscription) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
 	con.subscriptions = slices.DeleteFunc(con.subscriptions, func(other *subscription) bool { return other == s })
+	delete(con.unsynced, s)
 	close(s.closed)
 }
 

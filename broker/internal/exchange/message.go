@@ -3,6 +3,7 @@ package exchange
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -55,6 +56,11 @@ func (m *Message) ImmediateQueues() (uids []uint64) {
 		}
 	}
 	return uids
+}
+
+// Reaches reports whether the queue with a uid is one of the message's.
+func (m *Message) Reaches(uid uint64) bool {
+	return slices.ContainsFunc(m.queues, func(q *destination) bool { return q.uid == uid })
 }
 
 // Queues yields the names of the message's queues.

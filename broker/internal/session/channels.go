@@ -82,6 +82,6 @@ func (c *consumer) receiveNow(r *wire.Reader, data []byte) (n int, idle bool) {
 	if len(c.requests.commands) > 0 && c.engine.Propose(c.requests.commands...) == nil {
 		c.requests.commands = c.requests.commands[:0]
 	}
-	c.proposeDelayed()
+	c.afterProposal()
 	return n, len(c.requests.commands) == 0 && !c.requests.due()
 }

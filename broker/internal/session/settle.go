@@ -17,6 +17,7 @@ type requests struct {
 	granted  uint64 // by this stream
 	noops    int    // frames without effect
 	any      bool   // the client has sent a frame
+	syncs    int    // SYNC frames without an answer
 	urgent   bool   // the client waits for the answers to its accepts
 }
 
@@ -80,6 +81,11 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 	case *wire.Fetch:
 		if q.noops++; c.window.paced() {
 			c.window.raise(f.Limit)
+			return true
+		}
+	case *wire.Sync:
+		if q.noops++; c.window.paced() {
+			q.syncs++
 			return true
 		}
 	case *wire.Credit:
@@ -185,23 +191,32 @@ func answerFrame(f wire.Settled, extends bool) wire.Frame {
 
 // propose hands the gathered commands to the engine.
 func (c *consumer) propose(ctx context.Context) *wire.Error {
-	defer c.proposeDelayed()
-	commands := c.requests.commands
-	if len(commands) == 0 {
-		return nil
+	if commands := c.requests.commands; len(commands) > 0 {
+		c.requests.commands = commands[:0]
+		if err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(commands...) }); err != nil {
+			return c.session.server.locator.refusal(c.queue, err)
+		}
 	}
-	c.requests.commands = commands[:0]
-	if err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(commands...) }); err != nil {
-		return c.session.server.locator.refusal(c.queue, err)
-	}
+	c.afterProposal()
 	return nil
 }
 
-// proposeDelayed follows the proposal of the gathered commands.
-func (c *consumer) proposeDelayed() {
-	if q := &c.requests; q.urgent && len(q.commands) == 0 {
+// afterProposal serves the requests that wait until the gathered commands are proposed.
+func (c *consumer) afterProposal() {
+	q := &c.requests
+	if len(q.commands) > 0 {
+		return
+	}
+	if q.urgent {
 		q.urgent = false
 		c.engine.ProposeDelayed()
+	}
+	if q.syncs > 0 {
+		c.engine.Sync()
+		for ; q.syncs > 0; q.syncs-- {
+			c.out.add(&wire.Sync{})
+		}
+		c.out.flush()
 	}
 }
 

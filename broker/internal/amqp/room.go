@@ -1,0 +1,66 @@
+package amqp
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"weida/broker/internal/exchange"
+)
+
+// Credit and messages reach a queue on different streams. A queue with a maximum length or a short time to live drops
+// the messages for which no consumer has credit, so a message must not overtake the credit that a client has made.
+
+// subscriptionMarks is a set of subscriptions. The zero value is empty.
+type subscriptionMarks map[*subscription]struct{}
+
+func (m *subscriptionMarks) add(s *subscription) {
+	if *m == nil {
+		*m = make(subscriptionMarks)
+	}
+	(*m)[s] = struct{}{}
+}
+
+// take removes and returns the subscriptions that match.
+func (m *subscriptionMarks) take(matches func(*subscription) bool) (list []*subscription) {
+	for s := range *m {
+		if matches(s) {
+			delete(*m, s)
+			list = append(list, s)
+		}
+	}
+	if len(*m) == 0 { // the time for a range over a map grows with its largest size
+		*m = nil
+	}
+	return list
+}
+
+// awaitRoom waits until the queues that may drop a message know of the room that the channel's settles have made.
+func (con *consuming) awaitRoom(m *exchange.Message) {
+	uids := m.ImmediateQueues()
+	if uids == nil && !con.hasUrgent {
+		return
+	}
+	immediate := func(s *subscription) bool { return slices.Contains(uids, s.uid) }
+	if uids != nil {
+		_ = con.awaitSettles(con.ctx, immediate) // after an error, the message takes its chance
+	}
+	con.awaitCredit(func(s *subscription) bool { return immediate(s) || s.prefetch.urgent && m.Reaches(s.uid) })
+}
+
+// awaitCredit waits up to replyDelayMax until the queues of some consumers have their credit.
+func (con *consuming) awaitCredit(of func(*subscription) bool) {
+	con.deliveryMu.Lock()
+	list := con.unsynced.take(of)
+	con.deliveryMu.Unlock()
+	if len(list) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(con.ctx, replyDelayMax)
+	defer cancel()
+	var syncs sync.WaitGroup
+	for _, s := range list {
+		syncs.Go(func() { _ = s.consumer.Sync(ctx) }) // after an error, the credit follows with the next stream
+	}
+	syncs.Wait()
+}
