@@ -55,8 +55,13 @@ func (q *Queue) Subscriptions() []Use {
 // Consumers counts the attached subscriptions that ask for messages, and the polls whose messages are still leased. A
 // pull is not among them. One that has lost its stream is, because it holds its messages and may resume.
 func (q *Queue) Consumers() (n uint64) {
+	cancelsAreLogged := q.proposer.reached(feature.ExclusiveConsumers)
 	q.Read(func(s *queue.State) {
 		n = uint64(s.BusyPolls())
+		if cancelsAreLogged {
+			n += uint64(s.Consumers())
+			return
+		}
 		for session := range s.ConsumerSessions {
 			if w, tells := q.streams.consumer(session).(interface{ Withdrawing() bool }); !tells || !w.Withdrawing() {
 				n++

@@ -51,6 +51,7 @@ func (s *State) attach(c *Command, out []Effect) []Effect {
 	out = s.detach(sub, out)
 	sub.session, sub.identity, sub.active = c.Session, c.Identity, s.clock.now
 	sub.token, sub.owner = c.Token, c.Owner
+	s.subs.recount(sub)
 	s.subs.setPriority(sub, c.ConsumerPriority)
 	s.subs.endTurn(sub)
 	if active != nil && active.priority != activePriority {

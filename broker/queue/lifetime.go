@@ -63,18 +63,11 @@ func (s *State) UnusedUntil() (ms uint64, ok bool) {
 	return s.lifetime.unusedSince + min(s.lifetime.unusedMax(&s.policy), durationMax), true
 }
 
-// hasConsumer reports whether a subscription is attached that is neither cancelled nor a pull.
-func (t *subscriptionTable) hasConsumer() bool {
-	return slices.ContainsFunc(t.list, func(sub *subscription) bool {
-		return sub.session != 0 && sub.role != roleCancelled && !IsPull(sub.id)
-	})
-}
-
 // Abandoned reports whether an auto-delete queue has had a consumer, and now has only cancelled ones and pulls. It is
 // false while a message is unsettled, and if a client has declared the queue since. An abandoned queue cannot end while
 // a message waits for a move.
 func (s *State) Abandoned() bool {
-	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.unsettled == 0 && !s.subs.hasConsumer()
+	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.unsettled == 0 && s.subs.consumers == 0
 }
 
 func (s *State) endUnused(c *Command, out []Effect) []Effect {
@@ -111,7 +104,7 @@ func (s *State) keep(declares bool, out []Effect) []Effect {
 		return append(out, Effect{Kind: Refused, Reason: Closed})
 	}
 	l.unusedSince = 0
-	l.redeclared = l.redeclared || declares && l.consumed && !s.subs.hasConsumer()
+	l.redeclared = l.redeclared || declares && l.consumed && s.subs.consumers == 0
 	return out
 }
 

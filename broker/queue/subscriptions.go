@@ -10,6 +10,7 @@ type subscription struct {
 	id        string
 	index     int // in subscriptionTable.list
 	role      role
+	counted   bool         // in subscriptionTable.consumers
 	session   uint64       // 0 if detached
 	limit     uint64       // total deliveries allowed
 	delivered uint64       // deliveries made, redeliveries included
@@ -49,6 +50,7 @@ type subscriptionTable struct {
 	exclusive   *subscription // the one with roleExclusive, or nil
 	spent       bitSet        // the indexes of subscriptions that are known to have used their credit
 	unsettled   uint64        // open deliveries, including leases
+	consumers   int           // attached subscriptions that are neither cancelled nor pulls
 	polls       int           // subscriptions that are polls
 	prioritized int           // subscriptions whose priority is not 0
 	idle        bool          // no subscription has credit; reset by the next consumer command
@@ -82,6 +84,7 @@ func (t *subscriptionTable) add(sub *subscription) {
 		t.byID = make(map[string]*subscription)
 	}
 	t.byID[sub.id] = sub
+	t.recount(sub)
 }
 
 // remove deletes a subscription that has no open deliveries.

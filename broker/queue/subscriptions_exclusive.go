@@ -26,7 +26,7 @@ func (t *subscriptionTable) excludes(c *Command, sub *subscription) bool {
 		return false
 	case c.Exclusive:
 		return slices.ContainsFunc(t.list, func(other *subscription) bool {
-			return other != sub && other.session != 0 && other.role != roleCancelled && !IsPull(other.id)
+			return other != sub && other.counted
 		})
 	}
 	return t.exclusive != nil && t.exclusive != sub
@@ -37,6 +37,17 @@ func (t *subscriptionTable) setRole(sub *subscription, r role) {
 		t.exclusive = sub
 	} else if t.exclusive == sub {
 		t.exclusive = nil
+	}
+	t.recount(sub)
+}
+
+// recount updates the number of consumers after a subscription's session or role has changed.
+func (t *subscriptionTable) recount(sub *subscription) {
+	if sub.counted {
+		t.consumers--
+	}
+	if sub.counted = sub.session != 0 && sub.role != roleCancelled && !IsPull(sub.id); sub.counted {
+		t.consumers++
 	}
 }
 

@@ -24,6 +24,14 @@ type connectionConsuming struct {
 	returning sync.WaitGroup // the channels that have ended, and still return their deliveries
 	consumers atomic.Int64   // of all channels
 	outgoing  *memory.Holder // counts a delivery from its arrival until it is written
+
+	privateUse map[uint64]queueUse // guarded by connection.turn; by the uids of its exclusive queues that have consumers
+}
+
+// queueUse describes the listed consumers of a queue.
+type queueUse struct {
+	consumers int
+	exclusive bool
 }
 
 // consuming serves a channel's consumers, gets and settles.
@@ -31,7 +39,8 @@ type consuming struct {
 	*channelLink
 	resolveQueue func(name string) (control.Queue, error) // see declaring.resolveQueue
 
-	replyTo string // guarded by conn.turn; the address of the consumer of direct reply-to, or ""
+	byTag   map[string]*subscription // guarded by conn.turn; the consumers that are listed
+	replyTo string                   // guarded by conn.turn; the address of the consumer of direct reply-to, or ""
 	// settling is guarded by conn.turn. It has the cancelled consumers whose last settle may delete their queue.
 	settling []*subscription
 
@@ -39,8 +48,9 @@ type consuming struct {
 
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
 	deliveryMu    sync.Mutex
-	subscriptions []*subscription   // until they are closed
+	subscriptions subscriptionList  // until they are closed
 	requester     *replyConsumer    // changed under conn.turn too
+	unflushed     subscriptionMarks // they have settles that awaitSettles has not waited for
 	unsynced      subscriptionMarks // they have credit that awaitCredit has not waited for
 	unacked       unackedSet
 	lastTag       uint64
@@ -58,7 +68,7 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	if tag == "" {
 		tag = "amq.ctag-" + rand.Text()
 	}
-	if con.findConsumer(tag) != nil || con.requester != nil && con.requester.tag == tag {
+	if con.byTag[tag] != nil || con.requester != nil && con.requester.tag == tag {
 		return frame.ConnectionError(frame.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 	}
 	if m.Queue == replyToName {
@@ -75,7 +85,8 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	s.tag, s.exclusive, s.listed = tag, m.Exclusive, true
 	s.idle = make(chan struct{})
 	con.hasUrgent = con.hasUrgent || s.prefetch.urgent
-	con.subscriptions = append(con.subscriptions, s)
+	con.subscriptions.add(s)
+	con.index(s)
 	if !m.NoWait {
 		con.send(&frame.BasicConsumeOk{ConsumerTag: tag})
 	}
@@ -93,6 +104,30 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	con.grantLocked(s)
 	go con.deliverAll(s)
 	return nil
+}
+
+// index records a consumer that has been listed. The caller holds conn.turn.
+func (con *consuming) index(s *subscription) {
+	if con.byTag == nil {
+		con.byTag = make(map[string]*subscription)
+	}
+	con.byTag[s.tag] = s
+	if c := con.conn; s.private {
+		if c.privateUse == nil {
+			c.privateUse = make(map[uint64]queueUse)
+		}
+		c.privateUse[s.uid] = queueUse{c.privateUse[s.uid].consumers + 1, s.exclusive}
+	}
+}
+
+// unindex undoes index.
+func (con *consuming) unindex(s *subscription) {
+	delete(con.byTag, s.tag)
+	if use := con.conn.privateUse[s.uid]; use.consumers > 1 {
+		con.conn.privateUse[s.uid] = queueUse{consumers: use.consumers - 1}
+	} else {
+		delete(con.conn.privateUse, s.uid)
+	}
 }
 
 func (c *connection) countConsumers(n int64) {
@@ -146,15 +181,8 @@ func (con *consuming) openConsumer(m *frame.BasicConsume, priority int32) (*subs
 
 // checkExclusiveUse refuses a consumer that would share an exclusive queue with an exclusive consumer.
 func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
-	if !q.Spec.IsExclusive() {
-		return nil
-	}
-	for _, ch := range c.openChannels() {
-		if ch.consuming.find(func(s *subscription) bool {
-			return s.listed && s.uid == q.Metadata.UID && (exclusive || s.exclusive)
-		}) != nil {
-			return frame.ChannelError(frame.AccessRefused, "queue '%s' in exclusive use", q.Metadata.Name)
-		}
+	if use, used := c.privateUse[q.Metadata.UID]; used && (exclusive || use.exclusive) {
+		return frame.ChannelError(frame.AccessRefused, "queue '%s' in exclusive use", q.Metadata.Name)
 	}
 	return nil
 }
@@ -164,7 +192,7 @@ func (con *consuming) basicCancel(m *frame.BasicCancel) error {
 	if con.requester != nil && con.requester.tag == m.ConsumerTag {
 		con.cancelReplies()
 	}
-	if s := con.findConsumer(m.ConsumerTag); s != nil && con.unlist(s) {
+	if s := con.byTag[m.ConsumerTag]; s != nil && con.unlist(s) {
 		awaitBriefly(con.ctx, s.idle)
 		con.cancelled(s)
 	}
@@ -180,6 +208,7 @@ func (con *consuming) unlist(s *subscription) bool {
 	listed := s.listed
 	if listed {
 		s.listed = false
+		con.unindex(s)
 		s.halt()
 		con.dropHoldLocked(s)
 	}
@@ -248,11 +277,6 @@ func hasEnded(err error) bool {
 	return slices.Contains([]wire.Code{wire.QueueDeleted, wire.UnknownQueue, wire.Unsubscribed}, wireCodeOf(err))
 }
 
-// findConsumer returns the consumer with a tag, or nil.
-func (con *consuming) findConsumer(tag string) *subscription {
-	return con.find(func(s *subscription) bool { return s.listed && s.tag == tag })
-}
-
 // describeConsumers returns the channel's consumers. It is called from any goroutine, and does not hold turn.
 func (con *consuming) describeConsumers() (list []status.AMQPConsumer) {
 	con.deliveryMu.Lock()
@@ -260,7 +284,7 @@ func (con *consuming) describeConsumers() (list []status.AMQPConsumer) {
 	if k := con.requester; k != nil {
 		list = append(list, status.AMQPConsumer{Channel: con.number(), Tag: k.tag, Queue: replyToName, NoAck: true})
 	}
-	for _, s := range con.subscriptions {
+	for s := range con.subscriptions.all {
 		if !s.listed {
 			continue
 		}

@@ -29,7 +29,7 @@ func (c *connection) drainDeliveries(ctx context.Context) (consumes bool) {
 func (con *consuming) haltShared() (consumes bool) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	for _, s := range con.subscriptions {
+	for s := range con.subscriptions.all {
 		if !s.private {
 			s.halt()
 			consumes = consumes || s.listed
@@ -42,7 +42,7 @@ func (con *consuming) awaitAcks(ctx context.Context) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
 	con.awaitLocked(ctx, func() bool {
-		return !slices.ContainsFunc(con.subscriptions, func(s *subscription) bool { return s.open > 0 && !s.private })
+		return con.subscriptions.find(func(s *subscription) bool { return s.open > 0 && !s.private }) == nil
 	})
 }
 
@@ -62,7 +62,7 @@ func (con *consuming) stopDeliveries(s *subscription) {
 func (con *consuming) endConsuming() {
 	con.cancelReplies()
 	con.deliveryMu.Lock()
-	list := slices.Clone(con.subscriptions)
+	list := slices.Collect(con.subscriptions.all)
 	con.deliveryMu.Unlock()
 	if len(list) == 0 {
 		return

@@ -192,7 +192,9 @@ func (con *consuming) endDeliveries(list ...openDelivery) {
 	for _, o := range list {
 		o.from.open--
 		o.from.ended++
-		o.from.unflushed = o.from.unflushed || !o.noAck
+		if !o.noAck {
+			con.unflushed.add(o.from)
+		}
 		if o.limited {
 			con.shared.open--
 			con.shared.changes++

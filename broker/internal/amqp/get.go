@@ -67,7 +67,7 @@ func (con *consuming) holdPuller(q *control.Queue) (s *subscription, reused bool
 	}
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	con.subscriptions = append(con.subscriptions, s)
+	con.subscriptions.add(s)
 	return s, false, nil
 }
 

@@ -21,7 +21,7 @@ func (s *Server) Held(queue string) time.Duration {
 func (con *consuming) settledConsumers() (list []*subscription) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	for _, s := range con.subscriptions {
+	for s := range con.subscriptions.all {
 		if s.listed && con.ctx.Err() == nil && s.leavesInOrderLocked() {
 			list = append(list, s)
 		}

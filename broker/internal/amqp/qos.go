@@ -77,7 +77,9 @@ func (con *consuming) setLimits(m *frame.BasicQos) {
 	case m.Global:
 		con.shared.setLimit(count)
 	case keepsShared || con.shared.limit == 0:
-		con.setCountLocked(count, running)
+		if !con.setCountLocked(count, running) {
+			return
+		}
 	default:
 		con.setCountLocked(count, running)
 		con.shared.setLimit(0)
@@ -95,14 +97,16 @@ func (s *Server) keepsSharedQos() (keeps bool) {
 }
 
 // setCountLocked handles a basic.qos without global. Celery raises the count for each task that it holds back, and
-// gets the next ones only then. So on a channel that is known to do that, a small step does not wait.
-func (con *consuming) setCountLocked(count uint64, running bool) {
+// gets the next ones only then. So on a channel that is known to do that, a small step does not wait. It reports
+// whether the running consumers may be affected.
+func (con *consuming) setCountLocked(count uint64, running bool) bool {
 	q := &con.qos
 	small := count <= 2*q.count && q.count <= 2*count
 	restores := q.used && count == q.former && count != 0
 	q.former, q.count, q.used, q.replaced = q.count, count, false, nil
 	switch {
 	case !running || restores || q.change != nil:
+		return q.change != nil
 	case q.adjusts && small:
 		con.adjustLocked()
 	default:
@@ -110,6 +114,7 @@ func (con *consuming) setCountLocked(count uint64, running bool) {
 		q.change = change
 		time.AfterFunc(qosWait, func() { con.endQosWait(change) })
 	}
+	return true
 }
 
 // postponeQos is called after each synchronous method. A declare or a bind may prepare a basic.consume.
@@ -137,7 +142,7 @@ func (con *consuming) endQosWait(change *qosChange) {
 	default:
 		if !con.qos.adjusts {
 			con.qos.replaced, con.qos.replacedAt = make(map[*subscription]uint64), time.Now()
-			for _, s := range con.subscriptions {
+			for s := range con.subscriptions.all {
 				con.qos.replaced[s] = s.limit
 			}
 		}
@@ -148,7 +153,7 @@ func (con *consuming) endQosWait(change *qosChange) {
 }
 
 func (con *consuming) adjustLocked() {
-	for _, s := range con.subscriptions {
+	for s := range con.subscriptions.all {
 		s.limit = con.qos.count
 	}
 }
@@ -172,7 +177,7 @@ func (con *consuming) dropQosChangeLocked() {
 
 // applyLimitsLocked adapts the credit of the consumers with acks to their prefetch counts.
 func (con *consuming) applyLimitsLocked() {
-	for _, s := range con.subscriptions {
+	for s := range con.subscriptions.all {
 		if !s.noAck {
 			con.regrantLocked(s)
 		}

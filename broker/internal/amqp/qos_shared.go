@@ -59,14 +59,14 @@ func (con *consuming) countSharedLocked(s *subscription) {
 		q.passedOver--
 		con.grantSharedLocked()
 	}
-	if len(con.subscriptions) > 1 { // a single consumer has no credit beyond the count
+	if con.subscriptions.len() > 1 { // a single consumer has no credit beyond the count
 		con.watchSharedLocked()
 	}
 }
 
 // grantSharedLocked gives the consumers credit for the free places.
 func (con *consuming) grantSharedLocked() {
-	for _, s := range con.subscriptions {
+	for s := range con.subscriptions.all {
 		con.grantLocked(s)
 	}
 	con.watchSharedLocked()
@@ -90,7 +90,7 @@ func (con *consuming) reviewShared(changes uint64) {
 	switch q.watching = false; {
 	case !q.full(): // the queues of the consumers that were passed over may be empty by now
 		q.passedOver = 0
-		for _, s := range con.subscriptions {
+		for s := range con.subscriptions.all {
 			s.passedOver = false
 		}
 		con.grantSharedLocked()

@@ -11,30 +11,6 @@ import (
 // Credit and messages reach a queue on different streams. A queue with a maximum length or a short time to live drops
 // the messages for which no consumer has credit, so a message must not overtake the credit that a client has made.
 
-// subscriptionMarks is a set of subscriptions. The zero value is empty.
-type subscriptionMarks map[*subscription]struct{}
-
-func (m *subscriptionMarks) add(s *subscription) {
-	if *m == nil {
-		*m = make(subscriptionMarks)
-	}
-	(*m)[s] = struct{}{}
-}
-
-// take removes and returns the subscriptions that match.
-func (m *subscriptionMarks) take(matches func(*subscription) bool) (list []*subscription) {
-	for s := range *m {
-		if matches(s) {
-			delete(*m, s)
-			list = append(list, s)
-		}
-	}
-	if len(*m) == 0 { // the time for a range over a map grows with its largest size
-		*m = nil
-	}
-	return list
-}
-
 // awaitRoom waits until the queues that may drop a message know of the room that the channel's settles have made.
 func (con *consuming) awaitRoom(m *exchange.Message) {
 	uids := m.ImmediateQueues()

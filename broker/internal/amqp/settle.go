@@ -143,14 +143,8 @@ func anySubscription(*subscription) bool { return true }
 // awaitSettles waits until the settles of some subscriptions are applied. A queue without a leader delays it only once.
 // It returns the errors of subscription.flush.
 func (con *consuming) awaitSettles(ctx context.Context, of func(*subscription) bool) (err error) {
-	var list []*subscription
 	con.deliveryMu.Lock()
-	for _, s := range con.subscriptions {
-		if s.unflushed && of(s) {
-			s.unflushed = false
-			list = append(list, s)
-		}
-	}
+	list := con.unflushed.take(of)
 	con.deliveryMu.Unlock()
 	for _, s := range list {
 		err = errors.Join(err, s.flush(ctx))

@@ -1,9 +1,9 @@
 package amqp
 
 import (
+	"container/list"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -52,7 +52,7 @@ type subscription struct {
 	// guarded by consuming.deliveryMu
 	listed    bool          // it is a consumer that is not cancelled
 	holds     int           // the open deliveries and other users; the subscription closes after the last
-	unflushed bool          // it has settles that awaitSettles has not waited for
+	element   *list.Element // in consuming.subscriptions
 	streaming chan struct{} // nil, or closed when the last large body is written
 	credit
 	burst burst
@@ -127,10 +127,7 @@ func (c *connection) localName(name string) string { return strings.TrimPrefix(n
 func (con *consuming) find(matches func(*subscription) bool) *subscription {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	if i := slices.IndexFunc(con.subscriptions, matches); i >= 0 {
-		return con.subscriptions[i]
-	}
-	return nil
+	return con.subscriptions.find(matches)
 }
 
 func (con *consuming) dropHold(s *subscription) {
@@ -152,7 +149,8 @@ func (con *consuming) unsubscribe(s *subscription) {
 	s.consumer.Close()
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	con.subscriptions = slices.DeleteFunc(con.subscriptions, func(other *subscription) bool { return other == s })
+	con.subscriptions.remove(s)
+	delete(con.unflushed, s)
 	delete(con.unsynced, s)
 	close(s.closed)
 }
