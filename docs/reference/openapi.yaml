@@ -5141,6 +5141,8 @@ components:
           type: string
         priorities:
           type: string
+        globalPrefetch:
+          type: string
         temporaryQueues:
           type: integer
           format: int

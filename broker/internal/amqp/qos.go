@@ -3,9 +3,7 @@ package amqp
 import (
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
-	"weida/internal/cluster/feature"
 )
 
 // In RabbitMQ, a basic.qos without global applies only to later consumers. Celery sends it to change its running ones,
@@ -70,7 +68,7 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 
 func (con *consuming) setLimits(m *frame.BasicQos) {
 	running := con.find(func(s *subscription) bool { return s.listed && !s.noAck }) != nil
-	keepsShared := con.conn.server.keepsSharedQos()
+	keepsShared := con.conn.server.keepsVersion8(con.conn.server.o.GlobalPrefetch, "kept")
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
 	switch count := uint64(m.PrefetchCount); {
@@ -85,15 +83,6 @@ func (con *consuming) setLimits(m *frame.BasicQos) {
 		con.shared.setLimit(0)
 	}
 	con.applyLimitsLocked()
-}
-
-// keepsSharedQos reports whether a basic.qos without global leaves the global count in force. In RabbitMQ it does not,
-// but programs on a cluster of an earlier release may rely on both counts.
-func (s *Server) keepsSharedQos() (keeps bool) {
-	s.declarer.Read(func(state *control.State) {
-		keeps = state.ClusterVersion() < feature.PacedConsumers || state.UpgradedToVersion9()
-	})
-	return keeps
 }
 
 // setCountLocked handles a basic.qos without global. Celery raises the count for each task that it holds back, and

@@ -51,6 +51,7 @@ type JoinAMQP struct {
 	DeliveryCount            string            `json:"deliveryCount,omitempty"`
 	AutoDelete               string            `json:"autoDelete,omitempty"`
 	Priorities               string            `json:"priorities,omitempty"`
+	GlobalPrefetch           string            `json:"globalPrefetch,omitempty"`
 	TemporaryQueues          int               `json:"temporaryQueues,omitempty"`
 	TemporaryQueuesPerSecond int               `json:"temporaryQueuesPerSecond,omitempty"`
 }

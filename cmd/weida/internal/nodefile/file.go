@@ -95,9 +95,10 @@ type AMQP struct {
 
 	StopWait *control.Duration `yaml:"stopWait,omitempty"` // default 30s
 
-	DeliveryCount string `yaml:"deliveryCount,omitempty"`
-	AutoDelete    string `yaml:"autoDelete,omitempty"`
-	Priorities    string `yaml:"priorities,omitempty"`
+	DeliveryCount  string `yaml:"deliveryCount,omitempty"`
+	AutoDelete     string `yaml:"autoDelete,omitempty"`
+	Priorities     string `yaml:"priorities,omitempty"`
+	GlobalPrefetch string `yaml:"globalPrefetch,omitempty"`
 }
 
 // Scrub configures the background search for damage.
