@@ -53,6 +53,10 @@ type AMQPListener struct {
 	// GlobalPrefetch says what a basic.qos without global does to the channel's global count: it is "replaced" or "kept".
 	// The default is "replaced", unless the cluster has been upgraded from version 7 or 8.
 	GlobalPrefetch string
+	// Handover says when the successor of a cancelled single active consumer gets messages: "immediate", or once the
+	// deliveries of the cancelled one are "settled". The default is "immediate", unless the cluster has been upgraded from
+	// version 7 or 8.
+	Handover string
 }
 
 // check returns the first mistake. certificate says whether the node has one.
@@ -79,6 +83,8 @@ func (a AMQPListener) check(certificate bool) (err error) {
 		err = fmt.Errorf("amqp.priorities: %.80q is neither always nor declared", a.Priorities)
 	case a.GlobalPrefetch != "" && a.GlobalPrefetch != "replaced" && a.GlobalPrefetch != "kept":
 		err = fmt.Errorf("amqp.globalPrefetch: %.80q is neither replaced nor kept", a.GlobalPrefetch)
+	case a.Handover != "" && a.Handover != "immediate" && a.Handover != "settled":
+		err = fmt.Errorf("amqp.handover: %.80q is neither immediate nor settled", a.Handover)
 	case a.TemporaryQueues < 0 || a.TemporaryQueues > control.QueuesMax:
 		err = fmt.Errorf("amqp.temporaryQueues: %d is not from 1 to %d", a.TemporaryQueues, control.QueuesMax)
 	case a.TemporaryQueuesPerSecond < 0 || a.TemporaryQueuesPerSecond > control.QueuesMax:
@@ -132,7 +138,7 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
 		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait, Memory: n.memory,
 		AwaitVersion: n.cluster.AwaitVersion, Exclusive: n.cluster.Exclusive, Owner: n.ops.OwnerState,
-		GlobalPrefetch: a.GlobalPrefetch,
+		GlobalPrefetch: a.GlobalPrefetch, Handover: a.Handover,
 		Login: func(ctx context.Context, from, name, token string) (access.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},

@@ -24,6 +24,22 @@ func TestUpgradedClusterKeepsTheGlobalPrefetchCount(t *testing.T) {
 	})
 }
 
+func TestUpgradedClusterKeepsOneHolderAfterACancel(t *testing.T) {
+	t.Parallel()
+	set := func(a *broker.AMQPListener, value string) { a.Handover = value }
+	checkUpgradeSetting(t, set, "immediate", "settled", func(c *inprocess.Cluster, ch *amqp091.Channel, q string) bool {
+		c.Check(ch.Qos(1, 0, false))
+		for _, tag := range []string{"first", "next"} {
+			_, err := ch.Consume(q, tag, false, false, false, false, nil)
+			c.Check(err)
+		}
+		time.Sleep(time.Second)
+		c.Check(ch.Cancel("first", false))
+		time.Sleep(time.Second)
+		return c.Live(q).Unsettled == 2
+	})
+}
+
 // checkUpgradeSetting checks that a cluster from version 8 behaves as RabbitMQ only at version 9, and only with the
 // value current of a setting. likeRabbitMQ gets a queue with a single active consumer and two messages.
 func checkUpgradeSetting(t *testing.T, set func(*broker.AMQPListener, string), current, former string,

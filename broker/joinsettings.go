@@ -48,7 +48,7 @@ func joinAMQP(c *Config) *status.JoinAMQP {
 		PortOffset: portOf(a.Listen) - portOf(c.Listen), Declare: a.Declare, Plaintext: a.Plaintext,
 		DeliveryCount: a.DeliveryCount, TemporaryQueues: a.TemporaryQueues,
 		TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, AutoDelete: a.AutoDelete, Priorities: a.Priorities,
-		GlobalPrefetch: a.GlobalPrefetch,
+		GlobalPrefetch: a.GlobalPrefetch, Handover: a.Handover,
 	}
 	if a.StopWait != 0 {
 		j.StopWait = new(control.Duration(a.StopWait))

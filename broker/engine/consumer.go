@@ -54,6 +54,7 @@ type Consumer struct {
 	token         uint64
 	delaysAccepts bool
 	exclusive     bool
+	handsOver     bool
 	priority      int32
 	owner         string
 	proposed      bool        // the group took the attach command
@@ -93,6 +94,10 @@ func (c *Consumer) SetPriority(priority int32) { c.priority = priority }
 // SetOwner gives the subscription a queue.Command.Owner. It is called before Attach, and needs cluster version 9.
 func (c *Consumer) SetOwner(owner string) { c.owner = owner }
 
+// SetHandsOver gives the consumer's cancel queue.Command.HandsOver. It is called before Attach, and true needs cluster
+// version 9.
+func (c *Consumer) SetHandsOver(handsOver bool) { c.handsOver = handsOver }
+
 // Attach proposes the subscription with its first credit. The caller closes the consumer, also after an error.
 func (c *Consumer) Attach(credit uint64) error {
 	attach := queue.Command{Kind: queue.Attach, Subscription: c.subscription, Session: c.session, Limit: credit}
@@ -121,6 +126,7 @@ func (c *Consumer) Propose(commands ...queue.Command) error {
 	for i := range commands {
 		commands[i].Subscription, commands[i].Session = c.subscription, c.session
 		commands[i].Cancels = commands[i].Cancels && c.q.proposer.reached(feature.ExclusiveConsumers)
+		commands[i].HandsOver = commands[i].Cancels && c.handsOver
 		commands[i].Error = c.q.storableError(commands[i].Error)
 		if err := checkDuration("delay or extension", commands[i].Delay); err != nil {
 			return err

@@ -77,9 +77,8 @@ func (t *subscriptionTable) hasCredit(sub *subscription) bool {
 // Policy.SingleActiveConsumer.
 func (t *subscriptionTable) taker(single, hasFresh bool) (int, offer) {
 	if single {
-		// A new active consumer waits until the deliveries of the others have ended.
 		i := t.singleActive()
-		if i >= 0 && t.hasCredit(t.list[i]) && uint64(t.list[i].open.len) == t.unsettled {
+		if i >= 0 && t.hasCredit(t.list[i]) && !t.waitsForOthers(t.list[i]) {
 			return i, offerAny
 		}
 		return 0, offerNone
@@ -105,6 +104,17 @@ func (t *subscriptionTable) taker(single, hasFresh bool) (int, offer) {
 		return 0, offerNone
 	}
 	return t.stalledTaker(hasFresh)
+}
+
+// waitsForOthers reports whether a new single active consumer has to wait until the deliveries of others have ended.
+func (t *subscriptionTable) waitsForOthers(active *subscription) bool {
+	others := t.unsettled - uint64(active.open.len)
+	for i := 0; others > 0 && i < len(t.list); i++ {
+		if sub := t.list[i]; sub.role == roleHandedOver {
+			others -= uint64(sub.open.len)
+		}
+	}
+	return others > 0
 }
 
 // stalledTaker chooses among the stalled subscriptions, when no other has credit. A stalled consumer may be hung, and
@@ -136,7 +146,7 @@ func (t *subscriptionTable) stalledTaker(hasFresh bool) (int, offer) {
 func (t *subscriptionTable) singleActive() int {
 	best := -1
 	for i, sub := range t.list {
-		if sub.session == 0 {
+		if sub.session == 0 || sub.role == roleHandedOver {
 			continue
 		}
 		if best < 0 || cmp.Or(t.compareForActive(sub, t.list[best]), cmp.Compare(sub.rank, t.list[best].rank),

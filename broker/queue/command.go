@@ -93,6 +93,8 @@ type Command struct {
 	Exclusive bool
 	// Cancels, of a WithdrawCredit, says that the consumer will ask for no more messages.
 	Cancels bool
+	// HandsOver, with Cancels, lets the next single active consumer begin while this one has open deliveries.
+	HandsOver bool
 	// AtOnce, of an EndUnused, ends an abandoned queue before its time; see State.Abandoned.
 	AtOnce bool
 	// Declares, of a Keep, says that a consumer may follow. A queue that has none is not abandoned until one has come.

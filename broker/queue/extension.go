@@ -52,6 +52,7 @@ const (
 	tagConsumerPriority extension.Tag = 56 // of Attach
 	tagOwner            extension.Tag = 57 // of Attach
 	tagKeepsActive      extension.Tag = 58 // of Attach
+	tagHandsOver        extension.Tag = 59 // of WithdrawCredit
 
 	tagAtOnce     extension.Tag = 60 // of EndUnused
 	tagImmediate  extension.Tag = 61 // of a publish
@@ -72,7 +73,7 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Assumed != 0:
 		return feature.AssumedTime
-	case c.ConsumerPriority != 0 || c.Owner != "" || c.KeepsActive:
+	case c.ConsumerPriority != 0 || c.Owner != "" || c.KeepsActive || c.HandsOver:
 		return feature.PacedConsumers
 	case c.AtOnce || c.Declares:
 		return feature.DeleteOnCancel
@@ -192,6 +193,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagOwner, []byte(c.Owner))
 	}
 	flag(tagKeepsActive, c.KeepsActive)
+	flag(tagHandsOver, c.HandsOver)
 	flag(tagAtOnce, c.AtOnce)
 	flag(tagImmediate, c.Immediate)
 	flag(tagUnroutable, c.Unroutable)
@@ -288,6 +290,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagKeepsActive:
 			c.KeepsActive = value.Uint() == 1
 			valid = c.KeepsActive && c.Kind == Attach
+		case tagHandsOver:
+			c.HandsOver = value.Uint() == 1
+			valid = c.HandsOver && c.Cancels
 		case tagAtOnce:
 			c.AtOnce = value.Uint() == 1
 			valid = c.AtOnce && c.Kind == EndUnused
@@ -391,7 +396,9 @@ func (s *State) fieldsVersion() uint32 {
 	switch {
 	case s.moves.deaths.kept:
 		return feature.DeathOrder
-	case slices.ContainsFunc(s.subs.list, func(sub *subscription) bool { return sub.ranked() || sub.owner != "" }):
+	case slices.ContainsFunc(s.subs.list, func(sub *subscription) bool {
+		return sub.ranked() || sub.owner != "" || sub.role == roleHandedOver
+	}):
 		return feature.PacedConsumers
 	case s.lifetime.redeclared:
 		return feature.DeleteOnCancel

@@ -29,6 +29,9 @@ func (m *model) applyExtended(c Command) (out []Effect) {
 	case WithdrawCredit:
 		if sub := m.sub(c.Subscription); sub != nil && sub.session == c.Session {
 			sub.limit = sub.delivered
+			if c.Cancels && sub.session != 0 {
+				sub.cancelled, sub.handedOver = true, c.HandsOver
+			}
 		}
 		return []Effect{{Kind: Withdrawn, Session: c.Session}}
 	case Suspend:
@@ -250,7 +253,7 @@ func (m *model) dropEmptyHolders() {
 
 // longestAttached returns nil if no subscription is attached.
 func (m *model) longestAttached() *modelSub {
-	attached := slices.DeleteFunc(slices.Clone(m.subs), func(s *modelSub) bool { return s.session == 0 })
+	attached := slices.DeleteFunc(slices.Clone(m.subs), func(s *modelSub) bool { return s.session == 0 || s.handedOver })
 	if len(attached) == 0 {
 		return nil
 	}
@@ -296,8 +299,14 @@ func (m *model) choose() (sub int, offset uint64, ok bool) {
 		return cmp.Compare(m.messages[b].priority, m.messages[a].priority)
 	})
 	if m.policy.SingleActiveConsumer {
+		awaited := m.books().Unsettled
+		for _, s := range m.subs {
+			if s.handedOver {
+				awaited -= uint64(m.open(s.id))
+			}
+		}
 		return try(ready, func(s *modelSub) bool {
-			return s == m.longestAttached() && uint64(m.open(s.id)) == m.books().Unsettled
+			return s == m.longestAttached() && uint64(m.open(s.id)) == awaited
 		})
 	}
 	line := slices.Clone(m.subs)

@@ -153,10 +153,22 @@ func (b *both) interrupt(t *rapid.T) {
 		return
 	}
 	sub := b.m.subs[rapid.IntRange(0, len(b.m.subs)-1).Draw(t, "which")]
-	b.apply(t, Command{
+	c := Command{
 		Kind: rapid.SampledFrom([]Kind{WithdrawCredit, Suspend, Suspend, Detach}).Draw(t, "kind"), Subscription: sub.id,
 		Session: sub.session + rapid.Uint64Range(0, 1).Draw(t, "later"),
-	})
+	}
+	c.Cancels = c.Kind == WithdrawCredit && rapid.Bool().Draw(t, "cancels")
+	c.HandsOver = c.Cancels && rapid.Bool().Draw(t, "handsOver")
+	b.apply(t, c)
+	consumers := 0
+	for _, s := range b.m.subs {
+		if s.session != 0 && !s.cancelled {
+			consumers++
+		}
+	}
+	if got := b.s.Consumers(); got != consumers {
+		t.Fatalf("the queue counts %d consumers, want %d", got, consumers)
+	}
 }
 
 func (b *both) pollWithToken(t *rapid.T) {

@@ -61,6 +61,7 @@ type modelSub struct {
 	identity                         [32]byte
 	active, rank, timeout            uint64
 	stalled, suspended, poll, leases bool
+	cancelled, handedOver            bool
 
 	token    uint64
 	timedOut []delivery
@@ -413,6 +414,7 @@ func (m *model) detach(s *modelSub) (out []Effect) {
 	s.session, s.stalled, s.suspended = 0, false, false
 	s.token, s.timedOut = 0, nil
 	s.priority, s.lastTurn = 0, 0
+	s.cancelled, s.handedOver = false, false
 	for _, o := range m.offsets() {
 		if m.messages[o].sub == s.id {
 			out = append(out, m.fail(o, 0)...)

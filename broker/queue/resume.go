@@ -39,7 +39,7 @@ func (s *State) Resumable(id string) bool {
 // has no credit.
 func (s *State) Returning(below uint64) (away, full bool) {
 	for _, sub := range s.subs.list {
-		if sub.token != 0 && sub.isConsumer() && sub.role != roleCancelled {
+		if sub.token != 0 && sub.isConsumer() && !sub.role.cancelled() {
 			away = away || sub.session < below
 			full = full || !s.subs.hasCredit(sub)
 		}

@@ -115,7 +115,11 @@ func (t *subscriptionTable) grant(c *Command, now uint64) {
 func (t *subscriptionTable) withdrawCredit(c *Command) Effect {
 	if sub := t.get(c.Subscription); sub != nil && sub.session == c.Session {
 		sub.limit = sub.delivered
-		if c.Cancels && sub.session != 0 {
+		switch {
+		case !c.Cancels || sub.session == 0:
+		case c.HandsOver:
+			t.setRole(sub, roleHandedOver)
+		default:
 			t.setRole(sub, roleCancelled)
 		}
 	}

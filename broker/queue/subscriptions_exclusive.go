@@ -17,7 +17,10 @@ const (
 	roleShared role = iota
 	roleExclusive
 	roleCancelled
+	roleHandedOver // cancelled, and no single active consumer waits for it
 )
+
+func (r role) cancelled() bool { return r == roleCancelled || r == roleHandedOver }
 
 // excludes reports whether an Attach or a Lease must be refused. sub is its subscription, or nil for a new one.
 func (t *subscriptionTable) excludes(c *Command, sub *subscription) bool {
@@ -46,7 +49,7 @@ func (t *subscriptionTable) recount(sub *subscription) {
 	if sub.counted {
 		t.consumers--
 	}
-	if sub.counted = sub.session != 0 && sub.role != roleCancelled && !IsPull(sub.id); sub.counted {
+	if sub.counted = sub.session != 0 && !sub.role.cancelled() && !IsPull(sub.id); sub.counted {
 		t.consumers++
 	}
 }
@@ -65,7 +68,8 @@ func (r *Restorer) role(d *decoder) string {
 	switch {
 	case i >= uint64(len(t.list)) || i < r.nextRole || t.list[i].session == 0:
 		return "the subscription is unknown, detached or out of order"
-	case number != uint64(roleCancelled) && (number != uint64(roleExclusive) || t.exclusive != nil):
+	case number == uint64(roleShared) || number > uint64(roleHandedOver) ||
+		number == uint64(roleExclusive) && t.exclusive != nil:
 		return "the role is unknown, or two subscriptions are exclusive"
 	}
 	r.nextRole = i + 1

@@ -333,7 +333,9 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 	case wire.TypeOpenCopies:
 		return &wire.OpenCopies{Queue: "demo", Group: a}
 	case wire.TypeOpenPaced:
-		return &wire.OpenConsumer{Notices: true, Withdraws: true, Window: max(a, 1), Priority: int32(b), Owner: "n1"}
+		return &wire.OpenConsumer{
+			Notices: true, Withdraws: true, Window: max(a, 1), Priority: int32(b), Owner: "n1", HandsOver: b%2 == 0,
+		}
 	case wire.TypeFetch:
 		return &wire.Fetch{Limit: a}
 	case wire.TypeSync:

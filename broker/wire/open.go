@@ -108,6 +108,9 @@ type OpenConsumer struct {
 	Priority int32
 	// Owner, with a Window, names the AMQP connection that a node's own consumer serves. It has at most HostMax bytes.
 	Owner string
+	// HandsOver, with a Window, lets the next single active consumer begin at this one's WithdrawCredit. Otherwise that one
+	// waits until this one's deliveries have ended.
+	HandsOver bool
 }
 
 // The flags of OPEN_RESUMABLE.
@@ -115,6 +118,7 @@ const (
 	flagDecompresses = 1 << iota
 	flagDelaysAccepts
 	flagExclusive
+	flagHandsOver // only in OPEN_PACED
 )
 
 // Type is TypeOpenConsumer, TypeOpenNotified, TypeOpenResumable or TypeOpenPaced.
@@ -147,6 +151,9 @@ func (f *OpenConsumer) encode(e *enc) {
 		if f.Exclusive {
 			flags |= flagExclusive
 		}
+		if f.HandsOver && f.Window != 0 {
+			flags |= flagHandsOver
+		}
 		e.uint(flags)
 	}
 	if f.Type() == TypeOpenPaced {
@@ -163,6 +170,9 @@ func (f *OpenConsumer) decode(d *dec) {
 	if f.Withdraws {
 		f.Token = d.uint()
 		flags := d.byte()
+		if f.Type() == TypeOpenPaced {
+			f.HandsOver, flags = flags&flagHandsOver != 0, flags&^flagHandsOver
+		}
 		if flags&^(flagDecompresses|flagDelaysAccepts|flagExclusive) != 0 {
 			d.fail("a flag is unknown")
 		}

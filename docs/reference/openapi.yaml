@@ -5143,6 +5143,8 @@ components:
           type: string
         globalPrefetch:
           type: string
+        handover:
+          type: string
         temporaryQueues:
           type: integer
           format: int

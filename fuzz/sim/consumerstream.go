@@ -47,6 +47,8 @@ type consumerStream struct {
 	withdrawn    bool           // the queue has taken back the credit
 	unwritten    []queue.Effect // assigned after the stream has ended
 	ended        bool
+
+	handsOver bool // its withdrawal of the credit lets the next single active consumer begin
 }
 
 // newConsumerStream sends the first frame of a stream, which is late by a delay.
@@ -73,6 +75,8 @@ func (s *consumerStream) open() {
 	if s.n.seed%8 == 5 && s.n.controller.state.ClusterVersion() >= feature.PacedConsumers {
 		s.engine.SetPriority(int32(s.token%3) - 1)
 	}
+	s.handsOver = s.n.seed%3 == 1 && s.n.controller.state.ClusterVersion() >= feature.PacedConsumers
+	s.engine.SetHandsOver(s.handsOver)
 	if s.n.seed%4 == 3 {
 		s.engine.DelayAccepts()
 	}
@@ -106,6 +110,7 @@ func (s *consumerStream) poll() bool {
 func (s *consumerStream) propose() {
 	var commands []queue.Command
 	for _, r := range s.inbox {
+		r.Cancels = s.handsOver && r.Kind == queue.WithdrawCredit
 		commands = append(commands, r.Command)
 	}
 	if s.used = true; s.taken(s.engine.Propose(commands...)) {

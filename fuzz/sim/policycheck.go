@@ -78,6 +78,8 @@ type holder struct {
 	suspended bool
 	priority  int32
 	timedOut  bool // a delivery has timed out, so its priority may not count
+
+	handedOver bool // it is cancelled, and no single active consumer waits for it
 }
 
 func newModel(k *checker, l *ledger, g raftstore.GroupID) *model {
@@ -181,6 +183,10 @@ func (m *model) command(c *appliedCommand, effects []queue.Effect) {
 		if h != nil && h.session == c.Session {
 			m.lose(h)
 		}
+	case queue.WithdrawCredit:
+		if h := m.holders[c.Subscription]; c.HandsOver && h != nil && h.session == c.Session {
+			h.handedOver = true
+		}
 	case queue.Suspend:
 		m.suspend(c)
 	case queue.WithdrawPoll:
@@ -242,7 +248,7 @@ func (m *model) lose(h *holder) {
 			m.count(notResumed)
 		}
 	}
-	h.token, h.suspended = 0, false
+	h.token, h.suspended, h.handedOver = 0, false, false
 }
 
 func (m *model) unsubscribe(id string) {
@@ -324,7 +330,8 @@ func (m *model) assigned(c *appliedCommand, t *tracked, e queue.Effect) {
 	}
 }
 
-// checkSingleActive checks that h is the first in the line, and that nobody else has a delivery.
+// checkSingleActive checks that h is the first in the line, and that nobody else has a delivery without having handed
+// over.
 func (m *model) checkSingleActive(t *tracked, h *holder) {
 	prioritized := false
 	for _, other := range m.holders {
@@ -332,7 +339,7 @@ func (m *model) checkSingleActive(t *tracked, h *holder) {
 	}
 	for _, id := range sortedKeys(m.holders) {
 		switch other := m.holders[id]; {
-		case other == h || other.session == 0:
+		case other == h || other.session == 0 || other.handedOver:
 		case prioritized && (h.timedOut || other.timedOut), other.priority < h.priority:
 		case other.priority > h.priority:
 			m.k.fail("W7 g%d: %v goes to session %x, and %q has a higher priority", m.g, t.m, h.session, id)
@@ -343,7 +350,7 @@ func (m *model) checkSingleActive(t *tracked, h *holder) {
 		}
 	}
 	for _, other := range m.all() {
-		if other.holder != nil && other.holder != h {
+		if other.holder != nil && other.holder != h && !other.holder.handedOver {
 			m.k.fail("W7 g%d: %v goes to session %x while another consumer has %v", m.g, t.m, h.session, other.m)
 		}
 	}

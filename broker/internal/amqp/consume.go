@@ -175,6 +175,8 @@ func (con *consuming) openConsumer(m *frame.BasicConsume, priority int32) (*subs
 	}
 	s := con.newSubscription(&q)
 	s.noAck = m.NoAck
+	server := con.conn.server
+	s.handsOver = q.Spec.Delivery.SingleActiveConsumer && !server.keepsVersion8(server.o.Handover, "settled")
 	con.setFirstCredit(s, &q)
 	return s, con.subscribe(s, client.ConsumerOptions{Exclusive: exclusive, Priority: priority})
 }

@@ -52,7 +52,14 @@ func (con *consuming) awaitAcks(ctx context.Context) {
 func (con *consuming) stopDeliveries(s *subscription) {
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
-	if err := s.consumer.Pause(ctx); err != nil || con.ctx.Err() == nil {
+	err := s.consumer.Pause(ctx)
+	withdraws := err != nil || con.ctx.Err() == nil
+	if s.handsOver { // only a cancel lets the successor begin while this consumer has deliveries
+		con.deliveryMu.Lock()
+		withdraws = !s.listed && con.ctx.Err() == nil
+		con.deliveryMu.Unlock()
+	}
+	if withdraws {
 		_ = s.consumer.Withdraw(ctx)
 	}
 }

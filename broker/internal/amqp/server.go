@@ -42,8 +42,8 @@ type Options struct {
 	Guest bool
 	// StopWait is how long Close waits for the acks of open deliveries. 0 is StopWaitMax.
 	StopWait time.Duration
-	// GlobalPrefetch is the setting amqp.globalPrefetch.
-	GlobalPrefetch string
+	// GlobalPrefetch and Handover are the settings amqp.globalPrefetch and amqp.handover.
+	GlobalPrefetch, Handover string
 	// Node, Version and ClusterID are told to clients.
 	Node, Version string
 	ClusterID     func() string

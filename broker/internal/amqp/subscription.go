@@ -44,6 +44,7 @@ type subscription struct {
 	tag       string
 	noAck     bool
 	exclusive bool
+	handsOver bool          // see wire.OpenConsumer
 	replies   bool          // see subscribeToOwnReplies
 	idle      chan struct{} // closed when it has stopped delivering and returned what it fetched ahead
 
@@ -82,6 +83,9 @@ func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error
 	s.prefetch.pulls = o.Subscription == wire.PullSubscription
 	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
 	ctx = transport.WithOwner(transport.WithOrigin(ctx, con.conn.remoteAddr()), con.conn.ownerText())
+	if s.handsOver {
+		ctx = transport.WithHandover(ctx)
+	}
 	var err error
 	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), s.queue, o)
 	if err != nil {

@@ -201,6 +201,7 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 		c.window.start(open.Window)
 		c.engine.SetPriority(open.Priority)
 		c.engine.SetOwner(open.Owner)
+		c.engine.SetHandsOver(open.HandsOver)
 	}
 	s.server.endBlockers(ctx, q, &queue.Command{
 		Kind: queue.Attach, Subscription: c.engine.Subscription(), Identity: s.owner, Token: open.Token,

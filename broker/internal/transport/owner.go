@@ -14,3 +14,13 @@ func OwnerOf(ctx context.Context) string {
 	owner, _ := ctx.Value(ownerKey{}).(string)
 	return owner
 }
+
+type handoverKey struct{}
+
+// WithHandover returns the context with which a node opens a consumer that has wire.OpenConsumer.HandsOver.
+func WithHandover(ctx context.Context) context.Context {
+	return context.WithValue(ctx, handoverKey{}, true)
+}
+
+// HandsOver reports whether a context comes from WithHandover.
+func HandsOver(ctx context.Context) bool { return ctx.Value(handoverKey{}) != nil }

@@ -52,6 +52,7 @@ type JoinAMQP struct {
 	AutoDelete               string            `json:"autoDelete,omitempty"`
 	Priorities               string            `json:"priorities,omitempty"`
 	GlobalPrefetch           string            `json:"globalPrefetch,omitempty"`
+	Handover                 string            `json:"handover,omitempty"`
 	TemporaryQueues          int               `json:"temporaryQueues,omitempty"`
 	TemporaryQueuesPerSecond int               `json:"temporaryQueuesPerSecond,omitempty"`
 }

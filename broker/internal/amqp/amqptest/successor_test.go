@@ -76,3 +76,28 @@ func TestConsumerCountsUntilItsMessagesReturn(t *testing.T) {
 		r.expect(deliveries, false, 1)
 	})
 }
+
+func TestSuccessorOfACancelledSingleActiveConsumerBeginsAtOnce(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{SingleActiveConsumer: true}}, 5)
+		leader := network.Leader(q)
+		conn := r.connect((leader + 1) % 3)
+		cancelled, first := r.consumeWith(conn, q, 2, nil)
+		held := r.expect(first, false, 0, 1)
+		closed, second := r.consumeWith(conn, q, 1, nil)
+		_, third := r.consumeWith(conn, q, 10, nil)
+		r.Check(cancelled.Cancel(q, false))
+		d := r.expect(second, false, 2)
+
+		r.Check(network.Network.Kill(leader))
+		r.Check(d.Ack(false))
+		r.expect(second, false, 3)
+
+		r.Check(closed.Close()) // its message returns before the successor begins
+		r.expect(third, true, 3)
+		r.expect(third, false, 4)
+		r.Check(held.Nack(false, true))
+		r.expect(third, true, 1)
+	})
+}

@@ -11,7 +11,7 @@ import (
 // stay clear of each. Any other difference fails the test.
 var intended = []struct{ subject, avoided string }{
 	{"prefetch", "a channel with consumers changes its prefetch count only just before a consume"},
-	{"single active consumer", "no queue has one"},
+	{"single active consumer", "only classic queues have one"},
 	{"auto-delete queues", "their messages need no ack, and the test deletes one whose consumer has had an exception"},
 	{"expiring queues", "x-expires ends after the messages have left"},
 	{"virtual hosts", "RabbitMQ gets both hosts before the run"},

@@ -83,6 +83,28 @@ func (w standby) run(r *run) {
 	r.each(w.Others, func(i int) { r.report("another holds %d", len(take(deliveries[i], w.Surplus, false))) })
 }
 
+// handover cancels one single active consumer after the other. None of them acknowledges.
+type handover struct{ Consumers, Prefetch int }
+
+func drawHandover(d draw, connections int) workload {
+	return handover{Consumers: d.between(2, min(connections-1, 4)), Prefetch: pick(d, 1, 10, 300)}
+}
+
+func (w handover) run(r *run) {
+	queue := r.dial().queue("jobs", amqp091.Table{"x-single-active-consumer": true})
+	clients, deliveries := make([]*client, w.Consumers), make([]<-chan amqp091.Delivery, w.Consumers)
+	for i := range clients {
+		clients[i] = r.dial()
+		check(clients[i].Qos(w.Prefetch, 0, false))
+		deliveries[i] = must(clients[i].Consume(queue, "tag", false, false, false, false, nil))
+	}
+	confirmed, _ := r.sendAtOnce("", queue, 1, burst{Count: w.Consumers * w.Prefetch})
+	for i, c := range clients {
+		r.report("consumer %d: %s", i, compare(confirmed[i*w.Prefetch:][:w.Prefetch], take(deliveries[i], w.Prefetch, false)))
+		check(c.Cancel("tag", false))
+	}
+}
+
 // requests use direct reply-to. Each request gets a series of replies.
 type requests struct {
 	Requesters int

@@ -29,7 +29,7 @@ type workload interface{ run(r *run) }
 // generators draw a workload with at most a number of connections.
 var generators = []func(d draw, connections int) workload{
 	drawPipeline, drawDelays, drawWaitingConsumer, drawFullQueue, drawPrefetch, drawSharedPrefetch, drawRequests,
-	drawBroadcast, drawStandby,
+	drawBroadcast, drawStandby, drawHandover,
 }
 
 type draw struct{ *rand.Rand }

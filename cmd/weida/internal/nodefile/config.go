@@ -106,7 +106,7 @@ func (c Consensus) numbers() broker.Consensus {
 func (a *AMQP) listener() broker.AMQPListener {
 	l := broker.AMQPListener{
 		Listen: a.Listen, Declare: a.Declare, Plaintext: a.Plaintext, Guest: a.Guest, DeliveryCount: a.DeliveryCount,
-		AutoDelete: a.AutoDelete, Priorities: a.Priorities, GlobalPrefetch: a.GlobalPrefetch,
+		AutoDelete: a.AutoDelete, Priorities: a.Priorities, GlobalPrefetch: a.GlobalPrefetch, Handover: a.Handover,
 		TemporaryQueues: a.TemporaryQueues, TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond,
 	}
 	if a.StopWait != nil {

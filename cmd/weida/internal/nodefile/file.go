@@ -99,6 +99,7 @@ type AMQP struct {
 	AutoDelete     string `yaml:"autoDelete,omitempty"`
 	Priorities     string `yaml:"priorities,omitempty"`
 	GlobalPrefetch string `yaml:"globalPrefetch,omitempty"`
+	Handover       string `yaml:"handover,omitempty"`
 }
 
 // Scrub configures the background search for damage.

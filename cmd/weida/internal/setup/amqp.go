@@ -27,6 +27,6 @@ func amqpSection(n plannedNode, like status.JoinAMQP, hasHTTPS bool) (*nodefile.
 		Listen: n.address.Bind(like.PortOffset), Declare: like.Declare, Plaintext: like.Plaintext, StopWait: like.StopWait,
 		DeliveryCount: like.DeliveryCount, TemporaryQueues: like.TemporaryQueues,
 		TemporaryQueuesPerSecond: like.TemporaryQueuesPerSecond, AutoDelete: like.AutoDelete, Priorities: like.Priorities,
-		GlobalPrefetch: like.GlobalPrefetch,
+		GlobalPrefetch: like.GlobalPrefetch, Handover: like.Handover,
 	}, nil
 }
