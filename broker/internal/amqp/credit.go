@@ -33,6 +33,7 @@ type credit struct {
 	ended      uint64 // settled or given back
 	open       uint64 // admitted and not ended
 	allowed    uint64 // the total that the queue was told last
+	syncDue    bool   // see noteCreditLocked
 	size       int64  // an estimate of the next messages' cost, in bytes, which follows a rise at once
 }
 
@@ -87,7 +88,7 @@ func (con *consuming) grantLocked(s *subscription) {
 	if s.mayGetCredit() && con.raiseLocked(s) {
 		s.consumer.Allow(s.allowed)
 		if !s.noAck && s.limit|con.shared.limit != 0 { // otherwise the client has not made this room
-			con.unsynced.add(s)
+			con.noteCreditLocked(s)
 		}
 	}
 }
@@ -100,7 +101,7 @@ func (con *consuming) regrantLocked(s *subscription) {
 		con.raiseLocked(s)
 		s.consumer.Allow(s.allowed)
 		if s.allowed != before {
-			con.unsynced.add(s)
+			con.noteCreditLocked(s)
 		}
 	}
 }

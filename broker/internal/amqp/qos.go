@@ -56,9 +56,11 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 	if m.PrefetchSize != 0 {
 		return frame.ConnectionError(frame.NotImplemented, "prefetch-size is not supported; set only a prefetch count")
 	}
-	con.setLimits(m)
+	shared := con.setLimits(m)
 	began := time.Now()
-	con.awaitCredit(anySubscription)
+	// Only a global count gives running consumers room in RabbitMQ. Celery changes the other one for single tasks, and
+	// waiting would cost an entry in each of its queues.
+	con.awaitCredit(func(s *subscription) bool { return shared || s.prefetch.urgent })
 	if change := con.qos.change; change != nil { // the client could not send a basic.consume meanwhile
 		change.due = change.due.Add(min(time.Since(began), change.latest.Sub(change.due)))
 	}
@@ -66,7 +68,8 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 	return nil
 }
 
-func (con *consuming) setLimits(m *frame.BasicQos) {
+// setLimits applies a basic.qos, and reports whether that has set or ended the global count.
+func (con *consuming) setLimits(m *frame.BasicQos) (shared bool) {
 	running := con.find(func(s *subscription) bool { return s.listed && !s.noAck }) != nil
 	keepsShared := con.conn.server.keepsVersion8(con.conn.server.o.GlobalPrefetch, "kept")
 	con.deliveryMu.Lock()
@@ -75,14 +78,16 @@ func (con *consuming) setLimits(m *frame.BasicQos) {
 	case m.Global:
 		con.shared.setLimit(count)
 	case keepsShared || con.shared.limit == 0:
-		if !con.setCountLocked(count, running) {
-			return
+		if con.setCountLocked(count, running) {
+			con.applyLimitsLocked()
 		}
+		return false
 	default:
 		con.setCountLocked(count, running)
 		con.shared.setLimit(0)
 	}
 	con.applyLimitsLocked()
+	return true
 }
 
 // setCountLocked handles a basic.qos without global. Celery raises the count for each task that it holds back, and

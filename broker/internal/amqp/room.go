@@ -4,12 +4,34 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"weida/broker/internal/exchange"
 )
 
 // Credit and messages reach a queue on different streams. A queue with a maximum length or a short time to live drops
 // the messages for which no consumer has credit, so a message must not overtake the credit that a client has made.
+
+// creditDelay is how long a small rise of the credit may be saved for later, if the queue drops messages.
+const creditDelay = 50 * time.Millisecond
+
+// noteCreditLocked is called after the client has changed a consumer's room. The next messages may come from any
+// publisher, so a queue that drops messages soon learns of all that room.
+func (con *consuming) noteCreditLocked(s *subscription) {
+	con.unsynced.add(s)
+	if !s.prefetch.urgent || s.syncDue {
+		return
+	}
+	s.syncDue = true
+	time.AfterFunc(creditDelay, func() {
+		con.deliveryMu.Lock()
+		s.syncDue = false
+		con.deliveryMu.Unlock()
+		ctx, cancel := context.WithTimeout(s.ctx, replyDelayMax)
+		defer cancel()
+		_ = s.consumer.Sync(ctx) // as in awaitCredit
+	})
+}
 
 // awaitRoom waits until the queues that may drop a message know of the room that the channel's settles have made.
 func (con *consuming) awaitRoom(m *exchange.Message) {

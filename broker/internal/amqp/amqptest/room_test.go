@@ -79,3 +79,23 @@ func TestPublishDoesNotOvertakeAnAck(t *testing.T) {
 		}
 	})
 }
+
+// One ack is a small step beside the unused credit.
+func TestBurstFindsTheRoomOfAnEarlierAck(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const prefetch = 20
+		r := start(t, 1)
+		q := r.backlog(control.QueueSpec{Delivery: control.DeliveryPolicy{TTLZero: true}}, 0)
+		_, deliveries := r.consumeWith(r.connect(0), q, prefetch, nil)
+		r.store(q, []byte("0"))
+		r.Check(r.expect(deliveries, false, 0).Ack(false))
+		r.wantHeld(q, 0)
+		p := r.channel(r.connect(0))
+		r.Check(p.Tx())
+		for range prefetch {
+			r.Check(p.Publish("", q, false, false, amqp091.Publishing{}))
+		}
+		r.Check(p.TxCommit())
+		r.wantHeld(q, prefetch)
+	})
+}
