@@ -108,7 +108,7 @@ type OpenConsumer struct {
 	Priority int32
 	// Owner, with a Window, names the AMQP connection that a node's own consumer serves. It has at most HostMax bytes.
 	Owner string
-	// HandsOver, with a Window, lets the next single active consumer begin at this one's WithdrawCredit. Otherwise that one
+	// HandsOver, with a Window, lets the next single active consumer begin at this one's WithdrawCredit. Otherwise it
 	// waits until this one's deliveries have ended.
 	HandsOver bool
 }
