@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
@@ -132,10 +133,15 @@ func (pub *publishing) queueOfKey(key string, m *client.Message, p *publication)
 	if to.requester == 0 {
 		return to.queue, nil
 	}
-	if m.Headers.Get(properties.HeaderRequester) != "" {
-		return "", mismatch("a message can go to only one address of direct reply-to")
+	requesters := strconv.FormatUint(to.requester, 10)
+	if others := m.Headers.Get(properties.HeaderRequester); others != "" {
+		if !pub.conn.server.o.AwaitVersion(pub.ctx, feature.SeveralRequesters) {
+			return "", mismatch("a message to several addresses of direct reply-to needs cluster version %d",
+				feature.SeveralRequesters)
+		}
+		requesters = others + " " + requesters
 	}
-	m.Headers = m.Headers.With(properties.HeaderRequester, strconv.FormatUint(to.requester, 10))
+	m.Headers = m.Headers.With(properties.HeaderRequester, requesters)
 	admitted, err := pub.conn.server.admitReply(pub.ctx, to, len(p.body), p.method.Mandatory)
 	// A failed commit returns the request to its queue. Its responder would repeat it, and serve no other requester.
 	if admitted = admitted || pub.transacted && errors.Is(err, errRequesterFull); !admitted {

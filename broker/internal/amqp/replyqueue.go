@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,6 +52,17 @@ func (r *replyQueue) requester(number uint64) *replyConsumer {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.requesters[number]
+}
+
+// requestersOf returns the requesters on this node that a reply is for, each once.
+func (r *replyQueue) requestersOf(d *client.Delivery) (list []*replyConsumer) {
+	for text := range strings.FieldsSeq(d.Headers.Get(properties.HeaderRequester)) {
+		number, _ := strconv.ParseUint(text, 10, 64) // no requester has the number 0
+		if k := r.requester(number); k != nil && !slices.Contains(list, k) {
+			list = append(list, k)
+		}
+	}
+	return list
 }
 
 // addRequester gives a consumer its address, and passes it replies from then on.
@@ -148,12 +161,14 @@ func (s *Server) consumeReplies(ctx context.Context, id string, uid, owner uint6
 
 // passReply never waits for a requester. A reply that cannot be sent now stays in the queue, which own can read.
 func (s *Server) passReply(own *client.Client, d *client.Delivery) {
-	number, _ := strconv.ParseUint(d.Headers.Get(properties.HeaderRequester), 10, 64) // no requester has the number 0
-	switch k := s.replies.requester(number); {
-	case k == nil || d.Length > BodyMax:
+	switch to, cost := s.replies.requestersOf(d), replyCost(d); {
+	case len(to) == 0 || d.Length > BodyMax:
 		s.counters.unroutableDropped.Add(1)
-	case k.waiting.size() > 0 || !k.takeMemory(replyCost(d)) || k.deliver(d, replyCost(d)) != nil:
-		k.keepWaiting(own, d)
+	case len(to) > 1 || to[0].waiting.size() > 0 || !to[0].takeMemory(cost) || to[0].deliver(d, cost) != nil:
+		r := newWaitingReply(d, cost, len(to))
+		for _, k := range to {
+			k.keepWaiting(own, r)
+		}
 		return
 	}
 	_ = d.Accept(s.ctx) // if that fails, the consumer has ended

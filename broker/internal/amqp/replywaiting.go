@@ -4,6 +4,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -44,7 +45,17 @@ type waitingReplies struct {
 
 type waitingReply struct {
 	delivery *client.Delivery
-	cost     int64 // see replyCost
+	cost     int64         // see replyCost
+	left     *atomic.Int32 // the requesters for which it still waits
+}
+
+func newWaitingReply(d *client.Delivery, cost int64, requesters int) waitingReply {
+	if d.Headers = nil; d.Length <= wire.InlineMax {
+		_, _ = io.Copy(io.Discard, d.Body()) // frees the body; a larger one has not been read
+	}
+	r := waitingReply{d, cost, new(atomic.Int32)}
+	r.left.Store(int32(requesters))
+	return r
 }
 
 // add returns the size with the reply, and whether that is the only one.
@@ -103,11 +114,8 @@ func (r *replyQueue) exceeds(size, factor, nodeMax int64) bool {
 }
 
 // keepWaiting leaves a reply in the queue until the requester has got the earlier ones.
-func (k *replyConsumer) keepWaiting(own *client.Client, d *client.Delivery) {
-	s, r := k.of.conn.server, waitingReply{d, replyCost(d)}
-	if d.Headers = nil; d.Length <= wire.InlineMax {
-		_, _ = io.Copy(io.Discard, d.Body()) // frees the body; a larger one has not been read
-	}
+func (k *replyConsumer) keepWaiting(own *client.Client, r waitingReply) {
+	s := k.of.conn.server
 	s.replies.waiting.Add(1)
 	size, first := k.waiting.add(r)
 	if first {
@@ -136,7 +144,9 @@ func (k *replyConsumer) sendWaiting(own *client.Client) {
 			wait.Sleep(k.ctx, replyRetry)
 		}
 		for _, r := range list[:n] {
-			_ = r.delivery.Accept(s.ctx) // if that fails, the consumer has ended
+			if r.left.Add(-1) == 0 {
+				_ = r.delivery.Accept(s.ctx) // if that fails, the consumer has ended
+			}
 		}
 		s.replies.waiting.Add(int64(-n))
 		more = k.waiting.remove(n)

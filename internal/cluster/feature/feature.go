@@ -88,6 +88,8 @@ const (
 	DefaultHostPattern = 9
 	// DeadReplies lets a dead letter go to an address of direct reply-to.
 	DeadReplies = 9
+	// SeveralRequesters lets one reply go to several addresses of direct reply-to.
+	SeveralRequesters = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -129,3 +129,41 @@ func TestDeadLettersWaitForAFullRequester(t *testing.T) {
 		h.awaitMoved("delay", replies+1)
 	})
 }
+
+// Two of the requesters share a node, and one of those does not read at first.
+func TestReplyReachesSeveralAddresses(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		a, paused, c := r.readingRequester(0), r.pausedRequester(0), r.readingRequester(2)
+		q, answers := r.backlog(control.QueueSpec{}, 0), r.publisher(r.connect(1))
+		const n = 30
+		for i := range n {
+			answers.store("", a.address, amqp091.Publishing{
+				MessageId: strconv.Itoa(i), Body: make([]byte, 60<<10),
+				Headers: amqp091.Table{"CC": []any{paused.address, q, c.address, a.address}},
+			})
+			r.wantReply(a, strconv.Itoa(i))
+			r.wantReply(c, strconv.Itoa(i))
+		}
+		paused.resume()
+		for i := range n {
+			r.wantReply(paused, strconv.Itoa(i))
+		}
+		r.awaitCounts(q, n, 0)
+	})
+}
+
+// A dead letter has no expiration, so it cannot circle. RabbitMQ drops the copy that returns to its queue.
+func TestExpiredMessageReturnsToItsOwnQueueOnce(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connect(0)
+		h := hostRig{r, conn, r.channel(conn), ""}
+		h.declare("own", true, amqp091.Table{argExchange: ""})
+		r.publisher(conn).store("", "own", amqp091.Publishing{Body: []byte("0"), Expiration: "100"})
+		r.wantHeld("own", 0)
+		if d := r.take(r.channel(conn), "own", false, 0); d.Headers["x-first-death-reason"] != "expired" {
+			t.Errorf("the headers are %v", d.Headers)
+		}
+	})
+}

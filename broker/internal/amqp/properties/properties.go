@@ -23,7 +23,7 @@ import (
 // persistent is the delivery mode of a message that survives a restart.
 const persistent = 2
 
-// HeaderRequester names the consumer of direct reply-to that a reply is for.
+// HeaderRequester names the consumers of direct reply-to that a reply is for, separated by spaces.
 const HeaderRequester = "amqp.requester"
 
 // textProperty is a property that is a string, and the name of its header.
