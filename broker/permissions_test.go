@@ -192,6 +192,8 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeDrain:           cannotStart(&wire.Drain{}),
 	wire.TypeFetch:           cannotStart(&wire.Fetch{}),
 	wire.TypeSync:            cannotStart(&wire.Sync{}),
+	wire.TypeCancel:          cannotStart(&wire.Cancel{}),
+	wire.TypeResend:          cannotStart(&wire.Resend{}),
 	wire.TypeDrained:         cannotStart(&wire.Drained{}),
 }
 

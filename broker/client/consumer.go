@@ -100,6 +100,7 @@ type Consumer struct {
 	extending   []*extension    // unanswered, in order
 	stale       []Stale
 	err         error // why the consumer ended
+	cancelling  bool  // Cancel was called
 	withdrawing bool  // Withdraw or Close was called
 	closing     bool  // Close was called
 	ending      bool  // Close has withdrawn, and ends the stream
@@ -203,7 +204,7 @@ func (k *Consumer) Deliveries(ctx context.Context) iter.Seq2[*Delivery, error] {
 	}
 }
 
-// next waits for a delivery. It returns nil, nil at the limit, when ctx ends and after Withdraw.
+// next waits for a delivery. It returns nil, nil at the limit, when ctx ends, and after Withdraw or Cancel.
 func (k *Consumer) next(ctx context.Context) (*Delivery, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -223,6 +224,8 @@ func (k *Consumer) next(ctx context.Context) (*Delivery, error) {
 			continue
 		case k.err != nil:
 			return nil, k.err
+		case k.cancelledLocked():
+			return nil, nil
 		case k.stream != nil:
 			k.grantLocked(k.stream, 0)
 		}

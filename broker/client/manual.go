@@ -11,7 +11,7 @@ import (
 // manualCredit is the part of a consumerStream that only such a consumer uses. Its fields are guarded by Consumer.mu.
 type manualCredit struct {
 	asked   uint64 // the credit limit in force; a DRAIN lowers it to the deliveries so far
-	drains  uint64 // DRAIN frames sent
+	drains  uint64 // DRAIN and CANCEL frames sent
 	drained uint64 // their answers
 	// unwantedUntil is a count of drained. The deliveries that arrive before it is reached are withdrawn.
 	unwantedUntil uint64
@@ -138,15 +138,21 @@ func (k *Consumer) grantAllowedLocked(a *consumerStream) {
 func (m *manualCredit) unwanted() bool { return m.drained < m.unwantedUntil }
 
 func (k *Consumer) askLocked(a *consumerStream, limit uint64) {
+	if k.cancelling {
+		return
+	}
 	a.manual.asked, a.granted = limit, max(a.granted, limit)
 	a.buf = wire.Append(a.buf, &wire.Credit{Limit: limit})
 	k.writeNowLocked(a)
 }
 
-func (k *Consumer) drainLocked(a *consumerStream) {
+func (k *Consumer) drainLocked(a *consumerStream) { k.askForDrainedLocked(a, &wire.Drain{}) }
+
+// askForDrainedLocked sends a DRAIN or a CANCEL.
+func (k *Consumer) askForDrainedLocked(a *consumerStream, f wire.Frame) {
 	a.manual.asked = 0
 	a.manual.drains++
-	a.buf = wire.Append(a.buf, &wire.Drain{})
+	a.buf = wire.Append(a.buf, f)
 	k.writeNowLocked(a)
 }
 

@@ -92,8 +92,8 @@ func (k *Consumer) resumeLocked(a, last *consumerStream, cause error) bool {
 	return true
 }
 
-// reconcileLocked compares the deliveries that a resumed subscription has open with those that the application has. It
-// withdraws the ones that the application has not seen, so that they are delivered again with the same attempt.
+// reconcileLocked compares the deliveries that a resumed subscription has open with those that the application has.
+// The ones that the application has not seen are delivered again with the same attempt.
 func (k *Consumer) reconcileLocked(a *consumerStream) {
 	seen := make(map[settle]bool, len(k.held)+len(k.settling)) // true if it is open
 	for id := range k.held {
@@ -102,14 +102,16 @@ func (k *Consumer) reconcileLocked(a *consumerStream) {
 	for _, s := range k.settling {
 		seen[s.id()] = false
 	}
+	var unseen []wire.DeliveryID
 	for _, d := range a.subscribed.Open {
 		id := settle{d.Offset, d.Attempt}
 		if _, ok := seen[id]; ok {
 			seen[id] = true
 		} else {
-			k.withdrawOneLocked(d)
+			unseen = append(unseen, d)
 		}
 	}
+	k.recoverUnseenLocked(a, unseen)
 	a.subscribed.Open = nil
 	for id, open := range seen {
 		if !open {

@@ -27,13 +27,17 @@ func (s *State) assign(out []Effect) []Effect {
 		s.subs.turn = (i + 1) % len(s.subs.list)
 		s.subs.endTurn(sub)
 		s.subs.openDelivery(sub, offset, attempts+1, s.policy.AckTimeout, &s.clock)
-		out = append(out, Effect{
-			Kind: Assigned, Session: sub.session, Offset: offset, Attempt: attempts + 1, Term: m.ref.Term,
-			Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec, Seq: m.seq,
-			Producer: s.producers.named(m.slot), Seen: s.backlog.isSeen(offset),
-		})
+		out = append(out, s.assigned(sub, offset, attempts+1, &m))
 	}
 	return out
+}
+
+func (s *State) assigned(sub *subscription, offset, attempt uint64, m *message) Effect {
+	return Effect{
+		Kind: Assigned, Session: sub.session, Offset: offset, Attempt: attempt, Term: m.ref.Term,
+		Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec, Seq: m.seq,
+		Producer: s.producers.named(m.slot), Seen: s.backlog.isSeen(offset),
+	}
 }
 
 // CanAssign reports whether a message is ready and a subscription has credit for it. Propose Continue then, to assign

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -56,6 +57,23 @@ func (s *State) OpenDeliveries(id string) (list []Delivery) {
 			return true
 		})
 	}
+	return list
+}
+
+// Assignments returns the Assigned effects of those deliveries that a subscription has open, highest priority first.
+func (s *State) Assignments(id string, deliveries []Delivery) (list []Effect) {
+	sub := s.subs.get(id)
+	if sub == nil {
+		return nil
+	}
+	for _, d := range deliveries {
+		if attempt, open := sub.open.get(d.Offset); open && attempt == d.Attempt {
+			m, _ := s.backlog.present.get(d.Offset)
+			list = append(list, s.assigned(sub, d.Offset, attempt, &m))
+		}
+	}
+	priority := s.backlog.priorities.of
+	slices.SortStableFunc(list, func(a, b Effect) int { return cmp.Compare(priority(b.Offset), priority(a.Offset)) })
 	return list
 }
 

@@ -117,6 +117,8 @@ const (
 	TypeOpenPaced Type = 93
 	TypeFetch     Type = 94
 	TypeSync      Type = 95
+	TypeCancel    Type = 96
+	TypeResend    Type = 97
 )
 
 // Limits of a frame's fields, in bytes.
@@ -263,6 +265,8 @@ var frameTypes = [...]struct {
 	TypeOpenPaced: {"OPEN_PACED", func() Frame { return &OpenConsumer{Notices: true, Withdraws: true, Window: 1} }},
 	TypeFetch:     {"FETCH", func() Frame { return new(Fetch) }},
 	TypeSync:      {"SYNC", func() Frame { return new(Sync) }},
+	TypeCancel:    {"CANCEL", func() Frame { return new(Cancel) }},
+	TypeResend:    {"RESEND", func() Frame { return new(Resend) }},
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.

@@ -340,6 +340,10 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.Fetch{Limit: a}
 	case wire.TypeSync:
 		return &wire.Sync{}
+	case wire.TypeCancel:
+		return &wire.Cancel{}
+	case wire.TypeResend:
+		return &wire.Resend{Open: []wire.DeliveryID{{Offset: a, Attempt: b}}}
 	case wire.TypeOfPoll:
 		return &wire.OfPoll{Token: a%wire.InstanceMax + 1}
 	case wire.TypeCopies:

@@ -13,7 +13,7 @@ const SubscribedMax = 2048
 // A long list of deliveries takes several frames.
 type Subscribed struct {
 	Resumed bool         // the subscription has kept its open deliveries
-	Open    []DeliveryID // those deliveries; the node does not send them again
+	Open    []DeliveryID // those deliveries; the node sends them again only after a Resend
 }
 
 // Type is TypeSubscribed.
@@ -21,19 +21,25 @@ func (*Subscribed) Type() Type { return TypeSubscribed }
 
 func (f *Subscribed) encode(e *enc) {
 	e.bool(f.Resumed)
-	e.uint(uint64(len(f.Open)))
-	for _, id := range f.Open {
+	e.deliveries(f.Open)
+}
+
+func (f *Subscribed) decode(d *dec) { f.Resumed, f.Open = d.bool(), d.deliveries() }
+
+func (e *enc) deliveries(list []DeliveryID) {
+	e.uint(uint64(len(list)))
+	for _, id := range list {
 		e.uint(id.Offset)
 		e.uint(id.Attempt)
 		e.uint(id.Term)
 	}
 }
 
-func (f *Subscribed) decode(d *dec) {
-	f.Resumed, f.Open = d.bool(), nil
+func (d *dec) deliveries() (list []DeliveryID) {
 	for n := d.count(SubscribedMax, "deliveries"); n > 0 && d.err == nil; n-- {
-		f.Open = append(f.Open, DeliveryID{d.uint(), d.uint(), d.uint()})
+		list = append(list, DeliveryID{d.uint(), d.uint(), d.uint()})
 	}
+	return list
 }
 
 // WithdrawCredit takes back a consumer's unused credit. The node ignores any later Credit on the stream.

@@ -170,6 +170,8 @@ var samples = []sample{
 	}},
 	{"fetch", &wire.Fetch{Limit: 2 << 20}},
 	{"sync", &wire.Sync{}},
+	{"cancel", &wire.Cancel{}},
+	{"resend", &wire.Resend{Open: []wire.DeliveryID{{Offset: 17, Attempt: 1, Term: 6}}}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)

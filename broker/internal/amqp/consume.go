@@ -26,6 +26,7 @@ type connectionConsuming struct {
 	outgoing  *memory.Holder // counts a delivery from its arrival until it is written
 
 	privateUse map[uint64]queueUse // guarded by connection.turn; by the uids of its exclusive queues that have consumers
+	settlers   settlers            // guarded by connection.turn
 }
 
 // queueUse describes the listed consumers of a queue.
@@ -123,6 +124,7 @@ func (con *consuming) index(s *subscription) {
 // unindex undoes index.
 func (con *consuming) unindex(s *subscription) {
 	delete(con.byTag, s.tag)
+	con.conn.settlers.remove(s)
 	if use := con.conn.privateUse[s.uid]; use.consumers > 1 {
 		con.conn.privateUse[s.uid] = queueUse{consumers: use.consumers - 1}
 	} else {
@@ -189,12 +191,17 @@ func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
 	return nil
 }
 
-// basicCancel ends a consumer. Its open deliveries stay open, and what was fetched ahead returns to the queue.
+// basicCancel ends a consumer. Its open deliveries stay open. The other messages that are assigned to it return to
+// the queue. If the queue might drop them, the client gets them before basic.cancel-ok instead.
 func (con *consuming) basicCancel(m *frame.BasicCancel) error {
 	if con.requester != nil && con.requester.tag == m.ConsumerTag {
 		con.cancelReplies()
 	}
-	if s := con.byTag[m.ConsumerTag]; s != nil && con.unlist(s) {
+	if s := con.byTag[m.ConsumerTag]; s != nil {
+		if s.prefetch.DropsReturned() && s.consumer.Cancel() {
+			awaitBriefly(con.ctx, s.idle)
+		}
+		con.unlist(s)
 		awaitBriefly(con.ctx, s.idle)
 		con.cancelled(s)
 	}

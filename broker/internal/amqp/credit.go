@@ -32,6 +32,7 @@ type credit struct {
 	taken      uint64 // from the queue, including one that waits for admit
 	ended      uint64 // settled or given back
 	open       uint64 // admitted and not ended
+	committing uint64 // open, and settled by a commit that is running; see advanceCredit
 	allowed    uint64 // the total that the queue was told last
 	syncDue    bool   // see noteCreditLocked
 	size       int64  // an estimate of the next messages' cost, in bytes, which follows a rise at once
@@ -122,10 +123,10 @@ func (con *consuming) raiseLocked(s *subscription) bool {
 	if !s.noAck {
 		total = s.taken + window
 		if limit > 0 {
-			total = min(total, s.ended+limit)
+			total = min(total, s.ended+s.committing+limit)
 		}
 		if con.shared.limit > 0 {
-			total = min(total, s.ended+s.open+con.shared.roomFor(s))
+			total = min(total, s.ended+s.committing+s.open+con.shared.roomFor(s))
 		}
 	}
 	if total <= s.allowed {
@@ -164,6 +165,9 @@ func (con *consuming) admit(s *subscription, d *client.Delivery, cost int64) boo
 
 // takePlaceLocked counts a delivery against the shared prefetch count, if both counts have a place for it.
 func (con *consuming) takePlaceLocked(s *subscription) bool {
+	if s.committing > 0 && !con.awaitLocked(s.ctx, func() bool { return s.committing == 0 }) {
+		return false
+	}
 	if con.shared.full() && !con.awaitSharedLocked(s) {
 		return false
 	}
@@ -192,6 +196,7 @@ func (con *consuming) endDeliveries(list ...openDelivery) {
 	defer con.deliveryMu.Unlock()
 	for _, o := range list {
 		o.from.open--
+		o.from.committing = max(o.from.committing, 1) - 1
 		o.from.ended++
 		if !o.noAck {
 			con.unflushed.add(o.from)

@@ -15,11 +15,11 @@ func (ch *channel) dispatch(m frame.Method) error {
 		ch.publishing.partial.method = m
 		return nil
 	case *frame.BasicAck:
-		return ch.settle(m.DeliveryTag, m.Multiple, (*client.Delivery).Accept)
+		return ch.settle(m.DeliveryTag, m.Multiple, (*client.Delivery).Accept, false)
 	case *frame.BasicNack:
-		return ch.settle(m.DeliveryTag, m.Multiple, refusalVerb(m.Requeue))
+		return ch.settle(m.DeliveryTag, m.Multiple, refusalVerb(m.Requeue), m.Requeue)
 	case *frame.BasicReject:
-		return ch.settle(m.DeliveryTag, false, refusalVerb(m.Requeue))
+		return ch.settle(m.DeliveryTag, false, refusalVerb(m.Requeue), m.Requeue)
 	case *frame.BasicCancelOk: // some clients answer the server's basic.cancel
 		return nil
 	case *frame.BasicGet:
@@ -58,13 +58,14 @@ func (ch *channel) receiveContent(f frame.Frame) error {
 }
 
 // settle sends a client's settle, or leaves it to the transaction. It does not wait for the answers.
-func (ch *channel) settle(tag uint64, multiple bool, v verb) error {
+func (ch *channel) settle(tag uint64, multiple bool, v verb, requeues bool) error {
 	switch list, err := ch.consuming.takeUnacked(tag, multiple); {
 	case err != nil:
 		return err
 	case ch.tx != nil:
-		ch.tx.settles = append(ch.tx.settles, heldSettle{list, v})
+		ch.tx.settles = append(ch.tx.settles, heldSettle{list, v, requeues})
 	default:
+		ch.consuming.noteSettled(list)
 		ch.consuming.settleAll(ch.ctx, list, v)
 	}
 	return nil

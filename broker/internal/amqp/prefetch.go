@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"context"
+	"encoding/binary"
 	"sync/atomic"
 	"time"
 
@@ -50,15 +51,19 @@ type prefetch struct {
 	pulls  bool // the subscription serves basic.get
 	urgent bool // the queue drops its oldest messages, or its time to live is at most urgentTTL
 
-	unsized  atomic.Bool  // the consumer has more than windowFirst credit, and no delivery has arrived yet
-	reserved atomic.Int64 // the bytes that were taken for the next delivery
-	refused  atomic.Int64 // with pulls: the cost of the delivery that was refused last, or 0
-	pauses   atomic.Int32 // the calls of resume that wait; the consumer gets no credit meanwhile
+	unsized   atomic.Bool  // the consumer has more than windowFirst credit, and no delivery has arrived yet
+	sawUrgent atomic.Bool  // a delivery has been urgent
+	reserved  atomic.Int64 // the bytes that were taken for the next delivery
+	refused   atomic.Int64 // with pulls: the cost of the delivery that was refused last, or 0
+	pauses    atomic.Int32 // the calls of resume that wait; the consumer gets no credit meanwhile
 }
 
 // Keep implements memory.Gate.
 func (p *prefetch) Keep(d *client.Delivery) bool {
 	cost, held, reserved := costOf(d), p.ch.conn.outgoing, p.reserved.Swap(0)
+	if !p.DropsReturned() && p.isUrgent(d) {
+		p.sawUrgent.Store(true)
+	}
 	switch {
 	case p.unsized.Swap(false) && cost > windowBytes/windowFirst && !p.isUrgent(d):
 		// The credit was meant for small messages. Large ones would be kept from other consumers for long.
@@ -92,12 +97,19 @@ func (p *prefetch) Window() uint64 {
 // Drop implements memory.Gate.
 func (p *prefetch) Drop(d *client.Delivery) { p.ch.conn.outgoing.Release(costOf(d)) }
 
+// DropsReturned implements memory.Gate.
+func (p *prefetch) DropsReturned() bool { return p.urgent || p.sawUrgent.Load() }
+
 // isUrgent reports whether messages such as d may die unless a consumer has credit for them when they are published.
 func (p *prefetch) isUrgent(d *client.Delivery) bool {
 	if p.urgent {
 		return true
 	}
-	properties, err := frame.ParseProperties([]byte(d.Headers.Get(wire.HeaderAMQPProperties)))
+	raw := d.Headers.Get(wire.HeaderAMQPProperties)
+	if len(raw) < 2 || binary.BigEndian.Uint16([]byte(raw[:2]))&uint16(frame.HasExpiration) == 0 {
+		return false
+	}
+	properties, err := frame.ParseProperties([]byte(raw))
 	if err != nil {
 		return false
 	}

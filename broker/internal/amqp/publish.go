@@ -36,15 +36,15 @@ func (pub *publishing) publish(p *publication) error {
 		pub.conn.releaseUnanswered(p.cost())
 		return err
 	}
-	if p.refused == nil {
-		pub.awaitRoom(p.routed)
-	}
 	pub.sendToQueues(p)
 	return nil
 }
 
 // sendToQueues sends a message that is routed, and that counts as unanswered. It does not wait for the outcome.
 func (pub *publishing) sendToQueues(p *publication) {
+	if p.refused == nil {
+		pub.awaitRoom(p.routed)
+	}
 	pub.outstanding.add(p)
 	if p.clock = pub.conn.declares.StopClock(); p.clock != nil && p.refused == nil {
 		for queue := range p.routed.Queues {

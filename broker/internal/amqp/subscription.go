@@ -48,7 +48,8 @@ type subscription struct {
 	replies   bool          // see subscribeToOwnReplies
 	idle      chan struct{} // closed when it has stopped delivering and returned what it fetched ahead
 
-	linger *time.Timer // of a subscription for basic.get; guarded by connection.turn
+	linger    *time.Timer // of a subscription for basic.get; guarded by connection.turn
+	isSettler bool        // guarded by connection.turn; it is in connection.settlers
 
 	// guarded by consuming.deliveryMu
 	listed    bool          // it is a consumer that is not cancelled

@@ -37,6 +37,7 @@ type transaction struct {
 type heldSettle struct {
 	deliveries unackedList
 	verb       verb
+	requeues   bool
 }
 
 func (ch *channel) txSelect() error {
@@ -112,6 +113,7 @@ func (tx *transaction) commit() error {
 		return err
 	}
 	for _, held := range tx.settles {
+		tx.consuming.noteSettled(held.deliveries)
 		tx.consuming.settleAll(tx.ctx, held.deliveries, held.verb)
 	}
 	tx.settles = nil
@@ -133,6 +135,9 @@ func (tx *transaction) storePublishes() error {
 			}
 		}
 	default:
+	}
+	if len(tx.publishes) > 0 {
+		tx.advanceCredit()
 	}
 	for len(tx.publishes) > 0 && tx.failure.Load() == nil {
 		if err := tx.conn.awaitUnanswered(tx.ctx, tx.publishes[0].cost()); err != nil {

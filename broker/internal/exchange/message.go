@@ -63,6 +63,15 @@ func (m *Message) Reaches(uid uint64) bool {
 	return slices.ContainsFunc(m.queues, func(q *destination) bool { return q.uid == uid })
 }
 
+// UIDs yields the uids of the message's queues.
+func (m *Message) UIDs(yield func(uint64) bool) {
+	for _, q := range m.queues {
+		if !yield(q.uid) {
+			return
+		}
+	}
+}
+
 // Queues yields the names of the message's queues.
 func (m *Message) Queues(yield func(string) bool) {
 	for _, q := range m.queues {

@@ -449,7 +449,7 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		c.window.addUnwanted(-1)
 		return wire.Append(buf, &wire.CreditWithdrawn{}), nil
 	case drained:
-		c.window.addUnwanted(-1)
+		c.window.noteDrained()
 		return wire.Append(buf, &wire.Drained{Ready: e.Count}), nil
 	case queue.SubscriptionsFull:
 		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", c.queue.SubscriptionsMax())})

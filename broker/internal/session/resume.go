@@ -57,6 +57,24 @@ func (c *consumer) noteResumedLocked(open []queue.Delivery) {
 	}
 	c.open += len(open)
 	c.late += repeatsMax
+	c.window.resendable.Store(int64(len(open)))
+}
+
+// resend serves RESEND. A delivery that is no longer open counts as one that has timed out before it was written.
+func (c *consumer) resend(ids []wire.DeliveryID) {
+	wanted := make([]queue.Delivery, len(ids))
+	for i, id := range ids {
+		wanted[i] = queue.Delivery(id)
+	}
+	c.queue.Read(func(s *queue.State) { // the queue's lock keeps a later timeout behind its delivery
+		open := s.Assignments(c.engine.Subscription(), wanted)
+		c.dropped.Add(uint64(len(wanted) - len(open)))
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.events = append(c.events, open...)
+		c.unsent += len(open)
+	})
+	c.wake()
 }
 
 // appendSubscribed appends the SUBSCRIBED frames that precede OPENED.

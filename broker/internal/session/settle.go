@@ -70,12 +70,19 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 		}
 	case *wire.Drain:
 		if c.withdraws && !c.withdrawing.Load() {
-			c.drains.Add(1)
-			c.limit.Store(0)
+			c.drain(false)
 			c.window.addUnwanted(1)
-			q.granted = 0
-			q.noops += int(extendCost / noopCost)
-			q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit})
+			return true
+		}
+	case *wire.Cancel:
+		if c.window.paced() && !c.withdrawing.Load() && c.window.cancelAt.Load() == 0 {
+			c.drain(true)
+			c.window.cancelAt.Store(c.window.drains)
+			return true
+		}
+	case *wire.Resend:
+		if q.noops++; c.window.paced() && c.window.resendable.Add(-int64(len(f.Open))) >= 0 {
+			c.resend(f.Open)
 			return true
 		}
 	case *wire.Fetch:
@@ -103,6 +110,17 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 		return c.takeSettle(settleCommand(f), wait)
 	}
 	return false
+}
+
+// drain adds the command of a DRAIN or a CANCEL.
+func (c *consumer) drain(cancels bool) {
+	q := &c.requests
+	c.drains.Add(1)
+	c.window.drains++
+	c.limit.Store(0)
+	q.granted = 0
+	q.noops += int(extendCost / noopCost)
+	q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit, Cancels: cancels})
 }
 
 // takeSettle adds a settle or an extension to the commands, or answers it. It returns false if that needs waiting and

@@ -18,6 +18,12 @@ type sendWindow struct {
 	limit    atomic.Uint64
 	unwanted atomic.Int64 // the DRAIN and WITHDRAW_CREDIT frames that deliver has not answered
 	sent     uint64       // used only by deliver
+
+	resendable atomic.Int64 // the deliveries that RESEND may still name
+	// DRAIN and CANCEL have the same answer. These fields count both, to tell which answer is that of the CANCEL.
+	drains   uint64        // used only by the reader
+	drained  uint64        // used only by deliver
+	cancelAt atomic.Uint64 // 0 before the CANCEL
 }
 
 // start makes the stream a paced one.
@@ -39,6 +45,13 @@ func (w *sendWindow) addUnwanted(n int64) {
 	if w.paced() {
 		w.unwanted.Add(n)
 		w.signal()
+	}
+}
+
+// noteDrained counts the answer to a DRAIN or a CANCEL.
+func (w *sendWindow) noteDrained() {
+	if w.drained++; w.drained != w.cancelAt.Load() {
+		w.addUnwanted(-1)
 	}
 }
 

@@ -14,6 +14,8 @@ type Gate[D any] interface {
 	FirstCredit() uint64
 	// Window returns how many bytes the queue's leader may send ahead now. It is always or never 0, which is no limit.
 	Window() uint64
+	// DropsReturned reports whether the queue may drop a message that returns to it.
+	DropsReturned() bool
 }
 
 type gateKey struct{}

@@ -99,3 +99,36 @@ func TestBurstFindsTheRoomOfAnEarlierAck(t *testing.T) {
 		r.wantHeld(q, prefetch)
 	})
 }
+
+// A worker with a prefetch count of 1 acknowledges each message, and publishes another one to its full queue.
+func TestAckMakesRoomInATransactionAndForAnotherChannel(t *testing.T) {
+	for name, transacted := range map[string]bool{"transaction": true, "another channel": false} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r, network := startRelayed(t)
+			network.Network.Set(relay.Faults{Delay: time.Millisecond})
+			for _, policy := range []control.DeliveryPolicy{
+				{MaxLength: 1}, {MaxLength: 1, RejectPublish: true}, {TTLZero: true}, {MaxLengthZero: true},
+			} {
+				q, ready := r.backlog(control.QueueSpec{Replicas: 3, Delivery: policy}, 0), int(policy.MaxLength)
+				conn := r.connect((network.Leader(q) + 1) % 3)
+				ch, deliveries := r.consumeWith(conn, q, 1, nil)
+				if !transacted {
+					ch = r.channel(conn)
+				}
+				r.Check(ch.Tx())
+				publish := func(n int) {
+					r.Check(ch.Publish("", q, false, false, amqp091.Publishing{Body: []byte(strconv.Itoa(n))}))
+					r.Check(ch.TxCommit())
+				}
+				for n := range ready + 1 {
+					publish(n)
+				}
+				for n := range 10 {
+					r.Check(r.expect(deliveries, false, n).Ack(false))
+					publish(n + ready + 1)
+				}
+				r.wantHeld(q, 1)
+			}
+		})
+	}
+}

@@ -1,0 +1,48 @@
+package client
+
+import (
+	"slices"
+
+	"weida/broker/wire"
+)
+
+// This file lets a consumer with a paced stream get the messages that are assigned to it, where it would otherwise
+// withdraw them.
+
+// Cancel stops the queue from assigning messages to the consumer, and does not wait. Deliveries yields those that are
+// assigned, and then ends. Cancel needs ConsumerOptions.Manual, and a consumer that has a Priority or is a node's own.
+// For any other, it does nothing and returns false.
+func (k *Consumer) Cancel() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.window == 0 || !k.o.Manual {
+		return false
+	}
+	if !k.cancelling && !k.withdrawing && k.stream != nil {
+		k.askForDrainedLocked(k.stream, &wire.Cancel{})
+	}
+	k.cancelling = true
+	return true
+}
+
+// cancelledLocked reports whether the last delivery before a Cancel has arrived.
+func (k *Consumer) cancelledLocked() bool {
+	return k.cancelling && k.stream != nil && k.stream.manual.drained == k.stream.manual.drains
+}
+
+// recoverUnseenLocked gets the open deliveries that the last stream has lost. It withdraws them, unless the queue might
+// then drop them.
+func (k *Consumer) recoverUnseenLocked(a *consumerStream, unseen []wire.DeliveryID) {
+	n := uint64(len(unseen))
+	if k.window == 0 || k.gate == nil || !k.gate.DropsReturned() || k.withdrawing || k.handed+n > k.allowed {
+		for _, d := range unseen {
+			k.withdrawOneLocked(d)
+		}
+		return
+	}
+	a.received -= n
+	a.taken -= n
+	for some := range slices.Chunk(unseen, wire.SubscribedMax) {
+		a.buf = wire.Append(a.buf, &wire.Resend{Open: some})
+	}
+}

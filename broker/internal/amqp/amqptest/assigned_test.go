@@ -1,0 +1,92 @@
+package amqptest
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
+	"weida/internal/testbed/relay"
+	"weida/internal/testbed/virtual"
+)
+
+// dropping has the ways in which a queue drops a message that returns to it.
+var dropping = map[string]struct {
+	policy     control.DeliveryPolicy
+	expiration string
+}{
+	"ttl":        {policy: control.DeliveryPolicy{TTLZero: true}},
+	"length":     {policy: control.DeliveryPolicy{MaxLength: 2}},
+	"expiration": {expiration: "0"},
+}
+
+// publishSteadily publishes the numbers below n, one each millisecond. It calls halfway in the middle.
+func (r rig) publishSteadily(node int, queue, expiration string, n int, halfway func()) {
+	ch := r.channel(r.connect(node))
+	for i := range n {
+		if i == n/2 {
+			halfway()
+		}
+		r.Check(ch.Publish("", queue, false, false, amqp091.Publishing{Body: fmt.Append(nil, i), Expiration: expiration}))
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func TestCancelDropsNothingWhileAnotherConsumerHasRoom(t *testing.T) {
+	const n = 100
+	for name, c := range dropping {
+		virtual.Run(t, name, func(t *testing.T) {
+			r, network := startRelayed(t)
+			for _, c.policy.SingleActiveConsumer = range []bool{false, true} {
+				q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: c.policy}, 0)
+				leader := network.Leader(q)
+				leaves := r.openRaw((leader+1)%3, frame.ConnectionTuneOk{})
+				leaves.write(methodFrames(1, &frame.BasicConsume{Queue: q, ConsumerTag: "leaves"}))
+				awaitMethod[*frame.BasicConsumeOk](leaves)
+				_, stays := r.consumeWith(r.connect(leader), q, n, nil)
+				network.Network.Set(relay.Faults{Delay: 3 * time.Millisecond})
+				r.publishSteadily(leader, q, c.expiration, n, func() {
+					leaves.write(methodFrames(1, &frame.BasicCancel{ConsumerTag: "leaves"}))
+				})
+				r.wantHeld(q, n)
+				var got []int
+				for !slices.Contains(got, n-1) {
+					number, err := strconv.Atoi(string(receive(r, stays).Body))
+					r.Check(err)
+					got = append(got, number)
+				}
+				if !slices.IsSorted(got) {
+					t.Errorf("the remaining consumer got %v", got)
+				}
+			}
+		})
+	}
+}
+
+func TestChangeOfLeaderDropsNothingWhileTheConsumerHasRoom(t *testing.T) {
+	const n = 100
+	for name, c := range dropping {
+		virtual.Run(t, name, func(t *testing.T) {
+			r, network := startRelayed(t)
+			q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: c.policy}, 0)
+			leader := network.Leader(q)
+			_, deliveries := r.consumeWith(r.connect((leader+1)%3), q, n, nil)
+			network.Network.Set(relay.Faults{Delay: 3 * time.Millisecond})
+			r.publishSteadily((leader+2)%3, q, c.expiration, n, func() { r.Check(network.Network.Kill(leader)) })
+			var last amqp091.Delivery
+			for i := range n {
+				last = r.expect(deliveries, false, i)
+			}
+			// The deliveries that were sent again have left the credit exact.
+			r.Check(last.Ack(true))
+			r.wantHeld(q, 0)
+			r.publishSteadily((leader+2)%3, q, c.expiration, n+1, func() {})
+			r.wantHeld(q, n)
+		})
+	}
+}
