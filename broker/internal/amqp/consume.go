@@ -96,9 +96,7 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	}
 	s.holds++ // for deliverAll
 	con.conn.countConsumers(1)
-	if !s.noAck {
-		con.dropQosChangeLocked()
-	}
+	con.dropQosChangeLocked()
 	if s.burst.possible && !s.burst.expected {
 		con.reviewBurstLaterLocked(s)
 	}

@@ -368,3 +368,14 @@ func TestConsumerOfADeadNodeKeepsNobodyOut(t *testing.T) {
 		})
 	}
 }
+
+func TestQosBeforeAConsumeWithoutAcksLeavesRunningConsumers(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		jobs, events := r.backlog(control.QueueSpec{}, 5), r.backlog(control.QueueSpec{}, 0)
+		ch, _ := r.consumeWith(r.connect(0), jobs, 1, nil)
+		r.Check(ch.Qos(0, 0, false))
+		r.Check(errorOf(ch.Consume(events, "", true, false, false, false, nil)))
+		r.wantHeld(jobs, 1)
+	})
+}
