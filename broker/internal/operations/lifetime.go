@@ -44,11 +44,16 @@ func (o *Node) Held(ctx context.Context, k *control.Queue, overdue time.Duration
 	return slices.Max(append(others, o.Ports.AMQP.Load().Held(k.Metadata.Name)))
 }
 
+// endAbandoned may be repeated, because the queue's log decides.
 var endAbandoned = declareOnLeader(leaderCall[none, bool]{
 	name: "endAbandoned", version: feature.DeleteOnCancel, what: "Deleting a queue with its last consumer",
-	changes: func(none) bool { return true },
 	serve: func(l ledQueue, ctx context.Context, _ none) (bool, *wire.Error) {
-		return l.node.cluster.EndAbandoned(ctx, l.q), nil
+		term := l.q.Leadership().Local
+		ended := l.node.cluster.EndAbandoned(ctx, l.q)
+		if !ended && (term == nil || l.q.Leadership().Local != term) {
+			return false, notLeading()
+		}
+		return ended, nil
 	},
 })
 

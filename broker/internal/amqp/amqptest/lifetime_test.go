@@ -175,3 +175,24 @@ func TestAutoDeleteQueueWaitsAfterAnyOtherEnd(t *testing.T) {
 		}
 	})
 }
+
+// The leadership moves at each step of the deletion in turn.
+func TestAutoDeleteQueueEndsThroughAChangeOfLeader(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		conn := r.connect(0)
+		for delay := time.Duration(0); delay < 16*time.Millisecond; delay += time.Millisecond {
+			q, ch := unique("brief"), r.channel(conn)
+			r.Check(errorOf(ch.QueueDeclare(q, true, true, false, false, nil)))
+			r.subscribe(ch, q)
+			time.Sleep(time.Second)
+			leader, uid := network.Leader(q), r.Queue(q).Metadata.UID
+			from, to := r.Nodes[leader], r.Nodes[(leader+1)%3].Local().Node
+			transfer := time.AfterFunc(delay, func() { _ = from.Transfer(r.Ctx, uid, to, false) }) // the queue may be gone
+			r.Check(ch.Close())
+			transfer.Stop()
+			_, err := r.channel(conn).QueueDeclarePassive(q, true, true, false, false, nil)
+			r.wantException(err, amqp091.NotFound, q)
+		}
+	})
+}
