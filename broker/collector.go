@@ -6,6 +6,8 @@ import (
 	"runtime/metrics"
 	"sync"
 	"time"
+
+	"weida/internal/host/hugepages"
 )
 
 const (
@@ -28,8 +30,8 @@ const (
 
 // TuneCollector paces Go's garbage collector while the process is under load: between two collections, the heap grows
 // by 32 MiB and by up to the size of the memory with pointers. Free memory returns to the operating system when the
-// load ends. The setting is that of the whole process, so only a program whose work is to run a node should call it.
-// It does nothing if GOGC or GOMEMLIMIT is set.
+// load ends. Under load, it also moves the memory in use to huge pages. Both affect the whole process, so only a
+// program whose work is to run a node should call it. It does nothing if GOGC or GOMEMLIMIT is set.
 //
 // stop restores the default.
 func TuneCollector() (stop func()) {
@@ -71,6 +73,9 @@ func tuneCollector(done <-chan struct{}) {
 		if release {
 			debug.FreeOSMemory()
 		}
+		if policy.underLoad() {
+			hugepages.Collapse()
+		}
 	}
 }
 
@@ -82,6 +87,9 @@ type collectorPolicy struct {
 	scanned   uint64 // the part of live that has pointers, or somewhat more
 	restLeft  int    // intervals without load until the default applies again; 0 while it does
 }
+
+// underLoad reports whether the last interval had load.
+func (p *collectorPolicy) underLoad() bool { return p.restLeft == collectorRestIntervals }
 
 // next is called once in each interval, with the bytes allocated so far, the bytes that the last collection has kept,
 // and the bytes with pointers. It returns the new value of GOGC or 0 to keep it, and whether to return free memory.

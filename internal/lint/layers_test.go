@@ -47,6 +47,7 @@ var layerTable = []layer{
 	{"broker/internal/extension", "internal/varint", "", system},
 	{"internal/protocol/routing", "", "", system},
 	{"internal/cluster/placement", "", "", "time" + system},
+	{"internal/host/hugepages", "fsync", "golang.org/x/sys/unix", "os net log"},
 	{"internal/host/cgroup", "fsync", "", system},
 	{"internal/cluster/clocks", "", "", system},
 	{"internal/host/slowlock", "", "", system},

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package hugepages
+
+// Collapse does nothing on this system.
+func Collapse() {}
