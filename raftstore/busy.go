@@ -5,6 +5,7 @@ package raftstore
 //
 //   - A leader does not tick Raft, and so sends no heartbeats, while every member has recently responded.
 //   - A follower does not tick Raft while appends arrive.
+//   - The shard leaves out two of three visits to a replica whose Raft gets no ticks.
 //   - A replica leaves the commit index to its next append, if that comes within HostOptions.ParkTicks.
 //   - A group waits longer before it parks, which costs two flushes and a checkpoint.
 //
@@ -21,6 +22,11 @@ const (
 	busyTicks = 5
 	// busyParkTimes multiplies HostOptions.ParkTicks on a busy shard.
 	busyParkTimes = 5
+	// sparseAppendCost is how many appends one counts as if only a busy shard keeps its group from parking before it.
+	// Otherwise many groups could park after each message, and the cost of that would keep their rate low.
+	sparseAppendCost = 8
+	// busySkipTicks is how many ticks in a row a busy shard may leave a replica alone.
+	busySkipTicks = 2
 )
 
 // shardLoad tracks whether a shard is busy. All times are ticks of the host.
@@ -41,6 +47,17 @@ func (l *shardLoad) appended(clock int64) {
 	l.appends.used++
 }
 
+// appendedAfter counts an append that follows its group's previous one after a pause.
+func (l *shardLoad) appendedAfter(pause, parkTicks, clock int64) {
+	cost := 1
+	if parkTicks < pause && pause <= busyParkTimes*parkTicks {
+		cost = sparseAppendCost
+	}
+	for range cost {
+		l.appended(clock)
+	}
+}
+
 func (l *shardLoad) busy(clock int64) bool { return l.ticks == busyAfter && clock-l.last <= busyTicks }
 
 // tickSaver decides which ticks a replica's Raft gets. All times are ticks of the replica.
@@ -52,6 +69,9 @@ type tickSaver struct {
 	// withheld counts the ticks since a follower last heard from its leader that Raft was not given. Raft gets them when
 	// the appends end.
 	withheld int
+
+	saved    bool // Raft has not got the last tick
+	skipping bool // groupHandle.skip is a result of skippable
 }
 
 // newTickSaver returns a replica's tickSaver. A prompt group saves nothing: its followers act on what they apply, and
@@ -77,6 +97,18 @@ func (s *tickSaver) followerTicks(n int, now int64) int {
 	}
 	n, s.withheld = s.withheld, 0
 	return n
+}
+
+// skippable returns for how many ticks a replica without work needs no visit. The first tick that Raft may need is
+// never among them.
+func (s *tickSaver) skippable(now int64, quiescent bool) int {
+	switch {
+	case quiescent && s.gap > 0:
+		return busySkipTicks
+	case s.saved:
+		return int(min(max(s.steadyUntil-now-1, 0), busySkipTicks))
+	}
+	return 0
 }
 
 // leaderSkips reports whether a leader on a busy shard can do without a tick. last is its last index. A member that is

@@ -250,3 +250,39 @@ func TestBusyShardRepeatsTheHeartbeatOfARead(t *testing.T) {
 		t.Errorf("confirmed: %v", *answers)
 	}
 }
+
+// The skipped ticks still count as the replica's time.
+func TestBusyShardSkipsTicksBetweenAppends(t *testing.T) {
+	const ticks = 12
+	c := newBusyCluster(t, 9)
+	for _, n := range c.nodes {
+		r, skipped := c.group(n, 1), 0
+		before := r.now + int64(r.handle.skipped)
+		for range ticks {
+			c.run(1, 1)
+			skipped += r.handle.skipped
+		}
+		if passed := r.now + int64(r.handle.skipped) - before; passed != ticks || skipped < ticks/2 {
+			t.Errorf("node %d: %d of %d ticks have passed, and %d were skipped", n.id, passed, ticks, skipped)
+		}
+	}
+}
+
+// Each of a hundred groups appends every two seconds, and none parks in between.
+func TestManySparseGroupsMakeAShardBusy(t *testing.T) {
+	const pause, inTick = 2 * defaultParkTicks, 5
+	c := newClusterWith(t, 1, 10, HostOptions{Shards: 1})
+	for g := GroupID(1); g <= pause*inTick; g++ {
+		c.openAll(g, 1)
+	}
+	for i := range 3 * pause * inTick {
+		g := GroupID(i%(pause*inTick) + 1)
+		if i >= 2*pause*inTick && c.group(c.leader(g), g).quiescer.parked {
+			t.Fatalf("group %d has parked", g)
+		}
+		c.leader(g).kvs[g].must(note("sparse"))
+		if c.settle(); g%inTick == 0 {
+			c.tick(1)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 
 	"weida/fsync"
@@ -73,6 +74,8 @@ type groupBase struct {
 	snap      snapshotter
 	repairs   repairer
 	published publishedStatus
+
+	appendedAt int64 // the host's tick; 0 before the first append
 }
 
 func (g *groupBase) common() *groupBase { return g }
@@ -94,7 +97,9 @@ func (g *groupBase) init(e *groupEnv, onHalt func()) {
 
 // countWrite accounts for a successful append.
 func (g *groupBase) countWrite(size int64, inlineBodies int) {
-	g.shard.load.appended(g.host.clock.Load())
+	clock := g.host.clock.Load()
+	g.shard.load.appendedAfter(clock-cmp.Or(g.appendedAt, clock), int64(g.host.o.ParkTicks), clock)
+	g.appendedAt = clock
 	if g.shard.busy() {
 		g.tasks.checkpoint.cancel() // the log is not idle any more
 	}

@@ -121,6 +121,8 @@ func (n *raftNode) nextReady(rd *raft.Ready) (ok bool) {
 		n.mayHaveReady = false
 		return false
 	}
+	// Only a limit on the committed entries leaves something for another Ready, unless raft is called again.
+	n.mayHaveReady = len(rd.CommittedEntries) > 0
 	for _, m := range rd.Messages {
 		n.trackedValid = n.trackedValid && m.GetType() != raftpb.MsgSnap
 	}

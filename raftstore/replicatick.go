@@ -26,11 +26,21 @@ func (r *replica) ticked(n int) bool {
 		r.lead.role() != role
 }
 
-// endSkip counts the ticks that the shard has skipped while the replica waited for its election.
+// endSkip counts the ticks that the shard has skipped. On a busy shard, a routine round lets it skip the rest too.
 func (r *replica) endSkip() {
 	h := r.handle
 	r.now += int64(h.skipped)
-	h.skip, h.skipped = 0, 0
+	if r.saver.skipping && h.skipped > 0 {
+		r.quiescer.idle += h.skipped
+		r.writer.hard.flag.idle += h.skipped
+		if !r.raft.isLeader() && !r.quiescer.quiescent {
+			r.saver.withheld += h.skipped
+		}
+	}
+	h.skipped = 0
+	if !r.saver.skipping || !h.work.routine() {
+		h.skip, r.saver.skipping = 0, false
+	}
 }
 
 // needsRound reports whether a disk or the log is degraded, or something waits that a round would retry.
@@ -52,6 +62,7 @@ func (r *replica) tickRaft() {
 	if r.ticks = 0; n == 0 {
 		return
 	}
+	r.saver.saved = false
 	if r.leaders.forgot() && r.now >= r.leaders.refused.haltAt {
 		r.state.halt(ErrForgot)
 		return
@@ -87,6 +98,7 @@ func (r *replica) tickRaft() {
 		r.saver.leaderSkips(&r.peers, r.now, r.sender.heartbeat, r.log.Last().Index) {
 		n = 0
 	}
+	r.saver.saved = n == 0
 	for range n {
 		if !r.state.halted() {
 			r.raft.tick()
@@ -155,6 +167,8 @@ func (r *replica) tick(n int) bool {
 	}
 	if q.parked && !busy {
 		r.handle.skip = r.election.idleTicks(r.now)
+	} else if r.shard.busy() && !r.needsRound() {
+		r.handle.skip, r.saver.skipping = r.saver.skippable(r.now, q.quiescent), true
 	}
 	return !q.quiescent && !r.election.alone || !q.parked || busy
 }
