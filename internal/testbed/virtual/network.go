@@ -22,10 +22,17 @@ type network struct {
 	mu  sync.Mutex
 	udp map[netip.AddrPort]*udpSocket   // guarded by mu
 	tcp map[netip.AddrPort]*tcpListener // guarded by mu
+
+	datagrams map[route]int // guarded by mu
 }
 
+type route struct{ from, to netip.AddrPort }
+
 func newNetwork(host netip.Addr) *network {
-	return &network{host: host, udp: map[netip.AddrPort]*udpSocket{}, tcp: map[netip.AddrPort]*tcpListener{}}
+	return &network{
+		host: host, udp: map[netip.AddrPort]*udpSocket{}, tcp: map[netip.AddrPort]*tcpListener{},
+		datagrams: map[route]int{},
+	}
 }
 
 func (n *network) freeAddr() netip.AddrPort {

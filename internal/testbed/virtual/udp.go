@@ -45,6 +45,7 @@ func (s *udpSocket) WriteTo(data []byte, addr net.Addr) (int, error) {
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	s.network.mu.Lock()
 	open, receiver := s.network.udp[s.addr] == s, s.network.udp[to]
+	s.network.datagrams[route{s.addr, to}]++
 	s.network.mu.Unlock()
 	switch {
 	case !open:

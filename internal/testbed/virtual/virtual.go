@@ -112,3 +112,12 @@ func FreeAddr(t testing.TB) string {
 	}
 	return ""
 }
+
+// Datagrams returns how many datagrams one address has sent to another. It must be called inside Test.
+func Datagrams(t testing.TB, from, to string) int {
+	found, _ := byTest.Load(t)
+	n := found.(*network)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.datagrams[route{netip.MustParseAddrPort(from), netip.MustParseAddrPort(to)}]
+}
