@@ -34,8 +34,9 @@ type features uint8
 
 const (
 	featureShardStreams features = 1 << iota
+	featureBulk
 
-	ownFeatures = featureShardStreams
+	ownFeatures = featureShardStreams | featureBulk
 )
 
 // hello is the first message in each direction of a connection. TLS has already authenticated the sender's key.

@@ -100,6 +100,8 @@ type hooks struct {
 	lacks features
 	// parsed is called after an exchange is read, before its frames are delivered.
 	parsed func()
+	// bulks is the least number of bulk connections, whatever the number of CPUs.
+	bulks int
 	// groups replaces groupsMax, unless zero.
 	groups int
 	// firstAnswersWait replaces the constant, unless zero.

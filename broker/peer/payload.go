@@ -16,6 +16,10 @@ import (
 // payloadHead is the size of the group and the length that precede a payload frame's data.
 const payloadHead = 8 + 4
 
+// payloadMoves takes the place of a frame's head, and ends a stream whose shard moves to another connection. The
+// receiver stops the stream once it has delivered all frames. The sender waits for that, which keeps the order.
+const payloadMoves = "\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff\xff\xff"
+
 // These limit how many buffered frames are delivered in one call.
 const (
 	payloadFrames = 64
@@ -25,7 +29,8 @@ const (
 // shardQueue sends the payload frames of one shard in order, on a stream of its own. A host paces itself by the
 // backlog. If the queue is full nevertheless, it drops frames, and the receiver requests the missing bodies.
 type shardQueue struct {
-	p *pair
+	p   *pair
+	nth uint // its place in pair.shards
 
 	mu      sync.Mutex
 	dead    bool            // guarded by mu
@@ -34,6 +39,7 @@ type shardQueue struct {
 	bytes   int             // guarded by mu; of chunks, and of the chunk that is being written
 
 	stream *quic.SendStream // owned by the writer goroutine
+	conn   *endpoint.Conn   // of stream; owned by the writer goroutine
 }
 
 // payloadChunk holds whole frames for one write. Chunks are pooled, so that a queue neither copies its frames when it
@@ -65,7 +71,7 @@ func (p *pair) shard(n int) *shardQueue {
 	p.shardsMu.Lock()
 	defer p.shardsMu.Unlock()
 	for len(p.shards) <= n {
-		p.shards = append(p.shards, &shardQueue{p: p, dead: p.shut})
+		p.shards = append(p.shards, &shardQueue{p: p, nth: uint(len(p.shards)), dead: p.shut})
 	}
 	return p.shards[n]
 }
@@ -148,18 +154,39 @@ func (q *shardQueue) next(written int) *payloadChunk {
 	return c
 }
 
-func (q *shardQueue) write(buf []byte, frames uint64) (err error) {
-	if q.stream == nil {
-		if q.stream, err = openUni(q.p, kindPayload, uniPayload); err != nil {
-			return err
-		}
+// write sends a chunk. The frames that were on their way when a bulk connection ended are lost, and the receiver
+// requests their bodies.
+func (q *shardQueue) write(buf []byte, frames uint64) error {
+	q.p.noteWrite(q.nth, len(buf))
+	c, fallback := q.p.bodyConn(q.nth), q.p.conn[kindPayload]
+	err := q.writeOn(c, buf)
+	if err != nil && c != fallback {
+		c.Close()
+		err = q.writeOn(fallback, buf)
 	}
-	if _, err := q.stream.Write(buf); err != nil {
+	if err != nil {
 		return err
 	}
 	q.p.link.count.sent.payloadFrames.Add(frames)
 	q.p.link.count.sent.payloadBytes.Add(uint64(len(buf)))
 	return nil
+}
+
+// writeOn writes to the shard's stream, which it first moves to a connection if necessary.
+func (q *shardQueue) writeOn(c *endpoint.Conn, buf []byte) (err error) {
+	if q.conn != c {
+		if q.stream != nil {
+			_, _ = q.stream.Write([]byte(payloadMoves)) // a failure ends the wait
+			<-q.stream.Context().Done()
+			q.stream.CancelWrite(0) // lets quic-go forget the stream
+		}
+		q.conn = c
+		if q.stream, err = openUni(q.p, c, uniPayload); err != nil {
+			return err
+		}
+	}
+	_, err = q.stream.Write(buf)
+	return err
 }
 
 func (q *shardQueue) end() {
@@ -176,6 +203,10 @@ func (p *pair) servePayload(s *quic.ReceiveStream) error {
 	}
 	r := bufio.NewReaderSize(s, chunkMax)
 	for {
+		if head, _ := r.Peek(payloadHead); string(head) == payloadMoves { // the stream repeats an error
+			s.CancelRead(0)
+			return nil
+		}
 		list, err := readPayload(r)
 		if err != nil {
 			return betweenFrames(err)

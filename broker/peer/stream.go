@@ -11,6 +11,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weida/broker/endpoint"
 	"weida/raftstore"
 )
 
@@ -30,6 +31,7 @@ const (
 type outgoing struct {
 	p         *pair
 	s         *quic.Stream
+	nth       uint // selects the bulk connection
 	cancelled atomic.Bool
 	once      sync.Once // releases the slot in pair.places
 	refused   error     // the receiver's refusal, once read
@@ -46,9 +48,9 @@ func (p *pair) openStream(ctx context.Context, head []byte) (raftstore.Stream, e
 	case <-p.ctx.Done():
 		return nil, &DownError{p.link.id}
 	}
-	o := &outgoing{p: p}
+	o := &outgoing{p: p, nth: uint(p.transfers.Add(1))}
 	var err error
-	if o.s, err = p.conn[kindPayload].OpenStreamSync(ctx); err != nil {
+	if o.s, err = p.bodyConn(o.nth).OpenStreamSync(ctx); err != nil {
 		o.leave()
 		return nil, o.failed(err)
 	}
@@ -77,6 +79,7 @@ func (o *outgoing) failed(err error) error {
 
 // Write returns a *StreamRefusedError if the receiver has refused the transfer.
 func (o *outgoing) Write(b []byte) (int, error) {
+	o.p.noteWrite(o.nth, len(b))
 	n, err := o.s.Write(b)
 	o.p.link.count.sent.streamBytes.Add(uint64(n))
 	if err == nil {
@@ -133,9 +136,9 @@ func (o *outgoing) Cancel() {
 	o.leave()
 }
 
-func (p *pair) acceptTransfers() {
+func (p *pair) acceptTransfers(c *endpoint.Conn) {
 	for {
-		s, err := p.conn[kindPayload].AcceptStream(p.ctx)
+		s, err := c.AcceptStream(p.ctx)
 		if err != nil {
 			return
 		}
@@ -149,6 +152,10 @@ func (p *pair) acceptTransfers() {
 // serveTransfer handles one incoming transfer or call, and responds.
 func (p *pair) serveTransfer(s *quic.Stream) {
 	head, err := readStreamHead(s)
+	if errors.Is(err, errBulk) {
+		p.serveBulk(s)
+		return
+	}
 	places := p.serving
 	if errors.Is(err, errCall) {
 		places, err = p.answering, nil
@@ -198,6 +205,9 @@ func readStreamHead(s *quic.Stream) ([]byte, error) {
 		return nil, cutShort(err)
 	}
 	n := int(be.Uint16(size[:]))
+	if n == bulkMark {
+		return nil, errBulk
+	}
 	if n == callMark {
 		return nil, errCall // the deadline stays in force for the request
 	}

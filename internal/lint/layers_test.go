@@ -105,7 +105,8 @@ var layerTable = []layer{
 		"log syscall math/rand",
 	},
 	{
-		"broker/peer", "broker/peer broker/wire broker/endpoint broker/internal/liveness raftstore segment",
+		"broker/peer",
+		"broker/peer broker/wire broker/endpoint broker/internal/liveness broker/internal/udp raftstore segment",
 		"github.com/quic-go/quic-go", "os log",
 	},
 	{"broker/internal/amqp/frame", "", "", system},

@@ -16,8 +16,9 @@ const Latency = 500 * time.Microsecond
 
 // network is the host of one test, with its ports. It implements socket.Network.
 type network struct {
-	host     netip.Addr
-	lastPort atomic.Uint32
+	host        netip.Addr
+	lastPort    atomic.Uint32
+	datagramMax atomic.Int64 // see LimitDatagrams
 
 	mu  sync.Mutex
 	udp map[netip.AddrPort]*udpSocket   // guarded by mu

@@ -4,10 +4,19 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"weida/internal/host/socket"
 )
 
 // udpBuffer is the size of a socket's receive buffer. Datagrams beyond it are dropped.
 const udpBuffer = 8 << 20
+
+// LimitDatagrams makes the network of a simulated address silently drop datagrams of more than so many bytes, like a
+// path with a small MTU.
+func LimitDatagrams(addr string, bytes int) {
+	n, _ := socket.Simulated(addr)
+	n.(*network).datagramMax.Store(int64(bytes))
+}
 
 // udpSocket implements net.PacketConn.
 type udpSocket struct {
@@ -47,9 +56,10 @@ func (s *udpSocket) WriteTo(data []byte, addr net.Addr) (int, error) {
 	open, receiver := s.network.udp[s.addr] == s, s.network.udp[to]
 	s.network.datagrams[route{s.addr, to}]++
 	s.network.mu.Unlock()
-	switch {
+	switch limit := int(s.network.datagramMax.Load()); {
 	case !open:
 		return 0, &net.OpError{Op: "write", Net: "udp", Source: s.LocalAddr(), Addr: addr, Err: net.ErrClosed}
+	case limit > 0 && len(data) > limit:
 	case receiver != nil:
 		receiver.receive(s.addr, data)
 	case s.unreachable != nil:
