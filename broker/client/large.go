@@ -1,9 +1,11 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -207,20 +209,9 @@ func (p *Producer) copyOut(to transport.SendStream, b *outgoingBody, memory *[]b
 	if _, err := to.Write(wire.Append(nil, &wire.BodyHead{Length: uint64(b.length)})); err != nil {
 		return err
 	}
-	if *memory == nil {
-		*memory = make([]byte, pieceSize)
-	}
 	h := xxh3.New128()
-	for left := b.length; left > 0; {
-		piece := (*memory)[:min(left, pieceSize)]
-		if _, err := io.ReadFull(b.body, piece); err != nil {
-			return &readFailed{noEOF(err)}
-		}
-		_, _ = h.Write(piece) // a hash never fails
-		if _, err := to.Write(piece); err != nil {
-			return err
-		}
-		left -= int64(len(piece))
+	if err := b.writeTo(hashingWriter{to, h}, memory); err != nil {
+		return err
 	}
 	p.mu.Lock()
 	b.whole = true // the broker may store it from here on
@@ -230,6 +221,41 @@ func (p *Producer) copyOut(to transport.SendStream, b *outgoingBody, memory *[]b
 		return err
 	}
 	return to.Close()
+}
+
+// writeTo writes the body's bytes. Only a body that is not in memory needs the buffer.
+func (b *outgoingBody) writeTo(to io.Writer, buffer *[]byte) error {
+	if whole, ok := b.body.(*bytes.Reader); ok && int64(whole.Len()) == b.length {
+		_, err := whole.WriteTo(to)
+		return err
+	}
+	if *buffer == nil {
+		*buffer = make([]byte, pieceSize)
+	}
+	for left := b.length; left > 0; left -= pieceSize {
+		piece := (*buffer)[:min(left, pieceSize)]
+		if _, err := io.ReadFull(b.body, piece); err != nil {
+			return &readFailed{noEOF(err)}
+		}
+		if _, err := to.Write(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hashingWriter hashes and writes piece by piece, so that the write finds the bytes in the CPU's cache.
+type hashingWriter struct{ to, hash io.Writer }
+
+func (w hashingWriter) Write(p []byte) (written int, _ error) {
+	for piece := range slices.Chunk(p, pieceSize) {
+		_, _ = w.hash.Write(piece) // a hash never fails
+		n, err := w.to.Write(piece)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // cancelBody cancels a body's stream for a local reason. It records the reason first, because the broker's refusal can
