@@ -1,9 +1,10 @@
 package peer
 
 import (
+	"context"
 	"errors"
 	"io"
-	"os"
+	"net"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -47,12 +48,15 @@ func (p *pair) awaitProbe(c *endpoint.Conn, probes *quic.Stream) bool {
 	for steps, silent := 0, 0; steps < bulkStepsMax && silent < bulkSilentSteps; steps++ {
 		before := c.ConnectionStats()
 		if steps > 0 {
-			_, _ = p.call(c.Context(), probeRequest[:]) // every node refuses it
+			ctx, cancel := context.WithTimeout(c.Context(), endpoint.PeerIdleMax)
+			_, _ = p.call(ctx, probeRequest[:]) // every node refuses it
+			cancel()
 		}
 		if probes.SetReadDeadline(time.Now().Add(max(bulkCheck, 2*before.SmoothedRTT))) != nil {
 			return false
 		}
-		if _, err := io.ReadFull(probes, answer[:]); !errors.Is(err, os.ErrDeadlineExceeded) {
+		_, err := io.ReadFull(probes, answer[:])
+		if failure, ok := errors.AsType[net.Error](err); !ok || !failure.Timeout() {
 			return err == nil
 		}
 		if silent++; c.ConnectionStats().PacketsReceived != before.PacketsReceived {

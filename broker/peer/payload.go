@@ -26,6 +26,9 @@ const (
 	payloadBytes  = 256 << 10
 )
 
+// payloadReadAhead is small, so that most of a medium body is read directly into its own buffer.
+const payloadReadAhead = 16 << 10
+
 // shardQueue sends the payload frames of one shard in order, on a stream of its own. A host paces itself by the
 // backlog. If the queue is full nevertheless, it drops frames, and the receiver requests the missing bodies.
 type shardQueue struct {
@@ -201,7 +204,7 @@ func (p *pair) servePayload(s *quic.ReceiveStream) error {
 	if err := beginUni(s, uniPayload); err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(s, chunkMax)
+	r := bufio.NewReaderSize(s, payloadReadAhead)
 	for {
 		if head, _ := r.Peek(payloadHead); string(head) == payloadMoves { // the stream repeats an error
 			s.CancelRead(0)
