@@ -8,17 +8,20 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/tier"
+	"weida/internal/testbed/virtual"
 )
 
 // ipv6UDPHeaders is what a datagram needs besides its payload, in the worse of the two address families.
@@ -149,6 +152,63 @@ func TestPathMTUShrinks(t *testing.T) {
 	serveWhileMTUShrinks(t, r, func(mtu int) { path.mtu.Store(int64(mtu)) })
 }
 
+// publishWhileMTUShrinks lowers the MTU while bodies travel to the followers in full packets. Every replica must get
+// every body. It returns the longest time that a publish took.
+func publishWhileMTUShrinks(t *testing.T, r *clusterRig, size int, setMTU func(int)) time.Duration {
+	t.Helper()
+	r.awaitNewestVersion()
+	r.MakeQueue("load", control.QueueSpec{Replicas: 3})
+	p := r.Producer(r.Client(), "load", client.ProducerOptions{Want: wire.Replicated(3, wire.Flushed)})
+	bodies := newBodySource(t).sized(10_000_000/size, size)
+	took := make([]time.Duration, len(bodies))
+	var answers sync.WaitGroup
+	inFlight := make(chan struct{}, 3)
+	for i, body := range bodies {
+		if inFlight <- struct{}{}; i == len(bodies)*2/3 {
+			setMTU(1280)
+		}
+		began, m := time.Now(), client.Message{Body: bytes.NewReader(body), Length: int64(size), Within: stallLimit}
+		answers.Add(1)
+		err := p.Send(r.Ctx, m, func(result client.Result) {
+			defer answers.Done()
+			if took[i] = time.Since(began); result.Outcome != client.OK {
+				t.Errorf("body %d: %+v", i, result)
+			}
+			<-inFlight
+		})
+		must(t, err)
+	}
+	answers.Wait()
+	r.Check(p.Close(r.Ctx))
+	return slices.Max(took)
+}
+
+func TestPathMTUShrinksUnderLoad(t *testing.T) {
+	tier.Volume(t)
+	t.Parallel()
+	for _, size := range []int{300_000, 1_100_000} {
+		virtual.Run(t, strconv.Itoa(size), func(t *testing.T) {
+			r := newCluster(t, 3)
+			dials := func() (sum uint64) {
+				for _, n := range r.Nodes {
+					for _, link := range broker.LinksOf(n) {
+						sum += link.Dials
+					}
+				}
+				return sum
+			}
+			var before uint64
+			longest := publishWhileMTUShrinks(t, r, size, func(mtu int) {
+				before = dials()
+				virtual.LimitDatagrams(r.Configs[0].Seeds[0].Address, mtu-ipv6UDPHeaders)
+			})
+			if longest > 1500*time.Millisecond || dials() != before {
+				t.Errorf("a publish took %v, and %d links were dialled again", longest, dials()-before)
+			}
+		})
+	}
+}
+
 // The MTU of a real interface shrinks, so the kernel refuses large datagrams.
 func TestInterfaceMTUShrinks(t *testing.T) {
 	tier.System(t, tier.Root)
@@ -162,7 +222,9 @@ func TestInterfaceMTUShrinks(t *testing.T) {
 		}
 	}
 	setMTU(1500)
-	serveWhileMTUShrinks(t, newCluster(t, 3), setMTU)
+	r := newCluster(t, 3)
+	publishWhileMTUShrinks(t, r, 300_000, setMTU)
+	serveWhileMTUShrinks(t, r, setMTU)
 }
 
 // inOwnNamespace reports whether the test runs in a network namespace of its own. If not, it runs the test again in a

@@ -59,6 +59,8 @@ type Item struct {
 	// reads segment.VersionMedium. The medium bodies of a batch may have segment.MediumMax bytes in all, and do not count
 	// against MaxBatchBytes.
 	Medium bool
+	// Kept, unless nil, is a copy of Inline on another node. The leader sends that node only the digest.
+	Kept *KeptBody
 }
 
 // Batch is what one proposal carries: its items become neighbours in one entry, in order.

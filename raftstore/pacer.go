@@ -177,7 +177,7 @@ func (p *pacer) sendBodies(index Index, list []proposal) {
 		link, to := p.out.link(p.host, n), p.out.to(n)
 		if lag, known := p.history.after(p.follower(n).match); known && lag < windowMax && link.takes() {
 			to.payload = append(to.payload, frames...)
-			link.sent(size)
+			link.sent(size - omitKept(to.payload[len(to.payload)-len(frames):], list, n))
 		} else {
 			to.payload = append(to.payload, Frame{Group: p.group, Data: codec.EncodeAbsent([]BodyRef{last})})
 		}

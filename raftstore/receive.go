@@ -191,7 +191,9 @@ func (h *Host) receivePayload(from NodeID, frames []Frame, pooled bool) {
 			h.badFrame(from, f.Group, err)
 			continue
 		}
-		if pooled {
+		if p.Kind == codec.KeptFrame {
+			p = h.transfers.Kept.Frame(p.Copy, p.Body)
+		} else if pooled {
 			p.Frame = f.Data
 		}
 		r.bodies.deliver(transfer.Event{Kind: transfer.FrameReceived, From: from, Payload: p})

@@ -97,7 +97,10 @@ func (r *replica) Propose(b *Batch) error {
 }
 
 // NewBody implements Group.
-func (r *replica) NewBody(n int64) (BodyWriter, error) {
+func (r *replica) NewBody(n int64) (BodyWriter, error) { return r.NewKeptBody(n, nil) }
+
+// NewKeptBody implements BodyKeeper.
+func (r *replica) NewKeptBody(n int64, kept *KeptBody) (BodyWriter, error) {
 	mustBeLarge(n)
 	lead, err := r.leaderRefs()
 	if err != nil {
@@ -108,6 +111,9 @@ func (r *replica) NewBody(n int64) (BodyWriter, error) {
 		return nil, err
 	}
 	w.push = r.bodies.beginPush(w.Ref(), n)
+	if kept != nil {
+		w.push.KeptBy(kept.Node, kept.Number)
+	}
 	return w, nil
 }
 

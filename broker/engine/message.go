@@ -106,8 +106,11 @@ type MessageFile struct {
 }
 
 // NewFile starts the file of an admitted message, and writes its headers. The errors are those of NewBody.
-func (p *Producer) NewFile(f *wire.Publish) (*MessageFile, error) {
-	body, err := p.NewBody(StoredLength(f))
+func (p *Producer) NewFile(f *wire.Publish) (*MessageFile, error) { return p.NewKeptFile(f, nil) }
+
+// NewKeptFile is NewFile for a message of which another node has kept a copy, unless kept is nil.
+func (p *Producer) NewKeptFile(f *wire.Publish, kept *raftstore.KeptBody) (*MessageFile, error) {
+	body, err := p.newKeptBody(StoredLength(f), kept)
 	if err != nil {
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 	if m.Large != nil {
 		defer func(body io.Closer) { _ = body.Close() }(body) // read only
 		f.Length, f.Digest = uint64(body.Length()), engine.PayloadDigest(*m)
-		return buf[:0], d.streamed(ctx, buf, f, d.forClient(f, m, struct{ io.Reader }{body}))
+		return buf[:0], d.streamed(ctx, buf, f, d.noteFor(m, f, nil), d.forClient(f, m, body))
 	}
 	whole, err := inlineBytes(body)
 	if err := errors.Join(err, body.Close()); err != nil {
@@ -89,16 +89,16 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 	switch expands := m.Codec != 0 && !d.asStored; {
 	case len(whole) > wire.InlineMax || expands && payloadLength(m) > wire.InlineMax:
 		f.Length = uint64(len(whole))
-		held := d.session.medium.forDelivering()
+		held, note := d.session.medium.forDelivering(), d.noteFor(m, f, whole)
 		if !held.add(int64(len(whole))) {
 			var stored io.Reader = &rereader{ctx: ctx, queue: d.queue, message: *m, size: len(whole)}
 			if expands { // a decoder makes small reads
 				stored = bufio.NewReaderSize(stored, StreamPiece)
 			}
-			return buf[:0], d.streamed(ctx, buf, f, d.forClient(f, m, stored))
+			return buf[:0], d.streamed(ctx, buf, f, note, d.forClient(f, m, stored))
 		}
 		defer held.release()
-		return buf[:0], d.streamed(ctx, buf, f, d.forClient(f, m, bytes.NewReader(whole)))
+		return buf[:0], d.streamed(ctx, buf, f, note, d.forClient(f, m, bytes.NewReader(whole)))
 	case expands:
 		original := make([]byte, payloadLength(m))
 		if _, err := io.ReadFull(d.forClient(f, m, bytes.NewReader(whole)), original); err != nil {
@@ -147,7 +147,7 @@ func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) 
 // streamed writes buf, and then delivers a message whose body needs a stream of its own. f has the body's length and
 // digest. Later messages wait for the body. The client may take any time to read it, which costs the node one buffer of
 // StreamPiece bytes, or a medium body that counts against ConnectionMediumMax.
-func (d *delivery) streamed(ctx context.Context, buf []byte, f *wire.Deliver, body io.Reader) error {
+func (d *delivery) streamed(ctx context.Context, buf []byte, f *wire.Deliver, note []byte, body io.Reader) error {
 	if err := write(d.stream, buf); err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (d *delivery) streamed(ctx context.Context, buf []byte, f *wire.Deliver, bo
 		to.CancelWrite(0)
 		return err
 	}
-	err = write(to, wire.Append(nil, &wire.BodyHead{Length: f.Length}))
+	err = write(to, wire.Append(note, &wire.BodyHead{Length: f.Length}))
 	if err == nil {
 		err = d.copyBody(to, body)
 	}
@@ -171,7 +171,8 @@ func (d *delivery) streamed(ctx context.Context, buf []byte, f *wire.Deliver, bo
 		err = write(to, f.Digest[:])
 	}
 	if err == nil {
-		return to.Close()
+		_ = to.Close() // fails only if the receiver has stopped the stream or is gone
+		return nil
 	}
 	var corrupt *segment.CorruptError
 	var invalid *compression.DamagedError
@@ -200,7 +201,7 @@ func (d *delivery) copyBody(to io.Writer, body io.Reader) (err error) {
 	default:
 		d.session.medium.outgoing.Add(StreamPiece)
 		defer d.session.medium.outgoing.Release(StreamPiece)
-		_, err = io.CopyBuffer(paced(to, d.session.server.o.InlineBodies), body, make([]byte, StreamPiece))
+		err = copyPieces(paced(to, d.session.server.o.InlineBodies), nil, body)
 	}
 	return err
 }

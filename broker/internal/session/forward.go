@@ -186,6 +186,7 @@ func (s *session) guardNodeConnection() (release func()) {
 // relay is one forwarded stream.
 type relay struct {
 	*session
+	queue  string
 	down   channel.Stream          // from the client
 	up     transport.Stream        // to the leader
 	conn   transport.Conn          // to the leader
@@ -210,7 +211,8 @@ func (s *session) forward(
 	defer context.AfterFunc(forwarding, func() { down.CancelRead(quic.StreamErrorCode(wire.Stopping)) })()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := &relay{session: s, down: down}
+	n, _ := needOf(first)
+	r := &relay{session: s, queue: n.queue, down: down}
 	if open, ok := first.(*wire.OpenProducer); ok {
 		r.anonymous = open.Producer == ""
 		// Below that version no queue has a codec, and the leader may not know OPEN_COMPRESSING.
@@ -388,10 +390,10 @@ func (r *relay) relayRequests(ctx context.Context, in *wire.Reader) (finished bo
 			if err != nil {
 				return false, err
 			}
-			from := p.Stream
+			from, relay := p.Stream, r.keep(p)
 			p.Stream = uint64(to.StreamID())
 			r.session.bodies.Claim(from)
-			r.bodies.Go(func() { relayBody(ctx, r.session.bodies, from, to) })
+			r.bodies.Go(func() { relayBody(ctx, r.session.bodies, from, to, relay) })
 		}
 		buf = frames.append(buf, f)
 		if len(buf) < relayPiece && in.Buffered() {
@@ -465,12 +467,13 @@ func (r *relay) deliverBody(ctx context.Context, f *wire.Deliver) error {
 	from, previous, done := f.Stream, r.delivered, make(chan struct{})
 	f.Stream, r.delivered = uint64(to.StreamID()), done
 	r.theirs.Claim(from)
+	relay := r.preferOwnCopy(f.Length, f.Digest)
 	r.bodies.Go(func() {
 		defer close(done)
 		if previous != nil {
 			<-previous // it ends with ctx
 		}
-		relayBody(ctx, r.theirs, from, to)
+		relayBody(ctx, r.theirs, from, to, relay)
 	})
 	return nil
 }
@@ -490,46 +493,4 @@ func (r *relay) flush(buf []byte, end *wire.Error) *wire.Error {
 		return nil // the client is gone
 	}
 	return end
-}
-
-// relayBody copies the body on the stream numbered from. If either side resets its stream, the other gets the same
-// code.
-func relayBody(ctx context.Context, bodies *bodystream.Set, from uint64, to transport.SendStream) {
-	in, err := bodies.Take(ctx, from)
-	if err != nil {
-		to.CancelWrite(quic.StreamErrorCode(wire.BodyBroken))
-		return
-	}
-	defer in.ReleaseStreamCredit()
-	defer context.AfterFunc(ctx, func() {
-		in.CancelRead(0)
-		to.CancelWrite(0)
-	})()
-	piece := make([]byte, relayPiece)
-	for {
-		n, err := in.Read(piece)
-		if n > 0 {
-			if _, werr := to.Write(piece[:n]); werr != nil {
-				in.CancelRead(remoteCode(werr))
-				return
-			}
-		}
-		if errors.Is(err, io.EOF) {
-			_ = to.Close() // fails only if the receiver has stopped the stream or is gone
-			return
-		}
-		if err != nil {
-			to.CancelWrite(remoteCode(err))
-			return
-		}
-	}
-}
-
-// remoteCode returns the code with which the other side ended a stream, or 0.
-func remoteCode(err error) quic.StreamErrorCode {
-	var stopped *quic.StreamError
-	if errors.As(err, &stopped) && stopped.Remote {
-		return stopped.ErrorCode
-	}
-	return 0
 }

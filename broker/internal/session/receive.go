@@ -39,6 +39,7 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 			item, err = p.storeFile(stored, in)
 		} else {
 			item, err = p.storeMemory(stored, in, buf)
+			item.Kept = p.keptCopy(in)
 		}
 		return err
 	})
@@ -112,7 +113,7 @@ func (s *session) receive(
 		}
 		stream.CancelRead(quic.StreamErrorCode(code))
 	})()
-	refused := store(&bodyStream{stream: stream, length: m.Length})
+	refused := store(&bodyStream{stream: stream, length: m.Length, forwarded: s.isForwarded()})
 	if refused == nil {
 		return nil
 	}
@@ -125,7 +126,7 @@ func (s *session) receive(
 
 // storeFile copies a message to a file of its own, piece by piece.
 func (p *producer) storeFile(m *wire.Publish, in *bodyStream) (item raftstore.Item, _ *wire.Error) {
-	file, err := p.engine.NewFile(m)
+	file, err := p.engine.NewKeptFile(m, p.keptCopy(in))
 	if err != nil {
 		return item, p.session.server.locator.refusal(p.queue, err)
 	}
@@ -185,8 +186,10 @@ func (c *bodyCopy) Read(p []byte) (int, error) {
 
 // run copies the whole body.
 func (c *bodyCopy) run() *wire.Error {
-	for piece := make([]byte, StreamPiece); c.left > 0 && c.refused == nil; {
-		_, _ = c.Read(piece) // sets refused
+	piece := newPiece()
+	defer pieces.Put(piece)
+	for c.left > 0 && c.refused == nil {
+		_, _ = c.Read(piece[:]) // sets refused
 	}
 	return c.refused
 }
@@ -213,8 +216,10 @@ func (r *minRateReader) Read(b []byte) (int, error) {
 
 // bodyStream reads the stream of one body: its head, the announced number of bytes, and their digest.
 type bodyStream struct {
-	stream transport.ReceiveStream
-	length uint64
+	stream    transport.ReceiveStream
+	length    uint64
+	forwarded bool // it may begin with a note
+	note      keptNote
 
 	arriving   io.LimitedReader  // the announced bytes; R continues with the digest
 	body       io.Reader         // yields what is to be stored
@@ -230,7 +235,11 @@ func (s *bodyStream) readAll(buf []byte) *wire.Error {
 }
 
 func (s *bodyStream) readHead() *wire.Error {
-	r := wire.NewReader(&minRateReader{ReceiveStream: s.stream})
+	var in io.Reader = &minRateReader{ReceiveStream: s.stream}
+	if s.forwarded {
+		s.note, in = readNote[keptNote](in)
+	}
+	r := wire.NewReader(in)
 	f, err := r.Next()
 	var format *wire.FormatError
 	if err != nil && !errors.As(err, &format) {

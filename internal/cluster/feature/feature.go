@@ -56,6 +56,8 @@ const (
 	// TypedBindings lets a binding have the types of its AMQP arguments, in an exchange of any type.
 	TypedBindings = 9
 
+	// OwnCopies lets a node that forwards a body use its own copy, for its replica or for a consumer.
+	OwnCopies = 9
 	// ClockReadings lets a node read the wall clocks of its peers.
 	ClockReadings = 9
 	// AssumedTime lets a Tick say how much of its time only a wall clock has supplied.

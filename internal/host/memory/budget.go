@@ -17,6 +17,7 @@ const (
 const (
 	PoolDivisor           = 6   // each of the two pools
 	StreamWindowsDivisor  = 8   // the windows of QUIC streams beyond their minimum
+	KeptBodiesDivisor     = 16  // the forwarded bodies that a node keeps for its own replicas
 	ChannelWindowsDivisor = 128 // the windows of channels beyond their minimum
 	IdleProducersDivisor  = 128 // the buffers of the producers that wait for the next HTTP request
 )

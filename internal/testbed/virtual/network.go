@@ -16,9 +16,10 @@ const Latency = 500 * time.Microsecond
 
 // network is the host of one test, with its ports. It implements socket.Network.
 type network struct {
-	host        netip.Addr
-	lastPort    atomic.Uint32
-	datagramMax atomic.Int64 // see LimitDatagrams
+	host          netip.Addr
+	lastPort      atomic.Uint32
+	datagramMax   atomic.Int64 // see LimitDatagrams
+	datagramBytes atomic.Int64
 
 	mu  sync.Mutex
 	udp map[netip.AddrPort]*udpSocket   // guarded by mu

@@ -18,6 +18,12 @@ func LimitDatagrams(addr string, bytes int) {
 	n.(*network).datagramMax.Store(int64(bytes))
 }
 
+// DatagramBytes returns the bytes of all datagrams that the network of a simulated address has carried.
+func DatagramBytes(addr string) int64 {
+	n, _ := socket.Simulated(addr)
+	return n.(*network).datagramBytes.Load()
+}
+
 // udpSocket implements net.PacketConn.
 type udpSocket struct {
 	network     *network
@@ -61,6 +67,7 @@ func (s *udpSocket) WriteTo(data []byte, addr net.Addr) (int, error) {
 		return 0, &net.OpError{Op: "write", Net: "udp", Source: s.LocalAddr(), Addr: addr, Err: net.ErrClosed}
 	case limit > 0 && len(data) > limit:
 	case receiver != nil:
+		s.network.datagramBytes.Add(int64(len(data)))
 		receiver.receive(s.addr, data)
 	case s.unreachable != nil:
 		time.AfterFunc(2*Latency, func() { s.unreachable(to) })

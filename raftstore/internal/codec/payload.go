@@ -17,6 +17,7 @@ import (
 //	want     count (2 bytes), each: index, ref, length, digest, flags
 //	settled  index, count (2 bytes), each: ref
 //	absent   count (2 bytes), each: ref
+//	kept     ref, digest, length (4 bytes), number of the copy
 //
 // A frame that is too short, too long or has unknown flags is rejected as a whole.
 
@@ -29,6 +30,7 @@ const (
 	WantFrame    PayloadKind = 2 // a request for bodies
 	SettledFrame PayloadKind = 3 // bodies that are settled, as of an index
 	AbsentFrame  PayloadKind = 4 // bodies that the responder does not have
+	KeptFrame    PayloadKind = 5 // an inline body of which the receiver has kept a copy
 )
 
 const (
@@ -72,9 +74,10 @@ type Want struct {
 // Payload is a decoded payload frame. Its kind determines which fields are set.
 type Payload struct {
 	Kind    PayloadKind
-	Body    segment.Commit    // BodyFrame
+	Body    segment.Commit    // BodyFrame and KeptFrame
 	Bytes   []byte            // BodyFrame; aliases the frame
 	Frame   []byte            // the whole frame; the receiver sets it if its memory may be reused
+	Copy    uint64            // KeptFrame
 	Wants   []Want            // WantFrame
 	Refs    []segment.BodyRef // SettledFrame and AbsentFrame
 	Settled segment.Index     // SettledFrame
@@ -95,6 +98,12 @@ func AppendBody(dst []byte, ref segment.BodyRef, d segment.Digest, body []byte) 
 	dst = append(dst, d[:]...)
 	dst = le.AppendUint32(dst, uint32(len(body)))
 	return append(dst, body...)
+}
+
+// EncodeKept returns a frame that names the receiver's copy of an inline body.
+func EncodeKept(body segment.Commit, number uint64) []byte {
+	dst := appendRef(append(make([]byte, 0, bodyFrameHead+8), byte(KeptFrame)), body.Ref)
+	return le.AppendUint64(le.AppendUint32(append(dst, body.Digest[:]...), uint32(body.Length)), number)
 }
 
 // EncodeWants returns a frame that requests up to RefsMax bodies.
@@ -157,7 +166,7 @@ func ParsePayload(b []byte) (p Payload, err error) {
 	}
 	p.Kind = PayloadKind(b[0])
 	switch p.Kind {
-	case BodyFrame:
+	case BodyFrame, KeptFrame:
 		err = p.decodeBody(b)
 	case WantFrame:
 		err = p.decodeWants(b[1:])
@@ -184,8 +193,16 @@ func (p *Payload) decodeBody(b []byte) error {
 	p.Body.Ref = getRef(b[1:])
 	copy(p.Body.Digest[:], b[1+RefSize:])
 	n := int64(le.Uint32(b[1+RefSize+16:]))
-	if n > segment.MediumMax || n != int64(len(b)-bodyFrameHead) || !validRef(p.Body.Ref) {
+	sent := n
+	if p.Kind == KeptFrame {
+		sent = 8
+	}
+	if n > segment.MediumMax || sent != int64(len(b)-bodyFrameHead) || !validRef(p.Body.Ref) {
 		return fmt.Errorf("%w: body %v of %d bytes in %d", errPayload, p.Body.Ref, n, len(b))
+	}
+	if p.Kind == KeptFrame {
+		p.Body.Length, p.Copy = n, le.Uint64(b[bodyFrameHead:])
+		return nil
 	}
 	p.Body.Length, p.Bytes = n, b[bodyFrameHead:]
 	if segment.DigestOf(p.Bytes) != p.Body.Digest {

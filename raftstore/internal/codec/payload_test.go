@@ -24,6 +24,7 @@ func samplePayloads() [][]byte {
 		}),
 		EncodeSettled(12, []segment.BodyRef{{Term: 2, Seq: 7}, {Term: 3, Seq: 1}}),
 		EncodeAbsent([]segment.BodyRef{{Term: 2, Seq: 7}}),
+		EncodeKept(segment.Commit{Ref: segment.BodyRef{Term: 3, Seq: 1}, Length: 70_000}, 9),
 	}
 }
 
@@ -32,6 +33,8 @@ func (p *Payload) encode() []byte {
 	switch p.Kind {
 	case BodyFrame:
 		return AppendBody(nil, p.Body.Ref, p.Body.Digest, p.Bytes)
+	case KeptFrame:
+		return EncodeKept(p.Body, p.Copy)
 	case WantFrame:
 		return EncodeWants(p.Wants)
 	case SettledFrame:

@@ -16,8 +16,9 @@ import (
 //
 //	1  large body: group, from, to, term and sequence of the reference, length
 //	2  snapshot: group, from, to, the sender's term, term and index of the snapshot, length
+//	3  large body of which the receiver has kept a copy: as 1, with the copy's number before the length
 //
-// The stream itself is length bytes of content, followed by the content's digest (16 bytes).
+// The stream itself is length bytes of content, followed by the content's digest (16 bytes). Kind 3 has no content.
 
 // StreamKind says what a stream carries.
 type StreamKind byte
@@ -26,6 +27,7 @@ type StreamKind byte
 const (
 	BodyStream     StreamKind = 1
 	SnapshotStream StreamKind = 2
+	KeptStream     StreamKind = 3
 )
 
 // StreamHead describes the content of a stream.
@@ -33,9 +35,10 @@ type StreamHead struct {
 	Kind     StreamKind
 	Group    segment.GroupID
 	From, To base.ReplicaID
-	Ref      segment.BodyRef // BodyStream
+	Ref      segment.BodyRef // BodyStream and KeptStream
 	Term     segment.Term    // SnapshotStream: the sender's term
 	Mark     wal.Mark        // SnapshotStream: the snapshot's last entry
+	Copy     uint64          // KeptStream
 	Length   int64
 }
 
@@ -51,6 +54,9 @@ var (
 
 func (h *StreamHead) numbers() []uint64 {
 	list := []uint64{uint64(h.Group), uint64(h.From), uint64(h.To)}
+	if h.Kind == KeptStream {
+		return append(list, uint64(h.Ref.Term), h.Ref.Seq, h.Copy, uint64(h.Length))
+	}
 	if h.Kind == BodyStream {
 		return append(list, uint64(h.Ref.Term), h.Ref.Seq, uint64(h.Length))
 	}
@@ -73,7 +79,7 @@ func ParseStreamHead(b []byte) (h StreamHead, err error) {
 		return h, bad
 	}
 	h.Kind = StreamKind(b[0])
-	if h.Kind != BodyStream && h.Kind != SnapshotStream {
+	if h.Kind < BodyStream || h.Kind > KeptStream {
 		return h, fmt.Errorf("%w: kind %d", errStreamHead, b[0])
 	}
 	v := h.numbers()
@@ -84,7 +90,10 @@ func ParseStreamHead(b []byte) (h StreamHead, err error) {
 	length := v[len(v)-1]
 	h.Group, h.From, h.To, h.Length = segment.GroupID(v[0]), base.ReplicaID(v[1]), base.ReplicaID(v[2]), int64(length)
 	ok = h.Group != 0 && h.From != 0 && h.To != 0 && h.From != h.To && length <= math.MaxInt64 && len(b) == 0
-	if h.Kind == BodyStream {
+	if h.Kind == KeptStream {
+		h.Copy = v[5]
+	}
+	if h.Kind != SnapshotStream {
 		h.Ref = segment.BodyRef{Term: segment.Term(v[3]), Seq: v[4]}
 		ok = ok && validRef(h.Ref) && h.Length > segment.InlineMax
 	} else {

@@ -17,6 +17,7 @@ func TestStreamHead(t *testing.T) {
 	heads := []StreamHead{
 		{Kind: BodyStream, Group: 7, From: 1, To: 2, Ref: fixture.Ref(3, 4), Length: 1 << 40},
 		{Kind: SnapshotStream, Group: 7, From: 1, To: 2, Term: 9, Mark: wal.Mark{Term: 8, Index: 100}, Length: 0},
+		{Kind: KeptStream, Group: 7, From: 1, To: 2, Ref: fixture.Ref(3, 4), Copy: 5, Length: 1 << 20},
 	}
 	for _, h := range heads {
 		b := h.Encode()
@@ -37,7 +38,7 @@ func TestStreamHead(t *testing.T) {
 		func(h *StreamHead) { h.To = h.From },
 		func(h *StreamHead) { h.Length = segment.InlineMax },
 		func(h *StreamHead) { h.Ref.Seq = 0 },
-		func(h *StreamHead) { h.Kind = 3 },
+		func(h *StreamHead) { h.Kind = KeptStream + 1 },
 	} {
 		h := heads[0]
 		change(&h)

@@ -39,7 +39,7 @@ type Push struct {
 // target is the stream to one member.
 type target struct {
 	to     base.NodeID
-	head   []byte
+	head   codec.StreamHead
 	stream base.Stream // written by the worker; Cancel from any goroutine
 
 	// guarded by Push.mu
@@ -107,7 +107,7 @@ func (ps *pusher) begin(g segment.GroupID, ref segment.BodyRef, n int64, to *Tar
 			continue
 		}
 		h := codec.StreamHead{Kind: codec.BodyStream, Group: g, From: to.Self, To: m.Replica, Ref: ref, Length: n}
-		p.targets = append(p.targets, &target{to: m.Node, head: h.Encode()})
+		p.targets = append(p.targets, &target{to: m.Node, head: h})
 	}
 	if len(p.targets) == 0 {
 		p.stopAll()
@@ -208,6 +208,21 @@ func (ps *pusher) forget(p *Push) {
 	ps.list = slices.DeleteFunc(ps.list, func(o *Push) bool { return o == p })
 }
 
+// KeptBy says, before the first Write, that a node has a numbered copy of the body. That node gets only the digest.
+func (p *Push) KeptBy(node base.NodeID, number uint64) {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, t := range p.targets {
+		if t.to == node {
+			t.head.Kind, t.head.Copy = codec.KeptStream, number
+			p.runLocked(t) // a member does not request a body whose stream is open
+		}
+	}
+}
+
 // Write queues bytes that have been written to the local file. It blocks while members lag too far.
 func (p *Push) Write(b []byte) {
 	if p == nil || len(b) == 0 {
@@ -217,7 +232,7 @@ func (p *Push) Write(b []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, t := range p.targets {
-		if !t.ended {
+		if !t.ended && t.head.Kind != codec.KeptStream {
 			t.chunks = append(t.chunks, chunk)
 			t.bytes += int64(len(chunk))
 			p.runLocked(t)
@@ -378,7 +393,7 @@ func (p *Push) open(t *target) error {
 	if t.stream != nil {
 		return nil
 	}
-	s, err := p.pusher.transport.Stream(p.ctx, t.to, t.head)
+	s, err := p.pusher.transport.Stream(p.ctx, t.to, t.head.Encode())
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,7 @@ type Receiver struct {
 	log     *wal.Log
 	self    base.ReplicaID
 	limit   *receiveLimit
+	kept    *Kept
 	spend   func(n int64)
 	deliver func(Event) bool
 
@@ -84,7 +85,7 @@ type Receiver struct {
 
 // NewReceiver returns the receiver of a replica. deliver hands an event to the shard, and returns false if it cannot.
 func (s *Service) NewReceiver(log *wal.Log, self base.ReplicaID, deliver func(Event) bool) *Receiver {
-	return &Receiver{log: log, self: self, limit: &s.limit, spend: s.spend, deliver: deliver}
+	return &Receiver{log: log, self: self, limit: &s.limit, kept: &s.Kept, spend: s.spend, deliver: deliver}
 }
 
 // Snapshot is a received snapshot. Its content is written, but neither flushed nor committed.
@@ -103,6 +104,11 @@ type Snapshot struct {
 func (r *Receiver) Receive(from base.NodeID, h *codec.StreamHead, stream io.Reader) error {
 	if h.To != r.self {
 		return ErrNoReplica
+	}
+	if h.Kind == codec.KeptStream {
+		kept := &keptStream{kept: r.kept, head: h, in: stream}
+		defer kept.close()
+		stream = kept
 	}
 	in := codec.NewStreamReader(stream, h.Length)
 	if h.Kind == codec.SnapshotStream {
@@ -131,7 +137,9 @@ func (r *Receiver) receiveBody(from base.NodeID, h *codec.StreamHead, in *codec.
 	}
 	f.Account(r.spend)
 	fill := func() error {
-		_, err := io.CopyBuffer(s, in, make([]byte, chunkBytes))
+		buf := base.NewBuffer(chunkBytes)
+		defer base.FreeBuffer(buf)
+		_, err := io.CopyBuffer(s, in, buf)
 		return err
 	}
 	if err := s.run(f, fill, func() error { return f.Finish(in.Digest()) }); err != nil {

@@ -40,6 +40,7 @@ type Service struct {
 	// Pool runs the jobs that may block on a peer. It is separate from the pool for disk work, so that a stalled peer
 	// cannot keep a log from getting its next segment.
 	Pool base.Pool
+	Kept Kept
 
 	sender *sender
 	pusher pusher
@@ -124,6 +125,7 @@ func (s *Service) Pushes() int { return len(s.pusher.all()) }
 func (s *Service) Tick() {
 	s.sender.tick()
 	s.pusher.tick()
+	s.Kept.tick()
 }
 
 // CancelNode cancels all transfers to a node.
