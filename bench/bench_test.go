@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/bench/internal/load"
+	"weida/bench/internal/traffic"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )
@@ -244,5 +245,24 @@ func TestTraffic(t *testing.T) {
 	stalled := func(row trafficRow) bool { return row.Weida.Median <= 0 }
 	if len(r.Traffic) < len(workloadNames()) || slices.ContainsFunc(r.Traffic, stalled) || len(r.Gates) != 1 {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestTrafficComparesEachRival(t *testing.T) {
+	var r report
+	rate := func(v float64) [][]traffic.Figure { return [][]traffic.Figure{{{Name: "bodies-8MB", Value: v}}} }
+	r.addTraffic([]trafficBroker{{name: weidaName}, {name: rabbitName}, {name: rabbitTLS}},
+		[][][]traffic.Figure{rate(10), rate(20), rate(5)})
+	if g := r.Gates; len(g) != 2 || g[0].Got != 0.5 || g[0].OK || g[1].Got != 2 || !g[1].OK {
+		t.Errorf("%+v", g)
+	}
+}
+
+func TestColdStartBesideStatusWait(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	r := measured(t, newCommand(new(coldStartBench)), "--queues 3 --status-wait")
+	if m := r.ColdStarts[0]; m.Start.Healthy <= 0 || m.Rejoins.Healthy <= 0 {
+		t.Errorf("%+v, %+v", m.Start, m.Rejoins)
 	}
 }

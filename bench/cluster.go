@@ -111,7 +111,12 @@ func (n *cluster) await(ctx context.Context, timeout time.Duration, check func()
 		if len(n.Running()) < len(n.Nodes) {
 			cancel()
 		}
-		return check()
+		began := time.Now()
+		err := check()
+		if err != nil { // with many queues, a check takes much CPU time from the nodes
+			_ = load.Pause(ctx, time.Since(began)) // Await notices the end of ctx
+		}
+		return err
 	})
 }
 

@@ -19,8 +19,11 @@ import (
 
 // coldStartBench is `bench coldstart`.
 type coldStartBench struct {
-	queues []int
-	outage bool
+	queues     []int
+	outage     bool
+	statusWait bool
+	bin        string
+	cli        string // the program that runs `status --wait`
 }
 
 // coldStart is what one cluster needed to create its queues, and to serve them again.
@@ -34,12 +37,13 @@ type coldStart struct {
 
 // recovery has the seconds from an event until each stage.
 type recovery struct {
-	Open     float64 `json:"open_seconds"`   // the started nodes have opened all their logs
-	Served   float64 `json:"served_seconds"` // a message for the newest queue is confirmed
-	Done     float64 `json:"done_seconds"`   // see coldStartLines
-	Work     float64 `json:"cpu_seconds"`    // of all nodes, until Done
-	TermRise uint64  `json:"term_rise"`      // the largest of any queue
-	PeakRSS  int64   `json:"peak_rss"`       // of the largest node since its start, in bytes
+	Open     float64 `json:"open_seconds"`    // the started nodes have opened all their logs
+	Served   float64 `json:"served_seconds"`  // a message for the newest queue is confirmed
+	Healthy  float64 `json:"healthy_seconds"` // 0 after a death
+	Done     float64 `json:"done_seconds"`    // see coldStartLines
+	Work     float64 `json:"cpu_seconds"`     // of all nodes, until Done
+	TermRise uint64  `json:"term_rise"`       // the largest of any queue
+	PeakRSS  int64   `json:"peak_rss"`        // of the largest node since its start, in bytes
 }
 
 // recoveryTimeout ends a run whose cluster does not recover.
@@ -53,24 +57,31 @@ func (o *coldStartBench) command(r *run) *cobra.Command {
 	f := c.Flags()
 	f.IntSliceVar(&o.queues, "queues", []int{1000, 10_000}, "numbers of queues; each gets a cluster of its own")
 	f.BoolVar(&o.outage, "outage", true, "after the cold start, also kill one node and start it again")
+	f.BoolVar(&o.statusWait, "status-wait", false, "let weida status --wait run from each start, and end the wait")
+	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes and for --status-wait, in place of this build")
+	f.IntVar(&r.Samples, "runs", 1, "how often each cluster goes through the events")
 	f.BoolVar(&r.gate, "gate", false, gateUsage)
 	return c
 }
 
-func (o *coldStartBench) prepare(*run) error {
-	if len(o.queues) == 0 || slices.Min(o.queues) < 1 {
-		return errors.New("--queues must be positive")
+func (o *coldStartBench) prepare(r *run) error {
+	if len(o.queues) == 0 || slices.Min(o.queues) < 1 || r.Samples < 1 {
+		return errors.New("--queues and --runs must be positive")
 	}
 	return nil
 }
 
-func (o *coldStartBench) measure(ctx context.Context, r *run) error {
+func (o *coldStartBench) measure(ctx context.Context, r *run) (err error) {
+	if o.cli = o.bin; o.statusWait && o.cli == "" {
+		if o.cli, err = testbed.Build(r.dir); err != nil {
+			return err
+		}
+	}
 	for _, queues := range o.queues {
 		r.announce(plural(queues, "queue"))
-		err := r.withCluster(ctx, clusterSpec{queues: 1, replicas: 3}, func(ctx context.Context, r *run, n *cluster) error {
-			result, err := o.measureCluster(ctx, r, n, queues)
-			r.ColdStarts = append(r.ColdStarts, result)
-			return err
+		spec := clusterSpec{queues: 1, replicas: 3, bin: o.bin}
+		err := r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) error {
+			return o.measureCluster(ctx, r, n, queues)
 		})
 		if err != nil {
 			return err
@@ -80,46 +91,71 @@ func (o *coldStartBench) measure(ctx context.Context, r *run) error {
 	return nil
 }
 
-func (o *coldStartBench) measureCluster(ctx context.Context, r *run, n *cluster, queues int) (
-	m coldStart, err error,
-) {
-	m.Queues = queues
-	if m.Create, _, err = n.timed(func() error { return n.createQueues(ctx, queues) }); err != nil {
-		return m, err
+func (o *coldStartBench) measureCluster(ctx context.Context, r *run, n *cluster, queues int) error {
+	created, _, err := n.timed(func() error { return n.createQueues(ctx, queues) })
+	if err != nil {
+		return err
 	}
-	r.announce(fmt.Sprintf("created in %.2f s", m.Create))
+	r.announce(fmt.Sprintf("created in %.2f s", created))
+	for range r.Samples {
+		m := coldStart{Queues: queues, Create: created}
+		if err := o.measureEvents(ctx, r, n, &m); err != nil {
+			return err
+		}
+		r.ColdStarts = append(r.ColdStarts, m)
+	}
+	return nil
+}
+
+func (o *coldStartBench) measureEvents(ctx context.Context, r *run, n *cluster, m *coldStart) (err error) {
 	if err := errors.Join(n.awaitLeaders(ctx), n.awaitHealthy(ctx)); err != nil {
-		return m, err
+		return err
 	}
 	r.announce("cold start")
-	all, newest := n.Nodes, queueName(queues-1)
-	if m.Start, err = n.recover(ctx, all, all, newest, n.awaitHealthy); err != nil || !o.outage {
-		return m, err
+	newest := queueName(m.Queues - 1)
+	if m.Start, err = o.recover(ctx, n, n.Nodes, n.Nodes, newest); err != nil || !o.outage {
+		return err
 	}
 	r.announce(fmt.Sprintf("logs open after %.2f s, healthy after %.2f s", m.Start.Open, m.Start.Done))
 	if err := n.awaitLeaders(ctx); err != nil {
-		return m, err
+		return err
 	}
 	leader, err := n.leader(ctx, newest)
 	if err != nil {
-		return m, err
+		return err
 	}
 	victim := []*testbed.Node{n.Nodes[leader.node]}
 	m.Death, m.Rejoins = new(recovery), new(recovery)
-	if *m.Death, err = n.recover(ctx, victim, nil, newest, n.awaitLed); err != nil {
-		return m, err
+	if *m.Death, err = o.recover(ctx, n, victim, nil, newest); err != nil {
+		return err
 	}
 	r.announce(fmt.Sprintf("after the death of a node, all have leaders after %.2f s", m.Death.Done))
-	*m.Rejoins, err = n.recover(ctx, nil, victim, newest, func(ctx context.Context) error {
-		return errors.Join(n.awaitHealthy(ctx), n.awaitLeaders(ctx))
-	})
-	return m, err
+	*m.Rejoins, err = o.recover(ctx, n, nil, victim, newest)
+	return err
 }
 
-// recover kills some nodes and starts some, publishes to one queue, and waits for done.
-func (n *cluster) recover(ctx context.Context, kill, start []*testbed.Node, queue string,
-	done func(context.Context) error,
-) (m recovery, err error) {
+// watchHealth is called before nodes start. It returns the function that waits until the cluster is healthy.
+func (o *coldStartBench) watchHealth(ctx context.Context, n *cluster) (await func() error) {
+	if !o.statusWait {
+		return func() error { return n.awaitHealthy(ctx) }
+	}
+	cmd := n.Command(ctx, "status", "--wait", "healthy", "--timeout", recoveryTimeout.String())
+	cmd.Path = o.cli
+	ended := make(chan error, 1)
+	go func() {
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			err = fmt.Errorf("weida status --wait: %w: %.1000s", err, out)
+		}
+		ended <- err
+	}()
+	return func() error { return <-ended }
+}
+
+// recover kills some nodes and starts some, publishes to one queue, and waits for the end of the event.
+func (o *coldStartBench) recover(ctx context.Context, n *cluster, kill, start []*testbed.Node, queue string) (
+	m recovery, err error,
+) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	before, err := n.terms(ctx)
@@ -145,12 +181,24 @@ func (n *cluster) recover(ctx context.Context, kill, start []*testbed.Node, queu
 		servedAfter = time.Since(began)
 		served <- err
 	}()
+	await := func() error { return n.awaitLed(ctx) }
+	if len(start) > 0 {
+		await = o.watchHealth(ctx, n)
+	}
 	if err := n.Start(start...); err != nil {
 		return m, err
 	}
 	m.Open = time.Since(began).Seconds()
-	if err := errors.Join(<-served, done(ctx)); err != nil {
+	if err := errors.Join(<-served, await()); err != nil {
 		return m, err
+	}
+	if len(start) > 0 {
+		m.Healthy = time.Since(began).Seconds()
+	}
+	if len(kill) == 0 {
+		if err := n.awaitLeaders(ctx); err != nil {
+			return m, err
+		}
 	}
 	m.Served, m.Done = servedAfter.Seconds(), time.Since(began).Seconds()
 	cpu, peak, err := n.runningUsage()
@@ -245,7 +293,7 @@ func (r *report) coldStartLines(w io.Writer) {
 		m.Start.write(w, "cold start", "healthy")
 		if m.Death != nil {
 			m.Death.write(w, "kill -9 of a node", "all have leaders")
-			m.Rejoins.write(w, "its return", "healthy on the planned leaders")
+			m.Rejoins.write(w, "its return", fmt.Sprintf("healthy after %.2f s, on the planned leaders", m.Rejoins.Healthy))
 		}
 	}
 }
@@ -266,12 +314,25 @@ func (r *report) checkColdStarts() {
 		r.atMost(of+"largest rise of a term", float64(m.Start.TermRise), 3)
 		r.atMost(of+"seconds until a requested queue serves", m.Start.Served, 5)
 		r.below(of+"peak RSS of a node, in MiB", float64(m.Start.PeakRSS)/(1<<20), 400)
-		if m.Queues != 10*scaleQueues {
-			continue
+		if m.Queues == 10*scaleQueues {
+			r.atMost(of+"cold start against creation", m.Start.Done/m.Create, 1)
 		}
-		r.atMost(of+"cold start against creation", m.Start.Done/m.Create, 1)
-		if i := slices.IndexFunc(r.ColdStarts, func(o coldStart) bool { return o.Queues == scaleQueues }); i >= 0 {
-			r.atMost(of+"cold start against that of a tenth", m.Start.Done/r.ColdStarts[i].Start.Done, 15)
+	}
+	r.checkGrowth("cold start", func(m coldStart) *recovery { return &m.Start })
+	r.checkGrowth("return of a node", func(m coldStart) *recovery { return m.Rejoins })
+}
+
+// checkGrowth compares the median times until 10,000 and 1,000 queues are healthy after an event.
+func (r *report) checkGrowth(name string, event func(coldStart) *recovery) {
+	runs := make(map[int][]*recovery)
+	for _, m := range r.ColdStarts {
+		if e := event(m); e != nil {
+			runs[m.Queues] = append(runs[m.Queues], e)
 		}
+	}
+	healthy := func(e *recovery) float64 { return e.Healthy }
+	if few, many := runs[scaleQueues], runs[10*scaleQueues]; few != nil && many != nil {
+		r.atMost(plural(10*scaleQueues, "queue")+": "+name+" against that of a tenth",
+			summarizeBy(many, healthy).Median/summarizeBy(few, healthy).Median, 12)
 	}
 }

@@ -13,8 +13,11 @@ import (
 	"weida/internal/testbed/rabbitmq"
 )
 
-// rabbitName is the name of RabbitMQ with quorum queues, and of its driver.
-const rabbitName = "rabbitmq"
+// The names of RabbitMQ with quorum queues, and of its drivers.
+const (
+	rabbitName = "rabbitmq"
+	rabbitTLS  = rabbitName + tlsSuffix
+)
 
 // rabbitConfig allows a channel for each queue. It also raises the unconfirmed messages from which a channel is
 // throttled, as RabbitMQ's manual advises for queues with one publisher.
@@ -40,13 +43,14 @@ type rabbitNodes struct {
 	urls  []string
 }
 
-// withRabbitMQ calls f while a cluster runs in dir. config has further lines for each rabbitmq.conf.
-func withRabbitMQ(ctx context.Context, dir, config string, f func(rabbitNodes) error) (err error) {
+// withRabbitMQ calls f while the named broker runs in dir. config has further lines for each rabbitmq.conf.
+func withRabbitMQ(ctx context.Context, name, dir, config string, f func(rabbitNodes) error) (err error) {
 	installation, err := rabbitmq.Find()
 	if err != nil {
 		return err
 	}
 	o := rabbitmq.Options{Dir: dir, Nodes: load.Nodes, User: "bench", Password: rand.Text(), Config: config}
+	o.PeerTLS = name == rabbitTLS
 	c, err := installation.New(o)
 	if err != nil {
 		return err
@@ -56,6 +60,11 @@ func withRabbitMQ(ctx context.Context, dir, config string, f func(rabbitNodes) e
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
+	if o.PeerTLS {
+		if err := c.CheckPeerTLS(); err != nil {
+			return err
+		}
+	}
 	running := rabbitNodes{nodes: c.Nodes}
 	for _, x := range c.Nodes {
 		running.urls = append(running.urls, fmt.Sprintf("amqp://%s:%s@%s", o.User, o.Password, x.Addr))
@@ -64,9 +73,9 @@ func withRabbitMQ(ctx context.Context, dir, config string, f func(rabbitNodes) e
 }
 
 // serveRabbitMQ is the child that runs RabbitMQ for a sweep.
-func serveRabbitMQ(dir string, count int) error {
+func serveRabbitMQ(name, dir string, count int) error {
 	defer removeOnSignal(dir)()
-	return withRabbitMQ(context.Background(), dir, rabbitConfig, func(c rabbitNodes) error { return c.serve(count) })
+	return withRabbitMQ(context.Background(), name, dir, rabbitConfig, func(c rabbitNodes) error { return c.serve(count) })
 }
 
 // serve declares the queues of a sweep, and runs its passes. The nodes lead the queues in turn.

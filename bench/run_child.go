@@ -51,7 +51,9 @@ func childCommand() *cobra.Command {
 			return serveWeida(name, dir, spec, *batch)
 		})
 	}
-	add(rabbitName, cobra.ExactArgs(1), func(dir string, args []int) error { return serveRabbitMQ(dir, args[0]) })
+	for _, name := range []string{rabbitName, rabbitTLS} {
+		add(name, cobra.ExactArgs(1), func(dir string, args []int) error { return serveRabbitMQ(name, dir, args[0]) })
+	}
 	return child
 }
 

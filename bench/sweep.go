@@ -63,7 +63,7 @@ The brokers take turns, and only one runs at a time.
 
 The default plan has four parts, with incompressible bodies:
 
-  queues    1, 16, 128 and 1000 queues; 256 B; 256 messages in flight over all queues
+  queues    1, 16, 128, 1000 and (weida alone) 10000 queues; 256 B; 256 messages in flight over all queues
   consume   the same, and each queue has a consumer that settles
   sizes     one queue; 16 KiB, 70 KB and 1 MiB; 32 in flight
   window    one queue; 1 KB to 1 MiB; the producer's default window (other brokers skip such points)
@@ -76,6 +76,7 @@ describe other points instead.`,
   bench sweep --queues 1000 --consume=both
   bench sweep --http --plan queues,sizes --rival ./older-weida
   bench sweep --amqp --plan queues,consume --rival rabbitmq
+  bench sweep --plan sizes --rival nats-always,nats-always-tls,rabbitmq,rabbitmq-tls
   bench sweep --plan sizes,window --runs 1
   bench sweep --queues 16,1000 --sizes 256,4KB --rival ./older-bench --profile profiles`,
 	}

@@ -36,20 +36,31 @@ const (
 	natsDefault = "nats-default"   // JetStream with its default, which acknowledges before it flushes
 )
 
+// tlsSuffix ends the name of a rival that has TLS between its nodes, as weida always has. Its clients use none.
+const tlsSuffix = "-tls"
+
 // flushedDriver is the name of the driver of weida with flushed queues.
 const flushedDriver = "sweep"
 
 var (
 	natsRivals    = []string{natsAlways, natsDefault} // what the rival nats stands for
-	foreignRivals = []string{natsAlways, natsDefault, natsS2, rabbitName}
+	foreignRivals = []string{
+		natsAlways, natsDefault, natsS2, rabbitName, natsAlways + tlsSuffix, natsDefault + tlsSuffix, rabbitTLS,
+	}
 )
 
 func (b *sweepBroker) isForeign() bool { return slices.Contains(foreignRivals, b.kind) }
 
-func (b *sweepBroker) isNATS() bool { return b.isForeign() && b.kind != rabbitName }
+func (b *sweepBroker) isNATS() bool { return b.isForeign() && !b.isRabbitMQ() }
 
-// runs reports whether the broker runs a workload. The default window is a property of weida's Go client.
+func (b *sweepBroker) isRabbitMQ() bool { return b.kind == rabbitName || b.kind == rabbitTLS }
+
+// runs reports whether the broker runs a workload. The default window is a property of weida's Go client. Only
+// that client runs the largest point of a named part, for which the other brokers would take too long.
 func (b *sweepBroker) runs(w workload) bool {
+	if w.Queues == sweepQueuesMax && w.Part != partCustom {
+		return b.kind == flushedDriver || b.kind == writtenName
+	}
 	if b.kind == httpName {
 		return w.InFlight > 0 && !w.Consume
 	}
@@ -148,7 +159,7 @@ func choose[T ~string](flag string, values []string, known ...T) (chosen []T, er
 // newRival returns the broker for a value of --rival. Another build of weida or of bench runs the given driver.
 func newRival(rival, driver string) (*sweepBroker, error) {
 	switch {
-	case rival == rabbitName:
+	case rival == rabbitName, rival == rabbitTLS:
 		_, err := rabbitmq.Find()
 		return &sweepBroker{name: rival, program: self, kind: rival}, err
 	case slices.Contains(foreignRivals, rival):

@@ -54,7 +54,7 @@ const (
 // namedPoints returns the points of all named parts.
 func namedPoints() (plan []workload) {
 	for _, part := range []string{partQueues, partConsume} {
-		for _, queues := range []int{1, 16, 128, 1000} {
+		for _, queues := range []int{1, 16, 128, 1000, sweepQueuesMax} {
 			plan = append(plan, workload{part, queues, smallBody, inFlight, part == partConsume, false})
 		}
 	}

@@ -34,13 +34,14 @@ g{stroke:currentColor;fill:currentColor}
 .b0{color:#0969da}.b1{color:#bc4c00}.b2{color:#818b98}.b3{color:#8250df}.b4{color:#1a7f37}.value.written{fill:#1a7f37}
 .value.s2{fill:#1b7c83}.b5{color:#bf3989}.b6{color:#1b7c83}.b7{color:#9a6700}.b8{color:#bc4c00}.b9{color:#8250df}
 .b2 polyline,.b2 .key,.b8 polyline,.b8 .key,.b9 polyline,.b9 .key{stroke-dasharray:5 4}
-.b10{color:#cf222e}
+.b10{color:#cf222e}.b11{color:#bc4c00}.b12{color:#818b98}.b13{color:#bf3989}
+.b11 polyline,.b11 .key,.b12 polyline,.b12 .key,.b13 polyline,.b13 .key{stroke-dasharray:2 3}
 @media (prefers-color-scheme:dark){
 text{fill:#9198a1}.title{fill:#f0f6fc}.value{fill:#4493f8;stroke:#0d1117}
 .page{fill:#0d1117;stroke:#3d444d}.grid{stroke:#262c36}
 .b0{color:#4493f8}.b1{color:#f0883e}.b2{color:#9198a1}.b3{color:#ab7df8}.b4{color:#3fb950}.value.written{fill:#3fb950}
 .value.s2{fill:#39c5cf}.b5{color:#db61a2}.b6{color:#39c5cf}.b7{color:#d29922}.b8{color:#f0883e}.b9{color:#ab7df8}
-.b10{color:#f85149}
+.b10{color:#f85149}.b11{color:#f0883e}.b12{color:#9198a1}.b13{color:#db61a2}
 }
 </style>
 `
@@ -49,6 +50,7 @@ text{fill:#9198a1}.title{fill:#f0f6fc}.value{fill:#4493f8;stroke:#0d1117}
 func colourOf(broker string) int {
 	named := []string{
 		weidaName, natsAlways, natsDefault, "", writtenName, rabbitName, s2Name, zstdName, natsS2, httpName, amqpName,
+		natsAlways + tlsSuffix, natsDefault + tlsSuffix, rabbitTLS,
 	}
 	if i := slices.Index(named, broker); i >= 0 {
 		return i
@@ -67,6 +69,10 @@ var legendNames = map[string]string{
 	rabbitName:  "RabbitMQ, quorum queues",
 	natsS2:      "JetStream, flushed, S2",
 	natsDefault: "JetStream, not flushed (default)",
+
+	natsAlways + tlsSuffix:  "JetStream, flushed, TLS between nodes",
+	natsDefault + tlsSuffix: "JetStream, not flushed, TLS between nodes",
+	rabbitTLS:               "RabbitMQ, TLS between nodes",
 }
 
 // panel is one chart: the rate against the number of queues, or MB/s against the body size.

@@ -34,7 +34,7 @@ func (s sweepStep) guessOverhead() time.Duration {
 	if s.broker.isForeign() {
 		perQueue = 80 * time.Millisecond
 	}
-	if s.broker.kind == rabbitName {
+	if s.broker.isRabbitMQ() {
 		start = 20 * time.Second
 	}
 	return start + time.Duration(s.points[0].Queues)*perQueue

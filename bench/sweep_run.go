@@ -44,7 +44,7 @@ func schedule(plan []workload, brokers []*sweepBroker, runs int) (steps []sweepS
 	for run := range runs {
 		for _, group := range groups {
 			for i := range brokers {
-				if b := brokers[(run+i)%len(brokers)]; b.kind != rabbitName {
+				if b := brokers[(run+i)%len(brokers)]; !b.isRabbitMQ() {
 					steps = appendStep(steps, b, run+1, group, 1)
 				} else if run == runs/2 {
 					steps = appendStep(steps, b, run+1, group, runs)

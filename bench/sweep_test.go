@@ -151,6 +151,7 @@ func TestSweepRefusesBadFlags(t *testing.T) {
 		"--consume=some":             "want true, false or both",
 		"--rival /bin/sh":            "not a build of weida or bench",
 		"--rival rabbitmq":           "micromamba create",
+		"--rival rabbitmq-tls":       "micromamba create",
 		"--runs 0":                   "want at least 1",
 		"--duration 0s":              "want a positive time",
 		"--rival other":              "want nats",
@@ -202,6 +203,15 @@ func TestScheduleStartsRabbitMQOnce(t *testing.T) {
 	}
 	if want := "w1 r3 w1 w1"; strings.Join(got, " ") != want {
 		t.Errorf("%v, want %s", got, want)
+	}
+}
+
+func TestOnlyWeidaRunsTheLargestNamedPoint(t *testing.T) {
+	brokers := []*sweepBroker{{kind: flushedDriver}, {kind: amqpName}, {kind: natsAlways + tlsSuffix}, {kind: rabbitTLS}}
+	for part, want := range map[string]int{partQueues: 1, partCustom: len(brokers)} {
+		if steps := schedule([]workload{{part, sweepQueuesMax, 256, 8, false, false}}, brokers, 1); len(steps) != want {
+			t.Errorf("%s: %d brokers run, want %d", part, len(steps), want)
+		}
 	}
 }
 
@@ -264,7 +274,7 @@ func TestPlot(t *testing.T) {
 	if err := xml.Unmarshal(r.plot(), &image); err != nil {
 		t.Fatal(err)
 	}
-	if want := 3*(4+4+3) + 8; len(image.Marks) != want {
+	if want := 3*(4+4+3) + 2 + 8; len(image.Marks) != want {
 		t.Errorf("%d marks, want %d", len(image.Marks), want)
 	}
 }

@@ -18,10 +18,10 @@ import (
 
 // trafficBench is `bench traffic`.
 type trafficBench struct {
-	workloads []string
-	rival     bool
-	scale     float64
-	bin       string
+	workloads       []string
+	rival, rivalTLS bool
+	scale           float64
+	bin             string
 }
 
 // trafficRow is one figure of a workload.
@@ -30,20 +30,22 @@ type trafficRow struct {
 	Latency  bool    `json:"latency"` // the figures are milliseconds, and otherwise rates per second
 	Weida    sample  `json:"weida"`
 	RabbitMQ *sample `json:"rabbitmq,omitempty"`
+	// RabbitMQTLS has TLS between its nodes.
+	RabbitMQTLS *sample `json:"rabbitmq_tls,omitempty"`
 }
 
 // ratio is above 1 if weida is better.
-func (row trafficRow) ratio() float64 {
+func (row trafficRow) ratio(rival *sample) float64 {
 	if row.Latency {
-		return row.RabbitMQ.Median / row.Weida.Median
+		return rival.Median / row.Weida.Median
 	}
-	return row.Weida.Median / row.RabbitMQ.Median
+	return row.Weida.Median / rival.Median
 }
 
-// trafficTargets are the least ratios to RabbitMQ.
+// trafficTargets are the least ratios to RabbitMQ without TLS. With TLS, the target of every row is 1.
 var trafficTargets = map[string]float64{
 	"confirm-each": 1.2, "prefetch-1": 1.2, "workers-50": 1.2, "get": 1.2, "rpc": 1.2, "backlog": 2,
-	"bodies-100KB": 0.8, "bodies-8MB": 0.8,
+	"bodies-100KB": 0.9, "bodies-8MB": 0.9,
 	"workers-2000": 1, "rpc-new-queue": 1, "fanout-50-subscribe": 1, "broadcast-200-subscribe": 1,
 }
 
@@ -55,6 +57,7 @@ func (o *trafficBench) command(r *run) *cobra.Command {
 	f := c.Flags()
 	f.StringSliceVar(&o.workloads, "workloads", workloadNames(), "the workloads to run")
 	f.BoolVar(&o.rival, "rabbitmq", true, "also run each workload on RabbitMQ")
+	f.BoolVar(&o.rivalTLS, rabbitTLS, true, "and on RabbitMQ with TLS between its nodes; follows --rabbitmq unless set")
 	f.Float64Var(&o.scale, "scale", 1, "multiplies the duration, the messages and the clients of each workload")
 	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes, in place of this program")
 	f.IntVar(&r.Samples, "runs", 3, "runs of each workload, in which the brokers alternate")
@@ -75,6 +78,9 @@ func (o *trafficBench) prepare(r *run) error {
 			return fmt.Errorf("--workloads %s: want some of %v", name, workloadNames())
 		}
 	}
+	if !r.changed(rabbitTLS) {
+		o.rivalTLS = o.rival
+	}
 	if r.Samples < 1 || o.scale <= 0 {
 		return errors.New("--runs and --scale must be positive")
 	}
@@ -93,19 +99,38 @@ func (o *trafficBench) measure(ctx context.Context, r *run) error {
 				r.below("peak RSS of a node, in MiB", float64(peak)/(1<<20), trafficMemoryMax)
 			}
 		}()
-		if !o.rival {
-			return o.measureBrokers(ctx, r, urls)
+		var rivals []string
+		if o.rival {
+			rivals = append(rivals, rabbitName)
 		}
-		dir, err := os.MkdirTemp(r.dir, "rabbitmq-")
-		if err != nil {
-			return err
+		if o.rivalTLS {
+			rivals = append(rivals, rabbitTLS)
 		}
-		return withRabbitMQ(ctx, dir, "", func(rival rabbitNodes) error { return o.measureBrokers(ctx, r, urls, rival.urls) })
+		return o.measureBeside(ctx, r, []trafficBroker{{weidaName, urls}}, rivals)
 	})
 }
 
-// measureBrokers takes the URLs of weida's nodes, and then perhaps those of RabbitMQ's.
-func (o *trafficBench) measureBrokers(ctx context.Context, r *run, brokers ...[]string) error {
+// trafficBroker is a running cluster.
+type trafficBroker struct {
+	name string
+	urls []string
+}
+
+// measureBeside starts the rivals, and measures them in turns with the running brokers.
+func (o *trafficBench) measureBeside(ctx context.Context, r *run, running []trafficBroker, rivals []string) error {
+	if len(rivals) == 0 {
+		return o.measureBrokers(ctx, r, running)
+	}
+	dir, err := os.MkdirTemp(r.dir, "rabbitmq-")
+	if err != nil {
+		return err
+	}
+	return withRabbitMQ(ctx, rivals[0], dir, "", func(c rabbitNodes) error {
+		return o.measureBeside(ctx, r, append(running, trafficBroker{rivals[0], c.urls}), rivals[1:])
+	})
+}
+
+func (o *trafficBench) measureBrokers(ctx context.Context, r *run, brokers []trafficBroker) error {
 	for _, w := range traffic.Workloads {
 		if !slices.Contains(o.workloads, w.Name) {
 			continue
@@ -113,28 +138,34 @@ func (o *trafficBench) measureBrokers(ctx context.Context, r *run, brokers ...[]
 		runs := make([][][]traffic.Figure, len(brokers))
 		for i := range r.Samples * len(brokers) {
 			b := i % len(brokers)
-			figures, err := w.Run(ctx, brokers[b], o.scale)
+			figures, err := w.Run(ctx, brokers[b].urls, o.scale)
 			if err != nil {
-				return fmt.Errorf("%s: %w", []string{"weida", rabbitName}[b], err)
+				return fmt.Errorf("%s: %w", brokers[b].name, err)
 			}
-			r.announce(fmt.Sprintf("%s: %s %.1f", []string{"weida", rabbitName}[b], figures[0].Name, figures[0].Value))
+			r.announce(fmt.Sprintf("%s: %s %.1f", brokers[b].name, figures[0].Name, figures[0].Value))
 			runs[b] = append(runs[b], figures)
 			time.Sleep(time.Duration(min(o.scale, 1) * float64(time.Second))) // the broker removes the queues' files
 		}
-		r.addTraffic(runs)
+		r.addTraffic(brokers, runs)
 	}
 	return nil
 }
 
 // addTraffic adds the rows of one workload. Its figures are listed by broker and by run.
-func (r *report) addTraffic(runs [][][]traffic.Figure) {
+func (r *report) addTraffic(brokers []trafficBroker, runs [][][]traffic.Figure) {
 	for i, first := range runs[0][0] {
 		value := func(figures []traffic.Figure) float64 { return figures[i].Value }
 		row := trafficRow{Name: first.Name, Latency: first.Latency, Weida: summarizeBy(runs[0], value)}
-		if len(runs) > 1 {
-			row.RabbitMQ = new(summarizeBy(runs[1], value))
-			if want, ok := trafficTargets[row.Name]; ok {
-				r.atLeast(row.Name+" against RabbitMQ", row.ratio(), want)
+		for b, broker := range brokers {
+			switch s := new(summarizeBy(runs[b], value)); broker.name {
+			case rabbitName:
+				row.RabbitMQ = s
+				if want, ok := trafficTargets[row.Name]; ok {
+					r.atLeast(row.Name+" against RabbitMQ", row.ratio(s), want)
+				}
+			case rabbitTLS:
+				row.RabbitMQTLS = s
+				r.atLeast(row.Name+" against RabbitMQ with TLS", row.ratio(s), 1)
 			}
 		}
 		r.Traffic = append(r.Traffic, row)
@@ -146,7 +177,7 @@ func (r *report) trafficTable(w io.Writer) error {
 		return nil
 	}
 	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "\nworkload\tweida\tRabbitMQ\tratio; above 1 weida is better")
+	fmt.Fprintln(tw, "\nworkload\tweida\tRabbitMQ\tratio\twith TLS between nodes\tratio; above 1 weida is better")
 	for _, row := range r.Traffic {
 		text := func(s *sample) string {
 			unit := "/s"
@@ -155,8 +186,13 @@ func (r *report) trafficTable(w io.Writer) error {
 			}
 			return fmt.Sprintf("%.1f%s (%.1f to %.1f)", s.Median, unit, s.Min, s.Max)
 		}
-		if fmt.Fprintf(tw, "%s\t%s", row.Name, text(&row.Weida)); row.RabbitMQ != nil {
-			fmt.Fprintf(tw, "\t%s\t%.2f", text(row.RabbitMQ), row.ratio())
+		fmt.Fprintf(tw, "%s\t%s", row.Name, text(&row.Weida))
+		for _, rival := range []*sample{row.RabbitMQ, row.RabbitMQTLS} {
+			if rival == nil {
+				fmt.Fprint(tw, "\t-\t-")
+			} else {
+				fmt.Fprintf(tw, "\t%s\t%.2f", text(rival), row.ratio(rival))
+			}
 		}
 		fmt.Fprintln(tw)
 	}

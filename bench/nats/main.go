@@ -1,7 +1,7 @@
 // Command nats is the driver of NATS JetStream for `bench sweep --rival nats`, which builds and starts it. It is a
 // module of its own, so that weida does not depend on NATS.
 //
-//	nats child nats-always|nats-always-s2|nats-default --dir DIR QUEUES
+//	nats child nats-always[-s2|-tls]|nats-default[-tls] --dir DIR QUEUES
 //	nats child nats-ordered --dir DIR MESSAGES
 //
 // It runs the nats-server binary in its own directory.
@@ -14,6 +14,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -24,7 +25,7 @@ import (
 // setupTimeout limits the start of the cluster with its streams, and the opening of a session.
 const setupTimeout = 5 * time.Minute
 
-var kinds = []string{"nats-always", "nats-always-s2", "nats-default", orderedKind}
+var kinds = []string{"nats-always", "nats-always-s2", "nats-always-tls", "nats-default", "nats-default-tls", orderedKind}
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -37,12 +38,13 @@ func run(args []string) (err error) {
 	if len(args) != 5 || args[0] != "child" || !slices.Contains(kinds, args[1]) {
 		return errors.New("this is a part of the benchmark; run `go run ./bench sweep --rival nats`")
 	}
-	flush, dir := args[1] != "nats-default", args[3]
+	kind, peerTLS := strings.CutSuffix(args[1], "-tls")
+	flush, dir := kind != "nats-default", args[3]
 	queues, err := strconv.Atoi(args[4])
 	if err != nil {
 		return err
 	}
-	nodes, err := startServers(dir, flush)
+	nodes, err := startServers(dir, flush, peerTLS)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"weida/bench/internal/load"
+	"weida/internal/testbed/testca"
 )
 
 // server is one nats-server process.
@@ -39,12 +40,13 @@ cluster {
   name: bench
   listen: %q
   routes: [%s]
+  %s
 }
 `
 
 // startServers starts a cluster on loopback, with its files in dir. If flush is set, the servers flush each write
-// before they acknowledge it.
-func startServers(dir string, flush bool) (list servers, err error) {
+// before they acknowledge it. With peerTLS, their routes use TLS, and both ends verify each other.
+func startServers(dir string, flush, peerTLS bool) (list servers, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -59,6 +61,14 @@ func startServers(dir string, flush bool) (list servers, err error) {
 	if flush {
 		syncInterval = "sync_interval: always"
 	}
+	tls := ""
+	if peerTLS {
+		f, err := testca.WritePeerFiles(dir)
+		if err != nil {
+			return nil, err
+		}
+		tls = fmt.Sprintf("tls {ca_file: %q, cert_file: %q, key_file: %q}", f.Root, f.Cert, f.Key)
+	}
 	for i := range load.Nodes {
 		s := server{name: fmt.Sprint("node", i+1), addr: clients[i]}
 		store := filepath.Join(dir, s.name)
@@ -66,7 +76,7 @@ func startServers(dir string, flush bool) (list servers, err error) {
 		s.cmd = exec.Command(filepath.Join(filepath.Dir(self), "nats-server"), "--config", store+".conf")
 		s.cmd.Stderr = os.Stderr
 		s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		text := fmt.Appendf(nil, config, s.name, s.addr, s.log, load.BodyMax, store, syncInterval, peers[i], routes)
+		text := fmt.Appendf(nil, config, s.name, s.addr, s.log, load.BodyMax, store, syncInterval, peers[i], routes, tls)
 		if err = os.WriteFile(store+".conf", text, 0o600); err == nil {
 			err = s.cmd.Start()
 		}

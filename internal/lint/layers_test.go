@@ -211,7 +211,10 @@ var layerTable = []layer{
 	{"bench/internal/amqp", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
 	{"bench/internal/bounds", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
 	{"bench/internal/traffic", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
-	{"bench/nats", "bench/internal/load", "github.com/nats-io/nats.go golang.org/x/sync/errgroup", ""},
+	{
+		"bench/nats", "bench/internal/load internal/testbed/testca",
+		"github.com/nats-io/nats.go golang.org/x/sync/errgroup", "",
+	},
 	{"examples", "broker/client", "", ""},
 	{"clients", "", "", ""},
 	{"internal/testbed/inprocess", "broker raftstore fsync internal", "", ""},

@@ -48,6 +48,7 @@ var Workloads = []Workload{
 	{"rpc-new-queue", func(s *session) error { return s.calls(true) }},
 	{"rpc-direct", (*session).directCalls},
 	{"connect-publish", (*session).connectAndPublish},
+	{"declare-100", (*session).declareAtOnce},
 	{"fanout-50", func(s *session) error { return s.fanOut(50, false) }},
 	{"broadcast-200", func(s *session) error { return s.fanOut(200, true) }},
 }

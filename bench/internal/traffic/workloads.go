@@ -163,6 +163,19 @@ func (s *session) connectAndPublish() error {
 	})
 }
 
+// declareAtOnce has 100 clients that each declare a new durable queue at the same time.
+func (s *session) declareAtOnce() error {
+	channels, err := s.channels(s.scaled(100), nil)
+	if err != nil {
+		return err
+	}
+	for range channels {
+		s.queues = append(s.queues, s.newName())
+	}
+	defer s.rate("", len(channels), time.Now())
+	return s.parallel(len(channels), func(i int) error { return declareQuorum(channels[i], s.queues[i]) })
+}
+
 // fanOut records the rate at which subscribers bind new queues, one after the other, and that of the delivered copies.
 func (s *session) fanOut(subscribers int, temporary bool) error {
 	const batch = 20

@@ -52,6 +52,7 @@ type Options struct {
 	Nodes          int
 	User, Password string // of the administrator
 	Management     bool   // the nodes serve the management API
+	PeerTLS        bool   // the nodes use TLS between them; clients do not
 	Config         string // further lines for each rabbitmq.conf
 }
 
@@ -85,13 +86,19 @@ func (in Installation) New(o Options) (*Cluster, error) {
 		Args: []string{filepath.Join(in.bin, "epmd"), "-address", "127.0.0.1", "-port", c.port},
 		Log:  filepath.Join(o.Dir, "epmd.out"),
 	}
+	var tlsArgs string
+	if o.PeerTLS {
+		if tlsArgs, err = writePeerTLS(o.Dir); err != nil {
+			return nil, err
+		}
+	}
 	cookie := rand.Text()
 	config := fmt.Sprintf("default_user = %s\ndefault_pass = %s\nlog.console = true\nlog.file = false\n"+
 		"cluster_formation.peer_discovery_backend = classic_config\n%s\n", o.User, o.Password, o.Config)
 	for i := range o.Nodes {
 		name, own := fmt.Sprint("rabbit", i+1), ports[1+portsPerNode*i:]
 		x := &Node{Name: name + "@localhost", Dir: filepath.Join(o.Dir, name), Addr: own[0].TCP}
-		env := in.environment(x, c.port, portOf(own[1]))
+		env := in.environment(x, c.port, portOf(own[1]), tlsArgs)
 		x.ctl = slices.Concat(env, []string{filepath.Join(in.scripts, "rabbitmqctl")})
 		x.Process = &testbed.Process{
 			Wrapper: env, Args: []string{filepath.Join(in.scripts, "rabbitmq-server")}, WorkDir: x.Dir,
@@ -127,8 +134,8 @@ func writeFiles(dir string, files map[string]string) error {
 }
 
 // environment returns the command that runs a program with a node's environment, and with nothing of the caller's.
-func (in Installation) environment(x *Node, epmdPort, distributionPort string) []string {
-	const erlang = "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
+func (in Installation) environment(x *Node, epmdPort, distributionPort, tlsArgs string) []string {
+	erlang := "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}" + tlsArgs
 	file := func(name string) string { return filepath.Join(x.Dir, name) }
 	return []string{
 		"env", "-i", "PATH=" + in.bin + ":" + os.Getenv("PATH"), "HOME=" + x.Dir, "LANG=C.UTF-8",

@@ -33,15 +33,16 @@ type Company struct {
 func New(t testing.TB) *Company {
 	t.Helper()
 	c := &Company{t: t}
-	authority := func(name string) *x509.Certificate {
-		return &x509.Certificate{
-			Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().AddDate(-1, 0, 0),
-			NotAfter: time.Now().AddDate(9, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-		}
-	}
 	c.Root = c.sign(authority("Company Root"), x509.ECDSA, nil)
 	c.Intermediate = c.sign(authority("Company Servers"), x509.ECDSA, &c.Root)
 	return c
+}
+
+func authority(name string) *x509.Certificate {
+	return &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().AddDate(-1, 0, 0),
+		NotAfter: time.Now().AddDate(9, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	}
 }
 
 // Server returns a certificate for mq.test and 127.0.0.1 with an RSA or ECDSA key. It is valid from a day ago for 90
@@ -60,35 +61,47 @@ func (c *Company) Server(kind x509.PublicKeyAlgorithm, edits ...func(*x509.Certi
 	return c.sign(template, kind, &c.Intermediate)
 }
 
-// sign makes a key and its certificate, which is self-signed if parent is nil. The key has the traditional form of its
-// kind.
-func (c *Company) sign(template *x509.Certificate, kind x509.PublicKeyAlgorithm, parent *Pair) (p Pair) {
+func (c *Company) sign(template *x509.Certificate, kind x509.PublicKeyAlgorithm, parent *Pair) Pair {
 	c.t.Helper()
-	check := func(err error) {
-		if err != nil {
-			c.t.Fatal(err)
-		}
+	p, err := newPair(template, kind, parent)
+	if err != nil {
+		c.t.Fatal(err)
 	}
-	if kind == x509.RSA {
-		key, err := rsa.GenerateKey(rand.Reader, 2048)
-		check(err)
-		p.key, p.Key = key, Encode("RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key))
-	} else {
-		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-		check(err)
-		der, err := x509.MarshalECPrivateKey(key)
-		check(err)
-		p.key, p.Key = key, Encode("EC PRIVATE KEY", der)
+	return p
+}
+
+// newPair makes a key and its certificate, which is self-signed if parent is nil.
+func newPair(template *x509.Certificate, kind x509.PublicKeyAlgorithm, parent *Pair) (p Pair, err error) {
+	if p.key, p.Key, err = newKey(kind); err != nil {
+		return p, err
 	}
 	if parent == nil {
 		parent = &Pair{cert: template, key: p.key}
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent.cert, p.key.Public(), parent.key)
-	check(err)
+	if err != nil {
+		return p, err
+	}
 	p.Cert = Encode("CERTIFICATE", der)
 	p.cert, err = x509.ParseCertificate(der)
-	check(err)
-	return p
+	return p, err
+}
+
+// newKey also returns the key as PEM, in the traditional form of its kind.
+func newKey(kind x509.PublicKeyAlgorithm) (crypto.Signer, string, error) {
+	if kind == x509.RSA {
+		key, err := rsa.GenerateKey(rand.Reader, 2048)
+		if err != nil {
+			return nil, "", err
+		}
+		return key, Encode("RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key)), nil
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, "", err
+	}
+	der, err := x509.MarshalECPrivateKey(key)
+	return key, Encode("EC PRIVATE KEY", der), err
 }
 
 // Encode returns a PEM block.
