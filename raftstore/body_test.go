@@ -145,7 +145,7 @@ func TestLargeBodyRefused(t *testing.T) {
 func TestLargeBodyAfterDiskFull(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
-	g := r.open(1, m)
+	g := r.openWithoutSegment(1, m)
 	body := bytes.Repeat([]byte("x"), 100_000)
 	w := writeBody(t, g, body)
 	r.disk.SetCapacity(r.disk.Used())

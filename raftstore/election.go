@@ -64,6 +64,8 @@ type election struct {
 	timeout int64
 	prompt  bool   // ReplicaOptions.Prompt
 	jitter  uint64 // differs between the replicas of a group
+	// owesPreVote is set until the first round of a new replica; see replica.grantFirstPreVote.
+	owesPreVote bool
 	electionState
 }
 
@@ -83,6 +85,7 @@ type electionState struct {
 	noQuorum  bool // the nodes of a majority were down at the last step
 	alone     bool // as turn.alone at the last step; the replica needs no ticks until a node comes up
 	yielded   bool // it has deferred to a pre-vote in this term
+	canWin    bool // its last pre-vote was granted while no slot was free
 	votedIn   Term // in which it last asked for votes
 	votes     int  // how often it has asked for votes
 }
@@ -127,6 +130,7 @@ func (e *election) step(now int64, t turn) electionAction {
 		return doCampaign
 	case e.phase == preVoting:
 		e.claim.release()
+		e.canWin = false
 		if e.due = now + preVoteTicks; now >= e.retryUntil {
 			e.due = now + e.randomTimeout()
 		}
@@ -167,6 +171,9 @@ func (e *election) beginPreVote(now int64) {
 		e.retryUntil = now + e.timeout
 	}
 	e.phase, e.due, e.outOfTurn = preVoting, now+preVoteTicks, true
+	if e.canWin { // on an overloaded node, every grant would arrive after the slot is gone
+		e.due = now + e.timeout
+	}
 }
 
 func (e *election) priority(now int64) priority {
@@ -175,6 +182,8 @@ func (e *election) priority(now int64) priority {
 		return priorityControl
 	case e.requested:
 		return priorityRequested
+	case e.canWin: // before the pre-votes of further idle groups
+		return priorityInUse
 	case e.retryUntil != 0 && now >= e.retryUntil:
 		return priorityLast
 	case e.inUse:
@@ -190,13 +199,14 @@ func (e *election) randomTimeout() int64 {
 }
 
 // preVoteGranted reports whether Raft may count a granted pre-vote, and so raise the term. If no slot is free, the
-// replica waits for one and then repeats the pre-vote.
+// replica waits for one and then repeats the pre-vote, which keeps that slot for an election timeout.
 func (e *election) preVoteGranted(now int64) bool {
 	if e.phase != preVoting {
 		return false
 	}
 	if !e.claim.acquire(e.priority(now)) {
-		e.phase, e.due, e.outOfTurn = queued, math.MaxInt64, true
+		e.phase, e.due, e.outOfTurn, e.canWin = queued, math.MaxInt64, true, true
+		e.claim.acquire(e.priority(now)) // needsStep notices if that succeeds
 		return false
 	}
 	e.due = now + preVoteTicks
@@ -217,7 +227,7 @@ func (e *election) beginVote(now int64, term Term) {
 	}
 	e.phase, e.outOfTurn, e.yielded, e.retryUntil = voting, true, false, 0
 	e.due = now + e.randomTimeout()<<min(e.votes, voteDoublings)
-	e.voteAt, e.votedIn, e.alone = now, term, false
+	e.voteAt, e.votedIn, e.alone, e.canWin = now, term, false, false
 	e.votes++
 }
 

@@ -133,3 +133,18 @@ func TestElectionDefersOncePerTerm(t *testing.T) {
 		t.Errorf("phase %d", e.phase)
 	}
 }
+
+func TestPreVoteAfterALateGrantKeepsItsSlot(t *testing.T) {
+	e := newElection(1)
+	e.campaigns(firstTurn, 0, preVoteTicks+1)
+	holder, idle := &slotClaim{slots: e.claim.slots}, &slotClaim{slots: e.claim.slots, wake: func() {}}
+	holder.acquire(priorityIdle)
+	idle.acquire(priorityIdle)
+	if e.preVoteGranted(5) {
+		t.Fatal("the grant counts without a slot")
+	}
+	holder.release()
+	if ticks := e.campaigns(firstTurn, 5, 10); len(ticks) != 1 || !e.preVoteGranted(10) {
+		t.Errorf("it campaigns at %v, and the second grant does not count", ticks)
+	}
+}

@@ -32,6 +32,13 @@ type electionSlots struct {
 	waiting [priorities]list.List // of *slotClaim; all are empty while free is positive
 }
 
+// exhausted reports whether no slot is free.
+func (s *electionSlots) exhausted() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.free <= 0
+}
+
 // slotClaim is one group's claim to a slot. Only the group's shard calls it.
 type slotClaim struct {
 	slots *electionSlots

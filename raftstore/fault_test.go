@@ -76,7 +76,7 @@ func TestDiskFullResumes(t *testing.T) {
 func TestDiskFullAtFirstSegment(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
-	r.open(1, m)
+	r.openWithoutSegment(1, m)
 	r.settle()
 	r.disk.SetCapacity(r.disk.Used())
 	first := m.must(note("1"))

@@ -34,6 +34,7 @@ type Host struct {
 	inline    atomic.Uint64 // inline bodies written
 	scrub     scrubber
 	elections electionSlots
+	catchUps  electionSlots
 	snapshots snapshotSlots
 	wanted    atomic.Pointer[func(GroupID)] // of BeginOpening; nil unless the node is opening its groups
 
@@ -56,7 +57,7 @@ func NewHost(o HostOptions) *Host {
 	if space, err := h.o.Store.Space(); err == nil { // a size of 0 would read as no limit until the first poll
 		h.disk.space = space
 	}
-	h.elections.free = electionSlotsMax
+	h.elections.free, h.catchUps.free = electionSlotsMax, catchUpSlotsMax
 	h.staging.Limit, h.gates.Limit = h.o.RoomBytes, gatesBytesMax
 	h.windows.limit = h.o.RoomBytes / 4 // a follower has several leaders
 	h.transfers = transfer.New(transfer.Options{

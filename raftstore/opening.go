@@ -6,6 +6,10 @@ import "weida/raftstore/internal/base"
 // state of its disk. Idle groups treat such a node as down: they neither campaign with it nor stay awake for it. Only
 // groups that are in use therefore send it messages, and it opens those first.
 
+// openingChanged is announced in place of a peer that has begun or ended opening its groups. If the peer itself were
+// announced, the followers of its leaders would forget them.
+const openingChanged NodeID = 0
+
 // BeginOpening says that this node has groups left to open. Until end is called, the host calls wanted with each group
 // that is not open and for which a peer sends a message. wanted must not block.
 func (h *Host) BeginOpening(wanted func(GroupID)) (end func()) {
@@ -63,7 +67,7 @@ func (h *Host) receiveOpening(n NodeID, state DiskState) {
 	if !changed {
 		return
 	}
-	h.announceChange(h.o.Node) // not n, because the followers of a leader on n would forget it
+	h.announceChange(openingChanged)
 	if !opening {
 		h.o.Event(Event{Kind: NodeOpened, Node: n})
 	}
@@ -75,5 +79,14 @@ func (h *Host) expireOpening() {
 		if until := h.stateOf(n).openingUntil; until != 0 && until < h.clock.Load() {
 			h.receiveOpening(n, 0)
 		}
+	}
+}
+
+// yieldCheckpoint postpones a checkpoint that is due while other groups wait to open, to elect or to catch up. They
+// need the same workers and flush rounds. The checkpoint yields only until it is paid off.
+func (t *taskRunner) yieldCheckpoint(now int64) {
+	c, h := &t.checkpoint, t.host
+	if c.reached(now) && now < c.paidOff && (h.opening(h.o.Node) || h.elections.exhausted() || h.catchUps.exhausted()) {
+		c.due = t.shard.checkpoints.next(now)
 	}
 }

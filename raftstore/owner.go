@@ -68,16 +68,19 @@ func (e *pendingEntry) free() {
 // *segment.VersionError, and no other group is affected.
 func (h *Host) OpenOwner(id GroupID, m Machine, opts OwnerOptions) (Group, error) {
 	return h.openGroup(id, func() (Group, error) {
-		if !opts.Create {
-			if ok, err := h.o.Store.HasLog(id); err != nil || !ok {
-				return nil, cmp.Or(err, ErrNoSuchGroup)
-			}
+		exists, err := h.o.Store.HasLog(id)
+		if err != nil || !exists && !opts.Create {
+			return nil, cmp.Or(err, ErrNoSuchGroup)
 		}
-		log, err := h.o.Store.OpenLog(id)
+		// The flushes that create a log also cover its first epoch and its first segment.
+		log, err := h.o.Store.OpenLogFrom(id, &wal.Origin{HardState: wal.HardState{Term: 1}})
 		if err != nil {
 			return nil, err
 		}
 		o := &owner{}
+		if !exists {
+			o.term = log.HardState().Term
+		}
 		o.init(newGroupEnv(h.shardOf(id).newHandle(o), id, log, m), o.onHalt)
 		o.snap.hooks = ownerSnapshots{}
 		return o, h.join(o, o.start(opts))
@@ -113,7 +116,7 @@ func (o *owner) start(opts OwnerOptions) error {
 // raiseEpoch makes the owner's term durable, and converts a replica's log. If the log may have lost entries, it first
 // records that.
 func (o *owner) raiseEpoch(past *pastMembership, opts *OwnerOptions) (err error) {
-	o.term = nextEpoch(o.log)
+	o.term = cmp.Or(o.term, nextEpoch(o.log)) // a new log has its epoch
 	lost := o.log.Recovered().MayHaveLost
 	if lost && !off.lossJump {
 		o.term = max(o.term, o.log.Last().Term+LossTerms)

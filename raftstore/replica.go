@@ -50,6 +50,7 @@ type replica struct {
 	election   election
 	ranking    ranking
 	transfer   transferSlot
+	catchUp    catchUpSlot
 	disks      diskPolicy
 	recovering *recovering // nil unless the replica is recovering
 	source     *logSource  // nil until a recovering replica has asked

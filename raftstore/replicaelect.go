@@ -15,6 +15,7 @@ func (r *replica) initElection(o *ReplicaOptions) {
 	e.jitter = replicaHash(r.id, o.Self)
 	e.claim.slots, e.claim.wake = &r.host.elections, r.handle.enqueue
 	r.transfer.claim.slots, r.transfer.claim.wake = e.claim.slots, e.claim.wake
+	r.catchUp.claim.slots, r.catchUp.claim.wake = &r.host.catchUps, e.claim.wake
 	r.ranking = ranking{group: r.id, members: &r.members, nodes: r.host, preferred: o.Preferred}
 }
 
@@ -24,9 +25,13 @@ func (r *replica) elect() {
 		return
 	}
 	r.transfer.step(r.raft.leader() == 0 || r.raft.transferring(), r.now)
+	r.stepCatchUp()
 	e := &r.election
 	if !r.updateElection() {
 		return
+	}
+	if e.owesPreVote {
+		r.grantFirstPreVote()
 	}
 	if r.expedited.Load() && e.request(r.now) {
 		r.sender.sendCampaignRequest(e.candidate)
@@ -47,6 +52,15 @@ func (r *replica) elect() {
 	case doRequest:
 		r.sender.sendCampaignRequest(t.first)
 	case doNothing:
+	}
+}
+
+// grantFirstPreVote answers the pre-vote of a new group's first member, for which this replica was created with its
+// vote. The request was lost if that member opened its log first, and it would be repeated only after preVoteTicks.
+func (r *replica) grantFirstPreVote() {
+	r.election.owesPreVote = false
+	if first := r.ranking.preferred; first != 0 && r.writer.hard.want.Vote == uint64(first) {
+		r.send(newMessage(raftpb.MsgPreVoteResp, r.rid, first, r.raft.term))
 	}
 }
 
@@ -163,4 +177,5 @@ func (r *replica) canTakeOver(to ReplicaID) bool {
 func (r *replica) releaseSlots() {
 	r.election.end()
 	r.transfer.claim.release()
+	r.catchUp.release()
 }

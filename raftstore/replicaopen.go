@@ -186,6 +186,7 @@ func (r *replica) start(g *Genesis, created bool) error {
 	r.moved()
 	if fresh && g.founds() {
 		r.ranking.preferred = g.Members[0].Replica
+		r.election.owesPreVote = r.ranking.preferred != r.rid
 	}
 	r.quiescer.unused = true
 	r.states.opened = true

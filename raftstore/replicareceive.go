@@ -135,6 +135,9 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 	if !r.members.checkMessage(m, in.from) {
 		return 0
 	}
+	if m.GetType() == raftpb.MsgHeartbeatResp && !m.GetReject() && r.raft.isLeader() {
+		r.quiescer.wakeForNode() // it may only be late, and the responses to further heartbeats would be late too
+	}
 	r.quiescer.wake()
 	switch m.GetType() {
 	case raftpb.MsgApp:

@@ -112,7 +112,7 @@ func (r *replica) tickRaft() {
 // nodeChanged implements shardGroup.
 func (r *replica) nodeChanged(n NodeID) bool {
 	r.endSkip()
-	diskChanged := n == r.host.o.Node
+	diskChanged := n == r.host.o.Node || n == openingChanged
 	switch {
 	case r.state.ended():
 		return false
@@ -127,6 +127,9 @@ func (r *replica) nodeChanged(n NodeID) bool {
 				return false
 			}
 			r.peers.unreachable(n)
+		}
+		if r.wakesInTurn(n) {
+			return r.hasReturnedMember() && r.catchUp.claim.acquire(priorityIdle)
 		}
 		r.quiescer.wakeForNode()
 		return true

@@ -234,7 +234,7 @@ func TestProposeTooLarge(t *testing.T) {
 func TestNotReadyWaits(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
-	r.open(1, m)
+	r.openWithoutSegment(1, m)
 	r.run()
 	tag := m.must(note("first"))
 	s := r.host.shardOf(1)

@@ -85,6 +85,7 @@ func (t *taskRunner) beginMaintenance(now int64) {
 	if t.holder {
 		t.space.step(t.log, t.snap, t.applier.marks.Applied, t.host.o.SnapshotBytes, now)
 	}
+	t.yieldCheckpoint(now)
 	allowed := t.checkpoint.reached(now)
 	t.log.HoldCheckpoint(!allowed)
 	j := t.log.Job()

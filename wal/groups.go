@@ -36,7 +36,7 @@ func parseGroupName(name string) (segment.GroupID, bool) {
 
 // Origin is the initial state of a log that does not begin empty.
 type Origin struct {
-	// Mark is the last entry that the snapshot covers. Its index is at least 1.
+	// Mark is the last entry that the snapshot covers. If its index is 0, the log has no snapshot.
 	Mark Mark
 	// Snapshot is the content of that snapshot. The log keeps no reference to it.
 	Snapshot []byte
@@ -102,10 +102,12 @@ func (c *creation) write(o *Origin) error {
 	}
 	c.dirty, c.open = append(c.dirty, d), append(c.open, d)
 	l.manifest.current = format.Manifest{Seq: 1, Next: 1}
-	if o != nil {
+	if o != nil && o.Mark.Index != 0 {
 		if err := c.snapshot(o); err != nil {
 			return err
 		}
+	}
+	if o != nil {
 		if err := c.segment(); err != nil {
 			return err
 		}

@@ -89,7 +89,8 @@ func TestNewLogEqualsRecoveredLog(t *testing.T) {
 		d := segment.DigestOf(fmt.Append(nil, i))
 		copy(long.Snapshot[i:], d[:])
 	}
-	for name, o := range map[string]*Origin{"empty": nil, "origin": testOrigin, "several frames": long} {
+	bare := &Origin{HardState: HardState{Term: 1}}
+	for name, o := range map[string]*Origin{"empty": nil, "origin": testOrigin, "several frames": long, "bare": bare} {
 		t.Run(name, func(t *testing.T) {
 			disk := memfs.New()
 			b, err := newBench(disk, disk, fsync.Files)
