@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"weida/internal/testbed/tier"
 )
@@ -555,6 +556,28 @@ func TestWakeAll(t *testing.T) {
 	for _, p := range q.Status.Placement {
 		f.check(p.Made, "%+v is not known to be made", p)
 	}
+}
+
+// A replica catches up only after the WakeAll for its node's return.
+func TestDegradedQueueIsReadySoonAfterItsReplicaHasCaughtUp(t *testing.T) {
+	f := newFleet(t, 3, 0)
+	f.apply("a", QueueSpec{Replicas: 3})
+	f.settle("made")
+	f.setUp(false, 2)
+	f.pass(15 * time.Second)
+	q, _ := f.truth.Queue("a")
+	f.groups[q.Metadata.UID].entries++
+	f.setUp(true, 2)
+	for _, n := range slices.Repeat(f.nodes, 5) {
+		f.turn(n)
+	}
+	q, _ = f.truth.Queue("a")
+	f.check(q.Status.Phase == Degraded, "before it has caught up: %+v", q.Status)
+	for range 10 {
+		f.round()
+	}
+	q, _ = f.truth.Queue("a")
+	f.check(q.Status.Phase == Ready, "five seconds later: %+v", q.Status)
 }
 
 func TestBlockedDrainNamesItsCause(t *testing.T) {

@@ -321,11 +321,14 @@ func (r *NodeReconciler) reportAbsent(t *task, q *Queue, out outcome, n int) out
 				"%d of %d replicas do not answer or are behind; what is confirmed is on a majority", n, len(q.Status.Placement)),
 		}}, out.status.Conditions...)
 		out.status.Phase, out.status.Conditions = Degraded, conds
-		out.wait = max(out.wait, r.o.BackoffMax) // Wake is called when they return
+		out.wait = max(out.wait, r.o.BackoffMax) // Wake is called when their nodes return
+		if !slices.ContainsFunc(q.Status.Placement, func(p Replica) bool { return !r.reachable(p.Number) }) {
+			out.wait = r.o.Poll // nothing signals that they have caught up
+		}
 	case q.Status.Phase == Degraded && q.Status.ObservedGeneration == q.Metadata.Generation &&
 		slices.ContainsFunc(q.Status.Conditions, func(c Condition) bool { return c.Type != CondPlacement }):
 		out.status = nil // it stays degraded until the replica is back
-		out.wait = left
+		out.wait = min(left, r.o.Poll)
 	default:
 		out.wait = min(left, r.o.Poll) // nothing signals that they have caught up, and one may be the designated leader
 	}

@@ -8,6 +8,22 @@ import (
 	"weida/internal/cluster/policyfield"
 )
 
+// policyField is a row of policyfield.All with its accessors, which are slow to look up.
+type policyField struct {
+	kind     policyfield.Kind
+	inSpec   policyfield.Accessor[control.QueueSpec]
+	inPolicy policyfield.Accessor[queue.Policy]
+}
+
+var policyFields = func() (list []policyField) {
+	for _, f := range policyfield.All {
+		list = append(list, policyField{
+			f.Kind, policyfield.At[control.QueueSpec](f.Path), policyfield.At[queue.Policy](f.Name()),
+		})
+	}
+	return list
+}()
+
 // PolicyOf returns the policy that the log of a queue with a spec must have. Each duration is a millisecond longer than
 // in the spec, so that it cannot end early.
 func PolicyOf(spec *control.QueueSpec) queue.Policy {
@@ -27,12 +43,12 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 	if d.TTLZero { // for the messages that are present already
 		policy.TTL = ms(control.Duration(control.DelayMin))
 	}
-	for _, f := range policyfield.All {
-		value := policyfield.At[control.QueueSpec](f.Path).Get(spec)
-		if f.Kind == policyfield.Duration {
+	for _, f := range policyFields {
+		value := f.inSpec.Get(spec)
+		if f.kind == policyfield.Duration {
 			value = ms(control.Duration(value))
 		}
-		policyfield.At[queue.Policy](f.Name()).Set(&policy, value)
+		f.inPolicy.Set(&policy, value)
 	}
 	return policy
 }
