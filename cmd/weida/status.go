@@ -104,6 +104,7 @@ func (s *statusCommand) wait(ctx context.Context, state string, timeout time.Dur
 	}
 	var c *adminclient.Cluster
 	var last error
+	progress := waitProgress{out: os.Stderr, at: time.Now()}
 	err := adminclient.Poll(deadline, func() (bool, error) {
 		now, err := s.api.Cluster(ctx) // not bound by the timeout: detecting a stopped node takes a moment
 		if err != nil {
@@ -112,7 +113,14 @@ func (s *statusCommand) wait(ctx context.Context, state string, timeout time.Dur
 		}
 		c = now
 		last = nil
-		return c.Healthy || state == waitInSync && c.InSync, nil
+		if c.Healthy || state == waitInSync && c.InSync {
+			return true, nil
+		}
+		if !s.json {
+			progress.show(&c.ClusterStatus, time.Now())
+		}
+		wait.Sleep(deadline, recoveryPause(&c.ClusterStatus))
+		return false, nil
 	})
 	switch {
 	case c != nil:
@@ -163,9 +171,8 @@ func (s *statusCommand) watch(ctx context.Context) error {
 // healthyShown is how many healthy groups are shown unless all are asked for.
 const healthyShown = 20
 
-// statusText formats a cluster's status.
-func statusText(c *status.ClusterStatus, all bool) []byte {
-	var b bytes.Buffer
+// headline sums up a cluster's status in one line.
+func headline(c *status.ClusterStatus) string {
 	unhealthy := len(c.Groups) - c.Counts[status.Healthy]
 	away := 0
 	for i := range c.Nodes {
@@ -177,8 +184,14 @@ func statusText(c *status.ClusterStatus, all bool) []byte {
 	if !c.Healthy {
 		word = "not healthy"
 	}
-	fmt.Fprintf(&b, "%s: %d of %d groups are healthy, %d of %d nodes answer%s\n", word, len(c.Groups)-unhealthy,
-		len(c.Groups), len(c.Nodes)-away, len(c.Nodes), otherCauses(c))
+	return fmt.Sprintf("%s: %d of %d groups are healthy, %d of %d nodes answer%s%s\n", word, len(c.Groups)-unhealthy,
+		len(c.Groups), len(c.Nodes)-away, len(c.Nodes), otherCauses(c), logsToOpen(c))
+}
+
+// statusText formats a cluster's status.
+func statusText(c *status.ClusterStatus, all bool) []byte {
+	var b bytes.Buffer
+	b.WriteString(headline(c))
 	writeVersion(&b, &c.ClusterVersion)
 	if p := c.Placement; p.Rebalancing {
 		fmt.Fprintf(&b, "a rebalance is running, and is moving %s now\n", wording.Amount(uint64(p.Moving), "queue"))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
@@ -104,5 +105,19 @@ func TestRemarks(t *testing.T) {
 `
 	if b.String() != want {
 		t.Errorf("got\n%swant\n%s", b.String(), want)
+	}
+}
+
+func TestWaitShowsTheProgressOfAStart(t *testing.T) {
+	var out strings.Builder
+	c, now := oneNode(), time.Now()
+	p := waitProgress{out: &out, at: now}
+	for _, c.Facts[0].Unopened = range []int{9, 8, 7, 8, 1} {
+		now = now.Add(progressEvery / 2)
+		p.show(new(c.Status()), now)
+	}
+	const head = "healthy: 1 of 1 groups are healthy, 1 of 1 nodes answer; n1 has "
+	if want := head + "8 logs left to open\n" + head + "1 log left to open\n"; out.String() != want {
+		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }

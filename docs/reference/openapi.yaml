@@ -5503,6 +5503,9 @@ components:
           anyOf:
           - $ref: "#/components/schemas/Disk"
           - type: "null"
+        unopened:
+          type: integer
+          format: int
       required:
       - reached
       - why

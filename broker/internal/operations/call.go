@@ -108,9 +108,21 @@ func (o *Node) Serve(ctx context.Context, encoded []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return compress(reply)
+}
+
+// compressors has writers for reuse, because a new one allocates about 1 MB.
+var compressors = sync.Pool{New: func() any {
+	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	return z
+}}
+
+func compress(data []byte) ([]byte, error) {
+	z := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(z)
 	var b bytes.Buffer
-	z := gzip.NewWriter(&b)
-	_, err = z.Write(reply)
+	z.Reset(&b)
+	_, err := z.Write(data)
 	err = errors.Join(err, z.Close())
 	return b.Bytes(), err
 }

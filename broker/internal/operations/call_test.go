@@ -196,3 +196,10 @@ func TestReleasedFormsOfLeaderCalls(t *testing.T) {
 	query, groups := status.MessageGroupsQuery{Limit: 1}, status.MessageGroupList{Total: 1}
 	checkLeaderForm(t, listMessageGroups, query, groups, req{Groups: &query}, rep{Groups: groups})
 }
+
+func TestReplyLeavesOutZeroFields(t *testing.T) {
+	got := must(encodeReply(readFacts.name, &admin.Facts{Groups: []admin.Group{{ID: 7}}}))
+	if string(got) != `{"facts":{"groups":[{"id":7}]}}` {
+		t.Errorf("the reply is %s", got)
+	}
+}

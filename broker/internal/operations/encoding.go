@@ -2,8 +2,10 @@ package operations
 
 import (
 	"cmp"
-	"encoding/json"
 	"io"
+
+	jsonv2 "github.com/go-json-experiment/json"
+	json "github.com/go-json-experiment/json/v1" // as encoding/json, and decodes faster
 
 	"weida/broker/admin"
 	"weida/broker/wire"
@@ -93,9 +95,10 @@ func decodeRequest(b []byte) (request, error) {
 	return request{call: head.Op}, err
 }
 
+// encodeReply leaves out zero fields, which are half of the facts about a group.
 func encodeReply[A any](call string, a A) ([]byte, error) {
 	f := formOf(call)
-	b, err := json.Marshal(a)
+	b, err := jsonv2.Marshal(a, json.DefaultOptionsV1(), jsonv2.OmitZeroStructFields(true))
 	if f.reply != "" {
 		b = within(f.reply, b)
 	}
@@ -111,7 +114,7 @@ func encodeRefusal(code wire.Code, text string) ([]byte, error) {
 
 func decodeReply[A any](call string, r io.Reader) (a A, err error) {
 	var fields object
-	if err := json.NewDecoder(r).Decode(&fields); err != nil {
+	if err := jsonv2.UnmarshalRead(r, &fields); err != nil {
 		return a, err
 	}
 	if code, _ := decode[uint64](fields["code"]); code != 0 {

@@ -7,6 +7,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -177,11 +178,11 @@ func (o *Node) number() uint64 { return new(o.self()).Number() }
 // Address returns this node's messaging address, or "" before it is registered.
 func (o *Node) Address() string { return o.self().Spec.Address }
 
-// others returns the other members.
+// others returns the other members, sorted by name.
 func (o *Node) others() []control.Node {
-	return slices.DeleteFunc(slices.Clone(o.registry.Copy().Nodes), func(n control.Node) bool {
-		return n.Spec.Fingerprint == o.c.Fingerprint
-	})
+	nodes := slices.DeleteFunc(o.Nodes(), func(n control.Node) bool { return n.Spec.Fingerprint == o.c.Fingerprint })
+	slices.SortFunc(nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
+	return nodes
 }
 
 // Connectors implements httpapi.Operations.

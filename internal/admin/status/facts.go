@@ -180,10 +180,3 @@ type KafkaListener struct {
 	Listen    string `json:"listen"`              // the bound TCP address
 	Advertise string `json:"advertise,omitempty"` // from the node file
 }
-
-// runs reports whether the node reported a replica of the group.
-func (f *Facts) runs(id uint64) bool { return f.Why == "" && f.group(id) != nil }
-
-func (f *Facts) group(id uint64) *Group {
-	return find(f.Groups, func(g *Group) bool { return g.ID == id })
-}

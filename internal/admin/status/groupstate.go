@@ -258,7 +258,7 @@ func (c *Cluster) judgeRecovering(v *view, s *GroupState) {
 	for _, r := range v.recovering {
 		nodes = append(nodes, r.node.Node)
 		for _, n := range r.Replication.Recovering.WaitingFor {
-			if f := c.factsOf(n); (f == nil || !f.runs(v.id)) && !slices.Contains(absent, n) {
+			if v.on(n) == nil && !slices.Contains(absent, n) {
 				absent = append(absent, n)
 			}
 		}

@@ -47,7 +47,7 @@ func (c *Cluster) opening(v *view) string {
 		return ""
 	}
 	for _, r := range v.queue.Status.Placement {
-		if f := c.factsOf(r.Number); f != nil && f.Unopened > 0 && !f.runs(v.id) {
+		if f := c.factsOf(r.Number); f != nil && f.Unopened > 0 && v.on(r.Number) == nil {
 			return c.nameOf(f)
 		}
 	}
@@ -127,7 +127,7 @@ func (c *Cluster) present(v *view) (there, of int) {
 		}
 	}
 	for _, n := range nodes {
-		if f := c.factsOf(n); f != nil && f.runs(v.id) {
+		if v.on(n) != nil {
 			there++
 		}
 	}

@@ -191,7 +191,7 @@ func (c *Cluster) replicaRow(v *view, p control.Replica) ReplicaRow {
 	if row.Reached = c.answers(row.Number); !row.Reached || p.Lost != "" {
 		return row
 	}
-	g := c.factsOf(row.Number).group(v.id)
+	g := v.on(row.Number)
 	if g == nil {
 		return row
 	}

@@ -170,7 +170,7 @@ func (c *Cluster) describe(g *GroupQuorum, v *view) {
 		refuse(wire.NoGroup, "no group, owner %s", owner)
 		return
 	case v.leader == nil:
-		g.LeaderEpoch = int32(clamp(c.lastTerm(v.id)))
+		g.LeaderEpoch = int32(clamp(v.lastTerm()))
 		refuse(wire.NotLeader, "no leader is known here%s", c.needed(v))
 		return
 	case v.leader.Replication == nil:
@@ -209,11 +209,9 @@ func (c *Cluster) needed(v *view) string {
 }
 
 // lastTerm returns the highest term that any node reported for a group.
-func (c *Cluster) lastTerm(id uint64) (t uint64) {
-	for i := range c.Facts {
-		if g := c.Facts[i].group(id); g != nil {
-			t = max(t, g.Term)
-		}
+func (v *view) lastTerm() (t uint64) {
+	for _, r := range v.reports {
+		t = max(t, r.Term)
 	}
 	return t
 }

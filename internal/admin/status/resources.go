@@ -80,6 +80,8 @@ type MemberLive struct {
 	Replicas int    `json:"replicas"` // of queues, open or not
 	Leads    int    `json:"leads"`    // groups that it leads or owns
 	Disk     *Disk  `json:"disk"`     // nil: not known
+	// Unopened counts the logs that it has yet to open after its start.
+	Unopened int `json:"unopened,omitempty"`
 }
 
 // Trouble returns what is wrong with the node's disk and what to do. It returns "" if the node did not answer.

@@ -23,6 +23,8 @@ type view struct {
 	factor int
 	leader *Group // the report of its leader or owner; nil if there is none
 	node   *Facts // the leader's node
+	// reports are those of all its replicas.
+	reports []replicaOn
 	// hint is the report of a follower that names a leader; nil if there is none.
 	hint *Group
 	// newest is the report with the highest term from a replicated group; nil if there is none.
@@ -134,6 +136,7 @@ func (c *Cluster) controlFactor() int {
 
 // see adds one replica's report. Of two leaders, the one with the higher term wins.
 func (v *view) see(f *Facts, g *Group) {
+	v.reports = append(v.reports, replicaOn{f, g})
 	v.replicated = v.replicated || g.Replication != nil
 	if g.Replication != nil && (v.newest == nil || g.Term > v.newest.Term) {
 		v.newest = g
@@ -157,6 +160,16 @@ func (v *view) see(f *Facts, g *Group) {
 			v.hint = g
 		}
 	}
+}
+
+// on returns a node's report of its replica, or nil if the node has none or did not answer.
+func (v *view) on(node uint64) *Group {
+	for _, r := range v.reports {
+		if r.node.Node == node && r.node.Why == "" {
+			return r.Group
+		}
+	}
+	return nil
 }
 
 // noteProblems adds a node's divergences and failures to the views of their groups.

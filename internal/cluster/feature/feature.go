@@ -68,6 +68,8 @@ const (
 	ParkedMoves = 9
 	// PublishInOrder lets a producer have its later messages refused after a refusal.
 	PublishInOrder = 9
+	// CommandBatches lets a node forward several commands to the control leader in one call.
+	CommandBatches = 9
 	// RestoredCopies lets a restored dead message name the targets that have it already.
 	RestoredCopies = 9
 	// DeathOrder lets a queue move its dead messages in the order of their deaths, and not of their offsets.
