@@ -33,7 +33,10 @@ var outcomeNames = [outcomesEnd]string{"done", "refused", "not_committed", "inde
 
 // begin takes a slot, which the caller must return with end. It is called before a resource's body is read, which also
 // limits the bodies in memory.
-func (l *changeLimits) begin() error {
+func (l *changeLimits) begin(c *httpapi.Call) error {
+	if isInProcess(c) {
+		return nil
+	}
 	select {
 	case l.slots <- struct{}{}:
 		return nil
@@ -43,7 +46,17 @@ func (l *changeLimits) begin() error {
 	}
 }
 
-func (l *changeLimits) end() { <-l.slots }
+func (l *changeLimits) end(c *httpapi.Call) {
+	if !isInProcess(c) {
+		<-l.slots
+	}
+}
+
+// isInProcess reports whether a request comes from a listener of this node, which limits its requests itself.
+func isInProcess(c *httpapi.Call) bool {
+	_, ok := httpapi.InProcessCaller(c.Request)
+	return ok
+}
 
 // count records the outcome of a command that was proposed.
 func (l *changeLimits) count(res control.Result, err error) {

@@ -219,7 +219,8 @@ func TestPageLimits(t *testing.T) {
 		fmt.Sprintf("| concurrent scrapes | %d |", scrapesMax),
 		fmt.Sprintf("| watches | %d |", watchesMax),
 		fmt.Sprintf("| keep-alive of a watch; time for one write | every %s; %s |", span(watchBeat), span(watchWriteTimeout)),
-		fmt.Sprintf("| time for the other nodes to answer | %s |", span(factsTimeout)),
+		fmt.Sprintf("| time for the other nodes to answer | %s, and %s for every 2,000 queues |", span(factsTimeout),
+			span(2000*factsTimePerQueue)),
 		fmt.Sprintf("| a voter's last answer | %s ago |", span(HeardMaxMS*time.Millisecond)),
 	} {
 		if !strings.Contains(text, row) {

@@ -13,6 +13,9 @@ import (
 // factsTimeout limits the wait for the other nodes' facts.
 const factsTimeout = 2 * time.Second
 
+// factsTimePerQueue is added for each queue that the facts cover, so that a busy node does not look unreachable.
+const factsTimePerQueue = 500 * time.Microsecond
+
 // observer reads the state of the node and its cluster. All routes share one, because stalls show only over several
 // requests.
 type observer struct {
@@ -29,11 +32,11 @@ func (o *observer) local() *Cluster {
 
 // cluster returns a cluster with the facts of all nodes.
 func (o *observer) cluster(ctx context.Context) *Cluster {
-	return o.addOthers(ctx, o.local(), factsTimeout)
+	return o.addOthers(ctx, o.local())
 }
 
-func (o *observer) addOthers(ctx context.Context, k *Cluster, timeout time.Duration) *Cluster {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (o *observer) addOthers(ctx context.Context, k *Cluster) *Cluster {
+	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(len(k.Registry.Queues))*factsTimePerQueue)
 	defer cancel()
 	k.Facts = append(k.Facts, o.node.Others(ctx)...)
 	if now := o.node.Registry(); now.Version != k.Registry.Version {

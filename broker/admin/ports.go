@@ -45,7 +45,7 @@ func (p Ports) API(keys Keys) http.Handler {
 			if err := h.origin.admitUnless(r, anotherSite(r), unmarked); err != nil {
 				return err
 			}
-			if who := c.Caller.Who; !who.IsAdmin() && !messages {
+			if who := c.Caller.Who; !who.IsAdmin() && !messages && !isInProcess(c) {
 				if err := h.clients.begin(r, who.Key); err != nil {
 					return err
 				}
@@ -200,7 +200,7 @@ func (h *handler) detach(c *httpapi.Call) (release func()) {
 	c.Input = c.Context()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Input))
 	c.Request, c.Cancel = c.WithContext(ctx), cancel
-	_, inProcess := httpapi.InProcessCaller(c.Request)
+	inProcess := isInProcess(c)
 	stop := context.AfterFunc(c.Input, func() {
 		if inProcess { // it has no connection, so its caller has given up
 			cancel()

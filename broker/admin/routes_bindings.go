@@ -65,10 +65,10 @@ func (s *resourceRoutes) bind(c *httpapi.Call, remove bool) (a status.BindRespon
 	if a.DryRun, err = c.Flag(paramDryRun.Name); err != nil {
 		return a, err
 	}
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return a, err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	command, err := s.readBind(c, remove)
 	if err != nil {
 		return a, err

@@ -23,10 +23,10 @@ func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k kind, ver
 	if verb == control.Apply {
 		name = &c.Name
 	}
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	m, err := s.decode(c.Request, verb, k.kind, name, expected)
 	if err != nil {
 		return err
@@ -78,10 +78,10 @@ func (s *resourceRoutes) remove(w http.ResponseWriter, c *httpapi.Call, k kind) 
 		}
 		m.Drain = (*control.Duration)(&d)
 	}
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	body, err := readBody(c.Request, new(bytes.Buffer))
 	if err != nil {
 		return err

@@ -92,10 +92,10 @@ func (s *resourceRoutes) changeNode(c *httpapi.Call, verb control.Verb, name str
 	if err := cmp.Or(dryErr, versionErr, forceErr); err != nil {
 		return a, err
 	}
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return a, err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	m := control.Mutation{Verb: verb, Kind: control.KindNode, Name: name, Node: spec, Expected: expected}
 	a = NodeAnswer{DryRun: dry, Verdict: Verdict{Findings: []Finding{}, Pauses: []string{}}}
 	switch verb {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/status"
@@ -66,9 +65,6 @@ func parseRowQuery(c *httpapi.Call) (q status.RowQuery, err error) {
 	return q, nil
 }
 
-// sampleWaitPerQueue is added to factsTimeout for each queue.
-const sampleWaitPerQueue = 500 * time.Microsecond
-
 func (s *overviewRoutes) overview(c *httpapi.Call) (Overview, error) {
 	q, err := parseRowQuery(c)
 	if err != nil {
@@ -82,11 +78,8 @@ func (s *overviewRoutes) overview(c *httpapi.Call) (Overview, error) {
 		q.Only = func(queue string) bool { return httpapi.MaySee(who, queue) }
 	}
 	return s.sampler.Overview(q, func() (*Cluster, Health, Counters) {
-		// Other requests use the sample too, so neither the end of this request nor the time that a busy node needs for
-		// many groups may make a node look unreachable.
-		k := s.local()
-		timeout := factsTimeout + time.Duration(len(k.Registry.Queues))*sampleWaitPerQueue
-		return s.addOthers(context.WithoutCancel(c.Context()), k, timeout), s.node.Health(), s.node.Counters()
+		// Other requests use the sample too, so the end of this request must not make a node look unreachable.
+		return s.cluster(context.WithoutCancel(c.Context())), s.node.Health(), s.node.Counters()
 	}), nil
 }
 

@@ -77,10 +77,10 @@ func (s placementRoutes) stopRebalance(c *httpapi.Call) (p status.Placement, err
 }
 
 func (s placementRoutes) commit(c *httpapi.Call, command control.SetPlacement) error {
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
 	res, err := s.node.SetPlacement(ctx, command)

@@ -30,10 +30,10 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 	if err != nil {
 		return a, err
 	}
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return a, err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	if _, err := s.queueUID(c); err != nil {
 		return a, err
 	}

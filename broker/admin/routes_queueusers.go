@@ -34,10 +34,10 @@ func askQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Context,
 
 // changeQueue is askQueue for a call that counts against the limit on concurrent changes.
 func changeQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Context, uint64) (A, error)) (a A, _ error) {
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return a, err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	return askQueue(s, c, call)
 }
 

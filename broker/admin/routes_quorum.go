@@ -112,7 +112,7 @@ func (s *quorumRoutes) describe(w http.ResponseWriter, c *httpapi.Call) error {
 	}
 	k := s.local()
 	if relay {
-		s.addOthers(c.Context(), k, factsTimeout)
+		s.addOthers(c.Context(), k)
 	}
 	r := k.Describe(q.Groups)
 	for i := range r.Groups {
@@ -165,10 +165,10 @@ func (s *quorumRoutes) transfer(c *httpapi.Call) (a TransferResponse, err error)
 	}
 	c.Note("group", q.Group)
 	c.Note("to", q.To)
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return a, err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	t, err := status.PlanTransfer(s.cluster(c.Context()), q)
 	if err != nil {
 		return a, refusedByRule(err)
@@ -219,10 +219,10 @@ func (s *quorumRoutes) recoverQueue(c *httpapi.Call) (a RecoverResponse, err err
 	}
 	c.Note("group", q.Group)
 	c.Note("plan", q.Plan)
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return a, err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	a, command, err := status.PlanRecovery(s.cluster(c.Context()), q.Group)
 	a.DryRun = dry
 	switch {

@@ -32,10 +32,10 @@ func (s *queueRoutes) redrive(c *httpapi.Call) (res RedriveResponse, err error) 
 	if err := s.findTargets(c, &r); err != nil {
 		return res, err
 	}
-	if err := s.changes.begin(); err != nil {
+	if err := s.changes.begin(c); err != nil {
 		return res, err
 	}
-	defer s.changes.end()
+	defer s.changes.end(c)
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
 	res, err = s.node.Redrive(ctx, r)

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"weida/broker/internal/datadir"
+	"weida/internal/host/slowlock"
 	"weida/raftstore"
 )
 
@@ -36,7 +37,7 @@ type begunSet struct {
 	damaged bool                // guarded by mu
 	floor   raftstore.ReplicaID // guarded by mu
 
-	writing sync.Mutex
+	writing slowlock.Mutex
 	written uint64 // guarded by writing; the value of changes that the file reflects
 }
 

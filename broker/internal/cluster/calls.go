@@ -28,6 +28,9 @@ const (
 	// callMembers carries a registry version in 8 bytes. The reply is a memberList in JSON, empty unless it is later. Only
 	// nodes that support control.OperationsVersion are asked.
 	callMembers = 5
+	// callCommands carries a JSON array of commands, from feature.CommandBatches on. The reply is an array of
+	// commandReply in the same order.
+	callCommands = 6
 )
 
 // commandReply says how a forwarded command ended.
@@ -53,6 +56,8 @@ func (p *Peers) serve(ctx context.Context, from raftstore.NodeID, request []byte
 			return nil, err
 		}
 		return json.Marshal(p.serveCommand(ctx, cmd, content))
+	case callCommands:
+		return p.serveCommands(ctx, content)
 	case callJoin:
 		return binary.BigEndian.AppendUint64(nil, p.controlReplicaOf(from)), nil
 	case callMembers:
@@ -90,7 +95,7 @@ func (p *Peers) serveCommand(ctx context.Context, cmd control.Command, encoded [
 	return commandReply{Code: wire.MutationIndeterminate, Detail: err.Error()}
 }
 
-// forward is the registry's Forwarder.
+// forward sends one command to another node.
 func (p *Peers) forward(ctx context.Context, leader raftstore.NodeID, command []byte) (control.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
 	defer cancel()
@@ -99,6 +104,11 @@ func (p *Peers) forward(ctx context.Context, leader raftstore.NodeID, command []
 	if err == nil {
 		err = json.Unmarshal(b, &reply)
 	}
+	return reply.outcome(err)
+}
+
+// outcome returns what a registry.Forwarder returns for a reply, or for the error of its call.
+func (reply *commandReply) outcome(err error) (control.Result, error) {
 	var down *peer.DownError
 	var refused *peer.StreamRefusedError
 	switch {

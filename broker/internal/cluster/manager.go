@@ -152,7 +152,7 @@ func New(c Config) (_ *Manager, err error) {
 		m.linker = linker{peers: m.Peers, membership: &m.membership, failed: func(err error) {
 			c.Dir.Log.Error("cannot link to the nodes of the registry", "err", err)
 		}}
-		m.Registry.Connect(m.Peers.forward, m.observe)
+		m.Registry.Connect(m.Peers.forwardInBatch, m.observe)
 	}
 	m.connectors = &connectorRuntime{
 		dir: c.Connectors, drivers: c.Drivers, identity: m.SharedIdentity(), files: c.Dir.FS, log: c.Dir.Log,

@@ -35,6 +35,7 @@ type Peers struct {
 	registry   *registry.Registry
 	serveAdmin func(ctx context.Context, request []byte) ([]byte, error)
 	links      *peer.Links
+	batcher    commandBatcher
 	states     linkStates
 	started    sync.Once
 	host       atomic.Pointer[raftstore.Host] // set when the links start
@@ -76,6 +77,7 @@ func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredV
 		return nil, err
 	}
 	p.links = peer.New(o)
+	p.batcher.call = p.links.Call
 	if err := p.setNodes(firstNodes(p.named, c.recovered)); err != nil {
 		p.links.Close()
 		return nil, err

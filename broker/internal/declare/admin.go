@@ -13,9 +13,9 @@ import (
 	"weida/internal/admin/adminclient"
 )
 
-// adminCallsMax limits the concurrent requests to the admin API. It is below the API's limit for one key, so a burst
-// of declares waits here instead of being refused there.
-const adminCallsMax = 32
+// adminCallsMax limits the concurrent requests to the admin API, which does not count them against its own limits. A
+// burst of declares thus waits here instead of being refused there. The requests in progress share their flushes.
+const adminCallsMax = 128
 
 // ErrOvertaken says that another change came first, and that the registry now has it. The request must compare again.
 var ErrOvertaken = errors.New("another change came first")

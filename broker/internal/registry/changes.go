@@ -8,7 +8,7 @@ import (
 )
 
 // InFlightMax bounds the changes that are proposed and not yet answered. Further changes wait.
-const InFlightMax = 64
+const InFlightMax = 128
 
 // change is one command on its way into the control log. Each has an entry of its own, because the entry's index
 // becomes the version of the resource.
