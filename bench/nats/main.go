@@ -25,7 +25,9 @@ import (
 // setupTimeout limits the start of the cluster with its streams, and the opening of a session.
 const setupTimeout = 5 * time.Minute
 
-var kinds = []string{"nats-always", "nats-always-s2", "nats-always-tls", "nats-default", "nats-default-tls", orderedKind}
+var kinds = []string{
+	"nats-always", "nats-always-s2", "nats-always-tls", "nats-default", "nats-default-tls", orderedKind,
+}
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
