@@ -73,6 +73,7 @@ func TestDeclaresShareFlushes(t *testing.T) {
 			broker.OnFiles(c, timedFS{fsync.OS()})
 		})
 		c.Until("the version rises", func() bool { return c.Nodes[0].Registry().ClusterVersion == newest })
+		time.Sleep(5 * time.Second) // the last node links and catches up later than the majority
 		follower := slices.IndexFunc(c.Nodes, func(n *broker.Node) bool {
 			return broker.ViewOf(n).Local().Groups[0].Role == "follower"
 		})

@@ -99,7 +99,9 @@ func TestSlowClusterDoesNotUseUpTheExpiry(t *testing.T) {
 		for i := range tasks {
 			r.AwaitGone(fmt.Sprint("delay-", i))
 		}
-		if n := r.Live("tasks").Ready; n != tasks {
+		live := r.Live("tasks") // the slow disks make its leadership move
+		r.Until("tasks has a leader", func() bool { live = r.Live("tasks"); return live.Leader != "" })
+		if n := live.Ready; n != tasks {
 			t.Errorf("%d of %d tasks have arrived", n, tasks)
 		}
 	})

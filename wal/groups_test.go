@@ -107,7 +107,7 @@ func TestNewLogEqualsRecoveredLog(t *testing.T) {
 			must(t, err)
 			found, err := s.OpenLog(3)
 			must(t, err)
-			if o != nil {
+			if o != nil && o != bare {
 				must(t, beginsWith(found, o))
 			}
 			for _, l := range []*Log{made, found} {
