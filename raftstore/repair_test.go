@@ -357,6 +357,24 @@ func TestScrubRate(t *testing.T) {
 	}
 }
 
+func TestScrubReadsFewSmallLogsInATick(t *testing.T) {
+	const ticks, every = 5, 50
+	c := newClusterWith(t, 1, 7, HostOptions{Shards: 1, ScrubEvery: every})
+	for g := range GroupID(ticks * scrubGroupsPerTick) {
+		c.openAll(g+1, 1)
+	}
+	h, reading := c.leader(1).host, 0
+	for i := 0; i < 2*every && h.Scrub().Passes == 0; i++ {
+		before := h.Scrub().Bytes
+		if c.tick(1); h.Scrub().Bytes > before {
+			reading++
+		}
+	}
+	if reading != ticks {
+		t.Errorf("the pass has read in %d ticks, want %d", reading, ticks)
+	}
+}
+
 // Whichever entry of the active segment is damaged, the segment is sealed without it and the log opens with the gap,
 // even if it is the only copy.
 func TestLogOpensAfterEntryRepair(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"weida/wal"
 )
 
-// scrubber rereads the node's logs to find damage, one group after another. It runs on a worker with a limit on bytes
-// per tick, and no round waits for it.
+// scrubber rereads the node's logs to find damage, one group after another. It runs on a worker with limits on bytes
+// and groups per tick, and no round waits for it.
 type scrubber struct {
 	host     *Host
 	perTick  int64
@@ -46,6 +46,8 @@ const (
 	ScrubRest = 300
 
 	scrubBeginsTicks = 60 * 10 // latest tick at which the first pass begins
+	// scrubGroupsPerTick limits the pass over small logs, whose cost is in opening their files.
+	scrubGroupsPerTick = 4
 )
 
 // groupScrub is the scrubber's progress in one group. It is guarded by repairer.mu.
@@ -100,11 +102,11 @@ func (s *scrubber) beginLocked() bool {
 	return s.inPass
 }
 
-// run reads until the tick's bytes are used up. It runs on a worker.
+// run reads until the tick's bytes or groups are used up. It runs on a worker.
 func (s *scrubber) run() {
-	for {
+	for groups := 0; ; {
 		s.mu.Lock()
-		if s.credit <= 0 || len(s.left) == 0 || s.closed {
+		if s.credit <= 0 || groups == scrubGroupsPerTick || len(s.left) == 0 || s.closed {
 			s.stopLocked()
 			s.mu.Unlock()
 			return
@@ -124,7 +126,10 @@ func (s *scrubber) run() {
 				s.host.o.Event(Event{Kind: JobFailed, Group: o.id, Err: err})
 			}
 		}
-		s.read(o, n, done && err == nil, done || err != nil)
+		over := done || err != nil
+		if s.read(o, n, done && err == nil, over); over {
+			groups++
+		}
 	}
 }
 

@@ -371,11 +371,12 @@ func (s *Scrub) records(t *scrubFile, f fsync.File, v *scrubSegment) (n int64, e
 
 // recordsIn is records with a window of the given size. It enlarges the window if the first record needs that.
 func (s *Scrub) recordsIn(t *scrubFile, f fsync.File, v *scrubSegment, window int64) (n int64, err error) {
-	if int64(len(s.buf)) < window {
-		s.buf = make([]byte, window)
-	}
 	from := s.pos
-	buf := s.buf[:min(window, s.end-from)]
+	size := min(window, s.end-from)
+	if int64(len(s.buf)) < size {
+		s.buf = make([]byte, size)
+	}
+	buf := s.buf[:size]
 	if v.sealed {
 		if err := f.DropCache(from, int64(len(buf))); err != nil {
 			return 0, err
