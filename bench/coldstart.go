@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"time"
 
@@ -141,9 +142,10 @@ func (o *coldStartBench) watchHealth(ctx context.Context, n *cluster) (await fun
 	}
 	cmd := n.Command(ctx, "status", "--wait", "healthy", "--timeout", recoveryTimeout.String())
 	cmd.Path = o.cli
+	cmd.Stderr = os.Stderr // the progress
 	ended := make(chan error, 1)
 	go func() {
-		out, err := cmd.CombinedOutput()
+		out, err := cmd.Output()
 		if err != nil {
 			err = fmt.Errorf("weida status --wait: %w: %.1000s", err, out)
 		}

@@ -133,6 +133,22 @@ func TestCancelledCheckpointIsNotCounted(t *testing.T) {
 	}
 }
 
+func TestBacklogOfCheckpointsIsSlowAndBounded(t *testing.T) {
+	var spread checkpointSpread
+	perTick := map[int64]int{}
+	for range 5000 {
+		perTick[spread.next(0)]++
+	}
+	if early, late := perTick[1], perTick[100]; early != 16 || late != 4 {
+		t.Errorf("%d checkpoints in the first tick, and %d in a late one", early, late)
+	}
+	for range 100_000 {
+		if due := spread.next(0); due < 1 || due > checkpointWaitTicks {
+			t.Fatalf("a checkpoint is due at tick %d", due)
+		}
+	}
+}
+
 // An append that is lost, and that no other follows, is sent again.
 func TestBusyShardRepeatsALostAppend(t *testing.T) {
 	c := newBusyCluster(t, 3)

@@ -239,6 +239,11 @@ const (
 	checkpointBurst   = 3                   // checkpoints that one group may take without a pause
 	checkpointTicks   = 30 * ticksPerSecond // between two checkpoints of one group, in the long run
 	checkpointsInTick = 16                  // that one shard begins
+	// A checkpoint that has to wait for over checkpointBacklogTicks takes checkpointBacklogSlots. Thousands of them, as
+	// after the start of a cluster, would otherwise fill the CPUs for half a minute.
+	checkpointBacklogTicks, checkpointBacklogSlots = ticksPerSecond, 4
+	// checkpointWaitTicks is the longest wait. Cancelled checkpoints keep their slots, so it needs a limit.
+	checkpointWaitTicks = 150 * ticksPerSecond
 )
 
 // checkpointTimer says when one group may take its next checkpoint.
@@ -276,7 +281,14 @@ type checkpointSpread struct {
 
 // next returns the first tick after now that has a free slot.
 func (s *checkpointSpread) next(now int64) int64 {
-	slot := max(s.slot, (now+1)*checkpointsInTick)
-	s.slot = slot + 1
-	return slot / checkpointsInTick
+	if tick := s.slot / checkpointsInTick; tick <= now || tick > now+checkpointWaitTicks {
+		s.slot = (now + 1) * checkpointsInTick
+	}
+	tick := s.slot / checkpointsInTick
+	if tick > now+checkpointBacklogTicks {
+		s.slot += checkpointBacklogSlots
+	} else {
+		s.slot++
+	}
+	return tick
 }

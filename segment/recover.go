@@ -59,6 +59,13 @@ type PartEnd struct {
 // End.Err with the verdict Unreadable.
 func Recover(parts []Part, k Known, visit func(n Number, row Row, r Record) error) End {
 	s := newScan(parts, k, visit)
+	var size int64
+	for _, p := range parts {
+		size = max(size, p.Size-p.Start)
+	}
+	buf := takeBuffer(size)
+	defer scanBuffers.Put(buf)
+	s.win.buf = *buf
 	err := s.readBatches()
 	if err == nil {
 		err = s.classifyTail()
@@ -98,7 +105,6 @@ func newScan(parts []Part, k Known, visit func(Number, Row, Record) error) *scan
 	s := &scan{parts: parts, known: k, visit: visit, promise: k.Promise, chain: k.Chain, over: -1}
 	s.end.Parts = make([]PartEnd, len(parts))
 	s.seeds = make([]uint64, len(parts))
-	var size int64
 	for i, p := range parts {
 		if i > 0 && p.File.Segment <= parts[i-1].File.Segment {
 			panic("bug: segment: parts out of order")
@@ -107,14 +113,12 @@ func newScan(parts []Part, k Known, visit func(Number, Row, Record) error) *scan
 			panic("bug: segment: part with impossible bounds")
 		}
 		s.seeds[i] = p.File.seed()
-		size = max(size, p.Size-p.Start)
 		// A cut is recorded only after everything before it was flushed and read back, so it is a promise. A cut at the
 		// start of a segment only marks that segment empty and promises nothing about the previous one.
 		if p.Limit > p.Start && !rules.Off.Limit {
 			s.promised(Position{p.File.Segment, p.Limit})
 		}
 	}
-	s.win.buf = newBuffer(size)
 	return s
 }
 

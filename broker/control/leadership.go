@@ -63,7 +63,7 @@ func (r *NodeReconciler) transferLeadership(t *task, q *Queue, to *Replica) (wai
 		return r.failed(t)
 	}
 	r.transfers.started(q.Metadata.UID, q.Status.Epoch, r.now)
-	return r.o.Poll
+	return r.poll()
 }
 
 // reportDrainedLeader calls Options.LeaderStays if a replicated queue is to be led by a drained node. It reports each

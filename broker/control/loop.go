@@ -332,6 +332,13 @@ func (r *loop) submit(t *task, c Command) {
 	}
 }
 
+// pollsMax is about how many tasks are polled within Options.Poll.
+const pollsMax = 500
+
+// poll returns the wait for something that nothing signals. It grows with the tasks that wait, because their polls
+// would otherwise take the CPUs from the work that they wait for.
+func (r *loop) poll() int64 { return r.o.Poll * int64(max(len(r.timers), pollsMax)) / pollsMax }
+
 // failed counts a failure of the runtime and returns the wait.
 func (r *loop) failed(t *task) int64 {
 	wait := r.backoff(t.fails)

@@ -277,7 +277,7 @@ func (r *NodeReconciler) report(t *task, q *Queue, s *State, g *Group) outcome {
 		case p.Lead && !r.mine(p) && m.Ails:
 			out.wait = r.o.BackoffMax // it would give the leadership up again; WakeAll follows when its disk recovers
 		case p.Lead && !r.mine(p) && m.Lags:
-			out.wait = r.o.Poll
+			out.wait = r.poll()
 		case p.Lead && !r.mine(p):
 			// This node keeps reporting until the leadership has moved. A failed transfer is retried.
 			out.wait = r.transferLeadership(t, q, p)
@@ -323,14 +323,14 @@ func (r *NodeReconciler) reportAbsent(t *task, q *Queue, out outcome, n int) out
 		out.status.Phase, out.status.Conditions = Degraded, conds
 		out.wait = max(out.wait, r.o.BackoffMax) // Wake is called when their nodes return
 		if !slices.ContainsFunc(q.Status.Placement, func(p Replica) bool { return !r.reachable(p.Number) }) {
-			out.wait = r.o.Poll // nothing signals that they have caught up
+			out.wait = r.poll() // nothing signals that they have caught up
 		}
 	case q.Status.Phase == Degraded && q.Status.ObservedGeneration == q.Metadata.Generation &&
 		slices.ContainsFunc(q.Status.Conditions, func(c Condition) bool { return c.Type != CondPlacement }):
 		out.status = nil // it stays degraded until the replica is back
-		out.wait = min(left, r.o.Poll)
+		out.wait = min(left, r.poll())
 	default:
-		out.wait = min(left, r.o.Poll) // nothing signals that they have caught up, and one may be the designated leader
+		out.wait = min(left, r.poll()) // nothing signals that they have caught up, and one may be the designated leader
 	}
 	return out
 }
