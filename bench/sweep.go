@@ -25,6 +25,7 @@ type sweepBench struct {
 	runs           int
 	warm, duration time.Duration
 	profile        string
+	roundRobin     bool
 
 	from, save, plot string // paths
 
@@ -99,6 +100,7 @@ describe other points instead.`,
 	f.BoolVar(&o.choice.amqp, "amqp", false, "also drive weida over AMQP with the client of "+rabbitName+", as "+amqpName)
 	f.IntVar(&o.choice.batch, "http-batch", 0, "also publish over HTTP with TLS, `N` messages a request, as "+httpName+
 		batchSuffix+"; each queue needs N in flight")
+	f.BoolVar(&o.roundRobin, "round-robin", false, "send each message to the next queue, so that few share an entry")
 	f.IntVar(&o.runs, "runs", 3, "passes per point and broker; the report gives their medians")
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "measured time of a pass")
 	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond,

@@ -157,6 +157,7 @@ func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
 	warm := s.o.warm + s.o.warm*time.Duration(w.Queues)/warmUpQueues
 	spec := load.Spec{
 		Bytes: w.Bytes, JSON: w.JSON, InFlight: w.InFlight, Consume: w.Consume, Warm: warm, Duration: s.o.duration,
+		RoundRobin: s.o.roundRobin,
 	}
 	if s.o.profile != "" && step.run == s.o.runs && !step.broker.release {
 		size := new(sizeFlag(w.Bytes))

@@ -22,6 +22,8 @@ type Spec struct {
 	JSON     bool // the bodies are those of JSONBodies, and not incompressible bytes
 	InFlight int  // unanswered messages over all queues; 0 leaves the limit to each producer's default window
 	Consume  bool // each queue has a consumer that settles every message
+	// RoundRobin sends each message to the next queue. Otherwise two messages that meet in a queue stay together.
+	RoundRobin bool
 
 	// Only weida's driver supports Window and Rate. Both need an InFlight of 0.
 	Window int     // replaces each producer's default window; latency then starts when the client accepts a message

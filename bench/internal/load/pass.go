@@ -162,11 +162,13 @@ func (p *pass) answer(queue int, began time.Time, err error) {
 	if p.spec.Window == 0 {
 		p.record(time.Since(began))
 	}
-	p.acknowledged.Add(1)
+	earlier := int(p.acknowledged.Add(1) - 1)
 	if p.turns == nil {
 		return
 	}
-	if p.queues > p.spec.InFlight {
+	if p.spec.RoundRobin {
+		queue = (earlier + p.spec.InFlight) % p.queues
+	} else if p.queues > p.spec.InFlight {
 		queue = (queue + p.spec.InFlight) % p.queues
 	}
 	p.schedule(queue)
