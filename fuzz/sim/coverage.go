@@ -16,6 +16,7 @@ const (
 	headersOfLargeBody  rule = "headers of a large body"
 	compressedDelivered rule = "compressed body"
 	compressedLargeBody rule = "compressed large body"
+	bodyKept            rule = "body kept by the node that forwards it"
 	priorityPasses      rule = "priority passes an earlier message"
 	groupWaitsForRetry  rule = "message group waits for a retry"
 	groupAtItsCap       rule = "message group at its concurrency"
@@ -97,7 +98,7 @@ var workCases = []rule{
 	deadLettered + "rejected", deadLettered + "max-attempts", deadLettered + "expired", droppedOldest,
 	refusedAtLength, expiredAtOnce,
 	redriven, moveRepeated, targetFull, targetLeaderless, moveTrouble, policyChanged, purged, producerEnded,
-	moveLeavesOut,
+	moveLeavesOut, bodyKept,
 	endedIDRefused, subscriptionEnded, needsUpgrade, wallForward, wallBack, leaderFromMonotonic, leaderFromWall,
 	unwrittenWithdrawn, lateSettleRefused, tokenIgnored,
 }

@@ -183,11 +183,19 @@ func (s *producerStream) admit(a attempt) {
 		s.Evidence(wire.EvidenceFrame{First: m.Seq, Count: 1, Evidence: s.r.queue.Offer(), Offset: s.r.queue.Counts().In}, 0)
 	case a.frame.Large && (a.frame.Seq%2 != 0 || !s.takesMedium(engine.StoredLength(a.frame))):
 		s.upload(a, m)
-	case a.frame.Codec != wire.NoCodec:
-		s.gather(m, s.engine.CompressedItem(a.frame, slices.Concat(a.frame.Headers, a.payload), a.original))
 	default:
-		s.gather(m, s.engine.Item(a.frame, slices.Concat(a.frame.Headers, a.payload)))
+		s.gather(m, s.inlineItem(a))
 	}
+}
+
+func (s *producerStream) inlineItem(a attempt) (item raftstore.Item) {
+	if stored := slices.Concat(a.frame.Headers, a.payload); a.frame.Codec != wire.NoCodec {
+		item = s.engine.CompressedItem(a.frame, stored, a.original)
+	} else {
+		item = s.engine.Item(a.frame, stored)
+	}
+	item.Kept = s.keep(a)
+	return item
 }
 
 // takesMedium reports whether a body of n bytes may be proposed as a medium one.
@@ -224,7 +232,7 @@ func (s *producerStream) propose() bool {
 // upload writes a large body into its file: at once, piece by piece, or only in part because the client stalls.
 func (s *producerStream) upload(a attempt, m engine.Message) {
 	n, rest := s.n, a.payload
-	file, err := s.engine.NewFile(a.frame)
+	file, err := s.engine.NewKeptFile(a.frame, s.keep(a))
 	ref := s.r.lastBody
 	if err != nil {
 		s.engine.RefuseBody(m, engine.Refusal(err))
