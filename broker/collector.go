@@ -21,6 +21,9 @@ const (
 	collectorScannedBytes = 32 << 20
 	// collectorRestIntervals is after how many intervals without load the extra memory is returned.
 	collectorRestIntervals = 2
+	// hugePagesScannedBytes is the memory with pointers from which huge pages save more than moving to them costs. Some
+	// hundred busy queues have that much, and the buffers of large bodies have none.
+	hugePagesScannedBytes = 16 << 20
 	// defaultGCPercent is Go's default, and heapMinBytes the heap size below which Go does not collect at that value.
 	defaultGCPercent = 100
 	heapMinBytes     = 4 << 20
@@ -30,7 +33,7 @@ const (
 
 // TuneCollector paces Go's garbage collector while the process is under load: between two collections, the heap grows
 // by 32 MiB and by up to the size of the memory with pointers. Free memory returns to the operating system when the
-// load ends. Under load, it also moves the memory in use to huge pages. Both affect the whole process, so only a
+// load ends. Under load, it also moves a large heap to huge pages. Both affect the whole process, so only a
 // program whose work is to run a node should call it. It does nothing if GOGC or GOMEMLIMIT is set.
 //
 // stop restores the default.
@@ -73,7 +76,7 @@ func tuneCollector(done <-chan struct{}) {
 		if release {
 			debug.FreeOSMemory()
 		}
-		if policy.underLoad() {
+		if policy.wantsHugePages() {
 			hugepages.Collapse()
 		}
 	}
@@ -88,8 +91,10 @@ type collectorPolicy struct {
 	restLeft  int    // intervals without load until the default applies again; 0 while it does
 }
 
-// underLoad reports whether the last interval had load.
-func (p *collectorPolicy) underLoad() bool { return p.restLeft == collectorRestIntervals }
+// wantsHugePages reports whether the last interval had load, and the heap has many objects.
+func (p *collectorPolicy) wantsHugePages() bool {
+	return p.restLeft == collectorRestIntervals && p.scanned >= hugePagesScannedBytes
+}
 
 // next is called once in each interval, with the bytes allocated so far, the bytes that the last collection has kept,
 // and the bytes with pointers. It returns the new value of GOGC or 0 to keep it, and whether to return free memory.
