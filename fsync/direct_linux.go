@@ -26,12 +26,15 @@ const (
 )
 
 // blockBuffer is memory that is aligned for direct writes.
-type blockBuffer struct{ bytes []byte }
+type blockBuffer struct {
+	bytes  []byte
+	writes [batchWritesMax]directWrite // whose blocks it holds
+}
 
 var blockBuffers = sync.Pool{New: func() any {
 	p := make([]byte, blockBufferBytes+directBlock)
 	skip := -uintptr(unsafe.Pointer(&p[0])) % directBlock
-	return &blockBuffer{p[skip:][:blockBufferBytes]}
+	return &blockBuffer{bytes: p[skip:][:blockBufferBytes]}
 }}
 
 // noteRound decides from the size of a shared round whether the next appends are offered for direct writes.
@@ -61,14 +64,15 @@ func (w *Writer) batchLocked() *WriteJob {
 	if w.f.crowded.Load() <= 0 {
 		return nil
 	}
-	var jobs []*WriteJob
+	var taken [batchWritesMax]*WriteJob
+	jobs := taken[:0]
 	for len(jobs) < batchWritesMax && w.next < len(w.queue) && w.queue[w.next].Take != nil && !w.queue[w.next].buffered {
 		jobs = append(jobs, w.popLocked())
 	}
-	if jobs == nil {
+	if len(jobs) == 0 {
 		return nil
 	}
-	b := &directBatch{w: w, jobs: jobs}
+	b := &directBatch{w: w, jobs: append([]*WriteJob(nil), jobs...)}
 	b.job = WriteJob{Name: jobs[0].Name, Run: b.run}
 	return &b.job
 }
@@ -82,11 +86,13 @@ func (b *directBatch) run() (again bool) {
 		return false
 	}
 	buf := blockBuffers.Get().(*blockBuffer)
+	b.writes = buf.writes[:0]
 	b.collect(buf.bytes)
-	if err := b.await(c, b.submit(c, 0)); err != nil {
+	if err := b.await(c, b.submit(c)); err != nil {
 		b.w.f.Fail(NewError("io_getevents", b.jobs[0].Name, err)) // the writes may still be running
 		return false
 	}
+	clear(b.writes)
 	blockBuffers.Put(buf)
 	b.w.f.aio.put(c)
 	return false
@@ -94,7 +100,6 @@ func (b *directBatch) run() (again bool) {
 
 // collect takes the append of each job. It keeps the overwrites, with their blocks in buf, and passes on the others.
 func (b *directBatch) collect(buf []byte) {
-	b.writes = make([]directWrite, 0, len(b.jobs))
 	for _, j := range b.jobs {
 		if len(buf) < directBlocksMax {
 			b.w.endDirect(j, true, false) // it joins the next batch
@@ -118,27 +123,32 @@ func (b *directBatch) collect(buf []byte) {
 	}
 }
 
-// submit starts the writes from number i on, and returns how many are running. It nests one call for each file, which
-// keeps the file's descriptor valid even if the file is closed meanwhile.
-func (b *directBatch) submit(c *aioContext, i int) (running int) {
-	if i == len(b.writes) {
-		return c.submit()
+// submit starts the writes, and returns how many are running.
+func (b *directBatch) submit(c *aioContext) (running int) {
+	for i := range b.writes {
+		w := &b.writes[i]
+		if fd, open := w.file.pin(); open {
+			c.queue(i, fd, w.blocks, w.start())
+		} else {
+			b.refuse(w)
+		}
 	}
-	w, position := &b.writes[i], len(c.queued)
-	err := control(w.file.f, "write", w.file.name, func(fd int) error {
-		c.queue(i, fd, w.blocks, w.start())
-		running = b.submit(c, i+1)
-		return nil
-	})
-	if err != nil {
-		running = b.submit(c, i+1)
-	}
-	if err != nil || position >= running {
-		w.file.direct.refuse()
-		b.w.decline(w)
-		w.job = nil
+	queued := c.queued
+	running = c.submit()
+	for position, q := range queued {
+		w := &b.writes[q.id]
+		if w.file.unpin(); position >= running {
+			b.refuse(w)
+		}
 	}
 	return running
+}
+
+// refuse leaves a write that has not started to the Run of its job.
+func (b *directBatch) refuse(w *directWrite) {
+	w.file.direct.refuse()
+	b.w.decline(w)
+	w.job = nil
 }
 
 // await ends the jobs of the running writes.

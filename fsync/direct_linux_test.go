@@ -214,3 +214,21 @@ func TestDirectAppendsBesideReads(t *testing.T) {
 		t.Error("no append was an overwrite")
 	}
 }
+
+// A descriptor that was closed during a submission could be that of another file when the kernel reads it.
+func TestCloseLeavesAPinnedDescriptorOpen(t *testing.T) {
+	file, err := OS().Create(filepath.Join(t.TempDir(), "log"))
+	noError(t, err)
+	o := file.(*osFile)
+	o.pin()
+	noError(t, o.Close())
+	_, err = o.Size()
+	noError(t, err)
+	o.unpin()
+	if _, err := o.Size(); err == nil {
+		t.Error("the file is open after the submission")
+	}
+	if _, open := o.pin(); open {
+		t.Error("a closed file is pinned")
+	}
+}

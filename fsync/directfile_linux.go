@@ -49,6 +49,37 @@ type directFile struct {
 	end         int64  // of the last direct append
 	tail        []byte // the bytes between the last block boundary and end; nil after a buffered call
 	zeroed      int64  // the blocks from end to here have been written
+	fd          int    // is set with flagSet
+	pinned      bool   // a submission uses fd
+	closed      bool   // Close was called; if the file was pinned then, unpin closes it
+}
+
+// pin keeps the descriptor of a prepared file valid until unpin. It fails if the file is closed.
+func (o *osFile) pin() (fd int, open bool) {
+	d := &o.direct
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.pinned = !d.closed
+	return d.fd, d.pinned
+}
+
+func (o *osFile) unpin() {
+	d := &o.direct
+	d.mu.Lock()
+	closed := d.closed
+	d.pinned = false
+	d.mu.Unlock()
+	if closed {
+		_ = o.f.Close() // its owner has given the file up
+	}
+}
+
+// markClosed reports whether the caller may close the descriptor now.
+func (d *directFile) markClosed() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.closed = true
+	return !d.pinned
 }
 
 // enter begins a buffered call. If it succeeds, leave must follow.
@@ -78,6 +109,7 @@ func (d *directFile) setFlagLocked(o *osFile, set bool) error {
 		return nil
 	}
 	err := control(o.f, "fcntl", o.name, func(fd int) error {
+		d.fd = fd
 		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
 		if err == nil {
 			_, err = unix.FcntlInt(uintptr(fd), unix.F_SETFL, flags^unix.O_DIRECT)

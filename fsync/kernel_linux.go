@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -45,10 +46,13 @@ func checkRelease(release string) error {
 	return nil
 }
 
-// releaseAtLeast compares a kernel release with a version. A release that cannot be parsed counts as older.
+// releaseAtLeast compares a kernel release with a version. A release that cannot be parsed counts as older. Every flush
+// of a file calls it, so it allocates nothing.
 func releaseAtLeast(release string, wantMajor, wantMinor int) bool {
-	var major, minor int
-	if n, err := fmt.Sscanf(release, "%d.%d", &major, &minor); n != 2 || err != nil {
+	first, rest, _ := strings.Cut(release, ".")
+	major, majorErr := strconv.Atoi(first)
+	minor, minorErr := strconv.Atoi(strings.TrimSuffix(rest, strings.TrimLeft(rest, "0123456789")))
+	if majorErr != nil || minorErr != nil {
 		return false
 	}
 	return major > wantMajor || major == wantMajor && minor >= wantMinor

@@ -51,7 +51,10 @@ func (o *osFile) Path() string { return o.name }
 
 func (o *osFile) Close() error {
 	err := o.volume.close()
-	return osError("close", o.name, cmp.Or(o.f.Close(), err))
+	if o.direct.markClosed() {
+		err = cmp.Or(o.f.Close(), err)
+	}
+	return osError("close", o.name, err)
 }
 
 // Truncate is what Cut calls.

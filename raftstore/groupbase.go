@@ -42,8 +42,11 @@ type groupEnv struct {
 	holder  bool // the machine implements Holder; otherwise the group takes no snapshots
 }
 
-func newGroupEnv(handle *groupHandle, id GroupID, log *wal.Log, m Machine) *groupEnv {
-	e := &groupEnv{id: id, host: handle.shard.host, shard: handle.shard, handle: handle, log: log}
+// newGroupEnv builds the groupEnv and the groupHandle of a group inside its groupBase.
+func newGroupEnv(h *Host, g shardGroup, id GroupID, log *wal.Log, m Machine) *groupEnv {
+	e, handle := &g.common().ownEnv, &g.common().ownHandle
+	*handle = groupHandle{shard: h.shardOf(id), group: g}
+	*e = groupEnv{id: id, host: h, shard: handle.shard, handle: handle, log: log}
 	e.machine, e.holder = adaptMachine(m)
 	log.SetWaker(e.shard)
 	return e
@@ -66,6 +69,10 @@ func (e *groupEnv) submit(run func() error, result *taskResult) {
 // groupBase connects the parts of a group that do not depend on consensus. An owner and a replica embed it.
 type groupBase struct {
 	*groupEnv
+	// ownEnv and ownHandle are the memory of groupEnv and its handle. Here they share a page with the parts.
+	ownEnv    groupEnv
+	ownHandle groupHandle
+
 	applier
 	state     groupState
 	proposals proposalQueue

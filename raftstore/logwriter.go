@@ -328,11 +328,11 @@ func (p *pendingResponses) shrink() {
 	}
 }
 
-// dropFirst removes the first element of a queue. A queue that becomes empty keeps the space of that element.
+// dropFirst removes the first element of a queue. A short queue keeps the space of that element.
 func dropFirst[T any](list []T) []T {
-	clear(list[:1])
-	if len(list) == 1 {
-		return list[:0]
+	if len(list) <= 4 {
+		return slices.Delete(list, 0, 1)
 	}
+	clear(list[:1])
 	return list[1:]
 }

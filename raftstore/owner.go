@@ -81,7 +81,7 @@ func (h *Host) OpenOwner(id GroupID, m Machine, opts OwnerOptions) (Group, error
 		if !exists {
 			o.term = log.HardState().Term
 		}
-		o.init(newGroupEnv(h.shardOf(id).newHandle(o), id, log, m), o.onHalt)
+		o.init(newGroupEnv(h, o, id, log, m), o.onHalt)
 		o.snap.hooks = ownerSnapshots{}
 		return o, h.join(o, o.start(opts))
 	})

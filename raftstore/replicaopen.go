@@ -101,7 +101,7 @@ func (g *Genesis) origin(self ReplicaID) (*wal.Origin, error) {
 // newReplica connects the parts of a replica.
 func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions) *replica {
 	r := &replica{rid: o.Self}
-	r.init(newGroupEnv(h.shardOf(id).newHandle(r), id, log, m), r.onHalt)
+	r.init(newGroupEnv(h, r, id, log, m), r.onHalt)
 	r.repairs.members = &r.members
 	r.members = membership{self: o.Self, node: h.o.Node, conf: &config{}}
 	r.raft.onFailure = r.state.halt

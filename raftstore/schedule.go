@@ -30,8 +30,6 @@ type groupHandle struct {
 	idleBefore    int // idle before this round reset it
 }
 
-func (s *shard) newHandle(m shardGroup) *groupHandle { return &groupHandle{shard: s, group: m} }
-
 // workSet says why a group takes part in a round. The round skips what cannot have changed.
 type workSet uint8
 

@@ -261,7 +261,9 @@ func (ap *appender) plan(a *Append, p *appendPlan) error {
 		if len(b.Payload) > segment.InlineMax {
 			limit = segment.MediumBatchMax
 		}
-		here.Add(b.Ref)
+		if len(a.Bodies) > 1 { // planEntry compares a single body directly, which saves the set's allocations
+			here.Add(b.Ref)
+		}
 	}
 	for _, v := range a.Voids {
 		here.Add(v.Ref)
@@ -291,7 +293,7 @@ func (ap *appender) planEntry(a *Append, p *appendPlan, e *segment.Entry, here *
 		switch {
 		case c.Large && !ap.bodies.hasLarge(a, c.Ref):
 			return fmt.Errorf("entry %d names the large body %v: %w", e.Index, c.Ref, ErrAbsent)
-		case c.Large, here.Has(c.Ref):
+		case c.Large, here.Has(c.Ref), len(a.Bodies) == 1 && a.Bodies[0].Ref == c.Ref:
 			return nil
 		}
 		if ok, err := ap.bodies.holds(c); err != nil || ok {

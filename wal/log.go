@@ -59,25 +59,48 @@ type Log struct {
 
 // newLog returns a log that has not read or created its files yet.
 func newLog(s *Store, g segment.GroupID) *Log {
-	e := &logEnv{
+	m := &logMemory{env: logEnv{
 		fs: s.fs, fl: s.o.Flusher, group: g, dir: s.groupDir(g), boot: s.o.Boot, clean: s.cleanStop(g),
 		rand: s.o.Rand, event: s.o.Event, segBytes: s.o.SegmentBytes, firstBytes: s.o.FirstBytes,
 		watermarks: s.watermarks,
+	}}
+	e, ft, ss, et, bt, ms := &m.env, &m.flush, &m.segs, &m.entries, &m.bodies, &m.manifest
+	m.flush = flushTracker{logEnv: e, buf: writeBuffer{env: e}, unwritten: m.unwritten[:0], marks: m.marks[:0]}
+	m.segs = segmentSet{logEnv: e, flush: ft, files: &s.files}
+	m.entries = entryTable{logEnv: e, flush: ft, segs: ss}
+	m.bodies = bodyTable{logEnv: e, flush: ft, segs: ss, large: map[segment.BodyRef]*largeBody{}}
+	m.bodies.recent.storeBytes = &s.recentBytes
+	m.manifest = manifestStore{logEnv: e}
+	m.hard = hardStateStore{logEnv: e, flush: ft}
+	m.snaps = snapshotSet{logEnv: e, manifest: ms}
+	m.appender = appender{logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt}
+	m.segJobs = segmentJobs{logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt, manifest: ms}
+	m.checkpoints = checkpointer{logEnv: e, flush: ft, segs: ss, manifest: ms, hard: &m.hard}
+	m.compactor = compactor{logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt, manifest: ms}
+	m.log = Log{
+		logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt, manifest: ms, hard: &m.hard, snaps: &m.snaps,
+		appender: &m.appender, segJobs: &m.segJobs, checkpoints: &m.checkpoints, compactor: &m.compactor,
 	}
-	ft := &flushTracker{logEnv: e, buf: writeBuffer{env: e}}
-	ss := &segmentSet{logEnv: e, flush: ft, files: &s.files}
-	et := &entryTable{logEnv: e, flush: ft, segs: ss}
-	bt := &bodyTable{logEnv: e, flush: ft, segs: ss, large: map[segment.BodyRef]*largeBody{}}
-	bt.recent.storeBytes = &s.recentBytes
-	ms, hs := &manifestStore{logEnv: e}, &hardStateStore{logEnv: e, flush: ft}
-	return &Log{
-		logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt, manifest: ms, hard: hs,
-		snaps:       &snapshotSet{logEnv: e, manifest: ms},
-		appender:    &appender{logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt},
-		segJobs:     &segmentJobs{logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt, manifest: ms},
-		checkpoints: &checkpointer{logEnv: e, flush: ft, segs: ss, manifest: ms, hard: hs},
-		compactor:   &compactor{logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt, manifest: ms},
-	}
+	return &m.log
+}
+
+// logMemory holds a log and its parts in one allocation. An append touches most of them, and each would otherwise lie
+// on a page of its own.
+type logMemory struct {
+	log              Log
+	env              logEnv
+	flush            flushTracker
+	unwritten, marks [2]flushMark
+	segs             segmentSet
+	entries          entryTable
+	bodies           bodyTable
+	appender         appender
+	segJobs          segmentJobs
+	checkpoints      checkpointer
+	compactor        compactor
+	hard             hardStateStore
+	snaps            snapshotSet
+	manifest         manifestStore
 }
 
 // Recovered returns what recovery found when the log was opened.

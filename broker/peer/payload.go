@@ -234,12 +234,12 @@ func (p *pair) servePayload(s *quic.ReceiveStream) error {
 
 // readPayload blocks for one frame, and adds those that are already buffered. It returns io.EOF at a frame boundary.
 func readPayload(r *bufio.Reader) (list []raftstore.Frame, err error) {
+	var head [payloadHead]byte // escapes to the heap
 	size := 0
 	for len(list) < payloadFrames && size < payloadBytes {
 		if len(list) > 0 && !frameBuffered(r) {
 			return list, nil
 		}
-		var head [payloadHead]byte
 		if _, err := io.ReadFull(r, head[:]); err != nil {
 			return nil, err
 		}

@@ -93,6 +93,7 @@ type entryValues struct {
 
 	kind        raftpb.EntryType
 	term, index uint64
+	list        [1]*raftpb.Entry // the entries of a message that has only this one
 }
 
 // field is one encoded field.
@@ -159,7 +160,9 @@ func parseMessage(b []byte) (*raftpb.Message, error) {
 		return &v.m, nil
 	}
 	values := make([]entryValues, len(entries))
-	v.m.Entries = make([]*raftpb.Entry, len(entries))
+	if v.m.Entries = values[0].list[:]; len(entries) > 1 {
+		v.m.Entries = make([]*raftpb.Entry, len(entries))
+	}
 	for i := range values {
 		if err := values[i].parse(entries[i]); err != nil {
 			return nil, err
