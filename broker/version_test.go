@@ -117,3 +117,17 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 		r.awaitNewestVersion()
 	})
 }
+
+func TestNewClusterGetsTheVersionOfItsOldestMember(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := &clusterRig{inprocess.New(t, 3, only("n3", atVersion(8)))}
+		r.Start(0, 1)
+		r.leadControl(0)
+		r.Start(2)
+		r.Until("version 8", func() bool { return broker.ClusterVersionOf(r.Nodes[2]) == 8 })
+		broker.SupportVersion(&r.Configs[2], newest)
+		r.Restart(2)
+		r.awaitNewestVersion()
+	})
+}

@@ -122,21 +122,22 @@ func (k *versionKeeper) adopt() (err error) {
 	return err
 }
 
-// raise proposes this build's version if this node leads the control group and every node supports the version.
+// raise proposes the target, if there is one.
 //
 // Older peers are refused from before the proposal. A node that is added meanwhile is either seen by the second check,
 // or enters the control group after the raise and is linked only if it supports the version.
 func (k *versionKeeper) raise(ctx context.Context) error {
-	if !k.canRaise() {
+	to := k.target()
+	if to == 0 {
 		return nil
 	}
-	before := k.proposed.Swap(k.max)
+	before := k.proposed.Swap(max(to, k.proposed.Load()))
 	if k.peers != nil {
 		k.peers.links.DropOutdated()
 	}
 	err := registry.ErrNotLeader
-	if k.canRaise() {
-		raise := control.Raise{To: k.max, New: k.founding && k.max >= feature.Placement}
+	if k.target() >= to {
+		raise := control.Raise{To: to, New: k.founding && to >= feature.Placement}
 		_, err = k.registry.ProposeLocal(ctx, control.Command{Raise: &raise}.Append(nil))
 	}
 	if errors.Is(err, registry.ErrNotLeader) { // the raise is in no log
@@ -146,19 +147,21 @@ func (k *versionKeeper) raise(ctx context.Context) error {
 	return err
 }
 
-// canRaise reports whether this node leads the control group and every other node is linked and supports the version.
-// A node that is down holds the version back, because it may come back with an older build.
-func (k *versionKeeper) canRaise() bool {
-	var wanted bool
+// target returns the highest version that every node supports. It returns 0 unless this node leads the control group,
+// and the cluster is below that version. A node that is down holds the version back, because it may come back with an
+// older build.
+func (k *versionKeeper) target() uint32 {
+	var from uint32
 	var nodes []control.Node
-	k.registry.ReadAsLeader(func(s *control.State) { wanted, nodes = s.ClusterVersion() < k.max, s.Nodes() })
-	if !wanted || k.peers == nil {
-		return wanted
-	}
+	leads := k.registry.ReadAsLeader(func(s *control.State) { from, nodes = s.ClusterVersion(), s.Nodes() })
+	to := k.max
 	for i := range nodes {
-		if id := raftstore.NodeID(nodes[i].Number()); id != k.peers.number && k.peers.links.Version(id) < k.max {
-			return false
+		if id := raftstore.NodeID(nodes[i].Number()); k.peers != nil && id != k.peers.number {
+			to = min(to, k.peers.links.Version(id))
 		}
 	}
-	return len(nodes) > 0
+	if !leads || to <= from || k.peers != nil && len(nodes) == 0 {
+		return 0
+	}
+	return to
 }
