@@ -116,8 +116,10 @@ func (reply *commandReply) outcome(err error) (control.Result, error) {
 		err = registry.ErrNotLeader
 	case errors.As(err, &refused):
 		err = registry.NotCommitted(err.Error())
-	case err != nil:
+	case errors.Is(err, context.DeadlineExceeded):
 		err = registry.Indeterminate(registry.WhyNoCommit(err))
+	case err != nil:
+		err = registry.Indeterminate("The call to the control leader ended without an answer")
 	case reply.NotLeading:
 		err = registry.ErrNotLeader
 	case reply.Code != 0:

@@ -77,10 +77,41 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 	}
 }
 
+// changeAttemptsMax limits how often one change is sent.
+const changeAttemptsMax = 3
+
+// change is call for a request that does no harm if it is made twice. If the control leader fails before it answers,
+// the request goes to the next leader.
+func (r requester) change(ctx context.Context, request func(*adminclient.Client) (version uint64, _ error)) error {
+	for attempt := 1; ; attempt++ {
+		var undecided bool
+		err := r.call(ctx, func(api *adminclient.Client) (uint64, error) {
+			version, err := request(api)
+			undecided = adminclient.HasCode(err, wire.MutationIndeterminate)
+			return version, err
+		})
+		if !undecided || attempt == changeAttemptsMax || ctx.Err() != nil || !r.declarer.CatchUp(ctx) {
+			return err
+		}
+	}
+}
+
+// createQueue is create for a queue. Only its owner creates an exclusive queue, so one that exists already is from an
+// earlier attempt.
+func (r requester) createQueue(ctx context.Context, name string, spec control.QueueSpec) (uint64, error) {
+	uid, err := r.create(ctx, adminclient.NewManifest(control.KindQueue, name, spec))
+	if errors.Is(err, ErrOvertaken) && spec.IsExclusive() {
+		if q, _ := r.declarer.ReadQueue(name); q.Spec.Lifetime == spec.Lifetime && !IsDeleting(&q) {
+			return q.Metadata.UID, nil
+		}
+	}
+	return uid, err
+}
+
 // create creates a resource, and returns its uid. The caller has validated it, because JSON would replace the bytes of
 // a text that are not UTF-8.
 func (r requester) create(ctx context.Context, m *adminclient.Manifest) (uid uint64, _ error) {
-	err := r.call(ctx, func(api *adminclient.Client) (uint64, error) {
+	err := r.change(ctx, func(api *adminclient.Client) (uint64, error) {
 		created, err := api.Apply(ctx, m, adminclient.ChangeOptions{Expected: new(uint64)}) // it must not exist
 		if err == nil {
 			uid = created.Metadata.UID // also the version that has created it
@@ -93,13 +124,29 @@ func (r requester) create(ctx context.Context, m *adminclient.Manifest) (uid uin
 // remove deletes a resource unless it has changed. drain is nil for an exchange, and for a queue's own deadline.
 func (r requester) remove(ctx context.Context, kind control.Kind, m control.Metadata, drain *time.Duration) error {
 	o := adminclient.DeleteOptions{ChangeOptions: adminclient.ChangeOptions{Expected: &m.ResourceVersion}, Drain: drain}
-	return r.call(ctx, func(api *adminclient.Client) (uint64, error) {
+	attempts := 0
+	err := r.change(ctx, func(api *adminclient.Client) (uint64, error) {
+		attempts++
 		deleted, err := api.Delete(ctx, kind, m.Name, o)
 		if err != nil {
 			return 0, err
 		}
 		return deleted.Metadata.ResourceVersion, nil
 	})
+	if attempts > 1 && errors.Is(err, ErrOvertaken) && r.declarer.isRemoved(m) {
+		return nil // an earlier attempt may have done that, so a newer resource of the name must stay
+	}
+	return err
+}
+
+// isRemoved reports whether a queue or an exchange is gone or is being deleted.
+func (d *Declarer) isRemoved(m control.Metadata) (removed bool) {
+	d.Read(func(state *control.State) {
+		q, isQueue := state.QueueOf(m.UID)
+		e, _ := state.Exchange(m.Name)
+		removed = IsDeleting(&q) || !isQueue && e.Metadata.UID != m.UID
+	})
+	return removed
 }
 
 // untilDecided repeats a step while other changes overtake it.
@@ -141,7 +188,7 @@ func checkName(name string) error {
 
 // CreateAsNode creates a queue that needs neither a client's permission nor MayChange, and waits until it is ready.
 func (d *Declarer) CreateAsNode(ctx context.Context, from, name string, spec control.QueueSpec) (uint64, error) {
-	uid, err := d.asNode(from).create(ctx, adminclient.NewManifest(control.KindQueue, name, spec))
+	uid, err := d.asNode(from).createQueue(ctx, name, spec)
 	if err == nil {
 		_, err = d.awaitReady(ctx, uid)
 	}

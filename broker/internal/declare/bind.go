@@ -152,7 +152,7 @@ func (s *Scope) addBinding(ctx context.Context, r Binding) error {
 		}
 		return s.refuseWithCommand(fact, bindCommand("bind", source, b))
 	}
-	err = s.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+	err = s.admin().change(ctx, func(api *adminclient.Client) (uint64, error) {
 		response, err := api.Bind(ctx, source, []control.Binding{b}, adminclient.BindOptions{})
 		return response.ResourceVersion, err
 	})
@@ -218,7 +218,7 @@ func (s *Scope) removeBinding(ctx context.Context, r Binding) error {
 	case !s.MayChange:
 		return s.refuseWithCommand("the binding exists", bindCommand("unbind", source, b))
 	}
-	return s.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
+	return s.admin().change(ctx, func(api *adminclient.Client) (uint64, error) {
 		response, err := api.Unbind(ctx, source, []control.Binding{b}, false)
 		return response.ResourceVersion, err
 	})

@@ -58,6 +58,9 @@ func (s *Scope) Queue(ctx context.Context, local string, r rabbitspec.Queue) (_ 
 		name := rabbitspec.ServerNamePrefix + rand.Text()
 		name = s.OwnPrefix(name) + name
 		_, err = s.CreateQueue(ctx, name, spec, r.Exclusive, true)
+		if errors.Is(err, ErrOvertaken) { // by its own first attempt, because nobody else knows the name
+			_, err = s.InspectQueue(ctx, strings.TrimPrefix(name, s.Prefix))
+		}
 		return strings.TrimPrefix(name, s.Prefix), n, err
 	}
 	if err := s.maySee(ctx, control.KindQueue, s.Prefix+local); err != nil {
@@ -132,7 +135,7 @@ func (s *Scope) CreateQueue(ctx context.Context, name string, spec control.Queue
 		}
 		defer func() { finish(uid) }()
 	}
-	if uid, err = s.admin().create(ctx, adminclient.NewManifest(control.KindQueue, name, spec)); err != nil {
+	if uid, err = s.admin().createQueue(ctx, name, spec); err != nil {
 		return q, err
 	}
 	if q, err = s.awaitReady(ctx, uid); errors.Is(err, errEnding) {
