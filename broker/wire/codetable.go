@@ -207,7 +207,8 @@ var Codes = []Info{
 	{
 		ForwardBroken, "forward_broken", "The node that forwards the request has no connection to the queue's leader.",
 		"A refused request was not done; an unanswered one may or may not have been.",
-		"Try again; the client library does so. If it lasts, `weida status` names the node that is down. Without a " +
+		"Try again; the client library does so. If it lasts, `weida status` names the node that is down. If none " +
+			"is, check that a firewall admits UDP from the nodes' port to any port of another node. Without a " +
 			"producer id a second copy is possible.", RetryLater,
 	},
 	{
