@@ -85,3 +85,30 @@ func TestChangesOutlastTheControlLeader(t *testing.T) {
 		})
 	}
 }
+
+// The old leader has appended more entries than its successor ever will.
+func TestChangesOfADeposedControlLeaderGoToItsSuccessor(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Relay(inprocess.New(t, 3))
+		c.StartAll()
+		r := &clusterRig{c.Cluster}
+		r.awaitNewestVersion()
+		r.leadControl(0)
+		c.Network.Set(relay.Faults{Cut: relay.Isolate(0, false)})
+		var clients sync.WaitGroup
+		for i := range 20 {
+			clients.Go(func() {
+				res, err := c.Nodes[0].Mutate(c.Ctx, control.Mutation{
+					Verb: control.Apply, Kind: control.KindQueue, Name: fmt.Sprint("q", i), Queue: &control.QueueSpec{},
+				})
+				if err != nil || res.Err != nil {
+					t.Errorf("change %d: %v, %v", i, err, res.Err)
+				}
+			})
+		}
+		time.Sleep(6 * time.Second)
+		c.Network.Set(relay.Faults{})
+		clients.Wait()
+	})
+}

@@ -147,8 +147,14 @@ func (p *Peers) callForNumber(ctx context.Context, to raftstore.NodeID, kind byt
 }
 
 // catchUp waits until this node's registry has everything that the control leader had at the time of the call. It
-// returns false if that takes longer than registry.LeaderTimeout.
+// returns false if that takes longer than registry.LeaderTimeout. If the timeout fires late, this process was paused,
+// and the wait begins again.
 func (p *Peers) catchUp(ctx context.Context) bool {
+	late := time.Now().Add(registry.LeaderTimeout + registry.RetryInterval)
+	return p.catchUpOnce(ctx) || time.Now().After(late) && p.catchUpOnce(ctx)
+}
+
+func (p *Peers) catchUpOnce(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
 	defer cancel()
 	for {

@@ -97,15 +97,15 @@ func (q *changeQueue) find(tag uint64) int {
 	return i
 }
 
-// apply records the result of an applied entry. It returns the changes that had the same index in another term: their
-// entries were overwritten.
+// apply records the result of an applied entry. It returns the changes whose entries can never be committed: those with
+// the same index in another term, and later ones of an earlier term.
 func (q *changeQueue) apply(t raftstore.Term, i raftstore.Index, result control.Result) []*change {
 	for _, c := range q.inFlight {
 		if c.index == i && c.term == t && !c.applied {
 			c.applied, c.result, c.own = true, result, nil
 		}
 	}
-	return q.take(func(c *change) bool { return c.index == i && !c.applied })
+	return q.take(func(c *change) bool { return !c.applied && (c.index == i || c.index > i && c.term < t) })
 }
 
 // durable returns the applied changes up to an index.

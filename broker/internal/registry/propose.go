@@ -53,9 +53,8 @@ func (r *Registry) Propose(ctx context.Context, c control.Command) (control.Resu
 }
 
 func (r *Registry) propose(ctx context.Context, command []byte) (control.Result, error) {
-	leaderWait, cancel := context.WithTimeout(ctx, LeaderTimeout)
-	defer cancel()
-	for {
+	// Neither an attempt nor a pause of this process counts towards LeaderTimeout.
+	for waited := time.Duration(0); waited < LeaderTimeout; {
 		l, turnover := r.Leadership()
 		result, err := control.Result{}, ErrNotLeader
 		switch {
@@ -67,17 +66,17 @@ func (r *Registry) propose(ctx context.Context, command []byte) (control.Result,
 		if !errors.Is(err, ErrNotLeader) {
 			return result, err
 		}
+		began := time.Now()
 		select {
 		case <-turnover:
 		case <-time.After(RetryInterval):
-		case <-leaderWait.Done():
-			if ctx.Err() != nil {
-				return control.Result{}, NotCommitted(ctx.Err().Error())
-			}
-			return control.Result{}, NotCommitted("The control group has no leader that this node can reach: a majority " +
-				"of its members is unavailable. Queues keep serving; try again when more nodes are up")
+		case <-ctx.Done():
+			return control.Result{}, NotCommitted(ctx.Err().Error())
 		}
+		waited += min(time.Since(began), RetryInterval)
 	}
+	return control.Result{}, NotCommitted("The control group has no leader that this node can reach: a majority " +
+		"of its members is unavailable. Queues keep serving; try again when more nodes are up")
 }
 
 // ProposeLocal is Propose for an encoded command, without forwarding. It may also return ErrNotLeader.
