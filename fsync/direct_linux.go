@@ -72,7 +72,7 @@ func (w *Writer) batchLocked() *WriteJob {
 	if len(jobs) == 0 {
 		return nil
 	}
-	b := &directBatch{w: w, jobs: append([]*WriteJob(nil), jobs...)}
+	b := &directBatch{w: w, jobs: append([]*WriteJob(nil), jobs...)} // slices.Clone would move taken to the heap
 	b.job = WriteJob{Name: jobs[0].Name, Run: b.run}
 	return &b.job
 }
