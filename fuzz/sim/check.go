@@ -133,6 +133,8 @@ type stored struct {
 
 	assignments []*assignment
 	withdrawn   bool // one of them was, so its attempt is used again
+	// returnedAt is the next offset when a refused redrive gave the message back. Lower ones may have passed it.
+	returnedAt uint64
 
 	confirmed bool
 	flushed   bool // it was confirmed as flushed

@@ -60,6 +60,7 @@ func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *ui
 		k.fail("Q7 %v was settled in attempt %d and is delivered in attempt %d", m, s.attempt, e.Attempt)
 	case e.Attempt > 1 || m.delay > 0 || m.priority() > 0 || s.withdrawn:
 	case l.model.byOff[e.Offset] != nil && l.model.byOff[e.Offset].group != "":
+	case e.Offset < *nextNew && *nextNew <= s.returnedAt:
 	case e.Offset < *nextNew:
 		k.fail("Q5b %v first delivers offset %d after offset %d", r, e.Offset, *nextNew-1)
 	default:

@@ -71,6 +71,7 @@ func (m *model) moveAborted(e queue.Effect) {
 		}
 		if t.move = nil; t.dead == 0 {
 			m.counts.Dead--
+			t.returnedAt = m.l.state.Next()
 		}
 	}
 }
