@@ -58,14 +58,12 @@ type PartEnd struct {
 // passed to visit is valid during the call. An error from visit or from a reader stops the scan and is returned in
 // End.Err with the verdict Unreadable.
 func Recover(parts []Part, k Known, visit func(n Number, row Row, r Record) error) End {
-	s := newScan(parts, k, visit)
-	var size int64
-	for _, p := range parts {
-		size = max(size, p.Size-p.Start)
-	}
-	buf := takeBuffer(size)
-	defer scanBuffers.Put(buf)
-	s.win.buf = *buf
+	return RecoverWith(nil, parts, k, visit)
+}
+
+// RecoverWith is Recover for a caller that scans many small logs. It reads through buf if each part fits into that.
+func RecoverWith(buf []byte, parts []Part, k Known, visit func(n Number, row Row, r Record) error) End {
+	s := newScan(buf, parts, k, visit)
 	err := s.readBatches()
 	if err == nil {
 		err = s.classifyTail()
@@ -101,10 +99,11 @@ type scan struct {
 	over int // which part win reads
 }
 
-func newScan(parts []Part, k Known, visit func(Number, Row, Record) error) *scan {
+func newScan(buf []byte, parts []Part, k Known, visit func(Number, Row, Record) error) *scan {
 	s := &scan{parts: parts, known: k, visit: visit, promise: k.Promise, chain: k.Chain, over: -1}
 	s.end.Parts = make([]PartEnd, len(parts))
 	s.seeds = make([]uint64, len(parts))
+	var size int64
 	for i, p := range parts {
 		if i > 0 && p.File.Segment <= parts[i-1].File.Segment {
 			panic("bug: segment: parts out of order")
@@ -113,11 +112,15 @@ func newScan(parts []Part, k Known, visit func(Number, Row, Record) error) *scan
 			panic("bug: segment: part with impossible bounds")
 		}
 		s.seeds[i] = p.File.seed()
+		size = max(size, p.Size-p.Start)
 		// A cut is recorded only after everything before it was flushed and read back, so it is a promise. A cut at the
 		// start of a segment only marks that segment empty and promises nothing about the previous one.
 		if p.Limit > p.Start && !rules.Off.Limit {
 			s.promised(Position{p.File.Segment, p.Limit})
 		}
+	}
+	if s.win.buf = buf; int64(len(buf)) <= size {
+		s.win.buf = newBuffer(size)
 	}
 	return s
 }

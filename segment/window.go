@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"sync"
 )
 
 const windowMax = 1 << 20 // largest read buffer of a scan, in bytes, unless a batch is larger
@@ -58,15 +56,7 @@ func (w *window) batch(pos int64) ([]byte, error) {
 	return w.bytes(pos, n)
 }
 
-// scanBuffers are reused, because a node that starts scans thousands of logs.
-var scanBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// takeBuffer returns one of scanBuffers for a file of a size.
-func takeBuffer(size int64) *[]byte {
-	buf, n := scanBuffers.Get().(*[]byte), int(min(max(size, 4096), windowMax))
-	*buf = slices.Grow((*buf)[:0], n)[:n]
-	return buf
-}
+func newBuffer(size int64) []byte { return make([]byte, min(max(size, 4096), windowMax)) }
 
 // EachBatch calls fn for every complete batch of one segment, starting at from. The batch is valid during the call.
 // EachBatch stops without error at zeros, a footer or the end of the file, and returns that position and its chain
@@ -75,9 +65,7 @@ func takeBuffer(size int64) *[]byte {
 //
 // The chain value that the first batch carries is not checked.
 func EachBatch(r io.ReaderAt, size int64, f File, from int64, fn func(*Batch) error) (int64, Chain, error) {
-	buf := takeBuffer(size)
-	defer scanBuffers.Put(buf)
-	w := &window{r: r, size: size, buf: *buf}
+	w := &window{r: r, size: size, buf: newBuffer(size)}
 	seed, pos, chain, first := f.seed(), from, Chain(0), true
 	var rows []Row
 	for pos < size {

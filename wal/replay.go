@@ -142,7 +142,9 @@ func (r *recovery) read(boot segment.Boot, limit *segment.Position) error {
 			p.Limit = limit.Pos
 		}
 	}
-	r.end = segment.Recover(parts, known, r.visit)
+	buf := windows.Get().(*[]byte)
+	defer windows.Put(buf)
+	r.end = segment.RecoverWith(*buf, parts, known, r.visit)
 	switch r.end.Verdict {
 	case segment.Valid, segment.Clean:
 		return nil
