@@ -27,7 +27,7 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 				take = ahead[0].offset - offset
 			}
 			if take > 0 {
-				out = joinFreed(s.release(m, take, &s.counts.Purged, out), at+1)
+				out = joinFreed(s.release(offset, m, take, &s.counts.Purged, out), at+1)
 			}
 			if scattered { // one effect has all bodies
 				out = out[:at+1]
@@ -43,21 +43,23 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 	})
 	out[at].Count = s.counts.Purged - before
 	if scattered {
-		out = append(out, Effect{Kind: Freed, Scattered: viewWithout(s.backlog.present, &left)})
+		out = append(out, Effect{Kind: Freed, Scattered: viewWithout(s.backlog.present, &left, s.history.ownsFrom())})
 	}
 	s.backlog.reset(left, open)
 	return out
 }
 
-// viewWithout returns a view of only the messages of all that are not in some. The caller no longer uses all.
-func viewWithout(all messages, some *messages) *View {
+// viewWithout returns a view with only the bodies of all that are not in some, and whose offsets are below end. The
+// caller no longer uses all.
+func viewWithout(all messages, some *messages, end uint64) *View {
 	some.stretches(0, func(first, n uint64, _ message) bool {
 		for i := range n {
 			all.remove(first + i)
 		}
 		return true
 	})
-	return &View{State{backlog: backlog{present: all}}}
+	rest := &history{open: openBlock{first: end, block: block{count: 1}}} // it owns the later offsets, and lists no body
+	return &View{State{backlog: backlog{present: all}, history: rest}}
 }
 
 // Discard removes the messages for which lacks returns true, and appends a Freed effect for each. They count as purged.
@@ -88,7 +90,7 @@ func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
 		out = joinFreed(s.remove(offset, &s.counts.Purged, out), at)
 	}
 	s.subs.idle = false
-	return out
+	return s.discardHistory(lacks, out)
 }
 
 // displace takes a message from its place, whatever that is, before it is removed.
