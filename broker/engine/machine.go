@@ -28,6 +28,7 @@ type Machine struct {
 	settles     []pendingSettle // in index order
 	pacer       assignPacer
 	missed      missedEntries
+	history     historyKeeper
 	watched     timeWatch
 	unusedUntil uint64         // as Options.Unused was last told; 0 for never
 	loss        *appliedLoss   // nil unless one waits to be logged
@@ -145,6 +146,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 			m.pacer.index = i
 		}
 	}
+	m.history.applied(i, q.state)
 	for _, p := range proposals {
 		q.appliedTag.Store(max(p.tag, q.appliedTag.Load()))
 		if p.tick != 0 {
@@ -164,6 +166,8 @@ func commandOf(item *raftstore.Item) (c queue.Command, err error) {
 		c.Body = queue.Ref{Term: uint64(item.Body.Ref.Term), Seq: item.Body.Ref.Seq}
 		if c.Codec == 0 {
 			c.Length, c.Digest = item.Body.Length, item.Body.Digest
+		} else {
+			c.CompressedLength = item.Body.Length
 		}
 		if item.Body.Large {
 			c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest, PayloadDigest: c.PayloadDigest}
@@ -265,6 +269,7 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	}
 	m.watchTime()
 	durable := m.durable()
+	m.history.reveal(durable, &q.history) // before the evidence, so that a producer can read what it has published
 	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
 		return p.index <= marks.Applied && m.answer(p, durable)
 	})
@@ -277,6 +282,9 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	m.settles = dropFirst(m.settles, n)
 	m.failUnflushed()
 	q.proposer.retry()
+	if m.leading && m.history.kept {
+		m.history.storeIndexes(q.state, &q.proposer)
+	}
 	m.continueAssigning(durable)
 	q.proposer.signalProgress()
 	m.announceMove()
