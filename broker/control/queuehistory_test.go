@@ -30,7 +30,11 @@ func TestChangesOfHistory(t *testing.T) {
 				if err := json.Unmarshal([]byte(spec), &m.Queue); err != nil {
 					t.Fatal(err)
 				}
-				if err := s.Apply(s.Version()+1, Command{Mutation: &m}).Err; err != nil {
+				command, err := Decode(new(Command{Mutation: &m}).Append(nil))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := s.Apply(s.Version()+1, command).Err; err != nil {
 					return err.Field
 				}
 				return ""

@@ -45,7 +45,8 @@ func (c *testCluster) history(queue string) []string {
 func startWithHistory(t *testing.T, end uint64) *testCluster {
 	c := startTestCluster(t, 1)
 	c.MakeQueue("demo", control.QueueSpec{History: control.HistoryLimits{Age: control.Duration(time.Hour)}})
-	succeed(t, publishNumbered(c.Ctx, c.Producer(c.client, "demo", client.ProducerOptions{}), 0, end))
+	p := c.Producer(c.client, "demo", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+	succeed(t, publishNumbered(c.Ctx, p, 0, end))
 	return c
 }
 
