@@ -24,6 +24,7 @@ type Reader struct {
 	record  wire.Record
 	long    raftstore.BodyReader // the rest of message's payload; nil between two messages
 	buf     []byte               // for record.Data; nil between two calls
+	resume  uint64               // after Suspend, the bytes of the next message that have been passed on
 }
 
 // bodyScanner is a group that reads consecutive bodies at once, as wal.Log does.
@@ -68,7 +69,18 @@ func (r *Reader) Held() int64 {
 	if r.long == nil {
 		return 0
 	}
-	return int64(min(r.message.Length, 1<<20))
+	return int64(min(r.message.Length, heldMax))
+}
+
+// heldMax is the most that an open body takes in memory, in bytes.
+const heldMax = 1 << 20
+
+// Suspend frees what Held counts, unless the next Read would have to read more than that again.
+func (r *Reader) Suspend() {
+	if r.long != nil && r.record.At <= heldMax {
+		r.resume = r.record.At
+		r.closeLong()
+	}
 }
 
 // Read passes some of the messages below end to each, and stops when each returns false. end is at most the End of
@@ -196,7 +208,13 @@ func (r *Reader) beginLong(each func(*wire.Record) bool) error {
 		return err
 	}
 	r.long = payload
-	r.describe(headers)
+	if r.describe(headers); r.resume > 0 {
+		r.record.Headers, r.record.At, r.resume = nil, r.resume, 0
+		if _, err := io.CopyN(io.Discard, payload, int64(r.record.At)); err != nil {
+			r.closeLong()
+			return err
+		}
+	}
 	return r.readLong(each)
 }
 
@@ -240,6 +258,6 @@ func (r *Reader) failed(err error, end uint64) (*wire.Gap, error) {
 func (r *Reader) skip(reason wire.GapReason, end uint64) *wire.Gap {
 	gap := &wire.Gap{Reason: reason, From: r.next, End: end, Next: r.q.cursorAt(end)}
 	r.q.history.missed.Add(end - r.next)
-	r.next = end
+	r.next, r.resume = end, 0
 	return gap
 }

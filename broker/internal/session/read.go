@@ -21,6 +21,8 @@ const (
 	// coldReadsMax is how many readers of a node may read at once while they are more than warmMessages behind.
 	coldReadsMax = 4
 	warmMessages = 1024
+	// waitingShareDivisor gives the part of its share of memory that a reader may keep while it waits for a FETCH.
+	waitingShareDivisor = 4
 	// rereadPause is how long a reader waits after a body could not be read.
 	rereadPause = 200 * time.Millisecond
 )
@@ -216,6 +218,10 @@ func (r *reader) sendSome(ctx context.Context, source *engine.Reader, end uint64
 		r.sent += f.Size()
 		return len(buf) < most && r.sent < r.limit.Load()
 	})
+	scarce := server.o.Memory.Outgoing.Tight() || source.Held() > r.out.memory.Room()/waitingShareDivisor
+	if scarce && r.sent >= r.limit.Load() { // the client may never fetch the rest
+		source.Suspend()
+	}
 	r.out.memory.Add(source.Held())
 	if cold {
 		runtime.Gosched() // see giveWay
