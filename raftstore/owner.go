@@ -142,7 +142,12 @@ func (o *owner) raiseEpoch(past *pastMembership, opts *OwnerOptions) (err error)
 // takeOver converts the loaded log into an owner's. The snapshot of the conversion records what was discarded.
 func (o *owner) takeOver(r *Recovery) error {
 	last, reader := o.last, LogReader{Log: o.log}
-	discarded := o.machine.Discard(reader.Lacks)
+	var discarded uint64
+	if o.runs != nil {
+		discarded = o.runs.DiscardAbsent(&reader)
+	} else {
+		discarded = o.machine.Discard(reader.Lacks)
+	}
 	if reader.Err != nil {
 		return reader.Err
 	}

@@ -378,7 +378,9 @@ func (r *replica) write(a *logAppend) bool {
 			r.appended = true
 		}
 		r.saver.appended(r.now, r.shard.busy())
-		r.countWrite(b.app.Size(), len(b.app.Bodies))
+		size := b.app.Size()
+		r.countWrite(size, len(b.app.Bodies))
+		r.bodies.fetcher.Appended(int(size))
 		if from := b.app.Truncate; from != 0 {
 			r.members.truncated(from)
 		}
