@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/internal/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
 	"weida/wal"
@@ -56,7 +57,9 @@ func (m *runMachine) Apply(_ Term, _ Index, items []Item) {
 			m.group.(shardGroup).common().ReleaseRun(run.First, n)
 			run.First.Seq, run.N = run.First.Seq+n, run.N-n
 		} else if n := len(m.runs); n > 0 && m.runs[n-1].First.Term == it.Body.Ref.Term {
-			m.runs[n-1].N++
+			if m.runs[n-1].N++; it.Body.Ref.Seq != m.runs[n-1].First.Seq+m.runs[n-1].N-1 {
+				m.t.Fatalf("body %v does not continue the run", it.Body.Ref)
+			}
 		} else {
 			m.runs = append(m.runs, fixture.Run{First: it.Body.Ref, N: 1})
 		}
@@ -102,7 +105,8 @@ func (g *runGroup) openMachine(i int) {
 func (g *runGroup) status(i int) Status { return g.machines[i].group.Status() }
 
 func (g *runGroup) propose(items ...Item) {
-	if err := g.machines[0].group.Propose(&Batch{Tag: 1, Items: items}); err != nil {
+	lead := g.machines[g.status(0).Replication.Leader.Node-1]
+	if err := lead.group.Propose(&Batch{Tag: 1, Items: items}); err != nil {
 		g.t.Fatal(err)
 	}
 	g.settle()
@@ -167,6 +171,7 @@ func TestInterruptedInstallResumes(t *testing.T) {
 		had := int(g.status(2).Store.LiveBodies)
 		if how == "timeout" {
 			g.until("it gives up", func() bool { return g.late.told(SnapshotRefused) > 0 })
+			g.tick(2 * snapshotRefuseTicks) // its last requests expire
 		} else {
 			g.crash(g.late, how != "kill", memfs.KeepNone)
 			g.comeBack(-1)
@@ -228,6 +233,7 @@ func TestOvertakenInstallBeginsAgain(t *testing.T) {
 
 // Neither the bodies that a replica has, nor those that it has fetched or still lacks, take memory during an install.
 func TestLargeInstallTakesNoMemoryPerBody(t *testing.T) {
+	tier.Volume(t)
 	const count = 100_000
 	g := newRunGroup(t, HostOptions{})
 	g.publish(count, 8)
@@ -300,5 +306,17 @@ func TestDamagedFooterCopiesNothing(t *testing.T) {
 	g.until("it is repaired", func() bool { return g.status(2).Damage.Found > 0 && g.status(2).Damage.Open == 0 })
 	if got, err := g.late.disk.Bytes(path); !bytes.Equal(got, want) {
 		t.Errorf("the segment has changed: %v", err)
+	}
+}
+
+// The owner's appends wait for several allocations.
+func TestOwnersRefsFormOneRun(t *testing.T) {
+	r, m := newRig(t), newKV(t, "a")
+	r.open(1, m)
+	for i := range 30 {
+		m.must(put("k", textOf(i, 60_000)))
+		if r.settle(); m.lastRef.Seq != uint64(i+1) || m.read("k") != textOf(i, 60_000) {
+			t.Fatalf("body %d has the ref %v", i, m.lastRef)
+		}
 	}
 }

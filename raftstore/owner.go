@@ -253,6 +253,7 @@ func (o *owner) beginWrite() int {
 	e := pendingEntries.Get().(*pendingEntry)
 	n, size := e.plan.build(o.proposals.unanswered(), &o.refs, o.marks.Written+1, o.marks.Committed, false)
 	if err := o.writes.Begin(&e.plan.app); err != nil {
+		e.plan.returnRefs(&o.refs)
 		e.free()
 		o.appendFailed(n, err)
 		return 0

@@ -272,6 +272,7 @@ func (r *replica) proposeOne(p *plan, pending []proposal) int {
 	n, size := p.build(pending, lead, index, r.marks.Committed, compare)
 	if err := r.log.Reserve(p.app.Size()); err != nil {
 		p.discard()
+		p.returnRefs(lead)
 		switch {
 		case errors.Is(err, wal.ErrNotReady), errors.Is(err, fsync.ErrPoisoned):
 			r.state.writeFailed(err)

@@ -347,7 +347,7 @@ func TestSnapshotIsDue(t *testing.T) {
 	const applied, limit = 10, 1000
 	const large = freeLength + limit
 	var settled releases
-	settled.add(BodyRef{Term: 1, Seq: 1})
+	settled.add(BodyRef{Term: 1, Seq: 1}, 1)
 	for _, c := range []struct {
 		name         string
 		s            snapshotter

@@ -171,6 +171,9 @@ func (ap *appender) append(a *Append) error {
 	if err := ap.write(&b); err != nil {
 		return err
 	}
+	if !a.copies {
+		ap.bodies.recent.add(a.Bodies)
+	}
 	ap.apply(&b)
 	if ap.background != nil {
 		ap.flush.buffered(b.end(), b.plan.before, b.plan.after)
@@ -220,9 +223,6 @@ func (ap *appender) prepare(a *Append) (builtBatch, error) {
 	b.builder = builders.Get().(*segment.Builder)
 	b.at = segment.Position{Segment: ap.segs.cur.file.Segment, Pos: ap.segs.cur.end}
 	b.bytes, b.chain = ap.build(b.builder, a, b.plan.void)
-	if !a.copies {
-		ap.bodies.recent.add(a.Bodies)
-	}
 	return b, nil
 }
 

@@ -124,14 +124,14 @@ func TestColdReadOpensItsFileWithoutTheLock(t *testing.T) {
 }
 
 func TestSegmentsGrowWithTheLog(t *testing.T) {
-	s := newTestQueue(t, 4<<10)
+	s := newTestQueue(t, 16<<10)
 	for range 100 {
-		s.take(20, 900, 1)
+		s.take(25, 3000, 1)
 	}
 	s.crash()
 	s.check()
 	segs := s.log.segs
-	if last := segs.list[segs.sealedCount()-1]; last.end < 6<<10 || last.end > segs.sealedBytes/segmentShare {
+	if last := segs.list[segs.sealedCount()-1]; last.end < 24<<10 || last.end > segs.sealedBytes/segmentShare {
 		t.Errorf("a segment of %d bytes in a log of %d", last.end, segs.sealedBytes)
 	}
 	for _, c := range []struct{ log, size, records, want int64 }{
