@@ -14,7 +14,8 @@ const reusedMax = 1024
 // Machine is the raftstore.Machine of a Queue. It applies the log to the queue's state and answers proposals. Only the
 // group's shard calls its methods.
 type Machine struct {
-	q *Queue
+	q    *Queue
+	runs runReleaser // the group, or nil if it is none
 
 	leading   bool        // this node serves the queue
 	stopGrace func() bool // stops the ReattachGrace timer; nil if there is none
@@ -69,7 +70,10 @@ func NewMachine(q *Queue) *Machine {
 }
 
 // Attach implements raftstore.Attacher.
-func (m *Machine) Attach(g raftstore.Group) { m.q.proposer.group = &attachedGroup{g, m} }
+func (m *Machine) Attach(g raftstore.Group) {
+	m.q.proposer.group = &attachedGroup{g, m}
+	m.runs, _ = g.(runReleaser)
+}
 
 // attachedGroup is a group whose Stop also ends the leader term.
 type attachedGroup struct {
@@ -212,9 +216,7 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 	for _, e := range m.effects {
 		switch e.Kind {
 		case queue.Freed:
-			for k := range e.Count {
-				m.q.Group().Release(raftstore.BodyRef{Term: raftstore.Term(e.Ref.Term), Seq: e.Ref.Seq + k})
-			}
+			m.release(e.Ref, e.Count)
 			if e.Scattered != nil {
 				m.releaseAll(e.Scattered)
 			}
@@ -241,15 +243,29 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 	}
 }
 
+// runReleaser is an optional interface of a raftstore.Group.
+type runReleaser interface {
+	ReleaseRun(first raftstore.BodyRef, n uint64)
+}
+
+// release releases n bodies with consecutive refs.
+func (m *Machine) release(first queue.Ref, n uint64) {
+	if m.runs != nil && n > 0 {
+		m.runs.ReleaseRun(bodyRef(first), n)
+		return
+	}
+	for ; n > 0; first.Seq, n = first.Seq+1, n-1 {
+		m.q.Group().Release(bodyRef(first))
+	}
+}
+
 // releaseAll releases the bodies of a view.
 func (m *Machine) releaseAll(v *queue.View) {
 	for first, n := range v.BodyRuns {
-		for k := range n {
-			m.q.Group().Release(bodyRef(queue.Ref{Term: first.Term, Seq: first.Seq + k}))
-		}
+		m.release(first, n)
 	}
 	for ref := range v.LargeBodies {
-		m.q.Group().Release(bodyRef(ref))
+		m.release(ref, 1)
 	}
 }
 

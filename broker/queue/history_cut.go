@@ -84,7 +84,7 @@ func (h *history) assume(ms uint64, p *Policy) {
 
 // discardHistory is Discard for history. It cuts the oldest blocks that have lost all their bodies. Any other block
 // only gives up the bodies that are missing, and readers are told of those gaps.
-func (s *State) discardHistory(lacks func(Ref, *Large) bool, out []Effect) []Effect {
+func (s *State) discardHistory(stored storedRun, out []Effect) []Effect {
 	h := s.history
 	if h == nil {
 		return out
@@ -95,16 +95,19 @@ func (s *State) discardHistory(lacks func(Ref, *Large) bool, out []Effect) []Eff
 		left.run, left.more = bodyRun{}, nil
 		at := len(out)
 		for run := range b.runs {
-			for ref := run.first; ref != run.end(); ref.Seq++ {
-				if lacks(ref, nil) {
-					out = joinFreed(bodyRun{ref, 1}.free(out), at)
+			for run.n > 0 {
+				k, ok := stored(run.first, run.n, nil)
+				if ok {
+					left.own(run.first)
+					left.run.n += k - 1
 				} else {
-					left.own(ref)
+					out = joinFreed(bodyRun{run.first, k}.free(out), at)
 				}
+				run.first.Seq, run.n = run.first.Seq+k, run.n-k
 			}
 		}
 		for _, body := range b.details().large {
-			if lacks(body.ref, body.Large) {
+			if _, ok := stored(body.ref, 1, body.Large); !ok {
 				out = bodyRun{body.ref, 1}.free(out)
 			} else {
 				left.growing.large = append(left.growing.large, body)

@@ -67,6 +67,14 @@ func viewWithout(all messages, some *messages, end uint64) *View {
 // No command does this. It is for a queue that is recovered from one replica, before the snapshot from which all its
 // future replicas start.
 func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
+	return s.DiscardRuns(lacks, func(ref Ref, _ uint64, large *Large) (uint64, bool) { return 1, !lacks(ref, large) }, out)
+}
+
+// storedRun reports whether the body first is stored. The same is true of k of the n bodies from there on, at least 1.
+type storedRun = func(first Ref, n uint64, large *Large) (k uint64, stored bool)
+
+// DiscardRuns is Discard that asks lacks about the backlog, and stored about the history.
+func (s *State) DiscardRuns(lacks func(Ref, *Large) bool, stored storedRun, out []Effect) []Effect {
 	var offsets []uint64
 	s.backlog.present.stretches(0, func(offset, n uint64, m message) bool {
 		for i := range n {
@@ -90,7 +98,7 @@ func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
 		out = joinFreed(s.remove(offset, &s.counts.Purged, out), at)
 	}
 	s.subs.idle = false
-	return s.discardHistory(lacks, out)
+	return s.discardHistory(stored, out)
 }
 
 // displace takes a message from its place, whatever that is, before it is removed.
