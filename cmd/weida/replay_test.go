@@ -18,17 +18,19 @@ func TestReplayOutlastsKills(t *testing.T) {
 	nodes := s.serveThree()
 	s.awaitNewestVersion()
 	s.run(0, "", "create queue q --stream --replicas 3 --wait")
-	var lines strings.Builder
-	const count = 60_000
-	for i := range count {
-		if i%100 == 0 { // the replay waits for each large body
-			lines.WriteString(strings.Repeat(".", 70_000))
+	var once string
+	const part = 100_000
+	const count = 3 * (part + 1)
+	for _, size := range []int{70_000, 2 << 20, 17 << 20} { // the last body passes through a file
+		var lines strings.Builder
+		for i := range part {
+			fmt.Fprintln(&lines, size+i)
 		}
-		fmt.Fprintln(&lines, i)
+		large := strings.Repeat("x", size)
+		s.run(0, "", "pub q --producer p --lines "+s.write("lines", lines.String()))
+		s.run(0, "", "pub q --producer p --file "+s.write("large", large))
+		once += lines.String() + large + "\n"
 	}
-	s.run(0, "", "pub q --producer p --lines "+s.write("lines", lines.String()))
-	spooled := strings.Repeat("x", 17<<20)
-	s.run(0, "", "pub q --producer p --file "+s.write("spooled", spooled))
 
 	// begin starts a run, and returns once the replay has stored so many messages.
 	begin := func(stored int) *exec.Cmd {
@@ -38,7 +40,7 @@ func TestReplayOutlastsKills(t *testing.T) {
 		s.run(0, "", fmt.Sprintf("read q --from %d --follow --count %d", count, stored))
 		return cmd
 	}
-	for _, stored := range []int{150, 3050, 6020} {
+	for _, stored := range []int{1, part / 2, part} {
 		cmd := begin(stored)
 		s.check(cmd.Process.Kill())
 		if cmd.Wait() == nil {
@@ -46,11 +48,10 @@ func TestReplayOutlastsKills(t *testing.T) {
 		}
 	}
 	_, leader, _ := strings.Cut(s.run(0, `"leader":"n`, "get queue q -o json"), `"leader":"n`)
-	last := begin(12_000)
+	last := begin(part + part/2)
 	s.check(nodes[leader[0]-'1'].kill())
 	s.check(last.Wait())
-	once := lines.String() + spooled + "\n"
 	if status, got, notes := s.streams("read", "q"); status != 0 || got != once+once {
-		t.Errorf("the stream has %d messages, want %d in order: %s", strings.Count(got, "\n"), 2*(count+1), notes)
+		t.Errorf("the stream has %d messages, want %d in order: %s", strings.Count(got, "\n"), 2*count, notes)
 	}
 }
