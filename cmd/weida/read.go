@@ -20,7 +20,7 @@ func newRead() *cobra.Command {
 			"last message that the queue has now, unless --follow is given. Messages that it misses are reported on\n" +
 			"standard error. It then goes on, and ends with status 3.\n\n" + placeHelp,
 		Example: "  weida read orders --from 2h\n  weida read orders --from next --follow -o json\n" +
-			"  weida read orders --reader audit >>audit.log",
+			"  weida read orders --reader audit",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindQueue),
 	}
