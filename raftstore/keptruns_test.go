@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"strconv"
 	"testing"
@@ -85,7 +86,7 @@ func newRunGroup(t *testing.T, o HostOptions) *runGroup {
 				g.sent++
 			}
 		}
-		return p.kind == "payload" && g.sent > g.allowed
+		return p.kind == "payload" && p.to == g.late.id && g.sent > g.allowed
 	}
 	for i := range g.nodes {
 		g.openMachine(i)
@@ -317,6 +318,39 @@ func TestOwnersRefsFormOneRun(t *testing.T) {
 		m.must(put("k", textOf(i, 60_000)))
 		if r.settle(); m.lastRef.Seq != uint64(i+1) || m.read("k") != textOf(i, 60_000) {
 			t.Fatalf("body %d has the ref %v", i, m.lastRef)
+		}
+	}
+}
+
+// Installs stall, time out and lose power, while the leader publishes and cuts.
+func TestInstallsOfAHistoryAtRandom(t *testing.T) {
+	tier.Long(t)
+	for seed := range uint64(30) {
+		g, rng := newRunGroup(t, HostOptions{}), rand.New(rand.NewPCG(seed, 1))
+		g.publish(1000, 2000)
+		for range 25 {
+			switch k := rng.IntN(6); {
+			case k < 2:
+				g.publish(100*rng.IntN(12), 2000)
+			case k == 2:
+				g.cutOldest(1 + rng.IntN(int(g.machines[0].runs[0].N)-1))
+				g.publish(100, 2000)
+			case !g.late.up:
+				g.comeBack(rng.IntN(1500))
+			case k == 3:
+				g.sent = 0
+				g.tick(rng.IntN(2 * installStallTicks))
+			default:
+				g.crash(g.late, k == 4, memfs.KeepRandom)
+			}
+		}
+		if !g.late.up {
+			g.comeBack(0)
+		}
+		g.awaitWhole()
+		g.cutOldest(int(g.machines[0].runs[0].N))
+		if g.tick(4 * spaceIdleTicks); g.status(2).Store.PayloadBytes > 1<<20 {
+			t.Errorf("seed %d: an empty history takes %+v", seed, g.status(2).Store)
 		}
 	}
 }
