@@ -12,8 +12,8 @@ import (
 // hold them, not on n.
 
 // RetainRun reports whether the log has the body first or a tombstone for it, as Holds does. The same is true of k of
-// the n bodies from first on, and k is at least 1. It retains those k, unless they are retained already. After an error,
-// the segments that may hold them are kept.
+// the n bodies from first on, and k is at least 1. It retains those k, unless they are retained already. After an
+// error, the segments that may hold them are kept.
 func (l *Log) RetainRun(first segment.BodyRef, n uint64) (k uint64, held bool, err error) {
 	bt := l.bodies
 	bt.segs.mu.Lock()
