@@ -59,11 +59,15 @@ func (t *nodeReaders) remove(r *reader) {
 
 // review halts the readers that have lost their queue or their permission, until ctx ends. A reader's source reports
 // that only after the messages that it has fetched ahead.
-func (t *nodeReaders) review(ctx context.Context) {
+func (t *nodeReaders) review(ctx context.Context, catchUp func(context.Context) bool) {
 	for wait.Sleep(ctx, readerReview) {
 		t.mu.Lock()
 		all := maps.Clone(t.all)
 		t.mu.Unlock()
+		maps.DeleteFunc(all, func(r *reader, c *connection) bool { return c.whyUnreadable(r) == nil })
+		if len(all) == 0 || !catchUp(ctx) { // a registry that is being replayed proves nothing
+			continue
+		}
 		for r, c := range all {
 			if err := c.whyUnreadable(r); err != nil {
 				r.halt(err)

@@ -109,7 +109,7 @@ func Serve(l net.Listener, o Options) *Server {
 	s.watching.Go(func() { s.declarer.RecordLater(s.ctx) })
 	s.watching.Go(s.sweepExclusive)
 	s.readers = nodeReaders{budget: o.Memory, all: make(map[*reader]*connection)}
-	s.watching.Go(func() { s.readers.review(s.ctx) })
+	s.watching.Go(func() { s.readers.review(s.ctx, s.declarer.CatchUp) })
 	s.serving.Go(s.accept)
 	s.watching.Go(s.reclaimMemory)
 	return s
