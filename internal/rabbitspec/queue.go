@@ -97,7 +97,8 @@ var queueRules = map[string]rule{
 	"x-message-deduplication":         unsupported("there are no plugins"),
 }
 
-var locator = ignored(oneOf("the cluster balances the leaders", "balanced", "client-local", "min-masters", "random"))
+var locator = ignored(oneOf("the cluster balances the leaders",
+	"balanced", "client-local", "least-leaders", "min-masters", "random"))
 
 var strategy = oneOf("a dead letter is kept or dropped", "at-least-once", "at-most-once")
 
