@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -243,13 +242,10 @@ func (r *recovery) unnamedSegments() (dropped, others []segment.Number) {
 		first = m.Segments[0].Number
 	}
 	for _, n := range r.list.Segments {
-		_, named := slices.BinarySearchFunc(m.Segments, n, func(s format.SegmentInfo, n segment.Number) int {
-			return cmp.Compare(s.Number, n)
-		})
 		switch {
 		case n < first:
 			dropped = append(dropped, n)
-		case !named:
+		case !slices.ContainsFunc(m.Segments, func(s format.SegmentInfo) bool { return s.Number == n }):
 			others = append(others, n)
 		}
 	}
@@ -446,31 +442,11 @@ func (r *recovery) loadRefs() error {
 	l.segs.mu.Lock()
 	defer l.segs.mu.Unlock()
 	for _, s := range l.segs.list {
-		err := l.segs.loadRefsLocked(s)
-		if format.IsCorrupt(err) {
-			err = r.scanRefs(s)
-		}
-		if fsync.IsShortage(err) {
+		if err := l.segs.loadRefsLocked(s); fsync.IsShortage(err) {
 			return err
 		}
 	}
 	return nil
-}
-
-// scanRefs reads the refs of a sealed segment from its batches, because its footer is damaged. segs.mu is held.
-func (r *recovery) scanRefs(s *seg) error {
-	h, err := r.l.segs.acquireLocked(s)
-	if err != nil {
-		return err
-	}
-	defer func() { h.users-- }()
-	rows, err := r.l.sealedRows(s, h.f)
-	for _, row := range rows {
-		if row.Kind == segment.KindBody {
-			s.Refs.Add(row.Ref)
-		}
-	}
-	return err
 }
 
 // settle is step 7, the first that changes the disk.

@@ -104,7 +104,7 @@ PARAMETERS: dict[str, Callable[[], Json]] = {
     "dryRun": one_of("0", "0", "1"),
     "expectedVersion": one_of(None, None, None, "0", "1"),
     "setBy": one_of("client"),
-    **dict.fromkeys(["allowUnroutable", "history", "cutHistory"], flag),
+    "allowUnroutable": flag,
     "priority": one_of("0", "7", "31"),
     "search": one_of("o", "LOST"),
     "sort": one_of("name", "-depth", "health", "oldest"),
@@ -201,8 +201,6 @@ def valid_body(case: Case, kind: str, name: str) -> Json:
             return {"version": rng.randrange(4), "groups": rng.sample(GROUPS, 2) + body.get("groups", [])}
         case "transfer-leader":
             return {"group": rng.choice(GROUPS), "to": rng.choice(NAMES["nodes"])}
-        case "{reader}":
-            return {"cursor": "c0-0-0"} | ({"expected": "none"} if "expected" in body else {})
         case "placement":
             return {"repairAfter": rng.choice(["1h", "off"])}
         case "recover":
@@ -214,11 +212,8 @@ def valid_body(case: Case, kind: str, name: str) -> Json:
 def prepare_queue(case: Case, name: str) -> None:
     """Give a queue the messages, subscriptions or producers that the operation is about."""
     match case.path.rsplit("/", 1)[-1]:
-        case "receive" | "purge" | "producers" | "history":
+        case "receive" | "purge" | "producers":
             publish(name)
-        case "{reader}":
-            case.path_parameters["reader"] = "audit"
-            admin("PUT", path_of("queues", name) + "/readers/audit", {"cursor": "c0-0-0"})
         case "subscriptions":
             receipts(name)
         case "redrive":
@@ -230,7 +225,7 @@ def prepare_queue(case: Case, name: str) -> None:
 
 
 def destroys(case: Case) -> bool:
-    if case.path.endswith("{name}"):
+    if case.path.endswith("}"):
         return case.operation.method.upper() in ("PUT", "DELETE")
     return case.path.endswith(("/remove", "/replace"))
 
@@ -238,8 +233,9 @@ def destroys(case: Case) -> bool:
 def choose_name(case: Case, kind: str) -> str:
     """Return the name for the path. Only a dry run may destroy a resource that other requests need."""
     given = unquote(str(case.path_parameters["name"]))
-    waits = re.search("messages|history|readers", case.path)  # for a leader, which a lost queue never gets
-    names = NAMES[kind] + (LOST[:1] if kind == "queues" and case.method == "GET" and not waits else [])
+    names = NAMES[kind] + (
+        LOST[:1] if kind == "queues" and case.method == "GET" and "messages" not in case.path else []
+    )
     name = rng.choice(names) if rng.random() < 0.9 else given
     if destroys(case) and name in NAMES[kind] + LOST and case.query.get("dryRun") != "1":
         return new_name() if case.method == "PUT" and rng.random() < 0.5 else make(kind)

@@ -33,7 +33,6 @@ var runKinds = []runKind{
 	{"fanout", fanOutOptions, fanOutCases},
 	{"rollback", rollbackOptions, rollbackCases},
 	{"growth", growthOptions, growthCases},
-	{"history", historyOptions, historyCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -49,8 +48,6 @@ func (o *options) runName() string {
 		return "cycles"
 	case o.fanOut:
 		return "fanout"
-	case o.history:
-		return "history"
 	case o.keys:
 		return "keys"
 	case o.maintenance:
@@ -188,9 +185,6 @@ func (c *cluster) play() {
 	if c.o.keys {
 		c.startKeys()
 	}
-	if c.o.history {
-		c.startHistory()
-	}
 	share := 2
 	if c.o.written { // its queues must serve most of the time, or a power cut finds nothing unflushed
 		share = 3
@@ -228,9 +222,7 @@ func (c *cluster) conclude() {
 		}
 		q := c.registry.queue(g)
 		for _, row := range q.Status.Placement {
-			r := c.node(raftstore.NodeID(row.Number)).replicas[g.id]
-			c.check.finalState(r)
-			c.readAll(g, r)
+			c.check.finalState(c.node(raftstore.NodeID(row.Number)).replicas[g.id])
 		}
 		c.deleteQueue(g)
 	}

@@ -74,18 +74,15 @@ func (con *consuming) restoreUnacked(list unackedList) {
 	con.unacked.restore(list)
 }
 
-// settleUnacked requeues all unacknowledged deliveries at once, also in a transaction.
+// settleUnacked settles all unacknowledged deliveries at once, also in a transaction.
 func (con *consuming) settleUnacked(ctx context.Context, v verb) {
 	con.deliveryMu.Lock()
 	list := con.unacked.takeAll()
 	con.deliveryMu.Unlock()
-	con.settleAll(ctx, list, v, true)
+	con.settleAll(ctx, list, v)
 }
 
-func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb, requeues bool) {
-	if taken = con.settleRecords(taken, requeues); len(taken) == 0 {
-		return
-	}
+func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) {
 	list := make([]openDelivery, len(taken))
 	for i := range taken {
 		list[i] = taken[i].openDelivery

@@ -7,9 +7,8 @@ import (
 
 // unacked is a delivery that the client must settle.
 type unacked struct {
-	tag          uint64
-	openDelivery // of a subscription, or zero
-	openRecord   // of a reader, or zero
+	tag uint64
+	openDelivery
 }
 
 // unackedList is in order of tag.
@@ -22,7 +21,7 @@ type unackedSet struct {
 	gaps int
 }
 
-func isGap(u unacked) bool { return u.from == nil && u.reader == nil }
+func isGap(u unacked) bool { return u.from == nil }
 
 // add takes a delivery with a higher tag than all others.
 func (s *unackedSet) add(u unacked) { s.list = append(s.list, u) }

@@ -50,16 +50,12 @@ var count = declareOnLeader(leaderCall[countRequest, declarer.Counts]{
 	name: "count", version: control.MaintenanceVersion, what: "Counting messages", serve: ledQueue.count,
 })
 
-// CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica. The kept
-// messages of a stream count as ready, and its readers as consumers.
+// CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica.
 func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (declarer.Counts, error) {
 	local, _ := o.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
 	counts, err := count.onLeader(ctx, o, k.Metadata.UID, countRequest{Keep: keep})
 	if err != nil && local != nil {
-		counts = countsOf(local)
-	}
-	if k.Spec.Stream {
-		counts.Ready, counts.Consumers = counts.Kept, counts.Readers
+		return countsOf(local), err
 	}
 	return counts, err
 }
@@ -82,11 +78,7 @@ func (l ledQueue) count(ctx context.Context, r countRequest) (declarer.Counts, *
 func countsOf(q *engine.Queue) declarer.Counts {
 	consumers := q.Consumers() // first, because a consumer returns its messages before it ends
 	messages := q.Counts()
-	history, _, _ := q.History() // zero without one
-	return declarer.Counts{
-		Ready: messages.Ready, Present: messages.Present(), Consumers: consumers, Kept: history.Messages,
-		Readers: history.Connected,
-	}
+	return declarer.Counts{Ready: messages.Ready, Present: messages.Present(), Consumers: consumers}
 }
 
 // ownerAnswerWait is how long each node has to answer.

@@ -38,12 +38,12 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
 		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
 		live.Consumers += s.BusyPolls()
-		live.DataLoss, live.Streamed = dataLossOf(s), k.Streamed
+		live.DataLoss = dataLossOf(s)
 	})
 	if status.ReadOnly != nil {
 		live.Trouble = status.ReadOnly.Error()
 	}
-	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
+	live.DeadLetterTrouble = q.MoveTrouble()
 	return live, true
 }
 

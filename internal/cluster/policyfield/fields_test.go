@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -87,8 +86,7 @@ func TestRows(t *testing.T) {
 		if f.Version == 0 || f.Usage == "" || f.Phrase == "" || f.Section == "" || f.Label == "" {
 			t.Errorf("%s lacks its version or a text", f.Path)
 		}
-		part, _, _ := strings.Cut(f.Path, ".")
-		if !slices.Contains([]string{"delivery", "limits", "history", "stream"}, part) {
+		if f.Path != "delivery."+f.Name() && f.Path != "limits."+f.Name() {
 			t.Errorf("`weida describe` has no place for %s", f.Path)
 		}
 		last = f

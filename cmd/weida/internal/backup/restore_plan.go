@@ -364,9 +364,6 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 	if err := cmp.Or(p.checkLimits(s, spec.Limits, held, heldBytes), p.checkProperties(s)); err != nil {
 		return err
 	}
-	if err := p.checkHistory(ctx, s, &spec); err != nil {
-		return err
-	}
 	if err := p.checkMaxLength(s, &spec.Delivery, held, heldBytes); err != nil {
 		return err
 	}
@@ -384,7 +381,7 @@ func (p *restorePlanner) checkProducer(ctx context.Context, s *restoreStep) erro
 		return nil
 	}
 	ids, err := p.api.Users(ctx, s.queue.Name, status.Producers)
-	if err == nil && !slices.ContainsFunc(ids, func(u adminclient.User) bool { return u.ID == p.producerOf(s) }) {
+	if err == nil && !slices.ContainsFunc(ids, func(u adminclient.User) bool { return u.ID == p.producer }) {
 		return errProducerEnded
 	}
 	return err
@@ -395,7 +392,7 @@ func (r *restoreRun) progress(ctx context.Context, s *restoreStep) (inv client.I
 	retry := retrier{timeout: r.Timeout}
 	err = retry.do(ctx, func() (err error) {
 		inv, err = r.client.Inventory(ctx, s.queue.Name, client.InventoryOptions{
-			UID: s.existing.Metadata.UID, Producer: r.producerOf(s),
+			UID: s.existing.Metadata.UID, Producer: r.producer,
 		})
 		return err
 	})
@@ -406,8 +403,7 @@ func (r *restoreRun) progress(ctx context.Context, s *restoreStep) (inv client.I
 		return inv, fmt.Errorf("an earlier run stored later messages after message %d was refused; to keep the order, "+
 			"delete the queue and restore again", inv.Missing)
 	case inv.Next-1 > s.queue.Messages:
-		return inv, fmt.Errorf("another program has published as producer %q; delete the queue and restore again",
-			r.producerOf(s))
+		return inv, fmt.Errorf("another program has published as producer %q; delete the queue and restore again", r.producer)
 	}
 	s.stored = inv.Next - 1
 	return inv, nil
@@ -415,9 +411,9 @@ func (r *restoreRun) progress(ctx context.Context, s *restoreStep) (inv client.I
 
 // checkLimits checks the remaining messages against the limits of a queue that holds some already.
 func (p *restorePlanner) checkLimits(s *restoreStep, limits control.QueueLimits, held, heldBytes uint64) (err error) {
-	messages, bytes := s.left(), uint64(0)
-	if limits.Bytes > 0 || limits.Messages > 0 && s.queue.Settled > 0 { // counting reads that part of the file again
-		if messages, bytes, err = p.backlogLeft(s); err != nil {
+	var bytes uint64
+	if limits.Bytes > 0 { // counting reads the queue's part of the file again
+		if bytes, err = p.bytesLeft(s); err != nil {
 			return err
 		}
 	}
@@ -425,7 +421,7 @@ func (p *restorePlanner) checkLimits(s *restoreStep, limits control.QueueLimits,
 		field       string
 		limit, need uint64
 	}{
-		{"messages", limits.Messages, held + messages},
+		{"messages", limits.Messages, held + s.left()},
 		{"bytes", limits.Bytes, heldBytes + bytes},
 		{"messageBytes", limits.MessageBytes, uint64(s.queue.Largest)},
 	} {
