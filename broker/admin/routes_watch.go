@@ -170,6 +170,7 @@ func (s *stream) send(n Node) (more bool, err error) {
 	}
 	who, err := s.call.Principal()
 	if err != nil {
+		s.call.Incomplete = true // the watch may learn of a revocation before serveWhileAllowed does
 		return false, err
 	}
 	list := piece.List
