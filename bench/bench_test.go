@@ -266,3 +266,13 @@ func TestColdStartBesideStatusWait(t *testing.T) {
 		t.Errorf("%+v, %+v", m.Start, m.Rejoins)
 	}
 }
+
+// TestHistory fails if a reader misses a message, or a log lacks a body after it is opened.
+func TestHistory(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	r := measured(t, newCommand(new(historyBench)), "--what segments,read,disk --scale 0.001 --runs 1", "ten readers")
+	if len(r.Figures) != 2 || len(r.Gates) != 2 {
+		t.Errorf("%+v", r)
+	}
+}

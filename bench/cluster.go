@@ -24,9 +24,10 @@ type clusterSpec struct {
 	durability       control.Durability // empty for the default
 	compression      control.Compression
 	deduplication    control.Deduplication
-	bin              string // a weida binary for the nodes; the default is this program
-	balanced         bool   // wait until the leaderships are spread evenly
-	amqp             bool   // each node has an AMQP listener
+	stream           *control.HistoryLimits // makes the first queue a stream
+	bin              string                 // a weida binary for the nodes; the default is this program
+	balanced         bool                   // wait until the leaderships are spread evenly
+	amqp             bool                   // each node has an AMQP listener
 
 	// configure and data are the test bed's optional Configure and Data.
 	configure func(*testbed.Node, testbed.NodeFile)
@@ -132,6 +133,10 @@ func (n *cluster) createQueues(ctx context.Context, queues int) error {
 	const batch = adminclient.ParallelMax
 	for from := 0; from < queues; from += batch {
 		err := forEach(min(batch, queues-from), batch, func(i int) error {
+			spec := spec
+			if from+i == 0 && n.spec.stream != nil {
+				spec.Stream, spec.History = true, *n.spec.stream
+			}
 			_, err := api.ApplyQueue(ctx, queueName(from+i), spec)
 			return err
 		})

@@ -13,6 +13,7 @@
 //	bench failover   the pause of producers after their leader is killed or cut off
 //	bench placement  repairs, rebalances and slow nodes
 //	bench groups  message groups
+//	bench history streams: memory, restarts, rates, new replicas and disk use
 //	bench delayed many delayed messages
 //	bench keys    many idempotency keys
 //	bench connections  many idle AMQP connections
@@ -53,6 +54,7 @@ func main() {
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(coldStartBench), new(failoverBench), new(bodyBench), new(backupBench), new(exchangeBench), new(budgetBench),
 		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench), new(boundsBench),
+		new(historyBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

@@ -62,6 +62,22 @@ func allocated(dir string) (sum int64, err error) {
 	return sum, err
 }
 
+// dropCache removes the clean pages of the segments below dir from the page cache.
+func dropCache(dir string) error {
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err == nil && filepath.Ext(path) == ".seg" {
+			var f fsync.File
+			if f, err = fsync.OS().Open(path, fsync.ReadOnly); err == nil {
+				err = errors.Join(f.DropCache(0, 0), f.Close())
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) { // a node has removed it
+			return nil
+		}
+		return err
+	})
+}
+
 // flushFileSystem writes the dirty pages of dir's file system to the disk.
 func flushFileSystem(dir string) error {
 	d, err := fsync.OS().OpenDir(dir)

@@ -138,7 +138,15 @@ func (o *trafficBench) measureBrokers(ctx context.Context, r *run, brokers []tra
 		runs := make([][][]traffic.Figure, len(brokers))
 		for i := range r.Samples * len(brokers) {
 			b := i % len(brokers)
+			if i > b && runs[b] == nil {
+				continue
+			}
 			figures, err := w.Run(ctx, brokers[b].urls, o.scale)
+			if b > 0 && errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+				r.announce(fmt.Sprintf("%s does not finish %s in time, and gets no figure", brokers[b].name, w.Name))
+				runs[b] = nil
+				continue
+			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", brokers[b].name, err)
 			}
@@ -157,6 +165,9 @@ func (r *report) addTraffic(brokers []trafficBroker, runs [][][]traffic.Figure) 
 		value := func(figures []traffic.Figure) float64 { return figures[i].Value }
 		row := trafficRow{Name: first.Name, Latency: first.Latency, Weida: summarizeBy(runs[0], value)}
 		for b, broker := range brokers {
+			if runs[b] == nil {
+				continue
+			}
 			switch s := new(summarizeBy(runs[b], value)); broker.name {
 			case rabbitName:
 				row.RabbitMQ = s

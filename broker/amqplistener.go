@@ -220,6 +220,11 @@ func amqpLimits() []LimitRow {
 			"the connection is not read",
 		},
 		{"replies that wait for a consumer of direct reply-to", size(amqp.WaitingRepliesMax), "further ones are refused"},
+		{
+			"AMQP readers of history on a node",
+			"one for each " + size(amqp.BudgetPerReader) + " of the memory budget; 3/4 of that for one client",
+			"the channel closes with 506",
+		},
 		{"messages fetched ahead for an AMQP connection", size(amqp.ConnectionPrefetchMax), "they stay in their queues"},
 		{
 			"time for which an AMQP client may stop in a message while others wait for memory",

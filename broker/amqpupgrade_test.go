@@ -63,6 +63,13 @@ func TestAMQPInAMixedCluster(t *testing.T) {
 		if err := withPriority(); err == nil || !strings.Contains(err.Error(), "version 9") {
 			t.Errorf("a consumer with a priority: %v", err)
 		}
+		declareStream := func() error {
+			_, err := channel().QueueDeclare("events", true, false, false, false, amqp091.Table{"x-queue-type": "stream"})
+			return err
+		}
+		if err := declareStream(); err == nil || !strings.Contains(err.Error(), "version 9") {
+			t.Errorf("a stream: %v", err)
+		}
 		for i, err := range needVersion8() {
 			if err == nil || !strings.Contains(err.Error(), "version 8") {
 				t.Errorf("request %d: %v", i, err)
@@ -88,6 +95,7 @@ func TestAMQPInAMixedCluster(t *testing.T) {
 			c.Check(err)
 		}
 		c.Check(withPriority())
+		c.Check(declareStream())
 
 		// An upgraded cluster keeps a global prefetch count beside a later one for each consumer.
 		ch = channel()

@@ -90,8 +90,8 @@ type Config struct {
 	// ScrubBytes limits how many stored bytes are read again per second to find damage; 8 MiB if zero. A negative value
 	// turns scrubbing off.
 	ScrubBytes int64
-	// ScrubEvery is the least time between the starts of two scrub passes. If it is zero, it is 300 times the duration
-	// of a pass, but between half a minute and a day.
+	// ScrubEvery is the least time between the starts of two scrub passes. If it is zero, it is 300 times the time
+	// that the stored bytes take at ScrubBytes, but between half a minute and a day.
 	ScrubEvery time.Duration
 	// WatermarkDir is the directory, on a tmpfs, of the file that proves after a crash of the process that written
 	// queues lost nothing. It is WatermarkDirDefault if empty. With WatermarkDirOff, or if the directory is unusable,

@@ -17,6 +17,7 @@ import (
 	"weida/broker"
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
 	"weida/internal/host/socket"
 	"weida/internal/testbed/inprocess"
@@ -97,6 +98,8 @@ type httpAnswer struct {
 	Copies  []admin.PublishResult `json:"copies"`
 	Seconds *float64              `json:"seconds"`
 	Field   string                `json:"field"`
+	Cursor  string                `json:"cursor"`
+	Gap     httpmsg.Gap           `json:"gap"`
 }
 
 const onQ = "/v1/queues/q/messages"

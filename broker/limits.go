@@ -252,8 +252,8 @@ func nodeLimits() []LimitRow {
 		},
 		{
 			"scrub: reading stored data again to find damage",
-			fmt.Sprintf("%s and 40 logs per second; the next pass starts after %d times the duration of the last, or "+
-				"after %dh; `scrub` in the node file",
+			fmt.Sprintf("%s and 40 logs per second; a pass is followed by %d times the time that its bytes take at "+
+				"that rate, and the next starts within %dh; `scrub` in the node file",
 				size(raftstore.ScrubBytesDefault), raftstore.ScrubRest, raftstore.ScrubEveryDefault*tickTime/time.Hour),
 			"it takes longer",
 		},

@@ -68,7 +68,13 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeUnsubscribe: {needs: access.Consume, frame: func(q string) wire.Frame {
 		return &wire.Unsubscribe{Queue: q, Subscription: "kept"}
 	}},
-	wire.TypePurge: {needs: access.Admin, frame: func(q string) wire.Frame { return &wire.Purge{Queue: q} }},
+	wire.TypePurge:      {needs: access.Admin, frame: func(q string) wire.Frame { return &wire.Purge{Queue: q} }},
+	wire.TypeOpenReader: {needs: access.Consume, frame: func(q string) wire.Frame { return &wire.OpenReader{Queue: q} }},
+	wire.TypeAskHistory: {needs: access.Consume, frame: func(q string) wire.Frame { return &wire.AskHistory{Queue: q} }},
+	wire.TypeCutHistory: {needs: access.Admin, frame: func(q string) wire.Frame { return &wire.CutHistory{Queue: q} }},
+	wire.TypeChangeReader: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.ChangeReader{Queue: q, Name: "audit"}
+	}},
 	wire.TypeOpenInventory: {needs: roleAdmin, frame: func(q string) wire.Frame {
 		return &wire.OpenInventory{Queue: q, Group: 9}
 	}},
@@ -195,6 +201,11 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeCancel:          cannotStart(&wire.Cancel{}),
 	wire.TypeResend:          cannotStart(&wire.Resend{}),
 	wire.TypeDrained:         cannotStart(&wire.Drained{}),
+	wire.TypeReading:         cannotStart(&wire.Reading{}),
+	wire.TypeRecord:          cannotStart(&wire.Record{}),
+	wire.TypeGap:             cannotStart(&wire.Gap{Reason: wire.GapCut, End: 1}),
+	wire.TypeReaderInfo:      cannotStart(&wire.ReaderInfo{}),
+	wire.TypeHistoryInfo:     cannotStart(&wire.HistoryInfo{}),
 }
 
 // A new frame type must get a case, which says what permission it needs.

@@ -132,6 +132,27 @@ func TestRecoveryWithoutABody(t *testing.T) {
 	})
 }
 
+// Neither the plan nor the takeover reads the bodies of a history.
+func TestRecoveryReadsNoHistory(t *testing.T) {
+	withReaders(t, replicatedStream, func(r *readersRig) {
+		const count = 4000
+		r.add(count)
+		time.Sleep(time.Second)
+		r.StopAll()
+		files := faultfs.New(fsync.OS())
+		files.Count(faultfs.OpRead)
+		broker.OnFiles(&r.Configs[0], files)
+		_, err := recoverAlone(r.Configs[0])
+		r.Check(err)
+		r.Start(0)
+		r.c = r.Client(0)
+		if r.history(); files.Ops() == 0 || files.Ops() > count/2 {
+			t.Errorf("%d reads for %d messages", files.Ops(), count)
+		}
+		r.expectRest(r.read("first", client.ReadOptions{}), 0)
+	})
+}
+
 // Surveys that are damaged, out of date or of another cluster are refused.
 func TestRecoveryRefusesSurveys(t *testing.T) {
 	tier.Volume(t)

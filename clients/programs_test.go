@@ -113,12 +113,12 @@ func TestPrograms(t *testing.T) {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, 1)
-			c.create(t, "orders", control.QueueSpec{})
+			c.create(t, "orders", control.QueueSpec{History: control.HistoryLimits{Bytes: 1 << 20}})
 			c.create(t, l.name, control.QueueSpec{})
 			c.create(t, "billing", control.QueueSpec{})
 			c.createTopic(t, "events", control.Binding{Queue: "billing", Key: "order.*.paid"})
 			p := c.inCheckout(t, l)
-			prints := []string{"0 stored:flushed ", "billing 0 stored:flushed", "order 17 attempt 1", "{'id': "}
+			prints := []string{"0 stored:flushed ", "billing 0 stored:flushed", "order 17 attempt 1", "offset 2 at 2", "{'id': "}
 			for i, source := range l.blocks(t, l.fence) {
 				p.run(t, source, prints[i])
 			}

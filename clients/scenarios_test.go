@@ -61,6 +61,9 @@ var scenarios = map[string]func(*scene){
 	"replaced token":          (*scene).replacedToken,
 	"forward proxy":           (*scene).throughForwardProxy,
 	"repeat in another trace": (*scene).repeatInAnotherTrace,
+
+	"history":       (*scene).history,
+	"named readers": (*scene).namedReaders,
 }
 
 // runtimeWarning matches what Python and Node print about a misused task, promise, timer or API.
@@ -88,6 +91,7 @@ func TestScenarios(t *testing.T) {
 		}
 	})
 	t.Run("a node is killed", func(t *testing.T) { nodeIsKilled(t, c, drivers) })
+	t.Run("the leader of a history is killed", func(t *testing.T) { readersOutlastTheLeader(t, c, drivers) })
 	for form, d := range drivers {
 		if log := d.Log(); strings.Contains(log, c.token) || strings.Contains(log, wrongToken) {
 			t.Errorf("the log of %s has a token", form)

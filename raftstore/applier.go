@@ -127,8 +127,26 @@ func (a *applier) restoreMachine(src Source) error {
 
 // retainHeld retains every body that the machine's state holds.
 func (a *applier) retainHeld() {
-	for ref := range a.machine.Bodies {
-		a.log.Retain(ref)
+	if a.runs == nil {
+		for ref := range a.machine.Bodies {
+			a.log.Retain(ref)
+		}
+		return
+	}
+	held := a.runs.HeldBodies()
+	for first, n := range held.Bodies {
+		a.retainRun(first, n)
+	}
+	for c := range held.LargeBodies {
+		a.log.Retain(c.Ref)
+	}
+}
+
+// retainRun retains those of n bodies that the log has.
+func (a *applier) retainRun(first BodyRef, n uint64) {
+	for n > 0 {
+		k, _, _ := a.log.RetainRun(first, n) // after an error the log keeps their segments, and reports that
+		first.Seq, n = first.Seq+k, n-k
 	}
 }
 

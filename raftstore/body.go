@@ -124,6 +124,11 @@ func (g *groupBase) OpenBody(c segment.Commit) (BodyReader, error) {
 	return r, nil
 }
 
+// EachBodyFrom is wal.Log.EachBodyFrom.
+func (g *groupBase) EachBodyFrom(first BodyRef, fn func(ref BodyRef, payload []byte) bool) {
+	g.log.EachBodyFrom(first, fn)
+}
+
 // readError reports the damage that a failed read of a body reveals, and returns the error for the reader.
 func (g *groupBase) readError(c segment.Commit, err error) error {
 	d, ok := damageOf(c, err)

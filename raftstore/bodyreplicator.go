@@ -40,6 +40,7 @@ type bodyReplicator struct {
 	install    *install // nil unless a snapshot is being installed
 	retries    []snapshotRetry
 	pauseTicks int // until snapshots are accepted again
+	overtakes  int // installs that were overtaken since the last one that succeeded
 
 	// targetConf and targetChanges identify the configuration from which targets was computed.
 	targetConf    *config
@@ -53,6 +54,7 @@ type bodyReplicatorOptions struct {
 	log       *wal.Log
 	stored    func(segment.Commit) bool // reports whether the log holds a body or its tombstone
 	wake      func()                    // schedules a round for the replica
+	submit    func(func() error, *taskResult)
 	out       *outbox
 	report    func(Event)
 	workers   *base.Pool

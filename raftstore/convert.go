@@ -54,7 +54,7 @@ func (a *applier) convert(t Term) error {
 		return err
 	}
 	a.snap.taken, a.snap.done, a.snap.grown = m.Index, m.Index, 0
-	a.snap.releases.drop(a.log.Release)
+	a.snap.releases.drop(a.log.ReleaseRun)
 	return nil
 }
 

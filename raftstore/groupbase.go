@@ -39,7 +39,8 @@ type groupEnv struct {
 	log     *wal.Log
 	writes  *wal.Background // is nil until the group joins its shard
 	machine fullMachine
-	holder  bool // the machine implements Holder; otherwise the group takes no snapshots
+	holder  bool          // the machine implements Holder; otherwise the group takes no snapshots
+	runs    historyHolder // the machine, or nil if it is none
 }
 
 // newGroupEnv builds the groupEnv and the groupHandle of a group inside its groupBase.
@@ -48,6 +49,7 @@ func newGroupEnv(h *Host, g shardGroup, id GroupID, log *wal.Log, m Machine) *gr
 	*handle = groupHandle{shard: h.shardOf(id), group: g}
 	*e = groupEnv{id: id, host: h, shard: handle.shard, handle: handle, log: log}
 	e.machine, e.holder = adaptMachine(m)
+	e.runs, _ = m.(historyHolder)
 	log.SetWaker(e.shard)
 	return e
 }
@@ -89,7 +91,7 @@ func (g *groupBase) common() *groupBase { return g }
 
 // init connects the parts. The group refuses proposals until its inbox is opened.
 func (g *groupBase) init(e *groupEnv, onHalt func()) {
-	g.groupEnv = e
+	g.groupEnv, g.snap.machine = e, e.runs
 	g.applier = applier{groupEnv: e, snap: &g.snap}
 	g.state = groupState{groupEnv: e, inbox: &g.proposals.inbox, onHalt: onHalt}
 	g.proposals = proposalQueue{groupEnv: e, inbox: inbox{closed: errOpening}}
@@ -133,23 +135,27 @@ func (g *groupBase) holds(c segment.Commit) bool {
 	return ok
 }
 
-// reclaim releases the bodies that an aborted install retained. The log keeps those that the machine holds, and the
-// settled ones that no snapshot covers yet.
+// reclaim releases the bodies that an aborted install retained. The log keeps those that the machine holds, the
+// settled ones that no snapshot covers yet, and those that were fetched, for the next install.
 func (g *groupBase) reclaim() {
 	if !g.holder || g.state.halted() || g.state.closed() {
 		return
 	}
 	g.log.ReleaseAll()
 	g.retainHeld()
-	for ref := range g.snap.releases.all {
-		g.log.Retain(ref)
+	for first, n := range g.snap.releases.all {
+		g.retainRun(first, n)
 	}
+	g.log.KeepFetched(true)
 	g.log.Trim()
 }
 
 // Release implements Group.
-func (g *groupBase) Release(ref BodyRef) {
-	g.snap.released(ref)
+func (g *groupBase) Release(ref BodyRef) { g.ReleaseRun(ref, 1) }
+
+// ReleaseRun is Release for n bodies with consecutive refs.
+func (g *groupBase) ReleaseRun(first BodyRef, n uint64) {
+	g.snap.released(first, n)
 	g.tasks.space.changed = true
 }
 

@@ -12,30 +12,36 @@ import (
 )
 
 // install is the state of installing a received snapshot. Raft learns of the snapshot only once the snapshot and all
-// its live bodies are flushed. Until then the replica is unchanged, also after a crash.
+// its live bodies are flushed. Until then the replica's state and entries are unchanged, also after a crash.
 //
 //	received ─▶ bodies fetched and appended ─▶ flushed ─▶ snapshot committed ─▶ MsgSnap stepped, machine restored
 //
 // Meanwhile the replica drops appends, like a loss in the network. The bodies are appended to the old log and retained,
 // so that they are still there when the log continues after the snapshot. During the commit nothing else reaches Raft,
 // so that Raft and the log switch to the snapshot in one step.
+//
+// The log keeps the fetched bodies after an abort or a crash, so the next install fetches only the rest.
 type install struct {
-	snapshot  *transfer.Snapshot
-	phase     installPhase
-	run       codec.BodyRun    // what is still to be looked up of the run that was last taken from snapshot.Runs
-	pending   []segment.Commit // requested and not yet appended
-	large     int              // how many of pending are large
-	end       segment.Position // of the log after the last body
-	left      uint64           // bodies that are not in the log yet
-	claimed   bool             // the claims on pending were repeated in this tick
-	idleTicks int              // without progress
-	result    taskResult       // of the commit
+	snapshot   *transfer.Snapshot
+	phase      installPhase
+	run        codec.BodyRun    // what is still to be looked up of the run that was last taken from snapshot.Runs
+	pending    []segment.Commit // requested and not yet appended
+	large      int              // how many of pending are large
+	end        segment.Position // of the log after the last body
+	left       uint64           // bodies that are not in the log yet
+	claimed    bool             // the claims on pending were repeated in this tick
+	idleTicks  int              // without progress
+	result     taskResult       // of the commit, or of the check of a file
+	tombstones int              // appended in place of bodies
+	checked    BodyRef          // the last large body whose leftover file was given to a worker
+	checking   bool             // that worker is running
 }
 
 type installPhase uint8
 
 const (
-	installFetching   installPhase = iota // bodies are missing
+	installReceived   installPhase = iota // no body is retained yet
+	installFetching                       // bodies are missing
 	installFlushing                       // all bodies are appended
 	installCommitting                     // a worker is committing the snapshot
 )
@@ -43,10 +49,13 @@ const (
 const (
 	// installLargeMax limits the large bodies that are requested at a time.
 	installLargeMax = 64
-	// installLookupsMax limits the bodies that are looked up in the log in one round.
+	// installLookupsMax limits the runs that are looked up in the log in one round.
 	installLookupsMax = 4096
 	// installStallTicks is how long an install may make no progress before it is aborted.
 	installStallTicks = 100
+	// installTombstonesMax is how many bodies may turn out to be settled, with as many left, before an install gives way
+	// to that of a newer snapshot. It doubles each time, so that one install ends.
+	installTombstonesMax = 16 << 10
 )
 
 var errInstall = errors.New("raftstore: snapshot not installed")
@@ -86,7 +95,7 @@ func (b *bodyReplicator) tickInstall(n int) (aborted bool) {
 		return false
 	}
 	in.claimed = false
-	if in.idleTicks += n; in.idleTicks <= installStallTicks || b.committing() {
+	if in.idleTicks += n; in.idleTicks <= installStallTicks || b.committing() || in.checking {
 		return false
 	}
 	b.abortInstall(fmt.Errorf("%w: timed out with %d bodies missing", errInstall, in.left))
@@ -151,11 +160,14 @@ func (b *bodyReplicator) appendBatch() (bool, error) {
 		return false, err
 	}
 	for _, c := range taken {
-		b.log.Retain(c.Ref)
+		if _, _, err := b.log.RetainRun(c.Ref, 1); err != nil {
+			return false, err
+		}
 		if c.Large {
 			in.large--
 		}
 	}
+	in.tombstones += len(batch.Voids)
 	in.left, in.idleTicks = in.left-uint64(len(taken)), 0
 	in.pending = slices.DeleteFunc(in.pending, func(c segment.Commit) bool { // taken has the same order
 		done := len(taken) > 0 && taken[0].Ref == c.Ref
@@ -167,9 +179,29 @@ func (b *bodyReplicator) appendBatch() (bool, error) {
 	return true, nil
 }
 
+// overtaken reports whether the sender has dropped so many of the snapshot's bodies that a newer one is cheaper.
+func (b *bodyReplicator) overtaken() bool {
+	return min(uint64(b.install.tombstones), b.install.left) > installTombstonesMax<<b.overtakes
+}
+
+// checkLeftover has a worker check the file that an earlier process has fetched for the next body, if there is one. It
+// reports whether the install has to wait for that. A file that fails the check is fetched again.
+func (b *bodyReplicator) checkLeftover(in *install) (wait bool) {
+	if c := in.run.Large; c.Large && c.Ref != in.checked {
+		if check := b.log.LeftoverCheck(c); check != nil {
+			in.checked, in.checking = c.Ref, true
+			b.submit(check, &in.result)
+		}
+	}
+	if done, _ := in.result.take(); done {
+		in.checking = false
+	}
+	return in.checking
+}
+
 // lookUpBodies continues through the snapshot's bodies. It retains those that the log has and claims the others. It
 // reports whether the log has them all.
-func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
+func (b *bodyReplicator) lookUpBodies(in *install) (complete bool, _ error) {
 	index, runs := in.snapshot.Mark.Index, &in.snapshot.Runs
 	if !in.claimed {
 		for _, c := range in.pending {
@@ -184,24 +216,32 @@ func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
 		if in.run.N == 0 {
 			in.run = runs.Pop()
 		}
+		if b.checkLeftover(in) {
+			return false, nil
+		}
 		c := in.run.Large
 		c.Ref = in.run.First
-		in.run.First.Seq++
-		in.run.N--
-		in.idleTicks = 0
-		if b.stored(c) || off.installBodies {
-			b.log.Retain(c.Ref)
-			in.left--
-			continue
+		k, held, err := b.log.RetainRun(c.Ref, in.run.N)
+		if err != nil {
+			return false, err
 		}
-		b.staged.WantLoose(index, c)
-		in.pending = append(in.pending, c)
-		if c.Large {
-			in.large++
+		if held || off.installBodies {
+			in.left -= k
+		} else {
+			k = min(k, uint64(window-len(in.pending)))
+			for range k {
+				b.staged.WantLoose(index, c)
+				in.pending = append(in.pending, c)
+				c.Ref.Seq++
+			}
+			if c.Large {
+				in.large++
+			}
 		}
+		in.run.First.Seq, in.run.N, in.idleTicks = in.run.First.Seq+k, in.run.N-k, 0
 	}
 	if more() {
 		b.wake()
 	}
-	return len(in.pending) == 0 && !left()
+	return len(in.pending) == 0 && !left(), nil
 }

@@ -35,6 +35,16 @@ type Holder interface {
 	Bodies(yield func(BodyRef) bool)
 }
 
+// historyHolder is a Holder that may keep a history: long runs of bodies, which its state does not list one by one.
+type historyHolder interface {
+	// HeldBodies returns what Holder.Bodies yields. It is called in its place.
+	HeldBodies() BodySource
+	// ListedBodies reports whether the state has a history, and how many bodies it lists one by one beside that.
+	ListedBodies() (n uint64, history bool)
+	// DiscardAbsent is called in place of Discarder.Discard. It does not read the bodies of a history.
+	DiscardAbsent(*LogReader) uint64
+}
+
 // Attacher is implemented by machines that need their Group before OpenOwner has returned it: replay
 // may already call Release.
 type Attacher interface {

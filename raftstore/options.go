@@ -47,8 +47,8 @@ type HostOptions struct {
 	// ScrubBytes is the rate at which the scrubber reads, in bytes per second; 8 MiB if zero.
 	ScrubBytes int64
 	// ScrubEvery is the least number of ticks between the starts of two scrub passes. If zero, the scrubber rests for
-	// ScrubRest times the duration of the last pass, but starts at least once a day. The first pass starts after one
-	// minute, or after ScrubEvery ticks if that is sooner.
+	// ScrubRest times as long as the bytes of the last pass take at ScrubBytes, but starts at least once a day. The first
+	// pass starts after one minute, or after ScrubEvery ticks if that is sooner.
 	ScrubEvery int
 	// ScrubOff disables the scrubber. Damage that a reader finds is still repaired.
 	ScrubOff bool

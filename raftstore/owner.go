@@ -142,7 +142,12 @@ func (o *owner) raiseEpoch(past *pastMembership, opts *OwnerOptions) (err error)
 // takeOver converts the loaded log into an owner's. The snapshot of the conversion records what was discarded.
 func (o *owner) takeOver(r *Recovery) error {
 	last, reader := o.last, LogReader{Log: o.log}
-	discarded := o.machine.Discard(reader.Lacks)
+	var discarded uint64
+	if o.runs != nil {
+		discarded = o.runs.DiscardAbsent(&reader)
+	} else {
+		discarded = o.machine.Discard(reader.Lacks)
+	}
 	if reader.Err != nil {
 		return reader.Err
 	}
@@ -248,6 +253,7 @@ func (o *owner) beginWrite() int {
 	e := pendingEntries.Get().(*pendingEntry)
 	n, size := e.plan.build(o.proposals.unanswered(), &o.refs, o.marks.Written+1, o.marks.Committed, false)
 	if err := o.writes.Begin(&e.plan.app); err != nil {
+		e.plan.returnRefs(&o.refs)
 		e.free()
 		o.appendFailed(n, err)
 		return 0

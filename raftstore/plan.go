@@ -81,6 +81,15 @@ func (p *plan) add(refs *refs, it *Item) {
 // discard frees the data of the entry that build encoded last.
 func (p *plan) discard() { p.arena = p.arena[:len(p.arena)-len(p.app.Entries[0].Data)] }
 
+// returnRefs takes back the inline refs of an entry that neither the log nor a peer has got, unless a large body has
+// taken one since the first. Otherwise every wait for the log would end a run of refs.
+func (p *plan) returnRefs(refs *refs) {
+	if n := uint64(len(p.app.Bodies)); n > 0 {
+		before := p.app.Bodies[0].Ref.Seq - 1
+		refs.seq.CompareAndSwap(before+n, before)
+	}
+}
+
 // clear empties the append, so that it references no buffer of a proposer.
 func (p *plan) clear() {
 	clear(p.app.Bodies)

@@ -72,7 +72,7 @@ type damageReport struct {
 //
 //	body                   fetched from another replica, verified, and written again under its ref
 //	entry                  covered by a snapshot, after which the log begins
-//	segment                copied out and removed, if an open would refuse it
+//	header, footer         rebuilt from the batches; if one is damaged too, the segment is copied out and removed
 //	snapshot               replaced by a newer one
 //	manifest, hard state   written again from memory
 //
@@ -105,6 +105,7 @@ type repair struct {
 	searched  bool             // the log was searched for the entry that names the body
 	requested bool             // the log was asked to drop or replace the damaged data
 	covered   bool             // a snapshot was committed since that request
+	rebuilt   bool             // its segment was found intact, and has a new footer
 	end       segment.Position // end of the rewritten body; zero until it is rewritten
 }
 
@@ -250,7 +251,7 @@ func (p *repairer) step() (wrote bool) {
 				p.state.block(needsJob)
 			}
 		}
-		if p.advance(m, p.snap) {
+		if m.rebuilt || p.advance(m, p.snap) {
 			p.close(m)
 		}
 	}
@@ -273,8 +274,7 @@ func (p *repairer) advance(m *repair, snap *snapshotter) (done bool) {
 	case wal.DamagedIndex:
 		if !m.requested {
 			m.requested = true
-			snap.want(ifNewer)
-			p.log.Evict(m.Segment)
+			p.log.RebuildIndex(m.Segment, func(intact bool) { p.indexRebuilt(m.Segment, intact) })
 		}
 		return !p.log.HasSegment(m.Segment, false)
 	case wal.DamagedFraming:
@@ -290,6 +290,18 @@ func (p *repairer) advance(m *repair, snap *snapshotter) (done bool) {
 		return !p.log.RepairingMetadata()
 	}
 	panic("bug: raftstore: unknown kind of damage: " + string(m.Kind))
+}
+
+// indexRebuilt ends the repairs in a segment whose footer was rebuilt, which may have hidden intact bodies. A segment
+// that is not intact is evicted.
+func (p *repairer) indexRebuilt(n segment.Number, intact bool) {
+	for _, m := range p.open {
+		m.rebuilt = m.rebuilt || intact && m.Segment == n
+	}
+	if !intact {
+		p.snap.want(ifNewer)
+		p.log.Evict(n)
+	}
 }
 
 // snapshotCommitted notes that a new snapshot has replaced the damaged ones up to an index.

@@ -235,7 +235,7 @@ func TestDamagedEntryIsCovered(t *testing.T) {
 }
 
 // Damaged metadata files are rewritten, a damaged snapshot is replaced, and a segment that would not open again is
-// removed.
+// rebuilt.
 func TestDamagedFiles(t *testing.T) {
 	c, _ := scrubbed(t, 5, 40, 30_000)
 	for _, n := range c.nodes {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -250,7 +251,13 @@ func (s *replicaSnapshots) wrap(src Source) Source {
 	return replicaSource{head: head, src: src}
 }
 
-func (s *replicaSnapshots) committed(m wal.Mark) { s.storage.snap, s.storage.conf = m, s.conf }
+func (s *replicaSnapshots) committed(m wal.Mark) {
+	s.storage.snap, s.storage.conf = m, s.conf
+	s.storage.log.DropColdEntries(s.storage.host.coldBytes())
+}
+
+// coldBytes is the distance from the end of a log beyond which entries are dropped; see coldTimes.
+func (h *Host) coldBytes() int64 { return coldTimes * min(h.o.SnapshotBytes, math.MaxInt64/coldTimes) }
 
 // replicaSource is a replica's snapshot: a header, followed by the machine's state.
 type replicaSource struct {

@@ -103,6 +103,13 @@ func (r *replica) stepInstall() {
 		r.reclaim()
 		return
 	}
+	if in.phase == installReceived {
+		if !r.tasks.idle() { // a trim may be removing bodies that the log still lists
+			return
+		}
+		r.retainStored(in.snapshot)
+		in.phase = installFetching
+	}
 	wrote, err := b.appendArrived()
 	r.appended = r.appended || wrote
 	switch {
@@ -113,7 +120,43 @@ func (r *replica) stepInstall() {
 	case err != nil:
 		b.abortInstall(storeError(err))
 		r.reclaim()
-	case !b.lookUpBodies(in):
+		r.log.KeepFetched(!errors.Is(err, fsync.ErrDiskFull)) // other groups need the space
+	case b.overtaken():
+		b.overtakes++
+		b.abortInstall(fmt.Errorf("%w: the sender has dropped many of its bodies, so a newer one follows", errInstall))
+		r.reclaim()
+	default:
+		r.fetchMissing(in)
+	}
+}
+
+// retainStored retains the bodies of a snapshot that the log has, and frees those that earlier installs have fetched in
+// vain.
+//
+// A large history also gives up the bodies that the snapshot lacks, or the disk would have to hold it twice. Committed
+// entries have released them, and this replica cannot lead without applying those: they are as good as tombstones.
+func (r *replica) retainStored(s *transfer.Snapshot) {
+	if !r.holder {
+		return
+	}
+	if _, history := r.snap.listed(0); history && r.log.Stats().PhysicalBytes > r.host.coldBytes() {
+		r.log.ReleaseAll()
+	}
+	for runs := s.Runs; runs.Len() > 0; {
+		run := runs.Pop()
+		r.retainRun(run.First, run.N)
+	}
+	r.log.KeepFetched(false)
+	r.log.Trim()
+}
+
+// fetchMissing requests the next bodies of an install, or has the log flushed if it has them all.
+func (r *replica) fetchMissing(in *install) {
+	b := &r.bodies
+	switch complete, err := b.lookUpBodies(in); {
+	case err != nil:
+		r.state.halt(err)
+	case !complete:
 		b.request(r.raft.leader(), &r.members)
 	case in.phase == installFetching:
 		in.phase, in.end, in.idleTicks = installFlushing, r.log.End(), 0
@@ -132,7 +175,7 @@ func (r *replica) beginInstallCommit() bool {
 		return false
 	case in.phase == installCommitting:
 		return true
-	case in.phase == installFetching || r.log.FlushedEnd().Less(in.end) && !off.installFlush:
+	case in.phase < installFlushing || r.log.FlushedEnd().Less(in.end) && !off.installFlush:
 		return false
 	}
 	r.flushes.installUnflushed = false
@@ -167,6 +210,7 @@ func (r *replica) finishInstall() {
 	} else if err := r.installed(s); err != nil {
 		r.state.halt(err)
 	} else {
+		b.overtakes = 0
 		b.report(Event{Kind: SnapshotInstalled, Group: r.id, Index: s.Mark.Index, Node: s.Node})
 	}
 }

@@ -128,7 +128,7 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 	wake := func() { r.handle.enqueueFor(workMessages) }
 	r.pacer = pacer{group: id, host: h, members: &r.members, out: &r.shard.out, turn: linkWaiter{wake: wake}}
 	r.bodies.init(bodyReplicatorOptions{
-		group: id, self: o.Self, log: log, stored: r.holds, wake: wake, out: &r.shard.out,
+		group: id, self: o.Self, log: log, stored: r.holds, wake: wake, submit: r.submit, out: &r.shard.out,
 		report: h.o.Event, workers: &h.pool, transfers: h.transfers, budget: &h.staging,
 	})
 	r.gate.staged, r.gate.budget = r.bodies.staged, &h.gates
@@ -180,6 +180,7 @@ func (r *replica) start(g *Genesis, created bool) error {
 		r.members.removed = true
 	}
 	if r.holder {
+		r.log.KeepFetched(true)
 		r.log.Trim()
 	}
 	r.members.recorded = true // the stored commit index covers what was replayed

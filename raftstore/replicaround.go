@@ -272,6 +272,7 @@ func (r *replica) proposeOne(p *plan, pending []proposal) int {
 	n, size := p.build(pending, lead, index, r.marks.Committed, compare)
 	if err := r.log.Reserve(p.app.Size()); err != nil {
 		p.discard()
+		p.returnRefs(lead)
 		switch {
 		case errors.Is(err, wal.ErrNotReady), errors.Is(err, fsync.ErrPoisoned):
 			r.state.writeFailed(err)
@@ -378,7 +379,9 @@ func (r *replica) write(a *logAppend) bool {
 			r.appended = true
 		}
 		r.saver.appended(r.now, r.shard.busy())
-		r.countWrite(b.app.Size(), len(b.app.Bodies))
+		size := b.app.Size()
+		r.countWrite(size, len(b.app.Bodies))
+		r.bodies.fetcher.Appended(int(size))
 		if from := b.app.Truncate; from != 0 {
 			r.members.truncated(from)
 		}

@@ -10,8 +10,8 @@ import (
 	"weida/wal"
 )
 
-// scrubber rereads the node's logs to find damage, one group after another. It runs on a worker with limits on bytes
-// and groups per tick, and no round waits for it.
+// scrubber rereads the node's logs to find damage, and large ones take turns. It runs on a worker with limits on
+// bytes and groups per tick, and no round waits for it.
 type scrubber struct {
 	host     *Host
 	perTick  int64
@@ -21,14 +21,16 @@ type scrubber struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	running bool  // a worker is reading
-	credit  int64 // bytes that may be read
-	now     int64 // ticks
-	begins  int64 // tick at which the next pass may begin
-	began   int64 // tick at which the last pass began
+	running bool   // a worker is reading
+	credit  int64  // bytes that may be read
+	now     int64  // ticks
+	begins  int64  // tick at which the next pass may begin
+	before  uint64 // bytes when the last pass began
+	turn    int64  // bytes read in the turn of left[0]
 	inPass  bool
-	left    []*groupBase // groups left in this pass; the first is being read
-	scrub   *wal.Scrub   // of left[0]; owned by the worker while it runs
+	left    []*groupBase              // groups left in this pass; the first is being read
+	scrub   *wal.Scrub                // of left[0]; owned by the worker while it runs
+	paused  map[*groupBase]*wal.Scrub // of the groups in left that have had a turn
 	bytes   uint64
 	passes  uint64
 	ended   int64 // tick at which the last whole pass ended
@@ -41,13 +43,17 @@ const (
 	// ScrubEveryDefault is the longest default interval between the starts of two passes, in ticks.
 	ScrubEveryDefault = 24 * 3600 * ticksPerSecond
 
-	// ScrubRest is the default ratio of the pause after a pass to the duration of the pass. It makes the scrubber find
-	// damage in a small store within a minute, while its share of the time does not grow with the store.
+	// ScrubRest is the default ratio of the pause after a pass to the time that its bytes take at the full rate. The
+	// scrubber thus finds damage in a small store within a minute, and its share of the time does not grow with the store.
 	ScrubRest = 300
 
 	scrubBeginsTicks = 60 * 10 // latest tick at which the first pass begins
 	// scrubGroupsPerTick limits the pass over small logs, whose cost is in opening their files.
 	scrubGroupsPerTick = 4
+	// scrubTurnTicks is how long a log is read before the next one has its turn.
+	scrubTurnTicks = 10 * ticksPerSecond
+	// scrubPausedMax limits the logs that wait for another turn. Each holds a buffer, and perhaps a file.
+	scrubPausedMax = 32
 )
 
 // groupScrub is the scrubber's progress in one group. It is guarded by repairer.mu.
@@ -72,7 +78,7 @@ type ScrubStats struct {
 func (s *scrubber) init(h *Host) {
 	s.host, s.perTick = h, max(h.o.ScrubBytes/ticksPerSecond, 1)
 	s.every = int64(cmp.Or(h.o.ScrubEvery, ScrubEveryDefault))
-	s.begins = min(s.every, scrubBeginsTicks)
+	s.begins, s.paused = min(s.every, scrubBeginsTicks), map[*groupBase]*wal.Scrub{}
 }
 
 // tick grants one tick's bytes, and starts a worker if a pass is running or due.
@@ -98,7 +104,7 @@ func (s *scrubber) beginLocked() bool {
 	}
 	s.left = s.host.openGroups()
 	s.inPass = len(s.left) > 0
-	s.began, s.begins = s.now, s.now+s.every
+	s.before, s.begins = s.bytes, s.now+s.every
 	return s.inPass
 }
 
@@ -112,6 +118,10 @@ func (s *scrubber) run() {
 			return
 		}
 		o, credit := s.left[0], s.credit
+		if s.scrub == nil {
+			s.scrub = s.paused[o]
+			delete(s.paused, o)
+		}
 		s.mu.Unlock()
 		if s.scrub == nil {
 			o.repairs.mu.Lock()
@@ -139,8 +149,13 @@ func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 	s.credit -= n
 	s.bytes += uint64(n)
 	now := s.now
-	if over {
-		s.scrub = nil
+	s.turn += n
+	yields := !over && s.turn/s.perTick >= scrubTurnTicks && len(s.paused) < scrubPausedMax
+	if yields {
+		s.paused[o], s.left = s.scrub, append(s.left, o)
+	}
+	if over || yields {
+		s.scrub, s.turn = nil, 0
 		s.left[0] = nil
 		s.left = s.left[1:]
 	}
@@ -163,12 +178,17 @@ func (s *scrubber) stopLocked() {
 		s.scrub.Close()
 		s.scrub = nil
 	}
+	if s.closed {
+		for _, scrub := range s.paused {
+			scrub.Close()
+		}
+	}
 	if s.inPass && len(s.left) == 0 {
 		s.inPass, s.left = false, nil
 		s.passes++
 		s.ended = s.now
 		if s.host.o.ScrubEvery == 0 {
-			s.begins = min(s.begins, s.now+ScrubRest*max(1, s.now-s.began))
+			s.begins = min(s.begins, s.now+ScrubRest*max(1, int64(s.bytes-s.before)/s.perTick))
 		}
 	}
 }

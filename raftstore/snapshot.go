@@ -12,13 +12,18 @@ const (
 	// snapshotPauseTicks is the least time between two snapshots that are taken because the disk is full.
 	snapshotPauseTicks = 10
 	// replayTimes × SnapshotBytes is how far a log grows before a snapshot is taken that frees nothing. It still
-	// shortens the next start, which applies every entry after the newest snapshot.
+	// shortens the next start, which applies every entry after the newest snapshot. A history does not wait for it.
 	replayTimes = 16
 	// A snapshot costs as much as appending costPerBody bytes for each live body, which it names, or costPerByte bytes
 	// for each of its own beyond freeLength. Those grow with keys and delays.
 	costPerBody = 32
 	costPerByte = 8
 	freeLength  = 1 << 20
+	// costPerSegment stands for the manifest, which every snapshot rewrites. Only a history makes it the greatest cost.
+	costPerSegment = 32 << 10
+	// coldTimes × SnapshotBytes is how far back a replica keeps the entries that a snapshot covers. A follower that needs
+	// older ones gets the snapshot, because a shard would have to read them from the disk.
+	coldTimes = 16
 )
 
 // snapshotter decides when a group takes a snapshot, and tracks the one in progress:
@@ -29,6 +34,7 @@ const (
 // a power cut, a snapshot must not hold entries that the log has lost.
 type snapshotter struct {
 	hooks    snapshotHooks
+	machine  historyHolder // may be nil
 	request  snapshotRequest
 	releases releases
 
@@ -69,10 +75,21 @@ type snapshotHooks interface {
 
 func (s *snapshotter) want(r snapshotRequest) { s.request = max(s.request, r) }
 
+// listed returns how many of the live bodies a snapshot names one by one, and whether the others are a history.
+func (s *snapshotter) listed(live int64) (_ int64, history bool) {
+	if s.machine != nil {
+		if n, history := s.machine.ListedBodies(); history {
+			return min(live, int64(n)), true
+		}
+	}
+	return live, false
+}
+
 // cost returns how many bytes must be appended or freed to pay for a snapshot with that many live bodies. Snapshots
 // thereby take a fixed share of the work, however deep the queue is.
 func (s *snapshotter) cost(live int64) int64 {
-	return max(costPerBody*live, costPerByte*(s.length-freeLength))
+	listed, _ := s.listed(live)
+	return max(costPerBody*listed, costPerByte*(s.length-freeLength))
 }
 
 // due reports whether a snapshot is worth its cost. limit is HostOptions.SnapshotBytes.
@@ -94,12 +111,15 @@ func (s *snapshotter) due(applied Index, limit int64, urgent bool, stats func() 
 		return false
 	}
 	st := stats()
+	_, history := s.listed(st.LiveBodies)
 	if !urgent {
-		s.unpaid = s.cost(st.LiveBodies)
+		if s.unpaid = s.cost(st.LiveBodies); history {
+			s.unpaid = max(s.unpaid, costPerSegment*int64(st.Segments))
+		}
 		least = max(least, s.unpaid)
 	}
 	freesSegment := st.Segments > 1 && (s.releases.any() || st.LiveBodies == 0)
-	return s.freed >= least || s.grown >= least && (freesSegment || s.grown >= replayTimes*limit)
+	return s.freed >= least || s.grown >= least && (freesSegment || history || s.grown >= replayTimes*limit)
 }
 
 // begin notes that a snapshot is taken at the applied entry.
@@ -120,12 +140,25 @@ func (s *snapshotter) retained(c segment.Commit) {
 	s.large[c.Ref] = c.Length
 }
 
-// released notes a body that the machine has settled.
-func (s *snapshotter) released(ref BodyRef) {
-	s.releases.add(ref)
-	if n, ok := s.large[ref]; ok {
-		delete(s.large, ref)
-		s.freed += n
+// released notes n bodies that the machine has settled.
+func (s *snapshotter) released(first BodyRef, n uint64) {
+	s.releases.add(first, n)
+	free := func(ref BodyRef) {
+		if length, ok := s.large[ref]; ok {
+			delete(s.large, ref)
+			s.freed += length
+		}
+	}
+	if n <= uint64(len(s.large)) {
+		for k := range n {
+			free(BodyRef{Term: first.Term, Seq: first.Seq + k})
+		}
+		return
+	}
+	for ref := range s.large {
+		if ref.Term == first.Term && ref.Seq-first.Seq < n {
+			free(ref)
+		}
 	}
 }
 
@@ -166,12 +199,12 @@ type releases struct {
 	cut  int           // the snapshot in progress covers this many of runs
 }
 
-func (r *releases) add(ref BodyRef) {
-	if r.last.N == 0 || ref != (BodyRef{Term: r.last.First.Term, Seq: r.last.First.Seq + r.last.N}) {
+func (r *releases) add(first BodyRef, n uint64) {
+	if r.last.N == 0 || first != (BodyRef{Term: r.last.First.Term, Seq: r.last.First.Seq + r.last.N}) {
 		r.endRun()
-		r.last.First = ref
+		r.last.First = first
 	}
-	r.last.N++
+	r.last.N += n
 }
 
 func (r *releases) endRun() {
@@ -188,31 +221,23 @@ func (r *releases) seal() {
 }
 
 // drop calls release for the bodies that the committed snapshot covers, and forgets them.
-func (r *releases) drop(release func(BodyRef)) {
+func (r *releases) drop(release func(first BodyRef, n uint64)) {
 	for ; r.cut > 0; r.cut-- {
 		run := r.runs.Pop()
-		for i := range run.N {
-			release(BodyRef{Term: run.First.Term, Seq: run.First.Seq + i})
-		}
+		release(run.First, run.N)
 	}
 }
 
-// all iterates over the settled bodies.
-func (r *releases) all(yield func(BodyRef) bool) {
-	each := func(run codec.BodyRun) bool {
-		for i := range run.N {
-			if !yield(BodyRef{Term: run.First.Term, Seq: run.First.Seq + i}) {
-				return false
-			}
-		}
-		return true
-	}
+// all iterates over the runs of settled bodies.
+func (r *releases) all(yield func(first BodyRef, n uint64) bool) {
 	for runs := r.runs; runs.Len() > 0; {
-		if !each(runs.Pop()) {
+		if run := runs.Pop(); !yield(run.First, run.N) {
 			return
 		}
 	}
-	each(r.last)
+	if r.last.N > 0 {
+		yield(r.last.First, r.last.N)
+	}
 }
 
 func (r *releases) any() bool { return r.runs.Len() > 0 || r.last.N > 0 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -302,10 +303,14 @@ func TestSnapshotWaitsForTheLog(t *testing.T) {
 func TestReleasesAreCut(t *testing.T) {
 	var r releases
 	var gone []uint64
-	release := func(b BodyRef) { gone = append(gone, uint64(b.Term)*100+b.Seq) }
+	release := func(b BodyRef, n uint64) {
+		for k := range n {
+			gone = append(gone, uint64(b.Term)*100+b.Seq+k)
+		}
+	}
 	add := func(t Term, seqs ...uint64) {
 		for _, s := range seqs {
-			r.add(BodyRef{Term: t, Seq: s})
+			r.add(BodyRef{Term: t, Seq: s}, 1)
 		}
 	}
 	add(1, 1, 2, 3, 7)
@@ -314,7 +319,7 @@ func TestReleasesAreCut(t *testing.T) {
 		t.Fatalf("%d runs, want 3", r.runs.Len())
 	}
 	add(2, 9, 10) // after the seal, so not part of the run that ends with 2.8
-	if all := slices.Collect(r.all); len(all) != 7 || all[6] != (BodyRef{Term: 2, Seq: 10}) {
+	if all := maps.Collect(r.all); len(all) != 4 || all[BodyRef{Term: 2, Seq: 9}] != 2 {
 		t.Fatalf("the settled bodies are %v", all)
 	}
 	r.drop(release)
@@ -342,7 +347,7 @@ func TestSnapshotIsDue(t *testing.T) {
 	const applied, limit = 10, 1000
 	const large = freeLength + limit
 	var settled releases
-	settled.add(BodyRef{Term: 1, Seq: 1})
+	settled.add(BodyRef{Term: 1, Seq: 1}, 1)
 	for _, c := range []struct {
 		name         string
 		s            snapshotter

@@ -32,8 +32,8 @@ const (
 // A change is a release, a restored state, or spaceBusyBytes of appends. Appends count because commands such as polls
 // fill a log without releasing anything.
 //
-// A pass has to free more than it costs. A snapshot names every live body, so the least gain grows with their number.
-// All times are ticks of the host.
+// A pass has to free more than it costs. A snapshot names every live body outside a history, so the least gain grows
+// with their number. All times are ticks of the host.
 type spaceReclaimer struct {
 	due     int64 // of the next step; 0 for none
 	changed bool  // since the last step
@@ -81,7 +81,7 @@ func (s *spaceReclaimer) step(log *wal.Log, snap *snapshotter, applied Index, li
 	if s.due == 0 || now < s.due {
 		return
 	}
-	if s.phase == spaceWaiting && !s.beginPass(log, &snap.releases, now) {
+	if s.phase == spaceWaiting && !s.beginPass(log, snap, now) {
 		return
 	}
 	s.due = now + 1
@@ -101,7 +101,7 @@ func (s *spaceReclaimer) step(log *wal.Log, snap *snapshotter, applied Index, li
 }
 
 // beginPass begins a pass if one is worth its cost. Otherwise it sets the time of the next check.
-func (s *spaceReclaimer) beginPass(log *wal.Log, settled *releases, now int64) bool {
+func (s *spaceReclaimer) beginPass(log *wal.Log, snap *snapshotter, now int64) bool {
 	idleAt := s.last + spaceIdleTicks
 	if s.due = min(idleAt, s.since+spaceBusyTicks); now < s.due {
 		return false
@@ -111,8 +111,8 @@ func (s *spaceReclaimer) beginPass(log *wal.Log, settled *releases, now int64) b
 		least = spaceBusyBytes
 	}
 	s.burst = 0
-	gain := log.Reclaimable(settled.all)
-	if gain.Bytes < max(least, costPerBody*gain.Live) {
+	gain := log.ReclaimableRuns(snap.releases.all)
+	if listed, _ := snap.listed(gain.Live); gain.Bytes < max(least, costPerBody*listed) {
 		if s.since, s.due = now, idleAt; now >= idleAt {
 			s.due = 0
 		}

@@ -198,7 +198,7 @@ func (t *taskRunner) snapshotCommitted() {
 	s.writer, s.done, s.length = nil, s.mark.Index, s.written
 	t.repairs.snapshotCommitted(s.done)
 	s.hooks.committed(s.mark)
-	s.releases.drop(t.log.Release)
+	s.releases.drop(t.log.ReleaseRun)
 	t.log.Trim()
 	t.report(Event{Kind: SnapshotTaken, Index: s.mark.Index})
 }

@@ -80,6 +80,40 @@ func EachOther(r io.ReaderAt, t Footer, fn func(Row) error) error {
 	return eachRow(r, t, first, n, fn)
 }
 
+// EachBodyRun calls fn for the bodies of a footer, in order, as runs of n consecutive refs. Two runs may be adjacent.
+// It finds them by bisection, so it neither reads nor verifies most rows of a long run.
+func EachBodyRun(r io.ReaderAt, t Footer, fn func(first BodyRef, n uint64)) error {
+	first, n := t.rows(bodyRows)
+	return eachBodyRun(r, t, first, n, fn)
+}
+
+func eachBodyRun(r io.ReaderAt, t Footer, first, n int, fn func(BodyRef, uint64)) error {
+	if n > rowsPerRead {
+		lo, err := readRow(r, t, first)
+		if err != nil {
+			return err
+		}
+		hi, err := readRow(r, t, first+n-1)
+		if err != nil {
+			return err
+		}
+		if hi.Ref == (BodyRef{Term: lo.Ref.Term, Seq: lo.Ref.Seq + uint64(n-1)}) { // the refs rise strictly
+			fn(lo.Ref, uint64(n))
+			return nil
+		}
+	}
+	if n <= 8*rowsPerRead { // halving further would add many reads to a footer of short runs
+		return eachRow(r, t, first, n, func(row Row) error {
+			fn(row.Ref, 1)
+			return nil
+		})
+	}
+	if err := eachBodyRun(r, t, first, n/2, fn); err != nil {
+		return err
+	}
+	return eachBodyRun(r, t, first+n/2, n-n/2, fn)
+}
+
 func eachRow(r io.ReaderAt, t Footer, first, n int, fn func(Row) error) error {
 	buf := make([]byte, min(n, rowsPerRead)*rowSize)
 	for n > 0 {

@@ -171,6 +171,9 @@ func (ap *appender) append(a *Append) error {
 	if err := ap.write(&b); err != nil {
 		return err
 	}
+	if !a.copies {
+		ap.bodies.recent.add(a.Bodies)
+	}
 	ap.apply(&b)
 	if ap.background != nil {
 		ap.flush.buffered(b.end(), b.plan.before, b.plan.after)
@@ -220,9 +223,6 @@ func (ap *appender) prepare(a *Append) (builtBatch, error) {
 	b.builder = builders.Get().(*segment.Builder)
 	b.at = segment.Position{Segment: ap.segs.cur.file.Segment, Pos: ap.segs.cur.end}
 	b.bytes, b.chain = ap.build(b.builder, a, b.plan.void)
-	if !a.copies {
-		ap.bodies.recent.add(a.Bodies)
-	}
 	return b, nil
 }
 
@@ -310,7 +310,7 @@ func (ap *appender) makeSpace(n int64) error {
 		return err
 	}
 	s := ap.segs.cur
-	full := s != nil && s.end > segment.FirstBatch && s.end+n > ap.segBytes
+	full := s != nil && s.end > segment.FirstBatch && s.end+n > ap.capacity(s)
 	left := s != nil && s.file.Segment == ap.leave
 	if s == nil || left || full && n > segment.BatchOverhead { // a promise alone does not roll
 		if len(ap.segs.ready) == 0 {
@@ -332,6 +332,26 @@ func (ap *appender) makeSpace(n int64) error {
 	return nil
 }
 
+// The segments of a large log grow beyond Options.SegmentBytes, which keeps their number and the manifest small.
+const (
+	segmentShare      = 256 // of the log
+	segmentGrowthMax  = 16
+	grownBytesMax     = 256 << 20
+	segmentRecordsMax = 500_000 // sealing holds a row for each in memory
+)
+
+// capacity returns the size up to which s takes batches now. It grows in small steps, so that little allocated space
+// stays unused. It includes what has been allocated, so that a reservation holds when the log shrinks.
+func (ap *appender) capacity(s *seg) int64 {
+	size := max(ap.segBytes, s.size)
+	next := size + ap.segBytes/4
+	if next > min(ap.segs.sealedBytes/segmentShare, segmentGrowthMax*ap.segBytes, grownBytesMax) ||
+		s.Records+(next-s.end)/segment.SizeOf(8) > segmentRecordsMax {
+		return size
+	}
+	return next
+}
+
 // allocate makes sure that s has n allocated bytes after its last batch, doubling the file as needed.
 func (ap *appender) allocate(s *seg, n int64) error {
 	if s.end+n <= s.size {
@@ -341,7 +361,7 @@ func (ap *appender) allocate(s *seg, n int64) error {
 	for size < s.end+n {
 		size *= 2
 	}
-	size = max(min(size, ap.segBytes), s.end+n)
+	size = max(min(size, ap.capacity(s)), s.end+n)
 	h, err := ap.segs.acquireToAppend(s, ap.entries.last)
 	if err != nil {
 		return ap.notWritten(err)

@@ -83,6 +83,7 @@ func (bg *Background) Begin(a *Append) error {
 		b.free()
 		return err
 	}
+	bg.ap.bodies.recent.add(a.Bodies) // not earlier: the owner may give the refs of a refused batch to other bodies
 	return nil
 }
 

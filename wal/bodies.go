@@ -2,7 +2,6 @@ package wal
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"weida/segment"
@@ -38,28 +37,28 @@ type largeBody struct {
 	live  int64         // number of Retain calls not yet released
 	// leftover says that recovery found the file.
 	leftover bool
+	applied  bool // Retain was called, so the entry that names it is not still to come
 	damaged  bool // MarkDamaged was called
 }
 
 // unproved reports whether recovery found the file and nothing refers to it. A crash may have left such a file
 // unfinished, so it does not count as a body until it is written again.
-func (b *largeBody) unproved() bool { return b.leftover && b.index == 0 && b.live == 0 }
+func (b *largeBody) unproved() bool { return b.leftover && b.index == 0 && b.live == 0 && !b.applied }
 
 // Retain marks a body as live: its message is not settled. Its segment or file is kept until Release has been called as
-// often. Retain returns false, and does nothing, if the body is missing or has only a tombstone. A follower also
-// retains the bodies of an incoming snapshot, so that they survive until the snapshot is installed.
+// often. Retain returns false, and does nothing, if the body is missing or has only a tombstone.
 func (l *Log) Retain(ref segment.BodyRef) bool { return l.bodies.retain(ref) }
 
 func (bt *bodyTable) retain(ref segment.BodyRef) bool {
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
 	if b := bt.large[ref]; b != nil {
-		b.live++
+		b.live, b.applied = b.live+1, true
 		return true
 	}
 	s, err := bt.holderLocked(ref)
 	if err != nil {
-		bt.pinLocked(ref, err)
+		bt.pinLocked(ref, 1, err)
 	}
 	if err != nil || s == nil {
 		return false
@@ -80,36 +79,7 @@ func (bt *bodyTable) retain(ref segment.BodyRef) bool {
 }
 
 // Release undoes one Retain.
-func (l *Log) Release(ref segment.BodyRef) { l.bodies.release(ref) }
-
-func (bt *bodyTable) release(ref segment.BodyRef) {
-	bt.segs.mu.Lock()
-	defer bt.segs.mu.Unlock()
-	if b := bt.large[ref]; b != nil {
-		if b.live--; b.live < 0 {
-			panic(fmt.Sprintf("bug: wal: body %v released more often than retained", ref))
-		}
-		return
-	}
-	if n := bt.extraRetains[ref]; n > 1 {
-		bt.extraRetains[ref] = n - 1
-		return
-	} else if n == 1 {
-		delete(bt.extraRetains, ref)
-		return
-	}
-	s, err := bt.holderLocked(ref)
-	switch {
-	case err != nil:
-		bt.pinLocked(ref, err)
-	case s == nil || s.pinned:
-	case !s.kept.Has(ref):
-		panic(fmt.Sprintf("bug: wal: body %v released more often than retained", ref))
-	default:
-		s.kept.Remove(ref)
-		s.live--
-	}
-}
+func (l *Log) Release(ref segment.BodyRef) { l.bodies.release(ref, 1) }
 
 // ReleaseAll undoes every Retain, because the owner is about to restore another state. Nothing is dropped until the
 // next Trim, by which the owner says that it has retained that state's bodies.
@@ -131,7 +101,7 @@ func (bt *bodyTable) releaseAll() {
 }
 
 // Holds reports whether the log has the body c or a tombstone for it, so that an entry may name it. A file that a crash
-// may have left unfinished does not count.
+// may have left unfinished does not count, and neither does a segment that is being dropped.
 func (l *Log) Holds(c segment.Commit) (bool, error) { return l.bodies.holds(c) }
 
 func (bt *bodyTable) holds(c segment.Commit) (bool, error) {
@@ -147,7 +117,7 @@ func (bt *bodyTable) holds(c segment.Commit) (bool, error) {
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
 	s, err := bt.holderLocked(c.Ref)
-	return s != nil, err
+	return s != nil && !s.trimming.Load(), err
 }
 
 // Live reports whether the log has the body and it is retained or not yet named by an entry.
@@ -186,11 +156,17 @@ func (bt *bodyTable) holdsLarge(ref segment.BodyRef) bool {
 	return b != nil && !b.unproved()
 }
 
-// largeBodies returns a copy of the table of large bodies, which the owner can iterate without segs.mu.
-func (bt *bodyTable) largeBodies() map[segment.BodyRef]*largeBody {
+// unretainedLarge returns the large bodies that are not live. The owner can iterate the result without segs.mu.
+func (bt *bodyTable) unretainedLarge() map[segment.BodyRef]*largeBody {
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
-	return maps.Clone(bt.large)
+	found := map[segment.BodyRef]*largeBody{}
+	for ref, b := range bt.large {
+		if b.live == 0 {
+			found[ref] = b
+		}
+	}
+	return found
 }
 
 // trimLocked forgets the body files that a trim has dropped, the pending bodies of terms before the snapshot's, and the
@@ -213,54 +189,16 @@ func (bt *bodyTable) dropVoids(t segment.Term) {
 	bt.voids.DropBelow(t)
 }
 
-// pinLocked keeps every segment that may hold the body until the log is opened again. It is called when a read error
-// hides which segment does.
-func (bt *bodyTable) pinLocked(ref segment.BodyRef, cause error) {
+// pinLocked keeps every segment that may hold one of n bodies until the log is opened again. It is called when a read
+// error hides which segment does.
+func (bt *bodyTable) pinLocked(first segment.BodyRef, n uint64, cause error) {
+	last := segment.BodyRef{Term: first.Term, Seq: first.Seq + n - 1}
 	for _, s := range bt.segs.list {
-		if s.Covers(ref) {
+		if s.Bodies > 0 && !last.Less(s.MinRef) && !s.MaxRef.Less(first) {
 			s.pinned = true
 		}
 	}
 	bt.emit(Event{Kind: EventPinned, Path: bt.dir, Err: cause})
-}
-
-// holder caches the last lookup, because bodies are mostly looked up in order. No segment newer than s holds a ref in
-// [from, to).
-type holder struct {
-	s    *seg
-	from segment.BodyRef
-	to   segment.BodyRef
-	ends bool // false if the range has no upper bound
-}
-
-// holderLocked returns the newest segment that holds the inline body, or nil. It reads a sealed segment's refs from the
-// footer if recovery could not.
-func (bt *bodyTable) holderLocked(ref segment.BodyRef) (*seg, error) {
-	if h := &bt.holder; h.s != nil && !ref.Less(h.from) && (!h.ends || ref.Less(h.to)) && h.s.Refs.Has(ref) {
-		return h.s, nil
-	}
-	found := holder{from: ref}
-	for _, s := range slices.Backward(bt.segs.list) {
-		if s.Bodies == 0 || s.MaxRef.Less(ref) {
-			continue
-		}
-		next := s.MinRef
-		if s.Covers(ref) {
-			if err := bt.segs.loadRefsLocked(s); err != nil {
-				return nil, err
-			}
-			if s.Refs.Has(ref) {
-				found.s = s
-				bt.holder = found
-				return s, nil
-			}
-			next, _ = s.Refs.Next(ref)
-		}
-		if !found.ends || next.Less(found.to) {
-			found.to, found.ends = next, true
-		}
-	}
-	return nil, nil
 }
 
 // noteBody accounts for a body that was just added to the index of s. A copy is pending only if its original is.
@@ -276,9 +214,9 @@ func (bt *bodyTable) noteBody(s *seg, ref segment.BodyRef, isCopy bool) {
 		return
 	}
 	known, kept := false, false
-	for _, o := range bt.segs.list {
-		if o == s || !o.Covers(ref) || bt.segs.loadRefsLocked(o) != nil || !o.Refs.Has(ref) {
-			continue // an unreadable segment is not counted; Retain pins it
+	bt.segs.coveringLocked(ref, func(o *seg) bool {
+		if o == s || bt.segs.loadRefsLocked(o) != nil || !o.Refs.Has(ref) {
+			return true // an unreadable segment is not counted; Retain pins it
 		}
 		known = true
 		if !off.repeatFlush {
@@ -289,7 +227,8 @@ func (bt *bodyTable) noteBody(s *seg, ref segment.BodyRef, isCopy bool) {
 			o.live--
 			kept = true
 		}
-	}
+		return true
+	})
 	if kept {
 		s.kept.Add(ref)
 		s.live++
@@ -321,12 +260,10 @@ func (bt *bodyTable) noteNames(s *seg, e *segment.Entry) (missing segment.BodyRe
 			return nil
 		}
 		found := bt.voids.Has(c.Ref)
-		for _, other := range bt.segs.list {
-			if other.Covers(c.Ref) {
-				other.Named = max(other.Named, e.Index)
-				found = true
-			}
-		}
+		bt.segs.coveringLocked(c.Ref, func(other *seg) bool {
+			other.Named, found = max(other.Named, e.Index), true
+			return true
+		})
 		if !found {
 			missing, ok = c.Ref, false
 		}
@@ -428,7 +365,7 @@ func (bt *bodyTable) create(ref segment.BodyRef, n int64) (*BodyFile, error) {
 func (bt *bodyTable) takeLarge(f *BodyFile) {
 	b := &largeBody{size: f.Length()}
 	if old := bt.large[f.Ref()]; old != nil && f.replaces != nil {
-		b.index, b.live = old.index, old.live
+		b.index, b.live, b.applied = old.index, old.live, old.applied
 	}
 	bt.large[f.Ref()] = b
 	file := f.flushTarget()

@@ -229,6 +229,15 @@ func (bt *bodyTable) locate(ref segment.BodyRef) (bodyLocation, error) {
 		return bodyLocation{}, errClosed
 	}
 	s, err := bt.holderLocked(ref)
+	if s != nil && s.h == nil && s.state == format.Sealed {
+		if err := bt.segs.openSealedLocked(s); err != nil {
+			return bodyLocation{}, err
+		}
+		if bt.segs.closed {
+			return bodyLocation{}, errClosed
+		}
+		s, err = bt.holderLocked(ref) // it may have been copied or dropped
+	}
 	if err != nil || s == nil {
 		return bodyLocation{}, err
 	}

@@ -34,22 +34,30 @@ type compactor struct {
 	bodies   *bodyTable
 	manifest *manifestStore
 
-	trimDue   bool           // a trim was requested since the last trim job
-	claimed   bool           // the owner has retained the live bodies, so the others may be dropped
-	restoring bool           // the owner is about to retain them again; nothing may be dropped until then
-	deadTerm  segment.Term   // body files of lower terms may be dropped if no entry names them
-	through   segment.Index  // entries up to here are to be dropped even if their segments stay
-	evict     segment.Number // segments up to here are to be dropped, however much must be copied
-	copying   copying
+	trimDue     bool           // a trim was requested since the last trim job
+	claimed     bool           // the owner has retained the live bodies, so the others may be dropped
+	restoring   bool           // the owner is about to retain them again; nothing may be dropped until then
+	deadTerm    segment.Term   // body files of lower terms may be dropped if no entry names them
+	through     segment.Index  // entries up to here are to be dropped even if their segments stay
+	evict       segment.Number // segments up to here are to be dropped, however much must be copied
+	keepFetched bool           // see Log.KeepFetched
+	copying     copying
 }
 
 // A prefix is compacted when its live bodies take at most a quarter of its bytes. So every byte copied frees three, and
-// what a snapshot covers takes at most four times its live bytes.
+// what a snapshot covers takes at most four times its live bytes, plus a sixteenth of the log. Nothing is copied to
+// free less than that, because the oldest bodies of a long log are usually the next to be released.
 const (
 	compactShare = 4
+	compactGain  = 16
 	compactBytes = 128 << 10 // copied by one job; the last body may exceed it
 	compactRefs  = 1024      // bodies copied by one job
 )
+
+// worthCopying reports whether to copy the live bytes out of a prefix of total bytes.
+func (cp *compactor) worthCopying(live, total int64) bool {
+	return live == 0 || live*compactShare <= total && (total-live)*compactGain >= cp.segs.sealedBytes
+}
 
 // copying is the state of the current compaction.
 type copying struct {
@@ -80,6 +88,28 @@ func (l *Log) DropUnnamed(t segment.Term) { l.compactor.dropUnnamed(t) }
 
 func (cp *compactor) dropUnnamed(t segment.Term) {
 	cp.trimDue, cp.deadTerm, cp.stalled = true, max(cp.deadTerm, t), false
+}
+
+// DropColdEntries makes the next Trim drop the entries that the newest snapshot covers and that more than keep bytes of
+// segments follow, even if their own segments stay.
+func (l *Log) DropColdEntries(keep int64) {
+	l.takeSnapshots()
+	for _, s := range slices.Backward(l.segs.list) {
+		if keep < 0 && s.Lo < s.Hi {
+			l.compactor.dropThrough(min(s.Hi-1, l.entries.snap.Index))
+			return
+		}
+		keep -= s.end
+	}
+}
+
+// KeepFetched says whether to keep the segments that were created after the last entry, even if none of their bodies is
+// retained. They hold what the interrupted install of a snapshot has fetched.
+func (l *Log) KeepFetched(keep bool) { l.compactor.keepFetched = keep }
+
+// awaitsInstall reports whether KeepFetched applies to s.
+func (cp *compactor) awaitsInstall(s *seg) bool {
+	return cp.keepFetched && s.Bodies > 0 && s.Lo == s.Hi && s.base == cp.entries.last.Index+1 && s.file.Segment > cp.evict
 }
 
 func (cp *compactor) dropThrough(i segment.Index) { cp.through = max(cp.through, i) }
@@ -167,12 +197,12 @@ func (cp *compactor) planTrim() trimPlan {
 		p.segs = append(p.segs, s)
 		p.chain = s.chain
 	}
-	for ref, b := range cp.bodies.largeBodies() {
-		if b.index == 0 && b.live == 0 && ref.Term < cp.deadTerm {
+	for ref, b := range cp.bodies.unretainedLarge() {
+		if b.index == 0 && ref.Term < cp.deadTerm {
 			p.bodies = append(p.bodies, ref)
 			continue
 		}
-		if b.live > 0 || !cp.claimed {
+		if !cp.claimed {
 			continue
 		}
 		switch {
@@ -185,7 +215,7 @@ func (cp *compactor) planTrim() trimPlan {
 			if b.index <= p.upto.Index {
 				p.bodies = append(p.bodies, ref)
 			}
-		case b.index == 0 && ref.Term < cp.entries.snap.Term:
+		case b.index == 0 && (b.applied || ref.Term < cp.entries.snap.Term):
 			p.bodies = append(p.bodies, ref) // no entry can name it any more
 		}
 	}
@@ -220,7 +250,8 @@ func (cp *compactor) droppable(s *seg) bool {
 // covered reports whether the newest snapshot covers everything in a segment except its live bodies.
 func (cp *compactor) covered(s *seg) bool {
 	snap := cp.entries.snap.Index
-	return s.state == format.Sealed && !s.pinned && (s.Lo == s.Hi || s.Hi <= snap+1) && s.Named <= snap
+	return s.state == format.Sealed && !s.pinned && (s.Lo == s.Hi || s.Hi <= snap+1) && s.Named <= snap &&
+		!cp.awaitsInstall(s)
 }
 
 // drop is the job's part of a trim.
@@ -229,7 +260,8 @@ func (cp *compactor) drop(p trimPlan, facts segFacts, numbers []segment.Number, 
 	save := func() error {
 		return cp.manifest.change(facts, promise, func(m *format.Manifest) {
 			m.Segments = slices.DeleteFunc(m.Segments, func(s format.SegmentInfo) bool {
-				return slices.Contains(numbers, s.Number)
+				_, dropped := slices.BinarySearch(numbers, s.Number)
+				return dropped
 			})
 			if m.Dropped.Upto.Index < p.upto.Index {
 				m.Dropped.Upto = p.upto
@@ -337,7 +369,7 @@ func (cp *compactor) compactable() []*seg {
 		if s.Bodies > 0 {
 			live += s.Payload / s.Bodies * min(s.live+cp.bodies.pendingCount(s), s.Bodies)
 		}
-		if live*compactShare <= total || s.file.Segment == cp.evict {
+		if cp.worthCopying(live, total) || s.file.Segment == cp.evict {
 			return cp.segs.list[:i+1]
 		}
 	}
@@ -497,10 +529,17 @@ const rollBytesMin = firstBytes
 
 // Reclaimable estimates, by the rule of compaction, what can be freed once the retained bodies in settled are released.
 func (l *Log) Reclaimable(settled iter.Seq[segment.BodyRef]) Reclaimable {
+	return l.ReclaimableRuns(func(yield func(segment.BodyRef, uint64) bool) {
+		settled(func(ref segment.BodyRef) bool { return yield(ref, 1) })
+	})
+}
+
+// ReclaimableRuns is Reclaimable for runs of bodies, as ReleaseRun takes them.
+func (l *Log) ReclaimableRuns(settled iter.Seq2[segment.BodyRef, uint64]) Reclaimable {
 	return l.compactor.reclaimable(settled)
 }
 
-func (cp *compactor) reclaimable(settled iter.Seq[segment.BodyRef]) Reclaimable {
+func (cp *compactor) reclaimable(settled iter.Seq2[segment.BodyRef, uint64]) Reclaimable {
 	var r Reclaimable
 	gone := map[*seg]int64{}
 	cp.segs.mu.Lock()
@@ -509,12 +548,15 @@ func (cp *compactor) reclaimable(settled iter.Seq[segment.BodyRef]) Reclaimable 
 			r.Live++
 		}
 	}
-	for ref := range settled {
-		if b := cp.bodies.large[ref]; b != nil {
-			r.Bytes += b.size
-			r.Live--
-		} else if s, err := cp.bodies.holderLocked(ref); err == nil && s != nil {
-			gone[s]++
+	for first, n := range settled {
+		for k := uint64(0); n > 0; first.Seq, n = first.Seq+k, n-k {
+			if b := cp.bodies.large[first]; b != nil {
+				r.Bytes, r.Live, k = r.Bytes+b.size, r.Live-1, 1
+				continue
+			}
+			var s *seg
+			s, k, _ = cp.bodies.leadingLocked(first, n) // an unreadable segment frees nothing
+			gone[s] += int64(k)
 		}
 	}
 	cp.segs.mu.Unlock()
@@ -523,14 +565,15 @@ func (cp *compactor) reclaimable(settled iter.Seq[segment.BodyRef]) Reclaimable 
 	for _, s := range cp.segs.list {
 		stay := max(s.live-gone[s], 0)
 		r.Live += stay
-		if blocked = blocked || s.pinned || s.flawed || cp.bodies.stuck(s); blocked || s.end == segment.FirstBatch {
+		blocked = blocked || s.pinned || s.flawed || cp.bodies.stuck(s) || cp.awaitsInstall(s)
+		if blocked || s.end == segment.FirstBatch {
 			continue
 		}
 		total += s.end
 		if s.Bodies > 0 {
 			live += s.Payload / s.Bodies * min(stay+cp.bodies.pendingCount(s), s.Bodies)
 		}
-		if live*compactShare > total || s == cp.segs.cur && total-live < rollBytesMin {
+		if !cp.worthCopying(live, total) || s == cp.segs.cur && total-live < rollBytesMin {
 			continue
 		}
 		r.Bytes += total - live

@@ -45,7 +45,7 @@
 //
 // A follower installs a snapshot from its leader in this order, which loses nothing at a crash in between:
 //
-//  1. Append the bodies, Retain each, and wait until FlushedEnd reaches End.
+//  1. Append the bodies, retain them with RetainRun, and wait until FlushedEnd reaches End.
 //  2. Call NewSnapshot, Commit and Advance. The log continues after the snapshot.
 //  3. Call ReleaseAll, restore the state, Retain its bodies, and call Trim.
 //

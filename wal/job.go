@@ -14,7 +14,7 @@ const (
 	JobTrim       = "trim"       // remove the segments and body files that are no longer needed
 	JobCompact    = "compact"    // copy a few live bodies forward, so that their segments can be removed
 	JobCheckpoint = "checkpoint" // save the flushed end of an idle log in the manifest
-	JobRepair     = "mend"       // rewrite the manifest and the hard state
+	JobRepair     = "mend"       // rewrite the manifest and the hard state, or a segment's footer
 	JobHardState  = "hard state" // flush a new term and vote
 )
 
@@ -70,6 +70,9 @@ func (l *Log) nextWork() *work {
 	}
 	if s := l.segJobs.nextToSeal(); s != nil {
 		return l.segJobs.sealWork(s)
+	}
+	if w := l.segJobs.rebuildWork(); w != nil {
+		return w
 	}
 	if w := l.checkpoints.nextWork(); w != nil {
 		return w

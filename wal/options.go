@@ -20,7 +20,8 @@ type Options struct {
 	// Watermarks holds the watermark file, which proves after a kill that a log with the unflushed flag lost nothing.
 	// If it is nil, every such log reports Recovery.MayHaveLost.
 	Watermarks fsync.Memory
-	// SegmentBytes is the size at which a new segment begins: 16 MiB if zero, at least 512 KiB.
+	// SegmentBytes is the size at which a new segment begins: 16 MiB if zero, at least 512 KiB. In a log of more
+	// than 256 times that size, a segment grows to 1/256 of the log, up to 16 times that size and 256 MiB.
 	SegmentBytes int64
 	// FirstBytes is the initial allocation of a segment, doubled when used up; 64 KiB if zero. It must be a multiple of
 	// 512 and must not be raised for an existing store, because recovery recognises a shortened file by its size.

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -242,10 +243,13 @@ func (r *recovery) unnamedSegments() (dropped, others []segment.Number) {
 		first = m.Segments[0].Number
 	}
 	for _, n := range r.list.Segments {
+		_, named := slices.BinarySearchFunc(m.Segments, n, func(s format.SegmentInfo, n segment.Number) int {
+			return cmp.Compare(s.Number, n)
+		})
 		switch {
 		case n < first:
 			dropped = append(dropped, n)
-		case !slices.ContainsFunc(m.Segments, func(s format.SegmentInfo) bool { return s.Number == n }):
+		case !named:
 			others = append(others, n)
 		}
 	}
@@ -442,11 +446,31 @@ func (r *recovery) loadRefs() error {
 	l.segs.mu.Lock()
 	defer l.segs.mu.Unlock()
 	for _, s := range l.segs.list {
-		if err := l.segs.loadRefsLocked(s); fsync.IsShortage(err) {
+		err := l.segs.loadRefsLocked(s)
+		if format.IsCorrupt(err) {
+			err = r.scanRefs(s)
+		}
+		if fsync.IsShortage(err) {
 			return err
 		}
 	}
 	return nil
+}
+
+// scanRefs reads the refs of a sealed segment from its batches, because its footer is damaged. segs.mu is held.
+func (r *recovery) scanRefs(s *seg) error {
+	h, err := r.l.segs.acquireLocked(s)
+	if err != nil {
+		return err
+	}
+	defer func() { h.users-- }()
+	rows, err := r.l.sealedRows(s, h.f)
+	for _, row := range rows {
+		if row.Kind == segment.KindBody {
+			s.Refs.Add(row.Ref)
+		}
+	}
+	return err
 }
 
 // settle is step 7, the first that changes the disk.

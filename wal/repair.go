@@ -9,7 +9,7 @@ import (
 	"weida/wal/internal/format"
 )
 
-// Repair never changes a byte in place. A damaged body is appended again under its ref, and the new copy counts. A
+// Repair never changes a batch in place. A damaged body is appended again under its ref, and the new copy counts. A
 // damaged entry is dropped once a snapshot covers it.
 
 // Rewrite appends good copies of stored bodies that are unreadable. A body that was released meanwhile is written too,

@@ -167,6 +167,7 @@ func (r *recovery) reset() error {
 	r.cut = false
 	sealed := slices.DeleteFunc(l.segs.list, func(s *seg) bool { return s.state != format.Sealed })
 	l.segs.list = sealed
+	l.segs.summarizeLocked()
 	for _, s := range sealed {
 		if err := r.sealedEntries(s); err != nil {
 			return err
@@ -294,7 +295,7 @@ func (r *recovery) segOf(n segment.Number) *seg {
 
 func (r *recovery) entry(s *seg, row segment.Row, e *segment.Entry) error {
 	l := r.l
-	if lo, hi := l.segs.entryRange(); lo < hi && e.Index != hi && (s.Lo < s.Hi || !r.follows(e.Index, hi)) {
+	if hi := l.segs.entryEnd(); hi != 0 && e.Index != hi && (s.Lo < s.Hi || !r.follows(e.Index, hi)) {
 		return r.corruptEntry(s, row, fmt.Sprintf("entry %d follows entry %d", uint64(e.Index), uint64(hi-1)))
 	}
 	if e.Term < r.scan.last.Term {

@@ -286,10 +286,8 @@ type scrubSegment struct {
 func (s *Scrub) segmentNow(n segment.Number) *scrubSegment {
 	s.segs.mu.Lock()
 	defer s.segs.mu.Unlock()
-	for _, one := range s.segs.list {
-		if one.file.Segment == n {
-			return &scrubSegment{one, n, one.end, one.state == format.Sealed, one.footer}
-		}
+	if one := s.segs.find(n); one != nil {
+		return &scrubSegment{one, n, one.end, one.state == format.Sealed, one.footer}
 	}
 	return nil
 }

@@ -30,6 +30,7 @@ type segmentJobs struct {
 	// lastNumber is the greatest segment number tried. A number is never tried twice, because its file may still exist.
 	// Only recovery and the running job use it.
 	lastNumber segment.Number
+	rebuilds   []rebuild // owner only
 }
 
 // createWork returns the work that creates the next segment.
@@ -116,21 +117,20 @@ func (sj *segmentJobs) writeSegment(s *seg, seq uint64) error {
 // nextToSeal returns the oldest segment that can be sealed, or nil. Segments are sealed in order, so the sealed ones
 // are always a prefix, and only after all their batches are confirmed flushed.
 func (sj *segmentJobs) nextToSeal() *seg {
-	for _, s := range sj.segs.list {
-		if s.state == format.Sealed {
-			continue
-		}
-		if s == sj.segs.cur || len(sj.segs.ready) > 0 && s == sj.segs.ready[0] || s.flawed {
-			return nil
-		}
-		end := segment.Position{Segment: s.file.Segment, Pos: s.end}
-		if sj.flush.flushedEnd.Less(end) && s.end > segment.FirstBatch && !off.sealFlush {
-			sj.flush.request(sj.entries.last)
-			return nil
-		}
-		return s
+	n := sj.segs.sealedCount()
+	if n == len(sj.segs.list) {
+		return nil
 	}
-	return nil
+	s := sj.segs.list[n]
+	if s == sj.segs.cur || len(sj.segs.ready) > 0 && s == sj.segs.ready[0] || s.flawed {
+		return nil
+	}
+	end := segment.Position{Segment: s.file.Segment, Pos: s.end}
+	if sj.flush.flushedEnd.Less(end) && s.end > segment.FirstBatch && !off.sealFlush {
+		sj.flush.request(sj.entries.last)
+		return nil
+	}
+	return s
 }
 
 // sealWork returns the work that seals a full segment. Nothing else writes to the segment any more.
@@ -138,7 +138,7 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 	facts, promise := sj.segs.facts(), sj.flush.flushedEnd
 	end, chain, last := s.end, s.chain, s.last
 	info := s.info()
-	records := int(s.Bodies) + int(s.Hi-s.Lo)
+	records := int(s.Records)
 	var footer segment.Footer
 	var flaw error
 	retries := sj.segs.sealRetries

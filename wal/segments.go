@@ -76,6 +76,9 @@ type segmentSet struct {
 	ready   []*seg    // empty segments created ahead of need
 	retired []*handle // to be closed when no reader or flush uses them
 
+	buckets     []refBounds // of each bucketSegments sealed segments, from the start of list
+	sealedBytes int64       // of the batches in sealed segments
+
 	// Owner only.
 	dirFile fsync.Dir // flushed with new file names; nil while parked
 	wanted  bool      // an append waits for a new segment
@@ -107,9 +110,8 @@ const sealedOpenMax = 16
 func (l *Log) HasSegment(n segment.Number, sealed bool) bool { return l.segs.has(n, sealed) }
 
 func (ss *segmentSet) has(n segment.Number, sealed bool) bool {
-	return slices.ContainsFunc(ss.list, func(s *seg) bool {
-		return s.file.Segment == n && (!sealed || s.state == format.Sealed)
-	})
+	s := ss.find(n)
+	return s != nil && (!sealed || s.state == format.Sealed)
 }
 
 // segmentOf returns the segment that holds entry i, or nil.
@@ -126,13 +128,20 @@ func (ss *segmentSet) segmentOf(i segment.Index) *seg {
 func (ss *segmentSet) entryRange() (lo, hi segment.Index) {
 	for _, s := range ss.list {
 		if s.Lo < s.Hi {
-			if lo == 0 {
-				lo = s.Lo
-			}
-			hi = s.Hi
+			return s.Lo, ss.entryEnd()
 		}
 	}
-	return lo, hi
+	return 0, 0
+}
+
+// entryEnd returns the index after the last entry in the segments, or 0 if they have none.
+func (ss *segmentSet) entryEnd() segment.Index {
+	for _, s := range slices.Backward(ss.list) {
+		if s.Lo < s.Hi {
+			return s.Hi
+		}
+	}
+	return 0
 }
 
 // facts returns, for each segment, the last entry that names a body in it. The manifest may have an older value.
@@ -156,13 +165,14 @@ func (ss *segmentSet) addReady(s *seg) {
 	ss.list, ss.ready, ss.wanted = append(ss.list, s), append(ss.ready, s), false
 }
 
-// removeLocked forgets segments that a trim has dropped.
+// removeLocked forgets the first segments, which a trim has dropped.
 func (ss *segmentSet) removeLocked(gone []*seg) {
 	for _, s := range gone {
 		ss.retireLocked(s.h)
 		s.h = nil
 	}
-	ss.list = slices.DeleteFunc(ss.list, func(s *seg) bool { return slices.Contains(gone, s) })
+	ss.list = slices.Delete(ss.list, 0, len(gone))
+	ss.summarizeLocked()
 }
 
 // roll makes the next ready segment the active one. A job seals the previous one.
@@ -179,6 +189,7 @@ func (ss *segmentSet) markSealed(s *seg, footer segment.Footer) {
 	s.size = max(s.size, footer.Pos+footer.Size)
 	ss.retireLocked(s.h) // it was opened for writing
 	s.h = nil
+	ss.summarizeLocked()
 	ss.mu.Unlock()
 	ss.emit(Event{Kind: EventSegmentSealed, Path: ss.segPath(s.file.Segment)})
 }
@@ -196,18 +207,17 @@ func (ss *segmentSet) loadRefsLocked(s *seg) error {
 	if s.state != format.Sealed || s.Bodies == 0 || !s.Refs.Empty() {
 		return nil
 	}
+	if n := uint64(s.footer.Bodies); s.MinRef.Term == s.MaxRef.Term && s.MaxRef.Seq-s.MinRef.Seq+1 == n {
+		s.Refs.AddRun(s.MinRef, n)
+		return nil
+	}
 	h, err := ss.acquireLocked(s)
 	if err != nil {
 		return ss.readError(s, err)
 	}
 	defer func() { h.users-- }()
 	var refs index.RefSet
-	err = segment.EachRow(h.f, s.footer, func(row segment.Row) error {
-		if row.Kind == segment.KindBody {
-			refs.Add(row.Ref)
-		}
-		return nil
-	})
+	err = segment.EachBodyRun(h.f, s.footer, func(first segment.BodyRef, n uint64) { refs.AddRun(first, n) })
 	if err != nil {
 		return ss.readError(s, err)
 	}
@@ -270,6 +280,26 @@ func (ss *segmentSet) acquireLocked(s *seg) (*handle, error) {
 	}
 	s.h.users++
 	return s.h, nil
+}
+
+// openSealedLocked opens the file of a sealed segment for a later acquireLocked. It unlocks mu meanwhile, so that a
+// cold read does not delay appends. It leaves a shortage and a missing file to acquireLocked.
+func (ss *segmentSet) openSealedLocked(s *seg) error {
+	ss.closeSealedLocked(sealedOpenMax - 1)
+	ss.files.makeSpace(ss)
+	ss.mu.Unlock()
+	f, err := ss.fs.Open(ss.segPath(s.file.Segment), fsync.ReadOnly)
+	ss.mu.Lock()
+	switch {
+	case fsync.IsShortage(err), format.IsAbsent(err):
+	case err != nil:
+		return ss.readError(s, err)
+	case ss.closed || s.h != nil || s.trimming.Load():
+		ss.closeFile(f)
+	default:
+		s.h = ss.files.add(ss, &handle{f: f, seg: s})
+	}
+	return nil
 }
 
 func (ss *segmentSet) release(h *handle) {

@@ -2,7 +2,7 @@
 // module of its own, so that weida does not depend on NATS.
 //
 //	nats child nats-always[-s2|-tls]|nats-default[-tls] --dir DIR QUEUES
-//	nats child nats-ordered --dir DIR MESSAGES
+//	nats child nats-ordered|nats-publish|nats-read|nats-replica --dir DIR MESSAGES
 //
 // It runs the nats-server binary in its own directory.
 package main
@@ -27,6 +27,7 @@ const setupTimeout = 5 * time.Minute
 
 var kinds = []string{
 	"nats-always", "nats-always-s2", "nats-always-tls", "nats-default", "nats-default-tls", orderedKind,
+	publishKind, readKind, replicaKind,
 }
 
 func main() {
@@ -41,7 +42,7 @@ func run(args []string) (err error) {
 		return errors.New("this is a part of the benchmark; run `go run ./bench sweep --rival nats`")
 	}
 	kind, peerTLS := strings.CutSuffix(args[1], "-tls")
-	flush, dir := kind != "nats-default", args[3]
+	flush, dir := kind != "nats-default" && kind != readKind && kind != replicaKind, args[3]
 	queues, err := strconv.Atoi(args[4])
 	if err != nil {
 		return err
@@ -67,6 +68,9 @@ func run(args []string) (err error) {
 	defer d.close()
 	if err := d.connect(ctx); err != nil {
 		return err
+	}
+	if kind == publishKind || kind == readKind || kind == replicaKind {
+		return d.measureHistory(ctx, kind, queues)
 	}
 	if err := d.createStreams(ctx); err != nil {
 		return err

@@ -132,7 +132,8 @@ func (a *auditLog) countDenial(c access.Caller) (skipped uint64, due bool) {
 const consoleHeader = "X-Weida-Console"
 
 // noteRoute decides whether a request is logged even if it is allowed. That is a change other than a dry run. Of the
-// requests for messages, it is only a publish or a peek from the web page, so that applications do not fill the log.
+// requests for messages, it is only a publish, a peek or a read from the web page, so that applications do not fill
+// the log.
 func noteRoute(rt *httpapi.Route, c *httpapi.Call) {
 	if !httpmsg.IsRoute(rt) {
 		reads := rt.Method == http.MethodGet || rt.Path == describePath || rt.Path == keyWindowPath
@@ -140,11 +141,13 @@ func noteRoute(rt *httpapi.Route, c *httpapi.Call) {
 		return
 	}
 	fromPage := c.Header["Sec-Fetch-Site"] != nil || c.Header[consoleHeader] != nil
-	if !fromPage || rt.Path != httpmsg.Path && rt.Path != httpmsg.ExchangePath {
+	if !fromPage || rt.Path != httpmsg.Path && rt.Path != httpmsg.ExchangePath && rt.Path != httpmsg.HistoryPath {
 		return
 	}
 	verb := "publish"
-	if rt.Method == http.MethodGet {
+	if rt.Path == httpmsg.HistoryPath {
+		verb = "read"
+	} else if rt.Method == http.MethodGet {
 		verb = "peek"
 	}
 	c.Audit.Logged = true

@@ -168,6 +168,12 @@ var openRoutes = map[string]httpapi.Need{
 	"PUT /v1/queues/{name}":            httpapi.QueueAdmin, "DELETE /v1/queues/{name}": httpapi.QueueAdmin,
 	"POST /v1/queues": httpapi.QueueAdmin,
 
+	"GET /v1/queues/{name}/history":             httpapi.QueueConsumer,
+	"GET /v1/queues/{name}/readers":             httpapi.QueueConsumer,
+	"GET /v1/queues/{name}/readers/{reader}":    httpapi.QueueConsumer,
+	"PUT /v1/queues/{name}/readers/{reader}":    httpapi.QueueConsumer,
+	"DELETE /v1/queues/{name}/readers/{reader}": httpapi.QueueConsumer,
+
 	"GET /v1/queues/{name}/subscriptions":     httpapi.QueueViewer,
 	"DELETE /v1/queues/{name}/subscriptions":  httpapi.QueueAdmin,
 	"GET /v1/queues/{name}/producers":         httpapi.QueueViewer,

@@ -100,7 +100,7 @@ func TestEveryRouteForEveryRole(t *testing.T) {
 			if got != want {
 				t.Errorf("%s as %s: %d, want %d", id, name, got, want)
 			}
-			harmless := (rt.Method == "GET" || rt.Path == describePath) && !strings.HasPrefix(rt.Path, httpmsg.Path)
+			harmless := (rt.Method == "GET" || rt.Path == describePath) && !httpmsg.IsRoute(&rt)
 			if name == "viewer" && got == http.StatusTeapot && !harmless {
 				t.Errorf("a viewer reaches %s", id)
 			}

@@ -179,7 +179,7 @@ func TestPageRoutes(t *testing.T) {
 	text, _ := apiPage(t)
 	h := newHandler(nil, Options{})
 	for _, rt := range h.routes {
-		path := strings.ReplaceAll(rt.Path, "{name}", "NAME")
+		path := strings.NewReplacer("{name}", "NAME", "{reader}", "READER").Replace(rt.Path)
 		if strings.HasPrefix(path, "/v1/connectors") || strings.HasPrefix(path, "/page.") {
 			continue // as those of queues; and what the page loads
 		}

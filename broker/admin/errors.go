@@ -112,7 +112,7 @@ func refusedByQueue(err error, conflicts ...wire.Code) *httpapi.Refusal {
 		no.Status = http.StatusGatewayTimeout
 	case e.Code == wire.NoSuchResource:
 		no.Status = http.StatusNotFound
-	case e.Code == wire.NeedsUpgrade || slices.Contains(conflicts, e.Code):
+	case e.Code == wire.NeedsUpgrade || e.Code == wire.IsStream || slices.Contains(conflicts, e.Code):
 		no.Status = http.StatusConflict
 	}
 	return no

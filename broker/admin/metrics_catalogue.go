@@ -139,6 +139,8 @@ var sumFamilies = []metric{
 		"Deliveries that reached their ack timeout in the queues of this node, counted from its first scrape."),
 	counter("weida_queues_repeats_total",
 		"Publishes whose idempotency key was stored before, in the queues of this node, counted from its first scrape."),
+	counter("weida_queues_history_missed_total",
+		"Messages in the gaps that this node has reported to readers, counted from its first scrape."),
 
 	counter("weida_admin_mutations_total",
 		"Resource changes requested from this node since it started, by outcome.", "outcome"),
@@ -208,4 +210,12 @@ var queueFamilies = []metric{
 		"Publishes whose idempotency key was stored before, since the queue was created.", "queue"),
 	gauge("weida_queue_shortened_key_window_seconds",
 		"Age of the oldest idempotency key, while the queue remembers as many as it may.", "queue"),
+	gauge("weida_queue_history_first_offset", "The lowest offset in the queue's history.", "queue"),
+	gauge("weida_queue_history_end_offset", "The offset that follows the newest message in the history.", "queue"),
+	gauge("weida_queue_history_bytes", "Size of the history, as its limit counts it.", "queue"),
+	gauge("weida_queue_history_limit_bytes", "The limit of that size; 0 if there is none.", "queue"),
+	gauge("weida_queue_history_age_seconds", "Age of the oldest message in the history; 0 if it is empty.", "queue"),
+	counter("weida_queue_history_missed_total", "Messages in the gaps that this node has reported to readers.", "queue"),
+	gauge("weida_queue_readers", "Connected readers, and HTTP reads under way.", "queue"),
+	gauge("weida_queue_reader_lag_messages", "Messages after a named reader's stored position.", "queue", "reader"),
 }

@@ -10,12 +10,17 @@ import (
 type flows struct {
 	in, accepted, rejected, purged, released, repeats             uint64
 	deadLettered, redriven, expired, exhausted, timedOut, dropped uint64
+	streamed, missed                                              uint64
 }
 
 func flowsOf(l Live) flows {
+	var missed uint64
+	if l.History != nil {
+		missed = l.History.Missed
+	}
 	return flows{
 		l.In, l.Accepted, l.Rejected, l.Purged, l.Released, l.Repeats,
-		l.DeadLettered, l.Redriven, l.Expired, l.Exhausted, l.TimedOut, l.Dropped,
+		l.DeadLettered, l.Redriven, l.Expired, l.Exhausted, l.TimedOut, l.Dropped, l.Streamed, missed,
 	}
 }
 
@@ -69,9 +74,9 @@ func (f *flows) add(before, now flows) {
 	}
 }
 
-func (f *flows) counts() [12]*uint64 {
+func (f *flows) counts() [14]*uint64 {
 	return [...]*uint64{
 		&f.in, &f.accepted, &f.rejected, &f.purged, &f.released, &f.repeats,
-		&f.deadLettered, &f.redriven, &f.expired, &f.exhausted, &f.timedOut, &f.dropped,
+		&f.deadLettered, &f.redriven, &f.expired, &f.exhausted, &f.timedOut, &f.dropped, &f.streamed, &f.missed,
 	}
 }

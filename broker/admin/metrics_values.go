@@ -5,6 +5,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/slownode"
+	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -166,9 +167,11 @@ func emitSums(e emit, s Sums, f flows) {
 	e.count("weida_queues_messages_out_total", f.expired, "expired")
 	e.count("weida_queues_messages_out_total", f.exhausted, "exhausted")
 	e.count("weida_queues_messages_out_total", f.dropped, "dropped")
+	e.count("weida_queues_messages_out_total", f.streamed, "streamed")
 	e.count("weida_queues_messages_released_total", f.released)
 	e.count("weida_queues_ack_timeouts_total", f.timedOut)
 	e.count("weida_queues_repeats_total", f.repeats)
+	e.count("weida_queues_history_missed_total", f.missed)
 }
 
 // emitConnectors emits the metrics of the connectors that a node runs.
@@ -190,7 +193,7 @@ func emitConnectors(e emit, list []ConnectorActivity) {
 }
 
 // eachOf emits the metrics of each queue.
-func eachOf(n Node) func(emit) {
+func eachOf(n fullNode) func(emit) {
 	return func(e emit) {
 		reg := n.Registry()
 		for i := range reg.Queues {
@@ -198,6 +201,9 @@ func eachOf(n Node) func(emit) {
 			e.put("weida_queue_phase", 1, q.Metadata.Name, string(q.Status.Phase))
 			if l, ok := n.Live(q.Metadata.UID); ok {
 				emitQueue(e, q, l)
+				if l.History != nil {
+					emitHistory(e, q, l.History, n.LocalReaders(q.Metadata.UID))
+				}
 			}
 		}
 	}
@@ -232,12 +238,29 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 	if used || q.Spec.Delivery != (control.DeliveryPolicy{}) {
 		emitDelivery(e, name, l)
 	}
+	if l.Streamed != 0 || q.Spec.Stream {
+		e.count("weida_queue_messages_out_total", l.Streamed, name, "streamed")
+	}
 	if l.Keys|l.Repeats != 0 {
 		e.count("weida_queue_idempotency_keys", l.Keys, name)
 		e.count("weida_queue_repeats_total", l.Repeats, name)
 	}
 	if l.KeyWindowSeconds != 0 {
 		e.put("weida_queue_shortened_key_window_seconds", l.KeyWindowSeconds, name)
+	}
+}
+
+func emitHistory(e emit, q *control.Queue, h *status.History, readers []wire.ReaderInfo) {
+	name := q.Metadata.Name
+	e.count("weida_queue_history_first_offset", h.First, name)
+	e.count("weida_queue_history_end_offset", h.End, name)
+	e.count("weida_queue_history_bytes", h.Bytes, name)
+	e.count("weida_queue_history_limit_bytes", q.Spec.History.Bytes, name)
+	e.put("weida_queue_history_age_seconds", h.OldestAgeSeconds, name)
+	e.count("weida_queue_history_missed_total", h.Missed, name)
+	e.count("weida_queue_readers", h.Connected, name)
+	for _, r := range status.ReadersOf(readers, h.First, h.End) {
+		e.count("weida_queue_reader_lag_messages", r.Lag, name, r.Name)
 	}
 }
 

@@ -153,3 +153,5 @@ func noQueueUsers() error {
 func notImplemented(code wire.Code, what string) error {
 	return httpapi.Refuse(http.StatusNotImplemented, code, "this node %s", what)
 }
+
+func (partialNode) LocalReaders(uint64) []wire.ReaderInfo { return nil }

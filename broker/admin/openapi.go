@@ -96,9 +96,12 @@ var requiredInRequests = map[string][]string{
 
 func (s *schemas) operation(rt httpapi.Route, requests *schemas, refused fields) fields {
 	var params []fields
-	if strings.Contains(rt.Path, "{name}") {
+	for _, name := range []string{"name", "reader"} {
+		if !strings.Contains(rt.Path, "{"+name+"}") {
+			continue
+		}
 		params = append(params, fields{
-			field("name", "name"), field("in", "path"), field("required", true),
+			field("name", name), field("in", "path"), field("required", true),
 			field("schema", fields{field("type", "string")}),
 		})
 	}
@@ -149,7 +152,8 @@ func (s *schemas) operation(rt httpapi.Route, requests *schemas, refused fields)
 			r[1].Value = withContent(r[1].Value.(fields), content)
 		}
 	}
-	if httpmsg.IsRoute(&rt) && rt.Body != nil { // a refusal by the queue comes as an outcome
+	// A refusal of a publish or a settle by the queue comes as an outcome.
+	if httpmsg.IsRoute(&rt) && rt.Method == http.MethodPost && rt.Body != nil {
 		refused = fields{field("anyOf", []fields{refused, s.of(reflect.TypeOf(rt.Answers[0].Body))})}
 	}
 	return append(op, field("responses", append(responses, field("default", fields{

@@ -77,7 +77,7 @@ func (h *handler) likelyPath(found *httpapi.Route, path, segment string) string 
 		var below []string
 		for i := range h.routes {
 			rest, ok := strings.CutPrefix(h.routes[i].Path, found.Path+"/")
-			if ok && strings.Count(rest, "/") >= strings.Count(typed, "/") {
+			if ok && !strings.HasSuffix(rest, httpapi.ReaderSegment) && strings.Count(rest, "/") >= strings.Count(typed, "/") {
 				below = append(below, rest)
 			}
 		}
@@ -105,6 +105,9 @@ func (h *handler) isMistyped(path string) bool {
 func (h *handler) dispatch(rt *httpapi.Route, w *response, c *httpapi.Call, segment string) (err error) {
 	if strings.Contains(rt.Path, "{name}") {
 		c.Name, err = unescape(segment)
+	}
+	if path := c.URL.EscapedPath(); err == nil && strings.HasSuffix(rt.Path, httpapi.ReaderSegment) {
+		c.Reader, err = unescape(path[strings.LastIndexByte(path, '/')+1:])
 	}
 	noteRoute(rt, c)
 	if err != nil {

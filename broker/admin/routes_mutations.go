@@ -31,6 +31,9 @@ func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k kind, ver
 	if err != nil {
 		return err
 	}
+	if m.CutHistory, err = c.Flag(paramCutHistory.Name); err != nil {
+		return err
+	}
 	return s.mutate(w, c, k, m)
 }
 
@@ -116,7 +119,7 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k kind, 
 	if m.Kind == control.KindClient && m.Verb != control.Create {
 		res, warnings, err = s.changeClient(c, m, dry)
 	} else {
-		warnings = s.queueWarnings(c, &m)
+		warnings = append(s.queueWarnings(c, &m), s.historyWarnings(&m)...)
 		res, err = s.propose(c, k, m, dry)
 	}
 	if err != nil {
@@ -163,6 +166,25 @@ func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (wa
 	if text := status.OvertakingWarning(before.Spec, *m.Queue, live); text != "" {
 		warnings = append(warnings, text)
 	}
+	return warnings
+}
+
+// historyWarnings says what a mutation removes of a queue's history.
+func (s *resourceRoutes) historyWarnings(m *control.Mutation) (warnings []string) {
+	if m.Kind != control.KindQueue || m.Verb != control.Delete && !m.CutHistory {
+		return nil
+	}
+	s.node.ReadState(func(state *control.State) {
+		switch before, _ := state.Queue(m.Name); {
+		case !before.Spec.KeepsHistory():
+		case m.Verb == control.Delete:
+			warnings = []string{"its history and the positions of its readers are deleted with it; it waits for no reader"}
+		case !m.Queue.KeepsHistory():
+			warnings = []string{"its history is deleted"}
+		case m.Queue.KeepsLessHistory(before.Spec):
+			warnings = []string{"its history beyond the new limits is deleted"}
+		}
+	})
 	return warnings
 }
 

@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 
+	"weida/broker/client"
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
@@ -19,16 +21,26 @@ type purgeRoutes struct {
 func (s purgeRoutes) routes() []httpapi.Route {
 	return []httpapi.Route{httpapi.JSON(s.purge, httpapi.Route{
 		Method: "POST", Path: "/v1/queues/{name}/purge", Needs: httpapi.QueueAdmin,
-		Summary: "delete all messages that are not being delivered", Params: []httpapi.Param{paramDryRun},
+		Summary: "delete all messages that are not being delivered, or those of the history",
+		Params: []httpapi.Param{
+			paramDryRun,
+			{Name: "history", Doc: "1 cuts the history, and leaves the backlog as it is"},
+			{Name: "before", Doc: "with history: cut only the messages below this offset"},
+		},
 	})}
 }
 
 func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) {
 	c.Note("verb", "purge")
 	c.Note("name", c.Name)
-	dry, err := c.Flag("dryRun")
-	if err != nil {
+	dry, dryErr := c.Flag("dryRun")
+	history, historyErr := c.Flag("history")
+	before, beforeErr := c.Number("before", wire.InstanceMax, 0, wire.InstanceMax)
+	if err := cmp.Or(dryErr, historyErr, beforeErr); err != nil {
 		return a, err
+	}
+	if c.Given("before") && !history {
+		return a, httpapi.Bad("the parameter before needs history=1")
 	}
 	if err := s.changes.begin(c); err != nil {
 		return a, err
@@ -38,14 +50,20 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 		return a, err
 	}
 	if dry {
-		return s.count(c)
+		return s.count(c, history, before)
 	}
 	if s.gateway == nil {
 		return a, notImplemented(wire.BadRequest, "cannot purge")
 	}
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
-	purged, failure := s.gateway.Purge(ctx, c.Caller.Who.Key, c.Name)
+	var purged client.Purged
+	var failure *wire.Error
+	if history {
+		purged, failure = s.gateway.CutHistory(ctx, c.Caller.Who.Key, c.Name, before)
+	} else {
+		purged, failure = s.gateway.Purge(ctx, c.Caller.Who.Key, c.Name)
+	}
 	if failure != nil {
 		return a, notPurged(c.Name, failure)
 	}
@@ -55,7 +73,7 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 }
 
 // count answers a dry run from the counts of the queue's leader.
-func (s purgeRoutes) count(c *httpapi.Call) (a status.PurgeResponse, err error) {
+func (s purgeRoutes) count(c *httpapi.Call, history bool, before uint64) (a status.PurgeResponse, err error) {
 	o, err := s.queueOverview(c)
 	if err != nil {
 		return a, err
@@ -63,6 +81,15 @@ func (s purgeRoutes) count(c *httpapi.Call) (a status.PurgeResponse, err error) 
 	live := o.Queue.Live
 	if live == nil {
 		return a, httpapi.Refuse(http.StatusServiceUnavailable, wire.NotLeader, "no node that leads the queue answers")
+	}
+	switch h := live.History; {
+	case history && h == nil:
+		return a, notPurged(c.Name, &wire.Error{Code: wire.NoHistory})
+	case history:
+		left := min(h.End-min(before, h.End), h.Messages)
+		return status.PurgeResponse{Queue: c.Name, Purged: h.Messages - left, Left: left, DryRun: true}, nil
+	case o.Queue.Spec.Stream:
+		return a, notPurged(c.Name, &wire.Error{Code: wire.IsStream})
 	}
 	return status.PurgeResponse{
 		Queue: c.Name, Purged: live.Present() - live.Unsettled, Left: live.Unsettled, DryRun: true,
@@ -75,6 +102,8 @@ func notPurged(queue string, e *wire.Error) error {
 		return queues.notFound(queue)
 	case wire.NotAllowed:
 		return httpapi.NotAllowed("%s", e.Detail)
+	case wire.NoHistory, wire.IsStream, wire.NeedsUpgrade:
+		return httpapi.Refuse(http.StatusConflict, e.Code, "%s", e.Detail)
 	case wire.NotReady:
 		return httpapi.Refuse(http.StatusServiceUnavailable, wire.NotCommitted, "no node that leads the queue answers")
 	case wire.Stopping: // the leader may have proposed the purge before it stopped

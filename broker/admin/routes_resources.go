@@ -34,6 +34,7 @@ var (
 	paramSetBy = httpapi.Param{
 		Name: "setBy", Doc: "the status.setBy of the new resource, instead of the caller; needs the role admin",
 	}
+	paramCutHistory    = httpapi.Param{Name: "cutHistory", Doc: "1 allows a spec that keeps less history"}
 	paramDrainDeadline = httpapi.Param{
 		Name: "drainDeadline", Doc: "how long consumers may drain the queue; overrides the spec",
 	}
@@ -72,6 +73,7 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
 	if k.kind == control.KindQueue {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueAdmin
+		paramsApply = append(paramsApply, paramCutHistory)
 	}
 	if k.kind == control.KindExchange {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.ExchangeUser, httpapi.ExchangeAdmin

@@ -16,6 +16,7 @@ type attributes struct {
 	headers         []byte
 	delay, ttl, low uint64
 	restored        *wire.Restored
+	place           *wire.RestoredPlace
 	copiedTo        []uint64
 	codec           wire.Codec
 	originalLength  uint64
@@ -55,6 +56,12 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 			(!p.queueStops || len(m.CopiedTo) > wire.CopiedToMax || slices.Max(m.CopiedTo) > wire.InstanceMax) {
 			return nil, outOfRange("CopiedTo is out of range, or lacks StopAtFailure or cluster version %d",
 				feature.RestoredCopies)
+		}
+		if m.Place != nil {
+			if !p.queueStops || max(m.Place.Offset, m.Place.Time) > wire.InstanceMax {
+				return nil, outOfRange("Place is out of range, or lacks StopAtFailure or cluster version %d", feature.History)
+			}
+			a.place = new(*m.Place)
 		}
 		a.restored, a.copiedTo = new(*m.Restored), slices.Clone(m.CopiedTo)
 		return a, p.c.requireRestore(ctx, p.queue, a.restored, p.o.Patience)
@@ -154,7 +161,7 @@ func (a *attributes) apply(f *wire.Publish) {
 	}
 	f.Headers, f.Delay, f.TTL, f.Restored = a.headers, a.delay, a.ttl, a.restored
 	f.Codec, f.OriginalLength, f.Key, f.Grouped = a.codec, a.originalLength, a.key, a.grouped
-	if f.CopiedTo = a.copiedTo; a.low > 0 {
+	if f.CopiedTo, f.Place = a.copiedTo, a.place; a.low > 0 {
 		f.Low = a.low
 	}
 }

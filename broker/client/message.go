@@ -41,6 +41,8 @@ type Message struct {
 	// CopiedTo, of a restored dead message, has the rising uids of the targets that have it already. It needs cluster
 	// version 9 and ProducerOptions.StopAtFailure.
 	CopiedTo []uint64
+	// Place, of a restored message, is its place in the history, or nil. It needs what CopiedTo needs.
+	Place *wire.RestoredPlace
 	// IdempotencyKey, if not empty, has 1 to 255 visible ASCII characters. While the queue remembers the key, it does not
 	// store another message of this client with it. A repeat gets the first one's offset; one with another body or other
 	// headers is refused with wire.KeyConflict. The client therefore sends the message again if its outcome is unknown.

@@ -246,7 +246,7 @@ func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error)
 		return l.openConsumer(ctx, *open)
 	case *wire.OpenReceive:
 		return l.openPoll(ctx, *open)
-	case *wire.OpenLeases, *wire.WithdrawPoll, *wire.OpenExchange:
+	case *wire.OpenLeases, *wire.WithdrawPoll, *wire.OpenExchange, *wire.OpenReader:
 		return l.openNewer(ctx, first)
 	}
 	open, ok := first.(*wire.OpenProducer)

@@ -34,8 +34,11 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Verb == Delete {
 		return o.result(s.markDeleted(m, o), nil)
 	}
+	if err := s.queues.admitSink(m.Name, m.Connector); err != nil {
+		return o.result(false, err)
+	}
 	if m.Queue != nil {
-		err := cmp.Or(s.nodes.admitExclusive(m, o.queue),
+		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue),
 			s.queues.admitDeadLetters(m.Name, m.Queue, s.DeadLetterSources(m.Name), s.ClusterVersion()))
 		if err != nil {
 			return o.result(false, err)

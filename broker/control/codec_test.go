@@ -64,6 +64,7 @@ func commands() []Command {
 	observe.Status.Epoch, observe.Status.Step, observe.Status.SetBy = 0, Steady, ""
 	mutation := filled[Mutation]()
 	// A command is complete without its extension block, so these have none. Other tests cover its fields.
+	mutation.CutHistory = false
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = mutation.Queue.Delivery.withoutExchange()
 	*mutation.Queue = policyNumbers.Without(*mutation.Queue)

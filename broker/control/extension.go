@@ -30,6 +30,7 @@ func (c *Command) extensions() []extensionField {
 		return slices.Concat([]extensionField{
 			{8, "the sender of a mutation", once, m.writeBy, m.readBy},
 			{24, "the spec of an exchange", once, m.writeExchange, func(d *decoder) { m.Exchange = new(d.exchangeSpec()) }},
+			{58, "the consent to cut history", once, m.writeCutHistory, m.readCutHistory},
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
 	case c.Bind != nil:
 		return []extensionField{

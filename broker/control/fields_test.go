@@ -51,8 +51,11 @@ func fieldVersions() map[string]uint32 {
 	}
 	for _, f := range policyfield.All {
 		value := map[policyfield.Kind]string{policyfield.Duration: `"1s"`, policyfield.Switch: "true"}[f.Kind]
-		parent, _, _ := strings.Cut(f.Path, ".")
-		versions[fmt.Sprintf(`{%q:{%q:%s}}`, parent, f.Name(), cmp.Or(value, "1"))] = f.Version
+		value = cmp.Or(value, "1")
+		for _, key := range slices.Backward(strings.Split(f.Path, ".")) {
+			value = fmt.Sprintf(`{%q:%s}`, key, value)
+		}
+		versions[value] = f.Version
 	}
 	return versions
 }

@@ -50,6 +50,8 @@ type Mutation struct {
 	At int64 `json:"at"`
 	// By is the name of the Client that asks for a queue or connector; see Status.SetBy. It needs MaintenanceVersion.
 	By string `json:"by,omitempty"`
+	// CutHistory allows a spec that keeps less history than the queue does. It needs cluster version 9.
+	CutHistory bool `json:"cutHistory,omitzero"`
 }
 
 // Result is what a committed command did. The resources are copies; the caller owns them.

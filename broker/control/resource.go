@@ -84,6 +84,10 @@ type QueueSpec struct {
 	// PriorityLevels is how many priorities the queue tells apart; 0 is all. A new message with a higher priority counts
 	// as one with the highest, so with 1 the queue keeps the order of publishing. It needs cluster version 9.
 	PriorityLevels uint64 `json:"priorityLevels,omitzero"`
+	// History makes the queue keep its messages for readers, also after workers have settled them.
+	History HistoryLimits `json:"history,omitzero"`
+	// Stream makes a queue with history and without workers. It cannot be changed, and needs cluster version 9.
+	Stream bool `json:"stream,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

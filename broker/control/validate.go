@@ -254,7 +254,8 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 			return refuse("spec."+f.Path, "%s", timeFlaw(t))
 		}
 	}
-	return cmp.Or(s.Delivery.validate(refuse), s.validateMessageGroups(refuse), s.validateVirtualHost(name, refuse))
+	return cmp.Or(s.validateHistory(refuse), s.Delivery.validate(refuse), s.validateMessageGroups(refuse),
+		s.validateVirtualHost(name, refuse))
 }
 
 func replicasFlaw(n, rules int) string {

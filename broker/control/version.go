@@ -64,6 +64,7 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		r.add(e.Type == ExchangeHeaders, "the type headers needs", feature.RoutingOptions)
 		r.add(e.addedField() != "", e.addedField()+" needs", feature.RoutingOptions)
 	}
+	r.add(m.CutHistory, "cutting history needs", feature.History)
 	queueFields.require(&r, m.Queue)
 	connectorFields.require(&r, m.Connector)
 	clientFields.require(&r, m.Client)

@@ -52,6 +52,7 @@ type queueClock struct {
 	epoch    time.Time                // the origin of nextStamp
 
 	ticked    atomic.Bool  // the log has a Tick
+	compared  atomic.Bool  // the wall time that was added last rests on the clocks of several nodes
 	always    atomic.Bool  // every proposal needs a Tick
 	nextStamp atomic.Int64 // nanoseconds from epoch until any proposal gets a Tick
 
@@ -334,7 +335,8 @@ func (c *queueClock) applied(t uint64, wall int64, missed bool) {
 // addMissedLocked sets the clock to the missed Tick plus its age, which is 0 while the node awaits its peers' clocks.
 func (c *queueClock) addMissedLocked() {
 	awaits := c.awaits()
-	wall, _ := c.earliest()
+	wall, compared := c.earliest()
+	c.compared.Store(compared)
 	appliedAt := wall.Add(c.missed.appliedAt.Sub(c.source.Now()))
 	age := min(uint64(max(appliedAt.UnixMilli()-c.last.wall, 0)), c.missed.ageMax)
 	if awaits {

@@ -27,8 +27,9 @@ type LeaderTerm struct {
 	anonymous anonymousStreams
 	polls     pollSet
 
-	leaseHosts leaseHosts
-	returning  returningConsumers
+	leaseHosts  leaseHosts
+	returning   returningConsumers
+	readerNames readerNames
 }
 
 // ended returns the error for something that is asked of the term after its end.
@@ -198,6 +199,8 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	t := &LeaderTerm{term: term, sessions: &q.sessions}
 	t.ctx, t.end = context.WithCancel(context.Background())
 	t.done = t.ctx.Done()
+	t.readerNames.graceEnd = q.o.Clock.Now().Add(ReaderGrace)
+	m.history.indexFrom = 0
 	firstOwn := q.sessions.skipTo(l.above) + 1
 	if l.resumable && q.Replicated() {
 		t.returning = returningConsumers{below: firstOwn, until: q.o.Clock.Now().Add(returnWait)}

@@ -14,7 +14,8 @@ const reusedMax = 1024
 // Machine is the raftstore.Machine of a Queue. It applies the log to the queue's state and answers proposals. Only the
 // group's shard calls its methods.
 type Machine struct {
-	q *Queue
+	q    *Queue
+	runs runReleaser // the group, or nil if it is none
 
 	leading   bool        // this node serves the queue
 	stopGrace func() bool // stops the ReattachGrace timer; nil if there is none
@@ -28,6 +29,7 @@ type Machine struct {
 	settles     []pendingSettle // in index order
 	pacer       assignPacer
 	missed      missedEntries
+	history     historyKeeper
 	watched     timeWatch
 	unusedUntil uint64         // as Options.Unused was last told; 0 for never
 	loss        *appliedLoss   // nil unless one waits to be logged
@@ -68,7 +70,10 @@ func NewMachine(q *Queue) *Machine {
 }
 
 // Attach implements raftstore.Attacher.
-func (m *Machine) Attach(g raftstore.Group) { m.q.proposer.group = &attachedGroup{g, m} }
+func (m *Machine) Attach(g raftstore.Group) {
+	m.q.proposer.group = &attachedGroup{g, m}
+	m.runs, _ = g.(runReleaser)
+}
 
 // attachedGroup is a group whose Stop also ends the leader term.
 type attachedGroup struct {
@@ -145,6 +150,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 			m.pacer.index = i
 		}
 	}
+	m.history.applied(i, q.state)
 	for _, p := range proposals {
 		q.appliedTag.Store(max(p.tag, q.appliedTag.Load()))
 		if p.tick != 0 {
@@ -164,6 +170,8 @@ func commandOf(item *raftstore.Item) (c queue.Command, err error) {
 		c.Body = queue.Ref{Term: uint64(item.Body.Ref.Term), Seq: item.Body.Ref.Seq}
 		if c.Codec == 0 {
 			c.Length, c.Digest = item.Body.Length, item.Body.Digest
+		} else {
+			c.CompressedLength = item.Body.Length
 		}
 		if item.Body.Large {
 			c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest, PayloadDigest: c.PayloadDigest}
@@ -208,9 +216,7 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 	for _, e := range m.effects {
 		switch e.Kind {
 		case queue.Freed:
-			for k := range e.Count {
-				m.q.Group().Release(raftstore.BodyRef{Term: raftstore.Term(e.Ref.Term), Seq: e.Ref.Seq + k})
-			}
+			m.release(e.Ref, e.Count)
 			if e.Scattered != nil {
 				m.releaseAll(e.Scattered)
 			}
@@ -237,15 +243,29 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 	}
 }
 
+// runReleaser is an optional interface of a raftstore.Group.
+type runReleaser interface {
+	ReleaseRun(first raftstore.BodyRef, n uint64)
+}
+
+// release releases n bodies with consecutive refs.
+func (m *Machine) release(first queue.Ref, n uint64) {
+	if m.runs != nil && n > 0 {
+		m.runs.ReleaseRun(bodyRef(first), n)
+		return
+	}
+	for ; n > 0; first.Seq, n = first.Seq+1, n-1 {
+		m.q.Group().Release(bodyRef(first))
+	}
+}
+
 // releaseAll releases the bodies of a view.
 func (m *Machine) releaseAll(v *queue.View) {
 	for first, n := range v.BodyRuns {
-		for k := range n {
-			m.q.Group().Release(bodyRef(queue.Ref{Term: first.Term, Seq: first.Seq + k}))
-		}
+		m.release(first, n)
 	}
 	for ref := range v.LargeBodies {
-		m.q.Group().Release(bodyRef(ref))
+		m.release(ref, 1)
 	}
 }
 
@@ -265,6 +285,7 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	}
 	m.watchTime()
 	durable := m.durable()
+	m.history.reveal(durable, &q.history) // before the evidence, so that a producer can read what it has published
 	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
 		return p.index <= marks.Applied && m.answer(p, durable)
 	})
@@ -277,6 +298,9 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	m.settles = dropFirst(m.settles, n)
 	m.failUnflushed()
 	q.proposer.retry()
+	if m.leading && m.history.kept {
+		m.history.storeIndexes(q.state, &q.proposer)
+	}
 	m.continueAssigning(durable)
 	q.proposer.signalProgress()
 	m.announceMove()

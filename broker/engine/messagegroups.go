@@ -24,7 +24,7 @@ func GroupHash(name []byte) uint64 {
 // queue has stored keeps any name.
 func (p *Producer) checkGroup(f *wire.Publish) *wire.Error {
 	switch hasGroups := p.q.spec.Load().Delivery.GroupConcurrency != 0; {
-	case f.Grouped && !hasGroups:
+	case f.Grouped && !hasGroups && !p.q.spec.Load().Stream:
 		return &wire.Error{Code: wire.BadGroup, Detail: "The queue has no delivery.groupConcurrency"}
 	case !hasGroups || f.Restored != nil || queue.IsMover(p.id):
 		return nil

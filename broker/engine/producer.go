@@ -210,7 +210,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 			Code:   wire.BadSequence,
 			Detail: fmt.Sprintf("Sequence %d is 0 or below the lowest unresolved sequence, %d", f.Seq, f.Low),
 		}
-	case lookup: // a duplicate needs no capacity
+	case lookup, f.Restored != nil && f.Place != nil && f.Place.Settled: // neither a duplicate nor history needs capacity
 		return m, nil
 	}
 	err := cmp.Or(p.q.checkCapacity(m.stored), p.checkGroupCapacity(f), p.q.checkLength(f))

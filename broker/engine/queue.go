@@ -82,6 +82,7 @@ type Queue struct {
 	leader   leaderState
 	streams  streamSet
 	sessions sessionCounter
+	history  readableHistory
 
 	stateMu sync.Mutex   // held briefly, by Apply and by readers
 	state   *queue.State // guarded by stateMu; only the shard changes it

@@ -8,16 +8,31 @@ import (
 
 // Discard implements raftstore.Discarder.
 func (m *Machine) Discard(lacks func(segment.Commit) bool) (n uint64) {
-	m.q.Read(func(s *queue.State) { m.effects, n = discard(s, lacks) })
-	m.dispatch(0, false)
-	m.effects = nil
-	return n
+	return m.discard(func(s *queue.State) []queue.Effect { return s.Discard(byCommit(lacks), nil) })
 }
 
-func discard(s *queue.State, lacks func(segment.Commit) bool) (freed []queue.Effect, n uint64) {
-	before := s.Counts().Purged
-	freed = s.Discard(func(r queue.Ref, large *queue.Large) bool { return lacks(bodyCommit(r, large)) }, nil)
-	return freed, s.Counts().Purged - before
+// DiscardAbsent is Discard that reads only the bodies of the backlog. The group calls it in its place.
+func (m *Machine) DiscardAbsent(log *raftstore.LogReader) uint64 {
+	return m.discard(func(s *queue.State) []queue.Effect { return discardAbsent(s, log) })
+}
+
+func (m *Machine) discard(from func(*queue.State) []queue.Effect) uint64 {
+	before := m.q.Counts().Purged
+	m.effects = read(m.q, from)
+	m.dispatch(0, false)
+	m.effects = nil
+	return m.q.Counts().Purged - before
+}
+
+func discardAbsent(s *queue.State, log *raftstore.LogReader) []queue.Effect {
+	stored := func(first queue.Ref, n uint64, _ *queue.Large) (uint64, bool) {
+		return log.Log.StoredRun(bodyRef(first), n)
+	}
+	return s.DiscardRuns(byCommit(log.Lacks), stored, nil)
+}
+
+func byCommit(lacks func(segment.Commit) bool) func(queue.Ref, *queue.Large) bool {
+	return func(r queue.Ref, large *queue.Large) bool { return lacks(bodyCommit(r, large)) }
 }
 
 // Preview returns the counts that a queue would have if it were recovered from a log, and how many messages it would
@@ -45,6 +60,7 @@ func Preview(log *raftstore.LogReader) (c queue.Counts, discarded uint64, err er
 	if err != nil {
 		return c, 0, err
 	}
-	_, discarded = discard(state, log.Lacks)
-	return state.Counts(), discarded, log.Err
+	before := state.Counts().Purged
+	discardAbsent(state, log)
+	return state.Counts(), state.Counts().Purged - before, log.Err
 }

@@ -29,6 +29,10 @@ func (p *Producer) checkRestored(f *wire.Publish) *wire.Error {
 	switch reason := deadReasons[r.Dead]; {
 	case !p.ofAdmin():
 		return &wire.Error{Code: wire.NotAllowed, Detail: "A restore needs the role admin"}
+	case f.Place != nil && !read(p.q, (*queue.State).KeepsHistory):
+		return &wire.Error{Code: wire.NoHistory}
+	case f.Place != nil && !placeOf(f).Valid():
+		return &wire.Error{Code: wire.OutOfRange, Detail: "No message of a history has that offset and time"}
 	case r.Dead == "":
 	case reason == 0 || r.Attempts == 0 && !isAutomatic(r.Dead) || r.Attempts > math.MaxUint32:
 		return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
@@ -68,4 +72,11 @@ func (p *Producer) describeRestored(c *queue.Command, f *wire.Publish) {
 	if len(f.CopiedTo) > 0 {
 		c.CopiedTo = new(queue.Offsets(f.CopiedTo))
 	}
+	if f.Place != nil {
+		c.Restored = placeOf(f)
+	}
+}
+
+func placeOf(f *wire.Publish) *queue.RestoredPlace {
+	return &queue.RestoredPlace{Offset: f.Place.Offset, Wall: int64(f.Place.Time), Settled: f.Place.Settled}
 }

@@ -13,6 +13,14 @@ func (m *Machine) Bodies(yield func(raftstore.BodyRef) bool) {
 	m.q.state.Bodies(func(r queue.Ref) bool { return yield(bodyRef(r)) })
 }
 
+// HeldBodies returns the same bodies as runs. The group calls it in place of Bodies.
+func (m *Machine) HeldBodies() raftstore.BodySource { return snapshot{m.q.view()} }
+
+// ListedBodies tells the group that only the backlog adds to the cost of a snapshot, if the queue has a history.
+func (m *Machine) ListedBodies() (n uint64, history bool) {
+	return m.q.state.Counts().Present(), m.q.state.KeepsHistory()
+}
+
 // Snapshot implements raftstore.Machine.
 func (m *Machine) Snapshot() raftstore.Source { return snapshot{m.q.view()} }
 
@@ -30,6 +38,8 @@ func (m *Machine) Restore(s raftstore.Source) error {
 	if wall, ticked := state.Wall(); ticked {
 		m.q.clock.applied(state.Time(), wall, true)
 	}
+	m.history = historyKeeper{kept: state.KeepsHistory()}
+	m.q.history.set(state.Next(), false)
 	m.q.stateMu.Lock()
 	defer m.q.stateMu.Unlock()
 	m.q.state, m.q.terms = state, nil

@@ -124,7 +124,7 @@ func (q *Queue) StartDrain() {
 }
 
 // settled counts the messages that consumers or the delivery policy have removed.
-func settled(k queue.Counts) uint64 { return k.Removed() - k.Purged }
+func settled(k queue.Counts) uint64 { return k.Removed() - k.Purged - k.Streamed }
 
 // Drained reports how far consumers have emptied the queue. Delayed messages are left until they are settled, and dead
 // ones until they are moved. An unanswered settle counts as a message that is left, because its consumer must get the

@@ -70,6 +70,7 @@ func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item
 	if tick.Time, tick.Wall, tick.Assumed = r.time.stamp(); tick.Assumed != 0 && !r.reached(feature.AssumedTime) {
 		tick.Assumed = 0
 	}
+	tick.Compared = tick.Assumed != 0 && r.spec.Load().KeepsHistory() && r.time.compared.Load()
 	p.tick = tick.Time
 	item := raftstore.Item{Command: tick.Append(make([]byte, 0, tickCommandMax))}
 	return append(append(make([]raftstore.Item, 0, 1+len(items)), item), items...)

@@ -15,6 +15,9 @@ type clock struct {
 	ticked bool
 }
 
+// timeOfDay returns the wall time of the last Tick. A leader that doubts its clock has added 1<<62 to it.
+func (c *clock) timeOfDay() int64 { return max(c.wall, 0) % timeMax }
+
 // after returns the time at which a duration from now ends.
 func (c *clock) after(d uint64) uint64 { return c.now + min(d, durationMax) }
 

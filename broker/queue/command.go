@@ -3,7 +3,7 @@ package queue
 // Kind identifies a command in the log. Numbers are never reused.
 type Kind uint8
 
-// The commands. Only Publish, PublishFrom and PublishClaimed carry a body. Limit (a Grant without the session check)
+// The commands. Only the three publishes and StoreIndex carry a body. Limit (a Grant without the session check)
 // and DetachAll are still read but no longer written. Claim and PublishClaimed need cluster version 2.
 const (
 	Publish Kind = iota + 1
@@ -51,9 +51,12 @@ const (
 	EndDead      // removes the dead messages at Move.Offsets, whose targets all have their copies
 	ForgetTarget // forgets which copies Move.Target has, because that queue was deleted
 
-	// The command below needs cluster version 9.
+	// The commands below need cluster version 9.
 
-	ParkMove // sets the move whose first sequence is Seq aside; see move_parked.go
+	ParkMove     // sets the move whose first sequence is Seq aside; see move_parked.go
+	StoreIndex   // its body is the index of the block of history that begins at Offset
+	CutHistory   // removes the messages below Offset from the history
+	ChangeReader // changes the named reader that Reader describes
 )
 
 // Verb is how a delivery is settled.
@@ -103,6 +106,8 @@ type Command struct {
 	KeepsActive bool
 	// OrdersDeaths, of a Tick, makes the queue keep the order of deaths for good; see deathorder.go.
 	OrdersDeaths bool
+	// Compared, of a Tick, says that the wall clocks of several nodes agree on Assumed.
+	Compared bool
 	// InOrder, of a publish, refuses a new message if a publish with InOrder was refused since the last Tick. The Tick
 	// must be in the same entry, because no snapshot has that refusal.
 	InOrder bool
@@ -160,6 +165,8 @@ type Command struct {
 	Length int64  // of the body in bytes, from the commit record
 	Large  *Large // if the body is large
 
+	CompressedLength int64 // with a Codec: of the body as it is stored, from the commit record
+
 	Digest [16]byte // of the body, from the commit record; zero if unknown
 
 	PayloadDigest [16]byte // of a publish of a large body with headers: the digest of what follows them
@@ -192,6 +199,9 @@ type Command struct {
 	Seen  *Offsets // of WithdrawPoll: the leases that stay; nil if there are none
 
 	CopiedTo *Offsets // of a publish with Dead: the uids of the targets that have the message; nil if there are none
+
+	Restored *RestoredPlace // of a publish that restores a message of a history
+	Reader   *ReaderChange  // of ChangeReader
 }
 
 // Offsets is a list of messages in rising order. A Command points to it, so that commands stay comparable.

@@ -81,6 +81,10 @@ func (c *Command) Append(dst []byte) []byte {
 		dst = varint.Append(dst, c.Term)
 	case HoldMoves:
 		dst = varint.Append(dst, c.Delay)
+	case StoreIndex, CutHistory:
+		dst = varint.Append(dst, c.Offset)
+	case ChangeReader:
+		dst = varint.Append(c.Reader.append(append(dst, byte(c.Reader.Action))), c.Reader.Previous)
 	default: // Publish, DetachAll, Keep and EndUnused have nothing but the kind
 	}
 	if options {
@@ -164,6 +168,13 @@ func Decode(b []byte) (c Command, err error) {
 		c.Term = d.Uint()
 	case HoldMoves:
 		c.Delay = d.Uint()
+	case StoreIndex, CutHistory:
+		c.Offset = d.Uint()
+	case ChangeReader:
+		c.Reader = &ReaderChange{ReaderAction(d.Byte()), decodeReader(&d), d.Uint()}
+		if c.Reader.Action < ReaderClaim || c.Reader.Action > ReaderDelete {
+			d.Fail("an undefined action")
+		}
 	default:
 		return Command{}, fmt.Errorf("queue: command of unknown kind %d", c.Kind)
 	}

@@ -96,13 +96,13 @@ func (s *State) remove(offset uint64, count *uint64, out []Effect) []Effect {
 	s.expiries.remove(offset)
 	s.leaveGroup(offset)
 	s.moves.deaths.remove(offset)
-	return s.release(s.backlog.remove(offset), 1, count, out)
+	return s.release(offset, s.backlog.remove(offset), 1, count, out)
 }
 
-// release is the last step of every stored message. It adds n uniform messages, which start with m, to one of the
-// counts of removed messages, and appends the effect that frees their bodies.
-func (s *State) release(m message, n uint64, count *uint64, out []Effect) []Effect {
+// release is the last step of every message of the backlog. It adds n uniform messages, which start with m at an
+// offset, to one of the counts of removed messages. It frees those of their bodies that history does not own.
+func (s *State) release(offset uint64, m message, n uint64, count *uint64, out []Effect) []Effect {
 	*count += n
 	s.producers.leave(m.slot, n)
-	return append(out, Effect{Kind: Freed, Ref: m.ref, Count: n})
+	return bodyRun{m.ref, min(n, max(s.history.ownsFrom(), offset)-offset)}.free(out)
 }

@@ -7,7 +7,7 @@
 //
 // # Guarantees
 //
-//   - Offsets have no gaps and follow the commit order.
+//   - Offsets have no gaps and follow the commit order. Only the restore of a history skips some.
 //   - The ready message with the highest priority is assigned first, and within a priority the lowest offset. A message
 //     keeps its priority while it is present.
 //   - Message groups take turns instead, and each has at most Policy.GroupConcurrency messages that are ready or under
@@ -31,14 +31,16 @@
 //     messages that have one, each for Policy.KeyWindow, whether or not the message is still present.
 //   - A claimed producer id has one holder. A Claim by another instance raises the epoch, and publishes of earlier
 //     epochs are refused.
+//   - History has every message since it was set, except for the oldest ones that a limit or a CutHistory has removed.
+//     A limit never removes a message early. See history.go.
 //   - Counts always balance: In = Present() + Removed().
 //
 // # Parts
 //
-// State has these parts: backlog, expiries, messageGroups, subscriptionTable, producerTable, keyTable, moves, lifetime
-// and losses. A part points to no other part, and its files also have its section of a snapshot. State.Apply passes a
-// command to its part or to the file of its topic, such as publish.go, attach.go, settle.go or tick.go, and then
-// assigns messages (assign.go). Every message leaves through State.release.
+// State has these parts: backlog, expiries, messageGroups, subscriptionTable, producerTable, keyTable, moves, lifetime,
+// losses, history and readerTable. A part points to no other part, and its files also have its section of a snapshot.
+// State.Apply passes a command to its part or to the file of its topic, such as publish.go, attach.go, settle.go or
+// tick.go, and then assigns messages (assign.go). Every message leaves the backlog through State.release.
 //
 // # States of a message
 //

@@ -32,6 +32,7 @@ const (
 	ResumedElsewhere                        // another session of Session's consumer has resumed the subscription
 	MovesHeld                               // a HoldMoves took effect; moves have removed Count messages so far
 	Excluded                                // Session's subscription was not attached: it or another consumer is exclusive
+	ReaderChanged                           // the named reader is at Offset, Term; Seen: its holder has claimed it again
 )
 
 // Reason says why a publish or a Claim was refused.
@@ -107,6 +108,7 @@ type Counts struct {
 	TimedOut               uint64 // deliveries that passed their deadline
 	Dropped                uint64 // removed because the queue was too long, and no dead letter had a route
 	Blocked                uint64 // of Ready: those that wait for earlier messages of their group
+	Streamed               uint64 // never in the backlog: those of a stream, and offsets that only a restore has used
 }
 
 // Present counts the messages that are in the queue.
@@ -114,5 +116,6 @@ func (c Counts) Present() uint64 { return c.Ready + c.Unsettled + c.Delayed + c.
 
 // Removed counts the messages that have left the queue.
 func (c Counts) Removed() uint64 {
-	return c.Accepted + c.Rejected + c.Purged + c.DeadLettered + c.Redriven + c.Expired + c.Exhausted + c.Dropped
+	return c.Accepted + c.Rejected + c.Purged + c.DeadLettered + c.Redriven + c.Expired + c.Exhausted + c.Dropped +
+		c.Streamed
 }

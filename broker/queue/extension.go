@@ -58,6 +58,9 @@ const (
 	tagImmediate  extension.Tag = 61 // of a publish
 	tagUnroutable extension.Tag = 62 // of EndDead
 	tagDeclares   extension.Tag = 63 // of Keep
+
+	tagCompared extension.Tag = 64 // of Tick
+	tagRestored extension.Tag = 65 // of a publish
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -71,6 +74,8 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.Kind >= StoreIndex || c.Compared || c.Restored != nil:
+		return feature.History
 	case c.Assumed != 0:
 		return feature.AssumedTime
 	case c.ConsumerPriority != 0 || c.Owner != "" || c.KeepsActive || c.HandsOver:
@@ -198,6 +203,10 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	flag(tagImmediate, c.Immediate)
 	flag(tagUnroutable, c.Unroutable)
 	flag(tagDeclares, c.Declares)
+	flag(tagCompared, c.Compared)
+	if r := c.Restored; r != nil {
+		w.Bytes(tagRestored, varint.AppendBool(varint.Append(nil, r.Offset, uint64(r.Wall)), r.Settled))
+	}
 	return w.Finish()
 }
 
@@ -305,6 +314,12 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagDeclares:
 			c.Declares = value.Uint() == 1
 			valid = c.Declares && c.Kind == Keep
+		case tagCompared:
+			c.Compared = value.Uint() == 1
+			valid = c.Compared && c.Assumed != 0
+		case tagRestored:
+			c.Restored = &RestoredPlace{value.Uint(), int64(value.Uint()), value.Bool()}
+			valid = c.publishes() && c.Restored.Valid()
 		default:
 			return f.Unknown()
 		}
@@ -384,6 +399,11 @@ var snapshotFields = []snapshotField{
 	{57, "owners of consumers", func(s *State, a addValue) { s.subs.writeOwners(a) }, (*Restorer).owner},
 	{60, "rejected sequences", func(s *State, a addValue) { s.producers.writeRejected(a) }, (*Restorer).rejectedSeqs},
 	{61, "redeclared", func(s *State, a addValue) { a.flag(s.lifetime.redeclared) }, (*Restorer).redeclared},
+	{64, "history", func(s *State, a addValue) { s.history.writeHead(a) }, (*Restorer).historyHead},
+	{65, "terms of the history", func(s *State, a addValue) { s.history.writeTerms(a) }, (*Restorer).historyTerm},
+	{66, "blocks of the history", func(s *State, a addValue) { s.history.writeBlocks(a) }, (*Restorer).historyBlock},
+	{67, "named readers", func(s *State, a addValue) { s.readers.write(a) }, (*Restorer).namedReader},
+	{68, "streamed messages", func(s *State, a addValue) { a.number(s.counts.Streamed) }, (*Restorer).streamed},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -394,6 +414,8 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.history != nil || len(s.readers.list) > 0 || s.counts.Streamed > 0:
+		return feature.History
 	case s.moves.deaths.kept:
 		return feature.DeathOrder
 	case slices.ContainsFunc(s.subs.list, func(sub *subscription) bool {

@@ -31,6 +31,9 @@ type Policy struct {
 	// RejectPublish and RejectPublishDLX refuse new messages at a bound, and drop none; see maxlength_reject.go.
 	RejectPublish, RejectPublishDLX bool
 	KeepUnroutable                  bool // an EndDead with Unroutable removes nothing
+	// HistoryAge and HistoryBytes bound the history; see history.go. 0 is no limit. Without any, only a stream has one.
+	HistoryAge, HistoryBytes uint64
+	Stream                   bool // messages enter only the history
 }
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in
@@ -61,6 +64,9 @@ func (s *State) setPolicy(p Policy) {
 	before := s.policy
 	s.policy = p
 	s.backlog.readyBytes = readyBytes{}
+	if s.history == nil && p.keepsHistory() {
+		s.history = &history{first: s.backlog.next}
+	}
 	if p.AutoDelete != before.AutoDelete || p.Expires != before.Expires {
 		s.restartLifetime()
 	}

@@ -44,19 +44,19 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.keyed() && e.Reason == 0 {
 		s.keys.check(c, p, &e)
 	}
-	if e.Kind == Refused && e.Reason == 0 && s.lifetime.ended {
+	if e.Kind == Refused && e.Reason == 0 && (s.lifetime.ended || c.Restored != nil && !s.KeepsHistory()) {
 		e.Reason = Closed
-	} else if e.Kind == Refused && e.Reason == 0 {
+	} else if e.Kind == Refused && e.Reason == 0 && (s.limits.closed || !s.skipsBacklog(c)) {
 		e.Reason = s.limits.refusal(&b.present, m.length)
 	}
-	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 {
+	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 && !s.skipsBacklog(c) {
 		e.Reason = s.GroupRefusal(c.Group, c.Age != 0 || p != nil && IsMover(p.id))
 	}
 	if e.Reason.lacksRoom() && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.moves.messages) > 0 {
 		e.Reason = 0
 	}
 	rejected := false // the message is stored as dead, and answered as refused
-	if e.Kind == Refused && e.Reason == 0 && s.policy.rejects() {
+	if e.Kind == Refused && e.Reason == 0 && s.policy.rejects() && !s.skipsBacklog(c) {
 		e.Reason = s.rejectAtLength(c, p, m.payloadBytes())
 		rejected = e.Reason != 0 && c.Dead != 0
 	}
@@ -67,35 +67,60 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 		s.refusedInOrder = e.Reason != 0
 	}
 	if e.Kind == Duplicate || e.Reason != 0 && !rejected {
-		return append(out, e, Effect{Kind: Freed, Ref: c.Body, Count: 1})
+		return s.history.discardBody(c, append(out, e))
 	}
 	offset := s.store(c, p, m)
 	if rejected {
 		p.noteRejected(c.Seq)
-		return append(out, e)
+		return s.cutHistory(append(out, e))
 	}
-	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})
+	return s.cutHistory(append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term}))
+}
+
+// skipsBacklog reports whether the message of a publish is only for readers.
+func (s *State) skipsBacklog(c *Command) bool {
+	return s.policy.Stream || c.Restored != nil && c.Restored.Settled
 }
 
 // store adds the message of a publish, and returns its offset. p may be nil.
 func (s *State) store(c *Command, p *producer, m message) uint64 {
 	b := &s.backlog
 	offset := b.next
-	b.next++
-	if c.Age != 0 {
-		s.expiries.keepAge(&b.present, offset, c.Age, s.clock.now)
+	if c.Restored != nil && c.Restored.Offset > offset {
+		offset = c.Restored.Offset
+		s.counts.Streamed += offset - b.next
 	}
-	b.present.add(offset, m)
-	b.enterReady(offset)
+	b.next = offset + 1
 	if p != nil {
 		p.record(c.Seq, offset, c.Body.Term)
 		p.recordDigest(c.Seq, c.lastingDigest())
-		p.present++
 	}
 	s.keys.untraced = s.keys.untraced || c.traced()
 	if c.keyed() {
 		s.keys.remember(c, offset, &s.policy, s.clock.now)
 	}
+	if s.history != nil {
+		s.history.add(offset, &m, c, &s.policy, &s.clock)
+	}
+	if s.skipsBacklog(c) {
+		s.counts.Streamed++
+		return offset
+	}
+	if p != nil {
+		p.present++
+	}
+	s.enqueue(offset, c, m)
+	return offset
+}
+
+// enqueue adds the message of a publish to the backlog.
+func (s *State) enqueue(offset uint64, c *Command, m message) {
+	b := &s.backlog
+	if c.Age != 0 {
+		s.expiries.keepAge(&b.present, offset, c.Age, s.clock.now)
+	}
+	b.present.add(offset, m)
+	b.enterReady(offset)
 	if c.TrustedOrigin {
 		b.trustedOrigins.add(offset, offset+1)
 	}
@@ -123,7 +148,6 @@ func (s *State) store(c *Command, p *producer, m message) uint64 {
 	if c.InOrder && c.Age != 0 { // a restore, from feature.RestoredSurplus on
 		s.surplus = s.excess()
 	}
-	return offset
 }
 
 // publishImmediate applies the publish of a message with a time to live of 0. The message is dead unless this command

@@ -27,7 +27,7 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 				take = ahead[0].offset - offset
 			}
 			if take > 0 {
-				out = joinFreed(s.release(m, take, &s.counts.Purged, out), at+1)
+				out = joinFreed(s.release(offset, m, take, &s.counts.Purged, out), at+1)
 			}
 			if scattered { // one effect has all bodies
 				out = out[:at+1]
@@ -43,21 +43,23 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 	})
 	out[at].Count = s.counts.Purged - before
 	if scattered {
-		out = append(out, Effect{Kind: Freed, Scattered: viewWithout(s.backlog.present, &left)})
+		out = append(out, Effect{Kind: Freed, Scattered: viewWithout(s.backlog.present, &left, s.history.ownsFrom())})
 	}
 	s.backlog.reset(left, open)
 	return out
 }
 
-// viewWithout returns a view of only the messages of all that are not in some. The caller no longer uses all.
-func viewWithout(all messages, some *messages) *View {
+// viewWithout returns a view with only the bodies of all that are not in some, and whose offsets are below end. The
+// caller no longer uses all.
+func viewWithout(all messages, some *messages, end uint64) *View {
 	some.stretches(0, func(first, n uint64, _ message) bool {
 		for i := range n {
 			all.remove(first + i)
 		}
 		return true
 	})
-	return &View{State{backlog: backlog{present: all}}}
+	rest := &history{open: openBlock{first: end, block: block{count: 1}}} // it owns the later offsets, and lists no body
+	return &View{State{backlog: backlog{present: all}, history: rest}}
 }
 
 // Discard removes the messages for which lacks returns true, and appends a Freed effect for each. They count as purged.
@@ -65,6 +67,14 @@ func viewWithout(all messages, some *messages) *View {
 // No command does this. It is for a queue that is recovered from one replica, before the snapshot from which all its
 // future replicas start.
 func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
+	return s.DiscardRuns(lacks, func(ref Ref, _ uint64, large *Large) (uint64, bool) { return 1, !lacks(ref, large) }, out)
+}
+
+// storedRun reports whether the body first is stored. The same is true of k of the n bodies from there on, at least 1.
+type storedRun = func(first Ref, n uint64, large *Large) (k uint64, stored bool)
+
+// DiscardRuns is Discard that asks lacks about the backlog, and stored about the history.
+func (s *State) DiscardRuns(lacks func(Ref, *Large) bool, stored storedRun, out []Effect) []Effect {
 	var offsets []uint64
 	s.backlog.present.stretches(0, func(offset, n uint64, m message) bool {
 		for i := range n {
@@ -88,7 +98,7 @@ func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
 		out = joinFreed(s.remove(offset, &s.counts.Purged, out), at)
 	}
 	s.subs.idle = false
-	return out
+	return s.discardHistory(stored, out)
 }
 
 // displace takes a message from its place, whatever that is, before it is removed.

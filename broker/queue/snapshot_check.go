@@ -41,6 +41,9 @@ func (r *Restorer) check() error {
 	if err := r.checkGroups(open); err != nil {
 		return err
 	}
+	if err := r.checkHistory(); err != nil {
+		return err
+	}
 	return r.checkProducers()
 }
 
@@ -94,7 +97,7 @@ func (r *Restorer) checkLists(open []delivery) error {
 func (r *Restorer) balances() bool {
 	c, sum := &r.s.counts, r.s.backlog.present.count
 	for _, n := range [...]uint64{
-		c.Accepted, c.Rejected, c.Purged, c.DeadLettered, c.Redriven, c.Expired, c.Exhausted, c.Dropped,
+		c.Accepted, c.Rejected, c.Purged, c.DeadLettered, c.Redriven, c.Expired, c.Exhausted, c.Dropped, c.Streamed,
 	} {
 		if n > math.MaxUint64-sum {
 			return false

@@ -24,6 +24,7 @@ type Restorer struct {
 	rest    []byte // the start of an incomplete item
 	err     error
 	groups  groupsRestorer
+	history historyRestorer
 
 	key, value uint64            // of the previous item of the step
 	slot       uint64            // of the producer that is being read

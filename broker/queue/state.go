@@ -16,6 +16,8 @@ type State struct {
 	losses    losses
 	lifetime  lifetime
 	surplus   surplus
+	history   *history // nil unless the policy keeps history, or its last blocks wait for their cut
+	readers   readerTable
 
 	counts Counts // In, Ready, Blocked, Unsettled, Delayed, Dead and Bytes are derived from the parts
 	limits limits
@@ -50,18 +52,6 @@ func (s *State) Next() uint64 { return s.backlog.next }
 // Holds reports whether the message at an offset is present.
 func (s *State) Holds(offset uint64) bool { return s.backlog.holds(offset) }
 
-// Bodies yields every body that the state holds, in order of offset.
-func (s *State) Bodies(yield func(Ref) bool) {
-	s.backlog.present.stretches(0, func(_, n uint64, m message) bool {
-		for i := range n {
-			if !yield(m.shift(i).ref) {
-				return false
-			}
-		}
-		return true
-	})
-}
-
 // Apply applies one command and appends its effects to out.
 func (s *State) Apply(c Command, out []Effect) []Effect {
 	s.extended = s.extended || c.Extended()
@@ -94,6 +84,12 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		return s.endUnused(&c, out)
 	case Purge:
 		return s.purge(&c, out)
+	case StoreIndex:
+		return s.history.storeIndex(&c, out)
+	case CutHistory:
+		return s.cutBefore(&c, out)
+	case ChangeReader:
+		return append(out, s.readers.change(c.Reader))
 	case Settle:
 		out = s.settleDelivery(&c, out)
 	case SettleLease:
@@ -101,9 +97,10 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case WithdrawPoll:
 		out = s.withdrawPoll(&c, out)
 	case Tick:
-		out = s.tick(&c, out)
+		out = s.cutHistory(s.tick(&c, out))
 	case SetPolicy:
 		s.setPolicy(c.policy())
+		out = s.cutHistory(out)
 	case BeginMove:
 		out = append(out, s.moves.begin(&c, s.CanMove(), &s.backlog, &s.expiries))
 	case EndMove:

@@ -16,6 +16,7 @@ func (s *State) NextDeadline() (ms uint64, ok bool) {
 	}
 	_, byPolicy := s.nextExpiryByPolicy()
 	ms = min(s.subs.deadlines.least(), s.backlog.delays.due.least(), s.expiries.running.least(), byPolicy)
+	ms = min(ms, s.history.nextCut(&s.policy, &s.clock))
 	if s.lifetime.awaitsTick(&s.policy, &s.subs) {
 		ms = min(ms, s.clock.now+1)
 	}
@@ -29,7 +30,8 @@ func (s *State) NextDeadline() (ms uint64, ok bool) {
 // Otherwise only commands with a duration of their own, leases and SetPolicy need one.
 func (s *State) Timed() bool {
 	p := &s.policy
-	return p.AckTimeout|p.BackoffInitial|p.TTL != 0 || s.subs.polls+s.expiries.running.len+s.expiries.paused.len > 0
+	return p.AckTimeout|p.BackoffInitial|p.TTL != 0 || s.subs.polls+s.expiries.running.len+s.expiries.paused.len > 0 ||
+		s.history != nil
 }
 
 // tick advances the queue time and fires deadlines.
@@ -41,6 +43,9 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 		s.expiries.published.close(&s.backlog.present, s.backlog.next, s.clock.now)
 		if assumed := min(c.Assumed, now); assumed > s.clock.now {
 			s.skipAssumed(assumed - s.clock.now)
+			if !c.Compared {
+				s.history.assume(assumed-s.clock.now, &s.policy)
+			}
 		}
 		s.clock.now, s.clock.wall = now, c.Wall
 	case now == s.clock.now:

@@ -14,6 +14,8 @@ func (s *State) View() *View {
 	v.s.producers = s.producers.freeze()
 	v.s.keys = s.keys.freeze()
 	v.s.moves.deaths = s.moves.deaths.freeze()
+	v.s.history = s.history.freeze()
+	v.s.readers = s.readers.freeze()
 	return v
 }
 
@@ -155,32 +157,4 @@ func (v *View) Offsets(yield func(first, n uint64) bool) {
 	if more && count > 0 {
 		yield(first, count)
 	}
-}
-
-// BodyRuns yields the refs of the queue's inline bodies as runs of n consecutive refs in one term.
-func (v *View) BodyRuns(yield func(first Ref, n uint64) bool) {
-	var first Ref
-	var count uint64
-	more := true
-	v.s.backlog.present.stretches(0, func(_, n uint64, m message) bool {
-		switch {
-		case m.large != nil:
-		case count > 0 && m.ref.Term == first.Term && m.ref.Seq == first.Seq+count:
-			count += n
-		default:
-			more = count == 0 || yield(first, count)
-			first, count = m.ref, n
-		}
-		return more
-	})
-	if more && count > 0 {
-		yield(first, count)
-	}
-}
-
-// LargeBodies yields the queue's large bodies, in order of offset.
-func (v *View) LargeBodies(yield func(Ref, Large) bool) {
-	v.s.backlog.present.stretches(0, func(_, _ uint64, m message) bool {
-		return m.large == nil || yield(m.ref, *m.large)
-	})
 }

@@ -52,6 +52,8 @@ const (
 	TooManyTargets   Code = 1026
 	BadRoutingKey    Code = 1027
 	BadGroup         Code = 1028
+	NoHistory        Code = 1029
+	IsStream         Code = 1030
 	Malformed        Code = 1101
 	BodyMismatch     Code = 1102
 	BodyBroken       Code = 1103
@@ -75,6 +77,8 @@ const (
 	QueueDeleted     Code = 3005
 	Unsubscribed     Code = 3006
 	InExclusiveUse   Code = 3007
+	HistoryGap       Code = 3008
+	ReaderConflict   Code = 3009
 	ConnectionLost   Code = 4001
 	Untrusted        Code = 4002
 

@@ -140,6 +140,15 @@ var Codes = []Info{
 		"Use a name of at most 255 bytes, and a queue with delivery.groupConcurrency.", RetryFix,
 	},
 	{
+		NoHistory, "no_history", "The queue keeps no history.", "Nothing was read or changed.",
+		"Give the queue a spec.history; it then keeps the messages that follow.", RetryFix,
+	},
+	{
+		IsStream, "is_stream", "The queue is a stream, which has readers and no backlog for workers.",
+		"Nothing was read or changed.", "Use a reader, such as `weida read`; `weida purge --history` removes messages.",
+		RetryFix,
+	},
+	{
 		Malformed, "malformed", "A frame could not be read; the stream is closed.",
 		"Messages of this stream without an answer are indeterminate.",
 		"Use a client of the same protocol version; if you already do, report a bug.", RetryNever,
@@ -250,6 +259,15 @@ var Codes = []Info{
 		InExclusiveUse, "in_exclusive_use", "The queue has an exclusive consumer, or has consumers and one asked to be " +
 			"exclusive.", "Nothing was changed.", "Try again when the other consumers have ended; `weida get subscriptions " +
 			"QUEUE` lists them.", RetryFix,
+	},
+	{
+		HistoryGap, "history_gap", "The history has a gap at the reader's position.",
+		"The reader misses those messages, or has seen some that the queue has lost.",
+		"Go on at the cursor that the detail names; if they were cut, raise spec.history or read faster.", RetryFix,
+	},
+	{
+		ReaderConflict, "reader_conflict", "The named reader is in use elsewhere.", "Its stored position was not changed.",
+		"Stop the other reader, or read again from the stored position.", RetryFix,
 	},
 	{
 		ConnectionLost, "connection_lost", "The connection ended before the answer came.",

@@ -119,6 +119,16 @@ const (
 	TypeSync      Type = 95
 	TypeCancel    Type = 96
 	TypeResend    Type = 97
+
+	TypeOpenReader   Type = 98
+	TypeReading      Type = 99
+	TypeRecord       Type = 100
+	TypeGap          Type = 101
+	TypeAskHistory   Type = 102
+	TypeReaderInfo   Type = 103
+	TypeHistoryInfo  Type = 104
+	TypeChangeReader Type = 105
+	TypeCutHistory   Type = 106
 )
 
 // Limits of a frame's fields, in bytes.
@@ -149,7 +159,7 @@ const (
 func (t Type) payloadMax() int {
 	switch t {
 	case TypePublish, TypePublishWithin, TypePublishTimed, TypePublishRestored, TypePublishCompressed, TypePublishKeyed,
-		TypePublishGrouped, TypeDeliver, TypeDeliverCompressed, TypeMessageInfo, TypeBackupInfo:
+		TypePublishGrouped, TypeDeliver, TypeDeliverCompressed, TypeMessageInfo, TypeBackupInfo, TypeRecord:
 		return largeFrameMax
 	case TypePublishInOrder:
 		return longestFrameMax
@@ -267,6 +277,16 @@ var frameTypes = [...]struct {
 	TypeSync:      {"SYNC", func() Frame { return new(Sync) }},
 	TypeCancel:    {"CANCEL", func() Frame { return new(Cancel) }},
 	TypeResend:    {"RESEND", func() Frame { return new(Resend) }},
+
+	TypeOpenReader:   {"OPEN_READER", func() Frame { return new(OpenReader) }},
+	TypeReading:      {"READING", func() Frame { return new(Reading) }},
+	TypeRecord:       {"RECORD", func() Frame { return new(Record) }},
+	TypeGap:          {"GAP", func() Frame { return new(Gap) }},
+	TypeAskHistory:   {"ASK_HISTORY", func() Frame { return new(AskHistory) }},
+	TypeReaderInfo:   {"READER_INFO", func() Frame { return new(ReaderInfo) }},
+	TypeHistoryInfo:  {"HISTORY_INFO", func() Frame { return new(HistoryInfo) }},
+	TypeChangeReader: {"CHANGE_READER", func() Frame { return new(ChangeReader) }},
+	TypeCutHistory:   {"CUT_HISTORY", func() Frame { return new(CutHistory) }},
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.
@@ -378,6 +398,7 @@ type Reader struct {
 	dec       dec
 	publish   Publish     // reused for each PUBLISH that Next returns
 	data      ChannelData // reused for each CHANNEL_DATA
+	record    *Record     // reused for each RECORD
 	bypass    Frame       // the last frame of NextIn, reused for the next one of its type
 }
 
@@ -471,6 +492,11 @@ func (r *Reader) parse(b []byte) (Frame, int, error) {
 		f = &r.publish
 	case TypeChannelData:
 		f = &r.data
+	case TypeRecord:
+		if r.record == nil {
+			r.record = new(Record)
+		}
+		f = r.record
 	default:
 		f = newFrame(t)
 	}

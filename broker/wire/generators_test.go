@@ -342,6 +342,24 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.Sync{}
 	case wire.TypeCancel:
 		return &wire.Cancel{}
+	case wire.TypeOpenReader:
+		return &wire.OpenReader{From: wire.Start{Kind: wire.StartTime, Value: a}, End: b, Clamp: a < b}
+	case wire.TypeReading:
+		return &wire.Reading{At: wire.Cursor{Offset: a, Term: b}, End: b, Truncated: a < b}
+	case wire.TypeRecord:
+		return &wire.Record{Offset: a, Length: b, Headers: trace, Data: []byte("x")}
+	case wire.TypeGap:
+		return &wire.Gap{Reason: wire.GapLost, End: max(a, 1), Next: wire.Cursor{UID: b}}
+	case wire.TypeAskHistory:
+		return &wire.AskHistory{Queue: "demo", Name: string(blob(t, wire.IDMax, "name"))}
+	case wire.TypeReaderInfo:
+		return &wire.ReaderInfo{Name: "audit", Cursor: wire.Cursor{UID: a, Offset: b}}
+	case wire.TypeHistoryInfo:
+		return &wire.HistoryInfo{First: a, Missed: b}
+	case wire.TypeChangeReader:
+		return &wire.ChangeReader{Action: wire.ReaderDelete, Cursor: wire.Cursor{Term: a}, Condition: b}
+	case wire.TypeCutHistory:
+		return &wire.CutHistory{UID: a, Before: b}
 	case wire.TypeResend:
 		return &wire.Resend{Open: []wire.DeliveryID{{Offset: a, Attempt: b}}}
 	case wire.TypeOfPoll:

@@ -167,7 +167,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax, "dead": wire.IDMax,
 		"open": wire.SubscribedMax, "seen": wire.ReceiveMax, "key": wire.IdempotencyKeyMax,
 		"exchange": wire.QueueMax, "copies": wire.RoutedCopiesMax, "error": wire.SettleErrorMax,
-		"copied_to": wire.CopiedToMax, "owner": wire.HostMax,
+		"copied_to": wire.CopiedToMax, "owner": wire.HostMax, "name": wire.IDMax,
 		"FORWARDED_FROM from": wire.HostMax, "MESSAGE_DETAILS from": wire.HostMax, "MESSAGE_DETAILS client": wire.QueueMax,
 	}
 	for _, s := range samples {
@@ -259,7 +259,7 @@ func (v *vector) field(f field, got map[string]any) {
 	for part := range strings.SplitSeq(f.name, "_") {
 		name += strings.ToUpper(part[:1]) + part[1:]
 	}
-	name = strings.Replace(name, "Ttl", "TTL", 1)
+	name = strings.NewReplacer("Ttl", "TTL", "Uid", "UID").Replace(name)
 	switch f.encoding {
 	case "number", "code", "code or 0":
 		n := v.number()
@@ -312,6 +312,18 @@ func (v *vector) field(f field, got map[string]any) {
 			got["Age"], got["Dead"], got["Attempts"] = v.number(), string(v.take(v.number())), v.number()
 			got["UntrustedOrigin"] = v.take(1)[0] == 1
 		}
+	case "place":
+		if v.take(1)[0] == 1 {
+			got["Offset"], got["Time"], got["Settled"] = v.number(), v.number(), v.take(1)[0] == 1
+		}
+	case "cursor":
+		got[name] = v.cursor()
+	case "start":
+		got[name] = wire.Start{Kind: wire.StartKind(v.take(1)[0]), Value: v.number(), Cursor: v.cursor()}
+	case "gap":
+		got[name] = wire.GapReason(v.take(1)[0])
+	case "action":
+		got[name] = v.take(1)[0]
 	case "verb":
 		got[name] = wire.Verb(v.take(1)[0])
 	case "evidence", "want":
@@ -325,6 +337,10 @@ func (v *vector) field(f field, got map[string]any) {
 	default:
 		v.t.Fatalf("%s has an encoding that the page does not describe: %q", f.name, f.encoding)
 	}
+}
+
+func (v *vector) cursor() wire.Cursor {
+	return wire.Cursor{UID: v.number(), Offset: v.number(), Term: v.number()}
 }
 
 func (v *vector) copy() wire.Copy {

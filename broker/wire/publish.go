@@ -34,6 +34,8 @@ type Publish struct {
 	// CopiedTo, of a restored dead message, has the uids of the targets that have their copies, in rising order. It is
 	// encoded only with InOrder, and has at most CopiedToMax.
 	CopiedTo []uint64
+	// Place, of a restored message, is its place in the history, or nil. It is encoded only with InOrder.
+	Place *RestoredPlace
 }
 
 // WithinMax bounds Publish.Within, in milliseconds.
@@ -103,6 +105,11 @@ func (f *Publish) encode(e *enc) {
 		for _, uid := range f.CopiedTo {
 			e.uint(uid)
 		}
+		if e.bool(f.Place != nil); f.Place != nil {
+			e.uint(f.Place.Offset)
+			e.uint(f.Place.Time)
+			e.bool(f.Place.Settled)
+		}
 	}
 	e.bytes(f.Headers)
 	e.body(f.Large, f.Stream, f.Length, f.Body)
@@ -138,6 +145,9 @@ func (f *Publish) decode(d *dec) {
 		f.Grouped, f.CopiedTo = d.bool(), nil
 		for n := d.count(CopiedToMax, "targets"); n > 0 && d.err == nil; n-- {
 			f.CopiedTo = append(f.CopiedTo, d.uint())
+		}
+		if f.Place = nil; d.bool() {
+			f.Place = &RestoredPlace{d.uint(), d.uint(), d.bool()}
 		}
 	}
 	f.Headers = d.bytes(largeHeadersMax, "headers")

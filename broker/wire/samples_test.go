@@ -172,7 +172,29 @@ var samples = []sample{
 	{"sync", &wire.Sync{}},
 	{"cancel", &wire.Cancel{}},
 	{"resend", &wire.Resend{Open: []wire.DeliveryID{{Offset: 17, Attempt: 1, Term: 6}}}},
+	{"open reader", &wire.OpenReader{
+		Queue: "q", From: wire.Start{Kind: wire.StartCursor, Cursor: cursor}, End: 300, Window: 1 << 20, Follow: true,
+		Name: "audit", Token: 77, Resume: true,
+	}},
+	{"reading", &wire.Reading{At: cursor, First: 5, End: 300, Waits: true}},
+	{"record", &wire.Record{Offset: 17, Term: 6, Time: 1 << 40, Length: 2, Headers: trace, Data: []byte("hi")}},
+	{"gap", &wire.Gap{Reason: wire.GapCut, From: 5, End: 17, Next: cursor}},
+	{"ask history", &wire.AskHistory{Queue: "q", Name: "audit"}},
+	{"reader info", &wire.ReaderInfo{Name: "audit", Cursor: cursor, Held: true}},
+	{"history info", &wire.HistoryInfo{
+		UID: 9, First: 5, End: 17, Messages: 12, Bytes: 4000, Oldest: 1 << 40, Connected: 2, Missed: 3,
+	}},
+	{"change reader", &wire.ChangeReader{
+		Queue: "q", Name: "audit", Action: wire.ReaderReplace, Cursor: cursor, Condition: 5,
+	}},
+	{"cut history", &wire.CutHistory{Queue: "q", UID: 9, Before: 17}},
+	{"publish in its place", &wire.Publish{
+		Seq: 1, Low: 1, InOrder: true, Restored: new(wire.Restored), Body: []byte("hi"),
+		Place: &wire.RestoredPlace{Offset: 17, Time: 1 << 40, Settled: true},
+	}},
 }
+
+var cursor = wire.Cursor{UID: 9, Offset: 17, Term: 6}
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)
 

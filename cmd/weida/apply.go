@@ -24,7 +24,7 @@ func newApply() *cobra.Command {
 		Short: "create or update resources from files",
 		Long: "Creates or updates the resources in YAML or JSON files. For a directory, all .yaml, .yml and .json\n" +
 			"files are read. Applying the same file again changes nothing. Fields that a spec omits are reset to\n" +
-			"their defaults.\n\n" +
+			"their defaults. A spec that would cut a queue's history is refused without --cut-history.\n\n" +
 			"If any file is invalid, nothing is sent. Otherwise every resource is tried, and the worst result\n" +
 			"sets the exit status. Long lists are sent in parallel batches of one kind; results are printed in\n" +
 			"input order.\n\n" +
@@ -41,7 +41,7 @@ func newApply() *cobra.Command {
 	}
 	files := cmd.Flags().StringArrayP("file", "f", nil,
 		"`FILE` or directory to read, or - for standard input; can be repeated")
-	o := putFlags(cmd, control.Apply)
+	o, cut := putFlags(cmd, control.Apply), cutHistoryFlag(cmd)
 	var r review
 	r.addFlags(cmd)
 	return runWithOutput(cmd, func(_ []string, asJSON bool) error {
@@ -53,7 +53,7 @@ func newApply() *cobra.Command {
 			return err
 		}
 		options := o()
-		options.review = &r
+		options.review, options.CutHistory = &r, *cut
 		return putAll(cmd, all, options, asJSON)
 	})
 }

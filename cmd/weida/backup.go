@@ -18,8 +18,8 @@ func newBackup() *cobra.Command {
 		Use:   "backup --out FILE",
 		Short: "copy the resources and unsettled messages to a file",
 		Long: "Copies the queues, exchanges, bindings, connectors and clients of a running cluster, and every message\n" +
-			"that is not settled. Producers and consumers go on meanwhile. The file appears only when it is complete\n" +
-			"and flushed. It needs a key with the role admin.",
+			"that is unsettled or in a history. Producers and consumers go on meanwhile. The file appears only when it\n" +
+			"is complete and flushed. It needs a key with the role admin.",
 		Example: "  weida backup --out cluster.backup\n  weida backup --out orders.backup --queue orders --force",
 		Args:    cobra.NoArgs,
 	}
@@ -28,6 +28,7 @@ func newBackup() *cobra.Command {
 	cmd.Flags().BoolVar(&b.Force, "force", false, "replace the file if it exists")
 	cmd.Flags().BoolVar(&b.AllowStale, "allow-stale", false,
 		"use one node's list of resources even if it may be out of date")
+	cmd.Flags().BoolVar(&b.SkipHistory, "skip-history", false, "leave out the queues' histories and named readers")
 	cmd.Flags().DurationVar(&b.Timeout, "timeout", remote.RetryTime, "fail if a queue is unavailable for this `TIME`")
 	selectionFlags(cmd, &b.Selection)
 	singleFlag(cmd)

@@ -70,12 +70,15 @@ func completeTarget(lists bool) completer {
 	}
 }
 
-// withUsers adds the subscriptions and producers of queues to a completer of resources.
+// withUsers adds the subscriptions, producers and readers of queues to a completer of resources.
 func withUsers(resources completer) completer {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			words, how := resources(cmd, args, prefix)
-			return append(words, string(status.Subscriptions), string(status.Producers)), how
+			return append(words, string(status.Subscriptions), string(status.Producers), "readers"), how
+		}
+		if isReaderWord(args[0]) {
+			return completeNames(control.KindQueue)(cmd, args[1:], prefix)
 		}
 		if k, ok := userKindOf(args[0]); ok {
 			return completeUsers(cmd, k, args[1:]), cobra.ShellCompDirectiveNoFileComp

@@ -25,6 +25,7 @@ func newCreate() *cobra.Command {
 		Example: "  weida create queue orders\n" +
 			"  weida create queue audit --durability written --messages 100000 --bytes 1GiB\n" +
 			"  weida create queue jobs --max-attempts 5 --backoff 1s --max-backoff 1m --dead-letter-queue failed\n" +
+			"  weida create queue clicks --stream --history-age 7d --history-bytes 100Gi\n" +
 			"  weida create exchange events --type topic\n" +
 			"  weida create -f orders.yaml",
 		Args:              cobra.MaximumNArgs(2),

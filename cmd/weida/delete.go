@@ -9,17 +9,19 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 )
 
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "delete queue|exchange|connector|client NAME…|subscriptions QUEUE ID…|producers QUEUE ID…",
-		Short: "delete resources, or a queue's subscriptions or producer ids",
+		Use: "delete queue|exchange|connector|client NAME…|subscriptions QUEUE ID…|producers QUEUE ID…|" +
+			"reader QUEUE NAME…",
+		Short: "delete resources, or a queue's subscriptions, producer ids or named readers",
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
 			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
 			"deadline. A client is deleted at once, which revokes its key. So is an exchange, with the bindings from\n" +
-			"and to it.\n\n" +
+			"and to it. A queue's history is deleted with it; on a terminal, the command asks first.\n\n" +
 			"The command returns once the deletion is committed, after which it survives crashes. Use --wait to\n" +
 			"wait until the resource is gone.\n\n" +
 			"Subscriptions and producer ids are deleted by id, whoever holds them, or with --idle. The unsettled\n" +
@@ -27,7 +29,8 @@ func newDelete() *cobra.Command {
 			"message with one of its old sequence numbers is refused.",
 		Example: "  weida delete queue orders --drain-deadline 10m\n" +
 			"  weida delete queue orders --drain-deadline 0s --wait\n  weida delete queue orders --expected-version 12\n" +
-			"  weida delete subscription orders billing\n  weida delete producers orders --idle 720h --dry-run",
+			"  weida delete subscription orders billing\n  weida delete producers orders --idle 720h --dry-run\n" +
+			"  weida delete reader orders audit",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: withUsers(completeTarget(false)),
 	}
@@ -47,6 +50,9 @@ func newDelete() *cobra.Command {
 		}
 		if cmd.Flags().Changed("idle") {
 			return errors.New("--idle applies only to subscriptions and producers; nothing was changed")
+		}
+		if isReaderWord(args[0]) {
+			return deleteReaders(cmd, args[1:], d.DryRun, asJSON)
 		}
 		if cmd.Flags().Changed("drain-deadline") {
 			d.Drain = drain
@@ -89,6 +95,11 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		}
 		d.TakeOver = d.review.takeOver
 	}
+	if t.kind == control.KindQueue {
+		if err := d.review.histories(cmd.Context(), a, t.names, d.ChangeOptions); err != nil {
+			return err
+		}
+	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	atOnce := t.kind == control.KindClient || t.kind == control.KindExchange
 	var under []*adminclient.Resource
@@ -113,6 +124,9 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		warnOfStops(it)
 		if it != nil && !atOnce {
 			under = append(under, it)
+			for _, line := range about(t.kind, name, it.Warnings) {
+				fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(line))
+			}
 		}
 	}
 	if d.wait && !d.DryRun {

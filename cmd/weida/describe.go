@@ -206,6 +206,7 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 		strings.Join(rest, " · "))
 	s.optional("compression", "%s", string(spec.Compression))
 	s.policy(spec.Delivery)
+	s.optional("keeps", "%s", retention(spec))
 	s.optional("virtual host", "%s", spec.VirtualHost)
 	if spec.OmitDeliveryCount {
 		s.row("AMQP", "redeliveries have no x-delivery-count")
@@ -357,6 +358,9 @@ func (s sheet) live(it *adminclient.Resource) {
 	if l.Present() > 0 {
 		s.row("oldest", "%s", oldestAge(l))
 	}
+	if l.History != nil {
+		s.history(l.History)
+	}
 	if l.MessageGroups > 0 {
 		s.row("groups", "%d with messages · blocked among the ready messages: %d", l.MessageGroups, l.Blocked)
 	}
@@ -379,6 +383,26 @@ func (s sheet) live(it *adminclient.Resource) {
 			s.row("", "  earlier: from offset %d on, before term %d", e.FromOffset, e.Term)
 		}
 	}
+}
+
+// retention says what a queue keeps for readers, or returns "".
+func retention(spec control.QueueSpec) string {
+	parts := plainFields(control.QueueSpec{History: spec.History, Stream: spec.Stream})
+	if spec.Stream && spec.History == (control.HistoryLimits{}) {
+		parts = slices.Insert(parts, 0, "history without a limit")
+	}
+	return strings.Join(parts, " · ")
+}
+
+func (s sheet) history(h *status.History) {
+	if h.Messages == 0 {
+		s.row("history", "empty · the next offset is %d", h.End)
+	} else {
+		s.row("history", "%s · offsets %d to %d · %s · oldest %s", wording.Amount(h.Messages, "message"), h.First, h.End-1,
+			wording.Size(h.Bytes), roughSeconds(h.OldestAgeSeconds))
+	}
+	s.row("readers", "%d now · %d named%s%s", h.Connected, h.Named, wording.UnlessZero(" · highest lag %d", h.MaxLag),
+		wording.UnlessZero(" · missed messages: %d", h.Missed))
 }
 
 // policy shows a queue's delivery policy, if it has one.
@@ -461,7 +485,7 @@ func accountOf(l *status.Live) string {
 		fmt.Sprintf(" + out: %d accepted, %d rejected, %d purged", l.Accepted, l.Rejected, l.Purged) +
 		wording.UnlessZero(", %d dead-lettered", l.DeadLettered) + wording.UnlessZero(", %d redriven", l.Redriven) +
 		wording.UnlessZero(", %d expired", l.Expired) + wording.UnlessZero(", %d out of attempts", l.Exhausted) +
-		wording.UnlessZero(", %d dropped", l.Dropped)
+		wording.UnlessZero(", %d dropped", l.Dropped) + wording.UnlessZero(", %d only for readers", l.Streamed)
 }
 
 // phaseOf returns the phase to show. The stored phase of a paused connector is what its node reported last.

@@ -24,6 +24,7 @@ func newDiff() *cobra.Command {
 	}
 	files := cmd.Flags().StringArrayP("file", "f", nil,
 		"`FILE` or directory to read, or - for standard input; can be repeated")
+	cut := cutHistoryFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*files) == 0 {
 			return errors.New("diff needs -f FILE; nothing was changed")
@@ -37,6 +38,7 @@ func newDiff() *cobra.Command {
 			return err
 		}
 		worst, differ, differences := 0, false, apply.NewDiffer(a, all)
+		differences.CutHistory = *cut
 		for _, m := range all {
 			text, err := differences.Diff(cmd.Context(), m)
 			fmt.Print(text)

@@ -213,6 +213,10 @@ func changeFlags(cmd *cobra.Command) func() adminclient.ChangeOptions {
 	}
 }
 
+func cutHistoryFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("cut-history", false, "allow a spec that keeps less history than its queue does now")
+}
+
 func dryFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "validate the request on the server without changing anything")
 }

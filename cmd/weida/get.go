@@ -28,7 +28,7 @@ import (
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "get queues|queue NAME…|exchanges|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE|" +
-			"connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]",
+			"connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]|readers QUEUE",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
@@ -40,7 +40,8 @@ func newGet() *cobra.Command {
 			"active. They need the permission admin on the queue.\n\n" +
 			"`get connections` and `get consumers` show who uses the AMQP listeners of all nodes.\n\n" +
 			"`get message-groups QUEUE` shows the deepest message groups, and who holds each. It needs the\n" +
-			"permission consume on the queue.",
+			"permission consume on the queue. So does `get readers QUEUE`, which shows the stored positions in\n" +
+			"its history.",
 		Example: "  weida get queues\n  weida get queues -o wide\n  weida get queue orders -o yaml\n" +
 			"  weida get all -o json | jq -r .metadata.name\n  weida get queues --watch\n" +
 			"  weida get exchange events\n  weida get subscriptions orders\n  weida get producers orders -o json\n" +
@@ -57,6 +58,9 @@ func newGet() *cobra.Command {
 		}
 		if k, ok := userKindOf(args[0]); ok {
 			return getUsers(cmd, k, args[1:], form)
+		}
+		if isReaderWord(args[0]) {
+			return getReaders(cmd, args[1:], form)
 		}
 		switch args[0] {
 		case "message-group", messageGroupsWord:

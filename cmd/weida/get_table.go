@@ -33,6 +33,7 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 			return listsExchanges(adminclient.As[control.Client](it).Spec)
 		})
 		temporary := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return lifetimeOf(it) != "" })
+		kept := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return historyOf(it) != "" })
 		for i, it := range some {
 			r := rowOf(it, wide, now)
 			if k == control.KindQueue {
@@ -40,6 +41,9 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 			}
 			if temporary {
 				r.add("LIFETIME", wording.OrDash(lifetimeOf(it)))
+			}
+			if kept {
+				r.add("HISTORY", wording.OrDash(historyOf(it)))
 			}
 			if onExchanges {
 				r.addExchangePermissions(it)
@@ -152,6 +156,14 @@ func (r *row) addCounts(live *status.Live, queues []*adminclient.Resource, wide 
 	if slices.ContainsFunc(queues, func(q *adminclient.Resource) bool { return q.Live != nil && q.Live.Dead > 0 }) {
 		r.addIf(known, "DEAD", live.Dead)
 	}
+}
+
+// historyOf returns the number of messages in a queue's history, or "".
+func historyOf(it *adminclient.Resource) string {
+	if it.Live == nil || it.Live.History == nil {
+		return ""
+	}
+	return strconv.FormatUint(it.Live.History.Messages, 10)
 }
 
 // lifetimeOf returns the words for the lifetime of a queue or an exchange, or "".

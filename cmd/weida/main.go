@@ -55,7 +55,7 @@ func newRoot() *cobra.Command {
 		newPub(), newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newClient(), newKey(), newTLS(), newLog(), newDoctor(),
 		newExplain(), newVersion(), newBackup(), newRestore(), newRedrive(), newUI(), newBind(), newUnbind(), newRoute(),
-		newExport(), newImport(), newCluster(), newRebalance())
+		newExport(), newImport(), newCluster(), newRebalance(), newRead(), newReplay())
 	addVersionFlag(root)
 	usageOnBadArgs(root)
 	readFlagsAsFiles(root)

@@ -30,6 +30,7 @@ func newRestore() *cobra.Command {
 	f.BoolVar(&r.SkipConnectors, "skip-connectors", false, "create no connectors")
 	f.BoolVar(&r.SkipClients, "skip-clients", false, "create no clients")
 	f.BoolVar(&r.SkipExchanges, "skip-exchanges", false, "create no exchanges and no bindings")
+	f.BoolVar(&r.SkipHistory, "skip-history", false, "leave out the queues' histories and named readers")
 	f.DurationVar(&r.Timeout, "timeout", remote.RetryTime, "fail if a queue is unavailable for this `TIME`")
 	selectionFlags(cmd, &r.Selection)
 	singleFlag(cmd)

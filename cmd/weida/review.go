@@ -50,6 +50,32 @@ func (r *review) revocations(ctx context.Context, a *adminclient.Client, names [
 	return r.askAboutStops(stops)
 }
 
+// histories reviews the deletion of queues. A drain gives no time to save a history.
+func (r *review) histories(ctx context.Context, a *adminclient.Client, names []string,
+	o adminclient.ChangeOptions,
+) error {
+	if !r.asks(o) {
+		return nil
+	}
+	var kept []string
+	for _, name := range names {
+		q, err := a.Queue(ctx, name)
+		if err != nil || !q.Spec.KeepsHistory() {
+			continue
+		}
+		line := wording.Resource(control.KindQueue, name) + " has a history"
+		if q.Live != nil && q.Live.History != nil {
+			line += " of " + wording.Amount(q.Live.History.Messages, "message")
+		}
+		kept = append(kept, line)
+	}
+	if len(kept) == 0 {
+		return nil
+	}
+	printLines(kept)
+	return terminal.Confirm(false, "Delete the history with the queue?")
+}
+
 // manifests reviews an apply. The apply itself reports what cannot be read or is invalid.
 func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest,
 	o adminclient.ChangeOptions,

@@ -168,6 +168,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: cutHistory
+        in: query
+        description: 1 allows a spec that keeps less history
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1492,7 +1497,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}/purge:
     post:
-      summary: delete all messages that are not being delivered
+      summary: delete all messages that are not being delivered, or those of the history
       x-permission: queue-admin
       parameters:
       - name: name
@@ -1503,6 +1508,16 @@ paths:
       - name: dryRun
         in: query
         description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: history
+        in: query
+        description: 1 cuts the history, and leaves the backlog as it is
+        schema:
+          type: string
+      - name: before
+        in: query
+        description: "with history: cut only the messages below this offset"
         schema:
           type: string
       - name: X-Weida
@@ -1994,6 +2009,183 @@ paths:
                 anyOf:
                 - $ref: "#/components/schemas/ErrorBody"
                 - $ref: "#/components/schemas/ExchangeResults"
+  /v1/queues/{name}/history:
+    get:
+      summary: read the history in order, and change nothing
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: from
+        in: query
+        description: first, which is the default, last, next, an offset, an age, a time or a cursor
+        schema:
+          type: string
+      - name: end
+        in: query
+        description: the offset before which to stop
+        schema:
+          type: string
+      - name: wait
+        in: query
+        description: how long to wait for the first message; 0s by default, at most 5m
+        schema:
+          type: string
+      - name: count
+        in: query
+        description: the most messages to return; 100 by default, at most 10000; 0 gives only the cursor
+        schema:
+          type: string
+      - name: maxBodyBytes
+        in: query
+        description: cut longer bodies to this size; by default they are whole
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/HistoryPage"
+        "410":
+          description: Gone
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/GapRefusal"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/readers:
+    get:
+      summary: list the named readers
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ReaderList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/readers/{reader}:
+    get:
+      summary: get the position of a named reader
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: reader
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Reader"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: store a position; with expected, only in place of that cursor, or of none
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: reader
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          type: string
+        description: must be 1 on the loopback port
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/PositionRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/StoredPosition"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: delete a named reader
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: reader
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          type: string
+        description: must be 1 on the loopback port
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Reader"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/exchanges/{name}/key-window:
     post:
       summary: how long all queues that some routing keys reach remember an idempotency key; changes nothing
@@ -4773,6 +4965,55 @@ components:
       required:
       - replica
       - number
+    Gap:
+      type: object
+      properties:
+        reason:
+          type: string
+        from:
+          type: integer
+          format: uint64
+        end:
+          type: integer
+          format: uint64
+        cursor:
+          type: string
+      required:
+      - reason
+      - from
+      - end
+      - cursor
+    GapRefusal:
+      type: object
+      properties:
+        code:
+          type: string
+        name:
+          type: string
+        message:
+          type: string
+        detail:
+          type: string
+        retry:
+          type: string
+        field:
+          type: string
+        now: {}
+        outcome:
+          type: string
+        cause:
+          type: string
+        gap:
+          $ref: "#/components/schemas/Gap"
+      required:
+      - code
+      - name
+      - message
+      - detail
+      - retry
+      - field
+      - now
+      - gap
     Gone:
       type: object
       properties:
@@ -5084,6 +5325,96 @@ components:
       - counts
       - count
       - sum
+    History:
+      type: object
+      properties:
+        first:
+          type: integer
+          format: uint64
+        end:
+          type: integer
+          format: uint64
+        messages:
+          type: integer
+          format: uint64
+        bytes:
+          type: integer
+          format: uint64
+        oldestAgeSeconds:
+          type: number
+        connected:
+          type: integer
+          format: uint64
+        named:
+          type: integer
+          format: int
+        maxLag:
+          type: integer
+          format: uint64
+        totalLag:
+          type: integer
+          format: uint64
+        missed:
+          type: integer
+          format: uint64
+      required:
+      - first
+      - end
+      - messages
+      - bytes
+      - oldestAgeSeconds
+      - connected
+      - named
+      - maxLag
+      - totalLag
+      - missed
+    HistoryLimits:
+      type: object
+      properties:
+        age:
+          type: string
+        bytes:
+          type: integer
+          format: uint64
+    HistoryLimitsInput:
+      type: object
+      properties:
+        age:
+          type: string
+        bytes:
+          type: integer
+          format: uint64
+      additionalProperties: false
+    HistoryPage:
+      type: object
+      properties:
+        messages:
+          type: array
+          items:
+            $ref: "#/components/schemas/Message"
+        cursor:
+          type: string
+        more:
+          type: boolean
+        first:
+          type: integer
+          format: uint64
+        end:
+          type: integer
+          format: uint64
+        truncated:
+          type: boolean
+        gap:
+          anyOf:
+          - $ref: "#/components/schemas/Gap"
+          - type: "null"
+      required:
+      - messages
+      - cursor
+      - more
+      - first
+      - end
+      - truncated
     Hold:
       type: object
       properties:
@@ -5399,6 +5730,13 @@ components:
           anyOf:
           - $ref: "#/components/schemas/DataLoss"
           - type: "null"
+        streamed:
+          type: integer
+          format: uint64
+        history:
+          anyOf:
+          - $ref: "#/components/schemas/History"
+          - type: "null"
       required:
       - leader
       - term
@@ -5559,6 +5897,10 @@ components:
           type: integer
           format: uint64
         receipt:
+          type: string
+        cursor:
+          type: string
+        time:
           type: string
         producer:
           type: string
@@ -6076,6 +6418,16 @@ components:
       - to
       - reason
       - bytes
+    PositionRequest:
+      type: object
+      properties:
+        cursor:
+          type: string
+        expected:
+          type: string
+      additionalProperties: false
+      required:
+      - cursor
     Problem:
       type: object
       properties:
@@ -6352,6 +6704,8 @@ components:
         dataLossEvents:
           type: integer
           format: uint64
+        stream:
+          type: boolean
       required:
       - name
       - health
@@ -6400,6 +6754,10 @@ components:
         priorityLevels:
           type: integer
           format: uint64
+        history:
+          $ref: "#/components/schemas/HistoryLimits"
+        stream:
+          type: boolean
       required:
       - replicas
       - durability
@@ -6450,6 +6808,10 @@ components:
         priorityLevels:
           type: integer
           format: uint64
+        history:
+          $ref: "#/components/schemas/HistoryLimitsInput"
+        stream:
+          type: boolean
       additionalProperties: false
     QueueStatus:
       type: object
@@ -6564,6 +6926,40 @@ components:
       required:
       - in
       - out
+    Reader:
+      type: object
+      properties:
+        name:
+          type: string
+        cursor:
+          type: string
+        offset:
+          type: integer
+          format: uint64
+        lag:
+          type: integer
+          format: uint64
+        missed:
+          type: integer
+          format: uint64
+        connected:
+          type: boolean
+      required:
+      - name
+      - cursor
+      - offset
+      - lag
+      - missed
+      - connected
+    ReaderList:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Reader"
+      required:
+      - items
     RebalancePlan:
       type: object
       properties:
@@ -7073,6 +7469,16 @@ components:
       - connectors
       - counters
       - messages
+    StoredPosition:
+      type: object
+      properties:
+        name:
+          type: string
+        cursor:
+          type: string
+      required:
+      - name
+      - cursor
     Subscription:
       type: object
       properties:

@@ -21,7 +21,7 @@ var breakable = map[string]string{
 	"incarnation":       "raftstore.incarnation",
 }
 
-// patches are the further values of --break. Only a run with --jobs notices them.
+// patches are the further values of --break. Only a run with --jobs notices those of groups.
 var patches = map[string]mutant.Patch{
 	"group-order": { // a message that returns goes to the end of its group
 		Package: "weida/broker/queue", File: "groups_admit.go", Old: "s.enterLine(offset, attempts)",
@@ -30,6 +30,18 @@ var patches = map[string]mutant.Patch{
 	"group-cap": {
 		Package: "weida/broker/queue", File: "groups_admit.go", Old: "g.admitted < g.concurrency",
 		New: "g.admitted < g.concurrency+g.concurrency/2",
+	},
+	"history-body": { // a reader gets other bytes of the same length
+		Package: "weida/broker/engine", File: "reader.go", Old: "r.describe(stored[:m.HeaderBytes])",
+		New: "stored = slices.Clone(stored); slices.Reverse(stored); r.describe(nil)",
+	},
+	"history-gap": {
+		Package: "weida/broker/engine", File: "reader.go", Old: "return r.skip(wire.GapCut, min(h.First, end)), nil",
+		New: "r.next = h.First; return nil, nil",
+	},
+	"history-cut": {
+		Package: "weida/broker/queue", File: "history_cut.go", Old: "h.bytes-b.bytes >= p.HistoryBytes",
+		New: "h.bytes >= p.HistoryBytes",
 	},
 }
 

@@ -74,6 +74,13 @@ func (r *run) drainAll(ctx context.Context) {
 			}
 		})
 	}
+	if r.readers != nil {
+		work.Go(func() {
+			if err := r.readers.drain(ctx); err != nil {
+				r.late("a history was not read %v after the last fault: %v", time.Since(began).Round(time.Second), err)
+			}
+		})
+	}
 	if r.groups != nil {
 		work.Go(func() {
 			if err := r.groups.drain(ctx); err != nil {

@@ -120,6 +120,10 @@ func (res *result) table() string {
 		row("AMQP: delivered, of these again\t%d, %d", a.delivered, a.repeated)
 		row("AMQP: committed in transactions, dropped\t%d, %d", a.committed, a.dropped)
 	}
+	if res.readers != nil {
+		messages, gaps := res.readers.counts()
+		row("history: messages read, gaps reported\t%d, %d", messages, gaps)
+	}
 	if res.groups != nil {
 		confirmed, _ := res.groups.ledger.count()
 		row("confirmed messages of groups\t%d", confirmed)

@@ -61,10 +61,11 @@ type run struct {
 	all     context.Context         // ends when the run gives up waiting
 	over    context.CancelFunc
 
-	exchanges *exchanges // nil in a run without them
-	amqp      *amqpLoad  // nil in a run without AMQP clients
-	jobs      *jobLoad   // nil in a run without --jobs
-	groups    *groupLoad // likewise
+	exchanges *exchanges  // nil in a run without them
+	amqp      *amqpLoad   // nil in a run without AMQP clients
+	jobs      *jobLoad    // nil in a run without --jobs
+	groups    *groupLoad  // likewise
+	readers   *readerLoad // nil in a run without history
 
 	names   []string // of nodes
 	client  client.Options
@@ -225,6 +226,9 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 		if r.exchanges, err = g.createExchanges(making); err != nil {
 			return err
 		}
+		if r.readers, err = g.createReaders(making); err != nil {
+			return err
+		}
 	}
 	ctx, cancel = context.WithTimeout(ctx, r.o.duration)
 	defer cancel()
@@ -250,6 +254,9 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	clients.Up()
 	if r.amqp != nil {
 		r.amqp.start(ctx, &work)
+	}
+	if r.readers != nil {
+		r.readers.start(ctx, &work)
 	}
 	if r.jobs != nil {
 		r.jobs.start(ctx)
@@ -324,6 +331,9 @@ func (r *run) cleanUp(good bool) (err error) {
 	}
 	if r.groups != nil {
 		r.groups.stop()
+	}
+	if r.readers != nil {
+		r.readers.client.Close()
 	}
 	if r.cluster != nil {
 		_ = r.cluster.End() // a node may exit by itself meanwhile

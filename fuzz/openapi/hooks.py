@@ -104,7 +104,7 @@ PARAMETERS: dict[str, Callable[[], Json]] = {
     "dryRun": one_of("0", "0", "1"),
     "expectedVersion": one_of(None, None, None, "0", "1"),
     "setBy": one_of("client"),
-    "allowUnroutable": flag,
+    **dict.fromkeys(["allowUnroutable", "history", "cutHistory"], flag),
     "priority": one_of("0", "7", "31"),
     "search": one_of("o", "LOST"),
     "sort": one_of("name", "-depth", "health", "oldest"),
@@ -201,6 +201,8 @@ def valid_body(case: Case, kind: str, name: str) -> Json:
             return {"version": rng.randrange(4), "groups": rng.sample(GROUPS, 2) + body.get("groups", [])}
         case "transfer-leader":
             return {"group": rng.choice(GROUPS), "to": rng.choice(NAMES["nodes"])}
+        case "{reader}":
+            return {"cursor": "c0-0-0"} | ({"expected": "none"} if "expected" in body else {})
         case "placement":
             return {"repairAfter": rng.choice(["1h", "off"])}
         case "recover":
@@ -212,8 +214,11 @@ def valid_body(case: Case, kind: str, name: str) -> Json:
 def prepare_queue(case: Case, name: str) -> None:
     """Give a queue the messages, subscriptions or producers that the operation is about."""
     match case.path.rsplit("/", 1)[-1]:
-        case "receive" | "purge" | "producers":
+        case "receive" | "purge" | "producers" | "history":
             publish(name)
+        case "{reader}":
+            case.path_parameters["reader"] = "audit"
+            admin("PUT", path_of("queues", name) + "/readers/audit", {"cursor": "c0-0-0"})
         case "subscriptions":
             receipts(name)
         case "redrive":
@@ -225,7 +230,7 @@ def prepare_queue(case: Case, name: str) -> None:
 
 
 def destroys(case: Case) -> bool:
-    if case.path.endswith("}"):
+    if case.path.endswith("{name}"):
         return case.operation.method.upper() in ("PUT", "DELETE")
     return case.path.endswith(("/remove", "/replace"))
 
@@ -233,9 +238,8 @@ def destroys(case: Case) -> bool:
 def choose_name(case: Case, kind: str) -> str:
     """Return the name for the path. Only a dry run may destroy a resource that other requests need."""
     given = unquote(str(case.path_parameters["name"]))
-    names = NAMES[kind] + (
-        LOST[:1] if kind == "queues" and case.method == "GET" and "messages" not in case.path else []
-    )
+    waits = re.search("messages|history|readers", case.path)  # for a leader, which a lost queue never gets
+    names = NAMES[kind] + (LOST[:1] if kind == "queues" and case.method == "GET" and not waits else [])
     name = rng.choice(names) if rng.random() < 0.9 else given
     if destroys(case) and name in NAMES[kind] + LOST and case.query.get("dryRun") != "1":
         return new_name() if case.method == "PUT" and rng.random() < 0.5 else make(kind)

@@ -96,6 +96,7 @@ func startCluster(t *testing.T) *inprocess.Cluster {
 	full := on("n1")
 	full.Limits.Messages = 2
 	c.MakeQueue("dead", on("n1", "n2", "n3"))
+	orders.History.Bytes = 1 << 20
 	c.MakeQueue("orders", orders)
 	c.MakeQueue("eu/remote", on("n2"))
 	c.MakeQueue("full", full)

@@ -69,6 +69,11 @@ import (
 //	H1 true answer   A confirmed settle took effect with its verb. An open delivery's settle or a repeat is not refused.
 //	H2 one handler   No handler sees a delivery that is withdrawn, so no two see the same attempt (handlercheck.go).
 //	H3 resume        A consumer that returns with its token keeps its deliveries, and gets nothing while it is away.
+//	S1 one body      A reader gets the stored message of each offset, and none that a flushed queue can lose.
+//	S2 true gaps     A reader gets consecutive offsets. It is told of each cut or replaced one, and of no other.
+//	S3 never early   History loses a message only beyond a limit, or by an admin's cut (historycheck.go).
+//	S4 readable      Every replica can read its whole history (historyrun.go).
+//	S5 same work     A queue treats its workers as it would without history.
 //	M1 once          In a maintenance run no delivery fails or times out, and every message has one handler.
 //	M2 no end        In a maintenance run no consumer ends.
 type checker struct {
@@ -91,8 +96,9 @@ type ledger struct {
 	offsets  map[sequence]uint64 // of the messages of producers with an id
 	removed  []raftstore.Index   // the flushed ends of the logs of removed replicas
 
-	deleted  bool // the queue is being deleted
-	replicas int  // when it was created
+	deleted  bool                  // the queue is being deleted
+	replicas int                   // when it was created
+	limits   control.HistoryLimits // in a history run
 
 	timeline
 	lossLedger
@@ -245,6 +251,8 @@ func commandOf(item raftstore.Item) queue.Command {
 	if b := item.Body; item.HasBody {
 		if c.Body = (queue.Ref{Term: uint64(b.Ref.Term), Seq: b.Ref.Seq}); c.Codec == 0 {
 			c.Length, c.Digest = b.Length, b.Digest
+		} else {
+			c.CompressedLength = b.Length
 		}
 		if b.Large {
 			c.Large = &queue.Large{Length: b.Length, Digest: b.Digest, PayloadDigest: c.PayloadDigest}

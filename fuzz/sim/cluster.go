@@ -42,6 +42,8 @@ type options struct {
 
 	keys bool // messages have idempotency keys (keysrun.go)
 
+	history bool // the queues keep history, and have readers (historyrun.go)
+
 	exchanges bool // the clients publish to exchanges (exchangerun.go)
 
 	written    bool // the queues are replicated, and acknowledge before they flush (writtenrun.go)
@@ -75,6 +77,7 @@ type cluster struct {
 	oracle    *oracle
 	stats     stats
 	producers []*producer
+	readers   []*reader
 	instances uint64 // of producers, consumers, pollers, and moved and routed messages, so far
 
 	rollbacks  *rollbackRun // nil in other runs
@@ -224,6 +227,9 @@ func (c *cluster) unconverged() string {
 				return fmt.Sprintf("n%d has not caught up with %v at %+v", row.Number, leader, leader.marks)
 			}
 		}
+	}
+	if i := slices.IndexFunc(c.readers, (*reader).behind); i >= 0 {
+		return fmt.Sprintf("%v is not at the end", c.readers[i])
 	}
 	return ""
 }

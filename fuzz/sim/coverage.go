@@ -176,6 +176,20 @@ const (
 // keysCases must all happen in the keys runs.
 var keysCases = []rule{keyRepeated, keyConflict, keyOutlivesMessage, keyEvicted, keyExpired, repeatWithOtherEvidence}
 
+// The cases of history runs.
+const (
+	messageRead     rule = "message read from history"
+	indexStored     rule = "index stored as a body"
+	cutBySize       rule = "history cut by size"
+	cutByAge        rule = "history cut by age"
+	cutByAdmin      rule = "history cut by an admin"
+	readerOvertaken rule = "reader overtaken by a cut"
+	readReplaced    rule = "reader told of replaced messages"
+)
+
+// historyCases must all happen in the history runs.
+var historyCases = []rule{messageRead, indexStored, cutBySize, cutByAge, cutByAdmin, readerOvertaken, readReplaced}
+
 // The cases of exchange runs.
 const (
 	severalCopies           rule = "message in several queues"

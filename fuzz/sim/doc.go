@@ -12,6 +12,7 @@
 //	go run ./fuzz/sim --runs fanout         run only a queue whose dead letters go to several queues
 //	go run ./fuzz/sim --runs rollback       run only disks that are put back to earlier states
 //	go run ./fuzz/sim --runs growth         run only a cluster that grows from one node, on disks of different sizes
+//	go run ./fuzz/sim --runs history        run only queues with history, a stream and their readers
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -51,7 +52,7 @@
 //
 // # Work runs
 //
-// Each seed has ten runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has eleven runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
@@ -130,6 +131,12 @@
 // learner dies as it is about to vote. Two nodes are lost, one after the other's repair, and a queue is deleted
 // meanwhile. Then a node is drained and the cluster is rebalanced, under the faults of the plain run. Every change must
 // end, unless no node has room. The real package status must then be unhealthy, and name a command (waitcheck.go).
+//
+// # History runs
+//
+// The history run (historyrun.go) is a plain, a work or a written run whose queues keep history, with a stream beside
+// them. Limits and an admin cut it. Each queue has a reader that keeps up, and one that cuts overtake. At the end,
+// every replica reads its whole history.
 //
 // # Checks
 //

@@ -112,6 +112,12 @@ var mutationList = []mutation{
 	bugOf(keysOptions, "shortKeyWindow", "K1", "the window of keys is halved"),
 	bugOf(keysOptions, "fewKeys", "K1", "a queue remembers one key too few"),
 	bugOf(keysOptions, "sharedKeys", "K2", "equal keys of two clients match"),
+	bugOf(historyOptions, "readPrevious", "S1", "a reader gets the body of the previous offset"),
+	bugOf(historyOptions, "silentCut", "S2", "a reader passes a cut without a word"),
+	bugOf(historyOptions, "ignoreReplaced", "S2", "a cursor is not compared with the history"),
+	bugOf(historyOptions, "shortHistory", "S3", "history keeps nine tenths of its age"),
+	bugOf(historyOptions, "smallHistory", "S3", "history keeps nine tenths of its bytes"),
+	bugOf(historyOptions, "forgetRuns", "S4", "the snapshot of a stream does not name its bodies"),
 	bugOf(exchangeOptions, "partialAsOK", "E1", "a refused copy does not count against a message"),
 	bugOf(exchangeOptions, "keyOfNode", "E2", "each node derives another key for a copy"),
 	bugOf(exchangeOptions, "staleRoutes", "E3", "a node keeps a route after its binding has ended"),
@@ -257,6 +263,10 @@ func (m bugName) spec(s control.QueueSpec) control.QueueSpec {
 		p.GroupConcurrency++
 	case m == "noSingleActive":
 		p.SingleActiveConsumer = false
+	case m == "shortHistory":
+		s.History.Age -= s.History.Age / 10
+	case m == "smallHistory":
+		s.History.Bytes -= s.History.Bytes / 10
 	case m == "shortKeyWindow":
 		s.Deduplication.Window /= 2
 	case m == "fewKeys" && s.Deduplication.Keys > 0:

@@ -36,7 +36,8 @@ type model struct {
 
 	withdrawnPolls map[uint64]bool // by token
 
-	usage usage
+	usage   usage
+	history historyModel
 
 	moves  map[uint64]*tracked        // by the sequence of their move
 	stamps map[uint64]queue.MoveStamp // likewise
@@ -114,7 +115,11 @@ func (m *model) waiting() bool {
 // apply judges one command with its effects. The ledger's state has applied it.
 func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 	m.now, m.index = max(m.now, c.proposed), c.index
-	if m.followUse(c, effects) {
+	ofBacklog := true
+	if m.k.o.history {
+		effects, ofBacklog = m.followHistory(c, effects)
+	}
+	if !ofBacklog || m.followUse(c, effects) {
 		return
 	}
 	m.command(c, effects)

@@ -171,6 +171,9 @@ func (r *replica) Snapshot() raftstore.Source {
 	if k := r.n.check; k.isLatest(r) && k.ledger(r.id).model.suspends() {
 		k.stats.rule(snapshotInSuspension)
 	}
+	if r.n.o.bug == "forgetRuns" && r.queue.CheckBacklog() != nil {
+		return withoutRuns{r.Machine.Snapshot().(raftstore.BodySource)}
+	}
 	return r.Machine.Snapshot()
 }
 

@@ -97,6 +97,7 @@ func (h *holder) awaited() bool { return h.suspended && h.token != 0 }
 
 // endTokens follows a data-loss event, after which no subscription is resumed.
 func (m *model) endTokens() {
+	m.history.plain.RecordLoss(0)
 	for _, h := range m.holders {
 		if !h.poll && h.token != 0 {
 			h.token = 0

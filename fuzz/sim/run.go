@@ -33,6 +33,7 @@ var runKinds = []runKind{
 	{"fanout", fanOutOptions, fanOutCases},
 	{"rollback", rollbackOptions, rollbackCases},
 	{"growth", growthOptions, growthCases},
+	{"history", historyOptions, historyCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -48,6 +49,8 @@ func (o *options) runName() string {
 		return "cycles"
 	case o.fanOut:
 		return "fanout"
+	case o.history:
+		return "history"
 	case o.keys:
 		return "keys"
 	case o.maintenance:
@@ -185,6 +188,9 @@ func (c *cluster) play() {
 	if c.o.keys {
 		c.startKeys()
 	}
+	if c.o.history {
+		c.startHistory()
+	}
 	share := 2
 	if c.o.written { // its queues must serve most of the time, or a power cut finds nothing unflushed
 		share = 3
@@ -222,7 +228,9 @@ func (c *cluster) conclude() {
 		}
 		q := c.registry.queue(g)
 		for _, row := range q.Status.Placement {
-			c.check.finalState(c.node(raftstore.NodeID(row.Number)).replicas[g.id])
+			r := c.node(raftstore.NodeID(row.Number)).replicas[g.id]
+			c.check.finalState(r)
+			c.readAll(g, r)
 		}
 		c.deleteQueue(g)
 	}

@@ -92,6 +92,13 @@ type watchedGroup struct {
 // Attach implements raftstore.Attacher.
 func (r *replica) Attach(g raftstore.Group) { r.Machine.Attach(watchedGroup{g, r}) }
 
+// ReleaseRun passes on that optional method.
+func (g watchedGroup) ReleaseRun(first raftstore.BodyRef, n uint64) {
+	g.Group.(interface {
+		ReleaseRun(raftstore.BodyRef, uint64)
+	}).ReleaseRun(first, n)
+}
+
 // Propose implements raftstore.Group.
 func (g watchedGroup) Propose(b *raftstore.Batch) error {
 	r, n := g.r, g.r.n

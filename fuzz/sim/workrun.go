@@ -132,6 +132,9 @@ func (c *cluster) changePolicy(g *group) {
 	} else if c.hasGroups() {
 		if v >= feature.MessageGroups && !p.SingleActiveConsumer && len(c.sourcesOf(g)) == 0 {
 			p.GroupConcurrency = pick(c.loop, []uint64{1, 1, 2})
+			if c.o.bug == "wideGroup" { // it changes only this concurrency
+				p.GroupConcurrency = 2
+			}
 		}
 	} else if v >= feature.MaxLength && p.MaxAttempts == 2 {
 		p.MaxLength = 3

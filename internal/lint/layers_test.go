@@ -57,7 +57,7 @@ var layerTable = []layer{
 
 	{
 		"broker/queue",
-		"broker/internal/extension broker/queue internal/varint",
+		"broker/internal/extension broker/queue internal/varint segment",
 		"", "time io/fs io/ioutil sync context" + system,
 	},
 	{
@@ -76,7 +76,7 @@ var layerTable = []layer{
 	{
 		"broker/engine",
 		"broker/control broker/internal/amqp/properties broker/queue broker/wire internal/protocol/compression " +
-			"internal/protocol/deaths internal/protocol/routing raftstore segment",
+			"internal/protocol/deaths internal/protocol/routing fsync raftstore segment wal",
 		"", "os net syscall math/rand",
 	},
 	{
@@ -120,7 +120,8 @@ var layerTable = []layer{
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/text/input " +
 			"internal/text/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
-			"internal/host/memory internal/protocol/compression internal/protocol/copies broker/internal/amqp/properties",
+			"internal/host/memory internal/protocol/compression internal/protocol/copies broker/internal/amqp/properties " +
+			"internal/text/duration",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{

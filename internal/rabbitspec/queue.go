@@ -84,7 +84,7 @@ var queueRules = map[string]rule{
 	DeadLetterKey:      {check: ofKind(String, errNoString), show: showDeadLetterKey},
 	deadLetterStrategy: strategy,
 
-	QueueType:                oneOf("a queue removes the messages that are acknowledged", "classic", "quorum"),
+	QueueType:                oneOf("there are no plugins", "classic", "quorum", Stream),
 	"x-queue-mode":           ignored(oneOf("messages are always on disk", "default", "lazy")),
 	"x-queue-version":        {least: 1, most: 2, noEffect: true},
 	maxPriority:              {most: math.MaxUint8, set: setMaxPriority},
@@ -92,12 +92,13 @@ var queueRules = map[string]rule{
 	"x-queue-leader-locator": locator,
 	"x-queue-master-locator": locator,
 
-	"x-max-age":                       unsupported("there are no streams"),
-	"x-stream-max-segment-size-bytes": unsupported("there are no streams"),
+	maxAge:                            unsupported("the queue is no stream"),
+	"x-stream-max-segment-size-bytes": unsupported("the queue is no stream"),
 	"x-message-deduplication":         unsupported("there are no plugins"),
 }
 
-var locator = ignored(oneOf("the cluster balances the leaders", "balanced", "client-local", "min-masters", "random"))
+var locator = ignored(oneOf("the cluster balances the leaders",
+	"balanced", "client-local", "least-leaders", "min-masters", "random"))
 
 var strategy = oneOf("a dead letter is kept or dropped", "at-least-once", "at-most-once")
 
@@ -131,17 +132,25 @@ func QueueArguments() []string { return slices.Sorted(maps.Keys(queueRules)) }
 
 // rule returns what the declare makes of the argument with a name.
 func (q Queue) rule(name string) rule {
+	_, ofQueues := queueRules[name]
+	r, ofStreams := streamRules[name]
+	if (ofQueues || ofStreams) && q.isStream() {
+		if !ofStreams {
+			return unsupported("the queue is a stream")
+		}
+		return r
+	}
 	if r, isLength := rejectingRules[name]; isLength && q.rejectsByLimits() {
 		return r
 	}
 	if r, differs := version8Rules[name]; differs && q.Version8 {
 		return r
 	}
-	r, known := queueRules[name]
+	r = queueRules[name]
 	if name == maxPriority && (q.Version8 || q.AllPriorities) {
 		r.set, r.noEffect = nil, true
 	}
-	r.noEffect = r.noEffect || !known
+	r.noEffect = r.noEffect || !ofQueues
 	return r
 }
 
@@ -175,12 +184,15 @@ func (q Queue) Spec(prefix string) (control.QueueSpec, error) {
 			return spec, &ArgumentError{a, err.Error()}
 		}
 	}
+	spec.IgnoredArguments = describeIgnored(ignored)
+	if q.isStream() {
+		return q.completeStream(spec)
+	}
 	queueType, _ := q.Arguments.Get(QueueType)
 	single, _ := q.Arguments.Get(singleActiveConsumer)
 	_, limited := q.Arguments.Get(DeliveryLimit)
 	spec.OmitDeliveryCount = queueType.Text != "quorum" && !limited // as RabbitMQ does
 	spec.Delivery.SingleActiveConsumer = single.Text == "true"
-	spec.IgnoredArguments = describeIgnored(ignored)
 	q.setDeadLetters(&spec, prefix)
 	if q.Version8 {
 		return spec, nil
@@ -251,7 +263,10 @@ func (q Queue) Compare(name string, have, want *control.QueueSpec) error {
 }
 
 func (q Queue) compare(name string, have, want *control.QueueSpec) error {
-	if have.Durability != want.Durability {
+	if have.Stream != want.Stream {
+		return differs("queue", name, QueueType, showType(have), showType(want))
+	}
+	if have.Durability != want.Durability && !have.Stream { // the declare of a stream has no choice
 		return differs("queue", name, "durable", have.Durability == control.Flushed, want.Durability == control.Flushed)
 	}
 	if have.Lifetime.AutoDelete != want.Lifetime.AutoDelete {

@@ -102,8 +102,8 @@ func TestArgumentsAreMapped(t *testing.T) {
 func TestArgumentsAreRefused(t *testing.T) {
 	reject := textField("x-overflow", "reject-publish")
 	for part, arguments := range map[string]Arguments{
-		"there are no streams":            {textField("x-max-age", "1D")},
-		"only classic or quorum":          {textField("x-queue-type", "stream")},
+		"the queue is no stream":          {textField("x-max-age", "1D")},
+		"only classic or quorum":          {textField("x-queue-type", "mqtt")},
 		"drops or refuses":                {textField("x-overflow", "block")},
 		"x-max-length is -1":              {intField("x-max-length", -1), reject},
 		"x-message-ttl is -1":             {intField("x-message-ttl", -1)},

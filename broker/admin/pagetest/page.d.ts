@@ -12,7 +12,7 @@ interface NodeStatus { node: string; version: Version; messages: boolean }
 interface MemberList { members: unknown[]; features?: string[] }
 interface List<T> { items: T[]; next?: string }
 interface ErrorBody {
-  code?: string; message?: string; detail?: string; field?: string; now?: unknown; outcome?: string;
+  code?: string; message?: string; detail?: string; field?: string; now?: unknown; outcome?: string; gap?: Gap;
 }
 
 interface Resource<Spec> {
@@ -35,6 +35,7 @@ interface QueueSpec {
   lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean; ignoredArguments?: string;
   deleteOnCancel?: boolean;
   acceptedArguments?: string; priorityLevels?: number;
+  history?: { age?: string; bytes?: number | bigint }; stream?: boolean;
 }
 interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node: string; connection: number } }
 interface DeliveryPolicy {
@@ -52,8 +53,14 @@ interface LiveCounts {
 interface Live extends LiveCounts {
   bytes: number; diskBytes: number; subscriptions: number; consumers: number; producers: number;
   oldestAgeSeconds?: number; deadLetterTrouble?: string; dataLoss?: DataLoss; keyWindowSeconds?: number;
-  messageGroups?: number;
+  messageGroups?: number; history?: QueueHistory;
 }
+interface QueueHistory {
+  first: number; end: number; messages: number; bytes: number; oldestAgeSeconds: number; connected: number;
+  named: number; maxLag: number; totalLag: number; missed: number;
+}
+interface Reader { name: string; offset: number; lag: number; missed: number; connected: boolean }
+interface Gap { reason: string; from: number; end: number; cursor: string }
 interface DataLoss { count: number; acknowledged?: number; events: { fromOffset: number; term: number }[] }
 interface Queue extends Resource<QueueSpec> { live: Live | null }
 interface GroupState {
@@ -88,10 +95,11 @@ interface RedriveResponse {
 interface Message {
   offset: number; attempt: number; size: number; truncated: boolean; body?: string; bodyBase64?: string;
   bodyError?: string; headers: Record<string, string>; headersBase64?: Record<string, string>;
-  delaySeconds?: number; ttlSeconds?: number; dead?: string; ageSeconds?: number; lastError?: string;
+  delaySeconds?: number; ttlSeconds?: number; dead?: string; ageSeconds?: number; lastError?: string; time?: string;
   holder?: { heldSeconds: number; subscription?: string; client?: string; from?: string };
 }
-interface PeekedMessages { messages: Message[]; next: number; more: boolean }
+/** The answer to a peek, which has next, or to a read, which has cursor. */
+interface MessagePage { messages: Message[]; more: boolean; next?: number; cursor?: string; truncated?: boolean }
 interface Evidence { level: string; flushed: boolean; n?: number }
 interface PublishResult {
   outcome: string; evidence: Evidence; offset?: number; repeat?: boolean; detail: string; latency_ms: number;
@@ -132,7 +140,7 @@ interface Load { depth: number; unsettled: number; consumers: number; oldestAgeS
 interface Problem { object: string; state: string; why: string; remedy: string }
 interface QueueRow {
   name: string; health: string; leader: string; replicas: number; load: Load | null;
-  deadLetterTrouble?: string; dataLossEvents?: number;
+  deadLetterTrouble?: string; dataLossEvents?: number; stream?: boolean;
 }
 interface Member {
   metadata: { name: string; uid: number };

@@ -20,6 +20,7 @@ type account struct {
 	client   *client.Client // acts as the principal
 	channels atomic.Int64
 
+	readers     int         // guarded by nodeReaders.mu
 	connections int         // guarded by accounts.mu
 	idle        *time.Timer // guarded by accounts.mu; runs while there is no connection
 }

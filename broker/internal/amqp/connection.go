@@ -327,8 +327,11 @@ func exceptionOf(err error) *frame.Error {
 	if e, ok := errors.AsType[*frame.Error](err); ok {
 		return e
 	}
-	if e, ok := errors.AsType[*declare.Error](err); ok { // the connection's other channels keep serving
-		return &frame.Error{Code: frame.Code(e.Code), Reason: e.Reason, Audited: e.Audited}
+	if e, ok := errors.AsType[*declare.Error](err); ok {
+		return &frame.Error{
+			Code: frame.Code(e.Code), Reason: e.Reason, Audited: e.Audited,
+			Connection: e.Code == declare.NotImplemented, // otherwise the other channels keep serving
+		}
 	}
 	return frame.ConnectionError(frame.InternalError, "%v", err)
 }

@@ -21,7 +21,7 @@ import (
 // connectionConsuming is what a connection has for its consumers.
 type connectionConsuming struct {
 	draining  atomic.Bool    // the node stops, so the connection gets no more deliveries
-	returning sync.WaitGroup // the channels that have ended, and still return their deliveries
+	returning sync.WaitGroup // the readers, and the channels that have ended and still return their deliveries
 	consumers atomic.Int64   // of all channels
 	outgoing  *memory.Holder // counts a delivery from its arrival until it is written
 
@@ -49,10 +49,12 @@ type consuming struct {
 
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
 	deliveryMu    sync.Mutex
-	subscriptions subscriptionList  // until they are closed
-	requester     *replyConsumer    // changed under conn.turn too
-	unflushed     subscriptionMarks // they have settles that awaitSettles has not waited for
-	unsynced      subscriptionMarks // they have credit that awaitCredit has not waited for
+	subscriptions subscriptionList     // until they are closed
+	requester     *replyConsumer       // changed under conn.turn too
+	readers       map[*reader]struct{} // until they are closed and settled
+	readerByTag   map[string]*reader   // changed under conn.turn too; those that are not cancelled
+	unflushed     subscriptionMarks    // they have settles that awaitSettles has not waited for
+	unsynced      subscriptionMarks    // they have credit that awaitCredit has not waited for
 	unacked       unackedSet
 	lastTag       uint64
 	qos           consumerQos
@@ -69,16 +71,11 @@ func (con *consuming) basicConsume(m *frame.BasicConsume) error {
 	if tag == "" {
 		tag = "amq.ctag-" + rand.Text()
 	}
-	if con.byTag[tag] != nil || con.requester != nil && con.requester.tag == tag {
+	if con.byTag[tag] != nil || con.readerByTag[tag] != nil || con.requester != nil && con.requester.tag == tag {
 		return frame.ConnectionError(frame.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 	}
-	if m.Queue == replyToName {
-		if served, err := con.consumeReplies(m, tag); served {
-			return err
-		}
-	}
-	s, err := con.openConsumer(m, priority)
-	if err != nil {
+	s, err := con.beginConsumer(m, tag, priority)
+	if s == nil || err != nil {
 		return err
 	}
 	con.deliveryMu.Lock()
@@ -135,31 +132,33 @@ func (c *connection) countConsumers(n int64) {
 	c.server.consumers.Add(n)
 }
 
-// consumerPriority returns the argument x-priority. It refuses the arguments that have an effect in RabbitMQ and would
-// have none here.
+// consumerPriority returns the argument x-priority.
 func consumerPriority(m *frame.BasicConsume) (int32, error) {
-	if _, stated := m.Arguments.Get("x-stream-offset"); stated {
-		return 0, mismatch("the consumer argument 'x-stream-offset' is not supported: there are no streams")
-	}
 	v, stated := m.Arguments.Get("x-priority")
 	if !stated {
 		return 0, nil
 	}
 	n, isNumber := v.Int()
 	if !isNumber {
-		return 0, mismatch("the consumer argument 'x-priority' is %.40v; it must be an integer", v)
+		return 0, badArgument("x-priority", v, "an integer")
 	}
 	return int32(min(max(n, math.MinInt32), math.MaxInt32)), nil
 }
 
-// openConsumer opens the subscription for a basic.consume.
-func (con *consuming) openConsumer(m *frame.BasicConsume, priority int32) (*subscription, error) {
+// beginConsumer opens the subscription for a basic.consume. It serves one that needs none itself, and returns nil.
+func (con *consuming) beginConsumer(m *frame.BasicConsume, tag string, priority int32) (*subscription, error) {
 	if m.Queue == replyToName {
+		if served, err := con.consumeReplies(m, tag); served {
+			return nil, err
+		}
 		return con.subscribeToOwnReplies()
 	}
 	q, err := con.resolveQueue(m.Queue)
 	if err != nil {
 		return nil, err
+	}
+	if q.Spec.Stream || asksForHistory(m.Arguments) {
+		return nil, con.consumeHistory(m, tag, &q)
 	}
 	// Only its own connection can use an exclusive queue over AMQP, so that needs no decision of the queue.
 	exclusive := m.Exclusive && !q.Spec.IsExclusive()
@@ -202,6 +201,9 @@ func (con *consuming) basicCancel(m *frame.BasicCancel) error {
 		con.unlist(s)
 		awaitBriefly(con.ctx, s.idle)
 		con.cancelled(s)
+	}
+	if r := con.readerByTag[m.ConsumerTag]; r != nil && con.unlistReader(r) {
+		awaitBriefly(con.ctx, r.closed)
 	}
 	if !m.NoWait {
 		con.send(&frame.BasicCancelOk{ConsumerTag: m.ConsumerTag})
@@ -261,7 +263,7 @@ func (con *consuming) deliver(s *subscription, d *client.Delivery) {
 			ConsumerTag: s.tag, DeliveryTag: e.tag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,
 		}
 	})
-	con.awaitBody(s)
+	con.awaitBody(&s.streaming)
 }
 
 // consumerFailed tells the client that a consumer has ended by itself.
@@ -300,6 +302,11 @@ func (con *consuming) describeConsumers() (list []status.AMQPConsumer) {
 			k.Prefetch, k.Unacked = int(lowerLimit(con.limitLocked(s), con.shared.limit)), int(s.open)
 		}
 		list = append(list, k)
+	}
+	for _, r := range con.readerByTag {
+		list = append(list, status.AMQPConsumer{
+			Channel: con.number(), Tag: r.tag, Queue: r.queue, Prefetch: int(r.limit), Unacked: int(r.open),
+		})
 	}
 	return list
 }

@@ -25,7 +25,7 @@ func (c *connection) drainDeliveries(ctx context.Context) (consumes bool) {
 	return consumes
 }
 
-// haltShared halts the subscriptions to shared queues, and reports whether one of them is a consumer.
+// haltShared halts the readers and the subscriptions to shared queues, and reports whether one of them is a consumer.
 func (con *consuming) haltShared() (consumes bool) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
@@ -35,13 +35,21 @@ func (con *consuming) haltShared() (consumes bool) {
 			consumes = consumes || s.listed
 		}
 	}
-	return consumes
+	for r := range con.readers {
+		r.halt(nil)
+	}
+	return consumes || len(con.readerByTag) > 0
 }
 
 func (con *consuming) awaitAcks(ctx context.Context) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
 	con.awaitLocked(ctx, func() bool {
+		for r := range con.readers {
+			if r.open > 0 {
+				return false
+			}
+		}
 		return con.subscriptions.find(func(s *subscription) bool { return s.open > 0 && !s.private }) == nil
 	})
 }
@@ -67,6 +75,7 @@ func (con *consuming) stopDeliveries(s *subscription) {
 // endConsuming is called once, after the channel's context has ended. The client may ask for the channel's messages on
 // another one as soon as it has close-ok, so it waits for their return.
 func (con *consuming) endConsuming() {
+	defer con.endReading()
 	con.cancelReplies()
 	con.deliveryMu.Lock()
 	list := slices.Collect(con.subscriptions.all)
@@ -90,7 +99,7 @@ func (con *consuming) endConsuming() {
 // The messages lose an attempt, unless the node stops.
 func (con *consuming) returnDeliveries(list []*subscription) {
 	for _, s := range list {
-		con.awaitBody(s)
+		con.awaitBody(&s.streaming)
 		if s.idle != nil { // with credit left, the consumer would get the messages again
 			<-s.idle
 		}

@@ -98,7 +98,7 @@ func (con *consuming) enqueue(o openDelivery, m content, e envelope, methodOf fu
 	con.lastTag = e.tag
 	o.from.streaming = streaming
 	if !o.noAck {
-		con.unacked.add(unacked{e.tag, o})
+		con.unacked.add(unacked{tag: e.tag, openDelivery: o})
 	}
 	return true
 }
@@ -167,11 +167,11 @@ func (con *consuming) giveBack(o openDelivery, cause error) {
 	con.endDeliveries(o)
 }
 
-// awaitBody waits until the writer is done with the subscription's last large body, which the next delivery would
-// cancel. A connection that closes has closeTimeout to take it.
-func (con *consuming) awaitBody(s *subscription) {
+// awaitBody waits until the writer is done with a consumer's last large body, which the next delivery would cancel.
+// field is the consumer's streaming. A connection that closes has closeTimeout to take it.
+func (con *consuming) awaitBody(field *chan struct{}) {
 	con.deliveryMu.Lock()
-	streaming := s.streaming
+	streaming := *field
 	con.deliveryMu.Unlock()
 	if streaming == nil {
 		return

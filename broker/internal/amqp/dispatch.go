@@ -66,7 +66,7 @@ func (ch *channel) settle(tag uint64, multiple bool, v verb, requeues bool) erro
 		ch.tx.settles = append(ch.tx.settles, heldSettle{list, v, requeues})
 	default:
 		ch.consuming.noteSettled(list)
-		ch.consuming.settleAll(ch.ctx, list, v)
+		ch.consuming.settleAll(ch.ctx, list, v, requeues)
 	}
 	return nil
 }

@@ -25,6 +25,10 @@ func (con *consuming) basicGet(m *frame.BasicGet) error {
 	if err != nil {
 		return err
 	}
+	if q.Spec.Stream {
+		return frame.ConnectionError(frame.NotImplemented, "a stream has no basic.get; use basic.consume for '%s'",
+			con.conn.localName(q.Metadata.Name))
+	}
 	for done := false; !done && con.ctx.Err() == nil; {
 		if con.conn.draining.Load() && !q.Spec.IsExclusive() {
 			con.send(&frame.BasicGetEmpty{})
@@ -94,7 +98,7 @@ func (con *consuming) endLinger(s *subscription) {
 
 // pull asks the queue for a message, and reports whether it has answered the client.
 func (con *consuming) pull(s *subscription, noAck bool) (answered bool, _ error) {
-	con.awaitBody(s)
+	con.awaitBody(&s.streaming)
 	ctx, cancel := context.WithTimeout(con.ctx, subscribeTimeout)
 	defer cancel()
 	d, ready, err := s.consumer.Pull(ctx)

@@ -42,7 +42,7 @@ type settlers struct {
 // noteSettled records the consumers of some deliveries that the client settles. The caller holds conn.turn.
 func (con *consuming) noteSettled(list unackedList) {
 	for i := range list {
-		if s := list[i].from; !s.isSettler && con.byTag[s.tag] == s {
+		if s := list[i].from; s != nil && !s.isSettler && con.byTag[s.tag] == s {
 			con.conn.settlers.add(s)
 		}
 	}
@@ -128,7 +128,7 @@ func (tx *transaction) advanceCredit() {
 	defer con.deliveryMu.Unlock()
 	for _, held := range tx.settles {
 		for i := range held.deliveries {
-			if s := held.deliveries[i].from; s.listed && (s.prefetch.urgent || immediate) {
+			if s := held.deliveries[i].from; s != nil && s.listed && (s.prefetch.urgent || immediate) {
 				s.committing++
 				con.grantLocked(s)
 			}

@@ -83,6 +83,7 @@ type Server struct {
 	logins      pendingLogins
 	accounts    accounts
 	replies     replyQueue
+	readers     nodeReaders
 	declarer    *declare.Declarer
 	consumers   atomic.Int64  // of all connections
 	closedLines *rate.Limiter // see logClosed
@@ -107,6 +108,8 @@ func Serve(l net.Listener, o Options) *Server {
 	s.declarer = declare.New(o.Declare)
 	s.watching.Go(func() { s.declarer.RecordLater(s.ctx) })
 	s.watching.Go(s.sweepExclusive)
+	s.readers = nodeReaders{budget: o.Memory, all: make(map[*reader]*connection)}
+	s.watching.Go(func() { s.readers.review(s.ctx, s.declarer.CatchUp) })
 	s.serving.Go(s.accept)
 	s.watching.Go(s.reclaimMemory)
 	return s

@@ -74,15 +74,18 @@ func (con *consuming) restoreUnacked(list unackedList) {
 	con.unacked.restore(list)
 }
 
-// settleUnacked settles all unacknowledged deliveries at once, also in a transaction.
+// settleUnacked requeues all unacknowledged deliveries at once, also in a transaction.
 func (con *consuming) settleUnacked(ctx context.Context, v verb) {
 	con.deliveryMu.Lock()
 	list := con.unacked.takeAll()
 	con.deliveryMu.Unlock()
-	con.settleAll(ctx, list, v)
+	con.settleAll(ctx, list, v, true)
 }
 
-func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) {
+func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb, requeues bool) {
+	if taken = con.settleRecords(taken, requeues); len(taken) == 0 {
+		return
+	}
 	list := make([]openDelivery, len(taken))
 	for i := range taken {
 		list[i] = taken[i].openDelivery

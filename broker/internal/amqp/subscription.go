@@ -96,7 +96,7 @@ func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error
 	return nil
 }
 
-// queueError returns the exception for a subscription that could not be opened, or has ended.
+// queueError returns the exception for a subscription or a reader that could not be opened, or has ended.
 func (con *consuming) queueError(queue string, err error) error {
 	name := con.conn.localName(queue)
 	switch wireCodeOf(err) {
@@ -107,7 +107,10 @@ func (con *consuming) queueError(queue string, err error) error {
 			con.conn.user, queue)
 	case wire.InExclusiveUse:
 		return frame.ChannelError(frame.AccessRefused, "queue '%s' in exclusive use", queue)
-	case wire.TooManySubs, wire.Unsubscribed:
+	case wire.NoHistory:
+		return mismatch("%s and %s need a stream or a queue with history, and '%s' keeps none", streamOffset, readerName,
+			name)
+	case wire.TooManySubs, wire.Unsubscribed, wire.OutOfRange, wire.IsStream:
 		return frame.ChannelError(frame.PreconditionFailed, "queue '%s': %v", name, err)
 	default:
 	}

@@ -114,10 +114,11 @@ func (tx *transaction) commit() error {
 	}
 	for _, held := range tx.settles {
 		tx.consuming.noteSettled(held.deliveries)
-		tx.consuming.settleAll(tx.ctx, held.deliveries, held.verb)
+		tx.consuming.settleAll(tx.ctx, held.deliveries, held.verb, held.requeues)
 	}
 	tx.settles = nil
-	if errors.Is(tx.consuming.awaitSettles(tx.ctx, anySubscription), context.DeadlineExceeded) {
+	err := errors.Join(tx.consuming.awaitSettles(tx.ctx, anySubscription), tx.consuming.storePositions())
+	if errors.Is(err, context.DeadlineExceeded) {
 		return frame.ChannelError(frame.ResourceError, "partial tx completion: the publishes are stored, but a queue has "+
 			"not confirmed the acks within %v, and may deliver their messages again", settleTimeout)
 	}

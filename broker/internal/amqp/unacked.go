@@ -7,8 +7,9 @@ import (
 
 // unacked is a delivery that the client must settle.
 type unacked struct {
-	tag uint64
-	openDelivery
+	tag          uint64
+	openDelivery // of a subscription, or zero
+	openRecord   // of a reader, or zero
 }
 
 // unackedList is in order of tag.
@@ -21,7 +22,7 @@ type unackedSet struct {
 	gaps int
 }
 
-func isGap(u unacked) bool { return u.from == nil }
+func isGap(u unacked) bool { return u.from == nil && u.reader == nil }
 
 // add takes a delivery with a higher tag than all others.
 func (s *unackedSet) add(u unacked) { s.list = append(s.list, u) }

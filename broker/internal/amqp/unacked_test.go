@@ -19,7 +19,7 @@ func TestUnackedSetIsAListOfTags(t *testing.T) {
 		for range 200 {
 			if rapid.IntRange(0, 2).Draw(t, "add") > 0 {
 				last++
-				set.add(unacked{last, openDelivery{from: new(subscription)}})
+				set.add(unacked{tag: last, openDelivery: openDelivery{from: new(subscription)}})
 				model = append(model, last)
 			}
 			tag, multiple := rapid.Uint64Range(0, last).Draw(t, "tag"), rapid.IntRange(0, 9).Draw(t, "multiple") == 9

@@ -75,7 +75,8 @@ func (rt *reconcilerRuntime) configure(ctx context.Context, q *engine.Queue, k *
 		}
 		var current control.Queue
 		rt.registry.Read(func(s *control.State) { current, _ = s.QueueOf(k.Metadata.UID) })
-		if current.Spec.Delivery != k.Spec.Delivery || current.Spec.Lifetime != k.Spec.Lifetime {
+		if current.Spec.Delivery != k.Spec.Delivery || current.Spec.Lifetime != k.Spec.Lifetime ||
+			engine.PolicyOf(&current.Spec) != *c.Policy {
 			return nil // the reconciler decides again
 		}
 	}

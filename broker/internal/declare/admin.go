@@ -3,6 +3,7 @@ package declare
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"weida/broker/control"
@@ -58,7 +59,7 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 	}
 	refused, ok := errors.AsType[*adminclient.Error](err)
 	if !ok {
-		return Unavailable("the change may have been made: %v", err)
+		return inDoubt(Unavailable("%v", err))
 	}
 	switch refused.Code {
 	case wire.Conflict, wire.NoSuchResource, wire.BeingDeleted:
@@ -71,7 +72,7 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 	case wire.InvalidResource, wire.BadRequest:
 		return mismatch("%s", refused.Detail)
 	case wire.MutationIndeterminate:
-		return Unavailable("the change may have been made: %s", refused.Detail)
+		return inDoubt(Unavailable("%s", refused.Detail))
 	default:
 		return refuse(ResourceError, "%s", refused.Detail)
 	}
@@ -80,8 +81,15 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 // changeAttemptsMax limits how often one change is sent.
 const changeAttemptsMax = 3
 
+// errOvertakenInDoubt is ErrOvertaken after an undecided attempt, which may itself be the other change.
+var errOvertakenInDoubt = fmt.Errorf("%w, or an earlier attempt has been made", ErrOvertaken)
+
 // change is call for a request that does no harm if it is made twice. If the control leader fails before it answers,
 // the request goes to the next leader.
+//
+// A repeated unbind can remove a binding that another client has made since the first attempt, and a repeated bind can
+// undo an unbind likewise. The request has no answer yet, so the two are concurrent. The result is that of a single
+// attempt that arrives late, which neither client can rule out.
 func (r requester) change(ctx context.Context, request func(*adminclient.Client) (version uint64, _ error)) error {
 	for attempt := 1; ; attempt++ {
 		var undecided bool
@@ -90,20 +98,44 @@ func (r requester) change(ctx context.Context, request func(*adminclient.Client)
 			undecided = adminclient.HasCode(err, wire.MutationIndeterminate)
 			return version, err
 		})
-		if !undecided || attempt == changeAttemptsMax || ctx.Err() != nil || !r.declarer.CatchUp(ctx) {
+		if undecided && attempt < changeAttemptsMax && ctx.Err() == nil && r.declarer.CatchUp(ctx) {
+			continue
+		}
+		if attempt == 1 || err == nil {
 			return err
 		}
+		return inDoubt(err)
 	}
 }
 
-// createQueue is create for a queue. Only its owner creates an exclusive queue, so one that exists already is from an
-// earlier attempt.
+// inDoubt adds to an error of call that the change may have been made.
+func inDoubt(err error) error {
+	refused, ok := errors.AsType[*Error](err)
+	if !ok {
+		return errOvertakenInDoubt
+	}
+	if !refused.inDoubt {
+		refused.Reason, refused.inDoubt = "the change may have been made: "+refused.Reason, true
+	}
+	return refused
+}
+
+// isInDoubt reports whether a change may have been made in spite of its error.
+func isInDoubt(err error) bool {
+	refused, ok := errors.AsType[*Error](err)
+	return ok && refused.inDoubt || errors.Is(err, errOvertakenInDoubt)
+}
+
+// createQueue is create for a queue. An error comes with the uid of a queue that an attempt may have created. Only its
+// owner creates an exclusive queue, so one that exists already is from an earlier attempt.
 func (r requester) createQueue(ctx context.Context, name string, spec control.QueueSpec) (uint64, error) {
 	uid, err := r.create(ctx, adminclient.NewManifest(control.KindQueue, name, spec))
-	if errors.Is(err, ErrOvertaken) && spec.IsExclusive() {
-		if q, _ := r.declarer.ReadQueue(name); q.Spec.Lifetime == spec.Lifetime && !IsDeleting(&q) {
-			return q.Metadata.UID, nil
-		}
+	switch q, exists := r.declarer.ReadQueue(name); {
+	case uid != 0 || !exists || IsDeleting(&q) || q.Spec.Lifetime != spec.Lifetime:
+	case errors.Is(err, ErrOvertaken) && spec.IsExclusive():
+		return q.Metadata.UID, nil
+	case isInDoubt(err):
+		return q.Metadata.UID, err
 	}
 	return uid, err
 }
@@ -124,16 +156,14 @@ func (r requester) create(ctx context.Context, m *adminclient.Manifest) (uid uin
 // remove deletes a resource unless it has changed. drain is nil for an exchange, and for a queue's own deadline.
 func (r requester) remove(ctx context.Context, kind control.Kind, m control.Metadata, drain *time.Duration) error {
 	o := adminclient.DeleteOptions{ChangeOptions: adminclient.ChangeOptions{Expected: &m.ResourceVersion}, Drain: drain}
-	attempts := 0
 	err := r.change(ctx, func(api *adminclient.Client) (uint64, error) {
-		attempts++
 		deleted, err := api.Delete(ctx, kind, m.Name, o)
 		if err != nil {
 			return 0, err
 		}
 		return deleted.Metadata.ResourceVersion, nil
 	})
-	if attempts > 1 && errors.Is(err, ErrOvertaken) && r.declarer.isRemoved(m) {
+	if errors.Is(err, errOvertakenInDoubt) && r.declarer.isRemoved(m) {
 		return nil // an earlier attempt may have done that, so a newer resource of the name must stay
 	}
 	return err

@@ -80,6 +80,9 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	c.flag(spec.VirtualHost != "", "--virtual-host", spec.VirtualHost)
 	c.flag(spec.OmitDeliveryCount, "--omit-delivery-count")
 	number("--priority-levels", spec.PriorityLevels)
+	c.flag(spec.Stream, "--stream")
+	duration("--history-age", spec.History.Age)
+	number("--history-bytes", spec.History.Bytes)
 	return c
 }
 

@@ -61,6 +61,8 @@ type Counts struct {
 	Ready     uint64 `json:"ready"`
 	Present   uint64 `json:"present"` // also those that are delayed, dead or being delivered
 	Consumers uint64 `json:"consumers"`
+	Kept      uint64 `json:"kept,omitzero"` // the messages of its history
+	Readers   uint64 `json:"readers,omitzero"`
 }
 
 // Declarer is what all requests on a node share. It is safe for concurrent use.

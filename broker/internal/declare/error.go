@@ -18,6 +18,7 @@ const (
 	ResourceLocked     Code = 405
 	PreconditionFailed Code = 406
 	ResourceError      Code = 506 // the request may succeed later
+	NotImplemented     Code = 540
 )
 
 // Error refuses a request.
@@ -25,6 +26,7 @@ type Error struct {
 	Code    Code
 	Reason  string
 	Audited bool // whether the audit log has it already
+	inDoubt bool // see isInDoubt
 }
 
 func (e *Error) Error() string { return e.Reason }

@@ -24,6 +24,8 @@ const (
 	CountTimeout = 3 * time.Second
 	// renewalRetry is the pause between two attempts to renew a queue that expires.
 	renewalRetry = 100 * time.Millisecond
+	// readerEndWait is the time that a queue's leader gets to notice that a reader has just been cancelled.
+	readerEndWait = 500 * time.Millisecond
 	// DeletionWait is how long a declare waits for a name whose queue is being deleted.
 	DeletionWait = 15 * time.Second
 )
@@ -47,11 +49,17 @@ func (s *Scope) Queue(ctx context.Context, local string, r rabbitspec.Queue) (_ 
 		r.Version8 = state.ClusterVersion() < feature.RejectPublish
 		r.AllPriorities = s.Priorities == "always" || s.Priorities == "" && state.UpgradedToVersion9()
 	})
+	if q, _ := s.ReadQueue(s.Prefix + local); q.Spec.Stream && s.maySee(ctx, control.KindQueue, q.Metadata.Name) == nil {
+		r = r.For(&q.Spec)
+	}
 	spec, err := r.Spec(s.Prefix)
 	if err != nil {
 		return "", n, mismatch("%v", err)
 	}
 	if local == "" {
+		if spec.Stream {
+			return "", n, mismatch("a stream needs a name")
+		}
 		if !s.MayChange {
 			return "", n, NeedsMayChange("a queue that the server names")
 		}
@@ -301,6 +309,10 @@ func (s *Scope) Purge(ctx context.Context, local string) (purged uint64, err err
 		if err != nil {
 			return err
 		}
+		if q.Spec.Stream {
+			return refuse(NotImplemented, "the stream %.120q cannot be purged over AMQP; use `weida purge --history`",
+				q.Metadata.Name)
+		}
 		return s.purger(q.Metadata.Name).call(ctx, func(api *adminclient.Client) (uint64, error) {
 			response, err := api.Purge(ctx, q.Metadata.Name, false)
 			if err == nil {
@@ -340,13 +352,16 @@ func (s *Scope) deleteQueue(ctx context.Context, q *control.Queue, ifUnused, ifE
 	if !s.MayChange {
 		return Counts{}, s.refuseWithCommand("the queue exists", deleteCommand("queue", name))
 	}
-	wait := CountTimeout
+	timeout := CountTimeout
 	if ifUnused || ifEmpty {
-		wait = Timeout
+		timeout = Timeout
 	}
-	counting, cancel := context.WithTimeout(ctx, wait)
+	counting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	n, err := s.Count(counting, q, false)
+	if ifUnused && n.Readers > 0 && wait.Sleep(counting, readerEndWait) {
+		n, err = s.Count(counting, q, false)
+	}
 	switch {
 	case adminclient.HasCode(err, wire.NoSuchResource):
 		return Counts{}, ErrOvertaken
@@ -354,6 +369,10 @@ func (s *Scope) deleteQueue(ctx context.Context, q *control.Queue, ifUnused, ifE
 		return n, Unavailable("no leader of the queue %.120q confirms that it is unused or empty", name)
 	case ifUnused && n.Consumers > 0:
 		return n, mismatch("the queue %.160q is in use: it has %d consumers", name, n.Consumers)
+	case ifUnused && n.Readers > 0:
+		return n, mismatch("the queue %.160q is in use: it has %d readers", name, n.Readers)
+	case ifEmpty && n.Kept > 0:
+		return n, mismatch("the queue %.160q is not empty: its history has %d messages", name, n.Kept)
 	case ifEmpty && n.Present > 0:
 		return n, mismatch("the queue %.160q is not empty: it has %d messages", name, n.Present)
 	}

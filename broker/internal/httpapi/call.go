@@ -16,8 +16,9 @@ import (
 // Call is a request with its path and query parsed.
 type Call struct {
 	*http.Request
-	Name  string            // of the path; "" where it has none
-	Query map[string]string // known parameters only, each once
+	Name   string            // of the path; "" where it has none
+	Reader string            // likewise
+	Query  map[string]string // known parameters only, each once
 
 	Input  context.Context    // ends when the client has closed its side of the connection
 	Cancel context.CancelFunc // ends the request's context

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -21,6 +22,8 @@ type Operations interface {
 	GroupFacts(ctx context.Context, group uint64) []status.Facts
 	// Connectors returns the connectors that the node runs, in order of uid.
 	Connectors() []status.ConnectorActivity
+	// LocalReaders returns the named readers that the node's replica of a queue has.
+	LocalReaders(uid uint64) []wire.ReaderInfo
 	// HTTPS returns the https port of each of the members. With fresh, it asks those too that have answered before.
 	HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode
 	// AMQP asks every member for its AMQP connections or consumers.

@@ -14,7 +14,7 @@ import (
 // Route is one method on one path. The handler and the OpenAPI description use the same table of routes.
 type Route struct {
 	Method string // GET answers HEAD as well
-	// Path may contain {name}, which matches one percent-escaped segment.
+	// Path may contain {name}, which matches one percent-escaped segment. It may end with ReaderSegment.
 	Path    string
 	Summary string
 	Params  []Param
@@ -60,12 +60,19 @@ func JSON[T any](serve func(*Call) (T, error), rt Route) Route {
 // RawBody is the body of a route that takes any bytes.
 type RawBody struct{}
 
+// ReaderSegment matches one more percent-escaped segment at the end of a path.
+const ReaderSegment = "/{reader}"
+
 // Fits reports whether an escaped path matches the route, and returns the segment for {name}.
 func (rt *Route) Fits(path string) (segment string, ok bool) {
 	if last := rt.Path[len(rt.Path)-1:]; last != "}" && !strings.HasSuffix(path, last) { // most routes differ here
 		return "", false
 	}
-	before, after, named := strings.Cut(rt.Path, "{name}")
+	pattern, hasReader := strings.CutSuffix(rt.Path, ReaderSegment)
+	if hasReader {
+		path = path[:max(strings.LastIndexByte(path, '/'), 0)]
+	}
+	before, after, named := strings.Cut(pattern, "{name}")
 	if !named {
 		return "", path == rt.Path
 	}

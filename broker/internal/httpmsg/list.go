@@ -19,10 +19,11 @@ const textBodyMax = 256 << 10
 
 // messageList writes a response that begins with a list of messages. It holds one piece of it in memory at a time.
 type messageList struct {
-	x     *call
-	piece []byte
-	count int
-	err   error // why the response cannot be completed
+	x      *call
+	piece  []byte
+	count  int
+	broken bool  // the last message is of a history, and has only a part of its body
+	err    error // why the response cannot be completed
 }
 
 func newMessageList(x *call) *messageList {
@@ -101,7 +102,11 @@ func (l *messageList) addStreamed(m *Message, body io.Reader, n int64) {
 	l.begin(append(bytes.TrimSuffix(httpapi.Encode(m), []byte("}\n")), `,"bodyBase64":"`...))
 	encoder := base64.NewEncoder(base64.StdEncoding, l)
 	_, err := io.CopyN(encoder, body, n)
-	if err = errors.Join(err, encoder.Close()); err != nil {
+	if err = errors.Join(err, encoder.Close()); errors.Is(err, client.ErrRecordBroken) {
+		// If the response were aborted, a reader would ask for a damaged body again and again.
+		l.broken = true
+		l.put([]byte(`","bodyError":"the rest of the body cannot be read`))
+	} else if err != nil {
 		l.err = err
 	}
 	l.put([]byte(`"}`))

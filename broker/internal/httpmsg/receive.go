@@ -14,11 +14,14 @@ import (
 	"weida/broker/wire"
 )
 
-// Message is a message as a receive or a peek returns it. It has either Body or BodyBase64, unless it has BodyError.
+// Message is a message as a receive, a peek or a read returns it. It has either Body or BodyBase64, unless it has
+// BodyError.
 type Message struct {
 	Offset        uint64            `json:"offset"`
 	Attempt       uint64            `json:"attempt"`           // of a peek: the deliveries so far
 	Receipt       string            `json:"receipt,omitempty"` // of a receive
+	Cursor        string            `json:"cursor,omitempty"`  // of a read: the place after it
+	Time          string            `json:"time,omitempty"`    // of a read: when it was published
 	Producer      string            `json:"producer,omitempty"`
 	Seq           uint64            `json:"seq,omitempty"`
 	Priority      uint8             `json:"priority,omitempty"`
@@ -35,7 +38,7 @@ type Message struct {
 	Holder        *Holder           `json:"holder,omitempty"`        // of a peek: the consumer that has it
 	Size          int64             `json:"size"`                    // of the whole body, in bytes
 	Truncated     bool              `json:"truncated"`
-	BodyError     string            `json:"bodyError,omitempty"` // of a peek: why the body cannot be read
+	BodyError     string            `json:"bodyError,omitempty"` // why the body cannot be read
 	Body          *string           `json:"body,omitempty"`
 	BodyBase64    *string           `json:"bodyBase64,omitempty"`
 }

@@ -30,6 +30,9 @@ var statuses = map[wire.Code]int{
 	wire.UnknownExchange: http.StatusNotFound, wire.Unroutable: http.StatusUnprocessableEntity,
 	wire.TooManyTargets: http.StatusConflict, wire.BadRoutingKey: http.StatusBadRequest,
 	wire.BadGroup: http.StatusBadRequest,
+
+	wire.NoHistory: http.StatusConflict, wire.IsStream: http.StatusConflict, wire.ReaderConflict: http.StatusConflict,
+	wire.HistoryGap: http.StatusGone,
 }
 
 func statusOf(code wire.Code) int { return cmp.Or(statuses[code], http.StatusServiceUnavailable) }

@@ -19,11 +19,16 @@ const (
 	Path = queuePrefix + "{name}/messages"
 	// ExchangePath is the path of a publish to an exchange. That of a batch is below it.
 	ExchangePath = exchangePrefix + "{name}/messages"
+	// HistoryPath is the path of a read.
+	HistoryPath = queuePrefix + "{name}/history"
+
+	readersPath = queuePrefix + "{name}/readers"
 )
 
 // IsRoute reports whether a route is a message route.
 func IsRoute(rt *httpapi.Route) bool {
-	return strings.HasPrefix(rt.Path, Path) || strings.HasPrefix(rt.Path, ExchangePath)
+	return strings.HasPrefix(rt.Path, Path) || strings.HasPrefix(rt.Path, ExchangePath) || rt.Path == HistoryPath ||
+		strings.HasPrefix(rt.Path, readersPath)
 }
 
 // Server serves the message routes. The caller sets the exported fields before it calls a method.
@@ -61,6 +66,10 @@ var (
 
 // Routes returns the message routes.
 func (s *Server) Routes() []httpapi.Route {
+	return slices.Concat(s.backlogRoutes(), []httpapi.Route{s.historyRoute()}, s.readerRoutes())
+}
+
+func (s *Server) backlogRoutes() []httpapi.Route {
 	// outcomes lists the statuses that an answer with outcomes has.
 	outcomes := func(v any) (list []httpapi.Answer) {
 		for _, status := range []int{http.StatusOK, http.StatusFailedDependency, http.StatusGatewayTimeout} {
@@ -137,7 +146,8 @@ func IsRequest(r *http.Request) bool {
 		rest, ok = strings.CutPrefix(path, exchangePrefix)
 	}
 	_, rest, _ = strings.Cut(rest, "/")
-	return ok && (rest == "messages" || strings.HasPrefix(rest, "messages/"))
+	below, _, _ := strings.Cut(rest, "/")
+	return ok && (below == "messages" || below == "history" || below == "readers")
 }
 
 // IsPublish reports whether a request would store messages.

@@ -50,12 +50,16 @@ var count = declareOnLeader(leaderCall[countRequest, declarer.Counts]{
 	name: "count", version: control.MaintenanceVersion, what: "Counting messages", serve: ledQueue.count,
 })
 
-// CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica.
+// CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica. The kept
+// messages of a stream count as ready, and its readers as consumers.
 func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (declarer.Counts, error) {
 	local, _ := o.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
 	counts, err := count.onLeader(ctx, o, k.Metadata.UID, countRequest{Keep: keep})
 	if err != nil && local != nil {
-		return countsOf(local), err
+		counts = countsOf(local)
+	}
+	if k.Spec.Stream {
+		counts.Ready, counts.Consumers = counts.Kept, counts.Readers
 	}
 	return counts, err
 }
@@ -78,7 +82,11 @@ func (l ledQueue) count(ctx context.Context, r countRequest) (declarer.Counts, *
 func countsOf(q *engine.Queue) declarer.Counts {
 	consumers := q.Consumers() // first, because a consumer returns its messages before it ends
 	messages := q.Counts()
-	return declarer.Counts{Ready: messages.Ready, Present: messages.Present(), Consumers: consumers}
+	history, _, _ := q.History() // zero without one
+	return declarer.Counts{
+		Ready: messages.Ready, Present: messages.Present(), Consumers: consumers, Kept: history.Messages,
+		Readers: history.Connected,
+	}
 }
 
 // ownerAnswerWait is how long each node has to answer.

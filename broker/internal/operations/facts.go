@@ -38,12 +38,12 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
 		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
 		live.Consumers += s.BusyPolls()
-		live.DataLoss = dataLossOf(s)
+		live.DataLoss, live.Streamed = dataLossOf(s), k.Streamed
 	})
 	if status.ReadOnly != nil {
 		live.Trouble = status.ReadOnly.Error()
 	}
-	live.DeadLetterTrouble = q.MoveTrouble()
+	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
 	return live, true
 }
 

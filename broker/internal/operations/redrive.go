@@ -36,6 +36,9 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 	if !o.cluster.AwaitVersion(ctx, control.DeliveryVersion) {
 		return res, o.needsUpgrade("A redrive", control.DeliveryVersion)
 	}
+	if k.Spec.Stream {
+		return res, &wire.Error{Code: wire.IsStream, Detail: "`weida replay` publishes its messages again"}
+	}
 	req := engine.RedriveRequest{To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun}
 	start, limit, bytes := time.Now(), redriveTime, make(map[string]uint64)
 	if r.DryRun {

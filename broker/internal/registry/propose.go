@@ -17,6 +17,8 @@ const (
 	RetryInterval = 250 * time.Millisecond
 	// CommitTimeout is how long a change may take to commit. After that its outcome is indeterminate.
 	CommitTimeout = 10 * time.Second
+	// attemptsTimeout is the time after which a change is not sent to yet another leader.
+	attemptsTimeout = 2 * CommitTimeout
 )
 
 // ErrNotLeader means that a command is in no log, and may be sent to another node.
@@ -53,8 +55,15 @@ func (r *Registry) Propose(ctx context.Context, c control.Command) (control.Resu
 }
 
 func (r *Registry) propose(ctx context.Context, command []byte) (control.Result, error) {
-	// Neither an attempt nor a pause of this process counts towards LeaderTimeout.
-	for waited := time.Duration(0); waited < LeaderTimeout; {
+	// Neither an attempt nor a pause of this process counts towards LeaderTimeout. One pause cannot use up
+	// attemptsTimeout either.
+	var waited, spent time.Duration
+	for waited < LeaderTimeout {
+		if spent >= attemptsTimeout {
+			return control.Result{}, NotCommitted("No leader of the control group has lasted long enough to take the " +
+				"change. Queues keep serving; check the nodes and their network, and try again")
+		}
+		attempted := time.Now()
 		l, turnover := r.Leadership()
 		result, err := control.Result{}, ErrNotLeader
 		switch {
@@ -74,6 +83,7 @@ func (r *Registry) propose(ctx context.Context, command []byte) (control.Result,
 			return control.Result{}, NotCommitted(ctx.Err().Error())
 		}
 		waited += min(time.Since(began), RetryInterval)
+		spent += min(time.Since(attempted), CommitTimeout)
 	}
 	return control.Result{}, NotCommitted("The control group has no leader that this node can reach: a majority " +
 		"of its members is unavailable. Queues keep serving; try again when more nodes are up")

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -113,5 +115,28 @@ func TestHaltedRegistryGivesAdvice(t *testing.T) {
 		if err := r.Err(); !errors.Is(err, cause) || !strings.Contains(err.Error(), advice) {
 			t.Errorf("got %v, want the advice %q", err, advice)
 		}
+	}
+}
+
+// Each leader is replaced while it has the change, so there is no pause between the attempts.
+func TestProposeEndsWhileLeadersKeepChanging(t *testing.T) {
+	for each, want := range map[time.Duration]raftstore.Term{time.Second: 20, time.Hour: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			r, attempts := New(slog.New(slog.DiscardHandler)), raftstore.Term(0)
+			elect := func() { r.Role(raftstore.Follower, attempts+1, raftstore.Leader{Replica: 2, Node: 2}) }
+			r.Connect(func(context.Context, raftstore.NodeID, []byte) (control.Result, error) {
+				if attempts++; attempts > want {
+					t.Fatalf("there are more than %d attempts of %v", want, each)
+				}
+				time.Sleep(each)
+				elect()
+				return control.Result{}, ErrNotLeader
+			}, nil)
+			elect()
+			_, err := r.propose(t.Context(), genesis)
+			if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NotCommitted || attempts != want {
+				t.Errorf("after %d attempts of %v: %v", attempts, each, err)
+			}
+		})
 	}
 }

@@ -58,7 +58,7 @@ func (s *session) auditDenial(f wire.Frame, queue string, why *wire.Error) {
 // always logged, and the changes that any producer or consumer may make up to a limit.
 func (s *session) auditChange(f wire.Frame, queue string, err *wire.Error, more ...slog.Attr) {
 	due := err == nil || err.To == nil
-	if due && f.Type() != wire.TypePurge {
+	if due && f.Type() != wire.TypePurge && f.Type() != wire.TypeCutHistory {
 		more, due = s.server.cleanups.allow(more)
 	}
 	switch {

@@ -173,7 +173,7 @@ func (s *sharedWriter) Write(b []byte) (int, error) {
 }
 
 func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*consumer, *wire.Error) {
-	q, term, refused := s.server.locator.find(ctx, open.Queue)
+	q, term, refused := s.server.locator.findBacklog(ctx, open.Queue)
 	if refused != nil {
 		return nil, refused
 	}

@@ -24,8 +24,8 @@ func (s *session) current(ctx context.Context, name string, uid uint64) (*engine
 	if refused == nil {
 		refused = checkUID(q, uid)
 	}
-	if refused == nil && q.Replicated() { // committing an entry proves that this node still leads
-		_, refused = loc.ask(ctx, q, queue.Continue())
+	if refused == nil {
+		refused = s.confirm(ctx, q)
 	}
 	return q, refused
 }

@@ -33,7 +33,7 @@ func isReceive(first wire.Frame) bool {
 func (s *session) openLeasing(ctx context.Context, w io.Writer, name string, withdraws bool) (
 	*engine.Queue, *engine.LeaderTerm,
 ) {
-	q, term, refused := s.server.locator.find(ctx, name)
+	q, term, refused := s.server.locator.findBacklog(ctx, name)
 	if refused == nil {
 		s.awaitVersion(s.work(), wire.DeliveryVersion)
 		refused = q.CheckDelivery("leases")

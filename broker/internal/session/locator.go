@@ -78,6 +78,15 @@ func (loc *locator) find(ctx context.Context, name string) (*engine.Queue, *engi
 	}
 }
 
+// findBacklog is find for a request that a stream refuses.
+func (loc *locator) findBacklog(ctx context.Context, name string) (*engine.Queue, *engine.LeaderTerm, *wire.Error) {
+	q, term, refused := loc.find(ctx, name)
+	if refused == nil {
+		refused = q.CheckBacklog()
+	}
+	return q, term, refused
+}
+
 // replica returns the queue's replica on this node, and waits for it if it is being opened.
 func (loc *locator) replica(ctx context.Context, name string, timeout <-chan time.Time) (*engine.Queue, *wire.Error) {
 	q, refused := loc.queues.Local(name)

@@ -18,7 +18,7 @@ import (
 // purge removes all messages that are not being delivered.
 func (s *session) purge(ctx context.Context, w io.Writer, f wire.Purge) {
 	var e queue.Effect
-	q, term, err := s.server.locator.find(ctx, f.Queue)
+	q, term, err := s.server.locator.findBacklog(ctx, f.Queue)
 	if err == nil {
 		if _, denied := s.authorize(ctx, need{access.Admin, f.Queue}); denied != nil { // see leaderDecides
 			s.auditDenial(&f, f.Queue, denied)
@@ -75,10 +75,9 @@ func (s *session) reply(w io.Writer, f wire.Frame, err *wire.Error) {
 // peek sends the queue's current messages and changes nothing. The type of the request says how much it tells of
 // each.
 func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPeek, request wire.Type) {
-	q, _, refused := s.server.locator.find(ctx, f.Queue)
-	if refused == nil && q.Replicated() {
-		// Committing an entry proves that this node still leads, so its state is the latest.
-		_, refused = s.server.locator.ask(ctx, q, queue.Continue())
+	q, _, refused := s.server.locator.findBacklog(ctx, f.Queue)
+	if refused == nil {
+		refused = s.confirm(ctx, q)
 	}
 	if refused != nil {
 		s.refuse(stream, refused)

@@ -54,6 +54,14 @@ func needOf(f wire.Frame) (need, bool) {
 		return need{access.Consume, f.Queue}, true
 	case *wire.Unsubscribe:
 		return need{access.Consume, f.Queue}, true
+	case *wire.OpenReader:
+		return need{access.Consume, f.Queue}, true
+	case *wire.AskHistory:
+		return need{access.Consume, f.Queue}, true
+	case *wire.ChangeReader:
+		return need{access.Consume, f.Queue}, true
+	case *wire.CutHistory:
+		return need{access.Admin, f.Queue}, true
 	case *wire.Purge:
 		return need{access.Admin, f.Queue}, true
 	case *wire.OpenInventory:

@@ -260,6 +260,14 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 		s.export(ctx, stream, wire.OpenExport(*f), f.Type())
 	case *wire.OpenBackup:
 		s.export(ctx, stream, wire.OpenExport(*f), f.Type())
+	case *wire.OpenReader:
+		s.read(ctx, stream, r, *f)
+	case *wire.AskHistory:
+		s.describeHistory(ctx, stream, *f)
+	case *wire.ChangeReader:
+		s.changeReader(ctx, stream, *f)
+	case *wire.CutHistory:
+		s.cutHistory(ctx, stream, *f)
 	case *wire.Purge:
 		s.purge(ctx, stream, *f)
 	case *wire.Unsubscribe:

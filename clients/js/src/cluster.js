@@ -35,7 +35,7 @@ export function retryPause(failures) {
   return Math.min(10 * 2 ** failures, 1000) * (0.5 + Math.random() / 2);
 }
 
-class Semaphore {
+export class Semaphore {
   #free;
   /** @type {Set<(value?: unknown) => void>} */
   #waiting = new Set();

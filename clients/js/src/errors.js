@@ -56,6 +56,19 @@ export class BatchError extends WeidaError {
   }
 }
 
+export class Gap extends WeidaError {
+  name = "Gap";
+
+  /** @param {Pick<api.Gap, "reason" | "from" | "end" | "cursor">} gap */
+  constructor({ reason, from, end, cursor }) {
+    super(`the offsets ${from} to ${end - 1} were ${reason}`, { code: "E3008" });
+    this.reason = reason;
+    this.from = from;
+    this.end = end;
+    this.cursor = cursor;
+  }
+}
+
 export class Reject extends Error {
   name = "Reject";
 }

@@ -3,6 +3,7 @@
 import { Cluster } from "./cluster.js";
 import { loadConfig } from "./config.js";
 import { allPublished, onlyPublished, Publication } from "./publish.js";
+import { Reader } from "./reader.js";
 import { refuseUnknown } from "./values.js";
 import { Worker } from "./worker.js";
 
@@ -59,6 +60,11 @@ export class Client {
     };
     process.on("SIGINT", stop).on("SIGTERM", stop);
     return worker.run(stopping.signal).finally(stop);
+  }
+
+  /** @type {api.Client["read"]} */
+  async read(queue, { from = "first", reset = false, ...options } = {}) {
+    return new Reader(this.#cluster, this.#logger, queue, options).open(from, reset);
   }
 
   close() {

@@ -8,7 +8,7 @@ import { Pool, ProxyAgent } from "undici";
  * @typedef {Record<string, any>} Json
  * @typedef {"token" | "certificate" | "proxy"} Denial
  * @typedef {object} Request
- * @property {"GET" | "POST"} method
+ * @property {"GET" | "POST" | "PUT"} method
  * @property {string} path
  * @property {Record<string, string>} [query]
  * @property {string | Buffer} [body]
@@ -28,6 +28,8 @@ const PROBE_STEPS = 8;
 const SILENT_PENALTY_MS = 10_000;
 // A request gives up sooner. This only closes the connection to a proxy that does not answer.
 const TUNNEL_TIMEOUT_MS = 10_000;
+// An answer with one of these keys is for the caller to judge, whatever its status.
+const OUTCOMES = ["results", "evidence", "gap"];
 const TIMER_MAX_MS = 2 ** 31 - 1;
 const CERTIFICATE_ERROR = /CERT|^UNABLE_TO_|^INVALID_(CA|PURPOSE)$|^PATH_LENGTH|^HOSTNAME_MISMATCH$|^UNSPECIFIED$/;
 
@@ -109,7 +111,7 @@ export class Node {
   }
 
   /**
-   * Returns a success, or the results of a batch or a settle. It throws a Failure for anything else.
+   * Returns a success, a gap, or the results of a batch or a settle. It throws a Failure for anything else.
    * @param {Request} request
    * @param {string | undefined} token
    * @param {number} timeoutMs
@@ -234,13 +236,14 @@ export class Node {
    * @returns {Json}
    */
   #decode(status, body) {
+    /** @type {any} */
     let answer;
     try {
       answer = JSON.parse(body.toString());
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw new Failure(`the answer of ${this.url} is too large: ${error}`);
     }
-    if (answer instanceof Object && (status === 200 || "results" in answer || "evidence" in answer)) return answer;
+    if (answer instanceof Object && (status === 200 || OUTCOMES.some((key) => key in answer))) return answer;
     const denied = status === 401 ? "token" : undefined;
     const temporary = [401, 408, 429].includes(status) || status >= 500;
     if (!String(answer?.code).startsWith("E")) {

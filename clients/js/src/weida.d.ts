@@ -120,6 +120,38 @@ export interface WorkOptions {
   signal?: AbortSignal;
 }
 
+export interface ReadOptions {
+  /** `"first"`, which is the default, `"last"`, `"next"`, an age such as `"2h"`, a cursor, an offset or a time. */
+  from?: string | number | Date;
+  /** Waits for new messages. Otherwise the reader ends with the last message that the queue has at its start. */
+  follow?: boolean;
+  /** A position that is stored under this name replaces `from`, unless `reset` is set. */
+  name?: string;
+  reset?: boolean;
+  /** Ends the iteration. */
+  signal?: AbortSignal;
+  /** How long a request tries other nodes. The default is 30,000. A reader that follows waits through any outage. */
+  timeoutMs?: number;
+}
+
+/** A message of a history. */
+export interface HistoryRecord extends Omit<Job, "attempt" | "signal"> {
+  /** Of its publish. */
+  time: Date;
+  /** The place after this message. */
+  cursor: string;
+}
+
+/** One loop at a time may use a reader. A later one goes on where that has ended or thrown. It needs no closing. */
+export interface Reader extends AsyncIterable<HistoryRecord> {
+  /** The place after the last record or gap. */
+  readonly cursor: string;
+  /** The start is a time, and some messages since then are cut. */
+  readonly truncated: boolean;
+  /** Stores a cursor, by default the present one. It rejects with `Refused` if somebody else has moved the position. */
+  store(cursor?: string): Promise<void>;
+}
+
 /** A client of one cluster. Its first call connects, and idle connections do not keep the process running. */
 export class Client {
   /** `target` is a context folder, a URL, or a list of URLs. A client of a folder also learns of new nodes. */
@@ -160,6 +192,9 @@ export class Client {
    * rejects with `Refused` at an error that no retry cures.
    */
   work(queue: string, handler: (job: Job) => unknown, options?: WorkOptions): Promise<void>;
+
+  /** Resolves once the reader's start is fixed. It removes nothing, and throws `Gap` where it misses messages. */
+  read(queue: string, options?: ReadOptions): Promise<Reader>;
 
   /** Closes the connections. Call it after all other calls have ended. */
   close(): Promise<void>;
@@ -209,6 +244,16 @@ export class BatchError extends WeidaError {
   constructor(results: (Published | WeidaError)[]);
   /** The result or the error of each message, in order. */
   results: (Published | WeidaError)[];
+}
+
+/** A reader misses some messages, or has got some that the queue has lost. Iterating again goes on at `cursor`. */
+export class Gap extends WeidaError {
+  constructor(gap: Pick<Gap, "reason" | "from" | "end" | "cursor">);
+  reason: "cut" | "lost" | "replaced";
+  from: number;
+  /** The first offset after the gap. */
+  end: number;
+  cursor: string;
 }
 
 /** A handler throws `Reject` to move its message to the dead-letter queue. Without one, the message is removed. */

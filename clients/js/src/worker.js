@@ -7,6 +7,7 @@ import { queuePath } from "./cluster.js";
 import { Refused, Reject, RetryAfter } from "./errors.js";
 import { Condition, Leases, Retries, SETTLE_MAX } from "./leases.js";
 import { asFailure } from "./node.js";
+import { Received } from "./received.js";
 import { formatDuration, milliseconds, parseDuration, refuseUnknown } from "./values.js";
 
 const RECEIVE_MAX = 256;
@@ -20,8 +21,6 @@ const BLOCKED_MS = 100;
 // A node keeps 256 bytes of an error, and marks a longer one as shortened.
 const ERROR_MAX = 300;
 
-const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 /**
  * Returns the start of what a handler has thrown, as valid Unicode.
  * @param {unknown} error
@@ -32,38 +31,21 @@ function describe(error) {
 }
 
 /** @implements {api.Job} */
-class Job {
+class Job extends Received {
   #interrupt;
 
   /**
    * @param {Json} message
    * @param {AbortController} interrupt
    */
-  constructor({ body, bodyBase64, headers, headersBase64 = {}, offset, attempt, ...routing }, interrupt) {
+  constructor(message, interrupt) {
+    super(message);
     this.#interrupt = interrupt;
-    this.body = body === undefined ? Buffer.from(bodyBase64, "base64") : Buffer.from(body);
-    this.headers = headers;
-    this.binaryHeaders = Object.fromEntries(
-      Object.entries(headersBase64).map(([name, value]) => [name, Buffer.from(value, "base64")]),
-    );
-    this.offset = offset;
-    this.attempt = attempt;
-    this.priority = routing.priority ?? 0;
-    this.group = routing.group ?? "";
-    this.exchange = routing.exchange ?? "";
-    this.routingKey = routing.routingKey ?? "";
+    this.attempt = message.attempt;
   }
 
   get signal() {
     return this.#interrupt.signal;
-  }
-
-  text() {
-    return utf8.decode(this.body);
-  }
-
-  json() {
-    return JSON.parse(this.text());
   }
 }
 

@@ -3,6 +3,7 @@ import { createInterface } from "node:readline";
 import { BatchError, Client, Reject, RetryAfter } from "../src/index.js";
 
 const clients = new Map();
+const readers = new Map();
 const stops = new Map();
 const verdicts = new Map();
 let jobs = 0;
@@ -56,6 +57,14 @@ async function run({ id, op, client, queue, exchange, target, messages = [], opt
     case "work":
       if (!signals) options.signal = stops.set(id, new AbortController()).get(id).signal;
       return clients.get(client).work(queue, (job) => handle(id, job), options);
+    case "read":
+      options.signal = stops.set(id, new AbortController()).get(id).signal;
+      return void readers.set(id, await clients.get(client).read(queue, options));
+    case "next":
+      for await (const record of readers.get(number)) return { offset: record.offset, body: base64(record.body) };
+      return { ended: true };
+    case "store":
+      return readers.get(number).store();
     case "stop":
       return stops.get(number).abort();
     case "finish":

@@ -11,6 +11,7 @@ if sys.argv[1] == "gevent":
 import asyncio
 import base64
 import contextlib
+import inspect
 import itertools
 import json
 import logging
@@ -28,6 +29,7 @@ import weida
 FORM = sys.argv[1]
 BLOCKING = FORM != "asyncio"
 NAMES = {
+    "from": "start",
     "caFile": "ca_file",
     "routingKey": "routing_key",
     "allowUnroutable": "allow_unroutable",
@@ -36,7 +38,7 @@ NAMES = {
     **{name + "Ms": name for name in ("delay", "ttl", "within", "timeout")},
 }
 
-clients, stops, verdicts = {}, {}, {}
+clients, readers, stops, verdicts = {}, {}, {}, {}
 job_numbers = itertools.count(1)
 printing = threading.Lock()
 # A child process closes sys.stdin and flushes sys.stdout, whose locks another thread may have held at the fork.
@@ -66,6 +68,10 @@ def to_message(fields):
 
 
 def describe(result):
+    if result is StopIteration:
+        return {"ended": True}
+    if isinstance(result, weida.Record):
+        return {"offset": result.offset, "body": base64.b64encode(result.body).decode()}
     if isinstance(result, list):
         return {"results": [describe(item) for item in result]}
     described = {name: getattr(result, name, None) for name in ("offset", "key", "repeat", "code", "queue", "outcome")}
@@ -116,6 +122,9 @@ def start(command):
     async def handle_async(job):
         conclude(await asyncio.shield(asyncio.wrap_future(announce(command["id"], job))))
 
+    async def read_async() -> None:
+        readers[command["id"]] = await client.read(name, stop=stops[command["id"]], **options)
+
     match command["op"]:
         case "connect":
             clients[command["id"]] = (weida.Client if BLOCKING else weida.AsyncClient)(command["target"], **options)
@@ -128,6 +137,14 @@ def start(command):
             return publish(name, [weida.Message(**message) for message in messages], **options)
         case "work":
             return client.work(name, handle if BLOCKING else handle_async, stop=stops.get(command["id"]), **options)
+        case "read" if BLOCKING:
+            readers[command["id"]] = client.read(name, stop=stops[command["id"]], **options)
+        case "read":
+            return read_async()
+        case "next":
+            return (next if BLOCKING else anext)(readers[command["number"]], StopIteration)
+        case "store":
+            return readers[command["number"]].store()
         case "close":
             return client.close() if BLOCKING else client.aclose()
     return None
@@ -146,7 +163,7 @@ def run(command):
 async def run_async(command):
     try:
         result = start(command)
-        if asyncio.iscoroutine(result):
+        if inspect.isawaitable(result):
             result = await result
     except Exception as error:
         result = error
@@ -160,7 +177,7 @@ def read(dispatch):
             verdicts.pop(command["number"]).set_result(command["verdict"])
         elif command["op"] == "stop":
             stops[command["number"]].set()
-        elif command["op"] == "work" and not command.get("signals"):
+        elif command["op"] in ("work", "read") and not command.get("signals"):
             stops[command["id"]] = threading.Event()
         dispatch(command)
 

@@ -34,7 +34,7 @@ var applications = []struct {
 	{"spring-boot", 5, java("spring", "BootApp")},
 	{"spring-stream", 6, java("spring", "StreamApp")},
 	{"spring-transacted", 2, java("spring", "TransactedApp")},
-	{"perftest", 3, perfTest},
+	{"perftest", 5, perfTest("perftest.sh")},
 	{"watermill", 4, watermill("steps")},
 	{"bunny", 3, script("ruby", "ruby/app_bunny.rb")},
 	{"php-amqplib", 3, script("php", "php/app_amqplib.php")},
@@ -54,7 +54,13 @@ func TestRabbitMQ(t *testing.T) {
 
 func checkFrameworks(t *testing.T, start func(*testing.T) []server) {
 	t.Run("steps", func(t *testing.T) { checkSteps(t, start(t)[0].url) })
-	t.Run("restarts", func(t *testing.T) { checkRestarts(t, start(t)) })
+	t.Run("restarts", func(t *testing.T) { checkRestarts(t, start(t), reconnecting...) })
+	t.Run("streams", func(t *testing.T) {
+		servers := start(t)
+		for _, a := range streaming {
+			t.Run(a.name, func(t *testing.T) { checkRestarts(t, servers, a) })
+		}
+	})
 }
 
 var (

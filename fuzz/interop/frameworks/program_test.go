@@ -74,15 +74,19 @@ func java(folder, class string) command {
 	}
 }
 
-func perfTest(t *testing.T) (args, env []string) {
-	return append([]string{"bash", testdata(t, "perftest", "perftest.sh")}, jvm(jars(t, "perftest"))...), nil
+func perfTest(file string) command {
+	return func(t *testing.T) ([]string, []string) {
+		return append([]string{"bash", testdata(t, "perftest", file)}, jvm(jars(t, "perftest"))...), nil
+	}
 }
 
 // watermill builds a program of the nested module.
-func watermill(name string) command {
+func watermill(name string) command { return goProgram("watermill/" + name) }
+
+func goProgram(folder string) command {
 	return func(t *testing.T) ([]string, []string) {
-		bin := filepath.Join(t.TempDir(), name)
-		build(t, "go", "-C", testdata(t, "watermill"), "build", "-buildvcs=false", "-o", bin, "./"+name)
+		bin := filepath.Join(t.TempDir(), filepath.Base(folder))
+		build(t, "go", "-C", testdata(t, folder), "build", "-buildvcs=false", "-o", bin, ".")
 		return []string{bin}, nil
 	}
 }

@@ -19,13 +19,15 @@ const (
 	fresh    = 20               // how many new messages show that traffic flows
 )
 
+type traffic struct {
+	name    string
+	command command
+}
+
 // reconnecting are the frameworks that recover by themselves from a restart of RabbitMQ. Each application sends the
 // numbers from 1 on to its own durable queue, as persistent messages with confirms, and consumes them. It does not
 // repeat a send. It prints "sent N" or "failed N" when a send has ended, and "handled N" in its handler.
-var reconnecting = []struct {
-	name    string
-	command command
-}{
+var reconnecting = []traffic{
 	{"aio-pika", python("traffic_aio_pika.py")},
 	{"celery", python("traffic_celery.py")},
 	{"dramatiq", python("traffic_dramatiq.py")},
@@ -41,11 +43,21 @@ var reconnecting = []struct {
 	{"bunny", script("ruby", "ruby/traffic_bunny.rb")},
 }
 
+// streaming do the same with a stream.
+var streaming = []traffic{
+	{"oslo", python("stream_oslo.py")},
+	{"faststream", python("stream_faststream.py")},
+	{"amqplib", node("stream_amqplib.js")},
+	{"spring", java("spring", "StreamQueueTraffic")},
+	{"perftest", perfTest("stream.sh")},
+	{"amqp091", goProgram("amqp091")},
+}
+
 // checkRestarts stops and starts the nodes in turn, while all applications send. An application knows only one node.
 // After each restart its traffic must resume, and every message that it has sent must be handled.
-func checkRestarts(t *testing.T, servers []server) {
+func checkRestarts(t *testing.T, servers []server, applications ...traffic) {
 	var all []*sender
-	for i, a := range reconnecting {
+	for i, a := range applications {
 		all = append(all, &sender{name: a.name, program: launch(t, a.command, servers[i%len(servers)].url)})
 	}
 	awaitTraffic(t, all, hang, "at first")
@@ -66,7 +78,7 @@ func checkRestarts(t *testing.T, servers []server) {
 	}
 }
 
-// sender is a running application of reconnecting.
+// sender is a running application of reconnecting or streaming.
 type sender struct {
 	*program
 	name    string

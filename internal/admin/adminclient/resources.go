@@ -255,9 +255,10 @@ func (m *Manifest) body() ([]byte, error) {
 
 // ChangeOptions are the conditions of a change.
 type ChangeOptions struct {
-	Expected *uint64 // refuse unless the resource has this version; 0 means that it must not exist
-	DryRun   bool    // return what would happen, and change nothing
-	TakeOver bool    // of a client: pass what the change would stop to the caller
+	Expected   *uint64 // refuse unless the resource has this version; 0 means that it must not exist
+	DryRun     bool    // return what would happen, and change nothing
+	TakeOver   bool    // of a client: pass what the change would stop to the caller
+	CutHistory bool    // of an apply of a queue: allow a spec that keeps less history
 }
 
 // queryFor is query for an apply or a deletion.
@@ -279,7 +280,7 @@ func (c *Client) Apply(ctx context.Context, m *Manifest, o ChangeOptions) (*Reso
 	if err != nil {
 		return nil, err
 	}
-	q := o.queryFor(m.Kind)
+	q := set(o.queryFor(m.Kind), "cutHistory", o.CutHistory && m.Kind == control.KindQueue)
 	return c.resource(ctx, Request{Method: http.MethodPut, Path: Path(m.Kind, m.Name), Query: q, Body: body})
 }
 

@@ -45,6 +45,10 @@ type Live struct {
 	KeyWindowSeconds float64 `json:"keyWindowSeconds,omitempty"`
 	// DataLoss is nil unless the queue has had a data-loss event.
 	DataLoss *DataLoss `json:"dataLoss,omitempty"`
+	// Streamed counts the messages that were never in the backlog, as in a stream.
+	Streamed uint64 `json:"streamed,omitempty"`
+	// History is nil unless the queue keeps one.
+	History *History `json:"history,omitempty"`
 }
 
 // Present returns the number of messages that the queue holds.
@@ -52,7 +56,8 @@ func (l Live) Present() uint64 { return l.Ready + l.Unsettled + l.Delayed + l.De
 
 // Removed returns the number of messages that have left the queue.
 func (l Live) Removed() uint64 {
-	return l.Accepted + l.Rejected + l.Purged + l.DeadLettered + l.Redriven + l.Expired + l.Exhausted + l.Dropped
+	return l.Accepted + l.Rejected + l.Purged + l.DeadLettered + l.Redriven + l.Expired + l.Exhausted + l.Dropped +
+		l.Streamed
 }
 
 // DataLoss lists the power cuts and forced recoveries after which a queue may have lacked confirmed messages.

@@ -49,6 +49,7 @@ type QueueRow struct {
 	DeadLetterTrouble string `json:"deadLetterTrouble,omitempty"`
 	// DataLossEvents counts the data-loss events that are not acknowledged.
 	DataLossEvents uint64 `json:"dataLossEvents,omitempty"`
+	Stream         bool   `json:"stream,omitempty"`
 }
 
 // sampledRow is a row in a sample.

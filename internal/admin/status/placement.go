@@ -140,6 +140,9 @@ func (c *Cluster) Usage() *placement.Usage {
 			Bytes:      int64(l.Bytes + control.MessageOverhead*l.Present()),
 			Recovering: len(v.recovering) > 0,
 		}
+		if l.History != nil { // it usually has the backlog's bodies too
+			q.Bytes = max(q.Bytes, int64(l.History.Bytes))
+		}
 		if r := v.leader.Replication; r != nil {
 			for _, f := range r.Followers {
 				if heardLately(v.leader, f) {

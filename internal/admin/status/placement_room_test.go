@@ -29,3 +29,14 @@ func TestRepairWithoutRoomNamesTheDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestMovesCountTheHistory(t *testing.T) {
+	live := &Live{Bytes: 100, History: &History{Bytes: 2 << 30}}
+	c := &Cluster{Facts: []Facts{{Node: 1, Groups: []Group{{ID: 70, Role: RoleLeader, Live: live}}}}}
+	c.Registry.Queues = []control.Queue{{
+		Metadata: control.Metadata{Name: "q", UID: 70}, Status: control.Status{Placement: []control.Replica{{Number: 1}}},
+	}}
+	if got := c.Usage().Queues[70].Bytes; got != 2<<30 {
+		t.Errorf("a new replica is to copy %d bytes", got)
+	}
+}

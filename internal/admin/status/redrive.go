@@ -32,7 +32,7 @@ type RedriveResponse struct {
 type PurgeResponse struct {
 	Queue  string `json:"queue"`
 	Purged uint64 `json:"purged"` // messages removed
-	Left   uint64 `json:"left"`   // messages kept because they are being delivered
+	Left   uint64 `json:"left"`   // messages kept because they are being delivered, or that the history still has
 	DryRun bool   `json:"dryRun"`
 }
 

@@ -114,6 +114,7 @@ func newSample(k *Cluster, at time.Time, before *sample) *sample {
 	for _, v := range k.views()[1:] {
 		name := v.queue.Metadata.Name
 		row := sampledRow{QueueRow: QueueRow{Name: name, Replicas: v.factor}, uid: v.id, folded: strings.ToLower(name)}
+		row.Stream = v.queue.Spec.Stream
 		if v.leader != nil && v.leader.Live != nil {
 			live := v.leader.Live
 			row.Load = loadOf(live)

@@ -94,6 +94,8 @@ const (
 	DeadReplies = 9
 	// SeveralRequesters lets one reply go to several addresses of direct reply-to.
 	SeveralRequesters = 9
+	// History lets a queue keep its messages for readers, and be a stream.
+	History = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

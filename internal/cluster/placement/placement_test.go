@@ -163,7 +163,7 @@ func TestRebalanceEnds(t *testing.T) {
 
 func TestBudget(t *testing.T) {
 	b := make(Budget)
-	for size, want := range map[int64]int{LargeBytes: 32, LargeBytes + 1: 2} {
+	for size, want := range map[int64]int{LargeBytes: 32, LargeBytes + 1: 2, hugeBytes + 1: 1} {
 		n := 0
 		for ; b.Allows(1, size); n++ {
 			b.Add(1, size)

@@ -31,9 +31,12 @@ type QueueUsage struct {
 }
 
 const (
-	// A node receives at most this many large and small queues at a time.
+	// A node receives at most this many huge, large and small queues at a time.
+	hugeMovesMax  = 1
 	largeMovesMax = 2
 	smallMovesMax = 32
+	// A queue above hugeBytes, usually a history, may take hours. It must not keep the large ones waiting.
+	hugeBytes = 1 << 30
 )
 
 // Budget counts the moves that each node is receiving.
@@ -41,16 +44,25 @@ type Budget map[budgetKey]int
 
 type budgetKey struct {
 	node  uint64
-	large bool
+	above int64 // bytes
+	limit int
+}
+
+func budgetKeyOf(node uint64, bytes int64) budgetKey {
+	switch {
+	case bytes > hugeBytes:
+		return budgetKey{node, hugeBytes, hugeMovesMax}
+	case bytes > LargeBytes:
+		return budgetKey{node, LargeBytes, largeMovesMax}
+	}
+	return budgetKey{node, 0, smallMovesMax}
 }
 
 // Add counts a move of a queue of that size to a node.
-func (b Budget) Add(node uint64, bytes int64) { b[budgetKey{node, bytes > LargeBytes}]++ }
+func (b Budget) Add(node uint64, bytes int64) { b[budgetKeyOf(node, bytes)]++ }
 
 // Allows reports whether a node may receive another queue of that size now.
 func (b Budget) Allows(node uint64, bytes int64) bool {
-	if bytes > LargeBytes {
-		return b[budgetKey{node, true}] < largeMovesMax
-	}
-	return b[budgetKey{node, false}] < smallMovesMax
+	key := budgetKeyOf(node, bytes)
+	return b[key] < key.limit
 }

@@ -24,7 +24,7 @@ const (
 
 // Field is one plain field. Its zero value has no effect and is not stored.
 type Field struct {
-	Path    string // in the JSON of control.QueueSpec, below "delivery" or "limits"
+	Path    string // in the JSON of control.QueueSpec
 	Kind    Kind
 	Version uint32 // the cluster version that any other value needs
 	// SpecTag identifies the field in the control log, and PolicyTag in the queue's log. Both rise and are never reused.
@@ -93,10 +93,31 @@ var All = []Field{
 		Phrase:  "keeps all unroutable dead letters",
 		Section: "Dead-letter exchange", Label: "Keep all unroutable dead letters",
 	},
+	{
+		Path: "history.age", Kind: Duration, Version: feature.History, SpecTag: 11, PolicyTag: 15,
+		Usage: "keep messages for readers until `TIME` after their publish", Phrase: "history for %s",
+		Section: "History", Label: "Keep messages for", Blank: "no limit; such as 7d",
+		Hint: "With an age or a size, messages can be read again after workers have settled them.",
+	},
+	{
+		Path: "history.bytes", Kind: Size, Version: feature.History, SpecTag: 12, PolicyTag: 16,
+		Usage: "keep the newest `N` bytes of messages for readers", Phrase: "history of %s",
+		Section: "History", Label: "Keep a size of", Blank: "no limit; such as 10GiB",
+	},
+	{
+		Path: "stream", Kind: Switch, Version: feature.History, SpecTag: 13, PolicyTag: 17,
+		Usage: "keep messages only for readers, and refuse workers; this cannot be changed", Phrase: "stream",
+		Section: "History", Label: "Stream: readers only",
+	},
 }
 
-// Name returns the last part of the path. queue.Policy has a field of that name.
-func (f Field) Name() string { return f.Path[strings.LastIndex(f.Path, ".")+1:] }
+// Name returns the last part of the path, after "history" for a limit of that. queue.Policy has a field of the name.
+func (f Field) Name() string {
+	if limit, ok := strings.CutPrefix(f.Path, "history."); ok {
+		return "history" + strings.ToUpper(limit[:1]) + limit[1:]
+	}
+	return f.Path[strings.LastIndex(f.Path, ".")+1:]
+}
 
 var capital = regexp.MustCompile("[A-Z]")
 

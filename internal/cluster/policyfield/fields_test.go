@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,7 +87,8 @@ func TestRows(t *testing.T) {
 		if f.Version == 0 || f.Usage == "" || f.Phrase == "" || f.Section == "" || f.Label == "" {
 			t.Errorf("%s lacks its version or a text", f.Path)
 		}
-		if f.Path != "delivery."+f.Name() && f.Path != "limits."+f.Name() {
+		part, _, _ := strings.Cut(f.Path, ".")
+		if !slices.Contains([]string{"delivery", "limits", "history", "stream"}, part) {
 			t.Errorf("`weida describe` has no place for %s", f.Path)
 		}
 		last = f

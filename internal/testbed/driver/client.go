@@ -19,6 +19,11 @@ type Options struct {
 	ExtendLimitMS int    `json:"extendLimitMs,omitzero"`
 
 	AllowUnroutable bool `json:"allowUnroutable,omitzero"`
+
+	From   string `json:"from,omitzero"`
+	Follow bool   `json:"follow,omitzero"`
+	Name   string `json:"name,omitzero"`
+	Reset  bool   `json:"reset,omitzero"`
 }
 
 // Message is a message to publish. One of Bytes, Text and JSON is its body.
@@ -47,6 +52,8 @@ type Result struct {
 	Repeat   bool
 	Results  []Result // of a batch
 	Copies   []Copy
+	Body     []byte // of a record
+	Ended    bool   // the reader has no more
 }
 
 // Copy is the result of a message to an exchange in one queue.
@@ -155,3 +162,24 @@ func (c *Client) WorkUntilSignal(queue string, o Options, handle Handler) <-chan
 
 // Stop asks the worker to stop, and does not wait for its end.
 func (w *Worker) Stop() { w.d.do(command{Op: "stop", Number: w.id}) }
+
+// Reader is a reader in a driver.
+type Reader struct {
+	d  *Driver
+	id int
+}
+
+// Read opens a reader.
+func (c *Client) Read(queue string, o Options) (*Reader, Result) {
+	id, result := c.d.start(command{Op: "read", Client: c.id, Queue: queue, Options: o}, nil)
+	return &Reader{c.d, id}, <-result
+}
+
+// Next returns the next record.
+func (r *Reader) Next() Result { return r.d.do(command{Op: "next", Number: r.id}) }
+
+// Store stores the reader's position.
+func (r *Reader) Store() Result { return r.d.do(command{Op: "store", Number: r.id}) }
+
+// Stop ends the iteration.
+func (r *Reader) Stop() { r.d.do(command{Op: "stop", Number: r.id}) }

@@ -67,7 +67,7 @@ type command struct {
 	Messages []Message `json:"messages,omitzero"`
 	Options  Options   `json:"options"`
 	Signals  bool      `json:"signals,omitzero"`
-	Number   int       `json:"number,omitzero"` // of a job, or the id of a work
+	Number   int       `json:"number,omitzero"` // of a job, or the id of a work or a read
 	Verdict  Verdict   `json:"verdict,omitzero"`
 }
 

@@ -27,6 +27,8 @@ const (
 	runGapMax = 32
 	// responseBytesMax limits the inline bytes of one response. Its last body may exceed fetchBytes.
 	responseBytesMax = fetchBytes + segment.InlineMax
+	// exemptBytesMax limits Fetcher.exempt.
+	exemptBytesMax = 64 << 20
 )
 
 // Fetcher queues the requests of other replicas for bodies, and serves one at a time. Only the shard uses it.
@@ -36,6 +38,7 @@ const (
 type Fetcher struct {
 	queue   []Request
 	running bool
+	exempt  int // bytes of responses that do not count against the rate limit
 }
 
 // Request is one node's request for bodies.
@@ -108,9 +111,19 @@ func (f *Fetcher) Tick(n int) {
 // Busy reports whether a request is queued, or between NextFor and Done.
 func (f *Fetcher) Busy() bool { return f.running || len(f.queue) > 0 }
 
+// Appended says that the log has grown by n bytes. That many bytes of responses are exempt from the rate limit, or a
+// replica could never catch up by snapshots with a log that grows faster.
+func (f *Fetcher) Appended(n int) {
+	if f.Busy() {
+		f.exempt = min(f.exempt+n, exemptBytesMax)
+	}
+}
+
 // Done ends the running request, and queues the part of it that was not read.
 func (f *Fetcher) Done(result *Fetched) {
 	f.running = false
+	result.exempt = min(f.exempt, result.bytes)
+	f.exempt -= result.exempt
 	if len(result.unread) > 0 && result.parts < fetchPartsMax {
 		f.Add(Request{From: result.From, Wants: result.unread, parts: result.parts})
 	}
@@ -126,6 +139,7 @@ type Fetched struct {
 	unread  []codec.Want // left over after fetchBytes
 	parts   int          // responses to the request, with this one
 	bytes   int          // of the inline bodies
+	exempt  int          // of those bytes; see Fetcher.Appended
 	loose   bool         // the request is for a snapshot
 }
 

@@ -271,3 +271,16 @@ func TestLooseBodiesCountAgainstTheRate(t *testing.T) {
 		t.Errorf("three ticks' bytes were repaid after %d ticks", ticks)
 	}
 }
+
+func TestAppendsDuringAFetchAreExemptFromTheRate(t *testing.T) {
+	var f Fetcher
+	f.Appended(1000) // nobody is catching up
+	f.Add(Request{})
+	f.Appended(150)
+	for _, want := range []int{100, 50, 0} {
+		result := &Fetched{bytes: 100}
+		if f.Done(result); result.exempt != want {
+			t.Errorf("%d bytes are exempt, want %d", result.exempt, want)
+		}
+	}
+}

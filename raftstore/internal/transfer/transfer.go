@@ -106,7 +106,7 @@ func (s *Service) CountResponse(f *Fetched) {
 	s.sender.mu.Lock()
 	defer s.sender.mu.Unlock()
 	if f.loose {
-		s.sender.looseCredit -= int64(f.bytes)
+		s.sender.looseCredit -= int64(f.bytes - f.exempt)
 		s.sender.looseSent = true
 	}
 }

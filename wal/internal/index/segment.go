@@ -40,6 +40,7 @@ type Segment struct {
 	Refs           RefSet          // inline bodies in the segment
 	Lo, Hi         segment.Index   // entries [Lo, Hi) are not truncated; Lo == Hi if there are none
 	MinRef, MaxRef segment.BodyRef // bounds of Refs, if Bodies > 0
+	Records        int64           // number of calls of Note
 	Bodies         int64           // number of body records
 	Payload        int64           // bytes of body records
 	// Named is the last entry that names a body or settles a tombstone in this segment. The segment is needed until a
@@ -50,6 +51,7 @@ type Segment struct {
 
 // Note adds one record to the index. Records must come in log order.
 func (x *Segment) Note(row segment.Row) {
+	x.Records++
 	x.noteSpan(row)
 	switch row.Kind {
 	case segment.KindEntry:

@@ -11,40 +11,70 @@ const bodyBytesMax = 4096;
 const downloadBytesMax = 32 << 20; // the body passes through memory several times
 const downloadTimeoutMs = 300_000;
 
+/** The routes from which a list can read: where each begins, and the input for another start. */
+const routes = {
+  messages: {
+    first: "0",
+    attributes: { type: "number", min: 0, max: Number.MAX_SAFE_INTEGER, placeholder: "From offset" },
+    selector: "input.offset", label: "From offset",
+  },
+  history: {
+    first: "first",
+    attributes: { placeholder: "From 120, 2h, last or 2030-01-31 08:00", spellcheck: "false" },
+    selector: "input.place", label: "From an offset, an age or a local time",
+  },
+};
+
+/**
+ * startOf reads a time without a zone as local. The node judges everything else.
+ * @param {HTMLInputElement} input
+ */
+function startOf(input) {
+  if (!Number.isNaN(input.valueAsNumber)) return String(input.valueAsNumber);
+  const typed = input.value.trim();
+  const [, date, clock = "00:00"] = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d)?))?$/.exec(typed) ?? [];
+  const time = new Date(`${date}T${clock}`);
+  return date && time.getDate() === Number(date.slice(-2)) ? time.toISOString() : typed; // Date takes February 31
+}
+
 export class MessageList {
   /** @type {string | null} */
   #queue = null;
-  #starts = [0]; // the offsets at which the pages so far begin; the last is the current page
-  #next = 0;
+  /** @type {string[]} where the pages so far begin; the last is the current page */
+  #starts = [];
+  #next = "";
+  #route;
   #request = 0; // only the latest request may show its answer
   #mayRecover = false; // the latest request failed for a reason that may pass
   #emptyText;
   #items = el("div", { tabindex: -1 }, el("p.empty", "Loading…"));
   #note = el("span.soft");
-  #from = /** @type {HTMLInputElement} */ (el("input.offset",
-    { type: "number", min: 0, max: Number.MAX_SAFE_INTEGER, placeholder: "From offset", "aria-label": "From offset" }));
   #previousButton = el("button", { type: "button" }, "Previous");
   #nextButton = el("button", { type: "button" }, "Next");
 
   /**
    * @param {HTMLElement} container
    * @param {string} emptyText
+   * @param {keyof typeof routes} [route]
    */
-  constructor(container, emptyText) {
+  constructor(container, emptyText, route = "messages") {
+    const { first, selector, attributes, label } = routes[route];
+    const input = /** @type {HTMLInputElement} */ (el(selector, { ...attributes, "aria-label": label }));
+    this.#route = route;
     this.#emptyText = emptyText;
     const form = el("form.foot", this.#note,
-      el("span.line", this.#from, el("button", "Refresh"), el("span.line", this.#previousButton, this.#nextButton)));
+      el("span.line", input, el("button", "Refresh"), el("span.line", this.#previousButton, this.#nextButton)));
     container.append(this.#items, form);
     form.addEventListener("submit", (event) => {
       event.preventDefault();
-      const from = this.#from.valueAsNumber;
-      this.#from.value = "";
-      this.#turn(Number.isNaN(from) ? this.#starts : [...new Set([0, from])]);
+      const from = startOf(input);
+      input.value = "";
+      this.#turn(from ? [...new Set([first, from])] : this.#starts);
     });
     onPress(this.#previousButton, () => this.#turn(this.#starts.slice(0, -1)));
     onPress(this.#nextButton, () => this.#turn([...this.#starts, this.#next]));
     onAction(this.#items, {
-      download: ({ dataset }) => download(this.#queue ?? "", Number(dataset.offset)).catch(announceFailure),
+      download: ({ dataset }) => download(this.#queue ?? "", route, Number(dataset.offset)).catch(announceFailure),
     });
   }
 
@@ -61,11 +91,11 @@ export class MessageList {
     this.#queue = queue;
     render(this.#items, el("p.empty", "Loading…"));
     setText(this.#note, "");
-    this.#turn([0]);
+    this.#turn([routes[this.#route].first]);
     return true;
   }
 
-  /** @param {number[]} starts */
+  /** @param {string[]} starts */
   #turn(starts) {
     this.#starts = starts;
     enable(this.#previousButton, starts.length > 1);
@@ -79,19 +109,26 @@ export class MessageList {
     if (this.#queue === null) return;
     const query = { from: this.#starts.at(-1) ?? 0, count: pageSize, maxBodyBytes: bodyBytesMax };
     try {
-      /** @type {PeekedMessages} */
-      const { messages, next, more } = await get(queuePath(this.#queue, "messages"), query);
+      /** @type {MessagePage} */
+      const { messages, next, cursor, more, truncated } = await get(queuePath(this.#queue, this.#route), query);
       if (mine !== this.#request) return;
       const empty = this.#starts.length > 1 ? "There are no further messages." : this.#emptyText;
-      render(this.#items, messages.length > 0 ? messages.map(messageItem) : el("p.empty", empty));
+      render(this.#items, truncated && el("p.empty.warn", "Some messages since that time are cut."),
+        messages.length > 0 ? messages.map(messageItem) : el("p.empty", empty));
       setText(this.#note, "Read at " + new Date().toLocaleTimeString());
-      this.#next = next;
+      this.#next = cursor ?? String(next);
       enable(this.#nextButton, more);
     } catch (error) {
       if (mine !== this.#request) return;
       this.#mayRecover = !(error instanceof Refusal) || error.status >= 500;
-      render(this.#items, el("p.empty.bad", /** @type {Error} */ (error).message));
+      const gap = error instanceof Refusal && error.body.gap;
+      render(this.#items, gap ? el("p.empty.warn", `The offsets ${gap.from} to ${gap.end - 1} were ${gap.reason}.`) :
+        el("p.empty.bad", /** @type {Error} */ (error).message));
       setText(this.#note, "");
+      if (gap) {
+        this.#next = gap.cursor;
+        enable(this.#nextButton, true);
+      }
     }
   }
 }
@@ -106,10 +143,10 @@ function decode(base64) {
 /** @param {string} base64 */
 const hex = (base64) => format.hex(decode(base64)).join(" ");
 
-/** @type {(queue: string, offset: number) => Promise<void>} */
-async function download(queue, offset) {
-  /** @type {PeekedMessages} */
-  const { messages: [m] } = await request("GET", queuePath(queue, "messages"),
+/** @type {(queue: string, route: string, offset: number) => Promise<void>} */
+async function download(queue, route, offset) {
+  /** @type {MessagePage} */
+  const { messages: [m] } = await request("GET", queuePath(queue, route),
     { query: { from: offset, count: 1, maxBodyBytes: downloadBytesMax }, timeoutMs: downloadTimeoutMs });
   if (m?.offset !== offset) throw new Error(`The message at offset ${offset} has left the queue.`);
   if (m.bodyError || m.truncated) throw new Error("The body cannot be read. " + (m.bodyError ?? "It is too large."));
@@ -136,7 +173,7 @@ function messageItem(m) {
   const body = m.bodyBase64 ? hex(m.bodyBase64) : m.body;
   const facts = [
     format.bytes(m.size), m.bodyBase64 && "binary", m.truncated && "only the start is shown",
-    m.ageSeconds && format.age(m.ageSeconds) + " old",
+    m.ageSeconds && format.age(m.ageSeconds) + " old", m.time && new Date(m.time).toLocaleString(),
     m.attempt > 0 && "delivered " + format.counted(m.attempt, "time"),
     m.ttlSeconds && (m.ttlSeconds > 0.001 ? "expires in " + format.age(m.ttlSeconds) : "expired"),
   ];

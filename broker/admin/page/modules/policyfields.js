@@ -25,4 +25,11 @@ export const policyFields = [
     label: "Refuse and dead-letter instead", blank: "" },
   { path: "delivery.keepUnroutable", name: "Keep unroutable", kind: kinds.flag, section: "Dead-letter exchange",
     label: "Keep all unroutable dead letters", blank: "" },
+  { path: "history.age", name: "History age", kind: kinds.duration, section: "History",
+    label: "Keep messages for", blank: "no limit; such as 7d",
+    hint: "With an age or a size, messages can be read again after workers have settled them." },
+  { path: "history.bytes", name: "History bytes", kind: kinds.size, section: "History",
+    label: "Keep a size of", blank: "no limit; such as 10GiB" },
+  { path: "stream", name: "Stream", kind: kinds.flag, section: "History",
+    label: "Stream: readers only", blank: "" },
 ];

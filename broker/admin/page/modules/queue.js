@@ -6,6 +6,7 @@ import { clearBacklog, refreshBacklog } from "./backlog.js";
 import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
 import * as format from "./format.js";
+import { clearHistory, cutHistory, refreshHistory, reloadHistory } from "./history.js";
 import { clearMessageGroups, refreshMessageGroups } from "./messagegroups.js";
 import { MessageList } from "./messages.js";
 import { actionButton, badge, queueLink, sentence, toneOf } from "./parts.js";
@@ -55,7 +56,10 @@ export function open(name) {
   clearBacklog();
   clearMessageGroups();
   bindings.clear();
-  publish.open(name ?? "", () => peek.reload());
+  publish.open(name ?? "", () => {
+    peek.reload();
+    reloadHistory();
+  });
 }
 
 /**
@@ -76,6 +80,7 @@ export async function refresh(current) {
     await Promise.all([
       refreshBacklog(answer.queue, current),
       refreshMessageGroups(answer.queue, current),
+      refreshHistory(answer.queue, current),
       refreshUsers(answer.queue, current),
       seesExchanges() ? bindings.refresh(queuePath(view.name, "bindings"), {}, current) : bindings.clear(),
     ]);
@@ -92,27 +97,29 @@ function showAbsent(why) {
   render(byId("queue-notices"), why && el("p.notice.warn", why));
   peek.open(null);
   deadLetters.open(null);
+  clearHistory();
 }
 
 /** @type {(view: View, answer: QueueOverview) => void} */
 function show(view, { queue, group, replicas }) {
-  const { name } = view;
+  const { name } = view, stream = Boolean(queue.spec.stream);
   view.queue = queue;
   byId("queue-body").hidden = false;
   render(byId("queue-health"), badge(queue.metadata.deletionTimestamp ? "deleting" : group.health));
   render(byId("queue-actions"), may("admin", name) && [
-    actionButton("edit", "Edit"), may("consume", name) && actionButton("redrive", "Redrive from this queue"),
-    actionButton("purge", "Purge", ".bad"), actionButton("delete", "Delete", ".bad"),
+    actionButton("edit", "Edit"), !stream && may("consume", name) && actionButton("redrive", "Redrive from this queue"),
+    !stream && actionButton("purge", "Purge", ".bad"), actionButton("delete", "Delete", ".bad"),
   ]);
   showNotices(queue, group);
   measure(view, queue.live);
-  showTotals(queue.live, view.rates ?? null);
+  showTotals(queue.live, view.rates ?? null, stream);
   showPolicy(queue.spec);
-  showCounts(queue.live);
+  showCounts(queue.live, stream);
   showReplicas(group, replicas);
   showDeadLetters(view, queue);
-  const peeks = may("consume", name), publishes = may("publish", name);
-  byId("messages-off").hidden = servesMessages() || !(peeks || publishes);
+  byId("dead-card").hidden = byId("queue-depth-chart").hidden = stream;
+  const reads = may("consume", name), peeks = reads && !stream, publishes = may("publish", name);
+  byId("messages-off").hidden = servesMessages() || !(reads || publishes);
   byId("messages-on").hidden = !servesMessages() || !(peeks || publishes);
   byId("peek-card").hidden = !peeks;
   byId("publish-card").hidden = !publishes;
@@ -180,6 +187,7 @@ const onQueue = (action) => () => view?.queue && action(view.queue);
 onAction(byId("queue"), {
   "edit": onQueue(editQueue),
   "delete": onQueue(deleteQueue),
+  "cut": onQueue(cutHistory),
   "acknowledge": onQueue(acknowledgeLoss),
   "purge": onQueue((queue) => purgeQueue(queue, reloadMessages)),
   "redrive": onQueue(({ metadata }) => redrive(metadata.name, "", reloadMessages)),

@@ -5,6 +5,7 @@ import { openDialog } from "./dialog.js";
 import { el } from "./dom.js";
 import { word } from "./fields.js";
 import * as format from "./format.js";
+import { keepsHistory } from "./history.js";
 import { depthOf, describeLoss } from "./queuefacts.js";
 import { labelled } from "./specform.js";
 import { Target } from "./target.js";
@@ -22,7 +23,7 @@ export function purgeQueue({ metadata: { name }, live }, ended) {
     content: [
       el("p", "This permanently deletes all ready, delayed and dead messages",
         live && [": ", el("b", messages(depthOf(live) - live.unsettled)), " at the last count"], "."),
-      el("p", "Messages that are being delivered stay."),
+      el("p", "Messages that are being delivered stay.", live?.history && " The history keeps all its messages."),
     ],
     submit: "Purge",
     destroys: true,
@@ -44,9 +45,12 @@ export function deleteQueue(queue) {
   openDialog({
     title: `Delete ${name}?`,
     content: [
-      el("p", "This permanently deletes the queue", live && [", which holds ", el("b", messages(depthOf(live))),
-        " and has ", format.counted(live.consumers, "consumer")], ". It takes no new messages from now on."),
-      when.element,
+      el("p", "This permanently deletes the queue", live && !spec.stream && [", which holds ",
+        el("b", messages(depthOf(live))), " and has ", format.counted(live.consumers, "consumer")],
+      ". It takes no new messages from now on."),
+      keepsHistory(spec) && el("p", "Its history", live?.history && [" of ", el("b", messages(live.history.messages))],
+        " and the positions of its readers are deleted with it. It waits for no reader."),
+      !spec.stream && when.element,
     ],
     submit: "Delete",
     destroys: true,

@@ -22,9 +22,13 @@ export function describeLoss({ count, events }) {
  */
 const countOf = (live, name) => format.count(live && (live[name] ?? 0));
 
-/** @type {(live: Live | null, rates: Rates | null) => void} */
-export function showTotals(live, rates) {
-  render(byId("queue-totals"), pairs([
+/** @type {(live: Live | null, rates: Rates | null, stream: boolean) => void} */
+export function showTotals(live, rates, stream) {
+  render(byId("queue-totals"), pairs(stream ? [
+    ["Kept messages", format.count(live?.history?.messages)],
+    ["In per second", format.rate(rates?.in)],
+    ["Connected readers", format.count(live?.history?.connected)],
+  ] : [
     ["Ready", countOf(live, "ready")],
     ["Unsettled", countOf(live, "unsettled")],
     ["Delayed", countOf(live, "delayed")],
@@ -75,7 +79,7 @@ export function showPolicy(spec) {
     delivery.maxLength && format.counted(delivery.maxLength, "message"),
     delivery.maxLengthBytes && format.bytes(delivery.maxLengthBytes),
   ].filter(Boolean).join(" or ");
-  const rejects = delivery.rejectPublish || delivery.rejectPublishDlx;
+  const rejects = delivery.rejectPublish || delivery.rejectPublishDlx, forWorkers = !spec.stream;
   const keys = [
     deduplication.keys && "at most " + format.count(deduplication.keys),
     deduplication.window && "for " + format.duration(deduplication.window),
@@ -86,39 +90,40 @@ export function showPolicy(spec) {
     ["Limits", or(bounds.filter(Boolean).join(", "), "default")],
     length ? [rejects ? "Refuses messages beyond" : "Drops the oldest beyond", length] : false,
     ...plainFacts(spec),
-    ["Attempts", or(delivery.maxAttempts && "at most " + format.count(delivery.maxAttempts), "unlimited")],
-    ["Backoff", or(backoff(delivery.backoff), "none")],
-    ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],
-    ["Time to live", or(delivery.ttlZero ? "0" : format.duration(delivery.ttl), "unlimited")],
+    forWorkers &&
+      ["Attempts", or(delivery.maxAttempts && "at most " + format.count(delivery.maxAttempts), "unlimited")],
+    forWorkers && ["Backoff", or(backoff(delivery.backoff), "none")],
+    forWorkers && ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],
+    forWorkers && ["Time to live", or(delivery.ttlZero ? "0" : format.duration(delivery.ttl), "unlimited")],
     delivery.deadLetterExchange ? ["Dead-letter exchange", deadLetterExchange(delivery)] :
-      ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
+      forWorkers && ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
     virtualHost ? ["AMQP virtual host", virtualHost] : false,
     omitDeliveryCount ? ["AMQP redeliveries", "without x-delivery-count"] : false,
     deleteOnCancel ? ["AMQP auto-delete", "at once after a cancel or a close"] : false,
     ignoredArguments ? ["AMQP arguments without effect", ignoredArguments] : false,
     acceptedArguments ? ["AMQP arguments also accepted", acceptedArguments] : false,
     priorityLevels ? ["Priorities", priorityLevels > 1 ? `up to ${priorityLevels - 1}` : "have no effect"] : false,
-    ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
+    forWorkers && ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
     ["Idempotency keys", or(keys.filter(Boolean).join(" "), "default")],
     lifetime ? ["Is deleted", endsOf(lifetime)] : false,
   ]));
 }
 
-/** @param {Live | null} live */
-export function showCounts(live) {
+/** @type {(live: Live | null, stream: boolean) => void} */
+export function showCounts(live, stream) {
   /** @param {(keyof LiveCounts)[]} names */
   const counts = (...names) => names.map((name) => countOf(live, name)).join(" / ");
   render(byId("counts"), pairs([
     ["Published", counts("in")],
-    ["Accepted", counts("accepted")],
-    ["Released / timed out", counts("released", "timedOut")],
-    ["Dead-lettered / redriven", counts("deadLettered", "redriven")],
-    ["Rejected / purged", counts("rejected", "purged")],
-    ["Expired / out of attempts", counts("expired", "exhausted")],
+    !stream && ["Accepted", counts("accepted")],
+    !stream && ["Released / timed out", counts("released", "timedOut")],
+    !stream && ["Dead-lettered / redriven", counts("deadLettered", "redriven")],
+    !stream && ["Rejected / purged", counts("rejected", "purged")],
+    !stream && ["Expired / out of attempts", counts("expired", "exhausted")],
     live?.dropped ? ["Dropped as the oldest", counts("dropped")] : false,
     ["Keys remembered / repeats", counts("keys", "repeats")],
     live?.keyWindowSeconds ? ["Keys last only", el("span.warn", format.age(live.keyWindowSeconds))] : false,
-    ["Size of the messages", format.bytes(live?.bytes)],
+    !stream && ["Size of the messages", format.bytes(live?.bytes)],
     ["On the leader's disk", format.bytes(live?.diskBytes)],
   ]));
 }

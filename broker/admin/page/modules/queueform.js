@@ -1,6 +1,6 @@
 // The dialogs that create and edit a queue.
 
-import { queuePath, request } from "./api.js";
+import { queuePath, Refusal, request } from "./api.js";
 import { FieldError, openDialog } from "./dialog.js";
 import { el } from "./dom.js";
 import { count, duration, flag, size, text, word, words } from "./fields.js";
@@ -44,6 +44,7 @@ const sections = {
     { path: "limits.bytes", label: "Total size", kind: size, blank: "unlimited; such as 1GiB" },
     { path: "limits.messageBytes", label: "Size of one message", kind: size, blank: "the node's limit" },
   ],
+  "History": [],
   "Message groups": [],
   "Idempotency keys": [
     { path: "deduplication.keys", label: "Keys to remember", kind: count, blank: "100000" },
@@ -149,7 +150,21 @@ function risks(before, after) {
 /** @param {Queue} queue */
 export function editQueue(queue) {
   const form = new SpecForm(queue.spec, expandBackoff);
-  openEditor({ target: new Target(queuePath(queue.metadata.name), queue), form, content: specFields(form), risks });
+  const path = queuePath(queue.metadata.name);
+  openEditor({
+    target: new Target(path, queue), form, content: specFields(form),
+    risks: async (before, after) => [...risks(before, after), await cutsHistory(path, before, after) && historyRisk],
+    allow: (confirmed) => ({ ...confirmed.includes(historyRisk) && { cutHistory: 1 } }),
+  });
+}
+
+const historyRisk = "The queue will keep less history, and the rest will be deleted.";
+
+/** @type {(path: string, before: QueueSpec, after: QueueSpec) => Promise<boolean>} */
+async function cutsHistory(path, before, after) {
+  if (stringify(before.history ?? {}) === stringify(after.history ?? {})) return false;
+  return request("PUT", path, { query: { dryRun: 1 }, body: stringify({ spec: after }) })
+    .then(() => false, (error) => error instanceof Refusal && error.body.field === "spec.history");
 }
 
 /**

@@ -70,20 +70,22 @@ export function focusQueue(name) {
 }
 
 /** @param {QueueRow} queue */
-function row({ name, health, leader, replicas, load, deadLetterTrouble, dataLossEvents }) {
+function row({ name, health, leader, replicas, load, deadLetterTrouble, dataLossEvents, stream }) {
   /** @type {(text: string, classes?: string) => HTMLElement} */
   const number = (text, classes = "") =>
     el("td.n" + classes + (text === "0" || text === format.unknown ? ".soft" : ""), text);
+  const backlog = stream ? null : load;
   return el("tr", { "data-key": name },
     el("th", { scope: "row" }, queueLink(name)),
     el("td", badge(health === "healthy" && deadLetterTrouble ? "dead letters wait" : health),
+      stream && [" ", badge("stream", "soft")],
       Boolean(dataLossEvents) && [" ", badge("had data loss", "warn")]),
-    number(format.count(load?.depth)),
-    number(format.count(load?.unsettled), ".minor"),
+    number(format.count(backlog?.depth)),
+    number(format.count(backlog?.unsettled), ".minor"),
     number(format.rate(load?.rates?.in)),
-    number(format.rate(load?.rates?.out)),
+    number(format.rate(backlog?.rates?.out)),
     number(format.oldest(load?.oldestAgeSeconds)),
-    number(format.count(load?.consumers), ".minor"),
+    number(format.count(backlog?.consumers), ".minor"),
     number(format.count(replicas), ".minor"),
     el("td.minor", leader || format.unknown));
 }

@@ -48,11 +48,12 @@ export function clearUsers() {
 }
 
 /** @type {(queue: Queue, current: () => boolean) => Promise<void>} */
-export async function refreshUsers({ metadata: { name }, live }, current) {
+export async function refreshUsers({ metadata: { name }, spec, live }, current) {
   const allowed = seesCluster() || may("admin", name);
   byId("queue-users").hidden = !allowed;
   if (!allowed) return;
   await Promise.all(lists.map(async ({ id, route, empty, columns }) => {
+    byId(id).closest("section")?.toggleAttribute("hidden", Boolean(spec.stream) && route === "subscriptions");
     /** @type {Child} */
     let content;
     try {

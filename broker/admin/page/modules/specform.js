@@ -139,8 +139,9 @@ function show(input, text) {
  * @param {Child} options.content
  * @param {(before: Spec, after: Spec) => (string | false)[] | Promise<(string | false)[]>} options.risks
  * @param {(spec: Spec) => Spec} [options.finish] adjusts the edited spec
+ * @param {(risks: string[]) => import("./api.js").Query} [options.allow] tells the node what the user has confirmed
  */
-export function openEditor({ target, form, content, risks, finish = (same) => same }) {
+export function openEditor({ target, form, content, risks, finish = (same) => same, allow }) {
   const { kind, metadata: { name } } = target.resource;
   let accepted = "";
   /** @type {(heading: string, items: string[], advice: string) => HTMLElement} */
@@ -158,7 +159,7 @@ export function openEditor({ target, form, content, risks, finish = (same) => sa
         return dialog.note(warning("Not saved yet.", found, "Press Save again to confirm."));
       }
       try {
-        const { changed, warnings = [] } = await target.apply(spec);
+        const { changed, warnings = [] } = await target.apply(spec, allow?.(found));
         return [changed ? `Saved ${name}.` : `${name} is unchanged.`, warnings.map((text) => el("small", text))];
       } catch (error) {
         if (!(error instanceof SpecChanged) || !dialog.isOpen) throw error;

@@ -22,9 +22,12 @@ export class Target {
     this.resource = resource;
   }
 
-  /** @param {Spec} spec */
-  apply(spec) {
-    return this.#send("PUT", {}, stringify({ spec }));
+  /**
+   * @param {Spec} spec
+   * @param {import("./api.js").Query} [query]
+   */
+  apply(spec, query = {}) {
+    return this.#send("PUT", query, stringify({ spec }));
   }
 
   /**

@@ -46,11 +46,16 @@ type comparison struct {
 func TestSameAsRabbitMQ(t *testing.T) {
 	tier.System(t)
 	c := &comparison{rabbit: startRabbitMQ(t), weida: startWeida(t, 1)[0]}
+	c.checkRefusals(t)
+	t.Run("streams", c.checkStreams)
+	t.Run("sequences", c.checkSequences)
+}
+
+func (c *comparison) checkSequences(t *testing.T) {
 	first, count := must(strconv.Atoi(cmp.Or(os.Getenv("WEIDA_SEED"), "1"))), 100
 	if tier.IsLong() {
 		count = 5000
 	}
-	c.checkRefusals(t)
 	for _, seed := range rareSeeds {
 		c.check(t, seed)
 	}

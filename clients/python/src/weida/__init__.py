@@ -2,11 +2,13 @@
 
 from ._async import AsyncClient
 from ._blocking import Client
-from ._errors import BatchError, BelowRequest, Error, Indeterminate, PartlyStored, Refused, Reject, RetryAfter
-from ._values import Body, Copy, Duration, Evidence, Job, Message, Published
+from ._errors import BatchError, BelowRequest, Error, Gap, Indeterminate, PartlyStored, Refused, Reject, RetryAfter
+from ._reader import AsyncReader, Reader
+from ._values import Body, Copy, Duration, Evidence, Job, Message, Published, Record, Start
 
 __all__ = [
     "AsyncClient",
+    "AsyncReader",
     "BatchError",
     "BelowRequest",
     "Body",
@@ -15,12 +17,16 @@ __all__ = [
     "Duration",
     "Error",
     "Evidence",
+    "Gap",
     "Indeterminate",
     "Job",
     "Message",
     "PartlyStored",
     "Published",
+    "Reader",
+    "Record",
     "Refused",
     "Reject",
     "RetryAfter",
+    "Start",
 ]

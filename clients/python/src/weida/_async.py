@@ -9,8 +9,9 @@ from ._async_runtime import AsyncRuntime
 from ._cluster import Cluster
 from ._config import FilePath, Target, load_config
 from ._publish import Exchange, Publication, all_published, only_published
+from ._reader import AsyncReader, Reading, ReadOptions
 from ._signals import StopEvent, stop_condition
-from ._values import Body, Duration, Job, Message, Published
+from ._values import Body, Duration, Job, Message, Published, Start
 from ._worker import Options, Worker
 
 
@@ -118,6 +119,21 @@ class AsyncClient:
         options = Options(concurrency, batch, ack_timeout, extend_limit)
         with stop_condition(stop) as stopped:
             await AsyncHandlers(Worker(self._cluster, queue, options, stopped), handler).work()
+
+    async def read(
+        self,
+        queue: str,
+        *,
+        start: Start = "first",
+        follow: bool = False,
+        name: str | None = None,
+        reset: bool = False,
+        stop: StopEvent | None = None,
+        timeout: Duration = 30,
+    ) -> AsyncReader:
+        """Is like Client.read."""
+        reading = Reading(self._cluster, queue, ReadOptions(start, follow, name, reset, stop, timeout))
+        return AsyncReader(await reading.open())
 
     async def aclose(self) -> None:
         """Closes the connections. Call it after all other calls have returned."""

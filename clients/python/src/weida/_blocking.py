@@ -13,8 +13,9 @@ from ._cluster import Cluster
 from ._config import Config, FilePath, Target, load_config
 from ._errors import Error
 from ._publish import Exchange, Publication, all_published, only_published
+from ._reader import Reader, Reading, ReadOptions
 from ._signals import StopEvent, stop_condition
-from ._values import Body, Duration, Job, Message, Published
+from ._values import Body, Duration, Job, Message, Published, Start
 from ._worker import Options, Worker
 
 
@@ -155,6 +156,27 @@ class Client:
         with stop_condition(stop) as stopped:
             worker = Worker(process.cluster, queue, options, stopped)
             BlockingHandlers(process.runtime, worker, handler).work(concurrency)
+
+    def read(
+        self,
+        queue: str,
+        *,
+        start: Start = "first",
+        follow: bool = False,
+        name: str | None = None,
+        reset: bool = False,
+        stop: StopEvent | None = None,
+        timeout: Duration = 30,
+    ) -> Reader:
+        """Returns an iterator over a queue's history, whose start is now fixed. It removes nothing.
+
+        The reader ends with the last message that the queue has now, or with follow when stop is set. It raises Gap
+        where it misses messages. A position that is stored under name replaces start, unless reset is set. Each request
+        tries other nodes for up to timeout, but a reader that follows waits through any outage.
+        """
+        process = self._process()
+        reading = Reading(process.cluster, queue, ReadOptions(start, follow, name, reset, stop, timeout))
+        return Reader(process.runtime.run(reading.open()), process.runtime)
 
     def close(self) -> None:
         """Closes the connections. Call it after all other calls have returned."""

@@ -1,6 +1,7 @@
 """The exceptions that the client raises, and those that a handler raises."""
 
 from collections.abc import Sequence
+from typing import Literal
 
 from ._values import Copy, Duration, Evidence, Published, seconds
 
@@ -44,6 +45,14 @@ class BatchError(Error):
     """At least one message of a batch has failed. results has the result or the error of each message, in order."""
 
     results: Sequence[Published | Error]
+
+
+class Gap(Error):
+    """A reader misses some messages, or has got some that the queue has lost. Iterating again goes on at cursor."""
+
+    reason: Literal["cut", "lost", "replaced"]
+    offsets: range
+    cursor: str
 
 
 class Reject(Exception):

@@ -47,7 +47,7 @@ class Node:
         self._next_probe = -math.inf  # infinite while a probe is in flight
 
     async def send(self, request: Request, token: str | None, timeout: float | None) -> Json:
-        """Returns a success, or the results of a batch or a settle. It raises Failure for anything else."""
+        """Returns a success, a gap, or the results of a batch or a settle. It raises Failure for anything else."""
         try:
             response = await self._exchange(request, token, timeout)
             self.state, self._answered_at = "usable", time.monotonic()
@@ -122,7 +122,7 @@ class Node:
             answer = json.loads(response.content)
         except ValueError:
             answer = None
-        if isinstance(answer, dict) and (status == 200 or "results" in answer or "evidence" in answer):
+        if isinstance(answer, dict) and (status == 200 or answer.keys() & {"results", "evidence", "gap"}):
             return answer
         if status == 407:  # a request to an http URL passes the proxy without a tunnel
             raise Failure(f"the proxy answered with status 407 for {self.url}", denied="proxy")

@@ -1,11 +1,12 @@
 """The values that a program passes to the client and gets from it."""
 
+import base64
 import json
 import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Literal, TypeAlias
 
 Body: TypeAlias = bytes | bytearray | memoryview | str | Mapping[str, Any] | Sequence[Any]
@@ -13,6 +14,9 @@ Body: TypeAlias = bytes | bytearray | memoryview | str | Mapping[str, Any] | Seq
 
 Duration: TypeAlias = float | timedelta
 """A number counts seconds."""
+
+Start: TypeAlias = str | int | datetime | timedelta
+"""Where a reader begins: "first", "last", "next", a cursor, an offset, a time with its zone, or an age."""
 
 
 @dataclass(frozen=True)
@@ -79,19 +83,11 @@ class Published:
 
 
 @dataclass(frozen=True)
-class Job:
-    """A message that a worker gives to its handler."""
-
+class _Received:
     body: bytes = field(repr=False)
     headers: Mapping[str, str]
     """In a value that is not UTF-8, the error handler "surrogateescape" stands for the invalid bytes."""
     offset: int
-    attempt: int
-    """Counts from 1."""
-    priority: int = 0
-    exchange: str = ""
-    """The exchange that the message was published to, if any."""
-    routing_key: str = ""
 
     @property
     def group(self) -> str:
@@ -104,6 +100,46 @@ class Job:
 
     def json(self) -> Any:
         return json.loads(self.body)
+
+
+@dataclass(frozen=True)
+class Job(_Received):
+    """A message that a worker gives to its handler."""
+
+    attempt: int
+    """Counts from 1."""
+    priority: int = 0
+    exchange: str = ""
+    """The exchange that the message was published to, if any."""
+    routing_key: str = ""
+
+
+@dataclass(frozen=True)
+class Record(_Received):
+    """A message of a history."""
+
+    time: datetime
+    """Of its publish."""
+    cursor: str
+    """The place after this message."""
+    priority: int = 0
+    exchange: str = ""
+    routing_key: str = ""
+
+
+def decode_message(message: dict[str, Any]) -> dict[str, Any]:
+    """Returns the fields that Job and Record share."""
+    headers = message["headers"]
+    for name, value in message.get("headersBase64", {}).items():
+        headers[name] = base64.b64decode(value).decode(errors="surrogateescape")
+    return {
+        "body": message["body"].encode() if "body" in message else base64.b64decode(message["bodyBase64"]),
+        "headers": headers,
+        "offset": message["offset"],
+        "priority": message.get("priority", 0),
+        "exchange": message.get("exchange", ""),
+        "routing_key": headers.get("weida-routing-key", ""),
+    }
 
 
 _DAY = 24 * 3600

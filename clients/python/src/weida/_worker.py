@@ -1,6 +1,5 @@
 """The worker loop: it receives messages, starts handlers, and decides which leases to keep."""
 
-import base64
 import math
 import time
 import traceback
@@ -14,8 +13,8 @@ from ._cluster import Cluster, queue_path
 from ._errors import Refused, Reject, RetryAfter
 from ._http import Request
 from ._leases import SETTLE_MAX, Leases, Retries, log
-from ._node import Failure, Json
-from ._values import Duration, Job, format_duration, parse_duration, seconds
+from ._node import Failure
+from ._values import Duration, Job, decode_message, format_duration, parse_duration, seconds
 
 RECEIVE_MAX = 256
 DEFAULT_ACK_TIMEOUT = 30.0
@@ -208,7 +207,7 @@ class Worker:
             self._received_at = time.monotonic()
             for message in answer["messages"]:
                 self._leases.held.add(message["receipt"])
-                self._waiting.append((message["receipt"], _decode_job(message)))
+                self._waiting.append((message["receipt"], Job(attempt=message["attempt"], **decode_message(message))))
             self._dispatch()
 
     def _dispatch(self) -> None:
@@ -269,12 +268,3 @@ def _describe(error: BaseException) -> str:
     if isinstance(error, Reject | RetryAfter) and (cause := error.__cause__ or error.__context__):
         text += ": " + "".join(traceback.format_exception_only(cause)).strip()
     return text[:ERROR_MAX].encode(errors="replace").decode()
-
-
-def _decode_job(message: Json) -> Job:
-    body = message["body"].encode() if "body" in message else base64.b64decode(message["bodyBase64"])
-    headers = message["headers"]
-    for name, value in message.get("headersBase64", {}).items():
-        headers[name] = base64.b64decode(value).decode(errors="surrogateescape")
-    routing = message.get("priority", 0), message.get("exchange", ""), headers.get("weida-routing-key", "")
-    return Job(body, headers, message["offset"], message["attempt"], *routing)

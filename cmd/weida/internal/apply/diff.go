@@ -13,11 +13,14 @@ import (
 )
 
 // Differ compares the manifests of one command's input with a cluster.
-type Differ struct{ binder *binder }
+type Differ struct {
+	CutHistory bool // as in adminclient.ChangeOptions
+	binder     *binder
+}
 
 // NewDiffer returns a Differ that lets a binding lead to any resource of the input.
 func NewDiffer(a *adminclient.Client, input []*adminclient.Manifest) Differ {
-	return Differ{newDryBinder(a, input)}
+	return Differ{binder: newDryBinder(a, input)}
 }
 
 // Diff returns how a manifest would change its resource, as a unified diff of the spec. It returns "" for no change. Of
@@ -29,7 +32,7 @@ func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, erro
 	if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
 		return "", err
 	}
-	would, err := put(ctx, a, m, control.Apply, adminclient.ChangeOptions{DryRun: true})
+	would, err := put(ctx, a, m, control.Apply, adminclient.ChangeOptions{DryRun: true, CutHistory: d.CutHistory})
 	var changes bindingChanges
 	if err == nil && bindings != nil {
 		changes, err = d.binder.plan(ctx, m.Name, now != nil, bindings)

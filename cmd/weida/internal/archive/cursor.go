@@ -81,6 +81,9 @@ func isMessage(kind byte, version uint32) bool {
 
 // message decodes the record that starts a message. Bytes is the first piece of the body.
 func (r record) message() (m Message, err error) {
+	if r.kind == kindTimed {
+		return r.timedMessage()
+	}
 	if !isMessage(r.kind, Version) || len(r.payload) < messageHead {
 		return m, r.damaged("a message was expected")
 	}

@@ -14,7 +14,7 @@ import (
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
 // version 2, which has no Age, Origin, SetBy and Bindings, version 3, which has no large headers, no headers of
-// bindings and no reason maxlen, and version 4, which has no Copies and no types of bindings.
+// bindings and no reason maxlen, and version 4, which has no Copies, no History and no types of bindings.
 const Version = 5
 
 const magic = "WEIDABAK"
@@ -44,6 +44,8 @@ const (
 	kindPiece    = 'P'
 	kindKept     = 'K'
 	kindCopies   = 'C'
+	kindTimed    = 'T' // a message of a history
+	kindHistory  = 'S' // ends a history
 	kindEnd      = 'E'
 )
 

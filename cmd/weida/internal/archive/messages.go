@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"iter"
+
+	"weida/broker/wire"
 )
 
 // Message is a message of a backup. Its records are verified again as they are read.
@@ -11,31 +13,40 @@ type Message struct {
 	Offset uint64 // in the queue that it was taken from
 	Length int64
 	Properties
+	Place *wire.RestoredPlace // nil unless the queue has a History
 	// Bytes is a body of up to PieceSize bytes. It is valid until the next message is requested.
 	Bytes []byte
 	// Body reads a longer body, and is otherwise nil. It stays valid, and can seek to its start.
 	Body io.ReadSeeker
 }
 
+// Settled reports whether the message is only in the history.
+func (m *Message) Settled() bool { return m.Place != nil && m.Place.Settled }
+
 // All yields the messages that a restore loads, in order. An error ends the iteration.
 func (q *Queue) All() iter.Seq2[Message, error] {
-	return func(yield func(Message, error) bool) {
-		c := &cursor{file: q.file, at: q.first}
-		for kept := q.kept; len(kept) > 0; {
-			m, err := c.message()
-			if err != nil {
-				yield(Message{}, err)
-				return
-			}
-			if m.Offset < kept[0].First {
-				continue
-			}
-			if !yield(m, nil) {
-				return
-			}
-			if m.Offset+1 == kept[0].End {
-				kept = kept[1:]
-			}
+	if q.History != nil {
+		return q.withHistory
+	}
+	return q.backlog
+}
+
+func (q *Queue) backlog(yield func(Message, error) bool) {
+	c := &cursor{file: q.file, at: q.first}
+	for kept := q.kept; len(kept) > 0; {
+		m, err := c.message()
+		if err != nil {
+			yield(Message{}, err)
+			return
+		}
+		if m.Offset < kept[0].First {
+			continue
+		}
+		if !yield(m, nil) {
+			return
+		}
+		if m.Offset+1 == kept[0].End {
+			kept = kept[1:]
 		}
 	}
 }

@@ -41,15 +41,26 @@ type Queue struct {
 
 	Copies []Copies
 
+	History  *History  // nil without one
+	Settled  uint64    // the messages that are only in the history
+	Earliest time.Time // of the first of them
+
 	file  io.ReaderAt
 	first position // of the first message
 	kept  Ranges
+	timed historyPart
 }
 
 func (q *Queue) count(m *Message) {
 	q.Messages++
 	q.Bytes += uint64(m.Length)
 	q.Largest = max(q.Largest, m.Length)
+	if m.Settled() {
+		q.Settled++
+		if q.Earliest.IsZero() && m.Place.Time != 0 {
+			q.Earliest = time.UnixMilli(int64(m.Place.Time))
+		}
+	}
 	if m.isZero() {
 		return
 	}
@@ -59,7 +70,7 @@ func (q *Queue) count(m *Message) {
 	q.LargeHeaders = q.LargeHeaders || wire.HeadersAreLarge(headers)
 	q.Longest = max(q.Longest, m.Delay, m.TTL)
 	q.Oldest = max(q.Oldest, m.Age)
-	if m.Headers.Get(wire.HeaderOriginQueue) != "" {
+	if m.Headers.Get(wire.HeaderOriginQueue) != "" && !m.Settled() {
 		q.Origins[m.Origin]++
 	}
 	if m.Dead != "" {
@@ -88,6 +99,10 @@ func Verify(file io.ReaderAt) (*Backup, error) {
 			err = v.bindings(r)
 		case r.kind == kindQueue:
 			err = v.beginQueue(r)
+		case (r.kind == kindTimed || r.kind == kindHistory) && v.version >= 5 && v.queue != nil && v.queue.History == nil:
+			err = v.historyRecord(r)
+		case v.inHistory() && r.kind != kindEnd:
+			err = r.damaged("a record of kind %q follows a history", r.kind)
 		case isMessage(r.kind, v.version) && v.queue != nil && v.queue.kept == nil:
 			err = v.message(r)
 		case r.kind == kindKept && v.queue != nil && v.queue.Copies == nil:
@@ -193,7 +208,12 @@ func (v *verifier) message(r record) error {
 	}
 	v.stored.Add(Range{m.Offset, m.Offset + 1})
 	v.queue.count(&m)
-	for left := m.Length - PieceSize; left > 0; left -= PieceSize {
+	return v.pieces(m.Length)
+}
+
+// pieces reads the records that have the rest of a body.
+func (v *verifier) pieces(length int64) error {
+	for left := length - PieceSize; left > 0; left -= PieceSize {
 		if _, err := v.piece(left); err != nil {
 			return err
 		}
@@ -224,11 +244,20 @@ func (v *verifier) endQueue(r record) error {
 	if offset, found := q.kept.missing(v.stored); found {
 		return r.damaged("queue %q lacks the message at offset %d", q.Name, offset)
 	}
-	if q.kept.Count() == q.Messages {
+	if v.inHistory() && q.History == nil {
+		return r.damaged("the history of queue %q has no end", q.Name)
+	}
+	if q.kept.Count()+q.Settled == q.Messages {
 		return nil
 	}
-	// Some were settled during the backup, so count again.
-	*q = Queue{Resource: q.Resource, Copies: q.Copies, file: q.file, first: q.first, kept: q.kept}
+	return q.recount() // some were settled during the backup
+}
+
+func (q *Queue) recount() error {
+	*q = Queue{
+		Resource: q.Resource, Copies: q.Copies, History: q.History, file: q.file, first: q.first, kept: q.kept,
+		timed: q.timed,
+	}
 	for m, err := range q.All() {
 		if err != nil {
 			return err

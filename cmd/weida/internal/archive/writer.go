@@ -19,12 +19,13 @@ type File interface {
 
 // Writer writes a backup: first the resources, then each queue with its messages.
 type Writer struct {
-	file   File
-	out    *bufio.Writer
-	at     position // after the last record
-	queue  position // before the current queue
-	stored Ranges   // the messages of the current queue
-	record []byte
+	file    File
+	out     *bufio.Writer
+	at      position // after the last record
+	queue   position // before the current queue
+	history position // before its history
+	stored  Ranges   // the messages of the current queue
+	record  []byte
 }
 
 // position is a place between two records.
@@ -96,18 +97,23 @@ func (w *Writer) resource(kind byte, r Resource) error {
 
 // Message writes a message of the current queue. Offsets must rise.
 func (w *Writer) Message(offset uint64, length int64, p Properties, body io.Reader) error {
+	w.begin(kindMessage)
+	return w.message(0, offset, length, p, body)
+}
+
+// message completes the record of a message, whose kind is at an index of w.record, and writes it with its pieces.
+func (w *Writer) message(kindAt int, offset uint64, length int64, p Properties, body io.Reader) error {
 	if offset < w.stored.end() {
 		return fmt.Errorf("offset %d follows offset %d", offset, w.stored.end()-1)
 	}
 	start := w.at
-	w.begin(kindMessage)
 	w.record = binary.BigEndian.AppendUint64(w.record, offset)
 	w.record = binary.BigEndian.AppendUint64(w.record, uint64(length))
 	if !p.isZero() {
 		if err := p.validate(); err != nil {
 			return fmt.Errorf("offset %d: %w", offset, err)
 		}
-		w.record[0] = p.kind()
+		w.record[kindAt] = p.kind()
 		w.record = p.append(w.record)
 	}
 	for left := length; ; w.begin(kindPiece) {

@@ -26,11 +26,12 @@ import (
 
 // Options are the choices of a backup.
 type Options struct {
-	Selection  Selection
-	Out        string
-	Force      bool          // replace the file if it exists
-	AllowStale bool          // use one node's list of resources even if it may be out of date
-	Timeout    time.Duration // how long a queue may be unavailable
+	Selection   Selection
+	Out         string
+	Force       bool          // replace the file if it exists
+	SkipHistory bool          // take only the backlogs
+	AllowStale  bool          // use one node's list of resources even if it may be out of date
+	Timeout     time.Duration // how long a queue may be unavailable
 }
 
 // backupRun is one backup.
@@ -275,17 +276,24 @@ func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource) (Line, 
 		line.Notes = append(line.Notes, "it is being deleted; a restore creates it as an ordinary queue")
 	}
 	c := &queueCopy{backupRun: b, name: it.Metadata.Name, uid: it.Metadata.UID, retry: retrier{timeout: b.Timeout}}
-	kept, err := c.run(ctx)
+	var kept archive.Ranges
+	history, err := c.history(ctx, it)
+	if err == nil {
+		kept, err = c.run(ctx)
+	}
 	if err == nil {
 		err = b.writer.EndQueue(kept)
 	}
 	if err == nil && c.dead && len(kept) > 0 {
 		err = c.saveCopies(ctx, &line)
 	}
+	if err == nil && history != nil {
+		err = c.saveHistory(ctx, history, kept, &line)
+	}
 	if errors.Is(err, errQueueDeleted) {
 		return Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"}, b.writer.DropQueue()
 	}
-	line.Messages = kept.Count()
+	line.Messages += kept.Count()
 	return line, err
 }
 

@@ -21,6 +21,7 @@ type RestoreOptions struct {
 	SkipConnectors bool
 	SkipClients    bool
 	SkipExchanges  bool
+	SkipHistory    bool
 	DryRun         bool          // verify the file and check the cluster
 	VerifyOnly     bool          // verify the file
 	Adapt          bool          // lower replica counts to fit the cluster, and drop pins to nodes that it lacks
@@ -101,6 +102,11 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	for _, q := range queues {
 		if names = append(names, q.Name); r.Selection.takes(q.Resource) {
 			b.Queues = append(b.Queues, q)
+		}
+	}
+	for i := 0; r.SkipHistory && i < len(b.Queues); i++ {
+		if err := b.Queues[i].SkipHistory(); err != nil {
+			return err
 		}
 	}
 	for _, other := range others {
@@ -207,6 +213,9 @@ func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes u
 			held[s.manifest.Name] = h
 		}
 		if err := r.load(ctx, s, progress); err != nil {
+			return s.failed(err)
+		}
+		if err := r.finishHistory(ctx, s); err != nil {
 			return s.failed(err)
 		}
 	}

@@ -37,7 +37,7 @@ func (r *restoreRun) load(ctx context.Context, s *restoreStep, progress *termina
 		return err
 	}
 	p, err := r.client.Producer(ctx, s.queue.Name, client.ProducerOptions{
-		ID: r.producer, Want: wire.Stored(wire.Written), Patience: r.Timeout,
+		ID: r.producerOf(s), Want: wire.Stored(wire.Written), Patience: r.Timeout,
 		StopAtLoss:    true,                                // a later run could not fill a gap
 		StopAtFailure: r.version >= feature.PublishInOrder, // a later run could not fill one in order
 	})
@@ -135,6 +135,9 @@ func (l *queueLoader) send(ctx context.Context, seq uint64, m archive.Message) e
 	message.Seq, message.Want, message.Within, message.Bytes = seq, l.want, l.within, m.Bytes
 	if message.Restored != nil && message.Restored.Dead != "" {
 		message.CopiedTo = l.copies.targets(m.Offset)
+	}
+	if message.Place = m.Place; m.Place != nil && message.Restored == nil {
+		message.Restored = new(wire.Restored)
 	}
 	if m.Body != nil {
 		message.Body, message.Length = l.progress.Count(m.Body), m.Length

@@ -90,18 +90,19 @@ func (t *restoreTarget) approximate(m *client.Message, r *wire.Restored) {
 	}
 }
 
-// bytesLeft returns what the messages that remain to be stored count against the queue's limits.bytes.
-func (r *restoreRun) bytesLeft(s *restoreStep) (bytes uint64, _ error) {
+// backlogLeft returns what the messages that remain to be stored count against the queue's limits.
+func (r *restoreRun) backlogLeft(s *restoreStep) (messages, bytes uint64, _ error) {
 	target, seq := r.targetOf(s), uint64(0)
 	for m, err := range s.queue.All() {
 		if err != nil {
-			return 0, err
+			return 0, 0, err
 		}
-		if seq++; seq > s.stored {
+		if seq++; seq > s.stored && !m.Settled() {
+			messages++
 			bytes += uint64(m.Length) + uint64(len(target.message(&m.Properties).Headers.Append(nil))) + control.MessageOverhead
 		}
 	}
-	return bytes, nil
+	return messages, bytes, nil
 }
 
 // checkProperties checks that the cluster takes the properties of a queue's messages, and notes what will differ.
@@ -132,7 +133,7 @@ func (p *restorePlanner) checkProperties(s *restoreStep) error {
 			wording.Amount(n, "message"))
 	}
 	switch {
-	case q.Oldest == 0 && q.Extended && policyOf(q.Spec).TTL > 0:
+	case q.Oldest == 0 && q.Extended && q.History == nil && policyOf(q.Spec).TTL > 0:
 		s.note("the backup does not tell the queue's ttl from a message's own; a higher ttl will not extend its messages")
 	case q.Oldest > 0 && !target.exact:
 		s.note("at cluster version %d, the queue's ttl starts again for its messages", p.version)

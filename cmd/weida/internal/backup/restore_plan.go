@@ -364,6 +364,9 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 	if err := cmp.Or(p.checkLimits(s, spec.Limits, held, heldBytes), p.checkProperties(s)); err != nil {
 		return err
 	}
+	if err := p.checkHistory(ctx, s, &spec); err != nil {
+		return err
+	}
 	if err := p.checkMaxLength(s, &spec.Delivery, held, heldBytes); err != nil {
 		return err
 	}
@@ -381,7 +384,7 @@ func (p *restorePlanner) checkProducer(ctx context.Context, s *restoreStep) erro
 		return nil
 	}
 	ids, err := p.api.Users(ctx, s.queue.Name, status.Producers)
-	if err == nil && !slices.ContainsFunc(ids, func(u adminclient.User) bool { return u.ID == p.producer }) {
+	if err == nil && !slices.ContainsFunc(ids, func(u adminclient.User) bool { return u.ID == p.producerOf(s) }) {
 		return errProducerEnded
 	}
 	return err
@@ -392,7 +395,7 @@ func (r *restoreRun) progress(ctx context.Context, s *restoreStep) (inv client.I
 	retry := retrier{timeout: r.Timeout}
 	err = retry.do(ctx, func() (err error) {
 		inv, err = r.client.Inventory(ctx, s.queue.Name, client.InventoryOptions{
-			UID: s.existing.Metadata.UID, Producer: r.producer,
+			UID: s.existing.Metadata.UID, Producer: r.producerOf(s),
 		})
 		return err
 	})
@@ -403,7 +406,8 @@ func (r *restoreRun) progress(ctx context.Context, s *restoreStep) (inv client.I
 		return inv, fmt.Errorf("an earlier run stored later messages after message %d was refused; to keep the order, "+
 			"delete the queue and restore again", inv.Missing)
 	case inv.Next-1 > s.queue.Messages:
-		return inv, fmt.Errorf("another program has published as producer %q; delete the queue and restore again", r.producer)
+		return inv, fmt.Errorf("another program has published as producer %q; delete the queue and restore again",
+			r.producerOf(s))
 	}
 	s.stored = inv.Next - 1
 	return inv, nil
@@ -411,9 +415,9 @@ func (r *restoreRun) progress(ctx context.Context, s *restoreStep) (inv client.I
 
 // checkLimits checks the remaining messages against the limits of a queue that holds some already.
 func (p *restorePlanner) checkLimits(s *restoreStep, limits control.QueueLimits, held, heldBytes uint64) (err error) {
-	var bytes uint64
-	if limits.Bytes > 0 { // counting reads the queue's part of the file again
-		if bytes, err = p.bytesLeft(s); err != nil {
+	messages, bytes := s.left(), uint64(0)
+	if limits.Bytes > 0 || limits.Messages > 0 && s.queue.Settled > 0 { // counting reads that part of the file again
+		if messages, bytes, err = p.backlogLeft(s); err != nil {
 			return err
 		}
 	}
@@ -421,7 +425,7 @@ func (p *restorePlanner) checkLimits(s *restoreStep, limits control.QueueLimits,
 		field       string
 		limit, need uint64
 	}{
-		{"messages", limits.Messages, held + s.left()},
+		{"messages", limits.Messages, held + messages},
 		{"bytes", limits.Bytes, heldBytes + bytes},
 		{"messageBytes", limits.MessageBytes, uint64(s.queue.Largest)},
 	} {

@@ -68,6 +68,10 @@ func compareQueues(c *inprocess.Cluster, ch *amqp091.Channel) {
 		{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q0", "x-queue-version": 2},
 		{"x-delivery-limit": -1, "x-quorum-initial-group-size": 1, "x-queue-leader-locator": "balanced"},
 		{"x-max-age": false, "x-stream-max-segment-size-bytes": false, "x-queue-master-locator": "random"},
+		{
+			"x-queue-type": "stream", "x-max-age": "7D", "x-max-length-bytes": int64(20e9), "x-initial-cluster-size": 1,
+			"x-stream-filter-size-bytes": 32,
+		},
 		{"x-message-deduplication": false, "own": []any{1, 0.5, nil, amqp091.Table{"a": "<"}}},
 	} { // each has at most one argument without an effect, because the library sends them in any order
 		name, durable, autoDelete := fmt.Sprint("q", i), i != 2, i == 3

@@ -151,7 +151,7 @@ func TestDeclaresMatchDespitePolicies(t *testing.T) {
 
 func TestWhatIsLeftOutIsNamed(t *testing.T) {
 	r := convert(t, `{"vhosts":[{"name":"/"},{"name":"a","limits":[["max-queues",1]]},{"name":"/a"},
-			{"name":"s","metadata":{"default_queue_type":"stream"}}],
+			{"name":"s","metadata":{"default_queue_type":"mqtt"}}],
 		"users":[{"name":"two words"},{"name":"idle","tags":"administrator","limits":{"max-channels":1}}],
 		"queues":[{"vhost":"s","name":"log"},{"vhost":"/","name":"a/q"},{"vhost":"/a","name":"q"},{"vhost":"/","name":"q"}],
 		"exchanges":[{"vhost":"/","name":"later","type":"x-delayed-message"}],
@@ -163,7 +163,7 @@ func TestWhatIsLeftOutIsNamed(t *testing.T) {
 		t.Errorf("converted %+v", r.Set)
 	}
 	wantNotes(t, r, "virtual host a: its limits", "virtual host /a: left out", "client/two words: left out",
-		"client/idle: its tags", "client/idle: its limits", "queue type stream", "queue/a/q: left out",
+		"client/idle: its tags", "client/idle: its limits", "queue type mqtt", "queue/a/q: left out",
 		"type x-delayed-message", "binding of exchange/later", "exchange/inner: the file uses it", "federation-upstream up",
 		"mqtt_port_to_vhost_mapping", "section queus")
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/rabbitspec"
 	"weida/internal/text/input/document"
 )
 
@@ -13,6 +14,7 @@ import (
 const (
 	classic      = "classic"
 	quorum       = "quorum"
+	stream       = rabbitspec.Stream
 	exchangeKind = "exchange"
 )
 
@@ -26,11 +28,17 @@ var foreignKeys = map[string][]string{
 		"max-age", "stream-max-segment-size-bytes", "initial-cluster-size", "max-priority", "queue-mode", "ha-mode",
 		"ha-params", "ha-sync-mode", "ha-promote-on-shutdown", "ha-promote-on-failure", "queue-master-locator",
 	},
+	stream: {
+		keyTTL, keyExpires, keyMaxLength, keyOverflow, keyDeliveryLimit, keyDeadLetterExchange, keyDeadLetterKey,
+		keyDeadLetterStrategy, "max-priority", "queue-mode", "max-in-memory-length", "max-in-memory-bytes", "ha-mode",
+		"ha-params", "ha-sync-mode", "ha-promote-on-shutdown", "ha-promote-on-failure", "queue-master-locator",
+		"target-group-size",
+	},
 }
 
 // carriedKeys are the keys of a policy that become fields of a spec, or that ask for what every queue does.
 var carriedKeys = append([]string{
-	keyOverflow, keyDeadLetterExchange, keyDeadLetterKey, keyAlternate, keyDeadLetterStrategy,
+	keyOverflow, keyDeadLetterExchange, keyDeadLetterKey, keyAlternate, keyDeadLetterStrategy, keyMaxAge,
 }, limitKeys...)
 
 type compiledPolicy struct {
@@ -71,7 +79,8 @@ func (c *converter) compilePolicies() {
 }
 
 func replicasHint(keys []string) string {
-	if slices.Contains(keys, "ha-mode") || slices.Contains(keys, "target-group-size") {
+	if slices.Contains(keys, "ha-mode") || slices.Contains(keys, "target-group-size") ||
+		slices.Contains(keys, "initial-cluster-size") {
 		return "; --replicas sets the replicas"
 	}
 	return ""
@@ -79,7 +88,7 @@ func replicasHint(keys []string) string {
 
 func (p *compiledPolicy) appliesTo(h *host, kind, name string) bool {
 	fits := p.applyTo == "all" || p.applyTo == kind+"_queues" || p.applyTo == "exchanges" && kind == exchangeKind ||
-		p.applyTo == "queues" && kind != exchangeKind
+		p.applyTo == "queues" && kind != exchangeKind || p.applyTo == "streams" && kind == stream
 	isSet := func(key string) bool { return !p.definition.Field(key).IsNull() }
 	return p.host == h.name && fits && p.compiled.matches(name) && !slices.ContainsFunc(foreignKeys[kind], isSet)
 }

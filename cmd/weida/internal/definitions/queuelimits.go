@@ -37,15 +37,23 @@ func limitOf(key string, v document.Value) (uint64, error) {
 	return n, nil
 }
 
-// limit returns the lowest of the argument and the policies, as RabbitMQ does.
-func (b *queueBuilder) limit(key string) (uint64, error) {
-	var values []uint64
+// limits returns the values of the argument, the policy and the operator policy.
+func (b *queueBuilder) limits(key string) (values []uint64, _ error) {
 	for _, v := range []document.Value{b.argument(key), b.policy.Field(key), b.operator.Field(key)} {
 		n, err := limitOf(key, v)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		values = append(values, n)
+	}
+	return values, nil
+}
+
+// limit returns the lowest of the argument and the policies, as RabbitMQ does.
+func (b *queueBuilder) limit(key string) (uint64, error) {
+	values, err := b.limits(key)
+	if err != nil {
+		return 0, err
 	}
 	n := slices.Min(values)
 	if !b.argument(key).IsNull() && n != values[0] && b.overruled(key, b.argument(key).Text(), strconv.FormatUint(n, 10)) {

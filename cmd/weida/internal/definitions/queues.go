@@ -21,6 +21,7 @@ const (
 	keyExpires            = "expires"
 	keyMaxLength          = "max-length"
 	keyMaxLengthBytes     = "max-length-bytes"
+	keyMaxAge             = "max-age"
 	keyDeliveryLimit      = "delivery-limit"
 	keyOverflow           = "overflow"
 	keyDeadLetterExchange = "dead-letter-exchange"
@@ -78,20 +79,26 @@ func (b *queueBuilder) remark(format string, args ...any) {
 	b.note(wording.Resource(control.KindQueue, b.in.prefix+b.name), format, args...)
 }
 
+// typeNamed returns a type of queue. Some versions write the name of its module, such as rabbit_quorum_queue.
+func typeNamed(name string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(name, "rabbit_"), "_queue")
+}
+
 // isSupported also settles the queue's type.
 func (b *queueBuilder) isSupported() bool {
 	if b.queueType == "" && b.durable && !b.autoDelete {
 		b.queueType = b.in.defaultQueueType
 	}
-	// Some versions write the name of the type's module, such as rabbit_quorum_queue.
-	b.queueType = strings.TrimSuffix(strings.TrimPrefix(b.queueType, "rabbit_"), "_queue")
+	b.queueType = typeNamed(b.queueType)
 	if b.queueType == "" || b.queueType == "undefined" {
 		b.queueType = classic
 	}
 	switch {
 	case b.exclusive:
 		b.remark("left out, because it is exclusive to a connection")
-	case b.queueType != classic && b.queueType != quorum:
+	case b.queueType == stream && (!b.durable || b.autoDelete):
+		b.remark("left out, because a stream must be durable and not auto-delete")
+	case b.queueType != classic && b.queueType != quorum && b.queueType != stream:
 		b.remark("left out, because the queue type %s is not supported", shown(b.queueType))
 	default:
 		return true
@@ -111,19 +118,16 @@ func (b *queueBuilder) build() error {
 	b.operator = b.definitionFor(b.in, b.queueType, b.name, true)
 	b.declare = rabbitspec.Queue{Durable: b.durable, AutoDelete: b.autoDelete, Arguments: argumentsOf(b.arguments)}
 	b.state("queue-type", rabbitspec.String, b.queueType)
-	if single := b.argument("single-active-consumer"); single.IsNull() {
-		b.omit("single-active-consumer")
-	} else if single.Kind() != document.Boolean {
-		return single.Expected("true or false")
+	sizeKey, statePolicies := "quorum-initial-group-size", b.stateDelivery
+	if b.queueType == stream {
+		sizeKey, statePolicies = "initial-cluster-size", b.stateRetention
+		b.note("streams", "they begin empty, at offset 0; their messages and their consumers' offsets stay behind")
 	}
-	if size := b.argument("quorum-initial-group-size"); !size.IsNull() && size.Text() != strconv.Itoa(b.o.Replicas) {
-		b.remark("x-quorum-initial-group-size is %s, and --replicas gives it %d", shown(size.Text()), b.o.Replicas)
+	if size := b.argument(sizeKey); !size.IsNull() && size.Text() != strconv.Itoa(b.o.Replicas) {
+		b.remark("x-%s is %s, and --replicas gives it %d", sizeKey, shown(size.Text()), b.o.Replicas)
 	}
-	b.omit("quorum-initial-group-size")
-	if strategy := b.setting(keyDeadLetterStrategy); !strategy.IsNull() {
-		b.state(keyDeadLetterStrategy, rabbitspec.String, strategy.Text())
-	}
-	if err := cmp.Or(b.stateOverflow(), b.stateLimits(), b.stateDeadLetters()); err != nil {
+	b.omit(sizeKey)
+	if err := statePolicies(); err != nil {
 		return err
 	}
 	if err := b.translate(); err != nil {
@@ -135,6 +139,19 @@ func (b *queueBuilder) build() error {
 	}
 	b.acceptStated()
 	return nil
+}
+
+// stateDelivery applies the policies to a queue that is no stream.
+func (b *queueBuilder) stateDelivery() error {
+	if single := b.argument("single-active-consumer"); single.IsNull() {
+		b.omit("single-active-consumer")
+	} else if single.Kind() != document.Boolean {
+		return single.Expected("true or false")
+	}
+	if strategy := b.setting(keyDeadLetterStrategy); !strategy.IsNull() {
+		b.state(keyDeadLetterStrategy, rabbitspec.String, strategy.Text())
+	}
+	return cmp.Or(b.stateOverflow(), b.stateLimits(), b.stateDeadLetters())
 }
 
 // fitGroups keeps a queue whose message groups do not go with its other settings, which RabbitMQ does not check.

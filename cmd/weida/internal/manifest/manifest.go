@@ -48,7 +48,7 @@ func sizeFields() []string {
 	names := []string{"bytes", "messageBytes"}
 	for _, f := range policyfield.All {
 		if f.Kind == policyfield.Size {
-			names = append(names, f.Name())
+			names = append(names, f.Path[strings.LastIndexByte(f.Path, '.')+1:])
 		}
 	}
 	return names

@@ -87,16 +87,23 @@ func writeJSON(d *client.Delivery, out *bufio.Writer, body bool) error {
 		return err
 	}
 	if body {
-		fmt.Fprint(out, `,"body":"`)
-		enc := base64.NewEncoder(base64.StdEncoding, out)
-		if _, err := io.Copy(enc, bodyReader{d}); err != nil {
+		if err := writeBodyField(bodyReader{d}, out); err != nil {
 			return err
 		}
-		_ = enc.Close() // it only writes to out
-		fmt.Fprint(out, `"`)
 	}
 	_, err := out.WriteString("}\n") // out keeps the first error of any write
 	return err
+}
+
+// writeBodyField adds a body to an open JSON object. After an error, its string is open too.
+func writeBodyField(body io.Reader, out *bufio.Writer) error {
+	fmt.Fprint(out, `,"body":"`)
+	enc := base64.NewEncoder(base64.StdEncoding, out)
+	if _, err := io.Copy(enc, body); err != nil {
+		return err
+	}
+	_ = enc.Close() // it only writes to out
+	return out.WriteByte('"')
 }
 
 // writeNote prints a message's headers and state to stderr, if it has any. Standard output keeps only the bodies. It is

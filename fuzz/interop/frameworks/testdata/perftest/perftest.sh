@@ -20,4 +20,6 @@ step() {
 step defaults
 step 'persistent, with confirms' -u perf.classic -f persistent -ad false -c 100 -q 100
 step 'quorum queue' -u perf.quorum -qq -c 100 -q 100
+step stream -u perf.stream --stream-queue -c 100
+step 'stream again' -u perf.stream --stream-queue -x 0 --stream-consumer-offset first
 exit $status

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"weida/bench/internal/load"
+	"weida/internal/admin/adminclient"
+	"weida/segment"
+	"weida/wal"
+)
+
+func (o *historyBench) size(ctx context.Context, r *run) error {
+	var heaps, restarts []float64
+	for _, messages := range []int{o.scaled(2_000_000), o.scaled(20_000_000)} {
+		err := r.withCluster(ctx, o.streamSpec(0), func(ctx context.Context, r *run, n *cluster) error {
+			if err := n.fillStream(ctx, messages); err != nil {
+				return err
+			}
+			heap, err := n.liveHeap(ctx)
+			times := make([]float64, r.Samples)
+			for i := 0; i < len(times) && err == nil; i++ {
+				times[i], err = n.timeReopen(ctx)
+			}
+			heaps, restarts = append(heaps, heap/1e6), append(restarts, summarize(times).Median)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		r.figure(plural(messages, "message")+", MB of live heap", heaps[len(heaps)-1])
+		r.figure(plural(messages, "message")+", ms for a restart", 1e3*restarts[len(restarts)-1])
+	}
+	r.below("MB more live heap with ten times the messages", heaps[1]-heaps[0], 8)
+	r.atMost("restart with ten times the messages, times", restarts[1]/restarts[0], 1.5)
+	return nil
+}
+
+// liveHeap returns the bytes of the largest heap of a node, once the logs are idle.
+func (n *cluster) liveHeap(ctx context.Context) (most float64, _ error) {
+	if err := load.Pause(ctx, 2*time.Second); err != nil {
+		return 0, err
+	}
+	request := adminclient.Request{Path: "/debug/pprof/heap", Query: url.Values{"gc": {"1"}, "debug": {"1"}}}
+	for _, api := range n.admins {
+		var heap float64
+		for range 2 { // the second collection empties the pools
+			response, err := api.Do(ctx, request)
+			if err != nil {
+				return 0, err
+			}
+			_, rest, _ := strings.Cut(string(response.Body), "# HeapAlloc = ")
+			if _, err := fmt.Sscan(rest, &heap); err != nil {
+				return 0, fmt.Errorf("the heap profile has no HeapAlloc: %w", err)
+			}
+		}
+		most = max(most, heap)
+	}
+	return most, nil
+}
+
+// timeReopen kills the first node, and returns the seconds from its start until its replica is where it was.
+func (n *cluster) timeReopen(ctx context.Context) (float64, error) {
+	before, err := n.queueOn(ctx, 0)
+	if err != nil {
+		return 0, err
+	}
+	seconds, err := n.restart()
+	if err != nil {
+		return 0, err
+	}
+	ready := time.Now()
+	err = n.await(ctx, recoveryTimeout, func() error {
+		g, err := n.queueOn(ctx, 0)
+		if err == nil && g.Applied < before.Applied {
+			err = fmt.Errorf("the replica has applied %d of %d entries", g.Applied, before.Applied)
+		}
+		return err
+	})
+	return seconds + time.Since(ready).Seconds(), err
+}
+
+// segmentRefs are the refs of each segment of the case segments. One has no body, so that the footer must be read.
+const segmentRefs = 2000
+
+func (o *historyBench) segments(_ context.Context, r *run) error {
+	count := o.scaled(5000)
+	return inDir(r.dir, "segments", func(dir string) error {
+		err := withAbandonedLog(dir, func(l *wal.Log) error { return writeSegments(l, count) })
+		times := make([]float64, r.Samples)
+		for i := 0; i < len(times) && err == nil; i++ {
+			err = dropCache(dir)
+			began := time.Now()
+			err = errors.Join(err, withAbandonedLog(dir, func(l *wal.Log) error { return retainSegments(l, count) }))
+			times[i] = time.Since(began).Seconds()
+		}
+		if err == nil {
+			r.atMost("seconds to open a log of "+plural(count, "segment"), summarize(times).Median, 5)
+		}
+		return err
+	})
+}
+
+// withAbandonedLog opens a log, calls f, and leaves the store without a clean stop.
+func withAbandonedLog(dir string, f func(*wal.Log) error) error {
+	s, err := openStore(dir, "data")
+	if err != nil {
+		return err
+	}
+	l, err := s.store.OpenLog(2)
+	if err == nil {
+		err = f(l)
+	}
+	return errors.Join(err, s.store.Abandon(), s.flusher.Close())
+}
+
+func writeSegments(l *wal.Log, count int) (err error) {
+	w := newWaker()
+	l.SetWaker(w)
+	step := func() (err error) {
+		if j := l.Job(); j != nil {
+			err = j.Run()
+		} else {
+			<-w.woken
+		}
+		return errors.Join(err, l.Advance())
+	}
+	for i := 0; i < count && err == nil; i++ {
+		a := wal.Append{Entries: []segment.Entry{{Term: 1, Index: segment.Index(i + 1)}}}
+		for k := range segmentRefs {
+			if k != segmentRefs/3 {
+				a.Bodies = append(a.Bodies, wal.Body{Ref: segment.BodyRef{Term: 1, Seq: uint64(i*segmentRefs + k + 1)}})
+			}
+		}
+		if err = l.Append(&a); errors.Is(err, wal.ErrNotReady) {
+			err = errors.Join(step(), l.Append(&a))
+		}
+		for l.Roll(); err == nil && l.Rolling(); {
+			err = step()
+		}
+	}
+	return err
+}
+
+func retainSegments(l *wal.Log, count int) error {
+	for seq, end := uint64(1), uint64(count*segmentRefs+1); seq < end; {
+		k, _, err := l.RetainRun(segment.BodyRef{Term: 1, Seq: seq}, end-seq)
+		if err != nil {
+			return err
+		}
+		seq += k
+	}
+	if st := l.Stats(); st.Segments < count || st.LiveBodies != int64(count*(segmentRefs-1)) {
+		return fmt.Errorf("the log has only %d segments and %d bodies", st.Segments, st.LiveBodies)
+	}
+	return nil
+}
+
+func (o *historyBench) disk(ctx context.Context, r *run) error {
+	limit := int64(o.scaled(1 << 30))
+	return r.withCluster(ctx, o.streamSpec(limit), func(ctx context.Context, r *run, n *cluster) error {
+		filled := make(chan error, 1)
+		go func() { filled <- n.fillStream(ctx, int(2*limit/load.StreamBody)) }()
+		var peak int64
+		for ended := false; !ended; time.Sleep(100 * time.Millisecond) {
+			ended = len(filled) > 0
+			for _, x := range n.Nodes {
+				used, err := allocated(filepath.Join(x.Dir, "groups"))
+				if err != nil && !errors.Is(err, fs.ErrNotExist) { // a trim removes files meanwhile
+					return err
+				}
+				peak = max(peak, used)
+			}
+		}
+		twoSegments := 2 * min(max(limit/256, 16<<20), 256<<20)
+		r.atMost("peak MB on a node's disk", float64(peak)/1e6, (1.1*float64(limit)+float64(twoSegments))/1e6)
+		return <-filled
+	})
+}

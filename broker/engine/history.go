@@ -1,0 +1,155 @@
+package engine
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// historyKeeper is the shard's part of a queue's history. It tells readers how far they may read, and makes the leader
+// store the indexes of closed blocks.
+type historyKeeper struct {
+	kept      bool         // the state kept history after the last entry
+	pending   []appliedEnd // of the entries that are not durable yet
+	indexFrom uint64       // this leader has proposed the indexes of the blocks below this offset
+}
+
+// appliedEnd is the queue's next offset after an entry.
+type appliedEnd struct {
+	index raftstore.Index
+	end   uint64
+}
+
+// applied is called after each entry.
+func (k *historyKeeper) applied(i raftstore.Index, s *queue.State) {
+	if k.kept || s.KeepsHistory() {
+		k.kept = s.KeepsHistory()
+		k.pending = append(k.pending, appliedEnd{i, s.Next()})
+	}
+}
+
+// reveal lets readers get the messages of the durable entries.
+func (k *historyKeeper) reveal(durable raftstore.Index, to *readableHistory) {
+	n := 0
+	for n < len(k.pending) && k.pending[n].index <= durable {
+		n++
+	}
+	if n == 0 {
+		return
+	}
+	to.set(k.pending[n-1].end, !k.kept)
+	if k.pending = slices.Delete(k.pending, 0, n); len(k.pending) == 0 && cap(k.pending) > reusedMax {
+		k.pending = nil
+	}
+}
+
+// storeIndexes proposes the indexes that wait. One that the log does not take is proposed again after the next entry.
+func (k *historyKeeper) storeIndexes(s *queue.State, r *proposer) {
+	s.UnstoredIndexes(k.indexFrom, func(first uint64, index []byte) bool {
+		again := func(error) { k.indexFrom = min(k.indexFrom, first) }
+		c := queue.Command{Kind: queue.StoreIndex, Offset: first}
+		p := &proposal{need: tickNever, dropped: again}
+		if r.submit(p, []raftstore.Item{memoryItem(c.Append(nil), index)}) != nil {
+			return false
+		}
+		k.indexFrom = first + 1
+		return true
+	})
+}
+
+// readableHistory is what the readers of a queue share.
+type readableHistory struct {
+	connected atomic.Int64
+	missed    atomic.Uint64
+
+	mu         sync.Mutex
+	end        uint64                 // guarded by mu; the messages below it are as durable as the queue is
+	changed    signal                 // guarded by mu
+	unreadable map[uint64]failedReads // guarded by mu; by offset
+}
+
+// failedReads are the first and the last failure to read a message.
+type failedReads struct{ first, last time.Time }
+
+// set wakes the readers if the end has changed, or if the history has ended.
+func (h *readableHistory) set(end uint64, ended bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if end != h.end || ended {
+		h.end = end
+		h.changed.fire()
+	}
+}
+
+func (h *readableHistory) get() (end uint64, changed <-chan struct{}) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.end, h.changed.next()
+}
+
+// repairWait is how long readers wait for the repair of a body, before they are told that it is lost.
+const repairWait = time.Minute
+
+// overdue notes a failure to read the message at an offset, and reports whether such failures have lasted for
+// repairWait. The time goes on across leader terms, because a leader with a damaged body hands over.
+func (h *readableHistory) overdue(offset uint64, now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.unreadable == nil || len(h.unreadable) > reusedMax {
+		h.unreadable = make(map[uint64]failedReads)
+	}
+	f, known := h.unreadable[offset]
+	if !known || now.Sub(f.last) > 2*repairWait {
+		f.first = now
+	}
+	h.unreadable[offset] = failedReads{f.first, now}
+	return now.Sub(f.first) >= repairWait
+}
+
+// History describes what readers can get now. changed is closed when there is more. The error is wire.NoHistory.
+func (q *Queue) History() (_ wire.HistoryInfo, changed <-chan struct{}, _ *wire.Error) {
+	end, changed := q.history.get()
+	h := read(q, (*queue.State).History)
+	if !h.Kept {
+		return wire.HistoryInfo{}, changed, &wire.Error{Code: wire.NoHistory}
+	}
+	end = min(max(end, h.First), h.End)
+	return wire.HistoryInfo{
+		UID: uint64(q.o.ID), First: h.First, End: end, Messages: h.Messages - min(h.End-end, h.Messages), Bytes: h.Bytes,
+		Oldest: uint64(max(h.Oldest, 0)), Connected: uint64(q.history.connected.Load()), Missed: q.history.missed.Load(),
+	}, changed, nil
+}
+
+// KeepsHistory reports whether the spec has history.
+func (q *Queue) KeepsHistory() bool { return q.spec.Load().KeepsHistory() }
+
+// CheckBacklog refuses a request for the backlog of a stream.
+func (q *Queue) CheckBacklog() *wire.Error {
+	if q.spec.Load().Stream {
+		return &wire.Error{Code: wire.IsStream}
+	}
+	return nil
+}
+
+func (q *Queue) cursorOf(p queue.Position) wire.Cursor {
+	return wire.Cursor{UID: uint64(q.o.ID), Offset: p.Offset, Term: p.Term}
+}
+
+func (q *Queue) cursorAt(offset uint64) wire.Cursor {
+	return q.cursorOf(read(q, func(s *queue.State) queue.Position { return s.PositionAt(offset) }))
+}
+
+// Replaced returns the messages before a cursor that the queue no longer has, or nil. On a node that has lost its
+// leadership unawares, these may be messages of the next leader.
+func (q *Queue) Replaced(c wire.Cursor) *wire.Gap {
+	until := read(q, func(s *queue.State) uint64 { return s.ValidUntil(queue.Position{Offset: c.Offset, Term: c.Term}) })
+	if until == c.Offset {
+		return nil
+	}
+	return &wire.Gap{Reason: wire.GapReplaced, From: until, End: c.Offset, Next: q.cursorAt(until)}
+}

@@ -1,0 +1,94 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// Seek returns where a reader begins. Unless clamp is set, an offset beyond the end is refused, and the reader is told
+// of a gap if the offset was cut. Seek may read an index from the disk.
+func (q *Queue) Seek(from wire.Start, clamp bool) (wire.Reading, *wire.Error) {
+	h, _, refused := q.History()
+	if refused != nil {
+		return wire.Reading{}, refused
+	}
+	r, offset := wire.Reading{First: h.First, End: h.End}, h.First
+	switch from.Kind {
+	case wire.StartFirst:
+	case wire.StartLast:
+		offset = max(h.End, h.First+1) - 1
+	case wire.StartNext:
+		offset = h.End
+	case wire.StartOffset:
+		if offset = from.Value; clamp {
+			offset = min(max(offset, h.First), h.End)
+		} else if offset > h.End {
+			return r, beyondEnd(offset, h.End)
+		}
+	case wire.StartTime:
+		offset, r.Truncated = q.seekTime(int64(from.Value), &h)
+	case wire.StartAgo:
+		offset, r.Truncated = q.seekTime(q.o.WallClock().UnixMilli()-int64(from.Value), &h)
+	case wire.StartCursor:
+		r.At = q.cursorOf(queue.Position{Offset: from.Cursor.Offset, Term: from.Cursor.Term})
+		return r, nil
+	}
+	r.At = q.cursorAt(offset)
+	return r, nil
+}
+
+func beyondEnd(offset, end uint64) *wire.Error {
+	return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
+		"The offset %d is beyond the end of the history; the next message gets %d", offset, end)}
+}
+
+// seekTime returns the offset of the first message from a wall time on. If an index cannot be read, it returns the
+// start of that block, so that no message is passed over.
+func (q *Queue) seekTime(wall int64, h *wire.HistoryInfo) (offset uint64, truncated bool) {
+	var block queue.HistoryBlock
+	var found bool
+	q.Read(func(s *queue.State) {
+		block, found = s.HistoryBlockAt(wall)
+		cut := s.History().Cut
+		truncated = cut != 0 && cut >= wall
+	})
+	if !found {
+		return h.End, truncated
+	}
+	var index queue.IndexReader
+	var m queue.HistoryMessage
+	offset = block.First
+	if q.loadIndex(&index, block) == nil {
+		for index.Has(offset) && index.At(offset, &m) == nil && m.Wall < wall {
+			offset++
+		}
+	}
+	return min(max(offset, h.First), h.End), truncated || offset < h.First
+}
+
+func (q *Queue) loadIndex(into *queue.IndexReader, block queue.HistoryBlock) (err error) {
+	if block.Index == nil {
+		if block.Index, err = q.readBody(block.IndexRef, nil); err != nil {
+			return err
+		}
+	}
+	into.Load(block)
+	return nil
+}
+
+// readBody returns the whole of a short body.
+func (q *Queue) readBody(ref queue.Ref, large *queue.Large) ([]byte, error) {
+	body, err := q.OpenBody(ref, large)
+	if err != nil {
+		return nil, err
+	}
+	if b, ok := body.(interface{ Bytes() []byte }); ok && large == nil {
+		return b.Bytes(), body.Close()
+	}
+	whole, err := io.ReadAll(body)
+	return whole, errors.Join(err, body.Close())
+}

@@ -1,0 +1,181 @@
+package amqp
+
+import (
+	"container/list"
+	"context"
+	"math"
+	"sync"
+	"time"
+
+	"weida/broker/wire"
+	"weida/internal/host/wait"
+)
+
+// storeInterval is the pause after a named reader has stored its position.
+const storeInterval = 200 * time.Millisecond
+
+// namedPosition is where the next reader of a name must begin: before the oldest delivery that is open or was requeued.
+// Any goroutine may use it. It is nil for a reader without a name, which may call all methods but store.
+type namedPosition struct {
+	save    func(context.Context, wire.Cursor) error
+	changed chan struct{} // capacity 1
+	stored  chan position // has the last stored position, except during a store
+
+	mu sync.Mutex
+	// guarded by mu
+	open   *list.List  // of the cursors before the open deliveries, in order
+	passed wire.Cursor // after the last message, or before a gap that no delivery has reported yet
+	next   uint64      // the offset after the last message or gap
+	most   wire.Cursor // the position stays at or before it
+	jumps  int
+}
+
+// position is a cursor to store. After a jump, the queue may have another one than was stored last.
+type position struct {
+	cursor wire.Cursor
+	jumps  int
+}
+
+func newNamedPosition(start wire.Cursor, save func(context.Context, wire.Cursor) error) *namedPosition {
+	p := &namedPosition{save: save, changed: make(chan struct{}, 1), stored: make(chan position, 1)}
+	p.stored <- position{cursor: start}
+	p.beginLocked(start)
+	return p
+}
+
+func (p *namedPosition) beginLocked(at wire.Cursor) {
+	p.open, p.passed, p.next, p.most = list.New(), at, at.Offset, wire.Cursor{Offset: math.MaxUint64}
+}
+
+// reachLocked notes that the source has gone on from one offset to another. It jumps if another reader has had the
+// name, which has then got the earlier deliveries too.
+func (p *namedPosition) reachLocked(from, next uint64) {
+	if from != p.next {
+		p.beginLocked(wire.Cursor{UID: p.passed.UID, Offset: from})
+		p.jumps++
+	}
+	p.next = next
+}
+
+// update makes a change under the lock.
+func (p *namedPosition) update(change func()) {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	change()
+	p.signal()
+}
+
+func (p *namedPosition) signal() {
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
+}
+
+// deliver notes the delivery of the message before a cursor, and returns the argument of settle.
+func (p *namedPosition) deliver(after wire.Cursor) (place *list.Element) {
+	p.update(func() {
+		p.reachLocked(after.Offset-1, after.Offset)
+		place = p.open.PushBack(p.passed)
+		p.passed = after
+	})
+	return place
+}
+
+// skip notes that the filter leaves out the message before a cursor.
+func (p *namedPosition) skip(after wire.Cursor) {
+	p.update(func() {
+		if p.reachLocked(after.Offset-1, after.Offset); p.passed.Offset == after.Offset-1 {
+			p.passed = after
+		}
+	})
+}
+
+// noteGap also moves the position back before messages that were replaced. Otherwise each later reader would fail too.
+func (p *namedPosition) noteGap(gap *wire.Gap) {
+	p.update(func() {
+		if gap.Reason != wire.GapReplaced {
+			p.reachLocked(gap.From, gap.End)
+			return
+		}
+		p.reachLocked(gap.End, gap.From)
+		p.most = lowerCursor(gap.Next, p.most)
+	})
+}
+
+// settle ends a delivery. Clients requeue what they have not handled, also when they shut down.
+func (p *namedPosition) settle(place *list.Element, requeues bool) {
+	p.update(func() {
+		count := p.open.Len() // it stays if the source has jumped since the delivery
+		if before := p.open.Remove(place).(wire.Cursor); requeues && p.open.Len() < count {
+			p.most = lowerCursor(p.most, before)
+		}
+	})
+}
+
+func lowerCursor(a, b wire.Cursor) wire.Cursor {
+	if b.Offset < a.Offset {
+		return b
+	}
+	return a
+}
+
+func (p *namedPosition) current() position {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if oldest := p.open.Front(); oldest != nil {
+		return position{lowerCursor(p.most, oldest.Value.(wire.Cursor)), p.jumps}
+	}
+	return position{lowerCursor(p.most, p.passed), p.jumps}
+}
+
+// store stores the position if it has changed.
+func (p *namedPosition) store(ctx context.Context) (err error) {
+	select {
+	case stored := <-p.stored:
+		if now := p.current(); now != stored {
+			if err = p.save(ctx, now.cursor); err == nil {
+				stored = now
+			}
+		}
+		p.stored <- stored
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// keepStored stores each change in the background. stop ends that, and waits up to settleTimeout for the last store.
+func (p *namedPosition) keepStored() (stop func()) {
+	if p == nil {
+		return func() {}
+	}
+	running, finish := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background()) // a store that is given up could overtake the last one
+	var storing sync.WaitGroup
+	storing.Go(func() {
+		for running.Err() == nil {
+			select {
+			case <-p.changed:
+				if err := p.store(ctx); err != nil && !isFinal(err) {
+					p.signal()
+				}
+				wait.Sleep(running, storeInterval)
+			case <-running.Done():
+			}
+		}
+		_ = p.store(ctx) // AMQP cannot report a failure; the next reader repeats some messages
+	})
+	return func() {
+		defer cancel()
+		defer time.AfterFunc(settleTimeout, cancel).Stop()
+		finish()
+		storing.Wait()
+	}
+}
+
+// isFinal reports whether a store has failed because the name or the queue is gone.
+func isFinal(err error) bool { return hasEnded(err) || wireCodeOf(err) == wire.ReaderConflict }

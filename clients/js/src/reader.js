@@ -1,0 +1,155 @@
+// The reader of a queue's history. Each request names a cursor, so any node can answer it.
+/** @import * as api from "./weida.js" */
+/** @import { Cluster } from "./cluster.js" */
+/** @import { Json, Request } from "./node.js" */
+import { queuePath, Semaphore } from "./cluster.js";
+import { Gap, Indeterminate, Refused } from "./errors.js";
+import { Retries } from "./leases.js";
+import { asFailure } from "./node.js";
+import { Received } from "./received.js";
+import { formatDuration, milliseconds, refuseUnknown } from "./values.js";
+
+const PAGE_MAX = 1000;
+// A reader that follows notices a stop, or a silent node, only after this long.
+const READ_WAIT_MS = 2000;
+
+/** @implements {api.HistoryRecord} */
+class HistoryRecord extends Received {
+  /** @param {Json} message */
+  constructor(message) {
+    super(message);
+    this.time = new Date(message.time);
+    this.cursor = String(message.cursor);
+  }
+}
+
+/** @implements {api.Reader} */
+export class Reader {
+  cursor = "";
+  truncated = false;
+  #cluster;
+  #warn;
+  #historyPath;
+  #namePath;
+  #follow;
+  #signal;
+  #timeoutMs;
+  /** Of the history at the start. */
+  #end = 0;
+  #more = true;
+  /** @type {(HistoryRecord | Gap)[]} */
+  #fetched = [];
+  #stored = "none";
+  /** @type {string | undefined} A cursor that may have replaced the stored one. */
+  #unconfirmed;
+  #storing = new Semaphore(1);
+
+  /**
+   * @param {Cluster} cluster
+   * @param {api.Logger} logger
+   * @param {string} queue
+   * @param {Omit<api.ReadOptions, "from" | "reset">} options
+   */
+  constructor(cluster, logger, queue, { follow = false, name, signal, timeoutMs = 30_000, ...unknown }) {
+    refuseUnknown(unknown);
+    if (name !== undefined && (typeof name !== "string" || /^\.*$/.test(name))) {
+      throw new TypeError(`${JSON.stringify(name)} is not the name of a reader`);
+    }
+    this.#cluster = cluster;
+    this.#warn = (/** @type {string} */ text) => logger.warn(`weida: queue ${JSON.stringify(queue)}: ${text}`);
+    this.#historyPath = `${queuePath(queue)}/history`;
+    this.#namePath = name ? `${queuePath(queue)}/readers/${encodeURIComponent(name)}` : "";
+    this.#follow = follow;
+    this.#signal = signal;
+    this.#timeoutMs = milliseconds("timeoutMs", timeoutMs);
+  }
+
+  /**
+   * Turns the start into a cursor, so that no retry can move it.
+   * @param {string | number | Date} start
+   * @param {boolean} reset
+   */
+  async open(start, reset) {
+    if (reset && !this.#namePath) throw new TypeError("reset needs a name");
+    let from = start instanceof Date ? start.toISOString() : String(start);
+    try {
+      if (this.#namePath) this.#stored = (await this.#send({ method: "GET", path: this.#namePath })).cursor;
+    } catch (error) {
+      if (!(error instanceof Refused && error.code === "E5004")) throw error;
+    }
+    if (!reset && this.#stored !== "none") from = this.#stored;
+    const page = await this.#send({ method: "GET", path: this.#historyPath, query: { from, count: "0" } });
+    [this.cursor, this.#end, this.truncated] = [page.cursor, page.end, page.truncated];
+    if (this.truncated) this.#warn("some messages since the reader's start are cut");
+    if (this.#namePath) await this.store();
+    return this;
+  }
+
+  async *[Symbol.asyncIterator]() {
+    while (!this.#signal?.aborted && (this.#more || this.#fetched.length > 0)) {
+      const item = this.#fetched.shift();
+      if (!item) {
+        await this.#fetch();
+        continue;
+      }
+      this.cursor = item.cursor;
+      if (item instanceof Gap) throw item;
+      yield item;
+    }
+  }
+
+  async #fetch() {
+    const waitMs = this.#follow ? READ_WAIT_MS : 0;
+    /** @type {Record<string, string>} */
+    const query = { from: this.cursor, count: String(PAGE_MAX), wait: formatDuration(waitMs) };
+    if (!this.#follow) query.end = String(this.#end);
+    const page = await this.#send({ method: "GET", path: this.#historyPath, query, waitMs });
+    for (const message of page.messages ?? []) if (!message.bodyError) this.#fetched.push(new HistoryRecord(message));
+    if (page.gap) this.#fetched.push(new Gap(page.gap));
+    this.#more = this.#follow || (page.more ?? true);
+  }
+
+  async store(cursor = this.cursor) {
+    if (!this.#namePath) throw new TypeError("a reader without a name cannot store its position");
+    await this.#storing.run(async () => {
+      if (this.#unconfirmed) await this.#put(this.#unconfirmed);
+      if (cursor !== this.#stored) await this.#put(cursor);
+    });
+  }
+
+  /** @param {string} cursor */
+  async #put(cursor) {
+    const body = JSON.stringify({ cursor, expected: this.#stored });
+    try {
+      await this.#send({ method: "PUT", path: this.#namePath, body });
+    } catch (error) {
+      if (error instanceof Indeterminate) this.#unconfirmed = cursor;
+      throw error;
+    }
+    [this.#stored, this.#unconfirmed] = [cursor, undefined];
+  }
+
+  /**
+   * Repeats a request until the timeout. One that waits is repeated until the stop, and then has no answer.
+   * @param {Request} request
+   * @returns {Promise<Json>}
+   */
+  async #send(request) {
+    const deadline = request.waitMs ? Infinity : performance.now() + this.#timeoutMs;
+    const retries = new Retries(this.#warn);
+    let uncertain = false;
+    while (!(request.waitMs && this.#signal?.aborted)) {
+      try {
+        return await this.#cluster.send(this.#cluster.pick(), request, Infinity);
+      } catch (error) {
+        const failure = asFailure(error);
+        uncertain ||= failure.uncertain && request.method === "PUT";
+        if (failure.temporary && performance.now() >= deadline) {
+          throw new (uncertain ? Indeterminate : Refused)(failure.message, { code: failure.code });
+        }
+        await retries.pause(failure);
+      }
+    }
+    return {};
+  }
+}

@@ -1,0 +1,118 @@
+package clients
+
+import (
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weida/broker/control"
+	"weida/internal/admin/status"
+	"weida/internal/testbed/driver"
+)
+
+func (s *scene) read(c *driver.Client, o driver.Options) *driver.Reader {
+	s.t.Helper()
+	reader, r := c.Read(s.queue, o)
+	must(s.t, r.Err())
+	return reader
+}
+
+// expectRecords checks the next bodies. An empty one is the reader's end.
+func (s *scene) expectRecords(reader *driver.Reader, bodies ...string) {
+	s.t.Helper()
+	for _, body := range bodies {
+		if r := reader.Next(); r.Err() != nil || string(r.Body) != body || r.Ended != (body == "") {
+			s.t.Fatalf("%s got %.20q and %v, want %.20q", s.form, r.Body, r.Err(), body)
+		}
+	}
+}
+
+func (s *scene) history() {
+	c, large := s.begin(control.QueueSpec{Stream: true}), strings.Repeat("large", 60_000)
+	empty := s.read(c, driver.Options{})
+	s.publish(c, text("a"))
+	s.publish(c, text(large))
+	all, overtaken := s.read(c, driver.Options{From: "1h"}), s.read(c, driver.Options{})
+	lossy, _ := s.through(func(x *exchange) {
+		if x.route == "history" && x.number == 2 {
+			x.loseAnswer()
+		}
+		x.pass()
+	})
+	following := s.read(lossy, driver.Options{From: "next", Follow: true})
+	s.publish(c, text("b"))
+	s.expectRecords(empty, "")
+	s.expectRecords(all, "a", large, "")
+	s.expectRecords(following, "b")
+	following.Stop()
+	s.expectRecords(following, "")
+
+	s.weida(s.t, "purge", s.queue, "--history", "--before", "1", "--yes")
+	s.expect(overtaken.Next(), "Gap", "the offsets 0 to 0 were cut")
+	s.expectRecords(overtaken, large, "")
+
+	s.expect(all.Store(), "Argument", "without a name")
+	_, r := c.Read(s.queue, driver.Options{Reset: true})
+	s.expect(r, "Argument", "reset needs a name")
+	_, r = c.Read(s.queue, driver.Options{From: "yesterday"})
+	s.expect(r, "Refused", "is not a place")
+	s.expect(next(s.t, c.Work(s.queue, driver.Options{}, nil).Result), "Refused", "E1030")
+}
+
+func (s *scene) namedReaders() {
+	c, named := s.begin(control.QueueSpec{Stream: true}), driver.Options{Name: "audit/é 1", From: "next"}
+	s.publish(c, text("before"))
+	s.expectRecords(s.read(c, named), "") // the name keeps this start
+	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b"), text("c")}, patient).Err())
+
+	// A position whose answer was lost is not taken for that of another reader.
+	var lost atomic.Bool
+	lossy, _ := s.through(func(x *exchange) {
+		if x.request.Method == http.MethodPut && !lost.Swap(true) {
+			time.Sleep(2 * time.Millisecond) // beyond the timeout
+			x.loseAnswer()
+		}
+		x.pass()
+	})
+	var first *driver.Reader
+	await(s.t, func() error {
+		var r driver.Result
+		first, r = lossy.Read(s.queue, driver.Options{Name: named.Name, Follow: true, TimeoutMS: 1})
+		return r.Err()
+	})
+	rival := s.read(c, named)
+	s.expectRecords(first, "a")
+	s.expect(first.Store(), "Indeterminate", "")
+	s.expectRecords(first, "b")
+	await(s.t, func() error { return first.Store().Err() })
+
+	s.expectRecords(rival, "a")
+	s.expect(rival.Store(), "Refused", "E3009")
+	s.expectRecords(s.read(c, named), "c", "")
+	s.read(c, driver.Options{Name: named.Name, Reset: true})
+	s.expectRecords(s.read(c, named), "before")
+}
+
+// The readers use the node that leads the queue.
+func readersOutlastTheLeader(t *testing.T, c *cluster, drivers map[driver.Form]*driver.Driver) {
+	const queue = "followed"
+	c.create(t, queue, control.QueueSpec{Stream: true, Placement: control.PlacementSpec{PreferredLeader: "n1"}})
+	c.awaitLive(t, queue, func(l status.Live) bool { return l.Leader == "n1" })
+	readers := make(map[*scene]*driver.Reader)
+	var s *scene
+	for form, d := range drivers {
+		s = &scene{cluster: c, t: t, form: form, driver: d, queue: queue}
+		client := s.open(driver.Options{Token: c.token, CAFile: c.caFile}, c.urls...)
+		readers[s] = s.read(client, driver.Options{From: "next", Follow: true, Name: string(form)})
+	}
+	publisher := s.open(driver.Options{}, c.folder)
+	s.publish(publisher, text("before"))
+	must(t, c.nodes[0].Kill())
+	s.publish(publisher, text("after"))
+	for s, reader := range readers {
+		s.expectRecords(reader, "before", "after")
+		must(t, reader.Store().Err())
+	}
+}

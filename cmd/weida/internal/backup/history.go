@@ -1,0 +1,201 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/adminclient"
+)
+
+// This file holds what backup and restore do about a queue's history and its named readers.
+
+// history describes the history that the backup takes, or returns nil. It precedes the copy of the backlog, so each of
+// its messages is either settled or in that copy.
+func (c *queueCopy) history(ctx context.Context, it *adminclient.Resource) (*client.History, error) {
+	if c.SkipHistory || !specOf[control.QueueSpec](it.Spec).KeepsHistory() {
+		return nil, nil
+	}
+	var h client.History
+	err := c.read(ctx, func() (err error) {
+		h, err = c.client.History(ctx, c.name, "")
+		return err
+	})
+	if adminclient.HasCode(err, wire.NoHistory) { // the spec is changing
+		return nil, nil
+	}
+	return &h, err
+}
+
+// historyCopy is the progress of copying one history.
+type historyCopy struct {
+	*queueCopy
+	backlog    archive.Ranges
+	at         wire.Cursor
+	first, end uint64
+	written    uint64 // messages
+	settled    uint64 // those of them that are not in the backlog
+	cut, lost  uint64 // messages that are left out
+}
+
+// saveHistory writes the history up to h.End, or to the end of the copied backlog if that is later.
+func (c *queueCopy) saveHistory(ctx context.Context, h *client.History, backlog archive.Ranges, line *Line) error {
+	hc := &historyCopy{queueCopy: c, backlog: backlog, first: h.First, end: h.End}
+	hc.at = wire.Cursor{UID: c.uid, Offset: h.First}
+	if n := len(backlog); n > 0 {
+		hc.end = max(hc.end, backlog[n-1].End)
+	}
+	c.writer.BeginHistory()
+	err := c.read(ctx, func() error { return hc.run(ctx) })
+	if err == nil && hc.written == 0 && hc.end > 0 {
+		// An empty message, which the restore cuts, makes the queue go on at its offset.
+		hc.first = hc.end
+		err = c.writer.HistoryMessage(hc.end-1, 0, 0, nil, strings.NewReader(""))
+	}
+	if err != nil {
+		return err
+	}
+	line.Messages += hc.settled
+	if hc.cut > 0 {
+		line.Notes = append(line.Notes, "cut from its history during the backup, and left out: "+
+			wording.Amount(hc.cut, "message"))
+	}
+	if hc.lost > 0 {
+		line.Notes = append(line.Notes, "lost from its history, and left out: "+wording.Amount(hc.lost, "message"))
+	}
+	saved := archive.History{First: hc.first}
+	for _, r := range h.Readers {
+		saved.Readers = append(saved.Readers, archive.Reader{Name: r.Name, Offset: r.Cursor.Offset})
+	}
+	return c.writer.EndHistory(saved)
+}
+
+func (c *historyCopy) run(ctx context.Context) error {
+	if c.at.Offset >= c.end {
+		return nil
+	}
+	r, err := c.client.Read(ctx, c.name, client.ReadOptions{
+		From: wire.Start{Kind: wire.StartCursor, Cursor: c.at}, End: c.end, Patience: c.Timeout,
+	})
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	for {
+		m, err := r.Next(ctx)
+		if gap, ok := errors.AsType[*wire.Gap](err); ok {
+			err = c.gap(gap)
+		} else if errors.Is(err, io.EOF) {
+			return nil
+		} else if err == nil {
+			err = c.record(m)
+		}
+		if err != nil && !errors.Is(err, client.ErrRecordBroken) { // a gap follows that
+			return err
+		}
+	}
+}
+
+func (c *historyCopy) gap(gap *wire.Gap) error {
+	switch c.at = gap.Next; gap.Reason {
+	case wire.GapCut: // the queue has cut the earlier ones too
+		c.cut += gap.End - c.first
+		c.first, c.written, c.settled, c.lost = gap.End, 0, 0, 0
+		return c.writer.CutHistory()
+	case wire.GapLost:
+		c.lost += gap.End - gap.From
+		return nil
+	default:
+		return errors.New("it has lost messages in a power cut during the backup; try again")
+	}
+}
+
+func (c *historyCopy) record(m *client.Record) error {
+	length, headers, settled := m.Length, m.Headers, uint64(1)
+	if c.backlog.Has(m.Offset) {
+		length, headers, settled = 0, nil, 0
+	}
+	if err := c.writer.HistoryMessage(m.Offset, uint64(m.Time.UnixMilli()), length, headers, c.bar.Count(m)); err != nil {
+		return err
+	}
+	c.at = m.Cursor
+	c.written++
+	c.settled += settled
+	c.retry.progressed()
+	return nil
+}
+
+// producerOf returns the id under which the messages of a queue are published. With its history, they have other
+// sequences than without.
+func (r *restoreRun) producerOf(s *restoreStep) string {
+	if s.queue.History != nil {
+		return r.producer + "-history"
+	}
+	return r.producer
+}
+
+// checkHistory checks that a queue can take its history with the same offsets.
+func (p *restorePlanner) checkHistory(ctx context.Context, s *restoreStep, spec *control.QueueSpec) error {
+	q := s.queue
+	switch age := time.Duration(spec.History.Age); {
+	case spec.Stream && q.Settled < q.Messages:
+		return errors.New("it exists as a stream, and the backup has messages for workers; delete it")
+	case q.History == nil:
+		return nil
+	case !spec.KeepsHistory():
+		return errors.New("it exists without history; give it a spec.history, or pass --skip-history")
+	case age != 0 && !q.Earliest.IsZero() && time.Since(q.Earliest) > age:
+		s.note("some of its history is older than spec.history.age by now, and is cut at once; to keep it, create the " +
+			"queue with a higher age first")
+	}
+	if s.existing == nil || s.stored > 0 {
+		return nil
+	}
+	h, err := p.client.History(ctx, q.Name, "")
+	if err == nil && h.End > 0 {
+		return fmt.Errorf("it has had %s, so its history cannot get its offsets; delete it, or pass --skip-history",
+			wording.Amount(h.End, "message"))
+	}
+	return err
+}
+
+// finishHistory follows the messages of a queue. It cuts those that were only in the backlog from the history, and
+// creates the named readers. A reader that exists keeps its position.
+func (r *restoreRun) finishHistory(ctx context.Context, s *restoreStep) error {
+	saved, name, uid := s.queue.History, s.queue.Name, s.existing.Metadata.UID
+	if saved == nil || !specOf[control.QueueSpec](s.spec()).KeepsHistory() {
+		return nil
+	}
+	if err := r.awaitReady(ctx, s.existing); err != nil {
+		return err
+	}
+	var h client.History
+	retry := retrier{timeout: r.Timeout}
+	err := retry.do(ctx, func() (err error) {
+		if _, err = r.client.CutHistory(ctx, name, wire.Cursor{UID: uid, Offset: saved.First}); err == nil {
+			h, err = r.client.History(ctx, name, "")
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, reader := range saved.Readers {
+		err := r.client.ChangeReader(ctx, wire.ChangeReader{
+			Queue: name, Name: reader.Name, Action: wire.ReaderCreate,
+			Cursor: wire.Cursor{UID: uid, Offset: min(reader.Offset, h.End)},
+		})
+		if err != nil && !adminclient.HasCode(err, wire.ReaderConflict) {
+			return fmt.Errorf("reader %q: %w", reader.Name, err)
+		}
+	}
+	return nil
+}

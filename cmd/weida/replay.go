@@ -1,0 +1,54 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/messages"
+	"weida/cmd/weida/internal/wording"
+)
+
+func newReplay() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "replay QUEUE --from PLACE --to QUEUE",
+		Short: "publish messages of a history again",
+		Long: "Publishes messages of a queue's history to a queue, which may be the same one. They keep their order,\n" +
+			"headers, group and priority. The range is fixed at the start. If the command is killed or fails, the\n" +
+			"same command continues that range, and stores each message once.\n\n" + placeHelp,
+		Example: "  weida replay orders --from 2h --to orders --dry-run\n" +
+			"  weida replay orders --from 120 --until 180 --to jobs",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: completeNames(control.KindQueue),
+	}
+	var o messages.ReplayOptions
+	cmd.Flags().StringVar(&o.From, "from", "", "start at this `PLACE`")
+	cmd.Flags().StringVar(&o.Until, "until", "next", "stop before this `PLACE`; last includes the newest message")
+	cmd.Flags().StringVar(&o.To, "to", "", "publish to `QUEUE`")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the range without publishing")
+	_ = cmd.RegisterFlagCompletionFunc("to", completeFlagNames(control.KindQueue)) // the flag exists
+	singleFlag(cmd)
+	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		if o.Queue = args[0]; o.From == "" || o.To == "" {
+			return errors.New("replay needs --from PLACE and --to QUEUE; nothing was sent")
+		}
+		return messages.Replay(cmd.Context(), remoteOf(cmd), o, func(r messages.Replayed) error {
+			return printResult(r, nil, asJSON, printReplayed)
+		})
+	})
+}
+
+func printReplayed(r messages.Replayed) error {
+	verb, offsets := "replayed", ""
+	if r.DryRun {
+		verb = "would replay"
+	}
+	if r.From < r.End {
+		offsets = fmt.Sprintf(" · offsets %d to %d", r.From, r.End-1)
+	}
+	_, err := fmt.Printf("%s: %s %s to %s%s%s\n", wording.Printable(r.Queue), verb, wording.Amount(r.Count, "message"),
+		wording.Printable(r.To), offsets, wording.UnlessZero(" · %d missed", r.Missed))
+	return err
+}
