@@ -27,7 +27,7 @@ func TestRules(t *testing.T) {
 		{layers, "raftstore/a.go", `import "github.com/quic-go/quic-go"`, "not a dependency"},
 		{layers, "raftstore/a.go", `import "net/netip"`, "forbidden"},
 		{layers, "raftstore/a.go", `import "weida/broker"`, "not a lower layer"},
-		{layers, "broker/queue/a.go", `import "weida/segment"`, "not a lower layer"},
+		{layers, "broker/queue/a.go", `import "weida/wal"`, "not a lower layer"},
 		{layers, "broker/queue/a.go", `import "time"`, "forbidden"},
 		{layers, "broker/wire/a.go", `import "github.com/quic-go/quic-go"`, "not a dependency"},
 		{layers, "broker/wire/a.go", `import "github.com/quic-go/quic-go/quicvarint"`, ""},
