@@ -2,6 +2,7 @@ package wal
 
 import (
 	"fmt"
+	iofs "io/fs"
 	"slices"
 
 	"weida/segment"
@@ -39,6 +40,9 @@ type largeBody struct {
 	leftover bool
 	applied  bool // Retain was called, so the entry that names it is not still to come
 	damaged  bool // MarkDamaged was called
+	// abandoned says that no entry is expected to name it; see Log.AbandonUnnamed.
+	abandoned bool
+	trimming  bool // a running job removes the file
 }
 
 // unproved reports whether recovery found the file and nothing refers to it. A crash may have left such a file
@@ -101,7 +105,7 @@ func (bt *bodyTable) releaseAll() {
 }
 
 // Holds reports whether the log has the body c or a tombstone for it, so that an entry may name it. A file that a crash
-// may have left unfinished does not count, and neither does a segment that is being dropped.
+// may have left unfinished does not count, and neither does a file that is being dropped.
 func (l *Log) Holds(c segment.Commit) (bool, error) { return l.bodies.holds(c) }
 
 func (bt *bodyTable) holds(c segment.Commit) (bool, error) {
@@ -153,7 +157,7 @@ func (bt *bodyTable) holdsLarge(ref segment.BodyRef) bool {
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
 	b := bt.large[ref]
-	return b != nil && !b.unproved()
+	return b != nil && !b.unproved() && !b.trimming
 }
 
 // unretainedLarge returns the large bodies that are not live. The owner can iterate the result without segs.mu.
@@ -167,6 +171,19 @@ func (bt *bodyTable) unretainedLarge() map[segment.BodyRef]*largeBody {
 		}
 	}
 	return found
+}
+
+// markTrimming says whether a job removes the files of some large bodies. It returns those that NewBody has not
+// replaced meanwhile.
+func (bt *bodyTable) markTrimming(refs []segment.BodyRef, trimming bool) (marked []segment.BodyRef) {
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
+	for _, ref := range refs {
+		if b := bt.large[ref]; b != nil {
+			b.trimming, marked = trimming, append(marked, ref)
+		}
+	}
+	return marked
 }
 
 // trimLocked forgets the body files that a trim has dropped, the pending bodies of terms before the snapshot's, and the
@@ -341,7 +358,10 @@ func (bt *bodyTable) create(ref segment.BodyRef, n int64) (*BodyFile, error) {
 		bt.segs.mu.Unlock()
 		return nil, errClosed
 	}
-	if b := bt.large[ref]; b != nil && b.unproved() {
+	if b := bt.large[ref]; b != nil && b.trimming { // the job would remove the new file
+		bt.segs.mu.Unlock()
+		return nil, fmt.Errorf("wal: create body %v: %w", ref, iofs.ErrExist)
+	} else if b != nil && b.unproved() {
 		delete(bt.large, ref)
 		if err := format.RemoveIfExists(bt.fs, bt.path(format.BodyName(ref))); err != nil {
 			bt.segs.mu.Unlock()

@@ -73,6 +73,9 @@ func (bt *bodyTable) open(c segment.Commit) (*BodyReader, error) {
 	for range 2 {
 		body, err := bt.fetchBody(c.Ref)
 		switch {
+		case errors.Is(err, iofs.ErrNotExist) && !errors.Is(err, ErrTrimmed) && bt.live(c.Ref):
+			return nil, bt.errorf("%w", format.CorruptAt(bt.dir, bt.group, 0,
+				fmt.Sprintf("the segment file of the live body %v is missing", c.Ref)))
 		case errors.Is(err, iofs.ErrNotExist): // trimmed between the lookup and the opening
 			continue
 		case err != nil:
@@ -219,6 +222,28 @@ func (bt *bodyTable) readBody(ref segment.BodyRef) ([]byte, error) {
 		bt.segs.mu.Unlock()
 	}
 	return body, nil
+}
+
+// HiddenBody returns an intact inline body that OpenBody cannot find because a footer is damaged, or nil. It may read
+// the whole segment. Any goroutine.
+func (l *Log) HiddenBody(ref segment.BodyRef) ([]byte, error) {
+	bt := l.bodies
+	w, err := bt.locate(ref)
+	if err != nil || w.s == nil {
+		return nil, err
+	}
+	defer bt.segs.release(w.h)
+	if bt.look(&w, ref); !w.sealed {
+		return nil, nil
+	}
+	if _, _, err := segment.FindBody(w.h.f, w.footer, ref); !format.IsCorrupt(err) {
+		return nil, bt.readError(w.s, err)
+	}
+	body, err := w.find(ref, index.Extent{From: segment.FirstBatch, End: w.end})
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
+	bt.hint = w.hint // the next body needs no search
+	return body, bt.readError(w.s, err)
 }
 
 // locate finds the segment that holds the body and opens it.

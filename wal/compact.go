@@ -41,6 +41,7 @@ type compactor struct {
 	through     segment.Index  // entries up to here are to be dropped even if their segments stay
 	evict       segment.Number // segments up to here are to be dropped, however much must be copied
 	keepFetched bool           // see Log.KeepFetched
+	fetchedAt   Mark           // the last entry when keepFetched was set
 	copying     copying
 }
 
@@ -104,8 +105,11 @@ func (l *Log) DropColdEntries(keep int64) {
 }
 
 // KeepFetched says whether to keep the segments that were created after the last entry, even if none of their bodies is
-// retained. They hold what the interrupted install of a snapshot has fetched.
-func (l *Log) KeepFetched(keep bool) { l.compactor.keepFetched = keep }
+// retained, and the abandoned body files until the next entry. They hold what the interrupted install of a snapshot has
+// fetched.
+func (l *Log) KeepFetched(keep bool) {
+	l.compactor.keepFetched, l.compactor.fetchedAt = keep, l.entries.last
+}
 
 // awaitsInstall reports whether KeepFetched applies to s.
 func (cp *compactor) awaitsInstall(s *seg) bool {
@@ -163,6 +167,7 @@ type trimPlan struct {
 
 func (cp *compactor) trimWork() *work {
 	p := cp.planTrim()
+	p.bodies = cp.bodies.markTrimming(p.bodies, true)
 	if len(p.segs) == 0 && len(p.bodies) == 0 && p.upto.Index <= cp.entries.base.Index {
 		return nil
 	}
@@ -217,6 +222,8 @@ func (cp *compactor) planTrim() trimPlan {
 			}
 		case b.index == 0 && (b.applied || ref.Term < cp.entries.snap.Term):
 			p.bodies = append(p.bodies, ref) // no entry can name it any more
+		case b.index == 0 && b.abandoned && (!cp.keepFetched || cp.fetchedAt != cp.entries.last):
+			p.bodies = append(p.bodies, ref)
 		}
 	}
 	if cp.through > p.upto.Index && cp.through <= cp.entries.snap.Index && cp.claimed {
@@ -281,6 +288,7 @@ func (cp *compactor) drop(p trimPlan, facts segFacts, numbers []segment.Number, 
 	}
 	if !off.trimManifest {
 		if err := save(); err != nil {
+			cp.bodies.markTrimming(p.bodies, false)
 			return err
 		}
 	}

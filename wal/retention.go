@@ -6,6 +6,7 @@ import (
 
 	"weida/segment"
 	"weida/wal/internal/format"
+	"weida/wal/internal/index"
 )
 
 // This file retains and releases runs: n bodies with consecutive refs. The cost depends on the number of segments that
@@ -20,7 +21,9 @@ func (l *Log) RetainRun(first segment.BodyRef, n uint64) (k uint64, held bool, e
 	defer bt.segs.mu.Unlock()
 	if b := bt.large[first]; b != nil && !b.unproved() {
 		b.live = max(b.live, 1)
-		return 1, true, nil
+		return 1, !b.trimming, nil
+	} else if b != nil {
+		b.abandoned = false // it awaits its LeftoverCheck
 	}
 	s, k, err := bt.leadingLocked(first, n)
 	switch {
@@ -90,6 +93,32 @@ func (bt *bodyTable) releaseLeadingLocked(first segment.BodyRef, n uint64) uint6
 		}
 	}
 	return k
+}
+
+// AbandonUnnamed lets Trim drop the stored bodies that no entry names and that are not retained. Otherwise they wait
+// for their entries until their term is over.
+func (l *Log) AbandonUnnamed() {
+	l.segs.mu.Lock()
+	defer l.segs.mu.Unlock()
+	l.bodies.pending = index.RefSet{}
+	for _, b := range l.bodies.large {
+		b.abandoned = b.index == 0
+	}
+}
+
+// AwaitEntry keeps the stored bodies that an entry names, until it is appended or AbandonUnnamed is called.
+func (l *Log) AwaitEntry(e *segment.Entry) {
+	bt := l.bodies
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
+	_ = eachCommit(e, func(c segment.Commit) error { // its append reports the errors
+		if b := bt.large[c.Ref]; b != nil {
+			b.abandoned = false
+		} else if s, _ := bt.holderLocked(c.Ref); s != nil && !s.trimming.Load() {
+			bt.pending.Add(c.Ref)
+		}
+		return nil
+	})
 }
 
 // LeftoverCheck returns nil, unless the large body c has a file that does not count because a crash may have left it

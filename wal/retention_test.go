@@ -218,3 +218,79 @@ func TestRebuildIndex(t *testing.T) {
 		}
 	}
 }
+
+// fetchLarge appends a large body that no entry names, as an install does.
+func fetchLarge(t *testing.T, l *process, c segment.Commit) {
+	t.Helper()
+	f, err := l.log.NewBody(c.Ref, c.Length)
+	must(t, err)
+	_, err = f.Write(payload(c.Ref, int(c.Length)))
+	must(t, errors.Join(err, f.Finish(c.Digest), l.append(&Append{Large: []*BodyFile{f}}), l.flush(), l.jobs()))
+}
+
+func TestFileThatIsBeingTrimmedDoesNotCount(t *testing.T) {
+	disk, c := memfs.New(), commitOf(seqRef(1), 150_000, true)
+	fetchLarge(t, mustProcess(t, disk, processOptions{}), c)
+	disk.Kill()
+	l := mustProcess(t, disk, processOptions{seed: 2})
+	must(t, l.jobs())
+	l.log.DropUnnamed(2)
+	trim := l.log.Job()
+	if _, err := l.log.NewBody(c.Ref, c.Length); err == nil {
+		t.Fatal("the trim would remove the new file")
+	}
+	must(t, l.log.LeftoverCheck(c)())
+	if held, _ := l.log.Holds(c); held || retainAll(t, l.log, 1, 1) > 0 {
+		t.Error("the file counts")
+	}
+	must(t, errors.Join(trim.Run(), l.log.Advance()))
+	fetchLarge(t, l, c)
+	must(t, checkOne(l.log, c))
+}
+
+func TestAbandonedBodiesStayOnlyForAnAwaitedEntry(t *testing.T) {
+	for _, awaited := range []bool{false, true} {
+		l := mustProcess(t, memfs.New(), processOptions{})
+		commits := []segment.Commit{commitOf(seqRef(1), 300, false), commitOf(seqRef(2), 150_000, true)}
+		must(t, l.append(&Append{Bodies: []Body{{seqRef(1), payload(seqRef(1), 300)}}}))
+		fetchLarge(t, l, commits[1])
+		if l.log.AbandonUnnamed(); awaited {
+			l.log.AwaitEntry(&segment.Entry{Index: 1, Term: 1, Data: segment.AppendData(nil, commits, nil)})
+		}
+		l.log.Roll()
+		must(t, errors.Join(l.flush(), l.jobs()))
+		l.log.Trim()
+		must(t, l.jobs())
+		for _, c := range commits {
+			if err := checkOne(l.log, c); (err == nil) != awaited {
+				t.Errorf("awaited %v: body %v: %v", awaited, c.Ref, err)
+			}
+		}
+	}
+}
+
+// A fetched body is damaged between two installs, while nothing retains it.
+func TestBodyThatSealingLeftOutDoesNotCount(t *testing.T) {
+	disk := memfs.New()
+	l, body := mustProcess(t, disk, processOptions{}), payload(seqRef(1), 300)
+	must(t, errors.Join(l.append(&Append{Bodies: []Body{{seqRef(1), body}, {seqRef(2), nil}}}), l.flush()))
+	retainAll(t, l.log, 1, 2)
+	l.log.ReleaseAll()
+	raw, err := disk.Bytes(l.log.segPath(1))
+	must(t, errors.Join(err, disk.FlipBit(l.log.segPath(1), int64(bytes.Index(raw, body)+100), 1)))
+	l.log.Roll()
+	must(t, errors.Join(l.flush(), l.jobs()))
+	if n := retainAll(t, l.log, 1, 2); n != 1 || !l.log.HasSegment(1, true) {
+		t.Errorf("%d bodies count", n)
+	}
+}
+
+// A leader would report an absent body as settled.
+func TestLiveBodyWithoutItsSegmentIsDamaged(t *testing.T) {
+	disk, l := newScrubbed(t, 24)
+	l.log.segs.closeSealedLocked(0)
+	must(t, disk.Remove(l.log.segPath(1)))
+	if _, err := l.log.OpenRef(seqRef(1)); !format.IsCorrupt(err) {
+		t.Error(err)
+	}
+}

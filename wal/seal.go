@@ -267,17 +267,19 @@ func (sj *segmentJobs) salvage(s *seg, f fsync.File, end int64, cause error) (ro
 		inside := func(c index.Cut) bool { return c.Pos >= x.From && c.Pos < x.End }
 		lost = lost || err != nil && slices.ContainsFunc(cuts, inside)
 	}
-	if lost || sj.lacksNeeded(s, &refs, seen) {
-		return nil, fmt.Errorf("%s: %w: %w", sj.segPath(s.file.Segment), errFlawed, cause)
-	}
-	return rows, nil
-}
-
-// lacksNeeded reports whether s holds a live body that is not in refs, or an untrimmed entry that is not in seen.
-func (sj *segmentJobs) lacksNeeded(s *seg, refs *index.RefSet, seen map[segment.Index]bool) bool {
 	dropped := sj.manifest.droppedIndex()
 	sj.segs.mu.Lock()
 	defer sj.segs.mu.Unlock()
+	if lost || sj.lacksNeeded(s, &refs, seen, dropped) {
+		return nil, fmt.Errorf("%s: %w: %w", sj.segPath(s.file.Segment), errFlawed, cause)
+	}
+	s.Refs = refs // a later install or entry must not count on the others
+	return rows, nil
+}
+
+// lacksNeeded reports whether s holds a live body that is not in refs, or an entry after dropped that is not in seen.
+// segs.mu is held.
+func (sj *segmentJobs) lacksNeeded(s *seg, refs *index.RefSet, seen map[segment.Index]bool, dropped segment.Index) bool {
 	for i := max(s.Lo, dropped+1); i < s.Hi; i++ {
 		if !seen[i] {
 			return true
