@@ -116,12 +116,16 @@ func (b *bodyReplicator) receive(e *transfer.Event, members *membership) {
 	case p.Kind == codec.BodyFrame:
 		b.staged.PutFrame(e.From, p)
 	case p.Kind == codec.WantFrame:
-		if _, ok := members.replicaOn(e.From); ok {
+		if _, ok := members.replicaOn(e.From); ok || p.Wants[0].Survey && members.heardFrom(e.From) {
 			b.fetcher.Add(transfer.Request{From: e.From, Wants: p.Wants})
 		}
 	case p.Kind == codec.SettledFrame:
 		for _, ref := range p.Refs {
 			b.staged.PutSettled(e.From, ref, p.Settled)
+		}
+	case p.Kind == codec.LackingFrame:
+		for _, ref := range p.Refs {
+			b.staged.PutLacking(e.From, ref)
 		}
 	case p.Kind == codec.AbsentFrame:
 		for _, ref := range p.Refs {
@@ -131,8 +135,8 @@ func (b *bodyReplicator) receive(e *transfer.Event, members *membership) {
 }
 
 // request asks other nodes for the missing bodies that are due. It runs on every tick, and in every round of an
-// install or of a follower that is behind.
-func (b *bodyReplicator) request(leaderID ReplicaID, members *membership) {
+// install or of a follower that is behind. survey sets codec.Want.Survey.
+func (b *bodyReplicator) request(leaderID ReplicaID, members *membership, survey bool) {
 	if !b.staged.HasClaims() {
 		return
 	}
@@ -146,6 +150,9 @@ func (b *bodyReplicator) request(leaderID ReplicaID, members *membership) {
 		leader = b.install.snapshot.Node
 	}
 	for _, req := range b.staged.Requests(leader, others) {
+		for i := range req.Wants {
+			req.Wants[i].Survey = survey
+		}
 		b.send(req.To, codec.EncodeWants(req.Wants))
 	}
 }
@@ -196,22 +203,31 @@ func (b *bodyReplicator) beginFetch(h *Host) {
 	}
 }
 
-// respond sends what a worker has read, and streams the large bodies. It returns the damage that the worker found, and
-// whether a damaged body belongs to an entry in the log.
-func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, members *membership) (
-	damage []wal.Damage, inLog bool,
-) {
+// endFetch lets the next request be read.
+func (b *bodyReplicator) endFetch(f *transfer.Fetched) {
 	b.fetcher.Done(f)
 	b.transfers.CountResponse(f)
 	b.fetchTurn.release()
+}
+
+// respond sends what a worker has read, and streams the large bodies. It returns the damage that the worker found, and
+// whether another leader may do better: a damaged body is large or belongs to an entry in the log, and is not lost.
+func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, members *membership) (
+	damage []wal.Damage, cannotServe bool,
+) {
+	state.OthersLack = func(ref BodyRef) bool {
+		all := b.staged.Lacks(f.From, ref)
+		members.otherNodes(func(n NodeID) { all = all && b.staged.Lacks(n, ref) })
+		return all
+	}
 	state.Last, state.TermAt, state.Staged = b.log.Last().Index, b.termAt, b.staged.Peek
 	for _, data := range f.Responses(&state) {
 		b.send(f.From, data)
 	}
 	if to, ok := members.replicaOn(f.From); ok {
-		for _, c := range f.Large {
+		for i, c := range f.Large {
 			b.transfers.SendBody(f.From, b.log, codec.StreamHead{Group: b.group, From: b.self, To: to}, c, func(err error) {
-				b.deliver(transfer.Event{Kind: transfer.BodyNotSent, From: f.From, Ref: c.Ref, Err: err})
+				b.deliver(transfer.Event{Kind: transfer.BodyNotSent, Fetched: f.NotSent(i, err)})
 			})
 		}
 	}
@@ -224,14 +240,9 @@ func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, 
 			}
 			damage = append(damage, d)
 		}
-		inLog = inLog || b.entryNames(w.Index, w.Body)
+		cannotServe = cannotServe || !state.Lost(w) && (w.Body.Large && damaged(w.Err) || b.entryNames(w.Index, w.Body))
 	}
-	return damage, inLog
-}
-
-// notSent tells a node that the large body it requested is not coming, so that it asks another node.
-func (b *bodyReplicator) notSent(e *transfer.Event) {
-	b.send(e.From, codec.EncodeAbsent([]BodyRef{e.Ref}))
+	return damage, cannotServe
 }
 
 func (b *bodyReplicator) termAt(i Index) (Term, bool) {

@@ -527,7 +527,7 @@ func TestReplicatorRequestsMissingBody(t *testing.T) {
 	c := fixture.Commit(fixture.Ref(2, 1), 10)
 	entry := fixture.Entry(5, 2, c)
 	requests := func() [2]int {
-		b.request(13, &b.members)
+		b.request(13, &b.members, false)
 		return [2]int{len(b.out.to(2).payload), len(b.out.to(3).payload)}
 	}
 	if b.staged.Ready(entry) || !b.busy(false) {

@@ -354,3 +354,123 @@ func TestInstallsOfAHistoryAtRandom(t *testing.T) {
 		}
 	}
 }
+
+func TestBodiesFetchedInVainAreFreed(t *testing.T) {
+	for _, how := range []string{"timeout", "kill"} {
+		c, lead, gone := needsSnapshot(t, 35)
+		m := lead.kvs[1]
+		inline := m.state["inline"].Body
+		last := writeBody(t, m.group, largeBody())
+		m.must(Item{Command: []byte("plast"), HasBody: true, Large: last})
+		c.settle()
+		c.trimmed(lead, m.lastI)
+		c.cutStream = func(s *nodeStream) int {
+			if h, _ := codec.ParseStreamHead(s.head); h.Ref == last.Ref() {
+				return 0
+			}
+			return -1
+		}
+		c.start(gone)
+		c.open(gone, 1, nil)
+		c.until("it has two bodies", func() bool { return len(bodyFilesOf(gone)) == 1 && c.group(gone, 1).holds(inline) })
+		if how == "timeout" {
+			c.until("it gives up", func() bool { return gone.told(SnapshotRefused) > 0 })
+		} else {
+			c.crash(gone, false, memfs.KeepAll)
+		}
+		m.must(del("large"), del("inline"), del("last"))
+		c.settle()
+		if c.trimmed(lead, m.lastI); !gone.up {
+			c.start(gone)
+			c.open(gone, 1, nil)
+		}
+		c.until("it is up", func() bool { return gone.kvs[1].lastI == m.lastI })
+		if files, live := bodyFilesOf(gone), c.group(gone, 1).log.Live(inline.Ref); len(files) > 0 || live {
+			t.Errorf("%s: the files %v are left; the inline body is live: %v", how, files, live)
+		}
+		c.bodies(1)
+	}
+}
+
+const firstSegment = rigDir + "/groups/1/00000001.seg"
+
+// readLate reads the body with that number from the third replica.
+func (g *runGroup) readLate(n uint64) error {
+	ref := g.machines[0].runs[0].First
+	ref.Seq += n
+	_, err := g.machines[2].group.(*replica).log.BodyInfo(ref)
+	return err
+}
+
+// The third replica catches up by entries, or by a snapshot.
+func TestLostBodiesBlockNoReplica(t *testing.T) {
+	const lost = 300 // more than are requested at a time
+	for _, after := range []int{0, 2000} {
+		g := newRunGroup(t, HostOptions{ScrubOff: true})
+		g.leave()
+		for i := range lost + 1 {
+			g.propose(Item{HasBody: true, Inline: []byte(textOf(i, 100))})
+		}
+		g.publish(after, 1000)
+		g.tick(10)
+		for _, n := range g.nodes[:2] {
+			raw, err := n.disk.Bytes(firstSegment)
+			for i := range lost {
+				err = errors.Join(err, n.disk.FlipBit(firstSegment, int64(bytes.Index(raw, []byte(textOf(i, 100)))), 1))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		want := g.status(0).Marks.Applied
+		g.comeBack(1 << 30)
+		g.until("it has caught up", func() bool { return g.status(2).Marks.Applied >= want })
+		if err := g.readLate(lost / 2); !errors.Is(err, wal.ErrAbsent) || g.readLate(lost) != nil {
+			t.Errorf("a lost body: %v; an intact one: %v", err, g.readLate(lost))
+		}
+	}
+}
+
+func TestBodyIsNotLostWhileAReplicaMayHaveIt(t *testing.T) {
+	for _, how := range []string{"silent", "failing reads"} {
+		g := newRunGroup(t, HostOptions{ScrubOff: true})
+		g.leave()
+		g.propose(Item{HasBody: true, Inline: []byte(textOf(0, 100))})
+		g.publish(2000, 1000)
+		g.nodes[0].flip(1, textOf(0, 100), 5)
+		g.drop = func(p *packet) bool {
+			if p.kind != "payload" || p.from != g.nodes[1].id {
+				return false
+			}
+			for i := range p.frames {
+				p.frames[i].Data = codec.EncodeAbsent([]BodyRef{g.machines[0].runs[0].First})
+			}
+			return how == "silent"
+		}
+		g.machines[0].group.(*replica).repairs.transferAfter = 1 << 60
+		g.comeBack(1 << 30)
+		if g.tick(2 * installStallTicks); g.late.told(SnapshotInstalled) > 0 {
+			t.Fatalf("%s: it is installed without the body", how)
+		}
+		g.drop = nil
+		g.awaitWhole()
+	}
+}
+
+func TestBodiesBehindDamagedFootersAreNotLost(t *testing.T) {
+	g := newRunGroup(t, HostOptions{ScrubOff: true})
+	g.leave()
+	g.publish(3000, 1000)
+	for _, n := range g.nodes[:2] {
+		raw, err := n.disk.Bytes(firstSegment)
+		end := len(bytes.TrimRight(raw, "\x00"))
+		for back := 100; back < 12_000; back += 8 {
+			err = errors.Join(err, n.disk.FlipBit(firstSegment, int64(end-back), 1))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	g.comeBack(1 << 30)
+	g.awaitWhole()
+}

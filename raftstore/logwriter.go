@@ -336,3 +336,12 @@ func dropFirst[T any](list []T) []T {
 	clear(list[:1])
 	return list[1:]
 }
+
+// keepBodies keeps trims from dropping the stored bodies that the entries of a held append name.
+func (w *logWriter) keepBodies(a *logAppend) {
+	for i := range a.batches {
+		for j := range a.batches[i].app.Entries {
+			w.log.AwaitEntry(&a.batches[i].app.Entries[j])
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"maps"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -113,6 +114,11 @@ func (ms *membership) checkSender(id ReplicaID, from NodeID) bool {
 	}
 	ms.routes[id] = from
 	return true
+}
+
+// heardFrom reports whether a replica that no known configuration names has sent messages from a node.
+func (ms *membership) heardFrom(n NodeID) bool {
+	return slices.Contains(slices.Collect(maps.Values(ms.routes)), n)
 }
 
 // checkAddress reports whether a message is for this replica and passes checkSender.

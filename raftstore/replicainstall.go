@@ -142,6 +142,10 @@ func (r *replica) retainStored(s *transfer.Snapshot) {
 	if _, history := r.snap.listed(0); history && r.log.Stats().PhysicalBytes > r.host.coldBytes() {
 		r.log.ReleaseAll()
 	}
+	r.log.AbandonUnnamed()
+	for i := range r.writer.held {
+		r.writer.keepBodies(&r.writer.held[i])
+	}
 	for runs := s.Runs; runs.Len() > 0; {
 		run := runs.Pop()
 		r.retainRun(run.First, run.N)
@@ -157,7 +161,7 @@ func (r *replica) fetchMissing(in *install) {
 	case err != nil:
 		r.state.halt(err)
 	case !complete:
-		b.request(r.raft.leader(), &r.members)
+		r.requestBodies()
 	case in.phase == installFetching:
 		in.phase, in.end, in.idleTicks = installFlushing, r.log.End(), 0
 		r.appended = true // makes the round request a flush

@@ -180,6 +180,7 @@ func (r *replica) start(g *Genesis, created bool) error {
 		r.members.removed = true
 	}
 	if r.holder {
+		r.log.AbandonUnnamed()
 		r.log.KeepFetched(true)
 		r.log.Trim()
 	}

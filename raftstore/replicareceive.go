@@ -41,16 +41,10 @@ func (r *replica) handleBodyEvents() {
 		case transfer.FrameReceived, transfer.BodyReceived, transfer.BodyLost:
 			b.receive(e, &r.members)
 		case transfer.BodiesFetched:
-			leader := (r.raft.isLeader() || r.source.copiedBy(e.Fetched.From)) && !off.tombstones
-			var damage []wal.Damage
-			state := transfer.Responder{Leader: leader, CaughtUp: r.lead.active(), Applied: r.last.Index}
-			damage, cannotServe = b.respond(e.Fetched, state, &r.members)
-			for _, d := range damage {
-				r.repairs.reportDamage(d)
-			}
+			b.endFetch(e.Fetched)
+			cannotServe = r.respond(e.Fetched)
 		case transfer.BodyNotSent:
-			b.notSent(e)
-			cannotServe = damaged(e.Err)
+			cannotServe = r.respond(e.Fetched) && damaged(e.Fetched.Damaged[0].Err)
 		case transfer.SnapshotReceived:
 			if r.recovering.takesSnapshot(e.Snapshot) {
 				r.beginInstall(e.Snapshot)
@@ -73,6 +67,27 @@ func (r *replica) handleBodyEvents() {
 		}
 	}
 	r.stepInstall()
+}
+
+// respond answers a request for bodies, and has the damaged ones repaired. Its result is bodyReplicator.respond's.
+func (r *replica) respond(f *transfer.Fetched) (cannotServe bool) {
+	leader := (r.raft.isLeader() || r.source.copiedBy(f.From)) && !off.tombstones
+	state := transfer.Responder{Leader: leader, CaughtUp: r.lead.active(), Applied: r.last.Index}
+	damage, cannotServe := r.bodies.respond(f, state, &r.members)
+	for _, d := range damage {
+		r.repairs.reportDamage(d)
+	}
+	return cannotServe
+}
+
+// requestBodies asks for the missing and damaged bodies. A damaged history also finds out which of them are lost,
+// because no worker would ever remove them.
+func (r *replica) requestBodies() {
+	survey := false
+	if r.repairs.active() {
+		_, survey = r.snap.listed(0)
+	}
+	r.bodies.request(r.raft.leader(), &r.members, survey)
 }
 
 // repair is a replica's repair work in step 3.
@@ -216,7 +231,7 @@ func (r *replica) retryGate() (cost int) {
 	}
 	cost = r.gate.retry(r.admit)
 	if r.gate.claimAhead(r.log) {
-		r.bodies.request(r.raft.leader(), &r.members)
+		r.requestBodies()
 	}
 	return cost
 }

@@ -358,6 +358,7 @@ func (r *replica) store(m *raftpb.Message) {
 		a.proposals = slices.Clone(r.proposals.pop(a.planned.proposals))
 	}
 	if !r.state.halted() {
+		r.writer.keepBodies(&a)
 		r.writer.held = append(r.writer.held, a)
 	} else {
 		r.proposals.drop(a.proposals, Outcome{Kind: Indeterminate, Err: r.state.haltErr})

@@ -75,7 +75,7 @@ func (r *replica) tickRaft() {
 	for _, id := range r.bodies.tick(n) {
 		r.raft.reportSnapshot(id, raft.SnapshotFailure)
 	}
-	r.bodies.request(r.raft.leader(), &r.members)
+	r.requestBodies()
 	r.writer.hard.paused, r.proposePaused = false, false
 	if r.repairs.active() && r.raft.isLeader() && !r.raft.transferring() && r.repairs.transferDue(r.now) {
 		r.quiescer.wake()

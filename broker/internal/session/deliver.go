@@ -42,6 +42,13 @@ func giveWay(i int) {
 	}
 }
 
+// lost reports whether the error of reading a message that the queue holds means that no replica has its body. A queue
+// with history builds new replicas without such a body.
+func lost(q *engine.Queue, err error) (history bool) {
+	q.Read(func(s *queue.State) { history = s.KeepsHistory() })
+	return history && errors.Is(err, wal.ErrAbsent) && q.Leadership().Local != nil
+}
+
 // append appends a message's frame to buf, and writes buf once it is large. A message whose body cannot be read stays
 // in the queue. A consumer gets it only if no replica can repair it.
 func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]byte, error) {
@@ -63,7 +70,7 @@ func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]
 			return d.unreadable(ctx, buf, f)
 		case d.later:
 			return buf, nil
-		case damaged != nil:
+		case damaged != nil, lost(d.queue, err):
 			d.queue.Log().Error("a message is damaged", "offset", f.Offset, "err", err)
 			f.Length = payloadLength(m)
 			return d.unreadable(ctx, buf, f)

@@ -211,10 +211,11 @@ func readPiece(body io.Reader, piece []byte, last bool) error {
 	return err
 }
 
-// unreadable returns the error for a body that could not be read. Only the damage of a sole copy is final.
+// unreadable returns the error for a body that could not be read. Only the loss of every copy is final.
 func (e *exporter) unreadable(m *queue.Message, err error) *wire.Error {
 	e.queue.Log().Warn("a message cannot be exported", "offset", m.Offset, "err", err)
-	if damaged, ok := errors.AsType[*raftstore.DamagedError](err); ok && damaged.Alone && holds(e.queue, m) {
+	damaged, ok := errors.AsType[*raftstore.DamagedError](err)
+	if (ok && damaged.Alone || lost(e.queue, err)) && holds(e.queue, m) {
 		return &wire.Error{Code: wire.BodyDamaged, Detail: fmt.Sprintf("Its offset is %d", m.Offset)}
 	}
 	return &wire.Error{Code: wire.NotReady, Detail: fmt.Sprintf("The message at offset %d cannot be read now", m.Offset)}

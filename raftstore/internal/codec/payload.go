@@ -18,6 +18,7 @@ import (
 //	settled  index, count (2 bytes), each: ref
 //	absent   count (2 bytes), each: ref
 //	kept     ref, digest, length (4 bytes), number of the copy
+//	lacking  count (2 bytes), each: ref
 //
 // A frame that is too short, too long or has unknown flags is rejected as a whole.
 
@@ -31,6 +32,7 @@ const (
 	SettledFrame PayloadKind = 3 // bodies that are settled, as of an index
 	AbsentFrame  PayloadKind = 4 // bodies that the responder does not have
 	KeptFrame    PayloadKind = 5 // an inline body of which the receiver has kept a copy
+	LackingFrame PayloadKind = 6 // bodies of which the responder is sure to have no readable copy
 )
 
 const (
@@ -46,8 +48,9 @@ const (
 	// RefsMax limits the references in one frame, and so the work that one request can cause.
 	RefsMax = 512
 
-	wantLarge = 1 << 0 // the body has its own file
-	wantLoose = 1 << 1 // see Want.Loose
+	wantLarge  = 1 << 0 // the body has its own file
+	wantLoose  = 1 << 1 // see Want.Loose
+	wantSurvey = 1 << 2 // see Want.Survey
 )
 
 var (
@@ -69,6 +72,9 @@ type Want struct {
 	Body  segment.Commit // of a loose inline body, only Ref is set
 	// Loose means that a snapshot holds the body. A snapshot has no length or digest for an inline body.
 	Loose bool
+	// Survey asks for a LackingFrame where one applies. An AbsentFrame may also mean a failure that passes. Only nodes
+	// that know histories accept the flag.
+	Survey bool
 }
 
 // Payload is a decoded payload frame. Its kind determines which fields are set.
@@ -79,7 +85,7 @@ type Payload struct {
 	Frame   []byte            // the whole frame; the receiver sets it if its memory may be reused
 	Copy    uint64            // KeptFrame
 	Wants   []Want            // WantFrame
-	Refs    []segment.BodyRef // SettledFrame and AbsentFrame
+	Refs    []segment.BodyRef // SettledFrame, AbsentFrame and LackingFrame
 	Settled segment.Index     // SettledFrame
 }
 
@@ -122,6 +128,9 @@ func EncodeWants(list []Want) []byte {
 		if w.Loose {
 			flags |= wantLoose
 		}
+		if w.Survey {
+			flags |= wantSurvey
+		}
 		dst = append(dst, flags)
 	}
 	return dst
@@ -134,6 +143,11 @@ func EncodeSettled(at segment.Index, refs []segment.BodyRef) []byte {
 
 // EncodeAbsent returns a frame that reports up to RefsMax bodies as absent.
 func EncodeAbsent(refs []segment.BodyRef) []byte { return appendRefs([]byte{byte(AbsentFrame)}, refs) }
+
+// EncodeLacking returns a frame that reports up to RefsMax bodies as missing or corrupt.
+func EncodeLacking(refs []segment.BodyRef) []byte {
+	return appendRefs([]byte{byte(LackingFrame)}, refs)
+}
 
 func appendRefs(dst []byte, refs []segment.BodyRef) []byte {
 	dst = appendCount(dst, len(refs))
@@ -178,7 +192,7 @@ func ParsePayload(b []byte) (p Payload, err error) {
 			return p, fmt.Errorf("%w: settled at index 0", errPayload)
 		}
 		err = p.decodeRefs(b[9:])
-	case AbsentFrame:
+	case AbsentFrame, LackingFrame:
 		err = p.decodeRefs(b[1:])
 	default:
 		err = fmt.Errorf("%w: kind %d", errPayload, p.Kind)
@@ -222,8 +236,8 @@ func (p *Payload) decodeWants(b []byte) error {
 		length, flags := le.Uint64(b[24:]), b[48]
 		copy(w.Body.Digest[:], b[32:48])
 		w.Body.Large, w.Loose = flags&wantLarge != 0, flags&wantLoose != 0
-		w.Body.Length = int64(length)
-		if w.Index == 0 || flags > wantLarge|wantLoose || length > math.MaxInt64 || !validRef(w.Body.Ref) {
+		w.Body.Length, w.Survey = int64(length), flags&wantSurvey != 0
+		if w.Index == 0 || flags > wantLarge|wantLoose|wantSurvey || length > math.MaxInt64 || !validRef(w.Body.Ref) {
 			return fmt.Errorf("%w: want %v", errPayload, w.Body.Ref)
 		}
 		p.Wants = append(p.Wants, w)

@@ -25,6 +25,8 @@ func samplePayloads() [][]byte {
 		EncodeSettled(12, []segment.BodyRef{{Term: 2, Seq: 7}, {Term: 3, Seq: 1}}),
 		EncodeAbsent([]segment.BodyRef{{Term: 2, Seq: 7}}),
 		EncodeKept(segment.Commit{Ref: segment.BodyRef{Term: 3, Seq: 1}, Length: 70_000}, 9),
+		EncodeWants([]Want{{Index: 6, Body: large, Survey: true}}),
+		EncodeLacking([]segment.BodyRef{{Term: 2, Seq: 7}}),
 	}
 }
 
@@ -39,6 +41,8 @@ func (p *Payload) encode() []byte {
 		return EncodeWants(p.Wants)
 	case SettledFrame:
 		return EncodeSettled(p.Settled, p.Refs)
+	case LackingFrame:
+		return EncodeLacking(p.Refs)
 	case AbsentFrame:
 		return EncodeAbsent(p.Refs)
 	}

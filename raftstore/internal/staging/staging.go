@@ -320,6 +320,27 @@ func (a *Area) PutAbsent(ref segment.BodyRef) {
 	}
 }
 
+// PutLacking is PutAbsent for a node that is sure to have no readable copy.
+func (a *Area) PutLacking(from base.NodeID, ref segment.BodyRef) {
+	a.PutAbsent(ref)
+	it := a.items[ref]
+	if it == nil || it.claim == nil || it.Arrived() || !slices.Contains(it.claim.asked, from) {
+		return
+	}
+	if !slices.Contains(it.claim.lacking, from) {
+		it.claim.lacking = append(it.claim.lacking, from)
+		return
+	}
+	a.unlink(it) // it goes last, or bodies that nobody has would use up all requests
+	a.link(it)
+}
+
+// Lacks reports whether a claimed body has not arrived, and a node has said that it has no readable copy.
+func (a *Area) Lacks(n base.NodeID, ref segment.BodyRef) bool {
+	it := a.items[ref]
+	return it != nil && it.claim != nil && !it.Arrived() && slices.Contains(it.claim.lacking, n)
+}
+
 // put stages new content, unless it is obsolete, a duplicate or a mismatch, or there is no space for it.
 func (a *Area) put(it *item) bool {
 	old := a.items[it.ref]

@@ -18,7 +18,7 @@ const (
 	FrameReceived    EventKind = iota // From, Payload
 	BodyReceived                      // From, File: a finished large body
 	BodyLost                          // From, Ref: the incoming stream of a large body failed
-	BodyNotSent                       // From, Ref, Err: a large body that From requested could not be sent
+	BodyNotSent                       // Fetched: a requested large body could not be sent
 	BodiesFetched                     // Fetched: a worker has read requested bodies
 	SnapshotReceived                  // From, Snapshot
 	SnapshotObsolete                  // From, Snapshot without content: the log has a newer one

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -134,6 +135,7 @@ type Fetched struct {
 	From    base.NodeID      // the requester
 	Large   []segment.Commit // found; the caller streams them
 	Damaged []Damaged
+	large   []codec.Want // the requests for Large
 	frames  [][]byte     // the inline bodies that were found
 	missing []codec.Want // not in the log
 	unread  []codec.Want // left over after fetchBytes
@@ -148,6 +150,13 @@ type Damaged struct {
 	codec.Want
 	Err error
 }
+
+// NotSent returns the result for Large[i] alone, whose stream has failed.
+func (f *Fetched) NotSent(i int, err error) *Fetched {
+	return &Fetched{From: f.From, Damaged: []Damaged{{f.large[i], err}}}
+}
+
+func corrupt(err error) bool { return errors.As(err, new(*segment.CorruptError)) }
 
 // IsLoose reports whether the request is for the bodies of a snapshot.
 func (r Request) IsLoose() bool { return r.Wants[0].Loose }
@@ -217,10 +226,18 @@ func (f *Fetched) read(log *wal.Log, w codec.Want) (n int, err error) {
 	case errors.Is(err, wal.ErrAbsent):
 		f.missing = append(f.missing, w)
 		return 0, nil
+	case corrupt(err) && !w.Body.Large:
+		body, failed := log.HiddenBody(w.Body.Ref)
+		if body == nil {
+			return 0, cmp.Or(failed, err)
+		}
+		f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, segment.DigestOf(body), body))
+		return len(body), nil
 	case err != nil:
 		return 0, err
 	case r.Commit().Large:
-		f.Large = append(f.Large, r.Commit())
+		w.Body = r.Commit()
+		f.Large, f.large = append(f.Large, w.Body), append(f.large, w)
 	default:
 		f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, r.Commit().Digest, r.Bytes()))
 		n = len(r.Bytes())
@@ -242,22 +259,44 @@ type Responder struct {
 	TermAt func(segment.Index) (segment.Term, bool)
 	// Staged returns a body that has arrived but is not in the log yet.
 	Staged func(segment.BodyRef) staging.Content
+	// OthersLack reports whether every other member has said that it has no readable copy of a body. It may be nil.
+	OthersLack func(segment.BodyRef) bool
+}
+
+// Lost reports whether no replica can read a committed body. A leader reports it as settled, so that the requester goes
+// on with a tombstone.
+func (r *Responder) Lost(d Damaged) bool {
+	return r.Leader && d.Index <= r.Applied && corrupt(d.Err) && r.OthersLack != nil && r.OthersLack(d.Body.Ref)
 }
 
 // Responses returns the frames that answer the request, apart from the large bodies. It may be called once.
 func (f *Fetched) Responses(r *Responder) [][]byte {
-	var settled, absent []segment.BodyRef
+	var settled, absent, lacking []segment.BodyRef
+	deny := func(w codec.Want, sure bool) {
+		if sure && w.Survey && !r.Staged(w.Body.Ref).Arrived() {
+			lacking = append(lacking, w.Body.Ref)
+		} else {
+			absent = append(absent, w.Body.Ref)
+		}
+	}
 	for _, w := range f.missing {
 		if c := r.Staged(w.Body.Ref); c.Inline && (w.Loose || c.Digest == w.Body.Digest) {
 			f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, c.Digest, c.Payload))
 		} else if r.settled(w) {
 			settled = append(settled, w.Body.Ref)
 		} else {
-			absent = append(absent, w.Body.Ref)
+			deny(w, true)
 		}
 	}
-	for _, w := range f.Damaged {
-		absent = append(absent, w.Body.Ref)
+	for _, d := range f.Damaged {
+		if r.Lost(d) {
+			settled = append(settled, d.Body.Ref)
+		} else {
+			deny(d.Want, corrupt(d.Err))
+		}
+	}
+	if len(lacking) > 0 {
+		f.frames = append(f.frames, codec.EncodeLacking(lacking))
 	}
 	if len(settled) > 0 {
 		f.frames = append(f.frames, codec.EncodeSettled(r.settledBy(), settled))
