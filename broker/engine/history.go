@@ -125,6 +125,20 @@ func (q *Queue) History() (_ wire.HistoryInfo, changed <-chan struct{}, _ *wire.
 	}, changed, nil
 }
 
+// graceReaders gives the readers of an earlier leader ReattachGrace to return. Unlike consumers, they are not in the
+// log. A new queue has no history yet, and gets no grace.
+func (q *Queue) graceReaders() {
+	if read(q, (*queue.State).KeepsHistory) {
+		q.readersDue.Store(new(q.o.Clock.Now().Add(ReattachGrace)))
+	}
+}
+
+// ReadersMayReturn reports whether the queue may have readers that have not reached this leader yet.
+func (q *Queue) ReadersMayReturn() bool {
+	due := q.readersDue.Load()
+	return due != nil && q.o.Clock.Now().Before(*due)
+}
+
 // KeepsHistory reports whether the spec has history.
 func (q *Queue) KeepsHistory() bool { return q.spec.Load().KeepsHistory() }
 

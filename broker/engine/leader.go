@@ -138,6 +138,7 @@ func (q *Queue) Start(firstSession uint64) error {
 		return nil
 	}
 	q.graceLifetime()
+	q.graceReaders()
 	l := q.leftovers(firstSession)
 	q.sessions.skipTo(l.above)
 	detachAll := queue.Command{Kind: queue.DetachBelow, Session: l.above}
@@ -212,6 +213,7 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 		q.suspend(&l, firstOwn)
 	}
 	q.graceLifetime()
+	q.graceReaders()
 	q.leader.set(t, self, term)
 	m.announceUnused()
 	if !q.Replicated() {

@@ -76,6 +76,7 @@ type Queue struct {
 	timer       deadlineTimer
 	moveTrouble atomic.Pointer[string]    // set by the Mover
 	keptUntil   atomic.Pointer[time.Time] // see graceLifetime
+	readersDue  atomic.Pointer[time.Time] // see graceReaders
 	ending      ending
 
 	proposer proposer

@@ -63,6 +63,8 @@ type Counts struct {
 	Consumers uint64 `json:"consumers"`
 	Kept      uint64 `json:"kept,omitzero"` // the messages of its history
 	Readers   uint64 `json:"readers,omitzero"`
+	// ReadersMayReturn says that the leader is new, so that Readers may be too low.
+	ReadersMayReturn bool `json:"readersMayReturn,omitzero"`
 }
 
 // Declarer is what all requests on a node share. It is safe for concurrent use.

@@ -26,6 +26,8 @@ const (
 	renewalRetry = 100 * time.Millisecond
 	// readerEndWait is the time that a queue's leader gets to notice that a reader has just been cancelled.
 	readerEndWait = 500 * time.Millisecond
+	// recountPause is the pause between two counts of a queue whose readers may return.
+	recountPause = 500 * time.Millisecond
 	// DeletionWait is how long a declare waits for a name whose queue is being deleted.
 	DeletionWait = 15 * time.Second
 )
@@ -361,6 +363,13 @@ func (s *Scope) deleteQueue(ctx context.Context, q *control.Queue, ifUnused, ifE
 	n, err := s.Count(counting, q, false)
 	if ifUnused && n.Readers > 0 && wait.Sleep(counting, readerEndWait) {
 		n, err = s.Count(counting, q, false)
+	}
+	for ifUnused && err == nil && n.ReadersMayReturn && n.Readers+n.Consumers == 0 {
+		if wait.Sleep(counting, recountPause) {
+			n, err = s.Count(counting, q, false)
+		} else {
+			err = counting.Err()
+		}
 	}
 	switch {
 	case adminclient.HasCode(err, wire.NoSuchResource):

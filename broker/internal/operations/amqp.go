@@ -85,7 +85,7 @@ func countsOf(q *engine.Queue) declarer.Counts {
 	history, _, _ := q.History() // zero without one
 	return declarer.Counts{
 		Ready: messages.Ready, Present: messages.Present(), Consumers: consumers, Kept: history.Messages,
-		Readers: history.Connected,
+		Readers: history.Connected, ReadersMayReturn: q.ReadersMayReturn(),
 	}
 }
 

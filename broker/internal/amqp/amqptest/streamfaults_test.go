@@ -176,3 +176,31 @@ func TestClientAtItsLimitOfReadersKeepsNoOtherOut(t *testing.T) {
 		r.Check(r.tryReading(conn, q, nil))
 	})
 }
+
+// The reader's node is cut off while the stream gets its next leader, or while its only replica restarts.
+func TestDeleteIfUnusedWaitsForTheReadersOfAnEarlierLeader(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		replicated, spec := r.stream(0), onNode("n2")
+		spec.Stream = true
+		r.MakeQueue("single", spec)
+		for _, q := range []string{replicated, "single"} {
+			node := 0
+			if q == replicated {
+				node = network.Leader(q)
+			}
+			ch, _ := r.consumeWith(r.connect(node), q, 1, nil)
+			network.Network.Set(relay.Faults{Cut: relay.Isolate(node, false)})
+			if q != replicated {
+				r.Restart(1)
+			}
+			conn := r.connect((node + 2) % 3)
+			r.publisher(conn).storeNumbers(q, 0, 1)
+			time.AfterFunc(2*time.Second, func() { network.Network.Set(relay.Faults{}) })
+			r.wantException(errorOf(r.channel(conn).QueueDelete(q, true, false, false)), amqp091.PreconditionFailed, "in use")
+			r.Check(ch.Close())
+			r.Check(errorOf(r.channel(conn).QueueDelete(q, true, false, false)))
+		}
+	})
+}
