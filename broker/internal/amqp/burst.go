@@ -71,7 +71,7 @@ func (con *consuming) reviewBurst(s *subscription, writes uint64) {
 	bounded := !s.noAck && lowerLimit(con.limitLocked(s), con.shared.limit) > 0
 	switch out := &con.conn.out; {
 	case s.ctx.Err() != nil:
-	case !s.burst.behind && out.hasRoom():
+	case !s.burst.behind && out.hasRoom(&con.outlet):
 		s.burst.expected = true
 		con.grantLocked(s)
 	case s.burst.expected && (bounded || out.completedWrites() != writes):

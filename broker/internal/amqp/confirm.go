@@ -118,7 +118,7 @@ func (w *writer) sendAck(o *outlet, tag uint64, oldest bool) {
 	if w.closed || o.closed {
 		return
 	}
-	k := w.tail()
+	k := w.tail(o.number)
 	last, before := k.lastAck, len(k.frames)
 	ack := frame.BasicAck{DeliveryTag: tag, Multiple: last.outlet == o && last.tag == tag-1 && last.end == before}
 	start := before

@@ -46,7 +46,7 @@ func (con *consuming) sendDelivery(o openDelivery, methodOf func(envelope) frame
 	e := con.conn.envelopeOf(d, died)
 	buffers.properties = con.conn.appendProperties(buffers.properties[:0], d, died)
 	d.Headers = nil // the delivery may stay open for long
-	m := content{properties: buffers.properties}
+	m := content{properties: buffers.properties, cost: o.cost}
 	err := con.readBody(&m, d, buffers)
 	if err != nil || !con.enqueue(o, m, e, methodOf) {
 		con.giveBack(o, err)

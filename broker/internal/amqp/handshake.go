@@ -168,7 +168,7 @@ func (c *connection) open(ctx context.Context, vhost string) (err error) {
 	// Others may send or close as soon as the connection is listed, and open-ok has to come first.
 	c.out.mu.Lock()
 	if err = c.server.add(c); err == nil {
-		c.out.add(func(b []byte) []byte { return frame.AppendMethod(b, 0, &frame.ConnectionOpenOk{}) })
+		c.out.add(0, func(b []byte) []byte { return frame.AppendMethod(b, 0, &frame.ConnectionOpenOk{}) })
 	}
 	c.out.mu.Unlock()
 	if err != nil {

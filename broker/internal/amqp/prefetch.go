@@ -120,7 +120,7 @@ func (p *prefetch) isUrgent(d *client.Delivery) bool {
 // reserve waits until the client reads and there is memory for the next delivery.
 func (p *prefetch) reserve(ctx context.Context, cost int64) error {
 	c := p.ch.conn
-	if err := c.out.awaitRoom(ctx); err != nil {
+	if err := c.out.awaitRoom(ctx, &p.ch.outlet); err != nil {
 		return err
 	}
 	if err := c.outgoing.Take(ctx, cost, 0); err != nil {
@@ -147,11 +147,11 @@ func (p *prefetch) resume(cost int64) {
 // or if the client does not read and its memory is needed. The consumer then pauses until the client reads again.
 func (con *consuming) awaitSocket(o openDelivery) bool {
 	c, s := con.conn, o.from
-	for !c.out.hasRoom() {
+	for !c.out.hasRoom(&con.outlet) {
 		con.noteBehind(s, o.delivery)
 		writes := c.out.completedWrites()
 		ctx, cancel := context.WithTimeout(s.ctx, giveBackAfter)
-		err := c.out.awaitRoom(ctx)
+		err := c.out.awaitRoom(ctx, &con.outlet)
 		cancel()
 		needed := c.server.o.Memory.Outgoing.Tight() || c.outgoing.Held() > stalledPrefetchMax
 		switch {

@@ -63,7 +63,7 @@ func (con *consuming) sendRecord(r *reader, record *client.Record) error {
 	hasCredit := con.awaitLocked(r.ctx, func() bool { return r.open < r.limit })
 	con.deliveryMu.Unlock()
 	c := con.conn
-	if !hasCredit || c.out.awaitRoom(r.ctx) != nil {
+	if !hasCredit || c.out.awaitRoom(r.ctx, &con.outlet) != nil {
 		return r.ctx.Err()
 	}
 	m, err := c.contentOf(r.ctx, record)
@@ -87,7 +87,7 @@ func (con *consuming) sendRecord(r *reader, record *client.Record) error {
 
 // contentOf returns the body of a record. Its written, unless that is nil, releases its memory.
 //
-// A body is read whole while memory is plentiful. One that is streamed holds up the connection while its queue has no
+// A body is read whole while memory is plentiful. One that is streamed holds up its channel while its queue has no
 // leader.
 func (c *connection) contentOf(ctx context.Context, record *client.Record) (m content, err error) {
 	cost := record.Length
@@ -105,7 +105,7 @@ func (c *connection) contentOf(ctx context.Context, record *client.Record) (m co
 		err = c.outgoing.Take(ctx, cost, 0)
 	}
 	held := cost
-	m.written = func(error) { c.outgoing.Release(held) }
+	m.cost, m.written = held, func(error) { c.outgoing.Release(held) }
 	return m, err
 }
 

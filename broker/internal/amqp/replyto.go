@@ -120,7 +120,7 @@ func replyCost(d *client.Delivery) int64 { return d.Length + costOf(d) }
 // takeMemory counts a reply, unless the client does not read or the node has no memory for it now.
 func (k *replyConsumer) takeMemory(cost int64) bool {
 	c := k.of.conn
-	if (c.outgoing.Held() >= stalledPrefetchMax || c.server.o.Memory.Outgoing.Tight()) && !c.out.hasRoom() {
+	if (c.outgoing.Held() >= stalledPrefetchMax || c.server.o.Memory.Outgoing.Tight()) && !c.out.hasRoom(&k.of.outlet) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(k.ctx, replyMemoryWait)

@@ -156,7 +156,7 @@ func (k *replyConsumer) sendWaiting(own *client.Client) {
 // sendAgain waits until the client reads, and sends it the first replies of a list. It returns their number.
 func (k *replyConsumer) sendAgain(own *client.Client, list []waitingReply) (n int, _ error) {
 	c, first := k.of.conn, list[0]
-	if err := c.out.awaitRoom(k.ctx); err != nil || k.ctx.Err() != nil {
+	if err := c.out.awaitRoom(k.ctx, &k.of.outlet); err != nil || k.ctx.Err() != nil {
 		return 0, err
 	}
 	if err := c.outgoing.Take(k.ctx, first.cost, 0); err != nil {

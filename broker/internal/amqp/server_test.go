@@ -124,7 +124,7 @@ func TestWriterBoundsTheOutputOfAClientThatDoesNotRead(t *testing.T) {
 				failed++
 			}
 		}}
-		if w.sendContent(o, delivery); w.hasRoom() || w.awaitReplies(t.Context()) != nil {
+		if w.sendContent(o, delivery); w.hasRoom(o) || w.awaitReplies(t.Context()) != nil {
 			t.Error("a delivery must hold up deliveries, and not the client's acks")
 		}
 		w.sendContent(o, content{method: &frame.BasicReturn{}, body: make([]byte, replyBacklog)})
@@ -133,7 +133,7 @@ func TestWriterBoundsTheOutputOfAClientThatDoesNotRead(t *testing.T) {
 			t.Errorf("the wait ended with %v after %v", err, time.Since(began))
 		}
 		client.Close()
-		if w.flush(); failed != 1 || !w.hasRoom() {
+		if w.flush(); failed != 1 || !w.hasRoom(o) {
 			t.Errorf("%d deliveries failed, and %d bytes wait", failed, w.bytes.Load())
 		}
 	})

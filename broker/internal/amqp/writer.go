@@ -1,7 +1,9 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -32,6 +34,7 @@ type content struct {
 	// stream replaces body if it is not nil. The writer reads size bytes from it. An error ends the connection.
 	stream io.Reader
 	size   int64
+	cost   int64 // what the sender of a large body has taken of writer.memory
 	// written, if not nil, is called once the socket has taken the message, or with the error that prevented it. It runs
 	// on the writer's goroutine and must not block. It is not called if sendContent returns false.
 	written func(error)
@@ -40,8 +43,10 @@ type content struct {
 // chunk is output that is written together: frames, and then perhaps one large body.
 type chunk struct {
 	frames  []byte
-	large   content // only its body, stream and size are set
-	channel uint16  // of the large body
+	large   content // only its body, stream, size and cost are set
+	outlet  *outlet // of the large body
+	framed  int64   // the bytes of the large body that are written or in frames
+	err     error   // why the chunk is dropped; see writer.resume
 	bytes   int64   // with the large body
 	replies int64   // those of the bytes that are no deliveries
 	written []func(error)
@@ -55,8 +60,10 @@ type writer struct {
 	socket   net.Conn
 	frameMax int
 	broken   func()         // is called after a failed write
+	ending   func() bool    // reports whether the connection has begun to close
 	writes   atomic.Uint64  // counts the beginnings and the ends of writes; see isWriting
 	memory   *memory.Holder // counts the unwritten frames; the sender of a large body counts that
+	pool     *memory.Pool   // of memory
 
 	mu       sync.Mutex
 	queue    []*chunk      // guarded by mu
@@ -65,12 +72,16 @@ type writer struct {
 	progress chan struct{} // guarded by mu; nil, or closed when a chunk is done
 	bytes    atomic.Int64  // changed under mu; the sum over the unwritten chunks
 	replies  atomic.Int64  // likewise
+
+	streaming map[uint16]*streamingChannel // guarded by mu
+	pauses    atomic.Int32                 // changed under mu; how many of those are paused
 }
 
 // outlet is a channel's access to the writer.
 type outlet struct {
 	number uint16
-	closed bool // guarded by writer.mu
+	closed bool        // guarded by writer.mu
+	paused atomic.Bool // changed under writer.mu; see writer.pause
 }
 
 // send queues a method, unless the outlet or the writer is closed. With last, it also closes the outlet.
@@ -81,7 +92,7 @@ func (w *writer) send(o *outlet, m frame.Method, last bool) bool {
 		return false
 	}
 	o.closed = last
-	w.add(func(b []byte) []byte { return frame.AppendMethod(b, o.number, m) })
+	w.add(o.number, func(b []byte) []byte { return frame.AppendMethod(b, o.number, m) })
 	return true
 }
 
@@ -90,7 +101,7 @@ func (w *writer) sendLast(m frame.Method) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
-	w.add(func(b []byte) []byte { return frame.AppendMethod(b, 0, m) })
+	w.add(0, func(b []byte) []byte { return frame.AppendMethod(b, 0, m) })
 }
 
 // sendHeartbeat queues a heartbeat, unless other output is under way.
@@ -98,7 +109,7 @@ func (w *writer) sendHeartbeat() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.closed && !w.running {
-		w.add(frame.AppendHeartbeat)
+		w.add(0, frame.AppendHeartbeat)
 	}
 }
 
@@ -112,14 +123,21 @@ func (w *writer) sendContent(o *outlet, m content) bool {
 	if w.closed || o.closed {
 		return false
 	}
-	k := w.tail()
+	var k *chunk
+	if m.stream == nil {
+		k = w.tail(o.number)
+	} else { // no other message shares a chunk that may pause
+		k = chunks.Get().(*chunk)
+		k.large.stream = m.stream
+		w.push(o.number, k)
+	}
 	before, large := len(k.frames), int64(0)
 	k.frames = frame.AppendMethod(k.frames, o.number, m.method)
 	k.frames = frame.AppendHeader(k.frames, o.number, uint64(m.size), m.properties)
 	if m.stream == nil && m.size <= copiedBodyMax {
 		k.frames = frame.AppendBody(k.frames, o.number, m.body, w.frameMax)
 	} else {
-		k.large, k.channel, large = content{body: m.body, stream: m.stream, size: m.size}, o.number, m.size
+		k.large, k.outlet, large = content{body: m.body, stream: m.stream, size: m.size, cost: m.cost}, o, m.size
 	}
 	if m.written != nil {
 		k.written = append(k.written, m.written)
@@ -127,6 +145,9 @@ func (w *writer) sendContent(o *outlet, m content) bool {
 	_, delivery := m.method.(*frame.BasicDeliver)
 	w.count(k, int64(len(k.frames)-before), !delivery)
 	w.countBacklog(k, large, !delivery)
+	if delivery && o.paused.Load() { // it has found room before the pause
+		w.setAside(w.streaming[o.number], int64(len(k.frames)-before)+large, 0)
+	}
 	return true
 }
 
@@ -138,23 +159,34 @@ func (w *writer) close(o *outlet) {
 }
 
 // add queues the frames that appendTo adds. The caller holds mu.
-func (w *writer) add(appendTo func([]byte) []byte) {
-	k := w.tail()
+func (w *writer) add(channel uint16, appendTo func([]byte) []byte) {
+	k := w.tail(channel)
 	before := len(k.frames)
 	k.frames = appendTo(k.frames)
 	w.count(k, int64(len(k.frames)-before), true)
 }
 
-// tail returns the chunk that takes the next frames, and makes sure that it will be written. The caller holds mu.
-func (w *writer) tail() *chunk {
+// tail returns the chunk that takes a channel's next frames. The caller holds mu.
+func (w *writer) tail(channel uint16) *chunk {
+	list := w.queue
+	if s := w.streaming[channel]; s != nil {
+		list = s.behind
+	}
+	if n := len(list); n > 0 && list[n-1].large.size == 0 && len(list[n-1].frames) < chunkSize {
+		return list[n-1]
+	}
+	k := chunks.Get().(*chunk)
+	w.push(channel, k)
+	return k
+}
+
+// enqueue makes sure that a chunk will be written. The caller holds mu.
+func (w *writer) enqueue(k *chunk) {
+	w.queue = append(w.queue, k)
 	if !w.running {
 		w.running = true
 		go w.run()
 	}
-	if n := len(w.queue); n == 0 || w.queue[n-1].large.size > 0 || len(w.queue[n-1].frames) >= chunkSize {
-		w.queue = append(w.queue, chunks.Get().(*chunk))
-	}
-	return w.queue[len(w.queue)-1]
 }
 
 // count counts n bytes of frames that were added to a chunk.
@@ -176,14 +208,16 @@ func (w *writer) countBacklog(k *chunk, n int64, reply bool) {
 func (w *writer) run() {
 	var err error
 	for k := w.next(nil); k != nil; k = w.next(k) {
-		if err == nil {
-			err = w.writeChunk(k)
+		if err == nil && k.err == nil {
+			if err = w.writeChunk(k); errors.Is(err, errPaused) {
+				return
+			}
 			if err != nil {
 				w.broken()
 			}
 		}
 		for _, written := range k.written {
-			written(err)
+			written(cmp.Or(k.err, err))
 		}
 	}
 }
@@ -193,6 +227,9 @@ func (w *writer) next(done *chunk) *chunk {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if done != nil {
+		if done.large.stream != nil {
+			w.endStreaming(done.outlet.number, done.err)
+		}
 		w.bytes.Add(-done.bytes)
 		w.memory.Release(done.bytes - done.large.size)
 		w.replies.Add(-done.replies)
@@ -222,18 +259,14 @@ func (w *writer) writeChunk(k *chunk) error {
 	if k.large.stream != nil {
 		buffer = make([]byte, min(k.large.size, copiedBodyMax))
 	}
-	for at := int64(0); at < k.large.size; at += copiedBodyMax {
-		n := min(k.large.size-at, copiedBodyMax)
-		var part []byte
+	for k.framed < k.large.size {
+		at := k.framed
+		k.framed = min(at+copiedBodyMax, k.large.size)
 		if k.large.stream == nil {
-			part = k.large.body[at : at+n]
-		} else {
-			part = buffer[:n]
-			if _, err := io.ReadFull(k.large.stream, part); err != nil {
-				return err
-			}
+			k.frames = frame.AppendBody(k.frames[:0], k.outlet.number, k.large.body[at:k.framed], w.frameMax)
+		} else if err := w.readPiece(k, buffer[:k.framed-at]); err != nil {
+			return err
 		}
-		k.frames = frame.AppendBody(k.frames[:0], k.channel, part, w.frameMax)
 		if err := w.write(k.frames); err != nil {
 			return err
 		}
@@ -275,7 +308,9 @@ func (w *writer) await(ctx context.Context, holds func() bool) error {
 }
 
 // hasRoom reports whether a delivery may be sent now.
-func (w *writer) hasRoom() bool { return w.isBelow(w.bytes.Load(), deliveryBacklog) }
+func (w *writer) hasRoom(o *outlet) bool {
+	return w.isBelow(w.bytes.Load(), deliveryBacklog) && !o.paused.Load()
+}
 
 // takesReplies reports whether a request may be read now.
 func (w *writer) takesReplies() bool { return w.isBelow(w.replies.Load(), replyBacklog) }
@@ -287,11 +322,11 @@ func (w *writer) isBelow(backlog, limit int64) bool {
 }
 
 // awaitRoom waits until a delivery may be sent.
-func (w *writer) awaitRoom(ctx context.Context) error {
-	if w.hasRoom() {
+func (w *writer) awaitRoom(ctx context.Context, o *outlet) error {
+	if w.hasRoom(o) {
 		return nil
 	}
-	return w.await(ctx, w.hasRoom)
+	return w.await(ctx, func() bool { return w.hasRoom(o) })
 }
 
 // awaitReplies waits until the client has read enough replies to send more requests. It fails if the client reads
@@ -311,7 +346,8 @@ func (w *writer) awaitReplies(ctx context.Context) error {
 
 // flush waits until everything is written or has failed.
 func (w *writer) flush() {
-	_ = w.await(context.Background(), func() bool { return !w.running }) // that context never ends
+	isIdle := func() bool { return !w.running && len(w.streaming) == 0 }
+	_ = w.await(context.Background(), isIdle) // that context never ends
 }
 
 // isClosed reports whether an outlet is closed.
