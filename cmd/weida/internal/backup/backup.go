@@ -99,7 +99,7 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 		}
 		report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"})
 	}
-	b.bar = terminal.NewBar("backup", liveBytes(queues))
+	b.bar = terminal.NewBar("backup", liveBytes(queues, b.SkipHistory))
 	defer b.bar.Done()
 	if err := b.queues(ctx, queues, report); err != nil {
 		return nil, err
@@ -162,11 +162,16 @@ func resourceOf(it *adminclient.Resource) archive.Resource {
 	return archive.Resource{Kind: string(it.Kind), Name: it.Metadata.Name, Spec: it.Spec, SetBy: it.Status.SetBy}
 }
 
-// liveBytes estimates the bytes of the queues' bodies.
-func liveBytes(queues []*adminclient.Resource) (total int64) {
+// liveBytes estimates the bytes of the queues' bodies. A body that is in both a backlog and a history is copied once,
+// and the larger of the two usually contains the other.
+func liveBytes(queues []*adminclient.Resource, skipHistory bool) (total int64) {
 	for _, it := range queues {
 		if l := it.Live; l != nil {
-			total += int64(l.Bytes - min(l.Bytes, l.Present()*control.MessageOverhead))
+			size := l.Bytes
+			if h := l.History; h != nil && !skipHistory {
+				size = max(size, h.Bytes-min(h.Bytes, h.Messages*control.MessageOverhead))
+			}
+			total += int64(size)
 		}
 	}
 	return total

@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -130,5 +131,29 @@ func TestBackupOfAHistoryThatIsCut(t *testing.T) {
 		if !slices.Equal(target.history("demo"), source.history("demo")) {
 			t.Error("the histories differ")
 		}
+	})
+}
+
+func TestProgressCountsEachBodyOnce(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const end = 10
+		c := startWithHistory(t, end)
+		countsFrom := func(first uint64, skipHistory bool) {
+			t.Helper()
+			var want int64
+			for n := first; n < end; n++ {
+				want += int64(len(numberedBody(n)))
+			}
+			time.Sleep(2 * time.Second) // for a new sample of the counts
+			if got := liveBytes([]*adminclient.Resource{c.queue()}, skipHistory); got != want {
+				t.Errorf("the estimate is %d bytes, want %d", got, want)
+			}
+		}
+		c.accept(4)
+		countsFrom(0, false)
+		countsFrom(4, true)
+		succeed(t, c.cut("demo", end))
+		countsFrom(4, false)
 	})
 }
