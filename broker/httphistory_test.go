@@ -185,6 +185,35 @@ func TestHTTPReadPassesADamagedBody(t *testing.T) {
 	})
 }
 
+// The directory goes back to before the cursor, as a power cut does to a written queue.
+func TestHTTPReadReportsReplacedMessages(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, u := newHTTPStream(t, 1, "a")
+		earlier := t.TempDir() + "/data"
+		copyDir(t, r.Configs[0].Dir, earlier)
+		u.post(onStream+"/messages", "b")
+		u.post(onStream+"/messages", "c")
+		page := u.reads("", "abc")
+		r.Stop(0)
+		r.Configs[0].Dir = earlier
+		r.Start(0)
+		u = r.keyless(0)
+		want := httpmsg.Gap{Reason: "replaced", From: 1, End: 3, Cursor: page.Messages[0].Cursor}
+		const later = "wxyz"
+		for i := range len(later) { // the cursor lies beyond the end, at it, and before it
+			for _, wait := range []string{"0s", "1m"} {
+				target := onStream + "/history?from=" + page.Cursor + "&wait=" + wait
+				if gap := u.want(http.StatusGone, wire.HistoryGap, "GET", target, "").Gap; gap != want {
+					t.Errorf("after %d new messages, the gap is %+v, want %+v", i, gap, want)
+				}
+			}
+			u.post(onStream+"/messages", later[i:i+1])
+			u.reads("from="+want.Cursor, later[:i+1])
+		}
+	})
+}
+
 func TestHTTPHistoryInAMixedCluster(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
