@@ -2,6 +2,7 @@ package control
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 )
 
@@ -43,6 +44,15 @@ func TestChangesOfHistory(t *testing.T) {
 				t.Errorf("from %s to %s, with CutHistory %v: %q is refused, want %q", c.before, c.after, leave, got, want)
 			}
 		}
+	}
+}
+
+func TestShortAgeNamesItsMinimum(t *testing.T) {
+	s := NewState()
+	s.Apply(1, Command{Raise: &Raise{To: MaxClusterVersion}})
+	m := Mutation{Verb: Apply, Kind: KindQueue, Name: "q", At: 1, Queue: &QueueSpec{History: HistoryLimits{Age: 1}}}
+	if err := s.Apply(2, Command{Mutation: &m}).Err; err == nil || !strings.Contains(err.Error(), "at least 1s") {
+		t.Errorf("the error is %v", err)
 	}
 }
 

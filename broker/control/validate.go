@@ -249,13 +249,15 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 	if s.PriorityLevels > priorityLevelsMax {
 		return refuse(fieldPriorityLevels, "%d: at most %d are allowed; 0 means all", s.PriorityLevels, priorityLevelsMax)
 	}
+	if err := s.validateHistory(refuse); err != nil { // first, because history.age has a higher minimum than other times
+		return err
+	}
 	for i, f := range policyfield.All {
 		if t := Duration(policyNumbers[i].Get(&s)); f.Kind == policyfield.Duration && timeFlaw(t) != "" {
 			return refuse("spec."+f.Path, "%s", timeFlaw(t))
 		}
 	}
-	return cmp.Or(s.validateHistory(refuse), s.Delivery.validate(refuse), s.validateMessageGroups(refuse),
-		s.validateVirtualHost(name, refuse))
+	return cmp.Or(s.Delivery.validate(refuse), s.validateMessageGroups(refuse), s.validateVirtualHost(name, refuse))
 }
 
 func replicasFlaw(n, rules int) string {

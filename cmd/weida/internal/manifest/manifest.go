@@ -2,6 +2,7 @@
 package manifest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -179,10 +180,16 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	}, nil
 }
 
-// withNearestPath adds the closest known key to an error about an unknown one.
+// withNearestPath adds the closest known key to an error about an unknown one, or else the keys of its section.
 func withNearestPath(err error, t reflect.Type) error {
-	if _, path := wording.NearestKey(err, t, manifestSchema.Tag); path != "" {
+	e, ok := errors.AsType[*document.Error](err)
+	if !ok || e.UnknownField == "" {
+		return err
+	}
+	unknown, path := wording.NearestKey(err, t, manifestSchema.Tag)
+	// A mere likeness to a key of the top level is chance, as that of spec.history.size to live.
+	if strings.Contains(path, ".") || path == unknown || path != "" && e.Section == "" {
 		return fmt.Errorf("%w\ndid you mean %q?", err, path)
 	}
-	return err
+	return fmt.Errorf("%w\nthe keys of %s are %s", err, cmp.Or(e.Section, "a document"), strings.Join(e.KnownFields, ", "))
 }

@@ -57,6 +57,10 @@ func TestParseManifests(t *testing.T) {
 			"unknown key in the second object", body + "\n " + strings.Replace(body, "replicas", "replics", 1), 0,
 			[]string{"[2:72] unknown field \"replics\"", "did you mean"},
 		},
+		{
+			"near only by chance", "kind: Queue\nmetadata: {name: a}\nspec: {history: {size: 1Gi}}\n", 0,
+			[]string{"the keys of spec.history are age, bytes"},
+		},
 		{"nothing near", "kind: Queue\nmetadata: {name: a}\nspec: {zzzzzz: 1}\n", 0, []string{"unknown field \"zzzzzz\""}},
 		{"a text for a number", "kind: Queue\nmetadata: {name: a}\nspec: {replicas: one}\n", 0, []string{"[3:18]"}},
 		{"a fraction", "kind: Queue\nmetadata: {name: a}\nspec: {replicas: 1.5}\n", 0, []string{"replicas"}},
