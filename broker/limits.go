@@ -138,6 +138,10 @@ func queueLimits() []LimitRow {
 		},
 		{"subscriptions per queue", fmt.Sprint(queue.RaisedSubscriptionsMax), code(wire.TooManySubs)},
 		{
+			"named readers per queue; their names", fmt.Sprintf("%d; %d bytes", queue.ReadersMax, wire.IDMax),
+			code(wire.OutOfRange),
+		},
+		{
 			"open deliveries per subscription", fmt.Sprint(queue.RaisedUnsettledMax),
 			"no more are made until some are settled",
 		},

@@ -123,6 +123,9 @@ func TestPrograms(t *testing.T) {
 				p.run(t, source, prints[i])
 			}
 			p.runExamples(t, startDev(t))
+			c.create(t, "clicks", control.QueueSpec{Stream: true})
+			p.run(t, strings.Replace(l.example(t, "publish"), "demo", "clicks", 1), "published: ", c.folder)
+			p.run(t, l.example(t, "reader"), `read 0: {"order":17}`, c.folder)
 			if l.name == "python" {
 				run(t, p.dir, p.env, "python3", "-m", "unittest", "discover", filepath.Join(driver.Dir(t), "python", "tests"))
 			} else {
@@ -135,7 +138,7 @@ func TestPrograms(t *testing.T) {
 func TestExamplesAreShortAndInTheManual(t *testing.T) {
 	page := read(t, "../docs/write-a-program.md")
 	for _, l := range languages {
-		for _, name := range []string{"publish", "worker"} {
+		for _, name := range []string{"publish", "worker", "reader"} {
 			source := l.example(t, name)
 			if n := strings.Count(source, "\n"); n >= 10 {
 				t.Errorf("%s%s has %d lines, want under 10", name, l.suffix, n)

@@ -20,6 +20,9 @@ import (
 // hangTimeout only ends a command that hangs.
 const hangTimeout = 8 * time.Minute
 
+// programs has the Go examples, and the number of lines that each must stay under.
+var programs = map[string]int{"producer": 20, "worker": 20, "reader": 32}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -88,11 +91,11 @@ func startNode(t *testing.T, dir string) *inprocess.Cluster {
 	return node
 }
 
-// runPrograms runs the built producer and worker in their directory, first without their queue.
+// runPrograms runs the built programs in their directory, first without their queues.
 func runPrograms(t *testing.T, dir string) {
 	t.Helper()
 	node, s := startNode(t, dir), shell{t: t, dir: dir}
-	for program, says := range map[string]string{"./producer": "refused: ", "./worker": "E1001"} {
+	for program, says := range map[string]string{"./producer": "refused: ", "./worker": "E1001", "./reader": "E1001"} {
 		if out, err := s.command(program).CombinedOutput(); err == nil || !strings.Contains(string(out), says) {
 			t.Errorf("%s without the queue: %v: %s", program, err, out)
 		}
@@ -102,26 +105,30 @@ func runPrograms(t *testing.T, dir string) {
 		t.Errorf("the producer printed %q", out)
 	}
 	s.start("received: hello", "./worker")
+	node.MakeQueue("clicks", control.QueueSpec{Stream: true})
+	_, err := node.Client().Publish(t.Context(), "clicks", []byte("hello"))
+	must(t, err)
+	s.start("read 0: hello", "./reader")
 }
 
 func TestProgramsRun(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	dir := t.TempDir()
-	shell{t: t}.run("go", "build", "-buildvcs=false", "-o", dir, "./producer", "./worker")
+	shell{t: t}.run("go", "build", "-buildvcs=false", "-o", dir, "./producer", "./worker", "./reader")
 	runPrograms(t, dir)
 }
 
 func TestProgramsAreShortAndInTheManual(t *testing.T) {
 	t.Parallel()
 	page := read(t, "../docs/write-a-program.md")
-	for _, name := range []string{"producer", "worker"} {
+	for name, limit := range programs {
 		text := read(t, name+"/main.go")
 		if formatted, err := format.Source([]byte(text)); err != nil || string(formatted) != text {
 			t.Errorf("%s is not formatted: %v", name, err)
 		}
-		if n := strings.Count(text, "\n"); n >= 20 {
-			t.Errorf("%s has %d lines, want under 20", name, n)
+		if n := strings.Count(text, "\n"); n >= limit {
+			t.Errorf("%s has %d lines, want under %d", name, n, limit)
 		}
 		if !strings.Contains(page, "```go "+name+".go\n"+text+"```\n") {
 			t.Errorf("the manual does not show %s/main.go as it is", name)

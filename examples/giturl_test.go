@@ -60,7 +60,7 @@ func TestModuleFromGitURL(t *testing.T) {
 	flags := strings.TrimSpace(s.run("go", "env", "GOFLAGS"))
 	s.env = append(s.env, "GOMODCACHE="+t.TempDir(), "GOFLAGS="+flags+" -modcacherw", "GOSUMDB=off",
 		"GOPROXY=file://"+cache+"/cache/download")
-	for _, name := range []string{"producer", "worker"} {
+	for name := range programs {
 		must(t, os.CopyFS(filepath.Join(s.dir, name), os.DirFS(name)))
 	}
 	s.run("go", "mod", "init", "example.com/shop")
