@@ -277,10 +277,10 @@ func (sj *segmentJobs) salvage(s *seg, f fsync.File, end int64, cause error) (ro
 	return rows, nil
 }
 
-// lacksNeeded reports whether s holds a live body that is not in refs, or an entry after dropped that is not in seen.
+// lacksNeeded reports whether s holds a live body that is not in refs, or an entry after base that is not in seen.
 // segs.mu is held.
-func (sj *segmentJobs) lacksNeeded(s *seg, refs *index.RefSet, seen map[segment.Index]bool, dropped segment.Index) bool {
-	for i := max(s.Lo, dropped+1); i < s.Hi; i++ {
+func (sj *segmentJobs) lacksNeeded(s *seg, refs *index.RefSet, seen map[segment.Index]bool, base segment.Index) bool {
+	for i := max(s.Lo, base+1); i < s.Hi; i++ {
 		if !seen[i] {
 			return true
 		}
