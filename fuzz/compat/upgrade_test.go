@@ -46,6 +46,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	l.consume(orders)
 	l.consume(l.addQueue(released, "solo"))
 	l.consumeLines(l.addQueue(released, "read-by-released", "--replicas=3"), released)
+	c.run(released, "create", "queue", keptQueue, "--replicas=3")
 	busy := []string{"orders", "read-by-released"}
 	if r.has(writtenVersion) {
 		busy = append(busy, l.addFeatures(released)...)
@@ -68,6 +69,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	}
 	catchUpBySnapshot(l, r, n1, n3)
 	c.expectVersion(r.clusterVersion, n1)
+	c.expectNoHistory(current)
 	if !r.has(routingVersion) {
 		added := c.try(current, "client", "add", "eve", "--role", "viewer")
 		if added.status != exitRefused || !strings.Contains(added.stderr, "cluster version") {
@@ -118,6 +120,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	if !r.has(writtenVersion) {
 		l.addWritten(current)
 	}
+	l.checkHistory(current, n1, n2)
 	c.lead(n3, "backlog")
 	l.awaitProgress("after the upgrade")
 

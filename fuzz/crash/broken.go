@@ -31,18 +31,9 @@ var patches = map[string]mutant.Patch{
 		Package: "weida/broker/queue", File: "groups_admit.go", Old: "g.admitted < g.concurrency",
 		New: "g.admitted < g.concurrency+g.concurrency/2",
 	},
-	"history-body": { // a reader gets other bytes of the same length
-		Package: "weida/broker/engine", File: "reader.go", Old: "r.describe(stored[:m.HeaderBytes])",
-		New: "stored = slices.Clone(stored); slices.Reverse(stored); r.describe(nil)",
-	},
-	"history-gap": {
-		Package: "weida/broker/engine", File: "reader.go", Old: "return r.skip(wire.GapCut, min(h.First, end)), nil",
-		New: "r.next = h.First; return nil, nil",
-	},
-	"history-cut": {
-		Package: "weida/broker/queue", File: "history_cut.go", Old: "h.bytes-b.bytes >= p.HistoryBytes",
-		New: "h.bytes >= p.HistoryBytes",
-	},
+	"history-body": mutant.OtherBody,
+	"history-gap":  mutant.SilentGap,
+	"history-cut":  mutant.EarlyCut,
 }
 
 // breakables lists the values of --break.

@@ -1,4 +1,4 @@
-package main
+package readers
 
 import (
 	"fmt"
@@ -9,9 +9,8 @@ import (
 	"weida/segment"
 )
 
-// readLedger judges what the producer and the readers of one history are told. Each error is a violation.
-type readLedger struct {
-	queue   string
+// ledger judges what the producer and the readers of one history are told. Each error is a violation.
+type ledger struct {
 	written bool // a power cut may take messages and positions, and their offsets are then used again
 
 	messages, gaps atomic.Int64
@@ -21,34 +20,30 @@ type readLedger struct {
 	end    uint64                       // guarded by mu; above all offsets in bodies
 }
 
-// readPosition is the progress of one reader.
-type readPosition struct {
+// position is the progress of one reader.
+type position struct {
 	name            string
 	cursor          wire.Cursor
 	stored, offered uint64 // the offsets whose storing was confirmed, and tried
 }
 
-func newReadLedger(queue string, written bool) *readLedger {
-	return &readLedger{queue: queue, written: written, bodies: make(map[[2]uint64]segment.Digest)}
-}
-
 // see checks that a position has one body.
-func (l *readLedger) see(offset, term uint64, body []byte) error {
+func (l *ledger) see(offset, term uint64, body []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.written {
 		term = 0
 	}
-	position, digest := [2]uint64{offset, term}, segment.DigestOf(body)
-	if earlier, known := l.bodies[position]; known && earlier != digest {
+	key, digest := [2]uint64{offset, term}, segment.DigestOf(body)
+	if earlier, known := l.bodies[key]; known && earlier != digest {
 		return fmt.Errorf("offset %d has two bodies", offset)
 	}
-	l.bodies[position], l.end = digest, max(l.end, offset+1)
+	l.bodies[key], l.end = digest, max(l.end, offset+1)
 	return nil
 }
 
 // begin checks where a reader begins.
-func (l *readLedger) begin(at *readPosition, start wire.Cursor) error {
+func (l *ledger) begin(at *position, start wire.Cursor) error {
 	least, most := at.stored, at.offered
 	if at.name == "" {
 		least, most = at.cursor.Offset, at.cursor.Offset
@@ -61,11 +56,11 @@ func (l *readLedger) begin(at *readPosition, start wire.Cursor) error {
 
 // continues reports whether a reader may get an offset next. A power cut can undo the claim of a name, whose reader
 // then returns to the stored position.
-func (l *readLedger) continues(at *readPosition, offset uint64) bool {
+func (l *ledger) continues(at *position, offset uint64) bool {
 	return offset == at.cursor.Offset || l.written && at.name != "" && offset < at.cursor.Offset
 }
 
-func (l *readLedger) read(at *readPosition, after wire.Cursor, body []byte) error {
+func (l *ledger) read(at *position, after wire.Cursor, body []byte) error {
 	l.messages.Add(1)
 	defer func() { at.cursor = after }()
 	if !l.continues(at, after.Offset-1) {
@@ -74,7 +69,7 @@ func (l *readLedger) read(at *readPosition, after wire.Cursor, body []byte) erro
 	return l.see(after.Offset-1, after.Term, body)
 }
 
-func (l *readLedger) gap(at *readPosition, gap *wire.Gap) error {
+func (l *ledger) gap(at *position, gap *wire.Gap) error {
 	l.gaps.Add(1)
 	defer func() { at.cursor = gap.Next }()
 	if gap.Reason == wire.GapCut && l.continues(at, gap.From) || gap.Reason == wire.GapReplaced && l.written {
@@ -84,7 +79,7 @@ func (l *readLedger) gap(at *readPosition, gap *wire.Gap) error {
 }
 
 // checkEnd checks that the history has the last message that was confirmed or read.
-func (l *readLedger) checkEnd(end uint64) error {
+func (l *ledger) checkEnd(end uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if end < l.end && !l.written {
