@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -23,12 +24,16 @@ func TestAMQPReaderAfterBlackout(t *testing.T) {
 		r.MakeQueue("q", spec)
 		var last wire.Cursor
 		r.blackoutAfter(func() {
-			sent := r.send(wire.Replicated(3, wire.Written))
-			last = wire.Cursor{Offset: sent.Offset + 1, Term: sent.Term}
+			r.send(wire.Replicated(3, wire.Written))
+			k, err := r.client.Read(r.Ctx, "q", client.ReadOptions{From: wire.Start{Kind: wire.StartNext}})
+			r.Check(err)
+			last = k.Cursor()
+			k.Close()
 		})
 		r.Configs[0].AMQP = broker.AMQPListener{Listen: virtual.Host(t) + ":0", Guest: true}
 		from := r.restorePower()
-		r.Check(r.client.ChangeReader(r.Ctx, wire.ChangeReader{Queue: "q", Name: "audit", Cursor: last}))
+		stored := wire.ChangeReader{Queue: "q", Name: "audit", Action: wire.ReaderCreate, Cursor: last}
+		r.Check(r.client.ChangeReader(r.Ctx, stored))
 		r.send(wire.Replicated(3, wire.Written))
 
 		conn, err := amqp091.DialConfig("amqp://guest:guest@"+r.Nodes[0].AMQPAddr().String(),

@@ -299,11 +299,19 @@ func TestNamedReaderHasOneHolder(t *testing.T) {
 }
 
 // The directory goes back to before the reader's position, as a power cut does to a written queue.
-func TestCursorBeyondALostEnd(t *testing.T) {
+func TestCursorBeyondALostEnd(t *testing.T) { cursorBeyondALostEnd(t, 0) }
+
+// The messages that the reader has got, and those that replace them, have the same term.
+func TestCursorOfATermThatIsUsedAgain(t *testing.T) { cursorBeyondALostEnd(t, 1) }
+
+func cursorBeyondALostEnd(t *testing.T, restarts int) {
 	withReaders(t, control.QueueSpec{Stream: true}, func(r *readersRig) {
 		r.add(3)
 		earlier := r.T.TempDir() + "/data"
 		copyDir(r.T, r.Configs[0].Dir, earlier)
+		for range restarts {
+			r.Restart(0)
+		}
 		r.add(2)
 		cursor := r.read("next", client.ReadOptions{}).Cursor().String()
 		r.Stop(0)

@@ -94,7 +94,7 @@ func (c *Client) CutHistory(ctx context.Context, queue string, before wire.Curso
 // of History, and wire.ReaderConflict if the change's condition fails or a connected reader has the name.
 func (c *Client) ChangeReader(ctx context.Context, change wire.ChangeReader) error {
 	at := change.Cursor
-	if err := checkReader(change.Queue, change.Name, at.UID, at.Offset, at.Term, change.Condition); err != nil {
+	if err := checkReader(change.Queue, change.Name, at.UID, at.Offset, at.Epoch, change.Condition); err != nil {
 		return err
 	}
 	if change.Action > wire.ReaderDelete {

@@ -53,7 +53,7 @@ type Reader struct {
 // wire.QueueDeleted for the cursor of an earlier queue.
 func (c *Client) Read(ctx context.Context, queue string, o ReadOptions) (*Reader, error) {
 	at := o.From.Cursor
-	if err := checkReader(queue, o.Name, o.From.Value, o.End, at.UID, at.Offset, at.Term); err != nil {
+	if err := checkReader(queue, o.Name, o.From.Value, o.End, at.UID, at.Offset, at.Epoch); err != nil {
 		return nil, err
 	}
 	if o.From.Kind > wire.StartCursor {

@@ -139,7 +139,7 @@ func (s *readerStream) begin(f *wire.Reading) {
 
 func (s *readerStream) record(f *wire.Record) error {
 	at, end := &s.open.From.Cursor, f.At+uint64(len(f.Data))
-	after := wire.Cursor{UID: at.UID, Offset: f.Offset + 1, Term: f.Term}
+	after := wire.Cursor{UID: at.UID, Offset: f.Offset + 1, Epoch: f.Epoch}
 	continues := after == s.partial
 	switch {
 	case !s.open.Resume || f.Offset != at.Offset || end > f.Length:

@@ -151,7 +151,7 @@ func (q *Queue) CheckBacklog() *wire.Error {
 }
 
 func (q *Queue) cursorOf(p queue.Position) wire.Cursor {
-	return wire.Cursor{UID: uint64(q.o.ID), Offset: p.Offset, Term: p.Term}
+	return wire.Cursor{UID: uint64(q.o.ID), Offset: p.Offset, Epoch: p.Epoch}
 }
 
 func (q *Queue) cursorAt(offset uint64) wire.Cursor {
@@ -161,7 +161,7 @@ func (q *Queue) cursorAt(offset uint64) wire.Cursor {
 // Replaced returns the messages before a cursor that the queue no longer has, or nil. On a node that has lost its
 // leadership unawares, these may be messages of the next leader.
 func (q *Queue) Replaced(c wire.Cursor) *wire.Gap {
-	until := read(q, func(s *queue.State) uint64 { return s.ValidUntil(queue.Position{Offset: c.Offset, Term: c.Term}) })
+	until := read(q, func(s *queue.State) uint64 { return s.ValidUntil(queue.Position{Offset: c.Offset, Epoch: c.Epoch}) })
 	if until == c.Offset {
 		return nil
 	}

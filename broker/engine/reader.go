@@ -181,7 +181,7 @@ func (r *Reader) passOn(stored []byte, each func(*wire.Record) bool) (more bool,
 func (r *Reader) describe(headers []byte) {
 	m := &r.message
 	r.record = wire.Record{
-		Offset: m.Offset, Term: m.Ref.Term, Time: uint64(max(m.Wall, 0)), Length: payloadLength(&m.Message),
+		Offset: m.Offset, Epoch: m.Epoch, Time: uint64(max(m.Wall, 0)), Length: payloadLength(&m.Message),
 		Headers: headers,
 	}
 }

@@ -114,12 +114,14 @@ func (q *Queue) ReaderCommand(action queue.ReaderAction, name string, at wire.Cu
 		}
 	}
 	change := &queue.ReaderChange{Action: action}
-	change.Name, change.Position = name, queue.Position{Offset: at.Offset, Term: at.Term}
-	if at.Term == 0 { // a cursor with a term is stored as it is, so that its reader learns if it was replaced
-		if end := read(q, (*queue.State).Next); at.Offset > end {
-			return queue.Command{}, beyondEnd(at.Offset, end)
-		}
-		change.Term = q.cursorAt(at.Offset).Term
+	change.Name, change.Position = name, queue.Position{Offset: at.Offset, Epoch: at.Epoch}
+	// A reader's own cursor is stored as it is, so that the reader learns if it was replaced.
+	byHand := at.Epoch == 0 || action == queue.ReaderReset && condition == 0
+	if end := read(q, (*queue.State).Next); byHand && at.Offset > end {
+		return queue.Command{}, beyondEnd(at.Offset, end)
+	}
+	if at.Epoch == 0 {
+		change.Epoch = q.cursorAt(at.Offset).Epoch
 	}
 	if action == queue.ReaderReplace {
 		change.Previous = condition

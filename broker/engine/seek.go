@@ -34,7 +34,7 @@ func (q *Queue) Seek(from wire.Start, clamp bool) (wire.Reading, *wire.Error) {
 	case wire.StartAgo:
 		offset, r.Truncated = q.seekTime(q.o.WallClock().UnixMilli()-int64(from.Value), &h)
 	case wire.StartCursor:
-		r.At = q.cursorOf(queue.Position{Offset: from.Cursor.Offset, Term: from.Cursor.Term})
+		r.At = q.cursorOf(queue.Position{Offset: from.Cursor.Offset, Epoch: from.Cursor.Epoch})
 		return r, nil
 	}
 	r.At = q.cursorAt(offset)

@@ -32,7 +32,7 @@ const (
 	ResumedElsewhere                        // another session of Session's consumer has resumed the subscription
 	MovesHeld                               // a HoldMoves took effect; moves have removed Count messages so far
 	Excluded                                // Session's subscription was not attached: it or another consumer is exclusive
-	ReaderChanged                           // the named reader is at Offset, Term; Seen: its holder has claimed it again
+	ReaderChanged                           // a named reader is at Offset, in the epoch Term; Seen: a repeated claim
 )
 
 // Reason says why a publish or a Claim was refused.

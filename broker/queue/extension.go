@@ -400,7 +400,7 @@ var snapshotFields = []snapshotField{
 	{60, "rejected sequences", func(s *State, a addValue) { s.producers.writeRejected(a) }, (*Restorer).rejectedSeqs},
 	{61, "redeclared", func(s *State, a addValue) { a.flag(s.lifetime.redeclared) }, (*Restorer).redeclared},
 	{64, "history", func(s *State, a addValue) { s.history.writeHead(a) }, (*Restorer).historyHead},
-	{65, "terms of the history", func(s *State, a addValue) { s.history.writeTerms(a) }, (*Restorer).historyTerm},
+	{65, "epochs of the history", func(s *State, a addValue) { s.history.writeEpochs(a) }, (*Restorer).historyEpoch},
 	{66, "blocks of the history", func(s *State, a addValue) { s.history.writeBlocks(a) }, (*Restorer).historyBlock},
 	{67, "named readers", func(s *State, a addValue) { s.readers.write(a) }, (*Restorer).namedReader},
 	{68, "streamed messages", func(s *State, a addValue) { a.number(s.counts.Streamed) }, (*Restorer).streamed},

@@ -2,8 +2,6 @@ package queue
 
 import (
 	"math"
-	"slices"
-	"sort"
 
 	"weida/segment"
 )
@@ -39,14 +37,11 @@ type history struct {
 	closed   tree[block]
 	unstored tree[struct{}] // the closed blocks whose index waits for a StoreIndex
 	open     openBlock
-	terms    []Position // the first offset of each term, from that of the message before first on; views share it
-	cutWall  int64      // the latest wall time in a block that was cut
+	epochs   epochs // from that of the message before first on
+	cutWall  int64  // the latest wall time of a message that is not kept
 	// uncounted is the queue time that does not count for the age of messages; see history.assume.
 	uncounted uint64
 }
-
-// Position is the place of a reader. Term is that of the message before Offset, or 0 if that is unknown.
-type Position struct{ Offset, Term uint64 }
 
 // RestoredPlace is the place that a restored message has had in a history.
 type RestoredPlace struct {
@@ -127,9 +122,7 @@ func (h *history) add(offset uint64, m *message, c *Command, p *Policy, clock *c
 	if h.messages == 0 {
 		h.first = offset
 	}
-	if n := len(h.terms); n == 0 || h.terms[n-1].Term != m.ref.Term {
-		h.terms = append(h.terms, Position{offset, m.ref.Term})
-	}
+	h.epochs.add(offset, m.ref.Term, clock.timeOfDay())
 	o.add(offset, m, c.historyBytes(), wall, at)
 	h.bytes += c.historyBytes()
 	h.messages++
@@ -208,7 +201,7 @@ type History struct {
 	Messages   uint64
 	Bytes      uint64 // as Policy.HistoryBytes counts them
 	// These are wall times in milliseconds since 1970, or 0. Oldest is that of the oldest block's first message. Cut is
-	// the latest of the blocks that were cut.
+	// the latest of the messages that are not kept.
 	Oldest, Cut int64
 }
 
@@ -241,40 +234,10 @@ func (s *State) findBlock(offset uint64, wall int64) (found HistoryBlock, ok boo
 		start, _, _ := h.closed.floor(offset)
 		h.blocksFrom(start, func(first uint64, b *block) bool {
 			if ok = b.count > 0 && offset < first+b.count && b.lastWall >= wall; ok {
-				found = HistoryBlock{first, first + b.count, b.details().index, b.index, b.details().large}
+				found = HistoryBlock{first, first + b.count, b.details().index, b.index, b.details().large, h.epochs}
 			}
 			return !ok
 		})
 	}
 	return found, ok
-}
-
-// termBefore returns the index in terms of the term of the message before an offset, or -1.
-func (h *history) termBefore(offset uint64) int {
-	return sort.Search(len(h.terms), func(i int) bool { return h.terms[i].Offset >= offset }) - 1
-}
-
-// PositionAt returns the position of a reader whose next message has an offset.
-func (s *State) PositionAt(offset uint64) Position {
-	p := Position{Offset: offset}
-	if h := s.history; h != nil && h.termBefore(offset) >= 0 {
-		p.Term = h.terms[h.termBefore(offset)].Term
-	}
-	return p
-}
-
-// ValidUntil returns the offset up to which a reader at a position has seen the messages that the queue has now. It is
-// below the position if messages were lost, whose offsets are used again.
-func (s *State) ValidUntil(p Position) uint64 {
-	h, until := s.history, min(p.Offset, s.backlog.next)
-	if h == nil || p.Term == 0 {
-		return until
-	}
-	if i := slices.IndexFunc(h.terms, func(start Position) bool { return start.Term > p.Term }); i >= 0 {
-		until = min(until, h.terms[i].Offset)
-	}
-	if i := h.termBefore(p.Offset); until == p.Offset && i >= 0 && h.terms[i].Term != p.Term {
-		return h.terms[i].Offset
-	}
-	return until
 }

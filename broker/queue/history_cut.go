@@ -57,7 +57,7 @@ func (h *history) cutOldest(present *messages, out []Effect) []Effect {
 		out = new(h.open.row()).free(h.first, present, out)
 		h.open = openBlock{}
 	}
-	h.terms = h.terms[max(h.termBefore(h.first), 0):]
+	h.epochs = h.epochs[max(h.epochs.before(h.first), 0):]
 	return out
 }
 

@@ -89,12 +89,14 @@ type HistoryBlock struct {
 	Index      []byte // nil if the body IndexRef has it
 	IndexRef   Ref
 	large      []largeBody
+	epochs     epochs
 }
 
-// HistoryMessage is a message of a history. Only its offset, its body and Wall are set.
+// HistoryMessage is a message of a history. Of Message, only the offset and the body are set.
 type HistoryMessage struct {
 	Message
-	Wall int64 // of its publish, in milliseconds since 1970
+	Wall  int64 // of its publish, in milliseconds since 1970
+	Epoch uint64
 }
 
 // ErrIndex says that an index does not describe a message.
@@ -132,7 +134,7 @@ func (r *IndexReader) At(offset uint64, m *HistoryMessage) error {
 		return ErrIndex
 	}
 	r.pos = len(r.block.Index) - len(d.Rest)
-	m.Offset, m.Wall = offset, e.wall
+	m.Offset, m.Wall, m.Epoch = offset, e.wall, r.block.epochs.positionAt(offset+1).Epoch
 	m.Ref, m.Length, m.HeaderBytes, m.Codec, m.Large = e.ref, e.length, e.headers, e.codec, nil
 	byOffset := func(b largeBody, offset uint64) int { return cmp.Compare(b.offset, offset) }
 	if i, large := slices.BinarySearchFunc(r.block.large, offset, byOffset); large {

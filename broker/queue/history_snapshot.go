@@ -13,7 +13,7 @@ import (
 // History has three fields in a snapshot's extension block:
 //
 //	head    first, uncounted, cutWall; of the open block: began, spare
-//	terms   each: first offset, term
+//	epochs  each: first offset, epoch
 //	blocks  each: whether it is open, first offset minus the end of the previous block, count, bytes, newest, firstWall,
 //	        lastWall minus firstWall, the ref of its index; then its index, runs and large bodies, each after its count
 
@@ -34,23 +34,23 @@ func (r *Restorer) historyHead(d *decoder) string {
 	return ""
 }
 
-func (h *history) writeTerms(add addValue) {
-	for i := 0; h != nil && i < len(h.terms); i++ {
-		if !add(varint.Append(nil, h.terms[i].Offset, h.terms[i].Term)) {
+func (h *history) writeEpochs(add addValue) {
+	for i := 0; h != nil && i < len(h.epochs); i++ {
+		if !add(varint.Append(nil, h.epochs[i].Offset, h.epochs[i].Epoch)) {
 			return
 		}
 	}
 }
 
-func (r *Restorer) historyTerm(d *decoder) string {
+func (r *Restorer) historyEpoch(d *decoder) string {
 	h, start := r.s.history, Position{d.Uint(), d.Uint()}
 	if h == nil || start.Offset >= r.s.backlog.next {
 		return "the history has no such offset"
 	}
-	if n := len(h.terms); n > 0 && (start.Offset <= h.terms[n-1].Offset || start.Term <= h.terms[n-1].Term) {
+	if n := len(h.epochs); n > 0 && (start.Offset <= h.epochs[n-1].Offset || start.term() <= h.epochs[n-1].term()) {
 		return outOfOrder
 	}
-	h.terms = append(h.terms, start)
+	h.epochs = append(h.epochs, start)
 	return ""
 }
 

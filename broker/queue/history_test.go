@@ -142,7 +142,8 @@ func (r *historyRig) checkMessages() {
 		if got.Large != nil && want.Large != nil && *got.Large == *want.Large {
 			got.Large = want.Large
 		}
-		if _, live := r.live[got.Ref]; err != nil || got != want || !live || r.s.PositionAt(offset+1).Term != got.Ref.Term {
+		want.Epoch = r.s.PositionAt(offset + 1).Epoch
+		if _, live := r.live[got.Ref]; err != nil || got != want || !live || got.Epoch/EpochsPerTerm != got.Ref.Term {
 			r.Fatalf("offset %d is %+v, want %+v; its body is live: %v; %v", offset, got, want, live, err)
 		}
 	}
@@ -271,9 +272,11 @@ func TestPositionsShowReplacedMessages(t *testing.T) {
 		r.ref.Term = term
 		r.publish(Command{})
 	}
+	of := func(term uint64) uint64 { return r.s.PositionAt(1).Epoch + (term-1)*EpochsPerTerm }
 	for p, want := range map[Position]uint64{
-		{0, 0}: 0, {2, 1}: 2, {3, 0}: 3, {5, 7}: 5, // valid
-		{3, 1}: 2, {9, 3}: 4, {9, 7}: 5, {9, 0}: 5, {4, 2}: 2, {4, 5}: 2,
+		{0, 0}: 0, {2, of(1)}: 2, {3, 0}: 3, {5, of(7)}: 5, // valid
+		{3, of(1)}: 2, {9, of(3)}: 4, {9, of(7)}: 5, {9, 0}: 5, {4, of(2)}: 2, {4, of(5)}: 2,
+		{2, of(1) + 1}: 0, {3, of(3) + 1}: 2, {9, of(3) + 1}: 2, // the term was used before
 	} {
 		if got := r.s.ValidUntil(p); got != want {
 			t.Errorf("%+v is valid until %d, want %d", p, got, want)

@@ -66,6 +66,9 @@ func (s *State) setPolicy(p Policy) {
 	s.backlog.readyBytes = readyBytes{}
 	if s.history == nil && p.keepsHistory() {
 		s.history = &history{first: s.backlog.next}
+		if s.backlog.next > 0 {
+			s.history.cutWall = s.clock.timeOfDay()
+		}
 	}
 	if p.AutoDelete != before.AutoDelete || p.Expires != before.Expires {
 		s.restartLifetime()

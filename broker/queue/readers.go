@@ -90,10 +90,10 @@ func (t *readerTable) change(c *ReaderChange) Effect {
 	if known {
 		old = t.list[i]
 	}
-	e := Effect{Kind: ReaderChanged, Offset: c.Offset, Term: c.Term}
+	e := Effect{Kind: ReaderChanged, Offset: c.Offset, Term: c.Epoch}
 	switch {
 	case !c.allows(&old):
-		return Effect{Kind: Refused, Reason: Fenced, Offset: old.Offset, Term: old.Term}
+		return Effect{Kind: Refused, Reason: Fenced, Offset: old.Offset, Term: old.Epoch}
 	case c.Action == ReaderDelete:
 		if known {
 			t.list = slices.Delete(t.list, i, i+1)
@@ -103,7 +103,7 @@ func (t *readerTable) change(c *ReaderChange) Effect {
 	case !known:
 		t.list = slices.Insert(t.list, i, c.NamedReader)
 	case c.Action == ReaderClaim:
-		e.Offset, e.Term, e.Seen = old.Offset, old.Term, old.Holder == c.Holder
+		e.Offset, e.Term, e.Seen = old.Offset, old.Epoch, old.Holder == c.Holder
 		t.list[i].Holder = c.Holder
 	default:
 		t.list[i] = c.NamedReader
@@ -112,7 +112,7 @@ func (t *readerTable) change(c *ReaderChange) Effect {
 }
 
 func (r *NamedReader) append(dst []byte) []byte {
-	return varint.Append(appendText(dst, r.Name), r.Offset, r.Term, r.Holder)
+	return varint.Append(appendText(dst, r.Name), r.Offset, r.Epoch, r.Holder)
 }
 
 func decodeReader(d *decoder) NamedReader {

@@ -13,27 +13,27 @@ import (
 type Cursor struct {
 	UID    uint64 // of the queue; 0 fits any
 	Offset uint64 // of the next message
-	Term   uint64 // of the message before; 0 fits any
+	Epoch  uint64 // identifies the leader term of the message before; 0 fits any
 }
 
 // String returns the cursor as ParseCursor reads it.
-func (c Cursor) String() string { return fmt.Sprintf("c%d-%d-%d", c.UID, c.Offset, c.Term) }
+func (c Cursor) String() string { return fmt.Sprintf("c%d-%d-%d", c.UID, c.Offset, c.Epoch) }
 
 // ParseCursor reads the result of Cursor.String.
 func ParseCursor(s string) (c Cursor, _ error) {
 	rest := strings.TrimPrefix(s, "c")
-	for _, field := range []*uint64{&c.UID, &c.Offset, &c.Term} {
+	for _, field := range []*uint64{&c.UID, &c.Offset, &c.Epoch} {
 		var number string
 		number, rest, _ = strings.Cut(rest, "-")
 		*field, _ = strconv.ParseUint(number, 10, 64) // the comparison below finds any error
 	}
-	if c.String() != s || max(c.UID, c.Offset, c.Term) > quicvarint.Max {
+	if c.String() != s || max(c.UID, c.Offset, c.Epoch) > quicvarint.Max {
 		return Cursor{}, fmt.Errorf("%.80q is not a cursor: use one that a reader was given, such as c12-120-3", s)
 	}
 	return c, nil
 }
 
-func (e *enc) cursor(c Cursor) { e.uint(c.UID); e.uint(c.Offset); e.uint(c.Term) }
+func (e *enc) cursor(c Cursor) { e.uint(c.UID); e.uint(c.Offset); e.uint(c.Epoch) }
 func (d *dec) cursor() Cursor  { return Cursor{d.uint(), d.uint(), d.uint()} }
 
 // StartKind is a way to say where a reader begins.

@@ -345,7 +345,7 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 	case wire.TypeOpenReader:
 		return &wire.OpenReader{From: wire.Start{Kind: wire.StartTime, Value: a}, End: b, Clamp: a < b}
 	case wire.TypeReading:
-		return &wire.Reading{At: wire.Cursor{Offset: a, Term: b}, End: b, Truncated: a < b}
+		return &wire.Reading{At: wire.Cursor{Offset: a, Epoch: b}, End: b, Truncated: a < b}
 	case wire.TypeRecord:
 		return &wire.Record{Offset: a, Length: b, Headers: trace, Data: []byte("x")}
 	case wire.TypeGap:
@@ -357,7 +357,7 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 	case wire.TypeHistoryInfo:
 		return &wire.HistoryInfo{First: a, Missed: b}
 	case wire.TypeChangeReader:
-		return &wire.ChangeReader{Action: wire.ReaderDelete, Cursor: wire.Cursor{Term: a}, Condition: b}
+		return &wire.ChangeReader{Action: wire.ReaderDelete, Cursor: wire.Cursor{Epoch: a}, Condition: b}
 	case wire.TypeCutHistory:
 		return &wire.CutHistory{UID: a, Before: b}
 	case wire.TypeResend:

@@ -71,12 +71,12 @@ func (f *Reading) decode(d *dec) { *f = Reading{d.cursor(), d.uint(), d.uint(), 
 // Record is a message of a history, or a piece of one. The pieces follow each other. If the node cannot read a piece,
 // it begins the message again or sends a Gap.
 type Record struct {
-	Offset, Term uint64
-	Time         uint64 // of the publish, in milliseconds since 1970
-	Length       uint64 // of the whole body
-	At           uint64 // the position of Data in the body
-	Headers      []byte // only in the first piece
-	Data         []byte // at most InlineMax bytes
+	Offset, Epoch uint64
+	Time          uint64 // of the publish, in milliseconds since 1970
+	Length        uint64 // of the whole body
+	At            uint64 // the position of Data in the body
+	Headers       []byte // only in the first piece
+	Data          []byte // at most InlineMax bytes
 }
 
 // Type is TypeRecord.
@@ -87,7 +87,7 @@ func (f *Record) Size() uint64 { return uint64(deliverOverhead + len(f.Headers) 
 
 func (f *Record) encode(e *enc) {
 	e.uint(f.Offset)
-	e.uint(f.Term)
+	e.uint(f.Epoch)
 	e.uint(f.Time)
 	e.uint(f.Length)
 	e.uint(f.At)
@@ -96,7 +96,7 @@ func (f *Record) encode(e *enc) {
 }
 
 func (f *Record) decode(d *dec) {
-	f.Offset, f.Term, f.Time, f.Length, f.At = d.uint(), d.uint(), d.uint(), d.uint(), d.uint()
+	f.Offset, f.Epoch, f.Time, f.Length, f.At = d.uint(), d.uint(), d.uint(), d.uint(), d.uint()
 	f.Headers, f.Data = d.bytes(largeHeadersMax, "headers"), d.bytes(InlineMax, "data")
 }
 

@@ -340,7 +340,7 @@ func (v *vector) field(f field, got map[string]any) {
 }
 
 func (v *vector) cursor() wire.Cursor {
-	return wire.Cursor{UID: v.number(), Offset: v.number(), Term: v.number()}
+	return wire.Cursor{UID: v.number(), Offset: v.number(), Epoch: v.number()}
 }
 
 func (v *vector) copy() wire.Copy {

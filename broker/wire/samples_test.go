@@ -177,7 +177,7 @@ var samples = []sample{
 		Name: "audit", Token: 77, Resume: true,
 	}},
 	{"reading", &wire.Reading{At: cursor, First: 5, End: 300, Waits: true}},
-	{"record", &wire.Record{Offset: 17, Term: 6, Time: 1 << 40, Length: 2, Headers: trace, Data: []byte("hi")}},
+	{"record", &wire.Record{Offset: 17, Epoch: 6, Time: 1 << 40, Length: 2, Headers: trace, Data: []byte("hi")}},
 	{"gap", &wire.Gap{Reason: wire.GapCut, From: 5, End: 17, Next: cursor}},
 	{"ask history", &wire.AskHistory{Queue: "q", Name: "audit"}},
 	{"reader info", &wire.ReaderInfo{Name: "audit", Cursor: cursor, Held: true}},
@@ -194,7 +194,7 @@ var samples = []sample{
 	}},
 }
 
-var cursor = wire.Cursor{UID: 9, Offset: 17, Term: 6}
+var cursor = wire.Cursor{UID: 9, Offset: 17, Epoch: 6}
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)
 

@@ -157,7 +157,7 @@ func (r *reader) record(f *wire.Record) {
 	if r.body = append(r.body, f.Data...); f.At+uint64(len(f.Data)) < f.Length {
 		return
 	}
-	m := readMessage{f.Term, r.body}
+	m := readMessage{f.Epoch / queue.EpochsPerTerm, r.body}
 	if earlier, ok := r.seen[f.Offset-1]; ok && r.o.bug == "readPrevious" {
 		m.body = earlier.body
 	}
@@ -170,7 +170,7 @@ func (r *reader) record(f *wire.Record) {
 	case !r.o.written && r.registry.queue(r.g).Spec.Durability == control.Flushed:
 		r.check.ledger(r.g.id).stored[f.Offset].flushed = true // Q2 fails if a power cut takes it
 	}
-	r.seen[f.Offset], r.at.Offset, r.at.Term = m, f.Offset+1, f.Term
+	r.seen[f.Offset], r.at.Offset, r.at.Epoch = m, f.Offset+1, f.Epoch
 	r.stats.rule(messageRead)
 }
 

@@ -152,7 +152,7 @@ func (r *reader) claim(ctx context.Context, asked wire.Reading) (wire.Reading, *
 		return asked, refused
 	}
 	if !r.open.Resume || !e.Seen {
-		at.Offset, at.Term = e.Offset, e.Term
+		at.Offset, at.Epoch = e.Offset, e.Term
 	}
 	start, refused := r.queue.Seek(wire.Start{Kind: wire.StartCursor, Cursor: at}, false)
 	start.Truncated = asked.Truncated && at == asked.At

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/segment"
 )
@@ -66,7 +67,7 @@ func (l *ledger) read(at *position, after wire.Cursor, body []byte) error {
 	if !l.continues(at, after.Offset-1) {
 		return fmt.Errorf("a reader at offset %d gets %d without a gap", at.cursor.Offset, after.Offset-1)
 	}
-	return l.see(after.Offset-1, after.Term, body)
+	return l.see(after.Offset-1, after.Epoch/queue.EpochsPerTerm, body)
 }
 
 func (l *ledger) gap(at *position, gap *wire.Gap) error {
