@@ -168,7 +168,10 @@ func TestReaderStartsAtAnOffsetOrATime(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			r.add(30)
 		}
-		starts["2200-01-01T00:00:00Z"] = r.end
+		starts[time.Now().Add(time.Minute).Format(time.RFC3339)] = r.end
+		future := wire.Start{Kind: wire.StartTime, Value: uint64(time.Now().Add(time.Hour).UnixMilli())}
+		_, refused := r.c.Read(r.Ctx, "q", client.ReadOptions{From: future})
+		r.expectCode(refused, wire.OutOfRange)
 		r.Restart(0)
 		for from, want := range starts {
 			if got := r.read(from, client.ReadOptions{Window: 1}).Start(); got.At.Offset != want || got.Truncated {
@@ -434,4 +437,35 @@ func TestHistoryWaitsForTheLastMember(t *testing.T) {
 		r.add(2)
 		r.expectRest(r.read("first", client.ReadOptions{}), 2)
 	}, only("n3", atVersion(feature.History-1)))
+}
+
+// An earlier release's backup begins with this request, and must not take the stream for empty.
+func TestStreamHasNoInventory(t *testing.T) {
+	withReaders(t, control.QueueSpec{Stream: true}, func(r *readersRig) {
+		_, err := r.c.Inventory(r.Ctx, "q", client.InventoryOptions{UID: r.history().UID})
+		r.expectCode(err, wire.IsStream)
+	})
+}
+
+func TestHistoryThatBeginsLateIsTruncated(t *testing.T) {
+	withReaders(t, control.QueueSpec{}, func(r *readersRig) {
+		r.add(2)
+		r.MakeQueue("q", control.QueueSpec{History: control.HistoryLimits{Bytes: 1 << 20}})
+		time.Sleep(time.Minute)
+		r.add(2)
+		for from, want := range map[string]bool{"1h": true, "30s": false} {
+			if got := r.read(from, client.ReadOptions{}).Start(); got.At.Offset != 2 || got.Truncated != want {
+				r.T.Errorf("from %s: %+v", from, got)
+			}
+		}
+	})
+}
+
+func TestPositionBeyondTheEndIsNotSet(t *testing.T) {
+	withReaders(t, control.QueueSpec{Stream: true}, func(r *readersRig) {
+		r.add(2)
+		cursor := r.read("next", client.ReadOptions{}).Cursor()
+		cursor.Offset++
+		r.expectCode(r.c.ChangeReader(r.Ctx, wire.ChangeReader{Queue: "q", Name: "a", Cursor: cursor}), wire.OutOfRange)
+	})
 }

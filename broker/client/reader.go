@@ -17,7 +17,7 @@ type ReadOptions struct {
 	End    uint64     // the offset before which the reader ends; 0 for none
 	Follow bool       // wait for new messages
 	// Clamp moves an offset outside the history to its nearest end. Otherwise one that was cut gives a gap, and one
-	// beyond the end is refused.
+	// beyond the end is refused, as is a time in the future.
 	Clamp bool
 	// Name, if not empty, has at most 64 bytes. The reader begins at the position that is stored under it, and From
 	// counts only for a new name or with Reset. While another reader has the name, Next waits.

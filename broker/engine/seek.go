@@ -4,12 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
 
-// Seek returns where a reader begins. Unless clamp is set, an offset beyond the end is refused, and the reader is told
+// clockLeadMax is how far a client's clock may be ahead of the leader's.
+const clockLeadMax = 5 * time.Minute
+
+// Seek returns where a reader begins. Unless clamp is set, a start beyond the end is refused, and the reader is told
 // of a gap if the offset was cut. Seek may read an index from the disk.
 func (q *Queue) Seek(from wire.Start, clamp bool) (wire.Reading, *wire.Error) {
 	h, _, refused := q.History()
@@ -30,6 +34,10 @@ func (q *Queue) Seek(from wire.Start, clamp bool) (wire.Reading, *wire.Error) {
 			return r, beyondEnd(offset, h.End)
 		}
 	case wire.StartTime:
+		if now := q.o.WallClock(); !clamp && int64(from.Value) > now.Add(clockLeadMax).UnixMilli() {
+			return r, &wire.Error{Code: wire.OutOfRange, Detail: "The time is in the future; the leader's clock shows " +
+				now.UTC().Format(time.RFC3339)}
+		}
 		offset, r.Truncated = q.seekTime(int64(from.Value), &h)
 	case wire.StartAgo:
 		offset, r.Truncated = q.seekTime(q.o.WallClock().UnixMilli()-int64(from.Value), &h)

@@ -76,7 +76,7 @@ func (r *historyRig) publish(c Command) {
 	if e := r.apply(c)[0]; e.Kind == Published {
 		m := Message{Offset: e.Offset, Ref: c.Body, Length: uint64(c.Length), HeaderBytes: c.HeaderBytes, Large: c.Large}
 		m.Codec = c.Codec
-		r.messages[e.Offset] = HistoryMessage{m, r.s.clock.wall}
+		r.messages[e.Offset] = HistoryMessage{Message: m, Wall: r.s.clock.wall}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 
 	"weida/internal/testbed/tier"
@@ -53,5 +54,26 @@ func TestReplayOutlastsKills(t *testing.T) {
 	s.check(last.Wait())
 	if status, got, notes := s.streams("read", "q"); status != 0 || got != once+once {
 		t.Errorf("the stream has %d messages, want %d in order: %s", strings.Count(got, "\n"), 2*count, notes)
+	}
+}
+
+// The target takes only a part, so a run that starts late finds the replay unfinished.
+func TestEqualReplaysAtOnceStoreEachMessageOnce(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	s := newSite(t)
+	s.serveThree()
+	s.awaitNewestVersion()
+	s.run(0, "", "create queue q --stream --replicas 3 --wait")
+	s.run(0, "", "create queue small --messages 2 --replicas 3 --wait")
+	s.run(0, "", "pub q --lines "+s.write("lines", "a\nb\nc\n"))
+	var runs sync.WaitGroup
+	for range 6 {
+		runs.Go(func() { s.streams("replay", "q", "--from", "first", "--to", "small") })
+	}
+	runs.Wait()
+	s.run(3, "E1011", "replay q --from first --to small")
+	if readers := s.run(0, "", "get readers q"); strings.Count(readers, "replay-") != 1 {
+		t.Errorf("want one unfinished replay, got\n%s", readers)
 	}
 }

@@ -65,7 +65,7 @@ func (c *console) checkHistoryStarts() {
 	if body := c.download("#history " + action("download")); string(body) != "event 6"+markup {
 		c.T.Errorf("the download has %q", body)
 	}
-	from("2999-01-31 08:00", "no further messages")
+	from("2999-01-31 08:00", "in the future")
 	from("2h", "event 0")
 	from("2020-02-31", "is not a place")
 

@@ -44,6 +44,10 @@ func checkUID(q *engine.Queue, uid uint64) *wire.Error {
 // inventory sends the offsets of a queue's messages.
 func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInventory) {
 	q, refused := s.current(ctx, f.Queue, f.Group)
+	// The backup of a release without history would save a stream as empty. Movers and restores have other questions.
+	if refused == nil && s.key != access.MoverKey && f.Producer == "" && q.CheckBacklog() != nil {
+		refused = &wire.Error{Code: wire.IsStream, Detail: "The queue is a stream; back it up with the nodes' release"}
+	}
 	if refused != nil {
 		s.refuse(w, refused)
 		return

@@ -283,7 +283,7 @@ func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource) (Line, 
 	c := &queueCopy{backupRun: b, name: it.Metadata.Name, uid: it.Metadata.UID, retry: retrier{timeout: b.Timeout}}
 	var kept archive.Ranges
 	history, err := c.history(ctx, it)
-	if err == nil {
+	if err == nil && !specOf[control.QueueSpec](it.Spec).Stream {
 		kept, err = c.run(ctx)
 	}
 	if err == nil {

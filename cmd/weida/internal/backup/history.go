@@ -12,6 +12,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
+	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 )
@@ -73,6 +74,10 @@ func (c *queueCopy) saveHistory(ctx context.Context, h *client.History, backlog 
 	}
 	saved := archive.History{First: hc.first}
 	for _, r := range h.Readers {
+		if messages.IsReplay(r.Name) { // its progress is a producer id, which no backup has
+			line.Notes = append(line.Notes, "the unfinished "+r.Name+" cannot be continued after a restore")
+			continue
+		}
 		saved.Readers = append(saved.Readers, archive.Reader{Name: r.Name, Offset: r.Cursor.Offset})
 	}
 	return c.writer.EndHistory(saved)

@@ -32,6 +32,9 @@ type ReadOptions struct {
 // storeEvery is how often a named reader stores its position while it does not wait.
 const storeEvery = time.Second
 
+// followPatience lets --follow outlast an outage. A reader without a name would lose its position if it ended.
+const followPatience = 24 * time.Hour
+
 // Read prints a queue's history.
 func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptions) error {
 	from, err := parsePlace("from", o.From)
@@ -47,7 +50,11 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 	if err != nil {
 		return err
 	}
-	r, err := c.Read(ctx, queue, client.ReadOptions{From: from, Follow: o.Follow, Name: o.Reader, Reset: o.Reset})
+	options := client.ReadOptions{From: from, Follow: o.Follow, Name: o.Reader, Reset: o.Reset}
+	if o.Follow {
+		options.Patience = followPatience
+	}
+	r, err := c.Read(ctx, queue, options)
 	if err != nil {
 		return wording.AsRead(interruptedAs(ctx, err, "nothing was read"))
 	}

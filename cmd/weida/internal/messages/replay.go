@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -80,12 +82,39 @@ func Replay(ctx context.Context, cluster remote.Cluster, o ReplayOptions, report
 	return o.run(ctx, c, p, plan, report)
 }
 
+var replayName = regexp.MustCompile(`^replay-[0-9a-f]{12}-\d+-[A-Z2-7]{10}$`)
+
+// IsReplay reports whether a reader's name is that of an unfinished replay.
+func IsReplay(reader string) bool { return replayName.MatchString(reader) }
+
+// namePrefix is the start of the name of each replay with these arguments.
+func (o ReplayOptions) namePrefix() string {
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", o.To, o.From, o.Until))
+	return fmt.Sprintf("replay-%x-", hash[:6])
+}
+
+// begin creates the reader of a new replay. It deletes it again if an equal command has created one too.
+func (o ReplayOptions) begin(ctx context.Context, c *client.Client, mark wire.ChangeReader) error {
+	if err := c.ChangeReader(ctx, mark); err != nil {
+		return err
+	}
+	h, err := c.History(ctx, o.Queue, "")
+	isRival := func(r wire.ReaderInfo) bool { return r.Name != mark.Name && strings.HasPrefix(r.Name, o.namePrefix()) }
+	if slices.ContainsFunc(h.Readers, isRival) {
+		err = exit.Errorf(exit.Refused, "the same replay has just been started elsewhere; nothing was sent")
+	}
+	if err == nil {
+		return nil
+	}
+	mark.Action = wire.ReaderDelete
+	return wording.Distinct(err, c.ChangeReader(context.WithoutCancel(ctx), mark))
+}
+
 // plan returns the unfinished replay with these arguments, or fixes the range of a new one.
 func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wire.ReaderInfo, from, until wire.Start) (
 	plan replayPlan, _ error,
 ) {
-	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", o.To, o.From, o.Until))
-	prefix := fmt.Sprintf("replay-%x-", hash[:6])
+	prefix := o.namePrefix()
 	for _, r := range readers {
 		rest, matches := strings.CutPrefix(r.Name, prefix)
 		rest, _, _ = strings.Cut(rest, "-")
@@ -119,7 +148,7 @@ func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wir
 }
 
 func resolve(ctx context.Context, c *client.Client, queue string, place wire.Start) (wire.Reading, error) {
-	r, err := c.Read(ctx, queue, client.ReadOptions{From: place, End: 1})
+	r, err := c.Read(ctx, queue, client.ReadOptions{From: place, End: 1, Clamp: place.Kind == wire.StartTime})
 	if err != nil {
 		return wire.Reading{}, err
 	}
@@ -151,7 +180,7 @@ func (o ReplayOptions) run(ctx context.Context, c *client.Client, p *client.Prod
 	}
 	if plan.resumed {
 		fmt.Fprintf(os.Stderr, "continuing the unfinished replay %s at offset %d\n", wording.Word(plan.name), at.Offset)
-	} else if err := c.ChangeReader(ctx, mark); err != nil {
+	} else if err := o.begin(ctx, c, mark); err != nil {
 		return wording.Distinct(wording.AsRead(err), c.Retire(ctx, o.To, plan.name))
 	}
 	k := &copier{queue: o.Queue, producer: p}
