@@ -502,6 +502,9 @@ func (ap *appender) noteRow(s *seg, row segment.Row, isCopy bool) {
 		ap.bodies.noteBody(s, row.Ref, isCopy)
 	case segment.KindVoid:
 		ap.bodies.noteVoid(row.Ref)
+	case segment.KindTruncate:
+		ap.bodies.unapplied.Truncate(row.Index)
+		ap.segs.retrySeals() // a damaged record may no longer be needed
 	default:
 	}
 }

@@ -23,6 +23,8 @@ type bodyTable struct {
 	large        map[segment.BodyRef]*largeBody
 	voids        index.RefSet              // tombstones
 	pending      index.RefSet              // inline bodies that no entry names yet
+	unapplied    index.Unapplied           // bodies that an entry names, until their Retain
+	recounts     uint32                    // calls of ReleaseAll
 	extraRetains map[segment.BodyRef]int64 // of an inline body, beyond the first
 	maxRef       segment.BodyRef           // greatest of an inline body
 	holder       holder                    // result of the last lookup
@@ -56,6 +58,7 @@ func (l *Log) Retain(ref segment.BodyRef) bool { return l.bodies.retain(ref) }
 func (bt *bodyTable) retain(ref segment.BodyRef) bool {
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
+	bt.unapplied.Applied(ref)
 	if b := bt.large[ref]; b != nil {
 		b.live, b.applied = b.live+1, true
 		return true
@@ -96,6 +99,7 @@ func (bt *bodyTable) releaseAll() {
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
 	bt.extraRetains = nil
+	bt.recounts++
 	for _, s := range bt.segs.list {
 		s.kept, s.live = index.RefSet{}, 0
 	}
@@ -124,17 +128,32 @@ func (bt *bodyTable) holds(c segment.Commit) (bool, error) {
 	return s != nil && !s.trimming.Load(), err
 }
 
-// Live reports whether the log has the body and it is retained or not yet named by an entry.
+// Live reports whether the log has the body and it is retained, or its entry is yet to be appended or applied.
 func (l *Log) Live(ref segment.BodyRef) bool { return l.bodies.live(ref) }
 
 func (bt *bodyTable) live(ref segment.BodyRef) bool {
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
 	if b := bt.large[ref]; b != nil {
-		return b.live > 0 || b.index == 0
+		return b.live > 0 || b.index == 0 || bt.unapplied.Has(ref)
 	}
 	s, err := bt.holderLocked(ref)
-	return err != nil || s != nil && (s.kept.Has(ref) || s.pinned || bt.pending.Has(ref))
+	return err != nil || s != nil && bt.neededLocked(s, ref)
+}
+
+// neededLocked reports whether the copy of an inline body in s must be repaired if it is damaged.
+func (bt *bodyTable) neededLocked(s *seg, ref segment.BodyRef) bool {
+	if newest, err := bt.holderLocked(ref); err == nil && newest != s {
+		return false
+	}
+	return s.kept.Has(ref) || s.pinned || bt.pending.Has(ref) || bt.unapplied.Has(ref)
+}
+
+// noteSnapshot notes that the entries up to i will not be applied any more.
+func (bt *bodyTable) noteSnapshot(i segment.Index) {
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
+	bt.unapplied.DropThrough(i)
 }
 
 // hasLarge reports whether the log or the batch has a large body or a tombstone for it.
@@ -260,6 +279,7 @@ func (bt *bodyTable) noteBody(s *seg, ref segment.BodyRef, isCopy bool) {
 func (bt *bodyTable) noteNames(s *seg, e *segment.Entry) (missing segment.BodyRef, ok bool) {
 	ok = true
 	err := eachCommit(e, func(c segment.Commit) error {
+		bt.unapplied.Add(e.Index, c.Ref)
 		if c.Large {
 			s.Large++
 			if b := bt.large[c.Ref]; b != nil {

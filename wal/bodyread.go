@@ -100,7 +100,7 @@ func (l *Log) OpenRef(ref segment.BodyRef) (*BodyReader, error) { return l.bodie
 
 func (bt *bodyTable) openRef(ref segment.BodyRef) (*BodyReader, error) {
 	r, err := bt.open(segment.Commit{Ref: ref, Length: -1})
-	if errors.Is(err, ErrAbsent) {
+	if errors.Is(err, ErrAbsent) || err != nil && bt.holdsLarge(ref) { // a damaged footer does not concern it
 		return bt.openLarge(segment.Commit{Ref: ref, Length: -1, Large: true})
 	}
 	if err != nil {
@@ -138,7 +138,7 @@ func (bt *bodyTable) openLarge(c segment.Commit) (*BodyReader, error) {
 	}
 	f, err := format.OpenBody(bt.fs, bt.dir, bt.group, c)
 	bt.segs.mu.Lock()
-	if format.IsAbsent(err) && b.live > 0 { // a trim cannot have removed it
+	if format.IsAbsent(err) && (b.live > 0 || bt.unapplied.Has(c.Ref)) { // a trim cannot have removed it
 		err = format.CorruptAt(bt.path(format.BodyName(c.Ref)), bt.group, 0, "the file of a live body is missing")
 	}
 	bt.segs.mu.Unlock()
@@ -224,26 +224,64 @@ func (bt *bodyTable) readBody(ref segment.BodyRef) ([]byte, error) {
 	return body, nil
 }
 
-// HiddenBody returns an intact inline body that OpenBody cannot find because a footer is damaged, or nil. It may read
-// the whole segment. Any goroutine.
-func (l *Log) HiddenBody(ref segment.BodyRef) ([]byte, error) {
-	bt := l.bodies
-	w, err := bt.locate(ref)
-	if err != nil || w.s == nil {
+// HiddenBody returns an intact copy of an inline body that OpenBody reports as corrupt, or nil: one behind a damaged
+// footer, or an older one. It may read whole segments. After an error, a copy may still exist. Any goroutine.
+func (l *Log) HiddenBody(ref segment.BodyRef) (_ []byte, failed error) {
+	var holders []*seg
+	l.segs.mu.Lock()
+	l.segs.coveringLocked(ref, func(s *seg) bool {
+		if s.Refs.Empty() || s.Refs.Has(ref) { // they are empty if the footer could not be read
+			holders = append(holders, s)
+		}
+		return true
+	})
+	l.segs.mu.Unlock()
+	for _, s := range holders {
+		body, err := l.bodies.search(s, ref)
+		if body != nil {
+			return body, nil
+		}
+		if err != nil && !format.IsCorrupt(err) && !format.IsAbsent(err) {
+			failed = l.readError(s, err)
+		}
+	}
+	return nil, failed
+}
+
+// search reads a body from s. It walks the batches if the footer is damaged.
+func (bt *bodyTable) search(s *seg, ref segment.BodyRef) ([]byte, error) {
+	w, err := bt.locateIn(s)
+	if err != nil {
 		return nil, err
 	}
 	defer bt.segs.release(w.h)
-	if bt.look(&w, ref); !w.sealed {
-		return nil, nil
+	body, _ := w.readAhead(ref)
+	if bt.look(&w, ref); body == nil {
+		body, err = w.read(ref)
 	}
-	if _, _, err := segment.FindBody(w.h.f, w.footer, ref); !format.IsCorrupt(err) {
-		return nil, bt.readError(w.s, err)
+	if format.IsCorrupt(err) && w.sealed {
+		if _, _, err = segment.FindBody(w.h.f, w.footer, ref); format.IsCorrupt(err) {
+			body, err = w.find(ref, index.Extent{From: segment.FirstBatch, End: w.end})
+		}
 	}
-	body, err := w.find(ref, index.Extent{From: segment.FirstBatch, End: w.end})
 	bt.segs.mu.Lock()
 	defer bt.segs.mu.Unlock()
 	bt.hint = w.hint // the next body needs no search
-	return body, bt.readError(w.s, err)
+	return body, err
+}
+
+// locateIn opens a segment, unless it is being dropped.
+func (bt *bodyTable) locateIn(s *seg) (bodyLocation, error) {
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
+	if bt.segs.closed {
+		return bodyLocation{}, errClosed
+	}
+	if s.trimming.Load() {
+		return bodyLocation{}, iofs.ErrNotExist
+	}
+	h, err := bt.segs.acquireLocked(s)
+	return bodyLocation{s: s, h: h, end: s.end, hint: bt.hint}, err
 }
 
 // locate finds the segment that holds the body and opens it.

@@ -141,6 +141,7 @@ func (l *Log) Advance() error {
 // takeSnapshots applies the snapshots that were committed since the last call.
 func (l *Log) takeSnapshots() {
 	for _, m := range l.snaps.takeCommitted() {
+		l.bodies.noteSnapshot(m.Index)
 		if restarted := l.entries.applySnapshot(m); restarted {
 			l.compactor.awaitRestore() // the owner retains the snapshot's bodies only after restoring it
 		}

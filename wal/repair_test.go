@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"errors"
 	iofs "io/fs"
 	"path/filepath"
@@ -323,5 +324,94 @@ func TestSealingIsRepeatedAfterAConcurrentRepair(t *testing.T) {
 	must(t, errors.Join(l.flush(), l.jobs()))
 	if !l.log.HasSegment(n, true) {
 		t.Error("the repaired segment is not sealed")
+	}
+}
+
+// damagedTail returns a log whose entry 25 is not applied and has a damaged body. Its segment is the next to be sealed.
+func damagedTail(t *testing.T, restart bool) (*process, segment.Number) {
+	t.Helper()
+	disk, l := newScrubbed(t, 24)
+	must(t, errors.Join(l.append(oneEntry(25, 1, 25, 300)), l.flush(), l.jobs()))
+	if restart {
+		must(t, l.store.Close())
+		l = mustProcess(t, disk, processOptions{segBytes: 4 << 10, seed: 2})
+	}
+	path, at := l.find(t, disk, payload(seqRef(25), 300))
+	n, _ := format.ParseSegmentName(filepath.Base(path))
+	must(t, disk.FlipBit(path, at+100, 0))
+	l.log.Leave(n)
+	must(t, errors.Join(l.append(&Append{}), l.flush()))
+	return l, n
+}
+
+func TestUnappliedBodyDelaysSealing(t *testing.T) {
+	ref := seqRef(25)
+	for how, end := range map[string]func(*process) error{
+		"rewritten": func(l *process) error { return l.log.Rewrite([]Body{{ref, payload(ref, 300)}}) },
+		"truncated": func(l *process) error { return l.append(&Append{Truncate: 25}) },
+		"covered": func(l *process) error {
+			defer l.log.Trim()
+			return writeSnapshotAt(l.log, Mark{Term: 1, Index: 25}, 100)
+		},
+	} {
+		for _, restart := range []bool{false, true} {
+			l, n := damagedTail(t, restart)
+			must(t, l.jobs())
+			found, _ := scrubAll(t, l.log, 1<<20)
+			if _, err := l.log.OpenRef(ref); !format.IsCorrupt(err) || !l.log.Live(ref) || !found[0].Needed {
+				t.Fatalf("the body reads as %v, and a scrub finds %+v", err, found)
+			}
+			must(t, errors.Join(end(l), l.flush(), l.jobs()))
+			if l.log.HasSegment(n, false) && !l.log.HasSegment(n, true) {
+				t.Errorf("%s, restart %v: the segment is not sealed", how, restart)
+			}
+		}
+	}
+}
+
+func TestSealingWaitsForTheFlushOfARepair(t *testing.T) {
+	l, n := damagedTail(t, false)
+	l.log.Retain(seqRef(25))
+	must(t, errors.Join(l.jobs(), l.log.Rewrite([]Body{{seqRef(25), payload(seqRef(25), 300)}})))
+	if l.log.segJobs.nextToSeal() != nil {
+		t.Error("a power cut could leave the footer and undo the copy")
+	}
+	if must(t, errors.Join(l.flush(), l.jobs())); !l.log.HasSegment(n, true) {
+		t.Error("the segment is not sealed")
+	}
+}
+
+func TestSealingWhileBodiesAreRetainedAgain(t *testing.T) {
+	l, _ := damagedTail(t, false)
+	l.log.Retain(seqRef(25))
+	seal := l.log.segJobs.sealWork(l.log.segJobs.nextToSeal())
+	l.log.ReleaseAll()
+	if must(t, seal.run()); !l.log.Retain(seqRef(25)) {
+		t.Error("the body is left out")
+	}
+}
+
+func TestHiddenBodyFindsAnOlderCopy(t *testing.T) {
+	disk, l := newScrubbed(t, 24)
+	ref, body := seqRef(3), payload(seqRef(3), 300)
+	must(t, errors.Join(l.append(&Append{Bodies: []Body{{ref, body}}}), l.flush()))
+	path := l.log.segPath(l.log.segs.cur.file.Segment)
+	raw, err := disk.Bytes(path)
+	must(t, errors.Join(err, disk.FlipBit(path, int64(bytes.Index(raw, body)+100), 1)))
+	if got, err := l.log.HiddenBody(ref); !bytes.Equal(got, body) {
+		t.Errorf("%d bytes: %v", len(got), err)
+	}
+}
+
+// The first segment has a gap in its refs, so only its footer says which bodies it holds.
+func TestHiddenBodyNeedsNoListOfRefs(t *testing.T) {
+	disk, l := newScrubbed(t, 24)
+	s := l.log.segs.list[0]
+	for at := s.footer.Pos; at < s.footer.Pos+s.footer.Size; at += 8 {
+		must(t, disk.FlipBit(l.log.segPath(1), at, 1))
+	}
+	s.Refs.DropBelow(2) // as if recovery could not list them
+	if got, err := l.log.HiddenBody(seqRef(3)); !bytes.Equal(got, payload(seqRef(3), 300)) {
+		t.Errorf("%d bytes: %v", len(got), err)
 	}
 }

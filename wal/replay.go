@@ -160,7 +160,7 @@ func (r *recovery) read(boot segment.Boot, limit *segment.Position) error {
 func (r *recovery) reset() error {
 	l := r.l
 	l.entries.terms, l.bodies.voids, l.bodies.pending = nil, index.RefSet{}, index.RefSet{}
-	l.bodies.holder, l.bodies.maxRef = holder{}, segment.BodyRef{}
+	l.bodies.holder, l.bodies.maxRef, l.bodies.unapplied = holder{}, segment.BodyRef{}, index.Unapplied{}
 	for _, b := range l.bodies.large {
 		b.index = 0
 	}
@@ -307,6 +307,7 @@ func (r *recovery) entry(s *seg, row segment.Row, e *segment.Entry) error {
 	if ref, ok := l.bodies.noteNames(s, e); !ok {
 		r.missing = append(r.missing, namedBody{index: e.Index, commit: segment.Commit{Ref: ref}, batch: r.batch})
 	}
+	l.bodies.unapplied.DropThrough(l.entries.snap.Index)
 	return eachCommit(e, func(c segment.Commit) error {
 		if c.Large {
 			r.larges = append(r.larges, namedBody{e.Index, c, r.batch})

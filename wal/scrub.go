@@ -485,8 +485,7 @@ func (s *Scrub) reportRow(t *scrubFile, f fsync.File, v *scrubSegment, row segme
 func (s *Scrub) reportBody(t *scrubFile, f fsync.File, v *scrubSegment, ref segment.BodyRef, pos int64, err error) {
 	d := Damage{Kind: DamagedBody, Ref: ref, Pos: pos, Err: err}
 	s.segs.mu.Lock()
-	h, herr := s.bodies.holderLocked(ref)
-	d.Needed = (herr != nil || h == v.seg) && (v.kept.Has(ref) || v.pinned || s.bodies.pending.Has(ref))
+	d.Needed = s.bodies.neededLocked(v.seg, ref)
 	s.segs.mu.Unlock()
 	if d.Needed && pos > 0 {
 		end := min(pos+segment.MediumBatchMax, v.end)

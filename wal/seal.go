@@ -31,6 +31,14 @@ type segmentJobs struct {
 	// Only recovery and the running job use it.
 	lastNumber segment.Number
 	rebuilds   []rebuild // owner only
+	damage     []Damage  // see Log.TakeDamage; owner only
+}
+
+// TakeDamage returns the damaged bodies that the last attempt to seal a segment has found, once. That segment stays
+// unsealed until they are rewritten or no longer needed.
+func (l *Log) TakeDamage() (list []Damage) {
+	list, l.segJobs.damage = l.segJobs.damage, nil
+	return list
 }
 
 // createWork returns the work that creates the next segment.
@@ -126,6 +134,9 @@ func (sj *segmentJobs) nextToSeal() *seg {
 		return nil
 	}
 	end := segment.Position{Segment: s.file.Segment, Pos: s.end}
+	if end.Less(s.copied) && !sj.flush.end.Less(s.copied) { // the footer may leave out the originals of these copies
+		end = s.copied
+	}
 	if sj.flush.flushedEnd.Less(end) && s.end > segment.FirstBatch && !off.sealFlush {
 		sj.flush.request(sj.entries.last)
 		return nil
@@ -133,12 +144,25 @@ func (sj *segmentJobs) nextToSeal() *seg {
 	return s
 }
 
+// sealing is what a job knows of the log when it begins to seal a segment, and the damage that it finds.
+type sealing struct {
+	end      int64
+	chain    segment.Chain
+	last     Mark
+	records  int
+	flushed  segment.Position
+	recounts uint32 // of the bodyTable
+
+	damage []Damage
+}
+
 // sealWork returns the work that seals a full segment. Nothing else writes to the segment any more.
 func (sj *segmentJobs) sealWork(s *seg) *work {
 	facts, promise := sj.segs.facts(), sj.flush.flushedEnd
-	end, chain, last := s.end, s.chain, s.last
+	job := &sealing{
+		end: s.end, chain: s.chain, last: s.last, records: int(s.Records), flushed: promise, recounts: sj.bodies.recounts,
+	}
 	info := s.info()
-	records := int(s.Records)
 	var footer segment.Footer
 	var flaw error
 	retries := sj.segs.sealRetries
@@ -146,7 +170,7 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 		kind: JobSeal,
 		run: func() (err error) {
 			var commit segment.Index
-			footer, commit, err = sj.seal(s, end, chain, last, records)
+			footer, commit, err = sj.seal(s, job)
 			if errors.Is(err, errFlawed) {
 				flaw = err
 				return nil
@@ -155,7 +179,7 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 				return sj.fault("seal "+format.SegmentName(s.file.Segment), err)
 			}
 			info.State, info.Size, info.FooterPos = format.Sealed, footer.Pos+footer.Size, footer.Pos
-			info.Last, info.Chain = last, chain
+			info.Last, info.Chain = job.last, job.chain
 			err = sj.manifest.change(facts, promise, func(m *format.Manifest) {
 				if !off.sealCommit { // recovery reads no batch of a sealed segment
 					m.Dropped.Commit = max(m.Dropped.Commit, commit)
@@ -175,6 +199,9 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 				return
 			}
 			s.flawed = sj.segs.sealRetries == retries // the job may have missed a repair that was made while it ran
+			if s.flawed {
+				sj.damage = job.damage
+			}
 			sj.emit(Event{Kind: EventPinned, Path: sj.segPath(s.file.Segment), Err: flaw})
 		},
 	}
@@ -182,16 +209,15 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 
 // seal reads the segment again to build its footer, then writes and flushes the footer. It also returns the greatest
 // commit index in the batches.
-func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, records int) (
-	footer segment.Footer, commit segment.Index, err error,
-) {
+func (sj *segmentJobs) seal(s *seg, job *sealing) (footer segment.Footer, commit segment.Index, err error) {
+	end, chain := job.end, job.chain
 	path := sj.segPath(s.file.Segment)
 	h, err := sj.segs.acquire(s)
 	if err != nil {
 		return footer, 0, err
 	}
 	defer sj.segs.release(h)
-	rows := make([]segment.Row, 0, records)
+	rows := make([]segment.Row, 0, job.records)
 	var next segment.Chain
 	at := segment.FirstBatch
 	if end > at {
@@ -200,7 +226,7 @@ func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, r
 			return nil
 		})
 		if format.IsCorrupt(err) {
-			rows, err = sj.salvage(s, h.f, end, err)
+			rows, err = sj.salvage(s, h.f, job, err)
 			at, next = end, chain
 		}
 		if err != nil {
@@ -211,7 +237,7 @@ func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, r
 				fmt.Sprintf("the batches end here, but the segment was written up to byte %d", end))
 		}
 	}
-	raw := segment.EncodeFooter(s.file, end, rows, chain, last.Index)
+	raw := segment.EncodeFooter(s.file, end, rows, chain, job.last.Index)
 	if n, err := h.f.WriteAt(raw, end); err != nil {
 		if format.Harmless(err) && s.limit == 0 {
 			err = errors.Join(err, clearBack(h.f, end, int64(n)))
@@ -230,7 +256,7 @@ var errFlawed = errors.New("the segment cannot be sealed until a damaged record 
 
 // salvage returns the rows of the readable records of a full, damaged segment. It returns errFlawed if an unreadable
 // record is still needed. cause is the damage.
-func (sj *segmentJobs) salvage(s *seg, f fsync.File, end int64, cause error) (rows []segment.Row, err error) {
+func (sj *segmentJobs) salvage(s *seg, f fsync.File, job *sealing, cause error) (rows []segment.Row, err error) {
 	sj.segs.mu.Lock()
 	spans, cuts := slices.Clone(s.Spans), slices.Clone(s.Cuts)
 	sj.segs.mu.Unlock()
@@ -238,7 +264,7 @@ func (sj *segmentJobs) salvage(s *seg, f fsync.File, end int64, cause error) (ro
 	var refs index.RefSet
 	seen := map[segment.Index]bool{}
 	for k, one := range spans {
-		x := index.Extent{From: one.Pos, End: end}
+		x := index.Extent{From: one.Pos, End: job.end}
 		if k+1 < len(spans) {
 			x.End = spans[k+1].Pos
 		}
@@ -270,30 +296,32 @@ func (sj *segmentJobs) salvage(s *seg, f fsync.File, end int64, cause error) (ro
 	dropped := sj.manifest.droppedIndex()
 	sj.segs.mu.Lock()
 	defer sj.segs.mu.Unlock()
-	if lost || sj.lacksNeeded(s, &refs, seen, dropped) {
+	for i := max(s.Lo, dropped+1); i < s.Hi; i++ {
+		lost = lost || !seen[i]
+	}
+	job.damage = sj.neededBodies(s, &refs, cause)
+	// A body only seems unneeded if the owner is about to retain it again, or if a power cut can undo its copy.
+	unsure := job.recounts != sj.bodies.recounts || job.flushed.Less(s.copied)
+	if lost || unsure || len(job.damage) > 0 {
 		return nil, fmt.Errorf("%s: %w: %w", sj.segPath(s.file.Segment), errFlawed, cause)
 	}
 	s.Refs = refs // a later install or entry must not count on the others
 	return rows, nil
 }
 
-// lacksNeeded reports whether s holds a live body that is not in refs, or an entry after base that is not in seen.
-// segs.mu is held.
-func (sj *segmentJobs) lacksNeeded(s *seg, refs *index.RefSet, seen map[segment.Index]bool, base segment.Index) bool {
-	for i := max(s.Lo, base+1); i < s.Hi; i++ {
-		if !seen[i] {
-			return true
-		}
+// neededBodies returns the bodies of s that are needed and not among the readable ones. segs.mu is held.
+func (sj *segmentJobs) neededBodies(s *seg, readable *index.RefSet, cause error) (list []Damage) {
+	d := Damage{Kind: DamagedBody, Path: sj.segPath(s.file.Segment), Segment: s.file.Segment, Needed: true, Err: cause}
+	if c, ok := errors.AsType[*segment.CorruptError](cause); ok {
+		d.Pos = c.At.Pos
 	}
-	missing := false
-	for _, set := range []*index.RefSet{&s.kept, &sj.bodies.pending} {
-		set.Each(func(run index.Run) bool {
-			for seq := run.From; seq < run.To && !missing; seq++ {
-				ref := segment.BodyRef{Term: run.Term, Seq: seq}
-				missing = s.Refs.Has(ref) && !refs.Has(ref)
+	s.Refs.Each(func(run index.Run) bool {
+		for d.Ref = (segment.BodyRef{Term: run.Term, Seq: run.From}); d.Ref.Seq < run.To; d.Ref.Seq++ {
+			if !readable.Has(d.Ref) && sj.bodies.neededLocked(s, d.Ref) {
+				list = append(list, d)
 			}
-			return !missing
-		})
-	}
-	return missing
+		}
+		return true
+	})
+	return list
 }
