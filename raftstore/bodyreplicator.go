@@ -129,7 +129,7 @@ func (b *bodyReplicator) receive(e *transfer.Event, members *membership) {
 		}
 	case p.Kind == codec.AbsentFrame:
 		for _, ref := range p.Refs {
-			b.staged.PutAbsent(ref)
+			b.staged.PutUnsure(ref)
 		}
 	}
 }

@@ -175,6 +175,9 @@ func (g *groupBase) advanceLog() bool {
 		g.proposals.refuseAll(g.state.haltErr)
 		return false
 	}
+	for _, d := range g.log.TakeDamage() {
+		g.repairs.reportDamage(d)
+	}
 	if f := g.log.Flushed().Index; f > g.marks.Flushed {
 		g.state.unblock(needsJob)
 		g.marks.Flushed, g.marks.Written = f, max(g.marks.Written, f)

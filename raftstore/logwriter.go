@@ -345,3 +345,19 @@ func (w *logWriter) keepBodies(a *logAppend) {
 		}
 	}
 }
+
+// has reports whether a held append or the log may have a body. A tombstone does not count.
+func (w *logWriter) has(c segment.Commit) bool {
+	for i := range w.held {
+		for j := range w.held[i].batches {
+			app := &w.held[i].batches[j].app
+			if slices.ContainsFunc(app.Bodies, func(b wal.Body) bool { return b.Ref == c.Ref }) ||
+				slices.ContainsFunc(app.Large, func(f *wal.BodyFile) bool { return f.Ref() == c.Ref }) {
+				return true
+			}
+		}
+	}
+	_, stored := w.log.StoredRun(c.Ref, 1)
+	held, err := w.log.Holds(c)
+	return stored && held || err != nil
+}

@@ -72,7 +72,7 @@ func (r *replica) handleBodyEvents() {
 // respond answers a request for bodies, and has the damaged ones repaired. Its result is bodyReplicator.respond's.
 func (r *replica) respond(f *transfer.Fetched) (cannotServe bool) {
 	leader := (r.raft.isLeader() || r.source.copiedBy(f.From)) && !off.tombstones
-	state := transfer.Responder{Leader: leader, CaughtUp: r.lead.active(), Applied: r.last.Index}
+	state := transfer.Responder{Leader: leader, CaughtUp: r.lead.active(), Applied: r.last.Index, Taken: r.writer.has}
 	damage, cannotServe := r.bodies.respond(f, state, &r.members)
 	for _, d := range damage {
 		r.repairs.reportDamage(d)

@@ -37,7 +37,8 @@ type claim struct {
 	repeatedAt uint64 // tick
 
 	asked    []base.NodeID // every node that was asked
-	lacking  []base.NodeID // those without a readable copy, since the last request that timed out
+	lacking  []base.NodeID // those without a readable copy, since the last sign that a node may have one
+	members  []base.NodeID // the nodes to choose from at the last request
 	inFlight bool          // the last request has no response yet
 	expected bool          // it was never requested, and the leader is believed to send it
 	request  int           // the value of Area.requests at the last request
@@ -141,8 +142,8 @@ func (c *claim) ask(nodes []base.NodeID, now uint64) base.NodeID {
 		c.left = len(nodes)
 	}
 	c.left--
-	if c.inFlight { // the silent node may have given the body to the others
-		c.lacking = nil
+	if c.inFlight || !slices.Equal(c.members, nodes) { // a silent or removed node may have given the body to the others
+		c.lacking, c.members = nil, nodes
 	}
 	c.inFlight, c.expected, c.due = true, false, now+retryTicks
 	if c.body.Large {

@@ -320,6 +320,15 @@ func (a *Area) PutAbsent(ref segment.BodyRef) {
 	}
 }
 
+// PutUnsure is PutAbsent for a node that may have a copy all the same. It may give that to the others, so their earlier
+// answers no longer count.
+func (a *Area) PutUnsure(ref segment.BodyRef) {
+	a.PutAbsent(ref)
+	if it := a.items[ref]; it != nil && it.claim != nil {
+		it.claim.lacking = nil
+	}
+}
+
 // PutLacking is PutAbsent for a node that is sure to have no readable copy.
 func (a *Area) PutLacking(from base.NodeID, ref segment.BodyRef) {
 	a.PutAbsent(ref)
@@ -335,10 +344,15 @@ func (a *Area) PutLacking(from base.NodeID, ref segment.BodyRef) {
 	a.link(it)
 }
 
-// Lacks reports whether a claimed body has not arrived, and a node has said that it has no readable copy.
+// Lacks reports whether a claimed body has not arrived, and n has said that it has no readable copy. So must all nodes
+// that were members at the last request, because one that has left since may have given the body to n.
 func (a *Area) Lacks(n base.NodeID, ref segment.BodyRef) bool {
 	it := a.items[ref]
-	return it != nil && it.claim != nil && !it.Arrived() && slices.Contains(it.claim.lacking, n)
+	if it == nil || it.claim == nil || it.Arrived() {
+		return false
+	}
+	mayHave := func(n base.NodeID) bool { return !slices.Contains(it.claim.lacking, n) }
+	return !mayHave(n) && !slices.ContainsFunc(it.claim.members, mayHave)
 }
 
 // put stages new content, unless it is obsolete, a duplicate or a mismatch, or there is no space for it.
@@ -353,6 +367,7 @@ func (a *Area) put(it *item) bool {
 		a.PutAbsent(it.ref)
 		return false
 	default:
+		old.claim.lacking = nil // even if there is no space for it
 		if it.claim = old.claim; it.claim.loose && it.Inline {
 			a.looseArrived(int64(len(it.Payload)))
 		}

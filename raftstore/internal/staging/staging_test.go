@@ -448,3 +448,30 @@ func runRandom(t *testing.T, seed uint64) {
 		answer(true)
 	}
 }
+
+// Node 1 says that it lacks a body, and may get it from node 2 afterwards.
+func TestLackingAnswersExpire(t *testing.T) {
+	for _, second := range []string{"lacks it", "is unsure at first", "leaves"} {
+		r, ref := newRig(t, nil), fixture.Ref(2, 1)
+		r.WantAgain(5, fixture.Commit(ref, 10))
+		r.Requests(0, []base.NodeID{1, 2})
+		r.PutLacking(1, ref)
+		if r.Requests(0, []base.NodeID{1, 2}); r.Lacks(1, ref) {
+			t.Fatal("the answer counts before node 2 has answered")
+		}
+		switch second {
+		case "lacks it":
+			r.PutLacking(2, ref)
+		case "is unsure at first":
+			r.PutUnsure(ref)
+			r.PutLacking(2, ref)
+		case "leaves":
+			r.PutAbsent(ref) // its stream breaks
+			r.Tick(retryTicks)
+			r.Requests(0, []base.NodeID{1})
+		}
+		if got := r.Lacks(1, ref); got != (second == "lacks it") {
+			t.Errorf("node 2 %s: the answer of node 1 counts: %v", second, got)
+		}
+	}
+}

@@ -228,7 +228,7 @@ func (f *Fetched) read(log *wal.Log, w codec.Want) (n int, err error) {
 		return 0, nil
 	case corrupt(err) && !w.Body.Large:
 		body, failed := log.HiddenBody(w.Body.Ref)
-		if body == nil {
+		if body == nil || !w.Loose && segment.DigestOf(body) != w.Body.Digest {
 			return 0, cmp.Or(failed, err)
 		}
 		f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, segment.DigestOf(body), body))
@@ -259,6 +259,8 @@ type Responder struct {
 	TermAt func(segment.Index) (segment.Term, bool)
 	// Staged returns a body that has arrived but is not in the log yet.
 	Staged func(segment.BodyRef) staging.Content
+	// Taken reports whether a body that the log lacked has left staging for the log. Only a survey needs it.
+	Taken func(segment.Commit) bool
 	// OthersLack reports whether every other member has said that it has no readable copy of a body. It may be nil.
 	OthersLack func(segment.BodyRef) bool
 }
@@ -273,7 +275,7 @@ func (r *Responder) Lost(d Damaged) bool {
 func (f *Fetched) Responses(r *Responder) [][]byte {
 	var settled, absent, lacking []segment.BodyRef
 	deny := func(w codec.Want, sure bool) {
-		if sure && w.Survey && !r.Staged(w.Body.Ref).Arrived() {
+		if c := r.Staged(w.Body.Ref); sure && w.Survey && !c.Inline && c.File == nil {
 			lacking = append(lacking, w.Body.Ref)
 		} else {
 			absent = append(absent, w.Body.Ref)
@@ -285,7 +287,7 @@ func (f *Fetched) Responses(r *Responder) [][]byte {
 		} else if r.settled(w) {
 			settled = append(settled, w.Body.Ref)
 		} else {
-			deny(w, true)
+			deny(w, w.Survey && !r.Taken(w.Body))
 		}
 	}
 	for _, d := range f.Damaged {
