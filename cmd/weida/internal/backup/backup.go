@@ -232,10 +232,27 @@ func (b *backupRun) queueFailure(ctx context.Context, name string, err error) er
 	if exit.Status(err) == exit.Usage { // the file is at fault, not the queue
 		return err
 	}
+	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.BodyDamaged { // its own advice is for consumers
+		return &lostBodyError{queue: name, cause: e}
+	}
 	err = b.cluster.Explain(ctx, name, err)
 	return fmt.Errorf("queue/%s cannot be read: %w\nrepair the queue, or leave it out with --skip-queue %s", name, err,
 		wording.ShellQuote(name))
 }
+
+// lostBodyError says that no replica can read a message of a queue's backlog.
+type lostBodyError struct {
+	queue string
+	cause *wire.Error
+}
+
+func (e *lostBodyError) Error() string {
+	return fmt.Sprintf("queue/%s has a message whose body no replica can read. %s [E%d]\nhave a consumer reject that "+
+		"message, or leave the queue out with --skip-queue %s", e.queue, e.cause.Detail, uint64(e.cause.Code),
+		wording.ShellQuote(e.queue))
+}
+
+func (e *lostBodyError) Unwrap() error { return e.cause }
 
 // interrupted returns the error of a backup that a signal has ended.
 func (b *backupRun) interrupted() error {
