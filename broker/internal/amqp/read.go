@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"weida/broker/client"
 	"weida/broker/control"
@@ -24,6 +25,7 @@ type reader struct {
 	uid    uint64
 	tag    string
 	limit  uint64 // its prefetch count
+	floor  uint64 // its start, if that was beyond the end; it gets no message before it
 	filter streamFilter
 	window int64          // the bytes that source fetches ahead
 	ahead  *memory.Holder // counts those; with the connection's holder, they could keep its other consumers waiting
@@ -33,10 +35,12 @@ type reader struct {
 	closed chan struct{}
 	named  *namedPosition // nil without a name
 
-	missed uint64 // used only by readAll; the messages in the gaps since the last delivery
+	missed atomic.Uint64 // the messages in the gaps since the last delivery
 
 	// guarded by consuming.deliveryMu
 	open      uint64        // the deliveries that are not settled
+	requeued  []*sentRecord // wait for repeatAll
+	sending   bool          // sendNew or repeatAll has the turn
 	streaming chan struct{} // nil, or closed when the last large body is written
 }
 
@@ -122,7 +126,7 @@ func (con *consuming) readerPrefetch(m *frame.BasicConsume, queue string) (uint6
 }
 
 // openSource counts a reader against the node's limits, and fixes its start.
-func (con *consuming) openSource(r *reader, o client.ReadOptions) (err error) {
+func (con *consuming) openSource(r *reader, o client.ReadOptions) error {
 	c := con.conn
 	if err := c.server.readers.add(r, c); err != nil {
 		return err
@@ -130,22 +134,39 @@ func (con *consuming) openSource(r *reader, o client.ReadOptions) (err error) {
 	ctx, cancel := context.WithTimeout(transport.WithOrigin(con.ctx, c.remoteAddr()), subscribeTimeout)
 	defer cancel()
 	o.From.Cursor.UID, o.Window, o.Patience = r.uid, uint32(r.window), resumePatience
-	if r.source, err = c.client.Read(ctx, r.queue, o); err != nil {
+	atOffset, err := c.beginsAtOffset(ctx, r.queue, o)
+	if err == nil {
+		r.source, err = c.client.Read(ctx, r.queue, o)
+	}
+	if err != nil {
 		c.server.readers.remove(r)
 		return con.queueError(r.queue, err)
 	}
-	if start := r.source.Cursor(); o.Name != "" {
+	start := r.source.Cursor()
+	if o.Name != "" {
 		r.named = newNamedPosition(start, r.source.Store)
-	} else if o.From.Kind == wire.StartOffset && o.From.Value < start.Offset {
-		r.missed = start.Offset - o.From.Value
+	}
+	if atOffset && o.From.Value > start.Offset {
+		r.floor = o.From.Value
+	} else if atOffset {
+		r.missed.Store(start.Offset - o.From.Value)
 	}
 	return nil
+}
+
+// beginsAtOffset reports whether a reader asks for an offset, and has no stored position that wins over it.
+func (c *connection) beginsAtOffset(ctx context.Context, queue string, o client.ReadOptions) (bool, error) {
+	if o.From.Kind != wire.StartOffset || o.Name == "" {
+		return o.From.Kind == wire.StartOffset, nil
+	}
+	h, err := c.client.History(ctx, queue, o.Name)
+	return len(h.Readers) == 0, err
 }
 
 // serveReader runs a reader until it is closed. It keeps its name while the client may still settle a delivery.
 func (con *consuming) serveReader(r *reader) {
 	stopStoring := r.named.keepStored()
-	r.halt(con.readAll(r))
+	con.readAll(r)
 	if cause := context.Cause(r.ctx); !errors.Is(cause, context.Canceled) {
 		go con.readerFailed(r, cause) // the holder of conn.turn may be waiting for closed
 	}

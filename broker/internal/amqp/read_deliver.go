@@ -1,11 +1,11 @@
 package amqp
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"io"
 	"slices"
+	"sync"
 
 	"weida/broker/client"
 	"weida/broker/internal/amqp/frame"
@@ -22,31 +22,42 @@ const readerHeadersMax = 64
 // openRecord is an open delivery of a reader.
 type openRecord struct {
 	reader *reader
-	place  *list.Element // see namedPosition.deliver
+	sent   *sentRecord // nil if the reader has no name
 }
 
-// readAll sends a reader its messages until it is halted or fails. Of the gaps, only wire.GapReplaced is a failure.
-func (con *consuming) readAll(r *reader) error {
+// readAll sends a reader its messages until it is halted. A failure halts it too.
+func (con *consuming) readAll(r *reader) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer context.AfterFunc(r.ctx, func() {
 		con.awaitBody(&r.streaming) // a body that breaks off would end the connection
 		cancel()
 	})()
+	var repeating sync.WaitGroup
+	if r.named != nil {
+		repeating.Go(func() { r.halt(con.repeatAll(ctx, r)) })
+	}
+	r.halt(con.readNew(ctx, r))
+	repeating.Wait()
+}
+
+// readNew sends the messages of a reader's source. Of the gaps, only wire.GapReplaced is a failure.
+func (con *consuming) readNew(ctx context.Context, r *reader) error {
 	for r.ctx.Err() == nil {
 		m, err := r.source.Next(ctx)
 		switch gap, isGap := errors.AsType[*wire.Gap](err); {
+		case isGap && gap.End <= r.floor && r.named == nil: // a name may have to move back
 		case isGap:
 			if r.named.noteGap(gap); gap.Reason == wire.GapReplaced {
 				return gap
 			}
-			r.missed += gap.End - gap.From
+			r.missed.Add(max(gap.End, r.floor) - max(gap.From, r.floor))
 		case err != nil:
 			return err
-		case !r.filter.takes(m.Headers):
+		case m.Offset < r.floor || !r.filter.takes(m.Headers):
 			r.named.skip(m.Cursor)
 		default:
-			if err := con.sendRecord(r, m); err != nil && !errors.Is(err, client.ErrRecordBroken) {
+			if err := con.sendNew(r, m); err != nil && !errors.Is(err, client.ErrRecordBroken) {
 				return err
 			}
 		}
@@ -54,28 +65,60 @@ func (con *consuming) readAll(r *reader) error {
 	return nil
 }
 
-// sendRecord sends a message as soon as the prefetch count, the socket and the node's memory allow it.
-func (con *consuming) sendRecord(r *reader, record *client.Record) error {
+// sendNew sends a message after the requeued ones, as soon as the prefetch count allows it.
+func (con *consuming) sendNew(r *reader, record *client.Record) error {
 	ahead := r.window + min(record.Length, wire.InlineMax) // the window may fill meanwhile
 	r.ahead.Add(ahead)
 	defer r.ahead.Release(ahead)
+	if !con.beginSending(r, func() bool { return r.open < r.limit && len(r.requeued) == 0 }) {
+		return r.ctx.Err()
+	}
+	defer con.endSending(r)
+	return con.sendRecord(r, record, nil)
+}
+
+// beginSending takes a reader's turn to send once ready holds under deliveryMu. It returns false after a halt.
+func (con *consuming) beginSending(r *reader, ready func() bool) bool {
 	con.deliveryMu.Lock()
-	hasCredit := con.awaitLocked(r.ctx, func() bool { return r.open < r.limit })
-	con.deliveryMu.Unlock()
+	defer con.deliveryMu.Unlock()
+	if !con.awaitLocked(r.ctx, func() bool { return !r.sending && ready() }) {
+		return false
+	}
+	r.sending = true
+	return true
+}
+
+func (con *consuming) endSending(r *reader) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	if r.sending = false; len(r.requeued) > 0 {
+		con.notifyLocked()
+	}
+}
+
+// sendRecord sends a message as soon as the socket and the node's memory allow it. again is nil the first time.
+func (con *consuming) sendRecord(r *reader, record *client.Record, again *sentRecord) error {
 	c := con.conn
-	if !hasCredit || c.out.awaitRoom(r.ctx, &con.outlet) != nil {
+	if c.out.awaitRoom(r.ctx, &con.outlet) != nil {
 		return r.ctx.Err()
 	}
 	m, err := c.contentOf(r.ctx, record)
 	if err != nil {
 		return err
 	}
+	sent, missed := again, uint64(0)
+	if again != nil {
+		missed = again.missed
+	} else {
+		missed = r.missed.Swap(0)
+		sent = r.named.deliver(record.Cursor, missed) // if it is not sent after all, the position stays before it
+	}
 	buffers := scratches.Get().(*scratch)
 	d, died := &client.Delivery{Queue: r.queue, Headers: record.Headers}, deaths.Of(record.Headers)
 	buffers.properties = c.appendWholeProperties(buffers.properties[:0], d, died)
-	buffers.properties = c.withReaderHeaders(buffers.properties, record.Offset, r.missed)
-	m.properties, r.missed = buffers.properties, 0
-	if !con.enqueueRecord(r, record.Cursor, m, c.envelopeOf(d, died)) && m.written != nil {
+	buffers.properties = c.withReaderHeaders(buffers.properties, record.Offset, missed)
+	m.properties = buffers.properties
+	if !con.enqueueRecord(r, sent, m, c.envelopeOf(d, died), again != nil) && m.written != nil {
 		m.written(context.Canceled)
 	}
 	scratches.Put(buffers)
@@ -120,8 +163,8 @@ func (c *connection) withReaderHeaders(raw []byte, offset, missed uint64) []byte
 	return frame.AddIntHeader(raw, streamOffset, int64(offset))
 }
 
-// enqueueRecord is enqueue for a reader. after is the record's cursor.
-func (con *consuming) enqueueRecord(r *reader, after wire.Cursor, m content, e envelope) bool {
+// enqueueRecord is enqueue for a reader.
+func (con *consuming) enqueueRecord(r *reader, sent *sentRecord, m content, e envelope, again bool) bool {
 	var streaming chan struct{}
 	if m.stream != nil {
 		release, done := m.written, make(chan struct{})
@@ -134,13 +177,15 @@ func (con *consuming) enqueueRecord(r *reader, after wire.Cursor, m content, e e
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
 	tag := con.lastTag + 1
-	m.method = &frame.BasicDeliver{ConsumerTag: r.tag, DeliveryTag: tag, Exchange: e.exchange, RoutingKey: e.key}
+	m.method = &frame.BasicDeliver{
+		ConsumerTag: r.tag, DeliveryTag: tag, Redelivered: again, Exchange: e.exchange, RoutingKey: e.key,
+	}
 	if r.ctx.Err() != nil || !con.sendContent(m) {
 		return false
 	}
 	con.lastTag, r.streaming = tag, streaming
 	r.open++
-	con.unacked.add(unacked{tag: tag, openRecord: openRecord{r, r.named.deliver(after)}})
+	con.unacked.add(unacked{tag: tag, openRecord: openRecord{r, sent}})
 	return true
 }
 
@@ -153,9 +198,13 @@ func (con *consuming) settleRecords(taken unackedList, requeues bool) unackedLis
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
 	for _, u := range taken {
-		if isRecord(u) {
-			u.reader.open--
-			u.reader.named.settle(u.place, requeues)
+		if !isRecord(u) {
+			continue
+		}
+		if u.reader.open--; requeues && u.sent != nil {
+			u.reader.requeued = append(u.reader.requeued, u.sent)
+		} else {
+			u.reader.named.settle(u.sent)
 		}
 	}
 	con.notifyLocked()

@@ -14,7 +14,7 @@ import (
 // storeInterval is the pause after a named reader has stored its position.
 const storeInterval = 200 * time.Millisecond
 
-// namedPosition is where the next reader of a name must begin: before the oldest delivery that is open or was requeued.
+// namedPosition is where the next reader of a name must begin: before the oldest delivery that is open or requeued.
 // Any goroutine may use it. It is nil for a reader without a name, which may call all methods but store.
 type namedPosition struct {
 	save    func(context.Context, wire.Cursor) error
@@ -23,16 +23,25 @@ type namedPosition struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	open   *list.List  // of the cursors before the open deliveries, in order
-	passed wire.Cursor // after the last message, or before a gap that no delivery has reported yet
-	next   uint64      // the offset after the last message or gap
-	most   wire.Cursor // the position stays at or before it
+	open   *list.List    // of the cursors before the open and the requeued deliveries, in order
+	gone   *list.Element // of open, or nil; the oldest requeued message whose loss no delivery has reported yet
+	passed wire.Cursor   // after the last message, or before a gap that no delivery has reported yet
+	next   uint64        // the offset after the last message or gap
+	most   wire.Cursor   // the position stays at or before it
 	jumps  int
 }
 
 // position is a cursor to store. After a jump, the queue may have another one than was stored last.
 type position struct {
 	cursor wire.Cursor
+	jumps  int
+}
+
+// sentRecord is a delivery of a named reader. It stays the same when its message is delivered again.
+type sentRecord struct {
+	after  wire.Cursor
+	missed uint64        // its missedHeader
+	place  *list.Element // in namedPosition.open, until the next jump
 	jumps  int
 }
 
@@ -44,7 +53,7 @@ func newNamedPosition(start wire.Cursor, save func(context.Context, wire.Cursor)
 }
 
 func (p *namedPosition) beginLocked(at wire.Cursor) {
-	p.open, p.passed, p.next, p.most = list.New(), at, at.Offset, wire.Cursor{Offset: math.MaxUint64}
+	p.open, p.gone, p.passed, p.next, p.most = list.New(), nil, at, at.Offset, wire.Cursor{Offset: math.MaxUint64}
 }
 
 // reachLocked notes that the source has gone on from one offset to another. It jumps if another reader has had the
@@ -76,16 +85,19 @@ func (p *namedPosition) signal() {
 }
 
 // deliver notes the delivery of the message before a cursor, and returns the argument of settle.
-func (p *namedPosition) deliver(after wire.Cursor) (place *list.Element) {
+func (p *namedPosition) deliver(after wire.Cursor, missed uint64) (sent *sentRecord) {
 	p.update(func() {
 		p.reachLocked(after.Offset-1, after.Offset)
-		place = p.open.PushBack(p.passed)
-		p.passed = after
+		sent = &sentRecord{after, missed, p.gone, p.jumps}
+		if p.gone == nil {
+			sent.place = p.open.PushBack(p.passed)
+		}
+		p.passed, p.gone = after, nil
 	})
-	return place
+	return sent
 }
 
-// skip notes that the filter leaves out the message before a cursor.
+// skip notes that the reader leaves out the message before a cursor.
 func (p *namedPosition) skip(after wire.Cursor) {
 	p.update(func() {
 		if p.reachLocked(after.Offset-1, after.Offset); p.passed.Offset == after.Offset-1 {
@@ -106,12 +118,21 @@ func (p *namedPosition) noteGap(gap *wire.Gap) {
 	})
 }
 
-// settle ends a delivery. Clients requeue what they have not handled, also when they shut down.
-func (p *namedPosition) settle(place *list.Element, requeues bool) {
+// settle ends a delivery for good.
+func (p *namedPosition) settle(sent *sentRecord) { p.update(func() { p.open.Remove(sent.place) }) }
+
+// lose notes that a requeued message has left the history. The next delivery reports that, and takes its place.
+func (p *namedPosition) lose(sent *sentRecord) {
 	p.update(func() {
-		count := p.open.Len() // it stays if the source has jumped since the delivery
-		if before := p.open.Remove(place).(wire.Cursor); requeues && p.open.Len() < count {
-			p.most = lowerCursor(p.most, before)
+		switch {
+		case sent.jumps != p.jumps:
+		case p.gone == nil:
+			p.gone = sent.place
+		case p.gone.Value.(wire.Cursor).Offset < sent.place.Value.(wire.Cursor).Offset:
+			p.open.Remove(sent.place)
+		default:
+			p.open.Remove(p.gone)
+			p.gone = sent.place
 		}
 	})
 }

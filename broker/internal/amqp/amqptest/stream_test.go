@@ -84,7 +84,7 @@ func TestReaderStarts(t *testing.T) {
 			},
 			2: {startingAt(between), startingAt("10s")},
 			3: {startingAt("last"), startingAt([]byte("last"))},
-			4: {nil, startingAt("next"), startingAt(int64(math.MaxInt64)), startingAt(time.Unix(1<<60, 0))},
+			4: {nil, startingAt("next"), startingAt(4), startingAt(time.Unix(1<<60, 0))},
 		} {
 			for _, arguments := range list {
 				_, deliveries := r.consumeWith(conn, q, 1, arguments)
@@ -95,6 +95,26 @@ func TestReaderStarts(t *testing.T) {
 		for deliveries, want := range starts {
 			r.read(deliveries, want)
 		}
+	})
+}
+
+func TestReaderStartsBeyondTheEnd(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		q, conn := r.stream(3), r.connect(0)
+		_, unnamed := r.consumeWith(conn, q, 9, startingAt(5))
+		_, never := r.consumeWith(conn, q, 9, startingAt(int64(math.MaxInt64)))
+		ch, named := r.consumeWith(conn, q, 9, amqp091.Table{"x-stream-offset": 5, "x-weida-reader": "audit"})
+		r.publisher(conn).storeNumbers(q, 3, 7)
+		r.wantMissed(r.read(unnamed, 5), 0)
+		r.wantSilence(never)
+		r.Check(r.read(named, 5, 6).Ack(true))
+		r.Check(ch.Close())
+
+		_, named = r.consumeWith(conn, q, 9, amqp091.Table{"x-stream-offset": 99, "x-weida-reader": "audit"})
+		r.publisher(conn).storeNumbers(q, 7, 8)
+		r.read(named, 7)
 	})
 }
 
@@ -273,9 +293,13 @@ func TestStoredPositionPassesNoUnackedMessage(t *testing.T) {
 
 		ch, deliveries = r.consumeWith(conn, q, 9, audit)
 		r.Check(r.read(deliveries, 1).Reject(false))
-		r.Check(r.read(deliveries, 2).Reject(true))
-		r.Check(r.read(deliveries, 3, 4, 5).Ack(true))
+		requeued, last := r.read(deliveries, 2), r.read(deliveries, 3, 4, 5)
+		r.Check(requeued.Reject(true))
+		r.Check(last.Ack(true))
+		requeued = r.readAgain(deliveries, 2)
 		r.Check(ch.Cancel(q, false))
+		r.Check(requeued.Reject(true))
+		time.Sleep(time.Second)
 		r.wantPosition(q, 2)
 
 		ch, deliveries = r.consumeWith(conn, q, 9, audit)

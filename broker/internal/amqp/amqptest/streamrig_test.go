@@ -35,13 +35,32 @@ func startingAt[T any](offset T) amqp091.Table { return amqp091.Table{"x-stream-
 var audit = amqp091.Table{"x-stream-offset": "first", "x-weida-reader": "audit"}
 
 // read receives the messages with these offsets, which are their bodies too, and returns the last.
-func (r rig) read(deliveries <-chan amqp091.Delivery, offsets ...int) (d amqp091.Delivery) {
+func (r rig) read(deliveries <-chan amqp091.Delivery, offsets ...int) amqp091.Delivery {
+	r.T.Helper()
+	return r.readMarked(deliveries, false, offsets)
+}
+
+// readAgain is read for redelivered messages.
+func (r rig) readAgain(deliveries <-chan amqp091.Delivery, offsets ...int) amqp091.Delivery {
+	r.T.Helper()
+	return r.readMarked(deliveries, true, offsets)
+}
+
+func (r rig) readMarked(deliveries <-chan amqp091.Delivery, again bool, offsets []int) (d amqp091.Delivery) {
 	r.T.Helper()
 	for _, n := range offsets {
 		d = receive(r, deliveries)
-		if string(d.Body) != strconv.Itoa(n) || d.Headers["x-stream-offset"] != int64(n) || d.Redelivered {
+		if string(d.Body) != strconv.Itoa(n) || d.Headers["x-stream-offset"] != int64(n) || d.Redelivered != again {
 			r.T.Fatalf("got message %.20s with %v and redelivered %t, want %d", d.Body, d.Headers, d.Redelivered, n)
 		}
+	}
+	return d
+}
+
+func (r rig) wantMissed(d amqp091.Delivery, want int64) amqp091.Delivery {
+	r.T.Helper()
+	if got, _ := d.Headers["x-weida-missed"].(int64); got != want {
+		r.T.Fatalf("got %v, want %d missed", d.Headers, want)
 	}
 	return d
 }

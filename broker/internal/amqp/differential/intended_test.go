@@ -19,7 +19,7 @@ var intended = []struct{ subject, avoided string }{
 	{"unacknowledged messages", "if-empty meets only queues that have none"},
 	{"quorum queues", "no queue has that type"},
 	{"retention of streams", "no stream reaches a limit"},
-	{"readers of streams", "each message is confirmed before the next, and no reader begins beyond the end"},
+	{"readers of streams", "each message is confirmed before the next"},
 	{"counts of streams", "they are not compared, and no deletion has a condition"},
 	{"dead letters", "the dead-letter exchange always reaches a queue, and no message circles without a consumer"},
 	{"expiry", "a message's own expiration outlasts the sequence"},

@@ -21,7 +21,8 @@ type script func(*run)
 func (s script) run(r *run) { s(r) }
 
 func (c *comparison) checkStreams(t *testing.T) {
-	scenario, seeds := []workload{script(streamDeclares), script(streamRefusals), script(streamReaders)}, uint64(4)
+	scenario := []workload{script(streamDeclares), script(streamRefusals), script(streamReaders), script(streamAhead)}
+	seeds := uint64(4)
 	if tier.IsLong() {
 		seeds = 40
 	}
@@ -165,6 +166,19 @@ func streamReaders(r *run) {
 	must(r.dial().QueueDelete(q, false, false, false))
 	for range readers {
 		r.report("%s is cancelled", <-cancelled)
+	}
+}
+
+// streamAhead begins to read beyond the end.
+func streamAhead(r *run) {
+	c := r.dial()
+	q := c.queue("q", ofStream(nil))
+	r.dial().send("", q, 0, burst{Count: 3})
+	check(c.Qos(9, 0, false))
+	deliveries := must(c.Consume(q, "", false, false, false, false, amqp091.Table{"x-stream-offset": 5}))
+	r.dial().send("", q, 1, burst{Count: 4})
+	for _, d := range take(deliveries, 2, true) {
+		r.report("from 5: %v", d.Headers)
 	}
 }
 
