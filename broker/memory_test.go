@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"sync"
@@ -116,5 +117,37 @@ func TestHTTPPublishWaitsForItsTurn(t *testing.T) {
 			upload.send(half).send(half).want(http.StatusOK, wire.OK)
 		}
 		r.awaitEmptyPools()
+	})
+}
+
+// A client that stops reading has all the memory. It is closed only if another one needs that.
+func TestStalledHTTPAnswerYieldsItsMemory(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newTinyPoolRig(t)
+		r.MakeQueue("s", control.QueueSpec{History: control.HistoryLimits{Bytes: 1 << 30}})
+		u := r.keyless(0)
+		u.post(onStream+"/messages", strings.Repeat("a", 8<<20))
+		stall := func(method, route string) *rawConn {
+			c := u.dial().send(fmt.Sprintf("%s %s/%s HTTP/1.1\r\nHost: localhost\r\n%s: 1\r\n\r\n",
+				method, onStream, route, u.headers[0]))
+			c.firstBytes()
+			return c
+		}
+		alone := stall("GET", "history")
+		time.Sleep(10 * time.Second)
+		alone.want(http.StatusOK, wire.OK)
+
+		for route, method := range map[string]string{"history": "GET", "messages/receive": "POST"} {
+			stalled := stall(method, route)
+			u.get(onStream + "/history?maxBodyBytes=300000")
+			if _, err := stalled.answer(); err == nil {
+				t.Errorf("the answer of %s is complete", route)
+			}
+			r.awaitEmptyPools()
+		}
+		if a := u.post(onStream+"/messages/receive", ""); len(a.Messages) != 1 || a.Messages[0].Attempt != 1 {
+			t.Errorf("the next receive gets %s", a.text)
+		}
 	})
 }

@@ -139,8 +139,10 @@ func (l *messageList) put(p []byte) {
 
 func (l *messageList) send() {
 	l.x.w.Header().Set("Content-Type", "application/json")
-	l.x.allowWrite()
-	_, l.err = l.x.w.Write(l.piece)
+	l.err = l.x.writeOrYield(func() error {
+		_, err := l.x.w.Write(l.piece)
+		return err
+	})
 	l.piece = l.piece[:0]
 }
 
@@ -151,7 +153,7 @@ func (l *messageList) end(members string) bool {
 		l.send()
 	}
 	if l.err == nil {
-		l.err = http.NewResponseController(l.x.w).Flush()
+		l.err = l.x.writeOrYield(http.NewResponseController(l.x.w).Flush)
 	}
 	l.x.Incomplete = l.err != nil
 	return l.err == nil

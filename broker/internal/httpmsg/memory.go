@@ -3,11 +3,14 @@ package httpmsg
 import (
 	"cmp"
 	"context"
+	"net/http"
+	"sync"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 )
 
 // This file counts requests against the node's memory budget. Each request is a holder of its own. One that has waited
@@ -15,8 +18,12 @@ import (
 
 const (
 	// receiveMemoryWait is how long a received message waits for memory. It is short, because the start of that message
-	// is in memory meanwhile.
-	receiveMemoryWait = 2 * time.Second
+	// is in memory meanwhile, but outlasts the requests that stall.
+	receiveMemoryWait = 5 * time.Second
+	// shortageStall is how long one write of a response may take while others cannot go on for lack of memory.
+	shortageStall = 2 * time.Second
+	// shortageCheck is the time between two looks at the pool during a longer write.
+	shortageCheck = 250 * time.Millisecond
 
 	// bodyCopies is how many times a body that is read whole is in memory: as it arrived, decoded, and in its producer.
 	bodyCopies = 3
@@ -73,6 +80,33 @@ func answerCost(d *client.Delivery, n int64) int64 {
 		cost += bodyCopies * int64(len(h.Key)+len(h.Value))
 	}
 	return cost
+}
+
+// writeOrYield makes one write of a response. It makes the write fail if that stalls with memory for which others wait.
+func (x *call) writeOrYield(write func() error) error {
+	if x.allowWrite(); x.outgoing.Held() <= memory.OwnBytes {
+		return write()
+	}
+	var watching sync.WaitGroup
+	ctx, cancel := context.WithCancel(context.Background())
+	watching.Add(1)
+	stalled := time.AfterFunc(shortageStall, func() {
+		defer watching.Done()
+		for x.gateway.Memory().Outgoing.Starved() == 0 {
+			if !wait.Sleep(ctx, shortageCheck) {
+				return
+			}
+		}
+		_ = http.NewResponseController(x.w).SetWriteDeadline(time.Now()) // as in allowWrite
+	})
+	err := write()
+	if cancel(); !stalled.Stop() {
+		watching.Wait()
+		if err == nil {
+			x.allowWrite() // the write may have ended just in time
+		}
+	}
+	return err
 }
 
 func (x *call) releaseMemory() {
