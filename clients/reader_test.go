@@ -59,6 +59,15 @@ func (s *scene) history() {
 	_, r = c.Read(s.queue, driver.Options{From: "yesterday"})
 	s.expect(r, "Refused", "is not a place")
 	s.expect(next(s.t, c.Work(s.queue, driver.Options{}, nil).Result), "Refused", "E1030")
+
+	old, _ := s.through(func(x *exchange) {
+		http.Error(x, `{"code": "E5009", "detail": "a name is one segment of the path: write / in it as %2F"}`,
+			http.StatusBadRequest)
+	})
+	for _, name := range []string{"", "audit"} {
+		_, r = old.Read(s.queue, driver.Options{Name: name})
+		s.expect(r, "Refused", "is too old to read a history")
+	}
 }
 
 func (s *scene) namedReaders() {

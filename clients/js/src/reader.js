@@ -12,6 +12,8 @@ import { formatDuration, milliseconds, refuseUnknown } from "./values.js";
 const PAGE_MAX = 1000;
 // A reader that follows notices a stop, or a silent node, only after this long.
 const READ_WAIT_MS = 2000;
+// How the releases without history refuse its paths. Not all of them send a cause.
+const UNKNOWN_PATH = /a name is one segment|there is no \/v1\/queues\//i;
 
 /** @implements {api.HistoryRecord} */
 class HistoryRecord extends Received {
@@ -139,10 +141,15 @@ export class Reader {
     const retries = new Retries(this.#warn);
     let uncertain = false;
     while (!(request.waitMs && this.#signal?.aborted)) {
+      const node = this.#cluster.pick();
       try {
-        return await this.#cluster.send(this.#cluster.pick(), request, Infinity);
+        return await this.#cluster.send(node, request, Infinity);
       } catch (error) {
         const failure = asFailure(error);
+        if (failure.code === "E5009" && UNKNOWN_PATH.test(failure.message)) {
+          const detail = `the node ${node.url} is too old to read a history; upgrade the cluster's nodes`;
+          throw new Refused(detail, { code: failure.code });
+        }
         uncertain ||= failure.uncertain && request.method === "PUT";
         if (failure.temporary && performance.now() >= deadline) {
           throw new (uncertain ? Indeterminate : Refused)(failure.message, { code: failure.code });

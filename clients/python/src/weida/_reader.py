@@ -2,6 +2,7 @@
 
 import json
 import math
+import re
 import time
 from collections import deque
 from dataclasses import dataclass
@@ -21,6 +22,8 @@ from ._values import Duration, Record, Start, decode_message, format_duration, s
 PAGE_MAX = 1000
 # A reader that follows notices a stop, or a silent node, only after this long.
 READ_WAIT = 2.0
+# How the releases without history refuse its paths. Not all of them send a cause.
+UNKNOWN_PATH = re.compile("a name is one segment|there is no /v1/queues/", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -122,9 +125,13 @@ class Reading:
         deadline = math.inf if request.wait else time.monotonic() + self._timeout
         retries, uncertain = Retries(self._cluster.runtime, self._queue), False
         while not (request.wait and self._stopped()):
+            node = self._cluster.pick()
             try:
-                return await self._cluster.send(self._cluster.pick(), request, None)
+                return await self._cluster.send(node, request, None)
             except Failure as failure:
+                if failure.code == "E5009" and UNKNOWN_PATH.search(failure.detail):
+                    detail = f"the node {node.url} is too old to read a history; upgrade the cluster's nodes"
+                    raise Refused(detail, code=failure.code) from None
                 uncertain |= failure.uncertain and request.method == "PUT"
                 if failure.temporary and time.monotonic() >= deadline:
                     raise (Indeterminate if uncertain else Refused)(failure.detail, code=failure.code) from None
