@@ -182,7 +182,7 @@ func (s *resourceRoutes) historyWarnings(m *control.Mutation) (warnings []string
 		case !m.Queue.KeepsHistory():
 			warnings = []string{"its history is deleted"}
 		case m.Queue.KeepsLessHistory(before.Spec):
-			warnings = []string{"its history beyond the new limits is deleted"}
+			warnings = []string{"its history beyond the new limits is deleted, in whole blocks of up to 16 MiB"}
 		}
 	})
 	return warnings
