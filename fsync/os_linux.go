@@ -34,7 +34,7 @@ func (osFS) Open(name string, access Access) (File, error) {
 		flag = os.O_RDWR
 	}
 	// O_NONBLOCK keeps the open from blocking if the name is a pipe.
-	f, err := openFile(name, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	f, err := openNamed(name, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK)
 	if errors.Is(err, unix.ELOOP) || errors.Is(err, unix.EISDIR) {
 		return nil, NewError("open", name, ErrNotRegular)
 	}
@@ -70,10 +70,6 @@ func (osFS) Mkdir(name string) error {
 
 func (osFS) Rename(oldName, newName string) error {
 	return osError("rename", oldName, os.Rename(oldName, newName))
-}
-
-func (osFS) Remove(name string) error {
-	return osError("remove", name, os.Remove(name))
 }
 
 func (osFS) List(name string) ([]Entry, error) {

@@ -165,6 +165,23 @@ type trimPlan struct {
 	snap   Mark
 }
 
+// A trim drops about so many segments or so many bytes, and leaves the rest to the next one. A log runs one job at a
+// time, so appends may wait for it.
+const trimSegments, trimBytes = 16, 256 << 20
+
+// limitBodies leaves body files to the next trim, and reports whether it has.
+func (p *trimPlan) limitBodies(large map[segment.BodyRef]*largeBody) bool {
+	var bytes int64
+	for i, ref := range p.bodies {
+		if bytes >= trimBytes {
+			p.bodies = p.bodies[:i]
+			return true
+		}
+		bytes += large[ref].size
+	}
+	return false
+}
+
 func (cp *compactor) trimWork() *work {
 	p := cp.planTrim()
 	p.bodies = cp.bodies.markTrimming(p.bodies, true)
@@ -187,10 +204,16 @@ func (cp *compactor) trimWork() *work {
 // planTrim decides what may be dropped.
 func (cp *compactor) planTrim() trimPlan {
 	p := trimPlan{upto: cp.entries.base, snap: cp.entries.snap}
+	var bytes int64
 	for _, s := range cp.segs.list {
 		if !cp.claimed || !cp.droppable(s) {
 			break
 		}
+		if len(p.segs) == trimSegments || bytes >= trimBytes {
+			cp.trimDue = true
+			break
+		}
+		bytes += s.end
 		if s.Lo < s.Hi && s.Hi-1 > p.upto.Index {
 			term, err := cp.entries.term(s.Hi - 1)
 			if err != nil {
@@ -202,7 +225,8 @@ func (cp *compactor) planTrim() trimPlan {
 		p.segs = append(p.segs, s)
 		p.chain = s.chain
 	}
-	for ref, b := range cp.bodies.unretainedLarge() {
+	large := cp.bodies.unretainedLarge()
+	for ref, b := range large {
 		if b.index == 0 && ref.Term < cp.deadTerm {
 			p.bodies = append(p.bodies, ref)
 			continue
@@ -233,6 +257,7 @@ func (cp *compactor) planTrim() trimPlan {
 		}
 	}
 	slices.SortFunc(p.bodies, compareRefs)
+	cp.trimDue = p.limitBodies(large) || cp.trimDue
 	return p
 }
 
@@ -302,6 +327,7 @@ func (cp *compactor) drop(p trimPlan, facts segFacts, numbers []segment.Number, 
 	for _, i := range snaps {
 		names = append(names, format.SnapshotName(i))
 	}
+	cp.segs.closeIdle(p.segs) // otherwise the owner would free their space, when it closes them
 	cp.unlink(names)
 	if off.trimManifest {
 		return save()

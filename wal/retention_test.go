@@ -294,3 +294,20 @@ func TestLiveBodyWithoutItsSegmentIsDamaged(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A log runs one job at a time, so a trim of everything would keep appends waiting for their next segment.
+func TestLongTrimLetsOtherJobsRun(t *testing.T) {
+	s := newTestQueue(t, 4<<10)
+	s.take(600, 300, 1)
+	s.settle()
+	before := s.log.Stats().Segments
+	s.log.ReleaseRun(seqRef(1), 600)
+	s.log.Trim()
+	must(t, errors.Join(s.log.Job().Run(), s.log.Advance()))
+	if left := s.log.Stats().Segments; left != before-trimSegments || left < 2*trimSegments {
+		t.Errorf("one trim leaves %d of %d segments", left, before)
+	}
+	if must(t, s.jobs()); s.log.Stats().Segments > 2 {
+		t.Errorf("after all trims: %+v", s.log.Stats())
+	}
+}

@@ -357,6 +357,18 @@ func (ss *segmentSet) closeSealedLocked(keep int) {
 	}
 }
 
+// closeIdle closes the files of some sealed segments, unless they are being read. Any goroutine.
+func (ss *segmentSet) closeIdle(sealed []*seg) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for _, s := range sealed {
+		if s.h != nil && s.h.users == 0 {
+			ss.closeHandle(s.h)
+			s.h = nil
+		}
+	}
+}
+
 // retireLocked schedules a file to be closed once no reader or flush uses it.
 func (ss *segmentSet) retireLocked(h *handle) {
 	if h != nil {
