@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os/exec"
 	"time"
 
 	"weida/bench/internal/load"
@@ -118,8 +119,12 @@ func (n *cluster) startUntilLeft(ctx context.Context, lost lostReplica, most uin
 }
 
 func (o *historyBench) beside(ctx context.Context, r *run) error {
-	messages := o.scaled(5_000_000)
-	return r.withCluster(ctx, o.streamSpec(0), func(ctx context.Context, r *run, n *cluster) error {
+	messages, spec := o.scaled(5_000_000), o.streamSpec(0)
+	var err error
+	if spec.bin, err = testbed.Build(r.dir); err != nil { // for `weida read`
+		return err
+	}
+	return r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) error {
 		if err := n.fillStream(ctx, messages); err != nil {
 			return err
 		}
@@ -136,9 +141,7 @@ func (o *historyBench) beside(ctx context.Context, r *run) error {
 			}
 		}
 		err = errors.Join(err, dropCache(n.Dir))
-		compare("ten cold readers", func(c *client.Client) error {
-			return load.ReadAll(ctx, &weidaStream{client: c}, messages, load.StreamReaders)
-		})
+		compare("ten cold readers", func(*client.Client) error { return n.readInProcesses(ctx, r, messages) })
 		lost, failure := n.loseReplica(ctx)
 		err = errors.Join(err, failure, n.Nodes[lost.node].Start())
 		compare("an install", func(*client.Client) error { return n.awaitFollowers(ctx, lost.leader, lost.id) })
@@ -148,6 +151,23 @@ func (o *historyBench) beside(ctx context.Context, r *run) error {
 		})
 		return err
 	})
+}
+
+// readInProcesses has ten commands read a part each. In this process, the probe would wait for their goroutines.
+func (n *cluster) readInProcesses(ctx context.Context, r *run, messages int) (err error) {
+	count, began := messages/load.StreamReaders, time.Now()
+	readers, ended := make([]*exec.Cmd, load.StreamReaders), make(chan error)
+	for i := range readers {
+		readers[i] = n.Command(ctx, "read", queueName(0), fmt.Sprint("--from=", i*count), fmt.Sprint("--count=", count))
+	}
+	for _, reader := range readers {
+		go func() { ended <- reader.Run() }()
+	}
+	for range readers {
+		err = errors.Join(err, <-ended)
+	}
+	r.figure("ten cold readers, messages a second", float64(messages)/time.Since(began).Seconds())
+	return err
 }
 
 // p99During publishes to the second queue while disturb runs with a connection of its own. It returns microseconds.
