@@ -375,6 +375,7 @@ func (p *producer) batch() engine.Batch {
 
 // nextBatch starts an empty batch. The engine owns the previous one, and may have freed it.
 func (p *producer) nextBatch() {
+	p.session.server.coldReads.notePublish()
 	p.batchBuffer, p.messages, p.size, p.lastBatch = nil, nil, 0, len(p.messages)
 }
 

@@ -18,9 +18,6 @@ import (
 )
 
 const (
-	// coldReadsMax is how many readers of a node may read at once while they are more than warmMessages behind.
-	coldReadsMax = 4
-	warmMessages = 1024
 	// waitingShareDivisor gives the part of its share of memory that a reader may keep while it waits for a FETCH.
 	waitingShareDivisor = 4
 	// rereadPause is how long a reader waits after a body could not be read.
@@ -204,14 +201,10 @@ func (r *reader) sendSome(ctx context.Context, source *engine.Reader, end uint64
 	if server.o.Memory.Outgoing.Tight() {
 		most = memory.OwnBytes
 	}
-	if cold {
-		select {
-		case server.coldReads <- struct{}{}:
-		case <-ctx.Done():
-			return false
-		}
+	if cold && !server.coldReads.begin(ctx) {
+		return false
 	}
-	buf := r.frames.borrow()
+	buf, began := r.frames.borrow(), time.Now()
 	r.out.memory.Release(source.Held())
 	gap, err := source.Read(end, func(f *wire.Record) bool {
 		buf = wire.Append(r.appendGap(buf), f)
@@ -223,9 +216,11 @@ func (r *reader) sendSome(ctx context.Context, source *engine.Reader, end uint64
 		source.Suspend()
 	}
 	r.out.memory.Add(source.Held())
+	var pause time.Duration
 	if cold {
+		took := time.Since(began)
 		runtime.Gosched() // see giveWay
-		<-server.coldReads
+		pause = server.coldReads.end(took, time.Now())
 	}
 	switch {
 	case gap == nil:
@@ -239,7 +234,10 @@ func (r *reader) sendSome(ctx context.Context, source *engine.Reader, end uint64
 	r.frames.giveBack(buf)
 	if err != nil {
 		r.queue.Log().Debug("a reader waits for a message", "offset", source.Next(), "err", err)
-		wait.Sleep(ctx, rereadPause)
+		pause = rereadPause
+	}
+	if pause > 0 {
+		wait.Sleep(ctx, pause)
 	}
 	return written
 }

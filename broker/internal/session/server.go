@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"runtime"
 	"sync"
 	"time"
 
@@ -67,7 +68,7 @@ type Server struct {
 	silences rate.Sometimes      // limits the lines about a silent node, which has a connection for each client
 	dialed   chan transport.Conn // passes the connections of Dial to the goroutine that accepts them
 
-	coldReads chan struct{} // has an element for each reader that is far behind and reads now
+	coldReads *coldReads
 
 	ctx      context.Context // ends when the remaining streams must end
 	cancel   context.CancelFunc
@@ -101,7 +102,7 @@ func NewServer(o Options) *Server {
 		windows:  channel.NewBudget(uint64(o.Memory.Part(memory.ChannelWindowsDivisor))),
 		conns:    make(map[transport.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
 		dialed: make(chan transport.Conn), silences: rate.Sometimes{Interval: time.Second},
-		coldReads: make(chan struct{}, coldReadsMax),
+		coldReads: newColdReads(runtime.GOMAXPROCS(0)),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.work, s.stopWork = context.WithCancel(s.ctx)
