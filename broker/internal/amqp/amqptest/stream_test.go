@@ -165,7 +165,7 @@ func TestSettlesOfAReaderOnlyGiveCredit(t *testing.T) {
 		r.Check(r.read(deliveries, 3).Reject(false))
 		r.read(deliveries, 4)
 		r.wantSilence(deliveries)
-		r.Check(ch.Recover(true))
+		r.Check(ch.Recover(true)) //nolint:staticcheck // old clients use it
 		r.Check(ch.Tx())
 		last := r.read(deliveries, 5, 6)
 		r.Check(last.Ack(true))

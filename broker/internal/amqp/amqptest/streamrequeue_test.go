@@ -23,7 +23,7 @@ func TestNamedReaderGetsRequeuedMessagesFirst(t *testing.T) {
 		r.wantSilence(deliveries)
 		r.Check(second.Ack(false))
 		r.read(deliveries, 3)
-		r.Check(ch.Recover(true))
+		r.Check(ch.Recover(true)) //nolint:staticcheck // old clients use it
 		last := r.readAgain(deliveries, 0, 2, 3)
 		r.wantSilence(deliveries)
 		r.wantPosition(q, 0)
@@ -93,7 +93,7 @@ func TestReaderRequeuesWithoutALeader(t *testing.T) {
 		r.read(deliveries, 0)
 		r.read(ofOther, 0)
 		r.Stop(leader, third)
-		r.Check(ch.Recover(true))
+		r.Check(ch.Recover(true)) //nolint:staticcheck // old clients use it
 		r.Check(cancelling.Recover(true))
 		time.Sleep(2 * time.Minute)
 		r.Check(cancelling.Cancel(other, false))

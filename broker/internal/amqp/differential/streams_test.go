@@ -203,7 +203,7 @@ func (w streamSettles) run(r *run) {
 		first := pick(d, 0, i)
 		switch d.IntN(4) {
 		case 0:
-			check(c.Recover(true))
+			check(c.Recover(true)) //nolint:staticcheck // old clients use it
 			open = nil
 			continue
 		case 1:
