@@ -147,6 +147,10 @@ type stored struct {
 	// copyEvidence is the strongest that the target of a move has confirmed.
 	copyEvidence wire.Evidence
 	moveLost     bool // a data loss took the start or the end of its move, so it may be moved again
+	// moveBegun is the entry that has begun its last move, also one that was given up. If a data loss takes that entry,
+	// sequenceLost is set, and another move may get its sequence.
+	moveBegun    raftstore.Index
+	sequenceLost bool
 
 	settledAt     raftstore.Index // of the entry that accepted or rejected it; 0 if none
 	settleSeen    bool            // the settle was confirmed

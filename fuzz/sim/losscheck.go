@@ -323,6 +323,7 @@ func (l *ledger) rewind(k *checker, g raftstore.GroupID, end raftstore.Index) {
 				k.stats.rule(moveLost)
 			}
 		}
+		s.sequenceLost = s.sequenceLost || s.moveBegun > end
 		if s.rewindAssignments(end); s.settledAt > end {
 			s.settledAt, s.settleSeen = 0, false
 		}

@@ -46,7 +46,7 @@ func (m *model) moveBegun(c *appliedCommand, e queue.Effect) {
 			m.counts.Dead++
 		}
 		t.move, m.moves[x.TargetSeq] = &move{raftstore.GroupID(begun.Target), x.TargetSeq, c.index}, t
-		m.stamps[x.TargetSeq] = begun.Stamp
+		m.stamps[x.TargetSeq], t.moveBegun = begun.Stamp, c.index
 	}
 }
 
@@ -101,7 +101,8 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 	}
 	id := copyID{target, sequence{to.Producer, out.Seq}}
 	old := k.copies[id] // after a loss, its sequence may be used for another move
-	if old == nil || old.origin.moveLost && (old.origin != t.stored || !slices.Equal(old.headers, want)) {
+	lost := old != nil && (old.origin.moveLost || old.origin.sequenceLost)
+	if old == nil || lost && (old.origin != t.stored || !slices.Equal(old.headers, want)) {
 		k.instances++
 		k.copies[id] = &message{
 			group: target, producer: to.Producer, instance: k.instances, seq: out.Seq, body: payload, headers: want,
