@@ -356,7 +356,8 @@ func TestFramesNeedPermission(t *testing.T) {
 					continue
 				}
 				f, err := via.ask(c.frame("away"))
-				if e, ok := f.(*wire.ErrorFrame); !ok || e.Code != wire.NotAllowed {
+				e, ok := f.(*wire.ErrorFrame)
+				if refused := ok && e.Code == wire.NotAllowed; refused != (typ != wire.TypeAskHistory) {
 					t.Errorf("%s: %v was answered with %+v, %v", via.name, typ, f, err)
 				}
 			}

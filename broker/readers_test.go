@@ -469,3 +469,24 @@ func TestPositionBeyondTheEndIsNotSet(t *testing.T) {
 		r.expectCode(r.c.ChangeReader(r.Ctx, wire.ChangeReader{Queue: "q", Name: "a", Cursor: cursor}), wire.OutOfRange)
 	})
 }
+
+func TestOnlyALiveWaiterResetsAName(t *testing.T) {
+	withReaders(t, control.QueueSpec{Stream: true}, func(r *readersRig) {
+		r.add(3)
+		reset := client.ReadOptions{Name: "audit", Reset: true}
+		first, second := r.read("0", reset), r.read("1", reset)
+		first.Close()
+		r.expectRest(second, 1)
+
+		r.setClient("mute", "mute", &control.ClientSpec{Consume: []string{"q"}})
+		mute, err := r.entrances(0, "mute")[0].open()
+		r.Check(err)
+		_, err = mute.Write(wire.Append(nil, &wire.OpenReader{Queue: "q", Name: "audit", Token: 1, Reset: true}))
+		r.Check(err)
+		time.Sleep(time.Second)
+		second.Close()
+		time.Sleep(time.Second)
+		mute.CancelWrite(0)
+		r.expectRest(r.read("0", client.ReadOptions{Name: "audit"}), 1)
+	})
+}

@@ -169,8 +169,8 @@ var openRoutes = map[string]httpapi.Need{
 	"POST /v1/queues": httpapi.QueueAdmin,
 
 	"GET /v1/queues/{name}/history":             httpapi.QueueConsumer,
-	"GET /v1/queues/{name}/readers":             httpapi.QueueConsumer,
-	"GET /v1/queues/{name}/readers/{reader}":    httpapi.QueueConsumer,
+	"GET /v1/queues/{name}/readers":             httpapi.ReadersViewer,
+	"GET /v1/queues/{name}/readers/{reader}":    httpapi.ReadersViewer,
 	"PUT /v1/queues/{name}/readers/{reader}":    httpapi.QueueConsumer,
 	"DELETE /v1/queues/{name}/readers/{reader}": httpapi.QueueConsumer,
 
@@ -215,6 +215,7 @@ var openRoutes = map[string]httpapi.Need{
 // viewerNeeds are the permissions that the role viewer has.
 var viewerNeeds = []httpapi.Need{
 	httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueViewer, httpapi.ClusterViewer, httpapi.ExchangeUser,
+	httpapi.ReadersViewer,
 }
 
 // Every route of the route table refuses a caller with no key, a wrong key, a revoked key, or a key without the route's
@@ -261,7 +262,7 @@ func TestEveryRouteChecksTheKey(t *testing.T) {
 		},
 		{
 			"a publisher", r.add("publisher", endpoint.RoleClient, access.Permissions{Publish: all}),
-			func(n httpapi.Need) bool { return n == httpapi.QueueConsumer },
+			func(n httpapi.Need) bool { return n == httpapi.QueueConsumer || n == httpapi.ReadersViewer },
 		},
 		{
 			"a consumer", r.add("consumer", endpoint.RoleClient, access.Permissions{Consume: all}),

@@ -72,7 +72,7 @@ func TestEveryRouteForEveryRole(t *testing.T) {
 		"consumer": {
 			endpoint.RoleClient,
 			access.Permissions{Consume: q},
-			[]httpapi.Need{httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueConsumer},
+			[]httpapi.Need{httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueConsumer, httpapi.ReadersViewer},
 		},
 		"keeper": {
 			endpoint.RoleClient,
@@ -100,7 +100,8 @@ func TestEveryRouteForEveryRole(t *testing.T) {
 			if got != want {
 				t.Errorf("%s as %s: %d, want %d", id, name, got, want)
 			}
-			harmless := (rt.Method == "GET" || rt.Path == describePath) && !httpmsg.IsRoute(&rt)
+			hasMessages := httpmsg.IsRoute(&rt) && !strings.HasPrefix(rt.Path, "/v1/queues/{name}/readers")
+			harmless := (rt.Method == "GET" || rt.Path == describePath) && !hasMessages
 			if name == "viewer" && got == http.StatusTeapot && !harmless {
 				t.Errorf("a viewer reaches %s", id)
 			}

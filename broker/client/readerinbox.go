@@ -13,7 +13,7 @@ import (
 // only the rest of its window, so a slow reader holds up no other stream of its connection.
 type readerInbox struct {
 	window uint64
-	grant  chan struct{} // signals that limit has risen
+	grant  chan struct{} // signals that limit must be sent
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -87,10 +87,14 @@ func (in *readerInbox) grantLocked() {
 	}
 	if limit := in.received + in.window - in.held; limit > in.limit+in.window/4 {
 		in.limit = limit
-		select {
-		case in.grant <- struct{}{}:
-		default:
-		}
+		in.sendLimit()
+	}
+}
+
+func (in *readerInbox) sendLimit() {
+	select {
+	case in.grant <- struct{}{}:
+	default:
 	}
 }
 

@@ -129,6 +129,7 @@ func (s *readerStream) begin(f *wire.Reading) {
 	}
 	open.From = wire.Start{Kind: wire.StartCursor, Cursor: f.At}
 	if f.Waits {
+		s.inbox.sendLimit() // which shows that this client is alive
 		return
 	}
 	open.Reset, open.Resume = false, true

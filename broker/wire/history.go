@@ -52,7 +52,7 @@ type Reading struct {
 	At         Cursor
 	First, End uint64
 	Truncated  bool // the reader has asked for a time of which some messages were cut
-	Waits      bool // another reader has the name; a second Reading follows when it has ended
+	Waits      bool // another reader has the name; the client answers with a Fetch, and more Readings follow
 }
 
 // Type is TypeReading.

@@ -2066,7 +2066,7 @@ paths:
   /v1/queues/{name}/readers:
     get:
       summary: list the named readers
-      x-permission: queue-consumer
+      x-permission: readers-viewer
       parameters:
       - name: name
         in: path
@@ -2089,7 +2089,7 @@ paths:
   /v1/queues/{name}/readers/{reader}:
     get:
       summary: get the position of a named reader
-      x-permission: queue-consumer
+      x-permission: readers-viewer
       parameters:
       - name: name
         in: path

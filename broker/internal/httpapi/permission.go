@@ -19,6 +19,7 @@ const (
 	QueueConsumer                 // consume on the queue in the path
 	ClusterViewer                 // the role viewer or admin
 	QueueViewer                   // admin on the queue in the path, or the role viewer
+	ReadersViewer                 // consume on the queue in the path, or the role viewer
 	ExchangeAdmin                 // admin on the exchange that the request names
 	ExchangeUser                  // publish, consume or admin on the exchange in the path, or the role viewer
 	ExchangePublisher             // publish on the exchange in the path
@@ -29,7 +30,7 @@ const (
 func (n Need) String() string {
 	return [...]string{
 		"cluster-admin", "queue-admin", "queue-user", "any-key", "queue-publisher", "queue-consumer", "cluster-viewer",
-		"queue-viewer", "exchange-admin", "exchange-user", "exchange-publisher", "exchange-consumer",
+		"queue-viewer", "readers-viewer", "exchange-admin", "exchange-user", "exchange-publisher", "exchange-consumer",
 	}[n]
 }
 
@@ -40,7 +41,7 @@ func (n Need) Check(who access.Principal, queue string) error {
 	switch {
 	case who.IsAdmin() || n == AnyKey:
 		return nil
-	case who.SeesStatus() && (n == ClusterViewer || n == QueueViewer):
+	case who.SeesStatus() && (n == ClusterViewer || n == QueueViewer || n == ReadersViewer):
 		return nil
 	case n == ExchangeAdmin || n == ExchangeUser || n == ExchangePublisher || n == ExchangeConsumer:
 		if lacks = n.lackOnExchange(who, queue); lacks == "" {
@@ -53,9 +54,9 @@ func (n Need) Check(who access.Principal, queue string) error {
 			return nil
 		}
 		lacks = "a permission on the queue " + Quoted(queue)
-	case n == QueuePublisher || n == QueueConsumer:
+	case n == QueuePublisher || n == QueueConsumer || n == ReadersViewer:
 		action := access.Publish
-		if n == QueueConsumer {
+		if n != QueuePublisher {
 			action = access.Consume
 		}
 		if who.May(action, queue) {

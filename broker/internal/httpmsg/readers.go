@@ -29,11 +29,11 @@ func (s *Server) readerRoutes() []httpapi.Route {
 	const one, needs = readersPath + httpapi.ReaderSegment, httpapi.QueueConsumer
 	return []httpapi.Route{
 		{
-			Method: "GET", Path: readersPath, Needs: needs, Serve: s.admit(briefRequest, (*call).listReaders),
+			Method: "GET", Path: readersPath, Needs: httpapi.ReadersViewer, Serve: s.admit(briefRequest, (*call).listReaders),
 			Summary: "list the named readers", Answers: httpapi.OK(ReaderList{}),
 		},
 		{
-			Method: "GET", Path: one, Needs: needs, Serve: s.admit(briefRequest, (*call).getReader),
+			Method: "GET", Path: one, Needs: httpapi.ReadersViewer, Serve: s.admit(briefRequest, (*call).getReader),
 			Summary: "get the position of a named reader", Answers: httpapi.OK(status.Reader{}),
 		},
 		{

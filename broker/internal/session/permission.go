@@ -29,6 +29,9 @@ const backUp access.Action = "back up"
 // publishToExchange is access.Publish where the need names an exchange.
 const publishToExchange access.Action = "publish to an exchange"
 
+// seeReaders is access.Consume, or the role viewer.
+const seeReaders access.Action = "see readers"
+
 // needOf returns the permission for a stream's first frame, or false if a stream cannot start with that frame.
 func needOf(f wire.Frame) (need, bool) {
 	switch f := f.(type) {
@@ -57,7 +60,7 @@ func needOf(f wire.Frame) (need, bool) {
 	case *wire.OpenReader:
 		return need{access.Consume, f.Queue}, true
 	case *wire.AskHistory:
-		return need{access.Consume, f.Queue}, true
+		return need{seeReaders, f.Queue}, true
 	case *wire.ChangeReader:
 		return need{access.Consume, f.Queue}, true
 	case *wire.CutHistory:
@@ -89,6 +92,10 @@ func (n need) check(p access.Principal, known bool) *wire.Error {
 		detail = "The node does not trust this key: it was revoked, replaced or never added"
 	case n == need{} || p.May(n.action, n.queue):
 		return nil
+	case n.action == seeReaders && p.SeesStatus():
+		return nil
+	case n.action == seeReaders:
+		return need{access.Consume, n.queue}.check(p, known)
 	case n.action == publishToExchange && p.MayExchange(access.Publish, n.queue):
 		return nil
 	case n.action == publishToExchange && p.Name == "":

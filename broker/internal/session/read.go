@@ -115,12 +115,18 @@ func (r *reader) run(ctx context.Context, cancel func(), term *engine.LeaderTerm
 		return refused
 	}
 	if open.Name != "" {
-		waits := func() { r.write(&wire.Reading{At: start.At, First: start.First, End: start.End, Waits: true}) }
-		release := q.HoldName(ctx, term, open.Name, open.Token, sync.OnceFunc(waits), cancel)
+		waiting := &wire.Reading{At: start.At, First: start.First, End: start.End}
+		release := q.HoldName(ctx, term, open.Name, open.Token, sync.OnceFunc(func() {
+			waiting.Waits = true
+			r.write(waiting)
+		}), cancel)
 		if release == nil {
 			return nil
 		}
 		defer release()
+		if waiting.Waits && open.Reset && !r.isAlive(ctx, waiting) { // a killed client must not move the position later
+			return nil
+		}
 		if start, refused = r.claim(ctx, start); refused != nil {
 			return refused
 		}
@@ -136,6 +142,23 @@ func (r *reader) run(ctx context.Context, cancel func(), term *engine.LeaderTerm
 		end = min(end, start.End)
 	}
 	return r.send(ctx, start.At.Offset, end)
+}
+
+// isAlive sends a frame that the client answers with a FETCH, and waits for that.
+func (r *reader) isAlive(ctx context.Context, question *wire.Reading) bool {
+	select {
+	case <-r.fetched:
+	default:
+	}
+	if !r.write(question) {
+		return false
+	}
+	select {
+	case <-r.fetched:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // claim makes this reader the holder of its name in the log, and returns where it begins.

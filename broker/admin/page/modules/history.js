@@ -7,7 +7,7 @@ import { word } from "./fields.js";
 import * as format from "./format.js";
 import { MessageList } from "./messages.js";
 import { actionButton, badge, pairs, table } from "./parts.js";
-import { may, servesMessages } from "./session.js";
+import { may, seesCluster, servesMessages } from "./session.js";
 import { labelled } from "./specform.js";
 
 const readersMax = 50;
@@ -53,7 +53,7 @@ export async function refreshHistory({ metadata: { name }, spec, live }, current
   ]));
   byId("history").hidden = !reads;
   if (kept || !reads) list.open(reads ? name : null);
-  await refreshReaders(name, reads ? kept : undefined, current);
+  await refreshReaders(name, reads || servesMessages() && seesCluster() ? kept : undefined, current);
 }
 
 /** @type {(name: string, kept: QueueHistory | undefined, current: () => boolean) => Promise<void>} */
