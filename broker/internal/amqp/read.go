@@ -57,7 +57,7 @@ func (con *consuming) consumeHistory(m *frame.BasicConsume, tag string, q *contr
 	if r.filter, err = filterOf(m.Arguments); err != nil {
 		return err
 	}
-	if r.limit, err = con.readerPrefetch(m, r.queue); err != nil {
+	if r.limit, err = con.readerPrefetch(m, q); err != nil {
 		return err
 	}
 	r.ctx, r.halt = context.WithCancelCause(con.ctx)
@@ -110,10 +110,12 @@ func (c *connection) whyUnreadable(r *reader) error {
 }
 
 // readerPrefetch returns the prefetch count of a new reader. Its refusals are those of RabbitMQ, in the same order.
-func (con *consuming) readerPrefetch(m *frame.BasicConsume, queue string) (uint64, error) {
+func (con *consuming) readerPrefetch(m *frame.BasicConsume, q *control.Queue) (uint64, error) {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
-	switch name := con.conn.localName(queue); {
+	switch name := con.conn.localName(q.Metadata.Name); {
+	case con.qos.count == 0 && q.Spec.Stream: // the rabbitmq connector recognizes a stream by the first six words
+		return 0, mismatch("consumer prefetch count is not set for stream '%s'; send basic.qos without global first", name)
 	case con.qos.count == 0:
 		return 0, mismatch("a reader needs a prefetch count; send basic.qos without global before consuming '%s'", name)
 	case m.NoAck:

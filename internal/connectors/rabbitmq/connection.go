@@ -77,6 +77,10 @@ func (r *remote) dial(ctx context.Context, o driver.Options) (*connection, error
 	return c, nil
 }
 
+func (c *connection) isRabbitMQ() bool { return c.Properties["product"] == "RabbitMQ" }
+
+func (c *connection) isWeida() bool { return c.Properties["product"] == "weida" }
+
 func handshakeError(err error) error {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return &driver.Error{Reason: driver.CredentialsWrong, Err: err, Advice: "check policy.caFile and the address's host"}

@@ -57,12 +57,15 @@ func (r *remote) checkExists(ctx context.Context, c *connection) error {
 
 // askType returns the queue's type, or "". AMQP has no such request, so askType asks for a consumer that every type
 // refuses in its own words: a stream for the missing prefetch limit, the others for the offset. That needs the read
-// permission and takes no message.
+// permission and takes no message. weida has the same words only for a stream.
 func askType(ctx context.Context, c *connection, queue string) (kind string, err error) {
-	if c.Properties["product"] != "RabbitMQ" {
+	if !c.isRabbitMQ() && !c.isWeida() {
 		return "", nil
 	}
 	err = c.withChannel(ctx, func(ch *amqp.Channel) error {
+		if err := ch.Qos(0, 0, false); err != nil { // the server may have a default limit
+			return err
+		}
 		_, err := ch.Consume(queue, "weida", false, false, false, false, amqp.Table{offsetName: "next"})
 		if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.PreconditionFailed {
 			kind = typeFromRefusal(e.Reason)
@@ -137,6 +140,10 @@ func (i *inspector) overAMQP(ctx context.Context) (driver.Guarantee, error) {
 	if i.remote.exchange != "" {
 		return sinkGuarantee(wire.Accepted(), "The queues of the exchange are unknown"), nil
 	}
+	unknown := sinkGuarantee(wire.Accepted(), "The queue's type is unknown")
+	if !i.conn.isRabbitMQ() { // elsewhere the type does not say what a confirm certifies
+		return unknown, nil
+	}
 	kind, err := askType(ctx, i.conn, i.remote.queue)
 	if e, ok := errors.AsType[*driver.Error](err); ok && e.Reason == driver.PermissionMissing {
 		return sinkGuarantee(wire.Accepted(), "The queue's type is unknown, because the user may not read the queue"), nil
@@ -150,7 +157,7 @@ func (i *inspector) overAMQP(ctx context.Context) (driver.Guarantee, error) {
 	case typeClassic:
 		return sinkGuarantee(wire.Accepted(), "The queue is a classic queue that may not be durable"), nil
 	}
-	return sinkGuarantee(wire.Accepted(), "The queue's type is unknown"), err
+	return unknown, err
 }
 
 // confirms returns what the queue's confirm certifies, and a description of the queue.

@@ -87,7 +87,9 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (_ driver.Sou
 func (s *queueSource) Receive(ctx context.Context) ([]driver.Received, error) {
 	if !s.started {
 		s.started = true
-		if err := s.consume(ctx, nil, receivedFromQueue); err != nil {
+		// The default priority changes nothing in a queue, but a stream refuses it. One that askType has missed, or that
+		// has replaced the queue since, would otherwise deliver only its new messages.
+		if err := s.consume(ctx, amqp.Table{"x-priority": int32(0)}, receivedFromQueue); err != nil {
 			return nil, err
 		}
 	}

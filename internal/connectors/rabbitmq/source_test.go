@@ -39,24 +39,61 @@ func serveUntilChannel(conn net.Conn) {
 	_, _ = io.Copy(io.Discard, conn)
 }
 
+// silentConsumer has a channel of serveUntilChannel.
+func silentConsumer(t *testing.T) *consumer {
+	t.Helper()
+	near, far := net.Pipe()
+	go serveUntilChannel(far)
+	conn := &connection{socket: newPausableConn(near)}
+	conn.alive, conn.fail = context.WithCancelCause(t.Context())
+	context.AfterFunc(conn.alive, func() { _ = conn.socket.Close() })
+	var err error
+	conn.Connection, err = amqp.Open(conn.socket, amqp.Config{SASL: []amqp.Authentication{new(amqp.PlainAuth)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &consumer{remote: &remote{queue: "q"}, conn: conn, inbox: newInbox(conn.socket), ahead: map[uint64]bool{}}
+	if c.ch, err = conn.Channel(); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestGapInAWeidaStreamStopsTheSourceAfterTheEarlierMessages(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := &streamSource{consumer: silentConsumer(t), acknowledged: make(chan struct{}, 1)}
+		s.conn.Properties = amqp.Table{"product": "weida"}
+		for i, offset := range []int64{0, 1, 5} {
+			d := &amqp.Delivery{DeliveryTag: uint64(i + 1), Headers: amqp.Table{offsetName: offset}}
+			s.inbox.put(receivedFromStream(d, "s"))
+		}
+		before, err := s.Receive(t.Context())
+		if len(before) != 2 || err != nil {
+			t.Fatalf("got %v and %v, want two messages", before, err)
+		}
+		stopped := make(chan error, 1)
+		go func() {
+			_, err := s.Receive(t.Context())
+			stopped <- err
+		}()
+		synctest.Wait()
+		if err := s.Acknowledge(t.Context(), before); err != nil {
+			t.Fatal(err)
+		}
+		err = <-stopped
+		e, ok := errors.AsType[*driver.Error](err)
+		if !ok || e.Reason != driver.PositionLost || !strings.Contains(e.Advice, `startAt to "5"`) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestSourceReportsAQueueThatStartsNoConsumer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		near, far := net.Pipe()
-		go serveUntilChannel(far)
-		conn := &connection{socket: newPausableConn(near)}
-		conn.alive, conn.fail = context.WithCancelCause(t.Context())
-		context.AfterFunc(conn.alive, func() { _ = conn.socket.Close() })
-		var err error
-		conn.Connection, err = amqp.Open(conn.socket, amqp.Config{SASL: []amqp.Authentication{new(amqp.PlainAuth)}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		s := &queueSource{consumer: &consumer{remote: &remote{queue: "q"}, conn: conn, inbox: newInbox(conn.socket)}}
-		if s.ch, err = conn.Channel(); err != nil {
-			t.Fatal(err)
-		}
-		_, err = s.Receive(t.Context())
+		s := &queueSource{consumer: silentConsumer(t)}
+		_, err := s.Receive(t.Context())
 		if e, ok := errors.AsType[*driver.Error](err); !ok || !strings.Contains(e.Advice, "has a leader") {
 			t.Errorf("got %v", err)
 		}

@@ -18,6 +18,9 @@ const offsetMax = 1<<62 - 2
 // offsetName is the consumer's argument for the start, and the delivery's header for its offset.
 const offsetName = "x-stream-offset"
 
+// missedName is the header in which weida counts the messages that it has skipped before a delivery.
+const missedName = "x-weida-missed"
+
 // storedMax limits the wait for a message that the stream should already have.
 const storedMax = 10 * time.Second
 
@@ -28,6 +31,10 @@ type streamSource struct {
 	cursor  cursor
 	// side is opened at the first gap. The consumer's own connection may be paused.
 	side *connection
+
+	returned     uint64        // the tag of the last message that Receive has returned
+	stop         error         // why Receive returns no more
+	acknowledged chan struct{} // has a value after Acknowledge
 }
 
 // cursor checks that the deliveries continue where the stored messages end.
@@ -56,9 +63,14 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 	if err != nil {
 		return nil, err
 	}
-	s := &streamSource{consumer: c, options: o, cursor: r.startOf(stored)}
+	s := &streamSource{consumer: c, options: o, cursor: r.startOf(stored), acknowledged: make(chan struct{}, 1)}
 	args := amqp.Table{offsetName: int64(s.cursor.last)} // RabbitMQ starts at the oldest message if this one is gone
-	err = c.consume(ctx, args, func(d *amqp.Delivery) driver.Received { return receivedFromStream(d, partition) })
+	err = c.consume(ctx, args, func(d *amqp.Delivery) driver.Received {
+		if c.conn.isWeida() { // the offsets show the gap too, and every delivery of a message must have the same headers
+			delete(d.Headers, missedName)
+		}
+		return receivedFromStream(d, partition)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -75,15 +87,56 @@ func receivedFromStream(d *amqp.Delivery, partition string) driver.Received {
 	return m
 }
 
+// Receive reports a gap only once the messages before it are stored, because the startAt that it advises skips them.
 func (s *streamSource) Receive(ctx context.Context) ([]driver.Received, error) {
-	messages, err := s.nextOrMissing(ctx)
-	for _, m := range messages {
-		if err := s.cursor.advance(m.Position, func() (uint64, error) { return s.oldest(ctx) }); err != nil {
-			s.conn.fail(err)
-			return nil, err
+	if s.stop == nil {
+		messages, err := s.nextOrMissing(ctx)
+		if messages = s.beforeGap(ctx, messages); len(messages) > 0 || err != nil {
+			return messages, err
 		}
 	}
-	return messages, err
+	for !s.allAcknowledged() && s.conn.alive.Err() == nil {
+		select {
+		case <-s.acknowledged:
+		case <-s.conn.alive.Done():
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	s.conn.fail(s.stop)
+	return nil, context.Cause(s.conn.alive)
+}
+
+// beforeGap returns the messages that continue the earlier ones. It sets stop if those are not all.
+func (s *streamSource) beforeGap(ctx context.Context, messages []driver.Received) []driver.Received {
+	for i, m := range messages {
+		s.stop = s.cursor.advance(m.Position, func() (uint64, error) {
+			if s.conn.isWeida() { // each of its offsets is a message, and it also skips damaged ones after the oldest
+				return m.Position - 1, nil
+			}
+			return s.oldest(ctx)
+		})
+		if s.stop != nil {
+			return messages[:i]
+		}
+		s.returned = m.Tag
+	}
+	return messages
+}
+
+func (s *streamSource) Acknowledge(ctx context.Context, messages []driver.Received) error {
+	err := s.consumer.Acknowledge(ctx, messages)
+	select {
+	case s.acknowledged <- struct{}{}:
+	default:
+	}
+	return err
+}
+
+func (s *streamSource) allAcknowledged() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.settled >= s.returned
 }
 
 // Locate implements driver.Locator. A message's position is the offset of the next one.
@@ -98,17 +151,38 @@ func (s *streamSource) nextOrMissing(ctx context.Context) ([]driver.Received, er
 	if s.cursor.last >= s.cursor.stored {
 		return s.next(ctx)
 	}
-	limited, cancel := context.WithTimeout(ctx, storedMax)
-	defer cancel()
-	messages, err := s.next(limited)
-	if err != nil && ctx.Err() == nil && s.conn.alive.Err() == nil {
-		err = &driver.Error{
-			Reason: driver.PositionLost,
-			Err:    fmt.Errorf("the stream does not deliver offset %d, which the connector has stored", s.cursor.stored-1),
-			Advice: "if the stream was created again or has lost its end, delete the connector and create it again",
+	for {
+		limited, cancel := context.WithTimeout(ctx, storedMax)
+		messages, err := s.next(limited)
+		cancel()
+		if err == nil || ctx.Err() != nil || s.conn.alive.Err() != nil {
+			return messages, err
+		}
+		if err := s.checkEmptied(ctx); err != nil {
+			return nil, err
 		}
 	}
-	return messages, err
+}
+
+// checkEmptied fails unless retention explains a silent stream. Only weida's retention removes the newest message too.
+func (s *streamSource) checkEmptied(ctx context.Context) error {
+	if s.conn.isWeida() {
+		ctx, cancel := context.WithTimeout(ctx, storedMax)
+		defer cancel()
+		var q amqp.Queue
+		err := s.conn.withChannel(ctx, func(ch *amqp.Channel) (err error) {
+			q, err = ch.QueueDeclarePassive(s.remote.queue, false, false, false, false, nil)
+			return err
+		})
+		if err != nil || q.Messages == 0 {
+			return err
+		}
+	}
+	return &driver.Error{
+		Reason: driver.PositionLost,
+		Err:    fmt.Errorf("the stream does not deliver offset %d, which the connector has stored", s.cursor.stored-1),
+		Advice: "if the stream was created again or has lost its end, delete the connector and create it again",
+	}
 }
 
 // advance checks the next delivery. After a gap it asks for the stream's oldest offset: either retention has removed
@@ -128,7 +202,7 @@ func (c *cursor) advance(position uint64, oldest func() (uint64, error)) error {
 		if first > unread {
 			return &driver.Error{
 				Reason: driver.PositionLost,
-				Err:    fmt.Errorf("the stream's retention has removed unread messages from offset %d on", unread),
+				Err:    fmt.Errorf("damage or retention has removed unread messages from offset %d on", unread),
 				Advice: fmt.Sprintf(`to go on without them, set policy.startAt to "%d"`, first),
 			}
 		}
