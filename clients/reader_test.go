@@ -1,7 +1,9 @@
 package clients
 
 import (
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -102,6 +104,53 @@ func (s *scene) namedReaders() {
 	s.expectRecords(s.read(c, named), "c", "")
 	s.read(c, driver.Options{Name: named.Name, Reset: true})
 	s.expectRecords(s.read(c, named), "before")
+}
+
+func (s *scene) sharedReader() {
+	c := s.begin(control.QueueSpec{Stream: true})
+	reader, results := s.read(c, driver.Options{Follow: true}), make(chan driver.Result, 3)
+	for range cap(results) {
+		go func() { results <- reader.Next() }()
+	}
+	var got []string
+	want := []string{"a", "b", "c"}
+	for _, body := range want {
+		s.publish(c, text(body))
+		got = append(got, string(next(s.t, results).Body))
+	}
+	if !slices.Equal(got, want) {
+		s.t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// The test takes the position back by hand, and the proxy reports the data-loss event.
+func (s *scene) lostPosition() {
+	c, named := s.begin(control.QueueSpec{Stream: true}), driver.Options{Name: "audit"}
+	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b")}, patient).Err())
+	var term atomic.Int64
+	proxied, _ := s.through(func(x *exchange) {
+		switch ofQueue := strings.HasSuffix(x.request.URL.Path, s.queue); {
+		case ofQueue && x.number == 1:
+			http.Error(x, `{"live": null}`, http.StatusOK)
+		case ofQueue && term.Load() > 0:
+			http.Error(x, fmt.Sprintf(`{"live": {"dataLoss": {"events": [{"term": %d}]}}}`, term.Load()), http.StatusOK)
+		default:
+			x.pass()
+		}
+	})
+	reader := s.read(proxied, named)
+	s.expectRecords(reader, "a")
+	must(s.t, reader.Store().Err())
+	for _, takeBack := range []func(){
+		func() { s.read(c, driver.Options{Name: named.Name, Reset: true}) },
+		func() { s.weida(s.t, "delete", "reader", s.queue, named.Name, "--yes") },
+	} {
+		takeBack()
+		s.expect(reader.Store(), "Refused", "E3009")
+		term.Add(1)
+		must(s.t, reader.Store().Err())
+		s.expectRecords(s.read(c, named), "b")
+	}
 }
 
 // The readers use the node that leads the queue.

@@ -64,6 +64,8 @@ var scenarios = map[string]func(*scene){
 
 	"history":       (*scene).history,
 	"named readers": (*scene).namedReaders,
+	"shared reader": (*scene).sharedReader,
+	"lost position": (*scene).lostPosition,
 }
 
 // runtimeWarning matches what Python and Node print about a misused task, promise, timer or API.

@@ -5,13 +5,15 @@
 import { queuePath, Semaphore } from "./cluster.js";
 import { Gap, Indeterminate, Refused } from "./errors.js";
 import { Retries } from "./leases.js";
-import { asFailure } from "./node.js";
+import { asFailure, Failure } from "./node.js";
 import { Received } from "./received.js";
 import { formatDuration, milliseconds, refuseUnknown } from "./values.js";
 
 const PAGE_MAX = 1000;
 // A reader that follows notices a stop, or a silent node, only after this long.
 const READ_WAIT_MS = 2000;
+// A store asks for the queue's data losses this often, so that an old one does not excuse a later change of position.
+const LOSS_CHECK_INTERVAL_MS = 60_000;
 // How the releases without history refuse its paths. Not all of them send a cause.
 const UNKNOWN_PATH = /a name is one segment|there is no \/v1\/queues\//i;
 
@@ -31,6 +33,7 @@ export class Reader {
   truncated = false;
   #cluster;
   #warn;
+  #queuePath;
   #historyPath;
   #namePath;
   #follow;
@@ -45,6 +48,10 @@ export class Reader {
   /** @type {string | undefined} A cursor that may have replaced the stored one. */
   #unconfirmed;
   #storing = new Semaphore(1);
+  #fetching = new Semaphore(1);
+  /** @type {number | undefined} The term of the last data loss that the stored cursor has outlasted, if known. */
+  #loss;
+  #lossChecked = performance.now();
 
   /**
    * @param {Cluster} cluster
@@ -59,6 +66,7 @@ export class Reader {
     }
     this.#cluster = cluster;
     this.#warn = (/** @type {string} */ text) => logger.warn(`weida: queue ${JSON.stringify(queue)}: ${text}`);
+    this.#queuePath = queuePath(queue);
     this.#historyPath = `${queuePath(queue)}/history`;
     this.#namePath = name ? `${queuePath(queue)}/readers/${encodeURIComponent(name)}` : "";
     this.#follow = follow;
@@ -74,16 +82,12 @@ export class Reader {
   async open(start, reset) {
     if (reset && !this.#namePath) throw new TypeError("reset needs a name");
     let from = start instanceof Date ? start.toISOString() : String(start);
-    try {
-      if (this.#namePath) this.#stored = (await this.#send({ method: "GET", path: this.#namePath })).cursor;
-    } catch (error) {
-      if (!(error instanceof Refused && error.code === "E5004")) throw error;
-    }
+    if (this.#namePath) await this.#loadPosition(await this.#lastLoss());
     if (!reset && this.#stored !== "none") from = this.#stored;
     const page = await this.#send({ method: "GET", path: this.#historyPath, query: { from, count: "0" } });
     [this.cursor, this.#end, this.truncated] = [page.cursor, page.end, page.truncated];
     if (this.truncated) this.#warn("some messages since the reader's start are cut");
-    if (this.#namePath) await this.store();
+    if (this.#namePath && this.cursor !== this.#stored) await this.store();
     return this;
   }
 
@@ -91,16 +95,18 @@ export class Reader {
     while (!this.#signal?.aborted && (this.#more || this.#fetched.length > 0)) {
       const item = this.#fetched.shift();
       if (!item) {
-        await this.#fetch();
+        await this.#fetching.run(() => this.#fetch());
         continue;
       }
       this.cursor = item.cursor;
+      if (item instanceof Gap && item.reason === "replaced") this.#loss = undefined;
       if (item instanceof Gap) throw item;
       yield item;
     }
   }
 
   async #fetch() {
+    if (this.#fetched.length > 0 || !this.#more || this.#signal?.aborted) return; // another loop had its turn first
     const waitMs = this.#follow ? READ_WAIT_MS : 0;
     /** @type {Record<string, string>} */
     const query = { from: this.cursor, count: String(PAGE_MAX), wait: formatDuration(waitMs) };
@@ -114,9 +120,52 @@ export class Reader {
   async store(cursor = this.cursor) {
     if (!this.#namePath) throw new TypeError("a reader without a name cannot store its position");
     await this.#storing.run(async () => {
-      if (this.#unconfirmed) await this.#put(this.#unconfirmed);
-      if (cursor !== this.#stored) await this.#put(cursor);
+      if (this.#unconfirmed && this.#unconfirmed !== cursor) await this.#advance(this.#unconfirmed);
+      await this.#advance(cursor);
     });
+  }
+
+  /**
+   * Replaces the reader's own position, or whatever a data loss has left of it.
+   * @param {string} cursor
+   */
+  async #advance(cursor) {
+    const due = this.#loss === undefined || performance.now() - this.#lossChecked > LOSS_CHECK_INTERVAL_MS;
+    let loss = due ? await this.#lastLoss() : undefined;
+    try {
+      await this.#put(cursor);
+    } catch (error) {
+      if (!(error instanceof Refused && error.code === "E3009")) throw error;
+      loss = await this.#lastLoss();
+      if (loss === this.#loss) throw error;
+      await this.#loadPosition(loss);
+      await this.#put(cursor);
+    }
+    if (loss !== undefined) [this.#loss, this.#lossChecked] = [loss, performance.now()];
+  }
+
+  /** Returns the term of the queue's last data-loss event, or 0. */
+  async #lastLoss() {
+    return Number((await this.#find(this.#queuePath)).live?.dataLoss?.events.at(-1).term ?? 0);
+  }
+
+  /** @param {number} loss */
+  async #loadPosition(loss) {
+    [this.#stored, this.#loss] = [(await this.#find(this.#namePath)).cursor ?? "none", loss];
+  }
+
+  /**
+   * Returns a resource, which is empty if it does not exist.
+   * @param {string} path
+   * @returns {Promise<Json>}
+   */
+  async #find(path) {
+    try {
+      return await this.#send({ method: "GET", path });
+    } catch (error) {
+      if (!(error instanceof Refused && error.code === "E5004")) throw error;
+      return {};
+    }
   }
 
   /** @param {string} cursor */
@@ -143,7 +192,10 @@ export class Reader {
     while (!(request.waitMs && this.#signal?.aborted)) {
       const node = this.#cluster.pick();
       try {
-        return await this.#cluster.send(node, request, Infinity);
+        const answer = await this.#cluster.send(node, request, Infinity);
+        if (answer.live !== null) return answer;
+        node.avoid();
+        throw new Failure(`${node.url} does not reach the leader of the queue`);
       } catch (error) {
         const failure = asFailure(error);
         if (failure.code === "E5009" && UNKNOWN_PATH.test(failure.message)) {

@@ -142,7 +142,7 @@ export interface HistoryRecord extends Omit<Job, "attempt" | "signal"> {
   cursor: string;
 }
 
-/** One loop at a time may use a reader. A later one goes on where that has ended or thrown. It needs no closing. */
+/** Each record goes to one of the loops over a reader, which stays usable after an error. It needs no closing. */
 export interface Reader extends AsyncIterable<HistoryRecord> {
   /** The place after the last record or gap. */
   readonly cursor: string;

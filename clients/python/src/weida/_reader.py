@@ -22,6 +22,8 @@ from ._values import Duration, Record, Start, decode_message, format_duration, s
 PAGE_MAX = 1000
 # A reader that follows notices a stop, or a silent node, only after this long.
 READ_WAIT = 2.0
+# A store asks for the queue's data losses this often, so that an old one does not excuse a later change of position.
+LOSS_CHECK_INTERVAL = 60.0
 # How the releases without history refuse its paths. Not all of them send a cause.
 UNKNOWN_PATH = re.compile("a name is one segment|there is no /v1/queues/", re.IGNORECASE)
 
@@ -58,34 +60,40 @@ class Reading:
         self._stored = "none"
         self._unconfirmed: str | None = None  # a cursor that may have replaced _stored
         self._storing = cluster.runtime.semaphore(1)
+        self._fetching = cluster.runtime.semaphore(1)
+        self._loss: int | None = None  # the term of the last data loss that _stored has outlasted; None if in doubt
+        self._loss_checked = time.monotonic()
 
     async def open(self) -> Self:
         """Turns the start into a cursor, so that no retry can move it."""
         if self._options.name:
-            try:
-                self._stored = (await self._send(Request("GET", self._name_path)))["cursor"]
-            except Refused as error:
-                if error.code != "E5004":
-                    raise
+            await self._load_position(await self._last_loss())
         start = self.cursor if self._options.reset or self._stored == "none" else self._stored
         page = await self._send(Request("GET", self._history_path, {"from": start, "count": "0"}))
         self.cursor, self._end, self.truncated = page["cursor"], page["end"], page["truncated"]
         if self.truncated:
             log.warning("queue %r: some messages since the reader's start are cut", self._queue)
-        if self._options.name:
+        if self._options.name and self.cursor != self._stored:
             await self.store(None)
         return self
 
     async def next(self) -> Record | None:
-        while not self._fetched and self._more and not self._stopped():
-            await self._fetch()
+        while self._must_fetch():
+            async with self._fetching:
+                if self._must_fetch():
+                    await self._fetch()
         if not self._fetched or self._stopped():
             return None
         item = self._fetched.popleft()
         self.cursor = item.cursor
         if isinstance(item, Gap):
+            if item.reason == "replaced":
+                self._loss = None
             raise item
         return item
+
+    def _must_fetch(self) -> bool:
+        return not self._fetched and self._more and not self._stopped()
 
     def _stopped(self) -> bool:
         return self._options.stop is not None and self._options.stop.is_set()
@@ -105,10 +113,43 @@ class Reading:
             raise ValueError("a reader without a name cannot store its position")
         cursor = self.cursor if cursor is None else cursor
         async with self._storing:
-            if self._unconfirmed:
-                await self._put(self._unconfirmed)
-            if cursor != self._stored:
-                await self._put(cursor)
+            if self._unconfirmed and self._unconfirmed != cursor:
+                await self._advance(self._unconfirmed)
+            await self._advance(cursor)
+
+    async def _advance(self, cursor: str) -> None:
+        """Replaces the reader's own position, or whatever a data loss has left of it."""
+        due = self._loss is None or time.monotonic() - self._loss_checked > LOSS_CHECK_INTERVAL
+        loss = await self._last_loss() if due else None
+        try:
+            await self._put(cursor)
+        except Refused as error:
+            if error.code != "E3009":
+                raise
+            loss = await self._last_loss()
+            if loss == self._loss:
+                raise
+            await self._load_position(loss)
+            await self._put(cursor)
+        if loss is not None:
+            self._loss, self._loss_checked = loss, time.monotonic()
+
+    async def _last_loss(self) -> int:
+        """Returns the term of the queue's last data-loss event, or 0."""
+        losses = (await self._find(queue_path(self._queue))).get("live", {}).get("dataLoss")
+        return int(losses["events"][-1]["term"]) if losses else 0
+
+    async def _load_position(self, loss: int) -> None:
+        self._stored, self._loss = (await self._find(self._name_path)).get("cursor", "none"), loss
+
+    async def _find(self, path: str) -> Json:
+        """Returns a resource, which is empty if it does not exist."""
+        try:
+            return await self._send(Request("GET", path))
+        except Refused as error:
+            if error.code != "E5004":
+                raise
+            return {}
 
     async def _put(self, cursor: str) -> None:
         body = json.dumps({"cursor": cursor, "expected": self._stored}).encode()
@@ -127,7 +168,11 @@ class Reading:
         while not (request.wait and self._stopped()):
             node = self._cluster.pick()
             try:
-                return await self._cluster.send(node, request, None)
+                answer = await self._cluster.send(node, request, None)
+                if answer.get("live", {}) is None:
+                    node.avoid()
+                    raise Failure(f"{node.url} does not reach the leader of the queue")
+                return answer
             except Failure as failure:
                 if failure.code == "E5009" and UNKNOWN_PATH.search(failure.detail):
                     detail = f"the node {node.url} is too old to read a history; upgrade the cluster's nodes"
@@ -155,7 +200,7 @@ class _Position:
 
 
 class Reader(_Position):
-    """An iterator of records, for one thread. It stays usable after an exception, and needs no closing."""
+    """An iterator of records, which threads may share. It stays usable after an exception, and needs no closing."""
 
     def __init__(self, reading: Reading, runtime: BlockingRuntime) -> None:
         super().__init__(reading)
@@ -175,7 +220,7 @@ class Reader(_Position):
 
 
 class AsyncReader(_Position):
-    """Is like Reader, for one task."""
+    """Is like Reader, for the tasks of one event loop."""
 
     def __aiter__(self) -> Self:
         return self
