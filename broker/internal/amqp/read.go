@@ -33,7 +33,8 @@ type reader struct {
 	ctx    context.Context         // ends when no more deliveries may be sent
 	halt   context.CancelCauseFunc // the client is told of a cause other than nil
 	closed chan struct{}
-	named  *namedPosition // nil without a name
+	named  *namedPosition      // nil without a name
+	claim  *client.ReadOptions // not nil if the name is new and its start is beyond the end; see claimAtStart
 
 	missed atomic.Uint64 // the messages in the gaps since the last delivery
 
@@ -136,7 +137,17 @@ func (con *consuming) openSource(r *reader, o client.ReadOptions) error {
 	ctx, cancel := context.WithTimeout(transport.WithOrigin(con.ctx, c.remoteAddr()), subscribeTimeout)
 	defer cancel()
 	o.From.Cursor.UID, o.Window, o.Patience = r.uid, uint32(r.window), resumePatience
-	atOffset, err := c.beginsAtOffset(ctx, r.queue, o)
+	atOffset := o.From.Kind == wire.StartOffset
+	var err error
+	if atOffset && o.Name != "" {
+		var h client.History
+		h, err = c.client.History(ctx, r.queue, o.Name)
+		atOffset = len(h.Readers) == 0 // a stored position wins
+		if atOffset && o.From.Value > h.End {
+			r.claim = new(o)
+			o.Name = ""
+		}
+	}
 	if err == nil {
 		r.source, err = c.client.Read(ctx, r.queue, o)
 	}
@@ -145,8 +156,11 @@ func (con *consuming) openSource(r *reader, o client.ReadOptions) error {
 		return con.queueError(r.queue, err)
 	}
 	start := r.source.Cursor()
-	if o.Name != "" {
-		r.named = newNamedPosition(start, r.source.Store)
+	if r.claim != nil {
+		start = wire.Cursor{UID: r.uid, Offset: o.From.Value}
+	}
+	if o.Name != "" || r.claim != nil {
+		r.named = newNamedPosition(start, func(ctx context.Context, at wire.Cursor) error { return r.source.Store(ctx, at) })
 	}
 	if atOffset && o.From.Value > start.Offset {
 		r.floor = o.From.Value
@@ -156,17 +170,33 @@ func (con *consuming) openSource(r *reader, o client.ReadOptions) error {
 	return nil
 }
 
-// beginsAtOffset reports whether a reader asks for an offset, and has no stored position that wins over it.
-func (c *connection) beginsAtOffset(ctx context.Context, queue string, o client.ReadOptions) (bool, error) {
-	if o.From.Kind != wire.StartOffset || o.Name == "" {
-		return o.From.Kind == wire.StartOffset, nil
+// claimAtStart waits until the history reaches a reader's start, and only then creates its name. A queue stores no
+// position beyond its end, and an earlier one would win over the start of the name's next reader.
+func (c *connection) claimAtStart(r *reader) error {
+	o := *r.claim
+	for r.source.Cursor().Offset < o.From.Value {
+		_, err := r.source.Next(r.ctx)
+		if _, isGap := errors.AsType[*wire.Gap](err); err != nil && !isGap {
+			return err
+		}
 	}
-	h, err := c.client.History(ctx, queue, o.Name)
-	return len(h.Readers) == 0, err
+	o.Clamp = false // a start that is cut by now gives a gap
+	named, err := c.client.Read(transport.WithOrigin(r.ctx, c.remoteAddr()), r.queue, o)
+	if err != nil {
+		return err
+	}
+	r.source.Close()
+	r.source = named
+	return nil
 }
 
 // serveReader runs a reader until it is closed. It keeps its name while the client may still settle a delivery.
 func (con *consuming) serveReader(r *reader) {
+	if r.claim != nil {
+		if err := con.conn.claimAtStart(r); err != nil {
+			r.halt(err)
+		}
+	}
 	stopStoring := r.named.keepStored()
 	con.readAll(r)
 	if cause := context.Cause(r.ctx); !errors.Is(cause, context.Canceled) {

@@ -1,7 +1,10 @@
 package amqp
 
 import (
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"weida/broker/client"
 	"weida/broker/internal/amqp/frame"
@@ -44,11 +47,16 @@ func readOptionsOf(arguments frame.Table) (client.ReadOptions, error) {
 		}
 	}
 	if v, stated := arguments.Get(readerName); stated {
-		if o.Name, _ = v.Text(); o.Name == "" {
-			return o, badArgument(readerName, v, "a string that is not empty")
+		if o.Name, _ = v.Text(); !isReaderName(o.Name) {
+			return o, badArgument(readerName, v, "a reader's name: text without control characters, and more than dots")
 		}
 	}
 	return o, nil
+}
+
+// isReaderName has the queue's rule, because the queue sees a name only when its reader's start is reached.
+func isReaderName(name string) bool {
+	return strings.Trim(name, ".") != "" && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
 func startOf(v frame.Value) (_ wire.Start, valid bool) {

@@ -108,10 +108,13 @@ func (con *consuming) sendRecord(r *reader, record *client.Record, again *sentRe
 	}
 	sent, missed := again, uint64(0)
 	if again != nil {
-		missed = again.missed
+		r.named.redeliver(again)
 	} else {
 		missed = r.missed.Swap(0)
 		sent = r.named.deliver(record.Cursor, missed) // if it is not sent after all, the position stays before it
+	}
+	if sent != nil {
+		missed = sent.missed
 	}
 	buffers := scratches.Get().(*scratch)
 	d, died := &client.Delivery{Queue: r.queue, Headers: record.Headers}, deaths.Of(record.Headers)

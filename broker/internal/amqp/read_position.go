@@ -25,6 +25,7 @@ type namedPosition struct {
 	// guarded by mu
 	open   *list.List    // of the cursors before the open and the requeued deliveries, in order
 	gone   *list.Element // of open, or nil; the oldest requeued message whose loss no delivery has reported yet
+	lost   uint64        // how many such messages there are, with those that they have reported
 	passed wire.Cursor   // after the last message, or before a gap that no delivery has reported yet
 	next   uint64        // the offset after the last message or gap
 	most   wire.Cursor   // the position stays at or before it
@@ -88,11 +89,11 @@ func (p *namedPosition) signal() {
 func (p *namedPosition) deliver(after wire.Cursor, missed uint64) (sent *sentRecord) {
 	p.update(func() {
 		p.reachLocked(after.Offset-1, after.Offset)
-		sent = &sentRecord{after, missed, p.gone, p.jumps}
+		sent = &sentRecord{after, missed + p.lost, p.gone, p.jumps}
 		if p.gone == nil {
 			sent.place = p.open.PushBack(p.passed)
 		}
-		p.passed, p.gone = after, nil
+		p.passed, p.gone, p.lost = after, nil, 0
 	})
 	return sent
 }
@@ -124,17 +125,34 @@ func (p *namedPosition) settle(sent *sentRecord) { p.update(func() { p.open.Remo
 // lose notes that a requeued message has left the history. The next delivery reports that, and takes its place.
 func (p *namedPosition) lose(sent *sentRecord) {
 	p.update(func() {
-		switch {
-		case sent.jumps != p.jumps:
-		case p.gone == nil:
-			p.gone = sent.place
-		case p.gone.Value.(wire.Cursor).Offset < sent.place.Value.(wire.Cursor).Offset:
-			p.open.Remove(sent.place)
-		default:
-			p.open.Remove(p.gone)
-			p.gone = sent.place
+		if p.lost += 1 + sent.missed; sent.jumps == p.jumps {
+			p.mergeLocked(sent)
 		}
 	})
+}
+
+// redeliver lets a requeued message report those that are lost, so that its ack passes them.
+func (p *namedPosition) redeliver(sent *sentRecord) {
+	p.update(func() {
+		if sent.jumps == p.jumps {
+			p.mergeLocked(sent)
+			sent.place, sent.missed = p.gone, sent.missed+p.lost
+			p.gone, p.lost = nil, 0
+		}
+	})
+}
+
+// mergeLocked leaves in gone the older of that place and a delivery's, and removes the other.
+func (p *namedPosition) mergeLocked(sent *sentRecord) {
+	switch {
+	case p.gone == nil:
+		p.gone = sent.place
+	case p.gone.Value.(wire.Cursor).Offset < sent.place.Value.(wire.Cursor).Offset:
+		p.open.Remove(sent.place)
+	default:
+		p.open.Remove(p.gone)
+		p.gone = sent.place
+	}
 }
 
 func lowerCursor(a, b wire.Cursor) wire.Cursor {

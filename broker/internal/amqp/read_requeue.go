@@ -65,9 +65,10 @@ func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) 
 			if i < 0 {
 				continue
 			}
-			if err = con.sendRecord(r, m, run[i]); err == nil {
-				r.lose(run[:i])
-				run = run[i+1:]
+			r.lose(run[:i])
+			run = run[i:]
+			if err = con.sendRecord(r, m, run[0]); err == nil {
+				run = run[1:]
 			}
 		}
 		if _, isGap := errors.AsType[*wire.Gap](err); err != nil && !isGap && !errors.Is(err, client.ErrRecordBroken) {
@@ -79,7 +80,6 @@ func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) 
 
 func (r *reader) lose(gone []*sentRecord) {
 	for _, sent := range gone {
-		r.missed.Add(1 + sent.missed)
 		r.named.lose(sent)
 	}
 }

@@ -118,6 +118,28 @@ func TestReaderStartsBeyondTheEnd(t *testing.T) {
 	})
 }
 
+func TestNamedReaderReconnectsBeforeItsStart(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		q, conn := r.stream(3), r.connect(0)
+		if r.tryReading(conn, q, amqp091.Table{"x-stream-offset": 5, "x-weida-reader": ".."}) == nil {
+			t.Error("an invalid name is accepted")
+		}
+		ahead, p := amqp091.Table{"x-stream-offset": 5, "x-weida-reader": "audit"}, r.publisher(conn)
+		ch, deliveries := r.consumeWith(conn, q, 9, ahead)
+		p.storeNumbers(q, 3, 4)
+		r.wantSilence(deliveries)
+		r.Check(ch.Close())
+		p.storeNumbers(q, 4, 7)
+		for offset := 5; offset < 7; offset++ {
+			ch, deliveries = r.consumeWith(conn, q, 1, ahead)
+			r.Check(r.wantMissed(r.read(deliveries, offset), 0).Ack(false))
+			r.Check(ch.Close())
+		}
+	})
+}
+
 func TestStreamRefusals(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

@@ -68,14 +68,34 @@ func TestReaderRequeuesMessagesThatAreCut(t *testing.T) {
 		r.Check(r.read(deliveries, 0, 1).Ack(false))
 		last := r.read(deliveries, 2, 3)
 		r.Check(errorOf(r.Client().CutHistory(r.Ctx, q, wire.Cursor{Offset: 3})))
-		r.Check(last.Nack(true, true))
-		r.Check(r.readAgain(deliveries, 3).Ack(false))
+		r.Check(last.Ack(false))
+		r.Check(ch.Nack(0, true, true))
 		r.wantSilence(deliveries)
 		r.wantPosition(q, 0) // only an ack passes the gap
 
 		r.publisher(conn).storeNumbers(q, 4, 5)
 		r.Check(r.wantMissed(r.read(deliveries, 4), 2).Reject(true))
 		r.Check(r.wantMissed(r.readAgain(deliveries, 4), 2).Ack(false))
+		r.Check(ch.Close())
+		r.wantPosition(q, 5)
+	})
+}
+
+func TestRedeliveryReportsRequeuedMessagesThatAreCut(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1, inprocess.AdminRole)
+		q := r.stream(5)
+		ch, deliveries := r.consumeWith(r.connect(0), q, 9, audit)
+		r.Check(r.read(deliveries, 0, 1).Ack(false))
+		last := r.read(deliveries, 2, 3, 4)
+		r.Check(errorOf(r.Client().CutHistory(r.Ctx, q, wire.Cursor{Offset: 3})))
+		r.Check(last.Nack(true, true))
+		reporting := r.wantMissed(r.readAgain(deliveries, 3), 2)
+		r.Check(r.wantMissed(r.readAgain(deliveries, 4), 0).Ack(false))
+		r.wantSilence(deliveries)
+		r.wantPosition(q, 0)
+		r.Check(reporting.Ack(false))
 		r.Check(ch.Close())
 		r.wantPosition(q, 5)
 	})
