@@ -97,7 +97,7 @@ func settleMany(t *testing.T, r *clusterRig, c *client.Client, p *client.Produce
 		must(t, d.Accept(t.Context()))
 		<-ahead
 		if i++; i%2000 == 0 {
-			most = max(most, onDisk(t, r.Configs[0].Dir))
+			most = max(most, onDisk(t, filepath.Join(r.Configs[0].Dir, "groups")))
 		}
 	}
 	if i != n {

@@ -62,6 +62,7 @@ type disk struct {
 	late   atomic.Bool   // this tick is late
 	poller base.Pool     // has its own worker, so that a disk that hangs blocks no other job
 	spent  writeBudget
+	keeper reserveKeeper
 
 	mu sync.Mutex
 	// guarded by mu
@@ -156,6 +157,7 @@ func (d *disk) countLateLocked(late bool) {
 
 // poll reads the free space. It runs on a worker.
 func (d *disk) poll() {
+	d.keeper.step(d.host.o.Store, d.host.clock.Load())
 	before := d.spent.left.Load()
 	s, err := d.host.o.Store.Space()
 	defer d.host.sendBeats(false)

@@ -75,8 +75,16 @@ func (s *groupState) readOnly() error {
 	return cmp.Or(s.haltErr, s.noSpaceErr)
 }
 
-// writeRefused notes that the disk was full. It sends one event until a write succeeds again.
+// writeRefused notes that the disk was too full for a write that the group waits for.
 func (s *groupState) writeRefused(err error) {
+	if s.host.disk.isLow() { // until then messages are admitted, and the reserve file is not for them
+		s.host.disk.keeper.needed.Store(true)
+	}
+	s.noteDiskFull(err)
+}
+
+// noteDiskFull notes that the disk was full. It sends one event until a write succeeds again.
+func (s *groupState) noteDiskFull(err error) {
 	s.host.disk.writeRefused()
 	if !s.blocked(diskFull) {
 		s.block(diskFull)

@@ -40,6 +40,7 @@ type spaceReclaimer struct {
 	since   int64 // start of the current period of spaceBusyTicks
 	last    int64 // of the last change
 	retry   int64 // pause after the next pass; it doubles while nothing changes
+	gainful bool  // the last estimate found a pass worth its cost
 
 	end      segment.Position // of the log at the last step
 	appended int64            // bytes since appends last counted as a change
@@ -100,6 +101,12 @@ func (s *spaceReclaimer) step(log *wal.Log, snap *snapshotter, applied Index, li
 	s.retry = min(2*s.retry, spaceRetryMax)
 }
 
+// retrySoon keeps the pause short after a task met a full disk. Space may be freed at any time, and messages are
+// refused until a pass succeeds.
+func (s *spaceReclaimer) retrySoon(now int64) {
+	s.retry, s.due = spaceIdleTicks, min(s.due, now+spaceIdleTicks)
+}
+
 // beginPass begins a pass if one is worth its cost. Otherwise it sets the time of the next check.
 func (s *spaceReclaimer) beginPass(log *wal.Log, snap *snapshotter, now int64) bool {
 	idleAt := s.last + spaceIdleTicks
@@ -112,7 +119,8 @@ func (s *spaceReclaimer) beginPass(log *wal.Log, snap *snapshotter, now int64) b
 	}
 	s.burst = 0
 	gain := log.ReclaimableRuns(snap.releases.all)
-	if listed, _ := snap.listed(gain.Live); gain.Bytes < max(least, costPerBody*listed) {
+	listed, _ := snap.listed(gain.Live)
+	if s.gainful = gain.Bytes >= max(least, costPerBody*listed); !s.gainful {
 		if s.since, s.due = now, idleAt; now >= idleAt {
 			s.due = 0
 		}

@@ -84,6 +84,9 @@ func (t *taskRunner) beginMaintenance(now int64) {
 	t.handle.wait.jobsAfter = 0
 	if t.holder {
 		t.space.step(t.log, t.snap, t.applier.marks.Applied, t.host.o.SnapshotBytes, now)
+		if useful := &t.host.disk.keeper.useful; t.space.due != 0 && !useful.Load() {
+			useful.Store(true)
+		}
 	}
 	t.yieldCheckpoint(now)
 	allowed := t.checkpoint.reached(now)
@@ -105,6 +108,13 @@ func (t *taskRunner) run(kind taskKind, run func() error) {
 		panic(fmt.Sprintf("bug: raftstore: group %d: task %d started during task %d", uint64(t.id), kind, t.task))
 	}
 	t.task = kind
+	if t.space.gainful && t.host.disk.isLow() {
+		t.submit(func() error {
+			t.host.o.Store.ReleaseReserve()
+			return run()
+		}, &t.result)
+		return
+	}
 	t.submit(run, &t.result)
 }
 
@@ -117,12 +127,15 @@ func (t *taskRunner) finishTask() {
 	if !done {
 		return
 	}
-	kind := t.task
+	kind, awaited := t.task, t.state.blocked(needsJob)
 	t.task = noTask
 	t.state.unblock(needsJob)
+	if errors.Is(err, fsync.ErrDiskFull) {
+		t.space.retrySoon(t.host.clock.Load())
+	}
 	switch {
 	case kind == logTask:
-		t.finishJob(err)
+		t.finishJob(err, awaited)
 	case kind == closeTask:
 		t.state.phase, t.closeErr = phaseClosed, err
 		t.applier.marks.Flushed = max(t.applier.marks.Flushed, t.log.Flushed().Index) // closing flushes
@@ -139,7 +152,7 @@ func (t *taskRunner) finishTask() {
 // finishJob takes the result of a job of the log. If the job failed, the proposals that waited for it are refused, and
 // the log offers it again after the next append. After a shortage they keep waiting, and the job is repeated at the
 // next tick. A failed flush is reported by the log's Advance, which halts the group.
-func (t *taskRunner) finishJob(err error) {
+func (t *taskRunner) finishJob(err error, awaited bool) {
 	if t.checkpoint.running && t.handle.idleBefore > t.host.o.ParkTicks && !t.proposals.any() {
 		t.handle.idle = t.handle.idleBefore // the end of a checkpoint does not keep the group awake
 	}
@@ -150,8 +163,10 @@ func (t *taskRunner) finishJob(err error) {
 	case fsync.IsShortage(err):
 		t.handle.wait.jobsAfter = t.host.clock.Load() + 1
 		return
-	case errors.Is(err, fsync.ErrDiskFull):
+	case errors.Is(err, fsync.ErrDiskFull) && awaited:
 		t.state.writeRefused(err)
+	case errors.Is(err, fsync.ErrDiskFull):
+		t.state.noteDiskFull(err)
 	case !t.jobReported:
 		t.jobReported = true
 		t.report(Event{Kind: JobFailed, Err: err})

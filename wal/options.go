@@ -29,6 +29,8 @@ type Options struct {
 	// OpenFiles bounds the files that all logs together keep open between calls; no bound if zero. It also bounds how
 	// many logs are opened or removed at a time, to a sixteenth of it.
 	OpenFiles int
+	// ReserveFile enables Store.HoldReserve.
+	ReserveFile bool
 	// Rand is the source of salts and ids; crypto/rand.Reader if nil.
 	Rand io.Reader
 	// Keep lists foreign files at the top of the data directory that must not be quarantined. node.key, node.crt and

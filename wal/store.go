@@ -32,6 +32,7 @@ type Store struct {
 
 	watermarks  *watermarkFile // nil without Options.Watermarks
 	files       fileCache
+	reserveFile reserveFile
 	opening     semaphore    // of logs being opened or removed, each of which needs a few descriptors
 	recentBytes atomic.Int64 // that the logs keep in their recentBodies
 
@@ -106,6 +107,7 @@ func (s *Store) open() error {
 				"data is not affected; check the disk and start again", s.dir, err)
 		}
 	}
+	s.removeReserve() // left by a crash; the start may need its space
 	if err := s.raiseIncarnation(); err != nil {
 		return err
 	}
@@ -291,6 +293,7 @@ func (s *Store) Close() error {
 	if !ok {
 		return nil
 	}
+	s.removeReserve()
 	var errs []error
 	for _, g := range slices.Sorted(maps.Keys(logs)) {
 		if !logs[g].segs.isClosed() {

@@ -45,7 +45,7 @@ func flip(dir, how, away string, roll uint64) (what string, err error) {
 		}
 		kind := d.Name()
 		switch ext := filepath.Ext(kind); {
-		case slices.Contains([]string{"LOCK", "disk", "node.key", "node.crt", "pid"}, kind):
+		case slices.Contains([]string{"LOCK", "LOCK.tmp", "disk", "node.key", "node.crt", "pid"}, kind):
 			return nil
 		case kind == "incarnation" && (how == flipGone || how == flipCut): // its second copy covers only a flip
 			return nil
