@@ -175,6 +175,20 @@ gevent.joinall([gevent.spawn(client.publish, "orders", "x") for _ in range(21)],
             self.assertRaises(TypeError, self.client.work, QUEUE, lambda job: handle(job))
         self.assertEqual(self.receive()[0].attempt, 2)
 
+    def test_threads_never_store_an_earlier_position(self):
+        def read():
+            for _ in reader:
+                reader.store()
+
+        self.client.publish_batch("clicks", ["x"] * 60)
+        reader = self.client.read("clicks", name="threads")
+        threads = [threading.Thread(target=read) for _ in range(4)]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        self.assertEqual(list(self.client.read("clicks", name="threads")), [])
+
     def test_text_is_no_batch(self):
         self.assertRaises(TypeError, self.client.publish_batch, QUEUE, "abc")
 

@@ -60,6 +60,8 @@ class Reading:
         self._stored = "none"
         self._unconfirmed: str | None = None  # a cursor that may have replaced _stored
         self._storing = cluster.runtime.semaphore(1)
+        self._stores_begun = 0
+        self._last_store = 0  # the number of the last one that has succeeded
         self._fetching = cluster.runtime.semaphore(1)
         self._loss: int | None = None  # the term of the last data loss that _stored has outlasted; None if in doubt
         self._loss_checked = time.monotonic()
@@ -112,10 +114,15 @@ class Reading:
         if not self._options.name:
             raise ValueError("a reader without a name cannot store its position")
         cursor = self.cursor if cursor is None else cursor
+        self._stores_begun += 1
+        number = self._stores_begun
         async with self._storing:
+            if number < self._last_store:  # threads get their turns in any order
+                return
             if self._unconfirmed and self._unconfirmed != cursor:
                 await self._advance(self._unconfirmed)
             await self._advance(cursor)
+            self._last_store = number
 
     async def _advance(self, cursor: str) -> None:
         """Replaces the reader's own position, or whatever a data loss has left of it."""
