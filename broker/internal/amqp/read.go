@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"weida/broker/client"
 	"weida/broker/control"
@@ -14,6 +15,8 @@ import (
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
+	"weida/internal/protocol/retry"
 )
 
 // This file begins and ends the consumers that read a queue's history.
@@ -181,7 +184,7 @@ func (c *connection) claimAtStart(r *reader) error {
 		}
 	}
 	o.Clamp = false // a start that is cut by now gives a gap
-	named, err := c.client.Read(transport.WithOrigin(r.ctx, c.remoteAddr()), r.queue, o)
+	named, err := c.openFurtherSource(r.ctx, r.queue, o)
 	if err != nil {
 		return err
 	}
@@ -189,6 +192,20 @@ func (c *connection) claimAtStart(r *reader) error {
 	r.source = named
 	return nil
 }
+
+// openFurtherSource opens a source for a reader that has begun, and so waits for the end of an outage.
+func (c *connection) openFurtherSource(ctx context.Context, queue string, o client.ReadOptions) (
+	*client.Reader, error,
+) {
+	for {
+		source, err := c.client.Read(transport.WithOrigin(ctx, c.remoteAddr()), queue, o)
+		if !retry.Is(err, sourceRetries) || !wait.Sleep(ctx, time.Second) {
+			return source, err
+		}
+	}
+}
+
+const sourceRetries = retry.LeaderMoved | retry.Unserved | retry.ForwardBroken | retry.ConnectionLost | retry.Busy
 
 // serveReader runs a reader until it is closed. It keeps its name while the client may still settle a delivery.
 func (con *consuming) serveReader(r *reader) {

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"weida/broker/client"
-	"weida/broker/internal/transport"
 	"weida/broker/wire"
 )
 
@@ -45,8 +44,8 @@ func (con *consuming) repeatAll(ctx context.Context, r *reader) error {
 func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) error {
 	r.ahead.Add(r.window + wire.InlineMax)
 	defer r.ahead.Release(r.window + wire.InlineMax)
-	c, first := con.conn, run[0].after.Offset-1
-	source, err := c.client.Read(transport.WithOrigin(ctx, c.remoteAddr()), r.queue, client.ReadOptions{
+	first := run[0].after.Offset - 1
+	source, err := con.conn.openFurtherSource(ctx, r.queue, client.ReadOptions{
 		From: wire.Start{Kind: wire.StartOffset, Value: first, Cursor: wire.Cursor{UID: r.uid}},
 		End:  first + uint64(len(run)), Clamp: true, Window: uint32(r.window), Patience: resumePatience,
 	})

@@ -114,8 +114,9 @@ func TestReaderRequeuesWithoutALeader(t *testing.T) {
 		r.read(ofOther, 0)
 		r.Stop(leader, third)
 		r.Check(ch.Recover(true)) //nolint:staticcheck // old clients use it
-		r.Check(cancelling.Recover(true))
-		time.Sleep(2 * time.Minute)
+		time.Sleep(time.Minute)
+		r.Check(cancelling.Recover(true)) //nolint:staticcheck // by now, the node knows that there is no leader
+		time.Sleep(time.Minute)
 		r.Check(cancelling.Cancel(other, false))
 		r.Start(leader, third)
 		r.Check(r.readAgain(deliveries, 0).Ack(false))
