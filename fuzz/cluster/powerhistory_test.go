@@ -51,6 +51,8 @@ func (r *rig) cutUnderReaders(rng *rand.Rand, cuts int, specs ...control.QueueSp
 	stop := r.background(work...)
 	for i := 0; i < cuts && violated.Err() == nil; i++ {
 		awaitReaders(0)
+		r.setLatency(10 * diskLatency) // so that a reader could run ahead of a flush
+		time.Sleep(100 * time.Millisecond)
 		r.cut(rng, anyKeep(rng), r.nodes...)
 		r.start(r.nodes...)
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -32,7 +33,7 @@ type Options struct {
 	Violation func(error) // is called from several goroutines
 }
 
-// Load is a producer, a named reader that keeps up, and a reader that cuts overtake.
+// Load is a producer, a named reader, a reader that cuts overtake, and one that waits at the end.
 type Load struct {
 	o      Options
 	client *client.Client
@@ -55,10 +56,11 @@ func (l *Load) Run(ctx context.Context) {
 		})
 	}
 	bodies, counts := rand.New(rand.NewPCG(l.o.Seed, 1)), rand.New(rand.NewPCG(l.o.Seed, 2))
-	named, slow := &position{name: "audit"}, new(position)
+	named, slow, following := &position{name: "audit"}, new(position), new(position)
 	repeat(l.o.Pause, func() { l.produce(ctx, bodies) })
 	repeat(l.o.Pause, func() { _ = l.read(ctx, named, 1+counts.IntN(200)) })
 	repeat(4*l.o.Pause, func() { _ = l.read(ctx, slow, 10) })
+	repeat(l.o.Pause, func() { _ = l.read(ctx, following, math.MaxInt) })
 	work.Wait()
 }
 
