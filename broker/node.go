@@ -153,7 +153,7 @@ func (n *Node) operationsConfig() operations.Config {
 	c := &n.c
 	return operations.Config{
 		Name: c.Name, Fingerprint: n.Fingerprint().String(), Log: c.Log, Trust: c.Trust, MessageMax: c.MessageMax,
-		Drivers: c.Drivers, MaxVersion: c.versionLimit, Memory: n.memory,
+		Drivers: c.Drivers, MaxVersion: c.versionLimit, Build: c.Version, Memory: n.memory,
 		Consensus: admin.ConsensusSettings{
 			Election: c.Consensus.Election.Seconds(), Heartbeat: c.Consensus.Heartbeat.Seconds(), Streams: c.Consensus.Streams,
 		},

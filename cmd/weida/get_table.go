@@ -291,6 +291,7 @@ func (r *row) addNode(it *adminclient.Resource, wide bool, created string) {
 		r.add("VERSION", it.Metadata.ResourceVersion)
 		r.add("ZONE", wording.OrDash(n.Status.Zone))
 	}
+	r.addIf(live.Build.Version != "", "BUILD", live.Build.Version)
 }
 
 // oldestAge formats the age of a queue's oldest message. It is a dash if there is none, or if its age is not known.

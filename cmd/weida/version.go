@@ -14,7 +14,7 @@ import (
 )
 
 // nextRelease is the version that this source leads to. packaging/build reads this line.
-const nextRelease = "0.1.0"
+const nextRelease = "0.5.0"
 
 // packaging/build sets these with the linker's flag -X.
 var stampedVersion, stampedCommit string

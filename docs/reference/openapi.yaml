@@ -4886,6 +4886,8 @@ components:
         unopened:
           type: integer
           format: int
+        build:
+          $ref: "#/components/schemas/Version"
       required:
       - node
       - name
@@ -5844,6 +5846,8 @@ components:
         unopened:
           type: integer
           format: int
+        build:
+          $ref: "#/components/schemas/Version"
       required:
       - reached
       - why

@@ -83,7 +83,7 @@ func (o *Node) facts(group uint64) admin.Facts {
 	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
 	if group == allGroups {
 		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
-		f.Memory = o.memoryState()
+		f.Memory, f.Build = o.memoryState(), o.c.Build
 	}
 	return f
 }

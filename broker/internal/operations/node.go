@@ -45,6 +45,7 @@ type Config struct {
 	MessageMax  int64
 	Drivers     []driver.Driver
 	MaxVersion  uint32 // the highest cluster version that the node supports
+	Build       admin.Version
 	Consensus   admin.ConsensusSettings
 	Memory      memory.Budget
 

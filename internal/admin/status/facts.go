@@ -34,6 +34,8 @@ type Facts struct {
 	Memory Memory `json:"memory,omitzero"`
 	// Unopened counts the logs that the node has yet to open after its start.
 	Unopened int `json:"unopened,omitempty"`
+	// Build is left out by a node of an earlier release.
+	Build Version `json:"build,omitzero"`
 }
 
 // Role is a replica's part in its group.

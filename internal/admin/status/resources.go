@@ -82,6 +82,8 @@ type MemberLive struct {
 	Disk     *Disk  `json:"disk"`     // nil: not known
 	// Unopened counts the logs that it has yet to open after its start.
 	Unopened int `json:"unopened,omitempty"`
+	// Build is left out if the node did not answer, or runs a release before 0.5.0.
+	Build Version `json:"build,omitzero"`
 }
 
 // Trouble returns what is wrong with the node's disk and what to do. It returns "" if the node did not answer.
