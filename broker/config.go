@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -68,6 +69,9 @@ type Config struct {
 	// Seeds are the nodes that found the cluster: one, or at least three. Every node has the same list. Without seeds
 	// this node is a cluster of its own.
 	Seeds []control.Seed
+	// Cluster is the id of a cluster that replaces a lost one, as `weida init --restore` writes it. It needs Seeds. Such
+	// a cluster refuses applications until its restore has ended.
+	Cluster string
 	// Consensus holds the settings of replicated groups.
 	Consensus Consensus
 	// Number is the number that the cluster assigned to this node when it was added. Seeds need none.
@@ -148,6 +152,9 @@ func (c *Config) setDefaults() (err error) {
 	if !zoneName.MatchString(c.Zone) {
 		return fmt.Errorf("zone: %.80q is invalid: use up to 63 letters, digits, '.', '_' and '-'; nothing was started or "+
 			"changed", c.Zone)
+	}
+	if c.Cluster != "" && len(c.Seeds) == 0 {
+		return errors.New("cluster: only a node with seeds has this setting; nothing was started or changed")
 	}
 	c.versionLimit = cmp.Or(c.versionLimit, control.MaxClusterVersion)
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {

@@ -81,7 +81,8 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster, err = cluster.New(cluster.Config{
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
-		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
+		Cluster: c.Cluster,
+		Join:    c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.wallClock,
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
@@ -108,6 +109,9 @@ func (n *Node) open() (err error) {
 	}
 	n.access = access.NewTable(c.Trust.With(shared))
 	n.access.Connectors = n.cluster.SharedIdentity()
+	if n.cluster.ID().Restored() {
+		n.access.AwaitRestore()
+	}
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
 	n.router = n.newRouter()

@@ -136,6 +136,8 @@ func setDefault[T int | int64](v *T, def T) {
 type OwnerOptions struct {
 	// Create creates the group if this node does not have it. Without it, that is ErrNoSuchGroup.
 	Create bool
+	// FirstTerm is the term of a group that is created; 1 if zero.
+	FirstTerm Term
 	// Dissolved allows the log of a replica that is its group's only member, and converts it to an owner's log. Without
 	// it, a replica's log is refused.
 	Dissolved bool

@@ -73,7 +73,7 @@ func (h *Host) OpenOwner(id GroupID, m Machine, opts OwnerOptions) (Group, error
 			return nil, cmp.Or(err, ErrNoSuchGroup)
 		}
 		// The flushes that create a log also cover its first epoch and its first segment.
-		log, err := h.o.Store.OpenLogFrom(id, &wal.Origin{HardState: wal.HardState{Term: 1}})
+		log, err := h.o.Store.OpenLogFrom(id, &wal.Origin{HardState: wal.HardState{Term: max(opts.FirstTerm, 1)}})
 		if err != nil {
 			return nil, err
 		}

@@ -203,6 +203,8 @@ var openRoutes = map[string]httpapi.Need{
 	"GET /v1/clients": httpapi.ClusterViewer, "GET /v1/clients/{name}": httpapi.ClusterViewer,
 	"GET /v1/nodes": httpapi.ClusterViewer, "GET /v1/nodes/{name}": httpapi.ClusterViewer,
 	"GET /v1/cluster": httpapi.ClusterViewer, "GET /v1/local/groups": httpapi.ClusterViewer,
+	"GET /v1/cluster/restore": httpapi.ClusterViewer,
+
 	"GET /v1/check/can-stop-zone/{name}": httpapi.ClusterViewer, "GET /v1/cluster/placement": httpapi.ClusterViewer,
 	"GET /v1/check/can-stop/{name}": httpapi.ClusterViewer, "GET /v1/check/leaderless": httpapi.ClusterViewer,
 	"GET /v1/check/under-replicated": httpapi.ClusterViewer, "POST " + describePath: httpapi.ClusterViewer,

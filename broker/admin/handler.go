@@ -89,6 +89,7 @@ func newHandler(n Node, o Options) *handler {
 		resources.routes(), resources.bindingRoutes(), queue.userRoutes(), queue.redriveRoutes(), queue.lossRoutes(),
 		queue.holdRoutes(),
 		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.keyWindowRoutes(), resources.nodeRoutes(),
+		restoreRoutes{observer, changes}.routes(),
 		h.quorum.routes(), placementRoutes{observer, changes}.routes(), h.overview.routes(),
 		amqpRoutes{observer}.routes(), info.routes(), pageRoutes(),
 	)

@@ -82,6 +82,10 @@ func (partialNode) Bind(context.Context, control.Bind, bool) (control.Result, er
 	return control.Result{}, notImplemented(wire.BadRequest, "has no exchanges")
 }
 
+func (partialNode) EndRestore(context.Context, control.EndRestore) (control.Result, error) {
+	return control.Result{}, nil
+}
+
 func (partialNode) SetPlacement(context.Context, control.SetPlacement) (control.Result, error) {
 	return control.Result{}, notImplemented(wire.BadRequest, "cannot move replicas")
 }

@@ -1,18 +1,21 @@
 package control
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
+
+	"weida/internal/cluster/clusterid"
 )
 
 // Cluster is the membership of the control group. It is not a resource and has no name; commands refer to it by
 // KindCluster.
 type Cluster struct {
 	// ID is derived from the fingerprints of the nodes that the cluster began with: 16 bytes as 32 hex digits, "" before
-	// there is a node.
+	// there is a node. A cluster that replaces a lost one has the id of its Found.
 	ID       string    `json:"id"`
 	Epoch    uint64    `json:"epoch"`
 	Step     Step      `json:"step,omitempty"`
@@ -46,6 +49,7 @@ type Seed struct {
 type Found struct {
 	Seeds []Seed // in order of their fingerprints
 	At    int64  // milliseconds since 1970
+	ID    string // of a cluster that replaces a lost one; "" derives it from the seeds
 }
 
 // Birth is the initial state of a cluster. Every seed computes the same one, in whatever order the seeds are listed.
@@ -77,7 +81,11 @@ func Genesis(seeds []Seed) (Birth, error) {
 
 // Command returns the first entry of the control log. Several seeds may propose it; the first one applied wins.
 func (b Birth) Command(at int64) Command {
-	return Command{Found: &Found{Seeds: slices.Clone(b.seeds), At: at}}
+	c := &Found{Seeds: slices.Clone(b.seeds), At: at}
+	if id := clusterid.ID(b.ClusterID); id.Restored() {
+		c.ID = id.String()
+	}
+	return Command{Found: c}
 }
 
 // firstMembers assigns node numbers and replica ids to the sorted seeds.
@@ -166,7 +174,7 @@ func (s *State) found(c *Found) Result {
 	case c.At <= 0:
 		return refuse(Invalid, "the creation time is missing")
 	}
-	s.cluster = Cluster{ID: clusterID(fingerprints(c.Seeds)), Epoch: 1, Replicas: firstMembers(c.Seeds)}
+	s.cluster = Cluster{ID: cmp.Or(c.ID, clusterID(fingerprints(c.Seeds))), Epoch: 1, Replicas: firstMembers(c.Seeds)}
 	for i, seed := range c.Seeds {
 		r := s.cluster.Replicas[i]
 		n := &Node{

@@ -87,7 +87,8 @@ func commands() []Command {
 		{Mutation: mutation},
 		{Observe: observe},
 		{Remove: filled[Remove]()},
-		{Found: filled[Found]()},
+		{Found: &Found{Seeds: filled[Found]().Seeds, At: 1_000_003}},
+		{EndRestore: &EndRestore{AMQPSince: 8}},
 		{Register: register},
 		{Place: place},
 		{SetPlacement: filled[SetPlacement]()},
@@ -161,7 +162,7 @@ func TestCommandBytes(t *testing.T) {
 		},
 		"0103055175657565" + "07":            {Rules: 1, Remove: &Remove{Kind: KindQueue, UID: 7}},
 		"0203055175657565" + "0738":          {Remove: &Remove{KindQueue, 7, 56}},
-		"020402" + "01" + "016e016602613a00": {Found: &Found{[]Seed{{"n", "f", "a:", ""}}, 1}},
+		"020402" + "01" + "016e016602613a00": {Found: &Found{Seeds: []Seed{{"n", "f", "a:", ""}}, At: 1}},
 		"0205" + "016602613a00" + "016e" + "0164" + "0302": {
 			Register: &Register{NodeSpec: NodeSpec{"f", "a:", ""}, Name: "n", Disk: "d", Incarnation: 3, At: 1},
 		},

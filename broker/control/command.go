@@ -21,6 +21,8 @@ type Command struct {
 	// Rules is the command version of an older build that wrote the command. 0 means this build's version.
 	Rules int
 
+	EndRestore *EndRestore // from an operator
+
 	Mutation *Mutation // from a user
 	Observe  *Observe  // from a reconciler
 	Remove   *Remove   // from a reconciler
@@ -122,6 +124,8 @@ func (c Command) appendFixed(dst []byte) []byte {
 		return c.Mutation.append(append(dst, numberMutation))
 	case c.Observe != nil:
 		return c.Observe.append(append(dst, numberObserve), c.rules())
+	case c.EndRestore != nil:
+		return c.EndRestore.append(dst)
 	case c.Found != nil:
 		return c.Found.append(append(dst, numberFound))
 	case c.Register != nil:
@@ -162,6 +166,7 @@ func (c Command) appendFixed(dst []byte) []byte {
 func (c Command) one() {
 	n := 0
 	for _, set := range []bool{
+		c.EndRestore != nil,
 		c.Mutation != nil, c.Observe != nil, c.Remove != nil, c.Found != nil, c.Register != nil, c.Place != nil,
 		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil, c.Raise != nil, c.Recover != nil,
 		c.Bind != nil, c.SetPlacement != nil,
@@ -258,6 +263,8 @@ func (d *decoder) command(c *Command, n byte) bool {
 		if c.rules() >= 2 {
 			c.Remove.Replica = d.Uint()
 		}
+	case numberEndRestore:
+		c.EndRestore = d.endRestore()
 	case numberFound:
 		c.Found = d.found()
 	case numberRegister, numberRegisterNonce:

@@ -37,6 +37,8 @@ func (c *Command) extensions() []extensionField {
 			{34, "the headers of bindings", once, c.Bind.writeFilters, c.Bind.readFilters},
 			{46, "the types of bindings", once, c.Bind.writeTypes, c.Bind.readTypes},
 		}
+	case c.Found != nil:
+		return []extensionField{{90, "the id of a restored cluster", once, c.Found.writeID, c.Found.readID}}
 	case c.Register != nil:
 		r := c.Register
 		return []extensionField{{35, "the zone", once, r.writeZone, func(d *decoder) { r.Zone = new(d.text()) }}}
@@ -56,6 +58,7 @@ func (s *State) extensions() []extensionField {
 		{34, "an alternate's setters", repeated, e.writeAlternateSetters, func(d *decoder) {
 			e.readAlternateSetters(d, &s.clients)
 		}},
+		{90, "the end of the restore", once, s.writeRestoreEnded, s.readRestoreEnded},
 		{35, "a zone", repeated, s.nodes.writeZones, s.nodes.readZone},
 		{36, "the placement policy", once, p.writePolicy, p.readPolicy},
 		{37, "a chosen leader", repeated, p.writeChosenLeaders, func(d *decoder) { p.readChosenLeader(d, s.findUID) }},

@@ -27,6 +27,7 @@ type State struct {
 	clusterVersion uint32 // of the highest Raise; 0 before the first
 	fromVersion7   bool   // see deliverycount.go
 	upgradedTo9    bool   // see upgraded.go
+	restoreEnded   bool   // see restore.go
 
 	cluster    Cluster
 	nodes      nodeTable
@@ -132,6 +133,8 @@ func (s *State) apply(c Command) Result {
 		return s.mutate(c.Mutation, c.rules())
 	case c.Observe != nil:
 		return s.observe(c.Observe, c.rules())
+	case c.EndRestore != nil:
+		return s.endRestore(c.EndRestore)
 	case c.Found != nil:
 		return s.found(c.Found)
 	case c.Register != nil:

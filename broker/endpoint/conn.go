@@ -156,6 +156,8 @@ func (e *UnreachableError) Error() string {
 	case errors.As(e.Err, &t) && t.ErrorCode == alertNoProtocol:
 		return fmt.Sprintf("%s does not speak %s; nothing was sent; use a client of the node's version",
 			e.Addr, e.Protocol)
+	case errors.As(e.Err, &t) && t.Remote && t.ErrorCode == alertUndecided:
+		return fmt.Sprintf("%s is starting, or its cluster is being restored; nothing was sent; try again later", e.Addr)
 	case errors.As(e.Err, &t) && t.Remote && t.ErrorCode == quic.ConnectionRefused:
 		return fmt.Sprintf("%s takes no more connections; nothing was sent; try again later, or close some", e.Addr)
 	}
@@ -166,6 +168,7 @@ func (e *UnreachableError) Error() string {
 // TLS alerts, as QUIC carries them.
 const (
 	alertBadCertificate      = 0x100 + 42
+	alertUndecided           = 0x100 + quic.TransportErrorCode(errUndecided)
 	alertNoProtocol          = 0x100 + 120
 	alertCertificateRequired = 0x100 + 116
 )

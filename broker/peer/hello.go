@@ -118,6 +118,8 @@ func parseProcess(b []byte) process {
 // any. seen is the last linked incarnation of n, or zero.
 func examine(h *hello, o *Options, n *Node, seen process) (Why, bool) {
 	switch {
+	case h.cluster != o.Cluster && o.Replaces != nil && o.Replaces(h.cluster):
+		return Recovered, true
 	case h.cluster != o.Cluster:
 		return OtherCluster, true
 	case slices.Contains(o.FencedDisks, h.disk):

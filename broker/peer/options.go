@@ -63,6 +63,9 @@ type Options struct {
 	FencedDisks [][16]byte
 	// FencedBelow is above the ID of every excluded node. A node that has a fenced key and no lower ID was added again.
 	FencedBelow raftstore.NodeID
+	// Replaces reports whether this cluster was restored in place of the one with an id. A node of that one is told that
+	// it is out of the cluster. The function may be nil, and must not block.
+	Replaces func(cluster [16]byte) bool
 	// Version is the highest cluster version that this node supports, at most 255; 1 if zero.
 	Version uint32
 	// RequiredVersion returns the cluster version that another node must support to be linked; nil links all. It must not

@@ -63,6 +63,9 @@ func printReport(r *backup.Report) error {
 		b.WriteByte('\n')
 	}
 	fmt.Fprintf(&b, "%s: %s\n", r.Summary, wording.Amount(r.Messages, "message"))
+	if r.Next != "" {
+		fmt.Fprintln(&b, r.Next)
+	}
 	_, err := os.Stdout.WriteString(wording.Visible(b.String()))
 	return err
 }

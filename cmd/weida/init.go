@@ -21,10 +21,20 @@ func newInit() *cobra.Command {
 			"with serve. Nothing is overwritten.\n\n" +
 			"A cluster begins with one node, or at least three. HOST:PORT is where other nodes and clients reach the\n" +
 			"node: UDP for messages, TCP for the admin API. Metrics and probes are on TCP port PORT+1. Browsers and\n" +
-			"HTTP clients use the https port, PORT+1000, and verify it with DIR/admin/ca.pem.",
+			"HTTP clients use the https port, PORT+1000, and verify it with DIR/admin/ca.pem.\n\n" +
+			"Keep a copy of DIR. With it, --restore writes a cluster that replaces a lost one, and that applications\n" +
+			"take for the same. Its nodes keep their keys and settings. The other flags apply to nodes whose folders\n" +
+			"were not kept; name all nodes then.",
 		Example: "  weida init --out cluster n1=10.0.0.1:7443 n2=10.0.0.2:7443 n3=10.0.0.3:7443\n" +
-			"  weida init --out single n1=broker.example.com:7443",
-		Args: cobra.MinimumNArgs(1),
+			"  weida init --out single n1=broker.example.com:7443\n" +
+			"  weida init --restore cluster --out restored",
+	}
+	kept := cmd.Flags().String("restore", "", "replace the lost cluster whose kept folders are in `DIR`")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("restore") {
+			return nil
+		}
+		return cobra.MinimumNArgs(1)(cmd, args)
 	}
 	layout := addLayoutFlags(cmd, "`DIR` in which to create the folders (required)")
 	cmd.Flags().Func("zones", "give the nodes these `ZONES` in turn, such as a,b,c", func(zones string) error {
@@ -33,7 +43,11 @@ func newInit() *cobra.Command {
 	})
 	cmd.Flags().BoolVar(&layout.AMQP, "amqp", false, "give each node an AMQP listener, which is on 5671 if PORT is 7443")
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		written, err := setup.Init(layout, args)
+		write := setup.Init
+		if cmd.Flags().Changed("restore") {
+			write = func(l *setup.Layout, args []string) (setup.Cluster, error) { return setup.InitRestored(l, *kept, args) }
+		}
+		written, err := write(layout, args)
 		if err != nil {
 			return fmt.Errorf("%w; nothing was written", err)
 		}
@@ -67,12 +81,21 @@ func printWritten(w setup.Cluster) error {
 	if err := table.Flush(); err != nil {
 		return err
 	}
+	for _, n := range w.Nodes {
+		if n.NewKey {
+			fmt.Fprintf(&b, "%s has a new key, so Go programs and clients of the api port need new files\n", n.Name)
+		}
+	}
 	b.WriteString("\nEach folder holds a secret key. Copy each node's folder to its host, and start the node there:\n")
 	for _, n := range w.Nodes {
 		fmt.Fprintf(&b, "  %s serve --config %s\n", wording.Self(), wording.ShellQuote(n.Config))
 	}
 	fmt.Fprintf(&b, "\nThen, from any host that has the admin folder:\n  %s status --wait healthy --context %s\n",
 		wording.Self(), wording.ShellQuote(w.Context))
+	if w.Cluster != "" {
+		fmt.Fprintf(&b, "  %s restore FILE --context %s\nThe cluster refuses applications until that has ended.\n",
+			wording.Self(), wording.ShellQuote(w.Context))
+	}
 	_, err := os.Stdout.WriteString(b.String())
 	return err
 }

@@ -2515,6 +2515,56 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/cluster/restore:
+    get:
+      summary: whether the cluster waits for the end of its restore
+      x-permission: cluster-viewer
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Restore"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/cluster/restore/finish:
+    post:
+      summary: let a restored cluster serve applications
+      x-permission: cluster-admin
+      parameters:
+      - name: amqpSince
+        in: query
+        description: 7 or 8, to keep the AMQP defaults of that cluster version
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Restore"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/cluster:
     get:
       summary: the state of all nodes and groups, the worst first
@@ -7304,6 +7354,16 @@ components:
       required:
       - observedGeneration
       - phase
+    Restore:
+      type: object
+      properties:
+        restoring:
+          type: boolean
+        amqpSince:
+          type: integer
+          format: uint32
+      required:
+      - restoring
     Revoked:
       type: object
       properties:

@@ -37,6 +37,7 @@ var layerTable = []layer{
 	},
 
 	{"internal/text/duration", "", "", system},
+	{"internal/cluster/clusterid", "", "", system},
 	{"internal/cluster/feature", "", "", system},
 	{"internal/cluster/policyfield", "", "", system},
 	{"internal/text/input", "internal/text/input internal/text/duration", "go.yaml.in/yaml/v4", "net log"},
@@ -267,7 +268,7 @@ func (l layer) violation(p string) string {
 		// These have only a table, a mutex or a timer. Whoever may know the codes may know their causes.
 		open := own == "internal/host/wait" ||
 			within(own, "internal/cluster/feature internal/cluster/policyfield internal/host/slowlock "+
-				"internal/cluster/clocks") ||
+				"internal/cluster/clocks internal/cluster/clusterid") ||
 			own == "internal/protocol/retry" && within("broker/wire", l.own)
 		if !within(own, l.own) && !open {
 			return "not a lower layer"

@@ -98,12 +98,16 @@ func (f *Follower) load() {
 	f.loading.Lock()
 	defer f.loading.Unlock()
 	var clients []control.Client
-	before := f.version
+	before, restored := f.version, false
 	f.registry.Read(func(s *control.State) {
+		restored = s.RestoreEnded()
 		if t := control.ClientsOf(s); t.Version() != before {
 			clients, f.version = t.List(), t.Version()
 		}
 	})
+	if restored {
+		defer f.table.restoring.Store(false) // after the table has the restored clients
+	}
 	if f.version == before {
 		return
 	}

@@ -34,10 +34,13 @@ type Credential struct {
 	Token string
 }
 
-// Check returns the holder of a credential, or a *Denial. The client may have been added just now through another node,
-// so this node catches up before it refuses.
+// Check returns the holder of a credential, a *Denial or ErrRestoring. The client may have been added just now through
+// another node, so this node catches up before it refuses.
 func (l *Logins) Check(ctx context.Context, credential Credential) (Caller, error) {
 	c := l.Holder(Principal{Key: credential.Key})
+	if l.awaitsRestore(ctx, credential) {
+		return Caller{Who: c.Who}, ErrRestoring
+	}
 	if credential.Key == (endpoint.Fingerprint{}) {
 		c.tokenHash = control.HashToken(strings.TrimSpace(credential.Token))
 	}

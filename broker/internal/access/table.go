@@ -17,6 +17,8 @@ type Table struct {
 	trust    *endpoint.Trust
 	clients  atomic.Pointer[clientSet]
 	follower *Follower // nil if no registry fills the table
+
+	restoring atomic.Bool // see Restoring
 }
 
 // clientSet is one version of the Client resources. It never changes.
@@ -109,6 +111,9 @@ var ErrStarting = errors.New("the node is starting, and has not loaded its clien
 // Admits reports whether a key belongs to a Client resource, for a handshake. A node's port may open long before its
 // control log is replayed. Admits then returns ErrStarting, so that no client concludes that it was revoked.
 func (t *Table) Admits(ctx context.Context, key endpoint.Fingerprint) (bool, error) {
+	if t.Restoring(ctx) {
+		return false, ErrRestoring
+	}
 	if p, ok := t.Resolve(ctx, key); ok {
 		return p.Name != "", nil
 	}

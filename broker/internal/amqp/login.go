@@ -61,6 +61,9 @@ func (c *connection) login(ctx context.Context, m *frame.ConnectionStartOk) erro
 
 // authenticate returns the client that the connection's user and a password stand for.
 func (c *connection) authenticate(ctx context.Context, password string) (access.Caller, error) {
+	if c.server.o.Access.Restoring(ctx) {
+		return access.Caller{}, frame.ConnectionError(frame.ConnectionForced, "%v", access.ErrRestoring)
+	}
 	if c.server.o.Guest && c.user == guest && password == guest {
 		return access.Caller{Who: access.Loopback()}, nil
 	}

@@ -17,6 +17,7 @@ import (
 	"weida/broker/internal/recovery"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
+	"weida/internal/cluster/clusterid"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -171,7 +172,8 @@ func controlMissing(store *wal.Store, dir datadir.Dir, wasMember bool) (missing,
 
 // openReplica opens the control log. Only a seed's first replica starts with the members; the others learn them.
 func (j *joiner) openReplica() error {
-	g := &raftstore.Genesis{Term: 1, Index: control.GenesisIndex}
+	skipped := clusterid.ID(j.peers.birth.ClusterID).SkippedEntries()
+	g := &raftstore.Genesis{Term: 1, Index: raftstore.Index(control.GenesisIndex + skipped)}
 	if j.peers.founder && uint64(j.replica) == uint64(j.peers.number) {
 		g.Members = engine.Members(j.peers.birth.Members)
 	}

@@ -49,7 +49,7 @@ import (
 // Files returns the names of the files that this package keeps in the data directory.
 func Files() []string {
 	return []string{
-		joinedFile, membersFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile,
+		joinedFile, membersFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile, restoredFile,
 	}
 }
 
@@ -62,6 +62,7 @@ type Config struct {
 	Zone  string
 
 	Seeds         []control.Seed
+	Cluster       string
 	Number        raftstore.NodeID
 	Join          *control.Join
 	Advertise     string
@@ -169,14 +170,17 @@ func New(c Config) (_ *Manager, err error) {
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
 		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due, unused: m.expirer.watch,
-		clocks: m.Clocks,
+		clocks: m.Clocks, cluster: m.ID(),
 		changed: func(uid uint64) {
 			m.Registry.Wake(uid)
 			m.Revocations.schedule(uid)
 		},
 	}
 	m.startup = newStartup(m.Replicas, m.queueOpened)
-	if err := errors.Join(m.Replicas.load(), m.versions.load(), m.members.load(c.Dir)); err != nil {
+	if err = claimDirectory(c.Dir, c.Store, m.ID()); err == nil {
+		err = errors.Join(m.Replicas.load(), m.versions.load(), m.members.load(c.Dir))
+	}
+	if err != nil {
 		m.Close()
 		return nil, err
 	}
@@ -411,6 +415,7 @@ func (m *Manager) observe(s *control.State) {
 
 // follow notices that the registry has displaced this process, and reports whether the links must be updated.
 func (m *Manager) follow(s *control.State) bool {
+	m.Peers.founded.Store(len(s.Nodes()) > 0)
 	number := m.Peers.number
 	n, ok := s.NodeOf(uint64(number))
 	switch {

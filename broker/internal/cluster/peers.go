@@ -18,6 +18,7 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/internal/transport"
 	"weida/broker/peer"
+	"weida/internal/cluster/clusterid"
 	"weida/raftstore"
 )
 
@@ -40,6 +41,7 @@ type Peers struct {
 	started    sync.Once
 	host       atomic.Pointer[raftstore.Host] // set when the links start
 	serving    atomic.Bool                    // the control log is open, so calls are answered
+	founded    atomic.Bool                    // the registry has the cluster's nodes
 	routes     atomic.Pointer[routeTable]
 }
 
@@ -67,7 +69,7 @@ func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredV
 	o := peer.Options{
 		Cluster: p.birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
 		Nonce: id.Nonce, Follows: id.Follows, RaftStreams: c.RaftStreams, Serve: p.serve,
-		Version: c.MaxVersion, RequiredVersion: requiredVersion,
+		Version: c.MaxVersion, RequiredVersion: requiredVersion, Replaces: p.replaces,
 		Event: func(e peer.Event) {
 			p.states.record(e)
 			event(e)
@@ -95,6 +97,13 @@ func (p *Peers) readSeeds(c *Config) (err error) {
 	}
 	if p.birth, err = control.Genesis(seeds); err != nil {
 		return err
+	}
+	if c.Cluster != "" {
+		id, err := clusterid.Parse(c.Cluster)
+		if err != nil || !id.Restored() {
+			return fmt.Errorf("cluster: %.80q is not an id that `weida init --restore` has written", c.Cluster)
+		}
+		p.birth.ClusterID = id
 	}
 	for i, m := range p.birth.Members {
 		seed := p.birth.Seed(i)

@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/recovery"
 	"weida/broker/peer"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/clusterid"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -141,7 +142,7 @@ func (f *fence) check(err error, dir datadir.Dir, d *displacement) {
 
 // ownerRecovery returns how the owner of a queue takes its log over, or nil unless the queue is being recovered.
 func ownerRecovery(
-	dir datadir.Dir, k *control.Queue, row *control.Replica, clusterVersion uint32, next func() uint64,
+	dir datadir.Dir, k *control.Queue, row *control.Replica, id clusterid.ID, clusterVersion uint32, next func() uint64,
 ) *raftstore.Recovery {
 	if k.Status.Step != control.Recovering {
 		return nil
@@ -149,7 +150,7 @@ func ownerRecovery(
 	return &raftstore.Recovery{
 		Self: raftstore.ReplicaID(row.Replica),
 		// The index of the decision keeps the terms apart if a queue starts empty more than once.
-		SkipTerms:  raftstore.Term(control.RecoveryGap + row.Replica/control.ReplicasPerEntry),
+		SkipTerms:  raftstore.Term(control.RecoveryGap + row.Replica/control.ReplicasPerEntry - id.SkippedEntries()),
 		RecordLoss: clusterVersion >= control.WrittenVersion,
 		Done: func(last wal.Mark, discarded uint64) {
 			loss := status.LossOfAll

@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
 	"weida/internal/cluster/clocks"
+	"weida/internal/cluster/clusterid"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -28,6 +29,7 @@ type Replicas struct {
 	registry *registry.Registry
 	queues   *Queues
 	alone    bool // the node has no seeds
+	cluster  clusterid.ID
 	clocks   *clocks.Set
 	version  func() uint32
 	observe  func(wire.Evidence, time.Duration, int) // may be nil
@@ -125,11 +127,12 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 	}
 	var err error
 	if row.Owner {
-		recovery := ownerRecovery(r.dir, k, row, r.version(), func() uint64 { return q.Counts().In })
+		recovery := ownerRecovery(r.dir, k, row, r.cluster, r.version(), func() uint64 { return q.Counts().In })
 		_, err = r.host.OpenOwner(q.ID(), engine.NewMachine(q), raftstore.OwnerOptions{
 			Create:    !row.Made && (k.Status.ObservedGeneration == 0 && !deleting || recovery != nil),
 			Dissolved: true, // the registry says that any earlier Raft group has ended
 			Recovery:  recovery,
+			FirstTerm: raftstore.Term(1 + r.cluster.SkippedTerms()),
 		})
 	} else {
 		err = r.openRaft(q, k, row)
@@ -156,6 +159,7 @@ func (r *Replicas) openRaft(q *engine.Queue, k *control.Queue, row *control.Repl
 		return raftstore.ErrNoSuchGroup
 	}
 	o := raftstore.ReplicaOptions{Self: id, Genesis: engine.GenesisOf(k, row), Preferred: engine.PreferredOf(k)}
+	o.Genesis.Term += raftstore.Term(r.cluster.SkippedTerms())
 	if row.Made && !aloneIn(k, row) {
 		// An owner's log here comes from a recovery that this registry has yet to learn of. It must not become the log of
 		// the replica that the recovery gave up.

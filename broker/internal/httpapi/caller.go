@@ -49,6 +49,8 @@ func (c *Call) Authorize(n Need, name string) error {
 // refuseDenial converts an *access.Denial into a *Refusal, and returns any other error as it is.
 func refuseDenial(err error) error {
 	switch d, denied := errors.AsType[*access.Denial](err); {
+	case errors.Is(err, access.ErrRestoring):
+		return Refuse(http.StatusServiceUnavailable, wire.NotReady, "%v", err)
 	case !denied:
 		return err
 	case d.BadToken:

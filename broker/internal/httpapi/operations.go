@@ -39,6 +39,8 @@ type Operations interface {
 	Bind(ctx context.Context, c control.Bind, dry bool) (control.Result, error)
 	// Recover commits the command, as admin.Node's Mutate does.
 	Recover(ctx context.Context, c control.Recover) (control.Result, error)
+	// EndRestore commits the command in a restored cluster, and does nothing in any other.
+	EndRestore(ctx context.Context, c control.EndRestore) (control.Result, error)
 	// SetPlacement commits the command, as admin.Node's Mutate does.
 	SetPlacement(ctx context.Context, c control.SetPlacement) (control.Result, error)
 	// KeepLeader records an operator's choice of the node that leads a queue already. It returns false if there is

@@ -454,6 +454,7 @@ func (r *Registry) Copy() status.Registry {
 			Connectors: r.state.Connectors(), Clients: clients, ClusterVersion: r.state.ClusterVersion(),
 			Exchanges: r.state.Exchanges(), Placement: r.state.PlacementPolicy(),
 		}
+		r.copied.Restoring = r.state.Restoring()
 		r.copied.Stopped = status.StoppedBindingsOf(r.state, r.copied.Exchanges)
 	}
 	return r.copied

@@ -172,6 +172,10 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A stream cannot start with " + f.Type().String()})
 		return false
 	}
+	if why := s.checkRestored(ctx, f); why != nil {
+		s.refuse(stream, why)
+		return false
+	}
 	holder, denied := s.authorize(ctx, n)
 	if denied != nil && !leaderDecides(holder, n) {
 		s.auditDenial(f, n.queue, denied)

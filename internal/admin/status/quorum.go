@@ -154,7 +154,7 @@ func (c *Cluster) describe(g *GroupQuorum, v *view) {
 		return
 	case v.leader == nil && v.hint != nil:
 		r := v.hint.Replication
-		g.LeaderID, g.LeaderEpoch = int32(clamp(r.LeaderNode)), int32(clamp(v.hint.Term))
+		g.LeaderID, g.LeaderEpoch = nodeID(r.LeaderNode), int32(clamp(v.hint.Term))
 		if f := c.factsOf(r.LeaderNode); f != nil && f.Why != "" {
 			refuse(wire.NotLeader, "%s is said to lead it in term %d, and did not answer%s", c.nameOfNode(r.LeaderNode),
 				v.hint.Term, c.needed(v))
@@ -178,7 +178,7 @@ func (c *Cluster) describe(g *GroupQuorum, v *view) {
 		return
 	}
 	l, r := v.leader, v.leader.Replication
-	g.LeaderID, g.LeaderEpoch = int32(clamp(v.node.Node)), int32(clamp(l.Term))
+	g.LeaderID, g.LeaderEpoch = nodeID(v.node.Node), int32(clamp(l.Term))
 	g.HighWatermark = int64(l.Committed) + 1
 	for _, m := range r.CurrentMembers {
 		if s := c.replicaState(v, m); m.Learner {
@@ -218,7 +218,7 @@ func (v *view) lastTerm() (t uint64) {
 
 func (c *Cluster) replicaState(v *view, m Replica) ReplicaState {
 	s := ReplicaState{
-		ReplicaID: int32(clamp(m.Node)), ReplicaDirectoryID: uuid(c.diskOf(v, m)), LogEndOffset: -1, LastFetchTimestamp: -1,
+		ReplicaID: nodeID(m.Node), ReplicaDirectoryID: uuid(c.diskOf(v, m)), LogEndOffset: -1, LastFetchTimestamp: -1,
 		LastCaughtUpTimestamp: -1,
 	}
 	if v.queue != nil {
@@ -278,7 +278,7 @@ func uuid(disk string) string {
 }
 
 func quorumNode(m control.Node) QuorumNode {
-	n := QuorumNode{NodeID: int32(clamp(m.Metadata.UID)), Listeners: []QuorumListener{}}
+	n := QuorumNode{NodeID: nodeID(m.Metadata.UID), Listeners: []QuorumListener{}}
 	host, port, err := net.SplitHostPort(m.Spec.Address)
 	if err != nil {
 		return n // its address is not registered yet
@@ -291,3 +291,7 @@ func quorumNode(m control.Node) QuorumNode {
 
 // clamp limits a number to the 32 bits of its field in the response.
 func clamp(n uint64) uint64 { return min(n, math.MaxInt32) }
+
+// nodeID fits a node's number into its field. The nodes that join a restored cluster have high numbers, which differ in
+// their low bits.
+func nodeID(number uint64) int32 { return int32(number & math.MaxInt32) }

@@ -11,6 +11,8 @@ type Registry struct {
 	Clients    []control.Client
 	Exchanges  []control.Exchange
 	Stopped    []StoppedBindings // by exchange
+	// Restoring is control.State.Restoring.
+	Restoring bool
 	// ClusterVersion is the committed cluster version; 0 means 1.
 	ClusterVersion uint32
 	Placement      control.PlacementPolicy

@@ -32,7 +32,7 @@ type SurveyedNode struct {
 
 // Survey describes all groups. The first of Facts must be this node's.
 func (c *Cluster) Survey() Survey {
-	s := Survey{Self: int32(clamp(c.Facts[0].Node))}
+	s := Survey{Self: nodeID(c.Facts[0].Node)}
 	for _, v := range c.views() {
 		s.Groups = append(s.Groups, c.surveyGroup(v))
 	}
@@ -51,7 +51,7 @@ func (c *Cluster) surveyGroup(v *view) SurveyedGroup {
 	c.describe(&g.Quorum, v)
 	g.Epoch = g.Quorum.LeaderEpoch
 	add := func(list *[]int32, node uint64) {
-		if n := int32(clamp(node)); !slices.Contains(*list, n) {
+		if n := nodeID(node); !slices.Contains(*list, n) {
 			*list = append(*list, n)
 		}
 	}
@@ -63,7 +63,7 @@ func (c *Cluster) surveyGroup(v *view) SurveyedGroup {
 	if v.leader == nil {
 		return g
 	}
-	g.Leader, g.Epoch = int32(clamp(v.node.Node)), int32(clamp(v.leader.Term))
+	g.Leader, g.Epoch = nodeID(v.node.Node), int32(clamp(v.leader.Term))
 	if v.leader.Replication == nil {
 		add(&g.InSync, v.node.Node)
 		return g

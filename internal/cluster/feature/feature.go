@@ -56,6 +56,8 @@ const (
 	// TypedBindings lets a binding have the types of its AMQP arguments, in an exchange of any type.
 	TypedBindings = 9
 
+	// RestoredClusters lets a cluster replace a lost one, with the same keys and another id.
+	RestoredClusters = 9
 	// OwnCopies lets a node that forwards a body use its own copy, for its replica or for a consumer.
 	OwnCopies = 9
 	// ClockReadings lets a node read the wall clocks of its peers.

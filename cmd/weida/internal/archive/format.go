@@ -55,6 +55,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type Header struct {
 	ID      string    `json:"id"` // random; at most IDMax bytes
 	Created time.Time `json:"created"`
+	// AMQPSince is the cluster version, 7 or 8, whose AMQP defaults the cluster had. It is 0 for today's defaults.
+	AMQPSince uint32 `json:"amqpSince,omitempty"`
 }
 
 // IDMax is the longest Header.ID.

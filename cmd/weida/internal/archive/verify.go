@@ -154,6 +154,12 @@ func (v *verifier) header() error {
 	if r.kind != kindHeader || json.Unmarshal(r.payload, h) != nil || !isName(h.ID) || len(h.ID) > IDMax {
 		return r.damaged("the header is invalid")
 	}
+	switch v.version { // each was written by one release
+	case 3:
+		h.AMQPSince = 7
+	case 4:
+		h.AMQPSince = 8
+	}
 	return nil
 }
 

@@ -80,6 +80,11 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 	if err != nil {
 		return nil, err
 	}
+	state, err := b.api.Restore(ctx)
+	if err != nil {
+		return nil, err
+	}
+	header.AMQPSince = state.AMQPSince
 	if b.client, err = b.cluster.Dial(ctx); err != nil {
 		return nil, err
 	}

@@ -48,6 +48,9 @@ type Report struct {
 	Messages  uint64    `json:"messages"`
 	Resources []Line    `json:"resources"`
 	Summary   string    `json:"-"` // what was done, in a few words
+	// Restoring says that the cluster replaces a lost one, and still refuses applications.
+	Restoring bool   `json:"restoring,omitempty"`
+	Next      string `json:"-"` // whether such a cluster serves them, in a few words
 }
 
 // Line is what happened to one resource.

@@ -22,6 +22,7 @@ type RestoreOptions struct {
 	SkipClients    bool
 	SkipExchanges  bool
 	SkipHistory    bool
+	NoFinish       bool          // a cluster that replaces a lost one goes on refusing applications
 	DryRun         bool          // verify the file and check the cluster
 	VerifyOnly     bool          // verify the file
 	Adapt          bool          // lower replica counts to fit the cluster, and drop pins to nodes that it lacks
@@ -80,7 +81,10 @@ func Restore(ctx context.Context, cluster remote.Cluster, path string, o Restore
 		report.Summary = fmt.Sprintf("dry run, nothing was changed; %s is intact and would load", path)
 		return report, nil
 	}
-	if err := r.execute(ctx, steps); err != nil {
+	if err = r.execute(ctx, steps); err == nil {
+		err = r.finish(ctx, file.contents.AMQPSince, report)
+	}
+	if err != nil {
 		return nil, restoreFailure(ctx, err, "the restore is incomplete; run it again to continue without duplicates")
 	}
 	report.Summary = fmt.Sprintf("restored %s, taken at %s", path, taken)

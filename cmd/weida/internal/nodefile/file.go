@@ -40,6 +40,8 @@ type File struct {
 	AMQP *AMQP `yaml:"amqp,omitempty"`
 	// Seeds are the cluster's initial nodes, including this one: one, or at least three. Empty means this node alone.
 	Seeds []Seed `yaml:"seeds,omitempty"`
+	// Cluster is the id of a cluster that replaces a lost one. `init --restore` writes it.
+	Cluster string `yaml:"cluster,omitempty"`
 	// Number is set only on a node that joins later, to the value that `node add` printed.
 	Number uint64 `yaml:"number,omitempty"`
 	// Join takes the place of Seeds in the files that `node add --out` and `node replace` write.

@@ -27,7 +27,7 @@ func Init(l *Layout, args []string) (Cluster, error) {
 	if err != nil {
 		return Cluster{}, err
 	}
-	return writeCluster(l, nodes)
+	return writeCluster(l, nodes, stageCluster)
 }
 
 // planCluster reads and checks the arguments of init.
@@ -61,7 +61,8 @@ func planCluster(l *Layout, args []string) (nodes []plannedNode, err error) {
 type Cluster struct {
 	Nodes   []Node `json:"nodes"`
 	Context string `json:"context"`
-	CA      string `json:"ca,omitempty"` // the path of the authority's certificate
+	CA      string `json:"ca,omitempty"`      // the path of the authority's certificate
+	Cluster string `json:"cluster,omitempty"` // the id of a cluster that replaces a lost one
 }
 
 // Node is a node for which Init has written a folder.
@@ -71,11 +72,13 @@ type Node struct {
 	Fingerprint string `json:"fingerprint"`
 	Config      string `json:"config"`
 	HTTPS       string `json:"https,omitempty"`
+	NewKey      bool   `json:"newKey,omitempty"` // the node replaces one whose folder was not kept
 }
 
 // writeCluster builds all folders in a temporary directory and then moves them into place. After an error it removes
 // what it has created.
-func writeCluster(l *Layout, nodes []plannedNode) (w Cluster, err error) {
+func writeCluster(l *Layout, nodes []plannedNode, build func(string, *Layout, []plannedNode) (Cluster, error),
+) (w Cluster, err error) {
 	var folders []string
 	for _, n := range nodes {
 		folders = append(folders, n.name)
@@ -96,7 +99,7 @@ func writeCluster(l *Layout, nodes []plannedNode) (w Cluster, err error) {
 		return w, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(stage)) }()
-	if w, err = stageCluster(stage, l, nodes); err != nil {
+	if w, err = build(stage, l, nodes); err != nil {
 		return w, err
 	}
 	for i, name := range folders {
@@ -145,12 +148,10 @@ func stageCluster(dir string, l *Layout, nodes []plannedNode) (w Cluster, err er
 	if err != nil {
 		return w, err
 	}
-	c := client.ContextFile{Keys: ".", Name: adminFolder, Nodes: keys}
 	var seeds []nodefile.Seed
 	for i, n := range nodes {
 		address := n.address.String()
 		seeds = append(seeds, nodefile.Seed{Name: n.name, Address: address, Fingerprint: keys[i]})
-		c.Addresses, c.Admins = append(c.Addresses, address), append(c.Admins, "https://"+address)
 		w.Nodes = append(w.Nodes, Node{
 			Name: n.name, Address: address, Fingerprint: keys[i], Config: filepath.Join(l.Out, n.name, nodeFileName),
 		})
@@ -163,30 +164,49 @@ func stageCluster(dir string, l *Layout, nodes []plannedNode) (w Cluster, err er
 		w.CA = filepath.Join(l.Out, adminFolder, authorityFileName)
 	}
 	for i, n := range nodes {
-		f := l.file(n)
-		if ca != nil {
-			port, err := ca.issue(filepath.Join(dir, n.name), n, l.HTTPS, nodes)
-			if err != nil {
-				return w, err
-			}
-			f.HTTPS, f.Issuer, w.Nodes[i].HTTPS = port.Listen, issuerFileName, port.URL
+		f, url, err := l.seedFile(filepath.Join(dir, n.name), ca, i, nodes)
+		if err != nil {
+			return w, err
 		}
-		if len(l.Zones) > 0 {
-			f.Zone = l.Zones[i%len(l.Zones)]
-		}
-		if l.AMQP {
-			if f.AMQP, err = amqpSection(n, newAMQP, ca != nil); err != nil {
-				return w, err
-			}
-		}
+		w.Nodes[i].HTTPS = url
 		f.Seeds, f.Trust = seeds, []nodefile.TrustedKey{{Fingerprint: adminKey, Role: string(endpoint.RoleAdmin)}}
 		if err := nodefile.Write(filepath.Join(dir, n.name, nodeFileName), f); err != nil {
 			return w, err
 		}
 	}
-	c.Admin, c.Admins = c.Admins[0], c.Admins[1:]
 	w.Context = filepath.Join(l.Out, adminFolder, contextFileName)
-	return w, c.Write(filepath.Join(dir, adminFolder, contextFileName))
+	return w, adminContext(adminFolder, seeds).Write(filepath.Join(dir, adminFolder, contextFileName))
+}
+
+// seedFile returns the file of nodes[i], without seeds and trust. Unless ca is nil, it writes the node's issuer into dir,
+// and returns the URL of its https port.
+func (l *Layout) seedFile(dir string, ca *authority, i int, nodes []plannedNode) (f nodefile.File, url string, err error) {
+	f = l.file(nodes[i])
+	if ca != nil {
+		port, err := ca.issue(dir, nodes[i], l.HTTPS, nodes)
+		if err != nil {
+			return f, "", err
+		}
+		f.HTTPS, f.Issuer, url = port.Listen, issuerFileName, port.URL
+	}
+	if len(l.Zones) > 0 {
+		f.Zone = l.Zones[i%len(l.Zones)]
+	}
+	if l.AMQP {
+		f.AMQP, err = amqpSection(nodes[i], newAMQP, ca != nil)
+	}
+	return f, url, err
+}
+
+// adminContext returns the context of a new cluster for the key with a name.
+func adminContext(key string, seeds []nodefile.Seed) client.ContextFile {
+	c := client.ContextFile{Keys: ".", Name: key}
+	for _, s := range seeds {
+		c.Nodes, c.Addresses = append(c.Nodes, s.Fingerprint), append(c.Addresses, s.Address)
+		c.Admins = append(c.Admins, "https://"+s.Address)
+	}
+	c.Admin, c.Admins = c.Admins[0], c.Admins[1:]
+	return c
 }
 
 // makeNodeKeys creates each node's folder with a key, and returns the fingerprints. Seeds are numbered in the order of
