@@ -39,6 +39,7 @@ func routingLimits() []LimitRow {
 			"exchanges; bindings in a cluster", fmt.Sprintf("%d; %d", control.ExchangesMax, control.BindingsMax),
 			code(wire.RegistryFull),
 		},
+		{"`QueueDefaults` in a cluster", fmt.Sprint(control.QueueDefaultsMax), code(wire.RegistryFull)},
 		{
 			"key of a binding", fmt.Sprintf("%d bytes of UTF-8 without control characters", wire.RoutingKeyMax),
 			code(wire.InvalidResource),

@@ -59,6 +59,8 @@ func noteMutation(c *httpapi.Call, m control.Mutation) {
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Client))))
 	case m.Exchange != nil:
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Exchange))))
+	case m.QueueDefaults != nil:
+		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.QueueDefaults))))
 	case m.Node != nil:
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Node))))
 	}

@@ -211,6 +211,7 @@ func (s *schemas) content(kind string, v any) fields {
 var enums = map[reflect.Type][]any{
 	reflect.TypeFor[control.Kind](): {
 		control.KindQueue, control.KindConnector, control.KindClient, control.KindNode, control.KindExchange,
+		control.KindQueueDefaults,
 	},
 	reflect.TypeFor[control.ExchangeType](): {
 		control.ExchangeDirect, control.ExchangeFanout, control.ExchangeTopic, control.ExchangeHeaders,

@@ -34,6 +34,9 @@ func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k kind, ver
 	if m.CutHistory, err = c.Flag(paramCutHistory.Name); err != nil {
 		return err
 	}
+	if err := s.askForDefaults(c, &m); err != nil {
+		return err
+	}
 	return s.mutate(w, c, k, m)
 }
 
@@ -121,6 +124,7 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k kind, 
 	} else {
 		warnings = append(s.queueWarnings(c, &m), s.historyWarnings(&m)...)
 		res, err = s.propose(c, k, m, dry)
+		warnings = s.reportDefaults(c, &m, &res, warnings)
 	}
 	if err != nil {
 		return err
@@ -266,6 +270,10 @@ func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, me
 		return client, &res.Client.Metadata
 	case res.Exchange != nil && !res.Removed:
 		return &status.Exchange{Exchange: *res.Exchange, Changed: how.changed, DryRun: how.dry}, &res.Exchange.Metadata
+	case res.QueueDefaults != nil && !res.Removed:
+		d := res.QueueDefaults
+		return &status.QueueDefaults{QueueDefaults: *d, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings},
+			&d.Metadata
 	case res.Node != nil:
 		return &Member{Node: status.ShownNode(*res.Node), Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
 	}

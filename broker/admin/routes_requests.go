@@ -70,6 +70,10 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 		var r request[control.ExchangeSpec]
 		err = httpapi.Unmarshal(body, &r)
 		m.Exchange, meta, stated = r.Spec, r.Metadata, r.Kind
+	case control.KindQueueDefaults:
+		var r request[control.QueueDefaultsSpec]
+		err = httpapi.Unmarshal(body, &r)
+		m.QueueDefaults, meta, stated = r.Spec, r.Metadata, r.Kind
 	default:
 		var r request[control.ConnectorSpec]
 		err = httpapi.Unmarshal(body, &r)
@@ -93,7 +97,7 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 			status.Clip(*path))
 	case path == nil && meta.Name == "":
 		return m, httpapi.WrongField("metadata.name", "a name is missing")
-	case m.Queue == nil && m.Connector == nil && m.Client == nil && m.Exchange == nil:
+	case m.Queue == nil && m.Connector == nil && m.Client == nil && m.Exchange == nil && m.QueueDefaults == nil:
 		return m, httpapi.WrongField("spec", "a spec is missing; {} takes every default")
 	}
 	if m.Name = meta.Name; path != nil {

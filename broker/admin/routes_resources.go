@@ -46,6 +46,7 @@ func (s *resourceRoutes) routes() []httpapi.Route {
 		s.routesOf(connectors, Connector{}, List[Connector]{}, ConnectorRequest{}),
 		s.routesOf(clients, Client{}, List[Client]{}, ClientRequest{}),
 		s.routesOf(exchanges, status.Exchange{}, List[status.Exchange]{}, request[control.ExchangeSpec]{}),
+		s.defaultsRoutes(),
 	)
 }
 
@@ -53,7 +54,7 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	base := "/v1/" + k.plural()
 	paramsList := []httpapi.Param{paramLimit, paramAfter, paramLocal, paramCurrent, paramWatch, paramWatchFrom}
 	paramsCreate := []httpapi.Param{paramExpected, paramDryRun}
-	if k.kind != control.KindClient {
+	if k.kind != control.KindClient && k.kind != control.KindQueueDefaults {
 		paramsCreate = append(paramsCreate, paramSetBy)
 	}
 	paramsApply := []httpapi.Param{paramExpected, paramDryRun}
@@ -73,7 +74,8 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
 	if k.kind == control.KindQueue {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueAdmin
-		paramsApply = append(paramsApply, paramCutHistory)
+		paramsApply = append(paramsApply, paramCutHistory, paramDefaults, paramKeep, paramFallbackReplicas)
+		paramsCreate = append(paramsCreate, paramDefaults, paramKeep, paramFallbackReplicas)
 	}
 	if k.kind == control.KindExchange {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.ExchangeUser, httpapi.ExchangeAdmin
@@ -234,7 +236,7 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	seen := s.localPresenter()
 	if local, err := c.Flag(paramLocal.Name); err != nil {
 		return err
-	} else if !local && k.kind != control.KindExchange { // an exchange has no live state
+	} else if !local && k.kind != control.KindExchange && k.kind != control.KindQueueDefaults { // no live state
 		seen = s.presenter(c.Context(), reg)
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -271,7 +273,7 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	}
 	var seen *status.Presenter
 	switch k.kind {
-	case control.KindExchange:
+	case control.KindExchange, control.KindQueueDefaults:
 		seen = s.localPresenter()
 	case control.KindQueue:
 		seen = s.queuePresenter(c.Context(), reg, i)
@@ -283,4 +285,4 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 }
 
 // plural returns the word for the kind in paths.
-func (k kind) plural() string { return strings.ToLower(string(k.kind)) + "s" }
+func (k kind) plural() string { return strings.TrimSuffix(strings.ToLower(string(k.kind)), "s") + "s" }

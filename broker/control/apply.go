@@ -22,8 +22,10 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return Result{Client: s.clients.byName[m.Name].clone(), Err: tooEarly}
 	case m.Kind == KindClient:
 		return s.mutateClient(m)
-	case m.Kind == KindExchange && tooEarly != nil:
+	case (m.Kind == KindExchange || m.Kind == KindQueueDefaults) && tooEarly != nil:
 		return Result{Err: tooEarly}
+	case m.Kind == KindQueueDefaults:
+		return s.defaults.mutate(m, &s.history)
 	case m.Kind == KindExchange:
 		return s.exchanges.mutate(m, &s.clients, &s.history)
 	}
@@ -37,15 +39,18 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if err := s.queues.admitSink(m.Name, m.Connector); err != nil {
 		return o.result(false, err)
 	}
+	m, taken, err := s.withDefaults(m)
+	if err != nil {
+		return o.result(false, err)
+	}
 	if m.Queue != nil {
-		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue),
-			s.queues.admitDeadLetters(m.Name, m.Queue, s.DeadLetterSources(m.Name), s.ClusterVersion()))
+		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue), s.admitDeadLetters(m))
 		if err != nil {
 			return o.result(false, err)
 		}
 	}
 	if o.meta == nil {
-		return s.create(m).result(true, nil)
+		return s.create(m, taken).result(true, nil)
 	}
 	setBy := s.setterAfter(m, o)
 	if m.reroutes(o) || setBy == "" {
@@ -56,7 +61,7 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		s.addSetter(o, m.By)
 		return o.result(false, nil)
 	}
-	o.status.SetBy = setBy
+	o.status.SetBy, o.status.Defaults = setBy, taken
 	s.history.bumpVersion(o)
 	return o.result(true, nil)
 }
@@ -127,11 +132,11 @@ func (m *Mutation) admit(old *Metadata, count, limit int) *Error {
 }
 
 // create adds a queue or connector. Its uid is the index of this entry.
-func (s *State) create(m *Mutation) object {
+func (s *State) create(m *Mutation, taken *TakenDefaults) object {
 	meta := Metadata{
 		Name: m.Name, UID: s.version, Generation: 1, ResourceVersion: s.version, CreationTimestamp: m.At,
 	}
-	status := Status{Phase: Pending, Conditions: []Condition{notPlaced}, SetBy: s.setterAfter(m, object{})}
+	status := Status{Phase: Pending, Conditions: []Condition{notPlaced}, SetBy: s.setterAfter(m, object{}), Defaults: taken}
 	var o object
 	if m.Kind == KindQueue {
 		o = (&Queue{Kind: KindQueue, Metadata: meta, Spec: m.Queue.WithDefaults(), Status: status}).object()
@@ -235,7 +240,7 @@ func (s *State) observe(c *Observe, rules int) Result {
 		return refuse(Conflict, "its placement is at epoch %d, but the status is for epoch %d", o.status.Epoch, c.Epoch)
 	}
 	to := c.Status.clone()
-	to.SetBy = o.status.SetBy
+	to.SetBy, to.Defaults = o.status.SetBy, o.status.Defaults
 	if rules >= 2 {
 		made := c.Made
 		if p := o.status.Placement; len(p) == 1 && p[0].Owner && to.ObservedGeneration > 0 {

@@ -73,6 +73,7 @@ func commands() []Command {
 	mutation.Queue.AcceptedArguments, mutation.Queue.PriorityLevels = "", 0
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
 	mutation.Connector.Exchange, mutation.Connector.RoutingKey = "", ""
+	mutation.QueueDefaults, mutation.Defaults, observe.Status.Defaults = nil, nil, nil // see queuedefaults_test.go
 	bind := filled[Bind]()
 	for i := range bind.Bindings {
 		bind.Bindings[i].Headers, bind.Bindings[i].Match = nil, ""

@@ -31,6 +31,8 @@ func (c *Command) extensions() []extensionField {
 			{8, "the sender of a mutation", once, m.writeBy, m.readBy},
 			{24, "the spec of an exchange", once, m.writeExchange, func(d *decoder) { m.Exchange = new(d.exchangeSpec()) }},
 			{58, "the consent to cut history", once, m.writeCutHistory, m.readCutHistory},
+			{60, "the spec of defaults", once, m.writeQueueDefaults, m.readQueueDefaults},
+			{61, "the request for defaults", once, m.writeTakeDefaults, m.readTakeDefaults},
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
 	case c.Bind != nil:
 		return []extensionField{
@@ -64,6 +66,8 @@ func (s *State) extensions() []extensionField {
 		{37, "a chosen leader", repeated, p.writeChosenLeaders, func(d *decoder) { p.readChosenLeader(d, s.findUID) }},
 		{40, "the upgrade from version 7", once, s.writeFromVersion7, s.readFromVersion7},
 		{45, "the upgrade to version 9", once, s.writeUpgradedTo9, s.readUpgradedTo9},
+		{60, "defaults for queues", repeated, s.writeQueueDefaults, s.readQueueDefaults},
+		{61, "the defaults that a queue has taken", repeated, s.writeTakenDefaults, s.readTakenDefaults},
 	},
 		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {
 			if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {

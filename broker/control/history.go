@@ -28,6 +28,8 @@ type Change struct {
 	Exchange  *Exchange
 	// More says that the next change belongs to the same entry. A watch may resume from this version only after both.
 	More bool
+
+	QueueDefaults *QueueDefaults
 }
 
 // history holds the latest changes, oldest first. It is kept only in memory, so it is empty after a restart.

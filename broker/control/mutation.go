@@ -52,6 +52,10 @@ type Mutation struct {
 	By string `json:"by,omitempty"`
 	// CutHistory allows a spec that keeps less history than the queue does. It needs cluster version 9.
 	CutHistory bool `json:"cutHistory,omitzero"`
+	// QueueDefaults is the spec of an apply or a create of that kind.
+	QueueDefaults *QueueDefaultsSpec `json:"queueDefaults,omitempty"`
+	// Defaults lets a queue take its defaults. With nil, its spec is exact.
+	Defaults *TakeDefaults `json:"defaults,omitempty"`
 }
 
 // Result is what a committed command did. The resources are copies; the caller owns them.
@@ -65,6 +69,8 @@ type Result struct {
 	Changed   bool       // false if there was nothing to do
 	Removed   bool       // this entry deleted the record
 	Err       *Error     // refused; then nothing changed
+
+	QueueDefaults *QueueDefaults `json:",omitempty"` // as Client
 }
 
 // Reason is why a mutation was refused.

@@ -239,7 +239,8 @@ func (s *State) Prepare(m *Mutation, reachable func(number uint64) bool, coming 
 	for _, w := range slices.Concat(coming...) {
 		p.loads.add(w.Number, false, w.Lead, 1)
 	}
-	m.Want, _ = p.wanted(&Queue{Spec: m.Queue.WithDefaults()})
+	filled, _, _ := s.withDefaults(m) // it refuses no new queue
+	m.Want, _ = p.wanted(&Queue{Spec: filled.Queue.WithDefaults()})
 }
 
 func founders(rows []Replica) []Founder {

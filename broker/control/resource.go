@@ -151,6 +151,8 @@ type Status struct {
 	// SetBy names the Client that set a connector, or a queue's dead-letter queue. That works only while the client has
 	// the permission. SetBy is empty if a key of the trust list, the loopback port or an earlier release set it.
 	SetBy string `json:"setBy,omitempty"`
+	// Defaults says which values of a queue's spec came from a QueueDefaults. It may be nil.
+	Defaults *TakenDefaults `json:"defaults,omitempty"`
 }
 
 // Condition is a reason why a resource is not as its spec wants it, or a warning.

@@ -36,6 +36,7 @@ type State struct {
 	connectors connectorTable
 	exchanges  exchangeTable
 	placements placementTable
+	defaults   defaultsTable
 
 	otherSetters map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
 
@@ -295,7 +296,7 @@ func sameFindings(a, b *Status) bool {
 
 func (s Status) clone() Status {
 	s.Placement, s.Conditions = cloneList(s.Placement), cloneList(s.Conditions)
-	s.Founders = cloneList(s.Founders)
+	s.Founders, s.Defaults = cloneList(s.Founders), s.Defaults.clone()
 	return s
 }
 

@@ -98,12 +98,18 @@ func (m *Mutation) validate(rules int) *Error {
 	if m.Exchange != nil && m.Kind != KindExchange {
 		return refuse("spec", "only an exchange has an exchange's spec")
 	}
+	if m.QueueDefaults != nil && m.Kind != KindQueueDefaults {
+		return refuse("spec", "only a QueueDefaults has the spec of one")
+	}
+	if err := m.Defaults.validate(m, refuse); err != nil {
+		return err
+	}
 	if m.Kind == KindNode && rules >= 2 {
 		return m.validateNode(refuse)
 	}
-	if m.Kind != KindQueue && m.Kind != KindConnector && m.Kind != KindClient && m.Kind != KindExchange {
-		return refuse("kind", "kind %.40q is not known: use %s, %s, %s or %s", m.Kind, KindClient, KindQueue,
-			KindExchange, KindConnector)
+	if !slices.Contains([]Kind{KindQueue, KindConnector, KindClient, KindExchange, KindQueueDefaults}, m.Kind) {
+		return refuse("kind", "kind %.40q is not known: use %s, %s, %s, %s or %s", m.Kind, KindClient, KindQueueDefaults,
+			KindQueue, KindExchange, KindConnector)
 	}
 	if m.Verb != Apply && m.Verb != Create && m.Verb != Delete {
 		return refuse("verb", "verb %.40q is not known: use %s, %s or %s", m.Verb, Apply, Create, Delete)
@@ -122,6 +128,9 @@ func (m *Mutation) validate(rules int) *Error {
 	}
 	if m.Kind == KindExchange {
 		return m.validateExchange(refuse)
+	}
+	if m.Kind == KindQueueDefaults {
+		return m.validateQueueDefaults(refuse)
 	}
 	if m.Verb == Delete {
 		return m.validateDelete(refuse)

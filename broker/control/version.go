@@ -65,6 +65,11 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		r.add(e.addedField() != "", e.addedField()+" needs", feature.RoutingOptions)
 	}
 	r.add(m.CutHistory, "cutting history needs", feature.History)
+	r.add(m.Kind == KindQueueDefaults || m.QueueDefaults != nil || m.Defaults != nil, "defaults for queues need",
+		feature.QueueDefaults)
+	if d := m.QueueDefaults; d != nil {
+		queueFields.require(&r, new(d.Queue.Spec()))
+	}
 	queueFields.require(&r, m.Queue)
 	connectorFields.require(&r, m.Connector)
 	clientFields.require(&r, m.Client)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -102,6 +103,10 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 	applied := apply.Send(ctx, a, all, o.verb, o.ChangeOptions, show)
 	for _, text := range append(apply.SpecWarnings(applied), apply.PolicyWarnings(ctx, a, applied)...) {
 		fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(text))
+	}
+	newDefaults := func(it *adminclient.Resource) bool { return it.Kind == control.KindQueueDefaults && it.Changed }
+	if !o.DryRun && slices.ContainsFunc(applied, newDefaults) {
+		hintOutdatedQueues(ctx, a)
 	}
 	if o.wait && !o.DryRun {
 		if err := waitAll(ctx, a, applied, o.timeout, r); err != nil {

@@ -52,11 +52,11 @@ func completeFlagNames(k control.Kind) completer {
 func completeTarget(lists bool) completer {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
-			words := []string{"queue", "exchange", "connector", "client"}
+			words := []string{"queue", "exchange", "connector", "client", "queuedefaults"}
 			if lists {
 				words = []string{
 					"queues", "queue", "exchanges", "exchange", "connectors", "connector", "clients", "client", "nodes", "node",
-					"all",
+					"queuedefaults", "all",
 				}
 			}
 			return words, cobra.ShellCompDirectiveNoFileComp

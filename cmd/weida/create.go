@@ -21,7 +21,8 @@ func newCreate() *cobra.Command {
 		Use:   "create queue NAME | create exchange NAME | create -f FILE|DIR|-",
 		Short: "create a queue or an exchange, or resources from files",
 		Long: "Creates a queue or an exchange from flags, or resources from files in the format of apply. Omitted\n" +
-			"settings take their defaults. Fails if a resource of that name already exists.",
+			"settings take their defaults; for a queue from flags, those of its QueueDefaults come first. Fails if a\n" +
+			"resource of that name already exists.",
 		Example: "  weida create queue orders\n" +
 			"  weida create queue audit --durability written --messages 100000 --bytes 1GiB\n" +
 			"  weida create queue jobs --max-attempts 5 --backoff 1s --max-backoff 1m --dead-letter-queue failed\n" +
@@ -110,7 +111,7 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclie
 	if err != nil {
 		return nil, fmt.Errorf("%w; nothing was changed", err)
 	}
-	return []*adminclient.Manifest{{Kind: t.kind, Name: t.names[0], Spec: spec}}, nil
+	return []*adminclient.Manifest{{Kind: t.kind, Name: t.names[0], Spec: spec, Defaults: f.queue.defaults()}}, nil
 }
 
 // parseSize parses a byte count with an optional unit.

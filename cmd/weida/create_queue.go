@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"weida/broker/control"
+	"weida/internal/admin/adminclient"
 	"weida/internal/cluster/policyfield"
 )
 
@@ -97,6 +99,29 @@ func (f *queueFlags) firstGiven() (name string) {
 		}
 	})
 	return name
+}
+
+// flagFields has the field of each flag that can have a default, apart from those of policyfield.All.
+var flagFields = map[string]string{
+	"compression": "compression", "messages": "limits.messages", "bytes": "limits.bytes",
+	"message-bytes": "limits.messageBytes", "drain-deadline": "drainDeadline",
+	"deduplication-keys": "deduplication.keys", "deduplication-window": "deduplication.window",
+	"max-attempts": "delivery.maxAttempts", "backoff": "delivery.backoff", "ack-timeout": "delivery.ackTimeout",
+	"ttl": "delivery.ttl", "single-active-consumer": "delivery.singleActiveConsumer",
+}
+
+// defaults keeps the QueueDefaults from each flag that was given, also if its value is 0.
+func (f *queueFlags) defaults() *adminclient.Defaults {
+	paths, d := maps.Clone(flagFields), new(adminclient.Defaults)
+	for _, row := range policyfield.All {
+		paths[row.Flag()] = row.Path
+	}
+	f.set.VisitAll(func(flag *pflag.Flag) {
+		if path := paths[flag.Name]; flag.Changed && path != "" && path != "stream" {
+			d.Keep = append(d.Keep, path)
+		}
+	})
+	return d
 }
 
 // encode returns the spec as JSON. It refuses flags that have no effect as they are given. The node checks the values.

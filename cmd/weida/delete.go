@@ -15,8 +15,8 @@ import (
 
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "delete queue|exchange|connector|client NAME…|subscriptions QUEUE ID…|producers QUEUE ID…|" +
-			"reader QUEUE NAME…",
+		Use: "delete queue|exchange|connector|client|queuedefaults NAME…|subscriptions QUEUE ID…|" +
+			"producers QUEUE ID…|reader QUEUE NAME…",
 		Short: "delete resources, or a queue's subscriptions, producer ids or named readers",
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
 			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
@@ -101,7 +101,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		}
 	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
-	atOnce := t.kind == control.KindClient || t.kind == control.KindExchange
+	atOnce := t.kind != control.KindQueue && t.kind != control.KindConnector
 	var under []*adminclient.Resource
 	for _, name := range t.names {
 		if cmd.Context().Err() != nil {
@@ -128,6 +128,9 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 				fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(line))
 			}
 		}
+	}
+	if t.kind == control.KindQueueDefaults && !d.DryRun {
+		hintOutdatedQueues(cmd.Context(), a)
 	}
 	if d.wait && !d.DryRun {
 		for i, it := range under {

@@ -26,7 +26,7 @@ import (
 
 func newDescribe() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "describe queue NAME…|exchange NAME…|connector NAME…|client NAME…|node NAME…",
+		Use:   "describe queue NAME…|exchange NAME…|connector NAME…|client NAME…|queuedefaults NAME…|node NAME…",
 		Short: "show the details of a resource",
 		Long: "Shows the spec, status, conditions and placement of a resource. For a queue it also accounts for\n" +
 			"every message, whether it is present or has left, and shows the age of the oldest one. It then says\n" +
@@ -104,6 +104,8 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 		return errors.Join(decoded("spec", it.Spec, s.client), s.w.Flush())
 	case control.KindExchange:
 		return errors.Join(decoded("exchange", it.JSON, s.exchange), s.w.Flush())
+	case control.KindQueueDefaults:
+		return errors.Join(decoded("spec", it.Spec, s.queueDefaults), s.w.Flush())
 	case control.KindConnector:
 		err = decoded("spec", it.Spec, func(spec control.ConnectorSpec) { s.connector(it, spec) })
 	default:
@@ -220,6 +222,7 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	}
 	s.lifetime(spec.Lifetime, spec.DeleteOnCancel)
 	s.deduplication(spec.Deduplication, it.Live)
+	s.takenDefaults(it.Status.Defaults, spec)
 	s.optional("set by", "client %s", it.Status.SetBy)
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
 		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))

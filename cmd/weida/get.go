@@ -27,8 +27,8 @@ import (
 
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "get queues|queue NAME…|exchanges|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE|" +
-			"connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]|readers QUEUE",
+		Use: "get queues|queue NAME…|exchanges|connectors|clients|queuedefaults|nodes|all|subscriptions QUEUE|" +
+			"producers QUEUE|connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]|readers QUEUE",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
@@ -112,7 +112,7 @@ func sayEmpty(what string) {
 	kind := strings.TrimSuffix(what, "s")
 	how := map[string]string{
 		"exchange": "create exchange NAME --type TYPE", "connector": "apply -f FILE", "client": "client add NAME",
-		"node": "node add NAME",
+		"node": "node add NAME", "queuedefault": "apply -f FILE",
 	}[kind]
 	if what == "all" {
 		kind = "resource"
@@ -142,7 +142,7 @@ func (t target) kinds() []control.Kind {
 // parseTarget reads `queue NAME…`, `queues`, `queue/NAME…` and `all`.
 func parseTarget(args []string) (target, error) {
 	const forms = "use `queue NAME`, `queues`, `exchange NAME`, `exchanges`, `connector NAME`, `connectors`, " +
-		"`clients`, `nodes` or `all`"
+		"`clients`, `queuedefaults`, `nodes` or `all`"
 	if len(args) == 0 {
 		return target{}, fmt.Errorf("no resource specified; %s", forms)
 	}
@@ -177,7 +177,7 @@ func parseTarget(args []string) (target, error) {
 var rabbitMQKinds = map[string]string{
 	"users":    "an application's login is a client",
 	"vhosts":   "a virtual host is the prefix of names, as in shop/jobs",
-	"policies": "each queue and exchange has its own settings, in its spec",
+	"policies": "each queue and exchange has its own spec, and `queuedefaults` fill in that of a new queue",
 }
 
 // fetchAll fetches the resources of t. It can return both an error and the items that were found.
@@ -188,7 +188,7 @@ func fetchAll(ctx context.Context, a *adminclient.Client, t target) (items []*ad
 			if t.all && k != control.KindQueue && adminclient.HasCode(err, wire.NotAllowed) {
 				continue // "all" is all that the key may see
 			}
-			added := k == control.KindClient || k == control.KindExchange
+			added := k == control.KindClient || k == control.KindExchange || k == control.KindQueueDefaults
 			tooOld := added && adminclient.HasCode(err, wire.BadRequest) // the node's build lacks the kind
 			if err != nil && !(t.all && tooOld) {
 				return nil, explainOldKind(k, err)

@@ -22,6 +22,9 @@ import (
 
 // explainOldKind rewords the answer to a request about exchanges, if the node's release has none.
 func explainOldKind(k control.Kind, err error) error {
+	if k == control.KindQueueDefaults {
+		return explainOldNode(err, "for queue defaults; nothing was changed")
+	}
 	if k != control.KindExchange {
 		return err
 	}

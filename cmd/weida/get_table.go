@@ -109,6 +109,8 @@ func rowOf(it *adminclient.Resource, wide bool, now time.Time) *row {
 		r.addConnector(it, wide, created)
 	case control.KindClient:
 		r.addClient(it, wide, created)
+	case control.KindQueueDefaults:
+		r.addQueueDefaults(it, wide, created)
 	case control.KindNode:
 		r.addNode(it, wide, created)
 	default:

@@ -56,6 +56,7 @@ func newRoot() *cobra.Command {
 		newUnsubscribe(), newRetire(), newClient(), newKey(), newTLS(), newLog(), newDoctor(),
 		newExplain(), newVersion(), newBackup(), newRestore(), newRedrive(), newUI(), newBind(), newUnbind(), newRoute(),
 		newExport(), newImport(), newCluster(), newRebalance(), newRead(), newReplay())
+	root.AddCommand(newApplyDefaults())
 	addVersionFlag(root)
 	usageOnBadArgs(root)
 	readFlagsAsFiles(root)

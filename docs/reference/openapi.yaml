@@ -96,6 +96,21 @@ paths:
         description: the status.setBy of the new resource, instead of the caller; needs the role admin
         schema:
           type: string
+      - name: defaults
+        in: query
+        description: 1 fills the zero fields of a new queue from its QueueDefaults; for an existing queue, the spec must be the one that /v1/outdated-queues gives
+        schema:
+          type: string
+      - name: keep
+        in: query
+        description: "with defaults=1: fields that stay zero, such as delivery.ttl, separated by commas"
+        schema:
+          type: string
+      - name: fallbackReplicas
+        in: query
+        description: "with defaults=1: the replicas if neither the spec nor a default has them"
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -171,6 +186,21 @@ paths:
       - name: cutHistory
         in: query
         description: 1 allows a spec that keeps less history
+        schema:
+          type: string
+      - name: defaults
+        in: query
+        description: 1 fills the zero fields of a new queue from its QueueDefaults; for an existing queue, the spec must be the one that /v1/outdated-queues gives
+        schema:
+          type: string
+      - name: keep
+        in: query
+        description: "with defaults=1: fields that stay zero, such as delivery.ttl, separated by commas"
+        schema:
+          type: string
+      - name: fallbackReplicas
+        in: query
+        description: "with defaults=1: the replicas if neither the spec nor a default has them"
         schema:
           type: string
       - name: X-Weida
@@ -953,6 +983,251 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Gone"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queuedefaults:
+    get:
+      summary: list the resources by name, or watch them
+      x-permission: cluster-viewer
+      parameters:
+      - name: limit
+        in: query
+        description: the most items to return
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: return only names after this one
+        schema:
+          type: string
+      - name: local
+        in: query
+        description: 1 asks no other node, so live is set only for what this node serves
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
+      - name: watch
+        in: query
+        description: 1 streams every change after resourceVersion, as server-sent events
+        schema:
+          type: string
+      - name: resourceVersion
+        in: query
+        description: the version after which a watch begins
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueDefaultsList"
+            text/event-stream:
+              schema:
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: create a resource; refused if the name is taken
+      x-permission: cluster-admin
+      parameters:
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/QueueDefaultsRequest"
+      responses:
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueDefaults"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueDefaults"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queuedefaults/{name}:
+    get:
+      summary: get a resource
+      x-permission: cluster-viewer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueDefaults"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/QueueDefaultsRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueDefaults"
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueDefaults"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: request the deletion of a resource
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: drainDeadline
+        in: query
+        description: how long consumers may drain the queue; overrides the spec
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "202":
+          description: Accepted
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueDefaults"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Gone"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/outdated-queues:
+    get:
+      summary: list the queues whose specs the present defaults would change
+      x-permission: cluster-viewer
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/OutdatedQueues"
         default:
           description: refused
           content:
@@ -3781,6 +4056,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -3833,6 +4109,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -4002,6 +4279,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -4118,6 +4396,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -4399,6 +4678,56 @@ components:
         window:
           type: string
       additionalProperties: false
+    DefaultValues:
+      type: object
+      properties:
+        replicas:
+          type: integer
+          format: int
+        limits:
+          $ref: "#/components/schemas/QueueLimits"
+        drainDeadline:
+          type: string
+        delivery:
+          $ref: "#/components/schemas/DeliveryPolicy"
+        compression:
+          type: string
+          enum:
+          - none
+          - s2
+          - zstd
+        deduplication:
+          $ref: "#/components/schemas/Deduplication"
+        history:
+          $ref: "#/components/schemas/HistoryLimits"
+        virtualHost:
+          type: string
+    DefaultValuesInput:
+      type: object
+      properties:
+        replicas:
+          type: integer
+          format: int
+        limits:
+          $ref: "#/components/schemas/QueueLimitsInput"
+        drainDeadline:
+          type: string
+        delivery:
+          $ref: "#/components/schemas/DeliveryPolicyInput"
+        compression:
+          type: string
+          enum:
+          - none
+          - s2
+          - zstd
+          - ""
+        deduplication:
+          $ref: "#/components/schemas/DeduplicationInput"
+        history:
+          $ref: "#/components/schemas/HistoryLimitsInput"
+        virtualHost:
+          type: string
+      additionalProperties: false
     DeliveryPolicy:
       type: object
       properties:
@@ -4638,6 +4967,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -4717,6 +5047,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -5077,6 +5408,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
         metadata:
           $ref: "#/components/schemas/Metadata"
         changed:
@@ -5619,6 +5951,16 @@ components:
             $ref: "#/components/schemas/NodeLatency"
       required:
       - nodes
+    LeftOutDefault:
+      type: object
+      properties:
+        field:
+          type: string
+        why:
+          type: string
+      required:
+      - field
+      - why
     Lifetime:
       type: object
       properties:
@@ -6112,6 +6454,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -6196,6 +6539,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -6287,6 +6631,36 @@ components:
       - reason
       - message
       - unhealthy
+    OutdatedQueue:
+      type: object
+      properties:
+        name:
+          type: string
+        spec:
+          $ref: "#/components/schemas/QueueSpec"
+        updated:
+          $ref: "#/components/schemas/QueueSpec"
+        defaults:
+          anyOf:
+          - $ref: "#/components/schemas/TakenDefaults"
+          - type: "null"
+        resourceVersion:
+          type: integer
+          format: uint64
+      required:
+      - name
+      - spec
+      - updated
+      - resourceVersion
+    OutdatedQueues:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/OutdatedQueue"
+      required:
+      - items
     Overview:
       type: object
       properties:
@@ -6604,6 +6978,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -6632,6 +7007,112 @@ components:
       - spec
       - status
       - live
+    QueueDefaults:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+        metadata:
+          $ref: "#/components/schemas/Metadata"
+        spec:
+          $ref: "#/components/schemas/QueueDefaultsSpec"
+        status:
+          $ref: "#/components/schemas/ResourceStatus"
+        changed:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        dryRun:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        warnings:
+          type: array
+          items:
+            type: string
+      required:
+      - kind
+      - metadata
+      - spec
+      - status
+    QueueDefaultsList:
+      type: object
+      properties:
+        kind:
+          type: string
+        resourceVersion:
+          type: integer
+          format: uint64
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/QueueDefaults"
+        next:
+          type: string
+      required:
+      - kind
+      - resourceVersion
+      - items
+    QueueDefaultsRequest:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+          - ""
+        metadata:
+          $ref: "#/components/schemas/RequestMetadata"
+        spec:
+          $ref: "#/components/schemas/QueueDefaultsSpecInput"
+        status:
+          description: set by the node; ignored in a request
+        live:
+          description: set by the node; ignored in a request
+        activity:
+          description: set by the node; ignored in a request
+        changed:
+          description: set by the node; ignored in a request
+        dryRun:
+          description: set by the node; ignored in a request
+        warnings:
+          description: set by the node; ignored in a request
+      additionalProperties: false
+      required:
+      - metadata
+    QueueDefaultsSpec:
+      type: object
+      properties:
+        match:
+          type: string
+        queue:
+          $ref: "#/components/schemas/DefaultValues"
+      required:
+      - match
+      - queue
+    QueueDefaultsSpecInput:
+      type: object
+      properties:
+        match:
+          type: string
+        queue:
+          $ref: "#/components/schemas/DefaultValuesInput"
+      additionalProperties: false
+      required:
+      - match
+      - queue
     QueueLimits:
       type: object
       properties:
@@ -6711,6 +7192,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -6901,6 +7383,10 @@ components:
             $ref: "#/components/schemas/Condition"
         setBy:
           type: string
+        defaults:
+          anyOf:
+          - $ref: "#/components/schemas/TakenDefaults"
+          - type: "null"
         leader:
           type: string
       required:
@@ -7351,6 +7837,10 @@ components:
             $ref: "#/components/schemas/Condition"
         setBy:
           type: string
+        defaults:
+          anyOf:
+          - $ref: "#/components/schemas/TakenDefaults"
+          - type: "null"
       required:
       - observedGeneration
       - phase
@@ -7375,6 +7865,7 @@ components:
           - Client
           - Node
           - Exchange
+          - QueueDefaults
         metadata:
           $ref: "#/components/schemas/Metadata"
         changed:
@@ -7657,6 +8148,23 @@ components:
       - term
       - messages
       - nextOffset
+    TakenDefaults:
+      type: object
+      properties:
+        from:
+          type: string
+        fields:
+          type: array
+          items:
+            type: string
+        kept:
+          type: array
+          items:
+            type: string
+        leftOut:
+          type: array
+          items:
+            $ref: "#/components/schemas/LeftOutDefault"
     TermStart:
       type: object
       properties:

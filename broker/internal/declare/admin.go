@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"weida/broker/control"
@@ -127,9 +128,16 @@ func isInDoubt(err error) bool {
 }
 
 // createQueue is create for a queue. An error comes with the uid of a queue that an attempt may have created. Only its
-// owner creates an exclusive queue, so one that exists already is from an earlier attempt.
-func (r requester) createQueue(ctx context.Context, name string, spec control.QueueSpec) (uint64, error) {
-	uid, err := r.create(ctx, adminclient.NewManifest(control.KindQueue, name, spec))
+// owner creates an exclusive queue, so one that exists already is from an earlier attempt. defaults may be nil.
+func (r requester) createQueue(ctx context.Context, name string, spec control.QueueSpec,
+	defaults *adminclient.Defaults,
+) (uint64, error) {
+	if defaults != nil && !slices.Contains(defaults.Keep, "replicas") {
+		defaults.FallbackReplicas, spec.Replicas = spec.Replicas, 0
+	}
+	m := adminclient.NewManifest(control.KindQueue, name, spec)
+	m.Defaults = defaults
+	uid, err := r.create(ctx, m)
 	switch q, exists := r.declarer.ReadQueue(name); {
 	case uid != 0 || !exists || IsDeleting(&q) || q.Spec.Lifetime != spec.Lifetime:
 	case errors.Is(err, ErrOvertaken) && spec.IsExclusive():
@@ -218,7 +226,7 @@ func checkName(name string) error {
 
 // CreateAsNode creates a queue that needs neither a client's permission nor MayChange, and waits until it is ready.
 func (d *Declarer) CreateAsNode(ctx context.Context, from, name string, spec control.QueueSpec) (uint64, error) {
-	uid, err := d.asNode(from).createQueue(ctx, name, spec)
+	uid, err := d.asNode(from).createQueue(ctx, name, spec, nil)
 	if err == nil {
 		_, err = d.awaitReady(ctx, uid)
 	}

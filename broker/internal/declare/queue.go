@@ -92,7 +92,8 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 	case !exists && strings.HasPrefix(name, s.Prefix+rabbitspec.ReservedPrefix):
 		return n, reservedName("queue", name)
 	case !exists:
-		_, err := s.CreateQueue(ctx, name, spec, r.Exclusive, r.Exclusive || spec.Lifetime != control.Lifetime{})
+		temporary := r.Exclusive || spec.Lifetime != control.Lifetime{}
+		_, err := s.createQueue(ctx, name, spec, r.Exclusive, temporary, &adminclient.Defaults{Keep: r.StatedFields()})
 		return n, err
 	case IsDeleting(&q):
 		return n, s.awaitFreeName(ctx, &q)
@@ -104,7 +105,7 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 		return n, refuse(ResourceLocked, "the queue %.160q has exclusive=%t, and the declare says %t",
 			name, q.Spec.IsExclusive(), r.Exclusive)
 	}
-	if err := r.Compare(name, &q.Spec, &spec); err != nil {
+	if err := r.Compare(name, &q.Spec, &spec); err != nil && r.Compare(name, new(q.OwnSpec()), &spec) != nil {
 		return n, mismatch("%v", err)
 	}
 	if spec.Delivery.KeepsDeadLetters() {
@@ -119,8 +120,15 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 // CreateQueue takes a full name, and returns once the new queue takes messages. A temporary one counts against the
 // client's limits.
 func (s *Scope) CreateQueue(ctx context.Context, name string, spec control.QueueSpec, exclusive, temporary bool) (
-	q control.Queue, err error,
+	control.Queue, error,
 ) {
+	return s.createQueue(ctx, name, spec, exclusive, temporary, nil)
+}
+
+// createQueue is CreateQueue for a queue that may take defaults.
+func (s *Scope) createQueue(ctx context.Context, name string, spec control.QueueSpec, exclusive, temporary bool,
+	defaults *adminclient.Defaults,
+) (q control.Queue, err error) {
 	if exclusive {
 		spec.Replicas, spec.Lifetime.Exclusive = 1, s.Owner
 	} else {
@@ -145,7 +153,7 @@ func (s *Scope) CreateQueue(ctx context.Context, name string, spec control.Queue
 		}
 		defer func() { finish(uid) }()
 	}
-	if uid, err = s.admin().createQueue(ctx, name, spec); err != nil {
+	if uid, err = s.admin().createQueue(ctx, name, spec, defaults); err != nil {
 		return q, err
 	}
 	if q, err = s.awaitReady(ctx, uid); errors.Is(err, errEnding) {

@@ -81,8 +81,8 @@ func (o *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, 
 }
 
 // commit proposes a command. It then waits briefly for this node's copy of the registry, so that the caller reads its
-// own write; after a change of an exchange, also for the other nodes. The command is committed even if that wait ends
-// early.
+// own write; after a change of an exchange or of defaults, also for the other nodes. The command is committed even if
+// that wait ends early.
 func (o *Node) commit(ctx context.Context, c control.Command) (control.Result, error) {
 	res, err := o.registry.Propose(ctx, c)
 	var version uint64
@@ -97,6 +97,8 @@ func (o *Node) commit(ctx context.Context, c control.Command) (control.Result, e
 		version = res.Client.Metadata.ResourceVersion
 	case res.Exchange != nil:
 		version = res.Exchange.Metadata.ResourceVersion
+	case res.QueueDefaults != nil:
+		version = res.QueueDefaults.Metadata.ResourceVersion
 	case res.Node != nil:
 		version = res.Node.Metadata.ResourceVersion
 	}
@@ -105,7 +107,7 @@ func (o *Node) commit(ctx context.Context, c control.Command) (control.Result, e
 	if err := o.registry.AwaitIndex(ctx, version); err != nil {
 		o.c.Log.Debug("this node's registry lacks a change that was answered", "version", version, "err", err)
 	}
-	if res.Exchange != nil && res.Err == nil {
+	if (res.Exchange != nil || res.QueueDefaults != nil) && res.Err == nil {
 		o.awaitOthers(ctx, version)
 	}
 	return res, nil
@@ -137,6 +139,10 @@ func validate(m *control.Mutation, c *Config) *control.Error {
 	if m.Queue != nil && m.Queue.Limits.MessageBytes > uint64(c.MessageMax) {
 		return invalid("spec.limits.messageBytes", fmt.Sprintf("%d: this node takes messages of at most %d bytes "+
 			"(messageMax in its node file)", m.Queue.Limits.MessageBytes, c.MessageMax))
+	}
+	if d := m.QueueDefaults; d != nil && d.Queue.Limits.MessageBytes > uint64(c.MessageMax) {
+		return invalid("spec.queue.limits.messageBytes", fmt.Sprintf("spec.queue.limits.messageBytes %d: this node takes "+
+			"messages of at most %d bytes (messageMax in its node file)", d.Queue.Limits.MessageBytes, c.MessageMax))
 	}
 	return nil
 }

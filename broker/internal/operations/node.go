@@ -146,6 +146,8 @@ func (o *Node) Changes(after uint64, most int) (page admin.Changes) {
 				change.Object = c.Client
 			} else if c.Exchange != nil {
 				change.Object = c.Exchange
+			} else if c.QueueDefaults != nil {
+				change.Object = c.QueueDefaults
 			}
 			page.List = append(page.List, change)
 		}

@@ -452,7 +452,7 @@ func (r *Registry) Copy() status.Registry {
 		r.copied = status.Registry{
 			Version: r.state.Version(), Nodes: nodes, Queues: r.state.Queues(),
 			Connectors: r.state.Connectors(), Clients: clients, ClusterVersion: r.state.ClusterVersion(),
-			Exchanges: r.state.Exchanges(), Placement: r.state.PlacementPolicy(),
+			Exchanges: r.state.Exchanges(), Placement: r.state.PlacementPolicy(), QueueDefaults: r.state.QueueDefaults(),
 		}
 		r.copied.Restoring = r.state.Restoring()
 		r.copied.Stopped = status.StoppedBindingsOf(r.state, r.copied.Exchanges)

@@ -23,7 +23,8 @@ const pageSize = 1000
 // Word returns a kind as the command line writes it, such as queue. An unknown kind is written as given.
 func Word(kind control.Kind) string {
 	switch kind {
-	case control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient, control.KindNode:
+	case control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient, control.KindNode,
+		control.KindQueueDefaults:
 		return strings.ToLower(string(kind))
 	default:
 		return string(kind)
@@ -31,7 +32,7 @@ func Word(kind control.Kind) string {
 }
 
 // Plural returns a kind as paths write it, such as queues.
-func Plural(kind control.Kind) string { return Word(kind) + "s" }
+func Plural(kind control.Kind) string { return strings.TrimSuffix(Word(kind), "s") + "s" }
 
 // Path returns the path of a resource, or of its kind if name is empty.
 func Path(kind control.Kind, name string) string {
@@ -234,6 +235,8 @@ type Manifest struct {
 	Version uint64          // metadata.resourceVersion; 0 is none
 	Spec    json.RawMessage // the node fills in the defaults of omitted fields
 	SetBy   *string         // for Create: the status.setBy of the new resource; nil is the caller
+	// Defaults lets a queue take its defaults. With nil, the spec is exact.
+	Defaults *Defaults
 }
 
 // NewManifest returns a manifest whose spec is the JSON encoding of spec, such as a control.QueueSpec.
@@ -281,7 +284,7 @@ func (c *Client) Apply(ctx context.Context, m *Manifest, o ChangeOptions) (*Reso
 		return nil, err
 	}
 	q := set(o.queryFor(m.Kind), "cutHistory", o.CutHistory && m.Kind == control.KindQueue)
-	return c.resource(ctx, Request{Method: http.MethodPut, Path: Path(m.Kind, m.Name), Query: q, Body: body})
+	return c.put(ctx, m.Defaults, Request{Method: http.MethodPut, Path: Path(m.Kind, m.Name), Query: q, Body: body})
 }
 
 // ApplyQueue applies a queue without conditions.
@@ -299,7 +302,7 @@ func (c *Client) Create(ctx context.Context, m *Manifest, o ChangeOptions) (*Res
 	if m.SetBy != nil {
 		q.Set("setBy", *m.SetBy)
 	}
-	return c.resource(ctx, Request{Method: http.MethodPost, Path: Path(m.Kind, ""), Query: q, Body: body})
+	return c.put(ctx, m.Defaults, Request{Method: http.MethodPost, Path: Path(m.Kind, ""), Query: q, Body: body})
 }
 
 // DeleteOptions are the conditions of a deletion.

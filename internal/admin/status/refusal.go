@@ -52,7 +52,7 @@ func CauseOf(m control.Mutation, e *control.Error) Cause {
 	switch {
 	case e.Reason == control.Conflict && m.Expected != nil:
 		return CauseVersionMismatch
-	case m.Kind == control.KindExchange && e.Reason == control.Unsafe:
+	case (m.Kind == control.KindExchange || m.Kind == control.KindQueueDefaults) && e.Reason == control.Unsafe:
 		return CauseSpecNeedsUpgrade
 	case m.Queue == nil:
 	case e.Reason == control.Unsafe: // nothing but the cluster version makes a queue's spec unsafe

@@ -16,6 +16,7 @@ type Registry struct {
 	// ClusterVersion is the committed cluster version; 0 means 1.
 	ClusterVersion uint32
 	Placement      control.PlacementPolicy
+	QueueDefaults  []control.QueueDefaults
 }
 
 // Change is the creation, modification or deletion of one resource.

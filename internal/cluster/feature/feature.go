@@ -92,6 +92,8 @@ const (
 	PollsInSettles = 9
 	// DefaultHostPattern lets a permission cover the default virtual host and no other.
 	DefaultHostPattern = 9
+	// QueueDefaults lets the registry hold defaults for queues, and lets a queue take them.
+	QueueDefaults = 9
 	// DeadReplies lets a dead letter go to an address of direct reply-to.
 	DeadReplies = 9
 	// SeveralRequesters lets one reply go to several addresses of direct reply-to.

@@ -223,8 +223,8 @@ func listCurrent(ctx context.Context, a *adminclient.Client, k control.Kind, cur
 	[]*adminclient.Resource, error,
 ) {
 	items, _, err := a.ListWith(ctx, k, adminclient.ListOptions{Current: current})
-	if k == control.KindExchange && adminclient.HasCode(err, wire.BadRequest) {
-		return nil, nil // a cluster has no exchanges while one of its nodes lacks the route
+	if (k == control.KindExchange || k == control.KindQueueDefaults) && adminclient.HasCode(err, wire.BadRequest) {
+		return nil, nil // a cluster has none of these while one of its nodes lacks the route
 	}
 	if current && adminclient.HasCode(err, wire.BadRequest) {
 		err = fmt.Errorf("%w\nthe node may be too old for backups; upgrade the cluster first", err)

@@ -184,7 +184,8 @@ func (p *restorePlanner) settledStatus(ctx context.Context) (cluster *adminclien
 
 func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep {
 	m := &adminclient.Manifest{Kind: control.Kind(r.Kind), Name: r.Name, Spec: r.Spec}
-	hasSetter := m.Kind != control.KindClient && (m.Kind != control.KindExchange || r.SetBy != "")
+	hasSetter := m.Kind == control.KindQueue || m.Kind == control.KindConnector ||
+		m.Kind == control.KindExchange && r.SetBy != ""
 	if hasSetter && p.version >= control.MaintenanceVersion {
 		m.SetBy = &r.SetBy
 	}
@@ -474,6 +475,8 @@ func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error)
 			err = json.Unmarshal(spec, &m.Exchange)
 		case control.KindConnector:
 			err = json.Unmarshal(spec, &m.Connector)
+		case control.KindQueueDefaults:
+			err = json.Unmarshal(spec, &m.QueueDefaults)
 		default:
 			err = json.Unmarshal(spec, &m.Client)
 		}

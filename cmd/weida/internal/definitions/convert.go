@@ -53,7 +53,7 @@ func Convert(text []byte, o Options) (*Result, error) {
 		return nil, errors.New("--sole-vhost is for a file that has only the default virtual host, and this one has others")
 	}
 	c.compilePolicies()
-	if err := cmp.Or(c.convertQueues(), c.convertExchanges()); err != nil {
+	if err := cmp.Or(c.convertQueues(), c.convertExchanges(), c.convertDefaults()); err != nil {
 		return nil, err
 	}
 	c.convertBindings()
@@ -110,6 +110,7 @@ func (c *converter) noteRest() {
 	}{
 		{"queues", len(c.Queues), control.QueuesMax},
 		{"exchanges", len(c.Exchanges), control.ExchangesMax},
+		{"queue defaults", len(c.QueueDefaults), control.QueueDefaultsMax},
 		{"clients", len(c.Clients), control.ClientsMax},
 	} {
 		if limit.count > limit.most {

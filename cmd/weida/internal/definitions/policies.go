@@ -72,9 +72,6 @@ func (c *converter) compilePolicies() {
 			c.note(p.subject(), "left out of it: %s%s", wording.Join(lost, "and"), replicasHint(lost))
 		}
 	}
-	if len(c.policies) > 0 {
-		c.note("policies", "they are applied to the queues and exchanges of this file; later ones do not get them")
-	}
 	slices.SortStableFunc(c.policies, func(a, b compiledPolicy) int { return cmp.Compare(b.priority, a.priority) })
 }
 
@@ -87,10 +84,15 @@ func replicasHint(keys []string) string {
 }
 
 func (p *compiledPolicy) appliesTo(h *host, kind, name string) bool {
+	return p.host == h.name && p.fits(kind) && p.compiled.matches(name)
+}
+
+// fits reports whether RabbitMQ gives the policy to a type of queue, or to exchanges.
+func (p *compiledPolicy) fits(kind string) bool {
 	fits := p.applyTo == "all" || p.applyTo == kind+"_queues" || p.applyTo == "exchanges" && kind == exchangeKind ||
 		p.applyTo == "queues" && kind != exchangeKind || p.applyTo == "streams" && kind == stream
 	isSet := func(key string) bool { return !p.definition.Field(key).IsNull() }
-	return p.host == h.name && fits && p.compiled.matches(name) && !slices.ContainsFunc(foreignKeys[kind], isSet)
+	return fits && !slices.ContainsFunc(foreignKeys[kind], isSet)
 }
 
 // definitionFor returns the definition of the one policy, or operator policy, that a resource has. It may be null.

@@ -35,6 +35,7 @@ type queueBuilder struct {
 	*converter
 	queue
 	in               *host
+	subject          string         // of its notes
 	policy, operator document.Value // their definitions
 	declare          rabbitspec.Queue
 	accepted         rabbitspec.Arguments // what the application states, where a policy has another value
@@ -48,7 +49,7 @@ func (c *converter) convertQueues() error {
 		if h == nil || !c.admit(h, control.KindQueue, q.name, taken) {
 			continue
 		}
-		b := &queueBuilder{converter: c, queue: q, in: h}
+		b := &queueBuilder{converter: c, queue: q, in: h, subject: wording.Resource(control.KindQueue, h.prefix+q.name)}
 		if !b.isSupported() {
 			continue
 		}
@@ -76,7 +77,7 @@ func (c *converter) convertQueues() error {
 }
 
 func (b *queueBuilder) remark(format string, args ...any) {
-	b.note(wording.Resource(control.KindQueue, b.in.prefix+b.name), format, args...)
+	b.note(b.subject, format, args...)
 }
 
 // typeNamed returns a type of queue. Some versions write the name of its module, such as rabbit_quorum_queue.
@@ -84,15 +85,21 @@ func typeNamed(name string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(name, "rabbit_"), "_queue")
 }
 
+// typeIn returns the type that the queue has in its virtual host.
+func (q *queue) typeIn(h *host) string {
+	name := q.queueType
+	if name == "" && q.durable && !q.autoDelete {
+		name = h.defaultQueueType
+	}
+	if name = typeNamed(name); name == "" || name == "undefined" {
+		return classic
+	}
+	return name
+}
+
 // isSupported also settles the queue's type.
 func (b *queueBuilder) isSupported() bool {
-	if b.queueType == "" && b.durable && !b.autoDelete {
-		b.queueType = b.in.defaultQueueType
-	}
-	b.queueType = typeNamed(b.queueType)
-	if b.queueType == "" || b.queueType == "undefined" {
-		b.queueType = classic
-	}
+	b.queueType = b.typeIn(b.in)
 	switch {
 	case b.exclusive:
 		b.remark("left out, because it is exclusive to a connection")

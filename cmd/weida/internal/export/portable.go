@@ -49,6 +49,7 @@ func (s *Snapshot) Portable(o Options) *Result {
 	x.clients()
 	x.queues()
 	x.exchanges()
+	x.queueDefaults()
 	x.connectors()
 	return &x.Result
 }
@@ -91,6 +92,15 @@ func (x *exporter) queues() {
 		}
 		q.Spec.Placement, q.Spec.Replicas = control.PlacementSpec{}, cmp.Or(x.o.Replicas, q.Spec.Replicas)
 		x.Queues = append(x.Queues, resource(x, control.KindQueue, q, q.Spec))
+	}
+}
+
+func (x *exporter) queueDefaults() {
+	for _, d := range x.from.QueueDefaults {
+		if v := &d.Spec.Queue; v.Replicas != 0 {
+			v.Replicas = cmp.Or(x.o.Replicas, v.Replicas)
+		}
+		x.QueueDefaults = append(x.QueueDefaults, resource(x, control.KindQueueDefaults, d, d.Spec))
 	}
 }
 

@@ -22,6 +22,8 @@ type Snapshot struct {
 	Exchanges  []Item[control.ExchangeSpec]
 	Connectors []Item[control.ConnectorSpec]
 	Bindings   map[string][]status.BindingStatus // by their source
+
+	QueueDefaults []Item[control.QueueDefaultsSpec]
 }
 
 // Item is one resource of a Snapshot.
@@ -58,6 +60,10 @@ func Read(ctx context.Context, a *adminclient.Client) (*Snapshot, error) {
 		return s, nil
 	}
 	if s.Connectors, err = list[control.ConnectorSpec](ctx, a, control.KindConnector); err != nil {
+		return nil, err
+	}
+	s.QueueDefaults, err = list[control.QueueDefaultsSpec](ctx, a, control.KindQueueDefaults)
+	if err != nil && !adminclient.HasCode(err, wire.BadRequest) { // a cluster has none while a node lacks the route
 		return nil, err
 	}
 	s.Clients, err = list[control.ClientSpec](ctx, a, control.KindClient)

@@ -20,7 +20,9 @@ import (
 )
 
 // Kinds are the kinds that can be applied.
-var Kinds = []control.Kind{control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient}
+var Kinds = []control.Kind{
+	control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient, control.KindQueueDefaults,
+}
 
 // manifestMax bounds one file, in bytes.
 const manifestMax = 16 << 20
@@ -153,15 +155,19 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	if head.Kind == control.KindClient {
 		whole, spec = reflect.TypeFor[manifestOf[control.ClientSpec]](), reflect.TypeFor[control.ClientSpec]()
 	}
+	if head.Kind == control.KindQueueDefaults {
+		whole, spec = reflect.TypeFor[manifestOf[control.QueueDefaultsSpec]](), reflect.TypeFor[control.QueueDefaultsSpec]()
+	}
 	switch {
 	case strings.Contains(string(head.Kind), " "): // the next line may have a secret
-		return nil, doc.Errorf("kind has to be one word: Queue, Exchange, Connector or Client; check the next line's " +
-			"indentation")
+		return nil, doc.Errorf("kind has to be one word: Queue, Exchange, Connector, Client or QueueDefaults; check the " +
+			"next line's indentation")
 	case !slices.Contains(Kinds, head.Kind):
-		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Exchange, Connector and Client", head.Kind)
+		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Exchange, Connector, Client and QueueDefaults", head.Kind)
 	case head.Metadata.Name == "":
 		return nil, doc.Errorf("metadata.name is missing; a name such as null, ~ or #1 needs quotes")
-	case head.SetBy != nil && (*head.SetBy == "" || head.Kind == control.KindClient):
+	case head.SetBy != nil && (*head.SetBy == "" || head.Kind == control.KindClient ||
+		head.Kind == control.KindQueueDefaults):
 		return nil, doc.Errorf("setBy has to name the client that has set up a queue, an exchange or a connector")
 	case head.Spec.IsNull():
 		return nil, doc.Errorf("spec is missing; `spec: {}` takes every default")

@@ -18,6 +18,8 @@ type Set struct {
 	Queues     []Resource[control.QueueSpec]
 	Exchanges  []Resource[ExchangeSpec]
 	Connectors []Resource[control.ConnectorSpec]
+
+	QueueDefaults []Resource[control.QueueDefaultsSpec]
 }
 
 // Resource is one manifest of a Set.
@@ -34,6 +36,7 @@ func (s *Set) YAML() ([]byte, error) {
 		writeAll(&out, control.KindClient, s.Clients, control.ClientSpec.WithDefaults),
 		writeAll(&out, control.KindQueue, s.Queues, shorten),
 		writeAll(&out, control.KindExchange, s.Exchanges, sortBindings),
+		writeAll(&out, control.KindQueueDefaults, s.QueueDefaults, shortenDefaults),
 		writeAll(&out, control.KindConnector, s.Connectors, control.ConnectorSpec.WithDefaults),
 	)
 	return out.Bytes(), err
@@ -96,6 +99,20 @@ func shorten(spec control.QueueSpec) shortQueueSpec {
 	if short.DrainDeadline == control.Duration(control.DrainDefault) {
 		short.DrainDeadline = 0
 	}
+	return short
+}
+
+// shortDefaultsSpec leaves out the limits that are 0.
+type shortDefaultsSpec struct {
+	Match string `json:"match"`
+	Queue struct {
+		control.DefaultValues
+		Limits shortLimits `json:"limits,omitzero"`
+	} `json:"queue"`
+}
+
+func shortenDefaults(spec control.QueueDefaultsSpec) (short shortDefaultsSpec) {
+	short.Match, short.Queue.DefaultValues, short.Queue.Limits = spec.Match, spec.Queue, shortLimits(spec.Queue.Limits)
 	return short
 }
 

@@ -1,0 +1,121 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weida/broker/control"
+	"weida/broker/internal/httpapi"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+)
+
+var (
+	paramDefaults = httpapi.Param{
+		Name: "defaults", Doc: "1 fills the zero fields of a new queue from its QueueDefaults; for an existing queue, the " +
+			"spec must be the one that /v1/outdated-queues gives",
+	}
+	paramKeep = httpapi.Param{
+		Name: "keep", Doc: "with defaults=1: fields that stay zero, such as delivery.ttl, separated by commas",
+	}
+	paramFallbackReplicas = httpapi.Param{
+		Name: "fallbackReplicas", Doc: "with defaults=1: the replicas if neither the spec nor a default has them",
+	}
+)
+
+var queueDefaults = kind{
+	kind:  control.KindQueueDefaults,
+	count: func(r *Registry) int { return len(r.QueueDefaults) },
+	meta:  func(r *Registry, i int) *control.Metadata { return &r.QueueDefaults[i].Metadata },
+	view: func(_ *status.Presenter, r *Registry, i int) any {
+		return &status.QueueDefaults{QueueDefaults: r.QueueDefaults[i]}
+	},
+}
+
+func (s *resourceRoutes) defaultsRoutes() []httpapi.Route {
+	return append(
+		s.routesOf(queueDefaults, status.QueueDefaults{}, List[status.QueueDefaults]{}, request[control.QueueDefaultsSpec]{}),
+		httpapi.JSON(s.outdatedQueues, httpapi.Route{
+			Method: "GET", Path: "/v1/outdated-queues", Needs: httpapi.ClusterViewer,
+			Summary: "list the queues whose specs the present defaults would change",
+		}))
+}
+
+func (s *resourceRoutes) outdatedQueues(*httpapi.Call) (status.OutdatedQueues, error) {
+	list := status.OutdatedQueues{Items: []control.OutdatedQueue{}}
+	s.node.ReadState(func(state *control.State) { list.Items = append(list.Items, state.OutdatedQueues()...) })
+	return list, nil
+}
+
+// mustBeNew reports whether a mutation is refused if its resource exists.
+func mustBeNew(m *control.Mutation) bool {
+	return m.Verb == control.Create || m.Expected != nil && *m.Expected == 0
+}
+
+// askForDefaults adds the query's request for defaults to a mutation.
+func (s *resourceRoutes) askForDefaults(c *httpapi.Call, m *control.Mutation) error {
+	asked, err := c.Flag(paramDefaults.Name)
+	if !asked {
+		if err == nil && (c.Given(paramKeep.Name) || c.Given(paramFallbackReplicas.Name)) {
+			err = httpapi.Bad("keep and fallbackReplicas go with defaults=1")
+		}
+		return err
+	}
+	keep := strings.FieldsFunc(c.Query[paramKeep.Name], func(r rune) bool { return r == ',' })
+	if text, ok := c.Query[paramFallbackReplicas.Name]; m.Queue.Replicas != 0 {
+		keep = append(keep, "replicas")
+	} else if m.Queue.Replicas, err = strconv.Atoi(text); ok && err != nil {
+		return httpapi.Bad("fallbackReplicas is a whole number, not %q", status.Clip(text))
+	}
+	s.node.ReadState(func(state *control.State) {
+		if state.ClusterVersion() >= feature.QueueDefaults { // below that version, there are no defaults to take
+			m.Defaults = &control.TakeDefaults{Keep: slices.Compact(slices.Sorted(slices.Values(keep)))}
+		}
+	})
+	return nil
+}
+
+// reportDefaults tells the audit log which defaults a queue has taken, and returns the warnings of the response.
+func (s *resourceRoutes) reportDefaults(c *httpapi.Call, m *control.Mutation, res *control.Result, warnings []string,
+) []string {
+	switch q := res.Queue; {
+	case res.Err != nil:
+	case m.QueueDefaults != nil:
+		s.node.ReadState(func(state *control.State) { warnings = defaultsWarnings(&m.QueueDefaults.Queue, state) })
+	case m.Defaults != nil && q != nil:
+		if mustBeNew(m) && q.Spec.Replicas > 1 {
+			warnings = nil // the only warning about a new queue is that it has one replica
+		}
+		if taken := q.Status.Defaults; taken != nil && taken.From != "" {
+			c.Note("defaults", taken.From)
+			c.Note("taken", strings.Join(taken.Fields, ","))
+			for _, l := range taken.LeftOut {
+				warnings = append(warnings, fmt.Sprintf("the default for %s is left out: %s", l.Field, l.Why))
+			}
+		}
+	}
+	return warnings
+}
+
+// defaultsWarnings returns which values cannot take effect in the cluster as it is.
+func defaultsWarnings(v *control.DefaultValues, state *control.State) (warnings []string) {
+	if nodes := len(state.Nodes()); v.Replicas > nodes {
+		warnings = append(warnings, fmt.Sprintf("queues do not take its %d replicas until the cluster has that many nodes",
+			v.Replicas))
+	}
+	const missing = "the dead-letter %s %q does not exist; dead letters wait in their queues until it does"
+	p := &v.Delivery
+	if _, ok := state.Exchange(p.DeadLetterExchange); !ok && p.DeadLetterExchange != "" {
+		warnings = append(warnings, fmt.Sprintf(missing, "exchange", p.DeadLetterExchange))
+	}
+	switch target, ok := state.Queue(p.DeadLetterQueue); {
+	case !ok && p.DeadLetterQueue != "":
+		warnings = append(warnings, fmt.Sprintf(missing, "queue", p.DeadLetterQueue))
+	case ok && target.Spec.Replicas < v.Replicas:
+		warnings = append(warnings, fmt.Sprintf("queues do not take its dead-letter route while %q has fewer than %d "+
+			"replicas", p.DeadLetterQueue, v.Replicas))
+	}
+	return warnings
+}

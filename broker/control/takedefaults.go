@@ -1,0 +1,309 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weida/internal/protocol/routing"
+	"weida/internal/varint"
+)
+
+// TakeDefaults makes the mutation of a queue use the QueueDefaults. It needs cluster version 9.
+//
+// A new queue takes them for its zero fields and for its replicas. For an existing queue, the mutation must have the
+// spec that State.OutdatedQueues gives, so that nothing changes but what its sender has seen.
+type TakeDefaults struct {
+	// Keep has the paths of fields that take no default, such as delivery.maxAttempts.
+	Keep []string `json:"keep,omitempty"`
+}
+
+// TakenDefaults says where the values of a queue's spec came from. Its lists have paths in that spec.
+type TakenDefaults struct {
+	From    string           `json:"from,omitempty"`   // the name of the QueueDefaults
+	Fields  []string         `json:"fields,omitempty"` // have their values from there
+	Kept    []string         `json:"kept,omitempty"`   // were stated, although they look open
+	LeftOut []LeftOutDefault `json:"leftOut,omitempty"`
+}
+
+// LeftOutDefault is a default that does not fit its queue.
+type LeftOutDefault struct {
+	Field string `json:"field"`
+	Why   string `json:"why"`
+}
+
+// clone returns a copy, or nil if there is nothing to say. t may be nil.
+func (t *TakenDefaults) clone() *TakenDefaults {
+	if t == nil || len(t.Fields)+len(t.Kept)+len(t.LeftOut) == 0 {
+		return nil
+	}
+	c := &TakenDefaults{t.From, cloneList(t.Fields), cloneList(t.Kept), cloneList(t.LeftOut)}
+	if len(c.Fields)+len(c.LeftOut) == 0 {
+		c.From = ""
+	}
+	return c
+}
+
+func (q *Queue) taken() TakenDefaults { return *cmp.Or(q.Status.Defaults, new(TakenDefaults)) }
+
+// OwnSpec returns the queue's spec without the values that it has from defaults. It keeps the replicas.
+func (q *Queue) OwnSpec() QueueSpec {
+	spec, taken := q.Spec, q.taken().Fields
+	for _, s := range settings {
+		for i, f := range s.fields {
+			if !s.isReplicas() && slices.Contains(taken, s.paths[i]) {
+				f.Value(&spec).SetZero()
+			}
+		}
+	}
+	return spec
+}
+
+// takesDefaults reports false for a stream, a temporary queue, a queue that a node has named, and a reply queue.
+func takesDefaults(name string, spec *QueueSpec) bool {
+	return !spec.Stream && spec.Lifetime == Lifetime{} && !strings.HasPrefix(name, routing.ReplyQueuePrefix) &&
+		!strings.Contains(name, "amq.gen-")
+}
+
+// fill gives the open fields of a queue's spec the defaults that fit.
+func (s *State) fill(name string, spec QueueSpec, keep []string) (QueueSpec, *TakenDefaults) {
+	if !takesDefaults(name, &spec) {
+		return spec, nil
+	}
+	var taken TakenDefaults
+	var values QueueSpec
+	if d := s.defaults.matching(name); d != nil {
+		taken.From, values = d.Metadata.Name, d.Spec.Queue.Spec()
+	}
+	lacksRoute := false
+	for _, one := range settings {
+		open, paths := one.isReplicas() || one.isOpen(new(unfilled(spec))), one.setIn(&values)
+		if open && one.in(keep) {
+			taken.Kept = append(taken.Kept, one.paths[0])
+		}
+		if !open || one.in(keep) || len(paths) == 0 || one.isReplicas() && s.queues[name] != nil &&
+			values.Replicas < spec.Replicas {
+			continue
+		}
+		with := spec
+		one.fill(&with, &values)
+		why := s.misfit(name, one, &spec, &with)
+		if lacksRoute && one.removesMessages(&with.Delivery) {
+			why = "it removes messages, and the dead-letter route is left out"
+		}
+		if why == "" {
+			spec, taken.Fields = with, append(taken.Fields, paths...)
+			continue
+		}
+		lacksRoute = lacksRoute || one.isRoute()
+		taken.LeftOut = append(taken.LeftOut, LeftOutDefault{paths[0], clip(why, messageMax)})
+	}
+	return spec, taken.clone()
+}
+
+// unfilled returns a spec without the values that WithDefaults stores for omitted fields.
+func unfilled(spec QueueSpec) QueueSpec {
+	if spec.DrainDeadline == Duration(DrainDefault) {
+		spec.DrainDeadline = 0
+	}
+	if spec.Compression == CompressionNone {
+		spec.Compression = ""
+	}
+	return spec
+}
+
+// misfit returns why a queue cannot have the spec with, which adds one setting to the spec without, or "".
+func (s *State) misfit(name string, one setting, without, with *QueueSpec) string {
+	if err := ValidateQueue(name, *with); err != nil {
+		return err.Message
+	}
+	switch {
+	case one.isReplicas() && with.Replicas > max(s.nodes.placeable(), without.Replicas, 1):
+		return fmt.Sprintf("the cluster has too few nodes for %d replicas", with.Replicas)
+	case one.isRoute() && s.returnsDeadLetters(name, &with.Delivery):
+		return "dead letters would return to this queue"
+	case !one.isReplicas() && !one.isRoute():
+		return ""
+	}
+	var sources []string
+	if one.isReplicas() && with.Replicas < without.Replicas {
+		sources = s.DeadLetterSources(name)
+	}
+	if err := s.queues.admitDeadLetters(name, with, sources, s.ClusterVersion()); err != nil {
+		return err.Message
+	}
+	return ""
+}
+
+// placeable counts the nodes that take replicas.
+func (t *nodeTable) placeable() (count int) {
+	for _, n := range t.byName {
+		if n.Metadata.DeletionTimestamp == 0 && (n.Counts() || n.Status.Voter) {
+			count++
+		}
+	}
+	return count
+}
+
+// returnsDeadLetters reports whether a route leads back to the queue with a name, which need not exist yet.
+func (s *State) returnsDeadLetters(name string, p *DeliveryPolicy) bool {
+	if q, e := s.queues[name], s.exchanges.byName[p.DeadLetterExchange]; q != nil && e != nil {
+		return s.DeadLettersReach(e.Metadata.UID, q.Metadata.UID)
+	}
+	return p.DeadLetterQueue == name || s.queues.deadLetterPath(s.queues[p.DeadLetterQueue], name) != nil
+}
+
+// refill returns what the present defaults make of an existing queue. Its replicas never decrease.
+func (s *State) refill(q *Queue) (QueueSpec, *TakenDefaults) {
+	spec, taken := s.fill(q.Metadata.Name, unfilled(q.OwnSpec()), q.taken().Kept)
+	return spec.WithDefaults(), taken
+}
+
+// OutdatedQueue is a queue whose spec the present defaults would change.
+type OutdatedQueue struct {
+	Name     string         `json:"name"`
+	Spec     QueueSpec      `json:"spec"`
+	Updated  QueueSpec      `json:"updated"`
+	Defaults *TakenDefaults `json:"defaults,omitempty"` // after the update
+
+	ResourceVersion uint64 `json:"resourceVersion"`
+}
+
+// OutdatedQueues returns the queues that differ from their defaults, in order of name.
+func (s *State) OutdatedQueues() (list []OutdatedQueue) {
+	for name, q := range s.queues {
+		if q.Metadata.DeletionTimestamp != 0 || !takesDefaults(name, &q.Spec) {
+			continue
+		}
+		if spec, taken := s.refill(q); valuesOf(&spec) != valuesOf(&q.Spec) {
+			list = append(list, OutdatedQueue{name, q.clone().Spec, spec, taken, q.Metadata.ResourceVersion})
+		}
+	}
+	slices.SortFunc(list, func(a, b OutdatedQueue) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+// withDefaults returns the mutation of a queue as it takes effect, and the Status.Defaults that it leaves.
+func (s *State) withDefaults(m *Mutation) (*Mutation, *TakenDefaults, *Error) {
+	old, filled := s.queues[m.Name], *m
+	switch {
+	case m.Queue == nil || m.Defaults == nil && old == nil:
+		return m, nil, nil
+	case m.Defaults == nil:
+		return m, old.takenAfter(new(m.Queue.WithDefaults())), nil
+	case old == nil:
+		spec, taken := s.fill(m.Name, *m.Queue, m.Defaults.Keep)
+		if !slices.Contains(m.Defaults.Keep, pathReplicas) && !spec.IsExclusive() {
+			spec.Replicas = max(spec.Replicas, s.replicasForDefaultSources(m.Name))
+		}
+		filled.Queue = &spec
+		return &filled, taken, nil
+	}
+	spec, taken := s.refill(old)
+	if !takesDefaults(m.Name, &old.Spec) || !sameQueueSpec(&spec, new(m.Queue.WithDefaults())) {
+		return m, nil, &Error{
+			Reason: Conflict, Kind: m.Kind, Name: m.Name, Now: old.Metadata.ResourceVersion,
+			Message: "its defaults give it another spec than this one; look at the difference again",
+		}
+	}
+	filled.By = old.Status.SetBy // the queue's own route stays that client's, and one from defaults has no client
+	return &filled, taken, nil
+}
+
+// dependsOnDefaults reports whether defaults have decided what a queue needs of its dead-letter queue.
+func (q *Queue) dependsOnDefaults() bool {
+	taken := q.taken().Fields
+	return slices.Contains(taken, pathDeadLetterQueue) || slices.Contains(taken, pathReplicas)
+}
+
+// replicasForDefaultSources returns the replicas that defaults require of a dead-letter queue, if the nodes suffice.
+func (s *State) replicasForDefaultSources(name string) (replicas int) {
+	for source := range s.deadLetters[name] {
+		if q := s.queues[source]; q.dependsOnDefaults() && q.Spec.Replicas <= s.nodes.placeable() {
+			replicas = max(replicas, q.Spec.Replicas)
+		}
+	}
+	return replicas
+}
+
+// admitDeadLetters is queueTable.admitDeadLetters for a mutation. A default never makes a declare fail. Where one has
+// left a dead-letter queue too weak, the queue is admitted, and the dead letters wait.
+func (s *State) admitDeadLetters(m *Mutation) *Error {
+	spec, sources := *m.Queue, s.DeadLetterSources(m.Name)
+	if m.Defaults != nil && s.queues[m.Name] == nil {
+		sources = slices.DeleteFunc(sources, func(source string) bool { return s.queues[source].dependsOnDefaults() })
+		if q := s.queues[spec.Delivery.DeadLetterQueue]; q != nil && slices.Contains(q.taken().Fields, pathReplicas) {
+			spec.Delivery.DeadLetterQueue = ""
+		}
+	}
+	return s.queues.admitDeadLetters(m.Name, &spec, sources, s.ClusterVersion())
+}
+
+// takenAfter returns the Status.Defaults of a queue after an exact apply. A value that changes is then the queue's own.
+func (q *Queue) takenAfter(spec *QueueSpec) *TakenDefaults {
+	t := q.Status.Defaults.clone()
+	for _, one := range settings {
+		if t == nil || one.same(&q.Spec, spec) {
+			continue
+		}
+		isOne := func(path string) bool { return slices.Contains(one.paths, path) }
+		t.Fields, t.Kept = slices.DeleteFunc(t.Fields, isOne), slices.DeleteFunc(t.Kept, isOne)
+		t.LeftOut = slices.DeleteFunc(t.LeftOut, func(l LeftOutDefault) bool { return isOne(l.Field) })
+		if one.isReplicas() || one.isOpen(new(unfilled(*spec))) {
+			t.Kept = append(t.Kept, one.paths[0])
+		}
+	}
+	return t.clone()
+}
+
+func (t *TakeDefaults) validate(m *Mutation, refuse func(string, string, ...any) *Error) *Error {
+	if t == nil {
+		return nil
+	}
+	if m.Queue == nil {
+		return refuse("defaults", "only the spec of a queue takes defaults")
+	}
+	for i, path := range t.Keep {
+		if !isSettingPath(path) || slices.Contains(t.Keep[:i], path) {
+			return refuse("keep", "keep has %.80q, which is repeated or is no field that can have a default", path)
+		}
+	}
+	return nil
+}
+
+func (m *Mutation) writeTakeDefaults(add func([]byte)) {
+	if m.Defaults != nil {
+		add(appendTexts(nil, m.Defaults.Keep))
+	}
+}
+
+func (m *Mutation) readTakeDefaults(d *decoder) { m.Defaults = &TakeDefaults{d.texts()} }
+
+// writeTakenDefaults adds a uid and the Status.Defaults of each queue that has that, in order of uid.
+func (s *State) writeTakenDefaults(add func([]byte)) {
+	for _, q := range s.queues.byUID() {
+		t := q.Status.Defaults
+		if t == nil {
+			continue
+		}
+		b := appendTexts(appendTexts(appendText(varint.Append(nil, q.Metadata.UID), t.From), t.Fields), t.Kept)
+		b = varint.Append(b, uint64(len(t.LeftOut)))
+		for _, l := range t.LeftOut {
+			b = appendText(appendText(b, l.Field), l.Why)
+		}
+		add(b)
+	}
+}
+
+func (s *State) readTakenDefaults(d *decoder) {
+	q, t := s.findUID(KindQueue, d.Uint()).queue, &TakenDefaults{From: d.text(), Fields: d.texts(), Kept: d.texts()}
+	for range d.count(2) {
+		t.LeftOut = append(t.LeftOut, LeftOutDefault{d.text(), d.text()})
+	}
+	if q == nil || q.Status.Defaults != nil || t.clone() == nil {
+		d.Fail("the queue is unknown or repeated, or the value is the default")
+		return
+	}
+	q.Status.Defaults = t
+}

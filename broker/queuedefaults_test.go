@@ -1,0 +1,136 @@
+package broker_test
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
+)
+
+func shopDefaults(attempts uint64) *adminclient.Manifest {
+	return adminclient.NewManifest(control.KindQueueDefaults, "shop", control.QueueDefaultsSpec{
+		Match: "shop/*",
+		Queue: control.DefaultValues{Delivery: control.DeliveryPolicy{MaxAttempts: attempts, DeadLetterQueue: "failed"}},
+	})
+}
+
+// shopChannel opens a channel to the virtual host shop.
+func shopChannel(c *inprocess.Cluster, node int, login string) *amqp091.Channel {
+	var conn *amqp091.Connection
+	c.Until("the listener serves", func() bool {
+		var err error
+		conn, err = amqp091.DialConfig("amqp://"+login+"@"+c.Nodes[node].AMQPAddr().String()+"/shop",
+			amqp091.Config{Dial: virtual.Dial})
+		return err == nil
+	})
+	c.T.Cleanup(func() { conn.Close() })
+	ch, err := conn.Channel()
+	c.Check(err)
+	return ch
+}
+
+// auditBuffer collects the logs of all nodes.
+type auditBuffer struct {
+	sync.Mutex
+	text bytes.Buffer
+}
+
+func (b *auditBuffer) Write(p []byte) (int, error) {
+	b.Lock()
+	defer b.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *auditBuffer) has(text string) bool {
+	b.Lock()
+	defer b.Unlock()
+	return strings.Contains(b.text.String(), text)
+}
+
+// The application has no permission on the dead-letter queue, and the cluster is upgraded while it runs.
+func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		var log auditBuffer
+		c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
+			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin"}
+			c.Log = slog.New(slog.NewTextHandler(&log, nil))
+			if c.Name == "n3" {
+				broker.SupportVersion(c, feature.QueueDefaults-1)
+			}
+		})
+		token, all := control.TokenPrefix+strings.Repeat("A", 26), []string{"shop/*"}
+		c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindClient, Name: "app", Client: &control.ClientSpec{
+			Fingerprint: c.Identity("app").Fingerprint().String(),
+			Publish:     all, Consume: all, Admin: all, Tokens: []control.Token{{Name: "t", Hash: control.HashToken(token)}},
+		}})
+		c.MakeQueue("failed", control.QueueSpec{Replicas: 3})
+		ch := shopChannel(c, 1, "app:"+token)
+		unlimited := amqp091.Table{"x-delivery-limit": -1}
+		declare := func(name string, arguments amqp091.Table, attempts uint64) {
+			t.Helper()
+			_, err := ch.QueueDeclare(name, true, false, false, false, arguments)
+			c.Check(err)
+			q, err := c.Admin(1).Queue(c.Ctx, "shop/"+name)
+			if c.Check(err); q.Spec.Delivery.MaxAttempts != attempts || q.Spec.Replicas != 3 || q.Status.SetBy != "" {
+				t.Errorf("%s is %+v, want %d attempts", name, q, attempts)
+			}
+		}
+		set := func(attempts uint64) error {
+			_, err := c.Admin(0).Apply(c.Ctx, shopDefaults(attempts), adminclient.ChangeOptions{})
+			return err
+		}
+		if err := set(1); !adminclient.HasCode(err, wire.Unsafe) || !strings.Contains(err.Error(), "cluster version 9") {
+			t.Fatalf("with an older member, defaults get: %v", err)
+		}
+		declare("old", unlimited, 0)
+
+		broker.SupportVersion(&c.Configs[2], newest)
+		c.Restart(2)
+		c.Until("the version rises", func() bool { return set(1) == nil })
+		declare("jobs", nil, 1)
+		declare("patient", unlimited, 0)
+		declare("own", amqp091.Table{"x-delivery-limit": 6}, 7)
+		c.Check(ch.Publish("", "jobs", false, false, amqp091.Publishing{Body: []byte("poison")}))
+		c.Until("the message is a dead letter", func() bool {
+			if d, ok, _ := ch.Get("jobs", false); ok {
+				c.Check(d.Nack(false, true))
+			}
+			return c.Live("failed").Ready == 1
+		})
+
+		c.Check(set(2))
+		declare("jobs", nil, 1)
+		c.Restart(0)
+		c.Until("all queues are updated", func() bool {
+			list, err := c.Admin(1).OutdatedQueues(c.Ctx)
+			for i := range list {
+				_, _ = c.Admin(1).UpdateQueue(c.Ctx, &list[i], adminclient.ChangeOptions{}) // a conflict is listed again
+			}
+			return err == nil && len(list) == 0
+		})
+		declare("jobs", nil, 2)
+		declare("old", unlimited, 2)
+		declare("patient", unlimited, 0)
+		declare("own", amqp091.Table{"x-delivery-limit": 6}, 7)
+		if _, err := ch.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-delivery-limit": 9}); err == nil {
+			t.Error("a declare that states another value matches")
+		}
+		for _, want := range []string{"kind=QueueDefaults name=shop", "defaults=shop taken=delivery.deadLetterQueue,"} {
+			if !log.has(want) {
+				t.Errorf("the audit log lacks %q", want)
+			}
+		}
+	})
+}

@@ -1,0 +1,56 @@
+package adminclient
+
+import (
+	"context"
+	"maps"
+	"strconv"
+	"strings"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+)
+
+// Defaults says how a new queue takes its defaults.
+type Defaults struct {
+	Keep             []string // the paths of fields that take none although they are zero
+	FallbackReplicas int      // if neither the spec nor a default has replicas; 0 is 1
+}
+
+// put sends an apply or a create. d may be nil. A node of an earlier release refuses the parameters for defaults. Its
+// cluster has no defaults, so it gets the request again without them.
+func (c *Client) put(ctx context.Context, d *Defaults, exact Request) (*Resource, error) {
+	if d == nil {
+		return c.resource(ctx, exact)
+	}
+	request := exact
+	request.Query = set(maps.Clone(exact.Query), "defaults", true)
+	if len(d.Keep) > 0 {
+		request.Query.Set("keep", strings.Join(d.Keep, ","))
+	}
+	if d.FallbackReplicas != 0 {
+		request.Query.Set("fallbackReplicas", strconv.Itoa(d.FallbackReplicas))
+	}
+	r, err := c.resource(ctx, request)
+	if HasCode(err, wire.BadRequest) && d.FallbackReplicas == 0 {
+		return c.resource(ctx, exact)
+	}
+	return r, err
+}
+
+// OutdatedQueues lists the queues whose specs the present defaults would change.
+func (c *Client) OutdatedQueues(ctx context.Context) ([]control.OutdatedQueue, error) {
+	list, err := get[status.OutdatedQueues](ctx, c, "/v1/outdated-queues")
+	if err != nil {
+		return nil, err
+	}
+	return list.Items, nil
+}
+
+// UpdateQueue gives a queue the spec that OutdatedQueues has listed. It is refused with wire.Conflict if its defaults
+// now give it another one.
+func (c *Client) UpdateQueue(ctx context.Context, q *control.OutdatedQueue, o ChangeOptions) (*Resource, error) {
+	m := NewManifest(control.KindQueue, q.Name, q.Updated)
+	m.Defaults, o.Expected = new(Defaults), &q.ResourceVersion
+	return c.Apply(ctx, m, o)
+}

@@ -1,0 +1,20 @@
+package rabbitspec
+
+// statedFields has the field of each argument that can state the value which the field has without it.
+var statedFields = map[string]string{
+	DeliveryLimit:        "delivery.maxAttempts",
+	Overflow:             "delivery.rejectPublish",
+	singleActiveConsumer: "delivery.singleActiveConsumer",
+	deadLetterStrategy:   "delivery.keepUnroutable",
+	groupSize:            "replicas",
+}
+
+// StatedFields returns the paths of the fields that the declare does not leave open, although its spec may look so.
+func (q Queue) StatedFields() (paths []string) {
+	for i, a := range q.Arguments {
+		if _, twice := q.Arguments[:i].Get(a.Name); statedFields[a.Name] != "" && !twice {
+			paths = append(paths, statedFields[a.Name])
+		}
+	}
+	return paths
+}
