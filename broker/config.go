@@ -45,6 +45,8 @@ type Config struct {
 	API string
 	// HTTPS configures the port with an ordinary certificate. It is off by default.
 	HTTPS HTTPSListener
+	// RabbitMQAPI makes the ports HTTPS and Admin serve a part of RabbitMQ's management API below /api/.
+	RabbitMQAPI bool
 	// Monitor is the TCP address, on any interface, that serves only /metrics, /livez and /readyz, without a key. Port 0
 	// takes a free one; "" disables it.
 	Monitor string

@@ -14,6 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
+	"weida/broker/internal/rabbitapi"
 	"weida/broker/internal/session"
 	"weida/internal/host/socket"
 )
@@ -27,6 +28,7 @@ type httpPorts struct {
 
 // listen opens the configured ports. After an error the caller must still call close.
 func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages *gateway.Gateway, https *httpsPort,
+	rabbit rabbitapi.Options,
 ) (err error) {
 	p.messages = messages
 	o := admin.Options{
@@ -40,6 +42,11 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages
 	o.Authority = string(authority)
 	handlers := admin.NewPorts(node, o)
 	p.handlers = handlers
+	var rabbitAPI *rabbitapi.Server
+	if c.RabbitMQAPI {
+		rabbit.Admin = handlers.API(keys)
+		rabbitAPI = rabbitapi.New(rabbit)
+	}
 	if c.Admin != "" {
 		host, _, err := net.SplitHostPort(c.Admin)
 		if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {
@@ -48,7 +55,8 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages
 				"to administer the node from other hosts", c.Admin)
 		}
 	}
-	if p.admin, err = listenHTTP("admin", c.Admin, handlers.Loopback(), nil, c.Log); err != nil {
+	loopback := handlers.WithRabbitMQAPI(rabbitAPI, keys, handlers.Loopback())
+	if p.admin, err = listenHTTP("admin", c.Admin, loopback, nil, c.Log); err != nil {
 		return err
 	}
 	secure := endpoint.NamedServerTLS(c.Identity, c.ownAddresses()...)
@@ -56,7 +64,8 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages
 		return err
 	}
 	if https.source != nil {
-		handler := httpapi.MarkHTTPS(admin.WithPage(handlers.API(keys))) // the page has the form for the token
+		page := admin.WithPage(handlers.API(keys)) // the page has the form for the token
+		handler := httpapi.MarkHTTPS(handlers.WithRabbitMQAPI(rabbitAPI, keys, page))
 		p.https, err = listenHTTP("https", c.HTTPS.Listen, handler, https.source.TLS(), c.Log)
 		if err != nil {
 			return err

@@ -125,7 +125,7 @@ func (n *Node) open() (err error) {
 	}
 	n.ops.Ports.UDP.Store(n.listener)
 	keys := n.newAPIKeys()
-	if err := n.ports.listen(c, n.ops, keys, n.newGateway(), &n.https); err != nil {
+	if err := n.ports.listen(c, n.ops, keys, n.newGateway(), &n.https, n.rabbitMQOptions()); err != nil {
 		return errors.Join(err, n.ports.close())
 	}
 	if err := n.listenKafka(); err != nil {

@@ -131,7 +131,7 @@ func send(w http.ResponseWriter, req *http.Request, no *httpapi.Refusal) {
 	if no.Allow != "" {
 		w.Header().Set("Allow", no.Allow)
 	}
-	if no.Status == http.StatusUnauthorized {
+	if no.Status == http.StatusUnauthorized && w.Header().Get("WWW-Authenticate") == "" {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
 	if no.Status == http.StatusServiceUnavailable || no.Status == http.StatusTooManyRequests {

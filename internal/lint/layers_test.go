@@ -173,6 +173,12 @@ var layerTable = []layer{
 		"golang.org/x/time/rate", "os syscall",
 	},
 	{
+		"broker/internal/rabbitapi",
+		"broker/control broker/internal/access broker/internal/httpapi broker/wire internal/admin/adminclient " +
+			"internal/admin/status internal/protocol/routing internal/rabbitspec",
+		"github.com/go-json-experiment/json", "os log syscall",
+	},
+	{
 		"broker/internal/amqp",
 		"broker/client broker/control broker/endpoint broker/internal broker/queue broker/wire " +
 			"internal/admin/status internal/host/memory internal/protocol/copies internal/protocol/deaths " +

@@ -132,15 +132,19 @@ type Disk struct {
 	ReserveBytes int64  `json:"reserveBytes"`
 }
 
+// IsFull reports whether a disk has no room for messages.
+func IsFull(d *Disk) bool {
+	return d.State == raftstore.DiskNoSpace.String() || d.State == (raftstore.DiskSlow|raftstore.DiskNoSpace).String()
+}
+
 // problem returns what is wrong with the disk and what to do, or "".
 func (d *Disk) problem() (what, remedy string) {
-	slow, full := raftstore.DiskSlow, raftstore.DiskNoSpace
 	switch {
 	case d == nil, d.State == raftstore.DiskState(0).String():
 		return "", ""
-	case d.State == slow.String():
+	case d.State == raftstore.DiskSlow.String():
 		return "its disk is slow, so other nodes lead where they can", "check the disk and its load"
-	case d.State == full.String(), d.State == (slow | full).String():
+	case IsFull(d):
 		return fmt.Sprintf("its disk is %s: %d of %d bytes are free, %d are kept from messages", d.State, d.FreeBytes,
 			d.TotalBytes, d.ReserveBytes), "free some space; it goes on by itself"
 	}

@@ -49,6 +49,8 @@ const (
 	// ComparedReplicas gives terms IDs, and lets replicas compare their logs and the hashes of their states.
 	ComparedReplicas = 9
 
+	// PolledCounts lets a node ask the leaders for the counts that RabbitMQ's management API shows.
+	PolledCounts = 9
 	// ExpiryHolds lets a queue's leader ask the nodes whether a client that has declared the queue is still being served.
 	ExpiryHolds = 9
 	// DeleteOnCancel lets an auto-delete queue end as soon as its last consumer has left in order.

@@ -22,6 +22,22 @@ func addAMQP(f *nodefile.File) (added bool, _ error) {
 	return true, nil
 }
 
+// addRabbitMQAPI turns RabbitMQ's management API on, unless the node file has the key or no port for it. It reports
+// whether it has changed the file.
+func addRabbitMQAPI(f *nodefile.File) (added bool) {
+	if added = f.RabbitMQAPI == nil && f.Admin != ""; added {
+		f.RabbitMQAPI = new(true)
+	}
+	return added
+}
+
+// announceRabbitMQAPI prints the URL of a node's management API, if it serves that.
+func announceRabbitMQAPI(w io.Writer, f *nodefile.File) {
+	if f.ServesRabbitMQAPI() && f.Admin != "" {
+		fmt.Fprintf(w, "amqp api  http://guest:guest@%s/api/     # RabbitMQ's management API, for its tools\n", f.Admin)
+	}
+}
+
 // announceAMQP prints the URL of a node's AMQP listener, if it has one.
 func announceAMQP(w io.Writer, f *nodefile.File, user string) {
 	if f.AMQP == nil || f.AMQP.Listen == "" {

@@ -131,6 +131,7 @@ func Prepare(dir string, nodes int) ([]Node, error) {
 	}
 	for i := len(list) - 1; i >= 0; i-- { // n1 last: its file marks the directory as complete
 		list[i].File.Seeds = seeds
+		addRabbitMQAPI(&list[i].File)
 		if _, err := addAMQP(&list[i].File); err != nil {
 			return nil, err
 		}
@@ -153,7 +154,7 @@ func completeNodeFiles(nodes []Node) error {
 		if err != nil {
 			return err
 		}
-		if noMessages || noAMQP || n.File.Connectors == nil {
+		if addRabbitMQAPI(&n.File) || noMessages || noAMQP || n.File.Connectors == nil {
 			n.File.Connectors = cmp.Or(n.File.Connectors, sharedConnectors())
 			if err := nodefile.Write(n.Config, n.File); err != nil {
 				return err
@@ -272,6 +273,7 @@ func announceCluster(o *Options, contextPath string, nodes []Node) {
 	for i := range nodes {
 		announceAMQP(w, &nodes[i].File, o.User)
 	}
+	announceRabbitMQAPI(w, firstWithAdmin(nodes))
 	fmt.Fprintf(w, "leaders   %s get queues -o wide%s\n", me, with)
 	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # one node; the others keep running\n", pid)

@@ -169,6 +169,7 @@ func announce(o *Options, n *broker.Node, f *nodefile.File, contextPath string) 
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 2\n", me, with)
 	announceCurl(w, f, "stored:flushed")
 	announceAMQP(w, f, o.User)
+	announceRabbitMQAPI(w, f)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: acknowledged messages survive\n",
 		wording.ShellQuote(filepath.Join(data, nodefile.PIDFile)))
 	fmt.Fprintf(w, "look      %s log stat %s\n", me, wording.ShellQuote(data))
@@ -237,6 +238,7 @@ func prepare(dir, config string) error {
 	incomplete := f.Admin == "" || f.AdminMessages == nil || f.Connectors == nil // new, or of an earlier release
 	f.Admin, f.AdminMessages = cmp.Or(f.Admin, "127.0.0.1:0"), cmp.Or(f.AdminMessages, new(true))
 	f.Connectors = cmp.Or(f.Connectors, sharedConnectors())
+	incomplete = addRabbitMQAPI(&f) || incomplete
 	added, err := addAMQP(&f)
 	if err != nil || !added && !incomplete {
 		return err

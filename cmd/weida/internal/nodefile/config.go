@@ -24,7 +24,7 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 		Monitor: n.Monitor, Kafka: broker.KafkaListener(n.Kafka), MessageMax: n.MessageMax, Keep: []string{PIDFile},
 		Connectors: n.connectors(config), Consensus: n.Consensus.numbers(), HurryLargeBodies: n.HurryLargeBodies,
 		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config), Memory: n.Memory,
-		TransferBytes: n.TransferBytes, Zone: n.Zone, Cluster: n.Cluster,
+		TransferBytes: n.TransferBytes, Zone: n.Zone, Cluster: n.Cluster, RabbitMQAPI: n.ServesRabbitMQAPI(),
 	}
 	if n.AMQP != nil {
 		c.AMQP = n.AMQP.listener()

@@ -32,6 +32,8 @@ type File struct {
 	Issuer string `yaml:"issuer,omitempty"`
 	// Certificate is served on HTTPS in place of those.
 	Certificate *Certificate `yaml:"certificate,omitempty"`
+	// RabbitMQAPI makes HTTPS and Admin serve RabbitMQ's management API. dev sets it unless the file says false.
+	RabbitMQAPI *bool `yaml:"rabbitmqAPI,omitempty"`
 	// Monitor is the TCP address that serves only metrics and probes.
 	Monitor string `yaml:"monitor,omitempty"`
 	// Kafka configures the read-only listener for Kafka's admin clients.

@@ -15,6 +15,9 @@ func (n *File) checkHTTPS() error {
 	case n.HTTPS == "" && (c != nil || n.HTTPSAdvertise != ""):
 		return errors.New("https is missing: certificate and httpsAdvertise apply to that port only; add a line such as " +
 			"`https: 0.0.0.0:8443`")
+	case n.HTTPS == "" && n.Admin == "" && n.ServesRabbitMQAPI():
+		return errors.New("https is missing: rabbitmqAPI needs that port, or admin; add a line such as " +
+			"`https: 0.0.0.0:8443`")
 	case n.HTTPS == "":
 		return nil
 	case c == nil && n.Issuer == "":
@@ -37,6 +40,9 @@ func (n *File) checkHTTPS() error {
 	}
 	return nil
 }
+
+// ServesRabbitMQAPI reports whether the file turns RabbitMQ's management API on.
+func (n *File) ServesRabbitMQAPI() bool { return n.RabbitMQAPI != nil && *n.RabbitMQAPI }
 
 // HTTPSListener returns the settings of the https port of the node file at config.
 func (n *File) HTTPSListener(config string) broker.HTTPSListener {

@@ -1,0 +1,79 @@
+package admin
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"weida/broker/internal/access"
+	"weida/broker/internal/httpapi"
+	"weida/broker/internal/rabbitapi"
+)
+
+// WithRabbitMQAPI returns a handler for the https or the loopback port. It passes the requests below /api/ to api,
+// which is nil if the node does not serve them, and all others to next.
+func (p Ports) WithRabbitMQAPI(api *rabbitapi.Server, keys Keys, next http.Handler) http.Handler {
+	h, logins := p.h, loginsTo(keys)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.EscapedPath(), rabbitapi.Prefix) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		h.serve(w, r, func(w *response, c *httpapi.Call) error {
+			err := h.serveRabbitMQ(api, logins, w, c)
+			if no, ok := errors.AsType[*httpapi.Refusal](err); ok {
+				if rabbitapi.Reword(no); no.Status == http.StatusUnauthorized {
+					w.Header().Set("WWW-Authenticate", `Basic realm="weida"`)
+				}
+			}
+			return err
+		})
+	})
+}
+
+// serveRabbitMQ admits a request. A browser adds a Basic login by itself, so the origin is checked first. No page needs
+// these routes, so a browser may change nothing, and the header X-Weida is not needed.
+func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w *response, c *httpapi.Call) (err error) {
+	r, reasons := c.Request, []string{anotherSite(c.Request)}
+	if api == nil {
+		return unknownPath("this node does not serve RabbitMQ's management API; set `rabbitmqAPI: true` in its node file")
+	}
+	if !httpapi.OnHTTPS(r) {
+		reasons = append(reasons, foreignHost(r))
+	}
+	if !httpapi.Reads(r) && (r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil) {
+		reasons = append(reasons, "a web page may not make changes through RabbitMQ's management API")
+	}
+	if err := h.origin.admitUnless(r, reasons...); err != nil {
+		return err
+	}
+	if c.Caller, err = identifyBasic(r, logins); err != nil {
+		return err
+	}
+	if who := c.Caller.Who; !who.IsAdmin() {
+		if err := h.clients.begin(r, who.Key); err != nil {
+			return err
+		}
+		defer h.clients.end(who.Key)
+	}
+	serve := func(w http.ResponseWriter, c *httpapi.Call) error { return rabbitapi.Serve(api, w, c) }
+	return run(&httpapi.Route{Needs: httpapi.AnyKey, Serve: serve}, w, c)
+}
+
+// identifyBasic returns the client whose name and token a request has. On the loopback port, where everybody is an admin
+// anyway, it also accepts RabbitMQ's default login.
+func identifyBasic(r *http.Request, logins *access.Logins) (access.Caller, error) {
+	name, token, given := r.BasicAuth()
+	if !httpapi.OnHTTPS(r) && name == "guest" && token == "guest" {
+		return access.Caller{Who: access.Loopback()}, nil
+	}
+	if given {
+		if caller, err := logins.Check(r.Context(), access.Credential{Token: token}); err == nil && caller.Who.Name == name {
+			return caller, nil
+		}
+	}
+	no := httpapi.NotAllowed("log in with Basic authentication: the user is a client's name, and the password is one of " +
+		"its tokens; `weida client token add` makes one")
+	no.Status = http.StatusUnauthorized
+	return access.Caller{}, no
+}

@@ -1,0 +1,115 @@
+package operations
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+)
+
+// This file reports the counts of queues to those who poll them. It commits nothing, so an idle queue stays quiescent.
+
+var countOne = declareOnLeader(leaderCall[none, status.QueueCounts]{
+	name: "queueCounts", version: feature.PolledCounts, what: "Polling a queue's counts",
+	serve: func(l ledQueue, _ context.Context, _ none) (status.QueueCounts, *wire.Error) {
+		k, exists := l.node.registry.QueueOf(uint64(l.q.ID()))
+		if !exists {
+			return status.QueueCounts{}, queueDeleted()
+		}
+		counts, leads := polledCounts(l.q, &k, l.node.reachedNodes())
+		if !leads {
+			return counts, notLeading()
+		}
+		counts.Leader = l.node.number()
+		return counts, nil
+	},
+})
+
+// QueueCounts asks the leader of the queue with a uid, and no other node.
+func (o *Node) QueueCounts(ctx context.Context, uid uint64) (status.QueueCounts, error) {
+	counts, err := countOne.onLeader(ctx, o, uid, none{})
+	counts.At = time.Now()
+	return counts, err
+}
+
+var countLed = nodeFunc("ledCounts", feature.PolledCounts,
+	func(o *Node, _ context.Context, _ none) ([]status.QueueCounts, error) {
+		queues, reached := o.registry.Copy().Queues, o.reachedNodes()
+		list := make([]status.QueueCounts, 0, len(queues)/max(len(reached), 1))
+		for i := range queues {
+			if q := o.cluster.Queues.Of(&queues[i]); q != nil {
+				if counts, leads := polledCounts(q, &queues[i], reached); leads {
+					list = append(list, counts)
+				}
+			}
+		}
+		return list, nil
+	})
+
+// AllQueueCounts asks each node once for the queues that it leads. The result is by uid, and lacks the queues whose
+// leaders did not answer.
+func (o *Node) AllQueueCounts(ctx context.Context) map[uint64]*status.QueueCounts {
+	answers := askAll(o.Nodes(), func(member *control.Node) []status.QueueCounts {
+		list, _ := countLed.on(ctx, o, member.Number(), none{}) // empty after an error
+		now := time.Now()
+		for i := range list {
+			list[i].Leader, list[i].At = member.Number(), now
+		}
+		return list
+	})
+	all := make(map[uint64]*status.QueueCounts, len(o.registry.Copy().Queues))
+	for _, list := range answers {
+		for i := range list {
+			if other := all[list[i].UID]; other == nil || other.Term < list[i].Term {
+				all[list[i].UID] = &list[i]
+			}
+		}
+	}
+	return all
+}
+
+// reachedNodes returns the numbers of this node and of those to which it has a link.
+func (o *Node) reachedNodes() (numbers []uint64) {
+	for _, n := range o.Nodes() {
+		if n.Spec.Fingerprint == o.c.Fingerprint || o.reaches(n.Number()) {
+			numbers = append(numbers, n.Number())
+		}
+	}
+	return numbers
+}
+
+// polledCounts returns false unless this node leads a queue. A leader that reaches no majority may have been replaced.
+func polledCounts(q *engine.Queue, k *control.Queue, reached []uint64) (_ status.QueueCounts, leads bool) {
+	l := q.Leadership()
+	if l.Local == nil || !q.Ready() || q.Replicated() && !hasMajority(k.Status.Placement, reached) {
+		return status.QueueCounts{}, false
+	}
+	consumers, n := q.Consumers(), q.Counts()
+	counts := status.QueueCounts{
+		UID: k.Metadata.UID, Term: uint64(l.Term), Ready: n.Ready, Unsettled: n.Unsettled, Consumers: consumers,
+		In: n.In, Accepted: n.Accepted, Failed: n.Released + n.Rejected + n.TimedOut,
+	}
+	if k.Spec.Stream {
+		history, _, _ := q.History() // zero until the spec has reached the queue's log
+		counts.Ready, counts.Consumers = history.Messages, history.Connected
+	}
+	return counts, true
+}
+
+func hasMajority(placement []control.Replica, reached []uint64) bool {
+	voters, present := 0, 0
+	for i := range placement {
+		if r := &placement[i]; !r.Learner {
+			voters++
+			if slices.Contains(reached, r.Number) {
+				present++
+			}
+		}
+	}
+	return 2*present > voters
+}

@@ -1,0 +1,168 @@
+package rabbitapi
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"weida/internal/admin/status"
+	"weida/internal/rabbitspec"
+)
+
+// allPages reads a list of the admin API. complete is false if a node did not answer.
+func allPages[T any](ctx context.Context, read func(_ context.Context, _, after string) (*status.AMQPList[T], error)) (
+	all status.AMQPList[T], complete bool, _ error,
+) {
+	for complete = true; ; {
+		page, err := read(ctx, "", all.Next)
+		if err != nil {
+			return all, false, passOn(err)
+		}
+		all.Items, all.Nodes, all.Next = append(all.Items, page.Items...), page.Nodes, page.Next
+		complete = complete && !slices.ContainsFunc(page.Nodes, func(n status.AMQPNode) bool { return n.Why != "" })
+		if all.Next == "" {
+			return all, complete, nil
+		}
+	}
+}
+
+type connection struct {
+	Name        string `json:"name"`
+	GivenName   string `json:"user_provided_name,omitzero"`
+	Node        string `json:"node"`
+	Host        string `json:"vhost"`
+	User        string `json:"user"`
+	State       string `json:"state"`
+	Type        string `json:"type"`
+	Protocol    string `json:"protocol"`
+	TLS         bool   `json:"ssl"`
+	Channels    int    `json:"channels"`
+	Heartbeat   int    `json:"timeout"`
+	ConnectedAt int64  `json:"connected_at"` // milliseconds since 1970
+	PeerHost    string `json:"peer_host"`
+	PeerPort    int    `json:"peer_port"`
+	Port        int    `json:"port"`
+	Properties  struct {
+		Name    string `json:"connection_name,omitzero"`
+		Product string `json:"product,omitzero"`
+	} `json:"client_properties"`
+
+	id connectionID
+}
+
+type connectionID struct {
+	node   string
+	number uint64
+}
+
+func splitAddress(address string) (host string, port int) {
+	host, text, _ := net.SplitHostPort(address) // both are empty after an error
+	port, _ = strconv.Atoi(text)
+	return host, port
+}
+
+// visibleConnections returns the connections that the caller may see in the request's virtual host, or in all.
+func (r *request) visibleConnections() (list []connection, complete bool, _ error) {
+	all, complete, err := allPages(r.ctx, r.admin().AMQPConnections)
+	ports := make(map[string]int)
+	for _, n := range all.Nodes {
+		_, ports[n.Node] = splitAddress(n.Listen)
+	}
+	for _, c := range all.Items {
+		if r.host != "" && c.VirtualHost != rabbitspec.HostOf(r.prefix) {
+			continue
+		}
+		out := connection{
+			Name: c.From + " -> " + c.Node, GivenName: c.Name, Node: c.Node, Host: c.VirtualHost, User: c.Client,
+			State: "running", Type: "network", Protocol: "AMQP 0-9-1", TLS: c.TLS, Channels: c.Channels,
+			Heartbeat: c.Heartbeat, ConnectedAt: (time.Now().Unix() - c.AgeSeconds) * 1000, Port: ports[c.Node],
+			id: connectionID{c.Node, c.ID},
+		}
+		out.PeerHost, out.PeerPort = splitAddress(c.From)
+		out.Properties.Name, out.Properties.Product = c.Name, c.Product
+		list = append(list, out)
+	}
+	return list, complete, err
+}
+
+func (r *request) connections() error {
+	list, _, err := r.visibleConnections()
+	if err != nil {
+		return err
+	}
+	return writeItems(r, list, func(c connection) string { return c.Name })
+}
+
+// findConnection returns the connection in the path.
+func (r *request) findConnection() (*connection, error) {
+	list, complete, err := r.visibleConnections()
+	switch i := slices.IndexFunc(list, func(c connection) bool { return c.Name == r.name }); {
+	case err != nil:
+		return nil, err
+	case i >= 0:
+		return &list[i], nil
+	case !complete:
+		return nil, unavailable("the nodes that answer do not have the connection, and one does not answer")
+	}
+	return nil, notFound("connection", r.name)
+}
+
+func (r *request) connection() error {
+	c, err := r.findConnection()
+	if err != nil {
+		return err
+	}
+	return write(r, c)
+}
+
+type consumer struct {
+	Tag      string `json:"consumer_tag"`
+	Queue    place  `json:"queue"`
+	Acks     bool   `json:"ack_required"`
+	Prefetch int    `json:"prefetch_count"`
+	// Channel lacks the fields of a connection that the caller may not see.
+	Channel struct {
+		Name       string `json:"name,omitzero"`
+		Number     uint16 `json:"number"`
+		Node       string `json:"node"`
+		User       string `json:"user"`
+		Connection string `json:"connection_name,omitzero"`
+		PeerHost   string `json:"peer_host,omitzero"`
+		PeerPort   int    `json:"peer_port,omitzero"`
+	} `json:"channel_details"`
+}
+
+func (r *request) consumers() error {
+	all, _, err := allPages(r.ctx, r.admin().AMQPConsumers)
+	if err != nil {
+		return err
+	}
+	connections, _, err := r.visibleConnections()
+	if err != nil {
+		return err
+	}
+	byID := make(map[connectionID]*connection, len(connections))
+	for i := range connections {
+		byID[connections[i].id] = &connections[i]
+	}
+	var list []consumer
+	for _, k := range all.Items {
+		queue, inside := r.locate(k.Queue)
+		if !inside || strings.HasPrefix(k.Queue, "amq.rabbitmq.reply-to") { // direct reply-to is no queue
+			continue
+		}
+		out := consumer{Tag: k.Tag, Queue: queue, Acks: !k.NoAck, Prefetch: k.Prefetch}
+		ch := &out.Channel
+		ch.Number, ch.Node, ch.User = k.Channel, k.Node, k.Client
+		if c := byID[connectionID{k.Node, k.Connection}]; c != nil {
+			ch.Name, ch.Connection = fmt.Sprintf("%s (%d)", c.Name, k.Channel), c.Name
+			ch.PeerHost, ch.PeerPort = c.PeerHost, c.PeerPort
+		}
+		list = append(list, out)
+	}
+	return writeItems(r, list, func(k consumer) string { return k.Tag })
+}

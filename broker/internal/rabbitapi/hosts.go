@@ -1,0 +1,100 @@
+package rabbitapi
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"weida/broker/internal/httpapi"
+)
+
+// defaultHost has no prefix.
+const defaultHost = "/"
+
+// place is a name of the registry as RabbitMQ's clients see it.
+type place struct {
+	Name string `json:"name"`
+	Host string `json:"vhost"`
+
+	prefix string // of the host
+}
+
+func (p place) name() string { return p.Name }
+
+// placeOf takes the part of a name before its first slash for the virtual host.
+func placeOf(full string) place {
+	if host, name, found := strings.Cut(full, "/"); found && host != "" && name != "" {
+		return place{name, host, full[:len(host)+1]}
+	}
+	return place{full, defaultHost, ""}
+}
+
+// locate returns false if a name is outside the virtual host in the path. A name with a slash counts as one of the
+// default host only if the request's own name or filter has a slash.
+func (r *request) locate(full string) (_ place, inside bool) {
+	if r.host == "" {
+		return placeOf(full), true
+	}
+	name, inside := strings.CutPrefix(full, r.prefix)
+	if r.prefix == "" && placeOf(full).prefix != "" {
+		inside = strings.Contains(cmp.Or(r.name, r.query.Get("name")), "/")
+	}
+	return place{name, r.host, r.prefix}, inside && name != ""
+}
+
+// visibleHosts returns the virtual host in the path. Without one, it returns the default host and those in which the
+// caller sees a queue or an exchange. The places have no names.
+func (r *request) visibleHosts() []place {
+	if r.host != "" {
+		return []place{{Host: r.host, prefix: r.prefix}}
+	}
+	prefixes := map[string]string{defaultHost: ""}
+	for _, q := range r.visibleQueues() {
+		prefixes[q.Host] = q.prefix
+	}
+	for _, e := range r.o.Node.Registry().Exchanges {
+		if p := placeOf(e.Metadata.Name); httpapi.MaySeeExchange(r.who, e.Metadata.Name) {
+			prefixes[p.Host] = p.prefix
+		}
+	}
+	var list []place
+	for _, host := range slices.Sorted(maps.Keys(prefixes)) {
+		list = append(list, place{Host: host, prefix: prefixes[host]})
+	}
+	return list
+}
+
+type host struct {
+	Name        string   `json:"name"`
+	Description string   `json:"description"`
+	Tags        []string `json:"tags"`
+	Tracing     bool     `json:"tracing"`
+	*depth
+	Traffic *traffic `json:"message_stats,omitzero"`
+}
+
+func (r *request) describeHosts() (list []host) {
+	queues := r.visibleQueues()
+	loads := make(map[string]load)
+	for i, reading := range r.read(queues, false) {
+		l := loads[queues[i].Host]
+		l.add(reading)
+		loads[queues[i].Host] = l
+	}
+	for _, p := range r.visibleHosts() {
+		h := host{Name: p.Host}
+		if l := loads[p.Host]; !l.partial {
+			h.depth, h.Traffic = &l.depth, &l.traffic
+		}
+		list = append(list, h)
+	}
+	return list
+}
+
+func (r *request) hosts() error {
+	return writeItems(r, r.describeHosts(), func(h host) string { return h.Name })
+}
+
+// oneHost answers for any name, because a virtual host needs no creation.
+func (r *request) oneHost() error { return write(r, &r.describeHosts()[0]) }
