@@ -26,6 +26,8 @@ func newFault(b *besideRun) fault {
 		return &failing{noFault{besideRun: b}}
 	case "stalled":
 		return &stalled{noFault{besideRun: b}}
+	case "polled":
+		return &polled{noFault: noFault{besideRun: b}}
 	case "large":
 		return &large{noFault: noFault{besideRun: b}}
 	}

@@ -50,6 +50,7 @@ func readNodeFile(path string) (broker.Config, error) {
 		MessageMax                     int64  `yaml:"messageMax"`
 		WatermarkDir                   string `yaml:"watermarkDir"`
 		TransferBytes                  int64  `yaml:"transferBytesPerSecond"`
+		RabbitMQAPI                    bool   `yaml:"rabbitmqAPI"`
 		Memory                         int64
 		Scrub                          scrubSettings
 		HTTPS                          string
@@ -70,10 +71,10 @@ func readNodeFile(path string) (broker.Config, error) {
 		Name: f.Name, Dir: f.Data, Listen: f.Listen, Admin: f.Admin, API: f.API, Seeds: f.Seeds,
 		Trust: endpoint.NewTrust(admins), MessageMax: f.MessageMax, WatermarkDir: f.WatermarkDir,
 		ScrubBytes: f.Scrub.BytesPerSecond, ScrubEvery: f.Scrub.Every, Profile: true, Memory: f.Memory,
-		TransferBytes: f.TransferBytes,
-		HTTPS:         broker.HTTPSListener{Listen: f.HTTPS, Chain: f.Certificate.Chain, Key: f.Certificate.Key},
-		AMQP:          broker.AMQPListener{Listen: f.AMQP.Listen, Declare: f.AMQP.Declare},
-		Log:           slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
+		TransferBytes: f.TransferBytes, RabbitMQAPI: f.RabbitMQAPI,
+		HTTPS: broker.HTTPSListener{Listen: f.HTTPS, Chain: f.Certificate.Chain, Key: f.Certificate.Key},
+		AMQP:  broker.AMQPListener{Listen: f.AMQP.Listen, Declare: f.AMQP.Declare},
+		Log:   slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	}, err
 }
 
