@@ -19,7 +19,9 @@ func (n *Node) rabbitMQOptions() rabbitapi.Options {
 func (n *Node) rabbitMQListeners() (list []rabbitapi.Listener) {
 	add := func(protocol string, addr *net.TCPAddr, serves bool) {
 		if addr != nil && serves {
-			list = append(list, rabbitapi.Listener{Node: n.c.Name, Protocol: protocol, Address: addr.IP.String(), Port: addr.Port})
+			list = append(list, rabbitapi.Listener{
+				Node: n.c.Name, Protocol: protocol, Address: addr.IP.String(), Port: addr.Port,
+			})
 		}
 	}
 	amqp, _ := n.ops.Ports.AMQP.Load().Addr().(*net.TCPAddr) // nil without a listener

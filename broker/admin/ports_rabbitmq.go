@@ -33,7 +33,7 @@ func (p Ports) WithRabbitMQAPI(api *rabbitapi.Server, keys Keys, next http.Handl
 
 // serveRabbitMQ admits a request. A browser adds a Basic login by itself, so the origin is checked first. No page needs
 // these routes, so a browser may change nothing, and the header X-Weida is not needed.
-func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w *response, c *httpapi.Call) (err error) {
+func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w *response, c *httpapi.Call) error {
 	r, reasons := c.Request, []string{anotherSite(c.Request)}
 	if api == nil {
 		return unknownPath("this node does not serve RabbitMQ's management API; set `rabbitmqAPI: true` in its node file")
@@ -47,6 +47,7 @@ func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w 
 	if err := h.origin.admitUnless(r, reasons...); err != nil {
 		return err
 	}
+	var err error
 	if c.Caller, err = identifyBasic(r, logins); err != nil {
 		return err
 	}
@@ -60,8 +61,8 @@ func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w 
 	return run(&httpapi.Route{Needs: httpapi.AnyKey, Serve: serve}, w, c)
 }
 
-// identifyBasic returns the client whose name and token a request has. On the loopback port, where everybody is an admin
-// anyway, it also accepts RabbitMQ's default login.
+// identifyBasic returns the client whose name and token a request has. On the loopback port, where everybody is an
+// admin anyway, it also accepts RabbitMQ's default login.
 func identifyBasic(r *http.Request, logins *access.Logins) (access.Caller, error) {
 	name, token, given := r.BasicAuth()
 	if !httpapi.OnHTTPS(r) && name == "guest" && token == "guest" {

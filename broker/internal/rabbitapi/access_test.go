@@ -78,7 +78,8 @@ func TestLoginAndOrigin(t *testing.T) {
 			func(req *http.Request) { req.SetBasicAuth("other", tokenOf("root")) },
 			func(req *http.Request) { req.SetBasicAuth("guest", "guest") },
 		} {
-			if a := changed(purge, change).has(401, "not_authorized"); a.header.Get("WWW-Authenticate") != `Basic realm="weida"` {
+			a := changed(purge, change).has(401, "not_authorized")
+			if a.header.Get("WWW-Authenticate") != `Basic realm="weida"` {
 				r.T.Errorf("the header is %v", a.header)
 			}
 		}

@@ -91,7 +91,8 @@ func TestCountWithoutLeaderIsNeverZero(t *testing.T) {
 		ask(kedaRegex("^(orders|single)$")).has(503, "single")
 		ask("GET queues?columns=name,state,messages,consumers").
 			has(200, `{"name":"orders","state":"running","messages":3,"consumers":0}`, `{"name":"single","state":"down"}`)
-		ask("GET overview?columns=queue_totals,message_stats,object_totals").is(`{"object_totals":{"queues":2,"exchanges":6}}`)
+		ask("GET overview?columns=queue_totals,message_stats,object_totals").
+			is(`{"object_totals":{"queues":2,"exchanges":6}}`)
 		ask("GET vhosts").has(200).lacks("messages")
 		ask("GET nodes?columns=name,running").has(200, fmt.Sprintf(`{"name":"n%d","running":false}`, lost+1))
 		ask("GET health/checks/node-is-quorum-critical").has(503, `"failed"`)
@@ -162,6 +163,28 @@ func TestWhatNServiceBusNeeds(t *testing.T) {
 		r.ask("root", "GET exchanges/%2F/Sales/bindings/destination").is(`[]`)
 		r.ask("root", "GET queues/%2F/Sales/bindings").has(200, `{"source":"Sales","vhost":"/","destination":"Sales",`+
 			`"destination_type":"queue","routing_key":"","arguments":{},"properties_key":"~"}`)
+	})
+}
+
+// Hutch reads exchanges and bindings as its application's client. Datadog's check fails if one of its requests does.
+func TestWhatHutchAndDatadogNeed(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.addOwner("shop")
+		r.addClient("monitor", control.ClientSpec{Role: control.ViewerRole})
+		a := r.connect("shop", "shop")
+		a.fill("mailer", 1, nil)
+		r.Check(a.ch.ExchangeDeclare("hutch", "topic", true, false, false, false, nil))
+		r.Check(a.ch.QueueBind("mailer", "user.created", "hutch", false, nil))
+		r.ask("shop", "GET exchanges").has(200, `{"name":"hutch","vhost":"shop"`)
+		r.ask("shop", "GET bindings").has(200,
+			`{"source":"hutch","vhost":"shop","destination":"mailer","destination_type":"queue","routing_key":"user.created"`)
+		for request, part := range map[string]string{
+			"vhosts": `"name":"shop"`, "overview": `"queue_totals":{"messages":1,`, "exchanges": `"name":"hutch"`,
+			"queues": `"messages_ready":1,`, "queues/shop": `"node":"n1"`, "queues/shop/mailer/bindings": "user.created",
+			"nodes": `"running":true`, "vhosts/shop/connections": `"state":"running"`, "aliveness-test/shop": `"ok"`,
+		} {
+			r.ask("monitor", "GET "+request).has(200, part)
+		}
 	})
 }
 

@@ -67,10 +67,12 @@ var commands = map[string]string{
 	"GET vhosts permissions": "weida get clients",
 }
 
-// unsupported refuses a route that is not served. A change never gets 404, which tools take for a deletion that is done.
+// unsupported refuses a route that is not served. A change never gets 404, which tools take for a deletion that is
+// done.
 func unsupported(method string, segments []string) error {
 	first, last := segments[0], segments[len(segments)-1]
-	command := cmp.Or(commands[method+" "+first+" "+last], commands[method+" "+first], commands["* "+first], "weida --help")
+	command := cmp.Or(commands[method+" "+first+" "+last], commands[method+" "+first], commands["* "+first],
+		"weida --help")
 	no := httpapi.Refuse(http.StatusNotFound, wire.BadRequest,
 		"weida serves only a part of RabbitMQ's management API, and not %s %s; use `%s`", status.Clip(method),
 		status.Clip(Prefix+strings.Join(segments, "/")), command)
