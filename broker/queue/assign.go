@@ -9,7 +9,7 @@ const AssignMax = 256
 // assign assigns up to AssignMax messages, by priority and then by offset, round-robin among the subscriptions with
 // credit. A message that has expired dies instead, and counts towards AssignMax.
 func (s *State) assign(out []Effect) []Effect {
-	for n := 0; n < AssignMax && !s.subs.idle && s.ready() > 0; n++ {
+	for n := 0; n < AssignMax && !s.subs.idle && !s.pause.active() && s.ready() > 0; n++ {
 		i, offer := s.subs.taker(s.policy.SingleActiveConsumer, s.hasFresh())
 		if offer < offerFresh {
 			s.subs.idle = offer == offerNone
@@ -43,7 +43,7 @@ func (s *State) assigned(sub *subscription, offset, attempt uint64, m *message) 
 // CanAssign reports whether a message is ready and a subscription has credit for it. Propose Continue then, to assign
 // it.
 func (s *State) CanAssign() bool {
-	if s.subs.idle || s.ready() == 0 {
+	if s.subs.idle || s.pause.active() || s.ready() == 0 {
 		return false
 	}
 	_, offer := s.subs.taker(s.policy.SingleActiveConsumer, s.hasFresh())

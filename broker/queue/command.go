@@ -57,6 +57,11 @@ const (
 	StoreIndex   // its body is the index of the block of history that begins at Offset
 	CutHistory   // removes the messages below Offset from the history
 	ChangeReader // changes the named reader that Reader describes
+
+	Pause         // stops assigning for Delay, or with 0 until a Resume; see pause.go
+	Resume        // ends the pause
+	CloseConsumer // deletes Subscription if Session has it; its open deliveries, or the leases in Selection, use no attempt
+	Remove        // removes the messages of Selection; see selection.go
 )
 
 // Verb is how a delivery is settled.
@@ -202,6 +207,8 @@ type Command struct {
 
 	Restored *RestoredPlace // of a publish that restores a message of a history
 	Reader   *ReaderChange  // of ChangeReader
+
+	Selection *Selection // of Remove and CloseConsumer, and of a BeginMove in place of Move.Offsets
 }
 
 // Offsets is a list of messages in rising order. A Command points to it, so that commands stay comparable.

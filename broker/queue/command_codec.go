@@ -23,7 +23,7 @@ func (c *Command) Append(dst []byte) []byte {
 	case Attach, Grant:
 		dst = appendText(dst, c.Subscription)
 		dst = varint.Append(dst, c.Session, c.Limit)
-	case Detach, WithdrawCredit:
+	case Detach, WithdrawCredit, CloseConsumer:
 		dst = appendText(dst, c.Subscription)
 		dst = varint.Append(dst, c.Session)
 	case Limit:
@@ -79,13 +79,13 @@ func (c *Command) Append(dst []byte) []byte {
 		dst = varint.Append(append(dst, c.Identity[:]...), c.Session)
 	case AcknowledgeLoss:
 		dst = varint.Append(dst, c.Term)
-	case HoldMoves:
+	case HoldMoves, Pause:
 		dst = varint.Append(dst, c.Delay)
 	case StoreIndex, CutHistory:
 		dst = varint.Append(dst, c.Offset)
 	case ChangeReader:
 		dst = varint.Append(c.Reader.append(append(dst, byte(c.Reader.Action))), c.Reader.Previous)
-	default: // Publish, DetachAll, Keep and EndUnused have nothing but the kind
+	default: // Publish, DetachAll, Keep, EndUnused, Resume and Remove have nothing but the kind
 	}
 	if options {
 		dst = c.appendOptions(dst)
@@ -102,10 +102,10 @@ func Decode(b []byte) (c Command, err error) {
 		c.Kind = Kind(d.Byte())
 	}
 	switch c.Kind {
-	case Publish, DetachAll, Keep, EndUnused:
+	case Publish, DetachAll, Keep, EndUnused, Resume, Remove:
 	case Attach, Grant:
 		c.Subscription, c.Session, c.Limit = d.text(), d.Uint(), d.Uint()
-	case Detach, WithdrawCredit:
+	case Detach, WithdrawCredit, CloseConsumer:
 		c.Subscription, c.Session = d.text(), d.Uint()
 	case Limit:
 		c.Subscription, c.Limit = d.text(), d.Uint()
@@ -166,7 +166,7 @@ func Decode(b []byte) (c Command, err error) {
 		c.Identity, c.Session = d.identity(), d.Uint()
 	case AcknowledgeLoss:
 		c.Term = d.Uint()
-	case HoldMoves:
+	case HoldMoves, Pause:
 		c.Delay = d.Uint()
 	case StoreIndex, CutHistory:
 		c.Offset = d.Uint()
@@ -183,6 +183,9 @@ func Decode(b []byte) (c Command, err error) {
 	}
 	if d.Err == nil && len(d.Rest) > 0 {
 		c.decodeExtensions(&d)
+	}
+	if c.Kind == Remove && c.Selection == nil {
+		d.Fail("no selection")
 	}
 	if d.Err != nil {
 		return Command{}, fmt.Errorf("queue: command of kind %d: %w", c.Kind, d.Err)

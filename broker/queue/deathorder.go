@@ -113,7 +113,8 @@ func (r *Restorer) deathOrder(d *decoder) string {
 	for ; n > 0 && d.Err == nil; n-- {
 		offset += d.difference()
 		i, moving := s.moves.find(offset)
-		if dead := s.backlog.dead.has(offset) || moving && s.moves.messages[i].reason != 0; !dead || o.rankOf.has(offset) {
+		dead := s.backlog.dead.has(offset) || moving && s.moves.messages[i].reason|s.moves.messages[i].from.dead != 0
+		if !dead || o.rankOf.has(offset) {
 			return "a message is not dead, or is repeated"
 		}
 		o.add(offset)

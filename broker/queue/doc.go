@@ -19,9 +19,10 @@
 //   - An accepted or rejected message is never assigned again. Any other is assigned again until it is dead,
 //     with the next attempt unless it was withdrawn.
 //   - A settle names an offset, an attempt and a term. It changes nothing unless they match the open delivery.
-//   - Only a settle, a purge, the end of a move, or its death without a dead-letter queue removes a message. At a
-//     limit, new messages are refused; OverflowMoverID describes the one exception. Only a policy with a maximum length
-//     drops the oldest instead; see maxlength.go. A dead letter of that kind is also removed if it is unroutable.
+//   - A paused queue assigns nothing; see pause.go.
+//   - Only a settle, a purge, a Remove, the end of a move, or its death without a dead-letter queue removes a message.
+//     At a limit, new messages are refused; OverflowMoverID describes the one exception. Only a policy with a maximum
+//     length drops the oldest instead; see maxlength.go. A dead letter of that kind is also removed if it is unroutable.
 //   - A message is not assigned before its delay has ended, or after its time to live.
 //   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
 //     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused
@@ -38,7 +39,7 @@
 // # Parts
 //
 // State has these parts: backlog, expiries, messageGroups, subscriptionTable, producerTable, keyTable, moves, lifetime,
-// losses, history and readerTable. A part points to no other part, and its files also have its section of a snapshot.
+// pause, losses, history and readerTable. A part points to no other part, and its files have its section of a snapshot.
 // State.Apply passes a command to its part or to the file of its topic, such as publish.go, attach.go, settle.go or
 // tick.go, and then assigns messages (assign.go). Every message leaves the backlog through State.release.
 //

@@ -33,6 +33,7 @@ const (
 	MovesHeld                               // a HoldMoves took effect; moves have removed Count messages so far
 	Excluded                                // Session's subscription was not attached: it or another consumer is exclusive
 	ReaderChanged                           // a named reader is at Offset, in the epoch Term; Seen: a repeated claim
+	PauseChanged                            // a Pause or a Resume took effect; Seen: the queue was paused before
 )
 
 // Reason says why a publish or a Claim was refused.
@@ -53,6 +54,17 @@ const (
 	AfterRefusal                      // see Command.InOrder
 	TooLong                           // the ready messages are at a maximum length; see maxlength_reject.go
 )
+
+// The reasons why an operator's command changed nothing. Effect.Offset names the message.
+const (
+	Gone          Reason = iota + 64 // the message or the consumer is not present
+	UnderDelivery                    // a consumer holds the message
+	InMove                           // the message belongs to the move under way
+	Reused                           // a data-loss event may have given the offset to another message
+)
+
+// ByAdmin is the Reason of the effect Ended for a consumer that an operator has closed.
+const ByAdmin Reason = 128
 
 // lacksRoom reports whether a publish that was refused for this reason can succeed when messages have left the queue.
 func (r Reason) lacksRoom() bool { return r == Full || r == GroupFull || r == TooManyGroups }

@@ -61,6 +61,8 @@ const (
 
 	tagCompared extension.Tag = 64 // of Tick
 	tagRestored extension.Tag = 65 // of a publish
+
+	tagSelection extension.Tag = 66
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -74,6 +76,8 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.Kind >= Pause || c.Selection != nil:
+		return feature.Levers
 	case c.Kind >= StoreIndex || c.Compared || c.Restored != nil:
 		return feature.History
 	case c.Assumed != 0:
@@ -207,6 +211,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if r := c.Restored; r != nil {
 		w.Bytes(tagRestored, varint.AppendBool(varint.Append(nil, r.Offset, uint64(r.Wall)), r.Settled))
 	}
+	if c.Selection != nil {
+		w.Bytes(tagSelection, c.Selection.append(nil))
+	}
 	return w.Finish()
 }
 
@@ -320,6 +327,10 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagRestored:
 			c.Restored = &RestoredPlace{value.Uint(), int64(value.Uint()), value.Bool()}
 			valid = c.publishes() && c.Restored.Valid()
+		case tagSelection:
+			c.Selection = value.selection()
+			valid = c.Kind == CloseConsumer || len(c.Selection.Offsets) <= MoveMax &&
+				(c.Kind == Remove || c.Kind == BeginMove && !c.Move.Dead && !c.stamped() && len(c.Move.Offsets) == 0)
 		default:
 			return f.Unknown()
 		}
@@ -391,6 +402,7 @@ var snapshotFields = []snapshotField{
 	{38, "turns of message groups", func(s *State, a addValue) { s.groups.writeTurns(a) }, (*Restorer).groupTurns},
 	{39, "message groups", func(s *State, a addValue) { s.groups.writeGroups(a) }, (*Restorer).messageGroups},
 	{40, "messages of groups", func(s *State, a addValue) { s.groups.writeColumns(a) }, (*Restorer).groupColumn},
+	{47, "places of the move", func(s *State, a addValue) { s.moves.writePlaces(a) }, (*Restorer).places},
 	{48, "parked moves", func(s *State, a addValue) { s.moves.parked.write(a) }, (*Restorer).parkedMove},
 	{49, "the order of deaths", func(s *State, a addValue) { s.moves.deaths.write(a) }, (*Restorer).deathOrder},
 	{50, "the order of the move", func(s *State, a addValue) { s.moves.writeOrder(a) }, (*Restorer).moveOrder},
@@ -404,6 +416,7 @@ var snapshotFields = []snapshotField{
 	{66, "blocks of the history", func(s *State, a addValue) { s.history.writeBlocks(a) }, (*Restorer).historyBlock},
 	{67, "named readers", func(s *State, a addValue) { s.readers.write(a) }, (*Restorer).namedReader},
 	{68, "streamed messages", func(s *State, a addValue) { a.number(s.counts.Streamed) }, (*Restorer).streamed},
+	{69, "pause", func(s *State, a addValue) { s.pause.write(a) }, (*Restorer).pause},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -414,6 +427,8 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.pause.active() || s.moves.selected:
+		return feature.Levers
 	case s.history != nil || len(s.readers.list) > 0 || s.counts.Streamed > 0:
 		return feature.History
 	case s.moves.deaths.kept:

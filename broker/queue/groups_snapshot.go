@@ -141,7 +141,7 @@ func (r *Restorer) groupPlacesHold(open []delivery) bool {
 	}
 	for offset := range m.owner.all {
 		holds = holds && !m.next.has(offset) && !m.later.has(offset)
-		if b.delays.due.has(offset) {
+		if _, moving := r.s.moves.find(offset); moving && r.s.moves.selected || b.delays.due.has(offset) {
 			placed++
 		}
 	}

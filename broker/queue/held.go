@@ -11,6 +11,7 @@ type Held struct {
 	Subscription string
 	Identity     [32]byte // of the client
 	Session      uint64   // 0 for a lease
+	Owner        string   // see Command.Owner
 	Leased       bool
 	Stalled      bool // a delivery of the subscription timed out, and it has settled nothing since
 	// Since is the queue time of the delivery. No snapshot has it, so a replica that was restored since then reports the
@@ -30,7 +31,7 @@ func (v *View) Held(first, last uint64) iter.Seq[Held] {
 				since, _ := sub.since.get(offset)
 				more = yield(Held{
 					Offset: offset, Subscription: sub.id, Identity: sub.identity, Session: sub.session, Leased: sub.leases,
-					Stalled: sub.stalled, Since: v.s.clock.known(cmp.Or(since, sub.active)),
+					Owner: sub.owner, Stalled: sub.stalled, Since: v.s.clock.known(cmp.Or(since, sub.active)),
 				})
 				return more
 			})

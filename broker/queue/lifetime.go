@@ -41,9 +41,9 @@ func (l *lifetime) used(consumer bool, p *Policy) {
 	l.consumed = l.consumed || consumer && p.AutoDelete != 0
 }
 
-// awaitsTick reports whether the time without use has yet to begin with a Tick.
-func (l *lifetime) awaitsTick(p *Policy, subs *subscriptionTable) bool {
-	return l.unusedMax(p) != 0 && l.unusedSince == 0 && !subs.inUse()
+// lifetimeAwaitsTick reports whether the time without use has yet to begin with a Tick.
+func (s *State) lifetimeAwaitsTick() bool {
+	return s.lifetime.unusedMax(&s.policy) != 0 && s.lifetime.unusedSince == 0 && !s.pause.active() && !s.subs.inUse()
 }
 
 // restartLifetime is called after the policy's limits have changed. The deletion that an EndUnused has prepared is then
@@ -64,10 +64,11 @@ func (s *State) UnusedUntil() (ms uint64, ok bool) {
 }
 
 // Abandoned reports whether an auto-delete queue has had a consumer, and now has only cancelled ones and pulls. It is
-// false while a message is unsettled, and if a client has declared the queue since. An abandoned queue cannot end while
-// a message waits for a move.
+// false while a message is unsettled or the queue is paused, and if a client has declared the queue since. An abandoned
+// queue cannot end while a message waits for a move.
 func (s *State) Abandoned() bool {
-	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.unsettled == 0 && s.subs.consumers == 0
+	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.unsettled == 0 && s.subs.consumers == 0 &&
+		!s.pause.active()
 }
 
 func (s *State) endUnused(c *Command, out []Effect) []Effect {

@@ -47,6 +47,16 @@ func (s *State) Losses() (count uint64, latest []Loss) { return s.losses.count, 
 // returns them.
 func (s *State) AcknowledgedLosses() uint64 { return s.losses.acknowledged }
 
+// reused reports whether an event after a term may have given an offset to another message.
+func (l *losses) reused(offset, term uint64) bool {
+	for i, e := range l.latest {
+		if forgotten := i == 0 && l.count > LossesMax; e.Term > term && (offset >= e.FromOffset || forgotten) {
+			return true
+		}
+	}
+	return false
+}
+
 // acknowledge marks the events up to a term. An event that occurred after the operator looked has a higher term.
 func (l *losses) acknowledge(term uint64) {
 	for i, e := range slices.Backward(l.latest) {

@@ -47,6 +47,7 @@ type Move struct {
 	Redrive  bool
 	Messages []MovedMessage // in order of sequence
 	Stamp    MoveStamp
+	Selected bool // an operator has selected the messages; Redrive is set too
 }
 
 // MovedMessage is a message of a move.
@@ -71,12 +72,14 @@ type move struct {
 	stamp    MoveStamp
 	messages []moved // none if no move is under way; the elements are never changed, because views share them
 	shuffled bool    // their offsets do not rise; see deathorder.go
+	selected bool    // see selection.go
 }
 
 // moved is a message of the move under way.
 type moved struct {
 	offset, seq, attempts uint64
 	reason                DeadReason // 0 in a redrive
+	from                  place      // of a selected message
 }
 
 func (m *move) find(offset uint64) (int, bool) {
@@ -138,10 +141,14 @@ func (s *State) Move() (m Move, ok bool) {
 	if len(list) == 0 {
 		return Move{}, false
 	}
-	m = Move{s.moves.target, list[0].seq, list[0].reason == 0, make([]MovedMessage, len(list)), s.moves.stamp}
+	m = Move{
+		s.moves.target, list[0].seq, list[0].reason == 0, make([]MovedMessage, len(list)), s.moves.stamp,
+		s.moves.selected,
+	}
 	for i, x := range list {
 		stored, _ := s.backlog.present.get(x.offset)
 		m.Messages[i] = MovedMessage{s.describe(x.offset, stored), x.seq}
+		m.Messages[i].Due = x.from.due
 	}
 	return m, true
 }
@@ -155,7 +162,21 @@ func (m *moves) firstDead(dead *column) (offsets []uint64) {
 	return offsets
 }
 
-// begin applies a BeginMove. canMove is State.CanMove.
+func (s *State) beginMove(c *Command) Effect {
+	if c.Selection != nil {
+		return s.beginSelected(c)
+	}
+	return s.moves.begin(c, s.CanMove(), &s.backlog, &s.expiries)
+}
+
+func (s *State) abortMove(c *Command) Effect {
+	if s.moves.selected {
+		return s.abortSelected(c)
+	}
+	return s.moves.abort(c, &s.backlog, &s.expiries)
+}
+
+// begin applies a BeginMove without a Selection. canMove is State.CanMove.
 func (m *moves) begin(c *Command, canMove bool, b *backlog, expiries *expiries) Effect {
 	e := Effect{Kind: MoveBegun, Session: c.Session}
 	var list []moved
@@ -256,6 +277,6 @@ func (r *Restorer) moved(d *decoder) string {
 		return "some are dead and some are redriven"
 	}
 	cause := r.refusePlace(offset)
-	r.value, r.s.moves.messages = seq, append(r.s.moves.messages, moved{offset, seq, attempts, reason})
+	r.value, r.s.moves.messages = seq, append(r.s.moves.messages, moved{offset, seq, attempts, reason, place{}})
 	return cause
 }

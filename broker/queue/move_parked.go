@@ -64,7 +64,7 @@ func (m *moves) resume(parked parkedMove, dead *column) {
 	for _, x := range parked.messages {
 		if v, isDead := dead.take(x.offset); isDead {
 			attempts, reason := unpackDead(v)
-			list = append(list, moved{x.offset, x.seq, attempts, reason})
+			list = append(list, moved{offset: x.offset, seq: x.seq, attempts: attempts, reason: reason})
 		}
 	}
 	m.keep(list)

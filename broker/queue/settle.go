@@ -57,7 +57,7 @@ func (s *State) settle(sub *subscription, c *Command, out []Effect) []Effect {
 // settleDelivery applies a Settle.
 func (s *State) settleDelivery(c *Command, out []Effect) []Effect {
 	sub, at := s.subs.get(c.Subscription), len(out)
-	if sub != nil && c.Verb == Withdraw && sub.session != c.Session {
+	if sub != nil && sub.session != c.Session && (c.Verb == Withdraw || s.subs.leaseSettles.has(closedKey(c))) {
 		// A later session may have got the message again, with the same attempt, and seen it.
 		sub = nil
 	}

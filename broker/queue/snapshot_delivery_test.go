@@ -116,9 +116,13 @@ func TestRestoreRefusesExtension(t *testing.T) {
 		{"a message is in two states", func(s *State) { s.backlog.returned.put(5, 1); s.backlog.dead.clear() }},
 		{"a message is in two states", func(s *State) { s.backlog.dead.clear(); s.backlog.dead.put(2, 5) }},
 		{"moved messages: the sequence was never", func(s *State) { s.moves.lastSeq = 4 }},
-		{"moved messages: they are out", func(s *State) { s.moves.messages = []moved{{0, 5, 1, 1}, {1, 5, 1, 1}} }},
-		{"moved messages: some are dead", func(s *State) { s.moves.messages = []moved{{0, 4, 1, 1}, {1, 5, 1, 0}} }},
-		{"moved messages: the message is in two", func(s *State) { s.moves.messages = []moved{{5, 5, 1, 1}} }},
+		{"moved messages: they are out", func(s *State) {
+			s.moves.messages = []moved{{0, 5, 1, 1, place{}}, {1, 5, 1, 1, place{}}}
+		}},
+		{"moved messages: some are dead", func(s *State) {
+			s.moves.messages = []moved{{0, 4, 1, 1, place{}}, {1, 5, 1, 0, place{}}}
+		}},
+		{"moved messages: the message is in two", func(s *State) { s.moves.messages = []moved{{5, 5, 1, 1, place{}}} }},
 		{"a target without a move", func(s *State) { s.moves.messages = nil; s.backlog.dead.put(0, 5) }},
 		{"delayed messages: the time", func(s *State) { s.backlog.delays.due.put(3, 0) }},
 		{"delayed messages: the message is in two", func(s *State) { s.backlog.delays.due.put(0, 20) }},

@@ -16,6 +16,7 @@ type State struct {
 	losses    losses
 	lifetime  lifetime
 	surplus   surplus
+	pause     pause
 	history   *history // nil unless the policy keeps history, or its last blocks wait for their cut
 	readers   readerTable
 
@@ -102,7 +103,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		s.setPolicy(c.policy())
 		out = s.cutHistory(out)
 	case BeginMove:
-		out = append(out, s.moves.begin(&c, s.CanMove(), &s.backlog, &s.expiries))
+		out = append(out, s.beginMove(&c))
 	case EndMove:
 		out = s.endMove(&c, out)
 	case EndDead:
@@ -112,7 +113,14 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case ParkMove:
 		out = append(out, s.moves.park(&c, &s.backlog, &s.expiries))
 	case AbortMove:
-		out = append(out, s.moves.abort(&c, &s.backlog, &s.expiries))
+		out = append(out, s.abortMove(&c))
+	case Pause:
+		out = append(out, s.applyPause(&c))
+	case Resume:
+		out = append(out, Effect{Kind: PauseChanged, Seen: s.pause.active()})
+		s.pause = pause{}
+	case Remove:
+		out = s.removeSelected(c.Selection, out)
 	default:
 		out = s.applyToSubscriptions(&c, out)
 	}
@@ -149,6 +157,8 @@ func (s *State) applyToSubscriptions(c *Command, out []Effect) []Effect {
 		out = s.unsubscribe(s.subs.get(c.Subscription), out)
 	case EndSubscriptions:
 		out = s.endSubscriptions(c, out)
+	case CloseConsumer:
+		out = s.closeConsumer(c, out)
 	default:
 	}
 	return out

@@ -17,10 +17,10 @@ func (s *State) NextDeadline() (ms uint64, ok bool) {
 	_, byPolicy := s.nextExpiryByPolicy()
 	ms = min(s.subs.deadlines.least(), s.backlog.delays.due.least(), s.expiries.running.least(), byPolicy)
 	ms = min(ms, s.history.nextCut(&s.policy, &s.clock))
-	if s.lifetime.awaitsTick(&s.policy, &s.subs) {
+	if s.lifetimeAwaitsTick() {
 		ms = min(ms, s.clock.now+1)
 	}
-	if ms = min(ms, s.keys.end(&s.policy, &s.clock), s.moves.holds.nextEnd()); ms == math.MaxUint64 {
+	if ms = min(ms, s.keys.end(&s.policy, &s.clock), s.moves.holds.nextEnd(), s.pause.end()); ms == math.MaxUint64 {
 		return 0, false
 	}
 	return ms, true
@@ -53,7 +53,10 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 	}
 	s.refusedInOrder = false
 	s.moves.deaths.kept = s.moves.deaths.kept || c.OrdersDeaths
-	if s.lifetime.awaitsTick(&s.policy, &s.subs) {
+	if s.pause.end() <= s.clock.now {
+		s.pause = pause{}
+	}
+	if s.lifetimeAwaitsTick() {
 		s.lifetime.unusedSince = s.clock.now
 	}
 	s.moves.holds.expire(s.clock.now)

@@ -102,6 +102,8 @@ const (
 	SeveralRequesters = 9
 	// History lets a queue keep its messages for readers, and be a stream.
 	History = 9
+	// Levers lets an operator pause a queue, close a consumer or a connection, and search, remove or move messages.
+	Levers = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

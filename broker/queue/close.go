@@ -1,0 +1,52 @@
+package queue
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+
+	"weida/internal/varint"
+)
+
+// closeConsumer applies a CloseConsumer. The open deliveries return as if the consumer had withdrawn them after it saw
+// them.
+func (s *State) closeConsumer(c *Command, out []Effect) []Effect {
+	sub := s.subs.get(c.Subscription)
+	if i := slices.IndexFunc(s.subs.leases, func(x *subscription) bool { return x.id == c.Subscription }); i >= 0 {
+		sub = s.subs.leases[i]
+	}
+	if sub == nil || sub.session != c.Session {
+		return append(out, Effect{Kind: Refused, Reason: Gone})
+	}
+	var open []delivery
+	sub.open.from(0, func(offset uint64, attempt *uint64) bool {
+		if c.Selection == nil || c.Selection.has(offset) {
+			open = append(open, delivery{offset, *attempt})
+		}
+		return true
+	})
+	for _, d := range open {
+		s.subs.closeDelivery(sub, d.offset)
+		if d.attempt == 1 {
+			s.backlog.markSeen(d.offset)
+		}
+		s.takeBack(d.offset, d.attempt)
+	}
+	out = append(out, Effect{Kind: AdminEnded, Count: uint64(len(open))})
+	if sub.leases { // it has ended with its last lease
+		return out
+	}
+	s.subs.leaseSettles.add(closedKey(c))
+	at := len(out)
+	if out = s.unsubscribe(sub, out); len(out) > at {
+		out[at].Reason = ByAdmin
+	}
+	return out
+}
+
+// closedKey identifies a closed session in subscriptionTable.leaseSettles. A later session of the subscription gets the
+// same attempts again, so the settles of the closed one must not count.
+func closedKey(c *Command) uint64 {
+	sum := sha256.Sum256(append(varint.Append([]byte("closed"), c.Session), c.Subscription...))
+	return binary.BigEndian.Uint64(sum[:])
+}
