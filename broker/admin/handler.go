@@ -87,7 +87,7 @@ func newHandler(n Node, o Options) *handler {
 	// The OpenAPI description lists the routes in this order.
 	h.routes = slices.Concat(
 		resources.routes(), resources.bindingRoutes(), queue.userRoutes(), queue.redriveRoutes(), queue.lossRoutes(),
-		queue.holdRoutes(),
+		queue.holdRoutes(), queue.leverRoutes(), selectionRoutes{queue, messages}.routes(),
 		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.keyWindowRoutes(), resources.nodeRoutes(),
 		restoreRoutes{observer, changes}.routes(),
 		h.quorum.routes(), placementRoutes{observer, changes}.routes(), h.overview.routes(),

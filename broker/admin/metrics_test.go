@@ -71,6 +71,7 @@ func filled(t *testing.T) *rig {
 			Bytes: 12800, DiskBytes: 65536, Subscriptions: 2, Consumers: 1, Producers: 4,
 		},
 		6: {
+			Pause:  &status.Pause{Seconds: 1},
 			Leader: "n1", Term: 1, Trouble: "a flush failed", In: 21, Delayed: 1, Dead: 2, DeadLettered: 3, Redriven: 4,
 			Expired: 5, Exhausted: 6, TimedOut: 7, OldestAgeSeconds: 8.5, DeadLetterTrouble: "it is full",
 		},

@@ -152,6 +152,7 @@ func emitSums(e emit, s Sums, f flows) {
 	e.count("weida_queues_messages", s.Delayed, "delayed")
 	e.count("weida_queues_messages", s.Dead, "dead")
 	e.put("weida_queues_oldest_message_age_seconds", s.OldestAgeSeconds)
+	e.put("weida_queues_paused", float64(s.Paused))
 	e.put("weida_queues_dead_letter_troubled", float64(s.DeadLetterTroubled))
 	e.count("weida_queues_body_bytes", s.Bytes)
 	e.count("weida_queues_disk_bytes", s.DiskBytes)
@@ -244,6 +245,9 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 	if l.Keys|l.Repeats != 0 {
 		e.count("weida_queue_idempotency_keys", l.Keys, name)
 		e.count("weida_queue_repeats_total", l.Repeats, name)
+	}
+	if l.Pause != nil {
+		e.put("weida_queue_paused_seconds", l.Pause.Seconds, name)
 	}
 	if l.KeyWindowSeconds != 0 {
 		e.put("weida_queue_shortened_key_window_seconds", l.KeyWindowSeconds, name)

@@ -150,6 +150,28 @@ func (partialNode) MessageGroups(context.Context, uint64, status.MessageGroupsQu
 	return status.MessageGroupList{}, noQueueUsers()
 }
 
+func (partialNode) Pause(context.Context, uint64, status.PauseRequest) (status.PauseResponse, error) {
+	return status.PauseResponse{}, notImplemented(wire.BadRequest, "cannot pause a queue")
+}
+
+func (partialNode) CloseConsumer(context.Context, uint64, status.CloseConsumerRequest, bool) (
+	status.CloseResponse, error,
+) {
+	return status.CloseResponse{}, noQueueUsers()
+}
+
+func (partialNode) CloseConnection(context.Context, status.AMQPConnection, string, bool) (status.CloseResponse, error) {
+	return status.CloseResponse{}, noQueueUsers()
+}
+
+func (partialNode) Search(context.Context, uint64, status.SearchQuery) (status.SearchResult, error) {
+	return status.SearchResult{}, notImplemented(wire.BadRequest, "cannot search messages")
+}
+
+func (partialNode) TakeSelection(context.Context, uint64, status.SelectionRequest) (status.SelectionResponse, error) {
+	return status.SelectionResponse{}, notImplemented(wire.BadRequest, "cannot remove or move messages")
+}
+
 func noQueueUsers() error {
 	return notImplemented(wire.NotOffered, "does not know the users of queues")
 }

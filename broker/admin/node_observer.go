@@ -102,12 +102,14 @@ func (o *observer) clusterOfQueue(ctx context.Context, reg Registry, i int) *Clu
 func (o *observer) localPresenter() *status.Presenter { return status.NewPresenter(o.node.Live) }
 
 // queueUID returns the uid of the queue in the request's path.
-func (o *observer) queueUID(c *httpapi.Call) (uint64, error) {
+func (o *observer) queueUID(c *httpapi.Call) (uint64, error) { return o.uidOfQueue(c, c.Name) }
+
+func (o *observer) uidOfQueue(c *httpapi.Call, name string) (uint64, error) {
 	reg := o.node.Registry()
-	if _, found := queues.find(&reg, c.Name); !found && o.node.CatchUp(c.Context()) { // it may have been created just now
+	if _, found := queues.find(&reg, name); !found && o.node.CatchUp(c.Context()) { // it may have been created just now
 		reg = o.node.Registry()
 	}
-	return uidOf(&reg, c.Name)
+	return uidOf(&reg, name)
 }
 
 func uidOf(reg *Registry, queue string) (uint64, error) {

@@ -110,9 +110,12 @@ func (s *schemas) operation(rt httpapi.Route, requests *schemas, refused fields)
 		if i >= len(rt.Params) {
 			in = "header"
 		}
+		schema := fields{field("type", "string")}
+		if p.Repeats {
+			schema = fields{field("type", "array"), field("items", schema)}
+		}
 		params = append(params, fields{
-			field("name", p.Name), field("in", in), field("description", p.Doc),
-			field("schema", fields{field("type", "string")}),
+			field("name", p.Name), field("in", in), field("description", p.Doc), field("schema", schema),
 		})
 	}
 	op := fields{field("summary", rt.Summary), field("x-permission", rt.Needs.String())}

@@ -38,8 +38,11 @@ func TestOpenAPIFile(t *testing.T) {
 
 type description struct {
 	Paths map[string]map[string]struct {
-		Parameters []struct{ Name, In string } `yaml:"parameters"`
-		Responses  map[string]struct {
+		Parameters []struct {
+			Name, In string
+			Schema   struct{ Type string }
+		} `yaml:"parameters"`
+		Responses map[string]struct {
 			Content map[string]any `yaml:"content"`
 		} `yaml:"responses"`
 		RequestBody any `yaml:"requestBody"`
@@ -77,7 +80,8 @@ func TestOpenAPIRoutes(t *testing.T) {
 					continue
 				}
 				b := r.do(strings.ToUpper(method), target+"?"+p.Name+"=x&"+p.Name+"=x", "")
-				if !strings.Contains(string(b.body), "appears more than once") {
+				once := strings.Contains(string(b.body), "appears more than once")
+				if once == (p.Schema.Type == "array") || strings.Contains(string(b.body), "not a parameter") {
 					t.Errorf("%s %s does not know the parameter %s: %s", method, path, p.Name, b.body)
 				}
 			}

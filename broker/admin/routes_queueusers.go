@@ -27,7 +27,7 @@ func askQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Context,
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
 	if a, err = call(ctx, uid); err != nil {
-		return a, refusedByQueue(err, wire.Unsafe)
+		return a, refusedByLeader(err)
 	}
 	return a, nil
 }

@@ -34,7 +34,7 @@ func (r *NodeReconciler) removal(t *task, q Queue, row *Replica) outcome {
 // does not serve the queue only stops admission.
 func (r *NodeReconciler) drain(t *task, q Queue, row *Replica) outcome {
 	st := q.Status
-	left := r.drainLeft(&q.Metadata)
+	left := r.drainLeft(&q)
 	reason := "DrainDeadline"
 	switch {
 	case st.ObservedGeneration == 0:
@@ -56,7 +56,7 @@ func (r *NodeReconciler) drain(t *task, q Queue, row *Replica) outcome {
 	done, d, err := r.rt.Disconnect(q)
 	switch {
 	case err != nil:
-		return outcome{status: st.with(Deleting, draining, condition(err)), wait: r.failedWith(t, err)}
+		return outcome{status: st.with(Deleting, drainCondition(&st), condition(err)), wait: r.failedWith(t, err)}
 	case !done:
 		return outcome{wait: r.o.Poll}
 	}
@@ -76,13 +76,20 @@ func (r *NodeReconciler) checkDrained(t *task, q Queue, row *Replica) (outcome, 
 	}
 	d, err := r.rt.Drained(q)
 	if err != nil {
-		return outcome{status: st.with(Deleting, draining, condition(err)), wait: r.failedWith(t, err)}, false
+		return outcome{status: st.with(Deleting, drainCondition(&st), condition(err)), wait: r.failedWith(t, err)}, false
 	}
 	t.succeeded()
-	if d.Left > 0 {
-		return outcome{status: st.with(Deleting, draining), wait: r.o.Poll}, false
+	if d.Left == 0 {
+		return outcome{}, true
 	}
-	return outcome{}, true
+	how := drainCondition(&st)
+	if d.Paused {
+		how = drainPaused
+		r.drains.restart(q.Metadata.UID) // the control group may be unable to store the condition
+	} else if how == drainPaused {
+		how = drainResumed
+	}
+	return outcome{status: st.with(Deleting, how), wait: r.o.Poll}, false
 }
 
 // openForDrain opens a queue with admission stopped, and reports whether this node serves it.
@@ -92,7 +99,7 @@ func (r *NodeReconciler) openForDrain(t *task, q Queue, row *Replica) (out outco
 		if err != nil {
 			out.wait = r.failedWith(t, err)
 			if row.Owner || row.Lead {
-				out.status = q.Status.with(Deleting, draining, condition(err))
+				out.status = q.Status.with(Deleting, drainCondition(&q.Status), condition(err))
 			}
 			return out, false
 		}

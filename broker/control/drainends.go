@@ -20,6 +20,37 @@ type drainEnd struct {
 	// a further peer leads to another comparison, so that no step of the clocks ends the drain.
 	until int64
 	peers int
+	// restarted says that the queue was paused during the drain, so Metadata.DrainUntil no longer applies.
+	restarted bool
+}
+
+// The consumers of a paused queue cannot drain it. Its drain lasts for its whole length again from the end of the
+// pause. The queue's leader tells the other nodes with these conditions.
+var (
+	drainPaused = Condition{
+		CondRemoval, "Paused", "it takes no new messages, and its drain deadline has stopped because it is paused; " +
+			"`weida resume` lets consumers drain it, and a deletion with a drain deadline of 0s deletes its messages",
+	}
+	drainResumed = Condition{
+		CondRemoval, "Resumed", "it takes no new messages; its drain deadline began again at the end of its pause",
+	}
+)
+
+// drainCondition returns the condition that says how a queue is being drained.
+func drainCondition(st *Status) Condition {
+	for _, c := range []Condition{drainPaused, drainResumed} {
+		if len(st.Conditions) > 0 && st.Conditions[0].Reason == c.Reason {
+			return c
+		}
+	}
+	return draining
+}
+
+// restart makes a drain that this node works on last for its whole length again.
+func (d drainEnds) restart(uid uint64) {
+	end := d[uid]
+	end.at, end.restarted = math.MaxInt64, true
+	d[uid] = end
 }
 
 // limited returns the end of a drain that has at most length left.
@@ -58,12 +89,18 @@ func (d drainEnds) retain(s *State) {
 }
 
 // drainLeft returns the milliseconds until the drain of a queue ends. The result is negative after that.
-func (r *loop) drainLeft(m *Metadata) int64 {
+func (r *loop) drainLeft(q *Queue) int64 {
+	m, how := &q.Metadata, drainCondition(&q.Status)
 	end := r.drains.limited(m.UID, m.DrainUntil-m.DeletionTimestamp)
-	end.at = min(end.at, r.now+end.length)
-	if r.o.AgreedTime == nil && !end.applied {
+	if how == drainPaused || how == drainResumed && !end.restarted {
+		end.at = math.MaxInt64
+	}
+	end.at, end.restarted = min(end.at, r.now+end.length), end.restarted || how != draining
+	switch {
+	case end.restarted:
+	case r.o.AgreedTime == nil && !end.applied:
 		end.at = min(end.at, m.DrainUntil)
-	} else if r.o.AgreedTime != nil {
+	case r.o.AgreedTime != nil:
 		if now, peers := r.o.AgreedTime(); peers > end.peers || peers > 0 && end.until != m.DrainUntil {
 			end.at, end.until, end.peers = min(end.at, r.now+m.DrainUntil-now), m.DrainUntil, peers
 		}

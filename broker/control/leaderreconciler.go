@@ -241,7 +241,7 @@ func (r *LeaderReconciler) removal(q *Queue, s *State) outcome {
 		return outcome{status: to}
 	}
 	owner, lost := st.Placement[0].Owner, s.nodes.dataLoss(st)
-	left := r.drainLeft(&q.Metadata) + r.o.Patience
+	left := r.drainLeft(q) + r.o.Patience
 	switch {
 	case lost != nil:
 		return over(lost.Reason, "draining is over: its messages are on missing disks and are deleted with the queue")

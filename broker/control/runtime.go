@@ -109,6 +109,7 @@ type Drain struct {
 	Unsettled uint64 // with a consumer now
 	Requeued  uint64 // put back by Disconnect
 	Left      uint64 // in the queue, Unsettled included; 0 is empty
+	Paused    bool   // an operator has stopped the deliveries
 }
 
 // Trouble is a Runtime error with the one-word reason for a condition, such as DiskFull.

@@ -73,6 +73,7 @@ type MoveMessage struct {
 	Seq, Low uint64 // the target must remember every sequence from Low on
 	Headers  wire.Headers
 	TTL      time.Duration // what is left of the message's own time to live; 0 if it has none
+	Delay    time.Duration // what is left of the delay of a selected message
 	Length   int64         // of Body, the payload
 	Body     io.Reader
 }
@@ -246,11 +247,15 @@ func (m *Mover) open(ctx context.Context, t MoveTarget) *moveFailure {
 	return nil
 }
 
-// begin starts a move to the open target, and returns the number of its messages.
+// begin starts a move to the open target, and returns the number of its messages. x may be nil.
 //
 // The sequences start above all that the target has seen. The queue's own counter would not ensure that: a recovery,
 // or a power cut of a queue that is only written, takes it back.
-func (m *Mover) begin(ctx context.Context, req *queue.MoveRequest) (uint64, *moveFailure) {
-	e, f := m.commit(ctx, queue.Command{Kind: queue.BeginMove, Seq: m.stream.Next(), Move: req})
+func (m *Mover) begin(ctx context.Context, req *queue.MoveRequest, x *queue.Selection) (uint64, *moveFailure) {
+	e, f := m.commit(ctx, queue.Command{Kind: queue.BeginMove, Seq: m.stream.Next(), Move: req, Selection: x})
+	if e.Kind == queue.Refused {
+		err := m.q.SelectionError(e)
+		f = &moveFailure{code: err.Code, text: err.Detail}
+	}
 	return e.Count, f
 }

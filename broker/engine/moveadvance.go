@@ -89,7 +89,7 @@ func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.
 		// This queue's log was taken back, and the sequences may belong to other messages. New sequences can cause a
 		// copy, but no loss.
 		return m.abort(ctx, rest.TargetSeq, "the target knows the sequences from a part of this log that was lost")
-	case move.Redrive && (f.unfit() || f.code == wire.QueueFull):
+	case move.Redrive && (f.unfit() || f.code == wire.QueueFull), move.Selected && f.code == wire.OutOfRange:
 		// The messages would be available nowhere, hold up dead letters, and arrive long after the permission was checked.
 		return m.takeBack(ctx, rest, f)
 	case f.unfit() && m.q.proposer.reached(control.MaintenanceVersion), f.code == wire.QueueFull && m.routed():
@@ -123,8 +123,13 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		body := &movedBody{ReadCloser: payload}
 		_, ttl := msg.Remaining(m.q.Time()) // a dead message has none
 		bodies = append(bodies, body)
+		if move.Selected {
+			headers = selectedHeaders(&msg.Message, headers)
+		} else {
+			headers = movedHeaders(m.q.o.Name, &msg.Message, headers, &move.Stamp)
+		}
 		m.stream.Send(ctx, MoveMessage{
-			Seq: msg.TargetSeq, Low: move.Seq, Headers: movedHeaders(m.q.o.Name, &msg.Message, headers, &move.Stamp),
+			Seq: msg.TargetSeq, Low: move.Seq, Headers: headers, Delay: duration(ownDelay(&msg.Message, m.q.Time())),
 			TTL: duration(min(ttl, feature.LongTimeMaxMS)), Length: int64(payloadLength(&msg.Message)), Body: body,
 		})
 	}

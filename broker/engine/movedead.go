@@ -82,7 +82,7 @@ func (m *Mover) openAndBegin(ctx context.Context, target *control.Queue, req *qu
 		return f
 	}
 	req.Target = target.Metadata.UID
-	_, f := m.begin(ctx, req)
+	_, f := m.begin(ctx, req, nil)
 	return f
 }
 

@@ -21,6 +21,9 @@ type RedriveRequest struct {
 	End     uint64   `json:"end,omitempty"`   // the offset after the highest one; 0 is the queue's end now
 	Count   uint64   `json:"count,omitempty"` // the most messages to move; 0 is no limit
 	DryRun  bool     `json:"dryRun,omitempty"`
+
+	// Selection, with To, moves these messages in place of the ready ones; see moveselected.go.
+	Selection *queue.Selection `json:"-"`
 }
 
 // RedriveResult says what a RedriveRequest did. After an error the same request can be made again.
@@ -50,12 +53,15 @@ const (
 	SkipUnreadable  = "unreadable"   // it is damaged
 	// SkipUntrustedOrigin is for a message whose origin neither a mover nor an admin has written.
 	SkipUntrustedOrigin = "untrusted-origin"
+	// SkipGone and SkipHeld are for the messages that a Selection leaves out.
+	SkipGone, SkipHeld = "gone", "held"
 )
 
 // redriveGroup is the messages of one part that have the same target, in order.
 type redriveGroup struct {
-	target   control.Queue
-	messages []*queue.Message
+	target    control.Queue
+	messages  []*queue.Message
+	selection *queue.Selection // nil unless an operator has selected them
 }
 
 // Redrive moves a part of the queue's messages back. Each leaves this queue by a move, so it reaches its target exactly
@@ -72,15 +78,18 @@ func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
 }
 
 func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveResult) *moveFailure {
-	if m.q.Delivery().GroupConcurrency != 0 {
+	if m.q.Delivery().GroupConcurrency != 0 && req.Selection == nil {
 		return failure(wire.BadRequest, "a queue with delivery.groupConcurrency cannot be redriven, because its messages "+
-			"leave only in the order of their groups; consume them, and give a dead-letter queue no such setting")
+			"leave only in the order of their groups; use `weida move`, and give a dead-letter queue no such setting")
 	}
 	if !req.DryRun {
 		if f := m.finish(ctx); f != nil && !f.takenBack {
 			f.text = "an earlier move is not finished: " + f.text
 			return f
 		}
+	}
+	if req.Selection != nil {
+		return m.moveSelected(ctx, req, res)
 	}
 	if res.End == 0 {
 		res.End = read(m.q, (*queue.State).Next)
@@ -220,11 +229,14 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 		return 0, f
 	}
 	offsets, f := m.fitting(ctx, g)
-	if len(offsets) == 0 {
+	if len(offsets) == 0 || g.selection != nil && f != nil {
 		return 0, f
 	}
-	if begun, f = m.begin(ctx, &queue.MoveRequest{Target: m.target.UID, Offsets: offsets}); f != nil {
-		if f.code != wire.LedElsewhere { // the entry may be in the log
+	if g.selection != nil {
+		offsets = nil
+	}
+	if begun, f = m.begin(ctx, &queue.MoveRequest{Target: m.target.UID, Offsets: offsets}, g.selection); f != nil {
+		if f.code != wire.LedElsewhere && f.code != wire.MessageUnavailable { // the entry may be in the log
 			f.code = wire.MutationIndeterminate
 		}
 		return 0, f
@@ -239,7 +251,7 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 		res.Pending = begun - done
 	case done < begun:
 		return done, failure(wire.QueueDeleted, "the queue %q was deleted during the move", g.target.Metadata.Name)
-	case len(offsets) < len(g.messages):
+	case g.selection == nil && len(offsets) < len(g.messages):
 		f = targetFailure(g.target.Metadata.Name, &wire.Error{Code: wire.QueueFull})
 	}
 	return begun, f

@@ -134,6 +134,7 @@ func (q *Queue) Drained() control.Drain {
 	unanswered := q.streams.pendingSettles() + uint64(q.leaseSettles.Load())
 	k := q.Counts()
 	d := control.Drain{Unsettled: k.Unsettled, Left: k.Present()}
+	q.Read(func(s *queue.State) { _, _, d.Paused = s.Paused() })
 	if base := q.drainBase.Load(); base > 0 {
 		d.Settled = settled(k) - (base - 1)
 	}

@@ -27,6 +27,9 @@ type Use struct {
 	Messages  uint64 // of a producer: those that are in the queue
 	// Withdrawing, of a subscription, says that its consumer takes no more messages, and only settles those it has.
 	Withdrawing bool
+	// Session, Owner and From, of a subscription, are as in Held.
+	Session     uint64
+	Owner, From string
 
 	spared bool // it is never ended for being idle
 }
@@ -46,7 +49,10 @@ func (q *Queue) Subscriptions() []Use {
 		list[i] = Use{
 			ID: s.ID, Identity: s.Identity, Connected: connected, Idle: elapsed(s.LastActivity, now), Timed: now != 0,
 			Active: connected && s.Active, Unsettled: s.Unsettled, spared: s.Session != 0 || s.Leases,
-			Withdrawing: tells && w.Withdrawing(),
+			Withdrawing: tells && w.Withdrawing(), Session: s.Session, Owner: s.Owner,
+		}
+		if a, tells := stream.(interface{ From() string }); tells {
+			list[i].From = a.From()
 		}
 	}
 	return sortedByID(list)

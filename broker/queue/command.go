@@ -60,7 +60,7 @@ const (
 
 	Pause         // stops assigning for Delay, or with 0 until a Resume; see pause.go
 	Resume        // ends the pause
-	CloseConsumer // deletes Subscription if Session has it; its open deliveries, or the leases in Selection, use no attempt
+	CloseConsumer // ends Session of Subscription, or the leases in Selection, without using attempts; see close.go
 	Remove        // removes the messages of Selection; see selection.go
 )
 

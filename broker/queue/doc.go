@@ -22,7 +22,7 @@
 //   - A paused queue assigns nothing; see pause.go.
 //   - Only a settle, a purge, a Remove, the end of a move, or its death without a dead-letter queue removes a message.
 //     At a limit, new messages are refused; OverflowMoverID describes the one exception. Only a policy with a maximum
-//     length drops the oldest instead; see maxlength.go. A dead letter of that kind is also removed if it is unroutable.
+//     length drops the oldest instead; see maxlength.go. Such a dead letter is also removed if it is unroutable.
 //   - A message is not assigned before its delay has ended, or after its time to live.
 //   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
 //     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused

@@ -16,6 +16,7 @@ type SubscriptionInfo struct {
 	ID       string
 	Identity [32]byte // of the client that attached last; zero if its Attach had none
 	Session  uint64   // 0 if it is not attached
+	Owner    string   // see Command.Owner
 	Active   bool     // it is attached, and not waiting for another under SingleActiveConsumer
 	Stalled  bool     // a delivery timed out, and the consumer has settled nothing since
 	Poll     bool     // it is a poll that waits for messages to lease
@@ -34,7 +35,7 @@ func (s *State) ListSubscriptions() []SubscriptionInfo {
 		list = append(list, SubscriptionInfo{
 			ID: sub.id, Identity: sub.identity, Session: sub.session, Stalled: sub.stalled, Poll: sub.poll,
 			Active: sub.session != 0 && (!s.policy.SingleActiveConsumer || len(list) == single), Leases: sub.leases,
-			LastActivity: s.clock.known(sub.active), Unsettled: uint64(sub.open.len),
+			LastActivity: s.clock.known(sub.active), Unsettled: uint64(sub.open.len), Owner: sub.owner,
 		})
 	}
 	return list

@@ -98,6 +98,7 @@ const (
 	NotLeader             Code = 5014
 	MessagesDisabled      Code = 5015
 	SlowRequest           Code = 5016
+	MessageUnavailable    Code = 5017
 )
 
 // Info is one row of the table.

@@ -344,4 +344,8 @@ var Codes = []Info{
 		SlowRequest, "slow_request", "The request arrived too slowly.", nothingDone,
 		"Send it again, without pauses.", RetryNow,
 	},
+	{
+		MessageUnavailable, "message_unavailable", "A selected message cannot be removed or moved.",
+		"The request has changed nothing.", "Look at the queue with `weida peek`.", RetryFix,
+	},
 }

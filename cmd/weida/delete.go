@@ -116,7 +116,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 			result = "would be deleted"
 		}
 		if it != nil && !asJSON && it.Metadata.DrainUntil != 0 {
-			result += ", drains until " + when(it.Metadata.DrainUntil) + " at the latest"
+			result += ", " + drainText(it)
 		}
 		if !r.print(t.kind, name, result, it, err) {
 			break
@@ -145,4 +145,12 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		}
 	}
 	return r.end(cmd.Context(), len(t.names))
+}
+
+// drainText says until when consumers can drain a queue that is being deleted.
+func drainText(it *adminclient.Resource) string {
+	if it.DrainWasPaused() {
+		return "its drain deadline counts from the end of its pause"
+	}
+	return "drains until " + when(it.Metadata.DrainUntil) + " at the latest"
 }

@@ -96,7 +96,7 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 	s.row("version", "%d · uid %d · made %s (%s ago)", m.ResourceVersion, m.UID, when(m.CreationTimestamp),
 		age(m.CreationTimestamp, now))
 	if m.DeletionTimestamp != 0 {
-		s.row("deletion", "asked for %s · drains until %s at the latest", when(m.DeletionTimestamp), when(m.DrainUntil))
+		s.row("deletion", "asked for %s · %s", when(m.DeletionTimestamp), drainText(it))
 	}
 	var err error
 	switch it.Kind {
@@ -357,6 +357,9 @@ func (s sheet) live(it *adminclient.Resource) {
 	s.row("messages", "%s", accountOf(l))
 	if sum := l.Present() + l.Removed(); sum != l.In {
 		s.row("", "! the counts add up to %d, not %d; this is a bug in weida, please report it", sum, l.In)
+	}
+	if l.Pause != nil {
+		s.row("deliveries", "! %v", l.Pause)
 	}
 	if l.Present() > 0 {
 		s.row("oldest", "%s", oldestAge(l))

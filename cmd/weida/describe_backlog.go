@@ -71,12 +71,20 @@ func printBacklog(out io.Writer, b *status.Backlog) error {
 		fmt.Fprintln(w, wording.Printable(reason))
 	}
 	shown := b.Holders[:min(len(b.Holders), holdersShown)]
+	amqp := slices.ContainsFunc(shown, func(h status.Holder) bool { return h.Connection+h.Tag != "" })
+	amqpCells := func(connection, tag string) string {
+		if !amqp {
+			return ""
+		}
+		return "\t" + wording.Word(wording.OrDash(connection)) + "\t" + wording.Word(wording.OrDash(tag))
+	}
 	if len(shown) > 0 {
-		fmt.Fprintln(w, "\nHOLDER\tCLIENT\tFROM\tSTATE\tMESSAGES\tLONGEST\tOFFSET")
+		fmt.Fprintln(w, "\nHOLDER\tCLIENT\tFROM\tSTATE\tMESSAGES\tLONGEST\tOFFSET"+amqpCells("CONNECTION", "TAG"))
 	}
 	for _, h := range shown {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%d\n", wording.Word(h.Subscription), wording.Word(shortClient(h.Client)),
-			wording.Word(wording.OrDash(h.From)), wording.Word(h.State), h.Messages, roughSeconds(h.HeldSeconds), h.Offset)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%d%s\n", wording.Word(h.Subscription), wording.Word(shortClient(h.Client)),
+			wording.Word(wording.OrDash(h.From)), wording.Word(h.State), h.Messages, roughSeconds(h.HeldSeconds), h.Offset,
+			amqpCells(h.Connection, h.Tag))
 	}
 	switch others := uint64(len(b.Holders) - len(shown) + b.OtherHolders); {
 	case others > 0 && len(shown) == holdersShown:

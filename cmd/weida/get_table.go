@@ -62,6 +62,9 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 				fmt.Fprintf(os.Stderr, "! %s/%s takes no messages: %s\n", adminclient.Word(k), wording.Visible(it.Metadata.Name),
 					wording.Visible(it.Live.Trouble))
 			}
+			if it.Live != nil && it.Live.Pause != nil {
+				fmt.Fprintf(os.Stderr, "! queue/%s has been %v\n", wording.Visible(it.Metadata.Name), it.Live.Pause)
+			}
 			if it.Live != nil && it.Live.DeadLetterTrouble != "" {
 				fmt.Fprintf(os.Stderr, "! the dead messages of %s/%s wait: %s\n", adminclient.Word(k),
 					wording.Visible(it.Metadata.Name), wording.Printable(it.Live.DeadLetterTrouble))

@@ -55,8 +55,8 @@ func newRoot() *cobra.Command {
 		newPub(), newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newClient(), newKey(), newTLS(), newLog(), newDoctor(),
 		newExplain(), newVersion(), newBackup(), newRestore(), newRedrive(), newUI(), newBind(), newUnbind(), newRoute(),
-		newExport(), newImport(), newCluster(), newRebalance(), newRead(), newReplay())
-	root.AddCommand(newApplyDefaults())
+		newExport(), newImport(), newCluster(), newRebalance(), newRead(), newReplay(), newApplyDefaults(),
+		newPause(), newResume(), newClose(), newRemove(), newMove())
 	addVersionFlag(root)
 	usageOnBadArgs(root)
 	readFlagsAsFiles(root)

@@ -1770,6 +1770,293 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/pause:
+    post:
+      summary: stop the deliveries of a queue; publishes and settles go on
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: for
+        in: query
+        description: how long the pause lasts, such as 30m; until a resume by default
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/PauseResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/resume:
+    post:
+      summary: end the pause of a queue
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/PauseResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/close-consumer:
+    post:
+      summary: close a consumer; its messages return at once, and use no attempt
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/CloseConsumerRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/CloseResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/amqp/connections/close:
+    post:
+      summary: close an AMQP connection; its messages return at once, and use no attempt
+      x-permission: cluster-admin
+      parameters:
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/CloseConnectionRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/CloseResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/search:
+    get:
+      summary: find the offsets of the messages that meet all conditions, as far as one request reads
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: group
+        in: query
+        description: the message group
+        schema:
+          type: string
+      - name: header
+        in: query
+        description: KEY=VALUE; it may be given up to 16 times
+        schema:
+          type: array
+          items:
+            type: string
+      - name: contains
+        in: query
+        description: a part of the body
+        schema:
+          type: string
+      - name: matches
+        in: query
+        description: a regular expression in the syntax of RE2 that matches a part of the body
+        schema:
+          type: string
+      - name: count
+        in: query
+        description: the most offsets to return; 100 by default, at most 10000
+        schema:
+          type: string
+      - name: from
+        in: query
+        description: the lowest offset; to continue, next of the previous response
+        schema:
+          type: string
+      - name: end
+        in: query
+        description: the offset after the highest one; to continue, end of the previous response
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SearchResult"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/remove:
+    post:
+      summary: delete up to 256 messages by their offsets
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/Selection"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SelectionResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/move:
+    post:
+      summary: move up to 256 messages to another queue, once and in order
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: to
+        in: query
+        description: the queue that gets the messages; required
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/Selection"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SelectionResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}/purge:
     post:
       summary: delete all messages that are not being delivered, or those of the history
@@ -4184,6 +4471,48 @@ components:
           items:
             $ref: "#/components/schemas/TokenInput"
       additionalProperties: false
+    CloseConnectionRequest:
+      type: object
+      properties:
+        name:
+          type: string
+        reason:
+          type: string
+      additionalProperties: false
+      required:
+      - name
+    CloseConsumerRequest:
+      type: object
+      properties:
+        holder:
+          type: string
+        from:
+          type: string
+      additionalProperties: false
+      required:
+      - holder
+    CloseResponse:
+      type: object
+      properties:
+        name:
+          type: string
+        description:
+          type: string
+        returned:
+          type: integer
+          format: uint64
+        temporaryQueues:
+          type: array
+          items:
+            type: string
+        dryRun:
+          type: boolean
+      required:
+      - name
+      - description
+      - returned
+      - temporaryQueues
+      - dryRun
     ClusterPlacement:
       type: object
       properties:
@@ -5830,6 +6159,10 @@ components:
           format: uint64
         heldSeconds:
           type: number
+        connection:
+          type: string
+        tag:
+          type: string
       required:
       - subscription
       - client
@@ -6130,6 +6463,10 @@ components:
         history:
           anyOf:
           - $ref: "#/components/schemas/History"
+          - type: "null"
+        pause:
+          anyOf:
+          - $ref: "#/components/schemas/Pause"
           - type: "null"
       required:
       - leader
@@ -6733,6 +7070,37 @@ components:
       - state
       - why
       - remedy
+    Pause:
+      type: object
+      properties:
+        seconds:
+          type: number
+        leftSeconds:
+          type: number
+      required:
+      - seconds
+    PauseResponse:
+      type: object
+      properties:
+        queue:
+          type: string
+        wasPaused:
+          type: boolean
+        unsettled:
+          type: integer
+          format: uint64
+        notes:
+          type: array
+          items:
+            type: string
+        dryRun:
+          type: boolean
+      required:
+      - queue
+      - wasPaused
+      - unsettled
+      - notes
+      - dryRun
     PeekedMessages:
       type: object
       properties:
@@ -7930,6 +8298,95 @@ components:
       - found
       - mended
       - open
+    SearchResult:
+      type: object
+      properties:
+        offsets:
+          type: array
+          items:
+            type: integer
+            format: uint64
+        uid:
+          type: integer
+          format: uint64
+        term:
+          type: integer
+          format: uint64
+        searched:
+          type: integer
+          format: uint64
+        partial:
+          type: integer
+          format: uint64
+        unreadable:
+          type: integer
+          format: uint64
+        done:
+          type: boolean
+        next:
+          type: integer
+          format: uint64
+        end:
+          type: integer
+          format: uint64
+      required:
+      - offsets
+      - uid
+      - term
+      - searched
+      - partial
+      - unreadable
+      - done
+      - next
+      - end
+    Selection:
+      type: object
+      properties:
+        offsets:
+          type: array
+          items:
+            type: integer
+            format: uint64
+        uid:
+          type: integer
+          format: uint64
+        term:
+          type: integer
+          format: uint64
+        skipGone:
+          type: boolean
+        skipHeld:
+          type: boolean
+      additionalProperties: false
+      required:
+      - offsets
+    SelectionResponse:
+      type: object
+      properties:
+        queue:
+          type: string
+        to:
+          type: string
+        count:
+          type: integer
+          format: uint64
+        pending:
+          type: integer
+          format: uint64
+        gone:
+          type: integer
+          format: uint64
+        held:
+          type: integer
+          format: uint64
+        dryRun:
+          type: boolean
+      required:
+      - queue
+      - count
+      - gone
+      - held
+      - dryRun
     SettleRequest:
       type: object
       properties:
@@ -8115,6 +8572,9 @@ components:
         dead:
           type: integer
           format: uint64
+        paused:
+          type: integer
+          format: int
         deadLetterTroubled:
           type: integer
           format: int

@@ -173,7 +173,7 @@ func (con *consuming) beginConsumer(m *frame.BasicConsume, tag string, priority 
 		return nil, err
 	}
 	s := con.newSubscription(&q)
-	s.noAck = m.NoAck
+	s.tag, s.noAck = tag, m.NoAck
 	server := con.conn.server
 	s.handsOver = q.Spec.Delivery.SingleActiveConsumer && !server.keepsVersion8(server.o.Handover, "settled")
 	con.setFirstCredit(s, &q)

@@ -48,8 +48,9 @@ func (s *Server) Describe(q status.AMQPQuery) (a status.AMQPAnswer) {
 			a.Consumers = append(a.Consumers, found[:min(len(found), q.Limit-len(a.Consumers))]...)
 		case own && (status.AMQPConnection{Node: q.Node, ID: c.id}).Cursor() > string(q.After):
 			d := c.describe()
-			d.Node = q.Node
-			a.Connections = append(a.Connections, d)
+			if d.Node = q.Node; q.Named == "" || d.IsNamed(q.Named) {
+				a.Connections = append(a.Connections, d)
+			}
 		}
 	}
 	return a

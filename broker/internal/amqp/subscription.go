@@ -83,7 +83,7 @@ func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error
 	defer cancel()
 	s.prefetch.pulls = o.Subscription == wire.PullSubscription
 	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
-	ctx = transport.WithOwner(transport.WithOrigin(ctx, con.conn.remoteAddr()), con.conn.ownerText())
+	ctx = transport.WithOwner(transport.WithOrigin(ctx, con.conn.remoteAddr()), con.conn.consumerOwner(s.tag))
 	if s.handsOver {
 		ctx = transport.WithHandover(ctx)
 	}

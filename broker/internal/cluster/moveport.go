@@ -152,6 +152,7 @@ func (s *moveStream) Send(ctx context.Context, m engine.MoveMessage) {
 	if s.failed == nil {
 		message := client.Message{
 			Seq: m.Seq, Low: m.Low, Want: s.target.Want, Headers: m.Headers, TTL: m.TTL, Body: m.Body, Length: m.Length,
+			Delay: m.Delay,
 		}
 		s.failed = moveError(s.producer.Send(ctx, message, func(r client.Result) {
 			if r.Outcome != client.OK && r.Err == nil {

@@ -60,6 +60,17 @@ type Operations interface {
 	// MessageGroups asks a queue's leader for some of its message groups.
 	MessageGroups(ctx context.Context, uid uint64, q status.MessageGroupsQuery) (status.MessageGroupList, error)
 
+	// Pause pauses or resumes a queue.
+	Pause(ctx context.Context, uid uint64, r status.PauseRequest) (status.PauseResponse, error)
+	// CloseConsumer ends a consumer of a queue, and returns its messages without using an attempt.
+	CloseConsumer(ctx context.Context, uid uint64, r status.CloseConsumerRequest, dry bool) (status.CloseResponse, error)
+	// CloseConnection does the same for an AMQP connection.
+	CloseConnection(ctx context.Context, c status.AMQPConnection, reason string, dry bool) (status.CloseResponse, error)
+	// Search asks a queue's leader for one part of a search.
+	Search(ctx context.Context, uid uint64, q status.SearchQuery) (status.SearchResult, error)
+	// TakeSelection removes or moves messages. After an error, the response says what was done before it.
+	TakeSelection(ctx context.Context, uid uint64, r status.SelectionRequest) (status.SelectionResponse, error)
+
 	// The methods of admin.QueueUsers.
 	Subscriptions(ctx context.Context, uid uint64, page status.UsersPage) (status.SubscriptionList, error)
 	Producers(ctx context.Context, uid uint64, page status.UsersPage) (status.ProducerList, error)

@@ -29,6 +29,8 @@ type Route struct {
 type Param struct {
 	Name string
 	Doc  string
+	// Repeats allows a parameter more than once. Call.Query has its first value.
+	Repeats bool
 }
 
 // Answer describes a successful response.
@@ -86,16 +88,16 @@ func (rt *Route) Fits(path string) (segment string, ok bool) {
 
 // ParseQuery sets c.Query.
 func (rt *Route) ParseQuery(c *Call) (err error) {
-	known := make([]string, len(rt.Params))
-	for i, p := range rt.Params {
-		known[i] = p.Name
-	}
-	c.Query, err = query(c.Request, known...)
+	c.Query, err = query(c.Request, rt.Params)
 	return err
 }
 
-// query parses the query. Each parameter must be known and appear at most once.
-func query(r *http.Request, known ...string) (map[string]string, error) {
+// query parses the query. Each parameter must be known, and appear at most once unless it repeats.
+func query(r *http.Request, params []Param) (map[string]string, error) {
+	known := make([]string, len(params))
+	for i, p := range params {
+		known[i] = p.Name
+	}
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, Bad("the query cannot be read: %v", err)
@@ -109,7 +111,7 @@ func query(r *http.Request, known ...string) (map[string]string, error) {
 			}
 			return nil, Bad("%q is not a parameter of this route%s", status.Clip(name), hint)
 		}
-		if len(list) != 1 {
+		if len(list) != 1 && !params[slices.Index(known, name)].Repeats {
 			return nil, Bad("the parameter %s appears more than once", name)
 		}
 		m[name] = list[0]

@@ -31,8 +31,8 @@ type call struct {
 // timeouts of the admin API for those of messages.
 func (s *Server) admit(class requestClass, serve func(*call) error) func(http.ResponseWriter, *httpapi.Call) error {
 	return func(w http.ResponseWriter, c *httpapi.Call) error {
-		if !s.Serves(c) {
-			return httpapi.Refuse(http.StatusForbidden, wire.MessagesDisabled, "the node file does not have adminMessages: true")
+		if err := s.CheckServes(c); err != nil {
+			return err
 		}
 		share, err := s.limits.begin(c.Caller.Who.Owner, class)
 		if err != nil {

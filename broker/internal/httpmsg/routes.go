@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
 	"weida/internal/admin/pubresult"
 )
 
@@ -160,4 +161,12 @@ func IsPublish(r *http.Request) bool {
 // Serves reports whether the port of a call serves the message routes.
 func (s *Server) Serves(c *httpapi.Call) bool {
 	return s.Gateway != nil && (c.Caller.Keys != nil || s.OnLoopback)
+}
+
+// CheckServes returns a refusal unless Serves holds.
+func (s *Server) CheckServes(c *httpapi.Call) error {
+	if s.Serves(c) {
+		return nil
+	}
+	return httpapi.Refuse(http.StatusForbidden, wire.MessagesDisabled, "the node file does not have adminMessages: true")
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/engine"
+	"weida/broker/internal/amqp"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -49,9 +50,11 @@ func holdingsOf(q *engine.Queue) []holding {
 
 func (x *holding) describe(names identityNames) status.Holder {
 	h := &x.longest
+	named := amqp.ConsumerOf(h.Owner)
 	return status.Holder{
 		Subscription: h.Subscription, Client: names.of(h.Identity), From: h.From, State: holderState(h),
-		Messages: x.messages, Offset: h.Offset, HeldSeconds: h.For.Seconds(),
+		Messages: x.messages, Offset: h.Offset, HeldSeconds: h.For.Seconds(), Connection: named.Connection,
+		Tag: named.Tag,
 	}
 }
 
@@ -137,7 +140,7 @@ func (o *Node) messageGroupsOf(q *engine.Queue, query *status.MessageGroupsQuery
 		}
 		h := holder.describe(names)
 		if !query.Sees(g.Longest.Identity) {
-			h.Subscription, h.Client, h.From = "", "", ""
+			h.Subscription, h.Client, h.From, h.Connection, h.Tag = "", "", "", "", ""
 		}
 		list.Items[i].Holder = &h
 	}

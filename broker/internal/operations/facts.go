@@ -38,7 +38,7 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
 		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
 		live.Consumers += s.BusyPolls()
-		live.DataLoss, live.Streamed = dataLossOf(s), k.Streamed
+		live.DataLoss, live.Streamed, live.Pause = dataLossOf(s), k.Streamed, pauseOf(s, now)
 	})
 	if status.ReadOnly != nil {
 		live.Trouble = status.ReadOnly.Error()

@@ -26,6 +26,7 @@ import (
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/registry"
+	"weida/broker/internal/search"
 	"weida/broker/internal/session"
 	"weida/broker/internal/slownode"
 	"weida/fsync"
@@ -82,13 +83,16 @@ type Node struct {
 	slow        slownode.Monitor
 	drains      clientDrains
 	usages      usageCache
+	searcher    *search.Searcher
 }
 
 // Package admin finds the methods beyond admin.Node at run time, so they are checked here.
 var _ httpapi.Operations = (*Node)(nil)
 
 // New returns the operations of a node.
-func New(c Config) *Node { return &Node{c: c, cluster: c.Cluster, registry: c.Cluster.Registry} }
+func New(c Config) *Node {
+	return &Node{c: c, cluster: c.Cluster, registry: c.Cluster.Registry, searcher: search.NewSearcher()}
+}
 
 // Start compares the node's clock and speed with those of its peers, until the cluster manager stops.
 func (o *Node) Start() {

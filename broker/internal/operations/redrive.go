@@ -60,7 +60,7 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 			return res, &wire.Error{Code: part.Code, Detail: part.Detail}
 		case part.Code == 0 || len(part.Moved) > 0:
 			if progress = time.Now(); progress.Sub(start) > limit {
-				return res, o.checkRoom(ctx, &res, bytes)
+				return res, o.checkDryRun(ctx, &res, bytes)
 			}
 		case time.Since(progress) > 2*registry.LeaderTimeout && ctx.Err() == nil:
 			return res, &wire.Error{Code: wire.NoQuorum, Detail: "No node that answers leads the queue"}
@@ -68,16 +68,22 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 			wait.Sleep(ctx, registry.RetryInterval)
 		}
 	}
-	return res, o.checkRoom(ctx, &res, bytes)
+	return res, o.checkDryRun(ctx, &res, bytes)
 }
 
-// checkRoom returns the error with which the real run would end, if res is that of a dry run. bytes is what the
-// messages would add to each target.
-func (o *Node) checkRoom(ctx context.Context, res *admin.RedriveResponse, bytes map[string]uint64) error {
-	if !res.DryRun {
-		return nil
+// checkDryRun returns the error with which the real run would end, if res is that of a dry run.
+func (o *Node) checkDryRun(ctx context.Context, res *admin.RedriveResponse, bytes map[string]uint64) error {
+	if res.DryRun {
+		if err := o.checkRoom(ctx, res.Targets, bytes); err != nil {
+			return err
+		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(res.Targets)) {
+	return nil
+}
+
+// checkRoom refuses a move that would add too many messages or bytes to a target. Both are by the target's name.
+func (o *Node) checkRoom(ctx context.Context, messages, bytes map[string]uint64) *wire.Error {
+	for _, name := range slices.Sorted(maps.Keys(messages)) {
 		k, _ := o.registry.Queue(name)
 		if k.Metadata.DeletionTimestamp != 0 {
 			return &wire.Error{Code: wire.QueueClosing, Detail: fmt.Sprintf("The queue %q is being deleted", name)}
@@ -87,7 +93,7 @@ func (o *Node) checkRoom(ctx context.Context, res *admin.RedriveResponse, bytes 
 			continue
 		}
 		live := o.liveAnywhere(ctx, k.Metadata.UID)
-		if limits.Messages != 0 && live.Present()+res.Targets[name] > limits.Messages ||
+		if limits.Messages != 0 && live.Present()+messages[name] > limits.Messages ||
 			limits.Bytes != 0 && live.Bytes+live.Present()*control.MessageOverhead+bytes[name] > limits.Bytes {
 			return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("The queue %q has no room for all of "+
 				"them; consume its messages, raise its limits, or move fewer", name)}

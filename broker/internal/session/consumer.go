@@ -262,6 +262,12 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 	case queue.ResumedElsewhere: // the other stream may be one that the client has given up
 		c.fail(&wire.Error{Code: wire.LeaderChanged, Detail: "Another stream of this consumer has resumed"})
 		return 0
+	case queue.Ended:
+		if e.Reason == queue.ByAdmin { // a consumer that hangs may read nothing
+			c.fail(&wire.Error{Code: wire.Unsubscribed, Detail: "An operator has closed this consumer; its messages have " +
+				"used no attempt"})
+			return 0
+		}
 	case queue.Attached:
 		c.attachedAnew.Store(true)
 	case queue.Resumed:

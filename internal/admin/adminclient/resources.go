@@ -125,7 +125,7 @@ func (r *Resource) summary() string {
 		phase = string(As[control.Node](r).Status.State)
 	}
 	s := fmt.Sprintf("%s %q · version %d · generation %d · %s", r.Kind, m.Name, m.ResourceVersion, m.Generation, phase)
-	if m.DeletionTimestamp != 0 {
+	if m.DeletionTimestamp != 0 && !r.DrainWasPaused() {
 		s += " · drains until " + time.UnixMilli(m.DrainUntil).UTC().Format("2006-01-02 15:04:05 MST")
 	}
 	if len(r.Spec) > 0 {

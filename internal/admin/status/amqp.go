@@ -26,6 +26,14 @@ type AMQPConnection struct {
 // Cursor returns a text that orders the connections of a cluster.
 func (c AMQPConnection) Cursor() string { return fmt.Sprintf("%s\x00%020d", c.Node, c.ID) }
 
+// Ref returns NODE/ID, which names one connection.
+func (c AMQPConnection) Ref() string { return fmt.Sprintf("%s/%d", c.Node, c.ID) }
+
+// IsNamed reports whether a text is the connection's Ref, its address or its name.
+func (c AMQPConnection) IsNamed(text string) bool {
+	return c.Ref() == text || c.From == text || c.Name == text
+}
+
 // AMQPConsumer is a consumer on an AMQP connection.
 type AMQPConsumer struct {
 	Node       string `json:"node"`
@@ -70,6 +78,7 @@ type AMQPQuery struct {
 	Consumers bool   `json:"consumers,omitempty"`
 	Client    string `json:"client,omitempty"` // only those of this client
 	Queue     string `json:"queue,omitempty"`  // only the consumers of this queue
+	Named     string `json:"named,omitempty"`  // only the connections for which IsNamed holds
 	After     []byte `json:"after,omitempty"`
 	Limit     int    `json:"limit"`
 

@@ -25,6 +25,9 @@ type Holder struct {
 	Messages     uint64  `json:"messages"`
 	Offset       uint64  `json:"offset"`      // of the message that it has held longest
 	HeldSeconds  float64 `json:"heldSeconds"` // for how long
+	// Connection and Tag are the connection's name and the consumer tag of an AMQP consumer.
+	Connection string `json:"connection,omitempty"`
+	Tag        string `json:"tag,omitempty"`
 }
 
 // The states of a holder.
@@ -78,6 +81,8 @@ func (f *BacklogFacts) whyReady(l *Live) string {
 	switch {
 	case l.Trouble != "":
 		return "the queue cannot write its log: " + l.Trouble
+	case l.Pause != nil:
+		return "the queue has been " + l.Pause.String()
 	case l.Consumers == 0:
 		return "no consumer is connected"
 	case l.Unsettled == 0:
@@ -91,7 +96,8 @@ func (f *BacklogFacts) whyReady(l *Live) string {
 func (f *BacklogFacts) whyUnsettled() string {
 	why := fmt.Sprintf("held by %s, the longest for %v", counted(f.Holders, "consumer"), f.Longest.Round(time.Second))
 	if f.NeverReturns {
-		why += "; the queue has no ack timeout, so a consumer that hangs keeps its messages until it disconnects"
+		why += "; the queue has no ack timeout, so a consumer that hangs keeps its messages until it disconnects, or " +
+			"until `weida close consumer`"
 	}
 	return why
 }

@@ -28,7 +28,7 @@ type Live struct {
 	Delayed       uint64 `json:"delayed,omitempty"`       // present, and not due yet
 	Dead          uint64 `json:"dead,omitempty"`          // present, and waiting for the move to the dead-letter queue
 	DeadLettered  uint64 `json:"deadLettered,omitempty"`  // moved to the dead-letter queue
-	Redriven      uint64 `json:"redriven,omitempty"`      // moved from this queue by a redrive
+	Redriven      uint64 `json:"redriven,omitempty"`      // moved from this queue by a redrive or a move
 	Expired       uint64 `json:"expired,omitempty"`       // removed at their ttl, without a dead-letter queue
 	Exhausted     uint64 `json:"exhausted,omitempty"`     // removed after maxAttempts, without a dead-letter queue
 	Dropped       uint64 `json:"dropped,omitempty"`       // removed beyond maxLength, without a dead-letter route
@@ -49,6 +49,8 @@ type Live struct {
 	Streamed uint64 `json:"streamed,omitempty"`
 	// History is nil unless the queue keeps one.
 	History *History `json:"history,omitempty"`
+	// Pause is nil unless the queue is paused.
+	Pause *Pause `json:"pause,omitempty"`
 }
 
 // Present returns the number of messages that the queue holds.

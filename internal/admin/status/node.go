@@ -63,6 +63,7 @@ type Sums struct {
 
 	Delayed uint64 `json:"delayed,omitempty"`
 	Dead    uint64 `json:"dead,omitempty"`
+	Paused  int    `json:"paused,omitempty"` // served queues
 	// DeadLetterTroubled counts the served queues that cannot move their dead messages.
 	DeadLetterTroubled int     `json:"deadLetterTroubled,omitempty"`
 	OldestAgeSeconds   float64 `json:"oldestAgeSeconds,omitempty"` // the highest of the served queues
@@ -108,6 +109,9 @@ func (s *Sums) add(l Live) {
 	}
 	if l.DeadLetterTrouble != "" {
 		s.DeadLetterTroubled++
+	}
+	if l.Pause != nil {
+		s.Paused++
 	}
 	s.OldestAgeSeconds = max(s.OldestAgeSeconds, l.OldestAgeSeconds)
 	s.Delayed += l.Delayed

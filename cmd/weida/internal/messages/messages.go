@@ -52,8 +52,10 @@ func interruptedAs(ctx context.Context, err error, means string) error {
 	return errors.New("interrupted before the queue was opened; " + means)
 }
 
-// Peek prints messages as sub does, and changes nothing. dir is the directory for their bodies, or "-".
-func Peek(ctx context.Context, cluster remote.Cluster, queue string, o client.PeekOptions, dir string, asJSON bool,
+// Peek prints messages as sub does, and changes nothing. dir is the directory for their bodies, or "-". Unless search
+// is nil, it selects the messages in place of o.
+func Peek(ctx context.Context, cluster remote.Cluster, queue string, o client.PeekOptions, search *Search, dir string,
+	asJSON bool,
 ) error {
 	if err := CheckNames(queue, "", ""); err != nil {
 		return err
@@ -70,7 +72,12 @@ func Peek(ctx context.Context, cluster remote.Cluster, queue string, o client.Pe
 	defer c.Close()
 	out := bufio.NewWriterSize(os.Stdout, 64<<10)
 	var damaged error
-	for d, perr := range c.Peek(ctx, queue, o) {
+	list := c.Peek(ctx, queue, o)
+	if search != nil {
+		_ = waits.End(ctx, nil) // a search may take long to find its first message
+		list = search.peek(ctx, c)
+	}
+	for d, perr := range list {
 		if err = wording.AsRead(waits.End(ctx, perr)); err == nil {
 			err = write(d, out, bodies, asJSON)
 		}

@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+)
+
+// pauseMax limits the length of a pause that ends by itself.
+const pauseMax = wire.DurationMax * time.Millisecond
+
+// leverRoutes returns the routes that pause a queue, and close consumers and connections.
+func (s *queueRoutes) leverRoutes() []httpapi.Route {
+	return []httpapi.Route{
+		httpapi.JSON(func(c *httpapi.Call) (status.PauseResponse, error) { return s.pause(c, "pause") }, httpapi.Route{
+			Method: "POST", Path: "/v1/queues/{name}/pause", Needs: httpapi.QueueAdmin,
+			Summary: "stop the deliveries of a queue; publishes and settles go on",
+			Params: []httpapi.Param{
+				{Name: "for", Doc: "how long the pause lasts, such as 30m; until a resume by default"}, paramDryRun,
+			},
+		}),
+		httpapi.JSON(func(c *httpapi.Call) (status.PauseResponse, error) { return s.pause(c, "resume") }, httpapi.Route{
+			Method: "POST", Path: "/v1/queues/{name}/resume", Needs: httpapi.QueueAdmin,
+			Summary: "end the pause of a queue", Params: []httpapi.Param{paramDryRun},
+		}),
+		httpapi.JSON(s.closeConsumer, httpapi.Route{
+			Method: "POST", Path: "/v1/queues/{name}/close-consumer", Needs: httpapi.QueueAdmin,
+			Summary: "close a consumer; its messages return at once, and use no attempt",
+			Params:  []httpapi.Param{paramDryRun}, Body: status.CloseConsumerRequest{},
+		}),
+		s.closeConnectionRoute(),
+	}
+}
+
+func (s *queueRoutes) pause(c *httpapi.Call, verb string) (a status.PauseResponse, err error) {
+	c.Note("verb", verb)
+	c.Note("name", c.Name)
+	length, lengthErr := c.Duration("for", pauseMax)
+	dry, dryErr := c.Flag("dryRun")
+	if err := cmp.Or(lengthErr, dryErr); err != nil {
+		return a, err
+	}
+	if c.Given("for") && length == 0 {
+		return a, httpapi.Bad("the parameter for is above 0s; without it, the pause lasts until a resume")
+	}
+	r := status.PauseRequest{Resume: verb == "resume", For: length, DryRun: dry}
+	a, err = changeQueue(s, c, func(ctx context.Context, uid uint64) (status.PauseResponse, error) {
+		return s.node.Pause(ctx, uid, r)
+	})
+	c.Audit.Unchanged = r.Resume && !a.WasPaused
+	return a, err
+}
+
+func (s *queueRoutes) closeConsumer(c *httpapi.Call) (a status.CloseResponse, err error) {
+	c.Note("verb", "close")
+	c.Note("kind", "consumer")
+	c.Note("name", c.Name)
+	r, dry, err := readLever[status.CloseConsumerRequest](c)
+	if err != nil {
+		return a, err
+	}
+	if c.Note("holder", r.Holder); r.Holder == "" {
+		return a, httpapi.Bad("holder is missing; give a subscription id, a consumer tag or an address")
+	}
+	a, err = changeQueue(s, c, func(ctx context.Context, uid uint64) (status.CloseResponse, error) {
+		return s.node.CloseConsumer(ctx, uid, r, dry)
+	})
+	if err == nil {
+		noteClosed(c, &a)
+	}
+	return a, err
+}
+
+func noteClosed(c *httpapi.Call, a *status.CloseResponse) {
+	c.Note("closed", a.Description)
+	c.Note("returned", strconv.FormatUint(a.Returned, 10))
+}
+
+// readLever reads the body of a request that closes, removes or moves, and its parameter dryRun.
+func readLever[T status.CloseConsumerRequest | status.CloseConnectionRequest | status.Selection](c *httpapi.Call) (
+	body T, dry bool, err error,
+) {
+	if dry, err = c.Flag("dryRun"); err != nil {
+		return body, false, err
+	}
+	err = readJSON(c, &body)
+	return body, dry, err
+}
+
+// refusedByLeader converts the error of askQueue.
+func refusedByLeader(err error) *httpapi.Refusal {
+	no := refusedByQueue(err, wire.Unsafe, wire.MessageUnavailable, wire.QueueFull, wire.QueueClosing, wire.QueueDeleted,
+		wire.TooLarge, wire.OutOfRange, wire.BodyDamaged)
+	if no.Code == wire.BadRequest && no.Status == http.StatusServiceUnavailable {
+		no.Status = http.StatusBadRequest
+	}
+	return no
+}

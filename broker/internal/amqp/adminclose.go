@@ -1,0 +1,101 @@
+package amqp
+
+import (
+	"slices"
+	"strings"
+
+	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/wire"
+)
+
+// This file lets an operator recognize a consumer, and close a connection.
+
+// Consumer has the names by which an operator knows an AMQP consumer. They follow the connection in the owner of its
+// subscription, so the queue's leader has them even while the consumer is away.
+type Consumer struct{ Tag, Connection string }
+
+// ownerNameMax limits each of these names in an owner, in bytes.
+const ownerNameMax = 72
+
+func ownerName(name string) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(name[:min(len(name), ownerNameMax)], "\n", " "), "")
+}
+
+// consumerOwner returns the owner of a subscription of the connection. That of basic.get has no tag.
+func (c *connection) consumerOwner(tag string) string {
+	owner := c.ownerText() + "\n" + ownerName(tag) + "\n" + ownerName(c.peer.name)
+	return owner[:min(len(owner), wire.HostMax)]
+}
+
+// ConsumerOf returns the names in the owner of a subscription. They are empty for any other consumer.
+func ConsumerOf(owner string) (k Consumer) {
+	_, names, _ := strings.Cut(owner, "\n")
+	k.Tag, k.Connection, _ = strings.Cut(names, "\n")
+	return k
+}
+
+// IsNamed reports whether a text, which is not empty, is the consumer's tag or the name of its connection.
+func (k Consumer) IsNamed(text string) bool {
+	name := ownerName(text)
+	return name != "" && (k.Tag == name || k.Connection == name)
+}
+
+// ConnectionUse is what a connection has in queues.
+type ConnectionUse struct {
+	Unacked   uint64            `json:"unacked"`
+	Consumers map[string]uint64 `json:"consumers"` // by the name of their queue
+	Exclusive []string          `json:"exclusive"` // the names of its exclusive queues
+}
+
+// CloseConnection closes the connection with an id and an address, unless dry is set. Its unacked messages return as
+// when the node stops, so they use no attempt. It returns what the connection had. s may be nil.
+func (s *Server) CloseConnection(id uint64, from, reason string, dry bool) (use ConnectionUse, found bool) {
+	if s == nil {
+		return use, false
+	}
+	list := s.openConnections()
+	i := slices.IndexFunc(list, func(c *connection) bool { return c.id == id && c.remoteAddr() == from })
+	if i < 0 {
+		return use, false
+	}
+	c := list[i]
+	if use = c.use(); dry {
+		return use, true
+	}
+	if reason != "" {
+		reason = ": " + reason
+	}
+	c.draining.Store(true)
+	c.fail(frame.ConnectionError(frame.ConnectionForced, "an operator has closed the connection%s", reason))
+	c.turn.Lock()
+	defer c.turn.Unlock()
+	c.end() // a client that hangs does not answer
+	return use, true
+}
+
+func (c *connection) use() ConnectionUse {
+	use := ConnectionUse{Consumers: make(map[string]uint64)}
+	for _, ch := range c.openChannels() {
+		ch.consuming.addUse(&use)
+	}
+	owner := c.owner()
+	c.server.declarer.Read(func(state *control.State) {
+		for _, q := range state.Queues() {
+			if q.Spec.Lifetime.Exclusive == owner {
+				use.Exclusive = append(use.Exclusive, q.Metadata.Name)
+			}
+		}
+	})
+	return use
+}
+
+func (con *consuming) addUse(use *ConnectionUse) {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	for s := range con.subscriptions.all {
+		if use.Unacked += s.open; s.listed {
+			use.Consumers[s.queue]++
+		}
+	}
+}

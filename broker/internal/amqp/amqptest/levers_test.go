@@ -1,0 +1,115 @@
+package amqptest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/testbed/virtual"
+)
+
+// connectAs connects with a connection name.
+func (r rig) connectAs(node int, name string) *amqp091.Connection {
+	conn, err := dial(r.url(node), amqp091.Config{Properties: amqp091.Table{"connection_name": name}})
+	r.Check(err)
+	r.T.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+var oneAttempt = control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxAttempts: 1}}
+
+func TestPauseKeepsConsumersAndTheirQueue(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		ch := r.channel(r.connect(0))
+		_, err := ch.QueueDeclare("q", true, true, false, false, nil)
+		r.Check(err)
+		r.store("q", []byte("0"), []byte("1"))
+		r.Check(ch.Qos(1, 0, false))
+		deliveries := r.subscribe(ch, "q")
+		first := r.expect(deliveries, false, 0)
+		_, err = r.Admin(0).Pause(r.Ctx, "q", 0)
+		r.Check(err)
+		r.Check(first.Ack(false))
+		r.wantNoneReady(ch, "q")
+		r.Check(ch.Cancel("q", false))
+		time.Sleep(2 * control.AutoDeleteAfter)
+		r.awaitCounts("q", 1, 0)
+		deliveries = r.subscribe(ch, "q")
+		_, err = r.Admin(0).Resume(r.Ctx, "q")
+		r.Check(err)
+		r.expect(deliveries, false, 1)
+	})
+}
+
+func TestCloseConsumerByItsNames(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		q, a := r.backlog(oneAttempt, 2), r.Admin(0)
+		var channels []*amqp091.Channel
+		var held []amqp091.Delivery
+		for i, name := range []string{"hung", "well"} {
+			ch := r.channel(r.connectAs(i+1, name))
+			r.Check(ch.Qos(1, 0, false))
+			channels, held = append(channels, ch), append(held, r.expect(r.subscribe(ch, q), false, i))
+		}
+		cancelled := channels[0].NotifyCancel(make(chan string, 1))
+		b, err := a.Backlog(r.Ctx, q)
+		if r.Check(err); !slices.ContainsFunc(b.Holders, func(h status.Holder) bool {
+			return h.Connection == "hung" && h.Tag == q
+		}) {
+			t.Errorf("the holders are %+v", b.Holders)
+		}
+		_, err = a.CloseConsumer(r.Ctx, q, status.CloseConsumerRequest{Holder: q}, false)
+		if !adminclient.HasCode(err, wire.BadRequest) || !strings.Contains(err.Error(), "2 consumers are named") {
+			t.Errorf("a shared tag gave %v", err)
+		}
+		closed, err := a.CloseConsumer(r.Ctx, q, status.CloseConsumerRequest{Holder: "hung"}, false)
+		if r.Check(err); closed.Returned != 1 || receive(r, cancelled) != q {
+			t.Errorf("the close gave %+v", closed)
+		}
+		r.Check(held[0].Ack(false))
+		r.take(channels[0], q, true, 0) // the channel is open, the late ack was void, and the one attempt is left
+		r.Check(held[1].Ack(false))
+		r.awaitCounts(q, 0, 1)
+	})
+}
+
+func TestCloseConnection(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		q, a, conn := r.backlog(oneAttempt, 3), r.Admin(0), r.connectAs(1, "hung")
+		ch, ended := r.channel(conn), conn.NotifyClose(make(chan *amqp091.Error, 1))
+		r.take(ch, q, false, 0)
+		r.expect(r.subscribe(ch, q), false, 1, 2)
+		for _, name := range []string{"auto", "private", "shared"} {
+			_, err := ch.QueueDeclare(name, false, name != "private", name == "private", false, nil)
+			r.Check(err)
+			r.subscribe(ch, name)
+		}
+		other := r.channel(r.connect(2))
+		r.subscribe(other, "shared")
+		request := status.CloseConnectionRequest{Name: "hung", Reason: "it hangs"}
+		for _, dry := range []bool{true, false} {
+			closed, err := a.CloseConnection(r.Ctx, request, dry)
+			if r.Check(err); closed.Returned != 3 || !slices.Equal(closed.TemporaryQueues, []string{"auto", "private"}) {
+				t.Errorf("the close gave %+v", closed)
+			}
+			request.Name = closed.Name
+		}
+		r.wantException(receive(r, ended), amqp091.ConnectionForced, "an operator has closed the connection: it hangs")
+		r.expect(r.subscribe(other, q), true, 0, 1, 2)
+		r.AwaitGone("private")
+		r.AwaitGone("auto")
+		if _, err := a.CloseConnection(r.Ctx, request, false); !adminclient.HasCode(err, wire.NoSuchResource) {
+			t.Errorf("a second close gave %v", err)
+		}
+	})
+}

@@ -1,0 +1,128 @@
+package operations
+
+import (
+	"context"
+	"slices"
+
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+)
+
+// This file searches messages, and removes or moves selected ones.
+
+var searchMessages = declareOnLeader(leaderCall[status.SearchQuery, status.SearchResult]{
+	name: "search", version: feature.Levers, what: "A search", serve: ledQueue.search,
+})
+
+// Search implements httpapi.Operations.
+func (o *Node) Search(ctx context.Context, uid uint64, q status.SearchQuery) (status.SearchResult, error) {
+	return searchMessages.onLeader(ctx, o, uid, q)
+}
+
+func (l ledQueue) search(ctx context.Context, q status.SearchQuery) (r status.SearchResult, _ *wire.Error) {
+	if err := l.needsBacklog("A search examines only a backlog"); err != nil {
+		return r, err
+	}
+	term := l.q.Leadership().Term // first, so that a later data-loss event has a higher one
+	r, err := l.node.searcher.Search(ctx, l.q, &q)
+	if err != nil {
+		return r, &wire.Error{Code: wire.BadRequest, Detail: err.Error()}
+	}
+	if l.term.Context().Err() != nil { // a replica that has stopped cannot read its bodies
+		return r, notLeading()
+	}
+	r.UID, r.Term = uint64(l.q.ID()), uint64(term)
+	return r, nil
+}
+
+// selectionReply also says what a move did before its error.
+type selectionReply struct {
+	status.SelectionResponse
+	Code   wire.Code `json:"code,omitempty"`
+	Detail string    `json:"detail,omitempty"`
+}
+
+var takeSelection = declareOnLeader(leaderCall[status.SelectionRequest, selectionReply]{
+	name: "selection", version: feature.Levers, what: "Removing or moving messages", serve: ledQueue.takeSelection,
+	changes: func(r status.SelectionRequest) bool { return !r.DryRun },
+})
+
+// TakeSelection implements httpapi.Operations.
+func (o *Node) TakeSelection(ctx context.Context, uid uint64, r status.SelectionRequest) (
+	status.SelectionResponse, error,
+) {
+	reply, err := takeSelection.onLeader(ctx, o, uid, r)
+	if reply.Code != 0 {
+		err = &wire.Error{Code: reply.Code, Detail: reply.Detail}
+	}
+	return reply.SelectionResponse, err
+}
+
+func (l ledQueue) takeSelection(ctx context.Context, r status.SelectionRequest) (a selectionReply, _ *wire.Error) {
+	if err := l.needsBacklog("Single messages cannot be taken out of a history"); err != nil {
+		return a, err
+	}
+	if err := l.confirmLeadership(ctx); err != nil {
+		return a, err
+	}
+	x := &queue.Selection{
+		Offsets: slices.Compact(slices.Sorted(slices.Values(r.Offsets))), Term: r.Term, SkipGone: r.SkipGone,
+		SkipHeld: r.SkipHeld,
+	}
+	if x.Term == 0 {
+		l.q.Read(func(s *queue.State) { x.Term = acknowledgedTerm(s) })
+	}
+	if r.To != 0 {
+		return l.moveSelected(ctx, x, r.To, r.DryRun)
+	}
+	selected, err := l.q.Select(x)
+	a.Count, a.Gone, a.Held = uint64(len(selected.Messages)), selected.Gone, selected.Held
+	if err != nil || r.DryRun || a.Count == 0 {
+		return a, err
+	}
+	switch e, err := l.ask(ctx, queue.Command{Kind: queue.Remove, Selection: x}); {
+	case err != nil:
+		return a, &wire.Error{Code: wire.MutationIndeterminate, Detail: causeOf(err)}
+	case e.Kind == queue.Refused:
+		return a, l.q.SelectionError(e)
+	default: // consumers may have taken or returned some meanwhile
+		a.Count, a.Held = e.Count, uint64(len(x.Offsets))-a.Gone-e.Count
+	}
+	return a, nil
+}
+
+// acknowledgedTerm returns the term of the last data-loss event that an operator has acknowledged, or 0.
+func acknowledgedTerm(s *queue.State) uint64 {
+	count, latest := s.Losses()
+	if open := count - s.AcknowledgedLosses(); open < uint64(len(latest)) {
+		return latest[len(latest)-1-int(open)].Term
+	}
+	return 0
+}
+
+func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, to uint64, dry bool) (
+	a selectionReply, _ *wire.Error,
+) {
+	res := l.node.redriveHere(ctx, uint64(l.q.ID()), engine.RedriveRequest{To: to, Selection: x, DryRun: dry})
+	for _, n := range res.Moved {
+		a.Count += n
+	}
+	a.Pending, a.Gone, a.Held = res.Pending, res.Skipped[engine.SkipGone], res.Skipped[engine.SkipHeld]
+	switch {
+	case res.Code == wire.LedElsewhere && a.Count == 0:
+		return a, notLeading()
+	case a.Pending > 0 && !slices.Contains([]wire.Code{wire.QueueFull, wire.TooLarge}, res.Code):
+		a.Code, a.Detail = wire.MutationIndeterminate, "The target has not confirmed all messages; the queue's leader "+
+			"completes their move"
+	case res.Code == wire.LedElsewhere:
+		a.Code, a.Detail = wire.MutationIndeterminate, "The queue's leader has changed during the move"
+	case res.Code == 0 && dry:
+		return a, l.node.checkRoom(ctx, res.Moved, res.Bytes)
+	default:
+		a.Code, a.Detail = res.Code, res.Detail
+	}
+	return a, nil
+}

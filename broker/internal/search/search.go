@@ -1,0 +1,132 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/internal/admin/status"
+	"weida/internal/host/wait"
+)
+
+const (
+	// A request ends after this many messages, after this many bytes, or after this time.
+	requestMessages = 50_000
+	requestBytes    = 64 << 20
+	requestTime     = time.Second
+	// A search works for workTime, and then all searches of the node pause pauseFactor times as long.
+	workTime    = 250 * time.Microsecond
+	pauseFactor = 3
+	// pauseMax limits that pause. Longer work has waited for the disk.
+	pauseMax = 200 * time.Millisecond
+	// page is how many messages are looked up at a time.
+	page = 128
+)
+
+// Searcher runs the searches of a node.
+type Searcher struct {
+	turn chan struct{} // has an element during a piece of work and the pause after it
+}
+
+// NewSearcher returns a Searcher.
+func NewSearcher() *Searcher { return &Searcher{turn: make(chan struct{}, 1)} }
+
+// scan is one request of a search.
+type scan struct {
+	q       *engine.Queue
+	view    *queue.View
+	filter  *Filter
+	count   int
+	pending []queue.Message // looked up and not examined
+	body    []byte          // is reused
+	bytes   uint64          // read so far
+	result  status.SearchResult
+}
+
+// Search examines the next messages of a query. The result lacks UID and Term.
+func (s *Searcher) Search(ctx context.Context, q *engine.Queue, query *status.SearchQuery) (
+	status.SearchResult, error,
+) {
+	filter, err := Compile(query)
+	if err != nil {
+		return status.SearchResult{}, err
+	}
+	x := &scan{q: q, filter: filter, count: query.Count}
+	q.Read(func(state *queue.State) { x.view = state.View() })
+	x.result = status.SearchResult{Offsets: []uint64{}, Next: query.From, End: cmp.Or(query.End, x.view.Next())}
+	for began, more := time.Now(), true; more; more = more && ctx.Err() == nil && time.Since(began) < requestTime {
+		s.turn <- struct{}{}
+		start := time.Now()
+		for more = x.step(); more && time.Since(start) < workTime; {
+			more = x.step()
+		}
+		wait.Sleep(ctx, min(pauseFactor*time.Since(start), pauseMax))
+		<-s.turn
+	}
+	return x.result, nil
+}
+
+// step examines one message, and reports whether the request goes on.
+func (x *scan) step() bool {
+	r := &x.result
+	if len(x.pending) == 0 {
+		x.pending = x.view.Peek(r.Next, page)
+	}
+	if len(x.pending) == 0 || x.pending[0].Offset >= r.End {
+		r.Next, r.Done = max(r.Next, r.End), true
+		return false
+	}
+	if len(r.Offsets) >= x.count || r.Searched >= requestMessages || x.bytes >= requestBytes {
+		return false
+	}
+	m := &x.pending[0]
+	x.pending = x.pending[1:]
+	r.Searched++
+	r.Next = m.Offset + 1
+	switch matches, err := x.matches(m); {
+	case matches:
+		r.Offsets = append(r.Offsets, m.Offset)
+	case err != nil && x.isPresent(m.Offset):
+		r.Unreadable++
+	}
+	return true
+}
+
+func (x *scan) isPresent(offset uint64) (present bool) {
+	x.q.Read(func(s *queue.State) { present = s.Holds(offset) })
+	return present
+}
+
+func (x *scan) matches(m *queue.Message) (bool, error) {
+	f := x.filter
+	if f.needsHeaders() && m.HeaderBytes == 0 {
+		return false, nil
+	} else if !f.needsHeaders() && f.bodyMax == 0 {
+		return true, nil
+	}
+	headers, payload, err := x.q.OpenMessage(*m)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = payload.Close() }() // it was only read
+	x.bytes += uint64(m.HeaderBytes)
+	if matches, err := f.matchesHeaders(headers); !matches || f.bodyMax == 0 {
+		return matches, err
+	}
+	length := int64(m.Length) - int64(m.HeaderBytes)
+	n := int(min(length, f.bodyMax))
+	x.body = slices.Grow(x.body[:0], n)[:n]
+	x.bytes += uint64(n)
+	if _, err := io.ReadFull(payload, x.body); err != nil {
+		return false, err
+	}
+	matches := f.matchesBody(x.body)
+	if !matches && length > f.bodyMax {
+		x.result.Partial++
+	}
+	return matches, nil
+}

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/terminal"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+)
+
+func newClose() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "close",
+		Short: "close a consumer or an AMQP connection",
+		Long: "The messages that it holds return at once. They are marked as redelivered, and use no attempt. Its\n" +
+			"late settles have no effect. The client is told, and may connect again.",
+	}
+	cmd.AddCommand(newCloseConsumer(), newCloseConnection())
+	return cmd
+}
+
+func newCloseConsumer() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "consumer QUEUE HOLDER",
+		Short: "close one consumer of a queue",
+		Long: "HOLDER is a holder of `weida describe queue`, or an id of `weida get subscriptions`. A consumer tag, a\n" +
+			"connection's name or an address will do if only one consumer of the queue has it. An AMQP client gets\n" +
+			"basic.cancel, and any other the error E3006. The command needs the permission admin on QUEUE.",
+		Example:           "  weida close consumer orders worker-7\n  weida close consumer orders 10.0.0.7:50312",
+		Args:              cobra.ExactArgs(2),
+		ValidArgsFunction: completeNames(control.KindQueue),
+	}
+	from := cmd.Flags().String("from", "", "close only what the holder has at `ADDRESS`, such as the leases of one host")
+	return closeCommand(cmd, "consumer", func(a *adminclient.Client, args []string, dry bool) (
+		*status.CloseResponse, error,
+	) {
+		return a.CloseConsumer(cmd.Context(), args[0], status.CloseConsumerRequest{Holder: args[1], From: *from}, dry)
+	})
+}
+
+func newCloseConnection() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "connection NAME",
+		Short: "close an AMQP connection",
+		Long: "NAME is NODE/ID, from `weida get connections`. A connection's name or address will do if only one has\n" +
+			"it. The client gets 320 CONNECTION_FORCED with the reason. The command needs the role admin.",
+		Example: "  weida close connection n1/12 --reason hung\n  weida close connection billing-worker",
+		Args:    cobra.ExactArgs(1),
+	}
+	reason := cmd.Flags().String("reason", "", "tell the client this `TEXT`")
+	return closeCommand(cmd, "connection", func(a *adminclient.Client, args []string, dry bool) (
+		*status.CloseResponse, error,
+	) {
+		return a.CloseConnection(cmd.Context(), status.CloseConnectionRequest{Name: args[0], Reason: *reason}, dry)
+	})
+}
+
+// closeCommand completes a command that closes something. A dry run comes first, to find the temporary
+// queues that would be deleted.
+func closeCommand(cmd *cobra.Command, what string,
+	send func(a *adminclient.Client, args []string, dry bool) (*status.CloseResponse, error),
+) *cobra.Command {
+	dry := cmd.Flags().Bool("dry-run", false, "show what would be closed and deleted, and change nothing")
+	yes := cmd.Flags().Bool("yes", false, "do not ask before temporary queues are deleted")
+	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		a, err := adminOf(cmd)
+		if err != nil {
+			return err
+		}
+		r, err := send(a, args, true)
+		if err != nil {
+			return explainOldNode(err, "to close a "+what)
+		}
+		for _, name := range r.TemporaryQueues {
+			fmt.Fprintf(os.Stderr, "queue/%s is temporary, and goes with this %s; so do its messages\n",
+				wording.Visible(name), what)
+		}
+		if !*dry {
+			if err := terminal.Confirm(*yes || len(r.TemporaryQueues) == 0, "Close the "+what+"?"); err != nil {
+				return err
+			}
+			r, err = send(a, args, false)
+		}
+		return printResult(r, err, asJSON, func(r *status.CloseResponse) error {
+			closed, returned := "closed", "returned"
+			if r.DryRun {
+				closed, returned = "would be closed", "would return"
+			}
+			fmt.Printf("%s %s %s (%s); %s %s\n", what, wording.Word(r.Name), closed, wording.Printable(r.Description),
+				wording.Amount(r.Returned, "message"), returned)
+			return nil
+		})
+	})
+}

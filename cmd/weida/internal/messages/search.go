@@ -1,0 +1,104 @@
+package messages
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+
+	"weida/broker/client"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+)
+
+// Search finds the offsets of a queue's messages that meet the conditions of a query.
+type Search struct {
+	Admin *adminclient.Client
+	Queue string
+	Query status.SearchQuery // its Count is ignored
+	Count uint64             // the most messages to find; 0 is all
+
+	total status.SearchResult // of the requests so far, without their offsets; UID and Term are those of the first
+	found uint64
+}
+
+// parts yields the offsets that each request finds.
+func (s *Search) parts(ctx context.Context) iter.Seq2[[]uint64, error] {
+	return func(yield func([]uint64, error) bool) {
+		for q, t := s.Query, &s.total; !t.Done && (s.Count == 0 || s.found < s.Count); q.From, q.End = t.Next, t.End {
+			if q.Count = status.SearchCountMax; s.Count != 0 {
+				q.Count = int(min(s.Count-s.found, status.SearchCountMax))
+			}
+			r, err := s.Admin.Search(ctx, s.Queue, q)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if t.UID == 0 {
+				t.UID, t.Term = r.UID, r.Term
+			}
+			t.Searched, t.Partial, t.Unreadable = t.Searched+r.Searched, t.Partial+r.Partial, t.Unreadable+r.Unreadable
+			t.Done, t.Next, t.End = r.Done, r.Next, r.End
+			if s.found += uint64(len(r.Offsets)); !yield(r.Offsets, nil) {
+				return
+			}
+		}
+	}
+}
+
+// Select runs the whole search. Messages that leave the queue afterwards do not refuse the selection.
+func (s *Search) Select(ctx context.Context) (x status.Selection, _ error) {
+	for offsets, err := range s.parts(ctx) {
+		if err != nil {
+			return x, err
+		}
+		x.Offsets = append(x.Offsets, offsets...)
+	}
+	x.UID, x.Term, x.SkipGone = s.total.UID, s.total.Term, true
+	return x, nil
+}
+
+// peek yields the messages that the search finds, unless they have left the queue since.
+func (s *Search) peek(ctx context.Context, c *client.Client) iter.Seq2[*client.Delivery, error] {
+	return func(yield func(*client.Delivery, error) bool) {
+		for offsets, err := range s.parts(ctx) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for n := 0; len(offsets) > 0; offsets = offsets[n:] {
+				for n = 1; n < len(offsets) && offsets[n] == offsets[n-1]+1; {
+					n++
+				}
+				for d, err := range c.Peek(ctx, s.Queue, client.PeekOptions{From: offsets[0], Count: uint64(n), Details: true}) {
+					if err == nil && !slices.Contains(offsets[:n], d.Offset) {
+						break
+					} else if !yield(d, err) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// Report says how far the search has got, and what it could not examine.
+func (s *Search) Report(out io.Writer) {
+	t := &s.total
+	if t.UID == 0 {
+		return
+	}
+	fmt.Fprintf(out, "%s: found %d among %s", wording.Printable(s.Queue), s.found, wording.Amount(t.Searched, "message"))
+	if !t.Done {
+		fmt.Fprintf(out, "; more may follow, and --from %d goes on", t.Next)
+	}
+	if t.Partial > 0 {
+		fmt.Fprintf(out, "; %d had a body too long to be searched to its end", t.Partial)
+	}
+	if t.Unreadable > 0 {
+		fmt.Fprintf(out, "; %d are damaged, and were not searched", t.Unreadable)
+	}
+	fmt.Fprintln(out)
+}

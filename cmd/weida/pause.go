@@ -1,0 +1,81 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/status"
+)
+
+func newPause() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "pause QUEUE",
+		Short: "stop the deliveries of a queue",
+		Long: "Stops the deliveries of a queue. Publishes go on, and consumers stay connected and can settle what\n" +
+			"they hold. Times to live and a maximum length go on too. The pause outlasts restarts and changes of\n" +
+			"leader. Pausing a paused queue replaces the end of its pause. The command needs the permission admin\n" +
+			"on QUEUE.",
+		Example:           "  weida pause orders\n  weida pause orders --for 30m",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: completeNames(control.KindQueue),
+	}
+	length := cmd.Flags().Duration("for", 0, "resume by itself after `TIME`; without it, only a resume ends the pause")
+	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		if cmd.Flags().Changed("for") && *length <= 0 {
+			return errors.New("--for must be above 0s; nothing was changed")
+		}
+		a, err := adminOf(cmd)
+		if err != nil {
+			return err
+		}
+		r, err := a.Pause(cmd.Context(), args[0], *length)
+		return printResult(r, explainOldNode(err, "to pause a queue"), asJSON, func(r *status.PauseResponse) error {
+			printPause(r, *length)
+			return nil
+		})
+	})
+}
+
+func printPause(r *status.PauseResponse, length time.Duration) {
+	end := fmt.Sprintf("until `%s resume`", wording.Self())
+	if length > 0 {
+		end = fmt.Sprint("for ", length)
+	}
+	fmt.Printf("queue/%s paused %s; consumers still hold %s\n", wording.Visible(r.Queue), end,
+		wording.Amount(r.Unsettled, "message"))
+	for _, note := range r.Notes {
+		fmt.Fprintln(os.Stderr, " ", wording.Printable(note))
+	}
+}
+
+func newResume() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:               "resume QUEUE",
+		Short:             "end the pause of a queue",
+		Long:              "Lets a paused queue deliver again. Succeeds if the queue is not paused.",
+		Example:           "  weida resume orders",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: completeNames(control.KindQueue),
+	}
+	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		a, err := adminOf(cmd)
+		if err != nil {
+			return err
+		}
+		r, err := a.Resume(cmd.Context(), args[0])
+		return printResult(r, explainOldNode(err, "to pause a queue"), asJSON, func(r *status.PauseResponse) error {
+			result := "resumed"
+			if !r.WasPaused {
+				result = "was not paused"
+			}
+			fmt.Printf("queue/%s %s\n", wording.Visible(r.Queue), result)
+			return nil
+		})
+	})
+}

@@ -1,0 +1,160 @@
+package status
+
+import (
+	"fmt"
+	"time"
+)
+
+// Pause describes the pause of a queue.
+type Pause struct {
+	Seconds     float64 `json:"seconds"`               // since it began
+	LeftSeconds float64 `json:"leftSeconds,omitempty"` // until it ends; 0 if only a resume ends it
+}
+
+// String describes the pause for people.
+func (p *Pause) String() string {
+	rounded := func(seconds float64) time.Duration {
+		return time.Duration(seconds * float64(time.Second)).Round(time.Second)
+	}
+	if p.LeftSeconds == 0 {
+		return fmt.Sprintf("paused for %v, until `weida resume`", rounded(p.Seconds))
+	}
+	return fmt.Sprintf("paused for %v; it resumes in %v", rounded(p.Seconds), rounded(p.LeftSeconds))
+}
+
+// PauseRequest asks a queue's leader to pause or resume it.
+type PauseRequest struct {
+	Resume bool          `json:"resume,omitempty"`
+	For    time.Duration `json:"for,omitempty"` // 0 pauses until a resume
+	DryRun bool          `json:"dryRun,omitempty"`
+}
+
+// PauseResponse is the response of POST /v1/queues/NAME/pause and /resume.
+type PauseResponse struct {
+	Queue     string   `json:"queue"`
+	WasPaused bool     `json:"wasPaused"`
+	Unsettled uint64   `json:"unsettled"` // messages that consumers still hold
+	Notes     []string `json:"notes"`     // sentences for people about what goes on during the pause
+	DryRun    bool     `json:"dryRun"`
+}
+
+// CloseConsumerRequest is the body of POST /v1/queues/NAME/close-consumer.
+type CloseConsumerRequest struct {
+	// Holder is a subscription id. A consumer tag, a connection's name or an address will do if only one consumer has it.
+	Holder string `json:"holder"`
+	// From narrows the choice to a consumer with this address. Of a client's leases, it selects those of that address.
+	From string `json:"from,omitempty"`
+}
+
+// CloseConnectionRequest is the body of POST /v1/amqp/connections/close.
+type CloseConnectionRequest struct {
+	// Name is NODE/ID. A connection's address or name will do if only one connection has it.
+	Name   string `json:"name"`
+	Reason string `json:"reason,omitempty"` // for the client
+}
+
+// CloseResponse says what closing a consumer or a connection did, or would do.
+type CloseResponse struct {
+	Name        string `json:"name"`        // the subscription id, or NODE/ID
+	Description string `json:"description"` // of its client, for people
+	Returned    uint64 `json:"returned"`    // messages that it held
+	// TemporaryQueues are deleted with their messages: exclusive ones at once, and auto-delete ones unless another
+	// consumer comes first.
+	TemporaryQueues []string `json:"temporaryQueues"`
+	DryRun          bool     `json:"dryRun"`
+}
+
+// CandidatesMax limits the consumers or connections that the refusal of an ambiguous name lists.
+const CandidatesMax = 5
+
+// DescribeClient describes a consumer or a connection. It leaves out what is empty.
+func DescribeClient(client, from, connection, tag string) string {
+	text := "client " + client
+	if from != "" {
+		text += " from " + from
+	}
+	if connection != "" {
+		text += fmt.Sprintf(", connection %q", connection)
+	}
+	if tag != "" {
+		text += fmt.Sprintf(", consumer tag %q", tag)
+	}
+	return text
+}
+
+// SearchQuery asks a queue's leader for the messages that meet all conditions.
+type SearchQuery struct {
+	Group    []byte   `json:"group,omitempty"`
+	Headers  [][]byte `json:"headers,omitempty"`  // each is KEY=VALUE
+	Contains []byte   `json:"contains,omitempty"` // a part of the body
+	Matches  string   `json:"matches,omitempty"`  // a regular expression that matches a part of the body
+	From     uint64   `json:"from,omitempty"`     // the lowest offset
+	End      uint64   `json:"end,omitempty"`      // the offset after the highest one; 0 is the queue's end now
+	Count    int      `json:"count"`              // the most offsets to return
+}
+
+// SearchCountMax limits the offsets in a SearchResult.
+const SearchCountMax = 10_000
+
+// SearchResult is the response of GET /v1/queues/NAME/search.
+type SearchResult struct {
+	Offsets []uint64 `json:"offsets"`
+	// UID and Term let a Selection prove that the offsets still name the same messages.
+	UID  uint64 `json:"uid"`
+	Term uint64 `json:"term"`
+
+	Searched   uint64 `json:"searched"`   // messages that were examined
+	Partial    uint64 `json:"partial"`    // of Searched: those without a match whose body is too long to be read whole
+	Unreadable uint64 `json:"unreadable"` // of Searched: those that are damaged
+	// Unless Done is set, the search continues with a request that has Next as from, and the same End.
+	Done bool   `json:"done"`
+	Next uint64 `json:"next"`
+	End  uint64 `json:"end"`
+}
+
+// SelectionMax limits the offsets in a Selection.
+const SelectionMax = 256
+
+// Selection is the body of POST /v1/queues/NAME/remove and /move.
+type Selection struct {
+	Offsets []uint64 `json:"offsets"`
+	// UID and Term are those of the search that has found the offsets. The term of a message will do too. Without a term,
+	// an offset is refused if a data-loss event that is not acknowledged may have reused it.
+	UID  uint64 `json:"uid,omitempty"`
+	Term uint64 `json:"term,omitempty"`
+	// SkipGone and SkipHeld leave out such messages. Otherwise one of them refuses the whole request.
+	SkipGone bool `json:"skipGone,omitempty"`
+	SkipHeld bool `json:"skipHeld,omitempty"`
+}
+
+// SelectionRequest asks a queue's leader to remove or move messages.
+type SelectionRequest struct {
+	Selection
+	To     uint64 `json:"to,omitempty"` // the uid of the queue that gets the messages; 0 removes them
+	DryRun bool   `json:"dryRun,omitempty"`
+}
+
+// SelectionResponse says what a removal or a move did, or would do.
+type SelectionResponse struct {
+	Queue string `json:"queue"`
+	To    string `json:"to,omitempty"`
+	Count uint64 `json:"count"` // messages that were removed or moved
+	// Pending counts those of Count that the target has not confirmed yet. The queue's leader completes their move.
+	Pending uint64 `json:"pending,omitempty"`
+	Gone    uint64 `json:"gone"` // left out because of SkipGone
+	Held    uint64 `json:"held"` // left out because of SkipHeld
+	DryRun  bool   `json:"dryRun"`
+}
+
+// ReasonPaused is the reason of the notice about a paused queue.
+const ReasonPaused = "Paused"
+
+// pauseNotices lists the paused queues. A pause is an operator's choice, so it does not make the cluster unhealthy.
+func pauseNotices(views []*view) (list []Notice) {
+	for _, v := range views {
+		if g := v.leader; g != nil && g.Live != nil && g.Live.Pause != nil {
+			list = append(list, Notice{Object: v.name, State: "paused", Reason: ReasonPaused, Message: g.Live.Pause.String()})
+		}
+	}
+	return list
+}
