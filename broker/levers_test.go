@@ -142,7 +142,9 @@ func TestCloseReturnsMessagesWithoutAnAttempt(t *testing.T) {
 		if err := late.Reject(r.Ctx); err == nil || again.Attempt != 1 {
 			t.Errorf("the late reject gave %v, and the next attempt is %d", err, again.Attempt)
 		}
-		r.Check(again.Accept(r.Ctx))
+		if r.Check(again.Accept(r.Ctx)); late.Accept(r.Ctx) == nil {
+			t.Error("the late accept was confirmed")
+		}
 		_, err := r.admin.CloseConsumer(r.Ctx, "q", status.CloseConsumerRequest{Holder: "s"}, false)
 		r.wantRefusal(err, wire.NoSuchResource, `no consumer "s"`)
 	})

@@ -124,7 +124,7 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		_, ttl := msg.Remaining(m.q.Time()) // a dead message has none
 		bodies = append(bodies, body)
 		if move.Selected {
-			headers = selectedHeaders(&msg.Message, headers)
+			headers = selectedHeaders(&msg.Message, headers, m.target.Name)
 		} else {
 			headers = movedHeaders(m.q.o.Name, &msg.Message, headers, &move.Stamp)
 		}

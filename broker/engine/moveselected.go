@@ -83,11 +83,14 @@ func expiresDuring(p *control.DeliveryPolicy, delay uint64) bool {
 	return p.TTLZero || p.TTL != 0 && control.Duration(duration(delay)) >= p.TTL
 }
 
-// selectedHeaders returns the headers with which a selected message reaches its target. A redrive trusts the origin
-// that a mover has written, so the origin that a producer has written is left out.
-func selectedHeaders(m *queue.Message, own wire.Headers) wire.Headers {
-	if m.TrustedOrigin {
-		return own
+// selectedHeaders returns the headers with which a selected message reaches its target. A dead letter that returns to
+// its origin is no dead letter any more, as after a redrive.
+func selectedHeaders(m *queue.Message, own wire.Headers, target string) wire.Headers {
+	switch {
+	case !m.TrustedOrigin: // a redrive would trust the origin that a producer has written, because a mover has stored it
+		return withoutOrigin(own)
+	case own.Get(wire.HeaderOriginQueue) == target:
+		return redrivenHeaders(own)
 	}
-	return withoutOrigin(own)
+	return own
 }

@@ -26,6 +26,9 @@ func (s *State) closeConsumer(c *Command, out []Effect) []Effect {
 		return true
 	})
 	for _, d := range open {
+		if token, polled := sub.polls.get(d.offset); polled {
+			s.subs.leaseSettles.add(closedLeaseKey(d.offset, token))
+		}
 		s.subs.closeDelivery(sub, d.offset)
 		if d.attempt == 1 {
 			s.backlog.markSeen(d.offset)
@@ -50,3 +53,6 @@ func closedKey(c *Command) uint64 {
 	sum := sha256.Sum256(append(varint.Append([]byte("closed"), c.Session), c.Subscription...))
 	return binary.BigEndian.Uint64(sum[:])
 }
+
+// closedLeaseKey identifies a closed lease there. Its late settle must not pass for a repeat of the next lease's.
+func closedLeaseKey(offset, token uint64) uint64 { return settleKey(&Command{Offset: offset, Token: token}) }

@@ -110,10 +110,17 @@ func TestCloseTakesOnlyTheSelectedLeases(t *testing.T) {
 	r := newGroupRig(t, Policy{})
 	r.publish(Command{})
 	r.publish(Command{})
-	r.apply(Command{Kind: Lease, Subscription: "~p", Session: 5, Limit: 2, Identity: [32]byte{1}})
+	r.apply(Command{Kind: Lease, Subscription: "~p", Session: 5, Limit: 2, Identity: [32]byte{1}, Token: 7})
 	e := r.apply(Command{Kind: CloseConsumer, Subscription: r.s.subs.leases[0].id, Selection: r.selection(1)})[0]
 	if c := r.s.Counts(); e.Count != 1 || c.Unsettled != 1 || r.s.obstacle(0, 1) != UnderDelivery {
 		t.Errorf("%+v left %+v", e, c)
+	}
+	r.apply(Command{Kind: Lease, Subscription: "~q", Session: 6, Limit: 1, Identity: [32]byte{1}, Token: 8})
+	accept := Command{Kind: SettleLease, Identity: [32]byte{1}, Offset: 1, Attempt: 1, Term: 1, Verb: Accept}
+	for i, want := range []EffectKind{Stale, Settled, Stale, Repeated} {
+		if accept.Token = uint64(7 + i%2); r.apply(accept)[0].Kind != want {
+			t.Errorf("settle %d, of poll %d, has not had the effect %d", i, accept.Token, want)
+		}
 	}
 }
 

@@ -77,6 +77,7 @@ func (s *State) settleLease(c *Command, out []Effect) []Effect {
 	if c.Token != token && (c.Verb == Withdraw || c.Token != 0) {
 		holder = nil
 	}
+	poll := c.Token
 	if c.Verb != Withdraw {
 		c.Token = 0 // a repeat has the same key, whether or not it names the poll
 	}
@@ -85,6 +86,7 @@ func (s *State) settleLease(c *Command, out []Effect) []Effect {
 	case c.Verb == Extend:
 	case out[at].Kind == Settled && token != 0:
 		s.subs.leaseSettles.add(settleKey(c))
+	case out[at].Kind == Stale && poll != 0 && s.subs.leaseSettles.has(closedLeaseKey(c.Offset, poll)):
 	case out[at].Kind == Stale && s.subs.leaseSettles.has(settleKey(c)):
 		out[at].Kind = Repeated
 	}

@@ -42,7 +42,7 @@ type subscriptionTable struct {
 	turn         int             // index in list at which the next round-robin search starts
 	lastRank     uint64          // highest rank given to a subscription
 	deadlines    deadlines
-	leaseSettles recentSet // see settleKey, pollKey and closedKey
+	leaseSettles recentSet // see settleKey, pollKey and close.go
 	raised       bool      // see subscriptions_limits.go
 
 	// Derived: they are not part of a snapshot, and no output follows their order.

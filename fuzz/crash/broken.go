@@ -21,7 +21,7 @@ var breakable = map[string]string{
 	"incarnation":       "raftstore.incarnation",
 }
 
-// patches are the further values of --break. Only a run with --jobs notices those of groups.
+// patches are the further values of --break. Only a run with --jobs notices those of groups and levers.
 var patches = map[string]mutant.Patch{
 	"group-order": { // a message that returns goes to the end of its group
 		Package: "weida/broker/queue", File: "groups_admit.go", Old: "s.enterLine(offset, attempts)",
@@ -30,6 +30,13 @@ var patches = map[string]mutant.Patch{
 	"group-cap": {
 		Package: "weida/broker/queue", File: "groups_admit.go", Old: "g.admitted < g.concurrency",
 		New: "g.admitted < g.concurrency+g.concurrency/2",
+	},
+	"lever-pause": {
+		Package: "weida/broker/queue", File: "assign.go", Old: "&& !s.pause.active() && s.ready() > 0",
+		New: "&& s.ready() > 0",
+	},
+	"lever-move": { // a move removes its messages, and stores none
+		Package: "weida/broker/internal/operations", File: "selection.go", Old: "if r.To != 0 {", New: "if false {",
 	},
 	"history-body": mutant.OtherBody,
 	"history-gap":  mutant.SilentGap,

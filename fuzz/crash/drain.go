@@ -88,6 +88,13 @@ func (r *run) drainAll(ctx context.Context) {
 			}
 		})
 	}
+	if r.levers != nil {
+		work.Go(func() {
+			if err := r.levers.drain(ctx); err != nil {
+				r.late("the poison messages were not gone %v after the last fault: %v", time.Since(began).Round(time.Second), err)
+			}
+		})
+	}
 	for i, s := range r.slots {
 		work.Go(func() {
 			g := r.newOperator(5000 + uint64(i))

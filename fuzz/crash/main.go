@@ -48,7 +48,7 @@ func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 	flags.StringVar(&o.target, "target", "", "load and check the cluster of this context `FILE`, without faults")
 	flags.StringVar(&o.broken, "break", "", "disable a safety `RULE` and succeed if that is detected: "+breakables())
 	flags.BoolVar(&o.jobs, "jobs", false,
-		"also follow jobs through failing workers, retry loops, message groups and new clients")
+		"also follow jobs through failing workers, retry loops, message groups, incidents and new clients")
 	plan := flags.Bool("plan", false, "print the schedule and exit")
 	if err := flags.Parse(args); err != nil {
 		return false, err

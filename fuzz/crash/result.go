@@ -55,6 +55,7 @@ func (r *run) finish() (*result, error) {
 	if r.jobs != nil {
 		r.jobs.stop()
 		r.groups.stop()
+		r.levers.stop()
 		for _, text := range r.jobs.report.violations {
 			r.wrong("jobs: %s", text)
 		}
@@ -127,6 +128,9 @@ func (res *result) table() string {
 	if res.groups != nil {
 		confirmed, _ := res.groups.ledger.count()
 		row("confirmed messages of groups\t%d", confirmed)
+	}
+	if res.levers != nil {
+		row("pauses, closes; messages removed, moved\t%s", res.levers.summary())
 	}
 	row("faults\t%s", faultsOf(res.begun))
 	cut := 0

@@ -33,7 +33,7 @@ type options struct {
 	dir           string // parent of the run's directory
 	bin           string // the binary; built if empty
 	keep          bool
-	jobs          bool          // the run has a jobLoad and a groupLoad
+	jobs          bool          // the run has a jobLoad, a groupLoad and a leverLoad
 	live          io.Writer     // for the progress line; optional
 	plan          []fault       // replaces the seed's schedule, for tests
 	lieAt         time.Duration // for tests: when the disks start to ignore flushes; 0 is never
@@ -65,6 +65,7 @@ type run struct {
 	amqp      *amqpLoad   // nil in a run without AMQP clients
 	jobs      *jobLoad    // nil in a run without --jobs
 	groups    *groupLoad  // likewise
+	levers    *leverLoad  // likewise
 	readers   *readerLoad // nil in a run without history
 
 	names   []string // of nodes
@@ -134,7 +135,7 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 
 // build creates the network, the disks and the nodes, and starts the nodes.
 func (r *run) build() (err error) {
-	o := testbed.Options{Bin: r.o.bin, Dir: r.dir, Nodes: r.o.nodes}
+	o := testbed.Options{Bin: r.o.bin, Dir: r.dir, Nodes: r.o.nodes, Messages: r.o.jobs} // the operator searches
 	if o.AMQP, err = hasAMQP(r.o.bin); err != nil {
 		return err
 	}
@@ -218,6 +219,9 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 		if r.jobs, err = g.createJobs(making); err != nil {
 			return fmt.Errorf("create the queues of the jobs: %w", err)
 		}
+		if r.levers, err = g.createLevers(making); err != nil {
+			return fmt.Errorf("create the queues of the operator: %w", err)
+		}
 		if r.groups, err = g.createGroups(making); err != nil {
 			return err
 		}
@@ -261,6 +265,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	if r.jobs != nil {
 		r.jobs.start(ctx)
 		r.groups.start(ctx)
+		r.levers.start(ctx)
 	}
 	work.Go(func() {
 		<-ctx.Done()
@@ -328,6 +333,9 @@ func (r *run) cleanUp(good bool) (err error) {
 	}
 	if r.jobs != nil {
 		r.jobs.stop()
+	}
+	if r.levers != nil {
+		r.levers.stop()
 	}
 	if r.groups != nil {
 		r.groups.stop()

@@ -60,6 +60,9 @@ import (
 //	W13 group order  With a group concurrency of 1, a message is assigned only after the earlier ones of its group have
 //	                 ended (groupcheck.go).
 //	W14 group cap    A message group has no more open deliveries than its concurrency.
+//	O1 pause         A paused queue assigns nothing (levercheck.go).
+//	O2 close         A closed consumer returns all its messages, and they use no attempt.
+//	O3 selection     A removal or a move takes exactly the selected messages that are free, or none for a reason.
 //	T1 lifetime      A queue ends only after it has been unused for its lifetime, and then refuses every use.
 //	T2 hold          No message leaves by a move while the queue has a hold.
 //	R1 healthy       After a rollback, nothing is lost that is confirmed once all replicas agree (rollbackrun.go).
@@ -233,7 +236,7 @@ func (k *checker) applied(r *replica, t raftstore.Term, i raftstore.Index, items
 			k.fail("W8 g%d entry %d has %+v below its cluster version", r.id, i, c.Command)
 		}
 		l.commands = append(l.commands, c)
-		effects := l.state.Apply(c.Command, nil)
+		effects := l.state.Apply(k.o.bug.misread(c.Command), nil)
 		if item.HasBody && k.o.keys {
 			k.checkKey(r.id, &c, effects[0])
 		}

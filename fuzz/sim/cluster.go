@@ -38,6 +38,8 @@ type options struct {
 	cycles bool // a work run with a cycle of dead-letter queues, and a queue with a lifetime (cyclerun.go)
 	fanOut bool // a work run whose dead letters go to several queues (fanoutrun.go)
 
+	levers bool // a work run whose operator pauses, closes, removes and moves (leverrun.go)
+
 	rollbacks bool // disks are put back to earlier states (rollbackrun.go)
 
 	keys bool // messages have idempotency keys (keysrun.go)

@@ -190,6 +190,26 @@ const (
 // historyCases must all happen in the history runs.
 var historyCases = []rule{messageRead, indexStored, cutBySize, cutByAge, cutByAdmin, readerOvertaken, readReplaced}
 
+// The cases of lever runs.
+const (
+	resumed          rule = "delivery after a resume"
+	pauseEnded       rule = "pause that ends by itself"
+	consumerClosed   rule = "delivery of a closed consumer"
+	leasesClosed     rule = "lease of a closed consumer"
+	selectionRefused rule = "selection with a message that is held or gone"
+	blockedSelected  rule = "selection with a blocked message"
+	messageRemoved   rule = "selected message removed"
+	messageMoved     rule = "selected message moved"
+	delayMoved       rule = "delay of a selected message moved"
+	selectionPutBack rule = "selected message put back"
+)
+
+// leverCases must all happen in the lever runs.
+var leverCases = []rule{
+	resumed, pauseEnded, consumerClosed, leasesClosed, selectionRefused, blockedSelected, messageRemoved, messageMoved,
+	delayMoved, moveRepeated,
+}
+
 // The cases of exchange runs.
 const (
 	severalCopies           rule = "message in several queues"

@@ -38,11 +38,14 @@ func (m *model) moveBegun(c *appliedCommand, e queue.Effect) {
 	}
 	for _, x := range begun.Messages {
 		t := m.byOff[x.Offset]
-		if t.holder != nil || t.move != nil || begun.Redrive != (t.dead == 0) {
+		t.selected = c.Selection != nil && slices.Contains(c.Selection.Offsets, t.offset)
+		if t.holder != nil || t.move != nil || begun.Selected != t.selected || !t.selected && begun.Redrive != (t.dead == 0) {
 			m.k.fail("W5 g%d: a move takes %v, which is not ready for it: %+v", m.g, t.m, t)
 		}
-		if begun.Redrive {
+		if begun.Redrive && !t.selected {
 			m.onTime(t, t.wait, "is redriven")
+		}
+		if t.dead == 0 {
 			m.counts.Dead++
 		}
 		t.move, m.moves[x.TargetSeq] = &move{raftstore.GroupID(begun.Target), x.TargetSeq, c.index}, t
@@ -69,6 +72,9 @@ func (m *model) moveAborted(e queue.Effect) {
 			!t.moveLost {
 			m.k.fail("W6 g%d: the move of %v is given up, and its target has stored it", m.g, t.m)
 		}
+		if t.selected {
+			m.count(selectionPutBack)
+		}
 		if t.move = nil; t.dead == 0 {
 			m.counts.Dead--
 			t.returnedAt = m.l.state.Next()
@@ -84,8 +90,12 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 		k.fail("W1 %v moves %.40q as sequence %d, which the log gives to %+v", r, payload, out.Seq, t)
 		return nil
 	}
-	want := k.countedHeaders(r, t, source.model.stamps[out.Seq], out.Headers)
-	if t.dead != 0 {
+	want := t.m.headers
+	if t.selected {
+		if k.checkMovedDelay(r, t, out); want.Get(wire.HeaderOriginQueue) == to.Name {
+			want = k.countedHeaders(r, &tracked{stored: t.stored}, queue.MoveStamp{}, out.Headers)
+		}
+	} else if want = k.countedHeaders(r, t, source.model.stamps[out.Seq], out.Headers); t.dead != 0 {
 		want = append(want,
 			wire.Header{Key: wire.HeaderOriginQueue, Value: r.queue.Name()},
 			wire.Header{Key: wire.HeaderOriginOffset, Value: strconv.FormatUint(t.offset, 10)},
@@ -132,7 +142,10 @@ func (m *model) copied(t *tracked) {
 // that evidence against the disks.
 func (m *model) moved(c *appliedCommand, t *tracked) {
 	need := m.k.committedEvidence(m.g)
-	if t.dead == 0 { // an origin may be weaker than its dead-letter queue
+	if t.selected {
+		m.counts.Redriven++
+		m.count(messageMoved)
+	} else if t.dead == 0 { // an origin may be weaker than its dead-letter queue
 		need = m.k.committedEvidence(t.move.target)
 		m.counts.Redriven++
 		m.count(redriven)

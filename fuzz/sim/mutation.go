@@ -102,6 +102,9 @@ var mutationList = []mutation{
 	bugOf(workOptions, "weakCopy", "W5", "a move asks for too little evidence"),
 	bugOf(workOptions, "moveAnew", "W6", "a repeated move has another producer id"),
 	bugOf(workOptions, "loseHeader", "W1", "a moved message loses a header"),
+	bugOf(leverOptions, "ignorePause", "O1", "a queue ignores a pause"),
+	bugOf(leverOptions, "closeFails", "O2", "the messages of a closed consumer use an attempt"),
+	bugOf(leverOptions, "removeDespiteHeld", "O3", "a removal goes on although a message is held or gone"),
 	bugOf(fanOutOptions, "firstTarget", "W10", "a dead letter leaves after its first copy"),
 	bugOf(fanOutOptions, "forgetCopy", "W6", "a queue does not record a copy"),
 	bugOf(maintenanceOptions, "noResume", "M1", "a queue ignores the token of a consumer"),
@@ -244,6 +247,20 @@ func (m bugName) items(items []raftstore.Item) []raftstore.Item {
 		items[i].Command = c.Append(nil)
 	}
 	return items
+}
+
+// misread changes a command that the checker's own state applies. The model sees the true one.
+func (m bugName) misread(c queue.Command) queue.Command {
+	switch {
+	case m == "ignorePause" && c.Kind == queue.Pause:
+		c.Kind = queue.Resume
+	case m == "closeFails" && c.Kind == queue.CloseConsumer:
+		c.Kind = queue.EndSubscriptions
+	case m == "removeDespiteHeld" && c.Kind == queue.Remove:
+		x := *c.Selection
+		x.SkipGone, x.SkipHeld, c.Selection = true, true, &x
+	}
+	return c
 }
 
 // spec changes the spec that the engine gets. The checker sees the true one.

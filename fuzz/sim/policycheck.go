@@ -36,6 +36,9 @@ type model struct {
 
 	withdrawnPolls map[uint64]bool // by token
 
+	withoutTokens map[[32]byte]bool // the identities that have polled without a token
+
+	pause   pauseModel
 	usage   usage
 	history historyModel
 
@@ -64,6 +67,7 @@ type tracked struct {
 	doomed    queue.DeadReason
 	dead      queue.DeadReason
 	move      *move // nil unless it is being moved
+	selected  bool  // an operator has selected it for its last move
 	surplus   bool  // the queue has dropped it for its maximum length
 	immediate bool  // its time to live is 0
 	left      bool
@@ -87,7 +91,7 @@ func newModel(k *checker, l *ledger, g raftstore.GroupID) *model {
 	return &model{
 		k: k, l: l, g: g, present: map[queue.Ref]*tracked{}, byOff: map[uint64]*tracked{}, holders: map[string]*holder{},
 		moves: map[uint64]*tracked{}, copies: map[*stored]bool{}, withdrawnPolls: map[uint64]bool{},
-		stamps: map[uint64]queue.MoveStamp{},
+		stamps: map[uint64]queue.MoveStamp{}, withoutTokens: map[[32]byte]bool{},
 	}
 }
 
@@ -217,6 +221,7 @@ func (m *model) command(c *appliedCommand, effects []queue.Effect) {
 	case queue.AbortMove:
 		m.moveAborted(effects[0])
 	default:
+		m.followLever(c, effects)
 	}
 }
 
@@ -319,6 +324,7 @@ func (m *model) assigned(c *appliedCommand, t *tracked, e queue.Effect) {
 	case h.suspended:
 		m.k.fail("H3 g%d: %v is assigned to session %x, which is suspended", m.g, t.m, e.Session)
 	}
+	m.checkPause(t)
 	m.checkPriority(t)
 	if m.onTime(t, t.wait, "is delivered"); m.policy.SingleActiveConsumer {
 		m.checkSingleActive(t, h)
@@ -502,6 +508,9 @@ func (m *model) removed(c *appliedCommand, t *tracked) {
 	case c.Kind == queue.Purge && t.holder == nil:
 		m.counts.Purged++
 		m.count(purged)
+	case t.isRemoved(c):
+		m.counts.Purged++
+		m.count(messageRemoved)
 	case m.hasDeadLetterQueue() || t.dead != 0:
 		m.k.fail("W4 g%d: %v is removed, and not moved to the dead-letter queue", m.g, t.m)
 	default:

@@ -22,6 +22,9 @@ func (m *model) attach(c *appliedCommand, effects []queue.Effect) {
 		m.count(pollOvertaken) // W3 reports a message that is assigned to it
 		return
 	}
+	if c.Kind == queue.Lease && c.Token == 0 {
+		m.withoutTokens[c.Identity] = true
+	}
 	if h == nil || c.Kind == queue.Lease {
 		h = new(holder)
 		m.holders[c.Subscription] = h

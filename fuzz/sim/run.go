@@ -34,6 +34,7 @@ var runKinds = []runKind{
 	{"rollback", rollbackOptions, rollbackCases},
 	{"growth", growthOptions, growthCases},
 	{"history", historyOptions, historyCases},
+	{"levers", leverOptions, leverCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -51,6 +52,8 @@ func (o *options) runName() string {
 		return "fanout"
 	case o.history:
 		return "history"
+	case o.levers:
+		return "levers"
 	case o.keys:
 		return "keys"
 	case o.maintenance:

@@ -40,6 +40,11 @@ func TestWorkRunsCheckEveryRule(t *testing.T) {
 	cover(t, workOptions, workCases)
 }
 
+func TestLeverRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, leverOptions, leverCases)
+}
+
 func TestCycleRunsCheckEveryRule(t *testing.T) {
 	tier.Search(t)
 	cover(t, cycleOptions, cycleCases)

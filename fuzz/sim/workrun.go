@@ -78,6 +78,9 @@ func (c *cluster) startWork() {
 			c.changePolicy(g)
 		}
 		c.after(c.between(0, second), func() { c.administer(g) })
+		if c.o.levers {
+			c.after(0, func() { c.useLevers(g) })
+		}
 		if len(c.sourcesOf(g)) > 0 && !g.startsCycle {
 			late := c.between(3*second, faultTime+3*second)
 			if c.limitsDeadLetters() { // a full queue would hold up the moves that leave out a message

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"slices"
+
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/internal/cluster/feature"
+)
+
+// leverOptions turns the options of a seed into those of a lever run. That is a work run in which an operator also
+// pauses queues, closes consumers, and removes and moves messages.
+func leverOptions(o *options) {
+	workOptions(o)
+	o.levers, o.pace = true, 40*millisecond
+	if o.seed%5 != 0 { // the others reach the version of the commands late
+		o.raiseAt, o.upgradeAt = 0, 0
+	}
+}
+
+// useLevers acts as that operator while the faults last, and then resumes the queue.
+func (c *cluster) useLevers(g *group) {
+	if c.calm {
+		c.resumeForGood(g)
+		return
+	}
+	c.after(c.between(20*millisecond, 250*millisecond), func() { c.useLevers(g) })
+	if c.registry.state.ClusterVersion() < feature.Levers {
+		return
+	}
+	switch k := c.rng.IntN(10); {
+	case k < 2:
+		pause := queue.Command{Kind: queue.Pause, Delay: pick(c.loop, []uint64{0, 300, 1000})}
+		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, pause) })
+	case k < 4:
+		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Resume}) })
+	case k < 6:
+		c.onLeader(g, c.closeConsumer)
+	case k < 7:
+		c.onLeader(g, c.removeSome)
+	default:
+		if r, to := c.leader(g), pick(c.loop, c.groups); r != nil && to != g {
+			c.redrive(g, engine.RedriveRequest{To: uint64(to.id), Selection: c.drawSelection(r)})
+		}
+	}
+}
+
+// resumeForGood resumes a queue whenever it is paused, because a Pause may still be on its way.
+func (c *cluster) resumeForGood(g *group) {
+	if l := c.check.ledger(g.id); !l.deleted {
+		if _, _, paused := l.state.Paused(); paused {
+			c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Resume}) })
+		}
+		c.after(300*millisecond, func() { c.resumeForGood(g) })
+	}
+}
+
+// closeConsumer closes a consumer that holds messages. It spares the leases of a released client, whose late settles
+// do not name their poll.
+func (c *cluster) closeConsumer(t *task) {
+	m := c.check.ledger(t.r.id).model
+	list := slices.DeleteFunc(t.r.queue.Subscriptions(), func(u engine.Use) bool {
+		return u.Unsettled == 0 || u.Session == 0 && m.withoutTokens[u.Identity]
+	})
+	if len(list) > 0 {
+		u := pick(c.loop, list)
+		_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.CloseConsumer, Subscription: u.ID, Session: u.Session})
+	}
+}
+
+// drawSelection selects some of a queue's messages, and sometimes an offset that it lacks.
+func (c *cluster) drawSelection(r *replica) *queue.Selection {
+	x := &queue.Selection{Term: uint64(r.ledTerm), SkipGone: !c.chance(4), SkipHeld: !c.chance(4)}
+	present, next, _ := r.queue.Peek(0, 20)
+	for _, m := range present {
+		if c.chance(3) {
+			x.Offsets = append(x.Offsets, m.Offset)
+		}
+	}
+	if c.chance(4) {
+		x.Offsets = append(x.Offsets, next+100)
+	}
+	return x
+}
+
+func (c *cluster) removeSome(t *task) {
+	x := c.drawSelection(t.r)
+	_, _ = t.r.queue.Select(x) // it sets the groups; the queue makes the decision
+	_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Remove, Selection: x})
+}
