@@ -48,7 +48,7 @@ func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w 
 		return err
 	}
 	var err error
-	if c.Caller, err = identifyBasic(r, logins); err != nil {
+	if c.Caller, err = httpapi.IdentifyBasic(r, logins); err != nil {
 		return err
 	}
 	if who := c.Caller.Who; !who.IsAdmin() {
@@ -59,22 +59,4 @@ func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w 
 	}
 	serve := func(w http.ResponseWriter, c *httpapi.Call) error { return rabbitapi.Serve(api, w, c) }
 	return run(&httpapi.Route{Needs: httpapi.AnyKey, Serve: serve}, w, c)
-}
-
-// identifyBasic returns the client whose name and token a request has. On the loopback port, where everybody is an
-// admin anyway, it also accepts RabbitMQ's default login.
-func identifyBasic(r *http.Request, logins *access.Logins) (access.Caller, error) {
-	name, token, given := r.BasicAuth()
-	if !httpapi.OnHTTPS(r) && name == "guest" && token == "guest" {
-		return access.Caller{Who: access.Loopback()}, nil
-	}
-	if given {
-		if caller, err := logins.Check(r.Context(), access.Credential{Token: token}); err == nil && caller.Who.Name == name {
-			return caller, nil
-		}
-	}
-	no := httpapi.NotAllowed("log in with Basic authentication: the user is a client's name, and the password is one of " +
-		"its tokens; `weida client token add` makes one")
-	no.Status = http.StatusUnauthorized
-	return access.Caller{}, no
 }

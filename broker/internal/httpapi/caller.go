@@ -32,6 +32,23 @@ func Identify(r *http.Request, logins *access.Logins) (access.Caller, error) {
 	return c, refuseDenial(err)
 }
 
+// IdentifyBasic returns the client whose name and token are the Basic login of a request to the https or the loopback
+// port. On the latter, where everybody is an admin anyway, it also accepts RabbitMQ's default login.
+func IdentifyBasic(r *http.Request, logins *access.Logins) (access.Caller, error) {
+	name, token, given := r.BasicAuth()
+	if !OnHTTPS(r) && name == "guest" && token == "guest" {
+		return access.Caller{Who: access.Loopback()}, nil
+	}
+	if given {
+		c, err := logins.Check(r.Context(), access.Credential{Token: token})
+		if err == nil && c.Who.Name == name || errors.Is(err, access.ErrRestoring) {
+			return c, refuseDenial(err)
+		}
+	}
+	return access.Caller{}, Refuse(http.StatusUnauthorized, wire.NotAllowed, "log in with Basic authentication: the "+
+		"user is a client's name, and the password is one of its tokens; `weida client token add` makes one")
+}
+
 // Principal returns the caller's current rights, or a *Refusal if its key or token has been revoked.
 func (c *Call) Principal() (access.Principal, error) {
 	who, err := c.Caller.Principal()

@@ -2,11 +2,17 @@ package rabbitapi_test
 
 import (
 	"net/http"
+	"net/url"
 	"regexp"
+	"strings"
 	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
 	"weida/broker/control"
+	"weida/internal/cluster/clusterid"
 )
 
 // logged fails the test unless the log has n lines that match.
@@ -63,6 +69,36 @@ func TestLimitedClientSeesNothingOfAnother(t *testing.T) {
 	})
 }
 
+func TestCloseConnection(t *testing.T) {
+	run(t, 3, func(r rig) {
+		r.addOwner("shop")
+		r.addOwner("bank")
+		r.addClient("monitor", control.ClientSpec{Role: control.ViewerRole})
+		a, other := r.connect("shop", "shop"), r.connect("shop", "shop")
+		a.fill("jobs", 2, nil)
+		a.hold("jobs", 2)
+		ended := a.conn.NotifyClose(make(chan *amqp091.Error, 1))
+		name := a.conn.LocalAddr().String() + " -> n1"
+		path := "connections/" + url.PathEscape(name)
+		r.ask("shop", "GET "+path).has(200, name)
+		r.ask("bank", "DELETE "+path).has(404)
+		r.ask("monitor", "DELETE "+path).has(403)
+
+		req := r.request(2, "root", "DELETE "+path)
+		req.Header.Set("X-Reason", "it hangs")
+		r.send(req).has(204)
+		if e := <-ended; e == nil || e.Code != amqp091.ConnectionForced || !strings.Contains(e.Reason, "it hangs") {
+			r.T.Errorf("the client got %v", e)
+		}
+		r.logged(1, `who="client root.*verb=close.*result=done`)
+		r.Until("the messages have returned", func() bool {
+			return r.ask("root", "GET queues/shop/jobs?columns=messages_ready").body == `{"messages_ready":2}`
+		})
+		r.Until("the connection is gone", func() bool { return r.ask("root", "GET "+path).status == 404 })
+		other.fill("jobs", 1, nil)
+	})
+}
+
 func TestLoginAndOrigin(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.connect("root", "/").fill("orders", 1, nil)
@@ -111,6 +147,16 @@ func TestLoginAndOrigin(t *testing.T) {
 		r.ask("root", "GET ").has(404, "weida --help")
 		r.ask("root", "GET queues/%2F/orders?columns=messages").is(`{"messages":1}`)
 	})
+}
+
+// The queues of such a cluster are missing or partly filled, and its clients are not known yet.
+func TestClusterThatIsBeingRestoredGivesNoCount(t *testing.T) {
+	id := clusterid.Successor(clusterid.ID{}, time.Now())
+	run(t, 3, func(r rig) {
+		r.MakeQueue("orders", control.QueueSpec{Replicas: 3})
+		r.ask("root", "GET queues/%2F/orders").has(503, "being restored")
+		r.ask("unknown", "GET queues").has(503, "being restored")
+	}, func(c *broker.Config) { c.Cluster = id.String() })
 }
 
 func TestNodeWithoutTheSettingNamesIt(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -117,6 +118,20 @@ func (r *request) connection() error {
 		return err
 	}
 	return write(r, c)
+}
+
+func (r *request) closeConnection() error {
+	c, err := r.findConnection()
+	if err != nil {
+		return err
+	}
+	ref := status.AMQPConnection{Node: c.id.node, ID: c.id.number}.Ref()
+	closing := status.CloseConnectionRequest{Name: ref, Reason: r.call.Header.Get("X-Reason")}
+	if _, err := r.admin().CloseConnection(r.ctx, closing, false); err != nil {
+		return passOn(err)
+	}
+	r.w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 type consumer struct {

@@ -37,6 +37,7 @@ var commands = map[string]string{
 	"GET bindings":           "weida describe exchange",
 	"POST bindings":          "weida bind",
 	"* channels":             "weida get connections",
+	"DELETE connections":     "weida close connection",
 	"* connections":          "weida get connections",
 	"GET definitions":        "weida export",
 	"POST definitions":       "weida import rabbitmq",

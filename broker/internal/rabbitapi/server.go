@@ -112,6 +112,7 @@ var routes = []route{
 
 	{"GET", "connections", (*request).connections},
 	{"GET", "connections/{name}", (*request).connection},
+	{"DELETE", "connections/{name}", (*request).closeConnection},
 	{"GET", "consumers", (*request).consumers},
 	{"GET", "consumers/{host}", (*request).consumers},
 
