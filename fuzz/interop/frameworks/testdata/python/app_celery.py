@@ -50,7 +50,7 @@ def flower(path):
 
 if __name__ == "__main__":
     children = [celery("worker", "-c2", "-E", "-n", MODE + "@local")]
-    if MODE == "flower":  # Its page of queue lengths needs the management API, and is not asked for.
+    if MODE == "flower":  # fuzz/interop/rabbitapi tests its page of queue lengths.
         with socket.create_server(("127.0.0.1", 0)) as s:
             port = s.getsockname()[1]
         children.append(celery("flower", "--address=127.0.0.1", f"--port={port}"))
