@@ -53,7 +53,7 @@ var commands = map[string]string{
 	"* permissions":          "weida client add",
 	"GET permissions":        "weida get clients",
 	"* policies":             "weida apply",
-	"GET policies":           "weida describe queue",
+	"GET policies":           "weida get queuedefaults",
 	"* queues":               "weida apply",
 	"DELETE queues":          "weida delete queue",
 	"GET queues":             "weida describe queue",
