@@ -22,15 +22,26 @@ func needTools(t *testing.T, programs ...string) {
 	}
 }
 
+// build runs packaging/build, and returns the directory with its files.
+func build(t *testing.T, args ...string) string {
+	t.Helper()
+	dist := t.TempDir()
+	if out, err := exec.Command("./build", append(args, "--out", dist)...).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return dist
+}
+
 func TestBuildRefusesBadArguments(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip(err)
 	}
 	out := filepath.Join(t.TempDir(), "dist")
 	for args, want := range map[string]string{
-		"--deb":            "unknown argument --deb",
-		"--version":        "--version needs a value",
-		"--version latest": "the version latest is not of the form 1.2.3",
+		"--deb":                   "unknown argument --deb",
+		"--host-deb --host-image": "exclude each other",
+		"--version":               "--version needs a value",
+		"--version latest":        "the version latest is not of the form 1.2.3",
 	} {
 		said, err := exec.Command("./build", append([]string{"--out", out}, strings.Fields(args)...)...).CombinedOutput()
 		if err == nil || !strings.Contains(string(said), want) {
@@ -48,10 +59,7 @@ func TestPackage(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("namespaces need root")
 	}
-	dist := t.TempDir()
-	if out, err := exec.Command("./build", "--host-deb", "--out", dist).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	dist := build(t, "--host-deb")
 	t.Run("systemd", func(t *testing.T) {
 		t.Parallel()
 		testInstalledCluster(t, dist)

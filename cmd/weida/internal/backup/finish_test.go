@@ -41,17 +41,19 @@ type site struct {
 	admin                 remote.Cluster
 }
 
-// startSite starts a cluster with the queues orders and single, and takes a backup in which each has the message "saved".
+// startSite starts a cluster with the queues orders and single, and takes a backup. Each has the message "saved".
 func startSite(t *testing.T) *site {
 	s := &site{Cluster: inprocess.New(t, 3)}
-	s.folders, s.shop, s.backup = filepath.Join(s.Dir, "cluster"), filepath.Join(s.Dir, "shop"), filepath.Join(s.Dir, "backup")
+	s.folders, s.shop = filepath.Join(s.Dir, "cluster"), filepath.Join(s.Dir, "shop")
+	s.backup = filepath.Join(s.Dir, "backup")
 	var nodes []string
 	for i := range 3 {
 		nodes = append(nodes, fmt.Sprintf("n%d=%s:%d", i+1, virtual.Host(t), 7443+10*i))
 	}
 	s.use(setup.Init(&setup.Layout{Out: s.folders, AMQP: true}, nodes))
 	s.StartAll()
-	s.MakeQueue("orders", control.QueueSpec{Replicas: 3, History: control.HistoryLimits{Age: control.Duration(24 * time.Hour)}})
+	history := control.HistoryLimits{Age: control.Duration(24 * time.Hour)}
+	s.MakeQueue("orders", control.QueueSpec{Replicas: 3, History: history})
 	s.MakeQueue("single", control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{"n3"}}})
 	s.MakeExchange("events", control.ExchangeFanout, control.Binding{Queue: "orders"})
 	all := []string{"*"}
@@ -84,7 +86,7 @@ func (s *site) configOf(path string) broker.Config {
 	s.Check(nodefile.Read(path, &f))
 	c, err := f.Config(path)
 	s.Check(err)
-	c.Wait = s.Ctx
+	c.Wait, c.RabbitMQAPI = s.Ctx, true
 	return c
 }
 
@@ -98,7 +100,7 @@ func (s *site) lose() (old []broker.Config) {
 
 func (s *site) restore(o RestoreOptions) *Report {
 	s.T.Helper()
-	s.Until("the cluster has its nodes", func() bool { return s.Any().Registry().ClusterVersion == control.MaxClusterVersion })
+	s.Until("it is founded", func() bool { return s.Any().Registry().ClusterVersion == control.MaxClusterVersion })
 	o.Timeout = time.Minute
 	report, err := Restore(s.Ctx, s.admin, s.backup, o)
 	s.Check(err)
@@ -151,6 +153,21 @@ func (s *site) post(node int, body string) (code int, answer string) {
 	request, err := http.NewRequestWithContext(s.Ctx, http.MethodPost, address, strings.NewReader(body))
 	s.Check(err)
 	request.Header.Set("Authorization", "Bearer "+token)
+	return s.send(request, secure)
+}
+
+// askManagementAPI returns the status of a request to RabbitMQ's management API.
+func (s *site) askManagementAPI() int {
+	token, secure := s.shopLogin()
+	address := "https://" + s.Configs[0].HTTPS.Listen + "/api/whoami"
+	request, err := http.NewRequestWithContext(s.Ctx, http.MethodGet, address, nil)
+	s.Check(err)
+	request.SetBasicAuth("shop", token)
+	code, _ := s.send(request, secure)
+	return code
+}
+
+func (s *site) send(request *http.Request, secure *tls.Config) (code int, answer string) {
 	response, err := virtual.HTTP(secure).Do(request)
 	s.Check(err)
 	defer response.Body.Close()
@@ -174,12 +191,16 @@ func (s *site) logIn(node int) error {
 func (s *site) checkRefused(when string) {
 	s.T.Helper()
 	for node := range s.Nodes {
-		if code, answer := s.post(node, "early"); code != http.StatusServiceUnavailable || !strings.Contains(answer, "restored") {
+		code, answer := s.post(node, "early")
+		if code != http.StatusServiceUnavailable || !strings.Contains(answer, "restored") {
 			s.T.Errorf("%s, HTTP gets %d: %s", when, code, answer)
 		}
 		if e, ok := errors.AsType[*amqp091.Error](s.logIn(node)); !ok || e.Code != amqp091.ConnectionForced {
 			s.T.Errorf("%s, an AMQP login gets %v", when, e)
 		}
+	}
+	if code := s.askManagementAPI(); code != http.StatusServiceUnavailable {
+		s.T.Errorf("%s, the management API answers with %d", when, code)
 	}
 	shop := s.connect(s.shop)
 	defer shop.Close()
@@ -249,9 +270,14 @@ func TestGoProgramsOutlastTheLossOfTheirCluster(t *testing.T) {
 		conn := s.connect(s.shop)
 		for range 3 { // the client learns high terms
 			s.Restart(2)
-			s.Until("single is served", func() bool { _, err := conn.Publish(s.Ctx, "single", []byte("lost")); return err == nil })
+			s.Until("single is served", func() bool {
+				_, err := conn.Publish(s.Ctx, "single", []byte("lost"))
+				return err == nil
+			})
 		}
-		numbered := s.Producer(conn, "orders", client.ProducerOptions{ID: "p", Want: wire.Stored(wire.Flushed), Patience: time.Hour})
+		numbered := s.Producer(conn, "orders", client.ProducerOptions{
+			ID: "p", Want: wire.Stored(wire.Flushed), Patience: time.Hour,
+		})
 		s.Publish(numbered, client.Message{Bytes: []byte("lost")})
 		var lease client.Settlement
 		for d := range s.Each(conn.Receive(s.Ctx, "orders", client.ReceiveOptions{Max: 1, Wait: time.Minute})) {
@@ -298,11 +324,13 @@ func TestGoProgramsOutlastTheLossOfTheirCluster(t *testing.T) {
 				t.Errorf("the receipt was %+v, and is %+v", lease.Receipt, now)
 			}
 		}
-		if codes, err := conn.Settle(s.Ctx, "orders", []client.Settlement{lease}); err != nil || codes[0] != wire.StaleSettle {
+		codes, err := conn.Settle(s.Ctx, "orders", []client.Settlement{lease})
+		if err != nil || codes[0] != wire.StaleSettle {
 			t.Errorf("an old receipt gets %v, %v", codes, err)
 		}
 		from := wire.Start{Kind: wire.StartCursor, Cursor: record.Cursor}
-		if _, err := conn.Read(s.Ctx, "orders", client.ReadOptions{From: from}); !adminclient.HasCode(err, wire.QueueDeleted) {
+		_, err = conn.Read(s.Ctx, "orders", client.ReadOptions{From: from})
+		if !adminclient.HasCode(err, wire.QueueDeleted) {
 			t.Errorf("an old cursor gets %v", err)
 		}
 		// The queue has lost a message that it had confirmed to this producer, which must learn of that.

@@ -180,7 +180,9 @@ func stageCluster(dir string, l *Layout, nodes []plannedNode) (w Cluster, err er
 
 // seedFile returns the file of nodes[i], without seeds and trust. Unless ca is nil, it writes the node's issuer into dir,
 // and returns the URL of its https port.
-func (l *Layout) seedFile(dir string, ca *authority, i int, nodes []plannedNode) (f nodefile.File, url string, err error) {
+func (l *Layout) seedFile(dir string, ca *authority, i int, nodes []plannedNode) (
+	f nodefile.File, url string, err error,
+) {
 	f = l.file(nodes[i])
 	if ca != nil {
 		port, err := ca.issue(dir, nodes[i], l.HTTPS, nodes)

@@ -226,6 +226,9 @@ func (c *lostCluster) newNode(dir string, l *Layout, ca *authority, n plannedNod
 	}
 	like := &c.nodes[0]
 	f.Trust, f.MessageMax, f.Consensus = like.file.Trust, like.file.MessageMax, like.file.Consensus
+	if ca != nil {
+		f.RabbitMQAPI = like.file.RabbitMQAPI
+	}
 	if like.file.AMQP != nil {
 		_, text, _ := net.SplitHostPort(like.file.AMQP.Listen) // the node reports a listener without a port
 		if port, _ := strconv.Atoi(text); port != 0 {
