@@ -3,6 +3,9 @@
 #   WEIDA_DEV_PASSWORD=secret docker compose -f packaging/compose.yaml up --wait
 services:
   weida:
+    # The image of packaging/build. Compose builds it if it is not loaded.
+    image: localhost/weida:0.5.0
+    pull_policy: never
     build: {context: .., dockerfile: packaging/Containerfile}
     command: [dev]
     environment:

@@ -45,13 +45,13 @@ func TestLostClusterComesBack(t *testing.T) {
 	}
 	w.run(t, "ssh root@10.0.0.3 'mkdir old && cp -a /etc/weida/* old && cp -a /var/lib/weida old/data'")
 	w.run(t, "for n in 1 2 3; do ssh root@10.0.0.$n rm -r /var/lib/weida; done")
+	confirmedByOld := len(apps.lines("producer"))
 
 	commands := documentedCommands(t, recoveryPage, "Bring back a lost cluster")
 	restore := len(commands) - 1
 	for _, command := range commands[:restore] {
 		w.run(t, command)
 	}
-	confirmedByOld := len(apps.lines("producer"))
 	w.expect(t, apps.curl("early"), "503")
 	apps.awaitText("celery", "being restored")
 	if got := len(apps.lines("producer")); got != confirmedByOld {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,8 +12,8 @@ import (
 	"weida/segment"
 )
 
-// nextRelease is the version that this source leads to. packaging/build reads this line.
-const nextRelease = "0.5.0"
+// release is the number of this source in the table of docs/operations/upgrade.md. packaging/build reads this line.
+const release = "0.5.0"
 
 // packaging/build sets these with the linker's flag -X.
 var stampedVersion, stampedCommit string
@@ -52,19 +51,13 @@ func buildVersion() status.Version {
 	}
 }
 
-// recordedVersion returns the module's version and commit. The go command records no version for `go run` or outside
-// a repository, and v0.0.0 with a suffix before the first tag. Such a build is a development build of nextRelease.
+// recordedVersion returns the release with the commit that the go command has recorded. It records none for `go run` or
+// outside a repository. Tags play no part, because a clone may lack them.
 func recordedVersion(info *debug.BuildInfo) (version, commit string) {
 	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" {
-			commit = s.Value
+		if s.Key == "vcs.revision" && s.Value != "" {
+			return fmt.Sprintf("%s+g%.7s", release, s.Value), s.Value
 		}
 	}
-	if v, ok := strings.CutPrefix(info.Main.Version, "v"); ok && !strings.HasPrefix(v, "0.0.0-") {
-		return v, commit
-	}
-	if commit == "" {
-		return nextRelease + "-dev", ""
-	}
-	return fmt.Sprintf("%s-dev+g%.7s", nextRelease, commit), commit
+	return release, ""
 }

@@ -18,14 +18,15 @@ import (
 // releases are the commits that today's code must stay compatible with, oldest first. To record another, add it here
 // and run the command in doc.go.
 var releases = []*release{
-	{commit: "e8dceff", clusterVersion: 1},
-	{commit: "5f86120", clusterVersion: 6},
-	{commit: "c214c2e5", clusterVersion: 7},
-	{commit: "525cea92", clusterVersion: 8},
+	{number: "0.1.0", commit: "e8dceff", clusterVersion: 1},
+	{number: "0.2.0", commit: "5f86120", clusterVersion: 6},
+	{number: "0.3.0", commit: "c214c2e5", clusterVersion: 7},
+	{number: "0.4.0", commit: "525cea92", clusterVersion: 8},
 }
 
 // release is a released commit. The files that record it are in testdata/COMMIT.
 type release struct {
+	number         string
 	commit         string
 	clusterVersion int // the highest that the release supports; it decides which features the tests use
 
@@ -165,4 +166,15 @@ func (r *release) cached(t *testing.T, name string, create func(path string) err
 		must(t, err)
 	}
 	return path
+}
+
+func TestManualListsTheReleases(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(moduleRoot, "docs/operations/upgrade.md"))
+	must(t, err)
+	for _, r := range releases {
+		row := fmt.Sprintf("| %s | %s | %d |", r.number, r.commit, r.clusterVersion)
+		if !bytes.Contains(page, []byte(row)) || bytes.Contains(page, []byte("| "+r.number+" | this source")) {
+			t.Errorf("the table of releases needs the row %s, and a later number for this source", row)
+		}
+	}
 }
