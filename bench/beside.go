@@ -24,6 +24,7 @@ type besideBench struct {
 	rate     float64
 	pairs    int
 	queues   int
+	messages int
 	phase    time.Duration
 	body     sizeFlag
 	ownDisk  bool
@@ -33,10 +34,12 @@ type besideBench struct {
 }
 
 // besideKinds are the faults that the other queue can have.
-var besideKinds = []string{"nothing", "damaged", "failing", "stalled", "large", "polled"}
+var besideKinds = []string{"nothing", "damaged", "failing", "stalled", "large", "polled", "searched"}
 
 // ratioMax is the target per fault: the largest allowed ratio of p99 in fault phases to p99 in healthy phases.
-var ratioMax = map[string]float64{"damaged": 1.3, "failing": 1.3, "stalled": 1.3, "large": 3, "polled": 2}
+var ratioMax = map[string]float64{
+	"damaged": 1.3, "failing": 1.3, "stalled": 1.3, "large": 3, "polled": 2, "searched": 2,
+}
 
 func (o *besideBench) command(r *run) *cobra.Command {
 	c := &cobra.Command{
@@ -50,7 +53,8 @@ due. Another queue on the node alternates between healthy phases and fault phase
   failing   write-back of its file fails with an I/O error (needs root, FUSE and loop devices)
   stalled   writes to its file hang, and so does its flush (needs the same)
   large     one body of --body bytes is published and read back; its speed is compared with its speed alone
-  polled    --queues queues are listed every 5 s through RabbitMQ's management API`,
+  polled    --queues queues are listed every 5 s through RabbitMQ's management API
+  searched  a search reads all of its --messages messages`,
 	}
 	f := c.Flags()
 	f.StringVar(&o.what, "what", "nothing", "the fault of the other queue: "+strings.Join(besideKinds, ", "))
@@ -59,8 +63,9 @@ due. Another queue on the node alternates between healthy phases and fault phase
 	f.IntVar(&o.bytes, "bytes", 1024, "body size on the measured queue")
 	f.Float64Var(&o.rate, "rate", 250, "messages per second on the measured queue")
 	f.IntVar(&o.pairs, "pairs", 6, "number of fault phases")
-	f.DurationVar(&o.phase, "phase", 8*time.Second, "length of each phase; a large phase lasts as long as it needs")
+	f.DurationVar(&o.phase, "phase", 8*time.Second, "length of each phase; large and searched take as long as they need")
 	f.IntVar(&o.queues, "queues", 10_000, "with polled: number of queues")
+	f.IntVar(&o.messages, "messages", 1_000_000, "with searched: number of messages")
 	o.body = 1 << 30
 	f.Var(&o.body, "body", "size of the large body")
 	f.BoolVar(&o.ownDisk, "own-disk", false, "give each node an emulated disk in memory, to exclude other "+
@@ -86,8 +91,8 @@ func (o *besideBench) prepare(r *run) (err error) {
 		return fmt.Errorf("--what %s: want one of %s", o.what, strings.Join(besideKinds, ", "))
 	case o.bytes < latency.BytesMin || o.bytes > wire.InlineMax:
 		return fmt.Errorf("--bytes %d: between %d and %d", o.bytes, latency.BytesMin, wire.InlineMax)
-	case o.what == "polled" && o.queues < 2:
-		return errors.New("--queues must be at least 2")
+	case o.queues < 2 || o.messages < 2:
+		return errors.New("--queues and --messages must be at least 2")
 	case o.rate <= 0 || o.pairs < 1 || o.phase <= 0 || o.body <= wire.InlineMax:
 		return errors.New("--rate, --pairs and --phase must be positive, and --body must exceed the largest inline body")
 	}
@@ -102,6 +107,8 @@ func (o *besideBench) measure(ctx context.Context, r *run) (err error) {
 		spec.queues = 1 + o.pairs // a queue whose flush failed stays read-only
 	case "polled":
 		spec.queues, spec.configure = o.queues, setting("rabbitmqAPI", true)
+	case "searched":
+		spec.configure = setting("adminMessages", true)
 	case "damaged":
 		spec.configure = setting("scrub", scrubSettings{Every: time.Second})
 	}

@@ -28,6 +28,8 @@ func newFault(b *besideRun) fault {
 		return &stalled{noFault{besideRun: b}}
 	case "polled":
 		return &polled{noFault: noFault{besideRun: b}}
+	case "searched":
+		return &searched{noFault{besideRun: b}}
 	case "large":
 		return &large{noFault: noFault{besideRun: b}}
 	}

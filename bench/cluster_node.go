@@ -51,6 +51,7 @@ func readNodeFile(path string) (broker.Config, error) {
 		WatermarkDir                   string `yaml:"watermarkDir"`
 		TransferBytes                  int64  `yaml:"transferBytesPerSecond"`
 		RabbitMQAPI                    bool   `yaml:"rabbitmqAPI"`
+		AdminMessages                  bool   `yaml:"adminMessages"`
 		Memory                         int64
 		Scrub                          scrubSettings
 		HTTPS                          string
@@ -71,7 +72,7 @@ func readNodeFile(path string) (broker.Config, error) {
 		Name: f.Name, Dir: f.Data, Listen: f.Listen, Admin: f.Admin, API: f.API, Seeds: f.Seeds,
 		Trust: endpoint.NewTrust(admins), MessageMax: f.MessageMax, WatermarkDir: f.WatermarkDir,
 		ScrubBytes: f.Scrub.BytesPerSecond, ScrubEvery: f.Scrub.Every, Profile: true, Memory: f.Memory,
-		TransferBytes: f.TransferBytes, RabbitMQAPI: f.RabbitMQAPI,
+		TransferBytes: f.TransferBytes, RabbitMQAPI: f.RabbitMQAPI, AdminMessages: f.AdminMessages,
 		HTTPS: broker.HTTPSListener{Listen: f.HTTPS, Chain: f.Certificate.Chain, Key: f.Certificate.Key},
 		AMQP:  broker.AMQPListener{Listen: f.AMQP.Listen, Declare: f.AMQP.Declare},
 		Log:   slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
