@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -10,6 +11,8 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 
@@ -60,6 +63,32 @@ func TestAcknowledgedLoss(t *testing.T) {
 			return live != nil && live.DataLoss.Count == 2 && live.DataLoss.Acknowledged == 1 &&
 				live.DataLoss.Events[0].FromOffset == from
 		})
+	})
+}
+
+// An offset that a data-loss event has given to another message is removed only with its term, until that event is
+// acknowledged.
+func TestReusedOffsetIsNotRemoved(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newBlackoutRigOf(t, 3)
+		r.blackout()
+		from := r.restorePower()
+		r.send(wire.Replicated(3, wire.Written))
+		remove := func(term uint64) error {
+			_, err := r.Admin(0).TakeSelection(r.Ctx, "q", "", status.Selection{Offsets: []uint64{from}, Term: term}, true)
+			return err
+		}
+		event := r.Live("q").DataLoss.Events[0]
+		for _, term := range []uint64{0, event.Term - 1} {
+			if err := remove(term); !adminclient.HasCode(err, wire.MessageUnavailable) ||
+				!strings.Contains(err.Error(), "data-loss event") {
+				t.Errorf("term %d: %v", term, err)
+			}
+		}
+		r.Check(remove(event.Term))
+		_, err := r.Admin(0).AcknowledgeLoss(r.Ctx, "q", 0, false)
+		r.Check(errors.Join(err, remove(0)))
 	})
 }
 

@@ -3,12 +3,14 @@ package broker_test
 import (
 	"bytes"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"weida/broker"
+	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -244,6 +246,27 @@ func TestRemoveAndMove(t *testing.T) {
 		}
 		if l := r.Live("parked"); l.Blocked != 1 {
 			t.Errorf("the target has %+v", l)
+		}
+	})
+}
+
+func TestMoveNeedsEachPermission(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 1)
+		r.MakeQueue("parked", control.QueueSpec{})
+		q, parked := []string{"q"}, []string{"parked"}
+		for name, c := range map[string]struct {
+			spec  control.ClientSpec
+			lacks string
+		}{
+			"a": {control.ClientSpec{Consume: q, Publish: parked}, "admin"},
+			"b": {control.ClientSpec{Admin: q, Publish: parked}, "consume"},
+			"c": {control.ClientSpec{Admin: q, Consume: q}, "publish"},
+		} {
+			r.addClient(name, c.spec, name)
+			r.bearer(0, tokenOf(name)).want(http.StatusForbidden, wire.NotAllowed, "POST", "/v1/queues/q/move?to=parked",
+				`{"offsets":[0]}`, admin.Header, "1").says(t, "the permission "+c.lacks)
 		}
 	})
 }

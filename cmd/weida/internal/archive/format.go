@@ -69,8 +69,15 @@ type Resource struct {
 	Spec json.RawMessage `json:"spec"`
 	// SetBy is the client that set a connector, a queue's dead-letter queue, or an alternate exchange.
 	SetBy string `json:"setBy,omitempty"`
+	// Pause is nil unless the resource is a paused queue.
+	Pause *Pause `json:"pause,omitempty"`
 	// Bindings lead from an exchange. They have records of their own.
 	Bindings []Binding `json:"-"`
+}
+
+// Pause is the pause of a queue.
+type Pause struct {
+	LeftSeconds float64 `json:"leftSeconds,omitempty"` // 0 if only a resume ends it
 }
 
 // Binding leads from an exchange to a target. Exactly one of Queue and Exchange names the target.

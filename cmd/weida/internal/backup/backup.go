@@ -164,7 +164,9 @@ func (b *backupRun) refuseViewer(ctx context.Context) error {
 }
 
 func resourceOf(it *adminclient.Resource) archive.Resource {
-	return archive.Resource{Kind: string(it.Kind), Name: it.Metadata.Name, Spec: it.Spec, SetBy: it.Status.SetBy}
+	return archive.Resource{
+		Kind: string(it.Kind), Name: it.Metadata.Name, Spec: it.Spec, SetBy: it.Status.SetBy, Pause: pauseOf(it),
+	}
 }
 
 // liveBytes estimates the bytes of the queues' bodies. A body that is in both a backlog and a history is copied once,

@@ -356,7 +356,7 @@ func TestBackupNotesARedrive(t *testing.T) {
 			return notes
 		}
 		want := []string{
-			"demo: a redrive moved 2 messages from it during the backup, which may lack them; take another backup",
+			"demo: a redrive or a move took 2 messages from it during the backup, which may lack them; take another backup",
 		}
 		if got := notesAfter(2); !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)

@@ -37,8 +37,8 @@ func (b *backupRun) noteRedrives(ctx context.Context, before []*adminclient.Reso
 	}
 	for _, it := range after {
 		if n, known := redriven[it.Metadata.UID]; known && it.Live != nil && it.Live.Redriven > n {
-			report.note(it.Kind, it.Metadata.Name, fmt.Sprintf("a redrive moved %s from it during the backup, which may "+
-				"lack them; take another backup", wording.Amount(it.Live.Redriven-n, "message")))
+			report.note(it.Kind, it.Metadata.Name, fmt.Sprintf("a redrive or a move took %s from it during the backup, "+
+				"which may lack them; take another backup", wording.Amount(it.Live.Redriven-n, "message")))
 		}
 	}
 }

@@ -216,6 +216,9 @@ func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes u
 			}
 			held[s.manifest.Name] = h
 		}
+		if err := r.pause(ctx, s); err != nil {
+			return s.failed(err)
+		}
 		if err := r.load(ctx, s, progress); err != nil {
 			return s.failed(err)
 		}

@@ -34,6 +34,7 @@ type restoreStep struct {
 	// earlyFor is a queue that can get this one's dead letters before it is loaded, which happens only in a cycle.
 	earlyFor *restoreStep
 	inCycle  bool
+	pauses   bool // see planPause
 }
 
 func (s *restoreStep) name() string { return wording.Resource(s.manifest.Kind, s.manifest.Name) }
@@ -219,6 +220,7 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 	if err == nil && s.left() > 0 {
 		err = p.checkMessages(ctx, s)
 	}
+	p.planPause(s)
 	return err
 }
 
