@@ -43,9 +43,16 @@ func (s *resourceRoutes) defaultsRoutes() []httpapi.Route {
 		}))
 }
 
+// outdatedQueues works on a copy of the registry, which must not stay locked while many queues are compared.
 func (s *resourceRoutes) outdatedQueues(*httpapi.Call) (status.OutdatedQueues, error) {
 	list := status.OutdatedQueues{Items: []control.OutdatedQueue{}}
-	s.node.ReadState(func(state *control.State) { list.Items = append(list.Items, state.OutdatedQueues()...) })
+	var snapshot []byte
+	s.node.ReadState(func(state *control.State) { snapshot = state.Snapshot() })
+	state, err := control.Restore(snapshot)
+	if err != nil {
+		panic("bug: admin: the registry cannot restore its own snapshot: " + err.Error())
+	}
+	list.Items = append(list.Items, state.OutdatedQueues()...)
 	return list, nil
 }
 
@@ -101,7 +108,13 @@ func (s *resourceRoutes) reportDefaults(c *httpapi.Call, m *control.Mutation, re
 
 // defaultsWarnings returns which values cannot take effect in the cluster as it is.
 func defaultsWarnings(v *control.DefaultValues, state *control.State) (warnings []string) {
-	if nodes := len(state.Nodes()); v.Replicas > nodes {
+	nodes, replicas := len(state.Nodes()), v.Replicas
+	if replicas == 0 || replicas > nodes {
+		if replicas = 1; nodes >= 3 {
+			replicas = 3 // as an AMQP declare gets them
+		}
+	}
+	if v.Replicas > nodes {
 		warnings = append(warnings, fmt.Sprintf("queues do not take its %d replicas until the cluster has that many nodes",
 			v.Replicas))
 	}
@@ -113,9 +126,9 @@ func defaultsWarnings(v *control.DefaultValues, state *control.State) (warnings 
 	switch target, ok := state.Queue(p.DeadLetterQueue); {
 	case !ok && p.DeadLetterQueue != "":
 		warnings = append(warnings, fmt.Sprintf(missing, "queue", p.DeadLetterQueue))
-	case ok && target.Spec.Replicas < v.Replicas:
-		warnings = append(warnings, fmt.Sprintf("queues do not take its dead-letter route while %q has fewer than %d "+
-			"replicas", p.DeadLetterQueue, v.Replicas))
+	case ok && target.Spec.Replicas < replicas:
+		warnings = append(warnings, fmt.Sprintf("queues with %d replicas do not take its dead-letter route while %q has "+
+			"fewer", replicas, p.DeadLetterQueue))
 	}
 	return warnings
 }

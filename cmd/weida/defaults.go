@@ -137,7 +137,7 @@ func specValues(spec control.QueueSpec) map[string]string {
 	add = func(path string, value json.RawMessage) {
 		var fields map[string]json.RawMessage
 		text := string(value)
-		if path != "delivery.backoff" && json.Unmarshal(value, &fields) == nil {
+		if json.Unmarshal(value, &fields) == nil {
 			for name, field := range fields {
 				add(strings.TrimPrefix(path+"."+name, "."), field)
 			}
@@ -152,6 +152,10 @@ func specValues(spec control.QueueSpec) map[string]string {
 	}
 	encoded, _ := json.Marshal(spec) // every spec can be encoded
 	add("", encoded)
+	if first, doubles := values["delivery.backoff.initial"]; doubles {
+		values["delivery.backoff"] = first + " doubling up to " + values["delivery.backoff.max"]
+		values["delivery.backoff.initial"], values["delivery.backoff.max"] = "", ""
+	}
 	maps.DeleteFunc(values, func(_, text string) bool { return text == "" })
 	return values
 }
@@ -160,7 +164,7 @@ func specValues(spec control.QueueSpec) map[string]string {
 func defaultValues(v control.DefaultValues) (list []string) {
 	values := specValues(v.Spec())
 	for _, path := range slices.Sorted(maps.Keys(values)) {
-		if path != "drainDeadline" || v.DrainDeadline != 0 {
+		if path != "drainDeadline" || v.DrainDeadline != 0 { // its zero has a text
 			list = append(list, path+" "+values[path])
 		}
 	}
