@@ -206,6 +206,8 @@ var openRoutes = map[string]httpapi.Need{
 	"GET /v1/queuedefaults": httpapi.ClusterViewer, "GET /v1/queuedefaults/{name}": httpapi.ClusterViewer,
 	"GET /v1/outdated-queues": httpapi.ClusterViewer,
 
+	"GET /v1/activity": httpapi.AnyKey, "GET /v1/queues/{name}/activity": httpapi.QueueUser,
+
 	"GET /v1/connectors": httpapi.ClusterViewer, "GET /v1/connectors/{name}": httpapi.ClusterViewer,
 	"GET /v1/clients": httpapi.ClusterViewer, "GET /v1/clients/{name}": httpapi.ClusterViewer,
 	"GET /v1/nodes": httpapi.ClusterViewer, "GET /v1/nodes/{name}": httpapi.ClusterViewer,

@@ -24,7 +24,7 @@ type overviewRoutes struct {
 }
 
 func (s *overviewRoutes) routes() []httpapi.Route {
-	return []httpapi.Route{
+	return append(s.activityRoutes(), []httpapi.Route{
 		httpapi.JSON(redacting(s.overview, redactOverview), httpapi.Route{
 			Method: "GET", Path: "/v1/overview", Needs: httpapi.AnyKey,
 			Summary: "the cluster's health and one page of its queues, from a recent sample",
@@ -43,7 +43,7 @@ func (s *overviewRoutes) routes() []httpapi.Route {
 			Method: "GET", Path: "/v1/latency", Needs: httpapi.ClusterViewer,
 			Summary: "each node's histograms of publish latency, by level of evidence",
 		}),
-	}
+	}...)
 }
 
 func rowKeyNames() string { return strings.Join(status.SortKeys(), ", ") }

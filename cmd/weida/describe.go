@@ -375,6 +375,10 @@ func (s sheet) live(it *adminclient.Resource) {
 	s.row("bytes", "%s of bodies · %s on disk", wording.Size(l.Bytes), wording.Size(l.DiskBytes))
 	s.row("used by", "%d subscriptions · %d consumers now · %d producers with an id", l.Subscriptions, l.Consumers,
 		l.Producers)
+	if l.StalledSeconds > 0 {
+		s.row("stalled", "! its consumers have held messages and settled none for %v",
+			time.Duration(l.StalledSeconds)*time.Second)
+	}
 	if l.Trouble != "" {
 		s.row("trouble", "! it takes no messages: %s", l.Trouble)
 	}

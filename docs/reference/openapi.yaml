@@ -3443,6 +3443,46 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/activity:
+    get:
+      summary: the load of the queues that the caller may see, for up to an hour
+      x-permission: any-key
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Activity"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/activity:
+    get:
+      summary: the load of a queue, for up to an hour
+      x-permission: queue-user
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Activity"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/overview:
     get:
       summary: the cluster's health and one page of its queues, from a recent sample
@@ -4004,6 +4044,8 @@ components:
           format: int
         noAck:
           type: boolean
+        from:
+          type: string
       required:
       - node
       - connection
@@ -4091,6 +4133,46 @@ components:
       - node
       - listen
       - why
+    Activity:
+      type: object
+      properties:
+        points:
+          type: array
+          items:
+            $ref: "#/components/schemas/ActivityPoint"
+        incomplete:
+          type: array
+          items:
+            type: string
+      required:
+      - points
+      - incomplete
+    ActivityPoint:
+      type: object
+      properties:
+        at:
+          type: integer
+          format: int64
+        ageSeconds:
+          type: number
+        depth:
+          type: integer
+          format: uint64
+        unsettled:
+          type: integer
+          format: uint64
+        rates:
+          $ref: "#/components/schemas/Rates"
+        latency:
+          type: object
+          additionalProperties:
+            $ref: "#/components/schemas/Histogram"
+      required:
+      - at
+      - ageSeconds
+      - depth
+      - unsettled
+      - rates
     Backlog:
       type: object
       properties:
@@ -5598,6 +5680,8 @@ components:
           format: int
         build:
           $ref: "#/components/schemas/Version"
+        process:
+          $ref: "#/components/schemas/Process"
       required:
       - node
       - name
@@ -6457,6 +6541,8 @@ components:
           anyOf:
           - $ref: "#/components/schemas/DataLoss"
           - type: "null"
+        stalledSeconds:
+          type: number
         streamed:
           type: integer
           format: uint64
@@ -6577,6 +6663,10 @@ components:
           format: int
         build:
           $ref: "#/components/schemas/Version"
+        memory:
+          $ref: "#/components/schemas/Memory"
+        process:
+          $ref: "#/components/schemas/Process"
       required:
       - reached
       - why
@@ -7240,6 +7330,25 @@ components:
       - what
       - effect
       - remedy
+    Process:
+      type: object
+      properties:
+        uptimeSeconds:
+          type: number
+        residentBytes:
+          type: integer
+          format: int
+        descriptors:
+          type: integer
+          format: int
+        descriptorLimit:
+          type: integer
+          format: int
+      required:
+      - uptimeSeconds
+      - residentBytes
+      - descriptors
+      - descriptorLimit
     Producer:
       type: object
       properties:
@@ -7610,6 +7719,10 @@ components:
           format: uint64
         stream:
           type: boolean
+        paused:
+          type: boolean
+        stalledSeconds:
+          type: number
       required:
       - name
       - health

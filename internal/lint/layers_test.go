@@ -193,7 +193,11 @@ var layerTable = []layer{
 			"raftstore segment wal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
-	{"broker/internal/operations", "broker raftstore wal fsync internal", "github.com/go-json-experiment/json", "syscall"},
+	{"broker/internal/activity", "internal/admin/status", "", "os net syscall log"},
+	{
+		"broker/internal/operations", "broker raftstore wal fsync internal",
+		"github.com/go-json-experiment/json github.com/prometheus/procfs", "syscall",
+	},
 	{
 		"broker", "broker raftstore wal segment fsync internal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang " +

@@ -77,7 +77,7 @@ func (c *connection) matchingConsumers(q status.AMQPQuery, own bool) (list []sta
 	for _, ch := range c.openChannels() {
 		for _, d := range ch.consuming.describeConsumers() {
 			d.Node, d.Connection, d.Client, d.Channel = q.Node, c.id, c.user, ch.number()
-			d.Tag = strings.ToValidUTF8(d.Tag, "\uFFFD")
+			d.Tag, d.From = strings.ToValidUTF8(d.Tag, "\uFFFD"), c.remoteAddr()
 			visible := own || control.Covers(q.AdminOf, d.Queue)
 			if visible && (q.Queue == "" || q.Queue == d.Queue) && d.Cursor() > string(q.After) {
 				list = append(list, d)

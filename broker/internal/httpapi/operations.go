@@ -28,6 +28,8 @@ type Operations interface {
 	HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode
 	// AMQP asks every member for its AMQP connections or consumers.
 	AMQP(ctx context.Context, q status.AMQPQuery) []status.AMQPAnswer
+	// Activity asks every member for the recent load of some queues, and adds that up.
+	Activity(ctx context.Context, q status.ActivityQuery) status.Activity
 	// Features returns the value of status.MemberList.Features. It waits briefly for a new cluster to raise its version.
 	Features(ctx context.Context) []string
 	// JoinSettings describes the cluster to a new node.

@@ -30,6 +30,7 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 		keys := s.Keys(now)
 		live.Keys, live.Repeats, live.KeyWindowSeconds = keys.Remembered, keys.Repeats, float64(keys.Window)/1000
 		k := s.Counts()
+		live.StalledSeconds = o.activity.Stalled(uid, activityCounts(k)).Seconds()
 		live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
 		live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
 		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*k.Present()
@@ -83,7 +84,7 @@ func (o *Node) facts(group uint64) admin.Facts {
 	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
 	if group == allGroups {
 		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
-		f.Memory, f.Build = o.memoryState(), o.c.Build
+		f.Memory, f.Build, f.Process = o.memoryState(), o.c.Build, o.process()
 	}
 	return f
 }

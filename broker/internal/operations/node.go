@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"weida/broker/admin"
 	"weida/broker/connector/driver"
@@ -19,6 +20,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/access"
+	"weida/broker/internal/activity"
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/exchange"
@@ -84,6 +86,8 @@ type Node struct {
 	drains      clientDrains
 	usages      usageCache
 	searcher    *search.Searcher
+	activity    activity.Recorder
+	started     time.Time
 }
 
 // Package admin finds the methods beyond admin.Node at run time, so they are checked here.
@@ -91,12 +95,16 @@ var _ httpapi.Operations = (*Node)(nil)
 
 // New returns the operations of a node.
 func New(c Config) *Node {
-	return &Node{c: c, cluster: c.Cluster, registry: c.Cluster.Registry, searcher: search.NewSearcher()}
+	return &Node{
+		c: c, cluster: c.Cluster, registry: c.Cluster.Registry, searcher: search.NewSearcher(), started: time.Now(),
+	}
 }
 
-// Start compares the node's clock and speed with those of its peers, until the cluster manager stops.
+// Start compares the node's clock and speed with those of its peers, and records the load of its queues, until the
+// cluster manager stops.
 func (o *Node) Start() {
 	o.cluster.Go(o.watchClocks)
+	o.cluster.Go(o.recordActivity)
 	if o.cluster.Peers != nil {
 		o.cluster.Go(o.watchOwnSpeed)
 	}

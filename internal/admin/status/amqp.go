@@ -45,6 +45,7 @@ type AMQPConsumer struct {
 	Prefetch   int    `json:"prefetch"` // 0 is no limit
 	Unacked    int    `json:"unacked"`
 	NoAck      bool   `json:"noAck"`
+	From       string `json:"from,omitempty"` // its connection's address; a node of an earlier release leaves it out
 }
 
 // Cursor returns a text that orders the consumers of a cluster.

@@ -64,6 +64,7 @@ func (c *Cluster) live(number uint64) *MemberLive {
 		return &MemberLive{Why: "nobody asked it"}
 	}
 	l := &MemberLive{Reached: f.Why == "", Why: f.Why, Disk: f.Disk, Unopened: f.Unopened, Build: f.Build}
+	l.Memory, l.Process = f.Memory, f.Process
 	// A replica counts while it is placed on the node or open there. It is closed during a restart, and while an owner
 	// becomes a group for a move.
 	exclusive, replicas := make(map[uint64]bool), make(map[uint64]bool)

@@ -36,6 +36,8 @@ type Facts struct {
 	Unopened int `json:"unopened,omitempty"`
 	// Build is left out by a node of an earlier release.
 	Build Version `json:"build,omitzero"`
+	// Process is left out by a node of an earlier release.
+	Process Process `json:"process,omitzero"`
 }
 
 // Role is a replica's part in its group.

@@ -45,6 +45,8 @@ type Live struct {
 	KeyWindowSeconds float64 `json:"keyWindowSeconds,omitempty"`
 	// DataLoss is nil unless the queue has had a data-loss event.
 	DataLoss *DataLoss `json:"dataLoss,omitempty"`
+	// StalledSeconds is for how long consumers have held messages and settled none. It is 0 below a minute.
+	StalledSeconds float64 `json:"stalledSeconds,omitempty"`
 	// Streamed counts the messages that were never in the backlog, as in a stream.
 	Streamed uint64 `json:"streamed,omitempty"`
 	// History is nil unless the queue keeps one.

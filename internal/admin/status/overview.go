@@ -50,6 +50,9 @@ type QueueRow struct {
 	// DataLossEvents counts the data-loss events that are not acknowledged.
 	DataLossEvents uint64 `json:"dataLossEvents,omitempty"`
 	Stream         bool   `json:"stream,omitempty"`
+	Paused         bool   `json:"paused,omitempty"`
+	// StalledSeconds is as in Live.
+	StalledSeconds float64 `json:"stalledSeconds,omitempty"`
 }
 
 // sampledRow is a row in a sample.

@@ -84,6 +84,9 @@ type MemberLive struct {
 	Unopened int `json:"unopened,omitempty"`
 	// Build is left out if the node did not answer, or runs a release before 0.5.0.
 	Build Version `json:"build,omitzero"`
+	// Memory and Process are left out if the node did not answer, or its release does not report them.
+	Memory  Memory  `json:"memory,omitzero"`
+	Process Process `json:"process,omitzero"`
 }
 
 // Trouble returns what is wrong with the node's disk and what to do. It returns "" if the node did not answer.

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -123,8 +124,8 @@ func newSample(k *Cluster, at time.Time, before *sample) *sample {
 				row.Load.Rates = s.ratesSince(before, v.id)
 			}
 			totals.add(row.Load)
-			row.DeadLetterTrouble = live.DeadLetterTrouble
-			row.DataLossEvents = live.DataLoss.unacknowledged()
+			row.DeadLetterTrouble, row.StalledSeconds = live.DeadLetterTrouble, live.StalledSeconds
+			row.DataLossEvents, row.Paused = live.DataLoss.unacknowledged(), live.Pause != nil
 		}
 		s.rows = append(s.rows, row)
 	}
@@ -183,6 +184,10 @@ func (s *sample) addHealth(k *Cluster, own Health) {
 		row.Health, row.Leader = states[row.uid].Health, states[row.uid].Leader
 		if row.DeadLetterTrouble != "" {
 			s.addProblem(QueueGroup(row.Name), "dead letters wait", row.DeadLetterTrouble, "")
+		}
+		if row.StalledSeconds > 0 && row.Load.Depth > row.Load.Unsettled { // with no backlog, it may be a long job
+			s.addProblem(QueueGroup(row.Name), "stalled", fmt.Sprintf("its consumers have held messages and settled none "+
+				"for %v, and others wait", time.Duration(row.StalledSeconds)*time.Second), "look at the queue's holders")
 		}
 	}
 	for _, n := range status.Notices {

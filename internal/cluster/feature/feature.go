@@ -94,6 +94,8 @@ const (
 	PollsInSettles = 9
 	// DefaultHostPattern lets a permission cover the default virtual host and no other.
 	DefaultHostPattern = 9
+	// Activity lets a node ask the others for the recent load of the queues that they lead.
+	Activity = 9
 	// QueueDefaults lets the registry hold defaults for queues, and lets a queue take them.
 	QueueDefaults = 9
 	// DeadReplies lets a dead letter go to an address of direct reply-to.

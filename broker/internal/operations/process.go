@@ -1,0 +1,29 @@
+package operations
+
+import (
+	"errors"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"weida/fsync"
+	"weida/internal/admin/status"
+)
+
+// process returns what the node's process uses, or the zero value if the system does not tell.
+func (o *Node) process() status.Process {
+	self, err := procfs.Self()
+	if err != nil {
+		return status.Process{}
+	}
+	stat, statErr := self.Stat()
+	open, openErr := self.FileDescriptorsLen()
+	limit, limitErr := fsync.DescriptorLimit()
+	if errors.Join(statErr, openErr, limitErr) != nil {
+		return status.Process{}
+	}
+	return status.Process{
+		UptimeSeconds: time.Since(o.started).Seconds(), ResidentBytes: stat.ResidentMemory(), Descriptors: open,
+		DescriptorLimit: limit,
+	}
+}
