@@ -2,9 +2,10 @@
 
 import { get, Unreachable } from "./modules/api.js";
 import * as clients from "./modules/clients.js";
-import { showCluster, showUnknownHealth } from "./modules/cluster.js";
+import { fillCharts, showCluster, showUnknownHealth } from "./modules/cluster.js";
 import * as connections from "./modules/connections.js";
 import * as connectors from "./modules/connectors.js";
+import * as defaults from "./modules/defaults.js";
 import { closeDialog, onChangeMade } from "./modules/dialog.js";
 import { byId, setText } from "./modules/dom.js";
 import * as exchange from "./modules/exchange.js";
@@ -12,6 +13,7 @@ import * as exchanges from "./modules/exchanges.js";
 import { showFrame } from "./modules/frame.js";
 import { refreshLatency } from "./modules/latency.js";
 import * as login from "./modules/login.js";
+import * as node from "./modules/node.js";
 import { Poller } from "./modules/poller.js";
 import * as queue from "./modules/queue.js";
 import * as list from "./modules/queues.js";
@@ -20,20 +22,23 @@ import * as session from "./modules/session.js";
 /**
  * @typedef {object} Place
  * @property {string} view the id of its element
- * @property {string | null} name of the queue or exchange in view
+ * @property {string | null} name of the queue, exchange or node in view
  */
 
 /** @type {Record<string, string>} the tab above each view of one resource */
-const tabs = { queue: "overview", exchange: "exchanges" };
+const tabs = { queue: "overview", node: "overview", exchange: "exchanges" };
 
 /** @type {Record<string, (current: () => boolean) => Promise<void> | void>} */
 const refreshers = {
   overview: list.showActions, queue: queue.refresh, exchanges: exchanges.refresh, exchange: exchange.refresh,
   connectors: connectors.refresh, clients: clients.refresh, connections: connections.refresh,
+  defaults: defaults.refresh, node: () => node.show(place.name, latest),
 };
 
 /** @type {Place} */
 let place = { view: "", name: null };
+/** @type {Overview | null} */
+let latest = null;
 
 // An overview of many queues can take seconds, and must not hold up the other reads.
 const overview = new Poller(readOverview, showConnection);
@@ -42,8 +47,8 @@ const details = new Poller(readDetails, showConnection);
 /** @returns {Place} */
 function placeInFragment() {
   const { hash } = location;
-  if (/^#\/(exchanges|connectors|clients|connections)$/.test(hash)) return { view: hash.slice(2), name: null };
-  const [, view, name] = /^#\/(queue|exchange)s\/(.+)$/.exec(hash) ?? [];
+  if (/^#\/(defaults|exchanges|connectors|clients|connections)$/.test(hash)) return { view: hash.slice(2), name: null };
+  const [, view, name] = /^#\/(queue|exchange|node)s\/(.+)$/.exec(hash) ?? [];
   if (!name) return { view: "overview", name: null };
   try {
     return { view, name: decodeURIComponent(name) };
@@ -62,6 +67,7 @@ function navigate() {
     closeDialog();
     queue.open(place.view === "queue" ? place.name : null);
     exchange.open(place.view === "exchange" ? place.name : null);
+    if (place.view === "node") node.show(place.name, latest);
     if (before.view) moveFocus(before);
   }
   refresh();
@@ -92,7 +98,9 @@ async function readOverview(current) {
   /** @type {Overview} */
   const answer = await get("v1/overview", list.query());
   if (!current()) return;
+  latest = answer;
   showCluster(answer);
+  if (place.view === "node") node.show(place.name, answer);
   list.show(answer);
 }
 
@@ -102,7 +110,7 @@ async function readDetails(current) {
   await session.refresh(current);
   if (!current()) return;
   showView();
-  await Promise.all([refreshLatency(), refreshers[place.view](current)]);
+  await Promise.all([fillCharts(), refreshLatency(), refreshers[place.view](current)]);
 }
 
 // showConnection marks the data as old while the latest round of a poller has failed.
@@ -127,7 +135,7 @@ login.onChange(() => {
   refresh();
 });
 list.onChange(() => overview.refresh());
-for (const view of [queue, exchanges, exchange, connectors, clients, connections]) {
+for (const view of [queue, defaults, exchanges, exchange, connectors, clients, connections]) {
   view.onChange(() => details.refresh());
 }
 onChangeMade(refresh);

@@ -7,7 +7,7 @@ type Permission = "publish" | "consume" | "admin";
 type Patterns = Partial<Record<Permission, string[]>>;
 
 interface Caller { name: string; role: string; permissions: Patterns; exchanges?: Patterns; messages: boolean }
-interface Version { version: string; commit?: string }
+interface Version { version: string; commit?: string; go?: string }
 interface NodeStatus { node: string; version: Version; messages: boolean }
 interface MemberList { members: unknown[]; features?: string[] }
 interface List<T> { items: T[]; next?: string }
@@ -19,7 +19,7 @@ interface Resource<Spec> {
   kind: string;
   metadata: { name: string; uid: number; resourceVersion: number; deletionTimestamp?: number };
   spec: Spec;
-  status: { phase: string; conditions?: { reason: string; message: string }[] };
+  status: { phase: string; conditions?: { reason: string; message: string }[]; defaults?: TakenDefaults };
   changed?: boolean;
   warnings?: string[];
 }
@@ -53,7 +53,21 @@ interface LiveCounts {
 interface Live extends LiveCounts {
   bytes: number; diskBytes: number; subscriptions: number; consumers: number; producers: number;
   oldestAgeSeconds?: number; deadLetterTrouble?: string; dataLoss?: DataLoss; keyWindowSeconds?: number;
-  messageGroups?: number; history?: QueueHistory;
+  messageGroups?: number; history?: QueueHistory; stalledSeconds?: number; pause?: Pause;
+}
+interface Pause { seconds: number; leftSeconds?: number }
+interface CloseResponse { name: string; description: string; returned: number; temporaryQueues: string[] }
+interface SearchResult {
+  offsets: number[]; uid: number; term: number; searched: number; partial: number; unreadable: number;
+  done: boolean; next: number; end: number;
+}
+interface MessageSelection { offsets: number[]; uid?: number; term?: number; skipGone?: boolean; skipHeld?: boolean }
+interface SelectionResponse { count: number; held: number; gone: number; pending?: number }
+interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec> }
+type QueueDefaults = Resource<QueueDefaultsSpec>;
+interface TakenDefaults { from?: string; fields?: string[]; leftOut?: { field: string; why: string }[] }
+interface OutdatedQueue {
+  name: string; resourceVersion: number; spec: QueueSpec; updated: QueueSpec; defaults?: TakenDefaults;
 }
 interface QueueHistory {
   first: number; end: number; messages: number; bytes: number; oldestAgeSeconds: number; connected: number;
@@ -79,7 +93,7 @@ interface QueueUser {
 }
 interface Holder {
   subscription: string; client: string; from: string; state: string; messages: number; offset: number;
-  heldSeconds: number;
+  heldSeconds: number; connection?: string; tag?: string;
 }
 interface Backlog { reasons: string[]; holders: Holder[]; otherHolders: number }
 interface MessageGroup {
@@ -140,17 +154,24 @@ interface Load { depth: number; unsettled: number; consumers: number; oldestAgeS
 interface Problem { object: string; state: string; why: string; remedy: string }
 interface QueueRow {
   name: string; health: string; leader: string; replicas: number; load: Load | null;
-  deadLetterTrouble?: string; dataLossEvents?: number; stream?: boolean;
+  deadLetterTrouble?: string; dataLossEvents?: number; stream?: boolean; stalledSeconds?: number; paused?: boolean;
 }
 interface Member {
   metadata: { name: string; uid: number };
-  spec: { address: string };
-  status: { state: string };
+  spec: { address: string; fingerprint: string };
+  status: { state: string; voter: boolean; zone?: string };
   live: {
     reached: boolean; replicas: number; leads: number;
-    disk: { state: string; totalBytes: number; freeBytes: number } | null;
+    disk: { state: string; totalBytes: number; freeBytes: number; reserveBytes: number } | null;
+    build?: Version; memory?: { budget: number; incoming: MemoryPool; outgoing: MemoryPool };
+    process?: { uptimeSeconds: number; residentBytes: number; descriptors: number; descriptorLimit: number };
   };
 }
+interface MemoryPool { limit: number; used: number; waiting: number; full: boolean }
+interface ActivityPoint {
+  at: number; ageSeconds: number; depth: number; unsettled: number; rates: Rates; latency?: Record<string, Histogram>;
+}
+interface RecordedActivity { points: ActivityPoint[]; incomplete: string[] }
 interface Counters {
   connections: number; indeterminate: number; delivered: number; settled: number; flushRounds: number;
   flushSeconds: Histogram; published: Record<string, number> | null; refusals: Record<string, number> | null;
@@ -168,5 +189,5 @@ interface AMQPConnection {
 }
 interface AMQPConsumer {
   node: string; connection: number; client: string; channel: number; tag: string; queue: string; prefetch: number;
-  unacked: number; noAck: boolean;
+  unacked: number; noAck: boolean; from?: string;
 }

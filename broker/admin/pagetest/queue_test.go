@@ -84,7 +84,7 @@ func TestBrowserQueueView(t *testing.T) {
 		window.fetch = (url, options) =>
 			window.lost && url.includes("/messages") ? Promise.reject() : answering(url, options);
 		window.lost = true`)
-	p.press("#peek input")
+	p.press("#peek .offset")
 	p.shows("#peek", "The node does not answer.")
 	p.run(`window.lost = false`)
 	p.poll(textOf("#peek") + `.includes("Offset 8")`)

@@ -138,9 +138,9 @@ func (c *console) checkMessages() {
 
 	body := bytes.Repeat([]byte{0xff, 0, '<', '\n'}, 100_000)
 	c.publish(orders, "importer", client.Message{Body: bytes.NewReader(body), Length: int64(len(body))})
-	c.fill("#peek input", "2")
-	c.press("#peek input")
-	c.matches("#peek", "^Offset 2 .*only the start is shown")
+	c.fill("#peek .offset", "2")
+	c.press("#peek .offset")
+	c.matches("#peek .message", "^Offset 2 .*only the start is shown")
 	if got := c.download("#peek " + action("download")); !bytes.Equal(got, body) {
 		c.T.Errorf("the download has %d bytes, and differs from the body of %d", len(got), len(body))
 	}

@@ -1,17 +1,26 @@
 // The charts of depth and rates, for the cluster or for one queue.
 
+import { get, Refusal } from "./api.js";
 import { Chart, linear } from "./chart.js";
+import { setText } from "./dom.js";
 import * as format from "./format.js";
+
+const awayMs = 15_000;
 
 export class Activity {
   #depth;
   #rates;
+  #note;
+  #askedAt = -Infinity; // the latest call of fill
+  #round = 0;
 
   /**
    * @param {HTMLElement} depthFigure
    * @param {HTMLElement} ratesFigure
+   * @param {HTMLElement} note
    */
-  constructor(depthFigure, ratesFigure) {
+  constructor(depthFigure, ratesFigure, note) {
+    this.#note = note;
     const axis = { scale: linear, tickText: format.compact };
     this.#depth = new Chart(depthFigure, {
       ...axis, caption: "Messages", describe: ([n]) => format.count(n),
@@ -33,7 +42,37 @@ export class Activity {
     this.#rates.add({ at, values: [rates && [rates.in], rates && [rates.out]] });
   }
 
+  /**
+   * fill is called in every round. In the first one, and after the tab was hidden, it adds the points that the nodes
+   * have recorded, and returns them.
+   * @param {string} path
+   */
+  async fill(path) {
+    const due = performance.now() - this.#askedAt > awayMs, round = this.#round;
+    this.#askedAt = performance.now();
+    if (!due) return [];
+    /** @type {RecordedActivity} */
+    let answer;
+    try {
+      answer = await get(path);
+    } catch (error) {
+      if (error instanceof Refusal && error.status < 500) return []; // the node's release records nothing
+      this.#askedAt = -Infinity;
+      throw error;
+    }
+    if (round !== this.#round) return [];
+    const now = performance.now(), points = answer.points.map((p) => ({ ...p, at: now - p.ageSeconds * 1000 }));
+    this.#depth.fill(points.map(({ at, depth, unsettled }) => ({ at, values: [[depth], [unsettled]] })));
+    this.#rates.fill(points.map(({ at, rates }) => ({ at, values: [[rates.in], [rates.out]] })));
+    this.#note.hidden = answer.incomplete.length === 0;
+    setText(this.#note, `Earlier points may lack what was led by ${answer.incomplete.join(", ")}.`);
+    return points;
+  }
+
   clear() {
+    this.#round++;
+    this.#askedAt = -Infinity;
+    this.#note.hidden = true;
     this.#depth.clear();
     this.#rates.clear();
   }

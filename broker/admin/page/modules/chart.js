@@ -1,11 +1,12 @@
-// A chart of values over time. The page collects the points, so a chart begins when its view is first read.
+// A chart of values over time. It gets the earlier points from the nodes, and the page collects the later ones.
 
 import { el, fill, render, setText } from "./dom.js";
 import * as format from "./format.js";
 
 const spansMinutes = [2, 10, 60];
 const minuteMs = 60_000;
-const gapMs = 30_000; // a longer step, as after a hidden tab, leaves a gap
+const gapMs = 30_000; // a longer step leaves a gap
+const nearMs = 5000;
 const margin = { left: 50, right: 4, top: 8, bottom: 20 };
 
 /**
@@ -77,6 +78,20 @@ export class Chart {
   add(point) {
     const keptMs = Math.max(...spansMinutes) * minuteMs;
     this.#points = [...this.#points.filter(({ at }) => point.at - at <= keptMs), point];
+    this.draw();
+  }
+
+  /**
+   * fill adds points where the chart has none, as before its first one.
+   * @param {Point[]} points
+   */
+  fill(points) {
+    const own = this.#points, first = own.find(({ values }) => values.some(Boolean))?.at ?? Infinity;
+    const after = own.filter(({ at }) => at >= first);
+    /** @param {Point} point */
+    const missing = ({ at }) => at < first || !after.some((point) => Math.abs(point.at - at) < nearMs);
+    this.#points = [...points.filter(missing), ...after].sort((a, b) => a.at - b.at);
+    if (this.#points.length === 0) this.#points = own;
     this.draw();
   }
 

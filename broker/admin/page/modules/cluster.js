@@ -4,10 +4,16 @@ import { Activity } from "./activity.js";
 import { byId, el, render, setText } from "./dom.js";
 import * as format from "./format.js";
 import { percentile } from "./histogram.js";
-import { badge, pairs, queueLink, sentence } from "./parts.js";
+import { fillLatency } from "./latency.js";
+import { nodeBadge } from "./node.js";
+import { badge, nodeLink, pairs, queueLink, sentence } from "./parts.js";
 
-const activity = new Activity(byId("depth-chart"), byId("rates-chart"));
+const activity = new Activity(byId("depth-chart"), byId("rates-chart"), byId("activity-note"));
 let sampledAt = -Infinity;
+
+export async function fillCharts() {
+  fillLatency(await activity.fill("v1/activity"));
+}
 
 /** @param {Overview} overview */
 export function showCluster(overview) {
@@ -53,18 +59,11 @@ function showHealth({ healthy, counts, problems, problemCount }) {
 
 /** @param {Problem} problem */
 function problemItem({ object, state, why, remedy }) {
-  const name = object.startsWith("queue/") ? ["queue/", queueLink(object.slice("queue/".length))] : object;
+  const [, kind, resource] = /^(queue|node)\/(.+)$/s.exec(object) ?? [];
+  const name = kind ? [kind + "/", (kind === "queue" ? queueLink : nodeLink)(resource)] : object;
   return el("li", { "data-key": object + " " + state },
     el("div.line", badge(state), el("b", name), el("span", sentence(why))),
     remedy && el("small", sentence(remedy)));
-}
-
-/** @param {Member} node */
-function nodeBadge({ status, live }) {
-  const state = status.state.toLowerCase();
-  if (!live.reached) return badge(state === "joining" ? state : "unreachable");
-  if (live.disk && live.disk.state !== "ok") return badge("disk " + live.disk.state);
-  return state === "member" ? badge("up", "good") : badge(state, "soft");
 }
 
 /** @param {Member} node */
@@ -73,7 +72,7 @@ function nodeItem(node) {
   const facts = [format.counted(replicas, "replica"), "leads " + format.counted(leads, "group")];
   if (disk?.totalBytes) facts.push(format.bytes(disk.freeBytes) + " free");
   return el("li.line", { "data-key": node.metadata.uid },
-    el("b", node.metadata.name), el("span.soft", node.spec.address), nodeBadge(node),
+    el("b", nodeLink(node.metadata.name)), el("span.soft", node.spec.address), nodeBadge(node),
     el("span.soft.end", reached ? facts.join(" · ") : "It did not answer."));
 }
 

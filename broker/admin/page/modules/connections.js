@@ -1,9 +1,11 @@
 // The view of the AMQP connections and consumers.
 
 import { get, Refusal } from "./api.js";
-import { byId, el, enable, onPress, render } from "./dom.js";
+import { byId, el, enable, onAction, onPress, render } from "./dom.js";
 import * as format from "./format.js";
-import { badge, queueLink, sentence, table } from "./parts.js";
+import { closeButton, closeConnection, closeConsumer } from "./levers.js";
+import { actionButton, badge, queueLink, sentence, table } from "./parts.js";
+import { currentUser, may } from "./session.js";
 
 const pageSize = 50;
 const typingMs = 150;
@@ -95,6 +97,8 @@ const connections = new PagedTable("connections", [
   ["Consumers", (c) => format.count(c.consumers), ".n"],
   ["Unacked", (c) => format.count(c.unacked), ".n"],
   ["Age", (c) => format.age(c.ageSeconds), ".n.minor"],
+  ["Action", (c) => currentUser()?.role !== "viewer" && actionButton("close-connection", "Close", ".link",
+    { "data-name": `${c.node}/${c.id}`, "aria-label": `Close the connection ${c.node} #${c.id}` }), ".n"],
 ], (c) => `${c.node} ${c.id}`);
 
 /** @type {PagedTable<AMQPConsumer>} */
@@ -105,7 +109,10 @@ const consumers = new PagedTable("consumers", [
   ["Connection", (c) => `${c.node} #${c.connection}, channel ${c.channel}`, ".minor"],
   ["Prefetch", (c) => c.noAck ? "no-ack" : c.prefetch ? format.count(c.prefetch) : "unlimited", ".n"],
   ["Unacked", (c) => format.count(c.unacked), ".n"],
+  ["Action", (c) => may("admin", c.queue) && closeButton(c.queue, c.tag, c.from), ".n"],
 ], (c) => `${c.node} ${c.connection} ${c.channel} ${c.tag}`);
+
+onAction(byId("connections"), { "close-connection": closeConnection, "close-consumer": closeConsumer });
 
 const search = byId("connections-search", HTMLInputElement);
 let typing = 0;

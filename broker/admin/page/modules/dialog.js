@@ -46,6 +46,7 @@ export const closeDialog = () => shown?.close();
 export function openDialog(options) {
   closeDialog();
   shown = new Dialog(options);
+  return shown;
 }
 
 export class Dialog {

@@ -12,7 +12,9 @@ import { currentToken } from "./token.js";
  */
 export function showFrame(tab, name) {
   const user = currentUser(), node = user && currentNode();
-  for (const id of ["tab-connectors", "tab-clients", "cluster-json", "metrics"]) byId(id).hidden = !seesCluster();
+  for (const id of ["tab-defaults", "tab-connectors", "tab-clients", "cluster-json", "metrics"]) {
+    byId(id).hidden = !seesCluster();
+  }
   byId("tab-exchanges").hidden = !seesExchanges();
   byId("tabs").hidden = !seesCluster() && !seesExchanges();
   for (const link of byId("tabs").children) link.ariaCurrent = link.id === "tab-" + tab ? "page" : null;

@@ -41,6 +41,13 @@ export async function refreshLatency() {
   setText(byId("latency-note"), `No latency measurements from ${missing.join(", ")}.`);
 }
 
+/** @param {ActivityPoint[]} points have their times from performance.now */
+export function fillLatency(points) {
+  if (points.length === 0) return;
+  chart.fill(points.map(({ at, latency }) =>
+    ({ at, values: levels.map((level) => latency?.[level] ? percentiles(latency[level]) : null) })));
+}
+
 /** @param {Histogram} histogram */
 function percentiles(histogram) {
   const p50 = percentile(histogram, 0.5), p99 = percentile(histogram, 0.99);

@@ -1,9 +1,11 @@
 // The deepest or oldest message groups of a queue, and who holds each.
 
 import { get, queuePath, Refusal } from "./api.js";
-import { byId, el, render, setText } from "./dom.js";
+import { byId, el, onAction, render, setText } from "./dom.js";
 import * as format from "./format.js";
 import { table } from "./parts.js";
+import { takeButtons, takeMessages } from "./selection.js";
+import { may, servesMessages } from "./session.js";
 
 const order = /** @type {HTMLSelectElement} */ (byId("message-groups-order"));
 
@@ -11,7 +13,8 @@ const order = /** @type {HTMLSelectElement} */ (byId("message-groups-order"));
 function stateOf({ holder, delaySeconds, attempts }) {
   if (!holder) return delaySeconds ? (attempts ? "retry in " : "due in ") + format.age(delaySeconds) : "ready";
   return [
-    "held for " + format.age(holder.heldSeconds), holder.subscription && "by " + holder.subscription,
+    "held for " + format.age(holder.heldSeconds),
+    holder.subscription && "by " + (holder.tag || holder.subscription),
     holder.from && "from " + holder.from,
   ].filter(Boolean).join(" ");
 }
@@ -25,6 +28,14 @@ const columns = [
   ["State", stateOf],
   ["Last error", (g) => el("div.clip", { title: g.lastError ?? "" }, g.lastError ?? ""), ".minor"],
 ];
+
+/** @param {() => void} ended is called when the messages of a group may be gone */
+export function onGroupTaken(ended) {
+  /** @param {HTMLElement} button */
+  const take = ({ dataset: { action = "", queue = "", group } }) =>
+    takeMessages(action, queue, { filter: { group } }, ended);
+  onAction(byId("message-groups"), { move: take, remove: take });
+}
 
 export function clearMessageGroups() {
   byId("message-groups-card").hidden = true;
@@ -43,5 +54,10 @@ export async function refreshMessageGroups({ metadata: { name }, live }, current
   byId("message-groups-card").hidden = !list?.items.length;
   if (!list) return;
   setText(byId("message-groups-count"), `${list.items.length} of ${format.count(list.total)}`);
-  render(byId("message-groups"), table(columns, list.items, (g) => g.name));
+  /** @param {MessageGroup} g */
+  const buttons = (g) =>
+    g.name && takeButtons(name, "the group " + g.name, { "data-queue": name, "data-group": g.name });
+  /** @type {typeof columns} */
+  const actions = may("admin", name) && servesMessages() ? [["Actions", buttons, ".n"]] : [];
+  render(byId("message-groups"), table([...columns, ...actions], list.items, (g) => g.name));
 }

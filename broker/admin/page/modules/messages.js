@@ -4,10 +4,15 @@ import { get, queuePath, Refusal, request } from "./api.js";
 import { announceFailure } from "./dialog.js";
 import { el, enable, onAction, onPress, render, saveFile, setText } from "./dom.js";
 import * as format from "./format.js";
+import { closeButton } from "./levers.js";
 import { actionButton, badge, pairs, queueLink } from "./parts.js";
+import { progressOf, search, searchForm } from "./search.js";
+import { takeButtons, takeMessages } from "./selection.js";
+import { may } from "./session.js";
 
 const pageSize = 5;
 const bodyBytesMax = 4096;
+const searchPartsMax = 50; // for one page; Next goes on
 const downloadBytesMax = 32 << 20; // the body passes through memory several times
 const downloadTimeoutMs = 300_000;
 
@@ -38,12 +43,18 @@ function startOf(input) {
 }
 
 export class MessageList {
+  /** @type {{uid?: number, term?: number}} of the queue, as far as the caller knows them */
+  identity = {};
+  #identityRead = this.identity; // lets the node refuse an offset that names another message by now
   /** @type {string | null} */
   #queue = null;
   /** @type {string[]} where the pages so far begin; the last is the current page */
   #starts = [];
   #next = "";
   #route;
+  #search = searchForm();
+  /** @type {import("./search.js").Filter | null} */
+  #filter = null;
   #request = 0; // only the latest request may show its answer
   #mayRecover = false; // the latest request failed for a reason that may pass
   #emptyText;
@@ -64,7 +75,12 @@ export class MessageList {
     this.#emptyText = emptyText;
     const form = el("form.foot", this.#note,
       el("span.line", input, el("button", "Refresh"), el("span.line", this.#previousButton, this.#nextButton)));
-    container.append(this.#items, form);
+    container.append(...route === "messages" ? [this.#search.form] : [], this.#items, form);
+    this.#search.form.addEventListener("submit", (event) => {
+      event.preventDefault();
+      this.#filter = this.#search.filter();
+      this.#turn([first]);
+    });
     form.addEventListener("submit", (event) => {
       event.preventDefault();
       const from = startOf(input);
@@ -73,8 +89,16 @@ export class MessageList {
     });
     onPress(this.#previousButton, () => this.#turn(this.#starts.slice(0, -1)));
     onPress(this.#nextButton, () => this.#turn([...this.#starts, this.#next]));
+    /** @param {HTMLElement} button is for one message, or else for all that the filter selects */
+    const take = ({ dataset: { action = "", offset } }) => {
+      const filter = this.#filter;
+      const choice = offset ? { offset: Number(offset), ...this.#identityRead } : filter && { filter };
+      if (choice) takeMessages(action, this.#queue ?? "", choice, () => this.reload());
+    };
     onAction(this.#items, {
-      download: ({ dataset }) => download(this.#queue ?? "", route, Number(dataset.offset)).catch(announceFailure),
+      "move": take,
+      "remove": take,
+      "download": ({ dataset }) => download(this.#queue ?? "", route, Number(dataset.offset)).catch(announceFailure),
     });
   }
 
@@ -89,6 +113,8 @@ export class MessageList {
       return false;
     }
     this.#queue = queue;
+    this.#filter = null;
+    this.#search.form.reset();
     render(this.#items, el("p.empty", "Loading…"));
     setText(this.#note, "");
     this.#turn([routes[this.#route].first]);
@@ -106,15 +132,22 @@ export class MessageList {
   async reload() {
     const mine = ++this.#request;
     this.#mayRecover = false;
-    if (this.#queue === null) return;
-    const query = { from: this.#starts.at(-1) ?? 0, count: pageSize, maxBodyBytes: bodyBytesMax };
+    const queue = this.#queue, filter = this.#filter, from = this.#starts.at(-1) ?? 0, { identity } = this;
+    if (queue === null) return;
     try {
-      /** @type {MessagePage} */
-      const { messages, next, cursor, more, truncated } = await get(queuePath(this.#queue, this.#route), query);
+      /** @type {MessagePage & {progress?: string}} */
+      const { messages, next, cursor, more, truncated, progress } = filter ?
+        await matchingPage(queue, filter, from, () => mine === this.#request) :
+        await get(queuePath(queue, this.#route), { from, count: pageSize, maxBodyBytes: bodyBytesMax });
       if (mine !== this.#request) return;
-      const empty = this.#starts.length > 1 ? "There are no further messages." : this.#emptyText;
+      this.#identityRead = identity;
+      const empty = filter ? "None of these messages matches." :
+        this.#starts.length > 1 ? "There are no further messages." : this.#emptyText;
+      const all = filter && takeButtons(queue, "all matches", {});
       render(this.#items, truncated && el("p.empty.warn", "Some messages since that time are cut."),
-        messages.length > 0 ? messages.map(messageItem) : el("p.empty", empty));
+        progress && el("div.foot.matches", el("span.soft", progress), all && el("span.line", "All matches:", all)),
+        messages.length > 0 ? messages.map((m) => messageItem(m, this.#route === "messages" && queue)) :
+          el("p.empty", empty));
       setText(this.#note, "Read at " + new Date().toLocaleTimeString());
       this.#next = cursor ?? String(next);
       enable(this.#nextButton, more);
@@ -131,6 +164,28 @@ export class MessageList {
       }
     }
   }
+}
+
+/**
+ * matchingPage returns the next messages that a filter selects, and says how far the search has got.
+ * @param {string} queue
+ * @param {import("./search.js").Filter} filter
+ * @param {string | number} from
+ * @param {() => boolean} current
+ */
+async function matchingPage(queue, filter, from, current) {
+  const parts = [];
+  for await (const part of search(queue, filter, from, pageSize)) {
+    if (parts.push(part) === searchPartsMax || !current()) break;
+  }
+  const pages = await Promise.all(parts.flatMap(({ offsets }) => offsets).map(async (offset) => {
+    /** @type {MessagePage} */
+    const { messages } =
+      await get(queuePath(queue, "messages"), { from: offset, count: 1, maxBodyBytes: bodyBytesMax });
+    return messages.filter((m) => m.offset === offset); // it may have left since
+  }));
+  const { next, done } = parts[parts.length - 1];
+  return { messages: pages.flat(), next, more: !done, progress: progressOf(parts) };
 }
 
 /** @param {string} base64 */
@@ -159,8 +214,11 @@ const holderText = ({ heldSeconds, subscription, client, from }) => [
   from && "from " + from,
 ].filter(Boolean).join(" ");
 
-/** @param {Message} m */
-function messageItem(m) {
+/**
+ * @param {Message} m
+ * @param {string | false} queue from which it can be removed, if there is one
+ */
+function messageItem(m, queue) {
   const {
     "weida-reason": reason, "weida-attempts": attempts, "weida-origin-queue": origin,
     "weida-origin-offset": originOffset, ...others
@@ -185,8 +243,10 @@ function messageItem(m) {
         Boolean(m.delaySeconds) && badge("due in " + format.age(m.delaySeconds), "soft"),
       el("span.soft.end", facts.filter(Boolean).join(" · ")),
       body && m.size <= downloadBytesMax && actionButton("download", "Download", ".link",
-        { "data-offset": m.offset, "aria-label": "Download the body at offset " + m.offset })),
-    m.holder && el("p.soft", holderText(m.holder)),
+        { "data-offset": m.offset, "aria-label": "Download the body at offset " + m.offset }),
+      queue && !m.holder && takeButtons(queue, "the message at offset " + m.offset, { "data-offset": m.offset })),
+    m.holder && el("p.soft", holderText(m.holder), " ", queue && m.holder.subscription && may("admin", queue) &&
+      closeButton(queue, m.holder.subscription, m.holder.from)),
     m.lastError && el("p.warn", "Last error: ", m.lastError),
     allHeaders.length > 0 && el("dl.headers", pairs(allHeaders)),
     m.bodyError && el("p.bad", "The body cannot be read: ", m.bodyError),

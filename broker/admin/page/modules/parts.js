@@ -5,7 +5,7 @@ import { el } from "./dom.js";
 /** @type {Record<string, string>} */
 const tones = {
   healthy: "good", ready: "good", changing: "soft", joining: "soft", pending: "soft", deleting: "soft",
-  degraded: "warn", unknown: "warn", "dead letters wait": "warn",
+  degraded: "warn", unknown: "warn", "dead letters wait": "warn", stalled: "warn", paused: "warn",
 };
 
 /** @param {string} state */
@@ -19,6 +19,20 @@ export const queueFragment = (name) => "#/queues/" + encodeURIComponent(name);
 
 /** @param {string} name */
 export const queueLink = (name) => el("a", { href: queueFragment(name) }, name);
+
+/** @param {string} name */
+export const nodeLink = (name) => el("a", { href: "#/nodes/" + encodeURIComponent(name) }, name);
+
+/**
+ * healthBadges shows a queue's state. One that is paused or stalled is not called healthy.
+ * @param {string} health
+ * @param {{paused?: unknown, stalledSeconds?: number, deadLetterTrouble?: string}} queue
+ */
+export function healthBadges(health, { paused, stalledSeconds, deadLetterTrouble }) {
+  const signs = [paused ? "paused" : "", stalledSeconds ? "stalled" : "", deadLetterTrouble ? "dead letters wait" : ""];
+  const states = [health === "healthy" && signs.some(Boolean) ? "" : health, ...signs].filter(Boolean);
+  return states.map((state, i) => [i > 0 && " ", badge(state)]);
+}
 
 /** @param {string} name */
 export const exchangeFragment = (name) => "#/exchanges/" + encodeURIComponent(name);

@@ -31,13 +31,14 @@ export function open(queue, published) {
  * offer lists the levels of evidence that a queue with this spec can give. The first is selected at the start.
  * @param {QueueSpec} spec
  */
-export function offer({ replicas, durability }) {
+export function offer({ replicas, durability, delivery }) {
   const wants = [];
   const flushed = durability === "flushed";
   for (let n = 2; n <= replicas; n++) wants.push(`replicated:${n}${flushed ? ":flushed" : ""}`);
   if (flushed) wants.push("stored:flushed");
   wants.push("stored:written", "accepted");
   render(want, wants.map((level) => el("option", { "data-key": level }, level)));
+  byId("publish-group-label").hidden = !delivery?.groupConcurrency;
   // A released node would ignore the key.
   byId("publish-key-label").hidden = !currentNode()?.features.includes("idempotency-keys");
 }
@@ -110,7 +111,10 @@ async function send() {
     return;
   }
   const mine = target, body = utf8.encode(byId("publish-body", HTMLTextAreaElement).value);
-  const given = Object.entries({ want: want.value, delay: typed("publish-delay"), ttl: typed("publish-ttl") });
+  const given = Object.entries({
+    want: want.value, delay: typed("publish-delay"), ttl: typed("publish-ttl"), priority: typed("publish-priority"),
+    group: byId("publish-group-label").hidden ? "" : byId("publish-group", HTMLInputElement).value,
+  });
   const query = Object.fromEntries(given.filter(([, value]) => value));
   render(result, el("p.soft", "Publishing…"));
   const notice = await request("POST", queuePath(mine.queue, "messages"), { query, headers, body })

@@ -7,9 +7,10 @@ import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
 import * as format from "./format.js";
 import { clearHistory, cutHistory, refreshHistory, reloadHistory } from "./history.js";
-import { clearMessageGroups, refreshMessageGroups } from "./messagegroups.js";
+import { closeConsumer, describePause, pauseQueue, resumeQueue } from "./levers.js";
+import { clearMessageGroups, onGroupTaken, refreshMessageGroups } from "./messagegroups.js";
 import { MessageList } from "./messages.js";
-import { actionButton, badge, queueLink, sentence, toneOf } from "./parts.js";
+import { actionButton, healthBadges, queueLink, sentence, toneOf } from "./parts.js";
 import * as publish from "./publish.js";
 import { acknowledgeLoss, deleteQueue, purgeQueue } from "./queueactions.js";
 import { depthOf, describeLoss, showCounts, showPolicy, showReplicas, showTotals } from "./queuefacts.js";
@@ -33,7 +34,7 @@ const rateMaxMs = 15_000;
 const peek = new MessageList(byId("peek"), "The queue is empty.");
 const deadLetters = new MessageList(byId("dead"), "The dead-letter queue is empty.");
 const bindings = new BindingTable(byId("queue-bindings-card"));
-const activity = new Activity(byId("queue-depth-chart"), byId("queue-rates-chart"));
+const activity = new Activity(byId("queue-depth-chart"), byId("queue-rates-chart"), byId("queue-activity-note"));
 
 /** @type {View | null} */
 let view = null;
@@ -78,6 +79,7 @@ export async function refresh(current) {
     if (!current()) return;
     show(view, answer);
     await Promise.all([
+      activity.fill(queuePath(view.name, "activity")),
       refreshBacklog(answer.queue, current),
       refreshMessageGroups(answer.queue, current),
       refreshHistory(answer.queue, current),
@@ -105,15 +107,17 @@ function show(view, { queue, group, replicas }) {
   const { name } = view, stream = Boolean(queue.spec.stream);
   view.queue = queue;
   byId("queue-body").hidden = false;
-  render(byId("queue-health"), badge(queue.metadata.deletionTimestamp ? "deleting" : group.health));
+  render(byId("queue-health"), healthBadges(queue.metadata.deletionTimestamp ? "deleting" : group.health,
+    { paused: queue.live?.pause, stalledSeconds: queue.live?.stalledSeconds }));
   render(byId("queue-actions"), may("admin", name) && [
+    !stream && !queue.live?.pause && actionButton("pause", "Pause"),
     actionButton("edit", "Edit"), !stream && may("consume", name) && actionButton("redrive", "Redrive from this queue"),
     !stream && actionButton("purge", "Purge", ".bad"), actionButton("delete", "Delete", ".bad"),
   ]);
   showNotices(queue, group);
   measure(view, queue.live);
   showTotals(queue.live, view.rates ?? null, stream);
-  showPolicy(queue.spec);
+  showPolicy(queue.spec, queue.status.defaults);
   showCounts(queue.live, stream);
   showReplicas(group, replicas);
   showDeadLetters(view, queue);
@@ -124,6 +128,7 @@ function show(view, { queue, group, replicas }) {
   byId("peek-card").hidden = !peeks;
   byId("publish-card").hidden = !publishes;
   publish.offer(queue.spec);
+  peek.identity = { uid: queue.metadata.uid, term: group.term };
   peek.open(servesMessages() && peeks && queue.status.phase !== "Pending" ? name : null);
 }
 
@@ -134,6 +139,11 @@ function showNotices({ metadata, status, live }, { health, why, remedy }) {
   render(byId("queue-notices"),
     why && el("p.notice." + toneOf(health), sentence(why), " ", remedy && sentence(remedy)),
     conditions.map((c) => el("p.notice.warn", el("b", c.reason + ": "), sentence(c.message))),
+    live?.pause && el("div.notice.warn.line", { "data-key": "pause" },
+      el("span", el("b", "Paused: "), describePause(live.pause)),
+      may("admin", metadata.name) && actionButton("resume", "Resume", ".end")),
+    Boolean(live?.stalledSeconds) && el("p.notice.warn", el("b", "Stalled: "),
+      `Consumers have held messages and settled none for ${format.age(live?.stalledSeconds)}.`),
     loss && loss.acknowledged !== loss.count && el("div.notice.warn.line", { "data-key": "loss" },
       el("span", el("b", "Data loss: "), describeLoss(loss)),
       may("admin", metadata.name) && actionButton("acknowledge", "Acknowledge", ".end")));
@@ -184,7 +194,11 @@ function reloadMessages() {
 /** @type {(action: (queue: Queue) => void) => () => void} */
 const onQueue = (action) => () => view?.queue && action(view.queue);
 
+onGroupTaken(reloadMessages);
 onAction(byId("queue"), {
+  "pause": onQueue(pauseQueue),
+  "resume": onQueue(resumeQueue),
+  "close-consumer": closeConsumer,
   "edit": onQueue(editQueue),
   "delete": onQueue(deleteQueue),
   "cut": onQueue(cutHistory),

@@ -64,8 +64,12 @@ const combined = ["delivery.maxLength", "delivery.maxLengthBytes", "delivery.ttl
 const plainFacts = (spec) => policyFields.filter((field) => !combined.includes(field.path) && textOf(spec, field))
   .map((field) => [field.name, textOf(spec, field).replace("true", "yes")]);
 
-/** @param {QueueSpec} spec */
-export function showPolicy(spec) {
+/** @param {TakenDefaults} taken */
+const defaultsFact = ({ fields = [], leftOut = [] }) =>
+  [fields.join(", "), leftOut.map(({ field, why }) => el("small", `${field} is left out: ${why}`))];
+
+/** @type {(spec: QueueSpec, taken?: TakenDefaults) => void} */
+export function showPolicy(spec, taken) {
   const { replicas, durability, compression, limits = {}, delivery = {}, deduplication = {}, lifetime } = spec;
   const { virtualHost, omitDeliveryCount, deleteOnCancel, ignoredArguments, acceptedArguments, priorityLevels } = spec;
   /** @type {(value: Child, otherwise: string) => Child} */
@@ -106,6 +110,7 @@ export function showPolicy(spec) {
     forWorkers && ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
     ["Idempotency keys", or(keys.filter(Boolean).join(" "), "default")],
     lifetime ? ["Is deleted", endsOf(lifetime)] : false,
+    taken?.from ? [`From the defaults ${taken.from}`, defaultsFact(taken)] : false,
   ]));
 }
 

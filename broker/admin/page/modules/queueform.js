@@ -80,12 +80,25 @@ for (const field of policyFields) {
   (sections[field.section] ??= []).push(field.kind === flag ? { ...field, options: noOrYes } : field);
 }
 
+/** @param {Field} field */
+const takesDefault = ({ path }) => /^(delivery|limits|deduplication|history)\.|^virtualHost$/.test(path);
+
+/** @type {Record<string, Field[]>} the fields that can have a default, by section */
+export const defaultFields = Object.fromEntries(Object.entries({
+  "Storage": [
+    { ...storage[0], options: [["", "no default"], ...storage[0].options ?? []] }, storage[2],
+    ...sections["Placement and deletion"].filter(({ path }) => path === "drainDeadline"),
+  ],
+  ...Object.fromEntries(Object.entries(sections).map(([title, fields]) => [title, fields.filter(takesDefault)])),
+}).filter(([, fields]) => fields.length > 0));
+
 /**
  * The node writes a constant backoff as one duration.
- * @param {QueueSpec} spec
- * @returns {QueueSpec}
+ * @template {Partial<QueueSpec>} Spec
+ * @param {Spec} spec
+ * @returns {Spec}
  */
-function expandBackoff(spec) {
+export function expandBackoff(spec) {
   const backoff = spec.delivery?.backoff;
   if (typeof backoff !== "string") return spec;
   return { ...spec, delivery: { ...spec.delivery, backoff: { initial: backoff } } };
@@ -112,9 +125,10 @@ export function createQueue() {
       const name = input.value;
       if (name.trim() === "") throw new FieldError(input.name, "A queue needs a name.");
       if (name.trim() !== name) throw new FieldError(input.name, "The name begins or ends with a space.");
+      const body = stringify({ metadata: { name }, spec: form.edited() });
       /** @type {Queue} */
-      const { warnings = [] } =
-        await request("POST", "v1/queues", { body: stringify({ metadata: { name }, spec: form.edited() }) });
+      const { warnings = [], status } = await request("POST", "v1/queues", { query: { defaults: 1 }, body });
+      if (status.defaults?.fields) warnings.unshift(`Its empty fields took the defaults ${status.defaults.from}.`);
       if (dialog.isOpen) location.hash = queueFragment(name);
       return [`Created ${name}.`, warnings.map((warning) => el("small", warning))];
     },
@@ -122,7 +136,7 @@ export function createQueue() {
 }
 
 /** @type {(before: QueueSpec, after: QueueSpec) => (string | false)[]} */
-function risks(before, after) {
+export function risks(before, after) {
   const was = before.delivery ?? {}, now = after.delivery ?? {};
   const removes = !now.deadLetterQueue && !now.deadLetterExchange;
   const lived = before.lifetime ?? {}, lives = after.lifetime ?? {};

@@ -2,7 +2,7 @@
 
 import { byId, el, enable, onPress, render, setText } from "./dom.js";
 import * as format from "./format.js";
-import { badge, queueLink } from "./parts.js";
+import { badge, healthBadges, queueLink } from "./parts.js";
 import { createQueue } from "./queueform.js";
 import { patterns, seesCluster } from "./session.js";
 
@@ -70,14 +70,15 @@ export function focusQueue(name) {
 }
 
 /** @param {QueueRow} queue */
-function row({ name, health, leader, replicas, load, deadLetterTrouble, dataLossEvents, stream }) {
+function row(queue) {
+  const { name, health, leader, replicas, load, dataLossEvents, stream } = queue;
   /** @type {(text: string, classes?: string) => HTMLElement} */
   const number = (text, classes = "") =>
     el("td.n" + classes + (text === "0" || text === format.unknown ? ".soft" : ""), text);
   const backlog = stream ? null : load;
   return el("tr", { "data-key": name },
     el("th", { scope: "row" }, queueLink(name)),
-    el("td", badge(health === "healthy" && deadLetterTrouble ? "dead letters wait" : health),
+    el("td", healthBadges(health, queue),
       stream && [" ", badge("stream", "soft")],
       Boolean(dataLossEvents) && [" ", badge("had data loss", "warn")]),
     number(format.count(backlog?.depth)),

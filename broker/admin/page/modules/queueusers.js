@@ -3,6 +3,7 @@
 import { get, queuePath, Refusal } from "./api.js";
 import { byId, el, render } from "./dom.js";
 import * as format from "./format.js";
+import { closeButton } from "./levers.js";
 import { badge, table } from "./parts.js";
 import { may, seesCluster } from "./session.js";
 
@@ -54,13 +55,16 @@ export async function refreshUsers({ metadata: { name }, spec, live }, current) 
   if (!allowed) return;
   await Promise.all(lists.map(async ({ id, route, empty, columns }) => {
     byId(id).closest("section")?.toggleAttribute("hidden", Boolean(spec.stream) && route === "subscriptions");
+    /** @type {Column[]} */
+    const actions = route === "subscriptions" && may("admin", name) ?
+      [["Action", (s) => Boolean(s.attached || s.unsettled) && closeButton(name, s.id), ".n"]] : [];
     /** @type {Child} */
     let content;
     try {
       /** @type {List<QueueUser>} */
       const { items, next } = live?.[route] ? await get(queuePath(name, route), { limit: listMax }) : { items: [] };
       content = items.length === 0 ? el("p.empty", live ? empty : "The queue's leader did not answer.") : [
-        table(columns, items, (item) => item.id),
+        table([...columns, ...actions], items, (item) => item.id),
         next && el("p.foot.soft", el("span", `The first ${listMax} of ${format.count(live?.[route])}. `,
           el("code", `weida get ${route}`), " lists all.")),
       ];

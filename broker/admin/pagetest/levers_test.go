@@ -1,0 +1,160 @@
+package pagetest
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/rabbitmq/amqp091-go"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
+)
+
+// An operator stops a queue, frees what a hung worker holds, and takes out single messages, matches and a group.
+func TestBrowserLevers(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := configureCluster(t, 1, true)
+	c.Configs[0].AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true, Declare: "admin"}
+	c.start()
+	c.MakeQueue("jobs", control.QueueSpec{Delivery: control.DeliveryPolicy{GroupConcurrency: 1}})
+	c.MakeQueue("parked", control.QueueSpec{})
+	var messages []client.Message
+	for i := range 600 {
+		messages = append(messages, client.Message{Group: []string{"acme", markup}[i%2], Bytes: fmt.Append(nil, "order ", i)})
+	}
+	c.publish("jobs", "shop", messages...)
+	worker := func() *amqp091.Connection {
+		conn, err := amqp091.DialConfig(fmt.Sprint("amqp://", c.Nodes[0].AMQPAddr()),
+			amqp091.Config{Heartbeat: inprocess.Timeout, Properties: amqp091.Table{"connection_name": "mailer"}})
+		check(t, err)
+		t.Cleanup(func() { conn.Close() })
+		ch, err := conn.Channel()
+		check(t, err)
+		check(t, ch.Qos(1, 0, false))
+		_, err = ch.QueueDeclare("", false, false, true, false, nil)
+		check(t, err)
+		_, err = ch.Consume("jobs", "hung", false, false, false, false, nil)
+		check(t, err)
+		return conn
+	}
+	worker()
+	holds := func(queue string, ready, unsettled uint64) {
+		t.Helper()
+		c.Until(fmt.Sprint(queue, " has ", ready, " ready and ", unsettled, " unsettled"), func() bool {
+			l := c.Live(queue)
+			return l.Ready == ready && l.Unsettled == unsettled
+		})
+	}
+	holds("jobs", 599, 1)
+	p := openTab(t, c.url+"#/queues/jobs")
+	p.allowFailingRequests()
+
+	p.open(action("pause"), "Pause jobs?")
+	p.set("for", "soon")
+	p.submit("Refused.")
+	p.set("for", "30m")
+	p.submit("Paused jobs.")
+	p.shows("#queue-notices", "Paused:", "The queue resumes in")
+	p.shows("#queue-health", "paused")
+	p.shows("#holders", "hung mailer")
+	p.inspect("paused")
+
+	find := func(name, value string, texts ...string) {
+		t.Helper()
+		p.run(element("#peek .search") + ".reset()")
+		p.fill(`#peek [name="`+name+`"]`, value)
+		p.press("#peek .search button")
+		p.shows("#peek", texts...)
+	}
+	find("header", "no value", "KEY=VALUE")
+	find("contains", "order 59", "Offset 59", "Offset 593", "up to offset 594")
+	p.inspect("search")
+	p.open(`#peek [data-key="59"] `+action("remove"), "Remove the message at offset 59?", "1 message would be removed.")
+	p.submit("Removed 1 message.")
+	p.open("#peek .matches "+action("move"), "that contain “order 59”", "10 messages would be moved.")
+	p.inspect("move")
+	p.set("to", "nowhere")
+	p.submit("Refused.", "nowhere")
+	p.set("to", "parked")
+	p.submit("Moved 10 messages to parked.")
+	holds("parked", 10, 0)
+	p.shows("#peek", "None of these messages matches.", "to the end")
+
+	group := `#message-groups [data-key="acme"] ` + action("remove")
+	p.cancels(group)
+	p.open(group, "of the group “acme”", "294 messages would be removed.", "Consumers hold 1 more")
+	p.submit("Removed 294 messages.", "Left with consumers: 1.")
+	holds("jobs", 294, 1)
+	p.open("#holders "+action("close-consumer"), `consumer tag "hung"`, "It holds 1 message.")
+	p.inspect("close-consumer")
+	p.submit("1 message returned.")
+	holds("jobs", 295, 0)
+
+	p.visit("#/")
+	p.poll(showing(row("jobs"), []string{"paused"}))
+	p.visitQueue("jobs")
+	second := worker()
+	p.open(action("resume"), "Resume jobs?")
+	p.submit("Resumed jobs.")
+	holds("jobs", 294, 1)
+	worker() // it has the same consumer tag
+	holds("jobs", 293, 2)
+
+	p.visit("#/connections")
+	p.open("#amqp-consumers tbody tr:last-child "+action("close-consumer"), "It holds 1 message.")
+	p.submit("1 message returned.")
+	p.open(`#amqp-connections [data-name="n1/2"]`, "Close the connection n1/2?", "These temporary queues go", "amq.gen-")
+	p.inspect("close-connection")
+	p.submit("Closed the connection. 1 message returned.")
+	c.Until("the connection is closed", second.IsClosed)
+	holds("jobs", 295, 0)
+
+	p.visitQueue("jobs")
+	p.poll(visible("#publish-group"))
+	p.fill("#publish-group", "new ü")
+	p.fill("#publish-priority", "7")
+	p.press("#publish-send")
+	p.shows("#publish-result", "Confirmed")
+	find("group", "new ü", "Offset 600", "weida-priority 7")
+	p.assert(`document.querySelector("img") === null && window.ran === undefined`)
+}
+
+// A client is offered only the levers that it may use, and its charts have only its own queues.
+func TestBrowserLeversOfAClient(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := newConsole(t)
+	for name, count := range map[string]int{"shop/jobs": 2, "payroll": 40} {
+		c.MakeQueue(name, control.QueueSpec{})
+		c.publish(name, "p", make([]client.Message, count)...)
+	}
+	c.tab = openTab(t, "about:blank", chromedp.IgnoreCertErrors)
+	c.allowFailingRequests()
+	c.load("https://" + c.Configs[0].HTTPS.Listen)
+	c.enterToken(tokenOf(operator))
+	c.become(shopUser)
+	c.visitQueue("shop/jobs")
+	c.shows("#peek", "Search", "Offset 1")
+	for _, selector := range []string{action("pause"), action("remove"), action("move"), "#tab-defaults"} {
+		c.poll("!" + visible(selector))
+	}
+	c.until("the latest point has only the client's queue", func() bool {
+		c.run(`import("./modules/api.js").then(({get}) => get("v1/activity")).then((a) => { window.recorded = a; })`)
+		return eval[bool](c.tab, `window.recorded?.points.at(-1)?.depth === 2`)
+	})
+	c.assert(`recorded.points.every(({depth, latency}) => depth <= 2 && !latency)`)
+
+	c.become(shopOwner)
+	c.open(action("pause"), "Pause shop/jobs?")
+	c.refusedAs(shopUser, shopOwner, action("pause"))
+	c.submit("Paused shop/jobs.")
+	c.press("#peek .offset")
+	c.open("#peek "+action("move"), "1 message would be moved.")
+	c.set("to", "payroll")
+	c.submit("Refused.", "publish")
+}
