@@ -26,6 +26,7 @@ NAMES = {
     "exchanges": ["eu/events", "eu/events", "all", "empty"],
     "connectors": ["import"],
     "clients": ["admin", "viewer", "client"],
+    "queuedefaults": ["jobs"],
     "nodes": ["n1", "n2", "n3", "n4"],
     "can-stop": ["n1", "n4"],
     "can-stop-zone": ["a"],
@@ -74,6 +75,7 @@ def valid_spec(kind: str) -> Json:
         "clients": {"fingerprint": fingerprint(), "publish": ["a*"], "exchanges": {"consume": ["b"]}},
         "connectors": connector | {"evidence": "stored:flushed", "loss": "none", "policy": {"node": "n1"}},
         "nodes": {"fingerprint": fingerprint(), "address": SETUP["silent"]},
+        "queuedefaults": {"match": new_name() + ".*", "queue": {"limits": {"messages": 1000}}},
     }[kind]
 
 
@@ -106,6 +108,10 @@ PARAMETERS: dict[str, Callable[[], Json]] = {
     "setBy": one_of("client"),
     **dict.fromkeys(["allowUnroutable", "history", "cutHistory"], flag),
     "priority": one_of("0", "7", "31"),
+    "for": duration,
+    "amqpSince": one_of(None),
+    "header": one_of("a=b"),
+    "matches": one_of("t.xt"),
     "search": one_of("o", "LOST"),
     "sort": one_of("name", "-depth", "health", "oldest"),
     "verbose": one_of("1"),
@@ -162,7 +168,7 @@ def settlement(receipt: str) -> Json:
 
 def resource_body(case: Case, kind: str, name: str) -> Json:
     spec = mostly_valid(case.body.get("spec", {}))
-    if kind in ("connectors", "nodes"):  # their fields depend on each other
+    if kind in ("connectors", "nodes", "queuedefaults"):  # their fields depend on each other
         spec = valid_spec(kind) | dict(rng.sample(sorted(spec.items()), min(len(spec), rng.choice([0, 0, 1]))))
     if case.path.endswith("/replace"):
         return {"spec": spec}
@@ -203,6 +209,16 @@ def valid_body(case: Case, kind: str, name: str) -> Json:
             return {"group": rng.choice(GROUPS), "to": rng.choice(NAMES["nodes"])}
         case "{reader}":
             return {"cursor": "c0-0-0"} | ({"expected": "none"} if "expected" in body else {})
+        case "remove" | "move" if kind == "queues":
+            publish(name)
+            offsets = admin("GET", path_of("queues", name) + "/search", count="2").get("offsets") or [0]
+            return {"offsets": offsets, "skipGone": True, "skipHeld": True}
+        case "close-consumer":
+            receipts(name)
+            holders = admin("GET", path_of("queues", name) + "/backlog").get("holders", [])
+            return {"holder": holders[0]["subscription"] if holders else "absent"}
+        case "close":
+            return {"name": SETUP["connection"]}
         case "placement":
             return {"repairAfter": rng.choice(["1h", "off"])}
         case "recover":
@@ -221,6 +237,8 @@ def prepare_queue(case: Case, name: str) -> None:
             admin("PUT", path_of("queues", name) + "/readers/audit", {"cursor": "c0-0-0"})
         case "subscriptions":
             receipts(name)
+        case "move":
+            case.query["to"] = queue()
         case "redrive":
             rejections = [{"receipt": receipt, "verb": "reject"} for receipt in receipts("orders")]
             admin("POST", "/v1/queues/orders/messages/settle", {"settlements": rejections})
@@ -232,7 +250,7 @@ def prepare_queue(case: Case, name: str) -> None:
 def destroys(case: Case) -> bool:
     if case.path.endswith("{name}"):
         return case.operation.method.upper() in ("PUT", "DELETE")
-    return case.path.endswith(("/remove", "/replace"))
+    return case.path.startswith("/v1/nodes/") and case.path.endswith(("/remove", "/replace"))
 
 
 def choose_name(case: Case, kind: str) -> str:
@@ -331,6 +349,8 @@ def after_call(context: HookContext, case: Case, response: Response) -> None:
         made.append(("nodes", response.json()["node"]["metadata"]["name"]))
     elif response.status_code == 200 and case.path.endswith("/drain"):
         admin("POST", path_of("nodes", response.json()["node"]["metadata"]["name"]) + "/undrain")
+    elif response.status_code == 200 and case.path.endswith("/pause"):
+        admin("POST", path_of("queues", response.json()["queue"]) + "/resume")
     while made:
         kind, name = made.pop()
         if kind != "nodes":

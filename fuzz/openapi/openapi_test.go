@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"go.yaml.in/yaml/v4"
 
 	"weida/broker"
@@ -33,12 +34,13 @@ const description = "../../docs/reference/openapi.yaml"
 
 // setup is what hooks.py learns from the test.
 type setup struct {
-	Seed      uint64            `json:"seed"`
-	URL       string            `json:"url"`       // of the first node's api port
-	Authority string            `json:"authority"` // the file that verifies this port
-	Silent    string            `json:"silent"`    // the test's own socket, which every added node gets as its address
-	Tokens    map[string]string `json:"tokens"`    // by role
-	Log       string            `json:"log"`       // the file that gets each response's status and operation
+	Seed       uint64            `json:"seed"`
+	URL        string            `json:"url"`        // of the first node's api port
+	Authority  string            `json:"authority"`  // the file that verifies this port
+	Silent     string            `json:"silent"`     // the test's own socket, which every added node gets as its address
+	Tokens     map[string]string `json:"tokens"`     // by role
+	Log        string            `json:"log"`        // the file that gets each response's status and operation
+	Connection string            `json:"connection"` // the name of an AMQP connection that a request may close
 }
 
 // No request gets the status 500 or an answer that differs from the description, and every operation succeeds at least
@@ -52,6 +54,7 @@ func TestSchemathesis(t *testing.T) {
 	s := setup{
 		Seed: testseed.First(t), URL: fmt.Sprint("https://", c.Nodes[0].APIAddr()), Silent: silent.LocalAddr().String(),
 		Authority: filepath.Join(dir, "ca.pem"), Tokens: addClients(c), Log: filepath.Join(dir, "statuses"),
+		Connection: keepConnection(c),
 	}
 	encoded, err := json.Marshal(s)
 	c.Check(err)
@@ -85,6 +88,7 @@ func startCluster(t *testing.T) *inprocess.Cluster {
 	files := t.TempDir()
 	c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
 		c.API, c.Connectors, c.Zone = "127.0.0.1:0", files, "a"
+		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true}
 	})
 	c.Check(os.WriteFile(filepath.Join(files, "lines"), []byte("one\ntwo\n"), 0o600))
 	c.Until("the version rises", func() bool { return c.Any().Registry().ClusterVersion == control.MaxClusterVersion })
@@ -111,6 +115,11 @@ func startCluster(t *testing.T) *inprocess.Cluster {
 		},
 	})
 
+	c.Change(control.Mutation{
+		Verb: control.Apply, Kind: control.KindQueueDefaults, Name: "jobs",
+		QueueDefaults: &control.QueueDefaultsSpec{Match: "jobs.*", Queue: control.DefaultValues{Replicas: 1}},
+	})
+
 	c.Join("n4")
 	for i := range 3 {
 		c.MakeQueue(fmt.Sprint("lost", i), on("n4"))
@@ -120,6 +129,26 @@ func startCluster(t *testing.T) *inprocess.Cluster {
 		c.ApplyQueue(fmt.Sprint("lost", i), control.QueueSpec{}) // so that a recovery may place it elsewhere
 	}
 	return c
+}
+
+// keepConnection opens an AMQP connection, opens it again whenever it is closed, and returns its name.
+func keepConnection(c *inprocess.Cluster) string {
+	const name = "worker"
+	url := fmt.Sprint("amqp://", c.Nodes[0].AMQPAddr())
+	go func() {
+		for c.T.Context().Err() == nil {
+			conn, err := amqp091.DialConfig(url, amqp091.Config{Properties: amqp091.Table{"connection_name": name}})
+			if err != nil {
+				return
+			}
+			select {
+			case <-conn.NotifyClose(make(chan *amqp091.Error, 1)):
+			case <-c.T.Context().Done():
+				conn.Close()
+			}
+		}
+	}()
+	return name
 }
 
 // addClients adds a client for each role, named like it, and returns their tokens.
