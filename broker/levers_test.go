@@ -141,8 +141,8 @@ func TestCloseReturnsMessagesWithoutAnAttempt(t *testing.T) {
 		late := r.receive("q", time.Second)[0]
 		closeHolder()
 		again := r.receive("q", time.Second)[0]
-		if err := late.Reject(r.Ctx); err == nil || again.Attempt != 1 {
-			t.Errorf("the late reject gave %v, and the next attempt is %d", err, again.Attempt)
+		if err := late.Reject(r.Ctx); err == nil || again.Attempt != 1 || !again.Redelivered() {
+			t.Errorf("the late reject gave %v, and the next delivery is %+v", err, again)
 		}
 		if r.Check(again.Accept(r.Ctx)); late.Accept(r.Ctx) == nil {
 			t.Error("the late accept was confirmed")

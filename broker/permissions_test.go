@@ -105,6 +105,9 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeOpenResumable: {needs: access.Consume, frame: func(q string) wire.Frame {
 		return &wire.OpenConsumer{Queue: q, Credit: 5, Notices: true, Withdraws: true, Token: 7}
 	}},
+	wire.TypeOpenMarkedPoll: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenReceive{Queue: q, Count: 5, Token: 7, Marks: true}
+	}},
 	wire.TypeOpenPoll: {needs: access.Consume, frame: func(q string) wire.Frame {
 		return &wire.OpenReceive{Queue: q, Count: 5, Token: 7}
 	}},

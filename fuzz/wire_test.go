@@ -109,6 +109,7 @@ func wireSeeds() [][]byte {
 		&wire.Extend{Offset: 17, Attempt: 1, Term: 6, Timeout: 1500},
 		&wire.Extended{Offset: 17, Attempt: 1},
 		&wire.OpenReceive{Queue: "demo", Count: 10, Wait: 20_000},
+		&wire.OpenReceive{Queue: "demo", Count: 10, Token: 7, Marks: true},
 		&wire.Leased{Group: 9},
 		&wire.OpenLeases{Queue: "demo", Group: 9},
 		&wire.Publish{Seq: 3, Low: 1, Restored: &wire.Restored{Age: 1500, Dead: "rejected", Attempts: 1}},

@@ -61,6 +61,7 @@ func (c *Client) Receive(ctx context.Context, queue string, o ReceiveOptions) it
 			return
 		}
 		end := time.Now().Add(o.Wait)
+		open.Marks = c.hasVersion(ctx, queue, feature.Levers)
 		for round := 0; ; round++ {
 			open.Wait, _ = millis("wait", max(time.Until(end), 0)) // in range, like o.Wait
 			p := poll{c: c, open: open}
@@ -132,6 +133,7 @@ func (p *poll) read(ctx context.Context, o *opened, yield func(*Delivery) bool) 
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
 	var group uint64
+	var seen *wire.Redelivery
 	for wait := duration(p.open.Wait); ; wait = 0 {
 		if err := o.stream.SetReadDeadline(time.Now().Add(wait + defaultTimeout)); err != nil {
 			return o.link.requestError(ctx, err)
@@ -146,6 +148,8 @@ func (p *poll) read(ctx context.Context, o *opened, yield func(*Delivery) bool) 
 			return nil
 		case *wire.Leased:
 			group = f.Group
+		case *wire.Redelivery:
+			seen = new(*f)
 		case *wire.Deliver:
 			if p.done {
 				return protocolError("a receive returned more than %d messages", p.open.Count)
@@ -156,6 +160,7 @@ func (p *poll) read(ctx context.Context, o *opened, yield func(*Delivery) bool) 
 				if d.lessor, d.group = p.c, group; o.subscribed != nil {
 					d.Poll = p.open.Token
 				}
+				d.seen = seen != nil && seen.Offset == d.Offset
 				return yield(d)
 			})
 			if !more {

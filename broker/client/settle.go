@@ -37,8 +37,8 @@ func (d *Delivery) Return(ctx context.Context) error {
 	return d.consumer.settle(ctx, d, wire.Settle{Verb: wire.Withdraw, Seen: true})
 }
 
-// Redelivered reports whether an application may have seen the message before: after an earlier attempt, or, for a
-// Consumer's delivery, after Return.
+// Redelivered reports whether an application may have seen the message before: after an earlier attempt, after Return,
+// or after an operator has closed its consumer.
 func (d *Delivery) Redelivered() bool { return d.Attempt > 1 || d.seen }
 
 // settle settles the delivery. failure is the error of a handler, or "".

@@ -129,6 +129,8 @@ const (
 	TypeHistoryInfo  Type = 104
 	TypeChangeReader Type = 105
 	TypeCutHistory   Type = 106
+
+	TypeOpenMarkedPoll Type = 107
 )
 
 // Limits of a frame's fields, in bytes.
@@ -245,6 +247,7 @@ var frameTypes = [...]struct {
 	TypeWithdrawCredit:    {"WITHDRAW_CREDIT", func() Frame { return new(WithdrawCredit) }},
 	TypeCreditWithdrawn:   {"CREDIT_WITHDRAWN", func() Frame { return new(CreditWithdrawn) }},
 	TypeOpenPoll:          {"OPEN_POLL", func() Frame { return &OpenReceive{Token: 1} }},
+	TypeOpenMarkedPoll:    {"OPEN_MARKED_POLL", func() Frame { return &OpenReceive{Token: 1, Marks: true} }},
 	TypeWithdrawPoll:      {"WITHDRAW_POLL", func() Frame { return new(WithdrawPoll) }},
 	TypeWithdrawSeen:      {"WITHDRAW_SEEN", func() Frame { return &Settle{Verb: Withdraw, Seen: true} }},
 	TypeRedelivery:        {"REDELIVERY", func() Frame { return new(Redelivery) }},

@@ -290,6 +290,8 @@ func anyResumeFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.WithdrawCredit{}
 	case wire.TypeCreditWithdrawn:
 		return &wire.CreditWithdrawn{}
+	case wire.TypeOpenMarkedPoll:
+		return &wire.OpenReceive{Queue: name, Count: a, Wait: b, Token: token, Decompresses: a > c, Marks: true}
 	case wire.TypeOpenPoll:
 		return &wire.OpenReceive{Queue: name, Count: a, Wait: b, AckTimeout: c, Token: token, Decompresses: a > c}
 	case wire.TypeWithdrawPoll:

@@ -62,14 +62,19 @@ type OpenReceive struct {
 	Token      uint64 // names the poll in withdrawals; drawn at random for each poll, from 1 to InstanceMax
 	// Decompresses, with Token, lets the node deliver compressed bodies as they are stored.
 	Decompresses bool
+	// Marks, with Token, asks for a Redelivery before each delivery that needs one. It needs cluster version 9.
+	Marks bool
 }
 
-// Type is TypeOpenReceive, or TypeOpenPoll.
+// Type is TypeOpenReceive, TypeOpenPoll or TypeOpenMarkedPoll.
 func (f *OpenReceive) Type() Type {
-	if f != nil && f.Token != 0 {
-		return TypeOpenPoll
+	switch {
+	case f == nil || f.Token == 0:
+		return TypeOpenReceive
+	case f.Marks:
+		return TypeOpenMarkedPoll
 	}
-	return TypeOpenReceive
+	return TypeOpenPoll
 }
 
 func (f *OpenReceive) encode(e *enc) {

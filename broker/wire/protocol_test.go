@@ -188,6 +188,8 @@ func TestPageReadsTheVectors(t *testing.T) {
 			got["Notices"], got["Withdraws"] = true, true
 		case wire.TypeOpenCompressing:
 			got["Compresses"] = true
+		case wire.TypeOpenMarkedPoll:
+			got["Marks"] = true
 		case wire.TypePublishGrouped:
 			got["Grouped"] = true
 		case wire.TypePublishInOrder:

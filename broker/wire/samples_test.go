@@ -117,6 +117,7 @@ var samples = []sample{
 	{"withdraw", &wire.Settle{Offset: 17, Attempt: 1, Term: 6, Verb: wire.Withdraw, Poll: 300}},
 	{"withdraw credit", &wire.WithdrawCredit{}},
 	{"credit withdrawn", &wire.CreditWithdrawn{}},
+	{"open marked poll", &wire.OpenReceive{Queue: "q", Count: 10, Wait: 20, AckTimeout: 30, Token: 300, Marks: true}},
 	{"open poll", &wire.OpenReceive{Queue: "q", Count: 10, Wait: 20, AckTimeout: 30, Token: 300}},
 	{"withdraw poll", &wire.WithdrawPoll{Queue: "q", Token: 300, Seen: []uint64{17, 18}}},
 	{"withdraw seen", &wire.Settle{Offset: 17, Attempt: 1, Term: 6, Verb: wire.Withdraw, Seen: true}},

@@ -6721,6 +6721,8 @@ components:
           format: uint64
         receipt:
           type: string
+        redelivered:
+          type: boolean
         cursor:
           type: string
         time:

@@ -18,10 +18,11 @@ import (
 // BodyError.
 type Message struct {
 	Offset        uint64            `json:"offset"`
-	Attempt       uint64            `json:"attempt"`           // of a peek: the deliveries so far
-	Receipt       string            `json:"receipt,omitempty"` // of a receive
-	Cursor        string            `json:"cursor,omitempty"`  // of a read: the place after it
-	Time          string            `json:"time,omitempty"`    // of a read: when it was published
+	Attempt       uint64            `json:"attempt"`               // of a peek: the deliveries so far
+	Receipt       string            `json:"receipt,omitempty"`     // of a receive
+	Redelivered   bool              `json:"redelivered,omitempty"` // of a receive: a worker may have seen it before
+	Cursor        string            `json:"cursor,omitempty"`      // of a read: the place after it
+	Time          string            `json:"time,omitempty"`        // of a read: when it was published
 	Producer      string            `json:"producer,omitempty"`
 	Seq           uint64            `json:"seq,omitempty"`
 	Priority      uint8             `json:"priority,omitempty"`
@@ -92,7 +93,7 @@ func (x *call) receive() error {
 			err = errNoMemory
 		default:
 			m := describeMessage(d)
-			m.Receipt = encodeReceipt(lease)
+			m.Receipt, m.Redelivered = encodeReceipt(lease), d.Redelivered()
 			err = list.add(m, d.Body(), d.Length)
 		}
 		switch unread = cmp.Or(err, unread); {

@@ -68,7 +68,7 @@ func (s *session) leaseError(q *engine.Queue, err *wire.Error) *wire.Error {
 	return err
 }
 
-// poll serves OPEN_RECEIVE and OPEN_POLL.
+// poll serves OPEN_RECEIVE, OPEN_POLL and OPEN_MARKED_POLL.
 func (s *session) poll(ctx context.Context, stream channel.Stream, f wire.OpenReceive) {
 	if f.Count == 0 || f.Count > wire.ReceiveMax || f.Wait > wire.WaitMax || f.AckTimeout > wire.DurationMax {
 		s.refuse(stream, &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
@@ -95,7 +95,7 @@ func (s *session) poll(ctx context.Context, stream channel.Stream, f wire.OpenRe
 	switch {
 	case len(leases) > 0:
 		d := delivery{session: s, queue: q, stream: stream, asStored: f.Decompresses}
-		if unsent := d.leases(ctx, leases); len(unsent) > 0 {
+		if unsent := d.leases(ctx, leases, f.Marks); len(unsent) > 0 {
 			q.ReturnUnseen(poll, unsent)
 			s.refuse(stream, s.denial())
 		}
@@ -105,7 +105,7 @@ func (s *session) poll(ctx context.Context, stream channel.Stream, f wire.OpenRe
 }
 
 // leases writes the answer to a receive. If that fails, it returns the leases that the client cannot have seen.
-func (d *delivery) leases(ctx context.Context, leases []queue.Effect) (unsent []queue.Effect) {
+func (d *delivery) leases(ctx context.Context, leases []queue.Effect, marks bool) (unsent []queue.Effect) {
 	s, q, w := d.session, d.queue, d.stream
 	buf, written := wire.Append(nil, &wire.Leased{Group: uint64(q.ID())}), 0
 	for i, e := range leases {
@@ -115,6 +115,9 @@ func (d *delivery) leases(ctx context.Context, leases []queue.Effect) (unsent []
 			s.throttle.chargeLater(costOf([]queue.Message{m}))
 		} else {
 			s.carried = true
+		}
+		if marks && e.Seen && e.Attempt == 1 {
+			buf = wire.Append(buf, &wire.Redelivery{Offset: e.Offset})
 		}
 		for try := 0; try == 0 || d.later && try < repairTries; try++ {
 			if try > 0 {

@@ -94,6 +94,8 @@ export interface Job {
   offset: number;
   /** Counts from 1. */
   attempt: number;
+  /** A handler may have seen the message before. Every job of a worker has it. */
+  readonly redelivered?: boolean;
   priority: number;
   /** The name of the message group, or an empty string. */
   group: string;
@@ -135,7 +137,7 @@ export interface ReadOptions {
 }
 
 /** A message of a history. */
-export interface HistoryRecord extends Omit<Job, "attempt" | "signal"> {
+export interface HistoryRecord extends Omit<Job, "attempt" | "redelivered" | "signal"> {
   /** Of its publish. */
   time: Date;
   /** The place after this message. */

@@ -42,6 +42,7 @@ class Job extends Received {
     super(message);
     this.#interrupt = interrupt;
     this.attempt = message.attempt;
+    this.redelivered = message.redelivered ?? message.attempt > 1;
   }
 
   get signal() {

@@ -112,6 +112,8 @@ class Job(_Received):
     exchange: str = ""
     """The exchange that the message was published to, if any."""
     routing_key: str = ""
+    redelivered: bool = False
+    """A handler may have seen the message before. A job that an operator took from its worker keeps its attempt."""
 
 
 @dataclass(frozen=True)

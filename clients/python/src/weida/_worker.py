@@ -207,7 +207,9 @@ class Worker:
             self._received_at = time.monotonic()
             for message in answer["messages"]:
                 self._leases.held.add(message["receipt"])
-                self._waiting.append((message["receipt"], Job(attempt=message["attempt"], **decode_message(message))))
+                redelivered = message.get("redelivered", message["attempt"] > 1)
+                job = Job(attempt=message["attempt"], redelivered=redelivered, **decode_message(message))
+                self._waiting.append((message["receipt"], job))
             self._dispatch()
 
     def _dispatch(self) -> None:
