@@ -160,6 +160,6 @@ func (a *applications) send(text string) {
 
 // curl returns a command that publishes over HTTP, and prints the status.
 func (a *applications) curl(text string) string {
-	return `curl -s -o /dev/null -w '%{http_code}' --cacert shop/ca.pem -H "Authorization: Bearer $(cat shop/token)" -d ` +
-		text + " https://10.0.0.2:8443/v1/queues/python/messages"
+	return `curl -s -o /dev/null -w '%{http_code}' --cacert shop/ca.pem -H "Authorization: Bearer $(cat shop/token)"` +
+		" -d " + text + " https://10.0.0.2:8443/v1/queues/python/messages"
 }

@@ -178,8 +178,8 @@ func stageCluster(dir string, l *Layout, nodes []plannedNode) (w Cluster, err er
 	return w, adminContext(adminFolder, seeds).Write(filepath.Join(dir, adminFolder, contextFileName))
 }
 
-// seedFile returns the file of nodes[i], without seeds and trust. Unless ca is nil, it writes the node's issuer into dir,
-// and returns the URL of its https port.
+// seedFile returns the file of nodes[i], without seeds and trust. Unless ca is nil, it writes the node's issuer into
+// dir, and returns the URL of its https port.
 func (l *Layout) seedFile(dir string, ca *authority, i int, nodes []plannedNode) (
 	f nodefile.File, url string, err error,
 ) {

@@ -173,7 +173,8 @@ func (c *lostCluster) stage(dir string, l *Layout, nodes []plannedNode) (w Clust
 		f.Cluster, f.Seeds, f.Number, f.Join = w.Cluster, seeds, 0, nil
 		if !slices.ContainsFunc(f.Trust, func(t nodefile.TrustedKey) bool { return t.Fingerprint == c.adminKey }) {
 			// The admin may have been a Client resource, and none exists before the restore.
-			f.Trust = append(slices.Clone(f.Trust), nodefile.TrustedKey{Fingerprint: c.adminKey, Role: string(endpoint.RoleAdmin)})
+			key := nodefile.TrustedKey{Fingerprint: c.adminKey, Role: string(endpoint.RoleAdmin)}
+			f.Trust = append(slices.Clone(f.Trust), key)
 		}
 		if err := cmp.Or(f.Check(), nodefile.Write(filepath.Join(dir, f.Name, nodeFileName), f)); err != nil {
 			return w, err
