@@ -136,7 +136,8 @@ func (s *State) create(m *Mutation, taken *TakenDefaults) object {
 	meta := Metadata{
 		Name: m.Name, UID: s.version, Generation: 1, ResourceVersion: s.version, CreationTimestamp: m.At,
 	}
-	status := Status{Phase: Pending, Conditions: []Condition{notPlaced}, SetBy: s.setterAfter(m, object{}), Defaults: taken}
+	status := Status{Phase: Pending, Conditions: []Condition{notPlaced}, SetBy: s.setterAfter(m, object{})}
+	status.Defaults = taken
 	var o object
 	if m.Kind == KindQueue {
 		o = (&Queue{Kind: KindQueue, Metadata: meta, Spec: m.Queue.WithDefaults(), Status: status}).object()
