@@ -9,7 +9,7 @@ import (
 	"weida/broker/wire"
 )
 
-// This file lets an operator recognize a consumer, and close a connection.
+// This file lets an operator recognize a consumer, stop it, and close a connection.
 
 // Consumer has the names by which an operator knows an AMQP consumer. They follow the connection in the owner of its
 // subscription, so the queue's leader has them even while the consumer is away.
@@ -98,4 +98,32 @@ func (con *consuming) addUse(use *ConnectionUse) {
 			use.Consumers[s.queue]++
 		}
 	}
+}
+
+// dismissedOf returns a consumer that an operator has ended, if one of the deliveries is its own.
+func (con *consuming) dismissedOf(list unackedList) *subscription {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	for i := range list {
+		if s := list[i].from; s != nil && s.dismissed {
+			return s
+		}
+	}
+	return nil
+}
+
+// stopDismissed closes the channel after a late settle of such a consumer, if the client has more of its deliveries.
+// Some clients ignore basic.cancel until they have worked through all that they have fetched. s may be nil.
+func (con *consuming) stopDismissed(s *subscription) error {
+	if s == nil {
+		return nil
+	}
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	if s.open == 0 {
+		return nil
+	}
+	con.dismissed.Store(true)
+	return mismatch("an operator has closed the consumer '%s', and its messages have returned to queue '%s'", s.tag,
+		con.conn.localName(s.queue))
 }

@@ -47,6 +47,8 @@ type consuming struct {
 
 	hasUrgent bool // guarded by conn.turn; a consumer has had prefetch.urgent
 
+	dismissed atomic.Bool // the channel closes because an operator has ended one of its consumers
+
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
 	deliveryMu    sync.Mutex
 	subscriptions subscriptionList     // until they are closed
@@ -277,6 +279,9 @@ func (con *consuming) consumerFailed(s *subscription, cause error) {
 	con.conn.turn.Lock()
 	defer con.conn.turn.Unlock()
 	if con.unlist(s) {
+		con.deliveryMu.Lock()
+		s.dismissed = wireCodeOf(cause) == wire.Unsubscribed
+		con.deliveryMu.Unlock()
 		con.send(&frame.BasicCancel{ConsumerTag: s.tag, NoWait: true})
 	}
 }

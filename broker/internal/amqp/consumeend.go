@@ -96,7 +96,7 @@ func (con *consuming) endConsuming() {
 }
 
 // returnDeliveries returns the unacked messages of a channel that has ended, and waits for its subscriptions to close.
-// The messages lose an attempt, unless the node stops.
+// The messages lose an attempt, unless the node stops or an operator is the cause.
 func (con *consuming) returnDeliveries(list []*subscription) {
 	for _, s := range list {
 		con.awaitBody(&s.streaming)
@@ -105,7 +105,7 @@ func (con *consuming) returnDeliveries(list []*subscription) {
 		}
 	}
 	v := (*client.Delivery).Release
-	if con.conn.draining.Load() {
+	if con.conn.draining.Load() || con.dismissed.Load() {
 		v = (*client.Delivery).Return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)

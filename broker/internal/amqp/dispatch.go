@@ -59,16 +59,18 @@ func (ch *channel) receiveContent(f frame.Frame) error {
 
 // settle sends a client's settle, or leaves it to the transaction. It does not wait for the answers.
 func (ch *channel) settle(tag uint64, multiple bool, v verb, requeues bool) error {
-	switch list, err := ch.consuming.takeUnacked(tag, multiple); {
-	case err != nil:
+	list, err := ch.consuming.takeUnacked(tag, multiple)
+	if err != nil {
 		return err
-	case ch.tx != nil:
+	}
+	dismissed := ch.consuming.dismissedOf(list)
+	if ch.tx != nil {
 		ch.tx.settles = append(ch.tx.settles, heldSettle{list, v, requeues})
-	default:
+	} else {
 		ch.consuming.noteSettled(list)
 		ch.consuming.settleAll(ch.ctx, list, v, requeues)
 	}
-	return nil
+	return ch.consuming.stopDismissed(dismissed)
 }
 
 func (ch *channel) dispatchSynchronous(m frame.Method) error {

@@ -53,6 +53,7 @@ type subscription struct {
 
 	// guarded by consuming.deliveryMu
 	listed    bool          // it is a consumer that is not cancelled
+	dismissed bool          // an operator has ended it, and its open deliveries have returned
 	holds     int           // the open deliveries and other users; the subscription closes after the last
 	element   *list.Element // in consuming.subscriptions
 	streaming chan struct{} // nil, or closed when the last large body is written

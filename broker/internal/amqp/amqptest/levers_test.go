@@ -82,6 +82,29 @@ func TestCloseConsumerByItsNames(t *testing.T) {
 	})
 }
 
+// A client that works on through the messages of a closed consumer would repeat them all.
+func TestClosedConsumerStopsAtItsFirstSettle(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		q, ch := r.backlog(oneAttempt, 3), r.channel(r.connectAs(1, "busy"))
+		r.MakeQueue("other", oneAttempt)
+		r.store("other", []byte("0"))
+		r.expect(r.subscribe(ch, "other"), false, 0)
+		deliveries := r.subscribe(ch, q)
+		first := r.expect(deliveries, false, 0)
+		r.expect(deliveries, false, 1, 2)
+		cancelled, ended := ch.NotifyCancel(make(chan string, 1)), ch.NotifyClose(make(chan *amqp091.Error, 1))
+		_, err := r.Admin(0).CloseConsumer(r.Ctx, q, status.CloseConsumerRequest{Holder: "busy"}, false)
+		r.Check(err)
+		receive(r, cancelled)
+		r.Check(first.Ack(false))
+		r.wantException(receive(r, ended), amqp091.PreconditionFailed, "an operator has closed the consumer")
+		next := r.channel(r.connect(2))
+		r.expect(r.subscribe(next, q), true, 0, 1, 2)
+		r.expect(r.subscribe(next, "other"), true, 0) // it has kept its one attempt
+	})
+}
+
 func TestCloseConnection(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 3)
