@@ -195,6 +195,11 @@ func TestRemoveAndMove(t *testing.T) {
 		r.MakeQueue("small", control.QueueSpec{Replicas: 3, Limits: control.QueueLimits{Messages: 1}})
 		brief := control.DeliveryPolicy{TTL: control.Duration(time.Second)}
 		r.MakeQueue("brief", control.QueueSpec{Replicas: 3, Delivery: brief})
+		for name, p := range map[string]control.DeliveryPolicy{
+			"short": {MaxLength: 1}, "light": {MaxLengthBytes: 3}, "instant": {TTLZero: true},
+		} {
+			r.MakeQueue(name, control.QueueSpec{Replicas: 3, Delivery: p})
+		}
 		for _, body := range strings.Fields("a0 b1 a2 a3 b4") {
 			r.publish("q", client.Message{Bytes: []byte(body), Group: body[:1]})
 		}
@@ -215,6 +220,9 @@ func TestRemoveAndMove(t *testing.T) {
 			{"", status.Selection{Offsets: []uint64{2}, UID: 1}, wire.MessageUnavailable, "created again"},
 			{"weak", status.Selection{Offsets: []uint64{2}}, wire.Unsafe, "weaker evidence"},
 			{"small", status.Selection{Offsets: []uint64{2, 3}}, wire.QueueFull, `"small"`},
+			{"short", status.Selection{Offsets: []uint64{2, 3}}, wire.QueueFull, `"short"`},
+			{"light", status.Selection{Offsets: []uint64{2, 3}}, wire.QueueFull, `"light"`},
+			{"instant", status.Selection{Offsets: []uint64{2}}, wire.OutOfRange, "a ttl of 0"},
 			{"brief", status.Selection{Offsets: []uint64{2, 5}}, wire.OutOfRange, "offset 5 would expire"},
 			{"none", status.Selection{Offsets: []uint64{2}}, wire.NoSuchResource, "none"},
 		} {
@@ -222,6 +230,10 @@ func TestRemoveAndMove(t *testing.T) {
 				_, err := take(c.to, c.x, dry)
 				r.wantRefusal(err, c.code, c.why)
 			}
+		}
+		if done, err := take("brief", status.Selection{Offsets: []uint64{2}}, true); err != nil ||
+			fmt.Sprint(done.Notes) != "[the target has a ttl: messages that wait there for 1s are deleted]" {
+			t.Errorf("the dry run gave %+v, %v", done, err)
 		}
 		if got := r.bodies("q") + r.bodies("small") + r.bodies("brief"); got != "a0 b1 a2 a3 b4 later" {
 			t.Fatalf("after the refusals, the queues have %q", got)
@@ -246,6 +258,24 @@ func TestRemoveAndMove(t *testing.T) {
 		}
 		if l := r.Live("parked"); l.Blocked != 1 {
 			t.Errorf("the target has %+v", l)
+		}
+	})
+}
+
+func TestRedriveDeletesNothingInAShortQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startLevers(t, 1)
+		r.MakeQueue("dead", control.QueueSpec{})
+		r.MakeQueue("short", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 2}})
+		r.publish("short", textMessage("own"))
+		r.publish("dead", textMessage("a"), textMessage("b"))
+		for _, dry := range []bool{true, false} {
+			_, err := r.admin.Redrive(r.Ctx, "dead", adminclient.RedriveOptions{To: "short", DryRun: dry})
+			r.wantRefusal(err, wire.QueueFull, `"short"`)
+		}
+		if got := r.bodies("dead") + " | " + r.bodies("short"); got != "b | own a" {
+			t.Errorf("the queues have %q", got)
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
+	"weida/broker/internal/capacity"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -182,7 +183,7 @@ func (m *Mover) lookUpTarget(req *RedriveRequest, origin string, target *control
 func (m *Mover) countGroup(g *redriveGroup, res *RedriveResult) {
 	name := g.target.Metadata.Name
 	for _, msg := range g.messages {
-		if res.Moved[name]++; g.target.Spec.Limits.Bytes != 0 {
+		if res.Moved[name]++; g.bounds().CountsBytes() {
 			res.Bytes[name] += m.source.movedLength(msg) + queue.MessageCost
 		}
 	}
@@ -257,23 +258,29 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	return begun, f
 }
 
+func (g *redriveGroup) bounds() capacity.Target {
+	if g.selection != nil {
+		return capacity.OfMove(&g.target.Spec)
+	}
+	return capacity.OfRedrive(&g.target.Spec)
+}
+
 // fitting returns the offsets of the first messages of a group, as many as the target has room for. The others would
 // be neither in the target nor available here until it has.
 func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64, _ *moveFailure) {
-	limits := g.target.Spec.Limits
+	bounds := g.bounds()
 	var messages, bytes uint64
-	if limits.Messages != 0 || limits.Bytes != 0 {
+	if bounds.IsBounded() {
 		var err *wire.Error
 		if messages, bytes, err = m.stream.Room(ctx); err != nil {
 			return nil, targetFailure(m.target.Name, err)
 		}
 	}
 	for _, msg := range g.messages {
-		if messages++; limits.Bytes != 0 {
+		if messages++; bounds.CountsBytes() {
 			bytes += m.source.movedLength(msg)
 		}
-		if limits.Messages != 0 && messages > limits.Messages ||
-			limits.Bytes != 0 && bytes+messages*queue.MessageCost > limits.Bytes {
+		if !bounds.Holds(messages, bytes) {
 			return offsets, targetFailure(m.target.Name, &wire.Error{Code: wire.QueueFull})
 		}
 		offsets = append(offsets, msg.Offset)

@@ -55,7 +55,10 @@ func (m *Mover) checkSelected(g *redriveGroup) *moveFailure {
 		return targetFailure(name, &wire.Error{Code: wire.QueueClosing})
 	case routing.IsReplyQueue(name) || !t.sufficient:
 		return failure(wire.Unsafe, "the queue %q gives weaker evidence than this one; the target needs %d replicas that "+
-			"vote, and must outlast its connection", name, m.q.spec.Load().Replicas)
+			"vote (--replicas), and must outlast its connection", name, m.q.spec.Load().Replicas)
+	}
+	if g.target.Spec.Delivery.TTLZero {
+		return failure(wire.OutOfRange, "the queue %q has a ttl of 0, so the messages would expire at once", name)
 	}
 	now := m.q.Time()
 	for _, msg := range g.messages {
@@ -80,7 +83,7 @@ func ownDelay(msg *queue.Message, now uint64) uint64 {
 
 // expiresDuring reports whether a policy's time to live ends during a delay in milliseconds.
 func expiresDuring(p *control.DeliveryPolicy, delay uint64) bool {
-	return p.TTLZero || p.TTL != 0 && control.Duration(duration(delay)) >= p.TTL
+	return p.TTL != 0 && control.Duration(duration(delay)) >= p.TTL
 }
 
 // selectedHeaders returns the headers with which a selected message reaches its target. A dead letter that returns to

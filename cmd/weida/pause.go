@@ -17,10 +17,10 @@ func newPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause QUEUE",
 		Short: "stop the deliveries of a queue",
-		Long: "Stops the deliveries of a queue. Publishes go on, and consumers stay connected and can settle what\n" +
-			"they hold. Times to live and a maximum length go on too. The pause outlasts restarts and changes of\n" +
-			"leader. Pausing a paused queue replaces the end of its pause. The command needs the permission admin\n" +
-			"on QUEUE.",
+		Long: "Stops the deliveries of a queue. Publishes go on, and consumers stay connected. They work on the\n" +
+			"messages that they have fetched, unless you close them. Times to live and a maximum length go on\n" +
+			"too. The pause outlasts restarts and changes of leader. Pausing a paused queue replaces the end of\n" +
+			"its pause. The command needs the permission admin on QUEUE.",
 		Example:           "  weida pause orders\n  weida pause orders --for 30m",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindQueue),
@@ -49,7 +49,11 @@ func printPause(r *status.PauseResponse, length time.Duration) {
 	}
 	fmt.Printf("queue/%s paused %s; consumers still hold %s\n", wording.Visible(r.Queue), end,
 		wording.Amount(r.Unsettled, "message"))
-	for _, note := range r.Notes {
+	printNotes(r.Notes)
+}
+
+func printNotes(notes []string) {
+	for _, note := range notes {
 		fmt.Fprintln(os.Stderr, " ", wording.Printable(note))
 	}
 }

@@ -142,6 +142,7 @@ func selectionCommand(cmd *cobra.Command, to *string) *cobra.Command {
 		var r *status.SelectionResponse
 		if err == nil {
 			r, err = take(true)
+			printNotes(r.Notes)
 		}
 		if err != nil || *dry || r.Count == 0 {
 			if err == nil {

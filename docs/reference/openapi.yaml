@@ -8496,6 +8496,10 @@ components:
           format: uint64
         dryRun:
           type: boolean
+        notes:
+          type: array
+          items:
+            type: string
       required:
       - queue
       - count

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -68,12 +69,13 @@ func (l ledQueue) pause(ctx context.Context, r status.PauseRequest) (a status.Pa
 	return a, nil
 }
 
-// pauseNotes says how the queue can lose or refuse messages during a pause.
+// pauseNotes says what goes on during a pause, and how the queue can lose or refuse messages then.
 func (l ledQueue) pauseNotes() (notes []string) {
-	p, fate := l.q.Delivery(), "are deleted"
-	if p.KeepsDeadLetters() {
-		fate = "become dead letters"
+	if l.q.Counts().Unsettled > 0 {
+		notes = append(notes, "consumers go on with the messages that they have fetched; close them to take those back")
 	}
+	p := l.q.Delivery()
+	fate := fateOfDead(&p)
 	if p.TTL != 0 || p.TTLZero {
 		notes = append(notes, fmt.Sprintf("the ttl goes on: messages that wait for %v %s", time.Duration(p.TTL), fate))
 	} else {
@@ -88,6 +90,13 @@ func (l ledQueue) pauseNotes() (notes []string) {
 		notes = append(notes, "the queue is exclusive, and still ends with its connection")
 	}
 	return notes
+}
+
+func fateOfDead(p *control.DeliveryPolicy) string {
+	if p.KeepsDeadLetters() {
+		return "become dead letters"
+	}
+	return "are deleted"
 }
 
 // needsBacklog refuses a request for a stream.

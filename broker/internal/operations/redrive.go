@@ -11,6 +11,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/internal/capacity"
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/queue"
@@ -74,29 +75,32 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 // checkDryRun returns the error with which the real run would end, if res is that of a dry run.
 func (o *Node) checkDryRun(ctx context.Context, res *admin.RedriveResponse, bytes map[string]uint64) error {
 	if res.DryRun {
-		if err := o.checkRoom(ctx, res.Targets, bytes); err != nil {
+		if err := o.checkRoom(ctx, capacity.OfRedrive, res.Targets, bytes); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkRoom refuses a move that would add too many messages or bytes to a target. Both are by the target's name.
-func (o *Node) checkRoom(ctx context.Context, messages, bytes map[string]uint64) *wire.Error {
+// checkRoom refuses a move that would add too many messages or bytes to a target. Both are by the target's name, and
+// bytes includes the overhead of each message.
+func (o *Node) checkRoom(ctx context.Context, boundsOf func(*control.QueueSpec) capacity.Target,
+	messages, bytes map[string]uint64,
+) *wire.Error {
 	for _, name := range slices.Sorted(maps.Keys(messages)) {
 		k, _ := o.registry.Queue(name)
 		if k.Metadata.DeletionTimestamp != 0 {
 			return &wire.Error{Code: wire.QueueClosing, Detail: fmt.Sprintf("The queue %q is being deleted", name)}
 		}
-		limits := k.Spec.Limits
-		if limits.Messages == 0 && limits.Bytes == 0 {
+		bounds := boundsOf(&k.Spec)
+		if !bounds.IsBounded() {
 			continue
 		}
 		live := o.liveAnywhere(ctx, k.Metadata.UID)
-		if limits.Messages != 0 && live.Present()+messages[name] > limits.Messages ||
-			limits.Bytes != 0 && live.Bytes+live.Present()*control.MessageOverhead+bytes[name] > limits.Bytes {
+		added := bytes[name] - min(bytes[name], messages[name]*control.MessageOverhead)
+		if !bounds.Holds(live.Present()+messages[name], live.Bytes+added) {
 			return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("The queue %q has no room for all of "+
-				"them; consume its messages, raise its limits, or move fewer", name)}
+				"them; consume its messages, raise its limits or its maximum length, or move fewer", name)}
 		}
 	}
 	return nil

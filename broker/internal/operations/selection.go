@@ -2,9 +2,12 @@ package operations
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"weida/broker/engine"
+	"weida/broker/internal/capacity"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -120,9 +123,27 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, to uint6
 	case res.Code == wire.LedElsewhere:
 		a.Code, a.Detail = wire.MutationIndeterminate, "The queue's leader has changed during the move"
 	case res.Code == 0 && dry:
-		return a, l.node.checkRoom(ctx, res.Moved, res.Bytes)
+		a.Notes = l.moveNotes(x, res.Moved)
+		return a, l.node.checkRoom(ctx, capacity.OfMove, res.Moved, res.Bytes)
 	default:
 		a.Code, a.Detail = res.Code, res.Detail
 	}
 	return a, nil
+}
+
+// moveNotes says how the messages of a selection can expire in their target, which is the key of moved.
+func (l ledQueue) moveNotes(x *queue.Selection, moved map[string]uint64) (notes []string) {
+	selected, _ := l.q.Select(x) // the dry run has reported any error
+	for name := range moved {
+		target, _ := l.node.registry.Queue(name)
+		p := &target.Spec.Delivery
+		if slices.ContainsFunc(selected.Messages, func(m queue.Message) bool { return m.Expires != 0 }) {
+			notes = append(notes, "times to live go on in the target: messages that reach their own "+fateOfDead(p))
+		}
+		if p.TTL != 0 {
+			notes = append(notes, fmt.Sprintf("the target has a ttl: messages that wait there for %v %s",
+				time.Duration(p.TTL), fateOfDead(p)))
+		}
+	}
+	return notes
 }

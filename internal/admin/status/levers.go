@@ -144,6 +144,8 @@ type SelectionResponse struct {
 	Gone    uint64 `json:"gone"` // left out because of SkipGone
 	Held    uint64 `json:"held"` // left out because of SkipHeld
 	DryRun  bool   `json:"dryRun"`
+	// Notes, of a dry run, has sentences for people about how the messages can expire in the target.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // ReasonPaused is the reason of the notice about a paused queue.

@@ -97,7 +97,8 @@ export async function takeMessages(verb, queue, choice, ended) {
       `${label} the messages ${describeFilter(choice.filter)}?`,
     content: [
       counted,
-      moves ? [target.element, el("p", `They leave ${queue}, and arrive once and in order.`)] :
+      moves ? [target.element, el("p", `They leave ${queue}, and arrive once and in order. `,
+        "Their own time to live goes on, and that of the target applies too.")] :
         el("p", `This permanently deletes them from ${queue}. They become no dead letters.`),
     ],
     submit: label,

@@ -33,6 +33,7 @@ func TakeSelection(ctx context.Context, a *adminclient.Client, queue, to string,
 			}
 			if err == nil {
 				total.Gone, total.Held = total.Gone+done.Gone-min(done.Gone, counted), total.Held+done.Held
+				total.Notes = slices.Compact(slices.Sorted(slices.Values(append(total.Notes, done.Notes...))))
 				break
 			} else if done != nil {
 				counted += done.Count
