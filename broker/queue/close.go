@@ -55,4 +55,6 @@ func closedKey(c *Command) uint64 {
 }
 
 // closedLeaseKey identifies a closed lease there. Its late settle must not pass for a repeat of the next lease's.
-func closedLeaseKey(offset, token uint64) uint64 { return settleKey(&Command{Offset: offset, Token: token}) }
+func closedLeaseKey(offset, token uint64) uint64 {
+	return settleKey(&Command{Offset: offset, Token: token})
+}

@@ -30,8 +30,8 @@ var (
 	walkThrough = []string{
 		"docs/getting-started.md", "docs/queues.md", "docs/write-a-program.md", "docs/connectors/files.md",
 		"docs/work-queues.md", "docs/operations/install.md", "docs/operations/access.md",
-		"docs/operations/monitoring.md", "docs/operations/nodes.md", "docs/operations/backup.md",
-		"docs/operations/storage.md", "docs/operations/recovery.md",
+		"docs/operations/monitoring.md", "docs/operations/incidents.md", "docs/operations/nodes.md",
+		"docs/operations/backup.md", "docs/operations/storage.md", "docs/operations/recovery.md",
 	}
 
 	// blockStatuses maps the mark after "sh" to the exit statuses that the block may have.

@@ -144,7 +144,7 @@ func keepConnection(c *inprocess.Cluster) string {
 			select {
 			case <-conn.NotifyClose(make(chan *amqp091.Error, 1)):
 			case <-c.T.Context().Done():
-				conn.Close()
+				_ = conn.Close()
 			}
 		}
 	}()

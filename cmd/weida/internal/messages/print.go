@@ -123,6 +123,9 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 			parts = append(parts, "expires in "+remaining(s.TTL))
 		}
 	}
+	if d.Details != nil && d.Attempt > 1 {
+		parts = append(parts, fmt.Sprintf("delivered %d times", d.Attempt))
+	}
 	headers := client.ExpandHeaders(d.Headers).With(wire.HeaderAMQPProperties, "").With(wire.HeaderAMQPExpanded, "")
 	if len(headers) > 0 {
 		words := make([]string, len(headers))
