@@ -140,7 +140,7 @@ func flagOf(set bool) *bool {
 	return &set
 }
 
-// queueWarnings returns what a mutation of a queue may not have meant to make weak, or to reorder.
+// queueWarnings returns what a mutation of a queue may not have meant to make weak, to reorder, or to remove.
 func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (warnings []string) {
 	if m.Queue == nil {
 		return nil
@@ -154,7 +154,8 @@ func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (wa
 			warnings = []string{text}
 		}
 	})
-	if !exists || !status.ChangesGroups(before.Spec, *m.Queue) || s.mayChange(c, *m) != nil {
+	dependsOnMessages := status.ChangesGroups(before.Spec, *m.Queue) || status.RemovesMessages(before.Spec, *m.Queue)
+	if !exists || mustBeNew(m) || !dependsOnMessages || s.mayChange(c, *m) != nil {
 		return warnings
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
@@ -170,7 +171,7 @@ func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (wa
 	if text := status.OvertakingWarning(before.Spec, *m.Queue, live); text != "" {
 		warnings = append(warnings, text)
 	}
-	return warnings
+	return append(warnings, status.RemovalWarnings(before.Spec, *m.Queue, live)...)
 }
 
 // historyWarnings says what a mutation removes of a queue's history.
@@ -183,10 +184,10 @@ func (s *resourceRoutes) historyWarnings(m *control.Mutation) (warnings []string
 		case !before.Spec.KeepsHistory():
 		case m.Verb == control.Delete:
 			warnings = []string{"its history and the positions of its readers are deleted with it; it waits for no reader"}
-		case !m.Queue.KeepsHistory():
-			warnings = []string{"its history is deleted"}
-		case m.Queue.KeepsLessHistory(before.Spec):
-			warnings = []string{"its history beyond the new limits is deleted, in whole blocks of up to 16 MiB"}
+		default:
+			if text := status.HistoryWarning(before.Spec, *m.Queue, nil); text != "" {
+				warnings = []string{text}
+			}
 		}
 	})
 	return warnings

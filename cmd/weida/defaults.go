@@ -28,7 +28,8 @@ func newApplyDefaults() *cobra.Command {
 		Short: "give existing queues their present defaults",
 		Long: "Shows how the present QueueDefaults would change the named queues, or all queues, and then asks.\n" +
 			"A value that came from defaults follows them, and an open field takes its default. A queue's own\n" +
-			"values stay, and its replicas never decrease.",
+			"values stay, and its replicas never decrease. A line with ! says how many of a queue's messages the\n" +
+			"change will or may delete or dead-letter.",
 		Example:           "  weida apply-defaults --dry-run\n  weida apply-defaults shop/orders --yes",
 		ValidArgsFunction: completeNames(control.KindQueue),
 	}
@@ -80,7 +81,7 @@ func (u *defaultsUpdate) run(ctx context.Context) error {
 			return exit.Errorf(exit.Refused, "the queues or their defaults keep changing; run the command again")
 		}
 		for i := range list {
-			printUpdate(&list[i])
+			printUpdate(&list[i], u.risks(ctx, &list[i]))
 		}
 		if u.dry {
 			return nil
@@ -104,8 +105,27 @@ func (u *defaultsUpdate) run(ctx context.Context) error {
 	}
 }
 
+// risks returns what an update does to the messages that its queue holds now.
+func (u *defaultsUpdate) risks(ctx context.Context, q *control.OutdatedQueue) []string {
+	find := func(live *status.Live) []string {
+		list := append(status.RemovalWarnings(q.Spec, q.Updated, live), status.OvertakingWarning(q.Spec, q.Updated, live))
+		history := status.HistoryWarning(q.Spec, q.Updated, live)
+		if history != "" && !u.cut {
+			history = "the change needs --cut-history, and then " + history
+		}
+		return slices.DeleteFunc(append(list, history), func(text string) bool { return text == "" })
+	}
+	uncounted := find(nil)
+	if len(uncounted) > 0 {
+		if now, err := u.api.Queue(ctx, q.Name); err == nil {
+			return find(now.Live)
+		}
+	}
+	return uncounted
+}
+
 // printUpdate prints each field that an update changes, and what the operator should know before it.
-func printUpdate(q *control.OutdatedQueue) {
+func printUpdate(q *control.OutdatedQueue, risks []string) {
 	taken := cmp.Or(q.Defaults, new(control.TakenDefaults))
 	lines := []string{wording.Resource(control.KindQueue, q.Name)}
 	if taken.From != "" {
@@ -122,7 +142,7 @@ func printUpdate(q *control.OutdatedQueue) {
 	for _, l := range taken.LeftOut {
 		lines = append(lines, fmt.Sprintf("  %s is left out: %s", l.Field, l.Why))
 	}
-	if text := status.OvertakingWarning(q.Spec, q.Updated, nil); text != "" {
+	for _, text := range risks {
 		lines = append(lines, "  ! "+text)
 	}
 	for _, line := range lines {

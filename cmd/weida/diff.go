@@ -39,6 +39,7 @@ func newDiff() *cobra.Command {
 		}
 		worst, differ, differences := 0, false, apply.NewDiffer(a, all)
 		differences.CutHistory = *cut
+		differences.Warn = func(text string) { fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(text)) }
 		for _, m := range all {
 			text, err := differences.Diff(cmd.Context(), m)
 			fmt.Print(text)

@@ -15,12 +15,14 @@ import (
 // Differ compares the manifests of one command's input with a cluster.
 type Differ struct {
 	CutHistory bool // as in adminclient.ChangeOptions
-	binder     *binder
+	// Warn gets the node's warnings about the change of an existing queue.
+	Warn   func(text string)
+	binder *binder
 }
 
 // NewDiffer returns a Differ that lets a binding lead to any resource of the input.
 func NewDiffer(a *adminclient.Client, input []*adminclient.Manifest) Differ {
-	return Differ{binder: newDryBinder(a, input)}
+	return Differ{Warn: func(string) {}, binder: newDryBinder(a, input)}
 }
 
 // Diff returns how a manifest would change its resource, as a unified diff of the spec. It returns "" for no change. Of
@@ -39,6 +41,11 @@ func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, erro
 	}
 	if err != nil || !would.Changed && changes.none() {
 		return "", err
+	}
+	if m.Kind == control.KindQueue && now != nil {
+		for _, text := range SpecWarnings([]*adminclient.Resource{would}) {
+			d.Warn(text)
+		}
 	}
 	var was []string
 	head := "there is none"
