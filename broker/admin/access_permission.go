@@ -15,7 +15,7 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 		if err := c.Authorize(httpapi.QueueAdmin, m.Name); err != nil || m.Queue == nil {
 			return err
 		}
-		if m.Defaults != nil && m.Verb == control.Apply && !mustBeNew(&m) {
+		if m.Defaults != nil && (m.Defaults.Restored != nil || m.Verb == control.Apply && !mustBeNew(&m)) {
 			return c.Authorize(httpapi.ClusterAdmin, "")
 		}
 		return mayDeadLetter(c, m.Name, &m.Queue.Delivery)

@@ -20,6 +20,10 @@ var (
 	paramKeep = httpapi.Param{
 		Name: "keep", Doc: "with defaults=1: fields that stay zero, such as delivery.ttl, separated by commas",
 	}
+	paramRestoredDefaults = httpapi.Param{
+		Name: "restoredDefaults", Doc: "the status.defaults of the new queue as JSON, as a restore states it; the spec " +
+			"stays exact; needs the role admin",
+	}
 	paramFallbackReplicas = httpapi.Param{
 		Name: "fallbackReplicas", Doc: "with defaults=1: the replicas if neither the spec nor a default has them",
 	}
@@ -64,6 +68,16 @@ func mustBeNew(m *control.Mutation) bool {
 // askForDefaults adds the query's request for defaults to a mutation.
 func (s *resourceRoutes) askForDefaults(c *httpapi.Call, m *control.Mutation) error {
 	asked, err := c.Flag(paramDefaults.Name)
+	if text, restored := c.Query[paramRestoredDefaults.Name]; restored && err == nil {
+		m.Defaults = &control.TakeDefaults{Restored: new(control.TakenDefaults)}
+		if asked || c.Given(paramKeep.Name) || c.Given(paramFallbackReplicas.Name) {
+			return httpapi.Bad("restoredDefaults does not go with defaults=1, keep or fallbackReplicas")
+		}
+		if err := httpapi.Unmarshal([]byte(text), m.Defaults.Restored); err != nil {
+			return httpapi.Bad("restoredDefaults is the JSON of a queue's status.defaults, not %q", status.Clip(text))
+		}
+		return nil
+	}
 	if !asked {
 		if err == nil && (c.Given(paramKeep.Name) || c.Given(paramFallbackReplicas.Name)) {
 			err = httpapi.Bad("keep and fallbackReplicas go with defaults=1")

@@ -75,7 +75,7 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	if k.kind == control.KindQueue {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueAdmin
 		paramsApply = append(paramsApply, paramCutHistory, paramDefaults, paramKeep, paramFallbackReplicas)
-		paramsCreate = append(paramsCreate, paramDefaults, paramKeep, paramFallbackReplicas)
+		paramsCreate = append(paramsCreate, paramDefaults, paramKeep, paramFallbackReplicas, paramRestoredDefaults)
 	}
 	if k.kind == control.KindExchange {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.ExchangeUser, httpapi.ExchangeAdmin

@@ -58,7 +58,7 @@ func setDefaults(name, match string, v DefaultValues) Mutation {
 }
 
 func declared(name string, spec QueueSpec, keep ...string) Mutation {
-	return Mutation{Verb: Create, Kind: KindQueue, Name: name, Queue: &spec, Defaults: &TakeDefaults{keep}}
+	return Mutation{Verb: Create, Kind: KindQueue, Name: name, Queue: &spec, Defaults: &TakeDefaults{Keep: keep}}
 }
 
 func exact(name string, spec QueueSpec) Mutation {
@@ -209,6 +209,33 @@ func TestExistingQueuesChangeOnlyAsShown(t *testing.T) {
 	}
 }
 
+func restoredWith(name string, spec QueueSpec, taken *TakenDefaults) Mutation {
+	return Mutation{Verb: Create, Kind: KindQueue, Name: name, Queue: &spec, Defaults: &TakeDefaults{Restored: taken}}
+}
+
+// The dead-letter queue is weaker than its source, which only defaults allow.
+func TestRestoredQueueFollowsItsDefaults(t *testing.T) {
+	lost, r := newDefaultsRegistry(t, feature.QueueDefaults), newDefaultsRegistry(t, feature.QueueDefaults)
+	lost.must(setDefaults("shop", "shop/*", shopValues))
+	q := lost.must(declared("shop/q", QueueSpec{}, "delivery.ttl")).Queue
+	failed := lost.must(declared("shop/failed", QueueSpec{Replicas: 1}, "replicas")).Queue
+	raised := shopValues
+	raised.Delivery.MaxLength = 500
+	for _, each := range []*defaultsRegistry{lost, r} {
+		each.must(setDefaults("shop", "shop/*", raised))
+	}
+	for _, was := range []*Queue{failed, q} {
+		now := r.must(restoredWith(was.Metadata.Name, was.Spec, was.Status.Defaults)).Queue
+		if d := cmp.Diff(was.Spec, now.Spec) + cmp.Diff(was.Status.Defaults, now.Status.Defaults); d != "" {
+			t.Error(d)
+		}
+	}
+	got, want := r.s.OutdatedQueues(), lost.s.OutdatedQueues()
+	if len(got) != 1 || len(want) != 1 || !sameQueueSpec(&got[0].Updated, &want[0].Updated) {
+		t.Errorf("the outdated queues are %+v, want %+v", got, want)
+	}
+}
+
 func TestInvalidDefaultsAreRefusedWithTheirCause(t *testing.T) {
 	r := newDefaultsRegistry(t, feature.QueueDefaults)
 	r.must(setDefaults("first", "taken*", attempts(1)))
@@ -224,6 +251,8 @@ func TestInvalidDefaultsAreRefusedWithTheirCause(t *testing.T) {
 		"is the default exchange":       setDefaults("d", "*", policy(DeliveryPolicy{DeadLetterExchange: DefaultExchange})),
 		"virtualHost needs":             setDefaults("d", "*", DefaultValues{VirtualHost: "/"}),
 		"no field that can have a defa": declared("q", QueueSpec{}, "durability"),
+		`status.defaults has "stream"`:  restoredWith("q", QueueSpec{}, &TakenDefaults{Kept: []string{"stream"}}),
+		"status.defaults.from has 0":    restoredWith("q", QueueSpec{}, &TakenDefaults{Fields: []string{"replicas"}}),
 	} {
 		if res := r.do(m); res.Err == nil || !strings.Contains(res.Err.Message, cause) {
 			t.Errorf("got %v, want %q", res.Err, cause)

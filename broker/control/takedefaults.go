@@ -17,6 +17,8 @@ import (
 type TakeDefaults struct {
 	// Keep has the paths of fields that take no default, such as delivery.maxAttempts.
 	Keep []string `json:"keep,omitempty"`
+	// Restored is the Status.Defaults of a queue that a restore creates. That queue's spec is exact.
+	Restored *TakenDefaults `json:"restored,omitempty"`
 }
 
 // TakenDefaults says where the values of a queue's spec came from. Its lists have paths in that spec.
@@ -192,6 +194,8 @@ func (s *State) withDefaults(m *Mutation) (*Mutation, *TakenDefaults, *Error) {
 		return m, nil, nil
 	case m.Defaults == nil:
 		return m, old.takenAfter(new(m.Queue.WithDefaults())), nil
+	case m.Defaults.Restored != nil:
+		return m, m.Defaults.Restored.clone(), nil
 	case old == nil:
 		spec, taken := s.fill(m.Name, *m.Queue, m.Defaults.Keep)
 		if !slices.Contains(m.Defaults.Keep, pathReplicas) && !spec.IsExclusive() {
@@ -212,15 +216,15 @@ func (s *State) withDefaults(m *Mutation) (*Mutation, *TakenDefaults, *Error) {
 }
 
 // dependsOnDefaults reports whether defaults have decided what a queue needs of its dead-letter queue.
-func (q *Queue) dependsOnDefaults() bool {
-	taken := q.taken().Fields
-	return slices.Contains(taken, pathDeadLetterQueue) || slices.Contains(taken, pathReplicas)
+// t may be nil.
+func (t *TakenDefaults) dependsOnDefaults() bool {
+	return t != nil && (slices.Contains(t.Fields, pathDeadLetterQueue) || slices.Contains(t.Fields, pathReplicas))
 }
 
 // replicasForDefaultSources returns the replicas that defaults require of a dead-letter queue, if the nodes suffice.
 func (s *State) replicasForDefaultSources(name string) (replicas int) {
 	for source := range s.deadLetters[name] {
-		if q := s.queues[source]; q.dependsOnDefaults() && q.Spec.Replicas <= s.nodes.placeable() {
+		if q := s.queues[source]; q.Status.Defaults.dependsOnDefaults() && q.Spec.Replicas <= s.nodes.placeable() {
 			replicas = max(replicas, q.Spec.Replicas)
 		}
 	}
@@ -232,8 +236,11 @@ func (s *State) replicasForDefaultSources(name string) (replicas int) {
 func (s *State) admitDeadLetters(m *Mutation) *Error {
 	spec, sources := *m.Queue, s.DeadLetterSources(m.Name)
 	if m.Defaults != nil && s.queues[m.Name] == nil {
-		sources = slices.DeleteFunc(sources, func(source string) bool { return s.queues[source].dependsOnDefaults() })
-		if q := s.queues[spec.Delivery.DeadLetterQueue]; q != nil && slices.Contains(q.taken().Fields, pathReplicas) {
+		sources = slices.DeleteFunc(sources, func(source string) bool {
+			return s.queues[source].Status.Defaults.dependsOnDefaults()
+		})
+		q := s.queues[spec.Delivery.DeadLetterQueue]
+		if q != nil && slices.Contains(q.taken().Fields, pathReplicas) || m.Defaults.Restored.dependsOnDefaults() {
 			spec.Delivery.DeadLetterQueue = ""
 		}
 	}
@@ -264,6 +271,9 @@ func (t *TakeDefaults) validate(m *Mutation, refuse func(string, string, ...any)
 	if m.Queue == nil {
 		return refuse("defaults", "only the spec of a queue takes defaults")
 	}
+	if t.Restored != nil {
+		return t.Restored.validate(m, refuse)
+	}
 	for i, path := range t.Keep {
 		if !isSettingPath(path) || slices.Contains(t.Keep[:i], path) {
 			return refuse("keep", "keep has %.80q, which is repeated or is no field that can have a default", path)
@@ -272,35 +282,73 @@ func (t *TakeDefaults) validate(m *Mutation, refuse func(string, string, ...any)
 	return nil
 }
 
+// validate refuses a record that no queue could have. Only a restore states one, for a queue that it creates.
+func (t *TakenDefaults) validate(m *Mutation, refuse func(string, string, ...any) *Error) *Error {
+	const field = "status.defaults"
+	if m.Verb != Create || len(m.Defaults.Keep) > 0 {
+		return refuse(field, "only a new queue with an exact spec states where its values came from")
+	}
+	if why := flaw(t.From, min(len(t.Fields)+len(t.LeftOut), 1), NameMax); why != "" {
+		return refuse(field, "%s.from %s", field, why)
+	}
+	paths := slices.Concat(t.Fields, t.Kept)
+	for _, l := range t.LeftOut {
+		if paths = append(paths, l.Field); l.Why != clip(l.Why, messageMax) {
+			return refuse(field, "%s.leftOut has a reason that is no line of at most %d bytes", field, messageMax)
+		}
+	}
+	for i, path := range paths {
+		if !isSettingPath(path) || slices.Contains(paths[:i], path) {
+			return refuse(field, "%s has %.80q, which is repeated or is no field that can have a default", field, path)
+		}
+	}
+	return nil
+}
+
 func (m *Mutation) writeTakeDefaults(add func([]byte)) {
-	if m.Defaults != nil {
-		add(appendTexts(nil, m.Defaults.Keep))
+	if m.Defaults == nil {
+		return
+	}
+	b := appendTexts(nil, m.Defaults.Keep)
+	if m.Defaults.Restored != nil {
+		b = m.Defaults.Restored.append(b)
+	}
+	add(b)
+}
+
+func (m *Mutation) readTakeDefaults(d *decoder) {
+	if m.Defaults = (&TakeDefaults{Keep: d.texts()}); len(d.Rest) > 0 {
+		m.Defaults.Restored = d.takenDefaults()
 	}
 }
 
-func (m *Mutation) readTakeDefaults(d *decoder) { m.Defaults = &TakeDefaults{d.texts()} }
+func (t *TakenDefaults) append(b []byte) []byte {
+	b = varint.Append(appendTexts(appendTexts(appendText(b, t.From), t.Fields), t.Kept), uint64(len(t.LeftOut)))
+	for _, l := range t.LeftOut {
+		b = appendText(appendText(b, l.Field), l.Why)
+	}
+	return b
+}
+
+func (d *decoder) takenDefaults() *TakenDefaults {
+	t := &TakenDefaults{From: d.text(), Fields: d.texts(), Kept: d.texts()}
+	for range d.count(2) {
+		t.LeftOut = append(t.LeftOut, LeftOutDefault{d.text(), d.text()})
+	}
+	return t
+}
 
 // writeTakenDefaults adds a uid and the Status.Defaults of each queue that has that, in order of uid.
 func (s *State) writeTakenDefaults(add func([]byte)) {
 	for _, q := range s.queues.byUID() {
-		t := q.Status.Defaults
-		if t == nil {
-			continue
+		if t := q.Status.Defaults; t != nil {
+			add(t.append(varint.Append(nil, q.Metadata.UID)))
 		}
-		b := appendTexts(appendTexts(appendText(varint.Append(nil, q.Metadata.UID), t.From), t.Fields), t.Kept)
-		b = varint.Append(b, uint64(len(t.LeftOut)))
-		for _, l := range t.LeftOut {
-			b = appendText(appendText(b, l.Field), l.Why)
-		}
-		add(b)
 	}
 }
 
 func (s *State) readTakenDefaults(d *decoder) {
-	q, t := s.findUID(KindQueue, d.Uint()).queue, &TakenDefaults{From: d.text(), Fields: d.texts(), Kept: d.texts()}
-	for range d.count(2) {
-		t.LeftOut = append(t.LeftOut, LeftOutDefault{d.text(), d.text()})
-	}
+	q, t := s.findUID(KindQueue, d.Uint()).queue, d.takenDefaults()
 	if q == nil || q.Status.Defaults != nil || t.clone() == nil {
 		d.Fail("the queue is unknown or repeated, or the value is the default")
 		return

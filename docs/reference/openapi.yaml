@@ -111,6 +111,11 @@ paths:
         description: "with defaults=1: the replicas if neither the spec nor a default has them"
         schema:
           type: string
+      - name: restoredDefaults
+        in: query
+        description: the status.defaults of the new queue as JSON, as a restore states it; the spec stays exact; needs the role admin
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true

@@ -237,6 +237,8 @@ type Manifest struct {
 	SetBy   *string         // for Create: the status.setBy of the new resource; nil is the caller
 	// Defaults lets a queue take its defaults. With nil, the spec is exact.
 	Defaults *Defaults
+	// RestoredDefaults is, for Create, the status.defaults of a queue from a backup.
+	RestoredDefaults *control.TakenDefaults
 }
 
 // NewManifest returns a manifest whose spec is the JSON encoding of spec, such as a control.QueueSpec.
@@ -301,6 +303,9 @@ func (c *Client) Create(ctx context.Context, m *Manifest, o ChangeOptions) (*Res
 	q := o.query()
 	if m.SetBy != nil {
 		q.Set("setBy", *m.SetBy)
+	}
+	if m.RestoredDefaults != nil {
+		q.Set("restoredDefaults", string(encode(m.RestoredDefaults)))
 	}
 	return c.put(ctx, m.Defaults, Request{Method: http.MethodPost, Path: Path(m.Kind, ""), Query: q, Body: body})
 }

@@ -71,6 +71,8 @@ type Resource struct {
 	SetBy string `json:"setBy,omitempty"`
 	// Pause is nil unless the resource is a paused queue.
 	Pause *Pause `json:"pause,omitempty"`
+	// Defaults is the status.defaults of a queue, which says where the values of its spec came from.
+	Defaults json.RawMessage `json:"defaults,omitempty"`
 	// Bindings lead from an exchange. They have records of their own.
 	Bindings []Binding `json:"-"`
 }

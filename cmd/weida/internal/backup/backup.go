@@ -166,6 +166,7 @@ func (b *backupRun) refuseViewer(ctx context.Context) error {
 func resourceOf(it *adminclient.Resource) archive.Resource {
 	return archive.Resource{
 		Kind: string(it.Kind), Name: it.Metadata.Name, Spec: it.Spec, SetBy: it.Status.SetBy, Pause: pauseOf(it),
+		Defaults: defaultsOf(it),
 	}
 }
 

@@ -212,7 +212,7 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		s.note("it exists with another spec, which is kept")
 	case s.existing != nil:
 	default:
-		err = p.fit(s)
+		err = cmp.Or(p.planDefaults(s), p.fit(s))
 	}
 	if err == nil && s.existing == nil {
 		_, err = p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true})
@@ -467,8 +467,11 @@ func (p *restorePlanner) checkNodeLimit(ctx context.Context, s *restoreStep) err
 func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error) {
 	registry := control.NewState()
 	registry.Apply(1, control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
-	create := func(kind control.Kind, name string, spec json.RawMessage) *control.Error {
+	create := func(kind control.Kind, name string, spec json.RawMessage, taken *control.TakenDefaults) *control.Error {
 		m := control.Mutation{Verb: control.Create, Kind: kind, Name: name, At: 1}
+		if taken != nil {
+			m.Defaults = &control.TakeDefaults{Restored: taken}
+		}
 		var err error
 		switch kind {
 		case control.KindQueue:
@@ -489,13 +492,13 @@ func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error)
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.existing)) {
 		it := p.existing[key]
-		_ = create(it.Kind, it.Metadata.Name, it.Spec) // one that is being deleted may break a rule
+		_ = create(it.Kind, it.Metadata.Name, it.Spec, it.Status.Defaults) // one that is being deleted may break a rule
 	}
 	for _, s := range steps {
 		if s.existing != nil {
 			continue
 		}
-		if err := create(s.manifest.Kind, s.manifest.Name, s.manifest.Spec); err != nil {
+		if err := create(s.manifest.Kind, s.manifest.Name, s.manifest.Spec, s.manifest.RestoredDefaults); err != nil {
 			obstacles = append(obstacles, s.failed(errors.New(err.Message)))
 		}
 	}

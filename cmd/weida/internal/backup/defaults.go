@@ -1,0 +1,34 @@
+package backup
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
+)
+
+// A restored queue takes no defaults. It keeps the record of those that it has taken, so that it follows them later.
+
+// defaultsOf returns the status.defaults of a queue, or nil.
+func defaultsOf(it *adminclient.Resource) json.RawMessage {
+	if it.Status.Defaults == nil {
+		return nil
+	}
+	encoded, _ := json.Marshal(it.Status.Defaults) // strings can always be encoded
+	return encoded
+}
+
+// planDefaults gives the manifest of a new queue the record of its defaults.
+func (p *restorePlanner) planDefaults(s *restoreStep) error {
+	switch {
+	case s.queue == nil || s.queue.Defaults == nil:
+	case p.version < feature.QueueDefaults:
+		s.note("at cluster version %d, the values that it had from defaults become its own", p.version)
+	default:
+		if err := json.Unmarshal(s.queue.Defaults, &s.manifest.RestoredDefaults); err != nil {
+			return fmt.Errorf("the record of its defaults cannot be read: %w", err)
+		}
+	}
+	return nil
+}
