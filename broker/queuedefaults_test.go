@@ -100,6 +100,7 @@ func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
 		c.Restart(2)
 		c.Until("the version rises", func() bool { return set(1) == nil })
 		declare("jobs", nil, 1)
+		declare("expiring", amqp091.Table{"x-expires": 3_600_000}, 1)
 		declare("patient", unlimited, 0)
 		declare("own", amqp091.Table{"x-delivery-limit": 6}, 7)
 		c.Check(ch.Publish("", "jobs", false, false, amqp091.Publishing{Body: []byte("poison")}))
@@ -121,6 +122,7 @@ func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
 			return err == nil && len(list) == 0
 		})
 		declare("jobs", nil, 2)
+		declare("expiring", amqp091.Table{"x-expires": 3_600_000}, 2)
 		declare("old", unlimited, 2)
 		declare("patient", unlimited, 0)
 		declare("own", amqp091.Table{"x-delivery-limit": 6}, 7)

@@ -280,7 +280,11 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	default:
 		seen = s.presenter(c.Context(), reg)
 	}
-	httpapi.WriteJSON(w, http.StatusOK, redacted(who, k.view(seen, &reg, i)))
+	view := k.view(seen, &reg, i)
+	if q, ok := view.(*Queue); ok {
+		s.node.ReadState(func(state *control.State) { q.Status.UntakenDefaults = state.UntakenDefaults(c.Name) })
+	}
+	httpapi.WriteJSON(w, http.StatusOK, redacted(who, view))
 	return nil
 }
 

@@ -130,6 +130,10 @@ func TestWhichDefaultsAQueueTakes(t *testing.T) {
 			before: []Mutation{setDefaults("shop", "shop/*", DefaultValues{Replicas: 5})},
 			m:      declared("shop/q", QueueSpec{}), leftOut: []string{"replicas"},
 		},
+		"only an expiry": {
+			m:      declared("shop/q", QueueSpec{Lifetime: Lifetime{Expires: Duration(time.Hour)}}),
+			fields: []string{"replicas", route, tries, ack, ttl, length, bytes},
+		},
 		"a manifest":   {m: exact("shop/q", QueueSpec{})},
 		"a stream":     {m: declared("shop/q", QueueSpec{Stream: true})},
 		"temporary":    {m: declared("shop/q", QueueSpec{Lifetime: Lifetime{AutoDelete: true}})},
@@ -158,6 +162,31 @@ func TestWhichDefaultsAQueueTakes(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestWhyDefaultsAreNotTaken(t *testing.T) {
+	r := newDefaultsRegistry(t, feature.QueueDefaults)
+	r.must(setDefaults("d", "*", DefaultValues{Delivery: DeliveryPolicy{MaxLength: 5}}))
+	grouped := QueueSpec{Delivery: DeliveryPolicy{GroupConcurrency: 1}}
+	for _, c := range []struct {
+		m   Mutation
+		why string
+	}{
+		{declared("taken", QueueSpec{}), ""},
+		{declared("explained", grouped), ""},
+		{exact("misfit", grouped), "does not go with"},
+		{exact("manifest", QueueSpec{}), "apply-defaults"},
+		{declared("own", QueueSpec{Delivery: DeliveryPolicy{MaxLength: 9}}), "its own value"},
+		{declared("stream", QueueSpec{Stream: true}), "a stream"},
+		{declared("temporary", QueueSpec{Lifetime: Lifetime{AutoDelete: true}}), "auto-delete"},
+		{declared("amq.gen-1", QueueSpec{}), "the server has named"},
+	} {
+		r.must(c.m)
+		got := r.s.UntakenDefaults(c.m.Name)
+		if (got == nil) != (c.why == "") || got != nil && !strings.Contains(got.LeftOut[0].Why, c.why) {
+			t.Errorf("%s: got %+v, want %q", c.m.Name, got, c.why)
+		}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 
@@ -62,11 +61,7 @@ func (q *Queue) OwnSpec() QueueSpec {
 	return spec
 }
 
-// takesDefaults reports false for a stream, a temporary queue, a queue that a node has named, and a reply queue.
-func takesDefaults(name string, spec *QueueSpec) bool {
-	return !spec.Stream && spec.Lifetime == Lifetime{} && !strings.HasPrefix(name, routing.ReplyQueuePrefix) &&
-		!strings.Contains(name, "amq.gen-")
-}
+func takesDefaults(name string, spec *QueueSpec) bool { return whyNoDefaults(name, spec) == "" }
 
 // fill gives the open fields of a queue's spec the defaults that fit.
 func (s *State) fill(name string, spec QueueSpec, keep []string) (QueueSpec, *TakenDefaults) {

@@ -227,6 +227,17 @@ func (s sheet) takenDefaults(t *control.TakenDefaults, spec control.QueueSpec) {
 	}
 }
 
+// untakenDefaults shows why a queue lacks values of the defaults that match it. t may be nil.
+func (s sheet) untakenDefaults(t *control.TakenDefaults) {
+	if t == nil {
+		return
+	}
+	s.row("not taken", "from %s", wording.Resource(control.KindQueueDefaults, t.From))
+	for _, l := range t.LeftOut {
+		s.row("", "  %s: %s", l.Field, l.Why)
+	}
+}
+
 // hintOutdatedQueues says that a change of defaults has left existing queues as they are.
 func hintOutdatedQueues(ctx context.Context, a *adminclient.Client) {
 	if list, err := a.OutdatedQueues(ctx); err == nil && len(list) > 0 {

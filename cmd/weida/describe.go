@@ -223,6 +223,7 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	s.lifetime(spec.Lifetime, spec.DeleteOnCancel)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.takenDefaults(it.Status.Defaults, spec)
+	s.untakenDefaults(adminclient.As[status.Queue](it).Status.UntakenDefaults)
 	s.optional("set by", "client %s", it.Status.SetBy)
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
 		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))

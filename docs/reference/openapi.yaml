@@ -7877,6 +7877,10 @@ components:
           - type: "null"
         leader:
           type: string
+        untakenDefaults:
+          anyOf:
+          - $ref: "#/components/schemas/TakenDefaults"
+          - type: "null"
       required:
       - observedGeneration
       - phase

@@ -17,6 +17,8 @@ type Queue struct {
 type QueueStatus struct {
 	control.Status
 	Leader string `json:"leader"` // name of the node that leads or owns it, "" if it is not known
+	// UntakenDefaults, in the response to a GET of one queue, says why it lacks values of the defaults that match it.
+	UntakenDefaults *control.TakenDefaults `json:"untakenDefaults,omitempty"`
 }
 
 // Connector is a connector as the API returns it.
