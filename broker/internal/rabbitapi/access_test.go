@@ -80,6 +80,7 @@ func TestCloseConnection(t *testing.T) {
 		ended := a.conn.NotifyClose(make(chan *amqp091.Error, 1))
 		name := a.conn.LocalAddr().String() + " -> n1"
 		path := "connections/" + url.PathEscape(name)
+		r.Until("all nodes answer", func() bool { return r.ask("bank", "GET "+path).status == 404 })
 		r.ask("shop", "GET "+path).has(200, name)
 		r.ask("bank", "DELETE "+path).has(404)
 		r.ask("monitor", "DELETE "+path).has(403)
@@ -96,6 +97,36 @@ func TestCloseConnection(t *testing.T) {
 		})
 		r.Until("the connection is gone", func() bool { return r.ask("root", "GET "+path).status == 404 })
 		other.fill("jobs", 1, nil)
+	})
+}
+
+func TestConnectionsOfAUser(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.addOwner("shop")
+		r.addOwner("bank")
+		r.addClient("monitor", control.ClientSpec{Role: control.ViewerRole})
+		const path = "connections/username/shop"
+		bank := r.connect("bank", "bank")
+		first, second := r.connect("shop", "shop"), r.connect("shop", "shop")
+		r.ask("monitor", "GET "+path).has(200, first.conn.LocalAddr().String(), second.conn.LocalAddr().String(),
+			`"vhost":"shop","user":"shop","node":"n1"}`)
+		r.ask("bank", "GET "+path).is(`[]`)
+		r.ask("shop", "DELETE "+path).has(403)
+		r.ask("bank", "DELETE "+path).has(403)
+		r.ask("monitor", "DELETE "+path).has(403)
+		ended := second.conn.NotifyClose(make(chan *amqp091.Error, 1))
+		req := r.request(0, "root", "DELETE "+path)
+		req.Header.Set("X-Reason", "it hangs")
+		r.send(req).has(204)
+		r.Until("the client is told", second.conn.IsClosed)
+		if e := <-ended; e == nil || !strings.Contains(e.Reason, "it hangs") {
+			r.T.Errorf("the client got %v", e)
+		}
+		r.Until("both are gone", func() bool { return r.ask("root", "GET "+path).body == `[]` })
+		r.logged(2, `who="client root.*verb=close.*result=done`)
+		r.logged(3, `request="DELETE /api/connections/username.*result=denied`)
+		r.ask("root", "DELETE connections/username/absent").has(204)
+		bank.fill("jobs", 1, nil)
 	})
 }
 

@@ -125,13 +125,19 @@ func (r *request) closeConnection() error {
 	if err != nil {
 		return err
 	}
-	ref := status.AMQPConnection{Node: c.id.node, ID: c.id.number}.Ref()
-	closing := status.CloseConnectionRequest{Name: ref, Reason: r.call.Header.Get("X-Reason")}
-	if _, err := r.admin().CloseConnection(r.ctx, closing, false); err != nil {
+	if err := r.close(c); err != nil {
 		return passOn(err)
 	}
 	r.w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// close closes a connection on behalf of the caller. An error is that of the admin API.
+func (r *request) close(c *connection) error {
+	ref := status.AMQPConnection{Node: c.id.node, ID: c.id.number}.Ref()
+	closing := status.CloseConnectionRequest{Name: ref, Reason: r.call.Header.Get("X-Reason")}
+	_, err := r.admin().CloseConnection(r.ctx, closing, false)
+	return err
 }
 
 type consumer struct {

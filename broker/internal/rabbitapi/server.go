@@ -113,6 +113,8 @@ var routes = []route{
 	{"GET", "connections", (*request).connections},
 	{"GET", "connections/{name}", (*request).connection},
 	{"DELETE", "connections/{name}", (*request).closeConnection},
+	{"GET", "connections/username/{name}", (*request).userConnections},
+	{"DELETE", "connections/username/{name}", (*request).closeUserConnections},
 	{"GET", "consumers", (*request).consumers},
 	{"GET", "consumers/{host}", (*request).consumers},
 
