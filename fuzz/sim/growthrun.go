@@ -63,9 +63,12 @@ func (c *cluster) playGrowth() {
 	}
 }
 
+// backlogID is the producer id of the backlog. Its instance is never replaced, because the run needs all its messages.
+const backlogID = "backlog"
+
 // fill publishes the backlog.
 func (g *growth) fill() {
-	p := g.newProducer(g.large, "backlog")
+	p := g.newProducer(g.large, backlogID)
 	g.producers = append(g.producers, p)
 	for range backlogBytes / backlogBody {
 		p.add(backlogBody, wire.Stored(wire.Flushed))

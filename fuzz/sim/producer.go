@@ -78,7 +78,7 @@ func (p *producer) run() {
 	case p.conn == nil:
 		p.connect()
 	case p.offer.IsZero():
-	case p.id != "" && p.id != resendingID && !p.calm && p.chance(100):
+	case p.id != "" && p.id != resendingID && p.id != backlogID && !p.calm && p.chance(100):
 		p.replace()
 	default:
 		for range pick(p.loop, []int{0, 1, 1, 1, 1, 3}) {
