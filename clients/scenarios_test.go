@@ -49,6 +49,7 @@ var scenarios = map[string]func(*scene){
 	"concurrency and batch":  (*scene).concurrencyAndBatch,
 	"lease extension":        (*scene).leaseExtension,
 	"lost leases":            (*scene).lostLeases,
+	"closed by an operator":  (*scene).closedByOperator,
 	"backoff":                (*scene).backoff,
 	"lost settlements":       (*scene).lostSettlements,
 	"stop during a receive":  (*scene).stopDuringReceive,

@@ -3,6 +3,7 @@ package clients
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -197,6 +198,43 @@ func (s *scene) lostLeases() {
 		s.t.Errorf("the job at offset %d has begun", j.Offset)
 	}
 	s.stop(w)
+}
+
+// An operator pauses the queue and closes the worker during the first job of a batch. Only the second job may begin
+// before the worker has the answer to its accept. Each job runs once after the queue is resumed.
+func (s *scene) closedByOperator() {
+	const batch = 5
+	s.fill(s.begin(control.QueueSpec{}), batch)
+	c, p := s.through((*exchange).pass)
+	handle, begun, finish := holding()
+	w := c.Work(s.queue, driver.Options{Batch: batch, AckTimeoutMS: int(hang.Milliseconds())}, handle)
+	next(s.t, begun)
+	s.weida(s.t, "pause", s.queue)
+	var backlog status.Backlog
+	await(s.t, func() error { return s.get(s.t, s.urls[0]+"/v1/queues/"+url.PathEscape(s.queue)+"/backlog", &backlog) })
+	if len(backlog.Holders) != 1 {
+		s.t.Fatalf("the queue has %+v", backlog)
+	}
+	s.weida(s.t, "close", "consumer", s.queue, backlog.Holders[0].Subscription, "--yes")
+	finish <- struct{}{}
+	s.awaitLogged("the (accept|extend) of offset 0 had no effect")
+	close(finish)
+	await(s.t, func() error {
+		if p.count("receive") < 2 {
+			return errors.New("the worker has not ended its batch")
+		}
+		return nil
+	})
+	for len(begun) > 0 {
+		if j := <-begun; j.Offset != 1 {
+			s.t.Errorf("the job at offset %d has begun after its lease was ended", j.Offset)
+		}
+	}
+	s.weida(s.t, "resume", s.queue)
+	s.awaitLive(s.t, s.queue, func(l status.Live) bool { return l.Accepted == batch })
+	if s.stop(w); len(begun) != batch {
+		s.t.Errorf("%d jobs have run after the resume, want %d", len(begun), batch)
+	}
 }
 
 // A failed attempt waits for the queue's backoff, and not for the worker's own pause.

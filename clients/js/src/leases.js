@@ -69,6 +69,7 @@ export class Leases {
   #path;
   #changed;
   #warn;
+  #onStale;
   #canWithdraw = true;
   #flushUntil = Infinity;
 
@@ -77,12 +78,14 @@ export class Leases {
    * @param {string} queue
    * @param {Condition} changed
    * @param {(text: string) => void} warn
+   * @param {() => void} onStale Called when a node answers that a lease has ended.
    */
-  constructor(cluster, queue, changed, warn) {
+  constructor(cluster, queue, changed, warn, onStale) {
     this.#cluster = cluster;
     this.#path = `${queuePath(queue)}/messages/settle`;
     this.#changed = changed;
     this.#warn = warn;
+    this.#onStale = onStale;
   }
 
   /**
@@ -143,6 +146,7 @@ export class Leases {
       return;
     }
     let again;
+    let stale = false;
     for (const [i, settlement] of batch.entries()) {
       const { outcome, code, detail, offset } = answer.results[i];
       if (outcome === "indeterminate" || /^E[24]/.test(code)) {
@@ -153,8 +157,10 @@ export class Leases {
       if (outcome !== "ok") {
         this.held.delete(settlement.receipt);
         this.#warn(`the ${settlement.verb} of offset ${offset} had no effect: ${detail}`);
+        stale ||= code === "E3001";
       }
     }
+    if (stale) this.#onStale();
     if (again) {
       node.avoid();
       throw again;

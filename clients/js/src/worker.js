@@ -74,6 +74,8 @@ export class Worker {
   #mayPause = false;
   /** @type {Map<string, Running>} By receipt. */
   #running = new Map();
+  /** @type {Set<string>} The receipts in #running whose handlers wait for the end of a pause. */
+  #paused = new Set();
   #stopping = false;
   #changed = new Condition();
 
@@ -102,7 +104,7 @@ export class Worker {
     this.#batch = batch;
     this.#ackTimeoutMs = milliseconds("ackTimeoutMs", ackTimeoutMs);
     this.#extendLimitMs = extendLimitMs < 0 ? 0 : milliseconds("extendLimitMs", extendLimitMs) || Infinity;
-    this.#leases = new Leases(cluster, queue, this.#changed, this.#warn);
+    this.#leases = new Leases(cluster, queue, this.#changed, this.#warn, () => this.#withdrawUnbegun());
   }
 
   /** @param {string} text */
@@ -195,6 +197,13 @@ export class Worker {
     for (const { receipt } of this.#waiting.splice(0)) this.#leases.settle(receipt, "withdraw");
   }
 
+  /** Returns the jobs that have not begun. One lease has ended, so an operator may have ended all of them. */
+  #withdrawUnbegun() {
+    if (!this.#cluster.hasKeys) return; // such a cluster can neither close a consumer nor withdraw
+    for (const receipt of this.#paused) this.#leases.settle(receipt, "withdraw");
+    this.#withdrawWaiting();
+  }
+
   #keepLeases() {
     const [now, count] = [performance.now(), this.#waiting.length];
     this.#wasBlocked ||= now > this.#polledAt + BLOCKED_MS;
@@ -258,7 +267,9 @@ export class Worker {
     this.#running.set(receipt, { offset, extendUntil: performance.now() + this.#extendLimitMs, leaseEnd, interrupt });
     try {
       while (this.#mustPause()) {
+        this.#paused.add(receipt);
         await this.#changed.next();
+        this.#paused.delete(receipt);
         if (this.#stopping || !this.#leases.held.has(receipt)) {
           this.#leases.settle(receipt, "withdraw");
           return;

@@ -268,7 +268,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def test_settle_leaves_time_for_a_retry_within_the_lease(self):
         cluster = mock.Mock(send=mock.AsyncMock(side_effect=[Failure("slow")] * 3 + [Failure("end", temporary=False)]))
         cluster.runtime = AsyncRuntime()
-        leases = Leases(cluster, QUEUE, cluster.runtime.condition())
+        leases = Leases(cluster, QUEUE, cluster.runtime.condition(), on_stale=mock.Mock())
         leases.held.add("receipt")
         leases.settle("receipt", "extend")
         with self.assertRaises(weida.Refused):

@@ -66,6 +66,10 @@ class BlockingHandlers:
                 return self._jobs.get(timeout=0.2)
 
     def _handle(self, receipt: str, job: Job) -> None:
+        with self._runtime.lock:
+            if not self._worker.begin(receipt):
+                self._worker.withdraw(receipt)
+                return
         failure: BaseException | None = None
         try:
             if inspect.iscoroutine(result := self._handler(job)):

@@ -4,6 +4,7 @@ import json
 import logging
 import math
 import time
+from collections.abc import Callable
 from itertools import islice
 
 from ._cluster import Cluster, queue_path, retry_pause
@@ -46,10 +47,11 @@ class Retries:
 class Leases:
     """Stores the settlements and extensions of a worker's messages."""
 
-    def __init__(self, cluster: Cluster, queue: str, changed: Condition) -> None:
+    def __init__(self, cluster: Cluster, queue: str, changed: Condition, on_stale: Callable[[], None]) -> None:
         self._cluster = cluster
         self._queue = queue
         self._changed = changed
+        self._on_stale = on_stale  # called when a node answers that a lease has ended
         self.held: set[str] = set()  # the receipts that are neither settled nor lost
         self.unsent: dict[str, Json] = {}  # by receipt; a settlement stays here until a node has answered it
         self._can_withdraw = True
@@ -110,6 +112,8 @@ class Leases:
                 self.held.discard(receipt)
                 verb, offset, detail = settlement["verb"], result["offset"], result["detail"]
                 log.warning("queue %r: the %s of offset %d had no effect: %s", self._queue, verb, offset, detail)
+        if any(result.get("code") == "E3001" for result in results):
+            self._on_stale()
         if again:
             node.avoid()
             raise again

@@ -60,6 +60,7 @@ class _Running:
     offset: int
     extend_until: float
     lease_end: float
+    begun: bool = False  # its handler has been called
 
 
 class Worker:
@@ -70,7 +71,7 @@ class Worker:
         self._options = options
         self._stop = stop
         self._changed = cluster.runtime.condition()
-        self._leases = Leases(cluster, queue, self._changed)
+        self._leases = Leases(cluster, queue, self._changed, self._withdraw_unbegun)
         self._handlers: Handlers | None = None  # set by run
         self._ack_timeout = options.ack_timeout
         self._has_backoff = False
@@ -133,10 +134,15 @@ class Worker:
             if self._pause_is_over():
                 self._paused_until = 0.0
                 self._may_pause = True
-                return True
+                return self.begin(receipt)
             await self._changed.until(self._pause_is_over)
             if self.stopping() or receipt not in self._leases.held:
                 return False
+
+    def begin(self, receipt: str) -> bool:
+        """Notes that the handler of a started job is called now. Returns False if the job must not begin."""
+        self._running[receipt].begun = receipt in self._leases.held
+        return self._running[receipt].begun
 
     def _pause_is_over(self) -> bool:
         return not self._leases.unsent or time.monotonic() > self._paused_until
@@ -227,6 +233,15 @@ class Worker:
     def _withdraw_waiting(self) -> None:
         while self._waiting:
             self._leases.settle(self._waiting.popleft()[0], "withdraw")
+
+    def _withdraw_unbegun(self) -> None:
+        """Returns the jobs that have not begun. One lease has ended, so an operator may have ended all of them."""
+        if not self._cluster.has_keys:  # such a cluster can neither close a consumer nor withdraw
+            return
+        for receipt, running in self._running.items():
+            if not running.begun:
+                self._leases.settle(receipt, "withdraw")
+        self._withdraw_waiting()
 
     def _keep_leases(self, handlers: Handlers) -> None:
         now = time.monotonic()
