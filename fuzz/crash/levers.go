@@ -123,6 +123,7 @@ func (l *leverLoad) intervene(ctx context.Context, g *operator) {
 	_ = g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
 		return errors.Join(take(ctx, api, fateRemove, "", &l.removed), take(ctx, api, fateMove, parkedQueue, &l.moved))
 	})
+	testbed.Sleep(ctx, 2*leverPace) // no message blocks its group now, so only the pause keeps new ones from the workers
 	l.ledger.setPaused(false)
 	if g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
 		_, err := api.Resume(ctx, leverQueue)
