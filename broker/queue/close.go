@@ -9,7 +9,7 @@ import (
 )
 
 // closeConsumer applies a CloseConsumer. The open deliveries return as if the consumer had withdrawn them after it saw
-// them.
+// them. A maximum length does not drop them.
 func (s *State) closeConsumer(c *Command, out []Effect) []Effect {
 	sub := s.subs.get(c.Subscription)
 	if i := slices.IndexFunc(s.subs.leases, func(x *subscription) bool { return x.id == c.Subscription }); i >= 0 {
@@ -35,6 +35,7 @@ func (s *State) closeConsumer(c *Command, out []Effect) []Effect {
 		}
 		s.takeBack(d.offset, d.attempt)
 	}
+	s.raiseSurplus()
 	out = append(out, Effect{Kind: AdminEnded, Count: uint64(len(open))})
 	if sub.leases { // it has ended with its last lease
 		return out

@@ -7,8 +7,8 @@ import (
 )
 
 // surplus is how far a restore has filled the queue beyond Policy.MaxLength and Policy.MaxLengthBytes. A backup of a
-// full queue exceeds them, because its unsettled messages are restored as ready. Only a restored message raises the
-// surplus. It falls as the queue gets shorter.
+// full queue exceeds them, because its unsettled messages are restored as ready. The messages of a consumer that an
+// operator closes raise the surplus too. It falls as the queue gets shorter.
 type surplus struct{ messages, bytes uint64 }
 
 // excess returns how far the ready messages exceed the bounds of a policy that drops messages.
@@ -24,6 +24,12 @@ func (s *State) excess() (x surplus) {
 		x.bytes = max(s.countReadyBytes(), bytes) - bytes
 	}
 	return x
+}
+
+// raiseSurplus makes room for all ready messages.
+func (s *State) raiseSurplus() {
+	x := s.excess()
+	s.surplus = surplus{max(s.surplus.messages, x.messages), max(s.surplus.bytes, x.bytes)}
 }
 
 // lowerSurplus gives up the surplus that is no longer needed. Unsettled messages keep their room, because they may

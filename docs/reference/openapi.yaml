@@ -4592,6 +4592,10 @@ components:
           type: array
           items:
             type: string
+        boundedQueues:
+          type: array
+          items:
+            type: string
         dryRun:
           type: boolean
       required:
@@ -8481,6 +8485,12 @@ components:
           type: boolean
         skipHeld:
           type: boolean
+        earlierCount:
+          type: integer
+          format: uint32
+        earlierBytes:
+          type: integer
+          format: uint64
       additionalProperties: false
       required:
       - offsets
@@ -8505,6 +8515,9 @@ components:
           format: uint64
         dryRun:
           type: boolean
+        bytes:
+          type: integer
+          format: uint64
         notes:
           type: array
           items:

@@ -56,13 +56,16 @@ interface Live extends LiveCounts {
   messageGroups?: number; history?: QueueHistory; stalledSeconds?: number; pause?: Pause;
 }
 interface Pause { seconds: number; leftSeconds?: number }
-interface CloseResponse { name: string; description: string; returned: number; temporaryQueues: string[] }
+interface CloseResponse {
+  name: string; description: string; returned: number; temporaryQueues: string[];
+  boundedQueues?: string[];
+}
 interface SearchResult {
   offsets: number[]; uid: number; term: number; searched: number; partial: number; unreadable: number;
   done: boolean; next: number; end: number;
 }
 interface MessageSelection { offsets: number[]; uid?: number; term?: number; skipGone?: boolean; skipHeld?: boolean }
-interface SelectionResponse { count: number; held: number; gone: number; pending?: number }
+interface SelectionResponse { count: number; held: number; gone: number; pending?: number; bytes?: number }
 interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec> }
 type QueueDefaults = Resource<QueueDefaultsSpec>;
 interface TakenDefaults { from?: string; fields?: string[]; leftOut?: { field: string; why: string }[] }

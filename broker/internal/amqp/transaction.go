@@ -109,6 +109,11 @@ func (tx *transaction) commit() error {
 	if tx == nil {
 		return errNoTransaction
 	}
+	for _, held := range tx.settles { // the publishes would be repeated with the messages that have returned
+		if err := tx.consuming.stopDismissed(tx.consuming.dismissedOf(held.deliveries)); err != nil {
+			return err
+		}
+	}
 	if err := tx.storePublishes(); err != nil || tx.ctx.Err() != nil {
 		return err
 	}

@@ -17,15 +17,15 @@ type Target struct {
 // OfMove returns the bounds for selected messages. They must not push others out of the queue.
 func OfMove(spec *control.QueueSpec) Target {
 	t := Target{limits: spec.Limits}
-	if p := &spec.Delivery; p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
-		t.maxLength = p
+	if spec.Delivery.HasMaxLength() {
+		t.maxLength = &spec.Delivery
 	}
 	return t
 }
 
-// OfRedrive returns the bounds for dead letters. They may push others out of a queue that keeps those as dead letters.
+// OfRedrive returns the bounds for dead letters. A maximum length counts only if it would delete messages.
 func OfRedrive(spec *control.QueueSpec) Target {
-	if spec.Delivery.KeepsDeadLetters() {
+	if p := &spec.Delivery; p.KeepsDeadLetters() || p.RejectPublish || p.RejectPublishDLX {
 		return Target{limits: spec.Limits}
 	}
 	return OfMove(spec)

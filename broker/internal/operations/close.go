@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"maps"
 	"slices"
 	"strings"
 
@@ -171,6 +172,12 @@ func (o *Node) CloseConnection(ctx context.Context, c status.AMQPConnection, rea
 	a = status.CloseResponse{
 		Name: c.Ref(), Description: status.DescribeClient(c.Client, c.From, c.Name, ""), DryRun: dry,
 		TemporaryQueues: o.temporaryQueues(ctx, &use), // first, while the consumers count
+	}
+	for _, name := range slices.Sorted(maps.Keys(use.Consumers)) {
+		k, _ := o.registry.Queue(name)
+		if p := &k.Spec.Delivery; use.Unacked > 0 && p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
+			a.BoundedQueues = append(a.BoundedQueues, name)
+		}
 	}
 	if r.DryRun = dry; !dry {
 		use, err = closeConnection.on(ctx, o, node.Number(), r)

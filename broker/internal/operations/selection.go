@@ -79,7 +79,7 @@ func (l ledQueue) takeSelection(ctx context.Context, r status.SelectionRequest) 
 		l.q.Read(func(s *queue.State) { x.Term = acknowledgedTerm(s) })
 	}
 	if r.To != 0 {
-		return l.moveSelected(ctx, x, r.To, r.DryRun)
+		return l.moveSelected(ctx, x, &r)
 	}
 	selected, err := l.q.Select(x)
 	a.Count, a.Gone, a.Held = uint64(len(selected.Messages)), selected.Gone, selected.Held
@@ -106,10 +106,10 @@ func acknowledgedTerm(s *queue.State) uint64 {
 	return 0
 }
 
-func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, to uint64, dry bool) (
+func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *status.SelectionRequest) (
 	a selectionReply, _ *wire.Error,
 ) {
-	res := l.node.redriveHere(ctx, uint64(l.q.ID()), engine.RedriveRequest{To: to, Selection: x, DryRun: dry})
+	res := l.node.redriveHere(ctx, uint64(l.q.ID()), engine.RedriveRequest{To: r.To, Selection: x, DryRun: r.DryRun})
 	for _, n := range res.Moved {
 		a.Count += n
 	}
@@ -122,9 +122,14 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, to uint6
 			"completes their move"
 	case res.Code == wire.LedElsewhere:
 		a.Code, a.Detail = wire.MutationIndeterminate, "The queue's leader has changed during the move"
-	case res.Code == 0 && dry:
+	case res.Code == 0 && r.DryRun:
 		a.Notes = l.moveNotes(x, res.Moved)
-		return a, l.node.checkRoom(ctx, capacity.OfMove, res.Moved, res.Bytes)
+		messages, bytes := make(map[string]uint64), make(map[string]uint64)
+		for name := range res.Moved {
+			a.Bytes = res.Bytes[name]
+			messages[name], bytes[name] = uint64(r.EarlierCount)+a.Count, r.EarlierBytes+a.Bytes
+		}
+		return a, l.node.checkRoom(ctx, capacity.OfMove, messages, bytes)
 	default:
 		a.Code, a.Detail = res.Code, res.Detail
 	}

@@ -61,7 +61,9 @@ type CloseResponse struct {
 	// TemporaryQueues are deleted with their messages: exclusive ones at once, and auto-delete ones unless another
 	// consumer comes first.
 	TemporaryQueues []string `json:"temporaryQueues"`
-	DryRun          bool     `json:"dryRun"`
+	// BoundedQueues have a maximum length that may drop the messages which a connection returns.
+	BoundedQueues []string `json:"boundedQueues,omitempty"`
+	DryRun        bool     `json:"dryRun"`
 }
 
 // CandidatesMax limits the consumers or connections that the refusal of an ambiguous name lists.
@@ -125,6 +127,10 @@ type Selection struct {
 	// SkipGone and SkipHeld leave out such messages. Otherwise one of them refuses the whole request.
 	SkipGone bool `json:"skipGone,omitempty"`
 	SkipHeld bool `json:"skipHeld,omitempty"`
+	// EarlierCount and EarlierBytes are for the dry run of a move in parts. They are the sums of the answers to the
+	// earlier parts, for which the target needs room too.
+	EarlierCount uint32 `json:"earlierCount,omitempty"`
+	EarlierBytes uint64 `json:"earlierBytes,omitempty"`
 }
 
 // SelectionRequest asks a queue's leader to remove or move messages.
@@ -144,6 +150,8 @@ type SelectionResponse struct {
 	Gone    uint64 `json:"gone"` // left out because of SkipGone
 	Held    uint64 `json:"held"` // left out because of SkipHeld
 	DryRun  bool   `json:"dryRun"`
+	// Bytes is what the messages of a dry run would add to a target that limits its bytes.
+	Bytes uint64 `json:"bytes,omitempty"`
 	// Notes, of a dry run, has sentences for people about how the messages can expire in the target.
 	Notes []string `json:"notes,omitempty"`
 }

@@ -60,13 +60,15 @@ async function resolve(queue, choice, report) {
  * @param {(count: number) => boolean} report
  */
 async function send(path, query, batches, report) {
-  const sum = { count: 0, held: 0, gone: 0, pending: 0 };
+  const sum = { count: 0, held: 0, gone: 0, pending: 0, bytes: 0 };
   for (const batch of batches) {
     if (!report(sum.count)) break;
     try {
+      const body = stringify(query.dryRun ? { ...batch, earlierCount: sum.count, earlierBytes: sum.bytes } : batch);
       /** @type {SelectionResponse} */
-      const { count, held, gone, pending = 0 } = await request("POST", path, { query, body: stringify(batch) });
+      const { count, held, gone, pending = 0, bytes = 0 } = await request("POST", path, { query, body });
       sum.count += count;
+      sum.bytes += bytes;
       sum.held += held;
       sum.gone += gone;
       sum.pending += pending;
@@ -107,6 +109,8 @@ export async function takeMessages(verb, queue, choice, ended) {
       const to = target.input.value;
       if (notReady) throw new Error(notReady);
       if (moves && to === "") throw new FieldError("to", "Name the queue that gets the messages.");
+      // A target that lacks room for all of them gets none.
+      if (moves && batches.length > 1) await send(queuePath(queue, verb), { to, dryRun: 1 }, batches, () => true);
       const { count, held, gone, pending } = await send(queuePath(queue, verb), moves ? { to } : {}, batches, (n) => {
         dialog.note(n > 0 && el("p.soft", `${past} ${messages(n)} so far.`));
         return dialog.isOpen;

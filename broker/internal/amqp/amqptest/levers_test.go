@@ -2,6 +2,7 @@ package amqptest
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -102,6 +103,36 @@ func TestClosedConsumerStopsAtItsFirstSettle(t *testing.T) {
 		next := r.channel(r.connect(2))
 		r.expect(r.subscribe(next, q), true, 0, 1, 2)
 		r.expect(r.subscribe(next, "other"), true, 0) // it has kept its one attempt
+	})
+}
+
+func TestCloseFailsATransactionAndDropsNothing(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.MakeQueue("q", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 1}})
+		r.MakeQueue("results", control.QueueSpec{})
+		ch := r.channel(r.connectAs(0, "busy"))
+		deliveries, cancelled := r.subscribe(ch, "q"), ch.NotifyCancel(make(chan string, 1))
+		r.Check(ch.Tx())
+		for i := range 3 {
+			r.store("q", []byte(strconv.Itoa(i)))
+			r.Check(r.expect(deliveries, false, i).Ack(false))
+			r.Check(ch.Publish("", "results", false, false, amqp091.Publishing{}))
+		}
+		r.Check(ch.Qos(0, 0, false)) // the node has read the acks
+		dry, err := r.Admin(0).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "busy"}, true)
+		if r.Check(err); !slices.Equal(dry.BoundedQueues, []string{"q"}) {
+			t.Errorf("a close of the connection would give %+v", dry)
+		}
+		_, err = r.Admin(0).CloseConsumer(r.Ctx, "q", status.CloseConsumerRequest{Holder: "busy"}, false)
+		r.Check(err)
+		receive(r, cancelled)
+		r.wantException(ch.TxCommit(), amqp091.PreconditionFailed, "an operator has closed the consumer")
+		time.Sleep(time.Second)
+		if n := r.Live("results").In; n != 0 {
+			t.Errorf("the transaction has stored %d results", n)
+		}
+		r.awaitCounts("q", 3, 0)
 	})
 }
 

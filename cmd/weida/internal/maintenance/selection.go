@@ -23,7 +23,9 @@ func TakeSelection(ctx context.Context, a *adminclient.Client, queue, to string,
 	total := &status.SelectionResponse{Queue: queue, To: to, DryRun: dry}
 	for offsets := range slices.Chunk(x.Offsets, status.SelectionMax) {
 		part := x
-		part.Offsets = offsets
+		if part.Offsets = offsets; dry {
+			part.EarlierCount, part.EarlierBytes = uint32(total.Count), total.Bytes
+		}
 		var lost time.Time
 		var counted uint64 // by the requests that failed
 		for {
@@ -33,6 +35,7 @@ func TakeSelection(ctx context.Context, a *adminclient.Client, queue, to string,
 			}
 			if err == nil {
 				total.Gone, total.Held = total.Gone+done.Gone-min(done.Gone, counted), total.Held+done.Held
+				total.Bytes += done.Bytes
 				total.Notes = slices.Compact(slices.Sorted(slices.Values(append(total.Notes, done.Notes...))))
 				break
 			} else if done != nil {
