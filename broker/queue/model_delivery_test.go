@@ -424,7 +424,7 @@ func (m *model) listSubscriptions() (list []SubscriptionInfo) {
 		list = append(list, SubscriptionInfo{
 			ID: s.id, Identity: s.identity, Session: s.session, Stalled: s.stalled, Poll: s.poll, Leases: s.leases,
 			Active:       s.session != 0 && (!m.policy.SingleActiveConsumer || s == m.longestAttached()),
-			LastActivity: s.active, Unsettled: uint64(m.open(s.id)),
+			LastActivity: s.active, Unsettled: uint64(m.open(s.id)), Owner: s.owner,
 		})
 	}
 	return list

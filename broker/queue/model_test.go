@@ -55,7 +55,7 @@ type modelMessage struct {
 }
 
 type modelSub struct {
-	id                        string
+	id, owner                 string
 	session, limit, delivered uint64
 
 	identity                         [32]byte
@@ -405,7 +405,7 @@ func (m *model) attach(c Command) (out []Effect) {
 	out = append(out, m.detach(sub)...)
 	sub.session, sub.identity, sub.active = c.Session, c.Identity, m.now
 	sub.poll, sub.timeout, sub.token = c.Kind == Lease, c.Delay, c.Token
-	sub.priority = c.ConsumerPriority
+	sub.priority, sub.owner = c.ConsumerPriority, c.Owner
 	m.endTurn(sub)
 	return out
 }
@@ -413,7 +413,7 @@ func (m *model) attach(c Command) (out []Effect) {
 func (m *model) detach(s *modelSub) (out []Effect) {
 	s.session, s.stalled, s.suspended = 0, false, false
 	s.token, s.timedOut = 0, nil
-	s.priority, s.lastTurn = 0, 0
+	s.priority, s.lastTurn, s.owner = 0, 0, ""
 	s.cancelled, s.handedOver = false, false
 	for _, o := range m.offsets() {
 		if m.messages[o].sub == s.id {
