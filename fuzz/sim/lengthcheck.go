@@ -24,18 +24,26 @@ func (m *model) checkRejection(e queue.Effect, before uint64) {
 
 // checkDrop checks that a message was dropped only to make the queue as long as its policy allows.
 func (m *model) checkDrop(t *tracked) {
-	ready := m.l.state.Counts().Ready
-	if t.holder != nil || t.move != nil || !m.drops() || ready != m.policy.MaxLength {
+	ready, most := m.l.state.Counts().Ready, m.policy.MaxLength
+	if t.holder != nil || t.move != nil || !m.drops() || ready < most || ready > most+m.spared {
 		m.k.fail("W12 g%d: %v is dropped; %d messages are ready, and the maximum length is %d", m.g, t.m, ready,
 			m.policy.MaxLength)
 	}
 	m.count(droppedOldest)
 }
 
-// checkLength checks that a queue is too long only while a consumer is about to take messages.
-func (m *model) checkLength() {
-	ready, most := m.l.state.Counts().Ready, m.policy.MaxLength
-	if m.drops() && ready > most && !m.l.state.CanAssign() {
+// checkLength checks that a queue is too long only while a consumer is about to take messages, or by what a
+// close has returned. A close drops nothing.
+func (m *model) checkLength(c *appliedCommand) {
+	counts := m.l.state.Counts()
+	ready, most := counts.Ready, m.policy.MaxLength
+	beyond := max(ready+counts.Unsettled, most) - most
+	if m.spared = min(m.spared, beyond); c.Kind == queue.CloseConsumer && m.drops() {
+		if m.spared = beyond; counts.Dropped != m.counts.Dropped {
+			m.k.fail("O2 g%d: closing %q has dropped messages", m.g, c.Subscription)
+		}
+	}
+	if m.drops() && ready > most+m.spared && !m.l.state.CanAssign() {
 		m.k.fail("W12 g%d: %d messages are ready, and the maximum length is %d", m.g, ready, most)
 	}
 }

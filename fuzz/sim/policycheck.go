@@ -39,6 +39,7 @@ type model struct {
 	withoutTokens map[[32]byte]bool // the identities that have polled without a token
 
 	pause   pauseModel
+	spared  uint64 // how far closes may have filled the queue beyond its maximum length
 	usage   usage
 	history historyModel
 
@@ -164,7 +165,7 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 		}
 	}
 	m.findDead()
-	m.checkLength()
+	m.checkLength(c)
 	m.ready = m.l.state.Counts().Ready
 	m.checkGroups(effects)
 }
