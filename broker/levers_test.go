@@ -152,6 +152,28 @@ func TestCloseReturnsMessagesWithoutAnAttempt(t *testing.T) {
 	})
 }
 
+func TestClosedConsumerYieldsNothingThatItFetchedAhead(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startLevers(t, 1)
+		r.MakeQueue("q", control.QueueSpec{})
+		r.publish("q", textMessage("a"), textMessage("b"), textMessage("c"))
+		for d, err := range r.Consumer(r.conn, "q", client.ConsumerOptions{Subscription: "s"}).Deliveries(r.Ctx) {
+			if d == nil {
+				r.wantRefusal(err, wire.Unsubscribed, "An operator has closed")
+				return
+			} else if d.Offset != 0 {
+				t.Fatalf("the consumer yielded offset %d after its close", d.Offset)
+			}
+			r.Until("it holds all", func() bool { return r.Live("q").Unsettled == 3 })
+			_, err = r.admin.CloseConsumer(r.Ctx, "q", status.CloseConsumerRequest{Holder: "s"}, false)
+			r.Check(err)
+			time.Sleep(time.Second)
+		}
+		t.Error("the consumer ended without an error")
+	})
+}
+
 func TestSearch(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"sync"
 	"time"
@@ -217,7 +218,7 @@ func (k *Consumer) next(ctx context.Context) (*Delivery, error) {
 			return nil, ErrClosed
 		case k.withdrawing:
 			return nil, nil
-		case len(k.ready) > 0:
+		case len(k.ready) > 0 && !k.unsubscribedLocked():
 			if d := k.takeLocked(); d != nil {
 				return d, nil
 			}
@@ -231,6 +232,15 @@ func (k *Consumer) next(ctx context.Context) (*Delivery, error) {
 		}
 		k.changed.Wait()
 	}
+}
+
+// unsubscribedLocked reports whether an admin has ended the consumer. What it has fetched ahead has then returned.
+func (k *Consumer) unsubscribedLocked() bool {
+	if k.err == nil {
+		return false
+	}
+	e, ok := errors.AsType[*wire.Error](k.err)
+	return ok && e.Code == wire.Unsubscribed
 }
 
 // takeLocked takes the first delivery of ready. It returns nil for one that has timed out, which uses up no Limit.
