@@ -80,12 +80,8 @@ func closeCommand(cmd *cobra.Command, what string,
 			fmt.Fprintf(os.Stderr, "queue/%s is temporary, and goes with this %s; so do its messages\n",
 				wording.Visible(name), what)
 		}
-		for _, name := range r.BoundedQueues {
-			fmt.Fprintf(os.Stderr, "queue/%s drops the returned messages beyond its maximum length; to keep them, close "+
-				"its consumer first\n", wording.Visible(name))
-		}
-		if harmless := len(r.TemporaryQueues)+len(r.BoundedQueues) == 0; !*dry {
-			if err := terminal.Confirm(*yes || harmless, "Close the "+what+"?"); err != nil {
+		if !*dry {
+			if err := terminal.Confirm(*yes || len(r.TemporaryQueues) == 0, "Close the "+what+"?"); err != nil {
 				return err
 			}
 			r, err = send(a, args, false)

@@ -92,7 +92,8 @@ func polledCounts(q *engine.Queue, k *control.Queue, reached []uint64) (_ status
 	consumers, n := q.Consumers(), q.Counts()
 	counts := status.QueueCounts{
 		UID: k.Metadata.UID, Term: uint64(l.Term), Ready: n.Ready, Unsettled: n.Unsettled, Consumers: consumers,
-		In: n.In, Accepted: n.Accepted, Failed: n.Released + n.Rejected + n.TimedOut,
+		Dead: n.Dead,
+		In:   n.In, Accepted: n.Accepted, Failed: n.Released + n.Rejected + n.TimedOut,
 	}
 	if k.Spec.Stream {
 		history, _, _ := q.History() // zero until the spec has reached the queue's log

@@ -164,6 +164,7 @@ type depth struct {
 	ReadyDetails    details `json:"messages_ready_details"`
 	Unacked         uint64  `json:"messages_unacknowledged"`
 	UnackedDetails  details `json:"messages_unacknowledged_details"`
+	Dead            uint64  `json:"messages_dlx,omitempty"`
 }
 
 // traffic is the messages that have passed through one or more queues.
@@ -203,5 +204,6 @@ func (l *load) add(r reading) {
 	counter(&t.Publish, &t.PublishDetails, now.In, before.In)
 	counter(&t.DeliverGet, &t.DeliverGetDetails, now.Accepted+now.Failed, before.Accepted+before.Failed)
 	counter(&t.Ack, &t.AckDetails, now.Accepted, before.Accepted)
+	d.Dead += now.Dead
 	l.consumers += now.Consumers
 }

@@ -22,6 +22,22 @@ func kedaRegex(pattern string) string {
 	return "GET queues/%2F?page=1&use_regex=true&pagination=false&name=" + url.QueryEscape(pattern) + "&page_size=100"
 }
 
+// A purge would delete these messages, so the counts must not hide them.
+func TestDeadMessagesAreCounted(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.MakeQueue("full", control.QueueSpec{Limits: control.QueueLimits{Messages: 1}})
+		r.MakeQueue("orders", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: "full"}})
+		a := r.connect("root", "/")
+		a.fill("orders", 3, nil)
+		for _, d := range a.hold("orders", 3) {
+			r.Check(d.Reject(false))
+		}
+		r.Until("two dead messages wait", func() bool {
+			return r.ask("root", "GET queues/%2F/orders?columns=messages,messages_dlx").body == `{"messages":0,"messages_dlx":2}`
+		})
+	})
+}
+
 func TestCountsAndRates(t *testing.T) {
 	run(t, 1, func(r rig) {
 		a := r.connect("root", "/")

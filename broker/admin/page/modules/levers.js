@@ -92,8 +92,6 @@ async function askToClose(noun, path, wanted, found, inputs) {
       dry.temporaryQueues.length > 0 && el("div.notice.warn",
         el("b", "These temporary queues go, with their messages:"),
         el("ul", dry.temporaryQueues.map((name) => el("li", name)))),
-      dry.boundedQueues?.map((name) => el("p.warn",
-        `${name} drops the returned messages beyond its maximum length. To keep them, close its consumer first.`)),
       inputs,
     ],
     submit: "Close the " + noun,
