@@ -98,7 +98,8 @@ func (q *Queue) MoveTrouble() string {
 	case due && why != nil:
 		return *why
 	case lacks:
-		return "the policy no longer has a dead-letter queue; name one, or purge this queue"
+		return "the policy no longer has a dead-letter queue; name one, take the messages out with `weida move`, or " +
+			"purge this queue"
 	}
 	return ""
 }

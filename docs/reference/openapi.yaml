@@ -4592,10 +4592,6 @@ components:
           type: array
           items:
             type: string
-        boundedQueues:
-          type: array
-          items:
-            type: string
         dryRun:
           type: boolean
       required:

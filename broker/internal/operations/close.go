@@ -3,15 +3,16 @@ package operations
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
-	"maps"
 	"slices"
 	"strings"
 
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
+	"weida/broker/internal/registry"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -25,6 +26,7 @@ import (
 type closeConsumerRequest struct {
 	status.CloseConsumerRequest
 	DryRun bool `json:"dryRun,omitempty"`
+	First  bool `json:"first,omitempty"` // takes the first of several consumers with the name
 }
 
 var closeConsumer = declareOnLeader(leaderCall[closeConsumerRequest, status.CloseResponse]{
@@ -36,7 +38,7 @@ var closeConsumer = declareOnLeader(leaderCall[closeConsumerRequest, status.Clos
 func (o *Node) CloseConsumer(ctx context.Context, uid uint64, r status.CloseConsumerRequest, dry bool) (
 	status.CloseResponse, error,
 ) {
-	return closeConsumer.onLeader(ctx, o, uid, closeConsumerRequest{r, dry})
+	return closeConsumer.onLeader(ctx, o, uid, closeConsumerRequest{CloseConsumerRequest: r, DryRun: dry})
 }
 
 func (l ledQueue) closeConsumer(ctx context.Context, r closeConsumerRequest) (a status.CloseResponse, _ *wire.Error) {
@@ -51,7 +53,7 @@ func (l ledQueue) closeConsumer(ctx context.Context, r closeConsumerRequest) (a 
 		return a, err
 	}
 	for ctx.Err() == nil {
-		u, leases, err := l.findConsumer(&r.CloseConsumerRequest)
+		u, leases, err := l.findConsumer(&r)
 		if err != nil {
 			return a, err
 		}
@@ -88,7 +90,7 @@ func endsWithout(q *engine.Queue, leaving uint64) (ends bool) {
 }
 
 // findConsumer returns the only consumer that a request names. leases is nil unless the request selects some leases.
-func (l ledQueue) findConsumer(r *status.CloseConsumerRequest) (_ engine.Use, leases *queue.Selection, _ *wire.Error) {
+func (l ledQueue) findConsumer(r *closeConsumerRequest) (_ engine.Use, leases *queue.Selection, _ *wire.Error) {
 	var found []engine.Use
 	for _, u := range l.q.Subscriptions() {
 		var own *queue.Selection
@@ -102,7 +104,7 @@ func (l ledQueue) findConsumer(r *status.CloseConsumerRequest) (_ engine.Use, le
 		if !named || u.Session == 0 && u.Unsettled == 0 || r.From != "" && u.From != r.From {
 			continue
 		}
-		if found, leases = append(found, u), own; u.ID == r.Holder {
+		if found, leases = append(found, u), own; u.ID == r.Holder || r.First {
 			return u, leases, nil
 		}
 	}
@@ -173,17 +175,36 @@ func (o *Node) CloseConnection(ctx context.Context, c status.AMQPConnection, rea
 		Name: c.Ref(), Description: status.DescribeClient(c.Client, c.From, c.Name, ""), DryRun: dry,
 		TemporaryQueues: o.temporaryQueues(ctx, &use), // first, while the consumers count
 	}
-	for _, name := range slices.Sorted(maps.Keys(use.Consumers)) {
+	if a.Returned = use.Unacked; dry {
+		return a, nil
+	}
+	closedSome := o.closeBoundedConsumers(ctx, c.From, &use)
+	r.DryRun = false
+	if use, err = closeConnection.on(ctx, o, node.Number(), r); !closedSome {
+		a.Returned = use.Unacked
+	} else if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.NoSuchResource {
+		err = nil // the client has left at the end of its consumer
+	}
+	return a, err
+}
+
+// closeBoundedConsumers closes a connection's consumers of the queues with a maximum length. Those queues would drop
+// what the end of the connection returns. A queue that does not answer must not keep the connection open.
+func (o *Node) closeBoundedConsumers(ctx context.Context, from string, use *amqp.ConnectionUse) (closedSome bool) {
+	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
+	defer cancel()
+	r := closeConsumerRequest{CloseConsumerRequest: status.CloseConsumerRequest{Holder: from}, First: true}
+	for name, consumers := range use.Consumers {
 		k, _ := o.registry.Queue(name)
-		if p := &k.Spec.Delivery; use.Unacked > 0 && p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
-			a.BoundedQueues = append(a.BoundedQueues, name)
+		if p := &k.Spec.Delivery; use.Unacked == 0 || !p.HasMaxLength() || p.RejectPublish || p.RejectPublishDLX {
+			continue
+		}
+		for range consumers {
+			_, err := closeConsumer.onLeader(ctx, o, k.Metadata.UID, r)
+			closedSome = closedSome || err == nil
 		}
 	}
-	if r.DryRun = dry; !dry {
-		use, err = closeConnection.on(ctx, o, node.Number(), r)
-	}
-	a.Returned = use.Unacked
-	return a, err
+	return closedSome
 }
 
 // temporaryQueues returns the sorted names of the queues that end with a connection.

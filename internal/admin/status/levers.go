@@ -61,9 +61,7 @@ type CloseResponse struct {
 	// TemporaryQueues are deleted with their messages: exclusive ones at once, and auto-delete ones unless another
 	// consumer comes first.
 	TemporaryQueues []string `json:"temporaryQueues"`
-	// BoundedQueues have a maximum length that may drop the messages which a connection returns.
-	BoundedQueues []string `json:"boundedQueues,omitempty"`
-	DryRun        bool     `json:"dryRun"`
+	DryRun          bool     `json:"dryRun"`
 }
 
 // CandidatesMax limits the consumers or connections that the refusal of an ambiguous name lists.

@@ -120,11 +120,7 @@ func TestCloseFailsATransactionAndDropsNothing(t *testing.T) {
 			r.Check(ch.Publish("", "results", false, false, amqp091.Publishing{}))
 		}
 		r.Check(ch.Qos(0, 0, false)) // the node has read the acks
-		dry, err := r.Admin(0).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "busy"}, true)
-		if r.Check(err); !slices.Equal(dry.BoundedQueues, []string{"q"}) {
-			t.Errorf("a close of the connection would give %+v", dry)
-		}
-		_, err = r.Admin(0).CloseConsumer(r.Ctx, "q", status.CloseConsumerRequest{Holder: "busy"}, false)
+		_, err := r.Admin(0).CloseConsumer(r.Ctx, "q", status.CloseConsumerRequest{Holder: "busy"}, false)
 		r.Check(err)
 		receive(r, cancelled)
 		r.wantException(ch.TxCommit(), amqp091.PreconditionFailed, "an operator has closed the consumer")
@@ -132,6 +128,29 @@ func TestCloseFailsATransactionAndDropsNothing(t *testing.T) {
 		if n := r.Live("results").In; n != 0 {
 			t.Errorf("the transaction has stored %d results", n)
 		}
+		r.awaitCounts("q", 3, 0)
+	})
+}
+
+func TestCloseConnectionDropsNothing(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxLength: 1}})
+		conn := r.connectAs(1, "hung")
+		for i := range 3 {
+			ch := r.channel(conn)
+			r.Check(ch.Qos(1, 0, false))
+			deliveries := r.subscribe(ch, "q")
+			r.store("q", []byte(strconv.Itoa(i)))
+			r.expect(deliveries, false, i)
+		}
+		ended := conn.NotifyClose(make(chan *amqp091.Error, 1))
+		closed, err := r.Admin(0).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "hung"}, false)
+		if r.Check(err); closed.Returned != 3 {
+			t.Errorf("the close gave %+v", closed)
+		}
+		r.wantException(receive(r, ended), amqp091.ConnectionForced, "an operator has closed the connection")
+		time.Sleep(time.Second)
 		r.awaitCounts("q", 3, 0)
 	})
 }
