@@ -142,7 +142,7 @@ func keepConnection(c *inprocess.Cluster) string {
 				return
 			}
 			select {
-			case <-conn.NotifyClose(make(chan *amqp091.Error, 1)):
+			case <-conn.NotifyClose(make(chan *amqp091.Error, 1)): //nolint:errcheck // any end leads to a new connection
 			case <-c.T.Context().Done():
 				_ = conn.Close()
 			}
