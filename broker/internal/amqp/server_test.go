@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
 )
@@ -37,6 +38,7 @@ func serveOldCluster(t *testing.T, plaintext bool) (dial func() net.Conn) {
 	s := &Server{listener: l, o: Options{
 		Plaintext: plaintext, Guest: true, Log: slog.New(slog.DiscardHandler), ClusterID: func() string { return "" },
 		CheckVersion: func(context.Context) *wire.Error { return &wire.Error{Code: wire.NeedsUpgrade, Detail: "old"} },
+		Access:       new(access.Table),
 	}, closedLines: newClosedLines()}
 	s.serving.Go(s.accept)
 	t.Cleanup(func() {
