@@ -43,6 +43,7 @@ func newRemoteRig(t *testing.T) *remoteRig {
 		n := &r.files[i]
 		n.File.Trust = trust
 		n.File.Admin, n.File.API, n.File.Monitor = "", n.File.Listen, "127.0.0.1:0"
+		n.File.RabbitMQAPI = nil // it needs the admin port or an https port
 		r.check(nodefile.Write(n.Config, n.File))
 		out, err := os.Create(n.Config + ".log")
 		r.check(err)
