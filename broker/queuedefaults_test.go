@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -133,6 +134,46 @@ func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
 			if !log.has(want) {
 				t.Errorf("the audit log lacks %q", want)
 			}
+		}
+	})
+}
+
+// The application declares its dead-letter queue like any other, so that queue matches the defaults too.
+func TestDeadLettersOutliveTheDefaultTTL(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
+			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin"}
+		})
+		defaults := adminclient.NewManifest(control.KindQueueDefaults, "shop", control.QueueDefaultsSpec{
+			Match: "shop/*",
+			Queue: control.DefaultValues{
+				Delivery: control.DeliveryPolicy{TTL: control.Duration(time.Second), DeadLetterExchange: "shop/dlx"},
+			},
+		})
+		c.Until("the defaults are set", func() bool {
+			_, err := c.Admin(0).Apply(c.Ctx, defaults, adminclient.ChangeOptions{})
+			return err == nil
+		})
+		token := control.TokenPrefix + strings.Repeat("A", 26)
+		c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindClient, Name: "app", Client: &control.ClientSpec{
+			Fingerprint: c.Identity("app").Fingerprint().String(), Role: control.AdminRole,
+			Tokens: []control.Token{{Name: "t", Hash: control.HashToken(token)}},
+		}})
+		ch := shopChannel(c, 1, "app:"+token)
+		for start := range uint64(2) {
+			c.Check(ch.ExchangeDeclare("dlx", "fanout", true, false, false, false, nil))
+			for _, name := range []string{"jobs", "failed"} {
+				_, err := ch.QueueDeclare(name, true, false, false, false, nil)
+				c.Check(err)
+			}
+			c.Check(ch.QueueBind("failed", "", "dlx", false, nil))
+			c.Check(ch.Publish("", "jobs", false, false, amqp091.Publishing{Body: []byte("late")}))
+			time.Sleep(10 * time.Second)
+			if live := c.Live("shop/failed"); live.Ready != start+1 {
+				t.Fatalf("after start %d, the dead-letter queue is %+v", start+1, live)
+			}
+			c.Restart(0)
 		}
 	})
 }

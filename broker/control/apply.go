@@ -27,7 +27,11 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	case m.Kind == KindQueueDefaults:
 		return s.defaults.mutate(m, &s.history)
 	case m.Kind == KindExchange:
-		return s.exchanges.mutate(m, &s.clients, &s.history)
+		res := s.exchanges.mutate(m, &s.clients, &s.history)
+		if res.Changed && m.Exchange != nil && m.Exchange.AlternateExchange != "" {
+			s.reviewDefaultRoutes(s.queues)
+		}
+		return res
 	}
 	o := s.find(m.Kind, m.Name)
 	if err := cmp.Or(s.admit(m, o), tooEarly); err != nil {

@@ -14,8 +14,10 @@ type setting struct {
 }
 
 const (
-	pathReplicas        = "replicas"
-	pathDeadLetterQueue = "delivery.deadLetterQueue"
+	pathReplicas           = "replicas"
+	pathDeadLetterQueue    = "delivery.deadLetterQueue"
+	pathDeadLetterExchange = "delivery.deadLetterExchange"
+	pathVirtualHost        = "virtualHost"
 )
 
 // settings lists what DefaultValues has, in the order in which a queue takes it. The route precedes all that removes
@@ -24,8 +26,8 @@ var settings = func() (list []setting) {
 	rows := [][]string{
 		{pathReplicas},
 		{
-			pathDeadLetterQueue, "delivery.deadLetterExchange", "delivery.deadLetterRoutingKey",
-			"delivery.deadLetterEmptyKey", "virtualHost",
+			pathDeadLetterQueue, pathDeadLetterExchange, "delivery.deadLetterRoutingKey",
+			"delivery.deadLetterEmptyKey", pathVirtualHost,
 		},
 		{"delivery.maxAttempts"},
 		{"delivery.ackTimeout"},

@@ -165,6 +165,15 @@ func TestWhichDefaultsAQueueTakes(t *testing.T) {
 	}
 }
 
+func TestQueueKeepsItsVirtualHostBesideADefaultRoute(t *testing.T) {
+	r := newDefaultsRegistry(t, feature.QueueDefaults)
+	r.must(setDefaults("shop", "shop/*", DefaultValues{Delivery: shopValues.Delivery, VirtualHost: "shop"}))
+	q := r.must(declared("shop/q", QueueSpec{VirtualHost: "/"})).Queue
+	if outdated := r.s.OutdatedQueues(); q.Spec.VirtualHost != "/" || q.Spec.Delivery.TTL == 0 || outdated != nil {
+		t.Errorf("the queue is %+v, and these are outdated: %+v", q.Spec, outdated)
+	}
+}
+
 func TestWhyDefaultsAreNotTaken(t *testing.T) {
 	r := newDefaultsRegistry(t, feature.QueueDefaults)
 	r.must(setDefaults("d", "*", DefaultValues{Delivery: DeliveryPolicy{MaxLength: 5}}))

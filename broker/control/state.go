@@ -156,7 +156,11 @@ func (s *State) apply(c Command) Result {
 		if err := cmp.Or(c.Bind.Validate(), c.Bind.CheckVersion(s.ClusterVersion())); err != nil {
 			return Result{Err: err}
 		}
-		return s.exchanges.bind(c.Bind, s.queues, &s.clients, h)
+		res := s.exchanges.bind(c.Bind, s.queues, &s.clients, h)
+		if res.Changed && !c.Bind.Remove {
+			s.reviewBoundQueues(c.Bind.Bindings)
+		}
+		return res
 	case c.SetPlacement != nil:
 		return s.placements.setPolicy(c.SetPlacement, s.ClusterVersion())
 	case c.Raise != nil:

@@ -73,7 +73,7 @@ func (s *State) fill(name string, spec QueueSpec, keep []string) (QueueSpec, *Ta
 	if d := s.defaults.matching(name); d != nil {
 		taken.From, values = d.Metadata.Name, d.Spec.Queue.Spec()
 	}
-	lacksRoute := false
+	whyNoRemovals := ""
 	for _, one := range settings {
 		open, paths := one.isReplicas() || one.isOpen(new(unfilled(spec))), one.setIn(&values)
 		if open && one.in(keep) {
@@ -83,17 +83,24 @@ func (s *State) fill(name string, spec QueueSpec, keep []string) (QueueSpec, *Ta
 			values.Replicas < spec.Replicas {
 			continue
 		}
+		if spec.VirtualHost != "" { // the queue keeps its own beside a route from defaults
+			paths = slices.DeleteFunc(paths, func(path string) bool { return path == pathVirtualHost })
+		}
 		with := spec
 		one.fill(&with, &values)
 		why := s.misfit(name, one, &spec, &with)
-		if lacksRoute && one.removesMessages(&with.Delivery) {
-			why = "it removes messages, and the dead-letter route is left out"
+		switch {
+		case one.isRoute() && why != "":
+			whyNoRemovals = "it removes messages, and the dead-letter route is left out"
+		case one.isRoute() && s.returnsDeadLetters(name, &with.Delivery):
+			whyNoRemovals = whyRouteReturns
+		case whyNoRemovals != "" && one.removesMessages(&with.Delivery):
+			why = whyNoRemovals
 		}
 		if why == "" {
 			spec, taken.Fields = with, append(taken.Fields, paths...)
 			continue
 		}
-		lacksRoute = lacksRoute || one.isRoute()
 		taken.LeftOut = append(taken.LeftOut, LeftOutDefault{paths[0], clip(why, messageMax)})
 	}
 	return spec, taken.clone()
@@ -118,7 +125,7 @@ func (s *State) misfit(name string, one setting, without, with *QueueSpec) strin
 	switch {
 	case one.isReplicas() && with.Replicas > max(s.nodes.placeable(), without.Replicas, 1):
 		return fmt.Sprintf("the cluster has too few nodes for %d replicas", with.Replicas)
-	case one.isRoute() && s.returnsDeadLetters(name, &with.Delivery):
+	case one.isRoute() && !s.queues[name].keepsRoute(&with.Delivery) && s.returnsDeadLetters(name, &with.Delivery):
 		return "dead letters would return to this queue"
 	case !one.isReplicas() && !one.isRoute():
 		return ""
@@ -145,8 +152,8 @@ func (t *nodeTable) placeable() (count int) {
 
 // returnsDeadLetters reports whether a route leads back to the queue with a name, which need not exist yet.
 func (s *State) returnsDeadLetters(name string, p *DeliveryPolicy) bool {
-	if q, e := s.queues[name], s.exchanges.byName[p.DeadLetterExchange]; q != nil && e != nil {
-		return s.DeadLettersReach(e.Metadata.UID, q.Metadata.UID)
+	if q := s.queues[name]; q != nil && p.DeadLetterExchange != "" {
+		return s.exchanges.reachedBy(p.exchangeRoute())[q.Metadata.UID]
 	}
 	return p.DeadLetterQueue == name || s.queues.deadLetterPath(s.queues[p.DeadLetterQueue], name) != nil
 }

@@ -1,0 +1,116 @@
+package control
+
+import (
+	"cmp"
+	"slices"
+
+	"weida/internal/protocol/routing"
+)
+
+// A queue is declared before it is bound. It may therefore take a dead-letter exchange from defaults, and then be bound
+// to that exchange. Its dead letters would never leave it. Once the exchange leads to the queue, the queue gives up the
+// defaults that remove messages. It keeps the route, because a reject without one deletes the message.
+
+const whyRouteReturns = "it removes messages, and their dead letters would return to this queue"
+
+// exchangeRoute is the part of a policy that decides where its dead-letter exchange leads.
+type exchangeRoute struct {
+	exchange, key string
+	fixed         bool
+}
+
+func (p DeliveryPolicy) exchangeRoute() exchangeRoute {
+	key, fixed := p.DeadLetterKey()
+	return exchangeRoute{p.DeadLetterExchange, key, fixed}
+}
+
+// reachedBy returns a set with the uids of the queues that can get a message of a route.
+func (t *exchangeTable) reachedBy(r exchangeRoute) map[uint64]bool {
+	e := t.byName[r.exchange]
+	if e == nil {
+		return nil
+	}
+	reached := make(map[uint64]bool)
+	if r.fixed && e.Spec.Type != ExchangeHeaders {
+		targets, _ := t.routes.Route(nil, e.Metadata.UID, r.key) // a route that fails reaches no queue
+		for _, target := range targets {
+			reached[target.UID] = true
+		}
+		return reached
+	}
+	for pending := []routing.End{e.end()}; len(pending) > 0; pending = pending[1:] {
+		end := pending[0]
+		if end.Exchange && !reached[end.UID] {
+			pending = slices.AppendSeq(pending, t.routes.Next(end.UID))
+		}
+		reached[end.UID] = true
+	}
+	return reached
+}
+
+// reviewBoundQueues is reviewDefaultRoutes for the queues that new bindings may lead to.
+func (s *State) reviewBoundQueues(bindings []Binding) {
+	bound := make(queueTable)
+	for i := range bindings {
+		if bindings[i].Exchange != "" {
+			s.reviewDefaultRoutes(s.queues)
+			return
+		}
+		bound[bindings[i].Queue] = s.queues[bindings[i].Queue]
+	}
+	s.reviewDefaultRoutes(bound)
+}
+
+// reviewDefaultRoutes stops the removals of the queues to which their own default route leads.
+func (s *State) reviewDefaultRoutes(queues queueTable) {
+	var returning []*Queue
+	reached := make(map[exchangeRoute]map[uint64]bool)
+	for _, q := range queues {
+		if !q.hasExchangeFromDefaults() {
+			continue
+		}
+		route := q.Spec.Delivery.exchangeRoute()
+		if reached[route] == nil {
+			reached[route] = s.exchanges.reachedBy(route)
+		}
+		if reached[route][q.Metadata.UID] {
+			returning = append(returning, q)
+		}
+	}
+	slices.SortFunc(returning, func(a, b *Queue) int { return cmp.Compare(a.Metadata.UID, b.Metadata.UID) })
+	for _, q := range returning {
+		if q.Metadata.DeletionTimestamp == 0 && q.leaveOutRemovals() {
+			q.Metadata.Generation++
+			s.history.bumpVersion(q.object())
+		}
+	}
+}
+
+// hasExchangeFromDefaults reports whether the queue has its dead-letter exchange from defaults. q may be nil.
+func (q *Queue) hasExchangeFromDefaults() bool {
+	return q != nil && q.Status.Defaults != nil && slices.Contains(q.Status.Defaults.Fields, pathDeadLetterExchange)
+}
+
+// keepsRoute reports whether the queue has the dead-letter exchange of a policy from defaults already. q may be nil.
+func (q *Queue) keepsRoute(p *DeliveryPolicy) bool {
+	return q.hasExchangeFromDefaults() && q.Spec.Delivery.exchangeRoute() == p.exchangeRoute()
+}
+
+// leaveOutRemovals clears the values that come from defaults and remove messages. It reports whether there were any.
+func (q *Queue) leaveOutRemovals() (changed bool) {
+	taken := q.Status.Defaults.clone()
+	for _, one := range settings {
+		paths := one.setIn(&q.Spec)
+		if len(paths) == 0 || !one.in(taken.Fields) || !one.removesMessages(&q.Spec.Delivery) {
+			continue
+		}
+		for _, f := range one.fields {
+			f.Value(&q.Spec).SetZero()
+		}
+		taken.Fields = slices.DeleteFunc(taken.Fields, func(path string) bool { return slices.Contains(one.paths, path) })
+		taken.LeftOut = append(taken.LeftOut, LeftOutDefault{paths[0], whyRouteReturns})
+		changed = true
+	}
+	q.Status.Defaults = taken
+	return changed
+}
