@@ -1,8 +1,11 @@
 package amqp
 
 import (
+	"context"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
@@ -48,9 +51,32 @@ type ConnectionUse struct {
 	Exclusive []string          `json:"exclusive"` // the names of its exclusive queues
 }
 
+// Subscriber identifies a connection among the subscriptions of a queue.
+type Subscriber struct {
+	Owner control.Exclusive `json:"owner"`
+	From  string            `json:"from"` // the client's address
+}
+
+// Has reports whether a subscription with an owner and an address is the connection's. A subscription has no owner if
+// it serves basic.get, or was opened below cluster version 9.
+func (s Subscriber) Has(owner, from string) bool {
+	if connection, valid := ParseOwner(owner); valid {
+		return connection == s.Owner
+	}
+	return from == s.From
+}
+
+// TakeBack makes the leader of a queue close the subscriptions of a connection.
+type TakeBack func(ctx context.Context, uid uint64, s Subscriber)
+
+// turnWait is how long the close of a connection waits for the method that is being served.
+const turnWait = time.Second
+
 // CloseConnection closes the connection with an id and an address, unless dry is set. Its unacked messages return as
 // when the node stops, so they use no attempt. It returns what the connection had. s may be nil.
-func (s *Server) CloseConnection(id uint64, from, reason string, dry bool) (use ConnectionUse, found bool) {
+func (s *Server) CloseConnection(id uint64, from, reason string, dry bool, takeBack TakeBack) (
+	use ConnectionUse, found bool,
+) {
 	if s == nil {
 		return use, false
 	}
@@ -66,12 +92,50 @@ func (s *Server) CloseConnection(id uint64, from, reason string, dry bool) (use 
 	if reason != "" {
 		reason = ": " + reason
 	}
-	c.draining.Store(true)
-	c.fail(frame.ConnectionError(frame.ConnectionForced, "an operator has closed the connection%s", reason))
+	failed := make(chan struct{})
+	fail := func() {
+		c.takeBackBounded(takeBack)
+		c.draining.Store(true)
+		c.fail(frame.ConnectionError(frame.ConnectionForced, "an operator has closed the connection%s", reason))
+		close(failed)
+	}
+	// While turn is held, the client gets no basic.cancel and cannot ask for the messages again. The timer ends a method
+	// that holds turn.
+	late := time.AfterFunc(turnWait, fail)
 	c.turn.Lock()
 	defer c.turn.Unlock()
+	if late.Stop() {
+		fail()
+	}
+	<-failed
 	c.end() // a client that hangs does not answer
 	return use, true
+}
+
+// takeBackBounded takes back the connection's messages of the queues with a maximum length. Those queues would drop
+// what the end of the connection returns. A queue that does not answer must not keep the connection open.
+func (c *connection) takeBackBounded(takeBack TakeBack) {
+	byQueue := make(map[uint64][]*subscription)
+	for _, ch := range c.openChannels() {
+		for _, s := range ch.consuming.allSubscriptions() {
+			q, _ := c.server.declarer.ReadQueue(s.queue)
+			if p := &q.Spec.Delivery; p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
+				byQueue[s.uid] = append(byQueue[s.uid], s)
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(c.server.ctx, replyDelayMax)
+	defer cancel()
+	var queues sync.WaitGroup
+	for uid, list := range byQueue {
+		queues.Go(func() {
+			for _, s := range list {
+				_ = s.flush(ctx) // a message whose ack has failed returns with the others
+			}
+			takeBack(ctx, uid, Subscriber{c.owner(), c.remoteAddr()})
+		})
+	}
+	queues.Wait()
 }
 
 func (c *connection) use() ConnectionUse {

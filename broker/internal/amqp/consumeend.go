@@ -2,7 +2,6 @@ package amqp
 
 import (
 	"context"
-	"slices"
 
 	"weida/broker/client"
 )
@@ -77,9 +76,7 @@ func (con *consuming) stopDeliveries(s *subscription) {
 func (con *consuming) endConsuming() {
 	defer con.endReading()
 	con.cancelReplies()
-	con.deliveryMu.Lock()
-	list := slices.Collect(con.subscriptions.all)
-	con.deliveryMu.Unlock()
+	list := con.allSubscriptions()
 	if len(list) == 0 {
 		return
 	}

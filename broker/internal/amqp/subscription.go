@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -137,6 +138,12 @@ func (con *consuming) find(matches func(*subscription) bool) *subscription {
 	con.deliveryMu.Lock()
 	defer con.deliveryMu.Unlock()
 	return con.subscriptions.find(matches)
+}
+
+func (con *consuming) allSubscriptions() []*subscription {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	return slices.Collect(con.subscriptions.all)
 }
 
 func (con *consuming) dropHold(s *subscription) {

@@ -3,7 +3,6 @@ package operations
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
-	"weida/broker/internal/registry"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -26,7 +24,6 @@ import (
 type closeConsumerRequest struct {
 	status.CloseConsumerRequest
 	DryRun bool `json:"dryRun,omitempty"`
-	First  bool `json:"first,omitempty"` // takes the first of several consumers with the name
 }
 
 var closeConsumer = declareOnLeader(leaderCall[closeConsumerRequest, status.CloseResponse]{
@@ -104,7 +101,7 @@ func (l ledQueue) findConsumer(r *closeConsumerRequest) (_ engine.Use, leases *q
 		if !named || u.Session == 0 && u.Unsettled == 0 || r.From != "" && u.From != r.From {
 			continue
 		}
-		if found, leases = append(found, u), own; u.ID == r.Holder || r.First {
+		if found, leases = append(found, u), own; u.ID == r.Holder {
 			return u, leases, nil
 		}
 	}
@@ -150,7 +147,7 @@ type closeConnectionRequest struct {
 
 var closeConnection = nodeFunc("closeConnection", feature.Levers,
 	func(o *Node, _ context.Context, r closeConnectionRequest) (amqp.ConnectionUse, error) {
-		use, found := o.Ports.AMQP.Load().CloseConnection(r.ID, r.From, r.Reason, r.DryRun)
+		use, found := o.Ports.AMQP.Load().CloseConnection(r.ID, r.From, r.Reason, r.DryRun, o.takeBack)
 		if !found {
 			return use, &wire.Error{Code: wire.NoSuchResource, Detail: "The connection has ended"}
 		}
@@ -178,33 +175,36 @@ func (o *Node) CloseConnection(ctx context.Context, c status.AMQPConnection, rea
 	if a.Returned = use.Unacked; dry {
 		return a, nil
 	}
-	closedSome := o.closeBoundedConsumers(ctx, c.From, &use)
 	r.DryRun = false
-	if use, err = closeConnection.on(ctx, o, node.Number(), r); !closedSome {
-		a.Returned = use.Unacked
-	} else if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.NoSuchResource {
-		err = nil // the client has left at the end of its consumer
-	}
+	use, err = closeConnection.on(ctx, o, node.Number(), r)
+	a.Returned = use.Unacked
 	return a, err
 }
 
-// closeBoundedConsumers closes a connection's consumers of the queues with a maximum length. Those queues would drop
-// what the end of the connection returns. A queue that does not answer must not keep the connection open.
-func (o *Node) closeBoundedConsumers(ctx context.Context, from string, use *amqp.ConnectionUse) (closedSome bool) {
-	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
-	defer cancel()
-	r := closeConsumerRequest{CloseConsumerRequest: status.CloseConsumerRequest{Holder: from}, First: true}
-	for name, consumers := range use.Consumers {
-		k, _ := o.registry.Queue(name)
-		if p := &k.Spec.Delivery; use.Unacked == 0 || !p.HasMaxLength() || p.RejectPublish || p.RejectPublishDLX {
+// takeBack implements amqp.TakeBack.
+func (o *Node) takeBack(ctx context.Context, uid uint64, s amqp.Subscriber) {
+	_, _ = closeSubscriber.onLeader(ctx, o, uid, s) // the end of the connection returns what is left
+}
+
+var closeSubscriber = declareOnLeader(leaderCall[amqp.Subscriber, none]{
+	name: "closeSubscriber", version: feature.Levers, what: "Closing a connection", serve: ledQueue.closeSubscriber,
+})
+
+// closeSubscriber closes all subscriptions of an AMQP connection, also those of basic.get and of cancelled consumers.
+func (l ledQueue) closeSubscriber(ctx context.Context, s amqp.Subscriber) (none, *wire.Error) {
+	if err := l.confirmLeadership(ctx); err != nil {
+		return none{}, err
+	}
+	for _, u := range l.q.Subscriptions() {
+		if !s.Has(u.Owner, u.From) {
 			continue
 		}
-		for range consumers {
-			_, err := closeConsumer.onLeader(ctx, o, k.Metadata.UID, r)
-			closedSome = closedSome || err == nil
+		r := closeConsumerRequest{CloseConsumerRequest: status.CloseConsumerRequest{Holder: u.ID}}
+		if _, err := l.closeConsumer(ctx, r); err != nil && err.Code != wire.NoSuchResource {
+			return none{}, err
 		}
 	}
-	return closedSome
+	return none{}, nil
 }
 
 // temporaryQueues returns the sorted names of the queues that end with a connection.

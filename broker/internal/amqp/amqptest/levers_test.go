@@ -21,6 +21,12 @@ func (r rig) connectAs(node int, name string) *amqp091.Connection {
 	conn, err := dial(r.url(node), amqp091.Config{Properties: amqp091.Table{"connection_name": name}})
 	r.Check(err)
 	r.T.Cleanup(func() { _ = conn.Close() })
+	for i := range r.Nodes { // a new cluster serves before its two followers have a link
+		r.Until("every node lists the connection", func() bool {
+			list, err := r.Admin(i).AMQPConnections(r.Ctx, "", "")
+			return err == nil && slices.ContainsFunc(list.Items, func(c status.AMQPConnection) bool { return c.Name == name })
+		})
+	}
 	return conn
 }
 
@@ -133,26 +139,54 @@ func TestCloseFailsATransactionAndDropsNothing(t *testing.T) {
 }
 
 func TestCloseConnectionDropsNothing(t *testing.T) {
-	virtual.Test(t, func(t *testing.T) {
-		r := start(t, 3)
-		r.MakeQueue("q", control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxLength: 1}})
-		conn := r.connectAs(1, "hung")
-		for i := range 3 {
-			ch := r.channel(conn)
-			r.Check(ch.Qos(1, 0, false))
-			deliveries := r.subscribe(ch, "q")
+	// Each function stores the message i, and leaves it unacked on the channel.
+	consume := func(r rig, ch *amqp091.Channel, i int) {
+		r.Check(ch.Qos(1, 0, false))
+		deliveries, err := ch.Consume("q", "tag", false, false, false, false, nil)
+		r.Check(err)
+		r.store("q", []byte(strconv.Itoa(i)))
+		r.expect(deliveries, false, i)
+	}
+	for name, hold := range map[string]func(rig, *amqp091.Channel, int){
+		"consumers": consume,
+		"cancelled consumers": func(r rig, ch *amqp091.Channel, i int) {
+			consume(r, ch, i)
+			r.Check(ch.Cancel("tag", false))
+		},
+		"gets": func(r rig, ch *amqp091.Channel, i int) {
 			r.store("q", []byte(strconv.Itoa(i)))
-			r.expect(deliveries, false, i)
-		}
-		ended := conn.NotifyClose(make(chan *amqp091.Error, 1))
-		closed, err := r.Admin(0).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "hung"}, false)
-		if r.Check(err); closed.Returned != 3 {
-			t.Errorf("the close gave %+v", closed)
-		}
-		r.wantException(receive(r, ended), amqp091.ConnectionForced, "an operator has closed the connection")
-		time.Sleep(time.Second)
-		r.awaitCounts("q", 3, 0)
-	})
+			if _, ok, err := ch.Get("q", false); !ok {
+				r.T.Fatalf("the get has no message: %v", err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Test(t, func(t *testing.T) {
+				r := start(t, 3)
+				r.MakeQueue("q", control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxLength: 1}})
+				hold(r, r.channel(r.connectAs(1, "other")), 0)
+				conn, cancelled := r.connectAs(1, "hung"), make([]chan string, 3)
+				for i := range cancelled {
+					ch := r.channel(conn)
+					cancelled[i] = ch.NotifyCancel(make(chan string, 1))
+					hold(r, ch, i+1)
+				}
+				ended := conn.NotifyClose(make(chan *amqp091.Error, 1))
+				closed, err := r.Admin(0).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "hung"}, false)
+				if r.Check(err); closed.Returned != 3 {
+					t.Errorf("the close gave %+v", closed)
+				}
+				r.wantException(receive(r, ended), amqp091.ConnectionForced, "an operator has closed the connection")
+				for _, tags := range cancelled {
+					if <-tags != "" {
+						t.Error("the client got basic.cancel, which invites it to consume again")
+					}
+				}
+				time.Sleep(time.Second)
+				r.awaitCounts("q", 3, 1)
+			})
+		})
+	}
 }
 
 func TestCloseConnection(t *testing.T) {
