@@ -72,6 +72,8 @@ func TestBrowserLevers(t *testing.T) {
 		p.shows("#peek", texts...)
 	}
 	find("header", "no value", "KEY=VALUE")
+	find("matches", "order (", "missing closing )")
+	find("matches", `order 5[78]7\b`, "Offset 577", "Offset 587", "to the end")
 	find("contains", "order 59", "Offset 59", "Offset 593", "up to offset 594")
 	p.inspect("search")
 	p.open(`#peek [data-key="59"] `+action("remove"), "Remove the message at offset 59?", "1 message would be removed.")

@@ -4,12 +4,12 @@ import { get, queuePath } from "./api.js";
 import { el } from "./dom.js";
 import * as format from "./format.js";
 
-/** @typedef {Partial<Record<"group" | "header" | "contains", string>>} Filter */
+/** @typedef {Partial<Record<"group" | "header" | "contains" | "matches", string>>} Filter */
 
 /** @type {[keyof Filter, string, string][]} each condition with its label and its placeholder */
 const conditions = [
-  ["contains", "Body contains", "Body contains"], ["header", "Header, as key=value", "Header: key=value"],
-  ["group", "Message group", "Group"],
+  ["contains", "Body contains", "Body contains"], ["matches", "Body matches a regular expression", "Body pattern"],
+  ["header", "Header, as key=value", "Header: key=value"], ["group", "Message group", "Group"],
 ];
 
 /** searchForm returns a form, and a function that reads its filter. That is null if the form is empty. */
@@ -27,9 +27,9 @@ export function searchForm() {
 }
 
 /** @param {Filter} filter */
-export const describeFilter = ({ group, header, contains }) => [
+export const describeFilter = ({ group, header, contains, matches }) => [
   group && `of the group “${group}”`, header && `with the header “${header}”`,
-  contains && `that contain “${contains}”`,
+  contains && `that contain “${contains}”`, matches && `that match “${matches}”`,
 ].filter(Boolean).join(", ");
 
 /**
