@@ -40,6 +40,13 @@ func PrefixOf(host string) (string, error) {
 // HostOf returns the virtual host that has a prefix.
 func HostOf(prefix string) string { return cmp.Or(strings.TrimSuffix(prefix, "/"), "/") }
 
+// RecordHost sets the virtual host of a new queue, unless its full name has that host before its first slash.
+func RecordHost(spec *control.QueueSpec, prefix, name string) {
+	if name[:strings.IndexByte(name, '/')+1] != prefix {
+		spec.VirtualHost = HostOf(prefix)
+	}
+}
+
 // Kind is the type of an argument's value.
 type Kind int
 

@@ -172,7 +172,11 @@ func (r *request) consumers() error {
 	}
 	var list []consumer
 	for _, k := range all.Items {
-		queue, inside := r.locate(k.Queue)
+		declaredIn := ""
+		if q := r.storedQueue(k.Queue); q != nil {
+			declaredIn = q.Spec.VirtualHost
+		}
+		queue, inside := r.locate(k.Queue, declaredIn)
 		if !inside || strings.HasPrefix(k.Queue, "amq.rabbitmq.reply-to") { // direct reply-to is no queue
 			continue
 		}

@@ -22,8 +22,15 @@ type place struct {
 
 func (p place) name() string { return p.Name }
 
-// placeOf takes the part of a name before its first slash for the virtual host.
-func placeOf(full string) place {
+// placeOf returns the place of a name that was declared in a virtual host. If that is not known, declaredIn is "", and
+// the part of the name before its first slash counts as the host.
+func placeOf(full, declaredIn string) place {
+	if declaredIn == defaultHost {
+		return place{full, defaultHost, ""}
+	}
+	if name, found := strings.CutPrefix(full, declaredIn+"/"); found && declaredIn != "" {
+		return place{name, declaredIn, full[:len(declaredIn)+1]}
+	}
 	if host, name, found := strings.Cut(full, "/"); found && host != "" && name != "" {
 		return place{name, host, full[:len(host)+1]}
 	}
@@ -31,13 +38,13 @@ func placeOf(full string) place {
 }
 
 // locate returns false if a name is outside the virtual host in the path. A name with a slash counts as one of the
-// default host only if the request's own name or filter has a slash.
-func (r *request) locate(full string) (_ place, inside bool) {
+// default host only if it was declared there, or if the request's own name or filter has a slash.
+func (r *request) locate(full, declaredIn string) (_ place, inside bool) {
 	if r.host == "" {
-		return placeOf(full), true
+		return placeOf(full, declaredIn), true
 	}
 	name, inside := strings.CutPrefix(full, r.prefix)
-	if r.prefix == "" && placeOf(full).prefix != "" {
+	if r.prefix == "" && placeOf(full, declaredIn).prefix != "" {
 		inside = strings.Contains(cmp.Or(r.name, r.query.Get("name")), "/")
 	}
 	return place{name, r.host, r.prefix}, inside && name != ""
@@ -54,7 +61,7 @@ func (r *request) visibleHosts() []place {
 		prefixes[q.Host] = q.prefix
 	}
 	for _, e := range r.o.Node.Registry().Exchanges {
-		if p := placeOf(e.Metadata.Name); httpapi.MaySeeExchange(r.who, e.Metadata.Name) {
+		if p := placeOf(e.Metadata.Name, ""); httpapi.MaySeeExchange(r.who, e.Metadata.Name) {
 			prefixes[p.Host] = p.prefix
 		}
 	}

@@ -32,7 +32,8 @@ func (r *request) visibleQueues() []queueRow {
 	rows := make([]queueRow, 0, len(all))
 	for i := range all {
 		q := &all[i]
-		if p, inside := r.locate(q.Metadata.Name); inside && isListed(q) && httpapi.MaySee(r.who, q.Metadata.Name) {
+		p, inside := r.locate(q.Metadata.Name, q.Spec.VirtualHost)
+		if inside && isListed(q) && httpapi.MaySee(r.who, q.Metadata.Name) {
 			rows = append(rows, queueRow{p, q})
 		}
 		r.pace.step()
@@ -48,16 +49,21 @@ func (r *request) findQueue() (row queueRow, _ error) {
 		return row, err
 	}
 	err := r.find("queue", func() bool {
-		all := r.o.Node.Registry().Queues
-		i, found := slices.BinarySearchFunc(all, full, func(q control.Queue, name string) int {
-			return strings.Compare(q.Metadata.Name, name)
-		})
-		if found {
-			row = queueRow{place{r.name, r.host, r.prefix}, &all[i]}
-		}
-		return found && isListed(row.Queue)
+		row = queueRow{place{r.name, r.host, r.prefix}, r.storedQueue(full)}
+		return row.Queue != nil && isListed(row.Queue)
 	})
 	return row, err
+}
+
+func (r *request) storedQueue(full string) *control.Queue {
+	all := r.o.Node.Registry().Queues
+	i, found := slices.BinarySearchFunc(all, full, func(q control.Queue, name string) int {
+		return strings.Compare(q.Metadata.Name, name)
+	})
+	if !found {
+		return nil
+	}
+	return &all[i]
 }
 
 // find returns an error unless look finds the resource in the path. Only a current registry proves that it is absent.

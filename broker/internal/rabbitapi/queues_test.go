@@ -128,9 +128,10 @@ func TestCountWithoutLeaderIsNeverZero(t *testing.T) {
 func TestListsAreFilteredSortedAndPaged(t *testing.T) {
 	run(t, 1, func(r rig) {
 		a := r.connect("root", "/")
-		for name, n := range map[string]int{"jobs.a": 10, "jobs.b": 2, "Jobs.c": 0, "other": 1, "eu/jobs.d": 3} {
+		for name, n := range map[string]int{"jobs.a": 10, "jobs.b": 2, "Jobs.c": 0, "other": 1} {
 			a.fill(name, n, nil)
 		}
+		r.connect("root", "eu").fill("jobs.d", 3, nil)
 		const names = "&columns=name"
 		r.ask("root", kedaRegex(`^jobs\.`)+names).is(`{"filtered_count":3,"item_count":3,"page":1,"page_count":1,` +
 			`"page_size":100,"total_count":4,"items":[{"name":"Jobs.c"},{"name":"jobs.a"},{"name":"jobs.b"}]}`)
@@ -220,5 +221,21 @@ func TestHealthChecks(t *testing.T) {
 		if queues := r.Any().Registry().Queues; len(queues) > 0 {
 			r.T.Errorf("a check has created %v", queues)
 		}
+	})
+}
+
+func TestQueueIsListedWhereItWasDeclared(t *testing.T) {
+	run(t, 1, func(r rig) {
+		for host, name := range map[string]string{"/": "mail/out", "shop": "a/b", "eu/shop": "orders"} {
+			a := r.connect("root", host)
+			a.fill(name, 1, nil)
+			a.fill(name, 1, nil) // a second declare matches
+			a.hold(name, 1)
+		}
+		r.ask("root", "GET queues?columns=name,vhost").is(
+			`[{"name":"mail/out","vhost":"/"},{"name":"orders","vhost":"eu/shop"},{"name":"a/b","vhost":"shop"}]`)
+		r.ask("root", "GET vhosts?columns=name").is(`[{"name":"/"},{"name":"eu/shop"},{"name":"shop"}]`)
+		r.ask("root", "GET queues/%2F").has(200, `"name":"mail/out"`, `"messages":2`).lacks("orders")
+		r.ask("root", "GET consumers/%2F").has(200, `{"name":"mail/out","vhost":"/"}`).lacks("orders")
 	})
 }
