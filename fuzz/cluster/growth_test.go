@@ -91,6 +91,10 @@ func TestGrownClusterMeetsEachFaultTwice(t *testing.T) {
 		m.awaitTraffic(l)
 		lost = append(lost, x)
 	}
+	for slices.Index(m.nodes, m.leader("q")) < 3 { // the clients have begun with three nodes
+		m.transfer("q")
+	}
+	m.awaitTraffic(l)
 	m.start(lost...)
 	m.healthy(hang)
 	m.operate("rebalance", "--wait")

@@ -68,6 +68,7 @@ func newMaintenance(t *testing.T, nodes int) *maintenance {
 
 func newMaintenanceWith(t *testing.T, nodes int, o testbed.Options) *maintenance {
 	r := newRigOn(t, o, make([]*powercut.Disk, nodes))
+	r.grows = true
 	m := &maintenance{rig: r, rng: seeded(t), added: nodes, event: "none", pauses: make(map[string]time.Duration)}
 	m.publishing, m.stopPublishing = context.WithCancel(r.ctx)
 	t.Cleanup(m.publishers.Wait)

@@ -84,6 +84,8 @@ type rig struct {
 	t     *testing.T
 	ctx   context.Context
 	nodes []*node
+
+	grows bool // its clients learn the members, as those with a context file do
 }
 
 func newRig(t *testing.T, n int) *rig {
@@ -159,7 +161,11 @@ func (r *rig) client() *client.Client {
 	r.t.Helper()
 	var c *client.Client
 	r.within(hang, "a client connects", func() (err error) {
-		c, err = r.Dial(r.ctx)
+		o := r.ClientOptions()
+		if r.grows {
+			o.Members = new(client.Members)
+		}
+		c, err = client.Dial(r.ctx, o)
 		return err
 	})
 	r.t.Cleanup(c.Close)
