@@ -47,6 +47,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	l.consume(l.addQueue(released, "solo"))
 	l.consumeLines(l.addQueue(released, "read-by-released", "--replicas=3"), released)
 	c.run(released, "create", "queue", keptQueue, "--replicas=3")
+	c.prepareIncident(released)
 	busy := []string{"orders", "read-by-released"}
 	if r.has(writtenVersion) {
 		busy = append(busy, l.addFeatures(released)...)
@@ -70,6 +71,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	catchUpBySnapshot(l, r, n1, n3)
 	c.expectVersion(r.clusterVersion, n1)
 	c.expectNoHistory(current)
+	c.expectNoLevers(current)
 	if !r.has(routingVersion) {
 		added := c.try(current, "client", "add", "eve", "--role", "viewer")
 		if added.status != exitRefused || !strings.Contains(added.stderr, "cluster version") {
@@ -121,6 +123,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 		l.addWritten(current)
 	}
 	l.checkHistory(current, n1, n2)
+	c.checkLevers(current, released)
 	c.lead(n3, "backlog")
 	l.awaitProgress("after the upgrade")
 
