@@ -36,6 +36,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 func rollingUpgrade(t *testing.T, r *release) {
 	released, current := r.binary(t), currentBinary(t)
+	latestRelease().binary(t) // lead needs it, and its build would take minutes beside the load
 	c := startCluster(t, released, r)
 	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
 
@@ -250,13 +251,14 @@ func (n *node) group(name string) (groupState, error) {
 // lead moves the leadership of groups to a node. The request is refused until the node has caught up.
 func (c *cluster) lead(n *node, groups ...string) {
 	c.t.Helper()
+	cli := latestRelease().binary(c.t)
 	for _, name := range groups {
 		eventually(c.t, n.name+" leads "+name, func() error {
 			g, err := n.group(name)
 			if err != nil || g.Role == "leader" {
 				return err
 			}
-			r := c.try(latestRelease().binary(c.t), "quorum", "transfer-leader", name, n.name)
+			r := c.try(cli, "quorum", "transfer-leader", name, n.name)
 			time.Sleep(50 * time.Millisecond)
 			return fmt.Errorf("it is %s; transfer-leader: %+v", g.Role, r)
 		})
