@@ -47,28 +47,28 @@ func (s *State) rejectAtLength(c *Command, p *producer, payload uint64) Reason {
 
 // noteRejected records that a sequence has stored a dead message and was answered as refused.
 func (p *producer) noteRejected(seq uint64) {
-	i, _ := slices.BinarySearch(p.rejected, seq)
-	p.rejected = slices.Insert(p.rejected, i, seq)
+	r := p.editRare()
+	i, _ := slices.BinarySearch(r.rejected, seq)
+	r.rejected = slices.Insert(r.rejected, i, seq)
+}
+
+func (p *producer) rejected() []uint64 {
+	if p.rare == nil {
+		return nil
+	}
+	return p.rare.rejected
 }
 
 func (p *producer) wasRejected(seq uint64) bool {
-	_, found := slices.BinarySearch(p.rejected, seq)
+	_, found := slices.BinarySearch(p.rejected(), seq)
 	return found
-}
-
-// forgetRejected drops the rejected sequences below the producer's low.
-func (p *producer) forgetRejected() {
-	if i, _ := slices.BinarySearch(p.rejected, p.low); i < len(p.rejected) {
-		p.rejected = p.rejected[i:]
-	} else {
-		p.rejected = nil
-	}
 }
 
 // writeRejected adds one value for each producer that has rejected sequences: its slot, and then those.
 func (t *producerTable) writeRejected(add addValue) {
 	t.bySlot.from(0, func(slot uint64, at **producer) bool {
-		return (*at).rejected == nil || add(appendRising(varint.Append(nil, slot), (*at).rejected))
+		list := (*at).rejected()
+		return len(list) == 0 || add(appendRising(varint.Append(nil, slot), list))
 	})
 }
 
@@ -91,6 +91,6 @@ func (r *Restorer) rejectedSeqs(d *decoder) string {
 			return "a sequence is not remembered"
 		}
 	}
-	p.rejected, r.rejectedSlot = list, slot
+	p.editRare().rejected, r.rejectedSlot = list, slot
 	return ""
 }

@@ -29,15 +29,47 @@ type producer struct {
 	present  uint64 // messages that are in the queue
 	low      uint64 // at least 1
 	known    []outcomes
-	rejected []uint64 // the known sequences that were answered as refused, in order; see maxlength_reject.go
-	active   uint64   // the queue time of its last registration or publish
+	active   uint64 // the queue time of its last registration or publish
 
 	epoch    uint64  // rises when a Claim changes the holder; 0 before the first Claim
 	instance uint64  // the holder; 0 if its client named no instance
 	digests  digests // of the sequences that PublishClaimed stored
+
+	rare *rareSequences // nil while it would be empty
+}
+
+// rareSequences is what few producers have. The others save its memory.
+type rareSequences struct {
+	rejected []uint64 // the known sequences that were answered as refused, in order; see maxlength_reject.go
 	// localDigests are those of the sequences that PublishFrom stored. No snapshot has them, so replicas may differ in
 	// them. They only choose between Duplicate and SeqConflict, and both leave the same state.
 	localDigests digests
+}
+
+func (p *producer) editRare() *rareSequences {
+	if p.rare == nil {
+		p.rare = new(rareSequences)
+	}
+	return p.rare
+}
+
+// clone returns a copy. r may be nil.
+func (r *rareSequences) clone() *rareSequences {
+	if r == nil {
+		return nil
+	}
+	return &rareSequences{slices.Clone(r.rejected), slices.Clone(r.localDigests)}
+}
+
+// forget drops the sequences from the producer's former low up to its new one. It returns r, or nil if that is empty.
+func (r *rareSequences) forget(former, low uint64) *rareSequences {
+	r.localDigests.drop(low - former)
+	i, _ := slices.BinarySearch(r.rejected, low)
+	r.rejected = r.rejected[i:]
+	if len(r.rejected)+len(r.localDigests) == 0 {
+		return nil
+	}
+	return r
 }
 
 // outcomes records that the sequences [seq, seq+count) were stored at the offsets [offset, offset+count) in one term.
@@ -73,12 +105,11 @@ func (p *producer) forget(low uint64) {
 		return
 	}
 	p.digests.drop(low - p.low)
-	p.localDigests.drop(low - p.low)
+	if p.rare != nil {
+		p.rare = p.rare.forget(p.low, low)
+	}
 	p.repeated -= uint16(min(uint64(p.repeated), low-p.low))
 	p.low = low
-	if p.rejected != nil {
-		p.forgetRejected()
-	}
 	i, in := p.find(low)
 	if in {
 		o := &p.known[i]
@@ -135,15 +166,15 @@ func (d *digests) drop(n uint64) {
 
 // recordDigest notes the digest of the body that a sequence has just stored.
 func (p *producer) recordDigest(seq uint64, digest [16]byte) {
-	if p.epoch == 0 {
-		p.localDigests.set(seq-p.low, shorten(digest))
-		return
+	if short := shorten(digest); p.epoch != 0 {
+		p.digests.set(seq-p.low, short)
+	} else if short != 0 {
+		p.editRare().localDigests.set(seq-p.low, short)
 	}
-	p.digests.set(seq-p.low, shorten(digest))
 }
 
 // conflicts reports whether a remembered sequence is known to have stored another body.
 func (p *producer) conflicts(seq uint64, digest [16]byte) bool {
 	i, short := seq-p.low, shorten(digest)
-	return p.digests.differs(i, short) || p.localDigests.differs(i, short)
+	return p.digests.differs(i, short) || p.rare != nil && p.rare.localDigests.differs(i, short)
 }

@@ -50,8 +50,8 @@ func (t *producerTable) edit(slot uint64) *producer {
 	}
 	if p := *at; p.gen != t.bySlot.gen {
 		q := *p
-		q.gen, q.known, q.rejected = t.bySlot.gen, slices.Clone(p.known), slices.Clone(p.rejected)
-		q.digests, q.localDigests = slices.Clone(p.digests), slices.Clone(p.localDigests)
+		q.gen, q.known = t.bySlot.gen, slices.Clone(p.known)
+		q.digests, q.rare = slices.Clone(p.digests), p.rare.clone()
 		*at = &q
 	}
 	return *at
