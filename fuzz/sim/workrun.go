@@ -141,11 +141,11 @@ func (c *cluster) changePolicy(g *group) {
 		}
 	} else if v >= feature.MaxLength && p.MaxAttempts == 2 {
 		p.MaxLength = 3
-		if v >= feature.ZeroLimits && c.o.seed%4 == 1 {
+		if v >= feature.ZeroLimits && c.o.seed%8 == 2 { // odd seeds have groups
 			p.MaxLength, p.MaxLengthZero = 0, true
 		}
 	} else if v >= feature.RejectPublish && p.MaxAttempts == 1 && len(c.sourcesOf(g)) == 0 {
-		p.MaxLength, p.RejectPublish = 3, true
+		p.MaxLength, p.RejectPublish = 1, true
 	} else if v >= feature.ZeroLimits && p.MaxAttempts == 5 && len(c.sourcesOf(g)) == 0 {
 		p.TTL, p.TTLZero = 0, true
 	}
