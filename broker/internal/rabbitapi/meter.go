@@ -164,7 +164,7 @@ type depth struct {
 	ReadyDetails    details `json:"messages_ready_details"`
 	Unacked         uint64  `json:"messages_unacknowledged"`
 	UnackedDetails  details `json:"messages_unacknowledged_details"`
-	Dead            uint64  `json:"messages_dlx,omitempty"`
+	Dead            uint64  `json:"messages_dlx,omitzero"`
 }
 
 // traffic is the messages that have passed through one or more queues.

@@ -29,6 +29,7 @@ func TestDeadMessagesAreCounted(t *testing.T) {
 		r.MakeQueue("orders", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: "full"}})
 		a := r.connect("root", "/")
 		a.fill("orders", 3, nil)
+		r.ask("root", "GET queues/%2F/orders").has(200, `"messages":3`).lacks("messages_dlx")
 		for _, d := range a.hold("orders", 3) {
 			r.Check(d.Reject(false))
 		}
