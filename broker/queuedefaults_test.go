@@ -170,8 +170,11 @@ func TestDeadLettersOutliveTheDefaultTTL(t *testing.T) {
 			c.Check(ch.QueueBind("failed", "", "dlx", false, nil))
 			c.Check(ch.Publish("", "jobs", false, false, amqp091.Publishing{Body: []byte("late")}))
 			time.Sleep(10 * time.Second)
-			if live := c.Live("shop/failed"); live.Ready != start+1 {
+			if live := c.Live("shop/failed"); live.Ready != start+1 || live.In != start+1 {
 				t.Fatalf("after start %d, the dead-letter queue is %+v", start+1, live)
+			}
+			if q := c.Queue("shop/failed"); q.Status.ObservedGeneration != 2 {
+				t.Fatalf("the spec without the ttl is not in effect: %+v", q)
 			}
 			c.Restart(0)
 		}

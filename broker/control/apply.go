@@ -29,7 +29,7 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	case m.Kind == KindExchange:
 		res := s.exchanges.mutate(m, &s.clients, &s.history)
 		if res.Changed && m.Exchange != nil && m.Exchange.AlternateExchange != "" {
-			s.reviewDefaultRoutes(s.queues)
+			s.reviewDefaultRoutes(s.queues, &res)
 		}
 		return res
 	}

@@ -48,21 +48,21 @@ func (t *exchangeTable) reachedBy(r exchangeRoute) map[uint64]bool {
 	return reached
 }
 
-// reviewBoundQueues is reviewDefaultRoutes for the queues that new bindings may lead to.
-func (s *State) reviewBoundQueues(bindings []Binding) {
+// behind returns the queues to which some bindings may lead.
+func (t queueTable) behind(bindings []Binding) queueTable {
 	bound := make(queueTable)
 	for i := range bindings {
 		if bindings[i].Exchange != "" {
-			s.reviewDefaultRoutes(s.queues)
-			return
+			return t
 		}
-		bound[bindings[i].Queue] = s.queues[bindings[i].Queue]
+		bound[bindings[i].Queue] = t[bindings[i].Queue]
 	}
-	s.reviewDefaultRoutes(bound)
+	return bound
 }
 
-// reviewDefaultRoutes stops the removals of the queues to which their own default route leads.
-func (s *State) reviewDefaultRoutes(queues queueTable) {
+// reviewDefaultRoutes stops the removals of the queues to which their own route from defaults leads. It names them in
+// res, so that the reconcilers put their specs into effect.
+func (s *State) reviewDefaultRoutes(queues queueTable, res *Result) {
 	var returning []*Queue
 	reached := make(map[exchangeRoute]map[uint64]bool)
 	for _, q := range queues {
@@ -78,11 +78,16 @@ func (s *State) reviewDefaultRoutes(queues queueTable) {
 		}
 	}
 	slices.SortFunc(returning, func(a, b *Queue) int { return cmp.Compare(a.Metadata.UID, b.Metadata.UID) })
+	var changed []uint64
 	for _, q := range returning {
 		if q.Metadata.DeletionTimestamp == 0 && q.leaveOutRemovals() {
 			q.Metadata.Generation++
 			s.history.bumpVersion(q.object())
+			changed = append(changed, q.Metadata.UID)
 		}
+	}
+	if changed != nil {
+		res.otherQueues = &changed
 	}
 }
 

@@ -379,6 +379,11 @@ func (r *loop) resource(c Command, res Result) {
 	if res.Exchange != nil && c.Mutation != nil {
 		r.changedQueues[res.Exchange.Metadata.Name] = true
 	}
+	if res.otherQueues != nil {
+		for _, uid := range *res.otherQueues {
+			r.restart(uid)
+		}
+	}
 	m := res.meta()
 	if m == nil {
 		if c.Gone != nil {

@@ -71,6 +71,10 @@ type Result struct {
 	Err       *Error     // refused; then nothing changed
 
 	QueueDefaults *QueueDefaults `json:",omitempty"` // as Client
+
+	// otherQueues is nil, or has the uids of the queues whose specs a change of routes has changed. It is a pointer, so
+	// that a Result stays comparable.
+	otherQueues *[]uint64
 }
 
 // Reason is why a mutation was refused.

@@ -43,7 +43,7 @@ func (r *NodeReconciler) Applied(c Command, res Result) {
 	}
 	switch {
 	case c.Mutation != nil && res.Node == nil, c.Observe != nil, c.Place != nil, c.Reached != nil, c.Gone != nil,
-		c.Remove != nil, c.Lost != nil, c.Stuck != nil, c.Recover != nil:
+		c.Remove != nil, c.Lost != nil, c.Stuck != nil, c.Recover != nil, res.otherQueues != nil:
 		r.resource(c, res)
 	}
 	r.all = r.all || res.Client != nil // it may have set a connector

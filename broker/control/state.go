@@ -158,7 +158,7 @@ func (s *State) apply(c Command) Result {
 		}
 		res := s.exchanges.bind(c.Bind, s.queues, &s.clients, h)
 		if res.Changed && !c.Bind.Remove {
-			s.reviewBoundQueues(c.Bind.Bindings)
+			s.reviewDefaultRoutes(s.queues.behind(c.Bind.Bindings), &res)
 		}
 		return res
 	case c.SetPlacement != nil:
