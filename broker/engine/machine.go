@@ -234,9 +234,15 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 			}
 			m.settles = append(m.settles, pendingSettle{i, c, f, extends})
 		case queue.Attached, queue.Resumed, queue.Superseded, queue.Ended, queue.Assigned, queue.SubscriptionsFull,
-			queue.TimedOut, queue.Withdrawn, queue.ResumedElsewhere, queue.Excluded:
+			queue.TimedOut, queue.Withdrawn, queue.Excluded:
 			if c := m.q.streams.consumer(e.Session); c != nil && c.Event(e) > backlogMax {
 				m.pacer.backlogged = true
+			}
+		case queue.ResumedElsewhere:
+			// The stream's later withdrawals are void. They get no answer, so the client repeats them on its next stream.
+			if c := m.q.streams.consumer(e.Session); c != nil {
+				m.q.streams.removeConsumer(e.Session)
+				c.Event(e)
 			}
 		default: // the result of a proposal, which itemCursor has recorded
 		}

@@ -121,3 +121,27 @@ func TestStalledLogLeavesTimeToExtendALease(t *testing.T) {
 		n.holdsNoPoll()
 	}
 }
+
+// A stream that the client has given up can attach after the one that it uses. A worker that stops must not take its
+// withdrawal for done then, because the delivery would lose an attempt.
+func TestOvertakenStreamGetsNoAnswers(t *testing.T) {
+	t.Parallel()
+	n := upgradedWorld(t).leader(control.DeliveryPolicy{MaxAttempts: 1})
+	used := n.withToken()
+	check(t, used.Attach(1))
+	n.publish(0)
+	check(t, n.withToken().Attach(0))
+	check(t, used.settle(queue.Withdraw, 0))
+	n.commit()
+	if got := n.q.Counts(); got.Unsettled != 1 || len(used.settled) != 0 {
+		t.Fatalf("the withdrawal has the answers %v, and the counts are %+v", used.settled, got)
+	}
+	next := n.withToken()
+	next.assigned = used.assigned
+	check(t, next.Attach(0))
+	check(t, next.settle(queue.Withdraw, 0))
+	n.commit()
+	if got := n.q.Counts(); got.Ready != 1 || len(next.settled) != 1 || next.settled[0] != wire.OK {
+		t.Errorf("the repeat has the answers %v, and the counts are %+v", next.settled, got)
+	}
+}
