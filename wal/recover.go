@@ -66,6 +66,7 @@ type recovery struct {
 	end             segment.End
 	manifestDamaged bool // one of its copies is damaged
 	cut             bool // a crash ended the log at cutAt
+	lostTail        bool // the page cache had batches after cutAt, which the disk lacks
 	// promise is the greatest one found by the first scan.
 	promise segment.Position
 	passed  []passed
@@ -476,6 +477,7 @@ func (r *recovery) scanRefs(s *seg) error {
 // settle is step 7, the first that changes the disk.
 func (r *recovery) settle() error {
 	l := r.l
+	r.markLostTail()
 	r.placeParts()
 	if err := r.removeUnneeded(); err != nil {
 		return err
@@ -516,6 +518,19 @@ func (r *recovery) settle() error {
 		l.recovered.Cut = &end
 	}
 	return nil
+}
+
+// markLostTail lets a later recovery finish if this one fails before it has recorded the cut. Step 4 has dropped the
+// page cache, so that recovery would see a hole that no kill explains, and report damage. The mark needs no flush,
+// because it matters only in this boot. tidy removes it.
+func (r *recovery) markLostTail() {
+	if !r.lostTail {
+		return
+	}
+	if f, err := r.l.fs.Create(r.l.path(format.LostTailName)); err == nil { // this recovery can succeed without it
+		_ = f.Close() // it is empty
+		r.list.Tmps = append(r.list.Tmps, format.LostTailName)
+	}
 }
 
 // placeParts decides which open segments are full, which is active and which are ready.

@@ -45,7 +45,11 @@ func (r *recovery) readLog() error {
 			File: s.file, R: r.files[i], Size: s.size, Start: segment.FirstBatch, Limit: s.limit,
 		})
 	}
-	if err := r.read(r.l.boot, nil); err != nil {
+	boot, marked := r.l.boot, slices.Contains(r.list.Tmps, format.LostTailName)
+	if marked { // the page cache no longer has what this boot wrote
+		boot = segment.Boot{}
+	}
+	if err := r.read(boot, nil); err != nil {
 		return err
 	}
 	sizes := segment.Sizes{First: r.l.firstBytes, Full: r.l.segBytes}
@@ -57,7 +61,8 @@ func (r *recovery) readLog() error {
 	if r.l.clean {
 		return r.checkBodies()
 	}
-	promise, sameBoot := r.end.Promise, r.end.Boot == r.l.boot
+	promise, sameBoot := r.end.Promise, r.end.Boot == r.l.boot && !marked
+	cachedEnd := r.end.At
 	r.promise = promise // it holds even if the batch that carries it is lost
 	if sameBoot {
 		if err := r.checkBodies(); err != nil {
@@ -78,6 +83,7 @@ func (r *recovery) readLog() error {
 	if err := r.cutAtIncompleteBody(promise); err != nil {
 		return err
 	}
+	r.lostTail = sameBoot && r.cut && r.cutAt.Less(cachedEnd)
 	return r.checkBodies()
 }
 

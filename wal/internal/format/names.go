@@ -83,6 +83,10 @@ func isOurTmp(name string) bool {
 	return base == ManifestName || base == HardStateName || snapshot || body
 }
 
+// LostTailName is an empty file in a log's directory. It says that the disk lacks writes of this boot, and that
+// recovery has yet to record the cut.
+const LostTailName = "lost-tail.tmp"
+
 // DirList is the content of a group's directory, sorted by kind of file.
 type DirList struct {
 	Segments  []segment.Number
@@ -117,7 +121,7 @@ func ListDir(fs fsync.FS, dir string) (DirList, error) {
 			d.Bodies[ref] = e.Size
 		case isSnapshot:
 			d.Snapshots = append(d.Snapshots, i)
-		case isOurTmp(e.Name):
+		case isOurTmp(e.Name), e.Name == LostTailName:
 			d.Tmps = append(d.Tmps, e.Name)
 		default:
 			d.Unknown = append(d.Unknown, e.Name)
