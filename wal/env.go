@@ -65,10 +65,27 @@ func (e *logEnv) poison(cause error) {
 		err = e.errorf("%w: %w; data that was not confirmed as flushed may be lost, although reads may still return it; "+
 			"the log accepts no appends until it is opened again", fsync.ErrPoisoned, cause)
 	}
-	e.poisoned.CompareAndSwap(nil, &err)
-	if !errors.Is(cause, fsync.ErrClosed) && !off.watermarkRevoke {
+	first := e.poisoned.CompareAndSwap(nil, &err)
+	if errors.Is(cause, fsync.ErrClosed) {
+		return
+	}
+	if !off.watermarkRevoke {
 		e.watermarks.revoke(e.group)
 	}
+	if first {
+		e.markLostTail()
+	}
+}
+
+// markLostTail tells the next recovery that the disk may lack writes of this boot. Once the page cache has dropped
+// them, that recovery would otherwise see a hole that no kill explains, and report damage. The mark needs no flush,
+// because it matters only in this boot. markLostTail reports whether it has created the mark.
+func (e *logEnv) markLostTail() bool {
+	f, err := e.fs.Create(e.path(format.LostTailName))
+	if err == nil {
+		_ = f.Close() // it is empty
+	}
+	return err == nil
 }
 
 // fault wraps the error of a job or of a write in recovery, and poisons the log unless the error is harmless. The

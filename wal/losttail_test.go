@@ -11,9 +11,8 @@ import (
 	"weida/wal/internal/format"
 )
 
-// A failed write-back leaves a hole in the unflushed tail. The first recovery drops the page cache, and then fails.
-func TestSecondRecoveryCutsALostTail(t *testing.T) {
-	disk := memfs.New()
+// logWithHole has four flushed entries. A failed write-back has left a hole in its unflushed tail.
+func logWithHole(t *testing.T, disk *memfs.FS) *process {
 	p, err := openDisk(disk)
 	must(t, err)
 	must(t, errors.Join(p.appendRange(1, 5, 1), p.flush()))
@@ -25,6 +24,24 @@ func TestSecondRecoveryCutsALostTail(t *testing.T) {
 		t.Fatalf("the write-back ended with %v", err)
 	}
 	must(t, p.appendRange(6, 9, 1))
+	return p
+}
+
+func TestLostTailIsCutAfterAnEviction(t *testing.T) {
+	disk := memfs.New()
+	p := logWithHole(t, disk)
+	if err := p.flush(); !errors.Is(err, fsync.ErrPoisoned) {
+		t.Fatalf("the flush ended with %v", err)
+	}
+	disk.Kill()
+	must(t, disk.Evict(p.log.segPath(1)))
+	wantCutAtHole(t, disk)
+}
+
+// The first recovery drops the page cache, and then fails.
+func TestSecondRecoveryCutsALostTail(t *testing.T) {
+	disk := memfs.New()
+	logWithHole(t, disk)
 
 	// The first start may end early, when a flush reports the error again.
 	for range 2 {
@@ -36,7 +53,11 @@ func TestSecondRecoveryCutsALostTail(t *testing.T) {
 		}
 	}
 	disk.Kill()
-	p, err = openDisk(disk)
+	wantCutAtHole(t, disk)
+}
+
+func wantCutAtHole(t *testing.T, disk *memfs.FS) {
+	p, err := openDisk(disk)
 	must(t, err)
 	if got := p.log.Recovered(); got.Last.Index != 4 || got.Cut == nil {
 		t.Errorf("recovery has found %+v, want a cut after the flushed entries", got)

@@ -30,7 +30,7 @@ type Recovery struct {
 	MayHaveLost bool
 }
 
-// recoverLog opens an existing log. It changes nothing on disk before step 7.
+// recoverLog opens an existing log. It changes no file before step 7.
 //
 //  1. Read the manifest and the hard state. Both are created with the directory, so a missing one is damage.
 //  2. Check the files that the manifest names: size and footer of sealed segments, the header of open ones, and the
@@ -477,7 +477,9 @@ func (r *recovery) scanRefs(s *seg) error {
 // settle is step 7, the first that changes the disk.
 func (r *recovery) settle() error {
 	l := r.l
-	r.markLostTail()
+	if r.lostTail && l.markLostTail() { // step 4 has dropped the page cache, and the cut may still fail
+		r.list.Tmps = append(r.list.Tmps, format.LostTailName)
+	}
 	r.placeParts()
 	if err := r.removeUnneeded(); err != nil {
 		return err
@@ -518,19 +520,6 @@ func (r *recovery) settle() error {
 		l.recovered.Cut = &end
 	}
 	return nil
-}
-
-// markLostTail lets a later recovery finish if this one fails before it has recorded the cut. Step 4 has dropped the
-// page cache, so that recovery would see a hole that no kill explains, and report damage. The mark needs no flush,
-// because it matters only in this boot. tidy removes it.
-func (r *recovery) markLostTail() {
-	if !r.lostTail {
-		return
-	}
-	if f, err := r.l.fs.Create(r.l.path(format.LostTailName)); err == nil { // this recovery can succeed without it
-		_ = f.Close() // it is empty
-		r.list.Tmps = append(r.list.Tmps, format.LostTailName)
-	}
 }
 
 // placeParts decides which open segments are full, which is active and which are ready.

@@ -46,7 +46,7 @@ func (r *recovery) readLog() error {
 		})
 	}
 	boot, marked := r.l.boot, slices.Contains(r.list.Tmps, format.LostTailName)
-	if marked { // the page cache no longer has what this boot wrote
+	if marked { // the page cache may no longer have what this boot wrote
 		boot = segment.Boot{}
 	}
 	if err := r.read(boot, nil); err != nil {

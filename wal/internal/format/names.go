@@ -83,8 +83,7 @@ func isOurTmp(name string) bool {
 	return base == ManifestName || base == HardStateName || snapshot || body
 }
 
-// LostTailName is an empty file in a log's directory. It says that the disk lacks writes of this boot, and that
-// recovery has yet to record the cut.
+// LostTailName is an empty file in a log's directory. It says that the disk may lack writes of this boot.
 const LostTailName = "lost-tail.tmp"
 
 // DirList is the content of a group's directory, sorted by kind of file.
