@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -60,13 +61,13 @@ func newCloseConnection() *cobra.Command {
 	})
 }
 
-// closeCommand completes a command that closes something. A dry run comes first, to find the temporary
-// queues that would be deleted.
+// closeCommand completes a command that closes something. A dry run comes first, to find the messages
+// that could be lost.
 func closeCommand(cmd *cobra.Command, what string,
 	send func(a *adminclient.Client, args []string, dry bool) (*status.CloseResponse, error),
 ) *cobra.Command {
 	dry := cmd.Flags().Bool("dry-run", false, "show what would be closed and deleted, and change nothing")
-	yes := cmd.Flags().Bool("yes", false, "do not ask before temporary queues are deleted")
+	yes := cmd.Flags().Bool("yes", false, "do not ask if temporary queues are deleted, or messages may be dropped")
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		a, err := adminOf(cmd)
 		if err != nil {
@@ -80,11 +81,15 @@ func closeCommand(cmd *cobra.Command, what string,
 			fmt.Fprintf(os.Stderr, "queue/%s is temporary, and goes with this %s; so do its messages\n",
 				wording.Visible(name), what)
 		}
+		warned := r.UnreachedQueues
+		warnUnreached(warned, nil)
 		if !*dry {
-			if err := terminal.Confirm(*yes || len(r.TemporaryQueues) == 0, "Close the "+what+"?"); err != nil {
+			if err := terminal.Confirm(*yes || len(r.TemporaryQueues)+len(warned) == 0, "Close the "+what+"?"); err != nil {
 				return err
 			}
-			r, err = send(a, args, false)
+			if r, err = send(a, args, false); err == nil {
+				warnUnreached(r.UnreachedQueues, warned)
+			}
 		}
 		return printResult(r, err, asJSON, func(r *status.CloseResponse) error {
 			closed, returned := "closed", "returned"
@@ -96,4 +101,14 @@ func closeCommand(cmd *cobra.Command, what string,
 			return nil
 		})
 	})
+}
+
+// warnUnreached prints a line for each queue that is not among those warned of.
+func warnUnreached(queues, warned []string) {
+	for _, name := range queues {
+		if !slices.Contains(warned, name) {
+			fmt.Fprintf(os.Stderr, "queue/%s does not answer; its maximum length may drop the messages that return later\n",
+				wording.Visible(name))
+		}
+	}
 }

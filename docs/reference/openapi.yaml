@@ -4592,6 +4592,10 @@ components:
           type: array
           items:
             type: string
+        unreachedQueues:
+          type: array
+          items:
+            type: string
         dryRun:
           type: boolean
       required:

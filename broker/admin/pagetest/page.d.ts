@@ -56,7 +56,9 @@ interface Live extends LiveCounts {
   messageGroups?: number; history?: QueueHistory; stalledSeconds?: number; pause?: Pause;
 }
 interface Pause { seconds: number; leftSeconds?: number }
-interface CloseResponse { name: string; description: string; returned: number; temporaryQueues: string[] }
+interface CloseResponse {
+  name: string; description: string; returned: number; temporaryQueues: string[]; unreachedQueues?: string[];
+}
 interface SearchResult {
   offsets: number[]; uid: number; term: number; searched: number; partial: number; unreadable: number;
   done: boolean; next: number; end: number;

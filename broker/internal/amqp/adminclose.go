@@ -49,6 +49,9 @@ type ConnectionUse struct {
 	Unacked   uint64            `json:"unacked"`
 	Consumers map[string]uint64 `json:"consumers"` // by the name of their queue
 	Exclusive []string          `json:"exclusive"` // the names of its exclusive queues
+	// Bounded has the names, by uid, of the queues whose maximum length could drop what the end of the connection
+	// returns. After a close, it has only those that have not taken their messages back.
+	Bounded map[uint64]string `json:"bounded"`
 }
 
 // Subscriber identifies a connection among the subscriptions of a queue.
@@ -66,8 +69,8 @@ func (s Subscriber) Has(owner, from string) bool {
 	return from == s.From
 }
 
-// TakeBack makes the leader of a queue close the subscriptions of a connection.
-type TakeBack func(ctx context.Context, uid uint64, s Subscriber)
+// TakeBack makes the leader of a queue close the subscriptions of a connection. It reports whether the leader has.
+type TakeBack func(ctx context.Context, uid uint64, s Subscriber) bool
 
 // turnWait is how long the close of a connection waits for the method that is being served.
 const turnWait = time.Second
@@ -94,7 +97,7 @@ func (s *Server) CloseConnection(id uint64, from, reason string, dry bool, takeB
 	}
 	failed := make(chan struct{})
 	fail := func() {
-		c.takeBackBounded(takeBack)
+		use.Bounded = c.takeBackBounded(takeBack)
 		c.draining.Store(true)
 		c.fail(frame.ConnectionError(frame.ConnectionForced, "an operator has closed the connection%s", reason))
 		close(failed)
@@ -112,9 +115,8 @@ func (s *Server) CloseConnection(id uint64, from, reason string, dry bool, takeB
 	return use, true
 }
 
-// takeBackBounded takes back the connection's messages of the queues with a maximum length. Those queues would drop
-// what the end of the connection returns. A queue that does not answer must not keep the connection open.
-func (c *connection) takeBackBounded(takeBack TakeBack) {
+// boundedSubscriptions returns the subscriptions of queues that drop messages at a maximum length, by uid.
+func (c *connection) boundedSubscriptions() map[uint64][]*subscription {
 	byQueue := make(map[uint64][]*subscription)
 	for _, ch := range c.openChannels() {
 		for _, s := range ch.consuming.allSubscriptions() {
@@ -124,22 +126,38 @@ func (c *connection) takeBackBounded(takeBack TakeBack) {
 			}
 		}
 	}
+	return byQueue
+}
+
+// takeBackBounded takes back the messages of those subscriptions. A queue that does not answer must not keep the
+// connection open. The result has the names of such queues, by uid.
+func (c *connection) takeBackBounded(takeBack TakeBack) map[uint64]string {
 	ctx, cancel := context.WithTimeout(c.server.ctx, replyDelayMax)
 	defer cancel()
 	var queues sync.WaitGroup
-	for uid, list := range byQueue {
+	var mu sync.Mutex // guards unreached
+	unreached := make(map[uint64]string)
+	for uid, list := range c.boundedSubscriptions() {
 		queues.Go(func() {
 			for _, s := range list {
 				_ = s.flush(ctx) // a message whose ack has failed returns with the others
 			}
-			takeBack(ctx, uid, Subscriber{c.owner(), c.remoteAddr()})
+			if !takeBack(ctx, uid, Subscriber{c.owner(), c.remoteAddr()}) {
+				mu.Lock()
+				defer mu.Unlock()
+				unreached[uid] = list[0].queue
+			}
 		})
 	}
 	queues.Wait()
+	return unreached
 }
 
 func (c *connection) use() ConnectionUse {
-	use := ConnectionUse{Consumers: make(map[string]uint64)}
+	use := ConnectionUse{Consumers: make(map[string]uint64), Bounded: make(map[uint64]string)}
+	for uid, list := range c.boundedSubscriptions() {
+		use.Bounded[uid] = list[0].queue
+	}
 	for _, ch := range c.openChannels() {
 		ch.consuming.addUse(&use)
 	}

@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
+	"sync"
 
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
+	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -173,17 +176,47 @@ func (o *Node) CloseConnection(ctx context.Context, c status.AMQPConnection, rea
 		TemporaryQueues: o.temporaryQueues(ctx, &use), // first, while the consumers count
 	}
 	if a.Returned = use.Unacked; dry {
+		a.UnreachedQueues = o.unreachedQueues(ctx, use.Bounded)
 		return a, nil
 	}
 	r.DryRun = false
 	use, err = closeConnection.on(ctx, o, node.Number(), r)
 	a.Returned = use.Unacked
+	a.UnreachedQueues = slices.Sorted(maps.Values(use.Bounded))
 	return a, err
 }
 
+// unreachedQueues takes the names of queues by uid, and returns the sorted names of those whose leader does not answer.
+func (o *Node) unreachedQueues(ctx context.Context, queues map[uint64]string) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, session.LeaderTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	var mu sync.Mutex // guards names
+	for uid, name := range queues {
+		calls.Go(func() {
+			if _, err := confirmLeader.onLeader(ctx, o, uid, none{}); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				names = append(names, name)
+			}
+		})
+	}
+	calls.Wait()
+	slices.Sort(names)
+	return names
+}
+
+var confirmLeader = declareOnLeader(leaderCall[none, none]{
+	name: "confirmLeader", version: feature.Levers, what: "Closing a connection",
+	serve: func(l ledQueue, ctx context.Context, _ none) (none, *wire.Error) {
+		return none{}, l.confirmLeadership(ctx)
+	},
+})
+
 // takeBack implements amqp.TakeBack.
-func (o *Node) takeBack(ctx context.Context, uid uint64, s amqp.Subscriber) {
-	_, _ = closeSubscriber.onLeader(ctx, o, uid, s) // the end of the connection returns what is left
+func (o *Node) takeBack(ctx context.Context, uid uint64, s amqp.Subscriber) bool {
+	_, err := closeSubscriber.onLeader(ctx, o, uid, s)
+	return err == nil
 }
 
 var closeSubscriber = declareOnLeader(leaderCall[amqp.Subscriber, none]{

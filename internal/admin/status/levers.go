@@ -61,6 +61,9 @@ type CloseResponse struct {
 	// TemporaryQueues are deleted with their messages: exclusive ones at once, and auto-delete ones unless another
 	// consumer comes first.
 	TemporaryQueues []string `json:"temporaryQueues"`
+	// UnreachedQueues have a maximum length, and their leader does not answer. They get the connection's messages back
+	// as after a lost connection, and drop those that do not fit.
+	UnreachedQueues []string `json:"unreachedQueues,omitempty"`
 	DryRun          bool     `json:"dryRun"`
 }
 

@@ -92,14 +92,23 @@ async function askToClose(noun, path, wanted, found, inputs) {
       dry.temporaryQueues.length > 0 && el("div.notice.warn",
         el("b", "These temporary queues go, with their messages:"),
         el("ul", dry.temporaryQueues.map((name) => el("li", name)))),
+      dry.unreachedQueues && el("div.notice.warn", unreachedWarning(dry.unreachedQueues)),
       inputs,
     ],
     submit: "Close the " + noun,
     destroys: true,
     async action() {
       /** @type {CloseResponse} */
-      const { returned } = await request("POST", path, { body: stringify(found(dry.name)) });
-      return `Closed the ${noun}. ${format.counted(returned, "message")} returned.`;
+      const { returned, unreachedQueues } = await request("POST", path, { body: stringify(found(dry.name)) });
+      const outcome = unreachedQueues
+        ? unreachedWarning(unreachedQueues)
+        : `${format.counted(returned, "message")} returned.`;
+      return `Closed the ${noun}. ${outcome}`;
     },
   });
+}
+
+/** @param {string[]} queues */
+function unreachedWarning(queues) {
+  return `No leader answers for ${queues.join(", ")}. The maximum length may drop the messages that return later.`;
 }

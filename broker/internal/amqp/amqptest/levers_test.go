@@ -173,7 +173,7 @@ func TestCloseConnectionDropsNothing(t *testing.T) {
 				}
 				ended := conn.NotifyClose(make(chan *amqp091.Error, 1))
 				closed, err := r.Admin(0).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "hung"}, false)
-				if r.Check(err); closed.Returned != 3 {
+				if r.Check(err); closed.Returned != 3 || closed.UnreachedQueues != nil {
 					t.Errorf("the close gave %+v", closed)
 				}
 				r.wantException(receive(r, ended), amqp091.ConnectionForced, "an operator has closed the connection")
@@ -187,6 +187,29 @@ func TestCloseConnectionDropsNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCloseConnectionNamesUnreachedQueues(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		bounded := control.DeliveryPolicy{MaxLength: 1}
+		r.MakeQueue("away", control.QueueSpec{Replicas: 1, Delivery: bounded})
+		r.MakeQueue("here", control.QueueSpec{Replicas: 3, Delivery: bounded})
+		leader := r.leaderOf("away")
+		other := (leader + 1) % 3
+		ch := r.channel(r.connectAs(other, "hung"))
+		for _, q := range []string{"away", "here"} {
+			r.store(q, []byte("0"))
+			r.expect(r.subscribe(ch, q), false, 0)
+		}
+		r.Stop(leader)
+		for _, dry := range []bool{true, false} {
+			closed, err := r.Admin(other).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "hung"}, dry)
+			if r.Check(err); !slices.Equal(closed.UnreachedQueues, []string{"away"}) {
+				t.Errorf("the close gave %+v", closed)
+			}
+		}
+	})
 }
 
 func TestCloseConnection(t *testing.T) {
