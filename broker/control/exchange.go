@@ -45,6 +45,10 @@ type ExchangeSpec struct {
 	AlternateExchange string `json:"alternateExchange,omitzero"`
 	// IgnoredArguments lists the arguments of the exchange's AMQP declare that have no effect.
 	IgnoredArguments string `json:"ignoredArguments,omitzero"`
+
+	// VirtualHost is the AMQP virtual host in which the exchange was declared, if its name does not tell. "/" is the
+	// default one. It needs cluster version 9.
+	VirtualHost string `json:"virtualHost,omitzero"`
 }
 
 // addedField returns the first field that needs cluster version 8, or "".
@@ -162,6 +166,9 @@ func ValidateExchange(name string, s ExchangeSpec) *Error {
 	if why := flaw(s.IgnoredArguments, 0, IgnoredArgumentsMax); why != "" {
 		return refuse(fieldIgnoredArguments, why)
 	}
+	if why := hostFlaw(s.VirtualHost, "exchange", name); why != "" {
+		return refuse(fieldVirtualHost, why)
+	}
 	return nil
 }
 
@@ -232,12 +239,15 @@ func (e *Exchange) unbound() bool { return e.Spec.AutoDelete && e.Status.Binding
 
 // append appends the type. The two flags and the added fields follow only as far as any of them is set.
 func (s *ExchangeSpec) append(b []byte) []byte {
-	added := s.addedField() != ""
+	added := s.addedField() != "" || s.VirtualHost != ""
 	if b = appendText(b, string(s.Type)); s.AutoDelete || s.Transient || added {
 		b = varint.AppendBool(varint.AppendBool(b, s.AutoDelete), s.Transient)
 	}
 	if added {
 		b = appendText(appendText(varint.AppendBool(b, s.Internal), s.AlternateExchange), s.IgnoredArguments)
+	}
+	if s.VirtualHost != "" {
+		b = appendText(b, s.VirtualHost)
 	}
 	return b
 }
@@ -253,6 +263,10 @@ func (d *decoder) exchangeSpec() ExchangeSpec {
 	if len(d.Rest) > 0 {
 		s.Internal, s.AlternateExchange, s.IgnoredArguments = d.Bool(), d.text(), d.text()
 		set = s.addedField() != ""
+	}
+	if len(d.Rest) > 0 {
+		s.VirtualHost = d.text()
+		set = s.VirtualHost != ""
 	}
 	if !set {
 		d.Fail("the last fields have their defaults")

@@ -63,6 +63,7 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 	if e := m.Exchange; e != nil {
 		r.add(e.Type == ExchangeHeaders, "the type headers needs", feature.RoutingOptions)
 		r.add(e.addedField() != "", e.addedField()+" needs", feature.RoutingOptions)
+		r.add(e.VirtualHost != "", fieldVirtualHost+" needs", feature.ExchangeHosts)
 	}
 	r.add(m.CutHistory, "cutting history needs", feature.History)
 	r.add(m.Kind == KindQueueDefaults || m.QueueDefaults != nil || m.Defaults != nil, "defaults for queues need",

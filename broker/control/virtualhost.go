@@ -1,6 +1,9 @@
 package control
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // The name of a queue does not tell its virtual host: "eu/jobs" may be "jobs" in the host "eu", or a name in the
 // default host. QueueSpec.VirtualHost decides that for the routing keys of dead letters.
@@ -8,8 +11,16 @@ import "strings"
 const fieldVirtualHost = "spec.virtualHost"
 
 func (s *QueueSpec) validateVirtualHost(name string, refuse func(string, string, ...any) *Error) *Error {
-	if host := s.VirtualHost; host != "" && host != "/" && !strings.HasPrefix(name, host+"/") {
-		return refuse(fieldVirtualHost, `%.80q: use "/", or the part of the queue's name before a "/"`, host)
+	if why := hostFlaw(s.VirtualHost, "queue", name); why != "" {
+		return refuse(fieldVirtualHost, "%s", why)
 	}
 	return nil
+}
+
+// hostFlaw says why a queue or an exchange with a name cannot be in a virtual host, or returns "".
+func hostFlaw(host, noun, name string) string {
+	if host == "" || host == "/" || strings.HasPrefix(name, host+"/") {
+		return ""
+	}
+	return fmt.Sprintf(`%.80q: use "/", or the part of the %s's name before a "/"`, host, noun)
 }

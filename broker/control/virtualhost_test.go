@@ -1,6 +1,7 @@
 package control
 
 import (
+	"strings"
 	"testing"
 
 	"weida/internal/cluster/feature"
@@ -17,6 +18,27 @@ func TestVirtualHost(t *testing.T) {
 		if err != nil || restored.Queues()[0].Spec.VirtualHost != host {
 			t.Errorf("the host %q is lost: %v", host, err)
 		}
+	}
+}
+
+func TestVirtualHostOfAnExchange(t *testing.T) {
+	r := newPolicyRegistry(t, feature.ExchangeHosts-1)
+	change := exchangeChange(Apply, "mail/out", "")
+	change.Mutation.Exchange.VirtualHost = "/"
+	if err := r.do(change).Err; err == nil || !strings.Contains(err.Message, "virtualHost needs cluster version 9") {
+		t.Errorf("cluster version 8 has answered %v", err)
+	}
+	r.do(Command{Raise: &Raise{To: feature.ExchangeHosts}})
+	r.do(change)
+	restored, err := Restore(r.s.Snapshot())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e, _ := restored.Exchange("mail/out"); e.Spec.VirtualHost != "/" {
+		t.Errorf("the snapshot has %+v", e.Spec)
+	}
+	if ValidateExchange("mail/out", ExchangeSpec{VirtualHost: "shop"}) == nil {
+		t.Error("a host that is no part of the name is valid")
 	}
 }
 

@@ -295,6 +295,7 @@ func (s sheet) exchange(e control.Exchange) {
 	if s.optional("", "! it gets nothing: %s", e.Status.AlternateStopped); e.Status.AlternateStopped == "" {
 		s.optional("set by", "client %s", e.Status.SetBy)
 	}
+	s.optional("virtual host", "%s", e.Spec.VirtualHost)
 	s.optional("no effect", "%s", e.Spec.IgnoredArguments)
 	s.row("bindings", "%d lead from it", e.Status.Bindings)
 }

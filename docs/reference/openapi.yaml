@@ -5552,6 +5552,8 @@ components:
           type: string
         ignoredArguments:
           type: string
+        virtualHost:
+          type: string
       required:
       - type
     ExchangeSpecInput:
@@ -5574,6 +5576,8 @@ components:
         alternateExchange:
           type: string
         ignoredArguments:
+          type: string
+        virtualHost:
           type: string
       additionalProperties: false
     ExchangeStatus:

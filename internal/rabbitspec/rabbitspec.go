@@ -40,10 +40,11 @@ func PrefixOf(host string) (string, error) {
 // HostOf returns the virtual host that has a prefix.
 func HostOf(prefix string) string { return cmp.Or(strings.TrimSuffix(prefix, "/"), "/") }
 
-// RecordHost sets the virtual host of a new queue, unless its full name has that host before its first slash.
-func RecordHost(spec *control.QueueSpec, prefix, name string) {
+// RecordHost sets the virtual host of a new queue or exchange, unless its full name has that host before its first
+// slash.
+func RecordHost(host *string, prefix, name string) {
 	if name[:strings.IndexByte(name, '/')+1] != prefix {
-		spec.VirtualHost = HostOf(prefix)
+		*host = HostOf(prefix)
 	}
 }
 

@@ -180,7 +180,7 @@ func (s *Scope) createStandardSource(ctx context.Context, local string, b contro
 	}
 	who.Exchanges = access.Permissions{Admin: []string{name}}
 	spec := control.ExchangeSpec{Type: rabbitspec.StandardType(local)}
-	_, err := s.adminAs(who).create(ctx, adminclient.NewManifest(control.KindExchange, name, spec))
+	_, err := s.adminAs(who).create(ctx, s.exchangeManifest(name, spec))
 	return err
 }
 

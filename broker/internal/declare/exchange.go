@@ -139,9 +139,17 @@ func (s *Scope) expectBind(name string, spec control.ExchangeSpec) {
 	s.unboundExchanges[name] = spec
 }
 
+// exchangeManifest returns the manifest of a new exchange in the client's virtual host.
+func (s *Scope) exchangeManifest(name string, spec control.ExchangeSpec) *adminclient.Manifest {
+	if s.Reached(feature.ExchangeHosts) {
+		rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
+	}
+	return adminclient.NewManifest(control.KindExchange, name, spec)
+}
+
 func (s *Scope) createExchange(ctx context.Context, name string, spec control.ExchangeSpec) error {
 	if s.MayChange {
-		_, err := s.admin().create(ctx, adminclient.NewManifest(control.KindExchange, name, spec))
+		_, err := s.admin().create(ctx, s.exchangeManifest(name, spec))
 		return err
 	}
 	if _, found, _ := s.FindExchange(ctx, name); found { // the command helps also if its absence is not certain

@@ -93,7 +93,7 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 		return n, reservedName("queue", name)
 	case !exists:
 		temporary := r.Exclusive || spec.Lifetime != control.Lifetime{}
-		rabbitspec.RecordHost(&spec, s.Prefix, name)
+		rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
 		_, err := s.createQueue(ctx, name, spec, r.Exclusive, temporary, &adminclient.Defaults{Keep: r.StatedFields()})
 		return n, err
 	case IsDeleting(&q):

@@ -55,7 +55,8 @@ func implicitExchange(p place) (_ exchange, exists bool) {
 func (r *request) visibleExchanges() (list []exchange) {
 	all := r.o.Node.Registry().Exchanges
 	for i := range all {
-		if p, inside := r.locate(all[i].Metadata.Name, ""); inside && httpapi.MaySeeExchange(r.who, all[i].Metadata.Name) {
+		p, inside := r.locate(all[i].Metadata.Name, all[i].Spec.VirtualHost)
+		if inside && httpapi.MaySeeExchange(r.who, all[i].Metadata.Name) {
 			list = append(list, describeExchange(p, &all[i]))
 		}
 		r.pace.step()

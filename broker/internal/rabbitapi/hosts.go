@@ -61,7 +61,7 @@ func (r *request) visibleHosts() []place {
 		prefixes[q.Host] = q.prefix
 	}
 	for _, e := range r.o.Node.Registry().Exchanges {
-		if p := placeOf(e.Metadata.Name, ""); httpapi.MaySeeExchange(r.who, e.Metadata.Name) {
+		if p := placeOf(e.Metadata.Name, e.Spec.VirtualHost); httpapi.MaySeeExchange(r.who, e.Metadata.Name) {
 			prefixes[p.Host] = p.prefix
 		}
 	}

@@ -225,14 +225,22 @@ func TestHealthChecks(t *testing.T) {
 	})
 }
 
-func TestQueueIsListedWhereItWasDeclared(t *testing.T) {
+func TestNameIsListedWhereItWasDeclared(t *testing.T) {
 	run(t, 1, func(r rig) {
 		for host, name := range map[string]string{"/": "mail/out", "shop": "a/b", "eu/shop": "orders"} {
 			a := r.connect("root", host)
 			a.fill(name, 1, nil)
 			a.fill(name, 1, nil) // a second declare matches
 			a.hold(name, 1)
+			for range 2 {
+				r.Check(a.ch.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
+			}
+			r.Check(a.ch.QueueBind(name, "", name, false, nil))
+			r.Check(a.ch.QueueBind(name, "", "amq.fanout", false, nil))
 		}
+		r.ask("root", "GET exchanges?columns=name,vhost").has(200, `{"name":"mail/out","vhost":"/"}`,
+			`{"name":"orders","vhost":"eu/shop"}`, `{"name":"amq.fanout","vhost":"eu/shop"}`, `{"name":"a/b","vhost":"shop"}`)
+		r.ask("root", "GET bindings/%2F").has(200, `"source":"mail/out","vhost":"/","destination":"mail/out"`)
 		r.ask("root", "GET queues?columns=name,vhost").is(
 			`[{"name":"mail/out","vhost":"/"},{"name":"orders","vhost":"eu/shop"},{"name":"a/b","vhost":"shop"}]`)
 		r.ask("root", "GET vhosts?columns=name").is(`[{"name":"/"},{"name":"eu/shop"},{"name":"shop"}]`)

@@ -106,6 +106,8 @@ const (
 	History = 9
 	// Levers lets an operator pause a queue, close a consumer or a connection, and search, remove or move messages.
 	Levers = 9
+	// ExchangeHosts lets an exchange record the virtual host of its declare.
+	ExchangeHosts = 9
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -261,6 +261,10 @@ func TestRestoreCompletesTheTargetsOfADeadLetter(t *testing.T) {
 		source.MakeQueue("shop/small", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 1}})
 		source.MakeExchange("shop/dead", control.ExchangeDirect,
 			control.Binding{Queue: "shop/free", Key: "jobs"}, control.Binding{Queue: "shop/small", Key: "jobs"})
+		source.Change(control.Mutation{
+			Verb: control.Apply, Kind: control.KindExchange, Name: "shop/dead",
+			Exchange: &control.ExchangeSpec{VirtualHost: "/"},
+		})
 		source.MakeQueue("shop/jobs", control.QueueSpec{
 			VirtualHost: "shop", Delivery: control.DeliveryPolicy{DeadLetterExchange: "shop/dead"},
 		})
@@ -274,6 +278,9 @@ func TestRestoreCompletesTheTargetsOfADeadLetter(t *testing.T) {
 		target.Until("the original has left", func() bool { return target.Live("shop/jobs").DeadLettered == 1 })
 		if host := target.Queue("shop/jobs").Spec.VirtualHost; host != "shop" || target.Live("shop/small").In != 1 {
 			t.Errorf("the host is %q, and the second target has %+v", host, target.Live("shop/small"))
+		}
+		if spec := target.Any().Registry().Exchanges[0].Spec; spec.VirtualHost != "/" {
+			t.Errorf("the exchange has %+v", spec)
 		}
 	})
 }

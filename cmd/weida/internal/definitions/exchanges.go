@@ -121,6 +121,7 @@ func (c *converter) convertExchange(h *host, e exchange) error {
 		c.note(subject, "left out, because %s", invalid.Message)
 		return nil
 	}
+	rabbitspec.RecordHost(&spec.VirtualHost, h.prefix, name)
 	h.exchanges.sorted = append(h.exchanges.sorted, e.name)
 	c.Exchanges = append(c.Exchanges,
 		manifest.Resource[manifest.ExchangeSpec]{Name: name, Spec: manifest.NewExchangeSpec(spec, nil)})

@@ -57,7 +57,7 @@ func (c *converter) convertQueues() error {
 			return err
 		}
 		b.fitGroups()
-		rabbitspec.RecordHost(&b.spec, h.prefix, h.prefix+q.name)
+		rabbitspec.RecordHost(&b.spec.VirtualHost, h.prefix, h.prefix+q.name)
 		if invalid := control.ValidateQueue(h.prefix+q.name, b.spec); invalid != nil {
 			b.remark("left out, because %s", invalid.Message)
 			continue

@@ -17,20 +17,23 @@ type ExchangeSpec struct {
 	Internal          bool                 `json:"internal,omitzero"`
 	AlternateExchange string               `json:"alternateExchange,omitzero"`
 	IgnoredArguments  string               `json:"ignoredArguments,omitzero"`
+	VirtualHost       string               `json:"virtualHost,omitzero"`
 	// Bindings are all bindings that lead from the exchange. Nil keeps the current ones, and an empty list removes them.
 	Bindings []control.Binding `json:"bindings,omitzero"`
 }
 
 // NewExchangeSpec returns the spec of an exchange with its bindings.
 func NewExchangeSpec(s control.ExchangeSpec, bindings []control.Binding) ExchangeSpec {
-	return ExchangeSpec{s.Type, s.AutoDelete, s.Transient, s.Internal, s.AlternateExchange, s.IgnoredArguments, bindings}
+	return ExchangeSpec{
+		s.Type, s.AutoDelete, s.Transient, s.Internal, s.AlternateExchange, s.IgnoredArguments, s.VirtualHost, bindings,
+	}
 }
 
 // Own returns the spec without its bindings.
 func (s ExchangeSpec) Own() control.ExchangeSpec {
 	return control.ExchangeSpec{
 		Type: s.Type, AutoDelete: s.AutoDelete, Transient: s.Transient, Internal: s.Internal,
-		AlternateExchange: s.AlternateExchange, IgnoredArguments: s.IgnoredArguments,
+		AlternateExchange: s.AlternateExchange, IgnoredArguments: s.IgnoredArguments, VirtualHost: s.VirtualHost,
 	}
 }
 
@@ -46,6 +49,7 @@ func checkBindings(spec document.Value, written json.RawMessage) error {
 		Internal   document.Value   `json:"internal"`
 		Alternate  document.Value   `json:"alternateExchange"`
 		Ignored    document.Value   `json:"ignoredArguments"`
+		Host       document.Value   `json:"virtualHost"`
 		Bindings   []document.Value `json:"bindings"`
 	}
 	if err := manifestSchema.Decode(spec, &parts); err != nil {
