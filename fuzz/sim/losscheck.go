@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"slices"
 
 	"weida/broker/control"
@@ -191,9 +192,12 @@ func (k *checker) noteSurvivors(r *replica) {
 
 // watchRecovery follows a replica that has been opened, until it is not recovering.
 func (k *checker) watchRecovery(r *replica) {
-	rep := r.queue.Group().Status().Replication
+	st := r.queue.Group().Status()
+	rep := st.Replication
 	if r.recovering = rep != nil && rep.Recovering != nil; !r.recovering {
-		k.recovered(r.n, r.id)
+		if !errors.Is(st.ReadOnly, raftstore.ErrDiverged) { // that halt ends a recovery, and a restart begins it again
+			k.recovered(r.n, r.id)
+		}
 		return
 	}
 	if !k.ledger(r.id).harmed[r.n.id] && !k.o.rollbacks {
