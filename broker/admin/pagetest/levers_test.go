@@ -126,6 +126,33 @@ func TestBrowserLevers(t *testing.T) {
 	p.assert(`document.querySelector("img") === null && window.ran === undefined`)
 }
 
+// The page, the connection and the queue are on three nodes, and that of the queue is down.
+func TestBrowserWarnsOfAnUnreachedQueue(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := configureCluster(t, 3, true)
+	c.Configs[1].AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true}
+	c.start()
+	var queue string
+	for i := 0; queue == "" || c.Queue(queue).Status.Placement[0].Node != c.Identity("n3").Fingerprint().String(); i++ {
+		queue = fmt.Sprint("bounded", i)
+		c.MakeQueue(queue, control.QueueSpec{Replicas: 1, Delivery: control.DeliveryPolicy{MaxLength: 1}})
+	}
+	conn, err := amqp091.Dial(fmt.Sprint("amqp://", c.Nodes[1].AMQPAddr()))
+	check(t, err)
+	defer conn.Close()
+	ch, err := conn.Channel()
+	check(t, err)
+	_, err = ch.Consume(queue, "hung", false, false, false, false, nil)
+	check(t, err)
+	p := openTab(t, c.url+"#/connections")
+	const button = `#amqp-connections [data-name="n2/1"]`
+	p.poll(visible(button))
+	c.Stop(2)
+	p.open(button, "No leader answers for "+queue)
+	p.submit("Closed the connection. No leader answers for " + queue)
+}
+
 // A client is offered only the levers that it may use, and its charts have only its own queues.
 func TestBrowserLeversOfAClient(t *testing.T) {
 	tier.Long(t)
