@@ -40,6 +40,9 @@ func TestLostClusterComesBack(t *testing.T) {
 	apps.awaitLine("producer", "10")
 	w.run(t, "weida backup --out cluster.backup")
 
+	// No node answers after the first kill. Celery would otherwise begin its start on the last one, and it logs no
+	// refusal of the connections that it opens then.
+	w.run(t, "for n in 1 2 3; do ssh root@10.0.0.$n systemctl kill --signal STOP weida; done")
 	for _, address := range nodeAddresses {
 		w.run(t, "ssh root@"+address+" 'systemctl kill --signal KILL weida; systemctl stop weida'")
 	}
