@@ -298,6 +298,7 @@ func TestExchangeRefusals(t *testing.T) {
 		{bindAs("", "x", good, Binding{Queue: "q", Exchange: "x"}), Invalid},
 		{bindAs("", "x", good, Binding{Queue: "q", Key: long.Key + "k"}), Invalid},
 		{bindAs("", "x", good, Binding{Queue: "q", Key: "a\nb"}), Invalid},
+		{bindAs("", "x", good, Binding{Queue: "q", Key: "a\x00b"}), Invalid}, // routing.SplitID would cut the key
 		{bindAs("", "x", slices.Repeat([]Binding{good}, bindCountMax+1)...), Invalid},
 		{bindAs("", "x", slices.Repeat([]Binding{long}, bindCountMax)...), Invalid},
 		{clientChange("v", &ClientSpec{Role: ViewerRole, Exchanges: mayBindAll.Exchanges}), Invalid},

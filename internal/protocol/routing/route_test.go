@@ -93,7 +93,11 @@ func TestTopicRules(t *testing.T) {
 func FuzzTopic(f *testing.F) {
 	f.Add("a.#.*.#", "a..b")
 	f.Add("#.b", "#.b")
+	f.Add("a.*", "a."+separator)
 	f.Fuzz(func(t *testing.T, pattern, key string) {
+		if strings.Contains(pattern, separator) { // package control refuses such a binding
+			return
+		}
 		if len(pattern) > KeyMax || len(key) > KeyMax || strings.Count(pattern, "#") > 3 {
 			return
 		}
