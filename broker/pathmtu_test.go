@@ -189,6 +189,7 @@ func TestPathMTUShrinksUnderLoad(t *testing.T) {
 	for _, size := range []int{300_000, 1_100_000} {
 		virtual.Run(t, strconv.Itoa(size), func(t *testing.T) {
 			r := newCluster(t, 3)
+			r.Until("all links are up", func() bool { return !slices.ContainsFunc(r.Nodes, hasLinkDown) })
 			dials := func() (sum uint64) {
 				for _, n := range r.Nodes {
 					for _, link := range broker.LinksOf(n) {
