@@ -126,12 +126,16 @@ func (n *fnode) SetAside(q Queue, r Replica) (bool, error) {
 		return false, err
 	}
 	n.f.check(r.Lost != "", "%s sets aside %d, which is not lost", n.o.Name, r.Replica)
+	n.setAside(uid, r)
+	return true, n.chance("SetAside", uid, true)
+}
+
+func (n *fnode) setAside(uid uint64, r Replica) {
 	if have := n.groups[uid]; have != nil && have.replica == r.Replica {
 		delete(n.groups, uid)
 		delete(n.open, uid)
 		n.aside[r.Replica] = true
 	}
-	return true, n.chance("SetAside", uid, true)
 }
 
 func (n *fnode) StopAdmission(q Queue) (bool, error) {
@@ -162,6 +166,7 @@ func (n *fnode) Destroy(uid uint64, r Replica) (bool, error) {
 		f.check(ok, "%s destroys replica %d, which votes in %d", n.o.Name, r.Replica, uid)
 	}
 	if r.Lost != "" {
+		n.setAside(uid, r) // the node may have been down since the replica was given up
 		delete(n.aside, r.Replica)
 	} else if have := n.groups[uid]; have != nil && have.replica == r.Replica {
 		ok := !have.owner || !alive || q.Status.Destroying || f.givenUp[r.Replica]
