@@ -251,6 +251,46 @@ func TestPoisonedReplicasAreRebuilt(t *testing.T) {
 	})
 }
 
+// A node gives up a damaged replica, and goes down before it has set the files aside. The queue is deleted meanwhile.
+// The node sets the files aside when it returns, and no replica of the queue is left.
+func TestLostReplicaOfDeletedQueueIsSetAside(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const damaged = 1
+		files := faultfs.New(fsync.OS())
+		r := newCluster(t, 3, broker.ShortTimeouts, only("n2", func(c *broker.Config) { broker.OnFiles(c, files) }))
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n1"}})
+		options := client.ProducerOptions{ID: "p", Want: wire.Replicated(2, wire.Flushed)}
+		v := &victim{name: "q", producer: r.Producer(r.Client(), "q", options)}
+		for range 12 {
+			r.Until("all three have it", func() bool { return v.publish(r, 100, 3) })
+		}
+		dir := r.GroupDir(damaged, "q")
+		r.Stop(damaged)
+		r.Check(flipLog(t, dir))
+		left := names(t, dir)
+
+		files.Fail(faultfs.Match{Op: faultfs.OpRename, Path: dir}, 1, -1, syscall.EACCES)
+		r.Start(damaged)
+		isLost := func(p control.Replica) bool { return p.Lost != "" }
+		rows := r.placed("q", func(rows []control.Replica) bool { return slices.ContainsFunc(rows, isLost) })
+		aside := fmt.Sprintf("%s.lost-%d", dir, rows[slices.IndexFunc(rows, isLost)].Replica)
+		r.Stop(damaged)
+		files.Heal()
+		if list := names(t, aside); list != nil {
+			t.Fatalf("%v lies aside before the deletion", list)
+		}
+
+		r.Change(remove("q", 0))
+		r.AwaitGone("q")
+		r.Start(damaged)
+		r.Until("the replica's directory is gone", func() bool { return names(t, dir) == nil })
+		if list := names(t, aside); !slices.Equal(list, left) {
+			t.Errorf("%v lies aside, %v was left", list, left)
+		}
+	})
+}
+
 // The only replica of a queue is never given up. Its damage is logged, nothing is moved, and the queue can be deleted.
 func TestDamagedOwnerIsLeft(t *testing.T) {
 	t.Parallel()
