@@ -62,7 +62,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	l.awaitProgress("before the upgrade")
 
 	c.stop(n1)
-	c.start(current, n1)
+	c.startUpgraded(r, n1)
 	c.lead(n1, append(busy, "control", "backlog")...)
 	l.consume(l.addQueue(released, "made-by-current", "--replicas=3"))
 	l.awaitProgress("while an upgraded node leads")
@@ -94,7 +94,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 		c.expectRefusals("led-by-released", n2)
 	}
 	c.kill(n2)
-	c.start(current, n2)
+	c.startUpgraded(r, n2)
 	c.lead(n2, "control")
 	c.lead(n3, busy...)
 	l.awaitProgress("with one released node")
@@ -102,11 +102,11 @@ func rollingUpgrade(t *testing.T, r *release) {
 
 	// Until the version rises, a node can go back to the released binary.
 	c.stop(n1)
-	c.start(released, n1)
+	c.startDowngraded(r, n1)
 	c.lead(n1, "backlog")
 	l.awaitProgress("after a node went back")
 	c.stop(n1)
-	c.start(current, n1)
+	c.startUpgraded(r, n1)
 	c.lead(n1, "control")
 	c.awaitHealthy()
 
@@ -114,7 +114,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	c.stop(n3)
 	c.run(current, "create", "queue", "made-while-down")
 	c.expectVersion(r.clusterVersion, n1, n2)
-	c.start(current, n3)
+	c.startUpgraded(r, n3)
 	c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
 	l.consume(l.addQueue(released, "made-after", "--replicas=3"))
 	if !r.has(deliveryVersion) {
@@ -133,6 +133,23 @@ func rollingUpgrade(t *testing.T, r *release) {
 	c.awaitHealthy()
 	c.stop(c.nodes...)
 	c.verifyStores(current)
+}
+
+// startUpgraded starts a node of release r with the current binary. A search needs adminMessages, which the node file
+// of a release before writtenVersion cannot have.
+func (c *cluster) startUpgraded(r *release, n *node) {
+	if !r.has(writtenVersion) {
+		c.writeNodeFile(n, "adminMessages: true\n")
+	}
+	c.start(currentBinary(c.t), n)
+}
+
+// startDowngraded undoes startUpgraded.
+func (c *cluster) startDowngraded(r *release, n *node) {
+	if !r.has(writtenVersion) {
+		c.writeNodeFile(n, "")
+	}
+	c.start(r.binary(c.t), n)
 }
 
 // addQueue creates a queue with the command line cli, and starts a publisher.
