@@ -139,7 +139,7 @@ func (c *cluster) changePolicy(g *group) {
 				p.GroupConcurrency = 2
 			}
 		}
-	} else if v >= feature.MaxLength && p.MaxAttempts == 2 {
+	} else if v >= feature.MaxLength && (p.MaxAttempts == 2 || p.MaxAttempts == 3 && c.o.seed%4 == 0) {
 		p.MaxLength = 3
 		if v >= feature.ZeroLimits && c.o.seed%8 == 2 { // odd seeds have groups
 			p.MaxLength, p.MaxLengthZero = 0, true
