@@ -131,7 +131,7 @@ func TestSameAnswersAsRabbitMQ(t *testing.T) {
 		"consumers/%2F", "aliveness-test/%2F", "healthchecks/node", "health/checks/alarms", "health/checks/local-alarms",
 		"health/checks/virtual-hosts", "health/checks/is-in-service", "health/checks/ready-to-serve-clients",
 		"health/checks/protocol-listener/amqp", "health/checks/protocol-listener/mqtt", "health/checks/port-listener/1",
-		"health/checks/certificate-expiration/1/days",
+		"health/checks/certificate-expiration/1/days", "shovels", "federation-links",
 	)
 	for _, s := range []server{weida, rabbit} {
 		if status, body := s.ask(t, http.MethodDelete, "queues/%2F/audit/contents"); status != http.StatusNoContent {
