@@ -92,6 +92,9 @@ type Consumer struct {
 	current   *Delivery       // the delivery that the application took last
 	handed    uint64          // deliveries that the application took
 	allowed   uint64          // the argument of Allow
+	// mayRevert is set while a power cut could bring back an earlier subscription with the same token. The queue has
+	// one replica, the subscription may have begun anew, and no answer to a settle has shown that this is flushed.
+	mayRevert bool
 	// epoch rises when the consumer loses its open deliveries. held, settling and extending are of the current epoch.
 	epoch uint64
 	// held has the deliveries that the application took and that are neither settled nor timed out. Each has the
@@ -120,8 +123,9 @@ type settle struct{ offset, attempt uint64 }
 // pendingSettle is a settle without an answer. A consumer that resumes sends it again.
 type pendingSettle struct {
 	wire.Settle
-	second bool // the application had settled the delivery before; the broker may take this for a repeat
-	repeat bool // an earlier stream ended without the answer, so the settle may have taken effect there
+	ended    bool // the delivery was settled before or has timed out; the broker may take this for a repeat
+	repeat   bool // an earlier stream ended without the answer, so the settle may have taken effect there
+	doubtful bool // the broker may take it for the repeat of a settle that a power cut has undone
 }
 
 // outlivesStream reports whether the next stream must send the settle. It withdraws unseen deliveries by itself.
@@ -321,7 +325,8 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, f wire.Settle) error
 		return &wire.Error{Code: wire.StaleSettle, Detail: "The delivery is settled"}
 	}
 	f.Offset, f.Attempt, f.Term = d.Offset, d.Attempt, d.Term
-	s := pendingSettle{Settle: f, second: d.verb != 0}
+	_, held := k.held[d.id()]
+	s := pendingSettle{Settle: f, ended: d.verb != 0 || !held}
 	d.verb = v
 	delete(k.held, d.id())
 	if k.stream != nil || s.outlivesStream() {

@@ -274,12 +274,16 @@ func (k *Consumer) settled(f *wire.Settled) error {
 	}
 	switch s := &k.settling[i]; {
 	case s.Verb == wire.Withdraw: // if it had no effect, the delivery has timed out
-	case f.Code == wire.StaleSettle && s.repeat: // the queue knows no repeat once another consumer has the subscription
+	case f.Code == wire.StaleSettle && s.repeat, // the queue knows no repeat once another consumer has the subscription
+		f.Code == wire.OK && s.doubtful:
 		k.staleLocked(s.id(), &wire.Error{Code: wire.ConnectionLost, Detail: "The first answer to the settle was lost"})
 	case f.Code != wire.OK:
 		k.staleLocked(s.id(), &wire.Error{Code: f.Code})
-	case s.second && k.withdraws:
+	case s.ended && k.withdraws:
 		k.staleLocked(s.id(), &wire.Error{Code: wire.StaleSettle})
+	}
+	if f.Code != wire.StoreFailed {
+		k.mayRevert = false
 	}
 	if i > 0 {
 		copy(k.settling[1:i+1], k.settling[:i])

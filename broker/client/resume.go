@@ -83,6 +83,9 @@ func (k *Consumer) resumeLocked(a, last *consumerStream, cause error) bool {
 		}
 		k.startOverLocked(cause)
 	}
+	if !kept || a.received == 0 { // without a delivery, a missed start looks like a resume
+		k.mayRevert = a.answer.Offer.Replicas <= 1
+	}
 	for _, x := range k.extending {
 		a.buf = wire.Append(a.buf, &x.frame)
 	}
@@ -109,6 +112,11 @@ func (k *Consumer) reconcileLocked(a *consumerStream) {
 			seen[id] = true
 		} else {
 			unseen = append(unseen, d)
+		}
+	}
+	for i := range k.settling {
+		if s := &k.settling[i]; k.mayRevert && !seen[s.id()] {
+			s.doubtful = true
 		}
 	}
 	k.recoverUnseenLocked(a, unseen)

@@ -219,3 +219,67 @@ func TestConsumerClosesWhileLost(t *testing.T) {
 		}
 	})
 }
+
+// A consumer begins anew with its token, and loses its stream again. A power cut of a queue with one replica may have
+// brought back the first subscription, which takes any settle of a missing message for a repeat.
+func TestSubscriptionMayRevert(t *testing.T) {
+	for name, x := range map[string]struct {
+		offer    wire.Evidence
+		second   wire.Subscribed // the answer to the second stream
+		answered bool            // a settle of the second stream has its answer
+		unknown  bool
+	}{
+		"one replica":         {offer: flushed, unknown: true},
+		"the start is missed": {offer: flushed, second: wire.Subscribed{Resumed: true}, unknown: true},
+		"the start is stored": {offer: flushed, answered: true},
+		"three replicas":      {offer: wire.Replicated(3, wire.Flushed)},
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			s := newScript(t)
+			opened := make(chan *client.Consumer)
+			go func() {
+				k, _ := s.c.Consumer(s.ctx, "demo", client.ConsumerOptions{Subscription: "s", Credit: 100})
+				opened <- k
+			}()
+			b, _ := s.accept()
+			b.send(&wire.Subscribed{}, &wire.Opened{Offer: x.offer})
+			k := <-opened
+			reopen := func(answer *wire.Subscribed, delivered, limit uint64) {
+				s.conn.Close()
+				s.connected()
+				b, _ = s.accept()
+				b.send(answer, &wire.Opened{Offer: x.offer, Delivered: delivered, Limit: limit})
+			}
+			b.credit(100)
+
+			reopen(&x.second, 0, 0)
+			b.credit(100)
+			b.send(delivery(10, "a"), delivery(11, "b"), delivery(12, "c"))
+			p := s.pull(k)
+			first, repeated, late := p.get(10), p.get(11), p.get(12)
+			if x.answered {
+				must(t, first.Accept(s.ctx))
+				b.settle(10, wire.Accept, wire.OK)
+				_, err := k.Flush(s.ctx)
+				must(t, err)
+			}
+			must(t, repeated.Accept(s.ctx))
+			b.next()
+
+			reopen(&wire.Subscribed{Resumed: true}, 30, 130)
+			b.settle(11, wire.Accept, wire.OK)
+			stale, err := k.Flush(s.ctx)
+			unknown := len(stale) == 1 && stale[0].Offset == 11 && stale[0].Err.Code == wire.ConnectionLost
+			if err != nil || unknown != x.unknown || !unknown && len(stale) > 0 {
+				t.Errorf("the repeated accept: %+v, %v", stale, err)
+			}
+
+			// The subscription does not list this delivery, and no earlier settle can have ended it.
+			must(t, late.Accept(s.ctx))
+			b.settle(12, wire.Accept, wire.OK)
+			if stale, err := k.Flush(s.ctx); err != nil || len(stale) != 1 || stale[0].Err.Code != wire.StaleSettle {
+				t.Errorf("the late accept: %+v, %v", stale, err)
+			}
+		})
+	}
+}

@@ -34,6 +34,7 @@ type consumer struct {
 	limit      uint64          // the credit granted on stream
 	received   uint64          // the deliveries to the subscription so far
 	ready      []*assignment   // received on stream, and not seen by a handler
+	mayRevert  bool            // a power cut could bring back an earlier subscription with the same token
 
 	// epoch rises when the consumer loses its open deliveries. The fields below it are of the current epoch.
 	epoch   uint64
@@ -156,9 +157,13 @@ func (c *consumer) startOver() {
 }
 
 // attach takes the answer to the first frame. open lists the deliveries of a subscription that is resumed.
-func (c *consumer) attach(e queue.Effect, subscribed bool, open []*assignment) {
-	if e.Kind != queue.Resumed || e.Delivered < c.received { // a power cut can take back the deliveries of an owner
+func (c *consumer) attach(e queue.Effect, subscribed bool, offer wire.Evidence, open []*assignment) {
+	kept := e.Kind == queue.Resumed && e.Delivered >= c.received // a power cut can take back the deliveries of an owner
+	if !kept {
 		c.startOver()
+	}
+	if !kept || e.Delivered == 0 {
+		c.mayRevert = c.subscribed && offer.Replicas <= 1
 	}
 	c.opened, c.subscribed, c.withdrawn = true, subscribed, false
 	c.received, c.limit = e.Delivered, max(e.Limit, e.Delivered)
@@ -181,9 +186,13 @@ func (c *consumer) reconcile(open []*assignment) {
 			c.settle(a, queue.Withdraw, 0, nil)
 		}
 	}
+	for _, r := range c.pending {
+		r.of.doubtful = r.of.doubtful || c.mayRevert && !slices.ContainsFunc(open, r.of.same)
+	}
 	c.held = slices.DeleteFunc(c.held, func(a *assignment) bool {
 		gone := !slices.ContainsFunc(open, a.same)
 		if gone {
+			a.doubtful = a.doubtful || c.mayRevert
 			c.check.notResumed(c, a)
 		}
 		return gone
@@ -213,7 +222,10 @@ func (c *consumer) settle(a *assignment, verb queue.Verb, delay micros, answered
 }
 
 // answered takes the answer to a request.
-func (c *consumer) answered(r request) {
+func (c *consumer) answered(r request, code wire.Code) {
+	if code != wire.StoreFailed && r.Verb != queue.Extend {
+		c.mayRevert = false
+	}
 	i := slices.IndexFunc(c.pending, func(x request) bool { return x.of == r.of && x.Verb == r.Verb })
 	if c.pending = slices.Delete(c.pending, i, i+1); r.answered != nil {
 		r.answered()

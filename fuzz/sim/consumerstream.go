@@ -194,7 +194,8 @@ func (s *consumerStream) Event(e queue.Effect) (backlog int) {
 		if s.began = e.Kind == queue.Attached; !s.began {
 			open = s.n.check.resumed(s.r, s.engine.OpenDeliveries())
 		}
-		s.toClient(func() { s.client.attach(e, s.token != 0, open) })
+		offer := s.r.queue.Offer()
+		s.toClient(func() { s.client.attach(e, s.token != 0, offer, open) })
 	case queue.Assigned:
 		if s.closingUntil != 0 {
 			s.unwritten = append(s.unwritten, e)
@@ -241,7 +242,7 @@ func (s *consumerStream) answer(f wire.Settled, extends bool) {
 		s.settling = slices.Delete(s.settling, i, i+1)
 		current := s.failure == wire.OK && !isClosed(s.term.Done())
 		s.n.check.settleAnswered(s.r, r.of, r.Verb, f.Code, current, s.token != 0 && r.Verb != queue.Withdraw)
-		s.toClient(func() { s.client.answered(r) })
+		s.toClient(func() { s.client.answered(r, f.Code) })
 	}
 }
 

@@ -20,6 +20,8 @@ type assignment struct {
 	handled bool // a handler has seen it
 	// unchecked is set if the log has lost entries while it was open, or has lost its start or its end.
 	unchecked bool
+	// doubtful is set if the client does not report the settle as confirmed, whatever the node answers.
+	doubtful bool
 
 	endedIn  raftstore.Index // 0 while it is open
 	endedAt  micros
@@ -74,7 +76,7 @@ func (k *checker) settleAnswered(r *replica, a *assignment, verb queue.Verb, cod
 	case a.timedOut && repeatable:
 		k.stats.rule(lateSettleRefused)
 	}
-	if code == wire.OK && (verb == queue.Accept || verb == queue.Reject) {
+	if code == wire.OK && (verb == queue.Accept || verb == queue.Reject) && (!a.unchecked || !a.doubtful) {
 		k.settled(r, a.delivery())
 	}
 }
