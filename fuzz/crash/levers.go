@@ -29,7 +29,7 @@ const (
 )
 
 // leverLoad is an AMQP application with poison messages and workers that hang, and the operator who deals with them.
-// Each node has a publisher with one message group, and a worker.
+// Each node has a publisher with two message groups, and a worker.
 type leverLoad struct {
 	*amqpDialer
 	r      *run
@@ -67,11 +67,13 @@ func (l *leverLoad) start(ctx context.Context) {
 }
 
 // produce sends each message after the answer to the one before, so the confirmed ones are stored in their order.
-func (l *leverLoad) produce(ctx context.Context, ch *amqp.Channel, group string, rng *rand.Rand) {
+func (l *leverLoad) produce(ctx context.Context, ch *amqp.Channel, node string, rng *rand.Rand) {
 	for err := ch.Confirm(false); err == nil && testbed.Sleep(ctx, leverPace); {
-		fate := []string{fateAck, fateAck, fateRemove, fateMove, fateMove}[rng.IntN(5)]
+		group, fate := node, []string{fateAck, fateAck, fateRemove, fateMove, fateMove}[rng.IntN(5)]
 		if rng.IntN(50) == 0 {
 			fate = fateHang
+		} else if rng.IntN(4) == 0 { // no message blocks this group, so only a pause keeps it from the workers
+			group, fate = node+"-good", fateAck
 		}
 		number := l.ledger.add(group, fate)
 		var answer *amqp.DeferredConfirmation
