@@ -16,6 +16,22 @@ func openedAt(delivered, limit uint64) *wire.Opened {
 	return &wire.Opened{Offer: flushed, Delivered: delivered, Limit: limit}
 }
 
+// resumable opens a consumer with a credit of 100, on a broker that keeps its deliveries when its stream is lost.
+func (s *script) resumable(offer wire.Evidence) (*client.Consumer, *side) {
+	s.t.Helper()
+	var k *client.Consumer
+	opened := make(chan error, 1)
+	go func() {
+		var err error
+		k, err = s.c.Consumer(s.ctx, "demo", client.ConsumerOptions{Subscription: "s", Credit: 100})
+		opened <- err
+	}()
+	b, _ := s.accept()
+	b.send(&wire.Subscribed{}, &wire.Opened{Offer: offer})
+	must(s.t, <-opened)
+	return k, b
+}
+
 // A durable consumer resumes at its subscription's position. Its unsettled deliveries become stale, those that it had
 // not taken are dropped, and all are delivered again.
 func TestConsumerResumes(t *testing.T) {
@@ -101,14 +117,7 @@ func TestSettlesLostInBetween(t *testing.T) {
 func TestStaleRepeatLeavesTheEffectUnknown(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		s := newScript(t)
-		opened := make(chan *client.Consumer)
-		go func() {
-			k, _ := s.c.Consumer(s.ctx, "demo", client.ConsumerOptions{Subscription: "s", Credit: 100})
-			opened <- k
-		}()
-		b, _ := s.accept()
-		b.send(&wire.Subscribed{}, openedAt(0, 0))
-		k := <-opened
+		k, b := s.resumable(flushed)
 		b.credit(100)
 		b.send(delivery(0, "a"), delivery(1, "b"))
 		p := s.pull(k)
@@ -236,14 +245,7 @@ func TestSubscriptionMayRevert(t *testing.T) {
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
 			s := newScript(t)
-			opened := make(chan *client.Consumer)
-			go func() {
-				k, _ := s.c.Consumer(s.ctx, "demo", client.ConsumerOptions{Subscription: "s", Credit: 100})
-				opened <- k
-			}()
-			b, _ := s.accept()
-			b.send(&wire.Subscribed{}, &wire.Opened{Offer: x.offer})
-			k := <-opened
+			k, b := s.resumable(x.offer)
 			reopen := func(answer *wire.Subscribed, delivered, limit uint64) {
 				s.conn.Close()
 				s.connected()
