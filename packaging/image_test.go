@@ -106,7 +106,7 @@ func testContainers(t *testing.T, dist string) {
 	}
 	const builds = "weida get nodes | awk 'NR > 1 { print $NF }' | xargs"
 	const healthy = "weida status --wait healthy --timeout 2m"
-	w.run(t, healthy+" && weida create queue orders --replicas 3 --wait")
+	w.run(t, healthy+" && weida create queue orders --replicas 3 --wait && "+healthy)
 	w.expect(t, builds, "- - -")
 
 	// Each number has a key, and is sent until it is confirmed.
