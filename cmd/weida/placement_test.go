@@ -44,9 +44,10 @@ func TestZonesRebalanceAndRepair(t *testing.T) {
 	s.check(third.stop())
 	s.untilStatusSays("unreachable for 10s")
 	s.untilStatusSays("3 of 3 groups are healthy, 3 of 4 nodes answer")
-	if logs := first.output() + second.output() + fourth.output(); !strings.Contains(logs, "repair begins") {
-		t.Errorf("no node has logged the repair:\n%s", logs)
-	}
+	s.await("a node logs the repair", func() (string, bool) {
+		logs := first.output() + second.output() + fourth.output()
+		return logs, strings.Contains(logs, "repair begins")
+	})
 	var messages []string
 	for line := range strings.Lines(third.output()) {
 		var record struct{ Msg, Name string }

@@ -44,8 +44,9 @@ type incarnation struct {
 	stdout []byte // guarded by mu
 }
 
-// Write implements io.Writer.
+// Write implements io.Writer. The log comes first, because the caller of Ready may read it at once.
 func (in *incarnation) Write(b []byte) (int, error) {
+	n, err := in.log.Write(b)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.stdout = append(in.stdout, b...)
@@ -54,7 +55,7 @@ func (in *incarnation) Write(b []byte) (int, error) {
 			close(in.ready)
 		}
 	}
-	return in.log.Write(b)
+	return n, err
 }
 
 func closed(c chan struct{}) bool {

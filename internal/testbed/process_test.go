@@ -2,8 +2,11 @@ package testbed
 
 import (
 	"errors"
+	"io"
+	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 )
@@ -28,5 +31,31 @@ func TestProcessOutlivesTheThreadThatLaunchedIt(t *testing.T) {
 		if alive, err := p.Alive(), p.Kill(); !alive || err != nil {
 			t.Error(errors.Join(errors.New("the process has ended with the thread"), err))
 		}
+	}
+}
+
+// The log is a pipe that is too small for the line, so the write waits for the test.
+func TestProcessIsReadyOnlyWhenTheLogHasTheLine(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	in := &incarnation{log: w, readyText: []byte("ready"), ready: make(chan struct{})}
+	line := "ready" + strings.Repeat(".", 4<<20) + "\n"
+	written := make(chan error, 1)
+	go func() {
+		_, err := io.WriteString(in, line)
+		written <- errors.Join(err, w.Close())
+	}()
+	if _, err := r.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if closed(in.ready) {
+		t.Error("the process is ready, and the log lacks the line")
+	}
+	_, err = io.Copy(io.Discard, r)
+	if err := errors.Join(err, <-written); err != nil || !closed(in.ready) {
+		t.Errorf("the log has the line, and ready is %v: %v", closed(in.ready), err)
 	}
 }
