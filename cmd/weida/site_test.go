@@ -21,10 +21,16 @@ import (
 // node is `weida serve` or `weida dev`, started any number of times one after another.
 type node struct{ testbed.Process }
 
-// stoppedNode returns a node that works in dir. It is killed when the test ends.
+// stoppedNode returns a node that works in dir. It is ended with the test.
 func stoppedNode(t *testing.T, dir string, env ...string) *node {
 	n := &node{testbed.Process{WorkDir: dir, Env: env, Log: filepath.Join(t.TempDir(), "log")}}
-	t.Cleanup(func() { _ = n.kill() }) // the test is over
+	t.Cleanup(func() {
+		// The nodes of a killed dev would still write to dir while the test removes it.
+		if n.Alive() && n.Args[1] == "dev" {
+			_ = n.Stop() // the test is over
+		}
+		_ = n.kill()
+	})
 	return n
 }
 
