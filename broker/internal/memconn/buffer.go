@@ -8,31 +8,44 @@ type buffer struct {
 	size        int
 }
 
-// chunk is a part of a buffer. Its content is data[from:to].
+// chunk is a part of a buffer. Its content is data[from:].
 type chunk struct {
-	next     *chunk
-	from, to int
-	data     [chunkSize]byte
+	next *chunk
+	from int
+	data []byte
+	pool *sync.Pool
 }
 
-// chunkSize makes a chunk fit an allocation of 16 KiB.
-const chunkSize = 16<<10 - 32
+// The capacities of chunks, in bytes. A buffer begins with a small one if that suffices, because thousands of streams
+// may each get one short frame at the same time.
+const smallChunk, largeChunk = 512, 16 << 10
 
-var chunks = sync.Pool{New: func() any { return new(chunk) }}
+var smallChunks, largeChunks = newChunkPool(smallChunk), newChunkPool(largeChunk)
+
+func newChunkPool(capacity int) *sync.Pool {
+	pool := new(sync.Pool)
+	pool.New = func() any { return &chunk{data: make([]byte, 0, capacity), pool: pool} }
+	return pool
+}
 
 func (q *buffer) add(b []byte) {
 	q.size += len(b)
 	for len(b) > 0 {
 		switch {
 		case q.last == nil:
-			q.first = chunks.Get().(*chunk)
+			pool := largeChunks
+			if len(b) <= smallChunk {
+				pool = smallChunks
+			}
+			q.first = pool.Get().(*chunk)
 			q.last = q.first
-		case q.last.to == chunkSize:
-			q.last.next = chunks.Get().(*chunk)
+		case len(q.last.data) == cap(q.last.data):
+			q.last.next = largeChunks.Get().(*chunk)
 			q.last = q.last.next
 		}
-		n := copy(q.last.data[q.last.to:], b)
-		q.last.to += n
+		c := q.last
+		n := min(len(b), cap(c.data)-len(c.data))
+		c.data = append(c.data, b[:n]...)
 		b = b[n:]
 	}
 }
@@ -41,9 +54,9 @@ func (q *buffer) add(b []byte) {
 func (q *buffer) take(b []byte) (n int) {
 	for q.first != nil && n < len(b) {
 		c := q.first
-		copied := copy(b[n:], c.data[c.from:c.to])
+		copied := copy(b[n:], c.data[c.from:])
 		n += copied
-		if c.from += copied; c.from == c.to {
+		if c.from += copied; c.from == len(c.data) {
 			q.removeFirst()
 		}
 	}
@@ -63,6 +76,6 @@ func (q *buffer) removeFirst() {
 	if q.first = c.next; q.first == nil {
 		q.last = nil
 	}
-	c.next, c.from, c.to = nil, 0, 0
-	chunks.Put(c)
+	c.next, c.from, c.data = nil, 0, c.data[:0]
+	c.pool.Put(c)
 }
