@@ -176,13 +176,10 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 		s.refuse(stream, why)
 		return false
 	}
-	holder, denied := s.authorize(ctx, n)
-	if denied != nil && !leaderDecides(holder, n) {
-		s.auditDenial(f, n.queue, denied)
-		s.refuse(stream, denied)
+	s, ctx, release := s.authorizeStream(ctx, stream, f, n)
+	if s == nil {
 		return false
 	}
-	s, ctx, release := s.guardStream(ctx, stream, holder, n)
 	defer release()
 	var to *wire.Redirect
 	if s.single && n != (need{}) && n.action != publishToExchange {
@@ -197,6 +194,21 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 		s.dispatch(ctx, stream, r, f)
 	}
 	return s.carried
+}
+
+// authorizeStream returns the results of guardStream. If the caller lacks the permission, it refuses the stream and
+// returns no session. It is apart from admit because a Principal is large, and admit lasts as long as the stream. The
+// copies would double the stack of each idle consumer.
+func (s *session) authorizeStream(ctx context.Context, stream channel.Stream, f wire.Frame, n need) (
+	_ *session, _ context.Context, release func(),
+) {
+	holder, denied := s.authorize(ctx, n)
+	if denied != nil && !leaderDecides(holder, n) {
+		s.auditDenial(f, n.queue, denied)
+		s.refuse(stream, denied)
+		return nil, nil, nil
+	}
+	return s.guardStream(ctx, stream, holder, n)
 }
 
 // first reads a stream's first frame, and the SINGLE or FORWARDED before it. It returns the session that serves the
