@@ -36,13 +36,18 @@ func connectNative(c *inprocess.Cluster, node int, consumes bool) func() {
 	}
 }
 
-func connectAMQP(c *inprocess.Cluster, node int, consumes bool) func() {
+func openChannel(c *inprocess.Cluster, node int) *amqp091.Channel {
 	conn, err := amqp091.DialConfig("amqp://guest:guest@"+c.Nodes[node].AMQPAddr().String(),
 		amqp091.Config{Dial: virtual.Dial})
 	c.Check(err)
 	c.T.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()
 	c.Check(err)
+	return ch
+}
+
+func connectAMQP(c *inprocess.Cluster, node int, consumes bool) func() {
+	ch := openChannel(c, node)
 	c.Check(ch.Confirm(false))
 	publish := func() {
 		confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp091.Publishing{Body: body})

@@ -41,11 +41,15 @@ const (
 	pause = 4 * virtual.Latency
 )
 
-func TestMessageStaysWithinItsBudget(t *testing.T) {
+func skipWithRaceDetector(t *testing.T) {
 	build, _ := debug.ReadBuildInfo()
 	if slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("the race detector empties pools and shuffles goroutines")
+		t.Skip("the race detector empties pools, shuffles goroutines and enlarges stacks")
 	}
+}
+
+func TestMessageStaysWithinItsBudget(t *testing.T) {
+	skipWithRaceDetector(t)
 	// With one CPU, goroutines run in nearly the same order on every machine.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, path := range budgets {
