@@ -28,7 +28,7 @@ func TestBufferKeepsItsBytesAcrossChunks(t *testing.T) {
 			q.discard()
 			want.Reset()
 		case n < 9:
-			source.Read(b)
+			_, _ = source.Read(b) // it never fails
 			q.add(b)
 			want.Write(b)
 		case !bytes.Equal(b[:q.take(b)], want.Next(len(b))):
