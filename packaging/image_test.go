@@ -16,7 +16,7 @@ import (
 )
 
 // The release from which the containers are upgraded.
-const previousCommit, previousRelease = "525cea92", "0.4.0"
+const previousCommit, previousRelease = "6dc246ae", "0.5.0"
 
 // TestImage runs the image of packaging/build with podman.
 func TestImage(t *testing.T) {
@@ -70,11 +70,11 @@ func startEngine(t *testing.T, h *host) {
 	})
 }
 
-// buildPrevious returns a directory with the image of the previous release, which had no script for one.
+// buildPrevious returns a directory with the image of the previous release.
 func buildPrevious(t *testing.T) string {
 	t.Helper()
 	source, dist := t.TempDir(), t.TempDir()
-	const script = `git -C .. archive "$1" | tar -x -C "$2" && cp build "$2/packaging" &&
+	const script = `git -C .. archive "$1" | tar -x -C "$2" &&
 		"$2/packaging/build" --host-image --version "$3" --out "$4"`
 	out, err := exec.Command("sh", "-c", script, "sh", previousCommit, source, previousRelease, dist).CombinedOutput()
 	if err != nil {
