@@ -68,8 +68,16 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 	}
 	ctx, hungUp := survivingSignals(ctx) // a reader that closes its connection frees its name at once
 	run := &reading{o: o, queue: queue, reader: r, out: newSubOutput(ctx, os.Stdout).Writer, dir: dir, savedAt: time.Now()}
+	run.watchesPipe = o.Reader != "" && dir == nil && isPipe(os.Stdout)
 	err = wording.AsRead(run.printAll(ctx))
-	if err = wording.Distinct(err, run.save(ctx), run.gaps.err()); hungUp() {
+	run.ended = true
+	saveErr := run.save(ctx)
+	if o.Reader != "" && exit.Status(cmp.Or(saveErr, err)) == statusBrokenPipe {
+		fmt.Fprintf(os.Stderr, "the pipe was closed, so the reader %q gets its last messages again; "+
+			"use --count to read only some\n", o.Reader)
+	}
+	err = wording.Distinct(err, saveErr, run.gaps.err())
+	if hungUp() {
 		return exit.Silent(128 + int(syscall.SIGHUP))
 	}
 	return err
@@ -86,6 +94,10 @@ type reading struct {
 
 	unsaved wire.Cursor // after what is printed or reported, unless save has had it
 	savedAt time.Time
+
+	watchesPipe  bool      // a position is stored for output that goes to a pipe
+	unsavedSince time.Time // of the first wait for the pipe since the last store
+	ended        bool      // nothing more is printed
 }
 
 func (r *reading) printAll(ctx context.Context) error {
@@ -134,11 +146,23 @@ func (r *reading) printAll(ctx context.Context) error {
 // save writes the output, and only then stores a named reader's position. An interrupt does not stop it.
 func (r *reading) save(ctx context.Context) error {
 	cursor := r.unsaved
-	r.unsaved, r.savedAt = wire.Cursor{}, time.Now()
+	r.unsaved = wire.Cursor{}
 	err := r.out.Flush()
 	if err != nil || r.o.Reader == "" || cursor == (wire.Cursor{}) {
+		r.savedAt = time.Now()
 		return err
 	}
+	if r.watchesPipe {
+		taken, err := r.awaitTaken(ctx)
+		if err != nil {
+			return err
+		}
+		if !taken {
+			r.unsaved = cursor
+			return nil
+		}
+	}
+	r.savedAt, r.unsavedSince = time.Now(), time.Time{}
 	if r.dir != nil {
 		err = r.dir.sync()
 	} else if info, unknown := os.Stdout.Stat(); unknown == nil && info.Mode().IsRegular() {
@@ -151,6 +175,25 @@ func (r *reading) save(ctx context.Context) error {
 		return fmt.Errorf("store the position %v: %w", cursor, err)
 	}
 	return nil
+}
+
+// awaitTaken waits until the output in a pipe counts as read. It returns false if more messages should be printed
+// first. An open pipe holds up the command for at most outputTimeout, because its reader may wait for the command.
+func (r *reading) awaitTaken(ctx context.Context) (bool, error) {
+	began := time.Now()
+	if r.unsavedSince.IsZero() {
+		r.unsavedSince = began
+	}
+	due := r.ended || began.Sub(r.unsavedSince) >= storeEvery
+	counted := r.ended && r.o.Count > 0 // the pipe's reader may end as soon as it has all messages
+	state, gaveUp := awaitPipe(os.Stdout, func(s pipeState) bool {
+		hasWork := r.ended || ctx.Err() != nil || r.reader.Ready()
+		return (counted && !s.unread) || (hasWork && (!due || time.Since(began) >= outputTimeout))
+	})
+	if state.broken && (state.unread || !counted) {
+		return false, errBrokenPipe
+	}
+	return due || !gaveUp, nil
 }
 
 // print outputs one message as a body, a JSON object or a file. It ends the line of a broken body too.

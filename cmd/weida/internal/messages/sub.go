@@ -141,13 +141,16 @@ func warnOfAttempts(ctx context.Context, cluster remote.Cluster, name string) {
 		wording.Visible(name), q.Spec.Delivery.MaxAttempts, fate, wording.Self(), wording.ShellQuote(name))
 }
 
-// outputSync returns the call that makes written bodies durable before they are settled, or nil if none is needed.
+// outputSync returns the call that must succeed before written bodies are settled, or nil if none is needed.
 func outputSync(dir *outDir, f SubOptions) func() error {
 	if !f.removes() {
 		return nil
 	}
 	if dir != nil {
 		return dir.sync
+	}
+	if f.Count == 0 && isPipe(os.Stdout) {
+		return pipeCheck(os.Stdout)
 	}
 	if info, err := os.Stdout.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil

@@ -1,0 +1,23 @@
+package messages
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// stateOfPipe takes the writing end of a pipe. A pipe that cannot be examined counts as open and empty.
+func stateOfPipe(f *os.File) (state pipeState) {
+	raw, err := f.SyscallConn()
+	if err != nil {
+		return state
+	}
+	_ = raw.Control(func(fd uintptr) { // it fails only for a closed file
+		polled := []unix.PollFd{{Fd: int32(fd)}}
+		_, err := unix.Poll(polled, 0)
+		state.broken = err == nil && polled[0].Revents&unix.POLLERR != 0
+		held, err := unix.IoctlGetUint32(int(fd), unix.TIOCINQ)
+		state.unread = err == nil && held > 0
+	})
+	return state
+}
