@@ -1,13 +1,16 @@
 package compat
 
 import (
+	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"weida/broker/control"
 	"weida/internal/testbed/tier"
 )
 
@@ -74,4 +77,23 @@ func TestBackupRestores(t *testing.T) {
 			t.Errorf("messages differ (-want +got):\n%s", diff)
 		}
 	})
+}
+
+// restoreFixture restores the backupFile of an archive into a new node. The file must have at least the given format.
+func restoreFixture[C any](t *testing.T, archive string, least uint32) (*cluster, *C) {
+	dir := unpack(t, archive, "single")
+	file := filepath.Join(dir, "backup", backupFile)
+	backup, backupErr := os.ReadFile(file)
+	contents, err := os.ReadFile(filepath.Join(dir, contentsFile))
+	var want C
+	must(t, errors.Join(backupErr, err, json.Unmarshal(contents, &want)))
+	if format := binary.BigEndian.Uint32(backup[len("WEIDABAK"):]); format < least {
+		t.Fatalf("the backup has format %d", format)
+	}
+	bin := currentBinary(t)
+	c := newCluster(t, bin, t.TempDir(), "127.0.0.1", 1)
+	c.start(bin, c.nodes...)
+	c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
+	c.run(bin, "restore", file)
+	return c, &want
 }

@@ -12,6 +12,8 @@
 //	written.tar.zst   data directories with a written queue and a data-loss event
 //	backup.tar.zst    a backup file
 //	routing.tar.zst   data directories and a backup file with exchanges, keys, priorities and messages of AMQP
+//	groups.tar.zst    the same with message groups, routed dead letters, maximum lengths and zones
+//	history.tar.zst   the same with histories, streams, named readers, a pause and defaults for queues
 //	python.txt        the public names of the Python package that the release added
 //	javascript.txt    those of the JavaScript package
 //

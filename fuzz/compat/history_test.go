@@ -3,12 +3,15 @@ package compat
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"time"
 
+	"weida/broker/client"
+	"weida/broker/wire"
 	"weida/fuzz/internal/readers"
 )
 
@@ -51,4 +54,43 @@ func (l *load) checkHistory(current string, leaders ...*node) {
 			return nil
 		})
 	}
+}
+
+// addStream adds a stream with a publisher and a named reader, and returns its name. The reader skips no message, and
+// gets none again whose position it has stored.
+func (l *load) addStream(cli string) string {
+	const name = "stream"
+	l.c.apply(cli, `{"kind": "Queue", "metadata": {"name": "stream"}, "spec": {"replicas": 3, "stream": true}}`)
+	q, w := newLedger(l.c.t, name), l.newWorker(name, "reader")
+	l.publish(q, cliProducer, wire.Stored(wire.Flushed))
+	var stored, read uint64 // the offsets after those messages
+	attempt := func() error {
+		r, err := l.conn.Read(l.ctx, name, client.ReadOptions{Name: "audit", Follow: true})
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		for {
+			m, err := r.Next(l.ctx)
+			if err != nil {
+				return err
+			}
+			if m.Offset < stored || m.Offset > read {
+				l.c.t.Errorf("the reader gets offset %d; it has read up to %d and stored %d", m.Offset, read, stored)
+			}
+			data, err := io.ReadAll(m)
+			if err != nil {
+				return err
+			}
+			q.receive(messageID{cliProducer, m.Offset + 1}, m.Offset, data)
+			read = m.Offset + 1
+			if err := r.Store(l.ctx, m.Cursor); err != nil {
+				return err
+			}
+			stored = read
+			w.done.Add(1)
+		}
+	}
+	l.consumers.Go(func() { l.repeat(w, attempt) })
+	return name
 }

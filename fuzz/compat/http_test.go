@@ -106,6 +106,14 @@ var httpSession = []session{{deliveryVersion, []string{
 	`POST /v1/queues/turns/messages/settle {"settlements": [{"receipt": "RECEIPT6", "verb": "release", ` +
 		`"delay": "1h", "error": "no route to host"}]}`,
 	"GET /v1/queues/turns/messages",
+}}, {historyVersion, []string{
+	"GET /v1/queues/team/history?from=first&count=2",
+	"GET /v1/queues/team/history?from=0",
+	"GET /v1/queues/team/history?from=1h",
+	"GET /v1/queues/team-mail/history",
+	"GET /v1/queues/team/readers",
+	"GET /v1/queues/team/readers/absent",
+	"POST /v1/queues/team/messages/receive",
 }}}
 
 // listHTTPSession runs httpSession through a follower of its queue, and lists the statuses and the JSON of the answers.

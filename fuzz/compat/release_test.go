@@ -22,6 +22,7 @@ var releases = []*release{
 	{number: "0.2.0", commit: "5f86120", clusterVersion: 6},
 	{number: "0.3.0", commit: "c214c2e5", clusterVersion: 7},
 	{number: "0.4.0", commit: "525cea92", clusterVersion: 8},
+	{number: "0.5.0", commit: "6dc246ae", clusterVersion: 9},
 }
 
 // release is a released commit. The files that record it are in testdata/COMMIT.
@@ -39,6 +40,7 @@ const (
 	writtenVersion  = 6 // replicated queues whose durability is written
 	routingVersion  = 7 // exchanges, priorities, idempotency keys, compression, the https port and AMQP
 	groupsVersion   = 8 // message groups, routed dead letters, maximum lengths, headers exchanges and zones
+	historyVersion  = 9 // history, streams, named readers, pauses, removals, moves and defaults for queues
 )
 
 func latestRelease() *release { return releases[len(releases)-1] }
@@ -99,6 +101,7 @@ func records() []record {
 		{pythonFile, routingVersion, generatePython},
 		{javaScriptFile, routingVersion, generateJavaScript},
 		{groupsFile, groupsVersion, generateGroups},
+		{historyFile, historyVersion, generateHistory},
 	}
 }
 

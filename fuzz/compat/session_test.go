@@ -161,6 +161,30 @@ var sessions = []session{
 		"rebalance --dry-run",
 		"client revoke feed --dry-run -o json",
 	}},
+	{historyVersion, []string{
+		"apply -f history.yaml --wait -o json",
+		"create queue team-mail --replicas 3 --wait -o json",
+		"get queuedefaults team -o json",
+		"apply-defaults --dry-run",
+		"pub team hello --header tenant=a --count 6 -o json",
+		"read team --from 1 --count 2 -o json",
+		"read team --from 1h --reader audit --count 2 -o json",
+		"read team-mail -o json",
+		"get readers team -o json",
+		"replay team --from first --until 4 --to team-mail --dry-run -o json",
+		"replay team --from first --until 4 --to team-mail -o json",
+		"pause team-mail --for 1h -o json",
+		"peek team-mail --contains hello --header tenant=a -o json",
+		"remove team-mail --offset 0 --yes -o json",
+		"move team-mail --offset 1 --to team-kept --yes -o json",
+		"backup --out team.backup --queue team --queue team-mail -o json",
+		"restore team.backup --verify-only -o json",
+		"resume team-mail -o json",
+		"close consumer team-mail absent --yes -o json",
+		"purge team --history --before 3 --yes -o json",
+		"read team --reader audit -o json",
+		"delete reader team audit -o json",
+	}},
 }
 
 // listSessions uses a cluster with the command line bin, and over HTTP, as far as release r could. It lists exit codes,
@@ -169,6 +193,7 @@ func listSessions(c *cluster, f facts, bin string, r *release) {
 	c.write("shop.yaml", "kind: Queue\nmetadata:\n  name: shop\nspec:\n  replicas: 3\n  limits:\n    bytes: 10MiB\n")
 	c.write("large.bin", string(body("file", 1, 300_000)))
 	c.write("connector.yaml", fileConnector("writer", "sink", "out.txt", "flushed", "duplicates"))
+	c.write("history.yaml", historyResources("team", 3))
 	listOutputs(c, f, bin, commandsOf(sessions, r))
 	if r.has(deliveryVersion) {
 		listHTTPSession(c, f, bin, r)

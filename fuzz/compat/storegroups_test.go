@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -129,21 +128,8 @@ func TestGroupsBackupRestores(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	forEachRelease(t, groupsVersion, func(t *testing.T, r *release) {
-		dir := unpack(t, r.file(groupsFile), "single")
-		file := filepath.Join(dir, "backup", backupFile)
-		backup, backupErr := os.ReadFile(file)
-		contents, err := os.ReadFile(filepath.Join(dir, contentsFile))
-		var want groupsContents
-		must(t, errors.Join(backupErr, err, json.Unmarshal(contents, &want)))
-		if format := binary.BigEndian.Uint32(backup[len("WEIDABAK"):]); format < 4 {
-			t.Fatalf("the backup has format %d", format)
-		}
-		bin := currentBinary(t)
-		c := newCluster(t, bin, t.TempDir(), "127.0.0.1", 1)
-		c.start(bin, c.nodes...)
-		c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
-		c.run(bin, "restore", file)
-		checkGroups(c, &want)
+		c, want := restoreFixture[groupsContents](t, r.file(groupsFile), 4)
+		checkGroups(c, want)
 		for _, queue := range storedQueues { // format 4 does not say which queues have their copies already
 			if got := slices.Compact(c.bodies(queue + "-open")); !slices.Equal(got, []string{"a0"}) {
 				t.Errorf("%s-open has %q", queue, got)

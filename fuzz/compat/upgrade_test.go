@@ -59,6 +59,10 @@ func rollingUpgrade(t *testing.T, r *release) {
 	if r.has(groupsVersion) {
 		busy = append(busy, l.addGroups(released)...)
 	}
+	if r.has(historyVersion) {
+		fillHistory(c, released, "before")
+		busy = append(busy, l.addStream(released))
+	}
 	l.awaitProgress("before the upgrade")
 
 	c.stop(n1)
@@ -71,8 +75,12 @@ func rollingUpgrade(t *testing.T, r *release) {
 	}
 	catchUpBySnapshot(l, r, n1, n3)
 	c.expectVersion(r.clusterVersion, n1)
-	c.expectNoHistory(current)
-	c.expectNoLevers(current)
+	if r.has(historyVersion) {
+		fillHistory(c, current, "mixed")
+	} else {
+		c.expectNoHistory(current)
+		c.expectNoLevers(current)
+	}
 	if !r.has(routingVersion) {
 		added := c.try(current, "client", "add", "eve", "--role", "viewer")
 		if added.status != exitRefused || !strings.Contains(added.stderr, "cluster version") {
@@ -125,6 +133,10 @@ func rollingUpgrade(t *testing.T, r *release) {
 	}
 	l.checkHistory(current, n1, n2)
 	c.checkLevers(current, released)
+	if r.has(historyVersion) {
+		checkFilledHistory(c, current, "before")
+		checkFilledHistory(c, released, "mixed")
+	}
 	c.lead(n3, "backlog")
 	l.awaitProgress("after the upgrade")
 
