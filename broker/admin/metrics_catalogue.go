@@ -125,6 +125,8 @@ var sumFamilies = []metric{
 	gauge("weida_queues_dead_letter_troubled", "Queues that this node serves and that cannot move their dead messages."),
 	gauge("weida_dead_letters_waiting",
 		"Dead messages of a queue that cannot move them. Only such queues appear, and at most 20 on a node.", "queue"),
+	gauge("weida_notice",
+		"Always 1, while a queue has a notice. At most 20 queues of a node appear for each reason.", "queue", "reason"),
 	gauge("weida_queues_body_bytes", "Size of the message bodies in the queues that this node serves."),
 	gauge("weida_queues_disk_bytes", "Size of the directories of the queues that this node serves."),
 	gauge("weida_queues_subscriptions", "Subscriptions of the queues that this node serves."),
@@ -187,6 +189,9 @@ var sumFamilies = []metric{
 var queueFamilies = []metric{
 	gauge("weida_queue_phase", "Always 1; the label gives the queue's phase.", "queue", "phase"),
 	gauge("weida_queue_troubled", "1 if the queue takes no messages, 0 if it does.", "queue"),
+	gauge("weida_queue_notice", "Always 1, while the queue has a notice with this reason.", "queue", "reason"),
+	counter("weida_queue_refused_total",
+		"Publishes that a limit or a full disk has refused while this node led the queue.", "queue"),
 	gauge("weida_queue_messages", "Messages: ready, unsettled, delayed or dead.", "queue", "state"),
 	gauge("weida_queue_oldest_message_age_seconds", "Age of the queue's oldest message; 0 if it is empty.", "queue"),
 	counter("weida_queue_data_loss_events_total",

@@ -36,8 +36,8 @@ type tally struct {
 	sum   flows
 }
 
-// add reads all queues and returns the current sums.
-func (t *tally) add(n Node, reg *Registry) (Sums, flows) {
+// add reads all queues and returns the current sums. It calls visit for each queue that the node serves.
+func (t *tally) add(n Node, reg *Registry, visit func(Live)) (Sums, flows) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.since == 0 {
@@ -53,6 +53,7 @@ func (t *tally) add(n Node, reg *Registry) (Sums, flows) {
 			}
 			return l, false
 		}
+		visit(l)
 		now := flowsOf(l)
 		if !seen && uid <= t.since {
 			before = now

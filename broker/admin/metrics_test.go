@@ -180,7 +180,7 @@ func TestFlowsNeverFall(t *testing.T) {
 	look := func(want flows) {
 		t.Helper()
 		reg := r.Registry()
-		if _, got := now.add(r, &reg); got != want {
+		if _, got := now.add(r, &reg, func(Live) {}); got != want {
 			t.Errorf("counted %+v, want %+v", got, want)
 		}
 	}

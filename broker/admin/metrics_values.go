@@ -26,7 +26,8 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 		for _, stopped := range reg.Stopped {
 			e.put("weida_bindings_stopped", float64(stopped.Count), stopped.Exchange)
 		}
-		sums, flows := t.add(o.node, &reg)
+		noticed := make(map[string]int)
+		sums, flows := t.add(o.node, &reg, func(l Live) { emitFirstNotices(e, noticed, &l) })
 		emitSums(e, sums, flows)
 		emitWaitingDeadLetters(e, o.node, reg.Queues, sums.DeadLetterTroubled)
 		emitPhases(e, "weida_connectors", status.SumConnectors(reg.Connectors))
@@ -212,7 +213,7 @@ func eachOf(n fullNode) func(emit) {
 
 func emitQueue(e emit, q *control.Queue, l Live) {
 	name := q.Metadata.Name
-	e.flag("weida_queue_troubled", l.Trouble != "", name)
+	e.flag("weida_queue_troubled", status.TakesNoMessages(&l), name)
 	e.count("weida_queue_messages", l.Ready, name, "ready")
 	e.count("weida_queue_messages", l.Unsettled, name, "unsettled")
 	e.count("weida_queue_body_bytes", l.Bytes, name)
@@ -245,6 +246,12 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 	if l.Keys|l.Repeats != 0 {
 		e.count("weida_queue_idempotency_keys", l.Keys, name)
 		e.count("weida_queue_repeats_total", l.Repeats, name)
+	}
+	if l.Refused != 0 || q.Spec.Limits != (control.QueueLimits{}) || q.Spec.Delivery.HasMaxLength() {
+		e.count("weida_queue_refused_total", l.Refused, name)
+	}
+	for _, reason := range noticeReasons(&l) {
+		e.put("weida_queue_notice", 1, name, reason)
 	}
 	if l.Pause != nil {
 		e.put("weida_queue_paused_seconds", l.Pause.Seconds, name)

@@ -29,6 +29,7 @@ func afterRefusal(first *wire.Error) *wire.Error {
 
 // NoteRefusal must be called for each message that the caller refuses itself, also with the error of Admit.
 func (p *Producer) NoteRefusal(m Message, why *wire.Error) {
+	p.countRefusal(&m, why, false)
 	if stops(&m, why) && p.stop.unproposed == nil {
 		p.stop.unproposed = afterRefusal(why)
 	}

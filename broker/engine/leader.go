@@ -208,6 +208,7 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	}
 	m.leading, m.marks.Held = true, [raftstore.MaxVoters]raftstore.Index{}
 	q.clock.setLeading(true)
+	q.traffic.Lead(q.o.Clock.Now(), q.Counts())
 	m.watchTime()
 	if (l.attached || l.leased) && q.Replicated() && q.clock.ticked.Load() {
 		q.suspend(&l, firstOwn)

@@ -3,6 +3,7 @@ package engine
 import (
 	"slices"
 
+	"weida/broker/internal/traffic"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -127,6 +128,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 	q := m.q
 	own := m.proposalsOf(t, i)
 	proposals := own.proposals
+	entry := traffic.Entry{Before: q.state.Counts(), Old: !m.leading && m.missed.has(t, i)}
 	for k := range items {
 		c, err := commandOf(&items[k])
 		if err != nil {
@@ -134,14 +136,16 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 			panic("bug: engine: queue " + q.o.Name + ": " + err.Error())
 		}
 		q.stateMu.Lock()
-		q.terms.note(t, q.state.Next())
+		next := q.state.Next()
+		q.terms.note(t, next)
 		m.effects = q.state.Apply(c, m.effects[:0])
 		q.stateMu.Unlock()
 		q.proposer.noteLogged(c.ClusterVersion())
 		if c.OrdersDeaths {
 			q.proposer.ordersDeaths.Store(true)
 		}
-		own.applied(m.effects)
+		own.applied(m.effects, q.state.Next() > next)
+		countDeliveries(&entry, &c, m.effects)
 		if c.Kind == queue.Tick && c.Time == q.state.Time() {
 			q.clock.applied(c.Time, c.Wall, m.missed.has(t, i))
 		}
@@ -150,6 +154,8 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 			m.pacer.index = i
 		}
 	}
+	entry.After = q.state.Counts()
+	q.traffic.Applied(q.o.Clock.Now(), &entry)
 	m.history.applied(i, q.state)
 	for _, p := range proposals {
 		q.appliedTag.Store(max(p.tag, q.appliedTag.Load()))
@@ -199,12 +205,12 @@ func (m *Machine) proposalsOf(t raftstore.Term, i raftstore.Index) itemCursor {
 	return itemCursor{proposals: m.appended[start:end]}
 }
 
-func (c *itemCursor) applied(effects []queue.Effect) {
+func (c *itemCursor) applied(effects []queue.Effect, stored bool) {
 	if len(c.proposals) == 0 {
 		return
 	}
 	p := c.proposals[0]
-	p.applied(c.next, effects)
+	p.applied(c.next, effects, stored)
 	if c.next++; c.next == p.items {
 		c.proposals, c.next = c.proposals[1:], 0
 	}

@@ -32,16 +32,16 @@ func (p *Producer) checkGroup(f *wire.Publish) *wire.Error {
 	return wire.CheckGroupLength(len(wire.GroupOf(f.Headers)))
 }
 
-// checkGroupCapacity is checkCapacity for the group of a message.
-func (p *Producer) checkGroupCapacity(f *wire.Publish) *wire.Error {
+// checkGroupCapacity returns why the group of a message has no room for it, or 0.
+func (p *Producer) checkGroupCapacity(f *wire.Publish) queue.Reason {
 	q := p.q
 	if q.spec.Load().Delivery.GroupConcurrency == 0 {
-		return nil
+		return 0
 	}
 	var reason queue.Reason
 	hash := GroupHash(wire.GroupOf(f.Headers))
 	q.Read(func(s *queue.State) { reason = s.GroupRefusal(hash, f.Restored != nil || queue.IsMover(p.id)) })
-	return q.groupRefusal(reason)
+	return reason
 }
 
 // groupRefusal returns nil unless the reason concerns message groups.

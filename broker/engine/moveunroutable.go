@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/internal/traffic"
 	"weida/broker/queue"
 	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
@@ -65,6 +66,7 @@ func (m *Mover) dropUnroutable(ctx context.Context, earlier *deadLetterPlan) (*d
 		if f != nil {
 			return plan, f
 		}
+		m.q.traffic.Dropped(m.q.o.Clock.Now(), traffic.RequesterGone, e.Count)
 		m.q.o.Log.Info("dead letters were dropped, because their consumer of direct reply-to has gone", "messages", e.Count)
 	}
 	offsets := inBoth(earlier.unroutable, plan.unroutable)

@@ -48,7 +48,7 @@ type Message struct {
 	want         wire.Want
 	timeout      time.Duration // for want, from the commit on
 	offset, term uint64        // set when it is applied
-	refusal      queue.Reason  // set when it is applied and the state machine refuses it
+	refusal      queue.Reason  // set when the state machine refuses it, or when Admit finds no room
 	next         uint64        // with refusal: the id's next sequence, if Seq is from before it was deleted or retired
 	answered     bool
 	timed        bool // it needs a Tick
@@ -213,14 +213,29 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	case lookup, f.Restored != nil && f.Place != nil && f.Place.Settled: // neither a duplicate nor history needs capacity
 		return m, nil
 	}
-	err := cmp.Or(p.q.checkCapacity(m.stored), p.checkGroupCapacity(f), p.q.checkLength(f))
+	reason, err := p.checkRoom(f, m.stored)
 	if err != nil && err.Code == wire.QueueFull && queue.IsOverflowMover(p.id) { // the state machine decides
 		return m, nil
 	}
 	if err != nil && m.keyed && p.remembers(f.Key) { // nor does a repeat
 		return m, nil
 	}
+	m.refusal = reason
 	return m, err
+}
+
+// checkRoom refuses a message of length bytes that does not fit now, with the reason that the state machine would give.
+func (p *Producer) checkRoom(f *wire.Publish, length int64) (queue.Reason, *wire.Error) {
+	if err := p.q.checkCapacity(length); err != nil {
+		return queue.Full, err
+	}
+	if reason := p.checkGroupCapacity(f); reason != 0 {
+		return reason, p.q.groupRefusal(reason)
+	}
+	if err := p.q.checkLength(f); err != nil {
+		return queue.TooLong, err
+	}
+	return 0, nil
 }
 
 // checkWant lets a mover ask a written queue for a flush, because its source gives up a flushed message.
@@ -391,6 +406,7 @@ func (p *Producer) proposed(b Batch, err error) {
 			if large := b.Items[i].Large; large != nil {
 				large.Abort()
 			}
+			p.countRefusal(&m, why, false)
 			p.stop.noteProposed(&m, why)
 			p.refuse(m, why)
 		}
@@ -413,6 +429,9 @@ func (p *Producer) proposed(b Batch, err error) {
 func (p *Producer) dropped(messages []Message, o raftstore.Outcome) {
 	var why *wire.Error
 	for _, m := range messages {
+		if o.Kind == raftstore.Refused && errors.Is(o.Err, raftstore.ErrDiskFull) {
+			p.countRefusal(&m, Refusal(o.Err), false)
+		}
 		if !m.unanswered() {
 			continue
 		}

@@ -46,8 +46,8 @@ type proposal struct {
 	deadline  time.Time     // the earliest one of its open messages
 }
 
-// applied records the result of item k.
-func (p *proposal) applied(k int, effects []queue.Effect) {
+// applied records the result of item k. stored says that the item has added a message, which may be dead.
+func (p *proposal) applied(k int, effects []queue.Effect, stored bool) {
 	if p.tick != 0 {
 		k--
 	}
@@ -71,8 +71,11 @@ func (p *proposal) applied(k int, effects []queue.Effect) {
 	case queue.Duplicate:
 		m.offset, m.term, m.repeat = e.Offset, e.Term, m.keyed
 	case queue.Refused:
-		if m.refusal, m.next = e.Reason, e.Next; m.inOrder && m.refusal != queue.AfterRefusal {
-			p.producer.stop.noteProposed(m, m.refusalError(p.producer.q))
+		m.refusal, m.next = e.Reason, e.Next
+		if m.refusal != queue.AfterRefusal {
+			why := m.refusalError(p.producer.q)
+			p.producer.stop.noteProposed(m, why)
+			p.producer.countRefusal(m, why, stored)
 		}
 	default:
 		panic(fmt.Sprintf("bug: engine: a publish had effect %d", e.Kind))

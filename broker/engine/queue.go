@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/internal/traffic"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -84,6 +85,7 @@ type Queue struct {
 	streams  streamSet
 	sessions sessionCounter
 	history  readableHistory
+	traffic  traffic.Counter
 
 	stateMu sync.Mutex   // held briefly, by Apply and by readers
 	state   *queue.State // guarded by stateMu; only the shard changes it

@@ -6567,6 +6567,15 @@ components:
           anyOf:
           - $ref: "#/components/schemas/Pause"
           - type: "null"
+        refused:
+          type: integer
+          format: uint64
+        notices:
+          anyOf:
+          - type: array
+            items:
+              $ref: "#/components/schemas/Notice"
+          - type: "null"
       required:
       - leader
       - term
@@ -7738,6 +7747,12 @@ components:
           type: boolean
         stalledSeconds:
           type: number
+        notices:
+          anyOf:
+          - type: array
+            items:
+              $ref: "#/components/schemas/Notice"
+          - type: "null"
       required:
       - name
       - health

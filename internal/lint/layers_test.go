@@ -75,9 +75,11 @@ var layerTable = []layer{
 	{"internal/protocol/deaths", "broker/wire", "", system},
 	{"internal/protocol/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
 	{"broker/internal/capacity", "broker/control", "", system},
+	{"broker/internal/traffic", "broker/queue", "", "os net syscall log"},
 	{
 		"broker/engine",
 		"broker/control broker/internal/amqp/properties broker/internal/capacity broker/queue broker/wire " +
+			"broker/internal/traffic " +
 			"internal/protocol/compression internal/protocol/deaths internal/protocol/routing fsync raftstore segment wal",
 		"", "os net syscall math/rand",
 	},

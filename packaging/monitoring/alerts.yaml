@@ -59,6 +59,32 @@ groups:
           description: >-
             Bind a queue to its dead-letter exchange, or create its dead-letter queue or make room there. Run weida status
             for the cause and its remedy.
+      - alert: WeidaQueueFull
+        expr: max by (job, queue, reason) (weida_notice{reason=~"Full|AtMaxLength"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The queue {{ $labels.queue }} is full.
+          description: It refuses publishes or removes its oldest messages. Run weida status for the limit. Add consumers, or raise it.
+      - alert: WeidaQueueRefuses
+        expr: max by (job, queue, reason) (weida_notice{reason="Refused"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The queue {{ $labels.queue }} has refused publishes in the last ten minutes.
+          description: A publisher without confirms loses those messages. Run weida status for the limit and the count.
+      - alert: WeidaQueueDrops
+        expr: max by (job, queue, reason) (weida_notice{reason=~"Expired|Exhausted|Rejected|Dropped"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The queue {{ $labels.queue }} has deleted messages that no consumer accepted ({{ $labels.reason }}).
+          description: Run weida status for the count. Give the queue a dead-letter route, or silence this alert for it.
+      - alert: WeidaDefaultsLeftOut
+        expr: max by (job, queue, reason) (weida_notice{reason="DefaultsLeftOut"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The queue {{ $labels.queue }} lacks values of its defaults.
+          description: Run weida status for the fields and the cause. Remove the cause, and run weida apply-defaults.
       - alert: WeidaQueueNotDraining
         # A queue that has never had a consumer, such as a dead-letter queue, does not count.
         expr: >-

@@ -112,6 +112,50 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaDeadLettersWait", alertstate="firing", job="weida", severity="warning", queue="jobs"}
+  - name: WeidaQueueFull
+    interval: 1m
+    input_series:
+      - {series: 'weida_notice{job="weida",instance="n1",queue="jobs",reason="Full"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{queue="jobs"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{queue="jobs"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueueFull", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="Full"}
+  - name: WeidaQueueRefuses
+    interval: 1m
+    input_series:
+      - {series: 'weida_notice{job="weida",instance="n1",queue="jobs",reason="Refused"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{queue="jobs"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{queue="jobs"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueueRefuses", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="Refused"}
+  - name: WeidaQueueDrops
+    interval: 1m
+    input_series:
+      - {series: 'weida_notice{job="weida",instance="n1",queue="jobs",reason="Expired"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{queue="jobs"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{queue="jobs"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueueDrops", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="Expired"}
+  - name: WeidaDefaultsLeftOut
+    interval: 1m
+    input_series:
+      - {series: 'weida_notice{job="weida",instance="n1",queue="jobs",reason="DefaultsLeftOut"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{queue="jobs"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{queue="jobs"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDefaultsLeftOut", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="DefaultsLeftOut"}
   - name: WeidaBindingsStopped
     interval: 1m
     input_series:

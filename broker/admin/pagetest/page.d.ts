@@ -53,8 +53,9 @@ interface LiveCounts {
 interface Live extends LiveCounts {
   bytes: number; diskBytes: number; subscriptions: number; consumers: number; producers: number;
   oldestAgeSeconds?: number; deadLetterTrouble?: string; dataLoss?: DataLoss; keyWindowSeconds?: number;
-  messageGroups?: number; history?: QueueHistory; stalledSeconds?: number; pause?: Pause;
+  messageGroups?: number; history?: QueueHistory; stalledSeconds?: number; pause?: Pause; notices?: Notice[];
 }
+interface Notice { state: string; reason: string; message: string }
 interface Pause { seconds: number; leftSeconds?: number }
 interface CloseResponse {
   name: string; description: string; returned: number; temporaryQueues: string[]; unreachedQueues?: string[];
@@ -157,6 +158,7 @@ interface Problem { object: string; state: string; why: string; remedy: string }
 interface QueueRow {
   name: string; health: string; leader: string; replicas: number; load: Load | null;
   deadLetterTrouble?: string; dataLossEvents?: number; stream?: boolean; stalledSeconds?: number; paused?: boolean;
+  notices?: Notice[];
 }
 interface Member {
   metadata: { name: string; uid: number };

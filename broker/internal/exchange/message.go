@@ -42,6 +42,9 @@ type Message struct {
 func (m *Message) check(size uint64) *wire.Error {
 	for _, q := range m.queues {
 		if refused := q.check(m.message.Want, size); refused != nil {
+			if refused.Code == wire.TooLarge {
+				m.router.tooLarge.add(q.uid)
+			}
 			return refused
 		}
 	}

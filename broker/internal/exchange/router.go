@@ -45,6 +45,7 @@ type Router struct {
 	waker    waker
 	finder   finder        // of all senders; used only within o.Read
 	stopped  atomic.Uint64 // messages that were refused with ErrStopped
+	tooLarge sizeRefusals
 
 	dialing sync.Mutex
 	client  *client.Client // guarded by dialing; nil until the first copy
@@ -58,6 +59,7 @@ func NewRouter(o Options) *Router {
 	r := &Router{o: o, targets: make(map[targetKey]*target)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.follower = follower{ctx: r.ctx, catchUp: o.CatchUp, spawn: r.spawn}
+	r.tooLarge.added = make(chan struct{}, 1)
 	r.waker = waker{spawn: r.spawn, yield: runtime.Gosched}
 	return r
 }

@@ -45,6 +45,7 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 		live.Trouble = status.ReadOnly.Error()
 	}
 	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
+	o.addNotices(&live, q)
 	return live, true
 }
 

@@ -105,6 +105,7 @@ func New(c Config) *Node {
 func (o *Node) Start() {
 	o.cluster.Go(o.watchClocks)
 	o.cluster.Go(o.recordActivity)
+	o.cluster.Go(o.reportTooLarge)
 	if o.cluster.Peers != nil {
 		o.cluster.Go(o.watchOwnSpeed)
 	}

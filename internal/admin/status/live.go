@@ -53,6 +53,10 @@ type Live struct {
 	History *History `json:"history,omitempty"`
 	// Pause is nil unless the queue is paused.
 	Pause *Pause `json:"pause,omitempty"`
+	// Refused counts the publishes that a limit has refused while this node led, since the node started.
+	Refused uint64 `json:"refused,omitempty"`
+	// Notices is nil unless the queue needs attention. It is a pointer, so that Live stays comparable.
+	Notices *[]Notice `json:"notices,omitempty"`
 }
 
 // Present returns the number of messages that the queue holds.

@@ -104,7 +104,7 @@ func SumConnectors(connectors []control.Connector) Sums {
 
 func (s *Sums) add(l Live) {
 	s.Served++
-	if l.Trouble != "" {
+	if TakesNoMessages(&l) {
 		s.Troubled++
 	}
 	if l.DeadLetterTrouble != "" {

@@ -53,6 +53,8 @@ type QueueRow struct {
 	Paused         bool   `json:"paused,omitempty"`
 	// StalledSeconds is as in Live.
 	StalledSeconds float64 `json:"stalledSeconds,omitempty"`
+	// Notices is as in Live.
+	Notices *[]Notice `json:"notices,omitempty"`
 }
 
 // sampledRow is a row in a sample.

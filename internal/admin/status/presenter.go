@@ -87,6 +87,7 @@ func (s *Presenter) Queue(q *control.Queue) *Queue {
 			out.Status.Conditions = append(slices.Clone(out.Status.Conditions), said)
 		}
 	}
+	out.Status.Conditions = withNotices(out.Status.Conditions, out.Live)
 	return out
 }
 

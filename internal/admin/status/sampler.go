@@ -125,6 +125,7 @@ func newSample(k *Cluster, at time.Time, before *sample) *sample {
 			}
 			totals.add(row.Load)
 			row.DeadLetterTrouble, row.StalledSeconds = live.DeadLetterTrouble, live.StalledSeconds
+			row.Notices = live.Notices
 			row.DataLossEvents, row.Paused = live.DataLoss.unacknowledged(), live.Pause != nil
 		}
 		s.rows = append(s.rows, row)

@@ -108,6 +108,12 @@ const (
 	Levers = 9
 	// ExchangeHosts lets an exchange record the virtual host of its declare.
 	ExchangeHosts = 9
+	// ReportedRefusals lets a node tell a queue's leader of the messages that it has refused for their size.
+	ReportedRefusals = 10
+	// KeptDefaultRoutes lets a queue take a dead-letter queue from defaults although that has fewer replicas.
+	KeptDefaultRoutes = 10
+	// StreamDefaults lets defaults have values for streams.
+	StreamDefaults = 10
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -6,6 +6,7 @@ import { el } from "./dom.js";
 const tones = {
   healthy: "good", ready: "good", changing: "soft", joining: "soft", pending: "soft", deleting: "soft",
   degraded: "warn", unknown: "warn", "dead letters wait": "warn", stalled: "warn", paused: "warn",
+  full: "warn", "refusing messages": "warn", "dropping messages": "warn", "missing defaults": "warn",
 };
 
 /** @param {string} state */
@@ -24,12 +25,13 @@ export const queueLink = (name) => el("a", { href: queueFragment(name) }, name);
 export const nodeLink = (name) => el("a", { href: "#/nodes/" + encodeURIComponent(name) }, name);
 
 /**
- * healthBadges shows a queue's state. One that is paused or stalled is not called healthy.
+ * healthBadges shows a queue's state. One that is paused, is stalled or has a notice is not called healthy.
  * @param {string} health
- * @param {{paused?: unknown, stalledSeconds?: number, deadLetterTrouble?: string}} queue
+ * @param {{paused?: unknown, stalledSeconds?: number, deadLetterTrouble?: string, notices?: Notice[]}} queue
  */
-export function healthBadges(health, { paused, stalledSeconds, deadLetterTrouble }) {
+export function healthBadges(health, { paused, stalledSeconds, deadLetterTrouble, notices = [] }) {
   const signs = [paused ? "paused" : "", stalledSeconds ? "stalled" : "", deadLetterTrouble ? "dead letters wait" : ""];
+  signs.push(...new Set(notices.map((n) => n.state)));
   const states = [health === "healthy" && signs.some(Boolean) ? "" : health, ...signs].filter(Boolean);
   return states.map((state, i) => [i > 0 && " ", badge(state)]);
 }

@@ -108,7 +108,7 @@ function show(view, { queue, group, replicas }) {
   view.queue = queue;
   byId("queue-body").hidden = false;
   render(byId("queue-health"), healthBadges(queue.metadata.deletionTimestamp ? "deleting" : group.health,
-    { paused: queue.live?.pause, stalledSeconds: queue.live?.stalledSeconds }));
+    { paused: queue.live?.pause, stalledSeconds: queue.live?.stalledSeconds, notices: queue.live?.notices }));
   render(byId("queue-actions"), may("admin", name) && [
     !stream && !queue.live?.pause && actionButton("pause", "Pause"),
     actionButton("edit", "Edit"), !stream && may("consume", name) && actionButton("redrive", "Redrive from this queue"),

@@ -1,0 +1,31 @@
+package admin
+
+import (
+	"slices"
+
+	"weida/internal/admin/status"
+)
+
+// noticedQueuesMax bounds the series of weida_notice for each reason, so that they do not grow with the queues.
+const noticedQueuesMax = 20
+
+// noticeReasons returns each reason of a queue's notices once.
+func noticeReasons(l *Live) (reasons []string) {
+	for _, n := range status.NoticesOf(l) {
+		if !slices.Contains(reasons, n.Reason) {
+			reasons = append(reasons, n.Reason)
+		}
+	}
+	return reasons
+}
+
+// emitFirstNotices emits the notices of a queue, unless the scrape has enough of their reasons. sent counts those.
+func emitFirstNotices(e emit, sent map[string]int, l *Live) {
+	for _, reason := range noticeReasons(l) {
+		if sent[reason] < noticedQueuesMax {
+			sent[reason]++
+			name := status.NoticesOf(l)[0].Object[len(status.QueueGroup("")):]
+			e.put("weida_notice", 1, name, reason)
+		}
+	}
+}
