@@ -4,9 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"errors"
 	"net/http"
 	"regexp"
-	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/status"
+	"weida/internal/text/pattern"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	// patternMax limits a regular expression, in bytes. matchCostMax limits its instructions times the bytes of all names.
 	patternMax   = 1024
 	matchCostMax = 200_000_000
+	// sortMax and columnsMax limit the parameters of those names, in bytes.
+	sortMax, columnsMax = 256, 8192
 )
 
 // pacer makes a long loop rest, so that the node's other work need not wait for a processor. The zero value is ready.
@@ -58,11 +61,11 @@ func filter[R any](r *request, rows []R, nameOf func(R) string) ([]R, error) {
 		for _, row := range rows {
 			nameBytes += len(nameOf(row))
 		}
-		pattern, err := compile(text, nameBytes)
+		compiled, err := compile(text, nameBytes)
 		if err != nil {
 			return nil, err
 		}
-		matches = pattern.MatchString
+		matches = compiled.MatchString
 	}
 	return slices.DeleteFunc(rows, func(row R) bool {
 		r.pace.step()
@@ -75,20 +78,29 @@ func compile(text string, nameBytes int) (*regexp.Regexp, error) {
 	if len(text) > patternMax {
 		return nil, httpapi.Bad("the regular expression has %d bytes, and the limit is %d", len(text), patternMax)
 	}
-	parsed, err := syntax.Parse(text, syntax.Perl|syntax.FoldCase)
-	if err != nil {
+	compiled, _, err := pattern.Compile("(?i)"+text, matchCostMax/max(nameBytes, 1))
+	switch {
+	case errors.Is(err, pattern.ErrCost):
+		return nil, httpapi.Bad("the regular expression costs too much for this many names; make it shorter, or " +
+			"lower its repeat counts")
+	case err != nil:
 		return nil, httpapi.Bad("name is not a regular expression in the syntax of RE2, which has no lookaround and no "+
 			"backreferences: %v", err)
 	}
-	if program, err := syntax.Compile(parsed.Simplify()); err != nil || len(program.Inst)*nameBytes > matchCostMax {
-		return nil, httpapi.Bad("the regular expression costs too much for this many names; make it shorter, or " +
-			"lower its repeat counts")
+	return compiled, nil
+}
+
+// checkQuery refuses a query that costs too much for each item, or of which a condition would be ignored.
+func (r *request) checkQuery() error {
+	for name, limit := range map[string]int{"sort": sortMax, "columns": columnsMax} {
+		if n := len(r.query.Get(name)); n > limit {
+			return httpapi.Bad("the parameter %s has %d bytes, and the limit is %d", name, n, limit)
+		}
 	}
-	pattern, err := regexp.Compile("(?i)" + text)
-	if err != nil {
-		return nil, httpapi.Bad("name is not a regular expression: %v", err)
+	if len(slices.Compact(slices.Clone(r.query["name"]))) > 1 {
+		return httpapi.Bad("the parameter name appears more than once")
 	}
-	return pattern, nil
+	return nil
 }
 
 // page has the fields that go with the items of a paged list.
@@ -132,7 +144,7 @@ func writeItems[T any](r *request, items []T, nameOf func(T) string) error {
 // writeList sorts and sends n items that are left of total, or a page of them. It holds one item in memory at a time.
 func writeList[T any](r *request, n, total int, item func(int) *T) error {
 	p, err := r.page(n, total)
-	if err != nil {
+	if err = cmp.Or(err, r.checkQuery()); err != nil {
 		return err
 	}
 	order := sorted(r, n, item)
@@ -198,6 +210,9 @@ func sorted[T any](r *request, n int, item func(int) *T) []int {
 
 // write sends one object.
 func write[T any](r *request, object *T) error {
+	if err := r.checkQuery(); err != nil {
+		return err
+	}
 	httpapi.Write(r.w, http.StatusOK, "application/json", encode(newEncoder(r.query.Get("columns")), object))
 	return nil
 }

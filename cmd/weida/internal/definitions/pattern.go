@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	patterns "weida/internal/text/pattern"
 )
 
 // pattern is a regular expression of RabbitMQ. It is not anchored, and it matches bytes.
@@ -32,7 +34,7 @@ func compilePattern(source string) (p pattern, ok bool) {
 		source, excluded = "^"+rest[end+1:], append(excluded, "^(?:"+rest[:end]+")")
 	}
 	for _, one := range append(excluded, source) {
-		re, err := regexp.Compile(one)
+		re, _, err := patterns.Compile(one, patterns.StepsMax)
 		if err != nil {
 			return pattern{}, false
 		}
