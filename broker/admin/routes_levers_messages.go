@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
-	"weida/broker/internal/search"
 	"weida/broker/wire"
+	"weida/internal/admin/filter"
 	"weida/internal/admin/status"
 )
 
@@ -34,8 +35,8 @@ func (s selectionRoutes) routes() []httpapi.Route {
 			Params: []httpapi.Param{
 				{Name: "group", Doc: "the message group"},
 				{Name: "header", Doc: "KEY=VALUE; it may be given up to 16 times", Repeats: true},
-				{Name: "contains", Doc: "a part of the body"},
-				{Name: "matches", Doc: "a regular expression in the syntax of RE2 that matches a part of the body"},
+				{Name: "contains", Doc: "a part of the body; likewise", Repeats: true},
+				{Name: "matches", Doc: "a regular expression of RE2 that matches a part of the body; likewise", Repeats: true},
 				{Name: "count", Doc: "the most offsets to return; 100 by default, at most 10000"},
 				{Name: "from", Doc: "the lowest offset; to continue, next of the previous response"},
 				{Name: "end", Doc: "the offset after the highest one; to continue, end of the previous response"},
@@ -69,8 +70,9 @@ func (s selectionRoutes) search(c *httpapi.Call) (r status.SearchResult, err err
 }
 
 func parseSearch(c *httpapi.Call) (q status.SearchQuery, err error) {
+	values := c.URL.Query()
 	for _, name := range []string{"group", "contains", "matches"} {
-		if c.Given(name) && c.Query[name] == "" {
+		if slices.Contains(values[name], "") {
 			return q, httpapi.Bad("the parameter %s is empty, and would select every message; leave it out to mean that", name)
 		}
 	}
@@ -80,14 +82,12 @@ func parseSearch(c *httpapi.Call) (q status.SearchQuery, err error) {
 	if err := cmp.Or(countErr, fromErr, endErr); err != nil {
 		return q, err
 	}
-	q = status.SearchQuery{
-		Group: []byte(c.Query["group"]), Contains: []byte(c.Query["contains"]), Matches: c.Query["matches"],
-		From: from, End: end, Count: int(count),
-	}
-	for _, header := range c.URL.Query()["header"] {
+	q = status.SearchQuery{Group: []byte(c.Query["group"]), From: from, End: end, Count: int(count)}
+	q.AddBodyConditions(values["contains"], values["matches"])
+	for _, header := range values["header"] {
 		q.Headers = append(q.Headers, []byte(header))
 	}
-	if _, err := search.Compile(&q); err != nil {
+	if _, err := filter.Compile(&q); err != nil {
 		return q, httpapi.Bad("%v", err)
 	}
 	return q, nil
@@ -105,6 +105,12 @@ func (s selectionRoutes) take(c *httpapi.Call, verb string) (a status.SelectionR
 		return a, httpapi.Bad("offsets has %d items; it must have 1 to %d", n, status.SelectionMax)
 	}
 	c.Note("offsets", fmt.Sprint(r.Offsets))
+	if r.AllowDrops {
+		if verb != "move" {
+			return a, httpapi.Bad("allowDrops applies only to a move")
+		}
+		c.Note("allowDrops", "true")
+	}
 	if verb == "move" {
 		if r.To, err = s.moveTarget(c); err != nil {
 			return a, err

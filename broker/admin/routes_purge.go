@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"net/http"
 	"strconv"
+	"time"
 
 	"weida/broker/client"
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
+	"weida/internal/text/timestamp"
 )
 
 // purgeRoutes purges a queue on behalf of the caller, so the queue's leader checks the permission too.
@@ -49,6 +51,9 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 	if _, err := s.queueUID(c); err != nil {
 		return a, err
 	}
+	if err := s.checkBefore(c, before); err != nil {
+		return a, err
+	}
 	if dry {
 		return s.count(c, history, before)
 	}
@@ -70,6 +75,25 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 	c.Note("count", strconv.FormatUint(purged.Count, 10))
 	c.Audit.Unchanged = purged.Count == 0
 	return status.PurgeResponse{Queue: c.Name, Purged: purged.Count, Left: purged.Left}, nil
+}
+
+// checkBefore refuses a time in the place of an offset.
+func (s purgeRoutes) checkBefore(c *httpapi.Call, before uint64) error {
+	if timestamp.CheckOffset(before, 0, time.Now()) == nil {
+		return nil
+	}
+	o, err := s.queueOverview(c)
+	if err != nil {
+		return err
+	}
+	var end uint64
+	if live := o.Queue.Live; live != nil && live.History != nil {
+		end = live.History.End
+	}
+	if err := timestamp.CheckOffset(before, end, time.Now()); err != nil {
+		return httpapi.Bad("the parameter before: %v", err)
+	}
+	return nil
 }
 
 // count answers a dry run from the counts of the queue's leader.

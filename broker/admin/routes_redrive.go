@@ -19,6 +19,7 @@ func (s *queueRoutes) redriveRoutes() []httpapi.Route {
 			{Name: "count", Doc: "the most messages to move"},
 			{Name: "start", Doc: "the lowest offset; to continue, next of the previous response"},
 			{Name: "end", Doc: "the offset after the highest one; to continue, end of the previous response"},
+			{Name: "allowDrops", Doc: "1 goes on although a target's policy then drops messages"},
 			paramDryRun,
 		},
 	})}
@@ -42,7 +43,8 @@ func (s *queueRoutes) redrive(c *httpapi.Call) (res RedriveResponse, err error) 
 	c.Note("moved", strconv.FormatUint(res.Moved, 10))
 	c.Audit.Unchanged = res.Moved == 0
 	if err != nil {
-		no := refusedByQueue(err, wire.QueueFull, wire.QueueClosing, wire.QueueDeleted, wire.TooLarge, wire.BadRequest)
+		no := refusedByQueue(err, wire.QueueFull, wire.QueueClosing, wire.QueueDeleted, wire.TooLarge, wire.BadRequest,
+			wire.OutOfRange)
 		no.Now = &res // what was done before the error
 		return res, no
 	}
@@ -70,6 +72,12 @@ func parseRedrive(c *httpapi.Call) (r Redrive, err error) {
 		return r, httpapi.Bad("to names the queue itself")
 	}
 	r.From = c.Query["from"]
+	if r.AllowDrops, err = c.Flag("allowDrops"); err != nil {
+		return r, err
+	}
+	if r.AllowDrops {
+		c.Note("allowDrops", "true")
+	}
 	r.DryRun, err = c.Flag("dryRun")
 	return r, err
 }

@@ -10,10 +10,11 @@ import (
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 	durations "weida/internal/text/duration"
+	"weida/internal/text/timestamp"
 )
 
-// ParseStart reads where a reader begins: first, last, next, an offset, a duration before now such as 2h, a time as in
-// RFC 3339, or a cursor.
+// ParseStart reads where a reader begins: first, last, next, an offset, a duration before now such as 2h, a time with
+// its zone such as 2030-01-31T08:00Z, @ and a Unix time, or a cursor.
 func ParseStart(s string) (wire.Start, error) {
 	words := map[string]wire.StartKind{"first": wire.StartFirst, "last": wire.StartLast, "next": wire.StartNext}
 	if kind, ok := words[s]; ok {
@@ -25,7 +26,7 @@ func ParseStart(s string) (wire.Start, error) {
 	if ago, err := durations.Parse(s); err == nil && !strings.ContainsAny(s, "+-") {
 		return wire.Start{Kind: wire.StartAgo, Value: uint64(ago.Milliseconds())}, nil
 	}
-	if t, err := time.Parse(time.RFC3339, s); err == nil {
+	if t, ok := timestamp.Parse(s, nil); ok {
 		return wire.Start{Kind: wire.StartTime, Value: uint64(max(t.UnixMilli(), 0))}, nil
 	}
 	if cursor, err := wire.ParseCursor(s); err == nil {

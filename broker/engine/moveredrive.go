@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/broker/internal/capacity"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/capacity"
 )
 
 // RedriveRequest asks for a part of a redrive: the ready messages among the next queue.MoveMax go back to their origin.
@@ -22,6 +22,8 @@ type RedriveRequest struct {
 	End     uint64   `json:"end,omitempty"`   // the offset after the highest one; 0 is the queue's end now
 	Count   uint64   `json:"count,omitempty"` // the most messages to move; 0 is no limit
 	DryRun  bool     `json:"dryRun,omitempty"`
+	// AllowDrops lets the messages push others out of their target. It needs cluster version 10.
+	AllowDrops bool `json:"allowDrops,omitempty"`
 
 	// Selection, with To, moves these messages in place of the ready ones; see moveselected.go.
 	Selection *queue.Selection `json:"-"`
@@ -60,9 +62,10 @@ const (
 
 // redriveGroup is the messages of one part that have the same target, in order.
 type redriveGroup struct {
-	target    control.Queue
-	messages  []*queue.Message
-	selection *queue.Selection // nil unless an operator has selected them
+	target     control.Queue
+	messages   []*queue.Message
+	selection  *queue.Selection // nil unless an operator has selected them
+	allowDrops bool
 }
 
 // Redrive moves a part of the queue's messages back. Each leaves this queue by a move, so it reaches its target exactly
@@ -146,7 +149,7 @@ func (m *Mover) selectTarget(req *RedriveRequest, msg *queue.Message, groups *[]
 	}
 	i := slices.IndexFunc(*groups, func(g *redriveGroup) bool { return req.To != 0 || g.target.Metadata.Name == origin })
 	if i < 0 {
-		g := new(redriveGroup)
+		g := &redriveGroup{allowDrops: req.AllowDrops}
 		if reason := m.lookUpTarget(req, origin, &g.target); reason != "" {
 			return reason
 		}
@@ -229,9 +232,9 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	if f = m.open(ctx, m.producerOn(&g.target, false)); f != nil {
 		return 0, f
 	}
-	offsets, f := m.fitting(ctx, g)
-	if len(offsets) == 0 || g.selection != nil && f != nil {
-		return 0, f
+	offsets, noRoom := m.fitting(ctx, g)
+	if len(offsets) == 0 || (g.selection != nil && noRoom != nil) {
+		return 0, noRoom
 	}
 	if g.selection != nil {
 		offsets = nil
@@ -252,36 +255,50 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 		res.Pending = begun - done
 	case done < begun:
 		return done, failure(wire.QueueDeleted, "the queue %q was deleted during the move", g.target.Metadata.Name)
-	case g.selection == nil && len(offsets) < len(g.messages):
-		f = targetFailure(g.target.Metadata.Name, &wire.Error{Code: wire.QueueFull})
+	default:
+		f = noRoom
 	}
 	return begun, f
 }
 
 func (g *redriveGroup) bounds() capacity.Target {
-	if g.selection != nil {
-		return capacity.OfMove(&g.target.Spec)
+	return capacity.Target{Queue: &g.target, AllowDrops: g.allowDrops, InParts: g.selection == nil}
+}
+
+// historyStream is a MoveStream that can describe the history of its target.
+type historyStream interface {
+	// ReadHistory sets into.History.
+	ReadHistory(ctx context.Context, into *capacity.Contents) *wire.Error
+}
+
+// contents returns what the open target has, as far as its bounds need that.
+func (m *Mover) contents(ctx context.Context, bounds capacity.Target) (has capacity.Contents, err *wire.Error) {
+	spec := &bounds.Queue.Spec
+	if bounds.IsBounded() && !spec.Stream {
+		has.Backlog.Messages, has.Backlog.Bytes, err = m.stream.Room(ctx)
 	}
-	return capacity.OfRedrive(&g.target.Spec)
+	if stream, ok := m.stream.(historyStream); ok && err == nil && spec.History.Bytes != 0 {
+		err = stream.ReadHistory(ctx, &has)
+	}
+	return has, err
 }
 
 // fitting returns the offsets of the first messages of a group, as many as the target has room for. The others would
 // be neither in the target nor available here until it has.
 func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64, _ *moveFailure) {
 	bounds := g.bounds()
-	var messages, bytes uint64
-	if bounds.IsBounded() {
-		var err *wire.Error
-		if messages, bytes, err = m.stream.Room(ctx); err != nil {
-			return nil, targetFailure(m.target.Name, err)
-		}
+	has, err := m.contents(ctx, bounds)
+	if err != nil {
+		return nil, targetFailure(m.target.Name, err)
 	}
+	var added capacity.Load
 	for _, msg := range g.messages {
-		if messages++; bounds.CountsBytes() {
-			bytes += m.source.movedLength(msg)
+		added.Messages++
+		if bounds.CountsBytes() {
+			added.Bytes += m.source.movedLength(msg)
 		}
-		if !bounds.Holds(messages, bytes) {
-			return offsets, targetFailure(m.target.Name, &wire.Error{Code: wire.QueueFull})
+		if err := bounds.Check(has, added); err != nil {
+			return offsets, &moveFailure{code: err.Code, text: sentence(err.Detail), ofTarget: true}
 		}
 		offsets = append(offsets, msg.Offset)
 	}

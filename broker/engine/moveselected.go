@@ -15,7 +15,7 @@ import (
 
 // moveSelected serves a RedriveRequest with a Selection.
 func (m *Mover) moveSelected(ctx context.Context, req *RedriveRequest, res *RedriveResult) *moveFailure {
-	g := new(redriveGroup)
+	g := &redriveGroup{allowDrops: req.AllowDrops}
 	if m.lookUpTarget(req, "", &g.target) != "" {
 		return failure(wire.QueueDeleted, "the target was deleted")
 	}
@@ -56,9 +56,6 @@ func (m *Mover) checkSelected(g *redriveGroup) *moveFailure {
 	case routing.IsReplyQueue(name) || !t.sufficient:
 		return failure(wire.Unsafe, "the queue %q gives weaker evidence than this one; the target needs %d replicas that "+
 			"vote (--replicas), and must outlast its connection", name, m.q.spec.Load().Replicas)
-	}
-	if g.target.Spec.Delivery.TTLZero {
-		return failure(wire.OutOfRange, "the queue %q has a ttl of 0, so the messages would expire at once", name)
 	}
 	now := m.q.Time()
 	for _, msg := range g.messages {

@@ -217,6 +217,10 @@ func cutHistoryFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("cut-history", false, "allow a spec that keeps less history than its queue does now")
 }
 
+func allowDropsFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("allow-drops", false, "go on although the target's policy then drops messages")
+}
+
 func dryFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "validate the request on the server without changing anything")
 }

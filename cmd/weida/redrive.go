@@ -16,6 +16,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 )
 
 // skipReasons explain why a redrive leaves a message where it is.
@@ -50,7 +51,9 @@ func newRedrive() *cobra.Command {
 	cmd.Flags().StringVar(&o.From, "from", "", "move only the messages that came from the queue `ORIGIN`")
 	cmd.Flags().Uint64Var(&o.Count, "count", 0, "move at most `N` messages; all if omitted")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the messages without moving any")
+	allowDrops := allowDropsFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		o.AllowDrops = *allowDrops
 		if err := checkRedrive(cmd, args[0], o); err != nil {
 			return err
 		}
@@ -58,9 +61,18 @@ func newRedrive() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		var counted []string
+		if o.AllowDrops && !o.DryRun { // only a dry run counts what is dropped
+			dry := o
+			dry.DryRun = true
+			preview, _ := maintenance.Redrive(cmd.Context(), a, args[0], dry, func() {}) // the run reports its own errors
+			counted = preview.Notes
+		}
 		total, err := maintenance.Redrive(cmd.Context(), a, args[0], o, func() {
 			fmt.Fprintln(os.Stderr, "lost contact with a node; trying again; the count of moved messages may be too low")
 		})
+		total.Notes = capacity.MergeNotes(counted, total.Notes)
+		printNotes(total.Notes)
 		if err == nil || total.Moved > 0 {
 			err = errors.Join(err, printResult(total, nil, asJSON, printRedrive))
 		}

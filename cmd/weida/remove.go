@@ -30,7 +30,7 @@ func newRemove() *cobra.Command {
 		Long: "Deletes some messages of a queue permanently. They count as purged, and a history keeps them.\n\n" +
 			selectionHelp + " The command needs the permission admin on QUEUE, and for conditions\nconsume too.",
 		Example: "  weida remove orders --offset 17\n  weida remove orders --header tenant=acme --dry-run",
-	}, new(string))
+	}, new(string), new(bool))
 }
 
 func newMove() *cobra.Command {
@@ -43,37 +43,8 @@ func newMove() *cobra.Command {
 		Example: "  weida move orders --offset 17 --to parked\n  weida move orders --group acme --to parked\n" +
 			"  weida move parked --all --to orders",
 	}
-	return selectionCommand(cmd, cmd.Flags().String("to", "", "move the messages to the queue `TARGET`; required"))
-}
-
-// searchFlags are the conditions of a search.
-type searchFlags struct {
-	cmd                      *cobra.Command
-	group, contains, matches string
-	headers                  []string
-}
-
-func addSearchFlags(cmd *cobra.Command) *searchFlags {
-	f := &searchFlags{cmd: cmd}
-	cmd.Flags().StringVar(&f.group, "group", "", "only the messages of the message group `NAME`")
-	cmd.Flags().StringArrayVar(&f.headers, "header", nil, "only the messages with the header `KEY=VALUE`; repeatable")
-	cmd.Flags().StringVar(&f.contains, "contains", "", "only the messages whose body contains `TEXT`")
-	cmd.Flags().StringVar(&f.matches, "matches", "", "only the messages whose body matches the RE2 `PATTERN`")
-	return f
-}
-
-// query returns the conditions, and whether there are any.
-func (f *searchFlags) query() (q status.SearchQuery, given bool, _ error) {
-	for name, value := range map[string]string{"group": f.group, "contains": f.contains, "matches": f.matches} {
-		if value == "" && f.cmd.Flags().Changed(name) {
-			return q, false, fmt.Errorf("--%s is empty, and would select every message; nothing was done", name)
-		}
-	}
-	q = status.SearchQuery{Group: []byte(f.group), Contains: []byte(f.contains), Matches: f.matches}
-	for _, h := range f.headers {
-		q.Headers = append(q.Headers, []byte(h))
-	}
-	return q, f.group+f.contains+f.matches != "" || len(f.headers) > 0, nil
+	to := cmd.Flags().String("to", "", "move the messages to the queue `TARGET`; required")
+	return selectionCommand(cmd, to, allowDropsFlag(cmd))
 }
 
 // messageFlags choose the messages of a removal or a move.
@@ -114,7 +85,7 @@ func (f *messageFlags) selection(a *adminclient.Client, queue string) (x status.
 }
 
 // selectionCommand completes a command that moves messages to the queue to, or removes them.
-func selectionCommand(cmd *cobra.Command, to *string) *cobra.Command {
+func selectionCommand(cmd *cobra.Command, to *string, allowDrops *bool) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), completeNames(control.KindQueue)
 	f := &messageFlags{searchFlags: addSearchFlags(cmd)}
 	cmd.Flags().StringArrayVar(&f.offsets, "offset", nil, "the message at `OFFSET`; repeatable, or a list with commas")
@@ -134,7 +105,7 @@ func selectionCommand(cmd *cobra.Command, to *string) *cobra.Command {
 		}
 		x, err := f.selection(a, args[0])
 		take := func(dry bool) (*status.SelectionResponse, error) {
-			x.SkipHeld = f.skipHeld
+			x.SkipHeld, x.AllowDrops = f.skipHeld, *allowDrops
 			return maintenance.TakeSelection(cmd.Context(), a, args[0], *to, x, dry, func() {
 				fmt.Fprintln(os.Stderr, "lost contact with a node; trying again; some messages may be counted as gone")
 			})

@@ -17,9 +17,12 @@ func newReplay() *cobra.Command {
 		Short: "publish messages of a history again",
 		Long: "Publishes messages of a queue's history to a queue, which may be the same one. They keep their order,\n" +
 			"headers, group and priority. The range is fixed at the start. If the command is killed or fails, the\n" +
-			"same command continues that range, and stores each message once.\n\n" + placeHelp,
+			"same command continues that range, and stores each message once.\n\n" +
+			"The command stops before the target's policy would drop messages. It counts the repeats: messages that\n" +
+			"returned to QUEUE for a retry, and those that its workers will still get.\n\n" + placeHelp,
 		Example: "  weida replay orders --from 2h --to orders --dry-run\n" +
-			"  weida replay orders --from 120 --until 180 --to jobs",
+			"  weida replay orders --from 120 --until 180 --to jobs\n" +
+			"  weida replay orders --last 10 --header tenant=acme --skip-repeats --to jobs",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindQueue),
 	}
@@ -29,10 +32,16 @@ func newReplay() *cobra.Command {
 	cmd.Flags().StringVar(&o.To, "to", "", "publish to `QUEUE`")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the range without publishing")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeFlagNames(control.KindQueue)) // the flag exists
+	cmd.Flags().BoolVar(&o.SkipRepeats, "skip-repeats", false, "leave out retries, and messages that are not yet settled")
+	selector, allowDrops := historyFlags(cmd), allowDropsFlag(cmd)
 	singleFlag(cmd)
-	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		if o.Queue = args[0]; o.From == "" || o.To == "" {
-			return errors.New("replay needs --from PLACE and --to QUEUE; nothing was sent")
+	return runWithOutput(cmd, func(args []string, asJSON bool) (err error) {
+		o.Queue, o.AllowDrops = args[0], *allowDrops
+		if o.Selector, err = selector(); err != nil {
+			return err
+		}
+		if (o.From == "" && o.Last == 0) || o.To == "" {
+			return errors.New("replay needs --from PLACE or --last N, and --to QUEUE; nothing was sent")
 		}
 		return messages.Replay(cmd.Context(), remoteOf(cmd), o, func(r messages.Replayed) error {
 			return printResult(r, nil, asJSON, printReplayed)

@@ -37,6 +37,8 @@ var layerTable = []layer{
 	},
 
 	{"internal/text/duration", "", "", system},
+	{"internal/text/pattern", "", "", system},
+	{"internal/text/timestamp", "", "", system},
 	{"internal/cluster/clusterid", "", "", system},
 	{"internal/cluster/feature", "", "", system},
 	{"internal/cluster/policyfield", "", "", system},
@@ -74,11 +76,11 @@ var layerTable = []layer{
 	{"internal/protocol/copies", "broker/wire", "", system},
 	{"internal/protocol/deaths", "broker/wire", "", system},
 	{"internal/protocol/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
-	{"broker/internal/capacity", "broker/control", "", system},
+	{"internal/cluster/capacity", "broker/control broker/wire internal/admin/status", "", system},
 	{"broker/internal/traffic", "broker/queue", "", "os net syscall log"},
 	{
 		"broker/engine",
-		"broker/control broker/internal/amqp/properties broker/internal/capacity broker/queue broker/wire " +
+		"broker/control broker/internal/amqp/properties internal/cluster/capacity broker/queue broker/wire " +
 			"broker/internal/traffic " +
 			"internal/protocol/compression internal/protocol/deaths internal/protocol/routing fsync raftstore segment wal",
 		"", "os net syscall math/rand",
@@ -125,7 +127,7 @@ var layerTable = []layer{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/text/input " +
 			"internal/text/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
 			"internal/host/memory internal/protocol/compression internal/protocol/copies broker/internal/amqp/properties " +
-			"internal/text/duration",
+			"internal/text/duration internal/text/timestamp",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{
@@ -157,6 +159,7 @@ var layerTable = []layer{
 		"broker/internal/httpapi", "broker/control broker/endpoint broker/wire broker/internal/access internal",
 		"github.com/go-json-experiment/json", "os syscall",
 	},
+	{"internal/admin/filter", "broker/client broker/wire internal/admin/status internal/text/pattern", "", system},
 	{"internal/admin/pubresult", "broker/client broker/wire", "", system},
 	{
 		"broker/internal/httpmsg",
@@ -178,7 +181,7 @@ var layerTable = []layer{
 	{
 		"broker/internal/rabbitapi",
 		"broker/control broker/internal/access broker/internal/httpapi broker/wire internal/admin/adminclient " +
-			"internal/admin/status internal/protocol/routing internal/rabbitspec",
+			"internal/admin/status internal/protocol/routing internal/text/pattern internal/rabbitspec",
 		"github.com/go-json-experiment/json", "os log syscall",
 	},
 	{
@@ -193,7 +196,7 @@ var layerTable = []layer{
 		"broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal broker/peer " +
 			"broker/queue broker/wire fsync internal/admin/status internal/cluster/placement internal/host/cgroup " +
 			"internal/host/memory internal/protocol/copies internal/protocol/deaths internal/protocol/routing " +
-			"raftstore segment wal",
+			"internal/admin/filter internal/cluster/capacity raftstore segment wal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{"broker/internal/activity", "internal/admin/status", "", "os net syscall log"},

@@ -14,6 +14,8 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 )
 
 const (
@@ -184,6 +186,13 @@ func (s *moveStream) Room(ctx context.Context) (messages, bytes uint64, _ *wire.
 		messages += offsets.Count
 	}
 	return messages, inventory.Bytes, moveError(err)
+}
+
+// ReadHistory describes the target's history for the Mover.
+func (s *moveStream) ReadHistory(ctx context.Context, into *capacity.Contents) *wire.Error {
+	h, err := s.client.History(ctx, s.target.Name, "")
+	into.History = *status.HistoryOf(h.HistoryInfo, h.Readers, time.Now())
+	return moveError(err)
 }
 
 // Close implements engine.MoveStream. It does not wait for answers.

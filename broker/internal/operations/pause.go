@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 	"weida/internal/cluster/feature"
 	"weida/internal/protocol/retry"
 	"weida/internal/protocol/routing"
@@ -75,7 +75,7 @@ func (l ledQueue) pauseNotes() (notes []string) {
 		notes = append(notes, "consumers go on with the messages that they have fetched; close them to take those back")
 	}
 	p := l.q.Delivery()
-	fate := fateOfDead(&p)
+	fate := capacity.FateOfDead(&p)
 	if p.TTL != 0 || p.TTLZero {
 		notes = append(notes, fmt.Sprintf("the ttl goes on: messages that wait for %v %s", time.Duration(p.TTL), fate))
 	} else {
@@ -90,13 +90,6 @@ func (l ledQueue) pauseNotes() (notes []string) {
 		notes = append(notes, "the queue is exclusive, and still ends with its connection")
 	}
 	return notes
-}
-
-func fateOfDead(p *control.DeliveryPolicy) string {
-	if p.KeepsDeadLetters() {
-		return "become dead letters"
-	}
-	return "are deleted"
 }
 
 // needsBacklog refuses a request for a stream.

@@ -11,11 +11,12 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
-	"weida/broker/internal/capacity"
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/capacity"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
@@ -27,8 +28,31 @@ const (
 	dryRunTime  = 20 * time.Second
 )
 
-// Redrive implements httpapi.Operations. It asks the queue's leader for one part after another.
+// Redrive implements httpapi.Operations.
 func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveResponse, error) {
+	bytes := make(map[string]uint64)
+	res, err := o.redriveParts(ctx, r, bytes)
+	for _, name := range slices.Sorted(maps.Keys(res.Targets)) {
+		target := o.targetOf(name, r.AllowDrops)
+		notes := target.Notes()
+		if r.DryRun && err == nil {
+			losses, refused := o.previewTarget(ctx, target, res.Targets[name], bytes[name])
+			if refused != nil {
+				err = refused
+			}
+			notes = append(notes, losses...)
+		}
+		for _, note := range notes {
+			res.Notes = append(res.Notes, name+": "+note)
+		}
+	}
+	return res, err
+}
+
+// redriveParts asks the queue's leader for one part after another. A dry run adds each target's bytes to bytes.
+func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, bytes map[string]uint64) (
+	admin.RedriveResponse, error,
+) {
 	k, _ := o.registry.QueueOf(r.Queue)
 	res := admin.RedriveResponse{
 		Queue: k.Metadata.Name, Targets: map[string]uint64{}, Skipped: map[string]uint64{}, Next: r.Start, End: r.End,
@@ -40,8 +64,13 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 	if k.Spec.Stream {
 		return res, &wire.Error{Code: wire.IsStream, Detail: "`weida replay` publishes its messages again"}
 	}
-	req := engine.RedriveRequest{To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun}
-	start, limit, bytes := time.Now(), redriveTime, make(map[string]uint64)
+	if err := o.checkAllowDrops(ctx, r.AllowDrops); err != nil {
+		return res, err
+	}
+	req := engine.RedriveRequest{
+		To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun, AllowDrops: r.AllowDrops,
+	}
+	start, limit := time.Now(), redriveTime
 	if r.DryRun {
 		limit = dryRunTime
 	}
@@ -61,7 +90,7 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 			return res, &wire.Error{Code: part.Code, Detail: part.Detail}
 		case part.Code == 0 || len(part.Moved) > 0:
 			if progress = time.Now(); progress.Sub(start) > limit {
-				return res, o.checkDryRun(ctx, &res, bytes)
+				return res, nil
 			}
 		case time.Since(progress) > 2*registry.LeaderTimeout && ctx.Err() == nil:
 			return res, &wire.Error{Code: wire.NoQuorum, Detail: "No node that answers leads the queue"}
@@ -69,41 +98,34 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 			wait.Sleep(ctx, registry.RetryInterval)
 		}
 	}
-	return res, o.checkDryRun(ctx, &res, bytes)
+	return res, nil
 }
 
-// checkDryRun returns the error with which the real run would end, if res is that of a dry run.
-func (o *Node) checkDryRun(ctx context.Context, res *admin.RedriveResponse, bytes map[string]uint64) error {
-	if res.DryRun {
-		if err := o.checkRoom(ctx, capacity.OfRedrive, res.Targets, bytes); err != nil {
-			return err
-		}
+// checkAllowDrops refuses the option while a leader may not know it.
+func (o *Node) checkAllowDrops(ctx context.Context, allow bool) error {
+	if allow && !o.cluster.AwaitVersion(ctx, feature.AllowDrops) {
+		return o.needsUpgrade("Allowing drops", feature.AllowDrops)
 	}
 	return nil
 }
 
-// checkRoom refuses a move that would add too many messages or bytes to a target. Both are by the target's name, and
-// bytes includes the overhead of each message.
-func (o *Node) checkRoom(ctx context.Context, boundsOf func(*control.QueueSpec) capacity.Target,
-	messages, bytes map[string]uint64,
-) *wire.Error {
-	for _, name := range slices.Sorted(maps.Keys(messages)) {
-		k, _ := o.registry.Queue(name)
-		if k.Metadata.DeletionTimestamp != 0 {
-			return &wire.Error{Code: wire.QueueClosing, Detail: fmt.Sprintf("The queue %q is being deleted", name)}
-		}
-		bounds := boundsOf(&k.Spec)
-		if !bounds.IsBounded() {
-			continue
-		}
-		live := o.liveAnywhere(ctx, k.Metadata.UID)
-		added := bytes[name] - min(bytes[name], messages[name]*control.MessageOverhead)
-		if !bounds.Holds(live.Present()+messages[name], live.Bytes+added) {
-			return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("The queue %q has no room for all of "+
-				"them; consume its messages, raise its limits or its maximum length, or move fewer", name)}
-		}
+func (o *Node) targetOf(name string, allowDrops bool) capacity.Target {
+	k, _ := o.registry.Queue(name) // a queue that is gone has no bounds
+	return capacity.Target{Queue: &k, AllowDrops: allowDrops}
+}
+
+// previewTarget returns what a target would lose at once, and the error with which the real run would end. bytes
+// includes the overhead of each message.
+func (o *Node) previewTarget(ctx context.Context, t capacity.Target, messages, bytes uint64) ([]string, *wire.Error) {
+	if meta := &t.Queue.Metadata; meta.DeletionTimestamp != 0 {
+		return nil, &wire.Error{Code: wire.QueueClosing, Detail: fmt.Sprintf("The queue %q is being deleted", meta.Name)}
 	}
-	return nil
+	var has capacity.Contents
+	if t.IsBounded() {
+		has = capacity.ContentsOf(new(o.liveAnywhere(ctx, t.Queue.Metadata.UID)))
+	}
+	added := capacity.Load{Messages: messages, Bytes: bytes - min(bytes, messages*control.MessageOverhead)}
+	return t.Losses(has, added), t.Check(has, added)
 }
 
 // liveAnywhere returns the counts of a queue's leader, or zeros if none answers.

@@ -2,15 +2,13 @@ package operations
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"time"
 
 	"weida/broker/engine"
-	"weida/broker/internal/capacity"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 	"weida/internal/cluster/feature"
 )
 
@@ -22,6 +20,9 @@ var searchMessages = declareOnLeader(leaderCall[status.SearchQuery, status.Searc
 
 // Search implements httpapi.Operations.
 func (o *Node) Search(ctx context.Context, uid uint64, q status.SearchQuery) (status.SearchResult, error) {
+	if len(q.AlsoContains)+len(q.AlsoMatches) > 0 && !o.cluster.AwaitVersion(ctx, feature.RepeatedConditions) {
+		return status.SearchResult{}, o.needsUpgrade("A search for several texts or patterns", feature.RepeatedConditions)
+	}
 	return searchMessages.onLeader(ctx, o, uid, q)
 }
 
@@ -57,6 +58,9 @@ var takeSelection = declareOnLeader(leaderCall[status.SelectionRequest, selectio
 func (o *Node) TakeSelection(ctx context.Context, uid uint64, r status.SelectionRequest) (
 	status.SelectionResponse, error,
 ) {
+	if err := o.checkAllowDrops(ctx, r.AllowDrops); err != nil {
+		return status.SelectionResponse{}, err
+	}
 	reply, err := takeSelection.onLeader(ctx, o, uid, r)
 	if reply.Code != 0 {
 		err = &wire.Error{Code: reply.Code, Detail: reply.Detail}
@@ -109,9 +113,13 @@ func acknowledgedTerm(s *queue.State) uint64 {
 func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *status.SelectionRequest) (
 	a selectionReply, _ *wire.Error,
 ) {
-	res := l.node.redriveHere(ctx, uint64(l.q.ID()), engine.RedriveRequest{To: r.To, Selection: x, DryRun: r.DryRun})
-	for _, n := range res.Moved {
-		a.Count += n
+	selected, _ := l.q.Select(new(*x)) // the move reports any error
+	res := l.node.redriveHere(ctx, uint64(l.q.ID()),
+		engine.RedriveRequest{To: r.To, Selection: x, DryRun: r.DryRun, AllowDrops: r.AllowDrops})
+	var target capacity.Target
+	for name, n := range res.Moved { // it has at most one
+		target = l.node.targetOf(name, r.AllowDrops)
+		a.Count, a.Bytes, a.Notes = n, res.Bytes[name], moveNotes(selected.Messages, target)
 	}
 	a.Pending, a.Gone, a.Held = res.Pending, res.Skipped[engine.SkipGone], res.Skipped[engine.SkipHeld]
 	switch {
@@ -122,33 +130,22 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *statu
 			"completes their move"
 	case res.Code == wire.LedElsewhere:
 		a.Code, a.Detail = wire.MutationIndeterminate, "The queue's leader has changed during the move"
-	case res.Code == 0 && r.DryRun:
-		a.Notes = l.moveNotes(x, res.Moved)
-		messages, bytes := make(map[string]uint64), make(map[string]uint64)
-		for name := range res.Moved {
-			a.Bytes = res.Bytes[name]
-			messages[name], bytes[name] = uint64(r.EarlierCount)+a.Count, r.EarlierBytes+a.Bytes
-		}
-		return a, l.node.checkRoom(ctx, capacity.OfMove, messages, bytes)
+	case res.Code == 0 && r.DryRun && a.Count > 0:
+		losses, err := l.node.previewTarget(ctx, target, uint64(r.EarlierCount)+a.Count, r.EarlierBytes+a.Bytes)
+		a.Notes = append(a.Notes, losses...)
+		return a, err
 	default:
 		a.Code, a.Detail = res.Code, res.Detail
 	}
 	return a, nil
 }
 
-// moveNotes says how the messages of a selection can expire in their target, which is the key of moved.
-func (l ledQueue) moveNotes(x *queue.Selection, moved map[string]uint64) (notes []string) {
-	selected, _ := l.q.Select(x) // the dry run has reported any error
-	for name := range moved {
-		target, _ := l.node.registry.Queue(name)
-		p := &target.Spec.Delivery
-		if slices.ContainsFunc(selected.Messages, func(m queue.Message) bool { return m.Expires != 0 }) {
-			notes = append(notes, "times to live go on in the target: messages that reach their own "+fateOfDead(p))
-		}
-		if p.TTL != 0 {
-			notes = append(notes, fmt.Sprintf("the target has a ttl: messages that wait there for %v %s",
-				time.Duration(p.TTL), fateOfDead(p)))
-		}
+// moveNotes says how their target can drop some messages later.
+func moveNotes(messages []queue.Message, target capacity.Target) []string {
+	notes := target.Notes()
+	if slices.ContainsFunc(messages, func(m queue.Message) bool { return m.Expires != 0 }) {
+		notes = append(notes, "times to live go on in the target: messages that reach their own "+
+			capacity.FateOfDead(&target.Queue.Spec.Delivery))
 	}
 	return notes
 }

@@ -1,3 +1,5 @@
+// Package search finds the messages of a queue that meet an operator's conditions. A search reads a bounded amount for
+// each request, from a view of the queue, and all searches of a node share a part of one processor.
 package search
 
 import (
@@ -9,6 +11,8 @@ import (
 
 	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/admin/filter"
 	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 )
@@ -39,7 +43,7 @@ func NewSearcher() *Searcher { return &Searcher{turn: make(chan struct{}, 1)} }
 type scan struct {
 	q       *engine.Queue
 	view    *queue.View
-	filter  *Filter
+	filter  *filter.Filter
 	count   int
 	pending []queue.Message // looked up and not examined
 	body    []byte          // is reused
@@ -51,11 +55,11 @@ type scan struct {
 func (s *Searcher) Search(ctx context.Context, q *engine.Queue, query *status.SearchQuery) (
 	status.SearchResult, error,
 ) {
-	filter, err := Compile(query)
+	conditions, err := filter.Compile(query)
 	if err != nil {
 		return status.SearchResult{}, err
 	}
-	x := &scan{q: q, filter: filter, count: query.Count}
+	x := &scan{q: q, filter: conditions, count: query.Count}
 	q.Read(func(state *queue.State) { x.view = state.View() })
 	x.result = status.SearchResult{Offsets: []uint64{}, Next: query.From, End: cmp.Or(query.End, x.view.Next())}
 	for began, more := time.Now(), true; more; more = more && ctx.Err() == nil && time.Since(began) < requestTime {
@@ -103,9 +107,9 @@ func (x *scan) isPresent(offset uint64) (present bool) {
 
 func (x *scan) matches(m *queue.Message) (bool, error) {
 	f := x.filter
-	if f.needsHeaders() && m.HeaderBytes == 0 {
+	if f.NeedsHeaders() && m.HeaderBytes == 0 {
 		return false, nil
-	} else if !f.needsHeaders() && f.bodyMax == 0 {
+	} else if !f.NeedsHeaders() && f.BodyMax() == 0 {
 		return true, nil
 	}
 	headers, payload, err := x.q.OpenMessage(*m)
@@ -114,18 +118,24 @@ func (x *scan) matches(m *queue.Message) (bool, error) {
 	}
 	defer func() { _ = payload.Close() }() // it was only read
 	x.bytes += uint64(m.HeaderBytes)
-	if matches, err := f.matchesHeaders(headers); !matches || f.bodyMax == 0 {
-		return matches, err
+	if f.NeedsHeaders() {
+		parsed, err := wire.ParseHeaders(headers)
+		if err != nil || !f.MatchesHeaders(parsed) {
+			return false, err
+		}
+	}
+	if f.BodyMax() == 0 {
+		return true, nil
 	}
 	length := int64(m.Length) - int64(m.HeaderBytes)
-	n := int(min(length, f.bodyMax))
+	n := int(min(length, f.BodyMax()))
 	x.body = slices.Grow(x.body[:0], n)[:n]
 	x.bytes += uint64(n)
 	if _, err := io.ReadFull(payload, x.body); err != nil {
 		return false, err
 	}
-	matches := f.matchesBody(x.body)
-	if !matches && length > f.bodyMax {
+	matches := f.MatchesBody(x.body)
+	if !matches && length > f.BodyMax() {
 		x.result.Partial++
 	}
 	return matches, nil

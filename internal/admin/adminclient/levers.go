@@ -49,8 +49,8 @@ func (c *Client) CloseConnection(ctx context.Context, r status.CloseConnectionRe
 
 // Search returns one part of a search.
 func (c *Client) Search(ctx context.Context, queue string, q status.SearchQuery) (*status.SearchResult, error) {
-	query := set(set(url.Values{}, "group", string(q.Group)), "contains", string(q.Contains))
-	set(set(query, "matches", q.Matches), "count", q.Count)
+	query := set(set(url.Values{}, "group", string(q.Group)), "count", q.Count)
+	query["contains"], query["matches"] = q.BodyConditions()
 	set(set(query, "from", q.From), "end", q.End)
 	for _, h := range q.Headers {
 		query.Add("header", string(h))

@@ -90,6 +90,7 @@ type RedriveOptions struct {
 	Count      uint64 // the most messages to move; 0 is all
 	Start, End uint64 // to continue: Next and End of the previous response
 	DryRun     bool
+	AllowDrops bool // the messages may push others out of their target
 }
 
 // Redrive moves a dead-letter queue's ready messages back, as far as one request can. If the node stops with a refusal,
@@ -100,6 +101,9 @@ func (c *Client) Redrive(ctx context.Context, queue string, o RedriveOptions) (*
 	set(q, "count", o.Count)
 	set(q, "start", o.Start)
 	set(q, "end", o.End)
+	if o.AllowDrops {
+		q.Set("allowDrops", "1")
+	}
 	moved, err := call[status.RedriveResponse](ctx, c, Request{
 		Method: http.MethodPost, Path: Path(control.KindQueue, queue) + "/redrive", Query: q, ReadOnly: o.DryRun,
 	})
@@ -114,6 +118,14 @@ func (c *Client) Redrive(ctx context.Context, queue string, o RedriveOptions) (*
 func (c *Client) Purge(ctx context.Context, queue string, dry bool) (*status.PurgeResponse, error) {
 	return call[status.PurgeResponse](ctx, c, Request{
 		Method: http.MethodPost, Path: Path(control.KindQueue, queue) + "/purge", Query: dryQuery(dry), ReadOnly: dry,
+	})
+}
+
+// PreviewCut counts the messages of a history below an offset.
+func (c *Client) PreviewCut(ctx context.Context, queue string, before uint64) (*status.PurgeResponse, error) {
+	query := set(set(dryQuery(true), "history", "1"), "before", strconv.FormatUint(before, 10))
+	return call[status.PurgeResponse](ctx, c, Request{
+		Method: http.MethodPost, Path: Path(control.KindQueue, queue) + "/purge", Query: query, ReadOnly: true,
 	})
 }
 

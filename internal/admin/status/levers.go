@@ -94,6 +94,42 @@ type SearchQuery struct {
 	From     uint64   `json:"from,omitempty"`     // the lowest offset
 	End      uint64   `json:"end,omitempty"`      // the offset after the highest one; 0 is the queue's end now
 	Count    int      `json:"count"`              // the most offsets to return
+
+	// These are further conditions like Contains and Matches. They need cluster version 10.
+	AlsoContains [][]byte `json:"alsoContains,omitempty"`
+	AlsoMatches  []string `json:"alsoMatches,omitempty"`
+}
+
+// AddBodyConditions adds texts that a body must contain, and patterns that it must match.
+func (q *SearchQuery) AddBodyConditions(contains, matches []string) {
+	for _, text := range contains {
+		if len(q.Contains) == 0 {
+			q.Contains = []byte(text)
+		} else if text != string(q.Contains) {
+			q.AlsoContains = append(q.AlsoContains, []byte(text))
+		}
+	}
+	for _, text := range matches {
+		if q.Matches == "" {
+			q.Matches = text
+		} else if text != q.Matches {
+			q.AlsoMatches = append(q.AlsoMatches, text)
+		}
+	}
+}
+
+// BodyConditions returns all texts and all patterns.
+func (q *SearchQuery) BodyConditions() (contains, matches []string) {
+	if len(q.Contains) > 0 {
+		contains = []string{string(q.Contains)}
+	}
+	for _, text := range q.AlsoContains {
+		contains = append(contains, string(text))
+	}
+	if q.Matches != "" {
+		matches = []string{q.Matches}
+	}
+	return contains, append(matches, q.AlsoMatches...)
 }
 
 // SearchCountMax limits the offsets in a SearchResult.
@@ -128,6 +164,8 @@ type Selection struct {
 	// SkipGone and SkipHeld leave out such messages. Otherwise one of them refuses the whole request.
 	SkipGone bool `json:"skipGone,omitempty"`
 	SkipHeld bool `json:"skipHeld,omitempty"`
+	// AllowDrops lets a move push messages out of its target. It needs cluster version 10.
+	AllowDrops bool `json:"allowDrops,omitempty"`
 	// EarlierCount and EarlierBytes are for the dry run of a move in parts. They are the sums of the answers to the
 	// earlier parts, for which the target needs room too.
 	EarlierCount uint32 `json:"earlierCount,omitempty"`
@@ -153,7 +191,7 @@ type SelectionResponse struct {
 	DryRun  bool   `json:"dryRun"`
 	// Bytes is what the messages of a dry run would add to a target that limits its bytes.
 	Bytes uint64 `json:"bytes,omitempty"`
-	// Notes, of a dry run, has sentences for people about how the messages can expire in the target.
+	// Notes has sentences for people about how the target of a move can lose messages.
 	Notes []string `json:"notes,omitempty"`
 }
 

@@ -11,6 +11,7 @@ type Redrive struct {
 	Start, End      uint64 // offsets; End 0 is the queue's end now
 	Count           uint64 // the most messages to move; 0 is no limit
 	DryRun          bool
+	AllowDrops      bool // the messages may push others out of their target
 }
 
 // RedriveResponse says what one request of a redrive did.
@@ -26,6 +27,8 @@ type RedriveResponse struct {
 	Next   uint64 `json:"next"`
 	End    uint64 `json:"end"`
 	DryRun bool   `json:"dryRun"`
+	// Notes has sentences for people about how the targets can lose messages.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // PurgeResponse says what a purge did, or would do.

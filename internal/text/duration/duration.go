@@ -12,9 +12,9 @@ import (
 const Syntax = "a number with a unit, as 500ms, 30s, 5m, 1h or 7d"
 
 // days splits a duration that begins with days into its sign, its days and the rest.
-var days = regexp.MustCompile(`^([-+]?)([0-9.]+)d([0-9.].*)?$`)
+var days = regexp.MustCompile(`^([-+]?)([0-9.]+)[dD]([0-9.].*)?$`)
 
-// Parse is time.ParseDuration with the further unit d, which is 24 hours and comes first, as in 1d12h.
+// Parse is time.ParseDuration with the further unit d or D, which is 24 hours and comes first, as in 1d12h.
 func Parse(s string) (time.Duration, error) {
 	d, ok := parse(s)
 	if !ok {

@@ -10,7 +10,7 @@ func TestParse(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
 		"0": 0, "90s": 90 * time.Second, "7d": 7 * day, "0d": 0, "1.5d": 36 * time.Hour, "+1d": day,
-		"1d12h30m": 36*time.Hour + 30*time.Minute, "-1d1h": -25 * time.Hour, "106751d": 106751 * day,
+		"1d12h30m": 36*time.Hour + 30*time.Minute, "-1d1h": -25 * time.Hour, "106751d": 106751 * day, "7D": 7 * day,
 	} {
 		if got, err := Parse(text); got != want || err != nil {
 			t.Errorf("%q is %v (%v), want %v", text, got, err, want)

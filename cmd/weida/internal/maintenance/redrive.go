@@ -8,6 +8,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 	"weida/internal/host/wait"
 )
 
@@ -63,5 +64,6 @@ func addRedriven(total, part *status.RedriveResponse) {
 		total.Skipped[reason] += n
 	}
 	total.Moved += part.Moved
+	total.Notes = capacity.MergeNotes(total.Notes, part.Notes)
 	total.Pending, total.Done, total.Next, total.End = part.Pending, part.Done, part.Next, part.End
 }

@@ -9,6 +9,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 	"weida/internal/host/wait"
 )
 
@@ -36,7 +37,7 @@ func TakeSelection(ctx context.Context, a *adminclient.Client, queue, to string,
 			if err == nil {
 				total.Gone, total.Held = total.Gone+done.Gone-min(done.Gone, counted), total.Held+done.Held
 				total.Bytes += done.Bytes
-				total.Notes = slices.Compact(slices.Sorted(slices.Values(append(total.Notes, done.Notes...))))
+				total.Notes = capacity.MergeNotes(total.Notes, done.Notes)
 				break
 			} else if done != nil {
 				counted += done.Count

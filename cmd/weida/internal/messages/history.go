@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"time"
 
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/text/timestamp"
 )
 
 // History describes a queue's history and its named readers.
@@ -37,8 +39,14 @@ func dialHistory(ctx context.Context, cluster remote.Cluster, queue string) (
 	return c, h, wording.AsRead(waits.End(ctx, interruptedAs(ctx, err, "nothing was changed")))
 }
 
+// parsePlace reads a PLACE. It takes a time without a zone as local, and says so.
 func parsePlace(flag, text string) (wire.Start, error) {
 	place, err := client.ParseStart(text)
+	if t, ok := timestamp.Parse(text, time.Local); ok && err != nil {
+		fmt.Fprintf(os.Stderr, "--%s has no time zone, so the local one is assumed: %s\n", flag,
+			t.Format(time.RFC3339+" (MST)"))
+		place, err = client.ParseStart(t.Format(time.RFC3339Nano))
+	}
 	if err != nil {
 		return place, fmt.Errorf("--%s: %w; nothing was read", flag, err)
 	}

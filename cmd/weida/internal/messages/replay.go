@@ -5,9 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,7 +16,6 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
-	"weida/internal/text/shell"
 )
 
 // The cluster has all the state of a replay. A named reader of the source has its range: the position is the start, and
@@ -28,7 +25,8 @@ import (
 // ReplayOptions are the arguments of `replay`.
 type ReplayOptions struct {
 	Queue, To, From, Until string
-	DryRun                 bool
+	Selector
+	DryRun, AllowDrops, SkipRepeats bool
 }
 
 // Replayed is the result of the run that has completed a replay.
@@ -40,6 +38,8 @@ type Replayed struct {
 	Count  uint64 `json:"replayed"`
 	Missed uint64 `json:"missed"`
 	DryRun bool   `json:"dryRun"`
+	// Repeats counts the messages that --skip-repeats leaves out, with or without that flag.
+	Repeats uint64 `json:"repeats,omitempty"`
 }
 
 type replayPlan struct {
@@ -52,9 +52,10 @@ type replayPlan struct {
 // Replay publishes a range of a history. It calls report before it forgets the replay, so a run that is killed without
 // a report can always be continued.
 func Replay(ctx context.Context, cluster remote.Cluster, o ReplayOptions, report func(Replayed) error) error {
-	from, fromErr := parsePlace("from", o.From)
+	from, fromErr := parsePlace("from", cmp.Or(o.From, "first"))
 	until, untilErr := parsePlace("until", o.Until)
-	if err := cmp.Or(fromErr, untilErr, CheckNames(o.To, "", "")); err != nil {
+	conditions, conditionsErr := o.matcher()
+	if err := cmp.Or(fromErr, untilErr, conditionsErr, CheckNames(o.To, "", "")); err != nil {
 		return err
 	}
 	c, h, err := dialHistory(ctx, cluster, o.Queue)
@@ -62,7 +63,7 @@ func Replay(ctx context.Context, cluster remote.Cluster, o ReplayOptions, report
 		return err
 	}
 	defer c.Close()
-	plan, err := o.plan(ctx, c, h.Readers, from, until)
+	plan, err := o.plan(ctx, c, h.Readers, from, until, conditions)
 	if err != nil {
 		return wording.AsRead(interruptedAs(ctx, err, "nothing was sent"))
 	}
@@ -76,10 +77,18 @@ func Replay(ctx context.Context, cluster remote.Cluster, o ReplayOptions, report
 		return fmt.Errorf("--to: %w", wording.AsRead(err))
 	}
 	defer func() { _ = p.Close(ctx) }() // each message has had its result, or the run has failed
-	if o.DryRun {
-		return o.preview(plan, h.First, report)
+	r := &replayRun{o: o, client: c, producer: p, plan: plan, at: plan.start}
+	r.selection = replaySelection{matcher: *conditions, queue: o.Queue, skipRepeats: o.SkipRepeats}
+	err = r.prepare(ctx, cluster, h)
+	switch {
+	case err != nil && !o.DryRun && !plan.resumed:
+		return wording.Distinct(wording.AsRead(err), c.Retire(context.WithoutCancel(ctx), o.To, plan.name))
+	case err != nil:
+		return wording.AsRead(err)
+	case o.DryRun:
+		return r.preview(h.First, report)
 	}
-	return o.run(ctx, c, p, plan, report)
+	return r.run(ctx, report)
 }
 
 var replayName = regexp.MustCompile(`^replay-[0-9a-f]{12}-\d+-[A-Z2-7]{10}$`)
@@ -89,7 +98,12 @@ func IsReplay(reader string) bool { return replayName.MatchString(reader) }
 
 // namePrefix is the start of the name of each replay with these arguments.
 func (o ReplayOptions) namePrefix() string {
-	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", o.To, o.From, o.Until))
+	arguments := fmt.Appendf(nil, "%q %q %q", o.To, o.From, o.Until)
+	contains, matches := o.Query.BodyConditions()
+	if o.Last > 0 || len(o.Query.Group)+len(o.Query.Headers)+len(contains)+len(matches) > 0 {
+		arguments = fmt.Appendf(arguments, " %d %q %q %q %q", o.Last, o.Query.Group, o.Query.Headers, contains, matches)
+	}
+	hash := sha256.Sum256(arguments)
 	return fmt.Sprintf("replay-%x-", hash[:6])
 }
 
@@ -111,9 +125,9 @@ func (o ReplayOptions) begin(ctx context.Context, c *client.Client, mark wire.Ch
 }
 
 // plan returns the unfinished replay with these arguments, or fixes the range of a new one.
-func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wire.ReaderInfo, from, until wire.Start) (
-	plan replayPlan, _ error,
-) {
+func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wire.ReaderInfo, from, until wire.Start,
+	conditions *matcher,
+) (plan replayPlan, _ error) {
 	prefix := o.namePrefix()
 	for _, r := range readers {
 		rest, matches := strings.CutPrefix(r.Name, prefix)
@@ -130,6 +144,9 @@ func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wir
 	switch until.Kind {
 	case wire.StartNext, wire.StartLast:
 	case wire.StartOffset:
+		if err := checkOffset("until", until.Value, plan.end); err != nil {
+			return plan, err
+		}
 		plan.end = min(plan.end, until.Value)
 	default:
 		stop, err := resolve(ctx, c, o.Queue, until)
@@ -137,6 +154,15 @@ func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wir
 			return plan, err
 		}
 		plan.end = min(plan.end, stop.At.Offset)
+	}
+	if o.Last > 0 {
+		if from, err = conditions.findLast(ctx, c, o.Queue, start.First, plan.end, o.Last); err == nil {
+			start, err = resolve(ctx, c, o.Queue, from)
+		}
+		if err != nil {
+			return plan, err
+		}
+		plan.start = start.At
 	}
 	if plan.start.Offset > plan.end {
 		return plan, fmt.Errorf("--from is at offset %d, which is after the end at %d; nothing was sent",
@@ -154,50 +180,4 @@ func resolve(ctx context.Context, c *client.Client, queue string, place wire.Sta
 	}
 	defer r.Close()
 	return r.Start(), nil
-}
-
-// preview reports a dry run. first is the lowest offset of the history.
-func (o ReplayOptions) preview(plan replayPlan, first uint64, report func(Replayed) error) error {
-	if plan.resumed {
-		fmt.Fprintln(os.Stderr, "this replay is unfinished; the count includes the messages that it has stored")
-	}
-	var gaps gapCount
-	from := plan.start.Offset
-	kept := min(max(from, first), plan.end)
-	if kept > from {
-		gaps.report(o.Queue, &wire.Gap{Reason: wire.GapCut, From: from, End: kept})
-	}
-	return errors.Join(report(Replayed{o.Queue, o.To, from, plan.end, plan.end - kept, uint64(gaps), true}), gaps.err())
-}
-
-func (o ReplayOptions) run(ctx context.Context, c *client.Client, p *client.Producer, plan replayPlan,
-	report func(Replayed) error,
-) error {
-	mark := wire.ChangeReader{Queue: o.Queue, Name: plan.name, Action: wire.ReaderCreate, Cursor: plan.start}
-	at := plan.start
-	if next := p.Next() - 1; next > at.Offset {
-		at = wire.Cursor{UID: at.UID, Offset: next}
-	}
-	if plan.resumed {
-		fmt.Fprintf(os.Stderr, "continuing the unfinished replay %s at offset %d\n", wording.Word(plan.name), at.Offset)
-	} else if err := o.begin(ctx, c, mark); err != nil {
-		return wording.Distinct(wording.AsRead(err), c.Retire(ctx, o.To, plan.name))
-	}
-	k := &copier{queue: o.Queue, producer: p}
-	if err := k.copyRange(ctx, c, at, plan.end); err != nil {
-		if ctx.Err() != nil {
-			err = exit.Errorf(exit.Indeterminate, "interrupted")
-		}
-		return fmt.Errorf("%w\nthe replay is unfinished; the same command continues it, and `%s delete reader %s %s` "+
-			"gives it up", err, wording.Self(), shell.Quote(o.Queue), shell.Quote(plan.name))
-	}
-	if err := report(Replayed{o.Queue, o.To, at.Offset, plan.end, k.sent, uint64(k.gaps), false}); err != nil {
-		return err
-	}
-	ctx, mark.Action = context.WithoutCancel(ctx), wire.ReaderDelete
-	if err := errors.Join(c.ChangeReader(ctx, mark), c.Retire(ctx, o.To, plan.name)); err != nil {
-		fmt.Fprintf(os.Stderr, "warning: the replay is complete, but its reader or producer id %s may remain: %s\n",
-			wording.Word(plan.name), wording.Error(err))
-	}
-	return k.gaps.err()
 }

@@ -24,8 +24,10 @@ const (
 
 // copier publishes the messages of a history in order, and stores none after one that has failed.
 type copier struct {
-	queue    string
-	producer *client.Producer
+	queue     string
+	producer  *client.Producer
+	selection *replaySelection
+	target    *replayTarget
 	// low is the first sequence since the last flush, or 0. The producer's own would pass a refused message, which the
 	// next run would then take for stored.
 	low  uint64
@@ -68,12 +70,16 @@ func (k *copier) copyRange(ctx context.Context, c *client.Client, from wire.Curs
 
 // send keeps a large body until it is stored, so that the producer can send it again to a new leader.
 func (k *copier) send(ctx context.Context, m *client.Record) error {
+	body, err := k.selection.take(m)
+	if body == nil {
+		return err
+	}
 	if m.Length <= copyMemoryMax {
-		body, err := m.Bytes()
+		whole, err := readBody(m, body)
 		if err != nil {
 			return err
 		}
-		return k.publish(ctx, m, bytes.NewReader(body))
+		return k.publish(ctx, m, bytes.NewReader(whole))
 	}
 	file, err := os.CreateTemp("", "weida-replay-")
 	if err != nil {
@@ -83,13 +89,16 @@ func (k *copier) send(ctx context.Context, m *client.Record) error {
 		defer func() { _ = os.Remove(file.Name()) }()
 	}
 	defer func() { _ = file.Close() }() // its content is no longer needed
-	if _, err := io.Copy(file, m); err != nil {
+	if _, err := io.Copy(file, body); err != nil {
 		return err
 	}
 	return k.publish(ctx, m, io.NewSectionReader(file, 0, m.Length))
 }
 
 func (k *copier) publish(ctx context.Context, m *client.Record, body io.ReadSeeker) error {
+	if err := k.target.admit(ctx, loadOf(m), k.flush); err != nil {
+		return fmt.Errorf("offset %d: %w", m.Offset, err)
+	}
 	seq := m.Offset + 1
 	if seq >= k.low+copySpan {
 		if err := k.flush(ctx); err != nil {

@@ -1,0 +1,131 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/exit"
+	"weida/cmd/weida/internal/remote"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/cluster/capacity"
+	"weida/internal/text/shell"
+)
+
+// replayRun is one run of a replay whose range is fixed.
+type replayRun struct {
+	o         ReplayOptions
+	client    *client.Client
+	producer  *client.Producer
+	plan      replayPlan
+	at        wire.Cursor // where this run begins
+	target    *replayTarget
+	selection replaySelection
+}
+
+// prepare checks the target. After it, the selection of a dry run has its counts.
+func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source client.History) (err error) {
+	if next := r.producer.Next() - 1; !r.o.DryRun && next > r.at.Offset {
+		r.at = wire.Cursor{UID: r.at.UID, Offset: next}
+	}
+	if r.target, err = openTarget(ctx, cluster, &r.o); err != nil {
+		return err
+	}
+	if r.o.To == r.o.Queue {
+		r.target.ignoreReplays(source)
+	}
+	if err := r.selection.findPending(ctx, r.client, r.at.Offset, r.plan.end); err != nil {
+		return err
+	}
+	warn(r.target.Notes())
+	if !r.o.DryRun && !r.o.AllowDrops && r.target.Queue.Spec.History.Bytes == 0 { // the range is read only once
+		return r.target.checkStart(capacity.Load{Messages: r.plan.end - min(r.at.Offset, r.plan.end)})
+	}
+	survey := r.selection
+	err = scanHistory(ctx, r.client, r.o.Queue, r.at.Offset, r.plan.end, func(m *client.Record) error {
+		_, err := survey.take(m)
+		return err
+	})
+	if err == nil && r.o.To == r.o.Queue {
+		err = r.target.checkOwnHistory(ctx, r.client, r.at.Offset, survey.taken)
+	}
+	if err = cmp.Or(err, r.target.checkStart(survey.taken)); err != nil {
+		return fmt.Errorf("%w; nothing was sent", err)
+	}
+	if r.target.CheckDrops(r.target.has, survey.taken) == nil {
+		warn(r.target.Losses(r.target.has, survey.taken))
+	}
+	if r.o.DryRun {
+		r.selection = survey
+	}
+	return nil
+}
+
+func warn(notes []string) {
+	for _, note := range notes {
+		fmt.Fprintln(os.Stderr, "warning: "+note)
+	}
+}
+
+func (r *replayRun) result(count uint64, gaps gapCount) Replayed {
+	return Replayed{
+		Queue: r.o.Queue, To: r.o.To, From: r.at.Offset, End: r.plan.end, Count: count, Missed: uint64(gaps),
+		DryRun: r.o.DryRun, Repeats: r.selection.repeats(),
+	}
+}
+
+// preview reports a dry run. first is the lowest offset of the history.
+func (r *replayRun) preview(first uint64, report func(Replayed) error) error {
+	if r.plan.resumed {
+		fmt.Fprintln(os.Stderr, "this replay is unfinished; the count includes the messages that it has stored")
+	}
+	var gaps gapCount
+	if kept := min(first, r.plan.end); kept > r.at.Offset {
+		gaps.report(r.o.Queue, &wire.Gap{Reason: wire.GapCut, From: r.at.Offset, End: kept})
+	}
+	warn(r.selection.notes())
+	r.selection.warnOfPartial()
+	t, all := r.target, r.selection.taken
+	var stops error
+	if !t.consumed && !r.plan.resumed {
+		stops = refusal(t.CheckDrops(t.has, all))
+	}
+	if full := t.Check(t.has, all); full != nil && stops == nil {
+		warn([]string{"the replay may stop early. " + full.Detail})
+	}
+	return errors.Join(report(r.result(all.Messages, gaps)), stops, gaps.err())
+}
+
+func (r *replayRun) run(ctx context.Context, report func(Replayed) error) error {
+	o, c, name := &r.o, r.client, r.plan.name
+	mark := wire.ChangeReader{Queue: o.Queue, Name: name, Action: wire.ReaderCreate, Cursor: r.plan.start}
+	if r.plan.resumed {
+		fmt.Fprintf(os.Stderr, "continuing the unfinished replay %s at offset %d\n", wording.Word(name), r.at.Offset)
+	} else if err := o.begin(ctx, c, mark); err != nil {
+		return wording.Distinct(wording.AsRead(err), c.Retire(ctx, o.To, name))
+	}
+	k := &copier{queue: o.Queue, producer: r.producer, selection: &r.selection, target: r.target}
+	err := k.copyRange(ctx, c, r.at, r.plan.end)
+	warn(r.selection.notes())
+	r.selection.warnOfPartial()
+	if err != nil {
+		if ctx.Err() != nil {
+			err = exit.Errorf(exit.Indeterminate, "interrupted")
+		}
+		return fmt.Errorf("%w\nthe replay is unfinished; the same command continues it, and `%s delete reader %s %s` "+
+			"gives it up", err, wording.Self(), shell.Quote(o.Queue), shell.Quote(name))
+	}
+	if err := report(r.result(k.sent, k.gaps)); err != nil {
+		return err
+	}
+	ctx, mark.Action = context.WithoutCancel(ctx), wire.ReaderDelete
+	if err := errors.Join(c.ChangeReader(ctx, mark), c.Retire(ctx, o.To, name)); err != nil {
+		fmt.Fprintf(os.Stderr, "warning: the replay is complete, but its reader or producer id %s may remain: %s\n",
+			wording.Word(name), wording.Error(err))
+	}
+	return k.gaps.err()
+}
