@@ -181,3 +181,18 @@ func TestNoticesOutliveALeaderAndAskNoOlderNode(t *testing.T) {
 		wantNotices(c, "shop/size", "", "")
 	})
 }
+
+func TestStatusSuggestsNoRemovalThatIsRefused(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, inprocess.AdminPort)
+		c.MakeQueue("jobs", control.QueueSpec{Replicas: 3})
+		c.Stop(2)
+		time.Sleep(15 * time.Second)
+		s := getFrom[status.ClusterStatus](c, 0, "/v1/cluster")
+		text := fmt.Sprint(s.Groups, s.Notices)
+		if strings.Contains(text, "node remove") || !strings.Contains(text, "node replace") {
+			t.Errorf("the status has %s", text)
+		}
+	})
+}

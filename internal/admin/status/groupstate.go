@@ -110,7 +110,7 @@ func (c *Cluster) reportedState(v *view) GroupState {
 		s.InStep, s.BehindEntries, s.BehindMS = 1, 0, 0
 		s.CommittedVoters, s.CurrentVoters = []uint64{s.LeaderNode}, []uint64{s.LeaderNode}
 	}
-	s.judge(g, present)
+	s.judge(g, present, c.forLostMember())
 	if s.Health == Healthy && v.queue != nil && v.unmet == nil {
 		s.await(v.queue)
 	}
@@ -174,7 +174,7 @@ func voterNodes(list []Replica) []uint64 {
 
 // judge sets the health of a group that has a leader. The voters that answer decide whether it has a majority. Those
 // that are in sync decide whether it is degraded.
-func (s *GroupState) judge(g *Group, a attendance) {
+func (s *GroupState) judge(g *Group, a attendance, forLostMember string) {
 	say := func(h GroupHealth, why, remedy string, args ...any) {
 		s.Health, s.Why, s.Remedy = h, fmt.Sprintf(why, args...), remedy
 	}
@@ -207,8 +207,7 @@ func (s *GroupState) judge(g *Group, a attendance) {
 		say(Degraded, "%d of %d voters are in sync, %d more %s catching up", remedy, s.InStep, voters,
 			a.answering-s.InStep, verbs)
 	case s.InStep < min(s.Factor, voters):
-		remedy := "restart or reconnect the missing voters, or wait until they have caught up; `weida node remove` " +
-			"removes a node that is gone for good"
+		remedy := "restart or reconnect the missing voters, or wait until they have caught up; " + forLostMember
 		if a.reached >= voters {
 			remedy = "wait: the voters' nodes answer, and open or rebuild the missing replicas; if it lasts, see their logs"
 		}

@@ -24,6 +24,25 @@ const whySecondNodeWaits = "two nodes tolerate no failure, so it becomes a membe
 // lacksThirdNode reports whether a cluster has two nodes. That is a usual stage of its growth, so it is healthy.
 func (c *Cluster) lacksThirdNode() bool { return len(c.Registry.Nodes) == 2 }
 
+// keepsAllMembers reports whether the registry refuses to remove a member, because two would be left.
+func (c *Cluster) keepsAllMembers() bool {
+	members := 0
+	for i := range c.Registry.Nodes {
+		if c.Registry.Nodes[i].Counts() {
+			members++
+		}
+	}
+	return members == 3
+}
+
+// forLostMember returns what to do about a member that will not return.
+func (c *Cluster) forLostMember() string {
+	if c.keepsAllMembers() {
+		return "`weida node replace` replaces a node that is gone for good"
+	}
+	return "`weida node remove` removes a node that is gone for good"
+}
+
 // nodeWaitNotices lists the nodes that are joining, those that cannot be emptied, and those that do not answer and are
 // missed by no group.
 func (c *Cluster) nodeWaitNotices() (list []Notice) {
@@ -32,6 +51,9 @@ func (c *Cluster) nodeWaitNotices() (list []Notice) {
 		name := shellWord(n.Metadata.Name)
 		notice := Notice{Object: "node/" + n.Metadata.Name, State: string(n.Status.State), Unhealthy: true}
 		remove := fmt.Sprintf("if it is gone for good, `weida node remove %s` removes it", name)
+		if n.Counts() && c.keepsAllMembers() {
+			remove = fmt.Sprintf("if it is gone for good, `weida node replace %s` replaces it", name)
+		}
 		blocked := slices.IndexFunc(n.Status.Conditions, func(x control.Condition) bool {
 			return x.Reason == control.ReasonBlocked
 		})

@@ -19,7 +19,12 @@ func TestWaitsAreReported(t *testing.T) {
 		}, "`weida node add`", false},
 		"a node without a vote is down": {func(c *Cluster) {
 			c.Registry.Nodes[2].Status.Voter, c.Facts[2].Why = false, "it is unreachable"
-		}, "`weida node remove n3`", true},
+		}, "`weida node replace n3`", true},
+		"a fourth node without a vote is down": {func(c *Cluster) {
+			c.Registry.Nodes = append(c.Registry.Nodes, control.Node{
+				Metadata: control.Metadata{Name: "n4", UID: 4}, Status: control.NodeStatus{State: control.NodeMember},
+			})
+		}, "`weida node remove n4`", true},
 		"a removal is blocked": {func(c *Cluster) {
 			c.Registry.Nodes[2].Status.State = control.NodeRemoving
 			c.Registry.Nodes[2].Status.Conditions = []control.Condition{{Reason: control.ReasonBlocked, Message: "why"}}
