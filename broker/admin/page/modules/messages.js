@@ -208,6 +208,12 @@ async function download(queue, route, offset) {
   saveFile(`${queue.slice(0, 64)}-${offset}.bin`, m.bodyBase64 ? decode(m.bodyBase64) : m.body ?? "");
 }
 
+/**
+ * The node adds the text form of a message's AMQP properties to its headers, so their encoding is not shown.
+ * @param {[string, string]} header
+ */
+const isShown = ([key]) => key !== "amqp.properties" && key !== "amqp.expanded";
+
 /** @param {NonNullable<Message["holder"]>} holder */
 const holderText = ({ heldSeconds, subscription, client, from }) => [
   "Held for " + format.age(heldSeconds), subscription && "by " + subscription, client && "of client " + client,
@@ -225,8 +231,8 @@ function messageItem(m, queue) {
   } = m.headers;
   const isDeadLetter = Boolean(reason && attempts && origin && originOffset);
   const allHeaders = [
-    ...Object.entries(isDeadLetter ? others : m.headers),
-    ...Object.entries(m.headersBase64 ?? {}).map(([key, value]) => [key + " (binary)", hex(value)]),
+    ...Object.entries(isDeadLetter ? others : m.headers).filter(isShown),
+    ...Object.entries(m.headersBase64 ?? {}).filter(isShown).map(([key, value]) => [key + " (binary)", hex(value)]),
   ];
   const body = m.bodyBase64 ? hex(m.bodyBase64) : m.body;
   const facts = [

@@ -125,10 +125,15 @@ export function createQueue() {
       const name = input.value;
       if (name.trim() === "") throw new FieldError(input.name, "A queue needs a name.");
       if (name.trim() !== name) throw new FieldError(input.name, "The name begins or ends with a space.");
-      const body = stringify({ metadata: { name }, spec: form.edited() });
+      // The replicas that the form suggests yield to a default. A value that the user has entered does not, even a 0.
+      const entered = form.entered(), spec = { ...form.edited(), ...!entered.includes("replicas") && { replicas: 0 } };
+      const keep = Object.values(defaultFields).flat().map(({ path }) => path).filter((path) => entered.includes(path))
+        .filter((path) => !/deadLetter|virtualHost/.test(path)).map((path) => path.replace(/backoff\..*/, "backoff"));
+      const query = { defaults: 1, fallbackReplicas: replicas, ...keep.length > 0 && { keep: keep.join() } };
+      const body = stringify({ metadata: { name }, spec });
       /** @type {Queue} */
-      const { warnings = [], status } = await request("POST", "v1/queues", { query: { defaults: 1 }, body });
-      if (status.defaults?.fields) warnings.unshift(`Its empty fields took the defaults ${status.defaults.from}.`);
+      const { warnings = [], status } = await request("POST", "v1/queues", { query, body });
+      if (status.defaults?.fields) warnings.unshift(`The fields that you left open took the defaults ${status.defaults.from}.`);
       if (dialog.isOpen) location.hash = queueFragment(name);
       return [`Created ${name}.`, warnings.map((warning) => el("small", warning))];
     },
