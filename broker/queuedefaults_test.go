@@ -180,3 +180,53 @@ func TestDeadLettersOutliveTheDefaultTTL(t *testing.T) {
 		}
 	})
 }
+
+// The manual's example on three nodes: the dead-letter queue has one replica, and the declared queue has three.
+func TestWeakDefaultRouteKeepsARejectedJob(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c, ch := startShop(t, 3)
+		_, err := c.Admin(0).Apply(c.Ctx, shopDefaults(20), adminclient.ChangeOptions{})
+		c.Check(err)
+		c.MakeQueue("failed", control.QueueSpec{})
+		_, err = ch.QueueDeclare("jobs", true, false, false, false, nil)
+		c.Check(err)
+		publishSix(c, ch, "jobs")
+		time.Sleep(time.Second)
+		wantNotices(c, "shop/jobs", "DefaultsLeftOut", "raise its replicas to 3")
+		d, _, err := ch.Get("jobs", false)
+		c.Check(err)
+		c.Check(d.Reject(false))
+		c.Until("both queues have the job", func() bool { return c.Live("failed").In == 1 && c.Live("shop/jobs").Dead == 1 })
+		c.MakeQueue("failed", control.QueueSpec{Replicas: 3})
+		c.Until("the original leaves", func() bool { return c.Live("shop/jobs").DeadLettered == 1 })
+		time.Sleep(10 * time.Second)
+		wantNotices(c, "shop/jobs", "", "")
+		if l := c.Live("failed"); l.Ready != 1 {
+			t.Errorf("the dead-letter queue has %+v", l)
+		}
+	})
+}
+
+func TestDeclaredStreamTakesItsDefaults(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c, ch := startShop(t, 3)
+		limits := control.HistoryLimits{Bytes: 1 << 30, Age: control.Duration(time.Hour)}
+		_, err := c.Admin(0).Apply(c.Ctx, adminclient.NewManifest(control.KindQueueDefaults, "shop",
+			control.QueueDefaultsSpec{Match: "shop/*", Stream: control.DefaultValues{History: limits, Replicas: 3}}),
+			adminclient.ChangeOptions{})
+		c.Check(err)
+		for range 2 {
+			_, err = ch.QueueDeclare("open", true, false, false, false, amqp091.Table{"x-queue-type": "stream"})
+			c.Check(err)
+			_, err = ch.QueueDeclare("stated", true, false, false, false,
+				amqp091.Table{"x-queue-type": "stream", "x-max-age": "20Y", "x-initial-cluster-size": 1})
+			c.Check(err)
+		}
+		open, stated := c.Queue("shop/open").Spec, c.Queue("shop/stated").Spec
+		if open.History != limits || stated.History != (control.HistoryLimits{Bytes: 1 << 30}) || stated.Replicas != 1 {
+			t.Errorf("the streams have %+v and %+v", open, stated)
+		}
+	})
+}

@@ -18,6 +18,13 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 		if m.Defaults != nil && (m.Defaults.Restored != nil || m.Verb == control.Apply && !mustBeNew(&m)) {
 			return c.Authorize(httpapi.ClusterAdmin, "")
 		}
+		// A route from defaults needs nobody's permissions. If it changes before the commit, the registry records the
+		// caller as its setter, and checks those.
+		var keeps bool
+		s.node.ReadState(func(state *control.State) { keeps = state.KeepsDefaultRoute(m.Name, m.Queue) })
+		if keeps {
+			return nil
+		}
 		return mayDeadLetter(c, m.Name, &m.Queue.Delivery)
 	}
 	if m.Kind == control.KindExchange {

@@ -98,6 +98,16 @@ func (s *resourceRoutes) askForDefaults(c *httpapi.Call, m *control.Mutation) er
 	return nil
 }
 
+// skippedDefaults returns the warning about defaults that a mutation skips or takes away. It precedes the mutation.
+func (s *resourceRoutes) skippedDefaults(m *control.Mutation) (warnings []string) {
+	s.node.ReadState(func(state *control.State) {
+		if text := state.DefaultsWarning(m); text != "" {
+			warnings = []string{text}
+		}
+	})
+	return warnings
+}
+
 // reportDefaults tells the audit log which defaults a queue has taken, and returns the warnings of the response.
 func (s *resourceRoutes) reportDefaults(c *httpapi.Call, m *control.Mutation, res *control.Result, warnings []string,
 ) []string {
@@ -141,8 +151,12 @@ func defaultsWarnings(v *control.DefaultValues, state *control.State) (warnings 
 	case !ok && p.DeadLetterQueue != "":
 		warnings = append(warnings, fmt.Sprintf(missing, "queue", p.DeadLetterQueue))
 	case ok && target.Spec.Replicas < replicas:
-		warnings = append(warnings, fmt.Sprintf("queues with %d replicas do not take its dead-letter route while %q has "+
-			"fewer", replicas, p.DeadLetterQueue))
+		effect := "also keep their dead letters"
+		if state.ClusterVersion() < feature.KeptDefaultRoutes {
+			effect = "do not take its dead-letter route"
+		}
+		warnings = append(warnings, fmt.Sprintf("queues with %d replicas %s while %q has fewer", replicas, effect,
+			p.DeadLetterQueue))
 	}
 	return warnings
 }

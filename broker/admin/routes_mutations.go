@@ -123,8 +123,9 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k kind, 
 		res, warnings, err = s.changeClient(c, m, dry)
 	} else {
 		warnings = append(s.queueWarnings(c, &m), s.historyWarnings(&m)...)
+		skipped := s.skippedDefaults(&m)
 		res, err = s.propose(c, k, m, dry)
-		warnings = s.reportDefaults(c, &m, &res, warnings)
+		warnings = append(s.reportDefaults(c, &m, &res, warnings), skipped...)
 	}
 	if err != nil {
 		return err

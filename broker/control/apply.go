@@ -48,7 +48,7 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return o.result(false, err)
 	}
 	if m.Queue != nil {
-		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue), s.admitDeadLetters(m))
+		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue), s.admitDeadLetters(m, taken))
 		if err != nil {
 			return o.result(false, err)
 		}

@@ -68,6 +68,10 @@ func (s setting) isReplicas() bool { return s.paths[0] == pathReplicas }
 
 func (s setting) isRoute() bool { return s.paths[0] == pathDeadLetterQueue }
 
+func (s setting) isOverflow() bool { return s.paths[0] == "delivery.rejectPublish" }
+
+func (s setting) isMaxLength() bool { return strings.HasPrefix(s.paths[0], "delivery.maxLength") }
+
 // in reports whether a list has one of the paths.
 func (s setting) in(paths []string) bool {
 	return slices.ContainsFunc(s.paths, func(path string) bool { return slices.Contains(paths, path) })
@@ -109,7 +113,7 @@ func (s setting) same(a, b *QueueSpec) bool {
 // removesMessages reports whether the setting makes dead messages in a queue with the policy.
 func (s setting) removesMessages(p *DeliveryPolicy) bool {
 	switch path := s.paths[0]; {
-	case strings.HasPrefix(path, "delivery.maxLength"):
+	case s.isMaxLength():
 		return !p.RejectPublish && !p.RejectPublishDLX
 	default:
 		return path == "delivery.maxAttempts" || path == "delivery.ttl"

@@ -33,6 +33,7 @@ func (c *Command) extensions() []extensionField {
 			{58, "the consent to cut history", once, m.writeCutHistory, m.readCutHistory},
 			{60, "the spec of defaults", once, m.writeQueueDefaults, m.readQueueDefaults},
 			{61, "the request for defaults", once, m.writeTakeDefaults, m.readTakeDefaults},
+			{71, "the defaults for streams", once, m.QueueDefaults.writeStreamValues, m.readStreamDefaults},
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
 	case c.Bind != nil:
 		return []extensionField{
@@ -68,6 +69,7 @@ func (s *State) extensions() []extensionField {
 		{45, "the upgrade to version 9", once, s.writeUpgradedTo9, s.readUpgradedTo9},
 		{60, "defaults for queues", repeated, s.writeQueueDefaults, s.readQueueDefaults},
 		{61, "the defaults that a queue has taken", repeated, s.writeTakenDefaults, s.readTakenDefaults},
+		{71, "defaults for streams", repeated, s.writeStreamDefaults, s.readStreamDefaults},
 	},
 		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {
 			if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {

@@ -30,6 +30,8 @@ type QueueDefaultsSpec struct {
 	// Match is a name, a prefix followed by "*", or "*@/", as in a permission. Only the most specific match counts.
 	Match string        `json:"match"`
 	Queue DefaultValues `json:"queue"`
+	// Stream has the values for streams, which take none from Queue. It needs cluster version 10.
+	Stream DefaultValues `json:"stream,omitzero"`
 }
 
 // DefaultValues are the fields of a QueueSpec that can have a default. A zero field has none.
@@ -62,6 +64,7 @@ func valuesOf(s *QueueSpec) DefaultValues {
 func (s QueueDefaultsSpec) stored() QueueDefaultsSpec {
 	whole := s.Queue.Spec().WithDefaults()
 	s.Queue.Delivery, s.Queue.Compression = whole.Delivery, whole.Compression
+	s.Stream.Compression = s.Stream.Spec().WithDefaults().Compression
 	return s
 }
 
@@ -111,7 +114,7 @@ func (s *QueueDefaultsSpec) validate(refuse func(string, string, ...any) *Error)
 	}
 	err := ValidateQueue(cmp.Or(name, "*"), s.Queue.Spec())
 	if err == nil {
-		return nil
+		return s.validateStream(cmp.Or(name, "*"), refuse)
 	}
 	nested := strings.NewReplacer("spec.", "spec.queue.")
 	return refuse(nested.Replace(err.Field), "%s", nested.Replace(err.Message))
@@ -194,7 +197,7 @@ func (t *defaultsTable) put(meta Metadata, spec QueueDefaultsSpec) *QueueDefault
 	return d
 }
 
-// append encodes the values as a mutation encodes a queue's spec.
+// append encodes the values for queues as a mutation encodes a queue's spec.
 func (s *QueueDefaultsSpec) append(b []byte) []byte {
 	spec := s.Queue.Spec()
 	b = appendQueueSpec(appendText(b, s.Match), &spec)
@@ -216,7 +219,7 @@ func (d *decoder) queueDefaultsSpec() QueueDefaultsSpec {
 		d.Fail(err.Error())
 	}
 	d.Rest = nil
-	s := QueueDefaultsSpec{match, valuesOf(&spec)}
+	s := QueueDefaultsSpec{Match: match, Queue: valuesOf(&spec)}
 	if !bytes.Equal(s.append(nil), encoded) {
 		d.Fail("a field cannot have a default")
 	}

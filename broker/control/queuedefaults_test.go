@@ -54,7 +54,8 @@ func (r *defaultsRegistry) must(m Mutation) Result {
 }
 
 func setDefaults(name, match string, v DefaultValues) Mutation {
-	return Mutation{Verb: Apply, Kind: KindQueueDefaults, Name: name, QueueDefaults: &QueueDefaultsSpec{match, v}}
+	spec := &QueueDefaultsSpec{Match: match, Queue: v}
+	return Mutation{Verb: Apply, Kind: KindQueueDefaults, Name: name, QueueDefaults: spec}
 }
 
 func declared(name string, spec QueueSpec, keep ...string) Mutation {
@@ -313,6 +314,7 @@ func TestDefaultsNeedTheirClusterVersion(t *testing.T) {
 func TestEveryDefaultValueSurvivesItsEncoding(t *testing.T) {
 	c := Command{Mutation: &Mutation{QueueDefaults: filled[QueueDefaultsSpec](), Defaults: filled[TakeDefaults]()}}
 	c.Mutation.QueueDefaults.Queue.Compression = CompressionS2
+	c.Mutation.QueueDefaults.Stream.Compression = CompressionS2
 	back, err := Decode(c.Append(nil))
 	if d := cmp.Diff(c, back); err != nil || d != "" {
 		t.Error(err, d)

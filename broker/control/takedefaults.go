@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 
@@ -61,19 +62,26 @@ func (q *Queue) OwnSpec() QueueSpec {
 	return spec
 }
 
-func takesDefaults(name string, spec *QueueSpec) bool { return whyNoDefaults(name, spec) == "" }
+func (s *State) takesDefaults(name string, spec *QueueSpec) bool {
+	return s.whyNoDefaults(name, spec) == ""
+}
+
+const (
+	whyRouteIsLeftOut  = "it removes messages, and the dead-letter route is left out"
+	whyRejectIsLeftOut = "it would remove messages, because the refusal of publishes is left out"
+)
 
 // fill gives the open fields of a queue's spec the defaults that fit.
 func (s *State) fill(name string, spec QueueSpec, keep []string) (QueueSpec, *TakenDefaults) {
-	if !takesDefaults(name, &spec) {
+	if !s.takesDefaults(name, &spec) {
 		return spec, nil
 	}
 	var taken TakenDefaults
 	var values QueueSpec
 	if d := s.defaults.matching(name); d != nil {
-		taken.From, values = d.Metadata.Name, d.Spec.Queue.Spec()
+		taken.From, values = d.Metadata.Name, d.Spec.valuesFor(&spec)
 	}
-	whyNoRemovals := ""
+	whyNoRemovals, cannotReject := "", false
 	for _, one := range settings {
 		open, paths := one.isReplicas() || one.isOpen(new(unfilled(spec))), one.setIn(&values)
 		if open && one.in(keep) {
@@ -91,11 +99,15 @@ func (s *State) fill(name string, spec QueueSpec, keep []string) (QueueSpec, *Ta
 		why := s.misfit(name, one, &spec, &with)
 		switch {
 		case one.isRoute() && why != "":
-			whyNoRemovals = "it removes messages, and the dead-letter route is left out"
+			whyNoRemovals = whyRouteIsLeftOut
 		case one.isRoute() && s.returnsDeadLetters(name, &with.Delivery):
 			whyNoRemovals = whyRouteReturns
 		case whyNoRemovals != "" && one.removesMessages(&with.Delivery):
 			why = whyNoRemovals
+		case one.isOverflow() && why != "":
+			cannotReject = s.ClusterVersion() >= feature.KeptDefaultRoutes
+		case cannotReject && one.isMaxLength():
+			why = cmp.Or(why, whyRejectIsLeftOut)
 		}
 		if why == "" {
 			spec, taken.Fields = with, append(taken.Fields, paths...)
@@ -122,9 +134,12 @@ func (s *State) misfit(name string, one setting, without, with *QueueSpec) strin
 	if err := ValidateQueue(name, *with); err != nil {
 		return err.Message
 	}
+	toOtherQueue := with.Delivery.DeadLetterQueue != "" && with.Delivery.DeadLetterQueue != name
 	switch {
 	case one.isReplicas() && with.Replicas > max(s.nodes.placeable(), without.Replicas, 1):
 		return fmt.Sprintf("the cluster has too few nodes for %d replicas", with.Replicas)
+	case one.isRoute() && toOtherQueue && s.ClusterVersion() >= feature.KeptDefaultRoutes:
+		return "" // without the route, a reject would delete its message
 	case one.isRoute() && !s.queues[name].keepsRoute(&with.Delivery) && s.returnsDeadLetters(name, &with.Delivery):
 		return "dead letters would return to this queue"
 	case !one.isReplicas() && !one.isRoute():
@@ -177,7 +192,7 @@ type OutdatedQueue struct {
 // OutdatedQueues returns the queues that differ from their defaults, in order of name.
 func (s *State) OutdatedQueues() (list []OutdatedQueue) {
 	for name, q := range s.queues {
-		if q.Metadata.DeletionTimestamp != 0 || !takesDefaults(name, &q.Spec) {
+		if q.Metadata.DeletionTimestamp != 0 || !s.takesDefaults(name, &q.Spec) {
 			continue
 		}
 		if spec, taken := s.refill(q); valuesOf(&spec) != valuesOf(&q.Spec) {
@@ -207,7 +222,7 @@ func (s *State) withDefaults(m *Mutation) (*Mutation, *TakenDefaults, *Error) {
 		return &filled, taken, nil
 	}
 	spec, taken := s.refill(old)
-	if !takesDefaults(m.Name, &old.Spec) || !sameQueueSpec(&spec, new(m.Queue.WithDefaults())) {
+	if !s.takesDefaults(m.Name, &old.Spec) || !sameQueueSpec(&spec, new(m.Queue.WithDefaults())) {
 		return m, nil, &Error{
 			Reason: Conflict, Kind: m.Kind, Name: m.Name, Now: old.Metadata.ResourceVersion,
 			Message: "its defaults give it another spec than this one; look at the difference again",
@@ -234,13 +249,24 @@ func (s *State) replicasForDefaultSources(name string) (replicas int) {
 }
 
 // admitDeadLetters is queueTable.admitDeadLetters for a mutation. A default never makes a declare fail. Where one has
-// left a dead-letter queue too weak, the queue is admitted, and the dead letters wait.
-func (s *State) admitDeadLetters(m *Mutation) *Error {
+// left a dead-letter queue too weak, the queue is admitted, and the dead letters wait. From
+// feature.KeptDefaultRoutes on, both queues can then be changed in any way that leaves the route no weaker. taken is
+// the queue's Status.Defaults after the mutation.
+func (s *State) admitDeadLetters(m *Mutation, taken *TakenDefaults) *Error {
 	spec, sources := *m.Queue, s.DeadLetterSources(m.Name)
-	if m.Defaults != nil && s.queues[m.Name] == nil {
-		sources = slices.DeleteFunc(sources, func(source string) bool {
-			return s.queues[source].Status.Defaults.dependsOnDefaults()
-		})
+	old, replicas := s.queues[m.Name], max(spec.Replicas, 1)
+	fromDefaults := func(source string) bool { return s.queues[source].Status.Defaults.dependsOnDefaults() }
+	if s.ClusterVersion() >= feature.KeptDefaultRoutes {
+		if old != nil && replicas >= old.Spec.Replicas {
+			sources = slices.DeleteFunc(sources, fromDefaults)
+		}
+		hasRoute := taken != nil && slices.Contains(taken.Fields, pathDeadLetterQueue)
+		if hasRoute && (m.Defaults != nil || replicas <= old.Spec.Replicas) {
+			spec.Delivery.DeadLetterQueue = ""
+		}
+	}
+	if m.Defaults != nil && old == nil {
+		sources = slices.DeleteFunc(sources, fromDefaults)
 		q := s.queues[spec.Delivery.DeadLetterQueue]
 		if q != nil && slices.Contains(q.taken().Fields, pathReplicas) || m.Defaults.Restored.dependsOnDefaults() {
 			spec.Delivery.DeadLetterQueue = ""

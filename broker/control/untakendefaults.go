@@ -5,14 +5,15 @@ import (
 	"slices"
 	"strings"
 
+	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
 // whyNoDefaults returns why a queue takes no defaults at all, or "". A queue that only expires takes them, because
 // applications declare their work queues so.
-func whyNoDefaults(name string, spec *QueueSpec) string {
+func (s *State) whyNoDefaults(name string, spec *QueueSpec) string {
 	switch {
-	case spec.Stream:
+	case spec.Stream && s.ClusterVersion() < feature.StreamDefaults:
 		return "a stream takes no defaults"
 	case spec.IsExclusive():
 		return "an exclusive queue takes no defaults"
@@ -33,7 +34,11 @@ func (s *State) UntakenDefaults(name string) *TakenDefaults {
 	if q == nil || d == nil {
 		return nil
 	}
-	untaken, values := TakenDefaults{From: d.Metadata.Name}, d.Spec.Queue.Spec()
+	untaken, values := TakenDefaults{From: d.Metadata.Name}, d.Spec.valuesFor(&q.Spec)
+	whyNone := s.whyNoDefaults(name, &q.Spec)
+	if q.Spec.Stream && !d.Spec.hasStreamValues() {
+		values, whyNone = d.Spec.Queue.Spec(), "a stream takes only the values in spec.stream"
+	}
 	updated, refilled := s.refill(q)
 	would := cmp.Or(refilled, new(TakenDefaults))
 	for _, one := range settings {
@@ -41,7 +46,7 @@ func (s *State) UntakenDefaults(name string) *TakenDefaults {
 		if len(paths) == 0 || one.same(&q.Spec, &values) {
 			continue
 		}
-		why := whyNoDefaults(name, &q.Spec)
+		why := whyNone
 		switch i := slices.IndexFunc(would.LeftOut, func(l LeftOutDefault) bool { return l.Field == paths[0] }); {
 		case why != "":
 		case i >= 0 && slices.Contains(q.taken().LeftOut, would.LeftOut[i]):

@@ -70,6 +70,8 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		feature.QueueDefaults)
 	if d := m.QueueDefaults; d != nil {
 		queueFields.require(&r, new(d.Queue.Spec()))
+		queueFields.require(&r, new(d.Stream.Spec()))
+		r.add(d.hasStreamValues(), "spec.stream needs", feature.StreamDefaults)
 	}
 	queueFields.require(&r, m.Queue)
 	connectorFields.require(&r, m.Connector)

@@ -191,6 +191,15 @@ func defaultValues(v control.DefaultValues) (list []string) {
 	return list
 }
 
+// allDefaultValues returns the values for queues, and then those for streams.
+func allDefaultValues(spec control.QueueDefaultsSpec) []string {
+	list := defaultValues(spec.Queue)
+	for _, value := range defaultValues(spec.Stream) {
+		list = append(list, "stream."+value)
+	}
+	return list
+}
+
 func (r *row) addQueueDefaults(it *adminclient.Resource, wide bool, created string) {
 	spec := adminclient.As[control.QueueDefaults](it).Spec
 	r.add("MATCH", spec.Match)
@@ -198,12 +207,12 @@ func (r *row) addQueueDefaults(it *adminclient.Resource, wide bool, created stri
 	if wide {
 		r.addVersions(it)
 	}
-	r.add("VALUES", wording.OrDash(strings.Join(defaultValues(spec.Queue), ", ")))
+	r.add("VALUES", wording.OrDash(strings.Join(allDefaultValues(spec), ", ")))
 }
 
 func (s sheet) queueDefaults(spec control.QueueDefaultsSpec) {
 	s.row("match", "%s", spec.Match)
-	values := defaultValues(spec.Queue)
+	values := allDefaultValues(spec)
 	for i, value := range values {
 		s.row(onlyFirst(i, "values"), "%s", value)
 	}

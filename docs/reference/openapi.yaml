@@ -7600,6 +7600,8 @@ components:
           type: string
         queue:
           $ref: "#/components/schemas/DefaultValues"
+        stream:
+          $ref: "#/components/schemas/DefaultValues"
       required:
       - match
       - queue
@@ -7609,6 +7611,8 @@ components:
         match:
           type: string
         queue:
+          $ref: "#/components/schemas/DefaultValuesInput"
+        stream:
           $ref: "#/components/schemas/DefaultValuesInput"
       additionalProperties: false
       required:

@@ -7,6 +7,10 @@ var statedFields = map[string]string{
 	singleActiveConsumer: "delivery.singleActiveConsumer",
 	deadLetterStrategy:   "delivery.keepUnroutable",
 	groupSize:            "replicas",
+
+	// These are for streams. An age beyond the longest limit is none in the spec.
+	"x-initial-cluster-size": "replicas",
+	maxAge:                   "history.age",
 }
 
 // StatedFields returns the paths of the fields that the declare does not leave open, although its spec may look so.

@@ -66,7 +66,7 @@ interface SearchResult {
 }
 interface MessageSelection { offsets: number[]; uid?: number; term?: number; skipGone?: boolean; skipHeld?: boolean }
 interface SelectionResponse { count: number; held: number; gone: number; pending?: number; bytes?: number }
-interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec> }
+interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec>; stream?: Partial<QueueSpec> }
 type QueueDefaults = Resource<QueueDefaultsSpec>;
 interface TakenDefaults { from?: string; fields?: string[]; leftOut?: { field: string; why: string }[] }
 interface OutdatedQueue {

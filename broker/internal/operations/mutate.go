@@ -144,6 +144,10 @@ func validate(m *control.Mutation, c *Config) *control.Error {
 		return invalid("spec.queue.limits.messageBytes", fmt.Sprintf("spec.queue.limits.messageBytes %d: this node takes "+
 			"messages of at most %d bytes (messageMax in its node file)", d.Queue.Limits.MessageBytes, c.MessageMax))
 	}
+	if d := m.QueueDefaults; d != nil && d.Stream.Limits.MessageBytes > uint64(c.MessageMax) {
+		return invalid("spec.stream.limits.messageBytes", fmt.Sprintf("spec.stream.limits.messageBytes %d: this node takes "+
+			"messages of at most %d bytes (messageMax in its node file)", d.Stream.Limits.MessageBytes, c.MessageMax))
+	}
 	return nil
 }
 

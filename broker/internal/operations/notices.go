@@ -23,6 +23,7 @@ func (o *Node) addNotices(live *status.Live, q *engine.Queue) {
 	list := slices.Concat(
 		fullNotices(&k.Spec, q.Counts(), report.Unfit),
 		burstNotices(report.Bursts),
+		o.defaultsNotices(k.Metadata.Name),
 	)
 	for i := range list {
 		list[i].Object = status.QueueGroup(k.Metadata.Name)
@@ -96,5 +97,15 @@ func burstNotices(bursts []traffic.Burst) (list []status.Notice) {
 			"it has %s messages %s (%d recently, the last %v ago)", verb, cause.text, b.Messages,
 			time.Since(b.Last).Round(time.Second))})
 	}
+	return list
+}
+
+// defaultsNotices returns a notice for each cause for which a queue does not get what its defaults ask for.
+func (o *Node) defaultsNotices(name string) (list []status.Notice) {
+	o.registry.Read(func(s *control.State) {
+		for _, text := range s.MissingDefaults(name) {
+			list = append(list, status.Notice{State: "missing defaults", Reason: status.ReasonDefaultsLeftOut, Message: text})
+		}
+	})
 	return list
 }

@@ -18,6 +18,8 @@ const (
 	ReasonExhausted = "Exhausted"
 	ReasonRejected  = "Rejected"
 	ReasonDropped   = "Dropped"
+
+	ReasonDefaultsLeftOut = "DefaultsLeftOut" // it does not get what its defaults ask for
 )
 
 // CondNotice is the type of a queue's condition that repeats a notice of its leader. It is not in the registry.

@@ -15,6 +15,8 @@ import { Target } from "./target.js";
 
 const queuesShown = 100;
 const allFields = Object.values(defaultFields).flat();
+const streamFields = allFields.filter(({ path }) => !/^(delivery\.|limits\.(?!messageBytes)|virtualHost)/.test(path))
+  .map((field) => ({ ...field, path: "stream." + field.path }));
 
 /** @param {string} name */
 const pathOf = (name) => "v1/queuedefaults/" + encodeURIComponent(name);
@@ -24,7 +26,10 @@ const valueOf = (spec, field) => textOf(expandBackoff(spec), field);
 
 /** @param {QueueDefaults} defaults */
 function row({ metadata: { name }, spec }) {
-  const values = allFields.filter((field) => valueOf(spec.queue, field));
+  const values = [
+    ...allFields.map((field) => [field.path, valueOf(spec.queue, field)]),
+    ...streamFields.map((field) => [field.path, textOf(spec, field)]),
+  ].filter(([, value]) => value);
   /** @type {(action: string, label: string, classes?: string) => HTMLElement} */
   const button = (action, label, classes) =>
     actionButton(action, label, classes, { "data-name": name, "aria-label": `${label} ${name}` });
@@ -32,7 +37,7 @@ function row({ metadata: { name }, spec }) {
     el("div.line", el("b", name), badge(spec.match, "soft"),
       isAdmin() && el("span.line.end", button("edit", "Edit"), button("delete", "Delete", ".bad"))),
     values.length === 0 ? el("small", "It has no values, so its queues take no defaults.") :
-      el("dl.across", pairs(values.map((field) => [field.path, valueOf(spec.queue, field)]))),
+      el("dl.across", pairs(values)),
   ];
 }
 
@@ -63,6 +68,8 @@ function formOf(spec) {
       const fields = ofQueue.map((field) => ({ ...field, path: "queue." + field.path }));
       return el("details", i < 2 || form.hasValues(fields) ? { open: "" } : {}, el("summary", title), form.add(fields));
     }),
+    el("details", form.hasValues(streamFields) ? { open: "" } : {}, el("summary", "Streams"),
+      el("small", "A stream takes these values, and none of those above."), form.add(streamFields)),
   ];
   return { form, content };
 }

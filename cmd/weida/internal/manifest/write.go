@@ -104,16 +104,19 @@ func shorten(spec control.QueueSpec) shortQueueSpec {
 
 // shortDefaultsSpec leaves out the limits that are 0.
 type shortDefaultsSpec struct {
-	Match string `json:"match"`
-	Queue struct {
-		control.DefaultValues
-		Limits shortLimits `json:"limits,omitzero"`
-	} `json:"queue"`
+	control.QueueDefaultsSpec
+	Queue  shortValues `json:"queue"`
+	Stream shortValues `json:"stream,omitzero"`
 }
 
-func shortenDefaults(spec control.QueueDefaultsSpec) (short shortDefaultsSpec) {
-	short.Match, short.Queue.DefaultValues, short.Queue.Limits = spec.Match, spec.Queue, shortLimits(spec.Queue.Limits)
-	return short
+type shortValues struct {
+	control.DefaultValues
+	Limits shortLimits `json:"limits,omitzero"`
+}
+
+func shortenDefaults(spec control.QueueDefaultsSpec) shortDefaultsSpec {
+	shorten := func(v control.DefaultValues) shortValues { return shortValues{v, shortLimits(v.Limits)} }
+	return shortDefaultsSpec{spec, shorten(spec.Queue), shorten(spec.Stream)}
 }
 
 // sortBindings also removes repeated bindings. No bindings become nil, so that an apply removes none.
