@@ -115,6 +115,9 @@ func (g *gate) claimAhead(log *wal.Log) (behind bool) {
 			}
 			if e.GetIndex() > g.through {
 				g.hasBodies(e, Index(a.m.GetCommit()))
+				if g.staged.Full() {
+					return behind // the next call goes on with this entry
+				}
 				g.through = e.GetIndex()
 			}
 			if size += entryCost(e); size >= gateClaimBytes {

@@ -66,6 +66,7 @@ type Area struct {
 	position   streamPosition
 	looseSize  int64 // the size that is assumed for a loose body
 	requests   int   // made so far
+	full       bool  // see Full
 }
 
 // Content is what has arrived for a reference: an inline body, a large body, a tombstone, or nothing.
@@ -102,6 +103,7 @@ func New(o Options) *Area {
 // Ready reports whether every body of an entry is staged or stored, and claims them all. Missing bodies are requested
 // from the next tick on. The caller repeats the call to keep the claims alive.
 func (a *Area) Ready(e *segment.Entry) bool {
+	a.full = false
 	if e.Type != segment.EntryNormal {
 		return true
 	}
@@ -120,7 +122,7 @@ func (a *Area) readyBody(i segment.Index, c segment.Commit) bool {
 		a.drop(it)
 		return true
 	}
-	if it != nil || a.claimed.len < a.countMax { // otherwise earlier claims are served first
+	if it != nil || a.makeRoom(i) {
 		if fresh := a.claim(it, i, c); fresh != nil {
 			fresh.expected = !c.Large
 		}
@@ -130,6 +132,25 @@ func (a *Area) readyBody(i segment.Index, c segment.Commit) bool {
 	}
 	return arrived
 }
+
+// makeRoom reports whether entry i may claim another body. At the limit, a claim of a later entry gives way, because
+// that entry cannot be appended first.
+func (a *Area) makeRoom(i segment.Index) bool {
+	if a.claimed.len < a.countMax {
+		return true
+	}
+	for it := a.claimed.last; it != nil && !a.full; it = it.prev {
+		if it.claim.index > i {
+			a.drop(it)
+			return true
+		}
+	}
+	a.full = true
+	return false
+}
+
+// Full reports whether the last call of Ready has left bodies unclaimed, because earlier entries have all the claims.
+func (a *Area) Full() bool { return a.full }
 
 // WantLoose claims a body that no entry names but that the snapshot at index i holds, and requests it at once. The
 // caller repeats the call to keep the claim alive.

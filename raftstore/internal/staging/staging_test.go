@@ -298,6 +298,37 @@ func TestEviction(t *testing.T) {
 	r.check()
 }
 
+// Later entries that have taken all claims must not keep an earlier one from its bodies. Nothing could be appended
+// until the gate's timeout.
+func TestEarlierEntryTakesOverClaims(t *testing.T) {
+	const bodies = 4 // of each entry
+	r := newRig(t, nil)
+	r.countMax = 2 * bodies
+	entry := func(i segment.Index) *segment.Entry {
+		var list []segment.Commit
+		for k := range uint64(bodies) {
+			list = append(list, fixture.Commit(fixture.Ref(2, uint64(i)*bodies+k), 5))
+		}
+		return fixture.Entry(i, 2, list...)
+	}
+	r.Resent(10)
+	for _, i := range []segment.Index{6, 7, 8, 5} {
+		r.Ready(entry(i))
+		if r.Full() != (i == 8) || r.claimed.len > r.countMax {
+			t.Fatalf("after entry %d, the area has %d claims and is full: %v", i, r.claimed.len, r.Full())
+		}
+	}
+	for _, request := range r.Requests(1, nil) {
+		for _, w := range request.Wants {
+			r.body(1, w.Body.Ref, 5)
+		}
+	}
+	if !r.Ready(entry(5)) || !r.Ready(entry(6)) {
+		t.Error("the first two entries lack bodies")
+	}
+	r.check()
+}
+
 // A newer unclaimed body evicts an older one only once that is stale.
 func TestStale(t *testing.T) {
 	r := newRig(t, nil)
