@@ -21,7 +21,12 @@ import (
 // The live bodies are two small ones, one of the largest inline size and a large one.
 func needsSnapshot(t *testing.T, seed uint64) (c *cluster, lead, gone *node) {
 	t.Helper()
-	c = newClusterWith(t, 3, seed, HostOptions{Shards: 1, SnapshotBytes: 300_000})
+	return needsSnapshotWith(t, seed, HostOptions{Shards: 1, SnapshotBytes: 300_000})
+}
+
+func needsSnapshotWith(t *testing.T, seed uint64, o HostOptions) (c *cluster, lead, gone *node) {
+	t.Helper()
+	c = newClusterWith(t, 3, seed, o)
 	c.openAll(1, 3)
 	lead = c.leader(1)
 	c.tick(4)

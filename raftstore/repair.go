@@ -102,7 +102,7 @@ type repairer struct {
 type repair struct {
 	damageReport
 	since     int64            // tick
-	searched  bool             // the log was searched for the entry that names the body
+	searched  bool             // the log or the state was searched for the body's commit record
 	requested bool             // the log was asked to drop or replace the damaged data
 	covered   bool             // a snapshot was committed since that request
 	rebuilt   bool             // its segment was found intact, and has a new footer
@@ -387,13 +387,11 @@ func (p *repairer) rewrite(list []*repair, staged *staging.Area) error {
 }
 
 // request asks for a damaged body, and has to be repeated until it arrives. The copy is verified against the length and
-// digest in the entry that names it. If that entry is compacted, the sender of an inline body is trusted, as it is for
+// digest of its commit record. If its entry is compacted, the sender of an inline body is trusted, as it is for
 // the bodies of a snapshot.
 func (p *repairer) request(m *repair, staged *staging.Area, applied Index) {
-	if m.Commit.Ref == (BodyRef{}) && m.Kind == wal.DamagedLarge {
-		if m.Commit, _ = commitIn(p.log, m.Index, m.Ref); m.Commit.Ref == (BodyRef{}) {
-			return // the next reader of the body reports its length and digest
-		}
+	if m.lacksDigest() {
+		return // the next reader of the body reports its length and digest
 	}
 	if m.Commit.Ref == (BodyRef{}) && !m.searched {
 		m.searched = true
@@ -403,6 +401,36 @@ func (p *repairer) request(m *repair, staged *staging.Area, applied Index) {
 		staged.WantLoose(applied, segment.Commit{Ref: m.Ref})
 	} else {
 		staged.WantAgain(cmp.Or(m.Index, applied), m.Commit)
+	}
+}
+
+// lacksDigest reports whether a large body cannot be requested yet.
+func (m *repair) lacksDigest() bool { return m.Kind == wal.DamagedLarge && m.Commit.Ref == (BodyRef{}) }
+
+// findDigests looks up the commit records of the damaged large bodies. A log that was installed or trimmed lacks their
+// entries, and the machine's state has them instead. The state is searched once for each damage.
+func (p *repairer) findDigests(machine Machine, applied Index) {
+	wanted := make(map[BodyRef]*repair)
+	for _, m := range p.open {
+		if m.lacksDigest() {
+			m.Commit, _ = commitIn(p.log, m.Index, m.Ref) // a damaged entry has a repair of its own
+		}
+		if m.lacksDigest() && !m.searched && m.Index <= applied {
+			m.searched = true
+			wanted[m.Ref] = m
+		}
+	}
+	if len(wanted) == 0 {
+		return
+	}
+	state, ok := machine.Snapshot().(BodySource)
+	if !ok {
+		return
+	}
+	for c := range state.LargeBodies {
+		if m := wanted[c.Ref]; m != nil {
+			m.Commit = c
+		}
 	}
 }
 

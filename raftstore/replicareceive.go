@@ -99,6 +99,9 @@ func (r *replica) repair() {
 	if !r.repairs.active() || r.state.halted() || off.repair {
 		return
 	}
+	if r.bodies.install == nil { // the state does not list the bodies of an install yet
+		r.repairs.findDigests(r.machine, r.last.Index)
+	}
 	inline, replaced, err := r.repairs.fetchBodies(r.bodies.staged, r.last.Index)
 	if r.appended = r.appended || replaced; err != nil {
 		r.state.halt(err)
