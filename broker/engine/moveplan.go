@@ -21,7 +21,7 @@ type deadLetterPlan struct {
 
 	target     *deadLetterTarget // of a move
 	messages   []queue.Message
-	requesters []uint64 // of each of the messages, if the target is a reply queue
+	requesters [][]uint64 // of each of the messages, if the target is a reply queue
 	stamp      queue.MoveStamp
 
 	unroutable []uint64 // the offsets of messages to drop; see moveunroutable.go
@@ -116,7 +116,7 @@ func (p *deadLetterPlanner) selectMessages() {
 			plan.target, plan.messages = target, append(plan.messages, msg)
 			plan.stamp.Keep = plan.stamp.Keep || keep // EndDead then removes those that need no further copy
 			if target.replies {
-				plan.requesters = append(plan.requesters, route.requester)
+				plan.requesters = append(plan.requesters, route.requesters[target.Metadata.Name])
 			}
 		}
 		if active++; active == queue.MoveMax {
@@ -170,8 +170,10 @@ func (p *deadLetterPlanner) obstacle(msg *queue.Message, route *deadLetterRoute,
 	if f := p.m.blocked.obstacle(t.Metadata.UID, p.now); f != nil {
 		return f
 	}
-	if f := p.m.full.obstacle(route.requester, p.now); f != nil && t.replies {
-		return f
+	for _, requester := range route.requesters[t.Metadata.Name] {
+		if f := p.m.full.obstacle(requester, p.now); f != nil {
+			return f
+		}
 	}
 	return cmp.Or(p.m.unfitness(msg, &t.Queue), p.circles(msg, &t.Queue))
 }

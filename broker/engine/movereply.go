@@ -66,37 +66,55 @@ func (r *deadLetterRouter) allowReplies() {
 	}
 }
 
-// addRequester adds the reply queue of a message's address, if it has one, to its route.
+// addRequester adds the reply queues of a message's addresses to its route.
 func (r *deadLetterRouter) addRequester(s *control.State, m *routing.Message, route *deadLetterRoute) {
 	list := repliesOf(m.Key, m.FurtherKeys)
-	if len(list) > 1 {
-		*route = deadLetterRoute{why: failure(wire.NotAllowed,
-			"a message has several addresses of direct reply-to, and can go to only one; purge this queue to drop it")}
-	}
-	if len(list) != 1 {
+	if len(list) == 0 {
 		return
 	}
-	switch q, found := s.Queue(list[0].queue); {
-	case found && q.Metadata.DeletionTimestamp == 0:
-		route.targets, route.why = slices.Insert(route.targets, 0, r.m.strength(s).rate(&q)), nil
-		route.requester = list[0].requester
-	case route.why != nil && !slices.ContainsFunc(m.FurtherKeys, func(key string) bool { return key != m.Key }):
+	if len(list) > 1 && !r.m.q.proposer.reached(feature.SeveralDeadReplies) {
+		*route = deadLetterRoute{why: failure(wire.NeedsUpgrade, "a message has several addresses of direct reply-to, "+
+			"which needs cluster version %d; upgrade all nodes", feature.SeveralDeadReplies)}
+		return
+	}
+	route.requesters = make(map[string][]uint64)
+	for _, to := range list {
+		q, found := s.Queue(to.queue)
+		if !found || q.Metadata.DeletionTimestamp != 0 {
+			continue
+		}
+		if route.requesters[to.queue] == nil {
+			route.targets = slices.Insert(route.targets, 0, r.m.strength(s).rate(&q))
+		}
+		route.requesters[to.queue] = append(route.requesters[to.queue], to.requester)
+		route.why = nil
+	}
+	if route.why != nil && !namesQueue(m.Key) && !slices.ContainsFunc(m.FurtherKeys, namesQueue) {
 		route.why = failure(wire.UnknownQueue, "the requester of a reply is not known, and the control leader does not "+
 			"say whether it has gone; see `weida status`")
 		route.requesterGone = true
 	}
 }
 
-// withRequester names the requester in the headers of a dead message that is moved to a reply queue.
+func namesQueue(key string) bool {
+	_, _, isAddress := routing.ParseReplyAddress(key)
+	return !isAddress
+}
+
+// withRequester names the requesters in the headers of a dead message that is moved to a reply queue.
 func withRequester(h wire.Headers, stamp *queue.MoveStamp) wire.Headers {
 	keys := routingOf(h)
 	if stamp.Fixed {
 		keys = routedBy{key: stamp.RoutingKey}
 	}
+	var numbers []string
 	for _, to := range repliesOf(keys.key, routing.SplitKeys(keys.further)) {
-		h = h.With(properties.HeaderRequester, strconv.FormatUint(to.requester, 10))
+		numbers = append(numbers, strconv.FormatUint(to.requester, 10))
 	}
-	return h
+	if numbers == nil {
+		return h
+	}
+	return h.With(properties.HeaderRequester, strings.Join(numbers, " "))
 }
 
 // fullRequesters has the time until which the replies to each full requester wait.
@@ -121,18 +139,19 @@ func (m *Mover) admitReplies(ctx context.Context, plan *deadLetterPlan) (admitte
 	ctx, cancel := context.WithTimeout(ctx, requesterAnswerWait)
 	defer cancel()
 	owner, answers := plan.target.Spec.Lifetime.Exclusive, make(map[uint64]bool)
+	isFull := func(requester uint64) bool {
+		if _, asked := answers[requester]; !asked {
+			owner.Connection = requester
+			answers[requester] = port.RequesterIsFull(ctx, owner)
+		}
+		return answers[requester]
+	}
 	var size uint64
 	for i, msg := range plan.messages {
 		if size >= MoveBytesMax || i > 0 && ctx.Err() != nil {
 			break
 		}
-		owner.Connection = plan.requesters[i]
-		full, asked := answers[owner.Connection]
-		if !asked {
-			full = port.RequesterIsFull(ctx, owner)
-			answers[owner.Connection] = full
-		}
-		if !full {
+		if !slices.ContainsFunc(plan.requesters[i], isFull) {
 			admitted, size = append(admitted, msg), size+msg.Length
 		}
 	}

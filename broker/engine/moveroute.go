@@ -38,9 +38,9 @@ type deadLetterRoute struct {
 	unmatched bool
 	// byHeaders says that the keys reach a headers exchange, so that each message has a route of its own.
 	byHeaders bool
-	// requester is the consumer of direct reply-to whose reply queue is among the targets, or 0.
-	requester uint64
-	// requesterGone says that the only key is an address, and that the registry lacks its reply queue.
+	// requesters are the consumers of direct reply-to whose reply queues are among the targets, by the queue's name.
+	requesters map[string][]uint64
+	// requesterGone says that all keys are addresses, and that the registry lacks their reply queues.
 	requesterGone bool
 }
 

@@ -68,8 +68,15 @@ func TestDeadLettersReachReplyAddresses(t *testing.T) {
 		r.wantReply(a, "fixed")
 		h.awaitMoved("fixed", 1)
 
-		answers.store("delay", a.address, copied)
-		h.awaitTrouble("delay", "several addresses")
+		// Two of these requesters share a node. Each gets one copy, so the next reply follows it directly.
+		toAll := amqp091.Publishing{MessageId: "all", Headers: amqp091.Table{"CC": []any{b.address, c.address}}}
+		answers.store("delay", a.address, toAll)
+		for _, k := range []requester{a, b, c} {
+			answers.store("delay", k.address, amqp091.Publishing{MessageId: "next"})
+			r.wantReply(k, "all")
+			r.wantReply(k, "next")
+		}
+		h.awaitMoved("delay", 14)
 	})
 }
 
