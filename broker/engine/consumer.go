@@ -111,10 +111,12 @@ func (c *Consumer) Attach(credit uint64) error {
 	attach.KeepsActive = spec.OmitDeliveryCount && spec.Delivery.SingleActiveConsumer &&
 		c.q.proposer.reached(feature.PacedConsumers)
 	c.q.streams.addConsumer(c.session, c.stream)
-	err := c.propose(&proposal{overdue: c.overdue, dropped: func(err error) {
+	p := &proposal{overdue: c.overdue, dropped: func(err error) {
 		c.dropped.Store(true)
 		c.stream.Dropped(err)
-	}}, attach)
+	}}
+	c.holdUntilDurable(p)
+	err := c.propose(p, attach)
 	c.proposed = err == nil
 	return err
 }

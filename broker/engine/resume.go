@@ -28,6 +28,22 @@ func (c *Consumer) SetToken(token uint64) {
 	}
 }
 
+// holdingStream is a ConsumerStream that can keep its events from the client for a time.
+type holdingStream interface{ HoldEvents(hold bool) }
+
+// holdUntilDurable keeps the answer to a resumable attach from the client until the attach is durable. A queue with one
+// replica applies it before its flush. A power cut could then bring back an earlier subscription with the same token,
+// which would take the accept of a lost message for a repeat.
+func (c *Consumer) holdUntilDurable(attach *proposal) {
+	stream, ok := c.stream.(holdingStream)
+	if !ok || c.token == 0 || c.q.Replicated() {
+		return
+	}
+	stream.HoldEvents(true)
+	attach.durable = func(queue.Effect) { stream.HoldEvents(false) }
+	attach.unknown = c.stream.Dropped
+}
+
 // OpenDeliveries returns the open deliveries of the subscription. A stream calls it in Event, at queue.Resumed.
 func (c *Consumer) OpenDeliveries() (list []queue.Delivery) {
 	c.q.Read(func(s *queue.State) { list = s.OpenDeliveries(c.subscription) })

@@ -41,6 +41,7 @@ type consumer struct {
 	decompresses    bool            // the client takes DELIVER_COMPRESSED
 	resumable       bool            // the subscription has a token
 	attachedAnew    atomic.Bool     // the stream is attached, and has not resumed an earlier one
+	held            atomic.Bool     // see HoldEvents
 	forwarderSilent atomic.Bool     // leaveForwarder has ended the stream
 	withdrawing     atomic.Bool     // the client has sent WITHDRAW_CREDIT
 	drains          atomic.Int64    // its DRAIN frames that the queue has not applied; they precede WITHDRAW_CREDIT
@@ -311,6 +312,14 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 // Withdrawing is called by the engine.
 func (c *consumer) Withdrawing() bool { return c.withdrawing.Load() }
 
+// HoldEvents is called by the engine. No event is written while hold is set.
+func (c *consumer) HoldEvents(hold bool) {
+	c.held.Store(hold)
+	if !hold {
+		c.wake()
+	}
+}
+
 // From is called by the engine.
 func (c *consumer) From() string { return c.session.from }
 
@@ -354,6 +363,9 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 		}
 		select {
 		case <-c.wakeup:
+			if c.held.Load() {
+				continue
+			}
 			c.mu.Lock()
 			events, c.events = c.events, reuse(events)
 			c.mu.Unlock()
