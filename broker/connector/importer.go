@@ -95,6 +95,9 @@ func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver
 	if err := c.found(from.Guarantee()); err != nil {
 		return err
 	}
+	if err := s.checkOrigin(ctx, from); err != nil {
+		return err
+	}
 	if err := s.fenceOthers(ctx); err != nil {
 		return err
 	}

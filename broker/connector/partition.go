@@ -33,6 +33,7 @@ type partition struct {
 	queue    string           // empty if it publishes to an exchange
 	producer *client.Producer // nil between rounds
 	opened   bool             // in this attempt
+	compared bool             // see awaitComparison
 	low      uint64           // as the queue reported it in this round
 	next     uint64           // likewise
 	before   uint64           // the queue's next sequence when this attempt began

@@ -153,6 +153,9 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 	} else if s.isRepeat(p, m) {
 		return nil
 	}
+	if err := s.awaitComparison(ctx, quiet, p, m); err != nil {
+		return err
+	}
 	route, answered := s.c.plan.route, s.answered
 	if why := unfitness(m, p.producer.MessageMax(), route); why != nil {
 		return s.refuse(m, why)

@@ -3,6 +3,7 @@ package amqp
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"weida/broker/internal/declare"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
+	"weida/internal/rabbitspec/header"
 )
 
 // declaring serves a channel's methods of the classes queue and exchange.
@@ -83,6 +85,11 @@ func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
 			n, err = s.InspectQueue(ctx, ok.Queue)
 		}
 		dec.lastQueue, ok.MessageCount, ok.ConsumerCount = ok.Queue, count32(n.Ready), count32(n.Consumers)
+		if _, asked := m.Arguments.Get(header.Identify); asked && m.Passive && err == nil {
+			q, err := dec.resolveQueue(ok.Queue)
+			ok.Queue = fmt.Sprintf("%d-%d", q.Metadata.UID, q.Metadata.CreationTimestamp)
+			return err
+		}
 		return err
 	})
 }

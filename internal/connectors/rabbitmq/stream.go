@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/connector/driver"
+	"weida/internal/rabbitspec/header"
 )
 
 // offsetMax is the highest offset that has a position. A message's position is its offset plus 1.
@@ -29,6 +30,7 @@ type streamSource struct {
 	*consumer
 	options driver.Options
 	cursor  cursor
+	id      string // of the stream; "" unless the broker is weida
 	// side is opened at the first gap. The consumer's own connection may be paused.
 	side *connection
 
@@ -71,10 +73,52 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 		}
 		return receivedFromStream(d, partition)
 	})
+	if err == nil && c.conn.isWeida() {
+		err = s.identify(ctx) // a stream that is replaced after this ends the consumer
+	}
 	if err != nil {
 		return nil, err
 	}
 	return s, nil
+}
+
+// identify asks weida for the stream's id. An older node answers with the name.
+func (s *streamSource) identify(ctx context.Context) error {
+	side, err := s.remote.dial(ctx, s.options) // the consumer's own connection may be paused
+	if err != nil {
+		return err
+	}
+	defer side.close()
+	return side.withChannel(ctx, func(ch *amqp.Channel) error {
+		q, err := ch.QueueDeclarePassive(s.remote.queue, false, false, false, false, amqp.Table{header.Identify: true})
+		if q.Name != s.remote.queue {
+			s.id = q.Name
+		}
+		return err
+	})
+}
+
+// Origin lets the connector notice a stream that was created again.
+func (s *streamSource) Origin() (name, id string, position uint64) {
+	name = fmt.Sprintf("stream %q of virtual host %q", s.remote.queue, s.remote.vhost)
+	if s.isPlaced() {
+		return name, s.id, 0
+	}
+	return name, s.id, s.cursor.stored
+}
+
+// isPlaced reports whether the spec says to go on after the stored messages, whichever stream they are of.
+func (s *streamSource) isPlaced() bool {
+	return s.remote.hasStartAt && s.remote.startAt >= s.cursor.stored
+}
+
+// uncompared is the error for a stream without an id that no longer has the last stored message.
+func (s *streamSource) uncompared() error {
+	return &driver.Error{
+		Reason: driver.PositionLost,
+		Err:    fmt.Errorf("the stream no longer has offset %d, by which the source recognizes it", s.cursor.stored-1),
+		Advice: fmt.Sprintf(`if it was not created again, set policy.startAt to "%d"`, s.cursor.stored),
+	}
 }
 
 func receivedFromStream(d *amqp.Delivery, partition string) driver.Received {
@@ -110,12 +154,16 @@ func (s *streamSource) Receive(ctx context.Context) ([]driver.Received, error) {
 // beforeGap returns the messages that continue the earlier ones. It sets stop if those are not all.
 func (s *streamSource) beforeGap(ctx context.Context, messages []driver.Received) []driver.Received {
 	for i, m := range messages {
+		skipsStored := s.cursor.last < s.cursor.stored && m.Position > s.cursor.stored
 		s.stop = s.cursor.advance(m.Position, func() (uint64, error) {
 			if s.conn.isWeida() { // each of its offsets is a message, and it also skips damaged ones after the oldest
 				return m.Position - 1, nil
 			}
 			return s.oldest(ctx)
 		})
+		if s.stop == nil && skipsStored && !s.conn.isWeida() && !s.isPlaced() {
+			s.stop = s.uncompared()
+		}
 		if s.stop != nil {
 			return messages[:i]
 		}

@@ -15,3 +15,6 @@ const (
 
 // GroupEntry is the entry of a header table that names the message's group.
 const GroupEntry = "x-weida-group"
+
+// Identify is the argument with which a passive queue.declare asks weida for the queue's id instead of its name.
+const Identify = "x-weida-identify"

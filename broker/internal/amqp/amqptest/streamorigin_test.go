@@ -1,0 +1,91 @@
+package amqptest
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker"
+	"weida/broker/connector/driver"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/connectors/rabbitmq"
+	"weida/internal/testbed/inprocess"
+)
+
+// guestDriver is the rabbitmq driver with the login guest.
+type guestDriver struct {
+	rabbitmq.Driver
+	hidesID bool // as RabbitMQ does
+}
+
+type guestRemote struct {
+	driver.Remote
+	hidesID bool
+}
+
+func (d guestDriver) Parse(s driver.Spec) (driver.Remote, error) {
+	remote, err := d.Driver.Parse(s)
+	return guestRemote{remote, d.hidesID}, err
+}
+
+func (g guestRemote) OpenSource(ctx context.Context, o driver.Options) (driver.Source, error) {
+	o.Credentials.User, o.Credentials.Password = "guest", "guest"
+	s, err := g.Remote.OpenSource(ctx, o)
+	if g.hidesID && err == nil {
+		return struct{ driver.Source }{s}, nil
+	}
+	return s, err
+}
+
+// A source has copied 50 messages. While its node is down, its origin is made anew and gets 100.
+func TestSourceCopiesNothingFromANewOrigin(t *testing.T) {
+	t.Parallel()
+	for name, x := range map[string]struct {
+		first   int // the body of the new origin's first message
+		cut     uint64
+		hidesID bool
+	}{
+		"other messages, no id": {first: 1000, hidesID: true},
+		"equal messages":        {},
+		"cut at the position":   {first: 1000, cut: 50},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			origin := start(t, 1, inprocess.AdminRole)
+			mirror := start(t, 1, func(c *broker.Config) { c.Drivers = []driver.Driver{guestDriver{hidesID: x.hidesID}} })
+			from, to := origin.stream(50), mirror.stream(0)
+			applySource := func(startAt string) {
+				mirror.Change(control.Mutation{
+					Verb: control.Apply, Kind: control.KindConnector, Name: "mirror", Connector: &control.ConnectorSpec{
+						Protocol: "rabbitmq", Direction: "source", Address: "amqp://" + origin.addr(0), Queue: to,
+						Evidence: "stored:flushed", Loss: "none", Policy: map[string]string{"queue": from, "startAt": startAt},
+					},
+				})
+			}
+			applySource("begin")
+			mirror.Until("50 are copied", func() bool { return mirror.Live(to).In == 50 })
+			mirror.Stop(0)
+
+			conn := origin.connect(0)
+			origin.Check(errorOf(origin.channel(conn).QueueDelete(from, false, false, false)))
+			origin.Check(errorOf(declareDurable(origin, conn, from, amqp091.Table{"x-queue-type": "stream"})))
+			origin.publisher(conn).storeNumbers(from, x.first, x.first+100)
+			origin.Check(errorOf(origin.Client().CutHistory(origin.Ctx, from, wire.Cursor{Offset: x.cut})))
+			mirror.Start(0)
+			mirror.Until("the source reports or copies", func() bool {
+				return strings.Contains(fmt.Sprint(mirror.Any().Registry().Connectors), "PositionLost") || mirror.Live(to).In > 50
+			})
+			if h, err := mirror.Client().History(mirror.Ctx, to, ""); err != nil || h.End != 50 {
+				t.Fatalf("the mirror has %+v, %v", h, err)
+			}
+			if !x.hidesID {
+				applySource("50")
+				mirror.Until("the source goes on as the operator says", func() bool { return mirror.Live(to).In == 100 })
+			}
+		})
+	}
+}
