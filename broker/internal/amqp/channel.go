@@ -94,6 +94,7 @@ func (ch *channel) awaitEarlier(ctx context.Context) error {
 	if err := ch.publishing.awaitPublishes(ctx); err != nil {
 		return err
 	}
+	ch.consuming.awaitGetsWithoutAck()
 	_ = ch.consuming.awaitSettles(ctx, anySubscription) // AMQP cannot report that a settle has failed
 	return nil
 }

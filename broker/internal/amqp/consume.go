@@ -50,18 +50,19 @@ type consuming struct {
 	dismissed atomic.Bool // the channel closes because an operator has ended one of its consumers
 
 	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
-	deliveryMu    sync.Mutex
-	subscriptions subscriptionList     // until they are closed
-	requester     *replyConsumer       // changed under conn.turn too
-	readers       map[*reader]struct{} // until they are closed and settled
-	readerByTag   map[string]*reader   // changed under conn.turn too; those that are not cancelled
-	unflushed     subscriptionMarks    // they have settles that awaitSettles has not waited for
-	unsynced      subscriptionMarks    // they have credit that awaitCredit has not waited for
-	unacked       unackedSet
-	lastTag       uint64
-	qos           consumerQos
-	shared        sharedQos
-	freed         chan struct{} // nil, or closed when a delivery ends or a limit changes
+	deliveryMu     sync.Mutex
+	subscriptions  subscriptionList     // until they are closed
+	requester      *replyConsumer       // changed under conn.turn too
+	readers        map[*reader]struct{} // until they are closed and settled
+	readerByTag    map[string]*reader   // changed under conn.turn too; those that are not cancelled
+	getsWithoutAck int                  // their deliveries have not ended
+	unflushed      subscriptionMarks    // they have settles that awaitSettles has not waited for
+	unsynced       subscriptionMarks    // they have credit that awaitCredit has not waited for
+	unacked        unackedSet
+	lastTag        uint64
+	qos            consumerQos
+	shared         sharedQos
+	freed          chan struct{} // nil, or closed when a delivery ends or a limit changes
 }
 
 func (con *consuming) basicConsume(m *frame.BasicConsume) error {

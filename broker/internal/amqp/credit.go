@@ -198,8 +198,11 @@ func (con *consuming) endDeliveries(list ...openDelivery) {
 		o.from.open--
 		o.from.committing = max(o.from.committing, 1) - 1
 		o.from.ended++
-		if !o.noAck {
+		if !o.noAck || o.from.prefetch.pulls {
 			con.unflushed.add(o.from)
+		}
+		if o.noAck && o.from.prefetch.pulls {
+			con.getsWithoutAck--
 		}
 		if o.limited {
 			con.shared.open--

@@ -17,6 +17,7 @@ const getLinger = time.Second
 // basicGet takes one message. All gets of a channel from one queue share a subscription, so their number is not
 // limited by that of the queue's subscriptions.
 func (con *consuming) basicGet(m *frame.BasicGet) error {
+	con.awaitGetsWithoutAck()
 	// The settles of earlier gets precede this one on the stream of their subscription, and can share its entry.
 	if _ = con.awaitSettles(con.ctx, func(s *subscription) bool { return !s.prefetch.pulls }); con.ctx.Err() != nil {
 		return nil
@@ -45,6 +46,19 @@ func (con *consuming) basicGet(m *frame.BasicGet) error {
 		}
 	}
 	return nil
+}
+
+// awaitGetsWithoutAck waits until the accepts of the channel's gets with no-ack are sent. The writer sends each after
+// its message, so the client's next method can come first. It would find the message's group still in use.
+func (con *consuming) awaitGetsWithoutAck() {
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	if con.getsWithoutAck == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(con.ctx, replyDelayMax)
+	defer cancel()
+	con.awaitLocked(ctx, func() bool { return con.getsWithoutAck == 0 })
 }
 
 // holdPuller returns the channel's subscription for the gets from a queue, with one more hold.
@@ -119,6 +133,9 @@ func (con *consuming) pull(s *subscription, noAck bool) (answered bool, _ error)
 	con.deliveryMu.Lock()
 	s.open++
 	s.holds++
+	if noAck {
+		con.getsWithoutAck++
+	}
 	con.deliveryMu.Unlock()
 	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: noAck}
 	return con.sendDelivery(o, func(e envelope) frame.Method {
