@@ -161,6 +161,8 @@ func (r *remoteRig) checkRefusals() {
 	r.run(exit.Refused, app, "needs the role admin", "status")
 	r.run(exit.Refused, app, "needs the permission admin on the queue", "delete", "queue", "orders")
 
+	r.run(exit.Refused, app, "E1001", "pub", "mistyped", "hello")
+
 	// n1 forwards the purge of a queue on n2, which logs the caller's key and not that of n1.
 	root := r.context("admin", nil)
 	manifest := filepath.Join(r.dir, "far.yaml")
@@ -173,6 +175,13 @@ func (r *remoteRig) checkRefusals() {
 	r.run(0, root, "", "purge", "far", "--single", "--yes")
 	r.logged(r.files[1:2],
 		fmt.Sprintf(`msg=audit who="key %s" .* request=(PURGE) name=far count=0 result=done`, r.key("admin")))
+	for _, n := range r.files {
+		log, err := os.ReadFile(n.Config + ".log")
+		r.check(err)
+		if line := regexp.MustCompile(`mistyped.* result=denied`).Find(log); line != nil {
+			r.t.Errorf("a mistyped name is audited: %s", line)
+		}
+	}
 }
 
 // checkClient uses a Client resource until it is revoked.

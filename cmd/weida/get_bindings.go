@@ -53,6 +53,14 @@ func isExchange(cmd *cobra.Command, name string) bool {
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), remote.LookupTimeout)
 	defer cancel()
+	me, err := a.Whoami(ctx)
+	if err != nil {
+		return false
+	}
+	permitted := slices.Concat(me.Exchanges.Publish, me.Exchanges.Consume, me.Exchanges.Admin)
+	if me.Role == "client" && !control.Covers(permitted, name) {
+		return false // the node would deny the request, and write that to the audit log
+	}
 	_, err = a.Exchange(ctx, name)
 	return err == nil
 }
