@@ -23,6 +23,9 @@ const (
 	wallDoubt = 1 << 62
 	// wallSlack is how far a wall clock may go back before it is in doubt, in milliseconds.
 	wallSlack = 5000
+	// frozenPoll is how often a queue with a deadline looks for the end of a restore. It misses the call of
+	// ClocksCompared if it is being opened then.
+	frozenPoll = 5 * time.Second
 )
 
 // reading is the queue time at a moment of the monotonic clock. The zero value is no reading.
@@ -45,11 +48,12 @@ func duration(ms uint64) time.Duration { return time.Duration(min(ms, 1<<40)) * 
 // queueClock is one replica's clock of queue time. The leader writes its readings into Ticks. [Queue.Time] states what
 // the clock guarantees.
 type queueClock struct {
-	source   Clock
-	wall     func() time.Time         // Options.WallClock
-	earliest func() (time.Time, bool) // Options.EarliestWallClock
-	awaits   func() bool              // Options.AwaitsClocks
-	epoch    time.Time                // the origin of nextStamp
+	source    Clock
+	wall      func() time.Time         // Options.WallClock
+	earliest  func() (time.Time, bool) // Options.EarliestWallClock
+	awaits    func() bool              // Options.AwaitsClocks or Options.Restoring
+	restoring func() bool              // Options.Restoring
+	epoch     time.Time                // the origin of nextStamp
 
 	ticked    atomic.Bool  // the log has a Tick
 	compared  atomic.Bool  // the wall time that was added last rests on the clocks of several nodes
@@ -68,6 +72,7 @@ type queueClock struct {
 	issued    uint64        // the time of the last Tick that this leader made
 	leading   bool
 	stopped   bool // by Queue.StopTime
+	frozen    bool // Options.Restoring held at the last reading
 	policy    timing
 	holds     int      // polls, and policies that are proposed and not yet applied
 	heldAck   uint64   // the shortest timeout since there was no hold and no lease, in milliseconds; 0 for none
@@ -135,6 +140,7 @@ type timing struct {
 //     queue time stops at half the ack timeout after that proposal, or at 50 ms if that is more. The rest of the
 //     timeout is therefore left when the delivery is made. Other deadlines are late by as long as queue time stopped.
 //     While leases are open, their timeouts stop it too, so that a slow log leaves time to extend them.
+//  5. While Options.Restoring holds, queue time stands still, and no wall time is added to it.
 func (q *Queue) Time() uint64 {
 	c := &q.clock
 	c.mu.Lock()
@@ -163,12 +169,13 @@ func (q *Queue) RecordWallClock() {
 	}
 }
 
-// ClocksCompared tells the queue that Options.AwaitsClocks has ended. A leader that has made no Tick adds the wall time
-// that it has missed. One that has made Ticks records the time of day in another.
+// ClocksCompared tells the queue that Options.AwaitsClocks or Options.Restoring has ended. A leader that has made no
+// Tick adds the wall time that it has missed. One that has made Ticks records the time of day in another.
 func (q *Queue) ClocksCompared() {
 	c := &q.clock
 	c.mu.Lock()
 	c.catchUpLocked()
+	c.readLocked(c.source.Now())
 	doubted := c.last.doubted()
 	c.mu.Unlock()
 	q.timer.update(func() {})
@@ -201,6 +208,11 @@ func (q *Queue) ContinueClock(earlier *Queue) {
 
 // readLocked returns the queue time. It stops the clock at the limit, so it must be called before the limit changes.
 func (c *queueClock) readLocked(now time.Time) uint64 {
+	if c.frozen {
+		c.now.at = now
+		c.missed = missedTick{}
+		c.frozen = c.restoring()
+	}
 	if c.now.time == 0 {
 		return 0
 	}
@@ -425,6 +437,9 @@ func (c *queueClock) until(t uint64, now time.Time) (wait time.Duration, stopped
 	current := c.readLocked(now)
 	if current >= t || current == 0 {
 		return 0, false
+	}
+	if c.frozen {
+		return frozenPoll, false
 	}
 	limit, ok := c.limitLocked()
 	return c.now.when(t).Sub(now), ok && current >= limit

@@ -45,6 +45,9 @@ type Options struct {
 	// AwaitsClocks, unless it is nil, reports that the node has peers whose clocks it can read, and has read none yet. It
 	// must not block. The node calls Queue.ClocksCompared after the first reading.
 	AwaitsClocks func() bool
+	// Restoring, unless it is nil, reports that the cluster refuses applications until a restore ends. Queue time stands
+	// still meanwhile. It must not block. The node calls Queue.ClocksCompared when it becomes false.
+	Restoring func() bool
 	// Observe, unless it is nil, is told when messages of one proposal are answered with evidence of storage. latency
 	// counts from the proposal. It is called on the shard, and must not block.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
@@ -104,13 +107,17 @@ func New(o Options) *Queue {
 	if o.EarliestWallClock == nil {
 		o.EarliestWallClock = func() (time.Time, bool) { return o.WallClock(), false }
 	}
+	if o.Restoring == nil {
+		o.Restoring = func() bool { return false }
+	}
 	if o.AwaitsClocks == nil {
 		o.AwaitsClocks = func() bool { return false }
 	}
 	q := &Queue{
 		o: o, state: new(queue.State),
 		clock: queueClock{
-			source: o.Clock, wall: o.WallClock, earliest: o.EarliestWallClock, awaits: o.AwaitsClocks, epoch: o.Clock.Now(),
+			source: o.Clock, wall: o.WallClock, earliest: o.EarliestWallClock, epoch: o.Clock.Now(),
+			awaits: func() bool { return o.AwaitsClocks() || o.Restoring() }, restoring: o.Restoring, frozen: o.Restoring(),
 		},
 		proposer: proposer{clock: o.Clock, version: o.ClusterVersion, log: o.Log, pending: make(map[uint64]*proposal)},
 		streams:  streamSet{consumers: make(map[uint64]ConsumerStream)},

@@ -39,10 +39,11 @@ type Replicas struct {
 
 	exclusiveLost atomic.Pointer[func(string, control.Exclusive, uint64)]
 
-	caughtUp atomic.Bool // the registry has caught up with the control leader since the node started
-	begun    begunSet
-	diverged divergedSet
-	Damage   DamageLog // also counts a damaged control log
+	caughtUp     atomic.Bool // the registry has caught up with the control leader since the node started
+	restoreEnded atomic.Bool // see restoring
+	begun        begunSet
+	diverged     divergedSet
+	Damage       DamageLog // also counts a damaged control log
 	// LossTimes says when the replicas learned of data-loss events.
 	LossTimes LossTimes
 }
@@ -116,7 +117,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.changed,
 		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
 		Lost: r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
-		AwaitsClocks: r.clocks.Awaits,
+		AwaitsClocks: r.clocks.Awaits, Restoring: r.restoring(),
 	})
 	if earlier != nil {
 		q.ContinueClock(earlier)

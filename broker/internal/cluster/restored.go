@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 
+	"weida/broker/control"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
@@ -68,4 +70,25 @@ func (m *Manager) ID() clusterid.ID {
 // wrong file cannot stop a cluster that works.
 func (p *Peers) replaces(other [16]byte) bool {
 	return clusterid.ID(p.birth.ClusterID).Follows(other) && p.founded.Load()
+}
+
+// restoring returns engine.Options.Restoring for a queue that is opened now.
+func (r *Replicas) restoring() func() bool {
+	var restoring bool
+	r.registry.Read(func(s *control.State) { restoring = s.Restoring() })
+	if !restoring {
+		return nil
+	}
+	return func() bool { return !r.restoreEnded.Load() }
+}
+
+// AwaitRestore lets the time of the queues run once the cluster serves applications.
+func (m *Manager) AwaitRestore(ctx context.Context) {
+	if !m.ID().Restored() || m.Registry.Await(ctx, (*control.State).RestoreEnded) != nil {
+		return
+	}
+	m.Replicas.restoreEnded.Store(true)
+	for _, q := range m.Queues.All() {
+		q.ClocksCompared()
+	}
 }

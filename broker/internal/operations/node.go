@@ -104,6 +104,7 @@ func New(c Config) *Node {
 // cluster manager stops.
 func (o *Node) Start() {
 	o.cluster.Go(o.watchClocks)
+	o.cluster.Go(o.cluster.AwaitRestore)
 	o.cluster.Go(o.recordActivity)
 	o.cluster.Go(o.reportTooLarge)
 	if o.cluster.Peers != nil {
