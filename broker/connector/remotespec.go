@@ -42,11 +42,12 @@ func parseRemote(s control.ConnectorSpec, d driver.Driver) (p remotePlan, err er
 	if p.route, err = parseRoute(s); err != nil {
 		return p, err
 	}
-	if err := checkAddress(s.Address); err != nil {
+	if err := cmp.Or(checkAddress(s.Address), checkRestored(s)); err != nil {
 		return p, err
 	}
 	policy := maps.Clone(s.Policy)
 	delete(policy, nodeKey)
+	delete(policy, restoredKey)
 	if p.window, err = takeWindow(policy); err != nil {
 		return p, err
 	}

@@ -59,6 +59,11 @@ func (c *runner) run(ctx context.Context, attempt func(context.Context) error) e
 		c.reportError(c.bad)
 		return c.bad
 	}
+	if err := whyWaiting(c.o.Spec); err != nil {
+		c.reportError(err)
+		<-ctx.Done()
+		return nil
+	}
 	for n := 0; ; n++ {
 		before := c.Status().Messages
 		c.update(func(s *Status) { s.Attempts++ })

@@ -134,6 +134,10 @@ func (s *source) begin(ctx context.Context, st *state) error {
 		}
 	case s.c.plan.atEnd && s.known == 0:
 		return s.beginAtEnd(ctx)
+	case s.c.plan.skips > 0:
+		if err := s.skipToStart(ctx); err != nil {
+			return err
+		}
 	}
 	s.line, s.pos = s.st.Lines, s.st.End
 	if s.known < s.line { // the queue lost confirmed lines, as a power cut can if they were not flushed
@@ -154,6 +158,18 @@ func (s *source) begin(ctx context.Context, st *state) error {
 // beginAtEnd skips the existing lines, and records that for all later attempts.
 func (s *source) beginAtEnd(ctx context.Context) error {
 	if err := s.skip(ctx, math.MaxUint64); !errors.Is(err, io.EOF) {
+		return err
+	}
+	s.st = state{Base: s.line, BaseEnd: s.pos, Lines: s.line, End: s.pos}
+	return s.c.save(s.at, s.f, &s.st)
+}
+
+// skipToStart skips the lines before policy.startAt, and records that for all later attempts.
+func (s *source) skipToStart(ctx context.Context) error {
+	err := s.skip(ctx, s.c.plan.skips)
+	if errors.Is(err, io.EOF) {
+		return &ChangedError{s.at.file, fmt.Sprintf("has %d complete lines, too few for policy.startAt", s.line)}
+	} else if err != nil {
 		return err
 	}
 	s.st = state{Base: s.line, BaseEnd: s.pos, Lines: s.line, End: s.pos}

@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -51,6 +52,7 @@ type plan struct {
 	want   wire.Want // of a source
 	follow bool      // of a source
 	atEnd  bool      // of a source
+	skips  uint64    // of a source: the lines before its startAt
 	// Of a sink.
 	framing  framing
 	unframed bool // rejects messages that contain a newline
@@ -95,7 +97,7 @@ func parse(s control.ConnectorSpec, drivers []driver.Driver) (plan, error) {
 	if p.route, err = parseRoute(s); err != nil {
 		return p, err
 	}
-	if err = p.policy(s.Policy); err == nil {
+	if err = cmp.Or(checkRestored(s), p.policy(s.Policy)); err == nil {
 		err = p.guarantees(s.Evidence, s.Loss)
 	}
 	return p, err
@@ -122,7 +124,7 @@ func (p *plan) policy(policy map[string]string) error {
 		known = []string{"follow", "startAt", nodeKey}
 	}
 	for _, k := range slices.Sorted(maps.Keys(policy)) {
-		if !slices.Contains(known, k) {
+		if !slices.Contains(known, k) && k != restoredKey {
 			return &SpecError{"spec.policy", fmt.Sprintf("%.40q is not known here: use %s", k, strings.Join(known, " and "))}
 		}
 	}
@@ -138,8 +140,19 @@ func (p *plan) policy(policy map[string]string) error {
 		return err
 	}
 	p.follow = !once
-	p.atEnd, err = choice(policy, "startAt", "begin", "end")
-	return err
+	switch at, set := policy["startAt"]; {
+	case !set || at == "begin":
+	case at == "end":
+		p.atEnd = true
+	default:
+		first, err := strconv.ParseUint(at, 10, 62)
+		if err != nil || first == 0 {
+			return &SpecError{"spec.policy.startAt", fmt.Sprintf("%.40q is not known: use begin or end, or the number of a "+
+				"line from 1 on", at)}
+		}
+		p.skips = first - 1
+	}
+	return nil
 }
 
 // guarantees compares what the spec states with what this connector can rule out.

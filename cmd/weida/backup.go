@@ -34,7 +34,10 @@ func newBackup() *cobra.Command {
 	singleFlag(cmd)
 	return runWithOutput(cmd, func(_ []string, asJSON bool) error {
 		report, err := backup.Take(cmd.Context(), remoteOf(cmd), b)
-		return printResult(report, err, asJSON, printReport)
+		if err := printResult(report, err, asJSON, printReport); err != nil {
+			return err
+		}
+		return report.Incomplete()
 	})
 }
 

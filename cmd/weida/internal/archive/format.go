@@ -14,8 +14,9 @@ import (
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
 // version 2, which has no Age, Origin, SetBy and Bindings, version 3, which has no large headers, no headers of
-// bindings and no reason maxlen, and version 4, which has no Copies, no History and no types of bindings.
-const Version = 5
+// bindings and no reason maxlen, version 4, which has no Copies, no History and no types of bindings, and version 5,
+// which has no Progress.
+const Version = 6
 
 const magic = "WEIDABAK"
 
@@ -73,8 +74,17 @@ type Resource struct {
 	Pause *Pause `json:"pause,omitempty"`
 	// Defaults is the status.defaults of a queue, which says where the values of its spec came from.
 	Defaults json.RawMessage `json:"defaults,omitempty"`
+	// Progress is nil unless the resource is a source of a queue that has answered.
+	Progress *Progress `json:"progress,omitempty"`
 	// Bindings lead from an exchange. They have records of their own.
 	Bindings []Binding `json:"-"`
+}
+
+// Progress is how far a source had filled its queue when the backup began.
+type Progress struct {
+	Partitions int `json:"partitions"` // from which the queue had stored messages by position
+	// Position is that up to which the queue had every message of the only partition. It is 0 if that is unknown.
+	Position uint64 `json:"position,omitempty"`
 }
 
 // Pause is the pause of a queue.

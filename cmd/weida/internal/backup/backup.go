@@ -99,7 +99,11 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 			}
 			continue
 		}
-		if err := b.writer.Resource(resourceOf(it)); err != nil {
+		saved := resourceOf(it)
+		if saved.Progress, err = b.sourceProgress(ctx, it, queues); err != nil {
+			return nil, err
+		}
+		if err := b.writer.Resource(saved); err != nil {
 			return nil, err
 		}
 		report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"})

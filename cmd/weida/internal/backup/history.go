@@ -65,6 +65,7 @@ func (c *queueCopy) saveHistory(ctx context.Context, h *client.History, backlog 
 		return err
 	}
 	line.Messages += hc.settled
+	line.Cut, line.Lost, line.Incomplete = hc.cut, hc.lost, hc.cut > (hc.end-h.First)/10
 	if hc.cut > 0 {
 		line.Notes = append(line.Notes, "cut from its history during the backup, and left out: "+
 			wording.Amount(hc.cut, "message"))

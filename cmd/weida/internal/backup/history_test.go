@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
+	"weida/cmd/weida/internal/exit"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -126,6 +127,10 @@ func TestBackupOfAHistoryThatIsCut(t *testing.T) {
 		file, line := source.backUp(func() error { return source.cut("demo", 300) })
 		if _, err := archive.Verify(file); err != nil || line.Messages != 700 || len(line.Notes) != 1 {
 			t.Fatalf("the backup reports %+v: %v", line, err)
+		}
+		report := Report{Resources: []Line{line}}
+		if err := report.Incomplete(); line.Cut != 300 || exit.Status(err) != exit.Refused {
+			t.Errorf("a script sees %+v and %v", line, err)
 		}
 		restoreWithInterruptions(t, target, file)
 		if !slices.Equal(target.history("demo"), source.history("demo")) {

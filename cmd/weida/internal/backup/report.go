@@ -4,10 +4,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/archive"
+	"weida/cmd/weida/internal/exit"
+	"weida/cmd/weida/internal/wording"
 )
 
 // Selection is the queues that a backup or a restore is limited to.
@@ -60,7 +63,12 @@ type Line struct {
 	Result   string       `json:"result"`
 	Messages uint64       `json:"messages,omitempty"`
 	Bindings uint64       `json:"bindings,omitempty"`
-	Notes    []string     `json:"notes,omitempty"`
+	// Cut and Lost count the messages of a history that a backup lacks for those reasons.
+	Cut  uint64 `json:"cut,omitempty"`
+	Lost uint64 `json:"lost,omitempty"`
+	// Incomplete says that Cut is more than a tenth of the history. A busy queue at its limit always cuts a little.
+	Incomplete bool     `json:"incomplete,omitempty"`
+	Notes      []string `json:"notes,omitempty"`
 }
 
 func newBackupReport(file string, h archive.Header) *Report {
@@ -70,6 +78,21 @@ func newBackupReport(file string, h archive.Header) *Report {
 func (r *Report) add(line Line) {
 	r.Resources = append(r.Resources, line)
 	r.Messages += line.Messages
+}
+
+// Incomplete returns an error that names the histories of which cuts have taken much before they were copied, or nil.
+func (r *Report) Incomplete() error {
+	var lacks []string
+	for _, line := range r.Resources {
+		if line.Incomplete {
+			lacks = append(lacks, wording.Amount(line.Cut, "message")+" of "+wording.Resource(line.Kind, line.Name))
+		}
+	}
+	if lacks == nil {
+		return nil
+	}
+	return exit.Errorf(exit.Refused, "the backup was written, but lacks %s, which were cut before they were copied; "+
+		"raise spec.history, or back up when there is less load", strings.Join(lacks, " and "))
 }
 
 // note adds a note to the line of a resource.

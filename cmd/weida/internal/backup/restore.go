@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -182,23 +183,44 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	return nil
 }
 
-// postponeExpiry takes the lifetime from the new queues that could expire before the restore is complete. It returns
-// their manifests as they were.
+// loadingLifetime replaces the lifetime of a queue that could expire before the restore is complete. By this value a
+// later run knows the queue from one that the operator has created.
+var loadingLifetime = control.Lifetime{Expires: control.Duration(364*24*time.Hour + time.Second)}
+
+// awaitsLifetime reports whether an interrupted restore has left a queue with loadingLifetime.
+func (s *restoreStep) awaitsLifetime() bool {
+	return s.queue != nil && s.existing != nil && specOf[control.QueueSpec](s.existing.Spec).Lifetime == loadingLifetime
+}
+
+// postponeExpiry gives loadingLifetime to the new queues that need it. It returns the manifests that give them, and
+// those of an interrupted restore, their own.
 func postponeExpiry(queues []*restoreStep) (expiring []*adminclient.Manifest, _ error) {
 	for _, s := range queues {
-		whole := *s.manifest
-		err := changeSpec(s, func(_ *restoreStep, spec *control.QueueSpec) (changed bool, _ error) {
-			expires := spec.Lifetime.Expires
-			if changed = s.existing == nil && expires != 0 && expires < subscriberWait; changed {
-				spec.Lifetime, expiring = control.Lifetime{}, append(expiring, &whole)
-			}
-			return changed, nil
-		})
+		own, final := specOf[control.QueueSpec](s.manifest.Spec).Lifetime, *s.manifest
+		var err error
+		switch {
+		case s.awaitsLifetime():
+			final.Spec, err = withLifetime(s.existing.Spec, own)
+		case s.existing == nil && own.Expires != 0 && own.Expires < subscriberWait:
+			s.manifest.Spec, err = withLifetime(s.manifest.Spec, loadingLifetime)
+		default:
+			continue
+		}
 		if err != nil {
 			return nil, s.failed(err)
 		}
+		expiring = append(expiring, &final)
 	}
 	return expiring, nil
+}
+
+func withLifetime(text json.RawMessage, l control.Lifetime) (json.RawMessage, error) {
+	var spec control.QueueSpec
+	if err := json.Unmarshal(text, &spec); err != nil {
+		return nil, err
+	}
+	spec.Lifetime = l
+	return json.Marshal(spec)
 }
 
 // loadAll loads the messages of the queues. In a cycle, a queue holds its dead letters until its dead-letter queue is

@@ -30,6 +30,7 @@ type restoreStep struct {
 	stored   uint64                // messages that an earlier run has stored
 	bindings []control.Binding     // of an exchange: those to add
 	copies   restoredCopies        // of a queue, once all queues exist
+	progress *archive.Progress     // of a source, if the backup has it
 	notes    []string
 	// earlyFor is a queue that can get this one's dead letters before it is loaded, which happens only in a cycle.
 	earlyFor *restoreStep
@@ -85,6 +86,7 @@ type restorePlanner struct {
 	members    int             // that take replicas
 	draining   int             // nodes, which take a minority of a new queue's replicas if the members are too few
 	silent     map[string]bool // fingerprints of those of them that do not answer
+	filled     map[string]bool // the queues that have messages in the backup
 	resumed    bool            // a queue that was checked has messages from an earlier run
 	bodyTaken  int64           // the largest body that the node is known to take, in bytes
 }
@@ -93,7 +95,7 @@ type restorePlanner struct {
 func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreStep, error) {
 	p := &restorePlanner{
 		restoreRun: r, existing: make(map[string]*adminclient.Resource), nodes: make(map[string]bool),
-		silent: make(map[string]bool),
+		silent: make(map[string]bool), filled: make(map[string]bool),
 	}
 	if err := p.survey(ctx); err != nil {
 		return nil, err
@@ -102,6 +104,7 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 	var steps, connectors []*restoreStep
 	for _, q := range b.Queues {
 		steps = append(steps, p.step(q.Resource, q))
+		p.filled[q.Name] = q.Messages > 0
 	}
 	sortTargetsFirst(steps)
 	for _, other := range b.Resources {
@@ -190,7 +193,7 @@ func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep
 	if hasSetter && p.version >= control.MaintenanceVersion {
 		m.SetBy = &r.SetBy
 	}
-	s := &restoreStep{manifest: m, existing: p.existing[wording.Resource(m.Kind, m.Name)], queue: q}
+	s := &restoreStep{manifest: m, existing: p.existing[wording.Resource(m.Kind, m.Name)], queue: q, progress: r.Progress}
 	for _, b := range r.Bindings {
 		s.bindings = append(s.bindings, control.Binding(b))
 	}
@@ -208,6 +211,8 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		return errors.New("it is being deleted; wait until it is gone")
 	case s.existing != nil && s.queue != nil && adminclient.As[control.Queue](s.existing).Spec.IsExclusive():
 		return errors.New("an exclusive queue has its name; close the connection that owns it")
+	case s.awaitsLifetime():
+		err = p.planDefaults(s)
 	case s.existing != nil && !bytes.Equal(s.existing.Spec, s.manifest.Spec) && !p.adaptedBefore(s):
 		s.note("it exists with another spec, which is kept")
 	case s.existing != nil:
@@ -238,7 +243,8 @@ func (p *restorePlanner) fit(s *restoreStep) error {
 // adaptedBefore reports whether an existing resource has the spec with which --adapt would create it.
 func (p *restorePlanner) adaptedBefore(s *restoreStep) bool {
 	adapted := *s.manifest
-	return p.fit(&restoreStep{manifest: &adapted, queue: s.queue}) == nil && bytes.Equal(s.existing.Spec, adapted.Spec)
+	err := p.fit(&restoreStep{manifest: &adapted, queue: s.queue, progress: s.progress})
+	return err == nil && bytes.Equal(s.existing.Spec, adapted.Spec)
 }
 
 // changeSpec lets fit change the spec of a step. A spec that needs no change stays as the backup has it.
@@ -291,16 +297,16 @@ func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (chan
 // fitConnector is fitQueue for a connector.
 func (p *restorePlanner) fitConnector(s *restoreStep, spec *control.ConnectorSpec) (changed bool, err error) {
 	switch toBroker := spec.Protocol != connector.Protocol; {
+	case p.readsByPosition(spec, s.progress):
+		if err := p.holdSource(s, spec); err != nil {
+			return false, err
+		}
+		changed = true
 	case toBroker && spec.Direction == "source":
 		s.note("a restored source starts as a new one, and takes messages from the other broker; --skip-connectors " +
 			"leaves it out")
 	case toBroker:
 		s.note("a restored sink sends the restored messages to the other broker; --skip-connectors leaves it out")
-	case spec.Direction == "source" && spec.Policy["startAt"] == "end":
-		s.note("a restored source with startAt: end skips the lines that its file has now, also those that were added " +
-			"after the backup; --skip-connectors leaves it out")
-	case spec.Direction == "source":
-		s.note("a restored source publishes its file from the first line; --skip-connectors leaves it out")
 	}
 	for _, key := range []string{"passwordFile", "tokenFile", "caFile", "certFile", "keyFile"} {
 		if file := spec.Policy[key]; file != "" {
@@ -309,7 +315,7 @@ func (p *restorePlanner) fitConnector(s *restoreStep, spec *control.ConnectorSpe
 	}
 	node := spec.Policy["node"]
 	if !p.lacks(node) {
-		return false, nil
+		return changed, nil
 	}
 	if !p.Adapt {
 		return false, unknownPin(node)
@@ -354,7 +360,7 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 	for _, c := range p.connectors {
 		if connectorQueue(c.Spec) == s.queue.Name {
 			return fmt.Errorf("connector/%s would move its messages before the restore is complete; delete the connector, "+
-				"and apply it again afterwards", c.Metadata.Name)
+				"and apply it again afterwards unless the backup has it", c.Metadata.Name)
 		}
 	}
 	if err := p.checkSources(ctx, s); err != nil {

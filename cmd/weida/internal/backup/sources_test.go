@@ -1,0 +1,93 @@
+package backup
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/archive"
+	"weida/internal/testbed/virtual"
+)
+
+func TestRestoredSourceWaitsAndGoesOnAtItsPosition(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		s, files := startSite(t), t.TempDir()
+		start := func(lines string) {
+			s.Check(os.WriteFile(filepath.Join(files, "in.txt"), []byte(lines), 0o600))
+			for i := range s.Configs {
+				s.Configs[i].Connectors = files
+			}
+			s.StartAll()
+		}
+		applySource := func(spec control.ConnectorSpec) {
+			s.Change(control.Mutation{Verb: control.Apply, Kind: control.KindConnector, Name: "in", Connector: &spec})
+			time.Sleep(10 * time.Second)
+		}
+		s.StopAll()
+		start("a\nb\n")
+		applySource(control.ConnectorSpec{
+			Protocol: "file", Direction: "source", Address: "in.txt", Queue: "orders", Evidence: "stored:flushed", Loss: "none",
+		})
+		_, err := Take(s.Ctx, s.admin, Options{Out: s.backup, Force: true, Timeout: time.Minute})
+		s.Check(err)
+
+		s.lose()
+		start("a\nb\nc\n")
+		s.restore(RestoreOptions{})
+		time.Sleep(10 * time.Second)
+		source := s.Any().Registry().Connectors[0]
+		if got := s.bodies("orders"); len(got) != 3 || !strings.Contains(fmt.Sprint(source.Status), "Restored") {
+			t.Fatalf("the queue has %q, and the source is %+v", got, source)
+		}
+		source.Spec.Policy = maps.Clone(source.Spec.Policy)
+		delete(source.Spec.Policy, "restored")
+		applySource(source.Spec)
+		if got := s.bodies("orders"); !slices.Equal(got, []string{"saved", "a", "b", "c"}) {
+			t.Errorf("the queue has %q", got)
+		}
+	})
+}
+
+func TestWhichRestoredSourcesWait(t *testing.T) {
+	at50 := &archive.Progress{Partitions: 1, Position: 50}
+	for _, x := range []struct {
+		protocol, loss, queue string
+		policy                map[string]string
+		saved                 *archive.Progress
+		waits                 bool
+		startAt               string
+	}{
+		{protocol: "rabbitmq", loss: "none", saved: at50, waits: true, startAt: "50"},
+		{protocol: "rabbitmq", loss: "duplicates", saved: at50, waits: true, startAt: "50"},
+		{protocol: "rabbitmq", loss: "none", waits: true},
+		{protocol: "rabbitmq", loss: "duplicates"},
+		{protocol: "amqp", loss: "duplicates"},
+		{protocol: "file", saved: at50, waits: true, startAt: "51"},
+		{protocol: "file", saved: &archive.Progress{}},
+		{protocol: "file", saved: &archive.Progress{}, queue: "filled", waits: true},
+		{protocol: "jetstream", saved: at50, waits: true},
+		{protocol: "kafka", saved: &archive.Progress{Partitions: 8}, waits: true},
+		{protocol: "kafka", saved: at50, policy: map[string]string{"group": "shop"}},
+	} {
+		p := restorePlanner{restoreRun: &restoreRun{version: control.MaxClusterVersion}}
+		p.filled = map[string]bool{"filled": true}
+		spec := control.ConnectorSpec{Protocol: x.protocol, Direction: "source", Loss: x.loss, Queue: x.queue}
+		spec.Policy = x.policy
+		changed, err := p.fitConnector(&restoreStep{progress: x.saved}, &spec)
+		waits := changed && spec.Policy["restored"] == "wait"
+		if err != nil || waits != x.waits || spec.Policy["startAt"] != x.startAt {
+			t.Errorf("%+v gets the policy %v, %v", x, spec.Policy, err)
+		}
+		p.version = 9
+		if _, err := p.fitConnector(&restoreStep{progress: x.saved}, &spec); (err != nil) != x.waits {
+			t.Errorf("%+v at cluster version 9: %v", x, err)
+		}
+	}
+}
