@@ -35,7 +35,7 @@ func TestSpecs(t *testing.T) {
 		{sourceSpec(), "stored:flushed", "none,power-cut", "spec.loss", `"none" is not known here`},
 		{sourceSpec(), "stored:flushed", "", "spec.loss", `"" is not known here`},
 		{with(sourceSpec(), "follow", "no"), "stored:flushed", "none", "spec.policy.follow", "use true or false"},
-		{with(sourceSpec(), "startAt", "7"), "stored:flushed", "none", "spec.policy.startAt", "use begin or end"},
+		{with(sourceSpec(), "startAt", "0"), "stored:flushed", "none", "spec.policy.startAt", "use begin or end"},
 		{with(sourceSpec(), "framing", "length"), "stored:flushed", "none", "spec.policy", "use follow and startAt"},
 
 		{sinkSpec(), "flushed", "duplicates", "", ""},
