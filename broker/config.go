@@ -47,6 +47,8 @@ type Config struct {
 	HTTPS HTTPSListener
 	// RabbitMQAPI makes the ports HTTPS and Admin serve a part of RabbitMQ's management API below /api/.
 	RabbitMQAPI bool
+	// FileKeys are the keys that the node's file sets. `weida node add` names those that a new node's file lacks.
+	FileKeys []string
 	// Monitor is the TCP address, on any interface, that serves only /metrics, /livez and /readyz, without a key. Port 0
 	// takes a free one; "" disables it.
 	Monitor string

@@ -13,7 +13,7 @@ import (
 
 // JoinSettings implements admin.Joinable.
 func (n *Node) JoinSettings() admin.JoinSettings {
-	s := admin.JoinSettings{Trust: []admin.TrustedKey{}}
+	s := admin.JoinSettings{Trust: []admin.TrustedKey{}, FileKeys: n.c.FileKeys}
 	if n.cluster.Peers != nil {
 		s.Cluster = n.cluster.Peers.ClusterID()
 	}

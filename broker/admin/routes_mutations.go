@@ -150,12 +150,13 @@ func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (wa
 	var exists bool
 	s.node.ReadState(func(state *control.State) {
 		if before, exists = state.Queue(m.Name); exists {
-			warnings = status.Weakenings(before.Spec, *m.Queue)
+			warnings = append(status.Weakenings(before.Spec, *m.Queue), changeWarnings(&before.Spec, m.Queue)...)
 		} else if text := status.SingleReplicaWarning(*m.Queue, len(state.Nodes())); text != "" {
 			warnings = []string{text}
 		}
 	})
-	dependsOnMessages := status.ChangesGroups(before.Spec, *m.Queue) || status.RemovesMessages(before.Spec, *m.Queue)
+	dependsOnMessages := status.ChangesGroups(before.Spec, *m.Queue) || status.RemovesMessages(before.Spec, *m.Queue) ||
+		(m.CutHistory && before.Spec.KeepsHistory())
 	if !exists || mustBeNew(m) || !dependsOnMessages || s.mayChange(c, *m) != nil {
 		return warnings
 	}
@@ -172,23 +173,20 @@ func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (wa
 	if text := status.OvertakingWarning(before.Spec, *m.Queue, live); text != "" {
 		warnings = append(warnings, text)
 	}
+	if text := status.HistoryWarning(before.Spec, *m.Queue, live); text != "" {
+		warnings = append(warnings, text)
+	}
 	return append(warnings, status.RemovalWarnings(before.Spec, *m.Queue, live)...)
 }
 
-// historyWarnings says what a mutation removes of a queue's history.
+// historyWarnings says what a deletion removes of a queue's history.
 func (s *resourceRoutes) historyWarnings(m *control.Mutation) (warnings []string) {
-	if m.Kind != control.KindQueue || m.Verb != control.Delete && !m.CutHistory {
+	if m.Kind != control.KindQueue || m.Verb != control.Delete {
 		return nil
 	}
 	s.node.ReadState(func(state *control.State) {
-		switch before, _ := state.Queue(m.Name); {
-		case !before.Spec.KeepsHistory():
-		case m.Verb == control.Delete:
+		if before, _ := state.Queue(m.Name); before.Spec.KeepsHistory() {
 			warnings = []string{"its history and the positions of its readers are deleted with it; it waits for no reader"}
-		default:
-			if text := status.HistoryWarning(before.Spec, *m.Queue, nil); text != "" {
-				warnings = []string{text}
-			}
 		}
 	})
 	return warnings

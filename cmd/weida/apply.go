@@ -30,7 +30,7 @@ func newApply() *cobra.Command {
 			"sets the exit status. Long lists are sent in parallel batches of one kind; results are printed in\n" +
 			"input order.\n\n" +
 			"An exchange with spec.bindings gets exactly those bindings, after all other resources. Without that\n" +
-			"field it keeps the ones that it has.\n\n" +
+			"field, or with spec.keepOtherBindings, it keeps the ones that it has. Each removed binding is named.\n\n" +
 			"On a terminal, the command asks before it lowers a queue's replicas or durability, before it begins or\n" +
 			"ends the message groups of a queue with messages, and before a client's new permissions stop the\n" +
 			"bindings, dead letters or connectors that it has set up.\n\n" +
@@ -89,6 +89,9 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 		return err
 	}
 	ctx := cmd.Context()
+	if o.verb == control.Apply {
+		printWarnings(apply.RepeatWarnings(all))
+	}
 	if o.review != nil {
 		if err := o.review.manifests(ctx, a, all, o.ChangeOptions); err != nil {
 			return err

@@ -145,7 +145,12 @@ func (r bindRun) send(ctx context.Context, a *adminclient.Client) (status.BindRe
 		return status.BindResponse{}, fmt.Errorf("%s; nothing was changed", inArguments(invalid))
 	}
 	if r.remove {
-		return a.Unbind(ctx, r.exchange, list, r.dry)
+		losses := apply.UnbindLosses(ctx, a, r.exchange, list)
+		answer, err := a.Unbind(ctx, r.exchange, list, r.dry)
+		if err == nil {
+			printWarnings(losses)
+		}
+		return answer, err
 	}
 	return a.Bind(ctx, r.exchange, list, adminclient.BindOptions{DryRun: r.dry})
 }

@@ -1,13 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/host/asynclog"
 )
@@ -16,14 +19,17 @@ import (
 // stopped, when the reader of either stalls or exits.
 type console struct{ out, err *asynclog.Writer }
 
-// consoleAnnotation marks a command that has opened a console.
+// consoleAnnotation marks a command that has opened a console. Its value is the format of the log.
 const consoleAnnotation = "console"
 
-func openConsole(cmd *cobra.Command) *console {
+func openConsole(cmd *cobra.Command, logFormat string) *console {
 	// Make a write to a closed pipe fail with EPIPE. Unlike signal.Ignore, this is not inherited by child processes.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	cmd.Annotations = map[string]string{consoleAnnotation: "open"}
-	return &console{out: asynclog.NewWriter(os.Stdout), err: asynclog.NewWriter(os.Stderr)}
+	cmd.Annotations = map[string]string{consoleAnnotation: cmp.Or(logFormat, "text")}
+	return &console{
+		out: asynclog.NewWriter(nodefile.InLogFormat(logFormat, os.Stdout, slog.LevelInfo)),
+		err: asynclog.NewWriter(nodefile.InLogFormat(logFormat, os.Stderr, slog.LevelWarn)),
+	}
 }
 
 // close flushes both outputs, with a timeout.
@@ -38,7 +44,7 @@ func printError(cmd *cobra.Command, err error) {
 		fmt.Fprintln(os.Stderr, "weida: "+wording.Error(err))
 		return
 	}
-	w := asynclog.NewWriter(os.Stderr)
+	w := asynclog.NewWriter(nodefile.InLogFormat(cmd.Annotations[consoleAnnotation], os.Stderr, slog.LevelError))
 	fmt.Fprintln(w, "weida: "+wording.Error(err))
 	w.Close()
 }

@@ -9,7 +9,6 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
-	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 )
 
@@ -46,6 +45,7 @@ func newDelete() *cobra.Command {
 		d := deletion{wait: *wait, review: r}
 		d.ChangeOptions = change()
 		if k, ok := userKindOf(args[0]); ok {
+			warnOfFlags(cmd, "on "+string(k.plural), "take-over")
 			return (&userDeletion{kind: k, idle: *idle, dry: d.DryRun, json: asJSON}).run(cmd, args[1:])
 		}
 		if cmd.Flags().Changed("idle") {
@@ -107,6 +107,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if cmd.Context().Err() != nil {
 			break
 		}
+		losses := apply.DeletionLosses(cmd.Context(), a, t.kind, name)
 		it, err := a.Delete(cmd.Context(), t.kind, name, d.DeleteOptions)
 		result := "deleting"
 		if atOnce {
@@ -124,9 +125,10 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		warnOfStops(it)
 		if it != nil && !atOnce {
 			under = append(under, it)
-			for _, line := range about(t.kind, name, it.Warnings) {
-				fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(line))
-			}
+			losses = append(losses, it.Warnings...)
+		}
+		if err == nil {
+			printWarnings(about(t.kind, name, losses))
 		}
 	}
 	if t.kind == control.KindQueueDefaults && !d.DryRun {

@@ -42,12 +42,15 @@ func newDev() *cobra.Command {
 		if err := setup.complete(&o); err != nil {
 			return err
 		}
+		if setup.password == "" {
+			warnOfFlags(cmd, "without --password", "user")
+		}
 		if *reset {
 			if err := dev.Reset(*dir, *yes); err != nil {
 				return err
 			}
 		}
-		con := openConsole(cmd)
+		con := openConsole(cmd, "text")
 		defer con.close()
 		o.Stdout, o.Stderr = con.out, con.err
 		return dev.Run(cmd.Context(), o)

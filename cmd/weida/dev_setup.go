@@ -147,6 +147,9 @@ func applyAtStart(ctx context.Context, a *adminclient.Client, all []*adminclient
 		return true
 	}
 	applied := apply.KeepingBindings(ctx, a, all, note)
+	for _, text := range apply.SpecWarnings(applied) {
+		fmt.Fprintln(log, "weida: warning: "+wording.Visible(text))
+	}
 	wait := apply.NewWait(a, func(it *adminclient.Resource) {
 		line := "weida: still waiting for " + wording.Resource(it.Kind, it.Metadata.Name)
 		for _, c := range it.Status.Conditions {

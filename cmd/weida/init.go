@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -51,6 +52,11 @@ func newInit() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%w; nothing was written", err)
 		}
+		if written.Cluster != "" && slices.ContainsFunc(written.Nodes, func(n setup.Node) bool { return !n.NewKey }) {
+			warnOfFlags(cmd, "on a node whose folder was kept", "data", "loopback-admin", "no-https", "https-port",
+				"https-name", "zones", "amqp")
+		}
+		printWarnings(written.Warnings)
 		return printResult(written, nil, asJSON, printWritten)
 	})
 }

@@ -29,7 +29,9 @@ func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second interrupt ends the process at once
-	cmd, err := newRoot().ExecuteContextC(ctx)
+	root := newRoot()
+	root.PersistentPreRunE = reportIgnoredFlags
+	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return 0
 	}

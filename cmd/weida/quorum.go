@@ -67,6 +67,9 @@ func newQuorumDescribe() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if asJSON {
+			warnOfFlags(cmd, "with -o json", "human-readable")
+		}
 		var groups []string
 		for _, arg := range args {
 			groups = append(groups, groupName(arg))

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -26,7 +27,7 @@ func newReplay() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindQueue),
 	}
-	var o messages.ReplayOptions
+	o := messages.ReplayOptions{Warnings: os.Stderr}
 	cmd.Flags().StringVar(&o.From, "from", "", "start at this `PLACE`")
 	cmd.Flags().StringVar(&o.Until, "until", "next", "stop before this `PLACE`; last includes the newest message")
 	cmd.Flags().StringVar(&o.To, "to", "", "publish to `QUEUE`")

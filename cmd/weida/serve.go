@@ -39,11 +39,16 @@ func newServe() *cobra.Command {
 		if *child {
 			ctx, setUp = followParent(ctx, os.Stdin)
 		}
-		con := openConsole(cmd)
+		var file nodefile.File
+		err := nodefile.Read(*config, &file)
+		con := openConsole(cmd, file.LogFormat)
 		defer con.close()
+		if err != nil {
+			return err
+		}
 		manager := server.StartService(ctx, con.err)
 		defer manager.Close()
-		return server.RunWithSetUp(ctx, *config, buildVersion(), setUp, func(n *broker.Node, f *nodefile.File) error {
+		return server.RunFile(ctx, *config, &file, buildVersion(), setUp, func(n *broker.Node, f *nodefile.File) error {
 			fmt.Fprintf(con.out, "weida %s is ready at %v, key %v\n", f.Name, n.Addr(), n.Fingerprint())
 			announce := func(format string, a net.Addr) {
 				if a != nil {

@@ -65,7 +65,9 @@ interface SearchResult {
   done: boolean; next: number; end: number;
 }
 interface MessageSelection { offsets: number[]; uid?: number; term?: number; skipGone?: boolean; skipHeld?: boolean }
-interface SelectionResponse { count: number; held: number; gone: number; pending?: number; bytes?: number }
+interface SelectionResponse {
+  count: number; held: number; gone: number; pending?: number; bytes?: number; notes?: string[];
+}
 interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec>; stream?: Partial<QueueSpec> }
 type QueueDefaults = Resource<QueueDefaultsSpec>;
 interface TakenDefaults { from?: string; fields?: string[]; leftOut?: { field: string; why: string }[] }
@@ -105,6 +107,7 @@ interface MessageGroup {
 }
 interface MessageGroupList { items: MessageGroup[]; total: number }
 interface RedriveResponse {
+  notes?: string[];
   moved: number; pending: number; done: boolean; next: number; end: number;
   targets: Record<string, number> | null; skipped: Record<string, number> | null;
 }

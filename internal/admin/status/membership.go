@@ -40,6 +40,8 @@ type JoinSettings struct {
 	Streams    int              `json:"streams,omitempty"`
 	// AMQP is nil unless the member has an AMQP listener on a fixed port.
 	AMQP *JoinAMQP `json:"amqp,omitempty"`
+	// FileKeys are the keys that the member's node file sets, without their values.
+	FileKeys []string `json:"fileKeys,omitempty"`
 }
 
 // JoinAMQP is what a new node takes over from a member's section amqp.

@@ -27,6 +27,8 @@ class Tally {
   #targets = new Map();
   /** @type {Map<string, number>} */
   #skipped = new Map();
+  /** @type {Set<string>} */
+  #notes = new Set();
 
   /** @param {RedriveResponse} part */
   add(part) {
@@ -34,6 +36,7 @@ class Tally {
     this.#pending += part.pending;
     addCounts(this.#targets, part.targets);
     addCounts(this.#skipped, part.skipped);
+    for (const note of part.notes ?? []) this.#notes.add(note);
   }
 
   /** @param {string} verb */
@@ -43,6 +46,7 @@ class Tally {
       [...this.#targets].map(([name, n]) => el("small", `${format.count(n)} to ${name}`)),
       this.#pending > 0 && el("small", `${format.count(this.#pending)} not confirmed by the target yet`),
       [...this.#skipped].map(([why, n]) => el("small", `${format.count(n)} skipped: ${skipReasons[why] ?? why}`)),
+      [...this.#notes].map((note) => el("small", note)),
     ];
   }
 }

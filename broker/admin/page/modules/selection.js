@@ -60,18 +60,19 @@ async function resolve(queue, choice, report) {
  * @param {(count: number) => boolean} report
  */
 async function send(path, query, batches, report) {
-  const sum = { count: 0, held: 0, gone: 0, pending: 0, bytes: 0 };
+  const sum = { count: 0, held: 0, gone: 0, pending: 0, bytes: 0, notes: /** @type {Set<string>} */ (new Set()) };
   for (const batch of batches) {
     if (!report(sum.count)) break;
     try {
       const body = stringify(query.dryRun ? { ...batch, earlierCount: sum.count, earlierBytes: sum.bytes } : batch);
       /** @type {SelectionResponse} */
-      const { count, held, gone, pending = 0, bytes = 0 } = await request("POST", path, { query, body });
+      const { count, held, gone, pending = 0, bytes = 0, notes = [] } = await request("POST", path, { query, body });
       sum.count += count;
       sum.bytes += bytes;
       sum.held += held;
       sum.gone += gone;
       sum.pending += pending;
+      for (const note of notes) sum.notes.add(note);
     } catch (error) {
       const done = /** @type {SelectionResponse | null} */ (error instanceof Refusal ? error.body.now : null);
       report(sum.count + (done?.count ?? 0));
@@ -111,7 +112,9 @@ export async function takeMessages(verb, queue, choice, ended) {
       if (moves && to === "") throw new FieldError("to", "Name the queue that gets the messages.");
       // A target that lacks room for all of them gets none.
       if (moves && batches.length > 1) await send(queuePath(queue, verb), { to, dryRun: 1 }, batches, () => true);
-      const { count, held, gone, pending } = await send(queuePath(queue, verb), moves ? { to } : {}, batches, (n) => {
+      /** @type {import("./api.js").Query} */
+      const query = moves ? { to } : {};
+      const { count, held, gone, pending, notes } = await send(queuePath(queue, verb), query, batches, (n) => {
         dialog.note(n > 0 && el("p.soft", `${past} ${messages(n)} so far.`));
         return dialog.isOpen;
       }).finally(ended);
@@ -119,6 +122,7 @@ export async function takeMessages(verb, queue, choice, ended) {
         `${past} ${messages(count)}${moves ? " to " + to : ""}.`,
         held > 0 && ` Left with consumers: ${format.count(held)}.`, gone > 0 && ` Already gone: ${format.count(gone)}.`,
         pending > 0 && ` Still on their way: ${format.count(pending)}.`,
+        ...[...notes].map((note) => " " + sentence(note)),
       ];
     },
   });

@@ -18,16 +18,25 @@ import (
 	"weida/internal/protocol/routing"
 )
 
+// wantedBindings are the bindings of a manifest.
+type wantedBindings struct {
+	list       []control.Binding
+	keepOthers bool
+}
+
 // splitBindings returns a manifest as the node takes it, and the bindings that it lists. Those are nil unless it is an
 // exchange with spec.bindings.
-func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, []control.Binding) {
+func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, *wantedBindings) {
 	var spec manifest.ExchangeSpec
 	if m.Kind != control.KindExchange || json.Unmarshal(m.Spec, &spec) != nil {
 		return m, nil
 	}
 	plain := adminclient.NewManifest(m.Kind, m.Name, spec.Own())
 	plain.Version, plain.SetBy = m.Version, m.SetBy
-	return plain, spec.Bindings
+	if spec.Bindings == nil {
+		return plain, nil
+	}
+	return plain, &wantedBindings{spec.Bindings, spec.KeepOtherBindings}
 }
 
 // WithBindings returns an exchange with its bindings in spec.bindings, as a manifest has them.
@@ -111,7 +120,7 @@ func newDryBinder(a *adminclient.Client, input []*adminclient.Manifest) *binder 
 
 // plan returns the changes that an exchange needs, after the node has checked them as far as it can. exists is false
 // for an exchange that only a dry run has created.
-func (b *binder) plan(ctx context.Context, exchange string, exists bool, wanted []control.Binding) (
+func (b *binder) plan(ctx context.Context, exchange string, exists bool, wanted *wantedBindings) (
 	c bindingChanges, err error,
 ) {
 	var now []status.BindingStatus
@@ -120,7 +129,8 @@ func (b *binder) plan(ctx context.Context, exchange string, exists bool, wanted 
 			return c, err
 		}
 	}
-	if c = compareBindings(now, wanted); b.keeps {
+	c = compareBindings(now, wanted.list)
+	if b.keeps || wanted.keepOthers {
 		c.remove = nil
 	}
 	if err := b.omitOwnName(ctx, c.add); err != nil {
@@ -172,7 +182,7 @@ func (b *binder) checkTargets(ctx context.Context, list []control.Binding) error
 
 // apply gives an applied exchange its bindings, and returns the exchange as it is then. It adds before it removes, so
 // a key that both lists match is routed throughout.
-func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted []control.Binding, dry bool) reply {
+func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted *wantedBindings, dry bool) reply {
 	name := it.Metadata.Name
 	c, err := b.plan(ctx, name, !dry || !it.Created, wanted)
 	if err != nil {
@@ -183,6 +193,8 @@ func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted []c
 			it.Warnings = append(it.Warnings, text)
 		}
 	}
+	removals := b.removals(ctx, name, c)
+	it.Warnings = append(it.Warnings, removals...)
 	if dry || c.none() {
 		it.Changed = it.Changed || !c.none()
 		return reply{item: it}
@@ -193,6 +205,9 @@ func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted []c
 	}
 	removed, err := b.api.Unbind(ctx, name, c.remove, false)
 	if err != nil {
+		if removed.Count > 0 {
+			err = fmt.Errorf("%w\n%s", err, strings.Join(removals, "\n"))
+		}
 		return failedBindings(it, err, dry, added.Count+removed.Count)
 	}
 	now, err := b.api.Get(ctx, control.KindExchange, name)
@@ -201,6 +216,22 @@ func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted []c
 	}
 	now.Created, now.Changed, now.Warnings = it.Created, true, it.Warnings
 	return reply{item: now}
+}
+
+// removals returns a sentence for each binding that the changes of an exchange remove, and for what goes with them.
+func (b *binder) removals(ctx context.Context, exchange string, c bindingChanges) []string {
+	if len(c.remove) == 0 {
+		return nil
+	}
+	list := []string{fmt.Sprintf("the manifest does not list %s; spec.keepOtherBindings would keep such ones",
+		wording.Amount(uint64(len(c.remove)), "binding"))}
+	for _, one := range c.remove {
+		list = append(list, "this removes the binding "+describeBinding(exchange, one))
+	}
+	if len(c.add) == 0 {
+		list = append(list, UnbindLosses(ctx, b.api, exchange, c.remove)...)
+	}
+	return list
 }
 
 // failedBindings adds to an error what has been changed nevertheless.

@@ -15,7 +15,7 @@ import (
 // Differ compares the manifests of one command's input with a cluster.
 type Differ struct {
 	CutHistory bool // as in adminclient.ChangeOptions
-	// Warn gets the node's warnings about the change of an existing queue.
+	// Warn gets the warnings about the change of an existing queue or exchange.
 	Warn   func(text string)
 	binder *binder
 }
@@ -44,6 +44,11 @@ func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, erro
 	}
 	if m.Kind == control.KindQueue && now != nil {
 		for _, text := range SpecWarnings([]*adminclient.Resource{would}) {
+			d.Warn(text)
+		}
+	}
+	if len(changes.add) == 0 && len(changes.remove) > 0 {
+		for _, text := range UnbindLosses(ctx, a, m.Name, changes.remove) {
 			d.Warn(text)
 		}
 	}

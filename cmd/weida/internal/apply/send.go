@@ -48,7 +48,7 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 	type unboundExchange struct {
 		manifest *adminclient.Manifest
 		item     *adminclient.Resource
-		bindings []control.Binding
+		bindings *wantedBindings
 	}
 	var unbound []unboundExchange
 	sendSpecs(ctx, b.api, all, verb, o, func(m *adminclient.Manifest, x reply) bool {

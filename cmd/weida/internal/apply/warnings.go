@@ -28,6 +28,19 @@ func SpecWarnings(applied []*adminclient.Resource) (all []string) {
 	return all
 }
 
+// RepeatWarnings names the resources for which a later manifest of the input replaces an earlier one.
+func RepeatWarnings(all []*adminclient.Manifest) (warnings []string) {
+	specs := make(map[string]string)
+	for _, m := range all {
+		name := wording.Resource(m.Kind, m.Name)
+		if earlier, ok := specs[name]; ok && earlier != string(m.Spec) {
+			warnings = append(warnings, name+": the input has it more than once; the later spec replaces the earlier one")
+		}
+		specs[name] = string(m.Spec)
+	}
+	return warnings
+}
+
 // PermissionWarnings points out permissions from flags that are valid, but probably not what was meant.
 func PermissionWarnings(spec control.ClientSpec) []string {
 	if spec.WithDefaults().Role == control.ClientRole && len(queuePatterns(spec))+len(exchangePatterns(spec)) == 0 {

@@ -68,5 +68,6 @@ func (c *converter) addBinding(subject string, h *host, b binding, source *manif
 		return "its " + strings.TrimPrefix(invalid.Message, "bindings[0].")
 	}
 	source.Bindings = append(source.Bindings, one)
+	source.KeepOtherBindings = true // as RabbitMQ's own import does
 	return ""
 }

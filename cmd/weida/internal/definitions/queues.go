@@ -214,7 +214,10 @@ func (b *queueBuilder) stateDeadLetters() error {
 		switch v := b.setting(key); {
 		case !v.IsNull() && v.Kind() != document.String:
 			return v.Expected("a string")
-		case v.IsNull() || exchange.IsNull() || foreign:
+		case !v.IsNull() && exchange.IsNull():
+			b.remark("%s is left out, because it has no %s", key, keyDeadLetterExchange)
+			b.omit(key)
+		case v.IsNull() || foreign:
 			b.omit(key)
 		default:
 			b.state(key, rabbitspec.String, v.Text())

@@ -51,9 +51,11 @@ func (s Settings) write(config string, i int) (f nodefile.File, err error) {
 	}
 	if s.AMQP.Host != "" {
 		if f.AMQP == nil || f.AMQP.Listen == "" {
-			f.AMQP = &nodefile.AMQP{Declare: "admin"}
+			f.AMQP = &nodefile.AMQP{Declare: "admin", Guest: true}
 		}
-		f.AMQP.Listen, f.AMQP.Guest, f.AMQP.Plaintext = next(s.AMQP, i), s.AMQP.Loopback(), !s.AMQP.Loopback()
+		// A listener on loopback keeps its choice. Any other could have no guest.
+		f.AMQP.Guest = s.AMQP.Loopback() && (f.AMQP.Guest || f.AMQP.Plaintext)
+		f.AMQP.Listen, f.AMQP.Plaintext = next(s.AMQP, i), !s.AMQP.Loopback()
 	}
 	if s.NoGuest && f.AMQP != nil {
 		f.AMQP.Guest = false

@@ -79,6 +79,7 @@ func (x *exporter) clients() {
 }
 
 func (x *exporter) queues() {
+	var defaulted uint64
 	for _, q := range x.from.Queues {
 		switch {
 		case q.Spec.IsExclusive():
@@ -92,6 +93,13 @@ func (x *exporter) queues() {
 		}
 		q.Spec.Placement, q.Spec.Replicas = control.PlacementSpec{}, cmp.Or(x.o.Replicas, q.Spec.Replicas)
 		x.Queues = append(x.Queues, resource(x, control.KindQueue, q, q.Spec))
+		if q.Defaulted {
+			defaulted++
+		}
+	}
+	if defaulted > 0 {
+		x.Notes = append(x.Notes, wording.Amount(defaulted, "queue")+": values from queue defaults are written out, so "+
+			"apply-defaults does not change them in another cluster")
 	}
 }
 

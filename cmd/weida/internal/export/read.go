@@ -32,6 +32,8 @@ type Item[Spec any] struct {
 	Deleting bool
 	SetBy    string
 	Spec     Spec
+	// Defaulted says that a queue has values from its defaults.
+	Defaulted bool
 }
 
 // current makes a node refuse while it lags, because it could list a permission that was taken away.
@@ -78,6 +80,10 @@ func list[Spec any](ctx context.Context, a *adminclient.Client, kind control.Kin
 	items := make([]Item[Spec], len(resources))
 	for i, r := range resources {
 		items[i] = Item[Spec]{Name: r.Metadata.Name, Deleting: r.Metadata.DeletionTimestamp != 0, SetBy: r.Status.SetBy}
+		if kind == control.KindQueue {
+			taken := adminclient.As[control.Queue](r).Status.Defaults
+			items[i].Defaulted = taken != nil && len(taken.Fields) > 0
+		}
 		dec := json.NewDecoder(bytes.NewReader(r.Spec))
 		dec.DisallowUnknownFields() // the export would lack that field
 		if err := dec.Decode(&items[i].Spec); err != nil {

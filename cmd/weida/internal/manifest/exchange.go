@@ -18,6 +18,8 @@ type ExchangeSpec struct {
 	AlternateExchange string               `json:"alternateExchange,omitzero"`
 	IgnoredArguments  string               `json:"ignoredArguments,omitzero"`
 	VirtualHost       string               `json:"virtualHost,omitzero"`
+	// KeepOtherBindings makes an apply add Bindings, and remove none.
+	KeepOtherBindings bool `json:"keepOtherBindings,omitzero"`
 	// Bindings are all bindings that lead from the exchange. Nil keeps the current ones, and an empty list removes them.
 	Bindings []control.Binding `json:"bindings,omitzero"`
 }
@@ -25,7 +27,8 @@ type ExchangeSpec struct {
 // NewExchangeSpec returns the spec of an exchange with its bindings.
 func NewExchangeSpec(s control.ExchangeSpec, bindings []control.Binding) ExchangeSpec {
 	return ExchangeSpec{
-		s.Type, s.AutoDelete, s.Transient, s.Internal, s.AlternateExchange, s.IgnoredArguments, s.VirtualHost, bindings,
+		Type: s.Type, AutoDelete: s.AutoDelete, Transient: s.Transient, Internal: s.Internal, Bindings: bindings,
+		AlternateExchange: s.AlternateExchange, IgnoredArguments: s.IgnoredArguments, VirtualHost: s.VirtualHost,
 	}
 }
 
@@ -50,6 +53,7 @@ func checkBindings(spec document.Value, written json.RawMessage) error {
 		Alternate  document.Value   `json:"alternateExchange"`
 		Ignored    document.Value   `json:"ignoredArguments"`
 		Host       document.Value   `json:"virtualHost"`
+		Keep       document.Value   `json:"keepOtherBindings"`
 		Bindings   []document.Value `json:"bindings"`
 	}
 	if err := manifestSchema.Decode(spec, &parts); err != nil {

@@ -8,11 +8,13 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
 )
 
@@ -29,10 +31,21 @@ func write(d *client.Delivery, out *bufio.Writer, dir *outDir, asJSON bool) erro
 	case asJSON:
 		return writeJSON(d, out, true)
 	}
-	if _, err := io.Copy(out, bodyReader{d}); err != nil {
+	if err := writeBody(out, bodyReader{d}); err != nil {
 		return err
 	}
 	return out.WriteByte('\n')
+}
+
+var outputIsTerminal = sync.OnceValue(func() bool { return terminal.Is(os.Stdout) })
+
+// writeBody copies a body to standard output. A file or a pipe gets it unchanged.
+func writeBody(out *bufio.Writer, body io.Reader) error {
+	if outputIsTerminal() {
+		return wording.CopyVisible(out, body)
+	}
+	_, err := io.Copy(out, body)
+	return err
 }
 
 // endDamaged completes what write has begun for a message whose body is damaged, so that further messages can follow.

@@ -27,6 +27,7 @@ type ReadOptions struct {
 	From, Reader, Out              string
 	Count                          uint64
 	FromGiven, Follow, Reset, JSON bool
+	Selector
 }
 
 // storeEvery is how often a named reader stores its position while it does not wait.
@@ -38,7 +39,8 @@ const followPatience = 24 * time.Hour
 // Read prints a queue's history.
 func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptions) error {
 	from, err := parsePlace("from", o.From)
-	if err = errors.Join(err, CheckNames(queue, "reader", o.Reader)); err != nil {
+	conditions, conditionsErr := o.matcher()
+	if err = errors.Join(err, conditionsErr, CheckNames(queue, "reader", o.Reader)); err != nil {
 		return err
 	}
 	c, h, err := dialHistory(ctx, cluster, queue)
@@ -50,6 +52,11 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 	if err != nil {
 		return err
 	}
+	if o.Last > 0 {
+		if from, err = conditions.findLast(ctx, c, queue, h.First, h.End, o.Last); err != nil {
+			return wording.AsRead(interruptedAs(ctx, err, "nothing was read"))
+		}
+	}
 	options := client.ReadOptions{From: from, Follow: o.Follow, Name: o.Reader, Reset: o.Reset}
 	if o.Follow {
 		options.Patience = followPatience
@@ -60,8 +67,9 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 	}
 	defer r.Close()
 	known := slices.ContainsFunc(h.Readers, func(r wire.ReaderInfo) bool { return r.Name == o.Reader })
-	if known && o.FromGiven && !o.Reset {
-		fmt.Fprintf(os.Stderr, "the reader %q goes on at its stored position; --reset would start it at --from\n", o.Reader)
+	if known && (o.FromGiven || o.Last > 0) && !o.Reset {
+		fmt.Fprintf(os.Stderr, "the reader %q goes on at its stored position; --reset would start it at --from or --last\n",
+			o.Reader)
 	}
 	if r.Start().Waits {
 		fmt.Fprintf(os.Stderr, "warning: another reader has the name %q; waiting until it ends\n", o.Reader)
@@ -69,7 +77,8 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 	ctx, hungUp := survivingSignals(ctx) // a reader that closes its connection frees its name at once
 	run := &reading{o: o, queue: queue, reader: r, out: newSubOutput(ctx, os.Stdout).Writer, dir: dir, savedAt: time.Now()}
 	run.watchesPipe = o.Reader != "" && dir == nil && isPipe(os.Stdout)
-	err = wording.AsRead(run.printAll(ctx))
+	err = wording.AsRead(run.printAll(ctx, conditions))
+	conditions.warnOfPartial()
 	run.ended = true
 	saveErr := run.save(ctx)
 	if o.Reader != "" && exit.Status(cmp.Or(saveErr, err)) == statusBrokenPipe {
@@ -100,7 +109,7 @@ type reading struct {
 	ended        bool      // nothing more is printed
 }
 
-func (r *reading) printAll(ctx context.Context) error {
+func (r *reading) printAll(ctx context.Context, conditions *matcher) error {
 	start := r.reader.Start()
 	warnOfTruncation(start)
 	for printed := uint64(0); ctx.Err() == nil; {
@@ -109,10 +118,16 @@ func (r *reading) printAll(ctx context.Context) error {
 			start = r.reader.Start()
 			warnOfTruncation(start)
 		}
+		var body io.Reader
 		if err == nil {
-			err = r.print(m)
+			body, err = conditions.match(m)
+		}
+		if body != nil {
+			err = r.print(m, body)
 		}
 		switch gap, isGap := errors.AsType[*wire.Gap](err); {
+		case err == nil && body == nil:
+			r.unsaved = m.Cursor
 		case err == nil:
 			r.unsaved = m.Cursor
 			if printed++; printed == r.o.Count {
@@ -197,10 +212,9 @@ func (r *reading) awaitTaken(ctx context.Context) (bool, error) {
 }
 
 // print outputs one message as a body, a JSON object or a file. It ends the line of a broken body too.
-func (r *reading) print(m *client.Record) (err error) {
-	var body io.Reader = m
+func (r *reading) print(m *client.Record, body io.Reader) (err error) {
 	if m.Length <= wire.InlineMax { // io.Copy then needs no buffer
-		whole, err := m.Bytes()
+		whole, err := readBody(m, body)
 		if err != nil {
 			return err
 		}
@@ -225,7 +239,7 @@ func (r *reading) print(m *client.Record) (err error) {
 	} else if err = writeNote(d, r.out, os.Stderr); r.dir != nil {
 		fmt.Fprintf(r.out, "%s/%d  %d bytes · %s", wording.Printable(r.queue), m.Offset, m.Length, path)
 	} else if err == nil {
-		_, err = io.Copy(r.out, body)
+		err = writeBody(r.out, body)
 	}
 	return cmp.Or(r.out.WriteByte('\n'), err)
 }

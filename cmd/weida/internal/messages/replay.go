@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strconv"
@@ -27,6 +28,7 @@ type ReplayOptions struct {
 	Queue, To, From, Until string
 	Selector
 	DryRun, AllowDrops, SkipRepeats bool
+	Warnings                        io.Writer // gets what the target can lose, and the repeats
 }
 
 // Replayed is the result of the run that has completed a replay.

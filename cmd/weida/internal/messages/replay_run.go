@@ -41,7 +41,7 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 	if err := r.selection.findPending(ctx, r.client, r.at.Offset, r.plan.end); err != nil {
 		return err
 	}
-	warn(r.target.Notes())
+	r.warn(r.target.Notes())
 	if !r.o.DryRun && !r.o.AllowDrops && r.target.Queue.Spec.History.Bytes == 0 { // the range is read only once
 		return r.target.checkStart(capacity.Load{Messages: r.plan.end - min(r.at.Offset, r.plan.end)})
 	}
@@ -57,7 +57,7 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 		return fmt.Errorf("%w; nothing was sent", err)
 	}
 	if r.target.CheckDrops(r.target.has, survey.taken) == nil {
-		warn(r.target.Losses(r.target.has, survey.taken))
+		r.warn(r.target.Losses(r.target.has, survey.taken))
 	}
 	if r.o.DryRun {
 		r.selection = survey
@@ -65,9 +65,9 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 	return nil
 }
 
-func warn(notes []string) {
+func (r *replayRun) warn(notes []string) {
 	for _, note := range notes {
-		fmt.Fprintln(os.Stderr, "warning: "+note)
+		fmt.Fprintln(r.o.Warnings, "warning: "+note)
 	}
 }
 
@@ -87,7 +87,7 @@ func (r *replayRun) preview(first uint64, report func(Replayed) error) error {
 	if kept := min(first, r.plan.end); kept > r.at.Offset {
 		gaps.report(r.o.Queue, &wire.Gap{Reason: wire.GapCut, From: r.at.Offset, End: kept})
 	}
-	warn(r.selection.notes())
+	r.warn(r.selection.notes())
 	r.selection.warnOfPartial()
 	t, all := r.target, r.selection.taken
 	var stops error
@@ -95,7 +95,7 @@ func (r *replayRun) preview(first uint64, report func(Replayed) error) error {
 		stops = refusal(t.CheckDrops(t.has, all))
 	}
 	if full := t.Check(t.has, all); full != nil && stops == nil {
-		warn([]string{"the replay may stop early. " + full.Detail})
+		r.warn([]string{"the replay may stop early. " + full.Detail})
 	}
 	return errors.Join(report(r.result(all.Messages, gaps)), stops, gaps.err())
 }
@@ -110,7 +110,7 @@ func (r *replayRun) run(ctx context.Context, report func(Replayed) error) error 
 	}
 	k := &copier{queue: o.Queue, producer: r.producer, selection: &r.selection, target: r.target}
 	err := k.copyRange(ctx, c, r.at, r.plan.end)
-	warn(r.selection.notes())
+	r.warn(r.selection.notes())
 	r.selection.warnOfPartial()
 	if err != nil {
 		if ctx.Err() != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -48,7 +47,7 @@ func openTarget(ctx context.Context, cluster remote.Cluster, o *ReplayOptions) (
 	case err == nil:
 	case t.api == nil || o.AllowDrops:
 		t.api = nil
-		fmt.Fprintln(os.Stderr, "warning: without the admin API, the target is not checked; its policy may drop messages")
+		fmt.Fprintln(o.Warnings, "warning: without the admin API, the target is not checked; its policy may drop messages")
 	default:
 		return nil, fmt.Errorf("cannot check the target's policy, which only --allow-drops does without: %w", err)
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -39,14 +41,19 @@ var warnedFiles sync.Map
 // decodeYAML is Read for a file's bytes.
 func decodeYAML(path string, b []byte, into any) error {
 	doc, ignored, err := document.First(b)
-	if ignored != 0 {
-		if _, warned := warnedFiles.LoadOrStore(path, true); !warned {
-			fmt.Fprintf(os.Stderr, "weida: warning: %s: the document at line %d is ignored; only the first one is read\n",
-				path, ignored)
-		}
-	}
 	if err == nil {
 		err = configSchema.Decode(doc, into)
+	}
+	if ignored != 0 {
+		var out io.Writer = os.Stderr
+		if f, ok := into.(*File); ok {
+			out = InLogFormat(f.LogFormat, out, slog.LevelWarn)
+		}
+		_, warned := warnedFiles.LoadOrStore(path, true)
+		if !warned {
+			fmt.Fprintf(out, "weida: warning: %s: the document at line %d is ignored; only the first one is read\n",
+				path, ignored)
+		}
 	}
 	if err == nil {
 		return nil

@@ -42,11 +42,18 @@ func Run(ctx context.Context, config string, version status.Version, ready func(
 // RunWithSetUp is Run for a node whose applications wait until setUp is closed; see broker.Config.SetUp.
 func RunWithSetUp(ctx context.Context, config string, version status.Version, setUp <-chan struct{},
 	ready func(*broker.Node, *nodefile.File) error,
-) (err error) {
+) error {
 	var f nodefile.File
 	if err := nodefile.Read(config, &f); err != nil {
 		return err
 	}
+	return RunFile(ctx, config, &f, version, setUp, ready)
+}
+
+// RunFile is RunWithSetUp for a file that has been read.
+func RunFile(ctx context.Context, config string, f *nodefile.File, version status.Version, setUp <-chan struct{},
+	ready func(*broker.Node, *nodefile.File) error,
+) (err error) {
 	c, err := f.Config(config)
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was started", config, err)
@@ -73,7 +80,10 @@ func RunWithSetUp(ctx context.Context, config string, version status.Version, se
 	defer followMemoryLimit(log, limit, memoryLimitEvery)()
 	c.Memory = int64(lowerLimit(limit(), machineMemory()))
 	c.Version, c.Wait, c.Drivers, c.Log = version, ctx, connectorDrivers, log
-	c.SetUp = setUp
+	c.SetUp, c.FileKeys = setUp, f.Keys()
+	for _, why := range f.Ignored() {
+		log.Warn("a setting of the node file has no effect", "why", why)
+	}
 	log.Info("node starting", "name", f.Name, "version", version.Version, "commit", version.Commit, "data", c.Dir)
 	n, err := broker.Open(c)
 	var displaced *peer.DisplacedError
@@ -94,7 +104,7 @@ func RunWithSetUp(ctx context.Context, config string, version status.Version, se
 	if err = writePID(pid); err != nil {
 		err = exit.Errorf(exit.Storage, "%w; the node is stopping, and no data is lost; free some space", err)
 	} else {
-		err = ready(n, &f)
+		err = ready(n, f)
 	}
 	if err == nil {
 		log.Info("node started", "name", f.Name, "address", n.Addr().String())

@@ -63,6 +63,8 @@ type Cluster struct {
 	Context string `json:"context"`
 	CA      string `json:"ca,omitempty"`      // the path of the authority's certificate
 	Cluster string `json:"cluster,omitempty"` // the id of a cluster that replaces a lost one
+
+	Warnings []string `json:"-"`
 }
 
 // Node is a node for which Init has written a folder.

@@ -162,6 +162,11 @@ func (c *lostCluster) stage(dir string, l *Layout, nodes []plannedNode) (w Clust
 		if err != nil {
 			return w, fmt.Errorf("%s: %w", n.name, err)
 		}
+		if node.NewKey && len(c.nodes) > 0 {
+			if text := lackingSettings(&files[i], c.nodes[0].file.Keys()); text != "" {
+				w.Warnings = append(w.Warnings, text)
+			}
+		}
 		if _, port, err := net.SplitHostPort(files[i].HTTPS); err == nil {
 			node.HTTPS = "https://" + net.JoinHostPort(n.address.Host, port)
 		}

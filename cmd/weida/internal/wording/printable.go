@@ -2,6 +2,9 @@
 package wording
 
 import (
+	"bufio"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -22,9 +25,38 @@ func Printable(s string) string {
 	return s
 }
 
-// Visible escapes the characters of a formatted text that are invisible or reorder a line, such as U+202E. Line ends
-// and tabs stay.
-func Visible(s string) string { return escape(s, isInvisible) }
+// Visible escapes the characters of a formatted text that a terminal would obey or hide, or that reorder a line, such
+// as U+202E. Line ends and tabs stay.
+func Visible(s string) string {
+	return escape(s, func(r rune) bool { return isControl(r) || isInvisible(r) })
+}
+
+func isControl(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
+
+// CopyVisible copies a body to a terminal. It escapes control characters, those that reorder a line, and bytes that are
+// no UTF-8. Line ends and tabs stay.
+func CopyVisible(to *bufio.Writer, body io.Reader) error {
+	in := bufio.NewReader(body)
+	for {
+		r, size, err := in.ReadRune()
+		switch {
+		case err == io.EOF: //nolint:errorlint // a lost connection may wrap it
+			return nil
+		case err != nil:
+		case r == utf8.RuneError && size == 1:
+			_ = in.UnreadRune()   // a rune was just read
+			b, _ := in.ReadByte() // it is in the buffer
+			_, err = fmt.Fprintf(to, `\x%02x`, b)
+		case isControl(r) || unicode.Is(unicode.Bidi_Control, r):
+			_, err = to.WriteString(Visible(string(r)))
+		default:
+			_, err = to.WriteRune(r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
 
 func isInvisible(r rune) bool { return unicode.In(r, unicode.Cf, unicode.Zl, unicode.Zp) }
 
@@ -60,7 +92,7 @@ func Error(err error) string {
 		for j, word := range words {
 			words[j] = withoutMiddle(word, errorWordMax, shownMax)
 		}
-		lines[i] = escapeControls(withoutMiddle(strings.Join(words, " "), errorLineMax, errorLineMax/8))
+		lines[i] = Visible(withoutMiddle(strings.Join(words, " "), errorLineMax, errorLineMax/8))
 	}
 	return strings.Join(lines, "\n")
 }
@@ -74,10 +106,6 @@ func withoutMiddle(s string, limit, keep int) string {
 }
 
 func cutText(s string, n int) string { return strings.ToValidUTF8(s[:n], "") }
-
-func escapeControls(s string) string {
-	return escape(s, func(r rune) bool { return unicode.IsControl(r) && r != '\t' || isInvisible(r) })
-}
 
 func escape(s string, selects func(rune) bool) string {
 	var b strings.Builder

@@ -1,12 +1,14 @@
 package wording
 
 import (
+	"bufio"
 	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"weida/broker/wire"
 )
@@ -53,5 +55,14 @@ func TestReadsStoreNothing(t *testing.T) {
 	if strings.Contains(err.Error(), "stored") || !strings.Contains(err.Error(), "Nothing was changed.") ||
 		!errors.Is(err, error(refused)) || AsRead(nil) != nil {
 		t.Error(err)
+	}
+}
+
+func TestCopyVisible(t *testing.T) {
+	var got strings.Builder
+	out := bufio.NewWriter(&got)
+	err := CopyVisible(out, iotest.OneByteReader(strings.NewReader("ü\t\x1b]0;x\a\r\u009b\x9b\u202e\n")))
+	if err = errors.Join(err, out.Flush()); err != nil || got.String() != "ü\t"+`\x1b]0;x\a\r\u009b\x9b\u202e`+"\n" {
+		t.Errorf("got %q, %v", got.String(), err)
 	}
 }
