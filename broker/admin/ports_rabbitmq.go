@@ -23,7 +23,7 @@ func (p Ports) WithRabbitMQAPI(api *rabbitapi.Server, keys Keys, next http.Handl
 			err := h.serveRabbitMQ(api, logins, w, c)
 			if no, ok := errors.AsType[*httpapi.Refusal](err); ok {
 				if rabbitapi.Reword(no); no.Status == http.StatusUnauthorized {
-					w.Header().Set("WWW-Authenticate", `Basic realm="weida"`)
+					w.Header().Set("WWW-Authenticate", `Basic realm="RabbitMQ Management"`) // Nagios logs in only for this realm
 				}
 			}
 			return err

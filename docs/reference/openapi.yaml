@@ -1676,6 +1676,11 @@ paths:
         description: the offset after the highest one; to continue, end of the previous response
         schema:
           type: string
+      - name: allowDrops
+        in: query
+        description: 1 goes on although a target's policy then drops messages
+        schema:
+          type: string
       - name: dryRun
         in: query
         description: 1 returns what would happen, and changes nothing
@@ -1943,14 +1948,18 @@ paths:
             type: string
       - name: contains
         in: query
-        description: a part of the body
+        description: a part of the body; likewise
         schema:
-          type: string
+          type: array
+          items:
+            type: string
       - name: matches
         in: query
-        description: a regular expression in the syntax of RE2 that matches a part of the body
+        description: a regular expression of RE2 that matches a part of the body; likewise
         schema:
-          type: string
+          type: array
+          items:
+            type: string
       - name: count
         in: query
         description: the most offsets to return; 100 by default, at most 10000
@@ -4048,6 +4057,8 @@ components:
           type: integer
           format: int
         noAck:
+          type: boolean
+        exclusive:
           type: boolean
         from:
           type: string
@@ -7368,6 +7379,18 @@ components:
         descriptorLimit:
           type: integer
           format: int
+        id:
+          type: integer
+          format: int
+        processors:
+          type: integer
+          format: int
+        goroutines:
+          type: integer
+          format: int
+        runnable:
+          type: integer
+          format: uint64
       required:
       - uptimeSeconds
       - residentBytes
@@ -8165,6 +8188,10 @@ components:
           format: uint64
         dryRun:
           type: boolean
+        notes:
+          type: array
+          items:
+            type: string
       required:
       - queue
       - moved
@@ -8507,6 +8534,8 @@ components:
         skipGone:
           type: boolean
         skipHeld:
+          type: boolean
+        allowDrops:
           type: boolean
         earlierCount:
           type: integer

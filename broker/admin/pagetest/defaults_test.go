@@ -52,3 +52,32 @@ func TestBrowserDefaults(t *testing.T) {
 	p.shows("#defaults", "There are no defaults.")
 	p.assert(`document.querySelector("img") === null && window.ran === undefined`)
 }
+
+func TestBrowserFormsLoseNoValue(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := newCluster(t, 3, true)
+	want := control.QueueDefaultsSpec{
+		Match: "*", Stream: control.DefaultValues{History: control.HistoryLimits{Bytes: 1<<60 + 1}},
+		Queue: control.DefaultValues{Replicas: 1, Delivery: control.DeliveryPolicy{
+			MaxAttempts: 20, DeadLetterExchange: "dlx", DeadLetterRoutingKey: "two\nlines",
+		}},
+	}
+	c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQueueDefaults, Name: "all", QueueDefaults: new(want)})
+	p := openTab(t, c.url+"#/defaults")
+	p.allowFailingRequests()
+	p.shows("#defaults-list", "stream.history.bytes")
+	p.open(action("edit"), "Edit")
+	p.set("spec.stream.limits.messageBytes", "1KiB")
+	p.submit("Saved")
+	want.Stream.Limits.MessageBytes = 1024
+	c.Until("only that field has changed", func() bool { return c.Any().Registry().QueueDefaults[0].Spec == want })
+
+	p.visit("#/")
+	p.open("#queue-create", "New queue")
+	p.set("metadata.name", "jobs", "spec.delivery.maxAttempts", "0")
+	p.submit("took the defaults all")
+	if spec := c.Queue("jobs").Spec; spec.Replicas != 1 || spec.Delivery.MaxAttempts != 0 {
+		t.Errorf("the queue has %+v", spec)
+	}
+}

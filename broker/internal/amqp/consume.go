@@ -303,7 +303,7 @@ func (con *consuming) describeConsumers() (list []status.AMQPConsumer) {
 		if !s.listed {
 			continue
 		}
-		k := status.AMQPConsumer{Channel: con.number(), Tag: s.tag, Queue: s.queue, NoAck: s.noAck}
+		k := status.AMQPConsumer{Channel: con.number(), Tag: s.tag, Queue: s.queue, NoAck: s.noAck, Exclusive: s.exclusive}
 		if !s.noAck {
 			k.Prefetch, k.Unacked = int(lowerLimit(con.limitLocked(s), con.shared.limit)), int(s.open)
 		}

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/internal/admin/status"
 	"weida/raftstore"
 )
 
@@ -85,6 +86,8 @@ func (o *Node) facts(group uint64) admin.Facts {
 	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
 	if group == allGroups {
 		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
+	}
+	if group == allGroups || group == status.ControlID {
 		f.Memory, f.Build, f.Process = o.memoryState(), o.c.Build, o.process()
 	}
 	return f

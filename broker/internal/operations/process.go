@@ -2,6 +2,8 @@ package operations
 
 import (
 	"errors"
+	"runtime"
+	"runtime/metrics"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -22,8 +24,11 @@ func (o *Node) process() status.Process {
 	if errors.Join(statErr, openErr, limitErr) != nil {
 		return status.Process{}
 	}
+	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	metrics.Read(runnable)
 	return status.Process{
 		UptimeSeconds: time.Since(o.started).Seconds(), ResidentBytes: stat.ResidentMemory(), Descriptors: open,
-		DescriptorLimit: limit,
+		DescriptorLimit: limit, ID: self.PID, Processors: runtime.GOMAXPROCS(0), Goroutines: runtime.NumGoroutine(),
+		Runnable: runnable[0].Value.Uint64(),
 	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/internal/amqp"
+	"weida/broker/internal/traffic"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
@@ -89,17 +91,33 @@ func polledCounts(q *engine.Queue, k *control.Queue, reached []uint64) (_ status
 	if l.Local == nil || !q.Ready() || q.Replicated() && !hasMajority(k.Status.Placement, reached) {
 		return status.QueueCounts{}, false
 	}
-	consumers, n := q.Consumers(), q.Counts()
+	report, consumers, n := q.Traffic(), q.Consumers(), q.Counts()
 	counts := status.QueueCounts{
 		UID: k.Metadata.UID, Term: uint64(l.Term), Ready: n.Ready, Unsettled: n.Unsettled, Consumers: consumers,
 		Dead: n.Dead,
 		In:   n.In, Accepted: n.Accepted, Failed: n.Released + n.Rejected + n.TimedOut,
+		Delivered: report.Now.Delivered, Refused: report.Now.Refused,
+		Earlier: earlierCounts(report.Earlier), WindowMS: report.Window.Milliseconds(),
 	}
 	if k.Spec.Stream {
 		history, _, _ := q.History() // zero until the spec has reached the queue's log
 		counts.Ready, counts.Consumers = history.Messages, history.Connected
+		counts.Earlier.Ready = counts.Ready - min(counts.Ready, counts.In-counts.Earlier.In) // as if none were cut
+	}
+	if k.Spec.Delivery.SingleActiveConsumer {
+		for _, u := range q.Subscriptions() {
+			if u.Active {
+				counts.Active = amqp.ActiveConsumerOf(u.Owner)
+			}
+		}
 	}
 	return counts, true
+}
+
+func earlierCounts(f traffic.Figures) *status.QueueCounts {
+	return &status.QueueCounts{
+		Ready: f.Ready, Unsettled: f.Unsettled, In: f.In, Accepted: f.Accepted, Delivered: f.Delivered, Refused: f.Refused,
+	}
 }
 
 func hasMajority(placement []control.Replica, reached []uint64) bool {

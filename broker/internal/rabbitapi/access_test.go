@@ -146,7 +146,7 @@ func TestLoginAndOrigin(t *testing.T) {
 			func(req *http.Request) { req.SetBasicAuth("guest", "guest") },
 		} {
 			a := changed(purge, change).has(401, "not_authorized")
-			if a.header.Get("WWW-Authenticate") != `Basic realm="weida"` {
+			if a.header.Get("WWW-Authenticate") != `Basic realm="RabbitMQ Management"` {
 				r.T.Errorf("the header is %v", a.header)
 			}
 		}

@@ -2,12 +2,7 @@ package rabbitapi
 
 import (
 	"cmp"
-	"context"
-	"slices"
-	"strings"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 )
 
@@ -51,6 +46,9 @@ func (r *request) overview() error {
 		l.add(reading)
 	}
 	if !l.partial {
+		for _, sum := range r.passedByHost() {
+			l.traffic.count(sum)
+		}
 		o.Depth, o.Traffic, o.Totals.Consumers = &l.depth, &l.traffic, &l.consumers
 	}
 	connections, complete, err := r.visibleConnections()
@@ -78,15 +76,21 @@ func (r *request) clusterName() error {
 // featureFlags lists those of RabbitMQ's flags that tell a client which types of queue it may declare.
 func (r *request) featureFlags() error {
 	type flag struct {
-		Name      string `json:"name"`
-		State     string `json:"state"`
-		Stability string `json:"stability"`
+		Name        string `json:"name"`
+		State       string `json:"state"`
+		Stability   string `json:"stability"`
+		Description string `json:"desc"`
+		Docs        string `json:"doc_url"`
+		Provider    string `json:"provided_by"`
 	}
 	streams := "enabled"
 	if r.o.Node.Registry().ClusterVersion < feature.History {
 		streams = "disabled"
 	}
-	flags := []flag{{"quorum_queue", "enabled", "required"}, {"stream_queue", streams, "required"}}
+	flags := []flag{
+		{"quorum_queue", "enabled", "required", "Queues of the type quorum", "", "rabbit"},
+		{"stream_queue", streams, "required", "Queues of the type stream", "", "rabbit"},
+	}
 	return writeItems(r, flags, func(f flag) string { return f.Name })
 }
 
@@ -102,68 +106,4 @@ func (r *request) whoami() error {
 		Name string   `json:"name"`
 		Tags []string `json:"tags"`
 	}{name, []string{tag}})
-}
-
-type node struct {
-	Name          string `json:"name"`
-	Type          string `json:"type"`
-	Running       bool   `json:"running"`
-	DiskFree      *int64 `json:"disk_free,omitzero"`
-	DiskFreeLimit *int64 `json:"disk_free_limit,omitzero"`
-	DiskFreeAlarm *bool  `json:"disk_free_alarm,omitzero"`
-}
-
-func (n node) hasAlarm() bool { return n.DiskFreeAlarm != nil && *n.DiskFreeAlarm }
-
-// askNodes returns all nodes by name.
-func (r *request) askNodes() (list []node) {
-	ctx, cancel := context.WithTimeout(r.ctx, surveyTimeout)
-	defer cancel()
-	for _, f := range r.o.Node.GroupFacts(ctx, status.ControlID) {
-		n := node{Name: f.Name, Type: "disc", Running: f.Why == ""}
-		if d := f.Disk; d != nil {
-			n.DiskFreeAlarm = new(status.IsFull(d))
-			if d.TotalBytes > 0 {
-				n.DiskFree, n.DiskFreeLimit = &d.FreeBytes, &d.ReserveBytes
-			}
-		}
-		list = append(list, n)
-	}
-	slices.SortFunc(list, func(a, b node) int { return strings.Compare(a.Name, b.Name) })
-	return list
-}
-
-func (r *request) nodes() error {
-	if err := r.call.Authorize(httpapi.ClusterViewer, ""); err != nil {
-		return err
-	}
-	return writeItems(r, r.askNodes(), func(n node) string { return n.Name })
-}
-
-// findNode returns the node in the path.
-func (r *request) findNode() (*node, error) {
-	if err := r.call.Authorize(httpapi.ClusterViewer, ""); err != nil {
-		return nil, err
-	}
-	list := r.askNodes()
-	if i := slices.IndexFunc(list, func(n node) bool { return n.Name == r.name }); i >= 0 {
-		return &list[i], nil
-	}
-	return nil, notFound("node", r.name)
-}
-
-func (r *request) node() error {
-	n, err := r.findNode()
-	if err != nil {
-		return err
-	}
-	return write(r, n)
-}
-
-// nodeMemory has no fields, because all are about Erlang. Telegraf drops a node's figures if the route fails.
-func (r *request) nodeMemory() error {
-	if _, err := r.findNode(); err != nil {
-		return err
-	}
-	return write(r, &struct{}{})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/control"
 	"weida/internal/admin/status"
 	"weida/internal/rabbitspec"
 )
@@ -141,10 +142,14 @@ func (r *request) close(c *connection) error {
 }
 
 type consumer struct {
-	Tag      string `json:"consumer_tag"`
-	Queue    place  `json:"queue"`
-	Acks     bool   `json:"ack_required"`
-	Prefetch int    `json:"prefetch_count"`
+	Tag       string   `json:"consumer_tag"`
+	Queue     place    `json:"queue"`
+	Acks      bool     `json:"ack_required"`
+	Prefetch  int      `json:"prefetch_count"`
+	Active    bool     `json:"active"`
+	Exclusive bool     `json:"exclusive"`
+	TimeoutMS int64    `json:"consumer_timeout"` // 0 is none
+	Arguments struct{} `json:"arguments"`
 	// Channel lacks the fields of a connection that the caller may not see.
 	Channel struct {
 		Name       string `json:"name,omitzero"`
@@ -155,6 +160,28 @@ type consumer struct {
 		PeerHost   string `json:"peer_host,omitzero"`
 		PeerPort   int    `json:"peer_port,omitzero"`
 	} `json:"channel_details"`
+}
+
+// activeConsumers returns the single active consumers of the queues that some consumers use, by the queue's name.
+func (r *request) activeConsumers(consumers []status.AMQPConsumer) map[string]status.ActiveConsumer {
+	active := make(map[string]status.ActiveConsumer)
+	var queues []*control.Queue
+	for i := range consumers {
+		name := consumers[i].Queue
+		_, listed := active[name]
+		if q := r.storedQueue(name); !listed && q != nil && q.Spec.Delivery.SingleActiveConsumer {
+			active[name] = status.ActiveConsumer{}
+			queues = append(queues, q)
+		}
+	}
+	readings := make([]reading, len(queues))
+	r.meter.count(r.ctx, queues, readings, false)
+	for i, reading := range readings {
+		if reading.now != nil && reading.now.Active != nil {
+			active[queues[i].Metadata.Name] = *reading.now.Active
+		}
+	}
+	return active
 }
 
 func (r *request) consumers() error {
@@ -170,17 +197,20 @@ func (r *request) consumers() error {
 	for i := range connections {
 		byID[connections[i].id] = &connections[i]
 	}
+	active := r.activeConsumers(all.Items)
 	var list []consumer
 	for _, k := range all.Items {
-		declaredIn := ""
+		var spec control.QueueSpec
 		if q := r.storedQueue(k.Queue); q != nil {
-			declaredIn = q.Spec.VirtualHost
+			spec = q.Spec
 		}
-		queue, inside := r.locate(k.Queue, declaredIn)
+		queue, inside := r.locate(k.Queue, spec.VirtualHost)
 		if !inside || strings.HasPrefix(k.Queue, "amq.rabbitmq.reply-to") { // direct reply-to is no queue
 			continue
 		}
-		out := consumer{Tag: k.Tag, Queue: queue, Acks: !k.NoAck, Prefetch: k.Prefetch}
+		out := consumer{Tag: k.Tag, Queue: queue, Acks: !k.NoAck, Prefetch: k.Prefetch, Exclusive: k.Exclusive}
+		out.Active = !spec.Delivery.SingleActiveConsumer || active[k.Queue].Is(&k)
+		out.TimeoutMS = time.Duration(spec.Delivery.AckTimeout).Milliseconds()
 		ch := &out.Channel
 		ch.Number, ch.Node, ch.User = k.Channel, k.Node, k.Client
 		if c := byID[connectionID{k.Node, k.Connection}]; c != nil {

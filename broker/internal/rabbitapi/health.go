@@ -53,7 +53,7 @@ func (r *request) checkReady() error { return r.check(r.notReady()...) }
 func (r *request) checkThisNode() error { return r.judge(http.StatusOK, r.notReady()...) }
 
 func (r *request) checkNamedNode() error {
-	if r.name == r.o.Name {
+	if r.nodeName() == r.o.Name {
 		return r.checkThisNode()
 	}
 	switch n, err := r.findNode(); {

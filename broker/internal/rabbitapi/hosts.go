@@ -81,6 +81,14 @@ type host struct {
 	Traffic *traffic `json:"message_stats,omitzero"`
 }
 
+// passedByHost adds up the queues that the caller may see, and such queues that were deleted. It follows their read.
+func (r *request) passedByHost() map[string]passed {
+	return r.meter.tally.byHost(r.who.SeesStatus(), func(name, declaredIn string) (string, bool) {
+		p, inside := r.locate(name, declaredIn)
+		return p.Host, inside && httpapi.MaySee(r.who, name)
+	})
+}
+
 func (r *request) describeHosts() (list []host) {
 	queues := r.visibleQueues()
 	loads := make(map[string]load)
@@ -89,9 +97,11 @@ func (r *request) describeHosts() (list []host) {
 		l.add(reading)
 		loads[queues[i].Host] = l
 	}
+	sums := r.passedByHost()
 	for _, p := range r.visibleHosts() {
 		h := host{Name: p.Host}
 		if l := loads[p.Host]; !l.partial {
+			l.traffic.count(sums[p.Host])
 			h.depth, h.Traffic = &l.depth, &l.traffic
 		}
 		list = append(list, h)

@@ -34,6 +34,7 @@ const (
 // reading is what a request learns of one queue.
 type reading struct {
 	now, before *status.QueueCounts // nil if no leader has answered
+	total       passed              // since its creation
 	err         error               // of the call to its leader, if there was one
 }
 
@@ -41,7 +42,8 @@ func (r reading) deleted() bool { return adminclient.HasCode(r.err, wire.NoSuchR
 
 // meter reads the counts of queues, and keeps earlier ones for their rates. It samples only when it is asked.
 type meter struct {
-	node Node
+	node  Node
+	tally tally
 
 	surveying chan struct{}                  // a lock for the next two fields
 	survey    map[uint64]*status.QueueCounts // by uid; shared
@@ -59,15 +61,15 @@ func newMeter(node Node) *meter {
 	return &meter{node: node, surveying: make(chan struct{}, 1), samples: make(map[uint64]*samples)}
 }
 
-// read returns a reading for each queue. needed says that the request fails without all counts. If a queue has no
-// earlier sample, read takes two, because a missing rate would be taken for 0.
+// read returns a reading for each queue. needed says that the request fails without all counts. A leader of an
+// earlier release gives no earlier counts. read may then take two samples, because a missing rate would be taken for 0.
 func (m *meter) read(ctx context.Context, queues []*control.Queue, needed bool) []reading {
 	list := make([]reading, len(queues))
 	m.count(ctx, queues, list, needed)
-	if !m.compare(queues, list) && wait.Sleep(ctx, windowMin) {
+	if !m.compare(queues, list, needed) && wait.Sleep(ctx, windowMin) {
 		clear(list)
 		m.count(ctx, queues, list, needed)
-		m.compare(queues, list)
+		m.compare(queues, list, needed)
 	}
 	return list
 }
@@ -119,11 +121,12 @@ func (m *meter) surveyAll(ctx context.Context) map[uint64]*status.QueueCounts {
 }
 
 // compare sets the earlier counts in a list, and keeps the current ones. It returns false if some are too recent.
-func (m *meter) compare(queues []*control.Queue, list []reading) (enough bool) {
+func (m *meter) compare(queues []*control.Queue, list []reading, needed bool) (enough bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now := time.Now(); now.Sub(m.pruned) > sampleAgeMax {
 		maps.DeleteFunc(m.samples, func(_ uint64, s *samples) bool { return now.Sub(s.newer.At) > sampleAgeMax })
+		m.tally.prune(m.node.Registry().Queues)
 		m.pruned = now
 	}
 	enough = true
@@ -134,8 +137,12 @@ func (m *meter) compare(queues []*control.Queue, list []reading) (enough bool) {
 			continue
 		}
 		s := m.samples[now.UID]
-		switch {
-		case s == nil || now.At.Sub(s.newer.At) > sampleAgeMax:
+		switch stale := s == nil || now.At.Sub(s.newer.At) > sampleAgeMax; {
+		case now.Earlier != nil && (stale || now.Term != s.newer.Term):
+			s = &samples{*now.Earlier, *now}
+			s.older.At = now.At.Add(-time.Duration(now.WindowMS) * time.Millisecond)
+			m.samples[now.UID] = s
+		case stale:
 			s = &samples{*now, *now}
 			m.samples[now.UID] = s
 			if age := now.At.Sub(time.UnixMilli(q.Metadata.CreationTimestamp)); age < window && age > -window {
@@ -145,8 +152,10 @@ func (m *meter) compare(queues []*control.Queue, list []reading) (enough bool) {
 			s.older, s.newer = s.newer, *now
 		}
 		earlier[i] = s.older
-		list[i].before = &earlier[i]
-		enough = enough && now.At.Sub(s.older.At) >= windowMin
+		list[i].before, list[i].total = &earlier[i], m.tally.add(q, now)
+		// A new leader's first moments would understate the rate on which an autoscaler acts.
+		measured := now.Earlier != nil && (!needed || now.Earlier.In == 0)
+		enough = enough && (measured || now.At.Sub(s.older.At) >= windowMin)
 	}
 	return enough
 }
@@ -177,7 +186,13 @@ type traffic struct {
 	AckDetails        details `json:"ack_details"`
 }
 
-// load adds up readings.
+func (t *traffic) count(p passed) {
+	t.Publish += p.published
+	t.DeliverGet += p.delivered
+	t.Ack += p.acked
+}
+
+// load adds up readings. Of their traffic it adds only the rates, because totals include deleted queues.
 type load struct {
 	depth     depth
 	traffic   traffic
@@ -196,14 +211,13 @@ func (l *load) add(r reading) {
 		*sum += now
 		change.Rate += (float64(now) - float64(before)) / seconds
 	}
-	// A counter goes back only after a loss of data.
-	counter := func(sum *uint64, change *details, now, before uint64) { gauge(sum, change, now, min(now, before)) }
 	gauge(&d.Messages, &d.MessagesDetails, now.Ready+now.Unsettled, before.Ready+before.Unsettled)
 	gauge(&d.Ready, &d.ReadyDetails, now.Ready, before.Ready)
 	gauge(&d.Unacked, &d.UnackedDetails, now.Unsettled, before.Unsettled)
-	counter(&t.Publish, &t.PublishDetails, now.In, before.In)
-	counter(&t.DeliverGet, &t.DeliverGetDetails, now.Accepted+now.Failed, before.Accepted+before.Failed)
-	counter(&t.Ack, &t.AckDetails, now.Accepted, before.Accepted)
+	more := passedOf(now).since(passedOf(before))
+	t.PublishDetails.Rate += float64(more.published) / seconds
+	t.DeliverGetDetails.Rate += float64(more.delivered) / seconds
+	t.AckDetails.Rate += float64(more.acked) / seconds
 	d.Dead += now.Dead
 	l.consumers += now.Consumers
 }

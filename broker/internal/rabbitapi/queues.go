@@ -198,6 +198,7 @@ func (v *queueView) of(row queueRow, r reading) *queue {
 	if r.now != nil {
 		v.load = load{}
 		v.load.add(r)
+		v.load.traffic.count(r.total)
 		q.State, q.Node = "running", v.nodes[r.now.Leader]
 		q.depth, q.Traffic, q.Consumers = &v.load.depth, &v.load.traffic, &v.load.consumers
 	}

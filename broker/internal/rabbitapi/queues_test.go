@@ -67,7 +67,7 @@ func TestCountsAndRates(t *testing.T) {
 		}
 		rateIs("publish", 25, 2)
 		rateIs("ack", 1, 0.1)
-		rateIs("deliver_get", 2, 0.2)
+		rateIs("deliver_get", 4, 0.2)
 	})
 }
 
@@ -77,14 +77,14 @@ func TestFirstPollHasARate(t *testing.T) {
 		a := r.connect("root", "/")
 		a.fill("orders", 0, nil)
 		time.Sleep(time.Minute)
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			time.Sleep(300 * time.Millisecond)
-			a.fill("orders", 4, nil)
-		}()
-		r.ask("root", "GET queues/%2F/orders").has(200, `"publish":4,"publish_details":{"rate":4}`)
-		<-done
+		a.fill("orders", 40, nil)
+		began := time.Now() // virtual time passes only while every goroutine waits
+		body := r.ask("root", "GET queues/%2F/orders?columns=message_stats.publish_details").body
+		var rate float64
+		_, err := fmt.Sscanf(body, `{"message_stats":{"publish_details":{"rate":%g}}}`, &rate)
+		if waited := time.Since(began); err != nil || rate < 4 || rate > 8 || waited >= time.Second {
+			r.T.Errorf("got %s after %v; want 40 messages in 5 to 10 s, at once", body, waited)
+		}
 	})
 }
 

@@ -43,7 +43,7 @@ type Figures struct {
 	Ready, Unsettled, In, Accepted uint64
 	// Delivered counts every delivery that this replica has applied, and those that its snapshot proves.
 	Delivered uint64
-	// Refused counts the publishes that this replica has refused as the leader, apart from those that In counts.
+	// Refused counts the publishes that were refused since Lead, apart from those that In counts.
 	Refused uint64
 }
 
@@ -93,6 +93,7 @@ func (c *Counter) Lead(now time.Time, counts queue.Counts) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.adopt(&counts)
+	c.now.Refused = 0
 	c.newer = sample{now, c.now}
 	c.older = c.newer
 }

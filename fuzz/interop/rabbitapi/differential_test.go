@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
 	"weida/internal/testbed/tier"
 )
 
@@ -18,11 +20,12 @@ import (
 // types are compared.
 var varying = regexp.MustCompile(`\.(node|leader|members|rate|port|peer_port|connected_at|reason|listeners|` +
 	`cluster_name|(product|rabbitmq|management)_version|product_name|description|disk_free|disk_free_limit)$|` +
+	`\.(uptime|os_pid|processors|run_queue|(proc|fd)_(used|total)|mem_(used|limit)|desc|doc_url)$|` +
 	`^(nodes|connections|vhosts/%2F/connections|cluster-name) .*\.name$|channel_details\.(name|connection_name)$`)
 
 // different has the fields that differ on purpose, with the reason.
 var different = map[*regexp.Regexp]string{
-	regexp.MustCompile(`\.deliver_get$`):                        "weida counts a delivery when it ends",
+	regexp.MustCompile(`\.consumer_timeout$`):                   "weida has none unless the queue sets it",
 	regexp.MustCompile(`\[.*map\[region.*\.properties_key$`):    "the digest of the arguments is another",
 	regexp.MustCompile(`^feature-flags .*\.stability$`):         "it depends on the release",
 	regexp.MustCompile(`^overview .*\.message_stats\.publish$`): "weida counts what the queues have taken",
@@ -146,4 +149,38 @@ func TestSameAnswersAsRabbitMQ(t *testing.T) {
 		}
 	}
 	same("queues", "connections", "consumers")
+	weida.refuseAndReject(t)
+	rabbit.refuseAndReject(t)
+	same("queues/%2F/short")
+}
+
+// refuseAndReject publishes five messages to a queue that takes three, and rejects those into the queue audit. The
+// connection stays open, because RabbitMQ takes its figures from the channel.
+func (s server) refuseAndReject(t *testing.T) {
+	conn, err := amqp091.Dial(s.amqpURL())
+	must(t, err)
+	t.Cleanup(func() { conn.Close() })
+	ch, err := conn.Channel()
+	must(t, err)
+	must(t, ch.Confirm(false))
+	_, err = ch.QueueDeclare("short", true, false, false, false,
+		amqp091.Table{"x-max-length": 3, "x-overflow": "reject-publish", "x-dead-letter-exchange": "amq.fanout"})
+	must(t, err)
+	for range 5 {
+		confirm, err := ch.PublishWithDeferredConfirm("", "short", false, false, amqp091.Publishing{})
+		must(t, err)
+		confirm.Wait()
+	}
+	for range 3 {
+		d, _, err := ch.Get("short", false)
+		must(t, err)
+		must(t, d.Reject(false))
+	}
+	eventually(t, func() error {
+		_, got := s.ask(t, http.MethodGet, "queues/%2F/short?columns=message_stats.publish,message_stats.deliver_get")
+		if fmt.Sprint(got) != "map[message_stats:map[deliver_get:3 publish:5]]" {
+			return fmt.Errorf("%s has %v", s.api, got)
+		}
+		return nil
+	})
 }

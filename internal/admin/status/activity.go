@@ -30,4 +30,10 @@ type Process struct {
 	ResidentBytes   int     `json:"residentBytes"`
 	Descriptors     int     `json:"descriptors"`
 	DescriptorLimit int     `json:"descriptorLimit"`
+
+	// A node of an earlier release leaves these out.
+	ID         int    `json:"id,omitempty"`
+	Processors int    `json:"processors,omitempty"`
+	Goroutines int    `json:"goroutines,omitempty"`
+	Runnable   uint64 `json:"runnable,omitempty"` // goroutines that wait for a processor
 }

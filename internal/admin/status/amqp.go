@@ -45,6 +45,7 @@ type AMQPConsumer struct {
 	Prefetch   int    `json:"prefetch"` // 0 is no limit
 	Unacked    int    `json:"unacked"`
 	NoAck      bool   `json:"noAck"`
+	Exclusive  bool   `json:"exclusive,omitempty"`
 	From       string `json:"from,omitempty"` // its connection's address; a node of an earlier release leaves it out
 }
 
