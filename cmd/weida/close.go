@@ -40,6 +40,9 @@ func newCloseConsumer() *cobra.Command {
 	return closeCommand(cmd, "consumer", func(a *adminclient.Client, args []string, dry bool) (
 		*status.CloseResponse, error,
 	) {
+		if dry { // every run begins with one
+			warnOfReturns(cmd, args[0], false)
+		}
 		return a.CloseConsumer(cmd.Context(), args[0], status.CloseConsumerRequest{Holder: args[1], From: *from}, dry)
 	})
 }

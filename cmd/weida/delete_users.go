@@ -32,6 +32,9 @@ func (d *userDeletion) run(cmd *cobra.Command, args []string) (err error) {
 	if d.api, err = adminOf(cmd); err != nil {
 		return err
 	}
+	if d.kind == subscriptionUsers {
+		warnOfReturns(cmd, args[0], true)
+	}
 	if d.queue = args[0]; len(args) == 1 {
 		if err := d.end(cmd, ""); err != nil {
 			return err

@@ -44,6 +44,9 @@ func manageCommand(cmd *cobra.Command, what, result string,
 		if err := messages.CheckNames(args[0], what, args[1]); err != nil {
 			return err
 		}
+		if what == "subscription" {
+			warnOfReturns(cmd, args[0], true)
+		}
 		err := messages.Request(cmd.Context(), remoteOf(cmd), args[0], func(c *client.Client) error {
 			return do(c, cmd.Context(), args[0], args[1])
 		})

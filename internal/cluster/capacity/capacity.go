@@ -64,7 +64,7 @@ func (t Target) Check(has Contents, added Load) *wire.Error {
 	full := exceeds(all.Messages, s.Limits.Messages) || exceeds(all.Cost(), s.Limits.Bytes)
 	rejects := !t.InParts && t.refusesAtLength() && t.beyondLength(all) > 0
 	if added.Messages > 0 && !s.Stream && (full || rejects) {
-		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("The queue %q is full before it has all of them; "+
+		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("The queue %q is full, or has no room for all; "+
 			"consume its messages, raise its limits or its maximum length, or take fewer", t.Queue.Metadata.Name)}
 	}
 	return t.CheckDrops(has, added)
@@ -83,7 +83,7 @@ func (t Target) CheckDrops(has Contents, added Load) *wire.Error {
 	case s.Delivery.TTLZero:
 		return refuse(wire.OutOfRange, "has a ttl of 0, so the messages would expire at once")
 	case t.dropped(has, added) > 0:
-		return refuse(wire.QueueFull, "would drop messages beyond its maximum length; consume some, or raise that")
+		return refuse(wire.QueueFull, "has no room for all within its maximum length, and would drop messages")
 	case exceeds(t.neededHistory(has.History)+added.Cost(), s.History.Bytes) && (s.Stream || has.History.MaxLag > 0):
 		return refuse(wire.QueueFull, "would cut history that its readers may need; raise its history.bytes")
 	}

@@ -1,0 +1,62 @@
+package broker_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
+)
+
+// A leader of an earlier release would ignore these options.
+func TestLeverOptionsNeedTheirVersion(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startLevers(t, 1, atVersion(feature.Levers))
+		r.MakeQueue("q", control.QueueSpec{})
+		r.MakeQueue("to", control.QueueSpec{})
+		_, searched := r.admin.Search(r.Ctx, "q", status.SearchQuery{Matches: "a", AlsoMatches: []string{"b"}})
+		_, moved := r.admin.TakeSelection(r.Ctx, "q", "to", status.Selection{Offsets: []uint64{0}, AllowDrops: true}, false)
+		_, redriven := r.admin.Redrive(r.Ctx, "q", adminclient.RedriveOptions{To: "to", AllowDrops: true})
+		for _, err := range []error{searched, moved, redriven} {
+			r.wantRefusal(err, wire.NeedsUpgrade, "needs cluster version 10")
+		}
+	})
+}
+
+func TestSearchHasAllConditionsOnEveryNode(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startLevers(t, 3)
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		r.publish("q", textMessage("bcd"), textMessage("acd"), textMessage("abd"), textMessage("abc"), textMessage("abcd"))
+		var q status.SearchQuery
+		q.AddBodyConditions([]string{"a", "b"}, []string{"c", "d"})
+		for node := range r.Nodes {
+			if found, err := r.Admin(node).Search(r.Ctx, "q", q); err != nil || !slices.Equal(found.Offsets, []uint64{4}) {
+				t.Errorf("node %d gave %+v, %v", node, found, err)
+			}
+		}
+	})
+}
+
+func TestPurgeRouteTakesNoTimeForAnOffset(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 1, inprocess.AdminPort)
+		r.MakeQueue("q", control.QueueSpec{Stream: true})
+		code, body := r.request(0, "POST", fmt.Sprint("/v1/queues/q/purge?history=1&before=", time.Now().Unix()), "")
+		if code != http.StatusBadRequest || !strings.Contains(body, "reads as the time") {
+			t.Errorf("%d %s", code, body)
+		}
+	})
+}
