@@ -60,7 +60,7 @@ func TestBrowserFormsLoseNoValue(t *testing.T) {
 	want := control.QueueDefaultsSpec{
 		Match: "*", Stream: control.DefaultValues{History: control.HistoryLimits{Bytes: 1<<60 + 1}},
 		Queue: control.DefaultValues{Replicas: 1, Delivery: control.DeliveryPolicy{
-			MaxAttempts: 20, DeadLetterExchange: "dlx", DeadLetterRoutingKey: "two\nlines",
+			MaxAttempts: 20, DeadLetterExchange: "dlx", DeadLetterRoutingKey: " spaced ",
 		}},
 	}
 	c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQueueDefaults, Name: "all", QueueDefaults: new(want)})

@@ -133,7 +133,7 @@ export function createQueue() {
       const body = stringify({ metadata: { name }, spec });
       /** @type {Queue} */
       const { warnings = [], status } = await request("POST", "v1/queues", { query, body });
-      if (status.defaults?.fields) warnings.unshift(`The fields that you left open took the defaults ${status.defaults.from}.`);
+      if (status.defaults?.fields) warnings.unshift(`Its open fields took the defaults ${status.defaults.from}.`);
       if (dialog.isOpen) location.hash = queueFragment(name);
       return [`Created ${name}.`, warnings.map((warning) => el("small", warning))];
     },

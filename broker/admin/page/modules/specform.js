@@ -88,7 +88,7 @@ export class SpecForm {
   /** entered returns the paths of the fields that have a value from the user. */
   entered() {
     return [...this.#inputs].filter(([, input]) => input.value.trim())
-      .filter(([field, input]) => this.#touched.has(field) || !shows(input, textOf(this.#base, field)))
+      .filter(([field, input]) => this.#touched.has(field) || input.value !== textOf(this.#base, field))
       .map(([{ path }]) => path);
   }
 
@@ -99,7 +99,7 @@ export class SpecForm {
   edited() {
     const spec = structuredClone(this.#base);
     for (const [field, input] of this.#inputs) {
-      if (shows(input, textOf(this.#base, field))) continue;
+      if (input.value === textOf(this.#base, field)) continue;
       try {
         put(spec, field.path.split("."), input.value.trim() ? field.kind.parse(input.value) : undefined);
       } catch (error) {
@@ -119,7 +119,7 @@ export class SpecForm {
     for (const [field, input] of this.#inputs) {
       const was = textOf(older, field), now = textOf(this.#base, field);
       if (was === now) continue;
-      const kept = !shows(input, was) && !shows(input, now);
+      const kept = input.value !== was && input.value !== now;
       if (!kept) show(input, now);
       const text = field.options?.find(([value]) => value === now)?.[1] ?? now.replaceAll("\n", ", ");
       differences.push(`${field.label}: now ${text || field.blank}${kept ? "; your value would replace that" : ""}`);
@@ -127,12 +127,6 @@ export class SpecForm {
     return differences;
   }
 }
-
-/**
- * shows reports whether an input still has a text. One with a single line has dropped the text's line breaks.
- * @type {(input: Input, text: string) => boolean}
- */
-const shows = (input, text) => input.value === (input instanceof HTMLInputElement ? text.replace(/[\r\n]/g, "") : text);
 
 /**
  * show adds a choice for a value that only a later release knows.
