@@ -33,7 +33,7 @@ const readWindow = 1 << 20
 
 // Reader gets the messages of a queue's history in order of offset, and removes nothing. It goes on through a change of
 // leader or a lost connection, without a repeat or a gap. Only a named reader may move: if another has had the name
-// meanwhile, it goes on at the stored position.
+// meanwhile, it goes on at the stored position. It drops what it has fetched ahead whenever it may have lost its name.
 //
 // One goroutine at a time may use Next, Cursor and the bodies. Any may use the other methods.
 type Reader struct {
@@ -41,7 +41,8 @@ type Reader struct {
 	queue, name string
 	token       uint64
 	inbox       *readerInbox
-	cancel      context.CancelFunc
+	lifetime    context.Context
+	cancel      context.CancelCauseFunc
 	ended       chan struct{}
 
 	cursor  wire.Cursor
@@ -49,8 +50,10 @@ type Reader struct {
 }
 
 // Read opens a reader, which the caller closes. It needs the consume permission. When Read returns, the start is fixed,
-// unless the reader waits for its name. The errors are those of Peek, wire.NoHistory, wire.OutOfRange, and
-// wire.QueueDeleted for the cursor of an earlier queue.
+// unless the reader waits for its name. The errors are those of Peek, wire.NoHistory and wire.OutOfRange.
+//
+// The first call of Next reports a gap if the start is a time that is cut, or a cursor after messages that only an
+// earlier queue of this name has had.
 func (c *Client) Read(ctx context.Context, queue string, o ReadOptions) (*Reader, error) {
 	at := o.From.Cursor
 	if err := checkReader(queue, o.Name, o.From.Value, o.End, at.UID, at.Offset, at.Epoch); err != nil {
@@ -67,15 +70,17 @@ func (c *Client) Read(ctx context.Context, queue string, o ReadOptions) (*Reader
 	if err != nil {
 		return nil, err
 	}
-	lifetime, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	lifetime, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	r := &Reader{
 		c: c, queue: queue, name: o.Name, token: open.Token, inbox: newReaderInbox(open.Window), cancel: cancel,
-		ended: make(chan struct{}),
+		lifetime: lifetime, ended: make(chan struct{}),
 	}
 	go func() {
 		defer close(r.ended)
 		s := readerStream{c: c, open: open, patience: openTimeout(o.Patience), inbox: r.inbox}
-		r.inbox.end(s.run(lifetime, first))
+		cause := s.run(lifetime, first)
+		r.inbox.end(cause)
+		cancel(cause)
 	}()
 	if err := r.inbox.awaitStart(ctx); err != nil {
 		r.Close()
@@ -114,6 +119,13 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 	}
 }
 
+// AwaitName waits until the reader has its name. It returns the error of ctx, or the one that has ended the reader.
+func (r *Reader) AwaitName(ctx context.Context) error { return r.inbox.awaitActive(ctx) }
+
+// Context returns a context that ends when the reader fetches no more. Its cause is the final error of Next, such as
+// wire.Unsubscribed after an operator has closed the reader.
+func (r *Reader) Context() context.Context { return r.lifetime }
+
 // Ready reports whether Next would return without waiting.
 func (r *Reader) Ready() bool { return r.inbox.ready() }
 
@@ -134,7 +146,7 @@ func (r *Reader) Store(ctx context.Context, cursor wire.Cursor) error {
 // Close ends the reader and gives up its name. It stores nothing.
 func (r *Reader) Close() {
 	r.inbox.close()
-	r.cancel()
+	r.cancel(ErrClosed)
 	<-r.ended
 }
 

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"io"
 	"slices"
 	"sync"
 
@@ -23,6 +24,8 @@ type readerInbox struct {
 	received uint64 // the sizes of the current stream's records
 	limit    uint64 // for the current stream
 	start    *wire.Reading
+	active   bool  // the current stream has the reader's name, or needs none
+	complete bool  // the node has sent all messages
 	err      error // follows the items
 }
 
@@ -33,7 +36,10 @@ type readerItem struct {
 	gap    *wire.Gap
 	moved  *wire.Cursor // a named reader goes on here
 	size   uint64
+	before wire.Cursor // of a record or a gap: where a stream begins that sends it again
 }
+
+func (i readerItem) isResult() bool { return i.record != nil || i.gap != nil }
 
 func newReaderInbox(window uint64) *readerInbox {
 	in := &readerInbox{window: window, limit: window, grant: make(chan struct{}, 1)}
@@ -67,7 +73,37 @@ func (in *readerInbox) add(items []readerItem, repeated uint64) {
 
 func (in *readerInbox) end(err error) { in.update(func() { in.err = cmp.Or(in.err, err) }) }
 
-func (in *readerInbox) close() { in.update(func() { in.items, in.err = nil, ErrClosed }) }
+func (in *readerInbox) close() {
+	in.update(func() { in.items, in.complete, in.err = nil, false, ErrClosed })
+}
+
+// markComplete makes io.EOF follow the items.
+func (in *readerInbox) markComplete() { in.update(func() { in.complete = true }) }
+
+// dropAhead is called when a named reader has lost its stream, and with it the name. It drops the records and gaps that
+// the application has not taken, and returns the cursor before them.
+func (in *readerInbox) dropAhead() (before wire.Cursor, dropped bool) {
+	in.update(func() {
+		in.active = false
+		i := slices.IndexFunc(in.items, readerItem.isResult)
+		if i < 0 {
+			return
+		}
+		before, dropped = in.items[i].before, true
+		for _, item := range in.items[i:] {
+			in.held -= item.size
+		}
+		in.items = slices.Delete(in.items, i, len(in.items))
+		in.complete = false
+	})
+	return before, dropped
+}
+
+func (in *readerInbox) awaitActive(ctx context.Context) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return waitFor(ctx, &in.changed, &in.err, func() bool { return in.active })
+}
 
 // restart returns the first limit of a new stream.
 func (in *readerInbox) restart() uint64 {
@@ -102,8 +138,11 @@ func (in *readerInbox) sendLimit() {
 func (in *readerInbox) take(ctx context.Context, onlyPiece bool) (item readerItem, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if err := waitFor(ctx, &in.changed, &in.err, func() bool { return len(in.items) > 0 }); err != nil {
+	if err := waitFor(ctx, &in.changed, &in.err, func() bool { return len(in.items) > 0 || in.complete }); err != nil {
 		return item, err
+	}
+	if len(in.items) == 0 {
+		return item, io.EOF
 	}
 	if onlyPiece && in.items[0].piece == nil {
 		return item, ErrRecordBroken
@@ -118,13 +157,13 @@ func (in *readerInbox) take(ctx context.Context, onlyPiece bool) (item readerIte
 func (in *readerInbox) ready() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	isResult := func(i readerItem) bool { return i.record != nil || i.gap != nil }
-	return in.err != nil || slices.ContainsFunc(in.items, isResult)
+	return in.err != nil || in.complete || slices.ContainsFunc(in.items, readerItem.isResult)
 }
 
 // setStart keeps the first READING that does not wait.
 func (in *readerInbox) setStart(f wire.Reading) {
 	in.update(func() {
+		in.active = !f.Waits
 		if in.start == nil || in.start.Waits {
 			in.start = &f
 		}

@@ -19,8 +19,9 @@ type readerStream struct {
 	patience time.Duration
 	inbox    *readerInbox
 	// open is the first frame of the next stream. Once Resume is set, its cursor follows the last complete message.
-	open    wire.OpenReader
-	reading bool // the current stream has had its READING
+	open     wire.OpenReader
+	reading  bool // the current stream has had its READING
+	complete bool // a named reader has got all its messages
 	// partial is the cursor after the message of which the inbox has got only the first arrived bytes, or zero.
 	partial wire.Cursor
 	arrived uint64
@@ -34,12 +35,17 @@ func (s *readerStream) run(ctx context.Context, o *opened) error {
 	var failedSince time.Time
 	for failures := 0; ; failures++ {
 		cause := s.serve(ctx, o)
+		if s.open.Name != "" {
+			s.loseName()
+		}
 		if s.reading || failures == 0 {
 			failures, failedSince = 0, time.Now()
 		}
 		switch {
 		case ctx.Err() != nil || s.c.ctx.Err() != nil:
 			return ErrClosed
+		case s.complete:
+			return io.EOF
 		case !retryable(cause) || time.Since(failedSince) > s.patience:
 			return cause
 		case isStopping(cause):
@@ -80,12 +86,19 @@ func (s *readerStream) serve(ctx context.Context, o *opened) error {
 			s.items, s.repeated = s.items[:0], 0
 		}
 		if _, done := f.(*wire.Done); done && s.open.Name != "" { // the reader keeps its name until it is closed
-			s.inbox.end(io.EOF)
-			_, _ = o.reader.Next() // returns when the stream ends
-		}
-		if err != nil {
+			s.complete = true
+			s.inbox.markComplete()
+		} else if err != nil {
 			return err
 		}
+	}
+}
+
+// loseName forgets what a named reader has fetched ahead, because another reader may get those messages now.
+func (s *readerStream) loseName() {
+	before, dropped := s.inbox.dropAhead()
+	if dropped {
+		s.open.From.Cursor, s.partial, s.complete = before, wire.Cursor{}, false
 	}
 }
 
@@ -110,7 +123,11 @@ func (s *readerStream) handle(f wire.Frame) error {
 	case *wire.Record:
 		return s.record(f)
 	case *wire.Gap:
-		s.items = append(s.items, readerItem{gap: f})
+		before := s.open.From.Cursor
+		if f.Reason == wire.GapCut && f.From < before.Offset { // the reader has asked for a time that is cut
+			before = wire.Cursor{UID: before.UID, Offset: f.From}
+		}
+		s.items = append(s.items, readerItem{gap: f, before: before})
 		s.open.From.Cursor, s.partial = f.Next, wire.Cursor{}
 		return nil
 	case *wire.Done:
@@ -157,7 +174,7 @@ func (s *readerStream) record(f *wire.Record) error {
 		if err != nil {
 			return protocolError("the headers of offset %d are invalid", f.Offset)
 		}
-		s.items = append(s.items, readerItem{size: f.Size(), record: &Record{
+		s.items = append(s.items, readerItem{size: f.Size(), before: *at, record: &Record{
 			Offset: f.Offset, Time: time.UnixMilli(int64(f.Time)), Headers: headers, Length: int64(f.Length), Cursor: after,
 			piece: bytes.Clone(f.Data), left: int64(f.Length - end),
 		}})

@@ -79,7 +79,7 @@ func startOf(v frame.Value) (_ wire.Start, valid bool) {
 // streamFilter chooses messages by their filterHeader. The zero value takes all.
 type streamFilter struct {
 	values     map[string]bool
-	unfiltered bool // it takes the messages without that header
+	unfiltered bool // it takes the messages whose header is missing or empty
 }
 
 func filterOf(arguments frame.Table) (f streamFilter, _ error) {
@@ -112,7 +112,7 @@ func (f streamFilter) takes(h wire.Headers) bool {
 		return true
 	}
 	table := properties.Table{Headers: h}
-	if value, has := table.Lookup(filterHeader); has {
+	if value, _ := table.Lookup(filterHeader); value != "" {
 		return f.values[value]
 	}
 	return f.unfiltered

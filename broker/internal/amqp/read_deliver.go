@@ -35,6 +35,8 @@ func (con *consuming) readAll(r *reader) {
 	})()
 	var repeating sync.WaitGroup
 	if r.named != nil {
+		fetching := r.source.Context() // a reader without room does not call Next, and must end too
+		defer context.AfterFunc(fetching, func() { r.halt(context.Cause(fetching)) })()
 		repeating.Go(func() { r.halt(con.repeatAll(ctx, r)) })
 	}
 	r.halt(con.readNew(ctx, r))
@@ -44,6 +46,10 @@ func (con *consuming) readAll(r *reader) {
 // readNew sends the messages of a reader's source. Of the gaps, only wire.GapReplaced is a failure.
 func (con *consuming) readNew(ctx context.Context, r *reader) error {
 	for r.ctx.Err() == nil {
+		goesOn := r.named == nil || con.awaitPrefetchRoom(r)
+		if !goesOn {
+			break
+		}
 		m, err := r.source.Next(ctx)
 		switch gap, isGap := errors.AsType[*wire.Gap](err); {
 		case isGap && gap.End <= r.floor && r.named == nil: // a name may have to move back
@@ -65,12 +71,24 @@ func (con *consuming) readNew(ctx context.Context, r *reader) error {
 	return nil
 }
 
+// awaitPrefetchRoom waits until a reader may get a new message, and returns false after a halt. Until then, the message
+// stays in the source, which drops it if the name is lost.
+func (con *consuming) awaitPrefetchRoom(r *reader) bool {
+	r.ahead.Add(r.window)
+	defer r.ahead.Release(r.window)
+	con.deliveryMu.Lock()
+	defer con.deliveryMu.Unlock()
+	return con.awaitLocked(r.ctx, func() bool { return !r.sending && r.takesNewLocked() })
+}
+
+func (r *reader) takesNewLocked() bool { return r.open < r.limit && len(r.requeued) == 0 }
+
 // sendNew sends a message after the requeued ones, as soon as the prefetch count allows it.
 func (con *consuming) sendNew(r *reader, record *client.Record) error {
 	ahead := r.window + min(record.Length, wire.InlineMax) // the window may fill meanwhile
 	r.ahead.Add(ahead)
 	defer r.ahead.Release(ahead)
-	if !con.beginSending(r, func() bool { return r.open < r.limit && len(r.requeued) == 0 }) {
+	if !con.beginSending(r, r.takesNewLocked) {
 		return r.ctx.Err()
 	}
 	defer con.endSending(r)

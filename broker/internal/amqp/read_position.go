@@ -23,13 +23,20 @@ type namedPosition struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	open   *list.List    // of the cursors before the open and the requeued deliveries, in order
-	gone   *list.Element // of open, or nil; the oldest requeued message whose loss no delivery has reported yet
-	lost   uint64        // how many such messages there are, with those that they have reported
-	passed wire.Cursor   // after the last message, or before a gap that no delivery has reported yet
-	next   uint64        // the offset after the last message or gap
-	most   wire.Cursor   // the position stays at or before it
+	open   *list.List // of the cursors before the open and the requeued deliveries, in order
+	lost   uint64     // the requeued messages whose loss no delivery has reported yet, with those that they have reported
+	cut    cutRequeues
+	passed wire.Cursor // after the last message, or before a gap that no delivery has reported yet
+	next   uint64      // the offset after the last message or gap
+	most   wire.Cursor // the position stays at or before it
 	jumps  int
+}
+
+// cutRequeues keeps the position before requeued messages that are cut, so that the name's next reader is told of them.
+// That lasts only while it makes no settled message return.
+type cutRequeues struct {
+	before wire.Cursor // the position at which they were found to be cut
+	first  uint64      // the lowest offset of the history then; 0 if there are no such messages
 }
 
 // position is a cursor to store. After a jump, the queue may have another one than was stored last.
@@ -54,7 +61,8 @@ func newNamedPosition(start wire.Cursor, save func(context.Context, wire.Cursor)
 }
 
 func (p *namedPosition) beginLocked(at wire.Cursor) {
-	p.open, p.gone, p.passed, p.next, p.most = list.New(), nil, at, at.Offset, wire.Cursor{Offset: math.MaxUint64}
+	p.open, p.passed, p.next = list.New(), at, at.Offset
+	p.cut, p.most = cutRequeues{}, wire.Cursor{Offset: math.MaxUint64}
 }
 
 // reachLocked notes that the source has gone on from one offset to another. It jumps if another reader has had the
@@ -89,11 +97,8 @@ func (p *namedPosition) signal() {
 func (p *namedPosition) deliver(after wire.Cursor, missed uint64) (sent *sentRecord) {
 	p.update(func() {
 		p.reachLocked(after.Offset-1, after.Offset)
-		sent = &sentRecord{after, missed + p.lost, p.gone, p.jumps}
-		if p.gone == nil {
-			sent.place = p.open.PushBack(p.passed)
-		}
-		p.passed, p.gone, p.lost = after, nil, 0
+		sent = &sentRecord{after, missed + p.lost, p.open.PushBack(p.passed), p.jumps}
+		p.passed, p.lost = after, 0
 	})
 	return sent
 }
@@ -122,37 +127,23 @@ func (p *namedPosition) noteGap(gap *wire.Gap) {
 // settle ends a delivery for good.
 func (p *namedPosition) settle(sent *sentRecord) { p.update(func() { p.open.Remove(sent.place) }) }
 
-// lose notes that a requeued message has left the history. The next delivery reports that, and takes its place.
-func (p *namedPosition) lose(sent *sentRecord) {
+// lose notes that a requeued message has left a history that now begins at first. The next delivery reports that.
+func (p *namedPosition) lose(sent *sentRecord, first uint64) {
 	p.update(func() {
-		if p.lost += 1 + sent.missed; sent.jumps == p.jumps {
-			p.mergeLocked(sent)
+		p.lost += 1 + sent.missed
+		if sent.jumps == p.jumps {
+			p.cut = cutRequeues{p.cursorLocked(), first}
+			p.open.Remove(sent.place)
 		}
 	})
 }
 
-// redeliver lets a requeued message report those that are lost, so that its ack passes them.
+// redeliver lets a requeued message report those that are lost.
 func (p *namedPosition) redeliver(sent *sentRecord) {
 	p.update(func() {
-		if sent.jumps == p.jumps {
-			p.mergeLocked(sent)
-			sent.place, sent.missed = p.gone, sent.missed+p.lost
-			p.gone, p.lost = nil, 0
-		}
+		sent.missed += p.lost
+		p.lost = 0
 	})
-}
-
-// mergeLocked leaves in gone the older of that place and a delivery's, and removes the other.
-func (p *namedPosition) mergeLocked(sent *sentRecord) {
-	switch {
-	case p.gone == nil:
-		p.gone = sent.place
-	case p.gone.Value.(wire.Cursor).Offset < sent.place.Value.(wire.Cursor).Offset:
-		p.open.Remove(sent.place)
-	default:
-		p.open.Remove(p.gone)
-		p.gone = sent.place
-	}
 }
 
 func lowerCursor(a, b wire.Cursor) wire.Cursor {
@@ -165,10 +156,18 @@ func lowerCursor(a, b wire.Cursor) wire.Cursor {
 func (p *namedPosition) current() position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return position{p.cursorLocked(), p.jumps}
+}
+
+func (p *namedPosition) cursorLocked() wire.Cursor {
+	at := p.passed
 	if oldest := p.open.Front(); oldest != nil {
-		return position{lowerCursor(p.most, oldest.Value.(wire.Cursor)), p.jumps}
+		at = oldest.Value.(wire.Cursor)
 	}
-	return position{lowerCursor(p.most, p.passed), p.jumps}
+	if p.cut.first > 0 && at.Offset <= p.cut.first {
+		at = p.cut.before
+	}
+	return lowerCursor(p.most, at)
 }
 
 // store stores the position if it has changed.

@@ -42,6 +42,9 @@ func (con *consuming) repeatAll(ctx context.Context, r *reader) error {
 // repeat sends messages with consecutive offsets again. Those that have left the history count as missed. If they were
 // replaced, the reader's own source reports that.
 func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) error {
+	if err := r.source.AwaitName(r.ctx); err != nil {
+		return err
+	}
 	r.ahead.Add(r.window + wire.InlineMax)
 	defer r.ahead.Release(r.window + wire.InlineMax)
 	first := run[0].after.Offset - 1
@@ -56,7 +59,7 @@ func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) 
 	for len(run) > 0 && r.ctx.Err() == nil {
 		m, err := source.Next(ctx)
 		if err == io.EOF { //nolint:errorlint // a lost connection may wrap it
-			r.lose(run)
+			r.lose(run, source.Start().First)
 			break
 		}
 		if err == nil {
@@ -64,7 +67,7 @@ func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) 
 			if i < 0 {
 				continue
 			}
-			r.lose(run[:i])
+			r.lose(run[:i], source.Start().First)
 			run = run[i:]
 			if err = con.sendRecord(r, m, run[0]); err == nil {
 				run = run[1:]
@@ -77,8 +80,8 @@ func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) 
 	return r.ctx.Err()
 }
 
-func (r *reader) lose(gone []*sentRecord) {
+func (r *reader) lose(gone []*sentRecord, first uint64) {
 	for _, sent := range gone {
-		r.named.lose(sent)
+		r.named.lose(sent, first)
 	}
 }

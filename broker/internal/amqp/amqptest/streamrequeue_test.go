@@ -71,7 +71,7 @@ func TestReaderRequeuesMessagesThatAreCut(t *testing.T) {
 		r.Check(last.Ack(false))
 		r.Check(ch.Nack(0, true, true))
 		r.wantSilence(deliveries)
-		r.wantPosition(q, 0) // only an ack passes the gap
+		r.wantPosition(q, 4) // an earlier one would bring back the acked message 3
 
 		r.publisher(conn).storeNumbers(q, 4, 5)
 		r.Check(r.wantMissed(r.read(deliveries, 4), 2).Reject(true))
