@@ -75,7 +75,7 @@ func TestHTTPHistory(t *testing.T) {
 			u.want(http.StatusBadRequest, wire.BadRequest, "GET", onStream+"/history?"+query, "")
 		}
 		u.want(http.StatusBadRequest, wire.OutOfRange, "GET", onStream+"/history?from=4", "")
-		u.want(http.StatusNotFound, wire.QueueDeleted, "GET", onStream+"/history?from=c1-0-0", "")
+		u.want(http.StatusGone, wire.HistoryGap, "GET", onStream+"/history?from=c1-2-0", "")
 		u.want(http.StatusConflict, wire.NoHistory, "GET", "/v1/queues/q/history", "")
 		u.want(http.StatusConflict, wire.IsStream, "GET", onStream+"/messages", "")
 		u.want(http.StatusBadRequest, wire.BadRequest, "POST", onStream+"/purge?before=1", "")
@@ -90,6 +90,9 @@ func TestHTTPHistory(t *testing.T) {
 			t.Errorf("the gap is %+v, and the cursor %s", gap, page.Cursor)
 		}
 		r.expectParts(u.reads("from=2h", "c").text, `"first":2,"end":3,"truncated":true`)
+		for query, want := range map[string]string{"from=2h&wait=1m": "c", "from=2h&count=0": "+"} {
+			r.expectParts(u.reads(query, want).text, `"missed":{"reason":"cut","from":0,"end":2,`)
+		}
 
 		large := strings.Repeat("large", 1<<20)
 		u.post(onStream+"/messages", large)
@@ -139,6 +142,8 @@ func TestHTTPNamedReaders(t *testing.T) {
 		r.expectParts(owner.get(onStream+"/readers").text, `"offset":1,"lag":2,"missed":1`)
 		_, metrics := r.request(0, "GET", "/metrics?queues=1", "")
 		r.expectParts(metrics, `weida_queue_reader_lag_messages{queue="s",reader="audit/1"} 2`,
+			`weida_queue_reader_lag_seconds{queue="s",reader="audit/1"}`, `weida_queue_history_missed_total{queue="s"} 1`,
+			`weida_queue_slowest_reader_lag_messages{queue="s"} 2`, `weida_notice{queue="s",reason="ReadersOvertaken"} 1`,
 			`weida_queue_history_first_offset{queue="s"} 2`, `weida_queue_messages_out_total{queue="s",reason="streamed"} 3`)
 
 		u.want(http.StatusOK, wire.OK, "DELETE", reader, "")

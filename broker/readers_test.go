@@ -32,7 +32,8 @@ type readersRig struct {
 func withReaders(t *testing.T, spec control.QueueSpec, test func(*readersRig), options ...inprocess.Option) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := newCluster(t, max(spec.Replicas, 1), append(options, inprocess.AdminRole, broker.SmallSegments)...)
+		options = append(options, inprocess.AdminRole, inprocess.AdminPort, broker.SmallSegments)
+		r := newCluster(t, max(spec.Replicas, 1), options...)
 		r.MakeQueue("q", spec)
 		test(&readersRig{clusterRig: r, c: r.Client()})
 	})
@@ -190,7 +191,7 @@ func TestReaderStartsAtAnOffsetOrATime(t *testing.T) {
 			{Kind: wire.StartOffset, Value: 181}:                        wire.OutOfRange,
 			{Kind: wire.StartOffset, Value: 1 << 63}:                    wire.OutOfRange,
 			{Kind: wire.StartCursor, Cursor: wire.Cursor{UID: uid + 1}}: wire.OutOfRange,
-			{Kind: wire.StartCursor, Cursor: wire.Cursor{UID: uid - 1}}: wire.QueueDeleted,
+			{Kind: wire.StartOffset, Cursor: wire.Cursor{UID: uid - 1}}: wire.QueueDeleted,
 		} {
 			_, err := r.c.Read(r.Ctx, "q", client.ReadOptions{From: from})
 			r.expectCode(err, code)

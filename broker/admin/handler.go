@@ -76,6 +76,7 @@ func newHandler(n Node, o Options) *handler {
 	queue := &queueRoutes{observer, changes}
 	messages := &httpmsg.Server{
 		Gateway: o.Messages, OnLoopback: o.LoopbackMessages, StallTime: o.StallTime, Admitted: countAsMessageConn,
+		Node: observer.node, QueueUID: observer.queueUID,
 	}
 	h.quorum = quorumRoutes{observer: observer, changes: changes, log: o.Log}
 	h.overview = overviewRoutes{observer: observer, sampler: status.Sampler{Now: time.Now}}
@@ -87,7 +88,7 @@ func newHandler(n Node, o Options) *handler {
 	// The OpenAPI description lists the routes in this order.
 	h.routes = slices.Concat(
 		resources.routes(), resources.bindingRoutes(), queue.userRoutes(), queue.redriveRoutes(), queue.lossRoutes(),
-		queue.holdRoutes(), queue.leverRoutes(), selectionRoutes{queue, messages}.routes(),
+		queue.holdRoutes(), queue.leverRoutes(), queue.readerRoutes(), selectionRoutes{queue, messages}.routes(),
 		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.keyWindowRoutes(), resources.nodeRoutes(),
 		restoreRoutes{observer, changes}.routes(),
 		h.quorum.routes(), placementRoutes{observer, changes}.routes(), h.overview.routes(),

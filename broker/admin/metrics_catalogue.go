@@ -143,7 +143,7 @@ var sumFamilies = []metric{
 	counter("weida_queues_repeats_total",
 		"Publishes whose idempotency key was stored before, in the queues of this node, counted from its first scrape."),
 	counter("weida_queues_history_missed_total",
-		"Messages in the gaps that this node has reported to readers, counted from its first scrape."),
+		"Messages that were cut or lost before a reader got them, counted from its first scrape."),
 
 	counter("weida_admin_mutations_total",
 		"Resource changes requested from this node since it started, by outcome.", "outcome"),
@@ -222,7 +222,10 @@ var queueFamilies = []metric{
 	gauge("weida_queue_history_bytes", "Size of the history, as its limit counts it.", "queue"),
 	gauge("weida_queue_history_limit_bytes", "The limit of that size; 0 if there is none.", "queue"),
 	gauge("weida_queue_history_age_seconds", "Age of the oldest message in the history; 0 if it is empty.", "queue"),
-	counter("weida_queue_history_missed_total", "Messages in the gaps that this node has reported to readers.", "queue"),
+	counter("weida_queue_history_missed_total", "Messages that were cut or lost before a reader got them.", "queue"),
 	gauge("weida_queue_readers", "Connected readers, and HTTP reads under way.", "queue"),
+	gauge("weida_queue_slowest_reader_lag_messages", "The highest lag of a reader, with or without a name.", "queue"),
+	gauge("weida_queue_slowest_reader_lag_seconds", "Age of the oldest message that a reader has yet to get.", "queue"),
+	gauge("weida_queue_reader_lag_seconds", "Age of the message at a named reader's stored position.", "queue", "reader"),
 	gauge("weida_queue_reader_lag_messages", "Messages after a named reader's stored position.", "queue", "reader"),
 }

@@ -5,7 +5,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/slownode"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -261,7 +260,7 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 	}
 }
 
-func emitHistory(e emit, q *control.Queue, h *status.History, readers []wire.ReaderInfo) {
+func emitHistory(e emit, q *control.Queue, h *status.History, readers []status.Reader) {
 	name := q.Metadata.Name
 	e.count("weida_queue_history_first_offset", h.First, name)
 	e.count("weida_queue_history_end_offset", h.End, name)
@@ -270,7 +269,10 @@ func emitHistory(e emit, q *control.Queue, h *status.History, readers []wire.Rea
 	e.put("weida_queue_history_age_seconds", h.OldestAgeSeconds, name)
 	e.count("weida_queue_history_missed_total", h.Missed, name)
 	e.count("weida_queue_readers", h.Connected, name)
-	for _, r := range status.ReadersOf(readers, h.First, h.End) {
+	e.count("weida_queue_slowest_reader_lag_messages", h.SlowestLag, name)
+	e.put("weida_queue_slowest_reader_lag_seconds", h.SlowestLagSeconds, name)
+	for _, r := range readers {
+		e.put("weida_queue_reader_lag_seconds", *r.LagSeconds, name, r.Name)
 		e.count("weida_queue_reader_lag_messages", r.Lag, name, r.Name)
 	}
 }

@@ -180,4 +180,20 @@ func notImplemented(code wire.Code, what string) error {
 	return httpapi.Refuse(http.StatusNotImplemented, code, "this node %s", what)
 }
 
-func (partialNode) LocalReaders(uint64) []wire.ReaderInfo { return nil }
+func (partialNode) LocalReaders(uint64) []status.Reader { return nil }
+
+func (partialNode) Readers(context.Context, uint64, status.ReadersQuery) (status.ReaderDetails, error) {
+	return status.ReaderDetails{}, noQueueUsers()
+}
+
+func (partialNode) CloseReader(context.Context, uint64, string, bool) (status.CloseResponse, error) {
+	return status.CloseResponse{}, noQueueUsers()
+}
+
+func (partialNode) LeaseReader(context.Context, uint64, status.ReaderLeaseCall) (status.ReaderLease, error) {
+	return status.ReaderLease{}, noQueueUsers()
+}
+
+func (partialNode) SetHistoryOrigin(context.Context, uint64, status.HistoryOrigin, bool) error {
+	return noQueueUsers()
+}

@@ -96,7 +96,7 @@ func readLever[T status.CloseConsumerRequest | status.CloseConnectionRequest | s
 // refusedByLeader converts the error of askQueue.
 func refusedByLeader(err error) *httpapi.Refusal {
 	no := refusedByQueue(err, wire.Unsafe, wire.MessageUnavailable, wire.QueueFull, wire.QueueClosing, wire.QueueDeleted,
-		wire.TooLarge, wire.OutOfRange, wire.BodyDamaged)
+		wire.TooLarge, wire.OutOfRange, wire.BodyDamaged, wire.NoHistory)
 	if no.Code == wire.BadRequest && no.Status == http.StatusServiceUnavailable {
 		no.Status = http.StatusBadRequest
 	}

@@ -16,6 +16,7 @@ import (
 type historyKeeper struct {
 	kept      bool         // the state kept history after the last entry
 	pending   []appliedEnd // of the entries that are not durable yet
+	first     uint64       // of the history after the last entry
 	indexFrom uint64       // this leader has proposed the indexes of the blocks below this offset
 }
 
@@ -26,10 +27,30 @@ type appliedEnd struct {
 }
 
 // applied is called after each entry.
-func (k *historyKeeper) applied(i raftstore.Index, s *queue.State) {
-	if k.kept || s.KeepsHistory() {
-		k.kept = s.KeepsHistory()
-		k.pending = append(k.pending, appliedEnd{i, s.Next()})
+func (k *historyKeeper) applied(i raftstore.Index, q *Queue) {
+	s := q.state
+	if !k.kept && !s.KeepsHistory() {
+		return
+	}
+	h := s.History()
+	if k.kept && h.First > k.first {
+		noteCut(q, k.first, &h)
+	}
+	k.kept, k.first = h.Kept, h.First
+	k.pending = append(k.pending, appliedEnd{i, s.Next()})
+}
+
+// noteCut is called when the messages from an offset up to h.First have been cut.
+func noteCut(q *Queue, from uint64, h *queue.History) {
+	mark := cutMark{h.First, h.Cut}
+	if oldest, found := q.state.HistoryBlock(0); found { // h.Cut covers only whole blocks
+		mark.offset = oldest.First
+	}
+	if mark.wall != 0 {
+		q.history.cuts.add(mark)
+	}
+	if q.Leadership().Local != nil {
+		q.countOvertaken(from, h.First)
 	}
 }
 
@@ -66,6 +87,9 @@ func (k *historyKeeper) storeIndexes(s *queue.State, r *proposer) {
 type readableHistory struct {
 	connected atomic.Int64
 	missed    atomic.Uint64
+	missedAt  atomic.Pointer[time.Time] // when missed last rose
+	readers   connectedReaders
+	cuts      cutTimes
 
 	mu         sync.Mutex
 	end        uint64                 // guarded by mu; the messages below it are as durable as the queue is
@@ -156,6 +180,20 @@ func (q *Queue) cursorOf(p queue.Position) wire.Cursor {
 
 func (q *Queue) cursorAt(offset uint64) wire.Cursor {
 	return q.cursorOf(read(q, func(s *queue.State) queue.Position { return s.PositionAt(offset) }))
+}
+
+// OwnCursor converts the cursor of an earlier queue of this name, so that Replaced reports what the two queues do not
+// share. It returns any other cursor as it is. A queue of another cluster may have had a higher uid.
+func (q *Queue) OwnCursor(c wire.Cursor) wire.Cursor {
+	if c.UID == 0 || c.UID == uint64(q.o.ID) {
+		return c
+	}
+	return read(q, func(s *queue.State) wire.Cursor {
+		if p, restored := s.PositionFrom(c.UID, c.Offset); restored || c.UID < uint64(q.o.ID) {
+			return q.cursorOf(p)
+		}
+		return c
+	})
 }
 
 // Replaced returns the messages before a cursor that the queue no longer has, or nil. On a node that has lost its

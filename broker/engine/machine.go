@@ -156,7 +156,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 	}
 	entry.After = q.state.Counts()
 	q.traffic.Applied(q.o.Clock.Now(), &entry)
-	m.history.applied(i, q.state)
+	m.history.applied(i, q)
 	for _, p := range proposals {
 		q.appliedTag.Store(max(p.tag, q.appliedTag.Load()))
 		if p.tick != 0 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math"
 	"slices"
 
 	"weida/broker/queue"
@@ -17,14 +18,15 @@ import (
 // Reader reads a queue's history in order, on the caller's goroutine and without log entries. Between two calls it
 // holds one index, and a file only in the middle of a long message. It belongs to one LeaderTerm.
 type Reader struct {
-	q       *Queue
-	next    uint64
-	index   queue.IndexReader
-	message queue.HistoryMessage
-	record  wire.Record
-	long    raftstore.BodyReader // the rest of message's payload; nil between two messages
-	buf     []byte               // for record.Data; nil between two calls
-	resume  uint64               // after Suspend, the bytes of the next message that have been passed on
+	q        *Queue
+	next     uint64
+	progress *readerProgress
+	index    queue.IndexReader
+	message  queue.HistoryMessage
+	record   wire.Record
+	long     raftstore.BodyReader // the rest of message's payload; nil between two messages
+	buf      []byte               // for record.Data; nil between two calls
+	resume   uint64               // after Suspend, the bytes of the next message that have been passed on
 }
 
 // bodyScanner is a group that reads consecutive bodies at once, as wal.Log does.
@@ -44,13 +46,24 @@ const passedMax = 16
 
 // NewReader returns a reader that begins at an offset. The caller closes it.
 func (q *Queue) NewReader(offset uint64) *Reader {
+	return q.NewReaderFor(ReaderClient{}, "", offset, math.MaxUint64)
+}
+
+// NewReaderFor is NewReader for a client whose reader ends before the offset end. name may be empty.
+func (q *Queue) NewReaderFor(client ReaderClient, name string, offset, end uint64) *Reader {
+	p := &readerProgress{
+		client: client, named: name != "", since: q.o.Clock.Now(), end: end, counted: q.countedUntil(offset),
+	}
+	p.next.Store(offset)
+	q.history.readers.add(p)
 	q.history.connected.Add(1)
-	return &Reader{q: q, next: offset}
+	return &Reader{q: q, next: offset, progress: p}
 }
 
 // Close ends the reader.
 func (r *Reader) Close() {
 	r.closeLong()
+	r.q.history.readers.remove(r.progress)
 	r.q.history.connected.Add(-1)
 }
 
@@ -88,7 +101,10 @@ func (r *Reader) Suspend() {
 //
 // If Read returns a gap, the reader has passed it. After an error, a later call may succeed.
 func (r *Reader) Read(end uint64, each func(*wire.Record) (more bool)) (*wire.Gap, error) {
-	defer func() { r.buf, r.record.Headers, r.record.Data = nil, nil, nil }()
+	defer func() {
+		r.buf, r.record.Headers, r.record.Data = nil, nil, nil
+		r.progress.next.Store(r.next)
+	}()
 	if r.long != nil {
 		return r.failed(r.readLong(each), r.next+1)
 	}
@@ -257,7 +273,11 @@ func (r *Reader) failed(err error, end uint64) (*wire.Gap, error) {
 
 func (r *Reader) skip(reason wire.GapReason, end uint64) *wire.Gap {
 	gap := &wire.Gap{Reason: reason, From: r.next, End: end, Next: r.q.cursorAt(end)}
-	r.q.history.missed.Add(end - r.next)
+	missed := end - r.next
+	if reason == wire.GapCut {
+		missed = r.q.history.readers.newlyCut(r.progress, r.next, end)
+	}
+	r.q.countMissed(missed)
 	r.next, r.resume = end, 0
 	return gap
 }

@@ -16,21 +16,63 @@ import (
 // ReaderGrace is how long a new leader keeps a name for the reader that has had it last.
 const ReaderGrace = 3 * time.Second
 
-// readerNames lets one stream at a time have a name. Only the leader knows that. The log has the token of the name's
-// last reader, and refuses the positions of any other.
+// readerNames lets one stream or lease at a time have a name. Only the leader knows that. The log has the token of the
+// name's last reader, and refuses the positions of any other.
 type readerNames struct {
 	graceEnd time.Time
 
 	mu sync.Mutex
 	// held is guarded by mu. A name that is released during the grace stays as a key, with nil.
 	held map[string]*nameHold
+	// closed is guarded by mu. It has the token of the last reader of a name that an operator has closed.
+	closed map[string]uint64
 }
 
-type nameHold struct {
-	token    uint64
-	displace func()
-	released chan struct{}
+// ReaderClient says whose a reader is.
+type ReaderClient struct {
+	Identity [32]byte
+	From     string // its address, or ""
 }
+
+// NameHolder is a reader that asks for a name.
+type NameHolder struct {
+	Token  uint64 // 0 for a request that only changes the position
+	Client ReaderClient
+	// End ends the reader's stream, because an operator has closed it or a later stream has the same token.
+	End func(closed bool)
+}
+
+// nameHold is the use of a name by one stream, lease or request.
+type nameHold struct {
+	NameHolder
+	released chan struct{}
+	turn     chan struct{} // capacity 1; full while the hold is being renewed or ended
+	// These belong to a lease, and to whoever has the turn.
+	expires   time.Time
+	stopTimer func() bool
+}
+
+func newNameHold(holder NameHolder) *nameHold {
+	return &nameHold{NameHolder: holder, released: make(chan struct{}), turn: make(chan struct{}, 1)}
+}
+
+// beginTurn returns false if the name is released or ctx ends first. Otherwise the caller calls endTurn.
+func (h *nameHold) beginTurn(ctx context.Context) bool {
+	select {
+	case h.turn <- struct{}{}:
+	case <-ctx.Done():
+		return false
+	}
+	select {
+	case <-h.released:
+		h.endTurn()
+		return false
+	default:
+		return true
+	}
+}
+
+func (h *nameHold) endTurn() { <-h.turn }
 
 // take gives a name to h, or returns its holder. Both results are zero while the name is reserved.
 func (n *readerNames) take(name string, h *nameHold, reserved bool) (taken bool, holder *nameHold) {
@@ -47,41 +89,109 @@ func (n *readerNames) take(name string, h *nameHold, reserved bool) (taken bool,
 	return true, nil
 }
 
-func (n *readerNames) release(name string, now time.Time) {
+// release frees a name, unless h has lost it already.
+func (n *readerNames) release(name string, h *nameHold, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	close(n.held[name].released)
-	if n.held[name] = nil; !now.Before(n.graceEnd) {
+	if n.held[name] != h {
+		return
+	}
+	close(h.released)
+	n.held[name] = nil
+	if !now.Before(n.graceEnd) {
 		delete(n.held, name)
 	}
 }
 
-func (n *readerNames) isHeld(name string) bool {
+// replace passes a name from one hold to another, and reports whether the first has still had it.
+func (n *readerNames) replace(name string, from, to *nameHold) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.held[name] != nil && n.held[name].token != 0
+	if n.held[name] != from {
+		return false
+	}
+	close(from.released)
+	n.held[name] = to
+	return true
 }
 
-// HoldName waits until no other reader has a name, and takes it. It returns nil if ctx ends first. It calls waits
-// before each wait for another reader. displace is called if a later stream has the same token, unless that is 0.
+// holder returns the stream or the lease that has a name, or nil.
+func (n *readerNames) holder(name string) *nameHold {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if h := n.held[name]; h != nil && h.Token != 0 {
+		return h
+	}
+	return nil
+}
+
+func (n *readerNames) markClosed(name string, token uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed == nil || len(n.closed) >= queue.ReadersMax {
+		n.closed = make(map[string]uint64)
+	}
+	n.closed[name] = token
+}
+
+func (n *readerNames) isClosed(name string, token uint64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return token != 0 && n.closed[name] == token
+}
+
+// lastHolder returns the token that the log has for a name, or 0.
+func (q *Queue) lastHolder(name string) uint64 {
+	return read(q, func(s *queue.State) uint64 {
+		last, _ := s.Reader(name)
+		return last.Holder
+	})
+}
+
+// reservedFor returns how much longer a new leader keeps a name from the reader with a token.
+func (q *Queue) reservedFor(t *LeaderTerm, name string, token uint64) time.Duration {
+	last, left := q.lastHolder(name), t.readerNames.graceEnd.Sub(q.o.Clock.Now())
+	switch {
+	case last == 0 || last == token:
+		return 0
+	case isLease(last): // an earlier leader may have renewed it just now
+		return left - ReaderGrace + ReaderLeaseTime
+	}
+	return left
+}
+
+// HoldName is HoldNameFor for a reader whose client is not known. displace is called in place of NameHolder.End.
 func (q *Queue) HoldName(ctx context.Context, t *LeaderTerm, name string, token uint64, waits, displace func()) (
 	release func(),
 ) {
-	names, h := &t.readerNames, &nameHold{token, displace, make(chan struct{})}
+	return q.HoldNameFor(ctx, t, name, NameHolder{Token: token, End: func(bool) { displace() }}, waits)
+}
+
+// HoldNameFor waits until no other reader has a name, and takes it. It returns nil if ctx ends first, or if an operator
+// has closed the reader. It calls waits before each wait for another reader.
+func (q *Queue) HoldNameFor(ctx context.Context, t *LeaderTerm, name string, who NameHolder, waits func()) (
+	release func(),
+) {
+	names, h := &t.readerNames, newNameHold(who)
+	if names.isClosed(name, who.Token) {
+		who.End(true)
+		return nil
+	}
 	for ctx.Err() == nil {
-		var last queue.NamedReader
-		q.Read(func(s *queue.State) { last, _ = s.Reader(name) })
-		grace := names.graceEnd.Sub(q.o.Clock.Now())
-		taken, holder := names.take(name, h, grace > 0 && last.Holder != 0 && last.Holder != token)
+		grace := q.reservedFor(t, name, who.Token)
+		taken, holder := names.take(name, h, grace > 0)
 		switch {
 		case taken:
-			return func() { names.release(name, q.o.Clock.Now()) }
+			return func() { names.release(name, h, q.o.Clock.Now()) }
 		case holder == nil:
-			holder = &nameHold{released: make(chan struct{})}
-			q.o.Clock.AfterFunc(grace, func() { close(holder.released) })
-		case holder.token == 0:
-		case holder.token == token:
-			holder.displace()
+			if grace > ReaderGrace {
+				waits()
+			}
+			holder = newNameHold(NameHolder{})
+			q.o.Clock.AfterFunc(min(grace, ReaderGrace), func() { close(holder.released) })
+		case holder.Token == 0:
+		case holder.Token == who.Token:
+			holder.End(false)
 		default:
 			waits()
 		}
@@ -93,11 +203,58 @@ func (q *Queue) HoldName(ctx context.Context, t *LeaderTerm, name string, token 
 	return nil
 }
 
+// CloseReader ends the stream or the lease that has a name, and refuses its later positions. It returns whose that was.
+// A dry run changes nothing.
+func (q *Queue) CloseReader(ctx context.Context, t *LeaderTerm, name string, dry bool) (ReaderClient, *wire.Error) {
+	h := t.readerNames.holder(name)
+	begun := h != nil && h.beginTurn(ctx)
+	if !begun {
+		return ReaderClient{}, &wire.Error{Code: wire.NoSuchResource, Detail: fmt.Sprintf(
+			"No connected reader has the name %.64q; `weida get readers` lists them", name)}
+	}
+	defer h.endTurn()
+	if dry {
+		return h.Client, nil
+	}
+	t.readerNames.markClosed(name, h.Token)
+	if !isLease(h.Token) {
+		defer h.End(true)
+	}
+	return h.Client, q.endHold(ctx, t, name, h)
+}
+
+// endHold takes a name from h, whose turn the caller has. The log forgets h's token before any reader gets the name.
+func (q *Queue) endHold(ctx context.Context, t *LeaderTerm, name string, h *nameHold) *wire.Error {
+	own := newNameHold(NameHolder{})
+	if !t.readerNames.replace(name, h, own) {
+		return nil
+	}
+	defer func() { t.readerNames.release(name, own, q.o.Clock.Now()) }()
+	if q.lastHolder(name) == 0 {
+		return nil
+	}
+	change := &queue.ReaderChange{Action: queue.ReaderClaim, NamedReader: queue.NamedReader{Name: name}}
+	_, refused := q.askInTerm(ctx, t, queue.Command{Kind: queue.ChangeReader, Reader: change})
+	return refused
+}
+
+// askInTerm is Ask, unless the term has ended. The next term has other holders.
+func (q *Queue) askInTerm(ctx context.Context, t *LeaderTerm, c queue.Command) (queue.Effect, *wire.Error) {
+	if t.Context().Err() != nil {
+		return queue.Effect{}, &wire.Error{Code: wire.LeaderChanged}
+	}
+	e, refused := q.Ask(ctx, c)
+	if refused != nil && ctx.Err() != nil {
+		refused = &wire.Error{Code: wire.Uncommitted, Detail: "The queue did not commit in time"}
+	}
+	return e, refused
+}
+
 // Readers describes the named readers, in order of name.
 func (q *Queue) Readers() (list []wire.ReaderInfo) {
 	t := q.Leadership().Local
 	for _, r := range read(q, (*queue.State).Readers) {
-		held := t != nil && t.readerNames.isHeld(r.Name)
+		held := t != nil && t.readerNames.holder(r.Name) != nil
 		list = append(list, wire.ReaderInfo{Name: r.Name, Cursor: q.cursorOf(r.Position), Held: held})
 	}
 	return list

@@ -33,14 +33,14 @@ func (q *Queue) Seek(from wire.Start, clamp bool) (wire.Reading, *wire.Error) {
 		} else if offset > h.End {
 			return r, beyondEnd(offset, h.End)
 		}
-	case wire.StartTime:
-		if now := q.o.WallClock(); !clamp && int64(from.Value) > now.Add(clockLeadMax).UnixMilli() {
+	case wire.StartTime, wire.StartAgo:
+		wall := q.wallOfStart(from)
+		if now := q.o.WallClock(); !clamp && wall > now.Add(clockLeadMax).UnixMilli() {
 			return r, &wire.Error{Code: wire.OutOfRange, Detail: "The time is in the future; the leader's clock shows " +
 				now.UTC().Format(time.RFC3339)}
 		}
-		offset, r.Truncated = q.seekTime(int64(from.Value), &h)
-	case wire.StartAgo:
-		offset, r.Truncated = q.seekTime(q.o.WallClock().UnixMilli()-int64(from.Value), &h)
+		offset, r.Truncated = q.seekTime(wall, h.End)
+		offset, r.Truncated = min(max(offset, h.First), h.End), r.Truncated || offset < h.First
 	case wire.StartCursor:
 		r.At = q.cursorOf(queue.Position{Offset: from.Cursor.Offset, Epoch: from.Cursor.Epoch})
 		return r, nil
@@ -49,14 +49,37 @@ func (q *Queue) Seek(from wire.Start, clamp bool) (wire.Reading, *wire.Error) {
 	return r, nil
 }
 
+// CutSince returns the gap before a start that Seek has found Truncated, or nil. It has every cut message from the
+// reader's time on. It has earlier ones too, as far as their times are no longer known.
+func (q *Queue) CutSince(from wire.Start, start wire.Reading) *wire.Gap {
+	if !start.Truncated || start.At.Offset == 0 {
+		return nil
+	}
+	wall := q.wallOfStart(from)
+	offset, inCutBlock := q.seekTime(wall, start.End)
+	if inCutBlock {
+		offset = q.history.cuts.before(wall)
+	}
+	end := start.At.Offset
+	return &wire.Gap{Reason: wire.GapCut, From: min(offset, end-1), End: end, Next: start.At}
+}
+
+// wallOfStart returns the time of a wire.StartTime or a wire.StartAgo.
+func (q *Queue) wallOfStart(from wire.Start) int64 {
+	if from.Kind == wire.StartAgo {
+		return q.o.WallClock().UnixMilli() - int64(from.Value)
+	}
+	return int64(from.Value)
+}
+
 func beyondEnd(offset, end uint64) *wire.Error {
 	return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
 		"The offset %d is beyond the end of the history; the next message gets %d", offset, end)}
 }
 
 // seekTime returns the offset of the first message from a wall time on. If an index cannot be read, it returns the
-// start of that block, so that no message is passed over.
-func (q *Queue) seekTime(wall int64, h *wire.HistoryInfo) (offset uint64, truncated bool) {
+// start of that block, so that no message is passed over. truncated says that a cut block has had such a message.
+func (q *Queue) seekTime(wall int64, end uint64) (offset uint64, truncated bool) {
 	var block queue.HistoryBlock
 	var found bool
 	q.Read(func(s *queue.State) {
@@ -65,7 +88,7 @@ func (q *Queue) seekTime(wall int64, h *wire.HistoryInfo) (offset uint64, trunca
 		truncated = cut != 0 && cut >= wall
 	})
 	if !found {
-		return h.End, truncated
+		return end, truncated
 	}
 	var index queue.IndexReader
 	var m queue.HistoryMessage
@@ -75,7 +98,7 @@ func (q *Queue) seekTime(wall int64, h *wire.HistoryInfo) (offset uint64, trunca
 			offset++
 		}
 	}
-	return min(max(offset, h.First), h.End), truncated || offset < h.First
+	return offset, truncated
 }
 
 func (q *Queue) loadIndex(into *queue.IndexReader, block queue.HistoryBlock) (err error) {

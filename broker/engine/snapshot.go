@@ -38,7 +38,7 @@ func (m *Machine) Restore(s raftstore.Source) error {
 	if wall, ticked := state.Wall(); ticked {
 		m.q.clock.applied(state.Time(), wall, true)
 	}
-	m.history = historyKeeper{kept: state.KeepsHistory()}
+	m.history = historyKeeper{kept: state.KeepsHistory(), first: state.History().First}
 	m.q.history.set(state.Next(), false)
 	m.q.stateMu.Lock()
 	defer m.q.stateMu.Unlock()

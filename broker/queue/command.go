@@ -207,6 +207,7 @@ type Command struct {
 
 	Restored *RestoredPlace // of a publish that restores a message of a history
 	Reader   *ReaderChange  // of ChangeReader
+	Origin   *HistoryOrigin // of the CutHistory that ends a restore, or nil
 
 	Selection *Selection // of Remove and CloseConsumer, and of a BeginMove in place of Move.Offsets
 }

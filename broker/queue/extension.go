@@ -63,6 +63,8 @@ const (
 	tagRestored extension.Tag = 65 // of a publish
 
 	tagSelection extension.Tag = 66
+
+	tagOrigin extension.Tag = 72 // of CutHistory
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -76,6 +78,8 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.Origin != nil:
+		return feature.HistoryOrigins
 	case c.Kind >= Pause || c.Selection != nil:
 		return feature.Levers
 	case c.Kind >= StoreIndex || c.Compared || c.Restored != nil:
@@ -214,6 +218,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.Selection != nil {
 		w.Bytes(tagSelection, c.Selection.append(nil))
 	}
+	if c.Origin != nil {
+		w.Bytes(tagOrigin, c.Origin.append(nil))
+	}
 	return w.Finish()
 }
 
@@ -331,6 +338,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 			c.Selection = value.selection()
 			valid = c.Kind == CloseConsumer || len(c.Selection.Offsets) <= MoveMax &&
 				(c.Kind == Remove || c.Kind == BeginMove && !c.Move.Dead && !c.stamped() && len(c.Move.Offsets) == 0)
+		case tagOrigin:
+			c.Origin = &HistoryOrigin{value.Uint(), value.Uint()}
+			valid = c.Kind == CutHistory && c.Origin.UID != 0
 		default:
 			return f.Unknown()
 		}
@@ -417,6 +427,7 @@ var snapshotFields = []snapshotField{
 	{67, "named readers", func(s *State, a addValue) { s.readers.write(a) }, (*Restorer).namedReader},
 	{68, "streamed messages", func(s *State, a addValue) { a.number(s.counts.Streamed) }, (*Restorer).streamed},
 	{69, "pause", func(s *State, a addValue) { s.pause.write(a) }, (*Restorer).pause},
+	{72, "origin of the history", func(s *State, a addValue) { s.history.writeOrigin(a) }, (*Restorer).historyOrigin},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -427,6 +438,8 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.history.hasOrigin():
+		return feature.HistoryOrigins
 	case s.pause.active() || s.moves.selected:
 		return feature.Levers
 	case s.history != nil || len(s.readers.list) > 0 || s.counts.Streamed > 0:

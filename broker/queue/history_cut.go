@@ -68,6 +68,9 @@ func (s *State) cutBefore(c *Command, out []Effect) []Effect {
 	if before.Kept {
 		s.history.first = max(before.First, min(c.Offset, before.End))
 		out = s.cutHistory(out)
+		if c.Origin != nil {
+			s.setOrigin(*c.Origin)
+		}
 		out[at].Left = s.History().Messages
 		out[at].Count = before.Messages - min(out[at].Left, before.Messages)
 	}

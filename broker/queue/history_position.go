@@ -51,8 +51,13 @@ func (s *State) PositionAt(offset uint64) Position {
 // below the position if messages were lost, whose offsets are used again.
 func (s *State) ValidUntil(p Position) uint64 {
 	until := min(p.Offset, s.backlog.next)
-	if s.history == nil || p.Epoch == 0 {
+	switch {
+	case s.history == nil || p.Epoch == 0:
 		return until
+	case p.Epoch == epochOfOrigin:
+		return min(until, s.history.origin.End)
+	case p.Epoch == epochOfOther:
+		return 0
 	}
 	e := s.history.epochs
 	i := slices.IndexFunc(e, func(start Position) bool { return start.term() >= p.term() && start.Epoch != p.Epoch })

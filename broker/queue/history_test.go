@@ -175,7 +175,11 @@ func (r *historyRig) step(rng *rand.Rand) {
 	case n < 992:
 		r.apply(Command{Kind: Purge})
 	case n < 995:
-		r.apply(Command{Kind: CutHistory, Offset: rng.Uint64N(r.s.Next() + 9)})
+		cut := Command{Kind: CutHistory, Offset: rng.Uint64N(r.s.Next() + 9)}
+		if cut.Offset%3 == 0 {
+			cut.Origin = &HistoryOrigin{UID: 7, End: cut.Offset}
+		}
+		r.apply(cut)
 	default:
 		r.apply(Command{Kind: SetPolicy, Policy: &Policy{
 			HistoryAge: []uint64{0, 0, 500, 20_000}[rng.IntN(4)], HistoryBytes: []uint64{0, 20_000, 600_000}[rng.IntN(3)],

@@ -17,11 +17,11 @@ import (
 func newClose() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "close",
-		Short: "close a consumer or an AMQP connection",
+		Short: "close a consumer, a named reader or an AMQP connection",
 		Long: "The messages that it holds return at once. They are marked as redelivered, and use no attempt. Its\n" +
 			"late settles have no effect. The client is told, and may connect again.",
 	}
-	cmd.AddCommand(newCloseConsumer(), newCloseConnection())
+	cmd.AddCommand(newCloseConsumer(), newCloseReader(), newCloseConnection())
 	return cmd
 }
 
@@ -44,6 +44,36 @@ func newCloseConsumer() *cobra.Command {
 			warnOfReturns(cmd, args[0], false)
 		}
 		return a.CloseConsumer(cmd.Context(), args[0], status.CloseConsumerRequest{Holder: args[1], From: *from}, dry)
+	})
+}
+
+func newCloseReader() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "reader QUEUE NAME",
+		Short: "close the reader that has a name",
+		Long: "`weida get readers` shows who has NAME. The stored position stays, and a reader that waits for the name\n" +
+			"goes on there. An AMQP client gets basic.cancel, and any other the error E3006. The command needs the\n" +
+			"permission admin on QUEUE.",
+		Example:           "  weida close reader orders audit",
+		Args:              cobra.ExactArgs(2),
+		ValidArgsFunction: completeNames(control.KindQueue),
+	}
+	dry := cmd.Flags().Bool("dry-run", false, "show what would be closed, and change nothing")
+	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		a, err := adminOf(cmd)
+		if err != nil {
+			return err
+		}
+		r, err := a.CloseReader(cmd.Context(), args[0], args[1], *dry)
+		return printResult(r, explainOldNode(err, "to close a reader"), asJSON, func(r *status.CloseResponse) error {
+			closed := "closed"
+			if r.DryRun {
+				closed = "would be closed"
+			}
+			fmt.Printf("reader %s %s (%s); its position stays\n", wording.Word(r.Name), closed,
+				wording.Printable(r.Description))
+			return nil
+		})
 	})
 }
 

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +15,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/messages"
+	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/status"
 )
@@ -48,8 +51,16 @@ func getReaders(cmd *cobra.Command, args []string, form string) error {
 		return errors.New("--watch does not apply to readers")
 	}
 	list, err := findReaders(cmd, args[0], args[1:])
+	asDocuments := form == "json" || form == "yaml"
+	if err == nil || len(list) > 0 {
+		details := readerDetails(cmd, args[0])
+		details.Complete(list)
+		if len(args) == 1 && !asDocuments {
+			list = append(list, details.Unnamed...)
+		}
+	}
 	switch {
-	case form == "json" || form == "yaml":
+	case asDocuments:
 		return errors.Join(printDocuments(list, form, marshal[status.Reader]), err)
 	case len(list) > 0:
 		return errors.Join(printReaders(list), err)
@@ -59,15 +70,36 @@ func getReaders(cmd *cobra.Command, args []string, form string) error {
 	return err
 }
 
+// readerDetails returns nothing if the admin API does not answer, or is too old. Listing readers does not need it.
+func readerDetails(cmd *cobra.Command, queue string) *status.ReaderDetails {
+	ctx, cancel := context.WithTimeout(cmd.Context(), remote.LookupTimeout)
+	defer cancel()
+	if a, err := adminOf(cmd); err == nil {
+		if details, err := a.ReaderDetails(ctx, queue); err == nil {
+			return details
+		}
+	}
+	return new(status.ReaderDetails)
+}
+
 func printReaders(list []status.Reader) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tSTATE\tOFFSET\tLAG\tMISSED\tCURSOR")
+	fmt.Fprintln(w, "NAME\tSTATE\tOFFSET\tLAG\tMISSED\tCURSOR\tBEHIND\tHOLDER")
 	for _, r := range list {
-		state := "stored"
-		if r.Connected {
+		name, state, behind := wording.Word(r.Name), "stored", "-"
+		if r.Name == "" {
+			name, state = "-", "unnamed"
+		} else if r.Connected {
 			state = "connected"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\n", wording.Word(r.Name), state, r.Offset, r.Lag, r.Missed, r.Cursor)
+		if r.LagSeconds != nil {
+			behind = (time.Duration(*r.LagSeconds) * time.Second).String()
+		}
+		if r.AtRisk {
+			behind += "!"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\t%s\t%s\n", name, state, r.Offset, r.Lag, r.Missed, r.Cursor, behind,
+			wording.OrDash(wording.Printable(r.Holder)))
 	}
 	return w.Flush()
 }

@@ -1924,6 +1924,107 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/reader-details:
+    get:
+      summary: list the readers with and without a name, with their lags and holders
+      x-permission: readers-viewer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ReaderDetails"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/close-reader:
+    post:
+      summary: close the reader that has a name; the stored position stays
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/CloseReaderRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/CloseResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/restored-from:
+    post:
+      summary: record the queue that a history is restored from, so that its cursors go on
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/HistoryOriginInput"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/HistoryOrigin"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}/search:
     get:
       summary: find the offsets of the messages that meet all conditions, as far as one request reads
@@ -2729,6 +2830,47 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: take, renew or release a lease on a reader's name
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: reader
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          type: string
+        description: must be 1 on the loopback port
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/LeaseRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ReaderLease"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - $ref: "#/components/schemas/ErrorBody"
+                - $ref: "#/components/schemas/ReaderLease"
     delete:
       summary: delete a named reader
       x-permission: queue-consumer
@@ -4589,6 +4731,14 @@ components:
       additionalProperties: false
       required:
       - holder
+    CloseReaderRequest:
+      type: object
+      properties:
+        name:
+          type: string
+      additionalProperties: false
+      required:
+      - name
     CloseResponse:
       type: object
       properties:
@@ -6169,6 +6319,9 @@ components:
         named:
           type: integer
           format: int
+        held:
+          type: integer
+          format: int
         maxLag:
           type: integer
           format: uint64
@@ -6178,6 +6331,19 @@ components:
         missed:
           type: integer
           format: uint64
+        slowestLag:
+          type: integer
+          format: uint64
+        slowestLagSeconds:
+          type: number
+        atRisk:
+          type: integer
+          format: int
+        overtaken:
+          type: integer
+          format: int
+        missedRecently:
+          type: boolean
       required:
       - first
       - end
@@ -6186,9 +6352,14 @@ components:
       - oldestAgeSeconds
       - connected
       - named
+      - held
       - maxLag
       - totalLag
       - missed
+      - slowestLag
+      - slowestLagSeconds
+      - atRisk
+      - overtaken
     HistoryLimits:
       type: object
       properties:
@@ -6206,6 +6377,31 @@ components:
           type: integer
           format: uint64
       additionalProperties: false
+    HistoryOrigin:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        end:
+          type: integer
+          format: uint64
+      required:
+      - uid
+      - end
+    HistoryOriginInput:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        end:
+          type: integer
+          format: uint64
+      additionalProperties: false
+      required:
+      - uid
+      - end
     HistoryPage:
       type: object
       properties:
@@ -6225,6 +6421,10 @@ components:
           format: uint64
         truncated:
           type: boolean
+        missed:
+          anyOf:
+          - $ref: "#/components/schemas/Gap"
+          - type: "null"
         gap:
           anyOf:
           - $ref: "#/components/schemas/Gap"
@@ -6332,6 +6532,10 @@ components:
           anyOf:
           - $ref: "#/components/schemas/JoinAMQP"
           - type: "null"
+        fileKeys:
+          type: array
+          items:
+            type: string
       required:
       - cluster
       - trust
@@ -6392,6 +6596,18 @@ components:
             $ref: "#/components/schemas/NodeLatency"
       required:
       - nodes
+    LeaseRequest:
+      type: object
+      properties:
+        lease:
+          type: string
+        cursor:
+          type: string
+        release:
+          type: boolean
+      additionalProperties: false
+      required:
+      - lease
     LeftOutDefault:
       type: object
       properties:
@@ -7346,6 +7562,8 @@ components:
           type: string
         expected:
           type: string
+        lease:
+          type: string
       additionalProperties: false
       required:
       - cursor
@@ -8026,6 +8244,14 @@ components:
           format: uint64
         connected:
           type: boolean
+        lagSeconds:
+          anyOf:
+          - type: number
+          - type: "null"
+        atRisk:
+          type: boolean
+        holder:
+          type: string
       required:
       - name
       - cursor
@@ -8033,6 +8259,35 @@ components:
       - lag
       - missed
       - connected
+    ReaderDetails:
+      type: object
+      properties:
+        named:
+          type: array
+          items:
+            $ref: "#/components/schemas/Reader"
+        unnamed:
+          type: array
+          items:
+            $ref: "#/components/schemas/Reader"
+      required:
+      - named
+      - unnamed
+    ReaderLease:
+      type: object
+      properties:
+        held:
+          type: boolean
+        renewed:
+          type: boolean
+        cursor:
+          type: string
+        seconds:
+          type: number
+      required:
+      - held
+      - renewed
+      - seconds
     ReaderList:
       type: object
       properties:

@@ -78,6 +78,19 @@ groups:
         annotations:
           summary: The queue {{ $labels.queue }} has deleted messages that no consumer accepted ({{ $labels.reason }}).
           description: Run weida status for the count. Give the queue a dead-letter route, or silence this alert for it.
+      - alert: WeidaReadersBehind
+        expr: max by (job, queue, reason) (weida_notice{reason="ReadersBehind"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The queue {{ $labels.queue }} will soon cut messages that a reader has yet to get.
+          description: Run weida get readers for the lags. Start the reader, raise spec.history, or delete an unused reader.
+      - alert: WeidaReadersOvertaken
+        expr: max by (job, queue, reason) (weida_notice{reason="ReadersOvertaken"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A reader of the queue {{ $labels.queue }} misses messages.
+          description: Run weida get readers for the counts. Raise spec.history, or delete an unused reader.
       - alert: WeidaDefaultsLeftOut
         expr: max by (job, queue, reason) (weida_notice{reason="DefaultsLeftOut"}) > 0
         for: 10m

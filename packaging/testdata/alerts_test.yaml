@@ -145,6 +145,28 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaQueueDrops", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="Expired"}
+  - name: WeidaReadersBehind
+    interval: 1m
+    input_series:
+      - {series: 'weida_notice{job="weida",instance="n1",queue="jobs",reason="ReadersBehind"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{queue="jobs"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{queue="jobs"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaReadersBehind", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="ReadersBehind"}
+  - name: WeidaReadersOvertaken
+    interval: 1m
+    input_series:
+      - {series: 'weida_notice{job="weida",instance="n1",queue="jobs",reason="ReadersOvertaken"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{queue="jobs"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{queue="jobs"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaReadersOvertaken", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="ReadersOvertaken"}
   - name: WeidaDefaultsLeftOut
     interval: 1m
     input_series:

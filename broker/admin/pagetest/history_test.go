@@ -35,6 +35,7 @@ func TestBrowserHistory(t *testing.T) {
 		c.assert("!" + visible(absent))
 	}
 	c.inspect("stream")
+	c.checkClosingAReader(reader.Name)
 	c.allowFailingRequests()
 	c.checkHistoryStarts()
 
@@ -52,6 +53,16 @@ func TestBrowserHistory(t *testing.T) {
 	spec.History.Age /= 2
 	c.checkSpec(orders, spec)
 	c.open(action("delete"), "Its history of 5 messages")
+}
+
+func (c *console) checkClosingAReader(name string) {
+	holder, err := c.Client().Read(c.Ctx, orders, client.ReadOptions{Name: name, Follow: true})
+	c.Check(err)
+	defer holder.Close()
+	c.shows("#readers", "connected", "from 127.0.0.1")
+	c.open(action("close-reader"), "Close the reader "+name)
+	c.submit("Closed the reader " + name)
+	c.shows("#readers", name+" stored 1 7 0")
 }
 
 func (c *console) checkHistoryStarts() {
@@ -73,6 +84,7 @@ func (c *console) checkHistoryStarts() {
 	c.set("before", "3")
 	c.submit("Cut 3 messages")
 	c.shows("#readers", "stored 1 7 2")
+	c.shows("#queue-health", "readers miss messages")
 	from("1", "The offsets 1 to 2 were cut.")
 	c.press("#history .line .line button:last-child")
 	c.shows("#history", "event 3")

@@ -76,9 +76,13 @@ interface OutdatedQueue {
 }
 interface QueueHistory {
   first: number; end: number; messages: number; bytes: number; oldestAgeSeconds: number; connected: number;
-  named: number; maxLag: number; totalLag: number; missed: number;
+  named: number; maxLag: number; totalLag: number; missed: number; slowestLag?: number; slowestLagSeconds?: number;
+  held?: number; atRisk?: number;
 }
-interface Reader { name: string; offset: number; lag: number; missed: number; connected: boolean }
+interface Reader {
+  name: string; offset: number; lag: number; missed: number; connected: boolean; lagSeconds?: number; atRisk?: boolean;
+  holder?: string;
+}
 interface Gap { reason: string; from: number; end: number; cursor: string }
 interface DataLoss { count: number; acknowledged?: number; events: { fromOffset: number; term: number }[] }
 interface Queue extends Resource<QueueSpec> { live: Live | null }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -13,6 +12,7 @@ import (
 // new operation is added here. All methods may be called from any goroutine. A queue is given by its uid, and an error
 // is a *wire.Error.
 type Operations interface {
+	ReaderOperations
 	// CatchUp waits until the node's registry has all that the control group's leader has. It returns false if that takes
 	// too long.
 	CatchUp(ctx context.Context) bool
@@ -22,8 +22,6 @@ type Operations interface {
 	GroupFacts(ctx context.Context, group uint64) []status.Facts
 	// Connectors returns the connectors that the node runs, in order of uid.
 	Connectors() []status.ConnectorActivity
-	// LocalReaders returns the named readers that the node's replica of a queue has.
-	LocalReaders(uid uint64) []wire.ReaderInfo
 	// HTTPS returns the https port of each of the members. With fresh, it asks those too that have answered before.
 	HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode
 	// AMQP asks every member for its AMQP connections or consumers.

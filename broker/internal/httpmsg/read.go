@@ -38,8 +38,9 @@ type PageEnd struct {
 	More      bool   `json:"more"`
 	First     uint64 `json:"first"`
 	End       uint64 `json:"end"`
-	Truncated bool   `json:"truncated"`     // from is a time, and some messages since then are cut
-	Gap       *Gap   `json:"gap,omitempty"` // it has begun in the body of the last message
+	Truncated bool   `json:"truncated"`        // from is a time, and some messages since then are cut
+	Missed    *Gap   `json:"missed,omitempty"` // with Truncated: the offsets that have those messages
+	Gap       *Gap   `json:"gap,omitempty"`    // it has begun in the body of the last message
 }
 
 // Gap is the JSON form of a wire.Gap.
@@ -83,6 +84,7 @@ type page struct {
 	cursor wire.Cursor // after the last whole message of list
 	bytes  int64
 	gap    *wire.Gap // at cursor
+	missed *Gap      // before the start
 }
 
 func (x *call) read() error {
@@ -99,7 +101,7 @@ func (x *call) read() error {
 	if count == 0 {
 		o.End = 1 // 0 would be no end
 	}
-	return p.answer(x.gateway.Read(x.Context(), x.Caller.Who.Key, x.Name, o, p.fill))
+	return p.answer(x.gateway.Read(x.withOrigin(x.Context()), x.Caller.Who.Key, x.Name, o, p.fill))
 }
 
 func (x *call) start() (wire.Start, error) {
@@ -120,12 +122,19 @@ func (x *call) start() (wire.Start, error) {
 // fill adds messages until the page is full, or until it would have to wait for a second one.
 func (p *page) fill(ctx context.Context, r *client.Reader) error {
 	p.start, p.cursor = r.Start(), r.Cursor()
-	if p.count == 0 {
+	if p.count == 0 && !p.start.Truncated {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	m, err := p.first(ctx, cancel, r)
+	if gap, isGap := errors.AsType[*wire.Gap](err); isGap && p.start.Truncated && gap.Next == p.start.At {
+		p.missed = new(describeGap(gap))
+		m, err = p.first(ctx, cancel, r)
+	}
+	if p.count == 0 {
+		return nil
+	}
 	for ; err == nil; m, err = r.Next(ctx) {
 		switch added, err := p.add(m); {
 		case errors.Is(err, client.ErrRecordBroken): // the gap follows
@@ -184,7 +193,7 @@ func (p *page) add(r *client.Record) (bool, error) {
 
 // answer ends the response. A gap or a failure after some messages is left to the next request.
 func (p *page) answer(failure *wire.Error) error {
-	end := PageEnd{First: p.start.First, Truncated: p.start.Truncated}
+	end := PageEnd{First: p.start.First, Truncated: p.start.Truncated, Missed: p.missed}
 	switch {
 	case p.list.count == 0 && failure != nil:
 		no := refusedWith(failure)

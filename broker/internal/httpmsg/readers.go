@@ -17,6 +17,7 @@ type ReaderList struct {
 type PositionRequest struct {
 	Cursor   string  `json:"cursor"`
 	Expected *string `json:"expected,omitempty"` // the stored cursor, or "none" for a new name
+	Lease    string  `json:"lease,omitempty"`    // as in LeaseRequest
 }
 
 // StoredPosition is the answer to a PositionRequest.
@@ -29,27 +30,32 @@ func (s *Server) readerRoutes() []httpapi.Route {
 	const one, needs = readersPath + httpapi.ReaderSegment, httpapi.QueueConsumer
 	return []httpapi.Route{
 		{
-			Method: "GET", Path: readersPath, Needs: httpapi.ReadersViewer, Serve: s.admit(briefRequest, (*call).listReaders),
+			Method: "GET", Path: readersPath, Needs: httpapi.ReadersViewer, Serve: s.admit(briefRequest, s.listReaders),
 			Summary: "list the named readers", Answers: httpapi.OK(ReaderList{}),
 		},
 		{
-			Method: "GET", Path: one, Needs: httpapi.ReadersViewer, Serve: s.admit(briefRequest, (*call).getReader),
+			Method: "GET", Path: one, Needs: httpapi.ReadersViewer, Serve: s.admit(briefRequest, s.getReader),
 			Summary: "get the position of a named reader", Answers: httpapi.OK(status.Reader{}),
 		},
 		{
-			Method: "PUT", Path: one, Needs: needs, Serve: s.admit(briefRequest, (*call).putReader),
+			Method: "PUT", Path: one, Needs: needs, Serve: s.admit(briefRequest, s.putReader),
 			Summary: "store a position; with expected, only in place of that cursor, or of none",
 			Body:    PositionRequest{}, Answers: httpapi.OK(StoredPosition{}),
 		},
 		{
-			Method: "DELETE", Path: one, Needs: needs, Serve: s.admit(briefRequest, (*call).deleteReader),
+			Method: "POST", Path: one, Needs: needs, Serve: s.admit(briefRequest, s.leaseReader),
+			Summary: "take, renew or release a lease on a reader's name",
+			Body:    LeaseRequest{}, Answers: httpapi.OK(status.ReaderLease{}),
+		},
+		{
+			Method: "DELETE", Path: one, Needs: needs, Serve: s.admit(briefRequest, s.deleteReader),
 			Summary: "delete a named reader", Answers: httpapi.OK(status.Reader{}),
 		},
 	}
 }
 
 // readers returns the reader that the path names, or else all.
-func (x *call) readers() ([]status.Reader, error) {
+func (s *Server) readers(x *call) ([]status.Reader, error) {
 	if err := x.readNothing(); err != nil {
 		return nil, err
 	}
@@ -60,34 +66,39 @@ func (x *call) readers() ([]status.Reader, error) {
 	case x.Reader != "" && len(h.Readers) == 0:
 		return nil, httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "the queue has no reader %q", x.Reader)
 	}
-	return status.ReadersOf(h.Readers, h.First, h.End), nil
+	list := status.ReadersOf(h.Readers, h.First, h.End)
+	// Without the details, as in a cluster that is being upgraded, the list lacks only ages and holders.
+	if details, err := s.Node.Readers(x.Context(), h.UID, httpapi.ReadersQueryOf(x.Call)); err == nil {
+		details.Complete(list)
+	}
+	return list, nil
 }
 
-func (x *call) listReaders() error {
-	list, err := x.readers()
+func (s *Server) listReaders(x *call) error {
+	list, err := s.readers(x)
 	if err != nil {
 		return err
 	}
 	return x.answer(http.StatusOK, httpapi.Encode(ReaderList{list}), nil)
 }
 
-func (x *call) getReader() error {
-	list, err := x.readers()
+func (s *Server) getReader(x *call) error {
+	list, err := s.readers(x)
 	if err != nil {
 		return err
 	}
 	return x.answer(http.StatusOK, httpapi.Encode(list[0]), nil)
 }
 
-func (x *call) deleteReader() error {
-	list, err := x.readers()
+func (s *Server) deleteReader(x *call) error {
+	list, err := s.readers(x)
 	if err != nil {
 		return err
 	}
 	return x.changeReader(wire.ChangeReader{Action: wire.ReaderDelete}, httpapi.Encode(list[0]))
 }
 
-func (x *call) putReader() error {
+func (s *Server) putReader(x *call) error {
 	var r PositionRequest
 	if err := x.readJSON(&r, `one document such as {"cursor": "c12-120-3", "expected": "c12-100-3"}`); err != nil {
 		return err
@@ -109,18 +120,32 @@ func (x *call) putReader() error {
 		}
 		change.Action, change.Condition = wire.ReaderReplace, expected.Offset
 	}
-	return x.changeReader(change, httpapi.Encode(StoredPosition{x.Reader, r.Cursor}))
+	answer := httpapi.Encode(StoredPosition{x.Reader, r.Cursor})
+	if r.Lease != "" {
+		lease, err := s.askLease(x, r.Lease, status.ReaderLeaseCall{Store: &change})
+		if err != nil {
+			return err
+		}
+		if lease.Held {
+			return x.answer(http.StatusOK, answer, nil)
+		}
+	}
+	return x.changeReader(change, answer)
 }
 
 func (x *call) changeReader(change wire.ChangeReader, answer []byte) error {
 	change.Queue, change.Name = x.Name, x.Reader
-	switch failure := x.gateway.ChangeReader(x.withOrigin(x.Context()), x.Caller.Who.Key, change); {
-	case failure == nil:
-		return x.answer(http.StatusOK, answer, nil)
-	case statusOf(failure.Code) == http.StatusServiceUnavailable:
+	if failure := x.gateway.ChangeReader(x.withOrigin(x.Context()), x.Caller.Who.Key, change); failure != nil {
+		return refusedChange(failure)
+	}
+	return x.answer(http.StatusOK, answer, nil)
+}
+
+// refusedChange converts the error of a change of a named reader.
+func refusedChange(failure *wire.Error) *httpapi.Refusal {
+	if statusOf(failure.Code) == http.StatusServiceUnavailable {
 		return httpapi.Refuse(http.StatusGatewayTimeout, wire.MutationIndeterminate,
 			"the queue's leader has not confirmed the change (%v); it is safe to send it again", failure.Code)
-	default:
-		return refusedWith(failure)
 	}
+	return refusedWith(failure)
 }

@@ -39,6 +39,9 @@ type Server struct {
 	StallTime  time.Duration    // how long each bodyPace bytes of a body may take
 	// Admitted is called with the context of each request that is within the limits.
 	Admitted func(context.Context)
+	// Node and QueueUID serve what the client protocol lacks: the leases and the details of readers.
+	Node     httpapi.ReaderOperations
+	QueueUID func(*httpapi.Call) (uint64, error)
 
 	limits messageLimits
 }

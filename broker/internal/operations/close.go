@@ -42,7 +42,7 @@ func (o *Node) CloseConsumer(ctx context.Context, uid uint64, r status.CloseCons
 }
 
 func (l ledQueue) closeConsumer(ctx context.Context, r closeConsumerRequest) (a status.CloseResponse, _ *wire.Error) {
-	if err := l.needsBacklog("Its readers hold no messages; close the connection of an AMQP reader"); err != nil {
+	if err := l.needsBacklog("Its readers hold no messages; use `weida close reader` for one with a name"); err != nil {
 		return a, err
 	}
 	if routing.IsReplyQueue(l.q.Name()) {

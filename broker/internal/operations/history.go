@@ -2,7 +2,6 @@ package operations
 
 import (
 	"weida/broker/engine"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -15,13 +14,7 @@ func (o *Node) historyOf(q *engine.Queue) *status.History {
 	if refused != nil { // the spec has not reached the queue's log yet
 		return nil
 	}
-	return status.HistoryOf(info, q.Readers(), o.cluster.Clocks.Own())
-}
-
-// LocalReaders implements httpapi.Operations.
-func (o *Node) LocalReaders(uid uint64) []wire.ReaderInfo {
-	if q := o.openQueue(uid); q != nil {
-		return q.Readers()
-	}
-	return nil
+	h := status.HistoryWith(info, describeReaders(q.ReaderLags(false), info), o.cluster.Clocks.Own())
+	h.MissedRecently = q.MissedRecently()
+	return h
 }

@@ -23,6 +23,7 @@ func (o *Node) addNotices(live *status.Live, q *engine.Queue) {
 	list := slices.Concat(
 		fullNotices(&k.Spec, q.Counts(), report.Unfit),
 		burstNotices(report.Bursts),
+		readerNotices(live.History),
 		o.defaultsNotices(k.Metadata.Name),
 	)
 	for i := range list {

@@ -40,6 +40,22 @@ func (s *session) findHistory(ctx context.Context, name string, uid uint64) (
 	}
 }
 
+// findStart is findHistory for a reader. It converts the cursor of an earlier queue at which a new reader begins. A
+// reader that is under way ends with its queue.
+func (s *session) findStart(ctx context.Context, open *wire.OpenReader) (
+	*engine.Queue, *engine.LeaderTerm, *wire.Error,
+) {
+	at := &open.From.Cursor
+	if open.From.Kind == wire.StartCursor && !open.Resume {
+		q, _, refused := s.server.locator.find(ctx, open.Queue)
+		if refused != nil {
+			return nil, nil, refused
+		}
+		*at = q.OwnCursor(*at)
+	}
+	return s.findHistory(ctx, open.Queue, at.UID)
+}
+
 const historyWait = 300 * time.Millisecond
 
 // confirm proves that this node still leads a queue, so that its state is the latest.

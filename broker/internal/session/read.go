@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
 )
@@ -33,6 +34,7 @@ type reader struct {
 	frames  writeBuffer
 	limit   atomic.Uint64 // of the last FETCH
 	fetched chan struct{} // signals a FETCH
+	closed  atomic.Bool   // by an operator
 	sent    uint64        // counts against limit
 	gap     *wire.Gap     // is not sent yet, because the next one may continue it
 }
@@ -40,7 +42,7 @@ type reader struct {
 // read serves a reader's stream.
 func (s *session) read(ctx context.Context, stream channel.Stream, in *wire.Reader, open wire.OpenReader) {
 	loc := s.server.locator
-	q, term, refused := s.findHistory(ctx, open.Queue, open.From.Cursor.UID)
+	q, term, refused := s.findStart(ctx, &open)
 	if refused == nil && !q.Enter() {
 		refused = loc.gone(q)
 	}
@@ -73,6 +75,8 @@ func (s *session) read(ctx context.Context, stream channel.Stream, in *wire.Read
 	stream.CancelRead(0)
 	fetching.Wait()
 	switch {
+	case r.closed.Load():
+		refused = &wire.Error{Code: wire.Unsubscribed, Detail: "An operator has closed the reader"}
 	case refused != nil:
 	case q.Context().Err() != nil:
 		refused = loc.gone(q)
@@ -114,12 +118,17 @@ func (r *reader) run(ctx context.Context, cancel func(), term *engine.LeaderTerm
 	if refused != nil || !r.write(&wire.Opened{Offer: q.Offer()}) {
 		return refused
 	}
+	cut := r.cutBefore(start)
 	if open.Name != "" {
 		waiting := &wire.Reading{At: start.At, First: start.First, End: start.End}
-		release := q.HoldName(ctx, term, open.Name, open.Token, sync.OnceFunc(func() {
+		holder := engine.NameHolder{Token: open.Token, Client: r.client(), End: func(closed bool) {
+			r.closed.CompareAndSwap(false, closed)
+			cancel()
+		}}
+		release := q.HoldNameFor(ctx, term, open.Name, holder, sync.OnceFunc(func() {
 			waiting.Waits = true
 			r.write(waiting)
-		}), cancel)
+		}))
 		if release == nil {
 			return nil
 		}
@@ -131,7 +140,10 @@ func (r *reader) run(ctx context.Context, cancel func(), term *engine.LeaderTerm
 			return refused
 		}
 	}
-	if !r.write(&start) {
+	if start.Truncated { // a stored position has not replaced the start
+		r.gap = cut
+	}
+	if err := write(r.out, r.appendGap(wire.Append(nil, &start))); err != nil {
 		return nil
 	}
 	if r.gap = q.Replaced(start.At); r.gap != nil {
@@ -142,6 +154,18 @@ func (r *reader) run(ctx context.Context, cancel func(), term *engine.LeaderTerm
 		end = min(end, start.End)
 	}
 	return r.send(ctx, start.At.Offset, end)
+}
+
+func (r *reader) client() engine.ReaderClient {
+	return engine.ReaderClient{Identity: r.session.owner, From: r.session.from}
+}
+
+// cutBefore returns the gap of a reader that has asked for a time that is cut, or nil.
+func (r *reader) cutBefore(start wire.Reading) *wire.Gap {
+	if r.session.server.o.ClusterVersion() < feature.StartGaps {
+		return nil
+	}
+	return r.queue.CutSince(r.open.From, start)
 }
 
 // isAlive sends a frame that the client answers with a FETCH, and waits for that.
@@ -167,6 +191,8 @@ func (r *reader) claim(ctx context.Context, asked wire.Reading) (wire.Reading, *
 	if r.open.Reset {
 		action = queue.ReaderReset
 	}
+	var known bool
+	r.queue.Read(func(s *queue.State) { _, known = s.Reader(r.open.Name) })
 	e, refused := r.session.askReader(ctx, r.queue, action, r.open.Name, at, r.open.Token)
 	if refused != nil {
 		return asked, refused
@@ -175,7 +201,7 @@ func (r *reader) claim(ctx context.Context, asked wire.Reading) (wire.Reading, *
 		at.Offset, at.Epoch = e.Offset, e.Term
 	}
 	start, refused := r.queue.Seek(wire.Start{Kind: wire.StartCursor, Cursor: at}, false)
-	start.Truncated = asked.Truncated && at == asked.At
+	start.Truncated = asked.Truncated && (!known || r.open.Reset)
 	return start, refused
 }
 
@@ -183,7 +209,7 @@ func (r *reader) write(f wire.Frame) bool { return write(r.out, wire.Append(nil,
 
 // send sends the messages from an offset up to end, and then waits until ctx ends.
 func (r *reader) send(ctx context.Context, from, end uint64) *wire.Error {
-	source := r.queue.NewReader(from)
+	source := r.queue.NewReaderFor(r.client(), r.open.Name, from, end)
 	defer source.Close()
 	defer func() { r.out.memory.Release(source.Held()) }()
 	for ctx.Err() == nil {

@@ -19,28 +19,56 @@ type History struct {
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds"`
 	Connected        uint64  `json:"connected"` // readers, with or without a name
 	Named            int     `json:"named"`     // stored positions
-	MaxLag           uint64  `json:"maxLag"`    // of those
+	Held             int     `json:"held"`      // those of them that a stream or a lease has
+	MaxLag           uint64  `json:"maxLag"`    // of the stored positions
 	TotalLag         uint64  `json:"totalLag"`
-	Missed           uint64  `json:"missed"` // messages in the gaps that the leader's node has reported
+	Missed           uint64  `json:"missed"` // messages that were cut or lost before a reader got them, on this node
+
+	// These also cover the connected readers without a name.
+	SlowestLag        uint64  `json:"slowestLag"`
+	SlowestLagSeconds float64 `json:"slowestLagSeconds"`
+	AtRisk            int     `json:"atRisk"`                   // readers with Reader.AtRisk
+	Overtaken         int     `json:"overtaken"`                // those of them whose next message is cut
+	MissedRecently    bool    `json:"missedRecently,omitempty"` // Missed has risen in the last ten minutes
 }
 
 // HistoryOf describes a history at a time.
 func HistoryOf(info wire.HistoryInfo, readers []wire.ReaderInfo, now time.Time) *History {
+	return HistoryWith(info, ReadersOf(readers, info.First, info.End), now)
+}
+
+// HistoryWith is HistoryOf for readers that are described already, and may lack a name.
+func HistoryWith(info wire.HistoryInfo, readers []Reader, now time.Time) *History {
 	h := &History{
 		First: info.First, End: info.End, Messages: info.Messages, Bytes: info.Bytes, Connected: info.Connected,
-		Named: len(readers), Missed: info.Missed,
+		Missed: info.Missed,
 	}
 	if info.Messages > 0 && info.Oldest > 0 {
 		h.OldestAgeSeconds = max(now.Sub(time.UnixMilli(int64(info.Oldest))).Seconds(), 0)
 	}
 	for _, r := range readers {
-		lag := h.End - min(r.Cursor.Offset, h.End)
-		h.MaxLag, h.TotalLag = max(h.MaxLag, lag), h.TotalLag+lag
+		h.SlowestLag = max(h.SlowestLag, r.Lag)
+		if r.LagSeconds != nil {
+			h.SlowestLagSeconds = max(h.SlowestLagSeconds, *r.LagSeconds)
+		}
+		if r.Name != "" {
+			h.Named++
+			h.MaxLag, h.TotalLag = max(h.MaxLag, r.Lag), h.TotalLag+r.Lag
+		}
+		if r.Name != "" && r.Connected {
+			h.Held++
+		}
+		if r.AtRisk {
+			h.AtRisk++
+		}
+		if r.AtRisk && r.Missed > 0 {
+			h.Overtaken++
+		}
 	}
 	return h
 }
 
-// Reader is a position in a history that is stored under a name.
+// Reader is a position in a history that is stored under a name, or that of a connected reader without a name.
 type Reader struct {
 	Name      string `json:"name"`
 	Cursor    string `json:"cursor"`
@@ -48,14 +76,26 @@ type Reader struct {
 	Lag       uint64 `json:"lag"`    // the messages from there on
 	Missed    uint64 `json:"missed"` // of Lag: those that are cut
 	Connected bool   `json:"connected"`
+
+	// These need cluster version 10.
+	LagSeconds *float64 `json:"lagSeconds,omitempty"` // the age of its next message; 0 without one
+	AtRisk     bool     `json:"atRisk,omitempty"`     // that message is cut, or has used four fifths of a limit
+	Holder     string   `json:"holder,omitempty"`     // the client that is connected, for people
+}
+
+// ReaderAt describes a reader whose next message has an offset, in a history with the offsets from first up to end.
+func ReaderAt(r wire.ReaderInfo, next, first, end uint64) Reader {
+	return Reader{
+		Name: r.Name, Cursor: r.Cursor.String(), Offset: next, Lag: end - min(next, end), Missed: first - min(next, first),
+		Connected: r.Held,
+	}
 }
 
 // ReadersOf describes the named readers of a history that has the offsets from first up to end.
 func ReadersOf(readers []wire.ReaderInfo, first, end uint64) []Reader {
 	list := make([]Reader, len(readers))
 	for i, r := range readers {
-		at := r.Cursor.Offset
-		list[i] = Reader{r.Name, r.Cursor.String(), at, end - min(at, end), first - min(at, first), r.Held}
+		list[i] = ReaderAt(r, r.Cursor.Offset, first, end)
 	}
 	return list
 }

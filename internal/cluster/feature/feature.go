@@ -114,6 +114,12 @@ const (
 	KeptDefaultRoutes = 10
 	// StreamDefaults lets defaults have values for streams.
 	StreamDefaults = 10
+	// ReaderHolders lets a lease hold a reader's name, and lets an operator see and close the holder of a name.
+	ReaderHolders = 10
+	// StartGaps lets a leader send a gap to a reader that begins at a time that is cut.
+	StartGaps = 10
+	// HistoryOrigins lets a restored history record the queue that was backed up.
+	HistoryOrigins = 10
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

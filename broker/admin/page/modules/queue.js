@@ -6,7 +6,7 @@ import { clearBacklog, refreshBacklog } from "./backlog.js";
 import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
 import * as format from "./format.js";
-import { clearHistory, cutHistory, refreshHistory, reloadHistory } from "./history.js";
+import { clearHistory, closeReader, cutHistory, refreshHistory, reloadHistory } from "./history.js";
 import { closeConsumer, describePause, pauseQueue, resumeQueue } from "./levers.js";
 import { clearMessageGroups, onGroupTaken, refreshMessageGroups } from "./messagegroups.js";
 import { MessageList } from "./messages.js";
@@ -199,6 +199,7 @@ onAction(byId("queue"), {
   "pause": onQueue(pauseQueue),
   "resume": onQueue(resumeQueue),
   "close-consumer": closeConsumer,
+  "close-reader": closeReader,
   "edit": onQueue(editQueue),
   "delete": onQueue(deleteQueue),
   "cut": onQueue(cutHistory),

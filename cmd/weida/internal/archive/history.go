@@ -16,7 +16,11 @@ import (
 type History struct {
 	First   uint64   `json:"first"` // a restore cuts the messages below it
 	Readers []Reader `json:"readers,omitempty"`
+	UID     uint64   `json:"uid,omitempty"` // of the queue, as its cursors have it; 0 in a file of version 5
 }
+
+// HistoryEnd returns the offset after the last message of the queue's history.
+func (q *Queue) HistoryEnd() uint64 { return q.timed.end }
 
 // Reader is a named reader.
 type Reader struct {

@@ -73,13 +73,17 @@ func (c *queueCopy) saveHistory(ctx context.Context, h *client.History, backlog 
 	if hc.lost > 0 {
 		line.Notes = append(line.Notes, "lost from its history, and left out: "+wording.Amount(hc.lost, "message"))
 	}
-	saved := archive.History{First: hc.first}
+	saved := archive.History{First: hc.first, UID: c.uid}
 	for _, r := range h.Readers {
 		if messages.IsReplay(r.Name) { // its progress is a producer id, which no backup has
 			line.Notes = append(line.Notes, "the unfinished "+r.Name+" cannot be continued after a restore")
 			continue
 		}
-		saved.Readers = append(saved.Readers, archive.Reader{Name: r.Name, Offset: r.Cursor.Offset})
+		offset, err := c.nextOffset(ctx, r.Cursor)
+		if err != nil {
+			return err
+		}
+		saved.Readers = append(saved.Readers, archive.Reader{Name: r.Name, Offset: offset})
 	}
 	return c.writer.EndHistory(saved)
 }
@@ -95,6 +99,9 @@ func (c *historyCopy) run(ctx context.Context) error {
 		return err
 	}
 	defer r.Close()
+	if r.Start().At.UID != c.uid {
+		return &wire.Error{Code: wire.QueueDeleted}
+	}
 	for {
 		m, err := r.Next(ctx)
 		if gap, ok := errors.AsType[*wire.Gap](err); ok {
@@ -192,6 +199,9 @@ func (r *restoreRun) finishHistory(ctx context.Context, s *restoreStep) error {
 		return err
 	})
 	if err != nil {
+		return err
+	}
+	if err := r.keepCursors(ctx, s); err != nil {
 		return err
 	}
 	for _, reader := range saved.Readers {

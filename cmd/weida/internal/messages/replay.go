@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -49,6 +50,7 @@ type replayPlan struct {
 	start   wire.Cursor
 	end     uint64
 	resumed bool
+	gap     *wire.Gap // before start, or nil
 }
 
 // Replay publishes a range of a history. It calls report before it forgets the replay, so a run that is killed without
@@ -135,7 +137,7 @@ func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wir
 		rest, matches := strings.CutPrefix(r.Name, prefix)
 		rest, _, _ = strings.Cut(rest, "-")
 		if end, err := strconv.ParseUint(rest, 10, 62); matches && err == nil {
-			return replayPlan{r.Name, r.Cursor, end, true}, nil
+			return replayPlan{name: r.Name, start: r.Cursor, end: end, resumed: true}, nil
 		}
 	}
 	start, err := resolve(ctx, c, o.Queue, from)
@@ -170,16 +172,33 @@ func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wir
 		return plan, fmt.Errorf("--from is at offset %d, which is after the end at %d; nothing was sent",
 			plan.start.Offset, plan.end)
 	}
-	warnOfTruncation(start)
+	warnOfTruncation(start.Reading)
+	plan.gap = start.gap
 	plan.name = fmt.Sprintf("%s%d-%.10s", prefix, plan.end, rand.Text())
 	return plan, nil
 }
 
-func resolve(ctx context.Context, c *client.Client, queue string, place wire.Start) (wire.Reading, error) {
+// resolvedPlace is where a reader from a place gets its first message.
+type resolvedPlace struct {
+	wire.Reading
+	gap *wire.Gap // for a time that is cut, or a cursor whose messages were replaced
+}
+
+func resolve(ctx context.Context, c *client.Client, queue string, place wire.Start) (resolvedPlace, error) {
 	r, err := c.Read(ctx, queue, client.ReadOptions{From: place, End: 1, Clamp: place.Kind == wire.StartTime})
 	if err != nil {
-		return wire.Reading{}, err
+		return resolvedPlace{}, err
 	}
 	defer r.Close()
-	return r.Start(), nil
+	found := resolvedPlace{Reading: r.Start()}
+	if found.At.Offset == 0 {
+		return found, nil
+	}
+	_, err = r.Next(ctx)
+	if gap, isGap := errors.AsType[*wire.Gap](err); isGap {
+		found.At, found.gap = gap.Next, gap
+	} else if err != io.EOF { //nolint:errorlint // a lost connection may wrap it
+		return found, err
+	}
+	return found, nil
 }

@@ -78,12 +78,19 @@ func (r *replayRun) result(count uint64, gaps gapCount) Replayed {
 	}
 }
 
+func (r *replayRun) reportStartGap() (gaps gapCount) {
+	if r.plan.gap != nil {
+		gaps.report(r.o.Queue, r.plan.gap)
+	}
+	return gaps
+}
+
 // preview reports a dry run. first is the lowest offset of the history.
 func (r *replayRun) preview(first uint64, report func(Replayed) error) error {
 	if r.plan.resumed {
 		fmt.Fprintln(os.Stderr, "this replay is unfinished; the count includes the messages that it has stored")
 	}
-	var gaps gapCount
+	gaps := r.reportStartGap()
 	if kept := min(first, r.plan.end); kept > r.at.Offset {
 		gaps.report(r.o.Queue, &wire.Gap{Reason: wire.GapCut, From: r.at.Offset, End: kept})
 	}
@@ -108,7 +115,7 @@ func (r *replayRun) run(ctx context.Context, report func(Replayed) error) error 
 	} else if err := o.begin(ctx, c, mark); err != nil {
 		return wording.Distinct(wording.AsRead(err), c.Retire(ctx, o.To, name))
 	}
-	k := &copier{queue: o.Queue, producer: r.producer, selection: &r.selection, target: r.target}
+	k := &copier{queue: o.Queue, producer: r.producer, selection: &r.selection, target: r.target, gaps: r.reportStartGap()}
 	err := k.copyRange(ctx, c, r.at, r.plan.end)
 	r.warn(r.selection.notes())
 	r.selection.warnOfPartial()

@@ -1,0 +1,33 @@
+package operations
+
+import (
+	"fmt"
+	"time"
+
+	"weida/internal/admin/status"
+)
+
+// readerNotices reports the readers that a cut has overtaken, or will overtake soon. h may be nil. The notices have no
+// names of readers, because any user of the queue sees them.
+func readerNotices(h *status.History) (list []status.Notice) {
+	if h == nil {
+		return nil
+	}
+	add := func(state, reason, what string) {
+		list = append(list, status.Notice{State: state, Reason: reason, Message: fmt.Sprintf(
+			"%s (highest lag: %d messages, %v); see `weida get readers`, and raise spec.history or delete unused readers",
+			what, h.SlowestLag, time.Duration(h.SlowestLagSeconds)*time.Second)})
+	}
+	switch {
+	case h.Overtaken > 0:
+		add("readers miss messages", status.ReasonReadersOvertaken,
+			fmt.Sprintf("it has cut the next messages of %d of its readers", h.Overtaken))
+	case h.MissedRecently:
+		add("readers miss messages", status.ReasonReadersOvertaken, "its readers have missed messages recently")
+	}
+	if behind := h.AtRisk - h.Overtaken; behind > 0 {
+		add("readers behind", status.ReasonReadersBehind,
+			fmt.Sprintf("it will soon cut the next messages of %d of its readers", behind))
+	}
+	return list
+}

@@ -1,0 +1,169 @@
+package broker_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/testbed/virtual"
+)
+
+const onAudit = onStream + "/readers/audit"
+
+// leases asks for the name audit, and checks whether the lease gets it.
+func (u *httpUser) leases(id string, held bool) (lease status.ReaderLease) {
+	u.r.T.Helper()
+	a := u.post(onAudit, fmt.Sprintf(`{"lease": %q, "cursor": "c0-0-0"}`, id))
+	u.r.Check(json.Unmarshal([]byte(strings.TrimPrefix(a.text, "200 ")), &lease))
+	if lease.Held != held {
+		u.r.T.Fatalf("the lease %s got %s", id, a.text)
+	}
+	return lease
+}
+
+func storeUnder(lease, cursor, expected string) string {
+	return fmt.Sprintf(`{"lease": %q, "cursor": %q, "expected": %q}`, lease, cursor, expected)
+}
+
+func TestLeaseHoldsANameUntilItEnds(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, u := newHTTPStream(t, 1, "a", "b")
+		m, start := u.reads("", "ab").Messages, u.leases("one", true).Cursor
+		for range 2 {
+			u.want(http.StatusOK, wire.OK, "PUT", onAudit, storeUnder("one", m[0].Cursor, start))
+			time.Sleep(engine.ReaderLeaseTime / 2)
+			u.leases("two", false)
+		}
+		u.want(http.StatusConflict, wire.ReaderConflict, "PUT", onAudit, storeUnder("two", m[0].Cursor, start))
+		time.Sleep(engine.ReaderLeaseTime / 2)
+		if got := u.leases("two", true); got.Renewed || got.Cursor != m[0].Cursor {
+			t.Errorf("after the first lease has expired, the second is %+v", got)
+		}
+		u.want(http.StatusConflict, wire.ReaderConflict, "PUT", onAudit, storeUnder("one", m[1].Cursor, m[0].Cursor))
+		u.post(onAudit, `{"lease": "one", "release": true}`)
+
+		native, err := r.Client().Read(r.Ctx, "s", client.ReadOptions{Name: "audit", Follow: true})
+		r.Check(err)
+		defer native.Close()
+		if !native.Start().Waits {
+			t.Error("a stream does not wait for a lease")
+		}
+		u.post(onAudit, `{"lease": "two", "release": true}`)
+		if got, err := native.Next(r.Ctx); err != nil || got.Offset != 1 {
+			t.Fatalf("the stream got %+v, %v", got, err)
+		}
+		u.leases("two", false)
+		for _, body := range []string{`{"cursor": "c0-0-0"}`, `{"lease": "x"}`, `{"lease":"x","release":true,"cursor":"c"}`} {
+			u.want(http.StatusBadRequest, wire.BadRequest, "POST", onAudit, body)
+		}
+	})
+}
+
+func TestLeaseOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, _ := newHTTPStream(t, 3, "a")
+		leader := r.leads("s")
+		u := r.keyless((leader + 1) % 3)
+		u.leases("one", true)
+		r.Stop(leader)
+		u.leases("two", false)
+		time.Sleep(engine.ReaderGrace + time.Second)
+		u.leases("two", false)
+		if !u.leases("one", true).Renewed {
+			t.Error("the lease is not renewed")
+		}
+	})
+}
+
+func TestOperatorSeesAndClosesALease(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, owner := newHTTPStream(t, 1, "a")
+		r.addClient("auditor", control.ClientSpec{Consume: []string{"s"}}, "r")
+		u := r.bearer(0, tokenOf("r"))
+		start := u.leases("one", true).Cursor
+		for _, path := range []string{onAudit, onStream + "/reader-details"} {
+			r.expectParts(owner.get(path).text, `"connected":true`, `"holder":"client auditor from `)
+			if text := u.get(path).text; strings.Contains(text, "holder") {
+				t.Errorf("a consumer sees %s", text)
+			}
+		}
+		const closing, name = onStream + "/close-reader", `{"name": "audit"}`
+		u.want(http.StatusForbidden, wire.NotAllowed, "POST", closing, name, admin.Header, "1")
+		owner.post(closing+"?dryRun=1", name)
+		u.leases("two", false)
+		owner.post(closing, name)
+		u.want(http.StatusConflict, wire.Unsubscribed, "POST", onAudit, `{"lease": "one", "cursor": "c0-0-0"}`)
+		u.want(http.StatusConflict, wire.Unsubscribed, "PUT", onAudit, storeUnder("one", start, start))
+		owner.want(http.StatusNotFound, wire.NoSuchResource, "POST", closing, name)
+		u.leases("two", true)
+	})
+}
+
+func TestReaderHoldersWaitForTheLastMember(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newHTTPRig(t, 3, only("n3", atVersion(feature.ReaderHolders-1)))
+		r.MakeQueue("s", replicatedStream)
+		u := r.keyless(0)
+		for path, body := range map[string]string{
+			onAudit: `{"lease": "one", "cursor": "c0-0-0"}`, onStream + "/close-reader": `{"name": "audit"}`,
+			onStream + "/restored-from": `{"uid": 1, "end": 0}`,
+		} {
+			u.want(http.StatusConflict, wire.NeedsUpgrade, "POST", path, body)
+		}
+		u.want(http.StatusOK, wire.OK, "PUT", onAudit, storeUnder("one", "c0-0-0", "none"))
+		r.expectParts(u.get(onAudit).text, `"offset":0,"lag":0`)
+	})
+}
+
+// The reader without Follow has got all its messages before it is closed.
+func TestClosedReaderDropsWhatItHasFetched(t *testing.T) {
+	withReaders(t, replicatedStream, func(r *readersRig) {
+		r.add(10)
+		for node, follow := range []bool{true, false} {
+			o := client.ReadOptions{Name: fmt.Sprint(follow), Follow: follow}
+			first := r.read("first", o)
+			r.expect(first, 0, 3)
+			r.Check(first.Store(r.Ctx, first.Cursor()))
+			r.expect(first, 3, 4)
+			_, err := r.Admin(node).CloseReader(r.Ctx, "q", o.Name, false)
+			r.Check(err)
+			<-first.Context().Done()
+			_, err = first.Next(r.Ctx)
+			r.expectCode(err, wire.Unsubscribed)
+			r.expectCode(first.Store(r.Ctx, first.Cursor()), wire.ReaderConflict)
+			r.expect(r.read("first", o), 3, 10)
+		}
+	})
+}
+
+func TestReaderWithoutFollowKeepsItsNameUnderANewLeader(t *testing.T) {
+	withReaders(t, replicatedStream, func(r *readersRig) {
+		r.add(10)
+		first := r.read("first", client.ReadOptions{Name: "audit"})
+		r.expect(first, 0, 3)
+		second := r.read("first", client.ReadOptions{Name: "audit"})
+		r.Restart(r.leads("q"))
+		waiting, cancel := context.WithTimeout(r.Ctx, 10*time.Second)
+		defer cancel()
+		if _, err := second.Next(waiting); !errors.Is(err, context.DeadlineExceeded) {
+			r.T.Fatalf("the second reader does not wait: %v", err)
+		}
+		r.expectRest(first, 3)
+	})
+}

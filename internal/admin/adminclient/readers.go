@@ -1,0 +1,25 @@
+package adminclient
+
+import (
+	"context"
+
+	"weida/broker/control"
+	"weida/internal/admin/status"
+)
+
+// ReaderDetails describes the readers of a queue, with and without a name.
+func (c *Client) ReaderDetails(ctx context.Context, queue string) (*status.ReaderDetails, error) {
+	return get[status.ReaderDetails](ctx, c, Path(control.KindQueue, queue)+"/reader-details")
+}
+
+// CloseReader ends the reader that has a name. The stored position stays.
+func (c *Client) CloseReader(ctx context.Context, queue, name string, dry bool) (*status.CloseResponse, error) {
+	r := status.CloseReaderRequest{Name: name}
+	return call[status.CloseResponse](ctx, c, postDry(Path(control.KindQueue, queue)+"/close-reader", dry, r))
+}
+
+// SetHistoryOrigin records the queue from whose backup a history is restored. It is safe to repeat.
+func (c *Client) SetHistoryOrigin(ctx context.Context, queue string, origin status.HistoryOrigin) error {
+	_, err := call[status.HistoryOrigin](ctx, c, postDry(Path(control.KindQueue, queue)+"/restored-from", false, origin))
+	return err
+}
