@@ -72,15 +72,89 @@ func (s *scene) history() {
 	}
 }
 
+// throughOlder is through for a cluster that has no leases on names yet.
+func (s *scene) throughOlder(serve func(*exchange)) *driver.Client {
+	c, _ := s.through(func(x *exchange) {
+		if x.request.Method == http.MethodPost && strings.Contains(x.request.URL.EscapedPath(), "/readers/") {
+			x.refuse(http.StatusConflict, "E1020")
+		} else {
+			serve(x)
+		}
+	})
+	return c
+}
+
+// The first reader has fetched all messages when an operator closes it.
+func (s *scene) leasedName() {
+	c, named := s.begin(control.QueueSpec{Stream: true}), driver.Options{Name: "audit/é 1", Follow: true}
+	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b"), text("c")}, patient).Err())
+	renewed := make(chan struct{})
+	watched, _ := s.through(func(x *exchange) {
+		x.pass()
+		if x.route == "é 1" && x.number == 3 { // after the position's GET and the first POST
+			close(renewed)
+		}
+	})
+	first, second := s.read(watched, named), s.read(c, named)
+	taken := make(chan driver.Result, 1)
+	go func() { taken <- second.Next() }()
+	next(s.t, renewed)
+	s.expectRecords(first, "a")
+	must(s.t, first.Store().Err())
+	s.expectRecords(first, "b")
+	s.weida(s.t, "close", "reader", s.queue, named.Name)
+	if r := next(s.t, taken); string(r.Body) != "b" {
+		s.t.Fatalf("the second reader got %q and %v", r.Body, r.Err())
+	}
+	s.expect(first.Store(), "Refused", "E3006")
+	s.expect(first.Next(), "Refused", "E3006")
+
+	named.Reset = true
+	third := s.read(watched, named)
+	must(s.t, second.Store().Err())
+	must(s.t, c.Close().Err())
+	s.expectRecords(third, "a")
+}
+
+// A program that leaves a reader and opens the name again does not wait for itself.
+func (s *scene) leftName() {
+	c, named := s.begin(control.QueueSpec{Stream: true}), driver.Options{Name: "audit"}
+	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b")}, patient).Err())
+	left := s.read(c, named)
+	s.expectRecords(left, "a")
+	must(s.t, left.Store().Err())
+	again := s.read(c, named)
+	s.expectRecords(again, "b", "")
+	must(s.t, again.Store().Err())
+	s.expectRecords(left, "") // it drops b, which it has fetched
+}
+
+func (s *scene) newStream() {
+	spec := control.QueueSpec{Stream: true}
+	c := s.begin(spec)
+	s.publish(c, text("old"))
+	reader := s.read(c, driver.Options{Name: "audit", Follow: true})
+	s.expectRecords(reader, "old")
+	must(s.t, reader.Store().Err())
+	s.weida(s.t, "delete", "queue", s.queue, "--yes", "--wait")
+	s.create(s.t, s.queue, spec)
+	s.publish(c, text("new"))
+	s.expect(reader.Next(), "Gap", "the offsets 0 to 0 were replaced")
+	s.expectRecords(reader, "new")
+	must(s.t, reader.Store().Err())
+}
+
+// Without leases, only the comparison of positions keeps two readers apart.
 func (s *scene) namedReaders() {
-	c, named := s.begin(control.QueueSpec{Stream: true}), driver.Options{Name: "audit/é 1", From: "next"}
+	s.begin(control.QueueSpec{Stream: true})
+	c, named := s.throughOlder((*exchange).pass), driver.Options{Name: "audit/é 1", From: "next"}
 	s.publish(c, text("before"))
 	s.expectRecords(s.read(c, named), "") // the name keeps this start
 	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b"), text("c")}, patient).Err())
 
 	// A position whose answer was lost is not taken for that of another reader.
 	var lost atomic.Bool
-	lossy, _ := s.through(func(x *exchange) {
+	lossy := s.throughOlder(func(x *exchange) {
 		if x.request.Method == http.MethodPut && !lost.Swap(true) {
 			time.Sleep(2 * time.Millisecond) // beyond the timeout
 			x.loseAnswer()
@@ -123,12 +197,13 @@ func (s *scene) sharedReader() {
 	}
 }
 
-// The test takes the position back by hand, and the proxy reports the data-loss event.
+// The test takes the position back by hand, which a lease would prevent. The proxy reports the data-loss event.
 func (s *scene) lostPosition() {
-	c, named := s.begin(control.QueueSpec{Stream: true}), driver.Options{Name: "audit"}
+	s.begin(control.QueueSpec{Stream: true})
+	c, named := s.throughOlder((*exchange).pass), driver.Options{Name: "audit"}
 	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b")}, patient).Err())
 	var term atomic.Int64
-	proxied, _ := s.through(func(x *exchange) {
+	proxied := s.throughOlder(func(x *exchange) {
 		switch ofQueue := strings.HasSuffix(x.request.URL.Path, s.queue); {
 		case ofQueue && x.number == 1:
 			http.Error(x, `{"live": null}`, http.StatusOK)

@@ -67,6 +67,9 @@ var scenarios = map[string]func(*scene){
 	"named readers": (*scene).namedReaders,
 	"shared reader": (*scene).sharedReader,
 	"lost position": (*scene).lostPosition,
+	"leased name":   (*scene).leasedName,
+	"left name":     (*scene).leftName,
+	"new stream":    (*scene).newStream,
 }
 
 // runtimeWarning matches what Python and Node print about a misused task, promise, timer or API.

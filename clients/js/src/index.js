@@ -2,6 +2,7 @@
 /** @import * as api from "./weida.js" */
 import { Cluster } from "./cluster.js";
 import { loadConfig } from "./config.js";
+import { NameLease } from "./namelease.js";
 import { allPublished, onlyPublished, Publication } from "./publish.js";
 import { Reader } from "./reader.js";
 import { refuseUnknown } from "./values.js";
@@ -67,7 +68,8 @@ export class Client {
     return new Reader(this.#cluster, this.#logger, queue, options).open(from, reset);
   }
 
-  close() {
+  async close() {
+    for (const lease of NameLease.of(this.#cluster)) await lease.release();
     return this.#cluster.close();
   }
 }

@@ -2,9 +2,11 @@
 /** @import * as api from "./weida.js" */
 /** @import { Cluster } from "./cluster.js" */
 /** @import { Json, Request } from "./node.js" */
+import { setTimeout as sleep } from "node:timers/promises";
 import { queuePath, Semaphore } from "./cluster.js";
 import { Gap, Indeterminate, Refused } from "./errors.js";
 import { Retries } from "./leases.js";
+import { NameLease, POLL_MS } from "./namelease.js";
 import { asFailure, Failure } from "./node.js";
 import { Received } from "./received.js";
 import { formatDuration, milliseconds, refuseUnknown } from "./values.js";
@@ -16,6 +18,9 @@ const READ_WAIT_MS = 2000;
 const LOSS_CHECK_INTERVAL_MS = 60_000;
 // How the releases without history refuse its paths. Not all of them send a cause.
 const UNKNOWN_PATH = /a name is one segment|there is no \/v1\/queues\//i;
+
+const uidOf = (/** @type {string} */ cursor) => cursor.split("-")[0];
+const offsetOf = (/** @type {string} */ cursor) => Number(cursor.split("-")[1]);
 
 /** @implements {api.HistoryRecord} */
 class HistoryRecord extends Received {
@@ -52,6 +57,14 @@ export class Reader {
   /** @type {number | undefined} The term of the last data loss that the stored cursor has outlasted, if known. */
   #loss;
   #lossChecked = performance.now();
+  /** Only a reader with a name takes it. */
+  #lease;
+  /** The start has yet to replace the stored position. */
+  #resets = false;
+  /** Another reader has the name. */
+  #waits = false;
+  #loops = 0;
+  #closed = false;
 
   /**
    * @param {Cluster} cluster
@@ -69,6 +82,7 @@ export class Reader {
     this.#queuePath = queuePath(queue);
     this.#historyPath = `${queuePath(queue)}/history`;
     this.#namePath = name ? `${queuePath(queue)}/readers/${encodeURIComponent(name)}` : "";
+    this.#lease = new NameLease(cluster, this.#namePath);
     this.#follow = follow;
     this.#signal = signal;
     this.#timeoutMs = milliseconds("timeoutMs", timeoutMs);
@@ -86,27 +100,102 @@ export class Reader {
     if (!reset && this.#stored !== "none") from = this.#stored;
     const page = await this.#send({ method: "GET", path: this.#historyPath, query: { from, count: "0" } });
     [this.cursor, this.#end, this.truncated] = [page.cursor, page.end, page.truncated];
-    if (this.truncated) this.#warn("some messages since the reader's start are cut");
-    if (this.#namePath && this.cursor !== this.#stored) await this.store();
+    const among = page.missed ? `, among the offsets ${page.missed.from} to ${page.missed.end - 1}` : "";
+    if (this.truncated) this.#warn(`some messages since the reader's start are cut${among}`);
+    [this.#resets, this.#lease.start] = [reset, this.cursor];
+    if (this.#namePath) await this.#lease.use(() => this.#takeName(0));
     return this;
   }
 
+  async close() {
+    this.#closed = true;
+    await this.#lease.release();
+  }
+
   async *[Symbol.asyncIterator]() {
-    while (!this.#signal?.aborted && (this.#more || this.#fetched.length > 0)) {
-      const item = this.#fetched.shift();
-      if (!item) {
-        await this.#fetching.run(() => this.#fetch());
-        continue;
+    this.#loops++;
+    this.#lease.leaving = false;
+    try {
+      while (!this.#ended) {
+        const item = this.#needsName ? undefined : this.#fetched.shift();
+        if (!item) {
+          await this.#lease.use(() => this.#fetching.run(() => this.#prepare()));
+          continue;
+        }
+        this.cursor = item.cursor;
+        this.#lease.touch();
+        if (item instanceof Gap && item.reason === "replaced") this.#loss = undefined;
+        if (item instanceof Gap) throw item;
+        yield item;
       }
-      this.cursor = item.cursor;
-      if (item instanceof Gap && item.reason === "replaced") this.#loss = undefined;
-      if (item instanceof Gap) throw item;
-      yield item;
+    } finally {
+      this.#loops--;
+      this.#lease.leaving = this.#loops === 0;
+      this.#lease.touch();
+    }
+    await this.#releaseIfDone();
+  }
+
+  get #stopped() {
+    return this.#closed || Boolean(this.#signal?.aborted);
+  }
+
+  get #ended() {
+    return this.#stopped || (!this.#more && this.#fetched.length === 0);
+  }
+
+  get #needsName() {
+    return this.#namePath !== "" && (this.#resets || !this.#lease.valid);
+  }
+
+  /** Does nothing if another loop has done it first. */
+  async #prepare() {
+    if (this.#ended) return;
+    if (this.#needsName) {
+      await this.#takeName(this.#follow ? READ_WAIT_MS : 0);
+      if (this.#waits) await sleep(POLL_MS);
+    } else if (this.#fetched.length === 0) {
+      await this.#fetch();
     }
   }
 
+  /**
+   * Asks for the name once, and goes on at the stored position if somebody else has moved that.
+   * @param {number} waitMs
+   */
+  async #takeName(waitMs) {
+    const known = this.#stored;
+    const { held, renewed, cursor = known } = await this.#lease.take((request) => this.#send({ ...request, waitMs }));
+    if (!held) {
+      if (held === false && !this.#waits) this.#warn("another reader has the name; waiting");
+      this.#waits = true;
+      return;
+    }
+    if (![known, this.#stored, this.#unconfirmed].includes(cursor)) this.#adopt(cursor, renewed);
+    this.#waits = false;
+    if ((this.#resets || this.#stored === "none") && this.cursor !== this.#stored) await this.store();
+    this.#resets = false;
+  }
+
+  /**
+   * After a data loss or in a new queue, the reader keeps its own cursor, which then shows what was replaced.
+   * @param {string} stored
+   * @param {boolean} renewed
+   */
+  #adopt(stored, renewed) {
+    const continues = this.#stored !== "none" && !this.#waits;
+    const newQueue = uidOf(stored) !== uidOf(this.cursor);
+    const keepsCursor = continues && (newQueue || (renewed && offsetOf(stored) < offsetOf(this.#stored)));
+    if (!keepsCursor && !this.#resets) this.cursor = stored;
+    [this.#stored, this.#unconfirmed, this.#lease.start] = [stored, undefined, stored];
+    [this.#fetched, this.#more] = [[], true];
+  }
+
+  async #releaseIfDone() {
+    if (this.#ended && this.cursor === this.#stored) await this.#lease.release();
+  }
+
   async #fetch() {
-    if (this.#fetched.length > 0 || !this.#more || this.#signal?.aborted) return; // another loop had its turn first
     const waitMs = this.#follow ? READ_WAIT_MS : 0;
     /** @type {Record<string, string>} */
     const query = { from: this.cursor, count: String(PAGE_MAX), wait: formatDuration(waitMs) };
@@ -119,10 +208,12 @@ export class Reader {
 
   async store(cursor = this.cursor) {
     if (!this.#namePath) throw new TypeError("a reader without a name cannot store its position");
-    await this.#storing.run(async () => {
+    const inTurn = async () => {
       if (this.#unconfirmed && this.#unconfirmed !== cursor) await this.#advance(this.#unconfirmed);
       await this.#advance(cursor);
-    });
+    };
+    await this.#lease.use(() => this.#storing.run(inTurn));
+    await this.#releaseIfDone();
   }
 
   /**
@@ -132,6 +223,8 @@ export class Reader {
   async #advance(cursor) {
     const due = this.#loss === undefined || performance.now() - this.#lossChecked > LOSS_CHECK_INTERVAL_MS;
     let loss = due ? await this.#lastLoss() : undefined;
+    const newQueue = this.#stored !== "none" && uidOf(String(cursor)) !== uidOf(this.#stored);
+    if (newQueue) await this.#loadPosition(await this.#lastLoss());
     try {
       await this.#put(cursor);
     } catch (error) {
@@ -170,14 +263,15 @@ export class Reader {
 
   /** @param {string} cursor */
   async #put(cursor) {
-    const body = JSON.stringify({ cursor, expected: this.#stored });
+    const body = JSON.stringify({ cursor, expected: this.#stored, lease: this.#lease.id });
     try {
       await this.#send({ method: "PUT", path: this.#namePath, body });
     } catch (error) {
       if (error instanceof Indeterminate) this.#unconfirmed = cursor;
+      else this.#lease.doubt();
       throw error;
     }
-    [this.#stored, this.#unconfirmed] = [cursor, undefined];
+    [this.#stored, this.#unconfirmed, this.#lease.start] = [cursor, undefined, cursor];
   }
 
   /**
@@ -189,7 +283,7 @@ export class Reader {
     const deadline = request.waitMs ? Infinity : performance.now() + this.#timeoutMs;
     const retries = new Retries(this.#warn);
     let uncertain = false;
-    while (!(request.waitMs && this.#signal?.aborted)) {
+    while (!(request.waitMs && this.#stopped)) {
       const node = this.#cluster.pick();
       try {
         const answer = await this.#cluster.send(node, request, Infinity);

@@ -152,6 +152,8 @@ export interface Reader extends AsyncIterable<HistoryRecord> {
   readonly truncated: boolean;
   /** Stores a cursor, by default the present one. It rejects with `Refused` if somebody else has moved the position. */
   store(cursor?: string): Promise<void>;
+  /** Ends the reader, and gives up its name at once. It stores nothing. */
+  close(): Promise<void>;
 }
 
 /** A client of one cluster. Its first call connects, and idle connections do not keep the process running. */

@@ -4,6 +4,7 @@ import { BatchError, Client, Reject, RetryAfter } from "../src/index.js";
 
 const clients = new Map();
 const readers = new Map();
+const loops = new Map();
 const stops = new Map();
 const verdicts = new Map();
 let jobs = 0;
@@ -60,9 +61,15 @@ async function run({ id, op, client, queue, exchange, target, messages = [], opt
     case "read":
       options.signal = stops.set(id, new AbortController()).get(id).signal;
       return void readers.set(id, await clients.get(client).read(queue, options));
-    case "next":
-      for await (const record of readers.get(number)) return { offset: record.offset, body: base64(record.body) };
-      return { ended: true };
+    case "next": {
+      // The loop stays open, as in a program that handles a record. After its end or an error, a new one begins.
+      const loop = loops.get(number) ?? readers.get(number)[Symbol.asyncIterator]();
+      loops.delete(number);
+      const { done, value } = await loop.next();
+      if (done) return { ended: true };
+      loops.set(number, loop);
+      return { offset: value.offset, body: base64(value.body) };
+    }
     case "store":
       return readers.get(number).store();
     case "stop":

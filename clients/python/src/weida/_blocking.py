@@ -173,6 +173,7 @@ class Client:
         The reader ends with the last message that the queue has now, or with follow when stop is set. It raises Gap
         where it misses messages. A position that is stored under name replaces start, unless reset is set. Each request
         tries other nodes for up to timeout, but a reader that follows waits through any outage.
+        While another reader has the name, the iterator waits.
         """
         process = self._process()
         reading = Reading(process.cluster, queue, ReadOptions(start, follow, name, reset, stop, timeout))

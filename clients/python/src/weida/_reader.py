@@ -1,9 +1,13 @@
 """The reader of a queue's history. Each request names a cursor, so any node can answer it."""
 
+import atexit
+import contextlib
 import json
 import math
+import os
 import re
 import time
+import weakref
 from collections import deque
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -15,6 +19,7 @@ from ._cluster import Cluster, queue_path
 from ._errors import Gap, Indeterminate, Refused
 from ._http import Request
 from ._leases import Retries, log
+from ._name_lease import POLL, RENEW_INTERVAL, NameLease
 from ._node import Failure, Json
 from ._signals import StopEvent
 from ._values import Duration, Record, Start, decode_message, format_duration, seconds
@@ -65,6 +70,10 @@ class Reading:
         self._fetching = cluster.runtime.semaphore(1)
         self._loss: int | None = None  # the term of the last data loss that _stored has outlasted; None if in doubt
         self._loss_checked = time.monotonic()
+        self.lease = NameLease(cluster, self._name_path)  # only a reader with a name takes it
+        self._resets = options.reset  # the start has yet to replace the stored position
+        self._waits = False  # another reader has the name
+        self._closed = False
 
     async def open(self) -> Self:
         """Turns the start into a cursor, so that no retry can move it."""
@@ -74,17 +83,26 @@ class Reading:
         page = await self._send(Request("GET", self._history_path, {"from": start, "count": "0"}))
         self.cursor, self._end, self.truncated = page["cursor"], page["end"], page["truncated"]
         if self.truncated:
-            log.warning("queue %r: some messages since the reader's start are cut", self._queue)
-        if self._options.name and self.cursor != self._stored:
-            await self.store(None)
+            missed = page.get("missed")
+            among = f", among the offsets {missed['from']} to {missed['end'] - 1}" if missed else ""
+            log.warning("queue %r: some messages since the reader's start are cut%s", self._queue, among)
+        if self._options.name:
+            self.lease.start = self.cursor
+            with self.lease.in_use():
+                await self._take_name(0)
         return self
 
+    async def close(self) -> None:
+        self._closed = True
+        await self.lease.release()
+
     async def next(self) -> Record | None:
-        while self._must_fetch():
-            async with self._fetching:
-                if self._must_fetch():
-                    await self._fetch()
-        if not self._fetched or self._stopped():
+        with self.lease.in_use():
+            while self._needs_name() or self._must_fetch():
+                async with self._fetching:
+                    await self._prepare()
+        if self._has_ended():
+            await self._leave_name()
             return None
         item = self._fetched.popleft()
         self.cursor = item.cursor
@@ -94,11 +112,59 @@ class Reading:
             raise item
         return item
 
+    async def _prepare(self) -> None:
+        if self._needs_name():
+            await self._take_name(READ_WAIT if self._options.follow else 0)
+            if self._waits:
+                await self._cluster.runtime.sleep(POLL)
+        elif self._must_fetch():
+            await self._fetch()
+
+    async def _take_name(self, wait: float) -> None:
+        """Asks for the name once, and goes on at the stored position if somebody else has moved that."""
+        known = self._stored
+        answer = await self.lease.take(self._send, wait)
+        if not answer.get("held"):
+            if answer and not self._waits:
+                log.warning("queue %r: another reader has the name %r; waiting", self._queue, self._options.name)
+            self._waits = True
+            return
+        stored = answer.get("cursor", known)
+        if stored not in (known, self._stored, self._unconfirmed):
+            self._adopt(stored, renewed=answer["renewed"])
+        self._waits = False
+        if (self._resets or self._stored == "none") and self.cursor != self._stored:
+            await self.store(None)
+        self._resets = False
+
+    def _adopt(self, stored: str, *, renewed: bool) -> None:
+        """After a data loss or in a new queue, the reader keeps its own cursor, which then shows what was replaced."""
+        continues = self._stored != "none" and not self._waits
+        new_queue = _uid_of(stored) != _uid_of(self.cursor)
+        keeps_cursor = continues and (new_queue or (renewed and _offset_of(stored) < _offset_of(self._stored)))
+        if not (keeps_cursor or self._resets):
+            self.cursor = stored
+        self._stored, self._unconfirmed, self.lease.start = stored, None, stored
+        self._fetched.clear()
+        self._more = True
+
+    async def _leave_name(self) -> None:
+        """A reader that has ended keeps its name for a moment if its last position is still to be stored."""
+        self.lease.release_after(RENEW_INTERVAL)
+        if self.cursor == self._stored:
+            await self.lease.release()
+
+    def _needs_name(self) -> bool:
+        return bool(self._options.name) and (self._resets or not self.lease.is_valid()) and not self._has_ended()
+
+    def _has_ended(self) -> bool:
+        return self._stopped() or not (self._fetched or self._more)
+
     def _must_fetch(self) -> bool:
         return not self._fetched and self._more and not self._stopped()
 
     def _stopped(self) -> bool:
-        return self._options.stop is not None and self._options.stop.is_set()
+        return self._closed or (self._options.stop is not None and self._options.stop.is_set())
 
     async def _fetch(self) -> None:
         follow = self._options.follow
@@ -113,7 +179,12 @@ class Reading:
     async def store(self, cursor: str | None) -> None:
         if not self._options.name:
             raise ValueError("a reader without a name cannot store its position")
-        cursor = self.cursor if cursor is None else cursor
+        with self.lease.in_use():
+            await self._store_in_turn(self.cursor if cursor is None else cursor)
+        if self._has_ended():
+            await self._leave_name()
+
+    async def _store_in_turn(self, cursor: str) -> None:
         self._stores_begun += 1
         number = self._stores_begun
         async with self._storing:
@@ -128,6 +199,8 @@ class Reading:
         """Replaces the reader's own position, or whatever a data loss has left of it."""
         due = self._loss is None or time.monotonic() - self._loss_checked > LOSS_CHECK_INTERVAL
         loss = await self._last_loss() if due else None
+        if self._stored != "none" and _uid_of(cursor) != _uid_of(self._stored):  # the queue was made anew
+            await self._load_position(await self._last_loss())
         try:
             await self._put(cursor)
         except Refused as error:
@@ -159,14 +232,15 @@ class Reading:
             return {}
 
     async def _put(self, cursor: str) -> None:
-        body = json.dumps({"cursor": cursor, "expected": self._stored}).encode()
+        body = json.dumps({"cursor": cursor, "expected": self._stored, **self.lease.store_fields()}).encode()
         earlier, self._unconfirmed = self._unconfirmed, cursor
         try:
             await self._send(Request("PUT", self._name_path, body=body))
         except Refused:
             self._unconfirmed = earlier
+            self.lease.doubt()
             raise
-        self._stored, self._unconfirmed = cursor, None
+        self._stored, self._unconfirmed, self.lease.start = cursor, None, cursor
 
     async def _send(self, request: Request) -> Json:
         """Repeats a request until the timeout. One that waits is repeated until the stop, and then has no answer."""
@@ -194,6 +268,7 @@ class Reading:
 class _Position:
     def __init__(self, reading: Reading) -> None:
         self._reading = reading
+        weakref.finalize(self, reading.lease.release_after, 0).atexit = False
 
     @property
     def cursor(self) -> str:
@@ -207,11 +282,12 @@ class _Position:
 
 
 class Reader(_Position):
-    """An iterator of records, which threads may share. It stays usable after an exception, and needs no closing."""
+    """An iterator of records, which threads may share. It stays usable after an exception."""
 
     def __init__(self, reading: Reading, runtime: BlockingRuntime) -> None:
         super().__init__(reading)
         self._runtime = runtime
+        _blocking_leases[reading.lease] = (runtime, os.getpid())
 
     def __iter__(self) -> Self:
         return self
@@ -224,6 +300,22 @@ class Reader(_Position):
     def store(self, cursor: str | None = None) -> None:
         """Stores a cursor, by default the present one. It raises Refused if somebody else has moved the position."""
         self._runtime.run(self._reading.store(cursor))
+
+    def close(self) -> None:
+        """Ends the reader, and gives up its name at once. It stores nothing."""
+        self._runtime.run(self._reading.close())
+
+
+# The leases of each Reader, with its runtime and the id of its process.
+_blocking_leases: weakref.WeakKeyDictionary[NameLease, tuple[BlockingRuntime, int]] = weakref.WeakKeyDictionary()
+
+
+@atexit.register
+def _release_names() -> None:
+    for lease, (runtime, pid) in list(_blocking_leases.items()):
+        if pid == os.getpid():
+            with contextlib.suppress(RuntimeError):  # the client is closed
+                runtime.run(lease.release())
 
 
 class AsyncReader(_Position):
@@ -240,6 +332,18 @@ class AsyncReader(_Position):
     async def store(self, cursor: str | None = None) -> None:
         """Is like Reader.store."""
         await self._reading.store(cursor)
+
+    async def aclose(self) -> None:
+        """Is like Reader.close."""
+        await self._reading.close()
+
+
+def _uid_of(cursor: str) -> str:
+    return cursor.partition("-")[0]
+
+
+def _offset_of(cursor: str) -> int:
+    return int(cursor.split("-")[1])
 
 
 def _format_start(start: Start) -> str:
