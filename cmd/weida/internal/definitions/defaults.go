@@ -84,7 +84,7 @@ func (c *converter) entriesOf(p *compiledPolicy) (_ []entry, whyNot string) {
 	}
 	switch {
 	case !forClassic && !forQuorum:
-		return nil, "later exchanges and streams take no defaults"
+		return nil, "later exchanges take no defaults, and later streams only those that you put in spec.stream"
 	case !complete:
 		return nil, "its pattern " + shown(p.pattern) + " is no list of names and prefixes"
 	case slices.ContainsFunc(r.entries, func(e entry) bool { return !c.covers(h, e) }):
@@ -96,6 +96,10 @@ func (c *converter) entriesOf(p *compiledPolicy) (_ []entry, whyNot string) {
 	}
 	if p.fits(exchangeKind) && !p.definition.Field(keyAlternate).IsNull() {
 		c.note(p.subject(), "only the exchanges of this file get its %s", keyAlternate)
+	}
+	if p.fits(stream) && !p.definition.Field(keyMaxLengthBytes).IsNull() {
+		c.note(p.subject(), "only the streams of this file get its %s; spec.stream.history of its defaults limits later ones",
+			keyMaxLengthBytes)
 	}
 	return r.entries, ""
 }

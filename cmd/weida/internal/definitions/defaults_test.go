@@ -41,3 +41,9 @@ func TestPoliciesWithPrefixesBecomeDefaults(t *testing.T) {
 	wantNotes(t, r, "expires is left out", "is no list of names and prefixes", "names of another virtual host",
 		"also matches queues of another type", "for both classic and quorum queues")
 }
+
+func TestPolicyThatLaterStreamsLackHasANote(t *testing.T) {
+	r := convert(t, `{"vhosts": [{"name": "shop"}], "queues": [], "policies": [{"vhost": "shop", "name": "size",
+		"pattern": ".*", "apply-to": "queues", "definition": {"max-length-bytes": 1000000}}]}`, Options{})
+	wantNotes(t, r, "only the streams of this file get its max-length-bytes")
+}
