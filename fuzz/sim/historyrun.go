@@ -62,7 +62,11 @@ func (c *cluster) startHistory() {
 
 func (c *cluster) cutHistory(g *group) {
 	if before := c.rng.Uint64N(c.check.ledger(g.id).state.Next() + 1); !c.calm {
-		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, queue.Command{Kind: queue.CutHistory, Offset: before}) })
+		cut := queue.Command{Kind: queue.CutHistory, Offset: before}
+		if before%2 == 1 { // as at the end of a restore
+			cut.Origin = &queue.HistoryOrigin{UID: 1, End: before}
+		}
+		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, cut) })
 	}
 }
 

@@ -283,7 +283,7 @@ func TestGoProgramsOutlastTheLossOfTheirCluster(t *testing.T) {
 		for d := range s.Each(conn.Receive(s.Ctx, "orders", client.ReceiveOptions{Max: 1, Wait: time.Minute})) {
 			lease = client.Settlement{Receipt: d.Receipt(), Verb: wire.Accept}
 		}
-		reader, err := conn.Read(s.Ctx, "orders", client.ReadOptions{})
+		reader, err := conn.Read(s.Ctx, "orders", client.ReadOptions{From: wire.Start{Kind: wire.StartLast}})
 		s.Check(err)
 		record, err := reader.Next(s.Ctx)
 		s.Check(err)
@@ -329,9 +329,12 @@ func TestGoProgramsOutlastTheLossOfTheirCluster(t *testing.T) {
 			t.Errorf("an old receipt gets %v, %v", codes, err)
 		}
 		from := wire.Start{Kind: wire.StartCursor, Cursor: record.Cursor}
-		_, err = conn.Read(s.Ctx, "orders", client.ReadOptions{From: from})
-		if !adminclient.HasCode(err, wire.QueueDeleted) {
-			t.Errorf("an old cursor gets %v", err)
+		reader, err = conn.Read(s.Ctx, "orders", client.ReadOptions{From: from})
+		s.Check(err)
+		_, err = reader.Next(s.Ctx)
+		reader.Close()
+		if gap, _ := errors.AsType[*wire.Gap](err); gap == nil || gap.Reason != wire.GapReplaced || gap.From != 1 {
+			t.Errorf("the cursor after the lost message gets %v", err)
 		}
 		// The queue has lost a message that it had confirmed to this producer, which must learn of that.
 		r, err := numbered.Publish(s.Ctx, client.Message{Bytes: []byte("next")})
