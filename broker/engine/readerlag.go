@@ -142,11 +142,14 @@ func (q *Queue) ReaderLags(exact bool) (list []ReaderLag) {
 			list[i].Held, list[i].Client = true, h.Client
 		}
 	}
+	end, _ := q.history.get()
 	for _, p := range connected {
-		if next := p.next.Load(); !p.named && next < p.end {
+		next, settled := p.next.Load(), q.o.Clock.Now().Sub(p.since) >= unnamedSettling
+		polls := !settled && next >= end // as each request of a named HTTP reader does
+		if !p.named && !polls && next < p.end {
 			list = append(list, ReaderLag{
 				ReaderInfo: wire.ReaderInfo{Cursor: q.cursorAt(next), Held: true}, Client: p.client, Next: next,
-				AtRisk: next < soon && q.o.Clock.Now().Sub(p.since) >= unnamedSettling,
+				AtRisk: next < soon && settled,
 			})
 		}
 	}

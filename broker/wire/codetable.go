@@ -252,8 +252,8 @@ var Codes = []Info{
 		"Use another queue, or create it again; it starts empty.", RetryFix,
 	},
 	{
-		Unsubscribed, "unsubscribed", "The subscription was deleted by an unsubscribe or by an admin.",
-		"Its unsettled messages returned to the queue.", "Attach again to create a new subscription.", RetryFix,
+		Unsubscribed, "unsubscribed", "The subscription or the reader was ended by an unsubscribe or by an admin.",
+		"Its unsettled messages are delivered again.", "Subscribe or read again.", RetryFix,
 	},
 	{
 		InExclusiveUse, "in_exclusive_use", "The queue has an exclusive consumer, or has consumers and one asked to be " +

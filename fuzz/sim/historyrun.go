@@ -9,6 +9,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -62,11 +63,13 @@ func (c *cluster) startHistory() {
 
 func (c *cluster) cutHistory(g *group) {
 	if before := c.rng.Uint64N(c.check.ledger(g.id).state.Next() + 1); !c.calm {
-		cut := queue.Command{Kind: queue.CutHistory, Offset: before}
-		if before%2 == 1 { // as at the end of a restore
-			cut.Origin = &queue.HistoryOrigin{UID: 1, End: before}
-		}
-		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, cut) })
+		c.onLeader(g, func(t *task) {
+			cut := queue.Command{Kind: queue.CutHistory, Offset: before}
+			if before%2 == 1 && c.check.registry.state.ClusterVersion() >= feature.HistoryOrigins { // as a restore does
+				cut.Origin = &queue.HistoryOrigin{UID: 1, End: before}
+			}
+			_, _ = t.Ask(t.ctx, cut)
+		})
 	}
 }
 

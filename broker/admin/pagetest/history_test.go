@@ -84,7 +84,7 @@ func (c *console) checkHistoryStarts() {
 	c.set("before", "3")
 	c.submit("Cut 3 messages")
 	c.shows("#readers", "stored 1 7 2")
-	c.shows("#queue-health", "readers miss messages")
+	c.shows("#queue-health", "overtaking readers")
 	from("1", "The offsets 1 to 2 were cut.")
 	c.press("#history .line .line button:last-child")
 	c.shows("#history", "event 3")

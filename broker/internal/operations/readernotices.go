@@ -20,13 +20,13 @@ func readerNotices(h *status.History) (list []status.Notice) {
 	}
 	switch {
 	case h.Overtaken > 0:
-		add("readers miss messages", status.ReasonReadersOvertaken,
+		add("overtaking readers", status.ReasonReadersOvertaken,
 			fmt.Sprintf("it has cut the next messages of %d of its readers", h.Overtaken))
 	case h.MissedRecently:
-		add("readers miss messages", status.ReasonReadersOvertaken, "its readers have missed messages recently")
+		add("overtaking readers", status.ReasonReadersOvertaken, "its readers have missed messages recently")
 	}
 	if behind := h.AtRisk - h.Overtaken; behind > 0 {
-		add("readers behind", status.ReasonReadersBehind,
+		add("about to overtake readers", status.ReasonReadersBehind,
 			fmt.Sprintf("it will soon cut the next messages of %d of its readers", behind))
 	}
 	return list
