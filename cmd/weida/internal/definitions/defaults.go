@@ -33,7 +33,8 @@ func (c *converter) convertDefaults() error {
 		}
 	}
 	matches, names := make(map[string]bool), make(map[string]bool)
-	for _, p := range list {
+	forStreams := c.streamPolicies()
+	for _, p := range slices.Concat(list, forStreams) {
 		h := c.hosts.byName[p.host]
 		for _, e := range p.entries {
 			match := matchOf(h, e)
@@ -46,7 +47,8 @@ func (c *converter) convertDefaults() error {
 				name = fmt.Sprintf("%s%s-%d", h.prefix, p.name, n)
 			}
 			names[name] = true
-			if err := c.addDefaults(h, name, match, winner(list, p.host, e, false), winner(list, p.host, e, true)); err != nil {
+			err := c.addDefaults(name, match, c.builderFor(list, p.host, e), c.builderFor(forStreams, p.host, e))
+			if err != nil {
 				return err
 			}
 		}
@@ -58,7 +60,7 @@ func (c *converter) convertDefaults() error {
 // dropEmptyDefaults removes the defaults without values, unless they keep a wider match from their queues.
 func (c *converter) dropEmptyDefaults() {
 	type defaults = manifest.Resource[control.QueueDefaultsSpec]
-	isEmpty := func(d defaults) bool { return d.Spec.Queue == control.DefaultValues{} }
+	isEmpty := func(d defaults) bool { return d.Spec == control.QueueDefaultsSpec{Match: d.Spec.Match} }
 	var matches []string
 	for _, d := range c.QueueDefaults {
 		if !isEmpty(d) {
@@ -83,8 +85,10 @@ func (c *converter) entriesOf(p *compiledPolicy) (_ []entry, whyNot string) {
 		return q.host == p.host && kind != stream && !p.fits(kind) && p.compiled.matches(q.name)
 	}
 	switch {
+	case !forClassic && !forQuorum && p.limitsStreams():
+		return nil, "" // see streamPolicies
 	case !forClassic && !forQuorum:
-		return nil, "later exchanges take no defaults, and later streams only those that you put in spec.stream"
+		return nil, "later exchanges take no defaults, and later streams only a size and an age"
 	case !complete:
 		return nil, "its pattern " + shown(p.pattern) + " is no list of names and prefixes"
 	case slices.ContainsFunc(r.entries, func(e entry) bool { return !c.covers(h, e) }):
@@ -96,10 +100,6 @@ func (c *converter) entriesOf(p *compiledPolicy) (_ []entry, whyNot string) {
 	}
 	if p.fits(exchangeKind) && !p.definition.Field(keyAlternate).IsNull() {
 		c.note(p.subject(), "only the exchanges of this file get its %s", keyAlternate)
-	}
-	if p.fits(stream) && !p.definition.Field(keyMaxLengthBytes).IsNull() {
-		c.note(p.subject(), "only the streams of this file get its %s; spec.stream.history of its defaults limits later ones",
-			keyMaxLengthBytes)
 	}
 	return r.entries, ""
 }
@@ -133,13 +133,20 @@ func winner(list []prefixPolicy, host string, e entry, operator bool) document.V
 	return document.Value{}
 }
 
-// addDefaults adds the defaults that give a queue without arguments what its policies give it.
-func (c *converter) addDefaults(h *host, name, match string, policy, operator document.Value) error {
-	b := &queueBuilder{
-		converter: c, in: h, policy: policy, operator: operator, declare: rabbitspec.Queue{Durable: true},
-		subject: wording.Resource(control.KindQueueDefaults, name),
+// builderFor returns the builder of a queue without arguments, under the policies that win for an entry.
+func (c *converter) builderFor(list []prefixPolicy, host string, e entry) *queueBuilder {
+	return &queueBuilder{
+		converter: c, in: c.hosts.byName[host], declare: rabbitspec.Queue{Durable: true},
+		policy: winner(list, host, e, false), operator: winner(list, host, e, true),
 	}
-	if err := cmp.Or(b.stateDelivery(), b.translate()); err != nil {
+}
+
+// addDefaults adds the defaults that give a queue and a stream what their builders' policies give them.
+func (c *converter) addDefaults(name, match string, b, ofStream *queueBuilder) error {
+	b.subject = wording.Resource(control.KindQueueDefaults, name)
+	ofStream.subject = b.subject
+	ofStream.state("queue-type", rabbitspec.String, stream)
+	if err := cmp.Or(b.stateDelivery(), b.translate(), ofStream.stateRetention(), ofStream.translate()); err != nil {
 		return err
 	}
 	if b.spec.Lifetime.Expires != 0 {
@@ -155,6 +162,46 @@ func (c *converter) addDefaults(h *host, name, match string, policy, operator do
 			return nil
 		}
 	}
+	spec.Stream.History = ofStream.spec.History
+	if invalid := m.Validate(); invalid != nil {
+		b.remark("its values for streams are left out, because %s", invalid.Message)
+		spec.Stream = control.DefaultValues{}
+	} else if spec.Stream != (control.DefaultValues{}) {
+		b.remark("spec.stream limits the history of later streams, and needs cluster version 10")
+	}
 	c.QueueDefaults = append(c.QueueDefaults, manifest.Resource[control.QueueDefaultsSpec]{Name: name, Spec: spec})
 	return nil
+}
+
+func (p *compiledPolicy) limitsStreams() bool {
+	return p.fits(stream) && !firstSet(p.definition.Field(keyMaxLengthBytes), p.definition.Field(keyMaxAge)).IsNull()
+}
+
+// streamPolicies returns the policies that later streams get, the highest priority first. A policy that defaults cannot
+// express may keep more than those below it, so those are left out too.
+func (c *converter) streamPolicies() (list []prefixPolicy) {
+	type scope struct {
+		host     string
+		operator bool
+	}
+	blockedBy, limited := make(map[scope]*compiledPolicy), make(map[string]bool)
+	for i := range c.policies {
+		p := &c.policies[i]
+		h, in := c.hosts.byName[p.host], scope{p.host, p.operator}
+		if h == nil || !p.fits(stream) {
+			continue
+		}
+		r, complete := p.compiled.right("")
+		if !complete || slices.ContainsFunc(r.entries, func(e entry) bool { return !c.covers(h, e) }) {
+			blockedBy[in] = p
+		}
+		if blockedBy[in] == nil {
+			list = append(list, prefixPolicy{p, r.entries})
+			limited[p.host] = limited[p.host] || p.limitsStreams()
+		} else if p.limitsStreams() {
+			c.note(p.subject(), "only the streams of this file get its limits, because no defaults can match the pattern %s",
+				shown(blockedBy[in].pattern))
+		}
+	}
+	return slices.DeleteFunc(list, func(p prefixPolicy) bool { return !limited[p.host] })
 }

@@ -42,8 +42,24 @@ func TestPoliciesWithPrefixesBecomeDefaults(t *testing.T) {
 		"also matches queues of another type", "for both classic and quorum queues")
 }
 
-func TestPolicyThatLaterStreamsLackHasANote(t *testing.T) {
-	r := convert(t, `{"vhosts": [{"name": "shop"}], "queues": [], "policies": [{"vhost": "shop", "name": "size",
-		"pattern": ".*", "apply-to": "queues", "definition": {"max-length-bytes": 1000000}}]}`, Options{})
-	wantNotes(t, r, "only the streams of this file get its max-length-bytes")
+func TestPoliciesLimitLaterStreams(t *testing.T) {
+	r := convert(t, `{"vhosts":[{"name":"a"},{"name":"b"}],"queues":[],"policies":[
+		{"vhost":"a","name":"size","pattern":".*","apply-to":"queues","definition":{"max-length-bytes":9000}},
+		{"vhost":"a","name":"age","pattern":"^log","apply-to":"streams","priority":1,"definition":{"max-age":"1h"}},
+		{"vhost":"a","name":"ttl","pattern":"^job","apply-to":"queues","priority":1,"definition":{"message-ttl":5}},
+		{"vhost":"b","name":"long","pattern":"audit$","apply-to":"streams","priority":1,"definition":{"max-age":"1Y"}},
+		{"vhost":"b","name":"short","pattern":".*","apply-to":"streams","definition":{"max-age":"1h"}}]}`, Options{})
+	type limits struct {
+		Queue  uint64
+		Stream control.HistoryLimits
+	}
+	got := make(map[string]limits)
+	for _, d := range r.QueueDefaults {
+		got[d.Spec.Match] = limits{d.Spec.Queue.Delivery.MaxLengthBytes, d.Spec.Stream.History}
+	}
+	size, age := control.HistoryLimits{Bytes: 9000}, control.HistoryLimits{Age: control.Duration(time.Hour)}
+	if d := cmp.Diff(map[string]limits{"a/*": {9000, size}, "a/log*": {9000, age}, "a/job*": {0, size}}, got); d != "" {
+		t.Error(d)
+	}
+	wantNotes(t, r, "needs cluster version 10", "policy short in virtual host b: only the streams of this file")
 }
