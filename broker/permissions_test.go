@@ -71,6 +71,7 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypePurge:      {needs: access.Admin, frame: func(q string) wire.Frame { return &wire.Purge{Queue: q} }},
 	wire.TypeOpenReader: {needs: access.Consume, frame: func(q string) wire.Frame { return &wire.OpenReader{Queue: q} }},
 	wire.TypeAskHistory: {needs: access.Consume, frame: func(q string) wire.Frame { return &wire.AskHistory{Queue: q} }},
+	wire.TypeAskQueue:   {needs: access.Publish, frame: func(q string) wire.Frame { return &wire.AskQueue{Queue: q} }},
 	wire.TypeCutHistory: {needs: access.Admin, frame: func(q string) wire.Frame { return &wire.CutHistory{Queue: q} }},
 	wire.TypeChangeReader: {needs: access.Consume, frame: func(q string) wire.Frame {
 		return &wire.ChangeReader{Queue: q, Name: "audit"}
@@ -208,6 +209,7 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeRecord:          cannotStart(&wire.Record{}),
 	wire.TypeGap:             cannotStart(&wire.Gap{Reason: wire.GapCut, End: 1}),
 	wire.TypeReaderInfo:      cannotStart(&wire.ReaderInfo{}),
+	wire.TypeQueueInfo:       cannotStart(&wire.QueueInfo{}),
 	wire.TypeHistoryInfo:     cannotStart(&wire.HistoryInfo{}),
 }
 

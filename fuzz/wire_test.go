@@ -118,6 +118,7 @@ func wireSeeds() [][]byte {
 		&wire.OpenReader{Queue: "demo", Name: "audit", Token: 7}, &wire.Reading{End: 5}, &wire.Record{Data: []byte("x")},
 		&wire.Gap{Reason: wire.GapCut, End: 5}, &wire.AskHistory{Queue: "demo"}, &wire.ReaderInfo{Name: "audit"},
 		&wire.HistoryInfo{End: 5}, &wire.ChangeReader{Queue: "demo", Name: "audit"}, &wire.CutHistory{Queue: "demo"},
+		&wire.AskQueue{Queue: "demo"}, &wire.QueueInfo{Description: "{}"},
 		&wire.Copies{Target: 7, First: 17, Count: 5},
 		&wire.OfPoll{Token: 77},
 		&wire.OpenBackup{Queue: "demo", Group: 9, End: 27},

@@ -187,7 +187,7 @@ func (m *Mover) countGroup(g *redriveGroup, res *RedriveResult) {
 	name := g.target.Metadata.Name
 	for _, msg := range g.messages {
 		if res.Moved[name]++; g.bounds().CountsBytes() {
-			res.Bytes[name] += m.source.movedLength(msg) + queue.MessageCost
+			res.Bytes[name] += m.countedLength(msg, g.bounds()) + queue.MessageCost
 		}
 	}
 }
@@ -265,6 +265,14 @@ func (g *redriveGroup) bounds() capacity.Target {
 	return capacity.Target{Queue: &g.target, AllowDrops: g.allowDrops, InParts: g.selection == nil}
 }
 
+// countedLength returns the bytes of a message that count against the bounds of its target.
+func (m *Mover) countedLength(msg *queue.Message, bounds capacity.Target) uint64 {
+	if bounds.CountsHeaders() {
+		return m.source.movedLength(msg)
+	}
+	return payloadLength(msg)
+}
+
 // historyStream is a MoveStream that can describe the history of its target.
 type historyStream interface {
 	// ReadHistory sets into.History.
@@ -295,7 +303,7 @@ func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64,
 	for _, msg := range g.messages {
 		added.Messages++
 		if bounds.CountsBytes() {
-			added.Bytes += m.source.movedLength(msg)
+			added.Bytes += m.countedLength(msg, bounds)
 		}
 		if err := bounds.Check(has, added); err != nil {
 			return offsets, &moveFailure{code: err.Code, text: sentence(err.Detail), ofTarget: true}

@@ -83,3 +83,6 @@ func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.C
 
 // Delivery returns the delivery policy of the spec that SetSpec adopted last. Unlike Policy, it takes no lock.
 func (q *Queue) Delivery() control.DeliveryPolicy { return q.spec.Load().Delivery }
+
+// Spec returns the spec that SetSpec adopted last.
+func (q *Queue) Spec() control.QueueSpec { return *q.spec.Load() }

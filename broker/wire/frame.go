@@ -131,6 +131,9 @@ const (
 	TypeCutHistory   Type = 106
 
 	TypeOpenMarkedPoll Type = 107
+
+	TypeAskQueue  Type = 108
+	TypeQueueInfo Type = 109
 )
 
 // Limits of a frame's fields, in bytes.
@@ -290,6 +293,8 @@ var frameTypes = [...]struct {
 	TypeHistoryInfo:  {"HISTORY_INFO", func() Frame { return new(HistoryInfo) }},
 	TypeChangeReader: {"CHANGE_READER", func() Frame { return new(ChangeReader) }},
 	TypeCutHistory:   {"CUT_HISTORY", func() Frame { return new(CutHistory) }},
+	TypeAskQueue:     {"ASK_QUEUE", func() Frame { return new(AskQueue) }},
+	TypeQueueInfo:    {"QUEUE_INFO", func() Frame { return new(QueueInfo) }},
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.

@@ -360,6 +360,10 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.HistoryInfo{First: a, Missed: b}
 	case wire.TypeChangeReader:
 		return &wire.ChangeReader{Action: wire.ReaderDelete, Cursor: wire.Cursor{Epoch: a}, Condition: b}
+	case wire.TypeAskQueue:
+		return &wire.AskQueue{Queue: "demo"}
+	case wire.TypeQueueInfo:
+		return &wire.QueueInfo{Description: string(blob(t, wire.IDMax, "json"))}
 	case wire.TypeCutHistory:
 		return &wire.CutHistory{UID: a, Before: b}
 	case wire.TypeResend:

@@ -167,7 +167,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax, "dead": wire.IDMax,
 		"open": wire.SubscribedMax, "seen": wire.ReceiveMax, "key": wire.IdempotencyKeyMax,
 		"exchange": wire.QueueMax, "copies": wire.RoutedCopiesMax, "error": wire.SettleErrorMax,
-		"copied_to": wire.CopiedToMax, "owner": wire.HostMax, "name": wire.IDMax,
+		"copied_to": wire.CopiedToMax, "owner": wire.HostMax, "name": wire.IDMax, "description": wire.InlineMax,
 		"FORWARDED_FROM from": wire.HostMax, "MESSAGE_DETAILS from": wire.HostMax, "MESSAGE_DETAILS client": wire.QueueMax,
 	}
 	for _, s := range samples {

@@ -193,6 +193,8 @@ var samples = []sample{
 		Seq: 1, Low: 1, InOrder: true, Restored: new(wire.Restored), Body: []byte("hi"),
 		Place: &wire.RestoredPlace{Offset: 17, Time: 1 << 40, Settled: true},
 	}},
+	{"ask queue", &wire.AskQueue{Queue: "q"}},
+	{"queue info", &wire.QueueInfo{Description: "{}"}},
 }
 
 var cursor = wire.Cursor{UID: 9, Offset: 17, Epoch: 6}

@@ -39,6 +39,8 @@ func needOf(f wire.Frame) (need, bool) {
 		return need{access.Publish, f.Queue}, true
 	case *wire.OpenExchange:
 		return need{publishToExchange, f.Exchange}, true
+	case *wire.AskQueue:
+		return need{access.Publish, f.Queue}, true
 	case *wire.Retire:
 		return need{access.Publish, f.Queue}, true
 	case *wire.OpenConsumer:

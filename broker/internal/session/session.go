@@ -278,6 +278,8 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 		s.export(ctx, stream, wire.OpenExport(*f), f.Type())
 	case *wire.OpenReader:
 		s.read(ctx, stream, r, *f)
+	case *wire.AskQueue:
+		s.describeQueue(ctx, stream, *f)
 	case *wire.AskHistory:
 		s.describeHistory(ctx, stream, *f)
 	case *wire.ChangeReader:

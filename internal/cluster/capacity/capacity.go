@@ -3,7 +3,6 @@
 package capacity
 
 import (
-	"cmp"
 	"fmt"
 
 	"weida/broker/control"
@@ -54,8 +53,13 @@ func (t Target) IsBounded() bool {
 
 // CountsBytes reports whether Check looks at the bytes.
 func (t Target) CountsBytes() bool {
+	return t.CountsHeaders() || t.Queue.Spec.Delivery.MaxLengthBytes != 0
+}
+
+// CountsHeaders reports whether an added load must include the headers. A maximum length counts only bodies.
+func (t Target) CountsHeaders() bool {
 	s := &t.Queue.Spec
-	return cmp.Or(s.Limits.Bytes, s.Delivery.MaxLengthBytes, s.History.Bytes) != 0
+	return s.Limits.Bytes != 0 || s.History.Bytes != 0
 }
 
 // Check returns why the queue would refuse some of the added messages, or would drop messages for them.

@@ -6,4 +6,6 @@ const (
 	RepeatedConditions = 10
 	// AllowDrops lets a move or a redrive push messages out of its target.
 	AllowDrops = 10
+	// AskQueue lets a replay check its target without the admin API.
+	AskQueue = 10
 )

@@ -32,9 +32,10 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 	if next := r.producer.Next() - 1; !r.o.DryRun && next > r.at.Offset {
 		r.at = wire.Cursor{UID: r.at.UID, Offset: next}
 	}
-	if r.target, err = openTarget(ctx, cluster, &r.o); err != nil {
+	if r.target, err = openTarget(ctx, cluster, r.client, &r.o); err != nil {
 		return err
 	}
+	r.selection.bodiesOnly = !r.target.CountsHeaders()
 	if r.o.To == r.o.Queue {
 		r.target.ignoreReplays(source)
 	}
@@ -103,6 +104,10 @@ func (r *replayRun) preview(first uint64, report func(Replayed) error) error {
 	}
 	if full := t.Check(t.has, all); full != nil && stops == nil {
 		r.warn([]string{"the replay may stop early. " + full.Detail})
+	}
+	if limit := r.producer.MessageMax(); r.selection.largest > limit {
+		r.warn([]string{fmt.Sprintf("the replay will stop early: a body has %d bytes, and the target takes at most %d",
+			r.selection.largest, limit)})
 	}
 	return errors.Join(report(r.result(all.Messages, gaps)), stops, gaps.err())
 }

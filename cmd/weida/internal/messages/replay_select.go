@@ -20,10 +20,12 @@ type replaySelection struct {
 	matcher
 	queue       string
 	skipRepeats bool
+	bodiesOnly  bool     // no bound of the target counts headers
 	pending     []uint64 // the offsets that the source's workers will still get, in order
 	delayed     []uint64 // of those
 
-	taken capacity.Load
+	taken   capacity.Load
+	largest uint64 // of the taken bodies
 	// These count the matching messages that have returned to the source, and those of pending and of delayed.
 	retries, waiting, early uint64
 	foreign                 uint64 // matching dead letters that have not died in the source
@@ -61,7 +63,8 @@ func (s *replaySelection) take(m *client.Record) (io.Reader, error) {
 	if repeats && s.skipRepeats {
 		body = nil
 	} else {
-		s.taken = s.taken.Plus(loadOf(m))
+		s.taken = s.taken.Plus(s.loadInTarget(m))
+		s.largest = max(s.largest, uint64(m.Length))
 	}
 	return body, nil
 }
@@ -109,6 +112,13 @@ func (s *replaySelection) notes() (notes []string) {
 			"application has published it as a retry")
 	}
 	return notes
+}
+
+func (s *replaySelection) loadInTarget(m *client.Record) capacity.Load {
+	if s.bodiesOnly {
+		return capacity.Load{Messages: 1, Bytes: uint64(m.Length)}
+	}
+	return loadOf(m)
 }
 
 func loadOf(m *client.Record) capacity.Load {

@@ -2,6 +2,8 @@ package messages
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -30,34 +32,55 @@ const (
 // publishes, so the command compares the target's counts with its policy.
 type replayTarget struct {
 	capacity.Target
-	api      *adminclient.Client // nil if the target cannot be checked
+	describe func(ctx context.Context, name string) (*status.Queue, error)
 	has      capacity.Contents
 	added    capacity.Load // since has was read
 	consumed bool          // consumers are taking its messages
 }
 
-func openTarget(ctx context.Context, cluster remote.Cluster, o *ReplayOptions) (*replayTarget, error) {
+// openTarget asks the admin API, which older clusters have too. If that fails, it asks the queue's leader.
+func openTarget(ctx context.Context, cluster remote.Cluster, c *client.Client, o *ReplayOptions) (
+	*replayTarget, error,
+) {
 	t := new(replayTarget)
 	t.Queue, t.AllowDrops = &control.Queue{Metadata: control.Metadata{Name: o.To}}, o.AllowDrops
-	var err error
-	if t.api, err = cluster.Admin(); err == nil {
-		err = t.refresh(ctx)
+	api, adminErr := cluster.Admin()
+	if adminErr == nil {
+		t.describe = api.Queue
+		adminErr = t.refresh(ctx)
 	}
+	if adminErr == nil {
+		return t, nil
+	}
+	t.describe = func(ctx context.Context, name string) (*status.Queue, error) { return askLeader(ctx, c, name) }
+	err := t.refresh(ctx)
+	e, refused := errors.AsType[*wire.Error](err)
+	older := refused && e.Code == wire.NeedsUpgrade
 	switch {
 	case err == nil:
-	case t.api == nil || o.AllowDrops:
-		t.api = nil
+		return t, nil
+	case o.AllowDrops || (older && api == nil):
 		fmt.Fprintln(o.Warnings, "warning: without the admin API, the target is not checked; its policy may drop messages")
-	default:
-		return nil, fmt.Errorf("cannot check the target's policy, which only --allow-drops does without: %w", err)
+		return t, nil
+	case older:
+		err = adminErr
 	}
-	return t, nil
+	return nil, fmt.Errorf("cannot check the target's policy, which only --allow-drops does without: %w", err)
+}
+
+func askLeader(ctx context.Context, c *client.Client, name string) (*status.Queue, error) {
+	info, err := c.QueueInfo(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	q := new(status.Queue)
+	return q, json.Unmarshal([]byte(info.Description), q)
 }
 
 // refresh reads the target's spec and counts. Every message that was sent must have had its result.
 func (t *replayTarget) refresh(ctx context.Context) error {
 	for start := time.Now(); ; wait.Sleep(ctx, adminclient.PollLast/4) {
-		q, err := t.api.Queue(ctx, t.Queue.Metadata.Name)
+		q, err := t.describe(ctx, t.Queue.Metadata.Name)
 		if err == nil {
 			t.Queue = &q.Queue
 			if q.Live != nil {

@@ -271,3 +271,55 @@ func TestNoCommandCutsWhatANamedReaderNeeds(t *testing.T) {
 		}
 	})
 }
+
+func TestReplayChecksItsTargetWithoutTheAdminAPI(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 3)
+		file := r.ContextFile()
+		file.Admin, file.Admins = "", nil
+		r.Check(file.Write(r.remote.ContextFlag))
+		r.MakeQueue("dead", control.QueueSpec{})
+		r.MakeExchange("unbound", control.ExchangeFanout)
+		for _, field := range slices.Sorted(maps.Keys(targetPolicies)) {
+			r.cross(t, "replay", field, targetPolicies[field])
+		}
+	})
+}
+
+func TestHeadersTakeNoRoomOfAMaximumLength(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		headers := wire.Headers{{Key: "trace", Value: strings.Repeat("a", jobBytes)}}
+		for _, command := range []string{"replay", "move", "redrive"} {
+			from := "for." + command
+			r.fill(from, `"history":{"age":"24h"}`, 0)
+			r.fill(command, `"delivery":{"maxLengthBytes":9}`, 0)
+			p := r.Producer(r.conn, from, client.ProducerOptions{Want: wire.Stored(wire.Written)})
+			for range 3 {
+				r.Publish(p, client.Message{Bytes: []byte("job"), Headers: headers})
+			}
+			for _, dry := range []bool{true, false} {
+				_, err := r.transfer(command, from, command, dry, false)
+				r.Check(err)
+			}
+			if kept, lost := r.counts(command); kept != 3 || lost != 0 {
+				t.Errorf("after %s, the target has %d messages, and has lost %d", command, kept, lost)
+			}
+		}
+	})
+}
+
+func TestDryReplayNamesABodyThatIsTooLarge(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		r.fill("from", `"stream":true`, 1)
+		r.fill("to", `"limits":{"messageBytes":99}`, 0)
+		notes, err := r.replay(ReplayOptions{Queue: "from", To: "to", DryRun: true})
+		if err != nil || !strings.Contains(notes, "takes at most 99") {
+			t.Errorf("got %v, %s", err, notes)
+		}
+	})
+}

@@ -1,0 +1,35 @@
+package session
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+)
+
+// describeQueue answers ASK_QUEUE. The admin API shows all of the answer to the same keys.
+func (s *session) describeQueue(ctx context.Context, w io.Writer, f wire.AskQueue) {
+	q, _, refused := s.server.locator.find(ctx, f.Queue)
+	if refused == nil {
+		refused = s.confirm(ctx, q)
+	}
+	if refused != nil {
+		s.refuse(w, refused)
+		return
+	}
+	k := q.Counts()
+	view := status.Queue{Live: &status.Live{
+		Ready: k.Ready, Unsettled: k.Unsettled, Delayed: k.Delayed, Dead: k.Dead,
+		Bytes: k.Bytes - k.Present()*queue.MessageCost, Consumers: q.Stats().Consumers,
+	}}
+	view.Metadata.Name, view.Metadata.UID, view.Spec = q.Name(), uint64(q.ID()), q.Spec()
+	if info, _, none := q.History(); none == nil {
+		view.Live.History = status.HistoryOf(info, q.Readers(), time.Now())
+	}
+	encoded, _ := json.Marshal(&view) // every queue can be encoded
+	s.reply(w, &wire.QueueInfo{Description: string(encoded)}, nil)
+}
