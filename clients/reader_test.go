@@ -123,6 +123,7 @@ func (s *scene) leftName() {
 	left := s.read(c, named)
 	s.expectRecords(left, "a")
 	must(s.t, left.Store().Err())
+	left.Leave()
 	again := s.read(c, named)
 	s.expectRecords(again, "b", "")
 	must(s.t, again.Store().Err())

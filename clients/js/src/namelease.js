@@ -24,7 +24,9 @@ process.on("beforeExit", () => held.forEach((lease) => void lease.release()));
 export class NameLease {
   /** The cursor that the name gets if the queue does not have it. */
   start = "";
-  /** The reader has ended, or the program has left its loop. It keeps its name only for a last store. */
+  /** The reader's open loops, each of which may be handling a record. */
+  loops = 0;
+  /** The program has left the reader's loop, and has stored its position. */
   leaving = false;
   #cluster;
   #path;
@@ -105,7 +107,7 @@ export class NameLease {
         if (!this.#renewing) void this.#keep();
       } else {
         this.#forget();
-        for (const other of NameLease.of(this.#cluster)) if (other.#path === this.#path) other.#wantedAt = sent;
+        for (const other of this.leftHolders()) other.#wantedAt = sent;
       }
     });
     return answer;
@@ -119,6 +121,11 @@ export class NameLease {
       this.#forget();
       await this.#attempt({ release: true }).catch(() => {});
     });
+  }
+
+  /** Returns the client's leases on this name whose readers have no open loop and no call under way. */
+  leftHolders() {
+    return NameLease.of(this.#cluster).filter((other) => other.#path === this.#path && !other.loops && !other.#calls);
   }
 
   #forget() {

@@ -63,7 +63,6 @@ export class Reader {
   #resets = false;
   /** Another reader has the name. */
   #waits = false;
-  #loops = 0;
   #closed = false;
 
   /**
@@ -103,7 +102,9 @@ export class Reader {
     const among = page.missed ? `, among the offsets ${page.missed.from} to ${page.missed.end - 1}` : "";
     if (this.truncated) this.#warn(`some messages since the reader's start are cut${among}`);
     [this.#resets, this.#lease.start] = [reset, this.cursor];
+    if (reset) for (const holder of this.#lease.leftHolders()) await holder.release();
     if (this.#namePath) await this.#lease.use(() => this.#takeName(0));
+    if (this.#resets) this.#warn("the position is not reset until the reader's loop gets the name");
     return this;
   }
 
@@ -113,7 +114,7 @@ export class Reader {
   }
 
   async *[Symbol.asyncIterator]() {
-    this.#loops++;
+    this.#lease.loops++;
     this.#lease.leaving = false;
     try {
       while (!this.#ended) {
@@ -129,8 +130,8 @@ export class Reader {
         yield item;
       }
     } finally {
-      this.#loops--;
-      this.#lease.leaving = this.#loops === 0;
+      this.#lease.loops--;
+      this.#lease.leaving = this.#done;
       this.#lease.touch();
     }
     await this.#releaseIfDone();
@@ -142,6 +143,11 @@ export class Reader {
 
   get #ended() {
     return this.#stopped || (!this.#more && this.#fetched.length === 0);
+  }
+
+  /** The program can be handling no record: no loop is open, and the position is stored. */
+  get #done() {
+    return this.#lease.loops === 0 && this.cursor === this.#stored;
   }
 
   get #needsName() {
@@ -213,6 +219,7 @@ export class Reader {
       await this.#advance(cursor);
     };
     await this.#lease.use(() => this.#storing.run(inTurn));
+    this.#lease.leaving = this.#done;
     await this.#releaseIfDone();
   }
 
@@ -224,7 +231,11 @@ export class Reader {
     const due = this.#loss === undefined || performance.now() - this.#lossChecked > LOSS_CHECK_INTERVAL_MS;
     let loss = due ? await this.#lastLoss() : undefined;
     const newQueue = this.#stored !== "none" && uidOf(String(cursor)) !== uidOf(this.#stored);
-    if (newQueue) await this.#loadPosition(await this.#lastLoss());
+    if (newQueue) {
+      // Otherwise a renewal could create the name after it is loaded.
+      await this.#lease.take((request) => this.#send(request));
+      await this.#loadPosition(await this.#lastLoss());
+    }
     try {
       await this.#put(cursor);
     } catch (error) {

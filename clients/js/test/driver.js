@@ -70,6 +70,9 @@ async function run({ id, op, client, queue, exchange, target, messages = [], opt
       loops.set(number, loop);
       return { offset: value.offset, body: base64(value.body) };
     }
+    case "leave":
+      await loops.get(number).return();
+      return void loops.delete(number);
     case "store":
       return readers.get(number).store();
     case "stop":

@@ -132,3 +132,35 @@ test("the signal of a job is aborted when its lease ends after the limit", async
   await client.work(QUEUE, hangOnce, { ackTimeoutMs: 2000, extendLimitMs: -1, signal: stop.signal });
   assert.deepEqual(attempts, [1, 2]);
 });
+
+// The stream clicks has one message.
+async function countClicks(client, name) {
+  const records = [];
+  for await (const record of await client.read("clicks", { name })) records.push(record);
+  return records.length;
+}
+
+test("a reset needs no loop", async () => {
+  const [client, name] = [new Client("shop"), "reset"];
+  const left = await client.read("clicks", { name, follow: true });
+  for await (const record of left) {
+    await left.store(record.cursor);
+    break;
+  }
+  await (await client.read("clicks", { name, reset: true })).close();
+  assert.equal(await countClicks(client, name), 1);
+});
+
+test("a reader keeps its name in a slow handler, and after its loop until it stores", async () => {
+  const [client, other, counts] = [new Client("shop"), new Client("shop"), []];
+  const batch = await other.read("clicks", { name: "batch" });
+  for await (const record of batch) assert.equal(record.offset, 0);
+  const slow = await client.read("clicks", { name: "slow" });
+  for await (const record of slow) {
+    counts.push(countClicks(client, "slow"), countClicks(client, "batch"));
+    await sleep(3000); // longer than a left reader keeps its name
+    await slow.store(record.cursor);
+  }
+  await batch.store();
+  assert.deepEqual(await Promise.all(counts), [0, 0]);
+});

@@ -13,6 +13,7 @@ import sys
 import threading
 import time
 import unittest
+import weakref
 from datetime import timedelta
 from unittest import mock
 
@@ -26,6 +27,35 @@ QUEUE = "python"
 
 def run_program(source: str) -> None:
     subprocess.run([sys.executable, "-c", source], check=True, timeout=120)
+
+
+class NamedReaders(unittest.TestCase):
+    def setUp(self):
+        self.client, self.name = self.enterContext(weida.Client("shop")), self.id()[-60:]
+
+    def test_reset_needs_no_loop(self):
+        left = self.client.read("clicks", name=self.name, start="last", follow=True)
+        next(left)
+        left.store()
+        self.client.read("clicks", name=self.name, start="last", reset=True)
+        self.assertEqual(len(list(self.client.read("clicks", name=self.name))), 1)
+
+    def test_slow_batch_keeps_its_name_from_another_thread(self):
+        first, repeated = self.client.read("clicks", name=self.name, start="last"), []
+        self.assertEqual(len(list(first)), 1)
+        second = threading.Thread(target=lambda: repeated.extend(self.client.read("clicks", name=self.name)))
+        second.start()
+        second.join(3)  # longer than a left reader keeps its name
+        first.store()
+        second.join()
+        self.assertEqual(repeated, [])
+
+    def test_reader_keeps_its_client_open(self):
+        client = weida.Client("shop")
+        reader, reference = client.read("clicks", start="last"), weakref.ref(client)
+        del client
+        self.assertIsNotNone(reference())
+        self.assertEqual(len(list(reader)), 1)
 
 
 class Blocking(unittest.TestCase):

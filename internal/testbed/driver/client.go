@@ -178,6 +178,9 @@ func (c *Client) Read(queue string, o Options) (*Reader, Result) {
 // Next returns the next record.
 func (r *Reader) Next() Result { return r.d.do(command{Op: "next", Number: r.id}) }
 
+// Leave ends the loop that Next has begun in JavaScript, as break does. Python has no such step.
+func (r *Reader) Leave() { r.d.do(command{Op: "leave", Number: r.id}) }
+
 // Store stores the reader's position.
 func (r *Reader) Store() Result { return r.d.do(command{Op: "store", Number: r.id}) }
 

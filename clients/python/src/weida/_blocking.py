@@ -177,6 +177,7 @@ class Client:
         """
         process = self._process()
         reading = Reading(process.cluster, queue, ReadOptions(start, follow, name, reset, stop, timeout))
+        reading.client = self
         return Reader(process.runtime.run(reading.open()), process.runtime)
 
     def close(self) -> None:

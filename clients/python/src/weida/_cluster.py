@@ -4,15 +4,18 @@ import json
 import math
 import random
 import time
-from collections.abc import Callable
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from ._config import Config
 from ._http import Http, Request
 from ._node import Failure, Json, Node
-from ._runtime import Call, Runtime, Task
+from ._runtime import Runtime, Task
 from ._token import Token
 from ._values import parse_duration
+
+if TYPE_CHECKING:
+    from ._name_lease import NameLease
 
 MEMBERS = "/v1/members"
 MEMBERS_MAX_AGE = 10.0
@@ -51,15 +54,14 @@ class Cluster:
         self.publishing = runtime.semaphore(PUBLISHES_IN_FLIGHT)
         self.has_keys = False  # and the other features of their cluster version
         self.features: set[str] = set()  # as the nodes name them
-        self.releases: set[Callable[[], Call[None]]] = set()  # each gives up the name of a reader
-        self.wanted_names: dict[str, float] = {}  # by path: when a reader last found its name in use
+        self.name_leases: set[NameLease] = set()  # those that a queue may have
         self._closed = False
         self._members_at: float | None = None  # when the members were last asked for; None before the first answer
         self._lookups: dict[str, Task[Json]] = {}  # those in flight, by path
 
     async def close(self) -> None:
-        for release in list(self.releases):
-            await release()
+        for lease in list(self.name_leases):
+            await lease.release()
         self._closed = True
         await self._http.close()
         await self.runtime.close()

@@ -5,6 +5,7 @@ import contextlib
 import json
 import math
 import secrets
+import threading
 import time
 from collections.abc import Callable, Iterator
 
@@ -24,6 +25,13 @@ UNSUPPORTED = ("E1020", "E5009")
 UNSUPPORTED_TIME = 60.0
 
 
+def _current_caller() -> asyncio.Task[object] | threading.Thread:
+    try:
+        return asyncio.current_task() or threading.current_thread()
+    except RuntimeError:  # no event loop runs
+        return threading.current_thread()
+
+
 class NameLease:
     """Is renewed in the background, so that a slow handler keeps the name."""
 
@@ -38,6 +46,8 @@ class NameLease:
         self._renewing = False  # _keep runs
         self._calls = 0  # of the reader that are under way
         self._called_at = time.monotonic()
+        self._caller = _current_caller()  # of the reader's last call
+        self._wanted_at = -math.inf  # when another reader of the client last found this one left, with the name
         self._idle_max = IDLE_MAX
         self.start = ""  # the cursor that the name gets if the queue does not have it
 
@@ -56,6 +66,7 @@ class NameLease:
     @contextlib.contextmanager
     def in_use(self) -> Iterator[None]:
         self._calls += 1
+        self._caller = _current_caller()
         try:
             yield
         finally:
@@ -79,11 +90,11 @@ class NameLease:
                 return {"held": True}
             if not answer.get("held"):
                 self._forget()
-                self._cluster.wanted_names[self._path] = time.monotonic()
+                for other in self.left_holders():
+                    other._wanted_at = time.monotonic()
                 return answer
             self._held, self._renewed_at, self._valid_until = True, sent, sent + answer["seconds"]
-            self._cluster.wanted_names.pop(self._path, None)
-            self._cluster.releases.add(self.release)
+            self._cluster.name_leases.add(self)
         if not self._renewing:
             self._cluster.runtime.spawn(self._keep())
             self._renewing = True
@@ -100,9 +111,19 @@ class NameLease:
                 with contextlib.suppress(Failure):
                     await self._cluster.send(self._cluster.pick(), self._request({"release": True}), RENEW_INTERVAL)
 
+    def left_holders(self) -> list["NameLease"]:
+        """Returns the client's leases on this name whose readers the program has left."""
+        return [other for other in self._cluster.name_leases if other._path == self._path and other._is_left()]
+
+    def _is_left(self) -> bool:
+        """Another thread or task that still runs may be handling a record."""
+        caller = self._caller
+        runs = caller.is_alive() if isinstance(caller, threading.Thread) else not caller.done()
+        return self._calls == 0 and (caller is _current_caller() or not runs)
+
     def _forget(self) -> None:
         self._held, self._valid_until = False, -math.inf
-        self._cluster.releases.discard(self.release)
+        self._cluster.name_leases.discard(self)
 
     def _request(self, fields: Json, wait: float = 0) -> Request:
         return Request("POST", self._path, body=json.dumps({"lease": self._id, **fields}).encode(), wait=wait)
@@ -110,7 +131,7 @@ class NameLease:
     def _is_abandoned(self) -> bool:
         """A program that waits for a name which it has itself has probably left the earlier reader's loop."""
         now = time.monotonic()
-        wanted = now - self._cluster.wanted_names.get(self._path, -math.inf) < RENEW_INTERVAL
+        wanted = now - self._wanted_at < RENEW_INTERVAL
         limit = min(self._idle_max, RENEW_INTERVAL) if wanted else self._idle_max
         return self._calls == 0 and now - self._called_at >= limit
 

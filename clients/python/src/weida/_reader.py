@@ -19,7 +19,7 @@ from ._cluster import Cluster, queue_path
 from ._errors import Gap, Indeterminate, Refused
 from ._http import Request
 from ._leases import Retries, log
-from ._name_lease import POLL, RENEW_INTERVAL, NameLease
+from ._name_lease import POLL, NameLease
 from ._node import Failure, Json
 from ._signals import StopEvent
 from ._values import Duration, Record, Start, decode_message, format_duration, seconds
@@ -51,6 +51,7 @@ class Reading:
             raise ValueError(f"{options.name!r} is not the name of a reader")
         if options.reset and not options.name:
             raise ValueError("reset needs a name")
+        self.client: object = None  # keeps a Client alive, which closes its connections when it is collected
         self._cluster = cluster
         self._queue = queue
         self._options = options
@@ -88,8 +89,13 @@ class Reading:
             log.warning("queue %r: some messages since the reader's start are cut%s", self._queue, among)
         if self._options.name:
             self.lease.start = self.cursor
+            if self._resets:
+                for holder in self.lease.left_holders():
+                    await holder.release()
             with self.lease.in_use():
                 await self._take_name(0)
+            if self._resets:
+                log.warning("queue %r: the position is not reset until the reader's loop gets the name", self._queue)
         return self
 
     async def close(self) -> None:
@@ -149,8 +155,7 @@ class Reading:
         self._more = True
 
     async def _leave_name(self) -> None:
-        """A reader that has ended keeps its name for a moment if its last position is still to be stored."""
-        self.lease.release_after(RENEW_INTERVAL)
+        """A reader that has ended keeps its name until its last position is stored."""
         if self.cursor == self._stored:
             await self.lease.release()
 
@@ -200,6 +205,7 @@ class Reading:
         due = self._loss is None or time.monotonic() - self._loss_checked > LOSS_CHECK_INTERVAL
         loss = await self._last_loss() if due else None
         if self._stored != "none" and _uid_of(cursor) != _uid_of(self._stored):  # the queue was made anew
+            await self.lease.take(self._send, 0)  # otherwise a renewal could create the name after it is loaded
             await self._load_position(await self._last_loss())
         try:
             await self._put(cursor)
