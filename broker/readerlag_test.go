@@ -56,6 +56,24 @@ func TestCursorOfAnEarlierQueue(t *testing.T) {
 	})
 }
 
+func TestCursorOfAnotherClusterWithTheSameUID(t *testing.T) {
+	withReaders(t, control.QueueSpec{Stream: true}, func(r *readersRig) {
+		r.add(18)
+		own := r.read("15", client.ReadOptions{}).Cursor()
+		r.Check(r.Admin(0).SetHistoryOrigin(r.Ctx, "q", status.HistoryOrigin{UID: own.UID, End: 10}))
+		r.expectRest(r.read(own.String(), client.ReadOptions{}), 15)
+		for _, epoch := range []uint64{own.Epoch + 1, 9 * own.Epoch} {
+			for _, offset := range []uint64{5, 10, 15, 30} {
+				k := r.read(wire.Cursor{UID: own.UID, Offset: offset, Epoch: epoch}.String(), client.ReadOptions{})
+				if offset > 10 {
+					r.expectGap(k, wire.GapReplaced, 10, offset)
+				}
+				r.expectRest(k, min(offset, 10))
+			}
+		}
+	})
+}
+
 func TestStartAtACutTimeGivesAGap(t *testing.T) {
 	spec := control.QueueSpec{Stream: true, History: control.HistoryLimits{Age: control.Duration(30 * time.Second)}}
 	withReaders(t, spec, func(r *readersRig) {

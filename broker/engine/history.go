@@ -183,17 +183,26 @@ func (q *Queue) cursorAt(offset uint64) wire.Cursor {
 }
 
 // OwnCursor converts the cursor of an earlier queue of this name, so that Replaced reports what the two queues do not
-// share. It returns any other cursor as it is. A queue of another cluster may have had a higher uid.
+// share. It returns any other cursor as it is. A queue of another cluster may have had a higher uid, or the same.
 func (q *Queue) OwnCursor(c wire.Cursor) wire.Cursor {
-	if c.UID == 0 || c.UID == uint64(q.o.ID) {
+	if c.UID == 0 {
 		return c
 	}
 	return read(q, func(s *queue.State) wire.Cursor {
+		if c.UID == uint64(q.o.ID) && !hasUnknownEpoch(s, c) {
+			return c
+		}
 		if p, restored := s.PositionFrom(c.UID, c.Offset); restored || c.UID < uint64(q.o.ID) {
 			return q.cursorOf(p)
 		}
 		return c
 	})
+}
+
+// hasUnknownEpoch reports whether a cursor follows a replaced message, and no message of that epoch is left.
+func hasUnknownEpoch(s *queue.State, c wire.Cursor) bool {
+	until := s.ValidUntil(queue.Position{Offset: c.Offset, Epoch: c.Epoch})
+	return c.Epoch >= queue.EpochsPerTerm && until < c.Offset && s.PositionAt(until).Epoch != c.Epoch
 }
 
 // Replaced returns the messages before a cursor that the queue no longer has, or nil. On a node that has lost its
