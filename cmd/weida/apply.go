@@ -91,6 +91,7 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 	ctx := cmd.Context()
 	if o.verb == control.Apply {
 		printWarnings(apply.RepeatWarnings(all))
+		printWarnings(apply.RestoredWarnings(ctx, a, all))
 	}
 	if o.review != nil {
 		if err := o.review.manifests(ctx, a, all, o.ChangeOptions); err != nil {

@@ -209,7 +209,10 @@ func (r *restoreRun) finishHistory(ctx context.Context, s *restoreStep) error {
 			Queue: name, Name: reader.Name, Action: wire.ReaderCreate,
 			Cursor: wire.Cursor{UID: uid, Offset: min(reader.Offset, h.End)},
 		})
-		if err != nil && !adminclient.HasCode(err, wire.ReaderConflict) {
+		if adminclient.HasCode(err, wire.ReaderConflict) {
+			s.note("the reader %q exists already, and keeps its own position; the backup has it at offset %d",
+				reader.Name, reader.Offset)
+		} else if err != nil {
 			return fmt.Errorf("reader %q: %w", reader.Name, err)
 		}
 	}

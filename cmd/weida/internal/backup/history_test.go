@@ -95,6 +95,25 @@ func TestRestoreKeepsOffsetsTimesAndReaders(t *testing.T) {
 	})
 }
 
+func TestRestoreNamesAReaderWhosePositionItCannotSet(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startWithHistory(t, 4), startWithHistory(t, 0)
+		reader := wire.ChangeReader{Queue: "demo", Name: "audit"}
+		succeed(t, target.client.ChangeReader(target.Ctx, reader))
+		reader.Cursor.Offset = 3
+		succeed(t, source.client.ChangeReader(source.Ctx, reader))
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		steps, err := r.plan(t.Context(), source.backUpAll())
+		succeed(t, err)
+		succeed(t, r.execute(t.Context(), steps))
+		if notes := strings.Join(steps[0].notes, "; "); !strings.Contains(notes, "the backup has it at offset 3") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}
+
 func TestRestoreOfHistoryNeedsUnusedOffsets(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

@@ -88,6 +88,9 @@ func Restore(ctx context.Context, cluster remote.Cluster, path string, o Restore
 	if err != nil {
 		return nil, restoreFailure(ctx, err, "the restore is incomplete; run it again to continue without duplicates")
 	}
+	for i, s := range steps {
+		report.Resources[i].Notes = s.notes // the loading has added some
+	}
 	report.Summary = fmt.Sprintf("restored %s, taken at %s", path, taken)
 	return report, nil
 }

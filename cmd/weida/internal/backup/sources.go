@@ -75,6 +75,7 @@ func (p *restorePlanner) holdSource(s *restoreStep, spec *control.ConnectorSpec)
 	if spec.Policy == nil {
 		spec.Policy = make(map[string]string)
 	}
+	waited := spec.Policy["restored"] != ""
 	spec.Policy["restored"] = "wait"
 	s.note("it waits until you apply it without policy.restored")
 	var position uint64
@@ -82,6 +83,8 @@ func (p *restorePlanner) holdSource(s *restoreStep, spec *control.ConnectorSpec)
 		position = s.progress.Position
 	}
 	switch {
+	case waited && position == 0 && spec.Policy["startAt"] != "":
+		s.note("it was waiting during the backup too, with the policy.startAt %q; check that first", spec.Policy["startAt"])
 	case position == 0 || spec.Protocol == "kafka":
 		s.note("the backup does not have its position; set where it starts first, or it repeats or skips messages")
 	case spec.Protocol == "jetstream":

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/virtual"
 )
 
@@ -48,11 +50,30 @@ func TestRestoredSourceWaitsAndGoesOnAtItsPosition(t *testing.T) {
 		}
 		source.Spec.Policy = maps.Clone(source.Spec.Policy)
 		delete(source.Spec.Policy, "restored")
+		for _, x := range []struct {
+			startAt  string
+			warnings int
+		}{{"end", 1}, {source.Spec.Policy["startAt"], 0}} {
+			source.Spec.Policy["startAt"] = x.startAt
+			m := adminclient.NewManifest(control.KindConnector, "in", source.Spec)
+			if got := apply.RestoredWarnings(s.Ctx, s.api(), []*adminclient.Manifest{m}); len(got) != x.warnings {
+				t.Errorf("startAt %q gets the warnings %q", x.startAt, got)
+			}
+		}
 		applySource(source.Spec)
 		if got := s.bodies("orders"); !slices.Equal(got, []string{"saved", "a", "b", "c"}) {
 			t.Errorf("the queue has %q", got)
 		}
 	})
+}
+
+func TestSourceThatWaitedInTheBackupKeepsItsStart(t *testing.T) {
+	p, step := restorePlanner{restoreRun: &restoreRun{version: control.MaxClusterVersion}}, &restoreStep{}
+	spec := control.ConnectorSpec{Protocol: "file", Policy: map[string]string{"restored": "wait", "startAt": "13"}}
+	succeed(t, p.holdSource(step, &spec))
+	if spec.Policy["startAt"] != "13" || !strings.Contains(fmt.Sprint(step.notes), `startAt "13"`) {
+		t.Errorf("the policy is %v, with the notes %q", spec.Policy, step.notes)
+	}
 }
 
 func TestWhichRestoredSourcesWait(t *testing.T) {
