@@ -14,9 +14,10 @@ import (
 
 // identifiedSource is a driver.Source whose partition keeps its name when its stream is created again.
 type identifiedSource interface {
-	// Origin returns the stream's name and id. The id is "" if the broker has none. position is where the source goes on.
-	// It is 0 if the source has stored nothing, or if its spec says where to go on.
-	Origin() (name, id string, position uint64)
+	// Origin returns the stream's name and its ids, if the broker has any. continues has the ids of the streams whose
+	// messages this one has up to position, which is where the source goes on. position is 0 if the source has stored
+	// nothing, or if its spec says where to go on.
+	Origin() (name string, ids, continues []string, position uint64)
 }
 
 // checkOrigin stops a source whose position is of another stream. Otherwise it adds the markers of the stream.
@@ -25,27 +26,33 @@ func (s *importer) checkOrigin(ctx context.Context, from driver.Source) error {
 	if !ok {
 		return nil
 	}
-	name, id, position := source.Origin()
-	if id == "" {
+	name, ids, continues, position := source.Origin()
+	if len(ids) == 0 {
 		return nil
 	}
-	this, all := s.c.markerID(name, id), s.c.markerID(name, anyTopic)
-	if position > 0 && !s.c.used[this] {
+	if this := s.c.markerID(name, ids[0]); position > 0 && !s.c.used[this] {
 		registered, err := s.registered(ctx, this)
 		if err != nil {
 			return err
 		}
-		if !slices.Contains(registered, this) && (s.c.used[all] || slices.Contains(registered, all)) {
+		hasRead := func(id string) bool {
+			marker := s.c.markerID(name, id)
+			return s.c.used[marker] || slices.Contains(registered, marker)
+		}
+		if hasRead(anyTopic) && !slices.ContainsFunc(continues, hasRead) {
 			return &stopError{string(driver.PositionLost), fmt.Sprintf("the %s was created again, and nothing was moved from "+
 				"it; to read all of it, delete the connector and create it again; if it still has the messages that were "+
 				`moved, set policy.startAt to "%d"`, name, position)}
 		}
 	}
 	queue, err := s.markerQueue(ctx)
-	if queue != "" {
-		s.markers = append(s.markers, &partition{id: this, queue: queue}, &partition{id: all, queue: queue})
+	if queue == "" {
+		return err
 	}
-	return err
+	for _, id := range slices.Concat(ids, []string{anyTopic}) {
+		s.markers = append(s.markers, &partition{id: s.c.markerID(name, id), queue: queue})
+	}
+	return nil
 }
 
 // awaitComparison holds back the first new message of a partition until the queue has answered the repeats before it.

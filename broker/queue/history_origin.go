@@ -14,6 +14,14 @@ const (
 	epochOfOther  = 2 // a queue that shares no message with this one
 )
 
+// HistoryOrigin returns the origin of a restored history, or the zero value.
+func (s *State) HistoryOrigin() HistoryOrigin {
+	if s.history == nil {
+		return HistoryOrigin{}
+	}
+	return s.history.origin
+}
+
 // PositionFrom returns the position of a reader that has reached an offset in the earlier queue with a uid. restored
 // reports whether this history is restored from that queue.
 func (s *State) PositionFrom(uid, offset uint64) (_ Position, restored bool) {

@@ -65,6 +65,9 @@ type Counts struct {
 	Readers   uint64 `json:"readers,omitzero"`
 	// ReadersMayReturn says that the leader is new, so that Readers may be too low.
 	ReadersMayReturn bool `json:"readersMayReturn,omitzero"`
+	// OriginUID and OriginEnd are the queue.HistoryOrigin of a restored history.
+	OriginUID uint64 `json:"originUid,omitzero"`
+	OriginEnd uint64 `json:"originEnd,omitzero"`
 }
 
 // Declarer is what all requests on a node share. It is safe for concurrent use.

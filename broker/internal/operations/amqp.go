@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/amqp"
 	declarer "weida/broker/internal/declare"
 	"weida/broker/peer"
+	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/protocol/retry"
@@ -83,9 +84,11 @@ func countsOf(q *engine.Queue) declarer.Counts {
 	consumers := q.Consumers() // first, because a consumer returns its messages before it ends
 	messages := q.Counts()
 	history, _, _ := q.History() // zero without one
+	var origin queue.HistoryOrigin
+	q.Read(func(s *queue.State) { origin = s.HistoryOrigin() })
 	return declarer.Counts{
 		Ready: messages.Ready, Present: messages.Present(), Consumers: consumers, Kept: history.Messages,
-		Readers: history.Connected, ReadersMayReturn: q.ReadersMayReturn(),
+		Readers: history.Connected, ReadersMayReturn: q.ReadersMayReturn(), OriginUID: origin.UID, OriginEnd: origin.End,
 	}
 }
 

@@ -108,6 +108,7 @@ const (
 	Levers = 9
 	// ExchangeHosts lets an exchange record the virtual host of its declare.
 	ExchangeHosts = 9
+
 	// ReportedRefusals lets a node tell a queue's leader of the messages that it has refused for their size.
 	ReportedRefusals = 10
 	// KeptDefaultRoutes lets a queue take a dead-letter queue from defaults although that has fewer replicas.
@@ -120,6 +121,16 @@ const (
 	StartGaps = 10
 	// HistoryOrigins lets a restored history record the queue that was backed up.
 	HistoryOrigins = 10
+	// RepeatedConditions lets a search have several texts and patterns.
+	RepeatedConditions = 10
+	// AllowDrops lets a move or a redrive push messages out of its target.
+	AllowDrops = 10
+	// AskQueue lets a replay check its target without the admin API.
+	AskQueue = 10
+	// SeveralDeadReplies lets one dead letter go to several addresses of direct reply-to.
+	SeveralDeadReplies = 10
+	// WaitingSources lets a restored source wait for the operator, and a file source start at a line.
+	WaitingSources = 10
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

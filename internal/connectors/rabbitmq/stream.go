@@ -28,9 +28,9 @@ const storedMax = 10 * time.Second
 // streamSource reads a stream. RabbitMQ keeps no offset for it: weida's queue knows the last stored position.
 type streamSource struct {
 	*consumer
-	options driver.Options
-	cursor  cursor
-	id      string // of the stream; "" unless the broker is weida
+	options        driver.Options
+	cursor         cursor
+	ids, continues []string // see Origin; nil unless the broker is weida
 	// side is opened at the first gap. The consumer's own connection may be paused.
 	side *connection
 
@@ -91,20 +91,29 @@ func (s *streamSource) identify(ctx context.Context) error {
 	defer side.close()
 	return side.withChannel(ctx, func(ch *amqp.Channel) error {
 		q, err := ch.QueueDeclarePassive(s.remote.queue, false, false, false, false, amqp.Table{header.Identify: true})
-		if q.Name != s.remote.queue {
-			s.id = q.Name
+		if err != nil || q.Name == s.remote.queue {
+			return err
 		}
-		return err
+		var uid, created, original, end uint64
+		if _, err := fmt.Sscanf(q.Name, header.IdentityFormat, &uid, &created, &original, &end); err != nil {
+			return fmt.Errorf("read the stream's id %q: %w", q.Name, err)
+		}
+		exact := fmt.Sprintf("%d-%d", uid, created) // another cluster may use the same uid
+		s.ids, s.continues = []string{exact, fmt.Sprint(uid)}, []string{exact}
+		if s.cursor.stored <= end {
+			s.continues = append(s.continues, fmt.Sprint(original))
+		}
+		return nil
 	})
 }
 
 // Origin lets the connector notice a stream that was created again.
-func (s *streamSource) Origin() (name, id string, position uint64) {
+func (s *streamSource) Origin() (name string, ids, continues []string, position uint64) {
 	name = fmt.Sprintf("stream %q of virtual host %q", s.remote.queue, s.remote.vhost)
 	if s.isPlaced() {
-		return name, s.id, 0
+		return name, s.ids, s.continues, 0
 	}
-	return name, s.id, s.cursor.stored
+	return name, s.ids, s.continues, s.cursor.stored
 }
 
 // isPlaced reports whether the spec says to go on after the stored messages, whichever stream they are of.

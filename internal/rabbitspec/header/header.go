@@ -18,3 +18,7 @@ const GroupEntry = "x-weida-group"
 
 // Identify is the argument with which a passive queue.declare asks weida for the queue's id instead of its name.
 const Identify = "x-weida-identify"
+
+// IdentityFormat is that id. It has the queue's uid and the time of its creation. For a restored history, the uid of
+// the original and the end of the backup follow; otherwise two zeros.
+const IdentityFormat = "%d-%d %d-%d"

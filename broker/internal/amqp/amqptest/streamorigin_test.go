@@ -12,6 +12,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/connectors/rabbitmq"
 	"weida/internal/testbed/inprocess"
 )
@@ -45,17 +46,20 @@ func (g guestRemote) OpenSource(ctx context.Context, o driver.Options) (driver.S
 func TestSourceCopiesNothingFromANewOrigin(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
-		first   int // the body of the new origin's first message
-		cut     uint64
-		hidesID bool
+		first    int // the body of the new origin's first message
+		cut      uint64
+		hidesID  bool
+		restored uint64 // the end of the backup that the new origin is restored from
 	}{
 		"other messages, no id": {first: 1000, hidesID: true},
+		"restored, too short":   {restored: 49},
+		"restored":              {restored: 50, cut: 50},
 		"equal messages":        {},
 		"cut at the position":   {first: 1000, cut: 50},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			origin := start(t, 1, inprocess.AdminRole)
+			origin := start(t, 1, inprocess.AdminRole, inprocess.AdminPort)
 			mirror := start(t, 1, func(c *broker.Config) { c.Drivers = []driver.Driver{guestDriver{hidesID: x.hidesID}} })
 			from, to := origin.stream(50), mirror.stream(0)
 			applySource := func(startAt string) {
@@ -70,12 +74,20 @@ func TestSourceCopiesNothingFromANewOrigin(t *testing.T) {
 			mirror.Until("50 are copied", func() bool { return mirror.Live(to).In == 50 })
 			mirror.Stop(0)
 
+			backup := status.HistoryOrigin{UID: origin.Queue(from).Metadata.UID, End: x.restored}
 			conn := origin.connect(0)
 			origin.Check(errorOf(origin.channel(conn).QueueDelete(from, false, false, false)))
 			origin.Check(errorOf(declareDurable(origin, conn, from, amqp091.Table{"x-queue-type": "stream"})))
 			origin.publisher(conn).storeNumbers(from, x.first, x.first+100)
 			origin.Check(errorOf(origin.Client().CutHistory(origin.Ctx, from, wire.Cursor{Offset: x.cut})))
+			if x.restored > 0 {
+				origin.Check(origin.Admin(0).SetHistoryOrigin(origin.Ctx, from, backup))
+			}
 			mirror.Start(0)
+			if x.restored == 50 {
+				mirror.Until("the source goes on by itself", func() bool { return mirror.Live(to).In == 100 })
+				return
+			}
 			mirror.Until("the source reports or copies", func() bool {
 				return strings.Contains(fmt.Sprint(mirror.Any().Registry().Connectors), "PositionLost") || mirror.Live(to).In > 50
 			})
