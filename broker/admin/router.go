@@ -119,6 +119,9 @@ func (h *handler) dispatch(rt *httpapi.Route, w *response, c *httpapi.Call, segm
 	if err := rt.ParseQuery(c); err != nil {
 		return err
 	}
+	if err := refuseParamsInBody(rt, c); err != nil {
+		return err
+	}
 	return run(rt, w, c)
 }
 
