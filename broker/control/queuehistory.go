@@ -55,7 +55,7 @@ func (m *Mutation) admitHistory(old *Queue) *Error {
 			old.Spec.Stream)
 	case m.Queue.KeepsLessHistory(old.Spec) && !m.CutHistory:
 		return invalid(KindQueue, m.Name, "spec.history", "spec.history would keep less than it does now, and messages "+
-			"would be lost; keep the limits, or allow that with `weida apply --cut-history`")
+			"would be lost; keep the limits, or allow that with --cut-history")
 	}
 	return nil
 }

@@ -153,6 +153,9 @@ func (c *Client) resource(ctx context.Context, request Request) (*Resource, erro
 
 // Get reads one resource.
 func (c *Client) Get(ctx context.Context, kind control.Kind, name string) (*Resource, error) {
+	if name == "" { // its path would be that of the list
+		return nil, fmt.Errorf("the name of the %s is empty", Word(kind))
+	}
 	return c.resource(ctx, Request{Path: Path(kind, name)})
 }
 
