@@ -40,6 +40,10 @@ type RedriveResult struct {
 	Next    uint64            `json:"next,omitempty"`    // the Start of the next part; End if there is none
 	End     uint64            `json:"end,omitempty"`
 
+	// A dry run also counts the headers among Bytes, and the messages whose group has no effect in their target.
+	HeaderBytes map[string]uint64 `json:"headerBytes,omitempty"`
+	Grouped     map[string]uint64 `json:"grouped,omitempty"`
+
 	// Code is that of the error that ended the part. MutationIndeterminate says that Moved may be too low.
 	Code   wire.Code `json:"code,omitempty"`
 	Detail string    `json:"detail,omitempty"`
@@ -72,6 +76,9 @@ type redriveGroup struct {
 // once whether or not the caller learns of it.
 func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
 	res := RedriveResult{Moved: make(map[string]uint64), Bytes: make(map[string]uint64), Next: req.Start, End: req.End}
+	if req.DryRun {
+		res.HeaderBytes, res.Grouped = make(map[string]uint64), make(map[string]uint64)
+	}
 	m.redriving = true
 	defer func() { m.redriving = false }()
 	if f := m.redrive(ctx, &req, &res); f != nil {
@@ -187,7 +194,14 @@ func (m *Mover) countGroup(g *redriveGroup, res *RedriveResult) {
 	name := g.target.Metadata.Name
 	for _, msg := range g.messages {
 		if res.Moved[name]++; g.bounds().CountsBytes() {
-			res.Bytes[name] += m.countedLength(msg, g.bounds()) + queue.MessageCost
+			load := m.loadOf(msg, g.bounds())
+			res.Bytes[name] += load.Cost()
+			res.HeaderBytes[name] += load.HeaderBytes
+		}
+		if g.target.Spec.Delivery.GroupConcurrency == 0 {
+			if headers, err := m.source.headersOf(msg); err == nil && headers.Get(wire.HeaderGroup) != "" {
+				res.Grouped[name]++
+			}
 		}
 	}
 }
@@ -265,16 +279,22 @@ func (g *redriveGroup) bounds() capacity.Target {
 	return capacity.Target{Queue: &g.target, AllowDrops: g.allowDrops, InParts: g.selection == nil}
 }
 
-// countedLength returns the bytes of a message that count against the bounds of its target.
-func (m *Mover) countedLength(msg *queue.Message, bounds capacity.Target) uint64 {
+// loadOf returns what a message counts against the bounds of its target.
+func (m *Mover) loadOf(msg *queue.Message, bounds capacity.Target) capacity.Load {
+	load := capacity.Load{Messages: 1, Bytes: payloadLength(msg)}
 	if bounds.CountsHeaders() {
-		return m.source.movedLength(msg)
+		load.Bytes = m.source.movedLength(msg)
 	}
-	return payloadLength(msg)
+	return load.WithBodyBytes(payloadLength(msg))
 }
 
-// historyStream is a MoveStream that can describe the history of its target.
-type historyStream interface {
+// BodyBytes returns the size of the present messages without their headers. It looks at all of them.
+func (q *Queue) BodyBytes() uint64 { return q.view().BodyBytes() }
+
+// describingStream is a MoveStream that can tell more about its target than Room does.
+type describingStream interface {
+	// BodyBytes returns Queue.BodyBytes of the target. It is not known before cluster version 10.
+	BodyBytes(ctx context.Context) (n uint64, known bool)
 	// ReadHistory sets into.History.
 	ReadHistory(ctx context.Context, into *capacity.Contents) *wire.Error
 }
@@ -285,7 +305,16 @@ func (m *Mover) contents(ctx context.Context, bounds capacity.Target) (has capac
 	if bounds.IsBounded() && !spec.Stream {
 		has.Backlog.Messages, has.Backlog.Bytes, err = m.stream.Room(ctx)
 	}
-	if stream, ok := m.stream.(historyStream); ok && err == nil && spec.History.Bytes != 0 {
+	stream, describes := m.stream.(describingStream)
+	if err != nil || !describes {
+		return has, err
+	}
+	if spec.Delivery.MaxLengthBytes != 0 {
+		if n, ok := stream.BodyBytes(ctx); ok {
+			has.Backlog = has.Backlog.WithBodyBytes(n)
+		}
+	}
+	if spec.History.Bytes != 0 {
 		err = stream.ReadHistory(ctx, &has)
 	}
 	return has, err
@@ -301,10 +330,7 @@ func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64,
 	}
 	var added capacity.Load
 	for _, msg := range g.messages {
-		added.Messages++
-		if bounds.CountsBytes() {
-			added.Bytes += m.countedLength(msg, bounds)
-		}
+		added = added.Plus(m.loadOf(msg, bounds))
 		if err := bounds.Check(has, added); err != nil {
 			return offsets, &moveFailure{code: err.Code, text: sentence(err.Detail), ofTarget: true}
 		}

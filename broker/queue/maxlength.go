@@ -71,6 +71,15 @@ func (s *State) countReadyBytes() uint64 {
 	return b.readyBytes.sum
 }
 
+// BodyBytes returns the size of the present messages without their headers. It looks at all of them.
+func (v *View) BodyBytes() (sum uint64) {
+	v.s.backlog.present.stretches(0, func(_, n uint64, m message) bool {
+		sum += n * m.payloadBytes()
+		return true
+	})
+	return sum
+}
+
 // tooLong reports whether the ready messages exceed a bound of the policy by more than the surplus.
 func (s *State) tooLong() bool {
 	x := s.excess()

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -193,6 +194,16 @@ func (s *moveStream) ReadHistory(ctx context.Context, into *capacity.Contents) *
 	h, err := s.client.History(ctx, s.target.Name, "")
 	into.History = *status.HistoryOf(h.HistoryInfo, h.Readers, time.Now())
 	return moveError(err)
+}
+
+// BodyBytes returns the size of the target's messages without their headers, for the Mover.
+func (s *moveStream) BodyBytes(ctx context.Context) (n uint64, known bool) {
+	var d status.QueueInfo
+	info, err := s.client.QueueInfo(ctx, s.target.Name)
+	if err == nil {
+		err = json.Unmarshal([]byte(info.Description), &d)
+	}
+	return d.BodyBytes, err == nil
 }
 
 // Close implements engine.MoveStream. It does not wait for answers.

@@ -30,13 +30,13 @@ const (
 
 // Redrive implements httpapi.Operations.
 func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveResponse, error) {
-	bytes := make(map[string]uint64)
-	res, err := o.redriveParts(ctx, r, bytes)
+	loads := make(map[string]capacity.Load)
+	res, err := o.redriveParts(ctx, r, loads)
 	for _, name := range slices.Sorted(maps.Keys(res.Targets)) {
 		target := o.targetOf(name, r.AllowDrops)
-		notes := target.Notes()
+		notes := target.MoveNotes()
 		if r.DryRun && err == nil {
-			losses, refused := o.previewTarget(ctx, target, res.Targets[name], bytes[name])
+			losses, refused := o.previewTarget(ctx, target, loads[name])
 			if refused != nil {
 				err = refused
 			}
@@ -49,8 +49,8 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 	return res, err
 }
 
-// redriveParts asks the queue's leader for one part after another. A dry run adds each target's bytes to bytes.
-func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, bytes map[string]uint64) (
+// redriveParts asks the queue's leader for one part after another. A dry run adds each target's load to loads.
+func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, loads map[string]capacity.Load) (
 	admin.RedriveResponse, error,
 ) {
 	k, _ := o.registry.QueueOf(r.Queue)
@@ -80,8 +80,8 @@ func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, bytes map[stri
 		}
 		part := o.redriveAtLeader(ctx, r.Queue, req)
 		addPart(&res, &part)
-		for name, n := range part.Bytes {
-			bytes[name] += n
+		for name := range part.Moved {
+			loads[name] = loads[name].Plus(loadOf(&part, name))
 		}
 		res.Done = r.Count != 0 && res.Moved >= r.Count || part.Code == 0 && res.Next >= res.End
 		switch {
@@ -114,9 +114,25 @@ func (o *Node) targetOf(name string, allowDrops bool) capacity.Target {
 	return capacity.Target{Queue: &k, AllowDrops: allowDrops}
 }
 
-// previewTarget returns what a target would lose at once, and the error with which the real run would end. bytes
-// includes the overhead of each message.
-func (o *Node) previewTarget(ctx context.Context, t capacity.Target, messages, bytes uint64) ([]string, *wire.Error) {
+// loadOf returns what a dry run would add to a target.
+func loadOf(res *engine.RedriveResult, target string) capacity.Load {
+	load := loadOfCost(res.Moved[target], res.Bytes[target])
+	load.HeaderBytes, load.Grouped = res.HeaderBytes[target], res.Grouped[target]
+	return load
+}
+
+// loadOfCost is the inverse of capacity.Load.Cost.
+func loadOfCost(messages, cost uint64) capacity.Load {
+	return capacity.Load{Messages: messages, Bytes: cost - min(cost, messages*control.MessageOverhead)}
+}
+
+var bodyBytes = declareOnLeader(leaderCall[struct{}, uint64]{
+	name: "bodyBytes", version: feature.BodyBytes, what: "Counting bodies",
+	serve: func(l ledQueue, _ context.Context, _ struct{}) (uint64, *wire.Error) { return l.q.BodyBytes(), nil },
+})
+
+// previewTarget returns what a target would lose at once, and the error with which the real run would end.
+func (o *Node) previewTarget(ctx context.Context, t capacity.Target, added capacity.Load) ([]string, *wire.Error) {
 	if meta := &t.Queue.Metadata; meta.DeletionTimestamp != 0 {
 		return nil, &wire.Error{Code: wire.QueueClosing, Detail: fmt.Sprintf("The queue %q is being deleted", meta.Name)}
 	}
@@ -124,8 +140,12 @@ func (o *Node) previewTarget(ctx context.Context, t capacity.Target, messages, b
 	if t.IsBounded() {
 		has = capacity.ContentsOf(new(o.liveAnywhere(ctx, t.Queue.Metadata.UID)))
 	}
-	added := capacity.Load{Messages: messages, Bytes: bytes - min(bytes, messages*control.MessageOverhead)}
-	return t.Losses(has, added), t.Check(has, added)
+	if t.Queue.Spec.Delivery.MaxLengthBytes != 0 && has.Backlog.Bytes > 0 && o.cluster.Version() >= feature.BodyBytes {
+		if n, err := bodyBytes.onLeader(ctx, o, t.Queue.Metadata.UID, struct{}{}); err == nil {
+			has.Backlog = has.Backlog.WithBodyBytes(n)
+		}
+	}
+	return append(t.GroupNotes(added), t.Losses(has, added)...), t.Check(has, added)
 }
 
 // liveAnywhere returns the counts of a queue's leader, or zeros if none answers.

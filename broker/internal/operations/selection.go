@@ -131,7 +131,7 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *statu
 	case res.Code == wire.LedElsewhere:
 		a.Code, a.Detail = wire.MutationIndeterminate, "The queue's leader has changed during the move"
 	case res.Code == 0 && r.DryRun && a.Count > 0:
-		losses, err := l.node.previewTarget(ctx, target, uint64(r.EarlierCount)+a.Count, r.EarlierBytes+a.Bytes)
+		losses, err := l.node.previewTarget(ctx, target, withEarlier(loadOf(&res, target.Queue.Metadata.Name), r))
 		a.Notes = append(a.Notes, losses...)
 		return a, err
 	default:
@@ -140,9 +140,16 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *statu
 	return a, nil
 }
 
+// withEarlier adds the earlier parts of a dry run to a part. It assumes that headers have the same share in them.
+func withEarlier(part capacity.Load, r *status.SelectionRequest) capacity.Load {
+	earlier := loadOfCost(uint64(r.EarlierCount), r.EarlierBytes)
+	earlier.HeaderBytes = uint64(float64(earlier.Bytes) * float64(part.HeaderBytes) / float64(max(part.Bytes, 1)))
+	return part.Plus(earlier)
+}
+
 // moveNotes says how their target can drop some messages later.
 func moveNotes(messages []queue.Message, target capacity.Target) []string {
-	notes := target.Notes()
+	notes := target.MoveNotes()
 	if slices.ContainsFunc(messages, func(m queue.Message) bool { return m.Expires != 0 }) {
 		notes = append(notes, "times to live go on in the target: messages that reach their own "+
 			capacity.FateOfDead(&target.Queue.Spec.Delivery))

@@ -11,7 +11,7 @@ import (
 	"weida/internal/admin/status"
 )
 
-// describeQueue answers ASK_QUEUE. The admin API shows all of the answer to the same keys.
+// describeQueue answers ASK_QUEUE. The admin API shows the spec and the counts to the same keys.
 func (s *session) describeQueue(ctx context.Context, w io.Writer, f wire.AskQueue) {
 	q, _, refused := s.server.locator.find(ctx, f.Queue)
 	if refused == nil {
@@ -22,11 +22,15 @@ func (s *session) describeQueue(ctx context.Context, w io.Writer, f wire.AskQueu
 		return
 	}
 	k := q.Counts()
-	view := status.Queue{Live: &status.Live{
+	var view status.QueueInfo
+	view.Live = &status.Live{
 		Ready: k.Ready, Unsettled: k.Unsettled, Delayed: k.Delayed, Dead: k.Dead,
 		Bytes: k.Bytes - k.Present()*queue.MessageCost, Consumers: q.Stats().Consumers,
-	}}
+	}
 	view.Metadata.Name, view.Metadata.UID, view.Spec = q.Name(), uint64(q.ID()), q.Spec()
+	if view.Spec.Delivery.MaxLengthBytes != 0 {
+		view.BodyBytes = q.BodyBytes()
+	}
 	if info, _, none := q.History(); none == nil {
 		view.Live.History = status.HistoryOf(info, q.Readers(), time.Now())
 	}

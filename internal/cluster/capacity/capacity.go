@@ -11,10 +11,24 @@ import (
 )
 
 // Load is a number of messages, and the bytes of their headers and bodies.
-type Load struct{ Messages, Bytes uint64 }
+type Load struct {
+	Messages, Bytes uint64
+	HeaderBytes     uint64 // of Bytes, as far as they are known; a maximum length does not count them
+	Grouped         uint64 // of Messages: those that are known to have a message group
+}
 
 // Plus returns the sum of two loads.
-func (l Load) Plus(more Load) Load { return Load{l.Messages + more.Messages, l.Bytes + more.Bytes} }
+func (l Load) Plus(more Load) Load {
+	return Load{
+		l.Messages + more.Messages, l.Bytes + more.Bytes, l.HeaderBytes + more.HeaderBytes, l.Grouped + more.Grouped,
+	}
+}
+
+// WithBodyBytes returns the load with all of its other bytes counted as headers.
+func (l Load) WithBodyBytes(n uint64) Load {
+	l.HeaderBytes = l.Bytes - min(n, l.Bytes)
+	return l
+}
 
 // Cost returns the bytes that count against limits.bytes and history.bytes.
 func (l Load) Cost() uint64 { return l.Bytes + l.Messages*control.MessageOverhead }
@@ -28,7 +42,7 @@ type Contents struct {
 
 // ContentsOf returns the contents that a queue's leader has reported.
 func ContentsOf(live *status.Live) Contents {
-	c := Contents{Backlog: Load{live.Present(), live.Bytes}}
+	c := Contents{Backlog: Load{Messages: live.Present(), Bytes: live.Bytes}}
 	if live.History != nil {
 		c.History = *live.History
 	}
@@ -123,7 +137,8 @@ func (t Target) beyondLength(l Load) uint64 {
 	if p.MaxLengthZero || p.MaxLengthBytesZero {
 		return l.Messages
 	}
-	return max(beyond(l.Messages, l.Messages, p.MaxLength), beyond(l.Messages, l.Bytes, p.MaxLengthBytes))
+	bodies := l.Bytes - min(l.HeaderBytes, l.Bytes)
+	return max(beyond(l.Messages, l.Messages, p.MaxLength), beyond(l.Messages, bodies, p.MaxLengthBytes))
 }
 
 // beyond returns how many messages of the average size must go, so that their total size is within a bound.

@@ -47,6 +47,8 @@ func (t Target) Notes() (notes []string) {
 	}
 	add(p.TTL != 0 || p.TTLZero, fmt.Sprintf("has a ttl: messages that wait there for %v %s", time.Duration(p.TTL), fate))
 	add(p.HasMaxLength() && !t.refusesAtLength(), "has a maximum length: messages beyond it "+fate)
+	add(t.AllowDrops && p.KeepsDeadLetters() && (p.TTLZero || (p.HasMaxLength() && !t.refusesAtLength())),
+		"passes its dead letters on unchecked: a queue that gets them drops its own oldest messages at its maximum length")
 	add(p.MaxAttempts != 0 && !p.KeepsDeadLetters(),
 		fmt.Sprintf("has maxAttempts: messages that fail attempt %d %s", p.MaxAttempts, fate))
 	add(s.History.Bytes != 0, "has history.bytes: beyond that size, new messages cut the oldest from its history")
@@ -57,6 +59,25 @@ func (t Target) Notes() (notes []string) {
 	add(s.Lifetime.AutoDelete, "has autoDelete: it is deleted with its messages after its last consumer has left")
 	add(s.IsExclusive(), "is exclusive: it is deleted with its messages when its connection ends")
 	add(s.Durability == control.Written, "has the durability written: a power cut can lose its newest messages")
+	return notes
+}
+
+// GroupNotes says that the message groups of a load have no effect in the queue. A stream keeps the order of all.
+func (t Target) GroupNotes(added Load) []string {
+	s := &t.Queue.Spec
+	if added.Grouped == 0 || s.Delivery.GroupConcurrency != 0 || s.Stream || t.Queue.Metadata.UID == 0 {
+		return nil
+	}
+	return []string{"the target has no groupConcurrency: consumers can get several messages of one group at once"}
+}
+
+// MoveNotes is Notes for a move or a redrive, whose messages the queue takes beyond the limit of their group.
+func (t Target) MoveNotes() []string {
+	notes := t.Notes()
+	if limit := t.Queue.Spec.Limits.GroupMessages; limit != 0 {
+		notes = append(notes, fmt.Sprintf("the target has groupMessages: moved messages can exceed it, and a group "+
+			"refuses publishes until it has fewer than %d", limit))
+	}
 	return notes
 }
 

@@ -127,6 +127,8 @@ const (
 	AllowDrops = 10
 	// AskQueue lets a replay check its target without the admin API.
 	AskQueue = 10
+	// BodyBytes lets the dry run of a move ask its target for the size of its bodies.
+	BodyBytes = 10
 	// SeveralDeadReplies lets one dead letter go to several addresses of direct reply-to.
 	SeveralDeadReplies = 10
 	// WaitingSources lets a restored source wait for the operator, and a file source start at a line.

@@ -96,7 +96,7 @@ func (k *copier) send(ctx context.Context, m *client.Record) error {
 }
 
 func (k *copier) publish(ctx context.Context, m *client.Record, body io.ReadSeeker) error {
-	if err := k.target.admit(ctx, k.selection.loadInTarget(m), k.flush); err != nil {
+	if err := k.target.admit(ctx, loadOf(m), k.flush); err != nil {
 		return fmt.Errorf("offset %d: %w", m.Offset, err)
 	}
 	seq := m.Offset + 1

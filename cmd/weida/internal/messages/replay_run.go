@@ -35,7 +35,6 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 	if r.target, err = openTarget(ctx, cluster, r.client, &r.o); err != nil {
 		return err
 	}
-	r.selection.bodiesOnly = !r.target.CountsHeaders()
 	if r.o.To == r.o.Queue {
 		r.target.ignoreReplays(source)
 	}
@@ -72,6 +71,12 @@ func (r *replayRun) warn(notes []string) {
 	}
 }
 
+func (r *replayRun) warnOfSelection() {
+	r.warn(r.target.GroupNotes(r.selection.taken))
+	r.warn(r.selection.notes())
+	r.selection.warnOfPartial()
+}
+
 func (r *replayRun) result(count uint64, gaps gapCount) Replayed {
 	return Replayed{
 		Queue: r.o.Queue, To: r.o.To, From: r.at.Offset, End: r.plan.end, Count: count, Missed: uint64(gaps),
@@ -95,8 +100,7 @@ func (r *replayRun) preview(first uint64, report func(Replayed) error) error {
 	if kept := min(first, r.plan.end); kept > r.at.Offset {
 		gaps.report(r.o.Queue, &wire.Gap{Reason: wire.GapCut, From: r.at.Offset, End: kept})
 	}
-	r.warn(r.selection.notes())
-	r.selection.warnOfPartial()
+	r.warnOfSelection()
 	t, all := r.target, r.selection.taken
 	var stops error
 	if !t.consumed && !r.plan.resumed {
@@ -122,8 +126,7 @@ func (r *replayRun) run(ctx context.Context, report func(Replayed) error) error 
 	}
 	k := &copier{queue: o.Queue, producer: r.producer, selection: &r.selection, target: r.target, gaps: r.reportStartGap()}
 	err := k.copyRange(ctx, c, r.at, r.plan.end)
-	r.warn(r.selection.notes())
-	r.selection.warnOfPartial()
+	r.warnOfSelection()
 	if err != nil {
 		if ctx.Err() != nil {
 			err = exit.Errorf(exit.Indeterminate, "interrupted")

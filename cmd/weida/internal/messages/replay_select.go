@@ -12,6 +12,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/cluster/capacity"
 	"weida/internal/protocol/deaths"
+	"weida/internal/rabbitspec/header"
 )
 
 // replaySelection chooses the messages of a replay, and counts the repeats among them. A repeat is a message whose job
@@ -20,12 +21,12 @@ type replaySelection struct {
 	matcher
 	queue       string
 	skipRepeats bool
-	bodiesOnly  bool     // no bound of the target counts headers
 	pending     []uint64 // the offsets that the source's workers will still get, in order
 	delayed     []uint64 // of those
 
-	taken   capacity.Load
-	largest uint64 // of the taken bodies
+	taken    capacity.Load
+	largest  uint64 // of the taken bodies
+	expiring uint64 // taken messages with the AMQP property expiration
 	// These count the matching messages that have returned to the source, and those of pending and of delayed.
 	retries, waiting, early uint64
 	foreign                 uint64 // matching dead letters that have not died in the source
@@ -63,7 +64,10 @@ func (s *replaySelection) take(m *client.Record) (io.Reader, error) {
 	if repeats && s.skipRepeats {
 		body = nil
 	} else {
-		s.taken = s.taken.Plus(s.loadInTarget(m))
+		s.taken = s.taken.Plus(loadOf(m))
+		if m.Headers.Get(header.Expiration) != "" {
+			s.expiring++
+		}
 		s.largest = max(s.largest, uint64(m.Length))
 	}
 	return body, nil
@@ -92,7 +96,7 @@ func (s *replaySelection) countRepeat(m *client.Record) bool {
 
 func (s *replaySelection) repeats() uint64 { return s.retries + s.waiting + s.early }
 
-// notes returns a sentence for each kind of repeat.
+// notes returns a sentence for each kind of repeat, and for copies that outlive their originals.
 func (s *replaySelection) notes() (notes []string) {
 	add := func(n uint64, what, effect string) {
 		if s.skipRepeats {
@@ -111,16 +115,22 @@ func (s *replaySelection) notes() (notes []string) {
 		notes = append(notes, wording.Amount(s.foreign, "dead letter")+" of other queues: each is replayed, also if an "+
 			"application has published it as a retry")
 	}
+	if s.skipRepeats && s.taken.Messages > 1 {
+		notes = append(notes, "--skip-repeats does not recognize a message that a redrive or a move has brought back, or "+
+			"that an application has published again: each is a further copy of its job")
+	}
+	if s.expiring > 0 {
+		notes = append(notes, wording.Amount(s.expiring, "message")+" with an AMQP expiration: it has no effect on the "+
+			"copy, also if the original has expired")
+	}
 	return notes
 }
 
-func (s *replaySelection) loadInTarget(m *client.Record) capacity.Load {
-	if s.bodiesOnly {
-		return capacity.Load{Messages: 1, Bytes: uint64(m.Length)}
-	}
-	return loadOf(m)
-}
-
 func loadOf(m *client.Record) capacity.Load {
-	return capacity.Load{Messages: 1, Bytes: uint64(m.Length) + uint64(len(m.Headers.Append(nil)))}
+	headers := uint64(len(m.Headers.Append(nil)))
+	load := capacity.Load{Messages: 1, Bytes: uint64(m.Length) + headers, HeaderBytes: headers}
+	if m.Headers.Get(wire.HeaderGroup) != "" {
+		load.Grouped = 1
+	}
+	return load
 }

@@ -32,6 +32,7 @@ const (
 // publishes, so the command compares the target's counts with its policy.
 type replayTarget struct {
 	capacity.Target
+	client   *client.Client
 	describe func(ctx context.Context, name string) (*status.Queue, error)
 	has      capacity.Contents
 	added    capacity.Load // since has was read
@@ -42,7 +43,7 @@ type replayTarget struct {
 func openTarget(ctx context.Context, cluster remote.Cluster, c *client.Client, o *ReplayOptions) (
 	*replayTarget, error,
 ) {
-	t := new(replayTarget)
+	t := &replayTarget{client: c}
 	t.Queue, t.AllowDrops = &control.Queue{Metadata: control.Metadata{Name: o.To}}, o.AllowDrops
 	api, adminErr := cluster.Admin()
 	if adminErr == nil {
@@ -52,7 +53,10 @@ func openTarget(ctx context.Context, cluster remote.Cluster, c *client.Client, o
 	if adminErr == nil {
 		return t, nil
 	}
-	t.describe = func(ctx context.Context, name string) (*status.Queue, error) { return askLeader(ctx, c, name) }
+	t.describe = func(ctx context.Context, name string) (*status.Queue, error) {
+		d, err := askLeader(ctx, c, name)
+		return &d.Queue, err
+	}
 	err := t.refresh(ctx)
 	e, refused := errors.AsType[*wire.Error](err)
 	older := refused && e.Code == wire.NeedsUpgrade
@@ -68,13 +72,22 @@ func openTarget(ctx context.Context, cluster remote.Cluster, c *client.Client, o
 	return nil, fmt.Errorf("cannot check the target's policy, which only --allow-drops does without: %w", err)
 }
 
-func askLeader(ctx context.Context, c *client.Client, name string) (*status.Queue, error) {
+func askLeader(ctx context.Context, c *client.Client, name string) (d status.QueueInfo, _ error) {
 	info, err := c.QueueInfo(ctx, name)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = json.Unmarshal([]byte(info.Description), &d)
 	}
-	q := new(status.Queue)
-	return q, json.Unmarshal([]byte(info.Description), q)
+	return d, err
+}
+
+// countHeaders finds the size of the headers in the target. If its leader does not tell, they count as bodies.
+func (t *replayTarget) countHeaders(ctx context.Context) {
+	if t.Queue.Spec.Delivery.MaxLengthBytes == 0 {
+		return
+	}
+	if d, err := askLeader(ctx, t.client, t.Queue.Metadata.Name); err == nil {
+		t.has.Backlog = t.has.Backlog.WithBodyBytes(d.BodyBytes)
+	}
 }
 
 // refresh reads the target's spec and counts. Every message that was sent must have had its result.
@@ -85,6 +98,7 @@ func (t *replayTarget) refresh(ctx context.Context) error {
 			t.Queue = &q.Queue
 			if q.Live != nil {
 				t.has, t.added = capacity.ContentsOf(q.Live), capacity.Load{}
+				t.countHeaders(ctx)
 				t.consumed = q.Live.Pause == nil && (q.Live.Consumers > 0 || q.Live.Unsettled > 0)
 			}
 			if q.Live != nil || !t.IsBounded() {

@@ -323,3 +323,79 @@ func TestDryReplayNamesABodyThatIsTooLarge(t *testing.T) {
 		}
 	})
 }
+
+// addJobs publishes three messages of three bytes with a header.
+func (r *targetRig) addJobs(queue, key, value string) {
+	p := r.Producer(r.conn, queue, client.ProducerOptions{Want: wire.Stored(wire.Written)})
+	for range 3 {
+		r.Publish(p, client.Message{Bytes: []byte("job"), Headers: wire.Headers{{Key: key, Value: value}}})
+	}
+}
+
+func TestMaximumLengthCountsBodiesInAFilledTarget(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 3)
+		for _, command := range []string{"replay", "move", "redrive"} {
+			for i, other := range []string{"", `,"limits":{"bytes":99999}`, `,"history":{"bytes":99999}`} {
+				for _, limit := range []int{17, 18} {
+					to := fmt.Sprintf("%s.%d.%d", command, i, limit)
+					r.fill("for."+to, `"history":{"age":"24h"}`, 0)
+					r.fill(to, fmt.Sprintf(`"delivery":{"maxLengthBytes":%d}%s`, limit, other), 0)
+					r.addJobs("for."+to, "trace", "a")
+					r.addJobs(to, "trace", "b")
+					for _, dry := range []bool{true, false} {
+						if _, err := r.transfer(command, "for."+to, to, dry, false); (err == nil) != (limit == 18) {
+							t.Errorf("%s, dry %v: %v", to, dry, err)
+						}
+					}
+					if kept, lost := r.counts(to); lost != 0 || (kept == 6) != (limit == 18) {
+						t.Errorf("%s has %d messages, and has lost %d", to, kept, lost)
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestNotesOnGroupsAndDeadLetters(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		r.fill("from", `"history":{"age":"24h"}`, 0)
+		r.addJobs("from", wire.HeaderGroup, "acme")
+		r.fill("plain", "", 0)
+		r.fill("grouped", `"delivery":{"groupConcurrency":1},"limits":{"groupMessages":2}`, 0)
+		r.fill("short", `"delivery":{"maxLength":1,"deadLetterQueue":"plain"}`, 0)
+		for _, command := range []string{"replay", "move", "redrive"} {
+			for _, to := range []string{"plain", "grouped", "short"} {
+				notes, err := r.transfer(command, "from", to, true, true)
+				r.Check(err)
+				for note, want := range map[string]bool{
+					"no groupConcurrency":  to != "grouped",
+					"fewer than 2":         to == "grouped" && command != "replay",
+					"drops its own oldest": to == "short",
+				} {
+					if strings.Contains(notes, note) != want {
+						t.Errorf("%s to %s: want %q to be %v in %s", command, to, note, want, notes)
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestReplayNamesExpirationsAndUnknownRepeats(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		r.fill("from", `"stream":true`, 1)
+		r.addJobs("from", "amqp-expiration", "300")
+		r.fill("to", "", 0)
+		notes, err := r.replay(ReplayOptions{Queue: "from", To: "to", SkipRepeats: true})
+		r.Check(err)
+		if !strings.Contains(notes, "3 messages with an AMQP expiration") || !strings.Contains(notes, "a redrive") {
+			t.Errorf("got %s", notes)
+		}
+	})
+}
