@@ -199,6 +199,9 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k kind, m control.Mutation, dr
 	if err := s.mayChange(c, m); err != nil {
 		return control.Result{}, err
 	}
+	if err := s.checkRestoredStart(&m); err != nil {
+		return control.Result{}, err
+	}
 	var err error
 	if m.By, err = s.setter(c, &m); err != nil {
 		return control.Result{}, err

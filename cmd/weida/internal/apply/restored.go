@@ -21,6 +21,9 @@ func RestoredWarnings(ctx context.Context, a *adminclient.Client, all []*admincl
 		if err := json.Unmarshal(m.Spec, &spec); err != nil || spec.Direction != "source" || spec.Policy["restored"] != "" {
 			continue
 		}
+		if spec.Policy["startAt"] == "" { // the node refuses that, unless the other broker has the position
+			continue
+		}
 		it, err := a.Get(ctx, m.Kind, m.Name)
 		if err != nil {
 			continue

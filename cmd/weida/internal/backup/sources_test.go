@@ -50,17 +50,28 @@ func TestRestoredSourceWaitsAndGoesOnAtItsPosition(t *testing.T) {
 		}
 		source.Spec.Policy = maps.Clone(source.Spec.Policy)
 		delete(source.Spec.Policy, "restored")
+		original := source.Spec
+		original.Policy = nil
+		for _, o := range []adminclient.ChangeOptions{{DryRun: true}, {}} {
+			_, err := s.api().Apply(s.Ctx, adminclient.NewManifest(control.KindConnector, "in", original), o)
+			if err == nil || !strings.Contains(err.Error(), `set "3"`) {
+				t.Fatalf("the original manifest gets %v", err)
+			}
+		}
 		for _, x := range []struct {
 			startAt  string
 			warnings int
-		}{{"end", 1}, {source.Spec.Policy["startAt"], 0}} {
+		}{{"", 0}, {"end", 1}, {source.Spec.Policy["startAt"], 0}} {
 			source.Spec.Policy["startAt"] = x.startAt
 			m := adminclient.NewManifest(control.KindConnector, "in", source.Spec)
 			if got := apply.RestoredWarnings(s.Ctx, s.api(), []*adminclient.Manifest{m}); len(got) != x.warnings {
 				t.Errorf("startAt %q gets the warnings %q", x.startAt, got)
 			}
 		}
-		applySource(source.Spec)
+		_, err = s.api().Apply(s.Ctx, adminclient.NewManifest(control.KindConnector, "in", source.Spec),
+			adminclient.ChangeOptions{})
+		s.Check(err)
+		time.Sleep(10 * time.Second)
 		if got := s.bodies("orders"); !slices.Equal(got, []string{"saved", "a", "b", "c"}) {
 			t.Errorf("the queue has %q", got)
 		}
