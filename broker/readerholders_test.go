@@ -107,10 +107,14 @@ func TestOperatorSeesAndClosesALease(t *testing.T) {
 		owner.post(closing+"?dryRun=1", name)
 		u.leases("two", false)
 		owner.post(closing, name)
+		u.leases("two", false) // the first reader does not know yet
 		u.want(http.StatusConflict, wire.Unsubscribed, "POST", onAudit, `{"lease": "one", "cursor": "c0-0-0"}`)
 		u.want(http.StatusConflict, wire.Unsubscribed, "PUT", onAudit, storeUnder("one", start, start))
 		owner.want(http.StatusNotFound, wire.NoSuchResource, "POST", closing, name)
 		u.leases("two", true)
+		owner.post(closing, name)
+		time.Sleep(engine.ReaderLeaseTime + time.Second) // the second reader hangs
+		u.leases("three", true)
 	})
 }
 

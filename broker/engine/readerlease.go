@@ -28,6 +28,7 @@ func (q *Queue) LeaseName(ctx context.Context, t *LeaderTerm, who NameHolder, c 
 	who.Token |= leaseBit
 	names, name := &t.readerNames, c.Reader.Name
 	if names.isClosed(name, who.Token) {
+		_ = q.ReleaseName(ctx, t, name, who.Token) // after a failure, the lease expires
 		return e, false, &wire.Error{Code: wire.Unsubscribed, Detail: "An operator has closed the reader"}
 	}
 	if c.Reader.Action != queue.ReaderClaim && q.lastHolder(name) != who.Token {

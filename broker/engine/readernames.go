@@ -217,9 +217,10 @@ func (q *Queue) CloseReader(ctx context.Context, t *LeaderTerm, name string, dry
 		return h.Client, nil
 	}
 	t.readerNames.markClosed(name, h.Token)
-	if !isLease(h.Token) {
-		defer h.End(true)
+	if isLease(h.Token) { // its reader goes on until it is told, or the lease expires; no other may begin before
+		return h.Client, q.forgetHolder(ctx, t, name)
 	}
+	defer h.End(true)
 	return h.Client, q.endHold(ctx, t, name, h)
 }
 
@@ -230,6 +231,11 @@ func (q *Queue) endHold(ctx context.Context, t *LeaderTerm, name string, h *name
 		return nil
 	}
 	defer func() { t.readerNames.release(name, own, q.o.Clock.Now()) }()
+	return q.forgetHolder(ctx, t, name)
+}
+
+// forgetHolder removes the token of a name's last reader from the log.
+func (q *Queue) forgetHolder(ctx context.Context, t *LeaderTerm, name string) *wire.Error {
 	if q.lastHolder(name) == 0 {
 		return nil
 	}
