@@ -70,6 +70,7 @@ func commands() []Command {
 	*mutation.Queue = policyNumbers.Without(*mutation.Queue)
 	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
 	mutation.Queue.IgnoredArguments, mutation.Queue.DeleteOnCancel = "", false
+	mutation.Queue.Restoring = false
 	mutation.Queue.AcceptedArguments, mutation.Queue.PriorityLevels = "", 0
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
 	mutation.Connector.Exchange, mutation.Connector.RoutingKey = "", ""

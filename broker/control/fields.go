@@ -42,6 +42,7 @@ var queueFields = specFields[QueueSpec]{
 		func(s *QueueSpec) *string { return &s.AcceptedArguments }),
 	valueField(57, fieldPriorityLevels, feature.PriorityLevels, binary.AppendUvarint, (*decoder).Uint,
 		func(s *QueueSpec) *uint64 { return &s.PriorityLevels }),
+	flagField(63, "spec.restoring", feature.HistoryOrigins, func(s *QueueSpec) *bool { return &s.Restoring }),
 }
 
 var connectorFields = specFields[ConnectorSpec]{{

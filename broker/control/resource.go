@@ -88,6 +88,9 @@ type QueueSpec struct {
 	History HistoryLimits `json:"history,omitzero"`
 	// Stream makes a queue with history and without workers. It cannot be changed, and needs cluster version 9.
 	Stream bool `json:"stream,omitzero"`
+	// Restoring makes new readers of the history wait. A restore sets it until the queue has its messages and the
+	// positions of its readers. It needs cluster version 10.
+	Restoring bool `json:"restoring,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

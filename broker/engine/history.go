@@ -166,6 +166,15 @@ func (q *Queue) ReadersMayReturn() bool {
 // KeepsHistory reports whether the spec has history.
 func (q *Queue) KeepsHistory() bool { return q.spec.Load().KeepsHistory() }
 
+// CheckRestored refuses a reader while a restore loads the history, because its position is not known yet.
+func (q *Queue) CheckRestored() *wire.Error {
+	if q.spec.Load().Restoring {
+		return &wire.Error{Code: wire.NotReady, Detail: "The queue is being restored from a backup; if `weida restore` " +
+			"was interrupted, run it again"}
+	}
+	return nil
+}
+
 // CheckBacklog refuses a request for the backlog of a stream.
 func (q *Queue) CheckBacklog() *wire.Error {
 	if q.spec.Load().Stream {

@@ -220,6 +220,9 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	} else if spec.PriorityLevels > 1 {
 		s.row("priorities", "count up to %d", spec.PriorityLevels-1)
 	}
+	if spec.Restoring {
+		s.row("restore", "is not complete; readers wait for it")
+	}
 	s.lifetime(spec.Lifetime, spec.DeleteOnCancel)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.takenDefaults(it.Status.Defaults, spec)

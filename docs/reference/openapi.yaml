@@ -8050,6 +8050,8 @@ components:
           $ref: "#/components/schemas/HistoryLimits"
         stream:
           type: boolean
+        restoring:
+          type: boolean
       required:
       - replicas
       - durability
@@ -8103,6 +8105,8 @@ components:
         history:
           $ref: "#/components/schemas/HistoryLimitsInput"
         stream:
+          type: boolean
+        restoring:
           type: boolean
       additionalProperties: false
     QueueStatus:

@@ -143,6 +143,9 @@ func (l ledQueue) leaseCommand(r *status.ReaderLeaseCall) (queue.Command, *wire.
 	if !l.q.KeepsHistory() {
 		return queue.Command{}, &wire.Error{Code: wire.NoHistory}
 	}
+	if err := l.q.CheckRestored(); err != nil {
+		return queue.Command{}, err
+	}
 	action, at, previous := queue.ReaderClaim, l.q.OwnCursor(r.Start), uint64(0)
 	if r.Store != nil {
 		at = r.Store.Cursor

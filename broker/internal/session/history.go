@@ -46,17 +46,36 @@ func (s *session) findStart(ctx context.Context, open *wire.OpenReader) (
 	*engine.Queue, *engine.LeaderTerm, *wire.Error,
 ) {
 	at := &open.From.Cursor
-	if open.From.Kind == wire.StartCursor && !open.Resume {
-		q, _, refused := s.server.locator.find(ctx, open.Queue)
+	if !open.Resume {
+		q, refused := s.findRestored(ctx, open.Queue)
 		if refused != nil {
 			return nil, nil, refused
 		}
-		*at = q.OwnCursor(*at)
+		if open.From.Kind == wire.StartCursor {
+			*at = q.OwnCursor(*at)
+		}
 	}
 	return s.findHistory(ctx, open.Queue, at.UID)
 }
 
-const historyWait = 300 * time.Millisecond
+const (
+	historyWait = 300 * time.Millisecond
+	restoreWait = 20 * time.Second // below the timeouts of clients, so that they learn the reason
+)
+
+// findRestored is locator.find that also waits while a restore loads the queue's history.
+func (s *session) findRestored(ctx context.Context, name string) (*engine.Queue, *wire.Error) {
+	for until := time.Now().Add(restoreWait); ; {
+		q, _, refused := s.server.locator.find(ctx, name)
+		if refused != nil {
+			return nil, refused
+		}
+		refused = q.CheckRestored()
+		if refused == nil || time.Now().After(until) || s.work().Err() != nil || !wait.Sleep(ctx, historyWait) {
+			return q, refused
+		}
+	}
+}
 
 // confirm proves that this node still leads a queue, so that its state is the latest.
 func (s *session) confirm(ctx context.Context, q *engine.Queue) (refused *wire.Error) {
@@ -69,6 +88,12 @@ func (s *session) confirm(ctx context.Context, q *engine.Queue) (refused *wire.E
 // describeHistory answers ASK_HISTORY.
 func (s *session) describeHistory(ctx context.Context, w io.Writer, f wire.AskHistory) {
 	var info wire.HistoryInfo
+	if f.Name != "" { // a reader chooses its start by the answer
+		if _, refused := s.findRestored(ctx, f.Queue); refused != nil {
+			s.reply(w, &info, refused)
+			return
+		}
+	}
 	q, _, refused := s.findHistory(ctx, f.Queue, 0)
 	if refused == nil {
 		refused = s.confirm(ctx, q)

@@ -22,3 +22,16 @@ func (c *Cluster) restoreNotices() []Notice {
 			"`weida restore --finish` is run",
 	}}
 }
+
+// loadingNotices lists the queues whose readers wait for a restore.
+func (c *Cluster) loadingNotices() (list []Notice) {
+	for i := range c.Registry.Queues {
+		if q := &c.Registry.Queues[i]; q.Spec.Restoring {
+			list = append(list, Notice{
+				Object: QueueGroup(q.Metadata.Name), State: "waiting", Reason: ReasonRestoring,
+				Message: "its readers wait until `weida restore FILE` has loaded it; if that was interrupted, run it again",
+			})
+		}
+	}
+	return list
+}

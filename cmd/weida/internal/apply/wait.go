@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/remote"
 	"weida/internal/admin/adminclient"
 )
 
@@ -64,9 +65,11 @@ func (w *Wait) pollOne(ctx context.Context, asked *adminclient.Resource) (it *ad
 			return true, nil
 		}
 		tries++
-		if now := fmt.Sprint(it.Status.Conditions); tries > silentPolls && now != reason {
+		shown := *it
+		shown.Status.Conditions = remote.WaitReasons(it)
+		if now := fmt.Sprint(shown.Status.Conditions); tries > silentPolls && now != reason {
 			reason = now
-			w.slow(it)
+			w.slow(&shown)
 		}
 		return false, nil
 	})

@@ -2,11 +2,14 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 )
@@ -46,4 +49,50 @@ func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
 	}
 	retry := retrier{timeout: r.Timeout}
 	return retry.do(ctx, func() error { return r.api.SetHistoryOrigin(ctx, s.queue.Name, origin) })
+}
+
+// holdReaders gives spec.restoring to the new queues that get a history.
+func (r *restoreRun) holdReaders(queues []*restoreStep) (err error) {
+	for _, s := range queues {
+		if s.existing != nil || s.queue.History == nil || r.version < feature.HistoryOrigins {
+			continue
+		}
+		if s.manifest.Spec, err = withRestoring(s.manifest.Spec, true); err != nil {
+			return s.failed(err)
+		}
+	}
+	return nil
+}
+
+// holdsReaders reports whether this run, or an interrupted one, has created a queue with spec.restoring.
+func (s *restoreStep) holdsReaders() bool {
+	return s.queue != nil && s.existing != nil && specOf[control.QueueSpec](s.existing.Spec).Restoring
+}
+
+// admitReaders removes spec.restoring. It keeps what the operator has changed during the loading.
+func (r *restoreRun) admitReaders(ctx context.Context, s *restoreStep) error {
+	if !s.holdsReaders() {
+		return nil
+	}
+	final, retry := *s.manifest, retrier{timeout: r.Timeout}
+	return retry.do(ctx, func() error {
+		it, err := r.api.Get(ctx, final.Kind, final.Name)
+		if err != nil {
+			return err
+		}
+		if final.Spec, err = withRestoring(it.Spec, false); err != nil {
+			return err
+		}
+		_, err = r.api.Apply(ctx, &final, adminclient.ChangeOptions{})
+		return err
+	})
+}
+
+func withRestoring(text json.RawMessage, restoring bool) (json.RawMessage, error) {
+	var spec control.QueueSpec
+	if err := json.Unmarshal(text, &spec); err != nil {
+		return nil, err
+	}
+	spec.Restoring = restoring
+	return json.Marshal(spec)
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -111,6 +112,49 @@ func TestRestoreNamesAReaderWhosePositionItCannotSet(t *testing.T) {
 		if notes := strings.Join(steps[0].notes, "; "); !strings.Contains(notes, "the backup has it at offset 3") {
 			t.Errorf("the notes are %q", notes)
 		}
+	})
+}
+
+// The first run ends once it has created the stream.
+func TestReadersWaitWhileARestoreLoadsTheirStream(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		source.MakeQueue("s", control.QueueSpec{Stream: true})
+		p := source.Producer(source.client, "s", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		succeed(t, publishNumbered(source.Ctx, p, 0, 5))
+		at := wire.Cursor{UID: source.Queue("s").Metadata.UID, Offset: 3}
+		succeed(t, source.client.ChangeReader(source.Ctx, wire.ChangeReader{Queue: "s", Name: "audit", Cursor: at}))
+		contents := source.backUpAll()
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		steps, err := r.plan(t.Context(), contents)
+		succeed(t, err)
+		succeed(t, r.holdReaders(steps))
+		succeed(t, r.create(t.Context(), steps))
+
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		for _, o := range []client.ReadOptions{{Name: "audit"}, {From: wire.Start{Kind: wire.StartCursor, Cursor: at}}} {
+			readers.Go(func() {
+				reader, err := target.client.Read(target.Ctx, "s", o)
+				if err != nil {
+					t.Errorf("%+v: %v", o, err)
+					return
+				}
+				defer reader.Close()
+				if m, err := reader.Next(target.Ctx); err != nil || m.Offset != at.Offset {
+					t.Errorf("%+v gets %+v, %v", o, m, err)
+				}
+			})
+		}
+		time.Sleep(5 * time.Second)
+		cluster, err := target.api.Cluster(target.Ctx)
+		succeed(t, err)
+		if !strings.Contains(fmt.Sprint(cluster.Notices), "its readers wait") {
+			t.Errorf("the notices are %v", cluster.Notices)
+		}
+		target.restoreAll(contents)
 	})
 }
 

@@ -161,6 +161,9 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err != nil {
 		return err
 	}
+	if err := r.holdReaders(queues); err != nil {
+		return err
+	}
 	if err := r.create(ctx, queues); err != nil {
 		return err
 	}
@@ -248,6 +251,9 @@ func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes u
 			return s.failed(err)
 		}
 		if err := r.finishHistory(ctx, s); err != nil {
+			return s.failed(err)
+		}
+		if err := r.admitReaders(ctx, s); err != nil {
 			return s.failed(err)
 		}
 	}

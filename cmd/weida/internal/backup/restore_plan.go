@@ -211,7 +211,7 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		return errors.New("it is being deleted; wait until it is gone")
 	case s.existing != nil && s.queue != nil && adminclient.As[control.Queue](s.existing).Spec.IsExclusive():
 		return errors.New("an exclusive queue has its name; close the connection that owns it")
-	case s.awaitsLifetime():
+	case s.awaitsLifetime(), s.holdsReaders():
 		err = p.planDefaults(s)
 	case s.existing != nil && !bytes.Equal(s.existing.Spec, s.manifest.Spec) && !p.adaptedBefore(s):
 		s.note("it exists with another spec, which is kept")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
@@ -163,13 +165,23 @@ func (r Cluster) lookupReason(ctx context.Context, queue string) string {
 	return unavailableReason(it, NodeNames(ctx, a))
 }
 
+// WaitReasons returns the conditions of a resource that can explain a wait. A notice cannot, because the queue answers.
+func WaitReasons(it *adminclient.Resource) []control.Condition {
+	return slices.DeleteFunc(slices.Clone(it.Status.Conditions), func(c control.Condition) bool {
+		return c.Type == status.CondNotice
+	})
+}
+
 // unavailableReason explains from a queue's status why it may not be answering.
 func unavailableReason(it *adminclient.Resource, members map[string]string) string {
 	var parts []string
 	if it.Live != nil && it.Live.Trouble != "" {
 		parts = append(parts, it.Live.Trouble)
 	}
-	for _, c := range it.Status.Conditions {
+	if adminclient.As[control.Queue](it).Spec.Restoring {
+		parts = append(parts, "its readers wait until `weida restore` has loaded it")
+	}
+	for _, c := range WaitReasons(it) {
 		parts = append(parts, fmt.Sprintf("%s (%s): %s", c.Type, c.Reason, c.Message))
 	}
 	var where []string

@@ -107,3 +107,11 @@ func TestUnavailableReason(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestNoticeExplainsNoWait(t *testing.T) {
+	it := &adminclient.Resource{Leader: "n1"}
+	it.Status.Conditions = []control.Condition{{Type: status.CondNotice, Reason: status.ReasonReadersBehind}}
+	if why := unavailableReason(it, nil); why != "" {
+		t.Errorf("the reason is %q", why)
+	}
+}
