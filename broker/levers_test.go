@@ -253,8 +253,12 @@ func TestRemoveAndMove(t *testing.T) {
 				r.wantRefusal(err, c.code, c.why)
 			}
 		}
+		notes := []string{
+			"the target has a ttl: messages that wait there for 1s are deleted",
+			"the target has no groupConcurrency: consumers can get several messages of one group at once",
+		}
 		if done, err := take("brief", status.Selection{Offsets: []uint64{2}}, true); err != nil ||
-			fmt.Sprint(done.Notes) != "[the target has a ttl: messages that wait there for 1s are deleted]" {
+			!slices.Equal(done.Notes, notes) {
 			t.Errorf("the dry run gave %+v, %v", done, err)
 		}
 		if got := r.bodies("q") + r.bodies("small") + r.bodies("brief"); got != "a0 b1 a2 a3 b4 later" {
