@@ -4144,6 +4144,11 @@ components:
         unacked:
           type: integer
           format: int
+        channelNumbers:
+          type: array
+          items:
+            type: integer
+            format: uint16
       required:
       - node
       - id
@@ -7609,6 +7614,9 @@ components:
         runnable:
           type: integer
           format: uint64
+        sockets:
+          type: integer
+          format: int
       required:
       - uptimeSeconds
       - residentBytes

@@ -64,11 +64,13 @@ func (c *connection) describe() status.AMQPConnection {
 	}
 	for _, ch := range c.openChannels() {
 		d.Channels++
+		d.ChannelNumbers = append(d.ChannelNumbers, ch.number())
 		for _, consumer := range ch.consuming.describeConsumers() {
 			d.Consumers++
 			d.Unacked += consumer.Unacked
 		}
 	}
+	slices.Sort(d.ChannelNumbers)
 	return d
 }
 

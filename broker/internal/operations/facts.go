@@ -90,6 +90,9 @@ func (o *Node) facts(group uint64) admin.Facts {
 	if group == allGroups || group == status.ControlID {
 		f.Memory, f.Build, f.Process = o.memoryState(), o.c.Build, o.process()
 	}
+	if group == status.ControlID && f.Process.ID != 0 {
+		f.Process.Sockets = countSockets()
+	}
 	return f
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"runtime"
 	"runtime/metrics"
+	"strings"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -31,4 +32,23 @@ func (o *Node) process() status.Process {
 		DescriptorLimit: limit, ID: self.PID, Processors: runtime.GOMAXPROCS(0), Goroutines: runtime.NumGoroutine(),
 		Runnable: runnable[0].Value.Uint64(),
 	}
+}
+
+// countSockets returns how many sockets the process has open, or 0 if the system does not tell. It makes a system call
+// for each descriptor.
+func countSockets() (n int) {
+	self, err := procfs.Self()
+	if err != nil {
+		return 0
+	}
+	targets, err := self.FileDescriptorTargets()
+	if err != nil {
+		return 0
+	}
+	for _, target := range targets {
+		if strings.HasPrefix(target, "socket:") {
+			n++
+		}
+	}
+	return n
 }

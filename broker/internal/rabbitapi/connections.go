@@ -2,7 +2,6 @@ package rabbitapi
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/http"
 	"slices"
@@ -53,7 +52,8 @@ type connection struct {
 		Product string `json:"product,omitzero"`
 	} `json:"client_properties"`
 
-	id connectionID
+	id             connectionID
+	channelNumbers []uint16
 }
 
 type connectionID struct {
@@ -82,7 +82,7 @@ func (r *request) visibleConnections() (list []connection, complete bool, _ erro
 			Name: c.From + " -> " + c.Node, GivenName: c.Name, Node: c.Node, Host: c.VirtualHost, User: c.Client,
 			State: "running", Type: "network", Protocol: "AMQP 0-9-1", TLS: c.TLS, Channels: c.Channels,
 			Heartbeat: c.Heartbeat, ConnectedAt: (time.Now().Unix() - c.AgeSeconds) * 1000, Port: ports[c.Node],
-			id: connectionID{c.Node, c.ID},
+			id: connectionID{c.Node, c.ID}, channelNumbers: c.ChannelNumbers,
 		}
 		out.PeerHost, out.PeerPort = splitAddress(c.From)
 		out.Properties.Name, out.Properties.Product = c.Name, c.Product
@@ -214,7 +214,7 @@ func (r *request) consumers() error {
 		ch := &out.Channel
 		ch.Number, ch.Node, ch.User = k.Channel, k.Node, k.Client
 		if c := byID[connectionID{k.Node, k.Connection}]; c != nil {
-			ch.Name, ch.Connection = fmt.Sprintf("%s (%d)", c.Name, k.Channel), c.Name
+			ch.Name, ch.Connection = c.channelName(k.Channel), c.Name
 			ch.PeerHost, ch.PeerPort = c.PeerHost, c.PeerPort
 		}
 		list = append(list, out)

@@ -23,6 +23,8 @@ type process struct {
 	GoroutineLimit  int      `json:"proc_total"`
 	Descriptors     int      `json:"fd_used"`
 	DescriptorLimit int      `json:"fd_total"`
+	Sockets         int      `json:"sockets_used"`
+	SocketLimit     int      `json:"sockets_total"` // any descriptor can be a socket
 	Memory          int      `json:"mem_used"`
 	MemoryLimit     int64    `json:"mem_limit"`
 	MemoryAlarm     bool     `json:"mem_alarm"`
@@ -42,6 +44,7 @@ func processOf(f *status.Facts) *process {
 		Goroutines: p.Goroutines, GoroutineLimit: math.MaxInt32, Descriptors: p.Descriptors,
 		DescriptorLimit: p.DescriptorLimit, Memory: p.ResidentBytes, MemoryLimit: f.Memory.Budget,
 		MemoryAlarm: f.Memory.Incoming.Full, RatesMode: "basic", Plugins: []string{"rabbitmq_management"},
+		Sockets: p.Sockets, SocketLimit: p.DescriptorLimit,
 	}
 }
 

@@ -93,6 +93,7 @@ var routes = []route{
 	{"GET", "nodes/{name}/memory", (*request).nodeMemory},
 	{"GET", "vhosts", (*request).hosts},
 	{"GET", "vhosts/{host}", (*request).oneHost},
+	{"GET", "vhosts/{host}/channels", (*request).channels},
 	{"GET", "vhosts/{host}/connections", (*request).connections},
 
 	{"GET", "queues", (*request).queues},
@@ -110,6 +111,7 @@ var routes = []route{
 	{"GET", "bindings", (*request).bindings},
 	{"GET", "bindings/{host}", (*request).bindings},
 
+	{"GET", "channels", (*request).channels},
 	{"GET", "connections", (*request).connections},
 	{"GET", "connections/{name}", (*request).connection},
 	{"DELETE", "connections/{name}", (*request).closeConnection},

@@ -36,4 +36,7 @@ type Process struct {
 	Processors int    `json:"processors,omitempty"`
 	Goroutines int    `json:"goroutines,omitempty"`
 	Runnable   uint64 `json:"runnable,omitempty"` // goroutines that wait for a processor
+	// Sockets counts the descriptors that are sockets, including those that listen. Only the facts about the control
+	// group have it.
+	Sockets int `json:"sockets,omitempty"`
 }

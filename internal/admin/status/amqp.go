@@ -21,6 +21,8 @@ type AMQPConnection struct {
 	Channels    int    `json:"channels"`
 	Consumers   int    `json:"consumers"`
 	Unacked     int    `json:"unacked"` // deliveries to its consumers
+	// ChannelNumbers are in ascending order. A node of an earlier release leaves them out.
+	ChannelNumbers []uint16 `json:"channelNumbers,omitempty"`
 }
 
 // Cursor returns a text that orders the connections of a cluster.
