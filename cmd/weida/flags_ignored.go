@@ -16,14 +16,13 @@ import (
 // This file finds the flags of a command line that would have no effect.
 
 // conditionFlags choose what a command changes or checks. If only the last of several values counted, the command would
-// act on something that its user has not meant.
+// act on something that its user has not meant. Scripts may repeat the older conditions of peek, replay and redrive,
+// which delete nothing, so those get a warning.
 var conditionFlags = map[string][]string{
-	"peek":                    {"group"},
 	"read":                    {"group"},
 	"remove":                  {"group", "term"},
 	"move":                    {"group", "term"},
-	"replay":                  {"group", "from", "until", "last"},
-	"redrive":                 {"from"},
+	"replay":                  {"group", "last"},
 	"purge":                   {"before"},
 	"delete":                  {"idle"},
 	"close consumer":          {"from"},

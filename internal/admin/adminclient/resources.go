@@ -154,7 +154,7 @@ func (c *Client) resource(ctx context.Context, request Request) (*Resource, erro
 // Get reads one resource.
 func (c *Client) Get(ctx context.Context, kind control.Kind, name string) (*Resource, error) {
 	if name == "" { // its path would be that of the list
-		return nil, fmt.Errorf("the name of the %s is empty", Word(kind))
+		return nil, &EmptyNameError{Kind: kind}
 	}
 	return c.resource(ctx, Request{Path: Path(kind, name)})
 }
@@ -326,4 +326,11 @@ func (c *Client) Delete(ctx context.Context, kind control.Kind, name string, o D
 		q.Set("drainDeadline", o.Drain.String())
 	}
 	return c.resource(ctx, Request{Method: http.MethodDelete, Path: Path(kind, name), Query: q})
+}
+
+// EmptyNameError says that a resource was asked for without a name.
+type EmptyNameError struct{ Kind control.Kind }
+
+func (e *EmptyNameError) Error() string {
+	return fmt.Sprintf("the name of the %s is empty", Word(e.Kind))
 }

@@ -73,6 +73,8 @@ func Status(err error) int {
 		errors.As(err, new(*client.LostError)), errors.As(err, new(*client.ProtocolError)),
 		errors.As(err, new(*adminclient.BadResponseError)):
 		return Unreachable
+	case errors.As(err, new(*adminclient.EmptyNameError)): // scripts rely on this status
+		return Unreachable
 	case errors.As(err, &refused) && refused.Code == wire.MutationIndeterminate:
 		return Indeterminate
 	case errors.As(err, &refused):
