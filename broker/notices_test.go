@@ -196,3 +196,18 @@ func TestStatusSuggestsNoRemovalThatIsRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestHeadersDoNotKeepAQueueFull(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c, ch := startShop(t, 1)
+		c.MakeQueue("shop/q", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLengthBytes: 500, RejectPublish: true}})
+		publishSix(c, ch, "q")
+		time.Sleep(5 * time.Second)
+		wantNotices(c, "shop/q", "Full Refused", "maxLengthBytes of 500")
+		_, _, err := ch.Get("q", true) // the body of the refused message now fits exactly
+		c.Check(err)
+		time.Sleep(5 * time.Second)
+		wantNotices(c, "shop/q", "Refused", "(1 recently")
+	})
+}

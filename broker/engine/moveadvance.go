@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
 )
 
@@ -123,10 +124,14 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		body := &movedBody{ReadCloser: payload}
 		_, ttl := msg.Remaining(m.q.Time()) // a dead message has none
 		bodies = append(bodies, body)
+		returns := move.Stamp.MarksReturns && headers.Get(wire.HeaderOriginQueue) == m.target.Name
 		if move.Selected {
 			headers = selectedHeaders(&msg.Message, headers, m.target.Name)
 		} else {
 			headers = movedHeaders(m.q.o.Name, &msg.Message, headers, &move.Stamp)
+		}
+		if returns {
+			headers = deaths.WithReturn(headers, m.target.Name)
 		}
 		m.stream.Send(ctx, MoveMessage{
 			Seq: msg.TargetSeq, Low: move.Seq, Headers: headers, Delay: duration(ownDelay(&msg.Message, m.q.Time())),

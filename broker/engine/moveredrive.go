@@ -1,13 +1,16 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
+	"weida/internal/cluster/feature"
 )
 
 // RedriveRequest asks for a part of a redrive: the ready messages among the next queue.MoveMax go back to their origin.
@@ -27,6 +30,8 @@ type RedriveRequest struct {
 
 	// Selection, with To, moves these messages in place of the ready ones; see moveselected.go.
 	Selection *queue.Selection `json:"-"`
+	// AskTarget returns Queue.TargetState of a target. It is nil below cluster version 10.
+	AskTarget askTarget `json:"-"`
 }
 
 // RedriveResult says what a RedriveRequest did. After an error the same request can be made again.
@@ -43,6 +48,8 @@ type RedriveResult struct {
 	// A dry run also counts the headers among Bytes, and the messages whose group has no effect in their target.
 	HeaderBytes map[string]uint64 `json:"headerBytes,omitempty"`
 	Grouped     map[string]uint64 `json:"grouped,omitempty"`
+	// Groups is what a dry run would add to the message groups of the targets that limit them.
+	Groups []status.GroupLoad `json:"groups,omitempty"`
 
 	// Code is that of the error that ended the part. MutationIndeterminate says that Moved may be too low.
 	Code   wire.Code `json:"code,omitempty"`
@@ -70,6 +77,7 @@ type redriveGroup struct {
 	messages   []*queue.Message
 	selection  *queue.Selection // nil unless an operator has selected them
 	allowDrops bool
+	ask        askTarget // may be nil
 }
 
 // Redrive moves a part of the queue's messages back. Each leaves this queue by a move, so it reaches its target exactly
@@ -122,9 +130,13 @@ func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveRe
 		}
 	}
 	for _, g := range groups {
+		var f *moveFailure
 		if req.DryRun {
-			m.countGroup(g, res)
-		} else if f := m.moveGroup(ctx, g, res, skipped); f != nil {
+			f = m.countGroup(ctx, g, res)
+		} else {
+			f = m.moveGroup(ctx, g, res, skipped)
+		}
+		if f != nil {
 			return f
 		}
 	}
@@ -156,7 +168,7 @@ func (m *Mover) selectTarget(req *RedriveRequest, msg *queue.Message, groups *[]
 	}
 	i := slices.IndexFunc(*groups, func(g *redriveGroup) bool { return req.To != 0 || g.target.Metadata.Name == origin })
 	if i < 0 {
-		g := &redriveGroup{allowDrops: req.AllowDrops}
+		g := &redriveGroup{allowDrops: req.AllowDrops, ask: req.AskTarget}
 		if reason := m.lookUpTarget(req, origin, &g.target); reason != "" {
 			return reason
 		}
@@ -190,9 +202,16 @@ func (m *Mover) lookUpTarget(req *RedriveRequest, origin string, target *control
 }
 
 // countGroup adds a group to the result of a dry run.
-func (m *Mover) countGroup(g *redriveGroup, res *RedriveResult) {
+func (m *Mover) countGroup(ctx context.Context, g *redriveGroup, res *RedriveResult) *moveFailure {
+	groups, f := m.groupLoads(ctx, g)
+	if f != nil {
+		return f
+	}
 	name := g.target.Metadata.Name
 	for _, msg := range g.messages {
+		if load, ok := groups[msg.Offset]; ok {
+			res.Groups = addGroupLoad(res.Groups, load)
+		}
 		if res.Moved[name]++; g.bounds().CountsBytes() {
 			load := m.loadOf(msg, g.bounds())
 			res.Bytes[name] += load.Cost()
@@ -204,6 +223,7 @@ func (m *Mover) countGroup(g *redriveGroup, res *RedriveResult) {
 			}
 		}
 	}
+	return nil
 }
 
 // moveGroup moves a group, and counts its messages as moved or skipped. It goes on after a message that is unfit.
@@ -250,10 +270,16 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	if len(offsets) == 0 || (g.selection != nil && noRoom != nil) {
 		return 0, noRoom
 	}
-	if g.selection != nil {
-		offsets = nil
+	checkDrops, f := g.watchDrops(ctx)
+	if f != nil {
+		return 0, f
 	}
-	if begun, f = m.begin(ctx, &queue.MoveRequest{Target: m.target.UID, Offsets: offsets}, g.selection); f != nil {
+	req := &queue.MoveRequest{Target: m.target.UID}
+	if g.selection == nil {
+		req.Offsets = offsets
+	}
+	req.Stamp.MarksReturns = g.target.Spec.KeepsHistory() && m.q.proposer.reached(feature.MarkedReturns)
+	if begun, f = m.begin(ctx, req, g.selection); f != nil {
 		if f.code != wire.LedElsewhere && f.code != wire.MessageUnavailable { // the entry may be in the log
 			f.code = wire.MutationIndeterminate
 		}
@@ -270,7 +296,7 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	case done < begun:
 		return done, failure(wire.QueueDeleted, "the queue %q was deleted during the move", g.target.Metadata.Name)
 	default:
-		f = noRoom
+		f = cmp.Or(checkDrops(), noRoom)
 	}
 	return begun, f
 }
@@ -328,11 +354,16 @@ func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64,
 	if err != nil {
 		return nil, targetFailure(m.target.Name, err)
 	}
+	groups, f := m.groupLoads(ctx, g)
+	if f != nil {
+		return nil, f
+	}
 	var added capacity.Load
+	tally := make(capacity.GroupTally)
 	for _, msg := range g.messages {
 		added = added.Plus(m.loadOf(msg, bounds))
-		if err := bounds.Check(has, added); err != nil {
-			return offsets, &moveFailure{code: err.Code, text: sentence(err.Detail), ofTarget: true}
+		if err := cmp.Or(bounds.Check(has, added), tally.Add(groups[msg.Offset])); err != nil {
+			return offsets, refusalOf(err)
 		}
 		offsets = append(offsets, msg.Offset)
 	}

@@ -45,6 +45,7 @@ type Message struct {
 	Size int64 // of an inline payload, in bytes
 
 	stored       int64 // the bytes of its headers and its original payload
+	payload      int64 // the bytes of its original payload
 	want         wire.Want
 	timeout      time.Duration // for want, from the commit on
 	offset, term uint64        // set when it is applied
@@ -148,7 +149,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	m := Message{
 		Seq: f.Seq, Size: int64(len(f.Body)), stored: int64(len(f.Headers)) + int64(originalLength(f)), want: f.Want,
 		timed: f.Delay|f.TTL != 0 || f.Restored != nil || f.Key != "" || f.InOrder, keyed: f.Key != "",
-		inOrder: f.InOrder,
+		inOrder: f.InOrder, payload: int64(originalLength(f)),
 		timeout: cmp.Or(time.Duration(f.Within)*time.Millisecond, WantTimeout),
 	}
 	if m.want.IsZero() {

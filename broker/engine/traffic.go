@@ -30,7 +30,7 @@ func countDeliveries(entry *traffic.Entry, c *queue.Command, effects []queue.Eff
 func (p *Producer) countRefusal(m *Message, why *wire.Error, stored bool) {
 	q, cause := p.q, p.q.causeOf(m, why.Code)
 	if cause == traffic.BytesLimit || cause == traffic.LengthLimit {
-		q.traffic.Unfit(uint64(m.stored), q.Counts().In)
+		q.traffic.Unfit(uint64(m.stored), uint64(m.payload), q.Counts().In)
 	}
 	if cause != 0 && !queue.IsMover(p.id) {
 		q.traffic.Refused(q.o.Clock.Now(), cause, 1, stored)

@@ -78,6 +78,8 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.Move != nil && c.Move.Stamp.MarksReturns:
+		return feature.MarkedReturns
 	case c.Origin != nil:
 		return feature.HistoryOrigins
 	case c.Kind >= Pause || c.Selection != nil:
@@ -276,7 +278,7 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagMoveStamp:
 			valid = c.decodeStamp(&value)
 		case tagMoveFlags:
-			valid = c.Kind == BeginMove && c.Move.Dead && c.Move.Stamp.setFlags(value.Uint())
+			valid = c.Kind == BeginMove && c.Move.Stamp.setFlags(value.Uint()) && c.Move.Stamp.suits(c.Move.Dead)
 		case tagRaises:
 			c.RaisesLimits = value.Uint() == 1
 			valid = c.RaisesLimits && (c.Kind == Attach || c.Kind == Lease)
@@ -438,6 +440,8 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.moves.stamp.MarksReturns:
+		return feature.MarkedReturns
 	case s.history.hasOrigin():
 		return feature.HistoryOrigins
 	case s.pause.active() || s.moves.selected:

@@ -71,6 +71,13 @@ func (s *State) countReadyBytes() uint64 {
 	return b.readyBytes.sum
 }
 
+// ReadyBytes returns what counts against Policy.MaxLengthBytes: the size of the ready messages without their headers.
+func (s *State) ReadyBytes() uint64 { return s.countReadyBytes() }
+
+// Overflowed counts the messages that have died at the maximum length, with or without a dead-letter route. No snapshot
+// has the count, so only two values of one replica in one term can be compared.
+func (s *State) Overflowed() uint64 { return s.overflowed }
+
 // BodyBytes returns the size of the present messages without their headers. It looks at all of them.
 func (v *View) BodyBytes() (sum uint64) {
 	v.s.backlog.present.stretches(0, func(_, n uint64, m message) bool {
@@ -92,6 +99,7 @@ func (s *State) dropOldest(out []Effect) []Effect {
 		for n := 0; n < FireMax && s.tooLong(); n++ {
 			offset, attempts, _ := s.take(false)
 			out = s.kill(offset, attempts, DeadMaxLength, out)
+			s.overflowed++
 		}
 	}
 	if s.surplus != (surplus{}) {

@@ -39,9 +39,11 @@ func (s *State) rejectAtLength(c *Command, p *producer, payload uint64) Reason {
 	case !s.policy.RejectPublishDLX || !s.policy.DeadLetter || p == nil || !amqp && !IsMover(p.id):
 		return TooLong
 	}
-	if c.Dead, c.Delay, c.TTL = DeadMaxLength, 0, 0; amqp {
+	c.Dead, c.Delay, c.TTL = DeadMaxLength, 0, 0
+	if amqp {
 		return TooLong
 	}
+	s.overflowed++
 	return 0
 }
 

@@ -91,7 +91,7 @@ func (r *Restorer) parkedMove(d *decoder) string {
 	if i < len(s.moves.parked) || len(s.moves.messages) > 0 && s.moves.target == m.target {
 		return "the target is out of order, or has the move under way"
 	}
-	if !m.stamp.setFlags(d.Uint()) || !m.stamp.Keep {
+	if !m.stamp.setFlags(d.Uint()) || !m.stamp.Keep || !m.stamp.suits(true) {
 		return "the flags are invalid"
 	}
 	for last := (parkedMessage{}); len(d.Rest) > 0 && d.Err == nil; {

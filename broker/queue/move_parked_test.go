@@ -71,3 +71,20 @@ func TestParkedMoveResumes(t *testing.T) {
 		t.Errorf("the move resumes as %+v", move)
 	}
 }
+
+func TestRedriveKeepsItsStampInLogAndSnapshot(t *testing.T) {
+	s := new(queue.State)
+	s.Apply(queue.Command{Kind: queue.Publish, Body: queue.Ref{Term: 1, Seq: 1}}, nil)
+	begin := queue.Command{Kind: queue.BeginMove, Move: &queue.MoveRequest{
+		Target: 7, Offsets: []uint64{0}, Stamp: queue.MoveStamp{MarksReturns: true},
+	}}
+	decoded, err := queue.Decode(begin.Append(nil))
+	if err != nil || decoded.ClusterVersion() != feature.MarkedReturns {
+		t.Fatalf("the command is decoded as %+v: %v", decoded, err)
+	}
+	s.Apply(decoded, nil)
+	s = reopened(t, s)
+	if move, _ := s.Move(); !move.Stamp.MarksReturns || s.ClusterVersion() != feature.MarkedReturns {
+		t.Errorf("the move is %+v, at version %d", move, s.ClusterVersion())
+	}
+}

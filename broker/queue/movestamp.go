@@ -26,6 +26,10 @@ type MoveStamp struct {
 	DefaultExchange, DefaultExchangeIfAMQP bool
 	// LargeHeaders says that what the move adds may make the headers large.
 	LargeHeaders bool
+
+	// MarksReturns says that a dead letter which returns to its origin gets a header that tells so. It is the only flag
+	// of a redrive or of a move of selected messages, and needs cluster version 10.
+	MarksReturns bool
 }
 
 // hasValues reports whether the stamp has anything but flags.
@@ -34,8 +38,10 @@ func (m *MoveStamp) hasValues() bool {
 }
 
 // flagFields returns the flags in the order of their bits, from the lowest.
-func (m *MoveStamp) flagFields() [5]*bool {
-	return [...]*bool{&m.Keep, &m.Overflow, &m.DefaultExchange, &m.DefaultExchangeIfAMQP, &m.LargeHeaders}
+func (m *MoveStamp) flagFields() [6]*bool {
+	return [...]*bool{
+		&m.Keep, &m.Overflow, &m.DefaultExchange, &m.DefaultExchangeIfAMQP, &m.LargeHeaders, &m.MarksReturns,
+	}
 }
 
 func (m *MoveStamp) flags() (bits uint64) {
@@ -53,6 +59,14 @@ func (m *MoveStamp) setFlags(bits uint64) bool {
 		*set = bits&(1<<i) != 0
 	}
 	return bits != 0 && bits == m.flags()
+}
+
+// suits reports whether the flags are valid for a move of dead messages, or else for any other move.
+func (m *MoveStamp) suits(dead bool) bool {
+	if dead {
+		return !m.MarksReturns
+	}
+	return *m == MoveStamp{MarksReturns: true}
 }
 
 // append leaves out the flags.
@@ -95,8 +109,9 @@ func (r *Restorer) moveStamp(d *decoder) string {
 
 func (r *Restorer) moveFlags(d *decoder) string {
 	m := &r.s.moves.move
-	if m.stamp.flags() != 0 || !m.stamp.setFlags(d.Uint()) || len(m.messages) == 0 || m.messages[0].reason == 0 {
-		return "they are empty, unknown or repeated, or no move of dead messages is under way"
+	if m.stamp.flags() != 0 || !m.stamp.setFlags(d.Uint()) || len(m.messages) == 0 ||
+		!m.stamp.suits(m.messages[0].reason != 0) {
+		return "they are empty, unknown or repeated, or no move that they suit is under way"
 	}
 	return ""
 }

@@ -29,6 +29,8 @@ type State struct {
 	extended bool
 	// refusedInOrder is set by the refusal of a publish with InOrder, until the next Tick.
 	refusedInOrder bool
+
+	overflowed uint64 // see Overflowed
 }
 
 // Counts returns the message counts.

@@ -34,6 +34,7 @@ func newReplay() *cobra.Command {
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the range without publishing")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeFlagNames(control.KindQueue)) // the flag exists
 	cmd.Flags().BoolVar(&o.SkipRepeats, "skip-repeats", false, "leave out retries, and messages that are not yet settled")
+	cmd.Flags().BoolVar(&o.SkipExpired, "skip-expired", false, "leave out messages whose AMQP expiration has passed")
 	selector, allowDrops := historyFlags(cmd), allowDropsFlag(cmd)
 	singleFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) (err error) {

@@ -20,8 +20,12 @@ func (o *Node) addNotices(live *status.Live, q *engine.Queue) {
 		return
 	}
 	report := q.Traffic()
+	var bodies uint64
+	if report.Unfit > 0 && k.Spec.Delivery.MaxLengthBytes != 0 {
+		q.Read(func(s *queue.State) { bodies = s.ReadyBytes() + report.UnfitBody })
+	}
 	list := slices.Concat(
-		fullNotices(&k.Spec, q.Counts(), report.Unfit),
+		fullNotices(&k.Spec, q.Counts(), report.Unfit, bodies),
 		burstNotices(report.Bursts),
 		readerNotices(live.History),
 		o.defaultsNotices(k.Metadata.Name),
@@ -36,8 +40,9 @@ func (o *Node) addNotices(live *status.Live, q *engine.Queue) {
 }
 
 // fullNotices returns a notice if a queue is at one of its limits. A limit in bytes is seldom met exactly. It also
-// counts as reached while there is no room for the last refused publish, which had unfit bytes.
-func fullNotices(spec *control.QueueSpec, c queue.Counts, unfit uint64) []status.Notice {
+// counts as reached while there is no room for the last refused publish, which had unfit bytes. bodies is the size
+// of the bodies of that publish and of the ready messages.
+func fullNotices(spec *control.QueueSpec, c queue.Counts, unfit, bodies uint64) []status.Notice {
 	full := func(reason, format string, args ...any) []status.Notice {
 		message := fmt.Sprintf(format, args...) + "; consume messages, or raise the limit"
 		return []status.Notice{{State: "full", Reason: reason, Message: message}}
@@ -53,8 +58,7 @@ func fullNotices(spec *control.QueueSpec, c queue.Counts, unfit uint64) []status
 		return full(status.ReasonFull, "it has reached its limits.bytes of %d"+refuses, limits.Bytes)
 	case atLength && rejects:
 		return full(status.ReasonFull, "it has reached its delivery.maxLength of %d"+refuses, p.MaxLength)
-	case p.MaxLengthBytes != 0 && rejects && unfit > 0 && c.Ready > 0 &&
-		c.Bytes-queue.MessageCost*c.Present()+unfit > p.MaxLengthBytes:
+	case p.MaxLengthBytes != 0 && rejects && c.Ready > 0 && bodies > p.MaxLengthBytes:
 		return full(status.ReasonFull, "it has reached its delivery.maxLengthBytes of %d"+refuses, p.MaxLengthBytes)
 	case atLength:
 		fate := "deletes"

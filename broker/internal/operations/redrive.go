@@ -15,6 +15,7 @@ import (
 	"weida/broker/peer"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
 	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
@@ -34,7 +35,7 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 	res, err := o.redriveParts(ctx, r, loads)
 	for _, name := range slices.Sorted(maps.Keys(res.Targets)) {
 		target := o.targetOf(name, r.AllowDrops)
-		notes := target.MoveNotes()
+		notes := target.MoveNotes(o.asksTargets())
 		if r.DryRun && err == nil {
 			losses, refused := o.previewTarget(ctx, target, loads[name])
 			if refused != nil {
@@ -74,6 +75,7 @@ func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, loads map[stri
 	if r.DryRun {
 		limit = dryRunTime
 	}
+	groups := make(capacity.GroupTally)
 	for progress := start; !res.Done && ctx.Err() == nil; {
 		if req.Start, req.End = res.Next, res.End; r.Count != 0 {
 			req.Count = r.Count - res.Moved
@@ -84,7 +86,11 @@ func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, loads map[stri
 			loads[name] = loads[name].Plus(loadOf(&part, name))
 		}
 		res.Done = r.Count != 0 && res.Moved >= r.Count || part.Code == 0 && res.Next >= res.End
+		groupFull := groups.Add(part.Groups...)
 		switch {
+		case groupFull != nil:
+			res.Done = false
+			return res, groupFull
 		case part.Code != 0 && !retry.Has(part.Code, retry.LeaderMoved):
 			res.Done = false
 			return res, &wire.Error{Code: part.Code, Detail: part.Detail}
@@ -223,7 +229,31 @@ func (o *Node) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRe
 	if o.registry.AwaitIndex(wait, slices.Max(slices.Concat(req.Allowed, req.Denied, []uint64{req.To}))) != nil {
 		return engine.RedriveResult{Code: wire.LedElsewhere}
 	}
+	if o.asksTargets() {
+		req.AskTarget = o.askTarget
+	}
 	return o.cluster.Movers.Redrive(ctx, q, req)
+}
+
+var targetState = declareOnLeader(leaderCall[[]uint64, status.TargetState]{
+	name: "targetState", version: feature.TargetStates, what: "Checking a target",
+	serve: func(l ledQueue, ctx context.Context, groups []uint64) (status.TargetState, *wire.Error) {
+		if err := l.confirmLeadership(ctx); err != nil {
+			return status.TargetState{}, err
+		}
+		return l.q.TargetState(groups), nil
+	},
+})
+
+func (o *Node) asksTargets() bool { return o.cluster.Version() >= feature.TargetStates }
+
+// askTarget asks the leader of a move's target for its drops, and for the sizes of the message groups with some hashes.
+func (o *Node) askTarget(ctx context.Context, uid uint64, groups []uint64) (status.TargetState, *wire.Error) {
+	state, err := targetState.onLeader(ctx, o, uid, groups)
+	if coded, ok := errors.AsType[*wire.Error](err); ok || err == nil {
+		return state, coded
+	}
+	return state, &wire.Error{Code: wire.NoQuorum, Detail: err.Error()}
 }
 
 // holdRequest asks a queue's leader to set the end of a hold on the queue's moves. It is safe to repeat.

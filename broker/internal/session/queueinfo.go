@@ -31,6 +31,9 @@ func (s *session) describeQueue(ctx context.Context, w io.Writer, f wire.AskQueu
 	if view.Spec.Delivery.MaxLengthBytes != 0 {
 		view.BodyBytes = q.BodyBytes()
 	}
+	if view.Spec.Delivery.HasMaxLength() {
+		view.Drops = q.TargetState(nil).Drops
+	}
 	if info, _, none := q.History(); none == nil {
 		view.Live.History = status.HistoryOf(info, q.Readers(), time.Now())
 	}

@@ -60,8 +60,9 @@ type Report struct {
 	Window       time.Duration // between the two: 5 to 10 s, or the time for which the replica has led
 	Refused      uint64        // all refused publishes
 	// Unfit is the size of the last publish that found no room. It is 0 once the queue has taken a later one.
-	Unfit  uint64
-	Bursts []Burst // that have not ended, in order of cause
+	Unfit     uint64
+	UnfitBody uint64  // of Unfit: the bytes without the headers
+	Bursts    []Burst // that have not ended, in order of cause
 }
 
 // Counter belongs to one replica. The zero value is ready, and it is safe for concurrent use.
@@ -72,6 +73,7 @@ type Counter struct {
 	withdrawn      uint64 // deliveries that now.Delivered counts, and that no consumer has seen
 	refused        uint64
 	unfit, unfitAt uint64 // see Report.Unfit; unfitAt is the count In after that publish
+	unfitBody      uint64
 	bursts         []Burst
 }
 
@@ -130,11 +132,11 @@ func (c *Counter) Refused(now time.Time, cause Cause, n uint64, stored bool) {
 	c.note(now, cause, n)
 }
 
-// Unfit records the size of a publish that found no room. in is the queue's count In after it.
-func (c *Counter) Unfit(size, in uint64) {
+// Unfit records the size of a publish that found no room, and that of its body. in is the queue's count In after it.
+func (c *Counter) Unfit(size, body, in uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unfit, c.unfitAt = size, in
+	c.unfit, c.unfitBody, c.unfitAt = size, body, in
 }
 
 // Dropped counts n dropped messages that the queue's counts do not show as such.
@@ -151,9 +153,9 @@ func (c *Counter) Report(now time.Time) Report {
 	c.advance(now)
 	c.endBursts(now)
 	if c.now.In > c.unfitAt {
-		c.unfit = 0
+		c.unfit, c.unfitBody = 0, 0
 	}
-	return Report{c.now, c.older.Figures, now.Sub(c.older.at), c.refused, c.unfit, slices.Clone(c.bursts)}
+	return Report{c.now, c.older.Figures, now.Sub(c.older.at), c.refused, c.unfit, c.unfitBody, slices.Clone(c.bursts)}
 }
 
 func (c *Counter) adopt(k *queue.Counts) {

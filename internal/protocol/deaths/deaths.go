@@ -154,3 +154,14 @@ func with(h wire.Headers, list []Death, version8 bool) wire.Headers {
 	}
 	return h.With(Header, "")
 }
+
+// ReturnHeader names the queue to which an operator has returned a dead letter. Such a message loses its deaths.
+const ReturnHeader = "weida-returned-to"
+
+// WithReturn returns the headers with ReturnHeader, unless they would exceed their limits or become large.
+func WithReturn(h wire.Headers, queue string) wire.Headers {
+	if made := h.With(ReturnHeader, queue); Fits(h, made, false) {
+		return made
+	}
+	return h
+}

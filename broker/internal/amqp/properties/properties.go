@@ -119,7 +119,7 @@ func parse(raw []byte) (p frame.Properties, ok bool) {
 func isOwn(key string) bool {
 	switch key {
 	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority, deaths.Header,
-		wire.HeaderAMQPExpanded, routing.HeaderFurtherKeys, HeaderRequester, wire.HeaderGroup:
+		wire.HeaderAMQPExpanded, routing.HeaderFurtherKeys, HeaderRequester, wire.HeaderGroup, deaths.ReturnHeader:
 		return true
 	}
 	return wire.IsDeadLetterHeader(key)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"weida/broker/client"
 	"weida/broker/wire"
@@ -28,8 +29,9 @@ import (
 type ReplayOptions struct {
 	Queue, To, From, Until string
 	Selector
-	DryRun, AllowDrops, SkipRepeats bool
-	Warnings                        io.Writer // gets what the target can lose, and the repeats
+	DryRun, AllowDrops       bool
+	SkipRepeats, SkipExpired bool
+	Warnings                 io.Writer // gets what the target can lose, and the repeats
 }
 
 // Replayed is the result of the run that has completed a replay.
@@ -43,6 +45,8 @@ type Replayed struct {
 	DryRun bool   `json:"dryRun"`
 	// Repeats counts the messages that --skip-repeats leaves out, with or without that flag.
 	Repeats uint64 `json:"repeats,omitempty"`
+	// Expired counts the messages that --skip-expired leaves out, with or without that flag.
+	Expired uint64 `json:"expired,omitempty"`
 }
 
 type replayPlan struct {
@@ -82,7 +86,10 @@ func Replay(ctx context.Context, cluster remote.Cluster, o ReplayOptions, report
 	}
 	defer func() { _ = p.Close(ctx) }() // each message has had its result, or the run has failed
 	r := &replayRun{o: o, client: c, producer: p, plan: plan, at: plan.start}
-	r.selection = replaySelection{matcher: *conditions, queue: o.Queue, skipRepeats: o.SkipRepeats}
+	r.selection = replaySelection{
+		matcher: *conditions, queue: o.Queue, skipRepeats: o.SkipRepeats, skipExpired: o.SkipExpired, now: time.Now(),
+		tasks: make(taskSet),
+	}
 	err = r.prepare(ctx, cluster, h)
 	switch {
 	case err != nil && !o.DryRun && !plan.resumed:

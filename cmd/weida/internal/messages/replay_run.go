@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 
 	"weida/broker/client"
@@ -41,11 +42,17 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 	if err := r.selection.findPending(ctx, r.client, r.at.Offset, r.plan.end); err != nil {
 		return err
 	}
+	if r.o.SkipRepeats {
+		if err := r.selection.findTasks(ctx, r.client, r.plan.start.Offset, r.at.Offset); err != nil {
+			return err
+		}
+	}
 	r.warn(r.target.Notes())
 	if !r.o.DryRun && !r.o.AllowDrops && r.target.Queue.Spec.History.Bytes == 0 { // the range is read only once
 		return r.target.checkStart(capacity.Load{Messages: r.plan.end - min(r.at.Offset, r.plan.end)})
 	}
 	survey := r.selection
+	survey.tasks = maps.Clone(survey.tasks)
 	err = scanHistory(ctx, r.client, r.o.Queue, r.at.Offset, r.plan.end, func(m *client.Record) error {
 		_, err := survey.take(m)
 		return err
@@ -80,7 +87,7 @@ func (r *replayRun) warnOfSelection() {
 func (r *replayRun) result(count uint64, gaps gapCount) Replayed {
 	return Replayed{
 		Queue: r.o.Queue, To: r.o.To, From: r.at.Offset, End: r.plan.end, Count: count, Missed: uint64(gaps),
-		DryRun: r.o.DryRun, Repeats: r.selection.repeats(),
+		DryRun: r.o.DryRun, Repeats: r.selection.repeats(), Expired: r.selection.expired,
 	}
 }
 
@@ -124,15 +131,22 @@ func (r *replayRun) run(ctx context.Context, report func(Replayed) error) error 
 	} else if err := o.begin(ctx, c, mark); err != nil {
 		return wording.Distinct(wording.AsRead(err), c.Retire(ctx, o.To, name))
 	}
-	k := &copier{queue: o.Queue, producer: r.producer, selection: &r.selection, target: r.target, gaps: r.reportStartGap()}
+	k := &copier{
+		queue: o.Queue, producer: r.producer, selection: &r.selection, target: r.target, gaps: r.reportStartGap(),
+	}
+	checkDrops := r.target.watchDrops(ctx)
 	err := k.copyRange(ctx, c, r.at, r.plan.end)
+	var dropped error
+	if k.sent > 0 {
+		dropped = checkDrops()
+	}
 	r.warnOfSelection()
 	if err != nil {
 		if ctx.Err() != nil {
 			err = exit.Errorf(exit.Indeterminate, "interrupted")
 		}
 		return fmt.Errorf("%w\nthe replay is unfinished; the same command continues it, and `%s delete reader %s %s` "+
-			"gives it up", err, wording.Self(), shell.Quote(o.Queue), shell.Quote(name))
+			"gives it up", errors.Join(err, dropped), wording.Self(), shell.Quote(o.Queue), shell.Quote(name))
 	}
 	if err := report(r.result(k.sent, k.gaps)); err != nil {
 		return err
@@ -142,5 +156,8 @@ func (r *replayRun) run(ctx context.Context, report func(Replayed) error) error 
 		fmt.Fprintf(os.Stderr, "warning: the replay is complete, but its reader or producer id %s may remain: %s\n",
 			wording.Word(name), wording.Error(err))
 	}
-	return k.gaps.err()
+	if dropped != nil {
+		dropped = fmt.Errorf("%w\nthe replay is complete; the same command would start a new one", dropped)
+	}
+	return errors.Join(dropped, k.gaps.err())
 }

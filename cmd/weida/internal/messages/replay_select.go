@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
+	"time"
 
 	"weida/broker/client"
 	"weida/broker/wire"
@@ -21,12 +23,16 @@ type replaySelection struct {
 	matcher
 	queue       string
 	skipRepeats bool
-	pending     []uint64 // the offsets that the source's workers will still get, in order
-	delayed     []uint64 // of those
+	skipExpired bool
+	now         time.Time // the start of the run, by which a message has expired or not
+	tasks       taskSet   // of the matching messages so far
+	pending     []uint64  // the offsets that the source's workers will still get, in order
+	delayed     []uint64  // of those
 
 	taken    capacity.Load
 	largest  uint64 // of the taken bodies
-	expiring uint64 // taken messages with the AMQP property expiration
+	expiring uint64 // taken messages whose AMQP expiration has not passed
+	expired  uint64 // matching messages whose AMQP expiration has passed, apart from repeats that are left out
 	// These count the matching messages that have returned to the source, and those of pending and of delayed.
 	retries, waiting, early uint64
 	foreign                 uint64 // matching dead letters that have not died in the source
@@ -60,26 +66,60 @@ func (s *replaySelection) take(m *client.Record) (io.Reader, error) {
 	if body == nil {
 		return nil, err
 	}
-	repeats := s.countRepeat(m)
-	if repeats && s.skipRepeats {
+	headers := client.ExpandHeaders(m.Headers)
+	repeats := s.countRepeat(m.Offset, headers)
+	leftOut := repeats && s.skipRepeats
+	if !leftOut {
+		expired := s.countExpiration(m.Time, headers)
+		leftOut = expired && s.skipExpired
+	}
+	if leftOut {
 		body = nil
 	} else {
 		s.taken = s.taken.Plus(loadOf(m))
-		if m.Headers.Get(header.Expiration) != "" {
-			s.expiring++
-		}
 		s.largest = max(s.largest, uint64(m.Length))
 	}
 	return body, nil
 }
 
-// countRepeat reports whether a message is a repeat, and counts it.
-func (s *replaySelection) countRepeat(m *client.Record) bool {
-	died := deaths.Of(m.Headers)
-	_, pending := slices.BinarySearch(s.pending, m.Offset)
-	_, delayed := slices.BinarySearch(s.delayed, m.Offset)
+// findTasks learns the tasks in the part of a range that an earlier run has replayed.
+func (s *replaySelection) findTasks(ctx context.Context, c *client.Client, from, end uint64) error {
+	probe := matcher{filter: s.filter}
+	return scanHistory(ctx, c, s.queue, from, end, func(m *client.Record) error {
+		body, err := probe.match(m)
+		if body != nil {
+			s.tasks.add(client.ExpandHeaders(m.Headers))
+		}
+		return err
+	})
+}
+
+// countExpiration reports whether the AMQP expiration of a message has passed, and counts it.
+func (s *replaySelection) countExpiration(published time.Time, h wire.Headers) bool {
+	ms, err := strconv.ParseInt(h.Get(header.Expiration), 10, 64)
+	wasDead := len(deaths.Of(h)) > 0 || h.Get(deaths.ReturnHeader) != "" // a death ends the expiration
 	switch {
-	case slices.ContainsFunc(died, func(d deaths.Death) bool { return d.Queue == s.queue }):
+	case err != nil || ms < 0 || wasDead:
+		return false
+	case s.now.Sub(published).Milliseconds() < ms:
+		s.expiring++
+		return false
+	}
+	s.expired++
+	return true
+}
+
+// countRepeat reports whether a message is a repeat, and counts it.
+func (s *replaySelection) countRepeat(offset uint64, h wire.Headers) bool {
+	died, retried := deaths.Of(h), s.tasks.hasRetried(h)
+	if s.skipRepeats || len(s.tasks) < countedTasksMax {
+		s.tasks.add(h)
+	}
+	_, pending := slices.BinarySearch(s.pending, offset)
+	_, delayed := slices.BinarySearch(s.delayed, offset)
+	switch {
+	case retried, h.Get(deaths.ReturnHeader) == s.queue,
+		slices.ContainsFunc(died, func(d deaths.Death) bool { return d.Queue == s.queue }):
 		s.retries++
 	case delayed:
 		s.early++
@@ -115,13 +155,16 @@ func (s *replaySelection) notes() (notes []string) {
 		notes = append(notes, wording.Amount(s.foreign, "dead letter")+" of other queues: each is replayed, also if an "+
 			"application has published it as a retry")
 	}
-	if s.skipRepeats && s.taken.Messages > 1 {
-		notes = append(notes, "--skip-repeats does not recognize a message that a redrive or a move has brought back, or "+
-			"that an application has published again: each is a further copy of its job")
+	if s.expired > 0 {
+		effect := "each copy is delivered all the same; --skip-expired leaves such messages out"
+		if s.skipExpired {
+			effect = "left out"
+		}
+		notes = append(notes, wording.Amount(s.expired, "message")+" whose AMQP expiration has passed: "+effect)
 	}
 	if s.expiring > 0 {
-		notes = append(notes, wording.Amount(s.expiring, "message")+" with an AMQP expiration: it has no effect on the "+
-			"copy, also if the original has expired")
+		notes = append(notes, wording.Amount(s.expiring, "message")+" with an AMQP expiration that has not passed: "+
+			"it has no effect on the copy")
 	}
 	return notes
 }

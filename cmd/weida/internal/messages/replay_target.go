@@ -17,6 +17,7 @@ import (
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -63,11 +64,13 @@ func openTarget(ctx context.Context, cluster remote.Cluster, c *client.Client, o
 	switch {
 	case err == nil:
 		return t, nil
-	case o.AllowDrops || (older && api == nil):
+	case older: // a script that needed no admin API must keep working during an upgrade
+		fmt.Fprintf(o.Warnings, "warning: the target is not checked, and its policy may drop messages; below cluster "+
+			"version %d, the check needs an `admin` address in the context file that answers\n", feature.AskQueue)
+		return t, nil
+	case o.AllowDrops:
 		fmt.Fprintln(o.Warnings, "warning: without the admin API, the target is not checked; its policy may drop messages")
 		return t, nil
-	case older:
-		err = adminErr
 	}
 	return nil, fmt.Errorf("cannot check the target's policy, which only --allow-drops does without: %w", err)
 }
@@ -111,6 +114,34 @@ func (t *replayTarget) refresh(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// watchDrops returns a function that fails if the target has dropped messages since this call. It passes if the target
+// does not tell.
+func (t *replayTarget) watchDrops(ctx context.Context) (check func() error) {
+	before, known := t.countDrops(ctx)
+	return func() error {
+		after, ok := t.countDrops(ctx)
+		if !known || !ok {
+			return nil
+		}
+		return refusal(t.CheckDropped(before, after))
+	}
+}
+
+// countDrops asks the target's leader, and below cluster version 10 the admin API.
+func (t *replayTarget) countDrops(ctx context.Context) (_ status.Drops, known bool) {
+	if !t.WatchesDrops() {
+		return status.Drops{}, false
+	}
+	if d, err := askLeader(ctx, t.client, t.Queue.Metadata.Name); err == nil {
+		return d.Drops, true
+	}
+	q, err := t.describe(ctx, t.Queue.Metadata.Name)
+	if err != nil || q.Live == nil {
+		return status.Drops{}, false
+	}
+	return status.Drops{Deleted: q.Live.Dropped}, true
 }
 
 // admit returns nil once the target has room for a message. flush waits for the results of the earlier ones.

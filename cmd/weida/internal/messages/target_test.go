@@ -366,7 +366,7 @@ func TestNotesOnGroupsAndDeadLetters(t *testing.T) {
 		r.fill("from", `"history":{"age":"24h"}`, 0)
 		r.addJobs("from", wire.HeaderGroup, "acme")
 		r.fill("plain", "", 0)
-		r.fill("grouped", `"delivery":{"groupConcurrency":1},"limits":{"groupMessages":2}`, 0)
+		r.fill("grouped", `"delivery":{"groupConcurrency":1},"limits":{"groupMessages":3}`, 0)
 		r.fill("short", `"delivery":{"maxLength":1,"deadLetterQueue":"plain"}`, 0)
 		for _, command := range []string{"replay", "move", "redrive"} {
 			for _, to := range []string{"plain", "grouped", "short"} {
@@ -374,7 +374,7 @@ func TestNotesOnGroupsAndDeadLetters(t *testing.T) {
 				r.Check(err)
 				for note, want := range map[string]bool{
 					"no groupConcurrency":  to != "grouped",
-					"fewer than 2":         to == "grouped" && command != "replay",
+					"can exceed it":        false,
 					"drops its own oldest": to == "short",
 				} {
 					if strings.Contains(notes, note) != want {
@@ -386,17 +386,116 @@ func TestNotesOnGroupsAndDeadLetters(t *testing.T) {
 	})
 }
 
-func TestReplayNamesExpirationsAndUnknownRepeats(t *testing.T) {
+func TestNoCommandExceedsTheLimitOfAGroup(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 3)
+		// The target has three messages of the group, and room for two more. A move takes all or none.
+		for command, want := range map[string]uint64{"replay": 2, "move": 0, "redrive": 2} {
+			from := "for." + command
+			r.fill(from, `"history":{"age":"24h"}`, 0)
+			r.fill(command, `"delivery":{"groupConcurrency":1},"limits":{"groupMessages":5}`, 0)
+			r.addJobs(from, wire.HeaderGroup, "acme")
+			r.addJobs(command, wire.HeaderGroup, "acme")
+			r.addJobs(command, wire.HeaderGroup, "other")
+			for _, dry := range []bool{true, false} {
+				if dry && command == "replay" { // only the queue checks a publish
+					continue
+				}
+				_, err := r.transfer(command, from, command, dry, true)
+				if exit.Status(err) != exit.Refused || !strings.Contains(fmt.Sprint(err), "groupMessages") {
+					t.Errorf("%s, dry %v: %v", command, dry, err)
+				}
+			}
+			kept, _ := r.counts(command)
+			left, _ := r.counts(from)
+			if kept != 6+want || (command != "replay" && left != 3-want) {
+				t.Errorf("after %s, the target has %d messages, and the source %d", command, kept, left)
+			}
+		}
+	})
+}
+
+func TestDryRunSumsAGroupOverItsParts(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := startTargetRig(t, 1)
-		r.fill("from", `"stream":true`, 1)
-		r.addJobs("from", "amqp-expiration", "300")
-		r.fill("to", "", 0)
-		notes, err := r.replay(ReplayOptions{Queue: "from", To: "to", SkipRepeats: true})
-		r.Check(err)
-		if !strings.Contains(notes, "3 messages with an AMQP expiration") || !strings.Contains(notes, "a redrive") {
-			t.Errorf("got %s", notes)
+		r.fill("from", "", 0)
+		var all status.Selection
+		for i := range uint64(100) {
+			r.addJobs("from", wire.HeaderGroup, "acme")
+			all.Offsets = append(all.Offsets, 3*i, 3*i+1, 3*i+2)
+		}
+		for _, limit := range []int{299, 300} {
+			to := strconv.Itoa(limit)
+			r.fill(to, fmt.Sprintf(`"delivery":{"groupConcurrency":1},"limits":{"groupMessages":%d}`, limit), 0)
+			_, moveErr := maintenance.TakeSelection(r.Ctx, r.Admin(0), "from", to, all, true, func() {})
+			_, redriveErr := r.transfer("redrive", "from", to, true, false)
+			if fits := limit == 300; (moveErr == nil) != fits || (redriveErr == nil) != fits {
+				t.Errorf("at a limit of %d, a move gives %v, and a redrive %v", limit, moveErr, redriveErr)
+			}
+		}
+	})
+}
+
+// A consumer takes only the messages for which it has credit at that moment. It does not make a limit of 0 safe.
+func TestZeroLimitsDropMessagesBesideAConsumer(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		r.fill("from", `"stream":true`, 3)
+		for _, to := range []string{"ttlZero", "maxLengthZero"} {
+			r.fill(to, fmt.Sprintf(`"delivery":{%q:true}`, to), 0)
+			worker := r.Consumer(r.conn, to, client.ConsumerOptions{Credit: 1})
+			go func() {
+				for d, err := range worker.Deliveries(r.Ctx) {
+					time.Sleep(10 * time.Millisecond)
+					if err != nil || d.Accept(r.Ctx) != nil {
+						return
+					}
+				}
+			}()
+			time.Sleep(time.Second)
+			_, err := r.transfer("replay", "from", to, false, false)
+			if exit.Status(err) != exit.Refused {
+				t.Errorf("%s is not refused: %v", to, err)
+			}
+			_, err = r.transfer("replay", "from", to, false, true)
+			r.Check(err)
+			if _, lost := r.counts(to); lost == 0 {
+				t.Errorf("%s has lost no message", to)
+			}
+		}
+	})
+}
+
+func TestReplayReportsDropsBesideAPublisher(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		r.fill("from", `"stream":true`, 3)
+		r.fill("dead", "", 0)
+		for to, route := range map[string]string{"deleting": "", "keeping": `,"deadLetterQueue":"dead"`} {
+			// The replay waits for a consumer that holds a message. A publisher then exceeds the length by two.
+			r.fill(to, fmt.Sprintf(`"delivery":{"maxLength":3%s}`, route), 3)
+			worker := r.Consumer(r.conn, to, client.ConsumerOptions{Limit: 1})
+			done := make(chan error, 1)
+			for d := range r.Each(worker.Deliveries(r.Ctx)) {
+				go func() {
+					_, err := r.transfer("replay", "from", to, false, false)
+					done <- err
+				}()
+				time.Sleep(time.Second)
+				r.addJobs(to, "from", "publisher")
+				time.Sleep(time.Second)
+				_, err := r.conn.Purge(r.Ctx, to)
+				r.Check(err)
+				r.Check(d.Accept(r.Ctx))
+			}
+			err := <-done
+			if exit.Status(err) != exit.Refused || !strings.Contains(fmt.Sprint(err), "has dropped 2 of") {
+				t.Errorf("%s: %v", to, err)
+			}
 		}
 	})
 }
