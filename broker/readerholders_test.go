@@ -6,15 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"weida/broker"
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/wire"
+	"weida/fsync"
+	"weida/fsync/memfs"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
@@ -110,12 +114,108 @@ func TestOperatorSeesAndClosesALease(t *testing.T) {
 		u.leases("two", false) // the first reader does not know yet
 		u.want(http.StatusConflict, wire.Unsubscribed, "POST", onAudit, `{"lease": "one", "cursor": "c0-0-0"}`)
 		u.want(http.StatusConflict, wire.Unsubscribed, "PUT", onAudit, storeUnder("one", start, start))
+		u.leases("two", false) // the first reader may still be handling a message
+		u.post(onAudit, `{"lease": "one", "release": true}`)
 		owner.want(http.StatusNotFound, wire.NoSuchResource, "POST", closing, name)
 		u.leases("two", true)
 		owner.post(closing, name)
 		time.Sleep(engine.ReaderLeaseTime + time.Second) // the second reader hangs
 		u.leases("three", true)
 	})
+}
+
+func TestClosedLeaseOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, _ := newHTTPStream(t, 3, "a")
+		leader := r.leads("s")
+		u := r.keyless((leader + 1) % 3)
+		u.leases("one", true)
+		u.post(onStream+"/close-reader", `{"name": "audit"}`)
+		r.Stop(leader)
+		u.leases("two", false)
+		time.Sleep(engine.ReaderGrace + time.Second)
+		u.leases("two", false)
+		time.Sleep(engine.ReaderLeaseTime)
+		u.leases("two", true)
+	})
+}
+
+// The power fails under a lease, after its reader has got and stored two more messages.
+func TestLeaseOutlastsAPowerCut(t *testing.T) {
+	t.Parallel()
+	for name, x := range map[string]struct {
+		spec         control.QueueSpec
+		claimFlushed bool
+	}{
+		"one replica":            {spec: control.QueueSpec{Replicas: 1}},
+		"written, claim lost":    {spec: control.QueueSpec{Replicas: 3, Durability: control.Written}},
+		"written, claim flushed": {spec: control.QueueSpec{Replicas: 3, Durability: control.Written}, claimFlushed: true},
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			var disks []*memfs.FS
+			r := newHTTPRig(t, x.spec.Replicas, func(c *broker.Config) {
+				disk := memfs.New()
+				must(t, fsync.MkdirAll(disk, filepath.Dir(c.Dir)))
+				disks = append(disks, disk)
+				broker.OnFiles(c, disk)
+				c.FlushInterval = time.Minute
+			})
+			r.awaitNewestVersion()
+			x.spec.Stream = true
+			r.MakeQueue("s", x.spec)
+			u, c := r.keyless(0), r.Client()
+			publish := func(body string, want wire.Want) {
+				_, err := c.PublishMessage(r.Ctx, "s", client.Message{Bytes: []byte(body), Want: want})
+				r.Check(err)
+			}
+			publish("a", wire.Stored(wire.Written))
+			time.Sleep(2 * time.Minute)
+			for began := time.Now(); x.claimFlushed && time.Since(began) < 2*time.Minute; {
+				u.leases("one", true)
+				time.Sleep(engine.ReaderLeaseTime / 2)
+			}
+			// An idle log flushes its next entry at once.
+			u.want(http.StatusOK, wire.OK, "PUT", onStream+"/readers/other", `{"cursor": "c0-0-0"}`)
+			time.Sleep(time.Second)
+			start := u.leases("one", true).Cursor
+			publish("b", wire.Stored(wire.Written))
+			publish("c", wire.Stored(wire.Written))
+			last, renewed := u.reads("", "abc").Messages[2].Cursor, time.Now()
+			u.want(http.StatusOK, wire.OK, "PUT", onAudit, storeUnder("one", last, start))
+
+			var nodes []int
+			for i, disk := range disks {
+				image := disk.Clone()
+				image.PowerCut(memfs.KeepNone, nil)
+				broker.OnFiles(&r.Configs[i], image)
+				nodes = append(nodes, i)
+			}
+			r.StopAll()
+			r.Start(nodes...)
+			u = r.keyless(0)
+			for time.Since(renewed) < engine.ReaderLeaseTime {
+				u.leases("two", false)
+				time.Sleep(time.Second)
+			}
+			if x.spec.Durability != control.Written {
+				if got := u.leases("one", true); !got.Renewed || got.Cursor != last {
+					t.Errorf("the lease is %+v, and had stored %s", got, last)
+				}
+				u.reads("", "abc")
+				return
+			}
+			if !x.claimFlushed {
+				time.Sleep(engine.ReaderLeaseTime)
+			}
+			if got := u.leases("one", true); got.Renewed != x.claimFlushed || got.Cursor != start {
+				t.Errorf("the lease is %+v, and began at %s", got, start)
+			}
+			u.leases("two", false)
+			u.reads("", "a")
+			u.want(http.StatusGone, wire.HistoryGap, "GET", onStream+"/history?from="+last, "")
+		})
+	}
 }
 
 func TestReaderHoldersWaitForTheLastMember(t *testing.T) {

@@ -17,6 +17,9 @@ const ReaderLeaseTime = 10 * time.Second
 // leaseBit marks the token of a lease. No frame can carry such a token.
 const leaseBit = 1 << 63
 
+// closedLease takes the place of a closed lease's token in the log, so that a new leader also waits for its end.
+const closedLease = leaseBit
+
 func isLease(token uint64) bool { return token&leaseBit != 0 }
 
 // LeaseName takes or renews a lease on a name, and applies a ReaderCommand under it. Only queue.ReaderClaim takes a
@@ -28,7 +31,6 @@ func (q *Queue) LeaseName(ctx context.Context, t *LeaderTerm, who NameHolder, c 
 	who.Token |= leaseBit
 	names, name := &t.readerNames, c.Reader.Name
 	if names.isClosed(name, who.Token) {
-		_ = q.ReleaseName(ctx, t, name, who.Token) // after a failure, the lease expires
 		return e, false, &wire.Error{Code: wire.Unsubscribed, Detail: "An operator has closed the reader"}
 	}
 	if c.Reader.Action != queue.ReaderClaim && q.lastHolder(name) != who.Token {

@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 )
 
 // ReaderGrace is how long a new leader keeps a name for the reader that has had it last.
@@ -152,12 +153,21 @@ func (q *Queue) lastHolder(name string) uint64 {
 func (q *Queue) reservedFor(t *LeaderTerm, name string, token uint64) time.Duration {
 	last, left := q.lastHolder(name), t.readerNames.graceEnd.Sub(q.o.Clock.Now())
 	switch {
-	case last == 0 || last == token:
+	case last != 0 && last == token:
 		return 0
-	case isLease(last): // an earlier leader may have renewed it just now
+	case isLease(last), token != 0 && q.mayHaveLostLeases(t): // an earlier leader may have renewed one just now
 		return left - ReaderGrace + ReaderLeaseTime
+	case last == 0:
+		return 0
 	}
 	return left
+}
+
+// mayHaveLostLeases reports whether a term is the first after a data loss, which may have taken leases from the log.
+func (q *Queue) mayHaveLostLeases(t *LeaderTerm) bool {
+	_, latest := q.Losses()
+	followsLoss := len(latest) > 0 && latest[len(latest)-1].Term == uint64(t.term)
+	return followsLoss && q.proposer.reached(feature.ReaderHolders)
 }
 
 // HoldName is HoldNameFor for a reader whose client is not known. displace is called in place of NameHolder.End.
@@ -217,8 +227,8 @@ func (q *Queue) CloseReader(ctx context.Context, t *LeaderTerm, name string, dry
 		return h.Client, nil
 	}
 	t.readerNames.markClosed(name, h.Token)
-	if isLease(h.Token) { // its reader goes on until it is told, or the lease expires; no other may begin before
-		return h.Client, q.forgetHolder(ctx, t, name)
+	if isLease(h.Token) { // its reader may handle messages until the lease ends, so no other may begin before
+		return h.Client, q.replaceHolder(ctx, t, name, closedLease)
 	}
 	defer h.End(true)
 	return h.Client, q.endHold(ctx, t, name, h)
@@ -231,15 +241,15 @@ func (q *Queue) endHold(ctx context.Context, t *LeaderTerm, name string, h *name
 		return nil
 	}
 	defer func() { t.readerNames.release(name, own, q.o.Clock.Now()) }()
-	return q.forgetHolder(ctx, t, name)
+	return q.replaceHolder(ctx, t, name, 0)
 }
 
-// forgetHolder removes the token of a name's last reader from the log.
-func (q *Queue) forgetHolder(ctx context.Context, t *LeaderTerm, name string) *wire.Error {
+// replaceHolder replaces the token of a name's last reader in the log, if that has one.
+func (q *Queue) replaceHolder(ctx context.Context, t *LeaderTerm, name string, token uint64) *wire.Error {
 	if q.lastHolder(name) == 0 {
 		return nil
 	}
-	change := &queue.ReaderChange{Action: queue.ReaderClaim, NamedReader: queue.NamedReader{Name: name}}
+	change := &queue.ReaderChange{Action: queue.ReaderClaim, NamedReader: queue.NamedReader{Name: name, Holder: token}}
 	_, refused := q.askInTerm(ctx, t, queue.Command{Kind: queue.ChangeReader, Reader: change})
 	return refused
 }
