@@ -144,3 +144,13 @@ func TestSizeLimitWarnsBeforeItOvertakesAReader(t *testing.T) {
 		}
 	})
 }
+
+func TestQueueThatAwaitsItsRestoreHasANotice(t *testing.T) {
+	withReaders(t, control.QueueSpec{Stream: true, Restoring: true}, func(r *readersRig) {
+		time.Sleep(5 * time.Second)
+		wantNotices(r.Cluster, "q", status.ReasonRestoring, "if that was interrupted, run it again")
+		r.MakeQueue("q", control.QueueSpec{Stream: true})
+		time.Sleep(5 * time.Second)
+		wantNotices(r.Cluster, "q", "", "")
+	})
+}

@@ -78,6 +78,13 @@ groups:
         annotations:
           summary: The queue {{ $labels.queue }} has deleted messages that no consumer accepted ({{ $labels.reason }}).
           description: Run weida status for the count. Give the queue a dead-letter route, or silence this alert for it.
+      - alert: WeidaQueueRestoring
+        expr: max by (job, queue, reason) (weida_notice{reason="Restoring"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The readers of the queue {{ $labels.queue }} wait for a restore.
+          description: If weida restore was interrupted, run it again with the same file and context.
       - alert: WeidaReadersBehind
         expr: max by (job, queue, reason) (weida_notice{reason="ReadersBehind"}) > 0
         for: 1m

@@ -145,6 +145,17 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaQueueDrops", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="Expired"}
+  - name: WeidaQueueRestoring
+    interval: 1m
+    input_series:
+      - {series: 'weida_notice{job="weida",instance="n1",queue="jobs",reason="Restoring"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{queue="jobs",alertstate="firing"}', eval_time: 40m, exp_samples: []}
+      - expr: ALERTS{queue="jobs"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueueRestoring", alertstate="firing", job="weida", severity="warning", queue="jobs", reason="Restoring"}
   - name: WeidaReadersBehind
     interval: 1m
     input_series:

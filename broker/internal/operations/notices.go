@@ -28,6 +28,7 @@ func (o *Node) addNotices(live *status.Live, q *engine.Queue) {
 		fullNotices(&k.Spec, q.Counts(), report.Unfit, bodies),
 		burstNotices(report.Bursts),
 		readerNotices(live.History),
+		restoringNotices(&k.Spec),
 		o.defaultsNotices(k.Metadata.Name),
 	)
 	for i := range list {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"weida/broker/control"
 	"weida/internal/admin/status"
 )
 
@@ -30,4 +31,15 @@ func readerNotices(h *status.History) (list []status.Notice) {
 			fmt.Sprintf("it will soon cut the next messages of %d of its readers", behind))
 	}
 	return list
+}
+
+// restoringNotices returns a notice while a queue's readers wait for a restore.
+func restoringNotices(spec *control.QueueSpec) []status.Notice {
+	if !spec.Restoring {
+		return nil
+	}
+	return []status.Notice{{
+		State: "restoring", Reason: status.ReasonRestoring,
+		Message: "its readers wait until `weida restore FILE` has loaded it; if that was interrupted, run it again",
+	}}
 }

@@ -28,7 +28,6 @@ const ReasonDataLoss = "DataLoss"
 // stopped bindings, and the certificates that need attention.
 func (c *Cluster) notices() []Notice {
 	list := append([]Notice{}, c.restoreNotices()...)
-	list = append(list, c.loadingNotices()...)
 	objects := map[uint64]string{ControlID: ControlName} // by uid; "" for connectors
 	for i := range c.Registry.Connectors {
 		k := &c.Registry.Connectors[i]

@@ -8,8 +8,8 @@ type Restore struct {
 	AMQPSince uint32 `json:"amqpSince,omitempty"`
 }
 
-// ReasonRestoring is the reason of the notice about a cluster that waits for its restore. The notice does not make the
-// cluster unhealthy, because a restore needs a healthy one.
+// ReasonRestoring is the reason of the notice about a cluster or a queue that waits for its restore. The notice does
+// not make the cluster unhealthy, because a restore needs a healthy one.
 const ReasonRestoring = "Restoring"
 
 func (c *Cluster) restoreNotices() []Notice {
@@ -21,17 +21,4 @@ func (c *Cluster) restoreNotices() []Notice {
 		Message: "the cluster refuses applications until `weida restore FILE` has loaded a backup, or " +
 			"`weida restore --finish` is run",
 	}}
-}
-
-// loadingNotices lists the queues whose readers wait for a restore.
-func (c *Cluster) loadingNotices() (list []Notice) {
-	for i := range c.Registry.Queues {
-		if q := &c.Registry.Queues[i]; q.Spec.Restoring {
-			list = append(list, Notice{
-				Object: QueueGroup(q.Metadata.Name), State: "waiting", Reason: ReasonRestoring,
-				Message: "its readers wait until `weida restore FILE` has loaded it; if that was interrupted, run it again",
-			})
-		}
-	}
-	return list
 }
