@@ -87,7 +87,8 @@ func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
 		dec.lastQueue, ok.MessageCount, ok.ConsumerCount = ok.Queue, count32(n.Ready), count32(n.Consumers)
 		if _, asked := m.Arguments.Get(header.Identify); asked && m.Passive && err == nil {
 			q, err := dec.resolveQueue(ok.Queue)
-			ok.Queue = fmt.Sprintf(header.IdentityFormat, q.Metadata.UID, q.Metadata.CreationTimestamp, n.OriginUID, n.OriginEnd)
+			ok.Queue = fmt.Sprintf(header.IdentityFormat, q.Metadata.UID, q.Metadata.CreationTimestamp,
+				n.OriginUID, n.OriginEnd, n.Next)
 			return err
 		}
 		return err

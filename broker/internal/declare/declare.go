@@ -68,6 +68,7 @@ type Counts struct {
 	// OriginUID and OriginEnd are the queue.HistoryOrigin of a restored history.
 	OriginUID uint64 `json:"originUid,omitzero"`
 	OriginEnd uint64 `json:"originEnd,omitzero"`
+	Next      uint64 `json:"next,omitzero"` // the offset of the next message
 }
 
 // Declarer is what all requests on a node share. It is safe for concurrent use.

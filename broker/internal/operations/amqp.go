@@ -85,10 +85,12 @@ func countsOf(q *engine.Queue) declarer.Counts {
 	messages := q.Counts()
 	history, _, _ := q.History() // zero without one
 	var origin queue.HistoryOrigin
-	q.Read(func(s *queue.State) { origin = s.HistoryOrigin() })
+	var next uint64
+	q.Read(func(s *queue.State) { origin, next = s.HistoryOrigin(), s.Next() })
 	return declarer.Counts{
 		Ready: messages.Ready, Present: messages.Present(), Consumers: consumers, Kept: history.Messages,
 		Readers: history.Connected, ReadersMayReturn: q.ReadersMayReturn(), OriginUID: origin.UID, OriginEnd: origin.End,
+		Next: next,
 	}
 }
 

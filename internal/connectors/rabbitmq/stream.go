@@ -31,6 +31,8 @@ type streamSource struct {
 	options        driver.Options
 	cursor         cursor
 	ids, continues []string // see Origin; nil unless the broker is weida
+	end            *uint64  // the stream's next offset at the start; nil unless the broker is weida
+	checksStart    bool     // the spec's startAt skips messages, and was not compared with the stream's end yet
 	// side is opened at the first gap. The consumer's own connection may be paused.
 	side *connection
 
@@ -66,6 +68,7 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 		return nil, err
 	}
 	s := &streamSource{consumer: c, options: o, cursor: r.startOf(stored), acknowledged: make(chan struct{}, 1)}
+	s.checksStart = r.hasStartAt && r.startAt > stored.Highest
 	args := amqp.Table{offsetName: int64(s.cursor.last)} // RabbitMQ starts at the oldest message if this one is gone
 	err = c.consume(ctx, args, func(d *amqp.Delivery) driver.Received {
 		if c.conn.isWeida() { // the offsets show the gap too, and every delivery of a message must have the same headers
@@ -94,10 +97,11 @@ func (s *streamSource) identify(ctx context.Context) error {
 		if err != nil || q.Name == s.remote.queue {
 			return err
 		}
-		var uid, created, original, end uint64
-		if _, err := fmt.Sscanf(q.Name, header.IdentityFormat, &uid, &created, &original, &end); err != nil {
+		var uid, created, original, end, next uint64
+		if _, err := fmt.Sscanf(q.Name, header.IdentityFormat, &uid, &created, &original, &end, &next); err != nil {
 			return fmt.Errorf("read the stream's id %q: %w", q.Name, err)
 		}
+		s.end = &next
 		exact := fmt.Sprintf("%d-%d", uid, created) // another cluster may use the same uid
 		s.ids, s.continues = []string{exact, fmt.Sprint(uid)}, []string{exact}
 		if s.cursor.stored <= end {
@@ -142,6 +146,12 @@ func receivedFromStream(d *amqp.Delivery, partition string) driver.Received {
 
 // Receive reports a gap only once the messages before it are stored, because the startAt that it advises skips them.
 func (s *streamSource) Receive(ctx context.Context) ([]driver.Received, error) {
+	if s.checksStart {
+		if err := s.checkStart(ctx); err != nil {
+			return nil, err
+		}
+		s.checksStart = false
+	}
 	if s.stop == nil {
 		messages, err := s.nextOrMissing(ctx)
 		if messages = s.beforeGap(ctx, messages); len(messages) > 0 || err != nil {

@@ -20,5 +20,5 @@ const GroupEntry = "x-weida-group"
 const Identify = "x-weida-identify"
 
 // IdentityFormat is that id. It has the queue's uid and the time of its creation. For a restored history, the uid of
-// the original and the end of the backup follow; otherwise two zeros.
-const IdentityFormat = "%d-%d %d-%d"
+// the original and the end of the backup follow; otherwise two zeros. The offset of the next message is last.
+const IdentityFormat = "%d-%d %d-%d %d"

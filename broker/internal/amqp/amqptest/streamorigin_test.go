@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -99,5 +100,32 @@ func TestSourceCopiesNothingFromANewOrigin(t *testing.T) {
 				mirror.Until("the source goes on as the operator says", func() bool { return mirror.Live(to).In == 100 })
 			}
 		})
+	}
+}
+
+// The origin has had 50 messages, and has cut them all.
+func TestSourceCopiesNothingFromBeyondTheEnd(t *testing.T) {
+	t.Parallel()
+	origin := start(t, 1, inprocess.AdminRole)
+	mirror := start(t, 1, func(c *broker.Config) { c.Drivers = []driver.Driver{guestDriver{}} })
+	from, beyond, exact := origin.stream(50), mirror.stream(0), mirror.stream(0)
+	origin.Check(errorOf(origin.Client().CutHistory(origin.Ctx, from, wire.Cursor{Offset: 50})))
+	for to, startAt := range map[string]string{beyond: "51", exact: "50"} {
+		mirror.Change(control.Mutation{
+			Verb: control.Apply, Kind: control.KindConnector, Name: "from" + startAt, Connector: &control.ConnectorSpec{
+				Protocol: "rabbitmq", Direction: "source", Address: "amqp://" + origin.addr(0), Queue: to,
+				Evidence: "stored:flushed", Loss: "none", Policy: map[string]string{"queue": from, "startAt": startAt},
+			},
+		})
+	}
+	reports := func() bool {
+		return strings.Contains(fmt.Sprint(mirror.Any().Registry().Connectors), "51, which is beyond the end")
+	}
+	mirror.Until("the source reports", reports)
+	origin.publisher(origin.connect(0)).storeNumbers(from, 50, 60)
+	mirror.Until("the other source copies", func() bool { return mirror.Live(exact).In == 10 })
+	time.Sleep(2 * time.Second) // for a retry
+	if n := mirror.Live(beyond).In; n != 0 || !reports() {
+		t.Errorf("the source has copied %d messages: %v", n, mirror.Any().Registry().Connectors)
 	}
 }
