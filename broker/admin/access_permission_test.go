@@ -172,6 +172,7 @@ var openRoutes = map[string]httpapi.Need{
 	"GET /v1/queues/{name}/readers":             httpapi.ReadersViewer,
 	"GET /v1/queues/{name}/readers/{reader}":    httpapi.ReadersViewer,
 	"PUT /v1/queues/{name}/readers/{reader}":    httpapi.QueueConsumer,
+	"GET /v1/queues/{name}/origins":             httpapi.ReadersViewer,
 	"GET /v1/queues/{name}/reader-details":      httpapi.ReadersViewer,
 	"POST /v1/queues/{name}/close-reader":       httpapi.QueueAdmin,
 	"POST /v1/queues/{name}/readers/{reader}":   httpapi.QueueConsumer,

@@ -194,6 +194,10 @@ func (partialNode) LeaseReader(context.Context, uint64, status.ReaderLeaseCall) 
 	return status.ReaderLease{}, noQueueUsers()
 }
 
+func (partialNode) HistoryOrigins(context.Context, uint64) (status.HistoryOrigins, error) {
+	return status.HistoryOrigins{}, noQueueUsers()
+}
+
 func (partialNode) SetHistoryOrigin(context.Context, uint64, status.HistoryOrigin, bool) error {
 	return noQueueUsers()
 }

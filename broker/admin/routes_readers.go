@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"weida/broker/internal/httpapi"
+	"weida/broker/queue"
 	"weida/internal/admin/status"
 )
 
@@ -19,6 +20,10 @@ func (s *queueRoutes) readerRoutes() []httpapi.Route {
 			Method: "POST", Path: "/v1/queues/{name}/close-reader", Needs: httpapi.QueueAdmin,
 			Summary: "close the reader that has a name; the stored position stays",
 			Params:  []httpapi.Param{paramDryRun}, Body: status.CloseReaderRequest{},
+		}),
+		httpapi.JSON(s.historyOrigins, httpapi.Route{
+			Method: "GET", Path: "/v1/queues/{name}/origins", Needs: httpapi.ReadersViewer,
+			Summary: "list the queues whose cursors go on in this history, for a backup",
 		}),
 		httpapi.JSON(s.setHistoryOrigin, httpapi.Route{
 			Method: "POST", Path: "/v1/queues/{name}/restored-from",
@@ -56,6 +61,10 @@ func (s *queueRoutes) closeReader(c *httpapi.Call) (a status.CloseResponse, _ er
 	return a, err
 }
 
+func (s *queueRoutes) historyOrigins(c *httpapi.Call) (status.HistoryOrigins, error) {
+	return askQueue(s, c, s.node.HistoryOrigins)
+}
+
 func (s *queueRoutes) setHistoryOrigin(c *httpapi.Call) (origin status.HistoryOrigin, _ error) {
 	c.Note("verb", "restore")
 	c.Note("name", c.Name)
@@ -65,6 +74,9 @@ func (s *queueRoutes) setHistoryOrigin(c *httpapi.Call) (origin status.HistoryOr
 	}
 	if origin.UID == 0 {
 		return origin, httpapi.Bad("uid is missing; give that of the queue that was backed up")
+	}
+	if !new(queue.HistoryOrigin(origin)).Valid() {
+		return origin, httpapi.Bad("the generation is too high, or there are too many epochs")
 	}
 	return changeQueue(s, c, func(ctx context.Context, uid uint64) (status.HistoryOrigin, error) {
 		return origin, s.node.SetHistoryOrigin(ctx, uid, origin, dry)

@@ -201,7 +201,8 @@ func (q *Queue) OwnCursor(c wire.Cursor) wire.Cursor {
 		if c.UID == uint64(q.o.ID) && !hasUnknownEpoch(s, c) {
 			return c
 		}
-		if p, restored := s.PositionFrom(c.UID, c.Offset); restored || c.UID < uint64(q.o.ID) {
+		p, restored := s.PositionFrom(c.UID, queue.Position{Offset: c.Offset, Epoch: c.Epoch})
+		if restored || c.UID < uint64(q.o.ID) {
 			return q.cursorOf(p)
 		}
 		return c

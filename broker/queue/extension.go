@@ -341,8 +341,8 @@ func (c *Command) decodeExtensions(d *decoder) {
 			valid = c.Kind == CloseConsumer || len(c.Selection.Offsets) <= MoveMax &&
 				(c.Kind == Remove || c.Kind == BeginMove && !c.Move.Dead && !c.stamped() && len(c.Move.Offsets) == 0)
 		case tagOrigin:
-			c.Origin = &HistoryOrigin{value.Uint(), value.Uint()}
-			valid = c.Kind == CutHistory && c.Origin.UID != 0
+			c.Origin = new(decodeOrigin(&value))
+			valid = c.Kind == CutHistory && c.Origin.Valid()
 		default:
 			return f.Unknown()
 		}
@@ -429,7 +429,7 @@ var snapshotFields = []snapshotField{
 	{67, "named readers", func(s *State, a addValue) { s.readers.write(a) }, (*Restorer).namedReader},
 	{68, "streamed messages", func(s *State, a addValue) { a.number(s.counts.Streamed) }, (*Restorer).streamed},
 	{69, "pause", func(s *State, a addValue) { s.pause.write(a) }, (*Restorer).pause},
-	{72, "origin of the history", func(s *State, a addValue) { s.history.writeOrigin(a) }, (*Restorer).historyOrigin},
+	{72, "origin of the history", func(s *State, a addValue) { s.history.writeOrigins(a) }, (*Restorer).historyOrigin},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.

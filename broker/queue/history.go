@@ -41,7 +41,7 @@ type history struct {
 	cutWall  int64  // the latest wall time of a message that is not kept
 	// uncounted is the queue time that does not count for the age of messages; see history.assume.
 	uncounted uint64
-	origin    HistoryOrigin // zero unless the history is restored
+	origins   origins // empty unless the history is restored
 }
 
 // RestoredPlace is the place that a restored message has had in a history.

@@ -54,10 +54,8 @@ func (s *State) ValidUntil(p Position) uint64 {
 	switch {
 	case s.history == nil || p.Epoch == 0:
 		return until
-	case p.Epoch == epochOfOrigin:
-		return min(until, s.history.origin.End)
-	case p.Epoch == epochOfOther:
-		return 0
+	case marksEarlierQueue(p.Epoch):
+		return min(until, s.history.origins.endOf(p.Epoch))
 	}
 	e := s.history.epochs
 	i := slices.IndexFunc(e, func(start Position) bool { return start.term() >= p.term() && start.Epoch != p.Epoch })

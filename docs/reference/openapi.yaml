@@ -1986,6 +1986,29 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/origins:
+    get:
+      summary: list the queues whose cursors go on in this history, for a backup
+      x-permission: readers-viewer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/HistoryOrigins"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}/restored-from:
     post:
       summary: record the queue that a history is restored from, so that its cursors go on
@@ -6409,6 +6432,14 @@ components:
         end:
           type: integer
           format: uint64
+        generation:
+          type: integer
+          format: uint64
+        epochs:
+          type: array
+          items:
+            type: integer
+            format: uint64
       required:
       - uid
       - end
@@ -6421,10 +6452,27 @@ components:
         end:
           type: integer
           format: uint64
+        generation:
+          type: integer
+          format: uint64
+        epochs:
+          type: array
+          items:
+            type: integer
+            format: uint64
       additionalProperties: false
       required:
       - uid
       - end
+    HistoryOrigins:
+      type: object
+      properties:
+        origins:
+          type: array
+          items:
+            $ref: "#/components/schemas/HistoryOrigin"
+      required:
+      - origins
     HistoryPage:
       type: object
       properties:

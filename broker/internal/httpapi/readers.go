@@ -16,6 +16,8 @@ type ReaderOperations interface {
 	CloseReader(ctx context.Context, uid uint64, name string, dry bool) (status.CloseResponse, error)
 	// LeaseReader takes, renews, uses or releases a lease on a name.
 	LeaseReader(ctx context.Context, uid uint64, r status.ReaderLeaseCall) (status.ReaderLease, error)
+	// HistoryOrigins lists the queues whose messages a history has, and last the queue itself.
+	HistoryOrigins(ctx context.Context, uid uint64) (status.HistoryOrigins, error)
 	// SetHistoryOrigin records the queue from whose backup a history is restored.
 	SetHistoryOrigin(ctx context.Context, uid uint64, origin status.HistoryOrigin, dry bool) error
 }

@@ -182,7 +182,7 @@ var setHistoryOrigin = declareOnLeader(leaderCall[originRequest, none]{
 	serve: func(l ledQueue, ctx context.Context, r originRequest) (none, *wire.Error) {
 		_, _, err := l.q.History()
 		if err == nil && !r.DryRun {
-			_, err = l.ask(ctx, queue.Command{Kind: queue.CutHistory, Origin: &queue.HistoryOrigin{UID: r.UID, End: r.End}})
+			_, err = l.ask(ctx, queue.Command{Kind: queue.CutHistory, Origin: new(queue.HistoryOrigin(r.HistoryOrigin))})
 		}
 		return none{}, askNextLeader(err)
 	},
@@ -192,4 +192,26 @@ var setHistoryOrigin = declareOnLeader(leaderCall[originRequest, none]{
 func (o *Node) SetHistoryOrigin(ctx context.Context, uid uint64, origin status.HistoryOrigin, dry bool) error {
 	_, err := setHistoryOrigin.onLeader(ctx, o, uid, originRequest{origin, dry})
 	return err
+}
+
+var historyOrigins = declareOnLeader(leaderCall[none, status.HistoryOrigins]{
+	name: "historyOrigins", version: feature.HistoryOrigins, what: "Listing the origins of a history",
+	serve: ledQueue.historyOrigins,
+})
+
+// HistoryOrigins implements httpapi.ReaderOperations.
+func (o *Node) HistoryOrigins(ctx context.Context, uid uint64) (status.HistoryOrigins, error) {
+	return historyOrigins.onLeader(ctx, o, uid, none{})
+}
+
+func (l ledQueue) historyOrigins(context.Context, none) (a status.HistoryOrigins, _ *wire.Error) {
+	l.q.Read(func(s *queue.State) {
+		for _, origin := range s.OriginsOfBackup(uint64(l.q.ID())) {
+			a.Origins = append(a.Origins, status.HistoryOrigin(origin))
+		}
+	})
+	if len(a.Origins) == 0 {
+		return a, &wire.Error{Code: wire.NoHistory}
+	}
+	return a, nil
 }

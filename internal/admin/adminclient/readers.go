@@ -23,3 +23,8 @@ func (c *Client) SetHistoryOrigin(ctx context.Context, queue string, origin stat
 	_, err := call[status.HistoryOrigin](ctx, c, postDry(Path(control.KindQueue, queue)+"/restored-from", false, origin))
 	return err
 }
+
+// HistoryOrigins returns what a restore passes to SetHistoryOrigin for a backup of a queue.
+func (c *Client) HistoryOrigins(ctx context.Context, queue string) (*status.HistoryOrigins, error) {
+	return get[status.HistoryOrigins](ctx, c, Path(control.KindQueue, queue)+"/origins")
+}

@@ -45,6 +45,15 @@ type CloseReaderRequest struct {
 type HistoryOrigin struct {
 	UID uint64 `json:"uid"` // of the queue that was backed up
 	End uint64 `json:"end"` // the offset after the backup's last message
+	// Generation is the number of restores that had led to that queue. A history has one origin of each generation.
+	Generation uint64 `json:"generation,omitempty"`
+	// Epochs are those of that queue's latest cursors. They tell it from a queue of another cluster with the same uid.
+	Epochs []uint64 `json:"epochs,omitempty"`
+}
+
+// HistoryOrigins is the response of GET /v1/queues/NAME/origins.
+type HistoryOrigins struct {
+	Origins []HistoryOrigin `json:"origins"` // oldest first; the last is the queue itself
 }
 
 // ReaderLeaseCall asks a queue's leader to take or renew a lease, unless Release or Store is set.

@@ -15,7 +15,7 @@ import (
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
 // version 2, which has no Age, Origin, SetBy and Bindings, version 3, which has no large headers, no headers of
 // bindings and no reason maxlen, version 4, which has no Copies, no History and no types of bindings, and version 5,
-// which has no Progress and no History.UID.
+// which has no Progress and no History.Origins.
 const Version = 6
 
 const magic = "WEIDABAK"

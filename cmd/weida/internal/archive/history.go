@@ -16,7 +16,17 @@ import (
 type History struct {
 	First   uint64   `json:"first"` // a restore cuts the messages below it
 	Readers []Reader `json:"readers,omitempty"`
-	UID     uint64   `json:"uid,omitempty"` // of the queue, as its cursors have it; 0 in a file of version 5
+	// Origins are the queues whose cursors go on after a restore, oldest first. The last is the queue itself. A file of
+	// version 5 has none.
+	Origins []HistoryOrigin `json:"origins,omitempty"`
+}
+
+// HistoryOrigin is a queue that has the same messages as the history below the offset End.
+type HistoryOrigin struct {
+	UID        uint64   `json:"uid"`
+	End        uint64   `json:"end"`
+	Generation uint64   `json:"generation,omitempty"` // the number of restores that had led to that queue
+	Epochs     []uint64 `json:"epochs,omitempty"`     // of its latest cursors
 }
 
 // HistoryEnd returns the offset after the last message of the queue's history.

@@ -9,6 +9,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
@@ -40,50 +41,97 @@ func (c *queueCopy) nextOffset(ctx context.Context, at wire.Cursor) (offset uint
 	return offset, err
 }
 
-// keepCursors tells a restored queue which messages it shares with the queue that was backed up. Without that, an
-// earlier cursor goes back to the first message.
-func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
-	origin := status.HistoryOrigin{UID: s.queue.History.UID, End: s.queue.HistoryEnd()}
-	if origin.UID == 0 || r.version < feature.HistoryOrigins {
-		return nil
+// origins returns the origins of a backup whose history ends at an offset. An older cluster records none, so its queue
+// is the only one.
+func (c *queueCopy) origins(ctx context.Context, end uint64) (list []archive.HistoryOrigin, _ error) {
+	var answer *status.HistoryOrigins
+	err := c.read(ctx, func() (err error) {
+		answer, err = c.api.HistoryOrigins(ctx, c.name)
+		return err
+	})
+	if adminclient.HasCode(err, wire.NeedsUpgrade, wire.BadRequest) { // an older node does not know the path
+		return []archive.HistoryOrigin{{UID: c.uid, End: end}}, nil
 	}
-	retry := retrier{timeout: r.Timeout}
-	return retry.do(ctx, func() error { return r.api.SetHistoryOrigin(ctx, s.queue.Name, origin) })
+	if err != nil {
+		return nil, err
+	}
+	for _, origin := range answer.Origins {
+		origin.End = min(origin.End, end)
+		list = append(list, archive.HistoryOrigin(origin))
+	}
+	if len(list) == 0 || list[len(list)-1].UID != c.uid {
+		return nil, &wire.Error{Code: wire.QueueDeleted}
+	}
+	return list, nil
 }
 
-// holdReaders gives spec.restoring to the new queues that get a history.
-func (r *restoreRun) holdReaders(queues []*restoreStep) (err error) {
-	for _, s := range queues {
-		if s.existing != nil || s.queue.History == nil || r.version < feature.HistoryOrigins {
-			continue
+// keepCursors tells a restored queue which messages it shares with the queue that was backed up, and with the origins
+// of that queue. Without that, an earlier cursor goes back to the first message.
+func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
+	if r.version < feature.HistoryOrigins {
+		return nil
+	}
+	for _, origin := range s.queue.History.Origins {
+		origin.End = min(origin.End, s.queue.HistoryEnd())
+		retry := retrier{timeout: r.Timeout}
+		err := retry.do(ctx, func() error { return r.api.SetHistoryOrigin(ctx, s.queue.Name, status.HistoryOrigin(origin)) })
+		if err != nil {
+			return err
 		}
-		if s.manifest.Spec, err = withRestoring(s.manifest.Spec, true); err != nil {
+	}
+	return nil
+}
+
+// holdReaders gives spec.restoring to the queues that get a history. One that an earlier run has loaded may be in use,
+// and is left alone.
+func (r *restoreRun) holdReaders(ctx context.Context, queues []*restoreStep) (err error) {
+	for _, s := range queues {
+		loaded := s.stored > 0 && s.left() == 0
+		switch {
+		case s.queue.History == nil, r.version < feature.HistoryOrigins, s.holdsReaders(), loaded:
+		case s.existing == nil:
+			s.manifest.Spec, err = withRestoring(s.manifest.Spec, true)
+		case specOf[control.QueueSpec](s.existing.Spec).KeepsHistory():
+			err = r.setRestoring(ctx, s, true)
+		}
+		if err != nil {
 			return s.failed(err)
 		}
 	}
 	return nil
 }
 
-// holdsReaders reports whether this run, or an interrupted one, has created a queue with spec.restoring.
+// holdsReaders reports whether this run, or an interrupted one, has given a queue spec.restoring.
 func (s *restoreStep) holdsReaders() bool {
 	return s.queue != nil && s.existing != nil && specOf[control.QueueSpec](s.existing.Spec).Restoring
 }
 
-// admitReaders removes spec.restoring. It keeps what the operator has changed during the loading.
+// admitReaders removes spec.restoring.
 func (r *restoreRun) admitReaders(ctx context.Context, s *restoreStep) error {
 	if !s.holdsReaders() {
 		return nil
 	}
-	final, retry := *s.manifest, retrier{timeout: r.Timeout}
+	return r.setRestoring(ctx, s, false)
+}
+
+// setRestoring changes spec.restoring of a queue that exists. It keeps what the operator has changed since the plan.
+func (r *restoreRun) setRestoring(ctx context.Context, s *restoreStep, restoring bool) error {
+	changed := adminclient.Manifest{Kind: control.KindQueue, Name: s.manifest.Name}
+	retry := retrier{timeout: r.Timeout}
 	return retry.do(ctx, func() error {
-		it, err := r.api.Get(ctx, final.Kind, final.Name)
+		it, err := r.api.Get(ctx, changed.Kind, changed.Name)
 		if err != nil {
 			return err
 		}
-		if final.Spec, err = withRestoring(it.Spec, false); err != nil {
+		if it.Metadata.UID != s.existing.Metadata.UID {
+			return errors.New("it was deleted and created again during the restore")
+		}
+		if changed.Spec, err = withRestoring(it.Spec, restoring); err != nil {
 			return err
 		}
-		_, err = r.api.Apply(ctx, &final, adminclient.ChangeOptions{})
+		if it, err = r.api.Apply(ctx, &changed, adminclient.ChangeOptions{}); err == nil {
+			s.existing = it
+		}
 		return err
 	})
 }

@@ -73,7 +73,10 @@ func (c *queueCopy) saveHistory(ctx context.Context, h *client.History, backlog 
 	if hc.lost > 0 {
 		line.Notes = append(line.Notes, "lost from its history, and left out: "+wording.Amount(hc.lost, "message"))
 	}
-	saved := archive.History{First: hc.first, UID: c.uid}
+	saved := archive.History{First: hc.first}
+	if saved.Origins, err = c.origins(ctx, hc.end); err != nil {
+		return err
+	}
 	for _, r := range h.Readers {
 		if messages.IsReplay(r.Name) { // its progress is a producer id, which no backup has
 			line.Notes = append(line.Notes, "the unfinished "+r.Name+" cannot be continued after a restore")
@@ -176,6 +179,10 @@ func (p *restorePlanner) checkHistory(ctx context.Context, s *restoreStep, spec 
 	if err == nil && h.End > 0 {
 		return fmt.Errorf("it has had %s, so its history cannot get its offsets; delete it, or pass --skip-history",
 			wording.Amount(h.End, "message"))
+	}
+	if h.Connected > 0 {
+		s.note("it has %s connected, which would get every restored message; stop its readers first",
+			wording.Amount(h.Connected, "reader"))
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -115,8 +116,12 @@ func TestRestoreNamesAReaderWhosePositionItCannotSet(t *testing.T) {
 	})
 }
 
-// The first run ends once it has created the stream.
-func TestReadersWaitWhileARestoreLoadsTheirStream(t *testing.T) {
+func TestReadersWaitWhileARestoreLoadsTheirStream(t *testing.T) { testReadersWait(t, false) }
+
+func TestReadersWaitWhileARestoreLoadsAStreamThatExists(t *testing.T) { testReadersWait(t, true) }
+
+// testReadersWait ends the first run of a restore before it loads a message.
+func testReadersWait(t *testing.T, exists bool) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
@@ -126,11 +131,16 @@ func TestReadersWaitWhileARestoreLoadsTheirStream(t *testing.T) {
 		at := wire.Cursor{UID: source.Queue("s").Metadata.UID, Offset: 3}
 		succeed(t, source.client.ChangeReader(source.Ctx, wire.ChangeReader{Queue: "s", Name: "audit", Cursor: at}))
 		contents := source.backUpAll()
+		want := source.Queue("s").Spec
+		if exists {
+			target.MakeQueue("s", control.QueueSpec{Stream: true, History: control.HistoryLimits{Bytes: 1 << 30}})
+			want = target.Queue("s").Spec
+		}
 		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
 		r.Timeout = inprocess.Timeout
 		steps, err := r.plan(t.Context(), contents)
 		succeed(t, err)
-		succeed(t, r.holdReaders(steps))
+		succeed(t, r.holdReaders(t.Context(), steps))
 		succeed(t, r.create(t.Context(), steps))
 
 		var readers sync.WaitGroup
@@ -155,6 +165,26 @@ func TestReadersWaitWhileARestoreLoadsTheirStream(t *testing.T) {
 			t.Errorf("the notices are %v", cluster.Notices)
 		}
 		target.restoreAll(contents)
+		if got := target.Queue("s").Spec; !reflect.DeepEqual(got, want) {
+			t.Errorf("the spec is %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestRestoreNamesConnectedReaders(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startWithHistory(t, 4), startWithHistory(t, 0)
+		reader, err := target.client.Read(target.Ctx, "demo", client.ReadOptions{Follow: true})
+		succeed(t, err)
+		defer reader.Close()
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		steps, err := r.plan(t.Context(), source.backUpAll())
+		succeed(t, err)
+		if notes := strings.Join(steps[0].notes, "; "); !strings.Contains(notes, "it has 1 reader connected") {
+			t.Errorf("the notes are %q", notes)
+		}
 	})
 }
 

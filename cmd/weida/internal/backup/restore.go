@@ -161,7 +161,7 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err != nil {
 		return err
 	}
-	if err := r.holdReaders(queues); err != nil {
+	if err := r.holdReaders(ctx, queues); err != nil {
 		return err
 	}
 	if err := r.create(ctx, queues); err != nil {
