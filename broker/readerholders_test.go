@@ -144,13 +144,14 @@ func TestClosedLeaseOutlastsItsLeader(t *testing.T) {
 // The power fails under a lease, after its reader has got and stored two more messages.
 func TestLeaseOutlastsAPowerCut(t *testing.T) {
 	t.Parallel()
+	written := control.QueueSpec{Replicas: 3, Durability: control.Written}
 	for name, x := range map[string]struct {
 		spec         control.QueueSpec
 		claimFlushed bool
 	}{
 		"one replica":            {spec: control.QueueSpec{Replicas: 1}},
-		"written, claim lost":    {spec: control.QueueSpec{Replicas: 3, Durability: control.Written}},
-		"written, claim flushed": {spec: control.QueueSpec{Replicas: 3, Durability: control.Written}, claimFlushed: true},
+		"written, claim lost":    {spec: written},
+		"written, claim flushed": {spec: written, claimFlushed: true},
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
 			var disks []*memfs.FS

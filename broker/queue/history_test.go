@@ -177,7 +177,7 @@ func (r *historyRig) step(rng *rand.Rand) {
 	case n < 995:
 		cut := Command{Kind: CutHistory, Offset: rng.Uint64N(r.s.Next() + 9)}
 		if cut.Offset%3 == 0 {
-			cut.Origin = &HistoryOrigin{UID: 7, End: cut.Offset, Generation: cut.Offset % 5, Epochs: []uint64{cut.Offset}}
+			cut.Origin = &HistoryOrigin{UID: 7, End: cut.Offset, Generation: cut.Offset % 5, Epochs: []uint64{9}}
 		}
 		r.apply(cut)
 	default:

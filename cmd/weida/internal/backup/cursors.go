@@ -74,7 +74,9 @@ func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
 	for _, origin := range s.queue.History.Origins {
 		origin.End = min(origin.End, s.queue.HistoryEnd())
 		retry := retrier{timeout: r.Timeout}
-		err := retry.do(ctx, func() error { return r.api.SetHistoryOrigin(ctx, s.queue.Name, status.HistoryOrigin(origin)) })
+		err := retry.do(ctx, func() error {
+			return r.api.SetHistoryOrigin(ctx, s.queue.Name, status.HistoryOrigin(origin))
+		})
 		if err != nil {
 			return err
 		}
