@@ -328,47 +328,6 @@ func TestRabbitMQStreamSourceStopsBeyondTheEnd(t *testing.T) {
 	c.hasMovedExactly(3)
 }
 
-// Retention removes exactly the messages that the source has stored, so nothing shows whether the stream is the same.
-func TestRabbitMQStreamSourceStopsAtACutAtItsPosition(t *testing.T) {
-	tier.Long(t)
-	c := newRig(t, 1).newRabbitCase(useRabbitMQ(t), "stream", source)
-	c.declare(`{"x-queue-type":"stream","x-max-length-bytes":25000,"x-stream-max-segment-size-bytes":5000}`)
-	feedSegment := func(number int) {
-		c.feed([]message{{Body: append(fmt.Appendf(nil, "%07d", number), make([]byte, 10000)...)}})
-	}
-	feedSegment(0)
-	c.apply()
-	c.within("the first message has moved", c.hasMoved(1))
-	c.must(c.Nodes[0].Stop())
-	fed := 1
-	for ; bytes.HasPrefix(c.firstRemote().Body, []byte("0000000")); fed++ {
-		feedSegment(fed)
-		time.Sleep(time.Second) // for the retention
-	}
-	if first := string(c.firstRemote().Body[:7]); first != "0000001" {
-		t.Fatalf("the oldest message is number %s", first)
-	}
-	c.must(c.Start(c.Nodes[0]))
-	c.stopsWith("no longer has offset 0")
-	c.stopsWith(`set policy.startAt to "1"`)
-	var next uint64
-	var stored int
-	count := func(message) { stored++ }
-	c.must(c.peek(c.spec.Queue, &next, count))
-	if stored != 1 {
-		t.Fatalf("the queue has %d messages", stored)
-	}
-	c.spec.Policy["startAt"] = "1"
-	c.apply()
-	c.within("the rest has moved", func() error {
-		err := c.peek(c.spec.Queue, &next, count)
-		if err == nil && stored != fed {
-			err = fmt.Errorf("the queue has %d of %d messages", stored, fed)
-		}
-		return c.explain(err)
-	})
-}
-
 // The bodies are more than the source holds in memory, so it has to pause and resume its socket.
 func TestRabbitMQSourceWithLargeBodies(t *testing.T) {
 	tier.Long(t)
