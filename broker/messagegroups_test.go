@@ -171,8 +171,7 @@ func TestGroupNamesNeedConsume(t *testing.T) {
 	})
 }
 
-// A death unblocks a group, and the redriven message joins its end, also after a change of leader. A group at its
-// limit refuses it.
+// A death unblocks a group, and the redriven message joins its end, also beyond its limit and after a change of leader.
 func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
@@ -196,9 +195,6 @@ func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
 		web.post("/v1/queues/jobs/messages/settle", settlement(receive("a"), "reject", ""))
 		r.awaitLive("q", "the move", func(l admin.Live) bool { return l.Ready == 1 })
 		web.post("/v1/queues/jobs/messages?group=g", "c")
-		web.want(409, wire.QueueFull, "POST", "/v1/queues/q/redrive", "")
-		spec.Limits.GroupMessages = 3
-		r.ApplyQueue("jobs", spec)
 		web.post("/v1/queues/q/redrive", "")
 		r.Restart(r.awaitLive("jobs", "the redrive", func(l admin.Live) bool { return l.Blocked == 2 }))
 		web = r.keyless(0)

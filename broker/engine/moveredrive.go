@@ -8,7 +8,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
 	"weida/internal/cluster/feature"
 )
@@ -30,8 +29,8 @@ type RedriveRequest struct {
 
 	// Selection, with To, moves these messages in place of the ready ones; see moveselected.go.
 	Selection *queue.Selection `json:"-"`
-	// AskTarget returns Queue.TargetState of a target. It is nil below cluster version 10.
-	AskTarget askTarget `json:"-"`
+	// AskDrops returns Queue.Drops of a target. It is nil below cluster version 10.
+	AskDrops askDrops `json:"-"`
 }
 
 // RedriveResult says what a RedriveRequest did. After an error the same request can be made again.
@@ -48,8 +47,6 @@ type RedriveResult struct {
 	// A dry run also counts the headers among Bytes, and the messages whose group has no effect in their target.
 	HeaderBytes map[string]uint64 `json:"headerBytes,omitempty"`
 	Grouped     map[string]uint64 `json:"grouped,omitempty"`
-	// Groups is what a dry run would add to the message groups of the targets that limit them.
-	Groups []status.GroupLoad `json:"groups,omitempty"`
 
 	// Code is that of the error that ended the part. MutationIndeterminate says that Moved may be too low.
 	Code   wire.Code `json:"code,omitempty"`
@@ -77,7 +74,7 @@ type redriveGroup struct {
 	messages   []*queue.Message
 	selection  *queue.Selection // nil unless an operator has selected them
 	allowDrops bool
-	ask        askTarget // may be nil
+	ask        askDrops // may be nil
 }
 
 // Redrive moves a part of the queue's messages back. Each leaves this queue by a move, so it reaches its target exactly
@@ -130,13 +127,9 @@ func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveRe
 		}
 	}
 	for _, g := range groups {
-		var f *moveFailure
 		if req.DryRun {
-			f = m.countGroup(ctx, g, res)
-		} else {
-			f = m.moveGroup(ctx, g, res, skipped)
-		}
-		if f != nil {
+			m.countGroup(g, res)
+		} else if f := m.moveGroup(ctx, g, res, skipped); f != nil {
 			return f
 		}
 	}
@@ -168,7 +161,7 @@ func (m *Mover) selectTarget(req *RedriveRequest, msg *queue.Message, groups *[]
 	}
 	i := slices.IndexFunc(*groups, func(g *redriveGroup) bool { return req.To != 0 || g.target.Metadata.Name == origin })
 	if i < 0 {
-		g := &redriveGroup{allowDrops: req.AllowDrops, ask: req.AskTarget}
+		g := &redriveGroup{allowDrops: req.AllowDrops, ask: req.AskDrops}
 		if reason := m.lookUpTarget(req, origin, &g.target); reason != "" {
 			return reason
 		}
@@ -202,16 +195,9 @@ func (m *Mover) lookUpTarget(req *RedriveRequest, origin string, target *control
 }
 
 // countGroup adds a group to the result of a dry run.
-func (m *Mover) countGroup(ctx context.Context, g *redriveGroup, res *RedriveResult) *moveFailure {
-	groups, f := m.groupLoads(ctx, g)
-	if f != nil {
-		return f
-	}
+func (m *Mover) countGroup(g *redriveGroup, res *RedriveResult) {
 	name := g.target.Metadata.Name
 	for _, msg := range g.messages {
-		if load, ok := groups[msg.Offset]; ok {
-			res.Groups = addGroupLoad(res.Groups, load)
-		}
 		if res.Moved[name]++; g.bounds().CountsBytes() {
 			load := m.loadOf(msg, g.bounds())
 			res.Bytes[name] += load.Cost()
@@ -223,7 +209,6 @@ func (m *Mover) countGroup(ctx context.Context, g *redriveGroup, res *RedriveRes
 			}
 		}
 	}
-	return nil
 }
 
 // moveGroup moves a group, and counts its messages as moved or skipped. It goes on after a message that is unfit.
@@ -354,15 +339,10 @@ func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64,
 	if err != nil {
 		return nil, targetFailure(m.target.Name, err)
 	}
-	groups, f := m.groupLoads(ctx, g)
-	if f != nil {
-		return nil, f
-	}
 	var added capacity.Load
-	tally := make(capacity.GroupTally)
 	for _, msg := range g.messages {
 		added = added.Plus(m.loadOf(msg, bounds))
-		if err := cmp.Or(bounds.Check(has, added), tally.Add(groups[msg.Offset])); err != nil {
+		if err := bounds.Check(has, added); err != nil {
 			return offsets, refusalOf(err)
 		}
 		offsets = append(offsets, msg.Offset)

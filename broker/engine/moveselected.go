@@ -15,7 +15,7 @@ import (
 
 // moveSelected serves a RedriveRequest with a Selection.
 func (m *Mover) moveSelected(ctx context.Context, req *RedriveRequest, res *RedriveResult) *moveFailure {
-	g := &redriveGroup{allowDrops: req.AllowDrops, ask: req.AskTarget}
+	g := &redriveGroup{allowDrops: req.AllowDrops, ask: req.AskDrops}
 	if m.lookUpTarget(req, "", &g.target) != "" {
 		return failure(wire.QueueDeleted, "the target was deleted")
 	}
@@ -33,7 +33,8 @@ func (m *Mover) moveSelected(ctx context.Context, req *RedriveRequest, res *Redr
 		return f
 	}
 	if req.DryRun {
-		return m.countGroup(ctx, g, res)
+		m.countGroup(g, res)
+		return nil
 	}
 	g.selection = &x
 	begun, f := m.redriveGroup(ctx, g, res)

@@ -3,8 +3,7 @@ package queue
 import "cmp"
 
 // GroupRefusal returns why the message group with a hash cannot take a message now, or 0. A message that is moved
-// or restored passes Policy.GroupMessages, because its refusal would hold up those of other groups. An
-// operator's move or redrive checks the limit before it begins.
+// or restored passes Policy.GroupMessages, because its refusal would hold up those of other groups.
 func (s *State) GroupRefusal(hash uint64, movedOrRestored bool) Reason {
 	switch {
 	case hash == 0 || s.policy.GroupConcurrency == 0:

@@ -25,12 +25,6 @@ type GroupSelection struct {
 // MessageGroups counts the message groups.
 func (s *State) MessageGroups() int { return s.groups.byHash.len }
 
-// GroupMessages counts the messages of the message group with a hash.
-func (s *State) GroupMessages(hash uint64) uint64 {
-	g, _ := s.groups.byHash.get(hash)
-	return g.messages()
-}
-
 // MessageGroups returns the chosen message groups, and the number of all. It looks at every group.
 func (v *View) MessageGroups(choice GroupSelection) (list []MessageGroup, total int) {
 	m := &v.s.groups

@@ -35,7 +35,7 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 	res, err := o.redriveParts(ctx, r, loads)
 	for _, name := range slices.Sorted(maps.Keys(res.Targets)) {
 		target := o.targetOf(name, r.AllowDrops)
-		notes := target.MoveNotes(o.asksTargets())
+		notes := target.MoveNotes()
 		if r.DryRun && err == nil {
 			losses, refused := o.previewTarget(ctx, target, loads[name])
 			if refused != nil {
@@ -75,7 +75,6 @@ func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, loads map[stri
 	if r.DryRun {
 		limit = dryRunTime
 	}
-	groups := make(capacity.GroupTally)
 	for progress := start; !res.Done && ctx.Err() == nil; {
 		if req.Start, req.End = res.Next, res.End; r.Count != 0 {
 			req.Count = r.Count - res.Moved
@@ -86,11 +85,7 @@ func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, loads map[stri
 			loads[name] = loads[name].Plus(loadOf(&part, name))
 		}
 		res.Done = r.Count != 0 && res.Moved >= r.Count || part.Code == 0 && res.Next >= res.End
-		groupFull := groups.Add(part.Groups...)
 		switch {
-		case groupFull != nil:
-			res.Done = false
-			return res, groupFull
 		case part.Code != 0 && !retry.Has(part.Code, retry.LeaderMoved):
 			res.Done = false
 			return res, &wire.Error{Code: part.Code, Detail: part.Detail}
@@ -229,31 +224,29 @@ func (o *Node) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRe
 	if o.registry.AwaitIndex(wait, slices.Max(slices.Concat(req.Allowed, req.Denied, []uint64{req.To}))) != nil {
 		return engine.RedriveResult{Code: wire.LedElsewhere}
 	}
-	if o.asksTargets() {
-		req.AskTarget = o.askTarget
+	if o.cluster.Version() >= feature.TargetDrops {
+		req.AskDrops = o.askDrops
 	}
 	return o.cluster.Movers.Redrive(ctx, q, req)
 }
 
-var targetState = declareOnLeader(leaderCall[[]uint64, status.TargetState]{
-	name: "targetState", version: feature.TargetStates, what: "Checking a target",
-	serve: func(l ledQueue, ctx context.Context, groups []uint64) (status.TargetState, *wire.Error) {
+var countDrops = declareOnLeader(leaderCall[none, status.Drops]{
+	name: "countDrops", version: feature.TargetDrops, what: "Checking a target",
+	serve: func(l ledQueue, ctx context.Context, _ none) (status.Drops, *wire.Error) {
 		if err := l.confirmLeadership(ctx); err != nil {
-			return status.TargetState{}, err
+			return status.Drops{}, err
 		}
-		return l.q.TargetState(groups), nil
+		return l.q.Drops(), nil
 	},
 })
 
-func (o *Node) asksTargets() bool { return o.cluster.Version() >= feature.TargetStates }
-
-// askTarget asks the leader of a move's target for its drops, and for the sizes of the message groups with some hashes.
-func (o *Node) askTarget(ctx context.Context, uid uint64, groups []uint64) (status.TargetState, *wire.Error) {
-	state, err := targetState.onLeader(ctx, o, uid, groups)
+// askDrops asks the leader of a move's target for its drops.
+func (o *Node) askDrops(ctx context.Context, uid uint64) (status.Drops, *wire.Error) {
+	drops, err := countDrops.onLeader(ctx, o, uid, none{})
 	if coded, ok := errors.AsType[*wire.Error](err); ok || err == nil {
-		return state, coded
+		return drops, coded
 	}
-	return state, &wire.Error{Code: wire.NoQuorum, Detail: err.Error()}
+	return drops, &wire.Error{Code: wire.NoQuorum, Detail: err.Error()}
 }
 
 // holdRequest asks a queue's leader to set the end of a hold on the queue's moves. It is safe to repeat.

@@ -1,7 +1,6 @@
 package operations
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -120,7 +119,7 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *statu
 	var target capacity.Target
 	for name, n := range res.Moved { // it has at most one
 		target = l.node.targetOf(name, r.AllowDrops)
-		a.Count, a.Bytes, a.Notes = n, res.Bytes[name], l.node.moveNotes(selected.Messages, target)
+		a.Count, a.Bytes, a.Notes = n, res.Bytes[name], moveNotes(selected.Messages, target)
 	}
 	a.Pending, a.Gone, a.Held = res.Pending, res.Skipped[engine.SkipGone], res.Skipped[engine.SkipHeld]
 	switch {
@@ -134,8 +133,7 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *statu
 	case res.Code == 0 && r.DryRun && a.Count > 0:
 		losses, err := l.node.previewTarget(ctx, target, withEarlier(loadOf(&res, target.Queue.Metadata.Name), r))
 		a.Notes = append(a.Notes, losses...)
-		a.Groups = res.Groups
-		return a, cmp.Or(err, make(capacity.GroupTally).Add(res.Groups...))
+		return a, err
 	default:
 		a.Code, a.Detail = res.Code, res.Detail
 	}
@@ -150,8 +148,8 @@ func withEarlier(part capacity.Load, r *status.SelectionRequest) capacity.Load {
 }
 
 // moveNotes says how their target can drop some messages later.
-func (o *Node) moveNotes(messages []queue.Message, target capacity.Target) []string {
-	notes := target.MoveNotes(o.asksTargets())
+func moveNotes(messages []queue.Message, target capacity.Target) []string {
+	notes := target.MoveNotes()
 	if slices.ContainsFunc(messages, func(m queue.Message) bool { return m.Expires != 0 }) {
 		notes = append(notes, "times to live go on in the target: messages that reach their own "+
 			capacity.FateOfDead(&target.Queue.Spec.Delivery))

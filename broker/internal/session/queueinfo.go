@@ -32,7 +32,7 @@ func (s *session) describeQueue(ctx context.Context, w io.Writer, f wire.AskQueu
 		view.BodyBytes = q.BodyBytes()
 	}
 	if view.Spec.Delivery.HasMaxLength() {
-		view.Drops = q.TargetState(nil).Drops
+		view.Drops = q.Drops()
 	}
 	if info, _, none := q.History(); none == nil {
 		view.Live.History = status.HistoryOf(info, q.Readers(), time.Now())

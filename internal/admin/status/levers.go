@@ -193,16 +193,6 @@ type SelectionResponse struct {
 	Bytes uint64 `json:"bytes,omitempty"`
 	// Notes has sentences for people about how the target of a move can lose messages.
 	Notes []string `json:"notes,omitempty"`
-	// Groups is what the messages of a dry run would add to the message groups of a target with limits.groupMessages.
-	Groups []GroupLoad `json:"groups,omitempty"`
-}
-
-// GroupLoad is what a move or a redrive adds to one message group of its target.
-type GroupLoad struct {
-	Queue string `json:"queue"` // the target
-	Group string `json:"group"` // the hash of the group's name, in hexadecimal
-	Added uint64 `json:"added"`
-	Room  uint64 `json:"room"` // how many more messages the group can take
 }
 
 // ReasonPaused is the reason of the notice about a paused queue.

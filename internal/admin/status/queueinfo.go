@@ -17,10 +17,3 @@ type Drops struct {
 	All  uint64 `json:"all"`
 	Term uint64 `json:"term"`
 }
-
-// TargetState is what the leader of a queue tells a move or a redrive to that queue.
-type TargetState struct {
-	Drops Drops `json:"drops"`
-	// Groups has the number of messages of each message group that was asked for, in the order of the request.
-	Groups []uint64 `json:"groups,omitempty"`
-}

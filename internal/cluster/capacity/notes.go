@@ -71,11 +71,10 @@ func (t Target) GroupNotes(added Load) []string {
 	return []string{"the target has no groupConcurrency: consumers can get several messages of one group at once"}
 }
 
-// MoveNotes is Notes for a move or a redrive. checksGroups says that the cluster's version lets it respect the limit of
-// a message group.
-func (t Target) MoveNotes(checksGroups bool) []string {
+// MoveNotes is Notes for a move or a redrive, whose messages the queue takes beyond the limit of their group.
+func (t Target) MoveNotes() []string {
 	notes := t.Notes()
-	if limit := t.Queue.Spec.Limits.GroupMessages; limit != 0 && !checksGroups {
+	if limit := t.Queue.Spec.Limits.GroupMessages; limit != 0 {
 		notes = append(notes, fmt.Sprintf("the target has groupMessages: moved messages can exceed it, and a group "+
 			"refuses publishes until it has fewer than %d", limit))
 	}

@@ -129,8 +129,8 @@ const (
 	AskQueue = 10
 	// BodyBytes lets the dry run of a move ask its target for the size of its bodies.
 	BodyBytes = 10
-	// TargetStates lets a move or a redrive ask its target for the sizes of message groups, and for its drops.
-	TargetStates = 10
+	// TargetDrops lets a move or a redrive ask its target for its drops.
+	TargetDrops = 10
 	// MarkedReturns lets a move or a redrive mark the dead letters that return to a queue with a history.
 	MarkedReturns = 10
 	// SeveralDeadReplies lets one dead letter go to several addresses of direct reply-to.

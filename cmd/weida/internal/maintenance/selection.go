@@ -22,7 +22,6 @@ func TakeSelection(ctx context.Context, a *adminclient.Client, queue, to string,
 	lostContact func(),
 ) (*status.SelectionResponse, error) {
 	total := &status.SelectionResponse{Queue: queue, To: to, DryRun: dry}
-	groups := make(capacity.GroupTally) // each request of a dry run checks only its own messages
 	for offsets := range slices.Chunk(x.Offsets, status.SelectionMax) {
 		part := x
 		if part.Offsets = offsets; dry {
@@ -39,9 +38,6 @@ func TakeSelection(ctx context.Context, a *adminclient.Client, queue, to string,
 				total.Gone, total.Held = total.Gone+done.Gone-min(done.Gone, counted), total.Held+done.Held
 				total.Bytes += done.Bytes
 				total.Notes = capacity.MergeNotes(total.Notes, done.Notes)
-				if err := groups.Add(done.Groups...); err != nil {
-					return total, err
-				}
 				break
 			} else if done != nil {
 				counted += done.Count

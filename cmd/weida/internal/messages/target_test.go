@@ -366,7 +366,7 @@ func TestNotesOnGroupsAndDeadLetters(t *testing.T) {
 		r.fill("from", `"history":{"age":"24h"}`, 0)
 		r.addJobs("from", wire.HeaderGroup, "acme")
 		r.fill("plain", "", 0)
-		r.fill("grouped", `"delivery":{"groupConcurrency":1},"limits":{"groupMessages":3}`, 0)
+		r.fill("grouped", `"delivery":{"groupConcurrency":1},"limits":{"groupMessages":2}`, 0)
 		r.fill("short", `"delivery":{"maxLength":1,"deadLetterQueue":"plain"}`, 0)
 		for _, command := range []string{"replay", "move", "redrive"} {
 			for _, to := range []string{"plain", "grouped", "short"} {
@@ -374,65 +374,13 @@ func TestNotesOnGroupsAndDeadLetters(t *testing.T) {
 				r.Check(err)
 				for note, want := range map[string]bool{
 					"no groupConcurrency":  to != "grouped",
-					"can exceed it":        false,
+					"fewer than 2":         to == "grouped" && command != "replay",
 					"drops its own oldest": to == "short",
 				} {
 					if strings.Contains(notes, note) != want {
 						t.Errorf("%s to %s: want %q to be %v in %s", command, to, note, want, notes)
 					}
 				}
-			}
-		}
-	})
-}
-
-func TestNoCommandExceedsTheLimitOfAGroup(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := startTargetRig(t, 3)
-		// The target has three messages of the group, and room for two more. A move takes all or none.
-		for command, want := range map[string]uint64{"replay": 2, "move": 0, "redrive": 2} {
-			from := "for." + command
-			r.fill(from, `"history":{"age":"24h"}`, 0)
-			r.fill(command, `"delivery":{"groupConcurrency":1},"limits":{"groupMessages":5}`, 0)
-			r.addJobs(from, wire.HeaderGroup, "acme")
-			r.addJobs(command, wire.HeaderGroup, "acme")
-			r.addJobs(command, wire.HeaderGroup, "other")
-			for _, dry := range []bool{true, false} {
-				if dry && command == "replay" { // only the queue checks a publish
-					continue
-				}
-				_, err := r.transfer(command, from, command, dry, true)
-				if exit.Status(err) != exit.Refused || !strings.Contains(fmt.Sprint(err), "groupMessages") {
-					t.Errorf("%s, dry %v: %v", command, dry, err)
-				}
-			}
-			kept, _ := r.counts(command)
-			left, _ := r.counts(from)
-			if kept != 6+want || (command != "replay" && left != 3-want) {
-				t.Errorf("after %s, the target has %d messages, and the source %d", command, kept, left)
-			}
-		}
-	})
-}
-
-func TestDryRunSumsAGroupOverItsParts(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := startTargetRig(t, 1)
-		r.fill("from", "", 0)
-		var all status.Selection
-		for i := range uint64(100) {
-			r.addJobs("from", wire.HeaderGroup, "acme")
-			all.Offsets = append(all.Offsets, 3*i, 3*i+1, 3*i+2)
-		}
-		for _, limit := range []int{299, 300} {
-			to := strconv.Itoa(limit)
-			r.fill(to, fmt.Sprintf(`"delivery":{"groupConcurrency":1},"limits":{"groupMessages":%d}`, limit), 0)
-			_, moveErr := maintenance.TakeSelection(r.Ctx, r.Admin(0), "from", to, all, true, func() {})
-			_, redriveErr := r.transfer("redrive", "from", to, true, false)
-			if fits := limit == 300; (moveErr == nil) != fits || (redriveErr == nil) != fits {
-				t.Errorf("at a limit of %d, a move gives %v, and a redrive %v", limit, moveErr, redriveErr)
 			}
 		}
 	})
