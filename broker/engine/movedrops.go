@@ -5,18 +5,18 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 )
 
 // Drops counts the messages that the queue's maximum length has dropped.
-func (q *Queue) Drops() status.Drops {
-	drops := status.Drops{Term: uint64(q.Leadership().Term)}
+func (q *Queue) Drops() capacity.Drops {
+	drops := capacity.Drops{Term: uint64(q.Leadership().Term)}
 	q.Read(func(s *queue.State) { drops.Deleted, drops.All = s.Counts().Dropped, s.Overflowed() })
 	return drops
 }
 
 // askDrops returns the Drops of the queue with a uid.
-type askDrops = func(ctx context.Context, uid uint64) (status.Drops, *wire.Error)
+type askDrops = func(ctx context.Context, uid uint64) (capacity.Drops, *wire.Error)
 
 // watchDrops returns a function that fails if the target has dropped messages since this call.
 func (g *redriveGroup) watchDrops(ctx context.Context) (check func() *moveFailure, _ *moveFailure) {

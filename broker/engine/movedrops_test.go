@@ -8,7 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 	"weida/internal/cluster/feature"
 )
 
@@ -23,8 +23,8 @@ func TestMoveReportsDropsBesideAPublisher(t *testing.T) {
 			q, source := w.apply("q", control.QueueSpec{Delivery: policy}), w.apply("source", control.QueueSpec{})
 			q.do(queue.Command{Kind: queue.SetPolicy, Policy: &queue.Policy{MaxLength: 3, DeadLetter: deadLetterQueue != ""}})
 			source.publish(nil, numbered(3)...)
-			ask := func(context.Context, uint64) (drops status.Drops, _ *wire.Error) {
-				q.Read(func(s *queue.State) { drops = status.Drops{All: s.Overflowed(), Term: 1} })
+			ask := func(context.Context, uint64) (drops capacity.Drops, _ *wire.Error) {
+				q.Read(func(s *queue.State) { drops = capacity.Drops{All: s.Overflowed(), Term: 1} })
 				if q.Counts().In == 0 { // the move has found room for all
 					q.publish(nil, "x", "y")
 				}

@@ -6141,24 +6141,6 @@ components:
       - open
       - why
       - stays
-    GroupLoad:
-      type: object
-      properties:
-        queue:
-          type: string
-        group:
-          type: string
-        added:
-          type: integer
-          format: uint64
-        room:
-          type: integer
-          format: uint64
-      required:
-      - queue
-      - group
-      - added
-      - room
     GroupQuorum:
       type: object
       properties:
@@ -8907,10 +8889,6 @@ components:
           type: array
           items:
             type: string
-        groups:
-          type: array
-          items:
-            $ref: "#/components/schemas/GroupLoad"
       required:
       - queue
       - count
