@@ -166,7 +166,8 @@ func (q *Queue) ReadersMayReturn() bool {
 // KeepsHistory reports whether the spec has history.
 func (q *Queue) KeepsHistory() bool { return q.spec.Load().KeepsHistory() }
 
-// CheckRestored refuses a reader while a restore loads the history, because its position is not known yet.
+// CheckRestored refuses a reader or a producer while a restore loads the history. The position of a reader is not known
+// yet, and a new message would take the offset of a restored one.
 func (q *Queue) CheckRestored() *wire.Error {
 	if q.spec.Load().Restoring {
 		return &wire.Error{Code: wire.NotReady, Detail: "The queue is being restored from a backup; if `weida restore` " +
@@ -207,6 +208,24 @@ func (q *Queue) OwnCursor(c wire.Cursor) wire.Cursor {
 		}
 		return c
 	})
+}
+
+// RestoredCursor is OwnCursor for a position that is to be stored. It converts only the cursor of a queue from which
+// the history is restored. Those queues are not known before the restore ends.
+func (q *Queue) RestoredCursor(c wire.Cursor) (wire.Cursor, *wire.Error) {
+	if c.UID == 0 || c.UID == uint64(q.o.ID) {
+		return c, nil
+	}
+	if err := q.CheckRestored(); err != nil {
+		return c, err
+	}
+	return read(q, func(s *queue.State) wire.Cursor {
+		p, restored := s.PositionFrom(c.UID, queue.Position{Offset: c.Offset, Epoch: c.Epoch})
+		if restored {
+			return q.cursorOf(p)
+		}
+		return c
+	}), nil
 }
 
 // hasUnknownEpoch reports whether a cursor follows a replaced message, and no message of that epoch is left.

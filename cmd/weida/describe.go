@@ -221,7 +221,7 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 		s.row("priorities", "count up to %d", spec.PriorityLevels-1)
 	}
 	if spec.Restoring {
-		s.row("restore", "is not complete; readers wait for it")
+		s.row("restore", "is not complete; producers and readers wait for it")
 	}
 	s.lifetime(spec.Lifetime, spec.DeleteOnCancel)
 	s.deduplication(spec.Deduplication, it.Live)

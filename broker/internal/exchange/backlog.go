@@ -123,6 +123,20 @@ func (b *backlog) noteLeader() {
 	b.probed = time.Time{}
 }
 
+// isSilent reports whether the queue has left its copies unanswered for a while.
+func (b *backlog) isSilent(now time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.count > 0 && now.Sub(b.progress) > b.stall/8
+}
+
+// renewPatience has the effect of an answer from the queue.
+func (b *backlog) renewPatience(now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.progress, b.probed = now, time.Time{}
+}
+
 // next removes the oldest waiting copy. It counts until release is called.
 func (b *backlog) next() (c messageCopy, ok bool) {
 	b.mu.Lock()

@@ -140,6 +140,15 @@ func (r *Router) abandoned(q *destination) bool {
 	return q.exclusiveTo != "" && r.o.Down(q.exclusiveTo)
 }
 
+// restoring reports whether the registry says that a queue takes no copies until a restore has loaded it.
+func (r *Router) restoring(uid uint64) (restoring bool) {
+	r.o.Read(func(s *control.State) {
+		q, ok := s.QueueOf(uid)
+		restoring = ok && q.Spec.Restoring && q.Metadata.DeletionTimestamp == 0
+	})
+	return restoring
+}
+
 // deleted reports whether the registry says that a queue is gone or being deleted.
 func (r *Router) deleted(uid uint64) (deleted bool) {
 	r.o.Read(func(s *control.State) {

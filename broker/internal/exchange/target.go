@@ -79,6 +79,10 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 	defer probes.Wait()
 	var probing atomic.Bool
 	for {
+		// AMQP has no refusal for a publisher without confirms, so the copies of a Sender wait for the whole restore.
+		if t.key.numbered && t.isSilent(time.Now()) && t.router.restoring(t.queue.uid) {
+			t.renewPatience(time.Now())
+		}
 		left := t.review(time.Now())
 		if t.beginProbe(time.Now()) && probing.CompareAndSwap(false, true) {
 			probes.Go(func() {

@@ -33,13 +33,14 @@ func readerNotices(h *status.History) (list []status.Notice) {
 	return list
 }
 
-// restoringNotices returns a notice while a queue's readers wait for a restore.
+// restoringNotices returns a notice while a queue's producers and readers wait for a restore.
 func restoringNotices(spec *control.QueueSpec) []status.Notice {
 	if !spec.Restoring {
 		return nil
 	}
 	return []status.Notice{{
 		State: "restoring", Reason: status.ReasonRestoring,
-		Message: "its readers wait until `weida restore FILE` has loaded it; if that was interrupted, run it again",
+		Message: "its producers and its readers wait until `weida restore FILE` has loaded it; if that was interrupted, " +
+			"run it again",
 	}}
 }

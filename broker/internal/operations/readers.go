@@ -148,7 +148,10 @@ func (l ledQueue) leaseCommand(r *status.ReaderLeaseCall) (queue.Command, *wire.
 	}
 	action, at, previous := queue.ReaderClaim, l.q.OwnCursor(r.Start), uint64(0)
 	if r.Store != nil {
-		at = r.Store.Cursor
+		var err *wire.Error
+		if at, err = l.q.RestoredCursor(r.Store.Cursor); err != nil {
+			return queue.Command{}, err
+		}
 		switch r.Store.Action {
 		case wire.ReaderCreate:
 			action = queue.ReaderCreate

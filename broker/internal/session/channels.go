@@ -54,7 +54,7 @@ func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) 
 	for n < len(data) && p.refusals < noopFrames && p.hasRoom() {
 		f, size := r.NextIn(data[n:])
 		m, ok := f.(*wire.Publish)
-		if !ok || m.Large || m.OriginalLength > wire.InlineMax || p.engine.AwaitsConsumers(m) ||
+		if !ok || m.Large || m.OriginalLength > wire.InlineMax || p.engine.AwaitsConsumers(m) || p.awaitsRestore() ||
 			p.session.needsUpgrade(m) || p.session.ignoresPriority(m) || p.engine.CheckOrder(m.Seq) != nil {
 			break
 		}

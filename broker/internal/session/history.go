@@ -65,14 +65,21 @@ const (
 
 // findRestored is locator.find that also waits while a restore loads the queue's history.
 func (s *session) findRestored(ctx context.Context, name string) (*engine.Queue, *wire.Error) {
-	for until := time.Now().Add(restoreWait); ; {
-		q, _, refused := s.server.locator.find(ctx, name)
+	q, _, refused := s.findRestoredWithin(ctx, name, restoreWait)
+	return q, refused
+}
+
+func (s *session) findRestoredWithin(ctx context.Context, name string, patience time.Duration) (
+	*engine.Queue, *engine.LeaderTerm, *wire.Error,
+) {
+	for until := time.Now().Add(patience); ; {
+		q, term, refused := s.server.locator.find(ctx, name)
 		if refused != nil {
-			return nil, refused
+			return nil, nil, refused
 		}
 		refused = q.CheckRestored()
-		if refused == nil || time.Now().After(until) || s.work().Err() != nil || !wait.Sleep(ctx, historyWait) {
-			return q, refused
+		if refused == nil || !time.Now().Before(until) || s.work().Err() != nil || !wait.Sleep(ctx, historyWait) {
+			return q, term, refused
 		}
 	}
 }
@@ -132,9 +139,27 @@ var readerActions = [...]queue.ReaderAction{
 	wire.ReaderReplace: queue.ReaderReplace, wire.ReaderDelete: queue.ReaderDelete,
 }
 
+// findForChange is findHistory for a change of a named reader. It converts the cursor of a queue from which the history
+// is restored. A reader that is under way ends with its queue.
+func (s *session) findForChange(ctx context.Context, f *wire.ChangeReader) (
+	*engine.Queue, *engine.LeaderTerm, *wire.Error,
+) {
+	q, term, refused := s.server.locator.find(ctx, f.Queue)
+	if refused != nil {
+		return q, term, refused
+	}
+	if f.Action != wire.ReaderAdvance && f.Action != wire.ReaderDelete {
+		f.Cursor, refused = q.RestoredCursor(f.Cursor)
+	}
+	if refused != nil {
+		return nil, nil, refused
+	}
+	return s.findHistory(ctx, f.Queue, f.Cursor.UID)
+}
+
 // changeReader answers CHANGE_READER.
 func (s *session) changeReader(ctx context.Context, w io.Writer, f wire.ChangeReader) {
-	q, term, err := s.findHistory(ctx, f.Queue, f.Cursor.UID)
+	q, term, err := s.findForChange(ctx, &f)
 	if err == nil && (f.Action != wire.ReaderAdvance || f.Condition == 0) {
 		// A reader that has just closed its stream, or that of an earlier leader, gives up the name soon.
 		waiting, cancel := context.WithTimeout(ctx, engine.ReaderGrace+time.Second)

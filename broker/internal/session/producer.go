@@ -30,6 +30,8 @@ type producer struct {
 	reading context.Context // ends with the session, the node's work or the queue, and stops the reading of large bodies
 	memory  *memory.Holder  // counts the batches that the group has not freed
 
+	restores bool // it is the producer of `weida restore`
+
 	mu    sync.Mutex
 	count int   // guarded by mu; unanswered messages
 	bytes int64 // guarded by mu; their size
@@ -176,7 +178,7 @@ func (p *producer) whyEnded() *wire.Error {
 
 // openProducer admits the stream. A producer with an id is first registered in the queue's log.
 func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*producer, *wire.Opened, *wire.Error) {
-	q, term, refused := s.server.locator.find(ctx, open.Queue)
+	q, term, refused := s.findForProducer(ctx, &open)
 	if refused == nil {
 		refused = s.checkProducerID(open.Producer)
 	}
@@ -190,6 +192,7 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 	if p.engine, refused = q.NewProducer(term, open.Want, p); refused != nil {
 		return nil, nil, refused
 	}
+	p.restores = s.isRestore(&open)
 	p.engine.SetIdentity(s.owner)
 	if s.key != access.MoverKey { // its producer id says that it wrote an origin
 		p.engine.SetClient(s)
@@ -253,6 +256,13 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 		if p.engine.AwaitsConsumers(m) {
 			p.propose(ctx)
 			p.engine.AwaitConsumers(p.reading)
+		}
+		if p.awaitsRestore() {
+			p.propose(ctx)
+			restored := p.awaitRestore()
+			if !restored {
+				return nil // the message counts as not read
+			}
 		}
 		p.publish(ctx, m)
 	}

@@ -69,7 +69,7 @@ const sections = {
   "Lifetime": [
     { path: "lifetime.autoDelete", label: "Delete after the last consumer", kind: flag, options: noOrYes },
     { path: "lifetime.expires", label: "Delete when unused for", kind: duration, blank: "never; such as 1h" },
-    { path: "restoring", label: "Readers wait for a restore", kind: flag, options: noOrYes },
+    { path: "restoring", label: "Waits for a restore", kind: flag, options: noOrYes },
   ],
   "Placement and deletion": [
     { path: "placement.nodes", label: "Nodes", kind: words, blank: "any; such as n1, n2, n3" },

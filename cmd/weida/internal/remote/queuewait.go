@@ -179,7 +179,7 @@ func unavailableReason(it *adminclient.Resource, members map[string]string) stri
 		parts = append(parts, it.Live.Trouble)
 	}
 	if adminclient.As[control.Queue](it).Spec.Restoring {
-		parts = append(parts, "its readers wait until `weida restore` has loaded it")
+		parts = append(parts, "its producers and its readers wait until `weida restore` has loaded it")
 	}
 	for _, c := range WaitReasons(it) {
 		parts = append(parts, fmt.Sprintf("%s (%s): %s", c.Type, c.Reason, c.Message))
