@@ -84,12 +84,14 @@ func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
 	return nil
 }
 
-// holdReaders gives spec.restoring to the queues that get a history. One that an earlier run has loaded may be in use,
-// and is left alone.
+// holdReaders gives spec.restoring to the queues that get a history, so that their readers and producers wait. One that
+// an earlier run has loaded may be in use, and is left alone.
 func (r *restoreRun) holdReaders(ctx context.Context, queues []*restoreStep) (err error) {
 	for _, s := range queues {
 		loaded := s.stored > 0 && s.left() == 0
 		switch {
+		case s.queue.History == nil && s.existing == nil && specOf[control.QueueSpec](s.manifest.Spec).Restoring:
+			s.manifest.Spec, err = withRestoring(s.manifest.Spec, false) // the backup was taken during a restore
 		case s.queue.History == nil, r.version < feature.HistoryOrigins, s.holdsReaders(), loaded:
 		case s.existing == nil:
 			s.manifest.Spec, err = withRestoring(s.manifest.Spec, true)

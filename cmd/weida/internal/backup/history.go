@@ -172,10 +172,19 @@ func (p *restorePlanner) checkHistory(ctx context.Context, s *restoreStep, spec 
 		s.note("some of its history is older than spec.history.age by now, and is cut at once; to keep it, create the " +
 			"queue with a higher age first")
 	}
-	if s.existing == nil || s.stored > 0 {
+	if s.existing == nil {
 		return nil
 	}
+	limit, own := spec.History.Bytes, specOf[control.QueueSpec](q.Spec).History.Bytes
+	need := q.Bytes + q.Messages*control.MessageOverhead
+	if limit != 0 && limit < need && (own == 0 || limit < own) {
+		s.note("its spec.history.bytes is %d, and its history takes up to %d, so the oldest messages may be cut at once; "+
+			"to keep them, raise that limit first", limit, need)
+	}
 	h, err := p.client.History(ctx, q.Name, "")
+	if err == nil && s.stored > 0 {
+		return checkNextOffset(s, h.End)
+	}
 	if err == nil && h.End > 0 {
 		return fmt.Errorf("it has had %s, so its history cannot get its offsets; delete it, or pass --skip-history",
 			wording.Amount(h.End, "message"))
@@ -185,6 +194,88 @@ func (p *restorePlanner) checkHistory(ctx context.Context, s *restoreStep, spec 
 			wording.Amount(h.Connected, "reader"))
 	}
 	return err
+}
+
+// ownOffset returns the offset that a restored message must get. One that precedes the history may get any.
+func ownOffset(q *archive.Queue, m *archive.Message) (offset uint64, fixed bool) {
+	if m.Place == nil || (m.Place.Offset == 0 && q.History.First > 0) {
+		return 0, false
+	}
+	return m.Place.Offset, true
+}
+
+// offsetTaken is the error for a queue in which a restored message cannot have its offset.
+func offsetTaken(offset uint64) error {
+	return fmt.Errorf("other messages were published to it during the restore, so the offset %d of its history is taken; "+
+		"stop its producers, delete the queue, which loses those messages, and restore again", offset)
+}
+
+// checkNextOffset checks that the offset of the next message is free in a queue whose history ends at end.
+func checkNextOffset(s *restoreStep, end uint64) error {
+	var seq uint64
+	for m, err := range s.queue.All() {
+		if err != nil {
+			return err
+		}
+		if seq++; seq <= s.stored {
+			continue
+		}
+		if offset, fixed := ownOffset(s.queue, &m); fixed && offset < end {
+			return offsetTaken(offset)
+		}
+		break
+	}
+	return nil
+}
+
+// realMessages returns the number of a queue's messages, without the empty one that stands for an emptied history.
+func realMessages(q *archive.Queue) uint64 {
+	if q.History != nil && q.Settled == 1 && q.HistoryEnd() == q.History.First {
+		return q.Messages - 1
+	}
+	return q.Messages
+}
+
+// checkInterrupted refuses to end an interrupted restore of a history without loading the rest of it.
+func (p *restorePlanner) checkInterrupted(ctx context.Context, s *restoreStep) error {
+	if !s.holdsReaders() || (s.queue.History != nil && s.queue.Messages > 0) ||
+		!specOf[control.QueueSpec](s.existing.Spec).KeepsHistory() {
+		return nil
+	}
+	h, err := p.client.History(ctx, s.queue.Name, "")
+	if err == nil && h.End > 0 {
+		return fmt.Errorf("an interrupted restore has loaded its history only up to offset %d; run that restore again "+
+			"without --skip-history, delete the queue, or pass --skip-queue", h.End)
+	}
+	return err
+}
+
+// planReaders names the readers that a restore creates in a queue which has all its messages already.
+func (p *restorePlanner) planReaders(ctx context.Context, s *restoreStep) error {
+	if s.queue == nil || s.queue.History == nil || len(s.queue.History.Readers) == 0 || s.existing == nil ||
+		s.left() > 0 || !specOf[control.QueueSpec](s.existing.Spec).KeepsHistory() {
+		return nil
+	}
+	var h client.History
+	retry := retrier{timeout: p.Timeout}
+	err := retry.do(ctx, func() (err error) {
+		h, err = p.client.History(ctx, s.queue.Name, "")
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	present := make(map[string]bool, len(h.Readers))
+	for _, reader := range h.Readers {
+		present[reader.Name] = true
+	}
+	for _, reader := range s.queue.History.Readers {
+		if !present[reader.Name] {
+			s.addsReaders = true
+			s.note("the reader %q is missing, and is created at offset %d", reader.Name, min(reader.Offset, h.End))
+		}
+	}
+	return nil
 }
 
 // finishHistory follows the messages of a queue. It cuts those that were only in the backlog from the history, and

@@ -133,7 +133,7 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 
 func listContents(report *Report, b *archive.Backup) {
 	for _, q := range b.Queues {
-		report.add(Line{Kind: control.KindQueue, Name: q.Name, Result: "verified", Messages: q.Messages})
+		report.add(Line{Kind: control.KindQueue, Name: q.Name, Result: "verified", Messages: realMessages(q)})
 	}
 	for _, other := range b.Resources {
 		report.add(Line{

@@ -105,6 +105,7 @@ type queueLoader struct {
 	within   time.Duration
 	progress *terminal.Bar
 	failed   atomic.Pointer[client.Result] // the first result that is not ok
+	taken    atomic.Pointer[uint64]        // the offset of the first message that got another one
 }
 
 // run publishes the messages from the sequence first on.
@@ -118,10 +119,10 @@ func (l *queueLoader) run(ctx context.Context, q *archive.Queue, first uint64) e
 			l.progress.Bytes.Add(m.Length)
 			continue
 		}
-		if err := l.send(ctx, seq, m); err != nil && l.failed.Load() == nil { // otherwise flush names the first failure
+		if err := l.send(ctx, q, seq, m); err != nil && l.failed.Load() == nil { // otherwise flush names the first failure
 			return err
 		}
-		if seq%restoreBatch == 0 || m.Length > restoreAlone || l.failed.Load() != nil {
+		if seq%restoreBatch == 0 || m.Length > restoreAlone || l.failed.Load() != nil || l.taken.Load() != nil {
 			if err := l.flush(ctx); err != nil {
 				return err
 			}
@@ -130,7 +131,7 @@ func (l *queueLoader) run(ctx context.Context, q *archive.Queue, first uint64) e
 	return l.flush(ctx)
 }
 
-func (l *queueLoader) send(ctx context.Context, seq uint64, m archive.Message) error {
+func (l *queueLoader) send(ctx context.Context, q *archive.Queue, seq uint64, m archive.Message) error {
 	message := l.target.message(&m.Properties)
 	message.Seq, message.Want, message.Within, message.Bytes = seq, l.want, l.within, m.Bytes
 	if message.Restored != nil && message.Restored.Dead != "" {
@@ -143,7 +144,13 @@ func (l *queueLoader) send(ctx context.Context, seq uint64, m archive.Message) e
 		message.Body, message.Length = l.progress.Count(m.Body), m.Length
 	}
 	l.progress.Bytes.Add(int64(len(m.Bytes)))
-	return l.producer.Send(ctx, message, l.done)
+	offset, fixed := ownOffset(q, &m)
+	return l.producer.Send(ctx, message, func(r client.Result) {
+		if fixed && r.Outcome == client.OK && r.Offset != offset {
+			l.taken.CompareAndSwap(nil, &offset)
+		}
+		l.done(r)
+	})
 }
 
 func (l *queueLoader) done(r client.Result) {
@@ -155,7 +162,10 @@ func (l *queueLoader) done(r client.Result) {
 // flush waits for the results of the messages sent so far.
 func (l *queueLoader) flush(ctx context.Context) error {
 	err := l.producer.Flush(ctx)
-	r := l.failed.Load()
+	r, taken := l.failed.Load(), l.taken.Load()
+	if r == nil && taken != nil {
+		return exit.With(exit.Refused, offsetTaken(*taken))
+	}
 	if r == nil {
 		return err
 	}

@@ -36,6 +36,8 @@ type restoreStep struct {
 	earlyFor *restoreStep
 	inCycle  bool
 	pauses   bool // see planPause
+	// addsReaders says that a queue which has all its messages lacks named readers of the backup.
+	addsReaders bool
 }
 
 func (s *restoreStep) name() string { return wording.Resource(s.manifest.Kind, s.manifest.Name) }
@@ -65,11 +67,14 @@ func (s *restoreStep) left() uint64 {
 // line describes a step that has not been executed.
 func (s *restoreStep) line() Line {
 	line := Line{Kind: s.manifest.Kind, Name: s.manifest.Name, Messages: s.left(), Notes: s.notes}
+	if s.left() > 0 {
+		line.Messages = realMessages(s.queue) - s.stored
+	}
 	line.Bindings = uint64(len(s.bindings))
 	switch {
 	case s.existing == nil:
 		line.Result = "created"
-	case s.left() > 0 || len(s.bindings) > 0:
+	case s.left() > 0 || len(s.bindings) > 0 || s.addsReaders:
 		line.Result = "loaded"
 	default:
 		line.Result = "unchanged"
@@ -222,8 +227,14 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 	if err == nil && s.existing == nil {
 		_, err = p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true})
 	}
+	if err == nil {
+		err = p.checkInterrupted(ctx, s)
+	}
 	if err == nil && s.left() > 0 {
 		err = p.checkMessages(ctx, s)
+	}
+	if err == nil {
+		err = p.planReaders(ctx, s)
 	}
 	p.planPause(s)
 	return err
@@ -346,7 +357,8 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 		switch {
 		case s.stored > 0:
 			p.resumed = true
-			s.note("an earlier run has stored %d of its %s", s.stored, wording.Amount(s.queue.Messages, "message"))
+			all := realMessages(s.queue)
+			s.note("an earlier run has stored %d of its %s", min(s.stored, all), wording.Amount(all, "message"))
 		case held > 0 && s.inCycle && p.resumed:
 			s.note("it holds %s, which may be dead letters from an earlier run", wording.Amount(held, "message"))
 		case held > 0:

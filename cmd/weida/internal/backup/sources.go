@@ -93,6 +93,10 @@ func (p *restorePlanner) holdSource(s *restoreStep, spec *control.ConnectorSpec)
 		if spec.Protocol == connector.Protocol {
 			position++ // lines count from 1, and offsets from 0
 		}
+		if set, err := strconv.ParseUint(spec.Policy["startAt"], 10, 64); err == nil && set > position {
+			s.note("it was at %d when the backup began, and keeps its higher policy.startAt of %d", position, set)
+			break
+		}
 		spec.Policy["startAt"] = strconv.FormatUint(position, 10)
 		s.note("its policy.startAt is %d, where it was when the backup began; keep that if its origin is the same", position)
 	}

@@ -98,6 +98,9 @@ func TestWhichRestoredSourcesWait(t *testing.T) {
 	}{
 		{protocol: "rabbitmq", loss: "none", saved: at50, waits: true, startAt: "50"},
 		{protocol: "rabbitmq", loss: "duplicates", saved: at50, waits: true, startAt: "50"},
+		{protocol: "rabbitmq", saved: at50, policy: map[string]string{"startAt": "70"}, waits: true, startAt: "70"},
+		{protocol: "rabbitmq", saved: at50, policy: map[string]string{"startAt": "20"}, waits: true, startAt: "50"},
+		{protocol: "file", saved: at50, policy: map[string]string{"startAt": "70"}, waits: true, startAt: "70"},
 		{protocol: "rabbitmq", loss: "none", waits: true},
 		{protocol: "rabbitmq", loss: "duplicates"},
 		{protocol: "amqp", loss: "duplicates"},
