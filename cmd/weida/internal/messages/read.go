@@ -1,7 +1,6 @@
 package messages
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -65,22 +64,25 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 	if err != nil {
 		return wording.AsRead(interruptedAs(ctx, err, "nothing was read"))
 	}
-	defer r.Close()
+	run := &reading{o: o, queue: queue, client: c, options: options, reader: r}
+	defer func() { run.reader.Close() }()
 	known := slices.ContainsFunc(h.Readers, func(r wire.ReaderInfo) bool { return r.Name == o.Reader })
 	if known && (o.FromGiven || o.Last > 0) && !o.Reset {
 		fmt.Fprintf(os.Stderr, "the reader %q goes on at its stored position; --reset would start it at --from or --last\n",
 			o.Reader)
 	}
-	if r.Start().Waits {
-		fmt.Fprintf(os.Stderr, "warning: another reader has the name %q; waiting until it ends\n", o.Reader)
-	}
+	run.warnOfWait()
 	ctx, hungUp := survivingSignals(ctx) // a reader that closes its connection frees its name at once
-	run := &reading{o: o, queue: queue, reader: r, out: newSubOutput(ctx, os.Stdout).Writer, dir: dir, savedAt: time.Now()}
+	run.dir, run.savedAt, run.nextAt = dir, time.Now(), time.Now()
 	run.watchesPipe = o.Reader != "" && dir == nil && isPipe(os.Stdout)
-	err = wording.AsRead(run.printAll(ctx, conditions))
+	run.out = newSubOutput(ctx, writerFunc(run.write))
+	err = wording.AsRead(run.printWhileNamed(ctx, conditions))
 	conditions.warnOfPartial()
 	run.ended = true
 	saveErr := run.save(ctx)
+	if isNameLost(saveErr) {
+		saveErr = cmp.Or(run.awaitClosed(ctx), saveErr)
+	}
 	if o.Reader != "" && exit.Status(cmp.Or(saveErr, err)) == statusBrokenPipe {
 		fmt.Fprintf(os.Stderr, "the pipe was closed, so the reader %q gets its last messages again; "+
 			"use --count to read only some\n", o.Reader)
@@ -94,12 +96,18 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 
 // reading is one run of `read`.
 type reading struct {
-	o      ReadOptions
-	queue  string
-	reader *client.Reader
-	out    *bufio.Writer
-	dir    *outDir
-	gaps   gapCount
+	o       ReadOptions
+	queue   string
+	client  *client.Client
+	options client.ReadOptions
+	reader  *client.Reader
+	out     *subOutput
+	dir     *outDir
+	gaps    gapCount
+
+	printed, flushed uint64    // messages; the difference is in the buffer of out
+	nextAt           time.Time // when the reader has last returned something
+	gapUnsaved       bool      // the stored position is before a gap
 
 	unsaved wire.Cursor // after what is printed or reported, unless save has had it
 	savedAt time.Time
@@ -112,12 +120,24 @@ type reading struct {
 func (r *reading) printAll(ctx context.Context, conditions *matcher) error {
 	start := r.reader.Start()
 	warnOfTruncation(start)
-	for printed := uint64(0); ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		m, err := r.reader.Next(ctx)
 		if start.Waits {
 			start = r.reader.Start()
 			warnOfTruncation(start)
 		}
+		afterPause := time.Since(r.nextAt) >= pauseMin
+		if err == nil && afterPause && r.o.Reader != "" && !r.gapUnsaved {
+			handled, err := r.confirmName(ctx, m)
+			if err != nil && ctx.Err() == nil {
+				return err
+			}
+			if handled || err != nil {
+				continue
+			}
+		}
+		r.nextAt = time.Now()
+		written := r.out.written.Load()
 		var body io.Reader
 		if err == nil {
 			body, err = conditions.match(m)
@@ -130,13 +150,14 @@ func (r *reading) printAll(ctx context.Context, conditions *matcher) error {
 			r.unsaved = m.Cursor
 		case err == nil:
 			r.unsaved = m.Cursor
-			if printed++; printed == r.o.Count {
+			r.printed++
+			if r.printed == r.o.Count {
 				return nil
 			}
 		case isGap:
-			_ = r.out.Flush() // out keeps the error for save
+			_ = r.flush() // out keeps the error for save
 			r.gaps.report(r.queue, gap)
-			r.unsaved = gap.Next
+			r.unsaved, r.gapUnsaved = gap.Next, true
 		case errors.Is(err, client.ErrRecordBroken):
 			fmt.Fprintf(os.Stderr, "%s/%d  the body is incomplete\n", wording.Printable(r.queue), m.Offset)
 		case err == io.EOF: //nolint:errorlint // a lost connection may wrap it
@@ -145,6 +166,9 @@ func (r *reading) printAll(ctx context.Context, conditions *matcher) error {
 			return err
 		case m != nil:
 			return fmt.Errorf("interrupted in the body of offset %d", m.Offset)
+		}
+		if err := r.flushBatch(written); err != nil {
+			return err
 		}
 		if !r.reader.Ready() || time.Since(r.savedAt) >= storeEvery {
 			if err := r.save(ctx); err != nil {
@@ -162,7 +186,7 @@ func (r *reading) printAll(ctx context.Context, conditions *matcher) error {
 func (r *reading) save(ctx context.Context) error {
 	cursor := r.unsaved
 	r.unsaved = wire.Cursor{}
-	err := r.out.Flush()
+	err := r.flush()
 	if err != nil || r.o.Reader == "" || cursor == (wire.Cursor{}) {
 		r.savedAt = time.Now()
 		return err
@@ -189,6 +213,7 @@ func (r *reading) save(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("store the position %v: %w", cursor, err)
 	}
+	r.gapUnsaved = false
 	return nil
 }
 
@@ -230,16 +255,16 @@ func (r *reading) print(m *client.Record, body io.Reader) (err error) {
 	if r.o.JSON {
 		fmt.Fprintf(r.out, `{"queue":%s,"offset":%d,"time":"%s","cursor":"%v","length":%d`, quoteJSON(r.queue), m.Offset,
 			m.Time.UTC().Format(status.MessageTime), m.Cursor, m.Length)
-		if err = writeAttributes(d, r.out); err == nil && r.dir == nil {
-			if err = writeBodyField(body, r.out); err != nil {
+		if err = writeAttributes(d, r.out.Writer); err == nil && r.dir == nil {
+			if err = writeBodyField(body, r.out.Writer); err != nil {
 				fmt.Fprintf(r.out, `","bodyError":%s`, quoteJSON(err.Error()))
 			}
 		}
 		fmt.Fprint(r.out, "}")
-	} else if err = writeNote(d, r.out, os.Stderr); r.dir != nil {
+	} else if err = writeNote(d, r.out.Writer, os.Stderr); r.dir != nil {
 		fmt.Fprintf(r.out, "%s/%d  %d bytes · %s", wording.Printable(r.queue), m.Offset, m.Length, path)
 	} else if err == nil {
-		err = writeBody(r.out, body)
+		err = writeBody(r.out.Writer, body)
 	}
 	return cmp.Or(r.out.WriteByte('\n'), err)
 }
