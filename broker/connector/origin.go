@@ -15,22 +15,25 @@ import (
 // identifiedSource is a driver.Source whose partition keeps its name when its stream is created again.
 type identifiedSource interface {
 	// Origin returns the stream's name and its ids, if the broker has any. continues has the ids of the streams whose
-	// messages this one has up to position, which is where the source goes on. position is 0 if the source has stored
-	// nothing, or if its spec says where to go on.
-	Origin() (name string, ids, continues []string, position uint64)
+	// messages this one has up to position, which is where the source goes on. position is 0 if the source begins at
+	// the stream's start. placed says that the position is the spec's startAt.
+	Origin() (name string, ids, continues []string, position uint64, placed bool)
 }
 
 // checkOrigin stops a source whose position is of another stream. Otherwise it adds the markers of the stream.
+// A startAt counts for the first stream that the source finds with it, so it has a marker too.
 func (s *importer) checkOrigin(ctx context.Context, from driver.Source) error {
 	source, ok := from.(identifiedSource)
 	if !ok {
 		return nil
 	}
-	name, ids, continues, position := source.Origin()
+	name, ids, continues, position, placed := source.Origin()
 	if len(ids) == 0 {
 		return nil
 	}
-	if this := s.c.markerID(name, ids[0]); position > 0 && !s.c.used[this] {
+	start := fmt.Sprintf("startAt %d", position)
+	this := s.c.markerID(name, ids[0])
+	if position > 0 && !s.c.used[this] {
 		registered, err := s.registered(ctx, this)
 		if err != nil {
 			return err
@@ -39,20 +42,34 @@ func (s *importer) checkOrigin(ctx context.Context, from driver.Source) error {
 			marker := s.c.markerID(name, id)
 			return s.c.used[marker] || slices.Contains(registered, marker)
 		}
-		if hasRead(anyTopic) && !slices.ContainsFunc(continues, hasRead) {
-			return &stopError{string(driver.PositionLost), fmt.Sprintf("the %s was created again, and nothing was moved from "+
-				"it; to read all of it, delete the connector and create it again; if it still has the messages that were "+
-				`moved, set policy.startAt to "%d"`, name, position)}
+		isOther := !slices.ContainsFunc(continues, hasRead)
+		switch {
+		case isOther && hasRead(start):
+			return createdAgain(name,
+				fmt.Sprintf(`do that with policy.startAt "%d", and otherwise with "begin"`, position))
+		case isOther && !placed && hasRead(anyTopic):
+			return createdAgain(name, fmt.Sprintf(`set policy.startAt to "%d"`, position))
 		}
 	}
 	queue, err := s.markerQueue(ctx)
 	if queue == "" {
 		return err
 	}
-	for _, id := range slices.Concat(ids, []string{anyTopic}) {
+	ids = slices.Concat(ids, []string{anyTopic})
+	if placed && position > 0 {
+		ids = append(ids, start)
+	}
+	for _, id := range ids {
 		s.markers = append(s.markers, &partition{id: s.c.markerID(name, id), queue: queue})
 	}
 	return nil
+}
+
+// createdAgain is the error for another stream of the same name. goOn says how to keep the position.
+func createdAgain(name, goOn string) error {
+	return &stopError{string(driver.PositionLost), fmt.Sprintf("the %s was created again, and nothing was moved from "+
+		"it; to read all of it, delete the connector and create it again; if it still has the messages that were "+
+		"moved, %s", name, goOn)}
 }
 
 // awaitComparison holds back the first new message of a partition until the queue has answered the repeats before it.

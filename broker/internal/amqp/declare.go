@@ -85,10 +85,15 @@ func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
 			n, err = s.InspectQueue(ctx, ok.Queue)
 		}
 		dec.lastQueue, ok.MessageCount, ok.ConsumerCount = ok.Queue, count32(n.Ready), count32(n.Consumers)
-		if _, asked := m.Arguments.Get(header.Identify); asked && m.Passive && err == nil {
+		if which, asked := m.Arguments.Get(header.Identify); asked && m.Passive && err == nil {
+			var origin declare.Origin
+			i, _ := which.Int() // any other type counts as 0
+			if i >= 0 && i < int64(len(n.Origins)) {
+				origin = n.Origins[i]
+			}
 			q, err := dec.resolveQueue(ok.Queue)
 			ok.Queue = fmt.Sprintf(header.IdentityFormat, q.Metadata.UID, q.Metadata.CreationTimestamp,
-				n.OriginUID, n.OriginEnd, n.Next)
+				origin.UID, origin.End, n.Next)
 			return err
 		}
 		return err

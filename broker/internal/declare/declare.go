@@ -65,10 +65,15 @@ type Counts struct {
 	Readers   uint64 `json:"readers,omitzero"`
 	// ReadersMayReturn says that the leader is new, so that Readers may be too low.
 	ReadersMayReturn bool `json:"readersMayReturn,omitzero"`
-	// OriginUID and OriginEnd are the queue.HistoryOrigin of a restored history.
-	OriginUID uint64 `json:"originUid,omitzero"`
-	OriginEnd uint64 `json:"originEnd,omitzero"`
-	Next      uint64 `json:"next,omitzero"` // the offset of the next message
+	// Origins are those of a restored history, the latest first.
+	Origins []Origin `json:"origins,omitzero"`
+	Next    uint64   `json:"next,omitzero"` // the offset of the next message
+}
+
+// Origin is an earlier queue that has the same messages as a restored history below the offset End.
+type Origin struct {
+	UID uint64 `json:"uid"`
+	End uint64 `json:"end"`
 }
 
 // Declarer is what all requests on a node share. It is safe for concurrent use.

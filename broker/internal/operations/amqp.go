@@ -84,14 +84,25 @@ func countsOf(q *engine.Queue) declarer.Counts {
 	consumers := q.Consumers() // first, because a consumer returns its messages before it ends
 	messages := q.Counts()
 	history, _, _ := q.History() // zero without one
-	var origin queue.HistoryOrigin
+	var origins []declarer.Origin
 	var next uint64
-	q.Read(func(s *queue.State) { origin, next = s.HistoryOrigin(), s.Next() })
+	q.Read(func(s *queue.State) { origins, next = originsOf(s), s.Next() })
 	return declarer.Counts{
 		Ready: messages.Ready, Present: messages.Present(), Consumers: consumers, Kept: history.Messages,
-		Readers: history.Connected, ReadersMayReturn: q.ReadersMayReturn(), OriginUID: origin.UID, OriginEnd: origin.End,
-		Next: next,
+		Readers: history.Connected, ReadersMayReturn: q.ReadersMayReturn(), Origins: origins, Next: next,
 	}
+}
+
+// originsOf lists the origins of a restored history, the latest first.
+func originsOf(s *queue.State) (origins []declarer.Origin) {
+	if s.HistoryOrigin().UID == 0 {
+		return nil
+	}
+	all := s.OriginsOfBackup(0) // the last is the queue itself
+	for i := len(all) - 2; i >= 0; i-- {
+		origins = append(origins, declarer.Origin{UID: all[i].UID, End: all[i].End})
+	}
+	return origins
 }
 
 // ownerAnswerWait is how long each node has to answer.

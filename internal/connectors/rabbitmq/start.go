@@ -25,7 +25,8 @@ func (s *streamSource) checkStart(ctx context.Context) error {
 }
 
 // hasReached reports whether a stream has had all offsets below one, which is above 0. RabbitMQ does not show a
-// stream's end. It delivers at once from an offset that it has reached, because its retention keeps the newest message.
+// stream's end. It delivers at once from an offset that it has reached, unless retention has removed every message.
+// At an empty stream, hasReached therefore waits for the next message.
 func (s *streamSource) hasReached(ctx context.Context, offset uint64) (bool, error) {
 	if s.end != nil {
 		return offset <= *s.end, nil
@@ -49,25 +50,28 @@ func (s *streamSource) hasReached(ctx context.Context, offset uint64) (bool, err
 		if err != nil {
 			return err
 		}
+		first, err := ch.Consume(s.remote.queue, "first", false, false, false, false, amqp.Table{offsetName: "first"})
+		if err != nil {
+			return err
+		}
+		var d amqp.Delivery
 		select {
-		case d := <-later: // the stream ended at this offset when the consumer began
-			end, ok := d.Headers[offsetName].(int64)
-			if !ok {
-				return amqp.ErrClosed
-			}
-			reached = offset <= uint64(end)
+		case d = <-later: // the stream ended at this offset when the consumer began
 		case _, reached = <-before:
 			if !reached {
 				return amqp.ErrClosed
 			}
+			return nil
 		case <-time.After(storedMax):
-			if side.isWeida() { // its retention may have removed every message
-				q, err := ch.QueueDeclarePassive(s.remote.queue, false, false, false, false, nil)
-				reached = q.Messages == 0
-				return err
+			select {
+			case d = <-first: // the stream is not empty
+			default:
+				d = <-later
 			}
 		}
-		return nil
+		had, err := offsetOf(d)
+		reached = offset <= had
+		return err
 	})
 	if err != nil {
 		return false, err

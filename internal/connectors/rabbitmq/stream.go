@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -25,6 +26,12 @@ const missedName = "x-weida-missed"
 // storedMax limits the wait for a message that the stream should already have.
 const storedMax = 10 * time.Second
 
+// idleMin is how long a consumer with no unacknowledged message must get nothing to count as up to date.
+const idleMin = time.Second
+
+// originsMax is the most origins that a weida stream has.
+const originsMax = 256
+
 // streamSource reads a stream. RabbitMQ keeps no offset for it: weida's queue knows the last stored position.
 type streamSource struct {
 	*consumer
@@ -39,6 +46,15 @@ type streamSource struct {
 	returned     uint64        // the tag of the last message that Receive has returned
 	stop         error         // why Receive returns no more
 	acknowledged chan struct{} // has a value after Acknowledge
+
+	idle    atomic.Pointer[idleness]
+	awaited atomic.Uint64 // the tag of the latest delivery that came while the consumer was up to date
+}
+
+// idleness says that the consumer is up to date from a time on, unless the delivery with a tag has come before.
+type idleness struct {
+	tag  uint64
+	from time.Time
 }
 
 // cursor checks that the deliveries continue where the stored messages end.
@@ -46,6 +62,7 @@ type cursor struct {
 	stored uint64 // the highest position that weida's queue had at the start
 	last   uint64 // the position of the latest delivery, or the one before the start
 	known  bool   // false until the first delivery of a new source that starts at the oldest message
+	sparse bool   // some offsets may be RabbitMQ's tracking entries, which are no messages
 }
 
 // startOf returns where to attach. AMQP does not show whether a stream was created again, so a source that resumes
@@ -69,13 +86,16 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 	}
 	s := &streamSource{consumer: c, options: o, cursor: r.startOf(stored), acknowledged: make(chan struct{}, 1)}
 	s.checksStart = r.hasStartAt && r.startAt > stored.Highest
+	s.cursor.sparse = !c.conn.isWeida()
 	args := amqp.Table{offsetName: int64(s.cursor.last)} // RabbitMQ starts at the oldest message if this one is gone
 	err = c.consume(ctx, args, func(d *amqp.Delivery) driver.Received {
 		if c.conn.isWeida() { // the offsets show the gap too, and every delivery of a message must have the same headers
 			delete(d.Headers, missedName)
 		}
+		s.noteArrival(d.DeliveryTag)
 		return receivedFromStream(d, partition)
 	})
+	s.idle.Store(&idleness{tag: 1, from: time.Now().Add(storedMax)}) // the first delivery may need a search on disk
 	if err == nil && c.conn.isWeida() {
 		err = s.identify(ctx) // a stream that is replaced after this ends the consumer
 	}
@@ -85,7 +105,15 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 	return s, nil
 }
 
-// identify asks weida for the stream's id. An older node answers with the name.
+// noteArrival records whether a delivery finds the consumer up to date.
+func (s *streamSource) noteArrival(tag uint64) {
+	idle := s.idle.Load()
+	if idle != nil && idle.tag == tag && !time.Now().Before(idle.from) {
+		s.awaited.Store(tag)
+	}
+}
+
+// identify asks weida for the stream's id, and for each of its origins. An older node answers with the name.
 func (s *streamSource) identify(ctx context.Context) error {
 	side, err := s.remote.dial(ctx, s.options) // the consumer's own connection may be paused
 	if err != nil {
@@ -93,44 +121,56 @@ func (s *streamSource) identify(ctx context.Context) error {
 	}
 	defer side.close()
 	return side.withChannel(ctx, func(ch *amqp.Channel) error {
-		q, err := ch.QueueDeclarePassive(s.remote.queue, false, false, false, false, amqp.Table{header.Identify: true})
-		if err != nil || q.Name == s.remote.queue {
-			return err
-		}
-		var uid, created, original, end, next uint64
-		if _, err := fmt.Sscanf(q.Name, header.IdentityFormat, &uid, &created, &original, &end, &next); err != nil {
-			return fmt.Errorf("read the stream's id %q: %w", q.Name, err)
-		}
-		s.end = &next
-		exact := fmt.Sprintf("%d-%d", uid, created) // another cluster may use the same uid
-		s.ids, s.continues = []string{exact, fmt.Sprint(uid)}, []string{exact}
-		if s.cursor.stored <= end {
-			s.continues = append(s.continues, fmt.Sprint(original))
+		for i := range int32(originsMax) {
+			q, err := ch.QueueDeclarePassive(s.remote.queue, false, false, false, false, amqp.Table{header.Identify: i})
+			if err != nil || q.Name == s.remote.queue {
+				return err
+			}
+			var uid, created, origin, end, next uint64
+			if _, err := fmt.Sscanf(q.Name, header.IdentityFormat, &uid, &created, &origin, &end, &next); err != nil {
+				return fmt.Errorf("read the stream's id %q: %w", q.Name, err)
+			}
+			if i == 0 {
+				exact := fmt.Sprintf("%d-%d", uid, created) // another cluster may use the same uid
+				s.ids, s.continues, s.end = []string{exact, fmt.Sprint(uid)}, []string{exact}, &next
+			}
+			if origin == 0 {
+				break
+			}
+			if s.position() <= end {
+				s.continues = append(s.continues, fmt.Sprint(origin))
+			}
 		}
 		return nil
 	})
 }
 
 // Origin lets the connector notice a stream that was created again.
-func (s *streamSource) Origin() (name string, ids, continues []string, position uint64) {
+func (s *streamSource) Origin() (name string, ids, continues []string, position uint64, placed bool) {
 	name = fmt.Sprintf("stream %q of virtual host %q", s.remote.queue, s.remote.vhost)
-	if s.isPlaced() {
-		return name, s.ids, s.continues, 0
-	}
-	return name, s.ids, s.continues, s.cursor.stored
+	return name, s.ids, s.continues, s.position(), s.isPlaced()
 }
 
-// isPlaced reports whether the spec says to go on after the stored messages, whichever stream they are of.
+// position returns the offset at which the source goes on, or 0 for the oldest message.
+func (s *streamSource) position() uint64 {
+	if s.isPlaced() {
+		return s.remote.startAt
+	}
+	return s.cursor.stored
+}
+
+// isPlaced reports whether the spec says to go on after the stored messages.
 func (s *streamSource) isPlaced() bool {
 	return s.remote.hasStartAt && s.remote.startAt >= s.cursor.stored
 }
 
-// uncompared is the error for a stream without an id that no longer has the last stored message.
-func (s *streamSource) uncompared() error {
+// uncompared is the error for a stream without an id that no longer has the last stored message. next is the offset
+// of the first unread message.
+func (s *streamSource) uncompared(next uint64) error {
 	return &driver.Error{
 		Reason: driver.PositionLost,
 		Err:    fmt.Errorf("the stream no longer has offset %d, by which the source recognizes it", s.cursor.stored-1),
-		Advice: fmt.Sprintf(`if it was not created again, set policy.startAt to "%d"`, s.cursor.stored),
+		Advice: fmt.Sprintf(`if it was not created again, set policy.startAt to "%d"`, next),
 	}
 }
 
@@ -174,14 +214,9 @@ func (s *streamSource) Receive(ctx context.Context) ([]driver.Received, error) {
 func (s *streamSource) beforeGap(ctx context.Context, messages []driver.Received) []driver.Received {
 	for i, m := range messages {
 		skipsStored := s.cursor.last < s.cursor.stored && m.Position > s.cursor.stored
-		s.stop = s.cursor.advance(m.Position, func() (uint64, error) {
-			if s.conn.isWeida() { // each of its offsets is a message, and it also skips damaged ones after the oldest
-				return m.Position - 1, nil
-			}
-			return s.oldest(ctx)
-		})
+		s.stop = s.cursor.advance(m.Position, func() (uint64, error) { return s.keptFrom(ctx, m) })
 		if s.stop == nil && skipsStored && !s.conn.isWeida() && !s.isPlaced() {
-			s.stop = s.uncompared()
+			s.stop = s.uncompared(m.Position - 1)
 		}
 		if s.stop != nil {
 			return messages[:i]
@@ -191,8 +226,31 @@ func (s *streamSource) beforeGap(ctx context.Context, messages []driver.Received
 	return messages
 }
 
+// keptFrom returns the offset from which the stream is known to have lost no message before m, which follows a gap.
+//
+// RabbitMQ begins a segment with a tracking entry once it tracks a publisher, as it does each one that uses AMQP.
+// Retention removes only whole segments, and never the newest. A consumer that is up to date gets each message when it
+// is written, so a single offset that it does not get is such an entry.
+func (s *streamSource) keptFrom(ctx context.Context, m driver.Received) (uint64, error) {
+	offset := m.Position - 1
+	switch {
+	case s.conn.isWeida(): // each of its offsets is a message, and it also skips damaged ones after the oldest
+		return offset, nil
+	case m.Tag == s.awaited.Load() && offset-1 == s.cursor.unread():
+		return offset - 1, nil
+	}
+	first, found, err := s.oldest(ctx)
+	if !found { // retention has removed m too
+		first = offset
+	}
+	return first, err
+}
+
 func (s *streamSource) Acknowledge(ctx context.Context, messages []driver.Received) error {
 	err := s.consumer.Acknowledge(ctx, messages)
+	s.mu.Lock()
+	s.idle.Store(&idleness{tag: s.settled + 1, from: time.Now().Add(idleMin)})
+	s.mu.Unlock()
 	select {
 	case s.acknowledged <- struct{}{}:
 	default:
@@ -231,7 +289,7 @@ func (s *streamSource) nextOrMissing(ctx context.Context) ([]driver.Received, er
 	}
 }
 
-// checkEmptied fails unless retention explains a silent stream. Only weida's retention removes the newest message too.
+// checkEmptied fails unless retention explains a silent stream. Retention can remove the newest message too.
 func (s *streamSource) checkEmptied(ctx context.Context) error {
 	if s.conn.isWeida() {
 		ctx, cancel := context.WithTimeout(ctx, storedMax)
@@ -244,6 +302,11 @@ func (s *streamSource) checkEmptied(ctx context.Context) error {
 		if err != nil || q.Messages == 0 {
 			return err
 		}
+	} else {
+		first, found, err := s.oldest(ctx)
+		if err != nil || !found || first >= s.cursor.last { // the consumer gets such a message too
+			return err
+		}
 	}
 	return &driver.Error{
 		Reason: driver.PositionLost,
@@ -252,8 +315,11 @@ func (s *streamSource) checkEmptied(ctx context.Context) error {
 	}
 }
 
+// unread returns the first offset that is neither delivered nor stored.
+func (c *cursor) unread() uint64 { return max(c.last, c.stored) }
+
 // advance checks the next delivery. After a gap it asks for the stream's oldest offset: either retention has removed
-// unread messages, or the gap holds only the entries in which RabbitMQ tracks other consumers.
+// unread messages, or the gap holds only the entries in which RabbitMQ tracks publishers and consumers.
 func (c *cursor) advance(position uint64, oldest func() (uint64, error)) error {
 	if position <= c.last {
 		return &driver.Error{
@@ -261,31 +327,41 @@ func (c *cursor) advance(position uint64, oldest func() (uint64, error)) error {
 			Advice: "see RabbitMQ's log",
 		}
 	}
-	if unread := max(c.last, c.stored); c.known && position-1 > unread { // both are offsets
+	unread := c.unread()
+	if c.known && position-1 > unread { // both are offsets
 		first, err := oldest()
 		if err != nil {
 			return err
 		}
 		if first > unread {
-			return &driver.Error{
-				Reason: driver.PositionLost,
-				Err:    fmt.Errorf("damage or retention has removed unread messages from offset %d on", unread),
-				Advice: fmt.Sprintf(`to go on without them, set policy.startAt to "%d"`, first),
-			}
+			return c.missed(first)
 		}
 	}
 	c.last, c.known = position, true
 	return nil
 }
 
-// oldest returns the offset of the stream's first message.
-func (s *streamSource) oldest(ctx context.Context) (offset uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, storedMax)
+// missed is the error for a stream that has no unread message below the offset first.
+func (c *cursor) missed(first uint64) error {
+	err := fmt.Errorf("damage or retention has removed unread messages from offset %d on", c.unread())
+	if c.sparse {
+		err = fmt.Errorf("retention may have removed unread messages from offset %d on; RabbitMQ does not show whether "+
+			"the offsets below %d were messages or its own tracking entries", c.unread(), first)
+	}
+	return &driver.Error{
+		Reason: driver.PositionLost, Err: err,
+		Advice: fmt.Sprintf(`to go on without them, set policy.startAt to "%d"`, first),
+	}
+}
+
+// oldest returns the offset of the stream's first message. found is false if none comes within storedMax.
+func (s *streamSource) oldest(ctx context.Context) (offset uint64, found bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*storedMax)
 	defer cancel()
 	if s.side == nil {
 		side, err := s.remote.dial(ctx, s.options)
 		if err != nil {
-			return 0, err
+			return 0, false, err
 		}
 		s.side = side
 		context.AfterFunc(s.conn.alive, func() { side.close() })
@@ -298,12 +374,25 @@ func (s *streamSource) oldest(ctx context.Context) (offset uint64, err error) {
 		if err != nil {
 			return err
 		}
-		first, ok := (<-deliveries).Headers[offsetName].(int64)
-		if !ok {
-			return amqp.ErrClosed
+		select {
+		case d := <-deliveries:
+			found = true
+			offset, err = offsetOf(d)
+		case <-time.After(storedMax):
 		}
-		offset = uint64(first)
-		return nil
+		return err
 	})
-	return offset, err
+	if err != nil {
+		return 0, false, err
+	}
+	return offset, found, nil
+}
+
+// offsetOf returns the offset of a delivery. It fails for the zero value, which a closed consumer gives.
+func offsetOf(d amqp.Delivery) (uint64, error) {
+	offset, ok := d.Headers[offsetName].(int64)
+	if !ok {
+		return 0, amqp.ErrClosed
+	}
+	return uint64(offset), nil
 }

@@ -17,8 +17,9 @@ const (
 const GroupEntry = "x-weida-group"
 
 // Identify is the argument with which a passive queue.declare asks weida for the queue's id instead of its name.
+// Its value selects an origin of a restored history: 0 is the latest, 1 the one before it, and so on.
 const Identify = "x-weida-identify"
 
 // IdentityFormat is that id. It has the queue's uid and the time of its creation. For a restored history, the uid of
-// the original and the end of the backup follow; otherwise two zeros. The offset of the next message is last.
+// that origin and the end of its backup follow; otherwise two zeros. The offset of the next message is last.
 const IdentityFormat = "%d-%d %d-%d %d"

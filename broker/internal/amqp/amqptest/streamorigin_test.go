@@ -103,6 +103,95 @@ func TestSourceCopiesNothingFromANewOrigin(t *testing.T) {
 	}
 }
 
+// mirrorOf is a cluster with a source that reads a stream of another cluster.
+type mirrorOf struct {
+	rig
+	origin   rig
+	from, to string
+}
+
+// newMirror starts both clusters. The origin's stream has 50 messages.
+func newMirror(t *testing.T) mirrorOf {
+	t.Helper()
+	origin := start(t, 1, inprocess.AdminRole, inprocess.AdminPort)
+	mirror := start(t, 1, func(c *broker.Config) { c.Drivers = []driver.Driver{guestDriver{}} })
+	return mirrorOf{mirror, origin, origin.stream(50), mirror.stream(0)}
+}
+
+func (m mirrorOf) applySource(startAt string) {
+	m.Change(control.Mutation{
+		Verb: control.Apply, Kind: control.KindConnector, Name: "mirror", Connector: &control.ConnectorSpec{
+			Protocol: "rabbitmq", Direction: "source", Address: "amqp://" + m.origin.addr(0), Queue: m.to,
+			Evidence: "stored:flushed", Loss: "none", Policy: map[string]string{"queue": m.from, "startAt": startAt},
+		},
+	})
+}
+
+func (m mirrorOf) reports(text string) bool {
+	return strings.Contains(fmt.Sprint(m.Any().Registry().Connectors), text)
+}
+
+// replaceOrigin stops the mirror, and gives it a new origin with 100 messages and these earlier queues.
+func (m mirrorOf) replaceOrigin(earlier ...status.HistoryOrigin) {
+	m.Stop(0)
+	o := m.origin
+	conn := o.connect(0)
+	o.Check(errorOf(o.channel(conn).QueueDelete(m.from, false, false, false)))
+	o.Check(errorOf(declareDurable(o, conn, m.from, amqp091.Table{"x-queue-type": "stream"})))
+	o.publisher(conn).storeNumbers(m.from, 0, 100)
+	for _, origin := range earlier {
+		o.Check(o.Admin(0).SetHistoryOrigin(o.Ctx, m.from, origin))
+	}
+	m.Start(0)
+}
+
+// A restored source has a startAt, and has stored nothing.
+func TestStartAtCountsForOneOrigin(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]uint64{"new": 0, "restored, too short": 49, "restored": 50} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newMirror(t)
+			m.applySource("50")
+			m.Until("the source is ready", func() bool {
+				return m.Any().Registry().Connectors[0].Status.Phase == control.Ready
+			})
+			var earlier []status.HistoryOrigin
+			if end > 0 {
+				earlier = append(earlier, status.HistoryOrigin{UID: m.origin.Queue(m.from).Metadata.UID, End: end})
+			}
+			m.replaceOrigin(earlier...)
+			if end == 50 {
+				m.Until("the source goes on by itself", func() bool { return m.Live(m.to).In == 50 })
+				return
+			}
+			m.Until("the source reports or copies", func() bool {
+				return m.reports("created again") || m.Live(m.to).In > 0
+			})
+			if n := m.Live(m.to).In; n != 0 {
+				t.Fatalf("the source has copied %d messages", n)
+			}
+			m.applySource("begin")
+			m.Until("the source copies all", func() bool { return m.Live(m.to).In == 100 })
+		})
+	}
+}
+
+func TestSourceGoesOnAfterSeveralRestoresOfItsOrigin(t *testing.T) {
+	t.Parallel()
+	m := newMirror(t)
+	m.applySource("begin")
+	m.Until("50 are copied", func() bool { return m.Live(m.to).In == 50 })
+	uid := m.origin.Queue(m.from).Metadata.UID
+	m.replaceOrigin(status.HistoryOrigin{UID: uid, End: 50},
+		status.HistoryOrigin{UID: uid + 1000, End: 60, Generation: 1},
+		status.HistoryOrigin{UID: uid + 2000, End: 70, Generation: 2})
+	m.Until("the source reports or copies", func() bool { return m.reports("PositionLost") || m.Live(m.to).In == 100 })
+	if m.reports("PositionLost") {
+		t.Errorf("the source has stopped: %v", m.Any().Registry().Connectors)
+	}
+}
+
 // The origin has had 50 messages, and has cut them all.
 func TestSourceCopiesNothingFromBeyondTheEnd(t *testing.T) {
 	t.Parallel()
