@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"weida/broker/internal/httpapi"
 )
@@ -15,10 +16,12 @@ import (
 const paramsBodyMax = 4096
 
 // refuseParamsInBody guards the changes that have a dry run and read no body. Such a route would ignore a dryRun or a
-// count in the body, and change more than its caller has asked for. Any other body is ignored.
+// count in the body, and change more than its caller has asked for. A destructive route refuses any JSON object with
+// members, because those may be meant to select. Any other body is ignored.
 func refuseParamsInBody(rt *httpapi.Route, c *httpapi.Call) error {
 	isDryRun := func(p httpapi.Param) bool { return p.Name == paramDryRun.Name }
-	if rt.Method != http.MethodPost || rt.Body != nil || !slices.ContainsFunc(rt.Params, isDryRun) {
+	hasDryRun := rt.Method == http.MethodPost && slices.ContainsFunc(rt.Params, isDryRun)
+	if rt.Body != nil || (!hasDryRun && !isDestructive(rt)) {
 		return nil
 	}
 	body, err := io.ReadAll(io.LimitReader(c.Body, paramsBodyMax))
@@ -34,7 +37,22 @@ func refuseParamsInBody(rt *httpapi.Route, c *httpapi.Call) error {
 			return httpapi.Bad("this route reads no body; give %s in the query", p.Name)
 		}
 	}
+	if isDestructive(rt) && hasMembers(body) {
+		return httpapi.Bad("this route reads no body, so a body cannot limit what it takes; give parameters in the query")
+	}
 	return nil
+}
+
+// isDestructive reports whether a route takes messages, ids or positions out of a queue.
+func isDestructive(rt *httpapi.Route) bool {
+	action, ofQueue := strings.CutPrefix(rt.Path, "/v1/queues/{name}/")
+	return ofQueue && (rt.Method == http.MethodDelete || action == "purge" || action == "redrive")
+}
+
+// hasMembers reports whether a body begins as a JSON object with a member. The body may be incomplete.
+func hasMembers(body []byte) bool {
+	rest, isObject := bytes.CutPrefix(bytes.TrimSpace(body), []byte("{"))
+	return isObject && !bytes.HasPrefix(bytes.TrimSpace(rest), []byte("}"))
 }
 
 // bodyValues returns the fields of a JSON object or of a form.
