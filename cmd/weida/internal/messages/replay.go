@@ -19,6 +19,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/text/shell"
 )
 
 // The cluster has all the state of a replay. A named reader of the source has its range: the position is the start, and
@@ -88,7 +89,7 @@ func Replay(ctx context.Context, cluster remote.Cluster, o ReplayOptions, report
 	r := &replayRun{o: o, client: c, producer: p, plan: plan, at: plan.start}
 	r.selection = replaySelection{
 		matcher: *conditions, queue: o.Queue, skipRepeats: o.SkipRepeats, skipExpired: o.SkipExpired, now: time.Now(),
-		tasks: make(taskSet),
+		jobs: make(jobSet),
 	}
 	err = r.prepare(ctx, cluster, h)
 	switch {
@@ -114,8 +115,35 @@ func (o ReplayOptions) namePrefix() string {
 	if o.Last > 0 || len(o.Query.Group)+len(o.Query.Headers)+len(contains)+len(matches) > 0 {
 		arguments = fmt.Appendf(arguments, " %d %q %q %q %q", o.Last, o.Query.Group, o.Query.Headers, contains, matches)
 	}
-	hash := sha256.Sum256(arguments)
+	hash := sha256.Sum256(append(arguments, o.skipFlags()...))
 	return fmt.Sprintf("replay-%x-", hash[:6])
+}
+
+// skipFlags returns the flags that leave messages out, as on a command line.
+func (o ReplayOptions) skipFlags() string {
+	var flags []string
+	if o.SkipRepeats {
+		flags = append(flags, "--skip-repeats")
+	}
+	if o.SkipExpired {
+		flags = append(flags, "--skip-expired")
+	}
+	return strings.Join(flags, " ")
+}
+
+// checkSkipFlags refuses a new replay that differs from an unfinished one only in its skipFlags.
+func (o ReplayOptions) checkSkipFlags(readers []wire.ReaderInfo) error {
+	for _, skips := range [][2]bool{{false, false}, {true, false}, {false, true}, {true, true}} {
+		o.SkipRepeats, o.SkipExpired = skips[0], skips[1]
+		prefix := o.namePrefix()
+		i := slices.IndexFunc(readers, func(r wire.ReaderInfo) bool { return strings.HasPrefix(r.Name, prefix) })
+		if i >= 0 {
+			return exit.Errorf(exit.Refused, "this replay is unfinished, and was started with %s; continue it in that way, "+
+				"or give it up with `%s delete reader %s %s`; nothing was sent", cmp.Or(o.skipFlags(), "no --skip flag"),
+				wording.Self(), shell.Quote(o.Queue), shell.Quote(readers[i].Name))
+		}
+	}
+	return nil
 }
 
 // begin creates the reader of a new replay. It deletes it again if an equal command has created one too.
@@ -146,6 +174,9 @@ func (o ReplayOptions) plan(ctx context.Context, c *client.Client, readers []wir
 		if end, err := strconv.ParseUint(rest, 10, 62); matches && err == nil {
 			return replayPlan{name: r.Name, start: r.Cursor, end: end, resumed: true}, nil
 		}
+	}
+	if err := o.checkSkipFlags(readers); err != nil {
+		return plan, err
 	}
 	start, err := resolve(ctx, c, o.Queue, from)
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 
 	"weida/broker/client"
@@ -26,33 +25,27 @@ type replayRun struct {
 	at        wire.Cursor // where this run begins
 	target    *replayTarget
 	selection replaySelection
+	uncounted bool // a dry run has not learned how far the unfinished replay is
 }
 
 // prepare checks the target. After it, the selection of a dry run has its counts.
 func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source client.History) (err error) {
-	if next := r.producer.Next() - 1; !r.o.DryRun && next > r.at.Offset {
-		r.at = wire.Cursor{UID: r.at.UID, Offset: next}
-	}
+	r.findProgress(ctx, cluster, source.Readers)
 	if r.target, err = openTarget(ctx, cluster, r.client, &r.o); err != nil {
 		return err
 	}
 	if r.o.To == r.o.Queue {
 		r.target.ignoreReplays(source)
 	}
-	if err := r.selection.findPending(ctx, r.client, r.at.Offset, r.plan.end); err != nil {
+	if err := r.findRepeats(ctx, source.End); err != nil {
 		return err
-	}
-	if r.o.SkipRepeats {
-		if err := r.selection.findTasks(ctx, r.client, r.plan.start.Offset, r.at.Offset); err != nil {
-			return err
-		}
 	}
 	r.warn(r.target.Notes())
 	if !r.o.DryRun && !r.o.AllowDrops && r.target.Queue.Spec.History.Bytes == 0 { // the range is read only once
 		return r.target.checkStart(capacity.Load{Messages: r.plan.end - min(r.at.Offset, r.plan.end)})
 	}
 	survey := r.selection
-	survey.tasks = maps.Clone(survey.tasks)
+	survey.jobs = survey.jobs.clone()
 	err = scanHistory(ctx, r.client, r.o.Queue, r.at.Offset, r.plan.end, func(m *client.Record) error {
 		_, err := survey.take(m)
 		return err
@@ -70,6 +63,26 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 		r.selection = survey
 	}
 	return nil
+}
+
+// findRepeats prepares the selection. historyEnd is the end of the source's history.
+func (r *replayRun) findRepeats(ctx context.Context, historyEnd uint64) error {
+	s := &r.selection
+	if !r.o.SkipRepeats {
+		return s.findPending(ctx, r.client, r.at.Offset, r.plan.end)
+	}
+	if q, err := r.target.describe(ctx, r.o.Queue); err != nil || q.Spec.Delivery.KeepsDeadLetters() {
+		r.warn([]string{"--skip-repeats sees only the source: a job that now waits in a retry queue is replayed, and " +
+			"runs again when it returns"})
+	}
+	if r.plan.resumed {
+		r.warn([]string{"--skip-repeats judges the rest of the range anew: a message that was not settled in an earlier " +
+			"run, and is settled now, is replayed"})
+	}
+	if err := s.findPending(ctx, r.client, r.plan.start.Offset, max(historyEnd, r.plan.end)); err != nil {
+		return err
+	}
+	return s.scanJobs(ctx, r.client, s.jobs, r.plan.start.Offset, r.at.Offset)
 }
 
 func (r *replayRun) warn(notes []string) {
@@ -100,8 +113,10 @@ func (r *replayRun) reportStartGap() (gaps gapCount) {
 
 // preview reports a dry run. first is the lowest offset of the history.
 func (r *replayRun) preview(first uint64, report func(Replayed) error) error {
-	if r.plan.resumed {
+	if r.uncounted {
 		fmt.Fprintln(os.Stderr, "this replay is unfinished; the count includes the messages that it has stored")
+	} else if r.plan.resumed {
+		fmt.Fprintf(os.Stderr, "this replay is unfinished; the count is that of the rest, from offset %d\n", r.at.Offset)
 	}
 	gaps := r.reportStartGap()
 	if kept := min(first, r.plan.end); kept > r.at.Offset {
@@ -127,7 +142,11 @@ func (r *replayRun) run(ctx context.Context, report func(Replayed) error) error 
 	o, c, name := &r.o, r.client, r.plan.name
 	mark := wire.ChangeReader{Queue: o.Queue, Name: name, Action: wire.ReaderCreate, Cursor: r.plan.start}
 	if r.plan.resumed {
-		fmt.Fprintf(os.Stderr, "continuing the unfinished replay %s at offset %d\n", wording.Word(name), r.at.Offset)
+		verb := "continuing"
+		if r.at.Offset == r.plan.start.Offset {
+			verb = "restarting"
+		}
+		fmt.Fprintf(os.Stderr, "%s the unfinished replay %s at offset %d\n", verb, wording.Word(name), r.at.Offset)
 	} else if err := o.begin(ctx, c, mark); err != nil {
 		return wording.Distinct(wording.AsRead(err), c.Retire(ctx, o.To, name))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -25,9 +26,11 @@ type replaySelection struct {
 	skipRepeats bool
 	skipExpired bool
 	now         time.Time // the start of the run, by which a message has expired or not
-	tasks       taskSet   // of the matching messages so far
+	jobs        jobSet    // of the matching messages so far
 	pending     []uint64  // the offsets that the source's workers will still get, in order
 	delayed     []uint64  // of those
+	// retried has the first offsets of the jobs of which the source's workers will still get a later copy.
+	retried map[uint64]bool
 
 	taken    capacity.Load
 	largest  uint64 // of the taken bodies
@@ -35,29 +38,70 @@ type replaySelection struct {
 	expired  uint64 // matching messages whose AMQP expiration has passed, apart from repeats that are left out
 	// These count the matching messages that have returned to the source, and those of pending and of delayed.
 	retries, waiting, early uint64
+	running                 uint64 // matching messages of retried
 	foreign                 uint64 // matching dead letters that have not died in the source
 }
 
-// findPending looks up the messages of a range that are still in the source's backlog.
+// findPending looks up the messages from an offset up to end that are still in the source's backlog, and the jobs of
+// the retries among them.
 func (s *replaySelection) findPending(ctx context.Context, c *client.Client, from, end uint64) error {
 	if from >= end {
 		return nil
 	}
+	retriesEnd := from
 	for d, err := range c.Peek(ctx, s.queue, client.PeekOptions{From: from, Count: end - from, States: true}) {
 		if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.IsStream {
 			return nil
 		}
-		if err != nil || d.Offset >= end {
+		if err != nil {
 			return err
+		}
+		if d.Offset >= end {
+			break
 		}
 		if d.State.Dead == "" {
 			s.pending = append(s.pending, d.Offset)
+			if retryOf(client.ExpandHeaders(d.Headers), s.queue).retry {
+				retriesEnd = d.Offset + 1
+			}
 		}
 		if d.State.Delay > 0 {
 			s.delayed = append(s.delayed, d.Offset)
 		}
 	}
-	return nil
+	s.retried = make(map[uint64]bool)
+	return s.scanJobs(ctx, c, make(jobSet), from, retriesEnd)
+}
+
+// scanJobs adds the matching messages of a range to jobs, and notes the jobs whose retry is pending.
+func (s *replaySelection) scanJobs(ctx context.Context, c *client.Client, jobs jobSet, from, end uint64) error {
+	probe := matcher{filter: s.filter}
+	return scanHistory(ctx, c, s.queue, from, end, func(m *client.Record) error {
+		body, err := probe.match(m)
+		if body == nil {
+			return err
+		}
+		job, _, err := copyOf(m, client.ExpandHeaders(m.Headers), body, s.queue)
+		if err != nil {
+			return err
+		}
+		first := s.addJob(jobs, job, m.Offset)
+		if _, pending := slices.BinarySearch(s.pending, m.Offset); pending && first != m.Offset {
+			s.retried[first] = true
+		}
+		return nil
+	})
+}
+
+// addJob is jobSet.add within countedJobsMax. Beyond that, it takes each retry for a further copy of an unknown job.
+func (s *replaySelection) addJob(jobs jobSet, job jobCopy, offset uint64) (first uint64) {
+	switch {
+	case s.skipRepeats || len(jobs) < countedJobsMax:
+		return jobs.add(job, offset)
+	case job.retry:
+		return math.MaxUint64
+	}
+	return offset
 }
 
 // take returns the body of a message that the replay publishes, and otherwise nil.
@@ -67,7 +111,11 @@ func (s *replaySelection) take(m *client.Record) (io.Reader, error) {
 		return nil, err
 	}
 	headers := client.ExpandHeaders(m.Headers)
-	repeats := s.countRepeat(m.Offset, headers)
+	job, body, err := copyOf(m, headers, body, s.queue)
+	if err != nil {
+		return nil, err
+	}
+	repeats := s.countRepeat(m.Offset, job, headers)
 	leftOut := repeats && s.skipRepeats
 	if !leftOut {
 		expired := s.countExpiration(m.Time, headers)
@@ -80,18 +128,6 @@ func (s *replaySelection) take(m *client.Record) (io.Reader, error) {
 		s.largest = max(s.largest, uint64(m.Length))
 	}
 	return body, nil
-}
-
-// findTasks learns the tasks in the part of a range that an earlier run has replayed.
-func (s *replaySelection) findTasks(ctx context.Context, c *client.Client, from, end uint64) error {
-	probe := matcher{filter: s.filter}
-	return scanHistory(ctx, c, s.queue, from, end, func(m *client.Record) error {
-		body, err := probe.match(m)
-		if body != nil {
-			s.tasks.add(client.ExpandHeaders(m.Headers))
-		}
-		return err
-	})
 }
 
 // countExpiration reports whether the AMQP expiration of a message has passed, and counts it.
@@ -110,22 +146,20 @@ func (s *replaySelection) countExpiration(published time.Time, h wire.Headers) b
 }
 
 // countRepeat reports whether a message is a repeat, and counts it.
-func (s *replaySelection) countRepeat(offset uint64, h wire.Headers) bool {
-	died, retried := deaths.Of(h), s.tasks.hasRetried(h)
-	if s.skipRepeats || len(s.tasks) < countedTasksMax {
-		s.tasks.add(h)
-	}
+func (s *replaySelection) countRepeat(offset uint64, job jobCopy, h wire.Headers) bool {
+	first := s.addJob(s.jobs, job, offset)
 	_, pending := slices.BinarySearch(s.pending, offset)
 	_, delayed := slices.BinarySearch(s.delayed, offset)
 	switch {
-	case retried, h.Get(deaths.ReturnHeader) == s.queue,
-		slices.ContainsFunc(died, func(d deaths.Death) bool { return d.Queue == s.queue }):
+	case first != offset:
 		s.retries++
 	case delayed:
 		s.early++
 	case pending:
 		s.waiting++
-	case len(died) > 0:
+	case s.retried[offset]:
+		s.running++
+	case !job.retry && len(deaths.Of(h)) > 0:
 		s.foreign++
 		return false
 	default:
@@ -134,7 +168,7 @@ func (s *replaySelection) countRepeat(offset uint64, h wire.Headers) bool {
 	return true
 }
 
-func (s *replaySelection) repeats() uint64 { return s.retries + s.waiting + s.early }
+func (s *replaySelection) repeats() uint64 { return s.retries + s.waiting + s.early + s.running }
 
 // notes returns a sentence for each kind of repeat, and for copies that outlive their originals.
 func (s *replaySelection) notes() (notes []string) {
@@ -151,6 +185,7 @@ func (s *replaySelection) notes() (notes []string) {
 	add(s.retries, "that returned to the source for a retry", "each is a further copy of its job")
 	add(s.early, "still delayed in the source", "each copy has no delay, and the original still runs")
 	add(s.waiting, "not yet settled in the source", "each original still runs too")
+	add(s.running, "whose retry is not yet settled in the source", "each retry still runs too")
 	if s.foreign > 0 {
 		notes = append(notes, wording.Amount(s.foreign, "dead letter")+" of other queues: each is replayed, also if an "+
 			"application has published it as a retry")
@@ -161,6 +196,10 @@ func (s *replaySelection) notes() (notes []string) {
 			effect = "left out"
 		}
 		notes = append(notes, wording.Amount(s.expired, "message")+" whose AMQP expiration has passed: "+effect)
+	}
+	if s.skipExpired {
+		notes = append(notes, "--skip-expired covers only the AMQP expiration: a history does not keep the time to live "+
+			"of `pub --ttl`, of a client library or of a queue, so messages that are past it are replayed")
 	}
 	if s.expiring > 0 {
 		notes = append(notes, wording.Amount(s.expiring, "message")+" with an AMQP expiration that has not passed: "+

@@ -1,6 +1,8 @@
 package messages
 
 import (
+	"cmp"
+	"context"
 	"encoding/binary"
 	"io"
 	"strings"
@@ -8,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/maintenance"
 	"weida/internal/admin/adminclient"
@@ -154,6 +157,107 @@ func TestSkipExpired(t *testing.T) {
 			if got := r.replayAll(o); got.Expired != 2 || r.bodies(to) != want {
 				t.Errorf("%s: %+v, %s", to, got, r.bodies(to))
 			}
+		}
+	})
+}
+
+// finish settles the next deliveries of a queue.
+func (r *targetRig) finish(queue string, verbs ...func(*client.Delivery, context.Context) error) {
+	worker := r.Consumer(r.conn, queue, client.ConsumerOptions{})
+	for d := range r.Each(worker.Deliveries(r.Ctx)) {
+		r.Check(verbs[0](d, r.Ctx))
+		if verbs = verbs[1:]; len(verbs) == 0 {
+			break
+		}
+	}
+	worker.Close()
+	time.Sleep(5 * time.Second) // a dead letter returns
+}
+
+// preview returns the result and the warnings of a dry run.
+func (r *targetRig) preview(o ReplayOptions) (result Replayed, _ string) {
+	var notes strings.Builder
+	o.From, o.Until, o.Warnings, o.DryRun = cmp.Or(o.From, "first"), cmp.Or(o.Until, "next"), &notes, true
+	r.Check(Replay(r.Ctx, r.remote, o, func(done Replayed) error {
+		result = done
+		return nil
+	}))
+	return result, notes.String()
+}
+
+func TestSkipRepeatsRunsEachJobOnce(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		r.fill("jobs", `"history":{"age":"24h"},"delivery":{"deadLetterQueue":"retry"}`, 0)
+		r.fill("retry", `"delivery":{"ttl":"1s","deadLetterQueue":"jobs"}`, 0)
+		r.fill("tasks", `"history":{"age":"24h"}`, 0)
+		r.fill("copies", "", 0)
+		want := func(queue, from, until string, count uint64, note string) {
+			t.Helper()
+			got, notes := r.preview(ReplayOptions{Queue: queue, To: "copies", From: from, Until: until, SkipRepeats: true})
+			if got.Count != count || !strings.Contains(notes, note) {
+				t.Errorf("%s from %s until %s: got %+v and %s", queue, from, until, got, notes)
+			}
+		}
+		accept, reject := (*client.Delivery).Accept, (*client.Delivery).Reject
+		r.add("jobs", "job", nil)
+		r.finish("jobs", reject, reject)
+		want("jobs", "first", "next", 0, "1 message whose retry is not yet settled")
+		want("jobs", "first", "1", 0, "waits in a retry queue")
+		r.finish("jobs", accept)
+		for _, from := range []string{"0", "1", "2"} {
+			want("jobs", from, "next", 1, "")
+		}
+
+		r.add("tasks", "a0", celeryTask("a", 0))
+		r.add("tasks", "b0", celeryTask("b", 0))
+		r.finish("tasks", accept, accept)
+		r.add("tasks", "a1", celeryTask("a", 1))
+		want("tasks", "first", "next", 1, "1 message whose retry is not yet settled")
+	})
+}
+
+func TestJobsWithEqualContentStayApart(t *testing.T) {
+	jobs := make(jobSet)
+	for offset, c := range []struct{ round, first uint64 }{{0, 0}, {2, 1}, {1, 0}, {1, 3}, {3, 1}} {
+		job := jobCopy{round: c.round, retry: c.round > 0, counted: c.round > 0}
+		if got := jobs.add(job, uint64(offset)); got != c.first {
+			t.Errorf("offset %d belongs to the job at %d, want %d", offset, got, c.first)
+		}
+	}
+}
+
+func TestAnUnfinishedReplayIsNamed(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := startTargetRig(t, 1)
+		r.fill("from", `"stream":true`, 5)
+		r.fill("small", `"limits":{"messages":2}`, 0)
+		r.fill("other", "", 0)
+		o := ReplayOptions{Queue: "from", To: "small", SkipRepeats: true}
+		if _, err := r.replay(o); err == nil {
+			t.Fatal("the replay has not stopped")
+		}
+		if got, notes := r.preview(o); got.Count != 3 || got.From != 2 || !strings.Contains(notes, "settled now") {
+			t.Errorf("the dry run of the rest: %+v, %s", got, notes)
+		}
+		_, err := r.replay(ReplayOptions{Queue: "from", To: "small", SkipExpired: true})
+		if err == nil || !strings.Contains(err.Error(), "was started with --skip-repeats;") {
+			t.Errorf("with other flags: %v", err)
+		}
+		for to, warns := range map[string]bool{"small": true, "other": false} {
+			_, notes := r.preview(ReplayOptions{Queue: "from", To: to, From: "0"})
+			if strings.Contains(notes, "is unfinished") != warns {
+				t.Errorf("a new replay to %s: %s", to, notes)
+			}
+		}
+		atOnce := new(control.Duration)
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "small", Drain: atOnce})
+		r.AwaitGone("small")
+		r.fill("small", "", 0)
+		if notes, err := r.replay(o); err != nil || !strings.Contains(notes, "the whole range is sent") {
+			t.Errorf("to a new queue of that name: %v, %s", err, notes)
 		}
 	})
 }
