@@ -135,3 +135,26 @@ func TestBindingsShowOnlyWhatTheCallerMaySee(t *testing.T) {
 	}
 	app.want(http.StatusBadRequest, "GET", "/v1/queues/mine/bindings?after=x", "")
 }
+
+func TestDryRunOfADeletionNamesVisibleLosses(t *testing.T) {
+	r, app := newBindingRig(t)
+	for _, name := range []string{"events", "secret"} {
+		r.want(http.StatusOK, "POST", "/v1/exchanges/"+name+"/bindings", `{"bindings":[{"queue":"mine"}]}`)
+	}
+	r.want(http.StatusOK, "PUT", "/v1/queues/secret", `{"spec":{"delivery":{"deadLetterQueue":"mine"}}}`)
+	for path, wants := range map[string][]string{
+		"/v1/queues/mine":      {"drain deadline", "removes 2 bindings", "queue/secret loses its dead-letter queue"},
+		"/v1/exchanges/events": {"removes 1 binding: exchange/events"},
+	} {
+		got := string(r.want(http.StatusOK, "DELETE", path+"?dryRun=1", "").body)
+		for _, want := range wants {
+			if !strings.Contains(got, want) {
+				t.Errorf("%s: %s lacks %q", path, got, want)
+			}
+		}
+	}
+	got := string(app.want(http.StatusOK, "DELETE", "/v1/queues/mine?dryRun=1", "").body)
+	if !strings.Contains(got, "removes 1 binding") || strings.Contains(got, "secret") {
+		t.Errorf("a client got %s", got)
+	}
+}

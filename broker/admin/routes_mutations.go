@@ -123,6 +123,10 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k kind, 
 		res, warnings, err = s.changeClient(c, m, dry)
 	} else {
 		warnings = append(s.queueWarnings(c, &m), s.historyWarnings(&m)...)
+		warnings = append(warnings, s.exchangeWarnings(&m)...)
+		if dry {
+			warnings = append(s.deletionWarnings(c, &m), warnings...)
+		}
 		skipped := s.skippedDefaults(&m)
 		res, err = s.propose(c, k, m, dry)
 		warnings = append(s.reportDefaults(c, &m, &res, warnings), skipped...)
@@ -160,23 +164,29 @@ func (s *resourceRoutes) queueWarnings(c *httpapi.Call, m *control.Mutation) (wa
 	if !exists || mustBeNew(m) || !dependsOnMessages || s.mayChange(c, *m) != nil {
 		return warnings
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
-	defer cancel()
-	var live *status.Live
-	for _, facts := range s.node.GroupFacts(ctx, before.Metadata.UID) {
-		for _, g := range facts.Groups {
-			if g.ID == before.Metadata.UID && g.Live != nil && (live == nil || g.Live.Term > live.Term) {
-				live = g.Live
-			}
-		}
-	}
+	live := s.liveOf(c, before.Metadata.UID)
 	if text := status.OvertakingWarning(before.Spec, *m.Queue, live); text != "" {
 		warnings = append(warnings, text)
 	}
 	if text := status.HistoryWarning(before.Spec, *m.Queue, live); text != "" {
 		warnings = append(warnings, text)
 	}
-	return append(warnings, status.RemovalWarnings(before.Spec, *m.Queue, live)...)
+	warnings = append(warnings, status.RemovalWarnings(before.Spec, *m.Queue, live)...)
+	return append(warnings, status.LaterLossWarnings(before.Spec, *m.Queue, live)...)
+}
+
+// liveOf returns the counts of a queue's leader, or nil if it does not answer.
+func (s *resourceRoutes) liveOf(c *httpapi.Call, uid uint64) (live *status.Live) {
+	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
+	defer cancel()
+	for _, facts := range s.node.GroupFacts(ctx, uid) {
+		for _, g := range facts.Groups {
+			if g.ID == uid && g.Live != nil && (live == nil || g.Live.Term > live.Term) {
+				live = g.Live
+			}
+		}
+	}
+	return live
 }
 
 // historyWarnings says what a deletion removes of a queue's history.
@@ -272,7 +282,8 @@ func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, me
 		client := &Client{Client: *res.Client, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
 		return client, &res.Client.Metadata
 	case res.Exchange != nil && !res.Removed:
-		return &status.Exchange{Exchange: *res.Exchange, Changed: how.changed, DryRun: how.dry}, &res.Exchange.Metadata
+		e := &status.Exchange{Exchange: *res.Exchange, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
+		return e, &res.Exchange.Metadata
 	case res.QueueDefaults != nil && !res.Removed:
 		d := res.QueueDefaults
 		return &status.QueueDefaults{QueueDefaults: *d, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings},

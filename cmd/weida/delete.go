@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -125,7 +126,8 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		warnOfStops(it)
 		if it != nil && !atOnce {
 			under = append(under, it)
-			losses = append(losses, it.Warnings...)
+			isKnown := func(text string) bool { return slices.Contains(losses, text) } // a node's dry run has them too
+			losses = append(losses, slices.DeleteFunc(slices.Clone(it.Warnings), isKnown)...)
 		}
 		if err == nil {
 			printWarnings(about(t.kind, name, losses))

@@ -5591,6 +5591,10 @@ components:
           anyOf:
           - type: boolean
           - type: "null"
+        warnings:
+          type: array
+          items:
+            type: string
       required:
       - kind
       - metadata

@@ -7,6 +7,8 @@ type Exchange struct {
 	control.Exchange
 	Changed *bool `json:"changed,omitempty"` // of a mutation's answer
 	DryRun  *bool `json:"dryRun,omitempty"`  // set in the response to a dry run
+	// Warnings, of a mutation's answer, say which messages and bindings it loses.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // BindingStatus is a binding as the API lists it. Without the role admin or viewer, a caller finds only its own name in

@@ -66,6 +66,37 @@ func RemovalWarnings(before, after control.QueueSpec, live *Live) (list []string
 	return list
 }
 
+// LaterLossWarnings returns a sentence for each way in which a change of a queue's spec loses later messages, unless
+// RemovalWarnings names that way for the present ones. live may be nil.
+func LaterLossWarnings(before, after control.QueueSpec, live *Live) (list []string) {
+	was, now := before.Delivery, after.Delivery
+	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
+	oldLength, oldBytes := dropsBeyond(was)
+	length, bytes := dropsBeyond(now)
+	const deleted = "; the queue has no dead-letter route"
+	switch {
+	case length >= oldLength && bytes >= oldBytes:
+	case was.RejectPublish || was.RejectPublishDLX:
+		verb := "deletes"
+		if now.KeepsDeadLetters() {
+			verb = "dead-letters"
+		}
+		add("without rejectPublish, a publish at its maximum length is no longer refused, and %s the oldest message", verb)
+	case !now.KeepsDeadLetters() && live != nil && live.Present()-live.Dead <= length && live.Bytes <= bytes:
+		add("at its new maximum length, a publish will delete the oldest message" + deleted)
+	}
+	if now.KeepsDeadLetters() || live == nil || live.Present() > 0 {
+		return list
+	}
+	if bound(uint64(now.TTL), now.TTLZero) < bound(uint64(was.TTL), was.TTLZero) {
+		add("a ttl of %v will delete each later message that waits so long"+deleted, time.Duration(now.TTL))
+	}
+	if was.KeepsDeadLetters() {
+		add("the end of its dead-letter route will delete each later message that would have become a dead letter")
+	}
+	return list
+}
+
 // HistoryWarning returns what a change of a queue's spec deletes of its history, or "". live may be nil.
 func HistoryWarning(before, after control.QueueSpec, live *Live) (text string) {
 	switch {

@@ -226,7 +226,7 @@ func (b *binder) removals(ctx context.Context, exchange string, c bindingChanges
 	list := []string{fmt.Sprintf("the manifest does not list %s; spec.keepOtherBindings would keep such ones",
 		wording.Amount(uint64(len(c.remove)), "binding"))}
 	for _, one := range c.remove {
-		list = append(list, "this removes the binding "+describeBinding(exchange, one))
+		list = append(list, "this removes the binding "+status.DescribeRemoved(exchange, one))
 	}
 	if len(c.add) == 0 {
 		list = append(list, UnbindLosses(ctx, b.api, exchange, c.remove)...)

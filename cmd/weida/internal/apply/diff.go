@@ -42,7 +42,7 @@ func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, erro
 	if err != nil || !would.Changed && changes.none() {
 		return "", err
 	}
-	if m.Kind == control.KindQueue && now != nil {
+	if (m.Kind == control.KindQueue || m.Kind == control.KindExchange) && now != nil {
 		for _, text := range SpecWarnings([]*adminclient.Resource{would}) {
 			d.Warn(text)
 		}

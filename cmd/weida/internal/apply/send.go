@@ -53,7 +53,8 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 	var unbound []unboundExchange
 	sendSpecs(ctx, b.api, all, verb, o, func(m *adminclient.Manifest, x reply) bool {
 		if m.Kind == control.KindExchange && x.item != nil {
-			x.item.Created = x.item.Changed // also in a dry run, because an exchange's own spec never changes
+			meta := &x.item.Metadata // the status of a dry run does not say whether the exchange is new
+			x.item.Created = x.item.Changed && meta.Generation <= 1 && meta.UID == meta.ResourceVersion
 		}
 		if _, bindings := splitBindings(m); bindings != nil && x.err == nil {
 			unbound = append(unbound, unboundExchange{m, x.item, bindings})
