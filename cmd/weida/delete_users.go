@@ -33,7 +33,7 @@ func (d *userDeletion) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	if d.kind == subscriptionUsers {
-		warnOfReturns(cmd, args[0], true)
+		warnOfReturns(cmd, args[0], true, args[1:]...)
 	}
 	if d.queue = args[0]; len(args) == 1 {
 		if err := d.end(cmd, ""); err != nil {

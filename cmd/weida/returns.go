@@ -3,11 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
 )
 
@@ -15,8 +18,8 @@ import (
 const returnsTimeout = 2 * time.Second
 
 // warnOfReturns says how a queue's policy can drop the messages that return from a consumer. usesAttempt says that
-// their delivery counts as failed.
-func warnOfReturns(cmd *cobra.Command, queue string, usesAttempt bool) {
+// their delivery counts as failed. With ids, only the messages of those subscriptions return.
+func warnOfReturns(cmd *cobra.Command, queue string, usesAttempt bool, ids ...string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), returnsTimeout)
 	defer cancel()
 	a, err := adminOf(cmd)
@@ -38,8 +41,26 @@ func warnOfReturns(cmd *cobra.Command, queue string, usesAttempt bool) {
 	if p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
 		limits = append(limits, "maximum length")
 	}
-	if len(limits) > 0 {
-		printWarnings([]string{fmt.Sprintf("this returns up to %s; messages that are then beyond the queue's %s %s",
-			wording.Amount(q.Live.Unsettled, "message"), wording.Join(limits, "or"), capacity.FateOfDead(p))})
+	if len(limits) == 0 {
+		return
 	}
+	returned := q.Live.Unsettled
+	if len(ids) > 0 {
+		if users, err := a.Users(ctx, queue, status.Subscriptions); err == nil {
+			returned = unsettledOf(users, ids)
+		}
+	}
+	if returned > 0 {
+		printWarnings([]string{fmt.Sprintf("this returns up to %s; messages that are then beyond the queue's %s %s",
+			wording.Amount(returned, "message"), wording.Join(limits, "or"), capacity.FateOfDead(p))})
+	}
+}
+
+func unsettledOf(users []adminclient.User, ids []string) (n uint64) {
+	for _, u := range users {
+		if slices.Contains(ids, u.ID) {
+			n += u.Unsettled
+		}
+	}
+	return n
 }

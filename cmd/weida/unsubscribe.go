@@ -45,7 +45,7 @@ func manageCommand(cmd *cobra.Command, what, result string,
 			return err
 		}
 		if what == "subscription" {
-			warnOfReturns(cmd, args[0], true)
+			warnOfReturns(cmd, args[0], true, args[1])
 		}
 		err := messages.Request(cmd.Context(), remoteOf(cmd), args[0], func(c *client.Client) error {
 			return do(c, cmd.Context(), args[0], args[1])

@@ -154,5 +154,9 @@ func moveNotes(messages []queue.Message, target capacity.Target) []string {
 		notes = append(notes, "times to live go on in the target: messages that reach their own "+
 			capacity.FateOfDead(&target.Queue.Spec.Delivery))
 	}
+	isDelayed := func(m queue.Message) bool { return m.Due != 0 && m.Attempt == 0 }
+	if target.Queue.Spec.Stream && slices.ContainsFunc(messages, isDelayed) {
+		notes = append(notes, "the target is a stream: delayed messages lose their delay, and readers get them at once")
+	}
 	return notes
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"os"
 	"time"
 
 	"weida/broker/client"
@@ -31,6 +32,7 @@ const adviceTimeout = 5 * time.Second
 func (p *Purge) SetBefore(ctx context.Context, text string) error {
 	if offset, err := input.ParseUint(text); err == nil {
 		p.Before = &wire.Cursor{Offset: offset}
+		p.warnOfYear(ctx, offset)
 		if checkOffset("before", offset, 0) == nil {
 			return nil
 		}
@@ -53,6 +55,19 @@ func (p *Purge) SetBefore(ctx context.Context, text string) error {
 	defer r.Close()
 	p.Before = new(r.Start().At)
 	return nil
+}
+
+// warnOfYear warns of an offset beyond the end of the history that reads as a year.
+func (p *Purge) warnOfYear(ctx context.Context, offset uint64) {
+	const firstYear, lastYear = 1970, 2100
+	if offset < firstYear || offset > lastYear {
+		return
+	}
+	h := p.history(ctx)
+	if h.Messages > 0 && offset > h.End {
+		fmt.Fprintf(os.Stderr, "warning: --before %d is an offset beyond the end, so this takes the whole history; for "+
+			"the year, write %[1]d-01-01\n", offset)
+	}
 }
 
 // checkOffset refuses a time in the place of an offset. end is that of the history.
