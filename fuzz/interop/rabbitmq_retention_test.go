@@ -56,20 +56,11 @@ func (c rabbitCase) waitsAtTheEmptyStream() {
 	}
 }
 
-func TestRabbitMQStreamSourceGoesOnAfterACutAtItsPosition(t *testing.T) {
-	tier.Long(t)
-	c := newCutCase(t)
-	c.feedSized(1, 10)
-	c.stores(2)
-}
-
-// The source cannot know that offset 1 was no message, because it was not connected.
+// The source cannot know that offset 1 was no message.
 func TestRabbitMQStreamSourceReportsAGapThatMayBeMessages(t *testing.T) {
 	tier.Long(t)
 	c := newCutCase(t)
-	c.must(c.Nodes[0].Stop())
 	c.feedSized(1, 10)
-	c.must(c.Start(c.Nodes[0]))
 	c.stopsWith("may have removed unread messages from offset 1 on")
 	c.stopsWith(`set policy.startAt to "2"`)
 	c.stores(1)
@@ -98,5 +89,8 @@ func TestRabbitMQStreamSourceStartsAtTheEndOfAnEmptiedStream(t *testing.T) {
 	c.apply()
 	c.waitsAtTheEmptyStream()
 	c.feedSized(1, 10)
+	c.stopsWith("may have removed unread messages from offset 1 on") // and not for a start beyond the end
+	c.spec.Policy["startAt"] = "2"
+	c.apply()
 	c.stores(1)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -26,9 +25,6 @@ const missedName = "x-weida-missed"
 // storedMax limits the wait for a message that the stream should already have.
 const storedMax = 10 * time.Second
 
-// idleMin is how long a consumer with no unacknowledged message must get nothing to count as up to date.
-const idleMin = time.Second
-
 // originsMax is the most origins that a weida stream has.
 const originsMax = 256
 
@@ -46,15 +42,6 @@ type streamSource struct {
 	returned     uint64        // the tag of the last message that Receive has returned
 	stop         error         // why Receive returns no more
 	acknowledged chan struct{} // has a value after Acknowledge
-
-	idle    atomic.Pointer[idleness]
-	awaited atomic.Uint64 // the tag of the latest delivery that came while the consumer was up to date
-}
-
-// idleness says that the consumer is up to date from a time on, unless the delivery with a tag has come before.
-type idleness struct {
-	tag  uint64
-	from time.Time
 }
 
 // cursor checks that the deliveries continue where the stored messages end.
@@ -92,10 +79,8 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 		if c.conn.isWeida() { // the offsets show the gap too, and every delivery of a message must have the same headers
 			delete(d.Headers, missedName)
 		}
-		s.noteArrival(d.DeliveryTag)
 		return receivedFromStream(d, partition)
 	})
-	s.idle.Store(&idleness{tag: 1, from: time.Now().Add(storedMax)}) // the first delivery may need a search on disk
 	if err == nil && c.conn.isWeida() {
 		err = s.identify(ctx) // a stream that is replaced after this ends the consumer
 	}
@@ -103,14 +88,6 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 		return nil, err
 	}
 	return s, nil
-}
-
-// noteArrival records whether a delivery finds the consumer up to date.
-func (s *streamSource) noteArrival(tag uint64) {
-	idle := s.idle.Load()
-	if idle != nil && idle.tag == tag && !time.Now().Before(idle.from) {
-		s.awaited.Store(tag)
-	}
 }
 
 // identify asks weida for the stream's id, and for each of its origins. An older node answers with the name.
@@ -227,17 +204,10 @@ func (s *streamSource) beforeGap(ctx context.Context, messages []driver.Received
 }
 
 // keptFrom returns the offset from which the stream is known to have lost no message before m, which follows a gap.
-//
-// RabbitMQ begins a segment with a tracking entry once it tracks a publisher, as it does each one that uses AMQP.
-// Retention removes only whole segments, and never the newest. A consumer that is up to date gets each message when it
-// is written, so a single offset that it does not get is such an entry.
 func (s *streamSource) keptFrom(ctx context.Context, m driver.Received) (uint64, error) {
 	offset := m.Position - 1
-	switch {
-	case s.conn.isWeida(): // each of its offsets is a message, and it also skips damaged ones after the oldest
+	if s.conn.isWeida() { // each of its offsets is a message, and it also skips damaged ones after the oldest
 		return offset, nil
-	case m.Tag == s.awaited.Load() && offset-1 == s.cursor.unread():
-		return offset - 1, nil
 	}
 	first, found, err := s.oldest(ctx)
 	if !found { // retention has removed m too
@@ -248,9 +218,6 @@ func (s *streamSource) keptFrom(ctx context.Context, m driver.Received) (uint64,
 
 func (s *streamSource) Acknowledge(ctx context.Context, messages []driver.Received) error {
 	err := s.consumer.Acknowledge(ctx, messages)
-	s.mu.Lock()
-	s.idle.Store(&idleness{tag: s.settled + 1, from: time.Now().Add(idleMin)})
-	s.mu.Unlock()
 	select {
 	case s.acknowledged <- struct{}{}:
 	default:
