@@ -30,7 +30,8 @@ type Stats struct {
 
 // device is the simulated block device. Each cut starts a new incarnation, and requests of earlier ones fail.
 type device struct {
-	size int64
+	size     int64
+	throttle throttle
 
 	mu          sync.Mutex
 	cache       *cache        // guarded by mu
@@ -85,6 +86,7 @@ func (v *device) admit(incarnation uint64, reads bool) error {
 }
 
 func (v *device) read(incarnation uint64, b []byte, off int64) error {
+	v.throttle.wait(off, len(b))
 	if err := v.admit(incarnation, true); err != nil {
 		return err
 	}
@@ -115,6 +117,7 @@ func (v *device) holdBack(data []byte) {
 // write takes a copy of data.
 func (v *device) write(incarnation uint64, data []byte, off int64) error {
 	v.holdBack(data)
+	v.throttle.wait(off, len(data))
 	if err := v.admit(incarnation, false); err != nil {
 		return err
 	}

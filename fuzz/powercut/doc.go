@@ -16,7 +16,7 @@
 // Everything flushed before a cut is in the image, and nothing written after it is. When the cache is full, its oldest
 // writes go to the image without a flush, as on a real disk. A test can also make writes fail or hang, make flushes
 // fail or do nothing (Lie), slow or stall the device, and fill the file system. Heal ends these faults. A test that
-// stalls a disk must heal or cut it, or its users block forever.
+// stalls a disk must heal or cut it, or its users block forever. Limit makes the disk as slow as a cloud volume.
 //
 // New, Remount and Close belong to one goroutine; the other methods are safe for concurrent use. Close removes all
 // mounts and devices, and New removes those that a killed process left. The package needs root, /dev/fuse and loop
