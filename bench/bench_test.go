@@ -101,7 +101,7 @@ func TestCost(t *testing.T) {
 	if got := sum.others(); got != 0.25 {
 		t.Errorf("others: %v", got)
 	}
-	if node, device := sum.perFlush(sum.rounds), sum.perFlush(sum.device); node == nil || *node != 40 || device != nil {
+	if node, device := sum.perFlush(sum.rounds), sum.perFlush(sum.device.flushes); node == nil || *node != 40 || device != nil {
 		t.Errorf("per flush: %s, %s", formatOptional(node, 1), formatOptional(device, 1))
 	}
 }

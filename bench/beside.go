@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/broker/wire"
+	"weida/fuzz/powercut"
 	"weida/internal/testbed/latency"
 )
 
@@ -113,7 +114,7 @@ func (o *besideBench) measure(ctx context.Context, r *run) (err error) {
 		spec.configure = setting("scrub", scrubSettings{Every: time.Second})
 	}
 	if o.ownDisk {
-		if b.disks, err = newEmulatedDisks(o.replicas); err != nil {
+		if b.disks, err = newEmulatedDisks(o.replicas, powercut.Options{Size: 4 << 30}); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, b.disks.close()) }()

@@ -19,7 +19,7 @@ type emulatedDisks struct {
 	list []*powercut.Disk
 }
 
-func newEmulatedDisks(n int) (d emulatedDisks, err error) {
+func newEmulatedDisks(n int, o powercut.Options) (d emulatedDisks, err error) {
 	if err := powercut.Available(); err != nil {
 		return d, fmt.Errorf("emulated disks are unavailable: %w", err)
 	}
@@ -27,7 +27,7 @@ func newEmulatedDisks(n int) (d emulatedDisks, err error) {
 		return d, err
 	}
 	for i := range n {
-		disk, err := powercut.New(filepath.Join(d.dir, nodeName(i)), powercut.Options{Size: 4 << 30})
+		disk, err := powercut.New(filepath.Join(d.dir, nodeName(i)), o)
 		if err != nil {
 			return d, errors.Join(err, d.close())
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -58,6 +59,9 @@ func startCluster(ctx context.Context, parent string, spec clusterSpec) (n *clus
 	}
 	if o.Dir, err = os.MkdirTemp(parent, "nodes-"); err != nil {
 		return nil, err
+	}
+	if o.Data == nil {
+		o.Data = func(node int, name string) string { return load.DataDir(parent, node, filepath.Join(o.Dir, name)) }
 	}
 	if n.Cluster, err = testbed.New(o); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ type cost struct {
 	client    time.Duration
 	busy, all time.Duration // CPU time of the machine: used, and available
 	rounds    int64         // flush rounds of the nodes; 0 if they are not counted
-	device    int64         // flushes of the device, for all programs; 0 if they are not counted
+	device    deviceCounts  // zero if they are not counted
 	rss       int64         // of the largest node at the end, in bytes; add leaves it alone
 }
 
@@ -31,7 +31,7 @@ func (c *cost) add(other cost, times int64) {
 	c.all += time.Duration(times) * other.all
 	c.messages += times * other.messages
 	c.rounds += times * other.rounds
-	c.device += times * other.device
+	c.device.add(other.device, times)
 }
 
 // broker returns the CPU time of all nodes.
@@ -62,7 +62,7 @@ func (c cost) others() float64 {
 type meter struct {
 	pids   []int
 	client int                   // process id of the client; 0 is this process
-	dir    string                // on the device whose flushes are counted
+	device func() deviceCounts   // optional
 	rounds func() (int64, error) // returns the flush rounds of the nodes; optional
 
 	last cost // the counters at the last reading
@@ -83,7 +83,9 @@ func (m *meter) read() (err error) {
 		now.nodes[i], now.rss = p.CPU, max(now.rss, p.RSS)
 	}
 	now.client = of(cmp.Or(m.client, os.Getpid())).CPU
-	now.device = deviceFlushes(m.dir)
+	if m.device != nil {
+		now.device = m.device()
+	}
 	if err == nil && m.rounds != nil {
 		now.rounds, err = m.rounds()
 	}

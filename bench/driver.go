@@ -71,7 +71,7 @@ func (d *weidaDriver) end() error {
 
 // run runs one pass with this process as the client.
 func (d *weidaDriver) run(ctx context.Context, spec load.Spec) (pass, error) {
-	m := meter{pids: d.Pids(), dir: d.Dir, rounds: func() (int64, error) {
+	m := meter{pids: d.Pids(), device: d.countDevice, rounds: func() (int64, error) {
 		c, err := d.counters(ctx)
 		return c.flushRounds, err
 	}}

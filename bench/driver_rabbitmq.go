@@ -51,6 +51,7 @@ func withRabbitMQ(ctx context.Context, name, dir, config string, f func(rabbitNo
 	}
 	o := rabbitmq.Options{Dir: dir, Nodes: load.Nodes, User: "bench", Password: rand.Text(), Config: config}
 	o.PeerTLS = name == rabbitTLS
+	o.Data = func(node int, fallback string) string { return load.DataDir(dir, node, fallback) }
 	c, err := installation.New(o)
 	if err != nil {
 		return err

@@ -148,7 +148,7 @@ func (o *exchangeBench) compare(ctx context.Context, d *weidaDriver) (fanOut, er
 			if o.profile != "" && i == o.runs-1 {
 				spec.Profile = fmt.Sprintf("%s/%s-%d", o.profile, way.name, f.Queues)
 			}
-			m := meter{pids: d.Pids(), dir: d.Dir}
+			m := meter{pids: d.Pids(), device: d.countDevice}
 			result, err := load.Run(ctx, way.cluster, way.producers, spec, m.read)
 			if err == nil {
 				err = d.purgeAll(ctx)

@@ -3,6 +3,7 @@
 //
 //	bench sweep   replicated throughput against queues and body size, beside NATS JetStream and RabbitMQ
 //	bench traffic the AMQP traffic of ordinary applications, beside RabbitMQ
+//	bench volume  latency and device writes under steady load, on imitated cloud volumes
 //	bench wal     the store: flush rounds, appends, memory, reopening after kill -9
 //	bench pub     publish rate and latency, compared with the raw disk and with QUIC alone
 //	bench sub     consumers that compete for one queue
@@ -27,7 +28,7 @@
 // scale, depth, delayed, keys and connections are the rows of a table in capacity.go. Each other command has the files
 // that begin with its name, and implements the interface benchmark. The other files are shared:
 //
-//	run*      the common flags, the directory of a run, the disk probes and child processes
+//	run*      the common flags, the directory of a run, the disk probes, imitated volumes and child processes
 //	report*   the results as text and as JSON, and the targets
 //	cluster*  nodes on the test bed, their queues, their messages and their resource use
 //	driver*   weida and RabbitMQ as brokers for internal/load, which generates the load of sweep and pub
@@ -54,7 +55,7 @@ func main() {
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(coldStartBench), new(failoverBench), new(bodyBench), new(backupBench), new(exchangeBench), new(budgetBench),
 		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench), new(boundsBench),
-		new(historyBench),
+		new(historyBench), new(volumeBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

@@ -155,7 +155,7 @@ func (c *cellRun) summarizeLevel(level int) pubRow {
 	row := pubRow{
 		Want: c.o.want[level], Rate: rate, MB: mb, Closed: quantilesOf(latency),
 		Broker: sum.perMessage(sum.broker()), Client: sum.perMessage(sum.client), Others: sum.others(),
-		PerFlush: sum.perFlush(sum.rounds), PerDeviceFlush: sum.perFlush(sum.device),
+		PerFlush: sum.perFlush(sum.rounds), PerDeviceFlush: sum.perFlush(sum.device.flushes),
 		Framed: rate.Median / c.Framed.Median, Calls: rate.Median / c.Calls.Median,
 		Bulk: mb / c.Bulk.Median, Raw: rate.Median / c.Raw.Median,
 	}

@@ -21,6 +21,7 @@ type report struct {
 	Kernel      string           `json:"kernel"`
 	CPUs        int              `json:"cpus"`
 	FileSystem  string           `json:"file_system"`
+	Volume      string           `json:"volume,omitempty"` // the limits of each node's imitated volume
 	Samples     int              `json:"samples"`
 	Before      probe            `json:"probe_before"`
 	After       probe            `json:"probe_after"`
@@ -36,6 +37,7 @@ type report struct {
 	Depths      []depthCost      `json:"depths,omitempty"`
 	CatchUps    []catchUp        `json:"catch_ups,omitempty"`
 	Traffic     []trafficRow     `json:"traffic,omitempty"`
+	Steady      []volumeRow      `json:"steady,omitempty"`
 	ColdStarts  []coldStart      `json:"cold_starts,omitempty"`
 	Failovers   []failover       `json:"failovers,omitempty"`
 	Figures     []figure         `json:"figures,omitempty"`
@@ -95,6 +97,9 @@ func (r *report) writeText(w io.Writer) error {
 		r.Bench, r.FileSystem, r.Kernel, r.CPUs, r.Go, r.Commit)
 	fmt.Fprintf(w, "raw disk, 4 KiB write + fdatasync, preallocated: before p50 %.0f µs p99 %.0f µs, "+
 		"after p50 %.0f µs p99 %.0f µs\n", r.Before.P50, r.Before.P99, r.After.P50, r.After.P99)
+	if r.Volume != "" {
+		fmt.Fprintf(w, "each node has an imitated volume: %s\n", r.Volume)
+	}
 	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', tabwriter.AlignRight)
 	r.roundTable(tw)
 	r.appendTable(tw)
@@ -108,6 +113,9 @@ func (r *report) writeText(w io.Writer) error {
 		return err
 	}
 	if err := r.trafficTable(w); err != nil {
+		return err
+	}
+	if err := r.volumeTable(w); err != nil {
 		return err
 	}
 	if err := r.boundsTable(w); err != nil {

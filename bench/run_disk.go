@@ -4,10 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -85,20 +82,4 @@ func flushFileSystem(dir string) error {
 		return err
 	}
 	return errors.Join(d.SyncFS(), d.Close())
-}
-
-// deviceFlushes returns the number of flushes of dir's device since boot, or 0 if the kernel does not count them.
-func deviceFlushes(dir string) int64 {
-	var st syscall.Stat_t
-	if syscall.Stat(dir, &st) != nil {
-		return 0
-	}
-	const flushes = 15 // zero-based field index; see Documentation/block/stat.rst in Linux
-	b, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(st.Dev), unix.Minor(st.Dev)))
-	fields := strings.Fields(string(b))
-	if err != nil || len(fields) <= flushes {
-		return 0
-	}
-	n, _ := strconv.ParseInt(fields[flushes], 10, 64) // 0 unless it is a number
-	return n
 }

@@ -21,6 +21,7 @@ type sweepBench struct {
 	parts  []string
 	custom customPlan
 	choice brokerChoice
+	volume volumeFlags
 
 	runs           int
 	warm, duration time.Duration
@@ -101,6 +102,7 @@ describe other points instead.`,
 	f.IntVar(&o.choice.batch, "http-batch", 0, "also publish over HTTP with TLS, `N` messages a request, as "+httpName+
 		batchSuffix+"; each queue needs N in flight")
 	f.BoolVar(&o.roundRobin, "round-robin", false, "send each message to the next queue, so that few share an entry")
+	o.volume.add(c, 0)
 	f.IntVar(&o.runs, "runs", 3, "passes per point and broker; the report gives their medians")
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "measured time of a pass")
 	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond,
@@ -139,6 +141,9 @@ func (o *sweepBench) prepare(r *run) (err error) {
 	if o.brokers, err = o.choice.brokers(); err != nil {
 		return err
 	}
+	if err := o.checkVolume(r); err != nil {
+		return err
+	}
 	if err := checkBatch(o.points, o.choice.batch); err != nil {
 		return err
 	}
@@ -152,6 +157,17 @@ func (o *sweepBench) prepare(r *run) (err error) {
 		return fmt.Errorf("--profile: %w", err)
 	}
 	return nil
+}
+
+// checkVolume refuses volumes for another build of bench. An older one would leave them unused.
+func (o *sweepBench) checkVolume(r *run) error {
+	r.Volume = o.volume.String()
+	for _, b := range o.brokers {
+		if r.Volume != "" && !b.isForeign() && b.program != self {
+			return fmt.Errorf("--rival %s: on volumes, name a build of weida instead of bench", b.name)
+		}
+	}
+	return o.volume.check(r.changed)
 }
 
 // measure runs the sweep. A sweep that fails still reports the points that it has measured.
@@ -170,7 +186,7 @@ func (o *sweepBench) measure(ctx context.Context, r *run) error {
 // measuringFlags are the flags that describe a measurement.
 var measuringFlags = strings.Fields(
 	"plan queues sizes bodies in-flight consume durability compression rival http http-batch amqp runs " +
-		"duration warm-up profile")
+		"duration warm-up profile volume-requests volume-mib volume-latency volume-fs volume-mount")
 
 // checkWritable returns an error if the report could not be written to path, so that no measurement is lost.
 func checkWritable(path string) error {

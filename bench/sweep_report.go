@@ -43,6 +43,8 @@ type sweepRow struct {
 	RSS            float64  `json:"rss_mib,omitempty"`          // of the largest node at the end of a pass
 	PerRound       *float64 `json:"per_flush_round,omitempty"`  // messages per flush round of one node
 	PerDeviceFlush *float64 `json:"per_device_flush,omitempty"` // messages per flush of the disk that all nodes share
+	Requests       float64  `json:"requests,omitempty"`         // device writes of one node per message
+	KiB            float64  `json:"kib,omitempty"`              // their size
 	Others         float64  `json:"others"`                     // share of the machine's CPU time that other programs used
 	Ratio          float64  `json:"weida_ratio,omitempty"`      // the rate of flushed queues divided by this one
 	WrittenRatio   float64  `json:"written_ratio,omitempty"`    // the rate of written queues divided by this one
@@ -145,7 +147,9 @@ func summarizePasses(broker string, size int, passes []pass) sweepRow {
 		P50:   summarizeBy(passes, func(p pass) float64 { return micros(p.P50) / 1e3 }).Median,
 		P99:   summarizeBy(passes, func(p pass) float64 { return micros(p.P99) / 1e3 }).Median,
 		Nodes: c.perMessage(c.broker()), Client: c.perMessage(c.client), Others: c.others(),
-		PerDeviceFlush: c.perFlush(c.device),
+		PerDeviceFlush: c.perFlush(c.device.flushes),
+		Requests:       float64(c.device.requests) / load.Nodes / max(1, float64(c.messages)),
+		KiB:            float64(c.device.bytes) / 1024 / load.Nodes / max(1, float64(c.messages)),
 		RSS:            summarizeBy(passes, func(p pass) float64 { return float64(p.cost.rss) / (1 << 20) }).Median,
 	}
 	if n := summarizeBy(passes, func(p pass) float64 { return p.PerRound }).Median; n > 0 {
@@ -219,7 +223,8 @@ func (r *report) sweepTables(w io.Writer) error {
 			sizeName(int64(f.From)), sizeName(int64(f.To)))
 	}
 	fmt.Fprint(w, "\nµs: CPU time per message. /round: messages per flush round of one node. "+
-		"/flush: messages per flush of the disk.\nRSS: of the largest node. share: of the rate without consumers. "+
+		"/flush: messages per flush of the disk.\nrequests, KiB: what one node writes to its device for one message.\n"+
+		"RSS: of the largest node. share: of the rate without consumers. "+
 		"×: the rate of that broker divided by the row's.\n")
 	for _, failure := range s.Repeated {
 		fmt.Fprintf(w, "Repeated after a failure: %s\n", failure)
@@ -246,7 +251,7 @@ func evidenceOf(broker string) string {
 // writePart writes the table of one part. Each broker of this build has a column of ratios.
 func writePart(w io.Writer, part []sweepPoint) error {
 	what, columns := "publish", "queues\tbody\tin flight\tbroker\tmsgs/s\tmin-max\tMB/s\tp50 ms\tp99 ms\tnodes µs\t"+
-		"client µs\tRSS MiB\t/round\t/flush\t"
+		"client µs\tRSS MiB\t/round\t/flush\trequests\tKiB\t"
 	if part[0].Consume {
 		what, columns = "publish, deliver and settle", columns+"share\t"
 	}
@@ -289,6 +294,7 @@ func (p sweepPoint) writeRows(w io.Writer, own []string) {
 		fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f-%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.0f\t%s\t%s\t", point, r.Broker,
 			r.Rate.Median, r.Rate.Min, r.Rate.Max, r.MB, r.P50, r.P99, r.Nodes, r.Client, r.RSS,
 			formatOptional(r.PerRound, 1), formatOptional(r.PerDeviceFlush, 1))
+		fmt.Fprintf(w, "%.2f\t%.1f\t", r.Requests, r.KiB)
 		if p.Consume {
 			writeRatio(r.Share)
 		}

@@ -104,7 +104,9 @@ func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	p := newProgress(out, steps, s.o.warm+s.o.duration)
 	defer p.clear()
 	for _, step := range steps {
-		attempt := func(dir string) error { return s.runStep(dir, step, p) }
+		attempt := func(dir string) error {
+			return s.o.volume.with(dir, func(count func() deviceCounts) error { return s.runStep(dir, count, step, p) })
+		}
 		err := inDir(s.dir, "cluster", attempt)
 		if err != nil && step.broker.isForeign() {
 			// A failure of the rival says nothing about weida, and would cost the rest of a long run.
@@ -119,7 +121,7 @@ func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	return nil
 }
 
-func (s *sweepRun) runStep(dir string, step sweepStep, p *progress) error {
+func (s *sweepRun) runStep(dir string, count func() deviceCounts, step sweepStep, p *progress) error {
 	p.show(step.points[0])
 	args := append([]string{strconv.Itoa(step.points[0].Queues)}, step.broker.flags...)
 	driver, ready, err := startChildWith[load.Ready](step.broker.program, dir, step.broker.kind, args)
@@ -127,13 +129,13 @@ func (s *sweepRun) runStep(dir string, step sweepStep, p *progress) error {
 		return err
 	}
 	step.broker.version = ready.Version
-	m := &meter{pids: ready.Pids, client: driver.pid(), dir: dir}
+	m := &meter{pids: ready.Pids, client: driver.pid(), device: count}
 	var passes []pass
 	for i, w := range step.points {
 		if i > 0 {
 			p.show(w)
 		}
-		result, err := runPass(driver, m, s.spec(step, w))
+		result, err := runPass(driver, dir, m, s.spec(step, w))
 		if err != nil {
 			return driver.abort(err)
 		}
@@ -171,8 +173,8 @@ func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
 
 // runPass has a driver run one pass, and reads the meter at the start and at the end of the measured part.
 // It first flushes what earlier passes left in the page cache, so that this pass does not pay for it.
-func runPass(driver *process, m *meter, spec load.Spec) (load.Result, error) {
-	if err := flushFileSystem(m.dir); err != nil {
+func runPass(driver *process, dir string, m *meter, spec load.Spec) (load.Result, error) {
+	if err := flushFileSystem(dir); err != nil {
 		return load.Result{}, err
 	}
 	if err := json.NewEncoder(driver.in).Encode(spec); err != nil {

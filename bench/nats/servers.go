@@ -76,7 +76,8 @@ func startServers(dir string, flush, peerTLS bool) (list servers, err error) {
 		s.cmd = exec.Command(filepath.Join(filepath.Dir(self), "nats-server"), "--config", store+".conf")
 		s.cmd.Stderr = os.Stderr
 		s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		text := fmt.Appendf(nil, config, s.name, s.addr, s.log, load.BodyMax, store, syncInterval, peers[i], routes, tls)
+		data := load.DataDir(dir, i, store)
+		text := fmt.Appendf(nil, config, s.name, s.addr, s.log, load.BodyMax, data, syncInterval, peers[i], routes, tls)
 		if err = os.WriteFile(store+".conf", text, 0o600); err == nil {
 			err = s.cmd.Start()
 		}

@@ -54,6 +54,8 @@ type Options struct {
 	Management     bool   // the nodes serve the management API
 	PeerTLS        bool   // the nodes use TLS between them; clients do not
 	Config         string // further lines for each rabbitmq.conf
+	// Data, unless it is nil, returns the data directory of a node in place of the default.
+	Data func(node int, fallback string) string
 }
 
 // Cluster is the nodes rabbit1, rabbit2, ... and their epmd.
@@ -71,7 +73,8 @@ type Node struct {
 	Addr          string // HOST:PORT of AMQP 0-9-1 and 1.0
 	ManagementURL string // empty without Options.Management
 
-	ctl []string // the command that runs rabbitmqctl
+	data string
+	ctl  []string // the command that runs rabbitmqctl
 }
 
 // New writes the files of a cluster. It starts no process.
@@ -98,6 +101,10 @@ func (in Installation) New(o Options) (*Cluster, error) {
 	for i := range o.Nodes {
 		name, own := fmt.Sprint("rabbit", i+1), ports[1+portsPerNode*i:]
 		x := &Node{Name: name + "@localhost", Dir: filepath.Join(o.Dir, name), Addr: own[0].TCP}
+		x.data = filepath.Join(x.Dir, "data")
+		if o.Data != nil {
+			x.data = o.Data(i, x.data)
+		}
 		env := in.environment(x, c.port, portOf(own[1]), tlsArgs)
 		x.ctl = slices.Concat(env, []string{filepath.Join(in.scripts, "rabbitmqctl")})
 		x.Process = &testbed.Process{
@@ -145,7 +152,7 @@ func (in Installation) environment(x *Node, epmdPort, distributionPort, tlsArgs 
 		"RABBITMQ_CTL_DIST_PORT_MIN=0", "RABBITMQ_CTL_DIST_PORT_MAX=0",
 		"RABBITMQ_CONF_ENV_FILE=" + file("none"), "RABBITMQ_CONFIG_FILE=" + file("rabbitmq.conf"),
 		"RABBITMQ_ADVANCED_CONFIG_FILE=" + file("advanced.config"), "RABBITMQ_ENABLED_PLUGINS_FILE=" + file("plugins"),
-		"RABBITMQ_MNESIA_BASE=" + file("data"), "RABBITMQ_LOG_BASE=" + x.Dir,
+		"RABBITMQ_MNESIA_BASE=" + x.data, "RABBITMQ_LOG_BASE=" + x.Dir,
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlang, "RABBITMQ_CTL_ERL_ARGS=" + erlang,
 		"RUNNING_UNDER_SYSTEMD=true", // the script then execs the VM, so that signals reach it
 	}

@@ -1,0 +1,214 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weida/bench/internal/load"
+	"weida/bench/internal/traffic"
+	"weida/internal/admin/status"
+)
+
+// volumeBench is `bench volume`.
+type volumeBench struct {
+	volume         volumeFlags
+	workloads      []string
+	rivals         []string // rabbitName, or the path of a weida binary
+	warm, duration time.Duration
+}
+
+// volumeRow holds one broker's figures for one workload. Requests and KiB are the writes of one node for one message.
+type volumeRow struct {
+	Workload      string `json:"workload"`
+	Broker        string `json:"broker"`
+	P50           sample `json:"p50_ms"`
+	P99           sample `json:"p99_ms"`
+	Requests      sample `json:"requests"`
+	KiB           sample `json:"kib"`
+	NeighbourRate sample `json:"neighbour_per_second"`
+	// Terms counts the new terms of all groups in all runs. It is nil for RabbitMQ.
+	Terms *int64 `json:"new_terms,omitempty"`
+}
+
+// volumeRun is the measured time of one run.
+type volumeRun struct {
+	traffic.SteadyResult
+	device deviceCounts
+	terms  int64
+}
+
+func steadyNames() (names []string) {
+	for _, w := range traffic.SteadyWorkloads {
+		names = append(names, w.Name)
+	}
+	return names
+}
+
+func (o *volumeBench) command(r *run) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "volume",
+		Short: "Latency and device writes under steady AMQP load, on imitated cloud volumes",
+		Long: `Gives each of three nodes a volume with limits, and sends small messages at a constant rate to random queues
+with workers. spread-200x500 has 200 queues and 500 messages a second. The workloads beside-* send the messages of quiet
+beside other traffic, whose writes count too. Each run has a new cluster, and the brokers take turns.`,
+		Example: `  bench volume --volume-requests 500 --workloads spread-200x500 --rival rabbitmq,./older-weida`,
+	}
+	f := c.Flags()
+	o.volume.add(c, 3000)
+	f.StringSliceVar(&o.workloads, "workloads", steadyNames(), "the workloads to run")
+	f.StringSliceVar(&o.rivals, "rival", nil, "brokers to run in turns with weida: rabbitmq, or the path of a weida binary")
+	f.IntVar(&r.Samples, "runs", 3, "runs of each workload and broker; the report gives their medians")
+	f.DurationVar(&o.duration, "duration", 2*time.Minute, "measured time of a run")
+	f.DurationVar(&o.warm, "warm-up", 10*time.Second, "load before the measured time")
+	return c
+}
+
+func (o *volumeBench) prepare(r *run) (err error) {
+	for _, name := range o.workloads {
+		if !slices.Contains(steadyNames(), name) {
+			return fmt.Errorf("--workloads %s: want some of %v", name, steadyNames())
+		}
+	}
+	if r.Samples < 1 || o.duration <= 0 || o.warm < 0 {
+		return errors.New("--runs and --duration must be positive, and --warm-up must not be negative")
+	}
+	for i, rival := range o.rivals {
+		if rival == rabbitName {
+			continue
+		}
+		if o.rivals[i], err = filepath.Abs(rival); err == nil {
+			_, err = exec.LookPath(o.rivals[i])
+		}
+		if err != nil {
+			return fmt.Errorf("--rival %s: want rabbitmq, or the path of a weida binary: %w", rival, err)
+		}
+	}
+	r.Volume = o.volume.String()
+	return o.volume.check(r.changed)
+}
+
+func (o *volumeBench) measure(ctx context.Context, r *run) error {
+	brokers := append([]string{weidaName}, o.rivals...)
+	for _, w := range traffic.SteadyWorkloads {
+		if !slices.Contains(o.workloads, w.Name) {
+			continue
+		}
+		runs := make([][]volumeRun, len(brokers))
+		for i := range r.Samples * len(brokers) {
+			b := i % len(brokers)
+			var one volumeRun
+			err := inDir(r.dir, "cluster", func(dir string) error {
+				return o.volume.with(dir, func(count func() deviceCounts) (err error) {
+					one, err = o.runOn(ctx, dir, count, brokers[b], w)
+					return err
+				})
+			})
+			if err != nil {
+				return fmt.Errorf("%s: %w", brokers[b], err)
+			}
+			r.announce(fmt.Sprintf("%s: %s p50 %v, p99 %v", brokers[b], w.Name, one.P50, one.P99))
+			runs[b] = append(runs[b], one)
+		}
+		for b, broker := range brokers {
+			r.Steady = append(r.Steady, summarizeVolume(w.Name, broker, runs[b]))
+		}
+	}
+	return nil
+}
+
+// runOn starts a broker in dir, and runs a workload on it.
+func (o *volumeBench) runOn(ctx context.Context, dir string, count func() deviceCounts, broker string,
+	w traffic.Steady,
+) (into volumeRun, err error) {
+	measure := func(urls []string, terms func() (int64, error)) (err error) {
+		sign := int64(-1) // the counters at the start are subtracted
+		into.SteadyResult, err = w.Run(ctx, urls, o.warm, o.duration, func() error {
+			into.device.add(count(), sign)
+			n, err := terms()
+			into.terms += sign * n
+			sign = 1
+			return err
+		})
+		return err
+	}
+	if broker == rabbitName {
+		err = withRabbitMQ(ctx, rabbitName, dir, "", func(c rabbitNodes) error {
+			return measure(c.urls, func() (int64, error) { return 0, nil })
+		})
+		return into, err
+	}
+	spec := clusterSpec{queues: 1, replicas: load.Nodes, amqp: true}
+	if broker != weidaName {
+		spec.bin = broker
+	}
+	n, err := startCluster(ctx, dir, spec)
+	if err != nil {
+		return into, err
+	}
+	urls, err := n.amqpURLs(ctx)
+	if err == nil {
+		err = measure(urls, func() (int64, error) { return n.raftTerms(ctx) })
+	}
+	return into, errors.Join(err, n.end())
+}
+
+// raftTerms adds the terms of the first node's replicas. Each change of leader raises the sum. Unlike sumOfTerms, it
+// needs no leader, and leaves out temporary queues.
+func (n *cluster) raftTerms(ctx context.Context) (sum int64, err error) {
+	facts, err := n.admins[0].LocalGroups(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for _, g := range facts.Groups {
+		if g.Role != status.RoleOwner {
+			sum += int64(g.Term)
+		}
+	}
+	return sum, nil
+}
+
+func summarizeVolume(workload, broker string, runs []volumeRun) volumeRow {
+	perMessage := func(r volumeRun, n int64) float64 { return float64(n) / load.Nodes / float64(r.Messages) }
+	row := volumeRow{
+		Workload: workload, Broker: filepath.Base(broker),
+		P50:           summarizeBy(runs, func(r volumeRun) float64 { return micros(r.P50) / 1e3 }),
+		P99:           summarizeBy(runs, func(r volumeRun) float64 { return micros(r.P99) / 1e3 }),
+		Requests:      summarizeBy(runs, func(r volumeRun) float64 { return perMessage(r, r.device.requests) }),
+		KiB:           summarizeBy(runs, func(r volumeRun) float64 { return perMessage(r, r.device.bytes) / 1024 }),
+		NeighbourRate: summarizeBy(runs, func(r volumeRun) float64 { return r.NeighbourRate }),
+	}
+	if broker != rabbitName {
+		row.Terms = new(int64)
+		for _, r := range runs {
+			*row.Terms += r.terms
+		}
+	}
+	return row
+}
+
+func (r *report) volumeTable(w io.Writer) error {
+	if len(r.Steady) == 0 {
+		return nil
+	}
+	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tneighbour/s\tnew terms")
+	for _, row := range r.Steady {
+		terms := "-"
+		if row.Terms != nil {
+			terms = fmt.Sprint(*row.Terms)
+		}
+		fmt.Fprintf(tw, "%s\t%s\t%.1f\t%.1f\t%.0f-%.0f\t%.2f\t%.1f\t%.1f\t%s\n", row.Workload, row.Broker, row.P50.Median,
+			row.P99.Median, row.P99.Min, row.P99.Max, row.Requests.Median, row.KiB.Median, row.NeighbourRate.Median, terms)
+	}
+	fmt.Fprintln(tw, "\nrequests, KiB: what one node writes to its device for one message.")
+	return tw.Flush()
+}

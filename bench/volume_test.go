@@ -1,0 +1,37 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"weida/bench/internal/traffic"
+)
+
+func TestVolumeFiguresAreThoseOfOneNode(t *testing.T) {
+	run := volumeRun{
+		SteadyResult: traffic.SteadyResult{Messages: 100, P50: time.Millisecond, P99: time.Second},
+		device:       deviceCounts{requests: 600, bytes: 1200 << 10}, terms: 2,
+	}
+	row := summarizeVolume("quiet", weidaName, []volumeRun{run, run})
+	if row.Requests.Median != 2 || row.KiB.Median != 4 || row.P99.Median != 1000 || *row.Terms != 4 {
+		t.Errorf("the row is %+v", row)
+	}
+}
+
+func TestVolumeFlagsAreChecked(t *testing.T) {
+	for args, want := range map[string]string{
+		"--volume-fs btrfs":                     "want ext4 or xfs",
+		"--volume-requests -1":                  "must not be negative",
+		"--volume-requests 0 --volume-mount ro": "has no effect",
+		"--workloads none":                      "want some of",
+		"--rival nats":                          "want rabbitmq",
+	} {
+		c := newCommand(new(volumeBench))
+		c.SilenceUsage, c.SilenceErrors = true, true
+		c.SetArgs(strings.Fields(args))
+		if err := c.Execute(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", args, err, want)
+		}
+	}
+}
