@@ -39,10 +39,19 @@ var blockBuffers = sync.Pool{New: func() any {
 
 // noteRound decides from the size of a shared round whether the next appends are offered for direct writes.
 func (f *Flusher) noteRound(targets int) {
-	if _, onOS := f.o.Root.(*osDir); onOS && f.o.Strategy != Files && targets >= crowdedTargets {
+	_, onOS := f.o.Root.(*osDir)
+	if onOS && f.o.Strategy != Files && targets >= crowdedTargets && f.gate.open(f.o.Now()) {
 		f.crowded.Store(crowdedRounds)
 	} else if f.crowded.Load() > 0 {
 		f.crowded.Add(-1)
+	}
+}
+
+// noteDirect ends the direct writes if the device has kept them waiting; see directGate.
+func (f *Flusher) noteDirect(began time.Time) {
+	pauses := f.gate.wrote(began, f.o.Now())
+	if pauses {
+		f.crowded.Store(0)
 	}
 }
 
@@ -88,9 +97,13 @@ func (b *directBatch) run() (again bool) {
 	buf := blockBuffers.Get().(*blockBuffer)
 	b.writes = buf.writes[:0]
 	b.collect(buf.bytes)
+	began := b.w.f.o.Now()
 	if err := b.await(c, b.submit(c)); err != nil {
 		b.w.f.Fail(NewError("io_getevents", b.jobs[0].Name, err)) // the writes may still be running
 		return false
+	}
+	if len(b.writes) > 0 {
+		b.w.f.noteDirect(began)
 	}
 	clear(b.writes)
 	blockBuffers.Put(buf)
@@ -180,7 +193,9 @@ func (w *Writer) startPreparing(d directWrite) bool {
 		buf := blockBuffers.Get().(*blockBuffer)
 		defer blockBuffers.Put(buf)
 		if d.prepare(buf.bytes) {
+			began := w.f.o.Now()
 			n, err := d.write()
+			w.f.noteDirect(began)
 			w.wrote(&d, n, err)
 		} else {
 			w.decline(&d)

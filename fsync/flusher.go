@@ -41,6 +41,7 @@ type Flusher struct {
 	bulkSum  atomic.Int64  // bytes written by bulk writers whose write-back has not started
 
 	aio        aioPool
+	gate       directGate
 	crowded    atomic.Int32  // shared rounds for which writes may still be direct
 	overwrites atomic.Uint64 // Stats.Overwrites
 

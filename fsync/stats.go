@@ -60,7 +60,11 @@ func (f *Flusher) count(advanced bool) {
 }
 
 func (f *Flusher) countRound(r *round) {
-	took := max(f.o.Now().Sub(r.began), 0)
+	now := f.o.Now()
+	took := max(now.Sub(r.began), 0)
+	if !r.late {
+		f.gate.flushed(r.files, took, now)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {

@@ -196,3 +196,22 @@ func TestFailedDirectWritePoisonsOneLog(t *testing.T) {
 		b.cut(d, Some)
 	})
 }
+
+// A volume that has no requests to spare gets no direct writes, and loses nothing in the change.
+func TestDirectWritesEndOnAFullVolume(t *testing.T) {
+	tier.System(t, tier.PowerCuts)
+	d := newDisk(t, Options{})
+	b := openBusyLogs(t, d)
+	b.overwrite(0, 100)
+	d.Limit(Limits{Requests: 50})
+	var last fsync.Stats // at the latest direct write
+	b.runUntil(0, "rounds without a direct write", func() bool {
+		now := b.flusher.Stats()
+		if now.Overwrites != last.Overwrites {
+			last = now
+		}
+		return now.Marks >= last.Marks+5*busyLogCount
+	})
+	d.Limit(Limits{})
+	b.cut(d, Some)
+}
