@@ -28,7 +28,7 @@ import (
 
 // renewEvery is the age at which a transaction id is renewed. No journal makes 2³¹ commits in that time. A pause
 // between the renewal and the flush does no harm, because the commits during the pause flush the device.
-const renewEvery = time.Second
+const renewEvery = time.Minute
 
 // renewal records when an inode was last changed in a way that gives it the id of the running transaction.
 type renewal struct{ at atomic.Pointer[time.Time] }

@@ -60,7 +60,7 @@ func TestFlushesReachTheDisk(t *testing.T) {
 		// With cache=unsafe the guest sees a write cache, and the host does not flush.
 		args = append(args, "-drive", "format=raw,if=virtio,cache=unsafe,file="+image)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Minute)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "qemu-system-x86_64", args...).CombinedOutput()
 	_, console, booted := bytes.Cut(bytes.ReplaceAll(out, []byte("\r"), nil), []byte("=== RUN"))

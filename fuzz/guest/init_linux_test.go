@@ -107,5 +107,7 @@ func age(t *testing.T, commits uint32) {
 		must(t, loadModule("/agejournal.ko", fmt.Sprintf("info=%s commits=%d", info, commits)))
 		must(t, unix.DeleteModule("agejournal", 0))
 	}
-	time.Sleep(2 * time.Second)
+	if commits > 0 {
+		time.Sleep(time.Minute + time.Second) // a node renews an id after a minute, and no journal ages faster
+	}
 }
