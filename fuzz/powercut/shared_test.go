@@ -107,6 +107,7 @@ func TestSharedRoundSurvivesCut(t *testing.T) {
 		"xfs with an external log": {FS: "xfs", Format: "-l logdev=" + log, MountOptions: "logdev=" + log},
 		"ext4":                     {FS: "ext4"},
 		"ext4 without a journal":   {FS: "ext4", Format: "-O ^has_journal"},
+		"ext4 with data=journal":   {FS: "ext4", MountOptions: "data=journal"},
 		"xfs":                      {FS: "xfs"},
 	} {
 		t.Run(name, func(t *testing.T) {
