@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weida/fsync"
 	"weida/raftstore/internal/base"
@@ -29,6 +30,8 @@ type DiskStatus struct {
 	Space fsync.Space
 	// Reserve is the number of free bytes that messages may not use.
 	Reserve int64
+	// SaturatedRound is the mean time of a flush round while the disk is the node's limit, and otherwise 0.
+	SaturatedRound time.Duration
 }
 
 const (
@@ -69,6 +72,7 @@ type disk struct {
 	now       int64 // ticks
 	polling   bool
 	space     fsync.Space
+	load      saturation
 	low       bool
 	estimated bool  // low follows from the writeBudget, not from a poll
 	refused   int64 // tick until which the disk counts as full because it refused a write
@@ -111,7 +115,7 @@ func (h *Host) Disk() DiskStatus {
 	if !d.slow {
 		state &^= DiskSlow
 	}
-	return DiskStatus{State: state, Space: d.space, Reserve: reserveOf(d.space)}
+	return DiskStatus{State: state, Space: d.space, Reserve: reserveOf(d.space), SaturatedRound: d.load.round}
 }
 
 // SetSlow says whether this node is slow for another reason than its disk. All groups, also on the other nodes, then
@@ -155,15 +159,17 @@ func (d *disk) countLateLocked(late bool) {
 	}
 }
 
-// poll reads the free space. It runs on a worker.
+// poll reads the free space and the time of the flush rounds. It runs on a worker.
 func (d *disk) poll() {
 	d.keeper.step(d.host.o.Store, d.host.clock.Load())
 	before := d.spent.left.Load()
 	s, err := d.host.o.Store.Space()
+	flushes := d.host.o.Store.Flusher().Stats()
 	defer d.host.sendBeats(false)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.polling = false
+	d.load.add(d.now, &flushes.RoundTime)
 	if err != nil {
 		d.spent.early.Store(before) // the next write reports the error
 		return

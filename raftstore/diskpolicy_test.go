@@ -394,13 +394,8 @@ func (c *cluster) slowTicks(ticks int, period func(*node) int) {
 
 // Every flush on every node takes longer than an election timeout. No node is a better leader, so the leader stays.
 func TestLeaderStaysWhenAllDisksAreSlow(t *testing.T) {
-	c, _ := threeNodes(t, 71)
+	c, lead := threeNodes(t, 71)
 	slow := func(*node) int { return ElectionTicksDefault + 5 }
-	c.slowTicks(150, slow) // the nodes learn that all disks are slow
-	lead := c.leads(1)
-	if lead == nil {
-		t.Fatal("no leader")
-	}
 	before := lead.kvs[1].now()
 	c.slowTicks(400, slow)
 	if now := lead.kvs[1].now(); now.Term != before.Term || now.Applied <= before.Applied {
@@ -416,6 +411,26 @@ func TestLeaderStaysWhenAllDisksAreSlow(t *testing.T) {
 	})
 	if next := c.leads(1); next == nil || next == lead {
 		t.Error("the leader whose flushes never end was not replaced")
+	}
+}
+
+// The leader's flushes are just slow enough for DiskSlow, and those of the others are not. They are no better leaders.
+func TestLeaderStaysWhenTheOtherDisksAreNearlyAsSlow(t *testing.T) {
+	c, lead := threeNodes(t, 74)
+	before := lead.kvs[1].now()
+	c.slowTicks(400, func(n *node) int {
+		if n == lead {
+			return ElectionTicksDefault - 1
+		}
+		return ElectionTicksDefault * 2 / 3
+	})
+	for _, n := range c.nodes {
+		if slow := n.host.DiskOf(n.id) == DiskSlow; slow != (n == lead) {
+			t.Errorf("node %d is slow: %v; node %d has led", n.id, slow, lead.id)
+		}
+	}
+	if now := lead.kvs[1].now(); now.Term != before.Term {
+		t.Errorf("term %d after %d", now.Term, before.Term)
 	}
 }
 

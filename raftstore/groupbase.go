@@ -84,6 +84,7 @@ type groupBase struct {
 	repairs   repairer
 	published publishedStatus
 
+	idleWrites idleWrites
 	appendedAt int64 // the host's tick; 0 before the first append
 }
 
@@ -108,7 +109,8 @@ func (g *groupBase) init(e *groupEnv, onHalt func()) {
 func (g *groupBase) countWrite(size int64, inlineBodies int) {
 	clock := g.host.clock.Load()
 	g.shard.load.appendedAfter(clock-cmp.Or(g.appendedAt, clock), int64(g.host.o.ParkTicks), clock)
-	g.appendedAt = clock
+	g.appendedAt, g.idleWrites.owed = clock, true
+	g.host.idle.appended(clock)
 	if g.shard.busy() {
 		g.tasks.checkpoint.cancel() // the log is not idle any more
 	}
@@ -261,6 +263,7 @@ func (g *groupBase) park(now int64) bool {
 	case err != nil: // a flush is running, or the disk is too full to record one
 		return false
 	}
+	g.idleWrites.parked()
 	g.proposals.pending, g.proposals.accepted = nil, nil
 	g.proposals.inbox.shrink()
 	return true

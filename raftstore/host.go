@@ -30,6 +30,8 @@ type Host struct {
 	gates     staging.Budget
 	windows   windowBudget
 	disk      disk
+	slowPeers slowPeers
+	idle      idleBudget
 	clock     atomic.Int64  // ticks since NewHost
 	inline    atomic.Uint64 // inline bodies written
 	scrub     scrubber
@@ -87,8 +89,9 @@ func (h *Host) Step() bool {
 // Tick advances time by one tick (TickEvery in a started host). It sends the collected heartbeats and ticks the groups
 // that are awake. It never blocks, and idle groups add nothing to its cost.
 func (h *Host) Tick() {
-	h.clock.Add(1)
+	clock := h.clock.Add(1)
 	h.disk.tick()
+	h.idle.tick(clock, h.Disk().SaturatedRound > 0)
 	h.staging.Tick()
 	if h.o.Transport != nil {
 		h.sendBeats(true)

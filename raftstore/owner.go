@@ -364,7 +364,7 @@ func (o *owner) tick(n int) bool {
 		o.hard.flag.tick(&o.flushes, n)
 	}
 	busy := o.busy() || o.writing != nil || o.hard.running != 0 || o.hard.flag.pending()
-	return busy || o.handle.idle <= o.shard.parkTicks() || !o.park(0)
+	return busy || o.handle.idle <= o.shard.parkTicks() || !o.mayPark() || !o.park(0)
 }
 
 func (o *owner) canWrite() bool {

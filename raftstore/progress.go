@@ -10,6 +10,7 @@ import (
 type nodeView interface {
 	epochOf(NodeID) (epoch uint64, up bool)
 	DiskOf(NodeID) DiskState
+	observedDisk(NodeID) DiskState
 	opening(NodeID) bool // the node has groups left to open after its start
 }
 
@@ -110,24 +111,27 @@ func (p *peers) each(fn func(Member, memberProgress)) {
 	}
 }
 
-// responded notes a response to an append or a heartbeat, which arrived in an epoch of the sender's node.
-func (p *peers) responded(m *raftpb.Message, epoch uint64, now, clock int64) {
+// responded notes a response to an append or a heartbeat, which arrived in an epoch of the sender's node. If it
+// acknowledges the append that was timed, the result is the ticks since that was sent.
+func (p *peers) responded(m *raftpb.Message, epoch uint64, now, clock int64) (took int64) {
 	id := ReplicaID(m.GetFrom())
 	if _, ok := p.members.conf.find(id); !ok {
-		return
+		return 0
 	}
 	one := p.of(id)
 	one.heard, one.heardAt = now, clock
 	if m.GetType() != raftpb.MsgAppResp {
 		one.probed = true
-		return
+		return 0
 	}
 	if !m.GetReject() && Term(m.GetTerm()) == p.raft.term {
 		one.acked = epoch
 	}
 	if one.sent != 0 && Index(m.GetIndex()) >= one.sent {
 		one.sent, one.ackedSentAt = 0, one.sentAt
+		return now - one.sentAt
 	}
+	return 0
 }
 
 // responsive reports whether a peer has responded within an election timeout.
@@ -254,7 +258,7 @@ func (p *peers) bestTransferee(now int64, eligible func(memberProgress) bool) (b
 		if _, up := p.nodes.epochOf(m.Node); !up {
 			return
 		}
-		disk, responsive := p.nodes.DiskOf(m.Node), p.responsive(p.of(m.Replica), now)
+		disk, responsive := p.nodes.observedDisk(m.Node), p.responsive(p.of(m.Replica), now)
 		better := responsive
 		if responsive == bestResponsive {
 			better = disk < best.disk || disk == best.disk && pr.match > bestMatch

@@ -35,3 +35,5 @@ func TestRankingSpreadsGroups(t *testing.T) {
 		}
 	}
 }
+
+func (d downNodes) observedDisk(n NodeID) DiskState { return d.DiskOf(n) }

@@ -178,7 +178,8 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 			r.receiveCampaignRequest()
 			return 0
 		}
-		r.peers.responded(m, in.epoch, r.now, r.host.clock.Load())
+		took := r.peers.responded(m, in.epoch, r.now, r.host.clock.Load())
+		r.disks.acknowledged(in.from, took, r.now)
 		r.pacer.responded(in.from, m, r.raft.term)
 	case raftpb.MsgHeartbeat:
 		if !r.followsLeader(in, senderOf(m)) {

@@ -420,8 +420,17 @@ func (r *replica) writeCommitIndex() {
 	if r.shard.busy() && !r.sender.prompt && r.now-r.saver.last <= int64(r.host.o.ParkTicks) {
 		return // the next append carries it
 	}
-	if r.state.running() && r.bodies.install == nil && !r.state.blocked(needsJob|diskFull) &&
-		r.writer.writeCommitIndex(r.raft.commit, r.host.clock.Load(), &r.shard.commitWrites) {
+	if !r.state.running() || r.bodies.install != nil || r.state.blocked(needsJob|diskFull) ||
+		r.writer.recordableCommit(r.raft.commit) <= r.log.CommitIndex() {
+		return
+	}
+	clock := r.host.clock.Load()
+	permitted := r.sender.prompt || r.idleWrites.permit(&r.host.idle, clock)
+	if !permitted { // the next append carries it, or the log writes it when it parks
+		r.idleWrites.owed, r.quiescer.parked = true, false
+		return
+	}
+	if r.writer.writeCommitIndex(r.raft.commit, clock, &r.shard.commitWrites) {
 		r.quiescer.parked = false
 	}
 }

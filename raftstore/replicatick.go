@@ -161,7 +161,7 @@ func (r *replica) tick(n int) bool {
 	}
 	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
 		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending() || r.recovering.copying()
-	if !busy && q.parkDue(r.shard.parkTicks()) {
+	if !busy && q.parkDue(r.shard.parkTicks()) && r.mayPark() {
 		// If the node restarts without reaching a peer, it still knows that the last entries are committed.
 		r.log.Committed(w.recordableCommit(r.raft.commit))
 		if q.parked = r.park(r.now); q.parked {

@@ -1,0 +1,48 @@
+package raftstore
+
+import (
+	"time"
+
+	"weida/fsync"
+)
+
+// A disk is saturated if its flush rounds are long and follow each other without a pause. More messages then make the
+// rounds longer, and every publisher waits longer.
+const (
+	saturationPolls  = 5 // that are judged together
+	saturatedPercent = 80
+	saturatedRound   = 50 * time.Millisecond
+)
+
+// saturation finds out whether the disk is the limit of the node.
+type saturation struct {
+	samples []roundTotals // of the last polls, the oldest first
+	// round is the mean time of a flush round while the disk is saturated, and otherwise 0.
+	round time.Duration
+}
+
+// roundTotals counts the flush rounds that have ended until a tick.
+type roundTotals struct {
+	tick   int64
+	rounds uint64
+	took   time.Duration
+}
+
+// add takes the flusher's rounds at a poll.
+func (s *saturation) add(tick int64, rounds *fsync.Histogram) {
+	now := roundTotals{tick, rounds.Count, time.Duration(rounds.Sum)}
+	if n := len(s.samples); n > 0 && tick-s.samples[n-1].tick < diskPollTicks {
+		return // an early poll of the free space
+	}
+	s.samples = append(s.samples, now)
+	if len(s.samples) <= saturationPolls {
+		return
+	}
+	first := s.samples[0]
+	s.samples = dropFirst(s.samples)
+	took, elapsed := now.took-first.took, time.Duration(now.tick-first.tick)*TickEvery
+	s.round = took / time.Duration(max(now.rounds-first.rounds, 1))
+	if 100*took < saturatedPercent*elapsed || s.round < saturatedRound {
+		s.round = 0
+	}
+}
