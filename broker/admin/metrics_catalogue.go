@@ -62,6 +62,7 @@ var sumFamilies = []metric{
 	gauge("weida_disk_free_bytes", "Free space on the data directory's file system, as last measured."),
 	gauge("weida_disk_total_bytes", "Size of the data directory's file system."),
 	gauge("weida_disk_reserve_bytes", "Free space that messages cannot use, reserved for settles and other commands."),
+	gauge("weida_disk_saturated", "1 while the disk is the limit: flush rounds take 50 ms or more and have no pause."),
 	gauge("weida_disk_state", "Always 1; the label gives the disk's state: ok, slow, full, or full and slow.", "state"),
 	gauge("weida_node_slow", "1 while the node is much slower than its peers, by sign: pauses or packet_loss.", "sign"),
 	gauge("weida_node_clock_offset_seconds", "How far the node's clock is ahead of its peers'; negative if behind."),

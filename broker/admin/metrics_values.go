@@ -71,6 +71,7 @@ func emitCounters(e emit, c Counters) {
 	e.put("weida_disk_free_bytes", float64(c.Disk.FreeBytes))
 	e.put("weida_disk_total_bytes", float64(c.Disk.TotalBytes))
 	e.put("weida_disk_reserve_bytes", float64(c.Disk.ReserveBytes))
+	e.put("weida_disk_saturated", float64(min(c.Disk.SaturatedFlushMS, 1)))
 	e.put("weida_disk_state", 1, c.Disk.State)
 	for _, sign := range []slownode.Sign{slownode.Pauses, slownode.PacketLoss} {
 		e.flag("weida_node_slow", c.Slow == string(sign), string(sign))

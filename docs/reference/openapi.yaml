@@ -5442,6 +5442,9 @@ components:
         reserveBytes:
           type: integer
           format: int64
+        saturatedFlushMs:
+          type: integer
+          format: int64
       required:
       - state
       - freeBytes

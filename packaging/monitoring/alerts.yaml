@@ -193,6 +193,12 @@ groups:
         annotations:
           summary: Flushes on {{ $labels.instance }} keep taking over a second.
           description: Run weida doctor on the node.
+      - alert: WeidaDiskSaturated
+        expr: avg_over_time(weida_disk_saturated[10m]) > 0.5
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of {{ $labels.instance }} is its limit, so publishers wait for it.
+          description: Give the volume more requests or bytes a second, or keep fewer queues busy at once.
       - alert: WeidaNodeSlow
         expr: weida_node_slow > 0
         for: 2m

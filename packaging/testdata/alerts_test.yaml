@@ -24,6 +24,17 @@ tests:
           - value: 1
             labels: ALERTS{alertname="WeidaDataLoss", alertstate="firing", job="weida", severity="critical"}
       - {expr: 'ALERTS{alertname="WeidaDataLoss"}', eval_time: 25h, exp_samples: []}
+  - name: WeidaDiskSaturated
+    interval: 1m
+    input_series:
+      - {series: 'weida_disk_saturated{job="weida",instance="n1"}', values: 0x25 1x1 0x1 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaDiskSaturated"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaDiskSaturated"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDiskSaturated", alertstate="firing", job="weida", instance="n1", severity="warning"}
   - name: WeidaReplicasRecovering
     interval: 1m
     input_series:

@@ -132,6 +132,8 @@ type Disk struct {
 	FreeBytes    int64  `json:"freeBytes"`  // as last measured
 	TotalBytes   int64  `json:"totalBytes"` // of the file system; 0 means that all sizes are unknown
 	ReserveBytes int64  `json:"reserveBytes"`
+	// SaturatedFlushMS is the mean time of a flush round while the disk is the node's limit, and otherwise 0.
+	SaturatedFlushMS int64 `json:"saturatedFlushMs,omitempty"`
 }
 
 // IsFull reports whether a disk has no room for messages.

@@ -72,7 +72,7 @@ func (c *Cluster) notices() []Notice {
 	views := c.views()
 	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
 		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views), c.learnerNotices(views),
-		c.clockNotices(), c.historyNotices(), pauseNotices(views), leaderNotices(views))...)
+		c.clockNotices(), c.historyNotices(), c.saturationNotices(), pauseNotices(views), leaderNotices(views))...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

@@ -1,5 +1,7 @@
 package status
 
+import "fmt"
+
 // ReasonSlow is the reason of the notice about a node that is much slower than its peers.
 const ReasonSlow = "Slow"
 
@@ -18,6 +20,25 @@ func (c *Cluster) slowNotices() (list []Notice) {
 				Object: "node/" + c.nameOf(f), State: "slow", Reason: ReasonSlow, Message: slowSigns[f.Slow], Unhealthy: true,
 			})
 		}
+	}
+	return list
+}
+
+// ReasonDiskSaturated is the reason of the notice about a node whose disk is its limit.
+const ReasonDiskSaturated = "DiskSaturated"
+
+// saturationNotices lists the nodes whose flushes are long and follow each other without a pause.
+func (c *Cluster) saturationNotices() (list []Notice) {
+	for i := range c.Facts {
+		f := &c.Facts[i]
+		if f.Disk == nil || f.Disk.SaturatedFlushMS == 0 {
+			continue
+		}
+		list = append(list, Notice{
+			Object: "node/" + c.nameOf(f), State: "saturated", Reason: ReasonDiskSaturated, Message: fmt.Sprintf(
+				"its disk is the limit: it flushes without a pause, and each flush takes %d ms; give the volume more "+
+					"requests or bytes a second, or keep fewer queues busy at once", f.Disk.SaturatedFlushMS),
+		})
 	}
 	return list
 }
