@@ -64,6 +64,7 @@ type Facts struct {
 	Peers    []Peer    `json:"peers"`
 
 	FlushMethod FlushMethod `json:"flushMethod"`
+	Volume      Volume      `json:"volume"`
 	Watermark   Watermark   `json:"watermark"`
 	// Certificate is nil unless the node file has an https port.
 	Certificate *Certificate `json:"certificate,omitempty"`

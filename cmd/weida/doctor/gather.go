@@ -31,6 +31,11 @@ func Gather(ctx context.Context, t Target, progress func(string)) *Facts {
 	f.FlushMethod = probeFlushMethod(&f.Mount)
 	f.Space = probeSpace(&f.Mount, &t)
 	probeDisk(ctx, f, busy, progress)
+	f.Volume.Why = f.Flush.Why
+	if f.Volume.Why == "" {
+		progress("measuring the volume's limits")
+		f.Volume = probeVolume(ctx, probeDir(f.Data, f.Mount.Looked), f.Space.FreeBytes)
+	}
 	f.Files = probeFiles(f.Running.PID)
 	f.Memory = probeMemory(f.Running.PID)
 	f.Watermark = probeWatermark(t.WatermarkDir)

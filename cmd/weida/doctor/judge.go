@@ -78,6 +78,7 @@ func Judge(f *Facts) []Check {
 	probed("write cache", f.Devices.Why, writeCache(&f.Devices))
 	probed("flush honesty", f.Flush.Why, flushHonesty(&f.Flush, f.Mount.Type, &f.Devices))
 	probed("flush speed", f.Flush.Why, flushSpeed(&f.Flush))
+	probed("volume limits", f.Volume.Why, volumeLimits(&f.Volume))
 	probed("preallocation", f.Allocate.Why, preallocation(&f.Allocate))
 	probed("space", f.Space.Why, space(&f.Space))
 	probed("inodes", f.Space.Why, inodes(&f.Space))

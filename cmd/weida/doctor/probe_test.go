@@ -130,6 +130,9 @@ func TestGatherHere(t *testing.T) {
 			t.Errorf("%s: %s", what, why)
 		}
 	}
+	if v := f.Volume; v.Why == "" && (v.RequestsPerSecond <= 0 || v.BytesPerSecond <= 0) {
+		t.Errorf("%+v", v)
+	}
 	if f.Flush.P50 <= 0 || f.Flush.P99 < f.Flush.P50 || f.Flush.Max < f.Flush.P99 || f.Flush.Writes == 0 || told < 2 {
 		t.Errorf("%+v, told %d times", f.Flush, told)
 	}
