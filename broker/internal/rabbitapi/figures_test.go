@@ -48,6 +48,7 @@ func TestRefusedPublishesCountAndTotalsNeverFall(t *testing.T) {
 		for _, step := range [][2]string{{other, `"publish":13,`}, {first, `"publish":14,`}} {
 			_, err := r.Admin(0).TransferLeader(r.Ctx, "queue/shop/orders", step[0], false)
 			r.Check(err)
+			r.Until("the transfer has ended", func() bool { return r.Live("shop/orders").Leader == step[0] })
 			a.overfill("orders", 1)
 			r.ask("root", "GET queues/shop/orders").has(200, step[1])
 		}
