@@ -101,7 +101,8 @@ func TestCost(t *testing.T) {
 	if got := sum.others(); got != 0.25 {
 		t.Errorf("others: %v", got)
 	}
-	if node, device := sum.perFlush(sum.rounds), sum.perFlush(sum.device.flushes); node == nil || *node != 40 || device != nil {
+	node, device := sum.perFlush(sum.rounds), sum.perFlush(sum.device.flushes)
+	if node == nil || *node != 40 || device != nil {
 		t.Errorf("per flush: %s, %s", formatOptional(node, 1), formatOptional(device, 1))
 	}
 }

@@ -65,7 +65,7 @@ beside other traffic, whose writes count too. Each run has a new cluster, and th
 	f := c.Flags()
 	o.volume.add(c, 3000)
 	f.StringSliceVar(&o.workloads, "workloads", steadyNames(), "the workloads to run")
-	f.StringSliceVar(&o.rivals, "rival", nil, "brokers to run in turns with weida: rabbitmq, or the path of a weida binary")
+	f.StringSliceVar(&o.rivals, "rival", nil, "brokers to run in turns with weida: rabbitmq, or a weida binary")
 	f.IntVar(&r.Samples, "runs", 3, "runs of each workload and broker; the report gives their medians")
 	f.DurationVar(&o.duration, "duration", 2*time.Minute, "measured time of a run")
 	f.DurationVar(&o.warm, "warm-up", 10*time.Second, "load before the measured time")
