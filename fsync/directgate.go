@@ -13,7 +13,7 @@ import (
 const (
 	// A direct write that takes queuedAfter has waited in the device's queue.
 	queuedAfter = 50 * time.Millisecond
-	// Direct writes pause when queuedMin of them in a row were queued. One file that hangs is not enough.
+	// It takes queuedMin slow writes or rounds in a row to show a limit. One file that hangs is not enough.
 	queuedMin = 4
 	// A pause lasts directPauseMin. It doubles if the next one follows within directPauseMax.
 	directPauseMin = 10 * time.Second
@@ -26,6 +26,7 @@ const (
 type directGate struct {
 	mu     sync.Mutex
 	queued int           // direct writes in a row
+	slow   int           // rounds in a row
 	pause  time.Duration // the latest one
 	until  time.Time
 }
@@ -57,14 +58,16 @@ func (g *directGate) wrote(began, now time.Time) (pauses bool) {
 	return true
 }
 
-// flushed notes a shared round that has just ended. A slow one extends a pause.
+// flushed notes a shared round that has just ended. Several slow ones in a row extend a pause.
 func (g *directGate) flushed(files int, took time.Duration, now time.Time) {
-	if took < queuedAfter || took < time.Duration(files)*slowPerFile {
-		return
-	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if now.Before(g.until) && g.until.Sub(now) < directPauseMin {
+	if took < queuedAfter || took < time.Duration(files)*slowPerFile {
+		g.slow = 0
+		return
+	}
+	g.slow++
+	if g.slow >= queuedMin && now.Before(g.until) && g.until.Sub(now) < directPauseMin {
 		g.until = now.Add(directPauseMin)
 	}
 }

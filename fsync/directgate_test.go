@@ -65,3 +65,16 @@ func TestSlowRoundsExtendThePause(t *testing.T) {
 		}
 	}
 }
+
+func TestOccasionalSlowRoundsExtendNoPause(t *testing.T) {
+	g := &gateRig{now: time.Now()}
+	g.write(queuedMin, queuedAfter)
+	for range directPauseMin / time.Second {
+		g.now = g.now.Add(time.Second)
+		g.flushed(10, time.Second, g.now)
+		g.flushed(10, time.Millisecond, g.now)
+	}
+	if !g.open(g.now) {
+		t.Error("the pause goes on")
+	}
+}

@@ -40,7 +40,9 @@ func TestPowerOfBusyQueues(t *testing.T) {
 		}
 		c := newCutsOf(r, rng, control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed), []int{100}, names)
 		for range soakCount(1, 20) {
+			r.setLatency(0) // a node begins no direct writes on a disk that is its limit
 			r.await(c.queues[0], "every node writes directly", func(tally) bool { return r.directWrites() >= 100 })
+			r.setLatency(diskLatency)
 			c.once()
 		}
 		c.end()
