@@ -34,16 +34,21 @@ func TestPowerOfBusyQueues(t *testing.T) {
 	tier.System(t, tier.PowerCuts)
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 3, fs, rng)
+		r.setLatency(0) // a node makes no direct writes to a disk that is its limit
 		var names []string
 		for i := range 10 {
 			names = append(names, fmt.Sprintf("q%d", i))
 		}
 		c := newCutsOf(r, rng, control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed), []int{100}, names)
 		for range soakCount(1, 20) {
-			r.setLatency(0) // a node begins no direct writes on a disk that is its limit
 			r.await(c.queues[0], "every node writes directly", func(tally) bool { return r.directWrites() >= 100 })
 			r.setLatency(diskLatency)
-			c.once()
+			short := c.cutAndCheck()
+			r.setLatency(0)
+			for _, why := range short {
+				c.queues[0].fail("%s", why)
+			}
+			c.serve()
 		}
 		c.end()
 	})
