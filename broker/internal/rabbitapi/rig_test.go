@@ -72,6 +72,9 @@ func run(t *testing.T, nodes int, body func(rig), options ...inprocess.Option) {
 			r.Until("the version is raised", func() bool { return n.Registry().ClusterVersion == control.MaxClusterVersion })
 		}
 		r.addClient("root", control.ClientSpec{Role: "admin"})
+		r.Until("the first node has a link to each other one", func() bool {
+			return !strings.Contains(r.ask("root", "GET nodes?columns=running").body, "false")
+		})
 		body(r)
 	})
 }
