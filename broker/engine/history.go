@@ -88,6 +88,7 @@ type readableHistory struct {
 	connected atomic.Int64
 	missed    atomic.Uint64
 	missedAt  atomic.Pointer[time.Time] // when missed last rose
+	lostAt    atomic.Pointer[time.Time] // when this replica applied its latest data-loss event
 	readers   connectedReaders
 	cuts      cutTimes
 

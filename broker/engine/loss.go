@@ -29,6 +29,7 @@ func (m *Machine) logLoss() {
 	if m.q.Replicated() && replayed || !m.q.Replicated() && term != m.marks.Term {
 		return
 	}
+	m.q.history.lostAt.Store(new(m.q.o.Clock.Now()))
 	m.q.o.Log.Error("confirmed messages may be gone after a power cut or `quorum recover`; their offsets are used again",
 		"fromOffset", l.FromOffset, "term", l.Term)
 	if lost := m.q.o.Lost; lost != nil {

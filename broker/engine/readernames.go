@@ -163,11 +163,14 @@ func (q *Queue) reservedFor(t *LeaderTerm, name string, token uint64) time.Durat
 	return left
 }
 
-// mayHaveLostLeases reports whether a term is the first after a data loss, which may have taken leases from the log.
+// mayHaveLostLeases reports whether a term follows a data loss, which may have taken leases from the log. The first
+// leader after a loss often transfers its leadership at once, so a recent loss counts in a later term too.
 func (q *Queue) mayHaveLostLeases(t *LeaderTerm) bool {
 	_, latest := q.Losses()
 	followsLoss := len(latest) > 0 && latest[len(latest)-1].Term == uint64(t.term)
-	return followsLoss && q.proposer.reached(feature.ReaderHolders)
+	lostAt := q.history.lostAt.Load()
+	recent := lostAt != nil && q.o.Clock.Now().Sub(*lostAt) < ReaderLeaseTime
+	return (followsLoss || recent) && q.proposer.reached(feature.ReaderHolders)
 }
 
 // HoldName is HoldNameFor for a reader whose client is not known. displace is called in place of NameHolder.End.
