@@ -9,6 +9,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/protocol/deaths"
 	"weida/raftstore"
 )
 
@@ -101,6 +102,9 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 			wire.Header{Key: wire.HeaderOriginOffset, Value: strconv.FormatUint(t.offset, 10)},
 			wire.Header{Key: wire.HeaderReason, Value: t.dead.String()},
 			wire.Header{Key: wire.HeaderAttempts, Value: strconv.FormatUint(t.attempts, 10)})
+	}
+	if source.model.stamps[out.Seq].MarksReturns && t.m.headers.Get(wire.HeaderOriginQueue) == to.Name {
+		want = deaths.WithReturn(want, to.Name)
 	}
 	if !slices.Equal(out.Headers, want) {
 		k.fail("W1 %v moves %v with the headers %.60q, and not %.60q", r, t.m, out.Headers, want)
