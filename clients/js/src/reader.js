@@ -190,7 +190,10 @@ export class Reader {
    */
   #adopt(stored, renewed) {
     const continues = this.#stored !== "none" && !this.#waits;
-    const newQueue = uidOf(stored) !== uidOf(this.cursor);
+    // A lease gives its old position to a new queue, and the reader may have passed the gap by then.
+    const old = this.#stored;
+    const carriedOver = continues && uidOf(stored) !== uidOf(old) && offsetOf(stored) === offsetOf(old);
+    const newQueue = carriedOver || uidOf(stored) !== uidOf(this.cursor);
     const keepsCursor = continues && (newQueue || (renewed && offsetOf(stored) < offsetOf(this.#stored)));
     if (!keepsCursor && !this.#resets) this.cursor = stored;
     [this.#stored, this.#unconfirmed, this.#lease.start] = [stored, undefined, stored];

@@ -146,7 +146,10 @@ class Reading:
     def _adopt(self, stored: str, *, renewed: bool) -> None:
         """After a data loss or in a new queue, the reader keeps its own cursor, which then shows what was replaced."""
         continues = self._stored != "none" and not self._waits
-        new_queue = _uid_of(stored) != _uid_of(self.cursor)
+        # A lease gives its old position to a new queue, and the reader may have passed the gap by then.
+        old = self._stored
+        carried_over = continues and _uid_of(stored) != _uid_of(old) and _offset_of(stored) == _offset_of(old)
+        new_queue = carried_over or _uid_of(stored) != _uid_of(self.cursor)
         keeps_cursor = continues and (new_queue or (renewed and _offset_of(stored) < _offset_of(self._stored)))
         if not (keeps_cursor or self._resets):
             self.cursor = stored
