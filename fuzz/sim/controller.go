@@ -136,6 +136,9 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 		c.n.closeReplica(r)
 		r = newReplica(c.n, k, row)
 		if err := r.open(k, row); err != nil {
+			if errors.Is(err, fsync.ErrPoisoned) {
+				c.n.check.flushFailed(c.n, r.id)
+			}
 			return false, c.failed(fmt.Sprintf("open g%d", k.Metadata.UID), err)
 		}
 	}

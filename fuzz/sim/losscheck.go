@@ -162,9 +162,9 @@ func (k *checker) goesDown(n *node, harm bool) {
 	}
 }
 
-// closeFailed is called when a failed flush ends the close of a log. The same process may open that log again, as it
-// does when an owner becomes a replica.
-func (k *checker) closeFailed(n *node, g raftstore.GroupID) {
+// flushFailed is called when a failed flush ends the opening or the close of a log. The same process may open that log
+// again, as it does when an owner becomes a replica.
+func (k *checker) flushFailed(n *node, g raftstore.GroupID) {
 	k.ledger(g).harmed[n.id] = true
 	k.updateMajority(g, true)
 }

@@ -161,7 +161,7 @@ func (n *node) hostEvent(e raftstore.Event) {
 		n.countDiskFull(e.Err, "disk full, snapshot")
 	}
 	if e.Kind == raftstore.CloseFailed && n.flushFails {
-		n.check.closeFailed(n, e.Group)
+		n.check.flushFailed(n, e.Group)
 	}
 	if e.Kind == raftstore.ReplicasDiffer && !n.o.rollbacks && n.check.ledger(e.Group).majorityCuts == 0 {
 		n.fail("R4 %v g%d differs from n%d at entry %d", n, e.Group, e.Node, e.Index)
