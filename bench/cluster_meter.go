@@ -53,6 +53,9 @@ func (c cost) perFlush(flushes int64) *float64 {
 	return new(float64(c.messages) / float64(flushes))
 }
 
+// busyShare returns the share of the machine's CPU time that was used.
+func (c cost) busyShare() float64 { return float64(c.busy) / max(1, float64(c.all)) }
+
 // others returns the share of the machine's CPU time that other programs used.
 func (c cost) others() float64 {
 	return max(0, float64(c.busy-c.broker()-c.client)/max(1, float64(c.all)))

@@ -21,6 +21,7 @@ type historyBench struct {
 	what, rivals []string
 	scale        float64
 	transfer     sizeFlag
+	volume       volumeFlags // only for beside
 	nats         sweepBroker // has a program if JetStream is a rival
 }
 
@@ -50,7 +51,8 @@ func (o *historyBench) command(r *run) *cobra.Command {
 	f.StringSliceVar(&o.rivals, "rival", nil, "nats, rabbitmq or both")
 	f.Float64Var(&o.scale, "scale", 1, "factor for the numbers of messages, bytes and segments")
 	f.Var(&o.transfer, "transfer", "transferBytesPerSecond of the nodes, such as 1GiB, in place of their default")
-	f.IntVar(&r.Samples, "runs", 3, "runs of publish and read, and restarts in size and segments")
+	f.IntVar(&r.Samples, "runs", 3, "runs of publish, read and beside, and restarts in size and segments")
+	o.volume.add(c, 0)
 	f.BoolVar(&r.gate, "gate", false, gateUsage)
 	return c
 }
@@ -59,6 +61,13 @@ func (o *historyBench) prepare(r *run) (err error) {
 	if o.scale <= 0 || r.Samples < 1 {
 		return errors.New("--scale and --runs must be positive")
 	}
+	if o.volume.requests > 0 && !slices.Equal(o.what, []string{"beside"}) {
+		return errors.New("--volume-requests needs --what beside")
+	}
+	if err := o.volume.check(r.changed); err != nil {
+		return err
+	}
+	r.Volume = o.volume.String()
 	if o.what, err = choose("what", o.what, historyOrder...); err == nil && len(o.rivals) > 0 {
 		_, err = choose("rival", o.rivals, "nats", rabbitName)
 	}

@@ -5,13 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os/exec"
 	"time"
 
 	"weida/bench/internal/load"
-	"weida/broker/client"
-	"weida/broker/wire"
-	"weida/internal/testbed"
 )
 
 // lostReplica is a follower of the stream whose node is down and has lost its files.
@@ -116,83 +112,4 @@ func (n *cluster) startUntilLeft(ctx context.Context, lost lostReplica, most uin
 		}
 	}
 	return 0, fmt.Errorf("wait for the install: %w", err)
-}
-
-func (o *historyBench) beside(ctx context.Context, r *run) error {
-	messages, spec := o.scaled(5_000_000), o.streamSpec(0)
-	var err error
-	if spec.bin, err = testbed.Build(r.dir); err != nil { // for `weida read`
-		return err
-	}
-	return r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) error {
-		if err := n.fillStream(ctx, messages); err != nil {
-			return err
-		}
-		rest := func(*client.Client) error { return load.Pause(ctx, time.Duration(min(o.scale*10, 1)*10e9)) }
-		alone, err := n.p99During(ctx, rest)
-		r.figure("p99 of another queue alone, µs", alone)
-		compare := func(what string, disturb func(*client.Client) error) {
-			var p99 float64
-			if err == nil {
-				p99, err = n.p99During(ctx, disturb)
-			}
-			if err == nil {
-				r.atMost("p99 of another queue beside "+what+", times", p99/alone, 2)
-			}
-		}
-		err = errors.Join(err, dropCache(n.Dir))
-		compare("ten cold readers", func(*client.Client) error { return n.readInProcesses(ctx, r, messages) })
-		lost, failure := n.loseReplica(ctx)
-		err = errors.Join(err, failure, n.Nodes[lost.node].Start())
-		compare("an install", func(*client.Client) error { return n.awaitFollowers(ctx, lost.leader, lost.id) })
-		compare("a purge", func(c *client.Client) error {
-			_, err := c.CutHistory(ctx, queueName(0), wire.Cursor{Offset: math.MaxUint64})
-			return errors.Join(err, rest(c)) // the files are removed after five seconds
-		})
-		return err
-	})
-}
-
-// readInProcesses has ten commands read a part each. In this process, the probe would wait for their goroutines.
-func (n *cluster) readInProcesses(ctx context.Context, r *run, messages int) (err error) {
-	count, began := messages/load.StreamReaders, time.Now()
-	readers, ended := make([]*exec.Cmd, load.StreamReaders), make(chan error)
-	for i := range readers {
-		readers[i] = n.Command(ctx, "read", queueName(0), fmt.Sprint("--from=", i*count), fmt.Sprint("--count=", count))
-	}
-	for _, reader := range readers {
-		go func() { ended <- reader.Run() }()
-	}
-	for range readers {
-		err = errors.Join(err, <-ended)
-	}
-	r.figure("ten cold readers, messages a second", float64(messages)/time.Since(began).Seconds())
-	return err
-}
-
-// p99During publishes to the second queue while disturb runs with a connection of its own. It returns microseconds.
-func (n *cluster) p99During(ctx context.Context, disturb func(*client.Client) error) (_ float64, err error) {
-	var conns [2]*client.Client
-	for i := range conns {
-		if conns[i], err = n.Dial(ctx); err != nil {
-			return 0, err
-		}
-		defer conns[i].Close()
-	}
-	want := wantOf(load.Nodes)
-	p, err := conns[0].Producer(ctx, queueName(1), client.ProducerOptions{Want: want, ID: "probe"})
-	if err != nil {
-		return 0, err
-	}
-	ended, times := make(chan error, 1), load.NewHistogram()
-	go func() { ended <- disturb(conns[1]) }()
-	const interval = 5 * time.Millisecond
-	for more := true; more && err == nil; more = len(ended) == 0 {
-		began := time.Now()
-		result, failure := p.Publish(ctx, client.Message{Bytes: make([]byte, smallBody)})
-		took := time.Since(began)
-		err = errors.Join(failure, testbed.CheckResult(result, want), load.Pause(ctx, interval-took),
-			times.RecordCorrectedValue(took.Microseconds(), interval.Microseconds()))
-	}
-	return float64(times.ValueAtQuantile(99)), errors.Join(err, <-ended, p.Close(ctx))
 }

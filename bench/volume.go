@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -12,10 +13,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"weida/bench/internal/load"
 	"weida/bench/internal/traffic"
 	"weida/internal/admin/status"
+	"weida/internal/testbed"
 )
 
 // volumeBench is `bench volume`.
@@ -24,6 +27,7 @@ type volumeBench struct {
 	workloads      []string
 	rivals         []string // rabbitName, or the path of a weida binary
 	warm, duration time.Duration
+	profile        string
 }
 
 // volumeRow holds one broker's figures for one workload. Requests and KiB are the writes of one node for one message.
@@ -34,7 +38,11 @@ type volumeRow struct {
 	P99           sample `json:"p99_ms"`
 	Requests      sample `json:"requests"`
 	KiB           sample `json:"kib"`
+	Busy          sample `json:"busy_percent"` // of the machine's processors
 	NeighbourRate sample `json:"neighbour_per_second"`
+	// P50Times and NeighbourTimes compare with the same run's figures without the other's traffic.
+	P50Times       sample `json:"p50_times_alone"`
+	NeighbourTimes sample `json:"neighbour_times_alone"`
 	// Terms counts the new terms of all groups in all runs. It is nil for RabbitMQ.
 	Terms *int64 `json:"new_terms,omitempty"`
 }
@@ -42,8 +50,8 @@ type volumeRow struct {
 // volumeRun is the measured time of one run.
 type volumeRun struct {
 	traffic.SteadyResult
-	device deviceCounts
-	terms  int64
+	cost  cost
+	terms int64
 }
 
 func steadyNames() (names []string) {
@@ -69,6 +77,7 @@ beside other traffic, whose writes count too. Each run has a new cluster, and th
 	f.IntVar(&r.Samples, "runs", 3, "runs of each workload and broker; the report gives their medians")
 	f.DurationVar(&o.duration, "duration", 2*time.Minute, "measured time of a run")
 	f.DurationVar(&o.warm, "warm-up", 10*time.Second, "load before the measured time")
+	f.StringVar(&o.profile, "profile", "", "write CPU profiles of weida's nodes in the last run to `DIR`")
 	return c
 }
 
@@ -90,6 +99,11 @@ func (o *volumeBench) prepare(r *run) (err error) {
 		}
 		if err != nil {
 			return fmt.Errorf("--rival %s: want rabbitmq, or the path of a weida binary: %w", rival, err)
+		}
+	}
+	if o.profile != "" {
+		if err := os.MkdirAll(o.profile, 0o750); err != nil {
+			return fmt.Errorf("--profile: %w", err)
 		}
 	}
 	r.Volume = o.volume.String()
@@ -129,20 +143,25 @@ func (o *volumeBench) measure(ctx context.Context, r *run) error {
 func (o *volumeBench) runOn(ctx context.Context, dir string, count func() deviceCounts, broker string,
 	w traffic.Steady,
 ) (into volumeRun, err error) {
-	measure := func(urls []string, terms func() (int64, error)) (err error) {
-		sign := int64(-1) // the counters at the start are subtracted
+	var profiles errgroup.Group
+	measure := func(urls []string, terms func() (int64, error), profiled []*testbed.Node) (err error) {
+		m := meter{device: count}
 		into.SteadyResult, err = w.Run(ctx, urls, o.warm, o.duration, func() error {
-			into.device.add(count(), sign)
+			for i, x := range profiled {
+				path := filepath.Join(o.profile, w.Name+"."+nodeName(i))
+				profiles.Go(func() error { return profileNode(ctx, x.Admin, path, o.duration) })
+			}
+			profiled = nil
 			n, err := terms()
-			into.terms += sign * n
-			sign = 1
-			return err
+			into.terms = n - into.terms // the first call has stored the sum at the start
+			return errors.Join(err, m.read())
 		})
-		return err
+		into.cost = m.used
+		return errors.Join(err, profiles.Wait())
 	}
 	if broker == rabbitName {
 		err = withRabbitMQ(ctx, rabbitName, dir, "", func(c rabbitNodes) error {
-			return measure(c.urls, func() (int64, error) { return 0, nil })
+			return measure(c.urls, func() (int64, error) { return 0, nil }, nil)
 		})
 		return into, err
 	}
@@ -154,9 +173,13 @@ func (o *volumeBench) runOn(ctx context.Context, dir string, count func() device
 	if err != nil {
 		return into, err
 	}
+	var profiled []*testbed.Node
+	if o.profile != "" && broker == weidaName {
+		profiled = n.Nodes
+	}
 	urls, err := n.amqpURLs(ctx)
 	if err == nil {
-		err = measure(urls, func() (int64, error) { return n.raftTerms(ctx) })
+		err = measure(urls, func() (int64, error) { return n.raftTerms(ctx) }, profiled)
 	}
 	return into, errors.Join(err, n.end())
 }
@@ -182,9 +205,14 @@ func summarizeVolume(workload, broker string, runs []volumeRun) volumeRow {
 		Workload: workload, Broker: filepath.Base(broker),
 		P50:           summarizeBy(runs, func(r volumeRun) float64 { return micros(r.P50) / 1e3 }),
 		P99:           summarizeBy(runs, func(r volumeRun) float64 { return micros(r.P99) / 1e3 }),
-		Requests:      summarizeBy(runs, func(r volumeRun) float64 { return perMessage(r, r.device.requests) }),
-		KiB:           summarizeBy(runs, func(r volumeRun) float64 { return perMessage(r, r.device.bytes) / 1024 }),
+		Requests:      summarizeBy(runs, func(r volumeRun) float64 { return perMessage(r, r.cost.device.requests) }),
+		KiB:           summarizeBy(runs, func(r volumeRun) float64 { return perMessage(r, r.cost.device.bytes) / 1024 }),
+		Busy:          summarizeBy(runs, func(r volumeRun) float64 { return 100 * r.cost.busyShare() }),
 		NeighbourRate: summarizeBy(runs, func(r volumeRun) float64 { return r.NeighbourRate }),
+	}
+	if !slices.ContainsFunc(runs, func(r volumeRun) bool { return r.NeighbourAlone == 0 }) {
+		row.P50Times = summarizeBy(runs, func(r volumeRun) float64 { return float64(r.P50) / float64(r.P50Alone) })
+		row.NeighbourTimes = summarizeBy(runs, func(r volumeRun) float64 { return r.NeighbourRate / r.NeighbourAlone })
 	}
 	if broker != rabbitName {
 		row.Terms = new(int64)
@@ -200,14 +228,19 @@ func (r *report) volumeTable(w io.Writer) error {
 		return nil
 	}
 	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tneighbour/s\tnew terms")
+	fmt.Fprintln(tw, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tCPU %\tnew terms\tneighbour")
 	for _, row := range r.Steady {
-		terms := "-"
+		terms, neighbour := "-", "-"
+		if row.P50Times.Median > 0 {
+			neighbour = fmt.Sprintf("%.1f a second, %.2f of its rate alone; the p50 is %.1f times that alone",
+				row.NeighbourRate.Median, row.NeighbourTimes.Median, row.P50Times.Median)
+		}
 		if row.Terms != nil {
 			terms = fmt.Sprint(*row.Terms)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%.1f\t%.1f\t%.0f-%.0f\t%.2f\t%.1f\t%.1f\t%s\n", row.Workload, row.Broker, row.P50.Median,
-			row.P99.Median, row.P99.Min, row.P99.Max, row.Requests.Median, row.KiB.Median, row.NeighbourRate.Median, terms)
+		fmt.Fprintf(tw, "%s\t%s\t%.1f\t%.1f\t%.0f-%.0f\t%.2f\t%.1f\t%.0f\t%s\t%s\n", row.Workload, row.Broker,
+			row.P50.Median, row.P99.Median, row.P99.Min, row.P99.Max, row.Requests.Median, row.KiB.Median, row.Busy.Median,
+			terms, neighbour)
 	}
 	fmt.Fprintln(tw, "\nrequests, KiB: what one node writes to its device for one message.")
 	return tw.Flush()

@@ -11,7 +11,7 @@ import (
 func TestVolumeFiguresAreThoseOfOneNode(t *testing.T) {
 	run := volumeRun{
 		SteadyResult: traffic.SteadyResult{Messages: 100, P50: time.Millisecond, P99: time.Second},
-		device:       deviceCounts{requests: 600, bytes: 1200 << 10}, terms: 2,
+		cost:         cost{device: deviceCounts{requests: 600, bytes: 1200 << 10}}, terms: 2,
 	}
 	row := summarizeVolume("quiet", weidaName, []volumeRun{run, run})
 	if row.Requests.Median != 2 || row.KiB.Median != 4 || row.P99.Median != 1000 || *row.Terms != 4 {

@@ -2,7 +2,6 @@ package traffic
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -41,6 +40,9 @@ type SteadyResult struct {
 	P50, P99 time.Duration
 	// NeighbourRate is the neighbour's steps a second, or 0.
 	NeighbourRate float64
+	// P50Alone and NeighbourAlone are the same figures without the other's traffic. They are 0 without a neighbour.
+	P50Alone       time.Duration
+	NeighbourAlone float64
 }
 
 // steadyTimeout is what a run may take beyond its warm-up and its duration.
@@ -51,7 +53,7 @@ const steadyTimeout = 10 * time.Minute
 func (w Steady) Run(ctx context.Context, urls []string, warmUp, duration time.Duration, mark func() error) (
 	SteadyResult, error,
 ) {
-	ctx, cancel := context.WithTimeout(ctx, warmUp+duration+steadyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*(warmUp+duration)+steadyTimeout)
 	defer cancel()
 	r := &steadyRun{session: newSession(ctx, w.Name, urls, 1), Steady: w, epoch: time.Now()}
 	result, err := r.measure(warmUp, duration, mark)
@@ -68,41 +70,72 @@ type steadyRun struct {
 	epoch   time.Time
 	targets []string
 	out     []*amqp091.Channel
-	left    *countdown // of the measured messages
 
 	mu   sync.Mutex
+	left *countdown // of the measured messages
 	took []time.Duration
 }
 
 // dueHeader has the nanoseconds after the epoch at which a measured message was due.
 const dueHeader = "due"
 
+// aloneDivisor gives the part of the measured time for which the messages and their neighbour each run alone first.
+const aloneDivisor = 3
+
 func (r *steadyRun) measure(warmUp, duration time.Duration, mark func() error) (result SteadyResult, err error) {
-	result.Messages = max(1, int(duration.Seconds()*float64(r.perSecond)))
-	r.left = newCountdown(result.Messages)
 	if err := r.open(); err != nil {
 		return result, err
 	}
-	steps, err := r.startNeighbour()
+	if err := r.send(int(warmUp.Seconds()*float64(r.perSecond)), false); err != nil {
+		return result, err
+	}
+	var steps atomic.Int64
+	if r.neighbour != nil {
+		alone, err := r.latencies(duration / aloneDivisor)
+		if err == nil {
+			err = r.startNeighbour(&steps)
+		}
+		if err != nil {
+			return result, err
+		}
+		time.Sleep(warmUp)
+		rate := rateOf(&steps)
+		time.Sleep(duration / aloneDivisor)
+		result.P50Alone, result.NeighbourAlone = alone[len(alone)/2], rate()
+	}
+	if err := mark(); err != nil {
+		return result, err
+	}
+	rate := rateOf(&steps)
+	took, err := r.latencies(duration)
 	if err != nil {
 		return result, err
 	}
-	if err := errors.Join(r.send(int(warmUp.Seconds()*float64(r.perSecond)), false), mark()); err != nil {
-		return result, err
-	}
+	result.Messages, result.NeighbourRate = len(took), rate()
+	result.P50, result.P99 = took[len(took)/2], took[len(took)*99/100]
+	return result, mark()
+}
+
+// rateOf returns a function that gives the steps a second since this call.
+func rateOf(steps *atomic.Int64) func() float64 {
 	before, began := steps.Load(), time.Now()
-	if err := r.send(result.Messages, true); err != nil {
-		return result, err
-	}
-	result.NeighbourRate = float64(steps.Load()-before) / time.Since(began).Seconds()
-	if err := errors.Join(r.await(r.left), mark()); err != nil {
-		return result, err
+	return func() float64 { return float64(steps.Load()-before) / time.Since(began).Seconds() }
+}
+
+// latencies sends messages for a time, and returns their sorted latencies. There is at least one.
+func (r *steadyRun) latencies(duration time.Duration) ([]time.Duration, error) {
+	n := max(1, int(duration.Seconds()*float64(r.perSecond)))
+	left := newCountdown(n)
+	r.mu.Lock()
+	r.left, r.took = left, nil
+	r.mu.Unlock()
+	err := r.send(n, true)
+	if err == nil {
+		err = r.await(left)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	slices.Sort(r.took)
-	result.P50, result.P99 = r.took[len(r.took)/2], r.took[len(r.took)*99/100]
-	return result, nil
+	return slices.Sorted(slices.Values(r.took)), err
 }
 
 // open declares the queues, and sends each a message through every node, so that no route is opened later.
@@ -130,8 +163,8 @@ func (r *steadyRun) delivered(d amqp091.Delivery) error {
 		return nil
 	}
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.took = append(r.took, time.Since(r.epoch)-time.Duration(due))
-	r.mu.Unlock()
 	return r.left.count(d)
 }
 
@@ -151,15 +184,11 @@ func (r *steadyRun) send(n int, measured bool) error {
 	return nil
 }
 
-// startNeighbour runs the neighbour until the session ends, and returns the counter of its steps.
-func (r *steadyRun) startNeighbour() (*atomic.Int64, error) {
-	steps := new(atomic.Int64)
-	if r.neighbour == nil {
-		return steps, nil
-	}
+// startNeighbour runs the neighbour until the session ends, and counts its steps.
+func (r *steadyRun) startNeighbour(steps *atomic.Int64) error {
 	clients, step, err := r.neighbour(r.session)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	channels, err := r.channels(clients, withConfirms)
 	for _, ch := range channels {
@@ -172,7 +201,7 @@ func (r *steadyRun) startNeighbour() (*atomic.Int64, error) {
 			}
 		})
 	}
-	return steps, err
+	return err
 }
 
 // servedQueues declares n durable queues. Each has a worker that calls handle and then acknowledges.
