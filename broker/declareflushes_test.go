@@ -89,7 +89,7 @@ func TestDeclaresShareFlushes(t *testing.T) {
 			{"bind", 6, 8, func(ch *amqp091.Channel, name string) error { // the first also creates the exchange
 				return ch.QueueBind(name, "", "amq.fanout", false, nil)
 			}},
-			{"temporary declare", 10, 24, func(ch *amqp091.Channel, _ string) error {
+			{"temporary declare", 6, 16, func(ch *amqp091.Channel, _ string) error {
 				_, err := ch.QueueDeclare("", false, true, true, false, nil)
 				return err
 			}},

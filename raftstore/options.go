@@ -138,6 +138,9 @@ type OwnerOptions struct {
 	Create bool
 	// FirstTerm is the term of a group that is created; 1 if zero.
 	FirstTerm Term
+	// Temporary says that the group ends with this process; see wal.Origin.Temporary. It keeps no unflushed flag, and its
+	// written entries are flushed in the background.
+	Temporary bool
 	// Dissolved allows the log of a replica that is its group's only member, and converts it to an owner's log. Without
 	// it, a replica's log is refused.
 	Dissolved bool

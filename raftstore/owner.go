@@ -21,6 +21,7 @@ import (
 type owner struct {
 	groupBase
 	refs
+	temporary bool // see OwnerOptions
 
 	// owned by the shard goroutine
 	hard    hardState
@@ -73,11 +74,12 @@ func (h *Host) OpenOwner(id GroupID, m Machine, opts OwnerOptions) (Group, error
 			return nil, cmp.Or(err, ErrNoSuchGroup)
 		}
 		// The flushes that create a log also cover its first epoch and its first segment.
-		log, err := h.o.Store.OpenLogFrom(id, &wal.Origin{HardState: wal.HardState{Term: max(opts.FirstTerm, 1)}})
+		origin := wal.Origin{HardState: wal.HardState{Term: max(opts.FirstTerm, 1)}, Temporary: opts.Temporary}
+		log, err := h.o.Store.OpenLogFrom(id, &origin)
 		if err != nil {
 			return nil, err
 		}
-		o := &owner{}
+		o := &owner{temporary: opts.Temporary}
 		if !exists {
 			o.term = log.HardState().Term
 		}
@@ -213,12 +215,15 @@ func (o *owner) advance() {
 // flagReady reports whether the oldest pending proposal may be written. A written one waits until the flag is durable,
 // which takes one flush after an idle time.
 func (o *owner) flagReady() bool {
-	return !o.proposals.unanswered()[0].batch.Written || o.hard.flag.usable()
+	return !o.needsFlag() || o.hard.flag.usable()
 }
+
+// needsFlag reports whether the oldest pending proposal needs the flag.
+func (o *owner) needsFlag() bool { return o.proposals.unanswered()[0].batch.Written && !o.temporary }
 
 // needFlag asks for the flag if the oldest pending proposal needs it.
 func (o *owner) needFlag() {
-	if o.proposals.any() && o.proposals.unanswered()[0].batch.Written {
+	if o.proposals.any() && o.needsFlag() {
 		o.hard.flag.need(o.host)
 	}
 }
@@ -285,6 +290,9 @@ func (o *owner) endWrite() {
 	if e.proposals[0].batch.Written {
 		o.hard.flag.end = o.log.End()
 	}
+	if o.inBackground(e) {
+		o.shard.background.add(&o.flushes)
+	}
 	index := o.marks.Written + 1
 	o.countWrite(int64(e.size), len(e.plan.app.Bodies))
 	o.marks.Written, o.marks.Committed, o.toApply = index, index, e
@@ -292,6 +300,11 @@ func (o *owner) endWrite() {
 	for _, q := range e.proposals {
 		o.proposals.accept(q, o.term, index)
 	}
+}
+
+// inBackground reports whether the flush of an entry is left to the background.
+func (o *owner) inBackground(e *pendingEntry) bool {
+	return o.temporary && e.proposals[0].batch.Written
 }
 
 // onHalt answers the proposals of an entry that is still being written. Whether it reaches the file is unknown until
@@ -377,7 +390,10 @@ func (o *owner) ticked(int) bool {
 	return paused || o.tasks.snapshotUrgent() || o.state.phase == phaseStopping || o.state.phase == phaseClosing
 }
 
-func (o *owner) wrote() bool               { return o.toApply != nil }
+func (o *owner) wrote() bool {
+	return o.toApply != nil && (!o.inBackground(o.toApply) || o.writes.DescriptorsScarce())
+}
+
 func (o *owner) nodeChanged(n NodeID) bool { return n == o.host.o.Node }
 
 // ownerSnapshots is the snapshotHooks of an owner, whose snapshot holds only the machine's state.

@@ -20,6 +20,7 @@ type logEnv struct {
 	dir        string
 	boot       segment.Boot
 	clean      bool // the log was last closed cleanly, so nothing in it may be torn
+	temporary  bool // see Origin.Temporary
 	rand       io.Reader
 	event      func(Event)
 	segBytes   int64

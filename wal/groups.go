@@ -19,7 +19,7 @@ import (
 
 // Suffixes of directory names.
 const (
-	newSuffix   = ".new"   // the directory is being built
+	newSuffix   = ".new"   // the directory is being built, or has a temporary log
 	goneSuffix  = ".gone"  // the group's deletion has begun
 	asideSuffix = ".lost-" // followed by the id of an abandoned replica
 )
@@ -42,6 +42,9 @@ type Origin struct {
 	Snapshot []byte
 	// HardState is the initial hard state, if its term is above that of Mark.
 	HardState HardState
+	// Temporary makes a log that ends with the Store: the next OpenStore removes it. Its creation and its removal need no
+	// flush, and Log.Close requests none.
+	Temporary bool
 }
 
 // createLog creates the log of a group, empty if o is nil.
@@ -50,18 +53,13 @@ type Origin struct {
 // directory without a manifest is therefore always damage. The files inside need no order of their own, so a log with
 // an Origin costs two flush rounds, as an empty one does.
 func (s *Store) createLog(g segment.GroupID, o *Origin) (*Log, error) {
+	if o != nil && o.Temporary {
+		return s.createTemporary(g, o)
+	}
 	l := newLog(s, g)
 	s.watermarks.release(g)
 	tmp := l.dir + newSuffix
-	err := s.fs.Mkdir(tmp)
-	if errors.Is(err, iofs.ErrExist) { // left by an attempt that ran out of space
-		if err = s.removeTree(tmp); err == nil {
-			err = s.fs.Mkdir(tmp)
-		}
-	}
-	if err == nil {
-		err = (&creation{l: l, dir: tmp}).run(o)
-	}
+	err := s.build(l, tmp, o)
 	if err == nil {
 		err = format.RenameFlushed(s.fs, l.fl, filepath.Dir(l.dir), filepath.Base(tmp), filepath.Base(l.dir))
 	}
@@ -75,6 +73,20 @@ func (s *Store) createLog(g segment.GroupID, o *Origin) (*Log, error) {
 	return l, err
 }
 
+// build writes a new log into a new directory.
+func (s *Store) build(l *Log, dir string, o *Origin) error {
+	err := s.fs.Mkdir(dir)
+	if errors.Is(err, iofs.ErrExist) { // left by an attempt that ran out of space
+		if err = s.removeTree(dir); err == nil {
+			err = s.fs.Mkdir(dir)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return (&creation{l: l, dir: dir}).run(o)
+}
+
 // creation writes the files of a new log, and leaves the Log in the state that recovery would produce.
 type creation struct {
 	l     *Log
@@ -85,7 +97,7 @@ type creation struct {
 
 func (c *creation) run(o *Origin) error {
 	err := c.write(o)
-	if err == nil {
+	if err == nil && !c.l.temporary {
 		err = format.Flush(c.l.fl, c.dir, c.dirty...)
 	}
 	for _, f := range c.open {
@@ -186,6 +198,9 @@ func (s *Store) RemoveLog(g segment.GroupID) error {
 
 // removeGroup is RemoveLog once the group is reserved.
 func (s *Store) removeGroup(g segment.GroupID) error {
+	if s.isTemporary(g) {
+		return s.removeTemporary(g)
+	}
 	dir := s.groupDir(g)
 	gone := dir + goneSuffix
 	if err := s.removeTree(gone); err != nil {

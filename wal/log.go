@@ -62,8 +62,11 @@ func newLog(s *Store, g segment.GroupID) *Log {
 	m := &logMemory{env: logEnv{
 		fs: s.fs, fl: s.o.Flusher, group: g, dir: s.groupDir(g), boot: s.o.Boot, clean: s.cleanStop(g),
 		rand: s.o.Rand, event: s.o.Event, segBytes: s.o.SegmentBytes, firstBytes: s.o.FirstBytes,
-		watermarks: s.watermarks,
+		watermarks: s.watermarks, temporary: s.isTemporary(g),
 	}}
+	if m.env.temporary {
+		m.env.dir += newSuffix
+	}
 	e, ft, ss, et, bt, ms := &m.env, &m.flush, &m.segs, &m.entries, &m.bodies, &m.manifest
 	m.flush = flushTracker{logEnv: e, buf: writeBuffer{env: e}, unwritten: m.unwritten[:0], marks: m.marks[:0]}
 	m.segs = segmentSet{logEnv: e, flush: ft, files: &s.files}
@@ -242,24 +245,31 @@ func (l *Log) Close() error {
 	l.bodies.recent.drop()
 	l.segs.beginClose()
 	err := l.appender.background.close()
-	if err == nil {
-		err = l.drain()
+	flushes := err == nil && !l.closesUnflushed()
+	if flushes {
+		err = l.flushAtClose()
 	}
+	if l.flush.target != nil {
+		l.flush.target.Close()
+	}
+	l.closedCleanly.Store(flushes && err == nil) // first: the store reads it as soon as the log counts as closed
+	l.segs.close()
+	if err != nil {
+		return fmt.Errorf("wal: close group %d: %w", uint64(l.group), err)
+	}
+	return nil
+}
+
+// flushAtClose makes everything durable that a clean close promises.
+func (l *Log) flushAtClose() error {
+	err := l.drain()
 	if err == nil && l.checkpoints.lags() {
 		err = l.checkpoints.save(l.segs.facts(), l.flush.flushedEnd)
 	}
 	if err == nil {
 		err = l.hard.clearAtClose()
 	}
-	if l.flush.target != nil {
-		l.flush.target.Close()
-	}
-	l.closedCleanly.Store(err == nil) // first: the store reads it as soon as the log counts as closed
-	l.segs.close()
-	if err != nil {
-		return fmt.Errorf("wal: close group %d: %w", uint64(l.group), err)
-	}
-	return nil
+	return err
 }
 
 // drain flushes and promises what was appended.

@@ -44,6 +44,8 @@ type Store struct {
 	held   map[segment.GroupID]bool
 	logs   map[segment.GroupID]*Log // nil while it is being opened
 	asides map[Aside]bool
+
+	temporary map[segment.GroupID]bool // the known groups with Origin.Temporary
 }
 
 // OpenStore opens the data directory dir, and creates it first if it is missing or empty (see InitStore). When it
@@ -70,7 +72,8 @@ func OpenStore(fs fsync.FS, dir string, o Options) (*Store, error) {
 		held:  make(map[segment.GroupID]bool),
 		logs:  make(map[segment.GroupID]*Log),
 
-		asides: make(map[Aside]bool),
+		asides:    make(map[Aside]bool),
+		temporary: make(map[segment.GroupID]bool),
 	}
 	if o.OpenFiles > 0 {
 		s.files.limit, s.opening = o.OpenFiles, make(semaphore, max(1, o.OpenFiles/16))
@@ -336,7 +339,7 @@ func (s *Store) mark(logs map[segment.GroupID]*Log) error {
 	for g, l := range maps.Clone(logs) {
 		s.settleLocked(g, l)
 	}
-	held := slices.Collect(maps.Keys(s.held))
+	held := slices.DeleteFunc(slices.Collect(maps.Keys(s.held)), func(g segment.GroupID) bool { return s.temporary[g] })
 	s.mu.Unlock()
 	return format.WriteClean(s.fs, s.dir, s.id, held)
 }

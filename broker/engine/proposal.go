@@ -22,9 +22,9 @@ type proposal struct {
 	// written says that its evidence is of persistence written. Unless flush is set too, replicas may acknowledge the
 	// entry before they have flushed it.
 	written bool
-	// flush is set for what a power cut must not undo in any queue: who holds a producer id, and that the id has stored a
-	// message. A client can therefore tell a power cut from a fenced id or a new queue. It is also set for an EndMove,
-	// after which the mover lets its target forget the ended sequences.
+	// flush is set for what a power cut must not undo in a queue that outlives it: who holds a producer id, and that the
+	// id has stored a message. A client can therefore tell a power cut from a fenced id or a new queue. It is also set for
+	// an EndMove, after which the mover lets its target forget the ended sequences.
 	flush bool
 
 	// For commands. Each callback may be nil, runs at most once, on the shard, and must not block.

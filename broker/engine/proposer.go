@@ -89,10 +89,15 @@ func (r *proposer) encode(p *proposal, commands []queue.Command) ([]raftstore.It
 			}
 			c.Delay = notEarly(c.Delay)
 		}
-		p.flush = p.flush || c.Kind == queue.Claim || c.Kind == queue.EndMove
+		p.flush = p.flush || c.Kind == queue.Claim && r.outlivesProcess() || c.Kind == queue.EndMove
 		items[i].Command = c.Append(nil)
 	}
 	return items, nil
+}
+
+// outlivesProcess reports whether the queue takes messages again after a power cut.
+func (r *proposer) outlivesProcess() bool {
+	return r.spec.Load().Lifetime.Exclusive == control.Exclusive{}
 }
 
 // take removes a pending proposal and returns it.

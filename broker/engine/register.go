@@ -68,7 +68,7 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 		return 0, 0, err
 	}
 	p.slot, p.epoch, p.firstNew = e.Slot, e.Epoch, e.Next
-	p.unused.Store(e.Next <= 1)
+	p.unused.Store(e.Next <= 1 && p.q.proposer.outlivesProcess())
 	if shared || read(p.q, func(s *queue.State) bool { return s.Vacant(claim.ID) }) {
 		p.firstNew = math.MaxUint64 // another stream may have stored any sequence, or another identity may take the id
 	}

@@ -30,10 +30,12 @@ func (s *streamSet) enter() bool {
 	return true
 }
 
-func (s *streamSet) leave() {
+// leave reports whether the last stream has ended after disconnect.
+func (s *streamSet) leave() (last bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open--
+	return s.open == 0 && s.ctx.Err() != nil
 }
 
 // disconnect tells every stream to end, and reports whether all have.
@@ -103,7 +105,11 @@ func closed(c <-chan struct{}) bool {
 func (q *Queue) Enter() bool { return q.streams.enter() }
 
 // Leave ends what Enter began.
-func (q *Queue) Leave() { q.streams.leave() }
+func (q *Queue) Leave() {
+	if q.streams.leave() { // a deletion waits for that
+		q.o.Changed(uint64(q.o.ID))
+	}
+}
 
 // Gone is closed when the queue's streams must end, because the queue is deleted or this replica stops.
 func (q *Queue) Gone() <-chan struct{} { return q.streams.ctx.Done() }

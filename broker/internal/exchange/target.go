@@ -97,7 +97,7 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 			t.refuseNew(t.unavailable())
 			end(errUnavailable)
 			t.refuseWaiting(t.unavailable())
-		case t.closeIfUnused(t.idle):
+		case t.closeIfUnused(t.idle), t.queue.exclusiveTo != "" && t.router.deleted(t.queue.uid) && t.closeIfUnused(0):
 			end(errUnused)
 		}
 		if !wait.Sleep(ctx, min(left, interval)) {
