@@ -172,6 +172,7 @@ func (n *Node) sessionOptions() session.Options {
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
 		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
+		DiskBusy: n.storage.host.DiskBusy,
 	}
 	if n.cluster.Peers != nil {
 		o.Router, o.Members = n.cluster.Peers, &n.cluster.Peers.Members

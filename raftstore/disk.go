@@ -63,6 +63,7 @@ type disk struct {
 	host   *Host
 	state  atomic.Uint32 // DiskState
 	late   atomic.Bool   // this tick is late
+	busy   atomic.Bool   // see Host.DiskBusy
 	poller base.Pool     // has its own worker, so that a disk that hangs blocks no other job
 	spent  writeBudget
 	keeper reserveKeeper
@@ -118,6 +119,9 @@ func (h *Host) Disk() DiskStatus {
 	return DiskStatus{State: state, Space: d.space, Reserve: reserveOf(d.space), SaturatedRound: d.load.round}
 }
 
+// DiskBusy reports whether this node's disk is saturated, or has flushed hundreds of logs in the last second.
+func (h *Host) DiskBusy() bool { return h.disk.busy.Load() }
+
 // SetSlow says whether this node is slow for another reason than its disk. All groups, also on the other nodes, then
 // treat it as they treat DiskSlow.
 func (h *Host) SetSlow(slow bool) {
@@ -169,7 +173,8 @@ func (d *disk) poll() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.polling = false
-	d.load.add(d.now, &flushes.RoundTime)
+	d.load.add(d.now, &flushes)
+	d.busy.Store(d.load.busy)
 	if err != nil {
 		d.spent.early.Store(before) // the next write reports the error
 		return

@@ -12,6 +12,8 @@ const (
 	saturationPolls  = 5 // that are judged together
 	saturatedPercent = 80
 	saturatedRound   = 50 * time.Millisecond
+	// A disk is busy if it is saturated, or flushes busyFlushes logs a second. That is half of a small cloud volume.
+	busyFlushes = 250
 )
 
 // saturation finds out whether the disk is the limit of the node.
@@ -19,6 +21,7 @@ type saturation struct {
 	samples []roundTotals // of the last polls, the oldest first
 	// round is the mean time of a flush round while the disk is saturated, and otherwise 0.
 	round time.Duration
+	busy  bool
 }
 
 // roundTotals counts the flush rounds that have ended until a tick.
@@ -26,13 +29,18 @@ type roundTotals struct {
 	tick   int64
 	rounds uint64
 	took   time.Duration
+	logs   uint64 // flushed in those rounds
 }
 
 // add takes the flusher's rounds at a poll.
-func (s *saturation) add(tick int64, rounds *fsync.Histogram) {
-	now := roundTotals{tick, rounds.Count, time.Duration(rounds.Sum)}
-	if n := len(s.samples); n > 0 && tick-s.samples[n-1].tick < diskPollTicks {
-		return // an early poll of the free space
+func (s *saturation) add(tick int64, stats *fsync.Stats) {
+	now := roundTotals{tick, stats.RoundTime.Count, time.Duration(stats.RoundTime.Sum), stats.Marks}
+	if n := len(s.samples); n > 0 {
+		last := s.samples[n-1]
+		if tick-last.tick < diskPollTicks {
+			return // an early poll of the free space
+		}
+		s.busy = s.round > 0 || int64(now.logs-last.logs)*ticksPerSecond >= busyFlushes*(tick-last.tick)
 	}
 	s.samples = append(s.samples, now)
 	if len(s.samples) <= saturationPolls {

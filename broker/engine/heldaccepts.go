@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/raftstore"
 )
@@ -14,6 +15,8 @@ import (
 const (
 	// acceptDelay is the longest time for which an accept is held.
 	acceptDelay = 5 * time.Millisecond
+	// longAcceptDelay replaces acceptDelay; see Consumer.DelayAcceptsLonger.
+	longAcceptDelay = time.Second
 	// heldAcceptsMax limits the accepts that are held for one consumer.
 	heldAcceptsMax = BatchMax / 4
 )
@@ -26,6 +29,7 @@ type heldAccepts struct {
 	mu   sync.Mutex
 	list []consumerAccepts // guarded by mu
 	stop func() bool       // guarded by mu; of the timer, while list is not empty
+	long bool              // guarded by mu; the timer has longAcceptDelay
 }
 
 type consumerAccepts struct {
@@ -35,6 +39,10 @@ type consumerAccepts struct {
 
 // DelayAccepts lets the consumer's accepts wait briefly for the queue's next entry. It is called before Attach.
 func (c *Consumer) DelayAccepts() { c.delaysAccepts = true }
+
+// DelayAcceptsLonger extends that wait to a second whenever busy returns true, unless the accepts could let the queue
+// go on. busy must not block.
+func (c *Consumer) DelayAcceptsLonger(busy func() bool) { c.diskBusy = busy }
 
 // ProposeDelayed ends that wait for the accepts so far.
 func (c *Consumer) ProposeDelayed() { _ = c.q.proposer.proposeHeld() } // after an error, the timer tries again
@@ -46,13 +54,25 @@ func (c *Consumer) mayHold(commands []queue.Command) bool {
 	return c.delaysAccepts && limits.Messages|limits.Bytes == 0 && !slices.ContainsFunc(commands, urgent)
 }
 
+// mayHoldLong reports whether accepts may wait for longAcceptDelay. They may not if they could let the next message of
+// a group or the next consumer have its turn, make room, or end the queue. An ack timeout could pass meanwhile.
+func (c *Consumer) mayHoldLong() bool {
+	spec := c.q.spec.Load()
+	p := &spec.Delivery
+	awaited := p.GroupConcurrency > 0 || spec.Limits.GroupMessages > 0 || p.SingleActiveConsumer || p.HasMaxLength() ||
+		spec.Lifetime != control.Lifetime{} || c.q.closing.Load()
+	return c.diskBusy != nil && !awaited && p.AckTimeout == 0 && c.diskBusy()
+}
+
 // hold reports whether it has taken a consumer's accepts.
 func (r *proposer) hold(c *Consumer, commands []queue.Command) bool {
-	h := &r.held
+	h, long := &r.held, c.mayHoldLong()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	i := slices.IndexFunc(h.list, func(a consumerAccepts) bool { return a.consumer == c })
 	switch {
+	case len(h.list) > 0 && h.long && !long:
+		return false
 	case i >= 0 && len(h.list[i].commands)+len(commands) <= heldAcceptsMax:
 		h.list[i].commands = append(h.list[i].commands, commands...)
 		return true
@@ -61,7 +81,11 @@ func (r *proposer) hold(c *Consumer, commands []queue.Command) bool {
 	}
 	h.list = append(h.list, consumerAccepts{c, slices.Clone(commands)})
 	if !h.any.Swap(true) {
-		h.stop = r.clock.AfterFunc(acceptDelay, r.heldDue)
+		delay := acceptDelay
+		if h.long = long; long {
+			delay = longAcceptDelay
+		}
+		h.stop = r.clock.AfterFunc(delay, r.heldDue)
 	}
 	return true
 }

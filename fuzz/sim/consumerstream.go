@@ -79,6 +79,7 @@ func (s *consumerStream) open() {
 	s.engine.SetHandsOver(s.handsOver)
 	if s.n.seed%4 == 3 {
 		s.engine.DelayAccepts()
+		s.engine.DelayAcceptsLonger(func() bool { return s.n.seed%8 == 7 })
 	}
 	s.r.streams = append(s.r.streams, s)
 }

@@ -202,6 +202,9 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 		c.window.start(open.Window)
 		c.engine.SetPriority(open.Priority)
 		c.engine.SetOwner(open.Owner)
+		if open.Owner != "" { // an AMQP ack has no answer
+			c.engine.DelayAcceptsLonger(s.server.o.DiskBusy)
+		}
 		c.engine.SetHandsOver(open.HandsOver)
 	}
 	s.server.endBlockers(ctx, q, &queue.Command{

@@ -23,8 +23,8 @@ import (
 	"weida/internal/host/memory"
 )
 
-// Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies, Memory and
-// OwnerGone are required.
+// Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies, DiskBusy,
+// Memory and OwnerGone are required.
 type Options struct {
 	Log        *slog.Logger
 	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
@@ -47,6 +47,8 @@ type Options struct {
 	// InlineBodies counts the small messages that the node has written. Large bodies are paced while it rises. If it is
 	// nil, they are never paced.
 	InlineBodies func() uint64
+	// DiskBusy, unless it is nil, reports whether the node flushes so many logs that each flush is worth saving.
+	DiskBusy func() bool
 	// Memory bounds the messages that the node holds for all connections.
 	Memory memory.Budget
 	// OwnerGone reports whether the wire.OpenConsumer.Owner of a consumer is known to have ended. It may ask other nodes.
