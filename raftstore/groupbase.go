@@ -86,6 +86,7 @@ type groupBase struct {
 
 	idleWrites idleWrites
 	appendedAt int64 // the host's tick; 0 before the first append
+	heavyUntil int64 // the host's tick; see noteWeight
 }
 
 func (g *groupBase) common() *groupBase { return g }
@@ -111,6 +112,7 @@ func (g *groupBase) countWrite(size int64, inlineBodies int) {
 	g.shard.load.appendedAfter(clock-cmp.Or(g.appendedAt, clock), int64(g.host.o.ParkTicks), clock)
 	g.appendedAt, g.idleWrites.owed = clock, true
 	g.host.idle.appended(clock)
+	g.noteWeight(size, inlineBodies, clock)
 	if g.shard.busy() {
 		g.tasks.checkpoint.cancel() // the log is not idle any more
 	}

@@ -40,6 +40,8 @@ type Host struct {
 	snapshots snapshotSlots
 	wanted    atomic.Pointer[func(GroupID)] // of BeginOpening; nil unless the node is opening its groups
 
+	lightUntil atomic.Int64 // the tick until which some group counts as having light appends; see noteWeight
+
 	mu sync.RWMutex
 	// guarded by mu
 	groups   map[GroupID]shardGroup // nil while a group is being opened
@@ -91,14 +93,15 @@ func (h *Host) Step() bool {
 func (h *Host) Tick() {
 	clock := h.clock.Add(1)
 	h.disk.tick()
-	h.idle.tick(clock, h.Disk().SaturatedRound > 0)
+	saturated := h.Disk().SaturatedRound > 0
+	h.idle.tick(clock, saturated)
 	h.staging.Tick()
 	if h.o.Transport != nil {
 		h.sendBeats(true)
 		h.expireOpening()
 		h.transfers.Tick()
 	}
-	h.scrub.tick()
+	h.scrub.tick(saturated)
 	for _, s := range h.shards {
 		s.tick()
 	}

@@ -67,6 +67,7 @@ type pacer struct {
 	history   costHistory
 	followers []pacedFollower
 	rate      commitRate
+	yielding  yieldingWindow
 	committed int64 // the part of history.total that rate has counted
 	charged   int64 // to the host's windowBudget
 	sampledAt int64 // the last tick in which admits was called
@@ -109,7 +110,7 @@ func (p *pacer) lag(f *pacedFollower, link *payloadLink) (cost int64, near bool)
 // body. If there are none, an acknowledgement, a turn on a link or a tick brings the group's next round.
 func (p *pacer) admitted(pending []proposal, commit Index) []proposal {
 	first := slices.IndexFunc(pending, func(q proposal) bool { return pacingCost(q.batch.Items) > 0 })
-	if first < 0 || p.admits(commit) {
+	if first < 0 || !p.yields(pending[first].batch, commit) && p.admits(commit) {
 		return pending
 	}
 	return pending[:first]
@@ -223,6 +224,7 @@ func (p *pacer) reset() {
 	p.charge(0)
 	p.turn.leave()
 	p.history, p.committed, p.followers, p.waiting = costHistory{}, 0, nil, false
+	p.yielding = yieldingWindow{}
 }
 
 // shrink frees idle memory.

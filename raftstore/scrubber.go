@@ -50,6 +50,8 @@ const (
 	scrubBeginsTicks = 60 * 10 // latest tick at which the first pass begins
 	// scrubGroupsPerTick limits the pass over small logs, whose cost is in opening their files.
 	scrubGroupsPerTick = 4
+	// scrubSaturatedTicks is the interval of the ticks in which a saturated disk is read.
+	scrubSaturatedTicks = 8
 	// scrubTurnTicks is how long a log is read before the next one has its turn.
 	scrubTurnTicks = 10 * ticksPerSecond
 	// scrubPausedMax limits the logs that wait for another turn. Each holds a buffer, and perhaps a file.
@@ -81,11 +83,14 @@ func (s *scrubber) init(h *Host) {
 	s.begins, s.paused = min(s.every, scrubBeginsTicks), map[*groupBase]*wal.Scrub{}
 }
 
-// tick grants one tick's bytes, and starts a worker if a pass is running or due.
-func (s *scrubber) tick() {
+// tick grants one tick's bytes, and starts a worker if a pass is running or due. saturated says that the
+// disk is the node's limit.
+func (s *scrubber) tick(saturated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.now++
+	if s.now++; saturated && s.now%scrubSaturatedTicks != 0 {
+		return
+	}
 	s.credit = min(s.credit+s.perTick, s.perTick) // unused bytes do not accumulate
 	if s.host.o.ScrubOff || s.running || s.closed || s.credit <= 0 {
 		return

@@ -49,3 +49,19 @@ func TestLogsTakeTurnsAtTheScrub(t *testing.T) {
 		t.Errorf("the large log: %+v, and then %+v", early, d)
 	}
 }
+
+func TestScrubYieldsOnASaturatedDisk(t *testing.T) {
+	const groups = 5 * scrubGroupsPerTick
+	r := newRigWith(t, HostOptions{Shards: 1, ScrubEvery: 1})
+	for g := range GroupID(groups) {
+		r.open(g+1, newKV(t, "small"))
+	}
+	ticks := 0
+	for ; r.host.Scrub().Passes == 0 && ticks < 1000; ticks++ {
+		r.host.scrub.tick(true)
+		r.settle()
+	}
+	if want := scrubSaturatedTicks * groups / scrubGroupsPerTick; ticks != want {
+		t.Errorf("the pass has taken %d ticks, want %d", ticks, want)
+	}
+}

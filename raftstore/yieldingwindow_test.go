@@ -1,0 +1,54 @@
+package raftstore
+
+import (
+	"strings"
+	"testing"
+
+	"weida/segment"
+)
+
+// The window shrinks as far as the round trip allows, and the group keeps most of its rate.
+func TestYieldingWindowFollowsTheRoundTrip(t *testing.T) {
+	const capacity, ticks = 12 << 20, 4 * yieldPeriods * yieldPeriodTicks // bytes in a tick
+	for tripsInTick, most := range map[int64]int64{100: yieldWindowMin, 20: 1 << 20, 3: windowMax} {
+		var w yieldingWindow
+		var committed, window int64
+		for now := range int64(ticks) {
+			window = w.limit(100+now, committed)
+			committed += min(capacity, window*tripsInTick)
+		}
+		if full := ticks * min(capacity, windowMax*tripsInTick); window > most || 10*committed < 7*full {
+			t.Errorf("%d round trips in a tick: a window of %d, and %d of %d bytes", tripsInTick, window, committed, full)
+		}
+	}
+}
+
+func TestMediumBodiesYieldOnlyToOtherGroups(t *testing.T) {
+	for small, want := range map[GroupID]bool{0: false, 1: false, 2: true} {
+		c := newClusterWith(t, 3, 41, HostOptions{Shards: 1, SnapshotBytes: 1 << 30, ScrubOff: true})
+		c.openAll(1, 3)
+		c.openAll(2, 3)
+		lead := c.leader(1)
+		medium := func() {
+			it := put("k", strings.Repeat("b", 4*segment.InlineMax))
+			it.Medium = true
+			lead.kvs[1].must(it)
+		}
+		for range 2 * yieldPeriodTicks {
+			medium()
+			if c.settle(); small != 0 {
+				c.leader(small).kvs[small].must(put("s", "small"))
+			}
+			c.tick(1)
+		}
+		c.drop = func(*packet) bool { return true }
+		for range 8 {
+			medium()
+		}
+		c.settle()
+		marks := lead.kvs[1].group.Status()
+		if yields := marks.Inbox > 0 || lead.kvs[1].group.(*replica).proposals.any(); yields != want {
+			t.Errorf("with small messages in group %d, the leader holds proposals back: %t", small, yields)
+		}
+	}
+}
