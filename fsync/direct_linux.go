@@ -20,9 +20,10 @@ const (
 	// preparingMax is the number of detached jobs from which a Writer starts no preparing write.
 	preparingMax = 16
 	// Writes are direct for crowdedRounds flush rounds after one with crowdedTargets targets. With fewer, the page cache
-	// is faster.
+	// is faster. It takes two such rounds within crowdedWithin to begin, which a background flush alone does not give.
 	crowdedTargets = 5
 	crowdedRounds  = 64
+	crowdedWithin  = 8
 )
 
 // blockBuffer is memory that is aligned for direct writes.
@@ -40,10 +41,14 @@ var blockBuffers = sync.Pool{New: func() any {
 // noteRound decides from the size of a shared round whether the next appends are offered for direct writes.
 func (f *Flusher) noteRound(targets int) {
 	_, onOS := f.o.Root.(*osDir)
-	if onOS && f.o.Strategy != Files && targets >= crowdedTargets && f.gate.open(f.o.Now()) {
+	switch {
+	case !onOS || f.o.Strategy == Files || targets < crowdedTargets || !f.gate.open(f.o.Now()):
+		f.crowding.Store(max(f.crowding.Load()-1, 0))
+		if f.crowded.Load() > 0 {
+			f.crowded.Add(-1)
+		}
+	case f.crowding.Swap(crowdedWithin) > 0 || f.crowded.Load() > 0:
 		f.crowded.Store(crowdedRounds)
-	} else if f.crowded.Load() > 0 {
-		f.crowded.Add(-1)
 	}
 }
 

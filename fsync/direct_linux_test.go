@@ -49,6 +49,7 @@ func newDirectLogs(t *testing.T, n int) (*Flusher, []*directLog) {
 		logs = append(logs, l)
 	}
 	f.noteRound(crowdedTargets)
+	f.noteRound(crowdedTargets)
 	for _, l := range logs {
 		l.expect(smallAppendsMin, 100, false)
 	}
@@ -150,6 +151,13 @@ func TestFewLogsWriteBuffered(t *testing.T) {
 		f.noteRound(crowdedTargets - 1)
 	}
 	logs[0].expect(3, 100, false)
+	for range 3 { // as with a background flush of many written logs
+		f.noteRound(crowdedTargets)
+		logs[0].expect(2*smallAppendsMin, 100, false)
+		for range crowdedWithin {
+			f.noteRound(1)
+		}
+	}
 	logs[0].check()
 }
 

@@ -43,6 +43,7 @@ type Flusher struct {
 	aio        aioPool
 	gate       directGate
 	crowded    atomic.Int32  // shared rounds for which writes may still be direct
+	crowding   atomic.Int32  // shared rounds within which a crowded one begins the direct writes
 	overwrites atomic.Uint64 // Stats.Overwrites
 
 	eventMu sync.Mutex
