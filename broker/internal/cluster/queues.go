@@ -41,6 +41,14 @@ func (t *Queues) All() []*engine.Queue {
 	return list
 }
 
+// Led returns the open queues that this node serves, in no order.
+func (t *Queues) Led() []*engine.Queue {
+	t.mu.RLock()
+	list := slices.Collect(maps.Values(t.byName))
+	t.mu.RUnlock()
+	return slices.DeleteFunc(list, func(q *engine.Queue) bool { return q.Leadership().Local == nil })
+}
+
 // Put lists an open queue, in place of any older one of its name.
 func (t *Queues) Put(q *engine.Queue) {
 	t.mu.Lock()

@@ -10,7 +10,6 @@ import (
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
-	"weida/raftstore"
 )
 
 // commonTime returns the time on which this node and its peers agree.
@@ -20,10 +19,8 @@ func (o *Node) commonTime() time.Time { return o.cluster.Clocks.Own().Add(-o.clu
 func (o *Node) recordActivity(ctx context.Context) {
 	for at := o.commonTime(); ; at = o.commonTime().Round(activity.Step) {
 		led := make(map[uint64]activity.Counts)
-		for _, q := range o.cluster.Queues.All() {
-			if role := q.Group().Status().Role; role == raftstore.Owner || role == raftstore.LeaderRole {
-				led[uint64(q.ID())] = activityCounts(q.Counts())
-			}
+		for _, q := range o.cluster.Queues.Led() {
+			led[uint64(q.ID())] = activityCounts(q.Counts())
 		}
 		o.activity.Record(at, led, o.c.Latency.Histograms())
 		next := at.Round(activity.Step).Add(activity.Step)

@@ -13,6 +13,8 @@ const (
 	// so a process that uses up its quota wakes late.
 	sleepTime  = 110 * time.Millisecond
 	sampleTime = 9 * sleepTime
+	// After a sample without any sign of pauses, the sleeps are longer. An idle node spends most of its time on waking.
+	calmSleepTime = 3 * sleepTime
 	// A sample shows pauses if the sleeps that end later than lateMin add up to pausedPercent of its time.
 	lateMin       = 20 * time.Millisecond
 	pausedPercent = 30
@@ -82,8 +84,8 @@ func (m *Monitor) Run(ctx context.Context) {
 	var limits throttle
 	var links map[uint64]link
 	j := judge{self: m.Self}
-	for {
-		late, latest := sleep(ctx)
+	for each := sleepTime; ; {
+		late, latest := sleep(ctx, each)
 		if ctx.Err() != nil {
 			return
 		}
@@ -91,6 +93,9 @@ func (m *Monitor) Run(ctx context.Context) {
 			late = true
 		}
 		paused, links = paused.add(late), sampleLinks(links, m.Links())
+		if each = sleepTime; latest <= throttledLateMin && paused == 0 {
+			each = calmSleepTime
+		}
 		own := Report{Paused: paused.count(), Lossy: make(map[uint64]int)}
 		for peer, l := range links {
 			own.Lossy[peer] = l.lossy.count()
@@ -108,15 +113,15 @@ func (m *Monitor) Run(ctx context.Context) {
 
 // sleep lets the time of one sample pass, and reports whether the sample shows pauses. latest is the most by
 // which a sleep has ended late.
-func sleep(ctx context.Context) (paused bool, latest time.Duration) {
+func sleep(ctx context.Context, each time.Duration) (paused bool, latest time.Duration) {
 	var lost time.Duration
 	start := time.Now()
 	for time.Since(start) < sampleTime {
 		began := time.Now()
-		if !wait.Sleep(ctx, sleepTime) {
+		if !wait.Sleep(ctx, each) {
 			return false, 0
 		}
-		late := time.Since(began) - sleepTime
+		late := time.Since(began) - each
 		if latest = max(latest, late); late > lateMin {
 			lost += late
 		}
