@@ -83,6 +83,7 @@ func (s *storage) startHost(c *Config, m *cluster.Manager) {
 		Store: s.store, Shards: c.shards, JobWorkers: min(max(s.descriptors/16, 2), 64),
 		Pause:      func() { time.Sleep(session.ShortagePause) },
 		ScrubBytes: max(c.ScrubBytes, 0), ScrubOff: c.ScrubBytes < 0, TransferBytes: c.TransferBytes,
+		HurryBodies:   c.HurryLargeBodies,
 		ScrubEvery:    int((c.ScrubEvery + tickTime - 1) / tickTime),
 		FlushTicks:    int(c.FlushInterval / tickTime),
 		ElectionTicks: int(c.Consensus.Election / tickTime), HeartbeatTicks: int(c.Consensus.Heartbeat / tickTime),

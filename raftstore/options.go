@@ -41,6 +41,8 @@ type HostOptions struct {
 	// TransferBytes limits their combined bytes per second, together with the inline bodies that other nodes request for
 	// a snapshot; 64 MiB if zero.
 	TransferBytes int64
+	// HurryBodies keeps medium bodies from yielding to the small messages of other groups.
+	HurryBodies bool
 	// RoomBytes limits the inline bodies that all replicas together have received but not appended; 64 MiB if zero. Each
 	// replica may hold the bodies of one entry regardless.
 	RoomBytes int64

@@ -67,7 +67,7 @@ func (g *groupBase) noteWeight(size int64, inlineBodies int, clock int64) {
 // yields reports whether a proposal with inline bodies has to wait for the yielding window.
 func (p *pacer) yields(next *Batch, commit Index) bool {
 	now := p.host.clock.Load()
-	if now >= p.host.lightUntil.Load() || !hasMediumBody(next.Items) {
+	if now >= p.host.lightUntil.Load() || p.host.o.HurryBodies || !hasMediumBody(next.Items) {
 		return false
 	}
 	uncommitted, _ := p.history.after(commit)

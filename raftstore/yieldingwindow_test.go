@@ -24,8 +24,12 @@ func TestYieldingWindowFollowsTheRoundTrip(t *testing.T) {
 }
 
 func TestMediumBodiesYieldOnlyToOtherGroups(t *testing.T) {
-	for small, want := range map[GroupID]bool{0: false, 1: false, 2: true} {
-		c := newClusterWith(t, 3, 41, HostOptions{Shards: 1, SnapshotBytes: 1 << 30, ScrubOff: true})
+	for _, with := range []struct {
+		small       GroupID // gets small messages; 0 for none
+		hurry, want bool
+	}{{0, false, false}, {1, false, false}, {2, false, true}, {2, true, false}} {
+		small := with.small
+		c := newClusterWith(t, 3, 41, HostOptions{Shards: 1, SnapshotBytes: 1 << 30, ScrubOff: true, HurryBodies: with.hurry})
 		c.openAll(1, 3)
 		c.openAll(2, 3)
 		lead := c.leader(1)
@@ -46,9 +50,8 @@ func TestMediumBodiesYieldOnlyToOtherGroups(t *testing.T) {
 			medium()
 		}
 		c.settle()
-		marks := lead.kvs[1].group.Status()
-		if yields := marks.Inbox > 0 || lead.kvs[1].group.(*replica).proposals.any(); yields != want {
-			t.Errorf("with small messages in group %d, the leader holds proposals back: %t", small, yields)
+		if yields := lead.kvs[1].group.(*replica).proposals.any(); yields != with.want {
+			t.Errorf("%+v: the leader holds proposals back: %t", with, yields)
 		}
 	}
 }
