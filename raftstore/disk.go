@@ -67,6 +67,8 @@ type disk struct {
 	poller base.Pool     // has its own worker, so that a disk that hangs blocks no other job
 	spent  writeBudget
 	keeper reserveKeeper
+	// sparesSpace says that the disk is busy, and that over a quarter of it is free.
+	sparesSpace atomic.Bool
 
 	mu sync.Mutex
 	// guarded by mu
@@ -175,6 +177,7 @@ func (d *disk) poll() {
 	d.polling = false
 	d.load.add(d.now, &flushes)
 	d.busy.Store(d.load.busy)
+	d.sparesSpace.Store(d.load.busy && err == nil && s.Free >= s.Total/4)
 	if err != nil {
 		d.spent.early.Store(before) // the next write reports the error
 		return

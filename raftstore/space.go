@@ -6,10 +6,11 @@ import (
 )
 
 const (
-	spaceIdleTicks = 5 * ticksPerSecond   // this long after the last change, a pass begins if it frees spaceIdleBytes
-	spaceBusyTicks = 10 * ticksPerSecond  // while changes go on, one begins this often if it frees spaceBusyBytes
-	spaceRollTicks = 5 * ticksPerSecond   // the longest that a pass waits for its segment to be sealed and applied
-	spaceRetryMax  = 600 * ticksPerSecond // the longest pause before a pass that failed is repeated
+	spaceIdleTicks  = 5 * ticksPerSecond   // this long after the last change, a pass begins if it frees spaceIdleBytes
+	spaceBusyTicks  = 10 * ticksPerSecond  // while changes go on, one begins this often if it frees spaceBusyBytes
+	spaceRollTicks  = 5 * ticksPerSecond   // the longest that a pass waits for its segment to be sealed and applied
+	spaceYieldTicks = 30 * ticksPerSecond  // the pause after a pass has yielded to a busy disk
+	spaceRetryMax   = 600 * ticksPerSecond // the longest pause before a pass that failed is repeated
 
 	spaceIdleBytes = 64 << 10
 	spaceBusyBytes = 1 << 20
@@ -41,6 +42,7 @@ type spaceReclaimer struct {
 	last    int64 // of the last change
 	retry   int64 // pause after the next pass; it doubles while nothing changes
 	gainful bool  // the last estimate found a pass worth its cost
+	yields  bool  // the disk is busy and has much free space, so a pass has to free spaceBusyBytes
 
 	end      segment.Position // of the log at the last step
 	appended int64            // bytes since appends last counted as a change
@@ -124,6 +126,10 @@ func (s *spaceReclaimer) beginPass(log *wal.Log, snap *snapshotter, now int64) b
 		if s.since, s.due = now, idleAt; now >= idleAt {
 			s.due = 0
 		}
+		return false
+	}
+	if s.yields && gain.Bytes < spaceBusyBytes {
+		s.since, s.due = now, now+spaceYieldTicks
 		return false
 	}
 	if log.VoidReplaced() == nil { // otherwise the pass frees nothing and is repeated

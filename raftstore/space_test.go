@@ -88,6 +88,44 @@ func TestSpaceReturnsWhenIdle(t *testing.T) {
 	}
 }
 
+// A small gain waits while the disk is busy, unless space is getting scarce.
+func TestSmallGainYieldsToABusyDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		bodies   int
+		capacity int64
+		waits    bool
+	}{
+		"a small gain": {60, 1 << 30, true}, "a large gain": {400, 1 << 30, false}, "little space": {60, 64 << 20, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.disk.SetCapacity(c.capacity)
+			other, err := r.fs.Create("/other")
+			if err != nil || other.Allocate(0, 50<<20) != nil {
+				t.Fatal("the disk is not filled: ", err)
+			}
+			busyFor := func(ticks int) {
+				for range ticks {
+					for range 2 * busyFlushes / ticksPerSecond {
+						_ = r.fl.Flush("other", other) // a failure leaves the disk idle
+					}
+					r.pass(1)
+				}
+			}
+			m := newKV(t, "a")
+			r.open(1, m)
+			putBodies(t, m, c.bodies, 4<<10, r.settle)
+			consume(m, c.bodies)
+			busyFor(spaceLimitTicks)
+			if waits := r.told(SnapshotTaken) == 0; waits != c.waits {
+				t.Errorf("the pass waits: %t", waits)
+			}
+			r.pass(spaceYieldTicks + spaceLimitTicks)
+			wantSpace(t, m, emptyLogMax)
+		})
+	}
+}
+
 // A trickle of new messages does not postpone the freeing of space, and none of them is lost.
 func TestSpaceReturnsUnderTrickle(t *testing.T) {
 	r := newRig(t)

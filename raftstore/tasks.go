@@ -83,6 +83,7 @@ func (t *taskRunner) beginMaintenance(now int64) {
 	}
 	t.handle.wait.jobsAfter = 0
 	if t.holder {
+		t.space.yields = t.host.disk.sparesSpace.Load()
 		t.space.step(t.log, t.snap, t.applier.marks.Applied, t.host.o.SnapshotBytes, now)
 		if useful := &t.host.disk.keeper.useful; t.space.due != 0 && !useful.Load() {
 			useful.Store(true)

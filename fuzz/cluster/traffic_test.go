@@ -147,9 +147,12 @@ func (r *rig) inUse(want wire.Want, size int, every time.Duration, queues ...*re
 // awaitConfirmed waits until each queue has confirmed n more messages.
 func (r *rig) awaitConfirmed(n int, queues ...*recorder) {
 	r.t.Helper()
-	for _, l := range queues {
-		before := l.tally()
-		r.await(l, fmt.Sprint(n, " more are confirmed"), func(c tally) bool { return c.confirmed >= before.confirmed+n })
+	before := make([]tally, len(queues))
+	for i, l := range queues {
+		before[i] = l.tally()
+	}
+	for i, l := range queues {
+		r.await(l, fmt.Sprint(n, " more are confirmed"), func(c tally) bool { return c.confirmed >= before[i].confirmed+n })
 	}
 }
 

@@ -62,8 +62,12 @@ func TestStartsOnSmallVolumes(t *testing.T) {
 	queues, finish := r.loadQueues(names[:50])
 	r.awaitConfirmed(4, queues...)
 	r.kill(r.nodes[0])
+	killed := time.Now()
+	r.awaitConfirmed(20, queues...)
+	served := time.Since(killed)
 	r.within(hang, "every group has a leader", r.led)
-	r.awaitConfirmed(4, queues...)
+	t.Logf("the busy queues have gone on %v after a kill, and all have leaders after %v", served.Round(time.Second),
+		time.Since(killed).Round(time.Second))
 	healthyAfter("the return of a node", r.nodes[0])
 	finish()
 }
