@@ -49,7 +49,11 @@ func (s *saturation) add(tick int64, stats *fsync.Stats) {
 	first := s.samples[0]
 	s.samples = dropFirst(s.samples)
 	took, elapsed := now.took-first.took, time.Duration(now.tick-first.tick)*TickEvery
+	wasSaturated := s.round > 0
 	s.round = took / time.Duration(max(now.rounds-first.rounds, 1))
+	if wasSaturated { // a round counts only when it has ended, and the running one may take seconds
+		took += s.round
+	}
 	if 100*took < saturatedPercent*elapsed || s.round < saturatedRound {
 		s.round = 0
 	}

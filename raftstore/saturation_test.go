@@ -36,3 +36,17 @@ func TestSaturation(t *testing.T) {
 		}
 	}
 }
+
+func TestSaturationHoldsWithRoundsOfSeconds(t *testing.T) {
+	const each = 3 // seconds
+	var s saturation
+	for second := range int64(60) {
+		rounds := uint64(second / each)
+		s.add(second*ticksPerSecond, &fsync.Stats{
+			RoundTime: fsync.Histogram{Count: rounds, Sum: rounds * uint64(each*time.Second)},
+		})
+		if second > 2*saturationPolls && s.round != each*time.Second {
+			t.Fatalf("a round of %v after %d s", s.round, second)
+		}
+	}
+}

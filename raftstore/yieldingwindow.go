@@ -12,10 +12,12 @@ import (
 //
 //	probe with the whole window | 19 periods with a window that gives three quarters of the probe's rate | probe | …
 const (
-	yieldPeriodTicks = ticksPerSecond / 2
-	yieldPeriods     = 20
-	yieldPercent     = 75
-	yieldWindowMin   = segment.BatchMax
+	// A period lasts yieldPeriodTicks, and until yieldPeriodWindows are committed. That takes longer on a slow disk.
+	yieldPeriodTicks   = ticksPerSecond / 2
+	yieldPeriodWindows = 3
+	yieldPeriods       = 20
+	yieldPercent       = 75
+	yieldWindowMin     = segment.BatchMax
 	// lightTicks is how long light appends count after the last one, and how long a heavy one counts for its group.
 	lightTicks = ticksPerSecond
 )
@@ -27,16 +29,24 @@ type yieldingWindow struct {
 	began     int64 // the tick at which the period began
 	committed int64 // the group's committed cost at that time
 	probed    int64 // cost per tick
+	usedAt    int64 // the tick of the last call of limit
 }
 
 // limit returns the window at a tick, by which the group has committed a total cost.
 func (w *yieldingWindow) limit(now, committed int64) int64 {
-	if ticks := now - w.began; ticks > 2*yieldPeriodTicks { // the bodies or the light appends have paused
+	ticks, moved := now-w.began, committed-w.committed
+	switch {
+	case now-w.usedAt > lightTicks: // the bodies or the light appends have paused
 		w.period, w.began, w.committed = 0, now, committed
-	} else if ticks >= yieldPeriodTicks {
-		w.endPeriod((committed - w.committed) / ticks)
+	case ticks >= yieldPeriodTicks && moved >= yieldPeriodWindows*w.size():
+		w.endPeriod(moved / ticks)
 		w.began, w.committed = now, committed
 	}
+	w.usedAt = now
+	return w.size()
+}
+
+func (w *yieldingWindow) size() int64 {
 	if w.period == 0 {
 		return windowMax
 	}

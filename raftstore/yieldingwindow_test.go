@@ -9,16 +9,19 @@ import (
 
 // The window shrinks as far as the round trip allows, and the group keeps most of its rate.
 func TestYieldingWindowFollowsTheRoundTrip(t *testing.T) {
-	const capacity, ticks = 12 << 20, 4 * yieldPeriods * yieldPeriodTicks // bytes in a tick
-	for tripsInTick, most := range map[int64]int64{100: yieldWindowMin, 20: 1 << 20, 3: windowMax} {
+	const capacity, ticks = 12 << 20, 3000 // bytes in a tick
+	for tripMS, most := range map[int64]int64{1: yieldWindowMin, 5: 1 << 20, 33: windowMax, 700: windowMax} {
+		tripsInTick, ticksInTrip := max(100/tripMS, 1), max(tripMS/100, 1)
 		var w yieldingWindow
 		var committed, window int64
 		for now := range int64(ticks) {
 			window = w.limit(100+now, committed)
-			committed += min(capacity, window*tripsInTick)
+			if now%ticksInTrip == 0 {
+				committed += min(capacity, window*tripsInTick)
+			}
 		}
-		if full := ticks * min(capacity, windowMax*tripsInTick); window > most || 10*committed < 7*full {
-			t.Errorf("%d round trips in a tick: a window of %d, and %d of %d bytes", tripsInTick, window, committed, full)
+		if full := ticks / ticksInTrip * min(capacity, windowMax*tripsInTick); window > most || 10*committed < 7*full {
+			t.Errorf("round trips of %d ms: a window of %d, and %d of %d bytes", tripMS, window, committed, full)
 		}
 	}
 }
@@ -38,8 +41,10 @@ func TestMediumBodiesYieldOnlyToOtherGroups(t *testing.T) {
 			it.Medium = true
 			lead.kvs[1].must(it)
 		}
-		for range 2 * yieldPeriodTicks {
-			medium()
+		for range 4 * yieldPeriodTicks {
+			for range 4 {
+				medium()
+			}
 			if c.settle(); small != 0 {
 				c.leader(small).kvs[small].must(put("s", "small"))
 			}
