@@ -89,7 +89,7 @@ func TestFlushesStayWithinTheirBudget(t *testing.T) {
 			broker.OnFiles(c, files)
 		})
 		c.Until("the version rises", func() bool { return c.Nodes[0].Registry().ClusterVersion == newest })
-		conn := dialGuest(c, 0)
+		conn := dialGuest(c, 0) // the acks of the queues that this node leads do not wait
 		defer conn.Close()
 		ch, err := conn.Channel()
 		c.Check(err)
@@ -113,7 +113,7 @@ func TestFlushesStayWithinTheirBudget(t *testing.T) {
 			do             func(i int)
 		}{
 			{"a message to an idle queue", 1, 0, 18, 3, func(int) { publish("q0") }},
-			{"a message of a steady load", 3000, 3 * time.Millisecond, 4, 0.1, func(i int) {
+			{"a message of a steady load", 3000, 3 * time.Millisecond, 4.8, 0.1, func(i int) {
 				publish(fmt.Sprint("q", i%queues))
 			}},
 			{"an exclusive queue with a message", 20, 0, 0.5, 0, func(int) {
@@ -149,6 +149,7 @@ func TestExclusiveQueueEndsWithItsProcess(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		c := inprocess.Start(t, 3)
+		c.Until("the version rises", func() bool { return c.Nodes[2].Registry().ClusterVersion == newest })
 		c.MakeQueue("replies", control.QueueSpec{Durability: control.Written, Lifetime: control.Lifetime{
 			Exclusive: control.Exclusive{Node: "n3", Incarnation: 1, Connection: 1},
 		}})

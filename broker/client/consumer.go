@@ -78,6 +78,7 @@ type Consumer struct {
 	gate      memory.Gate[*Delivery] // counts ready; nil unless the consumer is a node's own
 	owner     string                 // see wire.OpenConsumer
 	handsOver bool                   // see wire.OpenConsumer
+	longDelay bool                   // see wire.OpenConsumer.DelaysLonger
 	window    uint64                 // of each stream, at its start; 0 if the streams are not paced
 
 	mu      sync.Mutex
@@ -155,7 +156,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	}
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
 	k.gate, k.owner = memory.GateOf[*Delivery](ctx), transport.OwnerOf(ctx)
-	k.handsOver = transport.HandsOver(ctx)
+	k.handsOver, k.longDelay = transport.HandsOver(ctx), transport.DelaysLonger(ctx)
 	if k.gate != nil {
 		k.allowed, k.window = k.gate.FirstCredit(), k.gate.Window()
 	}
@@ -185,7 +186,7 @@ func (k *Consumer) opening() *wire.OpenConsumer {
 	return &wire.OpenConsumer{
 		Queue: k.queue, Subscription: k.o.Subscription, Notices: true, Withdraws: true, Token: k.token,
 		Decompresses: true, DelaysAccepts: k.o.DelayAccepts, Exclusive: k.o.Exclusive,
-		Window: k.window, Priority: k.o.Priority, Owner: k.owner, HandsOver: k.handsOver,
+		Window: k.window, Priority: k.o.Priority, Owner: k.owner, HandsOver: k.handsOver, DelaysLonger: k.longDelay,
 	}
 }
 

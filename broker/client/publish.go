@@ -185,10 +185,13 @@ func (p *Producer) DefaultWantExpired() bool {
 }
 
 // Ended reports whether the producer has ended, and takes no more messages.
-func (p *Producer) Ended() bool {
+func (p *Producer) Ended() bool { return p.Err() != nil }
+
+// Err returns why the producer has ended, or nil.
+func (p *Producer) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.err != nil
+	return p.err
 }
 
 // sharedMax is how many producers Client.Publish keeps open while no call uses them.

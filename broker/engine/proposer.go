@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -97,7 +98,7 @@ func (r *proposer) encode(p *proposal, commands []queue.Command) ([]raftstore.It
 
 // outlivesProcess reports whether the queue takes messages again after a power cut.
 func (r *proposer) outlivesProcess() bool {
-	return r.spec.Load().Lifetime.Exclusive == control.Exclusive{}
+	return r.spec.Load().Lifetime.Exclusive == control.Exclusive{} || !r.reached(feature.TemporaryLogs)
 }
 
 // take removes a pending proposal and returns it.

@@ -337,6 +337,7 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 	case wire.TypeOpenPaced:
 		return &wire.OpenConsumer{
 			Notices: true, Withdraws: true, Window: max(a, 1), Priority: int32(b), Owner: "n1", HandsOver: b%2 == 0,
+			DelaysLonger: b%3 == 0,
 		}
 	case wire.TypeFetch:
 		return &wire.Fetch{Limit: a}

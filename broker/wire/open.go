@@ -111,6 +111,9 @@ type OpenConsumer struct {
 	// HandsOver, with a Window, lets the next single active consumer begin at this one's WithdrawCredit. Otherwise it
 	// waits until this one's deliveries have ended.
 	HandsOver bool
+	// DelaysLonger, with a Window, extends the wait of DelaysAccepts to a second where that saves a busy disk a flush. It
+	// needs cluster version 10.
+	DelaysLonger bool
 }
 
 // The flags of OPEN_RESUMABLE.
@@ -118,7 +121,8 @@ const (
 	flagDecompresses = 1 << iota
 	flagDelaysAccepts
 	flagExclusive
-	flagHandsOver // only in OPEN_PACED
+	flagHandsOver    // only in OPEN_PACED
+	flagDelaysLonger // likewise
 )
 
 // Type is TypeOpenConsumer, TypeOpenNotified, TypeOpenResumable or TypeOpenPaced.
@@ -154,6 +158,9 @@ func (f *OpenConsumer) encode(e *enc) {
 		if f.HandsOver && f.Window != 0 {
 			flags |= flagHandsOver
 		}
+		if f.DelaysLonger && f.Window != 0 {
+			flags |= flagDelaysLonger
+		}
 		e.uint(flags)
 	}
 	if f.Type() == TypeOpenPaced {
@@ -171,7 +178,8 @@ func (f *OpenConsumer) decode(d *dec) {
 		f.Token = d.uint()
 		flags := d.byte()
 		if f.Type() == TypeOpenPaced {
-			f.HandsOver, flags = flags&flagHandsOver != 0, flags&^flagHandsOver
+			f.HandsOver, f.DelaysLonger = flags&flagHandsOver != 0, flags&flagDelaysLonger != 0
+			flags &^= flagHandsOver | flagDelaysLonger
 		}
 		if flags&^(flagDecompresses|flagDelaysAccepts|flagExclusive) != 0 {
 			d.fail("a flag is unknown")

@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 )
 
@@ -88,6 +89,10 @@ func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error
 	ctx = transport.WithOwner(transport.WithOrigin(ctx, con.conn.remoteAddr()), con.conn.consumerOwner(s.tag))
 	if s.handsOver {
 		ctx = transport.WithHandover(ctx)
+	}
+	// A client without acks expects no message twice, so its accepts must not wait.
+	if !s.noAck && !s.prefetch.pulls && con.conn.server.declarer.Reached(feature.LongAcceptDelays) {
+		ctx = transport.WithLongDelay(ctx)
 	}
 	var err error
 	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), s.queue, o)

@@ -202,7 +202,8 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 		c.window.start(open.Window)
 		c.engine.SetPriority(open.Priority)
 		c.engine.SetOwner(open.Owner)
-		if open.Owner != "" { // an AMQP ack has no answer
+		// Only a consumer on another node can repeat its accepts if this one fails.
+		if open.DelaysLonger && s.forwarder != nil {
 			c.engine.DelayAcceptsLonger(s.server.o.DiskBusy)
 		}
 		c.engine.SetHandsOver(open.HandsOver)

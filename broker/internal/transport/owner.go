@@ -24,3 +24,13 @@ func WithHandover(ctx context.Context) context.Context {
 
 // HandsOver reports whether a context comes from WithHandover.
 func HandsOver(ctx context.Context) bool { return ctx.Value(handoverKey{}) != nil }
+
+type longDelayKey struct{}
+
+// WithLongDelay returns the context with which a node opens a consumer that has wire.OpenConsumer.DelaysLonger.
+func WithLongDelay(ctx context.Context) context.Context {
+	return context.WithValue(ctx, longDelayKey{}, true)
+}
+
+// DelaysLonger reports whether a context comes from WithLongDelay.
+func DelaysLonger(ctx context.Context) bool { return ctx.Value(longDelayKey{}) != nil }

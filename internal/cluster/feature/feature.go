@@ -137,6 +137,10 @@ const (
 	SeveralDeadReplies = 10
 	// WaitingSources lets a restored source wait for the operator, and a file source start at a line.
 	WaitingSources = 10
+	// TemporaryLogs lets the log of an exclusive queue end with its process. An older build would report it as missing.
+	TemporaryLogs = 10
+	// LongAcceptDelays lets a consumer ask the leader to hold its accepts longer on a busy disk.
+	LongAcceptDelays = 10
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.
