@@ -120,7 +120,7 @@ func (m *Message) complete() {
 func (m *Message) unbound(q *destination, c *wire.Copy) bool {
 	closing := c.Code == wire.QueueClosing || c.Code == wire.QueueDeleted
 	switch {
-	case m.router.abandoned(q), closing && q.exclusiveTo != "":
+	case closing && q.exclusiveTo != "", m.router.hasEnded(q):
 		return true
 	case m.numbered: // its client could not tell a deletion from a fault
 		return closing || m.router.deleted(q.uid)

@@ -180,11 +180,9 @@ func (t *target) sendNext(ctx context.Context, p *client.Producer, first bool) b
 	err := p.Send(ctx, c.forProducer(), func(r client.Result) {
 		if r.Outcome != client.OK && errors.Is(context.Cause(ctx), errUnavailable) {
 			r = t.afterPatience(r)
-		} else if r.Outcome == client.Indeterminate && t.queue.exclusiveTo != "" {
-			r = afterExclusiveEnd(r, p.Err())
 		}
 		t.release(c, r.Outcome != client.Indeterminate)
-		c.finish(&r)
+		t.finish(c, r, p)
 	})
 	if err == nil {
 		return true
@@ -200,7 +198,7 @@ func (t *target) sendNext(ctx context.Context, p *client.Producer, first bool) b
 		why = &wire.Error{Code: wire.ForwardBroken, Detail: err.Error()}
 	}
 	t.release(c, false)
-	c.refuse(why)
+	t.finish(c, client.Result{Outcome: client.Refused, Err: why}, p)
 	return ctx.Err() == nil && !p.Ended()
 }
 
@@ -211,15 +209,6 @@ func (t *target) afterPatience(r client.Result) client.Result {
 		r.Err = &wire.Error{Code: wire.ConnectionLost, Detail: t.unavailable().Detail}
 	case r.Outcome == client.Refused && r.Err.Code == wire.BodyBroken:
 		r.Err = t.unavailable()
-	}
-	return r
-}
-
-// afterExclusiveEnd turns the result of a copy into a refusal if its exclusive queue has refused to go on. If the queue
-// had stored the copy, that has ended with it. The registry may not know yet that the queue's node has restarted.
-func afterExclusiveEnd(r client.Result, producerErr error) client.Result {
-	if why, ok := errors.AsType[*wire.Error](producerErr); ok && why.Code == wire.QueueClosing {
-		return client.Result{Outcome: client.Refused, Err: why}
 	}
 	return r
 }

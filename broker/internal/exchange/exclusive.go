@@ -1,0 +1,47 @@
+package exchange
+
+import (
+	"errors"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+	"weida/internal/host/wait"
+)
+
+// An exclusive queue ends with its node's process, together with any copy that it has stored. It then counts as
+// unbound. A producer learns of that end before the links and the registry do.
+
+// exclusiveEndWait is how long the failure of a copy waits for that news.
+const exclusiveEndWait = 2 * time.Second
+
+// finish records the result that a producer has given a copy. It does not block.
+func (t *target) finish(c messageCopy, r client.Result, p *client.Producer) {
+	if r.Outcome == client.OK || t.queue.exclusiveTo == "" {
+		c.finish(&r)
+		return
+	}
+	ended := p.Err()
+	if why, ok := errors.AsType[*wire.Error](ended); ok && why.Code == wire.QueueClosing { // its node has restarted
+		c.refuse(why)
+		return
+	}
+	lost := r.Err != nil && (r.Err.Code == wire.LeaderChanged || r.Err.Code == wire.ForwardBroken)
+	if !lost && (ended == nil || t.key.numbered) {
+		c.finish(&r)
+		return
+	}
+	t.router.spawn(func() {
+		for end := time.Now().Add(exclusiveEndWait); time.Now().Before(end) && !t.router.hasEnded(t.queue); {
+			if !wait.Sleep(t.router.ctx, retryInterval) {
+				break
+			}
+		}
+		c.finish(&r)
+	})
+}
+
+// hasEnded reports whether a queue is exclusive, and is abandoned or deleted.
+func (r *Router) hasEnded(q *destination) bool {
+	return r.abandoned(q) || q.exclusiveTo != "" && r.deleted(q.uid)
+}
