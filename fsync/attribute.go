@@ -19,6 +19,7 @@ func (f *Flusher) syncOne(s Syncer) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.stats.Syncs++
+	f.syncedAt = f.o.Now()
 	return f.bad[s]
 }
 

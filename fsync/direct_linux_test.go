@@ -240,3 +240,15 @@ func TestCloseLeavesAPinnedDescriptorOpen(t *testing.T) {
 		t.Error("a closed file is pinned")
 	}
 }
+
+func TestFewLogsAreFlushedSideBySide(t *testing.T) {
+	f, logs := newDirectLogs(t, fewLogs+1)
+	var parts []part
+	for _, l := range logs {
+		parts = append(parts, part{syncers: []Syncer{l.next.File}})
+	}
+	creation := part{syncers: []Syncer{parts[0].syncers[0], parts[1].syncers[0], parts[2].syncers[0]}}
+	if f.wholePays(parts[:fewLogs]) || !f.wholePays(parts) || !f.wholePays([]part{creation}) {
+		t.Error("SyncFS is chosen for few logs, or not for many logs or for the files of one")
+	}
+}

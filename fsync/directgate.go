@@ -38,6 +38,13 @@ func (g *directGate) open(now time.Time) bool {
 	return !now.Before(g.until)
 }
 
+// limited reports whether the latest rounds show that the device is the limit.
+func (g *directGate) limited() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.slow >= queuedMin
+}
+
 // wrote notes a direct write or a submission that has just ended. It reports whether a pause begins.
 func (g *directGate) wrote(began, now time.Time) (pauses bool) {
 	g.mu.Lock()

@@ -24,6 +24,9 @@ const (
 	usualMin      = 16
 	// A detached target is marked late if overtakenMin shared rounds finish on time during its flush.
 	overtakenMin = 2
+	// Up to fewLogs targets with one dirty file each are flushed side by side. A SyncFS would also commit the journal and
+	// write their inodes, which doubles the requests.
+	fewLogs = 8
 )
 
 // Flusher makes the files of many targets durable in shared rounds. The package comment gives its guarantees. A new
@@ -69,6 +72,7 @@ type Flusher struct {
 	usual                time.Duration // smoothed time of the flush of one target by itself
 	flushes              uint64        // samples in usual
 	inTime               uint64        // shared rounds in which at least one target was flushed on time
+	syncedAt             time.Time     // when the flush of a file last succeeded
 	stats                Stats
 }
 
@@ -379,9 +383,12 @@ func (f *Flusher) choose(parts []part) Strategy {
 
 // wholePays reports whether one SyncFS is likely to be faster than flushing the parts file by file.
 func (f *Flusher) wholePays(parts []part) bool {
-	files := 0
+	files, most := 0, 0
 	for i := range parts {
-		files += len(parts[i].syncers)
+		files, most = files+len(parts[i].syncers), max(most, len(parts[i].syncers))
+	}
+	if _, onOS := f.o.Root.(*osDir); onOS && most == 1 && files <= fewLogs {
+		return false
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -21,7 +21,8 @@ type Options struct {
 	Root Dir
 	// Strategy forces one way of flushing; Auto if zero.
 	Strategy Strategy
-	// FewFiles is the largest number of dirty files flushed one by one under Auto; 2 if zero.
+	// FewFiles is the largest number of dirty files flushed one by one under Auto; 2 if zero. On the operating
+	// system's files, up to eight are if each belongs to another target.
 	FewFiles int
 	// Workers bounds parallel fdatasync calls; 64 if zero.
 	Workers int

@@ -119,7 +119,7 @@ func (r *round) activeLocked() bool {
 // false when the round no longer needs watching.
 func (r *round) tick(now, resumed time.Time) (active bool) {
 	f := r.f
-	rescue := f.rescueAfter()
+	rescue := max(f.rescueAfter(), f.patience())
 	r.mu.Lock()
 	if !r.activeLocked() || f.Err() != nil {
 		r.mu.Unlock()
@@ -155,7 +155,7 @@ func (r *round) slowLocked(now, resumed time.Time) (events []Event, stalled stri
 			r.wholeReported = true
 			events = append(events, Event{Kind: EventFlushSlow, Path: path, Took: took})
 		}
-		if took >= o.StallAfter {
+		if took >= o.StallAfter && r.f.silentFor(now) >= o.StallAfter { // other flushes can keep a SyncFS waiting
 			stalled = path
 		}
 	}
@@ -187,7 +187,7 @@ func (r *round) detachSlowLocked(now time.Time) (detached int) {
 	if r.late || r.hold {
 		return 0
 	}
-	timeout := f.timeout()
+	timeout := max(f.timeout(), f.patience())
 	var slow []*part
 	for i := range r.parts {
 		p := &r.parts[i]
@@ -268,6 +268,22 @@ func (f *Flusher) timeoutLocked() time.Duration {
 	return min(f.o.LateAfter, max(timeoutMin, timeoutFactor*f.usual))
 }
 
+// patience returns the least time before a round works around a slow call. While the device is the limit, every call
+// is slow, and flushes of single files beside a SyncFS would take the requests that it waits for.
+func (f *Flusher) patience() time.Duration {
+	if f.gate.limited() {
+		return f.o.StallAfter / 3
+	}
+	return 0
+}
+
+// silentFor returns the time since the flush of a file last succeeded.
+func (f *Flusher) silentFor(now time.Time) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return now.Sub(f.syncedAt)
+}
+
 // rescueAfter is how long SyncFS may take before the files of its round are flushed one by one too.
 func (f *Flusher) rescueAfter() time.Duration {
 	f.mu.Lock()
@@ -281,6 +297,7 @@ func (f *Flusher) rescueAfter() time.Duration {
 
 // updateLate uses a round's timings to mark targets as late, or as timely again.
 func (f *Flusher) updateLate(r *round) {
+	patience := f.patience()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f.mu.Lock()
@@ -293,7 +310,7 @@ func (f *Flusher) updateLate(r *round) {
 		switch {
 		case p.detached || p.worker || p.took == 0 && !r.late:
 			continue
-		case p.took >= f.o.LateAfter, p.t.late && p.took >= timeout:
+		case p.took >= max(f.o.LateAfter, patience), p.t.late && p.took >= max(timeout, patience):
 			slow = append(slow, p.t)
 		case p.t.late:
 			if p.t.quick++; p.t.quick >= quickMin {

@@ -121,7 +121,7 @@ func (h *Host) Disk() DiskStatus {
 	return DiskStatus{State: state, Space: d.space, Reserve: reserveOf(d.space), SaturatedRound: d.load.round}
 }
 
-// DiskBusy reports whether this node's disk is saturated, or has flushed hundreds of logs in the last second.
+// DiskBusy reports whether this node's disk is saturated or slow, or has flushed hundreds of logs in the last second.
 func (h *Host) DiskBusy() bool { return h.disk.busy.Load() }
 
 // SetSlow says whether this node is slow for another reason than its disk. All groups, also on the other nodes, then
@@ -176,8 +176,8 @@ func (d *disk) poll() {
 	defer d.mu.Unlock()
 	d.polling = false
 	d.load.add(d.now, &flushes)
-	d.busy.Store(d.load.busy)
-	d.sparesSpace.Store(d.load.busy && err == nil && s.Free >= s.Total/4)
+	d.busy.Store(d.load.busy || d.slow) // the rounds of a slow disk may outlast the polls
+	d.sparesSpace.Store(d.busy.Load() && err == nil && s.Free >= s.Total/4)
 	if err != nil {
 		d.spent.early.Store(before) // the next write reports the error
 		return

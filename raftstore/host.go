@@ -93,7 +93,8 @@ func (h *Host) Step() bool {
 func (h *Host) Tick() {
 	clock := h.clock.Add(1)
 	h.disk.tick()
-	saturated := h.Disk().SaturatedRound > 0
+	disk := h.Disk()
+	saturated := disk.SaturatedRound > 0 || disk.State&DiskSlow != 0
 	h.idle.tick(clock, saturated)
 	h.staging.Tick()
 	if h.o.Transport != nil {
