@@ -94,7 +94,7 @@ func writeRate(ctx context.Context, f *os.File, data []byte) (float64, error) {
 
 const (
 	// requestsPerMessage is what a small message costs each of its replicas while the load is spread over many queues.
-	requestsPerMessage = 3
+	requestsPerMessage = 2
 	// volumeRequestsLow is less than the default volumes of the large cloud providers allow.
 	volumeRequestsLow = 1000
 )
