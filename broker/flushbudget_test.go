@@ -21,7 +21,7 @@ import (
 	"weida/internal/testbed/virtual"
 )
 
-// countingFS counts what the queues of all nodes ask of the device. It has no SyncFS, so each file is flushed by itself.
+// countingFS counts what the queues of all nodes ask of the device. Each file is flushed by itself.
 type countingFS struct {
 	fsync.FS
 	flushes, saves *atomic.Int64 // a save replaces a file or moves a directory

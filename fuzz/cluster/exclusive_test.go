@@ -82,7 +82,7 @@ func TestQuickRestartOfASubscribersNode(t *testing.T) {
 	stop := r.background(repeat(overAMQP(10)), repeat(overAMQP(300<<10)), repeat(func() error {
 		result, err := p.Publish(r.ctx, client.Message{Bytes: []byte("native")})
 		if err == nil && result.Outcome != client.OK {
-			err = fmt.Errorf("a native message ended as %v: %v", result.Outcome, result.Err)
+			err = fmt.Errorf("a native message ended as %v: %w", result.Outcome, result.Err)
 		}
 		return err
 	}))
@@ -92,5 +92,7 @@ func TestQuickRestartOfASubscribersNode(t *testing.T) {
 	before := confirmed.Load()
 	r.awaitLive("lasting", "gets more", func(live status.Live) bool { return live.In > before+20 || t.Failed() })
 	stop()
-	r.awaitLive("lasting", "has each once", func(live status.Live) bool { return live.In == confirmed.Load() || t.Failed() })
+	r.awaitLive("lasting", "has each once", func(live status.Live) bool {
+		return live.In == confirmed.Load() || t.Failed()
+	})
 }

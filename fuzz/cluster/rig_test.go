@@ -86,6 +86,8 @@ type rig struct {
 	nodes []*node
 
 	grows bool // its clients learn the members, as those with a context file do
+	// shared, unless it is nil, is the result of client. One key may have only so many connections.
+	shared *client.Client
 }
 
 func newRig(t *testing.T, n int) *rig {
@@ -159,6 +161,9 @@ func (r *rig) others(but ...*node) []*node {
 // client knows all nodes.
 func (r *rig) client() *client.Client {
 	r.t.Helper()
+	if r.shared != nil {
+		return r.shared
+	}
 	var c *client.Client
 	r.within(hang, "a client connects", func() (err error) {
 		o := r.ClientOptions()

@@ -40,6 +40,7 @@ func (r *rig) limitVolumes(requests float64) {
 
 // loadQueues is inUse with two messages a second on each queue.
 func (r *rig) loadQueues(names []string) (queues []*recorder, finish func()) {
+	r.shared = r.client()
 	for _, name := range names {
 		queues = append(queues, r.record(name))
 	}
@@ -72,8 +73,8 @@ func TestStartsOnSmallVolumes(t *testing.T) {
 	finish()
 }
 
-// All volumes drop to a fraction of what the load needs for five minutes. The status says so, every message is confirmed
-// and delivered once, and the cluster recovers by itself.
+// All volumes drop to a fraction of what the load needs for five minutes. The status says so, every message is
+// confirmed and delivered once, and the cluster recovers by itself.
 func TestVolumesDropUnderLoad(t *testing.T) {
 	tier.Long(t, tier.Root)
 	r, names := volumeRig(t, 100)
@@ -99,5 +100,6 @@ func TestVolumesDropUnderLoad(t *testing.T) {
 	r.limitVolumes(smallVolume)
 	r.awaitConfirmed(10, queues...)
 	r.healthy(hang)
+	r.limitVolumes(0) // the audits take several flushes for each queue
 	finish()
 }
