@@ -53,7 +53,7 @@ type Consumer struct {
 	identity      [32]byte
 	token         uint64
 	delaysAccepts bool
-	diskBusy      func() bool // see DelayAcceptsLonger; may be nil
+	diskBusy      *func() bool // see DelayAcceptsLonger; the pointer keeps the type comparable
 	exclusive     bool
 	handsOver     bool
 	priority      int32

@@ -42,7 +42,11 @@ func (c *Consumer) DelayAccepts() { c.delaysAccepts = true }
 
 // DelayAcceptsLonger extends that wait to a second whenever busy returns true, unless the accepts could let the queue
 // go on. busy must not block.
-func (c *Consumer) DelayAcceptsLonger(busy func() bool) { c.diskBusy = busy }
+func (c *Consumer) DelayAcceptsLonger(busy func() bool) {
+	if busy != nil {
+		c.diskBusy = &busy
+	}
+}
 
 // ProposeDelayed ends that wait for the accepts so far.
 func (c *Consumer) ProposeDelayed() { _ = c.q.proposer.proposeHeld() } // after an error, the timer tries again
@@ -61,7 +65,7 @@ func (c *Consumer) mayHoldLong() bool {
 	p := &spec.Delivery
 	awaited := p.GroupConcurrency > 0 || spec.Limits.GroupMessages > 0 || p.SingleActiveConsumer || p.HasMaxLength() ||
 		spec.Lifetime != control.Lifetime{} || c.q.closing.Load()
-	return c.diskBusy != nil && !awaited && p.AckTimeout == 0 && c.diskBusy()
+	return c.diskBusy != nil && !awaited && p.AckTimeout == 0 && (*c.diskBusy)()
 }
 
 // hold reports whether it has taken a consumer's accepts.
