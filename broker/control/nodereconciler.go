@@ -274,8 +274,8 @@ func (r *NodeReconciler) report(t *task, q *Queue, s *State, g *Group) outcome {
 		switch {
 		case m == nil || !m.CaughtUp || !r.reachable(p.Number):
 			absent++
-		case p.Lead && !r.mine(p) && m.Ails:
-			out.wait = r.o.BackoffMax // it would give the leadership up again; WakeAll follows when its disk recovers
+		case p.Lead && !r.mine(p) && m.Ails && !r.isDrained(s):
+			out.wait = r.o.BackoffMax // a transfer would only pause the queue; WakeAll follows when its disk recovers
 		case p.Lead && !r.mine(p) && m.Lags:
 			out.wait = r.poll()
 		case p.Lead && !r.mine(p):
@@ -287,6 +287,12 @@ func (r *NodeReconciler) report(t *task, q *Queue, s *State, g *Group) outcome {
 		}
 	}
 	return r.reportAbsent(t, q, r.batchMade(t, q, out), absent)
+}
+
+// isDrained reports whether this node has to give up its leaderships for a drain or a removal.
+func (r *NodeReconciler) isDrained(s *State) bool {
+	n := s.nodes.find(r.o.Node)
+	return n != nil && (n.Status.State == NodeDraining || n.Status.State == NodeRemoving)
 }
 
 // batchMade delays a report whose only news is that replicas were made. Most replicas are included in the first report,

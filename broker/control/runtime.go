@@ -79,7 +79,7 @@ type Member struct {
 	CaughtUp bool // it responds, and was recently at the end of the log
 	Held     bool // it is known to hold a part of the log
 	Lags     bool // it has yet to catch up after an absence, or is behind; a transfer to it would hold up publishes
-	Ails     bool // its disk is full or slow, and the leader's is better
+	Ails     bool // its disk is worse than the leader's, or just as slow
 }
 
 // LeaderRuntime gives the control leader access to the control group and the nodes. The rules of NodeRuntime apply.

@@ -40,7 +40,7 @@ func GroupOf(s raftstore.Status) control.Group {
 			member.Held = self || p.Match > 0
 			member.CaughtUp = self || recent(p.CaughtUpTicks) && recent(p.HeardTicks)
 			member.Lags = !self && (p.State != "replicate" || p.CaughtUpTicks > lagTicks)
-			member.Ails = p.Disk > ownDisk
+			member.Ails = p.Disk > ownDisk || (p.Disk == ownDisk && p.Disk&raftstore.DiskSlow != 0)
 		}
 		g.Members = append(g.Members, member)
 	}
