@@ -82,3 +82,9 @@ func LinksOf(n *Node) []peer.Stats { return n.cluster.Peers.Links().Stats() }
 
 // UseWallClock gives a node another wall clock than the system's.
 func UseWallClock(c *Config, now func() time.Time) { c.wallClock = now }
+
+// SetSlow makes a node announce that it is slow, or no longer so.
+func SetSlow(n *Node, slow bool) { n.storage.host.SetSlow(slow) }
+
+// DiskBusy reports whether a node flushes so often that it holds acks longer.
+func DiskBusy(n *Node) bool { return n.storage.host.DiskBusy() }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/admin"
@@ -35,6 +36,7 @@ type Node struct {
 	access   *access.Table
 	clients  *session.Server
 	router   *exchange.Router
+	stopping atomic.Bool
 	ops      *operations.Node
 	latency  latency.Recorder
 	listener *endpoint.Listener
@@ -172,7 +174,7 @@ func (n *Node) sessionOptions() session.Options {
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
 		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
-		DiskBusy: n.storage.host.DiskBusy,
+		DiskBusy: func() bool { return n.storage.host.DiskBusy() && !n.stopping.Load() },
 	}
 	if n.cluster.Peers != nil {
 		o.Router, o.Members = n.cluster.Peers, &n.cluster.Peers.Members
@@ -254,6 +256,10 @@ func (n *Node) leaveBeforeRemoval(ctx context.Context) {
 
 // handOver moves the leaderships to other nodes, as far as there are any to take them.
 func (n *Node) handOver() {
+	n.stopping.Store(true)
+	for _, q := range n.cluster.Queues.All() {
+		q.ProposeDelayed() // the nodes that could repeat these accepts may be stopping too
+	}
 	host := n.storage.host
 	host.HandOver()
 	for began := time.Now(); host.HandingOver() && time.Since(began) < handOverTimeout; {

@@ -49,7 +49,15 @@ func (c *Consumer) DelayAcceptsLonger(busy func() bool) {
 }
 
 // ProposeDelayed ends that wait for the accepts so far.
-func (c *Consumer) ProposeDelayed() { _ = c.q.proposer.proposeHeld() } // after an error, the timer tries again
+func (c *Consumer) ProposeDelayed() { c.q.ProposeDelayed() }
+
+// ProposeDelayed proposes the accepts that wait for the queue's next entry.
+func (q *Queue) ProposeDelayed() { _ = q.proposer.proposeHeld() } // after an error, the timer tries again
+
+// HasProposals reports whether this node may have taken a command that it has not applied yet.
+func (q *Queue) HasProposals() bool {
+	return q.proposer.held.any.Load() || q.appliedTag.Load() < q.proposer.tags.Load()
+}
 
 // mayHold reports whether commands may wait. In a queue with limits, a publisher may be waiting for their space.
 func (c *Consumer) mayHold(commands []queue.Command) bool {
@@ -60,12 +68,13 @@ func (c *Consumer) mayHold(commands []queue.Command) bool {
 
 // mayHoldLong reports whether accepts may wait for longAcceptDelay. They may not if they could let the next message of
 // a group or the next consumer have its turn, make room, or end the queue. An ack timeout could pass meanwhile.
+// With fewer than three replicas, no other leader could take them after a failure of this one.
 func (c *Consumer) mayHoldLong() bool {
 	spec := c.q.spec.Load()
 	p := &spec.Delivery
 	awaited := p.GroupConcurrency > 0 || spec.Limits.GroupMessages > 0 || p.SingleActiveConsumer || p.HasMaxLength() ||
 		spec.Lifetime != control.Lifetime{} || c.q.closing.Load()
-	return c.diskBusy != nil && !awaited && p.AckTimeout == 0 && (*c.diskBusy)()
+	return c.diskBusy != nil && !awaited && p.AckTimeout == 0 && spec.Replicas >= 3 && (*c.diskBusy)()
 }
 
 // hold reports whether it has taken a consumer's accepts.

@@ -23,11 +23,11 @@ func TestHeldAccepts(t *testing.T) {
 			r.DelayAccepts()
 			n.publish(0)
 			check(t, r.settle(queue.Accept, 0))
-			if n.commit(); len(r.settled) != 0 {
+			if n.commit(); len(r.settled) != 0 || !n.q.HasProposals() {
 				t.Fatal("the accept was not held")
 			}
 			follows(n, r)
-			if n.commit(); len(r.settled) != 1 || n.q.Counts().Accepted != 1 {
+			if n.commit(); len(r.settled) != 1 || n.q.Counts().Accepted != 1 || n.q.HasProposals() {
 				t.Errorf("the answers are %v, and the counts %+v", r.settled, n.q.Counts())
 			}
 		})
@@ -52,19 +52,22 @@ func TestAcceptsWaitLongerOnABusyDisk(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		policy     control.DeliveryPolicy
+		replicas   int
 		busy, long bool
 	}{
-		"a busy disk":       {control.DeliveryPolicy{}, true, true},
-		"a quiet disk":      {control.DeliveryPolicy{}, false, false},
-		"message groups":    {control.DeliveryPolicy{GroupConcurrency: 1}, true, false},
-		"a single consumer": {control.DeliveryPolicy{SingleActiveConsumer: true}, true, false},
-		"a maximum length":  {control.DeliveryPolicy{MaxLength: 5}, true, false},
-		"an ack timeout":    {control.DeliveryPolicy{AckTimeout: control.Duration(time.Minute)}, true, false},
+		"a busy disk":       {control.DeliveryPolicy{}, 3, true, true},
+		"a quiet disk":      {control.DeliveryPolicy{}, 3, false, false},
+		"one replica":       {control.DeliveryPolicy{}, 1, true, false},
+		"message groups":    {control.DeliveryPolicy{GroupConcurrency: 1}, 3, true, false},
+		"a single consumer": {control.DeliveryPolicy{SingleActiveConsumer: true}, 3, true, false},
+		"a maximum length":  {control.DeliveryPolicy{MaxLength: 5}, 3, true, false},
+		"an ack timeout":    {control.DeliveryPolicy{AckTimeout: control.Duration(time.Minute)}, 3, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
 			w.version = feature.MessageGroups
 			n := w.leader(c.policy)
+			n.q.SetSpec(control.QueueSpec{Replicas: c.replicas, Delivery: c.policy}, false)
 			r := n.consumer("s", 1)
 			r.DelayAccepts()
 			r.DelayAcceptsLonger(func() bool { return c.busy })
@@ -86,6 +89,7 @@ func TestAcceptsWaitLongerOnABusyDisk(t *testing.T) {
 func TestShortDelayEndsALongOne(t *testing.T) {
 	t.Parallel()
 	n := newWorld(t).leader(control.DeliveryPolicy{})
+	n.q.SetSpec(control.QueueSpec{Replicas: 3}, false)
 	patient, other := n.consumer("patient", 1), n.consumer("other", 1)
 	patient.DelayAccepts()
 	patient.DelayAcceptsLonger(func() bool { return true })

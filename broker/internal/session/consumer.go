@@ -116,6 +116,7 @@ func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Re
 	default:
 		end = c.run(ctx, cancel, stream, r)
 	}
+	q.ProposeDelayed() // the client may be gone, so that only this node has its accepts
 	s.refuse(stream, end)
 	cancel()
 	c.close(session, end)
