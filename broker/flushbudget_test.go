@@ -87,6 +87,7 @@ func TestFlushesStayWithinTheirBudget(t *testing.T) {
 		c := inprocess.Start(t, 3, func(c *broker.Config) {
 			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
 			broker.OnFiles(c, files)
+			inprocess.AdminRole(c)
 		})
 		c.Until("the version rises", func() bool { return c.Nodes[0].Registry().ClusterVersion == newest })
 		conn := dialGuest(c, 0) // the acks of the queues that this node leads do not wait
@@ -104,6 +105,7 @@ func TestFlushesStayWithinTheirBudget(t *testing.T) {
 				}
 			}()
 		}
+		admin := c.Client(0)
 		publish := func(queue string) { c.Check(ch.Publish("", queue, false, false, amqp091.Publishing{})) }
 		for _, step := range []struct {
 			name           string
@@ -115,6 +117,13 @@ func TestFlushesStayWithinTheirBudget(t *testing.T) {
 			{"a message to an idle queue", 1, 0, 18, 3, func(int) { publish("q0") }},
 			{"a message of a steady load", 3000, 3 * time.Millisecond, 4.8, 0.1, func(i int) {
 				publish(fmt.Sprint("q", i%queues))
+			}},
+			{"the backup of an idle queue", queues, 0, 0, 0, func(i int) {
+				name := fmt.Sprint("q", i)
+				uid := c.Queue(name).Metadata.UID
+				_, err := admin.Inventory(c.Ctx, name, client.InventoryOptions{UID: uid})
+				c.Check(err)
+				c.Check(admin.Export(c.Ctx, name, client.ExportOptions{UID: uid, End: 1}, nil))
 			}},
 			{"an exclusive queue with a message", 20, 0, 0.5, 0, func(int) {
 				q, err := ch.QueueDeclare("", false, true, true, false, nil)

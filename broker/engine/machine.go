@@ -88,6 +88,15 @@ func (g *attachedGroup) Stop() {
 	g.m.resign()
 }
 
+// Confirm implements raftstore.Confirmer. A group with one owner is confirmed at once.
+func (g *attachedGroup) Confirm(done func(error)) error {
+	if replica, ok := g.Group.(raftstore.Confirmer); ok {
+		return replica.Confirm(done)
+	}
+	done(nil)
+	return nil
+}
+
 // resign ends the leader term, if there is one, of a group that will apply nothing more.
 func (m *Machine) resign() {
 	if l := m.q.Leadership(); l.Local != nil {

@@ -17,15 +17,17 @@ import (
 // exportPage is how many messages an export looks up at a time.
 const exportPage = 1024
 
-// current returns the queue with that name and uid, once this node has proved that its state is the latest.
-func (s *session) current(ctx context.Context, name string, uid uint64) (*engine.Queue, *wire.Error) {
+// current returns the queue with that name and uid, once prove has shown that its state is the latest.
+func (s *session) current(ctx context.Context, name string, uid uint64,
+	prove func(context.Context, *engine.Queue) *wire.Error,
+) (*engine.Queue, *wire.Error) {
 	loc := s.server.locator
 	q, _, refused := loc.find(ctx, name)
 	if refused == nil {
 		refused = checkUID(q, uid)
 	}
 	if refused == nil {
-		refused = s.confirm(ctx, q)
+		refused = prove(ctx, q)
 	}
 	return q, refused
 }
@@ -43,9 +45,15 @@ func checkUID(q *engine.Queue, uid uint64) *wire.Error {
 
 // inventory sends the offsets of a queue's messages.
 func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInventory) {
-	q, refused := s.current(ctx, f.Queue, f.Group)
-	// The backup of a release without history would save a stream as empty. Movers and restores have other questions.
-	if refused == nil && s.key != access.MoverKey && f.Producer == "" && q.CheckBacklog() != nil {
+	forBackup := s.key != access.MoverKey && f.Producer == "" // movers and restores have other questions
+	q, refused := s.current(ctx, f.Queue, f.Group, func(ctx context.Context, q *engine.Queue) *wire.Error {
+		if forBackup && !q.HasProposals() {
+			return s.server.locator.readIndex(ctx, q)
+		}
+		return s.confirm(ctx, q) // its entry follows all earlier publishes and acks
+	})
+	// The backup of a release without history would save a stream as empty.
+	if refused == nil && forBackup && q.CheckBacklog() != nil {
 		refused = &wire.Error{Code: wire.IsStream, Detail: "The queue is a stream; back it up with the nodes' release"}
 	}
 	if refused != nil {
@@ -80,7 +88,7 @@ func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInvento
 
 // copies sends which targets have copies of a queue's dead messages.
 func (s *session) copies(ctx context.Context, w io.Writer, f wire.OpenCopies) {
-	q, refused := s.current(ctx, f.Queue, f.Group)
+	q, refused := s.current(ctx, f.Queue, f.Group, s.server.locator.readIndex)
 	if refused != nil {
 		s.refuse(w, refused)
 		return
@@ -103,7 +111,7 @@ func (s *session) copies(ctx context.Context, w io.Writer, f wire.OpenCopies) {
 // export sends the bodies of a queue's messages. It goes on after a leader change, because committed messages are the
 // same on every replica. The type of the request says how much it tells of each message.
 func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport, request wire.Type) {
-	q, refused := s.current(ctx, f.Queue, f.Group)
+	q, refused := s.current(ctx, f.Queue, f.Group, s.server.locator.readIndex)
 	if refused != nil {
 		s.refuse(w, refused)
 		return

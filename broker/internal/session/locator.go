@@ -232,3 +232,26 @@ func (loc *locator) ask(ctx context.Context, q *engine.Queue, c queue.Command) (
 	}
 	return e, err
 }
+
+// readIndex waits until the state of q has every entry that is committed now. It writes nothing, so it does not wait
+// for a flush, or for the proposals that are not committed yet.
+func (loc *locator) readIndex(ctx context.Context, q *engine.Queue) *wire.Error {
+	result := make(chan error, 1)
+	err := q.Group().(raftstore.Confirmer).Confirm(func(err error) { result <- err })
+	if err == nil {
+		select {
+		case err = <-result:
+		case <-time.After(raftstore.OverdueTicks * raftstore.TickEvery):
+			return &wire.Error{Code: wire.NotReady, Detail: "Its leader could not confirm that its state is the latest"}
+		case <-ctx.Done():
+			return &wire.Error{Code: wire.Stopping}
+		}
+	}
+	switch {
+	case err == nil:
+		return nil
+	case q.LedElsewhere(err):
+		return loc.nextLeader(ctx, q)
+	}
+	return loc.refusal(q, err)
+}
