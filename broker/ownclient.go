@@ -62,7 +62,8 @@ func (n *Node) newGateway() *gateway.Gateway {
 func (n *Node) newRouter() *exchange.Router {
 	return exchange.NewRouter(exchange.Options{
 		Read: n.cluster.Registry.Read, CatchUp: n.cluster.CatchUp, Node: n.c.Identity.Fingerprint(), Down: n.isDown,
-		Dial: func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
+		Dial:         func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
+		ReportMissed: func(ctx context.Context, uid uint64) bool { return n.ops.ReportMissedCopy(ctx, uid) },
 	})
 }
 

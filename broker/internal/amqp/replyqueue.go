@@ -54,6 +54,20 @@ func (r *replyQueue) requester(number uint64) *replyConsumer {
 	return r.requesters[number]
 }
 
+// connectionsOf returns the connections of all requesters, if a number is that of the queue's owner.
+func (r *replyQueue) connectionsOf(owner uint64) map[*connection]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if owner != r.owner {
+		return nil
+	}
+	connections := make(map[*connection]bool)
+	for _, k := range r.requesters {
+		connections[k.of.conn] = true
+	}
+	return connections
+}
+
 // requestersOf returns the requesters on this node that a reply is for, each once.
 func (r *replyQueue) requestersOf(d *client.Delivery) (list []*replyConsumer) {
 	for text := range strings.FieldsSeq(d.Headers.Get(properties.HeaderRequester)) {

@@ -99,3 +99,18 @@ func (s *Server) ExclusiveLost(queue string, owner control.Exclusive, messages u
 		}
 	}
 }
+
+// CopyMissed is told that another node has left out an exclusive queue while this one did not answer. It closes the
+// connections that read the queue, because AMQP has no other way to report a gap. s may be nil.
+func (s *Server) CopyMissed(queue string, owner control.Exclusive) {
+	if s == nil || owner != s.o.Exclusive(owner.Connection) {
+		return
+	}
+	requesters := s.replies.connectionsOf(owner.Connection)
+	for _, c := range s.openConnections() {
+		if c.id == owner.Connection || requesters[c] {
+			c.fail(frame.ConnectionError(frame.ConnectionForced, "the exclusive queue %.100q may have missed messages "+
+				"while this node did not answer the others; connect again", queue))
+		}
+	}
+}

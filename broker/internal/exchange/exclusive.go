@@ -45,3 +45,22 @@ func (t *target) finish(c messageCopy, r client.Result, p *client.Producer) {
 func (r *Router) hasEnded(q *destination) bool {
 	return r.abandoned(q) || q.exclusiveTo != "" && r.deleted(q.uid)
 }
+
+// missedInterval is the time between the attempts to report a missed copy.
+const missedInterval = 250 * time.Millisecond
+
+// reportMissed tells the node of an abandoned queue, once it is back, that the queue has missed a copy. That node may
+// only have been paused or cut off, and its subscriber would otherwise not know of the gap. It does not block.
+func (r *Router) reportMissed(q *destination) {
+	if _, reporting := r.missed.LoadOrStore(q.uid, nil); reporting {
+		return
+	}
+	r.spawn(func() {
+		defer r.missed.Delete(q.uid)
+		for wait.Sleep(r.ctx, missedInterval) && !r.deleted(q.uid) {
+			if r.o.ReportMissed(r.ctx, q.uid) {
+				return
+			}
+		}
+	})
+}

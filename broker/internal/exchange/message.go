@@ -97,6 +97,7 @@ func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 	m.left.Store(int32(len(m.queues)))
 	for i, q := range m.queues {
 		if m.router.abandoned(q) {
+			m.router.reportMissed(q)
 			messageCopy{m, i}.refuse(&wire.Error{Code: wire.QueueDeleted, Detail: "The node of the exclusive queue is down"})
 		} else if m.router.send(targetKey{q.uid, m.producer, m.numbered}, messageCopy{m, i}) {
 			opened++
@@ -120,7 +121,10 @@ func (m *Message) complete() {
 func (m *Message) unbound(q *destination, c *wire.Copy) bool {
 	closing := c.Code == wire.QueueClosing || c.Code == wire.QueueDeleted
 	switch {
-	case closing && q.exclusiveTo != "", m.router.hasEnded(q):
+	case closing && q.exclusiveTo != "":
+		return true
+	case m.router.hasEnded(q):
+		m.router.reportMissed(q)
 		return true
 	case m.numbered: // its client could not tell a deletion from a fault
 		return closing || m.router.deleted(q.uid)

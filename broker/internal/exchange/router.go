@@ -30,6 +30,9 @@ type Options struct {
 	Dial func(context.Context) (*client.Client, error)
 	// Down reports whether another node, named by its fingerprint, is unreachable although most nodes are not.
 	Down func(fingerprint string) bool
+	// ReportMissed tells the node of the exclusive queue with a uid that it has missed a copy. It returns false if it
+	// has to be called again.
+	ReportMissed func(ctx context.Context, uid uint64) bool
 	// Node is the node's key. It is part of the producer id of a Sender.
 	Node [32]byte
 }
@@ -46,6 +49,7 @@ type Router struct {
 	finder   finder        // of all senders; used only within o.Read
 	stopped  atomic.Uint64 // messages that were refused with ErrStopped
 	tooLarge sizeRefusals
+	missed   sync.Map // the uids of the queues for which reportMissed is at work
 
 	dialing sync.Mutex
 	client  *client.Client // guarded by dialing; nil until the first copy

@@ -141,6 +141,8 @@ const (
 	TemporaryLogs = 10
 	// LongAcceptDelays lets a consumer ask the leader to hold its accepts longer on a busy disk.
 	LongAcceptDelays = 10
+	// MissedCopies lets a node report that it has left out an exclusive queue whose node seemed to be down.
+	MissedCopies = 10
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

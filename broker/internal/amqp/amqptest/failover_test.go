@@ -55,6 +55,40 @@ func TestExclusiveQueueIsTakenOverAtOnceAfterADeath(t *testing.T) {
 	})
 }
 
+// Publishers go on without the exclusive queues of a node that is cut off. If the node comes back, the clients that
+// have missed a message learn of it, and the others stay connected.
+func TestExclusiveQueueHasNoSilentGap(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		subscriber, requester, bystander := r.channel(r.connect(2)), r.channel(r.connect(2)), r.channel(r.connect(2))
+		r.Check(claim(subscriber, "events"))
+		r.Check(claim(bystander, "unused"))
+		_, err := consumeReplies(requester, true)
+		r.Check(err)
+		r.Check(requester.Publish("", "unused", false, false, amqp091.Publishing{ReplyTo: "amq.rabbitmq.reply-to"}))
+		unused := r.subscribe(bystander, "unused")
+		address := receive(r, unused).ReplyTo
+		closed := []<-chan *amqp091.Error{closure(subscriber), closure(requester)}
+		p := r.publisher(r.connect(0))
+		p.store("", "events", numbered(0))
+
+		network.Network.Set(relay.Faults{Cut: relay.Isolate(2, false)})
+		for _, key := range []string{"events", address} { // the first is under way when the link fails
+			confirm, err := p.PublishWithDeferredConfirm("", key, false, false, numbered(1))
+			r.Check(err)
+			p.await(confirm, true)
+		}
+		network.Network.Set(relay.Faults{})
+
+		for _, c := range closed {
+			r.wantException(receive(r, c), amqp091.ConnectionForced, "may have missed messages")
+		}
+		p.store("", "unused", numbered(2))
+		r.expect(unused, false, 2)
+	})
+}
+
 // An admin's deletion is no reason to close the connection.
 func TestDeletedExclusiveQueueKeepsItsConnection(t *testing.T) {
 	t.Parallel()
