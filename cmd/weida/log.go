@@ -53,8 +53,17 @@ func newLogStat() *cobra.Command {
 		if err := w.Flush(); err != nil {
 			return err
 		}
+		printSkipped(s.Left)
 		return printUnflushed(s.Groups)
 	})
+}
+
+// printSkipped counts the names in groups/ that no start of the node would read.
+func printSkipped(names []string) {
+	if len(names) > 0 {
+		fmt.Printf("skipped %s in groups/, such as %q: logs of exclusive queues, unfinished logs or unknown files\n",
+			wording.Amount(uint64(len(names)), "name"), names[0])
+	}
 }
 
 // printUnflushed names the groups whose unflushed flag is set.
@@ -83,7 +92,8 @@ func statJSON(s wal.StoreStat) any {
 		Incarnation uint64
 		CleanStop   bool
 		Groups      []group
-	}{fmt.Sprintf("%x", s.Identity.Disk), s.Identity.Incarnation, s.Identity.CleanStop, []group{}}
+		Skipped     int
+	}{fmt.Sprintf("%x", s.Identity.Disk), s.Identity.Incarnation, s.Identity.CleanStop, []group{}, len(s.Left)}
 	for _, g := range s.Groups {
 		one := group{GroupStat: g}
 		if g.Err != nil {
@@ -128,10 +138,12 @@ func newLogVerify() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		in, _ := wal.InspectStore(fsync.OS(), args[0]) // a finding has reported the error
 		if asJSON {
 			err = printJSON("groups", sum.Groups, "files", sum.Files, "records", sum.Records, "bytes", sum.Bytes,
-				"damaged", sum.Damaged, "survived", sum.Survived, "findings", findings)
+				"damaged", sum.Damaged, "survived", sum.Survived, "findings", findings, "skipped", len(in.Left))
 		} else {
+			printSkipped(in.Left)
 			fmt.Printf("%d groups, %d files, %d records, %d bytes read: %d damaged, %d survived\n",
 				sum.Groups, sum.Files, sum.Records, sum.Bytes, sum.Damaged, sum.Survived)
 		}
