@@ -61,7 +61,7 @@ type leaderDisk struct {
 	state     DiskState
 	exhausted bool // it has refused a write, so not even commands fit
 	stalled   bool // a flush has taken longer than an election timeout
-	hung      bool // a flush has taken longer than hungTimeouts
+	hung      bool // a flush has taken hungTimeouts longer than two of the node's other flushes
 }
 
 // mayTransfer reports whether the pause after the last transfer is over. Losing the leadership ends the pause, because
@@ -152,7 +152,8 @@ func (p *diskPolicy) transferIfDegraded(now int64) {
 	if !own.stalled && (own.state == 0 || off.degradedTransfer) || p.raft.transferring() {
 		return
 	}
-	own.exhausted, own.hung = p.host.disk.isExhausted(), responses.stalled(now-hungTimeouts*election)
+	own.exhausted = p.host.disk.isExhausted()
+	own.hung = own.stalled && responses.stalled(now-hungTimeouts*election-2*p.host.slowFlush())
 	best := p.peers.bestTransferee(now, replicating)
 	ahead := p.peers.bestTransferee(now, func(pr memberProgress) bool {
 		return replicating(pr) && pr.match > p.writer.heldIndex(p.marks)

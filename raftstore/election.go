@@ -64,6 +64,8 @@ type election struct {
 	timeout int64
 	prompt  bool   // ReplicaOptions.Prompt
 	jitter  uint64 // differs between the replicas of a group
+	// slowFlush is how long another voter may need to store its vote; see flushTime.
+	slowFlush int64
 	// owesPreVote is set until the first round of a new replica; see replica.grantFirstPreVote.
 	owesPreVote bool
 	electionState
@@ -233,10 +235,10 @@ func (e *election) beginVote(now int64, term Term) {
 
 // awaitVotes is called at every tick and round. The wait for votes, this replica's or another's, does not run out
 // while this replica's own vote is being written: a new term would discard the votes and need the same disks. The
-// other disks then get as long as this one took, and an election timeout.
+// other disks then get as long as this one took, or as its other flushes take, and an election timeout.
 func (e *election) awaitVotes(now int64, writing bool) {
 	if writing && (e.phase == voting || e.phase == deferring) {
-		e.due = max(e.due, now+e.timeout+(now-e.voteAt))
+		e.due = max(e.due, now+e.timeout+max(now-e.voteAt, e.slowFlush))
 	}
 	if e.phase == voting && now >= e.due {
 		e.claim.release()
@@ -246,7 +248,7 @@ func (e *election) awaitVotes(now int64, writing bool) {
 // voteSeen leaves an election timeout to a candidate that has begun a new term, or has got this replica's vote.
 func (e *election) voteSeen(now int64, candidate Member) {
 	e.claim.release()
-	e.phase, e.candidate, e.due = deferring, candidate, now+e.randomTimeout()
+	e.phase, e.candidate, e.due = deferring, candidate, now+e.randomTimeout()+e.slowFlush
 	e.voteAt, e.retryUntil, e.yielded = now, 0, false
 	e.noQuorum, e.alone = false, false
 }

@@ -31,6 +31,7 @@ type Host struct {
 	windows   windowBudget
 	disk      disk
 	slowPeers slowPeers
+	flushTime flushTime
 	idle      idleBudget
 	clock     atomic.Int64  // ticks since NewHost
 	inline    atomic.Uint64 // inline bodies written

@@ -56,11 +56,13 @@ func (r *replica) releaseResponses() {
 	for _, m := range r.writer.takeDeferred() {
 		r.send(m)
 	}
-	for !r.state.halted() {
+	for !r.state.halted() && len(r.writer.responses.list) > 0 {
+		since := r.writer.responses.list[0].at
 		list := r.writer.responses.next(r.marks.Flushed, r.writer.earlyIndex(r.marks.Written), r.writer.hard.done)
 		if list == nil {
 			return
 		}
+		r.disks.flushed(r.now - since)
 		for _, m := range list {
 			if m.GetTo() == uint64(r.rid) {
 				r.raft.step(m)
