@@ -71,7 +71,6 @@ func TestStoppingNodeHoldsNoAck(t *testing.T) {
 			time.Sleep(2 * time.Millisecond)
 		}
 		wantStored := func(when string, acks uint64) {
-			time.Sleep(100 * time.Millisecond)
 			if got := c.Live("q").Accepted; got != acks {
 				t.Fatalf("%s, %d acks are stored, want %d", when, got, acks)
 			}
@@ -80,10 +79,12 @@ func TestStoppingNodeHoldsNoAck(t *testing.T) {
 		c.Check(first.Ack(false))
 		broker.HandOver(c.Nodes[front])
 		broker.HandOver(c.Nodes[third])
+		time.Sleep(100 * time.Millisecond)
 		wantStored("while the leader runs", 0)
 		broker.HandOver(c.Nodes[leader])
-		wantStored("when it begins to stop", 1)
+		wantStored("before it hands over", 1)
 		c.Check(second.Ack(false))
+		time.Sleep(100 * time.Millisecond)
 		wantStored("after a further ack", 2)
 	})
 }

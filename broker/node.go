@@ -22,6 +22,7 @@ import (
 	"weida/broker/internal/latency"
 	"weida/broker/internal/operations"
 	"weida/broker/internal/session"
+	"weida/broker/queue"
 	"weida/internal/cluster/placement"
 	"weida/internal/host/memory"
 )
@@ -256,15 +257,27 @@ func (n *Node) leaveBeforeRemoval(ctx context.Context) {
 
 // handOver moves the leaderships to other nodes, as far as there are any to take them.
 func (n *Node) handOver() {
-	n.stopping.Store(true)
-	for _, q := range n.cluster.Queues.All() {
-		q.ProposeDelayed() // the nodes that could repeat these accepts may be stopping too
-	}
+	n.commitHeldAccepts()
 	host := n.storage.host
 	host.HandOver()
 	for began := time.Now(); host.HandingOver() && time.Since(began) < handOverTimeout; {
 		time.Sleep(2 * time.Millisecond)
 	}
+}
+
+// commitHeldAccepts stores the accepts that wait for a later entry, and lets no further ones wait long. A transfer of
+// the leadership would drop them, and the nodes that could repeat them may be stopping too.
+func (n *Node) commitHeldAccepts() {
+	n.stopping.Store(true)
+	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
+	defer cancel()
+	var commits sync.WaitGroup
+	for _, q := range n.cluster.Queues.All() {
+		if q.ProposeDelayed() {
+			commits.Go(func() { _, _ = q.Ask(ctx, queue.Continue()) }) // the node stops also if this fails
+		}
+	}
+	commits.Wait()
 }
 
 // release closes the groups, the links, the port and the store, as far as they were opened.

@@ -51,8 +51,12 @@ func (c *Consumer) DelayAcceptsLonger(busy func() bool) {
 // ProposeDelayed ends that wait for the accepts so far.
 func (c *Consumer) ProposeDelayed() { c.q.ProposeDelayed() }
 
-// ProposeDelayed proposes the accepts that wait for the queue's next entry.
-func (q *Queue) ProposeDelayed() { _ = q.proposer.proposeHeld() } // after an error, the timer tries again
+// ProposeDelayed proposes the accepts that wait for the queue's next entry, and reports whether there were any.
+func (q *Queue) ProposeDelayed() bool {
+	held := q.proposer.held.any.Load()
+	_ = q.proposer.proposeHeld() // after an error, the timer tries again
+	return held
+}
 
 // HasProposals reports whether this node may have taken a command that it has not applied yet.
 func (q *Queue) HasProposals() bool {
