@@ -23,7 +23,8 @@ type Volume struct {
 
 const (
 	volumeFileBytes = 32 << 20
-	volumeWriters   = 16
+	// The writers keep so many writes under way that a volume's limits decide, and not its latency.
+	smallWriters, largeWriters = 128, 16
 	// A volume may allow a burst after a pause, so the writes of volumeWarmUp do not count.
 	volumeWarmUp   = 300 * time.Millisecond
 	volumeMeasured = 700 * time.Millisecond
@@ -62,22 +63,22 @@ func measureVolume(ctx context.Context, f *os.File) (v Volume, err error) {
 	if err != nil {
 		return v, err
 	}
-	if v.RequestsPerSecond, err = writeRate(ctx, f, data[:small]); err != nil {
+	if v.RequestsPerSecond, err = writeRate(ctx, f, data[:small], smallWriters); err != nil {
 		return v, err
 	}
-	writes, err := writeRate(ctx, f, data)
+	writes, err := writeRate(ctx, f, data, largeWriters)
 	v.BytesPerSecond = writes * large
 	return v, err
 }
 
 // writeRate writes data to scattered places of f from several goroutines, and returns the writes a second.
-func writeRate(ctx context.Context, f *os.File, data []byte) (float64, error) {
+func writeRate(ctx context.Context, f *os.File, data []byte, writers int) (float64, error) {
 	const stride = 1031 // a prime, so that the writes visit every place and no two in a row are adjacent
 	places := int64(volumeFileBytes / len(data))
 	from := time.Now().Add(volumeWarmUp)
 	var next, counted atomic.Int64
 	var all sync.WaitGroup
-	errs := make([]error, volumeWriters)
+	errs := make([]error, writers)
 	for i := range errs {
 		all.Go(func() {
 			for errs[i] == nil && ctx.Err() == nil && time.Since(from) < volumeMeasured {
