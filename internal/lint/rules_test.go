@@ -65,6 +65,16 @@ func TestRules(t *testing.T) {
 		{switches, "wal/a.go", "const s = \"WEIDA_SWITCH_OFF\"", "only tests"},
 		{switches, "wal/switchoff.go", "var x = &off.gate", ""},
 		{switches, "wal/a_test.go", "func f() { off.gate = true }", ""},
+
+		{denseForms, "wal/a.go", "func f() { if open(); refused != nil {} }", "line of its own"},
+		{denseForms, "wal/a.go", "func f() { if n++; n > 1 {} }", "line of its own"},
+		{denseForms, "wal/a.go", "func f() { if h.long = long; long {} }", "line of its own"},
+		{denseForms, "wal/a.go", "func f() { if n = g(); n > 1 {} }", "line of its own"},
+		{denseForms, "wal/a.go", "func f() { if n := g(); n > 1 {} }", ""},
+		{denseForms, "wal/a.go", "func f() { if n, err = g(); err != nil {} }", ""},
+		{denseForms, "wal/a.go", "var _ = a && b || c", "brackets"},
+		{denseForms, "wal/a.go", "var _ = a || b && c", "brackets"},
+		{denseForms, "wal/a.go", "var _ = (a && b) || c", ""},
 	} {
 		s, err := parse(r.name, []byte("package wal\n\n"+r.text+"\n"))
 		if err != nil {
