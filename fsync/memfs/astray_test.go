@@ -47,8 +47,9 @@ func TestAstray(t *testing.T) {
 	}
 }
 
-// A removed file that reappears, because its directory was not flushed, takes part in no misdirected write.
+// A removed file that reappears, because its directory was not flushed, is the source of no misdirected write.
 func TestAstrayRemoved(t *testing.T) {
+	reappeared := 0
 	for seed := range uint64(20) {
 		d := newDisk(t)
 		f := d.create("/d/a")
@@ -57,5 +58,14 @@ func TestAstrayRemoved(t *testing.T) {
 		d.write(f, 0, strings.Repeat("a", 2048))
 		d.ok(d.Remove("/d/a"))
 		d.PowerCut(memfs.KeepAstray, rand.New(rand.NewPCG(seed, 1)))
+		if _, err := d.Bytes("/d/a"); err == nil {
+			reappeared++
+		}
+		if d.Astray() != 0 {
+			t.Errorf("seed %d: %d sectors are misdirected", seed, d.Astray())
+		}
+	}
+	if reappeared == 0 {
+		t.Error("the removed file never reappeared")
 	}
 }
