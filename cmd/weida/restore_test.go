@@ -151,10 +151,15 @@ func TestRestoreClosesACycle(t *testing.T) {
 	s := newRestoreSite(t)
 	s.apply("a", "delivery: {deadLetterQueue: b, ttl: 1h}", "")
 	s.apply("b", "delivery: {deadLetterQueue: c, ttl: 1h}", "")
+	s.run(0, "", "pub a job")
 	s.run(0, "", "backup --out b")
 	s.apply("c", "delivery: {deadLetterQueue: a, ttl: 1h}", onTarget)
-	s.run(0, "", "restore b --dry-run"+onTarget)
+	s.run(0, "would load", "restore b --dry-run"+onTarget)
 	s.run(0, "", "restore b"+onTarget)
+	for _, queue := range []string{"a", "b", "c"} { // the restored message goes once around
+		s.run(0, "job", "sub "+queue+" --count 1 --settle reject"+onTarget)
+	}
+	s.until("job", 1, "peek a"+onTarget)
 }
 
 // A dry run fails while a node is down whose confirmation the run would wait for.
