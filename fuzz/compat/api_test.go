@@ -19,7 +19,7 @@ import (
 const (
 	apiFile       = "api.txt"
 	additionsFile = "testdata/api-additions.txt"
-	additionsHead = "# The exported Go names added since the latest release: one a line, sorted, edited by hand.\n" +
+	additionsHead = "# The exported Go names added since the latest release. Each group has a reason, and is sorted.\n" +
 		"# A release promises each of them for ever, so prefer an unexported name or an internal package."
 )
 
@@ -35,9 +35,39 @@ func TestExportedAPI(t *testing.T) {
 		now := slices.DeleteFunc(slices.Clone(changed), func(s string) bool { return subject(s) != subject(line) })
 		t.Errorf("released: %s\n   today: %s", line, cmp.Or(strings.Join(now, "; "), "gone"))
 	}
-	for _, problem := range checkAdditions(today.additions(released), readLines(t, additionsFile)) {
+	var listed []string
+	for _, group := range readAdditions(t) {
+		if len(group.reason) == 0 || !slices.IsSorted(group.names) {
+			t.Errorf("%s: the group %v must give its reason in a comment, and be sorted", additionsFile, group.names)
+		}
+		listed = append(listed, group.names...)
+	}
+	slices.Sort(listed)
+	for _, problem := range checkAdditions(today.additions(released), listed) {
 		t.Error(problem)
 	}
+}
+
+// additionGroup is a paragraph of additionsFile: lines of comment, and the names that they justify.
+type additionGroup struct{ reason, names []string }
+
+func readAdditions(t *testing.T) (groups []additionGroup) {
+	data, err := os.ReadFile(additionsFile)
+	must(t, err)
+	for paragraph := range strings.SplitSeq(strings.TrimPrefix(string(data), additionsHead), "\n\n") {
+		var group additionGroup
+		for line := range strings.SplitSeq(paragraph, "\n") {
+			if strings.HasPrefix(line, "#") {
+				group.reason = append(group.reason, line)
+			} else if line != "" {
+				group.names = append(group.names, line)
+			}
+		}
+		if len(group.names) > 0 {
+			groups = append(groups, group)
+		}
+	}
+	return groups
 }
 
 // checkAdditions compares the names that were added since the latest release with the lines of additionsFile.
@@ -68,8 +98,14 @@ func generateAPI(t *testing.T, r *release) {
 	api := listAPI(loadPackages(t, r.source(t)), readFacts(t, apiFile, r.earlier())).declared
 	writeFacts(t, r, apiFile, api)
 	released := subjects(api)
-	unreleased := slices.DeleteFunc(readLines(t, additionsFile), func(name string) bool { return released[name] })
-	writeLines(t, additionsFile, append([]string{additionsHead}, unreleased...))
+	lines := []string{additionsHead}
+	for _, group := range readAdditions(t) {
+		unreleased := slices.DeleteFunc(group.names, func(name string) bool { return released[name] })
+		if len(unreleased) > 0 {
+			lines = slices.Concat(lines, []string{""}, group.reason, unreleased)
+		}
+	}
+	writeLines(t, additionsFile, lines)
 }
 
 // loadPackages reads the compiler's export data for the packages of a module that other modules can import.
