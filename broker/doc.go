@@ -1,4 +1,4 @@
-// Package broker runs a node. It owns the node's configuration, wires its parts together, and shuts them down in order.
+// Package broker is for users who embed a node in a program. It configures the node's parts, and starts and stops them.
 //
 // A [Node] is one process with one data directory and one key pair. It serves queues over QUIC to the clients whose
 // keys it trusts. Its parts are:

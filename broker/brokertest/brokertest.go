@@ -1,4 +1,4 @@
-// Package brokertest starts a weida node inside an application's test, with its queues and a connected client.
+// Package brokertest is for users who test an application. It starts a node, with its queues and a connected client.
 //
 //	func TestOrders(t *testing.T) {
 //		b := brokertest.Start(t, "orders")

@@ -1,4 +1,4 @@
-// Package simplelog is a write-ahead log for any Go program: append records, read them by index, and trim the old ones.
+// Package simplelog is for users who need a write-ahead log: append records, read them by index, and trim the old ones.
 //
 //	log, err := simplelog.Open("data")
 //	index, err := log.Append([]byte("hello")) // returns when the record is flushed

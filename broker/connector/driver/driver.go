@@ -1,4 +1,4 @@
-// Package driver defines what a connector needs from another message broker.
+// Package driver is for users who connect weida to another message broker. It defines what a connector needs from it.
 //
 // A driver translates one protocol. It keeps no state on disk, retries nothing and logs nothing. After any error the
 // connector closes the Source or Sink, waits, and opens a new one. Package connector does the batching, the retries and
