@@ -1,5 +1,5 @@
-// Package client is the Go client of weida. It owns a program's connections, finds each queue's leader, and reopens
-// lost streams.
+// Package client is for users who publish, consume and read in Go. It owns a program's connections, finds each queue's
+// leader, and reopens lost streams.
 //
 // # Overview
 //
@@ -56,5 +56,5 @@
 // and was not replaced, and *ProtocolError that the broker violated the protocol. Calls also return ErrClosed and
 // ctx's error. A Producer or Consumer that has ended stays ended; open another one.
 //
-// docs/reference/client-protocol.md specifies the protocol.
+// docs/internals/client-protocol.md specifies the protocol.
 package client

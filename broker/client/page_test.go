@@ -12,7 +12,7 @@ import (
 
 // The protocol page has the same connection limits as the code. Package wire tests its frames.
 func TestPageHasTheNumbers(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/client-protocol.md")
+	text, err := os.ReadFile("../../docs/internals/client-protocol.md")
 	must(t, err)
 	page := strings.Join(strings.Fields(string(text)), " ") // however it is wrapped
 	for _, says := range []string{

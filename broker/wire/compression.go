@@ -1,6 +1,6 @@
 package wire
 
-// Compressed bodies need MaintenanceVersion. docs/reference/client-protocol.md has their format.
+// Compressed bodies need MaintenanceVersion. docs/internals/client-protocol.md has their format.
 
 // Codec says how a body is compressed. Numbers are never reused.
 type Codec uint8

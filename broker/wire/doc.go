@@ -1,7 +1,7 @@
 // Package wire owns the frames of the client protocol, the evidence levels and the table of error codes.
 //
 // A stream is a sequence of frames. Each has a type, a payload length and a payload; the first two are QUIC varints.
-// docs/reference/client-protocol.md specifies every frame.
+// docs/internals/client-protocol.md specifies every frame.
 //
 // # Guarantees
 //

@@ -41,7 +41,7 @@ var (
 // protocolPage returns the page, and its frames with the encodings that the page's rules give their fields.
 func protocolPage(t *testing.T) (text string, frames []described) {
 	t.Helper()
-	b, err := os.ReadFile("../../docs/reference/client-protocol.md")
+	b, err := os.ReadFile("../../docs/internals/client-protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
