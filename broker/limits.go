@@ -26,7 +26,7 @@ const messageMaxDefault = 1 << 30
 // LimitRow describes one limit: its default, and what happens beyond it.
 type LimitRow struct{ Name, Default, Beyond string }
 
-// Limits lists the limits of a node. A test compares it with the table in docs/reference/limits.md.
+// Limits lists the limits of a node. TestLimitsPage writes the tables of docs/reference/limits.md from it.
 func Limits() []LimitRow {
 	return slices.Concat(queueLimits(), routingLimits(), nodeLimits(), policyLimits(), kafkaLimits(), amqpLimits())
 }
