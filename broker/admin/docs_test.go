@@ -174,22 +174,63 @@ func TestPageCodes(t *testing.T) {
 	}
 }
 
-// The page names every route that there is.
-func TestPageRoutes(t *testing.T) {
-	text, _ := apiPage(t)
-	h := newHandler(nil, Options{})
-	for _, rt := range h.routes {
-		path := strings.NewReplacer("{name}", "NAME", "{reader}", "READER").Replace(rt.Path)
-		if strings.HasPrefix(path, "/v1/connectors") || strings.HasPrefix(path, "/page.") {
-			continue // as those of queues; and what the page loads
-		}
-		tail := path[strings.LastIndexByte(path, '/'):]
-		node := strings.Replace(path, "NAME", "NODE", 1)
-		if !strings.Contains(text, rt.Method+" "+path+"`") && !strings.Contains(text, "`"+path+"`") &&
-			!strings.Contains(text, "`…"+tail+"`") && !strings.Contains(text, rt.Method+" "+node+"`") {
-			t.Errorf("the page does not name %s %s", rt.Method, path)
-		}
+// generatedPart compares the named part of a reference page with want, or writes it.
+func generatedPart(t *testing.T, page, name, want string) {
+	t.Helper()
+	file := "../../docs/reference/" + page
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
 	}
+	begin, end := "<!-- generated: "+name+" -->\n", "<!-- end -->\n"
+	before, rest, _ := strings.Cut(string(text), begin)
+	got, after, ok := strings.Cut(rest, end)
+	want = "\n" + want + "\n"
+	switch {
+	case !ok:
+		t.Fatalf("%s has no generated part %q", page, name)
+	case *update:
+		if err := os.WriteFile(file, []byte(before+begin+want+end+after), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	case got != want:
+		t.Errorf("%s: the part %q differs from the code; run this test with -update", page, name)
+	}
+}
+
+// The page of routes has every route with its permission and its parameters.
+func TestRoutesPage(t *testing.T) {
+	placeholders := strings.NewReplacer("{name}", "NAME", "{reader}", "READER")
+	anchor := strings.NewReplacer(" ", "-", "/", "", ".", "")
+	routes := "| request | needs | purpose |\n|---|---|---|\n"
+	var sections []string
+	for _, rt := range newHandler(nil, Options{}).routes {
+		request := rt.Method + " " + placeholders.Replace(rt.Path)
+		cell := "`" + request + "`"
+		if len(rt.Params)+len(rt.Headers) > 0 {
+			cell = fmt.Sprintf("[%s](#%s)", cell, anchor.Replace(strings.ToLower(request)))
+			sections = append(sections, "### "+request+"\n\n"+parameterTable(rt))
+		}
+		routes += fmt.Sprintf("| %s | `%s` | %s |\n", cell, rt.Needs, rt.Summary)
+	}
+	generatedPart(t, "routes.md", "routes", routes)
+	generatedPart(t, "routes.md", "parameters", strings.Join(sections, "\n"))
+}
+
+func parameterTable(rt httpapi.Route) string {
+	table := "| parameter | meaning |\n|---|---|\n"
+	for _, p := range rt.Params {
+		table += fmt.Sprintf("| `%s` | %s |\n", p.Name, p.Doc)
+	}
+	for _, h := range rt.Headers {
+		table += fmt.Sprintf("| the header `%s` | %s |\n", h.Name, h.Doc)
+	}
+	return table
+}
+
+// The page says which version of a quorum's description has each field.
+func TestPageVersions(t *testing.T) {
+	text, _ := apiPage(t)
 	for name := range sinceVersion {
 		if !strings.Contains(text, fmt.Sprintf("`%s` | %d |", name, sinceVersion[name])) {
 			t.Errorf("the page does not say since when there is %s", name)

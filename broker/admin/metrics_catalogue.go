@@ -2,7 +2,7 @@ package admin
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metric describes one metric family. A test checks that docs/reference/metrics.md lists them all.
+// metric describes one metric family. TestMetricsPage writes the tables of docs/reference/metrics.md from them.
 type metric struct {
 	name   string
 	kind   prometheus.ValueType // UntypedValue means a histogram

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -239,18 +240,30 @@ func (n *oddNode) Registry() Registry {
 // The page of metrics lists every family with its type, its labels and its help, in the order of the catalogue, and
 // names no other.
 func TestMetricsPage(t *testing.T) {
+	generatedPart(t, "metrics.md", "sumFamilies", familyTable(sumFamilies))
+	generatedPart(t, "metrics.md", "queueFamilies", familyTable(queueFamilies))
 	text, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := regexp.MustCompile("(?m)^\\| `weida_[a-z_]+` \\|.*$").FindAllString(string(text), -1)
+	known := make(map[string]bool)
+	for _, m := range slices.Concat(sumFamilies, queueFamilies) {
+		known[m.name] = true
+	}
+	for _, name := range regexp.MustCompile(`weida_[a-z_]*[a-z]\b`).FindAllString(string(text), -1) {
+		if !known[name] && name != "weida_queue" && name != "weida_queues" {
+			t.Errorf("the page names %s", name)
+		}
+	}
+}
+
+func familyTable(families []metric) string {
 	kinds := map[prometheus.ValueType]string{
 		prometheus.CounterValue: "counter", prometheus.GaugeValue: "gauge", prometheus.UntypedValue: "histogram",
 	}
 	sinceStart := regexp.MustCompile(`,? since (the node|it) started([.,:])`)
-	known := make(map[string]bool)
-	var want []string
-	for _, m := range append(append([]metric(nil), sumFamilies...), queueFamilies...) {
+	table := "| family | type | labels | meaning |\n|---|---|---|---|\n"
+	for _, m := range families {
 		label := ""
 		if len(m.labels) > 0 {
 			label = " `" + strings.Join(m.labels, "`, `") + "`"
@@ -259,17 +272,9 @@ func TestMetricsPage(t *testing.T) {
 		if m.kind == prometheus.CounterValue {
 			help = sinceStart.ReplaceAllString(help, "$2") // the page says that once
 		}
-		want = append(want, fmt.Sprintf("| `%s` | %s |%s | %s |", m.name, kinds[m.kind], label, help))
-		known[m.name] = true
+		table += fmt.Sprintf("| `%s` | %s |%s | %s |\n", m.name, kinds[m.kind], label, help)
 	}
-	if d := cmp.Diff(want, got); d != "" {
-		t.Errorf("docs/reference/metrics.md (-want +got):\n%s\nthe rows are:\n%s", d, strings.Join(want, "\n"))
-	}
-	for _, name := range regexp.MustCompile(`weida_[a-z_]*[a-z]\b`).FindAllString(string(text), -1) {
-		if !known[name] && name != "weida_queue" && name != "weida_queues" {
-			t.Errorf("the page names %s", name)
-		}
-	}
+	return table
 }
 
 // Names follow the Prometheus conventions: base units, and _total for counters.
