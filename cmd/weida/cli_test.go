@@ -1,15 +1,16 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"weida/cmd/weida/internal/exit"
 )
@@ -31,18 +32,21 @@ func leaves(t *testing.T) map[string]*cobra.Command {
 	return all
 }
 
+const cliPage = "../../docs/reference/cli.md"
+
+var update = flag.Bool("update", false, "write the generated parts of the command reference")
+
 var (
-	cliHeading = regexp.MustCompile(`(?m)^## (.+)$`)
-	cliFlagRow = regexp.MustCompile("(?m)^\\| (`-[^|]+) \\| (.+) \\|$")
-	cliFlag    = regexp.MustCompile("(?:`-(\\w)`, )?`--([a-z-]+)(?: ([A-Z=]+))?`")
-	cliDefault = regexp.MustCompile("default `([^`]+)`$")
-	cliCode    = regexp.MustCompile("`([^`]+)`")
+	cliHeading   = regexp.MustCompile(`(?m)^## (.+)$`)
+	cliGenerated = regexp.MustCompile(`(?s)<!-- generated: .*?<!-- end -->\n`)
+	// helpCode matches a code span of a help text, or what should be one on the page.
+	helpCode = regexp.MustCompile("`[^`]+`|--[a-z][a-z-]*|-o (?:json|yaml)|[*#]|\\$[A-Z_]+")
 )
 
 // sections are the parts of the page of the command line, by their headings.
 func sections(t *testing.T) map[string]string {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "cli.md"))
+	b, err := os.ReadFile(cliPage)
 	must(t, err)
 	text := string(b)
 	parts := make(map[string]string)
@@ -61,27 +65,30 @@ func sections(t *testing.T) map[string]string {
 // notCommands are the sections that are about no command.
 var notCommands = []string{"", "Shared flags", "Exit status", "Errors", "Files of dev"}
 
-// TestCLIPage: the page has a section for every command with every flag as it is, and no others.
+// TestCLIPage: the page has a section for every command, which begins with its help, and no others.
 func TestCLIPage(t *testing.T) {
 	parts := sections(t)
 	commands := leaves(t)
-	shared := sharedFlags(t, parts["Shared flags"], commands)
+	content, err := os.ReadFile(cliPage)
+	must(t, err)
+	page := string(content)
 	for name, cmd := range commands {
 		text, ok := parts[name]
 		if !ok {
 			t.Errorf("the page has no section %q", name)
 			continue
 		}
-		use := strings.TrimSuffix(cmd.CommandPath(), " "+cmd.Name()) + " " + strings.SplitN(cmd.Use, " ", 2)[0]
-		if !strings.Contains(text, "`"+use) {
-			t.Errorf("%s: the page does not show `%s …`", name, use)
+		heading := "\n## " + name + "\n\n"
+		want := heading + helpSection(cmd)
+		if *update {
+			page = strings.Replace(page, heading+cliGenerated.FindString(text), want, 1)
 		}
-		want, got := flagsOf(cmd), append(flagsIn(text), shared[name]...)
-		slices.Sort(got)
-		if !slices.Equal(got, want) {
-			t.Errorf("%s: the page has the flags\n%s\nthe command has\n%s", name, strings.Join(got, "\n"),
-				strings.Join(want, "\n"))
+		if !strings.Contains(page, want) {
+			t.Errorf("the section %q does not begin with the command's help; run this test with -update", name)
 		}
+	}
+	if *update {
+		must(t, os.WriteFile(cliPage, []byte(page), 0o644))
 	}
 	for name := range parts {
 		if commands[name] == nil && !slices.Contains(notCommands, name) {
@@ -95,66 +102,42 @@ func TestCLIPage(t *testing.T) {
 	}
 }
 
-// usageFlag finds a flag in a help text, with its shorthand and what its value is called.
-var usageFlag = regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([a-z-]+)(?: ([A-Z=]+))?(?: |$)`)
-
-func flagsOf(cmd *cobra.Command) (flags []string) {
-	set := cmd.LocalNonPersistentFlags()
-	for _, m := range usageFlag.FindAllStringSubmatch(set.FlagUsages(), -1) {
-		f := set.Lookup(m[2])
-		if f == nil || f.Name == "help" {
-			continue
-		}
-		def := f.DefValue
-		if slices.Contains([]string{"false", "0", "0s", "[]"}, def) { // the page states no such default
-			def = ""
-		}
-		flags = append(flags, fmt.Sprintf("-%s --%s %s %s", m[1], m[2], m[3], def))
+// helpSection returns the usage, the description and the flags of a command as Markdown.
+func helpSection(cmd *cobra.Command) string {
+	summary := strings.ToUpper(cmd.Short[:1]) + cmd.Short[1:] + "."
+	text := fmt.Sprintf("<!-- generated: %s --help -->\n%s\n\n```text\n%s %s\n```\n\n", cmd.CommandPath(),
+		helpMarkdown(summary), cmd.Parent().CommandPath(), cmd.Use)
+	if cmd.Long != "" {
+		text += helpMarkdown(strings.TrimSpace(cmd.Long)) + "\n\n"
 	}
-	slices.Sort(flags)
-	return flags
+	var rows strings.Builder
+	flags := cmd.Flags()
+	flags.SortFlags = false // related flags are declared together
+	flags.VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			rows.WriteString(flagRow(f))
+		}
+	})
+	if rows.Len() > 0 {
+		text += "| flag | meaning |\n|---|---|\n" + rows.String() + "\n"
+	}
+	return text + "<!-- end -->\n"
 }
 
-// flagsIn returns the flags in the first column of a text's tables, each with the default that ends its row.
-func flagsIn(text string) (flags []string) {
-	for _, row := range cliFlagRow.FindAllStringSubmatch(text, -1) {
-		def := ""
-		if m := cliDefault.FindStringSubmatch(row[2]); m != nil {
-			def = m[1]
-		}
-		for _, m := range cliFlag.FindAllStringSubmatch(row[1], -1) {
-			flags = append(flags, fmt.Sprintf("-%s --%s %s %s", m[1], m[2], m[3], def))
-		}
+func flagRow(f *pflag.Flag) string {
+	value, usage := pflag.UnquoteUsage(f)
+	names := "`" + strings.TrimSpace("--"+f.Name+" "+value) + "`"
+	if f.Shorthand != "" {
+		names = "`-" + f.Shorthand + "`, " + names
 	}
-	return flags
+	if !slices.Contains([]string{"", "false", "0", "0s", "[]"}, f.DefValue) {
+		usage += "; default `" + f.DefValue + "`"
+	}
+	return "| " + names + " | " + strings.ReplaceAll(helpMarkdown(usage), "|", `\|`) + " |\n"
 }
 
-// sharedFlags returns the flags that the table of shared flags gives each command. "node …" means all below node.
-func sharedFlags(t *testing.T, table string, commands map[string]*cobra.Command) map[string][]string {
-	t.Helper()
-	flags := make(map[string][]string)
-	for _, row := range cliFlagRow.FindAllStringSubmatch(table, -1) {
-		list, _, _ := strings.Cut(row[2], " | ")
-		named := make(map[string]bool)
-		for _, m := range cliCode.FindAllStringSubmatch(list, -1) {
-			before := len(named)
-			prefix, below := strings.CutSuffix(m[1], "…")
-			for name := range commands {
-				if name == m[1] || below && strings.HasPrefix(name, prefix) {
-					named[name] = true
-				}
-			}
-			if len(named) == before {
-				t.Errorf("%s: there is no command %q", row[1], m[1])
-			}
-		}
-		for name := range commands {
-			if named[name] != strings.HasPrefix(list, "all except") {
-				flags[name] = append(flags[name], flagsIn(row[0])...)
-			}
-		}
-	}
-	return flags
+func helpMarkdown(help string) string {
+	return helpCode.ReplaceAllStringFunc(help, func(code string) string { return "`" + strings.Trim(code, "`") + "`" })
 }
 
 // TestHelp: every command says what it does, shows an example that names it, and its examples parse.

@@ -49,32 +49,36 @@ func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:
 
 // The reference names each field and its flag. A row that exists may say more than the table.
 func TestReferenceFollowsTheTable(t *testing.T) {
-	// insert puts a text before next, unless the page has mention.
-	insert := func(file, mention, next, added string) {
-		follow(t, "docs/reference/"+file, func(text string) string {
-			if strings.Count(text, next) != 1 {
-				t.Fatalf("%s must have %q once", file, next)
+	const next = "| `singleActiveConsumer` |" // a new row goes before this one
+	follow(t, "docs/reference/manifests.md", func(text string) string {
+		if strings.Count(text, next) != 1 {
+			t.Fatalf("manifests.md must have %q once", next)
+		}
+		for _, f := range All {
+			name := "`" + strings.TrimPrefix(f.Path, "delivery.") + "`"
+			if strings.Contains(text, name) {
+				continue
 			}
-			if strings.Contains(text, mention) {
-				return text
-			}
-			return strings.Replace(text, next, added+next, 1)
-		})
+			blank, _, _ := strings.Cut(f.Blank, ";")
+			meaning := capitalize(strings.ReplaceAll(f.Usage, "`", ""))
+			row := fmt.Sprintf("| %s | %s | %s. |\n", name, cmp.Or(blank, "`false`"), meaning)
+			text = strings.Replace(text, next, row+next, 1)
+		}
+		return text
+	})
+	page, err := os.ReadFile(root + "docs/reference/cli.md")
+	if err != nil {
+		t.Fatal(err)
 	}
 	for _, f := range All {
 		shown := "`--" + f.Flag() + "`"
-		if parts := strings.Split(f.Usage, "`"); len(parts) > 1 {
+		parts := strings.Split(f.Usage, "`")
+		if len(parts) > 1 {
 			shown = "`--" + f.Flag() + " " + parts[1] + "`"
 		}
-		name, inDelivery := strings.CutPrefix(f.Path, "delivery.")
-		next := "`--group-messages N` |"
-		if inDelivery {
-			next = "`--single-active-consumer` |"
+		if !strings.Contains(string(page), shown) {
+			t.Errorf("cli.md lacks %s; run `go test ./cmd/weida -run TestCLIPage -update`", shown)
 		}
-		insert("cli.md", shown, next, shown+", ")
-		blank, _, _ := strings.Cut(f.Blank, ";")
-		insert("manifests.md", "`"+name+"`", "| `singleActiveConsumer` |", fmt.Sprintf("| `%s` | %s | %s. |\n", name,
-			cmp.Or(blank, "`false`"), capitalize(strings.ReplaceAll(f.Usage, "`", ""))))
 	}
 }
 
