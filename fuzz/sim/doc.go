@@ -52,7 +52,7 @@
 //
 // # Work runs
 //
-// Each seed has eleven runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has twelve runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -10,27 +11,32 @@ import (
 
 const faultsPage = "../../docs/internals/faults.md"
 
+var updatePage = flag.Bool("update", false, "write the generated part of the page of faults")
+
 // The page repeats the table, and the table covers every fault that can be simulated.
 func TestMatrixIsOnThePage(t *testing.T) {
 	text, err := os.ReadFile(faultsPage)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## In the simulator\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	var want []string
+	want := "\n| counted as | fault of the matrix | how it is made |\n|---|---|---|\n"
 	for _, f := range matrix {
 		list := strings.Trim(fmt.Sprint(f.rows), "[]")
-		want = append(want, fmt.Sprintf("| %s | %s | %s |", f.kind, strings.ReplaceAll(list, " ", ", "), f.how))
+		want += fmt.Sprintf("| %s | %s | %s |\n", f.kind, strings.ReplaceAll(list, " ", ", "), f.how)
 	}
-	var got []string
-	for line := range strings.Lines(section) {
-		if strings.HasPrefix(line, "| ") {
-			got = append(got, strings.TrimSpace(line))
+	const begin, end = "<!-- generated: matrix -->\n", "<!-- end -->\n"
+	want += "\n"
+	before, rest, _ := strings.Cut(string(text), begin)
+	table, after, ok := strings.Cut(rest, end)
+	switch {
+	case !ok:
+		t.Fatalf("%s has no generated part", faultsPage)
+	case *updatePage:
+		if err := os.WriteFile(faultsPage, []byte(before+begin+want+end+after), 0o644); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if len(got) == 0 || !slices.Equal(got[1:], want) {
-		t.Errorf("%s: the table differs from the one in the code, which is\n%s", faultsPage, strings.Join(want, "\n"))
+	case table != want:
+		t.Errorf("%s: the table differs from the one in the code; run this test with -update", faultsPage)
 	}
 	all := []int{1, 2, 3, 4, 5, 6, 9, 17, 18, 19, 20, 21, 22, 23, 24, 29, 30, 39, 47}
 	if got := rows(); !slices.Equal(got, all) {
