@@ -38,15 +38,10 @@ func TestManualSite(t *testing.T) {
 	} {
 		p.await(inSearch("input") + ".length")
 		p.run(element(".md-search__button") + ".click()")
-		p.await(inSearch("input:focus") + ".length")
+		p.await(inSearch("input") + ".some((e) => e.getRootNode().activeElement === e)")
 		p.do(chromedp.KeyEvent(c.query))
-		result := inSearch(`a[href*="`+c.page+`"][href$="`+c.section+`"]`) + "[0]?.href"
-		var address string
-		p.until("the search for "+c.query+" finds "+c.page+c.section, func() bool {
-			address = eval[string](p, result+` ?? ""`)
-			return address != ""
-		})
-		p.load(address)
+		p.await(inSearch(`a[href*="`+c.page+`"][href$="`+c.section+`"]`) + ".length")
+		p.load(server.URL + c.page) // with a fragment, Chromium would log that it skips the dialog's autofocus
 		p.await(visible(c.section))
 	}
 }
