@@ -141,7 +141,7 @@ func newLogVerify() *cobra.Command {
 		in, _ := wal.InspectStore(fsync.OS(), args[0]) // a finding has reported the error
 		if asJSON {
 			err = printJSON("groups", sum.Groups, "files", sum.Files, "records", sum.Records, "bytes", sum.Bytes,
-				"damaged", sum.Damaged, "survived", sum.Survived, "findings", findings, "skipped", len(in.Left))
+				"skipped", len(in.Left), "damaged", sum.Damaged, "survived", sum.Survived, "findings", findings)
 		} else {
 			printSkipped(in.Left)
 			fmt.Printf("%d groups, %d files, %d records, %d bytes read: %d damaged, %d survived\n",
