@@ -116,6 +116,7 @@ var layerTable = []layer{
 		"github.com/quic-go/quic-go", "os log",
 	},
 	{"broker/internal/amqp/frame", "", "", system},
+	{"broker/internal/amqp/credit", "", "", system + " sync context"},
 	{"broker/internal/access", "broker/endpoint broker/control internal/protocol/routing", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{

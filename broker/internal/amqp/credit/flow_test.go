@@ -1,0 +1,106 @@
+package credit
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A script begins with one consumer that has a count of 10. A number is a basic.qos, and a duration passes.
+func TestCountOfARunningConsumer(t *testing.T) {
+	for script, want := range map[string]uint64{
+		"3":                        3,
+		"3 consume":                10,
+		"30 199ms":                 10,
+		"30 200ms":                 30,
+		"30 150ms declare 150ms":   10,
+		"30 199ms consume 1m":      10,
+		"30 199ms reader 1m":       10,
+		"30 4s consume":            10,
+		"30 6s consume":            30,
+		"30 1s 31":                 31,
+		"30 1s 100":                30,
+		"3 consume 5 consume 3 1m": 10,
+		"30" + strings.Repeat(" 100ms declare", 20): 30,
+	} {
+		ch := newChannel(t.Fatalf)
+		ch.qos(Qos{Count: 10})
+		p := ch.consume(Options{Empty: true})
+		for word := range strings.FieldsSeq(script) {
+			ch.play(word)
+		}
+		if p.credit != want || ch.flow.Limit(p.id) != want {
+			t.Errorf("%s: the credit is %d and the limit %d, want %d", script, p.credit, ch.flow.Limit(p.id), want)
+		}
+	}
+}
+
+func (ch *channel) play(word string) {
+	count, notCount := strconv.ParseUint(word, 10, 16)
+	d, notDuration := time.ParseDuration(word)
+	switch {
+	case notCount == nil:
+		ch.qos(Qos{Count: count})
+	case notDuration == nil:
+		ch.pass(d)
+	case word == "consume":
+		ch.consume(Options{})
+	case word == "reader":
+		ch.step(ReaderStarted{})
+	case word == "declare":
+		ch.step(Declared{})
+	default:
+		ch.fatalf("unknown word %q", word)
+	}
+}
+
+func TestPassedOverConsumerGetsTheNextPlace(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	ch.qos(Qos{Count: 1, Global: true})
+	fast, slow := ch.consume(Options{}), ch.consume(Options{})
+	ch.arrive(fast, 1)
+	ch.arrive(slow, 1)
+	ch.pass(delays[sharedTimer])
+	if !slow.refused {
+		t.Fatal("a message still waits for a channel that stays full")
+	}
+	ch.withdraw(slow)
+	ch.ack(fast)
+	if fast.unusedCredit() != 0 || slow.unusedCredit() != 1 {
+		t.Errorf("the fast consumer has credit for %d, and the slow one for %d", fast.unusedCredit(), slow.unusedCredit())
+	}
+}
+
+func TestOnlyAConsumerThatKeepsUpHasCreditForABurst(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	p := ch.consume(Options{Paced: true})
+	want := func(when string, credit uint64) {
+		t.Helper()
+		if p.unusedCredit() != credit {
+			t.Errorf("%s, the consumer has credit for %d, want %d", when, p.unusedCredit(), credit)
+		}
+	}
+	want("on a backlog", FirstWindow)
+	ch.pass(delays[reviewTimer])
+	want("after keeping up", burstMax)
+	ch.now.Writable = false
+	ch.arrive(p, WindowBytesMax/8)
+	ch.change(p, Delayed)
+	ch.pass(delays[reviewTimer])
+	want("after falling behind", 8)
+}
+
+func TestQueueThatDropsMessagesLearnsOfAcksOnce(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	ch.qos(Qos{Count: 100})
+	drops, keeps := ch.consume(Options{Urgent: true}), ch.consume(Options{})
+	for _, p := range []*party{drops, keeps, drops, keeps} {
+		ch.arrive(p, 1)
+		ch.ack(p)
+	}
+	ch.pass(time.Minute)
+	if drops.syncs != 1 || keeps.syncs != 0 {
+		t.Errorf("the queue that drops has had %d syncs, and the other one %d", drops.syncs, keeps.syncs)
+	}
+}
