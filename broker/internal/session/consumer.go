@@ -3,9 +3,7 @@ package session
 import (
 	"context"
 	"fmt"
-	"io"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +15,6 @@ import (
 	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/internal/host/slowlock"
-	"weida/internal/host/wait"
 )
 
 const (
@@ -74,6 +71,9 @@ type consumer struct {
 	failure   *wire.Error       // guarded by mu; why the stream ends
 	abort     func()            // ends the reading
 	later     []queue.Effect    // used only by deliver; messages whose damaged body is being repaired from another replica
+
+	startDeliver func() // guarded by mu; runs deliver on a new goroutine; nil before run
+	delivering   bool   // guarded by mu; that goroutine runs or has failed
 }
 
 // consume serves a consumer's stream.
@@ -122,8 +122,8 @@ func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Re
 	c.close(session, end)
 }
 
-// run reads the client's frames while two goroutines write whole frames. One writes deliveries. The other writes the
-// responses to settles, which must not wait for a large body that the client reads later.
+// run reads the client's frames. Two goroutines start on demand, and write whole frames. One writes deliveries. The
+// other writes the responses to settles, which must not wait for a large body that the client reads later.
 func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream, r *wire.Reader) *wire.Error {
 	if ch, ok := stream.(*channel.Channel); ok {
 		c.out.use(ch)
@@ -131,7 +131,20 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream
 	}
 	out := &sharedWriter{stream: stream, memory: c.session.server.o.Memory.Outgoing.NewHolder()}
 	var writers sync.WaitGroup
-	writers.Go(func() { c.deliver(ctx, out); stream.CancelRead(0) })
+	stop := func() {
+		c.end()
+		stream.CancelRead(0)
+	}
+	context.AfterFunc(ctx, stop)
+	deliver := func() {
+		if !c.deliver(ctx, out) {
+			stop()
+		}
+	}
+	c.mu.Lock()
+	c.startDeliver = func() { writers.Go(deliver) }
+	c.mu.Unlock()
+	c.wake()
 	c.out.onDemand(func() {
 		writers.Go(func() {
 			if err := c.out.drain(out); err != nil {
@@ -145,6 +158,7 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream
 	c.out.close()
 	limitWrites(stream) // its deliveries return to the queue even if the client does not read
 	writers.Wait()
+	stream.CancelRead(0)
 	if failure := c.failed(); failure != nil {
 		return failure
 	}
@@ -347,187 +361,4 @@ func (c *consumer) chargeOpen() {
 	defer c.mu.Unlock()
 	c.session.throttle.chargeLater(redeliveryCost * time.Duration(c.open-c.charged))
 	c.charged = c.open
-}
-
-func (c *consumer) wake() {
-	select {
-	case c.wakeup <- struct{}{}:
-	default:
-	}
-}
-
-// deliver writes the queue's events to the stream until the stream or ctx ends.
-func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
-	defer c.end()
-	var frames writeBuffer
-	var events []queue.Effect
-	for {
-		var again <-chan time.Time
-		if len(c.later) > 0 {
-			again = time.After(repairRetry)
-		}
-		select {
-		case <-c.wakeup:
-			if c.held.Load() {
-				continue
-			}
-			c.mu.Lock()
-			events, c.events = c.events, reuse(events)
-			c.mu.Unlock()
-		case <-again:
-			events, c.later = c.later, nil
-		case <-ctx.Done():
-			return
-		}
-		buf, ok := c.writeEvents(ctx, stream, frames.borrow(), events)
-		if !ok {
-			return
-		}
-		frames.giveBack(buf)
-		c.refund(ctx)
-	}
-}
-
-// writeEvents writes events with the help of buf, which it returns. It returns false if the stream is ending.
-func (c *consumer) writeEvents(ctx context.Context, stream io.Writer, buf []byte, events []queue.Effect) (
-	[]byte, bool,
-) {
-	for i := 0; i < len(events); i++ {
-		e := &events[i]
-		giveWay(i)
-		if delay := c.chargeAhead(e); delay > 0 || e.Kind == queue.Assigned && (ctx.Err() != nil || c.window.holdsBack()) {
-			err := write(stream, buf) // the client can settle these during the delay
-			if err == nil {
-				wait.Sleep(ctx, delay)
-				c.window.await(ctx)
-			}
-			if err != nil || ctx.Err() != nil {
-				c.putBack(events[i:])
-				return buf, false
-			}
-			buf = buf[:0]
-		}
-		if e.Kind == queue.Assigned && c.window.unwanted.Load() > 0 {
-			n, err := c.withdrawUnsent(ctx, events[i:])
-			if err != nil {
-				c.putBack(events[i:])
-				return buf, false
-			}
-			i += n - 1
-			continue
-		}
-		var err error
-		if c.window.paced() && e.Kind == queue.Assigned && e.Length > wire.InlineMax {
-			buf, events, err = c.writeLarge(ctx, stream, buf, events[i:])
-			i = 0
-		} else {
-			buf, err = c.eventFrame(ctx, stream, buf, *e)
-		}
-		if err != nil {
-			c.putBack(events[i+1:])
-			c.queue.Log().Debug("delivery ended", "subscription", c.engine.Subscription(), "err", err)
-			return buf, false
-		}
-	}
-	return buf, write(stream, buf) == nil
-}
-
-// putBack returns the events that deliver has taken and will not write.
-func (c *consumer) putBack(events []queue.Effect) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.events = slices.Concat(events, c.events)
-}
-
-// reuse returns an empty slice with the memory of events, unless that is more than an idle consumer should hold.
-func reuse(events []queue.Effect) []queue.Effect {
-	if cap(events) > engine.BatchMax {
-		return nil
-	}
-	clear(events)
-	return events[:0]
-}
-
-func write(w io.Writer, b []byte) error {
-	if len(b) == 0 {
-		return nil
-	}
-	_, err := w.Write(b)
-	return err
-}
-
-// eventFrame appends the frame for an event to buf, and writes buf once it is large.
-func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte, e queue.Effect) ([]byte, error) {
-	switch e.Kind {
-	case queue.Attached, queue.Resumed:
-		c.raiseLimit(e.Limit)
-		opened := c.session.opened(c.queue)
-		opened.Delivered, opened.Limit = e.Delivered, e.Limit
-		if !c.withdraws {
-			return wire.Append(buf, opened), nil
-		}
-		c.opened = true
-		return c.appendPolicy(wire.Append(c.appendSubscribed(buf, e.Kind == queue.Resumed), opened)), nil
-	case queue.Withdrawn:
-		c.window.addUnwanted(-1)
-		return wire.Append(buf, &wire.CreditWithdrawn{}), nil
-	case drained:
-		c.window.noteDrained()
-		return wire.Append(buf, &wire.Drained{Ready: e.Count}), nil
-	case queue.SubscriptionsFull:
-		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", c.queue.SubscriptionsMax())})
-		return buf, nil
-	case queue.Excluded:
-		c.fail(&wire.Error{Code: wire.InExclusiveUse})
-		return buf, nil
-	case queue.Ended:
-		if e.Reason == queue.Closed {
-			c.fail(&wire.Error{Code: wire.QueueDeleted, Detail: engine.UnusedDetail})
-			return buf, nil
-		}
-		c.fail(&wire.Error{Code: wire.Unsubscribed, Detail: "Its id was " + quote(c.engine.Subscription())})
-		return buf, nil
-	case queue.TimedOut:
-		return c.timeOut(buf, &e), nil
-	case queue.Assigned:
-	default: // such as the event of PolicyChanged
-		if c.opened {
-			buf = c.appendPolicy(buf)
-		}
-		return buf, nil
-	}
-	if !c.beginDelivery(&e) { // first, because the settle may arrive while the body is being written
-		c.dropped.Add(1)
-		return buf, nil
-	}
-	d, m := delivery{session: c.session, queue: c.queue, stream: stream, asStored: c.decompresses}, engine.MessageOf(e)
-	if e.Seen && e.Attempt == 1 && c.withdraws {
-		buf = wire.Append(buf, &wire.Redelivery{Offset: e.Offset})
-	}
-	buf, err := d.append(ctx, c.appendPolicy(buf), &m)
-	c.window.sent += d.sent
-	if d.gone { // it has timed out just now
-		c.dropped.Add(1)
-	}
-	if d.later {
-		c.mu.Lock()
-		c.unsent++
-		c.mu.Unlock()
-		c.later = append(c.later, e)
-	}
-	return buf, err
-}
-
-// chargeAhead returns how long a delivery must wait. On a stream that takes far more than it settles, a delivery costs
-// as much as a peek.
-func (c *consumer) chargeAhead(e *queue.Effect) time.Duration {
-	if e.Kind != queue.Assigned {
-		return 0
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.debt.takeFree() {
-		return 0
-	}
-	return c.session.throttle.charge(costOf([]queue.Message{{Length: e.Length, Large: e.Large}}))
 }
