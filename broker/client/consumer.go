@@ -83,6 +83,7 @@ type Consumer struct {
 
 	mu      sync.Mutex
 	changed *sync.Cond // on mu
+	pusher  pusher     // zero unless the gate takes the deliveries
 
 	// guarded by mu
 	stream    *consumerStream // the current stream, or nil
@@ -159,6 +160,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	k.handsOver, k.longDelay = transport.HandsOver(ctx), transport.DelaysLonger(ctx)
 	if k.gate != nil {
 		k.allowed, k.window = k.gate.FirstCredit(), k.gate.Window()
+		k.gate.Opened(k.push)
 	}
 	if o.Priority != 0 && k.window == 0 {
 		if err := c.requireVersion(ctx, queue, feature.PacedConsumers, o.Patience); err != nil {
@@ -216,27 +218,36 @@ func (k *Consumer) next(ctx context.Context) (*Delivery, error) {
 	defer k.mu.Unlock()
 	k.discardLocked()
 	for {
-		switch {
-		case k.o.Limit > 0 && k.handed >= k.o.Limit || ctx.Err() != nil:
-			return nil, nil
-		case k.closing:
-			return nil, ErrClosed
-		case k.withdrawing:
-			return nil, nil
-		case len(k.ready) > 0 && !k.unsubscribedLocked():
-			if d := k.takeLocked(); d != nil {
-				return d, nil
-			}
-			continue
-		case k.err != nil:
-			return nil, k.err
-		case k.cancelledLocked():
-			return nil, nil
-		case k.stream != nil:
-			k.grantLocked(k.stream, 0)
+		d, over, err := k.pollLocked(ctx)
+		if d != nil || over {
+			return d, err
 		}
 		k.changed.Wait()
 	}
+}
+
+// pollLocked takes a delivery if one has arrived. over says that none will follow.
+func (k *Consumer) pollLocked(ctx context.Context) (_ *Delivery, over bool, _ error) {
+	switch {
+	case (k.o.Limit > 0 && k.handed >= k.o.Limit) || ctx.Err() != nil:
+		return nil, true, nil
+	case k.closing:
+		return nil, true, ErrClosed
+	case k.withdrawing:
+		return nil, true, nil
+	}
+	for len(k.ready) > 0 && !k.unsubscribedLocked() {
+		if d := k.takeLocked(); d != nil {
+			return d, false, nil
+		}
+	}
+	if k.err != nil || k.cancelledLocked() {
+		return nil, true, k.err
+	}
+	if k.stream != nil {
+		k.grantLocked(k.stream, 0)
+	}
+	return nil, false, nil
 }
 
 // unsubscribedLocked reports whether an admin has ended the consumer. What it has fetched ahead has then returned.
@@ -297,7 +308,7 @@ func (k *Consumer) discardLocked() {
 
 func (k *Consumer) wakeAll() {
 	k.mu.Lock()
-	k.changed.Broadcast()
+	k.wakeLocked()
 	k.mu.Unlock()
 }
 

@@ -70,7 +70,7 @@ func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 	}
 	k.grantLocked(a, inHand)
 	k.startWriterLocked(a)
-	k.changed.Broadcast()
+	k.wakeLocked()
 	return true
 }
 
@@ -133,7 +133,7 @@ func (k *Consumer) fail(err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.err = err
-	k.changed.Broadcast()
+	k.wakeLocked()
 	k.cancel()
 }
 
@@ -255,7 +255,7 @@ func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
 	a.manual.backlog = max(a.manual.backlog, 1) - 1
 	d.behind = a.manual.backlog
 	k.ready = append(k.ready, d)
-	k.changed.Broadcast()
+	k.wakeLocked()
 	return nil
 }
 

@@ -173,7 +173,7 @@ func (k *Consumer) drained(a *consumerStream, f *wire.Drained) error {
 	a.manual.drained++
 	a.manual.backlog = f.Ready
 	k.grantLocked(a, 0)
-	k.changed.Broadcast()
+	k.wakeLocked()
 	return nil
 }
 

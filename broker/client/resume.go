@@ -159,7 +159,7 @@ func (k *Consumer) beginWithdraw() {
 		k.withdrawLocked(k.stream)
 	}
 	k.withdrawing = true
-	k.changed.Broadcast()
+	k.wakeLocked()
 }
 
 func cannotWithdraw() error {

@@ -173,9 +173,9 @@ func (c *connection) use() ConnectionUse {
 }
 
 func (con *consuming) addUse(use *ConnectionUse) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	for s := range con.subscriptions.all {
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	for s := range con.subscriptions {
 		if use.Unacked += s.open; s.listed {
 			use.Consumers[s.queue]++
 		}
@@ -184,8 +184,8 @@ func (con *consuming) addUse(use *ConnectionUse) {
 
 // dismissedOf returns a consumer that an operator has ended, if one of the deliveries is its own.
 func (con *consuming) dismissedOf(list unackedList) *subscription {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	for i := range list {
 		if s := list[i].from; s != nil && s.dismissed {
 			return s
@@ -200,8 +200,8 @@ func (con *consuming) stopDismissed(s *subscription) error {
 	if s == nil {
 		return nil
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	if s.open == 0 {
 		return nil
 	}

@@ -14,6 +14,9 @@ type channel struct {
 
 	publishing publishing
 	consuming  consuming
+	reading    reading
+	requesting requesting
+	tags       deliveryTags
 	declaring  declaring
 	tx         *transaction // guarded by conn.turn; nil before tx.select
 }
@@ -33,9 +36,12 @@ func newChannel(c *connection, number uint16) *channel {
 	*link = channelLink{conn: c, outlet: outlet{number: number}, failed: ch.end}
 	link.ctx, link.cancel = context.WithCancel(c.ctx)
 	ch.declaring = declaring{channelLink: link}
-	ch.consuming = consuming{channelLink: link, resolveQueue: ch.declaring.resolveQueue}
+	ch.tags = deliveryTags{link: link}
+	ch.consuming = consuming{channelLink: link, tags: &ch.tags}
+	ch.reading = reading{channelLink: link, tags: &ch.tags}
+	ch.requesting = requesting{channelLink: link, tags: &ch.tags}
 	ch.publishing = publishing{
-		channelLink: link, replyAddress: ch.consuming.replyAddress, awaitRoom: ch.consuming.awaitRoom,
+		channelLink: link, replyAddress: ch.requesting.replyAddress, awaitRoom: ch.consuming.awaitRoom,
 	}
 	return ch
 }
@@ -111,7 +117,9 @@ func (ch *channel) end() {
 	if ch.tx != nil {
 		ch.tx.discard()
 	}
+	ch.requesting.end()
 	ch.consuming.endConsuming()
+	ch.reading.end()
 }
 
 // handleChannel handles a frame on a channel other than 0. It returns an error that closes the connection.

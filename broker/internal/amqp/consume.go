@@ -1,14 +1,15 @@
 package amqp
 
 import (
-	"crypto/rand"
 	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -16,7 +17,7 @@ import (
 	"weida/internal/host/memory"
 )
 
-// This file has basic.consume and basic.cancel.
+// This file begins and cancels the consumers of queues.
 
 // connectionConsuming is what a connection has for its consumers.
 type connectionConsuming struct {
@@ -35,82 +36,86 @@ type queueUse struct {
 	exclusive bool
 }
 
-// consuming serves a channel's consumers, gets and settles.
+// consuming is the part of a channel that takes messages from queues, for consumers and for basic.get.
 type consuming struct {
 	*channelLink
-	resolveQueue func(name string) (control.Queue, error) // see declaring.resolveQueue
+	tags *deliveryTags
 
-	byTag   map[string]*subscription // guarded by conn.turn; the consumers that are listed
-	replyTo string                   // guarded by conn.turn; the address of the consumer of direct reply-to, or ""
-	// settling is guarded by conn.turn. It has the cancelled consumers whose last settle may delete their queue.
-	settling []*subscription
-
-	hasUrgent bool // guarded by conn.turn; a consumer has had prefetch.urgent
+	// guarded by conn.turn
+	byTag     map[string]*subscription // the consumers that are listed
+	settling  []*subscription          // the cancelled consumers whose last settle may delete their queue
+	hasUrgent bool                     // a consumer has had prefetch.urgent
 
 	dismissed atomic.Bool // the channel closes because an operator has ended one of its consumers
 
-	// deliveryMu guards the fields below and those of the subscriptions. It is never held while waiting.
-	deliveryMu     sync.Mutex
-	subscriptions  subscriptionList     // until they are closed
-	requester      *replyConsumer       // changed under conn.turn too
-	readers        map[*reader]struct{} // until they are closed and settled
-	readerByTag    map[string]*reader   // changed under conn.turn too; those that are not cancelled
-	getsWithoutAck int                  // their deliveries have not ended
-	unflushed      subscriptionMarks    // they have settles that awaitSettles has not waited for
-	unsynced       subscriptionMarks    // they have credit that awaitCredit has not waited for
-	unacked        unackedSet
-	lastTag        uint64
-	qos            consumerQos
-	shared         sharedQos
-	freed          chan struct{} // nil, or closed when a delivery ends or a limit changes
+	// mu guards the fields below and those of the subscriptions. It is notified when a delivery is decided or ends.
+	mu             monitor
+	subscriptions  subscriptionMarks           // until they are closed
+	byID           map[credit.ID]*subscription // those of them that are consumers
+	unflushed      subscriptionMarks           // they have settles that awaitSettles has not waited for
+	unsynced       subscriptionMarks           // they have credit that awaitCredit has not waited for
+	getsWithoutAck int                         // their deliveries have not ended
+	flow           credit.Flow
+	timer          *time.Timer // calls tick; nil before the flow's first deadline
+	timerDue       time.Time
 }
 
-func (con *consuming) basicConsume(m *frame.BasicConsume) error {
-	priority, err := consumerPriority(m)
-	if err != nil {
+// consume serves the basic.consume of a queue.
+func (con *consuming) consume(m *frame.BasicConsume, q *control.Queue, priority int32) error {
+	server := con.conn.server
+	// Only its own connection can use an exclusive queue over AMQP, so that needs no decision of the queue.
+	exclusive := m.Exclusive && !q.Spec.IsExclusive()
+	if exclusive && !server.o.AwaitVersion(con.ctx, feature.ExclusiveConsumers) {
+		return frame.ChannelError(frame.AccessRefused, "an exclusive consumer of the shared queue '%s' needs cluster "+
+			"version %d", q.Metadata.Name, feature.ExclusiveConsumers)
+	}
+	if priority != 0 && !server.o.AwaitVersion(con.ctx, feature.PacedConsumers) {
+		return mismatch("the consumer argument 'x-priority' needs cluster version %d", feature.PacedConsumers)
+	}
+	if err := con.conn.checkExclusiveUse(q, m.Exclusive); err != nil {
 		return err
 	}
-	tag := m.ConsumerTag
-	if tag == "" {
-		tag = "amq.ctag-" + rand.Text()
-	}
-	if con.byTag[tag] != nil || con.readerByTag[tag] != nil || con.requester != nil && con.requester.tag == tag {
-		return frame.ConnectionError(frame.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
-	}
-	s, err := con.beginConsumer(m, tag, priority)
-	if s == nil || err != nil {
-		return err
-	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	s.tag, s.exclusive, s.listed = tag, m.Exclusive, true
+	s := con.newSubscription(q)
+	s.tag, s.noAck, s.exclusive = m.ConsumerTag, m.NoAck, m.Exclusive
+	s.handsOver = q.Spec.Delivery.SingleActiveConsumer && !server.keepsVersion8(server.o.Handover, "settled")
 	s.idle = make(chan struct{})
+	con.addToFlow(s, q)
+	if err := con.subscribe(s, client.ConsumerOptions{Exclusive: exclusive, Priority: priority}); err != nil {
+		con.step(s.change(credit.Closed))
+		return err
+	}
+	con.start(s, m.NoWait)
+	return nil
+}
+
+// start lists a consumer that has subscribed, and begins its deliveries.
+func (con *consuming) start(s *subscription, noWait bool) {
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	s.listed = true
 	con.hasUrgent = con.hasUrgent || s.prefetch.urgent
 	con.subscriptions.add(s)
 	con.index(s)
-	if !m.NoWait {
-		con.send(&frame.BasicConsumeOk{ConsumerTag: tag})
+	if !noWait {
+		con.send(&frame.BasicConsumeOk{ConsumerTag: s.tag})
 	}
 	if con.conn.draining.Load() && !s.private {
 		s.halt()
 	}
-	s.holds++ // for deliverAll
+	s.holds++ // until endConsumer
 	con.conn.countConsumers(1)
-	con.dropQosChangeLocked()
-	if s.burst.possible && !s.burst.expected {
-		con.reviewBurstLaterLocked(s)
-	}
-	con.grantLocked(s)
-	go con.deliverAll(s)
-	return nil
+	con.stepLocked(s.change(credit.Started))
+	s.prefetch.push(s.ctx, func(d *client.Delivery) { con.deliver(s, d) }, func(err error) { con.endConsumer(s, err) })
 }
 
-// index records a consumer that has been listed. The caller holds conn.turn.
+// index records a consumer that has been listed. The caller holds conn.turn and mu.
 func (con *consuming) index(s *subscription) {
 	if con.byTag == nil {
 		con.byTag = make(map[string]*subscription)
+		con.byID = make(map[credit.ID]*subscription)
 	}
 	con.byTag[s.tag] = s
+	con.byID[s.id] = s
 	if c := con.conn; s.private {
 		if c.privateUse == nil {
 			c.privateUse = make(map[uint64]queueUse)
@@ -119,7 +124,7 @@ func (con *consuming) index(s *subscription) {
 	}
 }
 
-// unindex undoes index.
+// unindex undoes index, except for byID.
 func (con *consuming) unindex(s *subscription) {
 	delete(con.byTag, s.tag)
 	con.conn.settlers.remove(s)
@@ -148,41 +153,6 @@ func consumerPriority(m *frame.BasicConsume) (int32, error) {
 	return int32(min(max(n, math.MinInt32), math.MaxInt32)), nil
 }
 
-// beginConsumer opens the subscription for a basic.consume. It serves one that needs none itself, and returns nil.
-func (con *consuming) beginConsumer(m *frame.BasicConsume, tag string, priority int32) (*subscription, error) {
-	if m.Queue == replyToName {
-		if served, err := con.consumeReplies(m, tag); served {
-			return nil, err
-		}
-		return con.subscribeToOwnReplies()
-	}
-	q, err := con.resolveQueue(m.Queue)
-	if err != nil {
-		return nil, err
-	}
-	if q.Spec.Stream || asksForHistory(m.Arguments) {
-		return nil, con.consumeHistory(m, tag, &q)
-	}
-	// Only its own connection can use an exclusive queue over AMQP, so that needs no decision of the queue.
-	exclusive := m.Exclusive && !q.Spec.IsExclusive()
-	if exclusive && !con.conn.server.o.AwaitVersion(con.ctx, feature.ExclusiveConsumers) {
-		return nil, frame.ChannelError(frame.AccessRefused, "an exclusive consumer of the shared queue '%s' needs cluster "+
-			"version %d", q.Metadata.Name, feature.ExclusiveConsumers)
-	}
-	if priority != 0 && !con.conn.server.o.AwaitVersion(con.ctx, feature.PacedConsumers) {
-		return nil, mismatch("the consumer argument 'x-priority' needs cluster version %d", feature.PacedConsumers)
-	}
-	if err := con.conn.checkExclusiveUse(&q, m.Exclusive); err != nil {
-		return nil, err
-	}
-	s := con.newSubscription(&q)
-	s.tag, s.noAck = tag, m.NoAck
-	server := con.conn.server
-	s.handsOver = q.Spec.Delivery.SingleActiveConsumer && !server.keepsVersion8(server.o.Handover, "settled")
-	con.setFirstCredit(s, &q)
-	return s, con.subscribe(s, client.ConsumerOptions{Exclusive: exclusive, Priority: priority})
-}
-
 // checkExclusiveUse refuses a consumer that would share an exclusive queue with an exclusive consumer.
 func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
 	if use, used := c.privateUse[q.Metadata.UID]; used && (exclusive || use.exclusive) {
@@ -191,54 +161,35 @@ func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
 	return nil
 }
 
-// basicCancel ends a consumer. Its open deliveries stay open. The other messages that are assigned to it return to
-// the queue. If the queue might drop them, the client gets them before basic.cancel-ok instead.
-func (con *consuming) basicCancel(m *frame.BasicCancel) error {
-	if con.requester != nil && con.requester.tag == m.ConsumerTag {
-		con.cancelReplies()
-	}
-	if s := con.byTag[m.ConsumerTag]; s != nil {
-		if s.prefetch.DropsReturned() && s.consumer.Cancel() {
-			awaitBriefly(con.ctx, s.idle)
-		}
-		con.unlist(s)
+// cancelConsumer serves basic.cancel. The messages that are assigned to the consumer and not sent return to the queue.
+// If the queue might drop them, the client gets them before basic.cancel-ok instead.
+func (con *consuming) cancelConsumer(s *subscription) {
+	if s.prefetch.DropsReturned() && s.consumer.Cancel() {
 		awaitBriefly(con.ctx, s.idle)
-		con.cancelled(s)
 	}
-	if r := con.readerByTag[m.ConsumerTag]; r != nil && con.unlistReader(r) {
-		awaitBriefly(con.ctx, r.closed)
-	}
-	if !m.NoWait {
-		con.send(&frame.BasicCancelOk{ConsumerTag: m.ConsumerTag})
-	}
-	return nil
+	con.unlist(s)
+	awaitBriefly(con.ctx, s.idle)
+	con.cancelled(s)
 }
 
 // unlist cancels a consumer. It returns false if that was done before. The caller holds conn.turn.
 func (con *consuming) unlist(s *subscription) bool {
-	con.deliveryMu.Lock()
-	listed := s.listed
-	if listed {
-		s.listed = false
-		con.unindex(s)
-		s.halt()
-		con.dropHoldLocked(s)
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	if !s.listed {
+		return false
 	}
-	con.deliveryMu.Unlock()
-	if listed && s.replies {
-		con.replyTo = ""
-	}
-	return listed
+	s.listed = false
+	con.unindex(s)
+	s.halt()
+	con.dropHoldLocked(s)
+	return true
 }
 
-// deliverAll sends a consumer its deliveries until it is halted or fails.
-func (con *consuming) deliverAll(s *subscription) {
-	var failure error
-	for d, err := range s.consumer.Deliveries(s.ctx) {
-		if failure = err; err == nil {
-			con.deliver(s, d)
-		}
-	}
+// endConsumer follows the last delivery of a consumer. failure is nil if the consumer was halted or cancelled.
+func (con *consuming) endConsumer(s *subscription, failure error) {
+	con.step(s.change(credit.Stopped))
+	s.prefetch.unreserve()
 	con.stopDeliveries(s)
 	close(s.idle)
 	con.conn.countConsumers(-1)
@@ -248,41 +199,20 @@ func (con *consuming) deliverAll(s *subscription) {
 	}
 }
 
-// deliver sends one delivery as soon as the limits allow it, or gives it back.
-func (con *consuming) deliver(s *subscription, d *client.Delivery) {
-	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: s.noAck, limited: !s.noAck}
-	if !con.admit(s, d, o.cost) {
-		con.turnAway(o)
-		return
-	}
-	if !con.awaitSocket(o) {
-		return
-	}
-	if d.Length > wholeBodyMax { // the next delivery waits for this body
-		con.noteBehind(s, d)
-	}
-	con.sendDelivery(o, func(e envelope) frame.Method {
-		return &frame.BasicDeliver{
-			ConsumerTag: s.tag, DeliveryTag: e.tag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,
-		}
-	})
-	con.awaitBody(&s.streaming)
-}
-
 // consumerFailed tells the client that a consumer has ended by itself.
 func (con *consuming) consumerFailed(s *subscription, cause error) {
 	if !hasEnded(cause) || !con.conn.peer.takesCancel {
 		if s.ctx.Err() == nil {
-			con.fail(con.queueError(s.queue, cause))
+			con.fail(con.conn.queueError(s.queue, cause))
 		}
 		return
 	}
 	con.conn.turn.Lock()
 	defer con.conn.turn.Unlock()
 	if con.unlist(s) {
-		con.deliveryMu.Lock()
+		con.mu.Lock()
 		s.dismissed = wireCodeOf(cause) == wire.Unsubscribed
-		con.deliveryMu.Unlock()
+		con.mu.Unlock()
 		con.send(&frame.BasicCancel{ConsumerTag: s.tag, NoWait: true})
 	}
 }
@@ -292,27 +222,18 @@ func hasEnded(err error) bool {
 	return slices.Contains([]wire.Code{wire.QueueDeleted, wire.UnknownQueue, wire.Unsubscribed}, wireCodeOf(err))
 }
 
-// describeConsumers returns the channel's consumers. It is called from any goroutine, and does not hold turn.
-func (con *consuming) describeConsumers() (list []status.AMQPConsumer) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	if k := con.requester; k != nil {
-		list = append(list, status.AMQPConsumer{Channel: con.number(), Tag: k.tag, Queue: replyToName, NoAck: true})
-	}
-	for s := range con.subscriptions.all {
+func (con *consuming) describe() (list []status.AMQPConsumer) {
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	for s := range con.subscriptions {
 		if !s.listed {
 			continue
 		}
-		k := status.AMQPConsumer{Channel: con.number(), Tag: s.tag, Queue: s.queue, NoAck: s.noAck, Exclusive: s.exclusive}
+		k := status.AMQPConsumer{Tag: s.tag, Queue: s.queue, NoAck: s.noAck, Exclusive: s.exclusive}
 		if !s.noAck {
-			k.Prefetch, k.Unacked = int(lowerLimit(con.limitLocked(s), con.shared.limit)), int(s.open)
+			k.Prefetch, k.Unacked = int(con.flow.Limit(s.id)), int(s.open)
 		}
 		list = append(list, k)
-	}
-	for _, r := range con.readerByTag {
-		list = append(list, status.AMQPConsumer{
-			Channel: con.number(), Tag: r.tag, Queue: r.queue, Prefetch: int(r.limit), Unacked: int(r.open),
-		})
 	}
 	return list
 }

@@ -17,38 +17,32 @@ func (c *connection) drainDeliveries(ctx context.Context) (consumes bool) {
 	channels := c.openChannels()
 	for _, ch := range channels {
 		consumes = ch.consuming.haltShared() || consumes
+		consumes = ch.reading.haltAll() || consumes
 	}
 	for _, ch := range channels {
 		ch.consuming.awaitAcks(ctx)
+		ch.reading.awaitAcks(ctx)
 	}
 	return consumes
 }
 
-// haltShared halts the readers and the subscriptions to shared queues, and reports whether one of them is a consumer.
+// haltShared halts the subscriptions to shared queues, and reports whether one of them is a consumer.
 func (con *consuming) haltShared() (consumes bool) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	for s := range con.subscriptions.all {
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	for s := range con.subscriptions {
 		if !s.private {
 			s.halt()
 			consumes = consumes || s.listed
 		}
 	}
-	for r := range con.readers {
-		r.halt(nil)
-	}
-	return consumes || len(con.readerByTag) > 0
+	return consumes
 }
 
 func (con *consuming) awaitAcks(ctx context.Context) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	con.awaitLocked(ctx, func() bool {
-		for r := range con.readers {
-			if r.open > 0 {
-				return false
-			}
-		}
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	con.mu.await(ctx, func() bool {
 		return con.subscriptions.find(func(s *subscription) bool { return s.open > 0 && !s.private }) == nil
 	})
 }
@@ -62,9 +56,9 @@ func (con *consuming) stopDeliveries(s *subscription) {
 	err := s.consumer.Pause(ctx)
 	withdraws := err != nil || con.ctx.Err() == nil
 	if s.handsOver { // only a cancel lets the successor begin while this consumer has deliveries
-		con.deliveryMu.Lock()
+		con.mu.Lock()
 		withdraws = !s.listed && con.ctx.Err() == nil
-		con.deliveryMu.Unlock()
+		con.mu.Unlock()
 	}
 	if withdraws {
 		_ = s.consumer.Withdraw(ctx)
@@ -74,8 +68,6 @@ func (con *consuming) stopDeliveries(s *subscription) {
 // endConsuming is called once, after the channel's context has ended. The client may ask for the channel's messages on
 // another one as soon as it has close-ok, so it waits for their return.
 func (con *consuming) endConsuming() {
-	defer con.endReading()
-	con.cancelReplies()
 	list := con.allSubscriptions()
 	if len(list) == 0 {
 		return
@@ -96,7 +88,7 @@ func (con *consuming) endConsuming() {
 // The messages lose an attempt, unless the node stops or an operator is the cause.
 func (con *consuming) returnDeliveries(list []*subscription) {
 	for _, s := range list {
-		con.awaitBody(&s.streaming)
+		con.conn.awaitBody(&con.mu, &s.streaming)
 		if s.idle != nil { // with credit left, the consumer would get the messages again
 			<-s.idle
 		}
@@ -107,7 +99,7 @@ func (con *consuming) returnDeliveries(list []*subscription) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
-	con.settleUnacked(ctx, v)
+	con.settleAll(ctx, con.tags.takeAll(), v)
 	for _, s := range list {
 		select {
 		case <-s.closed:

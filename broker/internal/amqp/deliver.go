@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
 	"weida/internal/protocol/deaths"
@@ -26,15 +27,39 @@ const (
 
 // envelope has the fields that basic.deliver and basic.get-ok share.
 type envelope struct {
-	tag           uint64
 	redelivered   bool
 	exchange, key string
+}
+
+func (e envelope) deliverTo(consumerTag string) frame.Method {
+	return &frame.BasicDeliver{
+		ConsumerTag: consumerTag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,
+	}
 }
 
 // scratch has the buffers of one message, which the writer copies.
 type scratch struct{ properties, body []byte }
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
+
+// deliver sends a consumer one delivery as soon as the limits allow it, or gives it back.
+func (con *consuming) deliver(s *subscription, d *client.Delivery) {
+	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: s.noAck}
+	if !con.admit(o) {
+		con.conn.outgoing.Release(o.cost)
+		con.settleOne(context.Background(), d, (*client.Delivery).Withdraw)
+		con.step(s.change(credit.Returned))
+		return
+	}
+	if !con.awaitSocket(o) {
+		return
+	}
+	if d.Length > wholeBodyMax { // the next delivery waits for this body
+		con.noteDelayed(o)
+		defer con.conn.awaitBody(&con.mu, &s.streaming)
+	}
+	con.sendDelivery(o, func(e envelope) frame.Method { return e.deliverTo(s.tag) })
+}
 
 // sendDelivery sends an open delivery with the method that methodOf returns. If it cannot, it gives the delivery back
 // and returns false.
@@ -46,9 +71,9 @@ func (con *consuming) sendDelivery(o openDelivery, methodOf func(envelope) frame
 	e := con.conn.envelopeOf(d, died)
 	buffers.properties = con.conn.appendProperties(buffers.properties[:0], d, died)
 	d.Headers = nil // the delivery may stay open for long
-	m := content{properties: buffers.properties, cost: o.cost}
+	m := content{method: methodOf(e), properties: buffers.properties, cost: o.cost}
 	err := con.readBody(&m, d, buffers)
-	if err != nil || !con.enqueue(o, m, e, methodOf) {
+	if err != nil || !con.enqueue(o, m) {
 		con.giveBack(o, err)
 		return false
 	}
@@ -64,9 +89,8 @@ func (con *consuming) ackTimeoutError(queue string) error {
 		con.number(), con.conn.localName(queue))
 }
 
-// enqueue gives a message the next delivery tag, and passes it to the writer. It returns false if the subscription has
-// halted.
-func (con *consuming) enqueue(o openDelivery, m content, e envelope, methodOf func(envelope) frame.Method) bool {
+// enqueue passes a message to the writer. It returns false if the subscription has halted.
+func (con *consuming) enqueue(o openDelivery, m content) bool {
 	var streaming chan struct{}
 	if m.stream != nil {
 		streaming = make(chan struct{})
@@ -85,21 +109,19 @@ func (con *consuming) enqueue(o openDelivery, m content, e envelope, methodOf fu
 			}
 		}
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	e.tag = con.lastTag + 1
-	m.method = methodOf(e)
-	if o.from.ctx.Err() != nil || !con.sendContent(m) {
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	var u unacked
+	if !o.noAck {
+		u.openDelivery = o
+	}
+	if o.from.ctx.Err() != nil || !con.tags.send(m, u) {
 		return false
 	}
 	if !large {
 		con.conn.outgoing.Release(o.cost)
 	}
-	con.lastTag = e.tag
 	o.from.streaming = streaming
-	if !o.noAck {
-		con.unacked.add(unacked{tag: e.tag, openDelivery: o})
-	}
 	return true
 }
 
@@ -168,18 +190,18 @@ func (con *consuming) giveBack(o openDelivery, cause error) {
 }
 
 // awaitBody waits until the writer is done with a consumer's last large body, which the next delivery would cancel.
-// field is the consumer's streaming. A connection that closes has closeTimeout to take it.
-func (con *consuming) awaitBody(field *chan struct{}) {
-	con.deliveryMu.Lock()
+// field is the consumer's streaming, which mu guards. A connection that closes has closeTimeout to take the body.
+func (c *connection) awaitBody(mu *monitor, field *chan struct{}) {
+	mu.Lock()
 	streaming := *field
-	con.deliveryMu.Unlock()
+	mu.Unlock()
 	if streaming == nil {
 		return
 	}
 	select {
 	case <-streaming:
 		return
-	case <-con.conn.ctx.Done():
+	case <-c.ctx.Done():
 	}
 	select {
 	case <-streaming:

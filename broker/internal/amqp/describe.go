@@ -65,7 +65,7 @@ func (c *connection) describe() status.AMQPConnection {
 	for _, ch := range c.openChannels() {
 		d.Channels++
 		d.ChannelNumbers = append(d.ChannelNumbers, ch.number())
-		for _, consumer := range ch.consuming.describeConsumers() {
+		for _, consumer := range ch.describeConsumers() {
 			d.Consumers++
 			d.Unacked += consumer.Unacked
 		}
@@ -77,7 +77,7 @@ func (c *connection) describe() status.AMQPConnection {
 // matchingConsumers returns the consumers that a query asks for, in order. own says that its caller may see them all.
 func (c *connection) matchingConsumers(q status.AMQPQuery, own bool) (list []status.AMQPConsumer) {
 	for _, ch := range c.openChannels() {
-		for _, d := range ch.consuming.describeConsumers() {
+		for _, d := range ch.describeConsumers() {
 			d.Node, d.Connection, d.Client, d.Channel = q.Node, c.id, c.user, ch.number()
 			d.Tag, d.From = strings.ToValidUTF8(d.Tag, "\uFFFD"), c.remoteAddr()
 			visible := own || control.Covers(q.AdminOf, d.Queue)

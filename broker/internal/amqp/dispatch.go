@@ -26,7 +26,7 @@ func (ch *channel) dispatch(m frame.Method) error {
 		if err := ch.publishing.awaitPublishes(ch.ctx); err != nil {
 			return err
 		}
-		return ch.consuming.basicGet(m)
+		return ch.consuming.basicGet(m, ch.declaring.resolveQueue)
 	}
 	if err := ch.awaitEarlier(ch.ctx); err != nil || ch.ctx.Err() != nil {
 		return err
@@ -57,22 +57,6 @@ func (ch *channel) receiveContent(f frame.Frame) error {
 	return err
 }
 
-// settle sends a client's settle, or leaves it to the transaction. It does not wait for the answers.
-func (ch *channel) settle(tag uint64, multiple bool, v verb, requeues bool) error {
-	list, err := ch.consuming.takeUnacked(tag, multiple)
-	if err != nil {
-		return err
-	}
-	dismissed := ch.consuming.dismissedOf(list)
-	if ch.tx != nil {
-		ch.tx.settles = append(ch.tx.settles, heldSettle{list, v, requeues})
-	} else {
-		ch.consuming.noteSettled(list)
-		ch.consuming.settleAll(ch.ctx, list, v, requeues)
-	}
-	return ch.consuming.stopDismissed(dismissed)
-}
-
 func (ch *channel) dispatchSynchronous(m frame.Method) error {
 	switch m := m.(type) {
 	case *frame.ConfirmSelect:
@@ -83,13 +67,13 @@ func (ch *channel) dispatchSynchronous(m frame.Method) error {
 	case *frame.BasicQos:
 		return ch.consuming.basicQos(m)
 	case *frame.BasicConsume:
-		return ch.consuming.basicConsume(m)
+		return ch.basicConsume(m)
 	case *frame.BasicCancel:
-		return ch.consuming.basicCancel(m)
+		return ch.basicCancel(m)
 	case *frame.BasicRecover:
-		return ch.consuming.basicRecover(m)
+		return ch.basicRecover(m.Requeue, false)
 	case *frame.BasicRecoverAsync:
-		return ch.consuming.basicRecoverAsync(m)
+		return ch.basicRecover(m.Requeue, true)
 	case *frame.QueueDeclare:
 		return ch.declaring.queueDeclare(m)
 	case *frame.QueueBind:

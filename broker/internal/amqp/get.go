@@ -16,13 +16,13 @@ const getLinger = time.Second
 
 // basicGet takes one message. All gets of a channel from one queue share a subscription, so their number is not
 // limited by that of the queue's subscriptions.
-func (con *consuming) basicGet(m *frame.BasicGet) error {
+func (con *consuming) basicGet(m *frame.BasicGet, resolveQueue func(name string) (control.Queue, error)) error {
 	con.awaitGetsWithoutAck()
 	// The settles of earlier gets precede this one on the stream of their subscription, and can share its entry.
 	if _ = con.awaitSettles(con.ctx, func(s *subscription) bool { return !s.prefetch.pulls }); con.ctx.Err() != nil {
 		return nil
 	}
-	q, err := con.resolveQueue(m.Queue)
+	q, err := resolveQueue(m.Queue)
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (con *consuming) basicGet(m *frame.BasicGet) error {
 		done, err = con.pull(s, m.NoAck)
 		con.releasePuller(s, &q, err != nil)
 		if err != nil && (!reused || !hasEnded(err)) { // an earlier subscription may have ended before this get
-			return con.queueError(s.queue, err)
+			return con.conn.queueError(s.queue, err)
 		}
 	}
 	return nil
@@ -51,14 +51,14 @@ func (con *consuming) basicGet(m *frame.BasicGet) error {
 // awaitGetsWithoutAck waits until the accepts of the channel's gets with no-ack are sent. The writer sends each after
 // its message, so the client's next method can come first. It would find the message's group still in use.
 func (con *consuming) awaitGetsWithoutAck() {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	if con.getsWithoutAck == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(con.ctx, replyDelayMax)
 	defer cancel()
-	con.awaitLocked(ctx, func() bool { return con.getsWithoutAck == 0 })
+	con.mu.await(ctx, func() bool { return con.getsWithoutAck == 0 })
 }
 
 // holdPuller returns the channel's subscription for the gets from a queue, with one more hold.
@@ -83,8 +83,8 @@ func (con *consuming) holdPuller(q *control.Queue) (s *subscription, reused bool
 	if err = con.subscribe(s, client.ConsumerOptions{Subscription: wire.PullSubscription}); err != nil {
 		return nil, false, err
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	con.subscriptions.add(s)
 	return s, false, nil
 }
@@ -95,8 +95,8 @@ func (con *consuming) releasePuller(s *subscription, q *control.Queue, failed bo
 		s.linger = time.AfterFunc(getLinger, func() { con.dropHold(s) })
 		return
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	if failed {
 		s.halt()
 	}
@@ -112,10 +112,11 @@ func (con *consuming) endLinger(s *subscription) {
 
 // pull asks the queue for a message, and reports whether it has answered the client.
 func (con *consuming) pull(s *subscription, noAck bool) (answered bool, _ error) {
-	con.awaitBody(&s.streaming)
+	con.conn.awaitBody(&con.mu, &s.streaming)
 	ctx, cancel := context.WithTimeout(con.ctx, subscribeTimeout)
 	defer cancel()
 	d, ready, err := s.consumer.Pull(ctx)
+	s.prefetch.unreserve()
 	if err != nil {
 		return false, err
 	}
@@ -130,18 +131,17 @@ func (con *consuming) pull(s *subscription, noAck bool) (answered bool, _ error)
 		con.send(&frame.BasicGetEmpty{})
 		return true, nil
 	}
-	con.deliveryMu.Lock()
+	con.mu.Lock()
 	s.open++
 	s.holds++
 	if noAck {
 		con.getsWithoutAck++
 	}
-	con.deliveryMu.Unlock()
+	con.mu.Unlock()
 	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: noAck}
 	return con.sendDelivery(o, func(e envelope) frame.Method {
 		return &frame.BasicGetOk{
-			DeliveryTag: e.tag, Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key,
-			MessageCount: count32(ready),
+			Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key, MessageCount: count32(ready),
 		}
 	}), nil
 }

@@ -19,9 +19,9 @@ func (s *Server) Held(queue string) time.Duration {
 // settledConsumers returns the channel's consumers of queues with DeleteOnCancel that have nothing to settle. A channel
 // that has failed has none. The caller holds conn.turn.
 func (con *consuming) settledConsumers() (list []*subscription) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	for s := range con.subscriptions.all {
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	for s := range con.subscriptions {
 		if s.listed && con.ctx.Err() == nil && s.leavesInOrderLocked() {
 			list = append(list, s)
 		}
@@ -48,7 +48,7 @@ func (con *consuming) endSettled() {
 		return
 	}
 	var settled []*subscription
-	con.deliveryMu.Lock()
+	con.mu.Lock()
 	con.settling = slices.DeleteFunc(con.settling, func(s *subscription) bool {
 		leaves := s.leavesInOrderLocked()
 		if leaves {
@@ -56,7 +56,7 @@ func (con *consuming) endSettled() {
 		}
 		return leaves
 	})
-	con.deliveryMu.Unlock()
+	con.mu.Unlock()
 	con.conn.consumersLeft(settled)
 }
 

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/host/memory"
 )
 
 // This file bounds the memory of the deliveries that are fetched ahead. Credit counts messages, whose size is known
@@ -26,8 +28,6 @@ const (
 	streamedBodyCost = 3 * wholeBodyMax
 	// giveBackAfter is how long a delivery waits for the socket before the messages that were fetched ahead may return.
 	giveBackAfter = time.Second
-	// reservedFor is how long a consumer keeps the memory that it has waited for, if no delivery arrives.
-	reservedFor = time.Second
 	// urgentTTL is the time to live up to which a message may expire before a consumer can renew its credit.
 	urgentTTL = time.Second
 )
@@ -44,18 +44,21 @@ func costOf(d *client.Delivery) int64 {
 	return cost + deliveryOverhead
 }
 
-// prefetch is the memory.Gate of a subscription.
+// prefetch is the memory.Gate of a subscription. Its consumer calls it with a lock held that comes after consuming.mu,
+// so the fields that change are atomic.
 type prefetch struct {
-	ch     *consuming
-	s      *subscription
-	pulls  bool // the subscription serves basic.get
-	urgent bool // the queue drops its oldest messages, or its time to live is at most urgentTTL
+	ch          *consuming
+	s           *subscription
+	pulls       bool // the subscription serves basic.get
+	urgent      bool // the queue drops its oldest messages, or its time to live is at most urgentTTL
+	paced       bool // the cluster version lets the leader hold bodies back
+	firstCredit uint64
+	push        memory.Push[*client.Delivery]
 
-	unsized   atomic.Bool  // the consumer has more than windowFirst credit, and no delivery has arrived yet
+	forSmall  atomic.Bool  // the credit assumes small messages, and none has arrived yet
 	sawUrgent atomic.Bool  // a delivery has been urgent
 	reserved  atomic.Int64 // the bytes that were taken for the next delivery
-	refused   atomic.Int64 // with pulls: the cost of the delivery that was refused last, or 0
-	pauses    atomic.Int32 // the calls of resume that wait; the consumer gets no credit meanwhile
+	refused   atomic.Int64 // the cost of a delivery that Keep has refused, until pause or pull takes it; or 0
 }
 
 // Keep implements memory.Gate.
@@ -65,7 +68,7 @@ func (p *prefetch) Keep(d *client.Delivery) bool {
 		p.sawUrgent.Store(true)
 	}
 	switch {
-	case p.unsized.Swap(false) && cost > windowBytes/windowFirst && !p.isUrgent(d):
+	case p.forSmall.Swap(false) && cost > credit.FirstCostMax && !p.isUrgent(d):
 		// The credit was meant for small messages. Large ones would be kept from other consumers for long.
 	case cost <= reserved:
 		held.Release(reserved - cost)
@@ -74,21 +77,22 @@ func (p *prefetch) Keep(d *client.Delivery) bool {
 		return true
 	}
 	held.Release(reserved)
-	if p.pulls {
-		p.refused.Store(cost)
-	} else {
-		p.pauses.Add(1)
-		go p.resume(cost)
+	earlier := p.refused.Swap(cost)
+	if earlier == 0 && !p.pulls {
+		go p.pause()
 	}
 	return false
 }
 
 // FirstCredit implements memory.Gate.
-func (p *prefetch) FirstCredit() uint64 { return p.s.allowed }
+func (p *prefetch) FirstCredit() uint64 { return p.firstCredit }
+
+// Opened implements memory.Gate.
+func (p *prefetch) Opened(push memory.Push[*client.Delivery]) { p.push = push }
 
 // Window implements memory.Gate. A delivery may cost twice its size.
 func (p *prefetch) Window() uint64 {
-	if !p.s.burst.possible {
+	if !p.paced {
 		return 0
 	}
 	return uint64(max(p.ch.conn.windowBytes()/2, 1))
@@ -127,20 +131,28 @@ func (p *prefetch) reserve(ctx context.Context, cost int64) error {
 		return err
 	}
 	p.reserved.Add(cost)
-	time.AfterFunc(reservedFor, func() { c.outgoing.Release(p.reserved.Swap(0)) })
-	return nil
+	if ctx.Err() != nil { // the subscription may have closed
+		p.unreserve()
+	}
+	return ctx.Err()
+}
+
+func (p *prefetch) unreserve() { p.ch.conn.outgoing.Release(p.reserved.Swap(0)) }
+
+// pause keeps a consumer without credit until there is memory for the delivery that Keep has refused.
+func (p *prefetch) pause() {
+	p.ch.mu.Lock()
+	cost := p.refused.Swap(0)
+	p.ch.stepLocked(p.s.change(credit.Starved))
+	p.ch.mu.Unlock()
+	p.resume(cost)
 }
 
 // resume ends a pause once there is memory for a delivery.
 func (p *prefetch) resume(cost int64) {
-	if p.reserve(p.s.ctx, cost) != nil {
-		return
+	if p.reserve(p.s.ctx, cost) == nil {
+		p.ch.step(credit.Change{Consumer: p.s.id, Kind: credit.Resumed, Cost: cost})
 	}
-	p.ch.deliveryMu.Lock()
-	defer p.ch.deliveryMu.Unlock()
-	p.pauses.Add(-1)
-	p.s.allowed, p.s.size = 0, cost
-	p.ch.grantLocked(p.s)
 }
 
 // awaitSocket waits until a delivery may be sent. It gives the delivery back and returns false if the consumer halts,
@@ -148,7 +160,7 @@ func (p *prefetch) resume(cost int64) {
 func (con *consuming) awaitSocket(o openDelivery) bool {
 	c, s := con.conn, o.from
 	for !c.out.hasRoom(&con.outlet) {
-		con.noteBehind(s, o.delivery)
+		con.noteDelayed(o)
 		writes := c.out.completedWrites()
 		ctx, cancel := context.WithTimeout(s.ctx, giveBackAfter)
 		err := c.out.awaitRoom(ctx, &con.outlet)
@@ -161,10 +173,7 @@ func (con *consuming) awaitSocket(o openDelivery) bool {
 			con.giveBack(o, nil)
 			return false
 		case c.out.completedWrites() == writes && needed:
-			con.deliveryMu.Lock()
-			s.prefetch.pauses.Add(1)
-			s.consumer.Allow(s.taken) // first, so that no later message overtakes this one
-			con.deliveryMu.Unlock()
+			con.step(s.change(credit.Stalled))
 			con.giveBack(o, nil)
 			go s.prefetch.resume(o.cost)
 			return false

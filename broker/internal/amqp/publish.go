@@ -19,7 +19,7 @@ const wantHeader = "x-weida-want"
 // publishing serves a channel's publishes and confirms.
 type publishing struct {
 	*channelLink
-	replyAddress func() (string, error)  // see consuming.replyAddress
+	replyAddress func() (string, error)  // see requesting.replyAddress
 	awaitRoom    func(*exchange.Message) // see consuming.awaitRoom
 	partial      partialMessage          // guarded by conn.turn
 	outstanding  outstanding

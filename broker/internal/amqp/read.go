@@ -3,8 +3,6 @@ package amqp
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,14 +12,25 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
 
-// This file begins and ends the consumers that read a queue's history.
+// This file begins the consumers that read a queue's history.
 
-// reader is such a consumer. Its queue knows nothing of its deliveries, so the listener alone keeps the prefetch count.
+// reading is the part of a channel that serves such consumers.
+type reading struct {
+	*channelLink
+	tags *deliveryTags
+
+	mu      monitor              // is notified when a reader's delivery or turn ends
+	readers map[*reader]struct{} // guarded by mu; until they are closed and settled
+	byTag   map[string]*reader   // changed under mu and conn.turn; those that are not cancelled
+}
+
+// reader is one of them. Its queue knows nothing of its deliveries, so the listener alone keeps the prefetch count.
 type reader struct {
 	source *client.Reader
 	queue  string // with the prefix
@@ -41,17 +50,18 @@ type reader struct {
 
 	missed atomic.Uint64 // the messages in the gaps since the last delivery
 
-	// guarded by consuming.deliveryMu
+	// guarded by reading.mu
 	open      uint64        // the deliveries that are not settled
 	requeued  []*sentRecord // wait for repeatAll
 	sending   bool          // sendNew or repeatAll has the turn
 	streaming chan struct{} // nil, or closed when the last large body is written
 }
 
-// consumeHistory serves the basic.consume of a reader.
-func (con *consuming) consumeHistory(m *frame.BasicConsume, tag string, q *control.Queue) error {
-	r := &reader{queue: q.Metadata.Name, uid: q.Metadata.UID, tag: tag, closed: make(chan struct{})}
-	if err := con.checkReadable(r); err != nil {
+// consume serves the basic.consume of a reader. count and global are the channel's prefetch counts.
+func (rd *reading) consume(m *frame.BasicConsume, q *control.Queue, count, global uint64) error {
+	tag := m.ConsumerTag
+	r := &reader{queue: q.Metadata.Name, uid: q.Metadata.UID, tag: tag, limit: count, closed: make(chan struct{})}
+	if err := rd.checkReadable(r); err != nil {
 		return err
 	}
 	o, err := readOptionsOf(m.Arguments)
@@ -61,41 +71,40 @@ func (con *consuming) consumeHistory(m *frame.BasicConsume, tag string, q *contr
 	if r.filter, err = filterOf(m.Arguments); err != nil {
 		return err
 	}
-	if r.limit, err = con.readerPrefetch(m, q); err != nil {
+	if err := rd.checkPrefetch(m, q, count, global); err != nil {
 		return err
 	}
-	r.ctx, r.halt = context.WithCancelCause(con.ctx)
-	if err := con.openSource(r, o); err != nil {
+	r.ctx, r.halt = context.WithCancelCause(rd.ctx)
+	if err := rd.openSource(r, o); err != nil {
 		r.halt(nil)
 		return err
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	if con.readers == nil {
-		con.readers, con.readerByTag = make(map[*reader]struct{}), make(map[string]*reader)
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	if rd.readers == nil {
+		rd.readers, rd.byTag = make(map[*reader]struct{}), make(map[string]*reader)
 	}
-	con.readers[r], con.readerByTag[tag] = struct{}{}, r
+	rd.readers[r], rd.byTag[tag] = struct{}{}, r
 	if !m.NoWait {
-		con.send(&frame.BasicConsumeOk{ConsumerTag: tag})
+		rd.send(&frame.BasicConsumeOk{ConsumerTag: tag})
 	}
-	if con.conn.draining.Load() {
+	if rd.conn.draining.Load() {
 		r.halt(nil)
 	}
-	con.dropQosChangeLocked()
-	con.conn.returning.Go(func() { con.serveReader(r) })
+	rd.conn.returning.Go(func() { rd.serveReader(r) })
 	return nil
 }
 
 // checkReadable returns the exception for whyUnreadable. The permission or the history may have been added just now
 // through another node, so this node catches up before it refuses.
-func (con *consuming) checkReadable(r *reader) error {
-	if con.conn.whyUnreadable(r) == nil {
+func (rd *reading) checkReadable(r *reader) error {
+	if rd.conn.whyUnreadable(r) == nil {
 		return nil
 	}
-	con.conn.server.declarer.CatchUp(con.ctx)
-	con.conn.server.o.Access.Refresh(con.ctx)
-	if err := con.conn.whyUnreadable(r); err != nil {
-		return con.queueError(r.queue, err)
+	rd.conn.server.declarer.CatchUp(rd.ctx)
+	rd.conn.server.o.Access.Refresh(rd.ctx)
+	if err := rd.conn.whyUnreadable(r); err != nil {
+		return rd.conn.queueError(r.queue, err)
 	}
 	return nil
 }
@@ -113,31 +122,29 @@ func (c *connection) whyUnreadable(r *reader) error {
 	return nil
 }
 
-// readerPrefetch returns the prefetch count of a new reader. Its refusals are those of RabbitMQ, in the same order.
-func (con *consuming) readerPrefetch(m *frame.BasicConsume, q *control.Queue) (uint64, error) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	switch name := con.conn.localName(q.Metadata.Name); {
-	case con.qos.count == 0 && q.Spec.Stream: // the rabbitmq connector recognizes a stream by the first six words
-		return 0, mismatch("consumer prefetch count is not set for stream '%s'; send basic.qos without global first", name)
-	case con.qos.count == 0:
-		return 0, mismatch("a reader needs a prefetch count; send basic.qos without global before consuming '%s'", name)
+// checkPrefetch has the refusals of RabbitMQ, in the same order.
+func (rd *reading) checkPrefetch(m *frame.BasicConsume, q *control.Queue, count, global uint64) error {
+	switch name := rd.conn.localName(q.Metadata.Name); {
+	case count == 0 && q.Spec.Stream: // the rabbitmq connector recognizes a stream by the first six words
+		return mismatch("consumer prefetch count is not set for stream '%s'; send basic.qos without global first", name)
+	case count == 0:
+		return mismatch("a reader needs a prefetch count; send basic.qos without global before consuming '%s'", name)
 	case m.NoAck:
-		return 0, frame.ConnectionError(frame.NotImplemented, "a reader must ack; consume '%s' without no-ack", name)
-	case con.shared.limit != 0:
-		return 0, frame.ConnectionError(frame.NotImplemented,
+		return frame.ConnectionError(frame.NotImplemented, "a reader must ack; consume '%s' without no-ack", name)
+	case global != 0:
+		return frame.ConnectionError(frame.NotImplemented,
 			"a reader cannot share a global prefetch count; consume '%s' on a channel without one", name)
 	}
-	return con.qos.count, nil
+	return nil
 }
 
 // openSource counts a reader against the node's limits, and fixes its start.
-func (con *consuming) openSource(r *reader, o client.ReadOptions) error {
-	c := con.conn
+func (rd *reading) openSource(r *reader, o client.ReadOptions) error {
+	c := rd.conn
 	if err := c.server.readers.add(r, c); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(transport.WithOrigin(con.ctx, c.remoteAddr()), subscribeTimeout)
+	ctx, cancel := context.WithTimeout(transport.WithOrigin(rd.ctx, c.remoteAddr()), subscribeTimeout)
 	defer cancel()
 	o.From.Cursor.UID, o.Window, o.Patience = r.uid, uint32(r.window), resumePatience
 	atOffset := o.From.Kind == wire.StartOffset
@@ -156,7 +163,7 @@ func (con *consuming) openSource(r *reader, o client.ReadOptions) error {
 	}
 	if err != nil {
 		c.server.readers.remove(r)
-		return con.queueError(r.queue, err)
+		return rd.conn.queueError(r.queue, err)
 	}
 	start := r.source.Cursor()
 	if r.claim != nil {
@@ -208,86 +215,36 @@ func (c *connection) openFurtherSource(ctx context.Context, queue string, o clie
 const sourceRetries = retry.LeaderMoved | retry.Unserved | retry.ForwardBroken | retry.ConnectionLost | retry.Busy
 
 // serveReader runs a reader until it is closed. It keeps its name while the client may still settle a delivery.
-func (con *consuming) serveReader(r *reader) {
+func (rd *reading) serveReader(r *reader) {
 	if r.claim != nil {
-		if err := con.conn.claimAtStart(r); err != nil {
+		if err := rd.conn.claimAtStart(r); err != nil {
 			r.halt(err)
 		}
 	}
 	stopStoring := r.named.keepStored()
-	con.readAll(r)
+	rd.readAll(r)
 	if cause := context.Cause(r.ctx); !errors.Is(cause, context.Canceled) {
-		go con.readerFailed(r, cause) // the holder of conn.turn may be waiting for closed
+		go rd.readerFailed(r, cause) // the holder of conn.turn may be waiting for closed
 	}
 	if r.named != nil {
-		con.awaitSettled(r)
+		rd.awaitSettled(r)
 	}
 	stopStoring()
 	r.source.Close()
-	con.conn.server.readers.remove(r)
+	rd.conn.server.readers.remove(r)
 	close(r.closed)
-	con.awaitSettled(r)
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	delete(con.readers, r)
+	rd.awaitSettled(r)
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	delete(rd.readers, r)
+	rd.mu.notify()
 }
 
-// awaitSettled waits until a reader has no open delivery, or its channel ends.
-func (con *consuming) awaitSettled(r *reader) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	con.awaitLocked(con.ctx, func() bool { return r.open == 0 })
-}
-
-// readerFailed is consumerFailed for a reader.
-func (con *consuming) readerFailed(r *reader, cause error) {
-	con.conn.turn.Lock()
-	defer con.conn.turn.Unlock()
-	switch gap, replaced := errors.AsType[*wire.Gap](cause); {
-	case replaced:
-		con.fail(mismatch("the offsets %d to %d were delivered and then lost, and other messages get them; consume '%s' "+
-			"again from %d", gap.From, gap.End-1, con.conn.localName(r.queue), gap.From))
-	case con.readerByTag[r.tag] != r: // the client has cancelled it meanwhile
-	case hasEnded(cause) && con.conn.peer.takesCancel:
-		con.unlistReader(r)
-		con.send(&frame.BasicCancel{ConsumerTag: r.tag, NoWait: true})
-	default:
-		con.fail(con.queueError(r.queue, cause))
+func (rd *reading) describe() (list []status.AMQPConsumer) {
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	for _, r := range rd.byTag {
+		list = append(list, status.AMQPConsumer{Tag: r.tag, Queue: r.queue, Prefetch: int(r.limit), Unacked: int(r.open)})
 	}
-}
-
-// unlistReader cancels a reader, and reports whether it closes without further settles. The caller holds conn.turn.
-func (con *consuming) unlistReader(r *reader) (closes bool) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	delete(con.readerByTag, r.tag)
-	r.halt(nil)
-	return r.named == nil || r.open == 0
-}
-
-func (con *consuming) allReaders() []*reader {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	return slices.Collect(maps.Keys(con.readers))
-}
-
-// endReading waits briefly for the readers of a channel that has ended, so that close-ok follows their positions.
-func (con *consuming) endReading() {
-	ctx, cancel := context.WithTimeout(con.conn.ctx, replyDelayMax)
-	defer cancel()
-	for _, r := range con.allReaders() {
-		awaitBriefly(ctx, r.closed)
-	}
-}
-
-// storePositions waits up to settleTimeout until the channel's named readers have stored their positions.
-func (con *consuming) storePositions() (err error) {
-	ctx, cancel := context.WithTimeout(con.ctx, settleTimeout)
-	defer cancel()
-	for _, r := range con.allReaders() {
-		if r.named != nil && r.named.store(ctx) != nil {
-			err = ctx.Err() // after another error, the name or the queue is gone
-		}
-	}
-	return err
+	return list
 }

@@ -26,27 +26,27 @@ type openRecord struct {
 }
 
 // readAll sends a reader its messages until it is halted. A failure halts it too.
-func (con *consuming) readAll(r *reader) {
+func (rd *reading) readAll(r *reader) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer context.AfterFunc(r.ctx, func() {
-		con.awaitBody(&r.streaming) // a body that breaks off would end the connection
+		rd.conn.awaitBody(&rd.mu, &r.streaming) // a body that breaks off would end the connection
 		cancel()
 	})()
 	var repeating sync.WaitGroup
 	if r.named != nil {
 		fetching := r.source.Context() // a reader without room does not call Next, and must end too
 		defer context.AfterFunc(fetching, func() { r.halt(context.Cause(fetching)) })()
-		repeating.Go(func() { r.halt(con.repeatAll(ctx, r)) })
+		repeating.Go(func() { r.halt(rd.repeatAll(ctx, r)) })
 	}
-	r.halt(con.readNew(ctx, r))
+	r.halt(rd.readNew(ctx, r))
 	repeating.Wait()
 }
 
 // readNew sends the messages of a reader's source. Of the gaps, only wire.GapReplaced is a failure.
-func (con *consuming) readNew(ctx context.Context, r *reader) error {
+func (rd *reading) readNew(ctx context.Context, r *reader) error {
 	for r.ctx.Err() == nil {
-		goesOn := r.named == nil || con.awaitPrefetchRoom(r)
+		goesOn := r.named == nil || rd.awaitPrefetchRoom(r)
 		if !goesOn {
 			break
 		}
@@ -63,7 +63,7 @@ func (con *consuming) readNew(ctx context.Context, r *reader) error {
 		case m.Offset < r.floor || !r.filter.takes(m.Headers):
 			r.named.skip(m.Cursor)
 		default:
-			if err := con.sendNew(r, m); err != nil && !errors.Is(err, client.ErrRecordBroken) {
+			if err := rd.sendNew(r, m); err != nil && !errors.Is(err, client.ErrRecordBroken) {
 				return err
 			}
 		}
@@ -73,51 +73,51 @@ func (con *consuming) readNew(ctx context.Context, r *reader) error {
 
 // awaitPrefetchRoom waits until a reader may get a new message, and returns false after a halt. Until then, the message
 // stays in the source, which drops it if the name is lost.
-func (con *consuming) awaitPrefetchRoom(r *reader) bool {
+func (rd *reading) awaitPrefetchRoom(r *reader) bool {
 	r.ahead.Add(r.window)
 	defer r.ahead.Release(r.window)
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	return con.awaitLocked(r.ctx, func() bool { return !r.sending && r.takesNewLocked() })
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	return rd.mu.await(r.ctx, func() bool { return !r.sending && r.takesNewLocked() })
 }
 
 func (r *reader) takesNewLocked() bool { return r.open < r.limit && len(r.requeued) == 0 }
 
 // sendNew sends a message after the requeued ones, as soon as the prefetch count allows it.
-func (con *consuming) sendNew(r *reader, record *client.Record) error {
+func (rd *reading) sendNew(r *reader, record *client.Record) error {
 	ahead := r.window + min(record.Length, wire.InlineMax) // the window may fill meanwhile
 	r.ahead.Add(ahead)
 	defer r.ahead.Release(ahead)
-	if !con.beginSending(r, r.takesNewLocked) {
+	if !rd.beginSending(r, r.takesNewLocked) {
 		return r.ctx.Err()
 	}
-	defer con.endSending(r)
-	return con.sendRecord(r, record, nil)
+	defer rd.endSending(r)
+	return rd.sendRecord(r, record, nil)
 }
 
-// beginSending takes a reader's turn to send once ready holds under deliveryMu. It returns false after a halt.
-func (con *consuming) beginSending(r *reader, ready func() bool) bool {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	if !con.awaitLocked(r.ctx, func() bool { return !r.sending && ready() }) {
+// beginSending takes a reader's turn to send once ready holds under mu. It returns false after a halt.
+func (rd *reading) beginSending(r *reader, ready func() bool) bool {
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	if !rd.mu.await(r.ctx, func() bool { return !r.sending && ready() }) {
 		return false
 	}
 	r.sending = true
 	return true
 }
 
-func (con *consuming) endSending(r *reader) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+func (rd *reading) endSending(r *reader) {
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
 	if r.sending = false; len(r.requeued) > 0 {
-		con.notifyLocked()
+		rd.mu.notify()
 	}
 }
 
 // sendRecord sends a message as soon as the socket and the node's memory allow it. again is nil the first time.
-func (con *consuming) sendRecord(r *reader, record *client.Record, again *sentRecord) error {
-	c := con.conn
-	if c.out.awaitRoom(r.ctx, &con.outlet) != nil {
+func (rd *reading) sendRecord(r *reader, record *client.Record, again *sentRecord) error {
+	c := rd.conn
+	if c.out.awaitRoom(r.ctx, &rd.outlet) != nil {
 		return r.ctx.Err()
 	}
 	m, err := c.contentOf(r.ctx, record)
@@ -139,12 +139,15 @@ func (con *consuming) sendRecord(r *reader, record *client.Record, again *sentRe
 	buffers.properties = c.appendWholeProperties(buffers.properties[:0], d, died)
 	buffers.properties = c.withReaderHeaders(buffers.properties, record.Offset, missed)
 	m.properties = buffers.properties
-	if !con.enqueueRecord(r, sent, m, c.envelopeOf(d, died), again != nil) && m.written != nil {
+	e := c.envelopeOf(d, died)
+	e.redelivered = again != nil
+	m.method = e.deliverTo(r.tag)
+	if !rd.enqueueRecord(r, sent, m) && m.written != nil {
 		m.written(context.Canceled)
 	}
 	scratches.Put(buffers)
 	if m.stream != nil {
-		con.awaitBody(&r.streaming)
+		rd.conn.awaitBody(&rd.mu, &r.streaming)
 	}
 	return nil
 }
@@ -184,8 +187,8 @@ func (c *connection) withReaderHeaders(raw []byte, offset, missed uint64) []byte
 	return frame.AddIntHeader(raw, streamOffset, int64(offset))
 }
 
-// enqueueRecord is enqueue for a reader.
-func (con *consuming) enqueueRecord(r *reader, sent *sentRecord, m content, e envelope, again bool) bool {
+// enqueueRecord passes a message to the writer. It returns false if the reader has halted.
+func (rd *reading) enqueueRecord(r *reader, sent *sentRecord, m content) bool {
 	var streaming chan struct{}
 	if m.stream != nil {
 		release, done := m.written, make(chan struct{})
@@ -195,29 +198,24 @@ func (con *consuming) enqueueRecord(r *reader, sent *sentRecord, m content, e en
 			close(done)
 		}
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	tag := con.lastTag + 1
-	m.method = &frame.BasicDeliver{
-		ConsumerTag: r.tag, DeliveryTag: tag, Redelivered: again, Exchange: e.exchange, RoutingKey: e.key,
-	}
-	if r.ctx.Err() != nil || !con.sendContent(m) {
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	if r.ctx.Err() != nil || !rd.tags.send(m, unacked{openRecord: openRecord{r, sent}}) {
 		return false
 	}
-	con.lastTag, r.streaming = tag, streaming
+	r.streaming = streaming
 	r.open++
-	con.unacked.add(unacked{tag: tag, openRecord: openRecord{r, sent}})
 	return true
 }
 
-// settleRecords ends the deliveries of readers in a list, and returns the others in the list's memory.
-func (con *consuming) settleRecords(taken unackedList, requeues bool) unackedList {
+// settle ends those of some deliveries that a reader has sent.
+func (rd *reading) settle(taken unackedList, requeues bool) {
 	isRecord := func(u unacked) bool { return u.reader != nil }
 	if !slices.ContainsFunc(taken, isRecord) {
-		return taken
+		return
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
 	for _, u := range taken {
 		if !isRecord(u) {
 			continue
@@ -228,6 +226,5 @@ func (con *consuming) settleRecords(taken unackedList, requeues bool) unackedLis
 			u.reader.named.settle(u.sent)
 		}
 	}
-	con.notifyLocked()
-	return slices.DeleteFunc(taken, isRecord)
+	rd.mu.notify()
 }

@@ -14,41 +14,41 @@ import (
 // This file delivers again what a named reader has requeued. The listener keeps no body, so it reads them again.
 
 // repeatAll runs until the reader is halted. It needs no credit: no new message takes the room that a requeue has made.
-func (con *consuming) repeatAll(ctx context.Context, r *reader) error {
-	for con.beginSending(r, func() bool { return len(r.requeued) > 0 }) {
-		con.deliveryMu.Lock()
+func (rd *reading) repeatAll(ctx context.Context, r *reader) error {
+	for rd.beginSending(r, func() bool { return len(r.requeued) > 0 }) {
+		rd.mu.Lock()
 		due := r.requeued
 		r.requeued = nil
-		con.deliveryMu.Unlock()
+		rd.mu.Unlock()
 		slices.SortFunc(due, func(a, b *sentRecord) int { return cmp.Compare(a.after.Offset, b.after.Offset) })
 		for len(due) > 0 {
 			n := 1
 			for n < len(due) && due[n].after.Offset == due[n-1].after.Offset+1 {
 				n++
 			}
-			if err := con.repeat(ctx, r, due[:n]); err != nil {
+			if err := rd.repeat(ctx, r, due[:n]); err != nil {
 				return err
 			}
 			due = due[n:]
 		}
-		con.deliveryMu.Lock()
+		rd.mu.Lock()
 		r.sending = false
-		con.notifyLocked()
-		con.deliveryMu.Unlock()
+		rd.mu.notify()
+		rd.mu.Unlock()
 	}
 	return nil
 }
 
 // repeat sends messages with consecutive offsets again. Those that have left the history count as missed. If they were
 // replaced, the reader's own source reports that.
-func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) error {
+func (rd *reading) repeat(ctx context.Context, r *reader, run []*sentRecord) error {
 	if err := r.source.AwaitName(r.ctx); err != nil {
 		return err
 	}
 	r.ahead.Add(r.window + wire.InlineMax)
 	defer r.ahead.Release(r.window + wire.InlineMax)
 	first := run[0].after.Offset - 1
-	source, err := con.conn.openFurtherSource(ctx, r.queue, client.ReadOptions{
+	source, err := rd.conn.openFurtherSource(ctx, r.queue, client.ReadOptions{
 		From: wire.Start{Kind: wire.StartOffset, Value: first, Cursor: wire.Cursor{UID: r.uid}},
 		End:  first + uint64(len(run)), Clamp: true, Window: uint32(r.window), Patience: resumePatience,
 	})
@@ -69,7 +69,7 @@ func (con *consuming) repeat(ctx context.Context, r *reader, run []*sentRecord) 
 			}
 			r.lose(run[:i], source.Start().First)
 			run = run[i:]
-			if err = con.sendRecord(r, m, run[0]); err == nil {
+			if err = rd.sendRecord(r, m, run[0]); err == nil {
 				run = run[1:]
 			}
 		}

@@ -5,12 +5,14 @@ import (
 	"context"
 	"io"
 	"strings"
+	"sync"
 
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
@@ -22,9 +24,34 @@ import (
 
 const replyToName = "amq.rabbitmq.reply-to"
 
+// requesting is the part of a channel that serves direct reply-to.
+type requesting struct {
+	*channelLink
+	tags *deliveryTags
+
+	replyTo string        // guarded by conn.turn; the address of the last consumer
+	own     *subscription // guarded by conn.turn; the last consumer that had a queue of its own, or nil
+
+	mu        sync.Mutex
+	requester *replyConsumer // changed under mu and conn.turn; nil without one
+}
+
+func (rq *requesting) consumes() bool { return rq.requester != nil || (rq.own != nil && rq.own.listed) }
+
+func (rq *requesting) has(tag string) bool { return rq.requester != nil && rq.requester.tag == tag }
+
+func (rq *requesting) describe() []status.AMQPConsumer {
+	rq.mu.Lock()
+	defer rq.mu.Unlock()
+	if rq.requester == nil {
+		return nil
+	}
+	return []status.AMQPConsumer{{Tag: rq.requester.tag, Queue: replyToName, NoAck: true}}
+}
+
 // replyConsumer is a channel's consumer of replyToName.
 type replyConsumer struct {
-	of      *consuming
+	of      *requesting
 	tag     string
 	ctx     context.Context // ends with the consumer
 	cancel  context.CancelFunc
@@ -53,64 +80,64 @@ func parseReplyAddress(key string) (replyTarget, bool) {
 }
 
 // replyAddress returns what the reply-to property replyToName becomes.
-func (con *consuming) replyAddress() (string, error) {
-	if con.replyTo == "" {
+func (rq *requesting) replyAddress() (string, error) {
+	if !rq.consumes() {
 		return "", mismatch("a message with reply-to %s needs a consumer of that name on its channel", replyToName)
 	}
-	if con.replyTo == replyToName {
-		err := con.giveAddress(con.requester)
-		return con.replyTo, err
+	if rq.replyTo == replyToName {
+		err := rq.giveAddress(rq.requester)
+		return rq.replyTo, err
 	}
-	return con.replyTo, nil
+	return rq.replyTo, nil
 }
 
-// giveAddress sets con.replyTo. A viewer can send no request, so it gets no address and causes no queue.
-func (con *consuming) giveAddress(k *replyConsumer) error {
-	if con.conn.principal().Role == access.RoleViewer {
-		con.replyTo = replyToName
+// giveAddress sets rq.replyTo. A viewer can send no request, so it gets no address and causes no queue.
+func (rq *requesting) giveAddress(k *replyConsumer) error {
+	if rq.conn.principal().Role == access.RoleViewer {
+		rq.replyTo = replyToName
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(con.ctx, declare.Timeout)
+	ctx, cancel := context.WithTimeout(rq.ctx, declare.Timeout)
 	defer cancel()
-	err := con.conn.server.addRequester(ctx, k)
+	err := rq.conn.server.addRequester(ctx, k)
 	if err == nil {
-		con.replyTo = k.address
+		rq.replyTo = k.address
 	}
 	return err
 }
 
-// consumeReplies serves a basic.consume of replyToName. It returns false if the consumer needs a queue of its own.
-func (con *consuming) consumeReplies(m *frame.BasicConsume, tag string) (served bool, _ error) {
-	s := con.conn.server
+// consume serves a basic.consume of replyToName. If the consumer needs a queue of its own, queues serves it.
+func (rq *requesting) consume(m *frame.BasicConsume, queues *consuming) error {
+	s, tag := rq.conn.server, m.ConsumerTag
 	switch {
 	case !m.NoAck:
-		return true, mismatch("a consumer of %s must use no-ack", replyToName)
-	case con.replyTo != "":
-		return true, mismatch("the channel has a consumer of %s already", replyToName)
+		return mismatch("a consumer of %s must use no-ack", replyToName)
+	case rq.consumes():
+		return mismatch("the channel has a consumer of %s already", replyToName)
 	case s.declarer.Reached(feature.SharedReplyQueues):
-	case s.declarer.MayChange || !s.o.AwaitVersion(con.ctx, feature.SharedReplyQueues):
-		return false, nil
+	case s.declarer.MayChange || !s.o.AwaitVersion(rq.ctx, feature.SharedReplyQueues):
+		return rq.consumeOwnQueue(m, queues)
 	}
-	k := &replyConsumer{of: con, tag: tag}
-	k.ctx, k.cancel = context.WithCancel(con.ctx)
-	if err := con.giveAddress(k); err != nil {
+	k := &replyConsumer{of: rq, tag: tag}
+	k.ctx, k.cancel = context.WithCancel(rq.ctx)
+	if err := rq.giveAddress(k); err != nil {
 		k.cancel()
-		return true, err
+		return err
 	}
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	con.requester = k
-	return true, con.reply(m.NoWait, &frame.BasicConsumeOk{ConsumerTag: tag})
+	rq.mu.Lock()
+	defer rq.mu.Unlock()
+	rq.requester = k
+	return rq.reply(m.NoWait, &frame.BasicConsumeOk{ConsumerTag: tag})
 }
 
-// cancelReplies ends the channel's replyConsumer, if it has one. The caller holds conn.turn.
-func (con *consuming) cancelReplies() {
-	if k := con.requester; k != nil {
-		con.conn.server.replies.remove(k)
+// end ends the channel's replyConsumer, if it has one. The caller holds conn.turn.
+func (rq *requesting) end() {
+	if k := rq.requester; k != nil {
+		rq.conn.server.replies.remove(k)
 		k.cancel()
-		con.deliveryMu.Lock()
-		defer con.deliveryMu.Unlock()
-		con.requester, con.replyTo = nil, ""
+		rq.mu.Lock()
+		defer rq.mu.Unlock()
+		rq.requester = nil
 	}
 }
 
@@ -138,12 +165,10 @@ func (k *replyConsumer) deliver(d *client.Delivery, cost int64) error {
 	}
 	m := content{properties: c.appendProperties(nil, d, deaths.Of(d.Headers)), body: body}
 	m.written = func(error) { c.outgoing.Release(cost) }
-	k.of.deliveryMu.Lock()
-	defer k.of.deliveryMu.Unlock()
-	m.method = &frame.BasicDeliver{ConsumerTag: k.tag, DeliveryTag: k.of.lastTag + 1, RoutingKey: k.address}
-	if k.of.requester == k && k.of.sendContent(m) {
-		k.of.lastTag++
-	} else {
+	k.of.mu.Lock()
+	defer k.of.mu.Unlock()
+	m.method = &frame.BasicDeliver{ConsumerTag: k.tag, RoutingKey: k.address}
+	if k.of.requester != k || !k.of.tags.send(m, unacked{}) {
 		m.written(nil)
 		c.server.counters.unroutableDropped.Add(1)
 	}

@@ -7,8 +7,8 @@ import (
 	"encoding/hex"
 	"time"
 
-	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
 	"weida/internal/protocol/routing"
 )
@@ -26,13 +26,13 @@ func ownReplyQueueName(secret string) string {
 	return "amq.reply-" + hex.EncodeToString(hash[:16])
 }
 
-// subscribeToOwnReplies creates the queue and subscribes to it. The queue's lifetime deletes it after the consumer.
-func (con *consuming) subscribeToOwnReplies() (*subscription, error) {
-	c := con.conn
+// consumeOwnQueue creates the queue and subscribes to it. The queue's lifetime deletes it after the consumer.
+func (rq *requesting) consumeOwnQueue(m *frame.BasicConsume, queues *consuming) error {
+	c := rq.conn
 	if !c.server.declarer.MayChange {
-		return nil, declare.NeedsMayChange("below cluster version 8, direct reply-to")
+		return declare.NeedsMayChange("below cluster version 8, direct reply-to")
 	}
-	ctx, cancel := context.WithTimeout(con.ctx, declare.Timeout)
+	ctx, cancel := context.WithTimeout(rq.ctx, declare.Timeout)
 	defer cancel()
 	secret := rand.Text()
 	name := ownReplyQueueName(secret)
@@ -42,12 +42,12 @@ func (con *consuming) subscribeToOwnReplies() (*subscription, error) {
 		Lifetime: control.Lifetime{AutoDelete: true, Expires: control.Duration(ownReplyQueueExpiry)},
 	}, true, true)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	s := con.newSubscription(&q)
-	s.noAck = true
-	if err = con.subscribe(s, client.ConsumerOptions{}); err == nil {
-		s.replies, con.replyTo = true, routing.ReplyAddressPrefix+secret+"."+prefix
+	if err := queues.consume(m, &q, 0); err != nil {
+		return err
 	}
-	return s, err
+	rq.own = queues.byTag[m.ConsumerTag]
+	rq.replyTo = routing.ReplyAddressPrefix + secret + "." + prefix
+	return nil
 }

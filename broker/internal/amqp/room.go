@@ -4,34 +4,13 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
+	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/exchange"
 )
 
 // Credit and messages reach a queue on different streams. A queue with a maximum length or a short time to live drops
 // the messages for which no consumer has credit, so a message must not overtake the credit that a client has made.
-
-// creditDelay is how long a small rise of the credit may be saved for later, if the queue drops messages.
-const creditDelay = 50 * time.Millisecond
-
-// noteCreditLocked is called after the client has changed a consumer's room. The next messages may come from any
-// publisher, so a queue that drops messages soon learns of all that room.
-func (con *consuming) noteCreditLocked(s *subscription) {
-	con.unsynced.add(s)
-	if !s.prefetch.urgent || s.syncDue {
-		return
-	}
-	s.syncDue = true
-	time.AfterFunc(creditDelay, func() {
-		con.deliveryMu.Lock()
-		s.syncDue = false
-		con.deliveryMu.Unlock()
-		ctx, cancel := context.WithTimeout(s.ctx, replyDelayMax)
-		defer cancel()
-		_ = s.consumer.Sync(ctx) // as in awaitCredit
-	})
-}
 
 // settlers are the consumers of a connection whose settles no publish has waited for, by the uids of their queues.
 type settlers struct {
@@ -98,39 +77,42 @@ func (con *consuming) awaitOwnRoom(m *exchange.Message, uids []uint64) {
 
 // awaitCredit waits up to replyDelayMax until the queues of some consumers have their credit.
 func (con *consuming) awaitCredit(of func(*subscription) bool) {
-	con.deliveryMu.Lock()
+	con.mu.Lock()
 	list := con.unsynced.take(of)
-	con.deliveryMu.Unlock()
+	con.mu.Unlock()
 	if len(list) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(con.ctx, replyDelayMax)
-	defer cancel()
 	var syncs sync.WaitGroup
 	for _, s := range list {
-		syncs.Go(func() { _ = s.consumer.Sync(ctx) }) // after an error, the credit follows with the next stream
+		syncs.Go(func() { s.syncCredit(con.ctx) })
 	}
 	syncs.Wait()
+}
+
+func (s *subscription) syncCredit(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, replyDelayMax)
+	defer cancel()
+	_ = s.consumer.Sync(ctx) // after an error, the credit follows with the next stream
 }
 
 // advanceCredit gives the queues that may drop a transaction's messages the credit that its settles will make. The
 // settles themselves must follow the messages. A transaction that requeues gets none, because the next message would
 // overtake the requeued one.
 func (tx *transaction) advanceCredit() {
-	if len(tx.settles) == 0 || slices.ContainsFunc(tx.settles, func(h heldSettle) bool { return h.requeues }) {
+	if len(tx.settles) == 0 || slices.ContainsFunc(tx.settles, func(h settlement) bool { return h.requeues }) {
 		return
 	}
 	immediate := slices.ContainsFunc(tx.publishes, func(p *publication) bool {
 		return p.refused == nil && p.routed.ImmediateQueues() != nil
 	})
 	con := tx.consuming
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	for _, held := range tx.settles {
 		for i := range held.deliveries {
 			if s := held.deliveries[i].from; s != nil && s.listed && (s.prefetch.urgent || immediate) {
-				s.committing++
-				con.grantLocked(s)
+				con.stepLocked(s.change(credit.Committing))
 			}
 		}
 	}

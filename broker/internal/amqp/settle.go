@@ -7,10 +7,9 @@ import (
 	"slices"
 
 	"weida/broker/client"
-	"weida/broker/internal/amqp/frame"
 )
 
-// This file has basic.ack, basic.nack, basic.reject and basic.recover.
+// This file sends the settles of deliveries to their queues.
 
 // openDelivery is a delivery that a subscription counts until consuming.endDeliveries.
 type openDelivery struct {
@@ -19,7 +18,6 @@ type openDelivery struct {
 	cost     int64 // see costOf
 	priority uint8 // the delivery forgets its headers when it is written
 	noAck    bool  // it is accepted when it is written
-	limited  bool  // it counts against the prefetch counts
 }
 
 // rank returns the priority that counts in the delivery's queue.
@@ -40,55 +38,13 @@ func refusalVerb(requeue bool) verb {
 	return (*client.Delivery).Reject
 }
 
-func (con *consuming) basicRecover(m *frame.BasicRecover) error {
-	if err := con.basicRecoverAsync(&frame.BasicRecoverAsync{Requeue: m.Requeue}); err != nil {
-		return err
-	}
-	con.send(&frame.BasicRecoverOk{})
-	return nil
-}
-
-func (con *consuming) basicRecoverAsync(m *frame.BasicRecoverAsync) error {
-	if !m.Requeue {
-		return frame.ConnectionError(frame.NotImplemented, "basic.recover without requeue is not supported; set requeue")
-	}
-	con.settleUnacked(con.ctx, (*client.Delivery).Release)
-	return nil
-}
-
-// takeUnacked is unackedSet.take for a client's settle.
-func (con *consuming) takeUnacked(tag uint64, multiple bool) (unackedList, error) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	list, known := con.unacked.take(tag, multiple)
-	if !known {
-		return nil, mismatch("unknown delivery tag %d", tag)
-	}
-	return list, nil
-}
-
-// restoreUnacked undoes takeUnacked.
-func (con *consuming) restoreUnacked(list unackedList) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	con.unacked.restore(list)
-}
-
-// settleUnacked requeues all unacknowledged deliveries at once, also in a transaction.
-func (con *consuming) settleUnacked(ctx context.Context, v verb) {
-	con.deliveryMu.Lock()
-	list := con.unacked.takeAll()
-	con.deliveryMu.Unlock()
-	con.settleAll(ctx, list, v, true)
-}
-
-func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb, requeues bool) {
-	if taken = con.settleRecords(taken, requeues); len(taken) == 0 {
-		return
-	}
-	list := make([]openDelivery, len(taken))
+// settleAll settles those of some deliveries that came from a subscription.
+func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) {
+	list := make([]openDelivery, 0, len(taken))
 	for i := range taken {
-		list[i] = taken[i].openDelivery
+		if taken[i].from != nil {
+			list = append(list, taken[i].openDelivery)
+		}
 	}
 	// A message that is requeued may be delivered again at once, so they must return in the order of their queue.
 	slices.SortFunc(list, func(a, b openDelivery) int {
@@ -114,7 +70,7 @@ func (con *consuming) settleOne(ctx context.Context, d *client.Delivery, v verb)
 	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
 	if err := v(d, ctx); errors.Is(err, context.DeadlineExceeded) {
-		con.fail(con.queueError(d.Queue, err))
+		con.fail(con.conn.queueError(d.Queue, err))
 	}
 }
 
@@ -146,9 +102,9 @@ func anySubscription(*subscription) bool { return true }
 // awaitSettles waits until the settles of some subscriptions are applied. A queue without a leader delays it only once.
 // It returns the errors of subscription.flush.
 func (con *consuming) awaitSettles(ctx context.Context, of func(*subscription) bool) (err error) {
-	con.deliveryMu.Lock()
+	con.mu.Lock()
 	list := con.unflushed.take(of)
-	con.deliveryMu.Unlock()
+	con.mu.Unlock()
 	for _, s := range list {
 		err = errors.Join(err, s.flush(ctx))
 	}

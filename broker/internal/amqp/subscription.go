@@ -1,15 +1,16 @@
 package amqp
 
 import (
-	"container/list"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
@@ -36,31 +37,31 @@ type subscription struct {
 	uid      uint64
 	private  bool               // the queue is exclusive to the connection
 	ctx      context.Context    // ends when no more deliveries may be sent
-	halt     context.CancelFunc // is called under consuming.deliveryMu, so no delivery follows it
+	halt     context.CancelFunc // is called under consuming.mu, so no delivery follows it
 	closed   chan struct{}
 	prefetch prefetch
 
 	deleteOnCancel bool // of the queue
 
 	// Of a consumer. These fields do not change once it is listed.
+	id        credit.ID
 	tag       string
 	noAck     bool
 	exclusive bool
 	handsOver bool          // see wire.OpenConsumer
-	replies   bool          // see subscribeToOwnReplies
 	idle      chan struct{} // closed when it has stopped delivering and returned what it fetched ahead
 
 	linger    *time.Timer // of a subscription for basic.get; guarded by connection.turn
 	isSettler bool        // guarded by connection.turn; it is in connection.settlers
 
-	// guarded by consuming.deliveryMu
+	// guarded by consuming.mu
 	listed    bool          // it is a consumer that is not cancelled
 	dismissed bool          // an operator has ended it, and its open deliveries have returned
 	holds     int           // the open deliveries and other users; the subscription closes after the last
-	element   *list.Element // in consuming.subscriptions
+	open      uint64        // the deliveries that have not ended
+	undecided bool          // the last delivery waits for the flow
+	admitted  bool          // the flow has admitted that delivery
 	streaming chan struct{} // nil, or closed when the last large body is written
-	credit
-	burst burst
 
 	priorityLevels uint64 // of the queue
 }
@@ -69,7 +70,6 @@ type subscription struct {
 func (con *consuming) newSubscription(q *control.Queue) *subscription {
 	s := &subscription{
 		queue: q.Metadata.Name, uid: q.Metadata.UID, private: q.Spec.IsExclusive(), closed: make(chan struct{}), holds: 1,
-		credit: credit{size: windowBytes / windowFirst},
 	}
 	s.deleteOnCancel = q.Spec.DeleteOnCancel
 	s.priorityLevels = q.Spec.PriorityLevels
@@ -98,20 +98,20 @@ func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error
 	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), s.queue, o)
 	if err != nil {
 		s.halt()
-		return con.queueError(s.queue, err)
+		return con.conn.queueError(s.queue, err)
 	}
 	return nil
 }
 
 // queueError returns the exception for a subscription or a reader that could not be opened, or has ended.
-func (con *consuming) queueError(queue string, err error) error {
-	name := con.conn.localName(queue)
+func (c *connection) queueError(queue string, err error) error {
+	name := c.localName(queue)
 	switch wireCodeOf(err) {
 	case wire.UnknownQueue, wire.QueueDeleted, wire.QueueClosing:
-		return frame.ChannelError(frame.NotFound, "no queue '%s' in vhost '%s'", name, con.conn.vhost)
+		return frame.ChannelError(frame.NotFound, "no queue '%s' in vhost '%s'", name, c.vhost)
 	case wire.NotAllowed:
 		return frame.ChannelError(frame.AccessRefused, "user '%s' lacks the permission consume on queue '%s'",
-			con.conn.user, queue)
+			c.user, queue)
 	case wire.InExclusiveUse:
 		return frame.ChannelError(frame.AccessRefused, "queue '%s' in exclusive use", queue)
 	case wire.NoHistory:
@@ -138,22 +138,22 @@ func wireCodeOf(err error) wire.Code {
 // localName returns the name of a queue or an exchange as the connection's client knows it.
 func (c *connection) localName(name string) string { return strings.TrimPrefix(name, c.prefix) }
 
-// find returns the first subscription that matches, or nil. matches runs under deliveryMu.
+// find returns a subscription that matches, or nil. matches runs under mu.
 func (con *consuming) find(matches func(*subscription) bool) *subscription {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	return con.subscriptions.find(matches)
 }
 
 func (con *consuming) allSubscriptions() []*subscription {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	return slices.Collect(con.subscriptions.all)
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	return slices.Collect(maps.Keys(con.subscriptions))
 }
 
 func (con *consuming) dropHold(s *subscription) {
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
+	con.mu.Lock()
+	defer con.mu.Unlock()
 	con.dropHoldLocked(s)
 }
 
@@ -168,9 +168,12 @@ func (con *consuming) dropHoldLocked(s *subscription) {
 func (con *consuming) unsubscribe(s *subscription) {
 	_ = s.flush(context.Background()) // AMQP cannot report that a settle has failed
 	s.consumer.Close()
-	con.deliveryMu.Lock()
-	defer con.deliveryMu.Unlock()
-	con.subscriptions.remove(s)
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	con.stepLocked(s.change(credit.Closed))
+	s.prefetch.unreserve()
+	delete(con.byID, s.id)
+	delete(con.subscriptions, s)
 	delete(con.unflushed, s)
 	delete(con.unsynced, s)
 	close(s.closed)

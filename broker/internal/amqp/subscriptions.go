@@ -1,34 +1,5 @@
 package amqp
 
-import "container/list"
-
-// subscriptionList has a channel's subscriptions in the order of their opening. The zero value is empty.
-type subscriptionList struct{ list list.List }
-
-func (l *subscriptionList) add(s *subscription) { s.element = l.list.PushBack(s) }
-
-func (l *subscriptionList) remove(s *subscription) { l.list.Remove(s.element) }
-
-func (l *subscriptionList) len() int { return l.list.Len() }
-
-func (l *subscriptionList) all(yield func(*subscription) bool) {
-	for e := l.list.Front(); e != nil; e = e.Next() {
-		if !yield(e.Value.(*subscription)) {
-			return
-		}
-	}
-}
-
-// find returns the first subscription that matches, or nil.
-func (l *subscriptionList) find(matches func(*subscription) bool) *subscription {
-	for s := range l.all {
-		if matches(s) {
-			return s
-		}
-	}
-	return nil
-}
-
 // subscriptionMarks is a set of subscriptions. The zero value is empty.
 type subscriptionMarks map[*subscription]struct{}
 
@@ -51,4 +22,14 @@ func (m *subscriptionMarks) take(matches func(*subscription) bool) (list []*subs
 		*m = nil
 	}
 	return list
+}
+
+// find returns a subscription that matches, or nil.
+func (m *subscriptionMarks) find(matches func(*subscription) bool) *subscription {
+	for s := range *m {
+		if matches(s) {
+			return s
+		}
+	}
+	return nil
 }

@@ -22,22 +22,16 @@ type transaction struct {
 	*channelLink
 	publishing *publishing
 	consuming  *consuming
+	reading    *reading
 
 	publishes []*publication
 	lists     exchange.Lists // of publishes
 	listBytes int64          // what lists counts
-	settles   []heldSettle
+	settles   []settlement
 	// accessChanged is closed if the clients have changed since the first of the publishes was routed.
 	accessChanged <-chan struct{}
 	// failure is the first publish of the running commit that was not stored as requested. Any goroutine may set it.
 	failure atomic.Pointer[string]
-}
-
-// heldSettle is an ack, a nack or a reject that waits for the commit.
-type heldSettle struct {
-	deliveries unackedList
-	verb       verb
-	requeues   bool
 }
 
 func (ch *channel) txSelect() error {
@@ -45,7 +39,9 @@ func (ch *channel) txSelect() error {
 		return mismatch("cannot switch from confirm to tx mode")
 	}
 	if ch.tx == nil {
-		ch.tx = &transaction{channelLink: &ch.channelLink, publishing: &ch.publishing, consuming: &ch.consuming}
+		ch.tx = &transaction{
+			channelLink: &ch.channelLink, publishing: &ch.publishing, consuming: &ch.consuming, reading: &ch.reading,
+		}
 		ch.publishing.transacted = true
 	}
 	ch.send(&frame.TxSelectOk{})
@@ -118,11 +114,10 @@ func (tx *transaction) commit() error {
 		return err
 	}
 	for _, held := range tx.settles {
-		tx.consuming.noteSettled(held.deliveries)
-		tx.consuming.settleAll(tx.ctx, held.deliveries, held.verb, held.requeues)
+		held.apply(tx.consuming, tx.reading)
 	}
 	tx.settles = nil
-	err := errors.Join(tx.consuming.awaitSettles(tx.ctx, anySubscription), tx.consuming.storePositions())
+	err := errors.Join(tx.consuming.awaitSettles(tx.ctx, anySubscription), tx.reading.storePositions())
 	if errors.Is(err, context.DeadlineExceeded) {
 		return frame.ChannelError(frame.ResourceError, "partial tx completion: the publishes are stored, but a queue has "+
 			"not confirmed the acks within %v, and may deliver their messages again", settleTimeout)
@@ -182,7 +177,7 @@ func (tx *transaction) discard() {
 		taken = append(taken, held.deliveries...)
 	}
 	if len(taken) > 0 {
-		tx.consuming.restoreUnacked(taken)
+		tx.consuming.tags.restore(taken)
 	}
 	tx.settles = nil
 }

@@ -80,7 +80,8 @@ func (c *consumer) writeEvents(ctx context.Context, stream io.Writer, buf []byte
 	for i := 0; i < len(events); i++ {
 		e := &events[i]
 		giveWay(i)
-		if delay := c.chargeAhead(e); delay > 0 || e.Kind == queue.Assigned && (ctx.Err() != nil || c.window.holdsBack()) {
+		delay := c.chargeAhead(e)
+		if delay > 0 || (e.Kind == queue.Assigned && (ctx.Err() != nil || c.window.holdsBack())) {
 			err := write(stream, buf) // the client can settle these during the delay
 			if err == nil {
 				wait.Sleep(ctx, delay)

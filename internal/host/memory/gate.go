@@ -16,7 +16,13 @@ type Gate[D any] interface {
 	Window() uint64
 	// DropsReturned reports whether the queue may drop a message that returns to it.
 	DropsReturned() bool
+	// Opened gives the gate the means to take the deliveries, before the consumer's opening returns.
+	Opened(Push[D])
 }
+
+// Push makes a consumer call deliver for each delivery in order, until ctx or the consumer ends. The consumer then
+// calls end with its error, or with nil. Both may block. Their goroutine exists only while there is work.
+type Push[D any] func(ctx context.Context, deliver func(D), end func(error))
 
 type gateKey struct{}
 

@@ -1,0 +1,48 @@
+package client
+
+import "context"
+
+// pusher replaces Deliveries for a node's own consumer, so that an idle one has no goroutine that waits.
+type pusher struct {
+	ctx     context.Context
+	deliver func(*Delivery)
+	end     func(error)
+	resting bool // guarded by Consumer.mu; pushReady does not run, and has not called end
+}
+
+// push implements memory.Push.
+func (k *Consumer) push(ctx context.Context, deliver func(*Delivery), end func(error)) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.pusher = pusher{ctx: ctx, deliver: deliver, end: end, resting: true}
+	context.AfterFunc(ctx, k.wakeAll)
+	k.wakeLocked()
+}
+
+// wakeLocked follows each change that may give pollLocked a result.
+func (k *Consumer) wakeLocked() {
+	k.changed.Broadcast()
+	if k.pusher.resting {
+		k.pusher.resting = false
+		go k.pushReady()
+	}
+}
+
+// pushReady passes on the deliveries that have arrived.
+func (k *Consumer) pushReady() {
+	p := &k.pusher
+	for {
+		k.mu.Lock()
+		k.discardLocked()
+		d, over, err := k.pollLocked(p.ctx)
+		p.resting = d == nil && !over
+		k.mu.Unlock()
+		if over {
+			p.end(err)
+		}
+		if d == nil {
+			return
+		}
+		p.deliver(d)
+	}
+}

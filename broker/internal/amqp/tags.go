@@ -1,0 +1,62 @@
+package amqp
+
+import (
+	"sync"
+
+	"weida/broker/internal/amqp/frame"
+)
+
+// deliveryTags numbers the deliveries of a channel, and has those that the client must settle.
+type deliveryTags struct {
+	link *channelLink
+
+	mu      sync.Mutex
+	last    uint64     // guarded by mu
+	unacked unackedSet // guarded by mu
+}
+
+// send gives a message the next delivery tag, and reports whether the writer has taken it. u is zero for a message
+// that needs no ack.
+func (t *deliveryTags) send(m content, u unacked) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u.tag = t.last + 1
+	switch method := m.method.(type) {
+	case *frame.BasicDeliver:
+		method.DeliveryTag = u.tag
+	case *frame.BasicGetOk:
+		method.DeliveryTag = u.tag
+	}
+	if !t.link.sendContent(m) {
+		return false
+	}
+	t.last = u.tag
+	if !isGap(u) {
+		t.unacked.add(u)
+	}
+	return true
+}
+
+// take removes the deliveries that a client settles.
+func (t *deliveryTags) take(tag uint64, multiple bool) (unackedList, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	list, known := t.unacked.take(tag, multiple)
+	if !known {
+		return nil, mismatch("unknown delivery tag %d", tag)
+	}
+	return list, nil
+}
+
+func (t *deliveryTags) takeAll() unackedList {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.unacked.takeAll()
+}
+
+// restore undoes take.
+func (t *deliveryTags) restore(list unackedList) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unacked.restore(list)
+}
