@@ -80,13 +80,13 @@ func (k *Consumer) writeNowLocked(a *consumerStream) {
 	a.buf = a.buf[:0]
 }
 
-// writeNowLocked gives the small messages at the head of the write queue to the channel. It wakes the writer for the
+// writeNowLocked gives the small messages at the head of the write queue to the channel. It starts the writer for the
 // messages that remain.
 func (p *Producer) writeNowLocked() {
-	if s := p.stream; s != nil && s.channel != nil && !s.writing && !s.over {
+	if s := p.stream; s == nil {
+		p.changed.Broadcast() // for waitForMessage
+	} else if s.channel != nil && !s.writing && !s.over {
 		s.channel.TryAppend(func(b []byte) []byte { return p.gatherLocked(s, b) })
 	}
-	if p.window.queuedCount > 0 {
-		p.work.Signal()
-	}
+	p.startWriterLocked()
 }

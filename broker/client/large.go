@@ -67,7 +67,7 @@ func (p *Producer) sendLarge(ctx context.Context, m *Message, b *outgoingBody, a
 	u := p.window.add(seq, start, nil, done)
 	u.want, u.within, u.large = p.wanted(m), m.within(), b
 	p.window.describe(u, attrs)
-	p.work.Signal()
+	p.writeNowLocked()
 	defer context.AfterFunc(ctx, p.wakeAll)()
 	for b.senderWaiting && !b.answered {
 		switch {
@@ -83,7 +83,7 @@ func (p *Producer) sendLarge(ctx context.Context, m *Message, b *outgoingBody, a
 	if b.target != nil { // the result arrived before the copy began
 		b.target.CancelWrite(0)
 		b.target = nil
-		p.work.Broadcast()
+		p.changed.Broadcast()
 	}
 	return seq, nil
 }
@@ -100,7 +100,7 @@ func (p *Producer) copyLocked(ctx context.Context, b *outgoingBody) {
 	}
 	p.mu.Lock()
 	b.target = nil
-	p.work.Broadcast()
+	p.changed.Broadcast()
 	var local *readFailed
 	var unwanted *quic.StreamError
 	switch {
@@ -125,7 +125,7 @@ func (p *Producer) writeLarge(s *producerStream, seq uint64) bool {
 	s.bodies++
 	u := p.window.get(seq)
 	for !s.over && u != nil && u.large.target != nil { // Send is still copying to the previous stream
-		p.work.Wait()
+		p.changed.Wait()
 	}
 	if s.over {
 		p.mu.Unlock()
@@ -155,7 +155,7 @@ func (p *Producer) writeLarge(s *producerStream, seq uint64) bool {
 		b.target = to
 		p.changed.Broadcast()
 		for b.target != nil && !s.over {
-			p.work.Wait()
+			p.changed.Wait()
 		}
 		p.mu.Unlock()
 		return true

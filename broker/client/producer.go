@@ -101,7 +101,6 @@ type Producer struct {
 
 	mu       sync.Mutex
 	changed  *sync.Cond      // on mu: window, closing, err or a large body's target changed
-	work     *sync.Cond      // on mu: there may be something to write, or the writer must stop
 	window   window          // guarded by mu
 	stream   *producerStream // guarded by mu; the current stream, or nil
 	streams  uint64          // guarded by mu; number of streams so far
@@ -167,7 +166,7 @@ func (c *Client) openProducer(ctx context.Context, to destination, o ProducerOpt
 		p.inherited = p.window.next
 		p.unsent = p.inherited
 	}
-	p.changed, p.work = sync.NewCond(&p.mu), sync.NewCond(&p.mu)
+	p.changed = sync.NewCond(&p.mu)
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.attach(first)
 	p.ended.Go(p.run)
@@ -239,7 +238,6 @@ func (p *Producer) Publish(ctx context.Context, m Message) (Result, error) {
 func (p *Producer) wakeAll() {
 	p.mu.Lock()
 	p.changed.Broadcast()
-	p.work.Broadcast()
 	p.mu.Unlock()
 }
 
@@ -270,6 +268,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	err := p.Flush(ctx)
 	p.mu.Lock()
 	p.closing = true
+	p.startWriterLocked()
 	p.mu.Unlock()
 	p.wakeAll()
 	stop := context.AfterFunc(ctx, p.cancel)

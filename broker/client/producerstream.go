@@ -17,15 +17,17 @@ type producerStream struct {
 	number uint64
 	ctx    context.Context // ends when reading ends
 	cancel context.CancelFunc
+	writer sync.WaitGroup
 
 	inFlight     int                  // guarded by Producer.mu; messages written and unanswered
 	inFlightSize int64                // guarded by Producer.mu; their inline bytes
 	bodies       int                  // guarded by Producer.mu; its large bodies that link.slots counts as unanswered
 	over         bool                 // guarded by Producer.mu; reading has ended
-	writing      bool                 // guarded by Producer.mu; the writer has taken messages that it has not written yet
+	writing      bool                 // guarded by Producer.mu; the writer runs, or nothing more can be written
 	done         bool                 // used only by the reader; DONE has followed the broker's last frame
 	routed       []wire.Copy          // used only by the reader; the copies of a message whose last ROUTED has not arrived
 	answering    []*slot              // used only by the reader; the messages whose results are being reported
+	out          []byte               // used only by the writer; buffer for small messages
 	piece        []byte               // used only by the writer; buffer for resending large bodies
 	body         transport.SendStream // guarded by Producer.mu; the stream of the large body being sent
 }
@@ -47,6 +49,7 @@ func (p *Producer) attach(o *opened) {
 	p.stream = s
 	p.codec.Store(uint32(o.codec))
 	p.window.rewrite()
+	p.startWriterLocked()
 }
 
 // run serves the current stream and its replacements, until one ends for good.
@@ -70,12 +73,10 @@ func (p *Producer) run() {
 	}
 }
 
-// serve writes and reads until the stream ends, and returns the reason.
+// serve reads until the stream ends, and returns the reason.
 func (p *Producer) serve(s *producerStream) error {
 	stop := context.AfterFunc(p.ctx, func() { abandon(s.stream) })
 	defer stop()
-	var writer sync.WaitGroup
-	writer.Go(func() { p.write(s) })
 	err := p.readResponses(s)
 	s.cancel()
 	p.mu.Lock()
@@ -84,10 +85,9 @@ func (p *Producer) serve(s *producerStream) error {
 		s.body.CancelWrite(0) // the broker no longer reads it
 	}
 	p.changed.Broadcast()
-	p.work.Broadcast()
 	p.mu.Unlock()
 	abandon(s.stream)
-	writer.Wait()
+	s.writer.Wait()
 	s.link.slots.answered(p.queue, s.bodies) // the reader and the writer have ended
 	s.link.finish()
 	return err
@@ -156,7 +156,7 @@ func (p *Producer) waitForMessage() bool {
 		if p.c.ctx.Err() != nil {
 			return true
 		}
-		p.work.Wait()
+		p.changed.Wait()
 	}
 	return p.window.count > 0 && p.ctx.Err() == nil
 }

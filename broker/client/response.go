@@ -213,9 +213,7 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 		}
 		p.window.trim()
 		p.changed.Broadcast()
-		if p.window.queuedCount > 0 { // the writer may be waiting for the in-flight limit
-			p.work.Signal()
-		}
+		p.startWriterLocked() // messages may be waiting for the in-flight limit
 		p.mu.Unlock()
 		if n < min(count, answerBatch) {
 			return protocolError("response for sequence %d, which is not in flight", first+n)

@@ -135,50 +135,48 @@ func (p *Producer) waitForSlot(ctx context.Context, seq uint64, size int64) (uin
 	return seq, nil
 }
 
-// write moves messages from the window to the stream, within the broker's in-flight limit.
-func (p *Producer) write(s *producerStream) {
-	var out []byte
-	for {
-		p.mu.Lock()
-		seq, u := p.nextLocked(s)
-		if u == nil {
-			p.mu.Unlock()
-			if err := s.stream.Close(); err != nil {
-				s.endReading()
+// startWriterLocked starts the writer of the current stream, if it has work and does not run.
+func (p *Producer) startWriterLocked() {
+	if s := p.stream; s != nil && !s.writing && p.writableLocked(s) {
+		s.writing = true
+		s.writer.Go(func() {
+			for p.writeNext(s) {
 			}
-			return
-		}
-		if u.large != nil {
-			p.mu.Unlock()
-			if !p.writeLarge(s, seq) {
-				return
-			}
-			continue
-		}
-		out = p.gatherLocked(s, out[:0])
-		p.mu.Unlock()
-		if _, err := s.stream.Write(out); err != nil {
-			s.endReading()
-			return
-		}
+		})
 	}
 }
 
-// nextLocked waits for the next message to write. It returns nil if the writer must stop.
-func (p *Producer) nextLocked(s *producerStream) (uint64, *slot) {
-	s.writing = false
-	for !s.over {
-		seq, u := p.window.head()
-		if u != nil && s.takes(u) {
-			s.writing = true
-			return seq, u
-		}
-		if u == nil && p.closing {
-			break
-		}
-		p.work.Wait()
+// writableLocked reports whether the writer can write a message, or has to close the stream.
+func (p *Producer) writableLocked(s *producerStream) bool {
+	_, u := p.window.head()
+	return !s.over && ((u == nil && p.closing) || (u != nil && s.takes(u)))
+}
+
+// writeNext moves messages from the window to the stream. It returns false if the writer must end.
+func (p *Producer) writeNext(s *producerStream) bool {
+	p.mu.Lock()
+	s.writing = p.writableLocked(s)
+	seq, u := p.window.head()
+	var err error
+	switch {
+	case !s.writing:
+		p.mu.Unlock()
+		return false
+	case u == nil:
+		p.mu.Unlock()
+		err = s.stream.Close()
+	case u.large != nil:
+		p.mu.Unlock()
+		return p.writeLarge(s, seq)
+	default:
+		s.out = p.gatherLocked(s, s.out[:0])
+		p.mu.Unlock()
+		_, err = s.stream.Write(s.out)
 	}
-	return 0, nil
+	if err != nil {
+		s.endReading()
+	}
+	return err == nil && u != nil
 }
 
 // takes reports whether the broker's in-flight limit allows one more message, u.

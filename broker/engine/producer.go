@@ -22,7 +22,8 @@ import (
 const WantTimeout = 5 * time.Second
 
 // ProducerStream receives the answers to a producer's messages: at most one for each message. Its methods are called
-// from any goroutine, including the shard, and must not block.
+// from any goroutine, including the shard, and must not block. If it has the methods ProducerMoved and ProducerFenced,
+// they are called when Producer.Moved and Producer.Fenced are closed.
 type ProducerStream interface {
 	// Evidence answers consecutive messages that reached their want. bytes is the sum of their sizes.
 	Evidence(f wire.EvidenceFrame, bytes int64)
@@ -131,7 +132,14 @@ func (p *Producer) hasID() bool { return p.slot != 0 }
 // sends its unanswered messages again.
 func (p *Producer) Moved() <-chan struct{} { return p.moved }
 
-func (p *Producer) markMoved() { p.closeOnce.Do(func() { close(p.moved) }) }
+func (p *Producer) markMoved() {
+	p.closeOnce.Do(func() {
+		close(p.moved)
+		if s, ok := p.stream.(interface{ ProducerMoved() }); ok {
+			s.ProducerMoved()
+		}
+	})
+}
 
 func (p *Producer) over() bool { return closed(p.term.done) || closed(p.moved) }
 

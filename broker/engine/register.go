@@ -127,6 +127,9 @@ func (p *Producer) fence(instance uint64) {
 	p.fenceMu.Lock()
 	if !closed(p.fenced) {
 		close(p.fenced)
+		if s, ok := p.stream.(interface{ ProducerFenced() }); ok {
+			s.ProducerFenced()
+		}
 	}
 	p.fenceMu.Unlock()
 	p.q.proposer.signalProgress() // Publish may be waiting for a full inbox

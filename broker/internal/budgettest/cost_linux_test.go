@@ -72,7 +72,7 @@ func TestMessageStaysWithinItsBudget(t *testing.T) {
 
 func start(t *testing.T) (c *inprocess.Cluster, leader int) {
 	c = inprocess.Start(t, 3, inprocess.AdminPort, func(o *broker.Config) {
-		o.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true}
+		o.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true, Declare: "admin"}
 		o.AdminMessages = true
 	})
 	c.MakeQueue(queue, control.QueueSpec{Replicas: 3})

@@ -3,7 +3,6 @@ package exchange
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,9 +28,10 @@ type targetKey struct {
 // target sends copies to one queue, in the order in which they were added.
 type target struct {
 	backlog
-	router *Router
-	key    targetKey
-	queue  *destination
+	router  *Router
+	key     targetKey
+	queue   *destination
+	probing atomic.Bool // a probe of check is under way
 }
 
 func newTarget(r *Router, key targetKey, q *destination) *target {
@@ -44,7 +44,7 @@ func newTarget(r *Router, key targetKey, q *destination) *target {
 	}
 }
 
-// errUnused and errUnavailable are the reasons for which watch ends a producer.
+// errUnused and errUnavailable are the reasons for which check ends a producer.
 var (
 	errUnused      = errors.New("the target is unused")
 	errUnavailable = errors.New("the queue is unavailable")
@@ -55,11 +55,10 @@ func (t *target) run() {
 	defer t.router.forget(t)
 	for t.router.ctx.Err() == nil && !t.closeIfUnused(t.idle) {
 		ctx, cancel := context.WithCancelCause(t.router.ctx)
-		var watching sync.WaitGroup
-		watching.Go(func() { t.watch(ctx, cancel) })
+		join := wait.Repeat(ctx, 0, func() time.Duration { return t.check(ctx, cancel) })
 		t.serve(ctx, cancel)
 		cancel(nil)
-		watching.Wait()
+		join()
 		if errors.Is(context.Cause(ctx), errUnavailable) {
 			t.awaitQueue()
 		}
@@ -69,41 +68,35 @@ func (t *target) run() {
 	t.refuseWaiting(stopping)
 }
 
-// watch ends the current producer when the queue has used up the patience or is abandoned, or the target is unused.
-func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
-	interval := t.stall / 4
-	if t.queue.exclusiveTo != "" {
-		interval = stallTime / 4
+// check ends the current producer if the queue has used up the patience or is abandoned, or the target is unused. It
+// returns the time until the next check.
+func (t *target) check(ctx context.Context, end context.CancelCauseFunc) time.Duration {
+	now, exclusive := time.Now(), t.queue.exclusiveTo != ""
+	// AMQP has no refusal for a publisher without confirms, so the copies of a Sender wait for the whole restore.
+	if t.key.numbered && t.isSilent(now) && t.router.restoring(t.queue.uid) {
+		t.renewPatience(now)
 	}
-	var probes sync.WaitGroup
-	defer probes.Wait()
-	var probing atomic.Bool
-	for {
-		// AMQP has no refusal for a publisher without confirms, so the copies of a Sender wait for the whole restore.
-		if t.key.numbered && t.isSilent(time.Now()) && t.router.restoring(t.queue.uid) {
-			t.renewPatience(time.Now())
-		}
-		left := t.review(time.Now())
-		if t.beginProbe(time.Now()) && probing.CompareAndSwap(false, true) {
-			probes.Go(func() {
-				defer probing.Store(false)
-				if t.probe(ctx) == nil {
-					t.noteLeader()
-				}
-			})
-		}
-		switch {
-		case left <= 0, left < t.patience && t.router.abandoned(t.queue):
-			t.refuseNew(t.unavailable())
-			end(errUnavailable)
-			t.refuseWaiting(t.unavailable())
-		case t.closeIfUnused(t.idle), t.queue.exclusiveTo != "" && t.router.deleted(t.queue.uid) && t.closeIfUnused(0):
-			end(errUnused)
-		}
-		if !wait.Sleep(ctx, min(left, interval)) {
-			return
-		}
+	left := t.review(now)
+	if t.beginProbe(now) && t.probing.CompareAndSwap(false, true) {
+		t.router.spawn(func() {
+			defer t.probing.Store(false)
+			if t.probe(ctx) == nil {
+				t.noteLeader()
+			}
+		})
 	}
+	switch {
+	case left <= 0, left < t.patience && t.router.abandoned(t.queue):
+		t.refuseNew(t.unavailable())
+		end(errUnavailable)
+		t.refuseWaiting(t.unavailable())
+	case t.closeIfUnused(t.idle), exclusive && t.router.deleted(t.queue.uid) && t.closeIfUnused(0):
+		end(errUnused)
+	}
+	if exclusive {
+		return min(left, stallTime/4)
+	}
+	return min(left, t.stall/4)
 }
 
 // serve opens a producer for the next copy, and gives it copies until it or ctx ends. All those have their results when
@@ -216,11 +209,11 @@ func (t *target) afterPatience(r client.Result) client.Result {
 // awaitQueue waits until an unavailable queue answers, or no copy has arrived for unavailableTime.
 func (t *target) awaitQueue() {
 	ctx, cancel := context.WithCancel(t.router.ctx)
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		for wait.Sleep(ctx, retryInterval) && !t.closeIfUnused(unavailableTime) {
+	join := wait.Repeat(ctx, retryInterval, func() time.Duration {
+		if t.closeIfUnused(unavailableTime) {
+			cancel()
 		}
-		cancel()
+		return retryInterval
 	})
 	for {
 		err := t.probe(ctx)
@@ -230,6 +223,6 @@ func (t *target) awaitQueue() {
 		}
 	}
 	cancel()
-	watching.Wait()
+	join()
 	t.refuseNew(nil)
 }

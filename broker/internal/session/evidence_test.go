@@ -174,7 +174,7 @@ func TestOfferByConfiguration(t *testing.T) {
 			says, refused := c.refused[want], !c.offer.Covers(want)
 			p.publish(wire.Publish{Seq: uint64(i) + 1, Want: want})
 			s := &session{server: d.server, caller: caller{throttle: newThrottle()}}
-			opened, _, why := s.openProducer(t.Context(), wire.OpenProducer{Queue: "demo", Want: want})
+			opened, why := (&producer{session: s}).open(t.Context(), wire.OpenProducer{Queue: "demo", Want: want})
 			if opened != nil {
 				d.q.Leave()
 			}

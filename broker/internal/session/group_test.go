@@ -8,9 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quic-go/quic-go"
+
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -193,13 +196,21 @@ func (d *scriptedGroup) moved() {
 	d.m.Moved(d.marks)
 }
 
+// noStream is a stream that can only be stopped.
+type noStream struct{ channel.Stream }
+
+func (noStream) CancelRead(quic.StreamErrorCode)  {}
+func (noStream) SetReadDeadline(time.Time) error  { return nil }
+func (noStream) SetWriteDeadline(time.Time) error { return nil }
+
 // producer opens a producer without a stream; its responses stay in its outbox.
 func (d *scriptedGroup) producer(id string, want wire.Want) *testProducer {
 	s := &session{server: d.server, caller: caller{throttle: newThrottle()}}
 	p := &producer{
 		session: s, queue: d.q, term: d.q.Leadership().Local, out: newOutbox(), batchBuffer: new(batchBuffer),
-		reading: d.t.Context(),
+		stream: noStream{},
 	}
+	p.reading, p.stopBodies = context.WithCancel(d.t.Context())
 	var err *wire.Error
 	if p.engine, err = d.q.NewProducer(p.term, want, p); err == nil && id != "" {
 		_, _, err = p.engine.Register(d.t.Context(), engine.Claim{ID: id}, d.ask)

@@ -26,9 +26,12 @@ type producer struct {
 	queue   *engine.Queue
 	term    *engine.LeaderTerm
 	engine  *engine.Producer
+	stream  channel.Stream
 	out     *outbox
-	reading context.Context // ends with the session, the node's work or the queue, and stops the reading of large bodies
-	memory  *memory.Holder  // counts the batches that the group has not freed
+	memory  *memory.Holder // counts the batches that the group has not freed
+
+	reading    context.Context    // of large bodies; it ends with the session, the node's work or the queue
+	stopBodies context.CancelFunc // ends reading
 
 	restores bool // it is the producer of `weida restore`
 
@@ -67,12 +70,14 @@ func (p *batchBuffer) free() {
 	batchBuffers.Put(p)
 }
 
-// produce serves a producer's stream. This goroutine reads, a second one writes the responses, and a third waits for a
-// reason to stop reading. On a channel all three sleep unless something has to wait.
+// produce serves a producer's stream. This goroutine reads. A second one runs while there are responses to write.
 func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Reader, open wire.OpenProducer) {
+	p := &producer{session: s, stream: stream, out: newOutbox(), memory: s.server.o.Memory.Incoming.NewHolder()}
+	p.reading, p.stopBodies = context.WithCancel(ctx)
+	defer p.stopBodies()
 	opening, cancel := openingContext(ctx, stream, &open)
-	defer cancel()
-	p, opened, refused := s.openProducer(opening, open)
+	opened, refused := p.open(opening, open)
+	cancel()
 	if refused != nil {
 		if stream.Context().Err() == nil {
 			s.refuse(stream, refused)
@@ -80,10 +85,12 @@ func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Re
 		return
 	}
 	defer p.leave()
-	reading, stop := context.WithCancel(ctx)
-	p.reading = reading
-	defer stop()
-	defer context.AfterFunc(s.work(), stop)()
+	defer context.AfterFunc(s.work(), p.stopBodies)()
+	defer context.AfterFunc(p.queue.Context(), func() { p.stopReading(wire.QueueDeleted) })()
+	defer context.AfterFunc(p.term.Context(), p.ProducerMoved)()
+	var writer sync.WaitGroup
+	writeResponses := p.writeResponses
+	p.out.onDemand(func() { writer.Go(writeResponses) })
 	if c, ok := stream.(*channel.Channel); ok {
 		p.out.use(c)
 		c.SetReceiver(func(data []byte) (int, bool) { return p.receiveNow(ctx, r, data) })
@@ -93,15 +100,6 @@ func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Re
 	}
 	p.out.add(opened)
 	p.Flush()
-	var writer, watch sync.WaitGroup
-	writer.Go(func() {
-		if err := p.out.run(stream); err != nil {
-			stream.CancelRead(0) // the client is gone, so end the reader too
-			stream.CancelWrite(0)
-		}
-	})
-	ended := make(chan struct{})
-	watch.Go(func() { p.watch(stream, stop, ended) })
 	err := p.read(ctx, r)
 	answered := p.drain(ctx)
 	if err == nil && answered {
@@ -114,40 +112,37 @@ func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Re
 	if done { // tells the client that unanswered messages were not read
 		p.out.add(&wire.Done{})
 	}
+	p.Flush()
 	p.out.close()
 	writer.Wait()
 	if err == nil && !answered { // a forwarding node takes a clean close to mean that everything was answered
 		stream.CancelWrite(0)
 	}
-	close(ended)
-	watch.Wait()
 }
 
-// watch stops the reading when the producer is fenced, the leader term ends or the queue closes. Messages that have
-// arrived are still answered. It returns at the latest when ended is closed.
-func (p *producer) watch(stream channel.Stream, stopBodies func(), ended <-chan struct{}) {
-	code := wire.LeaderChanged
-	for closed := p.engine.Fenced(); ; closed = nil {
-		select {
-		case <-closed:
-			// A client whose writes fail stops waiting for answers soon, and reconnects. It has to learn that it is
-			// fenced, so the stream stays intact until the last answer.
-			stopBodies()
-			if err := stream.SetReadDeadline(time.Now()); err != nil {
-				stream.CancelRead(quic.StreamErrorCode(wire.ProducerFenced))
-			}
-			continue
-		case <-p.queue.Gone():
-			code = wire.QueueDeleted
-		case <-p.term.Done():
-		case <-p.engine.Moved():
-		case <-ended:
-			return
-		}
-		stopBodies()
-		stream.CancelRead(quic.StreamErrorCode(code))
-		limitWrites(stream)
-		return
+func (p *producer) writeResponses() {
+	if err := p.out.drain(p.stream); err != nil {
+		p.stream.CancelRead(0) // the client is gone, so end the reader too
+		p.stream.CancelWrite(0)
+	}
+}
+
+// stopReading ends the stream. Messages that have arrived are still answered.
+func (p *producer) stopReading(why wire.Code) {
+	p.stopBodies()
+	p.stream.CancelRead(quic.StreamErrorCode(why))
+	limitWrites(p.stream)
+}
+
+// ProducerMoved is an optional method of engine.ProducerStream.
+func (p *producer) ProducerMoved() { p.stopReading(wire.LeaderChanged) }
+
+// ProducerFenced is an optional method of engine.ProducerStream. A client whose writes fail stops waiting for answers
+// soon, and reconnects. It has to learn that it is fenced, so the stream stays intact until the last answer.
+func (p *producer) ProducerFenced() {
+	p.stopBodies()
+	if err := p.stream.SetReadDeadline(time.Now()); err != nil {
+		p.stream.CancelRead(quic.StreamErrorCode(wire.ProducerFenced))
 	}
 }
 
@@ -176,8 +171,9 @@ func (p *producer) whyEnded() *wire.Error {
 	return p.session.whyNoWork() // tells the client that unanswered messages were not read
 }
 
-// openProducer admits the stream. A producer with an id is first registered in the queue's log.
-func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*producer, *wire.Opened, *wire.Error) {
+// open admits the stream. A producer with an id is first registered in the queue's log.
+func (p *producer) open(ctx context.Context, open wire.OpenProducer) (*wire.Opened, *wire.Error) {
+	s := p.session
 	q, term, refused := s.findForProducer(ctx, &open)
 	if refused == nil {
 		refused = s.checkProducerID(open.Producer)
@@ -186,11 +182,11 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 		refused = checkUID(q, open.Group)
 	}
 	if refused != nil {
-		return nil, nil, refused
+		return nil, refused
 	}
-	p := &producer{session: s, queue: q, term: term, out: newOutbox(), memory: s.server.o.Memory.Incoming.NewHolder()}
+	p.queue, p.term = q, term
 	if p.engine, refused = q.NewProducer(term, open.Want, p); refused != nil {
-		return nil, nil, refused
+		return nil, refused
 	}
 	p.restores = s.isRestore(&open)
 	p.engine.SetIdentity(s.owner)
@@ -202,15 +198,15 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 		InFlight: InFlightMessagesMax, InFlightSize: InFlightBytesMax,
 	}
 	if !q.Enter() {
-		return nil, nil, s.server.locator.gone(q)
+		return nil, s.server.locator.gone(q)
 	}
 	if open.Producer != "" || open.Instance != 0 {
 		if refused := p.register(ctx, open, opened); refused != nil {
 			p.leave()
-			return nil, nil, refused
+			return nil, refused
 		}
 	}
-	return p, opened, nil
+	return opened, nil
 }
 
 // read reads messages until the stream ends. It returns an error if the client violated the protocol.
@@ -417,7 +413,7 @@ func (p *producer) register(ctx context.Context, open wire.OpenProducer, opened 
 	return err
 }
 
-// leave releases what openProducer took.
+// leave releases what open took.
 func (p *producer) leave() {
 	p.engine.Close()
 	p.queue.Leave()
@@ -481,7 +477,12 @@ func (p *producer) answer(m engine.Message, f wire.Frame) {
 }
 
 // Flush implements engine.ProducerStream.
-func (p *producer) Flush() { p.out.flush() }
+func (p *producer) Flush() {
+	p.out.mu.Lock()
+	p.out.closeEvidence()
+	p.out.mu.Unlock()
+	p.out.flush()
+}
 
 // Evidence implements engine.ProducerStream.
 func (p *producer) Evidence(f wire.EvidenceFrame, bytes int64) {

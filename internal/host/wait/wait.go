@@ -1,8 +1,9 @@
-// Package wait lets a goroutine sleep until a time has passed or its context ends.
+// Package wait waits until a time has passed or its context ends.
 package wait
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -16,5 +17,26 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return true
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// Repeat calls f after d, and again after each time that f returns, until ctx ends. It has no goroutine between the
+// calls. The function that it returns waits for the last call, and must be called after ctx has ended.
+func Repeat(ctx context.Context, d time.Duration, f func() time.Duration) (join func()) {
+	var mu sync.Mutex
+	var timer *time.Timer // guarded by mu
+	mu.Lock()
+	defer mu.Unlock()
+	timer = time.AfterFunc(d, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if ctx.Err() == nil {
+			timer.Reset(f())
+		}
+	})
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		timer.Stop()
 	}
 }
