@@ -1,0 +1,182 @@
+package sessiontest
+
+import (
+	"bytes"
+	"context"
+	"net"
+
+	"weida/broker/internal/amqp/frame"
+	"weida/internal/testbed/virtual"
+)
+
+// connection is an AMQP client. It uses frames, because a library hides the order of deliveries and replies.
+type connection struct {
+	name     string
+	node     int
+	socket   net.Conn
+	channels []*channel // by number, also those that have ended
+	mayEnd   bool       // the node has a reason to close it in this round
+	ended    bool
+}
+
+// incoming is a method from a node, with its content.
+type incoming struct {
+	channel uint16
+	method  frame.Method
+	headers frame.Table
+	body    []byte
+}
+
+func (s *session) connect(node int) *connection {
+	socket, err := virtual.Dial("tcp", s.Nodes[node].AMQPAddr().String())
+	s.Check(err)
+	context.AfterFunc(s.Ctx, func() { socket.Close() })
+	c := &connection{name: s.newName("c"), node: node, socket: socket}
+	c.channels = []*channel{{name: c.name, conn: c}}
+	s.connections = append(s.connections, c)
+	s.goroutines.Go(func() { s.receiveAll(c) })
+
+	s.logf("%s connects to n%d", c.name, node+1)
+	capabilities := frame.Table{}.With("consumer_cancel_notify", frame.Bool(true))
+	login := frame.AppendMethod([]byte(frame.ProtocolHeader), 0, &frame.ConnectionStartOk{
+		Mechanism: "PLAIN", Response: "\x00guest\x00guest",
+		ClientProperties: frame.Table{
+			{Name: "connection_name", Value: frame.String(c.name)},
+			{Name: "capabilities", Value: frame.Nested(capabilities)},
+		},
+	})
+	c.write(frame.AppendMethod(login, 0, &frame.ConnectionTuneOk{}))
+	s.call(c.channels[0], &frame.ConnectionOpen{VirtualHost: "/"})
+	return c
+}
+
+func (c *connection) write(frames []byte) {
+	_, _ = c.socket.Write(frames) // receiveAll reports the end of the socket
+}
+
+// receiveAll posts what the node sends, until the socket ends.
+func (s *session) receiveAll(c *connection) {
+	frames := frame.NewReader(c.socket, frame.MaxSize)
+	partial := make(map[uint16]*incoming)
+	for {
+		in, err := receive(frames, partial)
+		s.post(func() {
+			switch {
+			case c.ended:
+			case err != nil:
+				s.connectionLost(c, err.Error())
+			default:
+				s.handle(c.channels[in.channel], in)
+			}
+		})
+		if err != nil {
+			return
+		}
+	}
+}
+
+// receive returns the next complete method. partial has the latest method of each channel.
+func receive(frames *frame.Reader, partial map[uint16]*incoming) (*incoming, error) {
+	for {
+		f, err := frames.Next()
+		if err != nil {
+			return nil, err
+		}
+		in := partial[f.Channel]
+		switch f.Type {
+		case frame.TypeMethod:
+			in = &incoming{channel: f.Channel}
+			in.method, err = frame.ParseMethod(f.Payload)
+			switch in.method.(type) {
+			case *frame.BasicDeliver, *frame.BasicGetOk:
+				partial[f.Channel] = in
+			default:
+				return in, err
+			}
+		case frame.TypeHeader:
+			if err := in.setHeader(f.Payload); err != nil {
+				return nil, err
+			}
+		case frame.TypeBody:
+			in.body = append(in.body, f.Payload...)
+			if len(in.body) == cap(in.body) {
+				return in, nil
+			}
+		case frame.TypeHeartbeat:
+		}
+	}
+}
+
+func (in *incoming) setHeader(payload []byte) error {
+	header, err := frame.ParseHeader(payload)
+	if err != nil {
+		return err
+	}
+	properties, err := frame.ParseProperties(header.Properties)
+	in.headers = properties.Headers
+	in.body = make([]byte, 0, header.BodySize)
+	return err
+}
+
+// nameIn returns the name of the message that has a body.
+func nameIn(body []byte) string {
+	name, _, _ := bytes.Cut(body, []byte(" "))
+	return string(name)
+}
+
+func (s *session) anyConnection() *connection {
+	return pick(s, s.connections, func(*connection) bool { return true })
+}
+
+func (s *session) channelsOf(c *connection) []*channel {
+	return filter(s.channels, func(ch *channel) bool { return ch.conn == c })
+}
+
+func (s *session) closeConnection() {
+	c := s.anyConnection()
+	if c != nil {
+		s.disconnect(c)
+	}
+}
+
+func (s *session) disconnect(c *connection) {
+	for _, ch := range s.channelsOf(c) {
+		s.beginClose(ch)
+	}
+	s.call(c.channels[0], &frame.ConnectionClose{})
+	s.endConnection(c)
+}
+
+// dropConnection closes a socket, as the end of a client's process does.
+func (s *session) dropConnection() {
+	c := s.anyConnection()
+	if c != nil {
+		s.expectEnd(c)
+		s.connectionLost(c, "the client closes the socket")
+	}
+}
+
+// expectEnd allows a connection to end at any moment of this round.
+func (s *session) expectEnd(c *connection) {
+	c.mayEnd = true
+	for _, ch := range c.channels {
+		ch.round.uncertain = true
+	}
+}
+
+func (s *session) connectionLost(c *connection, reason string) {
+	s.logf("%s ends: %s", c.name, reason)
+	if !c.mayEnd {
+		s.failf("%s has ended without a cause: %s", c.name, reason)
+	}
+	s.endConnection(c)
+}
+
+func (s *session) endConnection(c *connection) {
+	c.socket.Close()
+	c.ended = true
+	for _, ch := range c.channels {
+		s.endChannel(ch)
+	}
+	s.connections = without(s.connections, c)
+}

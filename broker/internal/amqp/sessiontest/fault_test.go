@@ -1,0 +1,144 @@
+package sessiontest
+
+import (
+	"fmt"
+	"time"
+
+	"weida/broker/control"
+	"weida/internal/testbed/relay"
+)
+
+// severity says what a fault excuses. A round has at most one fault, which lasts while the next steps are taken.
+type severity int
+
+const (
+	none severity = iota
+	// transfer is an orderly change of leader. Clients only notice a pause.
+	transfer
+	// restart also ends the connections of one node.
+	restart
+	// disruption may also keep a consumer from a new leader for longer than messages wait for it, which is a second.
+	disruption
+	// outage lasts beyond the timeouts of the nodes. Any connection may end, and any open delivery may return.
+	outage
+)
+
+// recoveryTime is how long the nodes get to reach each other again, before they count as healthy.
+const recoveryTime = 5 * time.Second
+
+func (s *session) beginFault(level severity, format string, args ...any) {
+	s.logf("FAULT: "+format, args...)
+	s.round.fault = level
+	for _, q := range s.queues {
+		if q.owner != nil && level > transfer { // its queue may miss a message
+			s.expectEnd(q.owner)
+		}
+		q.reordered = q.reordered || level == outage
+	}
+	if level == outage {
+		for _, c := range s.connections {
+			s.expectEnd(c)
+		}
+	}
+}
+
+func (s *session) heal() {
+	s.logf("the network is whole")
+	s.Network.Set(relay.Faults{Delay: s.delay})
+}
+
+// awaitNodes waits until every node reaches the others.
+func (s *session) awaitNodes() {
+	s.runFor(recoveryTime)
+	for _, node := range s.Nodes {
+		s.Until("the nodes reach each other", func() bool {
+			return node.Registry().ClusterVersion == control.MaxClusterVersion && len(node.Others(s.Ctx)) == nodes-1
+		})
+	}
+}
+
+func (s *session) transferLeader() {
+	name, to := oneOf(s, s.lastingQueues()...).name, fmt.Sprint("n", 1+s.random.IntN(nodes))
+	if s.stream != nil && s.oneIn(3) {
+		name = streamName
+	}
+	if s.round.fault != none || s.Live(name).Leader == to {
+		return
+	}
+	s.beginFault(transfer, "the lead of %s goes from %s to %s", name, s.Live(name).Leader, to)
+	admin := s.Admin(0)
+	var err error
+	s.background(
+		func() { _, err = admin.TransferLeader(s.Ctx, "queue/"+name, to, false) },
+		func() { s.logf("the transfer has ended with the error %v", err) })
+}
+
+// cutNode separates a node from the others. Its AMQP clients still reach it.
+func (s *session) cutNode() {
+	if s.round.fault != none {
+		return
+	}
+	node, length := s.random.IntN(nodes), oneOf(s, 300*time.Millisecond, 2*time.Second, 25*time.Second)
+	level := disruption
+	if length > recoveryTime {
+		level = outage
+	}
+	// A node forwards as a client, so the relay can cut that only for all nodes together.
+	isolated, forwarding := relay.Isolate(node, false), s.oneIn(2)
+	s.beginFault(level, "n%d is cut off for %v; nodes can forward: %t", node+1, length, forwarding)
+	s.Network.Set(relay.Faults{Delay: s.delay, Cut: func(from, to int) bool {
+		return isolated(from, to) || (!forwarding && (from == relay.Client || to == relay.Client))
+	}})
+	s.after(length, s.heal)
+}
+
+func (s *session) losePackets() {
+	if s.round.fault != none {
+		return
+	}
+	s.beginFault(disruption, "the network loses packets")
+	s.Network.Set(relay.Faults{Delay: s.delay, Loss: 0.1})
+	s.after(time.Second, s.heal)
+}
+
+func (s *session) restartNode() {
+	if s.round.fault != none {
+		return
+	}
+	node := s.random.IntN(nodes)
+	s.beginFault(restart, "n%d stops", node+1)
+	s.stopAndStart(node)
+}
+
+// killNode ends a node that can neither hand over its queues nor tell its clients.
+func (s *session) killNode() {
+	if s.round.fault != none {
+		return
+	}
+	node := s.random.IntN(nodes)
+	s.beginFault(disruption, "n%d is killed", node+1)
+	s.Network.Set(relay.Faults{Delay: s.delay, Cut: relay.Isolate(node, false)})
+	s.stopAndStart(node)
+	for _, c := range s.connectionsTo(node) {
+		s.connectionLost(c, "its node is killed")
+	}
+}
+
+func (s *session) connectionsTo(node int) []*connection {
+	return filter(s.connections, func(c *connection) bool { return c.node == node })
+}
+
+func (s *session) stopAndStart(i int) {
+	for _, c := range s.connectionsTo(i) {
+		s.expectEnd(c)
+	}
+	node := s.Nodes[i]
+	s.Nodes[i] = nil
+	var err error
+	s.background(func() { err = node.Close() }, func() {
+		s.Check(err)
+		s.logf("n%d starts", i+1)
+		s.heal()
+		s.Start(i)
+	})
+}

@@ -1,0 +1,122 @@
+package sessiontest
+
+import "slices"
+
+// A queue may drop, expire or refuse a message only while no consumer has room for it. A client cannot see that moment.
+// It does know how much credit each consumer had been promised by then. A consumer that has received less by the end of
+// the round had room all the time.
+
+// credits says how many deliveries each consumer has room for, counted from the beginning of the round.
+type credits map[*consumer]int
+
+// promisedCredit returns the credit that a message finds if a connection publishes it now. Only that connection's own
+// settles count, because the message may overtake those of others.
+func (s *session) promisedCredit(q *queue, publisher *connection) credits {
+	promised := make(credits)
+	for _, k := range s.consumersOf(q) {
+		credit := min(k.round.limit.low-k.round.held, k.ch.prefetch.global-k.ch.round.held)
+		switch {
+		case !k.started:
+		case k.noAck:
+			promised[k] = unlimited
+		case k.ch.conn == publisher:
+			promised[k] = credit + k.round.settled
+		default:
+			promised[k] = credit
+		}
+	}
+	return promised
+}
+
+// reliableCredit returns the part of a promise that the rest of the round has left in force. With a nil promise, it
+// returns the credit from before the round.
+func (s *session) reliableCredit(q *queue, promised credits) credits {
+	consumers := s.consumersOf(q)
+	late := q.round.newLeader && s.round.fault >= disruption
+	if late || q.round.paused || (q.singleActive && q.reordered) {
+		return nil
+	}
+	if q.singleActive && len(consumers) > 1 {
+		consumers = consumers[:1]
+	}
+	reliable := make(credits)
+	for _, k := range consumers {
+		switch {
+		case !k.running() || s.mayReturnUnseen(k):
+		case q.round.newLeader || s.round.fault > transfer: // a publish then does not wait for credit
+			reliable[k] = k.round.room
+		default:
+			reliable[k] = max(k.round.room, promised[k])
+		}
+	}
+	return reliable
+}
+
+// mayReturnUnseen reports whether messages that were assigned to a consumer may have returned without a delivery.
+func (s *session) mayReturnUnseen(k *consumer) bool {
+	return k.ch.closing || k.ch.uncertain() || s.mayLoseCredit(k)
+}
+
+// mayLoseCredit is mayReturnUnseen for the causes that leave the channel open.
+func (s *session) mayLoseCredit(k *consumer) bool {
+	ch := k.ch
+	// Each consumer has credit for all that is free of a global count.
+	outrun := !k.noAck && len(s.limitedOn(ch)) > 1 && ch.round.held+ch.round.received >= ch.round.global.low
+	interrupted := k.cancelling || k.queue.round.newLeader || s.round.fault > transfer
+	return k.round.lowered || outrun || (interrupted && !k.queue.bounded())
+}
+
+func (s *session) auditExpiry(e *entry) {
+	q := e.queue
+	if e.delivered || slices.ContainsFunc(s.consumersOf(q), s.mayReturnUnseen) ||
+		slices.ContainsFunc(q.round.gets, (*channel).uncertain) {
+		return // it may have expired on its return
+	}
+	for k, credit := range s.reliableCredit(q, e.credit) {
+		earlier := filter(k.round.received, func(other *entry) bool { return !e.precedes(other.message) })
+		if len(earlier) < credit {
+			s.failf("%s has expired although there was room: %s had credit for %d, and got %d", e, k.tag, credit, len(earlier))
+		}
+	}
+}
+
+func (s *session) auditRefusal(e *entry) {
+	if !s.mayHaveBeenFull(e.queue, e.credit) {
+		s.failf("%s is refused although there was room", e)
+	}
+}
+
+// auditDrop looks for a message whose publish or return may have pushed e out of its queue.
+func (s *session) auditDrop(e *entry) {
+	q := e.queue
+	if q.maxLength == unlimited || q.refuses {
+		s.failf("%s is lost", e)
+	}
+	returned := q.round.requeued || s.round.fault == outage ||
+		slices.ContainsFunc(q.round.gets, (*channel).uncertain) ||
+		slices.ContainsFunc(s.consumersOf(q), func(k *consumer) bool {
+			return s.mayLoseCredit(k) || (s.mayReturnUnseen(k) && !k.ch.round.forced)
+		})
+	if returned && s.mayHaveBeenFull(q, nil) {
+		return
+	}
+	published := filter(q.entries, func(other *entry) bool { return other.credit != nil })
+	if !returned && len(published) == 0 {
+		s.failf("%s is dropped although no client has published or returned a message", e)
+	}
+	if !slices.ContainsFunc(published, func(other *entry) bool { return s.mayHaveBeenFull(q, other.credit) }) {
+		s.failf("%s is dropped although there was room", e)
+	}
+}
+
+// mayHaveBeenFull reports whether the round has had enough messages to use up some credit, and to fill the queue too.
+func (s *session) mayHaveBeenFull(q *queue, promised credits) bool {
+	beyondCredit := q.ready() + q.round.delivered
+	for k, credit := range s.reliableCredit(q, promised) {
+		if len(k.round.received) < credit {
+			return false
+		}
+		beyondCredit -= credit
+	}
+	return beyondCredit >= q.maxLength || q.round.purged || s.mayLoseUnseen(q)
+}
