@@ -16,6 +16,7 @@ type consumer struct {
 	limit    int           // its own prefetch count
 	workTime time.Duration // after which it acks each delivery; with 0, it leaves them to the steps
 
+	shares     bool // it has shared its channel's global prefetch count with another consumer
 	started    bool // it has basic.consume-ok
 	cancelling bool
 	cancelled  bool
@@ -94,6 +95,10 @@ func (s *session) startConsumer(k *consumer) {
 	k.latest = make(map[*channel]*message)
 	k.round.limit = span{k.limit, k.limit}
 	s.consumers = append(s.consumers, k)
+	limited := s.limitedOn(k.ch)
+	for _, other := range limited {
+		other.shares = other.shares || len(limited) > 1
+	}
 	k.started = s.call(k.ch, &frame.BasicConsume{Queue: k.queue.name, ConsumerTag: k.tag, NoAck: k.noAck})
 }
 

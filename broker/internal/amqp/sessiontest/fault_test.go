@@ -83,13 +83,25 @@ func (s *session) cutNode() {
 	if length > recoveryTime {
 		level = outage
 	}
-	// A node forwards as a client, so the relay can cut that only for all nodes together.
+	s.beginFault(level, "n%d is cut off for %v", node+1, length)
+	s.isolate(node)
+	s.after(length, s.heal)
+}
+
+// isolate cuts a node off. A node forwards as a client, so the relay can stop that only for all nodes or for none.
+func (s *session) isolate(node int) {
 	isolated, forwarding := relay.Isolate(node, false), s.oneIn(2)
-	s.beginFault(level, "n%d is cut off for %v; nodes can forward: %t", node+1, length, forwarding)
+	s.logf("nodes can forward: %t", forwarding)
 	s.Network.Set(relay.Faults{Delay: s.delay, Cut: func(from, to int) bool {
 		return isolated(from, to) || (!forwarding && (from == relay.Client || to == relay.Client))
 	}})
-	s.after(length, s.heal)
+	if !forwarding {
+		s.after(recoveryTime, func() {
+			if s.Nodes[node] == nil {
+				s.beginFault(outage, "n%d is still stopping", node+1)
+			}
+		})
+	}
 }
 
 func (s *session) losePackets() {
@@ -117,7 +129,7 @@ func (s *session) killNode() {
 	}
 	node := s.random.IntN(nodes)
 	s.beginFault(disruption, "n%d is killed", node+1)
-	s.Network.Set(relay.Faults{Delay: s.delay, Cut: relay.Isolate(node, false)})
+	s.isolate(node)
 	s.stopAndStart(node)
 	for _, c := range s.connectionsTo(node) {
 		s.connectionLost(c, "its node is killed")

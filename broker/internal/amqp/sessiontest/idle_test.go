@@ -27,7 +27,7 @@ func (s *session) endRound() {
 	s.auditOutcomes()
 	s.queues = slices.DeleteFunc(s.queues, (*queue).abandoned)
 	for _, q := range s.queues {
-		s.logf("%s has %d ready messages in term %d", q.name, q.ready(), q.term)
+		s.logf("%s has %d ready messages; %s leads in term %d", q.name, q.ready(), s.Live(q.name).Leader, q.term)
 		s.audit(q)
 	}
 	s.beginRound()

@@ -61,7 +61,7 @@ func (s *session) mayReturnUnseen(k *consumer) bool {
 func (s *session) mayLoseCredit(k *consumer) bool {
 	ch := k.ch
 	// Each consumer has credit for all that is free of a global count.
-	outrun := !k.noAck && len(s.limitedOn(ch)) > 1 && ch.round.held+ch.round.received >= ch.round.global.low
+	outrun := k.shares && ch.round.held+ch.round.received >= ch.round.global.low
 	interrupted := k.cancelling || k.queue.round.newLeader || s.round.fault > transfer
 	return k.round.lowered || outrun || (interrupted && !k.queue.bounded())
 }
