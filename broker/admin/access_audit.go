@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
+	"weida/internal/cluster/kinds"
 )
 
 const (
@@ -52,17 +53,8 @@ func noteMutation(c *httpapi.Call, m control.Mutation) {
 	c.Note("verb", string(m.Verb))
 	c.Note("kind", string(m.Kind))
 	c.Note("name", m.Name)
-	switch {
-	case m.Queue != nil:
-		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Queue))))
-	case m.Client != nil:
-		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Client))))
-	case m.Exchange != nil:
-		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Exchange))))
-	case m.QueueDefaults != nil:
-		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.QueueDefaults))))
-	case m.Node != nil:
-		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Node))))
+	if spec := kinds.Spec(&m); spec != nil && !kinds.Of(m.Kind).SecretSpec {
+		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(spec))))
 	}
 }
 

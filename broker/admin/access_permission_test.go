@@ -16,11 +16,13 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
 // apiRig is a rig that also serves the API port, over real TLS on loopback.
@@ -157,7 +159,7 @@ func (u *user) want(status int, method, target, body string, headers ...string) 
 }
 
 // openRoutes are the routes that a key without the role admin may use. A route that is not here must refuse it.
-var openRoutes = map[string]httpapi.Need{
+var openRoutes = withKinds(map[string]httpapi.Need{
 	"GET /version": httpapi.AnyKey, "GET /v1/openapi.yaml": httpapi.AnyKey, "GET /v1/members": httpapi.AnyKey,
 	"GET /v1/queues":       httpapi.AnyKey,
 	"POST " + httpmsg.Path: httpapi.QueuePublisher, "POST " + httpmsg.Path + "/batch": httpapi.QueuePublisher,
@@ -207,14 +209,10 @@ var openRoutes = map[string]httpapi.Need{
 	"GET /modules/{name}": httpapi.AnyKey, "GET /v1/whoami": httpapi.AnyKey, "GET /v1/overview": httpapi.AnyKey,
 	"GET /v1/overview/queues/{name}": httpapi.QueueUser,
 
-	"GET /v1/queuedefaults": httpapi.ClusterViewer, "GET /v1/queuedefaults/{name}": httpapi.ClusterViewer,
 	"GET /v1/outdated-queues": httpapi.ClusterViewer,
 
 	"GET /v1/activity": httpapi.AnyKey, "GET /v1/queues/{name}/activity": httpapi.QueueUser,
 
-	"GET /v1/connectors": httpapi.ClusterViewer, "GET /v1/connectors/{name}": httpapi.ClusterViewer,
-	"GET /v1/clients": httpapi.ClusterViewer, "GET /v1/clients/{name}": httpapi.ClusterViewer,
-	"GET /v1/nodes": httpapi.ClusterViewer, "GET /v1/nodes/{name}": httpapi.ClusterViewer,
 	"GET /v1/cluster": httpapi.ClusterViewer, "GET /v1/local/groups": httpapi.ClusterViewer,
 	"GET /v1/cluster/restore": httpapi.ClusterViewer,
 
@@ -225,6 +223,17 @@ var openRoutes = map[string]httpapi.Need{
 	"GET /v1/latency": httpapi.ClusterViewer, "GET /v1/status": httpapi.ClusterViewer,
 	"GET /livez": httpapi.ClusterViewer, "GET /readyz": httpapi.ClusterViewer,
 	"GET /metrics": httpapi.ClusterViewer, "GET /metrics/queues": httpapi.ClusterViewer,
+})
+
+// withKinds adds that a viewer may read the resources of each kind that has no permissions of its own.
+func withKinds(routes map[string]httpapi.Need) map[string]httpapi.Need {
+	for _, k := range kinds.All {
+		if k.Kind != control.KindQueue && k.Kind != control.KindExchange {
+			routes["GET /v1/"+k.Plural()] = httpapi.ClusterViewer
+			routes["GET /v1/"+k.Plural()+"/{name}"] = httpapi.ClusterViewer
+		}
+	}
+	return routes
 }
 
 // viewerNeeds are the permissions that the role viewer has.

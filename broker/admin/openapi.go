@@ -212,10 +212,7 @@ func (s *schemas) content(kind string, v any) fields {
 
 // enums lists the values of the string types that have a fixed set.
 var enums = map[reflect.Type][]any{
-	reflect.TypeFor[control.Kind](): {
-		control.KindQueue, control.KindConnector, control.KindClient, control.KindNode, control.KindExchange,
-		control.KindQueueDefaults,
-	},
+	reflect.TypeFor[control.Kind](): kindNames(),
 	reflect.TypeFor[control.ExchangeType](): {
 		control.ExchangeDirect, control.ExchangeFanout, control.ExchangeTopic, control.ExchangeHeaders,
 	},

@@ -127,8 +127,8 @@ func refusedBind(e *control.Error) *httpapi.Refusal {
 
 // withResource calls f with the registry's state and the uid of the queue or exchange in the path. The node catches up
 // before it reports an unknown name.
-func (s *resourceRoutes) withResource(c *httpapi.Call, k kind, f func(state *control.State, uid uint64)) error {
-	if k.kind == control.KindQueue { // the state of a partialNode lacks its queues
+func (s *resourceRoutes) withResource(c *httpapi.Call, k *kind, f func(state *control.State, uid uint64)) error {
+	if k.Kind == control.KindQueue { // the state of a partialNode lacks its queues
 		uid, err := s.queueUID(c)
 		if err == nil {
 			s.node.ReadState(func(state *control.State) { f(state, uid) })
@@ -199,7 +199,7 @@ func (s *resourceRoutes) queueBindings(c *httpapi.Call) (status.BindingList, err
 }
 
 // listBindings serves a page of the bindings that lead to the resource in the path, or from it.
-func (s *resourceRoutes) listBindings(c *httpapi.Call, k kind, incoming bool) (list status.BindingList, err error) {
+func (s *resourceRoutes) listBindings(c *httpapi.Call, k *kind, incoming bool) (list status.BindingList, err error) {
 	page := bindingsPage{incoming: incoming}
 	if page.limit, err = pageLimit(c, status.BindingsPageMax); err != nil {
 		return list, err

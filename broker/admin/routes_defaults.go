@@ -29,24 +29,6 @@ var (
 	}
 )
 
-var queueDefaults = kind{
-	kind:  control.KindQueueDefaults,
-	count: func(r *Registry) int { return len(r.QueueDefaults) },
-	meta:  func(r *Registry, i int) *control.Metadata { return &r.QueueDefaults[i].Metadata },
-	view: func(_ *status.Presenter, r *Registry, i int) any {
-		return &status.QueueDefaults{QueueDefaults: r.QueueDefaults[i]}
-	},
-}
-
-func (s *resourceRoutes) defaultsRoutes() []httpapi.Route {
-	return append(
-		s.routesOf(queueDefaults, status.QueueDefaults{}, List[status.QueueDefaults]{}, request[control.QueueDefaultsSpec]{}),
-		httpapi.JSON(s.outdatedQueues, httpapi.Route{
-			Method: "GET", Path: "/v1/outdated-queues", Needs: httpapi.ClusterViewer,
-			Summary: "list the queues whose specs the present defaults would change",
-		}))
-}
-
 // outdatedQueues works on a copy of the registry, which must not stay locked while many queues are compared.
 func (s *resourceRoutes) outdatedQueues(*httpapi.Call) (status.OutdatedQueues, error) {
 	list := status.OutdatedQueues{Items: []control.OutdatedQueue{}}

@@ -10,11 +10,12 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 	"weida/internal/text/duration"
 )
 
 // put answers an apply, whose name is in the path, or a create, whose name is in the body.
-func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k kind, verb control.Verb) error {
+func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k *kind, verb control.Verb) error {
 	expected, err := version(c.Query)
 	if err != nil {
 		return err
@@ -27,7 +28,7 @@ func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k kind, ver
 		return err
 	}
 	defer s.changes.end(c)
-	m, err := s.decode(c.Request, verb, k.kind, name, expected)
+	m, err := s.decode(c.Request, verb, k.Kind, name, expected)
 	if err != nil {
 		return err
 	}
@@ -71,8 +72,8 @@ func (s *resourceRoutes) beginParsing(body []byte) (done func()) {
 // bodyMemory holds *bytes.Buffer. Decoded values never refer to its bytes.
 var bodyMemory = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-func (s *resourceRoutes) remove(w http.ResponseWriter, c *httpapi.Call, k kind) error {
-	m := control.Mutation{Verb: control.Delete, Kind: k.kind, Name: c.Name}
+func (s *resourceRoutes) remove(w http.ResponseWriter, c *httpapi.Call, k *kind) error {
+	m := control.Mutation{Verb: control.Delete, Kind: k.Kind, Name: c.Name}
 	var err error
 	if m.Expected, err = version(c.Query); err != nil {
 		return err
@@ -112,7 +113,7 @@ func version(q map[string]string) (*uint64, error) {
 }
 
 // mutate proposes a mutation and sends the response.
-func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k kind, m control.Mutation) error {
+func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k *kind, m control.Mutation) error {
 	dry, err := c.Flag("dryRun")
 	if err != nil {
 		return err
@@ -204,7 +205,7 @@ func (s *resourceRoutes) historyWarnings(m *control.Mutation) (warnings []string
 
 // propose commits a mutation, or tries it in a dry run. An error is a refusal; a refusal by the registry is in the
 // result.
-func (s *resourceRoutes) propose(c *httpapi.Call, k kind, m control.Mutation, dry bool) (control.Result, error) {
+func (s *resourceRoutes) propose(c *httpapi.Call, k *kind, m control.Mutation, dry bool) (control.Result, error) {
 	noteMutation(c, m)
 	if err := s.mayChange(c, m); err != nil {
 		return control.Result{}, err
@@ -233,7 +234,7 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k kind, m control.Mutation, dr
 }
 
 // answer sends the result of a mutation.
-func (s *resourceRoutes) answer(w http.ResponseWriter, k kind, res control.Result, m control.Mutation,
+func (s *resourceRoutes) answer(w http.ResponseWriter, k *kind, res control.Result, m control.Mutation,
 	how answerOf,
 ) error {
 	if res.Err != nil {
@@ -278,18 +279,11 @@ func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, me
 		return q, &res.Queue.Metadata
 	case res.Connector != nil:
 		return &Connector{Connector: *res.Connector, Changed: how.changed, DryRun: how.dry}, &res.Connector.Metadata
-	case res.Client != nil && !res.Removed:
-		client := &Client{Client: *res.Client, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
-		return client, &res.Client.Metadata
-	case res.Exchange != nil && !res.Removed:
-		e := &status.Exchange{Exchange: *res.Exchange, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
-		return e, &res.Exchange.Metadata
-	case res.QueueDefaults != nil && !res.Removed:
-		d := res.QueueDefaults
-		return &status.QueueDefaults{QueueDefaults: *d, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings},
-			&d.Metadata
 	case res.Node != nil:
 		return &Member{Node: status.ShownNode(*res.Node), Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
+	}
+	if k, stored := kinds.OfResult(res); k.HasManifests() && !res.Removed {
+		return servedKind(k.Kind).answer(res, how), &stored
 	}
 	return nil, nil
 }

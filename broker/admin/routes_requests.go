@@ -4,6 +4,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
 // request is what a client may send to make or change a resource. Spec is the spec of its kind.
@@ -55,30 +56,7 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 	m control.Mutation, err error,
 ) {
 	m = control.Mutation{Verb: verb, Kind: kind}
-	var meta requestMeta
-	var stated control.Kind
-	switch kind {
-	case control.KindQueue:
-		var r request[control.QueueSpec]
-		err = httpapi.Unmarshal(body, &r)
-		m.Queue, meta, stated = r.Spec, r.Metadata, r.Kind
-	case control.KindClient:
-		var r ClientRequest
-		err = httpapi.Unmarshal(body, &r)
-		m.Client, meta, stated = r.Spec, r.Metadata, r.Kind
-	case control.KindExchange:
-		var r request[control.ExchangeSpec]
-		err = httpapi.Unmarshal(body, &r)
-		m.Exchange, meta, stated = r.Spec, r.Metadata, r.Kind
-	case control.KindQueueDefaults:
-		var r request[control.QueueDefaultsSpec]
-		err = httpapi.Unmarshal(body, &r)
-		m.QueueDefaults, meta, stated = r.Spec, r.Metadata, r.Kind
-	default:
-		var r request[control.ConnectorSpec]
-		err = httpapi.Unmarshal(body, &r)
-		m.Connector, meta, stated = r.Spec, r.Metadata, r.Kind
-	}
+	stated, meta, err := servedKind(kind).decode(body, &m)
 	if err != nil {
 		return m, err
 	}
@@ -97,7 +75,7 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 			status.Clip(*path))
 	case path == nil && meta.Name == "":
 		return m, httpapi.WrongField("metadata.name", "a name is missing")
-	case m.Queue == nil && m.Connector == nil && m.Client == nil && m.Exchange == nil && m.QueueDefaults == nil:
+	case kinds.Spec(&m) == nil:
 		return m, httpapi.WrongField("spec", "a spec is missing; {} takes every default")
 	}
 	if m.Name = meta.Name; path != nil {

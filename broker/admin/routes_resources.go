@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
-	"slices"
-	"sort"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -40,44 +37,46 @@ var (
 	}
 )
 
-func (s *resourceRoutes) routes() []httpapi.Route {
-	return slices.Concat(
-		s.routesOf(queues, Queue{}, List[Queue]{}, QueueRequest{}),
-		s.routesOf(connectors, Connector{}, List[Connector]{}, ConnectorRequest{}),
-		s.routesOf(clients, Client{}, List[Client]{}, ClientRequest{}),
-		s.routesOf(exchanges, status.Exchange{}, List[status.Exchange]{}, request[control.ExchangeSpec]{}),
-		s.defaultsRoutes(),
-	)
+func (s *resourceRoutes) routes() (all []httpapi.Route) {
+	for _, k := range servedKinds {
+		if k.HasManifests() {
+			all = append(all, s.routesOf(k)...)
+		}
+	}
+	return append(all, httpapi.JSON(s.outdatedQueues, httpapi.Route{
+		Method: "GET", Path: "/v1/outdated-queues", Needs: httpapi.ClusterViewer,
+		Summary: "list the queues whose specs the present defaults would change",
+	}))
 }
 
-func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
-	base := "/v1/" + k.plural()
+func (s *resourceRoutes) routesOf(k *kind) []httpapi.Route {
+	base := "/v1/" + k.Plural()
 	paramsList := []httpapi.Param{paramLimit, paramAfter, paramLocal, paramCurrent, paramWatch, paramWatchFrom}
 	paramsCreate := []httpapi.Param{paramExpected, paramDryRun}
-	if k.kind != control.KindClient && k.kind != control.KindQueueDefaults {
+	if k.HasSetter {
 		paramsCreate = append(paramsCreate, paramSetBy)
 	}
 	paramsApply := []httpapi.Param{paramExpected, paramDryRun}
 	paramsDelete := []httpapi.Param{paramExpected, paramDrainDeadline, paramDryRun}
 	deleted := []httpapi.Answer{
-		{Status: http.StatusAccepted, Body: one},
+		{Status: http.StatusAccepted, Body: k.one},
 		{Status: http.StatusOK, Body: Gone{}}, // where nothing is left
 	}
-	if k.kind == control.KindQueue || k.kind == control.KindConnector {
-		deleted = append(deleted, httpapi.Answer{Status: http.StatusOK, Body: one}) // of a dry run
+	if k.Placed {
+		deleted = append(deleted, httpapi.Answer{Status: http.StatusOK, Body: k.one}) // of a dry run
 	}
-	if k.kind == control.KindClient {
+	if k.Kind == control.KindClient {
 		paramsApply, paramsDelete = append(paramsApply, paramTakeOver), append(paramsDelete, paramTakeOver)
 		deleted[1].Body = status.Revoked{}
 	}
 	// Only queues and exchanges have permissions of their own. A connector reads and writes files on a node.
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
-	if k.kind == control.KindQueue {
+	if k.Kind == control.KindQueue {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueAdmin
 		paramsApply = append(paramsApply, paramCutHistory, paramDefaults, paramKeep, paramFallbackReplicas)
 		paramsCreate = append(paramsCreate, paramDefaults, paramKeep, paramFallbackReplicas, paramRestoredDefaults)
 	}
-	if k.kind == control.KindExchange {
+	if k.Kind == control.KindExchange {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.ExchangeUser, httpapi.ExchangeAdmin
 	}
 	return []httpapi.Route{
@@ -85,25 +84,25 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 			Method: "GET", Path: base, Needs: toList,
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.all(w, c, k) },
 			Summary: "list the resources by name, or watch them", Params: paramsList,
-			Answers: append(httpapi.OK(list), eventStream),
+			Answers: append(httpapi.OK(k.list), eventStream),
 		},
 		{
 			Method: "POST", Path: base, Needs: toChange,
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.put(w, c, k, control.Create) },
-			Summary: "create a resource; refused if the name is taken", Params: paramsCreate, Body: body,
-			Answers: []httpapi.Answer{{Status: http.StatusCreated, Body: one}, {Status: http.StatusOK, Body: one}},
+			Summary: "create a resource; refused if the name is taken", Params: paramsCreate, Body: k.body,
+			Answers: []httpapi.Answer{{Status: http.StatusCreated, Body: k.one}, {Status: http.StatusOK, Body: k.one}},
 		},
 		{
 			Method: "GET", Path: base + "/{name}", Needs: toRead,
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.one(w, c, k) },
-			Summary: "get a resource", Answers: httpapi.OK(one),
+			Summary: "get a resource", Answers: httpapi.OK(k.one),
 		},
 		{
 			Method: "PUT", Path: base + "/{name}", Needs: toChange,
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.put(w, c, k, control.Apply) },
 			Summary: "create a resource or change its spec; the same spec again changes nothing",
-			Params:  paramsApply, Body: body,
-			Answers: []httpapi.Answer{{Status: http.StatusOK, Body: one}, {Status: http.StatusCreated, Body: one}},
+			Params:  paramsApply, Body: k.body,
+			Answers: []httpapi.Answer{{Status: http.StatusOK, Body: k.one}, {Status: http.StatusCreated, Body: k.one}},
 		},
 		{
 			Method: "DELETE", Path: base + "/{name}", Needs: toChange,
@@ -122,62 +121,8 @@ type List[T any] struct {
 	Next            string `json:"next,omitempty"` // name of the last item, where more follow
 }
 
-// kind describes how to find and show the resources of one kind.
-type kind struct {
-	kind  control.Kind
-	count func(*Registry) int
-	meta  func(*Registry, int) *control.Metadata
-	view  func(*status.Presenter, *Registry, int) any
-}
-
-var queues = kind{
-	kind:  control.KindQueue,
-	count: func(r *Registry) int { return len(r.Queues) },
-	meta:  func(r *Registry, i int) *control.Metadata { return &r.Queues[i].Metadata },
-	view:  func(p *status.Presenter, r *Registry, i int) any { return p.Queue(&r.Queues[i]) },
-}
-
-var connectors = kind{
-	kind:  control.KindConnector,
-	count: func(r *Registry) int { return len(r.Connectors) },
-	meta:  func(r *Registry, i int) *control.Metadata { return &r.Connectors[i].Metadata },
-	view:  func(p *status.Presenter, r *Registry, i int) any { return p.Connector(&r.Connectors[i]) },
-}
-
-var clients = kind{
-	kind:  control.KindClient,
-	count: func(r *Registry) int { return len(r.Clients) },
-	meta:  func(r *Registry, i int) *control.Metadata { return &r.Clients[i].Metadata },
-	view:  func(_ *status.Presenter, r *Registry, i int) any { return &Client{Client: r.Clients[i]} },
-}
-
-var exchanges = kind{
-	kind:  control.KindExchange,
-	count: func(r *Registry) int { return len(r.Exchanges) },
-	meta:  func(r *Registry, i int) *control.Metadata { return &r.Exchanges[i].Metadata },
-	view:  func(_ *status.Presenter, r *Registry, i int) any { return &status.Exchange{Exchange: r.Exchanges[i]} },
-}
-
-var nodes = kind{
-	kind:  control.KindNode,
-	count: func(r *Registry) int { return len(r.Nodes) },
-	meta:  func(r *Registry, i int) *control.Metadata { return &r.Nodes[i].Metadata },
-	view:  func(p *status.Presenter, r *Registry, i int) any { return p.Member(r.Nodes[i]) },
-}
-
-// find returns the index of the first resource whose name is not below name, and whether it has that name.
-func (k kind) find(r *Registry, name string) (int, bool) {
-	n := k.count(r)
-	i := sort.Search(n, func(i int) bool { return k.meta(r, i).Name >= name })
-	return i, i < n && k.meta(r, i).Name == name
-}
-
-func (k kind) notFound(name string) error {
-	return httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "%s %q", k.kind, status.Clip(name))
-}
-
 // now returns the current resource, or nil.
-func (s *resourceRoutes) now(k kind, name string) any {
+func (s *resourceRoutes) now(k *kind, name string) any {
 	reg := s.node.Registry()
 	if i, ok := k.find(&reg, name); ok {
 		return k.view(s.localPresenter(), &reg, i)
@@ -196,7 +141,7 @@ func (s *resourceRoutes) awaitCurrent(c *httpapi.Call) error {
 }
 
 // all serves a list. It encodes item by item, so that a long list is not held in memory twice.
-func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) error {
+func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k *kind) error {
 	watch, err := c.Flag("watch")
 	switch {
 	case err != nil:
@@ -236,11 +181,11 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	seen := s.localPresenter()
 	if local, err := c.Flag(paramLocal.Name); err != nil {
 		return err
-	} else if !local && k.kind != control.KindExchange && k.kind != control.KindQueueDefaults { // no live state
+	} else if !local && !k.Rule {
 		seen = s.presenter(c.Context(), reg)
 	}
 	w.Header().Set("Content-Type", "application/json")
-	b := fmt.Appendf(nil, `{"kind":"%sList","resourceVersion":%d,"items":[`, k.kind, reg.Version)
+	b := fmt.Appendf(nil, `{"kind":"%sList","resourceVersion":%d,"items":[`, k.Kind, reg.Version)
 	for i := from; i < to; i++ {
 		if i > from {
 			b = append(b, ',')
@@ -261,7 +206,7 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	return nil
 }
 
-func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) error {
+func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k *kind) error {
 	who, err := c.Principal()
 	if err != nil {
 		return err
@@ -272,10 +217,10 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 		return k.notFound(c.Name)
 	}
 	var seen *status.Presenter
-	switch k.kind {
-	case control.KindExchange, control.KindQueueDefaults:
+	switch {
+	case k.Rule:
 		seen = s.localPresenter()
-	case control.KindQueue:
+	case k == queues:
 		seen = s.queuePresenter(c.Context(), reg, i)
 	default:
 		seen = s.presenter(c.Context(), reg)
@@ -287,6 +232,3 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	httpapi.WriteJSON(w, http.StatusOK, redacted(who, view))
 	return nil
 }
-
-// plural returns the word for the kind in paths.
-func (k kind) plural() string { return strings.TrimSuffix(strings.ToLower(string(k.kind)), "s") + "s" }

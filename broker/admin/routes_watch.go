@@ -41,7 +41,7 @@ type Event struct {
 var eventStream = httpapi.Answer{Status: http.StatusOK, Body: Event{}, Kind: eventKind}
 
 // watch streams the changes of one kind until the client leaves, the node stops, or the changes are evicted.
-func (s *resourceRoutes) watch(w http.ResponseWriter, c *httpapi.Call, k kind) error {
+func (s *resourceRoutes) watch(w http.ResponseWriter, c *httpapi.Call, k *kind) error {
 	at, err := s.watchFrom(c, k)
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (s *resourceRoutes) watch(w http.ResponseWriter, c *httpapi.Call, k kind) e
 }
 
 // watchFrom returns the version after which a watch begins: the Last-Event-ID, else the query's, else the current one.
-func (s *resourceRoutes) watchFrom(c *httpapi.Call, k kind) (uint64, error) {
+func (s *resourceRoutes) watchFrom(c *httpapi.Call, k *kind) (uint64, error) {
 	for _, name := range []string{"limit", "after"} {
 		if c.Given(name) {
 			return 0, httpapi.Bad("parameter %s does not go with watch", name)
@@ -116,7 +116,7 @@ func (s *resourceRoutes) watchFrom(c *httpapi.Call, k kind) (uint64, error) {
 	if now = s.caughtUp(c, v); v > now {
 		// The version is from another cluster, or this node is partitioned. Waiting silently would hide that.
 		return 0, httpapi.Refuse(http.StatusGone, wire.WatchCompacted,
-			"version %d is not there, the last is %d; list %s again", v, now, k.plural())
+			"version %d is not there, the last is %d; list %s again", v, now, k.Plural())
 	}
 	if s.node.Changes(v, 1).Gone {
 		return 0, compacted(v, now, k)
@@ -145,16 +145,16 @@ func (s *resourceRoutes) caughtUp(c *httpapi.Call, version uint64) uint64 {
 	}
 }
 
-func compacted(v, now uint64, k kind) *httpapi.Refusal {
+func compacted(v, now uint64, k *kind) *httpapi.Refusal {
 	return httpapi.Refuse(http.StatusGone, wire.WatchCompacted,
-		"version %d was asked for and the last is %d; list %s again", v, now, k.plural())
+		"version %d was asked for and the last is %d; list %s again", v, now, k.Plural())
 }
 
 // stream writes the events of one watch.
 type stream struct {
 	w    http.ResponseWriter
 	out  *http.ResponseController
-	kind kind
+	kind *kind
 	call *httpapi.Call
 	at   uint64 // all changes up to this version were read
 	sent uint64 // the last id
@@ -176,7 +176,7 @@ func (s *stream) send(n Node) (more bool, err error) {
 	list := piece.List
 	for i, c := range list {
 		last := i == len(list)-1 || list[i+1].Version != c.Version
-		if c.Kind == s.kind.kind && maySee(who, c) {
+		if c.Kind == s.kind.Kind && maySee(who, c) {
 			s.put(Event{Type: c.Type, ResourceVersion: c.Version, Object: redacted(who, c.Object)}, last)
 		} else if last && s.open {
 			s.put(Event{Type: Progress, ResourceVersion: c.Version}, true)

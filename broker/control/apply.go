@@ -17,21 +17,14 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return s.mutateNode(m)
 	}
 	tooEarly := m.CheckVersion(s.ClusterVersion())
-	switch {
-	case m.Kind == KindClient && tooEarly != nil:
-		return Result{Client: s.clients.byName[m.Name].clone(), Err: tooEarly}
+	switch unplaced := unplacedRules(m.Kind); {
+	case unplaced == nil:
+	case tooEarly == nil:
+		return unplaced.mutate(s, m)
 	case m.Kind == KindClient:
-		return s.mutateClient(m)
-	case (m.Kind == KindExchange || m.Kind == KindQueueDefaults) && tooEarly != nil:
+		return Result{Client: s.clients.byName[m.Name].clone(), Err: tooEarly}
+	default:
 		return Result{Err: tooEarly}
-	case m.Kind == KindQueueDefaults:
-		return s.defaults.mutate(m, &s.history)
-	case m.Kind == KindExchange:
-		res := s.exchanges.mutate(m, &s.clients, &s.history)
-		if res.Changed && m.Exchange != nil && m.Exchange.AlternateExchange != "" {
-			s.reviewDefaultRoutes(s.queues, &res)
-		}
-		return res
 	}
 	o := s.find(m.Kind, m.Name)
 	if err := cmp.Or(s.admit(m, o), tooEarly); err != nil {
@@ -68,6 +61,15 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	o.status.SetBy, o.status.Defaults = setBy, taken
 	s.history.bumpVersion(o)
 	return o.result(true, nil)
+}
+
+// mutateExchange changes an exchange. An alternate exchange can close a loop with the dead-letter route of defaults.
+func (s *State) mutateExchange(m *Mutation) Result {
+	res := s.exchanges.mutate(m, &s.clients, &s.history)
+	if res.Changed && m.Exchange != nil && m.Exchange.AlternateExchange != "" {
+		s.reviewDefaultRoutes(s.queues, &res)
+	}
+	return res
 }
 
 // mutateClient changes a client, and then stops or resumes what acts on its behalf.

@@ -72,9 +72,14 @@ func commands() []Command {
 	mutation.Queue.IgnoredArguments, mutation.Queue.DeleteOnCancel = "", false
 	mutation.Queue.Restoring = false
 	mutation.Queue.AcceptedArguments, mutation.Queue.PriorityLevels = "", 0
-	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
+	mutation.Client.Exchanges = ExchangePermissions{}
+	for _, k := range unplacedKinds {
+		if k.requires.version >= MaintenanceVersion {
+			reflect.ValueOf(mutation).Elem().FieldByName(string(k.kind)).SetZero()
+		}
+	}
 	mutation.Connector.Exchange, mutation.Connector.RoutingKey = "", ""
-	mutation.QueueDefaults, mutation.Defaults, observe.Status.Defaults = nil, nil, nil // see queuedefaults_test.go
+	mutation.Defaults, observe.Status.Defaults = nil, nil // see queuedefaults_test.go
 	bind := filled[Bind]()
 	for i := range bind.Bindings {
 		bind.Bindings[i].Headers, bind.Bindings[i].Match = nil, ""

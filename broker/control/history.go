@@ -13,25 +13,6 @@ const (
 	Deleted  Event = "deleted"
 )
 
-// Change is the creation, modification or deletion of one resource by a log entry. It holds the resource as it was
-// after the entry, or just before its deletion. The resource is shared and must not be modified.
-type Change struct {
-	Version   uint64
-	Event     Event
-	Kind      Kind
-	Name      string
-	UID       uint64
-	Queue     *Queue
-	Connector *Connector
-	Node      *Node
-	Client    *Client
-	Exchange  *Exchange
-	// More says that the next change belongs to the same entry. A watch may resume from this version only after both.
-	More bool
-
-	QueueDefaults *QueueDefaults
-}
-
 // history holds the latest changes, oldest first. It is kept only in memory, so it is empty after a restart.
 type history struct {
 	list  []Change // a ring once it is full

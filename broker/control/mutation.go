@@ -1,6 +1,10 @@
 package control
 
-import "fmt"
+import (
+	"fmt"
+
+	"weida/internal/cluster/feature"
+)
 
 // Verb is what a mutation does.
 type Verb string
@@ -58,6 +62,53 @@ type Mutation struct {
 	Defaults *TakeDefaults `json:"defaults,omitempty"`
 }
 
+// kindRules has the rules for the mutations of a kind that is placed on no node.
+type kindRules struct {
+	kind     Kind
+	requires requirement
+	hasSpec  func(*Mutation) bool
+	// wrongSpec refuses a mutation of another kind that has this kind's spec.
+	wrongSpec string
+	// validate follows the checks that all kinds share.
+	validate func(m *Mutation, refuse func(field, format string, args ...any) *Error) *Error
+	// mutate applies a valid mutation that the cluster version allows.
+	mutate func(*State, *Mutation) Result
+}
+
+var unplacedKinds = []kindRules{
+	{
+		kind: KindClient, requires: requirement{"clients need", OperationsVersion},
+		hasSpec:   func(m *Mutation) bool { return m.Client != nil },
+		wrongSpec: "only a client has a client's spec", validate: (*Mutation).validateClient,
+		mutate: (*State).mutateClient,
+	},
+	{
+		kind: KindExchange, requires: requirement{"exchanges need", MaintenanceVersion},
+		hasSpec:   func(m *Mutation) bool { return m.Exchange != nil },
+		wrongSpec: "only an exchange has an exchange's spec", validate: (*Mutation).validateExchange,
+		mutate: (*State).mutateExchange,
+	},
+	{
+		kind: KindQueueDefaults, requires: requirement{"defaults for queues need", feature.QueueDefaults},
+		hasSpec:   func(m *Mutation) bool { return m.QueueDefaults != nil },
+		wrongSpec: "only a QueueDefaults has the spec of one", validate: (*Mutation).validateQueueDefaults,
+		mutate: func(s *State, m *Mutation) Result { return s.defaults.mutate(m, &s.history) },
+	},
+}
+
+// kindChoices names the kinds for a mutation that has none of them.
+const kindChoices = "Client, QueueDefaults, Queue, Exchange or Connector"
+
+// unplacedRules returns the row of a kind in unplacedKinds, or nil.
+func unplacedRules(kind Kind) *kindRules {
+	for i := range unplacedKinds {
+		if unplacedKinds[i].kind == kind {
+			return &unplacedKinds[i]
+		}
+	}
+	return nil
+}
+
 // Result is what a committed command did. The resources are copies; the caller owns them.
 type Result struct {
 	Queue     *Queue     // after the command, even if refused, or just before its removal; nil if there is none
@@ -75,6 +126,25 @@ type Result struct {
 	// otherQueues is nil, or has the uids of the queues whose specs a change of routes has changed. It is a pointer, so
 	// that a Result stays comparable.
 	otherQueues *[]uint64
+}
+
+// Change is the creation, modification or deletion of one resource by a log entry. It holds the resource as it was
+// after the entry, or just before its deletion. The resource is shared and must not be modified.
+type Change struct {
+	Version   uint64
+	Event     Event
+	Kind      Kind
+	Name      string
+	UID       uint64
+	Queue     *Queue
+	Connector *Connector
+	Node      *Node
+	Client    *Client
+	Exchange  *Exchange
+	// More says that the next change belongs to the same entry. A watch may resume from this version only after both.
+	More bool
+
+	QueueDefaults *QueueDefaults
 }
 
 // Reason is why a mutation was refused.

@@ -92,14 +92,10 @@ func (m *Mutation) validate(rules int) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(m.Kind, m.Name, field, format, args...)
 	}
-	if m.Client != nil && m.Kind != KindClient {
-		return refuse("spec", "only a client has a client's spec")
-	}
-	if m.Exchange != nil && m.Kind != KindExchange {
-		return refuse("spec", "only an exchange has an exchange's spec")
-	}
-	if m.QueueDefaults != nil && m.Kind != KindQueueDefaults {
-		return refuse("spec", "only a QueueDefaults has the spec of one")
+	for _, k := range unplacedKinds {
+		if k.hasSpec(m) && m.Kind != k.kind {
+			return refuse("spec", "%s", k.wrongSpec)
+		}
 	}
 	if err := m.Defaults.validate(m, refuse); err != nil {
 		return err
@@ -107,9 +103,9 @@ func (m *Mutation) validate(rules int) *Error {
 	if m.Kind == KindNode && rules >= 2 {
 		return m.validateNode(refuse)
 	}
-	if !slices.Contains([]Kind{KindQueue, KindConnector, KindClient, KindExchange, KindQueueDefaults}, m.Kind) {
-		return refuse("kind", "kind %.40q is not known: use %s, %s, %s, %s or %s", m.Kind, KindClient, KindQueueDefaults,
-			KindQueue, KindExchange, KindConnector)
+	unplaced := unplacedRules(m.Kind)
+	if unplaced == nil && m.Kind != KindQueue && m.Kind != KindConnector {
+		return refuse("kind", "kind %.40q is not known: use %s", m.Kind, kindChoices)
 	}
 	if m.Verb != Apply && m.Verb != Create && m.Verb != Delete {
 		return refuse("verb", "verb %.40q is not known: use %s, %s or %s", m.Verb, Apply, Create, Delete)
@@ -123,14 +119,8 @@ func (m *Mutation) validate(rules int) *Error {
 	if m.At > math.MaxInt64-DrainMax.Milliseconds() {
 		return refuse("at", "the time %d of the request is too far ahead", m.At)
 	}
-	if m.Kind == KindClient {
-		return m.validateClient(refuse)
-	}
-	if m.Kind == KindExchange {
-		return m.validateExchange(refuse)
-	}
-	if m.Kind == KindQueueDefaults {
-		return m.validateQueueDefaults(refuse)
+	if unplaced != nil {
+		return unplaced.validate(m, refuse)
 	}
 	if m.Verb == Delete {
 		return m.validateDelete(refuse)

@@ -51,8 +51,10 @@ func (r *requirement) check(k Kind, name string, clusterVersion uint32) *Error {
 // CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.
 func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 	var r requirement
-	r.add(m.Kind == KindExchange || m.Exchange != nil || m.Connector.namesExchange(), "exchanges need", MaintenanceVersion)
-	r.add(m.Kind == KindClient || m.Client != nil, "clients need", OperationsVersion)
+	for _, k := range unplacedKinds {
+		r.add(m.Kind == k.kind || k.hasSpec(m), k.requires.subject, k.requires.version)
+	}
+	r.add(m.Connector.namesExchange(), "exchanges need", MaintenanceVersion)
 	if c := m.Client; c != nil {
 		r.add(m.hasTokens(), "tokens need", DeliveryVersion)
 		r.add(c.Role == ViewerRole, "the role viewer needs", MaintenanceVersion)
@@ -66,8 +68,7 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		r.add(e.VirtualHost != "", fieldVirtualHost+" needs", feature.ExchangeHosts)
 	}
 	r.add(m.CutHistory, "cutting history needs", feature.History)
-	r.add(m.Kind == KindQueueDefaults || m.QueueDefaults != nil || m.Defaults != nil, "defaults for queues need",
-		feature.QueueDefaults)
+	r.add(m.Defaults != nil, "defaults for queues need", feature.QueueDefaults)
 	if d := m.QueueDefaults; d != nil {
 		queueFields.require(&r, new(d.Queue.Spec()))
 		queueFields.require(&r, new(d.Stream.Spec()))

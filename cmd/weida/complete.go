@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -9,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
 // completeTimeout limits how long shell completion waits for names.
@@ -52,19 +54,17 @@ func completeFlagNames(k control.Kind) completer {
 func completeTarget(lists bool) completer {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
-			words := []string{"queue", "exchange", "connector", "client", "queuedefaults"}
-			if lists {
-				words = []string{
-					"queues", "queue", "exchanges", "exchange", "connectors", "connector", "clients", "client", "nodes", "node",
-					"queuedefaults", "all",
-				}
+			if !lists {
+				return kinds.Texts(kinds.Applied, kinds.Row.Word), cobra.ShellCompDirectiveNoFileComp
 			}
-			return words, cobra.ShellCompDirectiveNoFileComp
+			var words []string
+			for _, k := range kinds.All {
+				words = append(words, k.Plural(), k.Word())
+			}
+			return append(slices.Compact(words), "all"), cobra.ShellCompDirectiveNoFileComp
 		}
-		for _, k := range listedKinds {
-			if args[0] == adminclient.Word(k) || args[0] == adminclient.Plural(k) {
-				return namesOf(cmd, k), cobra.ShellCompDirectiveNoFileComp
-			}
+		if t, err := parseTarget(args[:1]); err == nil && !t.all && len(t.names) == 0 {
+			return namesOf(cmd, t.kind), cobra.ShellCompDirectiveNoFileComp
 		}
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

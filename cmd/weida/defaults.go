@@ -202,11 +202,7 @@ func allDefaultValues(spec control.QueueDefaultsSpec) []string {
 
 func (r *row) addQueueDefaults(it *adminclient.Resource, wide bool, created string) {
 	spec := adminclient.As[control.QueueDefaults](it).Spec
-	r.add("MATCH", spec.Match)
-	r.add("AGE", created)
-	if wide {
-		r.addVersions(it)
-	}
+	r.addColumns(it, wide, created)
 	r.add("VALUES", wording.OrDash(strings.Join(allDefaultValues(spec), ", ")))
 }
 

@@ -5,17 +5,19 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/kinds"
 )
 
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "delete queue|exchange|connector|client|queuedefaults NAME…|subscriptions QUEUE ID…|" +
+		Use: "delete " + strings.Join(kinds.Texts(kinds.Applied, kinds.Row.Word), "|") + " NAME…|subscriptions QUEUE ID…|" +
 			"producers QUEUE ID…|reader QUEUE NAME…",
 		Short: "delete resources, or a queue's subscriptions, producer ids or named readers",
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
@@ -102,7 +104,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		}
 	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
-	atOnce := t.kind != control.KindQueue && t.kind != control.KindConnector
+	atOnce := !kinds.Of(t.kind).Placed
 	var under []*adminclient.Resource
 	for _, name := range t.names {
 		if cmd.Context().Err() != nil {

@@ -21,6 +21,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 	"weida/internal/cluster/policyfield"
 )
 
@@ -108,8 +109,13 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 		return errors.Join(decoded("spec", it.Spec, s.queueDefaults), s.w.Flush())
 	case control.KindConnector:
 		err = decoded("spec", it.Spec, func(spec control.ConnectorSpec) { s.connector(it, spec) })
-	default:
+	case control.KindQueue:
 		err = decoded("spec", it.Spec, func(spec control.QueueSpec) { s.queue(it, spec) })
+	default:
+		for _, c := range kinds.Columns(it.Kind, it.JSON) {
+			s.row(strings.ToLower(c.Heading), "%s", c.Value)
+		}
+		return s.w.Flush()
 	}
 	if err != nil {
 		return err

@@ -18,16 +18,17 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 	"weida/internal/text/input/document"
 )
 
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "get queues|queue NAME…|exchanges|connectors|clients|queuedefaults|nodes|all|subscriptions QUEUE|" +
+		Use: "get queues|queue NAME…|" + strings.Join(kinds.Texts(kinds.All[1:], kinds.Row.Plural), "|") +
+			"|all|subscriptions QUEUE|" +
 			"producers QUEUE|connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]|readers QUEUE",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
@@ -92,7 +93,7 @@ func newGet() *cobra.Command {
 			return ferr
 		}
 		if len(items) == 0 && (form == "table" || form == "wide") {
-			sayEmpty(args[0])
+			sayEmpty(t)
 			return nil
 		}
 		if form == "json" || form == "yaml" {
@@ -108,21 +109,15 @@ func newGet() *cobra.Command {
 }
 
 // sayEmpty prints that no resources of a kind exist, and how to create one.
-func sayEmpty(what string) {
-	kind := strings.TrimSuffix(what, "s")
-	how := map[string]string{
-		"exchange": "create exchange NAME --type TYPE", "connector": "apply -f FILE", "client": "client add NAME",
-		"node": "node add NAME", "queuedefault": "apply -f FILE",
-	}[kind]
-	if what == "all" {
-		kind = "resource"
+func sayEmpty(t target) {
+	first := t.kinds()[0]
+	what := first.Plural()
+	if t.all {
+		what = "resources"
 	}
-	fmt.Fprintf(os.Stderr, "there are no %ss; create one with `%s %s`\n", kind, wording.Self(),
-		cmp.Or(how, "create queue NAME"))
+	fmt.Fprintf(os.Stderr, "there are no %s; create one with `%s %s`\n", what, wording.Self(),
+		cmp.Or(first.Create, "apply -f FILE"))
 }
-
-// listedKinds are the kinds that `get` shows. Nodes are listed like resources, but changed by their own commands.
-var listedKinds = append(slices.Clone(manifest.Kinds), control.KindNode)
 
 // target is the set of resources that a command acts on.
 type target struct {
@@ -132,35 +127,40 @@ type target struct {
 }
 
 // kinds returns the kinds to list. "all" excludes nodes, because they cannot be applied.
-func (t target) kinds() []control.Kind {
+func (t target) kinds() []kinds.Row {
 	if t.all {
-		return manifest.Kinds
+		return kinds.Applied
 	}
-	return []control.Kind{t.kind}
+	return []kinds.Row{kinds.Of(t.kind)}
 }
 
 // parseTarget reads `queue NAME…`, `queues`, `queue/NAME…` and `all`.
 func parseTarget(args []string) (target, error) {
-	const forms = "use `queue NAME`, `queues`, `exchange NAME`, `exchanges`, `connector NAME`, `connectors`, " +
-		"`clients`, `queuedefaults`, `nodes` or `all`"
+	forms := "use `queue NAME`, `queues`, `exchange NAME`, `exchanges`, `connector NAME`"
+	for _, k := range kinds.All {
+		if !strings.Contains(forms, k.Plural()) {
+			forms += ", `" + k.Plural() + "`"
+		}
+	}
+	forms += " or `all`"
 	if len(args) == 0 {
 		return target{}, fmt.Errorf("no resource specified; %s", forms)
 	}
 	if args[0] == "all" && len(args) == 1 {
 		return target{all: true}, nil
 	}
-	for _, k := range listedKinds {
-		if args[0] == adminclient.Word(k) || args[0] == adminclient.Plural(k) {
-			return target{kind: k, names: args[1:]}, nil
+	for _, k := range kinds.All {
+		if args[0] == k.Word() || args[0] == k.Plural() {
+			return target{kind: k.Kind, names: args[1:]}, nil
 		}
-		if !strings.HasPrefix(args[0], adminclient.Word(k)+"/") {
+		if !strings.HasPrefix(args[0], k.Word()+"/") {
 			continue
 		}
-		t := target{kind: k}
+		t := target{kind: k.Kind}
 		for _, arg := range args {
-			name, ok := strings.CutPrefix(arg, adminclient.Word(k)+"/")
+			name, ok := strings.CutPrefix(arg, k.Word()+"/")
 			if !ok || name == "" {
-				return target{}, fmt.Errorf("%q is not of the form %s/NAME like the previous argument", arg, adminclient.Word(k))
+				return target{}, fmt.Errorf("%q is not of the form %s/NAME like the previous argument", arg, k.Word())
 			}
 			t.names = append(t.names, name)
 		}
@@ -184,14 +184,14 @@ var rabbitMQKinds = map[string]string{
 func fetchAll(ctx context.Context, a *adminclient.Client, t target) (items []*adminclient.Resource, err error) {
 	if t.all || len(t.names) == 0 {
 		for _, k := range t.kinds() {
-			some, err := a.List(ctx, k)
-			if t.all && k != control.KindQueue && adminclient.HasCode(err, wire.NotAllowed) {
+			some, err := a.List(ctx, k.Kind)
+			if t.all && k.Kind != control.KindQueue && adminclient.HasCode(err, wire.NotAllowed) {
 				continue // "all" is all that the key may see
 			}
-			added := k == control.KindClient || k == control.KindExchange || k == control.KindQueueDefaults
+			added := k.Since > control.FirstClusterVersion
 			tooOld := added && adminclient.HasCode(err, wire.BadRequest) // the node's build lacks the kind
 			if err != nil && !(t.all && tooOld) {
-				return nil, explainOldKind(k, err)
+				return nil, explainOldKind(k.Kind, err)
 			}
 			items = append(items, some...)
 		}

@@ -18,17 +18,15 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
-// explainOldKind rewords the answer to a request about exchanges, if the node's release has none.
-func explainOldKind(k control.Kind, err error) error {
-	if k == control.KindQueueDefaults {
-		return explainOldNode(err, "for queue defaults; nothing was changed")
+// explainOldKind rewords the answer to a request about a kind that the node's release lacks.
+func explainOldKind(kind control.Kind, err error) error {
+	if k := kinds.Of(kind); k.Optional() {
+		return explainOldNode(err, "for "+k.Noun+"; nothing was changed")
 	}
-	if k != control.KindExchange {
-		return err
-	}
-	return explainOldNode(err, "for exchanges; nothing was changed")
+	return err
 }
 
 // explainExchange adds a hint to the error for an unknown queue, if the name is that of an exchange.

@@ -16,12 +16,13 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
 // printTables prints one table per kind, each followed by its problems.
 func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now time.Time) error {
-	for i, k := range listedKinds {
-		some := slices.DeleteFunc(slices.Clone(items), func(it *adminclient.Resource) bool { return it.Kind != k })
+	for i, k := range kinds.All {
+		some := slices.DeleteFunc(slices.Clone(items), func(it *adminclient.Resource) bool { return it.Kind != k.Kind })
 		if len(some) == 0 {
 			continue
 		}
@@ -29,14 +30,14 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 			fmt.Fprintln(out)
 		}
 		w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-		onExchanges := k == control.KindClient && slices.ContainsFunc(some, func(it *adminclient.Resource) bool {
+		onExchanges := k.Kind == control.KindClient && slices.ContainsFunc(some, func(it *adminclient.Resource) bool {
 			return listsExchanges(adminclient.As[control.Client](it).Spec)
 		})
 		temporary := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return lifetimeOf(it) != "" })
 		kept := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return historyOf(it) != "" })
 		for i, it := range some {
 			r := rowOf(it, wide, now)
-			if k == control.KindQueue {
+			if k.Kind == control.KindQueue {
 				r.addCounts(it.Live, some, wide)
 			}
 			if temporary {
@@ -59,17 +60,17 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 		unseen := 0
 		for _, it := range some {
 			if it.Live != nil && it.Live.Trouble != "" {
-				fmt.Fprintf(os.Stderr, "! %s/%s takes no messages: %s\n", adminclient.Word(k), wording.Visible(it.Metadata.Name),
+				fmt.Fprintf(os.Stderr, "! %s/%s takes no messages: %s\n", k.Word(), wording.Visible(it.Metadata.Name),
 					wording.Visible(it.Live.Trouble))
 			}
 			if it.Live != nil && it.Live.Pause != nil {
 				fmt.Fprintf(os.Stderr, "! queue/%s has been %v\n", wording.Visible(it.Metadata.Name), it.Live.Pause)
 			}
 			if it.Live != nil && it.Live.DeadLetterTrouble != "" {
-				fmt.Fprintf(os.Stderr, "! the dead messages of %s/%s wait: %s\n", adminclient.Word(k),
+				fmt.Fprintf(os.Stderr, "! the dead messages of %s/%s wait: %s\n", k.Word(),
 					wording.Visible(it.Metadata.Name), wording.Printable(it.Live.DeadLetterTrouble))
 			}
-			if k == control.KindQueue && it.Live == nil && it.Status.Phase == control.Ready {
+			if k.Kind == control.KindQueue && it.Live == nil && it.Status.Phase == control.Ready {
 				unseen++
 			}
 			warn(it)
@@ -106,8 +107,8 @@ func rowOf(it *adminclient.Resource, wide bool, now time.Time) *row {
 	r.add("NAME", it.Metadata.Name)
 	created := age(it.Metadata.CreationTimestamp, now)
 	switch it.Kind {
-	case control.KindExchange:
-		r.addExchange(it, wide, created)
+	case control.KindQueue:
+		r.addQueue(it, wide, created)
 	case control.KindConnector:
 		r.addConnector(it, wide, created)
 	case control.KindClient:
@@ -117,7 +118,7 @@ func rowOf(it *adminclient.Resource, wide bool, now time.Time) *row {
 	case control.KindNode:
 		r.addNode(it, wide, created)
 	default:
-		r.addQueue(it, wide, created)
+		r.addColumns(it, wide, created)
 	}
 	return r
 }
@@ -191,10 +192,11 @@ func lifetimeOf(it *adminclient.Resource) string {
 	return strings.Join(words, ",")
 }
 
-func (r *row) addExchange(it *adminclient.Resource, wide bool, created string) {
-	e := adminclient.As[control.Exchange](it)
-	r.add("TYPE", e.Spec.Type)
-	r.add("BINDINGS", e.Status.Bindings)
+// addColumns appends the columns that the table of kinds gives a resource.
+func (r *row) addColumns(it *adminclient.Resource, wide bool, created string) {
+	for _, c := range kinds.Columns(it.Kind, it.JSON) {
+		r.add(c.Heading, c.Value)
+	}
 	r.add("AGE", created)
 	if wide {
 		r.addVersions(it)

@@ -69,6 +69,7 @@ var layerTable = []layer{
 			"internal/text/duration internal/text/shell internal/varint",
 		"", system,
 	},
+	{"internal/cluster/kinds", "broker/control", "", system},
 	{"internal/rabbitspec", "broker/control internal/protocol/routing", "", system},
 	{"internal/rabbitspec/header", "", "", system},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
@@ -88,7 +89,7 @@ var layerTable = []layer{
 	{
 		"internal/admin/status",
 		"broker/control broker/wire internal/admin/status internal/cluster/placement internal/protocol/routing " +
-			"internal/text/duration internal/text/shell raftstore",
+			"internal/cluster/kinds internal/text/duration internal/text/shell raftstore",
 		"", "os net/http log syscall math/rand",
 	},
 	{"cmd/weida/internal/archive", "broker/wire", "", system},
@@ -170,7 +171,8 @@ var layerTable = []layer{
 	},
 	{
 		"internal/admin/adminclient",
-		"broker/client broker/control broker/endpoint broker/wire internal/admin/status internal/host/socket",
+		"broker/client broker/control broker/endpoint broker/wire internal/admin/status internal/host/socket " +
+			"internal/cluster/kinds",
 		"", "os log",
 	},
 	{

@@ -13,6 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/registry"
+	"weida/internal/cluster/kinds"
 	"weida/raftstore"
 )
 
@@ -85,29 +86,17 @@ func (o *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, 
 // that wait ends early.
 func (o *Node) commit(ctx context.Context, c control.Command) (control.Result, error) {
 	res, err := o.registry.Propose(ctx, c)
-	var version uint64
-	switch {
-	case err != nil:
+	if err != nil {
 		return res, err
-	case res.Queue != nil:
-		version = res.Queue.Metadata.ResourceVersion
-	case res.Connector != nil:
-		version = res.Connector.Metadata.ResourceVersion
-	case res.Client != nil:
-		version = res.Client.Metadata.ResourceVersion
-	case res.Exchange != nil:
-		version = res.Exchange.Metadata.ResourceVersion
-	case res.QueueDefaults != nil:
-		version = res.QueueDefaults.Metadata.ResourceVersion
-	case res.Node != nil:
-		version = res.Node.Metadata.ResourceVersion
 	}
+	kind, meta := kinds.OfResult(&res)
+	version := meta.ResourceVersion
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	if err := o.registry.AwaitIndex(ctx, version); err != nil {
 		o.c.Log.Debug("this node's registry lacks a change that was answered", "version", version, "err", err)
 	}
-	if (res.Exchange != nil || res.QueueDefaults != nil) && res.Err == nil {
+	if kind.Rule && res.Err == nil {
 		o.awaitOthers(ctx, version)
 	}
 	return res, nil

@@ -34,6 +34,7 @@ import (
 	"weida/fsync"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
+	"weida/internal/cluster/kinds"
 	"weida/internal/host/memory"
 	"weida/raftstore"
 	"weida/wal"
@@ -151,18 +152,7 @@ func (o *Node) Changes(after uint64, most int) (page admin.Changes) {
 		list, held := s.Changes(after, most)
 		page = admin.Changes{UpTo: s.Version(), Gone: !held}
 		for _, c := range list {
-			change := admin.Change{Version: c.Version, Type: admin.EventType(c.Event), Kind: c.Kind, Object: c.Node}
-			if c.Queue != nil {
-				change.Object = c.Queue
-			} else if c.Connector != nil {
-				change.Object = c.Connector
-			} else if c.Client != nil {
-				change.Object = c.Client
-			} else if c.Exchange != nil {
-				change.Object = c.Exchange
-			} else if c.QueueDefaults != nil {
-				change.Object = c.QueueDefaults
-			}
+			change := admin.Change{Version: c.Version, Type: admin.EventType(c.Event), Kind: c.Kind, Object: kinds.InChange(&c)}
 			page.List = append(page.List, change)
 		}
 		if len(list) >= most {

@@ -10,7 +10,6 @@ package registry
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -443,19 +442,11 @@ func (r *Registry) Copy() status.Registry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.copied.Version != r.state.Version() {
-		nodes := r.state.Nodes()
-		slices.SortFunc(nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
 		clients := r.copied.Clients
 		if t := control.ClientsOf(r.state); t.Version() != r.copiedClients {
 			clients, r.copiedClients = t.List(), t.Version()
 		}
-		r.copied = status.Registry{
-			Version: r.state.Version(), Nodes: nodes, Queues: r.state.Queues(),
-			Connectors: r.state.Connectors(), Clients: clients, ClusterVersion: r.state.ClusterVersion(),
-			Exchanges: r.state.Exchanges(), Placement: r.state.PlacementPolicy(), QueueDefaults: r.state.QueueDefaults(),
-		}
-		r.copied.Restoring = r.state.Restoring()
-		r.copied.Stopped = status.StoppedBindingsOf(r.state, r.copied.Exchanges)
+		r.copied = status.RegistryOf(r.state, clients)
 	}
 	return r.copied
 }

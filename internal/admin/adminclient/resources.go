@@ -10,36 +10,25 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
 // pageSize is the number of resources that one request lists.
 const pageSize = 1000
 
 // Word returns a kind as the command line writes it, such as queue. An unknown kind is written as given.
-func Word(kind control.Kind) string {
-	switch kind {
-	case control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient, control.KindNode,
-		control.KindQueueDefaults:
-		return strings.ToLower(string(kind))
-	default:
-		return string(kind)
-	}
-}
-
-// Plural returns a kind as paths write it, such as queues.
-func Plural(kind control.Kind) string { return strings.TrimSuffix(Word(kind), "s") + "s" }
+func Word(kind control.Kind) string { return cmp.Or(kinds.Of(kind).Word(), string(kind)) }
 
 // Path returns the path of a resource, or of its kind if name is empty.
 func Path(kind control.Kind, name string) string {
 	if name == "" {
-		return "/v1/" + Plural(kind)
+		return "/v1/" + kinds.Of(kind).Plural()
 	}
-	return "/v1/" + Plural(kind) + "/" + url.PathEscape(name)
+	return "/v1/" + kinds.Of(kind).Plural() + "/" + url.PathEscape(name)
 }
 
 // Resource is a resource of any kind.

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/cluster/kinds"
 	"weida/internal/text/shell"
 )
 
@@ -52,7 +53,7 @@ func CauseOf(m control.Mutation, e *control.Error) Cause {
 	switch {
 	case e.Reason == control.Conflict && m.Expected != nil:
 		return CauseVersionMismatch
-	case (m.Kind == control.KindExchange || m.Kind == control.KindQueueDefaults) && e.Reason == control.Unsafe:
+	case kinds.Of(m.Kind).Optional() && e.Reason == control.Unsafe:
 		return CauseSpecNeedsUpgrade
 	case m.Queue == nil:
 	case e.Reason == control.Unsafe: // nothing but the cluster version makes a queue's spec unsafe

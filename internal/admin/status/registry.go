@@ -1,6 +1,11 @@
 package status
 
-import "weida/broker/control"
+import (
+	"cmp"
+	"slices"
+
+	"weida/broker/control"
+)
 
 // Registry is a copy of all resources, sorted by name. Version is the control log's last applied index.
 type Registry struct {
@@ -17,6 +22,18 @@ type Registry struct {
 	ClusterVersion uint32
 	Placement      control.PlacementPolicy
 	QueueDefaults  []control.QueueDefaults
+}
+
+// RegistryOf copies a state. It takes the clients as a list, which copies can share while no client changes.
+func RegistryOf(s *control.State, clients []control.Client) Registry {
+	r := Registry{
+		Version: s.Version(), ClusterVersion: s.ClusterVersion(), Placement: s.PlacementPolicy(), Restoring: s.Restoring(),
+		Nodes: s.Nodes(), Queues: s.Queues(), Connectors: s.Connectors(), Clients: clients, Exchanges: s.Exchanges(),
+		QueueDefaults: s.QueueDefaults(),
+	}
+	slices.SortFunc(r.Nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
+	r.Stopped = StoppedBindingsOf(s, r.Exchanges)
+	return r
 }
 
 // Change is the creation, modification or deletion of one resource.

@@ -11,7 +11,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/cmd/weida/internal/manifest"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 )
@@ -26,7 +25,7 @@ func TestBatchSize(t *testing.T) {
 	}
 	add(control.KindQueue, 0, 90)
 	add(control.KindQueue, 89, 92)
-	add(manifest.Kinds[1], 100, 102)
+	add(control.KindExchange, 100, 102)
 	var got []int
 	for at := 0; at < len(all); at += got[len(got)-1] {
 		got = append(got, batchSize(all, at))

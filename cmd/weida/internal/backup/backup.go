@@ -16,11 +16,11 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
-	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/kinds"
 	"weida/internal/protocol/retry"
 )
 
@@ -192,7 +192,8 @@ func liveBytes(queues []*adminclient.Resource, skipHistory bool) (total int64) {
 // resources lists what the backup takes, and reports what it leaves out.
 func (b *backupRun) resources(ctx context.Context, report *Report) (queues, others []*adminclient.Resource, err error) {
 	var names []string
-	for _, k := range manifest.Kinds {
+	for _, row := range kinds.Applied {
+		k := row.Kind
 		items, err := listCurrent(ctx, b.api, k, !b.AllowStale)
 		if refused, ok := errors.AsType[*adminclient.Error](err); ok && refused.Code == wire.NotCommitted {
 			err = exit.Errorf(exit.Refused, "%s; restore the control group's majority, or pass "+
@@ -230,7 +231,7 @@ func listCurrent(ctx context.Context, a *adminclient.Client, k control.Kind, cur
 	[]*adminclient.Resource, error,
 ) {
 	items, _, err := a.ListWith(ctx, k, adminclient.ListOptions{Current: current})
-	if (k == control.KindExchange || k == control.KindQueueDefaults) && adminclient.HasCode(err, wire.BadRequest) {
+	if kinds.Of(k).Optional() && adminclient.HasCode(err, wire.BadRequest) {
 		return nil, nil // a cluster has none of these while one of its nodes lacks the route
 	}
 	if current && adminclient.HasCode(err, wire.BadRequest) {

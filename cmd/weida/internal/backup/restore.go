@@ -14,6 +14,7 @@ import (
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/kinds"
 )
 
 // RestoreOptions are the choices of a restore.
@@ -145,14 +146,14 @@ func listContents(report *Report, b *archive.Backup) {
 // execute creates the queues, loads their messages, and then creates the other resources. Connectors come after the
 // bindings, because a source may publish to an exchange at once.
 func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
-	var queues, others, connectors []*restoreStep
+	var queues, others, last []*restoreStep
 	var total uint64
 	for _, s := range steps {
 		switch {
 		case s.queue != nil:
 			queues, total = append(queues, s), total+s.queue.Bytes
-		case s.manifest.Kind == control.KindConnector:
-			connectors = append(connectors, s)
+		case kinds.Of(s.manifest.Kind).RestoredLast:
+			last = append(last, s)
 		default:
 			others = append(others, s)
 		}
@@ -178,7 +179,7 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err := r.bind(ctx, others); err != nil {
 		return err
 	}
-	if err := r.create(ctx, connectors); err != nil {
+	if err := r.create(ctx, last); err != nil {
 		return err
 	}
 	for _, m := range expiring {

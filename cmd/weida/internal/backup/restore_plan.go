@@ -16,10 +16,10 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
-	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
 // restoreStep is what a restore does for one resource.
@@ -106,20 +106,20 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 		return nil, err
 	}
 	r.skipServerNamed(b)
-	var steps, connectors []*restoreStep
+	var steps, last []*restoreStep
 	for _, q := range b.Queues {
 		steps = append(steps, p.step(q.Resource, q))
 		p.filled[q.Name] = q.Messages > 0
 	}
 	sortTargetsFirst(steps)
 	for _, other := range b.Resources {
-		if s := p.step(other, nil); s.manifest.Kind == control.KindConnector {
-			connectors = append(connectors, s)
+		if s := p.step(other, nil); kinds.Of(s.manifest.Kind).RestoredLast {
+			last = append(last, s)
 		} else {
 			steps = append(steps, s)
 		}
 	}
-	steps = append(steps, connectors...)
+	steps = append(steps, last...)
 	var obstacles []error
 	for _, s := range steps {
 		err := p.check(ctx, s)
@@ -145,15 +145,15 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 
 // survey reads the cluster's resources and members.
 func (p *restorePlanner) survey(ctx context.Context) error {
-	for _, k := range manifest.Kinds {
-		items, err := listCurrent(ctx, p.api, k, true)
+	for _, k := range kinds.Applied {
+		items, err := listCurrent(ctx, p.api, k.Kind, true)
 		if err != nil {
 			return err
 		}
 		for _, it := range items {
-			p.existing[wording.Resource(k, it.Metadata.Name)] = it
+			p.existing[wording.Resource(k.Kind, it.Metadata.Name)] = it
 		}
-		if k == control.KindConnector {
+		if k.Kind == control.KindConnector {
 			p.connectors = items
 		}
 	}
@@ -193,8 +193,7 @@ func (p *restorePlanner) settledStatus(ctx context.Context) (cluster *adminclien
 
 func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep {
 	m := &adminclient.Manifest{Kind: control.Kind(r.Kind), Name: r.Name, Spec: r.Spec}
-	hasSetter := m.Kind == control.KindQueue || m.Kind == control.KindConnector ||
-		m.Kind == control.KindExchange && r.SetBy != ""
+	hasSetter := kinds.Of(m.Kind).HasSetter && (m.Kind != control.KindExchange || r.SetBy != "")
 	if hasSetter && p.version >= control.MaintenanceVersion {
 		m.SetBy = &r.SetBy
 	}
@@ -208,7 +207,7 @@ func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep
 // check returns why a step cannot be executed.
 func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) {
 	switch {
-	case !slices.Contains(manifest.Kinds, s.manifest.Kind):
+	case !kinds.Of(s.manifest.Kind).HasManifests():
 		return errors.New("this build does not know its kind; use the version of weida that took the backup")
 	case s.manifest.Kind == control.KindExchange:
 		return p.checkExchange(ctx, s)
@@ -490,20 +489,7 @@ func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error)
 		if taken != nil {
 			m.Defaults = &control.TakeDefaults{Restored: taken}
 		}
-		var err error
-		switch kind {
-		case control.KindQueue:
-			err = json.Unmarshal(spec, &m.Queue)
-		case control.KindExchange:
-			err = json.Unmarshal(spec, &m.Exchange)
-		case control.KindConnector:
-			err = json.Unmarshal(spec, &m.Connector)
-		case control.KindQueueDefaults:
-			err = json.Unmarshal(spec, &m.QueueDefaults)
-		default:
-			err = json.Unmarshal(spec, &m.Client)
-		}
-		if err != nil {
+		if kinds.DecodeSpec(&m, spec) != nil {
 			return nil // the node has accepted a spec that this build cannot read
 		}
 		return registry.Apply(registry.Version()+1, control.Command{Mutation: &m}).Err

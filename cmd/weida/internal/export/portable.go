@@ -2,6 +2,7 @@ package export
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 
@@ -9,6 +10,7 @@ import (
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/manifest"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/cluster/kinds"
 )
 
 // nodeKey is the key of a connector's policy that pins it to a node.
@@ -51,6 +53,12 @@ func (s *Snapshot) Portable(o Options) *Result {
 	x.exchanges()
 	x.queueDefaults()
 	x.connectors()
+	x.Others = make(map[control.Kind][]manifest.Resource[json.RawMessage])
+	for _, k := range kinds.Applied {
+		for _, it := range s.Others[k.Kind] {
+			x.Others[k.Kind] = append(x.Others[k.Kind], resource(x, k.Kind, it, it.Spec))
+		}
+	}
 	return &x.Result
 }
 

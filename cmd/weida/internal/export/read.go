@@ -12,6 +12,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/kinds"
 )
 
 // Snapshot is what one caller sees of a cluster.
@@ -24,6 +25,8 @@ type Snapshot struct {
 	Bindings   map[string][]status.BindingStatus // by their source
 
 	QueueDefaults []Item[control.QueueDefaultsSpec]
+	// Others has the remaining kinds, whose specs apply to any cluster as they are.
+	Others map[control.Kind][]Item[json.RawMessage]
 }
 
 // Item is one resource of a Snapshot.
@@ -61,15 +64,26 @@ func Read(ctx context.Context, a *adminclient.Client) (*Snapshot, error) {
 	if s.Role == control.ClientRole {
 		return s, nil
 	}
-	if s.Connectors, err = list[control.ConnectorSpec](ctx, a, control.KindConnector); err != nil {
-		return nil, err
+	s.Others = make(map[control.Kind][]Item[json.RawMessage])
+	for _, k := range kinds.Applied {
+		switch k.Kind {
+		case control.KindQueue, control.KindExchange:
+			continue
+		case control.KindConnector:
+			s.Connectors, err = list[control.ConnectorSpec](ctx, a, k.Kind)
+		case control.KindClient:
+			s.Clients, err = list[control.ClientSpec](ctx, a, k.Kind)
+		case control.KindQueueDefaults:
+			s.QueueDefaults, err = list[control.QueueDefaultsSpec](ctx, a, k.Kind)
+		default:
+			s.Others[k.Kind], err = list[json.RawMessage](ctx, a, k.Kind)
+		}
+		tooOld := k.Optional() && adminclient.HasCode(err, wire.BadRequest)
+		if err != nil && !tooOld {
+			return nil, err
+		}
 	}
-	s.QueueDefaults, err = list[control.QueueDefaultsSpec](ctx, a, control.KindQueueDefaults)
-	if err != nil && !adminclient.HasCode(err, wire.BadRequest) { // a cluster has none while a node lacks the route
-		return nil, err
-	}
-	s.Clients, err = list[control.ClientSpec](ctx, a, control.KindClient)
-	return s, err
+	return s, nil
 }
 
 func list[Spec any](ctx context.Context, a *adminclient.Client, kind control.Kind) ([]Item[Spec], error) {

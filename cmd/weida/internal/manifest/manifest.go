@@ -14,25 +14,21 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/kinds"
 	"weida/internal/cluster/policyfield"
 	"weida/internal/text/input"
 	"weida/internal/text/input/document"
 )
 
-// Kinds are the kinds that can be applied.
-var Kinds = []control.Kind{
-	control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient, control.KindQueueDefaults,
-}
-
 // manifestMax bounds one file, in bytes.
 const manifestMax = 16 << 20
 
-// manifestOf lists every key that a document may have. Keys that the node sets are ignored, so that the output of get
+// envelope lists every key that a document may have. Keys that the node sets are ignored, so that the output of get
 // can be applied.
-type manifestOf[Spec any] struct {
+type envelope struct {
 	Kind     control.Kind     `json:"kind"`
 	Metadata control.Metadata `json:"metadata"`
-	Spec     Spec             `json:"spec"`
+	Spec     document.Value   `json:"spec"`
 	SetBy    *string          `json:"setBy"`
 	Status   document.Value   `json:"status"`
 	Live     document.Value   `json:"live"`
@@ -138,39 +134,29 @@ func parseManifests(b []byte) (all []*adminclient.Manifest, err error) {
 }
 
 func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
-	var head manifestOf[document.Value]
-	whole, spec := reflect.TypeFor[manifestOf[control.QueueSpec]](), reflect.TypeFor[control.QueueSpec]()
+	var head envelope
 	if keys := doc.Keys(); slices.Contains(keys, "queues") && slices.Contains(keys, "exchanges") {
 		return nil, errors.New("this looks like RabbitMQ's definitions; `weida import rabbitmq FILE` converts them")
 	}
 	if err := manifestSchema.Decode(doc, &head); err != nil {
-		return nil, withNearestPath(err, whole)
+		return nil, withNearestPath(err, reflect.TypeFor[control.QueueSpec]())
 	}
-	if head.Kind == control.KindExchange {
-		whole, spec = reflect.TypeFor[manifestOf[ExchangeSpec]](), reflect.TypeFor[ExchangeSpec]()
-	}
-	if head.Kind == control.KindConnector {
-		whole, spec = reflect.TypeFor[manifestOf[control.ConnectorSpec]](), reflect.TypeFor[control.ConnectorSpec]()
-	}
-	if head.Kind == control.KindClient {
-		whole, spec = reflect.TypeFor[manifestOf[control.ClientSpec]](), reflect.TypeFor[control.ClientSpec]()
-	}
-	if head.Kind == control.KindQueueDefaults {
-		whole, spec = reflect.TypeFor[manifestOf[control.QueueDefaultsSpec]](), reflect.TypeFor[control.QueueDefaultsSpec]()
-	}
+	kind, names := kinds.Of(head.Kind), kinds.Texts(kinds.Applied, kinds.Row.Name)
 	switch {
 	case strings.Contains(string(head.Kind), " "): // the next line may have a secret
-		return nil, doc.Errorf("kind has to be one word: Queue, Exchange, Connector, Client or QueueDefaults; check the " +
-			"next line's indentation")
-	case !slices.Contains(Kinds, head.Kind):
-		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Exchange, Connector, Client and QueueDefaults", head.Kind)
+		return nil, doc.Errorf("kind has to be one word: %s; check the next line's indentation", wording.Join(names, "or"))
+	case !kind.HasManifests():
+		return nil, doc.Errorf("kind is %.80q; the kinds are %s", head.Kind, wording.Join(names, "and"))
 	case head.Metadata.Name == "":
 		return nil, doc.Errorf("metadata.name is missing; a name such as null, ~ or #1 needs quotes")
-	case head.SetBy != nil && (*head.SetBy == "" || head.Kind == control.KindClient ||
-		head.Kind == control.KindQueueDefaults):
+	case head.SetBy != nil && (*head.SetBy == "" || !kind.HasSetter):
 		return nil, doc.Errorf("setBy has to name the client that has set up a queue, an exchange or a connector")
 	case head.Spec.IsNull():
 		return nil, doc.Errorf("spec is missing; `spec: {}` takes every default")
+	}
+	spec := kind.SpecType()
+	if head.Kind == control.KindExchange {
+		spec = reflect.TypeFor[ExchangeSpec]()
 	}
 	// Send only the fields that were written, so that the node fills in the defaults.
 	written, err := manifestSchema.JSON(head.Spec, spec)
@@ -178,7 +164,7 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 		err = checkBindings(head.Spec, written)
 	}
 	if err != nil {
-		return nil, withNearestPath(err, whole)
+		return nil, withNearestPath(err, spec)
 	}
 	return &adminclient.Manifest{
 		Kind: head.Kind, Name: head.Metadata.Name, Version: head.Metadata.ResourceVersion, Spec: written,
@@ -187,12 +173,14 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 }
 
 // withNearestPath adds the closest known key to an error about an unknown one, or else the keys of its section.
-func withNearestPath(err error, t reflect.Type) error {
+func withNearestPath(err error, spec reflect.Type) error {
 	e, ok := errors.AsType[*document.Error](err)
 	if !ok || e.UnknownField == "" {
 		return err
 	}
-	unknown, path := wording.NearestKey(err, t, manifestSchema.Tag)
+	fields := reflect.VisibleFields(reflect.TypeFor[envelope]())
+	fields[slices.IndexFunc(fields, func(f reflect.StructField) bool { return f.Name == "Spec" })].Type = spec
+	unknown, path := wording.NearestKey(err, reflect.StructOf(fields), manifestSchema.Tag)
 	// A mere likeness to a key of the top level is chance, as that of spec.history.size to live.
 	if strings.Contains(path, ".") || path == unknown || path != "" && e.Section == "" {
 		return fmt.Errorf("%w\ndid you mean %q?", err, path)

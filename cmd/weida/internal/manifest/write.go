@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/cluster/kinds"
 	"weida/internal/text/input/document"
 )
 
@@ -20,6 +21,8 @@ type Set struct {
 	Connectors []Resource[control.ConnectorSpec]
 
 	QueueDefaults []Resource[control.QueueDefaultsSpec]
+	// Others has the remaining kinds, whose specs are written as they are.
+	Others map[control.Kind][]Resource[json.RawMessage]
 }
 
 // Resource is one manifest of a Set.
@@ -32,14 +35,30 @@ type Resource[Spec any] struct {
 // YAML returns the manifests in an order that applies in one go. Equal sets give the same text, whatever their order.
 func (s *Set) YAML() ([]byte, error) {
 	var out bytes.Buffer
-	err := cmp.Or(
-		writeAll(&out, control.KindClient, s.Clients, control.ClientSpec.WithDefaults),
-		writeAll(&out, control.KindQueue, s.Queues, shorten),
-		writeAll(&out, control.KindExchange, s.Exchanges, sortBindings),
-		writeAll(&out, control.KindQueueDefaults, s.QueueDefaults, shortenDefaults),
-		writeAll(&out, control.KindConnector, s.Connectors, control.ConnectorSpec.WithDefaults),
-	)
-	return out.Bytes(), err
+	inOrder := func(a, b kinds.Row) int { return cmp.Compare(a.ApplyOrder, b.ApplyOrder) }
+	for _, k := range slices.SortedStableFunc(slices.Values(kinds.Applied), inOrder) {
+		if err := s.write(&out, k.Kind); err != nil {
+			return nil, err
+		}
+	}
+	return out.Bytes(), nil
+}
+
+func (s *Set) write(out *bytes.Buffer, kind control.Kind) error {
+	switch kind {
+	case control.KindClient:
+		return writeAll(out, kind, s.Clients, control.ClientSpec.WithDefaults)
+	case control.KindQueue:
+		return writeAll(out, kind, s.Queues, shorten)
+	case control.KindExchange:
+		return writeAll(out, kind, s.Exchanges, sortBindings)
+	case control.KindQueueDefaults:
+		return writeAll(out, kind, s.QueueDefaults, shortenDefaults)
+	case control.KindConnector:
+		return writeAll(out, kind, s.Connectors, control.ConnectorSpec.WithDefaults)
+	default:
+		return writeAll(out, kind, s.Others[kind], func(spec json.RawMessage) json.RawMessage { return spec })
+	}
 }
 
 // SizeWarning says that a text is too long for Read, or returns "".

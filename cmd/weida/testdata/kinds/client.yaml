@@ -1,0 +1,5 @@
+kind: Client
+metadata: {name: example}
+spec:
+  fingerprint: sha256:abababababababababababababababababababababababababababababababab
+  publish: [example]

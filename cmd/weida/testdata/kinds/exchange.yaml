@@ -1,0 +1,3 @@
+kind: Exchange
+metadata: {name: example}
+spec: {type: topic, internal: true}
