@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/internal/testbed"
@@ -41,18 +39,12 @@ type oneBackup struct {
 	VerifyRSS int64   `json:"verify_peak_rss"`
 }
 
-func (o *backupBench) command(*run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "backup",
-		Short: "One backup of a large queue: its speed, and the peak memory of the command and of the node",
-	}
+func (o *backupBench) declare(f *flags) {
+	f.describe("backup", "One backup of a large queue: its speed, and the peak memory of the command and of the node")
 	o.size = 10e9
-	c.Flags().Var(&o.size, "size", "size of all bodies; the disk needs twice as much")
-	c.Flags().StringVar(&o.weida, "weida", "", "the weida binary to measure; by default it is built")
-	return c
+	f.Var(&o.size, "size", "size of all bodies; the disk needs twice as much")
+	f.StringVar(&o.weida, "weida", "", "the weida binary to measure; by default it is built")
 }
-
-func (*backupBench) prepare(*run) error { return nil }
 
 func (o *backupBench) measure(ctx context.Context, r *run) error {
 	err := needSpace(r.dir, 2*int64(o.size))
@@ -62,36 +54,28 @@ func (o *backupBench) measure(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	return r.withCluster(ctx, clusterSpec{queues: 1, replicas: 1, configure: setting("messageMax", bodyMax)}, o.backUp)
-}
-
-func (o *backupBench) backUp(ctx context.Context, r *run, n *cluster) (err error) {
-	n.Bin = o.weida // for Command
-	b := new(oneBackup)
-	r.Backup = b
-	r.announce("publishing " + o.size.String())
-	if err := n.fill(ctx, b.messages(int64(o.size))); err != nil {
-		return err
-	}
-	// Writing 5 resets the peak RSS to the current one; see proc_pid_clear_refs(5).
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.Nodes[0].Pid()), []byte("5"), 0); err != nil {
-		return err
-	}
-	r.announce("backing it up")
-	file, began := filepath.Join(n.Dir, "file"), time.Now()
-	if b.BackupRSS, err = b.run(ctx, n, "backup", "--out", file); err != nil {
-		return err
-	}
-	b.Speed = megabytesPerSecond(b.Bytes, time.Since(began))
-	if _, b.NodeRSS, err = n.memory(); err != nil {
-		return err
-	}
-	r.announce("verifying the file")
-	b.VerifyRSS, err = b.run(ctx, n, "restore", "--verify-only", file)
-	if peak := max(b.BackupRSS, b.NodeRSS, b.VerifyRSS); peak >= backupMemoryMax {
-		r.failure = fmt.Errorf("a process used %s; the target is under %s", mib(peak), mib(backupMemoryMax))
-	}
-	return err
+	spec := clusterSpec{queues: 1, replicas: 1, configure: setting("messageMax", bodyMax)}
+	return r.withTrial(ctx, spec, func(t *trial) {
+		t.n.Bin = o.weida // for Command
+		b := new(oneBackup)
+		r.Backup = b
+		r.announce("publishing " + o.size.String())
+		t.fill(queueName(0), b.messages(int64(o.size)))
+		// Writing 5 resets the peak RSS to the current one; see proc_pid_clear_refs(5).
+		t.do(func() error {
+			return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", t.n.Nodes[0].Pid()), []byte("5"), 0)
+		})
+		r.announce("backing it up")
+		file, began := filepath.Join(t.n.Dir, "file"), time.Now()
+		b.BackupRSS = get(t, func() (int64, error) { return b.run(ctx, t.n, "backup", "--out", file) })
+		b.Speed = megabytesPerSecond(b.Bytes, time.Since(began))
+		b.NodeRSS = t.memory().PeakRSS
+		r.announce("verifying the file")
+		b.VerifyRSS = get(t, func() (int64, error) { return b.run(ctx, t.n, "restore", "--verify-only", file) })
+		peak := max(b.BackupRSS, b.NodeRSS, b.VerifyRSS)
+		r.failure = failIf(peak >= backupMemoryMax, "a process used %s; the target is under %s", mib(peak),
+			mib(backupMemoryMax))
+	})
 }
 
 // messages yields and counts at least size bytes: one body of a tenth of that, and then rounds of backupMix.
@@ -144,9 +128,8 @@ func (b *oneBackup) run(ctx context.Context, n *cluster, args ...string) (peak i
 }
 
 func (r *report) backupLines(w io.Writer) {
-	if b := r.Backup; b != nil {
-		fmt.Fprintf(w, "\none backup of %s in %d messages, at %.1f MB/s\n", sizeName(b.Bytes), b.Messages, b.Speed)
-		fmt.Fprintf(w, "  peak RSS: weida backup %s, the node %s, weida restore --verify-only %s\n", mib(b.BackupRSS),
-			mib(b.NodeRSS), mib(b.VerifyRSS))
-	}
+	b := r.Backup
+	fmt.Fprintf(w, "\none backup of %s in %d messages, at %.1f MB/s\n", sizeName(b.Bytes), b.Messages, b.Speed)
+	fmt.Fprintf(w, "  peak RSS: weida backup %s, the node %s, weida restore --verify-only %s\n", mib(b.BackupRSS),
+		mib(b.NodeRSS), mib(b.VerifyRSS))
 }

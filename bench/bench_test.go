@@ -277,3 +277,32 @@ func TestHistory(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestFlagsAreChecked(t *testing.T) {
+	for args, c := range map[string]*cobra.Command{
+		"--replicas 2": newCommand(new(bodyBench)), "--runs 0": newCommand(new(failoverBench)),
+		"--what none": newCommand(new(groupsBench)), "--scale 0": newCommand(new(trafficBench)),
+		"--round-trip -1s": newCommand(new(catchUpBench)), "--bindings 9,1": newCommand(new(exchangeBench)),
+		"--depths 1,0": capacity("depth"), "--rest 0s": capacity("keys"), "--priorities 257": capacity("scale"),
+	} {
+		flag, _, _ := strings.Cut(args, " ")
+		if _, err := execute(t, c, args); err == nil || !strings.HasPrefix(err.Error(), flag+" ") {
+			t.Errorf("%s %s: %v", c.Name(), args, err)
+		}
+	}
+}
+
+// The steps after a failure do not run, and the figures that they leave at zero are not reported.
+func TestFailedTrialReportsNothing(t *testing.T) {
+	tier.System(t)
+	r, failure := &run{dir: t.TempDir()}, errors.New("a step has failed")
+	r.figure("earlier", 1)
+	err := r.withTrial(t.Context(), clusterSpec{queues: 1, replicas: 1}, func(steps *trial) {
+		steps.do(func() error { return failure })
+		r.atMost("seconds", steps.elapsed(func() error { return errors.New("a later step has run") }), 1)
+		r.figure("RSS", float64(steps.memory().RSS))
+	})
+	if !errors.Is(err, failure) || len(r.Figures) != 1 || len(r.Gates) != 0 {
+		t.Errorf("%v, with the figures %v and the targets %v", err, r.Figures, r.Gates)
+	}
+}

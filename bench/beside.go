@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
@@ -42,12 +41,11 @@ var ratioMax = map[string]float64{
 	"damaged": 1.3, "failing": 1.3, "stalled": 1.3, "large": 3, "polled": 2, "searched": 2,
 }
 
-func (o *besideBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "beside",
-		Short: "One queue's latency while another queue on the same node has a fault",
-		Long: `Publishes to one queue and consumes from it at a fixed rate. Latency runs from the time when a message was
-due. Another queue on the node alternates between healthy phases and fault phases, and the report compares the two.
+func (o *besideBench) declare(f *flags) {
+	f.describe("beside", "One queue's latency while another queue on the same node has a fault")
+	f.cmd.Long = `Publishes to one queue and consumes from it at a fixed rate. Latency runs from the time when a
+message was due. Another queue on the node alternates between healthy phases and fault phases, and the report compares
+the two.
 
   nothing   no fault; shows the noise of the measurement
   damaged   bits flip in its files, while the node scrubs continuously and the whole queue is read
@@ -55,49 +53,30 @@ due. Another queue on the node alternates between healthy phases and fault phase
   stalled   writes to its file hang, and so does its flush (needs the same)
   large     one body of --body bytes is published and read back; its speed is compared with its speed alone
   polled    --queues queues are listed every 5 s through RabbitMQ's management API
-  searched  a search reads all of its --messages messages`,
-	}
-	f := c.Flags()
+  searched  a search reads all of its --messages messages`
 	f.StringVar(&o.what, "what", "nothing", "the fault of the other queue: "+strings.Join(besideKinds, ", "))
-	f.IntVar(&o.replicas, "replicas", 1, "replicas per queue, and number of node processes: 1 or 3")
+	f.replicas(&o.replicas, 1, "replicas per queue, and number of node processes: 1 or 3")
 	f.StringVar(&o.want, "want", "", "requested evidence (default stored:flushed, or replicated:2:flushed)")
 	f.IntVar(&o.bytes, "bytes", 1024, "body size on the measured queue")
-	f.Float64Var(&o.rate, "rate", 250, "messages per second on the measured queue")
-	f.IntVar(&o.pairs, "pairs", 6, "number of fault phases")
-	f.DurationVar(&o.phase, "phase", 8*time.Second, "length of each phase; large and searched take as long as they need")
-	f.IntVar(&o.queues, "queues", 10_000, "with polled: number of queues")
-	f.IntVar(&o.messages, "messages", 1_000_000, "with searched: number of messages")
+	f.factor(&o.rate, "rate", 250, "messages per second on the measured queue")
+	f.count(&o.pairs, "pairs", 6, 1, "number of fault phases")
+	f.period(&o.phase, "phase", 8*time.Second, "length of each phase; large and searched take as long as they need")
+	f.count(&o.queues, "queues", 10_000, 2, "with polled: number of queues")
+	f.count(&o.messages, "messages", 1_000_000, 2, "with searched: number of messages")
 	o.body = 1 << 30
 	f.Var(&o.body, "body", "size of the large body")
 	f.BoolVar(&o.ownDisk, "own-disk", false, "give each node an emulated disk in memory, to exclude other "+
 		"programs' writes (implied by failing and stalled; needs root, FUSE and loop devices)")
-	f.BoolVar(&r.gate, "gate", false, gateUsage)
-	return c
-}
-
-func (o *besideBench) prepare(r *run) (err error) {
-	r.Samples = o.pairs
-	o.ownDisk = o.ownDisk || o.what == "failing" || o.what == "stalled"
-	if o.want == "" {
-		o.want = "stored:flushed"
-		if o.replicas > 1 {
-			o.want = "replicated:2:flushed"
-		}
-	}
-	if o.wanted, err = wire.ParseWant(o.want); err != nil {
+	f.gate("")
+	f.want("what", "one of "+strings.Join(besideKinds, ", "), func() bool { return slices.Contains(besideKinds, o.what) })
+	f.want("bytes", fmt.Sprint(latency.BytesMin, " to ", wire.InlineMax),
+		func() bool { return o.bytes >= latency.BytesMin && o.bytes <= wire.InlineMax })
+	f.want("body", "more than "+sizeName(wire.InlineMax), func() bool { return o.body > wire.InlineMax })
+	f.check(func() (err error) {
+		f.run.Samples, o.want = o.pairs, cmp.Or(o.want, wantOf(o.replicas).String())
+		o.wanted, err = wire.ParseWant(o.want)
 		return err
-	}
-	switch {
-	case !slices.Contains(besideKinds, o.what):
-		return fmt.Errorf("--what %s: want one of %s", o.what, strings.Join(besideKinds, ", "))
-	case o.bytes < latency.BytesMin || o.bytes > wire.InlineMax:
-		return fmt.Errorf("--bytes %d: between %d and %d", o.bytes, latency.BytesMin, wire.InlineMax)
-	case o.queues < 2 || o.messages < 2:
-		return errors.New("--queues and --messages must be at least 2")
-	case o.rate <= 0 || o.pairs < 1 || o.phase <= 0 || o.body <= wire.InlineMax:
-		return errors.New("--rate, --pairs and --phase must be positive, and --body must exceed the largest inline body")
-	}
-	return checkReplicas(o.replicas)
+	})
 }
 
 func (o *besideBench) measure(ctx context.Context, r *run) (err error) {
@@ -113,12 +92,12 @@ func (o *besideBench) measure(ctx context.Context, r *run) (err error) {
 	case "damaged":
 		spec.configure = setting("scrub", scrubSettings{Every: time.Second})
 	}
-	if o.ownDisk {
+	if o.ownDisk || o.what == "failing" || o.what == "stalled" {
 		if b.disks, err = newEmulatedDisks(o.replicas, powercut.Options{Size: 4 << 30}); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, b.disks.close()) }()
 		spec.data = func(node int, name string) string { return filepath.Join(b.disks.list[node].Mount(), name) }
 	}
-	return r.withCluster(ctx, spec, b.measure)
+	return r.withTrial(ctx, spec, b.measure)
 }

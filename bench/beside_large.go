@@ -37,7 +37,7 @@ func (t *large) roundTrip(ctx context.Context, publishes *[]latency.Window) erro
 		return err
 	}
 	*publishes = append(*publishes, latency.Window{From: began, To: time.Now()})
-	if err := consumeBody(ctx, t.other, queueName(1), size); err != nil {
+	if err := take(queueName(1), 1, size).run(ctx, ctx, t.other); err != nil {
 		return err
 	}
 	// The nodes remove the body's files next. That belongs to this phase, because it would inflate the healthy baseline.
@@ -67,7 +67,7 @@ func (t *large) summary(healthy phaseLatency) *largeBody {
 }
 
 func (r *report) largeLines(w io.Writer) {
-	if r.Beside == nil || r.Beside.Large == nil {
+	if r.Beside.Large == nil {
 		return
 	}
 	l := r.Beside.Large

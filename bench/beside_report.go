@@ -92,9 +92,6 @@ func compare(phases [][]time.Duration) comparison {
 
 func (r *report) besideTable(w io.Writer) {
 	b := r.Beside
-	if b == nil {
-		return
-	}
 	fmt.Fprintf(w, "\n%s, %s, %d B, %.0f/s, another queue: %s\t\tconfirmed p50 µs\tp99\tmax\tdelivered p50\tp99\tmax\t\n",
 		plural(b.Replicas, "replica"), b.Want, b.Bytes, b.Rate, b.What)
 	row := func(name, size string, c, d phaseLatency) {
@@ -117,6 +114,7 @@ func (r *report) besideTable(w io.Writer) {
 			x.d.Median, x.d.Min, x.d.Max)
 	}
 	fmt.Fprintf(w, "peak RSS %s, elections %d\t\t\t\t\t\t\t\t\n", mib(b.PeakRSS), b.Elections)
+	r.largeLines(w)
 }
 
 // checkBeside compares the run with the targets for isolation between queues.

@@ -2,15 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"weida/bench/internal/bounds"
 )
@@ -36,11 +32,11 @@ type boundRow struct {
 	Max    float64 `json:"max_ms"`
 }
 
-func (o *boundsBench) command(*run) *cobra.Command {
-	c := &cobra.Command{Use: "bounds", Short: "A small publisher's latency while another AMQP client sends large inputs"}
-	c.Flags().StringVar(&o.only, "only", "", "measure only the inputs whose names contain this text")
-	c.Flags().Float64Var(&o.scale, "scale", 1, "factor for all sizes")
-	return c
+func (o *boundsBench) declare(f *flags) {
+	f.describe("bounds", "A small publisher's latency while another AMQP client sends large inputs")
+	f.StringVar(&o.only, "only", "", "measure only the inputs whose names contain this text")
+	f.factor(&o.scale, "scale", 1, "factor for all sizes")
+	f.want("only", "a part of an input's name", func() bool { return len(o.inputs()) > 0 })
 }
 
 func (o *boundsBench) inputs() []bounds.Input {
@@ -48,30 +44,21 @@ func (o *boundsBench) inputs() []bounds.Input {
 	return slices.DeleteFunc(slices.Clone(bounds.Inputs), other)
 }
 
-func (o *boundsBench) prepare(*run) error {
-	if o.scale <= 0 || len(o.inputs()) == 0 {
-		return errors.New("--scale must be positive, and --only must be a part of an input's name")
-	}
-	return nil
-}
-
 func (o *boundsBench) measure(ctx context.Context, r *run) error {
 	spec := clusterSpec{queues: 1, replicas: 1, amqp: true, configure: setting("memory", boundsBudget)}
 	for _, input := range o.inputs() {
 		r.announce(input.Name)
-		err := r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) error {
-			urls, err := n.amqpURLs(ctx)
-			if err != nil {
-				return err
-			}
+		err := r.withTrial(ctx, spec, func(t *trial) {
 			for _, size := range input.Sizes {
-				row, err := n.sendBesideSmall(ctx, urls[0], input, max(int(float64(size)*o.scale), 1))
-				if err != nil {
-					return err
+				size = max(int(float64(size)*o.scale), 1)
+				result := get(t, func() (bounds.Result, error) { return input.Send(ctx, t.n.urls[0], queueName(0), size) })
+				if t.err != nil {
+					return
 				}
-				r.Bounds = append(r.Bounds, row)
+				small := summarizeBy(result.Small, func(d time.Duration) float64 { return micros(d) / 1000 })
+				r.Bounds = append(r.Bounds,
+					boundRow{input.Name, size, result.Took.Seconds(), result.Refusal, t.memory().PeakRSS, small.Median, small.Max})
 			}
-			return nil
 		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", input.Name, err)
@@ -80,25 +67,10 @@ func (o *boundsBench) measure(ctx context.Context, r *run) error {
 	return nil
 }
 
-func (n *cluster) sendBesideSmall(ctx context.Context, url string, input bounds.Input, size int) (boundRow, error) {
-	result, err := input.Send(ctx, url, queueName(0), size)
-	if err != nil {
-		return boundRow{}, err
-	}
-	small := summarizeBy(result.Small, func(d time.Duration) float64 { return micros(d) / 1000 })
-	_, peak, err := n.memory()
-	return boundRow{input.Name, size, result.Took.Seconds(), result.Refusal, peak, small.Median, small.Max}, err
-}
-
-func (r *report) boundsTable(w io.Writer) error {
-	if len(r.Bounds) == 0 {
-		return nil
-	}
-	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "\ninput\tN\tseconds\tpeak RSS\tsmall publisher: median ms\tmax ms\trefusal")
+func (r *report) boundsTable(w io.Writer) {
+	fmt.Fprintln(w, "\ninput\tN\tseconds\tpeak RSS\tsmall publisher: median ms\tmax ms\trefusal")
 	for _, b := range r.Bounds {
-		fmt.Fprintf(tw, "%s\t%d\t%.2f\t%s\t%.1f\t%.0f\t%.90s\n", b.Input, b.Size, b.Seconds, mib(b.PeakRSS), b.Median, b.Max,
+		fmt.Fprintf(w, "%s\t%d\t%.2f\t%s\t%.1f\t%.0f\t%.90s\n", b.Input, b.Size, b.Seconds, mib(b.PeakRSS), b.Median, b.Max,
 			b.Refusal)
 	}
-	return tw.Flush()
 }

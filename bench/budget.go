@@ -8,12 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
 	"weida/bench/internal/amqp"
 	"weida/bench/internal/load"
-	"weida/broker/client"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
 )
@@ -68,25 +66,16 @@ type budgetResult struct {
 	StatusMax   float64 `json:"status_max_ms"`
 }
 
-func (o *budgetBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{Use: "budget", Short: "Nodes with a memory budget under overload: their RSS, and what they lose"}
-	f := c.Flags()
-	f.IntVar(&o.mebibytes, "memory", budgetFull.mebibytes, "memory budget of each node, in MiB")
-	f.IntVar(&o.consumers, "consumers", budgetFull.consumers, "AMQP connections whose consumer does not read")
-	f.IntVar(&o.publishers, "publishers", budgetFull.publishers, "AMQP connections that publish bodies of 8 MB")
-	f.IntVar(&o.floods, "floods", budgetFull.floods, "connections of each of the floods over AMQP, HTTP and QUIC")
-	f.IntVar(&o.probe, "probe-body", smallBody, "bytes of the small producer's bodies")
-	f.IntVar(&o.replicas, "replicas", load.Nodes, "nodes, and replicas of each queue")
-	f.DurationVar(&o.duration, "duration", 20*time.Second, "how long the publishers begin new messages")
-	f.BoolVar(&r.gate, "gate", false, gateUsage+"; only the default sizes have targets")
-	return c
-}
-
-func (o *budgetBench) prepare(*run) error {
-	if min(o.mebibytes, o.probe) <= 0 || o.duration <= 0 || min(o.consumers, o.publishers, o.floods) < 0 {
-		return errors.New("--memory, --probe-body and --duration must be positive, and no count may be negative")
-	}
-	return checkReplicas(o.replicas)
+func (o *budgetBench) declare(f *flags) {
+	f.describe("budget", "Nodes with a memory budget under overload: their RSS, and what they lose")
+	f.count(&o.mebibytes, "memory", budgetFull.mebibytes, 1, "memory budget of each node, in MiB")
+	f.count(&o.consumers, "consumers", budgetFull.consumers, 0, "AMQP connections whose consumer does not read")
+	f.count(&o.publishers, "publishers", budgetFull.publishers, 0, "AMQP connections that publish bodies of 8 MB")
+	f.count(&o.floods, "floods", budgetFull.floods, 0, "connections of each of the floods over AMQP, HTTP and QUIC")
+	f.count(&o.probe, "probe-body", smallBody, 1, "bytes of the small producer's bodies")
+	f.replicas(&o.replicas, load.Nodes, "nodes, and replicas of each queue")
+	f.period(&o.duration, "duration", 20*time.Second, "how long the publishers begin new messages")
+	f.gate("; only the default sizes have targets")
 }
 
 func (o *budgetBench) measure(ctx context.Context, r *run) error {
@@ -101,7 +90,7 @@ func (o *budgetBench) measure(ctx context.Context, r *run) error {
 			file["api"], o.api = ports[0].TCP, "https://"+ports[0].TCP
 		}
 	}
-	if err := r.withCluster(ctx, spec, o.overload); err != nil {
+	if err := r.withTrial(ctx, spec, func(t *trial) { o.overload(r, t) }); err != nil {
 		return err
 	}
 	if o.budgetSizes == budgetFull {
@@ -114,34 +103,22 @@ func (o *budgetBench) measure(ctx context.Context, r *run) error {
 	return nil
 }
 
-func (o *budgetBench) overload(ctx context.Context, r *run, n *cluster) error {
-	urls, err := n.amqpURLs(ctx)
-	if err != nil {
-		return err
-	}
+func (o *budgetBench) overload(r *run, t *trial) {
 	r.announce("filling the backlog")
 	backlog := &tally{name: "backlog", queue: backlogQueue, size: backlogBody}
 	backlog.confirmed.Store(int64(backlogEach * o.consumers))
-	if err := n.fill(ctx, testbed.Repeated(backlogEach*o.consumers, new(load.Bodies).Next(backlogBody))); err != nil {
-		return err
-	}
+	t.fill(queueName(backlogQueue), testbed.Repeated(backlogEach*o.consumers, new(load.Bodies).Next(backlogBody)))
 	r.announce("overloading the first node")
-	tallies, err := o.runLoads(ctx, r.Budget, n, urls[0])
-	if err != nil {
-		return err
-	}
+	tallies := get(t, func() ([]*tally, error) { return o.runLoads(t.ctx, r.Budget, t.n, t.n.urls[0]) })
 	r.announce("reading the queues")
-	ctx, cancel := context.WithTimeout(ctx, budgetPatience)
+	ctx, cancel := context.WithTimeout(t.ctx, budgetPatience)
 	defer cancel()
-	for _, t := range append(tallies, backlog) {
-		if err := n.readBack(ctx, t); err != nil {
-			return fmt.Errorf("reading the queue of the load %q: %w", t.name, err)
-		}
-		count := t.count()
+	for _, one := range append(tallies, backlog) {
+		t.do(func() error { return within("reading the queue of the "+one.name, t.n.readBack(ctx, one)) })
+		count := one.count()
 		r.Budget.Loads, r.Budget.Lost = append(r.Budget.Loads, count), r.Budget.Lost+max(count.Confirmed-count.Read, 0)
 	}
-	_, r.Budget.PeakRSS, err = n.memory()
-	return err
+	r.Budget.PeakRSS = t.memory().PeakRSS
 }
 
 // runLoads starts all clients at once, and returns when every message has its answer.
@@ -225,20 +202,13 @@ func (n *cluster) readBack(ctx context.Context, t *tally) error {
 	if err != nil || leader.Live.Ready == 0 {
 		return err
 	}
-	c, err := n.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	o := client.ConsumerOptions{Limit: leader.Live.Ready}
-	return consumeAll(ctx, ctx, c, queueName(t.queue), o, int64(t.size), func() { t.read.Add(1) })
+	all := take(queueName(t.queue), int(leader.Live.Ready), int64(t.size))
+	all.settled = func() { t.read.Add(1) }
+	return n.consume(ctx, ctx, all)
 }
 
 func (r *report) budgetLines(w io.Writer) {
 	b := r.Budget
-	if b == nil {
-		return
-	}
 	fmt.Fprintf(w, "\nnodes with a memory budget of %s, overloaded for %.0f s\n", mib(b.Budget), b.Seconds)
 	fmt.Fprintf(w, "  peak RSS %s; %d confirmed messages lost; status named the budget: %t, and took at most %.0f ms\n",
 		mib(b.PeakRSS), b.Lost, b.Noticed, b.StatusMax)

@@ -48,28 +48,9 @@ func (n *cluster) drain(ctx context.Context, count int, order *priorityOrder) er
 	if count == 0 {
 		return nil
 	}
-	c, err := n.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	k, err := c.Consumer(ctx, queueName(0), client.ConsumerOptions{Limit: uint64(count)})
-	if err != nil {
-		return err
-	}
-	defer k.Close()
-	for d, err := range k.Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
-		if err := order.check(d); err != nil {
-			return err
-		}
-		if err := d.Accept(ctx); err != nil {
-			return err
-		}
-	}
-	return confirmSettles(ctx, k)
+	u := take(queueName(0), count, anySize)
+	u.check = order.check
+	return n.consume(ctx, ctx, u)
 }
 
 // drainByPriority consumes the backlog. It restarts the node after one half, when the settled messages are scattered

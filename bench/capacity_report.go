@@ -104,9 +104,6 @@ type idleCost struct {
 
 func (r *report) delayedLines(w io.Writer) {
 	d := r.Delayed
-	if d == nil {
-		return
-	}
 	fmt.Fprintf(w, "\n%s of %d B in one queue; restart after kill -9: %.2f s\n", plural(d.Messages, "delayed message"),
 		smallBody, d.Restart)
 	line := func(name string, c idleCost) {
@@ -134,9 +131,6 @@ type keysCost struct {
 
 func (r *report) keysLines(w io.Writer) {
 	k := r.Keys
-	if k == nil {
-		return
-	}
 	fmt.Fprintf(w, "\n%s of %d B in one queue of %s\n", plural(k.Keys, "message"), smallBody,
 		plural(k.Replicas, "replica"))
 	fmt.Fprintf(w, "  without keys %.0f/s; with keys %.0f/s (%.2f times); their repeats %.0f/s\n", k.PlainRate,
@@ -161,9 +155,6 @@ type connectionsCost struct {
 
 func (r *report) connectionsLines(w io.Writer) {
 	c := r.Connections
-	if c == nil {
-		return
-	}
 	transport := "without TLS"
 	if c.TLS {
 		transport = "with TLS"

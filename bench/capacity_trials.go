@@ -2,17 +2,11 @@ package main
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -24,6 +18,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/internal/testbed"
+	"weida/internal/testbed/testca"
 )
 
 const (
@@ -39,7 +34,8 @@ func unscrubbed() clusterSpec {
 
 func measureScale(ctx context.Context, r *run, o *capacityBench) (err error) {
 	if o.queues > 0 {
-		err = r.withTrial(ctx, plural(o.queues, "queue"), clusterSpec{queues: 1, replicas: o.replicas}, func(t *trial) {
+		r.announce(plural(o.queues, "queue"))
+		err = r.withTrial(ctx, clusterSpec{queues: 1, replicas: o.replicas}, func(t *trial) {
 			m := &manyQueues{Queues: o.queues, Replicas: o.replicas, RSSOne: t.memory().RSS}
 			m.Seconds, m.Work = t.timed(func() error { return t.n.createQueues(ctx, o.queues) })
 			t.pause(o.rest)
@@ -47,12 +43,13 @@ func measureScale(ctx context.Context, r *run, o *capacityBench) (err error) {
 		})
 	}
 	if o.messages > 0 && err == nil {
-		err = r.withTrial(ctx, plural(o.messages, "message"), clusterSpec{queues: 1, replicas: 1}, func(t *trial) {
+		r.announce(plural(o.messages, "message"))
+		err = r.withTrial(ctx, clusterSpec{queues: 1, replicas: 1}, func(t *trial) {
 			b, messages := &backlog{Messages: o.messages}, smallMessages(o.messages)
 			if o.priorities > 1 {
 				b.Priorities, messages = o.priorities, withPriorities(messages, o.priorities)
 			}
-			t.fill(messages)
+			t.fill(queueName(0), messages)
 			times := make([]float64, r.Samples)
 			for i := range times {
 				times[i] = t.restartWith(b, o.messages)
@@ -70,8 +67,8 @@ func measureScale(ctx context.Context, r *run, o *capacityBench) (err error) {
 func (t *trial) restartWith(b *backlog, ready int) float64 {
 	before, seconds := t.memory(), t.restart()
 	t.verify(func(q replica) error {
-		return refuseIf(q.Live.Ready != uint64(ready),
-			fmt.Sprintf("after a restart the queue has %d messages ready, want %d", q.Live.Ready, ready))
+		return failIf(q.Live.Ready != uint64(ready),
+			"after a restart the queue has %d messages ready, want %d", q.Live.Ready, ready)
 	})
 	b.PeakRSS = max(b.PeakRSS, before.PeakRSS, t.memory().PeakRSS)
 	return seconds
@@ -87,8 +84,9 @@ func (o *capacityBench) fillNext(ctx context.Context, r *run, nodes []*trial) er
 		return o.takeTurns(r, nodes)
 	}
 	depth := o.depths[len(nodes)]
-	return r.withTrial(ctx, "filling a queue with "+plural(depth, "message"), unscrubbed(), func(t *trial) {
-		t.fill(mixedMessages(depth, depthBodyMin, depthBodyMax))
+	r.announce("filling a queue with " + plural(depth, "message"))
+	return r.withTrial(ctx, unscrubbed(), func(t *trial) {
+		t.fill(queueName(0), mixedMessages(depth, depthBodyMin, depthBodyMax))
 		t.do(func() error { return o.fillNext(ctx, r, append(nodes, t)) })
 	})
 }
@@ -126,24 +124,17 @@ func (o *capacityBench) takeTurns(r *run, nodes []*trial) error {
 
 // pass publishes messages while it consumes as many.
 func (o *capacityBench) pass(ctx context.Context, n *cluster) error {
-	c, err := n.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
 	both, ctx := errgroup.WithContext(ctx)
 	both.Go(func() error { return n.fill(ctx, mixedMessages(o.messages, depthBodyMin, depthBodyMax)) })
-	both.Go(func() error {
-		options := client.ConsumerOptions{Limit: uint64(o.messages), Credit: 2048}
-		return consumeAll(ctx, ctx, c, queueName(0), options, anySize, func() {})
-	})
+	both.Go(func() error { return n.consume(ctx, ctx, drainOf(queueName(0), o.messages)) })
 	return both.Wait()
 }
 
 func measureDelayed(ctx context.Context, r *run, o *capacityBench) error {
-	return r.withTrial(ctx, plural(o.messages, "delayed message"), unscrubbed(), func(t *trial) {
+	r.announce(plural(o.messages, "delayed message"))
+	return r.withTrial(ctx, unscrubbed(), func(t *trial) {
 		d := &delayedCost{Messages: o.messages, Empty: o.measureIdle(t, 0)}
-		t.fill(o.scattered)
+		t.fill(queueName(0), o.scattered)
 		d.Filled = o.measureIdle(t, o.messages)
 		d.Restart = t.restart()
 		d.Restarted = o.measureIdle(t, o.messages)
@@ -168,8 +159,8 @@ func (o *capacityBench) scattered(yield func(client.Message) bool) {
 // measureIdle lets the node rest, and then measures it for as long again. It checks the count of delayed messages.
 func (o *capacityBench) measureIdle(t *trial, delayed int) idleCost {
 	check := func(q replica) error {
-		return refuseIf(q.Live.Delayed != uint64(delayed),
-			fmt.Sprintf("the queue has %d delayed messages, want %d", q.Live.Delayed, delayed))
+		return failIf(q.Live.Delayed != uint64(delayed),
+			"the queue has %d delayed messages, want %d", q.Live.Delayed, delayed)
 	}
 	t.pause(o.rest)
 	before, cores, after, c := t.verify(check), t.idleCores(o.rest), t.verify(check), t.memory()
@@ -183,7 +174,8 @@ func measureKeys(ctx context.Context, r *run, o *capacityBench) error {
 		Keys: want, Window: control.Duration(24 * time.Hour),
 	}}
 	key := func(i int) string { return "00000000-0000-4000-8000-" + strconv.Itoa(1e11+i) } // as long as a UUID
-	return r.withTrial(ctx, plural(o.keys, "idempotency key"), spec, func(t *trial) {
+	r.announce(plural(o.keys, "idempotency key"))
+	return r.withTrial(ctx, spec, func(t *trial) {
 		k := &keysCost{Keys: o.keys, Replicas: o.replicas}
 		k.PlainRate, k.Plain = o.publishKeys(t, func(int) string { return "" })
 		k.KeyedRate, k.Filled = o.publishKeys(t, key)
@@ -195,8 +187,8 @@ func measureKeys(ctx context.Context, r *run, o *capacityBench) error {
 		k.Restarted = t.memory()
 		k.RepeatRate, _ = o.publishKeys(t, key)
 		t.verify(func(q replica) error {
-			return refuseIf(q.Live.Keys != want || q.Live.Repeats != want || q.Live.In != 2*want,
-				fmt.Sprintf("not each of the %d keys was remembered: %+v", want, q.Live))
+			return failIf(q.Live.Keys != want || q.Live.Repeats != want || q.Live.In != 2*want,
+				"not each of the %d keys was remembered: %+v", want, q.Live)
 		})
 		if r.Keys = k; k.Keys == targetKeys {
 			r.below("MiB of RSS of a node that remembers them", float64(max(k.Filled.RSS, k.Restarted.RSS))/(1<<20), 100)
@@ -209,7 +201,7 @@ func (o *capacityBench) publishKeys(t *trial, key func(int) string) (rate float6
 	body, took := new(load.Bodies).Next(smallBody), time.Duration(0)
 	for first := 0; first < o.keys && t.err == nil; first += keysBatch {
 		began := time.Now()
-		t.fill(func(yield func(client.Message) bool) {
+		t.fill(queueName(0), func(yield func(client.Message) bool) {
 			for i := first; i < min(first+keysBatch, o.keys); i++ {
 				if !yield(client.Message{Bytes: body, IdempotencyKey: key(i)}) {
 					return
@@ -228,25 +220,29 @@ func measureConnections(ctx context.Context, r *run, o *capacityBench) error {
 	spec, scheme := clusterSpec{queues: 1, replicas: 1, amqp: true}, "amqp:"
 	var config *tls.Config
 	if !o.plaintext {
-		chain, key := filepath.Join(r.dir, "chain.pem"), filepath.Join(r.dir, "key.pem")
-		roots, err := writeCertificate(chain, key)
+		files, err := testca.WritePeerFiles(r.dir)
 		if err != nil {
 			return err
 		}
+		root, err := os.ReadFile(files.Root)
+		if err != nil {
+			return err
+		}
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(root)
 		config, scheme = &tls.Config{RootCAs: roots}, "amqps:"
 		spec.configure = func(_ *testbed.Node, file testbed.NodeFile) {
-			file["https"], file["certificate"] = "127.0.0.1:0", map[string]string{"chain": chain, "key": key}
+			file["https"], file["certificate"] = "127.0.0.1:0", map[string]string{"chain": files.Cert, "key": files.Key}
 		}
 	}
-	return r.withTrial(ctx, plural(o.connections, "idle connection"), spec, func(t *trial) {
+	r.announce(plural(o.connections, "idle connection"))
+	return r.withTrial(ctx, spec, func(t *trial) {
 		const atOnce = 32
-		var urls []string
-		urls, t.err = t.n.amqpURLs(ctx)
 		c := &connectionsCost{Connections: o.connections, TLS: !o.plaintext, RSSBefore: t.memory().RSS}
 		body, open := new(load.Bodies).Next(smallBody), make([]*amqp.Idle, o.connections)
 		t.do(func() error { // after a failure, the connections end with the node
 			return forEach(len(open), atOnce, func(i int) (err error) {
-				open[i], err = amqp.DialIdle(strings.Replace(urls[0], "amqp:", scheme, 1), config, queueName(0), body)
+				open[i], err = amqp.DialIdle(strings.Replace(t.n.urls[0], "amqp:", scheme, 1), config, queueName(0), body)
 				return err
 			})
 		})
@@ -257,28 +253,4 @@ func measureConnections(ctx context.Context, r *run, o *capacityBench) error {
 			r.below("MiB of peak RSS of their node", float64(c.PeakRSS)/(1<<20), 256)
 		}
 	})
-}
-
-// writeCertificate writes a self-signed certificate for the loopback address and its key, and returns a pool with it.
-func writeCertificate(chainPath, keyPath string) (*x509.CertPool, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, err
-	}
-	template := &x509.Certificate{
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		return nil, err
-	}
-	private, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return nil, err
-	}
-	chain, roots := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), x509.NewCertPool()
-	roots.AppendCertsFromPEM(chain)
-	return roots, errors.Join(os.WriteFile(chainPath, chain, 0o600),
-		os.WriteFile(keyPath, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), 0o600))
 }

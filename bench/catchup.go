@@ -12,8 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/internal/admin/status"
@@ -38,34 +36,20 @@ type catchUp struct {
 	NewReplica float64 `json:"new_replica_seconds"` // likewise, after the node has lost its replica
 }
 
-func (o *catchUpBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{Use: "catchup", Short: "A follower that has missed many messages, and a new replica"}
-	f := c.Flags()
-	f.IntVar(&o.messages, "messages", 2_000_000, "number of messages of 100 to 900 bytes that the follower misses")
-	f.DurationVar(&o.roundTrip, "round-trip", 0, "between the nodes while they catch up")
+func (o *catchUpBench) declare(f *flags) {
+	f.describe("catchup", "A follower that has missed many messages, and a new replica")
+	f.count(&o.messages, "messages", 2_000_000, 1, "number of messages of 100 to 900 bytes that the follower misses")
+	f.delay(&o.roundTrip, "round-trip", 0, "between the nodes while they catch up")
 	f.Float64Var(&o.load, "load", 0, "share of its full speed at which the producer goes on meanwhile")
-	f.IntVar(&r.Samples, "runs", 3, "runs, each on a new cluster")
-	f.BoolVar(&r.gate, "gate", false, gateUsage+"; not with --load")
-	return c
-}
-
-func (o *catchUpBench) prepare(r *run) error {
-	if min(o.messages, r.Samples) < 1 || o.roundTrip < 0 || o.load < 0 || o.load > 1 {
-		return errors.New("--messages and --runs must be positive, --round-trip not negative, and --load from 0 to 1")
-	}
-	return nil
+	f.runs(3, "runs, each on a new cluster")
+	f.gate("; not with --load")
+	f.want("load", "0 to 1", func() bool { return o.load >= 0 && o.load <= 1 })
 }
 
 func (o *catchUpBench) measure(ctx context.Context, r *run) error {
 	for range r.Samples {
-		spec, seeds := clusterSpec{queues: 1, replicas: 3}, new(relayedSeeds)
-		if o.roundTrip > 0 {
-			spec.configure = seeds.configure
-		}
-		err := r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) error {
-			return o.measureCluster(ctx, r, n, seeds.network)
-		})
-		if err := errors.Join(err, seeds.err, seeds.close()); err != nil {
+		spec := clusterSpec{queues: 1, replicas: 3, relayed: o.roundTrip > 0}
+		if err := r.withTrial(ctx, spec, func(t *trial) { o.measureOnce(r, t) }); err != nil {
 			return err
 		}
 	}
@@ -85,50 +69,39 @@ func (o *catchUpBench) megabytes() float64 {
 	return float64(o.messages) * (catchUpBodyMin + catchUpBodyMax) / 2 / 1e6
 }
 
-// measureCluster is one run. network is nil without a round trip.
-func (o *catchUpBench) measureCluster(ctx context.Context, r *run, n *cluster, network *relay.Network) error {
-	leader, err := n.leader(ctx, queueName(0))
-	if err != nil {
-		return err
-	}
-	absent := (leader.node + 1) % len(n.Nodes)
-	if err := n.Nodes[absent].Kill(); err != nil {
-		return err
-	}
-	n.admins[absent].Close()
-	m, began := catchUp{Messages: o.messages}, time.Now()
-	if err := n.fill(ctx, mixedMessages(o.messages, catchUpBodyMin, catchUpBodyMax)); err != nil {
-		return err
-	}
-	m.Publishing = time.Since(began).Seconds()
+func (o *catchUpBench) measureOnce(r *run, t *trial) {
+	absent := lostReplica{leader: t.leader(queueName(0)).node}
+	absent.node = (absent.leader + 1) % len(t.n.Nodes)
+	t.kill(absent.node)
+	m, messages := catchUp{Messages: o.messages}, mixedMessages(o.messages, catchUpBodyMin, catchUpBodyMax)
+	m.Publishing = t.elapsed(func() error { return t.n.fill(t.ctx, messages) })
 	r.announce(fmt.Sprintf("published in %.1f s", m.Publishing))
-	if network != nil {
-		network.Set(relay.Faults{Delay: o.roundTrip / 2})
+	if o.roundTrip > 0 {
+		t.n.seeds.network.Set(relay.Faults{Delay: o.roundTrip / 2})
 	}
 	rate := o.load * float64(o.messages) / m.Publishing
-	if m.Follower, err = n.timeCatchUp(ctx, leader.node, absent, 0, rate); err != nil {
-		return err
-	}
+	m.Follower = t.timeCatchUp(absent, rate)
 	r.announce(fmt.Sprintf("the follower caught up in %.1f s", m.Follower))
-	lost, err := n.destroyReplica(ctx, absent)
-	if err != nil {
-		return err
-	}
-	m.NewReplica, err = n.timeCatchUp(ctx, leader.node, absent, lost, rate)
+	t.destroy(&absent)
+	m.NewReplica = t.timeCatchUp(absent, rate)
 	r.announce(fmt.Sprintf("the new replica caught up in %.1f s", m.NewReplica))
 	r.CatchUps = append(r.CatchUps, m)
-	return err
 }
 
-// destroyReplica kills a node and removes its replica of the queue, whose id it returns.
-func (n *cluster) destroyReplica(ctx context.Context, node int) (uint64, error) {
-	g, err := n.queueOn(ctx, node)
-	if err != nil {
-		return 0, err
-	}
-	n.admins[node].Close()
-	x := n.Nodes[node]
-	return g.Replication.Self, errors.Join(x.Kill(), os.RemoveAll(filepath.Join(x.Dir, "groups", fmt.Sprint(g.ID))))
+// lostReplica is a follower of the first queue whose node is down.
+type lostReplica struct {
+	leader, node int
+	id           uint64 // 0 while it has its files
+}
+
+// destroy kills the node of a replica, and removes the replica's files.
+func (t *trial) destroy(lost *lostReplica) {
+	g := get(t, func() (status.Group, error) { return t.n.queueOn(t.ctx, lost.node) })
+	t.kill(lost.node)
+	t.do(func() error {
+		lost.id = g.Replication.Self
+		return os.RemoveAll(filepath.Join(t.n.Nodes[lost.node].Dir, "groups", fmt.Sprint(g.ID)))
+	})
 }
 
 // queueOn returns a node's view of its replica of the first queue.
@@ -147,31 +120,27 @@ func (n *cluster) queueOn(ctx context.Context, node int) (status.Group, error) {
 
 // timeCatchUp starts the absent node, and returns the seconds until awaitFollowers ends. Meanwhile a producer sends
 // rate messages a second.
-func (n *cluster) timeCatchUp(ctx context.Context, leader, absent int, lost uint64, rate float64) (float64, error) {
-	loading, stop := context.WithCancel(ctx)
-	defer stop()
+func (t *trial) timeCatchUp(lost lostReplica, rate float64) float64 {
+	loading, stop := context.WithCancel(t.ctx)
 	produced := make(chan error, 1)
-	go func() { produced <- n.fill(ctx, pacedMessages(loading, rate)) }()
-	began := time.Now()
-	err := n.Nodes[absent].Start()
-	if err == nil {
-		err = n.awaitFollowers(ctx, leader, lost)
-	}
-	seconds := time.Since(began).Seconds()
+	go func() { produced <- t.n.fill(t.ctx, pacedMessages(loading, rate)) }()
+	seconds := t.elapsed(t.n.Nodes[lost.node].Start)
+	seconds += t.elapsed(func() error { return t.n.awaitFollowers(t.ctx, lost) })
 	stop()
-	return seconds, errors.Join(err, <-produced)
+	t.err = errors.Join(t.err, <-produced)
+	return seconds
 }
 
 // awaitFollowers waits until three replicas other than lost hold what was committed at the poll before.
-func (n *cluster) awaitFollowers(ctx context.Context, leader int, lost uint64) error {
+func (n *cluster) awaitFollowers(ctx context.Context, lost lostReplica) error {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	for committed := uint64(math.MaxUint64); ; {
-		g, err := n.queueOn(ctx, leader)
+		g, err := n.queueOn(ctx, lost.leader)
 		if err != nil {
 			return err
 		}
-		lags := func(f status.Follower) bool { return f.Match < committed || f.Replica.Replica == lost }
+		lags := func(f status.Follower) bool { return f.Match < committed || f.Replica.Replica == lost.id }
 		if len(slices.DeleteFunc(g.Replication.Followers, lags)) == len(n.Nodes) {
 			return nil
 		}
@@ -198,9 +167,6 @@ func pacedMessages(ctx context.Context, rate float64) iter.Seq[client.Message] {
 }
 
 func (r *report) catchUpLines(w io.Writer) {
-	if len(r.CatchUps) == 0 {
-		return
-	}
 	line := func(what string, seconds func(catchUp) float64) {
 		s := summarizeBy(r.CatchUps, seconds)
 		fmt.Fprintf(w, "  %-22s %.1f s (%.1f to %.1f)\n", what+":", s.Median, s.Min, s.Max)

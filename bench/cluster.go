@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"weida/bench/internal/load"
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
+	"weida/internal/testbed/relay"
 	"weida/internal/testbed/usage"
 )
 
@@ -29,6 +31,8 @@ type clusterSpec struct {
 	bin              string                 // a weida binary for the nodes; the default is this program
 	balanced         bool                   // wait until the leaderships are spread evenly
 	amqp             bool                   // each node has an AMQP listener
+	relayed          bool                   // the nodes, and the clients of dial, reach the nodes through a relay
+	parent           string                 // withTrial puts the cluster there; the default is the directory of the run
 
 	// configure and data are the test bed's optional Configure and Data.
 	configure func(*testbed.Node, testbed.NodeFile)
@@ -43,9 +47,12 @@ func setting[T any](key string, value T) func(*testbed.Node, testbed.NodeFile) {
 // cluster is a running cluster of the test bed.
 type cluster struct {
 	*testbed.Cluster
-	spec   clusterSpec
-	admins []*adminclient.Client // by node
-	forget func()                // takes the cluster out of children
+	spec    clusterSpec
+	admins  []*adminclient.Client // by node
+	urls    []string              // by node: where an AMQP client logs in, if the spec has amqp
+	clients []*client.Client      // of dial
+	seeds   relayedSeeds
+	forget  func() // takes the cluster out of children
 }
 
 func queueName(i int) string { return fmt.Sprintf("q%04d", i+1) }
@@ -63,8 +70,11 @@ func startCluster(ctx context.Context, parent string, spec clusterSpec) (n *clus
 	if o.Data == nil {
 		o.Data = func(node int, name string) string { return load.DataDir(parent, node, filepath.Join(o.Dir, name)) }
 	}
+	if spec.relayed {
+		o.Configure = n.seeds.configure
+	}
 	if n.Cluster, err = testbed.New(o); err != nil {
-		return nil, err
+		return nil, errors.Join(err, n.seeds.close())
 	}
 	n.forget = children.add(n.End)
 	for _, x := range n.Nodes {
@@ -73,39 +83,46 @@ func startCluster(ctx context.Context, parent string, spec clusterSpec) (n *clus
 		}
 		n.admins = append(n.admins, adminclient.New(x.Admin))
 	}
-	if err = n.Start(n.Nodes...); err == nil {
-		err = n.createQueues(ctx, spec.queues)
+	t := &trial{ctx: ctx, n: n, err: n.seeds.err}
+	t.do(func() error { return n.Start(n.Nodes...) })
+	t.do(func() error { return n.createQueues(ctx, spec.queues) })
+	t.awaitLeaders()
+	if spec.amqp {
+		n.urls = get(t, func() ([]string, error) { return n.amqpURLs(ctx) })
 	}
-	if err == nil {
-		err = n.awaitLeaders(ctx)
-	}
-	if err != nil {
-		return nil, errors.Join(err, n.end())
+	if t.err != nil {
+		return nil, errors.Join(t.err, n.end())
 	}
 	return n, nil
+}
+
+// dial connects a client that tries a given node first, and that ends with the cluster.
+func (n *cluster) dial(ctx context.Context, first int) (*client.Client, error) {
+	o := n.ClientOptions()
+	if n.spec.relayed {
+		o.Addrs = []string{n.seeds.network.Addr(0), n.seeds.network.Addr(1), n.seeds.network.Addr(2)}
+	}
+	o.Addrs = slices.Concat(o.Addrs[first:], o.Addrs[:first])
+	c, err := client.Dial(ctx, o)
+	if err == nil {
+		n.clients = append(n.clients, c)
+	}
+	return c, err
 }
 
 // end kills the nodes and removes their files. It returns the last output of each node that had exited by itself.
 func (n *cluster) end() (err error) {
 	defer n.forget()
+	for _, c := range n.clients {
+		c.Close()
+	}
 	for i, x := range n.Nodes {
 		n.admins[i].Close()
 		if !x.Alive() {
 			err = errors.Join(err, fmt.Errorf("node %s is not running: %s", x.Name, x.Output(4000)))
 		}
 	}
-	return errors.Join(err, n.End(), removeAll(n.Dir))
-}
-
-// restart kills the first node, starts it again, and returns the seconds until it is ready.
-func (n *cluster) restart() (float64, error) {
-	if err := n.Nodes[0].Kill(); err != nil {
-		return 0, err
-	}
-	n.admins[0].Close()
-	began := time.Now()
-	err := n.Nodes[0].Start()
-	return time.Since(began).Seconds(), err
+	return errors.Join(err, n.End(), n.seeds.close(), removeAll(n.Dir))
 }
 
 // await calls check until it returns nil. It gives up after the timeout, or when a node has exited.
@@ -190,9 +207,12 @@ type replica struct {
 	node int
 }
 
-// replicas asks every node for its groups.
+// replicas asks every running node for its groups.
 func (n *cluster) replicas(ctx context.Context) (list []replica, err error) {
 	for i, api := range n.admins {
+		if !n.Nodes[i].Alive() {
+			continue
+		}
 		facts, err := api.LocalGroups(ctx)
 		if err != nil {
 			return nil, err
@@ -237,25 +257,41 @@ func (n *cluster) Pids() (list []int) {
 	return list
 }
 
-// memory returns the largest RSS and the largest peak RSS of a node, in bytes.
-func (n *cluster) memory() (rss, peak int64, err error) {
-	for _, pid := range n.Pids() {
-		p, err := usage.Of(pid)
+// usage returns the CPU time of all running nodes, and the largest RSS and the largest peak RSS among them.
+func (n *cluster) usage() (all usage.Process, _ error) {
+	for _, x := range n.Running() {
+		p, err := usage.Of(x.Pid())
 		if err != nil {
-			return 0, 0, err
+			return all, err
 		}
-		rss, peak = max(rss, p.RSS), max(peak, p.PeakRSS)
+		all = usage.Process{CPU: all.CPU + p.CPU, RSS: max(all.RSS, p.RSS), PeakRSS: max(all.PeakRSS, p.PeakRSS)}
 	}
-	return rss, peak, nil
+	return all, nil
 }
 
-// timed runs f and returns the elapsed time and the CPU time of all nodes, in seconds.
-func (n *cluster) timed(f func() error) (seconds, cpu float64, err error) {
-	m := meter{pids: n.Pids()}
-	err = m.read()
-	began := time.Now()
-	err = errors.Join(err, f())
-	seconds = time.Since(began).Seconds()
-	err = errors.Join(err, m.read())
-	return seconds, m.used.broker().Seconds(), err
+// relayedSeeds makes the nodes of a cluster reach each other through a relay.
+type relayedSeeds struct {
+	network *relay.Network // opened for the first node file
+	err     error
+}
+
+func (s *relayedSeeds) configure(_ *testbed.Node, file testbed.NodeFile) {
+	seeds, _ := file["seeds"].([]map[string]string)
+	if s.network == nil && s.err == nil {
+		var own []string
+		for _, seed := range seeds {
+			own = append(own, seed["address"])
+		}
+		s.network, s.err = relay.New(own)
+	}
+	for i := 0; i < len(seeds) && s.err == nil; i++ {
+		seeds[i]["address"] = s.network.Addr(i)
+	}
+}
+
+func (s *relayedSeeds) close() error {
+	if s.network == nil {
+		return nil
+	}
+	return s.network.Close()
 }

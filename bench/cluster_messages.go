@@ -58,24 +58,47 @@ func publishBody(ctx context.Context, c *client.Client, queue string, size int64
 	return testbed.PublishAll(ctx, c, queue, wantOf(replicas), one)
 }
 
-// consumeBody reads one body of the given size and accepts the message.
-func consumeBody(ctx context.Context, c *client.Client, queue string, size int64) error {
-	return consumeAll(ctx, ctx, c, queue, client.ConsumerOptions{Limit: 1}, size, func() {})
+// consumption describes a consumer that accepts what it gets.
+type consumption struct {
+	queue   string
+	options client.ConsumerOptions
+	check   func(*client.Delivery) error // precedes each accept
+	settled func()                       // follows each accept; optional
 }
 
-// consumeAll runs settleAll on a new consumer until taking or the consumer ends, and then confirmSettles.
-func consumeAll(ctx, taking context.Context, c *client.Client, queue string, o client.ConsumerOptions, size int64,
-	settled func(),
-) error {
-	k, err := c.Consumer(ctx, queue, o)
+// take returns the consumption of count messages, whose bodies must have the given size.
+func take(queue string, count int, size int64) consumption {
+	return consumption{queue: queue, options: client.ConsumerOptions{Limit: uint64(count)}, check: bodyOf(size)}
+}
+
+// drainOf returns the consumption of count small messages of any size, with ample credit.
+func drainOf(queue string, count int) consumption {
+	u := take(queue, count, anySize)
+	u.options.Credit = 2048
+	return u
+}
+
+// run runs settleAll on a new consumer until taking or the consumer ends, and then confirmSettles.
+func (u consumption) run(ctx, taking context.Context, c *client.Client) error {
+	k, err := c.Consumer(ctx, u.queue, u.options)
 	if err != nil {
 		return err
 	}
 	defer k.Close()
-	if err := settleAll(taking, k, size, settled); err != nil {
+	if err := settleAll(taking, k, u.check, u.settled); err != nil {
 		return err
 	}
 	return confirmSettles(ctx, k)
+}
+
+// consume runs a consumption on a connection of its own.
+func (n *cluster) consume(ctx, taking context.Context, u consumption) error {
+	c, err := n.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return u.run(ctx, taking, c)
 }
 
 // confirmSettles waits until the node has stored a consumer's settles. It fails if one had no effect.
@@ -87,24 +110,41 @@ func confirmSettles(ctx context.Context, k *client.Consumer) error {
 	return err
 }
 
-// settleAll reads and accepts each delivery, and then calls settled. Every body must have the given size. The client
-// checks it against its digest.
-func settleAll(ctx context.Context, k *client.Consumer, size int64, settled func()) error {
+// settleAll checks and accepts each delivery, and then calls settled unless that is nil.
+func settleAll(ctx context.Context, k *client.Consumer, check func(*client.Delivery) error, settled func()) error {
 	for d, err := range k.Deliveries(ctx) {
 		if err != nil {
 			return err
 		}
-		n, err := io.Copy(io.Discard, d.Body())
-		if err != nil {
+		if err := check(d); err != nil {
 			return err
-		}
-		if n != size && size != anySize {
-			return fmt.Errorf("a body has %d bytes, want %d", n, size)
 		}
 		if err := d.Accept(ctx); err != nil {
 			return err
 		}
-		settled()
+		if settled != nil {
+			settled()
+		}
 	}
 	return nil
+}
+
+// bodyOf returns the check that reads a body of the given size. The client compares it with its digest.
+func bodyOf(size int64) func(*client.Delivery) error {
+	return func(d *client.Delivery) error {
+		n, err := io.Copy(io.Discard, d.Body())
+		if err == nil && n != size && size != anySize {
+			err = fmt.Errorf("a body has %d bytes, want %d", n, size)
+		}
+		return err
+	}
+}
+
+// publishChecked publishes a message to a queue with three replicas, and checks its evidence.
+func publishChecked(ctx context.Context, p *client.Producer, m client.Message) error {
+	r, err := p.Publish(ctx, m)
+	if err != nil {
+		return err
+	}
+	return testbed.CheckResult(r, wantOf(load.Nodes))
 }

@@ -9,13 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"weida/bench/internal/load"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/usage"
 )
 
 // coldStartBench is `bench coldstart`.
@@ -50,26 +47,15 @@ type recovery struct {
 // recoveryTimeout ends a run whose cluster does not recover.
 const recoveryTimeout = 10 * time.Minute
 
-func (o *coldStartBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "coldstart",
-		Short: "Many queues of three replicas: a start of all nodes after kill -9, and the death and return of one",
-	}
-	f := c.Flags()
-	f.IntSliceVar(&o.queues, "queues", []int{1000, 10_000}, "numbers of queues; each gets a cluster of its own")
+func (o *coldStartBench) declare(f *flags) {
+	f.describe("coldstart",
+		"Many queues of three replicas: a start of all nodes after kill -9, and the death and return of one")
+	f.counts(&o.queues, "queues", []int{1000, 10_000}, "numbers of queues; each gets a cluster of its own")
 	f.BoolVar(&o.outage, "outage", true, "after the cold start, also kill one node and start it again")
 	f.BoolVar(&o.statusWait, "status-wait", false, "let weida status --wait run from each start, and end the wait")
 	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes and for --status-wait, in place of this build")
-	f.IntVar(&r.Samples, "runs", 1, "how often each cluster goes through the events")
-	f.BoolVar(&r.gate, "gate", false, gateUsage)
-	return c
-}
-
-func (o *coldStartBench) prepare(r *run) error {
-	if len(o.queues) == 0 || slices.Min(o.queues) < 1 || r.Samples < 1 {
-		return errors.New("--queues and --runs must be positive")
-	}
-	return nil
+	f.runs(1, "how often each cluster goes through the events")
+	f.gate("")
 }
 
 func (o *coldStartBench) measure(ctx context.Context, r *run) (err error) {
@@ -81,8 +67,12 @@ func (o *coldStartBench) measure(ctx context.Context, r *run) (err error) {
 	for _, queues := range o.queues {
 		r.announce(plural(queues, "queue"))
 		spec := clusterSpec{queues: 1, replicas: 3, bin: o.bin}
-		err := r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) error {
-			return o.measureCluster(ctx, r, n, queues)
+		err := r.withTrial(ctx, spec, func(t *trial) {
+			created := t.elapsed(func() error { return t.n.createQueues(ctx, queues) })
+			r.announce(fmt.Sprintf("created in %.2f s", created))
+			for range r.Samples {
+				r.ColdStarts = append(r.ColdStarts, o.measureEvents(r, t, coldStart{Queues: queues, Create: created}))
+			}
 		})
 		if err != nil {
 			return err
@@ -92,47 +82,23 @@ func (o *coldStartBench) measure(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-func (o *coldStartBench) measureCluster(ctx context.Context, r *run, n *cluster, queues int) error {
-	created, _, err := n.timed(func() error { return n.createQueues(ctx, queues) })
-	if err != nil {
-		return err
-	}
-	r.announce(fmt.Sprintf("created in %.2f s", created))
-	for range r.Samples {
-		m := coldStart{Queues: queues, Create: created}
-		if err := o.measureEvents(ctx, r, n, &m); err != nil {
-			return err
-		}
-		r.ColdStarts = append(r.ColdStarts, m)
-	}
-	return nil
-}
-
-func (o *coldStartBench) measureEvents(ctx context.Context, r *run, n *cluster, m *coldStart) (err error) {
-	if err := errors.Join(n.awaitLeaders(ctx), n.awaitHealthy(ctx)); err != nil {
-		return err
-	}
+// measureEvents returns m with its recoveries.
+func (o *coldStartBench) measureEvents(r *run, t *trial, m coldStart) coldStart {
+	t.awaitLeaders()
+	t.do(func() error { return t.n.awaitHealthy(t.ctx) })
 	r.announce("cold start")
 	newest := queueName(m.Queues - 1)
-	if m.Start, err = o.recover(ctx, n, n.Nodes, n.Nodes, newest); err != nil || !o.outage {
-		return err
+	m.Start = o.recover(t, t.n.Nodes, t.n.Nodes, newest)
+	if !o.outage {
+		return m
 	}
 	r.announce(fmt.Sprintf("logs open after %.2f s, healthy after %.2f s", m.Start.Open, m.Start.Done))
-	if err := n.awaitLeaders(ctx); err != nil {
-		return err
-	}
-	leader, err := n.leader(ctx, newest)
-	if err != nil {
-		return err
-	}
-	victim := []*testbed.Node{n.Nodes[leader.node]}
-	m.Death, m.Rejoins = new(recovery), new(recovery)
-	if *m.Death, err = o.recover(ctx, n, victim, nil, newest); err != nil {
-		return err
-	}
+	t.awaitLeaders()
+	victim := []*testbed.Node{t.n.Nodes[t.leader(newest).node]}
+	m.Death = new(o.recover(t, victim, nil, newest))
 	r.announce(fmt.Sprintf("after the death of a node, all have leaders after %.2f s", m.Death.Done))
-	*m.Rejoins, err = o.recover(ctx, n, nil, victim, newest)
-	return err
+	m.Rejoins = new(o.recover(t, nil, victim, newest))
+	return m
 }
 
 // watchHealth is called before nodes start. It returns the function that waits until the cluster is healthy.
@@ -155,26 +121,19 @@ func (o *coldStartBench) watchHealth(ctx context.Context, n *cluster) (await fun
 }
 
 // recover kills some nodes and starts some, publishes to one queue, and waits for the end of the event.
-func (o *coldStartBench) recover(ctx context.Context, n *cluster, kill, start []*testbed.Node, queue string) (
-	m recovery, err error,
-) {
-	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+func (o *coldStartBench) recover(t *trial, kill, start []*testbed.Node, queue string) (m recovery) {
+	ctx, cancel := context.WithTimeout(t.ctx, recoveryTimeout)
 	defer cancel()
-	before, err := n.terms(ctx)
-	if err != nil {
-		return m, err
-	}
+	n, before := t.n, t.terms()
 	for _, x := range kill {
-		if err := x.Kill(); err != nil {
-			return m, err
-		}
+		t.do(x.Kill)
 	}
 	for _, api := range n.admins {
 		api.Close()
 	}
-	cpuBefore, _, err := n.runningUsage()
-	if err != nil {
-		return m, err
+	cpuBefore := get(t, n.usage).CPU
+	if t.err != nil {
+		return m
 	}
 	began, served := time.Now(), make(chan error, 1)
 	var servedAfter time.Duration
@@ -187,44 +146,25 @@ func (o *coldStartBench) recover(ctx context.Context, n *cluster, kill, start []
 	if len(start) > 0 {
 		await = o.watchHealth(ctx, n)
 	}
-	if err := n.Start(start...); err != nil {
-		return m, err
-	}
+	t.err = n.Start(start...)
 	m.Open = time.Since(began).Seconds()
-	if err := errors.Join(<-served, await()); err != nil {
-		return m, err
+	t.do(func() error { return errors.Join(<-served, await()) })
+	if t.err != nil {
+		return m
 	}
 	if len(start) > 0 {
 		m.Healthy = time.Since(began).Seconds()
 	}
 	if len(kill) == 0 {
-		if err := n.awaitLeaders(ctx); err != nil {
-			return m, err
-		}
+		t.awaitLeaders()
 	}
 	m.Served, m.Done = servedAfter.Seconds(), time.Since(began).Seconds()
-	cpu, peak, err := n.runningUsage()
-	if err != nil {
-		return m, err
-	}
-	m.Work, m.PeakRSS = (cpu - cpuBefore).Seconds(), peak
-	after, err := n.terms(ctx)
-	for name, term := range after {
+	used := get(t, n.usage)
+	m.Work, m.PeakRSS = (used.CPU - cpuBefore).Seconds(), used.PeakRSS
+	for name, term := range t.terms() {
 		m.TermRise = max(m.TermRise, term-before[name])
 	}
-	return m, err
-}
-
-// runningUsage returns the CPU time of the running nodes, and the largest peak RSS among them.
-func (n *cluster) runningUsage() (cpu time.Duration, peak int64, _ error) {
-	for _, x := range n.Running() {
-		p, err := usage.Of(x.Pid())
-		if err != nil {
-			return 0, 0, err
-		}
-		cpu, peak = cpu+p.CPU, max(peak, p.PeakRSS)
-	}
-	return cpu, peak, nil
+	return m
 }
 
 // publishOne publishes a message through a new client, and tries again until it is confirmed.
@@ -237,24 +177,6 @@ func (n *cluster) publishOne(ctx context.Context, queue string) error {
 		defer c.Close()
 		return testbed.PublishAll(ctx, c, queue, wantOf(n.spec.replicas), smallMessages(1))
 	})
-}
-
-// terms returns the highest term of each queue on the running nodes.
-func (n *cluster) terms(ctx context.Context) (map[string]uint64, error) {
-	terms := make(map[string]uint64)
-	for i, x := range n.Nodes {
-		if !x.Alive() {
-			continue
-		}
-		facts, err := n.admins[i].LocalGroups(ctx)
-		if err != nil {
-			return nil, err
-		}
-		for _, g := range facts.Groups {
-			terms[g.Queue] = max(terms[g.Queue], g.Term)
-		}
-	}
-	return terms, nil
 }
 
 // awaitHealthy waits until `weida status` would call the cluster healthy.

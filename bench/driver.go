@@ -36,11 +36,11 @@ func serveWeida(driver, dir string, spec clusterSpec, batch int) error {
 	return errors.Join(load.Serve(os.Stdin, os.Stdout, d, spec.queues, ""), d.end())
 }
 
-// weidaDriver uses a cluster as an application does, with one producer per queue.
+// weidaDriver uses a cluster as an application does, with one producer per queue. The queues use the cluster's
+// clients in turn.
 type weidaDriver struct {
 	*cluster
-	clients []*client.Client // the queues use them in turn
-	want    wire.Want
+	want wire.Want
 }
 
 // startDriver starts a cluster and opens the given number of connections to it.
@@ -51,22 +51,12 @@ func startDriver(ctx context.Context, dir string, spec clusterSpec, want wire.Wa
 	if err != nil {
 		return nil, err
 	}
-	d := &weidaDriver{cluster: n, want: want}
 	for range connections {
-		c, err := n.Dial(ctx)
-		if err != nil {
-			return nil, errors.Join(err, d.end())
+		if _, err := n.dial(ctx, 0); err != nil {
+			return nil, errors.Join(err, n.end())
 		}
-		d.clients = append(d.clients, c)
 	}
-	return d, nil
-}
-
-func (d *weidaDriver) end() error {
-	for _, c := range d.clients {
-		c.Close()
-	}
-	return d.cluster.end()
+	return &weidaDriver{n, want}, nil
 }
 
 // run runs one pass with this process as the client.
@@ -82,10 +72,7 @@ func (d *weidaDriver) run(ctx context.Context, spec load.Spec) (pass, error) {
 // eachQueue calls f for every queue and its client, for several at a time.
 func (d *weidaDriver) eachQueue(f func(i int, c *client.Client) error) error {
 	return forEach(d.spec.queues, 256, func(i int) error {
-		if err := f(i, d.clients[i%len(d.clients)]); err != nil {
-			return fmt.Errorf("%s: %w", queueName(i), err)
-		}
-		return nil
+		return within(queueName(i), f(i, d.clients[i%len(d.clients)]))
 	})
 }
 
@@ -135,7 +122,8 @@ func (s *weidaSession) consume(ctx context.Context, i int, c *client.Client) (er
 		return err
 	}
 	s.consuming.Go(func() {
-		if err := settleAll(ctx, s.consumers[i], int64(s.spec.Bytes), s.events.Settled); err != nil && ctx.Err() == nil {
+		err := settleAll(ctx, s.consumers[i], bodyOf(int64(s.spec.Bytes)), s.events.Settled)
+		if err != nil && ctx.Err() == nil {
 			s.events.Failed(fmt.Errorf("consume %s: %w", queueName(i), err))
 		}
 	})

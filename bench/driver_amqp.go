@@ -29,10 +29,6 @@ func serveAMQP(dir string, spec clusterSpec) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.end()) }()
-	urls, err := n.amqpURLs(ctx)
-	if err != nil {
-		return err
-	}
 	replicas, err := n.replicas(ctx)
 	if err != nil {
 		return err
@@ -51,7 +47,7 @@ func serveAMQP(dir string, spec clusterSpec) (err error) {
 		}
 		queues[i] = amqp.Queue{Name: queueName(i), Node: node}
 	}
-	client, err := amqp.Dial(urls, queues) // the connections end with the nodes
+	client, err := amqp.Dial(n.urls, queues) // the connections end with the nodes
 	if err != nil {
 		return err
 	}

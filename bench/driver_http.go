@@ -182,9 +182,6 @@ func withBatches(overHTTP []*sweepBroker, batch int) (list []*sweepBroker) {
 
 // checkBatch refuses a value of --http-batch if a point has too few messages in flight to fill a batch for each queue.
 func checkBatch(points []workload, batch int) error {
-	if batch < 0 {
-		return fmt.Errorf("--http-batch %d: must not be negative", batch)
-	}
 	for _, w := range points {
 		if least := batch * w.Queues; w.InFlight > 0 && w.InFlight < least {
 			return fmt.Errorf("--http-batch %d: a batch for each queue needs --in-flight %d or more", batch, least)

@@ -5,9 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"weida/bench/internal/load"
 	"weida/broker/client"
@@ -51,68 +50,55 @@ type copyRate struct {
 	Client float64   `json:"client_us"`
 }
 
-func (o *exchangeBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "exchange",
-		Short: "Publishing through an exchange against direct publishing, and routing time against bindings",
-	}
+func (o *exchangeBench) declare(f *flags) {
+	f.describe("exchange", "Publishing through an exchange against direct publishing, and routing time against bindings")
 	o.bytes = smallBody
-	f := c.Flags()
 	f.IntSliceVar(&o.queues, "queues", []int{1, 10}, "numbers of bound queues; 0 skips this part")
-	f.IntVar(&o.replicas, "replicas", 3, "replicas of each queue, and nodes")
+	f.replicas(&o.replicas, 3, "replicas of each queue, and nodes")
 	f.Var(&o.bytes, "size", "size of each body")
-	f.IntVar(&o.window, "in-flight", 256, "unanswered messages of each producer")
-	f.IntVar(&o.runs, "runs", 5, "repeats of each case")
-	f.DurationVar(&o.duration, "duration", 2*time.Second, "length of the measured part of a pass")
-	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond, "load before the measured part")
+	f.count(&o.window, "in-flight", 256, 1, "unanswered messages of each producer")
+	f.count(&o.runs, "runs", 5, 1, "repeats of each case")
+	f.period(&o.duration, "duration", 2*time.Second, "length of the measured part of a pass")
+	f.delay(&o.warm, "warm-up", 500*time.Millisecond, "load before the measured part")
 	f.IntSliceVar(&o.bindings, "bindings", []int{targetFewBindings, targetManyBindings},
 		"the two numbers of bindings whose routing time is compared; 0 skips this part")
-	f.IntVar(&o.lookups, "lookups", 1_000_000, "routing keys in each repeat of that part")
-	f.StringVar(&o.profile, "profile", "", "directory for CPU profiles of the nodes and the client in the last run")
-	f.BoolVar(&r.gate, "gate", false, gateUsage+"; only the default numbers of queues and bindings have targets")
-	return c
+	f.count(&o.lookups, "lookups", 1_000_000, 1, "routing keys in each repeat of that part")
+	f.profiles(&o.profile, "directory for CPU profiles of the nodes and the client in the last run")
+	f.gate("; only the default numbers of queues and bindings have targets")
+	f.want("queues", fmt.Sprintf("1 to %d, or 0", wire.TargetsMax), func() bool {
+		return skipped(o.queues) || (slices.Min(o.queues) > 0 && slices.Max(o.queues) <= wire.TargetsMax)
+	})
+	f.want("size", "1 B to "+sizeName(wire.RoutedBodyMax),
+		func() bool { return o.bytes > 0 && o.bytes <= wire.RoutedBodyMax })
+	f.want("bindings", "two positive numbers, the smaller first, or 0", func() bool {
+		return skipped(o.bindings) || (len(o.bindings) == 2 && o.bindings[0] > 0 && o.bindings[0] <= o.bindings[1])
+	})
 }
 
-func (o *exchangeBench) prepare(r *run) error {
-	r.Samples = o.runs
-	if len(o.queues) == 1 && o.queues[0] == 0 {
-		o.queues = nil
-	}
-	for _, n := range o.queues {
-		if n < 1 || n > wire.TargetsMax {
-			return fmt.Errorf("--queues %d: from 1 to %d", n, wire.TargetsMax)
-		}
-	}
-	switch {
-	case o.window < 1 || o.runs < 1 || o.lookups < 1 || o.duration <= 0 || o.warm < 0:
-		return errors.New("--in-flight, --runs, --lookups and --duration must be positive, and --warm-up not negative")
-	case o.bytes < 1 || o.bytes > wire.RoutedBodyMax:
-		return fmt.Errorf("--size: from 1 B to %s", sizeName(wire.RoutedBodyMax))
-	case len(o.bindings) == 1 && o.bindings[0] == 0:
-		o.bindings = nil
-	case len(o.bindings) != 2 || o.bindings[0] < 1 || o.bindings[1] < o.bindings[0]:
-		return errors.New("--bindings takes two positive numbers, the smaller first, or 0")
-	}
-	return checkReplicas(o.replicas)
-}
+// skipped reports whether a flag's numbers turn its part off.
+func skipped(numbers []int) bool { return slices.Equal(numbers, []int{0}) }
 
 func (o *exchangeBench) measure(ctx context.Context, r *run) error {
+	r.Samples = o.runs
+	if skipped(o.queues) {
+		o.queues = nil
+	}
 	for _, queues := range o.queues {
 		r.announce("an exchange with " + plural(queues, "queue"))
 		spec := clusterSpec{queues: queues, replicas: o.replicas, balanced: true}
-		d, err := startDriver(ctx, r.dir, spec, wantOf(o.replicas), 1)
+		var f fanOut
+		err := r.withTrial(ctx, spec, func(t *trial) {
+			t.dial(0)
+			f = get(t, func() (fanOut, error) { return o.compare(ctx, &weidaDriver{t.n, wantOf(o.replicas)}) })
+		})
 		if err != nil {
-			return err
-		}
-		f, err := o.compare(ctx, d)
-		if err := errors.Join(err, d.end()); err != nil {
 			return err
 		}
 		if r.FanOuts = append(r.FanOuts, f); queues == 1 || queues == 10 {
 			r.atLeast("copies through an exchange to "+plural(queues, "queue")+", per direct one", f.Ratio.Median, 0.8)
 		}
 	}
-	if o.bindings == nil {
+	if skipped(o.bindings) {
 		return nil
 	}
 	for _, typ := range []routing.Type{routing.Direct, routing.Topic} {

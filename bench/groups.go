@@ -4,14 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
 	"weida/broker/client"
@@ -27,81 +24,44 @@ type groupsBench struct {
 	nats  bool
 }
 
-var groupsScenarios = map[string]func(*groupsBench, context.Context, *run) error{
-	"many": (*groupsBench).many, "one": (*groupsBench).one, "stuck": (*groupsBench).stuck, "deep": (*groupsBench).deep,
-}
-
 // orderedQueue has a group concurrency of 1. The first queue of a cluster has no groups.
 const orderedQueue = "ordered"
 
-func (o *groupsBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use: "groups", Short: "Message groups against a queue without them",
-		Long: `Measures queues with a group concurrency of 1. Each scenario has a cluster of its own.
+func (o *groupsBench) declare(f *flags) {
+	f.describe("groups", "Message groups against a queue without them")
+	f.cmd.Long = `Measures queues with a group concurrency of 1. Each scenario has a cluster of its own.
 
   many    300,000 messages of 10,000 groups pass through three replicas
   one     3,000 messages of one group are drained from three replicas
   stuck   the time from a publish to its delivery, beside a million messages behind a stuck one
-  deep    ten million messages of 100,000 groups are drained from one replica`,
-	}
-	f := c.Flags()
-	f.StringSliceVar(&o.what, "what", []string{"many", "one", "stuck", "deep"}, "the scenarios")
-	f.Float64Var(&o.scale, "scale", 1, "factor for the numbers of messages")
+  deep    ten million messages of 100,000 groups are drained from one replica`
+	f.someOf(&o.what, "what", []string{"many", "one", "stuck", "deep"}, "the scenarios")
+	f.factor(&o.scale, "scale", 1, "factor for the numbers of messages")
 	f.BoolVar(&o.nats, "nats", false, "also run the scenario one on JetStream, with MaxAckPending 1 and a flush always")
-	f.IntVar(&r.Samples, "runs", 3, "runs of each scenario but deep")
-	f.BoolVar(&r.gate, "gate", false, gateUsage)
-	return c
-}
-
-func (o *groupsBench) prepare(r *run) error {
-	for _, what := range o.what {
-		if groupsScenarios[what] == nil {
-			return fmt.Errorf("--what %s: want many, one, stuck or deep", what)
-		}
-	}
-	if o.scale <= 0 || r.Samples < 1 {
-		return errors.New("--scale and --runs must be positive")
-	}
-	return nil
+	f.runs(3, "runs of each scenario but deep")
+	f.gate("")
 }
 
 func (o *groupsBench) measure(ctx context.Context, r *run) error {
-	for _, what := range o.what {
-		r.announce(what)
-		if err := groupsScenarios[what](o, ctx, r); err != nil {
-			return fmt.Errorf("%s: %w", what, err)
-		}
-	}
-	return nil
+	return r.each(ctx, o.what, scenarios{"many": o.many, "one": o.one, "stuck": o.stuck, "deep": o.deep})
 }
 
 func (o *groupsBench) scaled(n int) int { return max(int(float64(n)*o.scale), 1) }
 
-// withGroups runs f on a cluster with a plain queue and with orderedQueue.
-func withGroups(ctx context.Context, r *run, replicas int,
-	f func(context.Context, *cluster, *client.Client) error,
-) error {
-	spec := clusterSpec{queues: 1, replicas: replicas, configure: setting("scrub", scrubSettings{BytesPerSecond: -1})}
-	return r.withCluster(ctx, spec, func(ctx context.Context, _ *run, n *cluster) error {
-		if err := n.createOrdered(ctx, orderedQueue); err != nil {
-			return err
-		}
-		c, err := n.Dial(ctx)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		return f(ctx, n, c)
+// withGroups runs steps on a cluster with a plain queue and with orderedQueue.
+func withGroups(ctx context.Context, r *run, replicas int, steps func(*trial, *client.Client)) error {
+	spec := unscrubbed()
+	spec.replicas = replicas
+	return r.withTrial(ctx, spec, func(t *trial) {
+		t.createOrdered(orderedQueue)
+		steps(t, t.dial(0))
 	})
 }
 
-func (n *cluster) createOrdered(ctx context.Context, name string) error {
-	spec := control.QueueSpec{Replicas: n.spec.replicas, Delivery: control.DeliveryPolicy{GroupConcurrency: 1}}
-	if _, err := n.admins[0].ApplyQueue(ctx, name, spec); err != nil {
-		return err
-	}
-	return errors.Join(n.await(ctx, time.Minute, func() error { return testbed.QueueReady(ctx, n.admins[0], name) }),
-		n.awaitLeaders(ctx))
+func (t *trial) createOrdered(name string) {
+	t.apply(name, control.QueueSpec{Replicas: t.n.spec.replicas, Delivery: control.DeliveryPolicy{GroupConcurrency: 1}})
+	t.await(time.Minute, func() error { return testbed.QueueReady(t.ctx, t.n.admins[0], name) })
+	t.awaitLeaders()
 }
 
 // inGroups yields messages of 256 bytes on average, each of a random one of some groups. With 0 they have none.
@@ -120,101 +80,75 @@ func inGroups(count, groups int) iter.Seq[client.Message] {
 }
 
 // drainRate accepts count messages, and returns how many that were in a second.
-func drainRate(ctx context.Context, c *client.Client, queue string, count int) (float64, error) {
-	began := time.Now()
-	err := consumeAll(ctx, ctx, c, queue, client.ConsumerOptions{Limit: uint64(count), Credit: 2048}, anySize, func() {})
-	return float64(count) / time.Since(began).Seconds(), err
+func (t *trial) drainRate(c *client.Client, queue string, count int) float64 {
+	return float64(count) / t.elapsed(func() error { return drainOf(queue, count).run(t.ctx, t.ctx, c) })
 }
 
 func (o *groupsBench) many(ctx context.Context, r *run) error {
-	return withGroups(ctx, r, 3, func(ctx context.Context, n *cluster, c *client.Client) error {
+	return withGroups(ctx, r, 3, func(t *trial, c *client.Client) {
 		var rates [2][]float64
 		count := o.scaled(300_000)
 		for i := range 2 * r.Samples {
 			queue, groups := [...]string{queueName(0), orderedQueue}[i%2], 10_000*(i%2)
 			both, ctx := errgroup.WithContext(ctx)
-			both.Go(func() error { return n.Fill(ctx, queue, wantOf(3), inGroups(count, groups)) })
-			rate, err := drainRate(ctx, c, queue, count)
-			if err = errors.Join(err, both.Wait()); err != nil {
-				return err
-			}
-			rates[i%2] = append(rates[i%2], rate)
+			seconds := t.elapsed(func() error {
+				both.Go(func() error { return t.n.Fill(ctx, queue, wantOf(3), inGroups(count, groups)) })
+				return drainOf(queue, count).run(ctx, ctx, c)
+			})
+			t.err = errors.Join(t.err, both.Wait())
+			rates[i%2] = append(rates[i%2], float64(count)/seconds)
 		}
 		plain := summarize(rates[0]).Median
 		r.figure("messages a second without groups", plain)
 		r.atLeast("rate with 10,000 groups against none", summarize(rates[1]).Median/plain, 0.8)
-		return nil
 	})
 }
 
 func (o *groupsBench) one(ctx context.Context, r *run) error {
-	jetStream, count := &sweepBroker{kind: natsAlways}, o.scaled(3000)
 	if o.nats {
-		if err := buildNATS(ctx, r, []*sweepBroker{jetStream}); err != nil {
+		if err := r.buildNATS(ctx); err != nil {
 			return err
 		}
 	}
-	return withGroups(ctx, r, 3, func(ctx context.Context, n *cluster, c *client.Client) error {
+	return withGroups(ctx, r, 3, func(t *trial, c *client.Client) {
 		var own, rival []float64
+		count := o.scaled(3000)
 		for range r.Samples {
-			if err := n.Fill(ctx, orderedQueue, wantOf(3), inGroups(count, 1)); err != nil {
-				return err
-			}
-			rate, err := drainRate(ctx, c, orderedQueue, count)
-			if own = append(own, rate); err == nil && o.nats {
-				rate, err = orderedRateOf(jetStream.program, r.dir, count)
-				rival = append(rival, rate)
-			}
-			if err != nil {
-				return err
+			t.fill(orderedQueue, inGroups(count, 1))
+			own = append(own, t.drainRate(c, orderedQueue, count))
+			if o.nats {
+				rival = append(rival, get(t, func() (float64, error) { return onJetStream[float64](r, "nats-ordered", count) }))
 			}
 		}
-		if r.figure("messages a second of one group", summarize(own).Median); o.nats {
+		r.figure("messages a second of one group", summarize(own).Median)
+		if o.nats {
 			r.atLeast("rate of one group against JetStream", summarize(own).Median/summarize(rival).Median, 1)
 		}
-		return nil
 	})
 }
 
-// orderedRateOf runs JetStream's driver on new servers.
-func orderedRateOf(program, parent string, count int) (float64, error) {
-	dir, err := os.MkdirTemp(parent, "nats-")
-	if err != nil {
-		return 0, err
-	}
-	p, rate, err := startChild[float64](program, dir, "nats-ordered", count)
-	if err == nil {
-		err = p.stop()
-	}
-	return rate, errors.Join(err, removeAll(dir))
-}
-
 func (o *groupsBench) stuck(ctx context.Context, r *run) error {
-	return withGroups(ctx, r, 3, func(ctx context.Context, n *cluster, c *client.Client) error {
+	return withGroups(ctx, r, 3, func(t *trial, c *client.Client) {
 		const empty = "empty"
-		err := errors.Join(n.createOrdered(ctx, empty), n.Fill(ctx, orderedQueue, wantOf(3), inGroups(o.scaled(1e6), 1)))
-		if err != nil {
-			return err
-		}
-		hung, err := c.Consumer(ctx, orderedQueue, client.ConsumerOptions{Manual: true})
-		if err != nil {
-			return err
-		}
-		defer hung.Close()
-		if d, _, err := hung.Pull(ctx); d == nil {
-			return cmp.Or(err, errors.New("the queue is empty"))
-		}
-		var times [2][]time.Duration
-		for i := range 2 * r.Samples {
-			list, err := timeDeliveries(ctx, c, [...]string{empty, orderedQueue}[i%2], o.scaled(1000))
-			if times[i%2] = append(times[i%2], list...); err != nil {
+		t.createOrdered(empty)
+		t.fill(orderedQueue, inGroups(o.scaled(1e6), 1))
+		t.do(func() error { // the consumer ends with the cluster
+			hung, err := c.Consumer(ctx, orderedQueue, client.ConsumerOptions{Manual: true})
+			if err != nil {
 				return err
 			}
+			d, _, err := hung.Pull(ctx)
+			return cmp.Or(err, failIf(d == nil, "the queue is empty"))
+		})
+		var times [2][]time.Duration
+		for i := range 2 * r.Samples {
+			queue := [...]string{empty, orderedQueue}[i%2]
+			list := get(t, func() ([]time.Duration, error) { return timeDeliveries(ctx, c, queue, o.scaled(1000)) })
+			times[i%2] = append(times[i%2], list...)
 		}
 		calm := latency.Summarize(times[0])
 		r.figure("ms of the p99 from a publish to its delivery", calm.P99.Seconds()*1000)
 		r.atMost("p99 beside a stuck group against an empty queue", latency.Summarize(times[1]).Ratio(calm), 2)
-		return nil
 	})
 }
 
@@ -249,14 +183,10 @@ func (o *groupsBench) deep(ctx context.Context, r *run) error {
 	var rates, rss [2]float64
 	count := o.scaled(10e6)
 	for i, queue := range [...]string{queueName(0), orderedQueue} {
-		err := withGroups(ctx, r, 1, func(ctx context.Context, n *cluster, c *client.Client) (err error) {
-			if err := n.Fill(ctx, queue, wantOf(1), inGroups(count, i*o.scaled(100_000))); err != nil {
-				return err
-			}
-			rates[i], err = drainRate(ctx, c, queue, count)
-			_, peak, failed := n.memory()
-			rss[i] = float64(peak) / (1 << 20)
-			return errors.Join(err, failed)
+		err := withGroups(ctx, r, 1, func(t *trial, c *client.Client) {
+			t.fill(queue, inGroups(count, i*o.scaled(100_000)))
+			rates[i] = t.drainRate(c, queue, count)
+			rss[i] = float64(t.memory().PeakRSS) / (1 << 20)
 		})
 		if err != nil {
 			return err

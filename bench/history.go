@@ -3,10 +3,7 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-
-	"github.com/spf13/cobra"
 
 	"weida/bench/internal/load"
 	"weida/broker/client"
@@ -22,21 +19,13 @@ type historyBench struct {
 	scale        float64
 	transfer     sizeFlag
 	volume       volumeFlags // only for beside
-	nats         sweepBroker // has a program if JetStream is a rival
-}
-
-var historyCases = map[string]func(*historyBench, context.Context, *run) error{
-	"size": (*historyBench).size, "segments": (*historyBench).segments, "publish": (*historyBench).publish,
-	"read": (*historyBench).read, "beside": (*historyBench).beside, "replica": (*historyBench).replica,
-	"disk": (*historyBench).disk,
 }
 
 var historyOrder = []string{"size", "segments", "publish", "read", "beside", "replica", "disk"}
 
-func (o *historyBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use: "history", Short: "Streams, beside those of JetStream and RabbitMQ",
-		Long: `Measures a stream with three replicas, and bodies of 128 to 384 bytes.
+func (o *historyBench) declare(f *flags) {
+	f.describe("history", "Streams, beside those of JetStream and RabbitMQ")
+	f.cmd.Long = `Measures a stream with three replicas, and bodies of 128 to 384 bytes.
 
   size      the live heap and a restart, with 2 and with 20 million messages
   segments  opening a log of 5,000 segments
@@ -44,54 +33,37 @@ func (o *historyBench) command(r *run) *cobra.Command {
   read      two million messages, by one reader and by ten
   beside    another queue's latency beside ten cold readers, an install and a purge
   replica   a new replica of 10 GiB, and one that is killed halfway
-  disk      the disk use of a stream that keeps 1 GiB`,
-	}
-	f := c.Flags()
-	f.StringSliceVar(&o.what, "what", historyOrder, "the cases")
+  disk      the disk use of a stream that keeps 1 GiB`
+	f.someOf(&o.what, "what", historyOrder, "the cases")
 	f.StringSliceVar(&o.rivals, "rival", nil, "nats, rabbitmq or both")
-	f.Float64Var(&o.scale, "scale", 1, "factor for the numbers of messages, bytes and segments")
+	f.factor(&o.scale, "scale", 1, "factor for the numbers of messages, bytes and segments")
 	f.Var(&o.transfer, "transfer", "transferBytesPerSecond of the nodes, such as 1GiB, in place of their default")
-	f.IntVar(&r.Samples, "runs", 3, "runs of publish, read and beside, and restarts in size and segments")
-	o.volume.add(c, 0)
-	f.BoolVar(&r.gate, "gate", false, gateUsage)
-	return c
-}
-
-func (o *historyBench) prepare(r *run) (err error) {
-	if o.scale <= 0 || r.Samples < 1 {
-		return errors.New("--scale and --runs must be positive")
-	}
-	if o.volume.requests > 0 && !slices.Equal(o.what, []string{"beside"}) {
-		return errors.New("--volume-requests needs --what beside")
-	}
-	if err := o.volume.check(r.changed); err != nil {
+	f.runs(3, "runs of publish, read and beside, and restarts in size and segments")
+	o.volume.declare(f, 0)
+	f.gate("")
+	f.want("what", "only beside with --volume-requests",
+		func() bool { return o.volume.requests == 0 || slices.Equal(o.what, []string{"beside"}) })
+	f.want("rival", "some of nats, rabbitmq", func() bool { return allKnown(o.rivals, []string{"nats", rabbitName}) })
+	f.check(func() (err error) {
+		if slices.Contains(o.rivals, rabbitName) {
+			_, err = rabbitmq.Find()
+		}
 		return err
-	}
-	r.Volume = o.volume.String()
-	if o.what, err = choose("what", o.what, historyOrder...); err == nil && len(o.rivals) > 0 {
-		_, err = choose("rival", o.rivals, "nats", rabbitName)
-	}
-	if err == nil && slices.Contains(o.rivals, rabbitName) {
-		_, err = rabbitmq.Find()
-	}
-	return err
+	})
 }
 
 func (o *historyBench) measure(ctx context.Context, r *run) error {
 	if slices.Contains(o.rivals, "nats") {
-		o.nats.kind = natsAlways
-		if err := buildNATS(ctx, r, []*sweepBroker{&o.nats}); err != nil {
+		if err := r.buildNATS(ctx); err != nil {
 			return err
 		}
 	}
-	for _, what := range o.what {
-		r.announce(what)
-		if err := historyCases[what](o, ctx, r); err != nil {
-			r.failure = fmt.Errorf("%s: %w", what, err) // the earlier cases are still reported
-			break
-		}
-	}
-	return nil
+	what, err := choose("what", o.what, historyOrder...)
+	r.failure = r.each(ctx, what, scenarios{ // the cases before a failure are still reported
+		"size": o.size, "segments": o.segments, "publish": o.publish, "read": o.read, "beside": o.beside,
+		"replica": o.replica, "disk": o.disk,
+	})
+	return err
 }
 
 func (o *historyBench) scaled(n int) int { return max(int(float64(n)*o.scale), load.StreamReaders) }
@@ -104,11 +76,11 @@ func (o *historyBench) streamSpec(limit int64) clusterSpec {
 	}
 }
 
-// onJetStream runs one of the drivers in bench/nats/history.go.
-func (o *historyBench) onJetStream(r *run, kind string, messages int) (figures []float64, _ error) {
+// onJetStream runs a driver of bench/nats that prints its figures, on new servers.
+func onJetStream[T any](r *run, kind string, messages int) (figures T, _ error) {
 	err := inDir(r.dir, kind, func(dir string) (err error) {
 		var p *process
-		if p, figures, err = startChild[[]float64](o.nats.program, dir, kind, messages); err != nil {
+		if p, figures, err = startChild[T](r.nats, dir, kind, messages); err != nil {
 			return err
 		}
 		return p.stop()

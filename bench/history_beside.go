@@ -19,12 +19,6 @@ import (
 // purgeWaitMax limits the wait for the removal of a purged stream's files.
 const purgeWaitMax = 5 * time.Minute
 
-// disturbance is background work on the stream. Only run is timed.
-type disturbance struct {
-	name         string
-	prepare, run func() error
-}
-
 // disturbed is the result of one disturbance. The latencies of the other queue are in microseconds.
 type disturbed struct {
 	name              string
@@ -38,18 +32,18 @@ func (o *historyBench) beside(ctx context.Context, r *run) error {
 	if spec.bin, err = testbed.Build(r.dir); err != nil { // for `weida read`
 		return err
 	}
-	var alone, beside [][]disturbed
-	for range r.Samples {
-		without, err := o.disturb(ctx, r, spec, false)
-		if err != nil {
-			return err
-		}
-		with, err := o.disturb(ctx, r, spec, true)
-		if err != nil {
-			return err
-		}
-		alone, beside = append(alone, without), append(beside, with)
+	runs, err := inTurns(r.Samples, []bool{false, true}, func(probe bool) (list []disturbed, err error) {
+		err = o.volume.with(r.dir, func(dir string, _ func() deviceCounts) error {
+			spec.parent = dir
+			messages := o.scaled(5_000_000)
+			return withFilledStream(ctx, r, spec, messages, func(t *trial) { list = o.disturb(t, messages, probe) })
+		})
+		return list, err
+	})
+	if err != nil {
+		return err
 	}
+	alone, beside := runs[0], runs[1]
 	median := func(runs [][]disturbed, f func([]disturbed) float64) float64 { return summarizeBy(runs, f).Median }
 	r.figure("p50 of another queue alone, µs", median(beside, func(d []disturbed) float64 { return d[0].p50 }))
 	r.figure("p99 of another queue alone, µs", median(beside, func(d []disturbed) float64 { return d[0].p99 }))
@@ -65,112 +59,55 @@ func (o *historyBench) beside(ctx context.Context, r *run) error {
 	return nil
 }
 
-// disturb runs the disturbances on a new cluster. With probe, the second queue gets messages meanwhile. The first
-// result is that of a rest.
-func (o *historyBench) disturb(ctx context.Context, r *run, spec clusterSpec, probe bool) (list []disturbed, _ error) {
-	messages := o.scaled(5_000_000)
-	scenario := func(n *cluster) error {
-		if err := n.fillStream(ctx, messages); err != nil {
-			return err
+// disturb times the kinds of background work on a stream that has so many messages. With probe, the second queue gets
+// messages meanwhile. The first result is that of a rest.
+func (o *historyBench) disturb(t *trial, messages int, probe bool) (list []disturbed) {
+	ctx, n, rest := t.ctx, t.n, time.Duration(min(o.scale*10, 1)*5e9)
+	measure := func(name string, work func() error) {
+		d := disturbed{name: name}
+		timed := func() error {
+			began := time.Now()
+			err := work()
+			d.seconds = time.Since(began).Seconds()
+			return within(name, err)
 		}
-		for _, d := range n.disturbances(ctx, messages, time.Duration(min(o.scale*10, 1)*5e9)) {
-			if err := d.prepare(); err != nil {
-				return err
-			}
-			result := disturbed{name: d.name}
-			timed := func() (err error) {
-				result.seconds, _, err = n.timed(d.run)
-				return err
-			}
-			var err error
-			if probe {
-				result.p50, result.p99, err = n.latencyDuring(ctx, timed)
-			} else {
-				err = timed()
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w", d.name, err)
-			}
-			list = append(list, result)
+		if !probe {
+			t.do(timed)
+		} else if t.err == nil {
+			d.p50, d.p99, t.err = n.latencyDuring(ctx, timed)
 		}
-		return nil
+		list = append(list, d)
 	}
-	err := inDir(r.dir, "cluster", func(dir string) error {
-		return o.volume.with(dir, func(func() deviceCounts) error {
-			n, err := startCluster(ctx, dir, spec)
-			if err != nil {
-				return err
-			}
-			return errors.Join(scenario(n), n.end())
-		})
-	})
-	return list, err
-}
+	t.pause(rest)
+	measure("a rest", func() error { return load.Pause(ctx, rest) })
 
-// disturbances returns a rest, and then the kinds of background work on a stream that has so many messages.
-func (n *cluster) disturbances(ctx context.Context, messages int, rest time.Duration) []disturbance {
-	var lost lostReplica
-	var full int64
-	pause := func() error { return load.Pause(ctx, rest) }
-	return []disturbance{
-		{"a rest", pause, pause},
-		{
-			"ten cold readers",
-			func() (err error) {
-				for _, x := range n.Nodes {
-					err = errors.Join(err, dropCache(x.Dir))
-				}
-				return err
-			},
-			func() error { return n.readInProcesses(ctx, messages) },
-		},
-		{
-			"an install",
-			func() (err error) {
-				if lost, err = n.loseReplica(ctx); err != nil {
-					return err
-				}
-				return n.Nodes[lost.node].Start()
-			},
-			func() error { return n.awaitFollowers(ctx, lost.leader, lost.id) },
-		},
-		{
-			"a purge", // the files stay for five seconds, so only their removal is timed
-			func() (err error) {
-				if full, err = n.streamBytes(); err == nil {
-					err = n.purgeStream(ctx)
-				}
-				return errors.Join(err, n.awaitStreamBelow(ctx, full*19/20))
-			},
-			func() error { return n.awaitStreamBelow(ctx, full/10) },
-		},
+	for _, x := range n.Nodes {
+		t.do(func() error { return dropCache(x.Dir) })
 	}
+	measure("ten cold readers", func() error { return n.readInProcesses(ctx, messages) })
+
+	lost := t.loseReplica()
+	t.do(n.Nodes[lost.node].Start)
+	measure("an install", func() error { return n.awaitFollowers(ctx, lost) })
+
+	full, c := get(t, n.streamBytes), t.dial(0)
+	if t.err == nil {
+		_, t.err = c.CutHistory(ctx, queueName(0), wire.Cursor{Offset: math.MaxUint64})
+	}
+	// The files stay for five seconds, so only their removal is timed.
+	t.do(func() error { return n.awaitStreamBelow(ctx, full*19/20) })
+	measure("a purge", func() error { return n.awaitStreamBelow(ctx, full/10) })
+	return list
 }
 
 // readInProcesses has ten commands read a part each. In this process, the probe would wait for their goroutines.
-func (n *cluster) readInProcesses(ctx context.Context, messages int) (err error) {
+func (n *cluster) readInProcesses(ctx context.Context, messages int) error {
 	count := messages / load.StreamReaders
-	readers, ended := make([]*exec.Cmd, load.StreamReaders), make(chan error)
+	readers := make([]*exec.Cmd, load.StreamReaders)
 	for i := range readers {
 		readers[i] = n.Command(ctx, "read", queueName(0), fmt.Sprint("--from=", i*count), fmt.Sprint("--count=", count))
 	}
-	for _, reader := range readers {
-		go func() { ended <- reader.Run() }()
-	}
-	for range readers {
-		err = errors.Join(err, <-ended)
-	}
-	return err
-}
-
-func (n *cluster) purgeStream(ctx context.Context) error {
-	c, err := n.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	_, err = c.CutHistory(ctx, queueName(0), wire.Cursor{Offset: math.MaxUint64})
-	return err
+	return forEach(len(readers), len(readers), func(i int) error { return readers[i].Run() })
 }
 
 // streamBytes returns the space that the nodes' logs take.
@@ -205,8 +142,7 @@ func (n *cluster) latencyDuring(ctx context.Context, disturb func() error) (p50,
 		return 0, 0, err
 	}
 	defer c.Close()
-	want := wantOf(load.Nodes)
-	p, err := c.Producer(ctx, queueName(1), client.ProducerOptions{Want: want, ID: "probe"})
+	p, err := c.Producer(ctx, queueName(1), client.ProducerOptions{Want: wantOf(load.Nodes), ID: "probe"})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -215,9 +151,9 @@ func (n *cluster) latencyDuring(ctx context.Context, disturb func() error) (p50,
 	const interval = 10 * time.Millisecond
 	for more := true; more && err == nil; more = len(ended) == 0 {
 		began := time.Now()
-		result, failure := p.Publish(ctx, client.Message{Bytes: make([]byte, smallBody)})
+		failure := publishChecked(ctx, p, client.Message{Bytes: make([]byte, smallBody)})
 		took := time.Since(began)
-		err = errors.Join(failure, testbed.CheckResult(result, want), load.Pause(ctx, interval-took),
+		err = errors.Join(failure, load.Pause(ctx, interval-took),
 			times.RecordCorrectedValue(took.Microseconds(), interval.Microseconds()))
 	}
 	return float64(times.ValueAtQuantile(50)), float64(times.ValueAtQuantile(99)), errors.Join(err, <-ended, p.Close(ctx))

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -36,7 +35,7 @@ func (o *historyBench) read(ctx context.Context, r *run) error {
 
 func nativeRates(ctx context.Context, r *run, spec clusterSpec, c load.StreamCase) func() ([]float64, error) {
 	return func() (rates []float64, err error) {
-		err = r.withCluster(ctx, spec, func(ctx context.Context, _ *run, n *cluster) error {
+		err = r.withCluster(ctx, spec, func(n *cluster) error {
 			return n.withStream(ctx, func(s *weidaStream) (err error) {
 				rates, err = c.Rates(ctx, s)
 				return err
@@ -50,8 +49,8 @@ func nativeRates(ctx context.Context, r *run, spec clusterSpec, c load.StreamCas
 // stream.
 func (o *historyBench) rivalRates(ctx context.Context, r *run, c load.StreamCase, kind string, nats, rabbit float64,
 ) (list []contender) {
-	if o.nats.program != "" {
-		measure := func() ([]float64, error) { return o.onJetStream(r, kind, c.Messages) }
+	if r.nats != "" {
+		measure := func() ([]float64, error) { return onJetStream[[]float64](r, kind, c.Messages) }
 		list = append(list, contender{"JetStream", measure, nats})
 	}
 	if slices.Contains(o.rivals, rabbitName) {
@@ -65,13 +64,9 @@ func (o *historyBench) rivalRates(ctx context.Context, r *run, c load.StreamCase
 func (o *historyBench) amqpRates(ctx context.Context, r *run, c load.StreamCase) (rates []float64, err error) {
 	spec := o.streamSpec(c.Limit())
 	spec.amqp, spec.durability = true, control.Written
-	err = r.withCluster(ctx, spec, func(ctx context.Context, _ *run, n *cluster) error {
-		urls, err := n.amqpURLs(ctx)
-		leader, unled := n.leader(ctx, queueName(0))
-		if err = errors.Join(err, unled); err == nil {
-			rates, err = amqp.StreamRates(ctx, urls[leader.node], queueName(0), false, c)
-		}
-		return err
+	err = r.withTrial(ctx, spec, func(t *trial) {
+		url := t.n.urls[t.leader(queueName(0)).node]
+		rates = get(t, func() ([]float64, error) { return amqp.StreamRates(ctx, url, queueName(0), false, c) })
 	})
 	return rates, err
 }
@@ -88,15 +83,12 @@ func rabbitRates(ctx context.Context, r *run, c load.StreamCase) (rates []float6
 
 // compareRates runs the contenders in turn, and reports the medians of the named rates.
 func (r *run) compareRates(list []contender, names ...string) error {
-	runs := make([][][]float64, len(list))
-	for range r.Samples {
-		for i, c := range list {
-			rates, err := c.measure()
-			if err != nil {
-				return fmt.Errorf("%s: %w", c.name, err)
-			}
-			runs[i] = append(runs[i], rates)
-		}
+	runs, err := inTurns(r.Samples, list, func(c contender) ([]float64, error) {
+		rates, err := c.measure()
+		return rates, within(c.name, err)
+	})
+	if err != nil {
+		return err
 	}
 	for k, name := range names {
 		var own float64

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/segment"
 	"weida/wal"
 )
@@ -19,17 +21,13 @@ import (
 func (o *historyBench) size(ctx context.Context, r *run) error {
 	var heaps, restarts []float64
 	for _, messages := range []int{o.scaled(2_000_000), o.scaled(20_000_000)} {
-		err := r.withCluster(ctx, o.streamSpec(0), func(ctx context.Context, r *run, n *cluster) error {
-			if err := n.fillStream(ctx, messages); err != nil {
-				return err
-			}
-			heap, err := n.liveHeap(ctx)
+		err := withFilledStream(ctx, r, o.streamSpec(0), messages, func(t *trial) {
+			heap := get(t, func() (float64, error) { return t.n.liveHeap(ctx) })
 			times := make([]float64, r.Samples)
-			for i := 0; i < len(times) && err == nil; i++ {
-				times[i], err = n.timeReopen(ctx)
+			for i := range times {
+				times[i] = t.timeReopen()
 			}
 			heaps, restarts = append(heaps, heap/1e6), append(restarts, summarize(times).Median)
-			return err
 		})
 		if err != nil {
 			return err
@@ -66,24 +64,15 @@ func (n *cluster) liveHeap(ctx context.Context) (most float64, _ error) {
 }
 
 // timeReopen kills the first node, and returns the seconds from its start until its replica is where it was.
-func (n *cluster) timeReopen(ctx context.Context) (float64, error) {
-	before, err := n.queueOn(ctx, 0)
-	if err != nil {
-		return 0, err
-	}
-	seconds, err := n.restart()
-	if err != nil {
-		return 0, err
-	}
+func (t *trial) timeReopen() float64 {
+	before := get(t, func() (status.Group, error) { return t.n.queueOn(t.ctx, 0) }).Applied
+	seconds := t.restart()
 	ready := time.Now()
-	err = n.await(ctx, recoveryTimeout, func() error {
-		g, err := n.queueOn(ctx, 0)
-		if err == nil && g.Applied < before.Applied {
-			err = fmt.Errorf("the replica has applied %d of %d entries", g.Applied, before.Applied)
-		}
-		return err
+	t.await(recoveryTimeout, func() error {
+		g, err := t.n.queueOn(t.ctx, 0)
+		return cmp.Or(err, failIf(g.Applied < before, "the replica has applied %d of %d entries", g.Applied, before))
 	})
-	return seconds + time.Since(ready).Seconds(), err
+	return seconds + time.Since(ready).Seconds()
 }
 
 // segmentRefs are the refs of each segment of the case segments. One has no body, so that the footer must be read.
@@ -164,7 +153,7 @@ func retainSegments(l *wal.Log, count int) error {
 
 func (o *historyBench) disk(ctx context.Context, r *run) error {
 	limit := int64(o.scaled(1 << 30))
-	return r.withCluster(ctx, o.streamSpec(limit), func(ctx context.Context, r *run, n *cluster) error {
+	return r.withCluster(ctx, o.streamSpec(limit), func(n *cluster) error {
 		filled := make(chan error, 1)
 		go func() { filled <- n.fillStream(ctx, int(2*limit/load.StreamBody)) }()
 		var peak int64

@@ -28,7 +28,7 @@
 // scale, depth, delayed, keys and connections are the rows of a table in capacity.go. Each other command has the files
 // that begin with its name, and implements the interface benchmark. The other files are shared:
 //
-//	run*      the common flags, the directory of a run, the disk probes, imitated volumes and child processes
+//	run*      flags, the steps of a trial, the directory of a run, disk probes, imitated volumes and child processes
 //	report*   the results as text and as JSON, and the targets
 //	cluster*  nodes on the test bed, their queues, their messages and their resource use
 //	driver*   weida and RabbitMQ as brokers for internal/load, which generates the load of sweep and pub

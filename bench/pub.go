@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"weida/broker/wire"
 )
 
@@ -61,26 +59,24 @@ const inFlight = 256
 // streamsPerConnection is the default number of queues per connection. A node allows 64 streams on a connection.
 const streamsPerConnection = 64
 
-func (o *pubBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "pub",
-		Short: "The broker: messages confirmed per second and their latency, compared with the raw disk and QUIC alone",
-	}
-	f := c.Flags()
+func (o *pubBench) declare(f *flags) {
+	f.describe("pub",
+		"The broker: messages confirmed per second and their latency, compared with the raw disk and QUIC alone")
 	f.IntSliceVar(&o.queues, "queues", nil, "numbers of queues (default 1,16,128)")
-	f.IntVar(&o.replicas, "replicas", 1, "replicas per queue, and number of node processes: 1 or 3; with 3, the "+
+	f.replicas(&o.replicas, 1, "replicas per queue, and number of node processes: 1 or 3; with 3, the "+
 		"defaults are 1,16,128,1000 queues, 256 bytes and "+strings.Join(replicatedWants, ","))
 	f.IntSliceVar(&o.bytes, "bytes", nil, "body sizes (default 256,16384)")
 	f.StringSliceVar(&o.want, "want", pubWants, "levels of evidence")
-	f.IntVar(&o.inFlight, "in-flight", inFlight, "unanswered messages of the closed loop, over all queues")
-	f.IntVar(&o.connections, "connections", 0, "client connections (default one for each 64 queues)")
+	f.count(&o.inFlight, "in-flight", inFlight, 1, "unanswered messages of the closed loop, over all queues")
+	f.count(&o.connections, "connections", 0, 0, "client connections (default one for each 64 queues)")
 	f.Float64Var(&o.rate, "rate", 0, "messages per second of the open loop, over all queues "+
 		"(default half the closed loop's)")
 	f.StringVar(&o.profile, "profile", "",
 		"add a pass that writes CPU profiles to `FILE` (first node), FILE.node2, … and FILE.client")
 	f.BoolVar(&o.quick, "quick", false, "short passes and fewer rows: checks that the benchmark works")
-	f.BoolVar(&r.gate, "gate", false, gateUsage+"; not with --quick")
-	return c
+	f.gate("; not with --quick")
+	f.want("rate", "at least 0", func() bool { return o.rate >= 0 })
+	f.check(func() error { return o.prepare(f.run) })
 }
 
 func (o *pubBench) validate() error {
@@ -88,13 +84,8 @@ func (o *pubBench) validate() error {
 	if o.replicas > 1 {
 		known = slices.Concat(pubWants, replicatedWants)
 	}
-	if err := checkReplicas(o.replicas); err != nil {
-		return err
-	}
-	for _, w := range o.want {
-		if !slices.Contains(known, w) {
-			return fmt.Errorf("--want %s: want some of %v", w, known)
-		}
+	if !allKnown(o.want, known) {
+		return fmt.Errorf("--want %v: want some of %v", o.want, known)
 	}
 	for _, n := range o.queues {
 		if n < 1 || n > 1000 {
@@ -109,9 +100,6 @@ func (o *pubBench) validate() error {
 		if n < 1 || n > wire.InlineMax {
 			return fmt.Errorf("--bytes %d: between 1 and %d, the largest inline body", n, wire.InlineMax)
 		}
-	}
-	if o.inFlight < 1 || o.rate < 0 || o.connections < 0 {
-		return errors.New("--in-flight must be positive, and --rate and --connections must not be negative")
 	}
 	return nil
 }
@@ -130,7 +118,7 @@ func (o *pubBench) prepare(r *run) error {
 	}
 	if o.replicas > 1 {
 		o.sizes.bytes = []int{smallBody}
-		if !r.changed("want") {
+		if !r.flags.Changed("want") {
 			o.want = replicatedWants
 		}
 	}

@@ -59,9 +59,11 @@ func (o *pubBench) measureCell(ctx context.Context, r *run, queues, size int) (e
 		if row.Open, err = c.openLoop(ctx, d, cmp.Or(o.rate, row.Rate.Median/2)); err != nil {
 			return fmt.Errorf("%v, open loop: %w", d.want, err)
 		}
-		if row.RSS, _, err = d.memory(); err != nil {
+		used, err := d.usage()
+		if err != nil {
 			return err
 		}
+		row.RSS = used.RSS
 		if o.profile != "" && o.profiled(queues, size, row.Want) {
 			if r.Profile, err = c.profile(ctx, d); err != nil {
 				return err

@@ -100,44 +100,16 @@ func (r *report) writeText(w io.Writer) error {
 	if r.Volume != "" {
 		fmt.Fprintf(w, "each node has an imitated volume: %s\n", r.Volume)
 	}
-	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', tabwriter.AlignRight)
-	r.roundTable(tw)
-	r.appendTable(tw)
-	r.pubTable(tw)
-	r.besideTable(tw)
-	if err := tw.Flush(); err != nil {
-		return err
+	if text, ok := resultTexts[r.Bench]; ok {
+		tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', text.align)
+		text.write(r, tw)
+		if err := tw.Flush(); err != nil {
+			return err
+		}
 	}
-	r.storeLines(w)
-	if err := r.sweepTables(w); err != nil {
-		return err
-	}
-	if err := r.trafficTable(w); err != nil {
-		return err
-	}
-	if err := r.volumeTable(w); err != nil {
-		return err
-	}
-	if err := r.boundsTable(w); err != nil {
-		return err
-	}
-	r.largeLines(w)
-	r.bodyLines(w)
-	r.backupLines(w)
-	r.subLines(w)
-	r.scaleLines(w)
-	r.depthLines(w)
-	r.catchUpLines(w)
-	r.coldStartLines(w)
-	r.failoverLines(w)
 	for _, f := range r.Figures {
 		fmt.Fprintf(w, "  %s: %.1f\n", f.What, f.Value)
 	}
-	r.delayedLines(w)
-	r.keysLines(w)
-	r.connectionsLines(w)
-	r.budgetLines(w)
-	r.exchangeLines(w)
 	if p := r.Profile; p != nil {
 		p.write(w)
 	}
@@ -152,6 +124,34 @@ func (r *report) writeText(w io.Writer) error {
 		fmt.Fprintf(w, "  %-8s %s: %.2f, wanted %s\n", verdict, g.What, g.Got, g.Want)
 	}
 	return nil
+}
+
+// resultTexts has the function that prints a command's own results, and the alignment of the cells that it ends with
+// tabs. The other commands have only figures and targets.
+var resultTexts = map[string]struct {
+	write func(*report, io.Writer)
+	align uint
+}{
+	"backup":      {(*report).backupLines, 0},
+	"beside":      {(*report).besideTable, tabwriter.AlignRight},
+	"body":        {(*report).bodyLines, 0},
+	"bounds":      {(*report).boundsTable, 0},
+	"budget":      {(*report).budgetLines, 0},
+	"catchup":     {(*report).catchUpLines, 0},
+	"coldstart":   {(*report).coldStartLines, 0},
+	"connections": {(*report).connectionsLines, 0},
+	"delayed":     {(*report).delayedLines, 0},
+	"depth":       {(*report).depthLines, 0},
+	"exchange":    {(*report).exchangeLines, 0},
+	"failover":    {(*report).failoverLines, 0},
+	"keys":        {(*report).keysLines, 0},
+	"pub":         {(*report).pubTable, tabwriter.AlignRight},
+	"scale":       {(*report).scaleLines, 0},
+	"sub":         {(*report).subLines, 0},
+	"sweep":       {(*report).sweepTables, tabwriter.AlignRight},
+	"traffic":     {(*report).trafficTable, 0},
+	"volume":      {(*report).volumeTable, 0},
+	"wal":         {(*report).storeLines, tabwriter.AlignRight},
 }
 
 func (r *report) atLeast(what string, got, want float64) {

@@ -14,10 +14,8 @@ import (
 
 // A benchmark holds the flags of one command.
 type benchmark interface {
-	// command returns the command with its help and its own flags.
-	command(r *run) *cobra.Command
-	// prepare validates the flags, and fills in the defaults that depend on other flags.
-	prepare(r *run) error
+	// declare gives the command its help and its own flags.
+	declare(f *flags)
 	// measure adds the results and their targets to the report.
 	measure(ctx context.Context, r *run) error
 }
@@ -27,10 +25,11 @@ type run struct {
 	report
 	parent, output string // the flags --dir and --output
 	gate           bool   // a missed target is an error
-	changed        func(flag string) bool
+	flags          flags
 
 	probeWrites int    // of the disk probes before and after the measurement
 	dir         string // in parent; it exists during the measurement
+	nats        string // the program of JetStream's drivers, once it is built
 	progress    io.Writer
 	failure     error // fails the command after it has printed the report
 }
@@ -50,27 +49,24 @@ func newCommand(b benchmark) *cobra.Command {
 // newRun returns the command of b with the flags that every benchmark has. The caller sets its RunE.
 func newRun(b benchmark) (*cobra.Command, *run) {
 	r := &run{report: report{Samples: 1}, probeWrites: 200}
-	c := b.command(r)
-	c.Args = cobra.NoArgs
+	c := &cobra.Command{Args: cobra.NoArgs}
+	r.flags = flags{FlagSet: c.Flags(), cmd: c, run: r}
+	b.declare(&r.flags)
 	c.Flags().StringVar(&r.parent, "dir", ".", "directory on the disk to measure; files go into bench-data-* inside it")
 	c.Flags().StringVarP(&r.output, "output", "o", "text", "text or json")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		r.Bench, r.changed, r.progress = c.Name(), c.Flags().Changed, c.ErrOrStderr()
-		if r.output != "text" && r.output != "json" {
-			return fmt.Errorf("--output %s: want text or json", r.output)
-		}
-		return nil
+		r.Bench, r.progress = c.Name(), c.ErrOrStderr()
+		return failIf(r.output != "text" && r.output != "json", "--output %s: want text or json", r.output)
 	}
 	return c, r
 }
 
-// gateUsage begins the help of --gate, which only the benchmarks with targets have.
-const gateUsage = "exit with status 1 if a target is missed"
-
 // execute measures b in a new directory, and probes the raw disk before and after.
 func (r *run) execute(ctx context.Context, b benchmark) (err error) {
-	if err := b.prepare(r); err != nil {
-		return err
+	for _, check := range r.flags.checks {
+		if err := check(); err != nil {
+			return err
+		}
 	}
 	if r.dir, r.FileSystem, err = makeDir(r.parent); err != nil {
 		return err
@@ -91,16 +87,34 @@ func (r *run) execute(ctx context.Context, b benchmark) (err error) {
 // announce prints what the run does next.
 func (r *run) announce(step string) { fmt.Fprintln(r.progress, "bench:", step) }
 
-// scenario is a measurement on one cluster.
-type scenario func(ctx context.Context, r *run, n *cluster) error
+// scenarios are the parts of a benchmark that its flags can select, by name.
+type scenarios map[string]func(context.Context, *run) error
 
-// withCluster runs a scenario on a new cluster, and removes the cluster afterwards.
-func (r *run) withCluster(ctx context.Context, spec clusterSpec, s scenario) error {
-	n, err := startCluster(ctx, r.dir, spec)
-	if err != nil {
-		return err
+// each announces and runs the named scenarios, until one fails.
+func (r *run) each(ctx context.Context, names []string, all scenarios) error {
+	for _, name := range names {
+		r.announce(name)
+		if err := all[name](ctx, r); err != nil {
+			return within(name, err)
+		}
 	}
-	return errors.Join(s(ctx, r, n), n.end())
+	return nil
+}
+
+// inTurns measures each contender several times, and returns the results by contender and run. The contenders take
+// turns, so that a change in the machine's speed affects them all.
+func inTurns[C, R any](runs int, contenders []C, measure func(C) (R, error)) ([][]R, error) {
+	results := make([][]R, len(contenders))
+	for range runs {
+		for i, c := range contenders {
+			result, err := measure(c)
+			if err != nil {
+				return nil, err
+			}
+			results[i] = append(results[i], result)
+		}
+	}
+	return results, nil
 }
 
 // finish prints the report, and returns the failure or the missed target that sets the exit status.
@@ -116,12 +130,15 @@ func (r *run) finish(w io.Writer) error {
 	return err
 }
 
-func checkReplicas(n int) error {
-	if n != 1 && n != 3 {
-		return fmt.Errorf("--replicas %d: 1 or 3", n)
+func failIf(failed bool, format string, args ...any) error {
+	if failed {
+		return fmt.Errorf(format, args...)
 	}
 	return nil
 }
+
+// within names the part of a run that has failed. It returns nil for nil.
+func within(part string, err error) error { return failIf(err != nil, "%s: %w", part, err) }
 
 // forEach calls f for 0 to n-1 on a fixed number of goroutines, and returns the first error.
 func forEach(n, workers int, f func(i int) error) error {

@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"weida/bench/internal/load"
@@ -23,63 +22,55 @@ type volumeFlags struct {
 	fs, mountFlags string
 }
 
-func (v *volumeFlags) add(c *cobra.Command, requests float64) {
-	f := c.Flags()
+func (v *volumeFlags) declare(f *flags, requests float64) {
 	f.Float64Var(&v.requests, "volume-requests", requests,
 		"give each node an imitated cloud volume of `N` requests a second, which needs root; 0 uses the disk of --dir")
-	f.Float64Var(&v.mib, "volume-mib", 125, "MiB a second of each volume")
-	f.DurationVar(&v.latency, "volume-latency", 500*time.Microsecond, "added to each request of a volume")
+	f.factor(&v.mib, "volume-mib", 125, "MiB a second of each volume")
+	f.delay(&v.latency, "volume-latency", 500*time.Microsecond, "added to each request of a volume")
 	f.StringVar(&v.fs, "volume-fs", "ext4", "file system of the volumes: ext4 or xfs")
 	f.StringVar(&v.mountFlags, "volume-mount", "", "mount `OPTIONS` of the volumes, such as data=journal")
-}
-
-func (v *volumeFlags) check(changed func(flag string) bool) error {
-	if v.requests < 0 || v.mib <= 0 || v.latency < 0 {
-		return errors.New("--volume-requests and --volume-latency must not be negative, and --volume-mib must be positive")
-	}
-	if v.fs != "ext4" && v.fs != "xfs" {
-		return fmt.Errorf("--volume-fs %s: want ext4 or xfs", v.fs)
-	}
-	for _, flag := range []string{"volume-mib", "volume-latency", "volume-fs", "volume-mount"} {
-		if v.requests == 0 && changed(flag) {
-			return fmt.Errorf("--%s has no effect without --volume-requests", flag)
+	f.want("volume-fs", "ext4 or xfs", func() bool { return v.fs == "ext4" || v.fs == "xfs" })
+	f.check(func() error {
+		for _, flag := range []string{"volume-mib", "volume-latency", "volume-fs", "volume-mount"} {
+			if v.requests == 0 && f.Changed(flag) {
+				return fmt.Errorf("--%s has no effect without --volume-requests", flag)
+			}
 		}
-	}
-	return nil
+		if v.requests > 0 {
+			mount := strings.TrimSpace(v.fs + " " + v.mountFlags)
+			f.run.Volume = fmt.Sprintf("%g requests and %g MiB a second, %s", v.requests, v.mib, mount)
+		}
+		return failIf(v.requests < 0, "--volume-requests must not be negative")
+	})
 }
 
-func (v *volumeFlags) String() string {
-	if v.requests == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%g requests and %g MiB a second, %s", v.requests, v.mib, strings.TrimSpace(v.fs+" "+v.mountFlags))
-}
-
-// with calls f while the nodes of a cluster in dir have new volumes, which load.DataDir finds. count returns the sums
-// for all nodes.
-func (v *volumeFlags) with(dir string, f func(count func() deviceCounts) error) error {
-	if v.requests == 0 {
-		return f(func() deviceCounts { return countDevice(dir) })
-	}
-	o := powercut.Options{FS: v.fs, MountOptions: v.mountFlags, Size: 16 << 30}
-	if v.fs == "ext4" { // the journal of a volume of some size, and no writes of zeros
-		o.Format = "-J size=512 -E nodiscard,assume_storage_prezeroed=1"
-	}
-	disks, err := newEmulatedDisks(load.Nodes, o)
-	if err != nil {
-		return err
-	}
-	for i, disk := range disks.list {
-		disk.Limit(powercut.Limits{Requests: v.requests, Bytes: v.mib * (1 << 20), Latency: v.latency})
-		err = errors.Join(err, os.Symlink(disk.Mount(), load.VolumeLink(dir, i)))
-	}
-	if err == nil {
-		err = f(disks.count)
-	}
-	for _, disk := range disks.list {
-		disk.Limit(powercut.Limits{}) // an unmount writes what is dirty
-	}
-	return errors.Join(err, disks.close())
+// with calls f with a new directory in parent. The nodes of a cluster in it have new volumes, which load.DataDir finds.
+// count returns the sums for all nodes.
+func (v *volumeFlags) with(parent string, f func(dir string, count func() deviceCounts) error) error {
+	return inDir(parent, "cluster", func(dir string) error {
+		if v.requests == 0 {
+			return f(dir, func() deviceCounts { return countDevice(dir) })
+		}
+		o := powercut.Options{FS: v.fs, MountOptions: v.mountFlags, Size: 16 << 30}
+		if v.fs == "ext4" { // the journal of a volume of some size, and no writes of zeros
+			o.Format = "-J size=512 -E nodiscard,assume_storage_prezeroed=1"
+		}
+		disks, err := newEmulatedDisks(load.Nodes, o)
+		if err != nil {
+			return err
+		}
+		for i, disk := range disks.list {
+			disk.Limit(powercut.Limits{Requests: v.requests, Bytes: v.mib * (1 << 20), Latency: v.latency})
+			err = errors.Join(err, os.Symlink(disk.Mount(), load.VolumeLink(dir, i)))
+		}
+		if err == nil {
+			err = f(dir, disks.count)
+		}
+		for _, disk := range disks.list {
+			disk.Limit(powercut.Limits{}) // an unmount writes what is dirty
+		}
+		return errors.Join(err, disks.close())
+	})
 }
 
 // deviceCounts are the writes and flushes of block devices, by all programs.

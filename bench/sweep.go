@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,12 +56,10 @@ func sweepCommand() *cobra.Command {
 	return c
 }
 
-func (o *sweepBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "sweep",
-		Short: "Replicated throughput against the number of queues and the body size, beside a rival",
-		Long: `Runs three node processes and one client process. Every queue has three replicas and one producer, which asks
-for replicated:2:flushed, or for replicated:2:written if the queue's durability is written.
+func (o *sweepBench) declare(f *flags) {
+	f.describe("sweep", "Replicated throughput against the number of queues and the body size, beside a rival")
+	f.cmd.Long = `Runs three node processes and one client process. Every queue has three replicas and one producer,
+which asks for replicated:2:flushed, or for replicated:2:written if the queue's durability is written.
 The brokers take turns, and only one runs at a time.
 
 The default plan has four parts, with incompressible bodies:
@@ -71,8 +70,8 @@ The default plan has four parts, with incompressible bodies:
   window    one queue; 1 KB to 1 MiB; the producer's default window (other brokers skip such points)
 
 --plan json selects the points of sizes with JSON bodies. --queues, --sizes, --bodies, --in-flight and --consume
-describe other points instead.`,
-		Example: `  bench sweep --durability flushed,written --rival nats,rabbitmq --plot sweep.svg --save sweep.json
+describe other points instead.`
+	f.cmd.Example = `  bench sweep --durability flushed,written --rival nats,rabbitmq --plot sweep.svg --save sweep.json
   bench sweep --from sweep.json --plot sweep.svg
   bench sweep --plan json --compression none,s2,zstd --rival nats-always,nats-always-s2
   bench sweep --queues 1000 --consume=both
@@ -80,9 +79,7 @@ describe other points instead.`,
   bench sweep --amqp --plan queues,consume --rival rabbitmq
   bench sweep --plan sizes --rival nats-always,nats-always-tls,rabbitmq,rabbitmq-tls
   bench sweep --plan sizes,window --runs 1
-  bench sweep --queues 16,1000 --sizes 256,4KB --rival ./older-bench --profile profiles`,
-	}
-	f := c.Flags()
+  bench sweep --queues 16,1000 --sizes 256,4KB --rival ./older-bench --profile profiles`
 	f.StringSliceVar(&o.parts, "plan", defaultParts, "parts to measure; json is another")
 	f.IntSliceVar(&o.custom.queues, "queues", []int{1}, "numbers of queues")
 	f.StringSliceVar(&o.custom.sizes, "sizes", []string{"256"}, "body sizes, such as 256,16KiB,70KB,1MiB")
@@ -99,32 +96,26 @@ describe other points instead.`,
 		strings.Join(foreignRivals, ", ")+", nats for the first two, or the path of another build of weida or bench")
 	f.BoolVar(&o.choice.http, "http", false, "also publish over HTTP with TLS, one message a request, as "+httpName)
 	f.BoolVar(&o.choice.amqp, "amqp", false, "also drive weida over AMQP with the client of "+rabbitName+", as "+amqpName)
-	f.IntVar(&o.choice.batch, "http-batch", 0, "also publish over HTTP with TLS, `N` messages a request, as "+httpName+
+	f.count(&o.choice.batch, "http-batch", 0, 0, "also publish over HTTP with TLS, `N` messages a request, as "+httpName+
 		batchSuffix+"; each queue needs N in flight")
 	f.BoolVar(&o.roundRobin, "round-robin", false, "send each message to the next queue, so that few share an entry")
-	o.volume.add(c, 0)
-	f.IntVar(&o.runs, "runs", 3, "passes per point and broker; the report gives their medians")
-	f.DurationVar(&o.duration, "duration", 2*time.Second, "measured time of a pass")
-	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond,
+	o.volume.declare(f, 0)
+	f.count(&o.runs, "runs", 3, 1, "passes per point and broker; the report gives their medians")
+	f.period(&o.duration, "duration", 2*time.Second, "measured time of a pass")
+	f.delay(&o.warm, "warm-up", 500*time.Millisecond,
 		"load before the measured time; every 80 queues add as much again")
-	f.StringVar(&o.profile, "profile", "", "write CPU profiles of weida's nodes and client in the last run to `DIR`")
+	f.profiles(&o.profile, "write CPU profiles of weida's nodes and client in the last run to `DIR`")
 	f.StringVar(&o.plot, "plot", "", "also draw the report as SVG in `FILE`")
 	f.StringVar(&o.save, "save", "", "also write the report as JSON to `FILE`")
 	f.StringVar(&o.from, "from", "", "measure nothing, and read the report from the JSON in `FILE`")
-	f.BoolVar(&r.gate, "gate", false, gateUsage+"; only the points of --plan have targets")
-	return c
+	f.gate("; only the points of --plan have targets")
+	f.check(func() error { return o.prepare(f.run) })
 }
 
 // plan validates the options and returns the points to measure. changed reports whether a flag was given.
 func (o *sweepBench) plan(changed func(flag string) bool) ([]workload, error) {
 	custom := slices.ContainsFunc([]string{"queues", "sizes", "bodies", "in-flight", "consume"}, changed)
 	switch {
-	case o.runs < 1:
-		return nil, fmt.Errorf("--runs %d: want at least 1", o.runs)
-	case o.duration <= 0:
-		return nil, fmt.Errorf("--duration %v: want a positive time", o.duration)
-	case o.warm < 0:
-		return nil, fmt.Errorf("--warm-up %v: must not be negative", o.warm)
 	case custom && changed("plan"):
 		return nil, errors.New("--plan cannot be combined with --queues, --sizes, --bodies, --in-flight or --consume")
 	case custom:
@@ -135,45 +126,36 @@ func (o *sweepBench) plan(changed func(flag string) bool) ([]workload, error) {
 
 func (o *sweepBench) prepare(r *run) (err error) {
 	r.Samples, r.probeWrites = o.runs, 100
-	if o.points, err = o.plan(r.changed); err != nil {
+	if o.points, err = o.plan(r.flags.Changed); err != nil {
 		return err
 	}
 	if o.brokers, err = o.choice.brokers(); err != nil {
 		return err
 	}
-	if err := o.checkVolume(r); err != nil {
-		return err
-	}
-	if err := checkBatch(o.points, o.choice.batch); err != nil {
-		return err
-	}
-	if err := checkBodies(o.points, o.brokers); err != nil || o.profile == "" {
-		return err
-	}
-	if o.profile, err = filepath.Abs(o.profile); err == nil {
-		err = os.MkdirAll(o.profile, 0o750)
-	}
-	if err != nil {
-		return fmt.Errorf("--profile: %w", err)
+	return cmp.Or(checkBatch(o.points, o.choice.batch), o.checkOtherBenches())
+}
+
+// checkOtherBenches refuses volumes and JSON bodies for another build of bench. An older one would leave the volumes
+// unused, and send incompressible bytes.
+func (o *sweepBench) checkOtherBenches() error {
+	needsThisBuild := o.volume.requests > 0 || slices.ContainsFunc(o.points, func(w workload) bool { return w.JSON })
+	for _, b := range o.brokers {
+		if needsThisBuild && !b.isForeign() && b.program != self {
+			return fmt.Errorf("--rival %s: for volumes or JSON bodies, name a build of weida instead of bench", b.name)
+		}
 	}
 	return nil
 }
 
-// checkVolume refuses volumes for another build of bench. An older one would leave them unused.
-func (o *sweepBench) checkVolume(r *run) error {
-	r.Volume = o.volume.String()
-	for _, b := range o.brokers {
-		if r.Volume != "" && !b.isForeign() && b.program != self {
-			return fmt.Errorf("--rival %s: on volumes, name a build of weida instead of bench", b.name)
-		}
-	}
-	return o.volume.check(r.changed)
-}
-
 // measure runs the sweep. A sweep that fails still reports the points that it has measured.
 func (o *sweepBench) measure(ctx context.Context, r *run) error {
-	if err := buildNATS(ctx, r, o.brokers); err != nil {
-		return err
+	for _, b := range o.brokers {
+		if b.isNATS() {
+			if err := r.buildNATS(ctx); err != nil {
+				return err
+			}
+			b.program = r.nats
+		}
 	}
 	s := &sweepRun{o: *o, dir: r.dir, passes: make(map[passKey][]pass)}
 	r.failure = s.run(schedule(o.points, o.brokers, o.runs), r.progress)
@@ -204,7 +186,7 @@ func checkWritable(path string) error {
 
 // read reads the report that an earlier sweep wrote as JSON.
 func (o *sweepBench) read(r *run) error {
-	if i := slices.IndexFunc(measuringFlags, r.changed); i >= 0 {
+	if i := slices.IndexFunc(measuringFlags, r.flags.Changed); i >= 0 {
 		return fmt.Errorf("--from measures nothing, so --%s has no effect", measuringFlags[i])
 	}
 	text, err := os.ReadFile(o.from)
@@ -214,7 +196,7 @@ func (o *sweepBench) read(r *run) error {
 	if err := json.Unmarshal(text, &r.report); err != nil {
 		return fmt.Errorf("--from: %s is not a report in JSON: %w", o.from, err)
 	}
-	if r.Sweep == nil || len(r.Sweep.Points) == 0 {
+	if r.Bench != "sweep" || r.Sweep == nil || len(r.Sweep.Points) == 0 {
 		return fmt.Errorf("--from: %s holds no points of a sweep", o.from)
 	}
 	return nil

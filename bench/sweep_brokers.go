@@ -74,7 +74,7 @@ type brokerChoice struct {
 	batch                              int // of --http-batch
 }
 
-// brokers returns this build of weida, the rivals, and then weida over AMQP and HTTP if that is wanted. buildNATS sets
+// brokers returns this build of weida, the rivals, and then weida over AMQP and HTTP if that is wanted. The sweep sets
 // the program of JetStream's drivers.
 func (c brokerChoice) brokers() ([]*sweepBroker, error) {
 	list, err := c.weidaBrokers()
@@ -150,7 +150,7 @@ func choose[T ~string](flag string, values []string, known ...T) (chosen []T, er
 			chosen = append(chosen, k)
 		}
 	}
-	if len(values) == 0 || slices.ContainsFunc(values, func(v string) bool { return !slices.Contains(names, v) }) {
+	if len(values) == 0 || !allKnown(values, names) {
 		return nil, fmt.Errorf("--%s %q: want some of %s", flag, strings.Join(values, ","), strings.Join(names, ", "))
 	}
 	return chosen, nil
@@ -185,20 +185,10 @@ func newRival(rival, driver string) (*sweepBroker, error) {
 	return b, nil
 }
 
-// checkBodies refuses JSON bodies for another build of bench. An older one would send incompressible bytes instead.
-func checkBodies(points []workload, brokers []*sweepBroker) error {
-	for _, b := range brokers {
-		if !b.isForeign() && b.program != self && slices.ContainsFunc(points, func(w workload) bool { return w.JSON }) {
-			return fmt.Errorf("--rival %s: for JSON bodies, name a build of weida instead of bench", b.name)
-		}
-	}
-	return nil
-}
-
-// buildNATS builds nats-server and JetStream's driver in the run's directory, if one of the brokers needs them. Both
-// come from the module in bench/nats.
-func buildNATS(ctx context.Context, r *run, brokers []*sweepBroker) error {
-	if !slices.ContainsFunc(brokers, (*sweepBroker).isNATS) {
+// buildNATS builds nats-server and JetStream's driver in the run's directory, once. Both come from the module in
+// bench/nats.
+func (r *run) buildNATS(ctx context.Context) error {
+	if r.nats != "" {
 		return nil
 	}
 	source, err := findNATSModule()
@@ -212,11 +202,7 @@ func buildNATS(ctx context.Context, r *run, brokers []*sweepBroker) error {
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build in %s: %w\n%s", source, err, out)
 	}
-	for _, b := range brokers {
-		if b.isNATS() {
-			b.program = filepath.Join(bin, "nats")
-		}
-	}
+	r.nats = filepath.Join(bin, "nats")
 	return nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/klauspost/compress/s2"
 
@@ -191,11 +190,8 @@ func (s *sweep) parts() (parts [][]sweepPoint) {
 // othersMax is the share of the machine's CPU time above which the report warns of other programs.
 const othersMax = 0.25
 
-func (r *report) sweepTables(w io.Writer) error {
+func (r *report) sweepTables(w io.Writer) {
 	s := r.Sweep
-	if s == nil {
-		return nil
-	}
 	fmt.Fprintf(w, "three replicas; medians of %s of %g s\n", plural(r.Samples, "run"), s.Seconds)
 	brokers := s.brokers()
 	for _, name := range brokers {
@@ -205,9 +201,7 @@ func (r *report) sweepTables(w io.Writer) error {
 	}
 	var others float64
 	for _, part := range s.parts() {
-		if err := writePart(w, part); err != nil {
-			return err
-		}
+		writePart(w, part)
 		for _, p := range part {
 			for _, row := range p.Rows {
 				others = max(others, row.Others)
@@ -232,7 +226,6 @@ func (r *report) sweepTables(w io.Writer) error {
 	if others > othersMax {
 		fmt.Fprintf(w, "Other programs and the kernel's threads used up to %.0f %% of the CPU time.\n", 100*others)
 	}
-	return nil
 }
 
 // evidenceOf returns the evidence that a broker of this build asks for, or "" for a rival.
@@ -249,7 +242,7 @@ func evidenceOf(broker string) string {
 }
 
 // writePart writes the table of one part. Each broker of this build has a column of ratios.
-func writePart(w io.Writer, part []sweepPoint) error {
+func writePart(w io.Writer, part []sweepPoint) {
 	what, columns := "publish", "queues\tbody\tin flight\tbroker\tmsgs/s\tmin-max\tMB/s\tp50 ms\tp99 ms\tnodes µs\t"+
 		"client µs\tRSS MiB\t/round\t/flush\trequests\tKiB\t"
 	if part[0].Consume {
@@ -260,21 +253,18 @@ func writePart(w io.Writer, part []sweepPoint) error {
 		columns += strings.TrimPrefix(name, weidaName+"-") + " ×\t"
 	}
 	fmt.Fprintf(w, "\n%s: %s\n", part[0].Part, what)
-	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(tw, columns)
+	fmt.Fprintln(w, columns)
 	var shrinks []string
 	for _, p := range part {
-		p.writeRows(tw, own)
+		p.writeRows(w, own)
 		if s := fmt.Sprintf("%s %.1f times", sizeName(int64(p.Bytes)), p.S2Ratio); p.JSON && !slices.Contains(shrinks, s) {
 			shrinks = append(shrinks, s)
 		}
 	}
-	err := tw.Flush()
 	if len(shrinks) > 0 {
 		fmt.Fprintf(w, "The bodies are JSON, and MB/s counts their original bytes. S2 shrinks %s.\n",
 			strings.Join(shrinks, ", "))
 	}
-	return err
 }
 
 // writeRows writes a row for each broker, with the ratios of the brokers in own.

@@ -104,14 +104,12 @@ func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	p := newProgress(out, steps, s.o.warm+s.o.duration)
 	defer p.clear()
 	for _, step := range steps {
-		attempt := func(dir string) error {
-			return s.o.volume.with(dir, func(count func() deviceCounts) error { return s.runStep(dir, count, step, p) })
-		}
-		err := inDir(s.dir, "cluster", attempt)
+		attempt := func(dir string, count func() deviceCounts) error { return s.runStep(dir, count, step, p) }
+		err := s.o.volume.with(s.dir, attempt)
 		if err != nil && step.broker.isForeign() {
 			// A failure of the rival says nothing about weida, and would cost the rest of a long run.
 			s.repeated = append(s.repeated, fmt.Sprintf("%s, %v: %v", step.broker.name, step.points[0], err))
-			err = inDir(s.dir, "cluster", attempt)
+			err = s.o.volume.with(s.dir, attempt)
 		}
 		if err != nil {
 			return fmt.Errorf("%s, %v: %w", step.broker.name, step.points[0], err)

@@ -7,10 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
-	"text/tabwriter"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"weida/bench/internal/load"
 	"weida/bench/internal/traffic"
@@ -52,17 +49,15 @@ var trafficTargets = map[string]float64{
 // trafficMemoryMax is the target for the peak RSS of a node, in MiB.
 const trafficMemoryMax = 512
 
-func (o *trafficBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{Use: "traffic", Short: "The AMQP traffic of ordinary applications, beside RabbitMQ"}
-	f := c.Flags()
-	f.StringSliceVar(&o.workloads, "workloads", workloadNames(), "the workloads to run")
+func (o *trafficBench) declare(f *flags) {
+	f.describe("traffic", "The AMQP traffic of ordinary applications, beside RabbitMQ")
+	f.someOf(&o.workloads, "workloads", workloadNames(), "the workloads to run")
 	f.BoolVar(&o.rival, "rabbitmq", true, "also run each workload on RabbitMQ")
 	f.BoolVar(&o.rivalTLS, rabbitTLS, true, "and on RabbitMQ with TLS between its nodes; follows --rabbitmq unless set")
-	f.Float64Var(&o.scale, "scale", 1, "multiplies the duration, the messages and the clients of each workload")
+	f.factor(&o.scale, "scale", 1, "multiplies the duration, the messages and the clients of each workload")
 	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes, in place of this program")
-	f.IntVar(&r.Samples, "runs", 3, "runs of each workload, in which the brokers alternate")
-	f.BoolVar(&r.gate, "gate", false, gateUsage)
-	return c
+	f.runs(3, "runs of each workload, in which the brokers alternate")
+	f.gate("")
 }
 
 func workloadNames() (names []string) {
@@ -72,41 +67,18 @@ func workloadNames() (names []string) {
 	return names
 }
 
-func (o *trafficBench) prepare(r *run) error {
-	for _, name := range o.workloads {
-		if !slices.Contains(workloadNames(), name) {
-			return fmt.Errorf("--workloads %s: want some of %v", name, workloadNames())
-		}
-	}
-	if !r.changed(rabbitTLS) {
-		o.rivalTLS = o.rival
-	}
-	if r.Samples < 1 || o.scale <= 0 {
-		return errors.New("--runs and --scale must be positive")
-	}
-	return nil
-}
-
 func (o *trafficBench) measure(ctx context.Context, r *run) error {
 	spec := clusterSpec{queues: 1, replicas: load.Nodes, amqp: true, bin: o.bin}
-	return r.withCluster(ctx, spec, func(ctx context.Context, r *run, n *cluster) (err error) {
-		urls, err := n.amqpURLs(ctx)
-		if err != nil {
-			return err
-		}
-		defer func() {
-			if _, peak, unknown := n.memory(); err == nil && unknown == nil {
-				r.below("peak RSS of a node, in MiB", float64(peak)/(1<<20), trafficMemoryMax)
-			}
-		}()
+	return r.withTrial(ctx, spec, func(t *trial) {
 		var rivals []string
 		if o.rival {
 			rivals = append(rivals, rabbitName)
 		}
-		if o.rivalTLS {
+		if o.rivalTLS && (o.rival || r.flags.Changed(rabbitTLS)) {
 			rivals = append(rivals, rabbitTLS)
 		}
-		return o.measureBeside(ctx, r, []trafficBroker{{weidaName, urls}}, rivals)
+		t.err = o.measureBeside(ctx, r, []trafficBroker{{weidaName, t.n.urls}}, rivals)
+		r.below("peak RSS of a node, in MiB", float64(t.memory().PeakRSS)/(1<<20), trafficMemoryMax)
 	})
 }
 
@@ -183,12 +155,8 @@ func (r *report) addTraffic(brokers []trafficBroker, runs [][][]traffic.Figure) 
 	}
 }
 
-func (r *report) trafficTable(w io.Writer) error {
-	if len(r.Traffic) == 0 {
-		return nil
-	}
-	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "\nworkload\tweida\tRabbitMQ\tratio\twith TLS between nodes\tratio; above 1 weida is better")
+func (r *report) trafficTable(w io.Writer) {
+	fmt.Fprintln(w, "\nworkload\tweida\tRabbitMQ\tratio\twith TLS between nodes\tratio; above 1 weida is better")
 	for _, row := range r.Traffic {
 		text := func(s *sample) string {
 			unit := "/s"
@@ -197,15 +165,14 @@ func (r *report) trafficTable(w io.Writer) error {
 			}
 			return fmt.Sprintf("%.1f%s (%.1f to %.1f)", s.Median, unit, s.Min, s.Max)
 		}
-		fmt.Fprintf(tw, "%s\t%s", row.Name, text(&row.Weida))
+		fmt.Fprintf(w, "%s\t%s", row.Name, text(&row.Weida))
 		for _, rival := range []*sample{row.RabbitMQ, row.RabbitMQTLS} {
 			if rival == nil {
-				fmt.Fprint(tw, "\t-\t-")
+				fmt.Fprint(w, "\t-\t-")
 			} else {
-				fmt.Fprintf(tw, "\t%s\t%.2f", text(rival), row.ratio(rival))
+				fmt.Fprintf(w, "\t%s\t%.2f", text(rival), row.ratio(rival))
 			}
 		}
-		fmt.Fprintln(tw)
+		fmt.Fprintln(w)
 	}
-	return tw.Flush()
 }

@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"text/tabwriter"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
 	"weida/bench/internal/load"
@@ -61,35 +58,23 @@ func steadyNames() (names []string) {
 	return names
 }
 
-func (o *volumeBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "volume",
-		Short: "Latency and device writes under steady AMQP load, on imitated cloud volumes",
-		Long: `Gives each of three nodes a volume with limits, and sends small messages at a constant rate to random queues
-with workers. spread-200x500 has 200 queues and 500 messages a second. The workloads beside-* send the messages of quiet
-beside other traffic, whose writes count too. Each run has a new cluster, and the brokers take turns.`,
-		Example: `  bench volume --volume-requests 500 --workloads spread-200x500 --rival rabbitmq,./older-weida`,
-	}
-	f := c.Flags()
-	o.volume.add(c, 3000)
-	f.StringSliceVar(&o.workloads, "workloads", steadyNames(), "the workloads to run")
+func (o *volumeBench) declare(f *flags) {
+	f.describe("volume", "Latency and device writes under steady AMQP load, on imitated cloud volumes")
+	f.cmd.Long = `Gives each of three nodes a volume with limits, and sends small messages at a constant rate to
+random queues with workers. spread-200x500 has 200 queues and 500 messages a second. The workloads beside-* send the
+messages of quiet beside other traffic, whose writes count too. Each run has a new cluster, and the brokers take turns.`
+	f.cmd.Example = `  bench volume --volume-requests 500 --workloads spread-200x500 --rival rabbitmq,./older-weida`
+	o.volume.declare(f, 3000)
+	f.someOf(&o.workloads, "workloads", steadyNames(), "the workloads to run")
 	f.StringSliceVar(&o.rivals, "rival", nil, "brokers to run in turns with weida: rabbitmq, or a weida binary")
-	f.IntVar(&r.Samples, "runs", 3, "runs of each workload and broker; the report gives their medians")
-	f.DurationVar(&o.duration, "duration", 2*time.Minute, "measured time of a run")
-	f.DurationVar(&o.warm, "warm-up", 10*time.Second, "load before the measured time")
-	f.StringVar(&o.profile, "profile", "", "write CPU profiles of weida's nodes in the last run to `DIR`")
-	return c
+	f.runs(3, "runs of each workload and broker; the report gives their medians")
+	f.period(&o.duration, "duration", 2*time.Minute, "measured time of a run")
+	f.delay(&o.warm, "warm-up", 10*time.Second, "load before the measured time")
+	f.profiles(&o.profile, "write CPU profiles of weida's nodes in the last run to `DIR`")
+	f.check(o.findRivals)
 }
 
-func (o *volumeBench) prepare(r *run) (err error) {
-	for _, name := range o.workloads {
-		if !slices.Contains(steadyNames(), name) {
-			return fmt.Errorf("--workloads %s: want some of %v", name, steadyNames())
-		}
-	}
-	if r.Samples < 1 || o.duration <= 0 || o.warm < 0 {
-		return errors.New("--runs and --duration must be positive, and --warm-up must not be negative")
-	}
+func (o *volumeBench) findRivals() (err error) {
 	for i, rival := range o.rivals {
 		if rival == rabbitName {
 			continue
@@ -101,13 +86,7 @@ func (o *volumeBench) prepare(r *run) (err error) {
 			return fmt.Errorf("--rival %s: want rabbitmq, or the path of a weida binary: %w", rival, err)
 		}
 	}
-	if o.profile != "" {
-		if err := os.MkdirAll(o.profile, 0o750); err != nil {
-			return fmt.Errorf("--profile: %w", err)
-		}
-	}
-	r.Volume = o.volume.String()
-	return o.volume.check(r.changed)
+	return nil
 }
 
 func (o *volumeBench) measure(ctx context.Context, r *run) error {
@@ -116,21 +95,18 @@ func (o *volumeBench) measure(ctx context.Context, r *run) error {
 		if !slices.Contains(o.workloads, w.Name) {
 			continue
 		}
-		runs := make([][]volumeRun, len(brokers))
-		for i := range r.Samples * len(brokers) {
-			b := i % len(brokers)
-			var one volumeRun
-			err := inDir(r.dir, "cluster", func(dir string) error {
-				return o.volume.with(dir, func(count func() deviceCounts) (err error) {
-					one, err = o.runOn(ctx, dir, count, brokers[b], w)
-					return err
-				})
+		runs, err := inTurns(r.Samples, brokers, func(broker string) (one volumeRun, err error) {
+			err = o.volume.with(r.dir, func(dir string, count func() deviceCounts) (err error) {
+				one, err = o.runOn(ctx, dir, count, broker, w)
+				return err
 			})
-			if err != nil {
-				return fmt.Errorf("%s: %w", brokers[b], err)
+			if err == nil {
+				r.announce(fmt.Sprintf("%s: %s p50 %v, p99 %v", broker, w.Name, one.P50, one.P99))
 			}
-			r.announce(fmt.Sprintf("%s: %s p50 %v, p99 %v", brokers[b], w.Name, one.P50, one.P99))
-			runs[b] = append(runs[b], one)
+			return one, within(broker, err)
+		})
+		if err != nil {
+			return err
 		}
 		for b, broker := range brokers {
 			r.Steady = append(r.Steady, summarizeVolume(w.Name, broker, runs[b]))
@@ -177,10 +153,7 @@ func (o *volumeBench) runOn(ctx context.Context, dir string, count func() device
 	if o.profile != "" && broker == weidaName {
 		profiled = n.Nodes
 	}
-	urls, err := n.amqpURLs(ctx)
-	if err == nil {
-		err = measure(urls, func() (int64, error) { return n.raftTerms(ctx) }, profiled)
-	}
+	err = measure(n.urls, func() (int64, error) { return n.raftTerms(ctx) }, profiled)
 	return into, errors.Join(err, n.end())
 }
 
@@ -223,12 +196,8 @@ func summarizeVolume(workload, broker string, runs []volumeRun) volumeRow {
 	return row
 }
 
-func (r *report) volumeTable(w io.Writer) error {
-	if len(r.Steady) == 0 {
-		return nil
-	}
-	tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tCPU %\tnew terms\tneighbour")
+func (r *report) volumeTable(w io.Writer) {
+	fmt.Fprintln(w, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tCPU %\tnew terms\tneighbour")
 	for _, row := range r.Steady {
 		terms, neighbour := "-", "-"
 		if row.P50Times.Median > 0 {
@@ -238,10 +207,9 @@ func (r *report) volumeTable(w io.Writer) error {
 		if row.Terms != nil {
 			terms = fmt.Sprint(*row.Terms)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%.1f\t%.1f\t%.0f-%.0f\t%.2f\t%.1f\t%.0f\t%s\t%s\n", row.Workload, row.Broker,
+		fmt.Fprintf(w, "%s\t%s\t%.1f\t%.1f\t%.0f-%.0f\t%.2f\t%.1f\t%.0f\t%s\t%s\n", row.Workload, row.Broker,
 			row.P50.Median, row.P99.Median, row.P99.Min, row.P99.Max, row.Requests.Median, row.KiB.Median, row.Busy.Median,
 			terms, neighbour)
 	}
-	fmt.Fprintln(tw, "\nrequests, KiB: what one node writes to its device for one message.")
-	return tw.Flush()
+	fmt.Fprintln(w, "\nrequests, KiB: what one node writes to its device for one message.")
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-
-	"github.com/spf13/cobra"
 )
 
 // walBench is `bench wal`.
@@ -41,23 +39,15 @@ var (
 	walParts = []string{"rounds", "appends", "memory", "reopen"}
 )
 
-func (o *walBench) command(r *run) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "wal",
-		Short: "The store: flush rounds, appends, memory, reopening after kill -9",
-	}
-	c.Flags().StringSliceVar(&o.only, "only", walParts, "parts to run")
-	c.Flags().BoolVar(&o.quick, "quick", false, "small sizes: checks that the benchmark works")
-	c.Flags().BoolVar(&r.gate, "gate", false, gateUsage+"; not with --quick")
-	return c
+func (o *walBench) declare(f *flags) {
+	f.describe("wal", "The store: flush rounds, appends, memory, reopening after kill -9")
+	f.someOf(&o.only, "only", walParts, "parts to run")
+	f.BoolVar(&o.quick, "quick", false, "small sizes: checks that the benchmark works")
+	f.gate("; not with --quick")
+	f.check(func() error { return o.prepare(f.run) })
 }
 
 func (o *walBench) prepare(r *run) error {
-	for _, p := range o.only {
-		if !slices.Contains(walParts, p) {
-			return fmt.Errorf("--only %s: want some of %v", p, walParts)
-		}
-	}
 	if r.gate && o.quick {
 		return errors.New("--gate cannot be combined with --quick: the targets apply to the default sizes")
 	}
@@ -169,6 +159,8 @@ func (r *report) appendTable(tw io.Writer) {
 }
 
 func (r *report) storeLines(w io.Writer) {
+	r.roundTable(w)
+	r.appendTable(w)
 	if m := r.Memory; m != nil {
 		fmt.Fprintf(w, "\nmemory and disk\n")
 		fmt.Fprintf(w, "  per stored message of %d B: %.1f B of heap, %.0f B on disk (%d messages)\n",

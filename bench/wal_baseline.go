@@ -15,23 +15,17 @@ type way struct {
 	measure func() (float64, error)
 }
 
-// alternate returns the samples of each strategy by its name. The strategies take turns, so that a change in disk speed
-// affects them all.
+// alternate measures the strategies in turns after a warm-up, and returns the samples of each by its name.
 func alternate(ways []way, samples int) (map[string]sample, error) {
-	values, results := make(map[string][]float64), make(map[string]sample)
-	for s := range samples + 1 {
-		for _, w := range ways {
-			v, err := w.measure()
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", w.name, err)
-			}
-			if s > 0 { // the first is warm-up
-				values[w.name] = append(values[w.name], v)
-				results[w.name] = summarize(values[w.name])
-			}
-		}
+	values, err := inTurns(1+samples, ways, func(w way) (float64, error) {
+		v, err := w.measure()
+		return v, within(w.name, err)
+	})
+	results := make(map[string]sample)
+	for i := range values {
+		results[ways[i].name] = summarize(values[i][1:])
 	}
-	return results, nil
+	return results, err
 }
 
 // plainFiles are files that are appended to without a log.

@@ -225,7 +225,7 @@ var layerTable = []layer{
 	{"internal/connectors/jetstream", drivers, "github.com/nats-io/nats.go github.com/nats-io/nkeys", "os log"},
 	{
 		"bench", "bench broker raftstore wal segment fsync fuzz/powercut internal",
-		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13/cobra go.yaml.in/yaml/v4 golang.org/x/sys/unix " +
+		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13 go.yaml.in/yaml/v4 golang.org/x/sys/unix " +
 			"golang.org/x/sync/errgroup github.com/klauspost/compress/s2",
 		"",
 	},
