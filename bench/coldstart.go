@@ -52,7 +52,8 @@ func (o *coldStartBench) declare(f *flags) {
 		"Many queues of three replicas: a start of all nodes after kill -9, and the death and return of one")
 	f.counts(&o.queues, "queues", []int{1000, 10_000}, "numbers of queues; each gets a cluster of its own")
 	f.BoolVar(&o.outage, "outage", true, "after the cold start, also kill one node and start it again")
-	f.BoolVar(&o.statusWait, "status-wait", false, "let weida status --wait run from each start, and end the wait")
+	f.BoolVar(&o.statusWait, "status-wait", false,
+		"run weida status --wait from each start; its exit says when the cluster is healthy, in place of polls")
 	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes and for --status-wait, in place of this build")
 	f.runs(1, "how often each cluster goes through the events")
 	f.gate("")
