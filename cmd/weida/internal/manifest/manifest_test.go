@@ -13,6 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/nodefile"
+	"weida/internal/cluster/kinds"
 	"weida/internal/text/input/document"
 )
 
@@ -70,7 +71,8 @@ func TestParseManifests(t *testing.T) {
 		},
 		{"twice", "kind: Queue\nmetadata: {name: a}\nspec: {replicas: 1, replicas: 2}\n", 0, []string{"already defined"}},
 		{"no kind", "metadata: {name: a}\n", 0, []string{
-			`[1:1] kind is ""; the kinds are Queue, Exchange, Connector, Client and QueueDefaults`,
+			`[1:1] kind is ""; the kinds are Queue, Exchange, Connector, Client`,
+			" and " + kinds.Applied[len(kinds.Applied)-1].Name(),
 		}},
 		{"no name", "kind: Queue\nspec: {}\n", 0, []string{"metadata.name is missing"}},
 		{"no spec", "kind: Queue\nmetadata: {name: a}\n", 0, []string{"spec is missing"}},
