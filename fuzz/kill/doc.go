@@ -4,7 +4,8 @@
 // The producers and consumers are those of fuzz/crash, with the stricter rules that hold for a single node. Queues are
 // created, limited, purged, deleted and recreated. Package history checks every call and result as it happens. From
 // time to time the load pauses and every queue is audited. At the end the queues are drained and the stopped node's
-// files are verified.
+// files are verified. With no other fault than the kill, the exact limits of queues, the cause of every error and every
+// change of the registry can be checked.
 //
 //	go run ./fuzz/kill --kills 10000
 //

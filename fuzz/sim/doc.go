@@ -138,6 +138,11 @@
 // them. Limits and an admin cut it. Each queue has a reader that keeps up, and one that cuts overtake. At the end,
 // every replica reads its whole history.
 //
+// # Lever runs
+//
+// The run levers (leverrun.go) is a work run in which an operator pauses queues, closes consumers, and removes and
+// moves messages.
+//
 // # Checks
 //
 // The checker sees what clients were told, what each replica applied, and the disks; check.go lists its rules. For each
