@@ -253,6 +253,7 @@ func TestManifestRefusalsNameCauseAndLine(t *testing.T) {
 		{queueYAML("@q", "{}"), "[3:9]", "begins with @; put the value in quotes"},
 		{queueYAML("*q", "{}"), "[3:9]", "begins with *; put the value in quotes"},
 		{"// a queue\n" + ordersJSON, "[2:8]", "line 1 begins with //"},
+		{"// a queue\n{\n  \"kind\": \"Queue\"\n}\n", "[3:9]", "line 1 begins with //"},
 		{inUTF16(bom+"a: b\nc", binary.LittleEndian) + "\x00\xd8", "line 2", "half a character"},
 		{"\xff\xfe\x00\x00k\x00\x00\x00", "the file", "UTF-32"},
 		{queueYAML("a\x1b[31m", "{}"), "[3:10]", "control character U+001B"},

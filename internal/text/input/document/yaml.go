@@ -100,7 +100,11 @@ var (
 
 // syntaxHint names a common cause of a syntax error on a line. The parser often fails one line after the cause.
 func syntaxHint(text source, failed int) string {
-	for _, number := range []int{failed, failed - 1} {
+	before := failed - 1
+	if strings.TrimRight(string(text.line(before)), " \r\n") == "{" {
+		before-- // stray text above indented JSON swallows the opening brace
+	}
+	for _, number := range []int{failed, before} {
 		line := string(text.line(number))
 		content := strings.TrimLeft(line, " \t")
 		cause := ""
