@@ -131,7 +131,8 @@ func (s *session) handle(ch *channel, in *incoming) {
 	case *frame.BasicCancel:
 		s.handleCancel(m.ConsumerTag)
 	case *frame.ChannelClose:
-		if !ch.round.mayFail || m.ReplyCode != frame.PreconditionFailed {
+		timedOut := s.round.fault == outage && m.Cause == new(frame.TxCommit).ID()
+		if !timedOut && (!ch.round.mayFail || m.ReplyCode != frame.PreconditionFailed) {
 			s.failf("%s is closed without a cause: %s", ch.name, m.ReplyText)
 		}
 		s.send(ch, &frame.ChannelCloseOk{})

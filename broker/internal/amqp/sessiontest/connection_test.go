@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"sync/atomic"
+	"time"
 
 	"weida/broker/internal/amqp/frame"
 	"weida/internal/testbed/virtual"
@@ -17,6 +19,8 @@ type connection struct {
 	channels []*channel // by number, also those that have ended
 	mayEnd   bool       // the node has a reason to close it in this round
 	ended    bool
+	stalled  bool         // it has stopped reading in this round
+	readAt   atomic.Int64 // in Unix nanoseconds; receiveAll waits until then
 }
 
 // incoming is a method from a node, with its content.
@@ -30,6 +34,7 @@ type incoming struct {
 func (s *session) connect(node int) *connection {
 	socket, err := virtual.Dial("tcp", s.Nodes[node].AMQPAddr().String())
 	s.Check(err)
+	s.Check(socket.(virtual.TCPConn).SetReadBuffer(64 << 10))
 	context.AfterFunc(s.Ctx, func() { socket.Close() })
 	c := &connection{name: s.newName("c"), node: node, socket: socket}
 	c.channels = []*channel{{name: c.name, conn: c}}
@@ -59,6 +64,7 @@ func (s *session) receiveAll(c *connection) {
 	frames := frame.NewReader(c.socket, frame.MaxSize)
 	partial := make(map[uint16]*incoming)
 	for {
+		time.Sleep(time.Until(time.Unix(0, c.readAt.Load())))
 		in, err := receive(frames, partial)
 		s.post(func() {
 			switch {
@@ -140,6 +146,9 @@ func (s *session) closeConnection() {
 }
 
 func (s *session) disconnect(c *connection) {
+	if c.stalled { // the node waits only briefly until the client reads its reply
+		s.expectEnd(c)
+	}
 	for _, ch := range s.channelsOf(c) {
 		s.beginClose(ch)
 	}
@@ -153,6 +162,23 @@ func (s *session) dropConnection() {
 	if c != nil {
 		s.expectEnd(c)
 		s.connectionLost(c, "the client closes the socket")
+	}
+}
+
+// stopReading lets large messages pile up for a consumer whose client is busy.
+func (s *session) stopReading() {
+	k := pick(s, s.consumers, func(k *consumer) bool { return k.running() && k.room() > 5 && !k.ch.conn.stalled })
+	publisher := pick(s, s.channels, func(ch *channel) bool { return ch.tx == nil })
+	if k == nil || publisher == nil {
+		return
+	}
+	c, length := k.ch.conn, oneOf(s, 100*time.Millisecond, 2500*time.Millisecond)
+	s.logf("%s stops reading", c.name)
+	c.stalled = true
+	c.readAt.Store(time.Now().Add(length).UnixNano())
+	s.after(length, func() { s.logf("%s reads again", c.name) })
+	for range 8 {
+		s.publish(publisher, route{key: k.queue.name, queues: []*queue{k.queue}, large: true})
 	}
 }
 

@@ -72,7 +72,7 @@ func (s *session) consumerTagged(tag string) *consumer {
 
 func (s *session) consume() {
 	ch, q := pick(s, s.channels, (*channel).mayConsume), oneOf(s, s.queues...)
-	if ch != nil && q.serves(ch) && len(s.consumersOf(q)) < oneOf(s, 1, 2, 4) {
+	if ch != nil && q.serves(ch) && len(s.consumersOf(q)) < oneOf(s, 1, 3, 4) {
 		s.consumeFrom(ch, q)
 	}
 }

@@ -51,6 +51,7 @@ func (s *session) beginRound() {
 	}
 	for _, c := range s.connections {
 		c.mayEnd = false
+		c.stalled = false
 	}
 }
 

@@ -52,11 +52,13 @@ func (s *session) resume() {
 	s.operate("resume "+q.name, func(a *adminclient.Client) error { return errorOf(a.Resume(s.Ctx, q.name)) })
 }
 
+// forceCloseConnection closes a connection that holds a message.
 func (s *session) forceCloseConnection() {
-	c := s.anyConnection()
-	if c == nil || s.round.fault != none {
+	d := s.anyDelivery()
+	if d == nil || s.round.fault != none {
 		return
 	}
+	c := d.ch.conn
 	s.expectEnd(c)
 	for _, ch := range s.channelsOf(c) {
 		ch.round.forced = true

@@ -19,7 +19,8 @@ type span struct{ low, high int }
 
 func (v *span) include(count int) { *v = span{min(v.low, count), max(v.high, count)} }
 
-func (ch *channel) mayConsume() bool { return !ch.prefetch.waiting }
+// mayConsume reports whether the effect of a basic.qos and a basic.consume can be foreseen.
+func (ch *channel) mayConsume() bool { return !ch.prefetch.waiting && !ch.conn.stalled }
 
 // take returns the count of a new consumer.
 func (p *prefetch) take() int {

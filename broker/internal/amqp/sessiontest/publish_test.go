@@ -26,11 +26,12 @@ type message struct {
 	outcome outcome
 }
 
-// route says where a message goes.
+// route says where a message goes, and of what kind it is.
 type route struct {
 	exchange, key string
 	queues        []*queue
 	streamed      bool // it also reaches the stream
+	large         bool // its body has about 100 KB
 	immediate     bool // its expiration is 0
 }
 
@@ -78,8 +79,8 @@ func (s *session) publishSteadily() {
 	if ch == nil {
 		return
 	}
-	pause := oneOf[time.Duration](s, 1, 3, 10) * time.Millisecond
-	for i := range oneOf[time.Duration](s, 8, 24) {
+	pause := oneOf[time.Duration](s, 1, 2, 6) * time.Millisecond
+	for i := range oneOf[time.Duration](s, 12, 30) {
 		s.after(i*pause, func() { s.publish(ch, r) })
 	}
 }
@@ -90,7 +91,7 @@ func (s *session) publish(ch *channel, r route) {
 	}
 	ch.published++
 	m := &message{route: r, name: s.newName("m"), from: ch, number: ch.published, repeats: 1}
-	if m.number%61 == 0 {
+	if r.large {
 		m.repeats = 20_000
 	}
 	var properties frame.Properties
@@ -167,7 +168,7 @@ func (s *session) commit(ch *channel) {
 	}
 	for _, m := range tx.messages {
 		s.enter(m)
-		if m.refusable() || s.round.fault == outage {
+		if m.refusable() {
 			ch.round.mayFail = true
 			ch.round.uncertain = true
 		}

@@ -63,7 +63,8 @@ func (s *session) mayLoseCredit(k *consumer) bool {
 	// Each consumer has credit for all that is free of a global count.
 	outrun := k.shares && ch.round.held+ch.round.received >= ch.round.global.low
 	interrupted := k.cancelling || k.queue.round.newLeader || s.round.fault > transfer
-	return k.round.lowered || outrun || (interrupted && !k.queue.bounded())
+	behind := ch.conn.stalled && (!k.queue.bounded() || k.noAck || k.round.limit.high == unlimited)
+	return k.round.lowered || outrun || behind || (interrupted && !k.queue.bounded())
 }
 
 func (s *session) auditExpiry(e *entry) {

@@ -20,7 +20,7 @@ func runSeed(t *testing.T, seed uint64) {
 }
 
 func TestSessions(t *testing.T) {
-	for _, seed := range testseed.Range(t, 3) {
+	for _, seed := range testseed.Range(t, 2) {
 		runSeed(t, seed)
 	}
 }

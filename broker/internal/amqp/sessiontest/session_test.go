@@ -34,11 +34,11 @@ type step struct {
 }
 
 var steps = []step{
-	{24, (*session).publishBurst},
-	{8, (*session).publishSteadily},
+	{20, (*session).publishBurst},
+	{3, (*session).publishSteadily},
 	{12, (*session).consume},
-	{5, (*session).cancel},
-	{5, (*session).get},
+	{10, (*session).cancel},
+	{8, (*session).get},
 	{14, (*session).settleSome},
 	{10, (*session).settleAndPublish},
 	{6, (*session).recoverChannel},
@@ -49,6 +49,7 @@ var steps = []step{
 	{2, (*session).closeChannel},
 	{1, (*session).closeConnection},
 	{1, (*session).dropConnection},
+	{2, (*session).stopReading},
 	{1, (*session).declareTemporary},
 	{5, (*session).read},
 	{2, (*session).cancelReader},
@@ -56,10 +57,10 @@ var steps = []step{
 	{1, (*session).purge},
 	{1, (*session).pause},
 	{6, (*session).resume},
-	{2, (*session).forceCloseConnection},
+	{4, (*session).forceCloseConnection},
 	{1, (*session).forceCloseConsumer},
 
-	{3, (*session).transferLeader},
+	{6, (*session).transferLeader},
 	{1, (*session).cutNode},
 	{1, (*session).losePackets},
 	{1, (*session).restartNode},
@@ -145,6 +146,12 @@ func startSession(t *testing.T, seed uint64) *session {
 }
 
 func (s *session) takeSteps() {
+	if s.oneIn(3) { // the steps meet messages that are under way
+		s.consume()
+		s.publishSteadily()
+		s.round.busy = true
+		s.runFor(2*s.delay + 5*time.Millisecond)
+	}
 	for left := oneOf(s, 1, 2, 3, 5, 10); left > 0; left-- {
 		lines := len(s.history)
 		for try := 0; try < 10 && len(s.history) == lines; try++ {

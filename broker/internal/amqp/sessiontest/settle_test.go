@@ -121,7 +121,7 @@ func (s *session) settle(last *delivery, how state, multiple bool) {
 // a delivery that was under way.
 func (s *session) recoverChannel() {
 	ch := pick(s, s.channels, func(ch *channel) bool { return ch.tx == nil && len(ch.unsettled) > 0 })
-	if ch == nil || s.round.busy || s.scheduled > 0 {
+	if ch == nil || s.round.busy {
 		return
 	}
 	for _, d := range ch.unsettled {
