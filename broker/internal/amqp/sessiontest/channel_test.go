@@ -46,7 +46,7 @@ func (s *session) openChannels() {
 	}
 }
 
-func (s *session) openChannel(c *connection) {
+func (s *session) openChannel(c *connection) *channel {
 	ch := s.openPlainChannel(c)
 	switch s.random.IntN(5) {
 	case 0:
@@ -56,6 +56,7 @@ func (s *session) openChannel(c *connection) {
 		ch.confirms = true
 		s.call(ch, &frame.ConfirmSelect{})
 	}
+	return ch
 }
 
 func (s *session) openPlainChannel(c *connection) *channel {

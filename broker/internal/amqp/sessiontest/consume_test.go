@@ -71,7 +71,7 @@ func (s *session) consumerTagged(tag string) *consumer {
 }
 
 func (s *session) consume() {
-	ch, q := pick(s, s.channels, (*channel).mayConsume), oneOf(s, s.queues...)
+	ch, q := pick(s, s.channels, (*channel).mayConsume), s.anyQueue()
 	if ch != nil && q.serves(ch) && len(s.consumersOf(q)) < oneOf(s, 1, 3, 4) {
 		s.consumeFrom(ch, q)
 	}
@@ -83,7 +83,7 @@ func (s *session) consumeFrom(ch *channel, q *queue) *consumer {
 	}
 	k := &consumer{ch: ch, queue: q, noAck: s.oneIn(7)}
 	if ch.tx == nil {
-		k.workTime = oneOf[time.Duration](s, 0, 0, 0, 0, 1, 10) * time.Millisecond
+		k.workTime = oneOf[time.Duration](s, 0, 0, 0, 1, 10) * time.Millisecond
 	}
 	s.startConsumer(k)
 	return k
@@ -103,7 +103,7 @@ func (s *session) startConsumer(k *consumer) {
 }
 
 func (s *session) cancel() {
-	k := pick(s, s.consumers, (*consumer).running)
+	k := pick(s, s.consumersOf(s.anyQueue()), (*consumer).running)
 	if k == nil {
 		return
 	}
@@ -160,7 +160,7 @@ func (s *session) checkActive(k *consumer) {
 }
 
 func (s *session) get() {
-	ch, q := s.anyChannel(), oneOf(s, s.queues...)
+	ch, q := s.anyChannel(), s.anyQueue()
 	if ch == nil || !q.serves(ch) || q.singleActive {
 		return
 	}

@@ -58,11 +58,12 @@ func (s *session) awaitNodes() {
 }
 
 func (s *session) transferLeader() {
-	name, to := oneOf(s, s.lastingQueues()...).name, fmt.Sprint("n", 1+s.random.IntN(nodes))
+	q := s.anyQueue()
+	name, to := q.name, fmt.Sprint("n", 1+s.random.IntN(nodes))
 	if s.stream != nil && s.oneIn(3) {
 		name = streamName
 	}
-	if s.round.fault != none || s.Live(name).Leader == to {
+	if s.round.fault != none || q.temporary() || s.Live(name).Leader == to {
 		return
 	}
 	s.beginFault(transfer, "the lead of %s goes from %s to %s", name, s.Live(name).Leader, to)

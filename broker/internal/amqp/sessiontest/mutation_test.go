@@ -20,6 +20,9 @@ type mutation struct {
 	finding    string // a pattern of the failure that it causes
 }
 
+// returnedUnseen matches what becomes of an assigned message that returns: it dies, or it is overtaken.
+const returnedUnseen = "although there was room|is dropped although|is delivered after a later message"
+
 var mutations = []mutation{
 	{
 		name: "a publish overtakes credit", file: "client/manual.go",
@@ -29,12 +32,12 @@ var mutations = []mutation{
 	{
 		name: "a cancel returns assigned messages", file: "client/assigned.go",
 		old: "if k.window == 0 || !k.o.Manual {", new: "if true {",
-		finding: "although there was room|although no client has published",
+		finding: returnedUnseen,
 	},
 	{
 		name: "a change of leader returns assigned messages", file: "client/assigned.go",
 		old: "!k.gate.DropsReturned()", new: "true",
-		finding: "although there was room|although no client has published",
+		finding: returnedUnseen,
 	},
 	{
 		name: "an operator's close drops the messages of gets", file: "internal/operations/close.go",

@@ -56,7 +56,7 @@ func (s *session) anyRoute() route {
 	if s.oneIn(3) {
 		return route{exchange: fanout, queues: s.lastingQueues(), streamed: s.stream != nil}
 	}
-	return s.routeTo(oneOf(s, s.queues...))
+	return s.routeTo(s.anyQueue())
 }
 
 func (s *session) routeTo(q *queue) route {
@@ -79,8 +79,8 @@ func (s *session) publishSteadily() {
 	if ch == nil {
 		return
 	}
-	pause := oneOf[time.Duration](s, 1, 2, 6) * time.Millisecond
-	for i := range oneOf[time.Duration](s, 12, 30) {
+	pause := oneOf[time.Duration](s, 1, 2, 4) * (time.Millisecond + s.delay/4)
+	for i := range oneOf[time.Duration](s, 16, 30) {
 		s.after(i*pause, func() { s.publish(ch, r) })
 	}
 }

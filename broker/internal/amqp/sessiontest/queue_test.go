@@ -139,3 +139,10 @@ func (s *session) queueNamed(name string) *queue {
 func (s *session) lastingQueues() []*queue {
 	return filter(s.queues, func(q *queue) bool { return !q.temporary() })
 }
+
+func (s *session) anyQueue() *queue {
+	if s.oneIn(5) {
+		return oneOf(s, s.queues...)
+	}
+	return s.round.focus
+}

@@ -95,7 +95,8 @@ type session struct {
 
 // round is what has happened since the cluster was last idle. Queues, channels and consumers have such a part too.
 type round struct {
-	busy     bool // a step has done something
+	focus    *queue // most steps concern it, so that they meet
+	busy     bool   // a step has done something
 	fault    severity
 	messages []*message
 }
@@ -146,11 +147,9 @@ func startSession(t *testing.T, seed uint64) *session {
 }
 
 func (s *session) takeSteps() {
-	if s.oneIn(3) { // the steps meet messages that are under way
-		s.consume()
-		s.publishSteadily()
-		s.round.busy = true
-		s.runFor(2*s.delay + 5*time.Millisecond)
+	s.round.focus = oneOf(s, s.queues...)
+	if s.oneIn(3) {
+		s.startLoad()
 	}
 	for left := oneOf(s, 1, 2, 3, 5, 10); left > 0; left-- {
 		lines := len(s.history)
@@ -160,6 +159,17 @@ func (s *session) takeSteps() {
 		s.round.busy = true
 		s.runFor(oneOf[time.Duration](s, 0, 0, 0, 1, 5, 20, 60) * time.Millisecond)
 	}
+}
+
+// startLoad lets the steps of a round meet messages that are under way.
+func (s *session) startLoad() {
+	q := s.round.focus
+	for want := oneOf(s, 0, 1, 2, 2); !q.temporary() && len(s.consumersOf(q)) < want; {
+		s.consumeFrom(s.openChannel(s.anyConnection()), q)
+	}
+	s.publishSteadily()
+	s.round.busy = true
+	s.runFor(3*s.delay + 5*time.Millisecond)
 }
 
 func (s *session) logf(format string, args ...any) {
