@@ -41,8 +41,8 @@ type shardQueue struct {
 	chunks  []*payloadChunk // guarded by mu; frames that wait, oldest first
 	bytes   int             // guarded by mu; of chunks, and of the chunk that is being written
 
-	stream *quic.SendStream // owned by the writer goroutine
-	conn   *endpoint.Conn   // of stream; owned by the writer goroutine
+	stream *quic.SendStream // owned by the writer goroutine while it runs, and otherwise guarded by mu
+	conn   *endpoint.Conn   // of stream; guarded like it
 }
 
 // payloadChunk holds whole frames for one write. Chunks are pooled, so that a queue neither copies its frames when it
@@ -98,10 +98,26 @@ func (q *shardQueue) send(frames []raftstore.Frame) {
 			q.add(f)
 		}
 	}
-	if !q.running && len(q.chunks) > 0 {
-		q.running = true
-		q.p.link.links.work.Go(q.run)
+	if q.running || len(q.chunks) == 0 {
+		return
 	}
+	// A few bytes need no writer, so they do not leave after their entry. The stream's window bounds them.
+	small := q.bytes < bulkWriteMin && q.stream != nil && q.conn == q.p.bodyConn(q.nth)
+	if small && q.stream.TryWriteAll(q.chunks[0].data) == nil {
+		q.sent(q.chunks[0])
+		q.chunks, q.bytes = slices.Delete(q.chunks, 0, 1), 0
+		return
+	}
+	q.running = true
+	q.p.link.links.work.Go(q.run)
+}
+
+// sent counts a chunk that was written, and frees it.
+func (q *shardQueue) sent(c *payloadChunk) {
+	q.p.link.count.sent.payloadFrames.Add(c.frames)
+	q.p.link.count.sent.payloadBytes.Add(uint64(len(c.data)))
+	c.data, c.frames = c.data[:0], 0
+	payloadChunks.Put(c)
 }
 
 // add queues one frame. The caller holds mu.
@@ -132,15 +148,14 @@ func (q *shardQueue) run() {
 		if c == nil {
 			return
 		}
-		if err := q.write(c.data, c.frames); err != nil {
+		if err := q.write(c.data); err != nil {
 			q.p.link.count.failed.Add(c.frames)
 			q.p.fail(Stopping) // the connection has ended, or the peer has stopped reading
 			q.end()
 			continue
 		}
 		written = len(c.data)
-		c.data, c.frames = c.data[:0], 0
-		payloadChunks.Put(c)
+		q.sent(c)
 	}
 }
 
@@ -159,7 +174,7 @@ func (q *shardQueue) next(written int) *payloadChunk {
 
 // write sends a chunk. The frames that were on their way when a bulk connection ended are lost, and the receiver
 // requests their bodies.
-func (q *shardQueue) write(buf []byte, frames uint64) error {
+func (q *shardQueue) write(buf []byte) error {
 	q.p.noteWrite(q.nth, len(buf))
 	c, fallback := q.p.bodyConn(q.nth), q.p.conn[kindPayload]
 	err := q.writeOn(c, buf)
@@ -167,12 +182,7 @@ func (q *shardQueue) write(buf []byte, frames uint64) error {
 		c.Close()
 		err = q.writeOn(fallback, buf)
 	}
-	if err != nil {
-		return err
-	}
-	q.p.link.count.sent.payloadFrames.Add(frames)
-	q.p.link.count.sent.payloadBytes.Add(uint64(len(buf)))
-	return nil
+	return err
 }
 
 // writeOn writes to the shard's stream, which it first moves to a connection if necessary.
