@@ -144,7 +144,10 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 		},
 		Declare: declare.Options{
 			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), MayChange: a.Declare == "admin", Access: n.access,
-			Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
+			Read: n.cluster.Registry.Read, CatchUp: n.cluster.CatchUp,
+			Await: func(ctx context.Context, met func(*control.State) bool) bool {
+				return n.cluster.Registry.Await(ctx, met) == nil
+			},
 			Count: n.ops.CountQueue, Log: n.c.Log.With("port", "amqp"), TemporaryQueues: a.TemporaryQueues,
 			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount, Priorities: a.Priorities,
 			AutoDelete: a.AutoDelete, DeleteAbandoned: n.ops.DeleteAbandoned,

@@ -51,9 +51,18 @@ func argumentsOf(t frame.Table) rabbitspec.Arguments {
 	return list
 }
 
-// serve runs a request, and sends its answer unless the client wants none.
-func (dec *declaring) serve(noWait bool, answer frame.Method, run func(context.Context, *declare.Scope) error) error {
-	ctx, cancel := dec.conn.server.declarer.Begin(dec.ctx)
+// declareRequest is the work of one method.
+type declareRequest func(context.Context, *declare.Scope) error
+
+// serve is serveAtOnce for a request that may depend on a change that the client has just made through another node.
+func (dec *declaring) serve(noWait bool, answer frame.Method, run declareRequest) error {
+	dec.conn.server.declarer.TryCatchUp(dec.ctx)
+	return dec.serveAtOnce(noWait, answer, run)
+}
+
+// serveAtOnce runs a request, and sends its answer unless the client wants none.
+func (dec *declaring) serveAtOnce(noWait bool, answer frame.Method, run declareRequest) error {
+	ctx, cancel := context.WithTimeout(dec.ctx, declare.Timeout)
 	defer cancel()
 	if err := run(ctx, dec.conn.scope()); err != nil {
 		return err
@@ -70,7 +79,11 @@ func count32(n uint64) uint32 { return uint32(min(n, math.MaxUint32)) }
 
 func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
 	ok := &frame.QueueDeclareOk{Queue: m.Queue}
-	return dec.serve(m.NoWait, ok, func(ctx context.Context, s *declare.Scope) (err error) {
+	serve := dec.serve
+	if m.Queue == "" && m.Exclusive && !m.Passive { // no other change can concern a name that is yet to be chosen
+		serve = dec.serveAtOnce
+	}
+	return serve(m.NoWait, ok, func(ctx context.Context, s *declare.Scope) (err error) {
 		var n declare.Counts
 		switch {
 		case m.Queue == replyToName || strings.HasPrefix(m.Queue, routing.ReplyAddressPrefix):

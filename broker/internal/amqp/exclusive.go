@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/declare"
+	"weida/internal/host/wait"
 )
 
 // This file deletes an exclusive queue when its connection has ended. The control leader deletes those of a node that
@@ -70,16 +71,9 @@ func (s *Server) deleteExclusive(ctx context.Context, uids []uint64, from string
 // sweepExclusive deletes the exclusive queues that have outlived their connections, until the server closes. Their
 // deletion has failed for lack of a control majority, or their creation was committed late.
 func (s *Server) sweepExclusive() {
-	ticker := time.NewTicker(sweepInterval)
-	defer ticker.Stop()
 	var queues []control.Queue // the exclusive ones of this process
 	var version uint64         // of the registry that they are from
-	for {
-		select {
-		case <-ticker.C:
-		case <-s.ctx.Done():
-			return
-		}
+	for wait.Sleep(s.ctx, sweepInterval) {
 		process := s.o.Exclusive(0)
 		s.declarer.Read(func(state *control.State) {
 			if state.Version() != version {

@@ -119,7 +119,11 @@ func (e *expirer) current(ctx context.Context, q *engine.Queue) (control.Queue, 
 func (e *expirer) expire(ctx context.Context, q *engine.Queue) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
 	defer cancel()
-	var k control.Queue
+	k, exists := e.registry.QueueOf(uint64(q.ID()))
+	if exists && k.Metadata.DeletionTimestamp == 0 && hasEnded(q, &k) {
+		e.delete(ctx, q, &k) // the control leader refuses that if the record is out of date
+		return 0
+	}
 	left := q.EndUnused(ctx, func() time.Duration {
 		var ok bool
 		if k, ok = e.current(ctx, q); !ok {

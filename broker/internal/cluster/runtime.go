@@ -67,9 +67,9 @@ func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
 // configure writes a command from SetSpec to a queue's log.
 //
 // A policy removes messages, so an outdated one must not replace the current one. A new leader's registry may be older
-// than that of the leader before, and catches up first.
+// than that of the leader before, and catches up first. An exclusive queue has had no other leader.
 func (rt *reconcilerRuntime) configure(ctx context.Context, q *engine.Queue, k *control.Queue, c queue.Command) error {
-	if c.Kind == queue.SetPolicy && rt.peers != nil {
+	if c.Kind == queue.SetPolicy && rt.peers != nil && !k.Spec.IsExclusive() {
 		if !rt.peers.catchUp(ctx) {
 			return errors.New("the delivery policy is not changed until the control group confirms the spec")
 		}

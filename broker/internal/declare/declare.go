@@ -38,8 +38,8 @@ type Options struct {
 	Access *access.Table
 	// Read calls its argument with the node's registry, which that must not change or keep.
 	Read func(func(*control.State))
-	// Changed returns a channel that is closed at the registry's next change.
-	Changed func() <-chan struct{}
+	// Await waits until the registry meets a condition. It returns false if the context ends first.
+	Await func(context.Context, func(*control.State) bool) bool
 	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
 	CatchUp func(context.Context) bool
 	// Count asks a queue's leader for its counts. With keep, the queue counts as used, and the code wire.QueueClosing
@@ -114,9 +114,8 @@ type Scope struct {
 	unboundExchanges map[string]control.ExchangeSpec
 }
 
-// Begin returns the context of a request. It first brings the registry up to date, because the client may just have
-// changed something through another node. Without a control leader, the request goes on with this node's copy.
-func (d *Declarer) Begin(ctx context.Context) (context.Context, context.CancelFunc) {
+// TryCatchUp brings the registry up to date. Without a control leader, the caller soon goes on with this node's copy.
+func (d *Declarer) TryCatchUp(ctx context.Context) {
 	if !d.lacksControlLeader() {
 		brief, cancel := context.WithTimeout(ctx, briefCatchUp)
 		defer cancel()
@@ -124,7 +123,6 @@ func (d *Declarer) Begin(ctx context.Context) (context.Context, context.CancelFu
 			d.catchUpFailed.Store(new(time.Now()))
 		}
 	}
-	return context.WithTimeout(ctx, Timeout)
 }
 
 // lacksControlLeader reports whether the control leader has recently failed to answer.
@@ -137,21 +135,6 @@ func (d *Declarer) lacksControlLeader() bool {
 func (d *Declarer) Reached(version uint32) (ok bool) {
 	d.Read(func(state *control.State) { ok = state.ClusterVersion() >= version })
 	return ok
-}
-
-// Await waits until the registry meets a condition. It returns false if ctx ends first.
-func (d *Declarer) Await(ctx context.Context, cond func(*control.State) bool) (met bool) {
-	for {
-		changed := d.Changed()
-		if d.Read(func(state *control.State) { met = cond(state) }); met {
-			return true
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return false
-		}
-	}
 }
 
 // Exists reports whether find is true of the registry. Only a current registry proves that something is absent, so it

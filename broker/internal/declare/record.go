@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/routing"
 )
 
@@ -126,14 +127,7 @@ func (d declaration) record(ctx context.Context, r requester) error {
 
 // RecordLater records the clients of earlier declarations, until ctx ends.
 func (d *Declarer) RecordLater(ctx context.Context) {
-	ticker := time.NewTicker(recordInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	for wait.Sleep(ctx, recordInterval) {
 		for made, r := range d.unrecorded.list() {
 			if !d.CatchUp(ctx) { // a binding that was removed meanwhile must not be made again
 				break

@@ -13,6 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
+	"weida/internal/host/wait"
 )
 
 // The default limits of one client's temporary queues on a node.
@@ -123,10 +124,7 @@ func (s *Scope) reserveTemporary(ctx context.Context, exclusive bool) (finish fu
 	if exclusive {
 		owner, s.hasExclusive = s.Owner.Connection, true
 	}
-	select {
-	case <-time.After(delay):
-	case <-ctx.Done(): // the creation fails
-	}
+	wait.Sleep(ctx, delay) // if ctx ends, the creation fails
 	return func(uid uint64) { t.finish(client, uid, owner) }, nil
 }
 
