@@ -247,13 +247,8 @@ func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	limit := p.window.high
-	stop := context.AfterFunc(ctx, p.wakeAll)
-	defer stop()
-	for p.window.busy(limit) {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		p.changed.Wait()
+	if err := waitFor(ctx, p.changed, new(error), func() bool { return !p.window.busy(limit) }); err != nil {
+		return err
 	}
 	left := p.flushErr
 	if p.err == nil {
@@ -269,8 +264,8 @@ func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	p.closing = true
 	p.startWriterLocked()
+	p.changed.Broadcast()
 	p.mu.Unlock()
-	p.wakeAll()
 	stop := context.AfterFunc(ctx, p.cancel)
 	late := time.AfterFunc(closeTimeout, p.cancel) // all that remains is for the broker to end the stream
 	p.ended.Wait()

@@ -148,17 +148,12 @@ func (p *Producer) resendable(u *slot) bool {
 // waitForMessage waits until a message needs a new stream. It returns false if the producer closes first. It
 // returns true if the client closes, so that the attempt to reopen ends the producer with ErrClosed.
 func (p *Producer) waitForMessage() bool {
-	defer context.AfterFunc(p.ctx, p.wakeAll)()
 	defer context.AfterFunc(p.c.ctx, p.wakeAll)()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.window.count == 0 && !p.closing && p.ctx.Err() == nil {
-		if p.c.ctx.Err() != nil {
-			return true
-		}
-		p.changed.Wait()
-	}
-	return p.window.count > 0 && p.ctx.Err() == nil
+	ready := func() bool { return p.window.count > 0 || p.closing || p.c.ctx.Err() != nil }
+	_ = waitFor(p.ctx, p.changed, new(error), ready) // the error is that of p.ctx
+	return p.ctx.Err() == nil && (p.window.count > 0 || !p.closing)
 }
 
 // checkResumed checks that the producer can resume on o. The queue must still know the sequences that it confirmed, or

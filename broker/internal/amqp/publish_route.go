@@ -3,7 +3,6 @@ package amqp
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"strconv"
 
 	"weida/broker/client"
@@ -93,7 +92,7 @@ func internalExchange(name string) error {
 // routeToQueues is route for the default exchange.
 func (pub *publishing) routeToQueues(p *publication, keys exchange.Keys, m *client.Message) error {
 	queues := make([]string, 0, 1)
-	for _, key := range slices.Concat([]string{keys.First}, keys.Further) {
+	for _, key := range append([]string{keys.First}, keys.Further...) {
 		queue, err := pub.queueOfKey(key, m, p)
 		if errors.Is(err, errRequesterFull) {
 			p.routed, p.refused = nil, errRequesterFull

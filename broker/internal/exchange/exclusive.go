@@ -31,13 +31,14 @@ func (t *target) finish(c messageCopy, r client.Result, p *client.Producer) {
 		c.finish(&r)
 		return
 	}
+	held := r // only this copy goes to the heap
 	t.router.spawn(func() {
 		for end := time.Now().Add(exclusiveEndWait); time.Now().Before(end) && !t.router.hasEnded(t.queue); {
 			if !wait.Sleep(t.router.ctx, retryInterval) {
 				break
 			}
 		}
-		c.finish(&r)
+		c.finish(&held)
 	})
 }
 

@@ -114,13 +114,10 @@ func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
 		}
 		return
 	}
-	// Close ends the producer at once with a context that has ended. Its error repeats the results of the copies.
-	closed := make(chan struct{})
-	context.AfterFunc(ctx, func() { _ = p.Close(ctx); close(closed) })
 	for first := true; t.awaitCopy(ctx) && t.sendNext(ctx, p, first); first = false {
 	}
 	end(nil)
-	<-closed
+	_ = p.Close(ctx) // it ends at once, because ctx has ended; its error repeats the results of the copies
 }
 
 // isTransient reports whether a queue that refuses a producer may soon take one.

@@ -211,6 +211,7 @@ func (p *producer) open(ctx context.Context, open wire.OpenProducer) (*wire.Open
 
 // read reads messages until the stream ends. It returns an error if the client violated the protocol.
 func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
+	defer p.propose(ctx)
 	for {
 		if !r.Buffered() {
 			p.propose(ctx)
@@ -229,16 +230,13 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			continue
 		}
 		if err != nil {
-			p.propose(ctx)
 			return readError(err)
 		}
 		m, ok := f.(*wire.Publish)
 		if !ok {
-			p.propose(ctx)
 			return &wire.Error{Code: wire.Malformed, Detail: "A producer's stream carries only PUBLISH frames"}
 		}
 		if err := p.engine.CheckOrder(m.Seq); err != nil {
-			p.propose(ctx)
 			return err
 		}
 		if p.session.needsUpgrade(m) {
@@ -421,11 +419,7 @@ func (p *producer) leave() {
 
 // drain waits until every message is answered, or can no longer be answered here. It returns false if ctx ends first.
 func (p *producer) drain(ctx context.Context) bool {
-	for {
-		progress := p.queue.Progress()
-		if p.answeredAll() {
-			return true
-		}
+	for progress := p.queue.Progress(); !p.answeredAll(); progress = p.queue.Progress() {
 		select {
 		case <-progress:
 		case <-p.term.Done(): // the remaining messages get no answer from this node
@@ -436,6 +430,7 @@ func (p *producer) drain(ctx context.Context) bool {
 			return false
 		}
 	}
+	return true
 }
 
 // leaderMoved reports whether a stream ends with err because another replica serves its queue, or soon will.
@@ -446,17 +441,14 @@ func leaderMoved(err *wire.Error) bool { return retry.Is(err, retry.LeaderMoved)
 func (p *producer) awaitAnswers(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, lastAnswersWait)
 	defer cancel()
-	for {
-		progress := p.queue.Progress()
-		if p.answeredAll() {
-			return true
-		}
+	for progress := p.queue.Progress(); !p.answeredAll(); progress = p.queue.Progress() {
 		select {
 		case <-progress:
 		case <-ctx.Done():
 			return p.answeredAll()
 		}
 	}
+	return true
 }
 
 // answeredAll reports whether the outbox has an answer for every message that was read.
