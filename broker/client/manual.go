@@ -173,7 +173,10 @@ func (k *Consumer) drained(a *consumerStream, f *wire.Drained) error {
 	a.manual.drained++
 	a.manual.backlog = f.Ready
 	k.grantLocked(a, 0)
-	k.wakeLocked()
+	k.changed.Broadcast()
+	if k.cancelling {
+		k.wakeLocked()
+	}
 	return nil
 }
 

@@ -17,7 +17,7 @@ import (
 type opened struct {
 	link    *link
 	stream  channel.Stream
-	channel *channel.Channel // stream if it is a channel, and otherwise nil
+	channel channel.Direct // stream if it is a channel or in memory, and otherwise nil
 	frames  *bodystream.FrameStream
 	reader  *wire.Reader
 	answer  wire.Opened
@@ -82,7 +82,7 @@ func (l *link) newStream(ctx context.Context, first wire.Frame) (*opened, error)
 		return nil, l.openError(ctx, err)
 	}
 	o := &opened{link: l, stream: stream, frames: l.bodies.Frames(stream)}
-	o.channel, _ = stream.(*channel.Channel)
+	o.channel, _ = stream.(channel.Direct)
 	o.reader = wire.NewReader(o.frames)
 	switch first.(type) {
 	case *wire.OpenConsumer, *wire.OpenPeek, *wire.OpenPeekAll, *wire.OpenPeekDetails, *wire.OpenReceive:

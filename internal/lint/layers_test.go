@@ -108,7 +108,9 @@ var layerTable = []layer{
 		"log syscall math/rand",
 	},
 	{
-		"broker/internal/memconn", "broker/endpoint broker/internal/transport", "github.com/quic-go/quic-go",
+		"broker/internal/memconn",
+		"broker/endpoint broker/internal/bodystream broker/internal/channel broker/internal/transport",
+		"github.com/quic-go/quic-go",
 		"log syscall math/rand",
 	},
 	{

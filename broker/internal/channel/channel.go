@@ -25,6 +25,12 @@ type Stream interface {
 	Context() context.Context
 }
 
+// Direct is a stream that passes frames without a goroutine of its own: a *Channel, or a stream in memory.
+type Direct interface {
+	SetReceiver(Receiver)
+	TryAppend(frames func([]byte) []byte) bool
+}
+
 // Channel is one channel of a Mux. It behaves like a *quic.Stream, and reports a reset or a stop as a
 // *quic.StreamError. One goroutine at a time may read, and one may write. It is finished once CancelRead and one of
 // Close and CancelWrite have been called.

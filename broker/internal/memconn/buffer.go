@@ -64,6 +64,14 @@ func (q *buffer) take(b []byte) (n int) {
 	return n
 }
 
+// appendTo appends all bytes to b, and keeps them.
+func (q *buffer) appendTo(b []byte) []byte {
+	for c := q.first; c != nil; c = c.next {
+		b = append(b, c.data[c.from:]...)
+	}
+	return b
+}
+
 func (q *buffer) discard() {
 	for q.first != nil {
 		q.removeFirst()

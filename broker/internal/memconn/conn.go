@@ -1,5 +1,5 @@
 // Package memconn connects a client and a node in one process. A connection behaves like a QUIC connection between
-// them, with quic-go's errors, and needs no socket, encryption or goroutine.
+// them, with quic-go's errors, and needs no socket or encryption.
 package memconn
 
 import (
@@ -35,6 +35,7 @@ type Conn struct {
 	closed *sync.Once // shared by both ends
 
 	bidi, uni *streamQueue // the streams that this end opens
+	receivers receivers
 }
 
 // Pair returns the two ends of a new connection to the node with a key. The client has no key, so the Peer of the
@@ -50,6 +51,7 @@ func Pair(nodeKey endpoint.Fingerprint) (client, node *Conn) {
 		bidi: newStreamQueue(1, 0), uni: newStreamQueue(3, math.MaxInt32),
 	}
 	client.other, node.other = node, client
+	client.receivers.changed, node.receivers.changed = newSignal(), newSignal()
 	client.ctx, client.cancel = context.WithCancelCause(context.Background())
 	node.ctx, node.cancel = context.WithCancelCause(context.Background())
 	return client, node

@@ -9,11 +9,13 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 	"weida/broker/internal/memconn"
 	"weida/broker/internal/transport"
 )
@@ -373,5 +375,49 @@ func TestConnectionEnds(t *testing.T) {
 			want("an open", c, func() error { _, err := c.OpenUniStream(); return err })
 		}
 		all.Wait()
+	})
+}
+
+// Bytes keep their order, whether Write or TryAppend adds them, and whether the receiver or Read takes them. The race
+// detector shows if those two run together.
+func TestReceiverAndReadShareAStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, node := memconn.Pair(endpoint.Fingerprint{})
+		defer client.Close()
+		opener, acceptor := ends{t, t.Context(), client, node}.stream()
+		var got []byte
+		var calls, resumes int
+		acceptor.(channel.Direct).SetReceiver(func(data []byte) (int, bool) {
+			calls++
+			if calls%3 == 0 {
+				data = data[:len(data)/2]
+			}
+			got = append(got, data...)
+			return len(data), calls%5 != 0
+		})
+		sent := random(4 << 20)
+		go func() {
+			sizes := rand.New(rand.NewPCG(1, 1))
+			for rest := sent; len(rest) > 0; time.Sleep(time.Duration(sizes.IntN(2))) {
+				part := rest[:min(len(rest), 1<<sizes.IntN(18))]
+				if sizes.IntN(2) == 0 || !opener.(channel.Direct).TryAppend(func(b []byte) []byte { return append(b, part...) }) {
+					must(opener.Write(part))
+				}
+				rest = rest[len(part):]
+			}
+			_ = opener.Close() // the read shows it
+		}()
+		for piece := make([]byte, 5000); ; {
+			n, err := acceptor.Read(piece)
+			got = append(got, piece[:n]...)
+			if errors.Is(err, channel.ErrResume) {
+				resumes++
+			} else if err != nil {
+				break
+			}
+		}
+		if !bytes.Equal(got, sent) || resumes == 0 || resumes != calls/5 {
+			t.Errorf("%d of %d bytes, or other ones, came with %d calls and %d resumes", len(got), len(sent), calls, resumes)
+		}
 	})
 }

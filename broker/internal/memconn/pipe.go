@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/internal/channel"
+
 	"github.com/quic-go/quic-go"
 )
 
@@ -18,9 +20,15 @@ type pipe struct {
 	cancel context.CancelCauseFunc
 
 	mu             sync.Mutex
-	unread         buffer // guarded by mu; at most the window of the reader's connection
+	unread         buffer // guarded by mu; only TryAppend exceeds the window of the reader's connection
 	closed         bool   // guarded by mu; the stream ends after unread
 	reader, writer side   // guarded by mu
+
+	receiver  channel.Receiver // guarded by mu; may be nil
+	due       bool             // guarded by mu; the pipe is in receivers.due
+	receiving bool             // guarded by mu; receiver runs, so read must not return
+	received  sync.Cond        // on mu: receiving has ended
+	resume    bool             // guarded by mu; read is to return channel.ErrResume
 }
 
 // side is the state of a pipe's reader or writer.
@@ -29,11 +37,13 @@ type side struct {
 	changed  signal
 	deadline time.Time // zero for none
 	err      error     // the result of every further call
+	waiting  bool      // a call waits
 }
 
 func newPipe(id quic.StreamID, from, to *Conn) *pipe {
 	p := &pipe{id: id, writer: side{conn: from, changed: newSignal()}, reader: side{conn: to, changed: newSignal()}}
 	p.ctx, p.cancel = context.WithCancelCause(from.ctx)
+	p.received.L = &p.mu
 	return p
 }
 
@@ -66,13 +76,15 @@ func (p *pipe) waitLocked(s *side) {
 		defer timer.Stop()
 		expired = timer.C
 	}
+	s.waiting = true
 	p.mu.Unlock()
-	defer p.mu.Lock()
 	select {
 	case <-s.changed:
 	case <-expired:
 	case <-s.conn.ctx.Done():
 	}
+	p.mu.Lock()
+	s.waiting = false
 }
 
 // yieldLocked lets the other ready goroutines run. The scheduler runs a woken reader next, so each small write would
@@ -94,6 +106,13 @@ func (p *pipe) read(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for {
+		for p.receiving {
+			p.received.Wait()
+		}
+		if p.resume {
+			p.resume = false
+			return 0, channel.ErrResume
+		}
 		if err := p.reader.check(); err != nil {
 			return 0, err
 		}
@@ -120,15 +139,25 @@ func (p *pipe) write(b []byte, added func()) (n int, _ error) {
 			return n, err
 		}
 		if part := min(len(b)-n, p.reader.conn.window-p.unread.size); part > 0 {
-			p.unread.add(b[n : n+part])
+			p.addLocked(b[n : n+part])
 			n += part
-			p.reader.changed.notify()
 			added()
 		}
 		if n == len(b) {
 			return n, nil
 		}
 		p.waitLocked(&p.writer)
+	}
+}
+
+// addLocked adds bytes for the receiver, or else for the reader.
+func (p *pipe) addLocked(b []byte) {
+	p.unread.add(b)
+	if p.receiver == nil || !p.reader.waiting {
+		p.reader.changed.notify()
+	} else if !p.due {
+		p.due = true
+		p.reader.conn.receivers.add(p)
 	}
 }
 

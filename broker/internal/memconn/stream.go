@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/internal/channel"
+
 	"github.com/quic-go/quic-go"
 )
 
@@ -47,7 +49,7 @@ func (s *stream) Context() context.Context { return s.out.ctx }
 
 func (s *stream) Read(p []byte) (int, error) {
 	n, err := s.in.read(p)
-	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, channel.ErrResume) {
 		s.release(holdRead)
 	}
 	return n, err

@@ -125,7 +125,7 @@ func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Re
 // run reads the client's frames. Two goroutines start on demand, and write whole frames. One writes deliveries. The
 // other writes the responses to settles, which must not wait for a large body that the client reads later.
 func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream, r *wire.Reader) *wire.Error {
-	if ch, ok := stream.(*channel.Channel); ok {
+	if ch, ok := stream.(channel.Direct); ok {
 		c.out.use(ch)
 		ch.SetReceiver(func(data []byte) (int, bool) { return c.receiveNow(r, data) })
 	}

@@ -19,7 +19,7 @@ type outbox struct {
 	done    bool               // guarded by mu
 	failed  bool               // guarded by mu; run has ended
 	writing bool               // guarded by mu; run has taken frames that it has not written yet
-	channel *channel.Channel   // guarded by mu; the stream if it is a channel
+	channel channel.Direct     // guarded by mu; the stream if it is a channel or in memory
 	start   func()             // guarded by mu; see onDemand
 }
 
@@ -104,7 +104,7 @@ func (o *outbox) moveLocked(b []byte) []byte {
 }
 
 // use lets flush give frames to c.
-func (o *outbox) use(c *channel.Channel) {
+func (o *outbox) use(c channel.Direct) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.channel = c

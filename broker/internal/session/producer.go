@@ -91,7 +91,7 @@ func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Re
 	var writer sync.WaitGroup
 	writeResponses := p.writeResponses
 	p.out.onDemand(func() { writer.Go(writeResponses) })
-	if c, ok := stream.(*channel.Channel); ok {
+	if c, ok := stream.(channel.Direct); ok {
 		p.out.use(c)
 		c.SetReceiver(func(data []byte) (int, bool) { return p.receiveNow(ctx, r, data) })
 	}
