@@ -180,7 +180,8 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	k.changed = sync.NewCond(&k.mu)
 	k.ctx, k.cancel = context.WithCancel(transport.WithOrigin(context.Background(), transport.OriginOf(ctx)))
 	k.attach(first, nil, nil)
-	k.ended.Go(k.run)
+	k.ended.Add(1)
+	go k.run()
 	return k, nil
 }
 
@@ -402,6 +403,7 @@ func (k *Consumer) Close() {
 	k.wakeAll()
 	k.cancel()
 	if a != nil {
+		a.cancel()
 		if err := a.stream.SetDeadline(deadline); err != nil {
 			abandon(a.stream)
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"weida/broker/internal/bodystream"
 	"weida/broker/wire"
 )
 
@@ -59,6 +60,12 @@ func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 	if k.ending {
 		abandon(o.stream)
 	}
+	if a.channel != nil {
+		a.channel.SetReceiver(func(data []byte) (int, bool) { return k.receiveNow(a, data) })
+	}
+	if stream, ok := o.stream.(bodystream.Pollable); ok {
+		stream.SetNonblocking()
+	}
 	k.stream, k.withdraws, k.policy = a, o.subscribed != nil, wire.Policy{}
 	if k.withdraws {
 		k.reconcileLocked(a)
@@ -89,35 +96,39 @@ func (k *Consumer) grantLocked(a *consumerStream, inHand uint64) {
 	}
 }
 
-// run serves the current stream and its replacements, until one ends for good.
+// run reads the current stream and its replacements, until one ends for good. While a stream in memory has nothing to
+// read, run returns, and the stream calls it again.
 func (k *Consumer) run() {
 	for {
 		a := k.stream
-		cause := k.serve(a)
-		if !k.detach(a, cause) {
-			k.fail(cause)
+		cause := k.readFrames(a)
+		if cause == nil {
+			a.frames.AfterReadable(k.run)
 			return
 		}
-		o, err := k.c.reopen(k.ctx, k.queue, k.o.Patience, a.link, cause, k.opening())
-		if err != nil {
+		k.endStream(a)
+		if err := k.replace(a, cause); err != nil {
 			k.fail(err)
-			return
-		}
-		if !k.attach(o, a, cause) {
-			k.fail(cause)
+			k.ended.Done()
 			return
 		}
 	}
 }
 
-// serve writes and reads until the stream ends, and returns the reason.
-func (k *Consumer) serve(a *consumerStream) error {
-	if a.channel != nil {
-		a.channel.SetReceiver(func(data []byte) (int, bool) { return k.receiveNow(a, data) })
+// replace opens the next stream after one that has ended with cause.
+func (k *Consumer) replace(last *consumerStream, cause error) error {
+	if !k.detach(last, cause) {
+		return cause
 	}
-	stop := context.AfterFunc(k.ctx, a.cancel)
-	err := k.readFrames(a)
-	stop()
+	o, err := k.c.reopen(k.ctx, k.queue, k.o.Patience, last.link, cause, k.opening())
+	if err == nil && !k.attach(o, last, cause) {
+		return cause
+	}
+	return err
+}
+
+// endStream releases a stream whose reading has ended.
+func (k *Consumer) endStream(a *consumerStream) {
 	a.cancel()
 	k.mu.Lock()
 	a.over = true
@@ -126,7 +137,6 @@ func (k *Consumer) serve(a *consumerStream) error {
 	abandon(a.stream)
 	a.writer.Wait()
 	a.finish()
-	return err
 }
 
 func (k *Consumer) fail(err error) {
@@ -164,10 +174,13 @@ func (k *Consumer) write(a *consumerStream) {
 	}
 }
 
-// readFrames handles the broker's frames until the stream ends.
+// readFrames handles the broker's frames, and returns why the stream has ended. It returns nil if a read would block.
 func (k *Consumer) readFrames(a *consumerStream) error {
 	for {
 		f, err := a.reader.Next()
+		if errors.Is(err, bodystream.ErrWouldBlock) {
+			return nil
+		}
 		if err != nil {
 			return k.readEnded(a, err)
 		}

@@ -11,19 +11,28 @@ type pusher struct {
 }
 
 // push implements memory.Push.
-func (k *Consumer) push(ctx context.Context, deliver func(*Delivery), end func(error)) {
+func (k *Consumer) push(ctx context.Context, cancel func(), deliver func(*Delivery), end func(error)) (stop func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.pusher = pusher{ctx: ctx, deliver: deliver, end: end, resting: true}
-	context.AfterFunc(ctx, k.wakeAll)
 	k.wakeLocked()
+	return func() {
+		cancel()
+		k.wakeAll()
+	}
 }
 
 // wakeLocked follows each change that may give pollLocked a result.
 func (k *Consumer) wakeLocked() {
 	k.changed.Broadcast()
-	if k.pusher.resting {
-		k.pusher.resting = false
+	p := &k.pusher
+	if !p.resting {
+		return
+	}
+	p.resting = false
+	if p.ctx.Err() != nil { // thousands of consumers may stop at once, so this starts no goroutine
+		p.end(nil)
+	} else {
 		go k.pushReady()
 	}
 }

@@ -415,7 +415,7 @@ const headMax = 16
 
 const (
 	// readFirst is a Reader's initial buffer size in bytes. It is small, so that a flood of streams costs little.
-	readFirst = 1 << 10
+	readFirst = 256
 	// A frame trickles if it is incomplete after tinyReadsMax consecutive reads of less than tinyReadBytes.
 	tinyReadsMax, tinyReadBytes = 3, 64
 )

@@ -6,7 +6,7 @@ import "sync"
 // and each of them has once carried a burst or a large frame.
 
 // readOwnMax is the size of the largest buffer that an idle Reader keeps, in bytes.
-const readOwnMax = 4 * readFirst
+const readOwnMax = 16 * readFirst
 
 // readSizes are the sizes of the buffers that are borrowed, and readBuffers has a pool of *[]byte for each.
 var (
@@ -18,7 +18,7 @@ var (
 func (r *Reader) grow() {
 	switch {
 	case len(r.buf) < readOwnMax:
-		r.buf = append(make([]byte, 0, readOwnMax), r.buf...)[:readOwnMax]
+		r.buf = append(make([]byte, 0, 4*len(r.buf)), r.buf...)[:4*len(r.buf)]
 	case r.borrowed == nil:
 		r.own = r.buf
 		r.borrow(0)

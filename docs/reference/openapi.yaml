@@ -6992,6 +6992,9 @@ components:
           $ref: "#/components/schemas/MemoryPool"
         outgoing:
           $ref: "#/components/schemas/MemoryPool"
+        consumers:
+          type: integer
+          format: int64
       required:
       - budget
       - incoming

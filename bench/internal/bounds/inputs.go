@@ -127,7 +127,7 @@ var Inputs = []Input{
 			s.routes(s.numbered(0), "", nil)()
 		}
 	}},
-	{"basic.consume, qos and cancel: N consumers", []int{100, 4000, 16_385}, func(s *sender, n int) func() {
+	{"basic.consume, qos and cancel: N consumers", []int{100, 16_384, 16_385}, func(s *sender, n int) func() {
 		s.declare("direct")
 		return func() {
 			s.repeat(n, func(i int) error {

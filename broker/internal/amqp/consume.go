@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"context"
 	"math"
 	"slices"
 	"sync"
@@ -92,6 +93,11 @@ func (con *consuming) consume(m *frame.BasicConsume, q *control.Queue, priority 
 func (con *consuming) start(s *subscription, noWait bool) {
 	con.mu.Lock()
 	defer con.mu.Unlock()
+	if con.byTag == nil {
+		con.byTag = make(map[string]*subscription)
+		con.byID = make(map[credit.ID]*subscription)
+		context.AfterFunc(con.ctx, con.haltAll)
+	}
 	s.listed = true
 	con.hasUrgent = con.hasUrgent || s.prefetch.urgent
 	con.subscriptions.add(s)
@@ -105,15 +111,13 @@ func (con *consuming) start(s *subscription, noWait bool) {
 	s.holds++ // until endConsumer
 	con.conn.countConsumers(1)
 	con.stepLocked(s.change(credit.Started))
-	s.prefetch.push(s.ctx, func(d *client.Delivery) { con.deliver(s, d) }, func(err error) { con.endConsumer(s, err) })
+	s.halt = s.prefetch.push(s.ctx, s.halt, func(d *client.Delivery) { con.deliver(s, d) }, func(failure error) {
+		con.conn.server.endings.start(func() { con.endConsumer(s, failure) })
+	})
 }
 
 // index records a consumer that has been listed. The caller holds conn.turn and mu.
 func (con *consuming) index(s *subscription) {
-	if con.byTag == nil {
-		con.byTag = make(map[string]*subscription)
-		con.byID = make(map[credit.ID]*subscription)
-	}
 	con.byTag[s.tag] = s
 	con.byID[s.id] = s
 	if c := con.conn; s.private {
@@ -195,7 +199,7 @@ func (con *consuming) endConsumer(s *subscription, failure error) {
 	con.conn.countConsumers(-1)
 	con.dropHold(s)
 	if failure != nil {
-		con.consumerFailed(s, failure)
+		go con.consumerFailed(s, failure) // the holder of conn.turn may be waiting for other endings
 	}
 }
 

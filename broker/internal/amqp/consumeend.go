@@ -39,6 +39,15 @@ func (con *consuming) haltShared() (consumes bool) {
 	return consumes
 }
 
+// haltAll tells the idle consumers that the channel's context has ended.
+func (con *consuming) haltAll() {
+	con.mu.Lock()
+	defer con.mu.Unlock()
+	for s := range con.subscriptions {
+		s.halt()
+	}
+}
+
 func (con *consuming) awaitAcks(ctx context.Context) {
 	con.mu.Lock()
 	defer con.mu.Unlock()

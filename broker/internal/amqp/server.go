@@ -84,6 +84,7 @@ type Server struct {
 	accounts    accounts
 	replies     replyQueue
 	readers     nodeReaders
+	endings     endings
 	declarer    *declare.Declarer
 	consumers   atomic.Int64  // of all connections
 	closedLines *rate.Limiter // see logClosed

@@ -160,7 +160,7 @@ func (con *consuming) dropHold(s *subscription) {
 func (con *consuming) dropHoldLocked(s *subscription) {
 	if s.holds--; s.holds == 0 {
 		s.halt()
-		go con.unsubscribe(s)
+		con.conn.server.endings.start(func() { con.unsubscribe(s) })
 	}
 }
 

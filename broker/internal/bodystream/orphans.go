@@ -48,6 +48,16 @@ func (f *FrameStream) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// AfterReadable is that of the stream, which must be a Pollable. The wait counts as a Read.
+func (f *FrameStream) AfterReadable(read func()) {
+	f.handled.Store(f.emptied)
+	f.calls.Add(1)
+	f.stream.(Pollable).AfterReadable(func() {
+		f.calls.Add(1)
+		read()
+	})
+}
+
 // Watch says that the stream does name bodies. None of them is dropped as an orphan before End.
 func (f *FrameStream) Watch() {
 	b := f.bodies

@@ -15,6 +15,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/bodystream"
 	"weida/broker/internal/channel"
 	"weida/broker/internal/memconn"
 	"weida/broker/internal/transport"
@@ -420,4 +421,36 @@ func TestReceiverAndReadShareAStream(t *testing.T) {
 			t.Errorf("%d of %d bytes, or other ones, came with %d calls and %d resumes", len(got), len(sent), calls, resumes)
 		}
 	})
+}
+
+func TestAfterReadableFollowsEachChange(t *testing.T) {
+	for name, change := range map[string]func(e ends, opener, acceptor transport.Stream){
+		"bytes":      func(_ ends, opener, _ transport.Stream) { must(opener.Write([]byte{1})) },
+		"close":      func(e ends, opener, _ transport.Stream) { e.wantIs("close", opener.Close(), nil) },
+		"reset":      func(_ ends, opener, _ transport.Stream) { opener.CancelWrite(1) },
+		"stop":       func(_ ends, _, acceptor transport.Stream) { acceptor.CancelRead(1) },
+		"deadline":   func(e ends, _, s transport.Stream) { e.wantIs("set", s.SetDeadline(time.Now()), nil) },
+		"connection": func(e ends, _, _ transport.Stream) { e.client.Close() },
+	} {
+		for _, early := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				client, node := memconn.Pair(endpoint.Fingerprint{})
+				e, result := ends{t, t.Context(), client, node}, make(chan error)
+				opener, acceptor := e.stream()
+				acceptor.(bodystream.Pollable).SetNonblocking()
+				e.wantIs("a read of nothing", read(acceptor), bodystream.ErrWouldBlock)
+				if early {
+					change(e, opener, acceptor)
+				}
+				acceptor.(bodystream.Pollable).AfterReadable(func() { result <- read(acceptor) })
+				synctest.Wait()
+				if !early {
+					change(e, opener, acceptor)
+				}
+				if errors.Is(<-result, bodystream.ErrWouldBlock) {
+					t.Errorf("%s: the reader starts too early", name)
+				}
+			})
+		}
+	}
 }

@@ -100,6 +100,12 @@ func (p *pipe) receive() {
 	}
 	if left > 0 || p.resume {
 		p.reader.waiting = false
-		p.reader.changed.notify()
+		p.reader.wake()
+	}
+}
+
+func (p *pipe) awaitReceiverLocked() {
+	for p.receiving {
+		p.received.Wait()
 	}
 }

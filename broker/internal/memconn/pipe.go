@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/internal/bodystream"
 	"weida/broker/internal/channel"
 
 	"github.com/quic-go/quic-go"
@@ -24,11 +25,12 @@ type pipe struct {
 	closed         bool   // guarded by mu; the stream ends after unread
 	reader, writer side   // guarded by mu
 
-	receiver  channel.Receiver // guarded by mu; may be nil
-	due       bool             // guarded by mu; the pipe is in receivers.due
-	receiving bool             // guarded by mu; receiver runs, so read must not return
-	received  sync.Cond        // on mu: receiving has ended
-	resume    bool             // guarded by mu; read is to return channel.ErrResume
+	receiver    channel.Receiver // guarded by mu; may be nil
+	due         bool             // guarded by mu; the pipe is in receivers.due
+	receiving   bool             // guarded by mu; receiver runs, so read must not return
+	received    sync.Cond        // on mu: receiving has ended
+	resume      bool             // guarded by mu; read is to return channel.ErrResume
+	nonblocking bool             // guarded by mu
 }
 
 // side is the state of a pipe's reader or writer.
@@ -37,7 +39,8 @@ type side struct {
 	changed  signal
 	deadline time.Time // zero for none
 	err      error     // the result of every further call
-	waiting  bool      // a call waits
+	waiting  bool      // a call waits, or after is set
+	after    func()    // of the reader: the argument of AfterReadable, or nil
 }
 
 func newPipe(id quic.StreamID, from, to *Conn) *pipe {
@@ -60,11 +63,22 @@ func (s *side) check() error {
 	return nil
 }
 
+// wake ends the wait of a call or of after.
+func (s *side) wake() {
+	if s.after == nil {
+		s.changed.notify()
+		return
+	}
+	go s.after()
+	s.after = nil
+	s.waiting = false
+}
+
 // fail sets the result of every further call, unless one is set.
 func (s *side) fail(err error) {
 	if s.err == nil && s.conn.ctx.Err() == nil {
 		s.err = err
-		s.changed.notify()
+		s.wake()
 	}
 }
 
@@ -99,16 +113,14 @@ func (p *pipe) setDeadline(s *side, t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.deadline = t
-	s.changed.notify()
+	s.wake()
 }
 
 func (p *pipe) read(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for {
-		for p.receiving {
-			p.received.Wait()
-		}
+		p.awaitReceiverLocked()
 		if p.resume {
 			p.resume = false
 			return 0, channel.ErrResume
@@ -124,6 +136,9 @@ func (p *pipe) read(b []byte) (int, error) {
 		if n > 0 || len(b) == 0 {
 			p.writer.changed.notify()
 			return n, nil
+		}
+		if p.nonblocking && p.reader.deadline.IsZero() {
+			return 0, bodystream.ErrWouldBlock
 		}
 		p.waitLocked(&p.reader)
 		p.yieldLocked()
@@ -154,7 +169,7 @@ func (p *pipe) write(b []byte, added func()) (n int, _ error) {
 func (p *pipe) addLocked(b []byte) {
 	p.unread.add(b)
 	if p.receiver == nil || !p.reader.waiting {
-		p.reader.changed.notify()
+		p.reader.wake()
 	} else if !p.due {
 		p.due = true
 		p.reader.conn.receivers.add(p)
@@ -173,7 +188,7 @@ func (p *pipe) close() error {
 	}
 	p.closed = true
 	p.writer.fail(quic.ErrStreamClosed)
-	p.reader.changed.notify()
+	p.reader.wake()
 	p.cancel(quic.ErrStreamClosed)
 	return nil
 }

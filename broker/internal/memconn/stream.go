@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/internal/bodystream"
 	"weida/broker/internal/channel"
 
 	"github.com/quic-go/quic-go"
@@ -49,7 +50,9 @@ func (s *stream) Context() context.Context { return s.out.ctx }
 
 func (s *stream) Read(p []byte) (int, error) {
 	n, err := s.in.read(p)
-	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, channel.ErrResume) {
+	goesOn := err == nil || errors.Is(err, bodystream.ErrWouldBlock) || errors.Is(err, channel.ErrResume) ||
+		errors.Is(err, os.ErrDeadlineExceeded)
+	if !goesOn {
 		s.release(holdRead)
 	}
 	return n, err

@@ -54,7 +54,7 @@ func (o *Node) Counters() admin.Counters {
 
 func (o *Node) memoryState() status.Memory {
 	return status.Memory{
-		Budget:   o.c.Memory.Bytes,
+		Budget: o.c.Memory.Bytes, Consumers: o.c.Clients.Consumers(),
 		Incoming: status.MemoryPool(o.c.Memory.Incoming.Stats()), Outgoing: status.MemoryPool(o.c.Memory.Outgoing.Stats()),
 	}
 }

@@ -29,7 +29,7 @@ func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *w
 	noops := 0
 	mux := channel.New(stream, channel.Options{
 		Windows: s.server.windows, Channels: ChannelsMin + extra,
-		Serve: func(c *channel.Channel) { s.stream(ctx, c) },
+		Serve: func(c *channel.Channel) { s.stream(ctx, c, new(cleanup)) },
 		Noop: func() {
 			// The stream waits for these frames alone. The key's other debt would delay the publishes of all channels.
 			if noops++; noops%noopFrames == 0 {

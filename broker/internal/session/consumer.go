@@ -1,7 +1,9 @@
 package session
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"weida/broker/engine"
+	"weida/broker/internal/bodystream"
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -33,6 +36,14 @@ type consumer struct {
 	out      *outbox // responses to settles; deliveries are written between them
 	requests requests
 	notices  bool // the client takes POLICY and TIMED_OUT
+
+	stream     channel.Stream
+	reader     *wire.Reader
+	sessionCtx context.Context
+	ctx        context.Context // ends with sessionCtx, or with the reading
+	cancel     context.CancelFunc
+	writers    sync.WaitGroup
+	cleanup    cleanup
 
 	withdraws       bool            // the client takes SUBSCRIBED
 	decompresses    bool            // the client takes DELIVER_COMPRESSED
@@ -69,15 +80,16 @@ type consumer struct {
 	settled   *sync.Cond        // on mu: settling fell, or ended or failure was set
 	ended     bool              // guarded by mu
 	failure   *wire.Error       // guarded by mu; why the stream ends
-	abort     func()            // ends the reading
 	later     []queue.Effect    // used only by deliver; messages whose damaged body is being repaired from another replica
 
-	startDeliver func() // guarded by mu; runs deliver on a new goroutine; nil before run
-	delivering   bool   // guarded by mu; that goroutine runs or has failed
+	runDeliver func() // guarded by mu; what the goroutine that writes deliveries runs; nil before prepare
+	delivering bool   // guarded by mu; that goroutine runs or has failed
 }
 
-// consume serves a consumer's stream.
-func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Reader, open wire.OpenConsumer) {
+// consume serves a consumer's stream. The consumer takes over the stream's cleanup.
+func (s *session) consume(
+	ctx context.Context, stream channel.Stream, r *wire.Reader, open wire.OpenConsumer, end *cleanup,
+) {
 	opening, opened := openingContext(ctx, stream, &open)
 	c, refused := s.openConsumer(opening, open)
 	abandoned := opening.Err() != nil
@@ -90,82 +102,83 @@ func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Re
 		s.refuse(stream, s.server.locator.gone(q))
 		return
 	}
-	defer q.Leave()
-	c.abort = func() {
-		stream.CancelRead(0)
-		limitWrites(stream)
-	}
-	defer s.forwarder.afterSilence(func() { c.leaveForwarder(stream) })()
-	session := ctx
-	ctx, cancel := context.WithCancel(ctx)
-	defer context.AfterFunc(q.Context(), func() { c.fail(s.server.locator.gone(q)) })()
-	defer context.AfterFunc(c.term.Context(), func() { c.fail(s.server.locator.moved(q)) })()
-	defer context.AfterFunc(s.revoked(), func() {
+	end.add(q.Leave)
+	c.stream, c.reader, c.sessionCtx = stream, r, ctx
+	c.ctx, c.cancel = context.WithCancel(ctx)
+	end.addStop(s.forwarder.afterSilence(func() { c.leaveForwarder(stream) }))
+	end.addStop(context.AfterFunc(ctx, c.stop))
+	end.addStop(context.AfterFunc(q.Context(), func() { c.fail(s.server.locator.gone(q)) }))
+	end.addStop(context.AfterFunc(c.term.Context(), func() { c.fail(s.server.locator.moved(q)) }))
+	end.addStop(context.AfterFunc(s.revoked(), func() {
 		c.fail(s.denial())
-		cancel() // ends a large body that is being delivered
-	})()
-	err := q.RetryWhileFull(ctx, func() error { return c.engine.Attach(open.Credit) })
-	var end *wire.Error
-	switch {
+		c.cancel() // ends a large body that is being delivered
+	}))
+	c.cleanup = end.take()
+	switch err := q.RetryWhileFull(c.ctx, func() error { return c.engine.Attach(open.Credit) }); {
 	case s.denial() != nil:
-		end = s.denial()
+		c.finish(s.denial())
 	case q.LedElsewhere(err):
-		end = s.server.locator.nextLeader(ctx, q)
+		c.finish(s.server.locator.nextLeader(c.ctx, q))
 	case err != nil:
-		end = s.server.locator.refusal(q, err)
+		c.finish(s.server.locator.refusal(q, err))
 	default:
-		end = c.run(ctx, cancel, stream, r)
+		c.prepare()
+		c.run()
 	}
-	q.ProposeDelayed() // the client may be gone, so that only this node has its accepts
-	s.refuse(stream, end)
-	cancel()
-	c.close(session, end)
 }
 
-// run reads the client's frames. Two goroutines start on demand, and write whole frames. One writes deliveries. The
-// other writes the responses to settles, which must not wait for a large body that the client reads later.
-func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream, r *wire.Reader) *wire.Error {
-	if ch, ok := stream.(channel.Direct); ok {
+// prepare lets two goroutines start on demand, and write whole frames. One writes deliveries. The other writes the
+// responses to settles, which must not wait for a large body that the client reads later.
+func (c *consumer) prepare() {
+	if ch, ok := c.stream.(channel.Direct); ok {
 		c.out.use(ch)
-		ch.SetReceiver(func(data []byte) (int, bool) { return c.receiveNow(r, data) })
+		ch.SetReceiver(func(data []byte) (int, bool) { return c.receiveNow(c.reader, data) })
 	}
-	out := &sharedWriter{stream: stream, memory: c.session.server.o.Memory.Outgoing.NewHolder()}
-	var writers sync.WaitGroup
-	stop := func() {
-		c.end()
-		stream.CancelRead(0)
+	if stream, ok := c.stream.(bodystream.Pollable); ok {
+		stream.SetNonblocking()
 	}
-	context.AfterFunc(ctx, stop)
-	deliver := func() {
-		if !c.deliver(ctx, out) {
-			stop()
-		}
-	}
-	c.mu.Lock()
-	c.startDeliver = func() { writers.Go(deliver) }
-	c.mu.Unlock()
-	c.wake()
+	out := &sharedWriter{stream: c.stream, memory: c.session.server.o.Memory.Outgoing.NewHolder()}
 	c.out.onDemand(func() {
-		writers.Go(func() {
+		c.writers.Go(func() {
 			if err := c.out.drain(out); err != nil {
-				stream.CancelRead(0) // the client is gone, so end the reader too
+				c.stream.CancelRead(0) // the client is gone, so end the reader too
 			}
 		})
 	})
-	err := c.read(ctx, r)
-	c.end()
-	cancel()
+	c.mu.Lock()
+	c.runDeliver = func() {
+		if !c.deliver(c.ctx, out) {
+			c.stop()
+		}
+	}
+	c.mu.Unlock()
+	c.wake()
+}
+
+// run reads the client's frames, and ends the stream after the last. While a stream in memory has nothing to read, run
+// returns, and the stream calls it again.
+func (c *consumer) run() {
+	err := c.read(c.ctx, c.reader)
+	if err == nil && errors.Is(c.readErr, bodystream.ErrWouldBlock) {
+		c.readErr = nil
+		c.stream.(bodystream.Pollable).AfterReadable(c.run)
+		return
+	}
+	c.stop()
+	c.cancel()
 	c.out.close()
-	limitWrites(stream) // its deliveries return to the queue even if the client does not read
-	writers.Wait()
-	stream.CancelRead(0)
-	if failure := c.failed(); failure != nil {
-		return failure
-	}
-	if err == nil {
-		return c.session.whyNoWork()
-	}
-	return err
+	limitWrites(c.stream) // its deliveries return to the queue even if the client does not read
+	c.writers.Wait()
+	c.finish(cmp.Or(c.failed(), err, c.session.whyNoWork()))
+}
+
+// finish ends the stream with an error, which may be nil.
+func (c *consumer) finish(why *wire.Error) {
+	c.queue.ProposeDelayed() // the client may be gone, so that only this node has its accepts
+	c.session.refuse(c.stream, why)
+	c.cancel()
+	c.close(c.sessionCtx, why)
+	c.cleanup.run()
 }
 
 // sharedWriter serializes the writes of several goroutines. A failed write may leave a partial frame, so it resets the
@@ -252,7 +265,8 @@ func (c *consumer) fail(err *wire.Error) {
 	}
 	c.mu.Unlock()
 	c.settled.Broadcast()
-	c.abort()
+	c.stream.CancelRead(0)
+	limitWrites(c.stream)
 }
 
 func (c *consumer) failed() *wire.Error {
@@ -261,11 +275,13 @@ func (c *consumer) failed() *wire.Error {
 	return c.failure
 }
 
-func (c *consumer) end() {
+// stop ends the reading, and starts no further writer of deliveries.
+func (c *consumer) stop() {
 	c.mu.Lock()
 	c.ended = true
 	c.mu.Unlock()
 	c.settled.Broadcast()
+	c.stream.CancelRead(0)
 }
 
 // Event implements engine.ConsumerStream.

@@ -65,7 +65,7 @@ func TestSupersededConsumerLetsGo(t *testing.T) {
 	var aborted bool
 	key := newThrottle()
 	s := &session{caller: caller{throttle: key}}
-	c := &consumer{session: s, wakeup: make(chan struct{}, 1), abort: func() { aborted = true }}
+	c := &consumer{session: s, wakeup: make(chan struct{}, 1), stream: stoppedStream{stopped: &aborted}}
 	c.settled = sync.NewCond(&c.mu)
 	for k := range uint64(1000) {
 		c.Event(queue.Effect{Kind: queue.Assigned, Offset: k})
@@ -84,7 +84,7 @@ func TestSupersededConsumerLetsGo(t *testing.T) {
 func TestUnusedStreamLeavesDeliveriesOpen(t *testing.T) {
 	key := newThrottle()
 	s := &session{caller: caller{throttle: key}}
-	c := &consumer{session: s, wakeup: make(chan struct{}, 1), abort: func() {}, readErr: &quic.StreamError{}}
+	c := &consumer{session: s, wakeup: make(chan struct{}, 1), stream: noStream{}, readErr: &quic.StreamError{}}
 	c.settled = sync.NewCond(&c.mu)
 	if !c.expectsResume(nil) {
 		t.Error("a stream that is reset before its attach is applied ends the subscription")
@@ -95,3 +95,11 @@ func TestUnusedStreamLeavesDeliveriesOpen(t *testing.T) {
 		t.Errorf("an overtaken stream ends with %v, and its key has a debt of %v", end, key.debt())
 	}
 }
+
+// stoppedStream notes that its reading was stopped.
+type stoppedStream struct {
+	noStream
+	stopped *bool
+}
+
+func (s stoppedStream) CancelRead(quic.StreamErrorCode) { *s.stopped = true }

@@ -23,6 +23,7 @@ type counters struct {
 	delivered         atomic.Uint64
 	settled           atomic.Uint64
 	bodyBytes         atomic.Int64 // of large bodies being received
+	consumers         atomic.Int64 // open streams, also forwarded ones
 
 	mu       sync.Mutex
 	refusals map[wire.Code]uint64 // guarded by mu
@@ -90,3 +91,6 @@ func (s *Server) Counters() status.Counters {
 	c.mu.Unlock()
 	return out
 }
+
+// Consumers returns how many consumers the node serves or forwards.
+func (s *Server) Consumers() int64 { return s.counters.consumers.Load() }

@@ -23,9 +23,9 @@ func (c *consumer) wake() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.delivering && !c.ended && c.startDeliver != nil {
+	if !c.delivering && !c.ended && c.runDeliver != nil {
 		c.delivering = true
-		c.startDeliver()
+		c.writers.Go(c.runDeliver)
 	}
 }
 

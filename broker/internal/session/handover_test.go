@@ -146,7 +146,7 @@ func TestJoiningNodeForwardsTheToken(t *testing.T) {
 	d.server.StopForwarding() // the frame is not sent
 	s := &session{server: d.server, caller: caller{key: key, single: true, throttle: newThrottle()}}
 	open := &wire.OpenConsumer{Queue: "far", Notices: true, Withdraws: true, Token: 7}
-	if s.admit(t.Context(), discardingStream{}, nil, open); open.Token != 7 {
+	if s.admit(t.Context(), discardingStream{}, nil, open, new(cleanup)); open.Token != 7 {
 		t.Errorf("the frame has become %+v", open)
 	}
 }

@@ -211,7 +211,7 @@ func TestCommandsWhenLeadershipEnds(t *testing.T) {
 func TestSettleDuringLeaderChange(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
-	c := &consumer{session: &session{server: d.server}, queue: d.q, abort: func() {}}
+	c := &consumer{session: &session{server: d.server}, queue: d.q, stream: noStream{}}
 	c.settled = sync.NewCond(&c.mu)
 	c.engine, _ = d.q.NewConsumer(d.q.Leadership().Local, "s", c)
 	d.full = &raftstore.NotLeaderError{Group: 9, Term: 6}

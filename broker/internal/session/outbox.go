@@ -13,7 +13,7 @@ import (
 type outbox struct {
 	mu      sync.Mutex
 	wakeup  chan struct{}      // signals that there is something to write, or that the outbox is closed
-	drained *sync.Cond         // on mu: buf was taken, or run has ended
+	drained sync.Cond          // on mu: buf was taken, or run has ended
 	buf     []byte             // guarded by mu
 	last    wire.EvidenceFrame // guarded by mu; the evidence range that can still grow; Count is 0 if none
 	done    bool               // guarded by mu
@@ -25,7 +25,7 @@ type outbox struct {
 
 func newOutbox() *outbox {
 	o := &outbox{wakeup: make(chan struct{}, 1)}
-	o.drained = sync.NewCond(&o.mu)
+	o.drained.L = &o.mu
 	return o
 }
 

@@ -56,10 +56,8 @@ func (s *session) serve(ctx context.Context) {
 		if err != nil {
 			break
 		}
-		streams.Go(func() {
-			defer stream.ReleaseStreamCredit()
-			s.stream(ctx, stream)
-		})
+		streams.Add(1)
+		go s.stream(ctx, stream, &cleanup{streams.Done, stream.ReleaseStreamCredit})
 	}
 	if s.server.work.Err() != nil && conn.Context().Err() == nil { // the node stops
 		bodies.Go(func() { s.refuseStreams(ctx) })
@@ -105,13 +103,17 @@ func (s *session) refuseUnread(stream channel.Stream, why *wire.Error) {
 // stopping returns the error for a stream that ends because the node stops.
 func stopping() *wire.Error { return &wire.Error{Code: wire.Stopping} }
 
-// stream serves one stream or channel. Its first frame says what it is for.
-func (s *session) stream(ctx context.Context, stream channel.Stream) {
-	defer stream.CancelRead(0)
-	defer func() { _ = stream.Close() }() // fails only if the stream has ended already
+// stream serves one stream or channel, and then runs end. Its first frame says what it is for. Only a consumer in this
+// process goes on after stream has returned.
+func (s *session) stream(ctx context.Context, stream channel.Stream, end *cleanup) {
+	defer end.run()
+	end.add(func() {
+		_ = stream.Close() // fails only if the stream has ended already
+		stream.CancelRead(0)
+	})
 	// A stopping node reads what has arrived, and no more.
 	keepReading := context.AfterFunc(s.server.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })
-	defer keepReading()
+	end.addStop(keepReading)
 	frames := s.bodies.Frames(stream)
 	r := wire.NewReader(frames)
 	r.Trickled = func() { wait.Sleep(ctx, trickleWait) } // wait for more bytes, so that one wake-up reads many
@@ -160,13 +162,16 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	case *wire.OpenProducer, *wire.OpenExchange:
 		frames.Watch()
 		defer frames.End()
+	case *wire.OpenConsumer:
+		s.server.counters.consumers.Add(1)
+		end.add(func() { s.server.counters.consumers.Add(-1) })
 	}
-	carried = as.admit(ctx, stream, r, f)
+	carried = as.admit(ctx, stream, r, f, end)
 }
 
 // admit checks the permission for a stream's first frame, and serves or forwards the stream. The check comes before
 // the queue is looked up, so a refusal says nothing about the queue. It returns the stream's caller.carried.
-func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame) (carried bool) {
+func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame, end *cleanup) bool {
 	n, ok := needOf(f)
 	if !ok {
 		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A stream cannot start with " + f.Type().String()})
@@ -180,7 +185,7 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 	if s == nil {
 		return false
 	}
-	defer release()
+	end.add(release)
 	var to *wire.Redirect
 	if s.single && n != (need{}) && n.action != publishToExchange {
 		if _, _, refused := s.server.locator.find(ctx, n.queue); refused != nil {
@@ -191,7 +196,7 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 	if to != nil {
 		s.forward(ctx, stream, r, f, to)
 	} else {
-		s.dispatch(ctx, stream, r, f)
+		s.dispatch(ctx, stream, r, f, end)
 	}
 	return s.carried
 }
@@ -240,14 +245,14 @@ func (s *session) first(ctx context.Context, r *wire.Reader) (as *session, f wir
 	return as, f, nil
 }
 
-func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame) {
+func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame, end *cleanup) {
 	switch f := f.(type) {
 	case *wire.OpenProducer:
 		s.produce(ctx, stream, r, *f)
 	case *wire.OpenExchange:
 		s.produceToExchange(ctx, stream, r, *f)
 	case *wire.OpenConsumer:
-		s.consume(ctx, stream, r, *f)
+		s.consume(ctx, stream, r, *f, end)
 	case *wire.OpenPeek:
 		s.peek(ctx, stream, *f, f.Type())
 	case *wire.OpenPeekAll:

@@ -7,7 +7,12 @@ type Memory struct {
 	Budget   int64      `json:"budget"`   // bytes
 	Incoming MemoryPool `json:"incoming"` // messages on their way to a queue
 	Outgoing MemoryPool `json:"outgoing"` // messages on their way to a consumer
+	// Consumers are those of all protocols that the node serves or forwards. No pool counts their memory.
+	Consumers int64 `json:"consumers,omitempty"`
 }
+
+// consumerBytes is about what an idle consumer takes on a node.
+const consumerBytes = 24 << 10
 
 // MemoryPool is the state of one pool.
 type MemoryPool struct {
@@ -18,11 +23,11 @@ type MemoryPool struct {
 	Full    bool   `json:"full"`    // the pool slows clients down, or has done so within the last seconds
 }
 
-// ReasonMemory is the reason of the notice about a node that slows clients down to stay within its memory budget.
-// Nothing is lost, so the notice does not make the cluster unhealthy.
+// ReasonMemory is the reason of the notice about a node that slows clients down to stay within its memory budget, or
+// whose consumers endanger it. Nothing is lost, so the notice does not make the cluster unhealthy.
 const ReasonMemory = "Memory"
 
-// memoryNotices lists the full pools of all nodes.
+// memoryNotices lists the full pools of all nodes, and the nodes whose consumers take over half of their budget.
 func (c *Cluster) memoryNotices() (list []Notice) {
 	for i := range c.Facts {
 		f := &c.Facts[i]
@@ -38,6 +43,13 @@ func (c *Cluster) memoryNotices() (list []Notice) {
 		}
 		note(f.Memory.Incoming, "publishers", "publish less at a time")
 		note(f.Memory.Outgoing, "consumers", "give consumers that read slowly a prefetch count")
+		if m := &f.Memory; m.Budget > 0 && m.Consumers*consumerBytes > m.Budget/2 {
+			list = append(list, Notice{
+				Object: "node/" + c.nameOf(f), State: "running", Reason: ReasonMemory,
+				Message: fmt.Sprintf("its %d consumers take about %d MiB of its memory budget of %d MiB; use fewer "+
+					"consumers, or give the node more memory", m.Consumers, m.Consumers*consumerBytes>>20, m.Budget>>20),
+			})
+		}
 	}
 	return list
 }

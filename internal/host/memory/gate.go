@@ -20,9 +20,11 @@ type Gate[D any] interface {
 	Opened(Push[D])
 }
 
-// Push makes a consumer call deliver for each delivery in order, until ctx or the consumer ends. The consumer then
-// calls end with its error, or with nil. Both may block. Their goroutine exists only while there is work.
-type Push[D any] func(ctx context.Context, deliver func(D), end func(error))
+// Push makes a consumer call deliver for each delivery in order, on a goroutine that exists only while there is work.
+// After the last one, the consumer calls end with its error or nil. end must not block.
+//
+// The deliveries end with ctx, but an idle consumer does not watch it. The result calls cancel and tells the consumer.
+type Push[D any] func(ctx context.Context, cancel func(), deliver func(D), end func(error)) (stop func())
 
 type gateKey struct{}
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -200,5 +201,31 @@ func TestHeadersCountAgainstTheBudget(t *testing.T) {
 		r.Check(stalled.socket.Close())
 		r.awaitCounts(q, messages, 0)
 		r.awaitEmptyPools()
+	})
+}
+
+func TestStatusWarnsOfManyConsumers(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := startWithPools(t, 1<<20)
+		queue, conn := r.backlog(control.QueueSpec{}, 0), r.connect(0)
+		notices := func() []status.Notice {
+			cluster, err := adminclient.New("http://" + r.Nodes[0].AdminAddr().String()).Cluster(r.Ctx)
+			r.Check(err)
+			return cluster.Notices
+		}
+		const harmless = 128 // they take half of the budget of 6 MiB
+		for range harmless {
+			r.subscribe(r.channel(conn), queue)
+		}
+		if list := notices(); len(list) != 0 {
+			t.Errorf("%d consumers cause the notices %+v", harmless, list)
+		}
+		r.subscribe(r.channel(conn), queue)
+		r.Until("status warns", func() bool {
+			list := notices()
+			return len(list) == 1 && list[0].Reason == status.ReasonMemory && strings.Contains(list[0].Message, "129 consumers")
+		})
+		r.Check(conn.Close())
+		r.Until("the warning ends", func() bool { return len(notices()) == 0 && r.memory().Consumers == 0 })
 	})
 }
