@@ -28,7 +28,7 @@ type consumerRound struct {
 	held     int  // its unsettled deliveries when the round began
 	room     int  // for further ones, at that time
 	limit    span // of its own prefetch count
-	lowered  bool // a prefetch count has fallen
+	lowered  bool // a basic.qos may have taken back credit
 	forced   bool // an operator has closed it
 	received []*entry
 	settled  int

@@ -97,6 +97,7 @@ func (s *session) isolate(node int) {
 		return isolated(from, to) || (!forwarding && (from == relay.Client || to == relay.Client))
 	}})
 	if !forwarding {
+		s.round.cutOff = true
 		s.after(recoveryTime, func() {
 			if s.Nodes[node] == nil {
 				s.beginFault(outage, "n%d is still stopping", node+1)

@@ -42,6 +42,11 @@ func (e *entry) certainly(states ...state) bool {
 	return slices.ContainsFunc(e.deliveriesIn(states...), (*delivery).certain)
 }
 
+// mayHaveFailed reports whether the message may have returned because its settle was lost.
+func (e *entry) mayHaveFailed() bool {
+	return slices.ContainsFunc(e.deliveries, func(d *delivery) bool { return !d.certain() && !d.ch.round.forced })
+}
+
 func (q *queue) ready() int {
 	return len(filter(q.entries, func(e *entry) bool { return e.place == ready }))
 }

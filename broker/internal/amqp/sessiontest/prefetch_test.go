@@ -22,6 +22,13 @@ func (v *span) include(count int) { *v = span{min(v.low, count), max(v.high, cou
 // mayConsume reports whether the effect of a basic.qos and a basic.consume can be foreseen.
 func (ch *channel) mayConsume() bool { return !ch.prefetch.waiting && !ch.conn.stalled }
 
+// preparesConsumer reports whether a publish could now delay a basic.consume until its count has been applied to the
+// running consumers.
+func (ch *channel) preparesConsumer() bool {
+	_, asks := ch.request.(*frame.BasicQos)
+	return asks && ch.prefetch.waiting
+}
+
 // take returns the count of a new consumer.
 func (p *prefetch) take() int {
 	p.taken = true
@@ -79,7 +86,7 @@ func (s *session) changeGlobalPrefetch() {
 		return
 	}
 	for _, k := range s.limitedOn(ch) {
-		k.round.lowered = k.round.lowered || count < ch.prefetch.global
+		k.round.lowered = k.round.lowered || count < ch.prefetch.global || (k.shares && count != unlimited)
 	}
 	ch.round.global.include(count)
 	s.call(ch, &frame.BasicQos{PrefetchCount: uint16(count % unlimited), Global: true})

@@ -81,7 +81,11 @@ func (s *session) publishSteadily() {
 	}
 	pause := oneOf[time.Duration](s, 1, 2, 4) * (time.Millisecond + s.delay/4)
 	for i := range oneOf[time.Duration](s, 16, 30) {
-		s.after(i*pause, func() { s.publish(ch, r) })
+		s.after(i*pause, func() {
+			if !slices.ContainsFunc(ch.conn.channels, (*channel).preparesConsumer) {
+				s.publish(ch, r)
+			}
+		})
 	}
 }
 

@@ -6,6 +6,10 @@ import "slices"
 // It does know how much credit each consumer had been promised by then. A consumer that has received less by the end of
 // the round had room all the time.
 
+// leastCredit is how much of a consumer's room a queue without bounds is sure to know of. Beyond it, the node may save
+// a small step for later, or fetch fewer messages ahead.
+const leastCredit = 4
+
 // credits says how many deliveries each consumer has room for, counted from the beginning of the round.
 type credits map[*consumer]int
 
@@ -33,7 +37,7 @@ func (s *session) promisedCredit(q *queue, publisher *connection) credits {
 func (s *session) reliableCredit(q *queue, promised credits) credits {
 	consumers := s.consumersOf(q)
 	late := q.round.newLeader && s.round.fault >= disruption
-	if late || q.round.paused || (q.singleActive && q.reordered) {
+	if late || s.round.cutOff || q.round.paused || (q.singleActive && q.reordered) {
 		return nil
 	}
 	if q.singleActive && len(consumers) > 1 {
@@ -43,6 +47,8 @@ func (s *session) reliableCredit(q *queue, promised credits) credits {
 	for _, k := range consumers {
 		switch {
 		case !k.running() || s.mayReturnUnseen(k):
+		case !q.bounded():
+			reliable[k] = min(max(k.round.room, promised[k]), leastCredit)
 		case q.round.newLeader || s.round.fault > transfer: // a publish then does not wait for credit
 			reliable[k] = k.round.room
 		default:
@@ -93,7 +99,7 @@ func (s *session) auditDrop(e *entry) {
 	if q.maxLength == unlimited || q.refuses {
 		s.failf("%s is lost", e)
 	}
-	returned := q.round.requeued || s.round.fault == outage ||
+	returned := q.round.requeued || s.round.fault == outage || slices.ContainsFunc(q.entries, (*entry).mayHaveFailed) ||
 		slices.ContainsFunc(q.round.gets, (*channel).uncertain) ||
 		slices.ContainsFunc(s.consumersOf(q), func(k *consumer) bool {
 			return s.mayLoseCredit(k) || (s.mayReturnUnseen(k) && !k.ch.round.forced)

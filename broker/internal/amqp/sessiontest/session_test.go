@@ -97,6 +97,7 @@ type session struct {
 type round struct {
 	focus    *queue // most steps concern it, so that they meet
 	busy     bool   // a step has done something
+	cutOff   bool   // no node could forward, so a leader may have stopped assigning to remote consumers
 	fault    severity
 	messages []*message
 }
