@@ -104,3 +104,21 @@ func TestQueueThatDropsMessagesLearnsOfAcksOnce(t *testing.T) {
 		t.Errorf("the queue that drops has had %d syncs, and the other one %d", drops.syncs, keeps.syncs)
 	}
 }
+
+func TestCommitGivesNoCreditBeyondALoweredCount(t *testing.T) {
+	for _, global := range []bool{false, true} {
+		ch := newChannel(t.Fatalf)
+		p := ch.consume(Options{Urgent: true})
+		for range 4 {
+			ch.arrive(p, 1)
+		}
+		ch.qos(Qos{Count: 2, Global: global})
+		for _, want := range []uint64{0, 0, 1, 2} {
+			p.committing++
+			ch.change(p, Committing)
+			if p.unusedCredit() != want {
+				t.Errorf("with global %t, %d acks give credit for %d, want %d", global, p.committing, p.unusedCredit(), want)
+			}
+		}
+	}
+}

@@ -10,7 +10,7 @@ func (f *Flow) creditOf(c *consumer) Action {
 			total = min(total, c.ended+c.committing+limit)
 		}
 		if f.shared.limit > 0 {
-			total = min(total, c.ended+c.committing+c.open+f.shared.placesFor(c))
+			total = min(total, c.ended+c.open+f.shared.placesFor(c))
 		}
 	}
 	return Action{Kind: Allow, Consumer: c.id, Total: total, ForSmall: !burst && c.arrived == 0 && total > FirstWindow}

@@ -28,12 +28,14 @@ func (q *sharedCount) freePlace() {
 	q.stuck = false
 }
 
-// placesFor returns the free places that a consumer may have credit for.
+// placesFor returns the places that a consumer may have credit for. They are free, or its running commit frees them. A
+// count that has fallen may be below the open deliveries, so not every settle frees a place.
 func (q *sharedCount) placesFor(c *consumer) uint64 {
-	if q.full() || (q.passedOver > 0 && !c.passedOver) {
-		return 0
+	places := q.limit - min(q.limit, q.open-c.committing)
+	if q.passedOver > 0 && !c.passedOver {
+		return min(places, c.committing)
 	}
-	return q.limit - q.open
+	return places
 }
 
 func (q *sharedCount) passOver(c *consumer) {
