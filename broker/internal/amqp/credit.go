@@ -124,7 +124,7 @@ func (con *consuming) performLocked(a credit.Action) {
 func (con *consuming) admit(o openDelivery) bool {
 	s, arrived := o.from, o.from.change(credit.Arrived)
 	arrived.Cost = o.cost
-	arrived.Urgent = o.cost > credit.SmallCost && s.prefetch.isUrgent(o.delivery)
+	arrived.Urgent = s.prefetch.DropsReturned() && s.prefetch.isUrgent(o.delivery)
 	con.mu.Lock()
 	defer con.mu.Unlock()
 	s.undecided = true

@@ -82,22 +82,27 @@ func TestPublishDoesNotOvertakeAnAck(t *testing.T) {
 
 // One ack is a small step beside the unused credit.
 func TestBurstFindsTheRoomOfAnEarlierAck(t *testing.T) {
-	virtual.Test(t, func(t *testing.T) {
-		const prefetch = 20
-		r := start(t, 1)
-		q := r.backlog(control.QueueSpec{Delivery: control.DeliveryPolicy{TTLZero: true}}, 0)
-		_, deliveries := r.consumeWith(r.connect(0), q, prefetch, nil)
-		r.store(q, []byte("0"))
-		r.Check(r.expect(deliveries, false, 0).Ack(false))
-		r.wantHeld(q, 0)
-		p := r.channel(r.connect(0))
-		r.Check(p.Tx())
-		for range prefetch {
-			r.Check(p.Publish("", q, false, false, amqp091.Publishing{}))
-		}
-		r.Check(p.TxCommit())
-		r.wantHeld(q, prefetch)
-	})
+	for name, c := range dropping {
+		virtual.Run(t, name, func(t *testing.T) {
+			const prefetch = 20
+			r := start(t, 1)
+			q := r.backlog(control.QueueSpec{Delivery: c.policy}, 0)
+			_, deliveries := r.consumeWith(r.connect(0), q, prefetch, nil)
+			p := r.channel(r.connect(0))
+			r.Check(p.Tx())
+			publish := func(n int) {
+				for range n {
+					r.Check(p.Publish("", q, false, false, amqp091.Publishing{Expiration: c.expiration}))
+				}
+				r.Check(p.TxCommit())
+			}
+			publish(1)
+			r.Check(receive(r, deliveries).Ack(false))
+			r.wantHeld(q, 0)
+			publish(prefetch)
+			r.wantHeld(q, prefetch)
+		})
+	}
 }
 
 // A worker with a prefetch count of 1 acknowledges each message, and publishes another one to its full queue.

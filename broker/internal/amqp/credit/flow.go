@@ -45,6 +45,7 @@ type consumer struct {
 
 	window     window
 	passedOver bool // a full channel has refused its delivery, so it gets the next free place
+	hadUrgent  bool // an urgent message has arrived, so the next ones may be urgent too
 	syncDue    bool // it has a syncTimer
 }
 
@@ -122,6 +123,7 @@ func (f *Flow) change(e Change) {
 		f.consumers = slices.Delete(f.consumers, i, i+1)
 	case Arrived:
 		c.arrived++
+		c.hadUrgent = c.hadUrgent || e.Urgent
 		c.window.measure(e.Cost, e.Urgent)
 		f.waiting = append(f.waiting, c)
 	case Returned:
