@@ -42,7 +42,7 @@ type consumer struct {
 	sessionCtx context.Context
 	ctx        context.Context // ends with sessionCtx, or with the reading
 	cancel     context.CancelFunc
-	writers    sync.WaitGroup
+	deliverer  sync.WaitGroup
 	cleanup    cleanup
 
 	withdraws       bool            // the client takes SUBSCRIBED
@@ -131,20 +131,13 @@ func (s *session) consume(
 // responses to settles, which must not wait for a large body that the client reads later.
 func (c *consumer) prepare() {
 	if ch, ok := c.stream.(channel.Direct); ok {
-		c.out.use(ch)
 		ch.SetReceiver(func(data []byte) (int, bool) { return c.receiveNow(c.reader, data) })
 	}
 	if stream, ok := c.stream.(bodystream.Pollable); ok {
 		stream.SetNonblocking()
 	}
 	out := &sharedWriter{stream: c.stream, memory: c.session.server.o.Memory.Outgoing.NewHolder()}
-	c.out.onDemand(func() {
-		c.writers.Go(func() {
-			if err := c.out.drain(out); err != nil {
-				c.stream.CancelRead(0) // the client is gone, so end the reader too
-			}
-		})
-	})
+	c.out.start(c.stream, out)
 	c.mu.Lock()
 	c.runDeliver = func() {
 		if !c.deliver(c.ctx, out) {
@@ -166,9 +159,9 @@ func (c *consumer) run() {
 	}
 	c.stop()
 	c.cancel()
-	c.out.close()
 	limitWrites(c.stream) // its deliveries return to the queue even if the client does not read
-	c.writers.Wait()
+	c.out.close()
+	c.deliverer.Wait()
 	c.finish(cmp.Or(c.failed(), err, c.session.whyNoWork()))
 }
 

@@ -25,7 +25,7 @@ func (c *consumer) wake() {
 	defer c.mu.Unlock()
 	if !c.delivering && !c.ended && c.runDeliver != nil {
 		c.delivering = true
-		c.writers.Go(c.runDeliver)
+		c.deliverer.Go(c.runDeliver)
 	}
 }
 

@@ -87,21 +87,12 @@ func (s *session) produceToExchange(ctx context.Context, stream channel.Stream, 
 		s.refuse(stream, refused)
 		return
 	}
-	if c, ok := stream.(*channel.Channel); ok {
-		p.out.use(c)
-	}
+	p.out.start(stream, stream)
 	p.out.add(&wire.Opened{
 		Offer: wire.Accepted(), MessageMax: uint64(min(wire.RoutedBodyMax, s.server.o.MessageMax)),
 		InFlight: ExchangeInFlightMax, InFlightSize: InFlightBytesMax,
 	})
 	p.out.flush()
-	var writer sync.WaitGroup
-	writer.Go(func() {
-		if err := p.out.run(stream); err != nil {
-			stream.CancelRead(0) // the client is gone, so end the reader too
-			stream.CancelWrite(0)
-		}
-	})
 	err := p.read(r)
 	p.pending.Wait()
 	answered()
@@ -112,7 +103,6 @@ func (s *session) produceToExchange(ctx context.Context, stream channel.Stream, 
 		p.out.add(s.lastFrame(err))
 	}
 	p.out.close()
-	writer.Wait()
 }
 
 func (p *exchangeProducer) open(f wire.OpenExchange) (refused *wire.Error) {

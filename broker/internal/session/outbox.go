@@ -11,25 +11,33 @@ import (
 // outbox gathers frames from many goroutines and writes them to one stream. The stream's reader calls await before each
 // request, so a client that reads no responses is no longer read. That and the in-flight limit bound the outbox.
 type outbox struct {
+	writer sync.WaitGroup // runs only while the stream does not take the frames at once
+
 	mu      sync.Mutex
-	wakeup  chan struct{}      // signals that there is something to write, or that the outbox is closed
-	drained sync.Cond          // on mu: buf was taken, or run has ended
+	drained sync.Cond          // on mu: buf was taken, or a write has failed
 	buf     []byte             // guarded by mu
 	last    wire.EvidenceFrame // guarded by mu; the evidence range that can still grow; Count is 0 if none
 	done    bool               // guarded by mu
-	failed  bool               // guarded by mu; run has ended
-	writing bool               // guarded by mu; run has taken frames that it has not written yet
-	channel channel.Direct     // guarded by mu; the stream if it is a channel or in memory
-	start   func()             // guarded by mu; see onDemand
+	failed  bool               // guarded by mu; a write has failed
+	writing bool               // guarded by mu; the writer runs
+	stream  channel.Stream     // guarded by mu; nil before start
+	to      io.Writer          // guarded by mu; writes to stream
 }
 
 func newOutbox() *outbox {
-	o := &outbox{wakeup: make(chan struct{}, 1)}
+	o := new(outbox)
 	o.drained.L = &o.mu
 	return o
 }
 
-// await blocks while the outbox is full and run has not ended.
+// start lets flush send to a stream. to is the stream, or writes to it.
+func (o *outbox) start(stream channel.Stream, to io.Writer) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.stream, o.to = stream, to
+}
+
+// await blocks while the outbox is full and no write has failed.
 func (o *outbox) await() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -86,14 +94,24 @@ func (o *outbox) closeEvidence() {
 	}
 }
 
-// flush sends what was added, and never blocks. A channel takes the frames at once if it can, or else run writes them.
+// flush sends what was added, and never blocks.
 func (o *outbox) flush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.channel == nil || o.writing || !o.channel.TryAppend(o.moveLocked) {
-		o.wakeLocked()
+	o.flushLocked()
+}
+
+func (o *outbox) flushLocked() {
+	if o.stream == nil || o.writing || o.failed || o.emptyLocked() {
+		return
+	}
+	if direct, ok := o.stream.(channel.Direct); !ok || !direct.TryAppend(o.moveLocked) {
+		o.writing = true
+		o.writer.Go(o.drain)
 	}
 }
+
+func (o *outbox) emptyLocked() bool { return len(o.buf) == 0 && o.last.Count == 0 }
 
 // moveLocked moves the queued frames to the end of b.
 func (o *outbox) moveLocked(b []byte) []byte {
@@ -103,82 +121,33 @@ func (o *outbox) moveLocked(b []byte) []byte {
 	return b
 }
 
-// use lets flush give frames to c.
-func (o *outbox) use(c channel.Direct) {
+// drain writes whole frames until none is left. After a failure the client is gone, so it ends the reading too.
+func (o *outbox) drain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.channel = c
-}
-
-// onDemand replaces run. start must call drain on a new goroutine, so an idle stream needs none.
-func (o *outbox) onDemand(start func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.start = start
-}
-
-// drain writes until no frame is left, or until the stream fails.
-func (o *outbox) drain(w io.Writer) (err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for len(o.buf) > 0 && err == nil {
+	for !o.failed && !o.emptyLocked() {
+		o.closeEvidence()
 		out := o.buf
 		o.buf = nil
 		o.drained.Broadcast()
 		o.mu.Unlock()
-		err = write(w, out)
+		err := write(o.to, out)
+		if err != nil {
+			o.stream.CancelRead(0)
+			o.stream.CancelWrite(0)
+		}
 		o.mu.Lock()
+		o.failed = err != nil
 	}
-	o.writing, o.failed = false, err != nil
+	o.writing = false
 	o.drained.Broadcast()
-	return err
 }
 
-func (o *outbox) wakeLocked() {
-	if o.start != nil && len(o.buf) > 0 && !o.writing && !o.failed && !o.done {
-		o.writing = true
-		o.start()
-	}
-	select {
-	case o.wakeup <- struct{}{}:
-	default:
-	}
-}
-
-// close lets run return once everything added before is written.
+// close takes no further frames, and waits until the others are written or a write fails.
 func (o *outbox) close() {
 	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.wakeLocked()
 	o.done = true
-}
-
-// run writes until close, or until the stream fails. Frames are written whole.
-func (o *outbox) run(w io.Writer) error {
-	defer func() {
-		o.mu.Lock()
-		o.failed = true
-		o.mu.Unlock()
-		o.drained.Broadcast()
-	}()
-	var spare []byte
-	for range o.wakeup {
-		o.mu.Lock()
-		o.closeEvidence()
-		out, done := o.buf, o.done
-		o.buf, o.writing = spare[:0], true
-		o.mu.Unlock()
-		o.drained.Broadcast()
-		if err := write(w, out); err != nil {
-			return err
-		}
-		o.mu.Lock()
-		o.writing = false
-		o.mu.Unlock()
-		spare = out
-		if done {
-			return nil
-		}
-	}
-	return nil
+	o.flushLocked()
+	o.mu.Unlock()
+	o.writer.Wait()
 }

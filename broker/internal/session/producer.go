@@ -88,11 +88,8 @@ func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Re
 	defer context.AfterFunc(s.work(), p.stopBodies)()
 	defer context.AfterFunc(p.queue.Context(), func() { p.stopReading(wire.QueueDeleted) })()
 	defer context.AfterFunc(p.term.Context(), p.ProducerMoved)()
-	var writer sync.WaitGroup
-	writeResponses := p.writeResponses
-	p.out.onDemand(func() { writer.Go(writeResponses) })
+	p.out.start(stream, stream)
 	if c, ok := stream.(channel.Direct); ok {
-		p.out.use(c)
 		c.SetReceiver(func(data []byte) (int, bool) { return p.receiveNow(ctx, r, data) })
 	}
 	if p.codecs.listens = open.Compresses; p.announceCodec(p.queue.Codec()) {
@@ -112,18 +109,9 @@ func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Re
 	if done { // tells the client that unanswered messages were not read
 		p.out.add(&wire.Done{})
 	}
-	p.Flush()
 	p.out.close()
-	writer.Wait()
 	if err == nil && !answered { // a forwarding node takes a clean close to mean that everything was answered
 		stream.CancelWrite(0)
-	}
-}
-
-func (p *producer) writeResponses() {
-	if err := p.out.drain(p.stream); err != nil {
-		p.stream.CancelRead(0) // the client is gone, so end the reader too
-		p.stream.CancelWrite(0)
 	}
 }
 
@@ -469,12 +457,7 @@ func (p *producer) answer(m engine.Message, f wire.Frame) {
 }
 
 // Flush implements engine.ProducerStream.
-func (p *producer) Flush() {
-	p.out.mu.Lock()
-	p.out.closeEvidence()
-	p.out.mu.Unlock()
-	p.out.flush()
-}
+func (p *producer) Flush() { p.out.flush() }
 
 // Evidence implements engine.ProducerStream.
 func (p *producer) Evidence(f wire.EvidenceFrame, bytes int64) {
