@@ -63,7 +63,7 @@ func New(nodes []string) (*Network, error) {
 		if err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
-		p, err := n.party(own, i)
+		p, err := n.party(own, i, 0)
 		if err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
@@ -81,7 +81,7 @@ func (n *Network) Set(f Faults) { n.faults.Store(&f) }
 // Lost returns how many datagrams Faults.Loss has dropped.
 func (n *Network) Lost() uint64 { return n.lost.Load() }
 
-// Kill makes a node look dead for good: its datagrams are dropped, and the kernel answers those for it with the ICMP
+// Kill makes a node look dead: its datagrams are dropped, and the kernel answers those for it with the ICMP
 // error "port unreachable". The public socket is connected to itself for that, so no other program can take its port.
 func (n *Network) Kill(node int) error {
 	p := n.nodes[node]
@@ -102,6 +102,16 @@ func (n *Network) Kill(node int) error {
 	return errors.Join(err, refused)
 }
 
+// Revive undoes Kill on a simulated network. The node must be stopped, and no other method may be running.
+func (n *Network) Revive(node int) (err error) {
+	own, public := n.nodes[node].own, netip.MustParseAddrPort(n.Addr(node))
+	n.mu.Lock()
+	delete(n.parties, own)
+	n.mu.Unlock()
+	n.nodes[node], err = n.party(own, node, public.Port())
+	return err
+}
+
 // Close closes the public addresses.
 func (n *Network) Close() (err error) {
 	n.mu.Lock()
@@ -114,8 +124,8 @@ func (n *Network) Close() (err error) {
 	return err
 }
 
-// party returns the party with an address. If there is none, it adds one with the index.
-func (n *Network) party(own netip.AddrPort, index int) (*party, error) {
+// party returns the party with an address. If there is none, it adds one with the index and a public port, or any.
+func (n *Network) party(own netip.AddrPort, index int, port uint16) (*party, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.parties == nil {
@@ -124,7 +134,7 @@ func (n *Network) party(own netip.AddrPort, index int) (*party, error) {
 	if p := n.parties[own]; p != nil {
 		return p, nil
 	}
-	public, err := socket.ListenUDP(netip.AddrPortFrom(own.Addr(), 0).String())
+	public, err := socket.ListenUDP(netip.AddrPortFrom(own.Addr(), port).String())
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +158,7 @@ func (n *Network) carryTo(to *party) {
 		if err != nil {
 			continue
 		}
-		if from, err := n.party(addr.(*net.UDPAddr).AddrPort(), Client); err == nil && !from.dead.Load() {
+		if from, err := n.party(addr.(*net.UDPAddr).AddrPort(), Client, 0); err == nil && !from.dead.Load() {
 			n.pass(buf[:size], from, to)
 		}
 	}

@@ -2,10 +2,13 @@ package sessiontest
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
+	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/testbed/relay"
+	"weida/internal/testbed/virtual"
 )
 
 // severity says what a fault excuses. A round has at most one fault, which lasts while the next steps are taken.
@@ -121,18 +124,45 @@ func (s *session) restartNode() {
 	}
 	node := s.random.IntN(nodes)
 	s.beginFault(restart, "n%d stops", node+1)
-	s.stopAndStart(node)
+	s.stopAndStart(node, func() {})
 }
 
-// killNode ends a node that can neither hand over its queues nor tell its clients.
+func (s *session) kill() {
+	switch {
+	case s.round.fault != none:
+	case s.oneIn(4):
+		s.killNode()
+	default:
+		s.killLeader()
+	}
+}
+
+// killNode ends a node together with its host. The others notice only its silence.
 func (s *session) killNode() {
-	if s.round.fault != none {
+	node := s.random.IntN(nodes)
+	s.beginFault(disruption, "n%d is killed with its host", node+1)
+	s.isolate(node)
+	s.stopAndStart(node, s.heal)
+	s.dropClientsOf(node)
+}
+
+// killLeader ends the process that leads a queue. Its host tells the others that the port is closed.
+func (s *session) killLeader() {
+	leader := s.Live(s.round.focus.name).Leader
+	node := slices.IndexFunc(s.Configs, func(c broker.Config) bool { return c.Name == leader })
+	if node < 0 {
 		return
 	}
-	node := s.random.IntN(nodes)
-	s.beginFault(disruption, "n%d is killed", node+1)
-	s.isolate(node)
-	s.stopAndStart(node)
+	s.beginFault(restart, "%s is killed", leader)
+	s.Check(s.Network.Kill(node))
+	s.stopAndStart(node, func() {
+		time.Sleep(2 * virtual.Latency) // its last datagrams have reached the relay
+		s.Check(s.Network.Revive(node))
+	})
+	s.dropClientsOf(node)
+}
+
+func (s *session) dropClientsOf(node int) {
 	for _, c := range s.connectionsTo(node) {
 		s.connectionLost(c, "its node is killed")
 	}
@@ -142,7 +172,7 @@ func (s *session) connectionsTo(node int) []*connection {
 	return filter(s.connections, func(c *connection) bool { return c.node == node })
 }
 
-func (s *session) stopAndStart(i int) {
+func (s *session) stopAndStart(i int, between func()) {
 	for _, c := range s.connectionsTo(i) {
 		s.expectEnd(c)
 	}
@@ -152,7 +182,7 @@ func (s *session) stopAndStart(i int) {
 	s.background(func() { err = node.Close() }, func() {
 		s.Check(err)
 		s.logf("n%d starts", i+1)
-		s.heal()
+		between()
 		s.Start(i)
 	})
 }

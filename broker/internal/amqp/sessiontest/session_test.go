@@ -64,7 +64,7 @@ var steps = []step{
 	{1, (*session).cutNode},
 	{1, (*session).losePackets},
 	{1, (*session).restartNode},
-	{1, (*session).killNode},
+	{4, (*session).kill},
 }
 
 // session is the state of one seed. Only the test's goroutine uses it. Other goroutines call post.
