@@ -80,7 +80,7 @@ func count32(n uint64) uint32 { return uint32(min(n, math.MaxUint32)) }
 func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
 	ok := &frame.QueueDeclareOk{Queue: m.Queue}
 	serve := dec.serve
-	if m.Queue == "" && m.Exclusive && !m.Passive { // no other change can concern a name that is yet to be chosen
+	if m.Queue == "" && m.Exclusive && !m.Passive && len(m.Arguments) == 0 { // it names no other resource
 		serve = dec.serveAtOnce
 	}
 	return serve(m.NoWait, ok, func(ctx context.Context, s *declare.Scope) (err error) {
