@@ -111,7 +111,7 @@ func (tx *transaction) advanceCredit() {
 	defer con.mu.Unlock()
 	for _, held := range tx.settles {
 		for i := range held.deliveries {
-			if s := held.deliveries[i].from; s != nil && s.listed && (s.prefetch.urgent || immediate) {
+			if s := held.deliveries[i].from; s != nil && !s.prefetch.pulls && (con.hasUrgent || immediate) {
 				con.stepLocked(s.change(credit.Committing))
 			}
 		}

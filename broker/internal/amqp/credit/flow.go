@@ -134,7 +134,8 @@ func (f *Flow) change(e Change) {
 		f.noteDelay(c, e.Urgent)
 	case Committing:
 		c.committing++
-		f.raise(c)
+		f.shared.committing++
+		f.raiseAfterSettles(c.id)
 	case Starved:
 		c.pauses++
 	case Stalled:
@@ -155,7 +156,7 @@ func (f *Flow) decide(c *consumer) bool {
 		f.refuse(c)
 	case c.NoAck:
 		f.admit(c)
-	case c.committing > 0, f.shared.full() && !f.shared.stuck:
+	case c.committing > 0, f.shared.full() && (!f.shared.stuck || f.shared.committing > 0):
 		return false
 	case f.shared.full():
 		f.shared.passOver(c)
@@ -194,12 +195,20 @@ func (f *Flow) end(deliveries []ID) {
 	for _, id := range deliveries {
 		c := f.consumer(id)
 		c.open--
-		c.committing = max(c.committing, 1) - 1
+		if c.committing > 0 {
+			c.committing--
+			f.shared.committing--
+		}
 		c.ended++
 		if !c.NoAck {
 			f.shared.freePlace()
 		}
 	}
+	f.raiseAfterSettles(deliveries...)
+}
+
+// raiseAfterSettles gives out the room that some deliveries leave. That of a global count is for all consumers.
+func (f *Flow) raiseAfterSettles(deliveries ...ID) {
 	if f.shared.limit > 0 {
 		f.raiseAll()
 		return

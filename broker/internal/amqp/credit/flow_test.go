@@ -122,3 +122,22 @@ func TestCommitGivesNoCreditBeyondALoweredCount(t *testing.T) {
 		}
 	}
 }
+
+func TestCommitMakesRoomForAllConsumersOfAGlobalCount(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	ch.qos(Qos{Count: 1, Global: true})
+	acks, other := ch.consume(Options{}), ch.consume(Options{Urgent: true})
+	ch.arrive(acks, 1)
+	ch.pass(time.Second)
+	acks.committing++
+	ch.change(acks, Committing)
+	if other.unusedCredit() != 1 {
+		t.Fatalf("the other consumer has credit for %d of the transaction's messages", other.unusedCredit())
+	}
+	ch.arrive(other, 1)
+	ch.pass(time.Second)
+	ch.ack(acks)
+	if other.open != 1 {
+		t.Errorf("the message has not waited for the end of the commit: %+v", other)
+	}
+}

@@ -9,6 +9,7 @@ package credit
 type sharedCount struct {
 	limit      uint64 // 0 is no limit
 	open       uint64 // the open deliveries of the consumers with acks, also while there is no limit
+	committing uint64 // those of them that a running commit will end
 	passedOver int    // the consumers with that mark
 	freed      bool   // a place may have become free since the sharedTimer started
 	stuck      bool   // the channel has been full for a whole sharedTimer, and still is
@@ -28,10 +29,10 @@ func (q *sharedCount) freePlace() {
 	q.stuck = false
 }
 
-// placesFor returns the places that a consumer may have credit for. They are free, or its running commit frees them. A
+// placesFor returns the places that a consumer may have credit for. They are free, or a running commit frees them. A
 // count that has fallen may be below the open deliveries, so not every settle frees a place.
 func (q *sharedCount) placesFor(c *consumer) uint64 {
-	places := q.limit - min(q.limit, q.open-c.committing)
+	places := q.limit - min(q.limit, q.open-q.committing)
 	if q.passedOver > 0 && !c.passedOver {
 		return min(places, c.committing)
 	}
