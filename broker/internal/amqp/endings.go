@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -43,7 +44,8 @@ func (e *endings) run(step func(), stalls int) {
 	}
 }
 
-// next returns the next step for a goroutine that began after some stalls, or nil.
+// next returns the next step for a goroutine that began after some stalls, or nil. The newest step goes first, so that
+// one basic.cancel does not wait for the thousands of consumers of another client.
 func (e *endings) next(stalls int) func() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -54,8 +56,9 @@ func (e *endings) next(stalls int) func() {
 		e.running--
 		return nil
 	}
-	step := e.waiting[0]
-	e.waiting = e.waiting[1:]
+	last := len(e.waiting) - 1
+	step := e.waiting[last]
+	e.waiting = slices.Delete(e.waiting, last, last+1)
 	e.timer.Reset(endingsStall)
 	if len(e.waiting) == 0 {
 		e.waiting = nil

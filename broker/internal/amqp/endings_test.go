@@ -30,3 +30,19 @@ func TestEndingsTakeTurnsUnlessTheyStall(t *testing.T) {
 		}
 	})
 }
+
+func TestOneEndingDoesNotWaitForManyEarlierOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e endings
+		const each = endingsStall / 2
+		for range 10 * endingsMax {
+			e.start(func() { time.Sleep(each) })
+		}
+		began, waited := time.Now(), make(chan time.Duration)
+		e.start(func() { waited <- time.Since(began) })
+		if d := <-waited; d != each {
+			t.Errorf("the step has waited for %v, want %v", d, each)
+		}
+		time.Sleep(time.Minute)
+	})
+}
