@@ -24,6 +24,7 @@ func (ch *channel) basicConsume(m *frame.BasicConsume) error {
 	if tag := m.ConsumerTag; ch.consuming.byTag[tag] != nil || ch.reading.byTag[tag] != nil || ch.requesting.has(tag) {
 		return frame.ConnectionError(frame.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 	}
+	defer ch.consuming.step(credit.CountTaken{})
 	if m.Queue == replyToName {
 		return ch.requesting.consume(m, &ch.consuming)
 	}
@@ -35,11 +36,7 @@ func (ch *channel) basicConsume(m *frame.BasicConsume) error {
 		return ch.consuming.consume(m, &q, priority)
 	}
 	count, global := ch.consuming.prefetchCounts()
-	if err := ch.reading.consume(m, &q, count, global); err != nil {
-		return err
-	}
-	ch.consuming.step(credit.ReaderStarted{})
-	return nil
+	return ch.reading.consume(m, &q, count, global)
 }
 
 // basicCancel ends a consumer. Its open deliveries stay open.

@@ -379,3 +379,15 @@ func TestQosBeforeAConsumeWithoutAcksLeavesRunningConsumers(t *testing.T) {
 		r.wantHeld(jobs, 1)
 	})
 }
+
+func TestConsumerOfRepliesTakesTheCountBeforeIt(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		queue, ch := r.backlog(control.QueueSpec{}, 30), r.channel(r.connect(0))
+		r.Check(ch.Qos(2, 0, false))
+		r.subscribe(ch, queue)
+		r.Check(ch.Qos(10, 0, false))
+		r.Check(errorOf(ch.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)))
+		r.wantHeld(queue, 2)
+	})
+}

@@ -70,8 +70,8 @@ type QosAnswered struct {
 type (
 	// Declared is a declare or a bind, which may prepare a basic.consume.
 	Declared struct{ event }
-	// ReaderStarted is the basic.consume of a stream. The reader takes Flow.Count, and needs no credit.
-	ReaderStarted struct{ event }
+	// CountTaken is any basic.consume, also of a consumer that needs no credit. Started implies it.
+	CountTaken struct{ event }
 	// Idle answers AwaitIdle.
 	Idle struct{ event }
 	// Tick says that Flow.Deadline has passed. An early one does nothing.

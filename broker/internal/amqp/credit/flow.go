@@ -75,7 +75,7 @@ func (f *Flow) Step(now Conditions, e Event) []Action {
 		f.count.postpone(f.count.due.Add(e.Waited))
 	case Declared:
 		f.count.postpone(now.Now.Add(consumeWait))
-	case ReaderStarted:
+	case CountTaken:
 		f.takeCount()
 	case Idle:
 		f.endCountWait()

@@ -47,7 +47,7 @@ func (ch *channel) play(word string) {
 	case word == "consume":
 		ch.consume(Options{})
 	case word == "reader":
-		ch.step(ReaderStarted{})
+		ch.step(CountTaken{})
 	case word == "declare":
 		ch.step(Declared{})
 	default:

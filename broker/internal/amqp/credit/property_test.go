@@ -41,7 +41,7 @@ func (ch *channel) drawChannelEvent(t *rapid.T) {
 	case "declare":
 		ch.step(Declared{})
 	case "reader":
-		ch.step(ReaderStarted{})
+		ch.step(CountTaken{})
 	case "conditions":
 		ch.now.WindowBytes = rapid.Int64Range(-1, WindowBytesMax).Draw(t, "window")
 		ch.now.Writable = flag("writable")
