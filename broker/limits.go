@@ -201,7 +201,7 @@ func queueLimits() []LimitRow {
 		},
 		{
 			"time for a consumer to come back under a new leader", engine.ReattachGrace.String(),
-			"what it had not settled is offered to others",
+			"what it had not settled is offered to others; up to a minute later while other consumers keep coming back",
 		},
 		{"redirects that are followed for one request", fmt.Sprint(session.HopsMax), code(wire.LedElsewhere)},
 	}

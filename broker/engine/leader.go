@@ -149,7 +149,7 @@ func (q *Queue) Start(firstSession uint64) error {
 	switch {
 	case l.resumable:
 		commands = l.detach
-		q.o.Clock.AfterFunc(ReattachGrace, func() {
+		q.afterGrace(func() {
 			if !closed(q.Gone()) && q.Leadership().Local != nil {
 				q.proposer.proposeCleanup(detachAll)
 			}
@@ -221,7 +221,7 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 		return // Start cleans up for an owner
 	}
 	if l.attached {
-		m.stopGrace = q.o.Clock.AfterFunc(ReattachGrace, func() {
+		m.stopGrace = q.afterGrace(func() {
 			if !closed(t.done) {
 				q.proposer.proposeCleanup(queue.Command{Kind: queue.DetachBelow, Session: firstOwn})
 			}

@@ -250,6 +250,9 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 			m.settles = append(m.settles, pendingSettle{i, c, f, extends})
 		case queue.Attached, queue.Resumed, queue.Superseded, queue.Ended, queue.Assigned, queue.SubscriptionsFull,
 			queue.TimedOut, queue.Withdrawn, queue.Excluded:
+			if e.Kind == queue.Resumed {
+				m.q.lastResume.Store(new(m.q.o.Clock.Now()))
+			}
 			if c := m.q.streams.consumer(e.Session); c != nil && c.Event(e) > backlogMax {
 				m.pacer.backlogged = true
 			}

@@ -80,6 +80,7 @@ type Queue struct {
 	timer       deadlineTimer
 	moveTrouble atomic.Pointer[string]    // set by the Mover
 	keptUntil   atomic.Pointer[time.Time] // see graceLifetime
+	lastResume  atomic.Pointer[time.Time] // when a consumer last resumed its subscription
 	readersDue  atomic.Pointer[time.Time] // see graceReaders
 	ending      ending
 

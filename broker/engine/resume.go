@@ -91,3 +91,24 @@ func (q *Queue) WithdrawPoll(ctx context.Context, identity [32]byte, token uint6
 func withdrawal(kind queue.Kind, e *queue.Effect) queue.Command {
 	return queue.Command{Kind: kind, Offset: e.Offset, Attempt: e.Attempt, Term: e.Ref.Term, Verb: queue.Withdraw}
 }
+
+// Thousands of consumers may need longer than ReattachGrace to return to a busy leader. So the grace lasts until none
+// has resumed for resumePause, up to graceMax in all.
+const resumePause, graceMax = 3 * time.Second, time.Minute
+
+// afterGrace calls detach when the consumers of an earlier leader have had their time. stop works only during the first
+// ReattachGrace.
+func (q *Queue) afterGrace(detach func()) (stop func() bool) {
+	clock := q.o.Clock
+	latest := clock.Now().Add(graceMax)
+	var check func()
+	check = func() {
+		now, last := clock.Now(), q.lastResume.Load()
+		if last != nil && now.Sub(*last) < resumePause && now.Before(latest) {
+			clock.AfterFunc(resumePause, check)
+		} else {
+			detach()
+		}
+	}
+	return clock.AfterFunc(ReattachGrace, check)
+}

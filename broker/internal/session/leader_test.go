@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -451,4 +452,32 @@ func (c watchedContext) Done() <-chan struct{} {
 	default:
 	}
 	return c.Context.Done()
+}
+
+func TestGraceLastsWhileConsumersResume(t *testing.T) {
+	for resumes, want := range map[uint64]time.Duration{2: 10 * time.Second, 20: 22 * time.Second, 99: 61 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newScriptedGroup(t, 3)
+			attach := func(n, session uint64) queue.Command {
+				return queue.Command{Kind: queue.Attach, Subscription: fmt.Sprint("s", n), Session: session, Token: n + 1}
+			}
+			d.follows(5, 2)
+			for n := range resumes {
+				d.put(5, attach(n, 5<<32+n))
+			}
+			d.leads(6)
+			began := time.Now()
+			detaches := func(c queue.Command) bool { return c.Kind == queue.DetachBelow }
+			for n := uint64(0); n < 100 && !slices.ContainsFunc(d.commands(), detaches); n++ {
+				if n < resumes {
+					d.put(6, attach(n, d.q.Leadership().Local.NewSession()))
+				}
+				time.Sleep(time.Second)
+				synctest.Wait()
+			}
+			if got := time.Since(began); got != want {
+				t.Errorf("with a resume in each of %d seconds, the grace lasts %v, want %v", resumes, got, want)
+			}
+		})
+	}
 }

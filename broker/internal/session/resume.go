@@ -185,3 +185,11 @@ func isResumable(first wire.Frame) bool {
 	open, ok := first.(*wire.OpenConsumer)
 	return ok && open.Token != 0
 }
+
+// resumesForNode reports whether a first frame may resume a consumer that a node runs or forwards. Such a stream is not
+// throttled, because the thousands of AMQP consumers of one client would miss engine.ReattachGrace. A new AMQP consumer
+// opens with credit, and a remote client has paid on the node that forwards.
+func (s *session) resumesForNode(first wire.Frame) bool {
+	open, ok := first.(*wire.OpenConsumer)
+	return ok && delegates(s.conn) && open.Token != 0 && open.Credit == 0 && open.Subscription == ""
+}

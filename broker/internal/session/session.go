@@ -146,7 +146,7 @@ func (s *session) stream(ctx context.Context, stream channel.Stream, end *cleanu
 				as.throttle.pay(ctx, streamCost)
 			}
 		}()
-	} else {
+	} else if !s.resumesForNode(f) {
 		as.throttle.pay(ctx, streamCost)
 	}
 	if _, isChannel := stream.(*channel.Channel); isChannel && as != s {

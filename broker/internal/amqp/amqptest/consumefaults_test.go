@@ -3,6 +3,7 @@ package amqptest
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -225,5 +226,31 @@ func TestDamagedBodyIsPutOff(t *testing.T) {
 		}
 		r.Until("both are put off", func() bool { return r.Live(q).Delayed == 2 })
 		r.take(r.channel(r.connect(0)), q, false, 0)
+	})
+}
+
+// The throttle of their client would let 1,667 consumers resume in a second, so a larger fleet would miss its grace.
+func TestManyConsumersResumeAtOnce(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const consumers, throttled = 600, 360 * time.Millisecond
+		r := start(t, 3)
+		q := r.backlog(control.QueueSpec{Replicas: 3}, consumers)
+		time.Sleep(10 * time.Second) // the queue gets its planned leader
+		next := (r.leaderOf(q) + 1) % 3
+		ch := r.channel(r.connect(next))
+		r.Check(ch.Qos(1, 0, false))
+		for range consumers {
+			deliveries, err := ch.Consume(q, "", false, false, false, false, nil)
+			r.Check(err)
+			receive(r, deliveries)
+		}
+		r.Check(errorOf(r.Admin(0).TransferLeader(r.Ctx, "queue/"+q, fmt.Sprint("n", next+1), false)))
+		r.Until("the leader has moved", func() bool { return r.leaderOf(q) == next })
+		r.Check(ch.Ack(0, true))
+		time.Sleep(throttled / 3)
+		if left := r.Live(q).Unsettled; left > 0 {
+			t.Errorf("%d consumers have not resumed", left)
+		}
+		r.awaitCounts(q, 0, 0)
 	})
 }
