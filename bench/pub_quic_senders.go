@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"sync"
+
+	"weida/internal/host/wait"
 )
 
 // frameSender keeps a window of frames in flight on one stream of a QUIC probe.
@@ -76,10 +78,7 @@ func (s *callSender) call(ctx context.Context) {
 		s.waiting <- answer // never blocks: the capacity is the number of callers
 		s.mu.Unlock()
 		s.moved.Signal()
-		select {
-		case <-answer:
-		case <-ctx.Done():
-		}
+		wait.For(ctx, answer)
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"weida/internal/host/wait"
 )
 
 // A child is this binary in a separate process, so that its memory and CPU time can be measured alone and it can be
@@ -136,12 +138,10 @@ func (p *process) sendKill() error { return syscall.Kill(-p.pid(), syscall.SIGKI
 // terminate gives a driver a moment to remove its nodes' watermark files, which are outside the run's directory.
 func (p *process) terminate() error {
 	err := syscall.Kill(-p.pid(), syscall.SIGTERM)
-	select {
-	case <-p.exited:
-		return err
-	case <-time.After(3 * time.Second):
+	if !wait.Within(p.exited, 3*time.Second) {
 		return p.sendKill()
 	}
+	return err
 }
 
 // kill sends SIGKILL and waits for the child to exit.

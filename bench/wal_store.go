@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"weida/fsync"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -57,10 +58,7 @@ type waker struct{ woken chan struct{} }
 func newWaker() *waker { return &waker{make(chan struct{}, 1)} }
 
 func (w *waker) Wake() {
-	select {
-	case w.woken <- struct{}{}:
-	default:
-	}
+	wait.Notify(w.woken)
 }
 
 // counter is a minimal state machine that counts messages and never releases their bodies.

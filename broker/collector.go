@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weida/internal/host/hugepages"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -57,16 +58,8 @@ func tuneCollector(done <-chan struct{}) {
 		{Name: "/gc/scan/stack:bytes"},
 		{Name: "/gc/scan/total:bytes"},
 	}
-	ticker := time.NewTicker(collectorEvery)
-	defer ticker.Stop()
 	var policy collectorPolicy
-	for {
-		select {
-		case <-ticker.C:
-		case <-done:
-			debug.SetGCPercent(defaultGCPercent)
-			return
-		}
+	wait.Every(done, collectorEvery, func() {
 		metrics.Read(samples)
 		live := samples[1].Value.Uint64() + samples[2].Value.Uint64()
 		percent, release := policy.next(samples[0].Value.Uint64(), live, samples[3].Value.Uint64())
@@ -79,7 +72,8 @@ func tuneCollector(done <-chan struct{}) {
 		if policy.wantsHugePages() {
 			hugepages.Collapse()
 		}
-	}
+	})
+	debug.SetGCPercent(defaultGCPercent)
 }
 
 // collectorPolicy chooses the value of GOGC. Under load, the heap may grow by collectorExtraBytes and by the memory

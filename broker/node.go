@@ -25,6 +25,7 @@ import (
 	"weida/broker/queue"
 	"weida/internal/cluster/placement"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 )
 
 // Node is a running broker node.
@@ -241,9 +242,7 @@ func (n *Node) Close() error {
 // leaveBeforeRemoval sends the clients for which this node forwards to other nodes. Its receives can then still
 // withdraw what they were leased.
 func (n *Node) leaveBeforeRemoval(ctx context.Context) {
-	select {
-	case <-n.cluster.Vacated():
-	case <-ctx.Done():
+	if !wait.For(ctx, n.cluster.Vacated()) {
 		return
 	}
 	n.c.Log.Info("this node is being removed; it waits for open AMQP deliveries, and sends its clients to other nodes")

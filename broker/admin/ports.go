@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // Ports holds the handlers of a node's HTTP ports. They share their limits, counters and audit log.
@@ -205,10 +206,8 @@ func (h *handler) detach(c *httpapi.Call) (release func()) {
 		if inProcess { // it has no connection, so its caller has given up
 			cancel()
 		}
-		select {
-		case <-h.observer.node.Done():
+		if wait.For(ctx, h.observer.node.Done()) {
 			cancel()
-		case <-ctx.Done():
 		}
 	})
 	return func() {

@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 )
 
 // A watch streams every change of one kind after a version, exactly once and in order. It reads from the registry's
@@ -137,9 +138,7 @@ func (s *resourceRoutes) caughtUp(c *httpapi.Call, version uint64) uint64 {
 		if now >= version {
 			return now
 		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
+		if !wait.For(ctx, moved) {
 			return now
 		}
 	}

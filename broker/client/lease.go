@@ -118,7 +118,7 @@ func (p *poll) run(ctx context.Context, yield func(*Delivery) bool) error {
 // withdraw withdraws the leases that the caller has not got. It goes on for the time grace after ctx has ended. If it
 // fails, they return at their deadline.
 func (p *poll) withdraw(ctx context.Context, grace time.Duration) {
-	ctx, cancel := outlasting(ctx, grace)
+	ctx, cancel := wait.Outlast(ctx, grace)
 	defer cancel()
 	request := &wire.WithdrawPoll{Queue: p.open.Queue, Token: p.open.Token, Seen: p.seen}
 	if o, err := p.c.begin(ctx, request.Queue, defaultTimeout, request); err == nil {

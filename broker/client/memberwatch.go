@@ -28,10 +28,7 @@ func (c *Client) trust() *endpoint.Trust { return c.o.Members.Trust(c.o.Trust) }
 func (c *Client) startLearning(ctx context.Context, l *link) {
 	ctx, cancel := context.WithTimeout(ctx, firstListWait)
 	defer cancel()
-	select {
-	case <-l.listed.Done():
-	case <-ctx.Done():
-	}
+	wait.For(ctx, l.listed.Done())
 	c.open.Go(c.stayConnected)
 }
 

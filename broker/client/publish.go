@@ -253,12 +253,10 @@ func (all *sharedProducers) use(to destination) *sharedProducer {
 
 // open opens the producer unless an earlier call has, and reports whether this call did.
 func (s *sharedProducer) open(ctx context.Context, c *Client) (opened bool, err error) {
-	select {
-	case s.lock <- struct{}{}:
-		defer func() { <-s.lock }()
-	case <-ctx.Done():
+	if !wait.Acquire(ctx, s.lock) {
 		return false, ctx.Err()
 	}
+	defer func() { <-s.lock }()
 	if s.producer != nil {
 		return false, nil
 	}

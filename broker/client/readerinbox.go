@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // readerInbox holds what a reader has received and its application has not taken. It bounds that by granting the node
@@ -128,10 +129,7 @@ func (in *readerInbox) grantLocked() {
 }
 
 func (in *readerInbox) sendLimit() {
-	select {
-	case in.grant <- struct{}{}:
-	default:
-	}
+	wait.Notify(in.grant)
 }
 
 // take waits for the next item. With onlyPiece, it leaves any other item and returns ErrRecordBroken.

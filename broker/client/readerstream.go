@@ -103,12 +103,7 @@ func (s *readerStream) loseName() {
 }
 
 func (s *readerStream) writeGrants(ctx context.Context, o *opened) {
-	for {
-		select {
-		case <-s.inbox.grant:
-		case <-ctx.Done():
-			return
-		}
+	for wait.For(ctx, s.inbox.grant) {
 		if _, err := o.stream.Write(wire.Append(nil, &wire.Fetch{Limit: s.inbox.granted()})); err != nil {
 			return // serve sees the failure too
 		}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"runtime/debug"
 	"sync"
-	"time"
 
 	"weida/broker/wire"
 	"weida/internal/host/wait"
@@ -41,7 +40,7 @@ func runWorker(ctx context.Context, k *Consumer, o WorkOptions, handle Handler) 
 		slots: make(chan struct{}, o.Concurrency), releasing: make(chan struct{}, releasingMax),
 	}
 	var endHandlers context.CancelFunc
-	w.running, endHandlers = outlasting(ctx, o.StopTimeout)
+	w.running, endHandlers = wait.Outlast(ctx, o.StopTimeout)
 	defer endHandlers()
 	w.taking, w.stop = context.WithCancelCause(ctx)
 	defer w.releases.Wait()
@@ -57,9 +56,7 @@ func runWorker(ctx context.Context, k *Consumer, o WorkOptions, handle Handler) 
 func (w *worker) take() error {
 	defer context.AfterFunc(w.taking, w.consumer.wakeAll)()
 	for {
-		select {
-		case w.slots <- struct{}{}:
-		case <-w.taking.Done():
+		if !wait.Acquire(w.taking, w.slots) {
 			return nil
 		}
 		w.consumer.setCredit(w.o.Concurrency - len(w.slots) + 1)
@@ -158,9 +155,7 @@ func (w *worker) settle(d *Delivery, result error) error {
 	case policy != wire.Policy{}: // holding the message would use up its ack timeout
 		return d.settle(ctx, wire.Release, pause, failure)
 	}
-	select {
-	case w.releasing <- struct{}{}:
-	case <-w.taking.Done():
+	if !wait.Acquire(w.taking, w.releasing) {
 		return nil
 	}
 	w.releases.Go(func() {
@@ -186,18 +181,5 @@ func (w *worker) keepOpen(ctx context.Context, d *Delivery) {
 		if d.extendedFor() < timeout && d.Extend(ctx, timeout) != nil {
 			return
 		}
-	}
-}
-
-// outlasting returns a context that has the values of ctx, and ends d after it.
-func outlasting(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		wait.Sleep(later, d)
-		cancel()
-	})
-	return later, func() {
-		stop()
-		cancel()
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -73,7 +74,7 @@ func (c *remote) exportMessages(ctx context.Context, cl *client.Client, o driver
 		c: c, to: to, consumer: k, prefix: fmt.Sprintf("%s-%d-", o.Name, c.o.Queue().UID), stop: stop,
 		maySend: newSignal(), maySettle: newSignal(), known: make(map[uint64]*exported), limit: c.connected(troubled),
 	}
-	late, cancel := linger(work)
+	late, cancel := wait.Outlast(work, drainTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	abort := func(err error) {

@@ -12,6 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/internal/host/slowlock"
+	"weida/internal/host/wait"
 )
 
 // heldWindows bounds the messages that a source has received and not acknowledged, in windows.
@@ -116,7 +117,7 @@ func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver
 	s.over = true
 	s.mu.Unlock()
 	s.mayAcknowledge.send()
-	late, done := linger(work)
+	late, done := wait.Outlast(work, drainTimeout)
 	defer done()
 	context.AfterFunc(late, cancel)
 	all.Wait()

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/connector/driver"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -151,7 +152,7 @@ func (s *importer) anyEnded() bool {
 
 // closeProducers waits for the outstanding answers, and closes all producers. Every message then has its answer.
 func (s *importer) closeProducers(ctx context.Context) {
-	late, done := linger(ctx)
+	late, done := wait.Outlast(ctx, drainTimeout)
 	defer done()
 	late, cancel := context.WithTimeout(late, closeTimeout)
 	defer cancel()

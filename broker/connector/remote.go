@@ -173,12 +173,8 @@ func closer(work context.Context, conn connection) (closeNow func()) {
 		close(closed)
 	})
 	context.AfterFunc(work, func() {
-		late := time.NewTimer(abandonTimeout)
-		defer late.Stop()
-		select {
-		case <-late.C:
+		if !wait.Within(closed, abandonTimeout) {
 			closeNow()
-		case <-closed:
 		}
 	})
 	return closeNow
@@ -256,27 +252,11 @@ type signal chan struct{}
 func newSignal() signal { return make(signal, 1) }
 
 func (s signal) send() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	wait.Notify(s)
 }
 
 // wait returns false if ctx has ended.
 func (s signal) wait(ctx context.Context) bool {
-	select {
-	case <-s:
-	case <-ctx.Done():
-	}
+	wait.For(ctx, s)
 	return ctx.Err() == nil
-}
-
-// linger returns a context that ends drainTimeout after ctx.
-func linger(ctx context.Context) (context.Context, context.CancelFunc) {
-	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		wait.Sleep(late, drainTimeout)
-		cancel()
-	})
-	return late, func() { stop(); cancel() }
 }

@@ -8,6 +8,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 )
 
 // IsEphemeral reports whether a subscription ends with its consumer. Clients cannot choose the id of such a one.
@@ -135,7 +136,7 @@ func (c *Consumer) Propose(commands ...queue.Command) error {
 			return err
 		}
 	}
-	if c.mayHold(commands) && !closed(c.term.done) && c.q.proposer.hold(c, commands) {
+	if c.mayHold(commands) && !wait.Closed(c.term.done) && c.q.proposer.hold(c, commands) {
 		return nil
 	}
 	return c.propose(&proposal{overdue: c.overdue, dropped: c.stream.Dropped}, commands...)
@@ -143,7 +144,7 @@ func (c *Consumer) Propose(commands ...queue.Command) error {
 
 // propose refuses commands after the consumer's term. If the node leads again, nothing would end a late attach.
 func (c *Consumer) propose(p *proposal, commands ...queue.Command) error {
-	if closed(c.term.done) {
+	if wait.Closed(c.term.done) {
 		return c.term.ended(c.q)
 	}
 	return c.q.proposer.proposeCommands(p, commands...)

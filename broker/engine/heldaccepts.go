@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -123,7 +124,7 @@ func (r *proposer) proposeHeld() error {
 	h.stop()
 	for ; len(h.list) > 0; h.list = slices.Delete(h.list, 0, 1) {
 		c := h.list[0].consumer
-		if closed(c.term.done) { // its stream ends, and its client sends the accepts to the next leader
+		if wait.Closed(c.term.done) { // its stream ends, and its client sends the accepts to the next leader
 			continue
 		}
 		p := &proposal{overdue: c.overdue, dropped: c.stream.Dropped}

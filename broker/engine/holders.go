@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"weida/broker/queue"
+	"weida/internal/host/wait"
 )
 
 // holders records which stream holds each producer id of a queue during one LeaderTerm. The zero value is
@@ -82,12 +83,7 @@ func (h *holder) lock(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	select {
-	case h.turn <- struct{}{}:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Acquire(ctx, h.turn)
 }
 
 func (h *holder) unlock() { <-h.turn }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/queue"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -150,7 +151,7 @@ func (q *Queue) Start(firstSession uint64) error {
 	case l.resumable:
 		commands = l.detach
 		q.afterGrace(func() {
-			if !closed(q.Gone()) && q.Leadership().Local != nil {
+			if !wait.Closed(q.Gone()) && q.Leadership().Local != nil {
 				q.proposer.proposeCleanup(detachAll)
 			}
 		})
@@ -222,7 +223,7 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	}
 	if l.attached {
 		m.stopGrace = q.afterGrace(func() {
-			if !closed(t.done) {
+			if !wait.Closed(t.done) {
 				q.proposer.proposeCleanup(queue.Command{Kind: queue.DetachBelow, Session: firstOwn})
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 	"weida/segment"
 )
@@ -170,8 +171,8 @@ func TestFileOfAStoppedGroupEndsTheStream(t *testing.T) {
 		p, _ := newWorld(t).owner(noPolicy).producer()
 		p.stream = movedStream{}
 		err := use(&MessageFile{producer: p, body: stoppedBody{}})
-		if err == nil || Refusal(err).Code != wire.LeaderChanged || !closed(p.Moved()) {
-			t.Errorf("%s returned %v; the stream ends: %v", name, err, closed(p.Moved()))
+		if err == nil || Refusal(err).Code != wire.LeaderChanged || !wait.Closed(p.Moved()) {
+			t.Errorf("%s returned %v; the stream ends: %v", name, err, wait.Closed(p.Moved()))
 		}
 	}
 }

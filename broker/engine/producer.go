@@ -14,6 +14,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 	"weida/raftstore"
 )
@@ -141,7 +142,7 @@ func (p *Producer) markMoved() {
 	})
 }
 
-func (p *Producer) over() bool { return closed(p.term.done) || closed(p.moved) }
+func (p *Producer) over() bool { return wait.Closed(p.term.done) || wait.Closed(p.moved) }
 
 // CheckOrder returns the error that ends the stream if the sequences of a producer without an id do not rise.
 func (p *Producer) CheckOrder(seq uint64) *wire.Error {
@@ -372,7 +373,7 @@ var (
 func (p *Producer) propose(b Batch) error {
 	p.fenceMu.Lock()
 	defer p.fenceMu.Unlock()
-	if closed(p.fenced) {
+	if wait.Closed(p.fenced) {
 		return errFenced
 	}
 	// The node may lead again. Registrations of that term do not fence p, and its messages would overtake refused ones.

@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -224,9 +225,7 @@ func (q *Queue) RetryWhileFull(ctx context.Context, propose func() error) error 
 		if err := propose(); !errors.Is(err, raftstore.ErrFull) {
 			return err
 		}
-		select {
-		case <-progress:
-		case <-ctx.Done():
+		if !wait.For(ctx, progress) {
 			return raftstore.ErrStopped
 		}
 	}

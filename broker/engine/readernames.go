@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 )
 
 // ReaderGrace is how long a new leader keeps a name for the reader that has had it last.
@@ -59,18 +60,14 @@ func newNameHold(holder NameHolder) *nameHold {
 
 // beginTurn returns false if the name is released or ctx ends first. Otherwise the caller calls endTurn.
 func (h *nameHold) beginTurn(ctx context.Context) bool {
-	select {
-	case h.turn <- struct{}{}:
-	case <-ctx.Done():
+	if !wait.Acquire(ctx, h.turn) {
 		return false
 	}
-	select {
-	case <-h.released:
+	if wait.Closed(h.released) {
 		h.endTurn()
 		return false
-	default:
-		return true
 	}
+	return true
 }
 
 func (h *nameHold) endTurn() { <-h.turn }
@@ -208,10 +205,7 @@ func (q *Queue) HoldNameFor(ctx context.Context, t *LeaderTerm, name string, who
 		default:
 			waits()
 		}
-		select {
-		case <-holder.released:
-		case <-ctx.Done():
-		}
+		wait.For(ctx, holder.released)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 )
 
 // pollEndWait is how long a poll that is over waits for the log to end its subscription. After that it is answered with
@@ -108,7 +109,7 @@ func (r *Receiver) Cancel() {
 	r.mu.Lock()
 	first := !r.ending
 	r.ending = true
-	if first && !closed(r.done) {
+	if first && !wait.Closed(r.done) {
 		r.stopTimer = r.q.o.Clock.AfterFunc(pollEndWait, func() { r.answer(nil) })
 	}
 	r.mu.Unlock()
@@ -132,7 +133,7 @@ func (r *Receiver) Abandon() {
 func (r *Receiver) answer(err *wire.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if closed(r.done) {
+	if wait.Closed(r.done) {
 		return
 	}
 	if r.stopTimer != nil {
@@ -161,7 +162,7 @@ func (r *Receiver) end(err *wire.Error) {
 func (r *Receiver) assigned(e queue.Effect) {
 	r.term.leaseHosts.note(r.q.state, e.Offset, r.poll.From)
 	r.mu.Lock()
-	late := closed(r.done)
+	late := wait.Closed(r.done)
 	if !late {
 		if r.got = append(r.got, e); len(r.got) == 1 {
 			r.pinned = r.q.state.Time()

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -26,8 +27,8 @@ func (n *node) poll(most int, ackTimeout time.Duration) *Receiver {
 func received(t *testing.T, r *Receiver, n int) []queue.Effect {
 	t.Helper()
 	got, err := r.Result()
-	if !closed(r.Done()) || len(got) != n || err != nil {
-		t.Fatalf("done: %v; %d deliveries, want %d: %v", closed(r.Done()), len(got), n, err)
+	if !wait.Closed(r.Done()) || len(got) != n || err != nil {
+		t.Fatalf("done: %v; %d deliveries, want %d: %v", wait.Closed(r.Done()), len(got), n, err)
 	}
 	return got
 }
@@ -62,7 +63,7 @@ func TestPollEndsWithItsFirstMessages(t *testing.T) {
 	w := newWorld(t)
 	n := w.owner(noPolicy)
 	r := n.poll(10, 0)
-	if n.run(time.Minute + 500*time.Millisecond); closed(r.Done()) {
+	if n.run(time.Minute + 500*time.Millisecond); wait.Closed(r.Done()) {
 		t.Fatal("the poll ended without a message")
 	}
 	n.propose(wire.Publish{}, wire.Publish{})
@@ -151,7 +152,7 @@ func TestLeaseSurvivesItsLeader(t *testing.T) {
 		got := received(t, old.poll(2, time.Hour), 2)
 		waiting, term := old.poll(1, 0), old.q.Leadership().Local
 		old.stepDown()
-		if _, err := waiting.Result(); !closed(waiting.Done()) || err == nil || err.Code != wire.LedElsewhere {
+		if _, err := waiting.Result(); !wait.Closed(waiting.Done()) || err == nil || err.Code != wire.LedElsewhere {
 			t.Errorf("the waiting poll ended with %v", err)
 		}
 		if _, err := old.q.StartReceive(term, Poll{Max: 1}); !IsNotLeader(err) {

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -125,7 +126,7 @@ func (p *Producer) fence(instance uint64) {
 		p.markMoved()
 	}
 	p.fenceMu.Lock()
-	if !closed(p.fenced) {
+	if !wait.Closed(p.fenced) {
 		close(p.fenced)
 		if s, ok := p.stream.(interface{ ProducerFenced() }); ok {
 			s.ProducerFenced()
@@ -140,7 +141,7 @@ func (p *Producer) Fenced() <-chan struct{} { return p.fenced }
 
 // FenceErr returns the error for the client once Fenced is closed, and nil before.
 func (p *Producer) FenceErr() *wire.Error {
-	if !closed(p.fenced) {
+	if !wait.Closed(p.fenced) {
 		return nil
 	}
 	if p.ended.Load() {

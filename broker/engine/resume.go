@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // The methods of this file need control.MaintenanceVersion. Below it, the proposals fail with wire.NeedsUpgrade.
@@ -58,13 +59,13 @@ func (c *Consumer) Suspend() { c.SuspendFor(ReattachGrace) }
 func (c *Consumer) SuspendFor(grace time.Duration) {
 	q, detach := c.q, c.detach()
 	q.streams.removeConsumer(c.session)
-	if !c.attached() || closed(c.term.done) {
+	if !c.attached() || wait.Closed(c.term.done) {
 		return
 	}
 	q.proposer.proposeCleanup(queue.Command{Kind: queue.Suspend, Subscription: c.subscription, Session: c.session})
 	term := c.term
 	q.o.Clock.AfterFunc(grace, func() {
-		if !closed(term.done) {
+		if !wait.Closed(term.done) {
 			q.proposer.proposeCleanup(detach)
 		}
 	})

@@ -92,15 +92,6 @@ func (s *streamSet) counts() (streams, consumers int) {
 	return s.open, len(s.consumers)
 }
 
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // Enter counts the stream of a producer or consumer until Leave. It returns false once Gone is closed.
 func (q *Queue) Enter() bool { return q.streams.enter() }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -41,10 +42,8 @@ func (p *pair) call(ctx context.Context, request []byte) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	select {
-	case p.calling <- struct{}{}:
+	if wait.Acquire(ctx, p.calling) {
 		defer func() { <-p.calling }()
-	case <-ctx.Done():
 	}
 	s, err := p.conn[kindPayload].OpenStreamSync(ctx)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"weida/broker/endpoint"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -97,10 +98,7 @@ func (k *link) update(n Node) {
 
 // retryNow makes the link dial or announce itself at once.
 func (k *link) retryNow() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(k.wake)
 }
 
 // addresses returns the peer's resolved addresses.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"weida/broker/internal/liveness"
+	"weida/internal/host/wait"
 )
 
 // The host of a process that has died answers its packets with the ICMP error "port unreachable". That error is not
@@ -23,10 +24,7 @@ func (l *Links) unreachable(addr netip.AddrPort) {
 	defer l.mu.RUnlock()
 	for _, k := range l.byID {
 		if p := k.pair.Load(); p != nil && p.isAt(addr) {
-			select {
-			case p.suspected <- struct{}{}:
-			default:
-			}
+			wait.Notify(p.suspected)
 		}
 	}
 }
@@ -38,12 +36,7 @@ func (p *pair) isAt(addr netip.AddrPort) bool {
 
 // probeWhenSuspected runs until the pair ends, and ends it if a probe gets no answer.
 func (p *pair) probeWhenSuspected() {
-	for {
-		select {
-		case <-p.suspected:
-		case <-p.ctx.Done():
-			return
-		}
+	for wait.For(p.ctx, p.suspected) {
 		if liveness.Silent(p.ctx, p.sendProbe, p.conn[kindRaft], p.conn[kindPayload]) {
 			p.portClosed.Store(true)
 			p.fail(Stopping)

@@ -17,6 +17,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/host/wait"
 	"weida/internal/testbed"
 )
 
@@ -187,10 +188,7 @@ func (f *attacker) eachConn(n int, act func(i int, c *endpoint.Conn) error) {
 
 // hold waits until a connection or the attack ends. It returns nil.
 func (f *attacker) hold(c *endpoint.Conn) error {
-	select {
-	case <-c.Context().Done():
-	case <-f.ctx.Done():
-	}
+	wait.For(f.ctx, c.Context().Done())
 	return nil
 }
 

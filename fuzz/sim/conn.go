@@ -108,12 +108,3 @@ func (l *lag) passed(n *node) bool {
 	}
 	return n.now >= l.until
 }
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}

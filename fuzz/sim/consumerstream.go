@@ -8,6 +8,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -85,7 +86,7 @@ func (s *consumerStream) open() {
 }
 
 func (s *consumerStream) poll() bool {
-	switch over := isClosed(s.r.queue.Gone()) || isClosed(s.term.Done()); {
+	switch over := wait.Closed(s.r.queue.Gone()) || wait.Closed(s.term.Done()); {
 	case s.ended:
 	case s.closingUntil != 0:
 		if s.withdrawn || over || s.n.now >= s.closingUntil {
@@ -241,7 +242,7 @@ func (s *consumerStream) answer(f wire.Settled, extends bool) {
 	default:
 		r := s.settling[i]
 		s.settling = slices.Delete(s.settling, i, i+1)
-		current := s.failure == wire.OK && !isClosed(s.term.Done())
+		current := s.failure == wire.OK && !wait.Closed(s.term.Done())
 		s.n.check.settleAnswered(s.r, r.of, r.Verb, f.Code, current, s.token != 0 && r.Verb != queue.Withdraw)
 		s.toClient(func() { s.client.answered(r, f.Code) })
 	}

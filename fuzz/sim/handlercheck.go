@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -103,7 +104,7 @@ func (k *checker) notResumed(client fmt.Stringer, a *assignment) {
 // has given up itself.
 func (k *checker) superseded(s *consumerStream) {
 	h := k.ledger(s.r.id).model.holders[s.engine.Subscription()]
-	if !s.closed && s.token != 0 && h != nil && h.token == s.token && !isClosed(s.term.Done()) {
+	if !s.closed && s.token != 0 && h != nil && h.token == s.token && !wait.Closed(s.term.Done()) {
 		k.fail("H3 %v is superseded by one of its own streams", s.client)
 	}
 }

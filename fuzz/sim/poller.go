@@ -8,6 +8,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -148,7 +149,7 @@ func (p *poller) receive(wait micros, each func(lease) (more bool)) (cancel func
 }
 
 // receive is the counterpart of engine.Queue.Receive. left becomes true when the client has gone.
-func (t *task) receive(poll engine.Poll, wait micros, left *bool) (list []*assignment, ok bool) {
+func (t *task) receive(poll engine.Poll, timeout micros, left *bool) (list []*assignment, ok bool) {
 	var receiver *engine.Receiver
 	if t.propose(func() (err error) {
 		receiver, err = t.r.queue.StartReceive(t.term, poll)
@@ -158,14 +159,16 @@ func (t *task) receive(poll engine.Poll, wait micros, left *bool) (list []*assig
 	}
 	n := t.r.n
 	defer n.wake()
-	done := func() bool { return isClosed(receiver.Done()) || *left || n.stopping || isClosed(t.r.queue.Gone()) }
-	if !t.within(wait, done) && n.up {
+	done := func() bool {
+		return wait.Closed(receiver.Done()) || *left || n.stopping || wait.Closed(t.r.queue.Gone())
+	}
+	if !t.within(timeout, done) && n.up {
 		receiver.Cancel()
 		n.wake()
 	}
 	if t.until(done); !n.up {
 		return nil, false
-	} else if *left || n.stopping || !isClosed(receiver.Done()) {
+	} else if *left || n.stopping || !wait.Closed(receiver.Done()) {
 		receiver.Abandon()
 		return nil, false
 	}

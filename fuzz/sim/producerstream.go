@@ -12,6 +12,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/compression"
 	"weida/raftstore"
 	"weida/segment"
@@ -144,11 +145,11 @@ func (s *producerStream) poll() bool {
 	}
 	s.read()
 	switch {
-	case s.r.ends(s.term) || isClosed(s.engine.Moved()):
+	case s.r.ends(s.term) || wait.Closed(s.engine.Moved()):
 		if s.ending.passed(s.n) {
 			s.end(nil)
 		}
-	case isClosed(s.engine.Fenced()) && len(s.pending) == 0:
+	case wait.Closed(s.engine.Fenced()) && len(s.pending) == 0:
 		s.end(s.engine.FenceErr())
 	}
 	return s.ended

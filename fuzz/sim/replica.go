@@ -11,6 +11,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -108,7 +109,7 @@ func (r *replica) leads() bool { return r.queue.Leadership().Local != nil }
 
 // ends reports whether the streams of a leader term must end.
 func (r *replica) ends(t *engine.LeaderTerm) bool {
-	return isClosed(t.Done()) || isClosed(r.queue.Gone()) || r.n.stopping
+	return wait.Closed(t.Done()) || wait.Closed(r.queue.Gone()) || r.n.stopping
 }
 
 // poll lets the streams work.
@@ -129,13 +130,13 @@ func (r *replica) deliver(term *engine.LeaderTerm, e queue.Effect, nextNew *uint
 	}
 	switch {
 	case r.n.fs.Dead():
-	case errors.Is(err, wal.ErrAbsent) && isClosed(term.Done()): // a follower may never get a body that is settled
+	case errors.Is(err, wal.ErrAbsent) && wait.Closed(term.Done()): // a follower may never get a body that is settled
 	case errors.Is(err, wal.ErrAbsent) && r.n.check.hasLeft(r.id, e.Offset): // a lease has ended before its poll
 	case err != nil:
 		r.n.fail("Q2 %v cannot read the body of offset %d: %v", r, e.Offset, err)
 	default:
 		// A former leader does not control the queue time, whether or not it knows of its successor.
-		if l := r.n.check.ledger(r.id); !isClosed(term.Done()) && l.lastTerm == r.ledTerm {
+		if l := r.n.check.ledger(r.id); !wait.Closed(term.Done()) && l.lastTerm == r.ledTerm {
 			l.model.handedOver(e.Offset, e.Attempt)
 		}
 		shown := r.distort(e, body)

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 // These timeouts only detect a hung start or stop. They are not performance limits.
@@ -50,21 +52,12 @@ func (in *incarnation) Write(b []byte) (int, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.stdout = append(in.stdout, b...)
-	if !closed(in.ready) {
+	if !wait.Closed(in.ready) {
 		if _, rest, _ := bytes.Cut(in.stdout, in.readyText); bytes.IndexByte(rest, '\n') >= 0 {
 			close(in.ready)
 		}
 	}
 	return n, err
-}
-
-func closed(c chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // EndedError means that the process exited before it was ready. Output is the path of its log.
@@ -115,7 +108,7 @@ func (p *Process) Ready() error {
 	select {
 	case <-in.ready:
 	case <-in.exited:
-		if !closed(in.ready) {
+		if !wait.Closed(in.ready) {
 			return &EndedError{p.cmd.ProcessState.String(), p.Log}
 		}
 	case <-time.After(readyTimeout):
@@ -173,9 +166,7 @@ func (p *Process) StopBy(s os.Signal) error {
 	if err := p.cmd.Process.Signal(s); err != nil {
 		return err
 	}
-	select {
-	case <-p.current.Load().exited:
-	case <-time.After(stopTimeout):
+	if !wait.Within(p.current.Load().exited, stopTimeout) {
 		return errors.Join(fmt.Errorf("the process did not stop in %v; see %s", stopTimeout, p.Log), p.Kill())
 	}
 	if !p.cmd.ProcessState.Success() {
@@ -196,7 +187,7 @@ func (p *Process) Pid() int { return p.cmd.Process.Pid }
 // Alive reports whether the process is running.
 func (p *Process) Alive() bool {
 	in := p.current.Load()
-	return in != nil && !closed(in.exited)
+	return in != nil && !wait.Closed(in.exited)
 }
 
 // ExitStatus returns the status of an exited process, or -1 if a signal ended it.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 // A goroutine that ends while it is locked to its thread ends that thread.
@@ -51,11 +53,11 @@ func TestProcessIsReadyOnlyWhenTheLogHasTheLine(t *testing.T) {
 	if _, err := r.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if closed(in.ready) {
+	if wait.Closed(in.ready) {
 		t.Error("the process is ready, and the log lacks the line")
 	}
 	_, err = io.Copy(io.Discard, r)
-	if err := errors.Join(err, <-written); err != nil || !closed(in.ready) {
-		t.Errorf("the log has the line, and ready is %v: %v", closed(in.ready), err)
+	if err := errors.Join(err, <-written); err != nil || !wait.Closed(in.ready) {
+		t.Errorf("the log has the line, and ready is %v: %v", wait.Closed(in.ready), err)
 	}
 }

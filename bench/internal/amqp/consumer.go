@@ -8,6 +8,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"weida/bench/internal/load"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -59,10 +60,7 @@ func (k *consumer) receive(deliveries <-chan amqp091.Delivery, size int) error {
 			return fmt.Errorf("a body has %d bytes, want %d", len(d.Body), size)
 		}
 		k.read.Store(d.DeliveryTag)
-		select {
-		case k.unacked <- struct{}{}:
-		default:
-		}
+		wait.Notify(k.unacked)
 	}
 	return errors.New("the broker ended the consumer")
 }

@@ -3,6 +3,8 @@ package load
 import (
 	"context"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 // pacer schedules the messages of an open loop at even intervals. Message k of lane i is number k·lanes+i overall. One
@@ -34,10 +36,7 @@ func (p *pacer) run(ctx context.Context) {
 	for n := int64(0); ctx.Err() == nil; {
 		due := int64(time.Since(p.began)/p.every) + 1 // so many are due
 		for first := n; n < due && n < first+int64(len(p.wakeups)); n++ {
-			select {
-			case p.wakeups[n%int64(len(p.wakeups))] <- struct{}{}:
-			default:
-			}
+			wait.Notify(p.wakeups[n%int64(len(p.wakeups))])
 		}
 		n = due
 		time.Sleep(max(paceTick, time.Until(p.began.Add(time.Duration(n)*p.every))))
@@ -48,10 +47,7 @@ func (p *pacer) run(ctx context.Context) {
 func (p *pacer) await(ctx context.Context, lane int, k int64) time.Time {
 	due := p.due(lane, k)
 	for time.Now().Before(due) && ctx.Err() == nil {
-		select {
-		case <-p.wakeups[lane]:
-		case <-ctx.Done():
-		}
+		wait.For(ctx, p.wakeups[lane])
 	}
 	return due
 }

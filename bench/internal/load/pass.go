@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"weida/internal/host/wait"
 )
 
 const (
@@ -137,10 +139,7 @@ func (p *pass) next(ctx context.Context, sender int, k int64) (t turn, ok bool) 
 		}
 	}
 	if p.backlog != nil {
-		select {
-		case p.backlog <- struct{}{}:
-		case <-ctx.Done():
-		}
+		wait.Acquire(ctx, p.backlog)
 	}
 	return t, ctx.Err() == nil
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weida/bench/internal/load"
+	"weida/internal/host/wait"
 )
 
 // session is one run of a workload. When ctx ends, its connections close, which ends every wait.
@@ -228,12 +229,10 @@ func (c *countdown) count(amqp091.Delivery) error {
 }
 
 func (s *session) await(c *countdown) error {
-	select {
-	case <-c.done:
-		return nil
-	case <-s.ctx.Done():
+	if !wait.For(s.ctx, c.done) {
 		return context.Cause(s.ctx)
 	}
+	return nil
 }
 
 // consume calls handle for each delivery in the background. With acks, it then acknowledges the delivery.

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/internal/host/wait"
 )
 
 // CatchUpTimeout is how long a decision waits for the control leader. It is shorter than endpoint.HandshakeIdle.
@@ -60,9 +61,7 @@ func (f *Follower) Run(ctx context.Context) {
 	for {
 		changed := f.registry.Changed()
 		f.load()
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !wait.For(ctx, changed) {
 			return
 		}
 	}
@@ -73,19 +72,15 @@ func (f *Follower) Run(ctx context.Context) {
 func (f *Follower) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, CatchUpTimeout)
 	defer cancel()
-	select {
-	case <-f.started:
-		defer f.load()
-	case <-ctx.Done():
+	if !wait.For(ctx, f.started) {
 		return
 	}
+	defer f.load()
 	earlier := f.attempts.Load() // these attempts may have asked the leader before the caller's change
-	select {
-	case f.turn <- struct{}{}:
-		defer func() { <-f.turn }()
-	case <-ctx.Done():
+	if !wait.Acquire(ctx, f.turn) {
 		return
 	}
+	defer func() { <-f.turn }()
 	if f.reached <= earlier {
 		if attempt := f.attempts.Add(1); f.catchUp(ctx) {
 			f.reached = attempt

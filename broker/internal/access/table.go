@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"weida/broker/endpoint"
+	"weida/internal/host/wait"
 )
 
 // Table finds the principal of a key on one node. Its methods may be called from any goroutine.
@@ -118,9 +119,7 @@ func (t *Table) Admits(ctx context.Context, key endpoint.Fingerprint) (bool, err
 		return p.Name != "", nil
 	}
 	if t.follower != nil {
-		select {
-		case <-t.follower.started:
-		default:
+		if !wait.Closed(t.follower.started) {
 			return false, ErrStarting
 		}
 	}
@@ -130,12 +129,7 @@ func (t *Table) Admits(ctx context.Context, key endpoint.Fingerprint) (bool, err
 
 // AwaitClients waits until a table with a Follower has its first clients. It returns false if ctx ends first.
 func (t *Table) AwaitClients(ctx context.Context) bool {
-	select {
-	case <-t.follower.started:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.For(ctx, t.follower.started)
 }
 
 // Refresh waits until the table has every change that was committed before the call. If the control leader does not

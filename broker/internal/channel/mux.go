@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -156,10 +157,7 @@ func (m *Mux) schedule(c *Channel) {
 }
 
 func (m *Mux) wake() {
-	select {
-	case m.wakeup <- struct{}{}:
-	default:
-	}
+	wait.Notify(m.wakeup)
 }
 
 // fail ends the writer and every channel.

@@ -12,6 +12,7 @@ import (
 	"weida/broker/peer"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -81,10 +82,8 @@ func (b *commandBatcher) forward(ctx context.Context, to raftstore.NodeID, comma
 	defer cancel()
 	c := &forwardedCommand{command: command, done: make(chan struct{})}
 	b.add(to, c)
-	select {
-	case <-c.done:
+	if wait.For(ctx, c.done) {
 		return c.reply.outcome(c.err)
-	case <-ctx.Done():
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

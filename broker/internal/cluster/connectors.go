@@ -17,6 +17,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/registry"
 	"weida/fsync"
+	"weida/internal/host/wait"
 )
 
 // connectorRuntime implements control.ConnectorRuntime. A connector is an ordinary client of this node. It acts as
@@ -48,12 +49,7 @@ type runningConnector struct {
 // stop cancels the connector, and reports whether it has ended. If not, its end wakes the reconciler.
 func (r *runningConnector) stop() bool {
 	r.cancel()
-	select {
-	case <-r.done:
-		return true
-	default:
-		return false
-	}
+	return wait.Closed(r.done)
 }
 
 // Start implements control.ConnectorRuntime.

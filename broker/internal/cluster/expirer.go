@@ -66,10 +66,7 @@ func (e *expirer) watch(q *engine.Queue) {
 		e.running[q] = wake
 		e.tasks.run(func(ctx context.Context) { e.run(ctx, q, wake) })
 	}
-	select {
-	case e.running[q] <- struct{}{}:
-	default:
-	}
+	wait.Notify(e.running[q])
 }
 
 // next returns the term in which this node leads an unused queue, and the time that the queue has left. If it returns

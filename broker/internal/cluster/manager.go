@@ -42,6 +42,7 @@ import (
 	"weida/internal/cluster/clocks"
 	"weida/internal/cluster/feature"
 	"weida/internal/cluster/placement"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -457,10 +458,7 @@ func (m *Manager) linkEvent(e peer.Event) {
 		}
 	} else if e.Kind == peer.Up {
 		m.membership.acceptedBy(e.Node)
-		select {
-		case m.linked <- struct{}{}:
-		default:
-		}
+		wait.Notify(m.linked)
 	}
 	if e.Kind == peer.Displaced {
 		m.displaced.set(e.Err)

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"weida/broker/control"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -177,10 +178,8 @@ func (d *displacement) set(err error) {
 }
 
 func (d *displacement) cause() error {
-	select {
-	case <-d.done:
+	if wait.Closed(d.done) {
 		return d.err
-	default:
-		return nil
 	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/engine"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // moveOpenWait is how long a mover with other targets waits for a producer on one whose last attempt has not failed.
@@ -40,9 +41,7 @@ func (d *moveDials) try(ctx context.Context, t engine.MoveTarget) (*moveStream, 
 		case <-ctx.Done():
 		}
 	}
-	select {
-	case <-dial.done:
-	default:
+	if !wait.Closed(dial.done) {
 		return nil, silentTarget()
 	}
 	dial.cancel()

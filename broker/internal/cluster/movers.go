@@ -59,10 +59,7 @@ func (ms *Movers) stop() {
 // due is engine.Options.MoveDue.
 func (ms *Movers) due(q *engine.Queue) {
 	if t := ms.taskOf(q); t != nil {
-		select {
-		case t.wake <- struct{}{}:
-		default:
-		}
+		wait.Notify(t.wake)
 	}
 }
 
@@ -83,12 +80,10 @@ func (ms *Movers) taskOf(q *engine.Queue) *moverTask {
 
 // servedTerm returns the term in which this node leads a queue, or nil.
 func servedTerm(q *engine.Queue) *engine.LeaderTerm {
-	select {
-	case <-q.Gone():
+	if wait.Closed(q.Gone()) {
 		return nil
-	default:
-		return q.Leadership().Local
 	}
+	return q.Leadership().Local
 }
 
 // run serves one leader term after another, until the queue has nothing to move or another node leads it.

@@ -34,10 +34,7 @@ func (r *Revocations) schedule(uid uint64) {
 	r.mu.Lock()
 	r.due[uid] = true
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(r.wake)
 }
 
 func (r *Revocations) takeDue() map[uint64]bool {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weida/broker/peer"
+	"weida/internal/host/wait"
 )
 
 // A node whose replica of the control log has gone back in time or diverged never learns another change. It would route
@@ -24,10 +25,8 @@ func (e *staleRegistryError) Unwrap() error { return &e.displaced }
 
 // leaveIfStale displaces the node once its registry is known not to be the cluster's.
 func (m *Manager) leaveIfStale(ctx context.Context) {
-	select {
-	case <-m.Registry.Stale():
+	if wait.For(ctx, m.Registry.Stale()) {
 		m.displaced.set(&staleRegistryError{text: m.Registry.Err().Error() + m.queuesAtRisk()})
-	case <-ctx.Done():
 	}
 }
 

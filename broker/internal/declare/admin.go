@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
+	"weida/internal/host/wait"
 )
 
 // adminCallsMax limits the concurrent requests to the admin API, which does not count them against its own limits. A
@@ -44,9 +45,7 @@ func (d *Declarer) asNode(from string) requester {
 // an *Error.
 func (r requester) call(ctx context.Context, request func(*adminclient.Client) (version uint64, _ error)) error {
 	d := r.declarer
-	select {
-	case d.adminCalls <- struct{}{}:
-	case <-ctx.Done():
+	if !wait.Acquire(ctx, d.adminCalls) {
 		return Unavailable("too many changes are under way")
 	}
 	api := adminclient.Over(httpapi.InProcess{Handler: d.Admin, Caller: r.caller, From: r.from})

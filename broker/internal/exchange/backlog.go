@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -90,10 +91,7 @@ func (b *backlog) add(c messageCopy) bool {
 
 // wake tells the target that a copy may be waiting.
 func (b *backlog) wake() {
-	select {
-	case b.added <- struct{}{}:
-	default:
-	}
+	wait.Notify(b.added)
 }
 
 // overfullLocked reports whether the queue has stalled, and the backlog with further copies would exceed its limits.

@@ -38,9 +38,7 @@ func (f *follower) await(now time.Time) {
 	if age <= routesAge || silent {
 		return
 	}
-	select {
-	case <-asking:
-	case <-time.After(routesAge):
+	if !wait.Within(asking, routesAge) {
 		f.mu.Lock()
 		f.silent = f.asking == asking
 		f.mu.Unlock()

@@ -151,9 +151,7 @@ func (t *target) probe(ctx context.Context) error {
 // awaitCopy waits until a copy is waiting. It returns false if ctx ends first.
 func (t *target) awaitCopy(ctx context.Context) bool {
 	for !t.hasWaiting() {
-		select {
-		case <-t.added:
-		case <-ctx.Done():
+		if !wait.For(ctx, t.added) {
 			return false
 		}
 	}

@@ -3,6 +3,8 @@ package exchange
 import (
 	"context"
 	"sync"
+
+	"weida/internal/host/wait"
 )
 
 // sizeRefusals counts the messages that exceed the limits.messageBytes of a queue. They never reach its leader.
@@ -20,20 +22,14 @@ func (s *sizeRefusals) add(uid uint64) {
 		s.byUID = make(map[uint64]uint64)
 	}
 	s.byUID[uid]++
-	select {
-	case s.added <- struct{}{}:
-	default:
-	}
+	wait.Notify(s.added)
 }
 
 // TakeTooLarge waits until a message is too large for a queue, or until ctx ends. It returns the number of such
 // messages since its last call, by the uid of the queue.
 func (r *Router) TakeTooLarge(ctx context.Context) map[uint64]uint64 {
 	s := &r.tooLarge
-	select {
-	case <-s.added:
-	case <-ctx.Done():
-	}
+	wait.For(ctx, s.added)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	counts := s.byUID

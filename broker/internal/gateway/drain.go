@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // requestCount counts the requests that are under way, so that a node that stops can let them finish.
@@ -50,8 +51,5 @@ func (g *Gateway) Drain(timeout time.Duration) {
 	}
 	idle := r.idle
 	r.mu.Unlock()
-	select {
-	case <-idle:
-	case <-time.After(timeout):
-	}
+	wait.Within(idle, timeout)
 }

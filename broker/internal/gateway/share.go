@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // Concurrent requests with one small message and no producer id use one producer. Their messages then travel in the
@@ -69,10 +70,8 @@ func (g *Gateway) join(ctx context.Context, key shareKey, r *Request) (_ *share,
 
 // awaitOpened reports whether the opening has ended within joinTime.
 func (s *share) awaitOpened(ctx context.Context) bool {
-	select {
-	case <-s.opened:
+	if wait.Closed(s.opened) {
 		return true
-	default:
 	}
 	select {
 	case <-s.opened:

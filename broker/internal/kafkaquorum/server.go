@@ -209,12 +209,10 @@ func (s *Server) answer(ctx context.Context, req request, via route) (response [
 			return nil, err
 		}
 	}
-	select {
-	case s.working <- struct{}{}:
-		defer func() { <-s.working }()
-	case <-ctx.Done():
+	if !wait.Acquire(ctx, s.working) {
 		return nil, ctx.Err()
 	}
+	defer func() { <-s.working }()
 	start := time.Now()
 	response, err = req.respond(snap, via)
 	// The wait uses the server's context: closing a connection must not return its share of the budget.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 )
 
 // controlTopic is the name of the control group. Kafka's clients ask for the quorum of this topic.
@@ -77,12 +78,10 @@ type surveyCache struct {
 }
 
 func (c *surveyCache) get(ctx context.Context) (*snapshot, error) {
-	select {
-	case c.lock <- struct{}{}:
-		defer func() { <-c.lock }()
-	case <-ctx.Done():
+	if !wait.Acquire(ctx, c.lock) {
 		return nil, ctx.Err()
 	}
+	defer func() { <-c.lock }()
 	if start := c.now(); !start.Before(c.expires) {
 		c.last = c.take()
 		end := c.now()

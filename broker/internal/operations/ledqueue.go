@@ -7,6 +7,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
 
@@ -31,10 +32,8 @@ func (l ledQueue) confirmLeadership(ctx context.Context) *wire.Error {
 
 // ask is an engine.AskFunc that fails once the term has ended, because the next term has other connected producers.
 func (l ledQueue) ask(ctx context.Context, c queue.Command) (queue.Effect, *wire.Error) {
-	select {
-	case <-l.term.Done():
+	if wait.Closed(l.term.Done()) {
 		return queue.Effect{}, &wire.Error{Code: wire.LeaderChanged}
-	default:
 	}
 	e, err := l.q.Ask(ctx, c)
 	if err != nil && ctx.Err() != nil {

@@ -22,6 +22,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -332,10 +333,7 @@ func (r *Registry) notify(f func(*control.Reconciler)) {
 }
 
 func (r *Registry) signal() {
-	select {
-	case r.wakeup <- struct{}{}:
-	default:
-	}
+	wait.Notify(r.wakeup)
 }
 
 // broadcast wakes all goroutines that wait on a channel, and replaces it.
@@ -410,9 +408,7 @@ func (r *Registry) Await(ctx context.Context, cond func(*control.State) bool) er
 		if done {
 			return nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !wait.For(ctx, changed) {
 			return ctx.Err()
 		}
 	}

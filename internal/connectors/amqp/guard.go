@@ -14,6 +14,8 @@ import (
 	"time"
 
 	goamqp "github.com/Azure/go-amqp"
+
+	"weida/internal/host/wait"
 )
 
 const (
@@ -77,10 +79,7 @@ func (g *guard) open(envelope *goamqp.Message) (*goamqp.Message, error) {
 	}
 	envelope.Data = nil
 	g.waiting.Add(-int64(len(encoded)))
-	select {
-	case g.opened <- struct{}{}:
-	default:
-	}
+	wait.Notify(g.opened)
 	if envelope.Value != nil {
 		return nil, fmt.Errorf("it is larger than policy.maxMessageBytes, which is %d", g.limit)
 	}
@@ -119,10 +118,7 @@ func (g *guard) pause() error {
 		return nil
 	}
 	for g.waiting.Load() >= prefetchBytes && g.closing.Err() == nil {
-		select {
-		case <-g.opened:
-		case <-g.closing.Done():
-		}
+		wait.For(g.closing, g.opened)
 	}
 	return g.SetReadDeadline(time.Now().Add(idleTimeout)) // the pause was not the broker's silence
 }

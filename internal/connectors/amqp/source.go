@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // Link credit counts messages, so a source estimates how many of them fit into prefetchBytes.
@@ -239,9 +240,6 @@ func (s *source) settle(tag uint64, send func(*goamqp.Message) error) error {
 	s.mu.Lock()
 	delete(s.unsettled, tag)
 	s.mu.Unlock()
-	select {
-	case s.settled <- struct{}{}:
-	default:
-	}
+	wait.Notify(s.settled)
 	return nil
 }

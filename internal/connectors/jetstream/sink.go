@@ -17,6 +17,7 @@ import (
 	js "github.com/nats-io/nats.go/jetstream"
 
 	"weida/broker/connector/driver"
+	"weida/internal/host/wait"
 )
 
 // sink publishes with a reply subject for each message. The library's asynchronous publish is not used, because it
@@ -230,22 +231,16 @@ func isPlainAck(reply []byte, stream string) bool {
 
 // watch fails the connection if a publish gets no answer, and the pending publishes if the connection fails.
 func (s *sink) watch() {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for s.alive.Err() == nil {
-		select {
-		case <-s.alive.Done():
-		case <-tick.C:
-			s.mu.Lock()
-			for _, p := range s.pending {
-				if time.Since(p.at) > replyTimeout {
-					s.fail(unreachable(errors.New("the stream did not acknowledge a message in time")))
-					break
-				}
+	wait.Every(s.alive.Done(), time.Second, func() {
+		s.mu.Lock()
+		for _, p := range s.pending {
+			if time.Since(p.at) > replyTimeout {
+				s.fail(unreachable(errors.New("the stream did not acknowledge a message in time")))
+				break
 			}
-			s.mu.Unlock()
 		}
-	}
+		s.mu.Unlock()
+	})
 	s.mu.Lock()
 	pending := s.pending
 	s.pending = map[uint64]publish{}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weida/broker/connector/driver"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -118,10 +119,7 @@ func (s *sink) Send(_ context.Context, m driver.Sent, done func(error)) error {
 		return s.err
 	}
 	s.waiting = append(s.waiting, outgoing{record, sizeOf(record), done})
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(s.wake)
 	return nil
 }
 
@@ -141,9 +139,7 @@ func (s *sink) run(ctx context.Context) {
 			clear(round)
 			continue
 		}
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
+		if !wait.For(ctx, s.wake) {
 			err = kgo.ErrClientClosed
 		}
 	}

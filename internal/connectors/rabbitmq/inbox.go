@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/connector/driver"
+	"weida/internal/host/wait"
 )
 
 // inboxMax is the size of the deliveries waiting for Receive at which a source stops reading its socket. RabbitMQ's
@@ -39,10 +40,7 @@ func (b *inbox) put(m driver.Received) {
 	if b.bytes >= inboxMax {
 		b.socket.pause(true)
 	}
-	select {
-	case b.ready <- struct{}{}:
-	default:
-	}
+	wait.Notify(b.ready)
 }
 
 func (b *inbox) take() []driver.Received {

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/connector/driver"
+	"weida/internal/host/wait"
 	"weida/internal/rabbitspec/header"
 )
 
@@ -218,10 +219,7 @@ func (s *streamSource) keptFrom(ctx context.Context, m driver.Received) (uint64,
 
 func (s *streamSource) Acknowledge(ctx context.Context, messages []driver.Received) error {
 	err := s.consumer.Acknowledge(ctx, messages)
-	select {
-	case s.acknowledged <- struct{}{}:
-	default:
-	}
+	wait.Notify(s.acknowledged)
 	return err
 }
 

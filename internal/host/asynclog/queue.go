@@ -3,6 +3,8 @@ package asynclog
 import (
 	"sync"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 const (
@@ -104,10 +106,7 @@ func (q *queue) Flush() {
 	if idle == nil {
 		return
 	}
-	select {
-	case <-idle:
-	case <-time.After(DrainTime):
-	}
+	wait.Within(idle, DrainTime)
 }
 
 // Close flushes, and then drops what is left and all later entries. A write that is under way is not interrupted.

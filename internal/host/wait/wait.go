@@ -1,4 +1,4 @@
-// Package wait waits until a time has passed or its context ends.
+// Package wait waits for a time, a channel or the end of a context, and wakes those who wait.
 package wait
 
 import (
@@ -38,5 +38,80 @@ func Repeat(ctx context.Context, d time.Duration, f func() time.Duration) (join 
 		mu.Lock()
 		defer mu.Unlock()
 		timer.Stop()
+	}
+}
+
+// Every calls f at intervals of d, until stop is closed.
+func Every(stop <-chan struct{}, d time.Duration, f func()) {
+	ticker := time.NewTicker(d)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			f()
+		case <-stop:
+			return
+		}
+	}
+}
+
+// Outlast returns a context that has the values of ctx, and ends d after it.
+func Outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		Sleep(later, d)
+		cancel()
+	})
+	return later, func() {
+		stop()
+		cancel()
+	}
+}
+
+// For receives from c, and returns false if ctx ends first.
+func For(ctx context.Context, c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Within receives from c, and returns false if d passes first.
+func Within(c <-chan struct{}, d time.Duration) bool {
+	select {
+	case <-c:
+		return true
+	case <-time.After(d):
+		return false
+	}
+}
+
+// Acquire takes a slot of a semaphore, and returns false if ctx ends first. A receive releases the slot.
+func Acquire(ctx context.Context, semaphore chan<- struct{}) bool {
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Notify sends on c unless that would block.
+func Notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Closed reports whether c is closed. Nobody may send on c.
+func Closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }

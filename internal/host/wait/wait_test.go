@@ -43,3 +43,36 @@ func TestRepeatCallsAfterEachReturnedTimeUntilItsContextEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestEveryCallsAtEachIntervalUntilAnOutlastingContextEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		later, end := wait.Outlast(ctx, 4*time.Second)
+		defer end()
+		began, calls := time.Now(), 0
+		wait.Every(later.Done(), 2*time.Second, func() { calls++ })
+		if calls != 3 || time.Since(began) != 7*time.Second {
+			t.Errorf("%d calls in %v, want 3 in 7s", calls, time.Since(began))
+		}
+	})
+}
+
+func TestWaitsOnAChannelReportWhatCameFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		c := make(chan struct{}, 1)
+		wait.Notify(c)
+		wait.Notify(c)
+		if !wait.For(ctx, c) || wait.Within(c, time.Second) {
+			t.Error("two notifications do not count as one")
+		}
+		if !wait.Acquire(ctx, c) || wait.Acquire(ctx, c) || !wait.Within(c, time.Second) {
+			t.Error("a semaphore with one slot is not taken exactly once")
+		}
+		if wait.For(ctx, c) || wait.Closed(c) || !wait.Closed(ctx.Done()) {
+			t.Error("an empty channel and an ended context are not told apart")
+		}
+	})
+}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/internal/host/wait"
 )
 
 // BytesMin is the smallest body. A body starts with the message's number.
@@ -132,10 +133,7 @@ func (p *Probe) receive(ctx context.Context) {
 		if first {
 			p.resolve() // not before the accept, because End closes the consumer once nothing is missing
 		}
-		select {
-		case p.arrived <- struct{}{}:
-		default:
-		}
+		wait.Notify(p.arrived)
 	}
 }
 

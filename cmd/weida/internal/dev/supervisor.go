@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/host/wait"
 )
 
 // ChildFlag marks a node started by `dev`. Such a node serves applications once a byte arrives on its standard input.
@@ -91,10 +92,7 @@ func (f *supervisor) restart(ctx context.Context, name string) (pid int, err err
 		old := f.children[name]
 		f.mu.Unlock()
 		if old != nil {
-			select {
-			case <-old.gone:
-			case <-time.After(exitTimeout):
-			}
+			wait.Within(old.gone, exitTimeout)
 		}
 		c, err := f.launch(n)
 		if err != nil {

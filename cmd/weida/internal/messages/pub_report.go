@@ -18,6 +18,7 @@ import (
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/pubresult"
+	"weida/internal/host/wait"
 )
 
 // pubReport prints publish results in sequence order and tracks the worst outcome.
@@ -106,16 +107,7 @@ func (r *pubReport) begin() { r.ended.Go(r.run) }
 const reportDelay = 50 * time.Millisecond
 
 func (r *pubReport) run() {
-	tick := time.NewTicker(reportDelay)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			r.show()
-		case <-r.stop:
-			return
-		}
-	}
+	wait.Every(r.stop, reportDelay, r.show)
 }
 
 func (r *pubReport) show() {

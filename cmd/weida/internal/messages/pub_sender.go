@@ -12,6 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
 
@@ -111,9 +112,7 @@ func (s *sender) send(ctx context.Context, m client.Message) error {
 	if err != nil {
 		return err
 	}
-	select {
-	case s.slots[m.Seq%heldMax] <- struct{}{}:
-	case <-ctx.Done():
+	if !wait.Acquire(ctx, s.slots[m.Seq%heldMax]) {
 		return ctx.Err()
 	}
 	s.order.Lock()
@@ -154,10 +153,7 @@ func (s *sender) sendLocked(ctx context.Context, h heldMessage) error {
 		s.mu.Lock()
 		s.refused = append(s.refused, h)
 		s.mu.Unlock()
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+		wait.Notify(s.wake)
 	})
 }
 
@@ -208,10 +204,8 @@ func (h *heldMessage) rewind() bool {
 // close is client.Producer.Close. Every message has been reported when it returns.
 func (s *sender) close(ctx context.Context) error {
 	for i := range s.slots {
-		select {
-		case s.slots[i] <- struct{}{}:
+		if wait.Acquire(ctx, s.slots[i]) {
 			<-s.slots[i]
-		case <-ctx.Done():
 		}
 	}
 	close(s.stop)

@@ -11,6 +11,7 @@ import (
 
 	"weida/internal/host/cgroup"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 )
 
 // memoryLimitEvery is the interval at which the limit is read. It can change while the node runs.
@@ -61,18 +62,7 @@ func followMemoryLimit(log *slog.Logger, read func() uint64, every time.Duration
 	update()
 	done := make(chan struct{})
 	var running sync.WaitGroup
-	running.Go(func() {
-		ticker := time.NewTicker(every)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ticker.C:
-				update()
-			case <-done:
-				return
-			}
-		}
-	})
+	running.Go(func() { wait.Every(done, every, update) })
 	return func() {
 		close(done)
 		running.Wait()

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weida/internal/host/wait"
 )
 
 // Confirm prompts on the terminal unless yes is set.
@@ -85,22 +87,15 @@ func NewBar(what string, total int64) *Bar {
 func (b *Bar) run() {
 	defer close(b.ended)
 	start := time.Now()
-	tick := time.NewTicker(Delay / 2)
-	defer tick.Stop()
 	shown := false
-	for {
-		select {
-		case <-tick.C:
-			if time.Since(start) >= Delay {
-				b.show(time.Since(start))
-				shown = true
-			}
-		case <-b.stop:
-			if shown {
-				fmt.Fprint(os.Stderr, "\r\x1b[K")
-			}
-			return
+	wait.Every(b.stop, Delay/2, func() {
+		if time.Since(start) >= Delay {
+			b.show(time.Since(start))
+			shown = true
 		}
+	})
+	if shown {
+		fmt.Fprint(os.Stderr, "\r\x1b[K")
 	}
 }
 
