@@ -15,6 +15,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/internal/testbed"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/usage"
@@ -250,11 +251,8 @@ func (n *cluster) counters(ctx context.Context) (sum counters, err error) {
 }
 
 // Pids implements load.Cluster.
-func (n *cluster) Pids() (list []int) {
-	for _, x := range n.Nodes {
-		list = append(list, x.Pid())
-	}
-	return list
+func (n *cluster) Pids() []int {
+	return lists.Map(n.Nodes, func(x *testbed.Node) int { return x.Pid() })
 }
 
 // usage returns the CPU time of all running nodes, and the largest RSS and the largest peak RSS among them.
@@ -278,10 +276,7 @@ type relayedSeeds struct {
 func (s *relayedSeeds) configure(_ *testbed.Node, file testbed.NodeFile) {
 	seeds, _ := file["seeds"].([]map[string]string)
 	if s.network == nil && s.err == nil {
-		var own []string
-		for _, seed := range seeds {
-			own = append(own, seed["address"])
-		}
+		own := lists.Map(seeds, func(seed map[string]string) string { return seed["address"] })
 		s.network, s.err = relay.New(own)
 	}
 	for i := 0; i < len(seeds) && s.err == nil; i++ {

@@ -10,6 +10,7 @@ import (
 
 	"weida/bench/internal/amqp"
 	"weida/bench/internal/load"
+	"weida/internal/lists"
 	"weida/internal/testbed/rabbitmq"
 )
 
@@ -30,11 +31,8 @@ type rabbitCluster struct {
 }
 
 // Pids implements load.Cluster.
-func (c rabbitCluster) Pids() (list []int) {
-	for _, x := range c.nodes {
-		list = append(list, x.Pid())
-	}
-	return list
+func (c rabbitCluster) Pids() []int {
+	return lists.Map(c.nodes, func(x *rabbitmq.Node) int { return x.Pid() })
 }
 
 // rabbitNodes is a running cluster of RabbitMQ.

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weida/broker/client"
+	"weida/internal/lists"
 	"weida/internal/testbed/latency"
 	"weida/internal/testbed/relay"
 )
@@ -97,9 +98,6 @@ func publishAtFullSpeed(ctx context.Context, c *client.Client, queue string) err
 }
 
 // sumOfTerms adds the terms of all replicas, including those of the control group.
-func (t *trial) sumOfTerms() (sum uint64) {
-	for _, r := range t.replicas() {
-		sum += r.Term
-	}
-	return sum
+func (t *trial) sumOfTerms() uint64 {
+	return lists.Sum(t.replicas(), func(r replica) uint64 { return r.Term })
 }

@@ -8,6 +8,7 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/broker/wire"
+	"weida/internal/lists"
 )
 
 // cellRun measures one queue count with one body size. It alternates between the raw disk, the QUIC probes and one
@@ -136,10 +137,7 @@ func (c *cellRun) summarizeProbes() {
 	c.RawSmall = summarizeBy(c.rounds, func(r pubRound) float64 { return r.rawSmall.Rate })
 	c.Calls = summarizeBy(c.rounds, func(r pubRound) float64 { return r.calls.Rate() })
 	c.Bulk = summarizeBy(c.rounds, func(r pubRound) float64 { return r.bulk })
-	var framed []pass
-	for _, r := range c.rounds {
-		framed = append(framed, r.framed)
-	}
+	framed := lists.Map(c.rounds, func(r pubRound) pass { return r.framed })
 	rate, sum := total(framed...)
 	c.Framed, c.FramedServer, c.FramedClient = rate, sum.perMessage(sum.broker()), sum.perMessage(sum.client)
 }

@@ -11,6 +11,8 @@ import (
 	"text/tabwriter"
 
 	"golang.org/x/sys/unix"
+
+	"weida/internal/lists"
 )
 
 // report is everything one run measured.
@@ -189,9 +191,5 @@ func summarize(values []float64) sample {
 
 // summarizeBy summarizes one figure of each element.
 func summarizeBy[T any](list []T, figure func(T) float64) sample {
-	values := make([]float64, len(list))
-	for i, x := range list {
-		values[i] = figure(x)
-	}
-	return summarize(values)
+	return summarize(lists.Map(list, figure))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/internal/host/wait"
+	"weida/internal/lists"
 )
 
 // A child is this binary in a separate process, so that its memory and CPU time can be measured alone and it can be
@@ -91,10 +92,7 @@ var self, _ = os.Executable()
 // startChild starts a child of a program and returns the first value that it prints. The child has a process group of
 // its own, so that its children are killed with it. On success the caller must kill or stop the child.
 func startChild[T any](program, dir, name string, args ...int) (*process, T, error) {
-	var words []string
-	for _, a := range args {
-		words = append(words, strconv.Itoa(a))
-	}
+	words := lists.Map(args, strconv.Itoa)
 	return startChildWith[T](program, dir, name, words)
 }
 

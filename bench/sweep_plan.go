@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"weida/bench/internal/load"
+	"weida/internal/lists"
 )
 
 // workload is the load at one point of a sweep.
@@ -106,9 +107,7 @@ func (c customPlan) points() (plan []workload, err error) {
 				if w.Queues < 1 || w.Queues > sweepQueuesMax {
 					return nil, fmt.Errorf("--queues %d: want 1 to %d", w.Queues, sweepQueuesMax)
 				}
-				if !slices.Contains(plan, w) {
-					plan = append(plan, w)
-				}
+				plan = lists.AppendNew(plan, w)
 			}
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"weida/internal/lists"
 )
 
 // The plot's geometry, in pixels.
@@ -102,9 +104,7 @@ func (s *sweep) panels() (list []panel) {
 func (s *sweep) brokers() (names []string) {
 	for _, p := range s.Points {
 		for _, r := range p.Rows {
-			if !slices.Contains(names, r.Broker) {
-				names = append(names, r.Broker)
-			}
+			names = lists.AppendNew(names, r.Broker)
 		}
 	}
 	return names

@@ -11,6 +11,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"weida/bench/internal/load"
+	"weida/internal/lists"
 )
 
 // sweep is the result of `bench sweep`.
@@ -60,11 +61,7 @@ type fall struct {
 
 // row returns the figures of a broker.
 func (p sweepPoint) row(broker string) (sweepRow, bool) {
-	i := slices.IndexFunc(p.Rows, func(r sweepRow) bool { return r.Broker == broker })
-	if i < 0 {
-		return sweepRow{}, false
-	}
-	return p.Rows[i], true
+	return lists.Lookup(p.Rows, func(r sweepRow) bool { return r.Broker == broker })
 }
 
 // ratio returns a broker's rate divided by that of another row, or 0 if there is nothing to compare.
@@ -115,10 +112,7 @@ func (s *sweepRun) summary(plan []workload, brokers []*sweepBroker) *sweep {
 // s2Ratio returns how many times S2 shrinks the first JSON bodies of a size, each on its own.
 func s2Ratio(size int) float64 {
 	const count = 4
-	compressed := 0
-	for _, body := range load.JSONBodies(size, count) {
-		compressed += len(s2.Encode(nil, body))
-	}
+	compressed := lists.Sum(load.JSONBodies(size, count), func(body []byte) int { return len(s2.Encode(nil, body)) })
 	return float64(count*size) / float64(compressed)
 }
 

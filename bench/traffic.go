@@ -11,6 +11,7 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/bench/internal/traffic"
+	"weida/internal/lists"
 )
 
 // trafficBench is `bench traffic`.
@@ -60,11 +61,8 @@ func (o *trafficBench) declare(f *flags) {
 	f.gate("")
 }
 
-func workloadNames() (names []string) {
-	for _, w := range traffic.Workloads {
-		names = append(names, w.Name)
-	}
-	return names
+func workloadNames() []string {
+	return lists.Map(traffic.Workloads, func(w traffic.Workload) string { return w.Name })
 }
 
 func (o *trafficBench) measure(ctx context.Context, r *run) error {

@@ -15,6 +15,7 @@ import (
 	"weida/bench/internal/load"
 	"weida/bench/internal/traffic"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/internal/testbed"
 )
 
@@ -51,11 +52,8 @@ type volumeRun struct {
 	terms int64
 }
 
-func steadyNames() (names []string) {
-	for _, w := range traffic.SteadyWorkloads {
-		names = append(names, w.Name)
-	}
-	return names
+func steadyNames() []string {
+	return lists.Map(traffic.SteadyWorkloads, func(w traffic.Steady) string { return w.Name })
 }
 
 func (o *volumeBench) declare(f *flags) {

@@ -1,9 +1,8 @@
 package admin
 
 import (
-	"slices"
-
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // noticedQueuesMax bounds the series of weida_notice for each reason, so that they do not grow with the queues.
@@ -12,9 +11,7 @@ const noticedQueuesMax = 20
 // noticeReasons returns each reason of a queue's notices once.
 func noticeReasons(l *Live) (reasons []string) {
 	for _, n := range status.NoticesOf(l) {
-		if !slices.Contains(reasons, n.Reason) {
-			reasons = append(reasons, n.Reason)
-		}
+		reasons = lists.AppendNew(reasons, n.Reason)
 	}
 	return reasons
 }

@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	yaml "weida/internal/text/input/document"
 )
 
@@ -232,10 +233,7 @@ var enums = map[reflect.Type][]any{
 // of is the schema of a type; structs are named and referred to.
 func (s *schemas) of(t reflect.Type) fields {
 	if words, ok := enums[t]; ok {
-		texts := make([]string, len(words))
-		for i, w := range words {
-			texts[i] = fmt.Sprint(w)
-		}
+		texts := lists.Map(words, func(w any) string { return fmt.Sprint(w) })
 		if s.ofRequests() {
 			texts = append(texts, "") // it selects the default
 		}

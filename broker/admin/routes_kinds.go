@@ -10,6 +10,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/kinds"
+	"weida/internal/lists"
 )
 
 // servedKinds has every row of kinds.All, in the order of the OpenAPI description.
@@ -87,11 +88,8 @@ func servedKind(name control.Kind) *kind {
 }
 
 // kindNames returns the values of the field kind.
-func kindNames() (names []any) {
-	for _, k := range servedKinds {
-		names = append(names, k.Kind)
-	}
-	return names
+func kindNames() []any {
+	return lists.Map(servedKinds, func(k *kind) any { return k.Kind })
 }
 
 // find returns the index of the first resource whose name is not below name, and whether it has that name.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"weida/internal/lists"
 	"weida/internal/varint"
 )
 
@@ -29,10 +30,7 @@ func (t *ClientTable) alternateDenial(name string, e *Exchange) string {
 
 // allowedAlternateSetter returns the first of some clients that may set the alternate exchange of e, or "".
 func (t *ClientTable) allowedAlternateSetter(names []string, e *Exchange) string {
-	if i := slices.IndexFunc(names, func(name string) bool { return t.alternateDenial(name, e) == "" }); i >= 0 {
-		return names[i]
-	}
-	return ""
+	return lists.First(names, func(name string) bool { return t.alternateDenial(name, e) == "" })
 }
 
 // alternateSettersWith returns the setters of an alternate exchange after a client has applied its exchange unchanged.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"weida/internal/cluster/clusterid"
+	"weida/internal/lists"
 )
 
 // Cluster is the membership of the control group. It is not a resource and has no name; commands refer to it by
@@ -106,11 +107,7 @@ func votersOf(n int) int {
 }
 
 func fingerprints(seeds []Seed) []string {
-	list := make([]string, len(seeds))
-	for i, s := range seeds {
-		list[i] = s.Fingerprint
-	}
-	return list
+	return lists.Map(seeds, func(s Seed) string { return s.Fingerprint })
 }
 
 func clusterID(fingerprints []string) string {

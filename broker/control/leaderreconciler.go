@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"weida/internal/cluster/placement"
+	"weida/internal/lists"
 )
 
 // LeaderReconciler decides the placement of queues and connectors, the members of the control group, and the balance of
@@ -212,10 +213,7 @@ func (r *LeaderReconciler) replacement(t *task, q *Queue, s *State) (want []Spot
 
 // mostReached says whether a majority of the nodes can be reached.
 func (r *LeaderReconciler) mostReached(at []Spot) bool {
-	n := 0
-	for _, w := range at {
-		n += 1 - rank(!r.rt.Reachable(w.Number))
-	}
+	n := lists.Count(at, func(w Spot) bool { return r.rt.Reachable(w.Number) })
 	return n > len(at)/2
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"weida/internal/cluster/feature"
+	"weida/internal/lists"
 )
 
 // Verb is what a mutation does.
@@ -101,12 +102,7 @@ const kindChoices = "Client, QueueDefaults, Queue, Exchange or Connector"
 
 // unplacedRules returns the row of a kind in unplacedKinds, or nil.
 func unplacedRules(kind Kind) *kindRules {
-	for i := range unplacedKinds {
-		if unplacedKinds[i].kind == kind {
-			return &unplacedKinds[i]
-		}
-	}
-	return nil
+	return lists.Find(unplacedKinds, func(k *kindRules) bool { return k.kind == kind })
 }
 
 // Result is what a committed command did. The resources are copies; the caller owns them.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/internal/lists"
 	"weida/internal/varint"
 )
 
@@ -51,10 +52,7 @@ func (t *nodeTable) sorted() []*Node {
 }
 
 func (t *nodeTable) names() string {
-	var names []string
-	for _, n := range t.sorted() {
-		names = append(names, n.Metadata.Name)
-	}
+	names := lists.Map(t.sorted(), func(n *Node) string { return n.Metadata.Name })
 	return strings.Join(names, ", ")
 }
 
@@ -334,12 +332,7 @@ func (t *nodeTable) rowsFlaw(step Step, rows []Replica) string {
 
 // syncStatus derives from the control group's members whether each node votes and whether it has joined.
 func (t *nodeTable) syncStatus(g *Cluster, h *history) {
-	voters := 0
-	for _, r := range g.Replicas {
-		if !r.Learner {
-			voters++
-		}
-	}
+	voters := lists.Count(g.Replicas, func(r Replica) bool { return !r.Learner })
 	for _, n := range t.sorted() {
 		var mine Replica
 		for _, r := range g.Replicas {

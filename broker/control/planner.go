@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/internal/lists"
 	"weida/internal/text/shell"
 )
 
@@ -126,9 +127,7 @@ func (p planner) pinned(q *Queue) (pick []uint64, why *Condition) {
 			return nil, &Condition{CondPlacement, "NodeNotReady", fmt.Sprintf("spec.placement.nodes names %q, which is %s and "+
 				"takes no replicas; pin it elsewhere, or wait until it is a member", name, n.Status.State)}
 		}
-		if !slices.Contains(pick, n.Number()) {
-			pick = append(pick, n.Number())
-		}
+		pick = lists.AppendNew(pick, n.Number())
 	}
 	return pick, nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
@@ -125,11 +126,7 @@ type defaultsTable map[string]*QueueDefaults
 
 // QueueDefaults returns copies of all QueueDefaults in order of name.
 func (s *State) QueueDefaults() []QueueDefaults {
-	var list []QueueDefaults
-	for _, name := range slices.Sorted(maps.Keys(s.defaults)) {
-		list = append(list, *s.defaults[name])
-	}
-	return list
+	return lists.Map(slices.Sorted(maps.Keys(s.defaults)), func(name string) QueueDefaults { return *s.defaults[name] })
 }
 
 // matching returns the most specific defaults for a queue's name, or nil.

@@ -3,6 +3,8 @@ package control
 import (
 	"fmt"
 	"slices"
+
+	"weida/internal/lists"
 )
 
 // advanceStep drives the group that this node leads through the current step of a placement change. over is false if
@@ -126,12 +128,7 @@ func configured(have []Member, want []Replica) bool {
 }
 
 func memberOf(list []Member, replica uint64) *Member {
-	for i := range list {
-		if list[i].Replica == replica {
-			return &list[i]
-		}
-	}
-	return nil
+	return lists.Find(list, func(m *Member) bool { return m.Replica == replica })
 }
 
 // transferee returns the voter that should lead after this one leaves, or nil if this one stays or there is no

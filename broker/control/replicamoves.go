@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weida/internal/cluster/placement"
+	"weida/internal/lists"
 )
 
 // replicaMoves begins the moves of repairs, drains and rebalances, one entry at a time. It is the work of one task
@@ -253,10 +254,7 @@ func (m *replicaMoves) next(s *State, budget placement.Budget) (c *Command) {
 // entry returns the Place that begins a move, or nil if the queue or the nodes have changed since the plan.
 func (m *replicaMoves) entry(s *State, q *Queue, move placement.Move) *Command {
 	p := s.planner(m.r.suitable)
-	var pick []uint64
-	for _, r := range q.Status.Placement {
-		pick = append(pick, r.Number)
-	}
+	pick := lists.Map(q.Status.Placement, func(r Replica) uint64 { return r.Number })
 	from, to := slices.Index(pick, move.From.Number), s.nodes.get(move.To.Number)
 	pins, _ := p.pinned(q)
 	if fits, _ := p.fits(q); !fits || from < 0 || to == nil || !acceptsReplicas(to) ||

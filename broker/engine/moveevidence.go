@@ -6,6 +6,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
+	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 )
 
@@ -27,12 +28,8 @@ func (m *Mover) strength(s *control.State) sourceStrength {
 
 // voters returns the replicas whose majority commits a queue's messages now. They are fewer than its spec asks for
 // while it grows, and after a recovery until the cluster has enough nodes again.
-func voters(q *control.Queue) (n int) {
-	for _, r := range q.Status.Placement {
-		if !r.Learner {
-			n++
-		}
-	}
+func voters(q *control.Queue) int {
+	n := lists.Count(q.Status.Placement, func(r control.Replica) bool { return !r.Learner })
 	return min(q.Spec.Replicas, cmp.Or(n, q.Spec.Replicas))
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
+	"weida/internal/lists"
 )
 
 // The backoff between dial attempts doubles from pauseFirst to pauseLast, with jitter over its upper half. A link that
@@ -257,10 +258,7 @@ func (k *link) resolve() ([]string, error) {
 		k.links.updateNear()
 		k.links.mu.Unlock()
 	}
-	list := make([]string, 0, len(found))
-	for _, a := range found {
-		list = append(list, a.String())
-	}
+	list := lists.Map(found, func(a netip.AddrPort) string { return a.String() })
 	if len(list) == 0 {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/lists"
 	"weida/internal/text/spelling"
 )
 
@@ -44,20 +45,12 @@ func lookup(s string) (wire.Info, bool) {
 	if n, err := strconv.ParseUint(strings.TrimPrefix(strings.ToUpper(s), "E"), 10, 64); err == nil {
 		return wire.Lookup(wire.Code(n))
 	}
-	for _, i := range wire.Codes {
-		if i.Name == s {
-			return i, true
-		}
-	}
-	return wire.Info{}, false
+	return lists.Lookup(wire.Codes, func(i wire.Info) bool { return i.Name == s })
 }
 
 // nearestCode returns the code name closest to word, or "".
 func nearestCode(word string) string {
-	names := make([]string, len(wire.Codes))
-	for i, code := range wire.Codes {
-		names[i] = code.Name
-	}
+	names := lists.Map(wire.Codes, func(code wire.Info) string { return code.Name })
 	if i := spelling.Nearest(word, names); i >= 0 {
 		return names[i]
 	}

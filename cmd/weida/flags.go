@@ -16,6 +16,7 @@ import (
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
+	"weida/internal/lists"
 	"weida/internal/text/duration"
 	"weida/internal/text/input"
 )
@@ -81,10 +82,7 @@ func helpUnlessArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
-	var names []string
-	for _, sub := range cmd.Commands() {
-		names = append(names, sub.Name())
-	}
+	names := lists.Map(cmd.Commands(), func(sub *cobra.Command) string { return sub.Name() })
 	return fmt.Errorf("unknown command %q for %q; its commands are %s; nothing was done", args[0], cmd.CommandPath(),
 		wording.Join(names, "and"))
 }

@@ -17,6 +17,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // userKind is the subscriptions or the producer ids of a queue. They are not resources: only the queue knows them.
@@ -33,12 +34,8 @@ var (
 
 // userKindOf returns the kind that a command's first argument names.
 func userKindOf(word string) (userKind, bool) {
-	for _, k := range []userKind{subscriptionUsers, producerUsers} {
-		if word == k.word || word == string(k.plural) {
-			return k, true
-		}
-	}
-	return userKind{}, false
+	named := func(k userKind) bool { return word == k.word || word == string(k.plural) }
+	return lists.Lookup([]userKind{subscriptionUsers, producerUsers}, named)
 }
 
 // explainOldNode replaces the refusal of a node that lacks a route. lack continues "the node is too old".

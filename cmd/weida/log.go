@@ -13,6 +13,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
 	"weida/fsync"
+	"weida/internal/lists"
 	"weida/segment"
 	"weida/wal"
 )
@@ -188,10 +189,7 @@ func groupWords(groups []segment.GroupID) string {
 	if len(groups) == 0 {
 		return "none"
 	}
-	var names []string
-	for _, g := range groups {
-		names = append(names, strconv.FormatUint(uint64(g), 10))
-	}
+	names := lists.Map(groups, func(g segment.GroupID) string { return strconv.FormatUint(uint64(g), 10) })
 	return wording.Join(names, "and")
 }
 

@@ -22,6 +22,7 @@ import (
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 func newQuorum() *cobra.Command {
@@ -70,10 +71,7 @@ func newQuorumDescribe() *cobra.Command {
 		if asJSON {
 			warnOfFlags(cmd, "with -o json", "human-readable")
 		}
-		var groups []string
-		for _, arg := range args {
-			groups = append(groups, groupName(arg))
-		}
+		groups := lists.Map(args, groupName)
 		q, err := a.DescribeQuorum(cmd.Context(), groups...)
 		if err != nil {
 			return err
@@ -175,10 +173,7 @@ func maxLag(g *status.GroupQuorum) (entries, ms int64) {
 }
 
 func leaderAmong(list []status.ReplicaState, g *status.GroupQuorum) *status.ReplicaState {
-	if i := slices.IndexFunc(list, func(s status.ReplicaState) bool { return s.ReplicaID == g.LeaderID }); i >= 0 {
-		return &list[i]
-	}
-	return nil
+	return lists.Find(list, func(s *status.ReplicaState) bool { return s.ReplicaID == g.LeaderID })
 }
 
 // longestSilence returns the longest time, in milliseconds, that a replica has been silent, or 0 if all answer. A

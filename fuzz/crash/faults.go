@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 )
@@ -119,10 +120,7 @@ var faultKinds = map[kind]history.FaultKind{
 
 // noteFault records the start of a fault, and returns the function that records its end.
 func (r *run) noteFault(f fault) (done func()) {
-	var names []string
-	for _, i := range f.Nodes {
-		names = append(names, r.names[i])
-	}
+	names := lists.Map(f.Nodes, func(i int) string { return r.names[i] })
 	return r.history.Fault(faultKinds[f.Kind], f.String(), names...)
 }
 

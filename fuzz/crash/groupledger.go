@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+
+	"weida/internal/lists"
 )
 
 // groupLedger judges what the handlers of groupLoad see. A message can end only after a handler has finished it, so
@@ -55,12 +57,8 @@ func (l *groupLedger) see(id groupID, body string) (int, error) {
 }
 
 func (l *groupLedger) checkCapLocked(id groupID, number int) error {
-	open, concurrency := 0, groupQueues[id.queue]
-	for _, m := range l.groups[id] {
-		if m.confirmed && m.seen && !m.finished {
-			open++
-		}
-	}
+	concurrency := groupQueues[id.queue]
+	open := lists.Count(l.groups[id], func(m groupMessage) bool { return m.confirmed && m.seen && !m.finished })
 	if open > concurrency {
 		return fmt.Errorf("cap: with message %d, %d are begun and not finished; %d are allowed", number, open, concurrency)
 	}

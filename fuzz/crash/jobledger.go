@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // jobLedger records what the publishers and workers of jobs have seen, and accounts for every job. No job is published
@@ -152,10 +153,8 @@ func (l *jobLedger) check(queues map[string]jobQueueState) jobReport {
 	return report
 }
 
-func requiredPaths() (names []string) {
-	for _, path := range jobPaths {
-		names = append(names, path.name)
-	}
+func requiredPaths() []string {
+	names := lists.Map(jobPaths, func(path *jobPath) string { return path.name })
 	return append(names, unroutedOutcomes...)
 }
 

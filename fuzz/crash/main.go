@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weida/fuzz/internal/mutant"
+	"weida/internal/lists"
 	"weida/internal/testbed"
 	"weida/internal/testbed/history"
 )
@@ -181,10 +182,7 @@ func (res *result) print(out io.Writer) {
 }
 
 func join(list []kind) string {
-	var words []string
-	for _, k := range list {
-		words = append(words, string(k))
-	}
+	words := lists.Map(list, func(k kind) string { return string(k) })
 	return cmp.Or(strings.Join(words, ","), "none")
 }
 
@@ -197,9 +195,7 @@ func parse(words string) (list []kind, err error) {
 		if !slices.Contains(kinds, k) {
 			return nil, fmt.Errorf("unknown fault %q; the faults are %s", w, join(kinds))
 		}
-		if !slices.Contains(list, k) {
-			list = append(list, k)
-		}
+		list = lists.AppendNew(list, k)
 	}
 	return list, nil
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"weida/internal/lists"
 )
 
 // kind is a kind of fault.
@@ -80,12 +82,7 @@ var lanes = []lane{
 func schedule(seed uint64, nodes int, duration time.Duration, chosen []kind) (list []fault) {
 	fragile := fragileOf(seed, nodes)
 	for i, l := range lanes {
-		var possible []kind
-		for _, k := range l.kinds {
-			if slices.Contains(chosen, k) {
-				possible = append(possible, k)
-			}
-		}
+		possible := lists.Filter(l.kinds, func(k kind) bool { return slices.Contains(chosen, k) })
 		if len(possible) == 0 {
 			continue
 		}

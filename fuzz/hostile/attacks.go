@@ -1,5 +1,7 @@
 package main
 
+import "weida/internal/lists"
+
 // attack is one kind of hostile behaviour.
 type attack struct {
 	name string
@@ -100,12 +102,7 @@ var attacks = []attack{
 }
 
 func attackNamed(name string) (attack, bool) {
-	for _, a := range attacks {
-		if a.name == name {
-			return a, true
-		}
-	}
-	return attack{}, false
+	return lists.Lookup(attacks, func(a attack) bool { return a.name == name })
 }
 
 // burn uses the CPU and does not touch the node.

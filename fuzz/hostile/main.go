@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weida/internal/lists"
 	"weida/internal/testbed"
 )
 
@@ -93,11 +94,6 @@ func choose(names string) ([]attack, error) {
 			return nil, fmt.Errorf("unknown attack %q; -list shows the attacks", name)
 		}
 	}
-	var list []attack
-	for _, a := range attacks {
-		if slices.Contains(wanted, a.name) || a.name == "calm" || a.name == "burn" {
-			list = append(list, a)
-		}
-	}
-	return list, nil
+	chosen := func(a attack) bool { return slices.Contains(wanted, a.name) || a.name == "calm" || a.name == "burn" }
+	return lists.Filter(attacks, chosen), nil
 }

@@ -10,16 +10,14 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"weida/internal/lists"
 	"weida/internal/testbed/latency"
 )
 
 // report writes the report. It returns errFound if that lists a problem.
 func (r *run) report(out io.Writer, format string) error {
 	rows := r.rows()
-	var errs []string
-	for _, err := range r.good.Errors() {
-		errs = append(errs, err.Error())
-	}
+	errs := lists.Map(r.good.Errors(), error.Error)
 	found, doubt := len(errs) > 0, checkLatency(rows)
 	for _, w := range rows {
 		found = found || len(w.Problems) > 0 || len(w.Slow) > 0

@@ -3,6 +3,7 @@ package main
 import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
@@ -33,12 +34,7 @@ func (c *cluster) killSome() { c.withDown(c.someUp(), (*node).killed) }
 
 // someUp returns a random running node, or nil.
 func (c *cluster) someUp() *node {
-	var list []*node
-	for _, n := range c.nodes {
-		if n.up {
-			list = append(list, n)
-		}
-	}
+	list := lists.Filter(c.nodes, func(n *node) bool { return n.up })
 	if len(list) == 0 {
 		return nil
 	}
@@ -128,11 +124,8 @@ func (c *cluster) dieInCall(how func(*node)) {
 	c.note("%v will die in call %d", n, at)
 }
 
-func (c *cluster) shuffled() (ids []raftstore.NodeID) {
-	for _, i := range c.rng.Perm(len(c.nodes)) {
-		ids = append(ids, c.nodes[i].id)
-	}
-	return ids
+func (c *cluster) shuffled() []raftstore.NodeID {
+	return lists.Map(c.rng.Perm(len(c.nodes)), func(i int) raftstore.NodeID { return c.nodes[i].id })
 }
 
 // fillDisk makes a disk full for a while.

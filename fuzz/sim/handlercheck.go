@@ -7,6 +7,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
@@ -120,12 +121,8 @@ func (s *stored) rewindAssignments(end raftstore.Index) {
 func (k *checker) ranOnce(g raftstore.GroupID) {
 	l := k.ledger(g)
 	for _, offset := range sortedKeys(l.stored) {
-		s, runs := l.stored[offset], 0
-		for _, a := range s.assignments {
-			if a.handled {
-				runs++
-			}
-		}
+		s := l.stored[offset]
+		runs := lists.Count(s.assignments, func(a *assignment) bool { return a.handled })
 		if runs != 1 {
 			k.fail("M1 %v has had %d handlers", s.m, runs)
 		}

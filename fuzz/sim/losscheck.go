@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/internal/lists"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -113,12 +114,7 @@ func (k *checker) wouldHarmMajority(g raftstore.GroupID, also raftstore.NodeID) 
 			l.voters[n.id] = votersOf(r)
 		}
 		for _, set := range l.voters[n.id] {
-			harmed := 0
-			for _, id := range set {
-				if l.harmed[id] || id == also {
-					harmed++
-				}
-			}
+			harmed := lists.Count(set, func(id raftstore.NodeID) bool { return l.harmed[id] || id == also })
 			if harmed > len(set)/2 {
 				return true
 			}

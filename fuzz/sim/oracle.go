@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weida/broker/wire"
+	"weida/internal/lists"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -67,11 +68,7 @@ func (o *oracle) prove(r *replica, c claim) {
 	// may the leader of a deleted queue, whose replicas are removed without a membership change.
 	held := len(on)
 	if l := o.check.ledger(r.id); l.lastTerm > r.ledTerm || l.deleted {
-		for _, end := range l.removed {
-			if end >= c.entry.Index {
-				held++
-			}
-		}
+		held += lists.Count(l.removed, func(end raftstore.Index) bool { return end >= c.entry.Index })
 	}
 	if held < c.disks {
 		o.fail("Q8 %v: the %s says that %d disks hold entry %d of term %d (flushed: %v), and only those of %v do",

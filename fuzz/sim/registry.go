@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/cluster/feature"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
@@ -22,10 +23,7 @@ type registry struct {
 }
 
 func newRegistry(c *cluster) *registry {
-	var seeds []control.Seed
-	for _, n := range c.nodes {
-		seeds = append(seeds, control.Seed{Name: n.String(), Fingerprint: n.key()})
-	}
+	seeds := lists.Map(c.nodes, func(n *node) control.Seed { return control.Seed{Name: n.String(), Fingerprint: n.key()} })
 	birth, err := control.Genesis(seeds)
 	if err != nil {
 		panic("bug: sim: " + err.Error())

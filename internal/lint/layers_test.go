@@ -29,6 +29,7 @@ const drivers = "broker/connector/driver broker/wire internal/rabbitspec/header"
 var layerTable = []layer{
 	{"segment", "segment", "github.com/zeebo/xxh3", "time io/fs io/ioutil sync context" + system},
 	{"internal/varint", "", "", system},
+	{"internal/lists", "", "", system},
 	{"fsync", "fsync", "golang.org/x/sys", "net log"},
 	{"wal", "wal segment fsync", "github.com/klauspost/compress", system},
 	{
@@ -286,8 +287,8 @@ func (l layer) violation(p string) string {
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
 			return "only the command links the client libraries of other brokers"
 		}
-		// These have only a table, a mutex or a timer. Whoever may know the codes may know their causes.
-		open := own == "internal/host/wait" ||
+		// These have only a table, a loop, a mutex or a timer. Whoever may know the codes may know their causes.
+		open := within(own, "internal/host/wait internal/lists") ||
 			within(own, "internal/cluster/feature internal/cluster/policyfield internal/host/slowlock "+
 				"internal/cluster/clocks internal/cluster/clusterid") ||
 			own == "internal/protocol/retry" && within("broker/wire", l.own)

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 )
 
@@ -73,10 +74,7 @@ type Arguments []Argument
 
 // Get returns the first argument with a name.
 func (list Arguments) Get(name string) (Argument, bool) {
-	if i := slices.IndexFunc(list, func(a Argument) bool { return a.Name == name }); i >= 0 {
-		return list[i], true
-	}
-	return Argument{}, false
+	return lists.Lookup(list, func(a Argument) bool { return a.Name == name })
 }
 
 // Without returns a copy that has no argument with the name.
@@ -98,10 +96,7 @@ func (e *ArgumentError) Error() string {
 // and applications use that for their own purposes. The field shows an operator what has no effect.
 func describeIgnored(ignored Arguments) string {
 	const valueMax = 60
-	list := make([]string, len(ignored))
-	for i, a := range ignored {
-		list[i] = a.Name + "=" + a.Text[:min(len(a.Text), valueMax)]
-	}
+	list := lists.Map(ignored, func(a Argument) string { return a.Name + "=" + a.Text[:min(len(a.Text), valueMax)] })
 	text := strings.Join(list, ", ")
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

@@ -17,6 +17,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/fsync"
 	"weida/internal/admin/adminclient"
+	"weida/internal/lists"
 	"weida/wal"
 )
 
@@ -242,11 +243,8 @@ func (c *Cluster) End() (err error) {
 }
 
 // Addrs returns the UDP addresses of all nodes.
-func (c *Cluster) Addrs() (list []string) {
-	for _, x := range c.Nodes {
-		list = append(list, x.Listen)
-	}
-	return list
+func (c *Cluster) Addrs() []string {
+	return lists.Map(c.Nodes, func(x *Node) string { return x.Listen })
 }
 
 // ClientOptions returns the options of a client that has the cluster's key and knows all nodes.

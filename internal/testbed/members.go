@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"weida/broker/endpoint"
+	"weida/internal/lists"
 )
 
 // Adopt adds the node whose folder `weida node add` or `weida node replace` has written, and does not start it. Its
@@ -71,8 +72,5 @@ func (c *Cluster) Running() []*Node {
 
 // Named returns the node with that name, or nil.
 func (c *Cluster) Named(name string) *Node {
-	if i := slices.IndexFunc(c.Nodes, func(x *Node) bool { return x.Name == name }); i >= 0 {
-		return c.Nodes[i]
-	}
-	return nil
+	return lists.First(c.Nodes, func(x *Node) bool { return x.Name == name })
 }

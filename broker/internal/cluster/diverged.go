@@ -11,6 +11,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/datadir"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
@@ -54,12 +55,7 @@ func (d *divergedSet) load(dir datadir.Dir) error {
 func (d *divergedSet) find(group, replica uint64) (status.Divergence, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, x := range d.list {
-		if x.Group == group && x.Replica == replica {
-			return x, true
-		}
-	}
-	return status.Divergence{}, false
+	return lists.Lookup(d.list, func(x status.Divergence) bool { return x.Group == group && x.Replica == replica })
 }
 
 // add records a divergence durably.

@@ -13,6 +13,7 @@ import (
 	"weida/broker/peer"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/clusterid"
+	"weida/internal/lists"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -59,10 +60,7 @@ func openRecovered(c *Config) (*recovery.Record, error) {
 }
 
 func logRecovery(dir datadir.Dir, p *recovery.Plan) {
-	var lost []string
-	for _, m := range p.Lost {
-		lost = append(lost, m.Name)
-	}
+	lost := lists.Map(p.Lost, func(m recovery.Member) string { return m.Name })
 	dir.Log.Warn("cluster recovered", "plan", p.ID, "lostNodes", lost, "kept", p.Control.Keep, "mayBeLost", p.Control.Loss)
 	for i := range p.Queues {
 		if g := &p.Queues[i]; g.Keep == "" {

@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/internal/text/spelling"
 )
 
@@ -94,10 +95,7 @@ func (rt *Route) ParseQuery(c *Call) (err error) {
 
 // query parses the query. Each parameter must be known, and appear at most once unless it repeats.
 func query(r *http.Request, params []Param) (map[string]string, error) {
-	known := make([]string, len(params))
-	for i, p := range params {
-		known[i] = p.Name
-	}
+	known := lists.Map(params, func(p Param) string { return p.Name })
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, Bad("the query cannot be read: %v", err)

@@ -6,14 +6,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"weida/internal/lists"
 )
 
 // describePartitions returns one page of the requested topics, or of all topics, in the order of their names.
 func (s *snapshot) describePartitions(req *kmsg.DescribeTopicPartitionsRequest) *kmsg.DescribeTopicPartitionsResponse {
-	var names []string
-	for _, asked := range req.Topics {
-		names = append(names, asked.Topic)
-	}
+	names := lists.Map(req.Topics, func(asked kmsg.DescribeTopicPartitionsRequestTopic) string { return asked.Topic })
 	if len(names) == 0 {
 		names = slices.Collect(maps.Keys(s.byName))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/internal/host/wait"
+	"weida/internal/lists"
 )
 
 // Conn is a QUIC connection. quic-go counts a packet as received only after it has authenticated the packet.
@@ -75,9 +76,6 @@ func AwaitStall(ctx context.Context, c Conn) (stalled context.Context, cancel co
 	return stalled, cancel
 }
 
-func received(conns []Conn) (packets uint64) {
-	for _, c := range conns {
-		packets += c.ConnectionStats().PacketsReceived
-	}
-	return packets
+func received(conns []Conn) uint64 {
+	return lists.Sum(conns, func(c Conn) uint64 { return c.ConnectionStats().PacketsReceived })
 }

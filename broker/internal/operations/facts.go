@@ -9,6 +9,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
@@ -73,10 +74,7 @@ func (o *Node) facts(group uint64) admin.Facts {
 		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
 		if live, ok := o.Live(g.ID); ok {
 			g.Live = &live
-			var terms []admin.TermStart
-			for _, t := range q.TermStarts() {
-				terms = append(terms, admin.TermStart(t))
-			}
+			terms := lists.Map(q.TermStarts(), func(t engine.TermStart) admin.TermStart { return admin.TermStart(t) })
 			if g.Replication != nil && len(terms) > 0 {
 				g.TermStarts = &terms
 			}

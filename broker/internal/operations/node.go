@@ -36,6 +36,7 @@ import (
 	"weida/internal/cluster/feature"
 	"weida/internal/cluster/kinds"
 	"weida/internal/host/memory"
+	"weida/internal/lists"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -172,12 +173,7 @@ func (o *Node) openQueue(uid uint64) *engine.Queue {
 
 // self returns this node's record, or the zero value before it is registered.
 func (o *Node) self() control.Node {
-	for _, node := range o.Nodes() {
-		if node.Spec.Fingerprint == o.c.Fingerprint {
-			return node
-		}
-	}
-	return control.Node{}
+	return lists.First(o.Nodes(), func(node control.Node) bool { return node.Spec.Fingerprint == o.c.Fingerprint })
 }
 
 func (o *Node) number() uint64 { return new(o.self()).Number() }

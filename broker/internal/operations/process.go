@@ -11,6 +11,7 @@ import (
 
 	"weida/fsync"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // process returns what the node's process uses, or the zero value if the system does not tell.
@@ -36,7 +37,7 @@ func (o *Node) process() status.Process {
 
 // countSockets returns how many sockets the process has open, or 0 if the system does not tell. It makes a system call
 // for each descriptor.
-func countSockets() (n int) {
+func countSockets() int {
 	self, err := procfs.Self()
 	if err != nil {
 		return 0
@@ -45,10 +46,5 @@ func countSockets() (n int) {
 	if err != nil {
 		return 0
 	}
-	for _, target := range targets {
-		if strings.HasPrefix(target, "socket:") {
-			n++
-		}
-	}
-	return n
+	return lists.Count(targets, func(target string) bool { return strings.HasPrefix(target, "socket:") })
 }

@@ -11,6 +11,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/internal/rabbitspec"
 )
 
@@ -72,11 +73,8 @@ func (r *request) appendFrom(list []binding, e exchange) ([]binding, error) {
 	return appendBindings(list, e.place, stored), nil
 }
 
-func (r *request) defaultBindings() (list []binding) {
-	for _, q := range r.visibleQueues() {
-		list = append(list, defaultBinding(q.place))
-	}
-	return list
+func (r *request) defaultBindings() []binding {
+	return lists.Map(r.visibleQueues(), func(q queueRow) binding { return defaultBinding(q.place) })
 }
 
 func (r *request) bindings() (err error) {

@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/internal/text/pattern"
 )
 
@@ -57,10 +58,7 @@ func filter[R any](r *request, rows []R, nameOf func(R) string) ([]R, error) {
 	lower := strings.ToLower(text)
 	matches := func(name string) bool { return strings.Contains(strings.ToLower(name), lower) }
 	if r.query.Get("use_regex") == "true" {
-		nameBytes := 0
-		for _, row := range rows {
-			nameBytes += len(nameOf(row))
-		}
+		nameBytes := lists.Sum(rows, func(row R) int { return len(nameOf(row)) })
 		compiled, err := compile(text, nameBytes)
 		if err != nil {
 			return nil, err

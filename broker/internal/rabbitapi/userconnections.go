@@ -8,6 +8,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
+	"weida/internal/lists"
 )
 
 // userConnection is the short form in which RabbitMQ lists the connections of one user.
@@ -29,10 +30,7 @@ func (r *request) userConnections() error {
 	if err != nil {
 		return err
 	}
-	var list []userConnection
-	for _, c := range all {
-		list = append(list, userConnection{c.Name, c.Host, c.User, c.Node})
-	}
+	list := lists.Map(all, func(c connection) userConnection { return userConnection{c.Name, c.Host, c.User, c.Node} })
 	return writeItems(r, list, func(c userConnection) string { return c.Name })
 }
 

@@ -12,6 +12,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/registry"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // Plan says which log continues each group, and which members are given up.
@@ -54,21 +55,12 @@ type Copy struct {
 
 // kept returns the copy that continues the group, or nil.
 func (g *Group) kept() *Copy {
-	for i := range g.Copies {
-		if g.Copies[i].Node == g.Keep {
-			return &g.Copies[i]
-		}
-	}
-	return nil
+	return lists.Find(g.Copies, func(c *Copy) bool { return c.Node == g.Keep })
 }
 
 // Survivor returns the survivor with a key, or nil.
 func (p *Plan) Survivor(key string) *Member {
-	i := slices.IndexFunc(p.Survivors, func(m Member) bool { return m.Key == key })
-	if i < 0 {
-		return nil
-	}
-	return &p.Survivors[i]
+	return lists.Find(p.Survivors, func(m *Member) bool { return m.Key == key })
 }
 
 // newer orders logs by Raft's rule. Of two equal logs, the one that lacks fewer bodies is newer.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
@@ -49,12 +50,7 @@ func (q *changeQueue) withdraw(c *change) bool {
 // Entries of earlier terms do not count towards InFlightMax. They may lie beyond the end of the log, and then only new
 // entries can decide them.
 func (q *changeQueue) next(term raftstore.Term) *change {
-	n := 0
-	for _, c := range q.inFlight {
-		if c.index == 0 || c.term == term {
-			n++
-		}
-	}
+	n := lists.Count(q.inFlight, func(c *change) bool { return c.index == 0 || c.term == term })
 	if len(q.waiting) == 0 || n >= InFlightMax {
 		return nil
 	}
@@ -118,12 +114,8 @@ func (q *changeQueue) undecided() []*change {
 	return q.take(func(c *change) bool { return c.index != 0 && !c.applied })
 }
 
-func (q *changeQueue) take(match func(*change) bool) (taken []*change) {
-	for _, c := range q.inFlight {
-		if match(c) {
-			taken = append(taken, c)
-		}
-	}
+func (q *changeQueue) take(match func(*change) bool) []*change {
+	taken := lists.Filter(q.inFlight, match)
 	q.inFlight = slices.DeleteFunc(q.inFlight, match)
 	return taken
 }

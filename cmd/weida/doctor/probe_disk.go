@@ -11,7 +11,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/flushprobe"
+	"weida/internal/lists"
 )
 
 // deepest returns the deepest existing directory on path.
@@ -74,11 +74,8 @@ func parseMount(text string, id uint64) (m Mount, found bool) {
 			continue
 		}
 		m = Mount{Root: unescape(a[3]), Point: unescape(a[4]), Type: b[0], Source: unescape(b[1])}
-		for _, o := range append(strings.Split(a[5], ","), strings.Split(b[2], ",")...) {
-			if !slices.Contains(m.Options, o) {
-				m.Options = append(m.Options, o)
-			}
-		}
+		m.Options = lists.AppendNew(m.Options, strings.Split(a[5], ",")...)
+	m.Options = lists.AppendNew(m.Options, strings.Split(b[2], ",")...)
 		return m, true
 	}
 	return m, false
@@ -90,7 +87,7 @@ func unescape(s string) string {
 }
 
 // others counts the names at a mount point that do not lead to dir.
-func others(point, dir string) (n int) {
+func others(point, dir string) int {
 	way, err := filepath.Rel(point, dir)
 	if err != nil || way == "." {
 		return 0
@@ -100,12 +97,7 @@ func others(point, dir string) (n int) {
 	if err != nil {
 		return 0 // unreadable, so there is nothing to report
 	}
-	for _, e := range list {
-		if e.Name() != first && e.Name() != "lost+found" {
-			n++
-		}
-	}
-	return n
+	return lists.Count(list, func(e os.DirEntry) bool { return e.Name() != first && e.Name() != "lost+found" })
 }
 
 func probeSpace(m *Mount, t *Target) Space {

@@ -13,6 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/internal/admin/status"
 	"weida/internal/host/socket"
+	"weida/internal/lists"
 )
 
 const (
@@ -70,9 +71,7 @@ func withMembers(keys client.Options, addresses []string) (all []string) {
 		if plain[host] {
 			address = "http://" + host
 		}
-		if !slices.Contains(all, address) {
-			all = append(all, address)
-		}
+		all = lists.AppendNew(all, address)
 	}
 	return all
 }
@@ -116,9 +115,7 @@ func (c *Client) choose(ctx context.Context) (string, error) {
 	if d.members != nil && IsTLS(first.address) {
 		d.storeMembers()
 		for _, address := range withMembers(d.keys, c.addresses) { // a client that runs for long needs them too
-			if !slices.Contains(c.addresses, address) {
-				c.addresses = append(c.addresses, address)
-			}
+			c.addresses = lists.AppendNew(c.addresses, address)
 		}
 	}
 	return first.address, nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weida/broker/wire"
+	"weida/internal/lists"
 )
 
 // Verdict is the result of a check.
@@ -95,12 +96,7 @@ func (c *Cluster) canLose(v *Verdict, g *view, nodes []uint64, what string) {
 	if !slices.ContainsFunc(voters, stops) {
 		return // a learner does not count toward the majority
 	}
-	left := 0
-	for _, f := range r.Followers {
-		if !f.Learner && !stops(f.Node) && c.inStep(g, f) {
-			left++
-		}
-	}
+	left := lists.Count(r.Followers, func(f Follower) bool { return !f.Learner && !stops(f.Node) && c.inStep(g, f) })
 	if need := len(voters)/2 + 1; left < need {
 		v.find(g.name, fmt.Sprintf("%d more voters in sync", need-left),
 			"without %s %d of its %d committed voters are in sync, a majority is %d", what, left, len(voters), need)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 )
 
 // Cluster is a snapshot of all groups: this node's registry, and the facts that the nodes reported. Its methods only
@@ -128,7 +129,7 @@ func (c *Cluster) clusterVersion() ClusterVersion {
 }
 
 func (c *Cluster) factsOf(node uint64) *Facts {
-	return find(c.Facts, func(f *Facts) bool { return f.Node == node })
+	return lists.Find(c.Facts, func(f *Facts) bool { return f.Node == node })
 }
 
 // answers reports whether a node answered this request.
@@ -145,7 +146,7 @@ func (c *Cluster) away(fingerprint string) bool {
 
 // nodeNamed is the node of that name or fingerprint, nil if there is none.
 func (c *Cluster) nodeNamed(name string) *control.Node {
-	return find(c.Registry.Nodes, func(n *control.Node) bool {
+	return lists.Find(c.Registry.Nodes, func(n *control.Node) bool {
 		return n.Metadata.Name == name || n.Spec.Fingerprint == name
 	})
 }
@@ -158,7 +159,7 @@ func (c *Cluster) nameOf(f *Facts) string {
 }
 
 func (c *Cluster) nameOfNode(number uint64) string {
-	if n := find(c.Registry.Nodes, func(n *control.Node) bool { return n.Metadata.UID == number }); n != nil {
+	if n := lists.Find(c.Registry.Nodes, func(n *control.Node) bool { return n.Metadata.UID == number }); n != nil {
 		return n.Metadata.Name
 	}
 	return fmt.Sprintf("node %d", number)
@@ -166,26 +167,13 @@ func (c *Cluster) nameOfNode(number uint64) string {
 
 // nameOfKey is the name of the node with that fingerprint, or the fingerprint.
 func (c *Cluster) nameOfKey(fingerprint string) string {
-	if n := find(c.Registry.Nodes, func(n *control.Node) bool { return n.Spec.Fingerprint == fingerprint }); n != nil {
+	n := lists.Find(c.Registry.Nodes, func(n *control.Node) bool { return n.Spec.Fingerprint == fingerprint })
+	if n != nil {
 		return n.Metadata.Name
 	}
 	return fingerprint
 }
 
 func (c *Cluster) names(nodes []uint64) []string {
-	list := make([]string, len(nodes))
-	for i, n := range nodes {
-		list[i] = c.nameOfNode(n)
-	}
-	return list
-}
-
-// find returns the first item that matches, or nil.
-func find[T any](list []T, matches func(*T) bool) *T {
-	for i := range list {
-		if matches(&list[i]) {
-			return &list[i]
-		}
-	}
-	return nil
+	return lists.Map(nodes, c.nameOfNode)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 )
 
 const (
@@ -221,13 +222,8 @@ func (s *GroupState) judge(g *Group, a attendance, forLostMember string) {
 }
 
 // lostOf returns the replicas of a queue that were given up and are not replaced yet.
-func lostOf(q *control.Queue) (list []control.Replica) {
-	for _, p := range q.Status.Placement {
-		if p.Lost != "" {
-			list = append(list, p)
-		}
-	}
-	return list
+func lostOf(q *control.Queue) []control.Replica {
+	return lists.Filter(q.Status.Placement, func(p control.Replica) bool { return p.Lost != "" })
 }
 
 // LostReplicas counts the lost replicas of all queues.

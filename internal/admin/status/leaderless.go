@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 )
 
 // leaderless computes the state of a group whose leader is not among the nodes that answered.
@@ -126,10 +127,6 @@ func (c *Cluster) present(v *view) (there, of int) {
 			}
 		}
 	}
-	for _, n := range nodes {
-		if v.on(n) != nil {
-			there++
-		}
-	}
+	there = lists.Count(nodes, func(n uint64) bool { return v.on(n) != nil })
 	return there, len(nodes)
 }

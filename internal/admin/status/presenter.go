@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 )
 
 // Presenter adds live state to the resources of one response.
@@ -206,5 +207,5 @@ func (c *Cluster) activityOf(k *control.Connector) *ConnectorActivity {
 	if f == nil {
 		return nil
 	}
-	return find(f.Connectors, func(a *ConnectorActivity) bool { return a.UID == k.Metadata.UID })
+	return lists.Find(f.Connectors, func(a *ConnectorActivity) bool { return a.UID == k.Metadata.UID })
 }

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/lists"
 )
 
 // QuorumInfo is what is known of one group's membership, in the order of fields that KIP-1204 gives.
@@ -229,7 +230,7 @@ func (c *Cluster) replicaState(v *view, m Replica) ReplicaState {
 		}
 	}
 	leader, at := v.leader, v.node.At
-	f := find(leader.Replication.Followers, func(f *Follower) bool { return f.Replica.Replica == m.Replica })
+	f := lists.Find(leader.Replication.Followers, func(f *Follower) bool { return f.Replica.Replica == m.Replica })
 	if f != nil {
 		s.Disk = f.Disk
 	}

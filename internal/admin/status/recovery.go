@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/lists"
 )
 
 // RecoverRequest asks to continue a queue that has lost its majority.
@@ -246,7 +247,7 @@ func (c *Cluster) surveyReplica(q *control.Queue, row *control.Replica) (r candi
 
 // hostOfEmptyQueue returns the first member that answers and takes replicas, or nil.
 func (c *Cluster) hostOfEmptyQueue() *control.Node {
-	return find(c.Registry.Nodes, func(n *control.Node) bool {
+	return lists.Find(c.Registry.Nodes, func(n *control.Node) bool {
 		return n.Status.State == control.NodeMember && c.answers(n.Number())
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 )
 
 // ControlName is the name of the control group.
@@ -98,11 +99,7 @@ func (v *view) exclusive() bool { return v.queue != nil && v.queue.Spec.IsExclus
 
 // viewOf returns the group with a name, or nil.
 func (c *Cluster) viewOf(name string) *view {
-	views := c.views()
-	if i := slices.IndexFunc(views, func(v *view) bool { return v.name == name }); i >= 0 {
-		return views[i]
-	}
-	return nil
+	return lists.First(c.views(), func(v *view) bool { return v.name == name })
 }
 
 // queueView returns the view of a queue before any node's report. While its spec cannot be met, it is judged by the

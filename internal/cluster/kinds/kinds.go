@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/cluster/feature"
+	"weida/internal/lists"
 )
 
 // Row describes one kind.
@@ -75,20 +76,12 @@ var Applied = slices.DeleteFunc(slices.Clone(All), func(r Row) bool { return !r.
 
 // Of returns the row of a kind. It is the zero Row for a kind that this build does not know.
 func Of(kind control.Kind) Row {
-	for _, r := range All {
-		if r.Kind == kind {
-			return r
-		}
-	}
-	return Row{}
+	return lists.First(All, func(r Row) bool { return r.Kind == kind })
 }
 
 // Texts returns one text for each row, such as its Word.
-func Texts(rows []Row, text func(Row) string) (texts []string) {
-	for _, r := range rows {
-		texts = append(texts, text(r))
-	}
-	return texts
+func Texts(rows []Row, text func(Row) string) []string {
+	return lists.Map(rows, text)
 }
 
 // Name returns the kind as manifests write it, such as Queue.

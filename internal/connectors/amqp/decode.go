@@ -13,6 +13,7 @@ import (
 	goamqp "github.com/Azure/go-amqp"
 
 	"weida/broker/connector/driver"
+	"weida/internal/lists"
 )
 
 // bodySections starts the value of headerBody for several data sections. Their lengths follow: data:3,5. The other
@@ -59,10 +60,7 @@ func decodeBody(m *goamqp.Message) (body []byte, form string, err error) {
 	case len(m.Data) == 1:
 		return m.Data[0], "", nil
 	case len(m.Data) > 1:
-		lengths := make([]string, len(m.Data))
-		for i, section := range m.Data {
-			lengths[i] = strconv.Itoa(len(section))
-		}
+		lengths := lists.Map(m.Data, func(section []byte) string { return strconv.Itoa(len(section)) })
 		return bytes.Join(m.Data, nil), bodySections + strings.Join(lengths, ","), nil
 	}
 	text, typ, _ := toText(m.Value)

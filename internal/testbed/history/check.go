@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"weida/internal/lists"
 )
 
 // Options configure a Checker. The zero value is valid.
@@ -358,9 +360,7 @@ func (c *Checker) shown(name string, r *Resource) *queue {
 		return nil
 	}
 	q := c.created(Queue{name, r.UID})
-	if !slices.Contains(q.admission.specs, r.Spec) {
-		q.admission.specs = append(q.admission.specs, r.Spec)
-	}
+	q.admission.specs = lists.AppendNew(q.admission.specs, r.Spec)
 	return q
 }
 

@@ -7,6 +7,7 @@ import (
 	"weida/broker/control"
 	machine "weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/lists"
 	"weida/segment"
 )
 
@@ -22,11 +23,7 @@ type BodyForms []BodyForm
 
 // Add adds the forms that the set lacks.
 func (f *BodyForms) Add(list ...BodyForm) {
-	for _, form := range list {
-		if !slices.Contains(*f, form) {
-			*f = append(*f, form)
-		}
-	}
+	*f = lists.AppendNew(*f, list...)
 }
 
 // addBody adds the form of a stored body, if that is compressed.

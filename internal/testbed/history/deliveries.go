@@ -1,5 +1,7 @@
 package history
 
+import "weida/internal/lists"
+
 // deliveries checks Attempts, DeliveryOrder, OneHolder and the part of Settles that consumers observe.
 type deliveries struct {
 	*scope
@@ -25,12 +27,7 @@ type delivery struct {
 }
 
 func (m *message) delivery(attempt, term uint64) *delivery {
-	for _, d := range m.deliveries {
-		if d.attempt == attempt && d.term == term {
-			return d
-		}
-	}
-	return nil
+	return lists.First(m.deliveries, func(d *delivery) bool { return d.attempt == attempt && d.term == term })
 }
 
 // deliver checks and records a delivery of m.

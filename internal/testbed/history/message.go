@@ -2,7 +2,8 @@ package history
 
 import (
 	"fmt"
-	"slices"
+
+	"weida/internal/lists"
 )
 
 // message is everything known about one message of one queue.
@@ -119,8 +120,5 @@ func (m *message) first() (p place) {
 
 // placeAt returns its position with this offset, or nil.
 func (m *message) placeAt(offset uint64) *place {
-	if i := slices.IndexFunc(m.places, func(p place) bool { return p.offset == offset }); i >= 0 {
-		return &m.places[i]
-	}
-	return nil
+	return lists.Find(m.places, func(p *place) bool { return p.offset == offset })
 }

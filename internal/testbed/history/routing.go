@@ -5,6 +5,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/lists"
 )
 
 // routing follows the bindings and the messages of one exchange. It checks Routing and Completion, and passes each copy
@@ -52,10 +53,7 @@ type routedSend struct {
 
 func (r *routing) find(key, queue string) *binding {
 	list := r.bindings[key]
-	if i := slices.IndexFunc(list, func(b *binding) bool { return b.queue.Name == queue }); i >= 0 {
-		return list[i]
-	}
-	return nil
+	return lists.First(list, func(b *binding) bool { return b.queue.Name == queue })
 }
 
 func (r *routing) bind(e *Bind, q *queue) {

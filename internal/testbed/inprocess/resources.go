@@ -8,6 +8,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/lists"
 )
 
 // Mutate proposes a change of the registry until it is answered. On a slow machine elections come late and answers time
@@ -52,12 +53,7 @@ func (c *Cluster) MakeQueue(name string, spec control.QueueSpec) {
 
 // Queue returns the first running node's record of a queue. It is the zero value if that node has none.
 func (c *Cluster) Queue(name string) control.Queue {
-	for _, q := range c.Any().Registry().Queues {
-		if q.Metadata.Name == name {
-			return q
-		}
-	}
-	return control.Queue{}
+	return lists.First(c.Any().Registry().Queues, func(q control.Queue) bool { return q.Metadata.Name == name })
 }
 
 // GroupDir returns the directory of a node's replica of a queue.

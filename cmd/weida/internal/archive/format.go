@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"time"
+
+	"weida/internal/lists"
 )
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
@@ -134,11 +136,8 @@ func (s *Ranges) Add(r Range) {
 }
 
 // Count returns the number of offsets.
-func (s Ranges) Count() (n uint64) {
-	for _, r := range s {
-		n += r.End - r.First
-	}
-	return n
+func (s Ranges) Count() uint64 {
+	return lists.Sum(s, func(r Range) uint64 { return r.End - r.First })
 }
 
 // end returns the offset after the highest one.

@@ -9,6 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/internal/admin/adminclient"
+	"weida/internal/lists"
 )
 
 // This file orders queues by the ways that their dead letters take.
@@ -107,10 +108,7 @@ func (g deadLetterGraph) targets(from place) (queues []string) {
 // The queues of held[i] can move dead letters against that order, to queues[i] at the earliest. Each of them needs a
 // hold from before that copy until after its own.
 func (g deadLetterGraph) sortSourcesFirst(queues []*adminclient.Resource) (held map[int][]*adminclient.Resource) {
-	names := make([]string, len(queues))
-	for i, it := range queues {
-		names[i] = it.Metadata.Name
-	}
+	names := lists.Map(queues, func(it *adminclient.Resource) string { return it.Metadata.Name })
 	g.addDefaultExchanges(names)
 	length := g.lengths()
 	slices.SortStableFunc(queues, func(a, b *adminclient.Resource) int {

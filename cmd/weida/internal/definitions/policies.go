@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/lists"
 	"weida/internal/rabbitspec"
 	"weida/internal/text/input/document"
 )
@@ -118,12 +119,7 @@ func (c *converter) definitionFor(h *host, kind, name string, operator bool) doc
 
 // firstSet returns the first value that is not null.
 func firstSet(values ...document.Value) document.Value {
-	for _, v := range values {
-		if !v.IsNull() {
-			return v
-		}
-	}
-	return document.Value{}
+	return lists.First(values, func(v document.Value) bool { return !v.IsNull() })
 }
 
 // isVersion3 reports whether RabbitMQ 3 has written the file.

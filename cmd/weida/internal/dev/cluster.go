@@ -22,6 +22,7 @@ import (
 	"weida/fsync"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 	"weida/wal"
 )
 
@@ -284,9 +285,6 @@ func announceCluster(o *Options, contextPath string, nodes []Node) {
 
 // names lists the nodes' names for a message.
 func names(nodes []Node) string {
-	var list []string
-	for _, n := range nodes {
-		list = append(list, n.File.Name)
-	}
+	list := lists.Map(nodes, func(n Node) string { return n.File.Name })
 	return strings.Join(list, ", ")
 }

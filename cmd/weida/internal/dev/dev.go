@@ -24,6 +24,7 @@ import (
 	"weida/fsync"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // DefaultDir is where `dev` keeps its nodes.
@@ -268,10 +269,7 @@ func Reset(dir string, yes bool) error {
 	if err != nil {
 		return fmt.Errorf("%w; nothing was removed", err)
 	}
-	var names []string
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
+	names := lists.Map(entries, func(e os.DirEntry) string { return e.Name() })
 	what := fmt.Sprintf("%s and its contents (%s): the keys, and every queue and message",
 		dir, strings.Join(names, ", "))
 	if terminal.Is(os.Stdin) {

@@ -16,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/terminal"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/lists"
 )
 
 // write outputs one delivery as a body, a JSON object or a file.
@@ -141,10 +142,7 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 	}
 	headers := client.ExpandHeaders(d.Headers).With(wire.HeaderAMQPProperties, "").With(wire.HeaderAMQPExpanded, "")
 	if len(headers) > 0 {
-		words := make([]string, len(headers))
-		for i, h := range headers {
-			words[i] = h.Key + "=" + wording.Word(h.Value)
-		}
+		words := lists.Map(headers, func(h wire.Header) string { return h.Key + "=" + wording.Word(h.Value) })
 		parts = append(parts, strings.Join(words, " "))
 	}
 	if parts = append(parts, detailsText(d.Details)...); len(parts) == 0 {

@@ -21,6 +21,7 @@ import (
 	"weida/fsync"
 	"weida/internal/admin/status"
 	"weida/internal/host/certs"
+	"weida/internal/lists"
 )
 
 // The files of the authority in the admin's folder, and the file that it issues to a node.
@@ -164,18 +165,12 @@ func (a *authority) readIssued() error {
 
 // record returns what a node was given before, or the zero value.
 func (a *authority) record(name string) issuedNode {
-	if i := slices.IndexFunc(a.issued.Nodes, func(n issuedNode) bool { return n.Name == name }); i >= 0 {
-		return a.issued.Nodes[i]
-	}
-	return issuedNode{}
+	return lists.First(a.issued.Nodes, func(n issuedNode) bool { return n.Name == name })
 }
 
 // live returns what a member says of its port, or the zero value.
 func (a *authority) live(name string) status.HTTPSNode {
-	if i := slices.IndexFunc(a.running, func(n status.HTTPSNode) bool { return n.Name == name }); i >= 0 {
-		return a.running[i]
-	}
-	return status.HTTPSNode{}
+	return lists.First(a.running, func(n status.HTTPSNode) bool { return n.Name == name })
 }
 
 // portsOf returns the https ports that a node has or was given. An operator may have changed the node file since.
@@ -255,11 +250,7 @@ func (a *authority) issue(dir string, n plannedNode, o HTTPSLayout, nodes []plan
 	if address.Loopback() {
 		hosts = append(hosts, "localhost", address.CanonicalHost())
 	}
-	for _, host := range hosts {
-		if !slices.Contains(p.Hosts, host) {
-			p.Hosts = append(p.Hosts, host)
-		}
-	}
+	p.Hosts = lists.AppendNew(p.Hosts, hosts...)
 	issuer, err := a.signer.Issue(n.name, p.Hosts, time.Now())
 	if err != nil {
 		return p, err

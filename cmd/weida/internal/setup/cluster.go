@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/nodefile"
+	"weida/internal/lists"
 )
 
 const contextFileName = "context.yaml"
@@ -81,10 +82,7 @@ type Node struct {
 // what it has created.
 func writeCluster(l *Layout, nodes []plannedNode, build func(string, *Layout, []plannedNode) (Cluster, error),
 ) (w Cluster, err error) {
-	var folders []string
-	for _, n := range nodes {
-		folders = append(folders, n.name)
-	}
+	folders := lists.Map(nodes, func(n plannedNode) string { return n.name })
 	folders = append(folders, adminFolder)
 	for _, name := range folders {
 		if err := checkAbsent(filepath.Join(l.Out, name)); err != nil {

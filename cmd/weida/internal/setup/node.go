@@ -22,6 +22,7 @@ import (
 	"weida/fsync"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // Enrolment adds or replaces a member, and writes the folder with which it starts.
@@ -54,10 +55,7 @@ func (e *Enrolment) pending() string { return filepath.Join(e.Layout.Out, "."+e.
 
 // member returns the member that has the node's name, or nil.
 func (e *Enrolment) member() *status.Member {
-	if i := slices.IndexFunc(e.members, func(n status.Member) bool { return n.Metadata.Name == e.node.name }); i >= 0 {
-		return &e.members[i]
-	}
-	return nil
+	return lists.Find(e.members, func(n *status.Member) bool { return n.Metadata.Name == e.node.name })
 }
 
 // Prepare reads the argument NAME or NAME=HOST:PORT, and the cluster's settings and members. It changes nothing.

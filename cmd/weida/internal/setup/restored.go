@@ -18,6 +18,7 @@ import (
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
 	"weida/internal/cluster/clusterid"
+	"weida/internal/lists"
 	"weida/internal/text/input"
 )
 
@@ -131,10 +132,7 @@ func (c *lostCluster) addNode(dir string) (err error) {
 
 // kept returns the node with a name, or nil if its folder was not kept.
 func (c *lostCluster) kept(name string) *keptNode {
-	if i := slices.IndexFunc(c.nodes, func(k keptNode) bool { return k.name == name }); i >= 0 {
-		return &c.nodes[i]
-	}
-	return nil
+	return lists.Find(c.nodes, func(k *keptNode) bool { return k.name == name })
 }
 
 // stage writes the folders into dir.

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // Size formats a byte count.
@@ -53,10 +54,7 @@ func Join(words []string, last string) string {
 
 // TokenNames lists the names of a client's tokens.
 func TokenNames(tokens []control.Token) string {
-	names := make([]string, len(tokens))
-	for i, t := range tokens {
-		names[i] = t.Name
-	}
+	names := lists.Map(tokens, func(t control.Token) string { return t.Name })
 	return OrDash(strings.Join(names, ","))
 }
 
