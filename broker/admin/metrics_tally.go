@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"sync"
 
 	"weida/internal/admin/status"
@@ -40,9 +41,7 @@ type tally struct {
 func (t *tally) add(n Node, reg *Registry, visit func(Live)) (Sums, flows) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.since == 0 {
-		t.since = reg.Version
-	}
+	t.since = cmp.Or(t.since, reg.Version)
 	last := make(map[uint64]flows, len(t.last))
 	s := status.SumQueues(reg.Queues, func(uid uint64) (Live, bool) {
 		before, seen := t.last[uid]

@@ -197,8 +197,7 @@ func notTransferred(err error) error {
 	switch code := CodeOf(err); code {
 	case wire.ChangePending, wire.NoGroup, wire.NotLeader, wire.Unsafe, wire.Conflict:
 		detail := err.Error()
-		var told *wire.Error
-		if errors.As(err, &told) {
+		if told, ok := errors.AsType[*wire.Error](err); ok {
 			detail = told.Detail
 		}
 		return httpapi.Refuse(http.StatusConflict, code, "%s", detail)

@@ -178,8 +178,7 @@ func (p *Producer) endBody(s *producerStream, to transport.SendStream) {
 // resendBody copies a body whose Send is no longer waiting.
 func (p *Producer) resendBody(s *producerStream, to transport.SendStream, b *outgoingBody) {
 	err := p.copyOut(to, b, &s.piece)
-	var local *readFailed
-	if errors.As(err, &local) {
+	if local, ok := errors.AsType[*readFailed](err); ok {
 		p.mu.Lock()
 		if !b.answered {
 			b.cause = local.error
@@ -196,8 +195,7 @@ func (e *readFailed) Unwrap() error { return e.error }
 // copyOut copies the body from its start. On an error it cancels the stream, and the broker refuses the message.
 func (p *Producer) copyOut(to transport.SendStream, b *outgoingBody, memory *[]byte) (err error) {
 	defer func() {
-		var local *readFailed
-		if errors.As(err, &local) {
+		if local, ok := errors.AsType[*readFailed](err); ok {
 			p.cancelBody(to, b, local.error)
 		} else if err != nil {
 			to.CancelWrite(0)

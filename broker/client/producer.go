@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -67,9 +68,7 @@ func (o *ProducerOptions) defaults() {
 	if o.WindowBytes <= 0 {
 		o.WindowBytes = windowBytesDefault
 	}
-	if o.Patience == 0 {
-		o.Patience = defaultTimeout
-	}
+	o.Patience = cmp.Or(o.Patience, defaultTimeout)
 }
 
 // Producer publishes to one queue or exchange.

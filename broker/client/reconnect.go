@@ -93,8 +93,7 @@ func (c *Client) reopen(
 
 // updateLeader records what the end of a stream says about the queue's leader. Its error is not retryable.
 func (c *Client) updateLeader(queue string, l *link, cause error) error {
-	var ended *wire.Error
-	if errors.As(cause, &ended) && ended.To != nil && !c.o.Single {
+	if ended, ok := errors.AsType[*wire.Error](cause); ok && ended.To != nil && !c.o.Single {
 		if _, err := c.acceptRedirect(queue, ended.To); err != nil && !retryable(err) {
 			return err
 		}
@@ -181,8 +180,7 @@ func (c *Client) tryAt(
 
 // reopenFailed returns the error for a stream that ended with cause and could not be reopened.
 func reopenFailed(l *link, cause, last error) error {
-	var lost *LostError
-	if errors.As(cause, &lost) {
+	if lost, ok := errors.AsType[*LostError](cause); ok {
 		cause = lost.Err
 	}
 	return &LostError{Addr: l.addr, Err: fmt.Errorf("%w (reconnecting failed: %w)", cause, last)}

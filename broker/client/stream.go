@@ -208,8 +208,7 @@ func (l *link) openError(ctx context.Context, err error) error {
 
 // lost classifies an error from a stream that was in use.
 func (l *link) lost(err error) error {
-	var format *wire.FormatError
-	if errors.As(err, &format) {
+	if format, ok := errors.AsType[*wire.FormatError](err); ok {
 		return protocolError("%v", format)
 	}
 	return &LostError{Addr: l.addr, Err: transport.Explain(err)}

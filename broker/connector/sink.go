@@ -133,8 +133,7 @@ func (s *sink) open() (err error) {
 		return err
 	}
 	if err := s.begin(st); err != nil {
-		var changed *ChangedError
-		if errors.As(err, &changed) {
+		if changed, ok := errors.AsType[*ChangedError](err); ok {
 			err = &foreignFileError{changed}
 		}
 		return errors.Join(err, s.f.Close())

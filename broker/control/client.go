@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -64,9 +65,7 @@ func (c *Client) clone() *Client {
 
 // WithDefaults returns a copy of the spec as it is stored.
 func (s ClientSpec) WithDefaults() ClientSpec {
-	if s.Role == "" {
-		s.Role = ClientRole
-	}
+	s.Role = cmp.Or(s.Role, ClientRole)
 	s.Fingerprint = strings.ToLower(s.Fingerprint) // so that a key has one spelling
 	s.Publish, s.Consume, s.Admin = cloneList(s.Publish), cloneList(s.Consume), cloneList(s.Admin)
 	s.Exchanges = s.Exchanges.clone()

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -99,10 +100,7 @@ const (
 
 // rules returns the version whose validation rules apply to the command.
 func (c Command) rules() int {
-	if c.Rules == 0 {
-		return commandVersion
-	}
-	return c.Rules
+	return cmp.Or(c.Rules, commandVersion)
 }
 
 // Append appends the encoded command to dst. Every command can be encoded, even one that will be refused.

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -66,9 +67,7 @@ func (s *ExchangeSpec) addedField() string {
 
 // WithDefaults returns the spec as it is stored.
 func (s ExchangeSpec) WithDefaults() ExchangeSpec {
-	if s.Type == "" {
-		s.Type = ExchangeDirect
-	}
+	s.Type = cmp.Or(s.Type, ExchangeDirect)
 	return s
 }
 

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"container/heap"
 	"math"
 	"slices"
@@ -350,9 +351,7 @@ func (r *loop) failed(t *task) int64 {
 func (r *loop) overdue(t *task) (bool, int64) { return r.overdueSince(&t.since) }
 
 func (r *loop) overdueSince(at *int64) (bool, int64) {
-	if *at == 0 {
-		*at = r.now
-	}
+	*at = cmp.Or(*at, r.now)
 	left := *at + r.o.Patience - r.now
 	return left <= 0, max(left, 0)
 }

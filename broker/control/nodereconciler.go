@@ -220,8 +220,7 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 // replicaError handles a runtime error of a replica. A permanently damaged replica is given up if the other voters form
 // a majority. Other errors go into the status only from the owner or the designated leader.
 func (r *NodeReconciler) replicaError(t *task, q *Queue, row *Replica, err error, s *State) outcome {
-	var why *Trouble
-	if errors.As(err, &why) && why.Lost && !row.Owner {
+	if why, ok := errors.AsType[*Trouble](err); ok && why.Lost && !row.Owner {
 		reason := clip(why.Reason, wordMax)
 		if flaw(reason, 1, wordMax) != "" {
 			reason = "Lost"

@@ -1,6 +1,9 @@
 package control
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // Register is a node's report about itself. It is proposed at every start, and when the node's record is out of date.
 type Register struct {
@@ -79,12 +82,8 @@ func (c *Register) displaces(s *NodeStatus) bool {
 // over returns the node's reported spec, with empty addresses taken from s.
 func (c *Register) over(s NodeSpec) NodeSpec {
 	to := c.NodeSpec
-	if to.Address == "" {
-		to.Address = s.Address
-	}
-	if to.Admin == "" {
-		to.Admin = s.Admin
-	}
+	to.Address = cmp.Or(to.Address, s.Address)
+	to.Admin = cmp.Or(to.Admin, s.Admin)
 	return to
 }
 
@@ -123,10 +122,7 @@ func (c *Register) flaw() string {
 // registerFirst creates node 1 in a registry without nodes. Queues from before the registry had nodes are assigned to
 // it, because they cannot be anywhere else.
 func (s *State) registerFirst(c *Register) Result {
-	name := c.Name
-	if name == "" {
-		name = "node-1"
-	}
+	name := cmp.Or(c.Name, "node-1")
 	n := &Node{
 		Kind:     KindNode,
 		Metadata: Metadata{Name: name, UID: 1, Generation: 1, ResourceVersion: s.version, CreationTimestamp: c.At},

@@ -227,8 +227,7 @@ func (s *Status) with(p Phase, conds ...Condition) *Status {
 // condition converts a runtime error to a condition.
 func condition(err error) Condition {
 	reason := "Error"
-	var t *Trouble
-	if errors.As(err, &t) && t.Reason != "" {
+	if t, ok := errors.AsType[*Trouble](err); ok && t.Reason != "" {
 		reason = t.Reason
 	}
 	return Condition{CondGroup, clip(reason, wordMax), clip(err.Error(), messageMax)}

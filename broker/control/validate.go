@@ -46,9 +46,7 @@ const (
 // WithDefaults returns the spec as it is stored, with omitted fields filled in. Limits of 0 stay 0, because the node's
 // profile provides them.
 func (s QueueSpec) WithDefaults() QueueSpec {
-	if s.Replicas == 0 {
-		s.Replicas = 1
-	}
+	s.Replicas = cmp.Or(s.Replicas, 1)
 	if s.Durability == "" && s.IsExclusive() {
 		s.Durability = Written
 	} else if s.Durability == "" {
@@ -60,9 +58,7 @@ func (s QueueSpec) WithDefaults() QueueSpec {
 	if s.DrainDeadline == 0 {
 		s.DrainDeadline = Duration(DrainDefault)
 	}
-	if s.Delivery.Backoff.Max == 0 {
-		s.Delivery.Backoff.Max = s.Delivery.Backoff.Initial
-	}
+	s.Delivery.Backoff.Max = cmp.Or(s.Delivery.Backoff.Max, s.Delivery.Backoff.Initial)
 	s.Placement.Nodes = cloneList(s.Placement.Nodes)
 	return s
 }

@@ -226,8 +226,7 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 }
 
 func dialError(addr, protocol string, err error) error {
-	var untrusted *UntrustedError
-	if errors.As(err, &untrusted) {
+	if untrusted, ok := errors.AsType[*UntrustedError](err); ok {
 		return untrusted
 	}
 	return &UnreachableError{addr, protocol, err}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -135,9 +136,7 @@ func (q *Queue) Drained() control.Drain {
 	if base := q.drainBase.Load(); base > 0 {
 		d.Settled = settled(k) - (base - 1)
 	}
-	if d.Left == 0 {
-		d.Left = unanswered
-	}
+	d.Left = cmp.Or(d.Left, unanswered)
 	return d
 }
 

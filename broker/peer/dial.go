@@ -197,8 +197,7 @@ func (k *link) greetAt(
 	var err, refusal error // a refusal is more informative than a timeout at another address
 	for _, addr := range addrs {
 		c, derr := k.dialOne(ctx, addr, kind, len(addrs) > 1)
-		var away *endpoint.UnreachableError
-		if errors.As(derr, &away) && away.TurnedAway() {
+		if away, ok := errors.AsType[*endpoint.UnreachableError](derr); ok && away.TurnedAway() {
 			refusal = &RefusedError{Peer: k.key, Node: k.id, Addr: addr, Why: NotMember, Remote: true, Err: derr}
 			continue
 		}

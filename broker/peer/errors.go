@@ -83,8 +83,7 @@ func (e *RefusedError) Error() string {
 		by = "was refused by that node"
 	}
 	why := e.Why.String()
-	var outdated *VersionError
-	if errors.As(e.Err, &outdated) {
+	if outdated, ok := errors.AsType[*VersionError](e.Err); ok {
 		why = outdated.Error()
 	}
 	return fmt.Sprintf("peer: the connection with node %d (%v at %s) %s: %s; no message was taken on it",

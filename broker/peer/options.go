@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -158,9 +159,7 @@ func setDefault[T int | time.Duration](v *T, def T) {
 	if *v < 0 {
 		panic("bug: peer: negative option")
 	}
-	if *v == 0 {
-		*v = def
-	}
+	*v = cmp.Or(*v, def)
 }
 
 // Event is a change of a link that an operator should know of.

@@ -85,8 +85,7 @@ func (o *outgoing) Write(b []byte) (int, error) {
 	if err == nil {
 		return n, nil
 	}
-	var stream *quic.StreamError
-	if errors.As(err, &stream) && stream.Remote {
+	if stream, ok := errors.AsType[*quic.StreamError](err); ok && stream.Remote {
 		if err := o.answer(time.Now().Add(answerTimeout)); err != nil {
 			return n, err
 		}

@@ -45,8 +45,7 @@ func (r *resultPrinter) print(k control.Kind, name, result string, it *adminclie
 	}
 	if err = explainOldKind(k, err); err != nil {
 		line.Result, line.Code, line.Detail = failed(err), codeOf(err), err.Error()
-		var refused *adminclient.Error
-		if errors.As(err, &refused) {
+		if refused, ok := errors.AsType[*adminclient.Error](err); ok {
 			line.Detail = refused.Message
 			if refused.Now != nil {
 				line.Resource = refused.Now.JSON

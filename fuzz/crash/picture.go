@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"slices"
@@ -134,10 +135,7 @@ func (p *picture) row(y float64, node int, name string, bars []*bar) {
 		if !b.hits(node) {
 			continue
 		}
-		ended := b.ended
-		if ended == 0 {
-			ended = p.total
-		}
+		ended := cmp.Or(b.ended, p.total)
 		top, high := y+4, float64(picRow-8)
 		switch b.Kind {
 		case partition: // it may lie over what is done to processes

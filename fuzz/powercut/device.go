@@ -2,6 +2,7 @@ package powercut
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"sync"
@@ -136,9 +137,7 @@ func (v *device) write(incarnation uint64, data []byte, off int64) error {
 
 // mark remembers an error of the real disk, which invalidates the test. The caller holds mu.
 func (v *device) mark(err error) error {
-	if v.broken == nil {
-		v.broken = err
-	}
+	v.broken = cmp.Or(v.broken, err)
 	return err
 }
 

@@ -1,6 +1,7 @@
 package powercut
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -28,15 +29,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() (Options, error) {
-	if o.FS == "" {
-		o.FS = "ext4"
-	}
-	if o.Size == 0 {
-		o.Size = 320 << 20
-	}
-	if o.Cache == 0 {
-		o.Cache = 32 << 20
-	}
+	o.FS = cmp.Or(o.FS, "ext4")
+	o.Size = cmp.Or(o.Size, 320<<20)
+	o.Cache = cmp.Or(o.Cache, 32<<20)
 	s, ok := systems[o.FS]
 	switch {
 	case !ok:

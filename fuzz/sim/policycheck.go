@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"encoding/hex"
+	"maps"
 	"slices"
 
 	"weida/broker/control"
@@ -104,12 +105,7 @@ func (m *model) count(r rule) {
 
 // all returns the present messages in order.
 func (m *model) all() []*tracked {
-	list := make([]*tracked, 0, len(m.present))
-	for _, t := range m.present {
-		list = append(list, t)
-	}
-	slices.SortFunc(list, func(a, b *tracked) int { return cmp.Compare(a.offset, b.offset) })
-	return list
+	return slices.SortedFunc(maps.Values(m.present), func(a, b *tracked) int { return cmp.Compare(a.offset, b.offset) })
 }
 
 // waiting reports whether a message waits for the end of a delay.

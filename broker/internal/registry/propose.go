@@ -159,8 +159,7 @@ func (r *Registry) Dropped(tag uint64, o raftstore.Outcome) {
 
 // refusal translates the error of a proposal that the group did not take.
 func refusal(err error) error {
-	var notLeader *raftstore.NotLeaderError
-	if errors.As(err, &notLeader) {
+	if _, ok := errors.AsType[*raftstore.NotLeaderError](err); ok {
 		return ErrNotLeader
 	}
 	return NotCommitted(err.Error())

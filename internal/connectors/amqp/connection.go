@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -54,9 +55,7 @@ func (c *connection) open(ctx context.Context, o driver.Options, mechanism goamq
 	r, stream := c.remote, c.socket
 	if r.secure {
 		config := o.Credentials.TLS.Clone()
-		if config.ServerName == "" {
-			config.ServerName = r.host
-		}
+		config.ServerName = cmp.Or(config.ServerName, r.host)
 		secured := tls.Client(c.socket, config)
 		if err := secured.HandshakeContext(ctx); err != nil {
 			return err

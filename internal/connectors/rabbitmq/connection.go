@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -52,9 +53,7 @@ func (r *remote) dial(ctx context.Context, o driver.Options) (*connection, error
 	err = c.call(ctx, func() (err error) {
 		if r.tls {
 			config := o.Credentials.TLS.Clone()
-			if config.ServerName == "" {
-				config.ServerName = r.host
-			}
+			config.ServerName = cmp.Or(config.ServerName, r.host)
 			secure := tls.Client(transport, config)
 			if err := secure.HandshakeContext(ctx); err != nil {
 				return handshakeError(err)
@@ -171,10 +170,7 @@ func (c *connection) close(channels ...*amqp.Channel) {
 
 // closeCause converts what a NotifyClose channel returned.
 func closeCause(err *amqp.Error) error {
-	if err == nil {
-		err = amqp.ErrClosed
-	}
-	return classify(err)
+	return classify(cmp.Or(err, amqp.ErrClosed))
 }
 
 // classify returns err as a *driver.Error.

@@ -1,6 +1,10 @@
 package history
 
-import "weida/internal/lists"
+import (
+	"cmp"
+
+	"weida/internal/lists"
+)
 
 // deliveries checks Attempts, DeliveryOrder, OneHolder and the part of Settles that consumers observe.
 type deliveries struct {
@@ -120,7 +124,5 @@ func (x *deliveries) remove(m *message, d *delivery, verb Verb, asked Time) {
 		}
 	}
 	d.removed, d.settled = true, x.here()
-	if m.gone == nil {
-		m.gone = d
-	}
+	m.gone = cmp.Or(m.gone, d)
 }

@@ -1,6 +1,7 @@
 package testseed
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"strconv"
@@ -55,10 +56,7 @@ func FixRapid() {
 	if os.Getenv("RAPID_SEED") != "" {
 		return
 	}
-	seed := os.Getenv(seedVariable)
-	if seed == "" {
-		seed = "1"
-	}
+	seed := cmp.Or(os.Getenv(seedVariable), "1")
 	if err := flag.Set("rapid.seed", seed); err != nil {
 		panic("bug: testseed: set the seed of rapid: " + err.Error())
 	}

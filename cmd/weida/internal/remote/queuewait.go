@@ -130,8 +130,7 @@ func (w *QueueWait) End(ctx context.Context, err error) error {
 func NeedsReason(err error) bool {
 	var lost *client.LostError
 	var unreachable *endpoint.UnreachableError
-	var refused *wire.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*wire.Error](err); ok {
 		return retry.Is(refused, retry.Unserved)
 	}
 	return errors.As(err, &lost) || errors.As(err, &unreachable)

@@ -86,12 +86,10 @@ func RunFile(ctx context.Context, config string, f *nodefile.File, version statu
 	}
 	log.Info("node starting", "name", f.Name, "version", version.Version, "commit", version.Commit, "data", c.Dir)
 	n, err := broker.Open(c)
-	var displaced *peer.DisplacedError
-	if errors.As(err, &displaced) {
+	if _, ok := errors.AsType[*peer.DisplacedError](err); ok {
 		return exit.With(exit.Displaced, err)
 	}
-	var full *broker.NoSpaceError
-	if errors.As(err, &full) {
+	if _, ok := errors.AsType[*broker.NoSpaceError](err); ok {
 		return exit.With(exit.Storage, err)
 	}
 	if err != nil {

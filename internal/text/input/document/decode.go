@@ -1,6 +1,7 @@
 package document
 
 import (
+	"cmp"
 	"encoding/json"
 	"reflect"
 	"slices"
@@ -163,10 +164,7 @@ func (s Schema) entry(parent Value, key, value *yaml.Node, target reflect.Value)
 
 // wrong returns the error for a value that is not what its field allows.
 func (v Value) wrong(allowed string) error {
-	path := v.path
-	if path == "" {
-		path = "the document"
-	}
+	path := cmp.Or(v.path, "the document")
 	if v.node.Kind != yaml.ScalarNode || v.text.secret() {
 		return v.Errorf("%s has to be %s", path, allowed)
 	}
