@@ -105,9 +105,7 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 		return r.print(m.Kind, m.Name, outcomeOf(it, o.DryRun), it, err)
 	}
 	applied := apply.Send(ctx, a, all, o.verb, o.ChangeOptions, show)
-	for _, text := range append(apply.SpecWarnings(applied), apply.PolicyWarnings(ctx, a, applied)...) {
-		fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(text))
-	}
+	printWarnings(append(apply.SpecWarnings(applied), apply.PolicyWarnings(ctx, a, applied)...))
 	newDefaults := func(it *adminclient.Resource) bool { return it.Kind == control.KindQueueDefaults && it.Changed }
 	if !o.DryRun && slices.ContainsFunc(applied, newDefaults) {
 		hintOutdatedQueues(ctx, a)

@@ -59,11 +59,7 @@ func newCloseReader() *cobra.Command {
 		ValidArgsFunction: completeNames(control.KindQueue),
 	}
 	dry := cmd.Flags().Bool("dry-run", false, "show what would be closed, and change nothing")
-	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		a, err := adminOf(cmd)
-		if err != nil {
-			return err
-		}
+	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		r, err := a.CloseReader(cmd.Context(), args[0], args[1], *dry)
 		return printResult(r, explainOldNode(err, "to close a reader"), asJSON, func(r *status.CloseResponse) error {
 			closed := "closed"
@@ -101,11 +97,7 @@ func closeCommand(cmd *cobra.Command, what string,
 ) *cobra.Command {
 	dry := cmd.Flags().Bool("dry-run", false, "show what would be closed and deleted, and change nothing")
 	yes := cmd.Flags().Bool("yes", false, "do not ask if temporary queues are deleted, or messages may be dropped")
-	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		a, err := adminOf(cmd)
-		if err != nil {
-			return err
-		}
+	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		r, err := send(a, args, true)
 		if err != nil {
 			return explainOldNode(err, "to close a "+what)

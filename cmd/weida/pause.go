@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
+	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 )
 
@@ -67,11 +68,7 @@ func newResume() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindQueue),
 	}
-	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		a, err := adminOf(cmd)
-		if err != nil {
-			return err
-		}
+	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		r, err := a.Resume(cmd.Context(), args[0])
 		return printResult(r, explainOldNode(err, "to pause a queue"), asJSON, func(r *status.PauseResponse) error {
 			result := "resumed"

@@ -57,43 +57,30 @@ func (r *run) drainAll(ctx context.Context) {
 	defer cancel()
 	began := time.Now()
 	var work, retries sync.WaitGroup
+	start := func(drain func(context.Context) error, failure string) {
+		work.Go(func() {
+			if err := drain(ctx); err != nil {
+				r.late("%s %v after the last fault: %v", failure, time.Since(began).Round(time.Second), err)
+			}
+		})
+	}
 	if r.exchanges != nil {
 		retries.Go(func() { r.exchanges.complete(ctx) })
 	}
 	if r.amqp != nil {
-		work.Go(func() {
-			if err := r.amqp.drain(ctx); err != nil {
-				r.late("the AMQP queues were not drained %v after the last fault: %v", time.Since(began).Round(time.Second), err)
-			}
-		})
+		start(r.amqp.drain, "the AMQP queues were not drained")
 	}
 	if r.jobs != nil {
-		work.Go(func() {
-			if err := r.jobs.drain(ctx); err != nil {
-				r.late("the jobs have not ended %v after the last fault: %v", time.Since(began).Round(time.Second), err)
-			}
-		})
+		start(r.jobs.drain, "the jobs have not ended")
 	}
 	if r.readers != nil {
-		work.Go(func() {
-			if err := r.readers.drain(ctx); err != nil {
-				r.late("a history was not read %v after the last fault: %v", time.Since(began).Round(time.Second), err)
-			}
-		})
+		start(r.readers.drain, "a history was not read")
 	}
 	if r.groups != nil {
-		work.Go(func() {
-			if err := r.groups.drain(ctx); err != nil {
-				r.late("the groups were not drained %v after the last fault: %v", time.Since(began).Round(time.Second), err)
-			}
-		})
+		start(r.groups.drain, "the groups were not drained")
 	}
 	if r.levers != nil {
-		work.Go(func() {
-			if err := r.levers.drain(ctx); err != nil {
-				r.late("the poison messages were not gone %v after the last fault: %v", time.Since(began).Round(time.Second), err)
-			}
-		})
+		start(r.levers.drain, "the poison messages were not gone")
 	}
 	for i, s := range r.slots {
 		work.Go(func() {

@@ -3,7 +3,6 @@ package adminclient
 import (
 	"context"
 	"maps"
-	"strconv"
 	"strings"
 
 	"weida/broker/control"
@@ -28,9 +27,7 @@ func (c *Client) put(ctx context.Context, d *Defaults, exact Request) (*Resource
 	if len(d.Keep) > 0 {
 		request.Query.Set("keep", strings.Join(d.Keep, ","))
 	}
-	if d.FallbackReplicas != 0 {
-		request.Query.Set("fallbackReplicas", strconv.Itoa(d.FallbackReplicas))
-	}
+	set(request.Query, "fallbackReplicas", d.FallbackReplicas)
 	r, err := c.resource(ctx, request)
 	if HasCode(err, wire.BadRequest) && d.FallbackReplicas == 0 {
 		return c.resource(ctx, exact)

@@ -101,9 +101,7 @@ func (c *Client) Redrive(ctx context.Context, queue string, o RedriveOptions) (*
 	set(q, "count", o.Count)
 	set(q, "start", o.Start)
 	set(q, "end", o.End)
-	if o.AllowDrops {
-		q.Set("allowDrops", "1")
-	}
+	set(q, "allowDrops", o.AllowDrops)
 	moved, err := call[status.RedriveResponse](ctx, c, Request{
 		Method: http.MethodPost, Path: Path(control.KindQueue, queue) + "/redrive", Query: q, ReadOnly: o.DryRun,
 	})

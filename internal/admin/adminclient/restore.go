@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"strconv"
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
@@ -33,9 +32,6 @@ func (c *Client) Restore(ctx context.Context) (*status.Restore, error) {
 
 // FinishRestore lets a restored cluster serve applications. amqpSince is that of the lost cluster.
 func (c *Client) FinishRestore(ctx context.Context, amqpSince uint32) (*status.Restore, error) {
-	query := make(url.Values)
-	if amqpSince != 0 {
-		query.Set("amqpSince", strconv.FormatUint(uint64(amqpSince), 10))
-	}
+	query := set(url.Values{}, "amqpSince", amqpSince)
 	return call[status.Restore](ctx, c, Request{Method: http.MethodPost, Path: restorePath + "/finish", Query: query})
 }

@@ -108,10 +108,8 @@ func (r *remote) outcomeError(state goamqp.DeliveryState) error {
 			return &driver.UnfitError{Err: failure.Err}
 		case goamqp.ErrCondPreconditionFailed:
 			failure.Advice = `if the target cannot store durable messages, set policy.durable to "false"`
-		case goamqp.ErrCondUnauthorizedAccess:
-			failure.Reason, failure.Advice = driver.PermissionMissing, "give the user this permission on the broker"
-		case goamqp.ErrCondNotFound:
-			failure.Reason, failure.Advice = driver.NotFound, "create it on the broker, or correct policy.target"
+		case goamqp.ErrCondUnauthorizedAccess, goamqp.ErrCondNotFound:
+			failure.Reason, failure.Advice = r.explainCondition(state.Error.Condition)
 		default:
 			if reason, advice := r.explainArtemis(state.Error); reason != "" {
 				failure.Reason, failure.Advice = reason, advice

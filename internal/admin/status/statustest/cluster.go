@@ -51,14 +51,19 @@ func ReplicaView(id, node uint64, all []status.Replica) status.Group {
 		g.Queue = "a"
 	}
 	if node == 1 {
-		g.Role = status.RoleLeader
-		for _, m := range all {
-			g.Replication.Followers = append(g.Replication.Followers, status.Follower{
-				Replica: m, Match: 20, State: "replicate", HeardMS: 100, CaughtUpMS: 100,
-			})
-		}
+		lead(&g, all)
 	}
 	return g
+}
+
+// lead makes g the report of a leader with which all members are in sync.
+func lead(g *status.Group, all []status.Replica) {
+	g.Role = status.RoleLeader
+	for _, m := range all {
+		g.Replication.Followers = append(g.Replication.Followers, status.Follower{
+			Replica: m, Match: 20, State: "replicate", HeardMS: 100, CaughtUpMS: 100,
+		})
+	}
 }
 
 // QueueOn returns a node's report of the queue's group.
@@ -92,13 +97,7 @@ func (c *Cluster) Elect(node int) {
 		g.Term, g.Replication.LeaderNode, g.Replication.LeaderReplica = term, uint64(node), uint64(10+node)
 		g.Role, g.Replication.Followers = status.RoleFollower, nil
 	}
-	g := c.QueueOn(node)
-	g.Role = status.RoleLeader
-	for _, m := range all {
-		g.Replication.Followers = append(g.Replication.Followers, status.Follower{
-			Replica: m, Match: 20, State: "replicate", HeardMS: 100, CaughtUpMS: 100,
-		})
-	}
+	lead(c.QueueOn(node), all)
 }
 
 // Group returns the state of the group with a name.
