@@ -2,18 +2,16 @@ package amqp
 
 import (
 	"context"
-	"sync"
 
 	"weida/broker/internal/amqp/frame"
 )
 
 // outstanding lists the messages of a channel that have no outcome yet, oldest first.
 type outstanding struct {
-	mu             sync.Mutex
-	confirms       bool          // guarded by mu; the client has selected confirms
-	lastTag        uint64        // guarded by mu
-	oldest, newest *publication  // guarded by mu
-	drained        chan struct{} // guarded by mu; nil, or closed when the list becomes empty
+	mu             monitor      // is notified when the list becomes empty
+	confirms       bool         // guarded by mu; the client has selected confirms
+	lastTag        uint64       // guarded by mu
+	oldest, newest *publication // guarded by mu
 }
 
 func (o *outstanding) hasConfirms() bool {
@@ -51,9 +49,8 @@ func (o *outstanding) removeLocked(p *publication) {
 		p.later.earlier = p.earlier
 	}
 	p.earlier, p.later = nil, nil
-	if o.oldest == nil && o.drained != nil {
-		close(o.drained)
-		o.drained = nil
+	if o.oldest == nil {
+		o.mu.notify()
 	}
 }
 
@@ -84,21 +81,7 @@ func (pub *publishing) finish(p *publication, ok bool) {
 // awaitPublishes waits until the channel's publishes have their outcomes, and their confirms are sent.
 func (pub *publishing) awaitPublishes(ctx context.Context) error {
 	o := &pub.outstanding
-	o.mu.Lock()
-	if o.oldest != nil && o.drained == nil {
-		o.drained = make(chan struct{})
-	}
-	drained := o.drained
-	o.mu.Unlock()
-	if drained == nil {
-		return nil
-	}
-	select {
-	case <-drained:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return o.mu.until(ctx, func() bool { return o.oldest == nil })
 }
 
 // lastAck describes the last basic.ack in a chunk that was sent for the oldest unanswered message of its channel.

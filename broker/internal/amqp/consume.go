@@ -96,7 +96,7 @@ func (con *consuming) start(s *subscription, noWait bool) {
 	if con.byTag == nil {
 		con.byTag = make(map[string]*subscription)
 		con.byID = make(map[credit.ID]*subscription)
-		context.AfterFunc(con.ctx, con.haltAll)
+		context.AfterFunc(con.ctx, func() { con.halt(anySubscription) }) // an idle consumer does not watch its context
 	}
 	s.listed = true
 	con.hasUrgent = con.hasUrgent || s.prefetch.urgent

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"weida/broker/client"
+	"weida/internal/host/wait"
 )
 
 // This file decides what becomes of the deliveries when the node stops or a channel ends.
@@ -16,7 +17,7 @@ func (c *connection) drainDeliveries(ctx context.Context) (consumes bool) {
 	c.draining.Store(true)
 	channels := c.openChannels()
 	for _, ch := range channels {
-		consumes = ch.consuming.haltShared() || consumes
+		consumes = ch.consuming.halt(func(s *subscription) bool { return !s.private }) || consumes
 		consumes = ch.reading.haltAll() || consumes
 	}
 	for _, ch := range channels {
@@ -26,26 +27,17 @@ func (c *connection) drainDeliveries(ctx context.Context) (consumes bool) {
 	return consumes
 }
 
-// haltShared halts the subscriptions to shared queues, and reports whether one of them is a consumer.
-func (con *consuming) haltShared() (consumes bool) {
+// halt halts some subscriptions, and reports whether one of them is a consumer.
+func (con *consuming) halt(of func(*subscription) bool) (consumes bool) {
 	con.mu.Lock()
 	defer con.mu.Unlock()
 	for s := range con.subscriptions {
-		if !s.private {
+		if of(s) {
 			s.halt()
 			consumes = consumes || s.listed
 		}
 	}
 	return consumes
-}
-
-// haltAll tells the idle consumers that the channel's context has ended.
-func (con *consuming) haltAll() {
-	con.mu.Lock()
-	defer con.mu.Unlock()
-	for s := range con.subscriptions {
-		s.halt()
-	}
 }
 
 func (con *consuming) awaitAcks(ctx context.Context) {
@@ -110,9 +102,7 @@ func (con *consuming) returnDeliveries(list []*subscription) {
 	defer cancel()
 	con.settleAll(ctx, con.tags.takeAll(), v)
 	for _, s := range list {
-		select {
-		case <-s.closed:
-		case <-ctx.Done(): // a delivery without acks may wait for the socket
+		if !wait.For(ctx, s.closed) { // a delivery without acks may wait for the socket
 			_ = s.consumer.Withdraw(ctx) // this only begins it
 		}
 	}

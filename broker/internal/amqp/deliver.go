@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/deaths"
 )
 
@@ -195,16 +196,7 @@ func (c *connection) awaitBody(mu *monitor, field *chan struct{}) {
 	mu.Lock()
 	streaming := *field
 	mu.Unlock()
-	if streaming == nil {
-		return
-	}
-	select {
-	case <-streaming:
-		return
-	case <-c.ctx.Done():
-	}
-	select {
-	case <-streaming:
-	case <-time.After(closeTimeout):
+	if streaming != nil && !wait.For(c.ctx, streaming) {
+		wait.Within(streaming, closeTimeout)
 	}
 }

@@ -3,6 +3,8 @@ package amqp
 import (
 	"context"
 	"sync"
+
+	"weida/internal/host/wait"
 )
 
 // monitor is a mutex with a condition for which a context limits the wait.
@@ -22,13 +24,20 @@ func (m *monitor) await(ctx context.Context, holds func() bool) bool {
 		}
 		changed := m.changed
 		m.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		wait.For(ctx, changed)
 		m.Lock()
 	}
 	return false
+}
+
+// until takes the mutex, and waits for a condition. It succeeds even after the end of ctx if that holds at once.
+func (m *monitor) until(ctx context.Context, holds func() bool) error {
+	m.Lock()
+	defer m.Unlock()
+	if holds() || m.await(ctx, holds) {
+		return nil
+	}
+	return ctx.Err()
 }
 
 // notify makes the callers of await check their conditions. The caller holds the mutex.

@@ -83,14 +83,7 @@ func (p *namedPosition) update(change func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	change()
-	p.signal()
-}
-
-func (p *namedPosition) signal() {
-	select {
-	case p.changed <- struct{}{}:
-	default:
-	}
+	wait.Notify(p.changed)
 }
 
 // deliver notes the delivery of the message before a cursor, and returns the argument of settle.
@@ -196,13 +189,11 @@ func (p *namedPosition) keepStored() (stop func()) {
 	var storing sync.WaitGroup
 	storing.Go(func() {
 		for running.Err() == nil {
-			select {
-			case <-p.changed:
+			if wait.For(running, p.changed) {
 				if err := p.store(ctx); err != nil && !isFinal(err) {
-					p.signal()
+					wait.Notify(p.changed)
 				}
 				wait.Sleep(running, storeInterval)
-			case <-running.Done():
 			}
 		}
 		_ = p.store(ctx) // AMQP cannot report a failure; the next reader repeats some messages

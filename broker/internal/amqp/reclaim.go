@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/internal/amqp/frame"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 )
 
 // A client that stops in the middle of a message keeps the memory for it. This file closes such connections, but only
@@ -44,17 +45,8 @@ func (p *progress) update(c *connection, now time.Time) {
 
 // reclaimMemory runs until the server has closed.
 func (s *Server) reclaimMemory() {
-	ticker := time.NewTicker(reclaimInterval)
-	defer ticker.Stop()
 	var seen map[*connection]progress
-	for {
-		select {
-		case <-ticker.C:
-			seen = s.reclaim(seen)
-		case <-s.ctx.Done():
-			return
-		}
-	}
+	wait.Every(s.ctx.Done(), reclaimInterval, func() { seen = s.reclaim(seen) })
 }
 
 // reclaim closes as many stalled connections as the waiting ones need. It returns the argument of its next call.

@@ -16,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -190,11 +191,7 @@ func (s *subscription) flush(ctx context.Context) error {
 
 // awaitBriefly waits up to replyDelayMax until done is closed or ctx ends.
 func awaitBriefly(ctx context.Context, done <-chan struct{}) {
-	limit := time.NewTimer(replyDelayMax)
-	defer limit.Stop()
-	select {
-	case <-done:
-	case <-limit.C:
-	case <-ctx.Done():
-	}
+	ctx, cancel := context.WithTimeout(ctx, replyDelayMax)
+	defer cancel()
+	wait.For(ctx, done)
 }

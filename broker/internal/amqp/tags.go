@@ -49,9 +49,8 @@ func (t *deliveryTags) take(tag uint64, multiple bool) (unackedList, error) {
 }
 
 func (t *deliveryTags) takeAll() unackedList {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.unacked.takeAll()
+	all, _ := t.take(0, true) // that tag is always known
+	return all
 }
 
 // restore undoes take.

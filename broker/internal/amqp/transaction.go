@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/exchange"
+	"weida/internal/host/wait"
 )
 
 // A transaction holds a channel's publishes and settles in the node's memory. A commit stores the publishes with the
@@ -128,14 +129,12 @@ func (tx *transaction) commit() error {
 
 // storePublishes returns once every message has its outcome.
 func (tx *transaction) storePublishes() error {
-	select {
-	case <-tx.accessChanged: // the client may have lost a permission
+	if wait.Closed(tx.accessChanged) { // the client may have lost a permission
 		for _, p := range tx.publishes {
 			if err := tx.route(p); err != nil {
 				return err
 			}
 		}
-	default:
 	}
 	if len(tx.publishes) > 0 {
 		tx.advanceCredit()

@@ -65,13 +65,12 @@ type writer struct {
 	memory   *memory.Holder // counts the unwritten frames; the sender of a large body counts that
 	pool     *memory.Pool   // of memory
 
-	mu       sync.Mutex
-	queue    []*chunk      // guarded by mu
-	running  bool          // guarded by mu; a goroutine writes the queue
-	closed   bool          // guarded by mu; only sendLast may add frames
-	progress chan struct{} // guarded by mu; nil, or closed when a chunk is done
-	bytes    atomic.Int64  // changed under mu; the sum over the unwritten chunks
-	replies  atomic.Int64  // likewise
+	mu      monitor      // is notified when a chunk is done
+	queue   []*chunk     // guarded by mu
+	running bool         // guarded by mu; a goroutine writes the queue
+	closed  bool         // guarded by mu; only sendLast may add frames
+	bytes   atomic.Int64 // changed under mu; the sum over the unwritten chunks
+	replies atomic.Int64 // likewise
 
 	streaming map[uint16]*streamingChannel // guarded by mu
 	pauses    atomic.Int32                 // changed under mu; how many of those are paused
@@ -237,10 +236,7 @@ func (w *writer) next(done *chunk) *chunk {
 		*done = chunk{frames: done.frames[:0], written: done.written[:0]}
 		chunks.Put(done)
 	}
-	if w.progress != nil {
-		close(w.progress)
-		w.progress = nil
-	}
+	w.mu.notify()
 	if len(w.queue) == 0 {
 		w.queue, w.running = nil, false
 		return nil
@@ -286,27 +282,6 @@ func (w *writer) completedWrites() uint64 { return w.writes.Load() / 2 }
 // isWriting reports whether a value of writer.writes was read during a write.
 func isWriting(writes uint64) bool { return writes%2 == 1 }
 
-// await waits until a condition holds, which it checks under mu.
-func (w *writer) await(ctx context.Context, holds func() bool) error {
-	for {
-		w.mu.Lock()
-		if holds() {
-			w.mu.Unlock()
-			return nil
-		}
-		if w.progress == nil {
-			w.progress = make(chan struct{})
-		}
-		progress := w.progress
-		w.mu.Unlock()
-		select {
-		case <-progress:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
 // hasRoom reports whether a delivery may be sent now.
 func (w *writer) hasRoom(o *outlet) bool {
 	return w.isBelow(w.bytes.Load(), deliveryBacklog) && !o.paused.Load()
@@ -326,7 +301,7 @@ func (w *writer) awaitRoom(ctx context.Context, o *outlet) error {
 	if w.hasRoom(o) {
 		return nil
 	}
-	return w.await(ctx, func() bool { return w.hasRoom(o) })
+	return w.mu.until(ctx, func() bool { return w.hasRoom(o) })
 }
 
 // awaitReplies waits until the client has read enough replies to send more requests. It fails if the client reads
@@ -335,7 +310,7 @@ func (w *writer) awaitReplies(ctx context.Context) error {
 	for !w.takesReplies() {
 		before := w.completedWrites()
 		limited, cancel := context.WithDeadline(ctx, time.Now().Add(StallTimeout))
-		err := w.await(limited, w.takesReplies)
+		err := w.mu.until(limited, w.takesReplies)
 		cancel()
 		if err != nil && (ctx.Err() != nil || w.completedWrites() == before) {
 			return err
@@ -347,7 +322,7 @@ func (w *writer) awaitReplies(ctx context.Context) error {
 // flush waits until everything is written or has failed.
 func (w *writer) flush() {
 	isIdle := func() bool { return !w.running && len(w.streaming) == 0 }
-	_ = w.await(context.Background(), isIdle) // that context never ends
+	_ = w.mu.until(context.Background(), isIdle) // that context never ends
 }
 
 // isClosed reports whether an outlet is closed.

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"weida/broker/internal/channel"
+	"weida/internal/host/wait"
 )
 
 // This file implements channel.Direct. One goroutine for each end of a connection runs the receivers of all its
@@ -60,9 +61,7 @@ func (c *Conn) runReceivers() {
 	r := &c.receivers
 	var due []*pipe
 	for {
-		select {
-		case <-r.changed:
-		case <-c.ctx.Done():
+		if !wait.For(c.ctx, r.changed) {
 			return
 		}
 		runtime.Gosched() // see pipe.yieldLocked

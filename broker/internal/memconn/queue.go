@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/internal/transport"
+	"weida/internal/host/wait"
 )
 
 // idStep is the distance between the numbers of two streams of one kind.
@@ -126,9 +127,4 @@ type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
 
-func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
+func (s signal) notify() { wait.Notify(s) }

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/internal/host/wait"
+
 	"golang.org/x/time/rate"
 )
 
@@ -43,12 +45,7 @@ func (c *coldReads) notePublish() {
 
 // begin waits until a read may begin. It returns false if ctx ends first.
 func (c *coldReads) begin(ctx context.Context) bool {
-	select {
-	case c.reading <- struct{}{}:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Acquire(ctx, c.reading)
 }
 
 // end ends a read, and returns how long its reader must pause.

@@ -17,10 +17,7 @@ import (
 
 // wake makes deliver look at the events.
 func (c *consumer) wake() {
-	select {
-	case c.wakeup <- struct{}{}:
-	default:
-	}
+	wait.Notify(c.wakeup)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.delivering && !c.ended && c.runDeliver != nil {

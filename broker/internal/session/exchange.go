@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/copies"
 )
 
@@ -59,10 +60,7 @@ func (s *Server) DrainExchanges() {
 	e.mu.Unlock()
 	idle := make(chan struct{})
 	go func() { e.open.Wait(); close(idle) }()
-	select {
-	case <-idle:
-	case <-time.After(StopTimeout):
-	}
+	wait.Within(idle, StopTimeout)
 }
 
 // produceToExchange serves a stream that starts with OPEN_EXCHANGE. This goroutine reads, and a second one writes the

@@ -44,14 +44,12 @@ func (s *session) watchNode(ctx context.Context, stream channel.Stream, f wire.W
 		<-ctx.Done()
 	}
 	for ctx.Err() == nil {
-		select {
-		case <-links.Down(f.Node):
+		if wait.For(ctx, links.Down(f.Node)) {
 			if links.Majority() {
 				s.reply(stream, &wire.Done{}, nil)
 				return
 			}
 			wait.Sleep(ctx, majorityCheck)
-		case <-ctx.Done():
 		}
 	}
 	s.refuse(stream, s.whyNoWork())
@@ -70,12 +68,10 @@ func watchUpstream(conn *endpoint.Conn, links Links, client endpoint.Fingerprint
 		return errors.Join(err, stream.Close()) == nil
 	}
 	for ctx := conn.Context(); ctx.Err() == nil; wait.Sleep(ctx, upstreamCheck) {
-		select {
-		case <-links.Down(conn.Peer()):
+		if wait.For(ctx, links.Down(conn.Peer())) {
 			if liveness.Silent(ctx, probe, conn) {
 				conn.Refuse(uint64(wire.ConnectionLost), "the node does not answer, and its link is down")
 			}
-		case <-ctx.Done():
 		}
 	}
 }

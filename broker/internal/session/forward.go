@@ -17,6 +17,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
 	"weida/internal/host/slowlock"
+	"weida/internal/host/wait"
 )
 
 // Forwarding serves a client that sent SINGLE. The node opens the same stream at the queue's leader, names the client
@@ -171,9 +172,7 @@ func (s *session) guardNodeConnection() (release func()) {
 	watching.Go(s.watchForwarder)
 	watching.Go(func() {
 		for changed := s.server.o.Members.changes(); s.fromNode(); changed = s.server.o.Members.changes() {
-			select {
-			case <-changed:
-			case <-s.conn.Context().Done():
+			if !wait.For(s.conn.Context(), changed) {
 				return
 			}
 		}

@@ -62,14 +62,10 @@ func (s *session) watchForwarder() {
 	pause := upstreamCheck
 	for range probesMax {
 		down := links.Down(s.key)
-		select {
-		case <-down:
-		default:
+		if !wait.Closed(down) {
 			pause = upstreamCheck
 		}
-		select {
-		case <-down:
-		case <-ctx.Done():
+		if !wait.For(ctx, down) {
 			return
 		}
 		if liveness.Silent(ctx, s.probeForwarder, conn) {

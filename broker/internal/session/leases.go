@@ -57,10 +57,8 @@ func (s *session) leaseError(q *engine.Queue, err *wire.Error) *wire.Error {
 	if why := s.whyNoWork(); why != nil {
 		return why
 	}
-	select {
-	case <-q.Gone():
+	if wait.Closed(q.Gone()) {
 		return s.server.locator.gone(q)
-	default:
 	}
 	if err != nil && (err.Code == wire.LedElsewhere || err.Code == wire.ReadOnly && q.Replicated()) {
 		return s.server.locator.moved(q)

@@ -10,6 +10,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -150,9 +151,7 @@ func (loc *locator) leaderTerm(ctx context.Context, q *engine.Queue, timeout <-c
 // recreated reports whether q was deleted and another queue now has its name. A node that was down learns both at once,
 // and a client that names the queue means the new one.
 func (loc *locator) recreated(q *engine.Queue) bool {
-	select {
-	case <-q.Gone():
-	default:
+	if !wait.Closed(q.Gone()) {
 		return false
 	}
 	id, ok := loc.queues.Current(q.Name())

@@ -15,6 +15,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/compression"
 	"weida/internal/protocol/retry"
 	"weida/raftstore"
@@ -430,9 +431,7 @@ func (p *producer) awaitAnswers(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, lastAnswersWait)
 	defer cancel()
 	for progress := p.queue.Progress(); !p.answeredAll(); progress = p.queue.Progress() {
-		select {
-		case <-progress:
-		case <-ctx.Done():
+		if !wait.For(ctx, progress) {
 			return p.answeredAll()
 		}
 	}

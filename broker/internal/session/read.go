@@ -98,10 +98,7 @@ func (r *reader) readFetches(in *wire.Reader) *wire.Error {
 			return &wire.Error{Code: wire.Malformed, Detail: "A reader cannot send " + f.Type().String()}
 		}
 		r.limit.Store(max(fetch.Limit, r.limit.Load()))
-		select {
-		case r.fetched <- struct{}{}:
-		default:
-		}
+		wait.Notify(r.fetched)
 	}
 }
 
@@ -177,12 +174,7 @@ func (r *reader) isAlive(ctx context.Context, question *wire.Reading) bool {
 	if !r.write(question) {
 		return false
 	}
-	select {
-	case <-r.fetched:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.For(ctx, r.fetched)
 }
 
 // claim makes this reader the holder of its name in the log, and returns where it begins.

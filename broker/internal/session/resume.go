@@ -13,6 +13,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
 
@@ -138,9 +139,7 @@ func (c *consumer) unwritten(ctx context.Context, end *wire.Error) []queue.Effec
 	if !served || !c.session.mayWithdraw() {
 		return nil
 	}
-	select {
-	case <-c.creditWithdrawn.Done():
-	default:
+	if !wait.Closed(c.creditWithdrawn.Done()) {
 		if c.engine.Propose(queue.Command{Kind: queue.WithdrawCredit}) == nil {
 			c.awaitCreditWithdrawn(ctx)
 		}

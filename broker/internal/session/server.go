@@ -21,6 +21,7 @@ import (
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 )
 
 // Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies, DiskBusy,
@@ -283,9 +284,7 @@ func (s *Server) Close() {
 	s.Stop()
 	idle := make(chan struct{})
 	go func() { s.served.Wait(); close(idle) }()
-	select {
-	case <-idle:
-	case <-time.After(StopTimeout):
+	if !wait.Within(idle, StopTimeout) {
 		s.o.Log.Warn("sessions did not end in time; their unanswered messages are indeterminate")
 	}
 	s.cancel()

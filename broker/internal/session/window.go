@@ -9,6 +9,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // sendWindow holds back the deliveries of a stream that began with OPEN_PACED; see wire.Fetch. The zero value holds
@@ -37,14 +38,14 @@ func (w *sendWindow) paced() bool { return w.changed != nil }
 // raise is called only by the reader of the stream.
 func (w *sendWindow) raise(limit uint64) {
 	w.limit.Store(max(limit, w.limit.Load()))
-	w.signal()
+	wait.Notify(w.changed)
 }
 
 // addUnwanted counts a request to take back the credit, or with -1 its answer.
 func (w *sendWindow) addUnwanted(n int64) {
 	if w.paced() {
 		w.unwanted.Add(n)
-		w.signal()
+		wait.Notify(w.changed)
 	}
 }
 
@@ -52,13 +53,6 @@ func (w *sendWindow) addUnwanted(n int64) {
 func (w *sendWindow) noteDrained() {
 	if w.drained++; w.drained != w.cancelAt.Load() {
 		w.addUnwanted(-1)
-	}
-}
-
-func (w *sendWindow) signal() {
-	select {
-	case w.changed <- struct{}{}:
-	default:
 	}
 }
 
@@ -70,10 +64,7 @@ func (w *sendWindow) holdsBack() bool {
 // await waits until the next delivery may be sent or is unwanted, or ctx ends.
 func (w *sendWindow) await(ctx context.Context) {
 	for w.holdsBack() && ctx.Err() == nil {
-		select {
-		case <-w.changed:
-		case <-ctx.Done():
-		}
+		wait.For(ctx, w.changed)
 	}
 }
 
