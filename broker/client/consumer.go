@@ -73,13 +73,11 @@ type Consumer struct {
 	cancel context.CancelFunc
 	ended  sync.WaitGroup
 
-	cautious  bool                   // Patience was not set
-	token     uint64                 // with which it resumes its subscription; 0 if it does not reconnect
-	gate      memory.Gate[*Delivery] // counts ready; nil unless the consumer is a node's own
-	owner     string                 // see wire.OpenConsumer
-	handsOver bool                   // see wire.OpenConsumer
-	longDelay bool                   // see wire.OpenConsumer.DelaysLonger
-	window    uint64                 // of each stream, at its start; 0 if the streams are not paced
+	cautious bool                   // Patience was not set
+	token    uint64                 // with which it resumes its subscription; 0 if it does not reconnect
+	gate     memory.Gate[*Delivery] // counts ready; nil unless the consumer is a node's own
+	own      memory.Opening         // from gate
+	window   uint64                 // of each stream, at its start; 0 if the streams are not paced
 
 	mu      sync.Mutex
 	changed *sync.Cond // on mu
@@ -156,11 +154,10 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 		}
 	}
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
-	k.gate, k.owner = memory.GateOf[*Delivery](ctx), transport.OwnerOf(ctx)
-	k.handsOver, k.longDelay = transport.HandsOver(ctx), transport.DelaysLonger(ctx)
+	k.gate = memory.GateOf[*Delivery](ctx)
 	if k.gate != nil {
-		k.allowed, k.window = k.gate.FirstCredit(), k.gate.Window()
-		k.gate.Opened(k.push)
+		k.own = k.gate.Open(k.push)
+		k.allowed, k.window = k.own.Credit, k.gate.Window()
 	}
 	if o.Priority != 0 && k.window == 0 {
 		if err := c.requireVersion(ctx, queue, feature.PacedConsumers, o.Patience); err != nil {
@@ -188,8 +185,8 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 func (k *Consumer) opening() *wire.OpenConsumer {
 	return &wire.OpenConsumer{
 		Queue: k.queue, Subscription: k.o.Subscription, Notices: true, Withdraws: true, Token: k.token,
-		Decompresses: true, DelaysAccepts: k.o.DelayAccepts, Exclusive: k.o.Exclusive,
-		Window: k.window, Priority: k.o.Priority, Owner: k.owner, HandsOver: k.handsOver, DelaysLonger: k.longDelay,
+		Decompresses: true, DelaysAccepts: k.o.DelayAccepts, Exclusive: k.o.Exclusive, Window: k.window,
+		Priority: k.o.Priority, Owner: k.own.Owner, HandsOver: k.own.HandsOver, DelaysLonger: k.own.DelaysLonger,
 	}
 }
 

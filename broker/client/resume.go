@@ -92,7 +92,7 @@ func (k *Consumer) resumeLocked(a, last *consumerStream, cause error) bool {
 	for i := range k.settling {
 		a.buf = wire.Append(a.buf, &k.settling[i].Settle)
 	}
-	if k.longDelay && len(k.settling) > 0 { // Flush may be waiting, so the leader must not hold them again
+	if k.own.DelaysLonger && len(k.settling) > 0 { // Flush may be waiting, so the leader must not hold them again
 		a.buf = wire.Append(a.buf, &wire.Credit{})
 	}
 	return true

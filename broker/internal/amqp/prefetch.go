@@ -10,6 +10,7 @@ import (
 	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 )
 
@@ -84,11 +85,14 @@ func (p *prefetch) Keep(d *client.Delivery) bool {
 	return false
 }
 
-// FirstCredit implements memory.Gate.
-func (p *prefetch) FirstCredit() uint64 { return p.firstCredit }
-
-// Opened implements memory.Gate.
-func (p *prefetch) Opened(push memory.Push[*client.Delivery]) { p.push = push }
+// Open implements memory.Gate. A client without acks expects no message twice, so its accepts must not wait long.
+func (p *prefetch) Open(push memory.Push[*client.Delivery]) memory.Opening {
+	p.push = push
+	return memory.Opening{
+		Credit: p.firstCredit, Owner: p.ch.conn.consumerOwner(p.s.tag), HandsOver: p.s.handsOver,
+		DelaysLonger: !p.s.noAck && !p.pulls && p.ch.conn.server.declarer.Reached(feature.LongAcceptDelays),
+	}
+}
 
 // Window implements memory.Gate. A delivery may cost twice its size.
 func (p *prefetch) Window() uint64 {

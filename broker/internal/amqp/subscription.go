@@ -14,7 +14,6 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
 )
@@ -87,14 +86,7 @@ func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error
 	defer cancel()
 	s.prefetch.pulls = o.Subscription == wire.PullSubscription
 	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
-	ctx = transport.WithOwner(transport.WithOrigin(ctx, con.conn.remoteAddr()), con.conn.consumerOwner(s.tag))
-	if s.handsOver {
-		ctx = transport.WithHandover(ctx)
-	}
-	// A client without acks expects no message twice, so its accepts must not wait.
-	if !s.noAck && !s.prefetch.pulls && con.conn.server.declarer.Reached(feature.LongAcceptDelays) {
-		ctx = transport.WithLongDelay(ctx)
-	}
+	ctx = transport.WithOrigin(ctx, con.conn.remoteAddr())
 	var err error
 	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), s.queue, o)
 	if err != nil {

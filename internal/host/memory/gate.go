@@ -10,14 +10,19 @@ type Gate[D any] interface {
 	Keep(D) bool
 	// Drop releases the memory of a delivery that was kept and that nobody will take.
 	Drop(D)
-	// FirstCredit returns the total of deliveries that the consumer allows when it opens.
-	FirstCredit() uint64
 	// Window returns how many bytes the queue's leader may send ahead now. It is always or never 0, which is no limit.
 	Window() uint64
 	// DropsReturned reports whether the queue may drop a message that returns to it.
 	DropsReturned() bool
-	// Opened gives the gate the means to take the deliveries, before the consumer's opening returns.
-	Opened(Push[D])
+	// Open gives the gate the means to take the deliveries once the consumer is open, and returns how to open it.
+	Open(Push[D]) Opening
+}
+
+// Opening has the fields of wire.OpenConsumer that only a node's own consumer sets.
+type Opening struct {
+	Credit                  uint64
+	Owner                   string
+	HandsOver, DelaysLonger bool
 }
 
 // Push makes a consumer call deliver for each delivery in order, on a goroutine that exists only while there is work.
