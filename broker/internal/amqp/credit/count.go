@@ -13,7 +13,7 @@ import (
 const (
 	// consumeWait is how soon a basic.consume must follow a basic.qos, or a declare or bind after it.
 	consumeWait = 200 * time.Millisecond
-	// consumeWaitMax limits that wait in all.
+	// consumeWaitMax limits that wait in all, without the time until basic.qos-ok.
 	consumeWaitMax = 2 * time.Second
 	// undoFor is how long after that wait a basic.consume of a slow client still takes the count for itself.
 	undoFor = 5 * time.Second

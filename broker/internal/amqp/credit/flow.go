@@ -72,7 +72,8 @@ func (f *Flow) Step(now Conditions, e Event) []Action {
 	case Qos:
 		f.setQos(e)
 	case QosAnswered:
-		f.count.postpone(f.count.due.Add(e.Waited))
+		f.count.due = f.count.due.Add(e.Waited)
+		f.count.latest = f.count.latest.Add(e.Waited)
 	case Declared:
 		f.count.postpone(now.Now.Add(consumeWait))
 	case CountTaken:

@@ -141,3 +141,17 @@ func TestCommitMakesRoomForAllConsumersOfAGlobalCount(t *testing.T) {
 		t.Errorf("the message has not waited for the end of the commit: %+v", other)
 	}
 }
+
+func TestSlowQosOkLeavesTimeForTheConsume(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	ch.qos(Qos{Count: 10})
+	p := ch.consume(Options{Empty: true})
+	ch.qos(Qos{Count: 30})
+	ch.now.Now = ch.now.Now.Add(2 * consumeWaitMax)
+	ch.step(QosAnswered{Waited: 2 * consumeWaitMax})
+	ch.step(Declared{})
+	ch.pass(consumeWait / 2)
+	if p.credit != 10 {
+		t.Errorf("the running consumer has credit for %d", p.credit)
+	}
+}
