@@ -73,7 +73,7 @@ func (k *Consumer) receiveNow(a *consumerStream, data []byte) (n int, idle bool)
 
 // writeNowLocked gives the frames in a.buf to the channel, or else starts the writer.
 func (k *Consumer) writeNowLocked(a *consumerStream) {
-	if a.channel == nil || a.writing || !a.channel.TryAppend(func(b []byte) []byte { return append(b, a.buf...) }) {
+	if a.channel == nil || a.writing || !a.channel.TryAppend(a.gather) {
 		k.startWriterLocked(a)
 		return
 	}
@@ -86,7 +86,7 @@ func (p *Producer) writeNowLocked() {
 	if s := p.stream; s == nil {
 		p.changed.Broadcast() // for waitForMessage
 	} else if s.channel != nil && !s.writing && !s.over {
-		s.channel.TryAppend(func(b []byte) []byte { return p.gatherLocked(s, b) })
+		s.channel.TryAppend(s.gather)
 	}
 	p.startWriterLocked()
 }

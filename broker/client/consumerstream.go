@@ -38,6 +38,7 @@ type consumerStream struct {
 func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 	delivered := o.answer.Delivered
 	a := &consumerStream{opened: o, received: delivered, taken: delivered, granted: max(o.answer.Limit, delivered)}
+	a.gather = func(b []byte) []byte { return append(b, a.buf...) }
 	a.manual.asked, a.fetch = a.granted, fetchWindow{limit: k.window, size: k.window}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -46,6 +46,7 @@ func (p *Producer) attach(o *opened) {
 	p.streams++
 	s := &producerStream{opened: o, number: p.streams}
 	s.ctx, s.cancel = context.WithCancel(p.ctx)
+	s.gather = func(b []byte) []byte { return p.gatherLocked(s, b) }
 	p.stream = s
 	p.codec.Store(uint32(o.codec))
 	p.window.rewrite()

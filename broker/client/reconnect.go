@@ -79,13 +79,10 @@ func (c *Client) reopen(
 		case !retryable(err):
 			return nil, err
 		}
-		t := time.NewTimer(backoff(round, c.o.Jitter()))
 		select {
-		case <-t.C:
+		case <-time.After(backoff(round, c.o.Jitter())):
 		case <-c.ctx.Done(): // the next round returns ErrClosed
-			t.Stop()
 		case <-ctx.Done():
-			t.Stop()
 			return nil, reopenFailed(l, cause, err)
 		}
 	}

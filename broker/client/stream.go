@@ -17,7 +17,8 @@ import (
 type opened struct {
 	link    *link
 	stream  channel.Stream
-	channel channel.Direct // stream if it is a channel or in memory, and otherwise nil
+	channel channel.Direct      // stream if it is a channel or in memory, and otherwise nil
+	gather  func([]byte) []byte // the argument of channel.TryAppend, which would otherwise be allocated for each call
 	frames  *bodystream.FrameStream
 	reader  *wire.Reader
 	answer  wire.Opened

@@ -11,7 +11,8 @@ import (
 // outbox gathers frames from many goroutines and writes them to one stream. The stream's reader calls await before each
 // request, so a client that reads no responses is no longer read. That and the in-flight limit bound the outbox.
 type outbox struct {
-	writer sync.WaitGroup // runs only while the stream does not take the frames at once
+	writer sync.WaitGroup      // runs only while the stream does not take the frames at once
+	move   func([]byte) []byte // moveLocked, allocated once
 
 	mu      sync.Mutex
 	drained sync.Cond          // on mu: buf was taken, or a write has failed
@@ -27,6 +28,7 @@ type outbox struct {
 func newOutbox() *outbox {
 	o := new(outbox)
 	o.drained.L = &o.mu
+	o.move = o.moveLocked
 	return o
 }
 
@@ -105,7 +107,7 @@ func (o *outbox) flushLocked() {
 	if o.stream == nil || o.writing || o.failed || o.emptyLocked() {
 		return
 	}
-	if direct, ok := o.stream.(channel.Direct); !ok || !direct.TryAppend(o.moveLocked) {
+	if direct, ok := o.stream.(channel.Direct); !ok || !direct.TryAppend(o.move) {
 		o.writing = true
 		o.writer.Go(o.drain)
 	}

@@ -14,6 +14,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
+	"weida/internal/lists"
 	"weida/internal/protocol/retry"
 )
 
@@ -63,10 +64,7 @@ func (c *consumer) noteResumedLocked(open []queue.Delivery) {
 
 // resend serves RESEND. A delivery that is no longer open counts as one that has timed out before it was written.
 func (c *consumer) resend(ids []wire.DeliveryID) {
-	wanted := make([]queue.Delivery, len(ids))
-	for i, id := range ids {
-		wanted[i] = queue.Delivery(id)
-	}
+	wanted := lists.Map(ids, func(id wire.DeliveryID) queue.Delivery { return queue.Delivery(id) })
 	c.queue.Read(func(s *queue.State) { // the queue's lock keeps a later timeout behind its delivery
 		open := s.Assignments(c.engine.Subscription(), wanted)
 		c.dropped.Add(uint64(len(wanted) - len(open)))
