@@ -104,7 +104,7 @@ func (k *Consumer) run() {
 		a := k.stream
 		cause := k.readFrames(a)
 		if cause == nil {
-			a.frames.AfterReadable(k.run)
+			bodystream.AfterReadable(a.frames, k.run)
 			return
 		}
 		k.endStream(a)

@@ -48,8 +48,8 @@ func (f *FrameStream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// AfterReadable is that of the stream, which must be a Pollable. The wait counts as a Read.
-func (f *FrameStream) AfterReadable(read func()) {
+// AfterReadable calls that method of the stream of f, which must be a Pollable. The wait counts as a Read.
+func AfterReadable(f *FrameStream, read func()) {
 	f.handled.Store(f.emptied)
 	f.calls.Add(1)
 	f.stream.(Pollable).AfterReadable(func() {
