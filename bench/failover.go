@@ -81,7 +81,7 @@ func (o *failoverBench) measureOnce(t *trial, fault string) time.Duration {
 	if fault == faultKill {
 		defer t.do(t.n.Nodes[leader].Launch) // the end of a cluster checks that all nodes run
 	} else {
-		strike = func() error {
+		strike = func() error { //nolint:unparam // a kill can fail
 			t.n.seeds.network.Set(relay.Faults{Cut: relay.Isolate(leader, fault == faultSplit)})
 			return nil
 		}

@@ -75,7 +75,7 @@ func parseMount(text string, id uint64) (m Mount, found bool) {
 		}
 		m = Mount{Root: unescape(a[3]), Point: unescape(a[4]), Type: b[0], Source: unescape(b[1])}
 		m.Options = lists.AppendNew(m.Options, strings.Split(a[5], ",")...)
-	m.Options = lists.AppendNew(m.Options, strings.Split(b[2], ",")...)
+		m.Options = lists.AppendNew(m.Options, strings.Split(b[2], ",")...)
 		return m, true
 	}
 	return m, false
