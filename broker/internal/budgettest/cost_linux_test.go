@@ -28,8 +28,8 @@ var budgets = []struct {
 	connect              func(c *inprocess.Cluster, node int, consumes bool) (passOne func())
 	publish, withConsume cost
 }{
-	{"native", connectNative, cost{300, 1, 7.8, 3.3}, cost{595, 2, 12, 6.2}},
-	{"AMQP", connectAMQP, cost{352, 1, 7.8, 3.3}, cost{588, 1.6, 10, 4.8}},
+	{"native", connectNative, cost{298, 1, 7.8, 3.3}, cost{595, 2, 12, 6.2}},
+	{"AMQP", connectAMQP, cost{345, 1, 7.8, 3.3}, cost{575, 1.6, 10, 4.8}},
 	{"HTTP", connectHTTP, cost{460, 1, 7.8, 3.3}, cost{1895, 4, 21, 12.2}},
 }
 

@@ -10,7 +10,7 @@ import (
 
 // consumerBudget is for the stacks and the heap of an idle AMQP consumer on its queue's leader, in bytes. It includes
 // the client library and the subscription on all three replicas.
-const consumerBudget = 20 << 10
+const consumerBudget = 18 << 10
 
 func TestIdleConsumerStaysWithinItsBudget(t *testing.T) {
 	skipWithRaceDetector(t)
