@@ -241,6 +241,9 @@ type dialing struct {
 }
 
 func dial(ctx context.Context, t *quic.Transport, to net.Addr, d dialing) (*quic.Conn, error) {
+	if ctx.Err() != nil { // quic-go begins the handshake anyway, and may finish it before it looks at ctx
+		return nil, context.Cause(ctx)
+	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	var refused error
