@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"slices"
 
 	"weida/broker/wire"
@@ -30,11 +31,41 @@ func (k *Consumer) cancelledLocked() bool {
 	return k.cancelling && k.stream != nil && k.stream.manual.drained == k.stream.manual.drains
 }
 
+// AllowKeeping sends the lower CREDIT and then a DRAIN. A CREDIT of 0 has another meaning, so that limit keeps nothing.
+func (k gated) AllowKeeping(total uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if total >= k.allowed || total == 0 || k.window == 0 || k.withdrawing {
+		k.allowLocked(total)
+		return
+	}
+	k.allowed = total
+	k.keeps = true
+	a := k.stream
+	if a == nil || a.manual.asked <= k.wantedLocked(a) {
+		return
+	}
+	a.buf = wire.Append(a.buf, &wire.Credit{Limit: k.wantedLocked(a)})
+	k.drainLocked(a)
+	a.manual.asked = k.wantedLocked(a)
+	a.manual.loweringUntil = a.manual.drains
+}
+
+func (k gated) AwaitKept(ctx context.Context) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_ = waitFor(ctx, k.changed, &k.err, func() bool { // after an error, the messages return
+		return !k.keeps || k.stream == nil || k.withdrawing || (k.pusher.resting && !k.stream.manual.lowering())
+	})
+	k.keeps = false
+}
+
 // recoverUnseenLocked gets the open deliveries that the last stream has lost. It withdraws them, unless the queue might
 // then drop them.
 func (k *Consumer) recoverUnseenLocked(a *consumerStream, unseen []wire.DeliveryID) {
 	n := uint64(len(unseen))
-	if k.window == 0 || k.gate == nil || !k.gate.DropsReturned() || k.withdrawing || k.handed+n > k.allowed {
+	wanted := !k.withdrawing && (k.keeps || k.handed+n <= k.allowed)
+	if k.window == 0 || k.gate == nil || !k.gate.DropsReturned() || !wanted {
 		for _, d := range unseen {
 			k.withdrawOneLocked(d)
 		}

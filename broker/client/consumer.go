@@ -92,6 +92,7 @@ type Consumer struct {
 	current   *Delivery       // the delivery that the application took last
 	handed    uint64          // deliveries that the application took
 	allowed   uint64          // the argument of Allow
+	keeps     bool            // AllowKeeping has lowered it
 	// mayRevert is set while a power cut could bring back an earlier subscription with the same token. The queue has
 	// one replica, the subscription may have begun anew, and no answer to a settle has shown that this is flushed.
 	mayRevert bool
@@ -156,7 +157,7 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
 	k.gate = memory.GateOf[*Delivery](ctx)
 	if k.gate != nil {
-		k.own = k.gate.Open(k.push)
+		k.own = k.gate.Open(gated{k})
 		k.allowed, k.window = k.own.Credit, k.gate.Window()
 	}
 	if o.Priority != 0 && k.window == 0 {

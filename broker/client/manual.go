@@ -15,6 +15,8 @@ type manualCredit struct {
 	drained uint64 // their answers
 	// unwantedUntil is a count of drained. The deliveries that arrive before it is reached are withdrawn.
 	unwantedUntil uint64
+	// loweringUntil is such a count too. The deliveries before it are kept, and the credit does not rise.
+	loweringUntil uint64
 	backlog       uint64 // the ready messages in the last answer, less the deliveries since
 
 	syncs, synced uint64 // SYNC frames sent, and their answers
@@ -25,13 +27,19 @@ type manualCredit struct {
 func (k *Consumer) Allow(total uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.allowLocked(total)
+}
+
+func (k *Consumer) allowLocked(total uint64) {
 	lowered := total < k.allowed
 	k.allowed = total
+	k.keeps = k.keeps && !lowered
 	a := k.stream
 	if a == nil {
 		return
 	}
-	if lowered && k.withdraws && !k.withdrawing && max(a.manual.asked, a.received) > k.wantedLocked(a) {
+	exceeds := a.manual.lowering() || max(a.manual.asked, a.received) > k.wantedLocked(a)
+	if lowered && exceeds && k.withdraws && !k.withdrawing {
 		k.refuseUntakenLocked(a)
 	}
 	k.grantLocked(a, 0)
@@ -48,7 +56,8 @@ func (k *Consumer) Sync(ctx context.Context) error {
 		return k.err
 	}
 	m, lost := &a.manual, func() bool { return a.over || k.withdrawing }
-	if err := waitFor(ctx, k.changed, &k.err, func() bool { return lost() || !m.unwanted() }); err != nil || lost() {
+	mayAsk := func() bool { return lost() || (!m.unwanted() && (!m.lowering() || k.wantedLocked(a) <= m.asked)) }
+	if err := waitFor(ctx, k.changed, &k.err, mayAsk); err != nil || lost() {
 		return err
 	}
 	if want := min(k.wantedLocked(a), a.limit); want > max(m.asked, a.received) { // a small step was saved for later
@@ -130,12 +139,13 @@ func (k *Consumer) wantedLocked(a *consumerStream) uint64 {
 func (k *Consumer) grantAllowedLocked(a *consumerStream) {
 	m, want := &a.manual, min(k.wantedLocked(a), a.limit)
 	asked := max(m.asked, a.received)
-	if want > asked && (want-asked)*4 >= asked-a.received && !k.withdrawing && !m.unwanted() {
+	if want > asked && (want-asked)*4 >= asked-a.received && !k.withdrawing && !m.unwanted() && !m.lowering() {
 		k.askLocked(a, want)
 	}
 }
 
 func (m *manualCredit) unwanted() bool { return m.drained < m.unwantedUntil }
+func (m *manualCredit) lowering() bool { return m.drained < m.loweringUntil }
 
 func (k *Consumer) askLocked(a *consumerStream, limit uint64) {
 	if k.cancelling {
@@ -172,6 +182,9 @@ func (k *Consumer) drained(a *consumerStream, f *wire.Drained) error {
 	}
 	a.manual.drained++
 	a.manual.backlog = f.Ready
+	if a.manual.drained == a.manual.loweringUntil { // an older leader has taken back all credit
+		k.askLocked(a, a.manual.asked)
+	}
 	k.grantLocked(a, 0)
 	k.changed.Broadcast()
 	if k.cancelling {

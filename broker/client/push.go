@@ -10,8 +10,10 @@ type pusher struct {
 	resting bool // guarded by Consumer.mu; pushReady does not run, and has not called end
 }
 
-// push implements memory.Push.
-func (k *Consumer) push(ctx context.Context, cancel func(), deliver func(*Delivery), end func(error)) (stop func()) {
+// gated implements memory.Consumer.
+type gated struct{ *Consumer }
+
+func (k gated) Push(ctx context.Context, cancel func(), deliver func(*Delivery), end func(error)) (stop func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.pusher = pusher{ctx: ctx, deliver: deliver, end: end, resting: true}
@@ -45,6 +47,9 @@ func (k *Consumer) pushReady() {
 		k.discardLocked()
 		d, over, err := k.pollLocked(p.ctx)
 		p.resting = d == nil && !over
+		if k.keeps {
+			k.changed.Broadcast()
+		}
 		k.mu.Unlock()
 		if over {
 			p.end(err)

@@ -111,8 +111,8 @@ func (con *consuming) start(s *subscription, noWait bool) {
 	s.holds++ // until endConsumer
 	con.conn.countConsumers(1)
 	con.stepLocked(s.change(credit.Started))
-	s.halt = s.prefetch.push(s.ctx, s.halt, func(d *client.Delivery) { con.deliver(s, d) }, func(failure error) {
-		con.conn.server.endings.start(func() { con.endConsumer(s, failure) })
+	s.halt = s.prefetch.consumer.Push(s.ctx, s.halt, func(d *client.Delivery) { con.deliver(s, d) }, func(err error) {
+		con.conn.server.endings.start(func() { con.endConsumer(s, err) })
 	})
 }
 

@@ -100,9 +100,13 @@ func (con *consuming) performLocked(a credit.Action) {
 		if a.ByClient {
 			con.unsynced.add(s)
 		}
-		s.consumer.Allow(a.Total)
+		if a.Keeps && s.prefetch.DropsReturned() {
+			s.prefetch.consumer.AllowKeeping(a.Total)
+		} else {
+			s.consumer.Allow(a.Total)
+		}
 	case credit.Revoke:
-		s.consumer.Allow(a.Total)
+		s.consumer.Allow(0)
 	case credit.Admit, credit.Refuse:
 		s.undecided = false
 		s.admitted = a.Kind == credit.Admit

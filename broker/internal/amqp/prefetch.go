@@ -54,7 +54,7 @@ type prefetch struct {
 	urgent      bool // the queue drops its oldest messages, or its time to live is at most urgentTTL
 	paced       bool // the cluster version lets the leader hold bodies back
 	firstCredit uint64
-	push        memory.Push[*client.Delivery]
+	consumer    memory.Consumer[*client.Delivery]
 
 	forSmall  atomic.Bool  // the credit assumes small messages, and none has arrived yet
 	sawUrgent atomic.Bool  // a delivery has been urgent
@@ -86,8 +86,8 @@ func (p *prefetch) Keep(d *client.Delivery) bool {
 }
 
 // Open implements memory.Gate. A client without acks expects no message twice, so its accepts must not wait long.
-func (p *prefetch) Open(push memory.Push[*client.Delivery]) memory.Opening {
-	p.push = push
+func (p *prefetch) Open(k memory.Consumer[*client.Delivery]) memory.Opening {
+	p.consumer = k
 	return memory.Opening{
 		Credit: p.firstCredit, Owner: p.ch.conn.consumerOwner(p.s.tag), HandsOver: p.s.handsOver,
 		DelaysLonger: !p.s.noAck && !p.pulls && p.ch.conn.server.declarer.Reached(feature.LongAcceptDelays),

@@ -25,6 +25,8 @@ const (
 	deliverPiece = 64 << 10
 	// drained is the kind of the event that replaces a queue.Withdrawn which answers a DRAIN. Count is the ready messages.
 	drained queue.EffectKind = math.MaxUint8
+	// drainedKeeping is the same for any other drainKind than drainReturns.
+	drainedKeeping = drained - 1
 )
 
 // consumer is one stream that consumes from one queue.
@@ -52,7 +54,6 @@ type consumer struct {
 	held            atomic.Bool     // see HoldEvents
 	forwarderSilent atomic.Bool     // leaveForwarder has ended the stream
 	withdrawing     atomic.Bool     // the client has sent WITHDRAW_CREDIT
-	drains          atomic.Int64    // its DRAIN frames that the queue has not applied; they precede WITHDRAW_CREDIT
 	creditWithdrawn context.Context // ends when the queue has taken back the credit
 	markWithdrawn   context.CancelFunc
 	readErr         error // why the client's frames ended; nil if this node ended them
@@ -67,6 +68,8 @@ type consumer struct {
 	mu        sync.Mutex
 	wakeup    chan struct{}     // signals that events is not empty
 	events    []queue.Effect    // guarded by mu; at most eventsMax
+	drains    []drainKind       // guarded by mu; those that the queue has not applied; they precede WITHDRAW_CREDIT
+	assigned  uint64            // guarded by mu; all deliveries of the subscription
 	open      int               // guarded by mu; deliveries that no successful settle and no timeout has ended
 	unsent    int               // guarded by mu; the open deliveries that the client cannot have seen yet
 	late      int               // guarded by mu; deliveries that timed out, and whose stale settle may still come
@@ -223,6 +226,7 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 		c.window.start(open.Window)
 		c.engine.SetPriority(open.Priority)
 		c.engine.SetOwner(open.Owner)
+		c.requests.mayLower = open.Owner != ""
 		// Only a consumer on another node can repeat its accepts if this one fails.
 		if open.DelaysLonger && s.forwarder != nil {
 			c.engine.DelayAcceptsLonger(s.server.o.DiskBusy)
@@ -302,28 +306,28 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 	case queue.Resumed:
 		resumed = c.engine.OpenDeliveries()
 	case queue.Withdrawn:
-		if c.drains.Load() == 0 {
-			c.markWithdrawn()
-			break
-		}
-		c.drains.Add(-1)
-		e.Kind, e.Count = drained, c.ready()
+		e.Count = c.ready()
 	default:
 	}
 	c.mu.Lock()
-	if len(c.events) >= eventsMax {
+	if len(c.events) >= eventsMax && (e.Kind != queue.Withdrawn || len(c.drains) > 0) {
 		c.mu.Unlock()
 		c.fail(&wire.Error{Code: wire.Overloaded, Detail: "The consumer does not read its deliveries"})
 		return eventsMax
 	}
-	c.events = append(c.events, e)
 	switch e.Kind {
+	case queue.Attached:
+		c.assigned = e.Delivered
+	case queue.Withdrawn:
+		e.Kind = c.noteWithdrawnLocked()
 	case queue.Assigned:
+		c.assigned++
 		c.open++
 		c.unsent++
 	case queue.TimedOut:
 		c.noteTimeoutLocked(&e)
 	case queue.Resumed:
+		c.assigned = e.Delivered
 		c.noteResumedLocked(resumed)
 	case queue.Repeated: // its answer ends a delivery, like that of any other settle
 		c.open++
@@ -331,6 +335,7 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 		c.uncounted++
 	default:
 	}
+	c.events = append(c.events, e)
 	waiting = len(c.events)
 	c.mu.Unlock()
 	c.wake()

@@ -82,7 +82,8 @@ func (c *consumer) writeEvents(ctx context.Context, stream io.Writer, buf []byte
 			err := write(stream, buf) // the client can settle these during the delay
 			if err == nil {
 				wait.Sleep(ctx, delay)
-				c.window.await(ctx)
+				events = c.awaitWindow(ctx, events[i:])
+				i, e = 0, &events[0]
 			}
 			if err != nil || ctx.Err() != nil {
 				c.putBack(events[i:])
@@ -154,8 +155,10 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 	case queue.Withdrawn:
 		c.window.addUnwanted(-1)
 		return wire.Append(buf, &wire.CreditWithdrawn{}), nil
-	case drained:
-		c.window.noteDrained()
+	case drained, drainedKeeping:
+		if e.Kind == drained {
+			c.window.addUnwanted(-1)
+		}
 		return wire.Append(buf, &wire.Drained{Ready: e.Count}), nil
 	case queue.SubscriptionsFull:
 		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", c.queue.SubscriptionsMax())})

@@ -8,6 +8,7 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // requests is what a consumer has read and not yet proposed or paid for. Only read and receiveNow use it, and never at
@@ -19,10 +20,15 @@ type requests struct {
 	any      bool   // the client has sent a frame
 	syncs    int    // SYNC frames without an answer
 	urgent   bool   // the client waits for the answers to its accepts
+
+	cancelled bool   // the client has sent CANCEL
+	mayLower  bool   // the client is a node's own consumer
+	lower     uint64 // the limit of the last frame if that is a CREDIT below the limit in force, or 0
 }
 
 // due reports whether the commands must be proposed, or the frames without effect paid for, before the next frame.
-func (q *requests) due() bool { return len(q.commands) == engine.BatchMax || q.noops >= noopFrames }
+// That may add two commands.
+func (q *requests) due() bool { return len(q.commands) >= engine.BatchMax-1 || q.noops >= noopFrames }
 
 // read reads settles and credit until the stream ends.
 func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
@@ -60,7 +66,11 @@ func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 // and for one that takeSettle leaves.
 func (c *consumer) take(f wire.Frame, wait bool) bool {
 	q := &c.requests
-	q.any = q.any || f != nil
+	lower := q.lower
+	if f != nil {
+		q.any = true
+		q.lower = 0
+	}
 	switch f := f.(type) {
 	case *wire.WithdrawCredit:
 		if c.withdraws && !c.withdrawing.Swap(true) {
@@ -70,14 +80,13 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 		}
 	case *wire.Drain:
 		if c.withdraws && !c.withdrawing.Load() {
-			c.drain(false)
-			c.window.addUnwanted(1)
+			c.drainTo(lower)
 			return true
 		}
 	case *wire.Cancel:
-		if c.window.paced() && !c.withdrawing.Load() && c.window.cancelAt.Load() == 0 {
-			c.drain(true)
-			c.window.cancelAt.Store(c.window.drains)
+		if c.window.paced() && !c.withdrawing.Load() && !q.cancelled {
+			q.cancelled = true
+			c.drain(drainCancels)
 			return true
 		}
 	case *wire.Resend:
@@ -97,7 +106,9 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 		}
 	case *wire.Credit:
 		n := len(q.commands)
-		if f.Limit > q.granted && !c.withdrawing.Load() {
+		if q.mayLower && f.Limit < c.limit.Load() {
+			q.lower = f.Limit
+		} else if f.Limit > q.granted && !c.withdrawing.Load() {
 			q.granted = f.Limit
 			q.commands = grant(q.commands, c.raiseLimit(f.Limit))
 		}
@@ -112,15 +123,44 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 	return false
 }
 
-// drain adds the command of a DRAIN or a CANCEL.
-func (c *consumer) drain(cancels bool) {
-	q := &c.requests
-	c.drains.Add(1)
-	c.window.drains++
+// drainTo adds the commands of a DRAIN that leaves a credit limit, or none with 0.
+func (c *consumer) drainTo(limit uint64) {
+	if limit == 0 {
+		c.drain(drainReturns)
+		c.window.addUnwanted(1)
+		return
+	}
+	c.drain(drainLowers)
+	c.requests.granted = limit
+	c.requests.commands = grant(c.requests.commands, c.raiseLimit(limit))
+}
+
+// drain adds the command that takes back the credit.
+func (c *consumer) drain(kind drainKind) {
+	c.mu.Lock()
+	c.drains = append(c.drains, kind)
+	c.mu.Unlock()
 	c.limit.Store(0)
+	q := &c.requests
 	q.granted = 0
 	q.noops += int(extendCost / noopCost)
-	q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit, Cancels: cancels})
+	q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit, Cancels: kind == drainCancels})
+}
+
+// noteWithdrawnLocked returns the kind of the event that answers the oldest request to take back the credit.
+func (c *consumer) noteWithdrawnLocked() queue.EffectKind {
+	if len(c.drains) == 0 {
+		c.markWithdrawn()
+		return queue.Withdrawn
+	}
+	kind := c.drains[0]
+	c.drains = c.drains[1:]
+	c.window.lowered.Store(kind == drainLowers)
+	if kind == drainReturns {
+		return drained
+	}
+	wait.Notify(c.window.changed)
+	return drainedKeeping
 }
 
 // takeSettle adds a settle or an extension to the commands, or answers it. It returns false if that needs waiting and

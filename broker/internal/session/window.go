@@ -21,11 +21,21 @@ type sendWindow struct {
 	sent     uint64       // used only by deliver
 
 	resendable atomic.Int64 // the deliveries that RESEND may still name
-	// DRAIN and CANCEL have the same answer. These fields count both, to tell which answer is that of the CANCEL.
-	drains   uint64        // used only by the reader
-	drained  uint64        // used only by deliver
-	cancelAt atomic.Uint64 // 0 before the CANCEL
+	lowered    atomic.Bool  // the queue has applied a lower limit, and deliver has not looked for a surplus
 }
+
+// unsentKept is how many unsent deliveries a stream keeps at least when its limit falls. RabbitMQ has as many on their
+// way to a client that does not read.
+const unsentKept = 200
+
+// drainKind says what becomes of the unsent deliveries at a frame that DRAINED answers.
+type drainKind uint8
+
+const (
+	drainReturns drainKind = iota // DRAIN: they return
+	drainLowers                   // DRAIN after a lower CREDIT: they are sent, except for a surplus beyond unsentKept
+	drainCancels                  // CANCEL: they are sent
+)
 
 // start makes the stream a paced one.
 func (w *sendWindow) start(limit uint64) {
@@ -49,23 +59,35 @@ func (w *sendWindow) addUnwanted(n int64) {
 	}
 }
 
-// noteDrained counts the answer to a DRAIN or a CANCEL.
-func (w *sendWindow) noteDrained() {
-	if w.drained++; w.drained != w.cancelAt.Load() {
-		w.addUnwanted(-1)
-	}
-}
-
 // holdsBack reports whether the next delivery must wait.
 func (w *sendWindow) holdsBack() bool {
 	return w.paced() && w.sent >= w.limit.Load() && w.unwanted.Load() <= 0
 }
 
-// await waits until the next delivery may be sent or is unwanted, or ctx ends.
-func (w *sendWindow) await(ctx context.Context) {
-	for w.holdsBack() && ctx.Err() == nil {
-		wait.For(ctx, w.changed)
+// awaitWindow waits until the first of events may be sent or is unwanted, or ctx ends. It returns the events without
+// those that have returned meanwhile.
+func (c *consumer) awaitWindow(ctx context.Context, events []queue.Effect) []queue.Effect {
+	for c.window.holdsBack() && ctx.Err() == nil {
+		events = c.withdrawSurplus(ctx, events)
+		wait.For(ctx, c.window.changed)
 	}
+	return events
+}
+
+// withdrawSurplus is withdrawLater for the deliveries beyond a limit that has just fallen. If there are any, the queue
+// has no credit, so no later message overtakes them.
+func (c *consumer) withdrawSurplus(ctx context.Context, events []queue.Effect) []queue.Effect {
+	if !c.window.lowered.Swap(false) {
+		return events
+	}
+	c.mu.Lock()
+	surplus := int(c.assigned - min(c.assigned, c.raiseLimit(0)))
+	kept, applied := max(c.unsent-len(c.returning)-surplus, unsentKept), len(c.drains) == 0
+	c.mu.Unlock()
+	if surplus == 0 || !applied {
+		return events
+	}
+	return c.withdrawLater(ctx, events, kept)
 }
 
 // withdrawUnsent returns the deliveries at the start of events to the queue, so that their bodies are not read. It
@@ -110,27 +132,32 @@ func (c *consumer) writeLarge(ctx context.Context, stream io.Writer, buf []byte,
 	for {
 		var more <-chan struct{}
 		if c.window.unwanted.Load() > 0 {
-			events, more = c.withdrawLater(ctx, events), c.wakeup
+			events, more = c.withdrawLater(ctx, events, 0), c.wakeup
 		}
+		events = c.withdrawSurplus(ctx, events)
 		select {
 		case err := <-written:
 			return buf, events, err
 		case <-c.window.changed:
 		case <-more:
-			events = c.withdrawLater(ctx, events)
+			events = c.withdrawLater(ctx, events, 0)
 		}
 	}
 }
 
-// withdrawLater adds the waiting events to a list, and withdraws all its deliveries but the first. It returns the rest.
-func (c *consumer) withdrawLater(ctx context.Context, events []queue.Effect) []queue.Effect {
+// withdrawLater adds the waiting events to a list, and withdraws its deliveries except for the first and the next kept
+// ones. It returns the rest.
+func (c *consumer) withdrawLater(ctx context.Context, events []queue.Effect, kept int) []queue.Effect {
 	c.mu.Lock()
 	later := slices.Concat(events[1:], c.events)
 	c.events = nil
 	c.mu.Unlock()
 	rest := events[:1]
 	for len(later) > 0 {
-		if later[0].Kind != queue.Assigned {
+		if later[0].Kind == queue.Assigned {
+			kept--
+		}
+		if later[0].Kind != queue.Assigned || kept >= 0 {
 			rest, later = append(rest, later[0]), later[1:]
 		} else if n, err := c.withdrawUnsent(ctx, later); err == nil {
 			later = later[n:]

@@ -15,7 +15,7 @@ type Gate[D any] interface {
 	// DropsReturned reports whether the queue may drop a message that returns to it.
 	DropsReturned() bool
 	// Open gives the gate the means to take the deliveries once the consumer is open, and returns how to open it.
-	Open(Push[D]) Opening
+	Open(Consumer[D]) Opening
 }
 
 // Opening has the fields of wire.OpenConsumer that only a node's own consumer sets.
@@ -25,11 +25,18 @@ type Opening struct {
 	HandsOver, DelaysLonger bool
 }
 
-// Push makes a consumer call deliver for each delivery in order, on a goroutine that exists only while there is work.
-// After the last one, the consumer calls end with its error or nil. end must not block.
-//
-// The deliveries end with ctx, but an idle consumer does not watch it. The result calls cancel and tells the consumer.
-type Push[D any] func(ctx context.Context, cancel func(), deliver func(D), end func(error)) (stop func())
+// Consumer has the methods that only the gate of a consumer may call.
+type Consumer[D any] interface {
+	// Push calls deliver for each delivery in order, on a goroutine that exists only while there is work. After the last
+	// one, it calls end with the consumer's error or nil. end must not block.
+	//
+	// The deliveries end with ctx, but an idle consumer does not watch it. The result calls cancel and tells the consumer.
+	Push(ctx context.Context, cancel func(), deliver func(D), end func(error)) (stop func())
+	// AllowKeeping sets the credit. If that falls, the messages that are assigned still arrive.
+	AllowKeeping(total uint64)
+	// AwaitKept waits until deliver has had those messages, or ctx ends.
+	AwaitKept(ctx context.Context)
+}
 
 type gateKey struct{}
 

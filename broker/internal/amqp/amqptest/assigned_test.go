@@ -90,3 +90,54 @@ func TestChangeOfLeaderDropsNothingWhileTheConsumerHasRoom(t *testing.T) {
 		})
 	}
 }
+
+// Either the lower count or a second consumer has room for all messages.
+func TestLowerCountDropsNothing(t *testing.T) {
+	const n = 100
+	for name, c := range dropping {
+		virtual.Run(t, name, func(t *testing.T) {
+			r, network := startRelayed(t)
+			for _, lower := range []frame.BasicQos{
+				{PrefetchCount: n}, {PrefetchCount: n, Global: true}, {PrefetchCount: 1}, {PrefetchCount: 1, Global: true},
+			} {
+				q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: c.policy}, 0)
+				leader := network.Leader(q)
+				first := r.openRaw((leader+1)%3, frame.ConnectionTuneOk{})
+				first.write(methodFrames(1,
+					&frame.BasicQos{PrefetchCount: 2 * n, Global: lower.Global}, &frame.BasicConsume{Queue: q}))
+				awaitMethod[*frame.BasicConsumeOk](first)
+				if lower.PrefetchCount < n {
+					r.consumeWith(r.connect(leader), q, n, nil)
+				}
+				network.Network.Set(relay.Faults{Delay: 3 * time.Millisecond})
+				r.publishSteadily(leader, q, c.expiration, n, func() { first.write(methodFrames(1, &lower)) })
+				r.wantHeld(q, n)
+				if lower.PrefetchCount == n { // the lower count holds
+					r.publishSteadily(leader, q, c.expiration, 4, func() {})
+					r.wantHeld(q, n)
+				}
+			}
+		})
+	}
+}
+
+func TestConsumerWithoutACountKeepsItsMessagesWhileItDoesNotRead(t *testing.T) {
+	for _, c := range []struct{ messages, size int }{{12, 400 << 10}, {150, 16 << 10}} {
+		virtual.Run(t, strconv.Itoa(c.size), func(t *testing.T) {
+			r := start(t, 1)
+			q := r.backlog(control.QueueSpec{Delivery: control.DeliveryPolicy{TTLZero: true}}, 0)
+			stalled := r.openRaw(0, frame.ConnectionTuneOk{})
+			r.Check(stalled.socket.SetReadBuffer(64 << 10))
+			stalled.write(methodFrames(1, &frame.BasicConsume{Queue: q}))
+			awaitMethod[*frame.BasicConsumeOk](stalled)
+			for range 2 {
+				r.store(q, sizedBodies(c.messages/2, c.size)...)
+				time.Sleep(5 * time.Second)
+			}
+			r.wantHeld(q, uint64(c.messages))
+			for range c.messages {
+				awaitMethod[*frame.BasicDeliver](stalled)
+			}
+		})
+	}
+}

@@ -73,7 +73,25 @@ func lowerLimit(a, b uint64) uint64 {
 	return min(a, b)
 }
 
+// beforeQos has the limits that a basic.qos has replaced, until its answer. The messages that were assigned under them
+// precede that answer if their queue might drop them otherwise.
+type beforeQos struct {
+	valid  bool // each consumer has a formerLimit
+	global uint64
+}
+
+// hadRoom reports whether those limits admit the delivery that has arrived.
+func (f *Flow) hadRoom(c *consumer) bool {
+	b := &f.before
+	full := (b.global > 0 && f.shared.open >= b.global) || (c.formerLimit > 0 && c.open >= c.formerLimit)
+	return b.valid && (c.Urgent || c.hadUrgent) && c.committing == 0 && !full
+}
+
 func (f *Flow) setQos(e Qos) {
+	f.before = beforeQos{valid: true, global: f.shared.limit}
+	for _, c := range f.consumers {
+		c.formerLimit = f.ownLimit(c)
+	}
 	changed := true
 	switch {
 	case e.Global:

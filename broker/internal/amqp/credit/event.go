@@ -82,7 +82,8 @@ type (
 type Action struct {
 	Kind     ActionKind
 	Consumer ID
-	Total    uint64 // of Allow and Revoke
+	Total    uint64 // of Allow
+	Keeps    bool   // of Allow: lower credit must not return the assigned messages if their queue may drop them
 	ByClient bool   // of Allow: the client has made this room, so its later publishes must not overtake the credit
 	ForSmall bool   // of Allow: the credit assumes small messages, so a first one above FirstCostMax must return
 }
@@ -93,7 +94,7 @@ type ActionKind uint8
 // The kinds of Action.
 const (
 	Allow     ActionKind = iota // set the consumer's credit to Total, which may be lower than before
-	Revoke                      // lower it to Total, which covers only the deliveries that have arrived
+	Revoke                      // take it back, and return the messages that have not arrived
 	Admit                       // send the delivery that has arrived
 	Refuse                      // withdraw the delivery that has arrived
 	Sync                        // send the queue the small rises of credit that were saved for later

@@ -13,6 +13,7 @@ type Flow struct {
 	count     consumerCount
 	shared    sharedCount
 	timers    timers
+	before    beforeQos
 
 	// These belong to the current step.
 	conditions Conditions
@@ -43,6 +44,8 @@ type consumer struct {
 	committing uint64 // those of open that a running commit will end
 	ended      uint64 // ended or returned
 
+	formerLimit uint64 // its own prefetch count before the last basic.qos
+
 	window     window
 	passedOver bool // a full channel has refused its delivery, so it gets the next free place
 	hadUrgent  bool // an urgent message has arrived, so the next ones may be urgent too
@@ -72,6 +75,7 @@ func (f *Flow) Step(now Conditions, e Event) []Action {
 	case Qos:
 		f.setQos(e)
 	case QosAnswered:
+		f.before = beforeQos{}
 		f.count.due = f.count.due.Add(e.Waited)
 		f.count.latest = f.count.latest.Add(e.Waited)
 	case Declared:
@@ -155,7 +159,7 @@ func (f *Flow) decide(c *consumer) bool {
 	switch {
 	case !c.running:
 		f.refuse(c)
-	case c.NoAck:
+	case c.NoAck, f.hadRoom(c):
 		f.admit(c)
 	case c.committing > 0, f.shared.full() && (!f.shared.stuck || f.shared.committing > 0):
 		return false
@@ -188,7 +192,7 @@ func (f *Flow) refuse(c *consumer) {
 func (f *Flow) pause(c *consumer) {
 	c.pauses++
 	if c.running {
-		f.actions = append(f.actions, Action{Kind: Revoke, Consumer: c.id, Total: c.arrived})
+		f.act(Revoke, c)
 	}
 }
 

@@ -155,3 +155,17 @@ func TestSlowQosOkLeavesTimeForTheConsume(t *testing.T) {
 		t.Errorf("the running consumer has credit for %d", p.credit)
 	}
 }
+
+func TestUrgentMessagesOfAFormerCountPrecedeTheAnswer(t *testing.T) {
+	for _, global := range []bool{false, true} {
+		ch := newChannel(t.Fatalf)
+		ch.qos(Qos{Count: 5, Global: global})
+		p := ch.consume(Options{Urgent: true, Paced: true})
+		ch.qos(Qos{Count: 1, Global: global}, p, p, p)
+		ch.arrive(p, SmallCost)
+		ch.pass(time.Second)
+		if p.open != 3 || !p.refused {
+			t.Errorf("with global %t, the consumer is %+v; want 3 open deliveries and a refused one", global, p)
+		}
+	}
+}

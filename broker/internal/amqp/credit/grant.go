@@ -34,6 +34,7 @@ func (f *Flow) adapt(c *consumer) {
 	if c.takesCredit() {
 		a := f.creditOf(c)
 		a.ByClient = a.Total != c.allowed
+		a.Keeps = !f.shared.stuck
 		f.allow(c, a)
 	}
 }

@@ -6,12 +6,13 @@ import (
 
 // channel plays the listener, the queues and the client around a Flow. It keeps its own counts, and checks each action.
 type channel struct {
-	fatalf    func(format string, args ...any)
-	flow      Flow
-	now       Conditions
-	consumers []*party
-	global    uint64
-	idleAsked bool
+	fatalf     func(format string, args ...any)
+	flow       Flow
+	now        Conditions
+	consumers  []*party
+	global     uint64
+	idleAsked  bool
+	formerRoom map[*party]bool // the urgent consumers that had room before the basic.qos that has no answer yet
 }
 
 // party is a consumer and its queue.
@@ -43,13 +44,23 @@ func (ch *channel) consume(o Options) *party {
 	return p
 }
 
-func (ch *channel) qos(e Qos) {
+// qos passes a basic.qos, and its answer after the deliveries of some consumers have arrived.
+func (ch *channel) qos(e Qos, arrivals ...*party) {
+	ch.formerRoom = make(map[*party]bool)
+	for _, p := range ch.consumers {
+		ch.formerRoom[p] = p.Urgent && ch.hasRoom(p) && p.unusedCredit() > 0 && !p.stopped
+	}
+	defer clear(ch.formerRoom)
 	if e.Global {
 		ch.global = e.Count
 	} else if e.EndsGlobal {
 		ch.global = 0
 	}
 	ch.step(e)
+	for _, p := range arrivals {
+		ch.arrive(p, SmallCost)
+	}
+	ch.step(QosAnswered{})
 }
 
 func (ch *channel) change(p *party, kind ChangeKind) {
@@ -129,11 +140,12 @@ func (ch *channel) perform(p *party, a Action) {
 			ch.fatalf("%+v has too much credit; its limit is %d", p, limit)
 		}
 	case Revoke:
-		p.credit = a.Total
+		p.credit = p.arrived
 	case Admit:
 		p.undecided = false
 		p.open++
-		if (limit > 0 && p.open > limit) || (!p.NoAck && ch.global > 0 && ch.unacked() > ch.global) {
+		exceeds := (limit > 0 && p.open > limit) || (!p.NoAck && ch.global > 0 && ch.unacked() > ch.global)
+		if exceeds && !ch.formerRoom[p] {
 			ch.fatalf("%+v exceeds its limit of %d, or the global one of %d", p, limit, ch.global)
 		}
 	case Refuse:

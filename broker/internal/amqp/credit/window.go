@@ -87,9 +87,12 @@ func (f *Flow) review(c *consumer) {
 		f.raise(c)
 		return
 	}
+	urgent := w.burst // only such messages have waited
 	w.burst = w.burst && (f.limit(c) > 0 || f.conditions.Writes != w.writes)
-	if messages, _ := f.windowOf(c); !w.burst && c.allowed > c.arrived+2*messages {
-		f.adapt(c)
+	if messages, _ := f.windowOf(c); !w.burst && c.allowed > c.arrived+2*messages && c.takesCredit() {
+		a := f.creditOf(c)
+		a.Keeps = urgent
+		f.allow(c, a)
 	}
 	f.reviewLater(c)
 }

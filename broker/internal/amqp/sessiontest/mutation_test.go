@@ -35,6 +35,11 @@ var mutations = []mutation{
 		finding: returnedUnseen,
 	},
 	{
+		name: "a change of leader returns assigned messages", file: "client/assigned.go",
+		old: "|| !wanted {", new: "|| wanted || true {",
+		finding: returnedUnseen,
+	},
+	{
 		name: "an operator's close drops the messages of gets", file: "internal/operations/close.go",
 		old: "if !s.Has(u.Owner, u.From) {", new: "if !s.Has(u.Owner, u.From) || queue.IsPull(u.ID) {",
 		finding: "is dropped although",

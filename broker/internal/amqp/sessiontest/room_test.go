@@ -47,6 +47,9 @@ func (s *session) reliableCredit(q *queue, promised credits) credits {
 	for _, k := range consumers {
 		switch {
 		case !k.running() || s.mayReturnUnseen(k):
+		case k.round.lowered:
+			reliable[k] = min(k.round.room, max(0, min(k.round.limit.low-k.round.held, k.ch.round.global.low-k.ch.round.held)))
+		case k.ch.conn.stalled && (k.noAck || k.round.limit.high == unlimited): // earlier rounds may have used its window
 		case !q.bounded():
 			reliable[k] = min(max(k.round.room, promised[k]), leastCredit)
 		case q.round.newLeader || s.round.fault > transfer: // a publish then does not wait for credit
@@ -69,8 +72,10 @@ func (s *session) mayLoseCredit(k *consumer) bool {
 	// Each consumer has credit for all that is free of a global count.
 	outrun := k.shares && ch.round.held+ch.round.received >= ch.round.global.low
 	interrupted := k.cancelling || k.queue.round.newLeader || s.round.fault > transfer
-	behind := ch.conn.stalled && (!k.queue.bounded() || k.noAck || k.round.limit.high == unlimited)
-	return k.round.lowered || outrun || behind || (interrupted && !k.queue.bounded())
+	if k.queue.bounded() { // it gets the messages of a former count only if they arrive before basic.qos-ok
+		return outrun || (k.round.lowered && (interrupted || ch.conn.stalled))
+	}
+	return outrun || k.round.lowered || interrupted || ch.conn.stalled
 }
 
 func (s *session) auditExpiry(e *entry) {
