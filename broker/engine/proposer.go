@@ -235,9 +235,8 @@ func (q *Queue) RetryWhileFull(ctx context.Context, propose func() error) error 
 // It gets the command's first effect once the entry is as durable as the queue is; the zero Effect means there is none.
 func (q *Queue) Propose(c queue.Command, done func(queue.Effect, *wire.Error)) error {
 	release := func() {}
-	if c.Kind == queue.SetPolicy && c.Policy != nil { // it applies to the commands that are proposed meanwhile
-		q.clock.hold(c.Policy.AckTimeout)
-		release = q.clock.release
+	if c.Kind == queue.SetPolicy && c.Policy != nil {
+		release = q.expectPolicy(c.Policy)
 	}
 	err := q.proposer.proposeCommands(&proposal{
 		durable: func(e queue.Effect) { release(); done(e, nil) },

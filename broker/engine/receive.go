@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/queue"
@@ -32,11 +33,12 @@ type Poll struct {
 // Receiver is one poll. It takes part in the round-robin of the consumers until it has a delivery or is canceled. Its
 // result waits until the log has ended its subscription, so it has every message that was assigned to it.
 type Receiver struct {
-	q       *Queue
-	term    *LeaderTerm
-	poll    Poll
-	session uint64
-	done    chan struct{} // closed under mu
+	q        *Queue
+	term     *LeaderTerm
+	poll     Poll
+	session  uint64
+	done     chan struct{} // closed under mu
+	outdated atomic.Bool   // expectPolicy has ended the poll
 
 	mu sync.Mutex
 	// guarded by mu
@@ -59,6 +61,9 @@ func (q *Queue) StartReceive(t *LeaderTerm, poll Poll) (*Receiver, error) {
 		return nil, err
 	}
 	policy := q.Policy().AckTimeout
+	if proposed := t.polls.policy.Load(); proposed != nil {
+		policy = proposed.AckTimeout
+	}
 	if lease.Delay == 0 && policy == 0 {
 		lease.Delay = queue.LeaseTimeout
 	}
@@ -209,6 +214,8 @@ func (pollStream) PendingSettles() int  { return 0 }
 
 // pollSet holds the polls of one LeaderTerm that have not ended. The zero value is empty.
 type pollSet struct {
+	policy atomic.Pointer[queue.Policy] // one that is proposed and not yet applied, or nil
+
 	mu     sync.Mutex
 	closed bool                 // guarded by mu
 	polls  map[uint64]*Receiver // guarded by mu; by session
@@ -241,10 +248,36 @@ func (s *pollSet) remove(r *Receiver) bool {
 func (s *pollSet) close(why error) {
 	s.mu.Lock()
 	s.closed = true
-	polls := maps.Clone(s.polls)
 	s.mu.Unlock()
-	for _, session := range slices.Sorted(maps.Keys(polls)) {
-		polls[session].end(Refusal(why))
+	for _, r := range s.list() {
+		r.end(Refusal(why))
+	}
+}
+
+func (s *pollSet) list() []*Receiver {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(maps.Values(s.polls), func(a, b *Receiver) int { return cmp.Compare(a.session, b.session) })
+}
+
+// expectPolicy makes a policy count for the commands that are proposed until release. A poll has recorded whether the
+// policy has an ack timeout, so the waiting ones end if that changes.
+func (q *Queue) expectPolicy(p *queue.Policy) (release func()) {
+	q.clock.hold(p.AckTimeout)
+	t := q.Leadership().Local
+	if t == nil || (p.AckTimeout == 0) == (q.Policy().AckTimeout == 0) {
+		return q.clock.release
+	}
+	t.polls.policy.Store(p)
+	for _, r := range t.polls.list() {
+		if r.poll.AckTimeout == 0 {
+			r.outdated.Store(true)
+			r.Cancel()
+		}
+	}
+	return func() {
+		t.polls.policy.CompareAndSwap(p, nil)
+		q.clock.release()
 	}
 }
 
@@ -255,6 +288,7 @@ func (q *Queue) Receive(ctx context.Context, t *LeaderTerm, poll Poll, wait time
 	[]queue.Effect, *wire.Error,
 ) {
 	var r *Receiver
+	end := q.o.Clock.Now().Add(wait)
 	if err := q.RetryWhileFull(ctx, func() (err error) {
 		r, err = q.StartReceive(t, poll)
 		return err
@@ -268,8 +302,13 @@ func (q *Queue) Receive(ctx context.Context, t *LeaderTerm, poll Poll, wait time
 	}
 	select {
 	case <-r.Done():
-		if ctx.Err() == nil {
-			return r.Result()
+		got, err := r.Result()
+		switch {
+		case ctx.Err() != nil:
+		case r.outdated.Load() && len(got) == 0 && err == nil:
+			return q.Receive(ctx, t, poll, end.Sub(q.o.Clock.Now()))
+		default:
+			return got, err
 		}
 	case <-ctx.Done():
 	case <-q.Gone():

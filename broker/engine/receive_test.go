@@ -203,3 +203,25 @@ func TestLeaseRequestsAreChecked(t *testing.T) {
 	refused("an old cluster", settle(Settlement{Verb: queue.Accept}), wire.NeedsUpgrade)
 	n.holdsNoPoll()
 }
+
+func TestPollFollowsAnAckTimeoutThatIsSetOrRemoved(t *testing.T) {
+	t.Parallel()
+	n := newWorld(t).owner(noPolicy)
+	for _, c := range []struct {
+		ackTimeout uint64
+		lasts      time.Duration
+	}{{notEarly(60_000), time.Minute}, {0, queue.LeaseTimeout * time.Millisecond}} {
+		waiting := n.poll(1, 0)
+		set := queue.Command{Kind: queue.SetPolicy, Policy: &queue.Policy{AckTimeout: c.ackTimeout}}
+		check(t, n.q.Propose(set, func(queue.Effect, *wire.Error) {}))
+		next := n.poll(1, 0)
+		n.propose(wire.Publish{})
+		n.commit()
+		received(t, waiting, 0)
+		lease := received(t, next, 1)[0]
+		n.run(c.lasts)
+		if codes := n.settleLeases(alice, settlement(lease, queue.Accept)); codes[0] != wire.OK {
+			t.Errorf("a settle after %v gets %v", c.lasts, codes[0])
+		}
+	}
+}
