@@ -51,13 +51,31 @@ func (k gated) AllowKeeping(total uint64) {
 	a.manual.loweringUntil = a.manual.drains
 }
 
-func (k gated) AwaitKept(ctx context.Context) {
+func (k gated) AwaitKept(ctx context.Context) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_ = waitFor(ctx, k.changed, &k.err, func() bool { // after an error, the messages return
-		return !k.keeps || k.stream == nil || k.withdrawing || (k.pusher.resting && !k.stream.manual.lowering())
+	err := waitFor(ctx, k.changed, &k.err, func() bool {
+		a := k.stream
+		arrived := a != nil && !a.manual.lowering() && a.received >= a.answer.Delivered // that counts those of a RESEND
+		return !k.keeps || k.withdrawing || (arrived && k.pusher.resting)
 	})
-	k.keeps = false
+	k.keeps = k.keeps && err != nil
+	return err == nil
+}
+
+// restoreCreditLocked puts the credit that the last stream had before the requeues that a new one repeats. The queue
+// would otherwise drop those messages. Their own credit follows them, so that no later message overtakes them.
+func (k *Consumer) restoreCreditLocked(a *consumerStream) {
+	first := slices.IndexFunc(k.settling, func(s pendingSettle) bool { return s.Verb == wire.Release })
+	if first < 0 || k.gate == nil || !k.gate.DropsReturned() || k.withdrawing || k.cancelling ||
+		slices.ContainsFunc(k.settling, func(s pendingSettle) bool { return s.Verb == wire.Withdraw }) {
+		return
+	}
+	wanted, later := k.wantedLocked(a), uint64(len(k.settling)-first)
+	if wanted > a.granted+later {
+		a.buf = append(wire.Append(nil, &wire.Credit{Limit: wanted - later}), a.buf...)
+		k.askLocked(a, wanted)
+	}
 }
 
 // recoverUnseenLocked gets the open deliveries that the last stream has lost. It withdraws them, unless the queue might

@@ -70,6 +70,7 @@ func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 	k.stream, k.withdraws, k.policy = a, o.subscribed != nil, wire.Policy{}
 	if k.withdraws {
 		k.reconcileLocked(a)
+		k.restoreCreditLocked(a)
 	}
 	if k.withdrawing {
 		k.withdrawLocked(a)

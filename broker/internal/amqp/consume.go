@@ -16,6 +16,7 @@ import (
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
+	"weida/internal/host/wait"
 )
 
 // This file begins and cancels the consumers of queues.
@@ -43,10 +44,10 @@ type consuming struct {
 	tags *deliveryTags
 
 	// guarded by conn.turn
-	byTag     map[string]*subscription // the consumers that are listed
-	settling  []*subscription          // the cancelled consumers whose last settle may delete their queue
-	hasUrgent bool                     // a consumer has had prefetch.urgent
+	byTag    map[string]*subscription // the consumers that are listed
+	settling []*subscription          // the cancelled consumers whose last settle may delete their queue
 
+	hasUrgent atomic.Bool // a consumer has had prefetch.urgent
 	dismissed atomic.Bool // the channel closes because an operator has ended one of its consumers
 
 	// mu guards the fields below and those of the subscriptions. It is notified when a delivery is decided or ends.
@@ -86,6 +87,7 @@ func (con *consuming) consume(m *frame.BasicConsume, q *control.Queue, priority 
 		return err
 	}
 	con.start(s, m.NoWait)
+	con.rereadPolicy(s) // followPolicies could not see the consumer until now
 	return nil
 }
 
@@ -99,7 +101,7 @@ func (con *consuming) start(s *subscription, noWait bool) {
 		context.AfterFunc(con.ctx, func() { con.halt(anySubscription) }) // an idle consumer does not watch its context
 	}
 	s.listed = true
-	con.hasUrgent = con.hasUrgent || s.prefetch.urgent
+	con.hasUrgent.CompareAndSwap(false, s.prefetch.urgent.Load())
 	con.subscriptions.add(s)
 	con.index(s)
 	if !noWait {
@@ -169,11 +171,24 @@ func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
 // If the queue might drop them, the client gets them before basic.cancel-ok instead.
 func (con *consuming) cancelConsumer(s *subscription) {
 	if s.prefetch.DropsReturned() && s.consumer.Cancel() {
-		awaitBriefly(con.ctx, s.idle)
+		con.awaitDeliveries(s, func(ctx context.Context) bool { return wait.For(ctx, s.idle) })
 	}
 	con.unlist(s)
 	awaitBriefly(con.ctx, s.idle)
 	con.cancelled(s)
+}
+
+// awaitDeliveries calls await until that succeeds. It returns false if the consumer gets no message for replyDelayMax.
+func (con *consuming) awaitDeliveries(s *subscription, await func(context.Context) bool) bool {
+	for {
+		before := s.arrivals.Load()
+		ctx, cancel := context.WithTimeout(con.ctx, replyDelayMax)
+		done := await(ctx)
+		cancel()
+		if done || s.arrivals.Load() == before {
+			return done
+		}
+	}
 }
 
 // unlist cancels a consumer. It returns false if that was done before. The caller holds conn.turn.

@@ -33,7 +33,7 @@ func (con *consuming) conditions() credit.Conditions {
 func (con *consuming) addToFlow(s *subscription, q *control.Queue) {
 	declarer := con.conn.server.declarer
 	o := credit.Options{
-		NoAck: s.noAck, Urgent: s.prefetch.urgent, Paced: declarer.Reached(feature.PacedConsumers),
+		NoAck: s.noAck, Urgent: s.prefetch.urgent.Load(), Paced: declarer.Reached(feature.PacedConsumers),
 		Costly: q.Spec.Delivery.MaxAttempts > 0 || q.Spec.Delivery.AckTimeout > 0,
 	}
 	count, _ := con.prefetchCounts()

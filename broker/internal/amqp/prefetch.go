@@ -51,11 +51,11 @@ type prefetch struct {
 	ch          *consuming
 	s           *subscription
 	pulls       bool // the subscription serves basic.get
-	urgent      bool // the queue drops its oldest messages, or its time to live is at most urgentTTL
 	paced       bool // the cluster version lets the leader hold bodies back
 	firstCredit uint64
 	consumer    memory.Consumer[*client.Delivery]
 
+	urgent    atomic.Bool  // see dropsWithoutCredit
 	forSmall  atomic.Bool  // the credit assumes small messages, and none has arrived yet
 	sawUrgent atomic.Bool  // a delivery has been urgent
 	reserved  atomic.Int64 // the bytes that were taken for the next delivery
@@ -106,11 +106,11 @@ func (p *prefetch) Window() uint64 {
 func (p *prefetch) Drop(d *client.Delivery) { p.ch.conn.outgoing.Release(costOf(d)) }
 
 // DropsReturned implements memory.Gate.
-func (p *prefetch) DropsReturned() bool { return p.urgent || p.sawUrgent.Load() }
+func (p *prefetch) DropsReturned() bool { return p.urgent.Load() || p.sawUrgent.Load() }
 
 // isUrgent reports whether messages such as d may die unless a consumer has credit for them when they are published.
 func (p *prefetch) isUrgent(d *client.Delivery) bool {
-	if p.urgent {
+	if p.urgent.Load() {
 		return true
 	}
 	raw := d.Headers.Get(wire.HeaderAMQPProperties)

@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"context"
 	"time"
 
 	"weida/broker/internal/amqp/credit"
@@ -17,13 +16,13 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 	endsGlobal := global > 0 && !server.keepsVersion8(server.o.GlobalPrefetch, "kept")
 	con.step(credit.Qos{Count: uint64(m.PrefetchCount), Global: m.Global, EndsGlobal: endsGlobal})
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(con.ctx, replyDelayMax)
-	defer cancel()
 	// Only a global count gives running consumers room in RabbitMQ. Celery changes the other one for single tasks, and
 	// waiting would cost an entry in each of its queues.
 	waitsFor := func(s *subscription) bool { return m.Global || endsGlobal || s.prefetch.DropsReturned() }
 	for _, s := range con.awaitCredit(waitsFor) {
-		s.prefetch.consumer.AwaitKept(ctx)
+		if m.Global && m.PrefetchCount > 0 && !con.awaitDeliveries(s, s.prefetch.consumer.AwaitKept) {
+			break
+		}
 	}
 	con.step(credit.QosAnswered{Waited: time.Since(began)})
 	con.send(&frame.BasicQosOk{})

@@ -15,11 +15,12 @@ import (
 // settlers are the consumers of a connection whose settles no publish has waited for, by the uids of their queues.
 type settlers struct {
 	byQueue   map[uint64]subscriptionMarks
-	hasUrgent bool // one has had prefetch.urgent
+	hasUrgent bool // the channel of one has had a consumer with prefetch.urgent
 }
 
 // noteSettled records the consumers of some deliveries that the client settles. The caller holds conn.turn.
 func (con *consuming) noteSettled(list unackedList) {
+	con.conn.settlers.hasUrgent = con.conn.settlers.hasUrgent || con.hasUrgent.Load()
 	for i := range list {
 		if s := list[i].from; s != nil && !s.isSettler && con.byTag[s.tag] == s {
 			con.conn.settlers.add(s)
@@ -34,7 +35,6 @@ func (t *settlers) add(s *subscription) {
 	marks := t.byQueue[s.uid]
 	marks.add(s)
 	t.byQueue[s.uid] = marks
-	t.hasUrgent = t.hasUrgent || s.prefetch.urgent
 	s.isSettler = true
 }
 
@@ -48,13 +48,13 @@ func (t *settlers) remove(s *subscription) {
 // awaitRoom waits until the queues that may drop a message know of the room that the connection's settles have made.
 func (con *consuming) awaitRoom(m *exchange.Message) {
 	uids, settlers := m.ImmediateQueues(), &con.conn.settlers
-	if uids == nil && !con.hasUrgent && !settlers.hasUrgent {
+	if uids == nil && !con.hasUrgent.Load() && !settlers.hasUrgent {
 		return
 	}
 	var others sync.WaitGroup
 	for uid := range m.UIDs {
 		for s := range settlers.byQueue[uid] {
-			if !s.prefetch.urgent && !slices.Contains(uids, uid) {
+			if !s.prefetch.urgent.Load() && !slices.Contains(uids, uid) {
 				break
 			}
 			if settlers.remove(s); s.prefetch.ch != con {
@@ -72,7 +72,7 @@ func (con *consuming) awaitOwnRoom(m *exchange.Message, uids []uint64) {
 	if uids != nil {
 		_ = con.awaitSettles(con.ctx, immediate) // after an error, the message takes its chance
 	}
-	con.awaitCredit(func(s *subscription) bool { return immediate(s) || s.prefetch.urgent && m.Reaches(s.uid) })
+	con.awaitCredit(func(s *subscription) bool { return immediate(s) || (s.prefetch.urgent.Load() && m.Reaches(s.uid)) })
 }
 
 // awaitCredit waits up to replyDelayMax until the queues of some consumers have their credit. It returns those
@@ -113,7 +113,7 @@ func (tx *transaction) advanceCredit() {
 	defer con.mu.Unlock()
 	for _, held := range tx.settles {
 		for i := range held.deliveries {
-			if s := held.deliveries[i].from; s != nil && !s.prefetch.pulls && (con.hasUrgent || immediate) {
+			if s := held.deliveries[i].from; s != nil && !s.prefetch.pulls && (con.hasUrgent.Load() || immediate) {
 				con.stepLocked(s.change(credit.Committing))
 			}
 		}

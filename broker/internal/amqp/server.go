@@ -113,6 +113,7 @@ func Serve(l net.Listener, o Options) *Server {
 	s.watching.Go(func() { s.readers.review(s.ctx, s.declarer.CatchUp) })
 	s.serving.Go(s.accept)
 	s.watching.Go(s.reclaimMemory)
+	s.watching.Go(s.followPolicies)
 	return s
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -40,6 +41,7 @@ type subscription struct {
 	halt     context.CancelFunc // is called under consuming.mu, so no delivery follows it
 	closed   chan struct{}
 	prefetch prefetch
+	arrivals atomic.Uint32 // counts the deliveries of a consumer
 
 	deleteOnCancel bool // of the queue
 
@@ -73,9 +75,8 @@ func (con *consuming) newSubscription(q *control.Queue) *subscription {
 	}
 	s.deleteOnCancel = q.Spec.DeleteOnCancel
 	s.priorityLevels = q.Spec.PriorityLevels
-	policy := &q.Spec.Delivery
-	expires := policy.TTLZero || policy.TTL > 0 && time.Duration(policy.TTL) <= urgentTTL
-	s.prefetch = prefetch{ch: con, s: s, urgent: expires || policy.HasMaxLength()}
+	s.prefetch = prefetch{ch: con, s: s}
+	s.prefetch.urgent.Store(dropsWithoutCredit(&q.Spec.Delivery))
 	s.ctx, s.halt = context.WithCancel(con.ctx)
 	return s
 }

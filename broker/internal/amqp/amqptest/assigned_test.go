@@ -93,7 +93,7 @@ func TestChangeOfLeaderDropsNothingWhileTheConsumerHasRoom(t *testing.T) {
 
 // Either the lower count or a second consumer has room for all messages.
 func TestLowerCountDropsNothing(t *testing.T) {
-	const n = 100
+	const n = 440 // the messages go on beyond the wait for a basic.consume
 	for name, c := range dropping {
 		virtual.Run(t, name, func(t *testing.T) {
 			r, network := startRelayed(t)
@@ -140,4 +140,66 @@ func TestConsumerWithoutACountKeepsItsMessagesWhileItDoesNotRead(t *testing.T) {
 			}
 		})
 	}
+}
+
+// stalledConsumer consumes a queue with a prefetch count of 100, and reads only when the test does.
+func (r rig) stalledConsumer(node int, queue string, global bool) *rawClient {
+	c := r.openRaw(node, frame.ConnectionTuneOk{})
+	r.Check(c.socket.SetReadBuffer(64 << 10))
+	c.write(methodFrames(1,
+		&frame.BasicQos{PrefetchCount: 100, Global: global}, &frame.BasicConsume{Queue: queue, ConsumerTag: "stalled"}))
+	awaitMethod[*frame.BasicConsumeOk](c)
+	return c
+}
+
+func TestSlowReaderGetsItsAssignedMessagesThroughAChangeOfLeader(t *testing.T) {
+	const n = 30
+	for name, method := range map[string]frame.Method{
+		"count":  &frame.BasicQos{PrefetchCount: 1},
+		"global": &frame.BasicQos{PrefetchCount: 1, Global: true},
+		"cancel": &frame.BasicCancel{ConsumerTag: "stalled"},
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r, network := startRelayed(t)
+			q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{TTLZero: true}}, 0)
+			other := (network.Leader(q) + 1) % 3
+			slow := r.stalledConsumer(other, q, name == "global")
+			r.store(q, sizedBodies(n, 60<<10)...)
+			slow.write(methodFrames(1, method))
+			time.Sleep(time.Second)
+			r.Check(errorOf(r.Admin(0).TransferLeader(r.Ctx, "queue/"+q, fmt.Sprint("n", other+1), false)))
+			for range n {
+				time.Sleep(400 * time.Millisecond)
+				awaitMethod[*frame.BasicDeliver](slow)
+			}
+			r.wantHeld(q, n)
+		})
+	}
+}
+
+func TestRunningConsumerFollowsANewMaximumLength(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		q := r.backlog(control.QueueSpec{}, 0)
+		r.stalledConsumer(0, q, false)
+		spec := control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 2}}
+		r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: q, Queue: &spec})
+		r.store(q, sizedBodies(30, 400<<10)...)
+		time.Sleep(5 * time.Second)
+		r.wantHeld(q, 30)
+	})
+}
+
+func TestRequeueDuringAChangeOfLeaderFindsTheCredit(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r, network := startRelayed(t)
+		q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxLength: 2}}, 0)
+		leader := network.Leader(q)
+		_, deliveries := r.consumeWith(r.connect((leader+1)%3), q, 20, nil)
+		r.publishSteadily((leader+1)%3, q, "", 5, func() {})
+		last := r.expect(deliveries, false, 0, 1, 2, 3, 4)
+		r.Check(network.Network.Kill(leader))
+		r.Check(last.Nack(true, true))
+		r.expect(deliveries, true, 0, 1, 2, 3, 4)
+	})
 }

@@ -7,7 +7,9 @@ import (
 
 // In RabbitMQ, a basic.qos without global applies only to later consumers. Celery sends it to change its running ones,
 // if the server has another name. To serve both, a count that a basic.consume follows at once is for that and later
-// consumers. Any other count is for the running ones too. Until that is known, they have the lower of the two counts.
+// consumers. Any other count is for the running ones too. Until that is known, they have the lower of the two counts,
+// unless their queue would then drop messages.
+//
 // The exception is a client that sets a count for one consumer, and then restores the channel's former count.
 
 const (
@@ -59,7 +61,7 @@ func (f *Flow) limit(c *consumer) uint64 {
 
 // ownLimit returns a consumer's prefetch count, without the global one.
 func (f *Flow) ownLimit(c *consumer) uint64 {
-	if f.count.pending {
+	if f.count.pending && !c.mayDrop() {
 		return lowerLimit(c.limit, f.count.next)
 	}
 	return c.limit
@@ -73,25 +75,8 @@ func lowerLimit(a, b uint64) uint64 {
 	return min(a, b)
 }
 
-// beforeQos has the limits that a basic.qos has replaced, until its answer. The messages that were assigned under them
-// precede that answer if their queue might drop them otherwise.
-type beforeQos struct {
-	valid  bool // each consumer has a formerLimit
-	global uint64
-}
-
-// hadRoom reports whether those limits admit the delivery that has arrived.
-func (f *Flow) hadRoom(c *consumer) bool {
-	b := &f.before
-	full := (b.global > 0 && f.shared.open >= b.global) || (c.formerLimit > 0 && c.open >= c.formerLimit)
-	return b.valid && (c.Urgent || c.hadUrgent) && c.committing == 0 && !full
-}
-
 func (f *Flow) setQos(e Qos) {
-	f.before = beforeQos{valid: true, global: f.shared.limit}
-	for _, c := range f.consumers {
-		c.formerLimit = f.ownLimit(c)
-	}
+	f.shared.former = new(f.shared.limit)
 	changed := true
 	switch {
 	case e.Global:

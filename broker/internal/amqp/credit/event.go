@@ -26,7 +26,7 @@ type Change struct {
 	Consumer ID
 	Kind     ChangeKind
 	Cost     int64 // of Arrived and Resumed: the memory that the message takes, in bytes; above 0
-	Urgent   bool  // of Arrived and Delayed: such a message may be dropped unless credit waits for it
+	Urgent   bool  // of Arrived, Delayed and PolicyChanged: such a message may be dropped unless credit waits for it
 }
 
 // ChangeKind says what has happened to a consumer.
@@ -34,16 +34,17 @@ type ChangeKind uint8
 
 // The kinds of Change.
 const (
-	Started    ChangeKind = iota // the client has got basic.consume-ok
-	Stopped                      // it takes no more deliveries; this may be repeated
-	Closed                       // it has no delivery left, and the Flow forgets it
-	Arrived                      // a delivery has arrived; the next one may follow its Admit or Refuse
-	Returned                     // the refused delivery has been withdrawn
-	Delayed                      // an admitted delivery waits for the socket
-	Committing                   // a running commit will end one of its deliveries
-	Starved                      // a message found no memory and has returned, and the queue has no credit left
-	Stalled                      // the client does not read, so the messages that were fetched ahead must return
-	Resumed                      // memory is reserved for the next message; this ends one Starved or Stalled
+	Started       ChangeKind = iota // the client has got basic.consume-ok
+	Stopped                         // it takes no more deliveries; this may be repeated
+	Closed                          // it has no delivery left, and the Flow forgets it
+	Arrived                         // a delivery has arrived; the next one may follow its Admit or Refuse
+	Returned                        // the refused delivery has been withdrawn
+	Delayed                         // an admitted delivery waits for the socket
+	Committing                      // a running commit will end one of its deliveries
+	Starved                         // a message found no memory and has returned, and the queue has no credit left
+	Stalled                         // the client does not read, so the messages that were fetched ahead must return
+	Resumed                         // memory is reserved for the next message; this ends one Starved or Stalled
+	PolicyChanged                   // its queue has another value of Options.Urgent
 )
 
 // Ended says that the settles of admitted deliveries have been sent. It must not precede them, because a later message

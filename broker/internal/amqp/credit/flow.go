@@ -13,7 +13,6 @@ type Flow struct {
 	count     consumerCount
 	shared    sharedCount
 	timers    timers
-	before    beforeQos
 
 	// These belong to the current step.
 	conditions Conditions
@@ -44,13 +43,14 @@ type consumer struct {
 	committing uint64 // those of open that a running commit will end
 	ended      uint64 // ended or returned
 
-	formerLimit uint64 // its own prefetch count before the last basic.qos
-
 	window     window
 	passedOver bool // a full channel has refused its delivery, so it gets the next free place
 	hadUrgent  bool // an urgent message has arrived, so the next ones may be urgent too
 	syncDue    bool // it has a syncTimer
 }
+
+// mayDrop reports whether the queue may drop a message that finds no credit, or that returns.
+func (c *consumer) mayDrop() bool { return c.Urgent || c.hadUrgent }
 
 // Add adds a consumer. The result is an Allow with its ID and the credit with which it opens. It gets no further
 // action before Started.
@@ -75,7 +75,7 @@ func (f *Flow) Step(now Conditions, e Event) []Action {
 	case Qos:
 		f.setQos(e)
 	case QosAnswered:
-		f.before = beforeQos{}
+		f.shared.former = nil
 		f.count.due = f.count.due.Add(e.Waited)
 		f.count.latest = f.count.latest.Add(e.Waited)
 	case Declared:
@@ -121,6 +121,10 @@ func (f *Flow) change(e Change) {
 			f.reviewLater(c)
 		}
 		f.raise(c)
+	case PolicyChanged:
+		c.Urgent = e.Urgent
+		c.window.burst = c.window.burst || (c.Urgent && c.Paced)
+		f.raise(c)
 	case Stopped:
 		c.running = false
 	case Closed:
@@ -154,12 +158,13 @@ func (f *Flow) change(e Change) {
 	}
 }
 
-// decide admits or refuses the delivery of a consumer. It returns false if the delivery goes on waiting.
+// decide admits or refuses the delivery of a consumer. It returns false if the delivery goes on waiting. A message
+// that may be dropped had room when it was assigned, so a consumer's own count does not refuse it.
 func (f *Flow) decide(c *consumer) bool {
 	switch {
 	case !c.running:
 		f.refuse(c)
-	case c.NoAck, f.hadRoom(c):
+	case c.NoAck, c.mayDrop() && c.committing == 0 && (!f.shared.full() || f.shared.hadPlace()):
 		f.admit(c)
 	case c.committing > 0, f.shared.full() && (!f.shared.stuck || f.shared.committing > 0):
 		return false

@@ -113,6 +113,7 @@ func TestCommitGivesNoCreditBeyondALoweredCount(t *testing.T) {
 			ch.arrive(p, 1)
 		}
 		ch.qos(Qos{Count: 2, Global: global})
+		ch.pass(consumeWait)
 		for _, want := range []uint64{0, 0, 1, 2} {
 			p.committing++
 			ch.change(p, Committing)
@@ -156,16 +157,26 @@ func TestSlowQosOkLeavesTimeForTheConsume(t *testing.T) {
 	}
 }
 
-func TestUrgentMessagesOfAFormerCountPrecedeTheAnswer(t *testing.T) {
-	for _, global := range []bool{false, true} {
-		ch := newChannel(t.Fatalf)
-		ch.qos(Qos{Count: 5, Global: global})
-		p := ch.consume(Options{Urgent: true, Paced: true})
-		ch.qos(Qos{Count: 1, Global: global}, p, p, p)
-		ch.arrive(p, SmallCost)
-		ch.pass(time.Second)
-		if p.open != 3 || !p.refused {
-			t.Errorf("with global %t, the consumer is %+v; want 3 open deliveries and a refused one", global, p)
-		}
+func TestUrgentMessagesOfAFormerGlobalCountPrecedeTheAnswer(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	ch.qos(Qos{Count: 5, Global: true})
+	p := ch.consume(Options{Urgent: true, Paced: true})
+	ch.qos(Qos{Count: 1, Global: true}, p, p, p)
+	ch.arrive(p, SmallCost)
+	ch.pass(time.Second)
+	if p.open != 3 || !p.refused {
+		t.Errorf("the consumer is %+v; want 3 open deliveries and a refused one", p)
+	}
+}
+
+func TestCountOfTheNextConsumerLeavesAnUrgentOneItsCredit(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	ch.qos(Qos{Count: 5})
+	p := ch.consume(Options{Urgent: true, Paced: true})
+	ch.qos(Qos{Count: 1})
+	waiting := p.credit
+	ch.pass(consumeWait)
+	if waiting != 5 || p.credit != 1 {
+		t.Errorf("the credit is %d while a basic.consume may follow, and then %d; want 5 and 1", waiting, p.credit)
 	}
 }

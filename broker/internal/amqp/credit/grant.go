@@ -44,7 +44,7 @@ func (f *Flow) adapt(c *consumer) {
 func (f *Flow) allow(c *consumer, a Action) {
 	c.allowed = a.Total
 	f.actions = append(f.actions, a)
-	if a.ByClient && (c.Urgent || c.hadUrgent) && !c.syncDue {
+	if a.ByClient && c.mayDrop() && !c.syncDue {
 		c.syncDue = true
 		f.startTimer(syncTimer, c)
 	}

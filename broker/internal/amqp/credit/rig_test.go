@@ -6,13 +6,13 @@ import (
 
 // channel plays the listener, the queues and the client around a Flow. It keeps its own counts, and checks each action.
 type channel struct {
-	fatalf     func(format string, args ...any)
-	flow       Flow
-	now        Conditions
-	consumers  []*party
-	global     uint64
-	idleAsked  bool
-	formerRoom map[*party]bool // the urgent consumers that had room before the basic.qos that has no answer yet
+	fatalf       func(format string, args ...any)
+	flow         Flow
+	now          Conditions
+	consumers    []*party
+	global       uint64
+	idleAsked    bool
+	formerGlobal uint64 // differs from global until basic.qos-ok
 }
 
 // party is a consumer and its queue.
@@ -46,11 +46,8 @@ func (ch *channel) consume(o Options) *party {
 
 // qos passes a basic.qos, and its answer after the deliveries of some consumers have arrived.
 func (ch *channel) qos(e Qos, arrivals ...*party) {
-	ch.formerRoom = make(map[*party]bool)
-	for _, p := range ch.consumers {
-		ch.formerRoom[p] = p.Urgent && ch.hasRoom(p) && p.unusedCredit() > 0 && !p.stopped
-	}
-	defer clear(ch.formerRoom)
+	ch.formerGlobal = ch.global
+	defer func() { ch.formerGlobal = ch.global }()
 	if e.Global {
 		ch.global = e.Count
 	} else if e.EndsGlobal {
@@ -144,8 +141,9 @@ func (ch *channel) perform(p *party, a Action) {
 	case Admit:
 		p.undecided = false
 		p.open++
-		exceeds := (limit > 0 && p.open > limit) || (!p.NoAck && ch.global > 0 && ch.unacked() > ch.global)
-		if exceeds && !ch.formerRoom[p] {
+		exceeds := func(global uint64) bool { return !p.NoAck && global > 0 && ch.unacked() > global }
+		// The credit alone keeps the own count of an urgent consumer.
+		if (!p.Urgent && limit > 0 && p.open > limit) || (exceeds(ch.global) && (!p.Urgent || exceeds(ch.formerGlobal))) {
 			ch.fatalf("%+v exceeds its limit of %d, or the global one of %d", p, limit, ch.global)
 		}
 	case Refuse:

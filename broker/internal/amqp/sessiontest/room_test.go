@@ -72,8 +72,9 @@ func (s *session) mayLoseCredit(k *consumer) bool {
 	// Each consumer has credit for all that is free of a global count.
 	outrun := k.shares && ch.round.held+ch.round.received >= ch.round.global.low
 	interrupted := k.cancelling || k.queue.round.newLeader || s.round.fault > transfer
-	if k.queue.bounded() { // it gets the messages of a former count only if they arrive before basic.qos-ok
-		return outrun || (k.round.lowered && (interrupted || ch.conn.stalled))
+	if k.queue.bounded() { // it gets the messages of a former global count only if they arrive before basic.qos-ok
+		late := s.round.fault > transfer || ch.conn.stalled
+		return outrun || (k.round.lowered && late && ch.round.global.low != unlimited)
 	}
 	return outrun || k.round.lowered || interrupted || ch.conn.stalled
 }
