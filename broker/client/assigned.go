@@ -1,7 +1,7 @@
 package client
 
 import (
-	"context"
+	"math"
 	"slices"
 
 	"weida/broker/wire"
@@ -40,9 +40,13 @@ func (k gated) AllowKeeping(total uint64) {
 		return
 	}
 	k.allowed = total
-	k.keeps = true
 	a := k.stream
-	if a == nil || a.manual.asked <= k.wantedLocked(a) {
+	if a != nil && a.manual.asked <= k.wantedLocked(a) {
+		k.keptUntil = max(k.keptUntil, k.handed+uint64(len(k.ready)))
+		return
+	}
+	k.keptUntil = math.MaxUint64
+	if a == nil {
 		return
 	}
 	a.buf = wire.Append(a.buf, &wire.Credit{Limit: k.wantedLocked(a)})
@@ -51,16 +55,10 @@ func (k gated) AllowKeeping(total uint64) {
 	a.manual.loweringUntil = a.manual.drains
 }
 
-func (k gated) AwaitKept(ctx context.Context) bool {
+func (k gated) Kept() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	err := waitFor(ctx, k.changed, &k.err, func() bool {
-		a := k.stream
-		arrived := a != nil && !a.manual.lowering() && a.received >= a.answer.Delivered // that counts those of a RESEND
-		return !k.keeps || k.withdrawing || (arrived && k.pusher.resting)
-	})
-	k.keeps = k.keeps && err != nil
-	return err == nil
+	return k.handed <= k.keptUntil
 }
 
 // restoreCreditLocked puts the credit that the last stream had before the requeues that a new one repeats. The queue
@@ -82,7 +80,8 @@ func (k *Consumer) restoreCreditLocked(a *consumerStream) {
 // then drop them.
 func (k *Consumer) recoverUnseenLocked(a *consumerStream, unseen []wire.DeliveryID) {
 	n := uint64(len(unseen))
-	wanted := !k.withdrawing && (k.keeps || k.handed+n <= k.allowed)
+	wanted := !k.withdrawing && k.handed+n <= max(k.allowed, k.keptUntil)
+	k.keptUntil = min(k.keptUntil, k.handed+n)
 	if k.window == 0 || k.gate == nil || !k.gate.DropsReturned() || !wanted {
 		for _, d := range unseen {
 			k.withdrawOneLocked(d)

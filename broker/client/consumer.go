@@ -92,7 +92,7 @@ type Consumer struct {
 	current   *Delivery       // the delivery that the application took last
 	handed    uint64          // deliveries that the application took
 	allowed   uint64          // the argument of Allow
-	keeps     bool            // AllowKeeping has lowered it
+	keptUntil uint64          // handed after the last delivery that AllowKeeping has kept; the maximum until that is known
 	// mayRevert is set while a power cut could bring back an earlier subscription with the same token. The queue has
 	// one replica, the subscription may have begun anew, and no answer to a settle has shown that this is flushed.
 	mayRevert bool

@@ -33,7 +33,9 @@ func (k *Consumer) Allow(total uint64) {
 func (k *Consumer) allowLocked(total uint64) {
 	lowered := total < k.allowed
 	k.allowed = total
-	k.keeps = k.keeps && !lowered
+	if lowered {
+		k.keptUntil = 0
+	}
 	a := k.stream
 	if a == nil {
 		return
@@ -182,8 +184,9 @@ func (k *Consumer) drained(a *consumerStream, f *wire.Drained) error {
 	}
 	a.manual.drained++
 	a.manual.backlog = f.Ready
-	if a.manual.drained == a.manual.loweringUntil { // an older leader has taken back all credit
-		k.askLocked(a, a.manual.asked)
+	if a.manual.drained == a.manual.loweringUntil {
+		k.keptUntil = min(k.keptUntil, k.handed+uint64(len(k.ready)))
+		k.askLocked(a, a.manual.asked) // an older leader has taken back all credit
 	}
 	k.grantLocked(a, 0)
 	k.changed.Broadcast()

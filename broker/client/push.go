@@ -47,9 +47,6 @@ func (k *Consumer) pushReady() {
 		k.discardLocked()
 		d, over, err := k.pollLocked(p.ctx)
 		p.resting = d == nil && !over
-		if k.keeps {
-			k.changed.Broadcast()
-		}
 		k.mu.Unlock()
 		if over {
 			p.end(err)

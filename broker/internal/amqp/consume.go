@@ -16,7 +16,6 @@ import (
 	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
-	"weida/internal/host/wait"
 )
 
 // This file begins and cancels the consumers of queues.
@@ -171,24 +170,11 @@ func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
 // If the queue might drop them, the client gets them before basic.cancel-ok instead.
 func (con *consuming) cancelConsumer(s *subscription) {
 	if s.prefetch.DropsReturned() && s.consumer.Cancel() {
-		con.awaitDeliveries(s, func(ctx context.Context) bool { return wait.For(ctx, s.idle) })
+		awaitBriefly(con.ctx, s.idle)
 	}
 	con.unlist(s)
 	awaitBriefly(con.ctx, s.idle)
 	con.cancelled(s)
-}
-
-// awaitDeliveries calls await until that succeeds. It returns false if the consumer gets no message for replyDelayMax.
-func (con *consuming) awaitDeliveries(s *subscription, await func(context.Context) bool) bool {
-	for {
-		before := s.arrivals.Load()
-		ctx, cancel := context.WithTimeout(con.ctx, replyDelayMax)
-		done := await(ctx)
-		cancel()
-		if done || s.arrivals.Load() == before {
-			return done
-		}
-	}
 }
 
 // unlist cancels a consumer. It returns false if that was done before. The caller holds conn.turn.

@@ -132,6 +132,7 @@ func (con *consuming) admit(o openDelivery) bool {
 	con.mu.Lock()
 	defer con.mu.Unlock()
 	s.undecided = true
+	arrived.Kept = s.prefetch.DropsReturned() && s.prefetch.consumer.Kept()
 	con.stepLocked(arrived)
 	if !con.mu.await(s.ctx, func() bool { return !s.undecided }) {
 		con.stepLocked(s.change(credit.Stopped))

@@ -18,12 +18,7 @@ func (con *consuming) basicQos(m *frame.BasicQos) error {
 	began := time.Now()
 	// Only a global count gives running consumers room in RabbitMQ. Celery changes the other one for single tasks, and
 	// waiting would cost an entry in each of its queues.
-	waitsFor := func(s *subscription) bool { return m.Global || endsGlobal || s.prefetch.DropsReturned() }
-	for _, s := range con.awaitCredit(waitsFor) {
-		if m.Global && m.PrefetchCount > 0 && !con.awaitDeliveries(s, s.prefetch.consumer.AwaitKept) {
-			break
-		}
-	}
+	con.awaitCredit(func(s *subscription) bool { return m.Global || endsGlobal || s.prefetch.urgent.Load() })
 	con.step(credit.QosAnswered{Waited: time.Since(began)})
 	con.send(&frame.BasicQosOk{})
 	return nil

@@ -75,21 +75,19 @@ func (con *consuming) awaitOwnRoom(m *exchange.Message, uids []uint64) {
 	con.awaitCredit(func(s *subscription) bool { return immediate(s) || (s.prefetch.urgent.Load() && m.Reaches(s.uid)) })
 }
 
-// awaitCredit waits up to replyDelayMax until the queues of some consumers have their credit. It returns those
-// that had new credit.
-func (con *consuming) awaitCredit(of func(*subscription) bool) []*subscription {
+// awaitCredit waits up to replyDelayMax until the queues of some consumers have their credit.
+func (con *consuming) awaitCredit(of func(*subscription) bool) {
 	con.mu.Lock()
 	list := con.unsynced.take(of)
 	con.mu.Unlock()
 	if len(list) == 0 {
-		return nil
+		return
 	}
 	var syncs sync.WaitGroup
 	for _, s := range list {
 		syncs.Go(func() { s.syncCredit(con.ctx) })
 	}
 	syncs.Wait()
-	return list
 }
 
 func (s *subscription) syncCredit(ctx context.Context) {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -41,7 +40,6 @@ type subscription struct {
 	halt     context.CancelFunc // is called under consuming.mu, so no delivery follows it
 	closed   chan struct{}
 	prefetch prefetch
-	arrivals atomic.Uint32 // counts the deliveries of a consumer
 
 	deleteOnCancel bool // of the queue
 

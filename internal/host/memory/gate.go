@@ -34,8 +34,8 @@ type Consumer[D any] interface {
 	Push(ctx context.Context, cancel func(), deliver func(D), end func(error)) (stop func())
 	// AllowKeeping sets the credit. If that falls, the messages that are assigned still arrive.
 	AllowKeeping(total uint64)
-	// AwaitKept waits until deliver has had those messages. It returns false if ctx or the consumer ends first.
-	AwaitKept(ctx context.Context) bool
+	// Kept reports whether the current delivery is one of those.
+	Kept() bool
 }
 
 type gateKey struct{}

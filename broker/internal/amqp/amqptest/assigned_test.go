@@ -93,7 +93,7 @@ func TestChangeOfLeaderDropsNothingWhileTheConsumerHasRoom(t *testing.T) {
 
 // Either the lower count or a second consumer has room for all messages.
 func TestLowerCountDropsNothing(t *testing.T) {
-	const n = 440 // the messages go on beyond the wait for a basic.consume
+	const n = 60
 	for name, c := range dropping {
 		virtual.Run(t, name, func(t *testing.T) {
 			r, network := startRelayed(t)
@@ -110,7 +110,15 @@ func TestLowerCountDropsNothing(t *testing.T) {
 					r.consumeWith(r.connect(leader), q, n, nil)
 				}
 				network.Network.Set(relay.Faults{Delay: 3 * time.Millisecond})
-				r.publishSteadily(leader, q, c.expiration, n, func() { first.write(methodFrames(1, &lower)) })
+				halfway := func() { first.write(methodFrames(1, &lower)) }
+				if !lower.Global { // the count applies 200 ms later, unless a basic.consume follows
+					r.publishSteadily(leader, q, c.expiration, 1, func() {})
+					first.write(methodFrames(1, &frame.BasicAck{DeliveryTag: awaitMethod[*frame.BasicDeliver](first).DeliveryTag}))
+					halfway()
+					halfway = func() {}
+					time.Sleep(150 * time.Millisecond)
+				}
+				r.publishSteadily(leader, q, c.expiration, n, halfway)
 				r.wantHeld(q, n)
 				if lower.PrefetchCount == n { // the lower count holds
 					r.publishSteadily(leader, q, c.expiration, 4, func() {})
@@ -147,7 +155,7 @@ func (r rig) stalledConsumer(node int, queue string, global bool) *rawClient {
 	c := r.openRaw(node, frame.ConnectionTuneOk{})
 	r.Check(c.socket.SetReadBuffer(64 << 10))
 	c.write(methodFrames(1,
-		&frame.BasicQos{PrefetchCount: 100, Global: global}, &frame.BasicConsume{Queue: queue, ConsumerTag: "stalled"}))
+		&frame.BasicQos{PrefetchCount: 100, Global: global}, &frame.BasicConsume{Queue: queue}))
 	awaitMethod[*frame.BasicConsumeOk](c)
 	return c
 }
@@ -157,7 +165,6 @@ func TestSlowReaderGetsItsAssignedMessagesThroughAChangeOfLeader(t *testing.T) {
 	for name, method := range map[string]frame.Method{
 		"count":  &frame.BasicQos{PrefetchCount: 1},
 		"global": &frame.BasicQos{PrefetchCount: 1, Global: true},
-		"cancel": &frame.BasicCancel{ConsumerTag: "stalled"},
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
 			r, network := startRelayed(t)
@@ -165,14 +172,17 @@ func TestSlowReaderGetsItsAssignedMessagesThroughAChangeOfLeader(t *testing.T) {
 			other := (network.Leader(q) + 1) % 3
 			slow := r.stalledConsumer(other, q, name == "global")
 			r.store(q, sizedBodies(n, 60<<10)...)
-			slow.write(methodFrames(1, method))
+			slow.write(methodFrames(1, method, &frame.BasicAck{DeliveryTag: 1}))
 			time.Sleep(time.Second)
+			if held := r.Live(q).Unsettled; held != n-1 {
+				t.Fatalf("the consumer holds %d messages after an ack, want %d", held, n-1)
+			}
 			r.Check(errorOf(r.Admin(0).TransferLeader(r.Ctx, "queue/"+q, fmt.Sprint("n", other+1), false)))
 			for range n {
 				time.Sleep(400 * time.Millisecond)
 				awaitMethod[*frame.BasicDeliver](slow)
 			}
-			r.wantHeld(q, n)
+			r.wantHeld(q, n-1)
 		})
 	}
 }

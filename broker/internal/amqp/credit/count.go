@@ -7,8 +7,8 @@ import (
 
 // In RabbitMQ, a basic.qos without global applies only to later consumers. Celery sends it to change its running ones,
 // if the server has another name. To serve both, a count that a basic.consume follows at once is for that and later
-// consumers. Any other count is for the running ones too. Until that is known, they have the lower of the two counts,
-// unless their queue would then drop messages.
+// consumers. Any other count is for the running ones too. Until that is known, they have the lower of the two counts.
+// One whose queue may drop messages keeps the credit that it has meanwhile.
 //
 // The exception is a client that sets a count for one consumer, and then restores the channel's former count.
 
@@ -61,7 +61,7 @@ func (f *Flow) limit(c *consumer) uint64 {
 
 // ownLimit returns a consumer's prefetch count, without the global one.
 func (f *Flow) ownLimit(c *consumer) uint64 {
-	if f.count.pending && !c.mayDrop() {
+	if f.count.pending {
 		return lowerLimit(c.limit, f.count.next)
 	}
 	return c.limit
@@ -76,7 +76,7 @@ func lowerLimit(a, b uint64) uint64 {
 }
 
 func (f *Flow) setQos(e Qos) {
-	f.shared.former = new(f.shared.limit)
+	f.shared.former = f.shared.limit
 	changed := true
 	switch {
 	case e.Global:

@@ -27,6 +27,7 @@ type Change struct {
 	Kind     ChangeKind
 	Cost     int64 // of Arrived and Resumed: the memory that the message takes, in bytes; above 0
 	Urgent   bool  // of Arrived, Delayed and PolicyChanged: such a message may be dropped unless credit waits for it
+	Kept     bool  // of Arrived: the message was assigned before an Allow with Keeps lowered the credit
 }
 
 // ChangeKind says what has happened to a consumer.

@@ -46,6 +46,7 @@ type consumer struct {
 	window     window
 	passedOver bool // a full channel has refused its delivery, so it gets the next free place
 	hadUrgent  bool // an urgent message has arrived, so the next ones may be urgent too
+	kept       bool // Change.Kept of the last delivery
 	syncDue    bool // it has a syncTimer
 }
 
@@ -75,7 +76,6 @@ func (f *Flow) Step(now Conditions, e Event) []Action {
 	case Qos:
 		f.setQos(e)
 	case QosAnswered:
-		f.shared.former = nil
 		f.count.due = f.count.due.Add(e.Waited)
 		f.count.latest = f.count.latest.Add(e.Waited)
 	case Declared:
@@ -132,6 +132,7 @@ func (f *Flow) change(e Change) {
 		f.consumers = slices.Delete(f.consumers, i, i+1)
 	case Arrived:
 		c.arrived++
+		c.kept = e.Kept
 		c.hadUrgent = c.hadUrgent || e.Urgent
 		c.window.measure(e.Cost, e.Urgent)
 		f.waiting = append(f.waiting, c)
@@ -164,7 +165,7 @@ func (f *Flow) decide(c *consumer) bool {
 	switch {
 	case !c.running:
 		f.refuse(c)
-	case c.NoAck, c.mayDrop() && c.committing == 0 && (!f.shared.full() || f.shared.hadPlace()):
+	case c.NoAck, c.mayDrop() && c.committing == 0 && (!f.shared.full() || (c.kept && f.shared.hadPlace())):
 		f.admit(c)
 	case c.committing > 0, f.shared.full() && (!f.shared.stuck || f.shared.committing > 0):
 		return false
@@ -196,6 +197,7 @@ func (f *Flow) refuse(c *consumer) {
 // pause takes back a consumer's credit before a message returns, so that no later message overtakes that one.
 func (f *Flow) pause(c *consumer) {
 	c.pauses++
+	c.allowed = min(c.allowed, c.arrived)
 	if c.running {
 		f.act(Revoke, c)
 	}

@@ -157,12 +157,14 @@ func TestSlowQosOkLeavesTimeForTheConsume(t *testing.T) {
 	}
 }
 
-func TestUrgentMessagesOfAFormerGlobalCountPrecedeTheAnswer(t *testing.T) {
+func TestUrgentMessagesOfAFormerGlobalCountAreAdmitted(t *testing.T) {
 	ch := newChannel(t.Fatalf)
 	ch.qos(Qos{Count: 5, Global: true})
 	p := ch.consume(Options{Urgent: true, Paced: true})
-	ch.qos(Qos{Count: 1, Global: true}, p, p, p)
-	ch.arrive(p, SmallCost)
+	ch.qos(Qos{Count: 1, Global: true})
+	for _, p.kept = range []bool{true, true, true, false} {
+		ch.arrive(p, SmallCost)
+	}
 	ch.pass(time.Second)
 	if p.open != 3 || !p.refused {
 		t.Errorf("the consumer is %+v; want 3 open deliveries and a refused one", p)
@@ -178,5 +180,15 @@ func TestCountOfTheNextConsumerLeavesAnUrgentOneItsCredit(t *testing.T) {
 	ch.pass(consumeWait)
 	if waiting != 5 || p.credit != 1 {
 		t.Errorf("the credit is %d while a basic.consume may follow, and then %d; want 5 and 1", waiting, p.credit)
+	}
+}
+
+func TestCountThatEndsAGlobalOneLimitsAnUrgentConsumerAtOnce(t *testing.T) {
+	ch := newChannel(t.Fatalf)
+	ch.qos(Qos{Count: 2, Global: true})
+	p := ch.consume(Options{Urgent: true, Paced: true})
+	ch.qos(Qos{Count: 3, EndsGlobal: true})
+	if p.credit != 3 {
+		t.Errorf("the credit is %d, want 3", p.credit)
 	}
 }

@@ -9,6 +9,9 @@ func (f *Flow) creditOf(c *consumer) Action {
 		if limit := f.ownLimit(c); limit > 0 {
 			total = min(total, c.ended+c.committing+limit)
 		}
+		if f.count.pending && c.mayDrop() {
+			total = max(total, c.allowed)
+		}
 		if f.shared.limit > 0 {
 			total = min(total, c.ended+c.open+f.shared.placesFor(c))
 		}

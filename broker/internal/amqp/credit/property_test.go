@@ -54,6 +54,7 @@ func (ch *channel) drawChange(t *rapid.T, p *party) {
 	events := []string{"arrive", "ack", "arrive", "withdraw", "resume", "commit", "delay", "starve", "stall", "stop"}
 	switch event := rapid.SampledFrom(events).Draw(t, "change"); {
 	case event == "arrive" && !p.undecided && !p.refused: // also without credit, as if it had been on its way
+		p.kept = p.Urgent && rapid.Bool().Draw(t, "kept")
 		ch.arrive(p, rapid.Int64Range(1, 1<<20).Draw(t, "cost"))
 	case event == "ack" && p.open > 0:
 		ch.ack(p)

@@ -12,7 +12,7 @@ type channel struct {
 	consumers    []*party
 	global       uint64
 	idleAsked    bool
-	formerGlobal uint64 // differs from global until basic.qos-ok
+	formerGlobal uint64 // before the last basic.qos
 }
 
 // party is a consumer and its queue.
@@ -24,6 +24,7 @@ type party struct {
 	open, committing   uint64
 	undecided, refused bool
 	waitsForMemory     int
+	kept               bool // its deliveries were assigned before that basic.qos
 	stopped            bool
 	syncs              int
 }
@@ -44,20 +45,14 @@ func (ch *channel) consume(o Options) *party {
 	return p
 }
 
-// qos passes a basic.qos, and its answer after the deliveries of some consumers have arrived.
-func (ch *channel) qos(e Qos, arrivals ...*party) {
+func (ch *channel) qos(e Qos) {
 	ch.formerGlobal = ch.global
-	defer func() { ch.formerGlobal = ch.global }()
 	if e.Global {
 		ch.global = e.Count
 	} else if e.EndsGlobal {
 		ch.global = 0
 	}
 	ch.step(e)
-	for _, p := range arrivals {
-		ch.arrive(p, SmallCost)
-	}
-	ch.step(QosAnswered{})
 }
 
 func (ch *channel) change(p *party, kind ChangeKind) {
@@ -67,7 +62,7 @@ func (ch *channel) change(p *party, kind ChangeKind) {
 func (ch *channel) arrive(p *party, cost int64) {
 	p.arrived++
 	p.undecided = true
-	ch.step(Change{Consumer: p.id, Kind: Arrived, Cost: cost})
+	ch.step(Change{Consumer: p.id, Kind: Arrived, Cost: cost, Kept: p.kept})
 }
 
 func (ch *channel) withdraw(p *party) {
@@ -132,8 +127,9 @@ func (ch *channel) perform(p *party, a Action) {
 	limit := ch.flow.Limit(p.id)
 	switch a.Kind {
 	case Allow:
+		stays := p.Urgent && ch.flow.count.pending && a.Total <= p.credit
 		p.credit = a.Total
-		if p.paused() || (limit > 0 && p.unusedCredit() > limit+p.committing) || p.unusedCredit() > burstMax {
+		if p.paused() || (limit > 0 && !stays && p.unusedCredit() > limit+p.committing) || p.unusedCredit() > burstMax {
 			ch.fatalf("%+v has too much credit; its limit is %d", p, limit)
 		}
 	case Revoke:
@@ -143,7 +139,7 @@ func (ch *channel) perform(p *party, a Action) {
 		p.open++
 		exceeds := func(global uint64) bool { return !p.NoAck && global > 0 && ch.unacked() > global }
 		// The credit alone keeps the own count of an urgent consumer.
-		if (!p.Urgent && limit > 0 && p.open > limit) || (exceeds(ch.global) && (!p.Urgent || exceeds(ch.formerGlobal))) {
+		if (!p.Urgent && limit > 0 && p.open > limit) || (exceeds(ch.global) && (!p.kept || exceeds(ch.formerGlobal))) {
 			ch.fatalf("%+v exceeds its limit of %d, or the global one of %d", p, limit, ch.global)
 		}
 	case Refuse:

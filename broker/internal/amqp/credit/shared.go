@@ -7,21 +7,19 @@ package credit
 
 // sharedCount is a channel's global prefetch count.
 type sharedCount struct {
-	limit      uint64  // 0 is no limit
-	former     *uint64 // the limit before a basic.qos that has no answer yet, or nil
-	open       uint64  // the open deliveries of the consumers with acks, also while there is no limit
-	committing uint64  // those of them that a running commit will end
-	passedOver int     // the consumers with that mark
-	freed      bool    // a place may have become free since the sharedTimer started
-	stuck      bool    // the channel has been full for a whole sharedTimer, and still is
+	limit      uint64 // 0 is no limit
+	former     uint64 // the limit before the last basic.qos
+	open       uint64 // the open deliveries of the consumers with acks, also while there is no limit
+	committing uint64 // those of them that a running commit will end
+	passedOver int    // the consumers with that mark
+	freed      bool   // a place may have become free since the sharedTimer started
+	stuck      bool   // the channel has been full for a whole sharedTimer, and still is
 }
 
 func (q *sharedCount) full() bool { return q.limit > 0 && q.open >= q.limit }
 
-// hadPlace reports whether a delivery may still precede basic.qos-ok under the former limit.
-func (q *sharedCount) hadPlace() bool {
-	return q.former != nil && (*q.former == 0 || q.open < *q.former)
-}
+// hadPlace reports whether the former limit would admit a delivery.
+func (q *sharedCount) hadPlace() bool { return q.former == 0 || q.open < q.former }
 
 func (q *sharedCount) setLimit(limit uint64) {
 	q.limit = limit

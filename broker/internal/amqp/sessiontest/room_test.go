@@ -72,9 +72,8 @@ func (s *session) mayLoseCredit(k *consumer) bool {
 	// Each consumer has credit for all that is free of a global count.
 	outrun := k.shares && ch.round.held+ch.round.received >= ch.round.global.low
 	interrupted := k.cancelling || k.queue.round.newLeader || s.round.fault > transfer
-	if k.queue.bounded() { // it gets the messages of a former global count only if they arrive before basic.qos-ok
-		late := s.round.fault > transfer || ch.conn.stalled
-		return outrun || (k.round.lowered && late && ch.round.global.low != unlimited)
+	if k.queue.bounded() {
+		return outrun
 	}
 	return outrun || k.round.lowered || interrupted || ch.conn.stalled
 }
