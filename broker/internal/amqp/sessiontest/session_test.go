@@ -166,7 +166,8 @@ func (s *session) takeSteps() {
 func (s *session) startLoad() {
 	q := s.round.focus
 	for want := oneOf(s, 0, 1, 2, 2); !q.temporary() && len(s.consumersOf(q)) < want; {
-		s.consumeFrom(s.openChannel(s.anyConnection()), q)
+		k := s.consumeFrom(s.openChannel(s.anyConnection()), q)
+		k.round.room = k.limit // nothing has been published in this round
 	}
 	s.publishSteadily()
 	s.round.busy = true
