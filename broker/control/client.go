@@ -36,6 +36,8 @@ type ClientSpec struct {
 	Exchanges ExchangePermissions `json:"exchanges,omitzero"`
 	// Tokens are the client's bearer tokens. In a change, nil keeps the current ones and an empty list revokes them.
 	Tokens []Token `json:"tokens,omitzero"`
+	// Limits bound what the client uses on each node. In a change, nil keeps the current ones and empty ones remove them.
+	Limits *ClientLimits `json:"limits,omitempty"`
 }
 
 // Client is one client as the registry knows it. No reconciler works on it, so it is ready as soon as it is committed,
@@ -50,6 +52,9 @@ type Client struct {
 func newClient(m Metadata, spec ClientSpec) *Client {
 	if len(spec.Tokens) == 0 {
 		spec.Tokens = nil
+	}
+	if spec.Limits.OrNone() == (ClientLimits{}) {
+		spec.Limits = nil
 	}
 	status := Status{ObservedGeneration: m.Generation, Phase: Ready}
 	return &Client{Kind: KindClient, Metadata: m, Spec: spec, Status: status}
@@ -70,6 +75,7 @@ func (s ClientSpec) WithDefaults() ClientSpec {
 	s.Publish, s.Consume, s.Admin = cloneList(s.Publish), cloneList(s.Consume), cloneList(s.Admin)
 	s.Exchanges = s.Exchanges.clone()
 	s.Tokens = slices.Clone(s.Tokens)
+	s.Limits = s.Limits.clone()
 	return s
 }
 
@@ -109,6 +115,9 @@ func ValidateClient(name string, s ClientSpec) *Error {
 		return refuse("spec.role", "%.40q is not known: use %s, %s or %s", s.Role, ClientRole, ViewerRole, AdminRole)
 	}
 	if field, why := tokensFlaw(s.Tokens); why != "" {
+		return refuse(field, "%s", why)
+	}
+	if field, why := s.Limits.flaw(); why != "" {
 		return refuse(field, "%s", why)
 	}
 	entries, bytes := 0, 0

@@ -70,6 +70,9 @@ func (t *ClientTable) mutate(m *Mutation, nodes *nodeTable, h *history) Result {
 			if spec.Tokens == nil {
 				spec.Tokens = old.Spec.Tokens
 			}
+			if spec.Limits == nil {
+				spec.Limits = old.Spec.Limits
+			}
 			if spec.Equal(old.Spec) {
 				return Result{Client: old.clone()}
 			}
@@ -151,6 +154,14 @@ func (t *ClientTable) specs(yield func([]byte, *ClientSpec) bool) {
 // readSpecKey reads a name of specs. It returns nil unless that client's role has lists of permissions.
 func (t *ClientTable) readSpecKey(d *decoder) *ClientSpec {
 	if c := t.byName[d.text()]; c != nil && c.Spec.Role == ClientRole {
+		return &c.Spec
+	}
+	return nil
+}
+
+// readAnySpecKey is readSpecKey for a client of any role.
+func (t *ClientTable) readAnySpecKey(d *decoder) *ClientSpec {
+	if c := t.byName[d.text()]; c != nil {
 		return &c.Spec
 	}
 	return nil

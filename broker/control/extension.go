@@ -83,7 +83,8 @@ func (s *State) extensions() []extensionField {
 			}
 			return nil
 		}),
-		clientFields.inSnapshot(s.clients.specs, s.clients.readSpecKey))
+		clientRoleFields.inSnapshot(s.clients.specs, s.clients.readSpecKey),
+		anyRoleFields.inSnapshot(s.clients.specs, s.clients.readAnySpecKey))
 }
 
 // appendExtensions appends the block, unless every field has its default.

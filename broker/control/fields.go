@@ -2,6 +2,7 @@ package control
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"weida/broker/internal/extension"
 	"weida/internal/cluster/feature"
@@ -52,7 +53,15 @@ var connectorFields = specFields[ConnectorSpec]{{
 	read:   func(d *decoder, s *ConnectorSpec) { s.Exchange, s.RoutingKey = d.text(), d.text() },
 }}
 
-var clientFields = specFields[ClientSpec]{{
+var clientFields = slices.Concat(clientRoleFields, anyRoleFields)
+
+// anyRoleFields are the fields that a client of any role can have.
+var anyRoleFields = specFields[ClientSpec]{
+	clientLimitsField,
+}
+
+// clientRoleFields are the fields that only the role client can have.
+var clientRoleFields = specFields[ClientSpec]{{
 	tag:    25,
 	needs:  needsIf("spec.exchanges", MaintenanceVersion, func(s *ClientSpec) bool { return !s.Exchanges.empty() }),
 	append: func(b []byte, s *ClientSpec) []byte { return s.Exchanges.append(b) },

@@ -40,6 +40,8 @@ type Principal struct {
 	Permissions Permissions
 	// Exchanges are the permissions of the role client on exchanges. A key of the trust list has none.
 	Exchanges Permissions
+	// Limits are those of a Client resource.
+	Limits control.ClientLimits
 	// Tokens are the bearer tokens of a Client resource.
 	Tokens []control.Token
 	// Token is the name of the token that the principal was looked up by, or "".

@@ -143,6 +143,8 @@ const (
 	LongAcceptDelays = 10
 	// MissedCopies lets a node report that it has left out an exclusive queue whose node seemed to be down.
 	MissedCopies = 10
+	// ClientLimits lets a client have limits on its connections, its consumers and its rates.
+	ClientLimits = 10
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.
