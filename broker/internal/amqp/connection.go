@@ -62,6 +62,7 @@ type connection struct {
 	mu       sync.Mutex
 	channels map[uint16]*channel // changed under both turn and mu
 
+	holds holdState
 	connectionPublishing
 	connectionConsuming
 }

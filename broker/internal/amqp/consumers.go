@@ -62,6 +62,7 @@ func (ch *channel) settle(tag uint64, multiple bool, v verb, requeues bool) erro
 	dismissed := ch.consuming.dismissedOf(list)
 	if ch.tx != nil {
 		ch.tx.settles = append(ch.tx.settles, settlement{list, v, requeues})
+		ch.tags.addUncommitted(list)
 	} else {
 		settlement{list, v, requeues}.apply(&ch.consuming, &ch.reading)
 	}

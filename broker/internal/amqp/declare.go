@@ -27,7 +27,7 @@ func (c *connection) scope() *declare.Scope {
 	if c.declares == nil {
 		c.declares = &declare.Scope{
 			Declarer: c.server.declarer, Caller: c.caller, From: "amqp://" + c.remoteAddr(), Prefix: c.prefix,
-			Owner: c.owner(), TakeOver: c.awaitUnlocked,
+			Owner: c.owner(), TakeOver: c.awaitUnlocked, Uses: c.holds.noteUse,
 		}
 	}
 	return c.declares

@@ -30,6 +30,7 @@ func (con *consuming) basicGet(m *frame.BasicGet, resolveQueue func(name string)
 		return frame.ConnectionError(frame.NotImplemented, "a stream has no basic.get; use basic.consume for '%s'",
 			con.conn.localName(q.Metadata.Name))
 	}
+	con.conn.holds.noteUse(q.Metadata.Name, &q.Spec)
 	for done := false; !done && con.ctx.Err() == nil; {
 		if con.conn.draining.Load() && !q.Spec.IsExclusive() {
 			con.send(&frame.BasicGetEmpty{})

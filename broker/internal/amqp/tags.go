@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"slices"
 	"sync"
 
 	"weida/broker/internal/amqp/frame"
@@ -13,6 +14,8 @@ type deliveryTags struct {
 	mu      sync.Mutex
 	last    uint64     // guarded by mu
 	unacked unackedSet // guarded by mu
+
+	uncommitted unackedList // guarded by mu; those that an open transaction settles
 }
 
 // send gives a message the next delivery tag, and reports whether the writer has taken it. u is zero for a message
@@ -58,4 +61,24 @@ func (t *deliveryTags) restore(list unackedList) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.unacked.restore(list)
+}
+
+// addUncommitted records deliveries that take has removed, and that stay open until the end of a transaction.
+func (t *deliveryTags) addUncommitted(list unackedList) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.uncommitted = append(t.uncommitted, list...)
+}
+
+func (t *deliveryTags) clearUncommitted() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.uncommitted = nil
+}
+
+// unsettled returns the deliveries that are open in their queues. The list may have gaps.
+func (t *deliveryTags) unsettled() unackedList {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Concat(t.unacked.list, t.uncommitted)
 }

@@ -118,6 +118,7 @@ func (tx *transaction) commit() error {
 		held.apply(tx.consuming, tx.reading)
 	}
 	tx.settles = nil
+	tx.consuming.tags.clearUncommitted()
 	err := errors.Join(tx.consuming.awaitSettles(tx.ctx, anySubscription), tx.reading.storePositions())
 	if errors.Is(err, context.DeadlineExceeded) {
 		return frame.ChannelError(frame.ResourceError, "partial tx completion: the publishes are stored, but a queue has "+
@@ -179,6 +180,7 @@ func (tx *transaction) discard() {
 		tx.consuming.tags.restore(taken)
 	}
 	tx.settles = nil
+	tx.consuming.tags.clearUncommitted()
 }
 
 var errNoTransaction = mismatch("channel is not transactional")

@@ -131,6 +131,9 @@ func (h *holds) remove(queue string, clock *ClientClock, one *hold) {
 
 // hold makes the client hold a queue that it is about to create or renew. The caller resumes the result after that.
 func (s *Scope) hold(queue string, spec *control.QueueSpec) *ClientClock {
+	if s.Uses != nil {
+		s.Uses(queue, spec)
+	}
 	if !CanBeHeld(spec) {
 		return nil
 	}
