@@ -113,6 +113,10 @@ func (n *Node) open() (err error) {
 	}
 	n.access = access.NewTable(c.Trust.With(shared))
 	n.access.Connectors = n.cluster.SharedIdentity()
+	n.access.Now = func() time.Time {
+		now, _ := n.cluster.Clocks.Earliest()
+		return now
+	}
 	if n.cluster.ID().Restored() {
 		n.access.AwaitRestore()
 	}

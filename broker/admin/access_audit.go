@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/http"
@@ -103,7 +104,7 @@ func (a *auditLog) write(l auditLine, status int, no *httpapi.Refusal) {
 	}
 	attrs = append(attrs, slog.String("result", result))
 	if no != nil {
-		attrs = append(attrs, slog.String("code", no.Code.String()), slog.String("why", logged(no.Detail)))
+		attrs = append(attrs, slog.String("code", no.Code.String()), slog.String("why", logged(cmp.Or(no.Logged, no.Detail))))
 	}
 	a.log.LogAttrs(context.Background(), level, "audit", attrs...)
 }

@@ -8,18 +8,15 @@ import (
 	"weida/broker/internal/httpapi"
 )
 
-// Login identifies a client of the AMQP listener by its name and token. A failure shares the limits and the audit log
-// of a request with an unknown token. from is the client's address.
+// Login identifies a client of the AMQP listener by its name and a token or password. A failure shares the limits and
+// the audit log of a request with an unknown token. from is the client's address.
 func (p Ports) Login(ctx context.Context, keys Keys, from, name, token string) (access.Caller, error) {
-	caller, err := loginsTo(keys).Check(ctx, access.Credential{Token: token})
-	if err == nil && caller.Who.Name != name {
-		err = &access.Denial{Why: "the token belongs to client " + caller.Who.Name}
-	}
+	caller, err := loginsTo(keys).Login(ctx, from, name, token)
 	if err != nil {
 		line := auditLine{from: from, request: "AMQP login", AuditNote: httpapi.AuditNote{
 			Attrs: []slog.Attr{slog.String("user", name)},
 		}}
-		p.h.audit.write(line, 0, httpapi.NotAllowed("%v", err))
+		p.h.audit.write(line, 0, httpapi.NotAllowed("%s", access.Explain(err)))
 		return access.Caller{}, err
 	}
 	return caller, nil

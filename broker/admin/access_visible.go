@@ -93,12 +93,14 @@ func redacting[T any](serve func(*httpapi.Call) (T, error), redact func(T) T) fu
 	}
 }
 
-// redactClient removes the hashes of tokens. A hash would let its reader test guesses of a token that a person chose.
+// redactClient removes the hashes of tokens and passwords. A hash would let its reader test guesses.
 func redactClient(c control.Client) control.Client {
 	c.Spec.Tokens = slices.Clone(c.Spec.Tokens)
 	for i := range c.Spec.Tokens {
 		c.Spec.Tokens[i].Hash = ""
 	}
+	c.Spec.Passwords = slices.Clone(c.Spec.Passwords)
+	clear(c.Spec.Passwords)
 	return c
 }
 

@@ -26,7 +26,8 @@ const (
 
 // ClientSpec is a client's key and its rights. An entry of a list is a queue's name, or a prefix followed by "*".
 type ClientSpec struct {
-	// Fingerprint identifies the key. A change of an existing client that omits it keeps the current key.
+	// Fingerprint identifies the key. A change of an existing client that omits it keeps the current key. From
+	// cluster version 10 on, a new client that omits it has no key.
 	Fingerprint string   `json:"fingerprint"`
 	Role        string   `json:"role"` // ClientRole if empty
 	Publish     []string `json:"publish,omitempty"`
@@ -36,6 +37,8 @@ type ClientSpec struct {
 	Exchanges ExchangePermissions `json:"exchanges,omitzero"`
 	// Tokens are the client's bearer tokens. In a change, nil keeps the current ones and an empty list revokes them.
 	Tokens []Token `json:"tokens,omitzero"`
+	// Passwords go with the client's name. In a change, nil keeps the current ones and an empty list revokes them.
+	Passwords []Password `json:"passwords,omitzero"`
 	// Limits bound what the client uses on each node. In a change, nil keeps the current ones and empty ones remove them.
 	Limits *ClientLimits `json:"limits,omitempty"`
 }
@@ -52,6 +55,9 @@ type Client struct {
 func newClient(m Metadata, spec ClientSpec) *Client {
 	if len(spec.Tokens) == 0 {
 		spec.Tokens = nil
+	}
+	if len(spec.Passwords) == 0 {
+		spec.Passwords = nil
 	}
 	if spec.Limits.OrNone() == (ClientLimits{}) {
 		spec.Limits = nil
@@ -74,7 +80,7 @@ func (s ClientSpec) WithDefaults() ClientSpec {
 	s.Fingerprint = strings.ToLower(s.Fingerprint) // so that a key has one spelling
 	s.Publish, s.Consume, s.Admin = cloneList(s.Publish), cloneList(s.Consume), cloneList(s.Admin)
 	s.Exchanges = s.Exchanges.clone()
-	s.Tokens = slices.Clone(s.Tokens)
+	s.Tokens, s.Passwords = slices.Clone(s.Tokens), slices.Clone(s.Passwords)
 	s.Limits = s.Limits.clone()
 	return s
 }
@@ -115,6 +121,9 @@ func ValidateClient(name string, s ClientSpec) *Error {
 		return refuse("spec.role", "%.40q is not known: use %s, %s or %s", s.Role, ClientRole, ViewerRole, AdminRole)
 	}
 	if field, why := tokensFlaw(s.Tokens); why != "" {
+		return refuse(field, "%s", why)
+	}
+	if field, why := passwordsFlaw(s.Passwords); why != "" {
 		return refuse(field, "%s", why)
 	}
 	if field, why := s.Limits.flaw(); why != "" {

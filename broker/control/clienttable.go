@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/internal/cluster/feature"
 	"weida/internal/varint"
 )
 
@@ -39,7 +40,9 @@ func (t *ClientTable) withKey(fingerprint string) *Client {
 
 func (t *ClientTable) put(c *Client) {
 	insert(&t.byName, c.Metadata.Name, c)
-	insert(&t.byKey, c.Spec.Fingerprint, c)
+	if c.Spec.Fingerprint != "" {
+		insert(&t.byKey, c.Spec.Fingerprint, c)
+	}
 	for _, token := range c.Spec.Tokens {
 		insert(&t.byToken, token.Hash, c)
 	}
@@ -54,9 +57,9 @@ func (t *ClientTable) remove(c *Client) {
 }
 
 // mutate applies a valid mutation that the cluster version allows.
-func (t *ClientTable) mutate(m *Mutation, nodes *nodeTable, h *history) Result {
+func (t *ClientTable) mutate(m *Mutation, clusterVersion uint32, nodes *nodeTable, h *history) Result {
 	old := t.byName[m.Name]
-	if err := t.admit(m, old, nodes); err != nil {
+	if err := t.admit(m, old, clusterVersion, nodes); err != nil {
 		return Result{Client: old.clone(), Err: err}
 	}
 	now, event := old, Deleted
@@ -69,6 +72,10 @@ func (t *ClientTable) mutate(m *Mutation, nodes *nodeTable, h *history) Result {
 			}
 			if spec.Tokens == nil {
 				spec.Tokens = old.Spec.Tokens
+			}
+			keepEnds(spec.Tokens, old.Spec.Tokens)
+			if spec.Passwords == nil {
+				spec.Passwords = old.Spec.Passwords
 			}
 			if spec.Limits == nil {
 				spec.Limits = old.Spec.Limits
@@ -98,7 +105,7 @@ func (t *ClientTable) mutate(m *Mutation, nodes *nodeTable, h *history) Result {
 }
 
 // admit returns why a mutation is refused, or nil. old is the client of that name, or nil.
-func (t *ClientTable) admit(m *Mutation, old *Client, nodes *nodeTable) *Error {
+func (t *ClientTable) admit(m *Mutation, old *Client, clusterVersion uint32, nodes *nodeTable) *Error {
 	refuse := func(r Reason, format string, args ...any) *Error {
 		return &Error{Reason: r, Kind: KindClient, Name: m.Name, Message: fmt.Sprintf(format, args...)}
 	}
@@ -110,9 +117,9 @@ func (t *ClientTable) admit(m *Mutation, old *Client, nodes *nodeTable) *Error {
 		return err
 	}
 	key := m.Client.Fingerprint
-	if key == "" && old == nil {
+	if key == "" && old == nil && clusterVersion < feature.KeylessClients {
 		return invalid(KindClient, m.Name, "spec.fingerprint", "spec.fingerprint is missing, and a new client needs a "+
-			"key; `weida client add` makes one")
+			"key until the cluster has version 10; `weida client add` makes one")
 	}
 	if other := t.withKey(key); other != nil && other != old {
 		return refuse(Exists, "the key %s belongs to client %q; each client needs its own key", key, other.Metadata.Name)
@@ -182,7 +189,7 @@ func (d *decoder) clients(s *State) {
 		}
 		why := ""
 		switch key := c.Spec.Fingerprint; {
-		case key == "" || key != strings.ToLower(key) || s.clients.withKey(key) != nil:
+		case (key == "" && s.ClusterVersion() < feature.KeylessClients) || key != strings.ToLower(key) || s.clients.withKey(key) != nil:
 			why = "fingerprint is empty, not in lower case, or duplicate"
 		case !knownRole(c.Spec.Role):
 			why = "unknown role"

@@ -22,6 +22,8 @@ const tokenHashPrefix = "sha256:"
 type Token struct {
 	Name string `json:"name"`
 	Hash string `json:"hash"` // as HashToken returns it
+	// Expires is the token's end in the form of RFC 3339, or empty. A change that omits it keeps the current end.
+	Expires string `json:"expires,omitempty"`
 }
 
 // HashToken returns the hash of a token. A token has 256 random bits, so it needs no salt and no slow hash.
@@ -46,6 +48,8 @@ func tokensFlaw(tokens []Token) (field, why string) {
 			return field + ".name", "begins with " + TokenPrefix + ", as a token does; a name is not secret, so use another"
 		case !prefixed || len(digits) != 2*sha256.Size || strings.Trim(digits, "0123456789abcdef") != "":
 			return field + ".hash", "is not sha256: and 64 lower-case hexadecimal digits; `weida client token add` makes a token"
+		case !t.hasValidEnd():
+			return field + ".expires", "is not a time such as 2030-01-31T12:00:00Z"
 		case slices.ContainsFunc(tokens[:i], func(o Token) bool { return o.Name == t.Name || o.Hash == t.Hash }):
 			return field, "has the name or the hash of an earlier token"
 		}
@@ -78,7 +82,7 @@ func appendTokens(b []byte, tokens []Token) []byte {
 func (d *decoder) tokens() []Token {
 	tokens := []Token{}
 	for range d.count(2) {
-		tokens = append(tokens, Token{d.text(), d.text()})
+		tokens = append(tokens, Token{Name: d.text(), Hash: d.text()})
 	}
 	return tokens
 }

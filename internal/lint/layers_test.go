@@ -50,6 +50,7 @@ var layerTable = []layer{
 	{"internal/text/shell", "", "", system},
 	{"broker/internal/extension", "internal/varint", "", system},
 	{"internal/protocol/routing", "", "", system},
+	{"internal/protocol/password", "", "", system},
 	{"internal/cluster/placement", "", "", "time" + system},
 	{"internal/host/hugepages", "fsync", "golang.org/x/sys/unix", "os net log"},
 	{"internal/host/cgroup", "fsync", "", system},
@@ -67,7 +68,7 @@ var layerTable = []layer{
 	{
 		"broker/control",
 		"broker/control broker/internal/extension internal/cluster/placement internal/protocol/routing " +
-			"internal/text/duration internal/text/shell internal/varint",
+			"internal/protocol/password internal/text/duration internal/text/shell internal/varint",
 		"", system,
 	},
 	{"internal/cluster/kinds", "broker/control", "", system},
@@ -121,7 +122,13 @@ var layerTable = []layer{
 	},
 	{"broker/internal/amqp/frame", "", "", system},
 	{"broker/internal/amqp/credit", "", "", system + " sync context"},
-	{"broker/internal/access", "broker/endpoint broker/control internal/protocol/routing", "", system},
+	{"broker/internal/passwordcheck", "", "", system},
+	{
+		"broker/internal/access",
+		"broker/endpoint broker/control broker/internal/passwordcheck internal/protocol/password " +
+			"internal/protocol/routing",
+		"", system,
+	},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
 		"broker/internal/amqp/properties",

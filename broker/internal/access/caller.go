@@ -2,7 +2,9 @@ package access
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"weida/broker/endpoint"
 )
@@ -26,25 +28,62 @@ type TokenKeys interface {
 // Caller is the sender of a request, or the client of a connection or stream. The zero value is nobody.
 type Caller struct {
 	Who  Principal // as of the login; it has only a key if that key is unknown
-	Keys Keys      // nil unless a known key or token has logged in
+	Keys Keys      // nil unless a known credential has logged in
 
-	logins    *Logins // set with Keys
-	tokenHash string  // empty unless the caller showed a token
+	logins       *Logins // set with Keys
+	tokenHash    string  // empty unless the caller showed a token
+	passwordHash string  // empty unless the caller showed a password
+	grant        *Grant  // nil unless the caller showed a signed token
+	watched      bool    // see Watched
 }
 
 // Denial says that a credential does not stand for a principal, or no longer does.
 type Denial struct {
 	Why      string
-	BadToken bool // the credential is an unknown token
+	Secret   string // the cause if the caller must not learn it; only for the log
+	BadToken bool   // the credential is a token or a password
+	Expired  bool   // the token has reached its end
+
+	unknown bool // the secret is no token at all, so it may be a password
 }
 
 func (d *Denial) Error() string { return d.Why }
 
-// Principal returns the caller's current rights, or a *Denial if its key or token has been revoked.
+// Explain returns the cause of an error for the log.
+func Explain(err error) string {
+	if d, denied := errors.AsType[*Denial](err); denied && d.Secret != "" {
+		return d.Secret
+	}
+	return err.Error()
+}
+
+// Principal returns the caller's current rights, or a *Denial if its credential has been revoked or has expired.
 func (c Caller) Principal() (Principal, error) {
-	switch {
-	case c.Keys == nil:
+	if c.Keys == nil {
 		return c.Who, nil
+	}
+	who, err := c.lookup()
+	if !who.End.IsZero() && !c.watched && !c.logins.now().Before(who.End) {
+		return Principal{}, &Denial{
+			Why: "the token expired at " + who.End.UTC().Format(time.RFC3339), BadToken: true, Expired: true,
+		}
+	}
+	return who, err
+}
+
+// Watched returns the caller for work that a Watch ends. Its token does not expire, so no step of that work is refused
+// in the moment before the Watch fires.
+func (c Caller) Watched() Caller {
+	c.watched = true
+	return c
+}
+
+func (c *Caller) lookup() (Principal, error) {
+	switch {
+	case c.grant != nil:
+		return c.grant.principal(c.logins.table)
+	case c.passwordHash != "":
+		return c.logins.table.lookupPassword(c.Who.Name, c.passwordHash)
 	case c.tokenHash == "":
 		if who, ok := c.Keys.Lookup(c.Who.Key); ok {
 			return who, nil
@@ -58,7 +97,9 @@ func (c Caller) Principal() (Principal, error) {
 			return who, nil
 		}
 	}
-	return Principal{}, &Denial{Why: "the token is not known here: it was never added, or it was revoked", BadToken: true}
+	return Principal{}, &Denial{
+		Why: "the token is not known here: it was never added, or it was revoked", BadToken: true, unknown: true,
+	}
 }
 
 // Need returns why a principal lacks a permission on the queue or exchange with a name, or nil.

@@ -118,12 +118,16 @@ func (f *Follower) load() {
 // principalOf returns false if the client's fingerprint is malformed, so that no key can match it.
 func principalOf(c *control.Client) (Principal, bool) {
 	key, err := endpoint.ParseFingerprint(c.Spec.Fingerprint)
+	if c.Spec.Fingerprint == "" {
+		key, err = OwnerOf(c.Metadata.Name), nil
+	}
 	return Principal{
 		Key: key, Name: c.Metadata.Name, Role: endpoint.Role(c.Spec.Role), Owner: OwnerOf(c.Metadata.Name),
 		Permissions: Permissions{Publish: c.Spec.Publish, Consume: c.Spec.Consume, Admin: c.Spec.Admin},
 		Exchanges:   Permissions(c.Spec.Exchanges),
 		Limits:      c.Spec.Limits.OrNone(),
 		Tokens:      c.Spec.Tokens,
+		Passwords:   c.Spec.Passwords,
 	}, err == nil
 }
 

@@ -2,11 +2,13 @@ package access
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -18,6 +20,7 @@ const refreshesMax = 16
 // Logins turns credentials into callers, and tells their open requests, connections and streams of a revocation.
 type Logins struct {
 	keys       Keys
+	table      *Table       // nil unless keys are a table or embed one
 	refreshing atomic.Int64 // the requests that wait in Keys.Refresh
 
 	mu      sync.Mutex
@@ -26,7 +29,13 @@ type Logins struct {
 }
 
 // NewLogins returns the logins to a set of keys. It has a goroutine only while a caller is watched.
-func NewLogins(keys Keys) *Logins { return &Logins{keys: keys, reviews: make(map[*func()]struct{})} }
+func NewLogins(keys Keys) *Logins {
+	l := &Logins{keys: keys, reviews: make(map[*func()]struct{})}
+	if embedder, ok := keys.(interface{ self() *Table }); ok {
+		l.table = embedder.self()
+	}
+	return l
+}
 
 // Credential is what a caller shows: a key that its connection has proved, or else a token.
 type Credential struct {
@@ -41,19 +50,48 @@ func (l *Logins) Check(ctx context.Context, credential Credential) (Caller, erro
 	if l.awaitsRestore(ctx, credential) {
 		return Caller{Who: c.Who}, ErrRestoring
 	}
-	if credential.Key == (endpoint.Fingerprint{}) {
-		c.tokenHash = control.HashToken(strings.TrimSpace(credential.Token))
-	}
-	who, err := c.Principal()
+	known, err := l.identify(ctx, credential)
 	if err != nil {
 		l.refresh(ctx)
-		who, err = c.Principal()
+		known, err = l.identify(ctx, credential)
 	}
 	if err != nil {
 		return Caller{Who: c.Who}, err
 	}
-	c.Who = who
+	return known, nil
+}
+
+// identify is Check with what this node knows now.
+func (l *Logins) identify(ctx context.Context, credential Credential) (c Caller, err error) {
+	c = l.Holder(Principal{Key: credential.Key})
+	token := strings.TrimSpace(credential.Token)
+	if credential.Key == (endpoint.Fingerprint{}) {
+		c.tokenHash = control.HashToken(token)
+	}
+	c.Who, err = c.Principal()
+	if d, denied := errors.AsType[*Denial](err); !denied || !d.unknown || l.table == nil || l.table.Issuers == nil {
+		return c, err
+	}
+	grant, refusal := l.table.Issuers.Verify(ctx, token)
+	if grant == nil && refusal == nil {
+		return c, err
+	}
+	if refusal == nil {
+		c.tokenHash, c.grant = "", grant
+		c.Who, refusal = c.Principal()
+	}
+	if refusal != nil {
+		return c, &Denial{Why: "the token is refused; the node's log says why", Secret: Explain(refusal), BadToken: true}
+	}
 	return c, nil
+}
+
+// now returns the time by which tokens expire.
+func (l *Logins) now() time.Time {
+	if l == nil || l.table == nil {
+		return time.Now()
+	}
+	return l.table.Now()
 }
 
 // Holder returns the caller of a principal that was looked up by its key.
@@ -78,16 +116,22 @@ func (l *Logins) refresh(ctx context.Context) {
 	}
 }
 
-// Watch calls end once, as soon as a caller's credential is revoked or check refuses its current rights. That may be
-// before Watch returns. end gets the *Denial or the error of check, and must not wait. A call of it may still be under
-// way when stop returns.
+// Watch calls end once, as soon as a caller's credential is revoked or expires, or check refuses its current rights.
+// That may be before Watch returns. end gets the *Denial or the error of check, and must not wait. A call of it may
+// still be under way when stop returns.
 func Watch(c Caller, check func(Principal) error, end func(error)) (stop func()) {
 	if c.logins == nil { // its rights never change
 		return func() {}
 	}
+	c.watched = false
 	var ended atomic.Bool
-	review := func() {
+	var expiry alarm
+	var review func()
+	review = func() {
 		who, err := c.Principal()
+		if !who.End.IsZero() {
+			expiry.ringWithin(who.End.Sub(c.logins.now()), review)
+		}
 		if err == nil {
 			err = check(who)
 		}
@@ -99,6 +143,7 @@ func Watch(c Caller, check func(Principal) error, end func(error)) (stop func())
 	review() // the keys may have changed since the login
 	return func() {
 		ended.Store(true)
+		expiry.stop()
 		remove()
 	}
 }

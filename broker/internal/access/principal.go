@@ -4,6 +4,7 @@ package access
 
 import (
 	"fmt"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -30,8 +31,9 @@ type Permissions struct {
 
 // Principal is the holder of a key, with its rights. The zero value may do nothing. Its lists must not be changed.
 type Principal struct {
-	Key  endpoint.Fingerprint // zero on the loopback port
-	Name string               // of the Client resource; empty for a key of the trust list
+	// Key is zero on the loopback port. A Client resource without a key has its Owner here, which equals no key.
+	Key  endpoint.Fingerprint
+	Name string // of the Client resource; empty for a key of the trust list
 	Role endpoint.Role
 	// Owner is the identity that producer ids are bound to. For a Client resource it stays the same when the key is
 	// rotated. For a key of the trust list it is the key.
@@ -46,6 +48,13 @@ type Principal struct {
 	Tokens []control.Token
 	// Token is the name of the token that the principal was looked up by, or "".
 	Token string
+	// Passwords are those of a Client resource. ByPassword says that the principal has shown one.
+	Passwords  []control.Password
+	ByPassword bool
+	// Subject is the holder of the signed token that the principal has shown, or "".
+	Subject string
+	// End is when the token that the principal has shown expires. It is zero if that never happens.
+	End time.Time
 }
 
 // Loopback returns the principal of a request on the loopback admin port.
@@ -102,6 +111,12 @@ func (p Principal) String() string {
 	switch {
 	case p.Token != "":
 		return fmt.Sprintf("client %s (token %s)", p.Name, p.Token)
+	case p.Subject != "":
+		return fmt.Sprintf("client %s (subject %q)", p.Name, p.Subject)
+	case p.ByPassword:
+		return fmt.Sprintf("client %s (password)", p.Name)
+	case p.Name != "" && p.Key == p.Owner:
+		return "client " + p.Name
 	case p.Name != "":
 		return fmt.Sprintf("client %s (%v)", p.Name, p.Key)
 	case p.Key != endpoint.Fingerprint{}:

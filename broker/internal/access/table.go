@@ -3,10 +3,14 @@ package access
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/passwordcheck"
 	"weida/internal/host/wait"
+	"weida/internal/protocol/password"
 )
 
 // Table finds the principal of a key on one node. Its methods may be called from any goroutine.
@@ -14,10 +18,17 @@ type Table struct {
 	// Connectors is the key of the trust list that may publish to every exchange. Only an admin can create a connector,
 	// and it stops when its creator loses that role. The field is set before the first lookup.
 	Connectors endpoint.Fingerprint
+	// Now returns the cluster's time of day, by which tokens expire. The field is set before the first lookup.
+	Now func() time.Time
+	// Issuers verify signed tokens, unless it is nil. The field is set before the first login.
+	Issuers Issuers
 
 	trust    *endpoint.Trust
 	clients  atomic.Pointer[clientSet]
 	follower *Follower // nil if no registry fills the table
+
+	replacing sync.Mutex // held while clients is replaced
+	passwords *passwordcheck.Checker
 
 	restoring atomic.Bool // see Restoring
 }
@@ -26,19 +37,23 @@ type Table struct {
 type clientSet struct {
 	byKey    map[endpoint.Fingerprint]Principal
 	byOwner  map[endpoint.Fingerprint]endpoint.Fingerprint // the keys
+	byName   map[string]endpoint.Fingerprint               // the keys
 	byToken  map[string]tokenHolder                        // by hash
 	replaced chan struct{}                                 // closed when another set has taken its place
+
+	hasPasswords bool
 }
 
-// tokenHolder is the client that has a token, and the token's name.
+// tokenHolder is the client that has a token, and the token's name and end.
 type tokenHolder struct {
 	key  endpoint.Fingerprint
 	name string
+	end  time.Time
 }
 
 // NewTable returns a table of the keys in a trust list.
 func NewTable(trust *endpoint.Trust) *Table {
-	t := &Table{trust: trust}
+	t := &Table{Now: time.Now, trust: trust, passwords: passwordcheck.New(password.Matches)}
 	t.clients.Store(&clientSet{replaced: make(chan struct{})})
 	return t
 }
@@ -48,13 +63,50 @@ func (t *Table) SetClients(clients []Principal) {
 	set := &clientSet{byKey: make(map[endpoint.Fingerprint]Principal, len(clients)), replaced: make(chan struct{})}
 	set.byToken = make(map[string]tokenHolder)
 	set.byOwner = make(map[endpoint.Fingerprint]endpoint.Fingerprint, len(clients))
+	set.byName = make(map[string]endpoint.Fingerprint, len(clients))
+	hashes := make(map[string]bool)
 	for _, p := range clients {
-		set.byKey[p.Key], set.byOwner[p.Owner] = p, p.Key
+		set.byOwner[p.Owner] = p.Key
+	}
+	for _, p := range clients {
+		if _, taken := set.byOwner[p.Key]; taken && p.Key != p.Owner { // its fingerprint is another client's identity
+			set.byOwner[p.Owner] = endpoint.Fingerprint{}
+			continue
+		}
+		set.byKey[p.Key], set.byName[p.Name] = p, p.Key
+		for _, stored := range p.Passwords {
+			hashes[stored.Hash] = true
+		}
 		for _, token := range p.Tokens {
-			set.byToken[token.Hash] = tokenHolder{p.Key, token.Name}
+			set.byToken[token.Hash] = tokenHolder{p.Key, token.Name, token.End()}
 		}
 	}
+	set.hasPasswords = len(hashes) > 0
+	t.replacing.Lock()
+	defer t.replacing.Unlock()
 	close(t.clients.Swap(set).replaced)
+	t.passwords.Retain(hashes)
+}
+
+// Notify has every watched caller reviewed, as a change of the clients does.
+func (t *Table) Notify() {
+	t.replacing.Lock()
+	defer t.replacing.Unlock()
+	set := *t.clients.Load()
+	set.replaced = make(chan struct{})
+	close(t.clients.Swap(&set).replaced)
+}
+
+// self lets Logins find the table in Keys that embed it.
+func (t *Table) self() *Table { return t }
+
+// lookupName returns the principal of the Client resource with a name, or false if there is none.
+func (t *Table) lookupName(name string) (Principal, bool) {
+	set := t.clients.Load()
+	if key, ok := set.byName[name]; ok {
+		return set.byKey[key], true
+	}
+	return Principal{}, false
 }
 
 // Lookup returns the principal of a key, or false if the key is unknown. The trust list takes precedence over the
@@ -84,7 +136,8 @@ func (t *Table) LookupOwner(owner endpoint.Fingerprint) Principal {
 	return Principal{}
 }
 
-// LookupToken returns the principal of the token with a hash, or false if there is none. It never waits.
+// LookupToken returns the principal of the token with a hash, or false if there is none. The token may have expired.
+// LookupToken never waits.
 func (t *Table) LookupToken(hash string) (Principal, bool) {
 	set := t.clients.Load()
 	holder, ok := set.byToken[hash]
@@ -92,7 +145,7 @@ func (t *Table) LookupToken(hash string) (Principal, bool) {
 		return Principal{}, false
 	}
 	p := set.byKey[holder.key]
-	p.Token = holder.name
+	p.Token, p.End = holder.name, holder.end
 	return p, true
 }
 

@@ -71,9 +71,12 @@ func (c *connection) authenticate(ctx context.Context, password string) (access.
 		return access.Caller{}, frame.ConnectionError(frame.ConnectionForced, "%v", access.ErrStarting)
 	}
 	caller, err := c.server.o.Login(ctx, c.remoteAddr(), c.user, password)
+	if errors.Is(err, access.ErrBusy) {
+		return caller, frame.ConnectionError(frame.ConnectionForced, "%v", err)
+	}
 	if err != nil {
-		return caller, refuseLogin("the login is refused: the user is a client's name, and the password is one of its " +
-			"tokens; `weida client token add` makes one")
+		return caller, refuseLogin("the login is refused: the user is a client's name, and the password is its password " +
+			"or one of its tokens; `weida client token add` makes one")
 	}
 	return caller, nil
 }
@@ -95,7 +98,7 @@ func (c *connection) updateSecret(m *frame.ConnectionUpdateSecret) error {
 // caller returns the client with its latest token. It is the zero value before the login.
 func (c *connection) caller() access.Caller {
 	if caller := c.loggedIn.Load(); caller != nil {
-		return *caller
+		return caller.Watched()
 	}
 	return access.Caller{}
 }
@@ -113,6 +116,9 @@ func (c *connection) key() endpoint.Fingerprint {
 func (c *connection) watchLogin() {
 	latest := c.loggedIn.Load()
 	errRevoked := frame.ConnectionError(frame.ConnectionForced, "the token was revoked")
+	if latest.Who.ByPassword {
+		errRevoked = frame.ConnectionError(frame.ConnectionForced, "the password was changed or revoked")
+	}
 	c.unwatchLogin()
 	c.unwatchLogin = access.Watch(*latest, func(who access.Principal) error {
 		switch {
@@ -123,7 +129,11 @@ func (c *connection) watchLogin() {
 		}
 		return nil
 	}, func(err error) {
-		if errors.As(err, new(*access.Denial)) {
+		switch denial, denied := errors.AsType[*access.Denial](err); {
+		case denied && denial.Expired:
+			c.draining.Store(true) // its messages return, and use no attempt
+			err = frame.ConnectionError(frame.ConnectionForced, "%v", denial)
+		case denied:
 			err = errRevoked
 		}
 		c.fail(err)

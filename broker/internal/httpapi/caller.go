@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -10,8 +11,8 @@ import (
 	"weida/broker/wire"
 )
 
-// Identify returns the holder of the key that a request's TLS connection has proved, or else of the token in its
-// Authorization header. No other part of a request can carry a token, because URLs are logged.
+// Identify returns the holder of the key that a request's TLS connection has proved, or else of the token or the
+// Basic login in its Authorization header. No other part of a request can carry a secret, because URLs are logged.
 func Identify(r *http.Request, logins *access.Logins) (access.Caller, error) {
 	if c, ok := InProcessCaller(r); ok {
 		return c, nil
@@ -24,6 +25,8 @@ func Identify(r *http.Request, logins *access.Logins) (access.Caller, error) {
 	case len(values) == 0 && !OnHTTPS(r):
 		return access.Caller{}, NotAllowed("no key was shown: use a context file, send its key as a TLS client " +
 			"certificate, or send a token in the header Authorization: Bearer TOKEN")
+	case len(values) == 1 && strings.EqualFold(scheme, "Basic"):
+		return loginBasic(r, logins)
 	case len(values) > 1 || !strings.EqualFold(scheme, "Bearer"):
 		return access.Caller{}, Refuse(http.StatusUnauthorized, wire.NotAllowed,
 			"send one header Authorization: Bearer TOKEN")
@@ -32,21 +35,34 @@ func Identify(r *http.Request, logins *access.Logins) (access.Caller, error) {
 	return c, refuseDenial(err)
 }
 
-// IdentifyBasic returns the client whose name and token are the Basic login of a request to the https or the loopback
+// IdentifyBasic returns the client whose name and secret are the Basic login of a request to the https or the loopback
 // port. On the latter, where everybody is an admin anyway, it also accepts RabbitMQ's default login.
 func IdentifyBasic(r *http.Request, logins *access.Logins) (access.Caller, error) {
-	name, token, given := r.BasicAuth()
-	if !OnHTTPS(r) && name == "guest" && token == "guest" {
+	name, secret, _ := r.BasicAuth()
+	if !OnHTTPS(r) && name == "guest" && secret == "guest" {
 		return access.Caller{Who: access.Loopback()}, nil
 	}
-	if given {
-		c, err := logins.Check(r.Context(), access.Credential{Token: token})
-		if err == nil && c.Who.Name == name || errors.Is(err, access.ErrRestoring) {
-			return c, refuseDenial(err)
-		}
+	return loginBasic(r, logins)
+}
+
+// loginBasic gives every wrong login the same answer.
+func loginBasic(r *http.Request, logins *access.Logins) (access.Caller, error) {
+	name, secret, given := r.BasicAuth()
+	if !given {
+		return access.Caller{}, refuseBasic("")
 	}
-	return access.Caller{}, Refuse(http.StatusUnauthorized, wire.NotAllowed, "log in with Basic authentication: the "+
-		"user is a client's name, and the password is one of its tokens; `weida client token add` makes one")
+	c, err := logins.Login(r.Context(), r.RemoteAddr, name, secret)
+	if !errors.As(err, new(*access.Denial)) {
+		return c, refuseDenial(err)
+	}
+	return access.Caller{}, refuseBasic(fmt.Sprintf("user %.128q: %s", name, access.Explain(err)))
+}
+
+func refuseBasic(cause string) *Refusal {
+	no := Refuse(http.StatusUnauthorized, wire.NotAllowed, "log in with Basic authentication: the user is a client's "+
+		"name, and the password is its password or one of its tokens; `weida client token add` makes one")
+	no.Logged = cause
+	return no
 }
 
 // Principal returns the caller's current rights, or a *Refusal if its key or token has been revoked.
@@ -66,12 +82,14 @@ func (c *Call) Authorize(n Need, name string) error {
 // refuseDenial converts an *access.Denial into a *Refusal, and returns any other error as it is.
 func refuseDenial(err error) error {
 	switch d, denied := errors.AsType[*access.Denial](err); {
-	case errors.Is(err, access.ErrRestoring):
+	case errors.Is(err, access.ErrRestoring), errors.Is(err, access.ErrBusy):
 		return Refuse(http.StatusServiceUnavailable, wire.NotReady, "%v", err)
 	case !denied:
 		return err
 	case d.BadToken:
-		return Refuse(http.StatusUnauthorized, wire.NotAllowed, "%s", d.Why)
+		no := Refuse(http.StatusUnauthorized, wire.NotAllowed, "%s", d.Why)
+		no.Logged = d.Secret
+		return no
 	default:
 		return NotAllowed("%s", d.Why)
 	}

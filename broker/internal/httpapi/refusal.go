@@ -15,6 +15,7 @@ type Refusal struct {
 	Status int
 	Code   wire.Code
 	Detail string
+	Logged string // what the audit log has in place of Detail, unless it is empty
 	Field  string
 	Cause  status.Cause
 	Allow  string // of 405

@@ -143,6 +143,12 @@ const (
 	LongAcceptDelays = 10
 	// MissedCopies lets a node report that it has left out an exclusive queue whose node seemed to be down.
 	MissedCopies = 10
+	// KeylessClients lets a client have no key.
+	KeylessClients = 10
+	// Passwords lets a client have passwords.
+	Passwords = 10
+	// TokenEnds lets a token expire.
+	TokenEnds = 10
 	// ClientLimits lets a client have limits on its connections, its consumers and its rates.
 	ClientLimits = 10
 )

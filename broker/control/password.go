@@ -1,0 +1,54 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/password"
+	"weida/internal/varint"
+)
+
+// passwordsMax lets a new password overlap with the former one. A wrong login costs a slow hash for each.
+const passwordsMax = 2
+
+// Password lets its holder log in with a client's name. The registry has only its salted, slow hash.
+type Password struct {
+	Hash string `json:"hash"`
+}
+
+// passwordsField is set in a command that revokes the passwords, too.
+var passwordsField = specField[ClientSpec]{
+	tag:   110,
+	needs: needsIf("spec.passwords", feature.Passwords, func(s *ClientSpec) bool { return s.Passwords != nil }),
+	append: func(b []byte, s *ClientSpec) []byte {
+		b = varint.Append(b, uint64(len(s.Passwords)))
+		for _, p := range s.Passwords {
+			b = appendText(b, p.Hash)
+		}
+		return b
+	},
+	read: func(d *decoder, s *ClientSpec) {
+		s.Passwords = []Password{}
+		for range d.count(1) {
+			s.Passwords = append(s.Passwords, Password{d.text()})
+		}
+	},
+}
+
+// passwordsFlaw returns the first invalid field of a list of passwords, or "". It never repeats a hash.
+func passwordsFlaw(passwords []Password) (field, why string) {
+	if len(passwords) > passwordsMax {
+		return "spec.passwords", fmt.Sprintf("is too long: a client may have %d passwords", passwordsMax)
+	}
+	for i, p := range passwords {
+		field := fmt.Sprintf("spec.passwords[%d].hash", i)
+		if err := password.Validate(p.Hash); err != nil {
+			return field, err.Error() + "; `weida client password set` makes one"
+		}
+		if slices.Contains(passwords[:i], p) {
+			return field, "repeats an earlier hash"
+		}
+	}
+	return "", ""
+}

@@ -1,0 +1,144 @@
+// Package password makes and checks the stored hashes of passwords that people have chosen.
+//
+// A hash is KIND$220000$SALT$KEY. SALT has 16 bytes and KEY has 32, both in base64 without padding. KEY comes from
+// PBKDF2 with HMAC-SHA-512. All hashes have the same number of iterations, so that every check takes the same time.
+package password
+
+import (
+	"crypto/pbkdf2"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/sha512"
+	"crypto/subtle"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// LengthMax limits a chosen password, in bytes.
+const LengthMax = 1024
+
+const (
+	iterations     = 220_000
+	saltSize       = 16
+	keySize        = 32
+	rabbitSaltSize = 4
+)
+
+// Kind says what the input of PBKDF2 is.
+type Kind string
+
+// The kinds. The input of the last two is RabbitMQ's digest of the salt's first four bytes and the password.
+const (
+	Chosen       Kind = "pbkdf2-sha512"
+	RabbitSHA256 Kind = "pbkdf2-sha512-rabbitmq-sha256"
+	RabbitSHA512 Kind = "pbkdf2-sha512-rabbitmq-sha512"
+)
+
+var encoding = base64.RawStdEncoding
+
+// Check returns why a text cannot be chosen as a password, or nil. The error does not repeat the text.
+func Check(password string) error {
+	switch {
+	case password == "":
+		return errors.New("the password is empty")
+	case len(password) > LengthMax:
+		return fmt.Errorf("the password is longer than %d bytes", LengthMax)
+	case !utf8.ValidString(password):
+		return errors.New("the password is not UTF-8")
+	case strings.ContainsFunc(password, unicode.IsControl):
+		return errors.New("the password has a line break or another control character")
+	}
+	return nil
+}
+
+// Hash returns the hash of a password with a new salt, or the error of Check. It is slow.
+func Hash(password string) (string, error) {
+	if err := Check(password); err != nil {
+		return "", err
+	}
+	salt := make([]byte, saltSize)
+	_, _ = rand.Read(salt) // it never fails
+	return derive(Chosen, salt, password)
+}
+
+// Wrap returns the hash that admits the password of a user's password_hash in RabbitMQ's definitions. The same
+// arguments give the same hash, so a repeated import changes nothing. It is slow.
+func Wrap(kind Kind, user, rabbitHash string) (string, error) {
+	raw, err := base64.StdEncoding.DecodeString(rabbitHash)
+	if size := rabbitSaltSize + len(kind.input(make([]byte, saltSize), "")); err != nil || len(raw) != size {
+		return "", fmt.Errorf("the hash is not %d bytes in base64", size)
+	}
+	name := sha256.Sum256([]byte("weida password\n" + user))
+	salt := slices.Concat(raw[:rabbitSaltSize], name[:saltSize-rabbitSaltSize])
+	return derive(kind, salt, string(raw[rabbitSaltSize:]))
+}
+
+// Matches reports whether a hash is that of a password. It is slow.
+func Matches(hash, password string) bool {
+	kind, salt, err := parse(hash)
+	if err != nil || strings.Contains(password, "\x00") { // HMAC ignores zeros at the end of its key
+		return false
+	}
+	again, err := derive(kind, salt, kind.input(salt, password))
+	return err == nil && subtle.ConstantTimeCompare([]byte(again), []byte(hash)) == 1
+}
+
+// Validate returns why a text is no hash, or nil. The error does not repeat the text, which may be a password.
+func Validate(hash string) error {
+	_, _, err := parse(hash)
+	return err
+}
+
+// input returns what PBKDF2 gets in place of a password.
+func (k Kind) input(salt []byte, password string) string {
+	salted := slices.Concat(salt[:rabbitSaltSize], []byte(password))
+	switch k {
+	case RabbitSHA256:
+		sum := sha256.Sum256(salted)
+		return string(sum[:])
+	case RabbitSHA512:
+		sum := sha512.Sum512(salted)
+		return string(sum[:])
+	default:
+		return password
+	}
+}
+
+func derive(kind Kind, salt []byte, input string) (string, error) {
+	key, err := pbkdf2.Key(sha512.New, input, salt, iterations, keySize)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s$%d$%s$%s", kind, iterations, encoding.EncodeToString(salt), encoding.EncodeToString(key)), nil
+}
+
+func parse(hash string) (_ Kind, salt []byte, _ error) {
+	parts := strings.Split(hash, "$")
+	kind := Kind(parts[0])
+	if kind != Chosen && kind != RabbitSHA256 && kind != RabbitSHA512 {
+		return "", nil, fmt.Errorf("is of an unknown kind: a hash begins with %s$", Chosen)
+	}
+	if len(parts) != 4 || parts[1] != strconv.Itoa(iterations) {
+		return "", nil, fmt.Errorf("does not have the form %s$%d$SALT$KEY", kind, iterations)
+	}
+	salt, key := decode(parts[2]), decode(parts[3])
+	if len(salt) != saltSize || len(key) != keySize {
+		return "", nil, fmt.Errorf("needs a salt of %d bytes and a key of %d, in base64 without padding", saltSize, keySize)
+	}
+	return kind, salt, nil
+}
+
+// decode returns nil unless a text is the only spelling of its bytes.
+func decode(text string) []byte {
+	b, err := encoding.DecodeString(text)
+	if err != nil || encoding.EncodeToString(b) != text {
+		return nil
+	}
+	return b
+}
