@@ -15,6 +15,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp"
+	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/exchange"
@@ -36,6 +37,7 @@ type Node struct {
 	memory   memory.Budget
 	cluster  *cluster.Manager
 	access   *access.Table
+	limits   *clientlimit.Table
 	clients  *session.Server
 	router   *exchange.Router
 	stopping atomic.Bool
@@ -120,6 +122,7 @@ func (n *Node) open() (err error) {
 	if n.cluster.ID().Restored() {
 		n.access.AwaitRestore()
 	}
+	n.limits = newClientLimits(n.access)
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
 	n.router = n.newRouter()
@@ -145,6 +148,7 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster.Start(n.listener)
 	n.cluster.Go(follower.Run)
+	n.cluster.Go(func(ctx context.Context) { n.limits.Follow(ctx, n.access.Changed) })
 	n.ops.Start()
 	if n.https.source != nil {
 		n.cluster.Go(func(ctx context.Context) { n.https.follow(ctx, c.Log, n.ops.Address) })
@@ -171,7 +175,7 @@ func (n *Node) operationsConfig() operations.Config {
 		},
 		Cluster: n.cluster, Host: n.storage.host, Flusher: n.storage.flusher, Store: n.storage.store, Router: n.router,
 		Clients: n.clients, Access: n.access, Latency: &n.latency, LogDropped: n.log.handler.Dropped,
-		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate,
+		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate, Limits: n.limits,
 	}
 }
 
@@ -180,6 +184,7 @@ func (n *Node) sessionOptions() session.Options {
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
 		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
+		Limits:   n.limits,
 		DiskBusy: func() bool { return n.storage.host.DiskBusy() && !n.stopping.Load() },
 	}
 	if n.cluster.Peers != nil {
@@ -224,6 +229,7 @@ const (
 // the logs are flushed, and the directory is marked clean.
 func (n *Node) Close() error {
 	defer n.log.close()
+	n.limits.LiftRates()
 	n.handOver()
 	err := n.amqp.Close()
 	for _, q := range n.cluster.Queues.All() {
@@ -250,6 +256,7 @@ func (n *Node) leaveBeforeRemoval(ctx context.Context) {
 		return
 	}
 	n.c.Log.Info("this node is being removed; it waits for open AMQP deliveries, and sends its clients to other nodes")
+	n.limits.LiftRates()
 	var closing sync.WaitGroup
 	closing.Go(func() { _ = n.amqp.Close() }) // Close returns the error
 	n.ports.messages.Drain(drainTimeout)

@@ -42,7 +42,7 @@ func (n *Node) dialAs(ctx context.Context, key endpoint.Fingerprint) (*client.Cl
 func (n *Node) newGateway() *gateway.Gateway {
 	setUp := n.newSetUpWait()
 	return gateway.New(gateway.Options{
-		Running: n.clients.Context(), Memory: n.memory,
+		Running: n.clients.Context(), Memory: n.memory, Limits: n.limits, MessageMax: n.c.MessageMax,
 		CheckVersion: func(ctx context.Context) *wire.Error {
 			if !setUp.await(ctx) {
 				return &wire.Error{Code: wire.Stopping}

@@ -129,6 +129,7 @@ var layerTable = []layer{
 			"internal/protocol/routing",
 		"", system,
 	},
+	{"broker/internal/clientlimit", "broker/control internal/admin/status", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
 		"broker/internal/amqp/properties",
@@ -159,7 +160,7 @@ var layerTable = []layer{
 			"broker/internal/bodystream broker/internal/channel broker/internal/exchange broker/internal/liveness " +
 			"broker/internal/memconn broker/internal/transport broker/queue broker/wire fsync internal/admin/status " +
 			"internal/host/memory internal/protocol/compression internal/protocol/copies internal/protocol/deaths " +
-			"raftstore segment wal",
+			"broker/internal/clientlimit raftstore segment wal",
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
@@ -176,7 +177,8 @@ var layerTable = []layer{
 	{
 		"broker/internal/httpmsg",
 		"broker/client broker/control broker/endpoint broker/internal/gateway broker/internal/httpapi " +
-			"broker/internal/transport broker/wire internal/admin/pubresult internal/admin/status internal/host/memory",
+			"broker/internal/transport broker/wire internal/admin/pubresult internal/admin/status internal/host/memory " +
+			"broker/internal/clientlimit",
 		"github.com/go-json-experiment/json", "syscall",
 	},
 	{

@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/declare"
 	"weida/internal/host/slowlock"
 )
@@ -40,7 +41,8 @@ type connection struct {
 	secure     bool
 	user       string // the name that the client logged in with
 	account    *account
-	client     *client.Client // the account's
+	limits     *clientlimit.Account // nil unless the connection counts against a Client resource
+	client     *client.Client       // the account's
 	vhost      string
 	prefix     string // of the names of queues and exchanges: "" or the virtual host and a slash
 	frameMax   int
@@ -310,6 +312,7 @@ func (c *connection) end() {
 	c.endDeclaring()
 	c.server.remove(c)
 	c.server.accounts.release(c.account)
+	c.limits.RemoveConnection()
 }
 
 // stop ends the connection because the node stops. No more frames are handled, the confirms are sent, and the

@@ -132,6 +132,7 @@ func (con *consuming) index(s *subscription) {
 // unindex undoes index, except for byID.
 func (con *consuming) unindex(s *subscription) {
 	delete(con.byTag, s.tag)
+	con.conn.limits.RemoveConsumer()
 	con.conn.settlers.remove(s)
 	if use := con.conn.privateUse[s.uid]; use.consumers > 1 {
 		con.conn.privateUse[s.uid] = queueUse{consumers: use.consumers - 1}

@@ -24,6 +24,18 @@ func (ch *channel) basicConsume(m *frame.BasicConsume) error {
 	if tag := m.ConsumerTag; ch.consuming.byTag[tag] != nil || ch.reading.byTag[tag] != nil || ch.requesting.has(tag) {
 		return frame.ConnectionError(frame.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 	}
+	if err := ch.conn.countConsumer(); err != nil {
+		return err
+	}
+	err = ch.beginConsumer(m, priority)
+	if err != nil {
+		ch.conn.limits.RemoveConsumer()
+	}
+	return err
+}
+
+// beginConsumer lists a consumer unless it fails. The part that unlists it removes it from the client's limits.
+func (ch *channel) beginConsumer(m *frame.BasicConsume, priority int32) error {
 	defer ch.consuming.step(credit.CountTaken{})
 	if m.Queue == replyToName {
 		return ch.requesting.consume(m, &ch.consuming)

@@ -159,6 +159,9 @@ func (c *connection) open(ctx context.Context, vhost string) (err error) {
 	if c.account, err = c.server.accounts.acquire(ctx, c.key()); err != nil {
 		return err
 	}
+	if err := c.countConnection(); err != nil {
+		return err
+	}
 	c.client = c.account.client
 	c.in.SetLimit(c.frameMax)
 	c.out.frameMax = c.frameMax

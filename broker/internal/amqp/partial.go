@@ -47,6 +47,9 @@ func (pub *publishing) receiveHeader(payload []byte) error {
 		return frame.ChannelError(frame.PreconditionFailed, "the body has %d bytes, and the limit over AMQP is %d",
 			h.BodySize, BodyMax)
 	}
+	if err := pub.awaitRates(int(h.BodySize) + len(h.Properties)); err != nil {
+		return err
+	}
 	// The properties are later in memory as headers too; see publication.cost.
 	if err := pub.countPartial(publicationOverhead + 2*len(h.Properties) + min(int(h.BodySize), bodyStart)); err != nil {
 		return err

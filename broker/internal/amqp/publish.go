@@ -56,6 +56,7 @@ func (pub *publishing) sendToQueues(p *publication) {
 		return
 	}
 	if p.copyBytes = p.routed.CopyBytes(); p.copyBytes > 0 {
+		pub.countCopies(p)
 		pub.conn.addUnanswered(p.copyBytes)
 	}
 	p.routed.Send(p.body, p.answer)

@@ -40,7 +40,10 @@ func (rd *reading) readerFailed(r *reader, cause error) {
 func (rd *reading) unlistReader(r *reader) (closes bool) {
 	rd.mu.Lock()
 	defer rd.mu.Unlock()
-	delete(rd.byTag, r.tag)
+	if rd.byTag[r.tag] == r {
+		delete(rd.byTag, r.tag)
+		rd.conn.limits.RemoveConsumer()
+	}
 	r.halt(nil)
 	return r.named == nil || r.open == 0
 }
@@ -87,6 +90,7 @@ func (rd *reading) end() {
 	ctx, cancel := context.WithTimeout(rd.conn.ctx, replyDelayMax)
 	defer cancel()
 	for _, r := range rd.allReaders() {
+		rd.unlistReader(r)
 		awaitBriefly(ctx, r.closed)
 	}
 }

@@ -134,6 +134,7 @@ func (rq *requesting) consume(m *frame.BasicConsume, queues *consuming) error {
 func (rq *requesting) end() {
 	if k := rq.requester; k != nil {
 		rq.conn.server.replies.remove(k)
+		rq.conn.limits.RemoveConsumer()
 		k.cancel()
 		rq.mu.Lock()
 		defer rq.mu.Unlock()

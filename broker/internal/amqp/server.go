@@ -25,6 +25,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
+	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
@@ -55,6 +56,8 @@ type Options struct {
 	AuditDenial func(caller access.Caller, from, method, why string)
 	// Access has the clients' current rights.
 	Access *access.Table
+	// Limits has the limits of the clients. It may be nil.
+	Limits *clientlimit.Table
 	// Dial returns a client that acts for the holder of a key.
 	Dial func(context.Context, endpoint.Fingerprint) (*client.Client, error)
 	// CheckVersion returns why the cluster cannot serve AMQP yet, or nil. It may wait briefly.

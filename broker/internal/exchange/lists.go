@@ -37,3 +37,6 @@ func (l *Lists) Share(m *Message) int64 {
 
 // CopyBytes returns the memory that a routed message takes for its queues beyond the first, until it has its results.
 func (m *Message) CopyBytes() int64 { return int64(len(m.queues)-1) * copyOverhead }
+
+// Copies returns the number of the message's queues.
+func (m *Message) Copies() int { return len(m.queues) }

@@ -13,6 +13,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
+	"weida/broker/internal/clientlimit"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
 	"weida/internal/protocol/retry"
@@ -34,7 +35,7 @@ const (
 	connectionUploadsMax = endpoint.BodyStreamsMax / 2
 )
 
-// Options connect a Gateway to its node. All but Memory are required.
+// Options connect a Gateway to its node. All but Memory, Limits and MessageMax are required.
 type Options struct {
 	// Dial returns a client that acts for the holder of a key. The zero key is the caller on the keyless port.
 	Dial func(context.Context, endpoint.Fingerprint) (*client.Client, error)
@@ -44,6 +45,10 @@ type Options struct {
 	Running context.Context
 	// Memory bounds the buffers that idle producers keep from earlier requests, and the messages of all requests.
 	Memory memory.Budget
+	// Limits has the limits of the callers.
+	Limits *clientlimit.Table
+	// MessageMax is the node's limit on a body, in bytes.
+	MessageMax int64
 }
 
 // Gateway publishes, receives, settles and peeks for many callers at a time.
@@ -80,6 +85,12 @@ func (g *Gateway) CheckVersion(ctx context.Context) *wire.Error { return g.o.Che
 
 // Memory returns the node's memory budget.
 func (g *Gateway) Memory() memory.Budget { return g.o.Memory }
+
+// Limits returns the limits of the callers. The routes apply them.
+func (g *Gateway) Limits() *clientlimit.Table { return g.o.Limits }
+
+// MessageMax returns the node's limit on a body, in bytes.
+func (g *Gateway) MessageMax() int64 { return g.o.MessageMax }
 
 // OnStop calls f in its own goroutine when the node begins to stop, unless cancel was called before.
 func (g *Gateway) OnStop(f func()) (cancel func() bool) { return context.AfterFunc(g.o.Running, f) }

@@ -84,7 +84,10 @@ func (x *call) publishBatch() error {
 			return inItem(no, fmt.Sprintf("messages[%d]", i))
 		}
 	}
-	results := x.gateway.Publish(x.Context(), x.Caller.Who.Key, r)
+	results, err := x.publishWithinRates(r)
+	if err != nil {
+		return err
+	}
 	status, failure := batchStatus(results)
 	if x.to.Exchange {
 		return x.answer(status, encodeExchangeResults(x.Name, results), failure)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/transport"
@@ -21,7 +22,8 @@ type call struct {
 	gateway *gateway.Gateway
 	to      gateway.Destination // of the path
 	body    *pacedBody
-	share   *share // of the limits
+	share   *share               // of the limits
+	limits  *clientlimit.Account // see asConnection
 	stall   time.Duration
 
 	incoming, outgoing *memory.Holder // what the request has of the node's memory budget

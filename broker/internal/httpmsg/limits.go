@@ -84,6 +84,15 @@ func (s *share) reserve(n int) error {
 	return nil
 }
 
+// moveTo counts the request in another class, also if that is full.
+func (s *share) moveTo(class requestClass) {
+	s.limits.mu.Lock()
+	defer s.limits.mu.Unlock()
+	s.addLocked(-1, 0)
+	s.class = class
+	s.addLocked(1, 0)
+}
+
 func (s *share) end() {
 	s.limits.mu.Lock()
 	defer s.limits.mu.Unlock()

@@ -69,7 +69,11 @@ func (x *call) publish() error {
 		return err
 	}
 	r.Messages = []gateway.Message{m}
-	res := x.gateway.Publish(x.Context(), x.Caller.Who.Key, r)[0]
+	results, err := x.publishWithinRates(r)
+	if err != nil {
+		return err
+	}
+	res := results[0]
 	if no := x.body.refusal(); no != nil && res.Outcome == client.Refused {
 		return no
 	}

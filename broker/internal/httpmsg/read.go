@@ -61,7 +61,8 @@ type GapRefusal struct {
 
 func (s *Server) historyRoute() httpapi.Route {
 	return httpapi.Route{
-		Method: "GET", Path: HistoryPath, Needs: httpapi.QueueConsumer, Serve: s.admit(longPoll, (*call).read),
+		Method: "GET", Path: HistoryPath, Needs: httpapi.QueueConsumer,
+		Serve:   s.admit(longPoll, asConsumer((*call).read)),
 		Summary: "read the history in order, and change nothing",
 		Params: []httpapi.Param{
 			{Name: "from", Doc: "first, which is the default, last, next, an offset, an age, a time or a cursor"},

@@ -87,14 +87,14 @@ func (s *Server) backlogRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{
 			Method: "POST", Path: Path, Needs: httpapi.QueuePublisher,
-			Serve:   s.admit(briefRequest, (*call).publish),
+			Serve:   s.admit(briefRequest, asConnection((*call).publish)),
 			Summary: "publish the body as one message, with its headers as " + headerPrefix + "KEY: VALUE",
 			Headers: messageHeaderParams, Params: slices.Concat(messageParams, publishParams),
 			Body: httpapi.RawBody{}, Answers: outcomes(pubresult.PublishResult{}),
 		},
 		{
 			Method: "GET", Path: Path, Needs: httpapi.QueueConsumer,
-			Serve:   s.admit(briefRequest, (*call).peek),
+			Serve:   s.admit(briefRequest, asConnection((*call).peek)),
 			Summary: "peek at messages, and change nothing",
 			Params: []httpapi.Param{
 				{Name: "from", Doc: "the lowest offset"},
@@ -105,13 +105,13 @@ func (s *Server) backlogRoutes() []httpapi.Route {
 		},
 		{
 			Method: "POST", Path: Path + "/batch", Needs: httpapi.QueuePublisher,
-			Serve:   s.admit(briefRequest, (*call).publishBatch),
+			Serve:   s.admit(briefRequest, asConnection((*call).publishBatch)),
 			Summary: "publish several messages, in order", Params: publishParams, Body: BatchRequest{},
 			Answers: outcomes(BatchResults{}),
 		},
 		{
 			Method: "POST", Path: Path + "/receive", Needs: httpapi.QueueConsumer,
-			Serve:   s.admit(longPoll, (*call).receive),
+			Serve:   s.admit(longPoll, asConsumer((*call).receive)),
 			Summary: "wait for messages, and lease them until they are settled or time out",
 			Params: []httpapi.Param{
 				{Name: "max", Doc: "the most messages to return; 1 by default, at most 256"},
@@ -128,14 +128,14 @@ func (s *Server) backlogRoutes() []httpapi.Route {
 		},
 		{
 			Method: "POST", Path: ExchangePath, Needs: httpapi.ExchangePublisher,
-			Serve:   s.admit(briefRequest, (*call).publish),
+			Serve:   s.admit(briefRequest, asConnection((*call).publish)),
 			Summary: "publish the body to each queue that the routing key reaches; 424 is below_request or partial",
 			Headers: messageHeaderParams, Params: slices.Concat([]httpapi.Param{routingKey}, messageParams, exchangeParams),
 			Body: httpapi.RawBody{}, Answers: outcomes(pubresult.ExchangeResult{}),
 		},
 		{
 			Method: "POST", Path: ExchangePath + "/batch", Needs: httpapi.ExchangePublisher,
-			Serve:   s.admit(briefRequest, (*call).publishBatch),
+			Serve:   s.admit(briefRequest, asConnection((*call).publishBatch)),
 			Summary: "publish several messages to an exchange, in order", Params: exchangeParams, Body: BatchRequest{},
 			Answers: outcomes(ExchangeResults{}),
 		},

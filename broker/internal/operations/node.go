@@ -22,6 +22,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/activity"
 	"weida/broker/internal/amqp"
+	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
@@ -61,6 +62,7 @@ type Config struct {
 	Router  *exchange.Router
 	Clients *session.Server
 	Access  *access.Table
+	Limits  *clientlimit.Table
 	Latency *latency.Recorder
 
 	LogDropped   func() uint64

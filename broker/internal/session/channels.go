@@ -46,7 +46,7 @@ func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *w
 }
 
 // receiveNow is the producer's channel.Receiver. It does what read does, and leaves to read whatever has to wait: a
-// large body, one that expands to a large body, a full inbox or outbox, memory, the throttle, and an error.
+// large body, one that expands to a large body, a full inbox or outbox, memory, a rate, the throttle, and an error.
 func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) (n int, idle bool) {
 	if p.out.full() {
 		return 0, true
@@ -60,6 +60,9 @@ func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) 
 		}
 		if p.batchFull(m) && !p.tryPropose() {
 			return n, false
+		}
+		if !p.session.withinRates(m) {
+			break
 		}
 		p.publish(ctx, m)
 		n += size

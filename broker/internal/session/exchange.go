@@ -142,6 +142,9 @@ func (p *exchangeProducer) read(r *wire.Reader) *wire.Error {
 		if !ok {
 			return &wire.Error{Code: wire.Malformed, Detail: "A producer's stream carries only PUBLISH frames"}
 		}
+		if !p.session.withinRates(m) && !p.session.awaitRates(p.reading, m) {
+			return nil
+		}
 		why := p.publish(m)
 		if why == nil {
 			continue
@@ -175,6 +178,7 @@ func (p *exchangeProducer) publish(f *wire.Publish) *wire.Error {
 		return refused
 	}
 	p.reserve(size)
+	s.limits.Charge(s.costOf(f).Times(max(m.Copies()-1, 0)))
 	opened := m.Send(body, func(results []wire.Copy) {
 		p.memory.Release(cost)
 		p.answer(seq, size, results)

@@ -194,8 +194,9 @@ type relay struct {
 	bodies sync.WaitGroup
 	// delivered is closed when the last body so far has been passed to the client. It is nil before the first.
 	delivered chan struct{}
-	anonymous bool // the stream is that of a producer without an id
-	done      bool // the leader has sent DONE after its error or redirect
+	anonymous bool            // the stream is that of a producer without an id
+	answering context.Context // ends when the leader has sent its last frame
+	done      bool            // the leader has sent DONE after its error or redirect
 }
 
 // forward serves a client's stream by relaying it to another node.
@@ -233,6 +234,8 @@ func (s *session) forward(
 		r.up.CancelRead(0)
 		down.CancelRead(0)
 	})()
+	var answered context.CancelFunc
+	r.answering, answered = context.WithCancel(ctx)
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		switch finished, err := r.relayRequests(ctx, in); {
@@ -254,6 +257,7 @@ func (s *session) forward(
 		defer context.AfterFunc(forwarding, stop)()
 	}
 	ended := r.relayResponses(listening, out, answer)
+	answered()
 	if endsBeforeBodies(first) && ended == nil && r.delivered != nil {
 		<-r.delivered // the leader is done before the client has read the last bodies
 	}
@@ -378,6 +382,12 @@ func (r *relay) relayRequests(ctx context.Context, in *wire.Reader) (finished bo
 		}
 		if err != nil {
 			return false, errors.Join(err, write(r.up, buf))
+		}
+		if p, ok := f.(*wire.Publish); ok && !r.withinRates(p) {
+			if err := write(r.up, buf); err != nil || !r.awaitRates(ctx, p) {
+				return false, err
+			}
+			buf = buf[:0]
 		}
 		if p, ok := f.(*wire.Publish); ok && p.Large {
 			// The leader frees a body's slot only after it has read the frame, so no frame may be held back here.

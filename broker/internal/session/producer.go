@@ -247,6 +247,12 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 				return nil // the message counts as not read
 			}
 		}
+		if !p.session.withinRates(m) {
+			p.propose(ctx)
+			if !p.session.awaitRates(p.reading, m) {
+				return nil
+			}
+		}
 		p.publish(ctx, m)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/bodystream"
 	"weida/broker/internal/channel"
+	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/memconn"
 	"weida/broker/internal/transport"
@@ -25,7 +26,7 @@ import (
 )
 
 // Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies, DiskBusy,
-// Memory and OwnerGone are required.
+// Memory, Limits and OwnerGone are required.
 type Options struct {
 	Log        *slog.Logger
 	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
@@ -41,6 +42,8 @@ type Options struct {
 	Shared endpoint.Fingerprint
 	// Access says what an identity may do.
 	Access *access.Table
+	// Limits has the limits of the clients.
+	Limits *clientlimit.Table
 	// ClusterVersion returns the cluster version, which selects the forms of registrations and bodies.
 	ClusterVersion func() uint32
 	// AwaitVersion waits briefly if the cluster is about to reach a version.
@@ -173,8 +176,13 @@ func (s *Server) refuseQueued(l *endpoint.Listener) {
 }
 
 func (s *Server) accept(conn transport.Conn) {
-	key, why := s.enter(conn)
+	limits, why := s.countConnection(conn)
+	var key *clientKey
+	if why == nil {
+		key, why = s.enter(conn)
+	}
 	if why != nil {
+		limits.RemoveConnection()
 		s.counters.refused(why.Code)
 		s.warn.Do(func() { s.o.Log.Warn("a connection was refused", "key", conn.Peer().String(), "err", why) })
 		conn.Refuse(uint64(why.Code), why.Detail)
@@ -184,9 +192,9 @@ func (s *Server) accept(conn transport.Conn) {
 	c := &session{
 		server: s, conn: conn, bodies: new(bodystream.Set), upstreams: newUpstreams(&s.o),
 		medium:   mediumMemory{s.o.Memory.Incoming.NewHolder(), s.o.Memory.Outgoing.NewHolder()},
-		channels: new(channelStream),
-		backups:  &rate.Sometimes{Interval: backupAuditInterval},
-		caller:   caller{key: conn.Peer(), from: conn.RemoteAddr().String(), role: conn.Role(), throttle: key.throttle},
+		channels: new(channelStream), limits: limits,
+		backups: &rate.Sometimes{Interval: backupAuditInterval},
+		caller:  caller{key: conn.Peer(), from: conn.RemoteAddr().String(), role: conn.Role(), throttle: key.throttle},
 	}
 	if inProcess(conn) {
 		c.key = s.o.Shared
@@ -194,6 +202,7 @@ func (s *Server) accept(conn transport.Conn) {
 	s.served.Go(func() {
 		c.serve(s.ctx)
 		s.leave(conn)
+		limits.RemoveConnection()
 	})
 }
 

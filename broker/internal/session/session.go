@@ -13,6 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/bodystream"
 	"weida/broker/internal/channel"
+	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
@@ -27,7 +28,8 @@ type session struct {
 	upstreams *upstreams
 	forwarder *forwarder // nil unless the connection is from another node
 	channels  *channelStream
-	backups   *rate.Sometimes // limits the audit lines about backups and restores
+	backups   *rate.Sometimes      // limits the audit lines about backups and restores
+	limits    *clientlimit.Account // nil unless the connection is that of a Client resource
 	caller
 }
 
@@ -186,6 +188,10 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 		return false
 	}
 	end.add(release)
+	if why := s.countConsumer(f, end); why != nil {
+		s.refuse(stream, why)
+		return false
+	}
 	var to *wire.Redirect
 	if s.single && n != (need{}) && n.action != publishToExchange {
 		if _, _, refused := s.server.locator.find(ctx, n.queue); refused != nil {
