@@ -4,6 +4,7 @@
 import { Names } from "./names.js";
 import { asFailure, Failure, Node } from "./node.js";
 import { Token } from "./token.js";
+import { TokenFunction } from "./tokenfunction.js";
 import { parseDuration } from "./values.js";
 
 const MEMBERS = "/v1/members";
@@ -79,7 +80,8 @@ export class Cluster {
   constructor(config) {
     const first = config.followsMembers ? Math.floor(Math.random() * config.urls.length) : 0;
     this.#config = config;
-    this.#token = new Token(config.token, config.tokenFile);
+    const { token, tokenFile, tokenFunction } = config;
+    this.#token = tokenFunction ? new TokenFunction(tokenFunction) : new Token(token, tokenFile);
     const urls = [...config.urls.slice(first), ...config.urls.slice(0, first)];
     this.#nodes = urls.map((url) => new Node(url, config, this.#names));
   }
@@ -102,6 +104,7 @@ export class Cluster {
    * @param {number} timeoutMs
    */
   async send(node, request, timeoutMs) {
+    if (this.#token instanceof TokenFunction) await this.#token.prepare(timeoutMs);
     const token = this.#token.value;
     const answer = await node.send(request, token, timeoutMs).catch((/** @type {Failure} */ failure) => {
       const mayGetAccess = failure.denied === "token" && this.#mayGetAccess(token);
@@ -121,6 +124,7 @@ export class Cluster {
    * @param {string | undefined} denied
    */
   #mayGetAccess(denied) {
+    if (this.#token instanceof TokenFunction) return this.#token.awaitsRenewal(denied);
     if (!this.#token.readAgain() && denied === this.#token.value) return this.#token.awaitsReplacement();
     for (const node of this.#nodes) if (node.state === "denied") node.state = "usable";
     return true;

@@ -1,4 +1,5 @@
 // Where the nodes are, and how the client and the nodes prove who they are.
+/** @import { Source } from "./tokenfunction.js" */
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
@@ -12,6 +13,7 @@ import { isToken } from "./token.js";
  * @property {boolean} followsMembers
  * @property {string} [token]
  * @property {string} [tokenFile]
+ * @property {Source} [tokenFunction]
  * @property {Buffer} [ca]
  * @property {{ uri: string, token?: string }} [proxy] Its URL, and the value of Proxy-Authorization.
  */
@@ -19,7 +21,7 @@ import { isToken } from "./token.js";
 /**
  * Reads a context folder, or takes URLs. token and caFile replace those of a folder.
  * @param {string | readonly string[]} target
- * @param {{ token?: string, caFile?: string, proxy?: string }} options
+ * @param {import("./weida.js").ClientOptions} options
  * @returns {Config}
  */
 export function loadConfig(target, { token, caFile, proxy }) {
@@ -28,7 +30,7 @@ export function loadConfig(target, { token, caFile, proxy }) {
 
 /**
  * @param {string | readonly string[]} target
- * @param {string} [token]
+ * @param {string | Source} [token]
  * @param {string} [caFile]
  * @returns {Config}
  */
@@ -52,13 +54,14 @@ function loadTarget(target, token, caFile) {
 
 /**
  * @param {readonly string[]} urls
- * @param {string | undefined} token
+ * @param {string | Source | undefined} token
  * @param {string | undefined} caFile
  * @param {boolean} followsMembers
  * @returns {Config}
  */
 function checked(urls, token, caFile, followsMembers) {
   if (!Array.isArray(urls) || urls.length === 0) throw new WeidaError("the client needs the URL of at least one node");
+  if (typeof token === "function") return { ...checked(urls, undefined, caFile, followsMembers), tokenFunction: token };
   token = token?.trim();
   if (token !== undefined && !isToken(token)) {
     throw new WeidaError("the token is empty, or has a character that is not visible ASCII");

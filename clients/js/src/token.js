@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 
 // `weida client rotate` ends the old token before it writes the new one. The client waits this long for the file.
-const REPLACEMENT_WAIT_MS = 5000;
+export const REPLACEMENT_WAIT_MS = 5000;
 
 /** @param {string} text */
 export function isToken(text) {

@@ -2,7 +2,8 @@
 export type Body = Uint8Array | ArrayBuffer | string | number | boolean | null | object;
 
 export interface ClientOptions {
-  token?: string;
+  /** A token, or a function that returns one. The client calls that again before a JWT ends, and after a denial. */
+  token?: string | (() => string | Promise<string>);
   /** The path of the certificates to trust. The default is the folder's `ca.pem`, or Node's roots. */
   caFile?: string;
   /** The URL of a forward proxy, such as `http://USER:PASSWORD@HOST:PORT`. */

@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import { closeSync, openSync } from "node:fs";
+import { closeSync, openSync, readFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { Client } from "../src/index.js";
 import { Failure } from "../src/node.js";
+import { TokenFunction } from "../src/tokenfunction.js";
 import { Worker } from "../src/worker.js";
 
 const QUEUE = "node";
@@ -163,4 +164,36 @@ test("a reader keeps its name in a slow handler, and after its loop until it sto
   }
   await batch.store();
   assert.deepEqual(await Promise.all(counts), [0, 0]);
+});
+
+test("a failure of a token function is an outage, and its wrong tokens are refused", async () => {
+  let calls = 0;
+  const token = async () => (calls++ === 0 ? Promise.reject(new Error("down")) : readFileSync("shop/token", "latin1"));
+  const [client, wrong] = [new Client("shop", { token }), new Client("shop", { token: () => String(Math.random()) })];
+  await client.publish("billing", "x");
+  await client.publish("billing", "x");
+  assert.equal(calls, 2);
+  await assert.rejects(wrong.publish("billing", "x"), /does not accept the token/);
+});
+
+test("a token function is called before a JWT ends, and after a denial", async (t) => {
+  const jwt = (exp) => `e30.${Buffer.from(JSON.stringify({ exp })).toString("base64url")}.c2ln`;
+  const results = [jwt(1100), null, jwt(1200), "other", null];
+  let [calls, seconds] = [0, 0];
+  t.mock.method(Date, "now", () => seconds * 1000);
+  const token = new TokenFunction(() => results[calls++]);
+  const valueAt = async (now) => {
+    seconds = now;
+    await token.prepare(Infinity);
+    await sleep(0);
+    return token.value;
+  };
+  for (const [now, end, count] of [[1000, 1100, 1], [1049, 1100, 1], [1050, 1100, 2], [1051, 1200, 3]]) {
+    assert.deepEqual([await valueAt(now), calls], [jwt(end), count]);
+  }
+  token.noteAccepted();
+  assert.ok(token.awaitsRenewal(token.value));
+  assert.equal(await valueAt(1052), "other");
+  token.awaitsRenewal("other");
+  await assert.rejects(valueAt(1053), /its result is not a token/);
 });

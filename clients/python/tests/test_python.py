@@ -1,7 +1,9 @@
 """Tests of what only Python has. TestPrograms runs them beside the context folder shop, with the queue python."""
 
 import asyncio
+import base64
 import contextlib
+import json
 import multiprocessing
 import os
 import pickle
@@ -15,12 +17,14 @@ import time
 import unittest
 import weakref
 from datetime import timedelta
+from pathlib import Path
 from unittest import mock
 
 import weida
 from weida._async_runtime import AsyncRuntime
 from weida._leases import Leases
 from weida._node import Failure
+from weida._token_function import TokenFunction
 
 QUEUE = "python"
 
@@ -304,3 +308,49 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         with self.assertRaises(weida.Refused):
             await leases.run(6)
         self.assertEqual([call.args[2] for call in cluster.send.call_args_list], [1.5, 3, 5, 5])
+
+
+def jwt(end: float) -> str:
+    return "e30." + base64.urlsafe_b64encode(json.dumps({"exp": end}).encode()).decode().rstrip("=") + ".c2ln"
+
+
+class TokenFunctions(unittest.IsolatedAsyncioTestCase):
+    def setUp(self) -> None:
+        self.token = Path("shop/token").read_text()
+
+    def test_a_failure_is_an_outage(self) -> None:
+        source = mock.Mock(side_effect=[OSError("down"), self.token])
+        with weida.Client("shop", token=source) as client:
+            client.publish("billing", "x")
+            client.publish("billing", "x")
+        self.assertEqual(source.call_count, 2)
+
+    def test_wrong_tokens_are_refused(self) -> None:
+        client = self.enterContext(weida.Client("shop", token=lambda: os.urandom(8).hex()))
+        with self.assertRaisesRegex(weida.Refused, "does not accept the token"):
+            client.publish("billing", "x")
+
+    async def test_both_kinds_of_function_serve_asyncio(self) -> None:
+        for source in mock.Mock(return_value=self.token), mock.AsyncMock(return_value=self.token):
+            async with weida.AsyncClient("shop", token=source) as client:
+                await client.publish("billing", "x")
+            source.assert_called_once_with()
+
+    async def test_renewal(self) -> None:
+        source = mock.Mock(side_effect=[jwt(1100), OSError("down"), jwt(1200), "other", None])
+        token = TokenFunction(source, AsyncRuntime())
+
+        async def value_at(now: float) -> str | None:
+            with mock.patch("weida._token_function.time.time", return_value=now):
+                await token.prepare(None)
+                await token._call.result()
+            return token.value
+
+        for now, end, calls in (1000, 1100, 1), (1049, 1100, 1), (1050, 1100, 2), (1050.5, 1100, 2), (1051, 1200, 3):
+            self.assertEqual((await value_at(now), source.call_count), (jwt(end), calls))
+        token.note_accepted()
+        self.assertTrue(token.awaits_renewal(token.value))
+        self.assertEqual(await value_at(1052), "other")
+        token.awaits_renewal("other")
+        with self.assertRaisesRegex(Failure, "its result is not a token"):
+            await value_at(1053)

@@ -19,7 +19,12 @@ class AsyncClient:
     """Is like Client, for the tasks of one event loop."""
 
     def __init__(
-        self, target: Target, *, token: str | None = None, ca_file: FilePath | None = None, proxy: str | None = None
+        self,
+        target: Target,
+        *,
+        token: str | Callable[[], str | Awaitable[str]] | None = None,
+        ca_file: FilePath | None = None,
+        proxy: str | None = None,
     ) -> None:
         config = load_config(target, token, ca_file, proxy)
         self._cluster = Cluster(config, AsyncRuntime(), AsyncHttp(config))

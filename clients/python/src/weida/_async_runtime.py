@@ -1,9 +1,12 @@
 """The runtime of AsyncClient, which is the program's event loop."""
 
 import asyncio
+import inspect
 from collections.abc import Callable
+from concurrent.futures import Future
 from typing import Any, Generic
 
+from ._blocking_runtime import start_thread
 from ._runtime import Call, T
 
 
@@ -40,6 +43,13 @@ class AsyncRuntime:
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    async def call(self, function: Callable[[], object]) -> object:
+        future: Future[object] = Future()
+        future.set_running_or_notify_cancel()  # a thread cannot be cancelled
+        start_thread(future, function)  # handlers may have filled the loop's pool
+        result = await asyncio.wrap_future(future)
+        return await result if inspect.isawaitable(result) else result
 
     def condition(self) -> _Condition:
         return _Condition()

@@ -33,11 +33,17 @@ class Client:
 
     target is a context folder, a URL, or a list of URLs. A client of a folder also learns of added and replaced nodes.
     Without ca_file, the client trusts the folder's ca.pem, or the system's roots. proxy is the URL of a forward
-    proxy. The first call connects.
+    proxy. token may be a function, which the client calls again before a JWT ends, and after a denial. The first call
+    connects.
     """
 
     def __init__(
-        self, target: Target, *, token: str | None = None, ca_file: FilePath | None = None, proxy: str | None = None
+        self,
+        target: Target,
+        *,
+        token: str | Callable[[], str] | None = None,
+        ca_file: FilePath | None = None,
+        proxy: str | None = None,
     ) -> None:
         self._config = load_config(target, token, ca_file, proxy)
         # By process id, because a fork copies no thread. A child leaves its parent's connections open.

@@ -92,6 +92,9 @@ class BlockingRuntime:
     async def sleep(self, seconds: float) -> None:
         await Blocking(lambda: time.sleep(seconds))
 
+    async def call(self, function: Callable[[], object]) -> object:
+        return await Blocking(function)
+
     def condition(self) -> _Condition:
         return _Condition(threading.Condition(self.lock))
 

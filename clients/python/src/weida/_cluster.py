@@ -12,6 +12,7 @@ from ._http import Http, Request
 from ._node import Failure, Json, Node
 from ._runtime import Runtime, Task
 from ._token import Token
+from ._token_function import TokenFunction
 from ._values import parse_duration
 
 if TYPE_CHECKING:
@@ -47,7 +48,8 @@ class Cluster:
         self.runtime = runtime
         self._config = config
         self._http = http
-        self._token = Token(config.token, config.token_file)
+        function = config.token_function
+        self._token = TokenFunction(function, runtime) if function else Token(config.token, config.token_file)
         self._nodes = [Node(url, runtime, http) for url in config.urls]
         if config.follows_members:
             _random.shuffle(self._nodes)
@@ -74,6 +76,8 @@ class Cluster:
 
     async def send(self, node: Node, request: Request, timeout: float | None) -> Json:
         """Makes one attempt, or raises Failure."""
+        if isinstance(self._token, TokenFunction):
+            await self._token.prepare(timeout)
         token = self._token.value
         try:
             answer = await node.send(request, token, timeout)
@@ -92,6 +96,8 @@ class Cluster:
 
     def _may_get_access(self, denied: str | None) -> bool:
         """Reports whether a denied token has been replaced, or may soon be."""
+        if isinstance(self._token, TokenFunction):
+            return self._token.awaits_renewal(denied)
         if not self._token.read_again() and denied == self._token.value:
             return self._token.awaits_replacement()
         for node in self._nodes:

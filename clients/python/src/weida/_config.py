@@ -13,7 +13,7 @@ import httpcore
 import httpx
 
 from ._errors import Error
-from ._token import is_token
+from ._token import TokenSource, is_token
 
 FilePath: TypeAlias = str | os.PathLike[str]
 Target: TypeAlias = FilePath | Sequence[str]
@@ -26,15 +26,16 @@ class Config:
     tls: ssl.SSLContext
     follows_members: bool
     token_file: Path | None = None
+    token_function: TokenSource | None = field(default=None, repr=False)
     proxy: httpcore.Proxy | None = field(default=None, repr=False)
 
 
-def load_config(target: Target, token: str | None, ca_file: FilePath | None, proxy: str | None) -> Config:
+def load_config(target: Target, token: str | TokenSource | None, ca_file: FilePath | None, proxy: str | None) -> Config:
     """Reads a context folder, or takes URLs. token and ca_file replace those of a folder."""
     return replace(_load_target(target, token, ca_file), proxy=None if proxy is None else _checked_proxy(proxy))
 
 
-def _load_target(target: Target, token: str | None, ca_file: FilePath | None) -> Config:
+def _load_target(target: Target, token: str | TokenSource | None, ca_file: FilePath | None) -> Config:
     if isinstance(target, str) and "://" in target:
         target = target.split(",")
     if not isinstance(target, str | os.PathLike):
@@ -58,7 +59,11 @@ def _load_target(target: Target, token: str | None, ca_file: FilePath | None) ->
         ) from None
 
 
-def _checked(urls: Sequence[str], token: str | None, ca_file: FilePath | None, *, follows_members: bool) -> Config:
+def _checked(
+    urls: Sequence[str], token: str | TokenSource | None, ca_file: FilePath | None, *, follows_members: bool
+) -> Config:
+    if callable(token):
+        return replace(_checked(urls, None, ca_file, follows_members=follows_members), token_function=token)
     if not urls:
         raise Error("the client needs the URL of at least one node")
     urls = [_checked_url(url.strip()) for url in urls]

@@ -33,6 +33,9 @@ class Condition(Protocol):
 class Runtime(Protocol):
     async def sleep(self, seconds: float) -> None: ...
 
+    async def call(self, function: Callable[[], object]) -> object:
+        """Calls a function of the program, while the other coroutines run."""
+
     def condition(self) -> Condition: ...
 
     def semaphore(self, size: int) -> AbstractAsyncContextManager[None]: ...

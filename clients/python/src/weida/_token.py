@@ -2,7 +2,11 @@
 
 import re
 import time
+from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import TypeAlias
+
+TokenSource: TypeAlias = Callable[[], str | Awaitable[str]]
 
 # `weida client rotate` ends the old token before it writes the new one. The client waits this long for the file.
 REPLACEMENT_WAIT = 5.0

@@ -1,0 +1,88 @@
+// The token that a function of the program returns, and its renewal.
+import { setTimeout as sleep } from "node:timers/promises";
+import { Failure } from "./node.js";
+import { isToken, REPLACEMENT_WAIT_MS } from "./token.js";
+
+/** @typedef {() => string | Promise<string>} Source */
+
+// The least time between two calls while the token is usable, or after a failure.
+const PAUSE_MS = 1000;
+// The longest wait of one attempt for a call.
+const WAIT_MS = 10_000;
+
+/**
+ * Returns how long a JWT lasts. Any other token lasts until it is denied, as does one that has ended by this clock.
+ * @param {string} token
+ */
+function remainingMs(token) {
+  try {
+    const remaining = JSON.parse(Buffer.from(token.split(".")[1], "base64url").toString()).exp * 1000 - Date.now();
+    return remaining > 0 ? remaining : Infinity;
+  } catch {
+    return Infinity;
+  }
+}
+
+export class TokenFunction {
+  /** @type {string | undefined} */
+  value;
+  #source;
+  #usableUntil = -Infinity;
+  #callAt = -Infinity;
+  /** @type {Promise<void> | undefined} */
+  #call;
+  #problem = "";
+  #accepted = false;
+  /** @type {number | undefined} The time of the first denial since a token was accepted. */
+  #deniedAt;
+
+  /** @param {Source} source */
+  constructor(source) {
+    this.#source = source;
+  }
+
+  /**
+   * Starts a call that is due, and waits for it only if there is no usable token. It may throw a Failure.
+   * @param {number} timeoutMs
+   */
+  async prepare(timeoutMs) {
+    if (Date.now() >= this.#callAt) this.#call ??= this.#renew().finally(() => (this.#call = undefined));
+    if (Date.now() < this.#usableUntil) return;
+    if (this.#call) {
+      const ended = new AbortController();
+      const late = sleep(Math.min(timeoutMs, WAIT_MS), undefined, { signal: ended.signal });
+      await Promise.race([this.#call, late]).finally(() => ended.abort());
+    }
+    if (Date.now() >= this.#usableUntil) throw new Failure(`the token function ${this.#problem}`);
+  }
+
+  async #renew() {
+    this.#problem = "has not returned";
+    try {
+      const value = await this.#source();
+      if (typeof value !== "string" || !isToken(value.trim())) throw new TypeError("its result is not a token");
+      this.value = value.trim();
+      const remaining = remainingMs(this.value);
+      this.#usableUntil = Date.now() + Math.max(remaining, PAUSE_MS);
+      this.#callAt = Date.now() + Math.max(remaining / 2, PAUSE_MS);
+    } catch (error) {
+      this.#problem = `has failed: ${error}`;
+      this.#callAt = Date.now() + PAUSE_MS;
+    }
+  }
+
+  noteAccepted() {
+    this.#accepted = true;
+    this.#deniedAt = undefined;
+  }
+
+  /**
+   * Notes a denial, and reports whether it is too early to give up.
+   * @param {string | undefined} denied
+   */
+  awaitsRenewal(denied) {
+    if (denied === this.value) this.#usableUntil = this.#callAt = -Infinity;
+    this.#deniedAt ??= performance.now();
+    return this.#accepted && performance.now() < this.#deniedAt + REPLACEMENT_WAIT_MS;
+  }
+}
