@@ -49,11 +49,16 @@ func newAuditLog(log *slog.Logger) *auditLog {
 	}
 }
 
-// noteMutation adds what a mutation asks for. It leaves out a connector's spec, which may hold secrets.
+// noteMutation adds what a mutation asks for. It leaves out a connector's spec, which may hold secrets, and the
+// hashes of passwords.
 func noteMutation(c *httpapi.Call, m control.Mutation) {
 	c.Note("verb", string(m.Verb))
 	c.Note("kind", string(m.Kind))
 	c.Note("name", m.Name)
+	if m.Client != nil && len(m.Client.Passwords) > 0 {
+		m.Client = new(*m.Client)
+		m.Client.Passwords = make([]control.Password, len(m.Client.Passwords))
+	}
 	if spec := kinds.Spec(&m); spec != nil && !kinds.Of(m.Kind).SecretSpec {
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(spec))))
 	}

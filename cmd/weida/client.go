@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,10 +20,10 @@ func newClient() *cobra.Command {
 	return withSubcommands(&cobra.Command{
 		Use:   "client",
 		Short: "add, list, rotate or revoke clients",
-		Long: "A client is a key with a role and permissions. A change holds on every node within seconds, also on open\n" +
+		Long: "A client is a name with a role and permissions. A change holds on every node within seconds, also on open\n" +
 			"connections. To change a client's permissions, use `apply` with a Client manifest.",
 	}, newClientAdd(), newClientList(), newClientRotate(), newClientRevoke(), newClientToken(), newClientHTTPS(),
-		newClientCA())
+		newClientCA(), newClientPassword())
 }
 
 func newClientAdd() *cobra.Command {
@@ -37,6 +38,7 @@ func newClientAdd() *cobra.Command {
 			"interruption, run the same command again.",
 		Example: "  weida client add shop --publish orders --consume 'invoices.*'\n" +
 			"  weida client add billing --consume-exchange events --admin billing --consume billing\n" +
+			"  weida client add web --publish orders --password-file /run/secrets/web\n" +
 			"  weida client add ops --role admin --out keys/ops",
 		Args: cobra.ExactArgs(1),
 	}
@@ -54,7 +56,7 @@ func newClientAdd() *cobra.Command {
 	f.StringVar(&spec.Role, "role", control.ClientRole, "`ROLE`: client, viewer for status only, or admin for everything")
 	roles := completeFlag(control.ClientRole, control.ViewerRole, control.AdminRole)
 	_ = cmd.RegisterFlagCompletionFunc("role", roles) // the flag exists
-	return runClientSetup(cmd, func(dir, name string) (*setup.ClientKey, error) {
+	runClientSetup(cmd, func(dir, name string) (*setup.ClientKey, error) {
 		key, err := setup.AddClient(cmd.Context(), remoteOf(cmd), dir, name, spec)
 		if err != nil {
 			return nil, err
@@ -64,6 +66,7 @@ func newClientAdd() *cobra.Command {
 		}
 		return key, nil
 	})
+	return withKeyless(cmd, &spec)
 }
 
 func newClientRotate() *cobra.Command {
@@ -177,10 +180,11 @@ func newClientToken() *cobra.Command {
 
 // tokenLine is the JSON output of the token commands.
 type tokenLine struct {
-	Client string `json:"client"`
-	Name   string `json:"name"`
-	Result string `json:"result"`
-	Token  string `json:"token,omitempty"`
+	Client  string `json:"client"`
+	Name    string `json:"name"`
+	Result  string `json:"result"`
+	Token   string `json:"token,omitempty"`
+	Expires string `json:"expires,omitempty"`
 }
 
 func newTokenAdd() *cobra.Command {
@@ -193,9 +197,16 @@ func newTokenAdd() *cobra.Command {
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: completeNames(control.KindClient),
 	}
+	expires := cmd.Flags().String("expires", "", "end the token after a `TIME` such as 90d, or at one such as 2030-01-31 "+
+		"(UTC)")
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) (err error) {
 		line := tokenLine{Client: args[0], Result: "created"}
-		switch line.Name, line.Token, err = setup.AddToken(cmd.Context(), a, args[0], args[1:]...); {
+		if cmd.Flags().Changed("expires") {
+			if line.Expires, err = parseTokenEnd(*expires, time.Now()); err != nil {
+				return err
+			}
+		}
+		switch line.Name, line.Token, err = setup.AddToken(cmd.Context(), a, args[0], line.Expires, args[1:]...); {
 		case err != nil:
 			return err
 		case asJSON:

@@ -485,7 +485,7 @@ func plainFields(spec control.QueueSpec) (phrases []string) {
 
 // client shows a client's key and permissions.
 func (s sheet) client(spec control.ClientSpec) {
-	s.row("key", "%s", spec.Fingerprint)
+	s.row("key", "%s", wording.OrDash(spec.Fingerprint))
 	s.row("role", "%s", spec.Role)
 	s.row("publish", "%s", permissionList(spec, spec.Publish))
 	s.row("consume", "%s", permissionList(spec, spec.Consume))
@@ -496,6 +496,11 @@ func (s sheet) client(spec control.ClientSpec) {
 	}
 	if len(spec.Tokens) > 0 {
 		s.row("tokens", "%s", wording.TokenNames(spec.Tokens))
+	}
+	if n := len(spec.Passwords); n == 1 {
+		s.row("password", "set")
+	} else if n > 1 {
+		s.row("password", "set; the former one is still valid")
 	}
 }
 

@@ -27,7 +27,8 @@ func newExport() *cobra.Command {
 	}
 	var o export.Options
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "give every queue `N` replicas; 0 keeps its own")
-	cmd.Flags().BoolVar(&o.Tokens, "tokens", false, "keep the hashes of tokens, so that they work in both clusters")
+	cmd.Flags().BoolVar(&o.Tokens, "tokens", false,
+		"keep the hashes of tokens and passwords, so that they work in both clusters")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkReplicas(o.Replicas); o.Replicas != 0 && err != nil {
 			return err

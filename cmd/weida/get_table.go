@@ -242,7 +242,7 @@ func (r *row) addClient(it *adminclient.Resource, wide bool, created string) {
 	r.add("AGE", created)
 	if wide {
 		r.addVersions(it)
-		r.add("FINGERPRINT", spec.Fingerprint)
+		r.add("FINGERPRINT", wording.OrDash(spec.Fingerprint))
 	}
 }
 

@@ -24,7 +24,8 @@ func newImportRabbitMQ() *cobra.Command {
 		Long: "Prints manifests for the queues, exchanges, bindings and users in the output of\n" +
 			"`rabbitmqctl export_definitions`, with its policies applied. It needs no cluster, and changes nothing.\n\n" +
 			"Standard error names all that is not carried over. No client gets a permission that its user lacks.\n" +
-			"Passwords are left out: after the apply, `client token add NAME` prints a client's AMQP password.",
+			"With --passwords the users keep their passwords. Without it, `client token add NAME` prints a client's AMQP\n" +
+			"password after the apply.",
 		Example: "  weida import rabbitmq definitions.json\n" +
 			"  weida import rabbitmq shop.json --vhost shop --replicas 1 | weida apply -f -",
 		Args: cobra.ExactArgs(1),
@@ -36,6 +37,7 @@ func newImportRabbitMQ() *cobra.Command {
 	f.BoolVar(&o.SoleHost, "sole-vhost", false, "the cluster will have no virtual host but /, so grant * where a user "+
 		"may use every name")
 	f.BoolVar(&o.KeepArguments, "keep-arguments", false, "let a queue's arguments win over policies")
+	f.BoolVar(&o.Passwords, "passwords", false, "carry over the users' passwords, as slow hashes; never that of guest")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if err := checkReplicas(o.Replicas); err != nil {
 			return err

@@ -149,6 +149,7 @@ func changesRights(client *adminclient.Resource, m *adminclient.Manifest) bool {
 	var after control.ClientSpec
 	err := json.Unmarshal(m.Spec, &after)
 	after.Fingerprint, after.Tokens = before.Fingerprint, before.Tokens
+	after.Passwords = before.Passwords
 	return err == nil && !after.Equal(before)
 }
 

@@ -82,7 +82,8 @@ func Wrap(kind Kind, user, rabbitHash string) (string, error) {
 // Matches reports whether a hash is that of a password. It is slow.
 func Matches(hash, password string) bool {
 	kind, salt, err := parse(hash)
-	if err != nil || strings.Contains(password, "\x00") { // HMAC ignores zeros at the end of its key
+	// RabbitMQ stores the hash of an empty password, and refuses its login. HMAC ignores zeros at the end of its key.
+	if err != nil || password == "" || strings.Contains(password, "\x00") {
 		return false
 	}
 	again, err := derive(kind, salt, kind.input(salt, password))

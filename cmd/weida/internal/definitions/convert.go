@@ -19,6 +19,7 @@ type Options struct {
 	VirtualHost   string // of the entries that name none; "" is the one that the file names, or else "/"
 	SoleHost      bool   // the cluster will have only the default virtual host, so "*" covers no other
 	KeepArguments bool   // a queue's argument wins over a policy
+	Passwords     bool   // the clients get the passwords of their users, and no key
 }
 
 // Result is a converted file.
@@ -58,6 +59,11 @@ func Convert(text []byte, o Options) (*Result, error) {
 	}
 	c.convertBindings()
 	c.convertUsers()
+	if o.Passwords {
+		if err := c.convertPasswords(); err != nil {
+			return nil, err
+		}
+	}
 	c.noteRest()
 	return &c.Result, nil
 }

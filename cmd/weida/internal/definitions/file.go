@@ -42,6 +42,7 @@ type user struct {
 	name    string
 	tags    []string
 	limited bool
+	secret  secret
 }
 
 type permission struct{ user, host, configure, write, read string }
@@ -208,7 +209,8 @@ func (r *reader) readUser(v document.Value) {
 			tags = append(tags, tag.Text())
 		}
 	}
-	r.users = append(r.users, user{r.text(v.Field("name")), tags, hasLimits(v)})
+	s := secret{v.Field("password_hash").Text(), v.Field("hashing_algorithm").Text(), v.Field("password").Text()}
+	r.users = append(r.users, user{r.text(v.Field("name")), tags, hasLimits(v), s})
 }
 
 func (r *reader) readPermission(v document.Value) {

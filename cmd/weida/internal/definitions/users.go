@@ -31,8 +31,9 @@ func (c *converter) convertUsers() {
 			c.convertUser(u, granted[u.name], topics[u.name])
 		}
 	}
-	if len(c.Clients) > 0 {
-		c.note("passwords", "left out; after the apply, `weida client token add NAME` prints a client's AMQP password")
+	if len(c.Clients) > 0 && !c.o.Passwords {
+		c.note("passwords", "left out; --passwords carries them over, or after the apply, `weida client token add NAME` "+
+			"prints a client's AMQP password")
 	}
 }
 

@@ -82,6 +82,10 @@ func (x *exporter) clients() {
 				wording.TokenNames(c.Spec.Tokens))
 			c.Spec.Tokens = nil
 		}
+		if len(c.Spec.Passwords) > 0 && !x.o.Tokens {
+			x.note(control.KindClient, c.Name, "its password is left out; --tokens keeps it")
+			c.Spec.Passwords = nil
+		}
 		x.Clients = append(x.Clients, resource(x, control.KindClient, c, c.Spec))
 	}
 }

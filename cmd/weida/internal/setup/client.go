@@ -88,6 +88,7 @@ func AddClient(ctx context.Context, cluster remote.Cluster, dir, name string, sp
 	}
 	now, key := s.now, s.key
 	spec.Fingerprint, spec.Tokens = now.Spec.Fingerprint, now.Spec.Tokens
+	spec.Passwords = now.Spec.Passwords
 	switch exists := now.Metadata.UID != 0; {
 	case exists && key == "":
 		return nil, exit.Errorf(exit.Refused, "client %s exists, and %s does not have its key; nothing was changed; "+

@@ -17,7 +17,8 @@ import (
 func newToken() string { return control.TokenPrefix + rand.Text() + rand.Text() }
 
 // AddToken gives a client a new token. The token's name is chosen, if one is given, or else the first free one.
-func AddToken(ctx context.Context, a *adminclient.Client, owner string, chosen ...string) (
+// expires is as in control.Token.
+func AddToken(ctx context.Context, a *adminclient.Client, owner, expires string, chosen ...string) (
 	name, token string, _ error,
 ) {
 	token = newToken()
@@ -29,7 +30,7 @@ func AddToken(ctx context.Context, a *adminclient.Client, owner string, chosen .
 			return nil, exit.Errorf(exit.Refused, "client %s has a token %s already; nothing was changed; "+
 				"revoke it, or choose another name", owner, name)
 		}
-		return append(tokens, control.Token{Name: name, Hash: control.HashToken(token)}), nil
+		return append(tokens, control.Token{Name: name, Hash: control.HashToken(token), Expires: expires}), nil
 	})
 	if exit.Status(err) == exit.Indeterminate {
 		err = fmt.Errorf("%w\nif `%s describe client %s` lists the token %s, revoke it: nobody has its secret", err,
@@ -52,16 +53,24 @@ func RevokeToken(ctx context.Context, a *adminclient.Client, owner, token string
 	return name, err
 }
 
-// changeTokens replaces a client's tokens. It starts again if somebody else changes the client meanwhile.
+// changeTokens replaces a client's tokens.
 func changeTokens(ctx context.Context, a *adminclient.Client, owner string,
 	change func([]control.Token) ([]control.Token, error),
 ) error {
+	return changeClient(ctx, a, owner, func(spec *control.ClientSpec) (err error) {
+		spec.Tokens, err = change(spec.Tokens)
+		return err
+	})
+}
+
+// changeClient edits a client's spec. It starts again if somebody else changes the client meanwhile.
+func changeClient(ctx context.Context, a *adminclient.Client, owner string, edit func(*control.ClientSpec) error) error {
 	return adminclient.Poll(ctx, func() (bool, error) {
 		now, err := readClient(ctx, a, owner)
 		if err != nil {
 			return false, err
 		}
-		if now.Spec.Tokens, err = change(now.Spec.Tokens); err != nil {
+		if err := edit(&now.Spec); err != nil {
 			return false, err
 		}
 		if invalid := control.ValidateClient(owner, now.Spec); invalid != nil {

@@ -54,7 +54,12 @@ func Join(words []string, last string) string {
 
 // TokenNames lists the names of a client's tokens.
 func TokenNames(tokens []control.Token) string {
-	names := lists.Map(tokens, func(t control.Token) string { return t.Name })
+	names := lists.Map(tokens, func(t control.Token) string {
+		if t.Expires != "" {
+			return t.Name + " (until " + Printable(t.Expires) + ")"
+		}
+		return t.Name
+	})
 	return OrDash(strings.Join(names, ","))
 }
 
