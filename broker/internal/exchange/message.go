@@ -106,8 +106,26 @@ func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 	return opened
 }
 
-// complete calls done.
+// complete calls done. A queue's node may know of its deletion before this node does, so this node then catches up first.
 func (m *Message) complete() {
+	for i := range m.results {
+		if c := &m.results[i]; reportsDeletion(c.Code) && !m.unbound(m.queues[i], c) {
+			m.router.spawn(func() {
+				m.router.o.CatchUp(m.router.ctx) // without the control leader, the refusal stands
+				m.answer()
+			})
+			return
+		}
+	}
+	m.answer()
+}
+
+func reportsDeletion(code wire.Code) bool {
+	return code == wire.QueueClosing || code == wire.QueueDeleted || code == wire.UnknownQueue
+}
+
+// answer calls done with the results of the queues that count as bound.
+func (m *Message) answer() {
 	bound := m.results[:0]
 	for i, c := range m.results {
 		if c.Answer == wire.TypeEvidence || !m.unbound(m.queues[i], &c) {
@@ -129,7 +147,7 @@ func (m *Message) unbound(q *destination, c *wire.Copy) bool {
 	case m.numbered: // its client could not tell a deletion from a fault
 		return closing || m.router.deleted(q.uid)
 	}
-	return c.Answer == wire.TypeRefused && (closing || c.Code == wire.UnknownQueue) && m.router.deleted(q.uid)
+	return c.Answer == wire.TypeRefused && reportsDeletion(c.Code) && m.router.deleted(q.uid)
 }
 
 // messageCopy is the copy of a message for one of its queues.
