@@ -40,6 +40,8 @@ func routingLimits() []LimitRow {
 			code(wire.RegistryFull),
 		},
 		{"`QueueDefaults` in a cluster", fmt.Sprint(control.QueueDefaultsMax), code(wire.RegistryFull)},
+		{"quotas in a cluster", fmt.Sprint(control.QuotasMax), code(wire.RegistryFull)},
+		{"queues, exchanges and bindings of a team", "none; a `Quota`", code(wire.OverQuota)},
 		{
 			"key of a binding", fmt.Sprintf("%d bytes of UTF-8 without control characters", wire.RoutingKeyMax),
 			code(wire.InvalidResource),

@@ -22,6 +22,7 @@ import (
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/operations"
+	"weida/broker/internal/quota"
 	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/internal/cluster/placement"
@@ -38,6 +39,7 @@ type Node struct {
 	cluster  *cluster.Manager
 	access   *access.Table
 	limits   *clientlimit.Table
+	quotas   *quota.Ledger
 	clients  *session.Server
 	router   *exchange.Router
 	stopping atomic.Bool
@@ -126,6 +128,7 @@ func (n *Node) open() (err error) {
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
 	n.router = n.newRouter()
+	n.quotas = operations.NewLedger(n.cluster, func() *operations.Node { return n.ops })
 	n.clients = session.NewServer(n.sessionOptions())
 	n.ops = operations.New(n.operationsConfig())
 	if err := n.cluster.Open(c.Wait, n.storage.host); err != nil {
@@ -176,6 +179,7 @@ func (n *Node) operationsConfig() operations.Config {
 		Cluster: n.cluster, Host: n.storage.host, Flusher: n.storage.flusher, Store: n.storage.store, Router: n.router,
 		Clients: n.clients, Access: n.access, Latency: &n.latency, LogDropped: n.log.handler.Dropped,
 		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate, Limits: n.limits,
+		Quotas: n.quotas,
 	}
 }
 
@@ -184,7 +188,7 @@ func (n *Node) sessionOptions() session.Options {
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
 		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
-		Limits:   n.limits,
+		Limits: n.limits, Quotas: n.quotas,
 		DiskBusy: func() bool { return n.storage.host.DiskBusy() && !n.stopping.Load() },
 	}
 	if n.cluster.Peers != nil {

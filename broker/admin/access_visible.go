@@ -15,8 +15,9 @@ import (
 // This file removes from a response what only an admin may see. Each function copies what it changes, because responses
 // share their data with the registry and with samples.
 
-// visible returns the registry without the queues and exchanges that who may not see.
+// visible returns the registry without the queues, exchanges and quotas that who may not see.
 func visible(who access.Principal, reg Registry) Registry {
+	reg.Quotas = visibleQuotas(who, reg.Quotas)
 	if !who.SeesStatus() {
 		reg.Queues = slices.DeleteFunc(slices.Clone(reg.Queues), func(q control.Queue) bool {
 			return !httpapi.MaySee(who, q.Metadata.Name)
@@ -32,6 +33,9 @@ func visible(who access.Principal, reg Registry) Registry {
 func maySee(who access.Principal, c Change) bool {
 	if e, ok := c.Object.(*control.Exchange); ok {
 		return httpapi.MaySeeExchange(who, e.Metadata.Name)
+	}
+	if q, ok := c.Object.(*control.Quota); ok {
+		return maySeeQuota(who, q.Spec)
 	}
 	q, isQueue := c.Object.(*control.Queue)
 	return who.SeesStatus() || isQueue && httpapi.MaySee(who, q.Metadata.Name)

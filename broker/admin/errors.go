@@ -25,6 +25,8 @@ var reasons = map[control.Reason]struct {
 	control.Removing: {http.StatusConflict, wire.BeingDeleted},
 	control.TooMany:  {http.StatusConflict, wire.RegistryFull},
 	control.Unsafe:   {http.StatusConflict, wire.Unsafe},
+
+	control.OverQuota: {http.StatusConflict, wire.OverQuota},
 }
 
 // refusedBy converts a refusal of the registry.

@@ -110,6 +110,8 @@ func (s *resourceRoutes) readBind(c *httpapi.Call, remove bool) (control.Bind, e
 	}
 	if !r.Restore {
 		command.By = c.Caller.Who.Name
+	} else if !remove {
+		s.node.ReadState(func(state *control.State) { command.IgnoreQuotas = len(state.Quotas()) > 0 })
 	}
 	return command, s.mayBind(c, r, remove)
 }

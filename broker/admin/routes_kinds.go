@@ -14,7 +14,7 @@ import (
 )
 
 // servedKinds has every row of kinds.All, in the order of the OpenAPI description.
-var servedKinds = []*kind{queues, connectors, clients, nodes, exchanges, queueDefaults}
+var servedKinds = []*kind{queues, connectors, clients, nodes, exchanges, queueDefaults, quotas}
 
 var (
 	queues = newKind[control.QueueSpec](control.KindQueue,
@@ -46,6 +46,12 @@ var (
 		func(d *control.QueueDefaults) *control.Metadata { return &d.Metadata },
 		func(_ *status.Presenter, d *control.QueueDefaults, how answerOf) *status.QueueDefaults {
 			return &status.QueueDefaults{QueueDefaults: *d, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
+		})
+	quotas = newKind[control.QuotaSpec](control.KindQuota,
+		func(r *Registry) []control.Quota { return r.Quotas },
+		func(q *control.Quota) *control.Metadata { return &q.Metadata },
+		func(_ *status.Presenter, q *control.Quota, how answerOf) *status.Quota {
+			return &status.Quota{Quota: *q, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
 		})
 )
 

@@ -35,6 +35,9 @@ func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k *kind, ve
 	if m.CutHistory, err = c.Flag(paramCutHistory.Name); err != nil {
 		return err
 	}
+	if m.IgnoreQuotas, err = ignoresQuotas(c); err != nil {
+		return err
+	}
 	if err := s.askForDefaults(c, &m); err != nil {
 		return err
 	}
@@ -125,6 +128,7 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k *kind,
 	} else {
 		warnings = append(s.queueWarnings(c, &m), s.historyWarnings(&m)...)
 		warnings = append(warnings, s.exchangeWarnings(&m)...)
+		warnings = append(warnings, s.quotaWarnings(c, &m)...)
 		if dry {
 			warnings = append(s.deletionWarnings(c, &m), warnings...)
 		}

@@ -79,6 +79,12 @@ func (s *resourceRoutes) routesOf(k *kind) []httpapi.Route {
 	if k.Kind == control.KindExchange {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.ExchangeUser, httpapi.ExchangeAdmin
 	}
+	if k.Kind == control.KindQueue || k.Kind == control.KindExchange {
+		paramsCreate = append(paramsCreate, paramIgnoreQuotas)
+	}
+	if k.Kind == control.KindQuota { // a team sees its own
+		toList, toRead = httpapi.AnyKey, httpapi.AnyKey
+	}
 	return []httpapi.Route{
 		{
 			Method: "GET", Path: base, Needs: toList,
@@ -212,6 +218,7 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 		return err
 	}
 	reg := s.node.Registry()
+	reg.Quotas = visibleQuotas(who, reg.Quotas)
 	i, ok := k.find(&reg, c.Name)
 	if !ok {
 		return k.notFound(c.Name)

@@ -65,6 +65,9 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 
 // mutateExchange changes an exchange. An alternate exchange can close a loop with the dead-letter route of defaults.
 func (s *State) mutateExchange(m *Mutation) Result {
+	if err := s.admitToQuotas(m); err != nil {
+		return Result{Err: err}
+	}
 	res := s.exchanges.mutate(m, &s.clients, &s.history)
 	if res.Changed && m.Exchange != nil && m.Exchange.AlternateExchange != "" {
 		s.reviewDefaultRoutes(s.queues, &res)
@@ -92,7 +95,7 @@ func (s *State) admit(m *Mutation, o object) *Error {
 	if err := m.admit(o.meta, len(s.queues), QueuesMax); err != nil || o.meta != nil {
 		return err
 	}
-	return s.queues.admitTemporary(m, s.ClusterVersion())
+	return cmp.Or(s.admitToQuotas(m), s.queues.admitTemporary(m, s.ClusterVersion()))
 }
 
 // admit checks a mutation against the current resource, and returns why it is refused or nil. old is nil if there is

@@ -51,6 +51,8 @@ type Bind struct {
 	Remove   bool // whoever has made the bindings
 	Bindings []Binding
 	By       string // the Client that is the creator of the bindings that name none, or ""
+	// IgnoreQuotas adds the bindings also beyond their quotas, as a restore does. It needs cluster version 10.
+	IgnoreQuotas bool
 }
 
 // Validate returns why the command is invalid whatever the registry holds, or nil.
@@ -98,6 +100,7 @@ func (c *Bind) CheckVersion(clusterVersion uint32) *Error {
 	r := requirement{"exchanges need", MaintenanceVersion}
 	r.add(c.hasFilters(), "a binding with headers needs", feature.RoutingOptions)
 	r.add(c.hasTypes(), "a binding with types or exact needs", feature.TypedBindings)
+	r.add(c.IgnoreQuotas, "quotas need", feature.Quotas)
 	return r.check(KindExchange, c.Exchange, clusterVersion)
 }
 

@@ -34,11 +34,14 @@ func (c *Command) extensions() []extensionField {
 			{60, "the spec of defaults", once, m.writeQueueDefaults, m.readQueueDefaults},
 			{61, "the request for defaults", once, m.writeTakeDefaults, m.readTakeDefaults},
 			{71, "the defaults for streams", once, m.QueueDefaults.writeStreamValues, m.readStreamDefaults},
+			{100, "the spec of a quota", once, m.writeQuota, m.readQuota},
+			ignoreQuotasField(101, &m.IgnoreQuotas),
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
 	case c.Bind != nil:
 		return []extensionField{
 			{34, "the headers of bindings", once, c.Bind.writeFilters, c.Bind.readFilters},
 			{46, "the types of bindings", once, c.Bind.writeTypes, c.Bind.readTypes},
+			ignoreQuotasField(101, &c.Bind.IgnoreQuotas),
 		}
 	case c.Found != nil:
 		return []extensionField{{90, "the id of a restored cluster", once, c.Found.writeID, c.Found.readID}}
@@ -70,6 +73,7 @@ func (s *State) extensions() []extensionField {
 		{60, "defaults for queues", repeated, s.writeQueueDefaults, s.readQueueDefaults},
 		{61, "the defaults that a queue has taken", repeated, s.writeTakenDefaults, s.readTakenDefaults},
 		{71, "defaults for streams", repeated, s.writeStreamDefaults, s.readStreamDefaults},
+		{100, "a quota", repeated, s.writeQuotas, s.readQuota},
 	},
 		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {
 			if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {

@@ -61,6 +61,10 @@ type Mutation struct {
 	QueueDefaults *QueueDefaultsSpec `json:"queueDefaults,omitempty"`
 	// Defaults lets a queue take its defaults. With nil, its spec is exact.
 	Defaults *TakeDefaults `json:"defaults,omitempty"`
+	// Quota is the spec of an apply or a create of that kind.
+	Quota *QuotaSpec `json:"quota,omitempty"`
+	// IgnoreQuotas creates a queue or an exchange also beyond its quotas, as a restore does. It needs cluster version 10.
+	IgnoreQuotas bool `json:"ignoreQuotas,omitzero"`
 }
 
 // kindRules has the rules for the mutations of a kind that is placed on no node.
@@ -95,10 +99,16 @@ var unplacedKinds = []kindRules{
 		wrongSpec: "only a QueueDefaults has the spec of one", validate: (*Mutation).validateQueueDefaults,
 		mutate: func(s *State, m *Mutation) Result { return s.defaults.mutate(m, &s.history) },
 	},
+	{
+		kind: KindQuota, requires: requirement{"quotas need", feature.Quotas},
+		hasSpec:   func(m *Mutation) bool { return m.Quota != nil },
+		wrongSpec: "only a quota has a quota's spec", validate: (*Mutation).validateQuota,
+		mutate: func(s *State, m *Mutation) Result { return s.quotas.mutate(m, &s.history) },
+	},
 }
 
 // kindChoices names the kinds for a mutation that has none of them.
-const kindChoices = "Client, QueueDefaults, Queue, Exchange or Connector"
+const kindChoices = "Client, QueueDefaults, Quota, Queue, Exchange or Connector"
 
 // unplacedRules returns the row of a kind in unplacedKinds, or nil.
 func unplacedRules(kind Kind) *kindRules {
@@ -118,6 +128,7 @@ type Result struct {
 	Err       *Error     // refused; then nothing changed
 
 	QueueDefaults *QueueDefaults `json:",omitempty"` // as Client
+	Quota         *Quota         `json:",omitempty"` // as Client
 
 	// otherQueues is nil, or has the uids of the queues whose specs a change of routes has changed. It is a pointer, so
 	// that a Result stays comparable.
@@ -141,6 +152,7 @@ type Change struct {
 	More bool
 
 	QueueDefaults *QueueDefaults
+	Quota         *Quota
 }
 
 // Reason is why a mutation was refused.

@@ -37,6 +37,7 @@ type State struct {
 	exchanges  exchangeTable
 	placements placementTable
 	defaults   defaultsTable
+	quotas     quotaTable
 
 	otherSetters map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
 
@@ -89,6 +90,14 @@ func (s *State) QueueOf(uid uint64) (Queue, bool) {
 		return s.Queue(n.name)
 	}
 	return Queue{}, false
+}
+
+// QueueName returns the name of the queue with a uid, or "" if there is none.
+func (s *State) QueueName(uid uint64) string {
+	if n := s.names[uid]; n.kind == KindQueue {
+		return n.name
+	}
+	return ""
 }
 
 // Queues returns copies of all queues in order of name.
@@ -154,6 +163,9 @@ func (s *State) apply(c Command) Result {
 		return s.placements.recover(c.Recover, s.findUID(KindQueue, c.Recover.UID), nodes, h)
 	case c.Bind != nil:
 		if err := cmp.Or(c.Bind.Validate(), c.Bind.CheckVersion(s.ClusterVersion())); err != nil {
+			return Result{Err: err}
+		}
+		if err := s.admitBindingsToQuotas(c.Bind); err != nil {
 			return Result{Err: err}
 		}
 		res := s.exchanges.bind(c.Bind, s.queues, &s.clients, h)

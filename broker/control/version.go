@@ -67,6 +67,7 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		r.add(e.addedField() != "", e.addedField()+" needs", feature.RoutingOptions)
 		r.add(e.VirtualHost != "", fieldVirtualHost+" needs", feature.ExchangeHosts)
 	}
+	r.add(m.IgnoreQuotas, "quotas need", feature.Quotas)
 	r.add(m.CutHistory, "cutting history needs", feature.History)
 	r.add(m.Defaults != nil, "defaults for queues need", feature.QueueDefaults)
 	if d := m.QueueDefaults; d != nil {

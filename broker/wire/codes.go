@@ -99,6 +99,7 @@ const (
 	MessagesDisabled      Code = 5015
 	SlowRequest           Code = 5016
 	MessageUnavailable    Code = 5017
+	OverQuota             Code = 5018
 )
 
 // Info is one row of the table.

@@ -348,4 +348,8 @@ var Codes = []Info{
 		MessageUnavailable, "message_unavailable", "A selected message cannot be removed or moved.",
 		"The request has changed nothing.", "Look at the queue with `weida peek`.", RetryFix,
 	},
+	{
+		OverQuota, "over_quota", "A quota has no room for another queue, exchange or binding.", "Nothing was changed.",
+		"Delete one that is not used any more, or ask an admin to raise the quota.", RetryFix,
+	},
 }

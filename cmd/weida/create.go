@@ -32,6 +32,7 @@ func newCreate() *cobra.Command {
 		Args:              cobra.MaximumNArgs(2),
 		ValidArgsFunction: completeWords("queue", "exchange"),
 	}
+	cmd.AddCommand(newCreateQuota())
 	var f createFlags
 	f.add(cmd)
 	o := putFlags(cmd, control.Create)

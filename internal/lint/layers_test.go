@@ -160,7 +160,7 @@ var layerTable = []layer{
 			"broker/internal/bodystream broker/internal/channel broker/internal/exchange broker/internal/liveness " +
 			"broker/internal/memconn broker/internal/transport broker/queue broker/wire fsync internal/admin/status " +
 			"internal/host/memory internal/protocol/compression internal/protocol/copies internal/protocol/deaths " +
-			"broker/internal/clientlimit raftstore segment wal",
+			"broker/internal/clientlimit broker/internal/quota raftstore segment wal",
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
@@ -214,6 +214,7 @@ var layerTable = []layer{
 			"internal/admin/filter internal/cluster/capacity raftstore segment wal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
+	{"broker/internal/quota", "broker/control broker/queue broker/wire", "", system},
 	{"broker/internal/activity", "internal/admin/status", "", "os net syscall log"},
 	{
 		"broker/internal/operations", "broker raftstore wal fsync internal",

@@ -32,7 +32,11 @@ func (pub *publishing) publish(p *publication) error {
 	if err := pub.conn.awaitUnanswered(pub.ctx, p.cost()); err != nil {
 		return err
 	}
-	if err := pub.route(p); err != nil {
+	err := pub.route(p)
+	if err == nil {
+		err = pub.admitToQuotas(p)
+	}
+	if err != nil {
 		pub.conn.releaseUnanswered(p.cost())
 		return err
 	}

@@ -21,7 +21,7 @@ const (
 
 // serverPublishing is the state that all publishers of a node share.
 type serverPublishing struct {
-	refusalLog logPace
+	refusalLog, holdLog logPace
 }
 
 // connectionPublishing is a connection's state as a publisher.
@@ -30,6 +30,7 @@ type connectionPublishing struct {
 	incoming   *memory.Holder  // counts a message from its content header to its outcome
 	unfinished atomic.Int64    // changed under turn; the part of incoming that the channels' partial messages have
 	unanswered unanswered
+	quota      connectionQuota
 	// transactionBytes is the part of unfinished that open transactions have. It is guarded by turn.
 	transactionBytes int64
 }

@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
+	"weida/broker/internal/quota"
 	"weida/broker/wire"
 )
 
@@ -28,6 +29,7 @@ type publication struct {
 	refused *wire.Error
 
 	copyBytes int64 // the memory for its further queues, once it is sent
+	charges   []quota.Charge
 
 	clock *declare.ClientClock // is stopped until the outcome, or nil
 
@@ -58,6 +60,7 @@ func (p *publication) answer(copies []wire.Copy) {
 	} else if len(copies) == 0 {
 		p.ch.conn.server.counters.unroutableDropped.Add(1)
 	}
+	p.releaseCharges()
 	worst := worstCopy(copies)
 	if worst != nil {
 		p.reportFailure(worst)

@@ -28,6 +28,7 @@ import (
 	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
+	"weida/broker/internal/quota"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
 	"weida/internal/host/slowlock"
@@ -66,6 +67,8 @@ type Options struct {
 	AwaitVersion func(context.Context, uint32) bool
 	// Router sends the published messages to their queues.
 	Router *exchange.Router
+	// Quotas admits messages to the quotas of their queues. It may be nil.
+	Quotas *quota.Ledger
 	// Memory bounds the messages of all connections.
 	Memory memory.Budget
 	// Exclusive returns the owner of a connection's exclusive queues.
@@ -223,6 +226,7 @@ func (s *Server) stopConnections() {
 	draining.Add(len(connections))
 	for _, c := range connections {
 		stopping.Go(func() {
+			c.liftQuotas()
 			acks, cancel := context.WithTimeout(c.ctx, cmp.Or(s.o.StopWait, StopWaitMax))
 			consumes := c.drainDeliveries(acks)
 			cancel()

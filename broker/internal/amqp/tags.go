@@ -51,6 +51,13 @@ func (t *deliveryTags) take(tag uint64, multiple bool) (unackedList, error) {
 	return list, nil
 }
 
+// hasUnacked reports whether the client has a delivery to settle.
+func (t *deliveryTags) hasUnacked() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.unacked.list) > t.unacked.gaps
+}
+
 func (t *deliveryTags) takeAll() unackedList {
 	all, _ := t.take(0, true) // that tag is always known
 	return all

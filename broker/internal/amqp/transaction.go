@@ -145,6 +145,10 @@ func (tx *transaction) storePublishes() error {
 			return err
 		}
 		p := tx.takePublish()
+		if err := tx.publishing.admitToQuotas(p); err != nil {
+			tx.conn.releaseUnanswered(p.cost())
+			return err
+		}
 		p.tx = tx
 		tx.publishing.sendToQueues(p)
 	}

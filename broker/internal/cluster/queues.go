@@ -34,18 +34,21 @@ func (t *Queues) Of(k *control.Queue) *engine.Queue {
 
 // All returns the open queues, sorted by name.
 func (t *Queues) All() []*engine.Queue {
-	t.mu.RLock()
-	list := slices.Collect(maps.Values(t.byName))
-	t.mu.RUnlock()
+	list := t.Unsorted()
 	slices.SortFunc(list, func(a, b *engine.Queue) int { return strings.Compare(a.Name(), b.Name()) })
 	return list
 }
 
+// Unsorted returns the open queues in no order.
+func (t *Queues) Unsorted() []*engine.Queue {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Collect(maps.Values(t.byName))
+}
+
 // Led returns the open queues that this node serves, in no order.
 func (t *Queues) Led() []*engine.Queue {
-	t.mu.RLock()
-	list := slices.Collect(maps.Values(t.byName))
-	t.mu.RUnlock()
+	list := t.Unsorted()
 	return slices.DeleteFunc(list, func(q *engine.Queue) bool { return q.Leadership().Local == nil })
 }
 

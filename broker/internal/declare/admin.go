@@ -69,7 +69,7 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 		return ErrOvertaken
 	case wire.NotAllowed:
 		return &Error{Code: AccessRefused, Reason: refused.Detail, Audited: true}
-	case wire.InvalidResource, wire.BadRequest:
+	case wire.InvalidResource, wire.BadRequest, wire.OverQuota: // RabbitMQ has this code for its limit of queues
 		return mismatch("%s", refused.Detail)
 	case wire.MutationIndeterminate:
 		return inDoubt(Unavailable("%s", refused.Detail))

@@ -32,6 +32,7 @@ type Message struct {
 	message  client.Message // without a want, each copy asks for its queue's durability
 	queues   []*destination
 	deferral routing.Deferral
+	refusals map[uint64]*wire.Error // see Refuse
 
 	results []wire.Copy // by the index in queues
 	left    atomic.Int32
@@ -84,6 +85,31 @@ func (m *Message) Queues(yield func(string) bool) {
 	}
 }
 
+// Targets yields the uid and the name of each of the message's queues.
+func (m *Message) Targets(yield func(uint64, string) bool) {
+	for _, q := range m.queues {
+		if !yield(q.uid, q.name) {
+			return
+		}
+	}
+}
+
+// HeaderBytes returns about what the message's headers take in a queue.
+func (m *Message) HeaderBytes() (n int64) {
+	for _, h := range m.message.Headers {
+		n += int64(len(h.Key) + len(h.Value))
+	}
+	return n
+}
+
+// Refuse makes a refusal the result of the copy for the queue with a uid. Send then leaves that copy out.
+func (m *Message) Refuse(uid uint64, why *wire.Error) {
+	if m.refusals == nil {
+		m.refusals = make(map[uint64]*wire.Error)
+	}
+	m.refusals[uid] = why
+}
+
 // Send sends the copies without waiting, and returns how many producers it opens for them. It keeps body.
 //
 // Send calls done once, with a result for each queue. A queue that has refused its copy because it is being deleted
@@ -96,7 +122,9 @@ func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 	m.results = make([]wire.Copy, len(m.queues))
 	m.left.Store(int32(len(m.queues)))
 	for i, q := range m.queues {
-		if m.router.abandoned(q) {
+		if why := m.refusals[q.uid]; why != nil {
+			messageCopy{m, i}.refuse(why)
+		} else if m.router.abandoned(q) {
 			m.router.reportMissed(q)
 			messageCopy{m, i}.refuse(&wire.Error{Code: wire.QueueDeleted, Detail: "The node of the exclusive queue is down"})
 		} else if m.router.send(targetKey{q.uid, m.producer, m.numbered}, messageCopy{m, i}) {

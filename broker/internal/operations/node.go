@@ -28,6 +28,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
+	"weida/broker/internal/quota"
 	"weida/broker/internal/registry"
 	"weida/broker/internal/search"
 	"weida/broker/internal/session"
@@ -63,6 +64,7 @@ type Config struct {
 	Clients *session.Server
 	Access  *access.Table
 	Limits  *clientlimit.Table
+	Quotas  *quota.Ledger
 	Latency *latency.Recorder
 
 	LogDropped   func() uint64
@@ -111,6 +113,7 @@ func (o *Node) Start() {
 	o.cluster.Go(o.cluster.AwaitRestore)
 	o.cluster.Go(o.recordActivity)
 	o.cluster.Go(o.reportTooLarge)
+	o.cluster.Go(o.c.Quotas.Run)
 	if o.cluster.Peers != nil {
 		o.cluster.Go(o.watchOwnSpeed)
 	}
@@ -120,7 +123,7 @@ func (o *Node) Start() {
 func (o *Node) JoinSettings() admin.JoinSettings { return o.c.JoinSettings() }
 
 // Registry implements admin.Node.
-func (o *Node) Registry() admin.Registry { return o.registry.Copy() }
+func (o *Node) Registry() admin.Registry { return o.withQuotaBytes(o.registry.Copy()) }
 
 // Moved implements admin.Node.
 func (o *Node) Moved() <-chan struct{} { return o.registry.Changed() }

@@ -46,7 +46,8 @@ func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *w
 }
 
 // receiveNow is the producer's channel.Receiver. It does what read does, and leaves to read whatever has to wait: a
-// large body, one that expands to a large body, a full inbox or outbox, memory, a rate, the throttle, and an error.
+// large body, one that expands to a large body, a full inbox or outbox, memory, a rate, a quota, the throttle, and
+// an error.
 func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) (n int, idle bool) {
 	if p.out.full() {
 		return 0, true
@@ -55,7 +56,8 @@ func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) 
 		f, size := r.NextIn(data[n:])
 		m, ok := f.(*wire.Publish)
 		if !ok || m.Large || m.OriginalLength > wire.InlineMax || p.engine.AwaitsConsumers(m) || p.awaitsRestore() ||
-			p.session.needsUpgrade(m) || p.session.ignoresPriority(m) || p.engine.CheckOrder(m.Seq) != nil {
+			p.session.needsUpgrade(m) || p.session.ignoresPriority(m) || p.engine.CheckOrder(m.Seq) != nil ||
+			p.needsSecondLook(m) {
 			break
 		}
 		if p.batchFull(m) && !p.tryPropose() {

@@ -12,6 +12,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/access"
 	"weida/broker/internal/channel"
+	"weida/broker/internal/quota"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
@@ -35,6 +36,7 @@ type producer struct {
 	stopBodies context.CancelFunc // ends reading
 
 	restores bool // it is the producer of `weida restore`
+	quota    producerQuota
 
 	mu    sync.Mutex
 	count int   // guarded by mu; unanswered messages
@@ -56,6 +58,7 @@ type batchBuffer struct {
 
 	holder  *memory.Holder // has counted bytes for the buffer
 	counted int64
+	charges []quota.Charge
 }
 
 // itemCost is about what a message takes in memory until it is applied, beyond its body and headers.
@@ -66,8 +69,12 @@ var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
 func (p *batchBuffer) free() {
 	p.holder.Release(p.counted)
 	p.holder, p.counted = nil, 0
+	for _, c := range p.charges {
+		c.Release()
+	}
+	clear(p.charges)
 	clear(p.items)
-	p.items, p.bodies = p.items[:0], p.bodies[:0]
+	p.items, p.bodies, p.charges = p.items[:0], p.bodies[:0], p.charges[:0]
 	batchBuffers.Put(p)
 }
 
@@ -178,6 +185,7 @@ func (p *producer) open(ctx context.Context, open wire.OpenProducer) (*wire.Open
 		return nil, refused
 	}
 	p.restores = s.isRestore(&open)
+	p.quota.applies = quotaApplies(open.Producer, p.restores)
 	p.engine.SetIdentity(s.owner)
 	if s.key != access.MoverKey { // its producer id says that it wrote an origin
 		p.engine.SetClient(s)
@@ -253,6 +261,9 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 				return nil
 			}
 		}
+		if p.needsSecondLook(m) {
+			p.takeSecondLook(ctx)
+		}
 		p.publish(ctx, m)
 	}
 }
@@ -274,10 +285,15 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 			p.refusals = noopFrames // pay for it before the next message
 		}
 	}
+	var charge quota.Charge
+	if err == nil {
+		charge, err = p.charge(m)
+	}
 	if err == nil {
 		err = p.reserve(msg.Size)
 	}
 	if err != nil {
+		charge.Release()
 		p.engine.NoteRefusal(msg, err)
 		p.out.add(p.session.refusal(msg.Seq, err))
 		p.Flush()
@@ -289,7 +305,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	}
 	if m.Large {
 		p.propose(ctx) // earlier messages must not wait for this body
-		p.publishStreamed(ctx, m, msg)
+		p.publishStreamed(ctx, m, msg, charge)
 		return
 	}
 	if p.batchFull(m) {
@@ -301,6 +317,9 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	item := p.inlineItem(m, original)
 	p.items = append(p.items, item)
 	p.messages = append(p.messages, msg)
+	if !charge.IsZero() {
+		p.charges = append(p.charges, charge)
+	}
 	p.size += int64(item.Size())
 }
 

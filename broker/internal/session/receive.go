@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/engine"
+	"weida/broker/internal/quota"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/protocol/compression"
@@ -18,7 +19,7 @@ import (
 )
 
 // publishStreamed receives a body that has a stream of its own, and proposes its message.
-func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg engine.Message) {
+func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg engine.Message, charge quota.Charge) {
 	memory := p.session.medium.forReceiving()
 	var item raftstore.Item
 	free := func() {}
@@ -46,6 +47,7 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 	memory.release()
 	if err != nil {
 		free()
+		charge.Release()
 		p.engine.RefuseBody(msg, err)
 		p.Flush()
 		if m.Codec != wire.NoCodec && err.Code == wire.BodyMismatch {
@@ -57,6 +59,7 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 	p.memory.Add(cost)
 	p.engine.Publish(ctx, engine.Batch{Messages: []engine.Message{msg}, Items: []raftstore.Item{item}, Free: func() {
 		free()
+		charge.Release()
 		p.memory.Release(cost)
 	}})
 }

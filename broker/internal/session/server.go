@@ -19,6 +19,7 @@ import (
 	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/memconn"
+	"weida/broker/internal/quota"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
@@ -53,6 +54,8 @@ type Options struct {
 	InlineBodies func() uint64
 	// DiskBusy, unless it is nil, reports whether the node flushes so many logs that each flush is worth saving.
 	DiskBusy func() bool
+	// Quotas admits messages to the quotas of their queues. It may be nil.
+	Quotas *quota.Ledger
 	// Memory bounds the messages that the node holds for all connections.
 	Memory memory.Budget
 	// OwnerGone reports whether the wire.OpenConsumer.Owner of a consumer is known to have ended. It may ask other nodes.

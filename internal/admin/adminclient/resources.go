@@ -256,6 +256,8 @@ type ChangeOptions struct {
 	DryRun     bool    // return what would happen, and change nothing
 	TakeOver   bool    // of a client: pass what the change would stop to the caller
 	CutHistory bool    // of an apply of a queue: allow a spec that keeps less history
+	// IgnoreQuotas, of a create of a queue or an exchange, needs the role admin and cluster version 10.
+	IgnoreQuotas bool
 }
 
 // queryFor is query for an apply or a deletion.
@@ -292,7 +294,8 @@ func (c *Client) Create(ctx context.Context, m *Manifest, o ChangeOptions) (*Res
 	if err = cmp.Or(checkNameLength(m.Name), err); err != nil {
 		return nil, err
 	}
-	q := o.query()
+	counted := m.Kind == control.KindQueue || m.Kind == control.KindExchange
+	q := set(o.query(), "ignoreQuotas", o.IgnoreQuotas && counted)
 	if m.SetBy != nil {
 		q.Set("setBy", *m.SetBy)
 	}

@@ -50,6 +50,9 @@ type Counters struct {
 	LastDataLoss int64 `json:"lastDataLoss,omitempty"` // Unix time of the latest unacknowledged data-loss event
 
 	Links []LinkCounters `json:"links,omitempty"` // with the other nodes, in the order of their numbers
+
+	QuotaRefusals map[string]uint64 `json:"quotaRefusals,omitempty"` // messages, by the name of the quota
+	QuotaHeld     int               `json:"quotaHeld,omitzero"`      // AMQP connections that wait for room in a quota
 }
 
 // ConsensusSettings are the Raft settings of all groups on a node.

@@ -143,6 +143,8 @@ const (
 	LongAcceptDelays = 10
 	// MissedCopies lets a node report that it has left out an exclusive queue whose node seemed to be down.
 	MissedCopies = 10
+	// Quotas lets the registry hold quotas, and lets nodes ask each other for the sizes of their queues.
+	Quotas = 10
 	// KeylessClients lets a client have no key.
 	KeylessClients = 10
 	// Passwords lets a client have passwords.

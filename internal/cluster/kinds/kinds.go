@@ -68,6 +68,10 @@ var All = []Row{
 		Kind: control.KindQueueDefaults, Since: feature.QueueDefaults, Noun: "queue defaults", ApplyOrder: 40, Rule: true,
 		columns: decoding(func(d *control.QueueDefaults) []Column { return []Column{{"MATCH", d.Spec.Match}} }),
 	},
+	{
+		Kind: control.KindQuota, Since: feature.Quotas, Noun: "quotas", Create: "create quota NAME --match PREFIX*",
+		ApplyOrder: 60, RestoredLast: true, Rule: true,
+	},
 	{Kind: control.KindNode, Since: control.FirstClusterVersion, Noun: "nodes", Create: "node add NAME"},
 }
 

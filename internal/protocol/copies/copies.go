@@ -62,6 +62,9 @@ func uidAfter(prefix, id string) (uint64, bool) {
 	return uid, err == nil
 }
 
+// IsSenderID reports whether a producer id is one of SenderID.
+func IsSenderID(id string) bool { return strings.HasPrefix(id, producerPrefix+"amqp-") }
+
 // IsProducerID reports whether a producer id is reserved for copies.
 func IsProducerID(id string) bool { return strings.HasPrefix(id, producerPrefix) }
 

@@ -154,6 +154,14 @@ func (t *Table) Len() int { return t.bindings }
 // LenFrom returns the number of bindings whose source is an exchange, which must exist.
 func (t *Table) LenFrom(exchange uint64) int { return t.byUID[exchange].outgoing.len }
 
+// LenTo returns the number of bindings that lead to the queue or exchange with a uid.
+func (t *Table) LenTo(target uint64) int {
+	if v := t.byUID[target]; v != nil {
+		return v.incoming.len
+	}
+	return 0
+}
+
 // AddExchange adds an exchange. Its name and its uid must be new.
 func (t *Table) AddExchange(name string, uid uint64, typ Type) {
 	v := t.addVertex(End{name, uid, true})

@@ -40,6 +40,7 @@ type restoreRun struct {
 	producer string                           // the id under which the messages are published
 	version  uint32                           // the cluster version
 	listed   map[uint64]*adminclient.Resource // the queues as awaitReady last saw them, by uid
+	quotas   bool                             // the cluster has a quota, which must not refuse the restore
 	skipped  []Line                           // the queues that the plan leaves out
 }
 
@@ -267,7 +268,7 @@ func (r *restoreRun) create(ctx context.Context, steps []*restoreStep) (err erro
 		if s.existing != nil {
 			continue
 		}
-		if s.existing, err = r.api.Create(ctx, s.manifest, adminclient.ChangeOptions{}); err != nil {
+		if s.existing, err = r.api.Create(ctx, s.manifest, adminclient.ChangeOptions{IgnoreQuotas: r.quotas}); err != nil {
 			return s.failed(err)
 		}
 	}

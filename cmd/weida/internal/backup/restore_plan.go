@@ -156,6 +156,7 @@ func (p *restorePlanner) survey(ctx context.Context) error {
 		if k.Kind == control.KindConnector {
 			p.connectors = items
 		}
+		p.quotas = p.quotas || (k.Kind == control.KindQuota && len(items) > 0)
 	}
 	cluster, err := p.settledStatus(ctx)
 	if err != nil {
@@ -224,7 +225,7 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		err = cmp.Or(p.planDefaults(s), p.fit(s))
 	}
 	if err == nil && s.existing == nil {
-		_, err = p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true})
+		_, err = p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true, IgnoreQuotas: p.quotas})
 	}
 	if err == nil {
 		err = p.checkInterrupted(ctx, s)

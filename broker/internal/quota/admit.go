@@ -1,0 +1,152 @@
+package quota
+
+import (
+	"fmt"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/host/wait"
+)
+
+// Origin says what a node knows of the cause of a publish. A worker that cannot publish takes no further messages, so
+// it could keep a full quota from draining. It therefore has a reserve beyond the limit.
+type Origin uint8
+
+// The origins. Both kinds of worker must have the permission to consume a queue of the quota that is being worked on.
+const (
+	FromProducer Origin = iota // it is new work, and has no reserve
+	FromClient                 // its client may be a worker; it has half of the reserve
+	FromDelivery               // a delivery has caused it; it has the whole reserve
+)
+
+// Publisher describes who sends a message. A ledger asks only at the limit, and holds its lock meanwhile.
+type Publisher interface {
+	Origin() Origin
+	MayConsume(queue string) bool
+}
+
+// Message is one message for one queue.
+type Message struct {
+	UID   uint64
+	Queue string
+	Bytes int64 // see Cost
+	From  Publisher
+	Waits bool // it is held instead of refused
+}
+
+// Cost returns what a message with n bytes of headers and body counts.
+func Cost(n int64) int64 { return n + queue.MessageCost }
+
+// Charge is an admitted message that is not stored yet. The zero value is one that no quota covers.
+type Charge struct {
+	accounts []*account
+	bytes    int64
+}
+
+// IsZero reports whether the charge needs no Release.
+func (c Charge) IsZero() bool { return len(c.accounts) == 0 }
+
+// Release must be called once, when the message is stored or has failed.
+func (c Charge) Release() {
+	for _, a := range c.accounts {
+		a.released.Add(c.bytes)
+	}
+}
+
+// Admit charges a message to the quotas of its queue, or refuses it.
+func (l *Ledger) Admit(m Message) (Charge, *wire.Error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r := l.recordLocked(m.UID, m.Queue)
+	if a := l.refuserLocked(&m, r); a != nil {
+		a.refused++
+		return Charge{}, a.refusal(&m)
+	}
+	return l.chargeLocked(&m, r), nil
+}
+
+// Check returns the refusal of Admit, or nil. It charges and counts nothing.
+func (l *Ledger) Check(m Message) *wire.Error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if a := l.refuserLocked(&m, l.recordLocked(m.UID, m.Queue)); a != nil {
+		return a.refusal(&m)
+	}
+	return nil
+}
+
+// Charge is Admit for a message that has passed Check.
+func (l *Ledger) Charge(m Message) Charge {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.chargeLocked(&m, l.recordLocked(m.UID, m.Queue))
+}
+
+// refuserLocked returns the first quota that has no room for a message, or nil.
+func (l *Ledger) refuserLocked(m *Message, r *record) *account {
+	for _, a := range r.accounts {
+		if a.wantsRound() {
+			wait.Notify(l.hurry)
+		}
+		if !a.fits(m) && !r.cutsAsItTakes() && !a.lends(m, r) {
+			return a
+		}
+	}
+	return nil
+}
+
+func (l *Ledger) chargeLocked(m *Message, r *record) Charge {
+	fits := true
+	for _, a := range r.accounts {
+		fits = fits && a.fits(m)
+	}
+	switch {
+	case fits:
+		r.ceiling = 0
+	case r.cutsAsItTakes():
+		if r.ceiling == 0 {
+			r.ceiling = r.size.Bytes + r.size.Bytes/ceilingDivisor + m.Bytes
+		}
+		return Charge{}
+	default:
+		r.lent += m.Bytes
+	}
+	for _, a := range r.accounts {
+		if !a.fits(m) {
+			a.lent += m.Bytes
+		}
+		a.charged += m.Bytes
+	}
+	return Charge{r.accounts, m.Bytes}
+}
+
+// ceilingDivisor gives how far a queue that cuts as it takes may grow at a full quota: by a quarter. It grows if its
+// new messages are larger than the old ones, or if its backlog outlasts its history.
+const ceilingDivisor = 4
+
+func (r *record) cutsAsItTakes() bool {
+	return r.size.Cuts && (r.ceiling == 0 || r.size.Bytes <= r.ceiling)
+}
+
+func (a *account) refusal(m *Message) *wire.Error {
+	if m.Bytes > a.limit && !m.Waits {
+		return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf(
+			"It counts %d bytes, and the whole quota %.80q has %d", m.Bytes, a.name, a.limit)}
+	}
+	return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf(
+		"The quota %.80q is full: its queues hold %d bytes of %d", a.name, a.use(), a.limit)}
+}
+
+// secondLookInterval is the least time between two refreshes for one publisher.
+const secondLookInterval = time.Second
+
+// SecondLook lets a publisher refresh the ledger before a refusal. Its room or its deliveries may be newer than the
+// last round. The zero value is ready.
+type SecondLook struct{ last time.Time }
+
+// Due reports whether the publisher may refresh the ledger now.
+func (s *SecondLook) Due() bool { return time.Since(s.last) >= secondLookInterval }
+
+// Taken records a refresh.
+func (s *SecondLook) Taken() { s.last = time.Now() }
