@@ -16,6 +16,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/rabbitapi"
 	"weida/broker/internal/session"
+	"weida/broker/internal/sso"
 	"weida/internal/host/socket"
 )
 
@@ -24,6 +25,7 @@ type httpPorts struct {
 	admin, api, https, monitor *httpServer
 	messages                   *gateway.Gateway
 	handlers                   admin.Ports
+	issuers                    *sso.Issuers // set before listen
 }
 
 // listen opens the configured ports. After an error the caller must still call close.
@@ -64,7 +66,7 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages
 		return err
 	}
 	if https.source != nil {
-		page := admin.WithPage(handlers.API(keys)) // the page has the form for the token
+		page := p.issuers.WithLogins(admin.WithPage(handlers.API(keys))) // the page has the form for the token
 		handler := httpapi.MarkHTTPS(handlers.WithRabbitMQAPI(rabbitAPI, keys, page))
 		p.https, err = listenHTTP("https", c.HTTPS.Listen, handler, https.source.TLS(), c.Log)
 		if err != nil {

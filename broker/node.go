@@ -24,6 +24,7 @@ import (
 	"weida/broker/internal/operations"
 	"weida/broker/internal/quota"
 	"weida/broker/internal/session"
+	"weida/broker/internal/sso"
 	"weida/broker/queue"
 	"weida/internal/cluster/placement"
 	"weida/internal/host/memory"
@@ -38,6 +39,7 @@ type Node struct {
 	memory   memory.Budget
 	cluster  *cluster.Manager
 	access   *access.Table
+	issuers  *sso.Issuers
 	limits   *clientlimit.Table
 	quotas   *quota.Ledger
 	clients  *session.Server
@@ -125,6 +127,9 @@ func (n *Node) open() (err error) {
 		n.access.AwaitRestore()
 	}
 	n.limits = newClientLimits(n.access)
+	if err := n.openIssuers(dir); err != nil {
+		return err
+	}
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
 	n.router = n.newRouter()
@@ -151,6 +156,7 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster.Start(n.listener)
 	n.cluster.Go(follower.Run)
+	n.cluster.Go(n.issuers.Run)
 	n.cluster.Go(func(ctx context.Context) { n.limits.Follow(ctx, n.access.Changed) })
 	n.ops.Start()
 	if n.https.source != nil {
@@ -178,6 +184,7 @@ func (n *Node) operationsConfig() operations.Config {
 		},
 		Cluster: n.cluster, Host: n.storage.host, Flusher: n.storage.flusher, Store: n.storage.store, Router: n.router,
 		Clients: n.clients, Access: n.access, Latency: &n.latency, LogDropped: n.log.handler.Dropped,
+		IssuerKeys:   n.issuers.Keys,
 		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate, Limits: n.limits,
 		Quotas: n.quotas,
 	}

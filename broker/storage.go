@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/session"
+	"weida/broker/internal/sso"
 	"weida/fsync"
 	"weida/raftstore"
 	"weida/segment"
@@ -54,7 +55,7 @@ func (s *storage) open(c *Config) error {
 	s.flusher.Start()
 	s.store, err = wal.OpenStore(c.files, c.Dir, wal.Options{
 		Flusher: s.flusher, Boot: segment.Boot(boot), SegmentBytes: c.segmentBytes, OpenFiles: max(s.descriptors/3, 8),
-		Keep: slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile}), Watermarks: c.watermarks(),
+		Keep: slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile, sso.File}), Watermarks: c.watermarks(),
 		ReserveFile: c.files == fsync.OS(), // no other program fills a simulated disk
 		Event: func(e wal.Event) {
 			write := c.Log.Info

@@ -168,7 +168,10 @@ func logged(s string) string {
 
 var tokenPattern = regexp.MustCompile(control.TokenPrefix + `[A-Z2-7]{16,}`)
 
+// jwtPattern also matches a JWT that is cut off.
+var jwtPattern = regexp.MustCompile(`eyJ[\w-]{12,}(\.[\w-]*){1,2}`)
+
 // withoutTokens removes the tokens that a caller has put where none belongs, such as the query.
 func withoutTokens(text string) string {
-	return tokenPattern.ReplaceAllLiteralString(text, control.TokenPrefix+"…")
+	return jwtPattern.ReplaceAllLiteralString(tokenPattern.ReplaceAllLiteralString(text, control.TokenPrefix+"…"), "JWT…")
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // servedKinds has every row of kinds.All, in the order of the OpenAPI description.
-var servedKinds = []*kind{queues, connectors, clients, nodes, exchanges, queueDefaults, quotas}
+var servedKinds = []*kind{queues, connectors, clients, nodes, exchanges, queueDefaults, quotas, issuers}
 
 var (
 	queues = newKind[control.QueueSpec](control.KindQueue,
@@ -46,6 +46,12 @@ var (
 		func(d *control.QueueDefaults) *control.Metadata { return &d.Metadata },
 		func(_ *status.Presenter, d *control.QueueDefaults, how answerOf) *status.QueueDefaults {
 			return &status.QueueDefaults{QueueDefaults: *d, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
+		})
+	issuers = newKind[control.IssuerSpec](control.KindIssuer,
+		func(r *Registry) []control.Issuer { return r.Issuers },
+		func(i *control.Issuer) *control.Metadata { return &i.Metadata },
+		func(_ *status.Presenter, i *control.Issuer, how answerOf) *status.Issuer {
+			return &status.Issuer{Issuer: *i, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
 		})
 	quotas = newKind[control.QuotaSpec](control.KindQuota,
 		func(r *Registry) []control.Quota { return r.Quotas },

@@ -128,6 +128,9 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k *kind,
 	} else {
 		warnings = append(s.queueWarnings(c, &m), s.historyWarnings(&m)...)
 		warnings = append(warnings, s.exchangeWarnings(&m)...)
+		if m.Issuer != nil {
+			warnings = append(warnings, status.IssuerWarnings(m.Issuer, s.node.Registry().Clients)...)
+		}
 		warnings = append(warnings, s.quotaWarnings(c, &m)...)
 		if dry {
 			warnings = append(s.deletionWarnings(c, &m), warnings...)

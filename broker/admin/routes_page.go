@@ -22,14 +22,17 @@ const (
 	scriptKind = "text/javascript; charset=utf-8"
 )
 
-// pagePolicy lets the page contact only this node.
-const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+// pagePolicy lets the page contact only this node, and the providers with which people log in.
+func pagePolicy(providers []string) string {
+	return "default-src 'none'; script-src 'self'; style-src 'self'; connect-src " +
+		strings.Join(append([]string{"'self'"}, providers...), " ") +
+		"; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+}
 
 // pageRoutes returns the routes of the web page's files.
 func pageRoutes() []httpapi.Route {
 	file := func(path, does, name, kind string) httpapi.Route {
-		serve := func(w http.ResponseWriter, c *httpapi.Call) error { return servePageFile(w, name+c.Name, kind) }
+		serve := func(w http.ResponseWriter, c *httpapi.Call) error { return servePageFile(w, c, name, kind) }
 		return httpapi.Route{
 			Method: "GET", Path: path, Needs: httpapi.AnyKey, Serve: serve,
 			Summary: does, Answers: httpapi.OKAs(kind),
@@ -61,12 +64,13 @@ func WithPage(next http.Handler) http.Handler {
 	})
 }
 
-func servePageFile(w http.ResponseWriter, name, kind string) error {
+func servePageFile(w http.ResponseWriter, c *httpapi.Call, name, kind string) error {
+	name += c.Name
 	body, err := pageFiles.ReadFile("page/" + name)
 	if err != nil {
 		return httpapi.Refuse(http.StatusNotFound, wire.BadRequest, "the page has no file %q", status.Clip(name))
 	}
-	w.Header().Set("Content-Security-Policy", pagePolicy)
+	w.Header().Set("Content-Security-Policy", pagePolicy(httpapi.AllowedOrigins(c.Request)))
 	httpapi.Write(w, http.StatusOK, kind, body)
 	return nil
 }

@@ -30,7 +30,7 @@ func TestPage(t *testing.T) {
 		}
 		a := r.want(http.StatusOK, "GET", strings.TrimSuffix(strings.TrimPrefix(name, "page"), "index.html"), "")
 		if !strings.HasPrefix(a.header.Get("Content-Type"), kinds[path.Ext(name)]+";") ||
-			a.header.Get("Content-Security-Policy") != pagePolicy {
+			a.header.Get("Content-Security-Policy") != pagePolicy(nil) {
 			t.Errorf("%s: headers are %v", name, a.header)
 		}
 		if m := forbidden.Find(bytes.ReplaceAll(a.body, []byte(svgNamespace), nil)); m != nil {

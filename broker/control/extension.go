@@ -35,6 +35,7 @@ func (c *Command) extensions() []extensionField {
 			{61, "the request for defaults", once, m.writeTakeDefaults, m.readTakeDefaults},
 			{71, "the defaults for streams", once, m.QueueDefaults.writeStreamValues, m.readStreamDefaults},
 			{100, "the spec of a quota", once, m.writeQuota, m.readQuota},
+			{105, "the spec of an issuer", once, m.writeIssuer, m.readIssuer},
 			ignoreQuotasField(101, &m.IgnoreQuotas),
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
 	case c.Bind != nil:
@@ -74,6 +75,7 @@ func (s *State) extensions() []extensionField {
 		{61, "the defaults that a queue has taken", repeated, s.writeTakenDefaults, s.readTakenDefaults},
 		{71, "defaults for streams", repeated, s.writeStreamDefaults, s.readStreamDefaults},
 		{100, "a quota", repeated, s.writeQuotas, s.readQuota},
+		{105, "an issuer", repeated, s.writeIssuers, s.readIssuer},
 	},
 		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {
 			if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {

@@ -61,6 +61,8 @@ type Mutation struct {
 	QueueDefaults *QueueDefaultsSpec `json:"queueDefaults,omitempty"`
 	// Defaults lets a queue take its defaults. With nil, its spec is exact.
 	Defaults *TakeDefaults `json:"defaults,omitempty"`
+	// Issuer is the spec of an apply or a create of that kind.
+	Issuer *IssuerSpec `json:"issuer,omitempty"`
 	// Quota is the spec of an apply or a create of that kind.
 	Quota *QuotaSpec `json:"quota,omitempty"`
 	// IgnoreQuotas creates a queue or an exchange also beyond its quotas, as a restore does. It needs cluster version 10.
@@ -105,10 +107,16 @@ var unplacedKinds = []kindRules{
 		wrongSpec: "only a quota has a quota's spec", validate: (*Mutation).validateQuota,
 		mutate: func(s *State, m *Mutation) Result { return s.quotas.mutate(m, &s.history) },
 	},
+	{
+		kind: KindIssuer, requires: requirement{"issuers need", feature.Issuers},
+		hasSpec:   func(m *Mutation) bool { return m.Issuer != nil },
+		wrongSpec: "only an issuer has an issuer's spec", validate: (*Mutation).validateIssuer,
+		mutate: func(s *State, m *Mutation) Result { return s.issuers.mutate(m, &s.history) },
+	},
 }
 
 // kindChoices names the kinds for a mutation that has none of them.
-const kindChoices = "Client, QueueDefaults, Quota, Queue, Exchange or Connector"
+const kindChoices = "Client, Issuer, QueueDefaults, Quota, Queue, Exchange or Connector"
 
 // unplacedRules returns the row of a kind in unplacedKinds, or nil.
 func unplacedRules(kind Kind) *kindRules {
@@ -129,6 +137,7 @@ type Result struct {
 
 	QueueDefaults *QueueDefaults `json:",omitempty"` // as Client
 	Quota         *Quota         `json:",omitempty"` // as Client
+	Issuer        *Issuer        `json:",omitempty"` // as Client
 
 	// otherQueues is nil, or has the uids of the queues whose specs a change of routes has changed. It is a pointer, so
 	// that a Result stays comparable.
@@ -153,6 +162,7 @@ type Change struct {
 
 	QueueDefaults *QueueDefaults
 	Quota         *Quota
+	Issuer        *Issuer
 }
 
 // Reason is why a mutation was refused.

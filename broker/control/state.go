@@ -38,6 +38,7 @@ type State struct {
 	placements placementTable
 	defaults   defaultsTable
 	quotas     quotaTable
+	issuers    issuerTable
 
 	otherSetters map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
 

@@ -27,6 +27,7 @@ NAMES = {
     "connectors": ["import"],
     "clients": ["admin", "viewer", "client"],
     "queuedefaults": ["jobs"],
+    "issuers": ["company"],
     "nodes": ["n1", "n2", "n3", "n4"],
     "can-stop": ["n1", "n4"],
     "can-stop-zone": ["a"],
@@ -67,6 +68,10 @@ def fingerprint() -> str:
     return "sha256:" + rng.randbytes(32).hex()
 
 
+def silent_url() -> str:
+    return "https://127.0.0.1:0/" + new_name()  # no server can have this port
+
+
 def valid_spec(kind: str) -> Json:
     connector = {"protocol": "file", "direction": "source", "address": "lines", "queue": "orders"}
     return {
@@ -75,6 +80,7 @@ def valid_spec(kind: str) -> Json:
         "clients": {"fingerprint": fingerprint(), "publish": ["a*"], "exchanges": {"consume": ["b"]}},
         "connectors": connector | {"evidence": "stored:flushed", "loss": "none", "policy": {"node": "n1"}},
         "nodes": {"fingerprint": fingerprint(), "address": SETUP["silent"]},
+        "issuers": {"url": silent_url(), "audience": "a", "rules": [{"claims": {"sub": "b"}, "client": "client"}]},
         "queuedefaults": {"match": new_name() + ".*", "queue": {"limits": {"messages": 1000}}},
     }[kind]
 
@@ -168,7 +174,7 @@ def settlement(receipt: str) -> Json:
 
 def resource_body(case: Case, kind: str, name: str) -> Json:
     spec = mostly_valid(case.body.get("spec", {}))
-    if kind in ("connectors", "nodes", "queuedefaults"):  # their fields depend on each other
+    if kind in ("connectors", "nodes", "issuers", "queuedefaults"):  # their fields depend on each other
         spec = valid_spec(kind) | dict(rng.sample(sorted(spec.items()), min(len(spec), rng.choice([0, 0, 1]))))
     if case.path.endswith("/replace"):
         return {"spec": spec}
@@ -287,6 +293,8 @@ def confine(case: Case, kind: str) -> None:
     for field in ("address", "admin") if kind == "nodes" else ():
         if isinstance(spec.get(field), str) and spec[field]:
             spec[field] = SETUP["silent"]
+    if kind == "issuers" and isinstance(spec.get("url"), str) and spec["url"]:
+        spec["url"] = silent_url()
     if kind == "connectors" and spec.get("protocol") == "file" and isinstance(spec.get("address"), str):
         spec["address"] = "lines"
 

@@ -119,6 +119,10 @@ func startCluster(t *testing.T) *inprocess.Cluster {
 		Verb: control.Apply, Kind: control.KindQueueDefaults, Name: "jobs",
 		QueueDefaults: &control.QueueDefaultsSpec{Match: "jobs.*", Queue: control.DefaultValues{Replicas: 1}},
 	})
+	c.Change(control.Mutation{
+		Verb: control.Apply, Kind: control.KindIssuer, Name: "company",
+		Issuer: &control.IssuerSpec{URL: "https://127.0.0.1:0", Audience: "weida"},
+	})
 
 	c.Join("n4")
 	for i := range 3 {

@@ -58,6 +58,7 @@ var layerTable = []layer{
 	{"internal/host/slowlock", "", "", system},
 	{"internal/host/wait", "", "", system},
 	{"internal/host/socket", "", "", "os log"},
+	{"internal/host/webclient", "internal/host/socket", "", "os log"},
 	{"internal/host/asynclog", "internal/host/asynclog", "", "os net syscall"},
 
 	{
@@ -215,6 +216,12 @@ var layerTable = []layer{
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{"broker/internal/quota", "broker/control broker/queue broker/wire", "", system},
+	{
+		"broker/internal/sso",
+		"broker/control broker/internal/access broker/internal/datadir broker/internal/httpapi internal/admin/status " +
+			"internal/host/webclient",
+		"github.com/coreos/go-oidc/v3 github.com/go-jose/go-jose/v4", "os syscall",
+	},
 	{"broker/internal/activity", "internal/admin/status", "", "os net syscall log"},
 	{
 		"broker/internal/operations", "broker raftstore wal fsync internal",
@@ -232,6 +239,10 @@ var layerTable = []layer{
 		"github.com/spf13 github.com/vbauerster/mpb/v8 golang.org/x/sys", "",
 	},
 	{"cmd/weida/internal", "cmd/weida/internal broker raftstore wal fsync internal", "golang.org/x/sys", ""}, // no cobra
+	{
+		"cmd/weida/internal/login", "cmd/weida/internal/exit cmd/weida/internal/wording fsync internal",
+		"golang.org/x/oauth2 github.com/go-jose/go-jose/v4", "",
+	},
 	{"internal/connectors/rabbitmq", drivers, "github.com/rabbitmq/amqp091-go", "os log"},
 	{"internal/connectors/amqp", drivers, "github.com/Azure/go-amqp", "os log"},
 	{"internal/connectors/kafka", drivers, "github.com/twmb/franz-go", "os log"},

@@ -53,10 +53,14 @@ func (c *connection) login(ctx context.Context, m *frame.ConnectionStartOk) erro
 	}
 	c.user = strings.Clone(user) // the token must not stay in memory
 	caller, err := c.authenticate(ctx, password)
-	if err == nil {
-		c.loggedIn.Store(&caller)
+	if err != nil {
+		return err
 	}
-	return err
+	if caller.Who.Subject != "" { // any user goes with a JWT
+		c.user = caller.Who.Name
+	}
+	c.loggedIn.Store(&caller)
+	return nil
 }
 
 // authenticate returns the client that the connection's user and a password stand for.
@@ -134,6 +138,9 @@ func (c *connection) watchLogin() {
 			c.draining.Store(true) // its messages return, and use no attempt
 			err = frame.ConnectionError(frame.ConnectionForced, "%v", denial)
 		case denied:
+			if latest.Who.Subject != "" { // a withdrawn key or a changed rule says nothing about the messages either
+				c.draining.Store(true)
+			}
 			err = errRevoked
 		}
 		c.fail(err)

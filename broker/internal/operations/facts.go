@@ -84,6 +84,7 @@ func (o *Node) facts(group uint64) admin.Facts {
 	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
 	if group == allGroups {
 		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
+		f.Issuers = o.c.IssuerKeys()
 	}
 	if group == allGroups || group == status.ControlID {
 		f.Memory, f.Build, f.Process = o.memoryState(), o.c.Build, o.process()

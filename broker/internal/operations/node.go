@@ -72,6 +72,8 @@ type Config struct {
 	// HTTPS and Certificate describe the https port of a node with a messaging address.
 	HTTPS       func(messaging string) status.HTTPSNode
 	Certificate func(messaging string) status.CertificateState
+	// IssuerKeys returns what the node knows of the keys of each issuer.
+	IssuerKeys func() []status.IssuerKeys
 }
 
 // Node implements admin.Node and httpapi.Operations on the parts of a node.

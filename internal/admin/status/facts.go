@@ -30,6 +30,8 @@ type Facts struct {
 	Connectors []ConnectorActivity `json:"connectors,omitempty"`
 	// Certificate is left out by a node without an https port.
 	Certificate CertificateState `json:"certificate,omitzero"`
+	// Issuers are what the node knows of their keys.
+	Issuers []IssuerKeys `json:"issuers,omitempty"`
 	// Memory is left out by a node of an earlier release.
 	Memory Memory `json:"memory,omitzero"`
 	// Unopened counts the logs that the node has yet to open after its start.

@@ -27,7 +27,7 @@ const ReasonDataLoss = "DataLoss"
 // the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, the
 // stopped bindings, and the certificates that need attention.
 func (c *Cluster) notices() []Notice {
-	list := append([]Notice{}, c.restoreNotices()...)
+	list := append(append([]Notice{}, c.restoreNotices()...), c.issuerNotices()...)
 	objects := map[uint64]string{ControlID: ControlName} // by uid; "" for connectors
 	for i := range c.Registry.Connectors {
 		k := &c.Registry.Connectors[i]

@@ -24,6 +24,8 @@ type Registry struct {
 	QueueDefaults  []control.QueueDefaults
 	// Quotas have their counts. The node adds their bytes.
 	Quotas []control.Quota
+	// Issuers share their lists with the registry.
+	Issuers []control.Issuer
 }
 
 // RegistryOf copies a state. It takes the clients as a list, which copies can share while no client changes.
@@ -31,7 +33,7 @@ func RegistryOf(s *control.State, clients []control.Client) Registry {
 	r := Registry{
 		Version: s.Version(), ClusterVersion: s.ClusterVersion(), Placement: s.PlacementPolicy(), Restoring: s.Restoring(),
 		Nodes: s.Nodes(), Queues: s.Queues(), Connectors: s.Connectors(), Clients: clients, Exchanges: s.Exchanges(),
-		QueueDefaults: s.QueueDefaults(), Quotas: countedQuotas(s),
+		QueueDefaults: s.QueueDefaults(), Quotas: countedQuotas(s), Issuers: s.Issuers(),
 	}
 	slices.SortFunc(r.Nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
 	r.Stopped = StoppedBindingsOf(s, r.Exchanges)

@@ -145,6 +145,8 @@ const (
 	MissedCopies = 10
 	// Quotas lets the registry hold quotas, and lets nodes ask each other for the sizes of their queues.
 	Quotas = 10
+	// Issuers lets the registry hold issuers, and lets a node store their keys. An older build would quarantine that file.
+	Issuers = 10
 	// KeylessClients lets a client have no key.
 	KeylessClients = 10
 	// Passwords lets a client have passwords.

@@ -72,6 +72,12 @@ var All = []Row{
 		Kind: control.KindQuota, Since: feature.Quotas, Noun: "quotas", Create: "create quota NAME --match PREFIX*",
 		ApplyOrder: 60, RestoredLast: true, Rule: true,
 	},
+	{
+		Kind: control.KindIssuer, Since: feature.Issuers, Noun: "issuers", ApplyOrder: 15, Rule: true,
+		columns: decoding(func(i *control.Issuer) []Column {
+			return []Column{{"URL", i.Spec.URL}, {"AUDIENCE", i.Spec.Audience}, {"RULES", fmt.Sprint(len(i.Spec.Rules))}}
+		}),
+	},
 	{Kind: control.KindNode, Since: control.FirstClusterVersion, Noun: "nodes", Create: "node add NAME"},
 }
 

@@ -1,0 +1,127 @@
+package sso
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+
+	"weida/broker/control"
+	"weida/internal/admin/status"
+	"weida/internal/host/webclient"
+)
+
+const (
+	fetchTimeout = 10 * time.Second
+	keysMax      = 100
+)
+
+// published is what a provider says about itself.
+type published struct {
+	Endpoints status.LoginEndpoints `json:"endpoints"`
+	Keys      []jose.JSONWebKey     `json:"keys"`
+}
+
+func (p published) equal(other published) bool {
+	return p.Endpoints == other.Endpoints && slices.EqualFunc(p.Keys, other.Keys, sameKey)
+}
+
+// sameKey reports whether two keys verify the same tokens.
+func sameKey(a, b jose.JSONWebKey) bool {
+	return a.KeyID == b.KeyID && a.Algorithm == b.Algorithm && bytes.Equal(thumbprint(a), thumbprint(b))
+}
+
+// fetch reads a provider's description and its keys.
+func fetch(ctx context.Context, spec *control.IssuerSpec) (published, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	web, err := webclient.New(spec.CA)
+	if err != nil {
+		return published{}, fmt.Errorf("spec.ca: %w", err)
+	}
+	described, err := oidc.NewProvider(oidc.ClientContext(ctx, web), spec.URL)
+	if err != nil {
+		return published{}, fmt.Errorf("read the provider's description: %.300s", firstLine(err))
+	}
+	var urls struct {
+		Keys       string `json:"jwks_uri"`
+		Logout     string `json:"end_session_endpoint"`
+		Revocation string `json:"revocation_endpoint"`
+	}
+	if err := described.Claims(&urls); err != nil {
+		return published{}, fmt.Errorf("read the provider's description: %w", err)
+	}
+	keys, err := fetchKeys(ctx, web, urls.Keys)
+	if err != nil {
+		return published{}, fmt.Errorf("read the keys at %.200q: %w", urls.Keys, err)
+	}
+	e := described.Endpoint()
+	return published{Keys: keys, Endpoints: status.LoginEndpoints{
+		Authorization: secure(e.AuthURL), Device: secure(e.DeviceAuthURL), Token: secure(e.TokenURL),
+		Logout: secure(urls.Logout), Revocation: secure(urls.Revocation),
+	}}, nil
+}
+
+// firstLine leaves out most of the page that an error may quote.
+func firstLine(err error) string {
+	line, _, _ := strings.Cut(err.Error(), "\n")
+	return line
+}
+
+// secure returns a URL if it is one of https with a plain host, which is safe in a page's header. Otherwise it is "".
+func secure(address string) string {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "https" || u.Host == "" || strings.ContainsAny(u.Host, `;,'"* `) {
+		return ""
+	}
+	return address
+}
+
+// fetchKeys returns the public keys for signatures. It leaves out those of a type that it does not know.
+func fetchKeys(ctx context.Context, web *http.Client, address string) ([]jose.JSONWebKey, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Cache-Control", "no-cache")
+	response, err := web.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }() // read only
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("the status is %d", response.StatusCode)
+	}
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return nil, err
+	}
+	var set struct {
+		Keys []json.RawMessage `json:"keys"`
+	}
+	switch err := json.Unmarshal(body, &set); {
+	case err != nil || set.Keys == nil: // such an answer withdraws nothing
+		return nil, errors.New("the answer is not a set of keys")
+	case len(set.Keys) > keysMax:
+		return nil, fmt.Errorf("the set has %d keys: at most %d are allowed", len(set.Keys), keysMax)
+	}
+	var keys []jose.JSONWebKey
+	for _, text := range set.Keys {
+		var key jose.JSONWebKey
+		if key.UnmarshalJSON(text) == nil && key.IsPublic() && key.Valid() && (key.Use == "" || key.Use == "sig") {
+			keys = append(keys, jose.JSONWebKey{Key: key.Key, KeyID: key.KeyID, Algorithm: key.Algorithm})
+		}
+	}
+	slices.SortStableFunc(keys, func(a, b jose.JSONWebKey) int { return strings.Compare(a.KeyID, b.KeyID) })
+	return keys, nil
+}

@@ -1,0 +1,53 @@
+package sso
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+
+	"weida/broker/internal/httpapi"
+	"weida/internal/admin/status"
+	"weida/internal/lists"
+)
+
+// WithLogins returns a handler that tells anybody with which issuers people can log in, and passes all other requests
+// to page. It lets the web page ask those issuers for tokens.
+func (s *Issuers) WithLogins(page http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path := r.URL.EscapedPath(); {
+		case path == status.LoginPath && httpapi.Reads(r):
+			w.Header().Set("Cache-Control", "no-store")
+			w.Header().Set("X-Content-Type-Options", "nosniff")
+			httpapi.Write(w, http.StatusOK, "application/json", httpapi.Encode(status.LoginProviders{Items: s.logins()}))
+		case path == "/":
+			page.ServeHTTP(w, httpapi.AllowOrigins(r, s.origins()))
+		default:
+			page.ServeHTTP(w, r)
+		}
+	})
+}
+
+func (s *Issuers) logins() []status.LoginProvider {
+	logins := []status.LoginProvider{}
+	for _, i := range s.current().issuers {
+		if login := i.Spec.Login; login.ClientID != "" {
+			logins = append(logins, status.LoginProvider{
+				Name: i.Metadata.Name, URL: i.Spec.URL, Audience: i.Spec.Audience, CA: i.Spec.CA, ClientID: login.ClientID,
+				Scopes: lists.AppendNew(slices.Clone(login.Scopes), "openid"), Endpoints: i.Endpoints,
+			})
+		}
+	}
+	return logins
+}
+
+// origins returns those to which the page sends requests during a login or a logout.
+func (s *Issuers) origins() (origins []string) {
+	for _, login := range s.logins() {
+		for _, address := range []string{login.Endpoints.Token, login.Endpoints.Revocation} {
+			if u, err := url.Parse(address); err == nil && u.Host != "" {
+				origins = lists.AppendNew(origins, "https://"+u.Host)
+			}
+		}
+	}
+	return origins
+}

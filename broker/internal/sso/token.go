@@ -1,0 +1,179 @@
+package sso
+
+import (
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"weida/internal/host/wait"
+	"weida/internal/lists"
+)
+
+const (
+	// tokenMax limits a token, in bytes.
+	tokenMax = 16 << 10
+	// clockLeeway is how far a provider's clock may be ahead of the cluster's. It prolongs no token.
+	clockLeeway = time.Minute
+)
+
+// algorithms are those with a public key. With any other, whoever can verify a token could make one.
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+}
+
+// token is a JWT whose signature was verified. It does not contain the secret.
+type token struct {
+	issuer   string // the name of the resource
+	subject  string
+	end      time.Time
+	of       *Issuers
+	url      string
+	audience []string
+	key      jose.JSONWebKey
+	claims   claims
+	verdict  atomic.Pointer[verdict]
+}
+
+// verdict is the result of token.client for one view.
+type verdict struct {
+	view   *view
+	client string
+	err    error
+}
+
+// tokenOf returns the token that a text stands for, if it is valid now and a rule matches it.
+func (s *Issuers) tokenOf(ctx context.Context, text string) (*token, error) {
+	if len(text) > tokenMax {
+		return nil, fmt.Errorf("the JWT has %d bytes: at most %d are allowed", len(text), tokenMax)
+	}
+	v := s.current()
+	if t := s.verified.get(text); t != nil && t.check(s.c.Now()) == nil {
+		return t, nil
+	}
+	t, err := s.verify(ctx, v, text)
+	if err == nil {
+		err = t.check(s.c.Now())
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.verified.put(text, t)
+	return t, nil
+}
+
+func (s *Issuers) verify(ctx context.Context, v *view, text string) (*token, error) {
+	signed, err := jwt.ParseSigned(text, algorithms)
+	if _, unsigned := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); unsigned {
+		return nil, errors.New("the JWT is not signed with a private key")
+	}
+	var stated jwt.Claims
+	t := &token{of: s}
+	if err != nil || signed.UnsafeClaimsWithoutVerification(&stated, &t.claims) != nil {
+		return nil, errors.New("the JWT is malformed")
+	}
+	from := v.withURL(stated.Issuer)
+	if from == nil {
+		return nil, fmt.Errorf("no Issuer has the URL %.200q of the JWT", stated.Issuer)
+	}
+	t.issuer, t.subject, t.end = from.Metadata.Name, stated.Subject, stated.Expiry.Time()
+	t.url, t.audience = stated.Issuer, stated.Audience
+	t.key, err = s.signer(ctx, from, signed.Headers[0], text)
+	switch latest := s.c.Now().Add(clockLeeway); {
+	case err != nil:
+		return nil, fmt.Errorf("the JWT names the issuer %s, but %w", t.issuer, err)
+	case stated.Subject == "" || stated.Expiry == nil:
+		return nil, t.refuse("lacks the claim sub or exp")
+	case stated.NotBefore.Time().After(latest) || stated.IssuedAt.Time().After(latest):
+		return nil, t.refuse("is not valid yet; compare the clocks of the provider and the nodes")
+	}
+	return t, nil
+}
+
+// signer returns the issuer's key that has signed a token. A token's own keys and URLs never count.
+func (s *Issuers) signer(ctx context.Context, from *trusted, h jose.Header, text string) (jose.JSONWebKey, error) {
+	named := func(key jose.JSONWebKey) bool { return h.KeyID == "" || key.KeyID == h.KeyID }
+	switch {
+	case !wait.Closed(from.tried): // a key may have been withdrawn while the node was down
+		from.await(ctx, from.tried)
+	case !slices.ContainsFunc(from.latest().Keys, named):
+		from.refresh(ctx)
+	}
+	keys := from.latest().Keys
+	for _, key := range keys {
+		if named(key) && signs(ctx, key, from.Spec.URL, text) {
+			return key, nil
+		}
+	}
+	switch failure := from.lastFailure(); {
+	case slices.ContainsFunc(keys, named):
+		return jose.JSONWebKey{}, errors.New("its signature is wrong")
+	case failure != "":
+		return jose.JSONWebKey{}, fmt.Errorf("its key %.80q is unknown, and the keys cannot be fetched: %s", h.KeyID, failure)
+	}
+	return jose.JSONWebKey{}, fmt.Errorf("that does not publish its key %.80q", h.KeyID)
+}
+
+// signs reports whether a key has signed a token of an issuer. token.check has the audience and the end, because they
+// are checked again later.
+func signs(ctx context.Context, key jose.JSONWebKey, issuer, text string) bool {
+	config := &oidc.Config{SkipClientIDCheck: true, SkipExpiryCheck: true, SupportedSigningAlgs: []string{key.Algorithm}}
+	if key.Algorithm == "" {
+		config.SupportedSigningAlgs = lists.Map(algorithms, func(a jose.SignatureAlgorithm) string { return string(a) })
+	}
+	keys := &oidc.StaticKeySet{PublicKeys: []crypto.PublicKey{key.Key}}
+	_, err := oidc.NewVerifier(issuer, keys, config).Verify(ctx, text)
+	return err == nil
+}
+
+func thumbprint(key jose.JSONWebKey) []byte {
+	sum, _ := key.Thumbprint(crypto.SHA256) // it fails only for a key that is not valid
+	return sum
+}
+
+func (t *token) check(now time.Time) error {
+	if !now.Before(t.end) {
+		return t.refuse("expired at %s", t.end.UTC().Format(time.RFC3339))
+	}
+	_, err := t.client()
+	return err
+}
+
+// client returns the name of the client that the token stands for by the present keys and rules, whether or not it has
+// expired. It never waits, and is cheap unless those have changed.
+func (t *token) client() (string, error) {
+	v, last := t.of.view.Load(), t.verdict.Load()
+	if last == nil || last.view != v {
+		last = &verdict{view: v}
+		last.client, last.err = t.judge(v.withURL(t.url))
+		t.verdict.Store(last)
+	}
+	return last.client, last.err
+}
+
+func (t *token) judge(from *trusted) (client string, _ error) {
+	switch {
+	case from == nil:
+		return "", t.refuse("is of an Issuer that was deleted")
+	case !slices.ContainsFunc(from.Keys, func(key jose.JSONWebKey) bool { return sameKey(key, t.key) }):
+		return "", t.refuse("has the key %.80q, which the issuer has withdrawn", t.key.KeyID)
+	case !slices.Contains(t.audience, from.Spec.Audience):
+		return "", t.refuse("is for the audience %.80q, and not for %q", t.audience, from.Spec.Audience)
+	}
+	client = t.claims.clientOf(from.Spec.Rules)
+	if client == "" {
+		return "", t.refuse("matches no rule")
+	}
+	return client, nil
+}
+
+func (t *token) refuse(format string, args ...any) error {
+	return fmt.Errorf("the JWT of subject %.200q of issuer %s %s", t.subject, t.issuer, fmt.Sprintf(format, args...))
+}

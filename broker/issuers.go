@@ -1,0 +1,21 @@
+package broker
+
+import (
+	"weida/broker/control"
+	"weida/broker/internal/datadir"
+	"weida/broker/internal/sso"
+)
+
+// openIssuers lets the node's access table accept the tokens of the Issuer resources.
+func (n *Node) openIssuers(dir datadir.Dir) (err error) {
+	n.issuers, err = sso.Open(sso.Config{
+		Issuers: func() (all []control.Issuer) {
+			n.cluster.Registry.Read(func(s *control.State) { all = s.Issuers() })
+			return all
+		},
+		Changed: func() <-chan struct{} { return n.cluster.Registry.Changed() },
+		Now:     n.access.Now, Review: n.access.Notify, Dir: dir, Log: n.c.Log,
+	})
+	n.access.Issuers, n.ports.issuers = n.issuers, n.issuers
+	return err
+}

@@ -1,0 +1,9 @@
+kind: Issuer
+metadata:
+  name: example
+spec:
+  url: https://127.0.0.1:0/realms/example # no server can have this port
+  audience: weida
+  login: {clientId: weida, scopes: [groups]}
+  rules:
+    - {claims: {groups: platform, /realm_access/roles: admin, level: "3"}, client: example}

@@ -1,0 +1,107 @@
+package issuer
+
+import (
+	"crypto/rand"
+	"maps"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"golang.org/x/oauth2"
+)
+
+// flows serves the logins of people. It asks for no password: the person of SetPerson agrees to everything.
+type flows struct {
+	mu       sync.Mutex
+	person   Claims // nil denies each login
+	lifetime time.Duration
+	codes    map[string]string // the PKCE challenges, by authorization code or device code
+	refresh  map[string]bool   // the refresh tokens that are unused
+	renewals int
+}
+
+// SetPerson sets who logs in from now on, and how long the tokens last. With nil, each login is denied.
+func (p *Provider) SetPerson(claims Claims, lifetime time.Duration) {
+	p.flows.mu.Lock()
+	defer p.flows.mu.Unlock()
+	p.flows.person, p.flows.lifetime = claims, lifetime
+}
+
+// Sessions returns how many logins can be renewed, and how many renewals there were.
+func (p *Provider) Sessions() (open, renewals int) {
+	p.flows.mu.Lock()
+	defer p.flows.mu.Unlock()
+	return len(p.flows.refresh), p.flows.renewals
+}
+
+func (f *flows) serve(mux *http.ServeMux, base string, sign func(Claims) string) {
+	f.codes, f.refresh = make(map[string]string), make(map[string]bool)
+	handle := func(pattern string, serve http.HandlerFunc) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			if r.FormValue("client_id") != ClientID {
+				answer(w, http.StatusBadRequest, Claims{"error": "invalid_client"})
+				return
+			}
+			serve(w, r)
+		})
+	}
+	handle("GET /authorize", f.authorize)
+	handle("POST /device", func(w http.ResponseWriter, r *http.Request) {
+		answer(w, http.StatusOK, Claims{
+			"device_code": f.newCode(r), "user_code": "ABCD-EFGH", "verification_uri": base + "/activate",
+			"expires_in": 600, "interval": 1,
+		})
+	})
+	handle("POST /token", func(w http.ResponseWriter, r *http.Request) { f.token(w, r, sign) })
+	handle("POST /revoke", func(_ http.ResponseWriter, r *http.Request) { delete(f.refresh, r.FormValue("token")) })
+	handle("GET /logout", func(w http.ResponseWriter, r *http.Request) {
+		clear(f.refresh)
+		http.Redirect(w, r, r.FormValue("post_logout_redirect_uri"), http.StatusFound)
+	})
+}
+
+func (f *flows) newCode(r *http.Request) string {
+	code := rand.Text()
+	f.codes[code] = r.FormValue("code_challenge")
+	return code
+}
+
+func (f *flows) authorize(w http.ResponseWriter, r *http.Request) {
+	result := url.Values{"state": {r.FormValue("state")}}
+	if f.person == nil {
+		result.Set("error", "access_denied")
+	} else {
+		result.Set("code", f.newCode(r))
+	}
+	http.Redirect(w, r, r.FormValue("redirect_uri")+"?"+result.Encode(), http.StatusFound)
+}
+
+// token takes each code and each refresh token once.
+func (f *flows) token(w http.ResponseWriter, r *http.Request, sign func(Claims) string) {
+	code, renewed := r.FormValue("code")+r.FormValue("device_code"), r.FormValue("refresh_token")
+	granted := f.refresh[renewed] || f.codes[code] == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier"))
+	delete(f.codes, code)
+	delete(f.refresh, renewed)
+	switch {
+	case !granted:
+		answer(w, http.StatusBadRequest, Claims{"error": "invalid_grant"})
+		return
+	case f.person == nil:
+		answer(w, http.StatusBadRequest, Claims{"error": "access_denied"})
+		return
+	case renewed != "":
+		f.renewals++
+	}
+	claims, refresh := maps.Clone(f.person), rand.Text()
+	claims["exp"] = time.Now().Add(f.lifetime).Unix()
+	access := sign(claims)
+	claims["aud"] = ClientID
+	f.refresh[refresh] = true
+	answer(w, http.StatusOK, Claims{
+		"token_type": "Bearer", "access_token": access, "id_token": sign(claims), "refresh_token": refresh,
+		"expires_in": int(f.lifetime.Seconds()),
+	})
+}
