@@ -16,6 +16,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
+	"weida/cmd/weida/internal/login"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/admin/adminclient"
@@ -31,6 +32,9 @@ type Cluster struct {
 // Context finds the context file and reads it.
 func (r Cluster) Context() (c client.ContextFile, path string, err error) {
 	path = client.ContextPath(r.ContextFlag)
+	if login.IsFolder(path) {
+		return c, path, errNeedsKey(path)
+	}
 	if err = nodefile.Read(path, &c); !errors.Is(err, fs.ErrNotExist) {
 		return c, path, err
 	}
@@ -62,6 +66,9 @@ func (r Cluster) Dial(ctx context.Context) (*client.Client, error) {
 
 // Admin returns a client for the context's admin addresses.
 func (r Cluster) Admin() (*adminclient.Client, error) {
+	if path := client.ContextPath(r.ContextFlag); login.IsFolder(path) {
+		return adminOfLogin(path)
+	}
 	c, path, err := r.Context()
 	if err != nil {
 		return nil, err
