@@ -115,6 +115,8 @@ func rowOf(it *adminclient.Resource, wide bool, now time.Time) *row {
 		r.addClient(it, wide, created)
 	case control.KindQueueDefaults:
 		r.addQueueDefaults(it, wide, created)
+	case control.KindQuota:
+		r.addQuota(it, wide, created)
 	case control.KindNode:
 		r.addNode(it, wide, created)
 	default:

@@ -8,7 +8,7 @@ import (
 
 // Notice is something in the cluster's status that is neither a group's health nor a node's disk.
 type Notice struct {
-	Object  string `json:"object"` // client/NAME, connector/NAME, exchange/NAME, node/NAME, queue/NAME or control
+	Object  string `json:"object"` // client/NAME, connector/NAME, exchange/NAME, node/NAME, queue/NAME, quota/NAME or control
 	State   string `json:"state"`  // the phase of a connector, the state of a node, or "failing"
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
@@ -73,6 +73,7 @@ func (c *Cluster) notices() []Notice {
 	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
 		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views), c.learnerNotices(views),
 		c.clockNotices(), c.historyNotices(), c.saturationNotices(), pauseNotices(views), leaderNotices(views),
+		c.quotaNotices(),
 		c.tokenNotices())...)
 }
 

@@ -1,0 +1,326 @@
+package amqptest
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/quota"
+	"weida/broker/wire"
+	"weida/internal/testbed/virtual"
+)
+
+const quotaBytes = 1 << 20
+
+var (
+	quotaBody = make([]byte, 16<<10)
+	// worker may do everything with the queues of the team, and producer may only publish.
+	worker   = control.ClientSpec{Publish: []string{"shop.*"}, Consume: []string{"shop.*"}, Admin: []string{"shop.*"}}
+	producer = control.ClientSpec{Publish: []string{"shop.*"}}
+)
+
+// limitBytes gives the queues shop.* a quota, and waits until the running nodes apply it.
+func (r rig) limitBytes(bytes uint64) {
+	r.T.Helper()
+	spec := &control.QuotaSpec{Match: "shop.*", Bytes: bytes}
+	r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "shop", Quota: spec})
+	time.Sleep(2 * quota.Interval)
+}
+
+// usedBytes returns the use of the quota that a node reports, once it has settled.
+func (r rig) usedBytes(node int) uint64 {
+	time.Sleep(3 * quota.Interval)
+	return r.Nodes[node].Registry().Quotas[0].Status.Used.Bytes
+}
+
+// backlogBytes returns what the ready messages of a queue count.
+func (r rig) backlogBytes(queue string) uint64 {
+	live := r.Live(queue)
+	return live.Bytes + (live.Ready+live.Unsettled)*uint64(quota.Cost(0))
+}
+
+// fill publishes until the quota refuses, and returns how many messages were stored.
+func (r rig) fill(queue string, nodes ...int) (stored int) {
+	r.T.Helper()
+	p := r.Producer(r.Client(nodes...), queue, client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+	for ; stored < 1000; stored++ {
+		result, err := p.Publish(r.Ctx, client.Message{Bytes: quotaBody})
+		r.Check(err)
+		if result.Outcome != client.OK {
+			r.wantQuotaRefusal(result)
+			return stored
+		}
+	}
+	r.T.Fatal("the quota refuses nothing")
+	return 0
+}
+
+func (r rig) wantQuotaRefusal(result client.Result) {
+	r.T.Helper()
+	if result.Outcome != client.Refused || result.Err.Code != wire.QueueFull ||
+		!strings.Contains(result.Err.Detail, `quota "shop"`) {
+		r.T.Fatalf("got %v: %v, want a refusal that names the quota", result.Outcome, result.Err)
+	}
+}
+
+func (r rig) onNode(node int) control.QueueSpec {
+	return control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{fmt.Sprint("n", node+1)}}}
+}
+
+func TestQuotaAddsUpTheQueuesOfAllNodes(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		r.MakeQueue("shop.a", r.onNode(0))
+		r.MakeQueue("shop.b", r.onNode(1))
+		r.MakeQueue("other", r.onNode(1))
+		r.limitBytes(quotaBytes)
+		keyed := r.Producer(r.Client(), "shop.a", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		first := client.Message{Bytes: quotaBody, IdempotencyKey: "first"}
+		r.Publish(keyed, first)
+		numbered := r.Producer(r.Client(), "shop.a", client.ProducerOptions{Want: wire.Stored(wire.Flushed), ID: "p"})
+		r.Publish(numbered, client.Message{Bytes: quotaBody, Seq: 1, Low: 1})
+
+		if stored, fit := 2+r.fill("shop.a"), quotaBytes/int(quota.Cost(int64(len(quotaBody)))); stored != fit {
+			t.Fatalf("%d messages were stored, and %d fit", stored, fit)
+		}
+		used := r.usedBytes(2)
+		if stored := r.fill("shop.b"); stored > 0 || used != r.backlogBytes("shop.a") {
+			t.Fatalf("the second queue took %d messages, and the quota reports %d bytes", stored, used)
+		}
+		r.store("other", quotaBody)
+
+		if !r.Publish(keyed, first).Repeat {
+			t.Error("the repeat of a key is no repeat")
+		}
+		r.Publish(numbered, client.Message{Bytes: quotaBody, Seq: 1, Low: 1})
+		for range 2 { // the repeat of a refused sequence is a new message
+			result, err := numbered.Publish(r.Ctx, client.Message{Bytes: quotaBody, Seq: 2, Low: 1})
+			r.Check(err)
+			r.wantQuotaRefusal(result)
+		}
+
+		p := r.publisher(r.connect(2))
+		p.await(p.begin("", "shop.b", amqp091.Publishing{Body: quotaBody}), false)
+		_, err := p.QueuePurge("shop.a", false)
+		r.Check(err)
+		r.usedBytes(2)
+		p.store("", "shop.b", amqp091.Publishing{Body: quotaBody})
+	})
+}
+
+func TestQuotaThroughFailoverAndWithoutControlGroup(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		r.MakeQueue("shop.replicated", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n3"}})
+		r.MakeQueue("shop.alone", r.onNode(0))
+		r.limitBytes(quotaBytes)
+		r.store("shop.replicated", slices.Repeat([][]byte{quotaBody}, 20)...)
+		before := r.usedBytes(0)
+		r.Stop(2)
+		r.Until("the queue has a leader", func() bool { return r.Live("shop.replicated").Ready == 20 })
+		if after := r.usedBytes(0); after != before || before < 20*uint64(len(quotaBody)) {
+			t.Fatalf("the quota had %d bytes before the failover, and has %d", before, after)
+		}
+		r.Stop(1)
+		r.fill("shop.alone", 0)
+		if used := r.usedBytes(0); used != before+r.backlogBytes("shop.alone") || used > quotaBytes || used < quotaBytes*9/10 {
+			t.Fatalf("without a majority, the quota has %d bytes", used)
+		}
+	})
+}
+
+func TestQuotaHoldsAPublisherWithoutConfirms(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const messages = 200 // three times the quota
+		r := start(t, 3)
+		r.MakeQueue("shop.jobs", r.onNode(0))
+		r.limitBytes(quotaBytes)
+		conn := r.connectTo(r.addClient(1, "producer", producer))
+		blocked, ch := conn.NotifyBlocked(make(chan amqp091.Blocking, 100)), r.channel(conn)
+		go func() {
+			for i := range messages {
+				_ = ch.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody, MessageId: strconv.Itoa(i)})
+			}
+		}()
+		if b := receive(r, blocked); !b.Active || !strings.Contains(b.Reason, `quota "shop"`) {
+			t.Fatalf("got %+v", b)
+		}
+		if used := r.usedBytes(0); used > quotaBytes+2*uint64(len(quotaBody)) {
+			t.Fatalf("the quota has %d bytes", used)
+		}
+		deliveries := r.subscribe(r.channel(r.connect(2)), "shop.jobs")
+		for i := range messages {
+			d := receive(r, deliveries)
+			r.Check(d.Ack(false))
+			if d.MessageId != strconv.Itoa(i) {
+				t.Fatalf("message %s came in the place of %d", d.MessageId, i)
+			}
+		}
+		if receive(r, blocked).Active {
+			t.Error("the connection was not unblocked")
+		}
+	})
+}
+
+func TestStoppingNodeStoresWhatItsQuotaHeld(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		r.MakeQueue("shop.jobs", r.onNode(0))
+		r.limitBytes(quotaBytes)
+		stored := r.fill("shop.jobs")
+		r.usedBytes(1)
+		conn := r.connectTo(r.addClient(1, "producer", producer))
+		blocked, ch := conn.NotifyBlocked(make(chan amqp091.Blocking, 100)), r.channel(conn)
+		for range 3 {
+			r.Check(ch.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody}))
+		}
+		receive(r, blocked)
+		r.Stop(1)
+		r.awaitCounts("shop.jobs", uint64(stored+3), 0)
+	})
+}
+
+// A producer with the workers' login takes all room, also after the quota was lowered.
+func TestWorkerDrainsAFullQuota(t *testing.T) {
+	celeryTask := func(parent any) amqp091.Table { return amqp091.Table{"task": "t", "parent_id": parent, "retries": 0} }
+	for _, name := range []string{"one connection", "transaction", "Celery"} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Test(t, func(t *testing.T) {
+				r := start(t, 3)
+				r.MakeQueue("shop.jobs", r.onNode(0))
+				r.limitBytes(2 * quotaBytes)
+				backlog := r.fill("shop.jobs")
+				r.limitBytes(quotaBytes)
+				url := r.addClient(1, "worker", worker)
+				flood := r.channel(r.connectTo(url))
+				var newWork amqp091.Table
+				in := r.channel(r.connectTo(url))
+				r.Check(in.Qos(1, 0, false))
+				out := in
+				switch name {
+				case "transaction":
+					r.Check(in.Tx())
+				case "Celery":
+					out, newWork = r.channel(r.connectTo(r.addClient(2, "worker", worker))), celeryTask(nil)
+				}
+				var stop atomic.Bool
+				go func() {
+					for !stop.Load() && flood.Publish("", "shop.jobs", false, false,
+						amqp091.Publishing{Body: quotaBody, Headers: newWork}) == nil {
+						time.Sleep(time.Millisecond)
+					}
+				}()
+				deliveries := r.subscribe(in, "shop.jobs")
+				for followUps := 0; followUps < backlog; {
+					d := receive(r, deliveries)
+					if d.Type == "follow-up" {
+						followUps++
+					} else {
+						next := amqp091.Publishing{Body: quotaBody, Type: "follow-up", Headers: celeryTask("parent")}
+						if name != "Celery" {
+							next.Headers = nil
+						}
+						r.Check(out.Publish("", "shop.jobs", false, false, next))
+					}
+					r.Check(d.Ack(false))
+					if name == "transaction" {
+						r.Check(in.TxCommit())
+					}
+					if bytes := r.backlogBytes("shop.jobs"); bytes > 2*quotaBytes+3*quotaBytes/10 {
+						t.Fatalf("the queue has grown to %d bytes", bytes)
+					}
+				}
+				stop.Store(true)
+				r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQuota, Name: "shop"})
+			})
+		})
+	}
+}
+
+func TestFullQuotaLetsMessagesMoveOn(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.MakeQueue("shop.dead", control.QueueSpec{})
+		r.MakeQueue("shop.jobs", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: "shop.dead"}})
+		r.MakeQueue("shop.latest", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 4}})
+		r.MakeQueue("shop.stream", control.QueueSpec{Stream: true, History: control.HistoryLimits{Bytes: 1 << 20}})
+		r.MakeQueue("shop.replies", control.QueueSpec{})
+		r.store("shop.latest", slices.Repeat([][]byte{quotaBody}, 4)...)
+		r.store("shop.stream", slices.Repeat([][]byte{quotaBody}, 70)...)
+		r.limitBytes(2 * quotaBytes)
+		r.fill("shop.jobs")
+		r.limitBytes(quotaBytes)
+
+		ch := r.channel(r.connect(0))
+		d, _, err := ch.Get("shop.jobs", false)
+		r.Check(err)
+		r.Check(d.Reject(false))
+		r.awaitCounts("shop.dead", 1, 0)
+
+		p := r.publisher(r.connectTo(r.addClient(0, "producer", producer)))
+		replies := r.subscribe(ch, "shop.replies")
+		for range 20 {
+			p.store("", "shop.latest", amqp091.Publishing{Body: quotaBody})
+			p.store("", "shop.stream", amqp091.Publishing{Body: quotaBody})
+			p.store("", "shop.replies", amqp091.Publishing{Body: []byte("reply")})
+			r.Check(receive(r, replies).Ack(false))
+			p.await(p.begin("", "shop.jobs", amqp091.Publishing{}), false)
+		}
+
+		large := amqp091.Publishing{Body: make([]byte, 4*len(quotaBody))}
+		p.store("", "shop.latest", large)
+		r.usedBytes(0)
+		p.await(p.begin("", "shop.latest", large), false) // it has taken more than it has cut
+	})
+}
+
+func TestQuotaCountsHistoryOnce(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.MakeQueue("shop.kept", control.QueueSpec{History: control.HistoryLimits{Bytes: 1 << 30}})
+		r.limitBytes(quotaBytes)
+		r.store("shop.kept", slices.Repeat([][]byte{quotaBody}, 10)...)
+		want := r.backlogBytes("shop.kept")
+		inBoth := r.usedBytes(0)
+		_, err := r.channel(r.connect(0)).QueuePurge("shop.kept", false)
+		r.Check(err)
+		if inHistory := r.usedBytes(0); inBoth != want || inHistory != want {
+			t.Errorf("the messages have %d bytes; they count %d, and %d after a purge", want, inBoth, inHistory)
+		}
+	})
+}
+
+func TestQuotaOfQueuesOverAMQP(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		spec := &control.QuotaSpec{Match: "shop/*", Queues: 2, Bindings: 1}
+		r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "shop", Quota: spec})
+		conn := r.connectTo(r.url(0) + "shop")
+		declare := func(name string) error {
+			_, err := r.channel(conn).QueueDeclare(name, name != "", false, name == "", false, nil)
+			return err
+		}
+		r.Check(declare("jobs"))
+		r.Check(declare(""))
+		r.wantException(declare(""), int(frame.PreconditionFailed), `quota "shop"`)
+		r.wantException(declare("more"), int(frame.PreconditionFailed), `quota "shop"`)
+		r.Check(declare("jobs"))
+		for range 2 {
+			r.Check(r.channel(conn).QueueBind("jobs", "a", "amq.topic", false, nil))
+		}
+		r.wantException(r.channel(conn).QueueBind("jobs", "b", "amq.topic", false, nil), int(frame.PreconditionFailed),
+			`quota "shop"`)
+		_, err := r.channel(conn).QueueDelete("jobs", false, false, false)
+		r.Check(err)
+		r.Check(declare("more"))
+	})
+}
