@@ -13,7 +13,7 @@ import (
 
 const (
 	renewTimeout = 10 * time.Second
-	// lockStale is the age at which a lock counts as left behind by a command that was killed.
+	// lockStale is the wait after which a lock counts as left behind by a command that was killed.
 	lockStale = renewTimeout + 5*time.Second
 	lockPoll  = 20 * time.Millisecond
 )
@@ -22,12 +22,13 @@ const (
 func lockFolder(ctx context.Context, dir string) (unlock func(), _ error) {
 	path := filepath.Join(dir, "login.lock")
 	unlock = func() { _ = os.Remove(path) } // a lock that remains becomes stale
-	for {
+	for staleAt := time.Now().Add(lockStale); ; {
 		err := os.Mkdir(path, 0o700)
 		if !errors.Is(err, fs.ErrExist) {
 			return unlock, err
 		}
-		if held, err := os.Stat(path); err == nil && time.Since(held.ModTime()).Abs() > lockStale {
+		if time.Now().After(staleAt) {
+			staleAt = time.Now().Add(lockStale)
 			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return nil, err
 			}

@@ -121,6 +121,7 @@ func TestLoginIsRenewedUntilTheLogout(t *testing.T) {
 		time.Sleep(lifetime)
 		r.want(r.command(), exit.Unreachable, "did not renew the login")
 		r.provider.SetDown(false)
+		r.Check(os.Mkdir(filepath.Join(r.request.Context, "login.lock"), 0o700)) // as a killed command leaves it
 		r.Check(r.command())
 
 		s, err := Open(r.request.Context)
