@@ -20,6 +20,7 @@
 //	bench connections  many idle AMQP connections
 //	bench budget  nodes with a memory budget under overload
 //	bench bounds  the latency of a small publisher while another AMQP client sends large inputs
+//	bench logins  passwords against tokens, and a flood of wrong passwords
 //	bench exchange   publishing through an exchange, and the time to route a key
 //	bench body    one large body
 //	bench backup  the memory and speed of a backup
@@ -55,7 +56,7 @@ func main() {
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(coldStartBench), new(failoverBench), new(bodyBench), new(backupBench), new(exchangeBench), new(budgetBench),
 		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench), new(boundsBench),
-		new(historyBench), new(volumeBench),
+		new(historyBench), new(volumeBench), new(loginsBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

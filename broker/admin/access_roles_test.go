@@ -194,7 +194,9 @@ func newSecretsNode(t *testing.T) secretsNode {
 	meta := control.Metadata{Name: "x", UID: 77}
 	reg := &n.Cluster.Registry
 	reg.Version = 1
-	reg.Clients = []control.Client{{Metadata: meta, Spec: control.ClientSpec{Tokens: []control.Token{{Hash: "SECRET"}}}}}
+	reg.Clients = []control.Client{{Metadata: meta, Spec: control.ClientSpec{
+		Tokens: []control.Token{{Hash: "SECRET"}}, Passwords: []control.Password{{Hash: "SECRET"}},
+	}}}
 	reg.Connectors = []control.Connector{{
 		Metadata: meta, Spec: control.ConnectorSpec{Policy: map[string]string{"user": "SECRET"}},
 		Status: control.Status{

@@ -66,11 +66,11 @@ func TestPlacementPart(t *testing.T) {
 func TestClientPart(t *testing.T) {
 	var table ClientTable
 	nodes, h := memberNodes(1), &history{index: 100}
-	if res := table.mutate(clientChange("key-n1", &ClientSpec{}).Mutation, nodes, h); res.Err == nil {
+	if res := table.mutate(clientChange("key-n1", &ClientSpec{}).Mutation, MaxClusterVersion, nodes, h); res.Err == nil {
 		t.Error("a client has the key of a node")
 	}
 	for _, changes := range []bool{true, false} {
-		res := table.mutate(clientChange("app", &ClientSpec{}).Mutation, nodes, h)
+		res := table.mutate(clientChange("app", &ClientSpec{}).Mutation, MaxClusterVersion, nodes, h)
 		if res.Err != nil || res.Changed != changes || len(h.fresh) != 1 || table.withKey("app").Metadata.UID != h.index {
 			t.Errorf("%+v, with %d changes", res, len(h.fresh))
 		}

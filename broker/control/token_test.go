@@ -17,7 +17,7 @@ func tokenRegistry(t *testing.T) *State {
 func TestTokenLifecycle(t *testing.T) {
 	t.Parallel()
 	s := tokenRegistry(t)
-	one, two := Token{"one", HashToken("1")}, Token{"two", HashToken("2")}
+	one, two := Token{Name: "one", Hash: HashToken("1")}, Token{Name: "two", Hash: HashToken("2")}
 	for i, step := range []struct {
 		verb    Verb
 		name    string
@@ -67,12 +67,12 @@ func TestInvalidTokens(t *testing.T) {
 	const secret = TokenPrefix + "SECRET"
 	hash := HashToken(secret)
 	for field, tokens := range map[string][]Token{
-		"spec.tokens":         slices.Repeat([]Token{{"a", hash}}, TokensMax+1),
-		"spec.tokens[0].name": {{"a b", hash}},
-		"spec.tokens[1].name": {{"a", hash}, {secret, HashToken("")}},
-		"spec.tokens[0].hash": {{"a", secret}},
-		"spec.tokens[1].hash": {{"a", hash}, {"b", strings.ToUpper(hash)}},
-		"spec.tokens[1]":      {{"a", hash}, {"b", hash}},
+		"spec.tokens":         slices.Repeat([]Token{{Name: "a", Hash: hash}}, TokensMax+1),
+		"spec.tokens[0].name": {{Name: "a b", Hash: hash}},
+		"spec.tokens[1].name": {{Name: "a", Hash: hash}, {Name: secret, Hash: HashToken("")}},
+		"spec.tokens[0].hash": {{Name: "a", Hash: secret}},
+		"spec.tokens[1].hash": {{Name: "a", Hash: hash}, {Name: "b", Hash: strings.ToUpper(hash)}},
+		"spec.tokens[1]":      {{Name: "a", Hash: hash}, {Name: "b", Hash: hash}},
 	} {
 		err := ValidateClient("a", ClientSpec{Tokens: tokens})
 		if err == nil || err.Field != field || strings.Contains(err.Message, secret) {
@@ -89,7 +89,7 @@ func TestTokenEncoding(t *testing.T) {
 		t.Errorf("hash %s", hash)
 	}
 	spec := "016b" + "06636c69656e74" + "000000" + "01" + "0174" + "47" + hex.EncodeToString([]byte(hash))
-	c := &ClientSpec{Fingerprint: "k", Role: ClientRole, Tokens: []Token{{"t", hash}}}
+	c := &ClientSpec{Fingerprint: "k", Role: ClientRole, Tokens: []Token{{Name: "t", Hash: hash}}}
 	m := &Mutation{Verb: Apply, Kind: KindClient, Name: "a", Client: c, At: 1}
 	command := Command{Mutation: m}.Append(nil)
 	if got := hex.EncodeToString(command); got != "021440056170706c7906436c69656e74016102"+spec {

@@ -92,9 +92,9 @@ func (c *Checker) Check(ctx context.Context, a Attempt) (hash string, err error)
 	return hash, err
 }
 
-// decide takes the turn of the attempt's host for its name, and then the turn of the name. Each host thus has one
-// attempt in the name's line, however many it sends. An attempt that was told to try again has a line of its own, so
-// that it passes the guesses from its host.
+// decide passes an attempt through four lanes: those of its host for its name, of its name, of its host and of the
+// node. A host thus has one attempt in the lane of a name or of the node, however many it sends. The attempts that were
+// told to try again have lanes of their own, so that they pass the guesses from their host.
 func (c *Checker) decide(ctx context.Context, a Attempt, id digest) (string, error) {
 	turn, cancel := context.WithTimeout(ctx, WaitMax)
 	defer cancel()
@@ -102,13 +102,14 @@ func (c *Checker) decide(ctx context.Context, a Attempt, id digest) (string, err
 	if errors.Is(former, ErrWrong) {
 		return "", ErrWrong
 	}
-	for _, key := range []laneKey{{ofHost, a.Name, a.Host, former != nil}, {level: ofName, name: a.Name}} {
+	retried := former != nil
+	for _, key := range []laneKey{{ofHostAndName, a.Name, a.Host, retried}, {level: ofName, name: a.Name}} {
 		leave, ok := c.lanes.enter(turn, key)
 		if !ok {
 			return "", c.fail(id, ErrBusy)
 		}
 		defer leave()
-		if hash := c.Remembered(a); hash != "" { // the same password may have been ahead in the line
+		if hash := c.Remembered(a); hash != "" { // the same password may have been ahead in the lane
 			return hash, nil
 		}
 		if errors.Is(c.outcome(id), ErrWrong) {
@@ -116,16 +117,21 @@ func (c *Checker) decide(ctx context.Context, a Attempt, id digest) (string, err
 		}
 	}
 	earliest := time.Now().Add(RefusalTime)
-	hash, err := c.compute(turn, a)
+	hash, err := c.compute(turn, a, retried)
 	if err != nil {
-		wait.Sleep(ctx, time.Until(earliest)) // the lines of all names move at the same pace
+		wait.Sleep(ctx, time.Until(earliest)) // the lanes of all names move at the same pace
 		return "", c.fail(id, err)
 	}
 	return hash, nil
 }
 
 // compute runs the slow check in the node's turn. A name without hashes waits for that turn too, and takes no time.
-func (c *Checker) compute(ctx context.Context, a Attempt) (string, error) {
+func (c *Checker) compute(ctx context.Context, a Attempt, retried bool) (string, error) {
+	leaveHost, ok := c.lanes.enter(ctx, laneKey{level: ofHost, host: a.Host, retried: retried})
+	if !ok {
+		return "", ErrBusy
+	}
+	defer leaveHost()
 	leave, ok := c.lanes.enter(ctx, laneKey{level: ofNode})
 	if !ok {
 		return "", ErrBusy

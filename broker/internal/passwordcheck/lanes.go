@@ -11,8 +11,9 @@ import (
 type level int
 
 const (
-	ofHost level = iota // the attempts of one host for one name
+	ofHostAndName level = iota
 	ofName
+	ofHost
 	ofNode
 )
 

@@ -49,6 +49,9 @@ type server struct {
 
 	loopback  string // of weida: the URL of its admin port
 	authority string // of weida: the file with the root of its certificate
+
+	cluster *testbed.Cluster // of weida
+	node    *rabbitmq.Node   // of RabbitMQ
 }
 
 // startWeida starts three nodes, and returns the first.
@@ -72,7 +75,8 @@ func startWeida(t *testing.T) server {
 			f["certificate"] = map[string]string{"chain": pairFile, "key": pairFile}
 		}
 	}
-	x := testbed.Launch(t, testbed.Options{Bin: bin, Nodes: 3, AMQP: true, Configure: configure}).Nodes[0]
+	s.cluster = testbed.Launch(t, testbed.Options{Bin: bin, Nodes: 3, AMQP: true, Configure: configure})
+	x := s.cluster.Nodes[0]
 	s.amqp, s.api, s.loopback = x.AMQP, "https://"+ports[0].TCP, x.Admin
 	key, err := endpoint.NewIdentity(user)
 	must(t, err)
@@ -97,7 +101,8 @@ func startRabbitMQ(t *testing.T) server {
 	must(t, err)
 	t.Cleanup(func() { must(t, c.End()) })
 	must(t, c.Start(t.Context()))
-	return server{amqp: c.Nodes[0].Addr, api: c.Nodes[0].ManagementURL, password: o.Password, http: new(http.Client)}
+	x := c.Nodes[0]
+	return server{amqp: x.Addr, api: x.ManagementURL, password: o.Password, http: new(http.Client), node: x}
 }
 
 // ask sends a request, and returns the status and the JSON of its response.

@@ -231,6 +231,8 @@ type Manifest struct {
 	Defaults *Defaults
 	// RestoredDefaults is, for Create, the status.defaults of a queue from a backup.
 	RestoredDefaults *control.TakenDefaults
+	// Password is the one that a client is to have, or nil. It is never sent: the caller puts its hash into Spec.
+	Password *Password
 }
 
 // NewManifest returns a manifest whose spec is the JSON encoding of spec, such as a control.QueueSpec.

@@ -30,7 +30,7 @@ type channelRound struct {
 	// uncertain says that its publishes and settles may have no effect, and that its deliveries may have returned.
 	uncertain bool
 	mayFail   bool // the node has a reason to close it with 406
-	forced    bool // an operator has closed its connection
+	forced    bool // an operator or a token's end has closed its connection
 	held      int  // the deliveries that counted against the global prefetch count when the round began
 	received  int  // the further ones since
 	global    span // of the global prefetch count
@@ -39,7 +39,7 @@ type channelRound struct {
 // openChannels replaces the connections and channels that have ended.
 func (s *session) openChannels() {
 	for len(s.connections) < 3 {
-		s.openChannel(s.connect(s.random.IntN(nodes)))
+		s.openChannel(s.connectAnyone(s.random.IntN(nodes)))
 	}
 	for len(s.channels) < 5 {
 		s.openChannel(s.anyConnection())

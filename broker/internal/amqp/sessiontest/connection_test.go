@@ -14,6 +14,7 @@ import (
 // connection is an AMQP client. It uses frames, because a library hides the order of deliveries and replies.
 type connection struct {
 	name     string
+	client   string
 	node     int
 	socket   net.Conn
 	channels []*channel // by number, also those that have ended
@@ -31,12 +32,14 @@ type incoming struct {
 	body    []byte
 }
 
-func (s *session) connect(node int) *connection {
+func (s *session) connect(node int) *connection { return s.connectAs(node, guest) }
+
+func (s *session) connectAs(node int, client string) *connection {
 	socket, err := virtual.Dial("tcp", s.Nodes[node].AMQPAddr().String())
 	s.Check(err)
 	s.Check(socket.(virtual.TCPConn).SetReadBuffer(64 << 10))
 	context.AfterFunc(s.Ctx, func() { socket.Close() })
-	c := &connection{name: s.newName("c"), node: node, socket: socket}
+	c := &connection{name: s.newName("c"), client: client, node: node, socket: socket}
 	c.channels = []*channel{{name: c.name, conn: c}}
 	s.connections = append(s.connections, c)
 	s.goroutines.Go(func() { s.receiveAll(c) })
@@ -44,7 +47,7 @@ func (s *session) connect(node int) *connection {
 	s.logf("%s connects to n%d", c.name, node+1)
 	capabilities := frame.Table{}.With("consumer_cancel_notify", frame.Bool(true))
 	login := frame.AppendMethod([]byte(frame.ProtocolHeader), 0, &frame.ConnectionStartOk{
-		Mechanism: "PLAIN", Response: "\x00guest\x00guest",
+		Mechanism: "PLAIN", Response: "\x00" + client + "\x00" + secretOf(client),
 		ClientProperties: frame.Table{
 			{Name: "connection_name", Value: frame.String(c.name)},
 			{Name: "capabilities", Value: frame.Nested(capabilities)},
@@ -187,6 +190,14 @@ func (s *session) expectEnd(c *connection) {
 	c.mayEnd = true
 	for _, ch := range c.channels {
 		ch.round.uncertain = true
+	}
+}
+
+// expectForcedEnd is expectEnd for a close whose messages return without losing an attempt.
+func (s *session) expectForcedEnd(c *connection) {
+	s.expectEnd(c)
+	for _, ch := range s.channelsOf(c) {
+		ch.round.forced = true
 	}
 }
 

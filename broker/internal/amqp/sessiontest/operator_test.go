@@ -59,10 +59,7 @@ func (s *session) forceCloseConnection() {
 		return
 	}
 	c := d.ch.conn
-	s.expectEnd(c)
-	for _, ch := range s.channelsOf(c) {
-		ch.round.forced = true
-	}
+	s.expectForcedEnd(c)
 	s.operate("close "+c.name, func(a *adminclient.Client) error {
 		return errorOf(a.CloseConnection(s.Ctx, status.CloseConnectionRequest{Name: c.name}, false))
 	})

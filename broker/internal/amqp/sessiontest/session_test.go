@@ -59,6 +59,7 @@ var steps = []step{
 	{6, (*session).resume},
 	{4, (*session).forceCloseConnection},
 	{1, (*session).forceCloseConsumer},
+	{5, (*session).expireToken},
 
 	{6, (*session).transferLeader},
 	{1, (*session).cutNode},

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/passwords"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 )
@@ -111,6 +112,11 @@ func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Ma
 func put(ctx context.Context, a *adminclient.Client, m *adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions,
 ) (*adminclient.Resource, error) {
+	if m.Password != nil {
+		return passwords.Put(ctx, a, m, o, func(hashed *adminclient.Manifest) (*adminclient.Resource, error) {
+			return put(ctx, a, hashed, verb, o)
+		})
+	}
 	if m.SetBy != nil {
 		return putOnBehalf(ctx, a, m, verb, o)
 	}
