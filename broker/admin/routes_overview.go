@@ -30,6 +30,7 @@ func (s *overviewRoutes) routes() []httpapi.Route {
 			Summary: "the cluster's health and one page of its queues, from a recent sample",
 			Params: []httpapi.Param{
 				{Name: "search", Doc: "return only queues whose name contains this text, in any case"},
+				{Name: "virtualHost", Doc: "return only queues whose name begins with this and a slash; / is for those without one"},
 				{Name: "sort", Doc: "one of " + rowKeyNames() + "; a leading - reverses the order"},
 				{Name: "offset", Doc: "skip this many queues; beyond the end, the last page is returned"},
 				paramLimit,
@@ -49,7 +50,7 @@ func (s *overviewRoutes) routes() []httpapi.Route {
 func rowKeyNames() string { return strings.Join(status.SortKeys(), ", ") }
 
 func parseRowQuery(c *httpapi.Call) (q status.RowQuery, err error) {
-	q.Search = strings.ToLower(c.Query["search"])
+	q.Search, q.VirtualHost = strings.ToLower(c.Query["search"]), c.Query["virtualHost"]
 	q.Sort, q.Reverse = strings.CutPrefix(cmp.Or(c.Query["sort"], "name"), "-")
 	if !slices.Contains(status.SortKeys(), q.Sort) {
 		return q, httpapi.Bad("sort is one of %s, not %q", rowKeyNames(), status.Clip(c.Query["sort"]))

@@ -28,6 +28,7 @@ NAMES = {
     "clients": ["admin", "viewer", "client"],
     "queuedefaults": ["jobs"],
     "issuers": ["company"],
+    "quotas": ["team"],
     "nodes": ["n1", "n2", "n3", "n4"],
     "can-stop": ["n1", "n4"],
     "can-stop-zone": ["a"],
@@ -81,6 +82,7 @@ def valid_spec(kind: str) -> Json:
         "connectors": connector | {"evidence": "stored:flushed", "loss": "none", "policy": {"node": "n1"}},
         "nodes": {"fingerprint": fingerprint(), "address": SETUP["silent"]},
         "issuers": {"url": silent_url(), "audience": "a", "rules": [{"claims": {"sub": "b"}, "client": "client"}]},
+        "quotas": {"match": new_name() + ".*", "queues": 1000},
         "queuedefaults": {"match": new_name() + ".*", "queue": {"limits": {"messages": 1000}}},
     }[kind]
 
@@ -174,7 +176,7 @@ def settlement(receipt: str) -> Json:
 
 def resource_body(case: Case, kind: str, name: str) -> Json:
     spec = mostly_valid(case.body.get("spec", {}))
-    if kind in ("connectors", "nodes", "issuers", "queuedefaults"):  # their fields depend on each other
+    if kind in ("connectors", "nodes", "issuers", "queuedefaults", "quotas"):  # their fields depend on each other
         spec = valid_spec(kind) | dict(rng.sample(sorted(spec.items()), min(len(spec), rng.choice([0, 0, 1]))))
     if case.path.endswith("/replace"):
         return {"spec": spec}

@@ -120,6 +120,9 @@ func startCluster(t *testing.T) *inprocess.Cluster {
 		QueueDefaults: &control.QueueDefaultsSpec{Match: "jobs.*", Queue: control.DefaultValues{Replicas: 1}},
 	})
 	c.Change(control.Mutation{
+		Verb: control.Apply, Kind: control.KindQuota, Name: "team", Quota: &control.QuotaSpec{Match: "team.*", Queues: 10},
+	})
+	c.Change(control.Mutation{
 		Verb: control.Apply, Kind: control.KindIssuer, Name: "company",
 		Issuer: &control.IssuerSpec{URL: "https://127.0.0.1:0", Audience: "weida"},
 	})

@@ -28,6 +28,18 @@ type Overview struct {
 	Matched    int        `json:"matched"` // queues that the search finds
 	Offset     int        `json:"offset"`  // of the first of Queues among those
 	Queues     []QueueRow `json:"queues"`
+	// VirtualHosts are those of all the queues, in order. It has the first 500.
+	VirtualHosts []string `json:"virtualHosts,omitempty"`
+}
+
+const virtualHostsMax = 500
+
+// virtualHostOf returns the part of a queue's name before its first slash, or "/".
+func virtualHostOf(queue string) string {
+	if host, _, found := strings.Cut(queue, "/"); found && host != "" {
+		return host
+	}
+	return "/"
 }
 
 // OverviewProblem is something in the cluster that needs attention.
@@ -72,6 +84,8 @@ type Load struct {
 	Consumers        int     `json:"consumers"`
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds"`
 	Rates            *Rates  `json:"rates"` // nil: there is no earlier sample
+	// Bytes is the size of the present messages, or that of the history if it is larger.
+	Bytes uint64 `json:"bytes"`
 }
 
 // Rates are messages per second between two samples. Out counts every way in which a message leaves.
@@ -86,6 +100,7 @@ var rowKeys = map[string]func(*QueueRow) float64{
 	"health":    func(r *QueueRow) float64 { return float64(slices.Index(healths, r.Health)) },
 	"depth":     loadKey(func(l *Load) float64 { return float64(l.Depth) }),
 	"unsettled": loadKey(func(l *Load) float64 { return float64(l.Unsettled) }),
+	"size":      loadKey(func(l *Load) float64 { return float64(l.Bytes) }),
 	"consumers": loadKey(func(l *Load) float64 { return float64(l.Consumers) }),
 	"oldest":    loadKey(func(l *Load) float64 { return l.OldestAgeSeconds }),
 	"in":        rateKey(func(r *Rates) float64 { return r.In }),
@@ -116,6 +131,7 @@ func SortKeys() []string { return slices.Sorted(maps.Keys(rowKeys)) }
 // RowQuery selects a page of an overview's queues.
 type RowQuery struct {
 	Search        string // in lower case
+	VirtualHost   string // "" for all
 	Sort          string // one of SortKeys
 	Reverse       bool
 	Offset, Limit int
@@ -130,9 +146,11 @@ func (q RowQuery) fill(o *Overview, rows []sampledRow) {
 		row int
 	}
 	var found []entry
-	key := rowKeys[q.Sort]
+	key, hosts := rowKeys[q.Sort], make(map[string]bool)
 	for i := range rows {
-		if !strings.Contains(rows[i].folded, q.Search) {
+		host := virtualHostOf(rows[i].Name)
+		hosts[host] = true
+		if !strings.Contains(rows[i].folded, q.Search) || (q.VirtualHost != "" && host != q.VirtualHost) {
 			continue
 		}
 		e := entry{key(&rows[i].QueueRow), i}
@@ -146,6 +164,7 @@ func (q RowQuery) fill(o *Overview, rows []sampledRow) {
 	} else {
 		slices.SortFunc(found, func(a, b entry) int { return cmp.Or(cmp.Compare(a.key, b.key), a.row-b.row) })
 	}
+	o.VirtualHosts = slices.Sorted(maps.Keys(hosts))[:min(len(hosts), virtualHostsMax)]
 	o.Matched, o.Offset, o.Queues = len(found), q.Offset, []QueueRow{}
 	if o.Offset >= len(found) {
 		o.Offset = max(len(found)-1, 0) / q.Limit * q.Limit

@@ -134,13 +134,19 @@ func newSample(k *Cluster, at time.Time, before *sample) *sample {
 }
 
 func loadOf(l *Live) *Load {
-	return &Load{
+	load := &Load{
 		Depth: l.Present(), Unsettled: l.Unsettled, Consumers: l.Consumers, OldestAgeSeconds: l.OldestAgeSeconds,
+		Bytes: l.Bytes,
 	}
+	if l.History != nil {
+		load.Bytes = max(load.Bytes, l.History.Bytes)
+	}
+	return load
 }
 
 func (l *Load) add(queue *Load) {
 	l.Depth += queue.Depth
+	l.Bytes += queue.Bytes
 	l.Unsettled += queue.Unsettled
 	l.Consumers += queue.Consumers
 	l.OldestAgeSeconds = max(l.OldestAgeSeconds, queue.OldestAgeSeconds)

@@ -146,6 +146,7 @@ func (s *session) auditFate(e *entry) {
 		s.auditDeadLetter(e)
 	case e.possibly(acked), e.possibly(rejected) && !q.deadLetters:
 	case q.round.purged, s.mayLoseUnseen(q):
+	case !e.stored && e.outcome == nacked && s.round.fullQuota:
 	case !e.stored && q.refuses && e.outcome != confirmed && !e.from.uncertain():
 		s.auditRefusal(e)
 	case !e.stored && !e.due():
@@ -182,7 +183,8 @@ func (s *session) mayLoseUnseen(q *queue) bool {
 // auditOutcomes checks the nacks of this round, and notes which messages the stream must have.
 func (s *session) auditOutcomes() {
 	for _, m := range s.round.messages {
-		excused := m.refusable() || m.from.uncertain() || slices.ContainsFunc(m.queues, (*queue).abandoned)
+		excused := m.refusable() || s.round.fullQuota || m.from.uncertain() ||
+			slices.ContainsFunc(m.queues, (*queue).abandoned)
 		if m.outcome == nacked && !excused {
 			s.failf("%s gets a nack without a cause", m.name)
 		}

@@ -96,24 +96,31 @@ type session struct {
 
 // round is what has happened since the cluster was last idle. Queues, channels and consumers have such a part too.
 type round struct {
-	focus    *queue // most steps concern it, so that they meet
-	busy     bool   // a step has done something
-	cutOff   bool   // no node could forward, so a leader may have stopped assigning to remote consumers
-	fault    severity
-	messages []*message
+	focus     *queue // most steps concern it, so that they meet
+	busy      bool   // a step has done something
+	cutOff    bool   // no node could forward, so a leader may have stopped assigning to remote consumers
+	fullQuota bool
+	fault     severity
+	messages  []*message
 }
 
 func runSession(t *testing.T, seed uint64) {
 	s := startSession(t, seed)
 	s.declareQueues()
+	s.declareQuota()
 	for i := range rounds {
 		s.logf("--- round %d", i)
 		s.openChannels()
-		s.takeSteps()
+		if s.hasQuota() && i%quotaRounds == quotaRounds-1 {
+			s.publishAtFullQuota()
+		} else {
+			s.takeSteps()
+		}
 		s.endRound()
 	}
 	s.logf("--- the end")
 	s.drain()
+	s.checkQuotaIsFree()
 	s.checkReleased()
 }
 

@@ -71,7 +71,8 @@ func (c *converter) addHost(v virtualHost) {
 }
 
 func (c *converter) noteHostLimits(name string) {
-	c.note("virtual host "+shown(name), "its limits are left out")
+	c.note("virtual host "+shown(name),
+		"its limits are left out; a Quota can limit its queues, and a Client its connections")
 }
 
 func (t hostTable) hasPrefixes() bool {
