@@ -28,8 +28,8 @@ type loginsBench struct {
 const (
 	// guessedClients have passwords and never log in, so each guess at one of them needs a slow hash.
 	guessedClients = 8
-	// probePause is the time between the messages of the client whose latency is measured.
-	probePause = 2 * time.Millisecond
+	// confirmPause is the time between the messages of the client whose latency is measured.
+	confirmPause = 2 * time.Millisecond
 )
 
 func (o *loginsBench) declare(f *flags) {
@@ -132,7 +132,7 @@ func (o *loginsBench) latencyBeside(ctx context.Context, n *cluster, address str
 				return guess(flood, n, i, refused)
 			})
 		}
-		for err == nil && (len(times) == 0 || load.Pause(flood, probePause) == nil) {
+		for err == nil && (len(times) == 0 || load.Pause(flood, confirmPause) == nil) {
 			began := time.Now()
 			err = publishConfirmed(ch)
 			times = append(times, time.Since(began))
