@@ -92,7 +92,7 @@ func newHandler(n Node, o Options) *handler {
 		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.keyWindowRoutes(), resources.nodeRoutes(),
 		restoreRoutes{observer, changes}.routes(),
 		h.quorum.routes(), placementRoutes{observer, changes}.routes(), h.overview.routes(),
-		amqpRoutes{observer}.routes(), info.routes(), pageRoutes(),
+		amqpRoutes{observer}.routes(), clientLimitRoutes{observer}.routes(), info.routes(), pageRoutes(),
 	)
 	return h
 }

@@ -165,6 +165,18 @@ var sumFamilies = []metric{
 	gauge("weida_memory_pool_waiting", "Connections, consumers, streams and requests that wait for memory.", "pool"),
 	counter("weida_memory_pool_waits_total", "Such waits since the node started.", "pool"),
 
+	gauge("weida_client_limit", "A limit of a client on this node, by its field in spec.limits.", "client", "limit"),
+	gauge("weida_client_use",
+		"What a client with limits uses of this node, by the same fields. Rates are averages of five seconds.",
+		"client", "limit"),
+	counter("weida_client_refusals_total",
+		"Connections, consumers and HTTP publishes that a client's limits have refused since the node started.",
+		"client", "refused"),
+	counter("weida_client_published_total",
+		"Messages that a client with limits has published through this node. Each routed copy counts.", "client"),
+	counter("weida_client_published_bytes_total", "Bytes of the bodies and headers of those messages.", "client"),
+	counter("weida_client_slowed_seconds_total", "Time in which a publish was waiting for its client's rates.", "client"),
+
 	gauge("weida_amqp_connections_open", "Open connections to the AMQP listener."),
 	gauge("weida_amqp_channels_open", "Channels of those connections."),
 	gauge("weida_amqp_consumers", "Consumers on those channels."),

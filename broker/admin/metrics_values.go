@@ -19,6 +19,7 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 		e.count("weida_health_problems", uint64(len(health.Ready)), "ready")
 		e.count("weida_health_problems", uint64(len(health.Queues)), "queue")
 		emitCounters(e, o.node.Counters())
+		emitClientUses(e, o.node.OwnClientUses())
 
 		e.count("weida_registry_version", reg.Version)
 		e.put("weida_replicas_lost", float64(status.LostReplicas(&reg)))

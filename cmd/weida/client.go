@@ -23,7 +23,7 @@ func newClient() *cobra.Command {
 		Long: "A client is a name with a role and permissions. A change holds on every node within seconds, also on open\n" +
 			"connections. To change a client's permissions, use `apply` with a Client manifest.",
 	}, newClientAdd(), newClientList(), newClientRotate(), newClientRevoke(), newClientToken(), newClientHTTPS(),
-		newClientCA(), newClientPassword())
+		newClientCA(), newClientPassword(), newClientLimit())
 }
 
 func newClientAdd() *cobra.Command {
@@ -56,6 +56,11 @@ func newClientAdd() *cobra.Command {
 	f.StringVar(&spec.Role, "role", control.ClientRole, "`ROLE`: client, viewer for status only, or admin for everything")
 	roles := completeFlag(control.ClientRole, control.ViewerRole, control.AdminRole)
 	_ = cmd.RegisterFlagCompletionFunc("role", roles) // the flag exists
+	limits := newLimitFlags(f)
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		spec.Limits, err = limits.over(control.ClientLimits{})
+		return err
+	}
 	runClientSetup(cmd, func(dir, name string) (*setup.ClientKey, error) {
 		key, err := setup.AddClient(cmd.Context(), remoteOf(cmd), dir, name, spec)
 		if err != nil {

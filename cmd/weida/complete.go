@@ -91,14 +91,14 @@ func withUsers(resources completer) completer {
 func withListings(others completer) completer {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		switch {
-		case len(args) == 1 && args[0] == amqpConnections.plural:
+		case len(args) == 1 && (args[0] == amqpConnections.plural || args[0] == limitsWord):
 			return namesOf(cmd, control.KindClient), cobra.ShellCompDirectiveNoFileComp
 		case len(args) == 1 && (args[0] == amqpConsumers.plural || args[0] == messageGroupsWord):
 			return namesOf(cmd, control.KindQueue), cobra.ShellCompDirectiveNoFileComp
 		}
 		words, how := others(cmd, args, prefix)
 		if len(args) == 0 {
-			words = append(words, amqpConnections.plural, amqpConsumers.plural, messageGroupsWord)
+			words = append(words, amqpConnections.plural, amqpConsumers.plural, messageGroupsWord, limitsWord)
 		}
 		return words, how
 	}

@@ -494,6 +494,9 @@ func (s sheet) client(spec control.ClientSpec) {
 		s.row("exchanges", "publish %s · consume %s · admin %s", permissionList(spec, e.Publish),
 			permissionList(spec, e.Consume), permissionList(spec, e.Admin))
 	}
+	if spec.Limits != nil {
+		s.row("limits", "%s, on each node", limitsText(*spec.Limits))
+	}
 	if len(spec.Tokens) > 0 {
 		s.row("tokens", "%s", wording.TokenNames(spec.Tokens))
 	}

@@ -29,7 +29,8 @@ func newGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "get queues|queue NAME…|" + strings.Join(kinds.Texts(kinds.All[1:], kinds.Row.Plural), "|") +
 			"|all|subscriptions QUEUE|" +
-			"producers QUEUE|connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]|readers QUEUE",
+			"producers QUEUE|connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]|readers QUEUE|" +
+			"limits [CLIENT]",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
@@ -40,6 +41,7 @@ func newGet() *cobra.Command {
 			"`get subscriptions QUEUE` and `get producers QUEUE` show who uses a queue, and when each was last\n" +
 			"active. They need the permission admin on the queue.\n\n" +
 			"`get connections` and `get consumers` show who uses the AMQP listeners of all nodes.\n\n" +
+			"`get limits` shows what the clients with limits use of each node. The role client sees its own.\n\n" +
 			"`get message-groups QUEUE` shows the deepest message groups, and who holds each. It needs the\n" +
 			"permission consume on the queue. So does `get readers QUEUE`, which shows the stored positions in\n" +
 			"its history.",
@@ -66,6 +68,8 @@ func newGet() *cobra.Command {
 		switch args[0] {
 		case "message-group", messageGroupsWord:
 			return getMessageGroups(cmd, args[1:], form)
+		case "limit", limitsWord:
+			return getLimits(cmd, args[1:], form)
 		case "connection", "connections":
 			return amqpConnections.get(cmd, args[1:], form)
 		case "consumer", "consumers":

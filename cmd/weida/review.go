@@ -149,7 +149,7 @@ func changesRights(client *adminclient.Resource, m *adminclient.Manifest) bool {
 	var after control.ClientSpec
 	err := json.Unmarshal(m.Spec, &after)
 	after.Fingerprint, after.Tokens = before.Fingerprint, before.Tokens
-	after.Passwords = before.Passwords
+	after.Passwords, after.Limits = before.Passwords, before.Limits
 	return err == nil && !after.Equal(before)
 }
 

@@ -242,6 +242,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} slows clients down, because its memory for {{ $labels.pool }} messages is used up."
           description: Run weida status. Look for consumers that do not read, publish less at a time, or give the node more memory.
+      - alert: WeidaClientNearLimit
+        expr: weida_client_use >= 0.8 * weida_client_limit
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Client {{ $labels.client }} uses 80 % or more of its limit {{ $labels.limit }} on {{ $labels.instance }}.
+          description: Run weida get limits. Tell the client's team, or raise the limit with weida client limit.
       - alert: WeidaCertificateExpiring
         # The last 30 days, or the last quarter of a shorter lifetime. A node without the https port reports 0.
         expr: >-

@@ -12,6 +12,20 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaNodeDown", alertstate="firing", job="weida", instance="n1", severity="critical"}
+  - name: WeidaClientNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'weida_client_limit{job="weida",instance="n1",client="shop",limit="consumers"}', values: 100x60}
+      - {series: 'weida_client_use{job="weida",instance="n1",client="shop",limit="consumers"}', values: 79x29 80x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaClientNearLimit"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaClientNearLimit"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: >-
+              ALERTS{alertname="WeidaClientNearLimit", alertstate="firing", job="weida", instance="n1", client="shop",
+              limit="consumers", severity="warning"}
   - name: WeidaDataLoss
     interval: 1m
     input_series:

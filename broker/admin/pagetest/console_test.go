@@ -74,6 +74,7 @@ func (c *console) checkActions() {
 	c.checkDeleteQueue()
 	c.checkConnectors()
 	c.checkClients()
+	c.checkClientLimits()
 	c.assert(`document.querySelector("img") === null && window.ran === undefined`)
 }
 

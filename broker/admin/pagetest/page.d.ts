@@ -141,7 +141,13 @@ interface Binding {
 }
 interface Route { key: string; queues: string[]; routable: boolean; tooManyTargets: boolean }
 
+interface ClientLimits { connections?: number; consumers?: number; messagesPerSecond?: number; bytesPerSecond?: number }
+interface ClientUse extends Required<ClientLimits> {
+  client: string; node: string; limits: ClientLimits; slowedSeconds: number;
+  refusedConnections: number; refusedConsumers: number; refusedPublishes: number;
+}
 interface ClientSpec extends Patterns {
+  limits?: ClientLimits;
   role: string; fingerprint: string; exchanges?: Patterns; tokens?: { name: string; hash: string }[];
 }
 type Client = Resource<ClientSpec>;

@@ -89,8 +89,10 @@ func (rd *reading) allReaders() []*reader {
 func (rd *reading) end() {
 	ctx, cancel := context.WithTimeout(rd.conn.ctx, replyDelayMax)
 	defer cancel()
-	for _, r := range rd.allReaders() {
+	for _, r := range rd.byTag {
 		rd.unlistReader(r)
+	}
+	for _, r := range rd.allReaders() {
 		awaitBriefly(ctx, r.closed)
 	}
 }

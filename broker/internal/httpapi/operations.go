@@ -26,6 +26,10 @@ type Operations interface {
 	HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode
 	// AMQP asks every member for its AMQP connections or consumers.
 	AMQP(ctx context.Context, q status.AMQPQuery) []status.AMQPAnswer
+	// ClientUses asks every member what a client with limits uses of it. The name "" asks for all such clients.
+	ClientUses(ctx context.Context, client string) status.ClientUseList
+	// OwnClientUses returns what those clients use of this node.
+	OwnClientUses() []status.ClientUse
 	// Activity asks every member for the recent load of some queues, and adds that up.
 	Activity(ctx context.Context, q status.ActivityQuery) status.Activity
 	// Features returns the value of status.MemberList.Features. It waits briefly for a new cluster to raise its version.

@@ -22,9 +22,26 @@ type ClientUse struct {
 	RefusedPublishes   uint64  `json:"refusedPublishes"` // HTTP requests that would have waited too long
 }
 
+// ClientGauge is the use against one limit.
+type ClientGauge struct {
+	Field      string // of spec.limits
+	Use, Limit uint64
+	IsSize     bool
+}
+
+// Gauges returns the use against each limit, in the order of their fields.
+func (u *ClientUse) Gauges() []ClientGauge {
+	return []ClientGauge{
+		{"connections", u.Connections, u.Limits.Connections, false},
+		{"consumers", u.Consumers, u.Limits.Consumers, false},
+		{"messagesPerSecond", u.MessagesPerSecond, u.Limits.MessagesPerSecond, false},
+		{"bytesPerSecond", u.BytesPerSecond, u.Limits.BytesPerSecond, true},
+	}
+}
+
 // ClientUseList is the response of GET /v1/client-limits.
 type ClientUseList struct {
-	// Items are in order of client and node. A client has none for a node that it has not used.
+	// Items are in order of client and node. A client that has used no node has one item without a node.
 	Items []ClientUse `json:"items"`
 	// Silent names the nodes that did not answer.
 	Silent []string `json:"silent"`

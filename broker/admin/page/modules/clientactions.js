@@ -1,6 +1,7 @@
 // The dialogs that add, change and revoke clients and their tokens.
 
 import { request } from "./api.js";
+import { limitFields } from "./clientlimits.js";
 import { FieldError, openDialog } from "./dialog.js";
 import { el, onPress, setText } from "./dom.js";
 import { lines, word } from "./fields.js";
@@ -49,8 +50,8 @@ const targetOf = (client) => new Target("v1/clients/" + encodeURIComponent(clien
 const isOwn = (client) => client.metadata.name === currentUser()?.name;
 
 /**
- * rightsFields returns the fields of the role and the permissions. The style sheet hides the permissions of other roles
- * than client.
+ * rightsFields returns the fields of the role, the permissions and the limits. The style sheet hides the permissions of
+ * other roles than client.
  * @param {SpecForm<ClientSpec>} form
  */
 const rightsFields = (form) => [
@@ -59,6 +60,8 @@ const rightsFields = (form) => [
     el("small", "One queue a line. A * at the end matches every name that begins so, as in orders.*")),
   currentUser()?.exchanges && el("div.permissions", el("h3", "Exchanges"), form.add(exchangePermissions),
     el("small", "One exchange a line. Publishing to one reaches every queue that is bound to it.")),
+  el("details", form.hasValues(limitFields) ? { open: "" } : {}, el("summary", "Limits on each node"),
+    form.add(limitFields)),
 ];
 
 /**
@@ -94,7 +97,9 @@ export function createClient() {
 export function editClient(client) {
   const form = new SpecForm(client.spec), target = targetOf(client);
   openEditor({
-    target, form, content: rightsFields(form), finish: withoutUnusedLists,
+    target, form, content: rightsFields(form),
+    // A spec without limits would keep them.
+    finish: (spec) => ({ ...withoutUnusedLists(spec), limits: spec.limits ?? (target.resource.spec.limits && {}) }),
     risks: async (before, after) => [
       ...(await target.warningsOf(after)).map((text) => `With these permissions, ${text}.`),
       before.role === "admin" && after.role !== "admin" && "Connectors that this client has set up will stop.",

@@ -1,6 +1,7 @@
 // The view of the clients.
 
 import { addToken, createClient, editClient, removeToken, revokeClient } from "./clientactions.js";
+import { describeLimits, UseCard } from "./clientlimits.js";
 import { byId, el, onAction, onPress } from "./dom.js";
 import { actionButton, badge, pairs } from "./parts.js";
 import { ResourceList } from "./resourcelist.js";
@@ -25,6 +26,7 @@ function row({ metadata: { name }, spec }) {
       names("Publish", spec.publish), names("Consume", spec.consume), names("Admin", spec.admin),
       names("Publish to exchanges", spec.exchanges?.publish), names("Consume from exchanges", spec.exchanges?.consume),
       names("Admin of exchanges", spec.exchanges?.admin),
+      spec.limits && ["Limits on each node", describeLimits(spec.limits)],
       idle && ["Permissions", "none"], ["Tokens", tokens.length > 0 ? tokens : "none"],
     ])),
     el("small", "Key ", spec.fingerprint),
@@ -36,15 +38,17 @@ const list = new ResourceList({
   emptyText: "There are no clients yet. The keys in a node file's trust list are not shown here.", row,
 });
 
+const uses = new UseCard(byId("clients"));
+
 /** @param {() => void} action is called when the user asks for another page */
 export function onChange(action) {
   list.changed = action;
 }
 
 /** @param {() => boolean} current */
-export function refresh(current) {
+export async function refresh(current) {
   byId("client-create").hidden = !isAdmin();
-  return list.refresh(current);
+  await Promise.all([list.refresh(current), uses.refresh("", current)]);
 }
 
 /** @type {(action: (client: Client, token: string) => void) => (button: HTMLElement) => void} */

@@ -1,6 +1,7 @@
 // The view of the AMQP connections and consumers.
 
 import { get, Refusal } from "./api.js";
+import { UseCard } from "./clientlimits.js";
 import { byId, el, enable, onAction, onPress, render } from "./dom.js";
 import * as format from "./format.js";
 import { closeButton, closeConnection, closeConsumer } from "./levers.js";
@@ -11,6 +12,8 @@ const pageSize = 50;
 const typingMs = 150;
 
 let changed = () => {};
+
+const uses = new UseCard(byId("connections"));
 
 /** @param {() => void} action is called when the user asks for another page */
 export function onChange(action) {
@@ -124,5 +127,5 @@ search.addEventListener("input", () => {
 /** @param {() => boolean} current */
 export async function refresh(current) {
   const client = search.value.trim();
-  await Promise.all([connections.refresh(client, current), consumers.refresh(client, current)]);
+  await Promise.all([connections.refresh(client, current), consumers.refresh(client, current), uses.refresh(client, current)]);
 }

@@ -44,7 +44,7 @@ var manifestSchema = document.Schema{
 
 // sizeFields returns the names of the fields that may have a unit of bytes.
 func sizeFields() []string {
-	names := []string{"bytes", "messageBytes"}
+	names := []string{"bytes", "messageBytes", "bytesPerSecond"}
 	for _, f := range policyfield.All {
 		if f.Kind == policyfield.Size {
 			names = append(names, f.Path[strings.LastIndexByte(f.Path, '.')+1:])

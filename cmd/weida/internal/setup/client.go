@@ -88,11 +88,14 @@ func AddClient(ctx context.Context, cluster remote.Cluster, dir, name string, sp
 	}
 	now, key := s.now, s.key
 	spec.Fingerprint, spec.Tokens = now.Spec.Fingerprint, now.Spec.Tokens
-	spec.Passwords = now.Spec.Passwords
+	spec.Passwords, spec.Limits = now.Spec.Passwords, cmp.Or(spec.Limits, now.Spec.Limits)
 	switch exists := now.Metadata.UID != 0; {
 	case exists && key == "":
 		return nil, exit.Errorf(exit.Refused, "client %s exists, and %s does not have its key; nothing was changed; "+
 			"`%s client rotate %[1]s` gives it a new key", name, dir, wording.Self())
+	case exists && spec.Limits.OrNone() != now.Spec.Limits.OrNone():
+		return nil, exit.Errorf(exit.Refused, "client %s exists with other limits; nothing was changed; "+
+			"`%s client limit %[1]s` changes them", name, wording.Self())
 	case exists && !spec.Equal(now.Spec):
 		return nil, exit.Errorf(exit.Refused, "client %s exists with another role or other permissions; nothing was "+
 			"changed; edit the output of `%s get client %[1]s -o yaml` and pass it to `%[2]s apply`", name, wording.Self())
