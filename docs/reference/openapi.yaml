@@ -116,6 +116,11 @@ paths:
         description: the status.defaults of the new queue as JSON, as a restore states it; the spec stays exact; needs the role admin
         schema:
           type: string
+      - name: ignoreQuotas
+        in: query
+        description: 1 creates the resource also beyond its quotas, as a restore does; needs the role admin
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -844,6 +849,11 @@ paths:
         description: the status.setBy of the new resource, instead of the caller; needs the role admin
         schema:
           type: string
+      - name: ignoreQuotas
+        in: query
+        description: 1 creates the resource also beyond its quotas, as a restore does; needs the role admin
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1210,6 +1220,462 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/QueueDefaults"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Gone"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/quotas:
+    get:
+      summary: list the resources by name, or watch them
+      x-permission: any-key
+      parameters:
+      - name: limit
+        in: query
+        description: the most items to return
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: return only names after this one
+        schema:
+          type: string
+      - name: local
+        in: query
+        description: 1 asks no other node, so live is set only for what this node serves
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
+      - name: watch
+        in: query
+        description: 1 streams every change after resourceVersion, as server-sent events
+        schema:
+          type: string
+      - name: resourceVersion
+        in: query
+        description: the version after which a watch begins
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QuotaList"
+            text/event-stream:
+              schema:
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: create a resource; refused if the name is taken
+      x-permission: cluster-admin
+      parameters:
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/QuotaRequest"
+      responses:
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Quota"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Quota"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/quotas/{name}:
+    get:
+      summary: get a resource
+      x-permission: any-key
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Quota"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/QuotaRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Quota"
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Quota"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: request the deletion of a resource
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: drainDeadline
+        in: query
+        description: how long consumers may drain the queue; overrides the spec
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "202":
+          description: Accepted
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Quota"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Gone"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/issuers:
+    get:
+      summary: list the resources by name, or watch them
+      x-permission: cluster-viewer
+      parameters:
+      - name: limit
+        in: query
+        description: the most items to return
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: return only names after this one
+        schema:
+          type: string
+      - name: local
+        in: query
+        description: 1 asks no other node, so live is set only for what this node serves
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
+      - name: watch
+        in: query
+        description: 1 streams every change after resourceVersion, as server-sent events
+        schema:
+          type: string
+      - name: resourceVersion
+        in: query
+        description: the version after which a watch begins
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/IssuerList"
+            text/event-stream:
+              schema:
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: create a resource; refused if the name is taken
+      x-permission: cluster-admin
+      parameters:
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/IssuerRequest"
+      responses:
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Issuer"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Issuer"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/issuers/{name}:
+    get:
+      summary: get a resource
+      x-permission: cluster-viewer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Issuer"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/IssuerRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Issuer"
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Issuer"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: request the deletion of a resource
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: drainDeadline
+        in: query
+        description: how long consumers may drain the queue; overrides the spec
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "202":
+          description: Accepted
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Issuer"
         "200":
           description: OK
           content:
@@ -3672,9 +4138,14 @@ paths:
         description: return only queues whose name contains this text, in any case
         schema:
           type: string
+      - name: virtualHost
+        in: query
+        description: return only queues whose name begins with this and a slash; / is for those without one
+        schema:
+          type: string
       - name: sort
         in: query
-        description: "one of consumers, depth, health, in, name, oldest, out, unsettled; a leading - reverses the order"
+        description: "one of consumers, depth, health, in, name, oldest, out, size, unsettled; a leading - reverses the order"
         schema:
           type: string
       - name: offset
@@ -3805,6 +4276,29 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/AMQPConsumerList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/client-limits:
+    get:
+      summary: list the limits of clients, with their use on each node; the role client gets its own
+      x-permission: any-key
+      parameters:
+      - name: client
+        in: query
+        description: return only those of this client
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ClientUseList"
         default:
           description: refused
           content:
@@ -4612,6 +5106,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -4635,6 +5131,37 @@ components:
       - metadata
       - spec
       - status
+    ClientLimits:
+      type: object
+      properties:
+        connections:
+          type: integer
+          format: uint64
+        consumers:
+          type: integer
+          format: uint64
+        messagesPerSecond:
+          type: integer
+          format: uint64
+        bytesPerSecond:
+          type: integer
+          format: uint64
+    ClientLimitsInput:
+      type: object
+      properties:
+        connections:
+          type: integer
+          format: uint64
+        consumers:
+          type: integer
+          format: uint64
+        messagesPerSecond:
+          type: integer
+          format: uint64
+        bytesPerSecond:
+          type: integer
+          format: uint64
+      additionalProperties: false
     ClientList:
       type: object
       properties:
@@ -4665,6 +5192,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -4710,6 +5239,14 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Token"
+        passwords:
+          type: array
+          items:
+            $ref: "#/components/schemas/Password"
+        limits:
+          anyOf:
+          - $ref: "#/components/schemas/ClientLimits"
+          - type: "null"
       required:
       - fingerprint
       - role
@@ -4738,7 +5275,79 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/TokenInput"
+        passwords:
+          type: array
+          items:
+            $ref: "#/components/schemas/PasswordInput"
+        limits:
+          $ref: "#/components/schemas/ClientLimitsInput"
       additionalProperties: false
+    ClientUse:
+      type: object
+      properties:
+        client:
+          type: string
+        node:
+          type: string
+        limits:
+          $ref: "#/components/schemas/ClientLimits"
+        connections:
+          type: integer
+          format: uint64
+        consumers:
+          type: integer
+          format: uint64
+        messagesPerSecond:
+          type: integer
+          format: uint64
+        bytesPerSecond:
+          type: integer
+          format: uint64
+        messages:
+          type: integer
+          format: uint64
+        bytes:
+          type: integer
+          format: uint64
+        slowedSeconds:
+          type: number
+        refusedConnections:
+          type: integer
+          format: uint64
+        refusedConsumers:
+          type: integer
+          format: uint64
+        refusedPublishes:
+          type: integer
+          format: uint64
+      required:
+      - client
+      - node
+      - limits
+      - connections
+      - consumers
+      - messagesPerSecond
+      - bytesPerSecond
+      - messages
+      - bytes
+      - slowedSeconds
+      - refusedConnections
+      - refusedConsumers
+      - refusedPublishes
+    ClientUseList:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/ClientUse"
+        silent:
+          type: array
+          items:
+            type: string
+      required:
+      - items
+      - silent
     CloseConnectionRequest:
       type: object
       properties:
@@ -4889,6 +5498,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -5006,6 +5617,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -5234,6 +5847,14 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/LinkCounters"
+        quotaRefusals:
+          type: object
+          additionalProperties:
+            type: integer
+            format: uint64
+        quotaHeld:
+          type: integer
+          format: int
       required:
       - connections
       - connectionsTotal
@@ -5580,6 +6201,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -5664,6 +6287,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -5882,6 +6507,10 @@ components:
             $ref: "#/components/schemas/ConnectorActivity"
         certificate:
           $ref: "#/components/schemas/CertificateState"
+        issuers:
+          type: array
+          items:
+            $ref: "#/components/schemas/IssuerKeys"
         memory:
           $ref: "#/components/schemas/Memory"
         unopened:
@@ -6031,6 +6660,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         changed:
@@ -6539,6 +7170,195 @@ components:
       - messages
       - offset
       - heldSeconds
+    Issuer:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+          - Quota
+          - Issuer
+        metadata:
+          $ref: "#/components/schemas/Metadata"
+        spec:
+          $ref: "#/components/schemas/IssuerSpec"
+        status:
+          $ref: "#/components/schemas/ResourceStatus"
+        changed:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        dryRun:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        warnings:
+          type: array
+          items:
+            type: string
+      required:
+      - kind
+      - metadata
+      - spec
+      - status
+    IssuerKeys:
+      type: object
+      properties:
+        issuer:
+          type: string
+        keys:
+          type: integer
+          format: int
+        failure:
+          type: string
+      required:
+      - issuer
+      - keys
+    IssuerList:
+      type: object
+      properties:
+        kind:
+          type: string
+        resourceVersion:
+          type: integer
+          format: uint64
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Issuer"
+        next:
+          type: string
+      required:
+      - kind
+      - resourceVersion
+      - items
+    IssuerLogin:
+      type: object
+      properties:
+        clientId:
+          type: string
+        scopes:
+          type: array
+          items:
+            type: string
+      required:
+      - clientId
+    IssuerLoginInput:
+      type: object
+      properties:
+        clientId:
+          type: string
+        scopes:
+          type: array
+          items:
+            type: string
+      additionalProperties: false
+      required:
+      - clientId
+    IssuerRequest:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+          - Quota
+          - Issuer
+          - ""
+        metadata:
+          $ref: "#/components/schemas/RequestMetadata"
+        spec:
+          $ref: "#/components/schemas/IssuerSpecInput"
+        status:
+          description: set by the node; ignored in a request
+        live:
+          description: set by the node; ignored in a request
+        activity:
+          description: set by the node; ignored in a request
+        changed:
+          description: set by the node; ignored in a request
+        dryRun:
+          description: set by the node; ignored in a request
+        warnings:
+          description: set by the node; ignored in a request
+      additionalProperties: false
+      required:
+      - metadata
+    IssuerRule:
+      type: object
+      properties:
+        claims:
+          type: object
+          additionalProperties:
+            type: string
+        client:
+          type: string
+      required:
+      - claims
+      - client
+    IssuerRuleInput:
+      type: object
+      properties:
+        claims:
+          type: object
+          additionalProperties:
+            type: string
+        client:
+          type: string
+      additionalProperties: false
+      required:
+      - claims
+      - client
+    IssuerSpec:
+      type: object
+      properties:
+        url:
+          type: string
+        audience:
+          type: string
+        ca:
+          type: string
+        login:
+          $ref: "#/components/schemas/IssuerLogin"
+        rules:
+          type: array
+          items:
+            $ref: "#/components/schemas/IssuerRule"
+      required:
+      - url
+      - audience
+      - rules
+    IssuerSpecInput:
+      type: object
+      properties:
+        url:
+          type: string
+        audience:
+          type: string
+        ca:
+          type: string
+        login:
+          $ref: "#/components/schemas/IssuerLoginInput"
+        rules:
+          type: array
+          items:
+            $ref: "#/components/schemas/IssuerRuleInput"
+      additionalProperties: false
+      required:
+      - url
+      - audience
+      - rules
     JoinAMQP:
       type: object
       properties:
@@ -6897,12 +7717,16 @@ components:
           anyOf:
           - $ref: "#/components/schemas/Rates"
           - type: "null"
+        bytes:
+          type: integer
+          format: uint64
       required:
       - depth
       - unsettled
       - consumers
       - oldestAgeSeconds
       - rates
+      - bytes
     LossEvent:
       type: object
       properties:
@@ -7196,6 +8020,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -7281,6 +8107,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -7444,6 +8272,10 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/QueueRow"
+        virtualHosts:
+          type: array
+          items:
+            type: string
       required:
       - ageSeconds
       - refreshSeconds
@@ -7474,6 +8306,21 @@ components:
       - state
       - why
       - remedy
+    Password:
+      type: object
+      properties:
+        hash:
+          type: string
+      required:
+      - hash
+    PasswordInput:
+      type: object
+      properties:
+        hash:
+          type: string
+      additionalProperties: false
+      required:
+      - hash
     Pause:
       type: object
       properties:
@@ -7787,6 +8634,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -7827,6 +8676,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -7880,6 +8731,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -8005,6 +8858,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -8286,6 +9141,174 @@ components:
       - version
       - errorCode
       - groups
+    Quota:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+          - Quota
+          - Issuer
+        metadata:
+          $ref: "#/components/schemas/Metadata"
+        spec:
+          $ref: "#/components/schemas/QuotaSpec"
+        status:
+          $ref: "#/components/schemas/QuotaStatus"
+        changed:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        dryRun:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        warnings:
+          type: array
+          items:
+            type: string
+      required:
+      - kind
+      - metadata
+      - spec
+      - status
+    QuotaAmounts:
+      type: object
+      properties:
+        queues:
+          type: integer
+          format: uint64
+        exchanges:
+          type: integer
+          format: uint64
+        bindings:
+          type: integer
+          format: uint64
+        bytes:
+          type: integer
+          format: uint64
+      required:
+      - queues
+      - exchanges
+      - bindings
+      - bytes
+    QuotaList:
+      type: object
+      properties:
+        kind:
+          type: string
+        resourceVersion:
+          type: integer
+          format: uint64
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Quota"
+        next:
+          type: string
+      required:
+      - kind
+      - resourceVersion
+      - items
+    QuotaRequest:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+          - Quota
+          - Issuer
+          - ""
+        metadata:
+          $ref: "#/components/schemas/RequestMetadata"
+        spec:
+          $ref: "#/components/schemas/QuotaSpecInput"
+        status:
+          description: set by the node; ignored in a request
+        live:
+          description: set by the node; ignored in a request
+        activity:
+          description: set by the node; ignored in a request
+        changed:
+          description: set by the node; ignored in a request
+        dryRun:
+          description: set by the node; ignored in a request
+        warnings:
+          description: set by the node; ignored in a request
+      additionalProperties: false
+      required:
+      - metadata
+    QuotaSpec:
+      type: object
+      properties:
+        match:
+          type: string
+        queues:
+          type: integer
+          format: uint64
+        exchanges:
+          type: integer
+          format: uint64
+        bindings:
+          type: integer
+          format: uint64
+        bytes:
+          type: integer
+          format: uint64
+      required:
+      - match
+    QuotaSpecInput:
+      type: object
+      properties:
+        match:
+          type: string
+        queues:
+          type: integer
+          format: uint64
+        exchanges:
+          type: integer
+          format: uint64
+        bindings:
+          type: integer
+          format: uint64
+        bytes:
+          type: integer
+          format: uint64
+      additionalProperties: false
+      required:
+      - match
+    QuotaStatus:
+      type: object
+      properties:
+        observedGeneration:
+          type: integer
+          format: uint64
+        phase:
+          type: string
+          enum:
+          - Pending
+          - Ready
+          - Degraded
+          - Deleting
+        used:
+          anyOf:
+          - $ref: "#/components/schemas/QuotaAmounts"
+          - type: "null"
+      required:
+      - observedGeneration
+      - phase
     Rates:
       type: object
       properties:
@@ -8737,6 +9760,8 @@ components:
           - Node
           - Exchange
           - QueueDefaults
+          - Quota
+          - Issuer
         metadata:
           $ref: "#/components/schemas/Metadata"
         changed:
@@ -9162,6 +10187,8 @@ components:
           type: string
         hash:
           type: string
+        expires:
+          type: string
       required:
       - name
       - hash
@@ -9171,6 +10198,8 @@ components:
         name:
           type: string
         hash:
+          type: string
+        expires:
           type: string
       additionalProperties: false
       required:
