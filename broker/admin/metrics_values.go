@@ -26,6 +26,7 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 		for _, stopped := range reg.Stopped {
 			e.put("weida_bindings_stopped", float64(stopped.Count), stopped.Exchange)
 		}
+		emitQuotas(e, reg.Quotas)
 		noticed := make(map[string]int)
 		sums, flows := t.add(o.node, &reg, func(l Live) { emitFirstNotices(e, noticed, &l) })
 		emitSums(e, sums, flows)
@@ -49,6 +50,8 @@ func emitCounters(e emit, c Counters) {
 	e.flag("weida_https_certificate_refused", c.Certificate.Refused)
 	emitMemory(e, c.Memory)
 	emitAMQP(e, c.AMQP)
+	e.each("weida_quota_refusals_total", c.QuotaRefusals)
+	e.put("weida_quota_held_connections", float64(c.QuotaHeld))
 	e.put("weida_kafka_connections_open", float64(c.Kafka.Connections))
 	e.count("weida_kafka_connections_total", c.Kafka.ConnectionsTotal)
 	e.count("weida_kafka_requests_total", c.Kafka.Answered, "answered")

@@ -70,3 +70,14 @@ func (s *resourceRoutes) quotaWarnings(c *httpapi.Call, m *control.Mutation) (wa
 	}
 	return warnings
 }
+
+func emitQuotas(e emit, quotas []control.Quota) {
+	for i := range quotas {
+		for _, l := range status.QuotaLines(&quotas[i]) {
+			e.count("weida_quota_used", l.Used, quotas[i].Metadata.Name, l.What)
+			if l.Limit != 0 {
+				e.count("weida_quota_limit", l.Limit, quotas[i].Metadata.Name, l.What)
+			}
+		}
+	}
+}

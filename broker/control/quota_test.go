@@ -134,7 +134,7 @@ func TestQuotasNeedTheirClusterVersion(t *testing.T) {
 func TestQuotaEncoding(t *testing.T) {
 	t.Parallel()
 	m := &Mutation{Verb: Apply, Kind: KindQuota, Name: "q", Quota: &QuotaSpec{"a*", 1, 2, 3, 4}, At: 1}
-	if got := hex.EncodeToString(Command{Mutation: m}.Append(nil)); !strings.HasSuffix(got, "6407"+"02612a"+"01020304") {
+	if got := hex.EncodeToString(Command{Mutation: m}.Append(nil)); !strings.HasSuffix(got, "6407"+"02612a"+"01020304"+"00") {
 		t.Errorf("command %s", got)
 	}
 }

@@ -107,6 +107,9 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 		return errors.Join(decoded("exchange", it.JSON, s.exchange), s.w.Flush())
 	case control.KindQueueDefaults:
 		return errors.Join(decoded("spec", it.Spec, s.queueDefaults), s.w.Flush())
+	case control.KindQuota:
+		s.quota(adminclient.As[control.Quota](it))
+		return s.w.Flush()
 	case control.KindConnector:
 		err = decoded("spec", it.Spec, func(spec control.ConnectorSpec) { s.connector(it, spec) })
 	case control.KindQueue:

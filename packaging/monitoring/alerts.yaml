@@ -134,6 +134,20 @@ groups:
         annotations:
           summary: Bindings of the exchange {{ $labels.exchange }} route nothing, so their queues miss messages.
           description: Their creators were revoked or lost a permission. Run weida status, and bind them again or unbind them.
+      - alert: WeidaQuotaNearlyFull
+        expr: max by (job, quota, resource) (weida_quota_used / weida_quota_limit) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The quota {{ $labels.quota }} has used 80 % of its {{ $labels.resource }}.
+          description: Run weida get quotas. Let the team consume or delete what it does not need, or raise the quota.
+      - alert: WeidaPublishersHeld
+        expr: sum by (job) (weida_quota_held_connections) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: AMQP publishers wait for room in a quota.
+          description: Run weida get quotas, and look for "held" in the nodes' logs. Add workers, purge, or raise the quota.
       - alert: WeidaReplicaNotReplaced
         expr: max by (job) (weida_replicas_lost) > 0
         for: 15m

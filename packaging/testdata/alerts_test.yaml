@@ -225,6 +225,30 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaBindingsStopped", alertstate="firing", job="weida", severity="critical", exchange="events"}
+  - name: WeidaQuotaNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'weida_quota_used{job="weida",instance="n1",quota="shop",resource="bytes"}', values: 79x29 80x30}
+      - {series: 'weida_quota_limit{job="weida",instance="n1",quota="shop",resource="bytes"}', values: 100x60}
+      - {series: 'weida_quota_used{job="weida",instance="n1",quota="shop",resource="queues"}', values: 500x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaQuotaNearlyFull"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaQuotaNearlyFull"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQuotaNearlyFull", alertstate="firing", job="weida", severity="warning", quota="shop", resource="bytes"}
+  - name: WeidaPublishersHeld
+    interval: 1m
+    input_series:
+      - {series: 'weida_quota_held_connections{job="weida",instance="n1"}', values: 0x29 2x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaPublishersHeld"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaPublishersHeld"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaPublishersHeld", alertstate="firing", job="weida", severity="warning"}
   - name: WeidaReplicaNotReplaced
     interval: 1m
     input_series:

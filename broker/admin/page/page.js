@@ -17,6 +17,7 @@ import * as node from "./modules/node.js";
 import { Poller } from "./modules/poller.js";
 import * as queue from "./modules/queue.js";
 import * as list from "./modules/queues.js";
+import * as quotas from "./modules/quotas.js";
 import * as session from "./modules/session.js";
 
 /**
@@ -32,6 +33,7 @@ const tabs = { queue: "overview", node: "overview", exchange: "exchanges" };
 const refreshers = {
   overview: list.showActions, queue: queue.refresh, exchanges: exchanges.refresh, exchange: exchange.refresh,
   connectors: connectors.refresh, clients: clients.refresh, connections: connections.refresh,
+  quotas: quotas.refresh,
   defaults: defaults.refresh, node: () => node.show(place.name, latest),
 };
 
@@ -47,7 +49,7 @@ const details = new Poller(readDetails, showConnection);
 /** @returns {Place} */
 function placeInFragment() {
   const { hash } = location;
-  if (/^#\/(defaults|exchanges|connectors|clients|connections)$/.test(hash)) return { view: hash.slice(2), name: null };
+  if (/^#\/(defaults|quotas|exchanges|connectors|clients|connections)$/.test(hash)) return { view: hash.slice(2), name: null };
   const [, view, name] = /^#\/(queue|exchange|node)s\/(.+)$/.exec(hash) ?? [];
   if (!name) return { view: "overview", name: null };
   try {
@@ -135,7 +137,7 @@ login.onChange(() => {
   refresh();
 });
 list.onChange(() => overview.refresh());
-for (const view of [queue, defaults, exchanges, exchange, connectors, clients, connections]) {
+for (const view of [queue, defaults, quotas, exchanges, exchange, connectors, clients, connections]) {
   view.onChange(() => details.refresh());
 }
 onChangeMade(refresh);

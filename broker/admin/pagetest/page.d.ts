@@ -70,6 +70,9 @@ interface SelectionResponse {
 }
 interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec>; stream?: Partial<QueueSpec> }
 type QueueDefaults = Resource<QueueDefaultsSpec>;
+type QuotaAmounts = Record<"queues" | "exchanges" | "bindings" | "bytes", number | bigint>;
+type QuotaSpec = { match: string } & Partial<QuotaAmounts>;
+type Quota = Resource<QuotaSpec> & { status: { used?: QuotaAmounts } };
 interface TakenDefaults { from?: string; fields?: string[]; leftOut?: { field: string; why: string }[] }
 interface OutdatedQueue {
   name: string; resourceVersion: number; spec: QueueSpec; updated: QueueSpec; defaults?: TakenDefaults;
@@ -166,7 +169,9 @@ interface Connector extends Resource<ConnectorSpec> {
 interface Histogram { bounds: number[]; counts: number[]; count: number }
 interface LatencyList { nodes: { node: string; why: string; levels: Record<string, Histogram> }[] }
 interface Rates { in: number; out: number }
-interface Load { depth: number; unsettled: number; consumers: number; oldestAgeSeconds: number; rates: Rates | null }
+interface Load {
+  depth: number; unsettled: number; consumers: number; oldestAgeSeconds: number; rates: Rates | null; bytes?: number;
+}
 interface Problem { object: string; state: string; why: string; remedy: string }
 interface QueueRow {
   name: string; health: string; leader: string; replicas: number; load: Load | null;
@@ -196,7 +201,7 @@ interface Counters {
 interface Overview {
   ageSeconds: number; refreshSeconds: number; healthy: boolean; counts: Record<string, number>;
   problems: Problem[]; problemCount: number; nodes: Member[]; counters: Counters;
-  queueCount: number; totals: Load; matched: number; offset: number; queues: QueueRow[];
+  queueCount: number; totals: Load; matched: number; offset: number; queues: QueueRow[]; virtualHosts?: string[];
 }
 
 interface AMQPList<T> extends List<T> { nodes: { node: string; listen: string; why: string }[] }

@@ -16,7 +16,7 @@ export function showFrame(tab, name) {
     byId(id).hidden = !seesCluster();
   }
   byId("tab-exchanges").hidden = !seesExchanges();
-  byId("tabs").hidden = !seesCluster() && !seesExchanges();
+  byId("tabs").hidden = !user;
   for (const link of byId("tabs").children) link.ariaCurrent = link.id === "tab-" + tab ? "page" : null;
   render(byId("user"), user?.name && [el("b", user.name), user.role !== user.name && " · " + user.role]);
   byId("user").title = user?.name ?? "";

@@ -7,7 +7,7 @@ const tones = {
   healthy: "good", ready: "good", changing: "soft", joining: "soft", pending: "soft", deleting: "soft",
   degraded: "warn", unknown: "warn", "dead letters wait": "warn", stalled: "warn", paused: "warn",
   full: "warn", "refusing messages": "warn", "dropping messages": "warn", "missing defaults": "warn",
-  "about to overtake readers": "warn", "overtaking readers": "warn", restoring: "warn",
+  "about to overtake readers": "warn", "overtaking readers": "warn", restoring: "warn", "nearly full": "warn",
 };
 
 /** @param {string} state */

@@ -8,9 +8,10 @@ import { patterns, seesCluster } from "./session.js";
 
 const pageSize = 25;
 const typingMs = 150;
-const defaults = { search: "", sort: "name", offset: 0 };
+const defaults = { search: "", virtualHost: "", sort: "name", offset: 0 };
 const sortButtons = [...byId("queue-columns").querySelectorAll("button")];
 const search = byId("search", HTMLInputElement);
+const virtualHost = byId("virtual-host", HTMLSelectElement);
 
 let state = defaults;
 let changed = () => {};
@@ -33,6 +34,7 @@ export function readFragment() {
   const offset = Number(given.get("offset"));
   state = {
     search: (given.get("search") ?? "").slice(0, search.maxLength),
+    virtualHost: (given.get("virtualHost") ?? "").slice(0, search.maxLength),
     sort: sortButtons.some((b) => b.dataset.sort === sort.replace(/^-/, "")) ? sort : defaults.sort,
     offset: Number.isSafeInteger(offset) && offset > 0 ? offset : 0,
   };
@@ -40,10 +42,10 @@ export function readFragment() {
   showFragment();
 }
 
-// showFragment lets the links to the table keep its search, order and page. It returns their fragment.
+// showFragment lets the links to the table keep its filters, order and page. It returns their fragment.
 function showFragment() {
   const given = new URLSearchParams();
-  for (const name of /** @type {const} */ (["search", "sort", "offset"])) {
+  for (const name of /** @type {const} */ (["search", "virtualHost", "sort", "offset"])) {
     if (state[name] !== defaults[name]) given.set(name, String(state[name]));
   }
   const fragment = given.size > 0 ? "#/?" + given : "#/";
@@ -83,6 +85,7 @@ function row(queue) {
       Boolean(dataLossEvents) && [" ", badge("had data loss", "warn")]),
     number(format.count(backlog?.depth)),
     number(format.count(backlog?.unsettled), ".minor"),
+    number(format.bytes(load?.bytes), ".minor"),
     number(format.rate(load?.rates?.in)),
     number(format.rate(backlog?.rates?.out)),
     number(format.oldest(load?.oldestAgeSeconds)),
@@ -91,16 +94,27 @@ function row(queue) {
     el("td.minor", leader || format.unknown));
 }
 
+/** @param {string[]} hosts */
+function showVirtualHosts(hosts) {
+  const choices = [...new Set([...hosts, state.virtualHost])].filter(Boolean);
+  virtualHost.hidden = choices.length < 2 && !state.virtualHost;
+  render(virtualHost, [el("option", { value: "" }, "All virtual hosts"),
+    choices.map((host) => el("option", { value: host }, host))]);
+  virtualHost.value = state.virtualHost;
+}
+
 /** @param {Overview} overview */
-export function show({ queues, queueCount, matched, offset, refreshSeconds }) {
+export function show({ queues, queueCount, matched, offset, refreshSeconds, virtualHosts = [] }) {
   state = { ...state, offset };
+  showVirtualHosts(virtualHosts);
   render(byId("queues"), queues.map(row));
   for (const button of sortButtons) {
     const column = button.dataset.sort ?? "", header = /** @type {HTMLElement} */ (button.parentElement);
     header.ariaSort = { [column]: "ascending", ["-" + column]: "descending" }[state.sort] ?? null;
   }
   byId("queues-empty").hidden = matched > 0;
-  render(byId("queues-empty"), queueCount > 0 ? `No queue's name contains “${state.search}”.` :
+  const unmatched = state.search ? `No queue's name contains “${state.search}”.` : "The virtual host has no queues.";
+  render(byId("queues-empty"), queueCount > 0 ? unmatched :
     seesCluster() ? "There are no queues yet." : "There are no queues that you may use.");
   const paged = queues.length < matched;
   const range = paged ? `${format.count(offset + 1)}–${format.count(offset + queues.length)} of ` : "";
@@ -119,6 +133,7 @@ for (const button of sortButtons) {
 onPress(byId("queue-create"), createQueue);
 onPress(byId("queues-previous"), () => change({ offset: Math.max(state.offset - pageSize, 0) }));
 onPress(byId("queues-next"), () => change({ offset: state.offset + pageSize }));
+virtualHost.addEventListener("change", () => change({ virtualHost: virtualHost.value, offset: 0 }));
 search.addEventListener("input", () => {
   clearTimeout(typing);
   typing = setTimeout(() => change({ search: search.value, offset: 0 }), typingMs);

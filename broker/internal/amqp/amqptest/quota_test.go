@@ -101,6 +101,7 @@ func TestQuotaAddsUpTheQueuesOfAllNodes(t *testing.T) {
 		if !r.Publish(keyed, first).Repeat {
 			t.Error("the repeat of a key is no repeat")
 		}
+		numbered = r.Producer(r.Client(), "shop.a", client.ProducerOptions{Want: wire.Stored(wire.Flushed), ID: "p"})
 		r.Publish(numbered, client.Message{Bytes: quotaBody, Seq: 1, Low: 1})
 		for range 2 { // the repeat of a refused sequence is a new message
 			result, err := numbered.Publish(r.Ctx, client.Message{Bytes: quotaBody, Seq: 2, Low: 1})

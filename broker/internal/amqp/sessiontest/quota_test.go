@@ -1,6 +1,7 @@
 package sessiontest
 
 import (
+	"bytes"
 	"time"
 
 	"weida/broker/client"
@@ -19,8 +20,8 @@ const (
 
 func (s *session) hasQuota() bool { return s.seed%2 == 0 }
 
-func quotaOf(bytes uint64) control.Mutation {
-	spec := &control.QuotaSpec{Match: "q*", Bytes: bytes}
+func quotaOf(limit uint64) control.Mutation {
+	spec := &control.QuotaSpec{Match: "q*", Bytes: limit}
 	return control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "quota", Quota: spec}
 }
 
@@ -32,7 +33,7 @@ func (s *session) declareQuota() {
 	conn := s.Client()
 	defer conn.Close()
 	producer := s.Producer(conn, ballastQueue, client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
-	s.Publish(producer, client.Message{Bytes: make([]byte, ballastBytes)})
+	s.Publish(producer, client.Message{Body: bytes.NewReader(make([]byte, ballastBytes)), Length: ballastBytes})
 	s.Change(quotaOf(roomyBytes))
 }
 
