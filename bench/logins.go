@@ -3,17 +3,11 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net/url"
-	"slices"
-	"sync/atomic"
 	"time"
 
-	amqp091 "github.com/rabbitmq/amqp091-go"
-	"golang.org/x/sync/errgroup"
-
-	"weida/bench/internal/load"
+	"weida/bench/internal/amqp"
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
 	"weida/internal/protocol/password"
@@ -25,12 +19,8 @@ type loginsBench struct {
 	senders, guessers int
 }
 
-const (
-	// guessedClients have passwords and never log in, so each guess at one of them needs a slow hash.
-	guessedClients = 8
-	// confirmPause is the time between the messages of the client whose latency is measured.
-	confirmPause = 2 * time.Millisecond
-)
+// guessedClients have passwords and never log in, so each guess at one of them needs a slow hash.
+const guessedClients = 8
 
 func (o *loginsBench) declare(f *flags) {
 	f.describe("logins", "AMQP logins with a password against those with a token, and a flood of wrong passwords")
@@ -49,14 +39,17 @@ func (o *loginsBench) measure(ctx context.Context, r *run) error {
 		}
 		byToken := n.urls[0]
 		r.announce("a connection for each message")
-		rates, err := inTurns(r.Samples, []string{byToken, byPassword}, o.connectionRate)
+		rates, err := inTurns(r.Samples, []string{byToken, byPassword}, func(address string) (float64, error) {
+			return amqp.ConnectionRate(address, queueName(0), o.senders, o.duration)
+		})
 		if err != nil {
 			return err
 		}
 		r.announce("a flood of wrong passwords")
-		var refused atomic.Int64
+		flood := amqp.Flood{Duration: o.duration, URL: func(i int) string { return n.Nodes[0].AMQPURL(guess(i)) }}
 		p99s, err := inTurns(r.Samples, []int{0, o.guessers}, func(guessers int) (float64, error) {
-			return o.latencyBeside(ctx, n, byPassword, guessers, &refused)
+			p99, err := flood.Latency(ctx, byPassword, queueName(0), guessers)
+			return micros(p99), err
 		})
 		if err != nil {
 			return err
@@ -67,7 +60,7 @@ func (o *loginsBench) measure(ctx context.Context, r *run) error {
 		r.figure("connections a second with a password", chosen)
 		r.figure("p99 of a confirm in µs", quiet)
 		r.figure("p99 of a confirm under the flood in µs", flooded)
-		r.figure("wrong passwords in each flood", float64(refused.Load())/float64(r.Samples))
+		r.figure("wrong passwords in each flood", float64(flood.Refused.Load())/float64(r.Samples))
 		r.atLeast("a connection for each message: password against token", chosen/token, 0.9)
 		r.atMost("p99 under the flood against without", flooded/quiet, 2)
 		return nil
@@ -75,6 +68,14 @@ func (o *loginsBench) measure(ctx context.Context, r *run) error {
 }
 
 func guessedName(i int) string { return fmt.Sprint("guessed", i) }
+
+// guess returns a new wrong login. Half of the guessers use the name of a client, and half use unknown names.
+func guess(guesser int) *url.Userinfo {
+	if guesser%2 == 1 {
+		return url.UserPassword(rand.Text(), rand.Text())
+	}
+	return url.UserPassword(guessedName(guesser/2%guessedClients), rand.Text())
+}
 
 // addPasswordClients adds the guessed clients and one more. It returns the URL of that one, after its first login.
 func addPasswordClients(ctx context.Context, n *cluster) (string, error) {
@@ -96,96 +97,5 @@ func addPasswordClients(ctx context.Context, n *cluster) (string, error) {
 		login = url.UserPassword(name, secret)
 	}
 	address := n.Nodes[0].AMQPURL(login)
-	return address, withConfirms(address, publishConfirmed)
-}
-
-// connectionRate returns the messages a second of senders that connect for each.
-func (o *loginsBench) connectionRate(address string) (float64, error) {
-	var senders errgroup.Group
-	var sent atomic.Int64
-	began := time.Now()
-	for range o.senders {
-		senders.Go(func() (err error) {
-			for err == nil && time.Since(began) < o.duration {
-				err = withConfirms(address, publishConfirmed)
-				sent.Add(1)
-			}
-			return err
-		})
-	}
-	err := senders.Wait()
-	return float64(sent.Load()) / time.Since(began).Seconds(), err
-}
-
-// latencyBeside returns the p99 of a connected client's confirms in microseconds, while guessers try to log in.
-func (o *loginsBench) latencyBeside(ctx context.Context, n *cluster, address string, guessers int,
-	refused *atomic.Int64,
-) (float64, error) {
-	var times []time.Duration
-	err := withConfirms(address, func(ch *amqp091.Channel) (err error) {
-		flood, stop := context.WithTimeout(ctx, o.duration)
-		defer stop()
-		var group errgroup.Group
-		for i := range guessers {
-			group.Go(func() error {
-				_ = load.Pause(flood, time.Duration(i)*min(o.duration, time.Second)/time.Duration(guessers)) // guess ends then
-				return guess(flood, n, i, refused)
-			})
-		}
-		for err == nil && (len(times) == 0 || load.Pause(flood, confirmPause) == nil) {
-			began := time.Now()
-			err = publishConfirmed(ch)
-			times = append(times, time.Since(began))
-		}
-		stop()
-		return errors.Join(err, group.Wait())
-	})
-	if err != nil {
-		return 0, err
-	}
-	slices.Sort(times)
-	return micros(times[len(times)*99/100]), nil
-}
-
-// guess tries new passwords until ctx ends. Half of the guessers use the name of a client, and half use unknown ones.
-func guess(ctx context.Context, n *cluster, guesser int, refused *atomic.Int64) error {
-	for ctx.Err() == nil {
-		name := guessedName(guesser / 2 % guessedClients)
-		if guesser%2 == 1 {
-			name = rand.Text()
-		}
-		conn, err := amqp091.Dial(n.Nodes[0].AMQPURL(url.UserPassword(name, rand.Text())))
-		if err == nil {
-			return errors.Join(errors.New("a wrong password was accepted"), conn.Close())
-		}
-		if !errors.As(err, new(*amqp091.Error)) {
-			return err
-		}
-		refused.Add(1)
-	}
-	return nil
-}
-
-// withConfirms calls use with a channel of a new connection, and then closes that.
-func withConfirms(address string, use func(*amqp091.Channel) error) error {
-	conn, err := amqp091.Dial(address)
-	if err != nil {
-		return err
-	}
-	ch, err := conn.Channel()
-	if err == nil {
-		err = ch.Confirm(false)
-	}
-	if err == nil {
-		err = use(ch)
-	}
-	return errors.Join(err, conn.Close())
-}
-
-func publishConfirmed(ch *amqp091.Channel) error {
-	confirm, err := ch.PublishWithDeferredConfirm("", queueName(0), true, false, amqp091.Publishing{Body: []byte("body")})
-	if err == nil && !confirm.Wait() {
-		return errors.New("a publish was refused")
-	}
-	return err
+	return address, amqp.PublishOnce(address, queueName(0))
 }

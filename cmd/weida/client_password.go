@@ -37,19 +37,15 @@ func newPasswordSet() *cobra.Command {
 			"With --overlap the latest password stays valid too, until `client password revoke --former`.",
 		Example: "  weida client password set shop -f /run/secrets/shop\n" +
 			"  weida client password set shop -f - --overlap < new.txt",
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 1 { // the usual error would repeat a password
-				return errors.New("give one client's name; the password comes from -f FILE, never from an argument")
-			}
-			return nil
-		},
+		Args:              cobra.MinimumNArgs(1), // the usual error about a further argument would repeat a password
 		ValidArgsFunction: completeNames(control.KindClient),
 	}
 	file := cmd.Flags().StringP("file", "f", "", "`FILE` with the password, or - for standard input")
 	overlap := cmd.Flags().Bool("overlap", false, "keep the latest password valid beside the new one")
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
-		if *file == "" {
-			return errors.New("the password comes from -f FILE, or -f - for standard input; nothing was changed")
+		if *file == "" || len(args) > 1 {
+			return errors.New("the password comes from -f FILE, or -f - for standard input, and never from an argument; " +
+				"nothing was changed")
 		}
 		text, err := passwords.Read(*file)
 		if err != nil {

@@ -49,6 +49,7 @@ func TestBrowserActions(t *testing.T) {
 	c.inspect("login")
 	c.enterToken(tokenOf(operator))
 	c.checkActions()
+	c.checkPasswords()
 	c.checkLogins()
 	c.checkDataLoss()
 }

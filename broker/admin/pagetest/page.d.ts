@@ -151,7 +151,8 @@ interface ClientUse extends Required<ClientLimits> {
 }
 interface ClientSpec extends Patterns {
   limits?: ClientLimits;
-  role: string; fingerprint: string; exchanges?: Patterns; tokens?: { name: string; hash: string }[];
+  role: string; fingerprint: string; exchanges?: Patterns;
+  tokens?: { name: string; hash: string; expires?: string }[]; passwords?: { hash: string }[];
 }
 type Client = Resource<ClientSpec>;
 

@@ -1,7 +1,7 @@
 // Requests to the node that served the page.
 
 import { parse } from "./json.js";
-import { currentToken, rejectToken } from "./token.js";
+import { authorization, currentToken, rejectToken } from "./token.js";
 
 const readTimeoutMs = 15_000;
 const writeTimeoutMs = 60_000;
@@ -42,7 +42,7 @@ export async function fetchBlob(method, path, options = {}) {
   const reads = method === "GET";
   const { query, body, token = currentToken(), timeoutMs = reads ? readTimeoutMs : writeTimeoutMs } = options;
   const headers = new Headers(options.headers);
-  if (token) headers.set("Authorization", "Bearer " + token);
+  if (token) headers.set("Authorization", authorization(token));
   if (!reads) headers.set("X-Weida", "1");
   const parameters = new URLSearchParams(Object.entries(query ?? {}).map(([name, value]) => [name, String(value)]));
   let response, blob;

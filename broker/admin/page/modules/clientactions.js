@@ -7,6 +7,7 @@ import { el, onPress, setText } from "./dom.js";
 import { lines, word } from "./fields.js";
 import { stringify } from "./json.js";
 import { sentence } from "./parts.js";
+import { hashOf, passwordField } from "./passwordactions.js";
 import { newToken, unusedFingerprint } from "./secrets.js";
 import { currentUser } from "./session.js";
 import { labelled, openEditor, SpecForm } from "./specform.js";
@@ -40,7 +41,7 @@ const exchangePermissions = [
 /** @type {Field} */
 const fingerprint = {
   path: "fingerprint", label: "Key fingerprint", kind: word, blank: "sha256:…", whole: true,
-  hint: "weida key new prints it. Without one, the client gets a token and can use only HTTP.",
+  hint: "weida key new prints it. Without one, the client can use only HTTP and AMQP.",
 };
 
 /** @param {Client} client */
@@ -74,14 +75,16 @@ const withoutUnusedLists = (spec) => spec.role === "client" ? spec :
 export function createClient() {
   const form = new SpecForm(/** @type {ClientSpec} */ ({ role: "client" }));
   const { input, element } = labelled("metadata.name", { label: "Name", kind: word });
+  const password = passwordField("Password", "Without a password and a key, the client gets a token.");
   openDialog({
     title: "New client",
-    content: [element, rightsFields(form), form.add([fingerprint])],
+    content: [element, rightsFields(form), form.add([fingerprint]), password.element],
     submit: "Add",
     async action() {
       const name = input.value.trim(), spec = withoutUnusedLists(form.edited());
       if (name === "") throw new FieldError(input.name, "A client needs a name.");
-      const token = spec.fingerprint ? null : await newToken();
+      if (password.input.value !== "") spec.passwords = [{ hash: await hashOf(password.input) }];
+      const token = spec.fingerprint || spec.passwords ? null : await newToken();
       if (token) {
         spec.fingerprint = unusedFingerprint();
         spec.tokens = [{ name: freeTokenName(spec), hash: token.hash }];
@@ -119,7 +122,7 @@ export async function revokeClient(client) {
   openDialog({
     title: `Revoke ${name}?`,
     content: [
-      el("p", "This deletes the client. Its key and its tokens stop working, and its connections end."),
+      el("p", "This deletes the client. Its key, its tokens and its password stop working, and its connections end."),
       stops.length > 0 && el("div.notice.warn", el("b", "Only this client has set up the following."),
         el("ul", stops.map((text) => el("li", sentence(text))))),
       isOwn(client) && el("p.notice.warn", "You are logged in as this client."),
@@ -141,22 +144,33 @@ function freeTokenName({ tokens = [] }) {
   return "t" + n;
 }
 
+/**
+ * tokenEnd returns the end of a token whose days are in a field, or undefined if the field is empty.
+ * @param {{name: string, value: string}} input
+ */
+function tokenEnd({ name, value }) {
+  if (value.trim() === "") return undefined;
+  if (!/^[1-9]\d{0,4}$/.test(value.trim())) throw new FieldError(name, "Write a whole number of days, or nothing.");
+  return new Date(Date.now() + Number(value) * 86_400_000).toISOString().replace(/\.\d+/, "");
+}
+
 /** @param {Client} client */
 export function addToken(client) {
   const owner = client.metadata.name, target = targetOf(client);
   const { input, element } = labelled("spec.tokens", {
-    label: "Name of the token", kind: word, hint: "The audit log shows this name. The token does not expire.",
+    label: "Name of the token", kind: word, hint: "The audit log shows this name.",
   });
+  const lifetime = labelled("days", { label: "Expires after days", kind: word, blank: "never" });
   input.value = freeTokenName(client.spec);
   openDialog({
     title: `New token for ${owner}`,
-    content: element,
+    content: [element, lifetime.element],
     submit: "Make token",
     async action() {
       const name = input.value.trim(), { spec } = target.resource, { tokens = [] } = spec;
       if (tokens.some((t) => t.name === name)) throw new FieldError(input.name, "Another token has this name.");
-      const { secret, hash } = await newToken();
-      await target.apply({ ...spec, tokens: [...tokens, { name, hash }] });
+      const expires = tokenEnd(lifetime.input), { secret, hash } = await newToken();
+      await target.apply({ ...spec, tokens: [...tokens, { name, hash, expires }] });
       showToken(owner, secret);
       return `Added the token ${name} to ${owner}.`;
     },

@@ -4,6 +4,7 @@ import { addToken, createClient, editClient, removeToken, revokeClient } from ".
 import { describeLimits, UseCard } from "./clientlimits.js";
 import { byId, el, onAction, onPress } from "./dom.js";
 import { actionButton, badge, pairs } from "./parts.js";
+import { removePassword, setPassword } from "./passwordactions.js";
 import { ResourceList } from "./resourcelist.js";
 import { currentUser, isAdmin } from "./session.js";
 
@@ -14,22 +15,28 @@ function row({ metadata: { name }, spec }) {
   /** @type {(label: string, list?: string[]) => Child[] | undefined} */
   const names = (label, list) => list && [label, list.map((pattern) => [el("code", pattern), " "])];
   const tokens = (spec.tokens ?? []).map((token) => el("span.chip", { "data-key": token.name }, token.name,
+    token.expires && el("span.soft", " until ", token.expires),
     isAdmin() && actionButton("remove-token", "×", ".link",
       { "data-token": token.name, "aria-label": `Revoke the token ${token.name} of ${name}`, title: "Revoke" })));
+  const passwords = ["latest", "former"].slice(0, spec.passwords?.length ?? 0).map((which) =>
+    el("span.chip", { "data-key": which }, which, isAdmin() && actionButton("remove-password", "×", ".link",
+      { "data-token": which, "aria-label": `Revoke the ${which} password of ${name}`, title: "Revoke" })));
   const idle = spec.role === "client" && !spec.publish && !spec.consume && !spec.admin && !spec.exchanges;
   return [
     el("div.line", el("b", name), badge(spec.role, spec.role === "admin" ? "warn" : "soft"),
       name === currentUser()?.name && el("span.soft", "you"),
       isAdmin() && el("span.line.end",
-        button("edit", "Edit"), button("add-token", "New token"), button("revoke", "Revoke", ".bad"))),
+        button("edit", "Edit"), button("add-token", "New token"), button("set-password", "Password"),
+        button("revoke", "Revoke", ".bad"))),
     el("dl.across", pairs([
       names("Publish", spec.publish), names("Consume", spec.consume), names("Admin", spec.admin),
       names("Publish to exchanges", spec.exchanges?.publish), names("Consume from exchanges", spec.exchanges?.consume),
       names("Admin of exchanges", spec.exchanges?.admin),
       spec.limits && ["Limits on each node", describeLimits(spec.limits)],
       idle && ["Permissions", "none"], ["Tokens", tokens.length > 0 ? tokens : "none"],
+      passwords.length > 0 && ["Passwords", passwords],
     ])),
-    el("small", "Key ", spec.fingerprint),
+    el("small", spec.fingerprint ? ["Key ", spec.fingerprint] : "No key"),
   ];
 }
 
@@ -62,5 +69,7 @@ onAction(byId("clients-list"), {
   "edit": onClient(editClient),
   "add-token": onClient(addToken),
   "remove-token": onClient(removeToken),
+  "set-password": onClient(setPassword),
+  "remove-password": onClient(removePassword),
   "revoke": onClient(revokeClient),
 });

@@ -2,7 +2,7 @@
 
 import { Refusal, request } from "./api.js";
 import { byId, el, render } from "./dom.js";
-import { currentToken, fitsHeader, onTokenRejected, setToken, takeTokenFromAddress } from "./token.js";
+import { currentToken, fitsHeader, onTokenRejected, passwordLogin, setToken, takeTokenFromAddress } from "./token.js";
 
 const field = byId("login-token", HTMLInputElement);
 
@@ -37,24 +37,28 @@ onTokenRejected((hadToken) => {
   if (isShown()) return;
   byId("login").hidden = false;
   byId("logout").hidden = true;
-  showError(hadToken ? "Your login has ended, because the token is no longer valid." : "");
+  showError(hadToken ? "Your login has ended, because its token or password is no longer valid." : "");
   changed();
   field.focus();
 });
 
 byId("login-form").addEventListener("submit", async (event) => {
   event.preventDefault();
-  const token = field.value.trim();
+  const name = byId("login-name", HTMLInputElement).value.trim();
+  const byPassword = name !== "" && !/^weida_[A-Z2-7]{52}$/.test(field.value.trim());
+  const token = byPassword ? passwordLogin(name, field.value) : field.value.trim();
   showError("");
-  if (!fitsHeader(token)) {
-    showError("This is not a token. A token is one word that begins with weida_.");
+  if (!byPassword && !fitsHeader(token)) {
+    showError("This is not a token. A token is one word that begins with weida_. A password needs its client.");
     return;
   }
   try {
     await request("GET", "version", { token });
   } catch (error) {
     const unknown = error instanceof Refusal && error.status === 401;
-    showError(unknown ? "This token is not known. It was mistyped or revoked." : /** @type {Error} */ (error).message);
+    const why = byPassword ? "The client or the password is wrong." :
+      "This token is not known. It was mistyped, revoked or has expired. A password needs its client.";
+    showError(unknown ? why : /** @type {Error} */ (error).message);
     field.select();
     return;
   }

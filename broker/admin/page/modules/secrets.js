@@ -1,4 +1,4 @@
-// Makes tokens as `weida client token add` does. The secret stays in the browser, and the node gets its hash.
+// Makes tokens and the hashes of passwords as `weida client` does. A secret stays in the browser.
 
 import { hex } from "./format.js";
 
@@ -18,5 +18,43 @@ export async function newToken() {
   return { secret, hash: sha256Text(new Uint8Array(digest)) };
 }
 
-// Every client needs a fingerprint. No key has this one, so its client can use only tokens.
+const passwordKind = "pbkdf2-sha512", iterations = 220_000, passwordBytesMax = 1024;
+
+/** @param {Uint8Array} bytes */
+const base64 = (bytes) => btoa(String.fromCharCode(...bytes)).replaceAll("=", "");
+
+/** @type {(kind: string, password: string, salt: Uint8Array<ArrayBuffer>) => Promise<string>} */
+async function hashPassword(kind, password, salt) {
+  const bytes = new TextEncoder().encode(password), imported = /-rabbitmq-sha(\d+)$/.exec(kind);
+  const input = imported ?
+    await crypto.subtle.digest("SHA-" + imported[1], new Uint8Array([...salt.slice(0, 4), ...bytes])) : bytes;
+  const key = await crypto.subtle.importKey("raw", input, "PBKDF2", false, ["deriveBits"]);
+  const bits = await crypto.subtle.deriveBits({ name: "PBKDF2", hash: "SHA-512", salt, iterations }, key, 256);
+  return [kind, iterations, base64(salt), base64(new Uint8Array(bits))].join("$");
+}
+
+/**
+ * passwordFlaw returns why a text cannot be a password, or "".
+ * @param {string} password
+ */
+export function passwordFlaw(password) {
+  if (password === "") return "The password is empty.";
+  if (/\p{Cc}/u.test(password)) return "The password has a control character.";
+  return new TextEncoder().encode(password).length > passwordBytesMax ? "The password is too long." : "";
+}
+
+/**
+ * passwordHash returns the one of a client's hashes that a password has, or else a new hash.
+ * @type {(password: string, stored: {hash: string}[]) => Promise<string>}
+ */
+export async function passwordHash(password, stored) {
+  if (!isSecureContext) throw new Error("The browser hashes a password only on a page with https, or on loopback.");
+  for (const { hash } of stored) {
+    const [kind, , saltText] = hash.split("$"), salt = Uint8Array.from(atob(saltText), (c) => c.charCodeAt(0));
+    if (await hashPassword(kind, password, salt) === hash) return hash;
+  }
+  return hashPassword(passwordKind, password, randomBytes(16));
+}
+
+// Below cluster version 10, every client needs a fingerprint. No key has this one.
 export const unusedFingerprint = () => sha256Text(randomBytes(32));

@@ -22,6 +22,16 @@ function withStorage(use) {
 
 export const currentToken = () => token;
 
+/**
+ * passwordLogin returns what stands in for the token in a login with a password. No token has a space.
+ * @type {(name: string, password: string) => string}
+ */
+export const passwordLogin = (name, password) =>
+  "Basic " + btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${password}`)));
+
+/** @param {string} login is a token, or the result of passwordLogin */
+export const authorization = (login) => login.includes(" ") ? login : "Bearer " + login;
+
 /** @param {string} value is "" to forget the token */
 export function setToken(value) {
   token = value;

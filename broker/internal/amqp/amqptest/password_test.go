@@ -48,7 +48,8 @@ func TestPasswordOfAClientWithoutAKey(t *testing.T) {
 			ch := r.channel(conn)
 			r.Check(ch.Publish("", queue, false, false, amqp091.Publishing{}))
 			_, found, err := ch.Get(queue, true)
-			if r.Check(err); !found {
+			r.Check(err)
+			if !found {
 				t.Fatal("the message is missing")
 			}
 		}

@@ -1,10 +1,10 @@
 package definitions
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
-
-	"golang.org/x/sync/errgroup"
+	"sync"
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/wording"
@@ -30,8 +30,8 @@ func (c *converter) convertPasswords() error {
 	for _, u := range c.file.users { // as in RabbitMQ, a later entry replaces an earlier one
 		secrets[u.name] = u.secret
 	}
-	var group errgroup.Group
-	group.SetLimit(runtime.GOMAXPROCS(0))
+	var group sync.WaitGroup
+	cores, failures := make(chan struct{}, runtime.GOMAXPROCS(0)), make([]error, len(c.Clients))
 	for i := range c.Clients {
 		client := &c.Clients[i]
 		subject, s := wording.Resource(control.KindClient, client.Name), secrets[client.Name]
@@ -42,18 +42,20 @@ func (c *converter) convertPasswords() error {
 		case s.hash == "" && s.plain == "":
 			c.note(subject, "it has no password, because its user has none")
 		default:
-			group.Go(func() error {
+			cores <- struct{}{}
+			group.Go(func() {
+				defer func() { <-cores }()
 				hash, err := s.convert(client.Name)
 				client.Spec.Passwords = []control.Password{{Hash: hash}}
 				if err != nil {
-					return fmt.Errorf("the password of user %s cannot be carried over: %w; change it in RabbitMQ "+
+					failures[i] = fmt.Errorf("the password of user %s cannot be carried over: %w; change it in RabbitMQ "+
 						"and export again, or empty its password_hash", shown(client.Name), err)
 				}
-				return nil
 			})
 		}
 	}
-	return group.Wait()
+	group.Wait()
+	return cmp.Or(failures...)
 }
 
 func (s secret) convert(user string) (string, error) {

@@ -66,6 +66,9 @@ func Read(paths []string) (all []*adminclient.Manifest, err error) {
 				return nil, fmt.Errorf("%w; nothing was changed", err)
 			}
 			some, err := parseManifests(b)
+			if err == nil {
+				err = readPasswords(some, filepath.Dir(file))
+			}
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w\nnothing was changed", name, err)
 			}
@@ -157,6 +160,12 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	spec := kind.SpecType()
 	if head.Kind == control.KindExchange {
 		spec = reflect.TypeFor[ExchangeSpec]()
+	}
+	if head.Kind == control.KindClient {
+		spec = clientSpecType
+		if err := refusePlainPassword(head.Spec); err != nil {
+			return nil, err
+		}
 	}
 	// Send only the fields that were written, so that the node fills in the defaults.
 	written, err := manifestSchema.JSON(head.Spec, spec)
