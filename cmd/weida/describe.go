@@ -110,6 +110,8 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 	case control.KindQuota:
 		s.quota(adminclient.As[control.Quota](it))
 		return s.w.Flush()
+	case control.KindIssuer:
+		return errors.Join(decoded("spec", it.Spec, s.issuer), s.w.Flush())
 	case control.KindConnector:
 		err = decoded("spec", it.Spec, func(spec control.ConnectorSpec) { s.connector(it, spec) })
 	case control.KindQueue:
