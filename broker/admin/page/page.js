@@ -11,6 +11,7 @@ import { byId, setText } from "./modules/dom.js";
 import * as exchange from "./modules/exchange.js";
 import * as exchanges from "./modules/exchanges.js";
 import { showFrame } from "./modules/frame.js";
+import * as issuers from "./modules/issuers.js";
 import { refreshLatency } from "./modules/latency.js";
 import * as login from "./modules/login.js";
 import * as node from "./modules/node.js";
@@ -34,7 +35,7 @@ const refreshers = {
   overview: list.showActions, queue: queue.refresh, exchanges: exchanges.refresh, exchange: exchange.refresh,
   connectors: connectors.refresh, clients: clients.refresh, connections: connections.refresh,
   quotas: quotas.refresh,
-  defaults: defaults.refresh, node: () => node.show(place.name, latest),
+  issuers: issuers.refresh, defaults: defaults.refresh, node: () => node.show(place.name, latest),
 };
 
 /** @type {Place} */
@@ -49,7 +50,8 @@ const details = new Poller(readDetails, showConnection);
 /** @returns {Place} */
 function placeInFragment() {
   const { hash } = location;
-  if (/^#\/(defaults|quotas|exchanges|connectors|clients|connections)$/.test(hash)) return { view: hash.slice(2), name: null };
+  const [, listed] = /^#\/(defaults|quotas|exchanges|connectors|clients|issuers|connections)$/.exec(hash) ?? [];
+  if (listed) return { view: listed, name: null };
   const [, view, name] = /^#\/(queue|exchange|node)s\/(.+)$/.exec(hash) ?? [];
   if (!name) return { view: "overview", name: null };
   try {
@@ -137,7 +139,7 @@ login.onChange(() => {
   refresh();
 });
 list.onChange(() => overview.refresh());
-for (const view of [queue, defaults, quotas, exchanges, exchange, connectors, clients, connections]) {
+for (const view of [queue, defaults, quotas, exchanges, exchange, connectors, clients, issuers, connections]) {
   view.onChange(() => details.refresh());
 }
 onChangeMade(refresh);

@@ -73,6 +73,15 @@ type QueueDefaults = Resource<QueueDefaultsSpec>;
 type QuotaAmounts = Record<"queues" | "exchanges" | "bindings" | "bytes", number | bigint>;
 type QuotaSpec = { match: string } & Partial<QuotaAmounts>;
 type Quota = Resource<QuotaSpec> & { status: { used?: QuotaAmounts } };
+interface IssuerRule { claims: Record<string, string>; client: string }
+interface IssuerSpec {
+  url: string; audience: string; ca?: string; login?: { clientId: string; scopes?: string[] }; rules: IssuerRule[];
+}
+type Issuer = Resource<IssuerSpec>;
+interface LoginProvider {
+  name: string; url: string; audience: string; clientId: string; scopes: string[];
+  endpoints: { authorization?: string; token?: string; logout?: string; revocation?: string };
+}
 interface TakenDefaults { from?: string; fields?: string[]; leftOut?: { field: string; why: string }[] }
 interface OutdatedQueue {
   name: string; resourceVersion: number; spec: QueueSpec; updated: QueueSpec; defaults?: TakenDefaults;

@@ -1,7 +1,8 @@
 // Requests to the node that served the page.
 
 import { parse } from "./json.js";
-import { authorization, currentToken, rejectToken } from "./token.js";
+import { freshToken } from "./sso.js";
+import { authorization, rejectToken } from "./token.js";
 
 const readTimeoutMs = 15_000;
 const writeTimeoutMs = 60_000;
@@ -40,7 +41,7 @@ export class Refusal extends Error {
  */
 export async function fetchBlob(method, path, options = {}) {
   const reads = method === "GET";
-  const { query, body, token = currentToken(), timeoutMs = reads ? readTimeoutMs : writeTimeoutMs } = options;
+  const { query, body, token = await freshToken(), timeoutMs = reads ? readTimeoutMs : writeTimeoutMs } = options;
   const headers = new Headers(options.headers);
   if (token) headers.set("Authorization", authorization(token));
   if (!reads) headers.set("X-Weida", "1");

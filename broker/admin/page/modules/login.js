@@ -2,6 +2,8 @@
 
 import { Refusal, request } from "./api.js";
 import { byId, el, render } from "./dom.js";
+import { forget } from "./sso.js";
+import { endLogin, showProviders } from "./ssologin.js";
 import { currentToken, fitsHeader, onTokenRejected, passwordLogin, setToken, takeTokenFromAddress } from "./token.js";
 
 const field = byId("login-token", HTMLInputElement);
@@ -37,7 +39,8 @@ onTokenRejected((hadToken) => {
   if (isShown()) return;
   byId("login").hidden = false;
   byId("logout").hidden = true;
-  showError(hadToken ? "Your login has ended, because its token or password is no longer valid." : "");
+  showError(endLogin() || (hadToken ? "Your login has ended, because its token or password is no longer valid." : ""));
+  showProviders(showError);
   changed();
   field.focus();
 });
@@ -69,7 +72,9 @@ byId("login-form").addEventListener("submit", async (event) => {
 byId("logout").addEventListener("click", () => {
   setToken("");
   history.replaceState(null, "", "#/");
-  location.reload();
+  const logOutAtProvider = forget();
+  if (logOutAtProvider) logOutAtProvider();
+  else location.reload();
 });
 
 byId("logout").hidden = currentToken() === "";

@@ -12,7 +12,7 @@ let rejected = () => {};
  * @template T
  * @param {(storage: Storage) => T} use
  */
-function withStorage(use) {
+export function withStorage(use) {
   try {
     return use(sessionStorage);
   } catch {
@@ -57,7 +57,7 @@ export function rejectToken(sent) {
  * fitsHeader reports whether a text can be sent as a token.
  * @param {string} text
  */
-export const fitsHeader = (text) => /^[!-~]{1,1024}$/.test(text);
+export const fitsHeader = (text) => /^[!-~]{1,16384}$/.test(text);
 
 /** takeTokenFromAddress removes #token=SECRET from the address and its history entry. It returns SECRET, or "". */
 export function takeTokenFromAddress() {
