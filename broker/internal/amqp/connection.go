@@ -73,7 +73,7 @@ func newConnection(s *Server, socket net.Conn) *connection {
 	c := &connection{server: s, socket: socket, since: time.Now(), channels: make(map[uint16]*channel)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.incoming, c.outgoing = s.o.Memory.Incoming.NewHolder(), s.o.Memory.Outgoing.NewHolder()
-	c.out.broken, c.out.memory, c.out.pool = c.abort, c.outgoing, s.o.Memory.Outgoing
+	c.out.broken, c.out.memory, c.out.pool = c.outputBroken, c.outgoing, s.o.Memory.Outgoing
 	c.out.ending = func() bool { return c.ctx.Err() != nil }
 	return c
 }

@@ -58,6 +58,24 @@ func (c *connection) hold() (release func()) {
 	return h.release
 }
 
+// outputBroken follows a failed write. The client of a held connection may have exited after its last publish. Its
+// messages then still wait in the socket, so the node reads on. A client that consumes has to give up its deliveries.
+func (c *connection) outputBroken() {
+	half, canCloseOutput := c.socket.(interface{ CloseWrite() error })
+	hasDeliveries := slices.ContainsFunc(c.openChannels(), func(ch *channel) bool { return ch.tags.hasUnacked() })
+	if !canCloseOutput || !c.holds.everHeld() || c.consumers.Load() > 0 || hasDeliveries {
+		c.abort()
+		return
+	}
+	_ = half.CloseWrite() // it fails if the client has gone
+}
+
+func (h *holdState) everHeld() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.total > 0 || !h.since.IsZero()
+}
+
 func (h *holdState) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -79,7 +79,7 @@ func (pub *publishing) awaitQuotas(p *publication) error {
 		}
 		if time.Since(began) > blockedAfter && c.server.holdLog.due() {
 			c.server.o.Log.Warn("a publisher over AMQP is held", "who", c.caller().Who.String(), "from", c.remoteAddr(),
-				"why", why.Detail)
+				"why", why.Detail, "blocksOwnAcks", c.hasOpenDeliveries())
 		}
 		if !wait.For(pub.ctx, round) {
 			return pub.ctx.Err()

@@ -2,6 +2,7 @@ package amqptest
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -187,6 +188,34 @@ func TestStoppingNodeStoresWhatItsQuotaHeld(t *testing.T) {
 		receive(r, blocked)
 		r.Stop(1)
 		r.awaitCounts("shop.jobs", uint64(stored+3), 0)
+	})
+}
+
+func TestQuotaKeepsTheMessagesOfAProducerThatHasExited(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const messages = 10
+		r := start(t, 1)
+		r.MakeQueue("shop.jobs", control.QueueSpec{})
+		r.limitBytes(quotaBytes)
+		stored := r.fill("shop.jobs")
+		var socket net.Conn
+		conn, err := amqp091.DialConfig(r.addClient(0, "producer", producer), amqp091.Config{
+			Heartbeat: time.Second,
+			Dial: func(network, addr string) (_ net.Conn, err error) {
+				socket, err = virtual.Dial(network, addr)
+				return socket, err
+			},
+		})
+		r.Check(err)
+		ch := r.channel(conn)
+		for range messages {
+			r.Check(ch.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody}))
+		}
+		r.Check(socket.Close())
+		time.Sleep(5 * time.Second) // the node's heartbeats fail
+		r.limitBytes(2 * quotaBytes)
+		r.awaitCounts("shop.jobs", uint64(stored+messages), 0)
+		r.Until("the connection has ended", func() bool { return r.Nodes[0].Counters().AMQP.Connections == 0 })
 	})
 }
 
