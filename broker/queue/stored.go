@@ -29,9 +29,11 @@ func (s *State) StoredBytes() uint64 {
 func (s *State) CutsAsItTakes() bool {
 	p, c := &s.policy, s.Counts()
 	switch {
+	case p.DeadLetter: // its messages could pile up in another queue
+		return false
 	case s.history != nil && p.HistoryBytes != 0 && s.history.bytes >= p.HistoryBytes:
 		return true
-	case p.rejects() || p.DeadLetter || c.Ready == 0:
+	case p.rejects() || c.Ready == 0:
 		return false
 	case p.MaxLength != 0 && c.Ready >= p.MaxLength:
 		return true

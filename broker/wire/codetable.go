@@ -54,7 +54,7 @@ var Codes = []Info{
 			"`weida get producers QUEUE` and frees the id with `weida delete producer QUEUE ID`.", RetryFix,
 	},
 	{
-		QueueFull, "queue_full", "The queue holds as many messages or bytes as it may, in all or of one group.",
+		QueueFull, "queue_full", "The queue holds as many messages or bytes as it may, in all, of one group or by its quota.",
 		notStored,
 		"Consume or purge messages, or raise the queue's limits. Confirmed messages are never dropped to free space.",
 		RetryLater,

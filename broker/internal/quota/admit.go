@@ -89,7 +89,7 @@ func (l *Ledger) refuserLocked(m *Message, r *record) *account {
 		if a.wantsRound() {
 			wait.Notify(l.hurry)
 		}
-		if !a.fits(m) && !r.cutsAsItTakes() && !a.lends(m, r) {
+		if !a.fits(m) && !r.cutsAsItTakes(m) && !a.lends(m, r) {
 			return a
 		}
 	}
@@ -104,7 +104,7 @@ func (l *Ledger) chargeLocked(m *Message, r *record) Charge {
 	switch {
 	case fits:
 		r.ceiling = 0
-	case r.cutsAsItTakes():
+	case r.cutsAsItTakes(m):
 		if r.ceiling == 0 {
 			r.ceiling = r.size.Bytes + r.size.Bytes/ceilingDivisor + m.Bytes
 		}
@@ -125,8 +125,8 @@ func (l *Ledger) chargeLocked(m *Message, r *record) Charge {
 // new messages are larger than the old ones, or if its backlog outlasts its history.
 const ceilingDivisor = 4
 
-func (r *record) cutsAsItTakes() bool {
-	return r.size.Cuts && (r.ceiling == 0 || r.size.Bytes <= r.ceiling)
+func (r *record) cutsAsItTakes(m *Message) bool {
+	return r.size.Cuts && m.Bytes <= 2*r.size.Bytes && (r.ceiling == 0 || r.size.Bytes <= r.ceiling)
 }
 
 func (a *account) refusal(m *Message) *wire.Error {

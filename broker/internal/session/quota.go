@@ -23,7 +23,12 @@ func quotaApplies(id string, restores bool) bool {
 }
 
 // Origin implements quota.Publisher. A stream does not tell whether a delivery has caused its message.
-func (s *session) Origin() quota.Origin { return quota.FromClient }
+func (s *session) Origin() quota.Origin {
+	if s.key == s.server.o.Shared { // a source connector
+		return quota.FromProducer
+	}
+	return quota.FromClient
+}
 
 // MayConsume implements quota.Publisher.
 func (s *session) MayConsume(queue string) bool {
