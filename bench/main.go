@@ -24,6 +24,7 @@
 //	bench exchange   publishing through an exchange, and the time to route a key
 //	bench body    one large body
 //	bench backup  the memory and speed of a backup
+//	bench teams   the latency of one team while another floods within its limits and its quota
 //	bench beside  the latency of one queue while another has a fault
 //
 // scale, depth, delayed, keys and connections are the rows of a table in capacity.go. Each other command has the files
@@ -56,7 +57,7 @@ func main() {
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(coldStartBench), new(failoverBench), new(bodyBench), new(backupBench), new(exchangeBench), new(budgetBench),
 		new(catchUpBench), new(trafficBench), new(placementBench), new(groupsBench), new(boundsBench),
-		new(historyBench), new(volumeBench), new(loginsBench),
+		new(historyBench), new(volumeBench), new(teamsBench), new(loginsBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

@@ -255,6 +255,7 @@ var layerTable = []layer{
 	},
 	{"bench/internal/amqp", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
 	{"bench/internal/bounds", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
+	{"bench/internal/flood", "bench/internal/load", "github.com/rabbitmq/amqp091-go", "os"},
 	{"bench/internal/traffic", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
 	{
 		"bench/nats", "bench/internal/load internal/testbed/testca",
