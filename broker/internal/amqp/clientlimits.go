@@ -1,24 +1,48 @@
 package amqp
 
 import (
+	"time"
+
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/clientlimit"
+	"weida/internal/host/wait"
 )
 
 // This file applies the limits of the connection's Client resource.
 
-// countConnection refuses a connection with the code and the first words of RabbitMQ's limit for a user.
+// refusalPause precedes the refusal of a connection, so that a client that retries at once does not keep the node busy.
+const refusalPause = 250 * time.Millisecond
+
+// countConnection refuses a connection with the code and the first words of RabbitMQ's limit for a user. While it
+// waits, the connection takes no place from the logins of other clients.
 func (c *connection) countConnection() error {
 	limits := c.server.o.Limits.Of(c.caller().Who.Name)
 	if no := limits.AddConnection(); no != nil {
 		e := frame.ConnectionError(frame.NotAllowed, "connection refused for user '%s': user connection limit (%d) is "+
 			"reached on this node (spec.limits.%s)", no.Client, no.Limit, no.Field)
 		c.server.logClosed(c, e)
+		c.server.logins.remove(c.pending)
+		wait.Sleep(c.ctx, refusalPause)
 		return e
 	}
 	c.limits = limits
-	return nil
+	if limits.TrySetup(clientlimit.Connection) {
+		return nil
+	}
+	c.server.logins.remove(c.pending)
+	return limits.AwaitSetup(c.ctx, clientlimit.Connection)
 }
+
+// awaitTurn waits until the client may make a further declare, bind, purge or deletion.
+func (dec *declaring) awaitTurn() error {
+	if dec.conn.limits.TrySetup(clientlimit.Request) {
+		return nil
+	}
+	defer dec.conn.hold()()
+	return dec.conn.limits.AwaitSetup(dec.ctx, clientlimit.Request)
+}
+
+func (c *connection) countChange() { c.limits.ChargeSetup(clientlimit.Change) }
 
 // countConsumer closes only the channel, so that the connection's other consumers go on.
 func (c *connection) countConsumer() error {

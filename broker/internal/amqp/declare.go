@@ -27,7 +27,7 @@ func (c *connection) scope() *declare.Scope {
 	if c.declares == nil {
 		c.declares = &declare.Scope{
 			Declarer: c.server.declarer, Caller: c.caller, From: "amqp://" + c.remoteAddr(), Prefix: c.prefix,
-			Owner: c.owner(), TakeOver: c.awaitUnlocked, Uses: c.holds.noteUse,
+			Owner: c.owner(), TakeOver: c.awaitUnlocked, Uses: c.holds.noteUse, Changes: c.countChange,
 		}
 	}
 	return c.declares
@@ -56,12 +56,23 @@ type declareRequest func(context.Context, *declare.Scope) error
 
 // serve is serveAtOnce for a request that may depend on a change that the client has just made through another node.
 func (dec *declaring) serve(noWait bool, answer frame.Method, run declareRequest) error {
+	if err := dec.awaitTurn(); err != nil {
+		return err
+	}
 	dec.conn.server.declarer.TryCatchUp(dec.ctx)
-	return dec.serveAtOnce(noWait, answer, run)
+	return dec.run(noWait, answer, run)
 }
 
-// serveAtOnce runs a request, and sends its answer unless the client wants none.
+// serveAtOnce runs a request as soon as the client's limits allow it.
 func (dec *declaring) serveAtOnce(noWait bool, answer frame.Method, run declareRequest) error {
+	if err := dec.awaitTurn(); err != nil {
+		return err
+	}
+	return dec.run(noWait, answer, run)
+}
+
+// run runs a request, and sends its answer unless the client wants none.
+func (dec *declaring) run(noWait bool, answer frame.Method, run declareRequest) error {
 	ctx, cancel := context.WithTimeout(dec.ctx, declare.Timeout)
 	defer cancel()
 	if err := run(ctx, dec.conn.scope()); err != nil {

@@ -24,8 +24,10 @@ type Account struct {
 	waiters                waiters
 	connections, consumers count
 	messages, bytes        bucket
+	setup                  bucket
+	setupWaiters           waiters
 	published              meter
-	slowed                 time.Duration // the time in which a publish was waiting
+	slowed                 time.Duration // the time in which a publish was waiting, and that in which setup was
 	refusedPublishes       uint64
 }
 
@@ -54,7 +56,10 @@ func (a *Account) setLimits(limits control.ClientLimits) {
 	a.limited.Store(limits != control.ClientLimits{})
 	a.messages.setRate(now, limits.MessagesPerSecond)
 	a.bytes.setRate(now, limits.BytesPerSecond)
+	a.setup.burst = setupBurst
+	a.setup.setRate(now, setupRate(limits.MessagesPerSecond))
 	a.waiters.wakeFirst()
+	a.setupWaiters.wakeFirst()
 }
 
 // AddConnection counts a connection, or refuses it. Unless it is refused, RemoveConnection must follow.

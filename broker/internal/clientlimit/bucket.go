@@ -9,6 +9,7 @@ const delayMax = 365 * 24 * time.Hour
 // it can be charged after the fact.
 type bucket struct {
 	rate    float64 // per second; 0 is no limit
+	burst   float64 // what it holds if that is more than a second's allowance
 	balance float64 // negative while the client is in debt
 	at      time.Time
 }
@@ -18,13 +19,15 @@ func (b *bucket) setRate(now time.Time, perSecond uint64) {
 	b.advance(now)
 	wasUnlimited := b.rate == 0
 	b.rate = float64(perSecond)
-	if wasUnlimited || b.balance > b.rate {
-		b.balance = b.rate
+	if wasUnlimited || b.balance > b.capacity() {
+		b.balance = b.capacity()
 	}
 }
 
+func (b *bucket) capacity() float64 { return max(b.rate, b.burst) }
+
 func (b *bucket) advance(now time.Time) {
-	b.balance = min(b.balance+b.rate*now.Sub(b.at).Seconds(), b.rate)
+	b.balance = min(b.balance+b.rate*now.Sub(b.at).Seconds(), b.capacity())
 	b.at = now
 }
 

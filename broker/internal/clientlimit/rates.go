@@ -125,18 +125,28 @@ func (a *Account) delayLocked(now time.Time, ahead, c Cost) (time.Duration, Refu
 	return forMessages, Refusal{a.client, "messagesPerSecond", a.limits.MessagesPerSecond}
 }
 
-// publishLocked unlocks mu while it waits.
 func (a *Account) publishLocked(ctx context.Context, c Cost) error {
-	place, wake := a.waiters.add(c)
-	defer a.waiters.remove(place, c)
+	err := a.awaitLocked(ctx, &a.waiters, c, func(now time.Time) time.Duration {
+		delay, _ := a.delayLocked(now, Cost{}, c)
+		return delay
+	})
+	if err == nil {
+		a.takeLocked(time.Now(), c)
+	}
+	return err
+}
+
+// awaitLocked joins some waiters, and returns once it is the first and has no delay. It unlocks mu while it waits.
+func (a *Account) awaitLocked(ctx context.Context, w *waiters, c Cost, delayAt func(time.Time) time.Duration) error {
+	place, wake := w.add(c)
+	defer w.remove(place, c)
 	for ctx.Err() == nil {
 		now := time.Now()
 		var due <-chan time.Time
-		first := a.waiters.list.Front() == place
+		first := w.list.Front() == place
 		if first {
-			delay, _ := a.delayLocked(now, Cost{}, c)
+			delay := delayAt(now)
 			if delay == 0 {
-				a.takeLocked(now, c)
 				return nil
 			}
 			due = time.After(min(max(delay, pauseMin), time.Second)) // a long wait shows in slowed before its end

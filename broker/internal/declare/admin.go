@@ -28,23 +28,27 @@ type requester struct {
 	declarer *Declarer
 	caller   access.Caller
 	from     string // for the audit log
+	changes  func() // see Scope.Changes
 }
 
-func (s *Scope) admin() requester { return requester{s.Declarer, s.Caller(), s.From} }
+func (s *Scope) admin() requester { return requester{s.Declarer, s.Caller(), s.From, s.Changes} }
 
 // adminAs is admin for a call for which the client gets other permissions than it has. The audit log has its name.
 func (s *Scope) adminAs(who access.Principal) requester {
-	return requester{s.Declarer, access.Caller{Who: who}, s.From}
+	return requester{s.Declarer, access.Caller{Who: who}, s.From, s.Changes}
 }
 
 func (d *Declarer) asNode(from string) requester {
-	return requester{d, access.Caller{Who: access.Trusted(d.NodeKey, endpoint.RoleAdmin)}, from}
+	return requester{d, access.Caller{Who: access.Trusted(d.NodeKey, endpoint.RoleAdmin)}, from, nil}
 }
 
 // call sends one request, and waits until the registry has the version that it returns. The error is ErrOvertaken or
 // an *Error.
 func (r requester) call(ctx context.Context, request func(*adminclient.Client) (version uint64, _ error)) error {
 	d := r.declarer
+	if r.changes != nil {
+		r.changes()
+	}
 	if !wait.Acquire(ctx, d.adminCalls) {
 		return Unavailable("too many changes are under way")
 	}

@@ -107,6 +107,8 @@ type Scope struct {
 	Owner control.Exclusive
 	// TakeOver, if set, answers the declare of another owner's queue. It returns ErrOvertaken if the queue is deleted.
 	TakeOver func(context.Context, *control.Queue) error
+	// Changes, if set, is called before each request of the caller to the admin API.
+	Changes func()
 	// Uses, if set, is told the full name of each queue that the caller is about to create or renew.
 	Uses func(queue string, spec *control.QueueSpec)
 
