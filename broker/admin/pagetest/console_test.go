@@ -49,7 +49,6 @@ func TestBrowserActions(t *testing.T) {
 	c.inspect("login")
 	c.enterToken(tokenOf(operator))
 	c.checkActions()
-	c.checkPasswords()
 	c.checkLogins()
 	c.checkDataLoss()
 }

@@ -1,13 +1,26 @@
 package pagetest
 
 import (
+	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
+
+	"weida/broker/control"
 	"weida/internal/protocol/password"
+	"weida/internal/testbed/tier"
 )
 
-// checkPasswords adds a client with a password, changes that, and logs in with it.
-func (c *console) checkPasswords() {
+// The console adds a client with a password, changes that, and logs in with it.
+func TestBrowserPasswords(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := newConsole(t)
+	c.tab = openTab(t, "about:blank", chromedp.IgnoreCertErrors)
+	c.allowFailingRequests()
+	c.load("https://" + c.Configs[0].HTTPS.Listen)
+	c.enterToken(tokenOf(operator))
+	c.shows("#user", "operator · admin")
 	const first, second = " pä:ssword ", "second"
 	c.visit("#/clients")
 	c.open("#client-create", "New client")
@@ -48,7 +61,6 @@ func (c *console) checkPasswords() {
 	c.shows("#login-error", "The client or the password is wrong.")
 	c.enterToken(first)
 	c.shows("#user", "ann · viewer")
-	c.reloadsAfter(func() { c.press("#logout") })
-	c.enterToken(tokenOf(operator))
-	c.shows("#user", "operator · admin")
+	c.applyClient("ann", control.ClientSpec{Role: control.ViewerRole, Passwords: []control.Password{}})
+	c.shows("#login", "Your login has ended")
 }

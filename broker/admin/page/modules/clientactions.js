@@ -75,10 +75,11 @@ const withoutUnusedLists = (spec) => spec.role === "client" ? spec :
 export function createClient() {
   const form = new SpecForm(/** @type {ClientSpec} */ ({ role: "client" }));
   const { input, element } = labelled("metadata.name", { label: "Name", kind: word });
+  input.setAttribute("autocomplete", "username");
   const password = passwordField("Password", "Without a password and a key, the client gets a token.");
   openDialog({
     title: "New client",
-    content: [element, rightsFields(form), form.add([fingerprint]), password.element],
+    content: [element, password.element, rightsFields(form), form.add([fingerprint])],
     submit: "Add",
     async action() {
       const name = input.value.trim(), spec = withoutUnusedLists(form.edited());

@@ -43,7 +43,10 @@ export function setPassword(client) {
   });
   openDialog({
     title: `Password of ${owner}`,
-    content: [password.element, client.spec.passwords && [former.element, ownWarning(client)]],
+    content: [
+      password.element, client.spec.passwords && [former.element, ownWarning(client)],
+      el("input", { autocomplete: "username", value: owner, hidden: true }), // for a password manager
+    ],
     submit: "Set password",
     async action() {
       const { spec } = target.resource, { passwords = [] } = spec;
