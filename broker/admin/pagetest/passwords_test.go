@@ -33,6 +33,7 @@ func TestBrowserPasswords(t *testing.T) {
 	}
 	for _, text := range []string{first, second} {
 		c.open(row+action("set-password"), "Password of ann")
+		c.assert(`document.activeElement.type === "password"`)
 		c.submit("The password is empty.")
 		c.set("spec.passwords", text, "overlap", "keep")
 		c.submit("Set the password of ann.")

@@ -37,6 +37,7 @@ const ownWarning = (client) => client.metadata.name === currentUser()?.name &&
 export function setPassword(client) {
   const owner = client.metadata.name, target = targetOf(client);
   const password = passwordField("New password", "The cluster gets only its hash.");
+  password.input.autofocus = true;
   const former = labelled("overlap", {
     label: "The latest password", kind: word, whole: true,
     options: [["end", "stops working, and its connections are closed"], ["keep", "stays valid until it is revoked"]],
@@ -44,8 +45,8 @@ export function setPassword(client) {
   openDialog({
     title: `Password of ${owner}`,
     content: [
-      password.element, client.spec.passwords && [former.element, ownWarning(client)],
       el("input", { autocomplete: "username", value: owner, hidden: true }), // for a password manager
+      password.element, client.spec.passwords && [former.element, ownWarning(client)],
     ],
     submit: "Set password",
     async action() {
