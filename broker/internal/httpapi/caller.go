@@ -12,7 +12,7 @@ import (
 )
 
 // Identify returns the holder of the key that a request's TLS connection has proved, or else of the token or the
-// Basic login in its Authorization header. No other part of a request can carry a secret, because URLs are logged.
+// name and password in its Authorization header. No other part of a request can carry a secret, because URLs are logged.
 func Identify(r *http.Request, logins *access.Logins) (access.Caller, error) {
 	if c, ok := InProcessCaller(r); ok {
 		return c, nil
@@ -26,7 +26,10 @@ func Identify(r *http.Request, logins *access.Logins) (access.Caller, error) {
 		return access.Caller{}, NotAllowed("no key was shown: use a context file, send its key as a TLS client " +
 			"certificate, or send a token in the header Authorization: Bearer TOKEN")
 	case len(values) == 1 && strings.EqualFold(scheme, "Basic"):
-		return loginBasic(r, logins)
+		if c, err := loginBasic(r, logins); c.Who.Token == "" {
+			return c, err
+		}
+		fallthrough // a browser may remember the token of a Basic login below /api/, and send it by itself
 	case len(values) > 1 || !strings.EqualFold(scheme, "Bearer"):
 		return access.Caller{}, Refuse(http.StatusUnauthorized, wire.NotAllowed,
 			"send one header Authorization: Bearer TOKEN")
