@@ -48,8 +48,8 @@ func TestKeycloak(t *testing.T) {
 	expiring := k.token("main", "worker")
 	s.consoleLogin()
 	s.commandLogin()
+	s.refusals(expiring) // each login has waited for half a token's life, which together is longer
 	s.renewalInJava()
-	s.refusals(expiring)
 	s.outage()
 }
 

@@ -105,9 +105,9 @@ export class Cluster {
    */
   async send(node, request, timeoutMs) {
     if (this.#token instanceof TokenFunction) await this.#token.prepare(timeoutMs);
-    const token = this.#token.value;
+    const [token, sentAt] = [this.#token.value, Date.now()];
     const answer = await node.send(request, token, timeoutMs).catch((/** @type {Failure} */ failure) => {
-      const mayGetAccess = failure.denied === "token" && this.#mayGetAccess(token);
+      const mayGetAccess = failure.denied === "token" && this.#mayGetAccess(token, sentAt);
       if (failure.denied && !mayGetAccess && this.#allDeny(failure)) failure.temporary = false;
       throw failure;
     });
@@ -122,9 +122,10 @@ export class Cluster {
   /**
    * Reports whether a denied token has been replaced, or may soon be.
    * @param {string | undefined} denied
+   * @param {number} sentAt
    */
-  #mayGetAccess(denied) {
-    if (this.#token instanceof TokenFunction) return this.#token.awaitsRenewal(denied);
+  #mayGetAccess(denied, sentAt) {
+    if (this.#token instanceof TokenFunction) return this.#token.awaitsRenewal(denied, sentAt);
     if (!this.#token.readAgain() && denied === this.#token.value) return this.#token.awaitsReplacement();
     for (const node of this.#nodes) if (node.state === "denied") node.state = "usable";
     return true;

@@ -11,12 +11,13 @@ const PAUSE_MS = 1000;
 const WAIT_MS = 10_000;
 
 /**
- * Returns how long a JWT lasts. Any other token lasts until it is denied, as does one that has ended by this clock.
+ * Returns how long a JWT lasts from a time. Any other token, and one that has ended by then, lasts until a denial.
  * @param {string} token
+ * @param {number} from
  */
-function remainingMs(token) {
+function remainingMs(token, from) {
   try {
-    const remaining = JSON.parse(Buffer.from(token.split(".")[1], "base64url").toString()).exp * 1000 - Date.now();
+    const remaining = JSON.parse(Buffer.from(token.split(".")[1], "base64url").toString()).exp * 1000 - from;
     return remaining > 0 ? remaining : Infinity;
   } catch {
     return Infinity;
@@ -62,7 +63,7 @@ export class TokenFunction {
       const value = await this.#source();
       if (typeof value !== "string" || !isToken(value.trim())) throw new TypeError("its result is not a token");
       this.value = value.trim();
-      const remaining = remainingMs(this.value);
+      const remaining = remainingMs(this.value, Date.now());
       this.#usableUntil = Date.now() + Math.max(remaining, PAUSE_MS);
       this.#callAt = Date.now() + Math.max(remaining / 2, PAUSE_MS);
     } catch (error) {
@@ -79,9 +80,12 @@ export class TokenFunction {
   /**
    * Notes a denial, and reports whether it is too early to give up.
    * @param {string | undefined} denied
+   * @param {number} sentAt
    */
-  awaitsRenewal(denied) {
+  awaitsRenewal(denied, sentAt) {
     if (denied === this.value) this.#usableUntil = this.#callAt = -Infinity;
+    // A token may end while its request waits for messages, and the cluster's clock may be a little ahead.
+    if (remainingMs(denied ?? "", sentAt) < Date.now() - sentAt + PAUSE_MS) return true;
     this.#deniedAt ??= performance.now();
     return this.#accepted && performance.now() < this.#deniedAt + REPLACEMENT_WAIT_MS;
   }

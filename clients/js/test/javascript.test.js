@@ -191,9 +191,11 @@ test("a token function is called before a JWT ends, and after a denial", async (
   for (const [now, end, count] of [[1000, 1100, 1], [1049, 1100, 1], [1050, 1100, 2], [1051, 1200, 3]]) {
     assert.deepEqual([await valueAt(now), calls], [jwt(end), count]);
   }
+  assert.ok(token.awaitsRenewal(jwt(1051), 1040_000), "it has ended during the request");
+  assert.ok(!token.awaitsRenewal(jwt(1030), 1040_000));
   token.noteAccepted();
-  assert.ok(token.awaitsRenewal(token.value));
+  assert.ok(token.awaitsRenewal(token.value, 1051_000));
   assert.equal(await valueAt(1052), "other");
-  token.awaitsRenewal("other");
+  token.awaitsRenewal("other", 1052_000);
   await assert.rejects(valueAt(1053), /its result is not a token/);
 });

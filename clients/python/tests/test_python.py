@@ -348,9 +348,11 @@ class TokenFunctions(unittest.IsolatedAsyncioTestCase):
 
         for now, end, calls in (1000, 1100, 1), (1049, 1100, 1), (1050, 1100, 2), (1050.5, 1100, 2), (1051, 1200, 3):
             self.assertEqual((await value_at(now), source.call_count), (jwt(end), calls))
+        self.assertTrue(token.awaits_renewal(jwt(1051), 1040), "it has ended during the request")
+        self.assertFalse(token.awaits_renewal(jwt(1030), 1040))
         token.note_accepted()
-        self.assertTrue(token.awaits_renewal(token.value))
+        self.assertTrue(token.awaits_renewal(token.value, time.time()))
         self.assertEqual(await value_at(1052), "other")
-        token.awaits_renewal("other")
+        token.awaits_renewal("other", time.time())
         with self.assertRaisesRegex(Failure, "its result is not a token"):
             await value_at(1053)

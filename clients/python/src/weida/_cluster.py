@@ -78,12 +78,12 @@ class Cluster:
         """Makes one attempt, or raises Failure."""
         if isinstance(self._token, TokenFunction):
             await self._token.prepare(timeout)
-        token = self._token.value
+        token, sent_at = self._token.value, time.time()
         try:
             answer = await node.send(request, token, timeout)
         except Failure as failure:
             if failure.denied == "token":
-                failure.temporary = self._may_get_access(token) or not self._all_deny(failure)
+                failure.temporary = self._may_get_access(token, sent_at) or not self._all_deny(failure)
             elif failure.denied:
                 failure.temporary = not self._all_deny(failure)
             raise
@@ -94,10 +94,10 @@ class Cluster:
             self._look_up(MEMBERS)
         return answer
 
-    def _may_get_access(self, denied: str | None) -> bool:
+    def _may_get_access(self, denied: str | None, sent_at: float) -> bool:
         """Reports whether a denied token has been replaced, or may soon be."""
         if isinstance(self._token, TokenFunction):
-            return self._token.awaits_renewal(denied)
+            return self._token.awaits_renewal(denied, sent_at)
         if not self._token.read_again() and denied == self._token.value:
             return self._token.awaits_replacement()
         for node in self._nodes:

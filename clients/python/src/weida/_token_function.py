@@ -16,10 +16,10 @@ WAIT = 10.0
 WAIT_STEP = 0.01
 
 
-def _remaining(token: str) -> float:
-    """Returns how long a JWT lasts. Any other token, and one that has ended by this clock, lasts until a denial."""
+def _remaining(token: str, since: float) -> float:
+    """Returns how long a JWT lasts from a time. Any other token, and one that has ended by then, lasts until a denial."""
     try:
-        remaining = float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"]) - time.time()
+        remaining = float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"]) - since
     except (ValueError, LookupError, TypeError):
         return math.inf
     return remaining if remaining > 0 else math.inf
@@ -60,7 +60,7 @@ class TokenFunction:
             self._fail("its result is not a token")
             return
         self.value = value.strip()
-        remaining = _remaining(self.value)
+        remaining = _remaining(self.value, time.time())
         self._usable_until = time.time() + max(remaining, PAUSE)
         self._call_at = time.time() + max(remaining / 2, PAUSE)
 
@@ -70,9 +70,12 @@ class TokenFunction:
     def note_accepted(self) -> None:
         self._accepted, self._denied_at = True, None
 
-    def awaits_renewal(self, denied: str | None) -> bool:
+    def awaits_renewal(self, denied: str | None, sent_at: float) -> bool:
         """Notes a denial, and reports whether it is too early to give up."""
         if denied == self.value:
             self._usable_until = self._call_at = -math.inf
+        # A token may end while its request waits for messages, and the cluster's clock may be a little ahead.
+        if _remaining(denied or "", sent_at) < time.time() - sent_at + PAUSE:
+            return True
         self._denied_at = self._denied_at or time.monotonic()
         return self._accepted and time.monotonic() < self._denied_at + REPLACEMENT_WAIT
