@@ -34,14 +34,15 @@ func TestCommandsOfALogin(t *testing.T) {
 	for _, command := range []string{
 		"create queue orders --replicas 3 --history-bytes 1Mi --wait", "status --wait healthy", "get all", "describe queue orders",
 		"pause orders", "resume orders", "quorum describe control", "client add web --no-key",
-		"client token add web", "client ca", "get connections", "login --print-token",
+		"client token add web", "get connections", "login --print-token",
 	} {
 		s.run(0, "", command+asAnn)
 	}
+	s.run(0, "NAME     URL", "get issuers"+asAnn)
 	page, err := os.ReadFile("../../docs/operations/sso.md")
 	s.check(err)
 	for name, args := range map[string]string{
-		"pub": "orders x", "sub": "orders", "peek": "orders", "read": "orders", "replay": "orders --from first --yes",
+		"pub": "orders x", "sub": "orders", "peek": "orders", "read": "orders", "replay": "orders --from first --to orders",
 		"purge": "orders --yes", "unsubscribe": "orders x", "backup": "--out b", "get readers": "orders",
 		"client add": "shop", "client rotate": "web", "client https": "web", "key show": "",
 	} {

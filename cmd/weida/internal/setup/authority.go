@@ -15,6 +15,7 @@ import (
 
 	"weida/broker/client"
 	"weida/cmd/weida/internal/durable"
+	"weida/cmd/weida/internal/login"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
@@ -82,9 +83,13 @@ type authority struct {
 	running []status.HTTPSNode // what the members say of their ports
 }
 
-// adminDir returns the folder of the caller's context file.
+// adminDir returns the folder of the caller's context file or login.
 func adminDir(cluster remote.Cluster) string {
-	return filepath.Dir(client.ContextPath(cluster.ContextFlag))
+	path := client.ContextPath(cluster.ContextFlag)
+	if login.IsFolder(path) {
+		return path
+	}
+	return filepath.Dir(path)
 }
 
 func noAuthority(dir string) error {
