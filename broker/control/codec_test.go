@@ -72,7 +72,10 @@ func commands() []Command {
 	mutation.Queue.IgnoredArguments, mutation.Queue.DeleteOnCancel = "", false
 	mutation.Queue.Restoring = false
 	mutation.Queue.AcceptedArguments, mutation.Queue.PriorityLevels = "", 0
-	mutation.Client.Exchanges = ExchangePermissions{}
+	mutation.Client.Exchanges, mutation.Client.Limits, mutation.Client.Passwords = ExchangePermissions{}, nil, nil
+	for i := range mutation.Client.Tokens {
+		mutation.Client.Tokens[i].Expires = ""
+	}
 	for _, k := range unplacedKinds {
 		if k.requires.version >= MaintenanceVersion {
 			reflect.ValueOf(mutation).Elem().FieldByName(string(k.kind)).SetZero()
