@@ -189,7 +189,8 @@ func (d *decoder) clients(s *State) {
 		}
 		why := ""
 		switch key := c.Spec.Fingerprint; {
-		case (key == "" && s.ClusterVersion() < feature.KeylessClients) || key != strings.ToLower(key) || s.clients.withKey(key) != nil:
+		case (key == "" && s.ClusterVersion() < feature.KeylessClients) || key != strings.ToLower(key) ||
+			s.clients.withKey(key) != nil:
 			why = "fingerprint is empty, not in lower case, or duplicate"
 		case !knownRole(c.Spec.Role):
 			why = "unknown role"

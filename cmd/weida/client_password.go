@@ -63,7 +63,7 @@ func newPasswordRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "revoke CLIENT",
 		Short:             "make a client's passwords stop working",
-		Long:              "Revokes a client's passwords, and closes the connections that used them. Its key and tokens stay.",
+		Long:              "Revokes a client's passwords, and closes the connections that used them. Its tokens stay.",
 		Example:           "  weida client password revoke shop\n  weida client password revoke shop --former",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindClient),

@@ -8,7 +8,7 @@ import (
 
 // Notice is something in the cluster's status that is neither a group's health nor a node's disk.
 type Notice struct {
-	Object  string `json:"object"` // client/NAME, connector/NAME, exchange/NAME, node/NAME, queue/NAME, quota/NAME or control
+	Object  string `json:"object"` // control, or KIND/NAME of a client, connector, exchange, node, queue or quota
 	State   string `json:"state"`  // the phase of a connector, the state of a node, or "failing"
 	Reason  string `json:"reason"`
 	Message string `json:"message"`

@@ -23,7 +23,8 @@ type passwordFields struct {
 
 // clientSpecType is the spec of a client in a manifest.
 var clientSpecType = reflect.StructOf(slices.Concat(
-	reflect.VisibleFields(reflect.TypeFor[control.ClientSpec]()), reflect.VisibleFields(reflect.TypeFor[passwordFields]())))
+	reflect.VisibleFields(reflect.TypeFor[control.ClientSpec]()),
+	reflect.VisibleFields(reflect.TypeFor[passwordFields]())))
 
 // refusePlainPassword comes before the check of a client's fields, whose errors may repeat a value.
 func refusePlainPassword(spec document.Value) error {

@@ -64,7 +64,9 @@ func changeTokens(ctx context.Context, a *adminclient.Client, owner string,
 }
 
 // changeClient edits a client's spec. It starts again if somebody else changes the client meanwhile.
-func changeClient(ctx context.Context, a *adminclient.Client, owner string, edit func(*control.ClientSpec) error) error {
+func changeClient(ctx context.Context, a *adminclient.Client, owner string,
+	edit func(*control.ClientSpec) error,
+) error {
 	return adminclient.Poll(ctx, func() (bool, error) {
 		now, err := readClient(ctx, a, owner)
 		if err != nil {
