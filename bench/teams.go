@@ -149,7 +149,7 @@ func (t *teamsTrial) phases() {
 	consumers := flood.Consume(t.ctx, urls, append(flood.Queues(teamsNodes), flood.Alone))
 	f := flood.Start(t.ctx, urls, t.kinds, true)
 	defer f.Stop()
-	t.pause(min(t.phase, 3*time.Second)) // the first second's allowance passes at once
+	t.pause(t.phase) // the flooder uses up what an idle client may use at once
 	t.compare("flood", t.observe("flood", c, queueName(0), calm, nil), usual)
 	t.floodFigures(f)
 
@@ -227,7 +227,7 @@ func (t *teamsTrial) compare(name string, got, usual latency.Summary) {
 
 // floodFigures reports what the flood has achieved so far.
 func (t *teamsTrial) floodFigures(f *flood.Flood) {
-	seconds := (t.phase + min(t.phase, 3*time.Second)).Seconds()
+	seconds := 2 * t.phase.Seconds()
 	var messages, bytes uint64
 	t.do(func() error {
 		uses, err := t.n.admins[0].ClientUses(t.ctx, flooder)

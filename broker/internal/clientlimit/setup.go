@@ -20,9 +20,9 @@ const (
 
 const (
 	// setupRateMin lets a client with a low rate of messages start in reasonable time.
-	setupRateMin = 4 * uint64(Change)
+	setupRateMin = 2 * uint64(Change)
 	// setupBurst is what an idle client may use at once.
-	setupBurst = 100 * float64(Change)
+	setupBurst = 40 * float64(Change)
 )
 
 func setupRate(messagesPerSecond uint64) uint64 {

@@ -284,15 +284,15 @@ func TestSlowedProducerFollowsItsLeader(t *testing.T) {
 func TestClientRateSlowsDeclaresAndConnections(t *testing.T) {
 	withLimits(t, 1, control.ClientLimits{MessagesPerSecond: 1}, func(_ *testing.T, r *team) {
 		queue, p := r.backlog(control.QueueSpec{}, 0), r.publisher(r.connectTo(r.amqpURL))
-		r.takes(5.3, func() { // 100 at once, and then 4 a second
-			for i := range 120 {
+		r.takes(5, func() { // 40 at once, and then 2 a second
+			for i := range 50 {
 				r.Check(p.QueueBind(queue, fmt.Sprint(i), "amq.direct", false, nil))
 			}
 		})
 		r.takes(0, func() { p.store("", queue, amqp091.Publishing{}) })
 		r.takes(0, func() { r.Check(r.channel(r.connect(0)).QueueBind(queue, "other", "amq.direct", false, nil)) })
-		r.takes(2, func() { // 80 a second
-			for range 160 {
+		r.takes(2, func() { // 40 a second
+			for range 80 {
 				r.Check(r.connectTo(r.amqpURL).Close())
 			}
 		})
