@@ -73,11 +73,11 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 		return ErrOvertaken
 	case wire.NotAllowed:
 		return &Error{Code: AccessRefused, Reason: refused.Detail, Audited: true}
-	case wire.InvalidResource, wire.BadRequest, wire.OverQuota: // RabbitMQ has this code for its limit of queues
+	case wire.InvalidResource, wire.BadRequest:
 		return mismatch("%s", refused.Detail)
 	case wire.MutationIndeterminate:
 		return inDoubt(Unavailable("%s", refused.Detail))
-	default:
+	default: // also at a quota; a Celery worker would exit at the 406 of RabbitMQ's limit of queues
 		return refuse(ResourceError, "%s", refused.Detail)
 	}
 }

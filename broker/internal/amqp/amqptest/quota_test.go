@@ -341,13 +341,13 @@ func TestQuotaOfQueuesOverAMQP(t *testing.T) {
 		}
 		r.Check(declare("jobs"))
 		r.Check(declare(""))
-		r.wantException(declare(""), int(frame.PreconditionFailed), `quota "shop"`)
-		r.wantException(declare("more"), int(frame.PreconditionFailed), `quota "shop"`)
+		r.wantException(declare(""), int(frame.ResourceError), `quota "shop"`)
+		r.wantException(declare("more"), int(frame.ResourceError), `quota "shop"`)
 		r.Check(declare("jobs"))
 		for range 2 {
 			r.Check(r.channel(conn).QueueBind("jobs", "a", "amq.topic", false, nil))
 		}
-		r.wantException(r.channel(conn).QueueBind("jobs", "b", "amq.topic", false, nil), int(frame.PreconditionFailed),
+		r.wantException(r.channel(conn).QueueBind("jobs", "b", "amq.topic", false, nil), int(frame.ResourceError),
 			`quota "shop"`)
 		_, err := r.channel(conn).QueueDelete("jobs", false, false, false)
 		r.Check(err)
