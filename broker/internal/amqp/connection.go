@@ -110,6 +110,7 @@ func (c *connection) serve() {
 	}
 	c.unwatchLogin()
 	c.finish(err)
+	c.input.ahead.dropAll()
 	c.server.logins.remove(c.pending)
 }
 

@@ -11,6 +11,7 @@ import (
 type input struct {
 	conn     net.Conn      // above TLS
 	patience time.Duration // the longest silence; 0 leaves the deadline alone
+	ahead    readAhead
 
 	reading  atomic.Bool  // the connection waits for its client
 	received atomic.Int64 // bytes so far
@@ -18,6 +19,10 @@ type input struct {
 
 // Read implements io.Reader.
 func (in *input) Read(p []byte) (int, error) {
+	if n, err := in.ahead.take(p); n > 0 || err != nil {
+		in.received.Add(int64(n))
+		return n, err
+	}
 	if in.patience > 0 {
 		if err := in.conn.SetReadDeadline(time.Now().Add(in.patience)); err != nil {
 			return 0, err

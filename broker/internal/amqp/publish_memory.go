@@ -22,6 +22,7 @@ const (
 // serverPublishing is the state that all publishers of a node share.
 type serverPublishing struct {
 	refusalLog, holdLog logPace
+	readAheadBytes      atomic.Int64 // of all connections
 }
 
 // connectionPublishing is a connection's state as a publisher.

@@ -70,7 +70,10 @@ func (pub *publishing) awaitQuotas(p *publication) error {
 	}
 	c.quota.wasHeld.Store(true)
 	defer c.hold()()
-	defer c.announceBlocked(why.Detail)()
+	if !c.input.ahead.full { // otherwise the client has been told, and a write may lose its last messages; see readAhead
+		defer c.announceBlocked(why.Detail)()
+	}
+	defer c.readAhead()()
 	defer c.server.o.Quotas.Hold()()
 	for began := time.Now(); ; {
 		round := c.server.o.Quotas.NextRound()
