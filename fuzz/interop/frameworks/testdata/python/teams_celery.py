@@ -1,0 +1,38 @@
+"""Celery with its default settings, for teams_test.go.
+
+ROLE=traffic sends tasks and works on them. ROLE=chains sends CHAINS chains of three tasks, and exits. ROLE=worker only
+works.
+"""
+
+import os
+import subprocess
+import sys
+
+from celery import Celery, chain
+from traffic import URL, handled, keep_sending, sending
+
+app = Celery("teams_celery", broker=URL)
+
+
+@app.task(name="step")
+def step(number: int) -> int:
+    return number
+
+
+@app.task(name="work")
+def work(number: int) -> None:
+    handled(number)
+
+
+if __name__ == "__main__":
+    worker = [sys.executable, "-m", "celery", "-A", "teams_celery", "worker", "-c2"]
+    match os.environ["ROLE"]:
+        case "traffic":
+            subprocess.Popen(worker)
+            keep_sending(work.delay)
+        case "chains":
+            for number in range(1, int(os.environ["CHAINS"]) + 1):
+                with sending(number):
+                    chain(step.s(number), step.s(), work.s()).delay()
+        case "worker":
+            subprocess.run(worker, check=True)
