@@ -192,6 +192,7 @@ var openRoutes = withKinds(map[string]httpapi.Need{
 	"POST /v1/queues/{name}/remove": httpapi.QueueAdmin, "POST /v1/queues/{name}/move": httpapi.QueueAdmin,
 	"POST /v1/queues/{name}/close-consumer": httpapi.QueueAdmin, "GET /v1/queues/{name}/search": httpapi.QueueConsumer,
 
+	"GET /v1/quotas": httpapi.AnyKey, "GET /v1/quotas/{name}": httpapi.AnyKey,
 	"GET /v1/client-limits":    httpapi.AnyKey,
 	"GET /v1/amqp/connections": httpapi.AnyKey, "GET /v1/amqp/consumers": httpapi.AnyKey,
 

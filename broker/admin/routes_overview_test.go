@@ -100,7 +100,7 @@ func TestOverviewPages(t *testing.T) {
 			t.Errorf("%s gives %q of %d queues with %d messages, want %q", query, got, o.QueueCount, o.Totals.Depth, want)
 		}
 	}
-	for _, query := range []string{"sort=size", "sort=-", "offset=-1", "offset=x", "limit=0", "limit=501", "page=2"} {
+	for _, query := range []string{"sort=colour", "sort=-", "offset=-1", "offset=x", "limit=0", "limit=501", "page=2"} {
 		n.refused(http.StatusBadRequest, "E5009", "GET", "/v1/overview?"+query, "")
 	}
 }
