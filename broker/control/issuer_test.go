@@ -23,7 +23,7 @@ func setIssuer(name string, edit func(*IssuerSpec)) Mutation {
 	if edit != nil {
 		edit(spec)
 	}
-	return Mutation{Verb: Apply, Kind: KindIssuer, Name: name, Issuer: spec}
+	return Mutation{Verb: Apply, Kind: KindIssuer, Name: name, Issuer: spec, At: 1}
 }
 
 func TestIssuerIsStored(t *testing.T) {

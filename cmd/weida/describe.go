@@ -27,7 +27,7 @@ import (
 
 func newDescribe() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "describe queue NAME…|exchange NAME…|connector NAME…|client NAME…|queuedefaults NAME…|node NAME…",
+		Use:   "describe " + strings.Join(kinds.Texts(kinds.All, kinds.Row.Word), " NAME…|") + " NAME…",
 		Short: "show the details of a resource",
 		Long: "Shows the spec, status, conditions and placement of a resource. For a queue it also accounts for\n" +
 			"every message, whether it is present or has left, and shows the age of the oldest one. It then says\n" +

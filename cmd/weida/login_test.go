@@ -27,14 +27,15 @@ func TestCommandsOfALogin(t *testing.T) {
 	s.run(0, "", "client add ops --role admin --no-key")
 	provider.SetPerson(issuer.Claims{"sub": "ann", "groups": "platform team"}, time.Hour)
 	const asAnn = " --context ann"
-	s.until("logged in as client ops", 1, fmt.Sprint("login --ca c/admin/ca.pem https://127.0.0.1:", s.ports[0]+1000, asAnn))
+	console := fmt.Sprint("https://127.0.0.1:", s.ports[0]+1000)
+	s.until("logged in as client ops", 1, "login --ca c/admin/ca.pem "+console+asAnn)
 
 	s.run(0, `groups="platform team" → client/ops`, "describe issuer company"+asAnn)
 	s.run(0, "issuer/company unchanged", "apply -f "+s.write("export.yaml", s.stdout("export"+asAnn))+asAnn)
 	for _, command := range []string{
-		"create queue orders --replicas 3 --history-bytes 1Mi --wait", "status --wait healthy", "get all", "describe queue orders",
-		"pause orders", "resume orders", "quorum describe control", "client add web --no-key",
-		"client token add web", "get connections", "login --print-token",
+		"create queue orders --replicas 3 --history-bytes 1Mi --wait", "status --wait healthy", "get all",
+		"describe queue orders", "pause orders", "resume orders", "quorum describe control",
+		"client add web --no-key", "client token add web", "get connections", "login --print-token",
 	} {
 		s.run(0, "", command+asAnn)
 	}

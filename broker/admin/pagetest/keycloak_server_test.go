@@ -106,7 +106,9 @@ func (k *keycloak) grant(realm string, form url.Values) string {
 // token returns one of a program.
 func (k *keycloak) token(realm, client string) string {
 	k.t.Helper()
-	return k.grant(realm, url.Values{"grant_type": {"client_credentials"}, "client_id": {client}, "client_secret": {"secret"}})
+	return k.grant(realm, url.Values{
+		"grant_type": {"client_credentials"}, "client_id": {client}, "client_secret": {"secret"},
+	})
 }
 
 // admin calls the admin API, below /admin/realms.

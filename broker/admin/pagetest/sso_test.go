@@ -51,7 +51,8 @@ func (c ssoNode) serve() {
 
 // address returns that of a port in the node file.
 func (c ssoNode) address(key string) string {
-	return "127.0.0.1:" + string(regexp.MustCompile(`(?m)^` + key + `: .*:(\d+)"?$`).FindSubmatch(c.read("c/n1/node.yaml"))[1])
+	found := regexp.MustCompile(`(?m)^` + key + `: .*:(\d+)"?$`).FindSubmatch(c.read("c/n1/node.yaml"))
+	return "127.0.0.1:" + string(found[1])
 }
 
 func (c ssoNode) write(name, text string) string {
@@ -116,13 +117,17 @@ func TestBrowserSingleSignOn(t *testing.T) {
 	}
 	p.press("dialog .primary")
 	p.shows("dialog", "an issuer needs TLS")
+	p.inspect("issuer-dialog")
 	p.fill(`[name="spec.url"]`, provider.URL)
 	p.press("dialog .primary")
 	p.shows("#issuers-list", "company", `groups="<b>platform team" → ops`, "sub=bob → shop")
+	p.inspect("issuers")
 	p.follow("#logout")
 
 	p.follow(ssoButton)
 	p.arrives("#login-error", "access_denied")
+	p.arrives(ssoButton)
+	p.inspect("login-sso")
 	provider.SetPerson(issuer.Claims{"sub": "eve"}, time.Hour)
 	p.follow(ssoButton)
 	p.arrives("#login-error", "eve", "no access")

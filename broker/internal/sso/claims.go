@@ -64,7 +64,7 @@ func (c claims) find(name string) json.RawMessage {
 	return inner.find("/" + rest)
 }
 
-// textOf returns a string, or a number or a boolean as it is written. For anything else it returns "", which no rule has.
+// textOf returns a string, or a number or a boolean as it is written. Anything else is "", which no rule has.
 func textOf(value json.RawMessage) (text string) {
 	if json.Unmarshal(value, &text) == nil || len(value) == 0 || value[0] == '{' || value[0] == '[' {
 		return text

@@ -356,8 +356,9 @@ func TestLoginsOfThePage(t *testing.T) {
 			handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
 			return w.Body.String()
 		}
-		if got := get(status.LoginPath); !strings.Contains(got, r.provider.URL+"/authorize") || strings.Contains(got, "shop") {
-			t.Errorf("the logins are %s", got)
+		logins := get(status.LoginPath)
+		if !strings.Contains(logins, r.provider.URL+"/authorize") || strings.Contains(logins, "shop") {
+			t.Errorf("the logins are %s", logins)
 		}
 		if got := get("/"); got != "["+r.provider.URL+"]" {
 			t.Errorf("the origins are %s", got)

@@ -80,7 +80,7 @@ func TestJWTIsRenewedThroughARotation(t *testing.T) {
 		r.Check(held.Ack(false))
 		r.Until("the message is accepted", func() bool { return r.Live("jobs").Accepted == 1 })
 		r.wantException(conn.UpdateSecret(r.jwt("eve", lifetime), ""), amqp091.NotAllowed, "no token of the client app")
-		receive(r.rig, closed)
+		r.wantException(receive(r.rig, closed), amqp091.NotAllowed, "")
 	})
 }
 

@@ -17,7 +17,7 @@ WAIT_STEP = 0.01
 
 
 def _remaining(token: str, since: float) -> float:
-    """Returns how long a JWT lasts from a time. Any other token, and one that has ended by then, lasts until a denial."""
+    """Returns how long a JWT lasts from a time. Any other token, or one that has ended, lasts until a denial."""
     try:
         remaining = float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"]) - since
     except (ValueError, LookupError, TypeError):

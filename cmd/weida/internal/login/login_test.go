@@ -38,7 +38,8 @@ func start(t *testing.T) *rig {
 		}
 		return filepath.Join(dir, name)
 	}
-	pair := company.Server(x509.ECDSA, func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.ParseIP(virtual.Host(t))} })
+	host := net.ParseIP(virtual.Host(t))
+	pair := company.Server(x509.ECDSA, func(c *x509.Certificate) { c.IPAddresses = []net.IP{host} })
 	r := &rig{provider: issuer.Start(t)}
 	r.Cluster = inprocess.Start(t, 1, inprocess.Seedless, func(c *broker.Config) {
 		c.HTTPS = broker.HTTPSListener{
@@ -83,7 +84,8 @@ func (r *rig) command() error {
 		return err
 	}
 	defer a.Close()
-	_, err = a.Apply(r.Ctx, adminclient.NewManifest(control.KindQueue, "q", control.QueueSpec{}), adminclient.ChangeOptions{})
+	queue := adminclient.NewManifest(control.KindQueue, "q", control.QueueSpec{})
+	_, err = a.Apply(r.Ctx, queue, adminclient.ChangeOptions{})
 	return err
 }
 

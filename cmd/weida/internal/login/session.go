@@ -1,4 +1,4 @@
-// Package login gets a person's token from an identity provider by the device flow, keeps it in a folder, and renews it.
+// Package login gets a person's token from a provider by the device flow, keeps it in a folder, and renews it.
 package login
 
 import (
