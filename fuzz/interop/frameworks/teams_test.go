@@ -175,18 +175,27 @@ func meetLimits(m *team, a traffic, queue string) {
 	m.flows(s, "after the quota of bytes")
 }
 
+// meetCounts starts an application that has no room for its queue. Celery waits. Spring Boot fails to start, as it does
+// at RabbitMQ's limit of queues, and is started again.
 func meetCounts(m *team, a traffic) {
 	m.occupy()
 	m.quota(control.QuotaSpec{Queues: 1, Exchanges: 1, Bindings: 1})
-	s := m.launch(a)
+	s, waits := m.launch(a), a.name == "celery"
 	m.await("the application reports the quota", func() error {
-		if !strings.Contains(s.read(m.t, "stdout")+s.read(m.t, "stderr"), "quota") {
-			return errors.New("its output does not name one")
+		out := s.read(m.t, "stdout") + s.read(m.t, "stderr")
+		if !strings.Contains(out, "the quota") || (!waits && !strings.Contains(out, "Application run failed")) {
+			return errors.New("its output does not say so")
 		}
 		return nil
 	})
-	time.Sleep(20 * time.Second) // longer than Spring's listener tries to declare a queue
+	time.Sleep(10 * time.Second) // Celery's worker starts, and tries several times
+	if sent := s.count(m.t).sent; len(sent) > 0 {
+		m.t.Fatalf("the messages %v were sent without a queue", sent)
+	}
 	m.quota(control.QuotaSpec{Queues: 20, Bindings: 20})
+	if !waits {
+		s = m.launch(a)
+	}
 	m.flows(s, "after the quota of queues")
 }
 
