@@ -26,8 +26,8 @@ type team struct {
 	name string
 }
 
-// TestTeams lets each client meet every limit and the quota of bytes. A publish either fails with the cause or is stored
-// once, and the client goes on when there is room.
+// TestTeams lets each client meet every limit and the quota of bytes. A publish either fails with the cause or is
+// stored once, and the client goes on when there is room.
 func TestTeams(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

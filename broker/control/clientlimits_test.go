@@ -10,7 +10,8 @@ import (
 func applyLimits(t *testing.T, s *State, role string, limits *ClientLimits) Result {
 	t.Helper()
 	spec := ClientSpec{Fingerprint: "key", Role: role, Limits: limits}
-	c, err := Decode(Command{Mutation: &Mutation{Verb: Apply, Kind: KindClient, Name: "shop", At: 1, Client: &spec}}.Append(nil))
+	m := Mutation{Verb: Apply, Kind: KindClient, Name: "shop", At: 1, Client: &spec}
+	c, err := Decode(Command{Mutation: &m}.Append(nil))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -222,7 +222,7 @@ func Consume(ctx context.Context, urls, queues []string) *Flood {
 	return f
 }
 
-// Visit is one job of the team that behaves. It connects, declares a queue of its own, and publishes to it with a confirm.
+// Visit is one job of the team that behaves. It connects, declares a queue, and publishes to it with a confirm.
 func Visit(ctx context.Context, url string) error {
 	return withChannel(ctx, url, func(ch *amqp091.Channel) error {
 		q, err := ch.QueueDeclare("", false, true, true, false, nil)

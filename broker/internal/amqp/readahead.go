@@ -29,7 +29,7 @@ type readAhead struct {
 	node   *atomic.Int64
 }
 
-// readAhead fills the connection's readAhead until stop is called. Only the goroutine that reads the connection calls it.
+// readAhead fills the connection's readAhead until stop is called. Only the reading goroutine calls it.
 func (c *connection) readAhead() (stop func()) {
 	in, done := &c.input, make(chan struct{})
 	in.ahead.node = &c.server.readAheadBytes

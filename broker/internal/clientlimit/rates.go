@@ -77,8 +77,8 @@ func (a *Account) Publish(ctx context.Context, c Cost) error {
 	return a.publishLocked(ctx, c)
 }
 
-// PublishWithin is Publish that returns a *Refusal instead of waiting longer than patience. It does so at once if it can
-// foresee that.
+// PublishWithin is Publish that returns a *Refusal instead of waiting longer than patience. It does so at once if it
+// can foresee that.
 func (a *Account) PublishWithin(ctx context.Context, c Cost, patience time.Duration) error {
 	if !a.Limited() {
 		return nil

@@ -9,5 +9,6 @@ import (
 
 // ClientUses returns the limits of one client and its use of each node. The name "" asks for all clients with limits.
 func (c *Client) ClientUses(ctx context.Context, client string) (*status.ClientUseList, error) {
-	return call[status.ClientUseList](ctx, c, Request{Path: "/v1/client-limits", Query: set(url.Values{}, "client", client)})
+	return call[status.ClientUseList](ctx, c,
+		Request{Path: "/v1/client-limits", Query: set(url.Values{}, "client", client)})
 }

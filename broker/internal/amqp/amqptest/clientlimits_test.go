@@ -36,13 +36,14 @@ func withLimits(t *testing.T, nodes int, limits control.ClientLimits, test func(
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := &team{rig: start(t, nodes, func(c *broker.Config) { c.API = "127.0.0.1:0" })}
-		r.Until("the cluster has limits", func() bool { return r.Any().Registry().ClusterVersion == control.MaxClusterVersion })
+		r.Until("it is upgraded", func() bool { return r.Any().Registry().ClusterVersion == control.MaxClusterVersion })
 		r.limit(limits)
 		authority, err := r.Configs[0].Identity.Authority()
 		r.Check(err)
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(authority)
-		r.http = &http.Client{Transport: &http.Transport{DialContext: socket.Dial, TLSClientConfig: &tls.Config{RootCAs: roots}}}
+		secure := &tls.Config{RootCAs: roots}
+		r.http = &http.Client{Transport: &http.Transport{DialContext: socket.Dial, TLSClientConfig: secure}}
 		t.Cleanup(r.http.CloseIdleConnections)
 		test(t, r)
 	})
