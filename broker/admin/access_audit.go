@@ -50,14 +50,13 @@ func newAuditLog(log *slog.Logger) *auditLog {
 }
 
 // noteMutation adds what a mutation asks for. It leaves out a connector's spec, which may hold secrets, and the
-// hashes of passwords.
+// hashes of tokens and passwords, in whose place a user may have written the secret.
 func noteMutation(c *httpapi.Call, m control.Mutation) {
 	c.Note("verb", string(m.Verb))
 	c.Note("kind", string(m.Kind))
 	c.Note("name", m.Name)
-	if m.Client != nil && len(m.Client.Passwords) > 0 {
-		m.Client = new(*m.Client)
-		m.Client.Passwords = make([]control.Password, len(m.Client.Passwords))
+	if m.Client != nil {
+		m.Client = new(redactClient(control.Client{Spec: *m.Client}).Spec)
 	}
 	if spec := kinds.Spec(&m); spec != nil && !kinds.Of(m.Kind).SecretSpec {
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(spec))))

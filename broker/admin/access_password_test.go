@@ -31,6 +31,7 @@ func TestBasicLoginWithAPassword(t *testing.T) {
 	if created.status == http.StatusUnauthorized {
 		t.Errorf("the right password gets %+v", created)
 	}
+	basic("ann:CANARY", "PUT", "/v1/clients/shop", `{"spec":{"tokens":[{"name":"slip","hash":"CANARY"}]}}`)
 	if a := r.as("CANARY", "GET", "/version", ""); a.status != http.StatusUnauthorized {
 		t.Errorf("the password as a bearer token gets %d", a.status)
 	}
@@ -42,7 +43,7 @@ func TestBasicLoginWithAPassword(t *testing.T) {
 	log := r.log.take()
 	for part, want := range map[string]bool{
 		`who="client ann (password)"`: true, "no client has this name": true, "no password and no token": true,
-		"CANARY": false, hash[len(hash)-20:]: false,
+		"slip": true, "CANARY": false, hash[len(hash)-20:]: false,
 	} {
 		if strings.Contains(log, part) != want {
 			t.Errorf("whether the log has %q is not %v: %s", part, want, log)
