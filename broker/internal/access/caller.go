@@ -45,6 +45,7 @@ type Denial struct {
 	Expired  bool   // the token has reached its end
 
 	unknown bool // the secret is no token at all, so it may be a password
+	signed  bool // the secret has the form of a signed token, which a password may have too
 }
 
 func (d *Denial) Error() string { return d.Why }

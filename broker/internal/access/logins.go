@@ -81,7 +81,9 @@ func (l *Logins) identify(ctx context.Context, credential Credential) (c Caller,
 		c.Who, refusal = c.Principal()
 	}
 	if refusal != nil {
-		return c, &Denial{Why: "the token is refused; the node's log says why", Secret: Explain(refusal), BadToken: true}
+		return c, &Denial{
+			Why: "the token is refused; the node's log says why", Secret: Explain(refusal), BadToken: true, signed: true,
+		}
 	}
 	return c, nil
 }

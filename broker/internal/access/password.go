@@ -30,10 +30,14 @@ func (l *Logins) Login(ctx context.Context, from, name, secret string) (Caller, 
 	switch {
 	case err == nil:
 		return c, nil
-	case !denied || !denial.unknown || l.table == nil || !l.table.clients.Load().hasPasswords:
+	case !denied || (!denial.unknown && !denial.signed) || l.table == nil || !l.table.clients.Load().hasPasswords:
 		return Caller{}, err
 	}
-	return l.checkPassword(ctx, l.attempt(from, name, secret))
+	c, err = l.checkPassword(ctx, l.attempt(from, name, secret))
+	if denial.signed && errors.As(err, new(*Denial)) {
+		return Caller{}, denial // the log needs the issuer's cause
+	}
+	return c, err
 }
 
 func (l *Logins) attempt(from, name, secret string) passwordcheck.Attempt {

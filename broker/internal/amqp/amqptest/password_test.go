@@ -75,6 +75,18 @@ func TestPasswordOfAClientWithoutAKey(t *testing.T) {
 	})
 }
 
+func TestPasswordInTheFormOfAJWT(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		const secret = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJ4In0.c2lnbmF0dXJl"
+		name := unique("app")
+		r.applyClient(name, control.ClientSpec{Passwords: []control.Password{r.hashed(secret)}})
+		r.wantRefusedLogin(0, name, secret+"x")
+		r.wantRefusedLogin(0, "nobody", secret)
+		r.channel(r.connectTo(r.loginURL(0, name, secret)))
+	})
+}
+
 // The client publishes all the time, so a refused publish would close its channel before the connection.
 func TestExpiryEndsOnlyItsTokenAndUsesNoAttempt(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
