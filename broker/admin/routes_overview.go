@@ -30,7 +30,7 @@ func (s *overviewRoutes) routes() []httpapi.Route {
 			Summary: "the cluster's health and one page of its queues, from a recent sample",
 			Params: []httpapi.Param{
 				{Name: "search", Doc: "return only queues whose name contains this text, in any case"},
-				{Name: "virtualHost", Doc: "return only queues whose name begins with this and a slash; / is for those without one"},
+				{Name: "virtualHost", Doc: "return only queues whose name begins with this and a slash; / means none"},
 				{Name: "sort", Doc: "one of " + rowKeyNames() + "; a leading - reverses the order"},
 				{Name: "offset", Doc: "skip this many queues; beyond the end, the last page is returned"},
 				paramLimit,

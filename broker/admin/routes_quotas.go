@@ -62,6 +62,10 @@ func (s *resourceRoutes) quotaWarnings(c *httpapi.Call, m *control.Mutation) (wa
 			used.Bytes = q.Status.Used.Bytes
 		}
 	}
+	if strings.HasPrefix(m.Quota.Match, "/") && used.Queues+used.Exchanges == 0 {
+		warnings = append(warnings, "spec.match covers nothing so far; the virtual host /shop is shop/*, and the default "+
+			"one is *@/")
+	}
 	for _, l := range status.QuotaLines(&control.Quota{Spec: *m.Quota, Status: control.QuotaStatus{Used: &used}}) {
 		if l.Limit != 0 && l.Used > l.Limit {
 			warnings = append(warnings, fmt.Sprintf("%d %s are in use, and the limit is %d; nothing is deleted, and no "+

@@ -36,3 +36,12 @@ func (g *Grant) principal(t *Table) (Principal, error) {
 	who.Subject, who.End = g.Subject, g.End
 	return who, nil
 }
+
+// Client returns a caller that has the rights of c's Client resource, whatever has become of c's credential. It is for
+// work that the caller has asked for while that credential was valid.
+func (c Caller) Client() Caller {
+	if c.logins == nil || c.logins.table == nil || c.Who.Name == "" {
+		return c
+	}
+	return Caller{Who: c.Who, Keys: c.Keys, logins: c.logins, grant: &Grant{Client: c.Who.Name, Subject: c.Who.Subject}}
+}

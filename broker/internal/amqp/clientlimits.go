@@ -60,6 +60,9 @@ func (pub *publishing) awaitRates(size int) error {
 		return nil
 	}
 	defer pub.conn.hold()()
+	if pub.getsNoAnswers() {
+		defer pub.conn.readAhead(nil)()
+	}
 	return limits.Publish(pub.ctx, cost)
 }
 

@@ -53,7 +53,8 @@ type connection struct {
 	loggedIn     atomic.Pointer[access.Caller] // see caller
 	unwatchLogin func()                        // see watchLogin
 
-	closedByClient bool // used only by serve; the client has sent connection.close
+	leftover       *leftover // used only by serve; nil unless a hold has kept input back until the connection's end
+	closedByClient bool      // used only by serve; the client has sent connection.close
 
 	// turn is held while a frame is handled, and while a channel or the connection ends.
 	turn         slowlock.Mutex
@@ -109,7 +110,12 @@ func (c *connection) serve() {
 		c.server.counters.refused.Add(1)
 	}
 	c.unwatchLogin()
+	channels := c.openChannels()
 	c.finish(err)
+	if errors.Is(err, errLeftover) {
+		c.publishLeftover()
+	}
+	c.awaitHeldPublishes(channels)
 	c.input.ahead.dropAll()
 	c.server.logins.remove(c.pending)
 }
@@ -118,6 +124,7 @@ func (c *connection) serve() {
 func (c *connection) finish(err error) {
 	_, exception := errors.AsType[*frame.Error](err)
 	switch {
+	case errors.Is(err, errLeftover): // it is closing already
 	case exception:
 		c.fail(err)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.id != 0:
@@ -130,6 +137,8 @@ func (c *connection) finish(err error) {
 	c.turn.Unlock()
 	if exception {
 		c.awaitCloseOk()
+	} else if errors.Is(err, errLeftover) {
+		c.hangUp()
 	}
 	c.out.flush()
 	if c.closedByClient {
@@ -155,6 +164,9 @@ func (c *connection) read() error {
 		clock := c.declares.StopClock()
 		done, err := c.handle(f)
 		clock.Resume()
+		if !done && err == nil && c.beginLeftover() {
+			err = errLeftover
+		}
 		c.turn.Unlock()
 		if done || err != nil {
 			return err
@@ -165,6 +177,9 @@ func (c *connection) read() error {
 // handle handles one frame, and reports whether it was the last.
 func (c *connection) handle(f frame.Frame) (done bool, _ error) {
 	switch {
+	case c.ctx.Err() != nil && !c.ended && len(c.input.ahead.pieces) > 0:
+		c.keepFrame(f)
+		return false, nil
 	case c.ctx.Err() != nil:
 		c.end()
 		return c.answerClose(f), nil

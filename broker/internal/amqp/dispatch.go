@@ -38,6 +38,9 @@ func (ch *channel) dispatch(m frame.Method) error {
 // receiveContent handles a header or body frame. It publishes a complete message, or leaves it to the transaction.
 func (ch *channel) receiveContent(f frame.Frame) error {
 	p, err := ch.publishing.receiveContent(f)
+	if err != nil {
+		ch.publishing.keepInterrupted(f, nil)
+	}
 	if p == nil {
 		return err
 	}
@@ -52,6 +55,7 @@ func (ch *channel) receiveContent(f frame.Frame) error {
 		err = ch.publishing.publish(p)
 	}
 	if err != nil {
+		ch.publishing.keepInterrupted(f, p)
 		_ = ch.publishing.awaitPublishes(ch.ctx) // earlier messages get their confirms, unless the channel closes anyway
 	}
 	return err
@@ -81,8 +85,10 @@ func (ch *channel) dispatchSynchronous(m frame.Method) error {
 	case *frame.QueueUnbind:
 		return ch.declaring.queueUnbind(m)
 	case *frame.QueuePurge:
+		ch.conn.quota.expectRoom()
 		return ch.declaring.queuePurge(m)
 	case *frame.QueueDelete:
+		ch.conn.quota.expectRoom()
 		return ch.declaring.queueDelete(m)
 	case *frame.ExchangeDeclare:
 		return ch.declaring.exchangeDeclare(m)

@@ -26,6 +26,7 @@ type holdState struct {
 	mu     sync.Mutex
 	since  time.Time     // guarded by mu; the start of the current hold, or zero
 	total  time.Duration // guarded by mu; the length of all earlier holds
+	ever   bool          // guarded by mu; the connection has had a hold
 	recent bool          // guarded by mu; a hold has begun since the last look
 	quiet  bool          // guarded by mu; the last look found no hold
 	wake   chan struct{} // guarded by mu; nil unless renewDeadlines runs
@@ -45,10 +46,13 @@ type deadline struct {
 // hold says that the node stops reading the connection because of a limit, until release is called. That time counts
 // toward no ack timeout, heartbeat or expiry of a queue. The caller holds turn.
 func (c *connection) hold() (release func()) {
+	if c.ended { // a leftover has no deadlines
+		return func() {}
+	}
 	h := &c.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.since, h.recent = time.Now(), true
+	h.since, h.recent, h.ever = time.Now(), true, true
 	if h.wake == nil {
 		h.wake = make(chan struct{}, 1)
 		go c.renewDeadlines(h.wake)
@@ -73,7 +77,7 @@ func (c *connection) outputBroken() {
 func (h *holdState) everHeld() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.total > 0 || !h.since.IsZero()
+	return h.ever
 }
 
 func (h *holdState) release() {

@@ -23,6 +23,10 @@ const (
 type serverPublishing struct {
 	refusalLog, holdLog logPace
 	readAheadBytes      atomic.Int64 // of all connections
+	lifted              atomic.Bool  // the node stops, so quotas hold no connection; see takeLifted
+
+	leftovers    context.Context // ends when a node that stops gives up the leftovers of its connections
+	endLeftovers context.CancelFunc
 }
 
 // connectionPublishing is a connection's state as a publisher.

@@ -2,7 +2,6 @@ package amqp
 
 import (
 	"cmp"
-	"sync/atomic"
 	"time"
 
 	"weida/broker/internal/access"
@@ -26,9 +25,30 @@ const (
 // connectionQuota is a connection's state as a publisher under quotas.
 type connectionQuota struct {
 	secondLook  quota.SecondLook // guarded by turn
-	wasHeld     atomic.Bool
-	lifted      atomic.Bool // the node stops, and holds the connection no longer
-	liftedBytes int64       // guarded by turn; what it has published beyond its quotas since then
+	liftedBytes int64            // guarded by turn; what it has published beyond its quotas while the node stops
+}
+
+// expectRoom lets the next publish refresh the ledger before a refusal.
+func (q *connectionQuota) expectRoom() { q.secondLook = quota.SecondLook{} }
+
+// waitsForRoom reports whether a full quota holds the channel's publishes. A transaction with deliveries waits too,
+// because its failure would cost each of them an attempt. The caller holds conn.turn.
+func (pub *publishing) waitsForRoom() bool {
+	return !pub.outstanding.hasConfirms() && (!pub.transacted || pub.conn.hasOpenDeliveries())
+}
+
+// admitWhole admits all messages of a transaction to their quotas, or none. A retry of the commit would otherwise repeat
+// those that fit. It reports false if they have to wait for room one by one.
+func (tx *transaction) admitWhole() (admitted bool, _ error) {
+	if !tx.conn.server.o.Quotas.Active() || tx.publishing.waitsForRoom() {
+		return false, nil
+	}
+	for _, p := range tx.publishes {
+		if why := tx.publishing.admitOrRefuse(p); why != nil {
+			return false, mismatch("no message of the transaction is stored: %s", why.Detail)
+		}
+	}
+	return true, nil
 }
 
 // admitToQuotas charges a routed message to its quotas, or marks the copies that they refuse. An error is an exception.
@@ -38,46 +58,57 @@ func (pub *publishing) admitToQuotas(p *publication) error {
 	if !ledger.Active() {
 		return nil
 	}
-	// A failed commit would return the transaction's deliveries, and cost each of them an attempt.
-	waits := !pub.outstanding.hasConfirms() && (!pub.transacted || pub.conn.hasOpenDeliveries())
-	if look := &pub.conn.quota.secondLook; look.Due() && p.checkQuotas(waits) != nil {
-		ledger.Refresh(pub.ctx)
-		look.Taken()
+	if !pub.waitsForRoom() {
+		_ = pub.admitOrRefuse(p) // the message's outcome has the refusals
+		return nil
 	}
-	if waits {
-		if err := pub.awaitQuotas(p); err != nil {
-			return err
-		}
+	pub.takeSecondLook(p, true)
+	if err := pub.awaitQuotas(p); err != nil {
+		return err
 	}
-	for m := range p.quotaMessages(waits) {
-		if waits {
-			p.charges = append(p.charges, ledger.Charge(m))
-		} else if charge, why := ledger.Admit(m); why != nil {
-			p.routed.Refuse(m.UID, why)
-		} else {
-			p.charges = append(p.charges, charge)
-		}
+	for m := range p.quotaMessages(true) {
+		p.charges = append(p.charges, ledger.Charge(m))
 	}
 	return nil
+}
+
+// admitOrRefuse charges each copy of a message or marks it as refused. It returns the first refusal.
+func (pub *publishing) admitOrRefuse(p *publication) (first *wire.Error) {
+	pub.takeSecondLook(p, false)
+	for m := range p.quotaMessages(false) {
+		charge, why := pub.conn.server.o.Quotas.Admit(m)
+		if why != nil {
+			p.routed.Refuse(m.UID, why)
+		}
+		p.charges, first = append(p.charges, charge), cmp.Or(first, why)
+	}
+	return first
+}
+
+// takeSecondLook refreshes the ledger if that would refuse a message, unless the connection has just done so.
+func (pub *publishing) takeSecondLook(p *publication, waits bool) {
+	if look := &pub.conn.quota.secondLook; look.Due() && p.checkQuotas(waits) != nil {
+		pub.conn.server.o.Quotas.Refresh(pub.ctx)
+		look.Taken()
+	}
 }
 
 // awaitQuotas holds the connection until all queues of a message have room. It routes the message again meanwhile,
 // because a full queue may be unbound or deleted.
 func (pub *publishing) awaitQuotas(p *publication) error {
 	c, why := pub.conn, p.checkQuotas(true)
-	if why == nil || c.quota.takeLifted(p) {
+	if why == nil || c.takeLifted(p) {
 		return nil
 	}
-	c.quota.wasHeld.Store(true)
 	defer c.hold()()
 	if !c.input.ahead.full { // otherwise the client has been told, and a write may lose its last messages; see readAhead
 		defer c.announceBlocked(why.Detail)()
 	}
-	defer c.readAhead()()
+	defer c.readAhead(c.abort)() // a client that has gone gives up its place, which a worker may need
 	defer c.server.o.Quotas.Hold()()
 	for began := time.Now(); ; {
 		round := c.server.o.Quotas.NextRound()
-		if p.checkQuotas(true) == nil || c.quota.takeLifted(p) {
+		if p.checkQuotas(true) == nil || c.takeLifted(p) {
 			return nil
 		}
 		if time.Since(began) > blockedAfter && c.server.holdLog.due() {
@@ -94,19 +125,18 @@ func (pub *publishing) awaitQuotas(p *publication) error {
 }
 
 // takeLifted reports whether a message may exceed its quotas because the node stops, and counts it if so.
-func (q *connectionQuota) takeLifted(p *publication) bool {
-	if !q.lifted.Load() || q.liftedBytes >= liftedBytesMax {
+func (c *connection) takeLifted(p *publication) bool {
+	q := &c.quota
+	if !c.server.lifted.Load() || q.liftedBytes >= liftedBytesMax {
 		return false
 	}
 	q.liftedBytes += int64(len(p.body) + len(p.properties))
 	return true
 }
 
-// liftQuotas ends the connection's holds, because the node stops. It waits until the node has read what they have kept
-// back.
-func (c *connection) liftQuotas() {
-	c.quota.lifted.Store(true)
-	for end := time.Now().Add(liftedTimeMax); c.quota.wasHeld.Load() && time.Now().Before(end); {
+// awaitHeldInput waits until a node that stops has read what the connection's holds have kept back.
+func (c *connection) awaitHeldInput() {
+	for end := time.Now().Add(liftedTimeMax); c.holds.everHeld() && time.Now().Before(end); {
 		received, reading := c.input.received.Load(), c.input.reading.Load()
 		if !wait.Sleep(c.ctx, liftedSilence) || (reading && c.input.received.Load() == received) {
 			return

@@ -10,7 +10,7 @@ import (
 	"weida/internal/host/memory"
 )
 
-// A publisher without confirms may exit while a quota holds it. Its system then still has up to some megabytes of its
+// A publisher without confirms may exit while a quota or a rate holds it. Its system then still has up to some megabytes of its
 // messages, and drops them at the node's next write, such as connection.blocked. The node therefore takes a held
 // connection's input into its memory, without handling it.
 
@@ -30,13 +30,17 @@ type readAhead struct {
 }
 
 // readAhead fills the connection's readAhead until stop is called. Only the reading goroutine calls it.
-func (c *connection) readAhead() (stop func()) {
+// ended, unless it is nil, is called if the client has gone.
+func (c *connection) readAhead(ended func()) (stop func()) {
 	in, done := &c.input, make(chan struct{})
 	in.ahead.node = &c.server.readAheadBytes
 	_ = in.conn.SetReadDeadline(time.Time{}) // after an error, the read fails too
 	go func() {
 		defer close(done)
 		in.ahead.fill(in.conn, c.server.o.Memory.Part(memory.ReadAheadDivisor))
+		if in.ahead.err != nil && ended != nil {
+			ended()
+		}
 	}()
 	return func() {
 		_ = in.conn.SetReadDeadline(time.Now())

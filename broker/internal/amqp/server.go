@@ -112,6 +112,7 @@ func Serve(l net.Listener, o Options) *Server {
 	s.closedLines = newClosedLines()
 	s.closeOnce = slowlock.OnceValue(s.close)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.leftovers, s.endLeftovers = context.WithCancel(s.ctx)
 	s.declarer = declare.New(o.Declare)
 	s.watching.Go(func() { s.declarer.RecordLater(s.ctx) })
 	s.watching.Go(s.sweepExclusive)
@@ -207,8 +208,11 @@ func (s *Server) close() error {
 	s.stopping = true
 	s.mu.Unlock()
 	err := s.listener.Close()
+	s.lifted.Store(true)
 	s.stopConnections()
+	late := time.AfterFunc(confirmTimeout, s.endLeftovers)
 	s.serving.Wait()
+	late.Stop()
 	s.deleteReplyQueue()
 	s.cancel()
 	s.watching.Wait()
@@ -226,7 +230,7 @@ func (s *Server) stopConnections() {
 	draining.Add(len(connections))
 	for _, c := range connections {
 		stopping.Go(func() {
-			c.liftQuotas()
+			c.awaitHeldInput()
 			acks, cancel := context.WithTimeout(c.ctx, cmp.Or(s.o.StopWait, StopWaitMax))
 			consumes := c.drainDeliveries(acks)
 			cancel()

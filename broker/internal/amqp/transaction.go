@@ -137,6 +137,10 @@ func (tx *transaction) storePublishes() error {
 			}
 		}
 	}
+	admitted, err := tx.admitWhole()
+	if err != nil {
+		return err
+	}
 	if len(tx.publishes) > 0 {
 		tx.advanceCredit()
 	}
@@ -145,7 +149,10 @@ func (tx *transaction) storePublishes() error {
 			return err
 		}
 		p := tx.takePublish()
-		if err := tx.publishing.admitToQuotas(p); err != nil {
+		if !admitted {
+			err = tx.publishing.admitToQuotas(p)
+		}
+		if err != nil {
 			tx.conn.releaseUnanswered(p.cost())
 			return err
 		}
@@ -174,7 +181,7 @@ func (tx *transaction) rollback() error {
 // discard drops the publishes. The deliveries of the settles are unacknowledged again.
 func (tx *transaction) discard() {
 	for len(tx.publishes) > 0 {
-		tx.takePublish()
+		tx.takePublish().releaseCharges()
 	}
 	var taken unackedList
 	for _, held := range tx.settles {

@@ -47,6 +47,9 @@ func (o *Node) sampleSizes(covered func(uid uint64, name string) bool) (sizes []
 		q.Read(func(s *queue.State) {
 			counts := s.Counts()
 			size.Bytes, size.Cuts = int64(s.StoredBytes()), s.CutsAsItTakes()
+			if size.Cuts && s.Policy().MaxLength != 0 && counts.Present() > 0 {
+				size.Average = int64(counts.Bytes / counts.Present())
+			}
 			size.Consumed = s.Consumers() > 0 || s.Leased()
 			size.Worked = counts.Unsettled > 0 || (size.Consumed && counts.Ready > 0)
 		})

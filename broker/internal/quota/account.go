@@ -69,20 +69,16 @@ func (a *account) fits(m *Message) bool {
 
 // lends reports whether a message for a queue may use the reserve.
 func (a *account) lends(m *Message, r *record) bool {
-	left := a.base + a.reserve() - a.use()
+	left, origin := a.base+a.reserve()-a.use(), m.From.Origin()
+	nearlyEmpty := r.nearlyEmpty(min(emptyMax, a.reserve()/4)) // such as one for replies, or for commands to workers
 	switch {
+	case origin == FromQueue:
+		return left+a.base > 0 || nearlyEmpty
 	case left <= 0 || (m.Bytes > a.limit && !m.Waits):
 		return false
-	case r.size.Consumed && r.size.Bytes+r.lent < min(emptyMax, a.reserve()/4):
-		return true // such as a reply, or a command for workers
-	}
-	switch m.From.Origin() {
-	case FromDelivery:
-	case FromClient:
-		if left <= a.reserve()/2 {
-			return false
-		}
-	default:
+	case nearlyEmpty:
+		return true
+	case origin == FromProducer, origin == FromClient && left <= a.reserve()/2:
 		return false
 	}
 	return slices.ContainsFunc(a.worked, m.From.MayConsume)

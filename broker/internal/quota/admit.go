@@ -18,6 +18,7 @@ const (
 	FromProducer Origin = iota // it is new work, and has no reserve
 	FromClient                 // its client may be a worker; it has half of the reserve
 	FromDelivery               // a delivery has caused it; it has the whole reserve
+	FromQueue                  // it is moved, as a dead letter is; its copies may double the use
 )
 
 // Publisher describes who sends a message. A ledger asks only at the limit, and holds its lock meanwhile.
@@ -103,11 +104,8 @@ func (l *Ledger) chargeLocked(m *Message, r *record) Charge {
 	}
 	switch {
 	case fits:
-		r.ceiling = 0
 	case r.cutsAsItTakes(m):
-		if r.ceiling == 0 {
-			r.ceiling = r.size.Bytes + r.size.Bytes/ceilingDivisor + m.Bytes
-		}
+		r.lent += r.growth(m)
 		return Charge{}
 	default:
 		r.lent += m.Bytes
@@ -119,14 +117,6 @@ func (l *Ledger) chargeLocked(m *Message, r *record) Charge {
 		a.charged += m.Bytes
 	}
 	return Charge{r.accounts, m.Bytes}
-}
-
-// ceilingDivisor gives how far a queue that cuts as it takes may grow at a full quota: by a quarter. It grows if its
-// new messages are larger than the old ones, or if its backlog outlasts its history.
-const ceilingDivisor = 4
-
-func (r *record) cutsAsItTakes(m *Message) bool {
-	return r.size.Cuts && m.Bytes <= 2*r.size.Bytes && (r.ceiling == 0 || r.size.Bytes <= r.ceiling)
 }
 
 func (a *account) refusal(m *Message) *wire.Error {

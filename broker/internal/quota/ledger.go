@@ -52,16 +52,6 @@ type Ledger struct {
 	next     chan struct{}      // guarded by mu; closed at the end of the next round that begins
 }
 
-// record is what a ledger knows of one queue.
-type record struct {
-	name     string
-	accounts []*account // of the quotas that cover it; the list is replaced, and never changed
-	size     Size       // the last that a node has reported
-	reported bool       // size is set
-	lent     int64      // what it has got from a reserve since size was reported
-	ceiling  int64      // see cutsAsItTakes
-}
-
 // NewLedger returns a ledger that knows no quota until it runs.
 func NewLedger(o Options) *Ledger {
 	return &Ledger{o: o, hurry: make(chan struct{}, 1), queues: make(map[uint64]*record), next: make(chan struct{})}

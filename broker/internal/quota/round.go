@@ -28,6 +28,8 @@ type Size struct {
 	Consumed bool   `json:"c,omitzero"` // it has a consumer
 	Worked   bool   `json:"w,omitzero"` // its consumers have messages
 	Cuts     bool   `json:"x,omitzero"` // it deletes old messages for new ones
+	// Average is the size of its messages, if it cuts them by their number.
+	Average int64 `json:"a,omitzero"`
 }
 
 // Report is what one node tells another.
@@ -158,6 +160,9 @@ func (l *Ledger) addUpLocked(sizes map[uint64]Size, others []Report) {
 	}
 	for _, a := range l.accounts {
 		a.updateBase()
+	}
+	for _, r := range l.queues {
+		r.updateCeiling()
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"weida/broker/internal/access"
 	"weida/broker/internal/quota"
-	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/protocol/copies"
 )
@@ -16,16 +15,19 @@ type producerQuota struct {
 	secondLook quota.SecondLook
 }
 
-// quotaApplies reports whether this node has to admit the messages of a producer id to their quotas. Moves and restores
-// always go on. The AMQP listener admits its messages itself, because it can hold a publisher.
+// quotaApplies reports whether this node has to admit the messages of a producer id to their quotas. A restore always goes
+// on. The AMQP listener admits its messages itself, because it can hold a publisher.
 func quotaApplies(id string, restores bool) bool {
-	return !restores && !queue.IsMover(id) && !copies.IsSenderID(id)
+	return !restores && !copies.IsSenderID(id)
 }
 
 // Origin implements quota.Publisher. A stream does not tell whether a delivery has caused its message.
 func (s *session) Origin() quota.Origin {
-	if s.key == s.server.o.Shared { // a source connector
+	switch s.key {
+	case s.server.o.Shared: // a source connector
 		return quota.FromProducer
+	case access.MoverKey:
+		return quota.FromQueue
 	}
 	return quota.FromClient
 }
@@ -42,7 +44,7 @@ func (p *producer) quotaMessage(m *wire.Publish) quota.Message {
 	body := max(m.OriginalLength, m.Length, uint64(len(m.Body)))
 	return quota.Message{
 		UID: uint64(p.queue.ID()), Queue: p.queue.Name(), Bytes: quota.Cost(int64(len(m.Headers)) + int64(body)),
-		From: p.session,
+		From: p.session, Waits: p.session.key == access.MoverKey,
 	}
 }
 

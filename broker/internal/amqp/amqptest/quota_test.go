@@ -73,6 +73,22 @@ func (r rig) wantQuotaRefusal(result client.Result) {
 	}
 }
 
+// connectWithSocket also returns the socket, so that a test can close it as the end of a process does.
+func (r rig) connectWithSocket(url string, heartbeat time.Duration) (*amqp091.Connection, net.Conn) {
+	r.T.Helper()
+	var socket net.Conn
+	conn, err := amqp091.DialConfig(url, amqp091.Config{
+		Heartbeat: heartbeat,
+		Dial: func(network, addr string) (_ net.Conn, err error) {
+			socket, err = virtual.Dial(network, addr)
+			return socket, err
+		},
+	})
+	r.Check(err)
+	r.T.Cleanup(func() { socket.Close() })
+	return conn, socket
+}
+
 func (r rig) onNode(node int) control.QueueSpec {
 	return control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{fmt.Sprint("n", node+1)}}}
 }
@@ -182,12 +198,16 @@ func TestStoppingNodeStoresWhatItsQuotaHeld(t *testing.T) {
 		r.usedBytes(1)
 		conn := r.connectTo(r.addClient(1, "producer", producer))
 		blocked, ch := conn.NotifyBlocked(make(chan amqp091.Blocking, 100)), r.channel(conn)
-		for range 3 {
+		exiting, socket := r.connectWithSocket(r.addClient(1, "exiting", producer), 0)
+		exitingChannel := r.channel(exiting)
+		for range 50 {
 			r.Check(ch.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody}))
+			r.Check(exitingChannel.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody}))
 		}
+		r.Check(socket.Close())
 		receive(r, blocked)
 		r.Stop(1)
-		r.awaitCounts("shop.jobs", uint64(stored+3), 0)
+		r.awaitCounts("shop.jobs", uint64(stored+100), 0)
 	})
 }
 
@@ -198,15 +218,7 @@ func TestQuotaKeepsTheMessagesOfAProducerThatHasExited(t *testing.T) {
 		r.MakeQueue("shop.jobs", control.QueueSpec{})
 		r.limitBytes(quotaBytes)
 		stored := r.fill("shop.jobs")
-		var socket net.Conn
-		conn, err := amqp091.DialConfig(r.addClient(0, "producer", producer), amqp091.Config{
-			Heartbeat: time.Second,
-			Dial: func(network, addr string) (_ net.Conn, err error) {
-				socket, err = virtual.Dial(network, addr)
-				return socket, err
-			},
-		})
-		r.Check(err)
+		conn, socket := r.connectWithSocket(r.addClient(0, "producer", producer), time.Second)
 		ch := r.channel(conn)
 		for range messages {
 			r.Check(ch.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody}))
@@ -306,10 +318,13 @@ func TestFullQuotaLetsMessagesMoveOn(t *testing.T) {
 			p.await(p.begin("", "shop.jobs", amqp091.Publishing{}), false)
 		}
 
-		large := amqp091.Publishing{Body: make([]byte, 4*len(quotaBody))}
-		p.store("", "shop.latest", large)
-		r.usedBytes(0)
-		p.await(p.begin("", "shop.latest", large), false) // it has taken more than it has cut
+		larger := amqp091.Publishing{Body: make([]byte, 2*len(quotaBody))}
+		p.store("", "shop.latest", larger)
+		p.store("", "shop.latest", larger)
+		for range 2 { // it would take much more than it cuts, before and after the next round
+			p.await(p.begin("", "shop.latest", larger), false)
+			r.usedBytes(0)
+		}
 	})
 }
 
@@ -352,5 +367,98 @@ func TestQuotaOfQueuesOverAMQP(t *testing.T) {
 		_, err := r.channel(conn).QueueDelete("jobs", false, false, false)
 		r.Check(err)
 		r.Check(declare("more"))
+	})
+}
+
+// The connection ends while the node holds its messages. It frees its place at once, and they are stored later.
+func TestQuotaOrRateKeepsTheInputOfAnEndedConnection(t *testing.T) {
+	for _, name := range []string{"quota, exit", "quota, revocation", "rate, exit", "rate, revocation"} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Test(t, func(t *testing.T) {
+				const messages = 150 // more than a socket holds
+				r := start(t, 1)
+				r.MakeQueue("shop.jobs", control.QueueSpec{})
+				spec, byQuota := producer, strings.HasPrefix(name, "quota")
+				if byQuota {
+					r.limitBytes(quotaBytes)
+				} else {
+					spec.Limits = &control.ClientLimits{MessagesPerSecond: 20}
+				}
+				conn, socket := r.connectWithSocket(r.addClient(0, "producer", spec), 0)
+				ch := r.channel(conn)
+				for i := range messages {
+					r.Check(ch.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody, MessageId: strconv.Itoa(i)}))
+				}
+				time.Sleep(500 * time.Millisecond)
+				if strings.HasSuffix(name, "exit") {
+					r.Check(socket.Close())
+				} else {
+					spec.Tokens = []control.Token{}
+					r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindClient, Name: "producer", Client: &spec})
+				}
+				r.Until("the connection has ended", func() bool { return r.Nodes[0].Counters().AMQP.Connections == 0 })
+				if byQuota && r.usedBytes(0) > quotaBytes+2*uint64(len(quotaBody)) {
+					t.Fatal("the end of the connection has lifted the quota")
+				}
+				deliveries := r.subscribe(r.channel(r.connect(0)), "shop.jobs")
+				for i := range messages {
+					d := receive(r, deliveries)
+					r.Check(d.Ack(false))
+					if d.MessageId != strconv.Itoa(i) {
+						t.Fatalf("message %s came in the place of %d", d.MessageId, i)
+					}
+				}
+				r.Until("the memory is free", func() bool { return r.Nodes[0].Counters().Memory.Incoming.Used == 0 })
+			})
+		})
+	}
+}
+
+func TestQuotaRefusesATransactionAsAWhole(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.MakeQueue("shop.jobs", control.QueueSpec{})
+		r.limitBytes(quotaBytes)
+		conn := r.connectTo(r.addClient(0, "producer", producer))
+		commit := func(messages int) error {
+			ch := r.channel(conn)
+			r.Check(ch.Tx())
+			for range messages {
+				r.Check(ch.Publish("", "shop.jobs", false, false, amqp091.Publishing{Body: quotaBody}))
+			}
+			return ch.TxCommit()
+		}
+		r.wantException(commit(80), int(frame.PreconditionFailed), `no message of the transaction is stored: The quota "shop"`)
+		r.usedBytes(0)
+		r.Check(commit(60))
+		r.awaitCounts("shop.jobs", 60, 0)
+	})
+}
+
+// Each of the layers gives a dead letter three copies.
+func TestQuotaBoundsTheCopiesOfDeadLetters(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const layers, limit = 5, 200 << 10
+		r := start(t, 1)
+		for layer := layers - 1; layer >= 0; layer-- {
+			var spec control.QueueSpec
+			if layer < layers-1 {
+				spec.Delivery.TTL, spec.Delivery.DeadLetterExchange = control.Duration(time.Millisecond), fmt.Sprint("x", layer+1)
+			}
+			var bindings []control.Binding
+			for i := range 3 {
+				bindings = append(bindings, control.Binding{Queue: fmt.Sprint("shop.", layer, "-", i)})
+				r.MakeQueue(bindings[i].Queue, spec)
+			}
+			r.MakeExchange(fmt.Sprint("x", layer), control.ExchangeFanout, bindings...)
+		}
+		r.limitBytes(limit)
+		r.publisher(r.connect(0)).store("x0", "", amqp091.Publishing{Body: quotaBody})
+		time.Sleep(5 * time.Second)
+		if used := r.usedBytes(0); used > 3*limit {
+			t.Errorf("the quota has %d bytes", used)
+		}
+		r.limitBytes(1 << 30)
+		r.awaitCounts(fmt.Sprint("shop.", layers-1, "-0"), 81, 0)
 	})
 }
