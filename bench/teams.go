@@ -268,9 +268,10 @@ func (t *teamsTrial) checkBytes(name string) {
 	for _, bytes := range t.stored {
 		sum += bytes
 	}
-	// The manual's overshoot. Without consumers, no reserve is in use.
+	// The manual's overshoot. The reserve may be in use from the time when the flooder had consumers.
+	reserves := teamsNodes * t.quota / 10
 	others := (teamsNodes - 1) * min(t.limits.BytesPerSecond/2, t.quota)
-	allowed := t.quota + others + teamsNodes*flood.LargeBytes
+	allowed := t.quota + others + reserves + teamsNodes*flood.LargeBytes
 	t.run.figure(name+": flooder's MiB", float64(sum)/(1<<20))
 	t.run.atMost(fmt.Sprintf("%s: flooder's bytes in %% of its quota of %s", name, mib(int64(t.quota))),
 		100*float64(sum)/float64(t.quota), 100*float64(allowed)/float64(t.quota))

@@ -8,8 +8,9 @@ import (
 	"weida/internal/host/wait"
 )
 
-// pauseMin is the shortest wait. The messages that may pass after it share a write of their queue's log.
-const pauseMin = 10 * time.Millisecond
+// pauseMin is the shortest wait. The messages that may pass after it share a write of their queue's log. With a shorter
+// one, a slowed fan-out costs a round of replication for nearly every copy.
+const pauseMin = 200 * time.Millisecond
 
 // Cost is what publishes count against the rates.
 type Cost struct{ Messages, Bytes int64 }
