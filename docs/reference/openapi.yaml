@@ -4140,7 +4140,7 @@ paths:
           type: string
       - name: virtualHost
         in: query
-        description: return only queues whose name begins with this and a slash; / is for those without one
+        description: return only queues whose name begins with this and a slash; / means none
         schema:
           type: string
       - name: sort

@@ -23,7 +23,7 @@ const (
 	// PendingLoginsMax limits the connections that have not logged in yet.
 	PendingLoginsMax = 1024
 	// LoginFrameMax limits their frames, in bytes.
-	LoginFrameMax = 8 << 10
+	LoginFrameMax = 20 << 10
 	// LoginTimeout limits the time from accepting a connection to connection.open.
 	LoginTimeout = 10 * time.Second
 

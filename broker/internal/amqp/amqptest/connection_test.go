@@ -68,7 +68,7 @@ func TestBadHandshakes(t *testing.T) {
 			return slices.Concat(header, methodFrames(0, &frame.ConnectionStartOk{Mechanism: mechanism, Response: response}))
 		}
 		for _, bad := range []badInput{
-			{slices.Concat(header, []byte("\x01\x00\x00\x00\x01\x00\x00")), frame.FrameError, "limit is 8192"},
+			{slices.Concat(header, []byte("\x01\x00\x00\x00\x01\x00\x00")), frame.FrameError, "limit is 20480"},
 			{slices.Concat(header, methodFrames(1, &frame.ChannelOpen{})), frame.UnexpectedFrame, "connection.start-ok"},
 			{slices.Concat(header, methodFrames(0, &frame.ConnectionOpen{})), frame.CommandInvalid, "connection.start-ok"},
 			{startOk("EXTERNAL", ""), frame.AccessRefused, "use PLAIN"},
