@@ -29,14 +29,18 @@ func (c claims) match(rule control.IssuerRule) bool {
 }
 
 // has reports whether a claim has a value, or is a list with it. Many providers let users enter any address, so that
-// counts only if the provider has verified it.
+// counts only if the provider has verified it. OAuth writes a list of scopes as one text with spaces.
 func (c claims) has(name, value string) bool {
-	if plain := strings.TrimPrefix(name, "/"); plain == "email" || plain == "phone_number" {
+	plain := strings.TrimPrefix(name, "/")
+	if plain == "email" || plain == "phone_number" {
 		if !c.has(plain+"_verified", "true") {
 			return false
 		}
 	}
 	claim := c.find(name)
+	if (plain == "scope" || plain == "scp") && slices.Contains(strings.Split(textOf(claim), " "), value) {
+		return true
+	}
 	var list []json.RawMessage
 	if json.Unmarshal(claim, &list) != nil {
 		list = []json.RawMessage{claim}

@@ -117,11 +117,31 @@ func fetchKeys(ctx context.Context, web *http.Client, address string) ([]jose.JS
 	}
 	var keys []jose.JSONWebKey
 	for _, text := range set.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(text) == nil && key.IsPublic() && key.Valid() && (key.Use == "" || key.Use == "sig") {
-			keys = append(keys, jose.JSONWebKey{Key: key.Key, KeyID: key.KeyID, Algorithm: key.Algorithm})
+		if key, ok := signingKey(text); ok {
+			keys = append(keys, key)
 		}
 	}
 	slices.SortStableFunc(keys, func(a, b jose.JSONWebKey) int { return strings.Compare(a.KeyID, b.KeyID) })
 	return keys, nil
+}
+
+// signingKey returns false unless a JWK is a public key for signatures. It ignores the key's certificates and the
+// padding of its numbers, because providers get those wrong, and neither decides which tokens the key verifies.
+func signingKey(text json.RawMessage) (key jose.JSONWebKey, ok bool) {
+	var members map[string]json.RawMessage
+	if json.Unmarshal(text, &members) != nil {
+		return key, false
+	}
+	for name, value := range members {
+		switch name {
+		case "x5c", "x5t", "x5t#S256", "x5u":
+			delete(members, name)
+		case "n", "e", "x", "y":
+			members[name], _ = json.Marshal(strings.TrimRight(textOf(value), "=")) // a string has an encoding
+		}
+	}
+	text, err := json.Marshal(members)
+	ok = err == nil && key.UnmarshalJSON(text) == nil && key.IsPublic() && key.Valid()
+	forSigning := key.Use == "" || key.Use == "sig"
+	return jose.JSONWebKey{Key: key.Key, KeyID: key.KeyID, Algorithm: key.Algorithm}, ok && forSigning
 }

@@ -17,9 +17,10 @@ const (
 	FetchGap = time.Second
 	// retryInterval replaces RefreshInterval after a failure.
 	retryInterval = 10 * time.Second
-	// fetchWait limits the time for which a login waits for a fetch. waitersMax limits such logins.
+	// fetchWait limits the time for which a login waits for a fetch. waitersMax limits such logins. It is high,
+	// because all programs connect at once when a provider withdraws its old key.
 	fetchWait  = 3 * time.Second
-	waitersMax = 64
+	waitersMax = 4096
 )
 
 // provider keeps the keys of one version of an Issuer current.
@@ -112,7 +113,13 @@ func (p *provider) record(got published, err error) (changed bool) {
 	}
 	changed = !got.equal(p.known)
 	p.known, p.failure = got, ""
-	if changed || failed {
+	switch {
+	case len(got.Keys) == 0:
+		p.failure = "the provider publishes no RSA, ECDSA or Ed25519 key for signatures"
+		if changed || !failed {
+			p.log.Warn("every token of the issuer is refused", "err", p.failure)
+		}
+	case changed || failed:
 		p.log.Info("the issuer's keys were fetched", "keys", len(got.Keys))
 	}
 	return changed

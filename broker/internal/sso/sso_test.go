@@ -175,6 +175,7 @@ func TestRules(t *testing.T) {
 				issuer.Rule("groups", "ops", "group"), issuer.Rule("email", "a@example.com", "address"),
 				issuer.Rule("/email", "b@example.com", "address"), issuer.Rule("/kubernetes.io/namespace", "shop", "pod"),
 				issuer.Rule("https://example.com/admin", "true", "url"), issuer.Rule("/a~1b/c", "null", "escaped"),
+				issuer.Rule("scope", "write", "scope"), issuer.Rule("scp", "write", "scope"),
 			}
 		})
 		for _, c := range []struct {
@@ -191,6 +192,10 @@ func TestRules(t *testing.T) {
 			{issuer.Claims{"kubernetes.io": issuer.Claims{"namespace": "shop"}}, "pod"},
 			{issuer.Claims{"kubernetes.io": "shop", "/kubernetes.io/namespace": "shop"}, ""},
 			{issuer.Claims{"https://example.com/admin": true}, "url"},
+			{issuer.Claims{"scope": "openid write profile"}, "scope"},
+			{issuer.Claims{"scope": []string{"write"}}, "scope"},
+			{issuer.Claims{"scp": "read write"}, "scope"},
+			{issuer.Claims{"scope": "overwrite write.all", "groups": "no ops"}, ""},
 			{issuer.Claims{"a/b": issuer.Claims{"c": "null"}}, "escaped"},
 			{issuer.Claims{"a/b": issuer.Claims{"c": []any{nil}}}, ""},
 		} {
@@ -254,7 +259,7 @@ func TestUnknownKeysCauseFewFetches(t *testing.T) {
 		r := start(t)
 		good, began := r.provider.Token(ann), time.Now()
 		var senders sync.WaitGroup
-		for i := range 2 * waitersMax {
+		for i := range 128 {
 			senders.Go(func() {
 				for j := range 5 {
 					r.refuses(issuer.WithHeader(good, fmt.Sprintf(`{"alg":"ES256","kid":"%d-%d"}`, i, j)), "does not publish")

@@ -1,6 +1,7 @@
 package sso
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -83,13 +84,14 @@ func (s *Issuers) verify(ctx context.Context, v *view, text string) (*token, err
 	if from == nil {
 		return nil, fmt.Errorf("no Issuer has the URL %.200q of the JWT", stated.Issuer)
 	}
-	t.issuer, t.subject, t.end = from.Metadata.Name, stated.Subject, stated.Expiry.Time()
+	t.issuer, t.end = from.Metadata.Name, stated.Expiry.Time()
+	t.subject = cmp.Or(stated.Subject, textOf(t.claims["client_id"])) // some providers give a program no sub
 	t.url, t.audience = stated.Issuer, stated.Audience
 	t.key, err = s.signer(ctx, from, signed.Headers[0], text)
 	switch latest := s.c.Now().Add(clockLeeway); {
 	case err != nil:
 		return nil, fmt.Errorf("the JWT names the issuer %s, but %w", t.issuer, err)
-	case stated.Subject == "" || stated.Expiry == nil:
+	case t.subject == "" || stated.Expiry == nil:
 		return nil, t.refuse("lacks the claim sub or exp")
 	case stated.NotBefore.Time().After(latest) || stated.IssuedAt.Time().After(latest):
 		return nil, t.refuse("is not valid yet; compare the clocks of the provider and the nodes")
@@ -100,17 +102,21 @@ func (s *Issuers) verify(ctx context.Context, v *view, text string) (*token, err
 // signer returns the issuer's key that has signed a token. A token's own keys and URLs never count.
 func (s *Issuers) signer(ctx context.Context, from *trusted, h jose.Header, text string) (jose.JSONWebKey, error) {
 	named := func(key jose.JSONWebKey) bool { return h.KeyID == "" || key.KeyID == h.KeyID }
-	switch {
-	case !wait.Closed(from.tried): // a key may have been withdrawn while the node was down
+	signed := func(key jose.JSONWebKey) bool { return named(key) && signs(ctx, key, from.Spec.URL, text) }
+	starting := !wait.Closed(from.tried)
+	if starting { // a key may have been withdrawn while the node was down
 		from.await(ctx, from.tried)
-	case !slices.ContainsFunc(from.latest().Keys, named):
-		from.refresh(ctx)
 	}
 	keys := from.latest().Keys
-	for _, key := range keys {
-		if named(key) && signs(ctx, key, from.Spec.URL, text) {
-			return key, nil
+	i := slices.IndexFunc(keys, signed)
+	if i < 0 && !starting { // a new key may also have no id, or the id of an old one
+		from.refresh(ctx)
+		if latest := from.latest().Keys; !slices.EqualFunc(keys, latest, sameKey) {
+			keys, i = latest, slices.IndexFunc(latest, signed)
 		}
+	}
+	if i >= 0 {
+		return keys[i], nil
 	}
 	switch failure := from.lastFailure(); {
 	case slices.ContainsFunc(keys, named):
