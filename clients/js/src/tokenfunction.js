@@ -11,17 +11,25 @@ const PAUSE_MS = 1000;
 const WAIT_MS = 10_000;
 
 /**
+ * Returns when a JWT ends. Any other token has no end.
+ * @param {string} token
+ */
+function endMs(token) {
+  try {
+    return (JSON.parse(Buffer.from(token.split(".")[1], "base64url").toString()).exp ?? Infinity) * 1000;
+  } catch {
+    return Infinity;
+  }
+}
+
+/**
  * Returns how long a JWT lasts from a time. Any other token, and one that has ended by then, lasts until a denial.
  * @param {string} token
  * @param {number} from
  */
 function remainingMs(token, from) {
-  try {
-    const remaining = JSON.parse(Buffer.from(token.split(".")[1], "base64url").toString()).exp * 1000 - from;
-    return remaining > 0 ? remaining : Infinity;
-  } catch {
-    return Infinity;
-  }
+  const remaining = endMs(token) - from;
+  return remaining > 0 ? remaining : Infinity;
 }
 
 export class TokenFunction {
@@ -86,6 +94,8 @@ export class TokenFunction {
     if (denied === this.value) this.#usableUntil = this.#callAt = -Infinity;
     // A token may end while its request waits for messages, and the cluster's clock may be a little ahead.
     if (remainingMs(denied ?? "", sentAt) < Date.now() - sentAt + PAUSE_MS) return true;
+    // A file or a cache keeps its last token while the provider is down.
+    if (this.#accepted && endMs(denied ?? "") <= Date.now()) return true;
     this.#deniedAt ??= performance.now();
     return this.#accepted && performance.now() < this.#deniedAt + REPLACEMENT_WAIT_MS;
   }

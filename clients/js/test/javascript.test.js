@@ -176,6 +176,17 @@ test("a failure of a token function is an outage, and its wrong tokens are refus
   await assert.rejects(wrong.publish("billing", "x"), /does not accept the token/);
 });
 
+test("a token that stays expired is an outage", (t) => {
+  const jwt = (exp) => `e30.${Buffer.from(JSON.stringify({ exp })).toString("base64url")}.c2ln`;
+  const [token, clock] = [new TokenFunction(() => ""), t.mock.method(performance, "now")];
+  token.noteAccepted();
+  for (const now of [1, 1000_000]) {
+    clock.mock.mockImplementation(() => now);
+    assert.ok(token.awaitsRenewal(jwt(1000), Date.now()));
+    assert.equal(token.awaitsRenewal(jwt(2 ** 40), Date.now()), now === 1);
+  }
+});
+
 test("a token function is called before a JWT ends, and after a denial", async (t) => {
   const jwt = (exp) => `e30.${Buffer.from(JSON.stringify({ exp })).toString("base64url")}.c2ln`;
   const results = [jwt(1100), null, jwt(1200), "other", null];

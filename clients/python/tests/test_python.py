@@ -336,6 +336,14 @@ class TokenFunctions(unittest.IsolatedAsyncioTestCase):
                 await client.publish("billing", "x")
             source.assert_called_once_with()
 
+    async def test_a_token_that_stays_expired_is_an_outage(self) -> None:
+        token = TokenFunction(mock.Mock(), AsyncRuntime())
+        token.note_accepted()
+        for now in 1, 1000:
+            with mock.patch("weida._token_function.time.monotonic", return_value=now):
+                self.assertTrue(token.awaits_renewal(jwt(1000), time.time()))
+                self.assertEqual(token.awaits_renewal(jwt(2**40), time.time()), now == 1)
+
     async def test_renewal(self) -> None:
         source = mock.Mock(side_effect=[jwt(1100), OSError("down"), jwt(1200), "other", None])
         token = TokenFunction(source, AsyncRuntime())

@@ -16,12 +16,17 @@ WAIT = 10.0
 WAIT_STEP = 0.01
 
 
-def _remaining(token: str, since: float) -> float:
-    """Returns how long a JWT lasts from a time. Any other token, or one that has ended, lasts until a denial."""
+def _end(token: str) -> float:
+    """Returns when a JWT ends. Any other token has no end."""
     try:
-        remaining = float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"]) - since
+        return float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"])
     except (ValueError, LookupError, TypeError):
         return math.inf
+
+
+def _remaining(token: str, since: float) -> float:
+    """Returns how long a JWT lasts from a time. Any other token, or one that has ended, lasts until a denial."""
+    remaining = _end(token) - since
     return remaining if remaining > 0 else math.inf
 
 
@@ -76,6 +81,9 @@ class TokenFunction:
             self._usable_until = self._call_at = -math.inf
         # A token may end while its request waits for messages, and the cluster's clock may be a little ahead.
         if _remaining(denied or "", sent_at) < time.time() - sent_at + PAUSE:
+            return True
+        # A file or a cache keeps its last token while the provider is down.
+        if self._accepted and _end(denied or "") <= time.time():
             return True
         self._denied_at = self._denied_at or time.monotonic()
         return self._accepted and time.monotonic() < self._denied_at + REPLACEMENT_WAIT
