@@ -86,11 +86,11 @@ func (g *Gateway) CheckVersion(ctx context.Context) *wire.Error { return g.o.Che
 // Memory returns the node's memory budget.
 func (g *Gateway) Memory() memory.Budget { return g.o.Memory }
 
-// Limits returns the limits of the callers. The routes apply them.
-func (g *Gateway) Limits() *clientlimit.Table { return g.o.Limits }
+// LimitsOf returns the limits of the callers. The routes apply them. As a method, it would be part of the public API.
+func LimitsOf(g *Gateway) *clientlimit.Table { return g.o.Limits }
 
-// MessageMax returns the node's limit on a body, in bytes.
-func (g *Gateway) MessageMax() int64 { return g.o.MessageMax }
+// MessageMaxOf returns the node's limit on a body, in bytes.
+func MessageMaxOf(g *Gateway) int64 { return g.o.MessageMax }
 
 // OnStop calls f in its own goroutine when the node begins to stop, unless cancel was called before.
 func (g *Gateway) OnStop(f func()) (cancel func() bool) { return context.AfterFunc(g.o.Running, f) }

@@ -25,7 +25,7 @@ func limitReached(no *clientlimit.Refusal) error {
 // asConnection returns serve for a request that counts as a connection.
 func asConnection(serve func(*call) error) func(*call) error {
 	return func(x *call) error {
-		x.limits = x.gateway.Limits().Of(x.Caller.Who.Name)
+		x.limits = gateway.LimitsOf(x.gateway).Of(x.Caller.Who.Name)
 		if no := x.limits.AddConnection(); no != nil {
 			return limitReached(no)
 		}
@@ -68,7 +68,7 @@ func (x *call) publishWithinRates(r *gateway.Request) ([]client.Result, error) {
 func (x *call) costOf(r *gateway.Request, i int) clientlimit.Cost {
 	m := &r.Messages[i]
 	size := int64(len(m.Body))
-	if r.Upload != nil && r.Upload.Length() <= x.gateway.MessageMax() {
+	if r.Upload != nil && r.Upload.Length() <= gateway.MessageMaxOf(x.gateway) {
 		size = r.Upload.Length()
 	}
 	for _, h := range m.Headers {
