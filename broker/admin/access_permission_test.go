@@ -230,7 +230,7 @@ var openRoutes = withKinds(map[string]httpapi.Need{
 // withKinds adds that a viewer may read the resources of each kind that has no permissions of its own.
 func withKinds(routes map[string]httpapi.Need) map[string]httpapi.Need {
 	for _, k := range kinds.All {
-		if k.Kind != control.KindQueue && k.Kind != control.KindExchange {
+		if _, listed := routes["GET /v1/"+k.Plural()]; !listed {
 			routes["GET /v1/"+k.Plural()] = httpapi.ClusterViewer
 			routes["GET /v1/"+k.Plural()+"/{name}"] = httpapi.ClusterViewer
 		}

@@ -51,7 +51,7 @@ func targetFailure(name string, err *wire.Error) *moveFailure {
 func describeTargetError(name string, err *wire.Error) *moveFailure {
 	switch err.Code {
 	case wire.QueueFull:
-		return failure(err.Code, "the queue %q is full; consume its messages or raise its limits", name)
+		return failure(err.Code, "the queue %q is full; consume its messages or raise its limits or its quota", name)
 	case wire.QueueClosing, wire.QueueDeleted:
 		return failure(err.Code, "the queue %q is being deleted; create it again when it is gone", name)
 	case wire.TooLarge:

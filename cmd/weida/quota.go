@@ -17,8 +17,8 @@ func newCreateQuota() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quota NAME --match PATTERN",
 		Short: "create a quota",
-		Long: "Limits the queues and exchanges whose names match, all together. Every matching quota applies. A limit that\n" +
-			"is left out does not apply. To change a quota, apply its manifest.",
+		Long: "Limits the queues and exchanges whose names match, all together. Every matching quota applies.\n" +
+			"A limit that is left out does not apply. To change a quota, apply its manifest.",
 		Example: "  weida create quota shop --match 'shop/*' --queues 500 --bindings 5000 --bytes 200Gi",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -33,6 +33,9 @@ func (c *connection) countConnection() error {
 	return limits.AwaitSetup(c.ctx, clientlimit.Connection)
 }
 
+// freePlace ends the count of countConnection. It may be called again.
+func (c *connection) freePlace() { c.freeing.Do(c.limits.RemoveConnection) }
+
 // awaitTurn waits until the client may make a further declare, bind, purge or deletion.
 func (dec *declaring) awaitTurn() error {
 	if dec.conn.limits.TrySetup(clientlimit.Request) {

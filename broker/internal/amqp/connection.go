@@ -33,6 +33,7 @@ type connection struct {
 	out     writer
 	outlet  outlet // of channel 0
 	closing sync.Once
+	freeing sync.Once                  // see freePlace
 	timer   atomic.Pointer[time.Timer] // sends the next heartbeat, or closes the socket of a closing connection
 
 	// The handshake sets these fields, and they do not change afterwards.
@@ -328,7 +329,7 @@ func (c *connection) end() {
 	c.endDeclaring()
 	c.server.remove(c)
 	c.server.accounts.release(c.account)
-	c.limits.RemoveConnection()
+	c.freePlace()
 }
 
 // stop ends the connection because the node stops. No more frames are handled, the confirms are sent, and the

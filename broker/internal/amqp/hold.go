@@ -72,6 +72,7 @@ func (c *connection) outputBroken() {
 		return
 	}
 	_ = half.CloseWrite() // it fails if the client has gone
+	c.freePlace()
 }
 
 func (h *holdState) everHeld() bool {

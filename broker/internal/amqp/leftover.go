@@ -4,10 +4,12 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/exchange"
+	"weida/broker/internal/quota"
 	"weida/internal/host/wait"
 )
 
@@ -26,6 +28,73 @@ type leftover struct {
 	frame   *frame.Frame
 
 	channels map[uint16]*publishing // those whose client gets no answers
+
+	// The leftovers of one client that begin with a message for the same queue are published in turn.
+	key            orderKey
+	earlier, ended chan struct{} // nil if there is none, and if it has no turn
+}
+
+// leftoverOverhead is about what an ended connection takes in memory beside its input.
+const leftoverOverhead = 16 << 10
+
+// orderKey names a client and the uid of a queue.
+type orderKey struct {
+	client string
+	queue  uint64
+}
+
+// leftoverOrder keeps a client's later connections to this node behind its leftovers. The zero value is ready.
+type leftoverOrder struct {
+	mu     sync.Mutex
+	latest map[orderKey]chan struct{} // guarded by mu; each is closed when its leftover has been sent
+}
+
+// join gives a leftover its turn.
+func (o *leftoverOrder) join(l *leftover, key orderKey) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.latest == nil {
+		o.latest = make(map[orderKey]chan struct{})
+	}
+	l.key, l.earlier, l.ended = key, o.latest[key], make(chan struct{})
+	o.latest[key] = l.ended
+}
+
+// leave ends the turn of a leftover, if it has one.
+func (o *leftoverOrder) leave(l *leftover) {
+	if l.ended == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	close(l.ended)
+	if o.latest[l.key] == l.ended {
+		delete(o.latest, l.key)
+	}
+}
+
+// orderKey returns false for a message that waits for no leftover. A worker's does not, because it may make their room.
+func (p *publication) orderKey() (key orderKey, ok bool) {
+	if p.routed == nil || p.Origin() == quota.FromDelivery {
+		return key, false
+	}
+	for uid := range p.routed.UIDs {
+		return orderKey{p.ch.conn.user, uid}, true
+	}
+	return key, false
+}
+
+// earlierLeftover returns a channel that is closed when a message of an open connection may follow its client's
+// leftovers. It returns nil if the message may go now.
+func (p *publication) earlierLeftover() <-chan struct{} {
+	o := &p.ch.conn.server.order
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.latest) == 0 || p.ch.conn.ended {
+		return nil
+	}
+	key, _ := p.orderKey()
+	return o.latest[key]
 }
 
 // getsNoAnswers reports whether the channel has neither confirms nor transactions.
@@ -66,14 +135,21 @@ func (c *connection) beginLeftover() bool {
 		c.leftover = new(leftover)
 	}
 	c.input.ahead.err = io.EOF
+	c.input.ahead.shrink()
+	if p := c.leftover.message; p != nil {
+		if key, ok := p.orderKey(); ok {
+			c.server.order.join(c.leftover, key)
+		}
+	}
 	c.leftover.channels = make(map[uint16]*publishing)
 	for number, ch := range c.channels {
 		if ch.ended || !ch.publishing.getsNoAnswers() {
 			continue
 		}
+		replyTo := ch.requesting.replyTo // its replies are dropped, as those to any requester that has gone
 		c.leftover.channels[number] = &publishing{
 			channelLink:  &channelLink{conn: c, ctx: c.server.leftovers, outlet: outlet{number: number}},
-			replyAddress: func() (string, error) { return "", errLeftover },
+			replyAddress: func() (string, error) { return replyTo, nil },
 			awaitRoom:    func(*exchange.Message) {},
 			partial:      ch.publishing.partial,
 		}
@@ -94,8 +170,13 @@ func (c *connection) publishLeftover() {
 		}
 	}
 	if p := l.message; p != nil {
-		c.server.readAheadBytes.Add(p.cost()) // so that the leftovers of a node have a bound
-		defer c.server.readAheadBytes.Add(-p.cost())
+		if ahead := &c.input.ahead; ahead.node != nil { // so that the leftovers of a node have a bound
+			ahead.count(p.cost() + leftoverOverhead)
+			defer ahead.count(-p.cost() - leftoverOverhead)
+		}
+		if l.earlier != nil {
+			wait.For(c.server.leftovers, l.earlier)
+		}
 		p.ch = l.channels[p.ch.number()]
 		note(p.ch.publish(p))
 	}
@@ -105,6 +186,7 @@ func (c *connection) publishLeftover() {
 	for f, err := c.in.Next(); err == nil; f, err = c.in.Next() {
 		note(l.handle(f))
 	}
+	c.server.order.leave(l)
 	for _, pub := range l.channels {
 		pub.dropPartial()
 		_ = pub.awaitPublishes(pub.ctx) // a node that stops gives the rest their results

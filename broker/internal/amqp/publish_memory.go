@@ -23,7 +23,9 @@ const (
 type serverPublishing struct {
 	refusalLog, holdLog logPace
 	readAheadBytes      atomic.Int64 // of all connections
-	lifted              atomic.Bool  // the node stops, so quotas hold no connection; see takeLifted
+	readAheadByClient   sync.Map     // the same for each client, as an *atomic.Int64 by its name
+	order               leftoverOrder
+	lifted              atomic.Bool // the node stops, so quotas hold no connection; see takeLifted
 
 	leftovers    context.Context // ends when a node that stops gives up the leftovers of its connections
 	endLeftovers context.CancelFunc

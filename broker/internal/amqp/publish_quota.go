@@ -93,10 +93,15 @@ func (pub *publishing) takeSecondLook(p *publication, waits bool) {
 	}
 }
 
+var errBehindLeftover = &wire.Error{Code: wire.QueueFull, Detail: "Earlier messages of the client wait for a quota"}
+
 // awaitQuotas holds the connection until all queues of a message have room. It routes the message again meanwhile,
 // because a full queue may be unbound or deleted.
 func (pub *publishing) awaitQuotas(p *publication) error {
 	c, why := pub.conn, p.checkQuotas(true)
+	if why == nil && p.earlierLeftover() != nil {
+		why = errBehindLeftover
+	}
 	if why == nil || c.takeLifted(p) {
 		return nil
 	}
@@ -108,7 +113,9 @@ func (pub *publishing) awaitQuotas(p *publication) error {
 	defer c.server.o.Quotas.Hold()()
 	for began := time.Now(); ; {
 		round := c.server.o.Quotas.NextRound()
-		if p.checkQuotas(true) == nil || c.takeLifted(p) {
+		if earlier := p.earlierLeftover(); earlier != nil {
+			round = earlier
+		} else if p.checkQuotas(true) == nil || c.takeLifted(p) {
 			return nil
 		}
 		if time.Since(began) > blockedAfter && c.server.holdLog.due() {

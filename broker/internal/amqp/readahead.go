@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -23,17 +24,36 @@ const (
 
 // readAhead is input that has been read from the socket and not handled. The zero value is empty.
 type readAhead struct {
-	pieces [][]byte // each has counted readAheadPiece bytes
-	err    error    // follows the pieces
-	full   bool     // the last fill has ended for lack of memory, so the client's system may have more
-	node   *atomic.Int64
+	pieces       [][]byte      // each has counted readAheadPiece bytes
+	spared       int64         // what the last piece no longer counts; see shrink
+	err          error         // follows the pieces
+	full         bool          // the last fill has ended for lack of memory, so the client's system may have more
+	node, client *atomic.Int64 // the bytes of all connections, and of those of this one's client
+}
+
+// count adds to the bytes of the node and of the client.
+func (a *readAhead) count(bytes int64) {
+	a.node.Add(bytes)
+	a.client.Add(bytes)
+}
+
+// shrink frees the room for further input.
+func (a *readAhead) shrink() {
+	if last := len(a.pieces) - 1; last >= 0 {
+		a.pieces[last] = slices.Clip(slices.Clone(a.pieces[last]))
+		a.spared = readAheadPiece - int64(len(a.pieces[last]))
+		a.count(-a.spared)
+	}
 }
 
 // readAhead fills the connection's readAhead until stop is called. Only the reading goroutine calls it.
 // ended, unless it is nil, is called if the client has gone.
 func (c *connection) readAhead(ended func()) (stop func()) {
 	in, done := &c.input, make(chan struct{})
-	in.ahead.node = &c.server.readAheadBytes
+	if in.ahead.node == nil {
+		ofClient, _ := c.server.readAheadByClient.LoadOrStore(c.user, new(atomic.Int64))
+		in.ahead.node, in.ahead.client = &c.server.readAheadBytes, ofClient.(*atomic.Int64)
+	}
 	_ = in.conn.SetReadDeadline(time.Time{}) // after an error, the read fails too
 	go func() {
 		defer close(done)
@@ -71,10 +91,10 @@ func (a *readAhead) makeRoom(nodeMax int64) bool {
 	switch n := len(a.pieces); {
 	case n > 0 && len(a.pieces[n-1]) < cap(a.pieces[n-1]):
 		return true
-	case n*readAheadPiece >= ReadAheadMax || a.node.Load() >= nodeMax:
+	case n*readAheadPiece >= ReadAheadMax || a.client.Load() >= nodeMax-a.node.Load(): // a client leaves as much as it takes
 		return false
 	}
-	a.node.Add(readAheadPiece)
+	a.count(readAheadPiece)
 	a.pieces = append(a.pieces, make([]byte, 0, readAheadPiece))
 	return true
 }
@@ -95,7 +115,11 @@ func (a *readAhead) take(p []byte) (int, error) {
 func (a *readAhead) dropFirst() {
 	a.pieces[0] = nil
 	a.pieces = a.pieces[1:]
-	a.node.Add(-readAheadPiece)
+	a.count(-readAheadPiece)
+	if len(a.pieces) == 0 {
+		a.count(a.spared)
+		a.spared = 0
+	}
 }
 
 func (a *readAhead) dropAll() {

@@ -13,7 +13,7 @@ func TestReadAheadKeepsTheInputWithinItsBounds(t *testing.T) {
 	input := make([]byte, ReadAheadMax+3*readAheadPiece+1)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(input)
 	for _, nodeMax := range []int64{2 * readAheadPiece, 2 * ReadAheadMax} {
-		a, from := readAhead{node: new(atomic.Int64)}, iotest.HalfReader(bytes.NewReader(input))
+		a, from := readAhead{node: new(atomic.Int64), client: new(atomic.Int64)}, iotest.HalfReader(bytes.NewReader(input))
 		var got []byte
 		var err error
 		for p := make([]byte, 50_000); err == nil; {

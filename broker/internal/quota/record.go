@@ -1,6 +1,13 @@
 package quota
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
+
+// workedFor is how long a queue counts as worked on after a round has seen that. A worker that polls holds no message
+// between its polls.
+const workedFor = 10 * time.Second
 
 // record is what a ledger knows of one queue.
 type record struct {
@@ -9,6 +16,7 @@ type record struct {
 	size     Size       // the last that a node has reported
 	reported bool       // size is set
 	lent     int64      // what it has grown beyond a limit since size was reported
+	workedAt time.Time  // when its consumers last had messages
 	ceiling  int64      // up to which it may grow while it cuts as it takes
 }
 

@@ -144,16 +144,20 @@ func (l *Ledger) addUpLocked(sizes map[uint64]Size, others []Report) {
 			a.elsewhere += report.Pending[a.uid]
 		}
 	}
+	now := time.Now()
 	for uid, r := range l.queues {
 		size, reported := sizes[uid]
 		discovered := reported && !r.reported && uid <= l.since // its bytes are older than the limit
 		if reported && (size.Term != 0 || !r.reported) {        // a replica may be behind its last leader
 			r.size, r.reported, r.lent = size, true, 0
 		}
+		if r.size.Worked {
+			r.workedAt = now
+		}
 		for _, a := range r.accounts {
 			a.stored += r.size.Bytes
 			a.based = a.based && !discovered
-			if r.size.Worked {
+			if now.Sub(r.workedAt) < workedFor {
 				a.worked = append(a.worked, r.name)
 			}
 		}

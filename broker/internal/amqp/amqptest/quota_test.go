@@ -138,7 +138,8 @@ func TestQuotaAddsUpTheQueuesOfAllNodes(t *testing.T) {
 func TestQuotaThroughFailoverAndWithoutControlGroup(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 3)
-		r.MakeQueue("shop.replicated", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n3"}})
+		ledByThird := control.PlacementSpec{PreferredLeader: "n3"}
+		r.MakeQueue("shop.replicated", control.QueueSpec{Replicas: 3, Placement: ledByThird})
 		r.MakeQueue("shop.alone", r.onNode(0))
 		r.limitBytes(quotaBytes)
 		r.store("shop.replicated", slices.Repeat([][]byte{quotaBody}, 20)...)
@@ -460,5 +461,41 @@ func TestQuotaBoundsTheCopiesOfDeadLetters(t *testing.T) {
 		}
 		r.limitBytes(1 << 30)
 		r.awaitCounts(fmt.Sprint("shop.", layers-1, "-0"), 81, 0)
+	})
+}
+
+// A script runs several times at a full quota, and exits each time. Its last run stays connected.
+func TestQuotaKeepsTheOrderOfAClientsConnections(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const runs, messages = 8, 3
+		r := start(t, 1)
+		r.MakeQueue("shop.full", control.QueueSpec{})
+		r.MakeQueue("shop.jobs", control.QueueSpec{})
+		r.limitBytes(2 * quotaBytes)
+		r.fill("shop.full")
+		r.limitBytes(quotaBytes)
+		spec := control.ClientSpec{Publish: worker.Publish, Limits: &control.ClientLimits{Connections: 1}}
+		url := r.addClient(0, "producer", spec)
+		for run := range runs {
+			conn, socket := r.connectWithSocket(url, 0)
+			ch := r.channel(conn)
+			_, err := ch.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
+			r.Check(err)
+			for i := range messages {
+				m := amqp091.Publishing{MessageId: strconv.Itoa(run*messages + i), ReplyTo: "amq.rabbitmq.reply-to"}
+				r.Check(ch.Publish("", "shop.jobs", false, false, m))
+			}
+			if run < runs-1 {
+				r.Check(socket.Close())
+			}
+			time.Sleep(time.Second)
+		}
+		r.limitBytes(4 * quotaBytes)
+		deliveries := r.subscribe(r.channel(r.connect(0)), "shop.jobs")
+		for i := range runs * messages {
+			if d := receive(r, deliveries); d.MessageId != strconv.Itoa(i) {
+				t.Fatalf("message %s came in the place of %d", d.MessageId, i)
+			}
+		}
 	})
 }
