@@ -92,7 +92,8 @@ func (s *QuotaSpec) validate(refuse func(string, string, ...any) *Error) *Error 
 		return refuse("spec.match", "spec.match %.80q covers only that very name; write %.81q for all names that begin "+
 			"with it", s.Match, s.Match+"*")
 	case strings.HasPrefix(name, routing.ReplyQueuePrefix):
-		return refuse("spec.match", "spec.match %.80q can cover nothing: the nodes' queues for replies have no quota", s.Match)
+		return refuse("spec.match", "spec.match %.80q can cover nothing: the nodes' queues for replies have no quota",
+			s.Match)
 	}
 	switch {
 	case s.Limits() == QuotaAmounts{}:

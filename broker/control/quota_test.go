@@ -31,6 +31,10 @@ func (r quotaRegistry) quota(name string, spec QuotaSpec) Result {
 	return r.mutate(Mutation{Verb: Apply, Kind: KindQuota, Name: name, Quota: &spec})
 }
 
+func (r quotaRegistry) restoreQueue(name string) Result {
+	return r.mutate(Mutation{Verb: Create, Kind: KindQueue, Name: name, Queue: new(QueueSpec), IgnoreQuotas: true})
+}
+
 func (r quotaRegistry) exchange(name string) Result {
 	return r.mutate(Mutation{Verb: Apply, Kind: KindExchange, Name: name, Exchange: new(ExchangeSpec)})
 }
@@ -65,7 +69,7 @@ func TestQuotaCountsQueues(t *testing.T) {
 	r.expect("", r.mutate(Mutation{Verb: Delete, Kind: KindQueue, Name: "shop/a", Drain: new(Duration)}))
 	r.apply("shop/c", QueueSpec{}, "")
 
-	r.expect("", r.mutate(Mutation{Verb: Create, Kind: KindQueue, Name: "shop/d", Queue: new(QueueSpec), IgnoreQuotas: true}))
+	r.expect("", r.restoreQueue("shop/d"))
 	r.expect("", r.quota("shop", QuotaSpec{Match: "shop/*", Queues: 1}))
 	if used := r.s.QuotaCounts(QuotaSpec{Match: "shop/*"}); used.Queues != 3 {
 		t.Errorf("after the quota was lowered, it counts %+v", used)
@@ -103,8 +107,9 @@ func TestQuotaCountsBindingsByTarget(t *testing.T) {
 	r.expect("", r.bind("events", "shop/q", "a"))
 	r.expect("no room for more bindings: 2 of 2", r.bind("shop/events", "shop/q", "a"))
 	r.expect("", r.bind("shop/events", "other", "a"))
-	r.expect("", r.do(Command{Bind: &Bind{Exchange: "events", Bindings: []Binding{{Queue: "shop/q"}}, IgnoreQuotas: true}}))
-	r.expect("", r.do(Command{Bind: &Bind{Exchange: "events", Bindings: []Binding{{Queue: "shop/q"}}, Remove: true}}))
+	third := []Binding{{Queue: "shop/q"}}
+	r.expect("", r.do(Command{Bind: &Bind{Exchange: "events", Bindings: third, IgnoreQuotas: true}}))
+	r.expect("", r.do(Command{Bind: &Bind{Exchange: "events", Bindings: third, Remove: true}}))
 }
 
 func TestInvalidQuotas(t *testing.T) {
@@ -126,7 +131,7 @@ func TestQuotasNeedTheirClusterVersion(t *testing.T) {
 	r := quotaRegistry{newPolicyRegistry(t, feature.Quotas-1)}
 	const refusal = "quotas need cluster version 10"
 	r.expect(refusal, r.quota("q", QuotaSpec{Match: "*", Queues: 1}))
-	r.expect(refusal, r.mutate(Mutation{Verb: Create, Kind: KindQueue, Name: "q", Queue: new(QueueSpec), IgnoreQuotas: true}))
+	r.expect(refusal, r.restoreQueue("q"))
 	r.expect(refusal, r.do(Command{Bind: &Bind{Exchange: "e", Bindings: []Binding{{Queue: "q"}}, IgnoreQuotas: true}}))
 }
 
@@ -134,7 +139,8 @@ func TestQuotasNeedTheirClusterVersion(t *testing.T) {
 func TestQuotaEncoding(t *testing.T) {
 	t.Parallel()
 	m := &Mutation{Verb: Apply, Kind: KindQuota, Name: "q", Quota: &QuotaSpec{"a*", 1, 2, 3, 4}, At: 1}
-	if got := hex.EncodeToString(Command{Mutation: m}.Append(nil)); !strings.HasSuffix(got, "6407"+"02612a"+"01020304"+"00") {
+	got := hex.EncodeToString(Command{Mutation: m}.Append(nil))
+	if !strings.HasSuffix(got, "6407"+"02612a"+"01020304"+"00") {
 		t.Errorf("command %s", got)
 	}
 }

@@ -209,7 +209,8 @@ func (c *console) checkRoles() {
 	c.visit("#/")
 	c.shows("#queues-range", "2 queues")
 	c.assert(`!document.body.innerText.includes("payroll")`)
-	for _, part := range []string{"#tab-defaults", "#tab-exchanges", "#tab-clients", "#nodes", "#latency-chart", "#metrics"} {
+	hidden := []string{"#tab-defaults", "#tab-exchanges", "#tab-clients", "#nodes", "#latency-chart", "#metrics"}
+	for _, part := range hidden {
 		c.assert("!" + visible(part))
 	}
 	c.inspect("overview-client")

@@ -197,7 +197,8 @@ func (c *connection) publishLeftover() {
 	}
 }
 
-// awaitHeldPublishes keeps a node from stopping before it has stored the last messages of a connection that it has held.
+// awaitHeldPublishes keeps a node from stopping before it has stored the last messages of a connection that it has
+// held.
 func (c *connection) awaitHeldPublishes(channels []*channel) {
 	for _, ch := range channels {
 		if c.holds.everHeld() && ch.publishing.getsNoAnswers() {

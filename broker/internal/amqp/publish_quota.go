@@ -11,8 +11,8 @@ import (
 	"weida/internal/host/wait"
 )
 
-// The listener admits messages to their quotas, and the queues' leaders then take them. A publisher that gets answers is
-// refused at a full quota. Any other is held, because a refusal would lose its message.
+// The listener admits messages to their quotas, and the queues' leaders then take them. A publisher that gets answers
+// is refused at a full quota. Any other is held, because a refusal would lose its message.
 
 // What a node that stops reads of a connection that it has held, beyond its quotas. The messages in the sockets'
 // buffers would otherwise be lost.
@@ -37,8 +37,8 @@ func (pub *publishing) waitsForRoom() bool {
 	return !pub.outstanding.hasConfirms() && (!pub.transacted || pub.conn.hasOpenDeliveries())
 }
 
-// admitWhole admits all messages of a transaction to their quotas, or none. A retry of the commit would otherwise repeat
-// those that fit. It reports false if they have to wait for room one by one.
+// admitWhole admits all messages of a transaction to their quotas, or none. A retry of the commit would otherwise
+// repeat those that fit. It reports false if they have to wait for room one by one.
 func (tx *transaction) admitWhole() (admitted bool, _ error) {
 	if !tx.conn.server.o.Quotas.Active() || tx.publishing.waitsForRoom() {
 		return false, nil

@@ -11,9 +11,9 @@ import (
 	"weida/internal/host/memory"
 )
 
-// A publisher without confirms may exit while a quota or a rate holds it. Its system then still has up to some megabytes of its
-// messages, and drops them at the node's next write, such as connection.blocked. The node therefore takes a held
-// connection's input into its memory, without handling it.
+// A publisher without confirms may exit while a quota or a rate holds it. Its system then still has up to some
+// megabytes of its messages, and drops them at the node's next write, such as connection.blocked. The node therefore
+// takes a held connection's input into its memory, without handling it.
 
 const (
 	// ReadAheadMax limits that input of one connection, in bytes.
@@ -91,7 +91,7 @@ func (a *readAhead) makeRoom(nodeMax int64) bool {
 	switch n := len(a.pieces); {
 	case n > 0 && len(a.pieces[n-1]) < cap(a.pieces[n-1]):
 		return true
-	case n*readAheadPiece >= ReadAheadMax || a.client.Load() >= nodeMax-a.node.Load(): // a client leaves as much as it takes
+	case n*readAheadPiece >= ReadAheadMax || a.client.Load() >= nodeMax-a.node.Load(): // it leaves as much to others
 		return false
 	}
 	a.count(readAheadPiece)

@@ -134,7 +134,8 @@ func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 	return opened
 }
 
-// complete calls done. A queue's node may know of its deletion before this node does, so this node then catches up first.
+// complete calls done. A queue's node may know of its deletion before this node does, so this node then catches up
+// first.
 func (m *Message) complete() {
 	for i := range m.results {
 		if c := &m.results[i]; reportsDeletion(c.Code) && !m.unbound(m.queues[i], c) {

@@ -12,7 +12,8 @@ import (
 )
 
 // Identify returns the holder of the key that a request's TLS connection has proved, or else of the token or the
-// name and password in its Authorization header. No other part of a request can carry a secret, because URLs are logged.
+// name and password in its Authorization header. No other part of a request can carry a secret, because URLs are
+// logged.
 func Identify(r *http.Request, logins *access.Logins) (access.Caller, error) {
 	if c, ok := InProcessCaller(r); ok {
 		return c, nil

@@ -1,8 +1,8 @@
 // Package quota enforces the bytes of quotas. The registry enforces their counts.
 //
-// Each node has a Ledger. In rounds, it asks all nodes for the sizes of the queues that they lead, and adds those up for
-// each quota. It keeps one size for each queue, so a queue counts once whichever node leads it, and keeps its last size
-// while no node reports it. No log takes part.
+// Each node has a Ledger. In rounds, it asks all nodes for the sizes of the queues that they lead, and adds those up
+// for each quota. It keeps one size for each queue, so a queue counts once whichever node leads it, and keeps its last
+// size while no node reports it. No log takes part.
 //
 // The node that admits a message charges it to the quotas of its queue. The charge counts until a round has begun after
 // the message was stored. A node thus knows its own messages at once, and those of other nodes after a round.

@@ -116,7 +116,8 @@ func (origin) MayConsume(string) bool { return true }
 // publish stores a message a round trip after a node has admitted it, and reports whether the node has.
 func (c *cluster) publish(node, queue int, bytes int64, from Origin) bool {
 	uid := uint64(queue + 2)
-	charge, why := c.ledgers[node].Admit(Message{UID: uid, Queue: c.state.QueueName(uid), Bytes: bytes, From: origin(from)})
+	m := Message{UID: uid, Queue: c.state.QueueName(uid), Bytes: bytes, From: origin(from)}
+	charge, why := c.ledgers[node].Admit(m)
 	if why == nil {
 		time.AfterFunc(roundTrip, func() {
 			c.change(func() { c.sizes[queue].Bytes += bytes })

@@ -60,7 +60,8 @@ func (s *session) withinRates(m *wire.Publish) bool {
 	return !s.limits.Limited() || s.limits.TryPublish(s.costOf(m))
 }
 
-// awaitRates counts a message after a wait. It returns false if ctx ends first, and the message then counts as not read.
+// awaitRates counts a message after a wait. It returns false if ctx ends first, and the message then counts as not
+// read.
 func (s *session) awaitRates(ctx context.Context, m *wire.Publish) bool {
 	return s.limits.Publish(ctx, s.costOf(m)) == nil
 }

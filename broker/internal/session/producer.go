@@ -185,7 +185,7 @@ func (p *producer) open(ctx context.Context, open wire.OpenProducer) (*wire.Open
 		return nil, refused
 	}
 	p.restores = s.isRestore(&open)
-	p.quota.applies = quotaApplies(open.Producer, p.restores)
+	p.quota.applies, p.quota.want = quotaApplies(open.Producer, p.restores), open.Want
 	p.engine.SetIdentity(s.owner)
 	if s.key != access.MoverKey { // its producer id says that it wrote an origin
 		p.engine.SetClient(s)
@@ -303,6 +303,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		}
 		return
 	}
+	charge = p.keepUntilAnswer(m, charge)
 	if m.Large {
 		p.propose(ctx) // earlier messages must not wait for this body
 		p.publishStreamed(ctx, m, msg, charge)
@@ -427,6 +428,7 @@ func (p *producer) register(ctx context.Context, open wire.OpenProducer, opened 
 
 // leave releases what open took.
 func (p *producer) leave() {
+	p.releaseCharges()
 	p.engine.Close()
 	p.queue.Leave()
 }
@@ -477,6 +479,7 @@ func (p *producer) answer(m engine.Message, f wire.Frame) {
 	defer p.mu.Unlock()
 	p.count--
 	p.bytes -= m.Size
+	p.quota.release(m.Seq, 1)
 	p.out.add(f)
 }
 
@@ -490,6 +493,7 @@ func (p *producer) Evidence(f wire.EvidenceFrame, bytes int64) {
 	defer p.mu.Unlock()
 	p.count -= int(f.Count)
 	p.bytes -= bytes
+	p.quota.release(f.First, f.Count)
 	p.out.evidence(f)
 }
 

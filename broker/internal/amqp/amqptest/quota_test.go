@@ -17,6 +17,8 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/quota"
 	"weida/broker/wire"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
 )
 
@@ -151,7 +153,8 @@ func TestQuotaThroughFailoverAndWithoutControlGroup(t *testing.T) {
 		}
 		r.Stop(1)
 		r.fill("shop.alone", 0)
-		if used := r.usedBytes(0); used != before+r.backlogBytes("shop.alone") || used > quotaBytes || used < quotaBytes*9/10 {
+		used := r.usedBytes(0)
+		if used != before+r.backlogBytes("shop.alone") || used > quotaBytes || used < quotaBytes*9/10 {
 			t.Fatalf("without a majority, the quota has %d bytes", used)
 		}
 	})
@@ -429,7 +432,8 @@ func TestQuotaRefusesATransactionAsAWhole(t *testing.T) {
 			}
 			return ch.TxCommit()
 		}
-		r.wantException(commit(80), int(frame.PreconditionFailed), `no message of the transaction is stored: The quota "shop"`)
+		r.wantException(commit(80), int(frame.PreconditionFailed),
+			`no message of the transaction is stored: The quota "shop"`)
 		r.usedBytes(0)
 		r.Check(commit(60))
 		r.awaitCounts("shop.jobs", 60, 0)
@@ -496,6 +500,27 @@ func TestQuotaKeepsTheOrderOfAClientsConnections(t *testing.T) {
 			if d := receive(r, deliveries); d.MessageId != strconv.Itoa(i) {
 				t.Fatalf("message %s came in the place of %d", d.MessageId, i)
 			}
+		}
+	})
+}
+
+// A round must not miss the messages that the leader has written, and that wait for the followers.
+func TestQuotaCountsUncommittedMessages(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		cluster := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort))
+		cluster.StartAll()
+		r := rig{cluster.Cluster}
+		r.MakeQueue("shop.jobs", control.QueueSpec{Replicas: 3})
+		r.limitBytes(quotaBytes)
+		p := r.Producer(r.Client(), "shop.jobs", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		cluster.Network.Set(relay.Faults{Delay: 150 * time.Millisecond})
+		for range 200 {
+			r.Check(p.Send(r.Ctx, client.Message{Bytes: quotaBody}, func(client.Result) {}))
+			time.Sleep(5 * time.Millisecond)
+		}
+		_ = p.Close(r.Ctx) // it reports the refusals
+		if used := r.usedBytes(0); used > quotaBytes || used < quotaBytes/2 {
+			t.Errorf("the quota has %d bytes", used)
 		}
 	})
 }

@@ -9,7 +9,8 @@ import (
 	"weida/broker/wire"
 )
 
-// Every second session has a quota on its lasting queues. It has room for everything, except in a few rounds of its own.
+// Every second session has a quota on its lasting queues. It has room for everything, except in a few rounds of its
+// own.
 
 const (
 	ballastQueue = "q-ballast" // has more than a full quota allows
@@ -63,7 +64,9 @@ func (s *session) checkQuotaIsFree() {
 	if !s.hasQuota() {
 		return
 	}
-	s.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: ballastQueue, Drain: new(control.Duration)})
+	s.Change(control.Mutation{
+		Verb: control.Delete, Kind: control.KindQueue, Name: ballastQueue, Drain: new(control.Duration),
+	})
 	s.AwaitGone(ballastQueue)
 	s.Change(quotaOf(1))
 	s.runFor(2 * silence)
