@@ -29,6 +29,7 @@ func TestCommandsOfALogin(t *testing.T) {
 	const asAnn = " --context ann"
 	console := fmt.Sprint("https://127.0.0.1:", s.ports[0]+1000)
 	s.until("logged in as client ops", 1, "login --ca c/admin/ca.pem "+console+asAnn)
+	s.run(exit.Usage, "choose an issuer with --issuer: company", "login --issuer other --ca c/admin/ca.pem "+console+asAnn)
 
 	s.run(0, `groups="platform team" → client/ops`, "describe issuer company"+asAnn)
 	s.run(0, "issuer/company unchanged", "apply -f "+s.write("export.yaml", s.stdout("export"+asAnn))+asAnn)
