@@ -486,7 +486,7 @@ func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error)
 	registry := control.NewState()
 	registry.Apply(1, control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
 	create := func(kind control.Kind, name string, spec json.RawMessage, taken *control.TakenDefaults) *control.Error {
-		m := control.Mutation{Verb: control.Create, Kind: kind, Name: name, At: 1}
+		m := control.Mutation{Verb: control.Create, Kind: kind, Name: name, At: 1, IgnoreQuotas: true}
 		if taken != nil {
 			m.Defaults = &control.TakeDefaults{Restored: taken}
 		}
