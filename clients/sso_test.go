@@ -29,7 +29,7 @@ client.work("jobs", handle, ack_timeout=10, stop=stop)
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "weida";
-const [client, stop] = [new Client("shop", { token: () => readFile("jwt", "utf8") }), new AbortController()];
+const [client, stop] = [new Client("shop", { getToken: () => readFile("jwt", "utf8") }), new AbortController()];
 sleep(20_000).then(() => client.publish("jobs", "x"));
 await client.work("jobs", async (job) => {
   await sleep(20_000);

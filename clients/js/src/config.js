@@ -24,8 +24,9 @@ import { isToken } from "./token.js";
  * @param {import("./weida.js").ClientOptions} options
  * @returns {Config}
  */
-export function loadConfig(target, { token, caFile, proxy }) {
-  return { ...loadTarget(target, token, caFile), proxy: proxy === undefined ? undefined : checkedProxy(proxy) };
+export function loadConfig(target, { token, getToken, caFile, proxy }) {
+  const config = loadTarget(target, getToken ?? token, caFile);
+  return { ...config, proxy: proxy === undefined ? undefined : checkedProxy(proxy) };
 }
 
 /**

@@ -2,8 +2,9 @@
 export type Body = Uint8Array | ArrayBuffer | string | number | boolean | null | object;
 
 export interface ClientOptions {
-  /** A token, or a function that returns one. The client calls that again before a JWT ends, and after a denial. */
-  token?: string | (() => string | Promise<string>);
+  token?: string;
+  /** Returns a token, in place of `token`. The client calls it again before a JWT ends, and after a denial. */
+  getToken?: () => string | Promise<string>;
   /** The path of the certificates to trust. The default is the folder's `ca.pem`, or Node's roots. */
   caFile?: string;
   /** The URL of a forward proxy, such as `http://USER:PASSWORD@HOST:PORT`. */

@@ -169,7 +169,8 @@ test("a reader keeps its name in a slow handler, and after its loop until it sto
 test("a failure of a token function is an outage, and its wrong tokens are refused", async () => {
   let calls = 0;
   const token = async () => (calls++ === 0 ? Promise.reject(new Error("down")) : readFileSync("shop/token", "latin1"));
-  const [client, wrong] = [new Client("shop", { token }), new Client("shop", { token: () => String(Math.random()) })];
+  const client = new Client("shop", { getToken: token });
+  const wrong = new Client("shop", { getToken: () => String(Math.random()) });
   await client.publish("billing", "x");
   await client.publish("billing", "x");
   assert.equal(calls, 2);
