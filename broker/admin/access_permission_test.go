@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
