@@ -45,7 +45,7 @@ export function setPassword(client) {
   openDialog({
     title: `Password of ${owner}`,
     content: [
-      el("input", { autocomplete: "username", value: owner, hidden: true }), // for a password manager
+      el("input", { autocomplete: "username", value: owner, hidden: "" }), // for a password manager
       password.element, client.spec.passwords && [former.element, ownWarning(client)],
     ],
     submit: "Set password",
