@@ -18,9 +18,9 @@ export class Client {
    * @param {string | readonly string[]} target
    * @param {api.ClientOptions} options
    */
-  constructor(target, { token, caFile, proxy, logger = console, ...unknown } = {}) {
+  constructor(target, { token, getToken, caFile, proxy, logger = console, ...unknown } = {}) {
     refuseUnknown(unknown);
-    this.#cluster = new Cluster(loadConfig(target, { token, caFile, proxy }));
+    this.#cluster = new Cluster(loadConfig(target, { token, getToken, caFile, proxy }));
     this.#logger = logger;
   }
 
