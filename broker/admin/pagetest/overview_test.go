@@ -36,9 +36,10 @@ func TestBrowserOverview(t *testing.T) {
 	p.shows("footer", "weida v9.9.9")
 	p.matches("#nodes", `^n1 \S+ up .* n2 \S+ up 4 replicas .* n3 \S+ up 2 replicas`)
 	const positive = `(0\.)?\d*[1-9][\d.]*`
-	p.matches(row("orders"), `^orders healthy \d+ \d+ `+positive+` `+positive+` `)
-	p.matches(row("audit"), `^audit healthy \S+ 0 `+positive+` 0 .* 0 1 n2$`)
-	p.matches(row("backlog"), `^backlog healthy 3 0 0 0 .*\d s 0 3 n\d$`)
+	const size = `[\d.]+ (Ki)?B `
+	p.matches(row("orders"), `^orders healthy \d+ \d+ `+size+positive+` `+positive+` `)
+	p.matches(row("audit"), `^audit healthy \S+ 0 `+size+positive+` 0 .* 0 1 n2$`)
+	p.matches(row("backlog"), `^backlog healthy 3 0 0 B 0 0 .*\d s 0 3 n\d$`)
 	p.matches("#totals", `^Queues 4 Messages \S+ In per second `+positive)
 	for _, level := range []string{"stored:written", "stored:flushed", "replicated:flushed"} {
 		p.matches("#latency-chart", level+` p50 [\d.]+ [µm]?s · p99 [\d.]+ [µm]?s`)
