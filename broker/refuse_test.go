@@ -8,9 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"weida/broker"
+	"weida/broker/brokertest"
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -282,6 +285,25 @@ func TestTooManySubscriptions(t *testing.T) {
 		attach("one more").end(wire.TooManySubs)
 		frame[*wire.Opened](attach("7"))
 	})
+}
+
+// A single node that has committed a new queue lets a stream wait until it has opened the queue.
+func TestStreamWaitsForANewQueueOfASingleNode(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	flushed := client.ProducerOptions{Want: wire.Stored(wire.Flushed)}
+	var streams sync.WaitGroup
+	for i := range 20 {
+		streams.Go(func() {
+			name := fmt.Sprint("new", i)
+			if err := b.Node.ApplyQueue(t.Context(), name, control.QueueSpec{}); err != nil {
+				t.Error(err)
+			} else if _, err := b.Producer(t.Context(), name, flushed); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	streams.Wait()
 }
 
 // A missing group directory is damage, not an empty queue. Other queues keep serving, and the queue is unchanged once

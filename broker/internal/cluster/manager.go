@@ -516,8 +516,12 @@ func (m *Manager) Opening(name string) <-chan struct{} {
 	if ok && m.startup.postponed(k.Metadata.UID, false) {
 		return changed
 	}
-	if m.Peers == nil || !ok || k.Metadata.DeletionTimestamp != 0 || m.self.replica(&k) == nil ||
-		m.Replicas.Diverged(&k) != nil {
+	switch {
+	case !ok || k.Metadata.DeletionTimestamp != 0:
+		return nil
+	case m.Peers == nil && k.Status.ObservedGeneration == 0:
+		return changed // a single node opens a new queue after it has committed it
+	case m.Peers == nil || m.self.replica(&k) == nil || m.Replicas.Diverged(&k) != nil:
 		return nil
 	}
 	return changed
