@@ -106,10 +106,12 @@ func (p prometheus) await(t *testing.T, query string) {
 
 var metricName = regexp.MustCompile(`\bweida_\w+`)
 
-// Dead letters that wait, notices and stopped bindings have series only while they exist.
+// Dead letters that wait, notices, stopped bindings, quotas and client limits have series only while they exist.
 const (
 	makeTrouble = `weida create queue stuck --messages 1 --ttl 1ms --dead-letter-queue missing --wait &&
-weida pub stuck hello &&
+weida create quota team --match stuck --queues 100 &&
+weida client add team --publish stuck --connections 100 &&
+weida pub stuck hello --context team/context.yaml &&
 weida client add gone --consume-exchange events --admin stuck &&
 echo '{kind: Exchange, metadata: {name: events}, spec: {type: fanout, bindings: [{queue: stuck, createdBy: [gone]}]}}' |
 weida apply -f - && weida client revoke gone`
