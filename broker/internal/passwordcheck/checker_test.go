@@ -30,6 +30,8 @@ func test(t *testing.T, run func(*rig)) {
 		})
 		run(r)
 		time.Sleep(time.Minute) // the last rest ends
+		r.lanes.mu.Lock()
+		defer r.lanes.mu.Unlock()
 		if len(r.lanes.byKey) > 0 || len(r.outcomes) > outcomesMax {
 			t.Errorf("%d lanes and %d outcomes are left", len(r.lanes.byKey), len(r.outcomes))
 		}
