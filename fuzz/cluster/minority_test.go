@@ -48,6 +48,7 @@ func TestNodesAreMissing(t *testing.T) {
 	p := &producer{r: r, l: l, id: "p", want: three, size: 100, most: 20, below: true}
 	p.run(r.ctx)
 	r.healthy(hang)
+	r.ledAsPlaced("q") // a node that has returned takes its leadership back, which refuses a message in flight
 	r.sendExpecting(c, l, three, hang, client.OK, three)
 	l.check(r.peek(c, l))
 	r.stop(r.nodes...)
