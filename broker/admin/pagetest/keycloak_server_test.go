@@ -29,7 +29,7 @@ type keycloak struct {
 func startKeycloak(t *testing.T) *keycloak {
 	home := os.Getenv("WEIDA_KEYCLOAK")
 	if home == "" {
-		t.Skip(`run eval "$(.ci/install keycloak)"`)
+		t.Skip(`Keycloak is not installed; run eval "$(.ci/install keycloak)"`)
 	}
 	company, dir, port := testca.New(t), t.TempDir(), freePort(t)
 	pair := company.Server(x509.RSA)
