@@ -35,3 +35,12 @@ tests:
         values: 1800x240
     promql_expr_test:
       - {expr: 'ALERTS{alertname="WeidaBackupFailed", alertstate="firing"}', eval_time: 4h, exp_samples: []}
+  - name: the CronJob is suspended after an hour, and resumed four hours later
+    interval: 1m
+    input_series:
+      - series: kube_cronjob_spec_suspend{namespace="mq", cronjob="weida-backup"}
+        values: 0x59 1x239 0x60
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaBackupSuspended", alertstate="firing"}', eval_time: 3h30m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="WeidaBackupSuspended", alertstate="firing"})', eval_time: 4h30m, exp_samples: [{value: 1}]}
+      - {expr: 'ALERTS{alertname="WeidaBackupSuspended"}', eval_time: 5h30m, exp_samples: []}

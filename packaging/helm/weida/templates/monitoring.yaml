@@ -41,7 +41,7 @@ data:
   weida.json: {{ .Files.Get "files/dashboard.json" | toJson }}
 {{- end }}
 
-{{- /* The alert for a backup that fails or hangs. kube-state-metrics has no time of success before the first one. */}}
+{{- /* The alerts for a backup that fails, hangs or never starts. kube-state-metrics has no time of success before the first one. */}}
 {{- define "weida.backupRules" }}
 {{- $cronJob := printf "%s-backup" (include "weida.name" .) }}
 {{- $labels := printf "{namespace=%q, cronjob=%q}" .Release.Namespace $cronJob }}
@@ -57,4 +57,11 @@ rules:
     annotations:
       summary: The last backup of {{ include "weida.job" . }} has failed, or has not ended.
       description: Read the events and the log of the newest job of the CronJob {{ $cronJob }}.
+  - alert: WeidaBackupSuspended
+    expr: max by (namespace, cronjob) (kube_cronjob_spec_suspend{{ $labels }}) == 1
+    for: 3h
+    labels: {severity: warning}
+    annotations:
+      summary: No backup of {{ include "weida.job" . }} is taken, because its CronJob is suspended.
+      description: Set spec.suspend of the CronJob {{ $cronJob }} to false.
 {{- end }}
