@@ -192,9 +192,9 @@ var Codes = []Info{
 		"Look at the node's log for the file and repair the storage, then send it again.", RetryLater,
 	},
 	{
-		NotReady, "not_ready", "The queue is not served here: it is being created, it cannot be opened, or this node lags.",
+		NotReady, "not_ready", "The node cannot serve the request now: it lags or is busy, or the queue is not open yet.",
 		nothingDone,
-		"`weida describe queue NAME` shows the reason; try again when its phase is Ready.", RetryLater,
+		"Try again later; for a queue, `weida describe queue NAME` shows the reason.", RetryLater,
 	},
 	{
 		NoQuorum, "no_quorum", "The queue has no leader that could commit: too few of its replicas reach each other.",
@@ -350,6 +350,6 @@ var Codes = []Info{
 	},
 	{
 		OverQuota, "over_quota", "A quota has no room for another queue, exchange or binding.", "Nothing was changed.",
-		"Delete one that is not used any more, or ask an admin to raise the quota.", RetryFix,
+		"`weida get quotas` shows what is in use.", RetryFix,
 	},
 }
