@@ -197,6 +197,30 @@ func TestStatusSuggestsNoRemovalThatIsRefused(t *testing.T) {
 	})
 }
 
+func TestStartingNodeReportsOnlyStoppedNodesAsAway(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, inprocess.AdminPort)
+		c.Until("it is founded", func() bool { return len(c.Nodes[0].Registry().Nodes) == 3 })
+		for _, want := range []string{"", "n3"} {
+			if want != "" {
+				c.Stop(2)
+			}
+			time.Sleep(5 * time.Second)
+			c.Restart(0)
+			var away string
+			for _, n := range getFrom[status.ClusterStatus](c, 0, "/v1/cluster").Nodes {
+				if !n.Live.Reached {
+					away += n.Metadata.Name
+				}
+			}
+			if away != want {
+				t.Errorf("n1 reports %q as away, want %q", away, want)
+			}
+		}
+	})
+}
+
 func TestHeadersDoNotKeepAQueueFull(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

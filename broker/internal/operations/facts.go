@@ -3,12 +3,14 @@ package operations
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/internal/admin/status"
+	"weida/internal/host/wait"
 	"weida/internal/lists"
 	"weida/raftstore"
 )
@@ -128,6 +130,7 @@ var readFacts = declare(nodeCall[none, *admin.Facts]{
 
 func (o *Node) otherFacts(ctx context.Context, group uint64) []admin.Facts {
 	return askAll(o.others(), func(node *control.Node) (f admin.Facts) {
+		o.awaitFirstLink(ctx, raftstore.NodeID(node.Number()))
 		facts, err := readFacts.forGroup(ctx, o, node.Number(), group, none{})
 		if peers := o.cluster.Peers; err != nil && peers != nil {
 			err = cmp.Or(peers.Links().Outdated(raftstore.NodeID(node.Number())), err)
@@ -143,4 +146,19 @@ func (o *Node) otherFacts(ctx context.Context, group uint64) []admin.Facts {
 		f.Node, f.Name = node.Number(), node.Metadata.Name
 		return f
 	})
+}
+
+const (
+	// linkWait is how long after its start a node expects its links. A peer that is down delays the others by a second.
+	linkWait = 1500 * time.Millisecond
+	linkPoll = 10 * time.Millisecond
+)
+
+// awaitFirstLink keeps a node that has just started from reporting a peer as away before it has tried to reach it.
+func (o *Node) awaitFirstLink(ctx context.Context, node raftstore.NodeID) {
+	for o.cluster.Peers != nil && !o.cluster.Peers.Links().Reachable(node) {
+		if due := o.linksDue.Load(); due != nil && time.Now().After(*due) || !wait.Sleep(ctx, linkPoll) {
+			return
+		}
+	}
 }

@@ -96,6 +96,7 @@ type Node struct {
 	searcher    *search.Searcher
 	activity    activity.Recorder
 	started     time.Time
+	linksDue    atomic.Pointer[time.Time] // set by Start
 }
 
 // Package admin finds the methods beyond admin.Node at run time, so they are checked here.
@@ -111,6 +112,7 @@ func New(c Config) *Node {
 // Start compares the node's clock and speed with those of its peers, and records the load of its queues, until the
 // cluster manager stops.
 func (o *Node) Start() {
+	o.linksDue.Store(new(time.Now().Add(linkWait)))
 	o.cluster.Go(o.watchClocks)
 	o.cluster.Go(o.cluster.AwaitRestore)
 	o.cluster.Go(o.recordActivity)
