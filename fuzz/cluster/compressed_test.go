@@ -4,8 +4,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 )
 
 // compressed returns the forms of a group's compressed bodies on the disks.

@@ -1,6 +1,6 @@
 package cluster
 
-import "weida/internal/testbed/history"
+import "weida/fuzz/internal/history"
 
 // disk is the dump of one stopped node.
 type disk struct {

@@ -17,9 +17,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/load"
 )
 
 // job is the body of a message whose handler takes a known time.

@@ -12,9 +12,9 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/fuzz/internal/load"
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
-	"weida/internal/testbed/load"
 	"weida/internal/testbed/tier"
 )
 

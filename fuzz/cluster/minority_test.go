@@ -10,8 +10,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 	"weida/internal/testbed/tier"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/internal/admin/status"
-	"weida/internal/testbed/history"
 	"weida/internal/testbed/tier"
 )
 

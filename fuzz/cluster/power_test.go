@@ -14,9 +14,9 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
 )

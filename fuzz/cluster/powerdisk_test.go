@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 	"weida/internal/testbed/tier"
 )
 

@@ -13,9 +13,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 	"weida/internal/testbed/tier"
 )
 

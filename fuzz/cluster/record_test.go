@@ -7,8 +7,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 )
 
 // recorder checks the events of one queue and counts the test's progress. A fault excuses

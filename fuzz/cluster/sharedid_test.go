@@ -15,7 +15,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 	"weida/internal/testbed/tier"
 )
 

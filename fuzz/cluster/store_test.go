@@ -17,10 +17,10 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/load"
 	"weida/fuzz/powercut"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/load"
 	"weida/internal/testbed/tier"
 	"weida/segment"
 )

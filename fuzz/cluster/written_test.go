@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/internal/admin/status"
-	"weida/internal/testbed/history"
 	"weida/internal/testbed/tier"
 )
 

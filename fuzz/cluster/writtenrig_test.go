@@ -11,10 +11,10 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
 	"weida/internal/testbed/tier"
 	"weida/segment"
 )

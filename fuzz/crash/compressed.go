@@ -7,10 +7,10 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
 )
 
 // codecs are those of the compressed slots, by their number modulo 20. Each codec has a steady, a moved, a recreated

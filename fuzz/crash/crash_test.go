@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed/history"
 	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
 )

@@ -12,10 +12,10 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
 )
 
 // recover ends every fault, starts every node, and waits until each is ready or has failed to start.

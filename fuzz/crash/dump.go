@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // dumpDisks records and returns the contents of all disks. The nodes must be down since taken. A disk with flipped

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/broker/control"
+	"weida/fuzz/internal/history"
 	"weida/internal/lists"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 )
 
 // node is one node with its disk. Only the goroutine of the process lane uses the fields before mu.

@@ -16,9 +16,9 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/load"
 )
 
 // jobShare sets the rate of the jobs: one for every jobShare messages of --rate.

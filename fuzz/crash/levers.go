@@ -15,10 +15,10 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/load"
 )
 
 const (

@@ -15,10 +15,10 @@ import (
 	"syscall"
 	"time"
 
+	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/mutant"
 	"weida/internal/lists"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 )
 
 func main() {

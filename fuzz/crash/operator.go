@@ -9,10 +9,10 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/fuzz/internal/history"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 )
 
 // operator creates, moves, deletes and recreates queues, and transfers leadership. With more than three nodes it

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 )
 
 // plan says what the operator does with the queues of one name.

@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // result is a run that has ended, with its outcome.

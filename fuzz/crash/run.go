@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
 )
 
 // options configure a run. Their flags are in main.go.

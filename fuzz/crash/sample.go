@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"weida/fuzz/internal/history"
 	"weida/internal/admin/status"
-	"weida/internal/testbed/history"
 )
 
 // sample is the cumulative counts at one time.

@@ -5,7 +5,7 @@
 //
 // It prints how often each rule was checked and violated, which messages are lost, and every violation with the lines
 // that show it. The exit status is 1 if a rule is violated and 2 if a history cannot be read. The rules are in
-// internal/testbed/history/rules.go.
+// fuzz/internal/history/rules.go.
 package main
 
 import (
@@ -16,7 +16,7 @@ import (
 	"os"
 	"time"
 
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 func main() {

@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // A stored history is checked, and a violation is printed with the lines that show it.

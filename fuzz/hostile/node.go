@@ -10,9 +10,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
-	"weida/internal/testbed/load"
 )
 
 // node is the process under attack. The good client uses the cluster's admin key, and attackers a key with the role

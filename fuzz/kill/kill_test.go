@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 	"weida/internal/testbed/testseed"
 	"weida/internal/testbed/tier"
 )

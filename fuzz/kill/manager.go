@@ -9,10 +9,10 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
 )
 
 // manager is the only worker that creates, changes, purges and deletes the queues of its name.

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"weida/fuzz/internal/history"
+	"weida/fuzz/internal/load"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
-	"weida/internal/testbed/load"
 )
 
 // workMax is the timeout after which a run counts as stuck. It is not a performance limit.

@@ -7,6 +7,6 @@
 // A Cluster and its processes belong to one goroutine. Alive, Stdout, Dial and each node's API are
 // safe for concurrent use. A process dies with its parent, so a killed test leaves no node running.
 //
-// Package inprocess runs nodes inside a test instead. The other subpackages serve clusters of either kind: load
-// generates traffic, history records and checks it, and latency and usage measure it.
+// Package inprocess runs nodes inside a test instead. The other subpackages serve clusters of either kind. For
+// example, latency and usage measure them. What only the rigs in fuzz need is in fuzz/internal.
 package testbed

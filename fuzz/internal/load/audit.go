@@ -6,8 +6,8 @@ import (
 	"io"
 
 	"weida/broker/client"
+	"weida/fuzz/internal/history"
 	"weida/internal/admin/status"
-	"weida/internal/testbed/history"
 )
 
 // Peek returns an audit that lists the messages of a queue. It does not record it.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // Slot is a queue name, which successive queues may have. The zero value has no queue. It is safe for concurrent use.

@@ -10,9 +10,9 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/internal/protocol/copies"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 )
 
 const (

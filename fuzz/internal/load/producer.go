@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 )
 
 const (

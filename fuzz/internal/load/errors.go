@@ -10,8 +10,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/internal/protocol/retry"
-	"weida/internal/testbed/history"
 )
 
 // NoteError records a client's error, unless it is nil or the client's own shutdown caused it.

@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // UniqueLength is the shortest body that identifies a message without a producer id.

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 
 	"weida/broker/client"
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // Consume starts a consumer for the queues of a slot. Half of its sessions use the subscription own, and the others one

@@ -7,8 +7,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 	"weida/internal/protocol/compression"
-	"weida/internal/testbed/history"
 	"weida/segment"
 )
 

@@ -3,7 +3,7 @@ package load
 import (
 	"sync"
 
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // withdrawals knows when the consumers of one queue may withdraw deliveries. A consumer does that when it closes in

@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/history"
+	"weida/fuzz/internal/history"
 )
 
 // Attachment is one client.Consumer whose deliveries and settles are recorded. It belongs to one goroutine.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/fuzz/internal/history"
 	"weida/internal/testbed"
-	"weida/internal/testbed/history"
 )
 
 // Options configure a Generator.
