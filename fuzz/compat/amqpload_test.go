@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/admin"
+	amqpledger "weida/fuzz/internal/ledger"
 )
 
 // The names that the AMQP load declares.
@@ -99,18 +99,11 @@ func declareAMQPLoad(ch *amqp091.Channel) error {
 // amqpLedger compares what the listeners confirmed with what they deliver. Each attempt to publish has a number of its
 // own, so no number may be stored twice. Any goroutine may use it.
 type amqpLedger struct {
+	amqpledger.Ledger[struct{}]
 	c *cluster
-
-	mu        sync.Mutex
-	confirmed []uint64
-	delivered map[amqpCopy]bool
 }
 
-// amqpCopy is a message in one of the two queues.
-type amqpCopy struct {
-	queue  string
-	number uint64
-}
+type amqpRecord = amqpledger.Message[struct{}]
 
 // isRejected reports whether the load rejects a message, which then becomes a dead letter.
 func isRejected(number uint64) bool { return number%2 == 0 }
@@ -119,7 +112,8 @@ func isRejected(number uint64) bool { return number%2 == 0 }
 // their queues.
 func (l *load) addAMQP() []string {
 	eventually(l.c.t, "the AMQP queues exist", func() error { return l.c.nodes[0].withChannel(declareAMQPLoad) })
-	l.amqp = &amqpLedger{c: l.c, delivered: map[amqpCopy]bool{}}
+	l.amqp = &amqpLedger{c: l.c}
+	l.amqp.Marks = amqpledger.AllButFirst
 	l.publishOverAMQP()
 	l.consumeOverAMQP(amqpQueue)
 	l.consumeOverAMQP(amqpDeadQueue)
@@ -140,10 +134,10 @@ func (l *load) repeatOnChannel(w *worker, use func(*amqp091.Channel) error) {
 }
 
 func (l *load) publishOverAMQP() {
-	w, number := l.newWorker(amqpQueue, "publisher"), uint64(0)
+	w := l.newWorker(amqpQueue, "publisher")
 	publish := func(ch *amqp091.Channel) error {
 		for ; !l.stopping.Load() && l.ctx.Err() == nil; time.Sleep(l.pause) {
-			number++
+			number := uint64(l.amqp.Add(struct{}{}))
 			if err := publishAMQP(ch, amqpExchange, "order.paid", number); err != nil {
 				return err
 			}
@@ -182,27 +176,26 @@ func (l *load) consumeOverAMQP(queue string) {
 }
 
 func (a *amqpLedger) confirm(number uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.confirmed = append(a.confirmed, number)
+	queues := []string{amqpQueue}
+	if isRejected(number) {
+		queues = append(queues, amqpDeadQueue)
+	}
+	a.Confirm(int(number), queues...)
 }
 
 // deliver records a delivery, and returns the number of its message.
 func (a *amqpLedger) deliver(queue string, d amqp091.Delivery) uint64 {
-	number := checkAMQPMessage(a.c.t, d)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.delivered[amqpCopy{queue, number}] && !d.Redelivered {
-		a.c.t.Errorf("%s delivers message %d again, and does not mark it", queue, number)
+	arrival := amqpledger.Delivery{Redelivered: d.Redelivered}
+	if err := a.Deliver(queue, d.MessageId, arrival, func(*amqpRecord) error { return nil }); err != nil {
+		a.c.t.Errorf("%s: %v", queue, err)
 	}
-	a.delivered[amqpCopy{queue, number}] = true
-	return number
+	return checkAMQPMessage(a.c.t, d)
 }
 
 // awaitComplete waits until each confirmed message was delivered, and each rejected one also as a dead letter. The
 // queues must have stored nothing else but the messages whose confirm was lost, and each of them once.
 func (a *amqpLedger) awaitComplete() {
-	eventually(a.c.t, "the confirmed AMQP messages are delivered", a.undelivered)
+	eventually(a.c.t, "the confirmed AMQP messages are delivered", func() error { return errors.Join(a.Check(true)...) })
 	for _, queue := range []string{amqpQueue, amqpDeadQueue} {
 		a.c.awaitLive(queue, "has stored each message once", func(l admin.Live) bool {
 			return l.Accepted+l.DeadLettered == l.In && l.In == a.count(queue)
@@ -211,25 +204,7 @@ func (a *amqpLedger) awaitComplete() {
 	}
 }
 
-func (a *amqpLedger) undelivered() error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, number := range a.confirmed {
-		if !a.delivered[amqpCopy{amqpQueue, number}] || isRejected(number) && !a.delivered[amqpCopy{amqpDeadQueue, number}] {
-			return fmt.Errorf("message %d is missing", number)
-		}
-	}
-	return nil
-}
-
 // count returns how many different messages a queue has delivered.
-func (a *amqpLedger) count(queue string) (n uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for c := range a.delivered {
-		if c.queue == queue {
-			n++
-		}
-	}
-	return n
+func (a *amqpLedger) count(queue string) uint64 {
+	return uint64(a.Count(func(m *amqpRecord) bool { return len(m.Deliveries[queue]) > 0 }))
 }

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
+	"weida/fuzz/internal/ledger"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 )
@@ -51,13 +52,9 @@ var amqpBindings = []control.Binding{{Queue: amqpFirst, Key: "first.*"}, {Queue:
 
 // amqpLoad is the part of a run that uses the AMQP listeners. Each node has a producer, and a consumer for each queue.
 type amqpLoad struct {
-	*amqpDialer
-	r      *run
+	*application
 	ledger amqpLedger
-	relay  *relayLedger // nil if the program is too old for it
-
-	consumers     sync.WaitGroup
-	stopConsumers context.CancelFunc
+	relay  *ledger.Ledger[relayState] // nil if the program is too old for it
 }
 
 // hasAMQP reports whether a weida program has the listener. An older one refuses a node file that names it.
@@ -72,7 +69,8 @@ func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
 	if err != nil {
 		return nil, err
 	}
-	a = &amqpLoad{amqpDialer: g.r.newAMQPDialer(login), r: g.r, stopConsumers: func() {}}
+	a = &amqpLoad{application: g.r.newApplication(g.r.newAMQPDialer(login))}
+	a.ledger.Marks = ledger.AllButOne
 	spec := control.QueueSpec{Replicas: min(3, g.r.o.nodes), Durability: control.Flushed}
 	for _, name := range amqpQueues {
 		if err := g.makeAMQPQueue(ctx, name, spec); err != nil {
@@ -83,7 +81,7 @@ func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
 		if err := g.createRelay(ctx, spec); err != nil {
 			return nil, err
 		}
-		a.relay = new(relayLedger)
+		a.relay = new(ledger.Ledger[relayState])
 	}
 	if _, err = g.createExchange(ctx, amqpExchange, control.ExchangeTopic); err == nil {
 		_, err = g.bind(ctx, amqpExchange, amqpBindings, true)
@@ -112,19 +110,15 @@ func (g *operator) makeAMQPQueue(ctx context.Context, name string, spec control.
 // start starts the producers and the transfers of leadership, which end with ctx, and the consumers, which go on until
 // stop.
 func (a *amqpLoad) start(ctx context.Context, work *sync.WaitGroup) {
-	var consuming context.Context
-	consuming, a.stopConsumers = context.WithCancel(context.Background())
 	for _, s := range a.r.nodes {
 		rng := a.r.newOperator(6000 + uint64(s.index)).rng
 		work.Go(func() { a.reconnect(ctx, s, func(ch *amqp.Channel) { a.produce(ctx, ch, rng) }) })
 		if a.relay != nil {
-			a.startRelay(ctx, consuming, s, work)
+			a.startRelay(ctx, s, work)
 		}
 		for i, queue := range amqpQueues {
 			rng := a.r.newOperator(6100 + uint64(s.index*len(amqpQueues)+i)).rng
-			a.consumers.Go(func() {
-				a.reconnect(consuming, s, func(ch *amqp.Channel) { a.consume(consuming, ch, s.index, queue, rng) })
-			})
+			a.addWorker(s, func(ch *amqp.Channel) { a.consume(a.working, ch, s.index, queue, rng) })
 		}
 	}
 	work.Go(func() {
@@ -135,46 +129,31 @@ func (a *amqpLoad) start(ctx context.Context, work *sync.WaitGroup) {
 	})
 }
 
-// stop ends the consumers.
-func (a *amqpLoad) stop() {
-	a.stopConsumers()
-	a.consumers.Wait()
-}
-
 // produce publishes until the channel or ctx ends. It never repeats a message, so any duplicate is the cluster's.
 func (a *amqpLoad) produce(ctx context.Context, ch *amqp.Channel, rng *rand.Rand) {
 	if ch.Confirm(false) != nil {
 		return
 	}
 	pace := time.Second * time.Duration(3*amqpShare*a.r.o.nodes) / time.Duration(2*a.r.o.rate)
-	window := make(chan struct{}, amqpWindow)
-	var confirms sync.WaitGroup
-	defer confirms.Wait()
-	for testbed.Sleep(ctx, pace/2+time.Duration(rng.Int64N(int64(pace)+1))) {
-		window <- struct{}{}
-		await, err := a.publish(ctx, ch, &amqpRoutes[rng.IntN(len(amqpRoutes))])
-		if err != nil {
-			return
-		}
-		confirms.Go(func() {
-			await()
-			<-window
-		})
-	}
+	paced(ctx, pace, rng, func() func() bool { return a.publish(ctx, ch, &amqpRoutes[rng.IntN(len(amqpRoutes))]) })
 }
 
-// publish sends a new message. await waits for its answer, records it, and reports whether it is a confirm. The message
-// is not mandatory, so a node that wrongly finds no queue for it confirms a message that is then missing.
-func (a *amqpLoad) publish(ctx context.Context, ch *amqp.Channel, route *amqpRoute) (await func() bool, err error) {
-	id := a.ledger.add(route)
+// publish sends a new message, and returns nil if that fails. await waits for the answer, records it, and reports
+// whether it is a confirm. The message is not mandatory, so a node that wrongly finds no queue for it confirms a
+// message that is then missing.
+func (a *amqpLoad) publish(ctx context.Context, ch *amqp.Channel, route *amqpRoute) (await func() bool) {
+	id := a.ledger.Add(route)
 	answer, err := ch.PublishWithDeferredConfirm(route.exchange, route.key, false, false, amqpMessageOf(id))
+	if err != nil {
+		return nil
+	}
 	return func() bool {
 		confirmed, _ := answer.WaitContext(ctx) // without an answer the outcome is unknown
 		if confirmed {
-			a.ledger.confirm(id)
+			a.ledger.Confirm(id, route.queues...)
 		}
 		return confirmed
-	}, err
+	}
 }
 
 // consume acknowledges each delivery after a random time, until the channel ends.
@@ -189,7 +168,7 @@ func (a *amqpLoad) consume(ctx context.Context, ch *amqp.Channel, node int, queu
 	}
 	for d := range deliveries {
 		if err := a.ledger.deliver(queue, &d, node, a.r.now()); err != nil {
-			a.r.wrong("AMQP: %v", err)
+			a.r.wrong("AMQP: queue %s: %v", queue, err)
 		}
 		time.AfterFunc(time.Duration(rng.Int64N(int64(amqpHoldMax))), func() {
 			_ = d.Ack(false) // if the channel has ended, the message is delivered again
@@ -212,8 +191,8 @@ func (a *amqpLoad) drain(ctx context.Context) error {
 		s, confirmed := a.r.nodes[g.rng.IntN(len(a.r.nodes))], false
 		err := a.withChannel(ctx, s, func(ch *amqp.Channel) {
 			if ch.Confirm(false) == nil {
-				await, err := a.publish(ctx, ch, &amqpRoutes[0])
-				confirmed = err == nil && await()
+				await := a.publish(ctx, ch, &amqpRoutes[0])
+				confirmed = await != nil && await()
 			}
 		})
 		if err == nil && !confirmed {

@@ -12,31 +12,19 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/wire"
+	"weida/fuzz/internal/ledger"
 )
 
 // aftermath is how long a fault may still affect a consumer after its end, or be unnoticed by it.
 const aftermath = 5 * time.Second
 
-// amqpLedger records what the AMQP clients of a run have seen, and checks it. AMQP shows no offsets, attempts or
-// evidence, which package history needs.
+// amqpLedger has the messages of amqpLoad with their routes, and adds the rules that depend on the faults.
 type amqpLedger struct {
+	ledger.Ledger[*amqpRoute]
 	drained bool // the queues were empty at the end
 
-	mu       sync.Mutex
-	messages []*amqpMessage // guarded by mu; by id
-	ends     []amqpEnd      // guarded by mu
-}
-
-type amqpMessage struct {
-	route      *amqpRoute
-	confirmed  bool
-	deliveries map[string][]amqpDelivery // by queue, in the order of their arrival
-}
-
-type amqpDelivery struct {
-	node        int // the consumer's
-	at          time.Duration
-	redelivered bool
+	mu   sync.Mutex
+	ends []amqpEnd // guarded by mu
 }
 
 // amqpEnd is the end of a consumer that the rig has not stopped.
@@ -60,36 +48,25 @@ func amqpMessageOf(id int) amqp.Publishing {
 	return amqp.Publishing{MessageId: strconv.Itoa(id), DeliveryMode: amqp.Persistent, Body: body}
 }
 
-// add records a new message, and returns its id.
-func (l *amqpLedger) add(route *amqpRoute) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.messages = append(l.messages, &amqpMessage{route: route, deliveries: make(map[string][]amqpDelivery)})
-	return len(l.messages) - 1
-}
-
-func (l *amqpLedger) confirm(id int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.messages[id].confirmed = true
+// checkBody returns an error unless a body is that of amqpMessageOf.
+func checkBody(id int, body []byte) error {
+	if !bytes.Equal(body, amqpMessageOf(id).Body) {
+		return fmt.Errorf("message %d has another body, of %d bytes", id, len(body))
+	}
+	return nil
 }
 
 // deliver records a delivery. It returns an error if no such message was sent to the queue.
 func (l *amqpLedger) deliver(queue string, d *amqp.Delivery, node int, at time.Duration) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	id, err := strconv.Atoi(d.MessageId)
-	if err != nil || id < 0 || id >= len(l.messages) || !bytes.Equal(d.Body, amqpMessageOf(id).Body) {
-		return fmt.Errorf("queue %s delivered a message that was never sent: id %q, %d bytes", queue, d.MessageId,
-			len(d.Body))
-	}
-	m := l.messages[id]
-	if !slices.Contains(m.route.queues, queue) || d.Exchange != m.route.exchange || d.RoutingKey != m.route.key {
-		return fmt.Errorf("queue %s delivered message %d with exchange %q and key %q; it was sent to %+v", queue, id,
-			d.Exchange, d.RoutingKey, *m.route)
-	}
-	m.deliveries[queue] = append(m.deliveries[queue], amqpDelivery{node, at, d.Redelivered})
-	return nil
+	arrival := ledger.Delivery{Redelivered: d.Redelivered, Node: node, At: at}
+	return l.Deliver(queue, d.MessageId, arrival, func(m *ledger.Message[*amqpRoute]) error {
+		if route := m.State; !slices.Contains(route.queues, queue) || d.Exchange != route.exchange ||
+			d.RoutingKey != route.key {
+			return fmt.Errorf("message %d has exchange %q and key %q; it was sent to %+v", m.Number, d.Exchange,
+				d.RoutingKey, *route)
+		}
+		return checkBody(m.Number, d.Body)
+	})
 }
 
 func (l *amqpLedger) end(e amqpEnd) {
@@ -103,28 +80,22 @@ type amqpReport struct {
 	sent, confirmed, delivered int
 	repeated                   int // deliveries after the first of a message in a queue
 	committed, dropped         int // of the relay
-	violations                 []string
+	violations                 []error
 }
 
 // check judges the records after the clients have stopped.
 func (l *amqpLedger) check(faults []*bar) (report amqpReport) {
+	report.sent, report.confirmed = l.Totals()
+	report.violations = l.Check(l.drained)
 	violate := func(format string, args ...any) {
-		report.violations = append(report.violations, fmt.Sprintf(format, args...))
+		report.violations = append(report.violations, fmt.Errorf(format, args...))
 	}
-	report.sent = len(l.messages)
-	for id, m := range l.messages {
-		if m.confirmed {
-			report.confirmed++
-		}
-		for _, queue := range m.route.queues {
-			list := m.deliveries[queue]
+	for m := range l.All() {
+		for queue, list := range m.Deliveries {
 			report.delivered += len(list)
-			report.repeated += max(len(list)-1, 0)
-			if m.confirmed && l.drained && len(list) == 0 {
-				violate("confirmed message %d is missing from queue %s", id, queue)
-			}
+			report.repeated += len(list) - 1
 			if err := checkRepeats(list, faults); err != nil {
-				violate("message %d of queue %s: %v", id, queue, err)
+				violate("message %d of queue %s: %w", m.Number, queue, err)
 			}
 		}
 	}
@@ -137,23 +108,13 @@ func (l *amqpLedger) check(faults []*bar) (report amqpReport) {
 }
 
 // checkRepeats checks the deliveries of one message in one queue. Only a fault that disturbs a consumer may cause
-// another delivery, and all but one must be marked as redelivered.
-func checkRepeats(list []amqpDelivery, faults []*bar) error {
-	unmarked := 0
-	for i, d := range list {
-		if !d.redelivered {
-			unmarked++
-		}
-		if i == 0 {
-			continue
-		}
-		if before := list[i-1]; !disturbed(faults, before.node, before.at, d.at) {
+// another delivery.
+func checkRepeats(list []ledger.Delivery, faults []*bar) error {
+	for i, d := range list[1:] {
+		if before := list[i]; !disturbed(faults, before.Node, before.At, d.At) {
 			return fmt.Errorf("it was delivered on n%d at %.1fs, which no fault has disturbed, and again on n%d at %.1fs",
-				before.node+1, before.at.Seconds(), d.node+1, d.at.Seconds())
+				before.Node+1, before.At.Seconds(), d.Node+1, d.At.Seconds())
 		}
-	}
-	if unmarked > 1 {
-		return fmt.Errorf("%d of its %d deliveries are not marked as redelivered", unmarked, len(list))
 	}
 	return nil
 }

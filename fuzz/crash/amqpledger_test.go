@@ -4,12 +4,21 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"weida/fuzz/internal/ledger"
 )
 
 func TestAMQPLedgerFindsViolations(t *testing.T) {
 	const s = time.Second
 	during := func(k kind, node int) []*bar {
 		return []*bar{{fault: fault{Kind: k, Nodes: []int{node}}, began: 10 * s, ended: 12 * s}}
+	}
+	type amqpDelivery struct {
+		node        int
+		at          time.Duration
+		redelivered bool
 	}
 	once, twice := []amqpDelivery{{0, 9 * s, false}}, []amqpDelivery{{0, 9 * s, false}, {2, 11 * s, true}}
 	for name, c := range map[string]struct {
@@ -34,12 +43,37 @@ func TestAMQPLedgerFindsViolations(t *testing.T) {
 		},
 	} {
 		l := amqpLedger{drained: true, ends: c.ends}
-		id := l.add(&amqpRoute{queues: []string{amqpFirst}})
-		l.confirm(id)
-		l.messages[id].deliveries[amqpFirst] = c.deliveries
-		got := l.check(c.faults).violations
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
+		l.Marks = ledger.AllButOne
+		id := l.Add(&amqpRoute{queues: []string{amqpFirst}})
+		l.Confirm(id, amqpFirst)
+		var got []error
+		for _, d := range c.deliveries {
+			m := amqpMessageOf(id)
+			err := l.deliver(amqpFirst, &amqp.Delivery{MessageId: m.MessageId, Body: m.Body, Redelivered: d.redelivered},
+				d.node, d.at)
+			if err != nil {
+				got = append(got, err)
+			}
+		}
+		got = append(got, l.check(c.faults).violations...)
+		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].Error(), c.want)) {
 			t.Errorf("%s: found %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAMQPLedgerRefusesAnotherBodyOrRoute(t *testing.T) {
+	var l amqpLedger
+	m := amqpMessageOf(l.Add(&amqpRoute{queues: []string{amqpFirst}}))
+	for queue, deliveries := range map[string][]amqp.Delivery{
+		amqpFirst:  {{Body: m.Body[1:]}, {Body: m.Body, Exchange: "other"}, {Body: m.Body, RoutingKey: "other"}},
+		amqpSecond: {{Body: m.Body}},
+	} {
+		for i, d := range deliveries {
+			d.MessageId = m.MessageId
+			if l.deliver(queue, &d, 0, 0) == nil {
+				t.Errorf("delivery %d from queue %s was accepted", i, queue)
+			}
 		}
 	}
 }

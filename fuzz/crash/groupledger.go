@@ -2,63 +2,56 @@ package main
 
 import (
 	"fmt"
-	"strconv"
 	"sync"
 
-	"weida/internal/lists"
+	"weida/fuzz/internal/ledger"
 )
 
-// groupLedger judges what the handlers of groupLoad see. A message can end only after a handler has finished it, so
-// the rules hold however late a delivery arrives. They concern only confirmed messages: another may be stored late.
-type groupLedger struct {
-	mu     sync.Mutex
-	groups map[groupID][]groupMessage // guarded by mu; by number
+// group is one message group of groupLoad, and judges what its handlers see. A message can end only after a handler
+// has finished it, so the rules hold however late a delivery arrives. They concern only confirmed messages: another may
+// be stored late.
+type group struct {
+	groupID
+	ledger ledger.Ledger[groupState]
+	burst  sync.Mutex // no handler of the group finishes while its publisher holds the lock
 }
 
 type groupID struct{ queue, name string }
 
-type groupMessage struct{ confirmed, seen, finished bool }
+// groupState says whether a handler has finished a message. It does that before it sends its ack.
+type groupState struct{ finished bool }
 
-// add returns the number of a new message.
-func (l *groupLedger) add(id groupID) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.groups == nil {
-		l.groups = make(map[groupID][]groupMessage)
-	}
-	l.groups[id] = append(l.groups[id], groupMessage{})
-	return len(l.groups[id]) - 1
-}
+type groupMessage = ledger.Message[groupState]
+
+func unfinished(m *groupMessage) bool { return m.Confirmed && !m.State.finished }
 
 // confirm returns the rule that is broken, if a handler has started before the confirm arrived.
-func (l *groupLedger) confirm(id groupID, number int) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.groups[id][number].confirmed = true
-	return l.checkCapLocked(id, number)
+func (g *group) confirm(number int) error {
+	g.ledger.Confirm(number)
+	return g.checkCap(number)
 }
 
 // see is called when a handler starts. It returns the message's number, or -1, and the rule that is broken.
-func (l *groupLedger) see(id groupID, body string) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	list := l.groups[id]
-	number, err := strconv.Atoi(body)
-	if err != nil || number < 0 || number >= len(list) {
-		return -1, fmt.Errorf("nobody has sent the message %.20q", body)
+func (g *group) see(body string) (int, error) {
+	number := -1
+	err := g.ledger.Deliver(g.queue, body, ledger.Delivery{}, func(m *groupMessage) error {
+		number = m.Number
+		return nil
+	})
+	if err != nil {
+		return number, err
 	}
-	list[number].seen = true
-	for i, m := range list[:number] {
-		if groupQueues[id.queue] == 1 && m.confirmed && !m.finished {
-			return number, fmt.Errorf("order: message %d is delivered before message %d is finished", number, i)
+	for m := range g.ledger.All() {
+		if groupQueues[g.queue] == 1 && m.Number < number && unfinished(m) {
+			return number, fmt.Errorf("order: message %d is delivered before message %d is finished", number, m.Number)
 		}
 	}
-	return number, l.checkCapLocked(id, number)
+	return number, g.checkCap(number)
 }
 
-func (l *groupLedger) checkCapLocked(id groupID, number int) error {
-	concurrency := groupQueues[id.queue]
-	open := lists.Count(l.groups[id], func(m groupMessage) bool { return m.confirmed && m.seen && !m.finished })
+func (g *group) checkCap(number int) error {
+	concurrency := groupQueues[g.queue]
+	open := g.ledger.Count(func(m *groupMessage) bool { return unfinished(m) && m.Delivered() > 0 })
 	if open > concurrency {
 		return fmt.Errorf("cap: with message %d, %d are begun and not finished; %d are allowed", number, open, concurrency)
 	}
@@ -66,27 +59,8 @@ func (l *groupLedger) checkCapLocked(id groupID, number int) error {
 }
 
 // finish is called before a handler sends its ack.
-func (l *groupLedger) finish(id groupID, number int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if number >= 0 {
-		l.groups[id][number].finished = true
-	}
-}
-
-// count returns how many messages are confirmed, and how many of those are not finished.
-func (l *groupLedger) count() (confirmed, unfinished int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, list := range l.groups {
-		for _, m := range list {
-			if m.confirmed {
-				confirmed++
-			}
-			if m.confirmed && !m.finished {
-				unfinished++
-			}
-		}
-	}
-	return confirmed, unfinished
+func (g *group) finish(number int) {
+	g.burst.Lock()
+	defer g.burst.Unlock()
+	g.ledger.Update(number, func(m *groupMessage) { m.State.finished = true })
 }

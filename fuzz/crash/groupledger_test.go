@@ -8,22 +8,22 @@ import (
 )
 
 func TestGroupLedgerNoticesOrderAndCap(t *testing.T) {
-	var l groupLedger
-	ordered, capped := groupID{"groups-ordered", "a"}, groupID{"groups-capped", "a"}
+	ordered, capped := &group{groupID: groupID{"groups-ordered", "a"}}, &group{groupID: groupID{"groups-capped", "a"}}
 	for range 5 {
-		if err := errors.Join(l.confirm(ordered, l.add(ordered)), l.confirm(capped, l.add(capped))); err != nil {
+		err := errors.Join(ordered.confirm(ordered.ledger.Add(groupState{})), capped.confirm(capped.ledger.Add(groupState{})))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	expect := func(id groupID, number int, rule string) {
+	expect := func(g *group, number int, rule string) {
 		t.Helper()
-		_, err := l.see(id, strconv.Itoa(number))
+		_, err := g.see(strconv.Itoa(number))
 		if (err == nil) != (rule == "") || err != nil && !strings.HasPrefix(err.Error(), rule) {
-			t.Errorf("message %d of %v: %v, want %q", number, id, err, rule)
+			t.Errorf("message %d of %v: %v, want %q", number, g.groupID, err, rule)
 		}
 	}
 	expect(ordered, 0, "")
-	l.finish(ordered, 0)
+	ordered.finish(0)
 	expect(ordered, 1, "")
 	expect(ordered, 0, "") // a delivery may arrive late
 	expect(ordered, 2, "order")
@@ -35,14 +35,13 @@ func TestGroupLedgerNoticesOrderAndCap(t *testing.T) {
 }
 
 func TestGroupLedgerNoticesTheCapAtALateConfirm(t *testing.T) {
-	var l groupLedger
-	id := groupID{"groups-capped", "a"}
+	g := &group{groupID: groupID{"groups-capped", "a"}}
 	for range 4 {
-		number, err := l.see(id, strconv.Itoa(l.add(id)))
+		number, err := g.see(strconv.Itoa(g.ledger.Add(groupState{})))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := l.confirm(id, number); (err != nil) != (number == 3) {
+		if err := g.confirm(number); (err != nil) != (number == 3) {
 			t.Errorf("the confirm of message %d: %v", number, err)
 		}
 	}

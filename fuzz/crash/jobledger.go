@@ -4,29 +4,30 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"text/tabwriter"
 
+	"weida/fuzz/internal/ledger"
 	"weida/internal/admin/status"
 	"weida/internal/lists"
 )
 
-// jobLedger records what the publishers and workers of jobs have seen, and accounts for every job. No job is published
-// twice, so any duplicate is the cluster's.
+// jobLedger has the jobs with their paths, and accounts for every job.
 type jobLedger struct {
+	ledger.Ledger[jobState]
+
 	mu      sync.Mutex
-	jobs    []*job     // guarded by mu; by id
 	batches []jobBatch // guarded by mu
 }
 
-type job struct {
-	path                        *jobPath
-	confirmed, nacked, returned bool
-	delivered                   bool
-	settled                     map[string]fate // by queue; a worker has sent the settle that ends it there
+type jobState struct {
+	path             *jobPath
+	nacked, returned bool
+	settled          map[string]fate // by queue; a worker has sent the settle that ends it there
 }
+
+type job = ledger.Message[jobState]
 
 // jobBatch is the jobs with changingKey that one process has answered between two readings of its counters.
 type jobBatch struct {
@@ -42,28 +43,7 @@ type jobQueueState struct {
 
 // add records a new job, and returns its id.
 func (l *jobLedger) add(path *jobPath) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.jobs = append(l.jobs, &job{path: path, settled: make(map[string]fate)})
-	return len(l.jobs) - 1
-}
-
-// find returns the id and the path of the job with a message id.
-func (l *jobLedger) find(messageID string) (int, *jobPath, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	id, err := strconv.Atoi(messageID)
-	if err != nil || id < 0 || id >= len(l.jobs) {
-		return 0, nil, fmt.Errorf("no job with the id %q was sent", messageID)
-	}
-	return id, l.jobs[id].path, nil
-}
-
-// update calls change with the record of a job.
-func (l *jobLedger) update(id int, change func(*job)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	change(l.jobs[id])
+	return l.Add(jobState{path: path, settled: make(map[string]fate)})
 }
 
 func (l *jobLedger) addBatch(b jobBatch) {
@@ -84,15 +64,15 @@ const (
 var unroutedOutcomes = []string{droppedUnroutable, returnedUnroutable, nackedStopped}
 
 // unrouted returns the outcome of a job with changingKey that was not delivered, or "" if that is not known.
-func (j *job) unrouted() string {
+func unrouted(j *job) string {
 	switch {
-	case j.path != changingPath || j.delivered:
+	case j.State.path != changingPath || j.Delivered() > 0:
 		return ""
-	case j.confirmed && j.returned:
+	case j.Confirmed && j.State.returned:
 		return returnedUnroutable
-	case j.confirmed:
+	case j.Confirmed:
 		return droppedUnroutable
-	case j.nacked && j.returned:
+	case j.State.nacked && j.State.returned:
 		return nackedStopped
 	}
 	return ""
@@ -113,9 +93,8 @@ func (r *jobReport) violate(format string, args ...any) {
 
 // check accounts for all jobs. No job may be on its way between the queues.
 func (l *jobLedger) check(queues map[string]jobQueueState) jobReport {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	report := jobReport{sent: len(l.jobs), taken: make(map[string]int), copies: make(map[fate]int)}
+	report := jobReport{taken: make(map[string]int), copies: make(map[fate]int)}
+	report.sent, report.confirmed = l.Totals()
 	held := make(map[int]map[string]int) // copies, by job and queue
 	for name, q := range queues {
 		for _, id := range q.ids {
@@ -127,18 +106,15 @@ func (l *jobLedger) check(queues map[string]jobQueueState) jobReport {
 	}
 	due := make(map[jobEnd]int)      // the copies that must have ended so
 	possible := make(map[jobEnd]int) // further ones that nobody would have seen
-	for id, j := range l.jobs {
-		if j.confirmed {
-			report.confirmed++
-		}
+	for j := range l.All() {
 		switch {
-		case j.returned && (j.path != changingPath || j.delivered):
-			report.violate("job %d (%s) was returned, although its binding has to route it", id, j.path.name)
-		case j.unrouted() != "": // checkUnrouted accounts for it
-		case j.confirmed || j.delivered || held[id] != nil:
-			report.checkEnds(id, j, held[id], due)
-		case j.path.ends[0].fate == exhausted: // it can use up its attempts on the way to workers that die
-			possible[j.path.ends[0]]++
+		case j.State.returned && (j.State.path != changingPath || j.Delivered() > 0):
+			report.violate("job %d (%s) was returned, although its binding has to route it", j.Number, j.State.path.name)
+		case unrouted(j) != "": // checkUnrouted accounts for it
+		case j.Confirmed || j.Delivered() > 0 || held[j.Number] != nil:
+			report.checkEnds(j, held[j.Number], due)
+		case j.State.path.ends[0].fate == exhausted: // it can use up its attempts on the way to workers that die
+			possible[j.State.path.ends[0]]++
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(queues)) {
@@ -159,22 +135,22 @@ func requiredPaths() []string {
 }
 
 // checkEnds checks a job that has entered its first queue, and adds its copies to due.
-func (r *jobReport) checkEnds(id int, j *job, held map[string]int, due map[jobEnd]int) {
+func (r *jobReport) checkEnds(j *job, held map[string]int, due map[jobEnd]int) {
 	before := len(r.violations)
-	for _, end := range j.path.ends {
+	for _, end := range j.State.path.ends {
 		switch copies := held[end.queue]; {
 		case end.optional && copies == 0:
 			continue
 		case end.fate == stored && copies != 1:
-			r.violate("job %d (%s) is stored %d times in queue %s", id, j.path.name, copies, end.queue)
-		case (end.fate == handled || end.fate == rejected) && j.settled[end.queue] != end.fate:
-			r.violate("job %d (%s) is lost: it was not %s in queue %s", id, j.path.name, end.fate, end.queue)
+			r.violate("job %d (%s) is stored %d times in queue %s", j.Number, j.State.path.name, copies, end.queue)
+		case (end.fate == handled || end.fate == rejected) && j.State.settled[end.queue] != end.fate:
+			r.violate("job %d (%s) is lost: it was not %s in queue %s", j.Number, j.State.path.name, end.fate, end.queue)
 		}
 		due[jobEnd{queue: end.queue, fate: end.fate}]++
 		r.copies[end.fate]++
 	}
 	if len(r.violations) == before {
-		r.taken[j.path.name]++
+		r.taken[j.State.path.name]++
 	}
 }
 
@@ -195,11 +171,13 @@ func (r *jobReport) checkCounters(queue string, live status.Live, due, possible 
 
 // checkUnrouted compares the jobs that reached no queue with the counters of the process that answered them.
 func (l *jobLedger) checkUnrouted(r *jobReport) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	read := make(map[int]bool)
 	for _, b := range l.batches {
 		outcomes := make(map[string]int)
 		for _, id := range b.ids {
-			outcomes[l.jobs[id].unrouted()]++
+			l.Update(id, func(j *job) { outcomes[unrouted(j)]++ })
 			read[id] = true
 		}
 		if n := outcomes[droppedUnroutable]; n > b.dropped {
@@ -209,9 +187,9 @@ func (l *jobLedger) checkUnrouted(r *jobReport) {
 			r.violate("%d of the jobs %v met a stopped binding, but their node counts %d", n, b.ids, b.stopped)
 		}
 	}
-	for id, j := range l.jobs {
-		switch outcome := j.unrouted(); {
-		case outcome == returnedUnroutable || outcome != "" && read[id]:
+	for j := range l.All() {
+		switch outcome := unrouted(j); {
+		case outcome == returnedUnroutable || (outcome != "" && read[j.Number]):
 			r.taken[outcome]++
 		case outcome == droppedUnroutable:
 			r.taken[droppedUnread]++

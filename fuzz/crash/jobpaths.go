@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -235,16 +234,12 @@ func jobMessage(id int, path *jobPath, failed amqp.Table) amqp.Publishing {
 
 // checkJob returns an error unless a delivery has the body and the headers of the job with an id.
 func checkJob(id int, path *jobPath, d *amqp.Delivery) error {
-	want := jobMessage(id, path, nil)
-	if !bytes.Equal(d.Body, want.Body) {
-		return fmt.Errorf("job %d has another body, of %d bytes", id, len(d.Body))
-	}
-	for name, value := range want.Headers {
+	for name, value := range jobMessage(id, path, nil).Headers {
 		if d.Headers[name] != value {
 			return fmt.Errorf("job %d has the header %s: %.80q", id, name, d.Headers[name])
 		}
 	}
-	return nil
+	return checkBody(id, d.Body)
 }
 
 // rejectsOf returns how often a delivery was rejected before, according to its header x-death.

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -22,10 +21,12 @@ func (l *jobLoad) newPublisher(ch *amqp.Channel) (jobPublisher, error) {
 	returns := ch.NotifyReturn(make(chan amqp.Return))
 	l.workers.Go(func() {
 		for back := range returns {
-			if id, _, err := l.ledger.find(back.MessageId); err != nil {
+			err := l.ledger.Find(back.MessageId, func(j *job) error {
+				j.State.returned = true
+				return nil
+			})
+			if err != nil {
 				l.r.wrong("jobs: a return: %v", err)
-			} else {
-				l.ledger.update(id, func(j *job) { j.returned = true })
 			}
 		}
 	})
@@ -44,7 +45,10 @@ func (p jobPublisher) publish(path *jobPath, key string, mandatory bool, failed 
 		}
 		confirmed, err := answer.WaitContext(ctx)
 		nacked := !confirmed && err == nil && !p.ch.IsClosed() // the end of a channel looks like a nack too
-		p.ledger.update(id, func(j *job) { j.confirmed, j.nacked = confirmed, nacked })
+		p.ledger.Update(id, func(j *job) {
+			j.Confirmed = confirmed
+			j.State.nacked = nacked
+		})
 		return confirmed
 	}
 }
@@ -56,18 +60,14 @@ func (l *jobLoad) produce(ctx context.Context, ch *amqp.Channel, rng *rand.Rand)
 		return
 	}
 	pace := time.Second * time.Duration(jobShare*l.r.o.nodes) / time.Duration(l.r.o.rate)
-	window := make(chan struct{}, amqpWindow)
-	var confirms sync.WaitGroup
-	defer confirms.Wait()
-	for !ch.IsClosed() && testbed.Sleep(ctx, pace/2+time.Duration(rng.Int64N(int64(pace)+1))) {
-		window <- struct{}{}
+	paced(ctx, pace, rng, func() func() bool {
+		if ch.IsClosed() {
+			return nil
+		}
 		path := publishedPaths[rng.IntN(len(publishedPaths))]
 		_, await := p.publish(path, path.queue, rng.IntN(2) == 0, nil)
-		confirms.Go(func() {
-			await(ctx)
-			<-window
-		})
-	}
+		return func() bool { return await(ctx) }
+	})
 }
 
 // The counters of a process for the messages that reach no queue.

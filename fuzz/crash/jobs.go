@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,14 +8,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/fuzz/internal/load"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
 )
@@ -27,24 +24,21 @@ const jobShare = 8
 // jobLoad is an AMQP application whose jobs take the error paths of jobPaths. Each node has two publishers, and a
 // worker for each of workedQueues.
 type jobLoad struct {
-	*amqpDialer
-	r        *run
+	*application
 	rotation *rotation
 	bindings *bindingChanger
 	queues   []string
 	ledger   jobLedger
 	report   jobReport // set by drain
 
-	changed             chan error // receives the result of the last rounds of rotation and bindings
-	publishers, workers sync.WaitGroup
-	stopPublishers      context.CancelFunc
-	stopAll             context.CancelFunc
+	changed        chan error // receives the result of the last rounds of rotation and bindings
+	stopPublishers context.CancelFunc
 }
 
 // createJobs adds the first clients, which declare the queues, exchanges and bindings.
 func (g *operator) createJobs(ctx context.Context) (*jobLoad, error) {
 	o := &rotation{operator: g.r.newOperator(7000), queues: applicationQueues(g.r.o.withWritten())}
-	l := &jobLoad{r: g.r, rotation: o, changed: make(chan error, 1), stopAll: func() {}}
+	l := &jobLoad{rotation: o, changed: make(chan error, 1)}
 	l.bindings = &bindingChanger{operator: g.r.newOperator(7003)}
 	install := func(name string, queues []jobQueue) (*url.Userinfo, error) {
 		login, err := o.addClient(ctx, name)
@@ -60,7 +54,7 @@ func (g *operator) createJobs(ctx context.Context) (*jobLoad, error) {
 		return nil, err
 	}
 	login, err := install(applicationClient(0), o.queues)
-	l.amqpDialer = g.r.newAMQPDialer(login)
+	l.application = g.r.newApplication(g.r.newAMQPDialer(login))
 	o.application = l.amqpDialer
 	return l, err
 }
@@ -68,27 +62,24 @@ func (g *operator) createJobs(ctx context.Context) (*jobLoad, error) {
 // start starts the application. Rotations and changes of bindings begin no new round after the end of faults. The rest
 // goes on until drain or stop.
 func (l *jobLoad) start(faults context.Context) {
-	var working, publishing context.Context
-	working, l.stopAll = context.WithCancel(context.Background())
-	publishing, l.stopPublishers = context.WithCancel(working)
+	var publishing context.Context
+	publishing, l.stopPublishers = context.WithCancel(l.working)
 	for _, s := range l.r.nodes {
 		stream := 7100 + 100*uint64(s.index)
 		rng := l.r.newOperator(stream).rng
-		l.publishers.Go(func() { l.reconnect(publishing, s, func(ch *amqp.Channel) { l.produce(publishing, ch, rng) }) })
-		l.publishers.Go(func() {
-			l.reconnect(publishing, s, func(ch *amqp.Channel) { l.produceChanging(publishing, ch, s) })
-		})
+		l.addPublisher(publishing, s, func(ch *amqp.Channel) { l.produce(publishing, ch, rng) })
+		l.addPublisher(publishing, s, func(ch *amqp.Channel) { l.produceChanging(publishing, ch, s) })
 		for i, queue := range workedQueues {
 			rng := l.r.newOperator(stream + 1 + uint64(i)).rng
-			l.workers.Go(func() { l.reconnect(working, s, func(ch *amqp.Channel) { l.work(working, ch, queue, rng) }) })
+			l.addWorker(s, func(ch *amqp.Channel) { l.work(l.working, ch, queue, rng) })
 		}
 	}
 	l.workers.Go(func() {
 		rounds := []func(context.Context) error{l.rotation.round, l.bindings.round}
 		l.changed <- concurrently(rounds, func(round func(context.Context) error) error {
-			err := round(working)
+			err := round(l.working)
 			for err == nil && testbed.Sleep(faults, 500*time.Millisecond) {
-				err = round(working)
+				err = round(l.working)
 			}
 			return err
 		})
@@ -101,16 +92,9 @@ func (l *jobLoad) start(faults context.Context) {
 	})
 }
 
-// stop ends all goroutines of the application.
-func (l *jobLoad) stop() {
-	l.stopAll()
-	l.publishers.Wait()
-	l.workers.Wait()
-}
-
 // drain waits for the last rounds, and ends the publishers. It sets the report once every job has reached its ends.
 func (l *jobLoad) drain(ctx context.Context) error {
-	defer context.AfterFunc(ctx, l.stopAll)()
+	defer context.AfterFunc(ctx, l.stopWorkers)()
 	if err := <-l.changed; err != nil {
 		return err
 	}
@@ -200,29 +184,14 @@ func (l *jobLoad) counters(ctx context.Context, g *operator) (map[string]status.
 
 // peek returns the ids of the jobs in a queue.
 func (l *jobLoad) peek(ctx context.Context, g *operator, queue string) (ids []int, _ error) {
-	c, err := client.Dial(ctx, load.Shuffled(l.r.client, g.rng))
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	for d, err := range c.Peek(ctx, queue, client.PeekOptions{}) {
-		if err != nil {
-			return nil, err
-		}
-		var body bytes.Buffer
-		if _, err := body.ReadFrom(d.Body()); err != nil {
-			return nil, err
-		}
-		id, path, err := l.ledger.find(client.ExpandHeaders(d.Headers).Get("message-id"))
-		if err != nil {
-			return nil, err
-		}
-		properties := d.Headers.Get(wire.HeaderAMQPProperties)
-		if !bytes.Equal(body.Bytes(), amqpMessageOf(id).Body) ||
-			path == tracePath && !strings.Contains(properties, traceOf(id)) {
-			return nil, fmt.Errorf("job %d has another body or stack trace", id)
-		}
-		ids = append(ids, id)
-	}
-	return ids, nil
+	err := g.peek(ctx, queue, func(headers wire.Headers, body []byte) error {
+		return l.ledger.Find(client.ExpandHeaders(headers).Get("message-id"), func(j *job) error {
+			if j.State.path == tracePath && !strings.Contains(headers.Get(wire.HeaderAMQPProperties), traceOf(j.Number)) {
+				return fmt.Errorf("job %d has another stack trace", j.Number)
+			}
+			ids = append(ids, j.Number)
+			return checkBody(j.Number, body)
+		})
+	})
+	return ids, err
 }

@@ -8,6 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"weida/fuzz/internal/ledger"
 	"weida/internal/testbed"
 )
 
@@ -17,10 +18,6 @@ const jobHoldMax = 200 * time.Millisecond
 // work consumes from a queue until the channel ends, or a job makes the worker die with all that it holds.
 func (l *jobLoad) work(ctx context.Context, ch *amqp.Channel, queue string, rng *rand.Rand) {
 	p, err := l.newPublisher(ch)
-	if err != nil || ch.Qos(amqpWindow, 0, false) != nil {
-		return
-	}
-	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
 	if err != nil {
 		return
 	}
@@ -28,18 +25,19 @@ func (l *jobLoad) work(ctx context.Context, ch *amqp.Channel, queue string, rng 
 	defer handlers.Wait()
 	ctx, die := context.WithCancel(ctx)
 	defer die()
-	for d := range deliveries {
-		id, path, err := l.ledger.find(d.MessageId)
-		if err == nil {
-			err = checkJob(id, path, &d)
-		}
+	for d := range deliveries(ch, queue, amqpWindow) {
+		var id int
+		var path *jobPath
+		var first bool
+		err := l.ledger.Deliver(queue, d.MessageId, ledger.Delivery{}, func(j *job) error {
+			id, path, first = j.Number, j.State.path, j.Delivered() == 1
+			return checkJob(id, path, &d)
+		})
 		if err != nil {
 			l.r.wrong("jobs: queue %s: %v", queue, err)
 			_ = d.Ack(false) // it must not keep the queue from draining
 			continue
 		}
-		var first bool
-		l.ledger.update(id, func(j *job) { first, j.delivered = !j.delivered, true })
 		if first && path.action == dieOnce {
 			return
 		}
@@ -55,7 +53,7 @@ func (l *jobLoad) work(ctx context.Context, ch *amqp.Channel, queue string, rng 
 // settle does with a delivery from a queue what the job's path says. first means that the job had no other delivery.
 func (p jobPublisher) settle(ctx context.Context, d *amqp.Delivery, queue string, id int, path *jobPath, first bool,
 ) error {
-	record := func(f fate) { p.ledger.update(id, func(j *job) { j.settled[queue] = f }) }
+	record := func(f fate) { p.ledger.Update(id, func(j *job) { j.State.settled[queue] = f }) }
 	switch a := path.action; {
 	case queue != path.queue: // it is a dead letter
 	case a == requeueAlways, a == requeueOnce && first:

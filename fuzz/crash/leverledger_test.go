@@ -8,7 +8,7 @@ import (
 func TestLeverLedger(t *testing.T) {
 	var l leverLedger
 	for _, fate := range []string{fateHang, fateMove, fateMove, fateRemove} {
-		l.confirm(l.add("g", fate))
+		l.Confirm(l.Add(leverState{group: "g", fate: fate}))
 	}
 	for _, want := range []string{fateHang, fateAck} {
 		if fate, err := l.see("0"); fate != want || err != nil {
@@ -33,7 +33,7 @@ func TestLeverLedger(t *testing.T) {
 		}
 	}
 	l.setPaused(true)
-	l.add("g", fateAck)
+	l.Add(leverState{group: "g", fate: fateAck})
 	if _, early := l.see("3"); early != nil {
 		t.Error(early)
 	}

@@ -4,18 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"weida/broker/client"
 	"weida/broker/control"
-	"weida/fuzz/internal/load"
+	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
@@ -31,31 +27,25 @@ const (
 // leverLoad is an AMQP application with poison messages and workers that hang, and the operator who deals with them.
 // Each node has a publisher with two message groups, and a worker.
 type leverLoad struct {
-	*amqpDialer
-	r      *run
+	*application
 	ledger leverLedger
 
 	unsureUntil                    time.Time // used only by the operator; until then a pause may end by itself
 	pauses, closes, removed, moved atomic.Uint64
-
-	publishers, workers sync.WaitGroup
-	stopWorkers         context.CancelFunc
 }
 
 func (g *operator) createLevers(ctx context.Context) (*leverLoad, error) {
 	spec := control.QueueSpec{Replicas: min(3, g.r.o.nodes), Delivery: control.DeliveryPolicy{GroupConcurrency: 1}}
 	err := errors.Join(g.makeAMQPQueue(ctx, leverQueue, spec), g.makeAMQPQueue(ctx, parkedQueue, spec))
-	return &leverLoad{amqpDialer: g.r.amqp.amqpDialer, r: g.r, stopWorkers: func() {}}, err
+	return &leverLoad{application: g.r.newApplication(g.r.amqp.amqpDialer)}, err
 }
 
 // start starts the publishers and the operator, which end with ctx, and the workers, which go on until stop.
 func (l *leverLoad) start(ctx context.Context) {
-	var working context.Context
-	working, l.stopWorkers = context.WithCancel(context.Background())
 	for _, s := range l.r.nodes {
 		rng := l.r.newOperator(9001 + uint64(s.index)).rng
-		l.publishers.Go(func() { l.reconnect(ctx, s, func(ch *amqp.Channel) { l.produce(ctx, ch, s.Name, rng) }) })
-		l.workers.Go(func() { l.reconnect(working, s, l.work) })
+		l.addPublisher(ctx, s, func(ch *amqp.Channel) { l.produce(ctx, ch, s.Name, rng) })
+		l.addWorker(s, l.work)
 	}
 	l.publishers.Go(func() {
 		for g := l.r.newOperator(9000); testbed.Sleep(ctx, 300*time.Millisecond); {
@@ -75,28 +65,18 @@ func (l *leverLoad) produce(ctx context.Context, ch *amqp.Channel, node string, 
 		} else if rng.IntN(4) == 0 { // no message blocks this group, so only a pause keeps it from the workers
 			group, fate = node+"-good", fateAck
 		}
-		number := l.ledger.add(group, fate)
-		var answer *amqp.DeferredConfirmation
-		if answer, err = ch.PublishWithDeferredConfirm("", leverQueue, false, false, amqp.Publishing{
-			Headers: amqp.Table{"x-weida-group": group, "fate": fate}, Body: []byte(strconv.Itoa(number)),
-			DeliveryMode: amqp.Persistent,
-		}); err != nil {
-			return
-		}
 		var confirmed bool
-		if confirmed, err = answer.WaitContext(ctx); confirmed {
-			l.ledger.confirm(number)
+		number := l.ledger.Add(leverState{group: group, fate: fate})
+		confirmed, err = publishNumber(ctx, ch, leverQueue, number, amqp.Table{"x-weida-group": group, "fate": fate})
+		if confirmed {
+			l.ledger.Confirm(number)
 		}
 	}
 }
 
 // work returns when the operator closes its consumer or its connection.
 func (l *leverLoad) work(ch *amqp.Channel) {
-	deliveries, err := ch.Consume(leverQueue, "", false, false, false, false, nil)
-	if err != nil {
-		return
-	}
-	for d := range deliveries {
+	for d := range deliveries(ch, leverQueue, 0) {
 		fate, err := l.ledger.see(string(d.Body))
 		if err != nil {
 			l.r.wrong("levers: %v", err)
@@ -184,8 +164,11 @@ func (l *leverLoad) drain(ctx context.Context) error {
 			return fmt.Errorf("%d messages are present, and %d of them unsettled", live.Present(), live.Unsettled)
 		}
 		purged = live.Purged
-		parked, err = l.readParked(ctx, g.rng)
-		return err
+		parked = nil
+		return g.peek(ctx, parkedQueue, func(_ wire.Headers, body []byte) error {
+			parked = append(parked, string(body))
+			return nil
+		})
 	})
 	if err != nil {
 		return err
@@ -196,31 +179,6 @@ func (l *leverLoad) drain(ctx context.Context) error {
 	return nil
 }
 
-func (l *leverLoad) readParked(ctx context.Context, rng *rand.Rand) (bodies []string, _ error) {
-	c, err := client.Dial(ctx, load.Shuffled(l.r.client, rng))
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	for d, err := range c.Peek(ctx, parkedQueue, client.PeekOptions{}) {
-		if err != nil {
-			return nil, err
-		}
-		body, err := io.ReadAll(d.Body())
-		if err != nil {
-			return nil, err
-		}
-		bodies = append(bodies, string(body))
-	}
-	return bodies, nil
-}
-
 func (l *leverLoad) summary() string {
 	return fmt.Sprintf("%d, %d; %d, %d", l.pauses.Load(), l.closes.Load(), l.removed.Load(), l.moved.Load())
-}
-
-func (l *leverLoad) stop() {
-	l.stopWorkers()
-	l.publishers.Wait()
-	l.workers.Wait()
 }

@@ -42,20 +42,17 @@ func (r *run) finish() (*result, error) {
 	} else {
 		r.over()
 	}
+	r.stopApplications()
 	if r.amqp != nil {
-		r.amqp.stop()
 		res.amqpReport = r.amqp.ledger.check(r.bars)
-		if relay := r.amqp.relay; relay != nil {
-			relay.check(r.amqp.ledger.drained, &res.amqpReport)
+		if r.amqp.relay != nil {
+			r.amqp.checkRelay(&res.amqpReport)
 		}
-		for _, text := range res.amqpReport.violations {
-			r.wrong("AMQP: %s", text)
+		for _, err := range res.amqpReport.violations {
+			r.wrong("AMQP: %v", err)
 		}
 	}
 	if r.jobs != nil {
-		r.jobs.stop()
-		r.groups.stop()
-		r.levers.stop()
 		for _, text := range r.jobs.report.violations {
 			r.wrong("jobs: %s", text)
 		}
@@ -126,8 +123,7 @@ func (res *result) table() string {
 		row("history: messages read, gaps reported\t%d, %d", messages, gaps)
 	}
 	if res.groups != nil {
-		confirmed, _ := res.groups.ledger.count()
-		row("confirmed messages of groups\t%d", confirmed)
+		row("confirmed messages of groups\t%d", res.groups.count(func(m *groupMessage) bool { return m.Confirmed }))
 	}
 	if res.levers != nil {
 		row("pauses, closes; messages removed, moved\t%s", res.levers.summary())

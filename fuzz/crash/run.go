@@ -68,6 +68,8 @@ type run struct {
 	levers    *leverLoad  // likewise
 	readers   *readerLoad // nil in a run without history
 
+	applications []*application // of amqp, jobs, groups and levers
+
 	names   []string // of nodes
 	client  client.Options
 	remotes []*adminclient.Client // admin APIs of a --target cluster
@@ -328,18 +330,7 @@ func (r *run) faultBegan(b *bar) {
 // cleanUp ends the processes and removes the mounts and namespaces. After a successful run without --keep it also
 // removes all files except the picture, the schedule and the list of faults.
 func (r *run) cleanUp(good bool) (err error) {
-	if r.amqp != nil {
-		r.amqp.stop()
-	}
-	if r.jobs != nil {
-		r.jobs.stop()
-	}
-	if r.levers != nil {
-		r.levers.stop()
-	}
-	if r.groups != nil {
-		r.groups.stop()
-	}
+	r.stopApplications()
 	if r.readers != nil {
 		r.readers.client.Close()
 	}
