@@ -16,7 +16,7 @@ import (
 )
 
 // The release from which the containers are upgraded.
-const previousCommit, previousRelease = "6dc246ae", "0.5.0"
+const previousCommit, previousRelease = "ba162311", "0.6.0"
 
 // TestImage runs the image of packaging/build with podman.
 func TestImage(t *testing.T) {

@@ -14,6 +14,7 @@
 //	routing.tar.zst   data directories and a backup file with exchanges, keys, priorities and messages of AMQP
 //	groups.tar.zst    the same with message groups, routed dead letters, maximum lengths and zones
 //	history.tar.zst   the same with histories, streams, named readers, a pause and defaults for queues
+//	teams.tar.zst     the same with quotas, issuers, passwords, limits of clients and defaults for streams
 //	python.txt        the public names of the Python package that the release added
 //	javascript.txt    those of the JavaScript package
 //

@@ -23,6 +23,7 @@ var releases = []*release{
 	{number: "0.3.0", commit: "c214c2e5", clusterVersion: 7},
 	{number: "0.4.0", commit: "525cea92", clusterVersion: 8},
 	{number: "0.5.0", commit: "6dc246ae", clusterVersion: 9},
+	{number: "0.6.0", commit: "ba162311", clusterVersion: 10},
 }
 
 // release is a released commit. The files that record it are in testdata/COMMIT.
@@ -36,11 +37,12 @@ type release struct {
 
 // Cluster versions that decide which features the tests use with a release.
 const (
-	deliveryVersion = 5 // headers, delays, leases, delivery policies, tokens and messages over HTTP
-	writtenVersion  = 6 // replicated queues whose durability is written
-	routingVersion  = 7 // exchanges, priorities, idempotency keys, compression, the https port and AMQP
-	groupsVersion   = 8 // message groups, routed dead letters, maximum lengths, headers exchanges and zones
-	historyVersion  = 9 // history, streams, named readers, pauses, removals, moves and defaults for queues
+	deliveryVersion = 5  // headers, delays, leases, delivery policies, tokens and messages over HTTP
+	writtenVersion  = 6  // replicated queues whose durability is written
+	routingVersion  = 7  // exchanges, priorities, idempotency keys, compression, the https port and AMQP
+	groupsVersion   = 8  // message groups, routed dead letters, maximum lengths, headers exchanges and zones
+	historyVersion  = 9  // history, streams, named readers, pauses, removals, moves and defaults for queues
+	teamsVersion    = 10 // quotas, limits of clients, passwords, issuers and defaults for streams
 )
 
 func latestRelease() *release { return releases[len(releases)-1] }
@@ -102,6 +104,7 @@ func records() []record {
 		{javaScriptFile, routingVersion, generateJavaScript},
 		{groupsFile, groupsVersion, generateGroups},
 		{historyFile, historyVersion, generateHistory},
+		{teamsFile, teamsVersion, generateTeams},
 	}
 }
 

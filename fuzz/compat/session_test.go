@@ -185,6 +185,26 @@ var sessions = []session{
 		"read team --reader audit -o json",
 		"delete reader team audit -o json",
 	}},
+	{teamsVersion, []string{
+		"client add sales --publish sales-team* --password-file former.password --connections 9 -o json",
+		"client add staff --role viewer --no-key -o json",
+		"client password set sales -f latest.password --overlap -o json",
+		"client password revoke sales --former -o json",
+		"client token add sales web --expires 90d -o json",
+		"client limit sales --messages-per-second 5000 -o json",
+		"get limits -o json",
+		"apply -f team.yaml --wait -o json",
+		"get issuer sales -o json",
+		"create quota single --match sales-team* --queues 1 --exchanges 1 --bindings 9 --bytes 1Gi -o json",
+		"create queue sales-team --stream --replicas 3 --wait -o json",
+		"create queue sales-team-second -o json",
+		"get quota single -o json",
+		"describe quota single",
+		"close reader team absent -o json",
+		"replay team --from first --to team-mail --skip-repeats --skip-expired --allow-drops -o json",
+		"delete quota single -o json",
+		"delete issuer sales -o json",
+	}},
 }
 
 // listSessions uses a cluster with the command line bin, and over HTTP, as far as release r could. It lists exit codes,
@@ -194,6 +214,8 @@ func listSessions(c *cluster, f facts, bin string, r *release) {
 	c.write("large.bin", string(body("file", 1, 300_000)))
 	c.write("connector.yaml", fileConnector("writer", "sink", "out.txt", "flushed", "duplicates"))
 	c.write("history.yaml", historyResources("team", 3))
+	c.write("team.yaml", teamResources("sales"))
+	c.writePasswords()
 	listOutputs(c, f, bin, commandsOf(sessions, r))
 	if r.has(deliveryVersion) {
 		listHTTPSession(c, f, bin, r)

@@ -63,6 +63,9 @@ func rollingUpgrade(t *testing.T, r *release) {
 		fillHistory(c, released, "before")
 		busy = append(busy, l.addStream(released))
 	}
+	if r.has(teamsVersion) {
+		fillTeam(c, released, "before")
+	}
 	l.awaitProgress("before the upgrade")
 
 	c.stop(n1)
@@ -136,6 +139,9 @@ func rollingUpgrade(t *testing.T, r *release) {
 	if r.has(historyVersion) {
 		checkFilledHistory(c, current, "before")
 		checkFilledHistory(c, released, "mixed")
+	}
+	if r.has(teamsVersion) {
+		checkFilledTeam(c, current, "before")
 	}
 	c.lead(n3, "backlog")
 	l.awaitProgress("after the upgrade")
