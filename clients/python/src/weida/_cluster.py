@@ -4,7 +4,7 @@ import json
 import math
 import random
 import time
-from typing import TYPE_CHECKING
+from typing import Protocol
 from urllib.parse import quote
 
 from ._config import Config
@@ -14,9 +14,6 @@ from ._runtime import Runtime, Task
 from ._token import Token
 from ._token_function import TokenFunction
 from ._values import parse_duration
-
-if TYPE_CHECKING:
-    from ._name_lease import NameLease
 
 MEMBERS = "/v1/members"
 MEMBERS_MAX_AGE = 10.0
@@ -43,6 +40,19 @@ def retry_pause(failures: int) -> float:
     return min(0.01 * 2.0 ** min(failures, 10), 1) * _random.uniform(0.5, 1)
 
 
+class HeldName(Protocol):
+    """A reader's lease on its name, as the client and its other readers use it."""
+
+    @property
+    def path(self) -> str: ...
+
+    def is_left(self) -> bool: ...
+
+    def note_wanted(self) -> None: ...
+
+    async def release(self) -> None: ...
+
+
 class Cluster:
     def __init__(self, config: Config, runtime: Runtime, http: Http) -> None:
         self.runtime = runtime
@@ -56,7 +66,7 @@ class Cluster:
         self.publishing = runtime.semaphore(PUBLISHES_IN_FLIGHT)
         self.has_keys = False  # and the other features of their cluster version
         self.features: set[str] = set()  # as the nodes name them
-        self.name_leases: set[NameLease] = set()  # those that a queue may have
+        self.name_leases: set[HeldName] = set()  # those that a queue may have
         self._closed = False
         self._members_at: float | None = None  # when the members were last asked for; None before the first answer
         self._lookups: dict[str, Task[Json]] = {}  # those in flight, by path

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-from ._cluster import Cluster
+from ._cluster import Cluster, HeldName
 from ._errors import Refused
 from ._http import Request
 from ._node import Failure, Json
@@ -37,7 +37,7 @@ class NameLease:
 
     def __init__(self, cluster: Cluster, path: str) -> None:
         self._cluster = cluster
-        self._path = path
+        self.path = path
         self._id = secrets.token_hex(16)
         self._requesting = cluster.runtime.semaphore(1)
         self._valid_until = -math.inf
@@ -91,7 +91,7 @@ class NameLease:
             if not answer.get("held"):
                 self._forget()
                 for other in self.left_holders():
-                    other._wanted_at = time.monotonic()
+                    other.note_wanted()
                 return answer
             self._held, self._renewed_at, self._valid_until = True, sent, sent + answer["seconds"]
             self._cluster.name_leases.add(self)
@@ -111,11 +111,15 @@ class NameLease:
                 with contextlib.suppress(Failure):
                     await self._cluster.send(self._cluster.pick(), self._request({"release": True}), RENEW_INTERVAL)
 
-    def left_holders(self) -> list["NameLease"]:
+    def left_holders(self) -> list[HeldName]:
         """Returns the client's leases on this name whose readers the program has left."""
-        return [other for other in self._cluster.name_leases if other._path == self._path and other._is_left()]
+        return [other for other in self._cluster.name_leases if other.path == self.path and other.is_left()]
 
-    def _is_left(self) -> bool:
+    def note_wanted(self) -> None:
+        """Records that another reader of the client waits for the name."""
+        self._wanted_at = time.monotonic()
+
+    def is_left(self) -> bool:
         """Another thread or task that still runs may be handling a record."""
         caller = self._caller
         runs = caller.is_alive() if isinstance(caller, threading.Thread) else not caller.done()
@@ -126,7 +130,7 @@ class NameLease:
         self._cluster.name_leases.discard(self)
 
     def _request(self, fields: Json, wait: float = 0) -> Request:
-        return Request("POST", self._path, body=json.dumps({"lease": self._id, **fields}).encode(), wait=wait)
+        return Request("POST", self.path, body=json.dumps({"lease": self._id, **fields}).encode(), wait=wait)
 
     def _is_abandoned(self) -> bool:
         """A program that waits for a name which it has itself has probably left the earlier reader's loop."""
