@@ -3,28 +3,14 @@ package lint_test
 import (
 	"go/ast"
 	"go/token"
-	"os/exec"
+	"go/types"
 	"slices"
-	"strings"
 	"testing"
 )
 
-// denseBaseline is the last commit whose files may have the forms that denseForms refuses.
-const denseBaseline = "00580bea"
+func TestNewFilesHaveNoDenseForms(t *testing.T) { checkNewCode(t, "00580bea", denseForms) }
 
-func TestNewFilesHaveNoDenseForms(t *testing.T) {
-	listing, err := exec.CommandContext(t.Context(), "git", "ls-tree", "-r", "--name-only", denseBaseline).Output()
-	if err != nil {
-		t.Skipf("git cannot list the files of commit %s: %v", denseBaseline, err)
-	}
-	old := strings.Split(string(listing), "\n")
-	check(t, func(s *source) []finding {
-		if slices.Contains(old, s.name) {
-			return nil
-		}
-		return denseForms(s)
-	})
-}
+func TestNewFilesAssignOneFieldInALine(t *testing.T) { checkNewCode(t, lastOldCommit, severalFields) }
 
 // denseForms refuses a change of state in the header of an if statement, and && inside || without brackets.
 func denseForms(s *source) (list []finding) {
@@ -56,4 +42,44 @@ func belongsInHeader(statement ast.Stmt) bool {
 func isConjunction(e ast.Expr) bool {
 	binary, ok := e.(*ast.BinaryExpr)
 	return ok && binary.Op == token.LAND
+}
+
+// severalFields refuses an assignment of several fields that is no swap. The results of one call may go to several.
+func severalFields(s *source) (list []finding) {
+	for node := range ast.Preorder(s.file) {
+		a, ok := node.(*ast.AssignStmt)
+		if ok && len(a.Rhs) > 1 && countFields(a.Lhs) > 1 && !isSwap(a) {
+			list = append(list, s.at(a.Pos(), "assign each field in a line of its own"))
+		}
+	}
+	return list
+}
+
+func countFields(targets []ast.Expr) (count int) {
+	for _, target := range targets {
+		if isField(target) {
+			count++
+		}
+	}
+	return count
+}
+
+// isField reports whether an expression is a field, or an element of one.
+func isField(e ast.Expr) bool {
+	if element, ok := e.(*ast.IndexExpr); ok {
+		return isField(element.X)
+	}
+	_, ok := e.(*ast.SelectorExpr)
+	return ok
+}
+
+// isSwap reports whether both sides of an assignment have the same expressions.
+func isSwap(a *ast.AssignStmt) bool { return slices.Equal(sortedTexts(a.Lhs), sortedTexts(a.Rhs)) }
+
+func sortedTexts(expressions []ast.Expr) (texts []string) {
+	for _, e := range expressions {
+		texts = append(texts, types.ExprString(e))
+	}
+	slices.Sort(texts)
+	return texts
 }

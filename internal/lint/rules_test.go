@@ -75,6 +75,15 @@ func TestRules(t *testing.T) {
 		{denseForms, "wal/a.go", "var _ = a && b || c", "brackets"},
 		{denseForms, "wal/a.go", "var _ = a || b && c", "brackets"},
 		{denseForms, "wal/a.go", "var _ = (a && b) || c", ""},
+
+		{severalFields, "wal/a.go", "func f() { j.running, j.again = false, false }", "each field"},
+		{severalFields, "wal/a.go", "func f() { b.head, b.tail = b.tail, chunk{} }", "each field"},
+		{severalFields, "wal/a.go", "func f() { n, b.rows[i], b.last = 1, row, i }", "each field"},
+		{severalFields, "wal/a.go", "func f() { b.head, b.tail = b.tail, b.head }", ""},
+		{severalFields, "wal/a.go", "func f() { h.rows[i], h.rows[j] = h.rows[j], h.rows[i] }", ""},
+		{severalFields, "wal/a.go", "func f() { b.head, b.tail = split() }", ""},
+		{severalFields, "wal/a.go", "func f() { rest, b.head = b.head, nil }", ""},
+		{severalFields, "wal/a.go", "func f() { first, last := b.head, b.tail }", ""},
 	} {
 		s, err := parse(r.name, []byte("package wal\n\n"+r.text+"\n"))
 		if err != nil {
