@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -198,23 +199,36 @@ func generatedPart(t *testing.T, page, name, want string) {
 	}
 }
 
-// The page of routes has every route with its permission and its parameters.
+// The page of routes has every route with its permission, and the parameters of the routes for a queue's messages.
 func TestRoutesPage(t *testing.T) {
 	placeholders := strings.NewReplacer("{name}", "NAME", "{reader}", "READER")
-	anchor := strings.NewReplacer(" ", "-", "/", "", ".", "")
-	routes := "| request | needs | purpose |\n|---|---|---|\n"
+	type row struct{ needs, summary string }
+	var rows []row
+	requests := make(map[row][]string) // the kinds of resource have equal routes, which share a row
 	var sections []string
 	for _, rt := range newHandler(nil, Options{}).routes {
 		request := rt.Method + " " + placeholders.Replace(rt.Path)
-		cell := "`" + request + "`"
-		if len(rt.Params)+len(rt.Headers) > 0 {
-			cell = fmt.Sprintf("[%s](#%s)", cell, anchor.Replace(strings.ToLower(request)))
+		r := row{fmt.Sprint(rt.Needs), rt.Summary}
+		if requests[r] == nil {
+			rows = append(rows, r)
+		}
+		requests[r] = append(requests[r], request)
+		if slices.Contains(routesWithParameters, request) {
 			sections = append(sections, "### "+request+"\n\n"+parameterTable(rt))
 		}
-		routes += fmt.Sprintf("| %s | `%s` | %s |\n", cell, rt.Needs, rt.Summary)
+	}
+	routes := "| request | needs | purpose |\n|---|---|---|\n"
+	for _, r := range rows {
+		routes += fmt.Sprintf("| `%s` | `%s` | %s |\n", strings.Join(requests[r], "`, `"), r.needs, r.summary)
 	}
 	generatedPart(t, "routes.md", "routes", routes)
 	generatedPart(t, "routes.md", "parameters", strings.Join(sections, "\n"))
+}
+
+// routesWithParameters are the routes that applications call by hand. The OpenAPI description has all parameters.
+var routesWithParameters = []string{
+	"POST /v1/queues/NAME/messages", "GET /v1/queues/NAME/messages", "POST /v1/queues/NAME/messages/receive",
+	"GET /v1/queues/NAME/history",
 }
 
 func parameterTable(rt httpapi.Route) string {

@@ -237,8 +237,8 @@ func (n *oddNode) Registry() Registry {
 	}}}
 }
 
-// The page of metrics lists every family with its type, its labels and its help, in the order of the catalogue, and
-// names no other.
+// The page of metrics lists every family with its labels and its help, in the order of the catalogue, and names no
+// other.
 func TestMetricsPage(t *testing.T) {
 	generatedPart(t, "metrics.md", "sumFamilies", familyTable(sumFamilies))
 	generatedPart(t, "metrics.md", "queueFamilies", familyTable(queueFamilies))
@@ -258,11 +258,8 @@ func TestMetricsPage(t *testing.T) {
 }
 
 func familyTable(families []metric) string {
-	kinds := map[prometheus.ValueType]string{
-		prometheus.CounterValue: "counter", prometheus.GaugeValue: "gauge", prometheus.UntypedValue: "histogram",
-	}
 	sinceStart := regexp.MustCompile(`,? since (the node|it) started([.,:])`)
-	table := "| family | type | labels | meaning |\n|---|---|---|---|\n"
+	table := "| family | labels | meaning |\n|---|---|---|\n"
 	for _, m := range families {
 		label := ""
 		if len(m.labels) > 0 {
@@ -272,7 +269,7 @@ func familyTable(families []metric) string {
 		if m.kind == prometheus.CounterValue {
 			help = sinceStart.ReplaceAllString(help, "$2") // the page says that once
 		}
-		table += fmt.Sprintf("| `%s` | %s |%s | %s |\n", m.name, kinds[m.kind], label, help)
+		table += fmt.Sprintf("| `%s` |%s | %s |\n", m.name, label, help)
 	}
 	return table
 }
@@ -288,8 +285,8 @@ func TestMetricNames(t *testing.T) {
 			t.Errorf("%s is no name of ours", m.name)
 		case (m.kind == prometheus.CounterValue) != strings.HasSuffix(m.name, "_total"):
 			t.Errorf("%s and its kind do not agree", m.name)
-		case m.kind == prometheus.UntypedValue && !strings.HasSuffix(m.name, "_seconds"):
-			t.Errorf("%s has no unit", m.name)
+		case (m.kind == prometheus.UntypedValue) != strings.HasSuffix(m.name, "_duration_seconds"):
+			t.Errorf("%s: the page of metrics tells histograms by the end _duration_seconds", m.name)
 		case !strings.HasSuffix(m.help, "."):
 			t.Errorf("%s: %q is no sentence", m.name, m.help)
 		}

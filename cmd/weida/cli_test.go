@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"weida/cmd/weida/internal/exit"
 )
@@ -36,12 +35,7 @@ const cliPage = "../../docs/reference/cli.md"
 
 var update = flag.Bool("update", false, "write the generated parts of the command reference")
 
-var (
-	cliHeading   = regexp.MustCompile(`(?m)^## (.+)$`)
-	cliGenerated = regexp.MustCompile(`(?s)<!-- generated: .*?<!-- end -->\n`)
-	// helpCode matches a code span of a help text, or what should be one on the page.
-	helpCode = regexp.MustCompile("`[^`]+`|--[a-z][a-z-]*|-o (?:json|yaml)|[*#]|\\$[A-Z_]+")
-)
+var cliHeading = regexp.MustCompile(`(?m)^## (.+)$`)
 
 // sections are the parts of the page of the command line, by their headings.
 func sections(t *testing.T) map[string]string {
@@ -65,7 +59,7 @@ func sections(t *testing.T) map[string]string {
 // notCommands are the sections that are about no command.
 var notCommands = []string{"", "Shared flags", "Exit status", "Errors", "Files of dev"}
 
-// TestCLIPage: the page has a section for every command, which begins with its help, and no others.
+// TestCLIPage: the page has a section for every command, which begins with its usage, and no others.
 func TestCLIPage(t *testing.T) {
 	parts := sections(t)
 	commands := leaves(t)
@@ -79,12 +73,13 @@ func TestCLIPage(t *testing.T) {
 			continue
 		}
 		heading := "\n## " + name + "\n\n"
-		want := heading + helpSection(cmd)
+		want := heading + usageLine(cmd)
 		if *update {
-			page = strings.Replace(page, heading+cliGenerated.FindString(text), want, 1)
+			first, _, _ := strings.Cut(strings.TrimLeft(text, "\n"), "\n")
+			page = strings.Replace(page, heading+first+"\n", want, 1)
 		}
 		if !strings.Contains(page, want) {
-			t.Errorf("the section %q does not begin with the command's help; run this test with -update", name)
+			t.Errorf("the section %q does not begin with the command's usage; run this test with -update", name)
 		}
 	}
 	if *update {
@@ -102,42 +97,10 @@ func TestCLIPage(t *testing.T) {
 	}
 }
 
-// helpSection returns the usage, the description and the flags of a command as Markdown.
-func helpSection(cmd *cobra.Command) string {
-	summary := strings.ToUpper(cmd.Short[:1]) + cmd.Short[1:] + "."
-	text := fmt.Sprintf("<!-- generated: %s --help -->\n%s\n\n```text\n%s %s\n```\n\n", cmd.CommandPath(),
-		helpMarkdown(summary), cmd.Parent().CommandPath(), cmd.Use)
-	if cmd.Long != "" {
-		text += helpMarkdown(strings.TrimSpace(cmd.Long)) + "\n\n"
-	}
-	var rows strings.Builder
-	flags := cmd.Flags()
-	flags.SortFlags = false // related flags are declared together
-	flags.VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden {
-			rows.WriteString(flagRow(f))
-		}
-	})
-	if rows.Len() > 0 {
-		text += "| flag | meaning |\n|---|---|\n" + rows.String() + "\n"
-	}
-	return text + "<!-- end -->\n"
-}
-
-func flagRow(f *pflag.Flag) string {
-	value, usage := pflag.UnquoteUsage(f)
-	names := "`" + strings.TrimSpace("--"+f.Name+" "+value) + "`"
-	if f.Shorthand != "" {
-		names = "`-" + f.Shorthand + "`, " + names
-	}
-	if !slices.Contains([]string{"", "false", "0", "0s", "[]"}, f.DefValue) {
-		usage += "; default `" + f.DefValue + "`"
-	}
-	return "| " + names + " | " + strings.ReplaceAll(helpMarkdown(usage), "|", `\|`) + " |\n"
-}
-
-func helpMarkdown(help string) string {
-	return helpCode.ReplaceAllStringFunc(help, func(code string) string { return "`" + strings.Trim(code, "`") + "`" })
+// usageLine returns the usage and the summary of a command as Markdown.
+func usageLine(cmd *cobra.Command) string {
+	summary := strings.ToLower(cmd.Short[:1]) + cmd.Short[1:]
+	return fmt.Sprintf("`%s %s`: %s.\n", cmd.Parent().CommandPath(), cmd.Use, summary)
 }
 
 // TestHelp: every command says what it does, shows an example that names it, and its examples parse.

@@ -47,7 +47,7 @@ func TestConsoleFollowsTheTable(t *testing.T) {
 
 func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
-// The reference names each field and its flag. A row that exists may say more than the table.
+// The reference names each field. A row that exists may say more than the table.
 func TestReferenceFollowsTheTable(t *testing.T) {
 	const next = "| `singleActiveConsumer` |" // a new row goes before this one
 	follow(t, "docs/reference/manifests.md", func(text string) string {
@@ -66,20 +66,6 @@ func TestReferenceFollowsTheTable(t *testing.T) {
 		}
 		return text
 	})
-	page, err := os.ReadFile(root + "docs/reference/cli.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range All {
-		shown := "`--" + f.Flag() + "`"
-		parts := strings.Split(f.Usage, "`")
-		if len(parts) > 1 {
-			shown = "`--" + f.Flag() + " " + parts[1] + "`"
-		}
-		if !strings.Contains(string(page), shown) {
-			t.Errorf("cli.md lacks %s; run `go test ./cmd/weida -run TestCLIPage -update`", shown)
-		}
-	}
 }
 
 func TestRows(t *testing.T) {
