@@ -21,6 +21,8 @@ import (
 type backupBench struct {
 	size  sizeFlag
 	weida string
+
+	Backup *oneBackup `json:"backup,omitempty"`
 }
 
 // backupMemoryMax is the target for the peak RSS of each process, in bytes.
@@ -39,14 +41,16 @@ type oneBackup struct {
 	VerifyRSS int64   `json:"verify_peak_rss"`
 }
 
-func (o *backupBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *backupBench) Declare(f *flags) {
 	f.describe("backup", "One backup of a large queue: its speed, and the peak memory of the command and of the node")
 	o.size = 10e9
 	f.Var(&o.size, "size", "size of all bodies; the disk needs twice as much")
 	f.StringVar(&o.weida, "weida", "", "the weida binary to measure; by default it is built")
 }
 
-func (o *backupBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *backupBench) Measure(ctx context.Context, r *run) error {
 	err := needSpace(r.dir, 2*int64(o.size))
 	if err == nil && o.weida == "" {
 		o.weida, err = testbed.Build(r.dir)
@@ -58,7 +62,7 @@ func (o *backupBench) measure(ctx context.Context, r *run) error {
 	return r.withTrial(ctx, spec, func(t *trial) {
 		t.n.Bin = o.weida // for Command
 		b := new(oneBackup)
-		r.Backup = b
+		o.Backup = b
 		r.announce("publishing " + o.size.String())
 		t.fill(queueName(0), b.messages(int64(o.size)))
 		// Writing 5 resets the peak RSS to the current one; see proc_pid_clear_refs(5).
@@ -127,8 +131,9 @@ func (b *oneBackup) run(ctx context.Context, n *cluster, args ...string) (peak i
 	return peak, nil
 }
 
-func (r *report) backupLines(w io.Writer) {
-	b := r.Backup
+// WriteText implements report.Printer.
+func (o *backupBench) WriteText(w io.Writer) {
+	b := o.Backup
 	fmt.Fprintf(w, "\none backup of %s in %d messages, at %.1f MB/s\n", sizeName(b.Bytes), b.Messages, b.Speed)
 	fmt.Fprintf(w, "  peak RSS: weida backup %s, the node %s, weida restore --verify-only %s\n", mib(b.BackupRSS),
 		mib(b.NodeRSS), mib(b.VerifyRSS))

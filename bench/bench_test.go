@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"weida/bench/internal/load"
 	"weida/bench/internal/traffic"
 	"weida/internal/testbed"
@@ -43,8 +41,9 @@ func TestSummarize(t *testing.T) {
 	}
 }
 
-// execute runs a command and returns its standard output.
-func execute(t *testing.T, c *cobra.Command, args string) (string, error) {
+// execute runs the command of a benchmark, and returns its standard output.
+func execute(t *testing.T, b benchmark, args string) (string, error) {
+	c := newCommand(b)
 	var out bytes.Buffer
 	c.SilenceUsage = true
 	c.SetArgs(strings.Fields(args))
@@ -54,17 +53,19 @@ func execute(t *testing.T, c *cobra.Command, args string) (string, error) {
 	return out.String(), err
 }
 
-// measured runs a benchmark with real processes and a real disk, and returns its report. It checks that the report's
-// text has the given parts, and that no files remain.
-func measured(t *testing.T, c *cobra.Command, args string, parts ...string) *report {
+// measured runs a benchmark with real processes and a real disk. It returns the benchmark and its report, as they read
+// from JSON. It checks that the report's text has the given parts, and that no files remain.
+func measured[B benchmark](t *testing.T, b B, args string, parts ...string) (B, *report) {
 	t.Helper()
 	dir := t.TempDir()
-	out, err := execute(t, c, args+" -o json --dir "+dir)
+	out, err := execute(t, b, args+" -o json --dir "+dir)
 	if errors.Is(err, errInMemory) {
 		t.Skip("the benchmark needs a disk: ", err)
 	}
 	r, text := new(report), new(strings.Builder)
-	if err := errors.Join(err, json.Unmarshal([]byte(out), r), r.writeText(text)); err != nil {
+	results, _ := benchmark(b).(Printer)
+	err = errors.Join(err, json.Unmarshal([]byte(out), r), json.Unmarshal([]byte(out), b), r.writeText(text, results))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Log(text)
@@ -79,7 +80,7 @@ func measured(t *testing.T, c *cobra.Command, args string, parts ...string) *rep
 	if r.After.P50 == 0 || r.After.Rate == 0 {
 		t.Error("the disk was not probed afterwards")
 	}
-	return r
+	return b, r
 }
 
 // verdicts returns ok or no for each target of a report.
@@ -107,25 +108,20 @@ func TestCost(t *testing.T) {
 	}
 }
 
-func capacity(name string) *cobra.Command {
-	i := slices.IndexFunc(capacityCommands, func(c capacityCommand) bool { return c.name == name })
-	return newCommand(&capacityBench{capacityCommand: capacityCommands[i]})
-}
-
 // TestScale runs both parts at a size without targets. The run fails if a restart loses a message.
 func TestScale(t *testing.T) {
 	tier.System(t)
-	r := measured(t, capacity("scale"), "--queues 3 --messages 1000 --rest 1ms")
-	if r.Queues == nil || r.Queues.RSSMany == 0 || r.Backlog == nil || r.Backlog.Restart.N != 3 || len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+	o, r := measured(t, newCapacity("scale"), "--queues 3 --messages 1000 --rest 1ms")
+	if o.Queues == nil || o.Queues.RSSMany == 0 || o.Backlog == nil || o.Backlog.Restart.N != 3 || len(r.Gates) > 0 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
 // The run fails if a delivery is out of order, or if a restart loses a message.
 func TestScaleWithPriorities(t *testing.T) {
 	tier.System(t)
-	r := measured(t, capacity("scale"), "--queues 0 --messages 1000 --priorities 32")
-	if b := r.Backlog; b == nil || b.Priorities != 32 || b.DrainRate == 0 || b.HalfRestart == 0 {
+	o, _ := measured(t, newCapacity("scale"), "--queues 0 --messages 1000 --priorities 32")
+	if b := o.Backlog; b == nil || b.Priorities != 32 || b.DrainRate == 0 || b.HalfRestart == 0 {
 		t.Errorf("%+v", b)
 	}
 }
@@ -133,9 +129,9 @@ func TestScaleWithPriorities(t *testing.T) {
 // TestSub runs a small benchmark, which fails unless every message is settled.
 func TestSub(t *testing.T) {
 	tier.System(t)
-	r := measured(t, newCommand(new(subBench)), "--consumers 3 --messages 1000")
-	if len(r.Consume) != 1 || r.Consume[0].Rate.N != 3 {
-		t.Errorf("%+v", r.Consume)
+	o, _ := measured(t, new(subBench), "--consumers 3 --messages 1000")
+	if len(o.Consume) != 1 || o.Consume[0].Rate.N != 3 {
+		t.Errorf("%+v", o.Consume)
 	}
 }
 
@@ -143,18 +139,18 @@ func TestSub(t *testing.T) {
 func TestDelayed(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, capacity("delayed"), "--messages 1000 --rest 1ms")
-	if d := r.Delayed; d == nil || d.Restarted.RSS == 0 || d.Restarted.Entries != 0 || len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+	o, r := measured(t, newCapacity("delayed"), "--messages 1000 --rest 1ms")
+	if d := o.Delayed; d == nil || d.Restarted.RSS == 0 || d.Restarted.Entries != 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
 func TestDepth(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, capacity("depth"), "--depths 10,1000 --messages 1000 --runs 1")
-	if len(r.Depths) != 2 || r.Depths[1].Seconds.Median <= 0 || r.Depths[1].PeakRSS == 0 || len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+	o, r := measured(t, newCapacity("depth"), "--depths 10,1000 --messages 1000 --runs 1")
+	if len(o.Depths) != 2 || o.Depths[1].Seconds.Median <= 0 || o.Depths[1].PeakRSS == 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
@@ -162,9 +158,9 @@ func TestDepth(t *testing.T) {
 func TestCatchUp(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(catchUpBench)), "--messages 2000 --runs 1 --load 0.05")
-	if len(r.CatchUps) != 1 || r.CatchUps[0].NewReplica <= 0 || len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+	o, r := measured(t, new(catchUpBench), "--messages 2000 --runs 1 --load 0.05")
+	if len(o.CatchUps) != 1 || o.CatchUps[0].NewReplica <= 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
@@ -172,9 +168,9 @@ func TestCatchUp(t *testing.T) {
 func TestKeys(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, capacity("keys"), "--keys 1000 --replicas 1 --rest 1ms")
-	if k := r.Keys; k == nil || k.Restarted.RSS == 0 || k.RepeatRate <= 0 || len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+	o, r := measured(t, newCapacity("keys"), "--keys 1000 --replicas 1 --rest 1ms")
+	if k := o.Keys; k == nil || k.Restarted.RSS == 0 || k.RepeatRate <= 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
@@ -182,9 +178,9 @@ func TestKeys(t *testing.T) {
 func TestConnections(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, capacity("connections"), "--connections 3 --rest 1ms")
-	if c := r.Connections; c == nil || !c.TLS || c.RSS == 0 || len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+	o, r := measured(t, newCapacity("connections"), "--connections 3 --rest 1ms")
+	if c := o.Connections; c == nil || !c.TLS || c.RSS == 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
@@ -192,9 +188,9 @@ func TestConnections(t *testing.T) {
 func TestBudget(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(budgetBench)), "--consumers 10 --publishers 1 --floods 1 --replicas 1 --duration 50ms")
-	if b := r.Budget; b == nil || b.PeakRSS == 0 || len(b.Loads) != budgetQueues || len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+	o, r := measured(t, new(budgetBench), "--consumers 10 --publishers 1 --floods 1 --replicas 1 --duration 50ms")
+	if b := o.Budget; b == nil || b.PeakRSS == 0 || len(b.Loads) != budgetQueues || len(r.Gates) > 0 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
@@ -203,19 +199,19 @@ func TestBudget(t *testing.T) {
 func TestExchange(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(exchangeBench)),
+	o, r := measured(t, new(exchangeBench),
 		"--queues 2 --replicas 1 --in-flight 8 --runs 2 --duration 20ms --warm-up 0 --bindings 10,200 --lookups 500",
 		"to 2 queues of 1 replica", "exchange:", "topic:")
-	if len(r.FanOuts) != 1 || r.FanOuts[0].Ratio.N != 2 || r.FanOuts[0].Ratio.Min <= 0 || len(r.Routing) != 2 ||
+	if len(o.FanOuts) != 1 || o.FanOuts[0].Ratio.N != 2 || o.FanOuts[0].Ratio.Min <= 0 || len(o.Routing) != 2 ||
 		len(r.Gates) > 0 {
-		t.Errorf("%+v", r)
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
 func TestBody(t *testing.T) {
 	tier.System(t)
-	b := measured(t, newCommand(new(bodyBench)), "--size 1MiB --replicas 1").Body
-	if b.Bytes != 1<<20 || b.Published <= 0 || b.Read <= 0 || b.PeakRSS == 0 {
+	o, _ := measured(t, new(bodyBench), "--size 1MiB --replicas 1")
+	if b := o.Body; b.Bytes != 1<<20 || b.Published <= 0 || b.Read <= 0 || b.PeakRSS == 0 {
 		t.Errorf("%+v", b)
 	}
 }
@@ -242,17 +238,18 @@ func TestNodeFile(t *testing.T) {
 func TestTraffic(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(trafficBench)), "--rabbitmq=false --runs 1 --scale 0.02")
+	o, r := measured(t, new(trafficBench), "--rabbitmq=false --runs 1 --scale 0.02")
 	stalled := func(row trafficRow) bool { return row.Weida.Median <= 0 }
-	if len(r.Traffic) < len(workloadNames()) || slices.ContainsFunc(r.Traffic, stalled) || len(r.Gates) != 1 {
-		t.Errorf("%+v", r)
+	if len(o.Traffic) < len(workloadNames()) || slices.ContainsFunc(o.Traffic, stalled) || len(r.Gates) != 1 {
+		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
 func TestTrafficComparesEachRival(t *testing.T) {
 	var r report
+	var o trafficBench
 	rate := func(v float64) [][]traffic.Figure { return [][]traffic.Figure{{{Name: "bodies-8MB", Value: v}}} }
-	r.addTraffic([]trafficBroker{{name: weidaName}, {name: rabbitName}, {name: rabbitTLS}},
+	o.addTraffic(&r, []trafficBroker{{name: weidaName}, {name: rabbitName}, {name: rabbitTLS}},
 		[][][]traffic.Figure{rate(10), rate(20), rate(5)})
 	if g := r.Gates; len(g) != 2 || g[0].Got != 0.5 || g[0].OK || g[1].Got != 2 || !g[1].OK {
 		t.Errorf("%+v", g)
@@ -262,8 +259,8 @@ func TestTrafficComparesEachRival(t *testing.T) {
 func TestColdStartBesideStatusWait(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(coldStartBench)), "--queues 3 --status-wait")
-	if m := r.ColdStarts[0]; m.Start.Healthy <= 0 || m.Rejoins.Healthy <= 0 {
+	o, _ := measured(t, new(coldStartBench), "--queues 3 --status-wait")
+	if m := o.ColdStarts[0]; m.Start.Healthy <= 0 || m.Rejoins.Healthy <= 0 {
 		t.Errorf("%+v, %+v", m.Start, m.Rejoins)
 	}
 }
@@ -272,22 +269,22 @@ func TestColdStartBesideStatusWait(t *testing.T) {
 func TestHistory(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	r := measured(t, newCommand(new(historyBench)), "--what segments,read,disk --scale 0.001 --runs 1", "ten readers")
+	_, r := measured(t, new(historyBench), "--what segments,read,disk --scale 0.001 --runs 1", "ten readers")
 	if len(r.Figures) != 2 || len(r.Gates) != 2 {
 		t.Errorf("%+v", r)
 	}
 }
 
 func TestFlagsAreChecked(t *testing.T) {
-	for args, c := range map[string]*cobra.Command{
-		"--replicas 2": newCommand(new(bodyBench)), "--runs 0": newCommand(new(failoverBench)),
-		"--what none": newCommand(new(groupsBench)), "--scale 0": newCommand(new(trafficBench)),
-		"--round-trip -1s": newCommand(new(catchUpBench)), "--bindings 9,1": newCommand(new(exchangeBench)),
-		"--depths 1,0": capacity("depth"), "--rest 0s": capacity("keys"), "--priorities 257": capacity("scale"),
+	for args, c := range map[string]benchmark{
+		"--replicas 2": new(bodyBench), "--runs 0": new(failoverBench),
+		"--what none": new(groupsBench), "--scale 0": new(trafficBench),
+		"--round-trip -1s": new(catchUpBench), "--bindings 9,1": new(exchangeBench),
+		"--depths 1,0": newCapacity("depth"), "--rest 0s": newCapacity("keys"), "--priorities 257": newCapacity("scale"),
 	} {
 		flag, _, _ := strings.Cut(args, " ")
 		if _, err := execute(t, c, args); err == nil || !strings.HasPrefix(err.Error(), flag+" ") {
-			t.Errorf("%s %s: %v", c.Name(), args, err)
+			t.Errorf("%T %s: %v", c, args, err)
 		}
 	}
 }
@@ -304,5 +301,23 @@ func TestFailedTrialReportsNothing(t *testing.T) {
 	})
 	if !errors.Is(err, failure) || len(r.Figures) != 1 || len(r.Gates) != 0 {
 		t.Errorf("%v, with the figures %v and the targets %v", err, r.Figures, r.Gates)
+	}
+}
+
+// The keys of a benchmark's results stand between those of the machine and the targets.
+func TestJSONHasResultsAndTargets(t *testing.T) {
+	r := report{Bench: "sub"}
+	r.atMost("seconds", 1, 2)
+	for want, results := range map[string]Printer{
+		`},"gates":[{"what":"seconds"`: nil,
+		`},"consume":[{"consumers":0`:  &subBench{Consume: make([]subRow, 1)},
+		`"n":0}}],"gates":[{"what"`:    &subBench{Consume: make([]subRow, 1)},
+		`"per_second":0},"gates":[`:    new(subBench),
+	} {
+		var text, compact bytes.Buffer
+		err := errors.Join(r.writeJSON(&text, results), json.Compact(&compact, text.Bytes()))
+		if err != nil || !strings.Contains(compact.String(), want) {
+			t.Errorf("%v; %s lacks %s", err, &compact, want)
+		}
 	}
 }

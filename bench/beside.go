@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
 	"weida/internal/testbed/latency"
@@ -30,8 +32,13 @@ type besideBench struct {
 	ownDisk  bool
 
 	wanted wire.Want
-	warm   time.Duration // before the first phase
+
+	RightAligned
+	Beside *beside `json:"beside,omitempty"`
 }
+
+// warmUp precedes the first phase.
+const warmUp = 2 * time.Second
 
 // besideKinds are the faults that the other queue can have.
 var besideKinds = []string{"nothing", "damaged", "failing", "stalled", "large", "polled", "searched"}
@@ -41,7 +48,8 @@ var ratioMax = map[string]float64{
 	"damaged": 1.3, "failing": 1.3, "stalled": 1.3, "large": 3, "polled": 2, "searched": 2,
 }
 
-func (o *besideBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *besideBench) Declare(f *flags) {
 	f.describe("beside", "One queue's latency while another queue on the same node has a fault")
 	f.cmd.Long = `Publishes to one queue and consumes from it at a fixed rate. Latency runs from the time when a
 message was due. Another queue on the node alternates between healthy phases and fault phases, and the report compares
@@ -79,7 +87,8 @@ the two.
 	})
 }
 
-func (o *besideBench) measure(ctx context.Context, r *run) (err error) {
+// Measure implements runner.Benchmark.
+func (o *besideBench) Measure(ctx context.Context, r *run) (err error) {
 	b := &besideRun{o: o, run: r}
 	spec := clusterSpec{queues: 2, replicas: o.replicas}
 	switch o.what {
@@ -100,4 +109,62 @@ func (o *besideBench) measure(ctx context.Context, r *run) (err error) {
 		spec.data = func(node int, name string) string { return filepath.Join(b.disks.list[node].Mount(), name) }
 	}
 	return r.withTrial(ctx, spec, b.measure)
+}
+
+// besideRun is one run of `bench beside`: a cluster, the measured queue, and other queues that have faults.
+type besideRun struct {
+	o          *besideBench
+	run        *run
+	disks      emulatedDisks // empty if the nodes have none
+	nodes      *cluster
+	probe      *latency.Probe   // on the measured queue
+	other      *client.Client   // for the queues with faults
+	background sync.WaitGroup   // the traffic of those queues
+	phases     []latency.Window // healthy phases and fault phases alternate; the first and the last are healthy
+}
+
+func (b *besideRun) measure(t *trial) {
+	b.nodes, b.other = t.n, t.dial(0)
+	measured := t.dial(0)
+	ctx, cancel := context.WithCancel(t.ctx)
+	defer b.background.Wait()
+	defer cancel()
+	f := newFault(b)
+	t.do(func() error { return f.start(ctx) })
+	const id = "measured"
+	options := latency.Options{
+		Queue: queueName(0), Rate: b.o.rate, Bytes: b.o.bytes, Redelivery: true,
+		Producer: client.ProducerOptions{Want: b.o.wanted, ID: id, Patience: time.Minute},
+		Consumer: client.ConsumerOptions{Subscription: id, Patience: time.Minute},
+	}
+	var before, after map[string]uint64
+	b.probe = t.probe(measured, options, func() {
+		t.pause(warmUp)
+		before = t.terms()
+		b.runPhases(t, f)
+		after = t.terms()
+	})
+	result := get(t, b.summary)
+	if t.err != nil {
+		return
+	}
+	if l, ok := f.(*large); ok {
+		t.err = l.runAlone(ctx)
+		result.Large = l.summary(result.Confirmed.Well)
+	}
+	result.Elections = int64(after[""] - before[""] + after[options.Queue] - before[options.Queue])
+	result.PeakRSS = t.memory().PeakRSS
+	b.o.Beside = result
+	b.o.checkBeside(&b.run.report)
+}
+
+func (b *besideRun) runPhases(t *trial, f fault) {
+	for pair := 0; pair < b.o.pairs && t.err == nil; pair++ {
+		b.run.announce(fmt.Sprintf("pair %d of %d: healthy", pair+1, b.o.pairs))
+		b.phases = append(b.phases, t.pause(b.o.phase))
+		b.run.announce(fmt.Sprintf("pair %d of %d: %s", pair+1, b.o.pairs, b.o.what))
+		b.phases = append(b.phases, t.window(func() error { return within(b.o.what, f.apply(t.ctx, pair)) }))
+		t.do(func() error { return within("after "+b.o.what, f.awaitRecovery(t.ctx)) })
+	}
+	b.phases = append(b.phases, t.pause(b.o.phase))
 }

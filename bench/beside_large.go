@@ -66,14 +66,14 @@ func (t *large) summary(healthy phaseLatency) *largeBody {
 	return l
 }
 
-func (r *report) largeLines(w io.Writer) {
-	if r.Beside.Large == nil {
+func (o *besideBench) largeLines(w io.Writer) {
+	if o.Beside.Large == nil {
 		return
 	}
-	l := r.Beside.Large
+	l := o.Beside.Large
 	fmt.Fprintf(w, "\npublishing a body of %s\n", sizeName(l.Bytes))
 	fmt.Fprintf(w, "  alone %.1f MB/s (%.1f to %.1f); beside small messages %.1f MB/s (%.1f to %.1f): %.2f times\n",
 		l.Alone.Median, l.Alone.Min, l.Alone.Max, l.Beside.Median, l.Beside.Min, l.Beside.Max, l.Share)
 	fmt.Fprintf(w, "  p99 of the small messages meanwhile %.0f µs; undisturbed %.0f µs: %.2f times\n", l.Confirmed.P99,
-		r.Beside.Confirmed.Well.P99, l.Ratio)
+		o.Beside.Confirmed.Well.P99, l.Ratio)
 }

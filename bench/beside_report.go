@@ -90,8 +90,9 @@ func compare(phases [][]time.Duration) comparison {
 	return comparison{inMicros(of(healthy...)), inMicros(of(faulty...)), summarize(ratios), summarize(noise)}
 }
 
-func (r *report) besideTable(w io.Writer) {
-	b := r.Beside
+// WriteText implements report.Printer.
+func (o *besideBench) WriteText(w io.Writer) {
+	b := o.Beside
 	fmt.Fprintf(w, "\n%s, %s, %d B, %.0f/s, another queue: %s\t\tconfirmed p50 µs\tp99\tmax\tdelivered p50\tp99\tmax\t\n",
 		plural(b.Replicas, "replica"), b.Want, b.Bytes, b.Rate, b.What)
 	row := func(name, size string, c, d phaseLatency) {
@@ -114,12 +115,12 @@ func (r *report) besideTable(w io.Writer) {
 			x.d.Median, x.d.Min, x.d.Max)
 	}
 	fmt.Fprintf(w, "peak RSS %s, elections %d\t\t\t\t\t\t\t\t\n", mib(b.PeakRSS), b.Elections)
-	r.largeLines(w)
+	o.largeLines(w)
 }
 
 // checkBeside compares the run with the targets for isolation between queues.
-func (r *report) checkBeside() {
-	b := r.Beside
+func (o *besideBench) checkBeside(r *report) {
+	b := o.Beside
 	limit := ratioMax[b.What]
 	if limit == 0 {
 		return

@@ -11,8 +11,10 @@ import (
 // TestBeside runs one short fault phase against a real node.
 func TestBeside(t *testing.T) {
 	tier.System(t)
-	b := measured(t, newCommand(new(besideBench)), "--bytes 64 --rate 100 --pairs 1 --phase 100ms",
-		"p99, nothing / healthy").Beside
+	t.Parallel()
+	o, _ := measured(t, new(besideBench), "--bytes 64 --rate 100 --pairs 1 --phase 100ms",
+		"p99, nothing / healthy")
+	b := o.Beside
 	if b == nil || len(b.Phases) != 3 || b.PeakRSS == 0 {
 		t.Fatalf("parts are missing: %+v", b)
 	}
@@ -54,10 +56,11 @@ func TestBesideTargets(t *testing.T) {
 		{"large", 3.1, 1, 192 << 20, "no no no no"},
 	} {
 		x := comparison{Ratio: sample{Median: c.ratio}}
-		r := report{Beside: &beside{
+		var r report
+		o := besideBench{Beside: &beside{
 			What: c.what, Confirmed: x, Delivered: x, Elections: c.elections, PeakRSS: c.rss,
 		}}
-		r.checkBeside()
+		o.checkBeside(&r)
 		if s := verdicts(&r); s != c.want {
 			t.Errorf("%+v: %q", c, s)
 		}

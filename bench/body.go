@@ -12,10 +12,9 @@ import (
 type bodyBench struct {
 	size     sizeFlag
 	replicas int
-}
 
-// bodyMax is the largest message that the nodes of `bench body` and `bench backup` accept.
-const bodyMax = 1 << 40
+	Body *oneBody `json:"body,omitempty"`
+}
 
 // oneBody is the cost of publishing one large body and of reading it back.
 type oneBody struct {
@@ -27,7 +26,8 @@ type oneBody struct {
 	PeakRSS   int64   `json:"peak_rss"`    // bytes, on the largest node
 }
 
-func (o *bodyBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *bodyBench) Declare(f *flags) {
 	f.describe("body", "One large body: how fast it is published and read back, and the peak memory of a node")
 	o.size = 1 << 30
 	f.Var(&o.size, "size", "size of the body, such as 16GiB; each replica needs as much disk")
@@ -36,7 +36,8 @@ func (o *bodyBench) declare(f *flags) {
 		func() bool { return o.size > wire.InlineMax && o.size <= bodyMax })
 }
 
-func (o *bodyBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *bodyBench) Measure(ctx context.Context, r *run) error {
 	if err := needSpace(r.dir, int64(o.size)*int64(o.replicas)); err != nil {
 		return err
 	}
@@ -47,15 +48,16 @@ func (o *bodyBench) measure(ctx context.Context, r *run) error {
 		publishing, cpu := t.timed(func() error { return publishBody(ctx, c, queueName(0), size, o.replicas) })
 		r.announce("reading it back")
 		reading := t.elapsed(func() error { return take(queueName(0), 1, size).run(ctx, ctx, c) })
-		r.Body = &oneBody{
+		o.Body = &oneBody{
 			Bytes: size, Replicas: o.replicas, Published: float64(size) / 1e6 / publishing, Read: float64(size) / 1e6 / reading,
 			Work: cpu, PeakRSS: t.memory().PeakRSS,
 		}
 	})
 }
 
-func (r *report) bodyLines(w io.Writer) {
-	b := r.Body
+// WriteText implements report.Printer.
+func (o *bodyBench) WriteText(w io.Writer) {
+	b := o.Body
 	fmt.Fprintf(w, "\none body of %s on %s\n  published at %.1f MB/s, using %.1f s of CPU on the nodes\n",
 		sizeName(b.Bytes), plural(b.Replicas, "replica"), b.Published, b.Work)
 	fmt.Fprintf(w, "  read back at %.1f MB/s; peak RSS of a node %s\n", b.Read, mib(b.PeakRSS))

@@ -15,6 +15,8 @@ import (
 type boundsBench struct {
 	only  string
 	scale float64
+
+	Bounds []boundRow `json:"bounds,omitempty"`
 }
 
 const boundsBudget = 512 << 20
@@ -32,7 +34,8 @@ type boundRow struct {
 	Max    float64 `json:"max_ms"`
 }
 
-func (o *boundsBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *boundsBench) Declare(f *flags) {
 	f.describe("bounds", "A small publisher's latency while another AMQP client sends large inputs")
 	f.StringVar(&o.only, "only", "", "measure only the inputs whose names contain this text")
 	f.factor(&o.scale, "scale", 1, "factor for all sizes")
@@ -44,7 +47,8 @@ func (o *boundsBench) inputs() []bounds.Input {
 	return slices.DeleteFunc(slices.Clone(bounds.Inputs), other)
 }
 
-func (o *boundsBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *boundsBench) Measure(ctx context.Context, r *run) error {
 	spec := clusterSpec{queues: 1, replicas: 1, amqp: true, configure: setting("memory", boundsBudget)}
 	for _, input := range o.inputs() {
 		r.announce(input.Name)
@@ -56,7 +60,7 @@ func (o *boundsBench) measure(ctx context.Context, r *run) error {
 					return
 				}
 				small := summarizeBy(result.Small, func(d time.Duration) float64 { return micros(d) / 1000 })
-				r.Bounds = append(r.Bounds,
+				o.Bounds = append(o.Bounds,
 					boundRow{input.Name, size, result.Took.Seconds(), result.Refusal, t.memory().PeakRSS, small.Median, small.Max})
 			}
 		})
@@ -67,9 +71,10 @@ func (o *boundsBench) measure(ctx context.Context, r *run) error {
 	return nil
 }
 
-func (r *report) boundsTable(w io.Writer) {
+// WriteText implements report.Printer.
+func (o *boundsBench) WriteText(w io.Writer) {
 	fmt.Fprintln(w, "\ninput\tN\tseconds\tpeak RSS\tsmall publisher: median ms\tmax ms\trefusal")
-	for _, b := range r.Bounds {
+	for _, b := range o.Bounds {
 		fmt.Fprintf(w, "%s\t%d\t%.2f\t%s\t%.1f\t%.0f\t%.90s\n", b.Input, b.Size, b.Seconds, mib(b.PeakRSS), b.Median, b.Max,
 			b.Refusal)
 	}

@@ -24,6 +24,8 @@ type budgetBench struct {
 	probe    int // bytes of the small producer's bodies
 
 	api string // of the first node, to which all clients connect
+
+	Budget *budgetResult `json:"budget,omitempty"`
 }
 
 // budgetSizes are the sizes that the targets assume.
@@ -66,7 +68,8 @@ type budgetResult struct {
 	StatusMax   float64 `json:"status_max_ms"`
 }
 
-func (o *budgetBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *budgetBench) Declare(f *flags) {
 	f.describe("budget", "Nodes with a memory budget under overload: their RSS, and what they lose")
 	f.count(&o.mebibytes, "memory", budgetFull.mebibytes, 1, "memory budget of each node, in MiB")
 	f.count(&o.consumers, "consumers", budgetFull.consumers, 0, "AMQP connections whose consumer does not read")
@@ -78,15 +81,16 @@ func (o *budgetBench) declare(f *flags) {
 	f.gate("; only the default sizes have targets")
 }
 
-func (o *budgetBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *budgetBench) Measure(ctx context.Context, r *run) error {
 	ports, err := testbed.FreePorts(1)
 	if err != nil {
 		return err
 	}
-	r.Budget = &budgetResult{Budget: int64(o.mebibytes) << 20}
+	o.Budget = &budgetResult{Budget: int64(o.mebibytes) << 20}
 	spec := clusterSpec{queues: budgetQueues, replicas: o.replicas, amqp: true}
 	spec.configure = func(_ *testbed.Node, file testbed.NodeFile) {
-		if file["memory"] = r.Budget.Budget; o.api == "" {
+		if file["memory"] = o.Budget.Budget; o.api == "" {
 			file["api"], o.api = ports[0].TCP, "https://"+ports[0].TCP
 		}
 	}
@@ -94,11 +98,11 @@ func (o *budgetBench) measure(ctx context.Context, r *run) error {
 		return err
 	}
 	if o.budgetSizes == budgetFull {
-		r.below("MiB of peak RSS of a node", float64(r.Budget.PeakRSS)/(1<<20), float64(o.mebibytes))
-		r.below("seconds of the small producer's slowest message", r.Budget.ProbeMax/1000, 10)
+		r.below("MiB of peak RSS of a node", float64(o.Budget.PeakRSS)/(1<<20), float64(o.mebibytes))
+		r.below("seconds of the small producer's slowest message", o.Budget.ProbeMax/1000, 10)
 	}
-	if r.Budget.Lost > 0 {
-		return fmt.Errorf("%d confirmed messages are lost: %+v", r.Budget.Lost, r.Budget.Loads)
+	if o.Budget.Lost > 0 {
+		return fmt.Errorf("%d confirmed messages are lost: %+v", o.Budget.Lost, o.Budget.Loads)
 	}
 	return nil
 }
@@ -109,16 +113,16 @@ func (o *budgetBench) overload(r *run, t *trial) {
 	backlog.confirmed.Store(int64(backlogEach * o.consumers))
 	t.fill(queueName(backlogQueue), testbed.Repeated(backlogEach*o.consumers, new(load.Bodies).Next(backlogBody)))
 	r.announce("overloading the first node")
-	tallies := get(t, func() ([]*tally, error) { return o.runLoads(t.ctx, r.Budget, t.n, t.n.urls[0]) })
+	tallies := get(t, func() ([]*tally, error) { return o.runLoads(t.ctx, o.Budget, t.n, t.n.urls[0]) })
 	r.announce("reading the queues")
 	ctx, cancel := context.WithTimeout(t.ctx, budgetPatience)
 	defer cancel()
 	for _, one := range append(tallies, backlog) {
 		t.do(func() error { return within("reading the queue of the "+one.name, t.n.readBack(ctx, one)) })
 		count := one.count()
-		r.Budget.Loads, r.Budget.Lost = append(r.Budget.Loads, count), r.Budget.Lost+max(count.Confirmed-count.Read, 0)
+		o.Budget.Loads, o.Budget.Lost = append(o.Budget.Loads, count), o.Budget.Lost+max(count.Confirmed-count.Read, 0)
 	}
-	r.Budget.PeakRSS = t.memory().PeakRSS
+	o.Budget.PeakRSS = t.memory().PeakRSS
 }
 
 // runLoads starts all clients at once, and returns when every message has its answer.
@@ -207,8 +211,9 @@ func (n *cluster) readBack(ctx context.Context, t *tally) error {
 	return n.consume(ctx, ctx, all)
 }
 
-func (r *report) budgetLines(w io.Writer) {
-	b := r.Budget
+// WriteText implements report.Printer.
+func (o *budgetBench) WriteText(w io.Writer) {
+	b := o.Budget
 	fmt.Fprintf(w, "\nnodes with a memory budget of %s, overloaded for %.0f s\n", mib(b.Budget), b.Seconds)
 	fmt.Fprintf(w, "  peak RSS %s; %d confirmed messages lost; status named the budget: %t, and took at most %.0f ms\n",
 		mib(b.PeakRSS), b.Lost, b.Noticed, b.StatusMax)

@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/lists"
 )
 
 // capacityBench is one of the commands that measure what a node needs for many queues, messages, keys or connections.
@@ -17,13 +19,21 @@ type capacityBench struct {
 	depths                                                    []int
 	plaintext                                                 bool
 	rest                                                      time.Duration
+
+	Queues      *manyQueues      `json:"queues,omitempty"`
+	Backlog     *backlog         `json:"backlog,omitempty"`
+	Depths      []depthCost      `json:"depths,omitempty"`
+	Delayed     *delayedCost     `json:"delayed,omitempty"`
+	Keys        *keysCost        `json:"keys,omitempty"`
+	Connections *connectionsCost `json:"connections,omitempty"`
 }
 
 type capacityCommand struct {
 	name, short string
 	targets     string // ends the help of --gate
 	flags       func(o *capacityBench, f *flags)
-	run         func(ctx context.Context, r *run, o *capacityBench) error
+	run         func(*capacityBench, context.Context, *run) error
+	text        func(*capacityBench, io.Writer)
 }
 
 // The sizes that the targets assume.
@@ -38,7 +48,7 @@ const (
 
 var capacityCommands = []capacityCommand{{
 	name: "scale", short: "Many queues and many messages: creation time, memory, idle CPU, restart after kill -9",
-	targets: "sizes have targets", run: measureScale,
+	targets: "sizes have targets", run: (*capacityBench).measureScale, text: (*capacityBench).scaleLines,
 	flags: func(o *capacityBench, f *flags) {
 		f.count(&o.queues, "queues", scaleQueues, 0, "number of idle queues to create; 0 skips this part")
 		f.replicas(&o.replicas, 1, "replicas per queue, and number of nodes: 1 or 3")
@@ -51,7 +61,7 @@ var capacityCommands = []capacityCommand{{
 	},
 }, {
 	name: "depth", short: "Messages of mixed sizes pass through a shallow and a deep queue",
-	targets: "depths have targets", run: measureDepth,
+	targets: "depths have targets", run: (*capacityBench).measureDepth, text: (*capacityBench).depthLines,
 	flags: func(o *capacityBench, f *flags) {
 		f.counts(&o.depths, "depths", []int{500_000, depthDeep}, "numbers of waiting messages; each gets its own node")
 		f.count(&o.messages, "messages", 1_000_000, 1, "number of messages that are published and consumed in a pass")
@@ -59,14 +69,14 @@ var capacityCommands = []capacityCommand{{
 	},
 }, {
 	name: "delayed", short: "Many delayed messages: memory and CPU while they wait, also after kill -9",
-	targets: "size has targets", run: measureDelayed,
+	targets: "size has targets", run: (*capacityBench).measureDelayed, text: (*capacityBench).delayedLines,
 	flags: func(o *capacityBench, f *flags) {
 		f.count(&o.messages, "messages", delayedMessages, 1, "number of delayed 256-byte messages in one queue")
 		f.period(&o.rest, "rest", 10*time.Second, "how long the node idles before and during each measurement")
 	},
 }, {
 	name: "keys", short: "Many idempotency keys: the memory of a node, and the rate with and without keys",
-	targets: "size has a target", run: measureKeys,
+	targets: "size has a target", run: (*capacityBench).measureKeys, text: (*capacityBench).keysLines,
 	flags: func(o *capacityBench, f *flags) {
 		f.count(&o.keys, "keys", targetKeys, 1, "number of keys that one queue remembers")
 		f.want("keys", "at most 10000000", func() bool { return o.keys <= control.DeduplicationKeysMax })
@@ -75,7 +85,7 @@ var capacityCommands = []capacityCommand{{
 	},
 }, {
 	name: "connections", short: "Many idle AMQP connections: the memory of their node",
-	targets: "size has a target", run: measureConnections,
+	targets: "size has a target", run: (*capacityBench).measureConnections, text: (*capacityBench).connectionsLines,
 	flags: func(o *capacityBench, f *flags) {
 		f.count(&o.connections, "connections", targetConnections, 1, "number of connections")
 		f.BoolVar(&o.plaintext, "plaintext", false, "connect without TLS")
@@ -83,10 +93,20 @@ var capacityCommands = []capacityCommand{{
 	},
 }}
 
-func (o *capacityBench) declare(f *flags) {
+// newCapacity returns the command with a name.
+func newCapacity(name string) *capacityBench {
+	return &capacityBench{capacityCommand: lists.First(capacityCommands, func(c capacityCommand) bool { return c.name == name })}
+}
+
+// Declare implements runner.Benchmark.
+func (o *capacityBench) Declare(f *flags) {
 	f.describe(o.name, o.short)
 	o.flags(o, f)
 	f.gate("; only the default " + o.targets)
 }
 
-func (o *capacityBench) measure(ctx context.Context, r *run) error { return o.run(ctx, r, o) }
+// Measure implements runner.Benchmark.
+func (o *capacityBench) Measure(ctx context.Context, r *run) error { return o.run(o, ctx, r) }
+
+// WriteText implements report.Printer.
+func (o *capacityBench) WriteText(w io.Writer) { o.text(o, w) }

@@ -28,25 +28,25 @@ type backlog struct {
 	HalfRestart float64 `json:"half_drained_restart_seconds,omitempty"`
 }
 
-func (r *report) scaleLines(w io.Writer) {
-	if m := r.Queues; m != nil {
+func (o *capacityBench) scaleLines(w io.Writer) {
+	if m := o.Queues; m != nil {
 		fmt.Fprintf(w, "\n%s of %s\n  created in %.2f s, using %.2f s of CPU\n", plural(m.Queues, "queue"),
 			plural(m.Replicas, "replica"), m.Seconds, m.Work)
 		fmt.Fprintf(w, "  idle: %.2f %% of a core for all nodes; RSS of a node %s, with one queue %s\n", 100*m.Idle,
 			mib(m.RSSMany), mib(m.RSSOne))
 	}
-	if b := r.Backlog; b != nil {
+	if b := o.Backlog; b != nil {
 		fmt.Fprintf(w, "\n%s of %d B ready in one queue\n  peak RSS %s; restart after kill -9: %.2f s (%.2f to %.2f)\n",
 			plural(b.Messages, "message"), smallBody, mib(b.PeakRSS), b.Restart.Median, b.Restart.Min, b.Restart.Max)
 	}
-	if b := r.Backlog; b != nil && b.Priorities > 0 {
+	if b := o.Backlog; b != nil && b.Priorities > 0 {
 		fmt.Fprintf(w, "  %d priorities: drained in order at %.0f messages a second; restart when half drained: %.2f s\n",
 			b.Priorities, b.DrainRate, b.HalfRestart)
 	}
 }
 
-func (r *report) checkScale() {
-	switch m := r.Queues; {
+func (o *capacityBench) checkScale(r *report) {
+	switch m := o.Queues; {
 	case m == nil || m.Queues != scaleQueues:
 	case m.Replicas == 1:
 		r.below("MiB more RSS than with one queue", float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
@@ -56,7 +56,7 @@ func (r *report) checkScale() {
 		r.below("MiB of RSS of a node", float64(m.RSSMany)/(1<<20), 64)
 		r.below("% of a core, idle", 100*m.Idle, 2)
 	}
-	if b := r.Backlog; b != nil && b.Messages == scaleMessages {
+	if b := o.Backlog; b != nil && b.Messages == scaleMessages {
 		r.below("MiB of RSS with the backlog", float64(b.PeakRSS)/(1<<20), 256)
 		r.below("seconds to restart with the backlog", b.Restart.Median, 10)
 		if b.Priorities > 0 {
@@ -74,8 +74,8 @@ type depthCost struct {
 	PeakRSS  int64  `json:"peak_rss"`
 }
 
-func (r *report) depthLines(w io.Writer) {
-	for i, d := range r.Depths {
+func (o *capacityBench) depthLines(w io.Writer) {
+	for i, d := range o.Depths {
 		if i == 0 {
 			fmt.Fprintf(w, "\n%s of %d to %d B pass through a queue\n", plural(d.Messages, "message"), depthBodyMin,
 				depthBodyMax)
@@ -102,8 +102,8 @@ type idleCost struct {
 	Entries uint64  `json:"entries"` // appended to the queue's log meanwhile
 }
 
-func (r *report) delayedLines(w io.Writer) {
-	d := r.Delayed
+func (o *capacityBench) delayedLines(w io.Writer) {
+	d := o.Delayed
 	fmt.Fprintf(w, "\n%s of %d B in one queue; restart after kill -9: %.2f s\n", plural(d.Messages, "delayed message"),
 		smallBody, d.Restart)
 	line := func(name string, c idleCost) {
@@ -129,8 +129,8 @@ type keysCost struct {
 	Restarted idleCost `json:"restarted"`
 }
 
-func (r *report) keysLines(w io.Writer) {
-	k := r.Keys
+func (o *capacityBench) keysLines(w io.Writer) {
+	k := o.Keys
 	fmt.Fprintf(w, "\n%s of %d B in one queue of %s\n", plural(k.Keys, "message"), smallBody,
 		plural(k.Replicas, "replica"))
 	fmt.Fprintf(w, "  without keys %.0f/s; with keys %.0f/s (%.2f times); their repeats %.0f/s\n", k.PlainRate,
@@ -153,8 +153,8 @@ type connectionsCost struct {
 	Cores       float64 `json:"idle_cores"`
 }
 
-func (r *report) connectionsLines(w io.Writer) {
-	c := r.Connections
+func (o *capacityBench) connectionsLines(w io.Writer) {
+	c := o.Connections
 	transport := "without TLS"
 	if c.TLS {
 		transport = "with TLS"

@@ -26,20 +26,14 @@ const (
 	keysBatch                  = 100_000 // how many messages the queue holds before it is purged
 )
 
-// unscrubbed returns the spec of one node without a scrubber. That reads all stored messages from time to time, whether
-// they are delayed or not, and would disturb another node that is measured.
-func unscrubbed() clusterSpec {
-	return clusterSpec{queues: 1, replicas: 1, configure: setting("scrub", scrubSettings{BytesPerSecond: -1})}
-}
-
-func measureScale(ctx context.Context, r *run, o *capacityBench) (err error) {
+func (o *capacityBench) measureScale(ctx context.Context, r *run) (err error) {
 	if o.queues > 0 {
 		r.announce(plural(o.queues, "queue"))
 		err = r.withTrial(ctx, clusterSpec{queues: 1, replicas: o.replicas}, func(t *trial) {
 			m := &manyQueues{Queues: o.queues, Replicas: o.replicas, RSSOne: t.memory().RSS}
 			m.Seconds, m.Work = t.timed(func() error { return t.n.createQueues(ctx, o.queues) })
 			t.pause(o.rest)
-			m.Idle, m.RSSMany, r.Queues = t.idleCores(o.rest), t.memory().RSS, m
+			m.Idle, m.RSSMany, o.Queues = t.idleCores(o.rest), t.memory().RSS, m
 		})
 	}
 	if o.messages > 0 && err == nil {
@@ -54,12 +48,12 @@ func measureScale(ctx context.Context, r *run, o *capacityBench) (err error) {
 			for i := range times {
 				times[i] = t.restartWith(b, o.messages)
 			}
-			if b.Restart, r.Backlog = summarize(times), b; b.Priorities > 0 {
+			if b.Restart, o.Backlog = summarize(times), b; b.Priorities > 0 {
 				t.drainByPriority(b)
 			}
 		})
 	}
-	r.checkScale()
+	o.checkScale(&r.report)
 	return err
 }
 
@@ -74,7 +68,7 @@ func (t *trial) restartWith(b *backlog, ready int) float64 {
 	return seconds
 }
 
-func measureDepth(ctx context.Context, r *run, o *capacityBench) error {
+func (o *capacityBench) measureDepth(ctx context.Context, r *run) error {
 	return o.fillNext(ctx, r, nil)
 }
 
@@ -106,7 +100,7 @@ func (o *capacityBench) takeTurns(r *run, nodes []*trial) error {
 		}
 	}
 	for i, t := range nodes {
-		r.Depths = append(r.Depths, depthCost{
+		o.Depths = append(o.Depths, depthCost{
 			Depth: o.depths[i], Messages: o.messages, Seconds: summarize(seconds[i]),
 			Written: (t.written() - before[i]) / int64(r.Samples), PeakRSS: t.memory().PeakRSS,
 		})
@@ -114,7 +108,7 @@ func (o *capacityBench) takeTurns(r *run, nodes []*trial) error {
 			return t.err
 		}
 	}
-	if shallow, deep := r.Depths[0], r.Depths[len(nodes)-1]; deep.Depth == depthDeep {
+	if shallow, deep := o.Depths[0], o.Depths[len(nodes)-1]; deep.Depth == depthDeep {
 		r.atMost("time at depth against a shallow queue", deep.Seconds.Median/shallow.Seconds.Median, 1.3)
 		r.atMost("bytes written at depth against a shallow queue", float64(deep.Written)/float64(shallow.Written), 1.3)
 		r.below("MiB of RSS at depth", float64(deep.PeakRSS)/(1<<20), 256)
@@ -130,7 +124,7 @@ func (o *capacityBench) pass(ctx context.Context, n *cluster) error {
 	return both.Wait()
 }
 
-func measureDelayed(ctx context.Context, r *run, o *capacityBench) error {
+func (o *capacityBench) measureDelayed(ctx context.Context, r *run) error {
 	r.announce(plural(o.messages, "delayed message"))
 	return r.withTrial(ctx, unscrubbed(), func(t *trial) {
 		d := &delayedCost{Messages: o.messages, Empty: o.measureIdle(t, 0)}
@@ -138,7 +132,7 @@ func measureDelayed(ctx context.Context, r *run, o *capacityBench) error {
 		d.Filled = o.measureIdle(t, o.messages)
 		d.Restart = t.restart()
 		d.Restarted = o.measureIdle(t, o.messages)
-		if r.Delayed = d; d.Messages == delayedMessages {
+		if o.Delayed = d; d.Messages == delayedMessages {
 			r.below("MiB of RSS while they wait", float64(max(d.Filled.RSS, d.Restarted.RSS))/(1<<20), 128)
 			r.below("% of a core more than an empty node", 100*(max(d.Filled.Cores, d.Restarted.Cores)-d.Empty.Cores), 1)
 			r.below("entries while they wait", float64(d.Filled.Entries+d.Restarted.Entries), 1)
@@ -156,6 +150,11 @@ func (o *capacityBench) scattered(yield func(client.Message) bool) {
 	}
 }
 
+func memoryOf(t *trial) idleCost {
+	used := t.memory()
+	return idleCost{RSS: used.RSS, PeakRSS: used.PeakRSS}
+}
+
 // measureIdle lets the node rest, and then measures it for as long again. It checks the count of delayed messages.
 func (o *capacityBench) measureIdle(t *trial, delayed int) idleCost {
 	check := func(q replica) error {
@@ -163,12 +162,12 @@ func (o *capacityBench) measureIdle(t *trial, delayed int) idleCost {
 			"the queue has %d delayed messages, want %d", q.Live.Delayed, delayed)
 	}
 	t.pause(o.rest)
-	before, cores, after, c := t.verify(check), t.idleCores(o.rest), t.verify(check), t.memory()
+	before, cores, after, c := t.verify(check), t.idleCores(o.rest), t.verify(check), memoryOf(t)
 	c.Cores, c.Entries = cores, after-before
 	return c
 }
 
-func measureKeys(ctx context.Context, r *run, o *capacityBench) error {
+func (o *capacityBench) measureKeys(ctx context.Context, r *run) error {
 	want := uint64(o.keys)
 	spec := clusterSpec{queues: 1, replicas: o.replicas, deduplication: control.Deduplication{
 		Keys: want, Window: control.Duration(24 * time.Hour),
@@ -184,13 +183,13 @@ func measureKeys(ctx context.Context, r *run, o *capacityBench) error {
 		}
 		t.do(func() error { return errors.Join(t.n.Start(t.n.Nodes...), t.n.awaitLeaders(ctx)) })
 		t.pause(o.rest)
-		k.Restarted = t.memory()
+		k.Restarted = memoryOf(t)
 		k.RepeatRate, _ = o.publishKeys(t, key)
 		t.verify(func(q replica) error {
 			return failIf(q.Live.Keys != want || q.Live.Repeats != want || q.Live.In != 2*want,
 				"not each of the %d keys was remembered: %+v", want, q.Live)
 		})
-		if r.Keys = k; k.Keys == targetKeys {
+		if o.Keys = k; k.Keys == targetKeys {
 			r.below("MiB of RSS of a node that remembers them", float64(max(k.Filled.RSS, k.Restarted.RSS))/(1<<20), 100)
 		}
 	})
@@ -213,10 +212,10 @@ func (o *capacityBench) publishKeys(t *trial, key func(int) string) (rate float6
 		}
 	}
 	t.pause(o.rest)
-	return float64(o.keys) / took.Seconds(), t.memory()
+	return float64(o.keys) / took.Seconds(), memoryOf(t)
 }
 
-func measureConnections(ctx context.Context, r *run, o *capacityBench) error {
+func (o *capacityBench) measureConnections(ctx context.Context, r *run) error {
 	spec, scheme := clusterSpec{queues: 1, replicas: 1, amqp: true}, "amqp:"
 	var config *tls.Config
 	if !o.plaintext {
@@ -249,7 +248,7 @@ func measureConnections(ctx context.Context, r *run, o *capacityBench) error {
 		cores, idle := t.idleCores(o.rest), t.memory()
 		c.Cores, c.RSS, c.PeakRSS = cores, idle.RSS, idle.PeakRSS
 		t.do(func() error { return forEach(len(open), atOnce, func(i int) error { return open[i].Close() }) })
-		if r.Connections = c; o.connections == targetConnections {
+		if o.Connections = c; o.connections == targetConnections {
 			r.below("MiB of peak RSS of their node", float64(c.PeakRSS)/(1<<20), 256)
 		}
 	})

@@ -290,3 +290,38 @@ func (s *relayedSeeds) close() error {
 	}
 	return s.network.Close()
 }
+
+// recoveryTimeout ends a run whose cluster does not recover.
+const recoveryTimeout = 10 * time.Minute
+
+// unscrubbed returns the spec of one node without a scrubber. That reads all stored messages from time to time, whether
+// they are delayed or not, and would disturb another node that is measured.
+func unscrubbed() clusterSpec {
+	return clusterSpec{queues: 1, replicas: 1, configure: setting("scrub", scrubSettings{BytesPerSecond: -1})}
+}
+
+// scrubSettings are the section scrub of a node file. Zero values select the defaults.
+type scrubSettings struct {
+	BytesPerSecond int64         `yaml:"bytesPerSecond"` // a negative value turns scrubbing off
+	Every          time.Duration `yaml:"every"`
+}
+
+// amqpURLs registers a client, and returns the URL with which it logs in at each node.
+func (n *cluster) amqpURLs(ctx context.Context) (urls []string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	login, err := n.AddAMQPClient(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range n.Nodes {
+		urls = append(urls, x.AMQPURL(login))
+	}
+	return urls, nil
+}
+
+// countDevice returns the counts of the device that holds the cluster's directory.
+func (n *cluster) countDevice() deviceCounts { return countDevice(n.Dir) }
+
+// bodyMax is the largest message that the nodes of `bench body` and `bench backup` accept.
+const bodyMax = 1 << 40

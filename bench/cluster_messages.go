@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"weida/bench/internal/load"
 	"weida/broker/client"
@@ -147,4 +149,25 @@ func publishChecked(ctx context.Context, p *client.Producer, m client.Message) e
 		return err
 	}
 	return testbed.CheckResult(r, wantOf(load.Nodes))
+}
+
+// smallBody is the size of a body whose size does not matter.
+const smallBody = 256
+
+// The bodies that a replica catches up on have 500 bytes on average.
+const catchUpBodyMin, catchUpBodyMax = 100, 900
+
+// pacedMessages yields rate messages a second until ctx ends.
+func pacedMessages(ctx context.Context, rate float64) iter.Seq[client.Message] {
+	return func(yield func(client.Message) bool) {
+		sent, began := 0.0, time.Now()
+		for m := range mixedMessages(math.MaxInt, catchUpBodyMin, catchUpBodyMax) {
+			for sent >= rate*time.Since(began).Seconds() && ctx.Err() == nil {
+				time.Sleep(5 * time.Millisecond)
+			}
+			if sent++; ctx.Err() != nil || !yield(m) {
+				return
+			}
+		}
+	}
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime/debug"
-	"time"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
@@ -77,10 +76,4 @@ func readNodeFile(path string) (broker.Config, error) {
 		AMQP:  broker.AMQPListener{Listen: f.AMQP.Listen, Declare: f.AMQP.Declare},
 		Log:   slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	}, err
-}
-
-// scrubSettings are the section scrub of a node file. Zero values select the defaults.
-type scrubSettings struct {
-	BytesPerSecond int64         `yaml:"bytesPerSecond"` // a negative value turns scrubbing off
-	Every          time.Duration `yaml:"every"`
 }

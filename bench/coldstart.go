@@ -22,6 +22,8 @@ type coldStartBench struct {
 	statusWait bool
 	bin        string
 	cli        string // the program that runs `status --wait`
+
+	ColdStarts []coldStart `json:"cold_starts,omitempty"`
 }
 
 // coldStart is what one cluster needed to create its queues, and to serve them again.
@@ -38,16 +40,17 @@ type recovery struct {
 	Open     float64 `json:"open_seconds"`    // the started nodes have opened all their logs
 	Served   float64 `json:"served_seconds"`  // a message for the newest queue is confirmed
 	Healthy  float64 `json:"healthy_seconds"` // 0 after a death
-	Done     float64 `json:"done_seconds"`    // see coldStartLines
+	Done     float64 `json:"done_seconds"`    // see WriteText
 	Work     float64 `json:"cpu_seconds"`     // of all nodes, until Done
 	TermRise uint64  `json:"term_rise"`       // the largest of any queue
 	PeakRSS  int64   `json:"peak_rss"`        // of the largest node since its start, in bytes
 }
 
-// recoveryTimeout ends a run whose cluster does not recover.
-const recoveryTimeout = 10 * time.Minute
+// fewQueues and ten times as many have targets.
+const fewQueues = 1000
 
-func (o *coldStartBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *coldStartBench) Declare(f *flags) {
 	f.describe("coldstart",
 		"Many queues of three replicas: a start of all nodes after kill -9, and the death and return of one")
 	f.counts(&o.queues, "queues", []int{1000, 10_000}, "numbers of queues; each gets a cluster of its own")
@@ -59,7 +62,8 @@ func (o *coldStartBench) declare(f *flags) {
 	f.gate("")
 }
 
-func (o *coldStartBench) measure(ctx context.Context, r *run) (err error) {
+// Measure implements runner.Benchmark.
+func (o *coldStartBench) Measure(ctx context.Context, r *run) (err error) {
 	if o.cli = o.bin; o.statusWait && o.cli == "" {
 		if o.cli, err = testbed.Build(r.dir); err != nil {
 			return err
@@ -72,14 +76,14 @@ func (o *coldStartBench) measure(ctx context.Context, r *run) (err error) {
 			created := t.elapsed(func() error { return t.n.createQueues(ctx, queues) })
 			r.announce(fmt.Sprintf("created in %.2f s", created))
 			for range r.Samples {
-				r.ColdStarts = append(r.ColdStarts, o.measureEvents(r, t, coldStart{Queues: queues, Create: created}))
+				o.ColdStarts = append(o.ColdStarts, o.measureEvents(r, t, coldStart{Queues: queues, Create: created}))
 			}
 		})
 		if err != nil {
 			return err
 		}
 	}
-	r.checkColdStarts()
+	o.checkColdStarts(&r.report)
 	return nil
 }
 
@@ -212,8 +216,9 @@ func (n *cluster) awaitCluster(ctx context.Context, ok func(*adminclient.Cluster
 	}
 }
 
-func (r *report) coldStartLines(w io.Writer) {
-	for _, m := range r.ColdStarts {
+// WriteText implements report.Printer.
+func (o *coldStartBench) WriteText(w io.Writer) {
+	for _, m := range o.ColdStarts {
 		fmt.Fprintf(w, "\n%s of 3 replicas, created in %.2f s\n", plural(m.Queues, "queue"), m.Create)
 		m.Start.write(w, "cold start", "healthy")
 		if m.Death != nil {
@@ -233,31 +238,31 @@ func (m *recovery) write(w io.Writer, event, done string) {
 		done, m.Done, m.Work, mib(m.PeakRSS), m.TermRise)
 }
 
-func (r *report) checkColdStarts() {
-	for _, m := range r.ColdStarts {
+func (o *coldStartBench) checkColdStarts(r *report) {
+	for _, m := range o.ColdStarts {
 		of := plural(m.Queues, "queue") + ": "
 		r.atMost(of+"largest rise of a term", float64(m.Start.TermRise), 3)
 		r.atMost(of+"seconds until a requested queue serves", m.Start.Served, 5)
 		r.below(of+"peak RSS of a node, in MiB", float64(m.Start.PeakRSS)/(1<<20), 400)
-		if m.Queues == 10*scaleQueues {
+		if m.Queues == 10*fewQueues {
 			r.atMost(of+"cold start against creation", m.Start.Done/m.Create, 1)
 		}
 	}
-	r.checkGrowth("cold start", func(m coldStart) *recovery { return &m.Start })
-	r.checkGrowth("return of a node", func(m coldStart) *recovery { return m.Rejoins })
+	o.checkGrowth(r, "cold start", func(m coldStart) *recovery { return &m.Start })
+	o.checkGrowth(r, "return of a node", func(m coldStart) *recovery { return m.Rejoins })
 }
 
 // checkGrowth compares the median times until 10,000 and 1,000 queues are healthy after an event.
-func (r *report) checkGrowth(name string, event func(coldStart) *recovery) {
+func (o *coldStartBench) checkGrowth(r *report, name string, event func(coldStart) *recovery) {
 	runs := make(map[int][]*recovery)
-	for _, m := range r.ColdStarts {
+	for _, m := range o.ColdStarts {
 		if e := event(m); e != nil {
 			runs[m.Queues] = append(runs[m.Queues], e)
 		}
 	}
 	healthy := func(e *recovery) float64 { return e.Healthy }
-	if few, many := runs[scaleQueues], runs[10*scaleQueues]; few != nil && many != nil {
-		r.atMost(plural(10*scaleQueues, "queue")+": "+name+" against that of a tenth",
+	if few, many := runs[fewQueues], runs[10*fewQueues]; few != nil && many != nil {
+		r.atMost(plural(10*fewQueues, "queue")+": "+name+" against that of a tenth",
 			summarizeBy(many, healthy).Median/summarizeBy(few, healthy).Median, 12)
 	}
 }

@@ -16,6 +16,24 @@ import (
 	"weida/internal/testbed"
 )
 
+// The names of weida with the Go client.
+const (
+	weidaName   = "weida"         // with flushed queues
+	writtenName = "weida-written" // with written queues; also the name of its driver
+)
+
+// sweepQueuesMax is the largest number of queues of a driver.
+const sweepQueuesMax = 10_000
+
+// inFlight is the number of unanswered messages that the targets assume.
+const inFlight = 256
+
+// tlsSuffix ends the name of a rival that has TLS between its nodes, as weida always has. Its clients use none.
+const tlsSuffix = "-tls"
+
+// flushedDriver is the name of the driver of weida with flushed queues.
+const flushedDriver = "sweep"
+
 // serveWeida is the child that runs one of weida's drivers for a sweep. It completes the spec.
 func serveWeida(driver, dir string, spec clusterSpec, batch int) error {
 	defer removeOnSignal(dir)()

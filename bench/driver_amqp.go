@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"weida/bench/internal/amqp"
 	"weida/bench/internal/load"
@@ -52,20 +51,6 @@ func serveAMQP(dir string, spec clusterSpec) (err error) {
 		return err
 	}
 	return load.Serve(os.Stdin, os.Stdout, amqpDriver{n, client}, spec.queues, "")
-}
-
-// amqpURLs registers a client, and returns the URL with which it logs in at each node.
-func (n *cluster) amqpURLs(ctx context.Context) (urls []string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	login, err := n.AddAMQPClient(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, x := range n.Nodes {
-		urls = append(urls, x.AMQPURL(login))
-	}
-	return urls, nil
 }
 
 // Open implements load.Cluster.

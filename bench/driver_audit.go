@@ -85,9 +85,6 @@ func (a *audit) Verify(ctx context.Context, published int64) (float64, error) {
 	return float64(now.flushRounds - a.counters.flushRounds), err
 }
 
-// nodeName returns the name of node i in reports and in the names of profiles.
-func nodeName(i int) string { return fmt.Sprint("node", i+1) }
-
 // profileNode writes a CPU profile of the node with the given admin address. It rounds d up to whole seconds.
 func profileNode(ctx context.Context, admin, path string, d time.Duration) error {
 	api := adminclient.Options{Timeout: d + time.Minute, NoKeepAlive: true}.New(admin)

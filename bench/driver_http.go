@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -166,26 +164,4 @@ func (s *batchSession) Close() error {
 	clear(s.open)
 	s.mu.Unlock()
 	return s.httpSession.Close()
-}
-
-// withBatches returns the brokers with a number of messages in each request. It leaves out other builds of bench, whose
-// drivers may have no batches.
-func withBatches(overHTTP []*sweepBroker, batch int) (list []*sweepBroker) {
-	for _, b := range overHTTP {
-		if twin := *b; b.program == self {
-			twin.name, twin.flags = b.name+batchSuffix, slices.Concat(b.flags, []string{"--batch", strconv.Itoa(batch)})
-			list = append(list, &twin)
-		}
-	}
-	return list
-}
-
-// checkBatch refuses a value of --http-batch if a point has too few messages in flight to fill a batch for each queue.
-func checkBatch(points []workload, batch int) error {
-	for _, w := range points {
-		if least := batch * w.Queues; w.InFlight > 0 && w.InFlight < least {
-			return fmt.Errorf("--http-batch %d: a batch for each queue needs --in-flight %d or more", batch, least)
-		}
-	}
-	return nil
 }

@@ -2,17 +2,13 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"time"
 
 	"weida/bench/internal/load"
-	"weida/broker/client"
-	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 	"weida/internal/protocol/routing"
 )
 
@@ -24,14 +20,10 @@ type exchangeBench struct {
 	bytes                  sizeFlag
 	warm, duration         time.Duration
 	profile                string
-}
 
-// The exchange through which the messages go, the key of its bindings, and the routing key of the messages.
-const (
-	exchangeName    = "orders"
-	exchangePattern = "order.*.paid"
-	exchangeKey     = "order.eu.paid"
-)
+	FanOuts []fanOut      `json:"fan_outs,omitempty"`
+	Routing []routingTime `json:"routing,omitempty"`
+}
 
 // fanOut compares publishing to some queues through an exchange with one direct producer for each queue.
 type fanOut struct {
@@ -50,7 +42,8 @@ type copyRate struct {
 	Client float64   `json:"client_us"`
 }
 
-func (o *exchangeBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *exchangeBench) Declare(f *flags) {
 	f.describe("exchange", "Publishing through an exchange against direct publishing, and routing time against bindings")
 	o.bytes = smallBody
 	f.IntSliceVar(&o.queues, "queues", []int{1, 10}, "numbers of bound queues; 0 skips this part")
@@ -78,7 +71,8 @@ func (o *exchangeBench) declare(f *flags) {
 // skipped reports whether a flag's numbers turn its part off.
 func skipped(numbers []int) bool { return slices.Equal(numbers, []int{0}) }
 
-func (o *exchangeBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *exchangeBench) Measure(ctx context.Context, r *run) error {
 	r.Samples = o.runs
 	if skipped(o.queues) {
 		o.queues = nil
@@ -94,7 +88,7 @@ func (o *exchangeBench) measure(ctx context.Context, r *run) error {
 		if err != nil {
 			return err
 		}
-		if r.FanOuts = append(r.FanOuts, f); queues == 1 || queues == 10 {
+		if o.FanOuts = append(o.FanOuts, f); queues == 1 || queues == 10 {
 			r.atLeast("copies through an exchange to "+plural(queues, "queue")+", per direct one", f.Ratio.Median, 0.8)
 		}
 	}
@@ -107,7 +101,7 @@ func (o *exchangeBench) measure(ctx context.Context, r *run) error {
 		if err != nil {
 			return err
 		}
-		if r.Routing = append(r.Routing, t); t.Few == targetFewBindings && t.Many == targetManyBindings {
+		if o.Routing = append(o.Routing, t); t.Few == targetFewBindings && t.Many == targetManyBindings {
 			r.atMost(fmt.Sprintf("%s routing time with %d bindings, per that with %d", typ, t.Many, t.Few), t.Ratio.Median, 2)
 		}
 	}
@@ -161,56 +155,9 @@ func (o *exchangeBench) copyRate(passes []pass) copyRate {
 	return c
 }
 
-// bindAll creates the exchange, and binds every queue to it.
-func (d *weidaDriver) bindAll(ctx context.Context) error {
-	if _, err := d.admins[0].ApplyExchange(ctx, exchangeName, control.ExchangeType(routing.Topic)); err != nil {
-		return err
-	}
-	list := make([]control.Binding, d.spec.queues)
-	for i := range list {
-		list[i] = control.Binding{Queue: queueName(i), Key: exchangePattern}
-	}
-	_, err := d.admins[0].Bind(ctx, exchangeName, list, adminclient.BindOptions{})
-	return err
-}
-
-func (d *weidaDriver) purgeAll(ctx context.Context) error {
-	return d.eachQueue(func(i int, c *client.Client) error {
-		_, err := c.Purge(ctx, queueName(i))
-		return err
-	})
-}
-
-// exchangeDriver has one producer, on the exchange. To package load, that is a cluster with one queue.
-type exchangeDriver struct{ *weidaDriver }
-
-// Open implements load.Cluster.
-func (d exchangeDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (load.Session, error) {
-	p, err := d.clients[0].ExchangeProducer(ctx, exchangeName, client.ProducerOptions{Want: d.want, Window: spec.Window})
-	if err != nil {
-		return nil, err
-	}
-	s := &weidaSession{
-		driver: d.weidaDriver, spec: spec, events: e, routingKey: exchangeKey, cancel: func() {},
-		producers: make([]*client.Producer, d.spec.queues),
-	}
-	s.producers[0] = p
-	if s.audit, err = beginAudit(ctx, d.cluster, spec); err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
-	return exchangeSession{s}, nil
-}
-
-// exchangeSession is a weidaSession whose messages reach every queue.
-type exchangeSession struct{ *weidaSession }
-
-// Verify implements load.Session.
-func (s exchangeSession) Verify(ctx context.Context, published int64) (float64, error) {
-	return s.weidaSession.Verify(ctx, published*int64(s.driver.spec.queues))
-}
-
-func (r *report) exchangeLines(w io.Writer) {
-	for _, f := range r.FanOuts {
+// WriteText implements report.Printer.
+func (o *exchangeBench) WriteText(w io.Writer) {
+	for _, f := range o.FanOuts {
 		fmt.Fprintf(w, "\nmessages of %s to %s of %s\n", sizeName(int64(f.Bytes)), plural(f.Queues, "queue"),
 			plural(f.Replicas, "replica"))
 		line := func(name string, c copyRate) {
@@ -221,10 +168,10 @@ func (r *report) exchangeLines(w io.Writer) {
 		line("exchange", f.Routed)
 		fmt.Fprintf(w, "  ratio:    %.2f (%.2f to %.2f)\n", f.Ratio.Median, f.Ratio.Min, f.Ratio.Max)
 	}
-	if len(r.Routing) > 0 {
+	if len(o.Routing) > 0 {
 		fmt.Fprintf(w, "\ntime to route one key\n")
 	}
-	for _, t := range r.Routing {
+	for _, t := range o.Routing {
 		fmt.Fprintf(w, "  %-7s %.0f ns with %s, %.0f ns with %d; ratio %.2f (%.2f to %.2f)\n", t.Type+":",
 			t.FewTime.Median, plural(t.Few, "binding"), t.ManyTime.Median, t.Many, t.Ratio.Median, t.Ratio.Min, t.Ratio.Max)
 	}

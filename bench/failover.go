@@ -20,6 +20,8 @@ type failoverBench struct {
 	queues int
 	faults []string
 	warm   time.Duration
+
+	Failovers []failover `json:"failovers,omitempty"`
 }
 
 // The faults of a leader's node.
@@ -40,7 +42,8 @@ type failover struct {
 
 func (f *failover) median() float64 { return f.Pauses[len(f.Pauses)/2] }
 
-func (o *failoverBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *failoverBench) Declare(f *flags) {
 	f.describe("failover", "The longest pause of a producer after its leader is killed or cut off")
 	f.count(&o.queues, "queues", 1, 1, "number of queues, each with one producer")
 	f.someOf(&o.faults, "faults", failoverFaults, "kill, partition (from all) or split (from the other nodes)")
@@ -49,7 +52,8 @@ func (o *failoverBench) declare(f *flags) {
 	f.gate("")
 }
 
-func (o *failoverBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *failoverBench) Measure(ctx context.Context, r *run) error {
 	for _, fault := range o.faults {
 		f := failover{Fault: fault, Queues: o.queues}
 		for range r.Samples {
@@ -61,7 +65,7 @@ func (o *failoverBench) measure(ctx context.Context, r *run) error {
 			}
 		}
 		slices.Sort(f.Pauses)
-		r.Failovers = append(r.Failovers, f)
+		o.Failovers = append(o.Failovers, f)
 		switch what := "seconds of pause after " + fault; {
 		case fault != faultKill:
 			r.atMost(what, f.median(), 4)
@@ -122,8 +126,9 @@ func (o *failoverBench) longestPause(ctx context.Context, c *client.Client, stri
 	return time.Since(began), err
 }
 
-func (r *report) failoverLines(w io.Writer) {
-	for i, f := range r.Failovers {
+// WriteText implements report.Printer.
+func (o *failoverBench) WriteText(w io.Writer) {
+	for i, f := range o.Failovers {
 		if i == 0 {
 			fmt.Fprintf(w, "\nlongest pause of a producer, with %s of three replicas\n", plural(f.Queues, "queue"))
 		}

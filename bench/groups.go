@@ -27,7 +27,8 @@ type groupsBench struct {
 // orderedQueue has a group concurrency of 1. The first queue of a cluster has no groups.
 const orderedQueue = "ordered"
 
-func (o *groupsBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *groupsBench) Declare(f *flags) {
 	f.describe("groups", "Message groups against a queue without them")
 	f.cmd.Long = `Measures queues with a group concurrency of 1. Each scenario has a cluster of its own.
 
@@ -42,7 +43,8 @@ func (o *groupsBench) declare(f *flags) {
 	f.gate("")
 }
 
-func (o *groupsBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *groupsBench) Measure(ctx context.Context, r *run) error {
 	return r.each(ctx, o.what, scenarios{"many": o.many, "one": o.one, "stuck": o.stuck, "deep": o.deep})
 }
 

@@ -23,7 +23,8 @@ type historyBench struct {
 
 var historyOrder = []string{"size", "segments", "publish", "read", "beside", "replica", "disk"}
 
-func (o *historyBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *historyBench) Declare(f *flags) {
 	f.describe("history", "Streams, beside those of JetStream and RabbitMQ")
 	f.cmd.Long = `Measures a stream with three replicas, and bodies of 128 to 384 bytes.
 
@@ -52,7 +53,8 @@ func (o *historyBench) declare(f *flags) {
 	})
 }
 
-func (o *historyBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *historyBench) Measure(ctx context.Context, r *run) error {
 	if slices.Contains(o.rivals, "nats") {
 		if err := r.buildNATS(ctx); err != nil {
 			return err
@@ -74,18 +76,6 @@ func (o *historyBench) streamSpec(limit int64) clusterSpec {
 		queues: 2, replicas: load.Nodes, stream: &control.HistoryLimits{Bytes: uint64(limit)},
 		configure: setting("transferBytesPerSecond", int64(o.transfer)),
 	}
-}
-
-// onJetStream runs a driver of bench/nats that prints its figures, on new servers.
-func onJetStream[T any](r *run, kind string, messages int) (figures T, _ error) {
-	err := inDir(r.dir, kind, func(dir string) (err error) {
-		var p *process
-		if p, figures, err = startChild[T](r.nats, dir, kind, messages); err != nil {
-			return err
-		}
-		return p.stop()
-	})
-	return figures, err
 }
 
 // weidaStream is the first queue as a load.Stream.

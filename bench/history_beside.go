@@ -90,7 +90,7 @@ func (o *historyBench) disturb(t *trial, messages int, probe bool) (list []distu
 	t.do(n.Nodes[lost.node].Start)
 	measure("an install", func() error { return n.awaitFollowers(ctx, lost) })
 
-	full, c := get(t, n.streamBytes), t.dial(0)
+	full, c := get(t, func() (int64, error) { return n.streamBytes() }), t.dial(0)
 	if t.err == nil {
 		_, t.err = c.CutHistory(ctx, queueName(0), wire.Cursor{Offset: math.MaxUint64})
 	}

@@ -22,7 +22,8 @@ type loginsBench struct {
 // guessedClients have passwords and never log in, so each guess at one of them needs a slow hash.
 const guessedClients = 8
 
-func (o *loginsBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *loginsBench) Declare(f *flags) {
 	f.describe("logins", "AMQP logins with a password against those with a token, and a flood of wrong passwords")
 	f.period(&o.duration, "duration", 5*time.Second, "length of each of the four phases of a run")
 	f.count(&o.senders, "senders", 8, 1, "programs that open a connection for each message")
@@ -31,7 +32,8 @@ func (o *loginsBench) declare(f *flags) {
 	f.gate("")
 }
 
-func (o *loginsBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *loginsBench) Measure(ctx context.Context, r *run) error {
 	return r.withCluster(ctx, clusterSpec{queues: 1, replicas: 1, amqp: true}, func(n *cluster) error {
 		byPassword, err := addPasswordClients(ctx, n)
 		if err != nil {

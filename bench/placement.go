@@ -24,7 +24,8 @@ type placementBench struct {
 // repairAfter is long enough for the leaders of all queues to have missed a node.
 const repairAfter = 45 * time.Second
 
-func (o *placementBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *placementBench) Declare(f *flags) {
 	f.describe("placement", "Repairs, rebalances and slow nodes")
 	f.cmd.Long = `Measures how a cluster heals and balances itself. Each scenario has a cluster of its own.
 
@@ -40,7 +41,8 @@ func (o *placementBench) declare(f *flags) {
 	f.gate("")
 }
 
-func (o *placementBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *placementBench) Measure(ctx context.Context, r *run) error {
 	on := func(spec clusterSpec, steps func(*run, *trial)) func(context.Context, *run) error {
 		return func(ctx context.Context, r *run) error { return r.withTrial(ctx, spec, func(t *trial) { steps(r, t) }) }
 	}

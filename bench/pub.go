@@ -25,7 +25,14 @@ type pubBench struct {
 	rate        float64
 	profile     string
 	quick       bool
+
+	RightAligned
+	Publish []pubCell `json:"publish,omitempty"`
+	Profile *profile  `json:"profile,omitempty"`
 }
+
+// newPub returns the benchmark with its sizes for a run without --quick.
+func newPub(sizes pubSizes) *pubBench { return &pubBench{sizes: sizes} }
 
 // pubSizes are the workload sizes of `bench pub`.
 type pubSizes struct {
@@ -53,13 +60,11 @@ var (
 	replicatedWants = []string{"replicated:2:flushed", "replicated:3:flushed"}
 )
 
-// inFlight is the number of unanswered messages that the targets assume.
-const inFlight = 256
-
 // streamsPerConnection is the default number of queues per connection. A node allows 64 streams on a connection.
 const streamsPerConnection = 64
 
-func (o *pubBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *pubBench) Declare(f *flags) {
 	f.describe("pub",
 		"The broker: messages confirmed per second and their latency, compared with the raw disk and QUIC alone")
 	f.IntSliceVar(&o.queues, "queues", nil, "numbers of queues (default 1,16,128)")
@@ -132,7 +137,8 @@ func (o *pubBench) prepare(r *run) error {
 	return o.validate()
 }
 
-func (o *pubBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *pubBench) Measure(ctx context.Context, r *run) error {
 	for _, bytes := range o.bytes {
 		for _, queues := range o.queues {
 			name := fmt.Sprintf("%s, %d B", plural(queues, "queue"), bytes)
@@ -143,7 +149,7 @@ func (o *pubBench) measure(ctx context.Context, r *run) error {
 		}
 	}
 	if !o.quick {
-		r.checkPub()
+		o.checkPub(&r.report)
 	}
 	return nil
 }

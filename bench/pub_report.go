@@ -77,8 +77,9 @@ func quantilesOf(h *hdrhistogram.Histogram) latencies {
 	return latencies{P50: at(50), P90: at(90), P99: at(99), P999: at(99.9), Max: float64(h.Max()) / 1e3, N: h.TotalCount()}
 }
 
-func (r *report) pubTable(tw io.Writer) {
-	for _, c := range r.Publish {
+// WriteText implements report.Printer.
+func (o *pubBench) WriteText(tw io.Writer) {
+	for _, c := range o.Publish {
 		fmt.Fprintf(tw, "\n%s%s, %d B, %d in flight, %s\tmsgs/s\tmin\tmax\tMB/s\tmsgs/flush\t/device flush\tbroker µs\t"+
 			"client µs\tothers\t× framed\t× calls\t× bulk\t× fdatasync\tRSS\t\n", plural(c.Queues, "queue"), c.factor(), c.Bytes,
 			c.InFlight,
@@ -108,6 +109,9 @@ func (r *report) pubTable(tw io.Writer) {
 			latencyLine(tw, row.Want+", closed loop", "", row.Rate.Median, row.Closed, "\t\t\t\t")
 		}
 		c.processorTable(tw)
+	}
+	if o.Profile != nil {
+		o.Profile.write(tw)
 	}
 }
 
@@ -151,9 +155,9 @@ func (c *pubCell) factor() string {
 var replicatedTargets = map[int]float64{1: 25, 16: 13, 128: 8, 1000: 5}
 
 // checkPub compares the rows with their targets.
-func (r *report) checkPub() {
+func (o *pubBench) checkPub(r *report) {
 	flushed := make(map[[2]int]pubRow) // of one replica, by queues and bytes
-	for _, c := range r.Publish {
+	for _, c := range o.Publish {
 		for _, row := range c.Rows {
 			if c.Replicas <= 1 && c.InFlight == inFlight && row.Want == "stored:flushed" {
 				flushed[[2]int{c.Queues, c.Bytes}] = row

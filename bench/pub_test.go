@@ -14,12 +14,12 @@ func TestPub(t *testing.T) {
 		queues: []int{1, 3}, bytes: []int{300}, passes: 1, ramp: 10 * time.Millisecond, measure: 50 * time.Millisecond,
 		open: 100 * time.Millisecond, piece: 20 * time.Millisecond, probeWrites: 5, roundWrites: 5,
 	}
-	r := measured(t, newCommand(&pubBench{sizes: tiny}), "--in-flight 32 --connections 2",
+	o, _ := measured(t, newPub(tiny), "--in-flight 32 --connections 2",
 		"3 queues, 300 B, 30 in flight, 2 connections", "stored:flushed, open loop", "QUIC framed")
-	if len(r.Publish) != 2 {
-		t.Fatalf("parts are missing: %+v", r)
+	if len(o.Publish) != 2 {
+		t.Fatalf("parts are missing: %+v", o)
 	}
-	for _, cell := range r.Publish {
+	for _, cell := range o.Publish {
 		for i, s := range []sample{cell.Framed, cell.Calls, cell.Bulk, cell.Raw, cell.RawSmall} {
 			if s.Median == 0 {
 				t.Errorf("%d queues: probe %d is missing: %+v", cell.Queues, i, cell)
@@ -62,8 +62,8 @@ func TestPubTargets(t *testing.T) {
 		},
 		{[]pubCell{cell(16, 256, 100, 0, 0, 0), cell(16, 16<<10, 1, 0, 0, 0)}, ""},
 	} {
-		r := report{Publish: c.cells}
-		r.checkPub()
+		var r report
+		(&pubBench{Publish: c.cells}).checkPub(&r)
 		if s := verdicts(&r); s != c.want {
 			t.Errorf("%q, want %q: %+v", s, c.want, r.Gates)
 		}

@@ -15,46 +15,28 @@ import (
 	"weida/internal/lists"
 )
 
-// report is everything one run measured.
+// report holds what every run measures. The other results are the exported fields of its benchmark.
 type report struct {
-	Bench       string           `json:"bench"`
-	Commit      string           `json:"commit"`
-	Go          string           `json:"go"`
-	Kernel      string           `json:"kernel"`
-	CPUs        int              `json:"cpus"`
-	FileSystem  string           `json:"file_system"`
-	Volume      string           `json:"volume,omitempty"` // the limits of each node's imitated volume
-	Samples     int              `json:"samples"`
-	Before      probe            `json:"probe_before"`
-	After       probe            `json:"probe_after"`
-	Rounds      []roundRow       `json:"rounds,omitempty"`
-	Appends     []appendRow      `json:"appends,omitempty"`
-	Memory      *memory          `json:"memory,omitempty"`
-	Reopen      *reopen          `json:"reopen,omitempty"`
-	Publish     []pubCell        `json:"publish,omitempty"`
-	Beside      *beside          `json:"beside,omitempty"`
-	Consume     []subRow         `json:"consume,omitempty"`
-	Queues      *manyQueues      `json:"queues,omitempty"`
-	Backlog     *backlog         `json:"backlog,omitempty"`
-	Depths      []depthCost      `json:"depths,omitempty"`
-	CatchUps    []catchUp        `json:"catch_ups,omitempty"`
-	Traffic     []trafficRow     `json:"traffic,omitempty"`
-	Steady      []volumeRow      `json:"steady,omitempty"`
-	ColdStarts  []coldStart      `json:"cold_starts,omitempty"`
-	Failovers   []failover       `json:"failovers,omitempty"`
-	Figures     []figure         `json:"figures,omitempty"`
-	Delayed     *delayedCost     `json:"delayed,omitempty"`
-	Keys        *keysCost        `json:"keys,omitempty"`
-	Connections *connectionsCost `json:"connections,omitempty"`
-	Budget      *budgetResult    `json:"budget,omitempty"`
-	Bounds      []boundRow       `json:"bounds,omitempty"`
-	FanOuts     []fanOut         `json:"fan_outs,omitempty"`
-	Routing     []routingTime    `json:"routing,omitempty"`
-	Sweep       *sweep           `json:"sweep,omitempty"`
-	Body        *oneBody         `json:"body,omitempty"`
-	Backup      *oneBackup       `json:"backup,omitempty"`
-	Profile     *profile         `json:"profile,omitempty"`
-	Gates       []gate           `json:"gates,omitempty"`
+	Bench      string   `json:"bench"`
+	Commit     string   `json:"commit"`
+	Go         string   `json:"go"`
+	Kernel     string   `json:"kernel"`
+	CPUs       int      `json:"cpus"`
+	FileSystem string   `json:"file_system"`
+	Volume     string   `json:"volume,omitempty"` // the limits of each node's imitated volume
+	Samples    int      `json:"samples"`
+	Before     probe    `json:"probe_before"`
+	After      probe    `json:"probe_after"`
+	Figures    []figure `json:"figures,omitempty"`
+	Gates      []gate   `json:"gates,omitempty"`
+}
+
+// probe is the speed of the raw disk: writes to a preallocated file, each followed by fdatasync.
+type probe struct {
+	Writes int     `json:"writes"`
+	P50    float64 `json:"p50_us"`
+	P99    float64 `json:"p99_us"`
+	Rate   float64 `json:"per_second"`
 }
 
 // figure is a result that is one number and has no target.
@@ -88,13 +70,41 @@ func (r *report) describeMachine() {
 	}
 }
 
-func (r *report) writeJSON(w io.Writer) error {
+// Printer is a benchmark that has results besides its figures and targets. Cells that end with tabs are aligned.
+type Printer interface{ WriteText(io.Writer) }
+
+// RightAligned is embedded by a Printer whose cells are aligned on the right.
+type RightAligned struct{}
+
+func (RightAligned) alignsRight() {}
+
+// writeJSON writes one object with the keys of the report and of a benchmark's results. The results precede the figures
+// and the targets.
+func (r *report) writeJSON(w io.Writer, results Printer) error {
+	head := *r
+	head.Figures = nil
+	head.Gates = nil
+	tail := struct {
+		Figures []figure `json:"figures,omitempty"`
+		Gates   []gate   `json:"gates,omitempty"`
+	}{r.Figures, r.Gates}
+	var members []string
+	for _, part := range []any{head, results, tail} {
+		object, err := json.Marshal(part)
+		if err != nil {
+			return err
+		}
+		if part != nil && len(object) > len("{}") {
+			members = append(members, string(object[1:len(object)-1]))
+		}
+	}
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
-	return enc.Encode(r)
+	return enc.Encode(json.RawMessage("{" + strings.Join(members, ",") + "}"))
 }
 
-func (r *report) writeText(w io.Writer) error {
+// writeText writes the report with a benchmark's results, which may be nil.
+func (r *report) writeText(w io.Writer, results Printer) error {
 	fmt.Fprintf(w, "bench %s   %s, Linux %s, %d cores, %s, commit %s\n",
 		r.Bench, r.FileSystem, r.Kernel, r.CPUs, r.Go, r.Commit)
 	fmt.Fprintf(w, "raw disk, 4 KiB write + fdatasync, preallocated: before p50 %.0f µs p99 %.0f µs, "+
@@ -102,18 +112,19 @@ func (r *report) writeText(w io.Writer) error {
 	if r.Volume != "" {
 		fmt.Fprintf(w, "each node has an imitated volume: %s\n", r.Volume)
 	}
-	if text, ok := resultTexts[r.Bench]; ok {
-		tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', text.align)
-		text.write(r, tw)
+	if results != nil {
+		var align uint
+		if _, right := results.(interface{ alignsRight() }); right {
+			align = tabwriter.AlignRight
+		}
+		tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', align)
+		results.WriteText(tw)
 		if err := tw.Flush(); err != nil {
 			return err
 		}
 	}
 	for _, f := range r.Figures {
 		fmt.Fprintf(w, "  %s: %.1f\n", f.What, f.Value)
-	}
-	if p := r.Profile; p != nil {
-		p.write(w)
 	}
 	if len(r.Gates) > 0 {
 		fmt.Fprintf(w, "\ntargets\n")
@@ -126,34 +137,6 @@ func (r *report) writeText(w io.Writer) error {
 		fmt.Fprintf(w, "  %-8s %s: %.2f, wanted %s\n", verdict, g.What, g.Got, g.Want)
 	}
 	return nil
-}
-
-// resultTexts has the function that prints a command's own results, and the alignment of the cells that it ends with
-// tabs. The other commands have only figures and targets.
-var resultTexts = map[string]struct {
-	write func(*report, io.Writer)
-	align uint
-}{
-	"backup":      {(*report).backupLines, 0},
-	"beside":      {(*report).besideTable, tabwriter.AlignRight},
-	"body":        {(*report).bodyLines, 0},
-	"bounds":      {(*report).boundsTable, 0},
-	"budget":      {(*report).budgetLines, 0},
-	"catchup":     {(*report).catchUpLines, 0},
-	"coldstart":   {(*report).coldStartLines, 0},
-	"connections": {(*report).connectionsLines, 0},
-	"delayed":     {(*report).delayedLines, 0},
-	"depth":       {(*report).depthLines, 0},
-	"exchange":    {(*report).exchangeLines, 0},
-	"failover":    {(*report).failoverLines, 0},
-	"keys":        {(*report).keysLines, 0},
-	"pub":         {(*report).pubTable, tabwriter.AlignRight},
-	"scale":       {(*report).scaleLines, 0},
-	"sub":         {(*report).subLines, 0},
-	"sweep":       {(*report).sweepTables, tabwriter.AlignRight},
-	"traffic":     {(*report).trafficTable, 0},
-	"volume":      {(*report).volumeTable, 0},
-	"wal":         {(*report).storeLines, tabwriter.AlignRight},
 }
 
 func (r *report) atLeast(what string, got, want float64) {

@@ -61,3 +61,6 @@ func formatOptional(v *float64, decimals int) string {
 	}
 	return fmt.Sprintf("%.*f", decimals, *v)
 }
+
+// nodeName returns the name of node i in reports and in the names of profiles.
+func nodeName(i int) string { return fmt.Sprint("node", i+1) }

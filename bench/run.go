@@ -12,12 +12,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A benchmark holds the flags of one command.
+// A benchmark holds the flags of one command. If it is also a report.Printer, its exported fields are its results.
 type benchmark interface {
-	// declare gives the command its help and its own flags.
-	declare(f *flags)
-	// measure adds the results and their targets to the report.
-	measure(ctx context.Context, r *run) error
+	// Declare gives the command its help and its own flags.
+	Declare(f *flags)
+	// Measure sets the results, and adds the figures and the targets to the report.
+	Measure(ctx context.Context, r *run) error
 }
 
 // run is one execution of a benchmark.
@@ -34,31 +34,25 @@ type run struct {
 	failure     error // fails the command after it has printed the report
 }
 
-// newCommand returns a command that measures b and prints the report.
+// newCommand returns a command that measures b and prints the report. Declare may replace its RunE.
 func newCommand(b benchmark) *cobra.Command {
-	c, r := newRun(b)
+	r := &run{report: report{Samples: 1}, probeWrites: 200}
+	c := &cobra.Command{Args: cobra.NoArgs}
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := r.execute(c.Context(), b); err != nil {
 			return err
 		}
-		return r.finish(c.OutOrStdout())
+		return r.finish(c.OutOrStdout(), b)
 	}
-	return c
-}
-
-// newRun returns the command of b with the flags that every benchmark has. The caller sets its RunE.
-func newRun(b benchmark) (*cobra.Command, *run) {
-	r := &run{report: report{Samples: 1}, probeWrites: 200}
-	c := &cobra.Command{Args: cobra.NoArgs}
 	r.flags = flags{FlagSet: c.Flags(), cmd: c, run: r}
-	b.declare(&r.flags)
+	b.Declare(&r.flags)
 	c.Flags().StringVar(&r.parent, "dir", ".", "directory on the disk to measure; files go into bench-data-* inside it")
 	c.Flags().StringVarP(&r.output, "output", "o", "text", "text or json")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		r.Bench, r.progress = c.Name(), c.ErrOrStderr()
 		return failIf(r.output != "text" && r.output != "json", "--output %s: want text or json", r.output)
 	}
-	return c, r
+	return c
 }
 
 // execute measures b in a new directory, and probes the raw disk before and after.
@@ -77,7 +71,7 @@ func (r *run) execute(ctx context.Context, b benchmark) (err error) {
 	if r.Before, err = probeDisk(r.dir, probeBlock, r.probeWrites); err != nil {
 		return err
 	}
-	if err := b.measure(ctx, r); err != nil {
+	if err := b.Measure(ctx, r); err != nil {
 		return err
 	}
 	r.After, err = probeDisk(r.dir, probeBlock, r.probeWrites)
@@ -118,12 +112,13 @@ func inTurns[C, R any](runs int, contenders []C, measure func(C) (R, error)) ([]
 }
 
 // finish prints the report, and returns the failure or the missed target that sets the exit status.
-func (r *run) finish(w io.Writer) error {
+func (r *run) finish(w io.Writer, b benchmark) error {
+	results, _ := b.(Printer)
 	write := r.writeText
 	if r.output == "json" {
 		write = r.writeJSON
 	}
-	err := errors.Join(r.failure, write(w))
+	err := errors.Join(r.failure, write(w, results))
 	if r.gate && slices.ContainsFunc(r.Gates, func(g gate) bool { return !g.OK }) {
 		return errors.Join(err, errors.New("a target was missed"))
 	}

@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"weida/internal/host/wait"
 	"weida/internal/lists"
 )
@@ -21,59 +19,6 @@ import (
 // A child is this binary in a separate process, so that its memory and CPU time can be measured alone and it can be
 // killed. It prints one line of JSON when it is ready. It then runs until it is killed or its standard input closes,
 // and never shuts down cleanly.
-
-// childFunc is the body of a child. It gets the run's directory and the child's numeric arguments.
-type childFunc func(dir string, args []int) error
-
-func childCommand() *cobra.Command {
-	child := &cobra.Command{Use: "child", Hidden: true}
-	dir := child.PersistentFlags().String("dir", "", "directory of the run")
-	add := func(name string, count cobra.PositionalArgs, run childFunc) {
-		child.AddCommand(&cobra.Command{Use: name, Args: count, RunE: func(_ *cobra.Command, args []string) (err error) {
-			numbers := make([]int, len(args))
-			for i, s := range args {
-				if numbers[i], err = strconv.Atoi(s); err != nil {
-					return err
-				}
-			}
-			return run(*dir, numbers)
-		}})
-	}
-	add("idle", cobra.ExactArgs(1), printResult(childIdle))
-	add("heap", cobra.ExactArgs(2), printResult(childHeap))
-	add("fill", cobra.ExactArgs(3), printResult(childFill))
-	add("reopen", cobra.ExactArgs(2), printResult(childReopen))
-	add("quic", cobra.ExactArgs(1), printResult(childQUIC))
-	var spec clusterSpec
-	child.PersistentFlags().StringVar(&spec.bin, "weida", "", "program of a driver's nodes")
-	child.PersistentFlags().StringVar((*string)(&spec.compression), "compression", "", "of a driver's queues")
-	batch := child.PersistentFlags().Int("batch", 0, "messages in a request of the HTTP driver")
-	for _, name := range []string{flushedDriver, writtenName, httpName, amqpName} {
-		add(name, cobra.ExactArgs(1), func(dir string, args []int) error {
-			spec.queues = args[0]
-			return serveWeida(name, dir, spec, *batch)
-		})
-	}
-	for _, name := range []string{rabbitName, rabbitTLS} {
-		add(name, cobra.ExactArgs(1), func(dir string, args []int) error { return serveRabbitMQ(name, dir, args[0]) })
-	}
-	return child
-}
-
-// printResult returns a child that prints the result of f and then waits to be killed.
-func printResult[T any](f func(dir string, args []int) (T, error)) childFunc {
-	return func(dir string, args []int) error {
-		result, err := f(dir, args)
-		if err != nil {
-			return err
-		}
-		if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
-			return err
-		}
-		_, err = io.Copy(io.Discard, os.Stdin)
-		return err
-	}
-}
 
 // process is a running child.
 type process struct {

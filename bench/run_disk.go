@@ -13,13 +13,6 @@ import (
 	"weida/fsync/flushprobe"
 )
 
-// probe is the speed of the raw disk: writes to a preallocated file, each followed by fdatasync.
-type probe struct {
-	Writes int     `json:"writes"`
-	P50    float64 `json:"p50_us"`
-	P99    float64 `json:"p99_us"`
-	Rate   float64 `json:"per_second"`
-}
 
 const probeBlock = flushprobe.SizeDefault
 

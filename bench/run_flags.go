@@ -96,3 +96,18 @@ func (f *flags) profiles(dir *string, usage string) {
 func allKnown(names, known []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) })
 }
+
+// choose returns the known values that a flag names, in the order of known. It fails if the flag has another, or none.
+func choose[T ~string](flag string, values []string, known ...T) (chosen []T, err error) {
+	var names []string
+	for _, k := range known {
+		names = append(names, string(k))
+		if slices.Contains(values, string(k)) {
+			chosen = append(chosen, k)
+		}
+	}
+	if len(values) == 0 || !allKnown(values, names) {
+		return nil, fmt.Errorf("--%s %q: want some of %s", flag, strings.Join(values, ","), strings.Join(names, ", "))
+	}
+	return chosen, nil
+}

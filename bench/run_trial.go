@@ -81,10 +81,8 @@ func (t *trial) idleCores(d time.Duration) float64 {
 	return cpu / seconds
 }
 
-func (t *trial) memory() idleCost {
-	used := get(t, t.n.usage)
-	return idleCost{RSS: used.RSS, PeakRSS: used.PeakRSS}
-}
+// memory returns the largest RSS and the largest peak RSS among the nodes.
+func (t *trial) memory() usage.Process { return get(t, t.n.usage) }
 
 func (t *trial) written() int64 {
 	return get(t, func() (int64, error) { return usage.Written(t.n.Nodes[0].Pid()) })

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -107,5 +108,47 @@ func (d emulatedDisks) count() (sum deviceCounts) {
 	return sum
 }
 
-// countDevice returns the counts of the device that holds the cluster's directory.
-func (n *cluster) countDevice() deviceCounts { return countDevice(n.Dir) }
+// emulatedDisks are one disk per node, on which writes fail or hang depending on their contents. They are kept in
+// memory, so that other programs' writes do not slow them.
+type emulatedDisks struct {
+	dir    string
+	list   []*powercut.Disk
+	forget func() // takes the disks out of children; nil until all exist
+}
+
+func newEmulatedDisks(n int, o powercut.Options) (d emulatedDisks, err error) {
+	if err := powercut.Available(); err != nil {
+		return d, fmt.Errorf("emulated disks are unavailable: %w", err)
+	}
+	if d.dir, err = os.MkdirTemp("/dev/shm", "bench-disks-"); err != nil {
+		return d, err
+	}
+	for i := range n {
+		disk, err := powercut.New(filepath.Join(d.dir, nodeName(i)), o)
+		if err != nil {
+			return d, errors.Join(err, d.close())
+		}
+		d.list = append(d.list, disk)
+	}
+	d.forget = children.add(d.remove)
+	return d, nil
+}
+
+// close removes the disks. The nodes must have exited.
+func (d emulatedDisks) close() error {
+	if d.forget != nil {
+		d.forget()
+	}
+	return d.remove()
+}
+
+func (d emulatedDisks) remove() (err error) {
+	for _, disk := range d.list {
+		disk.Limit(powercut.Limits{}) // an unmount writes what is dirty
+		err = errors.Join(err, disk.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("%w; files remain in %s", err, d.dir)
+	}
+	return os.RemoveAll(d.dir)
+}

@@ -14,6 +14,8 @@ import (
 type subBench struct {
 	consumers []int
 	messages  int
+
+	Consume []subRow `json:"consume,omitempty"`
 }
 
 // subRow is the rate at which a number of consumers empty one queue.
@@ -23,14 +25,16 @@ type subRow struct {
 	Broker    sample `json:"broker_us"` // CPU time per message
 }
 
-func (o *subBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *subBench) Declare(f *flags) {
 	f.describe("sub", "Consumers that compete for the backlog of one queue: messages delivered and settled per second")
 	f.counts(&o.consumers, "consumers", []int{1, 8, 64}, "numbers of consumers, each with a connection")
 	f.count(&o.messages, "messages", 100_000, 1, "number of 256-byte messages in the queue at the start of a pass")
 	f.run.Samples = 3
 }
 
-func (o *subBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *subBench) Measure(ctx context.Context, r *run) error {
 	return r.withTrial(ctx, clusterSpec{queues: 1, replicas: 1}, func(t *trial) {
 		for _, consumers := range o.consumers {
 			r.announce(plural(consumers, "consumer"))
@@ -41,7 +45,7 @@ func (o *subBench) measure(ctx context.Context, r *run) error {
 				rates = append(rates, float64(o.messages)/seconds)
 				costs = append(costs, 1e6*cpu/float64(o.messages))
 			}
-			r.Consume = append(r.Consume, subRow{consumers, summarize(rates), summarize(costs)})
+			o.Consume = append(o.Consume, subRow{consumers, summarize(rates), summarize(costs)})
 		}
 	})
 }
@@ -68,9 +72,10 @@ func emptyQueue(ctx context.Context, n *cluster, consumers, messages int) error 
 	return err
 }
 
-func (r *report) subLines(w io.Writer) {
+// WriteText implements report.Printer.
+func (o *subBench) WriteText(w io.Writer) {
 	fmt.Fprintf(w, "\n%10s %9s %9s %9s %10s\n", "consumers", "msgs/s", "min", "max", "broker µs")
-	for _, x := range r.Consume {
+	for _, x := range o.Consume {
 		fmt.Fprintf(w, "%10d %9.0f %9.0f %9.0f %10.1f\n", x.Consumers, x.Rate.Median, x.Rate.Min, x.Rate.Max,
 			x.Broker.Median)
 	}

@@ -33,31 +33,34 @@ type sweepBench struct {
 
 	points  []workload
 	brokers []*sweepBroker
+	report  *report
+
+	RightAligned
+	Sweep *sweep `json:"sweep,omitempty"`
 }
 
-func sweepCommand() *cobra.Command {
-	o := new(sweepBench)
-	c, r := newRun(o)
-	c.RunE = func(c *cobra.Command, _ []string) (err error) {
-		if err := errors.Join(checkWritable(o.plot), checkWritable(o.save)); err != nil {
-			return err
-		}
-		if o.from == "" {
-			err = r.execute(c.Context(), o)
-		} else {
-			err = o.read(r)
-		}
-		if err != nil {
-			return err
-		}
-		r.checkSweep()
-		return errors.Join(o.writeFiles(r), r.finish(c.OutOrStdout()))
+// run measures or reads a report, and prints it.
+func (o *sweepBench) run(c *cobra.Command, r *run) (err error) {
+	if err := errors.Join(checkWritable(o.plot), checkWritable(o.save)); err != nil {
+		return err
 	}
-	return c
+	if o.from == "" {
+		err = r.execute(c.Context(), o)
+	} else {
+		err = o.read(r)
+	}
+	if err != nil {
+		return err
+	}
+	o.Sweep.check(&r.report)
+	return errors.Join(o.writeFiles(r), r.finish(c.OutOrStdout(), o))
 }
 
-func (o *sweepBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *sweepBench) Declare(f *flags) {
 	f.describe("sweep", "Replicated throughput against the number of queues and the body size, beside a rival")
+	o.report = &f.run.report
+	f.cmd.RunE = func(c *cobra.Command, _ []string) error { return o.run(c, f.run) }
 	f.cmd.Long = `Runs three node processes and one client process. Every queue has three replicas and one producer,
 which asks for replicated:2:flushed, or for replicated:2:written if the queue's durability is written.
 The brokers take turns, and only one runs at a time.
@@ -147,8 +150,8 @@ func (o *sweepBench) checkOtherBenches() error {
 	return nil
 }
 
-// measure runs the sweep. A sweep that fails still reports the points that it has measured.
-func (o *sweepBench) measure(ctx context.Context, r *run) error {
+// Measure runs the sweep. A sweep that fails still reports the points that it has measured.
+func (o *sweepBench) Measure(ctx context.Context, r *run) error {
 	for _, b := range o.brokers {
 		if b.isNATS() {
 			if err := r.buildNATS(ctx); err != nil {
@@ -159,7 +162,8 @@ func (o *sweepBench) measure(ctx context.Context, r *run) error {
 	}
 	s := &sweepRun{o: *o, dir: r.dir, passes: make(map[passKey][]pass)}
 	r.failure = s.run(schedule(o.points, o.brokers, o.runs), r.progress)
-	if r.Sweep = s.summary(o.points, o.brokers); len(r.Sweep.Points) == 0 {
+	o.Sweep = s.summary(o.points, o.brokers)
+	if len(o.Sweep.Points) == 0 {
 		return r.failure
 	}
 	return nil
@@ -193,10 +197,10 @@ func (o *sweepBench) read(r *run) error {
 	if err != nil {
 		return fmt.Errorf("--from: %w", err)
 	}
-	if err := json.Unmarshal(text, &r.report); err != nil {
+	if err := cmp.Or(json.Unmarshal(text, &r.report), json.Unmarshal(text, o)); err != nil {
 		return fmt.Errorf("--from: %s is not a report in JSON: %w", o.from, err)
 	}
-	if r.Bench != "sweep" || r.Sweep == nil || len(r.Sweep.Points) == 0 {
+	if r.Bench != "sweep" || o.Sweep == nil || len(o.Sweep.Points) == 0 {
 		return fmt.Errorf("--from: %s holds no points of a sweep", o.from)
 	}
 	return nil
@@ -207,10 +211,10 @@ func (o *sweepBench) writeFiles(r *run) error {
 	var errs []error
 	if o.save != "" {
 		var text bytes.Buffer
-		errs = append(errs, r.writeJSON(&text), os.WriteFile(o.save, text.Bytes(), 0o644))
+		errs = append(errs, r.writeJSON(&text, o), os.WriteFile(o.save, text.Bytes(), 0o644))
 	}
 	if o.plot != "" {
-		errs = append(errs, os.WriteFile(o.plot, r.plot(), 0o644))
+		errs = append(errs, os.WriteFile(o.plot, o.Sweep.plot(&r.report), 0o644))
 	}
 	if r.gate && len(r.Gates) == 0 {
 		errs = append(errs, errors.New("--gate: no point has a target; use the default plan and --rival nats"))

@@ -1,14 +1,13 @@
 package main
 
 import (
-	"context"
 	"debug/buildinfo"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"weida/broker/control"
@@ -27,20 +26,12 @@ type sweepBroker struct {
 
 // The names of the brokers. weida's get a suffix for a codec, as in weida-s2.
 const (
-	weidaName   = "weida"         // with flushed queues
-	writtenName = "weida-written" // with written queues; also the name of its driver
 	s2Name      = "weida-s2"
 	zstdName    = "weida-zstd"
 	natsAlways  = "nats-always"    // JetStream with sync_interval: always
 	natsS2      = "nats-always-s2" // the same, with streams that compress their files
 	natsDefault = "nats-default"   // JetStream with its default, which acknowledges before it flushes
 )
-
-// tlsSuffix ends the name of a rival that has TLS between its nodes, as weida always has. Its clients use none.
-const tlsSuffix = "-tls"
-
-// flushedDriver is the name of the driver of weida with flushed queues.
-const flushedDriver = "sweep"
 
 var (
 	natsRivals    = []string{natsAlways, natsDefault} // what the rival nats stands for
@@ -141,21 +132,6 @@ func (c brokerChoice) weidaBrokers() (list []*sweepBroker, err error) {
 	return list, nil
 }
 
-// choose returns the known values that a flag names, in the order of known. It fails if the flag has another, or none.
-func choose[T ~string](flag string, values []string, known ...T) (chosen []T, err error) {
-	var names []string
-	for _, k := range known {
-		names = append(names, string(k))
-		if slices.Contains(values, string(k)) {
-			chosen = append(chosen, k)
-		}
-	}
-	if len(values) == 0 || !allKnown(values, names) {
-		return nil, fmt.Errorf("--%s %q: want some of %s", flag, strings.Join(values, ","), strings.Join(names, ", "))
-	}
-	return chosen, nil
-}
-
 // newRival returns the broker for a value of --rival. Another build of weida or of bench runs the given driver.
 func newRival(rival, driver string) (*sweepBroker, error) {
 	switch {
@@ -185,41 +161,24 @@ func newRival(rival, driver string) (*sweepBroker, error) {
 	return b, nil
 }
 
-// buildNATS builds nats-server and JetStream's driver in the run's directory, once. Both come from the module in
-// bench/nats.
-func (r *run) buildNATS(ctx context.Context) error {
-	if r.nats != "" {
-		return nil
+// withBatches returns the brokers with a number of messages in each request. It leaves out other builds of bench, whose
+// drivers may have no batches.
+func withBatches(overHTTP []*sweepBroker, batch int) (list []*sweepBroker) {
+	for _, b := range overHTTP {
+		if twin := *b; b.program == self {
+			twin.name, twin.flags = b.name+batchSuffix, slices.Concat(b.flags, []string{"--batch", strconv.Itoa(batch)})
+			list = append(list, &twin)
+		}
 	}
-	source, err := findNATSModule()
-	if err != nil {
-		return err
-	}
-	bin := filepath.Join(r.dir, "bin")
-	r.announce("building nats-server and its client")
-	build := exec.CommandContext(ctx, "go", "build", "-o", bin+"/", ".", "github.com/nats-io/nats-server/v2")
-	build.Dir = source
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build in %s: %w\n%s", source, err, out)
-	}
-	r.nats = filepath.Join(bin, "nats")
-	return nil
+	return list
 }
 
-// findNATSModule looks for bench/nats in the working directory and above it.
-func findNATSModule() (string, error) {
-	dir, err := os.Getwd()
-	if err != nil {
-		return "", err
-	}
-	for {
-		module := filepath.Join(dir, "bench", "nats")
-		if _, err := os.Stat(filepath.Join(module, "go.mod")); err == nil {
-			return module, nil
+// checkBatch refuses a value of --http-batch if a point has too few messages in flight to fill a batch for each queue.
+func checkBatch(points []workload, batch int) error {
+	for _, w := range points {
+		if least := batch * w.Queues; w.InFlight > 0 && w.InFlight < least {
+			return fmt.Errorf("--http-batch %d: a batch for each queue needs --in-flight %d or more", batch, least)
 		}
-		if dir == filepath.Dir(dir) {
-			return "", errors.New("--rival nats builds the module in bench/nats; run bench inside weida's repository")
-		}
-		dir = filepath.Dir(dir)
 	}
+	return nil
 }

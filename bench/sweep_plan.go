@@ -45,11 +45,9 @@ const (
 var defaultParts = []string{partQueues, partConsume, partSizes, partWindow}
 
 const (
-	smallBody      = 256
-	largeBodyMin   = 16 << 10 // from this size on, the default in flight is inFlightLarge
-	inFlightLarge  = 32
-	inFlightMax    = 1 << 16
-	sweepQueuesMax = 10_000
+	largeBodyMin  = 16 << 10 // from this size on, the default in flight is inFlightLarge
+	inFlightLarge = 32
+	inFlightMax   = 1 << 16
 )
 
 // namedPoints returns the points of all named parts.

@@ -136,8 +136,8 @@ func (g *svg) legend(brokers []string, width float64) (extra int) {
 }
 
 // plot draws the sweep as SVG, with two panels in a row.
-func (r *report) plot() []byte {
-	panels, brokers := r.Sweep.panels(), r.Sweep.brokers()
+func (s *sweep) plot(r *report) []byte {
+	panels, brokers := s.panels(), s.brokers()
 	const width = 2 * panelWidth
 	var g, legend svg
 	top := headerHeight + legend.legend(brokers, width)

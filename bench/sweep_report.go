@@ -184,9 +184,10 @@ func (s *sweep) parts() (parts [][]sweepPoint) {
 // othersMax is the share of the machine's CPU time above which the report warns of other programs.
 const othersMax = 0.25
 
-func (r *report) sweepTables(w io.Writer) {
-	s := r.Sweep
-	fmt.Fprintf(w, "three replicas; medians of %s of %g s\n", plural(r.Samples, "run"), s.Seconds)
+// WriteText implements report.Printer.
+func (o *sweepBench) WriteText(w io.Writer) {
+	s := o.Sweep
+	fmt.Fprintf(w, "three replicas; medians of %s of %g s\n", plural(o.report.Samples, "run"), s.Seconds)
 	brokers := s.brokers()
 	for _, name := range brokers {
 		if about := cmp.Or(evidenceOf(name), s.Rivals[name]); about != "" {

@@ -37,11 +37,11 @@ func (w workload) target(rival string) float64 {
 	return 0
 }
 
-// checkSweep compares the points of the named parts with their targets.
-func (r *report) checkSweep() {
+// check compares the points of the named parts with their targets.
+func (s *sweep) check(r *report) {
 	r.Gates = nil
 	var window []sweepPoint
-	for _, p := range r.Sweep.Points {
+	for _, p := range s.Points {
 		for _, row := range p.Rows {
 			if want := p.target(row.Broker); want > 0 && row.Ratio > 0 {
 				r.atLeast(fmt.Sprintf("%v, times %s", p.workload, row.Broker), row.Ratio, want)

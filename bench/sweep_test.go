@@ -2,17 +2,13 @@ package main
 
 import (
 	"bytes"
-	"encoding/xml"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/testbed"
@@ -22,35 +18,33 @@ import (
 // shortSweep are the flags of one short pass.
 const shortSweep = "--runs 1 --duration 50ms --warm-up 0 "
 
-var flushed, none = []string{"flushed"}, []string{"none"}
-
 // TestSweep runs one pass on real nodes, and reads its saved report again.
 func TestSweep(t *testing.T) {
 	tier.System(t)
 	files := t.TempDir()
 	saved, plot := filepath.Join(files, "sweep.json"), filepath.Join(files, "sweep.svg")
-	r := measured(t, sweepCommand(), shortSweep+"--queues 3 --in-flight 2 --consume --save "+saved)
-	p := r.Sweep.Points[0]
+	o, r := measured(t, new(sweepBench), shortSweep+"--queues 3 --in-flight 2 --consume --save "+saved)
+	p := o.Sweep.Points[0]
 	row, _ := p.row(weidaName)
 	if p.workload != (workload{partCustom, 3, 256, 2, true, false}) || row.Rate.Median <= 0 || row.PerRound == nil {
 		t.Errorf("%+v", p)
 	}
 	var text strings.Builder
-	again, err := execute(t, sweepCommand(), "--from "+saved+" --plot "+plot)
-	if err := errors.Join(err, r.writeText(&text)); err != nil || again != text.String() {
+	again, err := execute(t, new(sweepBench), "--from "+saved+" --plot "+plot)
+	if err := errors.Join(err, r.writeText(&text, o)); err != nil || again != text.String() {
 		t.Errorf("%v; the saved report reads\n%s\nand the run's report\n%s", err, again, &text)
 	}
-	if image, err := os.ReadFile(plot); err != nil || !bytes.Equal(image, r.plot()) {
+	if image, err := os.ReadFile(plot); err != nil || !bytes.Equal(image, o.Sweep.plot(r)) {
 		t.Errorf("the plot is not that of the report: %v", err)
 	}
 }
 
 func TestSweepOverHTTPAndOfWrittenQueues(t *testing.T) {
 	tier.System(t)
-	r := measured(t, sweepCommand(), shortSweep+"--in-flight 3 --durability written --http --http-batch 2",
+	o, _ := measured(t, new(sweepBench), shortSweep+"--in-flight 3 --durability written --http --http-batch 2",
 		httpName, writtenName)
 	for _, name := range []string{httpName, httpName + batchSuffix, writtenName} {
-		if row, _ := r.Sweep.Points[0].row(name); row.Rate.Median <= 0 {
+		if row, _ := o.Sweep.Points[0].row(name); row.Rate.Median <= 0 {
 			t.Errorf("%s has no rate", name)
 		}
 	}
@@ -58,8 +52,8 @@ func TestSweepOverHTTPAndOfWrittenQueues(t *testing.T) {
 
 func TestSweepOverAMQP(t *testing.T) {
 	tier.System(t)
-	r := measured(t, sweepCommand(), shortSweep+"--queues 2 --in-flight 3 --consume=both --amqp", amqpName)
-	for _, p := range r.Sweep.Points {
+	o, _ := measured(t, new(sweepBench), shortSweep+"--queues 2 --in-flight 3 --consume=both --amqp", amqpName)
+	for _, p := range o.Sweep.Points {
 		if row, _ := p.row(amqpName); row.Rate.Median <= 0 {
 			t.Errorf("%v has no rate", p.workload)
 		}
@@ -68,21 +62,12 @@ func TestSweepOverAMQP(t *testing.T) {
 
 func TestSweepOfJSONWithAndWithoutConsumers(t *testing.T) {
 	tier.System(t)
-	r := measured(t, sweepCommand(), shortSweep+"--bodies json --sizes 70KB --in-flight 2 --compression s2 --consume=both",
+	o, _ := measured(t, new(sweepBench), shortSweep+"--bodies json --sizes 70KB --in-flight 2 --compression s2 --consume=both",
 		"S2 shrinks 70 KB")
-	without, _ := r.Sweep.Points[0].row(s2Name)
-	with, _ := r.Sweep.Points[1].row(s2Name)
+	without, _ := o.Sweep.Points[0].row(s2Name)
+	with, _ := o.Sweep.Points[1].row(s2Name)
 	if without.Share != 0 || with.Share != with.Rate.Median/without.Rate.Median || with.RSS == 0 {
 		t.Errorf("without consumers: %+v; with them: %+v", without, with)
-	}
-}
-
-func TestS2ShrinksJSONFourToSixTimes(t *testing.T) {
-	for _, size := range []int{16 << 10, 70_000, 1 << 20} {
-		ratio := s2Ratio(size)
-		if t.Logf("%d bytes: %.2f", size, ratio); ratio < 4 || ratio > 6 {
-			t.Fail()
-		}
 	}
 }
 
@@ -94,42 +79,9 @@ func TestSweepBesideAWeidaBinary(t *testing.T) {
 	if err := errors.Join(err, os.Rename(bin, other)); err != nil {
 		t.Fatal(err)
 	}
-	r := measured(t, sweepCommand(), shortSweep+"--in-flight 3 --http --rival "+other)
-	if got, want := r.Sweep.brokers(), []string{weidaName, "other", httpName, "other-http"}; !slices.Equal(got, want) {
+	o, _ := measured(t, new(sweepBench), shortSweep+"--in-flight 3 --http --rival "+other)
+	if got, want := o.Sweep.brokers(), []string{weidaName, "other", httpName, "other-http"}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
-	}
-}
-
-// Written queues have 1.2 times the rate of JetStream's default, and 3 times that of flushed queues.
-func TestSweepComparesWrittenQueues(t *testing.T) {
-	brokers, err := brokerChoice{
-		durabilities: []string{"written", "flushed"}, compressions: none, rivals: []string{natsDefault},
-	}.brokers()
-	if err != nil {
-		t.Fatal(err)
-	}
-	plan, s := namedPoints()[1:3], &sweepRun{passes: make(map[passKey][]pass)}
-	for _, w := range plan {
-		for name, rate := range map[string]int64{weidaName: 400, writtenName: 1200, natsDefault: 1000} {
-			s.passes[passKey{name, w}] = []pass{{Result: load.Result{Messages: rate, Took: time.Second}}}
-		}
-	}
-	r := &report{Sweep: s.summary(plan, brokers)}
-	r.checkSweep()
-	var got []string
-	for _, g := range r.Gates {
-		got = append(got, fmt.Sprintf("%s: %.1f %v", g.What, g.Got, g.OK))
-	}
-	want := []string{
-		"16 queues, 256 B, written, times nats-default: 1.2 true",
-		"128 queues, 256 B, times nats-default: 0.4 false",
-		"128 queues, 256 B, written, times nats-default: 1.2 false",
-	}
-	if flushed := r.Sweep.Points[0].Rows[0]; !slices.Equal(got, want) || flushed.WrittenRatio != 3 {
-		t.Errorf("%+v; targets:\n%s", flushed, strings.Join(got, "\n"))
-	}
-	if image := string(r.plot()); !strings.Contains(image, "weida, written") || !strings.Contains(image, ">1.2<") {
-		t.Errorf("the plot lacks written queues:\n%s", image)
 	}
 }
 
@@ -162,120 +114,9 @@ func TestSweepRefusesBadFlags(t *testing.T) {
 		"--from main.go":             "not a report",
 		"--from sweep.json --runs 2": "--runs has no effect",
 	} {
-		if _, err := execute(t, sweepCommand(), args); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := execute(t, new(sweepBench), args); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", args, err, want)
 		}
-	}
-}
-
-// TestSchedule checks that the brokers alternate, that points share a cluster, and that JetStream skips the window.
-func TestSchedule(t *testing.T) {
-	plan := []workload{
-		{partQueues, 1, 256, 8, false, false}, {partWindow, 1, 1000, 0, false, false}, {partConsume, 1, 256, 8, true, false},
-	}
-	var got []string
-	for _, s := range schedule(plan, []*sweepBroker{{name: "w"}, {name: "n", kind: natsAlways}}, 2) {
-		got = append(got, fmt.Sprintf("%s:%dx%d", s.broker.name, len(s.points), s.points[0].Bytes))
-	}
-	if want := strings.Fields("w:2x256 n:2x256 w:1x1000 n:2x256 w:2x256 w:1x1000"); !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
-	}
-}
-
-// TestScheduleWithManyQueues checks that each JetStream cluster starts once, between weida's runs.
-func TestScheduleWithManyQueues(t *testing.T) {
-	brokers := []*sweepBroker{{name: "w"}, {name: "a", kind: natsAlways}, {name: "d", kind: natsDefault}}
-	for runs, want := range map[int]string{1: "w1 a1 d1", 3: "w1 a3 w1 d3 w1"} {
-		var got []string
-		for _, s := range schedule([]workload{{partQueues, 1000, 256, 8, false, false}}, brokers, runs) {
-			got = append(got, fmt.Sprint(s.broker.name, len(s.points)))
-		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("%d runs: %v, want %s", runs, got, want)
-		}
-	}
-}
-
-func TestScheduleStartsRabbitMQOnce(t *testing.T) {
-	var got []string
-	for _, s := range schedule(namedPoints()[:1], []*sweepBroker{{name: "w"}, {name: "r", kind: rabbitName}}, 3) {
-		got = append(got, fmt.Sprint(s.broker.name, len(s.points)))
-	}
-	if want := "w1 r3 w1 w1"; strings.Join(got, " ") != want {
-		t.Errorf("%v, want %s", got, want)
-	}
-}
-
-func TestOnlyWeidaRunsTheLargestNamedPoint(t *testing.T) {
-	brokers := []*sweepBroker{{kind: flushedDriver}, {kind: amqpName}, {kind: natsAlways + tlsSuffix}, {kind: rabbitTLS}}
-	for part, want := range map[string]int{partQueues: 1, partCustom: len(brokers)} {
-		if steps := schedule([]workload{{part, sweepQueuesMax, 256, 8, false, false}}, brokers, 1); len(steps) != want {
-			t.Errorf("%s: %d brokers run, want %d", part, len(steps), want)
-		}
-	}
-}
-
-// inventedSweep returns a report of the default plan in which weida has twice the rate of each rival. Its MB/s is the
-// same at every size, except that it halves at 70 KB.
-func inventedSweep(t *testing.T) *report {
-	t.Helper()
-	brokers, err := brokerChoice{durabilities: flushed, compressions: none, rivals: []string{"nats"}}.brokers()
-	plan, unknown := namedPlan(defaultParts)
-	if err := errors.Join(err, unknown); err != nil {
-		t.Fatal(err)
-	}
-	s := &sweepRun{passes: make(map[passKey][]pass)}
-	for _, step := range schedule(plan, brokers, 3) {
-		for _, w := range step.points {
-			r := load.Result{Messages: 1e9 / int64(w.Bytes), Took: time.Second}
-			if w.Bytes == 70_000 {
-				r.Took *= 2
-			}
-			if step.broker.isNATS() {
-				r.Took *= 2
-			}
-			key := passKey{step.broker.name, w}
-			s.passes[key] = append(s.passes[key], pass{Result: r})
-		}
-	}
-	return &report{Sweep: s.summary(plan, brokers)}
-}
-
-func TestSweepTargets(t *testing.T) {
-	r := inventedSweep(t)
-	r.checkSweep()
-	var missed []string
-	for _, g := range r.Gates {
-		if !g.OK {
-			missed = append(missed, fmt.Sprintf("%s: %.2f", g.What, g.Got))
-		}
-	}
-	want := []string{
-		"16 queues, 256 B, times nats-always: 2.00",
-		"128 queues, 256 B, times nats-always: 2.00",
-		"1000 queues, 256 B, times nats-always: 2.00",
-		"MB/s at the default window, times that of the next smaller size: 0.50",
-	}
-	if len(r.Gates) != 4+2+4+1+3+1 || !slices.Equal(missed, want) {
-		t.Errorf("%d targets, of which these are missed:\n%s", len(r.Gates), strings.Join(missed, "\n"))
-	}
-	if f := r.Sweep.Falls; len(f) != 1 || f[0].From != 64<<10 || f[0].To != 70_000 {
-		t.Errorf("largest falls: %+v", f)
-	}
-}
-
-// TestPlot checks that the plot is valid XML with one mark for each row.
-func TestPlot(t *testing.T) {
-	r := inventedSweep(t)
-	r.Commit = "<a & b>"
-	var image struct {
-		Marks []struct{} `xml:"g>circle"`
-	}
-	if err := xml.Unmarshal(r.plot(), &image); err != nil {
-		t.Fatal(err)
-	}
-	if want := 3*(4+4+3) + 2 + 8; len(image.Marks) != want {
-		t.Errorf("%d marks, want %d", len(image.Marks), want)
 	}
 }
 

@@ -39,7 +39,8 @@ const (
 	visitPause                    = 100 * time.Millisecond
 )
 
-func (o *teamsBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *teamsBench) Declare(f *flags) {
 	f.describe("teams", "One team's latency and refusals while another floods within its limits and its quota")
 	f.someOf(&o.kinds, "flood", flood.Kinds, "what the flood consists of")
 	f.period(&o.phase, "phase", 15*time.Second, "length of each phase")
@@ -47,7 +48,8 @@ func (o *teamsBench) declare(f *flags) {
 	f.gate("")
 }
 
-func (o *teamsBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *teamsBench) Measure(ctx context.Context, r *run) error {
 	spec := clusterSpec{queues: 1, replicas: teamsNodes, amqp: true}
 	r.announce("capacity")
 	messages, err := o.capacity(ctx, r, spec, "messages")

@@ -20,6 +20,8 @@ type trafficBench struct {
 	rival, rivalTLS bool
 	scale           float64
 	bin             string
+
+	Traffic []trafficRow `json:"traffic,omitempty"`
 }
 
 // trafficRow is one figure of a workload.
@@ -50,7 +52,8 @@ var trafficTargets = map[string]float64{
 // trafficMemoryMax is the target for the peak RSS of a node, in MiB.
 const trafficMemoryMax = 512
 
-func (o *trafficBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *trafficBench) Declare(f *flags) {
 	f.describe("traffic", "The AMQP traffic of ordinary applications, beside RabbitMQ")
 	f.someOf(&o.workloads, "workloads", workloadNames(), "the workloads to run")
 	f.BoolVar(&o.rival, "rabbitmq", true, "also run each workload on RabbitMQ")
@@ -65,7 +68,8 @@ func workloadNames() []string {
 	return lists.Map(traffic.Workloads, func(w traffic.Workload) string { return w.Name })
 }
 
-func (o *trafficBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *trafficBench) Measure(ctx context.Context, r *run) error {
 	spec := clusterSpec{queues: 1, replicas: load.Nodes, amqp: true, bin: o.bin}
 	return r.withTrial(ctx, spec, func(t *trial) {
 		var rivals []string
@@ -124,13 +128,13 @@ func (o *trafficBench) measureBrokers(ctx context.Context, r *run, brokers []tra
 			runs[b] = append(runs[b], figures)
 			time.Sleep(time.Duration(min(o.scale, 1) * float64(time.Second))) // the broker removes the queues' files
 		}
-		r.addTraffic(brokers, runs)
+		o.addTraffic(&r.report, brokers, runs)
 	}
 	return nil
 }
 
 // addTraffic adds the rows of one workload. Its figures are listed by broker and by run.
-func (r *report) addTraffic(brokers []trafficBroker, runs [][][]traffic.Figure) {
+func (o *trafficBench) addTraffic(r *report, brokers []trafficBroker, runs [][][]traffic.Figure) {
 	for i, first := range runs[0][0] {
 		value := func(figures []traffic.Figure) float64 { return figures[i].Value }
 		row := trafficRow{Name: first.Name, Latency: first.Latency, Weida: summarizeBy(runs[0], value)}
@@ -149,13 +153,14 @@ func (r *report) addTraffic(brokers []trafficBroker, runs [][][]traffic.Figure) 
 				r.atLeast(row.Name+" against RabbitMQ with TLS", row.ratio(s), 1)
 			}
 		}
-		r.Traffic = append(r.Traffic, row)
+		o.Traffic = append(o.Traffic, row)
 	}
 }
 
-func (r *report) trafficTable(w io.Writer) {
+// WriteText implements report.Printer.
+func (o *trafficBench) WriteText(w io.Writer) {
 	fmt.Fprintln(w, "\nworkload\tweida\tRabbitMQ\tratio\twith TLS between nodes\tratio; above 1 weida is better")
-	for _, row := range r.Traffic {
+	for _, row := range o.Traffic {
 		text := func(s *sample) string {
 			unit := "/s"
 			if row.Latency {

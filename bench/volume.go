@@ -26,6 +26,8 @@ type volumeBench struct {
 	rivals         []string // rabbitName, or the path of a weida binary
 	warm, duration time.Duration
 	profile        string
+
+	Steady []volumeRow `json:"steady,omitempty"`
 }
 
 // volumeRow holds one broker's figures for one workload. Requests and KiB are the writes of one node for one message.
@@ -56,7 +58,8 @@ func steadyNames() []string {
 	return lists.Map(traffic.SteadyWorkloads, func(w traffic.Steady) string { return w.Name })
 }
 
-func (o *volumeBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *volumeBench) Declare(f *flags) {
 	f.describe("volume", "Latency and device writes under steady AMQP load, on imitated cloud volumes")
 	f.cmd.Long = `Gives each of three nodes a volume with limits, and sends small messages at a constant rate to
 random queues with workers. spread-200x500 has 200 queues and 500 messages a second. The workloads beside-* send the
@@ -87,7 +90,8 @@ func (o *volumeBench) findRivals() (err error) {
 	return nil
 }
 
-func (o *volumeBench) measure(ctx context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *volumeBench) Measure(ctx context.Context, r *run) error {
 	brokers := append([]string{weidaName}, o.rivals...)
 	for _, w := range traffic.SteadyWorkloads {
 		if !slices.Contains(o.workloads, w.Name) {
@@ -107,7 +111,7 @@ func (o *volumeBench) measure(ctx context.Context, r *run) error {
 			return err
 		}
 		for b, broker := range brokers {
-			r.Steady = append(r.Steady, summarizeVolume(w.Name, broker, runs[b]))
+			o.Steady = append(o.Steady, summarizeVolume(w.Name, broker, runs[b]))
 		}
 	}
 	return nil
@@ -194,9 +198,10 @@ func summarizeVolume(workload, broker string, runs []volumeRun) volumeRow {
 	return row
 }
 
-func (r *report) volumeTable(w io.Writer) {
+// WriteText implements report.Printer.
+func (o *volumeBench) WriteText(w io.Writer) {
 	fmt.Fprintln(w, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tCPU %\tnew terms\tneighbour")
-	for _, row := range r.Steady {
+	for _, row := range o.Steady {
 		terms, neighbour := "-", "-"
 		if row.P50Times.Median > 0 {
 			neighbour = fmt.Sprintf("%.1f a second, %.2f of its rate alone; the p50 is %.1f times that alone",

@@ -27,10 +27,7 @@ func TestVolumeFlagsAreChecked(t *testing.T) {
 		"--workloads none":                      "want some of",
 		"--rival nats":                          "want rabbitmq",
 	} {
-		c := newCommand(new(volumeBench))
-		c.SilenceUsage, c.SilenceErrors = true, true
-		c.SetArgs(strings.Fields(args))
-		if err := c.Execute(); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := execute(t, new(volumeBench), args); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", args, err, want)
 		}
 	}

@@ -13,7 +13,16 @@ type walBench struct {
 	sizes walSizes
 	only  []string
 	quick bool
+
+	RightAligned
+	Rounds  []roundRow  `json:"rounds,omitempty"`
+	Appends []appendRow `json:"appends,omitempty"`
+	Memory  *memory     `json:"memory,omitempty"`
+	Reopen  *reopen     `json:"reopen,omitempty"`
 }
+
+// newWAL returns the benchmark with its sizes for a run without --quick.
+func newWAL(sizes walSizes) *walBench { return &walBench{sizes: sizes} }
 
 // walSizes are the workload sizes of `bench wal`.
 type walSizes struct {
@@ -39,7 +48,8 @@ var (
 	walParts = []string{"rounds", "appends", "memory", "reopen"}
 )
 
-func (o *walBench) declare(f *flags) {
+// Declare implements runner.Benchmark.
+func (o *walBench) Declare(f *flags) {
 	f.describe("wal", "The store: flush rounds, appends, memory, reopening after kill -9")
 	f.someOf(&o.only, "only", walParts, "parts to run")
 	f.BoolVar(&o.quick, "quick", false, "small sizes: checks that the benchmark works")
@@ -58,23 +68,24 @@ func (o *walBench) prepare(r *run) error {
 	return nil
 }
 
-func (o *walBench) measure(_ context.Context, r *run) error {
+// Measure implements runner.Benchmark.
+func (o *walBench) Measure(_ context.Context, r *run) error {
 	for _, part := range walParts {
 		if !slices.Contains(o.only, part) {
 			continue
 		}
 		r.announce(part)
-		if err := inDir(r.dir, part, func(dir string) error { return r.runPart(part, dir, o.sizes) }); err != nil {
+		if err := inDir(r.dir, part, func(dir string) error { return o.runPart(part, dir, o.sizes) }); err != nil {
 			return fmt.Errorf("%s: %w", part, err)
 		}
 	}
 	if !o.quick {
-		r.checkWAL()
+		o.checkWAL(&r.report)
 	}
 	return nil
 }
 
-func (r *report) runPart(part, dir string, sz walSizes) (err error) {
+func (o *walBench) runPart(part, dir string, sz walSizes) (err error) {
 	switch part {
 	case "rounds":
 		for _, n := range sz.groups {
@@ -83,7 +94,7 @@ func (r *report) runPart(part, dir string, sz walSizes) (err error) {
 				if err != nil {
 					return err
 				}
-				r.Rounds = append(r.Rounds, rows...)
+				o.Rounds = append(o.Rounds, rows...)
 			}
 		}
 	case "appends":
@@ -92,19 +103,19 @@ func (r *report) runPart(part, dir string, sz walSizes) (err error) {
 			if err != nil {
 				return err
 			}
-			r.Appends = append(r.Appends, rows...)
+			o.Appends = append(o.Appends, rows...)
 		}
 	case "memory":
-		r.Memory, err = benchMemory(dir, sz)
+		o.Memory, err = benchMemory(dir, sz)
 	case "reopen":
-		r.Reopen, err = benchReopen(dir, sz)
+		o.Reopen, err = benchReopen(dir, sz)
 	}
 	return err
 }
 
 // checkWAL compares the run with the store's targets.
-func (r *report) checkWAL() {
-	for _, row := range r.Rounds {
+func (o *walBench) checkWAL(r *report) {
+	for _, row := range o.Rounds {
 		if row.Strategy != flusherAuto {
 			continue
 		}
@@ -118,23 +129,23 @@ func (r *report) checkWAL() {
 			r.atLeast(what+"64 goroutines", row.Parallel, 2)
 		}
 	}
-	for _, row := range r.Appends {
+	for _, row := range o.Appends {
 		if row.Way == storeWay && row.Groups >= 128 {
 			r.atLeast(fmt.Sprintf("appends/s, %d logs, times plain", row.Groups), row.Plain, 4)
 		}
 	}
-	if m := r.Memory; m != nil {
+	if m := o.Memory; m != nil {
 		r.below(fmt.Sprintf("MiB more RSS for %d idle groups", m.Groups), float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
 		r.below(fmt.Sprintf("MiB of disk for %d idle groups", m.Groups), float64(m.DiskMany)/(1<<20), 100)
 	}
-	if o := r.Reopen; o != nil {
+	if o := o.Reopen; o != nil {
 		r.below("seconds to reopen after kill -9", o.Seconds.Median, 3)
 	}
 }
 
-func (r *report) roundTable(tw io.Writer) {
+func (o *walBench) roundTable(tw io.Writer) {
 	last := [2]int{}
-	for _, row := range r.Rounds {
+	for _, row := range o.Rounds {
 		if key := [2]int{row.Groups, row.Bytes}; key != last {
 			last = key
 			fmt.Fprintf(tw, "\nflush rounds: %d dirty, %d B each\tmedian\tmin\tmax\t× one by one\t× 64 goroutines\t\n",
@@ -145,9 +156,9 @@ func (r *report) roundTable(tw io.Writer) {
 	}
 }
 
-func (r *report) appendTable(tw io.Writer) {
+func (o *walBench) appendTable(tw io.Writer) {
 	last := 0
-	for _, row := range r.Appends {
+	for _, row := range o.Appends {
 		if row.Groups != last {
 			last = row.Groups
 			fmt.Fprintf(tw, "\nflushed appends: %d logs, one writer each, %d B\tper second\tmin\tmax\t"+
@@ -158,10 +169,11 @@ func (r *report) appendTable(tw io.Writer) {
 	}
 }
 
-func (r *report) storeLines(w io.Writer) {
-	r.roundTable(w)
-	r.appendTable(w)
-	if m := r.Memory; m != nil {
+// WriteText implements report.Printer.
+func (o *walBench) WriteText(w io.Writer) {
+	o.roundTable(w)
+	o.appendTable(w)
+	if m := o.Memory; m != nil {
 		fmt.Fprintf(w, "\nmemory and disk\n")
 		fmt.Fprintf(w, "  per stored message of %d B: %.1f B of heap, %.0f B on disk (%d messages)\n",
 			m.MessageBytes, m.HeapPerMessage, m.DiskPerMessage, m.Messages)
@@ -169,7 +181,7 @@ func (r *report) storeLines(w io.Writer) {
 			mib(m.RSSMany), mib(m.RSSMany-m.RSSOne), mib(m.DiskMany))
 		fmt.Fprintf(w, "  per idle group: %.0f B RSS, %.0f B of disk\n", m.RSSPerGroup, m.DiskPerGroup)
 	}
-	if o := r.Reopen; o != nil {
+	if o := o.Reopen; o != nil {
 		fmt.Fprintf(w, "\nreopen after kill -9: %d groups of %d messages of %d B: median %.2f s (%.2f to %.2f)\n",
 			o.Groups, o.Messages, o.MessageBytes, o.Seconds.Median, o.Seconds.Min, o.Seconds.Max)
 	}

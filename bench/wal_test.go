@@ -8,7 +8,7 @@ import (
 
 // TestWALTargets checks the direction of each comparison with a target.
 func TestWALTargets(t *testing.T) {
-	r := &report{
+	o := &walBench{
 		Rounds: []roundRow{
 			{Groups: 1, Strategy: flusherAuto, Plain: 0.8},
 			{Groups: 128, Strategy: flusherAuto, Parallel: 3},
@@ -21,7 +21,8 @@ func TestWALTargets(t *testing.T) {
 		Memory: &memory{RSSOne: 10 << 20, RSSMany: 50 << 20, DiskMany: 99 << 20},
 		Reopen: &reopen{Seconds: sample{Median: 2.9}},
 	}
-	r.checkWAL()
+	r := new(report)
+	o.checkWAL(r)
 	if s := verdicts(r); s != "no ok no ok no ok ok" {
 		t.Errorf("%s: %+v", s, r.Gates)
 	}
@@ -34,9 +35,9 @@ func TestWAL(t *testing.T) {
 		groups: []int{1, 5}, bytes: []int{256}, samples: 2, probeWrites: 5, appendMillis: 20,
 		heapMessages: 200, idleGroups: 5, reopenGroups: 5, reopenMessages: 20,
 	}
-	r := measured(t, newCommand(&walBench{sizes: tiny}), "",
+	o, _ := measured(t, newWAL(tiny), "",
 		"flush rounds", "flushed appends", "idle", "reopen", "Flusher auto")
-	if len(r.Rounds) != 6+5 || len(r.Appends) != 2*4 || r.Memory == nil || r.Reopen == nil {
-		t.Errorf("parts are missing: %+v", r)
+	if len(o.Rounds) != 6+5 || len(o.Appends) != 2*4 || o.Memory == nil || o.Reopen == nil {
+		t.Errorf("parts are missing: %+v", o)
 	}
 }
