@@ -11,7 +11,21 @@ import (
 	"testing"
 	"time"
 
+	"weida/bench/internal/body"
+	"weida/bench/internal/budget"
+	"weida/bench/internal/capacity"
+	"weida/bench/internal/catchup"
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/coldstart"
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/exchange"
+	"weida/bench/internal/failover"
+	"weida/bench/internal/groups"
+	"weida/bench/internal/history"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
+	"weida/bench/internal/sub"
 	"weida/bench/internal/traffic"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
@@ -29,21 +43,21 @@ func TestMain(m *testing.M) {
 func TestSummarize(t *testing.T) {
 	for _, c := range []struct {
 		in   []float64
-		want sample
+		want report.Sample
 	}{
-		{[]float64{3}, sample{3, 3, 3, 1}},
-		{[]float64{9, 1, 5}, sample{5, 1, 9, 3}},
-		{[]float64{4, 1, 2, 9}, sample{3, 1, 9, 4}},
+		{[]float64{3}, report.Sample{Median: 3, Min: 3, Max: 3, N: 1}},
+		{[]float64{9, 1, 5}, report.Sample{Median: 5, Min: 1, Max: 9, N: 3}},
+		{[]float64{4, 1, 2, 9}, report.Sample{Median: 3, Min: 1, Max: 9, N: 4}},
 	} {
-		if got := summarize(c.in); got != c.want {
+		if got := report.Summarize(c.in); got != c.want {
 			t.Errorf("%v: %v, want %v", c.in, got, c.want)
 		}
 	}
 }
 
 // execute runs the command of a benchmark, and returns its standard output.
-func execute(t *testing.T, b benchmark, args string) (string, error) {
-	c := newCommand(b)
+func execute(t *testing.T, b runner.Benchmark, args string) (string, error) {
+	c := runner.NewCommand(b)
 	var out bytes.Buffer
 	c.SilenceUsage = true
 	c.SetArgs(strings.Fields(args))
@@ -55,16 +69,16 @@ func execute(t *testing.T, b benchmark, args string) (string, error) {
 
 // measured runs a benchmark with real processes and a real disk. It returns the benchmark and its report, as they read
 // from JSON. It checks that the report's text has the given parts, and that no files remain.
-func measured[B benchmark](t *testing.T, b B, args string, parts ...string) (B, *report) {
+func measured[B runner.Benchmark](t *testing.T, b B, args string, parts ...string) (B, *report.Report) {
 	t.Helper()
 	dir := t.TempDir()
 	out, err := execute(t, b, args+" -o json --dir "+dir)
-	if errors.Is(err, errInMemory) {
+	if errors.Is(err, runner.ErrInMemory) {
 		t.Skip("the benchmark needs a disk: ", err)
 	}
-	r, text := new(report), new(strings.Builder)
-	results, _ := benchmark(b).(Printer)
-	err = errors.Join(err, json.Unmarshal([]byte(out), r), json.Unmarshal([]byte(out), b), r.writeText(text, results))
+	r, text := new(report.Report), new(strings.Builder)
+	results, _ := runner.Benchmark(b).(report.Printer)
+	err = errors.Join(err, json.Unmarshal([]byte(out), r), json.Unmarshal([]byte(out), b), r.WriteText(text, results))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +98,7 @@ func measured[B benchmark](t *testing.T, b B, args string, parts ...string) (B, 
 }
 
 // verdicts returns ok or no for each target of a report.
-func verdicts(r *report) string {
+func verdicts(r *report.Report) string {
 	var list []string
 	for _, g := range r.Gates {
 		list = append(list, map[bool]string{true: "ok", false: "no"}[g.OK])
@@ -93,25 +107,26 @@ func verdicts(r *report) string {
 }
 
 func TestCost(t *testing.T) {
-	c := cost{client: 10 * time.Millisecond, busy: 90 * time.Millisecond, all: 200 * time.Millisecond, rounds: 5}
-	c.nodes[1] = 30 * time.Millisecond
-	_, sum := total(pass{load.Result{Messages: 100}, c}, pass{load.Result{Messages: 300}, c})
-	if broker, client := sum.perMessage(sum.broker()), sum.perMessage(sum.client); broker != 150 || client != 50 {
+	c := cluster.Cost{Client: 10 * time.Millisecond, Busy: 90 * time.Millisecond, All: 200 * time.Millisecond, Rounds: 5}
+	c.Nodes[1] = 30 * time.Millisecond
+	_, sum := cluster.Total(cluster.Pass{Result: load.Result{Messages: 100}, Cost: c},
+		cluster.Pass{Result: load.Result{Messages: 300}, Cost: c})
+	if broker, client := sum.PerMessage(sum.Broker()), sum.PerMessage(sum.Client); broker != 150 || client != 50 {
 		t.Errorf("per message: %v and %v µs", broker, client)
 	}
-	if got := sum.others(); got != 0.25 {
+	if got := sum.Others(); got != 0.25 {
 		t.Errorf("others: %v", got)
 	}
-	node, device := sum.perFlush(sum.rounds), sum.perFlush(sum.device.flushes)
+	node, device := sum.PerFlush(sum.Rounds), sum.PerFlush(sum.Device.Flushes)
 	if node == nil || *node != 40 || device != nil {
-		t.Errorf("per flush: %s, %s", formatOptional(node, 1), formatOptional(device, 1))
+		t.Errorf("per flush: %s, %s", report.FormatOptional(node, 1), report.FormatOptional(device, 1))
 	}
 }
 
 // TestScale runs both parts at a size without targets. The run fails if a restart loses a message.
 func TestScale(t *testing.T) {
 	tier.System(t)
-	o, r := measured(t, newCapacity("scale"), "--queues 3 --messages 1000 --rest 1ms")
+	o, r := measured(t, capacity.New("scale"), "--queues 3 --messages 1000 --rest 1ms")
 	if o.Queues == nil || o.Queues.RSSMany == 0 || o.Backlog == nil || o.Backlog.Restart.N != 3 || len(r.Gates) > 0 {
 		t.Errorf("%+v, %+v", o, r)
 	}
@@ -120,7 +135,7 @@ func TestScale(t *testing.T) {
 // The run fails if a delivery is out of order, or if a restart loses a message.
 func TestScaleWithPriorities(t *testing.T) {
 	tier.System(t)
-	o, _ := measured(t, newCapacity("scale"), "--queues 0 --messages 1000 --priorities 32")
+	o, _ := measured(t, capacity.New("scale"), "--queues 0 --messages 1000 --priorities 32")
 	if b := o.Backlog; b == nil || b.Priorities != 32 || b.DrainRate == 0 || b.HalfRestart == 0 {
 		t.Errorf("%+v", b)
 	}
@@ -129,7 +144,7 @@ func TestScaleWithPriorities(t *testing.T) {
 // TestSub runs a small benchmark, which fails unless every message is settled.
 func TestSub(t *testing.T) {
 	tier.System(t)
-	o, _ := measured(t, new(subBench), "--consumers 3 --messages 1000")
+	o, _ := measured(t, new(sub.Bench), "--consumers 3 --messages 1000")
 	if len(o.Consume) != 1 || o.Consume[0].Rate.N != 3 {
 		t.Errorf("%+v", o.Consume)
 	}
@@ -139,7 +154,7 @@ func TestSub(t *testing.T) {
 func TestDelayed(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, newCapacity("delayed"), "--messages 1000 --rest 1ms")
+	o, r := measured(t, capacity.New("delayed"), "--messages 1000 --rest 1ms")
 	if d := o.Delayed; d == nil || d.Restarted.RSS == 0 || d.Restarted.Entries != 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v, %+v", o, r)
 	}
@@ -148,7 +163,7 @@ func TestDelayed(t *testing.T) {
 func TestDepth(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, newCapacity("depth"), "--depths 10,1000 --messages 1000 --runs 1")
+	o, r := measured(t, capacity.New("depth"), "--depths 10,1000 --messages 1000 --runs 1")
 	if len(o.Depths) != 2 || o.Depths[1].Seconds.Median <= 0 || o.Depths[1].PeakRSS == 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v, %+v", o, r)
 	}
@@ -158,7 +173,7 @@ func TestDepth(t *testing.T) {
 func TestCatchUp(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, new(catchUpBench), "--messages 2000 --runs 1 --load 0.05")
+	o, r := measured(t, new(catchup.Bench), "--messages 2000 --runs 1 --load 0.05")
 	if len(o.CatchUps) != 1 || o.CatchUps[0].NewReplica <= 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v, %+v", o, r)
 	}
@@ -168,7 +183,7 @@ func TestCatchUp(t *testing.T) {
 func TestKeys(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, newCapacity("keys"), "--keys 1000 --replicas 1 --rest 1ms")
+	o, r := measured(t, capacity.New("keys"), "--keys 1000 --replicas 1 --rest 1ms")
 	if k := o.Keys; k == nil || k.Restarted.RSS == 0 || k.RepeatRate <= 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v, %+v", o, r)
 	}
@@ -178,7 +193,7 @@ func TestKeys(t *testing.T) {
 func TestConnections(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, newCapacity("connections"), "--connections 3 --rest 1ms")
+	o, r := measured(t, capacity.New("connections"), "--connections 3 --rest 1ms")
 	if c := o.Connections; c == nil || !c.TLS || c.RSS == 0 || len(r.Gates) > 0 {
 		t.Errorf("%+v, %+v", o, r)
 	}
@@ -188,8 +203,8 @@ func TestConnections(t *testing.T) {
 func TestBudget(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, new(budgetBench), "--consumers 10 --publishers 1 --floods 1 --replicas 1 --duration 50ms")
-	if b := o.Budget; b == nil || b.PeakRSS == 0 || len(b.Loads) != budgetQueues || len(r.Gates) > 0 {
+	o, r := measured(t, new(budget.Bench), "--consumers 10 --publishers 1 --floods 1 --replicas 1 --duration 50ms")
+	if b := o.Budget; b == nil || b.PeakRSS == 0 || len(b.Loads) != budget.Queues || len(r.Gates) > 0 {
 		t.Errorf("%+v, %+v", o, r)
 	}
 }
@@ -199,7 +214,7 @@ func TestBudget(t *testing.T) {
 func TestExchange(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, new(exchangeBench),
+	o, r := measured(t, new(exchange.Bench),
 		"--queues 2 --replicas 1 --in-flight 8 --runs 2 --duration 20ms --warm-up 0 --bindings 10,200 --lookups 500",
 		"to 2 queues of 1 replica", "exchange:", "topic:")
 	if len(o.FanOuts) != 1 || o.FanOuts[0].Ratio.N != 2 || o.FanOuts[0].Ratio.Min <= 0 || len(o.Routing) != 2 ||
@@ -210,7 +225,7 @@ func TestExchange(t *testing.T) {
 
 func TestBody(t *testing.T) {
 	tier.System(t)
-	o, _ := measured(t, new(bodyBench), "--size 1MiB --replicas 1")
+	o, _ := measured(t, new(body.Bench), "--size 1MiB --replicas 1")
 	if b := o.Body; b.Bytes != 1<<20 || b.Published <= 0 || b.Read <= 0 || b.PeakRSS == 0 {
 		t.Errorf("%+v", b)
 	}
@@ -218,8 +233,8 @@ func TestBody(t *testing.T) {
 
 // A node of a benchmark gets the settings that the benchmark writes to its node file.
 func TestNodeFile(t *testing.T) {
-	scrub := scrubSettings{BytesPerSecond: -1, Every: time.Second}
-	c, err := testbed.New(testbed.Options{Dir: t.TempDir(), Nodes: 3, Configure: setting("scrub", scrub)})
+	scrub := cluster.ScrubSettings{BytesPerSecond: -1, Every: time.Second}
+	c, err := testbed.New(testbed.Options{Dir: t.TempDir(), Nodes: 3, Configure: cluster.Setting("scrub", scrub)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -227,7 +242,7 @@ func TestNodeFile(t *testing.T) {
 	if err := errors.Join(err, c.End()); err != nil {
 		t.Fatal(err)
 	}
-	got := scrubSettings{config.ScrubBytes, config.ScrubEvery}
+	got := cluster.ScrubSettings{BytesPerSecond: config.ScrubBytes, Every: config.ScrubEvery}
 	if got != scrub || len(config.Seeds) != 3 || config.WatermarkDir == "" {
 		t.Errorf("%+v", config)
 	}
@@ -238,18 +253,18 @@ func TestNodeFile(t *testing.T) {
 func TestTraffic(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, r := measured(t, new(trafficBench), "--rabbitmq=false --runs 1 --scale 0.02")
-	stalled := func(row trafficRow) bool { return row.Weida.Median <= 0 }
-	if len(o.Traffic) < len(workloadNames()) || slices.ContainsFunc(o.Traffic, stalled) || len(r.Gates) != 1 {
+	o, r := measured(t, new(traffic.Bench), "--rabbitmq=false --runs 1 --scale 0.02")
+	stalled := func(row traffic.Row) bool { return row.Weida.Median <= 0 }
+	if len(o.Traffic) < len(traffic.WorkloadNames()) || slices.ContainsFunc(o.Traffic, stalled) || len(r.Gates) != 1 {
 		t.Errorf("%+v, %+v", o, r)
 	}
 }
 
 func TestTrafficComparesEachRival(t *testing.T) {
-	var r report
-	var o trafficBench
+	var r report.Report
+	var o traffic.Bench
 	rate := func(v float64) [][]traffic.Figure { return [][]traffic.Figure{{{Name: "bodies-8MB", Value: v}}} }
-	o.addTraffic(&r, []trafficBroker{{name: weidaName}, {name: rabbitName}, {name: rabbitTLS}},
+	o.AddRows(&r, []traffic.Broker{{Name: drivers.WeidaName}, {Name: drivers.RabbitName}, {Name: drivers.RabbitTLS}},
 		[][][]traffic.Figure{rate(10), rate(20), rate(5)})
 	if g := r.Gates; len(g) != 2 || g[0].Got != 0.5 || g[0].OK || g[1].Got != 2 || !g[1].OK {
 		t.Errorf("%+v", g)
@@ -259,7 +274,7 @@ func TestTrafficComparesEachRival(t *testing.T) {
 func TestColdStartBesideStatusWait(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, _ := measured(t, new(coldStartBench), "--queues 3 --status-wait")
+	o, _ := measured(t, new(coldstart.Bench), "--queues 3 --status-wait")
 	if m := o.ColdStarts[0]; m.Start.Healthy <= 0 || m.Rejoins.Healthy <= 0 {
 		t.Errorf("%+v, %+v", m.Start, m.Rejoins)
 	}
@@ -269,18 +284,18 @@ func TestColdStartBesideStatusWait(t *testing.T) {
 func TestHistory(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	_, r := measured(t, new(historyBench), "--what segments,read,disk --scale 0.001 --runs 1", "ten readers")
+	_, r := measured(t, new(history.Bench), "--what segments,read,disk --scale 0.001 --runs 1", "ten readers")
 	if len(r.Figures) != 2 || len(r.Gates) != 2 {
 		t.Errorf("%+v", r)
 	}
 }
 
 func TestFlagsAreChecked(t *testing.T) {
-	for args, c := range map[string]benchmark{
-		"--replicas 2": new(bodyBench), "--runs 0": new(failoverBench),
-		"--what none": new(groupsBench), "--scale 0": new(trafficBench),
-		"--round-trip -1s": new(catchUpBench), "--bindings 9,1": new(exchangeBench),
-		"--depths 1,0": newCapacity("depth"), "--rest 0s": newCapacity("keys"), "--priorities 257": newCapacity("scale"),
+	for args, c := range map[string]runner.Benchmark{
+		"--replicas 2": new(body.Bench), "--runs 0": new(failover.Bench),
+		"--what none": new(groups.Bench), "--scale 0": new(traffic.Bench),
+		"--round-trip -1s": new(catchup.Bench), "--bindings 9,1": new(exchange.Bench),
+		"--depths 1,0": capacity.New("depth"), "--rest 0s": capacity.New("keys"), "--priorities 257": capacity.New("scale"),
 	} {
 		flag, _, _ := strings.Cut(args, " ")
 		if _, err := execute(t, c, args); err == nil || !strings.HasPrefix(err.Error(), flag+" ") {
@@ -292,12 +307,12 @@ func TestFlagsAreChecked(t *testing.T) {
 // The steps after a failure do not run, and the figures that they leave at zero are not reported.
 func TestFailedTrialReportsNothing(t *testing.T) {
 	tier.System(t)
-	r, failure := &run{dir: t.TempDir()}, errors.New("a step has failed")
-	r.figure("earlier", 1)
-	err := r.withTrial(t.Context(), clusterSpec{queues: 1, replicas: 1}, func(steps *trial) {
-		steps.do(func() error { return failure })
-		r.atMost("seconds", steps.elapsed(func() error { return errors.New("a later step has run") }), 1)
-		r.figure("RSS", float64(steps.memory().RSS))
+	r, failure := &runner.Run{Dir: t.TempDir()}, errors.New("a step has failed")
+	r.Figure("earlier", 1)
+	err := cluster.WithTrial(t.Context(), r, cluster.Spec{Queues: 1, Replicas: 1}, func(steps *cluster.Trial) {
+		steps.Do(func() error { return failure })
+		r.AtMost("seconds", steps.Elapsed(func() error { return errors.New("a later step has run") }), 1)
+		r.Figure("RSS", float64(steps.Memory().RSS))
 	})
 	if !errors.Is(err, failure) || len(r.Figures) != 1 || len(r.Gates) != 0 {
 		t.Errorf("%v, with the figures %v and the targets %v", err, r.Figures, r.Gates)
@@ -306,16 +321,16 @@ func TestFailedTrialReportsNothing(t *testing.T) {
 
 // The keys of a benchmark's results stand between those of the machine and the targets.
 func TestJSONHasResultsAndTargets(t *testing.T) {
-	r := report{Bench: "sub"}
-	r.atMost("seconds", 1, 2)
-	for want, results := range map[string]Printer{
+	r := report.Report{Bench: "sub"}
+	r.AtMost("seconds", 1, 2)
+	for want, results := range map[string]report.Printer{
 		`},"gates":[{"what":"seconds"`: nil,
-		`},"consume":[{"consumers":0`:  &subBench{Consume: make([]subRow, 1)},
-		`"n":0}}],"gates":[{"what"`:    &subBench{Consume: make([]subRow, 1)},
-		`"per_second":0},"gates":[`:    new(subBench),
+		`},"consume":[{"consumers":0`:  &sub.Bench{Consume: make([]sub.Row, 1)},
+		`"n":0}}],"gates":[{"what"`:    &sub.Bench{Consume: make([]sub.Row, 1)},
+		`"per_second":0},"gates":[`:    new(sub.Bench),
 	} {
 		var text, compact bytes.Buffer
-		err := errors.Join(r.writeJSON(&text, results), json.Compact(&compact, text.Bytes()))
+		err := errors.Join(r.WriteJSON(&text, results), json.Compact(&compact, text.Bytes()))
 		if err != nil || !strings.Contains(compact.String(), want) {
 			t.Errorf("%v; %s lacks %s", err, &compact, want)
 		}

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"weida/bench/internal/beside"
+	"weida/bench/internal/report"
 	"weida/internal/testbed/tier"
 )
 
@@ -12,7 +14,7 @@ import (
 func TestBeside(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, _ := measured(t, new(besideBench), "--bytes 64 --rate 100 --pairs 1 --phase 100ms",
+	o, _ := measured(t, new(beside.Bench), "--bytes 64 --rate 100 --pairs 1 --phase 100ms",
 		"p99, nothing / healthy")
 	b := o.Beside
 	if b == nil || len(b.Phases) != 3 || b.PeakRSS == 0 {
@@ -28,11 +30,11 @@ func TestBeside(t *testing.T) {
 // TestCompare checks the ratio and the noise against known latencies.
 func TestCompare(t *testing.T) {
 	all := func(d time.Duration) []time.Duration { return slices.Repeat([]time.Duration{d}, 10) }
-	c := compare([][]time.Duration{all(10), all(30), all(20), all(10), all(10)})
-	if want := (sample{Median: 1, Min: 0.5, Max: 1.5, N: 2}); c.Ratio != want {
+	c := beside.Compare([][]time.Duration{all(10), all(30), all(20), all(10), all(10)})
+	if want := (report.Sample{Median: 1, Min: 0.5, Max: 1.5, N: 2}); c.Ratio != want {
 		t.Errorf("ratio %+v, want %+v", c.Ratio, want)
 	}
-	if want := (sample{Median: 2, Min: 2, Max: 2, N: 2}); c.Noise != want {
+	if want := (report.Sample{Median: 2, Min: 2, Max: 2, N: 2}); c.Noise != want {
 		t.Errorf("noise %+v, want %+v", c.Noise, want)
 	}
 	if c.Well.Max != 0.02 || c.Trouble.Max != 0.03 || c.Trouble.P50 != 0.01 {
@@ -55,12 +57,12 @@ func TestBesideTargets(t *testing.T) {
 		{"large", 2.9, 0, 191 << 20, "ok ok ok ok"},
 		{"large", 3.1, 1, 192 << 20, "no no no no"},
 	} {
-		x := comparison{Ratio: sample{Median: c.ratio}}
-		var r report
-		o := besideBench{Beside: &beside{
+		x := beside.Comparison{Ratio: report.Sample{Median: c.ratio}}
+		var r report.Report
+		o := beside.Bench{Beside: &beside.Result{
 			What: c.what, Confirmed: x, Delivered: x, Elections: c.elections, PeakRSS: c.rss,
 		}}
-		o.checkBeside(&r)
+		o.Check(&r)
 		if s := verdicts(&r); s != c.want {
 			t.Errorf("%+v: %q", c, s)
 		}

@@ -7,6 +7,11 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
+
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/pub"
+	"weida/bench/internal/store"
 )
 
 // childFunc is the body of a child. It gets the run's directory and the child's numeric arguments.
@@ -27,23 +32,23 @@ func childCommand() *cobra.Command {
 			return run(*dir, numbers)
 		}})
 	}
-	add("idle", cobra.ExactArgs(1), printResult(childIdle))
-	add("heap", cobra.ExactArgs(2), printResult(childHeap))
-	add("fill", cobra.ExactArgs(3), printResult(childFill))
-	add("reopen", cobra.ExactArgs(2), printResult(childReopen))
-	add("quic", cobra.ExactArgs(1), printResult(childQUIC))
-	var spec clusterSpec
-	child.PersistentFlags().StringVar(&spec.bin, "weida", "", "program of a driver's nodes")
-	child.PersistentFlags().StringVar((*string)(&spec.compression), "compression", "", "of a driver's queues")
+	add("idle", cobra.ExactArgs(1), printResult(store.ChildIdle))
+	add("heap", cobra.ExactArgs(2), printResult(store.ChildHeap))
+	add("fill", cobra.ExactArgs(3), printResult(store.ChildFill))
+	add("reopen", cobra.ExactArgs(2), printResult(store.ChildReopen))
+	add("quic", cobra.ExactArgs(1), printResult(pub.ChildQUIC))
+	var spec cluster.Spec
+	child.PersistentFlags().StringVar(&spec.Bin, "weida", "", "program of a driver's nodes")
+	child.PersistentFlags().StringVar((*string)(&spec.Compression), "compression", "", "of a driver's queues")
 	batch := child.PersistentFlags().Int("batch", 0, "messages in a request of the HTTP driver")
-	for _, name := range []string{flushedDriver, writtenName, httpName, amqpName} {
+	for _, name := range []string{drivers.Flushed, drivers.WrittenName, drivers.HTTPName, drivers.AMQPName} {
 		add(name, cobra.ExactArgs(1), func(dir string, args []int) error {
-			spec.queues = args[0]
-			return serveWeida(name, dir, spec, *batch)
+			spec.Queues = args[0]
+			return drivers.ServeWeida(name, dir, spec, *batch)
 		})
 	}
-	for _, name := range []string{rabbitName, rabbitTLS} {
-		add(name, cobra.ExactArgs(1), func(dir string, args []int) error { return serveRabbitMQ(name, dir, args[0]) })
+	for _, name := range []string{drivers.RabbitName, drivers.RabbitTLS} {
+		add(name, cobra.ExactArgs(1), func(dir string, args []int) error { return drivers.ServeRabbitMQ(name, dir, args[0]) })
 	}
 	return child
 }

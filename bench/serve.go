@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
 
+	"weida/bench/internal/cluster"
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -52,7 +53,7 @@ func readNodeFile(path string) (broker.Config, error) {
 		RabbitMQAPI                    bool   `yaml:"rabbitmqAPI"`
 		AdminMessages                  bool   `yaml:"adminMessages"`
 		Memory                         int64
-		Scrub                          scrubSettings
+		Scrub                          cluster.ScrubSettings
 		HTTPS                          string
 		Certificate                    struct{ Chain, Key string }
 		AMQP                           struct{ Listen, Declare string }

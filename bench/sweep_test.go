@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/sweep"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/testbed"
@@ -23,28 +26,29 @@ func TestSweep(t *testing.T) {
 	tier.System(t)
 	files := t.TempDir()
 	saved, plot := filepath.Join(files, "sweep.json"), filepath.Join(files, "sweep.svg")
-	o, r := measured(t, new(sweepBench), shortSweep+"--queues 3 --in-flight 2 --consume --save "+saved)
+	o, r := measured(t, new(sweep.Bench), shortSweep+"--queues 3 --in-flight 2 --consume --save "+saved)
 	p := o.Sweep.Points[0]
-	row, _ := p.row(weidaName)
-	if p.workload != (workload{partCustom, 3, 256, 2, true, false}) || row.Rate.Median <= 0 || row.PerRound == nil {
+	row, _ := p.Row(drivers.WeidaName)
+	want := sweep.Workload{Part: sweep.PartCustom, Queues: 3, Bytes: 256, InFlight: 2, Consume: true}
+	if p.Workload != want || row.Rate.Median <= 0 || row.PerRound == nil {
 		t.Errorf("%+v", p)
 	}
 	var text strings.Builder
-	again, err := execute(t, new(sweepBench), "--from "+saved+" --plot "+plot)
-	if err := errors.Join(err, r.writeText(&text, o)); err != nil || again != text.String() {
+	again, err := execute(t, new(sweep.Bench), "--from "+saved+" --plot "+plot)
+	if err := errors.Join(err, r.WriteText(&text, o)); err != nil || again != text.String() {
 		t.Errorf("%v; the saved report reads\n%s\nand the run's report\n%s", err, again, &text)
 	}
-	if image, err := os.ReadFile(plot); err != nil || !bytes.Equal(image, o.Sweep.plot(r)) {
+	if image, err := os.ReadFile(plot); err != nil || !bytes.Equal(image, o.Sweep.Plot(r)) {
 		t.Errorf("the plot is not that of the report: %v", err)
 	}
 }
 
 func TestSweepOverHTTPAndOfWrittenQueues(t *testing.T) {
 	tier.System(t)
-	o, _ := measured(t, new(sweepBench), shortSweep+"--in-flight 3 --durability written --http --http-batch 2",
-		httpName, writtenName)
-	for _, name := range []string{httpName, httpName + batchSuffix, writtenName} {
-		if row, _ := o.Sweep.Points[0].row(name); row.Rate.Median <= 0 {
+	o, _ := measured(t, new(sweep.Bench), shortSweep+"--in-flight 3 --durability written --http --http-batch 2",
+		drivers.HTTPName, drivers.WrittenName)
+	for _, name := range []string{drivers.HTTPName, drivers.HTTPName + drivers.BatchSuffix, drivers.WrittenName} {
+		if row, _ := o.Sweep.Points[0].Row(name); row.Rate.Median <= 0 {
 			t.Errorf("%s has no rate", name)
 		}
 	}
@@ -52,20 +56,21 @@ func TestSweepOverHTTPAndOfWrittenQueues(t *testing.T) {
 
 func TestSweepOverAMQP(t *testing.T) {
 	tier.System(t)
-	o, _ := measured(t, new(sweepBench), shortSweep+"--queues 2 --in-flight 3 --consume=both --amqp", amqpName)
+	o, _ := measured(t, new(sweep.Bench), shortSweep+"--queues 2 --in-flight 3 --consume=both --amqp", drivers.AMQPName)
 	for _, p := range o.Sweep.Points {
-		if row, _ := p.row(amqpName); row.Rate.Median <= 0 {
-			t.Errorf("%v has no rate", p.workload)
+		if row, _ := p.Row(drivers.AMQPName); row.Rate.Median <= 0 {
+			t.Errorf("%v has no rate", p.Workload)
 		}
 	}
 }
 
 func TestSweepOfJSONWithAndWithoutConsumers(t *testing.T) {
 	tier.System(t)
-	o, _ := measured(t, new(sweepBench), shortSweep+"--bodies json --sizes 70KB --in-flight 2 --compression s2 --consume=both",
+	o, _ := measured(t, new(sweep.Bench),
+		shortSweep+"--bodies json --sizes 70KB --in-flight 2 --compression s2 --consume=both",
 		"S2 shrinks 70 KB")
-	without, _ := o.Sweep.Points[0].row(s2Name)
-	with, _ := o.Sweep.Points[1].row(s2Name)
+	without, _ := o.Sweep.Points[0].Row(sweep.S2Name)
+	with, _ := o.Sweep.Points[1].Row(sweep.S2Name)
 	if without.Share != 0 || with.Share != with.Rate.Median/without.Rate.Median || with.RSS == 0 {
 		t.Errorf("without consumers: %+v; with them: %+v", without, with)
 	}
@@ -79,8 +84,9 @@ func TestSweepBesideAWeidaBinary(t *testing.T) {
 	if err := errors.Join(err, os.Rename(bin, other)); err != nil {
 		t.Fatal(err)
 	}
-	o, _ := measured(t, new(sweepBench), shortSweep+"--in-flight 3 --http --rival "+other)
-	if got, want := o.Sweep.brokers(), []string{weidaName, "other", httpName, "other-http"}; !slices.Equal(got, want) {
+	o, _ := measured(t, new(sweep.Bench), shortSweep+"--in-flight 3 --http --rival "+other)
+	want := []string{drivers.WeidaName, "other", drivers.HTTPName, "other-http"}
+	if got := o.Sweep.Brokers(); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
@@ -114,7 +120,7 @@ func TestSweepRefusesBadFlags(t *testing.T) {
 		"--from main.go":             "not a report",
 		"--from sweep.json --runs 2": "--runs has no effect",
 	} {
-		if _, err := execute(t, new(sweepBench), args); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := execute(t, new(sweep.Bench), args); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", args, err, want)
 		}
 	}
@@ -126,7 +132,8 @@ func TestCheckResultNeedsTheEvidence(t *testing.T) {
 		wire.Replicated(2, wire.Written): false,
 		wire.Stored(wire.Flushed):        false,
 	} {
-		if err := testbed.CheckResult(client.Result{Outcome: client.OK, Evidence: evidence}, wantOf(3)); (err == nil) != ok {
+		if err := testbed.CheckResult(client.Result{Outcome: client.OK, Evidence: evidence},
+			cluster.WantOf(3)); (err == nil) != ok {
 			t.Errorf("%v: %v", evidence, err)
 		}
 	}

@@ -5,15 +5,19 @@ import (
 	"testing"
 	"time"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/runner"
 	"weida/bench/internal/traffic"
+	"weida/bench/internal/volume"
 )
 
 func TestVolumeFiguresAreThoseOfOneNode(t *testing.T) {
-	run := volumeRun{
+	run := volume.Run{
 		SteadyResult: traffic.SteadyResult{Messages: 100, P50: time.Millisecond, P99: time.Second},
-		cost:         cost{device: deviceCounts{requests: 600, bytes: 1200 << 10}}, terms: 2,
+		Cost:         cluster.Cost{Device: runner.DeviceCounts{Requests: 600, Bytes: 1200 << 10}}, Terms: 2,
 	}
-	row := summarizeVolume("quiet", weidaName, []volumeRun{run, run})
+	row := volume.Summarize("quiet", drivers.WeidaName, []volume.Run{run, run})
 	if row.Requests.Median != 2 || row.KiB.Median != 4 || row.P99.Median != 1000 || *row.Terms != 4 {
 		t.Errorf("the row is %+v", row)
 	}
@@ -27,7 +31,7 @@ func TestVolumeFlagsAreChecked(t *testing.T) {
 		"--workloads none":                      "want some of",
 		"--rival nats":                          "want rabbitmq",
 	} {
-		if _, err := execute(t, new(volumeBench), args); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := execute(t, new(volume.Bench), args); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", args, err, want)
 		}
 	}

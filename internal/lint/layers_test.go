@@ -25,6 +25,10 @@ const system = " os net log syscall math/rand"
 // drivers lists the directories that a connector's driver may import.
 const drivers = "broker/connector/driver broker/wire internal/rabbitspec/header"
 
+// benchmarks lists the directories that every benchmark with a cluster may import.
+const benchmarks = "bench/internal/amqp bench/internal/cluster bench/internal/load bench/internal/report " +
+	"bench/internal/runner broker/client broker/control broker/wire internal"
+
 // layerTable lists the layers from the bottom up. No layer imports a higher one.
 var layerTable = []layer{
 	{"segment", "segment", "github.com/zeebo/xxh3", "time io/fs io/ioutil sync context" + system},
@@ -248,16 +252,24 @@ var layerTable = []layer{
 	{"internal/connectors/amqp", drivers, "github.com/Azure/go-amqp", "os log"},
 	{"internal/connectors/kafka", drivers, "github.com/twmb/franz-go", "os log"},
 	{"internal/connectors/jetstream", drivers, "github.com/nats-io/nats.go github.com/nats-io/nkeys", "os log"},
+	{"bench/internal/load", "", "github.com/HdrHistogram/hdrhistogram-go", ""},
+	{"bench/internal/amqp", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
+	{"bench/internal/flood", "bench/internal/load", "github.com/rabbitmq/amqp091-go", "os"},
+	{"bench/internal/report", "internal/text/input", "golang.org/x/sys/unix", ""},
 	{
-		"bench", "bench broker raftstore wal segment fsync fuzz/powercut internal",
-		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13 go.yaml.in/yaml/v4 golang.org/x/sys/unix " +
-			"golang.org/x/sync/errgroup github.com/klauspost/compress/s2",
+		"bench/internal/runner", "bench/internal/load bench/internal/report fsync fuzz/powercut",
+		"github.com/spf13 golang.org/x/sys/unix golang.org/x/sync/errgroup", "",
+	},
+	{"bench/internal/cluster", benchmarks, "", ""},
+	{"bench/internal/drivers", benchmarks, "golang.org/x/sync/errgroup", ""},
+	{ // the subjects; only the program itself links the broker
+		"bench/internal", benchmarks + " bench/internal/drivers bench/internal/flood bench/internal/store " +
+			"bench/internal/traffic broker/endpoint broker/queue fsync fuzz/powercut raftstore segment wal",
+		"github.com/HdrHistogram/hdrhistogram-go github.com/rabbitmq/amqp091-go github.com/spf13/cobra " +
+			"golang.org/x/sys/unix golang.org/x/sync/errgroup github.com/klauspost/compress/s2",
 		"",
 	},
-	{"bench/internal/amqp", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
-	{"bench/internal/bounds", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
-	{"bench/internal/flood", "bench/internal/load", "github.com/rabbitmq/amqp091-go", "os"},
-	{"bench/internal/traffic", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
+	{"bench", "bench broker internal", "github.com/spf13/cobra go.yaml.in/yaml/v4", ""},
 	{
 		"bench/nats", "bench/internal/load internal/testbed/testca",
 		"github.com/nats-io/nats.go golang.org/x/sync/errgroup", "",

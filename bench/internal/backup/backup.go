@@ -1,4 +1,5 @@
-package main
+// Package backup is `bench backup`, which measures the speed and the memory of one backup.
+package backup
 
 import (
 	"bytes"
@@ -11,15 +12,18 @@ import (
 	"path/filepath"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/internal/testbed"
 	"weida/internal/testbed/usage"
 )
 
-// backupBench is `bench backup`.
-type backupBench struct {
-	size  sizeFlag
+// Bench holds the flags of the command, and its results.
+type Bench struct {
+	size  report.SizeFlag
 	weida string
 
 	Backup *oneBackup `json:"backup,omitempty"`
@@ -42,43 +46,43 @@ type oneBackup struct {
 }
 
 // Declare implements runner.Benchmark.
-func (o *backupBench) Declare(f *flags) {
-	f.describe("backup", "One backup of a large queue: its speed, and the peak memory of the command and of the node")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("backup", "One backup of a large queue: its speed, and the peak memory of the command and of the node")
 	o.size = 10e9
 	f.Var(&o.size, "size", "size of all bodies; the disk needs twice as much")
 	f.StringVar(&o.weida, "weida", "", "the weida binary to measure; by default it is built")
 }
 
 // Measure implements runner.Benchmark.
-func (o *backupBench) Measure(ctx context.Context, r *run) error {
-	err := needSpace(r.dir, 2*int64(o.size))
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
+	err := runner.NeedSpace(r.Dir, 2*int64(o.size))
 	if err == nil && o.weida == "" {
-		o.weida, err = testbed.Build(r.dir)
+		o.weida, err = testbed.Build(r.Dir)
 	}
 	if err != nil {
 		return err
 	}
-	spec := clusterSpec{queues: 1, replicas: 1, configure: setting("messageMax", bodyMax)}
-	return r.withTrial(ctx, spec, func(t *trial) {
-		t.n.Bin = o.weida // for Command
+	spec := cluster.Spec{Queues: 1, Replicas: 1, Configure: cluster.Setting("messageMax", cluster.MessageMax)}
+	return cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+		t.Cluster.Bin = o.weida // for Command
 		b := new(oneBackup)
 		o.Backup = b
-		r.announce("publishing " + o.size.String())
-		t.fill(queueName(0), b.messages(int64(o.size)))
+		r.Announce("publishing " + o.size.String())
+		t.Fill(cluster.QueueName(0), b.messages(int64(o.size)))
 		// Writing 5 resets the peak RSS to the current one; see proc_pid_clear_refs(5).
-		t.do(func() error {
-			return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", t.n.Nodes[0].Pid()), []byte("5"), 0)
+		t.Do(func() error {
+			return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", t.Cluster.Nodes[0].Pid()), []byte("5"), 0)
 		})
-		r.announce("backing it up")
-		file, began := filepath.Join(t.n.Dir, "file"), time.Now()
-		b.BackupRSS = get(t, func() (int64, error) { return b.run(ctx, t.n, "backup", "--out", file) })
-		b.Speed = megabytesPerSecond(b.Bytes, time.Since(began))
-		b.NodeRSS = t.memory().PeakRSS
-		r.announce("verifying the file")
-		b.VerifyRSS = get(t, func() (int64, error) { return b.run(ctx, t.n, "restore", "--verify-only", file) })
+		r.Announce("backing it up")
+		file, began := filepath.Join(t.Cluster.Dir, "file"), time.Now()
+		b.BackupRSS = cluster.Get(t, func() (int64, error) { return b.run(ctx, t.Cluster, "backup", "--out", file) })
+		b.Speed = report.MegabytesPerSecond(b.Bytes, time.Since(began))
+		b.NodeRSS = t.Memory().PeakRSS
+		r.Announce("verifying the file")
+		b.VerifyRSS = cluster.Get(t, func() (int64, error) { return b.run(ctx, t.Cluster, "restore", "--verify-only", file) })
 		peak := max(b.BackupRSS, b.NodeRSS, b.VerifyRSS)
-		r.failure = failIf(peak >= backupMemoryMax, "a process used %s; the target is under %s", mib(peak),
-			mib(backupMemoryMax))
+		r.Failure = runner.FailIf(peak >= backupMemoryMax, "a process used %s; the target is under %s", report.MiB(peak),
+			report.MiB(backupMemoryMax))
 	})
 }
 
@@ -89,7 +93,7 @@ func (b *oneBackup) messages(size int64) iter.Seq[client.Message] {
 		send := func(length int64) bool {
 			b.Bytes += length
 			b.Messages++
-			return yield(streamed(bodies, length))
+			return yield(cluster.Streamed(bodies, length))
 		}
 		for more := send(size / 10); more && b.Bytes < size; {
 			for _, part := range backupMix {
@@ -103,7 +107,7 @@ func (b *oneBackup) messages(size int64) iter.Seq[client.Message] {
 
 // run runs a weida command, checks the number of messages that it reports, and returns its peak RSS. The peak is
 // sampled, because the one that wait4 returns includes the memory of the parent.
-func (b *oneBackup) run(ctx context.Context, n *cluster, args ...string) (peak int64, err error) {
+func (b *oneBackup) run(ctx context.Context, n *cluster.Cluster, args ...string) (peak int64, err error) {
 	cmd := n.Command(ctx, append(args, "-o", "json")...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -132,9 +136,9 @@ func (b *oneBackup) run(ctx context.Context, n *cluster, args ...string) (peak i
 }
 
 // WriteText implements report.Printer.
-func (o *backupBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	b := o.Backup
-	fmt.Fprintf(w, "\none backup of %s in %d messages, at %.1f MB/s\n", sizeName(b.Bytes), b.Messages, b.Speed)
-	fmt.Fprintf(w, "  peak RSS: weida backup %s, the node %s, weida restore --verify-only %s\n", mib(b.BackupRSS),
-		mib(b.NodeRSS), mib(b.VerifyRSS))
+	fmt.Fprintf(w, "\none backup of %s in %d messages, at %.1f MB/s\n", report.SizeName(b.Bytes), b.Messages, b.Speed)
+	fmt.Fprintf(w, "  peak RSS: weida backup %s, the node %s, weida restore --verify-only %s\n", report.MiB(b.BackupRSS),
+		report.MiB(b.NodeRSS), report.MiB(b.VerifyRSS))
 }

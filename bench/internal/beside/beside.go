@@ -1,4 +1,5 @@
-package main
+// Package beside is `bench beside`, which measures one queue's latency while another queue has a fault.
+package beside
 
 import (
 	"cmp"
@@ -11,14 +12,17 @@ import (
 	"sync"
 	"time"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
 	"weida/internal/testbed/latency"
 )
 
-// besideBench is `bench beside`.
-type besideBench struct {
+// Bench holds the flags of the command, and its results.
+type Bench struct {
 	what     string
 	replicas int
 	want     string
@@ -28,13 +32,13 @@ type besideBench struct {
 	queues   int
 	messages int
 	phase    time.Duration
-	body     sizeFlag
+	body     report.SizeFlag
 	ownDisk  bool
 
 	wanted wire.Want
 
-	RightAligned
-	Beside *beside `json:"beside,omitempty"`
+	report.RightAligned
+	Beside *Result `json:"beside,omitempty"`
 }
 
 // warmUp precedes the first phase.
@@ -49,9 +53,9 @@ var ratioMax = map[string]float64{
 }
 
 // Declare implements runner.Benchmark.
-func (o *besideBench) Declare(f *flags) {
-	f.describe("beside", "One queue's latency while another queue on the same node has a fault")
-	f.cmd.Long = `Publishes to one queue and consumes from it at a fixed rate. Latency runs from the time when a
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("beside", "One queue's latency while another queue on the same node has a fault")
+	f.Cmd.Long = `Publishes to one queue and consumes from it at a fixed rate. Latency runs from the time when a
 message was due. Another queue on the node alternates between healthy phases and fault phases, and the report compares
 the two.
 
@@ -63,108 +67,109 @@ the two.
   polled    --queues queues are listed every 5 s through RabbitMQ's management API
   searched  a search reads all of its --messages messages`
 	f.StringVar(&o.what, "what", "nothing", "the fault of the other queue: "+strings.Join(besideKinds, ", "))
-	f.replicas(&o.replicas, 1, "replicas per queue, and number of node processes: 1 or 3")
+	f.Replicas(&o.replicas, 1, "replicas per queue, and number of node processes: 1 or 3")
 	f.StringVar(&o.want, "want", "", "requested evidence (default stored:flushed, or replicated:2:flushed)")
 	f.IntVar(&o.bytes, "bytes", 1024, "body size on the measured queue")
-	f.factor(&o.rate, "rate", 250, "messages per second on the measured queue")
-	f.count(&o.pairs, "pairs", 6, 1, "number of fault phases")
-	f.period(&o.phase, "phase", 8*time.Second, "length of each phase; large and searched take as long as they need")
-	f.count(&o.queues, "queues", 10_000, 2, "with polled: number of queues")
-	f.count(&o.messages, "messages", 1_000_000, 2, "with searched: number of messages")
+	f.Factor(&o.rate, "rate", 250, "messages per second on the measured queue")
+	f.Number(&o.pairs, "pairs", 6, 1, "number of fault phases")
+	f.Period(&o.phase, "phase", 8*time.Second, "length of each phase; large and searched take as long as they need")
+	f.Number(&o.queues, "queues", 10_000, 2, "with polled: number of queues")
+	f.Number(&o.messages, "messages", 1_000_000, 2, "with searched: number of messages")
 	o.body = 1 << 30
 	f.Var(&o.body, "body", "size of the large body")
 	f.BoolVar(&o.ownDisk, "own-disk", false, "give each node an emulated disk in memory, to exclude other "+
 		"programs' writes (implied by failing and stalled; needs root, FUSE and loop devices)")
-	f.gate("")
-	f.want("what", "one of "+strings.Join(besideKinds, ", "), func() bool { return slices.Contains(besideKinds, o.what) })
-	f.want("bytes", fmt.Sprint(latency.BytesMin, " to ", wire.InlineMax),
+	f.Gate("")
+	f.Want("what", "one of "+strings.Join(besideKinds, ", "), func() bool { return slices.Contains(besideKinds, o.what) })
+	f.Want("bytes", fmt.Sprint(latency.BytesMin, " to ", wire.InlineMax),
 		func() bool { return o.bytes >= latency.BytesMin && o.bytes <= wire.InlineMax })
-	f.want("body", "more than "+sizeName(wire.InlineMax), func() bool { return o.body > wire.InlineMax })
-	f.check(func() (err error) {
-		f.run.Samples, o.want = o.pairs, cmp.Or(o.want, wantOf(o.replicas).String())
+	f.Want("body", "more than "+report.SizeName(wire.InlineMax), func() bool { return o.body > wire.InlineMax })
+	f.Check(func() (err error) {
+		f.Run.Samples, o.want = o.pairs, cmp.Or(o.want, cluster.WantOf(o.replicas).String())
 		o.wanted, err = wire.ParseWant(o.want)
 		return err
 	})
 }
 
 // Measure implements runner.Benchmark.
-func (o *besideBench) Measure(ctx context.Context, r *run) (err error) {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) (err error) {
 	b := &besideRun{o: o, run: r}
-	spec := clusterSpec{queues: 2, replicas: o.replicas}
+	spec := cluster.Spec{Queues: 2, Replicas: o.replicas}
 	switch o.what {
 	case "failing":
-		spec.queues = 1 + o.pairs // a queue whose flush failed stays read-only
+		spec.Queues = 1 + o.pairs // a queue whose flush failed stays read-only
 	case "polled":
-		spec.queues, spec.configure = o.queues, setting("rabbitmqAPI", true)
+		spec.Queues, spec.Configure = o.queues, cluster.Setting("rabbitmqAPI", true)
 	case "searched":
-		spec.configure = setting("adminMessages", true)
+		spec.Configure = cluster.Setting("adminMessages", true)
 	case "damaged":
-		spec.configure = setting("scrub", scrubSettings{Every: time.Second})
+		spec.Configure = cluster.Setting("scrub", cluster.ScrubSettings{Every: time.Second})
 	}
 	if o.ownDisk || o.what == "failing" || o.what == "stalled" {
-		if b.disks, err = newEmulatedDisks(o.replicas, powercut.Options{Size: 4 << 30}); err != nil {
+		if b.disks, err = runner.NewEmulatedDisks(o.replicas, powercut.Options{Size: 4 << 30}); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, b.disks.close()) }()
-		spec.data = func(node int, name string) string { return filepath.Join(b.disks.list[node].Mount(), name) }
+		defer func() { err = errors.Join(err, b.disks.Close()) }()
+		spec.Data = func(node int, name string) string { return filepath.Join(b.disks.List[node].Mount(), name) }
 	}
-	return r.withTrial(ctx, spec, b.measure)
+	return cluster.WithTrial(ctx, r, spec, b.measure)
 }
 
 // besideRun is one run of `bench beside`: a cluster, the measured queue, and other queues that have faults.
 type besideRun struct {
-	o          *besideBench
-	run        *run
-	disks      emulatedDisks // empty if the nodes have none
-	nodes      *cluster
+	o          *Bench
+	run        *runner.Run
+	disks      runner.EmulatedDisks // empty if the nodes have none
+	nodes      *cluster.Cluster
 	probe      *latency.Probe   // on the measured queue
 	other      *client.Client   // for the queues with faults
 	background sync.WaitGroup   // the traffic of those queues
 	phases     []latency.Window // healthy phases and fault phases alternate; the first and the last are healthy
 }
 
-func (b *besideRun) measure(t *trial) {
-	b.nodes, b.other = t.n, t.dial(0)
-	measured := t.dial(0)
-	ctx, cancel := context.WithCancel(t.ctx)
+func (b *besideRun) measure(t *cluster.Trial) {
+	b.nodes = t.Cluster
+	b.other = t.Dial(0)
+	measured := t.Dial(0)
+	ctx, cancel := context.WithCancel(t.Ctx)
 	defer b.background.Wait()
 	defer cancel()
 	f := newFault(b)
-	t.do(func() error { return f.start(ctx) })
+	t.Do(func() error { return f.start(ctx) })
 	const id = "measured"
 	options := latency.Options{
-		Queue: queueName(0), Rate: b.o.rate, Bytes: b.o.bytes, Redelivery: true,
+		Queue: cluster.QueueName(0), Rate: b.o.rate, Bytes: b.o.bytes, Redelivery: true,
 		Producer: client.ProducerOptions{Want: b.o.wanted, ID: id, Patience: time.Minute},
 		Consumer: client.ConsumerOptions{Subscription: id, Patience: time.Minute},
 	}
 	var before, after map[string]uint64
-	b.probe = t.probe(measured, options, func() {
-		t.pause(warmUp)
-		before = t.terms()
+	b.probe = t.Probe(measured, options, func() {
+		t.Pause(warmUp)
+		before = t.Terms()
 		b.runPhases(t, f)
-		after = t.terms()
+		after = t.Terms()
 	})
-	result := get(t, b.summary)
-	if t.err != nil {
+	result := cluster.Get(t, b.summary)
+	if t.Err != nil {
 		return
 	}
 	if l, ok := f.(*large); ok {
-		t.err = l.runAlone(ctx)
+		t.Err = l.runAlone(ctx)
 		result.Large = l.summary(result.Confirmed.Well)
 	}
 	result.Elections = int64(after[""] - before[""] + after[options.Queue] - before[options.Queue])
-	result.PeakRSS = t.memory().PeakRSS
+	result.PeakRSS = t.Memory().PeakRSS
 	b.o.Beside = result
-	b.o.checkBeside(&b.run.report)
+	b.o.Check(&b.run.Report)
 }
 
-func (b *besideRun) runPhases(t *trial, f fault) {
-	for pair := 0; pair < b.o.pairs && t.err == nil; pair++ {
-		b.run.announce(fmt.Sprintf("pair %d of %d: healthy", pair+1, b.o.pairs))
-		b.phases = append(b.phases, t.pause(b.o.phase))
-		b.run.announce(fmt.Sprintf("pair %d of %d: %s", pair+1, b.o.pairs, b.o.what))
-		b.phases = append(b.phases, t.window(func() error { return within(b.o.what, f.apply(t.ctx, pair)) }))
-		t.do(func() error { return within("after "+b.o.what, f.awaitRecovery(t.ctx)) })
+func (b *besideRun) runPhases(t *cluster.Trial, f fault) {
+	for pair := 0; pair < b.o.pairs && t.Err == nil; pair++ {
+		b.run.Announce(fmt.Sprintf("pair %d of %d: healthy", pair+1, b.o.pairs))
+		b.phases = append(b.phases, t.Pause(b.o.phase))
+		b.run.Announce(fmt.Sprintf("pair %d of %d: %s", pair+1, b.o.pairs, b.o.what))
+		b.phases = append(b.phases, t.Window(func() error { return runner.Within(b.o.what, f.apply(t.Ctx, pair)) }))
+		t.Do(func() error { return runner.Within("after "+b.o.what, f.awaitRecovery(t.Ctx)) })
 	}
-	b.phases = append(b.phases, t.pause(b.o.phase))
+	b.phases = append(b.phases, t.Pause(b.o.phase))
 }

@@ -1,4 +1,4 @@
-package main
+package beside
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/internal/testbed"
@@ -29,14 +30,14 @@ const (
 
 // start fills the queue and starts reading it repeatedly.
 func (t *damaged) start(ctx context.Context) error {
-	queue := queueName(1)
+	queue := cluster.QueueName(1)
 	body := bytes.Repeat(marker(queue), damagedBytes/len(marker(queue)))
 	messages := testbed.Repeated(damagedMessages, body)
-	if err := testbed.PublishAll(ctx, t.other, queue, wantOf(t.o.replicas), messages); err != nil {
+	if err := testbed.PublishAll(ctx, t.other, queue, cluster.WantOf(t.o.replicas), messages); err != nil {
 		return err
 	}
 	seed := rand.Uint64()
-	t.run.announce(fmt.Sprint("flipping bits with seed ", seed))
+	t.run.Announce(fmt.Sprint("flipping bits with seed ", seed))
 	t.rng = rand.New(rand.NewPCG(seed, 0))
 	t.background.Go(func() { t.read(ctx, queue) })
 	return t.noFault.start(ctx)
@@ -63,17 +64,17 @@ func (t *damaged) read(ctx context.Context, queue string) {
 }
 
 func (t *damaged) apply(ctx context.Context, _ int) error {
-	measured, err := t.nodes.leader(ctx, queueName(0))
+	measured, err := t.nodes.Leader(ctx, cluster.QueueName(0))
 	if err != nil {
 		return err
 	}
-	other, err := t.nodes.leader(ctx, queueName(1))
+	other, err := t.nodes.Leader(ctx, cluster.QueueName(1))
 	if err != nil {
 		return err
 	}
 	pattern := filepath.Join("groups", fmt.Sprint(other.ID), "*.seg")
 	for until := time.Now().Add(t.o.phase); time.Now().Before(until); {
-		if err := t.flip(pattern, t.nodes.Nodes[measured.node].Dir); err != nil {
+		if err := t.flip(pattern, t.nodes.Nodes[measured.Node].Dir); err != nil {
 			return err
 		}
 		if err := load.Pause(ctx, min(flipEvery, time.Until(until))); err != nil {
@@ -97,20 +98,20 @@ func (t *damaged) flip(pattern, data string) (err error) {
 // awaitRecovery waits until the nodes stop finding and repairing damage.
 func (t *damaged) awaitRecovery(ctx context.Context) error {
 	const quiet, timeout = 2 * time.Second, 30 * time.Second
-	var last counters
+	var last cluster.Counters
 	for began, since := time.Now(), time.Now(); time.Since(since) < quiet && time.Since(began) < timeout; {
-		now, err := t.nodes.counters(ctx)
+		now, err := t.nodes.Counters(ctx)
 		if err != nil {
 			return err
 		}
-		if now.damageFound != last.damageFound || now.damageRepaired != last.damageRepaired {
+		if now.DamageFound != last.DamageFound || now.DamageRepaired != last.DamageRepaired {
 			last, since = now, time.Now()
 		}
 		if err := load.Pause(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}
-	if last.damageFound == 0 {
+	if last.DamageFound == 0 {
 		return fmt.Errorf("no damage was found after %d tries to flip a bit", t.flipped)
 	}
 	return nil

@@ -1,4 +1,4 @@
-package main
+package beside
 
 import (
 	"bytes"
@@ -8,7 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
 	"weida/broker/client"
 	"weida/fuzz/powercut"
 	"weida/internal/admin/status"
@@ -54,8 +56,8 @@ const trafficEvery = 10 * time.Millisecond
 func marker(queue string) []byte { return []byte("a message of the faulty queue " + queue) }
 
 func (t *noFault) start(ctx context.Context) error {
-	for i := 1; i < t.nodes.spec.queues; i++ {
-		t.background.Go(func() { t.publish(ctx, queueName(i)) })
+	for i := 1; i < t.nodes.Spec.Queues; i++ {
+		t.background.Go(func() { t.publish(ctx, cluster.QueueName(i)) })
 	}
 	return nil
 }
@@ -73,7 +75,7 @@ func (t *noFault) publish(ctx context.Context, queue string) {
 		}
 	}
 	for ctx.Err() == nil {
-		p, err := t.other.Producer(ctx, queue, client.ProducerOptions{Want: wantOf(t.o.replicas), Patience: -1})
+		p, err := t.other.Producer(ctx, queue, client.ProducerOptions{Want: cluster.WantOf(t.o.replicas), Patience: -1})
 		for err == nil {
 			if err = load.Pause(ctx, trafficEvery); err == nil {
 				err = p.Send(ctx, client.Message{Bytes: body}, done)
@@ -90,8 +92,8 @@ func (t *noFault) publish(ctx context.Context, queue string) {
 
 // leaderDisk returns the disk of the measured queue's leader.
 func (b *besideRun) leaderDisk(ctx context.Context) (*powercut.Disk, error) {
-	leader, err := b.nodes.leader(ctx, queueName(0))
-	return b.disks.list[leader.node], err
+	leader, err := b.nodes.Leader(ctx, cluster.QueueName(0))
+	return b.disks.List[leader.Node], err
 }
 
 // failing makes write-back of a queue's blocks fail. Each phase uses a new queue.
@@ -102,7 +104,7 @@ func (t *failing) apply(ctx context.Context, pair int) error {
 	if err != nil {
 		return err
 	}
-	disk.FailWrites(powercut.Fault{Pattern: marker(queueName(pair + 1))})
+	disk.FailWrites(powercut.Fault{Pattern: marker(cluster.QueueName(pair + 1))})
 	defer disk.Heal()
 	if err := load.Pause(ctx, t.o.phase); err != nil {
 		return err
@@ -121,7 +123,7 @@ func (t *stalled) apply(ctx context.Context, _ int) error {
 	if err != nil {
 		return err
 	}
-	disk.HoldWrites(marker(queueName(1)))
+	disk.HoldWrites(marker(cluster.QueueName(1)))
 	defer disk.Heal()
 	flushed := min(time.Second, t.o.phase/2) // time for earlier writes to be flushed
 	if err := load.Pause(ctx, flushed); err != nil {
@@ -138,7 +140,7 @@ func (t *stalled) apply(ctx context.Context, _ int) error {
 func (t *stalled) awaitRecovery(ctx context.Context) error {
 	const timeout = 30 * time.Second
 	before := t.confirmed.Load()
-	return t.nodes.await(ctx, timeout, func() error {
+	return t.nodes.Await(ctx, timeout, func() error {
 		if t.confirmed.Load() == before {
 			return fmt.Errorf("the queue confirmed no message within %v after the stall ended", timeout)
 		}
@@ -156,7 +158,7 @@ type polled struct {
 }
 
 func (t *polled) start(ctx context.Context) error {
-	t.background.Go(func() { t.publish(ctx, queueName(1)) })
+	t.background.Go(func() { t.publish(ctx, cluster.QueueName(1)) })
 	return t.poll(ctx) // the first poll takes two samples, and grows the buffer
 }
 
@@ -193,7 +195,8 @@ func (t *polled) poll(ctx context.Context) error {
 	if n := bytes.Count(t.body.Bytes(), []byte(`"messages_ready":`)); n != t.o.queues {
 		return fmt.Errorf("the list has the counts of %d of %d queues: %s %.200s", n, t.o.queues, response.Status, &t.body)
 	}
-	t.run.announce(fmt.Sprintf("a poll of %s took %.2f s", sizeName(int64(t.body.Len())), time.Since(began).Seconds()))
+	t.run.Announce(fmt.Sprintf("a poll of %s took %.2f s", report.SizeName(int64(t.body.Len())),
+		time.Since(began).Seconds()))
 	return nil
 }
 
@@ -206,7 +209,8 @@ var needle = []byte("order 4711")
 
 func (t *searched) start(ctx context.Context) error {
 	fill := func(count int, body []byte) error {
-		return testbed.PublishAll(ctx, t.other, queueName(1), wantOf(t.o.replicas), testbed.Repeated(count, body))
+		return testbed.PublishAll(ctx, t.other, cluster.QueueName(1), cluster.WantOf(t.o.replicas),
+			testbed.Repeated(count, body))
 	}
 	if err := fill(t.o.messages-1, bytes.Repeat([]byte("order 12"), searchedBytes/8)); err != nil {
 		return err
@@ -221,7 +225,7 @@ func (t *searched) apply(ctx context.Context, _ int) error {
 	began, query := time.Now(), status.SearchQuery{Contains: needle, End: uint64(t.o.messages)}
 	var found []uint64
 	for done := false; !done; {
-		r, err := t.nodes.admins[0].Search(ctx, queueName(1), query)
+		r, err := t.nodes.Admins[0].Search(ctx, cluster.QueueName(1), query)
 		if err != nil {
 			return err
 		}
@@ -230,6 +234,6 @@ func (t *searched) apply(ctx context.Context, _ int) error {
 	if len(found) != 1 || found[0] != query.End-1 {
 		return fmt.Errorf("the search has found the offsets %v", found)
 	}
-	t.run.announce(fmt.Sprintf("a search through %d messages took %.1f s", t.o.messages, time.Since(began).Seconds()))
+	t.run.Announce(fmt.Sprintf("a search through %d messages took %.1f s", t.o.messages, time.Since(began).Seconds()))
 	return nil
 }

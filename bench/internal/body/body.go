@@ -1,16 +1,20 @@
-package main
+// Package body is `bench body`, which publishes one large body and reads it back.
+package body
 
 import (
 	"context"
 	"fmt"
 	"io"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/wire"
 )
 
-// bodyBench is `bench body`.
-type bodyBench struct {
-	size     sizeFlag
+// Bench holds the flags of the command, and its results.
+type Bench struct {
+	size     report.SizeFlag
 	replicas int
 
 	Body *oneBody `json:"body,omitempty"`
@@ -27,38 +31,40 @@ type oneBody struct {
 }
 
 // Declare implements runner.Benchmark.
-func (o *bodyBench) Declare(f *flags) {
-	f.describe("body", "One large body: how fast it is published and read back, and the peak memory of a node")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("body", "One large body: how fast it is published and read back, and the peak memory of a node")
 	o.size = 1 << 30
 	f.Var(&o.size, "size", "size of the body, such as 16GiB; each replica needs as much disk")
-	f.replicas(&o.replicas, 3, "replicas of the queue, and number of node processes: 1 or 3")
-	f.want("size", "more than "+sizeName(wire.InlineMax)+" and at most "+sizeName(bodyMax),
-		func() bool { return o.size > wire.InlineMax && o.size <= bodyMax })
+	f.Replicas(&o.replicas, 3, "replicas of the queue, and number of node processes: 1 or 3")
+	f.Want("size", "more than "+report.SizeName(wire.InlineMax)+" and at most "+report.SizeName(cluster.MessageMax),
+		func() bool { return o.size > wire.InlineMax && o.size <= cluster.MessageMax })
 }
 
 // Measure implements runner.Benchmark.
-func (o *bodyBench) Measure(ctx context.Context, r *run) error {
-	if err := needSpace(r.dir, int64(o.size)*int64(o.replicas)); err != nil {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
+	if err := runner.NeedSpace(r.Dir, int64(o.size)*int64(o.replicas)); err != nil {
 		return err
 	}
-	spec := clusterSpec{queues: 1, replicas: o.replicas, configure: setting("messageMax", bodyMax)}
-	return r.withTrial(ctx, spec, func(t *trial) {
-		c, size := t.dial(0), int64(o.size)
-		r.announce("publishing " + o.size.String())
-		publishing, cpu := t.timed(func() error { return publishBody(ctx, c, queueName(0), size, o.replicas) })
-		r.announce("reading it back")
-		reading := t.elapsed(func() error { return take(queueName(0), 1, size).run(ctx, ctx, c) })
+	spec := cluster.Spec{Queues: 1, Replicas: o.replicas, Configure: cluster.Setting("messageMax", cluster.MessageMax)}
+	return cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+		c, size := t.Dial(0), int64(o.size)
+		r.Announce("publishing " + o.size.String())
+		publishing, cpu := t.Timed(func() error {
+			return cluster.PublishBody(ctx, c, cluster.QueueName(0), size, o.replicas)
+		})
+		r.Announce("reading it back")
+		reading := t.Elapsed(func() error { return cluster.Take(cluster.QueueName(0), 1, size).Run(ctx, ctx, c) })
 		o.Body = &oneBody{
 			Bytes: size, Replicas: o.replicas, Published: float64(size) / 1e6 / publishing, Read: float64(size) / 1e6 / reading,
-			Work: cpu, PeakRSS: t.memory().PeakRSS,
+			Work: cpu, PeakRSS: t.Memory().PeakRSS,
 		}
 	})
 }
 
 // WriteText implements report.Printer.
-func (o *bodyBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	b := o.Body
 	fmt.Fprintf(w, "\none body of %s on %s\n  published at %.1f MB/s, using %.1f s of CPU on the nodes\n",
-		sizeName(b.Bytes), plural(b.Replicas, "replica"), b.Published, b.Work)
-	fmt.Fprintf(w, "  read back at %.1f MB/s; peak RSS of a node %s\n", b.Read, mib(b.PeakRSS))
+		report.SizeName(b.Bytes), report.Plural(b.Replicas, "replica"), b.Published, b.Work)
+	fmt.Fprintf(w, "  read back at %.1f MB/s; peak RSS of a node %s\n", b.Read, report.MiB(b.PeakRSS))
 }

@@ -1,4 +1,4 @@
-// Package bounds sends large AMQP inputs to a node, and measures a small publisher beside them.
+// Package bounds is `bench bounds`. It sends large AMQP inputs to a node, and measures a small publisher beside them.
 package bounds
 
 import (

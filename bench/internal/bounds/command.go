@@ -1,4 +1,4 @@
-package main
+package bounds
 
 import (
 	"context"
@@ -8,11 +8,13 @@ import (
 	"strings"
 	"time"
 
-	"weida/bench/internal/bounds"
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 )
 
-// boundsBench is `bench bounds`.
-type boundsBench struct {
+// Bench is `bench bounds`.
+type Bench struct {
 	only  string
 	scale float64
 
@@ -35,33 +37,35 @@ type boundRow struct {
 }
 
 // Declare implements runner.Benchmark.
-func (o *boundsBench) Declare(f *flags) {
-	f.describe("bounds", "A small publisher's latency while another AMQP client sends large inputs")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("bounds", "A small publisher's latency while another AMQP client sends large inputs")
 	f.StringVar(&o.only, "only", "", "measure only the inputs whose names contain this text")
-	f.factor(&o.scale, "scale", 1, "factor for all sizes")
-	f.want("only", "a part of an input's name", func() bool { return len(o.inputs()) > 0 })
+	f.Factor(&o.scale, "scale", 1, "factor for all sizes")
+	f.Want("only", "a part of an input's name", func() bool { return len(o.inputs()) > 0 })
 }
 
-func (o *boundsBench) inputs() []bounds.Input {
-	other := func(x bounds.Input) bool { return !strings.Contains(x.Name, o.only) }
-	return slices.DeleteFunc(slices.Clone(bounds.Inputs), other)
+func (o *Bench) inputs() []Input {
+	other := func(x Input) bool { return !strings.Contains(x.Name, o.only) }
+	return slices.DeleteFunc(slices.Clone(Inputs), other)
 }
 
 // Measure implements runner.Benchmark.
-func (o *boundsBench) Measure(ctx context.Context, r *run) error {
-	spec := clusterSpec{queues: 1, replicas: 1, amqp: true, configure: setting("memory", boundsBudget)}
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
+	spec := cluster.Spec{Queues: 1, Replicas: 1, AMQP: true, Configure: cluster.Setting("memory", boundsBudget)}
 	for _, input := range o.inputs() {
-		r.announce(input.Name)
-		err := r.withTrial(ctx, spec, func(t *trial) {
+		r.Announce(input.Name)
+		err := cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
 			for _, size := range input.Sizes {
 				size = max(int(float64(size)*o.scale), 1)
-				result := get(t, func() (bounds.Result, error) { return input.Send(ctx, t.n.urls[0], queueName(0), size) })
-				if t.err != nil {
+				result := cluster.Get(t, func() (Result, error) {
+					return input.Send(ctx, t.Cluster.URLs[0], cluster.QueueName(0), size)
+				})
+				if t.Err != nil {
 					return
 				}
-				small := summarizeBy(result.Small, func(d time.Duration) float64 { return micros(d) / 1000 })
+				small := report.SummarizeBy(result.Small, func(d time.Duration) float64 { return report.Micros(d) / 1000 })
 				o.Bounds = append(o.Bounds,
-					boundRow{input.Name, size, result.Took.Seconds(), result.Refusal, t.memory().PeakRSS, small.Median, small.Max})
+					boundRow{input.Name, size, result.Took.Seconds(), result.Refusal, t.Memory().PeakRSS, small.Median, small.Max})
 			}
 		})
 		if err != nil {
@@ -72,10 +76,11 @@ func (o *boundsBench) Measure(ctx context.Context, r *run) error {
 }
 
 // WriteText implements report.Printer.
-func (o *boundsBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	fmt.Fprintln(w, "\ninput\tN\tseconds\tpeak RSS\tsmall publisher: median ms\tmax ms\trefusal")
 	for _, b := range o.Bounds {
-		fmt.Fprintf(w, "%s\t%d\t%.2f\t%s\t%.1f\t%.0f\t%.90s\n", b.Input, b.Size, b.Seconds, mib(b.PeakRSS), b.Median, b.Max,
+		fmt.Fprintf(w, "%s\t%d\t%.2f\t%s\t%.1f\t%.0f\t%.90s\n", b.Input, b.Size, b.Seconds, report.MiB(b.PeakRSS), b.Median,
+			b.Max,
 			b.Refusal)
 	}
 }

@@ -1,4 +1,5 @@
-package main
+// Package budget is `bench budget`, which overloads nodes that have a memory budget.
+package budget
 
 import (
 	"context"
@@ -11,13 +12,16 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weida/bench/internal/amqp"
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
 )
 
-// budgetBench is `bench budget`.
-type budgetBench struct {
+// Bench holds the flags of the command, and its results.
+type Bench struct {
 	budgetSizes
 	replicas int
 	duration time.Duration
@@ -33,7 +37,7 @@ type budgetSizes struct{ mebibytes, consumers, publishers, floods int }
 
 var budgetFull = budgetSizes{mebibytes: 512, consumers: 1000, publishers: 100, floods: 32}
 
-// The queues of the run, by their index for queueName.
+// The queues of the run, by their index for cluster.QueueName.
 const (
 	backlogQueue = iota // filled first; nine of ten stalled consumers are on it
 	largeQueue          // of the large bodies; it has the other stalled consumers
@@ -41,7 +45,7 @@ const (
 	httpFloodQueue
 	quicFloodQueue
 	probeQueue
-	budgetQueues
+	Queues
 )
 
 const (
@@ -69,37 +73,37 @@ type budgetResult struct {
 }
 
 // Declare implements runner.Benchmark.
-func (o *budgetBench) Declare(f *flags) {
-	f.describe("budget", "Nodes with a memory budget under overload: their RSS, and what they lose")
-	f.count(&o.mebibytes, "memory", budgetFull.mebibytes, 1, "memory budget of each node, in MiB")
-	f.count(&o.consumers, "consumers", budgetFull.consumers, 0, "AMQP connections whose consumer does not read")
-	f.count(&o.publishers, "publishers", budgetFull.publishers, 0, "AMQP connections that publish bodies of 8 MB")
-	f.count(&o.floods, "floods", budgetFull.floods, 0, "connections of each of the floods over AMQP, HTTP and QUIC")
-	f.count(&o.probe, "probe-body", smallBody, 1, "bytes of the small producer's bodies")
-	f.replicas(&o.replicas, load.Nodes, "nodes, and replicas of each queue")
-	f.period(&o.duration, "duration", 20*time.Second, "how long the publishers begin new messages")
-	f.gate("; only the default sizes have targets")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("budget", "Nodes with a memory budget under overload: their RSS, and what they lose")
+	f.Number(&o.mebibytes, "memory", budgetFull.mebibytes, 1, "memory budget of each node, in MiB")
+	f.Number(&o.consumers, "consumers", budgetFull.consumers, 0, "AMQP connections whose consumer does not read")
+	f.Number(&o.publishers, "publishers", budgetFull.publishers, 0, "AMQP connections that publish bodies of 8 MB")
+	f.Number(&o.floods, "floods", budgetFull.floods, 0, "connections of each of the floods over AMQP, HTTP and QUIC")
+	f.Number(&o.probe, "probe-body", cluster.SmallBody, 1, "bytes of the small producer's bodies")
+	f.Replicas(&o.replicas, load.Nodes, "nodes, and replicas of each queue")
+	f.Period(&o.duration, "duration", 20*time.Second, "how long the publishers begin new messages")
+	f.Gate("; only the default sizes have targets")
 }
 
 // Measure implements runner.Benchmark.
-func (o *budgetBench) Measure(ctx context.Context, r *run) error {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 	ports, err := testbed.FreePorts(1)
 	if err != nil {
 		return err
 	}
 	o.Budget = &budgetResult{Budget: int64(o.mebibytes) << 20}
-	spec := clusterSpec{queues: budgetQueues, replicas: o.replicas, amqp: true}
-	spec.configure = func(_ *testbed.Node, file testbed.NodeFile) {
+	spec := cluster.Spec{Queues: Queues, Replicas: o.replicas, AMQP: true}
+	spec.Configure = func(_ *testbed.Node, file testbed.NodeFile) {
 		if file["memory"] = o.Budget.Budget; o.api == "" {
 			file["api"], o.api = ports[0].TCP, "https://"+ports[0].TCP
 		}
 	}
-	if err := r.withTrial(ctx, spec, func(t *trial) { o.overload(r, t) }); err != nil {
+	if err := cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) { o.overload(r, t) }); err != nil {
 		return err
 	}
 	if o.budgetSizes == budgetFull {
-		r.below("MiB of peak RSS of a node", float64(o.Budget.PeakRSS)/(1<<20), float64(o.mebibytes))
-		r.below("seconds of the small producer's slowest message", o.Budget.ProbeMax/1000, 10)
+		r.Below("MiB of peak RSS of a node", float64(o.Budget.PeakRSS)/(1<<20), float64(o.mebibytes))
+		r.Below("seconds of the small producer's slowest message", o.Budget.ProbeMax/1000, 10)
 	}
 	if o.Budget.Lost > 0 {
 		return fmt.Errorf("%d confirmed messages are lost: %+v", o.Budget.Lost, o.Budget.Loads)
@@ -107,30 +111,34 @@ func (o *budgetBench) Measure(ctx context.Context, r *run) error {
 	return nil
 }
 
-func (o *budgetBench) overload(r *run, t *trial) {
-	r.announce("filling the backlog")
+func (o *Bench) overload(r *runner.Run, t *cluster.Trial) {
+	r.Announce("filling the backlog")
 	backlog := &tally{name: "backlog", queue: backlogQueue, size: backlogBody}
 	backlog.confirmed.Store(int64(backlogEach * o.consumers))
-	t.fill(queueName(backlogQueue), testbed.Repeated(backlogEach*o.consumers, new(load.Bodies).Next(backlogBody)))
-	r.announce("overloading the first node")
-	tallies := get(t, func() ([]*tally, error) { return o.runLoads(t.ctx, o.Budget, t.n, t.n.urls[0]) })
-	r.announce("reading the queues")
-	ctx, cancel := context.WithTimeout(t.ctx, budgetPatience)
+	t.Fill(cluster.QueueName(backlogQueue), testbed.Repeated(backlogEach*o.consumers, new(load.Bodies).Next(backlogBody)))
+	r.Announce("overloading the first node")
+	tallies := cluster.Get(t, func() ([]*tally, error) {
+		return o.runLoads(t.Ctx, o.Budget, t.Cluster, t.Cluster.URLs[0])
+	})
+	r.Announce("reading the queues")
+	ctx, cancel := context.WithTimeout(t.Ctx, budgetPatience)
 	defer cancel()
 	for _, one := range append(tallies, backlog) {
-		t.do(func() error { return within("reading the queue of the "+one.name, t.n.readBack(ctx, one)) })
+		t.Do(func() error {
+			return runner.Within("reading the queue of the "+one.name, readBack(ctx, t.Cluster, one))
+		})
 		count := one.count()
 		o.Budget.Loads, o.Budget.Lost = append(o.Budget.Loads, count), o.Budget.Lost+max(count.Confirmed-count.Read, 0)
 	}
-	o.Budget.PeakRSS = t.memory().PeakRSS
+	o.Budget.PeakRSS = t.Memory().PeakRSS
 }
 
 // runLoads starts all clients at once, and returns when every message has its answer.
-func (o *budgetBench) runLoads(ctx context.Context, result *budgetResult, n *cluster, url string) ([]*tally, error) {
+func (o *Bench) runLoads(ctx context.Context, result *budgetResult, n *cluster.Cluster, url string) ([]*tally, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.duration+budgetPatience)
 	defer cancel()
 	began := time.Now()
-	clients := budgetClients{cluster: n, url: url, api: o.api, until: began.Add(o.duration)}
+	clients := budgetClients{Cluster: n, url: url, api: o.api, until: began.Add(o.duration)}
 	large := &tally{name: "8 MB over AMQP", queue: largeQueue, size: largeBudgetBody}
 	overAMQP := &tally{name: "AMQP flood", queue: amqpFloodQueue, size: floodBody}
 	overHTTP := &tally{name: "HTTP flood", queue: httpFloodQueue, size: floodBody}
@@ -146,12 +154,12 @@ func (o *budgetBench) runLoads(ctx context.Context, result *budgetResult, n *clu
 	}
 	stalled := make([]*amqp.Stalled, o.consumers)
 	loads.Go(func() error {
-		return forEach(len(stalled), 32, func(i int) (err error) {
+		return runner.ForEach(len(stalled), 32, func(i int) (err error) {
 			queue := backlogQueue
 			if i%10 == 9 {
 				queue = largeQueue
 			}
-			stalled[i], err = amqp.DialStalled(url, queueName(queue))
+			stalled[i], err = amqp.DialStalled(url, cluster.QueueName(queue))
 			return err
 		})
 	})
@@ -161,12 +169,12 @@ func (o *budgetBench) runLoads(ctx context.Context, result *budgetResult, n *clu
 	start(o.floods, overQUIC, clients.publishQUIC)
 	loaded, end := context.WithCancel(ctx)
 	watchers.Go(func() error { return clients.probe(ctx, loaded, probe, result) })
-	watchers.Go(func() error { return n.watchStatus(ctx, loaded, result) })
+	watchers.Go(func() error { return watchStatus(ctx, loaded, n, result) })
 	err := loads.Wait()
 	end()
 	result.Seconds = time.Since(began).Seconds()
 	err = errors.Join(err, watchers.Wait())
-	if s, failure := n.admins[0].Status(ctx); failure != nil {
+	if s, failure := n.Admins[0].Status(ctx); failure != nil {
 		err = errors.Join(err, failure)
 	} else {
 		result.Closed = s.Counters.AMQP.Failed
@@ -180,14 +188,14 @@ func (o *budgetBench) runLoads(ctx context.Context, result *budgetResult, n *clu
 }
 
 // watchStatus asks the first node for the cluster's status until loaded ends.
-func (n *cluster) watchStatus(ctx, loaded context.Context, result *budgetResult) error {
+func watchStatus(ctx, loaded context.Context, n *cluster.Cluster, result *budgetResult) error {
 	for load.Pause(loaded, time.Second) == nil {
 		began := time.Now()
-		s, err := n.admins[0].Cluster(ctx)
+		s, err := n.Admins[0].Cluster(ctx)
 		if err != nil {
 			return err
 		}
-		result.StatusMax = max(result.StatusMax, micros(time.Since(began))/1000)
+		result.StatusMax = max(result.StatusMax, report.Micros(time.Since(began))/1000)
 		result.Noticed = result.Noticed ||
 			slices.ContainsFunc(s.Notices, func(x status.Notice) bool { return x.Reason == status.ReasonMemory })
 	}
@@ -195,10 +203,10 @@ func (n *cluster) watchStatus(ctx, loaded context.Context, result *budgetResult)
 }
 
 // readBack reads and accepts all that a load's queue holds. The client checks each body against its digest.
-func (n *cluster) readBack(ctx context.Context, t *tally) error {
-	var leader replica
-	err := n.await(ctx, budgetPatience, func() (err error) {
-		if leader, err = n.leader(ctx, queueName(t.queue)); err == nil && leader.Live.Unsettled > 0 {
+func readBack(ctx context.Context, n *cluster.Cluster, t *tally) error {
+	var leader cluster.Replica
+	err := n.Await(ctx, budgetPatience, func() (err error) {
+		if leader, err = n.Leader(ctx, cluster.QueueName(t.queue)); err == nil && leader.Live.Unsettled > 0 {
 			err = fmt.Errorf("%d deliveries have not returned", leader.Live.Unsettled)
 		}
 		return err
@@ -206,17 +214,17 @@ func (n *cluster) readBack(ctx context.Context, t *tally) error {
 	if err != nil || leader.Live.Ready == 0 {
 		return err
 	}
-	all := take(queueName(t.queue), int(leader.Live.Ready), int64(t.size))
-	all.settled = func() { t.read.Add(1) }
-	return n.consume(ctx, ctx, all)
+	all := cluster.Take(cluster.QueueName(t.queue), int(leader.Live.Ready), int64(t.size))
+	all.Settled = func() { t.read.Add(1) }
+	return n.Consume(ctx, ctx, all)
 }
 
 // WriteText implements report.Printer.
-func (o *budgetBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	b := o.Budget
-	fmt.Fprintf(w, "\nnodes with a memory budget of %s, overloaded for %.0f s\n", mib(b.Budget), b.Seconds)
+	fmt.Fprintf(w, "\nnodes with a memory budget of %s, overloaded for %.0f s\n", report.MiB(b.Budget), b.Seconds)
 	fmt.Fprintf(w, "  peak RSS %s; %d confirmed messages lost; status named the budget: %t, and took at most %.0f ms\n",
-		mib(b.PeakRSS), b.Lost, b.Noticed, b.StatusMax)
+		report.MiB(b.PeakRSS), b.Lost, b.Noticed, b.StatusMax)
 	fmt.Fprintf(w, "  small producer to its consumer: median %.0f ms, at most %.0f ms\n", b.ProbeMedian, b.ProbeMax)
 	fmt.Fprintf(w, "  the node closed %d AMQP connections\n", b.Closed)
 	for _, l := range b.Loads {

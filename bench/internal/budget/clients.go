@@ -1,4 +1,4 @@
-package main
+package budget
 
 import (
 	"context"
@@ -12,7 +12,10 @@ import (
 	"time"
 
 	"weida/bench/internal/amqp"
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
 	"weida/broker/client"
 	"weida/internal/admin/adminclient"
 )
@@ -56,7 +59,7 @@ func (t *tally) count() loadCount {
 // budgetClients has the clients of `bench budget`. Each method is one connection to the first node. It publishes as
 // fast as the node reads until a time, and returns when all its messages are answered.
 type budgetClients struct {
-	*cluster
+	*cluster.Cluster
 	url, api string
 	until    time.Time
 }
@@ -66,7 +69,7 @@ func (b budgetClients) goesOn(ctx context.Context) bool {
 }
 
 func (b budgetClients) publishAMQP(ctx context.Context, t *tally, body []byte) error {
-	p, err := amqp.DialPublisher(b.url, queueName(t.queue))
+	p, err := amqp.DialPublisher(b.url, cluster.QueueName(t.queue))
 	if err != nil {
 		return err
 	}
@@ -90,10 +93,10 @@ func (b budgetClients) publishHTTP(ctx context.Context, t *tally, body []byte) e
 	api := adminclient.Options{Identity: b.Key, Trust: b.Trust}.New(b.api)
 	defer api.Close()
 	messages := slices.Repeat([]string{`{"bodyBase64":"` + base64.StdEncoding.EncodeToString(body) + `"}`}, httpFloodBatch)
-	batch := httpPublish{queue: t.queue, route: "messages/batch"}
-	batch.body = []byte(`{"messages":[` + strings.Join(messages, ",") + `]}`)
+	batch := drivers.HTTPPublish{Queue: t.queue, Route: "messages/batch"}
+	batch.Body = []byte(`{"messages":[` + strings.Join(messages, ",") + `]}`)
 	for b.goesOn(ctx) {
-		t.answer(httpFloodBatch, batch.send(ctx, api, b.spec.replicas))
+		t.answer(httpFloodBatch, batch.Send(ctx, api, b.Spec.Replicas))
 	}
 	return nil
 }
@@ -107,8 +110,8 @@ func (b budgetClients) publishQUIC(ctx context.Context, t *tally, body []byte) e
 	}
 	defer c.Close()
 	// A larger window would only wait in this process, and make the run longer.
-	options := client.ProducerOptions{Want: wantOf(b.spec.replicas), WindowBytes: 8 << 20}
-	p, err := c.Producer(ctx, queueName(t.queue), options)
+	options := client.ProducerOptions{Want: cluster.WantOf(b.Spec.Replicas), WindowBytes: 8 << 20}
+	p, err := c.Producer(ctx, cluster.QueueName(t.queue), options)
 	if err != nil {
 		return err
 	}
@@ -130,12 +133,12 @@ const probePause = 10 * time.Millisecond
 // probe sends one message at a time to a consumer that reads, until loaded ends. Any failure fails the run.
 func (b budgetClients) probe(ctx, loaded context.Context, t *tally, result *budgetResult) (err error) {
 	events := make(chan error, 2) // the confirm and the delivery
-	reader, err := amqp.DialReader(b.url, queueName(t.queue), func() { t.read.Add(1); events <- nil })
+	reader, err := amqp.DialReader(b.url, cluster.QueueName(t.queue), func() { t.read.Add(1); events <- nil })
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, reader.Close()) }()
-	p, err := amqp.DialPublisher(b.url, queueName(t.queue))
+	p, err := amqp.DialPublisher(b.url, cluster.QueueName(t.queue))
 	if err != nil {
 		return err
 	}
@@ -154,7 +157,7 @@ func (b budgetClients) probe(ctx, loaded context.Context, t *tally, result *budg
 		if err != nil {
 			return fmt.Errorf("the small producer: %w", err)
 		}
-		times = append(times, micros(time.Since(began))/1000)
+		times = append(times, report.Micros(time.Since(began))/1000)
 	}
 	slices.Sort(times)
 	result.ProbeMedian, result.ProbeMax = times[len(times)/2], times[len(times)-1]

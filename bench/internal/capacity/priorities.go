@@ -1,4 +1,4 @@
-package main
+package capacity
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 
+	"weida/bench/internal/cluster"
 	"weida/broker/client"
 	"weida/broker/wire"
 )
@@ -44,21 +45,21 @@ func (o *priorityOrder) check(d *client.Delivery) error {
 }
 
 // drain accepts count messages of the first queue with one consumer, and checks their order.
-func (n *cluster) drain(ctx context.Context, count int, order *priorityOrder) error {
+func drain(ctx context.Context, n *cluster.Cluster, count int, order *priorityOrder) error {
 	if count == 0 {
 		return nil
 	}
-	u := take(queueName(0), count, anySize)
-	u.check = order.check
-	return n.consume(ctx, ctx, u)
+	u := cluster.Take(cluster.QueueName(0), count, cluster.AnySize)
+	u.Check = order.check
+	return n.Consume(ctx, ctx, u)
 }
 
 // drainByPriority consumes the backlog. It restarts the node after one half, when the settled messages are scattered
 // most.
-func (t *trial) drainByPriority(b *backlog) {
+func drainByPriority(t *cluster.Trial, b *backlog) {
 	order, half := priorityOrder{priority: wire.RaisedPriorityMax}, b.Messages/2
-	first, _ := t.timed(func() error { return t.n.drain(t.ctx, half, &order) })
-	b.HalfRestart = t.restartWith(b, b.Messages-half)
-	second, _ := t.timed(func() error { return t.n.drain(t.ctx, b.Messages-half, &order) })
-	b.DrainRate, b.PeakRSS = float64(b.Messages)/(first+second), max(b.PeakRSS, t.memory().PeakRSS)
+	first, _ := t.Timed(func() error { return drain(t.Ctx, t.Cluster, half, &order) })
+	b.HalfRestart = restartWith(t, b, b.Messages-half)
+	second, _ := t.Timed(func() error { return drain(t.Ctx, t.Cluster, b.Messages-half, &order) })
+	b.DrainRate, b.PeakRSS = float64(b.Messages)/(first+second), max(b.PeakRSS, t.Memory().PeakRSS)
 }

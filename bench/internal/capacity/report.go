@@ -1,8 +1,11 @@
-package main
+package capacity
 
 import (
 	"fmt"
 	"io"
+
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/report"
 )
 
 // manyQueues is the cost of creating many queues and of keeping them idle.
@@ -18,9 +21,9 @@ type manyQueues struct {
 
 // backlog is the cost of many ready messages in one queue.
 type backlog struct {
-	Messages int    `json:"messages"`
-	PeakRSS  int64  `json:"peak_rss"` // bytes, while it was filled, restarted and drained
-	Restart  sample `json:"restart_seconds"`
+	Messages int           `json:"messages"`
+	PeakRSS  int64         `json:"peak_rss"` // bytes, while it was filled, restarted and drained
+	Restart  report.Sample `json:"restart_seconds"`
 
 	// Only a backlog with priorities is drained.
 	Priorities  int     `json:"priorities,omitempty"`
@@ -28,16 +31,17 @@ type backlog struct {
 	HalfRestart float64 `json:"half_drained_restart_seconds,omitempty"`
 }
 
-func (o *capacityBench) scaleLines(w io.Writer) {
+func (o *Bench) scaleLines(w io.Writer) {
 	if m := o.Queues; m != nil {
-		fmt.Fprintf(w, "\n%s of %s\n  created in %.2f s, using %.2f s of CPU\n", plural(m.Queues, "queue"),
-			plural(m.Replicas, "replica"), m.Seconds, m.Work)
+		fmt.Fprintf(w, "\n%s of %s\n  created in %.2f s, using %.2f s of CPU\n", report.Plural(m.Queues, "queue"),
+			report.Plural(m.Replicas, "replica"), m.Seconds, m.Work)
 		fmt.Fprintf(w, "  idle: %.2f %% of a core for all nodes; RSS of a node %s, with one queue %s\n", 100*m.Idle,
-			mib(m.RSSMany), mib(m.RSSOne))
+			report.MiB(m.RSSMany), report.MiB(m.RSSOne))
 	}
 	if b := o.Backlog; b != nil {
 		fmt.Fprintf(w, "\n%s of %d B ready in one queue\n  peak RSS %s; restart after kill -9: %.2f s (%.2f to %.2f)\n",
-			plural(b.Messages, "message"), smallBody, mib(b.PeakRSS), b.Restart.Median, b.Restart.Min, b.Restart.Max)
+			report.Plural(b.Messages, "message"), cluster.SmallBody, report.MiB(b.PeakRSS),
+			b.Restart.Median, b.Restart.Min, b.Restart.Max)
 	}
 	if b := o.Backlog; b != nil && b.Priorities > 0 {
 		fmt.Fprintf(w, "  %d priorities: drained in order at %.0f messages a second; restart when half drained: %.2f s\n",
@@ -45,43 +49,43 @@ func (o *capacityBench) scaleLines(w io.Writer) {
 	}
 }
 
-func (o *capacityBench) checkScale(r *report) {
+func (o *Bench) checkScale(r *report.Report) {
 	switch m := o.Queues; {
 	case m == nil || m.Queues != scaleQueues:
 	case m.Replicas == 1:
-		r.below("MiB more RSS than with one queue", float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
-		r.below("% of a core, idle", 100*m.Idle, 1)
+		r.Below("MiB more RSS than with one queue", float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
+		r.Below("% of a core, idle", 100*m.Idle, 1)
 	default:
-		r.below("seconds to create the queues", m.Seconds, 5)
-		r.below("MiB of RSS of a node", float64(m.RSSMany)/(1<<20), 64)
-		r.below("% of a core, idle", 100*m.Idle, 2)
+		r.Below("seconds to create the queues", m.Seconds, 5)
+		r.Below("MiB of RSS of a node", float64(m.RSSMany)/(1<<20), 64)
+		r.Below("% of a core, idle", 100*m.Idle, 2)
 	}
 	if b := o.Backlog; b != nil && b.Messages == scaleMessages {
-		r.below("MiB of RSS with the backlog", float64(b.PeakRSS)/(1<<20), 256)
-		r.below("seconds to restart with the backlog", b.Restart.Median, 10)
+		r.Below("MiB of RSS with the backlog", float64(b.PeakRSS)/(1<<20), 256)
+		r.Below("seconds to restart with the backlog", b.Restart.Median, 10)
 		if b.Priorities > 0 {
-			r.below("seconds to restart with half of the backlog", b.HalfRestart, 10)
+			r.Below("seconds to restart with half of the backlog", b.HalfRestart, 10)
 		}
 	}
 }
 
 // depthCost is what it takes to pass messages through a queue of one depth.
 type depthCost struct {
-	Depth    int    `json:"depth"`
-	Messages int    `json:"messages"`
-	Seconds  sample `json:"seconds"`
-	Written  int64  `json:"written_bytes"` // by the node in a pass, on average
-	PeakRSS  int64  `json:"peak_rss"`
+	Depth    int           `json:"depth"`
+	Messages int           `json:"messages"`
+	Seconds  report.Sample `json:"seconds"`
+	Written  int64         `json:"written_bytes"` // by the node in a pass, on average
+	PeakRSS  int64         `json:"peak_rss"`
 }
 
-func (o *capacityBench) depthLines(w io.Writer) {
+func (o *Bench) depthLines(w io.Writer) {
 	for i, d := range o.Depths {
 		if i == 0 {
-			fmt.Fprintf(w, "\n%s of %d to %d B pass through a queue\n", plural(d.Messages, "message"), depthBodyMin,
+			fmt.Fprintf(w, "\n%s of %d to %d B pass through a queue\n", report.Plural(d.Messages, "message"), depthBodyMin,
 				depthBodyMax)
 		}
 		fmt.Fprintf(w, "  at a depth of %d: %.1f s (%.1f to %.1f), %s written, peak RSS %s\n", d.Depth, d.Seconds.Median,
-			d.Seconds.Min, d.Seconds.Max, mib(d.Written), mib(d.PeakRSS))
+			d.Seconds.Min, d.Seconds.Max, report.MiB(d.Written), report.MiB(d.PeakRSS))
 	}
 }
 
@@ -102,13 +106,14 @@ type idleCost struct {
 	Entries uint64  `json:"entries"` // appended to the queue's log meanwhile
 }
 
-func (o *capacityBench) delayedLines(w io.Writer) {
+func (o *Bench) delayedLines(w io.Writer) {
 	d := o.Delayed
-	fmt.Fprintf(w, "\n%s of %d B in one queue; restart after kill -9: %.2f s\n", plural(d.Messages, "delayed message"),
-		smallBody, d.Restart)
+	fmt.Fprintf(w, "\n%s of %d B in one queue; restart after kill -9: %.2f s\n",
+		report.Plural(d.Messages, "delayed message"),
+		cluster.SmallBody, d.Restart)
 	line := func(name string, c idleCost) {
-		fmt.Fprintf(w, "  %-10s RSS %s (peak %s); idle: %.2f %% of a core, %d entries\n", name+":", mib(c.RSS),
-			mib(c.PeakRSS), 100*c.Cores, c.Entries)
+		fmt.Fprintf(w, "  %-10s RSS %s (peak %s); idle: %.2f %% of a core, %d entries\n", name+":", report.MiB(c.RSS),
+			report.MiB(c.PeakRSS), 100*c.Cores, c.Entries)
 	}
 	line("empty", d.Empty)
 	line("filled", d.Filled)
@@ -129,14 +134,14 @@ type keysCost struct {
 	Restarted idleCost `json:"restarted"`
 }
 
-func (o *capacityBench) keysLines(w io.Writer) {
+func (o *Bench) keysLines(w io.Writer) {
 	k := o.Keys
-	fmt.Fprintf(w, "\n%s of %d B in one queue of %s\n", plural(k.Keys, "message"), smallBody,
-		plural(k.Replicas, "replica"))
+	fmt.Fprintf(w, "\n%s of %d B in one queue of %s\n", report.Plural(k.Keys, "message"), cluster.SmallBody,
+		report.Plural(k.Replicas, "replica"))
 	fmt.Fprintf(w, "  without keys %.0f/s; with keys %.0f/s (%.2f times); their repeats %.0f/s\n", k.PlainRate,
 		k.KeyedRate, k.KeyedRate/k.PlainRate, k.RepeatRate)
 	line := func(name string, c idleCost) {
-		fmt.Fprintf(w, "  %-13s RSS of the largest node %s (peak %s)\n", name+":", mib(c.RSS), mib(c.PeakRSS))
+		fmt.Fprintf(w, "  %-13s RSS of the largest node %s (peak %s)\n", name+":", report.MiB(c.RSS), report.MiB(c.PeakRSS))
 	}
 	line("without keys", k.Plain)
 	line("with keys", k.Filled)
@@ -153,13 +158,14 @@ type connectionsCost struct {
 	Cores       float64 `json:"idle_cores"`
 }
 
-func (o *capacityBench) connectionsLines(w io.Writer) {
+func (o *Bench) connectionsLines(w io.Writer) {
 	c := o.Connections
 	transport := "without TLS"
 	if c.TLS {
 		transport = "with TLS"
 	}
-	fmt.Fprintf(w, "\n%s to one node, %s\n", plural(c.Connections, "idle AMQP connection"), transport)
-	fmt.Fprintf(w, "  RSS %s (peak %s), and %s before; %.1f KiB for each; %.3f cores\n", mib(c.RSS), mib(c.PeakRSS),
-		mib(c.RSSBefore), float64(c.RSS-c.RSSBefore)/float64(c.Connections<<10), c.Cores)
+	fmt.Fprintf(w, "\n%s to one node, %s\n", report.Plural(c.Connections, "idle AMQP connection"), transport)
+	fmt.Fprintf(w, "  RSS %s (peak %s), and %s before; %.1f KiB for each; %.3f cores\n", report.MiB(c.RSS),
+		report.MiB(c.PeakRSS),
+		report.MiB(c.RSSBefore), float64(c.RSS-c.RSSBefore)/float64(c.Connections<<10), c.Cores)
 }

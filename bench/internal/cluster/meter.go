@@ -1,4 +1,4 @@
-package main
+package cluster
 
 import (
 	"cmp"
@@ -7,108 +7,112 @@ import (
 	"time"
 
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/internal/testbed/usage"
 )
 
-// cost is the resource use of a number of messages.
-type cost struct {
-	messages  int64
-	nodes     [load.Nodes]time.Duration // CPU time
-	client    time.Duration
-	busy, all time.Duration // CPU time of the machine: used, and available
-	rounds    int64         // flush rounds of the nodes; 0 if they are not counted
-	device    deviceCounts  // zero if they are not counted
-	rss       int64         // of the largest node at the end, in bytes; add leaves it alone
+// Cost is the resource use of a number of messages.
+type Cost struct {
+	Messages  int64
+	Nodes     [load.Nodes]time.Duration // CPU time
+	Client    time.Duration
+	Busy, All time.Duration       // CPU time of the machine: used, and available
+	Rounds    int64               // flush rounds of the nodes; 0 if they are not counted
+	Device    runner.DeviceCounts // zero if they are not counted
+	RSS       int64               // of the largest node at the end, in bytes; add leaves it alone
 }
 
 // add adds the other cost the given number of times, which may be negative.
-func (c *cost) add(other cost, times int64) {
-	for i, d := range other.nodes {
-		c.nodes[i] += time.Duration(times) * d
+func (c *Cost) add(other Cost, times int64) {
+	for i, d := range other.Nodes {
+		c.Nodes[i] += time.Duration(times) * d
 	}
-	c.client += time.Duration(times) * other.client
-	c.busy += time.Duration(times) * other.busy
-	c.all += time.Duration(times) * other.all
-	c.messages += times * other.messages
-	c.rounds += times * other.rounds
-	c.device.add(other.device, times)
+	c.Client += time.Duration(times) * other.Client
+	c.Busy += time.Duration(times) * other.Busy
+	c.All += time.Duration(times) * other.All
+	c.Messages += times * other.Messages
+	c.Rounds += times * other.Rounds
+	c.Device.Add(other.Device, times)
 }
 
-// broker returns the CPU time of all nodes.
-func (c cost) broker() (sum time.Duration) {
-	for _, d := range c.nodes {
+// Broker returns the CPU time of all nodes.
+func (c Cost) Broker() (sum time.Duration) {
+	for _, d := range c.Nodes {
 		sum += d
 	}
 	return sum
 }
 
-// perMessage returns a CPU time in microseconds per message.
-func (c cost) perMessage(d time.Duration) float64 { return micros(d) / max(1, float64(c.messages)) }
+// PerMessage returns a CPU time in microseconds per message.
+func (c Cost) PerMessage(d time.Duration) float64 {
+	return report.Micros(d) / max(1, float64(c.Messages))
+}
 
-// perFlush returns the messages per flush, or nil if no flush was counted.
-func (c cost) perFlush(flushes int64) *float64 {
+// PerFlush returns the messages per flush, or nil if no flush was counted.
+func (c Cost) PerFlush(flushes int64) *float64 {
 	if flushes <= 0 {
 		return nil
 	}
-	return new(float64(c.messages) / float64(flushes))
+	return new(float64(c.Messages) / float64(flushes))
 }
 
-// busyShare returns the share of the machine's CPU time that was used.
-func (c cost) busyShare() float64 { return float64(c.busy) / max(1, float64(c.all)) }
+// BusyShare returns the share of the machine's CPU time that was used.
+func (c Cost) BusyShare() float64 { return float64(c.Busy) / max(1, float64(c.All)) }
 
-// others returns the share of the machine's CPU time that other programs used.
-func (c cost) others() float64 {
-	return max(0, float64(c.busy-c.broker()-c.client)/max(1, float64(c.all)))
+// Others returns the share of the machine's CPU time that other programs used.
+func (c Cost) Others() float64 {
+	return max(0, float64(c.Busy-c.Broker()-c.Client)/max(1, float64(c.All)))
 }
 
-// meter measures the resource use of the nodes and of their client.
-type meter struct {
-	pids   []int
-	client int                   // process id of the client; 0 is this process
-	device func() deviceCounts   // optional
-	rounds func() (int64, error) // returns the flush rounds of the nodes; optional
+// Meter measures the resource use of the nodes and of their client.
+type Meter struct {
+	Pids   []int
+	Client int                        // process id of the client; 0 is this process
+	Device func() runner.DeviceCounts // optional
+	Rounds func() (int64, error)      // returns the flush rounds of the nodes; optional
 
-	last cost // the counters at the last reading
-	used cost // between the last two readings
+	last Cost // the counters at the last reading
+	Used Cost // between the last two readings
 }
 
-// read records the current counters.
-func (m *meter) read() (err error) {
+// Read records the current counters.
+func (m *Meter) Read() (err error) {
 	of := func(pid int) usage.Process {
 		p, failure := usage.Of(pid)
 		err = errors.Join(err, failure)
 		return p
 	}
-	var now cost
-	now.busy, now.all, err = usage.Machine()
-	for i, pid := range m.pids {
+	var now Cost
+	now.Busy, now.All, err = usage.Machine()
+	for i, pid := range m.Pids {
 		p := of(pid)
-		now.nodes[i], now.rss = p.CPU, max(now.rss, p.RSS)
+		now.Nodes[i], now.RSS = p.CPU, max(now.RSS, p.RSS)
 	}
-	now.client = of(cmp.Or(m.client, os.Getpid())).CPU
-	if m.device != nil {
-		now.device = m.device()
+	now.Client = of(cmp.Or(m.Client, os.Getpid())).CPU
+	if m.Device != nil {
+		now.Device = m.Device()
 	}
-	if err == nil && m.rounds != nil {
-		now.rounds, err = m.rounds()
+	if err == nil && m.Rounds != nil {
+		now.Rounds, err = m.Rounds()
 	}
-	m.used = now
-	m.used.add(m.last, -1)
+	m.Used = now
+	m.Used.add(m.last, -1)
 	m.last = now
 	return err
 }
 
-// pass is the result of one pass of load, and the cost of its measured part.
-type pass struct {
+// Pass is the result of one pass of load, and the cost of its measured part.
+type Pass struct {
 	load.Result
-	cost cost
+	Cost Cost
 }
 
-// total returns the rates of the passes, and the sum of their costs.
-func total(passes ...pass) (rate sample, sum cost) {
+// Total returns the rates of the passes, and the sum of their costs.
+func Total(passes ...Pass) (rate report.Sample, sum Cost) {
 	for _, p := range passes {
-		sum.add(p.cost, 1)
-		sum.messages += p.Messages
+		sum.add(p.Cost, 1)
+		sum.Messages += p.Messages
 	}
-	return summarizeBy(passes, pass.Rate), sum
+	return report.SummarizeBy(passes, Pass.Rate), sum
 }

@@ -1,4 +1,4 @@
-package main
+package cluster
 
 import (
 	"context"
@@ -14,55 +14,55 @@ import (
 	"weida/internal/admin/status"
 )
 
-// lostReplica is a follower of the first queue whose node is down.
-type lostReplica struct {
-	leader, node int
+// LostReplica is a follower of the first queue whose node is down.
+type LostReplica struct {
+	Leader, Node int
 	id           uint64 // 0 while it has its files
 }
 
-// destroy kills the node of a replica, and removes the replica's files.
-func (t *trial) destroy(lost *lostReplica) {
-	g := get(t, func() (status.Group, error) { return t.n.queueOn(t.ctx, lost.node) })
-	t.kill(lost.node)
-	t.do(func() error {
+// Destroy kills the node of a replica, and removes the replica's files.
+func (t *Trial) Destroy(lost *LostReplica) {
+	g := Get(t, func() (status.Group, error) { return t.Cluster.QueueOn(t.Ctx, lost.Node) })
+	t.Kill(lost.Node)
+	t.Do(func() error {
 		lost.id = g.Replication.Self
-		return os.RemoveAll(filepath.Join(t.n.Nodes[lost.node].Dir, "groups", fmt.Sprint(g.ID)))
+		return os.RemoveAll(filepath.Join(t.Cluster.Nodes[lost.Node].Dir, "groups", fmt.Sprint(g.ID)))
 	})
 }
 
-// queueOn returns a node's view of its replica of the first queue.
-func (n *cluster) queueOn(ctx context.Context, node int) (status.Group, error) {
-	facts, err := n.admins[node].LocalGroups(ctx)
+// QueueOn returns a node's view of its replica of the first queue.
+func (n *Cluster) QueueOn(ctx context.Context, node int) (status.Group, error) {
+	facts, err := n.Admins[node].LocalGroups(ctx)
 	if err != nil {
 		return status.Group{}, err
 	}
 	for _, g := range facts.Groups {
-		if g.Queue == queueName(0) && g.Replication != nil {
+		if g.Queue == QueueName(0) && g.Replication != nil {
 			return g, nil
 		}
 	}
 	return status.Group{}, fmt.Errorf("node %s has no replica of the queue", n.Nodes[node].Name)
 }
 
-// timeCatchUp starts the absent node, and returns the seconds until awaitFollowers ends. Meanwhile a producer sends
+// TimeCatchUp starts the absent node, and returns the seconds until AwaitFollowers ends. Meanwhile a producer sends
 // rate messages a second.
-func (t *trial) timeCatchUp(lost lostReplica, rate float64) float64 {
-	loading, stop := context.WithCancel(t.ctx)
+func (t *Trial) TimeCatchUp(lost LostReplica, rate float64) float64 {
+	loading, stop := context.WithCancel(t.Ctx)
 	produced := make(chan error, 1)
-	go func() { produced <- t.n.fill(t.ctx, pacedMessages(loading, rate)) }()
-	seconds := t.elapsed(t.n.Nodes[lost.node].Start)
-	seconds += t.elapsed(func() error { return t.n.awaitFollowers(t.ctx, lost) })
+	go func() { produced <- t.Cluster.FillFirst(t.Ctx, pacedMessages(loading, rate)) }()
+	seconds := t.Elapsed(t.Cluster.Nodes[lost.Node].Start)
+	seconds += t.Elapsed(func() error { return t.Cluster.AwaitFollowers(t.Ctx, lost) })
 	stop()
-	t.err = errors.Join(t.err, <-produced)
+	t.Err = errors.Join(t.Err, <-produced)
 	return seconds
 }
 
-// awaitFollowers waits until three replicas other than lost hold what was committed at the poll before.
-func (n *cluster) awaitFollowers(ctx context.Context, lost lostReplica) error {
-	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+// AwaitFollowers waits until three replicas other than lost hold what was committed at the poll before.
+func (n *Cluster) AwaitFollowers(ctx context.Context, lost LostReplica) error {
+	ctx, cancel := context.WithTimeout(ctx, RecoveryTimeout)
 	defer cancel()
 	for committed := uint64(math.MaxUint64); ; {
-		g, err := n.queueOn(ctx, lost.leader)
+		g, err := n.QueueOn(ctx, lost.Leader)
 		if err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-package main
+package cluster
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weida/bench/internal/load"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
@@ -15,153 +16,153 @@ import (
 	"weida/internal/testbed/usage"
 )
 
-// trial is a measurement on one cluster. After a step has failed, the further ones do nothing.
-type trial struct {
-	ctx context.Context
-	n   *cluster
-	err error
+// Trial is a measurement on one cluster. After a step has failed, the further ones do nothing.
+type Trial struct {
+	Ctx     context.Context
+	Cluster *Cluster
+	Err     error
 }
 
-// withTrial runs steps on a new cluster, and removes the cluster afterwards. A trial that fails adds no figures and no
+// WithTrial runs steps on a new cluster, and removes the cluster afterwards. A trial that fails adds no figures and no
 // targets to the report.
-func (r *run) withTrial(ctx context.Context, spec clusterSpec, steps func(*trial)) error {
-	n, err := startCluster(ctx, cmp.Or(spec.parent, r.dir), spec)
+func WithTrial(ctx context.Context, r *runner.Run, spec Spec, steps func(*Trial)) error {
+	n, err := Start(ctx, cmp.Or(spec.Parent, r.Dir), spec)
 	if err != nil {
 		return err
 	}
-	t, figures, gates := &trial{ctx: ctx, n: n}, r.Figures, r.Gates
+	t, figures, gates := &Trial{Ctx: ctx, Cluster: n}, r.Figures, r.Gates
 	steps(t)
-	if t.err != nil {
+	if t.Err != nil {
 		r.Figures, r.Gates = figures, gates
 	}
-	return errors.Join(t.err, n.end())
+	return errors.Join(t.Err, n.Remove())
 }
 
-// withCluster is withTrial with a single step.
-func (r *run) withCluster(ctx context.Context, spec clusterSpec, step func(*cluster) error) error {
-	return r.withTrial(ctx, spec, func(t *trial) { t.err = step(t.n) })
+// WithCluster is WithTrial with a single step.
+func WithCluster(ctx context.Context, r *runner.Run, spec Spec, step func(*Cluster) error) error {
+	return WithTrial(ctx, r, spec, func(t *Trial) { t.Err = step(t.Cluster) })
 }
 
-// get runs a step that has a value. That is zero if an earlier step has failed.
-func get[T any](t *trial, step func() (T, error)) (value T) {
-	if t.err == nil {
-		value, t.err = step()
+// Get runs a step that has a value. That is zero if an earlier step has failed.
+func Get[T any](t *Trial, step func() (T, error)) (value T) {
+	if t.Err == nil {
+		value, t.Err = step()
 	}
 	return value
 }
 
-func (t *trial) do(step func() error) {
-	if t.err == nil {
-		t.err = step()
+func (t *Trial) Do(step func() error) {
+	if t.Err == nil {
+		t.Err = step()
 	}
 }
 
-// fill publishes to a queue on a connection of its own.
-func (t *trial) fill(queue string, list iter.Seq[client.Message]) {
-	t.do(func() error { return t.n.Fill(t.ctx, queue, wantOf(t.n.spec.replicas), list) })
+// Fill publishes to a queue on a connection of its own.
+func (t *Trial) Fill(queue string, list iter.Seq[client.Message]) {
+	t.Do(func() error { return t.Cluster.Fill(t.Ctx, queue, WantOf(t.Cluster.Spec.Replicas), list) })
 }
 
-// timed runs a step, and returns the elapsed time and the CPU time of all nodes, in seconds.
-func (t *trial) timed(step func() error) (seconds, cpu float64) {
-	m := meter{pids: t.n.Pids()}
-	t.do(m.read)
-	seconds = t.elapsed(step)
-	t.do(m.read)
-	return seconds, m.used.broker().Seconds()
+// Timed runs a step, and returns the elapsed time and the CPU time of all nodes, in seconds.
+func (t *Trial) Timed(step func() error) (seconds, cpu float64) {
+	m := Meter{Pids: t.Cluster.Pids()}
+	t.Do(m.Read)
+	seconds = t.Elapsed(step)
+	t.Do(m.Read)
+	return seconds, m.Used.Broker().Seconds()
 }
 
-// elapsed runs a step, and returns its seconds. Unlike timed, it allows nodes to be down.
-func (t *trial) elapsed(step func() error) float64 {
-	w := t.window(step)
+// Elapsed runs a step, and returns its seconds. Unlike Timed, it allows nodes to be down.
+func (t *Trial) Elapsed(step func() error) float64 {
+	w := t.Window(step)
 	return w.To.Sub(w.From).Seconds()
 }
 
-func (t *trial) idleCores(d time.Duration) float64 {
-	seconds, cpu := t.timed(func() error { return load.Pause(t.ctx, d) })
+func (t *Trial) IdleCores(d time.Duration) float64 {
+	seconds, cpu := t.Timed(func() error { return load.Pause(t.Ctx, d) })
 	return cpu / seconds
 }
 
-// memory returns the largest RSS and the largest peak RSS among the nodes.
-func (t *trial) memory() usage.Process { return get(t, t.n.usage) }
+// Memory returns the largest RSS and the largest peak RSS among the nodes.
+func (t *Trial) Memory() usage.Process { return Get(t, t.Cluster.Usage) }
 
-func (t *trial) written() int64 {
-	return get(t, func() (int64, error) { return usage.Written(t.n.Nodes[0].Pid()) })
+func (t *Trial) Written() int64 {
+	return Get(t, func() (int64, error) { return usage.Written(t.Cluster.Nodes[0].Pid()) })
 }
 
-func (t *trial) kill(node int) {
-	t.do(t.n.Nodes[node].Kill)
-	t.n.admins[node].Close()
+func (t *Trial) Kill(node int) {
+	t.Do(t.Cluster.Nodes[node].Kill)
+	t.Cluster.Admins[node].Close()
 }
 
-// restart kills the first node, starts it again, and returns the seconds until it is ready.
-func (t *trial) restart() float64 {
-	t.kill(0)
-	return t.elapsed(t.n.Nodes[0].Start)
+// Restart kills the first node, starts it again, and returns the seconds until it is ready.
+func (t *Trial) Restart() float64 {
+	t.Kill(0)
+	return t.Elapsed(t.Cluster.Nodes[0].Start)
 }
 
-func (t *trial) apply(queue string, spec control.QueueSpec) {
-	get(t, func() (*adminclient.Resource, error) { return t.n.admins[0].ApplyQueue(t.ctx, queue, spec) })
+func (t *Trial) Apply(queue string, spec control.QueueSpec) {
+	Get(t, func() (*adminclient.Resource, error) { return t.Cluster.Admins[0].ApplyQueue(t.Ctx, queue, spec) })
 }
 
-func (t *trial) await(timeout time.Duration, check func() error) {
-	t.do(func() error { return t.n.await(t.ctx, timeout, check) })
+func (t *Trial) Await(timeout time.Duration, check func() error) {
+	t.Do(func() error { return t.Cluster.Await(t.Ctx, timeout, check) })
 }
 
-func (t *trial) awaitLeaders() { t.do(func() error { return t.n.awaitLeaders(t.ctx) }) }
+func (t *Trial) AwaitLeaders() { t.Do(func() error { return t.Cluster.AwaitLeaders(t.Ctx) }) }
 
-func (t *trial) leader(queue string) replica {
-	return get(t, func() (replica, error) { return t.n.leader(t.ctx, queue) })
+func (t *Trial) Leader(queue string) Replica {
+	return Get(t, func() (Replica, error) { return t.Cluster.Leader(t.Ctx, queue) })
 }
 
-// verify checks the leader of the first queue, and returns its commit index.
-func (t *trial) verify(check func(replica) error) uint64 {
-	q := t.leader(queueName(0))
-	t.do(func() error { return check(q) })
+// Verify checks the leader of the first queue, and returns its commit index.
+func (t *Trial) Verify(check func(Replica) error) uint64 {
+	q := t.Leader(QueueName(0))
+	t.Do(func() error { return check(q) })
 	return q.Committed
 }
 
-// dial is cluster.dial.
-func (t *trial) dial(first int) *client.Client {
-	return get(t, func() (*client.Client, error) { return t.n.dial(t.ctx, first) })
+// Dial is Cluster.Connect.
+func (t *Trial) Dial(first int) *client.Client {
+	return Get(t, func() (*client.Client, error) { return t.Cluster.Connect(t.Ctx, first) })
 }
 
-// probe measures a queue's latency during some steps. The result is valid unless the trial has failed.
-func (t *trial) probe(c *client.Client, o latency.Options, steps func()) *latency.Probe {
-	p := get(t, func() (*latency.Probe, error) { return latency.Start(t.ctx, c, o) })
-	if t.err != nil {
+// Probe measures a queue's latency during some steps. The result is valid unless the trial has failed.
+func (t *Trial) Probe(c *client.Client, o latency.Options, steps func()) *latency.Probe {
+	p := Get(t, func() (*latency.Probe, error) { return latency.Start(t.Ctx, c, o) })
+	if t.Err != nil {
 		return nil
 	}
 	steps()
-	ctx, cancel := context.WithTimeout(t.ctx, recoveryTimeout)
+	ctx, cancel := context.WithTimeout(t.Ctx, RecoveryTimeout)
 	defer cancel()
-	if t.err != nil {
+	if t.Err != nil {
 		cancel()
 	}
-	t.err = cmp.Or(t.err, within("the measured queue", errors.Join(p.End(ctx), errors.Join(p.Errors()...))))
+	t.Err = cmp.Or(t.Err, runner.Within("the measured queue", errors.Join(p.End(ctx), errors.Join(p.Errors()...))))
 	return p
 }
 
-// window runs a step, and returns when that was.
-func (t *trial) window(step func() error) latency.Window {
+// Window runs a step, and returns when that was.
+func (t *Trial) Window(step func() error) latency.Window {
 	began := time.Now()
-	t.do(step)
+	t.Do(step)
 	return latency.Window{From: began, To: time.Now()}
 }
 
-// pause is a window in which the trial only waits.
-func (t *trial) pause(d time.Duration) latency.Window {
-	return t.window(func() error { return load.Pause(t.ctx, d) })
+// Pause is a window in which the trial only waits.
+func (t *Trial) Pause(d time.Duration) latency.Window {
+	return t.Window(func() error { return load.Pause(t.Ctx, d) })
 }
 
-// replicas asks every running node for its groups.
-func (t *trial) replicas() []replica {
-	return get(t, func() ([]replica, error) { return t.n.replicas(t.ctx) })
+// Replicas asks every running node for its groups.
+func (t *Trial) Replicas() []Replica {
+	return Get(t, func() ([]Replica, error) { return t.Cluster.Replicas(t.Ctx) })
 }
 
-// terms returns the highest term of each queue. The control group has the name "".
-func (t *trial) terms() map[string]uint64 {
+// Terms returns the highest term of each queue. The control group has the name "".
+func (t *Trial) Terms() map[string]uint64 {
 	terms := make(map[string]uint64)
-	for _, r := range t.replicas() {
+	for _, r := range t.Replicas() {
 		terms[r.Queue] = max(terms[r.Queue], r.Term)
 	}
 	return terms

@@ -1,4 +1,5 @@
-package main
+// Package coldstart is `bench coldstart`, which kills and starts nodes that have many queues.
+package coldstart
 
 import (
 	"context"
@@ -9,14 +10,17 @@ import (
 	"slices"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed"
 )
 
-// coldStartBench is `bench coldstart`.
-type coldStartBench struct {
+// Bench holds the flags of the command, and its results.
+type Bench struct {
 	queues     []int
 	outage     bool
 	statusWait bool
@@ -50,31 +54,31 @@ type recovery struct {
 const fewQueues = 1000
 
 // Declare implements runner.Benchmark.
-func (o *coldStartBench) Declare(f *flags) {
-	f.describe("coldstart",
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("coldstart",
 		"Many queues of three replicas: a start of all nodes after kill -9, and the death and return of one")
-	f.counts(&o.queues, "queues", []int{1000, 10_000}, "numbers of queues; each gets a cluster of its own")
+	f.Numbers(&o.queues, "queues", []int{1000, 10_000}, "numbers of queues; each gets a cluster of its own")
 	f.BoolVar(&o.outage, "outage", true, "after the cold start, also kill one node and start it again")
 	f.BoolVar(&o.statusWait, "status-wait", false,
 		"run weida status --wait from each start; its exit says when the cluster is healthy, in place of polls")
 	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes and for --status-wait, in place of this build")
-	f.runs(1, "how often each cluster goes through the events")
-	f.gate("")
+	f.Runs(1, "how often each cluster goes through the events")
+	f.Gate("")
 }
 
 // Measure implements runner.Benchmark.
-func (o *coldStartBench) Measure(ctx context.Context, r *run) (err error) {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) (err error) {
 	if o.cli = o.bin; o.statusWait && o.cli == "" {
-		if o.cli, err = testbed.Build(r.dir); err != nil {
+		if o.cli, err = testbed.Build(r.Dir); err != nil {
 			return err
 		}
 	}
 	for _, queues := range o.queues {
-		r.announce(plural(queues, "queue"))
-		spec := clusterSpec{queues: 1, replicas: 3, bin: o.bin}
-		err := r.withTrial(ctx, spec, func(t *trial) {
-			created := t.elapsed(func() error { return t.n.createQueues(ctx, queues) })
-			r.announce(fmt.Sprintf("created in %.2f s", created))
+		r.Announce(report.Plural(queues, "queue"))
+		spec := cluster.Spec{Queues: 1, Replicas: 3, Bin: o.bin}
+		err := cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+			created := t.Elapsed(func() error { return t.Cluster.CreateQueues(ctx, queues) })
+			r.Announce(fmt.Sprintf("created in %.2f s", created))
 			for range r.Samples {
 				o.ColdStarts = append(o.ColdStarts, o.measureEvents(r, t, coldStart{Queues: queues, Create: created}))
 			}
@@ -83,35 +87,35 @@ func (o *coldStartBench) Measure(ctx context.Context, r *run) (err error) {
 			return err
 		}
 	}
-	o.checkColdStarts(&r.report)
+	o.checkColdStarts(&r.Report)
 	return nil
 }
 
 // measureEvents returns m with its recoveries.
-func (o *coldStartBench) measureEvents(r *run, t *trial, m coldStart) coldStart {
-	t.awaitLeaders()
-	t.do(func() error { return t.n.awaitHealthy(t.ctx) })
-	r.announce("cold start")
-	newest := queueName(m.Queues - 1)
-	m.Start = o.recover(t, t.n.Nodes, t.n.Nodes, newest)
+func (o *Bench) measureEvents(r *runner.Run, t *cluster.Trial, m coldStart) coldStart {
+	t.AwaitLeaders()
+	t.Do(func() error { return awaitHealthy(t.Ctx, t.Cluster) })
+	r.Announce("cold start")
+	newest := cluster.QueueName(m.Queues - 1)
+	m.Start = o.recover(t, t.Cluster.Nodes, t.Cluster.Nodes, newest)
 	if !o.outage {
 		return m
 	}
-	r.announce(fmt.Sprintf("logs open after %.2f s, healthy after %.2f s", m.Start.Open, m.Start.Done))
-	t.awaitLeaders()
-	victim := []*testbed.Node{t.n.Nodes[t.leader(newest).node]}
+	r.Announce(fmt.Sprintf("logs open after %.2f s, healthy after %.2f s", m.Start.Open, m.Start.Done))
+	t.AwaitLeaders()
+	victim := []*testbed.Node{t.Cluster.Nodes[t.Leader(newest).Node]}
 	m.Death = new(o.recover(t, victim, nil, newest))
-	r.announce(fmt.Sprintf("after the death of a node, all have leaders after %.2f s", m.Death.Done))
+	r.Announce(fmt.Sprintf("after the death of a node, all have leaders after %.2f s", m.Death.Done))
 	m.Rejoins = new(o.recover(t, nil, victim, newest))
 	return m
 }
 
 // watchHealth is called before nodes start. It returns the function that waits until the cluster is healthy.
-func (o *coldStartBench) watchHealth(ctx context.Context, n *cluster) (await func() error) {
+func (o *Bench) watchHealth(ctx context.Context, n *cluster.Cluster) (await func() error) {
 	if !o.statusWait {
-		return func() error { return n.awaitHealthy(ctx) }
+		return func() error { return awaitHealthy(ctx, n) }
 	}
-	cmd := n.Command(ctx, "status", "--wait", "healthy", "--timeout", recoveryTimeout.String())
+	cmd := n.Command(ctx, "status", "--wait", "healthy", "--timeout", cluster.RecoveryTimeout.String())
 	cmd.Path = o.cli
 	cmd.Stderr = os.Stderr // the progress
 	ended := make(chan error, 1)
@@ -126,82 +130,82 @@ func (o *coldStartBench) watchHealth(ctx context.Context, n *cluster) (await fun
 }
 
 // recover kills some nodes and starts some, publishes to one queue, and waits for the end of the event.
-func (o *coldStartBench) recover(t *trial, kill, start []*testbed.Node, queue string) (m recovery) {
-	ctx, cancel := context.WithTimeout(t.ctx, recoveryTimeout)
+func (o *Bench) recover(t *cluster.Trial, kill, start []*testbed.Node, queue string) (m recovery) {
+	ctx, cancel := context.WithTimeout(t.Ctx, cluster.RecoveryTimeout)
 	defer cancel()
-	n, before := t.n, t.terms()
+	n, before := t.Cluster, t.Terms()
 	for _, x := range kill {
-		t.do(x.Kill)
+		t.Do(x.Kill)
 	}
-	for _, api := range n.admins {
+	for _, api := range n.Admins {
 		api.Close()
 	}
-	cpuBefore := get(t, n.usage).CPU
-	if t.err != nil {
+	cpuBefore := cluster.Get(t, n.Usage).CPU
+	if t.Err != nil {
 		return m
 	}
 	began, served := time.Now(), make(chan error, 1)
 	var servedAfter time.Duration
 	go func() {
-		err := n.publishOne(ctx, queue)
+		err := publishOne(ctx, n, queue)
 		servedAfter = time.Since(began)
 		served <- err
 	}()
-	await := func() error { return n.awaitLed(ctx) }
+	await := func() error { return awaitLed(ctx, n) }
 	if len(start) > 0 {
 		await = o.watchHealth(ctx, n)
 	}
-	t.err = n.Start(start...)
+	t.Err = n.Start(start...)
 	m.Open = time.Since(began).Seconds()
-	t.do(func() error { return errors.Join(<-served, await()) })
-	if t.err != nil {
+	t.Do(func() error { return errors.Join(<-served, await()) })
+	if t.Err != nil {
 		return m
 	}
 	if len(start) > 0 {
 		m.Healthy = time.Since(began).Seconds()
 	}
 	if len(kill) == 0 {
-		t.awaitLeaders()
+		t.AwaitLeaders()
 	}
 	m.Served, m.Done = servedAfter.Seconds(), time.Since(began).Seconds()
-	used := get(t, n.usage)
+	used := cluster.Get(t, n.Usage)
 	m.Work, m.PeakRSS = (used.CPU - cpuBefore).Seconds(), used.PeakRSS
-	for name, term := range t.terms() {
+	for name, term := range t.Terms() {
 		m.TermRise = max(m.TermRise, term-before[name])
 	}
 	return m
 }
 
 // publishOne publishes a message through a new client, and tries again until it is confirmed.
-func (n *cluster) publishOne(ctx context.Context, queue string) error {
+func publishOne(ctx context.Context, n *cluster.Cluster, queue string) error {
 	return load.Await(ctx, func() error {
 		c, err := n.Dial(ctx)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		return testbed.PublishAll(ctx, c, queue, wantOf(n.spec.replicas), smallMessages(1))
+		return testbed.PublishAll(ctx, c, queue, cluster.WantOf(n.Spec.Replicas), cluster.SmallMessages(1))
 	})
 }
 
 // awaitHealthy waits until `weida status` would call the cluster healthy.
-func (n *cluster) awaitHealthy(ctx context.Context) error {
-	return n.awaitCluster(ctx, func(s *adminclient.Cluster) bool { return s.Healthy })
+func awaitHealthy(ctx context.Context, n *cluster.Cluster) error {
+	return awaitCluster(ctx, n, func(s *adminclient.Cluster) bool { return s.Healthy })
 }
 
 // awaitLed waits until every group has a leader that answers.
-func (n *cluster) awaitLed(ctx context.Context) error {
-	return n.awaitCluster(ctx, func(s *adminclient.Cluster) bool {
+func awaitLed(ctx context.Context, n *cluster.Cluster) error {
+	return awaitCluster(ctx, n, func(s *adminclient.Cluster) bool {
 		return !slices.ContainsFunc(s.Groups, func(g status.GroupState) bool { return g.InStep <= g.Factor/2 })
 	})
 }
 
 // awaitCluster asks a running node for the cluster's state until ok accepts it. With many queues the answer is costly,
 // so it pauses for three times as long as the last one took.
-func (n *cluster) awaitCluster(ctx context.Context, ok func(*adminclient.Cluster) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+func awaitCluster(ctx context.Context, n *cluster.Cluster, ok func(*adminclient.Cluster) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, cluster.RecoveryTimeout)
 	defer cancel()
-	api := n.admins[slices.IndexFunc(n.Nodes, (*testbed.Node).Alive)]
+	api := n.Admins[slices.IndexFunc(n.Nodes, (*testbed.Node).Alive)]
 	for {
 		began := time.Now()
 		s, err := api.Cluster(ctx)
@@ -217,9 +221,9 @@ func (n *cluster) awaitCluster(ctx context.Context, ok func(*adminclient.Cluster
 }
 
 // WriteText implements report.Printer.
-func (o *coldStartBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	for _, m := range o.ColdStarts {
-		fmt.Fprintf(w, "\n%s of 3 replicas, created in %.2f s\n", plural(m.Queues, "queue"), m.Create)
+		fmt.Fprintf(w, "\n%s of 3 replicas, created in %.2f s\n", report.Plural(m.Queues, "queue"), m.Create)
 		m.Start.write(w, "cold start", "healthy")
 		if m.Death != nil {
 			m.Death.write(w, "kill -9 of a node", "all have leaders")
@@ -235,17 +239,17 @@ func (m *recovery) write(w io.Writer, event, done string) {
 		fmt.Fprintf(w, "all logs are open after %.2f s, ", m.Open)
 	}
 	fmt.Fprintf(w, "%s after %.2f s; %.2f s of CPU; peak RSS %s; terms rose by at most %d\n",
-		done, m.Done, m.Work, mib(m.PeakRSS), m.TermRise)
+		done, m.Done, m.Work, report.MiB(m.PeakRSS), m.TermRise)
 }
 
-func (o *coldStartBench) checkColdStarts(r *report) {
+func (o *Bench) checkColdStarts(r *report.Report) {
 	for _, m := range o.ColdStarts {
-		of := plural(m.Queues, "queue") + ": "
-		r.atMost(of+"largest rise of a term", float64(m.Start.TermRise), 3)
-		r.atMost(of+"seconds until a requested queue serves", m.Start.Served, 5)
-		r.below(of+"peak RSS of a node, in MiB", float64(m.Start.PeakRSS)/(1<<20), 400)
+		of := report.Plural(m.Queues, "queue") + ": "
+		r.AtMost(of+"largest rise of a term", float64(m.Start.TermRise), 3)
+		r.AtMost(of+"seconds until a requested queue serves", m.Start.Served, 5)
+		r.Below(of+"peak RSS of a node, in MiB", float64(m.Start.PeakRSS)/(1<<20), 400)
 		if m.Queues == 10*fewQueues {
-			r.atMost(of+"cold start against creation", m.Start.Done/m.Create, 1)
+			r.AtMost(of+"cold start against creation", m.Start.Done/m.Create, 1)
 		}
 	}
 	o.checkGrowth(r, "cold start", func(m coldStart) *recovery { return &m.Start })
@@ -253,7 +257,7 @@ func (o *coldStartBench) checkColdStarts(r *report) {
 }
 
 // checkGrowth compares the median times until 10,000 and 1,000 queues are healthy after an event.
-func (o *coldStartBench) checkGrowth(r *report, name string, event func(coldStart) *recovery) {
+func (o *Bench) checkGrowth(r *report.Report, name string, event func(coldStart) *recovery) {
 	runs := make(map[int][]*recovery)
 	for _, m := range o.ColdStarts {
 		if e := event(m); e != nil {
@@ -262,7 +266,7 @@ func (o *coldStartBench) checkGrowth(r *report, name string, event func(coldStar
 	}
 	healthy := func(e *recovery) float64 { return e.Healthy }
 	if few, many := runs[fewQueues], runs[10*fewQueues]; few != nil && many != nil {
-		r.atMost(plural(10*fewQueues, "queue")+": "+name+" against that of a tenth",
-			summarizeBy(many, healthy).Median/summarizeBy(few, healthy).Median, 12)
+		r.AtMost(report.Plural(10*fewQueues, "queue")+": "+name+" against that of a tenth",
+			report.SummarizeBy(many, healthy).Median/report.SummarizeBy(few, healthy).Median, 12)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package drivers
 
 import (
 	"context"
@@ -7,50 +7,51 @@ import (
 	"os"
 
 	"weida/bench/internal/amqp"
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 )
 
-// amqpName is the name of weida with the client that also drives RabbitMQ, and of its driver.
-const amqpName = "weida-amqp"
+// AMQPName is the name of weida with the client that also drives RabbitMQ, and of its driver.
+const AMQPName = "weida-amqp"
 
 // amqpDriver is weida's AMQP listener as a load.Cluster.
 type amqpDriver struct {
-	*cluster
+	*cluster.Cluster
 	client *amqp.Driver
 }
 
-// serveAMQP connects each queue's producer and consumer to its leader, as serveRabbitMQ does.
-func serveAMQP(dir string, spec clusterSpec) (err error) {
+// serveAMQP connects each queue's producer and consumer to its leader, as ServeRabbitMQ does.
+func serveAMQP(dir string, spec cluster.Spec) (err error) {
 	ctx := context.Background()
-	spec.amqp = true
-	n, err := startCluster(ctx, dir, spec)
+	spec.AMQP = true
+	n, err := cluster.Start(ctx, dir, spec)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, n.end()) }()
-	replicas, err := n.replicas(ctx)
+	defer func() { err = errors.Join(err, n.Remove()) }()
+	replicas, err := n.Replicas(ctx)
 	if err != nil {
 		return err
 	}
 	leaders := make(map[string]int)
 	for _, r := range replicas {
 		if r.Live != nil {
-			leaders[r.Queue] = r.node
+			leaders[r.Queue] = r.Node
 		}
 	}
-	queues := make([]amqp.Queue, spec.queues)
+	queues := make([]amqp.Queue, spec.Queues)
 	for i := range queues {
-		node, led := leaders[queueName(i)]
+		node, led := leaders[cluster.QueueName(i)]
 		if !led {
-			return fmt.Errorf("queue %s has no leader", queueName(i))
+			return fmt.Errorf("queue %s has no leader", cluster.QueueName(i))
 		}
-		queues[i] = amqp.Queue{Name: queueName(i), Node: node}
+		queues[i] = amqp.Queue{Name: cluster.QueueName(i), Node: node}
 	}
-	client, err := amqp.Dial(n.urls, queues) // the connections end with the nodes
+	client, err := amqp.Dial(n.URLs, queues) // the connections end with the nodes
 	if err != nil {
 		return err
 	}
-	return load.Serve(os.Stdin, os.Stdout, amqpDriver{n, client}, spec.queues, "")
+	return load.Serve(os.Stdin, os.Stdout, amqpDriver{n, client}, spec.Queues, "")
 }
 
 // Open implements load.Cluster.
@@ -59,7 +60,7 @@ func (d amqpDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (lo
 	if err != nil {
 		return nil, err
 	}
-	a, err := beginAudit(ctx, d.cluster, spec)
+	a, err := beginAudit(ctx, d.Cluster, spec)
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

@@ -1,4 +1,4 @@
-package main
+package drivers
 
 import (
 	"context"
@@ -12,16 +12,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
 	"weida/internal/admin/adminclient"
 )
 
 // audit compares the nodes' counts before and after a pass, and profiles the pass if its spec asks for that.
 type audit struct {
-	nodes    *cluster
+	nodes    *cluster.Cluster
 	consume  bool
-	messages messageCounts // before the pass
-	counters counters      // before the pass
+	messages messageCounts    // before the pass
+	counters cluster.Counters // before the pass
 
 	profiles    errgroup.Group
 	stopProfile context.CancelFunc // ends the profile of this process
@@ -30,9 +32,9 @@ type audit struct {
 // messageCounts are the messages that all queues have stored, and those that consumers have accepted.
 type messageCounts struct{ stored, accepted int64 }
 
-// messageCounts asks the queues' leaders for their counts.
-func (n *cluster) messageCounts(ctx context.Context) (c messageCounts, err error) {
-	list, err := n.replicas(ctx)
+// countMessages asks the queues' leaders for their counts.
+func countMessages(ctx context.Context, n *cluster.Cluster) (c messageCounts, err error) {
+	list, err := n.Replicas(ctx)
 	for _, r := range list {
 		if r.Live != nil {
 			c.stored += int64(r.Live.In)
@@ -42,9 +44,9 @@ func (n *cluster) messageCounts(ctx context.Context) (c messageCounts, err error
 	return c, err
 }
 
-func beginAudit(ctx context.Context, n *cluster, spec load.Spec) (_ *audit, err error) {
+func beginAudit(ctx context.Context, n *cluster.Cluster, spec load.Spec) (_ *audit, err error) {
 	a := &audit{nodes: n, consume: spec.Consume, stopProfile: func() {}}
-	if a.messages, err = n.messageCounts(ctx); err != nil {
+	if a.messages, err = countMessages(ctx, n); err != nil {
 		return nil, err
 	}
 	if spec.Profile != "" {
@@ -53,10 +55,10 @@ func beginAudit(ctx context.Context, n *cluster, spec load.Spec) (_ *audit, err 
 		a.profiles.Go(func() error { return profileSelf(profiling, spec.Profile+".client") })
 		d := spec.Warm + spec.Duration
 		for i, x := range n.Nodes {
-			a.profiles.Go(func() error { return profileNode(ctx, x.Admin, spec.Profile+"."+nodeName(i), d) })
+			a.profiles.Go(func() error { return ProfileNode(ctx, x.Admin, spec.Profile+"."+report.NodeName(i), d) })
 		}
 	}
-	a.counters, err = n.counters(ctx)
+	a.counters, err = n.Counters(ctx)
 	return a, err
 }
 
@@ -72,7 +74,7 @@ func (a *audit) Verify(ctx context.Context, published int64) (float64, error) {
 		want.accepted += published
 	}
 	err := load.Await(ctx, func() error {
-		got, err := a.nodes.messageCounts(ctx)
+		got, err := countMessages(ctx, a.nodes)
 		if err == nil && got != want {
 			err = fmt.Errorf("the leaders count %+v, and the client counts %+v", got, want)
 		}
@@ -81,12 +83,12 @@ func (a *audit) Verify(ctx context.Context, published int64) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	now, err := a.nodes.counters(ctx)
-	return float64(now.flushRounds - a.counters.flushRounds), err
+	now, err := a.nodes.Counters(ctx)
+	return float64(now.FlushRounds - a.counters.FlushRounds), err
 }
 
-// profileNode writes a CPU profile of the node with the given admin address. It rounds d up to whole seconds.
-func profileNode(ctx context.Context, admin, path string, d time.Duration) error {
+// ProfileNode writes a CPU profile of the node with the given admin address. It rounds d up to whole seconds.
+func ProfileNode(ctx context.Context, admin, path string, d time.Duration) error {
 	api := adminclient.Options{Timeout: d + time.Minute, NoKeepAlive: true}.New(admin)
 	query := url.Values{"seconds": {fmt.Sprint(math.Ceil(d.Seconds()))}}
 	response, err := api.Do(ctx, adminclient.Request{Path: "/debug/pprof/profile", Query: query})

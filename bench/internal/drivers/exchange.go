@@ -1,9 +1,10 @@
-package main
+package drivers
 
 import (
 	"context"
 	"errors"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/broker/control"
@@ -13,46 +14,46 @@ import (
 
 // The exchange through which the messages go, the key of its bindings, and the routing key of the messages.
 const (
-	exchangeName    = "orders"
+	ExchangeName    = "orders"
 	exchangePattern = "order.*.paid"
 	exchangeKey     = "order.eu.paid"
 )
 
-// bindAll creates the exchange, and binds every queue to it.
-func (d *weidaDriver) bindAll(ctx context.Context) error {
-	if _, err := d.admins[0].ApplyExchange(ctx, exchangeName, control.ExchangeType(routing.Topic)); err != nil {
+// BindAll creates the exchange, and binds every queue to it.
+func (d *Weida) BindAll(ctx context.Context) error {
+	if _, err := d.Admins[0].ApplyExchange(ctx, ExchangeName, control.ExchangeType(routing.Topic)); err != nil {
 		return err
 	}
-	list := make([]control.Binding, d.spec.queues)
+	list := make([]control.Binding, d.Spec.Queues)
 	for i := range list {
-		list[i] = control.Binding{Queue: queueName(i), Key: exchangePattern}
+		list[i] = control.Binding{Queue: cluster.QueueName(i), Key: exchangePattern}
 	}
-	_, err := d.admins[0].Bind(ctx, exchangeName, list, adminclient.BindOptions{})
+	_, err := d.Admins[0].Bind(ctx, ExchangeName, list, adminclient.BindOptions{})
 	return err
 }
 
-func (d *weidaDriver) purgeAll(ctx context.Context) error {
+func (d *Weida) PurgeAll(ctx context.Context) error {
 	return d.eachQueue(func(i int, c *client.Client) error {
-		_, err := c.Purge(ctx, queueName(i))
+		_, err := c.Purge(ctx, cluster.QueueName(i))
 		return err
 	})
 }
 
-// exchangeDriver has one producer, on the exchange. To package load, that is a cluster with one queue.
-type exchangeDriver struct{ *weidaDriver }
+// Exchange has one producer, on the exchange. To package load, that is a cluster with one queue.
+type Exchange struct{ *Weida }
 
 // Open implements load.Cluster.
-func (d exchangeDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (load.Session, error) {
-	p, err := d.clients[0].ExchangeProducer(ctx, exchangeName, client.ProducerOptions{Want: d.want, Window: spec.Window})
+func (d Exchange) Open(ctx context.Context, spec load.Spec, e load.Events) (load.Session, error) {
+	p, err := d.Clients[0].ExchangeProducer(ctx, ExchangeName, client.ProducerOptions{Want: d.Want, Window: spec.Window})
 	if err != nil {
 		return nil, err
 	}
 	s := &weidaSession{
-		driver: d.weidaDriver, spec: spec, events: e, routingKey: exchangeKey, cancel: func() {},
-		producers: make([]*client.Producer, d.spec.queues),
+		driver: d.Weida, spec: spec, events: e, routingKey: exchangeKey, cancel: func() {},
+		producers: make([]*client.Producer, d.Spec.Queues),
 	}
 	s.producers[0] = p
-	if s.audit, err = beginAudit(ctx, d.cluster, spec); err != nil {
+	if s.audit, err = beginAudit(ctx, d.Cluster, spec); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return exchangeSession{s}, nil
@@ -63,5 +64,5 @@ type exchangeSession struct{ *weidaSession }
 
 // Verify implements load.Session.
 func (s exchangeSession) Verify(ctx context.Context, published int64) (float64, error) {
-	return s.weidaSession.Verify(ctx, published*int64(s.driver.spec.queues))
+	return s.weidaSession.Verify(ctx, published*int64(s.driver.Spec.Queues))
 }

@@ -1,4 +1,4 @@
-package main
+package drivers
 
 import (
 	"context"
@@ -10,57 +10,58 @@ import (
 	"sync"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 )
 
-// httpName is the name of weida with publishes over HTTP, and of its driver. With batches it gets batchSuffix.
-const httpName, batchSuffix = "weida-http", "-batch"
+// HTTPName is the name of weida with publishes over HTTP, and of its driver. With batches it gets BatchSuffix.
+const HTTPName, BatchSuffix = "weida-http", "-batch"
 
 // httpDriver uses a cluster as programs behind a load balancer do. Each request in flight has a TLS connection, and the
 // connections are spread over the nodes whichever leads the queue.
 type httpDriver struct {
-	*cluster
+	*cluster.Cluster
 	apis  []string // by node
 	batch int      // messages in a request to the batch route; 0 for the route of one message
 }
 
-func serveHTTP(dir string, spec clusterSpec, batch int) error {
+func serveHTTP(dir string, spec cluster.Spec, batch int) error {
 	ports, err := testbed.FreePorts(load.Nodes)
 	if err != nil {
 		return err
 	}
 	d := &httpDriver{batch: batch}
-	spec.configure = func(_ *testbed.Node, file testbed.NodeFile) {
+	spec.Configure = func(_ *testbed.Node, file testbed.NodeFile) {
 		address := ports[len(d.apis)].TCP
 		file["api"] = address
 		d.apis = append(d.apis, "https://"+address)
 	}
-	if d.cluster, err = startCluster(context.Background(), dir, spec); err != nil {
+	if d.Cluster, err = cluster.Start(context.Background(), dir, spec); err != nil {
 		return err
 	}
-	return errors.Join(load.Serve(os.Stdin, os.Stdout, d, spec.queues, ""), d.end())
+	return errors.Join(load.Serve(os.Stdin, os.Stdout, d, spec.Queues, ""), d.Remove())
 }
 
 // Open implements load.Cluster.
 func (d *httpDriver) Open(ctx context.Context, spec load.Spec, _ load.Events) (load.Session, error) {
-	a, err := beginAudit(ctx, d.cluster, spec)
+	a, err := beginAudit(ctx, d.Cluster, spec)
 	if err != nil {
 		return nil, err
 	}
-	s := &httpSession{audit: a, requests: make(chan httpPublish, spec.InFlight)}
+	s := &httpSession{audit: a, requests: make(chan HTTPPublish, spec.InFlight)}
 	for i := range spec.InFlight / max(d.batch, 1) {
 		s.sending.Go(func() {
 			api := adminclient.Options{Identity: d.Key, Trust: d.Trust}.New(d.apis[i%len(d.apis)])
 			defer api.Close()
 			for r := range s.requests {
-				r.done(r.send(ctx, api, load.Nodes))
+				r.done(r.Send(ctx, api, load.Nodes))
 			}
 		})
 	}
 	if d.batch > 0 {
-		return &batchSession{httpSession: s, size: d.batch, open: make([]*httpBatch, d.spec.queues)}, nil
+		return &batchSession{httpSession: s, size: d.batch, open: make([]*httpBatch, d.Spec.Queues)}, nil
 	}
 	return s, nil
 }
@@ -68,22 +69,22 @@ func (d *httpDriver) Open(ctx context.Context, spec load.Spec, _ load.Events) (l
 // httpSession holds the connections of one pass.
 type httpSession struct {
 	*audit
-	requests chan httpPublish
+	requests chan HTTPPublish
 	sending  sync.WaitGroup
 }
 
-type httpPublish struct {
-	queue int
-	route string // below the queue
-	body  []byte
+type HTTPPublish struct {
+	Queue int
+	Route string // below the queue
+	Body  []byte
 	done  func(error)
 }
 
-// send returns nil only for the status 200, which means that each message has the wanted evidence. It does not decode
+// Send returns nil only for the status 200, which means that each message has the wanted evidence. It does not decode
 // the response, because the client shares its CPU with the nodes.
-func (p httpPublish) send(ctx context.Context, api *adminclient.Client, replicas int) error {
-	path := fmt.Sprintf("/v1/queues/%s/%s?want=%v", queueName(p.queue), p.route, wantOf(replicas))
-	response, err := api.Do(ctx, adminclient.Request{Method: http.MethodPost, Path: path, Body: p.body})
+func (p HTTPPublish) Send(ctx context.Context, api *adminclient.Client, replicas int) error {
+	path := fmt.Sprintf("/v1/queues/%s/%s?want=%v", cluster.QueueName(p.Queue), p.Route, cluster.WantOf(replicas))
+	response, err := api.Do(ctx, adminclient.Request{Method: http.MethodPost, Path: path, Body: p.Body})
 	if err == nil && response.Status != http.StatusOK {
 		err = fmt.Errorf("status %d: %s", response.Status, response.Body)
 	}
@@ -92,7 +93,7 @@ func (p httpPublish) send(ctx context.Context, api *adminclient.Client, replicas
 
 // Send implements load.Session.
 func (s *httpSession) Send(_ context.Context, queue int, body []byte, done func(error)) error {
-	s.requests <- httpPublish{queue, "messages", body, done} // it has space for every message in flight
+	s.requests <- HTTPPublish{queue, "messages", body, done} // it has space for every message in flight
 	return nil
 }
 
@@ -151,7 +152,7 @@ func (s *batchSession) flushLocked(queue int) {
 	b := s.open[queue]
 	s.open[queue] = nil
 	b.linger.Stop()
-	s.requests <- httpPublish{queue, "messages/batch", append(b.body[:len(b.body)-1], "]}"...), func(err error) {
+	s.requests <- HTTPPublish{queue, "messages/batch", append(b.body[:len(b.body)-1], "]}"...), func(err error) {
 		for _, done := range b.done {
 			done(err)
 		}

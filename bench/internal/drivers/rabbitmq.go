@@ -1,4 +1,4 @@
-package main
+package drivers
 
 import (
 	"context"
@@ -9,20 +9,22 @@ import (
 	"os"
 
 	"weida/bench/internal/amqp"
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/runner"
 	"weida/internal/lists"
 	"weida/internal/testbed/rabbitmq"
 )
 
 // The names of RabbitMQ with quorum queues, and of its drivers.
 const (
-	rabbitName = "rabbitmq"
-	rabbitTLS  = rabbitName + tlsSuffix
+	RabbitName = "rabbitmq"
+	RabbitTLS  = RabbitName + TLSSuffix
 )
 
 // rabbitConfig allows a channel for each queue. It also raises the unconfirmed messages from which a channel is
 // throttled, as RabbitMQ's manual advises for queues with one publisher.
-var rabbitConfig = fmt.Sprintf("channel_max = %d\nquorum_queue.commands_soft_limit = %d", sweepQueuesMax, 2*inFlight)
+var rabbitConfig = fmt.Sprintf("channel_max = %d\nquorum_queue.commands_soft_limit = %d", QueuesMax, 2*InFlight)
 
 // rabbitCluster is RabbitMQ as a load.Cluster.
 type rabbitCluster struct {
@@ -35,26 +37,26 @@ func (c rabbitCluster) Pids() []int {
 	return lists.Map(c.nodes, func(x *rabbitmq.Node) int { return x.Pid() })
 }
 
-// rabbitNodes is a running cluster of RabbitMQ.
-type rabbitNodes struct {
+// RabbitNodes is a running cluster of RabbitMQ.
+type RabbitNodes struct {
 	nodes []*rabbitmq.Node
-	urls  []string
+	URLs  []string
 }
 
-// withRabbitMQ calls f while the named broker runs in dir. config has further lines for each rabbitmq.conf.
-func withRabbitMQ(ctx context.Context, name, dir, config string, f func(rabbitNodes) error) (err error) {
+// WithRabbitMQ calls f while the named broker runs in dir. config has further lines for each rabbitmq.conf.
+func WithRabbitMQ(ctx context.Context, name, dir, config string, f func(RabbitNodes) error) (err error) {
 	installation, err := rabbitmq.Find()
 	if err != nil {
 		return err
 	}
 	o := rabbitmq.Options{Dir: dir, Nodes: load.Nodes, User: "bench", Password: rand.Text(), Config: config}
-	o.PeerTLS = name == rabbitTLS
+	o.PeerTLS = name == RabbitTLS
 	o.Data = func(node int, fallback string) string { return load.DataDir(dir, node, fallback) }
 	c, err := installation.New(o)
 	if err != nil {
 		return err
 	}
-	defer children.add(c.End)()
+	defer runner.Children.Add(c.End)()
 	defer func() { err = errors.Join(err, c.End()) }()
 	if err := c.Start(ctx); err != nil {
 		return err
@@ -64,26 +66,26 @@ func withRabbitMQ(ctx context.Context, name, dir, config string, f func(rabbitNo
 			return err
 		}
 	}
-	running := rabbitNodes{nodes: c.Nodes}
+	running := RabbitNodes{nodes: c.Nodes}
 	for _, x := range c.Nodes {
-		running.urls = append(running.urls, fmt.Sprintf("amqp://%s:%s@%s", o.User, o.Password, x.Addr))
+		running.URLs = append(running.URLs, fmt.Sprintf("amqp://%s:%s@%s", o.User, o.Password, x.Addr))
 	}
 	return f(running)
 }
 
-// serveRabbitMQ is the child that runs RabbitMQ for a sweep.
-func serveRabbitMQ(name, dir string, count int) error {
-	defer removeOnSignal(dir)()
-	return withRabbitMQ(context.Background(), name, dir, rabbitConfig, func(c rabbitNodes) error { return c.serve(count) })
+// ServeRabbitMQ is the child that runs RabbitMQ for a sweep.
+func ServeRabbitMQ(name, dir string, count int) error {
+	defer runner.RemoveOnSignal(dir)()
+	return WithRabbitMQ(context.Background(), name, dir, rabbitConfig, func(c RabbitNodes) error { return c.serve(count) })
 }
 
 // serve declares the queues of a sweep, and runs its passes. The nodes lead the queues in turn.
-func (c rabbitNodes) serve(count int) error {
+func (c RabbitNodes) serve(count int) error {
 	queues := make([]amqp.Queue, count)
 	for i := range queues {
-		queues[i] = amqp.Queue{Name: queueName(i), Node: i % load.Nodes}
+		queues[i] = amqp.Queue{Name: cluster.QueueName(i), Node: i % load.Nodes}
 	}
-	d, err := amqp.Dial(c.urls, queues) // the connections end with the nodes
+	d, err := amqp.Dial(c.URLs, queues) // the connections end with the nodes
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,5 @@
-package main
+// Package drivers has weida and RabbitMQ as brokers for package load.
+package drivers
 
 import (
 	"bytes"
@@ -9,7 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -18,98 +21,99 @@ import (
 
 // The names of weida with the Go client.
 const (
-	weidaName   = "weida"         // with flushed queues
-	writtenName = "weida-written" // with written queues; also the name of its driver
+	WeidaName   = "weida"         // with flushed queues
+	WrittenName = "weida-written" // with written queues; also the name of its driver
 )
 
-// sweepQueuesMax is the largest number of queues of a driver.
-const sweepQueuesMax = 10_000
+// QueuesMax is the largest number of queues of a driver.
+const QueuesMax = 10_000
 
-// inFlight is the number of unanswered messages that the targets assume.
-const inFlight = 256
+// InFlight is the number of unanswered messages that the targets assume.
+const InFlight = 256
 
-// tlsSuffix ends the name of a rival that has TLS between its nodes, as weida always has. Its clients use none.
-const tlsSuffix = "-tls"
+// TLSSuffix ends the name of a rival that has TLS between its nodes, as weida always has. Its clients use none.
+const TLSSuffix = "-tls"
 
-// flushedDriver is the name of the driver of weida with flushed queues.
-const flushedDriver = "sweep"
+// Flushed is the name of the driver of weida with flushed queues.
+const Flushed = "sweep"
 
-// serveWeida is the child that runs one of weida's drivers for a sweep. It completes the spec.
-func serveWeida(driver, dir string, spec clusterSpec, batch int) error {
-	defer removeOnSignal(dir)()
-	spec.replicas, spec.durability, spec.balanced = load.Nodes, control.Flushed, true
-	want := wantOf(load.Nodes)
+// ServeWeida is the child that runs one of weida's drivers for a sweep. It completes the spec.
+func ServeWeida(driver, dir string, spec cluster.Spec, batch int) error {
+	defer runner.RemoveOnSignal(dir)()
+	spec.Replicas, spec.Durability, spec.Balanced = load.Nodes, control.Flushed, true
+	want := cluster.WantOf(load.Nodes)
 	switch driver {
-	case httpName:
+	case HTTPName:
 		return serveHTTP(dir, spec, batch)
-	case amqpName:
+	case AMQPName:
 		return serveAMQP(dir, spec)
-	case writtenName:
-		spec.durability, want = control.Written, wire.Want(wire.Replicated(2, wire.Written))
+	case WrittenName:
+		spec.Durability, want = control.Written, wire.Want(wire.Replicated(2, wire.Written))
 	}
-	d, err := startDriver(context.Background(), dir, spec, want, 1)
+	d, err := Start(context.Background(), dir, spec, want, 1)
 	if err != nil {
 		return err
 	}
-	return errors.Join(load.Serve(os.Stdin, os.Stdout, d, spec.queues, ""), d.end())
+	return errors.Join(load.Serve(os.Stdin, os.Stdout, d, spec.Queues, ""), d.Remove())
 }
 
-// weidaDriver uses a cluster as an application does, with one producer per queue. The queues use the cluster's
+// Weida uses a cluster as an application does, with one producer per queue. The queues use the cluster's
 // clients in turn.
-type weidaDriver struct {
-	*cluster
-	want wire.Want
+type Weida struct {
+	*cluster.Cluster
+	Want wire.Want
 }
 
-// startDriver starts a cluster and opens the given number of connections to it.
-func startDriver(ctx context.Context, dir string, spec clusterSpec, want wire.Want, connections int) (
-	*weidaDriver, error,
+// Start starts a cluster and opens the given number of connections to it.
+func Start(ctx context.Context, dir string, spec cluster.Spec, want wire.Want, connections int) (
+	*Weida, error,
 ) {
-	n, err := startCluster(ctx, dir, spec)
+	n, err := cluster.Start(ctx, dir, spec)
 	if err != nil {
 		return nil, err
 	}
 	for range connections {
-		if _, err := n.dial(ctx, 0); err != nil {
-			return nil, errors.Join(err, n.end())
+		if _, err := n.Connect(ctx, 0); err != nil {
+			return nil, errors.Join(err, n.Remove())
 		}
 	}
-	return &weidaDriver{n, want}, nil
+	return &Weida{n, want}, nil
 }
 
-// run runs one pass with this process as the client.
-func (d *weidaDriver) run(ctx context.Context, spec load.Spec) (pass, error) {
-	m := meter{pids: d.Pids(), device: d.countDevice, rounds: func() (int64, error) {
-		c, err := d.counters(ctx)
-		return c.flushRounds, err
+// Run runs one pass with this process as the client.
+func (d *Weida) Run(ctx context.Context, spec load.Spec) (cluster.Pass, error) {
+	m := cluster.Meter{Pids: d.Pids(), Device: d.CountDevice, Rounds: func() (int64, error) {
+		c, err := d.Counters(ctx)
+		return c.FlushRounds, err
 	}}
-	result, err := load.Run(ctx, d, d.spec.queues, spec, m.read)
-	return pass{result, m.used}, err
+	result, err := load.Run(ctx, d, d.Spec.Queues, spec, m.Read)
+	return cluster.Pass{Result: result, Cost: m.Used}, err
 }
 
 // eachQueue calls f for every queue and its client, for several at a time.
-func (d *weidaDriver) eachQueue(f func(i int, c *client.Client) error) error {
-	return forEach(d.spec.queues, 256, func(i int) error {
-		return within(queueName(i), f(i, d.clients[i%len(d.clients)]))
+func (d *Weida) eachQueue(f func(i int, c *client.Client) error) error {
+	return runner.ForEach(d.Spec.Queues, 256, func(i int) error {
+		return runner.Within(cluster.QueueName(i), f(i, d.Clients[i%len(d.Clients)]))
 	})
 }
 
 // Open implements load.Cluster.
-func (d *weidaDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (_ load.Session, err error) {
-	s := &weidaSession{driver: d, spec: spec, events: e, producers: make([]*client.Producer, d.spec.queues)}
+func (d *Weida) Open(ctx context.Context, spec load.Spec, e load.Events) (_ load.Session, err error) {
+	s := &weidaSession{driver: d, spec: spec, events: e, producers: make([]*client.Producer, d.Spec.Queues)}
 	ctx, s.cancel = context.WithCancel(ctx)
 	if spec.Consume {
-		s.consumers = make([]*client.Consumer, d.spec.queues)
+		s.consumers = make([]*client.Consumer, d.Spec.Queues)
 		err = d.eachQueue(func(i int, c *client.Client) error { return s.consume(ctx, i, c) })
 	}
 	if err == nil {
 		err = d.eachQueue(func(i int, c *client.Client) (err error) {
-			s.producers[i], err = c.Producer(ctx, queueName(i), client.ProducerOptions{Want: d.want, Window: spec.Window})
+			s.producers[i], err = c.Producer(ctx, cluster.QueueName(i),
+				client.ProducerOptions{Want: d.Want, Window: spec.Window})
 			return err
 		})
 	}
 	if err == nil {
-		s.audit, err = beginAudit(ctx, d.cluster, spec)
+		s.audit, err = beginAudit(ctx, d.Cluster, spec)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -120,7 +124,7 @@ func (d *weidaDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (
 // weidaSession holds the producers and consumers of one pass.
 type weidaSession struct {
 	*audit
-	driver    *weidaDriver
+	driver    *Weida
 	spec      load.Spec
 	events    load.Events
 	producers []*client.Producer
@@ -133,16 +137,16 @@ type weidaSession struct {
 
 // consume empties a queue and starts its consumer.
 func (s *weidaSession) consume(ctx context.Context, i int, c *client.Client) (err error) {
-	if _, err := c.Purge(ctx, queueName(i)); err != nil {
+	if _, err := c.Purge(ctx, cluster.QueueName(i)); err != nil {
 		return err
 	}
-	if s.consumers[i], err = c.Consumer(ctx, queueName(i), client.ConsumerOptions{}); err != nil {
+	if s.consumers[i], err = c.Consumer(ctx, cluster.QueueName(i), client.ConsumerOptions{}); err != nil {
 		return err
 	}
 	s.consuming.Go(func() {
-		err := settleAll(ctx, s.consumers[i], bodyOf(int64(s.spec.Bytes)), s.events.Settled)
+		err := cluster.SettleAll(ctx, s.consumers[i], cluster.BodyOf(int64(s.spec.Bytes)), s.events.Settled)
 		if err != nil && ctx.Err() == nil {
-			s.events.Failed(fmt.Errorf("consume %s: %w", queueName(i), err))
+			s.events.Failed(fmt.Errorf("consume %s: %w", cluster.QueueName(i), err))
 		}
 	})
 	return nil
@@ -159,15 +163,15 @@ func (s *weidaSession) Send(ctx context.Context, queue int, body []byte, done fu
 		if s.spec.Window > 0 {
 			s.events.Timed(r.Latency)
 		}
-		done(testbed.CheckResult(r, s.driver.want))
+		done(testbed.CheckResult(r, s.driver.Want))
 	})
 }
 
 // Verify implements load.Session.
 func (s *weidaSession) Verify(ctx context.Context, published int64) (float64, error) {
 	for i, k := range s.consumers {
-		if err := confirmSettles(ctx, k); err != nil {
-			return 0, fmt.Errorf("%s: %w", queueName(i), err)
+		if err := cluster.ConfirmSettles(ctx, k); err != nil {
+			return 0, fmt.Errorf("%s: %w", cluster.QueueName(i), err)
 		}
 	}
 	return s.audit.Verify(ctx, published)

@@ -1,4 +1,4 @@
-package main
+package exchange
 
 import (
 	"errors"
@@ -7,6 +7,9 @@ import (
 	"runtime"
 	"time"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/report"
 	"weida/internal/protocol/routing"
 )
 
@@ -21,12 +24,12 @@ const routedQueues = 1000
 
 // routingTime compares the time to route a key in two exchanges. Times are in nanoseconds.
 type routingTime struct {
-	Type     routing.Type `json:"type"`
-	Few      int          `json:"few_bindings"`
-	Many     int          `json:"many_bindings"`
-	FewTime  sample       `json:"few_ns"`
-	ManyTime sample       `json:"many_ns"`
-	Ratio    sample       `json:"ratio"` // of the two times in the same run
+	Type     routing.Type  `json:"type"`
+	Few      int           `json:"few_bindings"`
+	Many     int           `json:"many_bindings"`
+	FewTime  report.Sample `json:"few_ns"`
+	ManyTime report.Sample `json:"many_ns"`
+	Ratio    report.Sample `json:"ratio"` // of the two times in the same run
 }
 
 // bindingForms are the keys of a topic exchange's bindings, each with a routing key that matches it. A direct exchange
@@ -50,12 +53,13 @@ const routedUID = routedQueues
 
 func newRoutedExchange(typ routing.Type, bindings, lookups int) *routedExchange {
 	x := &routedExchange{keys: make([]string, lookups)}
-	source := routing.End{Name: exchangeName, UID: routedUID, Exchange: true}
+	source := routing.End{Name: drivers.ExchangeName, UID: routedUID, Exchange: true}
 	x.table.AddExchange(source.Name, source.UID, typ)
 	key := func(i int) string { return fmt.Sprintf(bindingForms[i%len(bindingForms)].key, i) }
 	for i := range bindings {
 		queue := i % routedQueues
-		b := routing.Binding{Source: source, Target: routing.End{Name: queueName(queue), UID: uint64(queue)}, Key: key(i)}
+		target := routing.End{Name: cluster.QueueName(queue), UID: uint64(queue)}
+		b := routing.Binding{Source: source, Target: target, Key: key(i)}
 		if typ == routing.Topic {
 			b.Key = fmt.Sprintf(bindingForms[i%len(bindingForms)].pattern, i)
 		}
@@ -75,7 +79,7 @@ func (x *routedExchange) time() (_ float64, err error) {
 	began := time.Now()
 	for _, key := range x.keys {
 		if targets, err = x.table.Route(targets[:0], routedUID, key); err != nil || len(targets) != 1 {
-			return 0, errors.Join(fmt.Errorf("the key %s reaches %s, want 1", key, plural(len(targets), "queue")), err)
+			return 0, errors.Join(fmt.Errorf("the key %s reaches %s, want 1", key, report.Plural(len(targets), "queue")), err)
 		}
 	}
 	return float64(time.Since(began).Nanoseconds()) / float64(len(x.keys)), nil
@@ -93,5 +97,7 @@ func compareRouting(typ routing.Type, few, many, lookups, runs int) (routingTime
 		}
 		fewTimes, manyTimes, ratios = append(fewTimes, a), append(manyTimes, b), append(ratios, b/a)
 	}
-	return routingTime{typ, few, many, summarize(fewTimes), summarize(manyTimes), summarize(ratios)}, nil
+	return routingTime{
+		typ, few, many, report.Summarize(fewTimes), report.Summarize(manyTimes), report.Summarize(ratios),
+	}, nil
 }

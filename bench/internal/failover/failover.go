@@ -1,4 +1,5 @@
-package main
+// Package failover is `bench failover`, which measures the pause of producers after their leader's fault.
+package failover
 
 import (
 	"context"
@@ -10,13 +11,16 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/internal/testbed/relay"
 )
 
-// failoverBench is `bench failover`.
-type failoverBench struct {
+// Bench holds the flags of the command, and its results.
+type Bench struct {
 	queues int
 	faults []string
 	warm   time.Duration
@@ -43,23 +47,25 @@ type failover struct {
 func (f *failover) median() float64 { return f.Pauses[len(f.Pauses)/2] }
 
 // Declare implements runner.Benchmark.
-func (o *failoverBench) Declare(f *flags) {
-	f.describe("failover", "The longest pause of a producer after its leader is killed or cut off")
-	f.count(&o.queues, "queues", 1, 1, "number of queues, each with one producer")
-	f.someOf(&o.faults, "faults", failoverFaults, "kill, partition (from all) or split (from the other nodes)")
-	f.runs(3, "runs of each fault, each on a new cluster")
-	f.delay(&o.warm, "warm-up", 2*time.Second, "how long the producers publish before the fault")
-	f.gate("")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("failover", "The longest pause of a producer after its leader is killed or cut off")
+	f.Number(&o.queues, "queues", 1, 1, "number of queues, each with one producer")
+	f.SomeOf(&o.faults, "faults", failoverFaults, "kill, partition (from all) or split (from the other nodes)")
+	f.Runs(3, "runs of each fault, each on a new cluster")
+	f.Delay(&o.warm, "warm-up", 2*time.Second, "how long the producers publish before the fault")
+	f.Gate("")
 }
 
 // Measure implements runner.Benchmark.
-func (o *failoverBench) Measure(ctx context.Context, r *run) error {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 	for _, fault := range o.faults {
 		f := failover{Fault: fault, Queues: o.queues}
 		for range r.Samples {
-			r.announce(fault + " with " + plural(o.queues, "queue"))
-			spec := clusterSpec{queues: o.queues, replicas: 3, balanced: true, relayed: fault != faultKill}
-			err := r.withTrial(ctx, spec, func(t *trial) { f.Pauses = append(f.Pauses, o.measureOnce(t, fault).Seconds()) })
+			r.Announce(fault + " with " + report.Plural(o.queues, "queue"))
+			spec := cluster.Spec{Queues: o.queues, Replicas: 3, Balanced: true, Relayed: fault != faultKill}
+			err := cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+				f.Pauses = append(f.Pauses, o.measureOnce(t, fault).Seconds())
+			})
 			if err != nil {
 				return err
 			}
@@ -68,54 +74,55 @@ func (o *failoverBench) Measure(ctx context.Context, r *run) error {
 		o.Failovers = append(o.Failovers, f)
 		switch what := "seconds of pause after " + fault; {
 		case fault != faultKill:
-			r.atMost(what, f.median(), 4)
+			r.AtMost(what, f.median(), 4)
 		case o.queues == 1:
-			r.atMost(what, f.median(), 1)
+			r.AtMost(what, f.median(), 1)
 		case o.queues <= 1000:
-			r.atMost(what, f.median(), 3)
+			r.AtMost(what, f.median(), 3)
 		}
 	}
 	return nil
 }
 
 // measureOnce applies the fault to the leader of the first queue.
-func (o *failoverBench) measureOnce(t *trial, fault string) time.Duration {
-	leader := t.leader(queueName(0)).node
-	c, strike := t.dial(leader), t.n.Nodes[leader].Kill
+func (o *Bench) measureOnce(t *cluster.Trial, fault string) time.Duration {
+	leader := t.Leader(cluster.QueueName(0)).Node
+	c, strike := t.Dial(leader), t.Cluster.Nodes[leader].Kill
 	if fault == faultKill {
-		defer t.do(t.n.Nodes[leader].Launch) // the end of a cluster checks that all nodes run
+		defer t.Do(t.Cluster.Nodes[leader].Launch) // the end of a cluster checks that all nodes run
 	} else {
 		strike = func() error { //nolint:unparam // a kill can fail
-			t.n.seeds.network.Set(relay.Faults{Cut: relay.Isolate(leader, fault == faultSplit)})
+			t.Cluster.Seeds.Network.Set(relay.Faults{Cut: relay.Isolate(leader, fault == faultSplit)})
 			return nil
 		}
 	}
-	return get(t, func() (time.Duration, error) { return o.longestPause(t.ctx, c, strike) })
+	return cluster.Get(t, func() (time.Duration, error) { return o.longestPause(t.Ctx, c, strike) })
 }
 
 // longestPause returns the time from the fault until every producer has the confirm of a message that it sent after it.
-func (o *failoverBench) longestPause(ctx context.Context, c *client.Client, strike func() error) (
+func (o *Bench) longestPause(ctx context.Context, c *client.Client, strike func() error) (
 	time.Duration, error,
 ) {
 	producers := make([]*client.Producer, o.queues)
-	if err := forEach(o.queues, 16, func(i int) (err error) {
-		producers[i], err = c.Producer(ctx, queueName(i), client.ProducerOptions{ID: "failover", Want: wantOf(3)})
+	if err := runner.ForEach(o.queues, 16, func(i int) (err error) {
+		producers[i], err = c.Producer(ctx, cluster.QueueName(i),
+			client.ProducerOptions{ID: "failover", Want: cluster.WantOf(3)})
 		return err
 	}); err != nil {
 		return 0, err
 	}
-	m := client.Message{Bytes: new(load.Bodies).Next(smallBody)}
+	m := client.Message{Bytes: new(load.Bodies).Next(cluster.SmallBody)}
 	healthy, struck := context.WithCancel(ctx)
 	every := max(10*time.Millisecond, time.Duration(o.queues)*time.Millisecond)
 	var all errgroup.Group
 	for i, p := range producers {
 		all.Go(func() error {
 			for wait := every * time.Duration(i) / time.Duration(o.queues); load.Pause(healthy, wait) == nil; wait = every {
-				if err := publishChecked(ctx, p, m); err != nil {
+				if err := cluster.PublishChecked(ctx, p, m); err != nil {
 					return err
 				}
 			}
-			return publishChecked(ctx, p, m)
+			return cluster.PublishChecked(ctx, p, m)
 		})
 	}
 	err := load.Pause(ctx, o.warm)
@@ -127,10 +134,10 @@ func (o *failoverBench) longestPause(ctx context.Context, c *client.Client, stri
 }
 
 // WriteText implements report.Printer.
-func (o *failoverBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	for i, f := range o.Failovers {
 		if i == 0 {
-			fmt.Fprintf(w, "\nlongest pause of a producer, with %s of three replicas\n", plural(f.Queues, "queue"))
+			fmt.Fprintf(w, "\nlongest pause of a producer, with %s of three replicas\n", report.Plural(f.Queues, "queue"))
 		}
 		fmt.Fprintf(w, "  %-10s median %.2f s, of %.2f\n", f.Fault+":", f.median(), f.Pauses)
 	}

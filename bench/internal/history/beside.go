@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"context"
@@ -10,7 +10,10 @@ import (
 	"path/filepath"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/testbed"
@@ -26,17 +29,17 @@ type disturbed struct {
 }
 
 // beside runs each disturbance on two clusters: alone, and beside the messages of another queue.
-func (o *historyBench) beside(ctx context.Context, r *run) error {
+func (o *Bench) beside(ctx context.Context, r *runner.Run) error {
 	spec := o.streamSpec(0)
 	var err error
-	if spec.bin, err = testbed.Build(r.dir); err != nil { // for `weida read`
+	if spec.Bin, err = testbed.Build(r.Dir); err != nil { // for `weida read`
 		return err
 	}
-	runs, err := inTurns(r.Samples, []bool{false, true}, func(probe bool) (list []disturbed, err error) {
-		err = o.volume.with(r.dir, func(dir string, _ func() deviceCounts) error {
-			spec.parent = dir
+	runs, err := runner.InTurns(r.Samples, []bool{false, true}, func(probe bool) (list []disturbed, err error) {
+		err = o.volume.With(r.Dir, func(dir string, _ func() runner.DeviceCounts) error {
+			spec.Parent = dir
 			messages := o.scaled(5_000_000)
-			return withFilledStream(ctx, r, spec, messages, func(t *trial) { list = o.disturb(t, messages, probe) })
+			return withFilledStream(ctx, r, spec, messages, func(t *cluster.Trial) { list = o.disturb(t, messages, probe) })
 		})
 		return list, err
 	})
@@ -44,16 +47,18 @@ func (o *historyBench) beside(ctx context.Context, r *run) error {
 		return err
 	}
 	alone, beside := runs[0], runs[1]
-	median := func(runs [][]disturbed, f func([]disturbed) float64) float64 { return summarizeBy(runs, f).Median }
-	r.figure("p50 of another queue alone, µs", median(beside, func(d []disturbed) float64 { return d[0].p50 }))
-	r.figure("p99 of another queue alone, µs", median(beside, func(d []disturbed) float64 { return d[0].p99 }))
+	median := func(runs [][]disturbed, f func([]disturbed) float64) float64 {
+		return report.SummarizeBy(runs, f).Median
+	}
+	r.Figure("p50 of another queue alone, µs", median(beside, func(d []disturbed) float64 { return d[0].p50 }))
+	r.Figure("p99 of another queue alone, µs", median(beside, func(d []disturbed) float64 { return d[0].p99 }))
 	for i := 1; i < len(beside[0]); i++ {
 		name, seconds := beside[0][i].name, func(d []disturbed) float64 { return d[i].seconds }
-		r.figure("seconds for "+name+" alone", median(alone, seconds))
-		r.atLeast("speed of "+name+" beside another queue, times", median(alone, seconds)/median(beside, seconds), 0.7)
-		r.atMost("p50 of another queue beside "+name+", times",
+		r.Figure("seconds for "+name+" alone", median(alone, seconds))
+		r.AtLeast("speed of "+name+" beside another queue, times", median(alone, seconds)/median(beside, seconds), 0.7)
+		r.AtMost("p50 of another queue beside "+name+", times",
 			median(beside, func(d []disturbed) float64 { return d[i].p50 / d[0].p50 }), 4)
-		r.figure("p99 of another queue beside "+name+", times",
+		r.Figure("p99 of another queue beside "+name+", times",
 			median(beside, func(d []disturbed) float64 { return d[i].p99 / d[0].p99 }))
 	}
 	return nil
@@ -61,61 +66,62 @@ func (o *historyBench) beside(ctx context.Context, r *run) error {
 
 // disturb times the kinds of background work on a stream that has so many messages. With probe, the second queue gets
 // messages meanwhile. The first result is that of a rest.
-func (o *historyBench) disturb(t *trial, messages int, probe bool) (list []disturbed) {
-	ctx, n, rest := t.ctx, t.n, time.Duration(min(o.scale*10, 1)*5e9)
+func (o *Bench) disturb(t *cluster.Trial, messages int, probe bool) (list []disturbed) {
+	ctx, n, rest := t.Ctx, t.Cluster, time.Duration(min(o.scale*10, 1)*5e9)
 	measure := func(name string, work func() error) {
 		d := disturbed{name: name}
 		timed := func() error {
 			began := time.Now()
 			err := work()
 			d.seconds = time.Since(began).Seconds()
-			return within(name, err)
+			return runner.Within(name, err)
 		}
 		if !probe {
-			t.do(timed)
-		} else if t.err == nil {
-			d.p50, d.p99, t.err = n.latencyDuring(ctx, timed)
+			t.Do(timed)
+		} else if t.Err == nil {
+			d.p50, d.p99, t.Err = latencyDuring(ctx, n, timed)
 		}
 		list = append(list, d)
 	}
-	t.pause(rest)
+	t.Pause(rest)
 	measure("a rest", func() error { return load.Pause(ctx, rest) })
 
 	for _, x := range n.Nodes {
-		t.do(func() error { return dropCache(x.Dir) })
+		t.Do(func() error { return runner.DropCache(x.Dir) })
 	}
-	measure("ten cold readers", func() error { return n.readInProcesses(ctx, messages) })
+	measure("ten cold readers", func() error { return readInProcesses(ctx, n, messages) })
 
-	lost := t.loseReplica()
-	t.do(n.Nodes[lost.node].Start)
-	measure("an install", func() error { return n.awaitFollowers(ctx, lost) })
+	lost := loseReplica(t)
+	t.Do(n.Nodes[lost.Node].Start)
+	measure("an install", func() error { return n.AwaitFollowers(ctx, lost) })
 
-	full, c := get(t, func() (int64, error) { return n.streamBytes() }), t.dial(0)
-	if t.err == nil {
-		_, t.err = c.CutHistory(ctx, queueName(0), wire.Cursor{Offset: math.MaxUint64})
+	full, c := cluster.Get(t, func() (int64, error) { return streamBytes(n) }), t.Dial(0)
+	if t.Err == nil {
+		_, t.Err = c.CutHistory(ctx, cluster.QueueName(0), wire.Cursor{Offset: math.MaxUint64})
 	}
 	// The files stay for five seconds, so only their removal is timed.
-	t.do(func() error { return n.awaitStreamBelow(ctx, full*19/20) })
-	measure("a purge", func() error { return n.awaitStreamBelow(ctx, full/10) })
+	t.Do(func() error { return awaitStreamBelow(ctx, n, full*19/20) })
+	measure("a purge", func() error { return awaitStreamBelow(ctx, n, full/10) })
 	return list
 }
 
 // readInProcesses has ten commands read a part each. In this process, the probe would wait for their goroutines.
-func (n *cluster) readInProcesses(ctx context.Context, messages int) error {
+func readInProcesses(ctx context.Context, n *cluster.Cluster, messages int) error {
 	count := messages / load.StreamReaders
 	readers := make([]*exec.Cmd, load.StreamReaders)
 	for i := range readers {
-		readers[i] = n.Command(ctx, "read", queueName(0), fmt.Sprint("--from=", i*count), fmt.Sprint("--count=", count))
+		readers[i] = n.Command(ctx, "read", cluster.QueueName(0), fmt.Sprint("--from=", i*count),
+			fmt.Sprint("--count=", count))
 	}
-	return forEach(len(readers), len(readers), func(i int) error { return readers[i].Run() })
+	return runner.ForEach(len(readers), len(readers), func(i int) error { return readers[i].Run() })
 }
 
 // streamBytes returns the space that the nodes' logs take.
-func (n *cluster) streamBytes() (sum int64, _ error) {
+func streamBytes(n *cluster.Cluster) (sum int64, _ error) {
 	for _, x := range n.Nodes {
-		bytes, err := allocated(filepath.Join(x.Dir, "groups"))
+		bytes, err := runner.Allocated(filepath.Join(x.Dir, "groups"))
 		if errors.Is(err, fs.ErrNotExist) { // a file was removed meanwhile
-			return n.streamBytes()
+			return streamBytes(n)
 		} else if err != nil {
 			return 0, err
 		}
@@ -125,9 +131,9 @@ func (n *cluster) streamBytes() (sum int64, _ error) {
 }
 
 // awaitStreamBelow waits until streamBytes is below a limit, or the logs have about one segment each.
-func (n *cluster) awaitStreamBelow(ctx context.Context, limit int64) error {
-	return n.await(ctx, purgeWaitMax, func() error {
-		bytes, err := n.streamBytes()
+func awaitStreamBelow(ctx context.Context, n *cluster.Cluster, limit int64) error {
+	return n.Await(ctx, purgeWaitMax, func() error {
+		bytes, err := streamBytes(n)
 		if err == nil && bytes >= max(limit, load.Nodes*(32<<20)) {
 			err = fmt.Errorf("the nodes still have %d bytes", bytes)
 		}
@@ -136,13 +142,13 @@ func (n *cluster) awaitStreamBelow(ctx context.Context, limit int64) error {
 }
 
 // latencyDuring publishes to the second queue while disturb runs. It returns microseconds.
-func (n *cluster) latencyDuring(ctx context.Context, disturb func() error) (p50, p99 float64, _ error) {
+func latencyDuring(ctx context.Context, n *cluster.Cluster, disturb func() error) (p50, p99 float64, _ error) {
 	c, err := n.Dial(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer c.Close()
-	p, err := c.Producer(ctx, queueName(1), client.ProducerOptions{Want: wantOf(load.Nodes), ID: "probe"})
+	p, err := c.Producer(ctx, cluster.QueueName(1), client.ProducerOptions{Want: cluster.WantOf(load.Nodes), ID: "probe"})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -151,7 +157,7 @@ func (n *cluster) latencyDuring(ctx context.Context, disturb func() error) (p50,
 	const interval = 10 * time.Millisecond
 	for more := true; more && err == nil; more = len(ended) == 0 {
 		began := time.Now()
-		failure := publishChecked(ctx, p, client.Message{Bytes: make([]byte, smallBody)})
+		failure := cluster.PublishChecked(ctx, p, client.Message{Bytes: make([]byte, cluster.SmallBody)})
 		took := time.Since(began)
 		err = errors.Join(failure, load.Pause(ctx, interval-took),
 			times.RecordCorrectedValue(took.Microseconds(), interval.Microseconds()))

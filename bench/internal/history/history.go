@@ -1,11 +1,16 @@
-package main
+// Package history is `bench history`, which measures streams.
+package history
 
 import (
 	"context"
 	"errors"
 	"slices"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -13,20 +18,20 @@ import (
 	"weida/internal/testbed/rabbitmq"
 )
 
-// historyBench is `bench history`.
-type historyBench struct {
+// Bench holds the flags of the command.
+type Bench struct {
 	what, rivals []string
 	scale        float64
-	transfer     sizeFlag
-	volume       volumeFlags // only for beside
+	transfer     report.SizeFlag
+	volume       runner.VolumeFlags // only for beside
 }
 
 var historyOrder = []string{"size", "segments", "publish", "read", "beside", "replica", "disk"}
 
 // Declare implements runner.Benchmark.
-func (o *historyBench) Declare(f *flags) {
-	f.describe("history", "Streams, beside those of JetStream and RabbitMQ")
-	f.cmd.Long = `Measures a stream with three replicas, and bodies of 128 to 384 bytes.
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("history", "Streams, beside those of JetStream and RabbitMQ")
+	f.Cmd.Long = `Measures a stream with three replicas, and bodies of 128 to 384 bytes.
 
   size      the live heap and a restart, with 2 and with 20 million messages
   segments  opening a log of 5,000 segments
@@ -35,18 +40,20 @@ func (o *historyBench) Declare(f *flags) {
   beside    another queue's latency beside ten cold readers, an install and a purge
   replica   a new replica of 10 GiB, and one that is killed halfway
   disk      the disk use of a stream that keeps 1 GiB`
-	f.someOf(&o.what, "what", historyOrder, "the cases")
+	f.SomeOf(&o.what, "what", historyOrder, "the cases")
 	f.StringSliceVar(&o.rivals, "rival", nil, "nats, rabbitmq or both")
-	f.factor(&o.scale, "scale", 1, "factor for the numbers of messages, bytes and segments")
+	f.Factor(&o.scale, "scale", 1, "factor for the numbers of messages, bytes and segments")
 	f.Var(&o.transfer, "transfer", "transferBytesPerSecond of the nodes, such as 1GiB, in place of their default")
-	f.runs(3, "runs of publish, read and beside, and restarts in size and segments")
-	o.volume.declare(f, 0)
-	f.gate("")
-	f.want("what", "only beside with --volume-requests",
-		func() bool { return o.volume.requests == 0 || slices.Equal(o.what, []string{"beside"}) })
-	f.want("rival", "some of nats, rabbitmq", func() bool { return allKnown(o.rivals, []string{"nats", rabbitName}) })
-	f.check(func() (err error) {
-		if slices.Contains(o.rivals, rabbitName) {
+	f.Runs(3, "runs of publish, read and beside, and restarts in size and segments")
+	o.volume.Declare(f, 0)
+	f.Gate("")
+	f.Want("what", "only beside with --volume-requests",
+		func() bool { return o.volume.Requests == 0 || slices.Equal(o.what, []string{"beside"}) })
+	f.Want("rival", "some of nats, rabbitmq", func() bool {
+		return runner.AllKnown(o.rivals, []string{"nats", drivers.RabbitName})
+	})
+	f.Check(func() (err error) {
+		if slices.Contains(o.rivals, drivers.RabbitName) {
 			_, err = rabbitmq.Find()
 		}
 		return err
@@ -54,27 +61,27 @@ func (o *historyBench) Declare(f *flags) {
 }
 
 // Measure implements runner.Benchmark.
-func (o *historyBench) Measure(ctx context.Context, r *run) error {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 	if slices.Contains(o.rivals, "nats") {
-		if err := r.buildNATS(ctx); err != nil {
+		if err := r.BuildNATS(ctx); err != nil {
 			return err
 		}
 	}
-	what, err := choose("what", o.what, historyOrder...)
-	r.failure = r.each(ctx, what, scenarios{ // the cases before a failure are still reported
+	what, err := runner.Choose("what", o.what, historyOrder...)
+	r.Failure = r.Each(ctx, what, runner.Scenarios{ // the cases before a failure are still reported
 		"size": o.size, "segments": o.segments, "publish": o.publish, "read": o.read, "beside": o.beside,
 		"replica": o.replica, "disk": o.disk,
 	})
 	return err
 }
 
-func (o *historyBench) scaled(n int) int { return max(int(float64(n)*o.scale), load.StreamReaders) }
+func (o *Bench) scaled(n int) int { return max(int(float64(n)*o.scale), load.StreamReaders) }
 
 // streamSpec describes a cluster with a stream that keeps limit bytes, or all for 0, and with a plain queue.
-func (o *historyBench) streamSpec(limit int64) clusterSpec {
-	return clusterSpec{
-		queues: 2, replicas: load.Nodes, stream: &control.HistoryLimits{Bytes: uint64(limit)},
-		configure: setting("transferBytesPerSecond", int64(o.transfer)),
+func (o *Bench) streamSpec(limit int64) cluster.Spec {
+	return cluster.Spec{
+		Queues: 2, Replicas: load.Nodes, Stream: &control.HistoryLimits{Bytes: uint64(limit)},
+		Configure: cluster.Setting("transferBytesPerSecond", int64(o.transfer)),
 	}
 }
 
@@ -86,21 +93,21 @@ type weidaStream struct {
 }
 
 // withStream calls f with a new connection and producer.
-func (n *cluster) withStream(ctx context.Context, f func(*weidaStream) error) error {
+func withStream(ctx context.Context, n *cluster.Cluster, f func(*weidaStream) error) error {
 	c, err := n.Dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	p, err := c.Producer(ctx, queueName(0), client.ProducerOptions{Want: wantOf(load.Nodes), ID: "bench"})
+	p, err := c.Producer(ctx, cluster.QueueName(0), client.ProducerOptions{Want: cluster.WantOf(load.Nodes), ID: "bench"})
 	if err != nil {
 		return err
 	}
 	return errors.Join(f(&weidaStream{client: c, producer: p}), p.Close(ctx))
 }
 
-func (n *cluster) fillStream(ctx context.Context, messages int) error {
-	return n.withStream(ctx, func(s *weidaStream) error { return load.Fill(ctx, s, messages) })
+func fillStream(ctx context.Context, n *cluster.Cluster, messages int) error {
+	return withStream(ctx, n, func(s *weidaStream) error { return load.Fill(ctx, s, messages) })
 }
 
 // Send implements load.Stream. It precedes every 100th message by a repeat, which is not counted.
@@ -112,14 +119,14 @@ func (s *weidaStream) Send(ctx context.Context, body []byte, done func(error)) e
 		}
 	}
 	return s.producer.Send(ctx, client.Message{Bytes: body}, func(r client.Result) {
-		done(testbed.CheckResult(r, wantOf(load.Nodes)))
+		done(testbed.CheckResult(r, cluster.WantOf(load.Nodes)))
 	})
 }
 
 // Read implements load.Stream.
 func (s *weidaStream) Read(ctx context.Context, offset, count int) error {
 	from := wire.Start{Kind: wire.StartOffset, Value: uint64(offset)}
-	reader, err := s.client.Read(ctx, queueName(0), client.ReadOptions{From: from})
+	reader, err := s.client.Read(ctx, cluster.QueueName(0), client.ReadOptions{From: from})
 	if err != nil {
 		return err
 	}

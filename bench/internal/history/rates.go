@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"context"
@@ -6,7 +6,11 @@ import (
 	"slices"
 
 	"weida/bench/internal/amqp"
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/control"
 )
 
@@ -18,25 +22,25 @@ type contender struct {
 	target float64
 }
 
-func (o *historyBench) publish(ctx context.Context, r *run) error {
+func (o *Bench) publish(ctx context.Context, r *runner.Run) error {
 	c := load.StreamCase{Messages: o.scaled(1_000_000)}
 	list := []contender{
 		{"a stream", nativeRates(ctx, r, o.streamSpec(c.Limit()), c), 0},
-		{"a plain queue", nativeRates(ctx, r, clusterSpec{queues: 2, replicas: load.Nodes}, c), 0.9},
+		{"a plain queue", nativeRates(ctx, r, cluster.Spec{Queues: 2, Replicas: load.Nodes}, c), 0.9},
 	}
-	return r.compareRates(append(list, o.rivalRates(ctx, r, c, "nats-publish", 1.5, 0.7)...), "publishing")
+	return compareRates(r, append(list, o.rivalRates(ctx, r, c, "nats-publish", 1.5, 0.7)...), "publishing")
 }
 
-func (o *historyBench) read(ctx context.Context, r *run) error {
+func (o *Bench) read(ctx context.Context, r *runner.Run) error {
 	c := load.StreamCase{Messages: o.scaled(2_000_000), Reads: true}
 	list := []contender{{"a stream", nativeRates(ctx, r, o.streamSpec(0), c), 0}}
-	return r.compareRates(append(list, o.rivalRates(ctx, r, c, "nats-read", 1, 0.8)...), "one reader", "ten readers")
+	return compareRates(r, append(list, o.rivalRates(ctx, r, c, "nats-read", 1, 0.8)...), "one reader", "ten readers")
 }
 
-func nativeRates(ctx context.Context, r *run, spec clusterSpec, c load.StreamCase) func() ([]float64, error) {
+func nativeRates(ctx context.Context, r *runner.Run, spec cluster.Spec, c load.StreamCase) func() ([]float64, error) {
 	return func() (rates []float64, err error) {
-		err = r.withCluster(ctx, spec, func(n *cluster) error {
-			return n.withStream(ctx, func(s *weidaStream) (err error) {
+		err = cluster.WithCluster(ctx, r, spec, func(n *cluster.Cluster) error {
+			return withStream(ctx, n, func(s *weidaStream) (err error) {
 				rates, err = c.Rates(ctx, s)
 				return err
 			})
@@ -47,13 +51,13 @@ func nativeRates(ctx context.Context, r *run, spec clusterSpec, c load.StreamCas
 
 // rivalRates returns the chosen rivals with their targets. RabbitMQ's streams do not flush, so it follows a written
 // stream.
-func (o *historyBench) rivalRates(ctx context.Context, r *run, c load.StreamCase, kind string, nats, rabbit float64,
+func (o *Bench) rivalRates(ctx context.Context, r *runner.Run, c load.StreamCase, kind string, nats, rabbit float64,
 ) (list []contender) {
-	if r.nats != "" {
-		measure := func() ([]float64, error) { return onJetStream[[]float64](r, kind, c.Messages) }
+	if r.NATS != "" {
+		measure := func() ([]float64, error) { return runner.OnJetStream[[]float64](r, kind, c.Messages) }
 		list = append(list, contender{"JetStream", measure, nats})
 	}
-	if slices.Contains(o.rivals, rabbitName) {
+	if slices.Contains(o.rivals, drivers.RabbitName) {
 		list = append(list,
 			contender{"a written stream over AMQP", func() ([]float64, error) { return o.amqpRates(ctx, r, c) }, 0},
 			contender{"RabbitMQ", func() ([]float64, error) { return rabbitRates(ctx, r, c) }, rabbit})
@@ -61,20 +65,22 @@ func (o *historyBench) rivalRates(ctx context.Context, r *run, c load.StreamCase
 	return list
 }
 
-func (o *historyBench) amqpRates(ctx context.Context, r *run, c load.StreamCase) (rates []float64, err error) {
+func (o *Bench) amqpRates(ctx context.Context, r *runner.Run, c load.StreamCase) (rates []float64, err error) {
 	spec := o.streamSpec(c.Limit())
-	spec.amqp, spec.durability = true, control.Written
-	err = r.withTrial(ctx, spec, func(t *trial) {
-		url := t.n.urls[t.leader(queueName(0)).node]
-		rates = get(t, func() ([]float64, error) { return amqp.StreamRates(ctx, url, queueName(0), false, c) })
+	spec.AMQP, spec.Durability = true, control.Written
+	err = cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+		url := t.Cluster.URLs[t.Leader(cluster.QueueName(0)).Node]
+		rates = cluster.Get(t, func() ([]float64, error) {
+			return amqp.StreamRates(ctx, url, cluster.QueueName(0), false, c)
+		})
 	})
 	return rates, err
 }
 
-func rabbitRates(ctx context.Context, r *run, c load.StreamCase) (rates []float64, err error) {
-	err = inDir(r.dir, rabbitName, func(dir string) error {
-		return withRabbitMQ(ctx, rabbitName, dir, "", func(n rabbitNodes) (err error) {
-			rates, err = amqp.StreamRates(ctx, n.urls[0], queueName(0), true, c)
+func rabbitRates(ctx context.Context, r *runner.Run, c load.StreamCase) (rates []float64, err error) {
+	err = runner.InDir(r.Dir, drivers.RabbitName, func(dir string) error {
+		return drivers.WithRabbitMQ(ctx, drivers.RabbitName, dir, "", func(n drivers.RabbitNodes) (err error) {
+			rates, err = amqp.StreamRates(ctx, n.URLs[0], cluster.QueueName(0), true, c)
 			return err
 		})
 	})
@@ -82,10 +88,10 @@ func rabbitRates(ctx context.Context, r *run, c load.StreamCase) (rates []float6
 }
 
 // compareRates runs the contenders in turn, and reports the medians of the named rates.
-func (r *run) compareRates(list []contender, names ...string) error {
-	runs, err := inTurns(r.Samples, list, func(c contender) ([]float64, error) {
+func compareRates(r *runner.Run, list []contender, names ...string) error {
+	runs, err := runner.InTurns(r.Samples, list, func(c contender) ([]float64, error) {
 		rates, err := c.measure()
-		return rates, within(c.name, err)
+		return rates, runner.Within(c.name, err)
 	})
 	if err != nil {
 		return err
@@ -93,11 +99,11 @@ func (r *run) compareRates(list []contender, names ...string) error {
 	for k, name := range names {
 		var own float64
 		for i, c := range list {
-			rate := summarizeBy(runs[i], func(rates []float64) float64 { return rates[k] }).Median
-			if r.figure(fmt.Sprintf("%s, %s, messages a second", name, c.name), rate); c.target == 0 {
+			rate := report.SummarizeBy(runs[i], func(rates []float64) float64 { return rates[k] }).Median
+			if r.Figure(fmt.Sprintf("%s, %s, messages a second", name, c.name), rate); c.target == 0 {
 				own = rate
 			} else {
-				r.atLeast(name+", times "+c.name, own/rate, c.target)
+				r.AtLeast(name+", times "+c.name, own/rate, c.target)
 			}
 		}
 	}

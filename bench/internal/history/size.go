@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"cmp"
@@ -11,42 +11,46 @@ import (
 	"strings"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
+	"weida/bench/internal/store"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/segment"
 	"weida/wal"
 )
 
-func (o *historyBench) size(ctx context.Context, r *run) error {
+func (o *Bench) size(ctx context.Context, r *runner.Run) error {
 	var heaps, restarts []float64
 	for _, messages := range []int{o.scaled(2_000_000), o.scaled(20_000_000)} {
-		err := withFilledStream(ctx, r, o.streamSpec(0), messages, func(t *trial) {
-			heap := get(t, func() (float64, error) { return t.n.liveHeap(ctx) })
+		err := withFilledStream(ctx, r, o.streamSpec(0), messages, func(t *cluster.Trial) {
+			heap := cluster.Get(t, func() (float64, error) { return liveHeap(ctx, t.Cluster) })
 			times := make([]float64, r.Samples)
 			for i := range times {
-				times[i] = t.timeReopen()
+				times[i] = timeReopen(t)
 			}
-			heaps, restarts = append(heaps, heap/1e6), append(restarts, summarize(times).Median)
+			heaps, restarts = append(heaps, heap/1e6), append(restarts, report.Summarize(times).Median)
 		})
 		if err != nil {
 			return err
 		}
-		r.figure(plural(messages, "message")+", MB of live heap", heaps[len(heaps)-1])
-		r.figure(plural(messages, "message")+", ms for a restart", 1e3*restarts[len(restarts)-1])
+		r.Figure(report.Plural(messages, "message")+", MB of live heap", heaps[len(heaps)-1])
+		r.Figure(report.Plural(messages, "message")+", ms for a restart", 1e3*restarts[len(restarts)-1])
 	}
-	r.below("MB more live heap with ten times the messages", heaps[1]-heaps[0], 8)
-	r.atMost("restart with ten times the messages, times", restarts[1]/restarts[0], 1.5)
+	r.Below("MB more live heap with ten times the messages", heaps[1]-heaps[0], 8)
+	r.AtMost("restart with ten times the messages, times", restarts[1]/restarts[0], 1.5)
 	return nil
 }
 
 // liveHeap returns the bytes of the largest heap of a node, once the logs are idle.
-func (n *cluster) liveHeap(ctx context.Context) (most float64, _ error) {
+func liveHeap(ctx context.Context, n *cluster.Cluster) (most float64, _ error) {
 	if err := load.Pause(ctx, 2*time.Second); err != nil {
 		return 0, err
 	}
 	request := adminclient.Request{Path: "/debug/pprof/heap", Query: url.Values{"gc": {"1"}, "debug": {"1"}}}
-	for _, api := range n.admins {
+	for _, api := range n.Admins {
 		var heap float64
 		for range 2 { // the second collection empties the pools
 			response, err := api.Do(ctx, request)
@@ -64,13 +68,13 @@ func (n *cluster) liveHeap(ctx context.Context) (most float64, _ error) {
 }
 
 // timeReopen kills the first node, and returns the seconds from its start until its replica is where it was.
-func (t *trial) timeReopen() float64 {
-	before := get(t, func() (status.Group, error) { return t.n.queueOn(t.ctx, 0) }).Applied
-	seconds := t.restart()
+func timeReopen(t *cluster.Trial) float64 {
+	before := cluster.Get(t, func() (status.Group, error) { return t.Cluster.QueueOn(t.Ctx, 0) }).Applied
+	seconds := t.Restart()
 	ready := time.Now()
-	t.await(recoveryTimeout, func() error {
-		g, err := t.n.queueOn(t.ctx, 0)
-		return cmp.Or(err, failIf(g.Applied < before, "the replica has applied %d of %d entries", g.Applied, before))
+	t.Await(cluster.RecoveryTimeout, func() error {
+		g, err := t.Cluster.QueueOn(t.Ctx, 0)
+		return cmp.Or(err, runner.FailIf(g.Applied < before, "the replica has applied %d of %d entries", g.Applied, before))
 	})
 	return seconds + time.Since(ready).Seconds()
 }
@@ -78,19 +82,19 @@ func (t *trial) timeReopen() float64 {
 // segmentRefs are the refs of each segment of the case segments. One has no body, so that the footer must be read.
 const segmentRefs = 2000
 
-func (o *historyBench) segments(_ context.Context, r *run) error {
+func (o *Bench) segments(_ context.Context, r *runner.Run) error {
 	count := o.scaled(5000)
-	return inDir(r.dir, "segments", func(dir string) error {
+	return runner.InDir(r.Dir, "segments", func(dir string) error {
 		err := withAbandonedLog(dir, func(l *wal.Log) error { return writeSegments(l, count) })
 		times := make([]float64, r.Samples)
 		for i := 0; i < len(times) && err == nil; i++ {
-			err = dropCache(dir)
+			err = runner.DropCache(dir)
 			began := time.Now()
 			err = errors.Join(err, withAbandonedLog(dir, func(l *wal.Log) error { return retainSegments(l, count) }))
 			times[i] = time.Since(began).Seconds()
 		}
 		if err == nil {
-			r.atMost("seconds to open a log of "+plural(count, "segment"), summarize(times).Median, 5)
+			r.AtMost("seconds to open a log of "+report.Plural(count, "segment"), report.Summarize(times).Median, 5)
 		}
 		return err
 	})
@@ -98,25 +102,25 @@ func (o *historyBench) segments(_ context.Context, r *run) error {
 
 // withAbandonedLog opens a log, calls f, and leaves the store without a clean stop.
 func withAbandonedLog(dir string, f func(*wal.Log) error) error {
-	s, err := openStore(dir, "data")
+	s, err := store.OpenStore(dir, "data")
 	if err != nil {
 		return err
 	}
-	l, err := s.store.OpenLog(2)
+	l, err := s.Store.OpenLog(2)
 	if err == nil {
 		err = f(l)
 	}
-	return errors.Join(err, s.store.Abandon(), s.flusher.Close())
+	return errors.Join(err, s.Store.Abandon(), s.Flusher.Close())
 }
 
 func writeSegments(l *wal.Log, count int) (err error) {
-	w := newWaker()
+	w := store.NewWaker()
 	l.SetWaker(w)
 	step := func() (err error) {
 		if j := l.Job(); j != nil {
 			err = j.Run()
 		} else {
-			<-w.woken
+			<-w.Woken
 		}
 		return errors.Join(err, l.Advance())
 	}
@@ -151,16 +155,16 @@ func retainSegments(l *wal.Log, count int) error {
 	return nil
 }
 
-func (o *historyBench) disk(ctx context.Context, r *run) error {
+func (o *Bench) disk(ctx context.Context, r *runner.Run) error {
 	limit := int64(o.scaled(1 << 30))
-	return r.withCluster(ctx, o.streamSpec(limit), func(n *cluster) error {
+	return cluster.WithCluster(ctx, r, o.streamSpec(limit), func(n *cluster.Cluster) error {
 		filled := make(chan error, 1)
-		go func() { filled <- n.fillStream(ctx, int(2*limit/load.StreamBody)) }()
+		go func() { filled <- fillStream(ctx, n, int(2*limit/load.StreamBody)) }()
 		var peak int64
 		for ended := false; !ended; time.Sleep(100 * time.Millisecond) {
 			ended = len(filled) > 0
 			for _, x := range n.Nodes {
-				used, err := allocated(filepath.Join(x.Dir, "groups"))
+				used, err := runner.Allocated(filepath.Join(x.Dir, "groups"))
 				if err != nil && !errors.Is(err, fs.ErrNotExist) { // a trim removes files meanwhile
 					return err
 				}
@@ -168,7 +172,7 @@ func (o *historyBench) disk(ctx context.Context, r *run) error {
 			}
 		}
 		twoSegments := 2 * min(max(limit/256, 16<<20), 256<<20)
-		r.atMost("peak MB on a node's disk", float64(peak)/1e6, (1.1*float64(limit)+float64(twoSegments))/1e6)
+		r.AtMost("peak MB on a node's disk", float64(peak)/1e6, (1.1*float64(limit)+float64(twoSegments))/1e6)
 		return <-filled
 	})
 }

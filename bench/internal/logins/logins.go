@@ -1,4 +1,5 @@
-package main
+// Package logins is `bench logins`, which measures AMQP logins with passwords.
+package logins
 
 import (
 	"context"
@@ -8,13 +9,16 @@ import (
 	"time"
 
 	"weida/bench/internal/amqp"
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
 	"weida/internal/protocol/password"
 )
 
-// loginsBench is `bench logins`.
-type loginsBench struct {
+// Bench holds the flags of the command.
+type Bench struct {
 	duration          time.Duration
 	senders, guessers int
 }
@@ -23,48 +27,48 @@ type loginsBench struct {
 const guessedClients = 8
 
 // Declare implements runner.Benchmark.
-func (o *loginsBench) Declare(f *flags) {
-	f.describe("logins", "AMQP logins with a password against those with a token, and a flood of wrong passwords")
-	f.period(&o.duration, "duration", 5*time.Second, "length of each of the four phases of a run")
-	f.count(&o.senders, "senders", 8, 1, "programs that open a connection for each message")
-	f.count(&o.guessers, "guessers", 200, 1, "connections that try wrong passwords at once")
-	f.runs(5, "how often the phases take turns")
-	f.gate("")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("logins", "AMQP logins with a password against those with a token, and a flood of wrong passwords")
+	f.Period(&o.duration, "duration", 5*time.Second, "length of each of the four phases of a run")
+	f.Number(&o.senders, "senders", 8, 1, "programs that open a connection for each message")
+	f.Number(&o.guessers, "guessers", 200, 1, "connections that try wrong passwords at once")
+	f.Runs(5, "how often the phases take turns")
+	f.Gate("")
 }
 
 // Measure implements runner.Benchmark.
-func (o *loginsBench) Measure(ctx context.Context, r *run) error {
-	return r.withCluster(ctx, clusterSpec{queues: 1, replicas: 1, amqp: true}, func(n *cluster) error {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
+	return cluster.WithCluster(ctx, r, cluster.Spec{Queues: 1, Replicas: 1, AMQP: true}, func(n *cluster.Cluster) error {
 		byPassword, err := addPasswordClients(ctx, n)
 		if err != nil {
 			return err
 		}
-		byToken := n.urls[0]
-		r.announce("a connection for each message")
-		rates, err := inTurns(r.Samples, []string{byToken, byPassword}, func(address string) (float64, error) {
-			return amqp.ConnectionRate(address, queueName(0), o.senders, o.duration)
+		byToken := n.URLs[0]
+		r.Announce("a connection for each message")
+		rates, err := runner.InTurns(r.Samples, []string{byToken, byPassword}, func(address string) (float64, error) {
+			return amqp.ConnectionRate(address, cluster.QueueName(0), o.senders, o.duration)
 		})
 		if err != nil {
 			return err
 		}
-		r.announce("a flood of wrong passwords")
+		r.Announce("a flood of wrong passwords")
 		flood := amqp.Flood{Duration: o.duration, URL: func(i int) string { return n.Nodes[0].AMQPURL(guess(i)) }}
-		p99s, err := inTurns(r.Samples, []int{0, o.guessers}, func(guessers int) (float64, error) {
-			p99, err := flood.Latency(ctx, byPassword, queueName(0), guessers)
-			return micros(p99), err
+		p99s, err := runner.InTurns(r.Samples, []int{0, o.guessers}, func(guessers int) (float64, error) {
+			p99, err := flood.Latency(ctx, byPassword, cluster.QueueName(0), guessers)
+			return report.Micros(p99), err
 		})
 		if err != nil {
 			return err
 		}
-		token, chosen := summarize(rates[0]).Median, summarize(rates[1]).Median
-		quiet, flooded := summarize(p99s[0]).Median, summarize(p99s[1]).Median
-		r.figure("connections a second with a token", token)
-		r.figure("connections a second with a password", chosen)
-		r.figure("p99 of a confirm in µs", quiet)
-		r.figure("p99 of a confirm under the flood in µs", flooded)
-		r.figure("wrong passwords in each flood", float64(flood.Refused.Load())/float64(r.Samples))
-		r.atLeast("a connection for each message: password against token", chosen/token, 0.9)
-		r.atMost("p99 under the flood against without", flooded/quiet, 2)
+		token, chosen := report.Summarize(rates[0]).Median, report.Summarize(rates[1]).Median
+		quiet, flooded := report.Summarize(p99s[0]).Median, report.Summarize(p99s[1]).Median
+		r.Figure("connections a second with a token", token)
+		r.Figure("connections a second with a password", chosen)
+		r.Figure("p99 of a confirm in µs", quiet)
+		r.Figure("p99 of a confirm under the flood in µs", flooded)
+		r.Figure("wrong passwords in each flood", float64(flood.Refused.Load())/float64(r.Samples))
+		r.AtLeast("a connection for each message: password against token", chosen/token, 0.9)
+		r.AtMost("p99 under the flood against without", flooded/quiet, 2)
 		return nil
 	})
 }
@@ -80,7 +84,7 @@ func guess(guesser int) *url.Userinfo {
 }
 
 // addPasswordClients adds the guessed clients and one more. It returns the URL of that one, after its first login.
-func addPasswordClients(ctx context.Context, n *cluster) (string, error) {
+func addPasswordClients(ctx context.Context, n *cluster.Cluster) (string, error) {
 	var login *url.Userinfo
 	for i := range guessedClients + 1 {
 		name, secret := guessedName(i), rand.Text()
@@ -93,11 +97,11 @@ func addPasswordClients(ctx context.Context, n *cluster) (string, error) {
 		}
 		spec := control.ClientSpec{Publish: []string{"*"}, Passwords: []control.Password{{Hash: hash}}}
 		m := adminclient.NewManifest(control.KindClient, name, spec)
-		if _, err := n.admins[0].Apply(ctx, m, adminclient.ChangeOptions{}); err != nil {
+		if _, err := n.Admins[0].Apply(ctx, m, adminclient.ChangeOptions{}); err != nil {
 			return "", err
 		}
 		login = url.UserPassword(name, secret)
 	}
 	address := n.Nodes[0].AMQPURL(login)
-	return address, amqp.PublishOnce(address, queueName(0))
+	return address, amqp.PublishOnce(address, cluster.QueueName(0))
 }

@@ -1,4 +1,4 @@
-package main
+package pub
 
 import (
 	"cmp"
@@ -11,7 +11,11 @@ import (
 	"slices"
 	"strings"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/wire"
 	"weida/internal/lists"
 )
@@ -19,30 +23,30 @@ import (
 // cellRun measures one queue count with one body size. It alternates between the raw disk, the QUIC probes and one
 // cluster per level of evidence, so that a change in the machine's speed affects them all.
 type cellRun struct {
-	pubCell
-	o       *pubBench
+	Cell
+	o       *Bench
 	dir     string
 	closed  load.Spec // of the closed loop
 	quic    *quicProbe
-	drivers []*weidaDriver // by level of evidence
-	rounds  []pubRound     // without the warm-up
+	drivers []*drivers.Weida // by level of evidence
+	rounds  []pubRound       // without the warm-up
 }
 
 // pubRound holds one measurement of each probe and of each level of evidence.
 type pubRound struct {
-	raw, rawSmall probe
-	framed, calls pass
+	raw, rawSmall report.Probe
+	framed, calls cluster.Pass
 	bulk          float64 // MB/s
-	levels        []pass
+	levels        []cluster.Pass
 }
 
-func (o *pubBench) measureCell(ctx context.Context, r *run, queues, size int) (err error) {
+func (o *Bench) measureCell(ctx context.Context, r *runner.Run, queues, size int) (err error) {
 	window := max(1, o.inFlight/queues)
-	c := &cellRun{o: o, dir: r.dir, pubCell: pubCell{
+	c := &cellRun{o: o, dir: r.Dir, Cell: Cell{
 		Queues: queues, Bytes: size, Replicas: o.replicas, Window: window, InFlight: window * queues,
 		Connections: min(queues, cmp.Or(o.connections, (queues+streamsPerConnection-1)/streamsPerConnection)),
 	}}
-	c.closed = load.Spec{Bytes: size, Window: window, Warm: o.sizes.ramp, Duration: o.sizes.measure}
+	c.closed = load.Spec{Bytes: size, Window: window, Warm: o.sizes.Ramp, Duration: o.sizes.Measure}
 	for i := range size {
 		c.closed.Body = append(c.closed.Body, byte(i*7+1))
 	}
@@ -50,7 +54,7 @@ func (o *pubBench) measureCell(ctx context.Context, r *run, queues, size int) (e
 	if err := c.start(ctx); err != nil {
 		return err
 	}
-	for i := range o.sizes.passes + 1 {
+	for i := range o.sizes.Passes + 1 {
 		round, err := c.round(ctx)
 		if err != nil {
 			return err
@@ -63,9 +67,9 @@ func (o *pubBench) measureCell(ctx context.Context, r *run, queues, size int) (e
 	for level, d := range c.drivers {
 		row := c.summarizeLevel(level)
 		if row.Open, err = c.openLoop(ctx, d, cmp.Or(o.rate, row.Rate.Median/2)); err != nil {
-			return fmt.Errorf("%v, open loop: %w", d.want, err)
+			return fmt.Errorf("%v, open loop: %w", d.Want, err)
 		}
-		used, err := d.usage()
+		used, err := d.Usage()
 		if err != nil {
 			return err
 		}
@@ -77,13 +81,13 @@ func (o *pubBench) measureCell(ctx context.Context, r *run, queues, size int) (e
 		}
 		c.Rows = append(c.Rows, row)
 	}
-	o.Publish = append(o.Publish, c.pubCell)
+	o.Publish = append(o.Publish, c.Cell)
 	return nil
 }
 
 // start starts the server for the QUIC probes and one cluster per level of evidence.
 func (c *cellRun) start(ctx context.Context) (err error) {
-	if c.quic, err = startQUIC(ctx, c.dir, &c.pubCell); err != nil {
+	if c.quic, err = startQUIC(ctx, c.dir, &c.Cell); err != nil {
 		return err
 	}
 	for _, name := range c.o.want {
@@ -91,7 +95,7 @@ func (c *cellRun) start(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		d, err := startDriver(ctx, c.dir, clusterSpec{queues: c.Queues, replicas: c.Replicas}, want, c.Connections)
+		d, err := drivers.Start(ctx, c.dir, cluster.Spec{Queues: c.Queues, Replicas: c.Replicas}, want, c.Connections)
 		if err != nil {
 			return err
 		}
@@ -105,32 +109,32 @@ func (c *cellRun) end() (err error) {
 		err = c.quic.end()
 	}
 	for _, d := range c.drivers {
-		err = errors.Join(err, d.end())
+		err = errors.Join(err, d.Remove())
 	}
 	return err
 }
 
 func (c *cellRun) round(ctx context.Context) (r pubRound, err error) {
 	sizes := c.o.sizes
-	if r.raw, err = probeDisk(c.dir, probeBlock, sizes.roundWrites); err != nil {
+	if r.raw, err = runner.ProbeDisk(c.dir, runner.ProbeBlock, sizes.RoundWrites); err != nil {
 		return r, err
 	}
-	if r.rawSmall, err = probeDisk(c.dir, smallBody, sizes.roundWrites); err != nil {
+	if r.rawSmall, err = runner.ProbeDisk(c.dir, cluster.SmallBody, sizes.RoundWrites); err != nil {
 		return r, err
 	}
-	if r.framed, err = c.quic.exchange(ctx, sizes.piece, newFramedSender); err != nil {
+	if r.framed, err = c.quic.exchange(ctx, sizes.Piece, newFramedSender); err != nil {
 		return r, fmt.Errorf("QUIC framed: %w", err)
 	}
-	if r.calls, err = c.quic.exchange(ctx, sizes.piece, newCallSender); err != nil {
+	if r.calls, err = c.quic.exchange(ctx, sizes.Piece, newCallSender); err != nil {
 		return r, fmt.Errorf("QUIC calls: %w", err)
 	}
-	if r.bulk, err = c.quic.bulk(ctx, sizes.piece); err != nil {
+	if r.bulk, err = c.quic.bulk(ctx, sizes.Piece); err != nil {
 		return r, fmt.Errorf("QUIC bulk: %w", err)
 	}
 	for _, d := range c.drivers {
-		p, err := d.run(ctx, c.closed)
+		p, err := d.Run(ctx, c.closed)
 		if err != nil {
-			return r, fmt.Errorf("%v: %w", d.want, err)
+			return r, fmt.Errorf("%v: %w", d.Want, err)
 		}
 		r.levels = append(r.levels, p)
 	}
@@ -138,53 +142,53 @@ func (c *cellRun) round(ctx context.Context) (r pubRound, err error) {
 }
 
 func (c *cellRun) summarizeProbes() {
-	c.Raw = summarizeBy(c.rounds, func(r pubRound) float64 { return r.raw.Rate })
-	c.RawSmall = summarizeBy(c.rounds, func(r pubRound) float64 { return r.rawSmall.Rate })
-	c.Calls = summarizeBy(c.rounds, func(r pubRound) float64 { return r.calls.Rate() })
-	c.Bulk = summarizeBy(c.rounds, func(r pubRound) float64 { return r.bulk })
-	framed := lists.Map(c.rounds, func(r pubRound) pass { return r.framed })
-	rate, sum := total(framed...)
-	c.Framed, c.FramedServer, c.FramedClient = rate, sum.perMessage(sum.broker()), sum.perMessage(sum.client)
+	c.Raw = report.SummarizeBy(c.rounds, func(r pubRound) float64 { return r.raw.Rate })
+	c.RawSmall = report.SummarizeBy(c.rounds, func(r pubRound) float64 { return r.rawSmall.Rate })
+	c.Calls = report.SummarizeBy(c.rounds, func(r pubRound) float64 { return r.calls.Rate() })
+	c.Bulk = report.SummarizeBy(c.rounds, func(r pubRound) float64 { return r.bulk })
+	framed := lists.Map(c.rounds, func(r pubRound) cluster.Pass { return r.framed })
+	rate, sum := cluster.Total(framed...)
+	c.Framed, c.FramedServer, c.FramedClient = rate, sum.PerMessage(sum.Broker()), sum.PerMessage(sum.Client)
 }
 
 // summarizeLevel returns the figures of a level's closed loop.
-func (c *cellRun) summarizeLevel(level int) pubRow {
-	var passes []pass
+func (c *cellRun) summarizeLevel(level int) Row {
+	var passes []cluster.Pass
 	latency := load.NewHistogram()
 	for _, r := range c.rounds {
 		passes = append(passes, r.levels[level])
 		latency.Merge(r.levels[level].Latency)
 	}
-	rate, sum := total(passes...)
+	rate, sum := cluster.Total(passes...)
 	mb := rate.Median * float64(c.Bytes) / 1e6
-	row := pubRow{
+	row := Row{
 		Want: c.o.want[level], Rate: rate, MB: mb, Closed: quantilesOf(latency),
-		Broker: sum.perMessage(sum.broker()), Client: sum.perMessage(sum.client), Others: sum.others(),
-		PerFlush: sum.perFlush(sum.rounds), PerDeviceFlush: sum.perFlush(sum.device.flushes),
+		Broker: sum.PerMessage(sum.Broker()), Client: sum.PerMessage(sum.Client), Others: sum.Others(),
+		PerFlush: sum.PerFlush(sum.Rounds), PerDeviceFlush: sum.PerFlush(sum.Device.Flushes),
 		Framed: rate.Median / c.Framed.Median, Calls: rate.Median / c.Calls.Median,
 		Bulk: mb / c.Bulk.Median, Raw: rate.Median / c.Raw.Median,
 	}
 	if c.Replicas > 1 {
-		for _, cpu := range sum.nodes {
-			row.Nodes = append(row.Nodes, sum.perMessage(cpu))
+		for _, cpu := range sum.Nodes {
+			row.Nodes = append(row.Nodes, sum.PerMessage(cpu))
 		}
 	}
 	return row
 }
 
 // openLoop runs one pass at a fixed rate, with as much in flight as the node and the client allow.
-func (c *cellRun) openLoop(ctx context.Context, d *weidaDriver, rate float64) (openRow, error) {
+func (c *cellRun) openLoop(ctx context.Context, d *drivers.Weida, rate float64) (openRow, error) {
 	spec := c.closed
-	spec.Window, spec.Rate, spec.Duration = 0, rate, c.o.sizes.open
-	p, err := d.run(ctx, spec)
+	spec.Window, spec.Rate, spec.Duration = 0, rate, c.o.sizes.Open
+	p, err := d.Run(ctx, spec)
 	if err != nil {
 		return openRow{}, err
 	}
-	_, sum := total(p)
+	_, sum := cluster.Total(p)
 	return openRow{
 		Offered: rate, Reached: p.Rate(), Latency: quantilesOf(p.Latency), Late: float64(p.Late) / float64(p.Messages),
-		Broker: sum.perMessage(sum.broker()), Client: sum.perMessage(sum.client), Others: sum.others(),
-		PerFlush: sum.perFlush(sum.rounds),
+		Broker: sum.PerMessage(sum.Broker()), Client: sum.PerMessage(sum.Client), Others: sum.Others(),
+		PerFlush: sum.PerFlush(sum.Rounds),
 	}, nil
 }
 
@@ -198,7 +202,7 @@ type profile struct {
 
 // profiled reports whether to profile this case: the case of the first target if it is measured, and otherwise the
 // last.
-func (o *pubBench) profiled(queues, size int, want string) bool {
+func (o *Bench) profiled(queues, size int, want string) bool {
 	if slices.Contains(o.queues, 1) && slices.Contains(o.bytes, 256) && slices.Contains(o.want, "stored:flushed") {
 		return queues == 1 && size == 256 && want == "stored:flushed"
 	}
@@ -206,21 +210,21 @@ func (o *pubBench) profiled(queues, size int, want string) bool {
 }
 
 // profile runs one more closed-loop pass with CPU profiles.
-func (c *cellRun) profile(ctx context.Context, d *weidaDriver) (*profile, error) {
+func (c *cellRun) profile(ctx context.Context, d *drivers.Weida) (*profile, error) {
 	spec := c.closed
-	spec.Duration, spec.Profile = c.o.sizes.open, c.o.profile
-	result, err := d.run(ctx, spec)
+	spec.Duration, spec.Profile = c.o.sizes.Open, c.o.profile
+	result, err := d.Run(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
 	files := []string{spec.Profile}
-	if err := os.Rename(spec.Profile+"."+nodeName(0), files[0]); err != nil {
+	if err := os.Rename(spec.Profile+"."+report.NodeName(0), files[0]); err != nil {
 		return nil, err
 	}
 	for i := 1; i < len(d.Nodes); i++ {
-		files = append(files, spec.Profile+"."+nodeName(i))
+		files = append(files, spec.Profile+"."+report.NodeName(i))
 	}
-	p := &profile{Row: fmt.Sprintf("%s, %d B, %v", plural(c.Queues, "queue"), c.Bytes, d.want), Rate: result.Rate()}
+	p := &profile{Row: fmt.Sprintf("%s, %d B, %v", report.Plural(c.Queues, "queue"), c.Bytes, d.Want), Rate: result.Rate()}
 	if p.Broker, err = topTen(files...); err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package main
+package pub
 
 import (
 	"context"
@@ -11,7 +11,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/testbed"
@@ -65,8 +68,8 @@ func probeKeys(dir, own, other string, role endpoint.Role) (*endpoint.Identity, 
 	return id, endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{peer.Fingerprint(): role}), err
 }
 
-// childQUIC serves the probes for bodies of n[0] bytes and returns its address.
-func childQUIC(dir string, n []int) (addr string, err error) {
+// ChildQUIC serves the probes for bodies of n[0] bytes and returns its address.
+func ChildQUIC(dir string, n []int) (addr string, err error) {
 	id, trust, err := probeKeys(dir, "node", "client", endpoint.RoleClient)
 	if err != nil {
 		return "", err
@@ -122,22 +125,22 @@ func answerProbe(s io.ReadWriter, body int) error {
 
 // quicProbe is the client of the QUIC probes. Its frames, streams, connections and window are those of a cell.
 type quicProbe struct {
-	*process
-	cell  *pubCell
+	*runner.Process
+	cell  *Cell
 	conns []*endpoint.Conn
 }
 
 // startQUIC starts a probe server and connects to it. It keeps the keys in dir.
-func startQUIC(ctx context.Context, dir string, cell *pubCell) (*quicProbe, error) {
+func startQUIC(ctx context.Context, dir string, cell *Cell) (*quicProbe, error) {
 	id, trust, err := probeKeys(dir, "client", "node", endpoint.RoleNode)
 	if err != nil {
 		return nil, err
 	}
-	server, addr, err := startChild[string](self, dir, "quic", cell.Bytes)
+	server, addr, err := runner.StartChild[string](runner.Self, dir, "quic", cell.Bytes)
 	if err != nil {
 		return nil, err
 	}
-	q := &quicProbe{process: server, cell: cell}
+	q := &quicProbe{Process: server, cell: cell}
 	for range cell.Connections {
 		c, err := endpoint.Dial(ctx, addr, endpoint.DialOptions{Identity: id, Trust: trust})
 		if err != nil {
@@ -152,7 +155,7 @@ func (q *quicProbe) end() error {
 	for _, c := range q.conns {
 		c.Close()
 	}
-	return q.kill()
+	return q.Kill()
 }
 
 // bulk returns the MB/s through one stream.
@@ -170,7 +173,7 @@ func (q *quicProbe) bulk(ctx context.Context, d time.Duration) (rate float64, er
 				return 0, err
 			}
 		}
-		rate = megabytesPerSecond(bytes, time.Since(began))
+		rate = report.MegabytesPerSecond(bytes, time.Since(began))
 	}
 	if err := s.Close(); err != nil {
 		return 0, err
@@ -181,7 +184,7 @@ func (q *quicProbe) bulk(ctx context.Context, d time.Duration) (rate float64, er
 
 // exchange counts the answered frames on all streams for about d.
 func (q *quicProbe) exchange(ctx context.Context, d time.Duration, newSender func(size, window int) frameSender) (
-	p pass, err error,
+	p cluster.Pass, err error,
 ) {
 	streams, ctx := errgroup.WithContext(ctx)
 	sending, stop := context.WithCancel(ctx)
@@ -209,11 +212,11 @@ func (q *quicProbe) exchange(ctx context.Context, d time.Duration, newSender fun
 			})
 		})
 	}
-	m := meter{pids: []int{q.pid()}}
-	if err := errors.Join(load.Pause(ctx, d/5), m.read()); err != nil {
+	m := cluster.Meter{Pids: []int{q.Pid()}}
+	if err := errors.Join(load.Pause(ctx, d/5), m.Read()); err != nil {
 		return p, err
 	}
 	result, err := load.Count(ctx, d, 1, answered.Load)
-	err = errors.Join(err, m.read())
-	return pass{result, m.used}, err
+	err = errors.Join(err, m.Read())
+	return cluster.Pass{Result: result, Cost: m.Used}, err
 }

@@ -1,4 +1,5 @@
-package main
+// Package report holds the figures and the targets of a run, and prints them as text or as JSON.
+package report
 
 import (
 	"encoding/json"
@@ -15,8 +16,8 @@ import (
 	"weida/internal/lists"
 )
 
-// report holds what every run measures. The other results are the exported fields of its benchmark.
-type report struct {
+// Report holds what every run measures. The other results are the exported fields of its benchmark.
+type Report struct {
 	Bench      string   `json:"bench"`
 	Commit     string   `json:"commit"`
 	Go         string   `json:"go"`
@@ -25,14 +26,14 @@ type report struct {
 	FileSystem string   `json:"file_system"`
 	Volume     string   `json:"volume,omitempty"` // the limits of each node's imitated volume
 	Samples    int      `json:"samples"`
-	Before     probe    `json:"probe_before"`
-	After      probe    `json:"probe_after"`
+	Before     Probe    `json:"probe_before"`
+	After      Probe    `json:"probe_after"`
 	Figures    []figure `json:"figures,omitempty"`
-	Gates      []gate   `json:"gates,omitempty"`
+	Gates      []Gate   `json:"gates,omitempty"`
 }
 
-// probe is the speed of the raw disk: writes to a preallocated file, each followed by fdatasync.
-type probe struct {
+// Probe is the speed of the raw disk: writes to a preallocated file, each followed by fdatasync.
+type Probe struct {
 	Writes int     `json:"writes"`
 	P50    float64 `json:"p50_us"`
 	P99    float64 `json:"p99_us"`
@@ -45,21 +46,21 @@ type figure struct {
 	Value float64 `json:"value"`
 }
 
-func (r *report) figure(what string, value float64) {
+func (r *Report) Figure(what string, value float64) {
 	r.Figures = append(r.Figures, figure{what, value})
 }
 
-// gate is one target and the value that this run reached.
-type gate struct {
+// Gate is one target and the value that this run reached.
+type Gate struct {
 	What string  `json:"what"`
 	Want string  `json:"want"`
 	Got  float64 `json:"got"`
 	OK   bool    `json:"ok"`
 }
 
-// describeMachine fills in the machine and the build. It asks git for the commit, because `go run` does not record it
+// DescribeMachine fills in the machine and the build. It asks git for the commit, because `go run` does not record it
 // in the binary.
-func (r *report) describeMachine() {
+func (r *Report) DescribeMachine() {
 	r.Go, r.CPUs = runtime.Version(), runtime.NumCPU()
 	r.Commit, r.Kernel = "unknown", "unknown"
 	if out, err := exec.Command("git", "describe", "--always", "--dirty", "--abbrev=12").Output(); err == nil {
@@ -78,15 +79,15 @@ type RightAligned struct{}
 
 func (RightAligned) alignsRight() {}
 
-// writeJSON writes one object with the keys of the report and of a benchmark's results. The results precede the figures
+// WriteJSON writes one object with the keys of the report and of a benchmark's results. The results precede the figures
 // and the targets.
-func (r *report) writeJSON(w io.Writer, results Printer) error {
+func (r *Report) WriteJSON(w io.Writer, results Printer) error {
 	head := *r
 	head.Figures = nil
 	head.Gates = nil
 	tail := struct {
 		Figures []figure `json:"figures,omitempty"`
-		Gates   []gate   `json:"gates,omitempty"`
+		Gates   []Gate   `json:"gates,omitempty"`
 	}{r.Figures, r.Gates}
 	var members []string
 	for _, part := range []any{head, results, tail} {
@@ -103,8 +104,8 @@ func (r *report) writeJSON(w io.Writer, results Printer) error {
 	return enc.Encode(json.RawMessage("{" + strings.Join(members, ",") + "}"))
 }
 
-// writeText writes the report with a benchmark's results, which may be nil.
-func (r *report) writeText(w io.Writer, results Printer) error {
+// WriteText writes the report with a benchmark's results, which may be nil.
+func (r *Report) WriteText(w io.Writer, results Printer) error {
 	fmt.Fprintf(w, "bench %s   %s, Linux %s, %d cores, %s, commit %s\n",
 		r.Bench, r.FileSystem, r.Kernel, r.CPUs, r.Go, r.Commit)
 	fmt.Fprintf(w, "raw disk, 4 KiB write + fdatasync, preallocated: before p50 %.0f µs p99 %.0f µs, "+
@@ -139,27 +140,27 @@ func (r *report) writeText(w io.Writer, results Printer) error {
 	return nil
 }
 
-func (r *report) atLeast(what string, got, want float64) {
-	r.Gates = append(r.Gates, gate{what, fmt.Sprintf("at least %.2f", want), got, got >= want})
+func (r *Report) AtLeast(what string, got, want float64) {
+	r.Gates = append(r.Gates, Gate{what, fmt.Sprintf("at least %.2f", want), got, got >= want})
 }
 
-func (r *report) atMost(what string, got, limit float64) {
-	r.Gates = append(r.Gates, gate{what, fmt.Sprintf("at most %.1f", limit), got, got <= limit})
+func (r *Report) AtMost(what string, got, limit float64) {
+	r.Gates = append(r.Gates, Gate{what, fmt.Sprintf("at most %.1f", limit), got, got <= limit})
 }
 
-func (r *report) below(what string, got, limit float64) {
-	r.Gates = append(r.Gates, gate{what, fmt.Sprintf("below %.0f", limit), got, got < limit})
+func (r *Report) Below(what string, got, limit float64) {
+	r.Gates = append(r.Gates, Gate{what, fmt.Sprintf("below %.0f", limit), got, got < limit})
 }
 
-// sample is the median of a few measurements with its extremes.
-type sample struct {
+// Sample is the median of a few measurements with its extremes.
+type Sample struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
 	N      int     `json:"n"`
 }
 
-func summarize(values []float64) sample {
+func Summarize(values []float64) Sample {
 	if len(values) == 0 {
 		panic("bug: bench: summary of nothing")
 	}
@@ -169,10 +170,10 @@ func summarize(values []float64) sample {
 	if len(v)%2 == 0 {
 		mid = (v[len(v)/2-1] + mid) / 2
 	}
-	return sample{Median: mid, Min: v[0], Max: v[len(v)-1], N: len(v)}
+	return Sample{Median: mid, Min: v[0], Max: v[len(v)-1], N: len(v)}
 }
 
-// summarizeBy summarizes one figure of each element.
-func summarizeBy[T any](list []T, figure func(T) float64) sample {
-	return summarize(lists.Map(list, figure))
+// SummarizeBy summarizes one figure of each element.
+func SummarizeBy[T any](list []T, figure func(T) float64) Sample {
+	return Summarize(lists.Map(list, figure))
 }

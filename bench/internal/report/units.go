@@ -1,4 +1,4 @@
-package main
+package report
 
 import (
 	"fmt"
@@ -8,26 +8,26 @@ import (
 	"weida/internal/text/input"
 )
 
-// sizeFlag is a flag that holds a number of bytes.
-type sizeFlag int64
+// SizeFlag is a flag that holds a number of bytes.
+type SizeFlag int64
 
 // Set implements pflag.Value.
-func (f *sizeFlag) Set(s string) error {
+func (f *SizeFlag) Set(s string) error {
 	n, err := input.ParseSize(s)
 	if err != nil {
 		return fmt.Errorf("%w; want a size such as 256, 70KB or 1MiB", err)
 	}
-	*f = sizeFlag(n)
+	*f = SizeFlag(n)
 	return nil
 }
 
-func (f *sizeFlag) String() string { return strings.ReplaceAll(sizeName(int64(*f)), " ", "") }
+func (f *SizeFlag) String() string { return strings.ReplaceAll(SizeName(int64(*f)), " ", "") }
 
 // Type implements pflag.Value.
-func (*sizeFlag) Type() string { return "size" }
+func (*SizeFlag) Type() string { return "size" }
 
-// sizeName returns a size in the largest unit that divides it.
-func sizeName(n int64) string {
+// SizeName returns a size in the largest unit that divides it.
+func SizeName(n int64) string {
 	for _, u := range []struct {
 		name string
 		size int64
@@ -39,28 +39,28 @@ func sizeName(n int64) string {
 	return fmt.Sprintf("%d B", n)
 }
 
-func mib(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+func MiB(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
+func Micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
 
-func megabytesPerSecond(bytes int64, d time.Duration) float64 {
+func MegabytesPerSecond(bytes int64, d time.Duration) float64 {
 	return float64(bytes) / 1e6 / d.Seconds()
 }
 
-func plural(n int, what string) string {
+func Plural(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// formatOptional formats a figure with the given number of decimals, or returns a dash if it was not measured.
-func formatOptional(v *float64, decimals int) string {
+// FormatOptional formats a figure with the given number of decimals, or returns a dash if it was not measured.
+func FormatOptional(v *float64, decimals int) string {
 	if v == nil {
 		return "-"
 	}
 	return fmt.Sprintf("%.*f", decimals, *v)
 }
 
-// nodeName returns the name of node i in reports and in the names of profiles.
-func nodeName(i int) string { return fmt.Sprint("node", i+1) }
+// NodeName returns the name of node i in reports and in the names of profiles.
+func NodeName(i int) string { return fmt.Sprint("node", i+1) }

@@ -1,4 +1,4 @@
-package main
+package runner
 
 import (
 	"encoding/json"
@@ -20,34 +20,34 @@ import (
 // killed. It prints one line of JSON when it is ready. It then runs until it is killed or its standard input closes,
 // and never shuts down cleanly.
 
-// process is a running child.
-type process struct {
+// Process is a running child.
+type Process struct {
 	name   string
 	cmd    *exec.Cmd
-	in     io.WriteCloser
-	out    *json.Decoder
+	In     io.WriteCloser
+	Out    *json.Decoder
 	stderr strings.Builder
 	exited chan struct{} // closed by wait
 	forget func()        // takes the process out of children
 }
 
-// self is the path of this binary. If it is unknown, starting a child or a node fails.
-var self, _ = os.Executable()
+// Self is the path of this binary. If it is unknown, starting a child or a node fails.
+var Self, _ = os.Executable()
 
-// startChild starts a child of a program and returns the first value that it prints. The child has a process group of
+// StartChild starts a child of a program and returns the first value that it prints. The child has a process group of
 // its own, so that its children are killed with it. On success the caller must kill or stop the child.
-func startChild[T any](program, dir, name string, args ...int) (*process, T, error) {
+func StartChild[T any](program, dir, name string, args ...int) (*Process, T, error) {
 	words := lists.Map(args, strconv.Itoa)
-	return startChildWith[T](program, dir, name, words)
+	return StartChildWith[T](program, dir, name, words)
 }
 
-// startChildWith is startChild with arguments that may include flags.
-func startChildWith[T any](program, dir, name string, args []string) (_ *process, ready T, err error) {
-	p := &process{name: name, cmd: exec.Command(program, "child", name, "--dir", dir), exited: make(chan struct{})}
+// StartChildWith is StartChild with arguments that may include flags.
+func StartChildWith[T any](program, dir, name string, args []string) (_ *Process, ready T, err error) {
+	p := &Process{name: name, cmd: exec.Command(program, "child", name, "--dir", dir), exited: make(chan struct{})}
 	p.cmd.Args = append(p.cmd.Args, args...)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	p.cmd.Stderr = &p.stderr
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
+	if p.In, err = p.cmd.StdinPipe(); err != nil {
 		return nil, ready, err
 	}
 	out, err := p.cmd.StdoutPipe()
@@ -57,52 +57,52 @@ func startChildWith[T any](program, dir, name string, args []string) (_ *process
 	if err := p.cmd.Start(); err != nil {
 		return nil, ready, err
 	}
-	p.forget = children.add(p.terminate)
-	p.out = json.NewDecoder(out)
-	if err := p.out.Decode(&ready); err != nil {
-		return nil, ready, p.abort(err)
+	p.forget = Children.Add(p.terminate)
+	p.Out = json.NewDecoder(out)
+	if err := p.Out.Decode(&ready); err != nil {
+		return nil, ready, p.Abort(err)
 	}
 	return p, ready, nil
 }
 
-// runChild starts a child, kills it once it has printed its result, and returns the result.
-func runChild[T any](dir, name string, args ...int) (T, error) {
-	p, result, err := startChild[T](self, dir, name, args...)
+// RunChild starts a child, kills it once it has printed its result, and returns the result.
+func RunChild[T any](dir, name string, args ...int) (T, error) {
+	p, result, err := StartChild[T](Self, dir, name, args...)
 	if err != nil {
 		return result, err
 	}
-	return result, p.kill()
+	return result, p.Kill()
 }
 
-func (p *process) pid() int { return p.cmd.Process.Pid }
+func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-func (p *process) sendKill() error { return syscall.Kill(-p.pid(), syscall.SIGKILL) }
+func (p *Process) sendKill() error { return syscall.Kill(-p.Pid(), syscall.SIGKILL) }
 
 // terminate gives a driver a moment to remove its nodes' watermark files, which are outside the run's directory.
-func (p *process) terminate() error {
-	err := syscall.Kill(-p.pid(), syscall.SIGTERM)
+func (p *Process) terminate() error {
+	err := syscall.Kill(-p.Pid(), syscall.SIGTERM)
 	if !wait.Within(p.exited, 3*time.Second) {
 		return p.sendKill()
 	}
 	return err
 }
 
-// kill sends SIGKILL and waits for the child to exit.
-func (p *process) kill() error {
+// Kill sends SIGKILL and waits for the child to exit.
+func (p *Process) Kill() error {
 	err := p.sendKill()
 	_ = p.wait(nil) // reports the kill
 	return err
 }
 
-// abort kills a child that stopped responding.
-func (p *process) abort(cause error) error { return p.wait(errors.Join(cause, p.sendKill())) }
+// Abort kills a child that stopped responding.
+func (p *Process) Abort(cause error) error { return p.wait(errors.Join(cause, p.sendKill())) }
 
-// stop closes the child's standard input and waits for it to exit.
-func (p *process) stop() error { return p.wait(p.in.Close()) }
+// Stop closes the child's standard input and waits for it to exit.
+func (p *Process) Stop() error { return p.wait(p.In.Close()) }
 
 // wait waits for the child to exit. It returns an error with the child's standard error if the child failed, or if
 // cause is not nil.
-func (p *process) wait(cause error) error {
+func (p *Process) wait(cause error) error {
 	defer p.forget()
 	defer close(p.exited)
 	if err := errors.Join(cause, p.cmd.Wait()); err != nil {

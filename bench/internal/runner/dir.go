@@ -1,4 +1,4 @@
-package main
+package runner
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ var fileSystems = map[int64]string{
 	unix.F2FS_SUPER_MAGIC:      "f2fs",
 }
 
-var errInMemory = errors.New("a file system in memory, where a flush costs nothing")
+var ErrInMemory = errors.New("a file system in memory, where a flush costs nothing")
 
 // makeDir creates the directory of one run in parent, and returns its absolute path and its file system type. The
 // caller removes it.
@@ -31,7 +31,7 @@ func makeDir(parent string) (dir, kind string, err error) {
 		return "", "", fmt.Errorf("statfs %s: %w", parent, err)
 	}
 	if st.Type == unix.TMPFS_MAGIC || st.Type == unix.RAMFS_MAGIC {
-		return "", "", fmt.Errorf("%s is on %w; name a directory on a disk with --dir", parent, errInMemory)
+		return "", "", fmt.Errorf("%s is on %w; name a directory on a disk with --dir", parent, ErrInMemory)
 	}
 	if parent, err = filepath.Abs(parent); err == nil {
 		dir, err = os.MkdirTemp(parent, "bench-data-")
@@ -43,9 +43,9 @@ func makeDir(parent string) (dir, kind string, err error) {
 // with many queues leaves thousands of them.
 const removers = 32
 
-// removeAll removes a directory with its contents. It tries again after a failure, because a process that was just
+// RemoveAll removes a directory with its contents. It tries again after a failure, because a process that was just
 // killed may still create a file there.
-func removeAll(dir string) (err error) {
+func RemoveAll(dir string) (err error) {
 	removeConcurrently(dir, make(chan struct{}, removers))
 	for range 10 {
 		if err = os.RemoveAll(dir); err == nil {
@@ -80,11 +80,11 @@ func removeConcurrently(dir string, slots chan struct{}) {
 	_ = os.Remove(dir)
 }
 
-// inDir calls f with a new directory in parent, and removes that afterwards.
-func inDir(parent, name string, f func(dir string) error) error {
+// InDir calls f with a new directory in parent, and removes that afterwards.
+func InDir(parent, name string, f func(dir string) error) error {
 	dir := filepath.Join(parent, name)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	return errors.Join(f(dir), removeAll(dir))
+	return errors.Join(f(dir), RemoveAll(dir))
 }

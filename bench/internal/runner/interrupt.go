@@ -1,4 +1,4 @@
-package main
+package runner
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// children holds the running children, clusters and emulated disks, so that an interrupted run can end them.
-var children killSet
+// Children holds the running children, clusters and emulated disks, so that an interrupted run can end them.
+var Children killSet
 
 // killSet is a set of functions that kill processes or remove disks.
 type killSet struct {
@@ -20,7 +20,7 @@ type killSet struct {
 	all []*func() error // the oldest first
 }
 
-func (s *killSet) add(kill func() error) (remove func()) {
+func (s *killSet) Add(kill func() error) (remove func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all = append(s.all, &kill)
@@ -40,9 +40,9 @@ func (s *killSet) killAll() {
 	}
 }
 
-// removeOnSignal kills the children and removes dir if the run is interrupted. The returned function stops watching for
+// RemoveOnSignal kills the children and removes dir if the run is interrupted. The returned function stops watching for
 // signals.
-func removeOnSignal(dir string) func() {
+func RemoveOnSignal(dir string) func() {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	done, stopped := make(chan struct{}), make(chan struct{})
@@ -54,9 +54,9 @@ func removeOnSignal(dir string) func() {
 				if s == syscall.SIGPIPE && !outputClosed() {
 					continue // a write to a closed socket raises the signal too
 				}
-				children.killAll()
+				Children.killAll()
 				fmt.Fprintf(os.Stderr, "\nbench: %v: removing %s\n", s, dir)
-				if err := removeAll(dir); err != nil {
+				if err := RemoveAll(dir); err != nil {
 					fmt.Fprintln(os.Stderr, "bench:", err)
 				}
 				os.Exit(1)

@@ -1,4 +1,4 @@
-package main
+package runner
 
 import (
 	"context"
@@ -9,24 +9,24 @@ import (
 	"path/filepath"
 )
 
-// buildNATS builds nats-server and JetStream's driver in the run's directory, once. Both come from the module in
+// BuildNATS builds nats-server and JetStream's driver in the run's directory, once. Both come from the module in
 // bench/nats.
-func (r *run) buildNATS(ctx context.Context) error {
-	if r.nats != "" {
+func (r *Run) BuildNATS(ctx context.Context) error {
+	if r.NATS != "" {
 		return nil
 	}
 	source, err := findNATSModule()
 	if err != nil {
 		return err
 	}
-	bin := filepath.Join(r.dir, "bin")
-	r.announce("building nats-server and its client")
+	bin := filepath.Join(r.Dir, "bin")
+	r.Announce("building nats-server and its client")
 	build := exec.CommandContext(ctx, "go", "build", "-o", bin+"/", ".", "github.com/nats-io/nats-server/v2")
 	build.Dir = source
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build in %s: %w\n%s", source, err, out)
 	}
-	r.nats = filepath.Join(bin, "nats")
+	r.NATS = filepath.Join(bin, "nats")
 	return nil
 }
 
@@ -48,14 +48,14 @@ func findNATSModule() (string, error) {
 	}
 }
 
-// onJetStream runs a driver of bench/nats that prints its figures, on new servers.
-func onJetStream[T any](r *run, kind string, messages int) (figures T, _ error) {
-	err := inDir(r.dir, kind, func(dir string) (err error) {
-		var p *process
-		if p, figures, err = startChild[T](r.nats, dir, kind, messages); err != nil {
+// OnJetStream runs a driver of bench/nats that prints its figures, on new servers.
+func OnJetStream[T any](r *Run, kind string, messages int) (figures T, _ error) {
+	err := InDir(r.Dir, kind, func(dir string) (err error) {
+		var p *Process
+		if p, figures, err = StartChild[T](r.NATS, dir, kind, messages); err != nil {
 			return err
 		}
-		return p.stop()
+		return p.Stop()
 	})
 	return figures, err
 }

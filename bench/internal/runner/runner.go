@@ -1,4 +1,6 @@
-package main
+// Package runner makes a command of a benchmark. It has the flags, the directory, the disks and the child processes
+// of a run, and removes them after an interruption.
+package runner
 
 import (
 	"context"
@@ -10,94 +12,96 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
+
+	"weida/bench/internal/report"
 )
 
-// A benchmark holds the flags of one command. If it is also a report.Printer, its exported fields are its results.
-type benchmark interface {
+// A Benchmark holds the flags of one command. If it is also a report.Printer, its exported fields are its results.
+type Benchmark interface {
 	// Declare gives the command its help and its own flags.
-	Declare(f *flags)
+	Declare(f *Flags)
 	// Measure sets the results, and adds the figures and the targets to the report.
-	Measure(ctx context.Context, r *run) error
+	Measure(ctx context.Context, r *Run) error
 }
 
-// run is one execution of a benchmark.
-type run struct {
-	report
+// Run is one execution of a benchmark.
+type Run struct {
+	report.Report
 	parent, output string // the flags --dir and --output
-	gate           bool   // a missed target is an error
-	flags          flags
+	Gate           bool   // a missed target is an error
+	Flags          Flags
 
-	probeWrites int    // of the disk probes before and after the measurement
-	dir         string // in parent; it exists during the measurement
-	nats        string // the program of JetStream's drivers, once it is built
-	progress    io.Writer
-	failure     error // fails the command after it has printed the report
+	ProbeWrites int    // of the disk probes before and after the measurement
+	Dir         string // in parent; it exists during the measurement
+	NATS        string // the program of JetStream's drivers, once it is built
+	Progress    io.Writer
+	Failure     error // fails the command after it has printed the report
 }
 
-// newCommand returns a command that measures b and prints the report. Declare may replace its RunE.
-func newCommand(b benchmark) *cobra.Command {
-	r := &run{report: report{Samples: 1}, probeWrites: 200}
+// NewCommand returns a command that measures b and prints the report. Declare may replace its RunE.
+func NewCommand(b Benchmark) *cobra.Command {
+	r := &Run{Report: report.Report{Samples: 1}, ProbeWrites: 200}
 	c := &cobra.Command{Args: cobra.NoArgs}
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := r.execute(c.Context(), b); err != nil {
+		if err := r.Execute(c.Context(), b); err != nil {
 			return err
 		}
-		return r.finish(c.OutOrStdout(), b)
+		return r.Finish(c.OutOrStdout(), b)
 	}
-	r.flags = flags{FlagSet: c.Flags(), cmd: c, run: r}
-	b.Declare(&r.flags)
+	r.Flags = Flags{FlagSet: c.Flags(), Cmd: c, Run: r}
+	b.Declare(&r.Flags)
 	c.Flags().StringVar(&r.parent, "dir", ".", "directory on the disk to measure; files go into bench-data-* inside it")
 	c.Flags().StringVarP(&r.output, "output", "o", "text", "text or json")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		r.Bench, r.progress = c.Name(), c.ErrOrStderr()
-		return failIf(r.output != "text" && r.output != "json", "--output %s: want text or json", r.output)
+		r.Bench, r.Progress = c.Name(), c.ErrOrStderr()
+		return FailIf(r.output != "text" && r.output != "json", "--output %s: want text or json", r.output)
 	}
 	return c
 }
 
-// execute measures b in a new directory, and probes the raw disk before and after.
-func (r *run) execute(ctx context.Context, b benchmark) (err error) {
-	for _, check := range r.flags.checks {
+// Execute measures b in a new directory, and probes the raw disk before and after.
+func (r *Run) Execute(ctx context.Context, b Benchmark) (err error) {
+	for _, check := range r.Flags.checks {
 		if err := check(); err != nil {
 			return err
 		}
 	}
-	if r.dir, r.FileSystem, err = makeDir(r.parent); err != nil {
+	if r.Dir, r.FileSystem, err = makeDir(r.parent); err != nil {
 		return err
 	}
-	defer removeOnSignal(r.dir)()
-	defer func() { err = errors.Join(err, removeAll(r.dir)) }()
-	r.describeMachine()
-	if r.Before, err = probeDisk(r.dir, probeBlock, r.probeWrites); err != nil {
+	defer RemoveOnSignal(r.Dir)()
+	defer func() { err = errors.Join(err, RemoveAll(r.Dir)) }()
+	r.DescribeMachine()
+	if r.Before, err = ProbeDisk(r.Dir, ProbeBlock, r.ProbeWrites); err != nil {
 		return err
 	}
 	if err := b.Measure(ctx, r); err != nil {
 		return err
 	}
-	r.After, err = probeDisk(r.dir, probeBlock, r.probeWrites)
+	r.After, err = ProbeDisk(r.Dir, ProbeBlock, r.ProbeWrites)
 	return err
 }
 
-// announce prints what the run does next.
-func (r *run) announce(step string) { fmt.Fprintln(r.progress, "bench:", step) }
+// Announce prints what the run does next.
+func (r *Run) Announce(step string) { fmt.Fprintln(r.Progress, "bench:", step) }
 
-// scenarios are the parts of a benchmark that its flags can select, by name.
-type scenarios map[string]func(context.Context, *run) error
+// Scenarios are the parts of a benchmark that its flags can select, by name.
+type Scenarios map[string]func(context.Context, *Run) error
 
-// each announces and runs the named scenarios, until one fails.
-func (r *run) each(ctx context.Context, names []string, all scenarios) error {
+// Each announces and runs the named scenarios, until one fails.
+func (r *Run) Each(ctx context.Context, names []string, all Scenarios) error {
 	for _, name := range names {
-		r.announce(name)
+		r.Announce(name)
 		if err := all[name](ctx, r); err != nil {
-			return within(name, err)
+			return Within(name, err)
 		}
 	}
 	return nil
 }
 
-// inTurns measures each contender several times, and returns the results by contender and run. The contenders take
+// InTurns measures each contender several times, and returns the results by contender and run. The contenders take
 // turns, so that a change in the machine's speed affects them all.
-func inTurns[C, R any](runs int, contenders []C, measure func(C) (R, error)) ([][]R, error) {
+func InTurns[C, R any](runs int, contenders []C, measure func(C) (R, error)) ([][]R, error) {
 	results := make([][]R, len(contenders))
 	for range runs {
 		for i, c := range contenders {
@@ -111,32 +115,32 @@ func inTurns[C, R any](runs int, contenders []C, measure func(C) (R, error)) ([]
 	return results, nil
 }
 
-// finish prints the report, and returns the failure or the missed target that sets the exit status.
-func (r *run) finish(w io.Writer, b benchmark) error {
-	results, _ := b.(Printer)
-	write := r.writeText
+// Finish prints the report, and returns the failure or the missed target that sets the exit status.
+func (r *Run) Finish(w io.Writer, b Benchmark) error {
+	results, _ := b.(report.Printer)
+	write := r.WriteText
 	if r.output == "json" {
-		write = r.writeJSON
+		write = r.WriteJSON
 	}
-	err := errors.Join(r.failure, write(w, results))
-	if r.gate && slices.ContainsFunc(r.Gates, func(g gate) bool { return !g.OK }) {
+	err := errors.Join(r.Failure, write(w, results))
+	if r.Gate && slices.ContainsFunc(r.Gates, func(g report.Gate) bool { return !g.OK }) {
 		return errors.Join(err, errors.New("a target was missed"))
 	}
 	return err
 }
 
-func failIf(failed bool, format string, args ...any) error {
+func FailIf(failed bool, format string, args ...any) error {
 	if failed {
 		return fmt.Errorf(format, args...)
 	}
 	return nil
 }
 
-// within names the part of a run that has failed. It returns nil for nil.
-func within(part string, err error) error { return failIf(err != nil, "%s: %w", part, err) }
+// Within names the part of a run that has failed. It returns nil for nil.
+func Within(part string, err error) error { return FailIf(err != nil, "%s: %w", part, err) }
 
-// forEach calls f for 0 to n-1 on a fixed number of goroutines, and returns the first error.
-func forEach(n, workers int, f func(i int) error) error {
+// ForEach calls f for 0 to n-1 on a fixed number of goroutines, and returns the first error.
+func ForEach(n, workers int, f func(i int) error) error {
 	var next atomic.Int64
 	var g errgroup.Group
 	for range min(n, workers) {

@@ -1,4 +1,4 @@
-package main
+package runner
 
 import (
 	"errors"
@@ -13,110 +13,111 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
 	"weida/fuzz/powercut"
 )
 
-// volumeFlags describe the imitated cloud volume that each node gets.
-type volumeFlags struct {
-	requests, mib  float64
+// VolumeFlags describe the imitated cloud volume that each node gets.
+type VolumeFlags struct {
+	Requests, mib  float64
 	latency        time.Duration
 	fs, mountFlags string
 }
 
-func (v *volumeFlags) declare(f *flags, requests float64) {
-	f.Float64Var(&v.requests, "volume-requests", requests,
+func (v *VolumeFlags) Declare(f *Flags, requests float64) {
+	f.Float64Var(&v.Requests, "volume-requests", requests,
 		"give each node an imitated cloud volume of `N` requests a second, which needs root; 0 uses the disk of --dir")
-	f.factor(&v.mib, "volume-mib", 125, "MiB a second of each volume")
-	f.delay(&v.latency, "volume-latency", 500*time.Microsecond, "added to each request of a volume")
+	f.Factor(&v.mib, "volume-mib", 125, "MiB a second of each volume")
+	f.Delay(&v.latency, "volume-latency", 500*time.Microsecond, "added to each request of a volume")
 	f.StringVar(&v.fs, "volume-fs", "ext4", "file system of the volumes: ext4 or xfs")
 	f.StringVar(&v.mountFlags, "volume-mount", "", "mount `OPTIONS` of the volumes, such as data=journal")
-	f.want("volume-fs", "ext4 or xfs", func() bool { return v.fs == "ext4" || v.fs == "xfs" })
-	f.check(func() error {
+	f.Want("volume-fs", "ext4 or xfs", func() bool { return v.fs == "ext4" || v.fs == "xfs" })
+	f.Check(func() error {
 		for _, flag := range []string{"volume-mib", "volume-latency", "volume-fs", "volume-mount"} {
-			if v.requests == 0 && f.Changed(flag) {
+			if v.Requests == 0 && f.Changed(flag) {
 				return fmt.Errorf("--%s has no effect without --volume-requests", flag)
 			}
 		}
-		if v.requests > 0 {
+		if v.Requests > 0 {
 			mount := strings.TrimSpace(v.fs + " " + v.mountFlags)
-			f.run.Volume = fmt.Sprintf("%g requests and %g MiB a second, %s", v.requests, v.mib, mount)
+			f.Run.Volume = fmt.Sprintf("%g requests and %g MiB a second, %s", v.Requests, v.mib, mount)
 		}
-		return failIf(v.requests < 0, "--volume-requests must not be negative")
+		return FailIf(v.Requests < 0, "--volume-requests must not be negative")
 	})
 }
 
-// with calls f with a new directory in parent. The nodes of a cluster in it have new volumes, which load.DataDir finds.
+// With calls f with a new directory in parent. The nodes of a cluster in it have new volumes, which load.DataDir finds.
 // count returns the sums for all nodes.
-func (v *volumeFlags) with(parent string, f func(dir string, count func() deviceCounts) error) error {
-	return inDir(parent, "cluster", func(dir string) error {
-		if v.requests == 0 {
-			return f(dir, func() deviceCounts { return countDevice(dir) })
+func (v *VolumeFlags) With(parent string, f func(dir string, count func() DeviceCounts) error) error {
+	return InDir(parent, "cluster", func(dir string) error {
+		if v.Requests == 0 {
+			return f(dir, func() DeviceCounts { return CountDevice(dir) })
 		}
 		o := powercut.Options{FS: v.fs, MountOptions: v.mountFlags, Size: 16 << 30}
 		if v.fs == "ext4" { // the journal of a volume of some size, and no writes of zeros
 			o.Format = "-J size=512 -E nodiscard,assume_storage_prezeroed=1"
 		}
-		disks, err := newEmulatedDisks(load.Nodes, o)
+		disks, err := NewEmulatedDisks(load.Nodes, o)
 		if err != nil {
 			return err
 		}
-		for i, disk := range disks.list {
-			disk.Limit(powercut.Limits{Requests: v.requests, Bytes: v.mib * (1 << 20), Latency: v.latency})
+		for i, disk := range disks.List {
+			disk.Limit(powercut.Limits{Requests: v.Requests, Bytes: v.mib * (1 << 20), Latency: v.latency})
 			err = errors.Join(err, os.Symlink(disk.Mount(), load.VolumeLink(dir, i)))
 		}
 		if err == nil {
 			err = f(dir, disks.count)
 		}
-		return errors.Join(err, disks.close())
+		return errors.Join(err, disks.Close())
 	})
 }
 
-// deviceCounts are the writes and flushes of block devices, by all programs.
-type deviceCounts struct{ requests, bytes, flushes int64 }
+// DeviceCounts are the writes and flushes of block devices, by all programs.
+type DeviceCounts struct{ Requests, Bytes, Flushes int64 }
 
-func (c *deviceCounts) add(other deviceCounts, times int64) {
-	c.requests += times * other.requests
-	c.bytes += times * other.bytes
-	c.flushes += times * other.flushes
+func (c *DeviceCounts) Add(other DeviceCounts, times int64) {
+	c.Requests += times * other.Requests
+	c.Bytes += times * other.Bytes
+	c.Flushes += times * other.Flushes
 }
 
-// countDevice returns the counts of a path's device since boot, or zeros if the kernel has none.
-func countDevice(path string) deviceCounts {
+// CountDevice returns the counts of a path's device since boot, or zeros if the kernel has none.
+func CountDevice(path string) DeviceCounts {
 	// These are indexes of fields; see Documentation/block/stat.rst in Linux.
 	const writes, writtenSectors, flushes = 4, 6, 15
 	var st syscall.Stat_t
 	if err := syscall.Stat(path, &st); err != nil {
-		return deviceCounts{}
+		return DeviceCounts{}
 	}
 	b, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(st.Dev), unix.Minor(st.Dev)))
 	fields := strings.Fields(string(b))
 	if err != nil || len(fields) <= flushes {
-		return deviceCounts{}
+		return DeviceCounts{}
 	}
 	field := func(i int) int64 {
 		n, _ := strconv.ParseInt(fields[i], 10, 64) // 0 unless it is a number
 		return n
 	}
-	return deviceCounts{field(writes), 512 * field(writtenSectors), field(flushes)}
+	return DeviceCounts{field(writes), 512 * field(writtenSectors), field(flushes)}
 }
 
-func (d emulatedDisks) count() (sum deviceCounts) {
-	for _, disk := range d.list {
+func (d EmulatedDisks) count() (sum DeviceCounts) {
+	for _, disk := range d.List {
 		s := disk.Stats()
-		sum.add(deviceCounts{int64(s.Writes), s.Bytes, int64(s.Flushes)}, 1)
+		sum.Add(DeviceCounts{int64(s.Writes), s.Bytes, int64(s.Flushes)}, 1)
 	}
 	return sum
 }
 
-// emulatedDisks are one disk per node, on which writes fail or hang depending on their contents. They are kept in
+// EmulatedDisks are one disk per node, on which writes fail or hang depending on their contents. They are kept in
 // memory, so that other programs' writes do not slow them.
-type emulatedDisks struct {
+type EmulatedDisks struct {
 	dir    string
-	list   []*powercut.Disk
+	List   []*powercut.Disk
 	forget func() // takes the disks out of children; nil until all exist
 }
 
-func newEmulatedDisks(n int, o powercut.Options) (d emulatedDisks, err error) {
+func NewEmulatedDisks(n int, o powercut.Options) (d EmulatedDisks, err error) {
 	if err := powercut.Available(); err != nil {
 		return d, fmt.Errorf("emulated disks are unavailable: %w", err)
 	}
@@ -124,26 +125,26 @@ func newEmulatedDisks(n int, o powercut.Options) (d emulatedDisks, err error) {
 		return d, err
 	}
 	for i := range n {
-		disk, err := powercut.New(filepath.Join(d.dir, nodeName(i)), o)
+		disk, err := powercut.New(filepath.Join(d.dir, report.NodeName(i)), o)
 		if err != nil {
-			return d, errors.Join(err, d.close())
+			return d, errors.Join(err, d.Close())
 		}
-		d.list = append(d.list, disk)
+		d.List = append(d.List, disk)
 	}
-	d.forget = children.add(d.remove)
+	d.forget = Children.Add(d.remove)
 	return d, nil
 }
 
-// close removes the disks. The nodes must have exited.
-func (d emulatedDisks) close() error {
+// Close removes the disks. The nodes must have exited.
+func (d EmulatedDisks) Close() error {
 	if d.forget != nil {
 		d.forget()
 	}
 	return d.remove()
 }
 
-func (d emulatedDisks) remove() (err error) {
-	for _, disk := range d.list {
+func (d EmulatedDisks) remove() (err error) {
+	for _, disk := range d.List {
 		disk.Limit(powercut.Limits{}) // an unmount writes what is dirty
 		err = errors.Join(err, disk.Close())
 	}

@@ -1,4 +1,4 @@
-package main
+package store
 
 import (
 	"errors"
@@ -11,17 +11,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weida/bench/internal/report"
 	"weida/fsync"
 	"weida/segment"
 	"weida/wal"
 )
 
-// appendRow is the rate of one strategy for appending durably to many logs.
-type appendRow struct {
-	Groups int    `json:"groups"`
-	Bytes  int    `json:"bytes"`
-	Way    string `json:"way"`
-	Rate   sample `json:"per_second"`
+// AppendRow is the rate of one strategy for appending durably to many logs.
+type AppendRow struct {
+	Groups int           `json:"groups"`
+	Bytes  int           `json:"bytes"`
+	Way    string        `json:"way"`
+	Rate   report.Sample `json:"per_second"`
 	// Plain and Reserved are the rate as a multiple of the baselines with growing and with preallocated files.
 	Plain    float64 `json:"times_plain"`
 	Reserved float64 `json:"times_preallocated"`
@@ -29,8 +30,8 @@ type appendRow struct {
 
 // The append strategies, as the report names them.
 const (
-	storeWay    = "wal"
-	plainWay    = "append + fdatasync, a goroutine per log"
+	StoreWay    = "wal"
+	PlainWay    = "append + fdatasync, a goroutine per log"
 	plainWayPA  = "the same, preallocated files"
 	togetherWay = "write to all, one syncfs, no log"
 )
@@ -40,8 +41,8 @@ const appendBytes = 256
 // benchAppends runs n writers with one log each. A writer waits for each flush before its next append. The store
 // alternates with three baselines: growing files, preallocated files, and one goroutine that writes to all files and
 // calls syncfs once. The last shows the limit of the file system itself.
-func benchAppends(dir string, n int, sz walSizes) (rows []appendRow, err error) {
-	r, err := openStore(dir, "store")
+func benchAppends(dir string, n int, sz Sizes) (rows []AppendRow, err error) {
+	r, err := OpenStore(dir, "store")
 	if err != nil {
 		return nil, err
 	}
@@ -50,14 +51,14 @@ func benchAppends(dir string, n int, sz walSizes) (rows []appendRow, err error) 
 	if err != nil {
 		return nil, err
 	}
-	d, reserve := time.Duration(sz.appendMillis)*time.Millisecond, max(1<<20, plainAllocate/int64(n))
+	d, reserve := time.Duration(sz.AppendMillis)*time.Millisecond, max(1<<20, plainAllocate/int64(n))
 	var ways []way
 	for i, baseline := range []struct {
 		name    string
 		reserve int64
 		run     func(*plainFiles, time.Duration) (float64, error)
 	}{
-		{plainWay, 0, (*plainFiles).run},
+		{PlainWay, 0, (*plainFiles).run},
 		{plainWayPA, reserve, (*plainFiles).run},
 		{togetherWay, reserve, (*plainFiles).runTogether},
 	} {
@@ -68,13 +69,13 @@ func benchAppends(dir string, n int, sz walSizes) (rows []appendRow, err error) 
 		defer func() { err = errors.Join(err, p.remove()) }()
 		ways = append(ways, way{baseline.name, func() (float64, error) { return baseline.run(p, d) }})
 	}
-	ways = append(ways, way{storeWay, func() (float64, error) { return driver.run(d, r.flusher.Failed()) }})
-	rates, err := alternate(ways, sz.samples)
+	ways = append(ways, way{StoreWay, func() (float64, error) { return driver.run(d, r.Flusher.Failed()) }})
+	rates, err := alternate(ways, sz.Samples)
 	for _, w := range ways {
 		rate := rates[w.name]
-		rows = append(rows, appendRow{
+		rows = append(rows, AppendRow{
 			Groups: n, Bytes: appendBytes, Way: w.name, Rate: rate,
-			Plain: rate.Median / rates[plainWay].Median, Reserved: rate.Median / rates[plainWayPA].Median,
+			Plain: rate.Median / rates[PlainWay].Median, Reserved: rate.Median / rates[plainWayPA].Median,
 		})
 	}
 	return rows, err
@@ -177,9 +178,9 @@ type jobDone struct {
 }
 
 func newLogDriver(r *runningStore, n, size int) (*logDriver, error) {
-	ld := &logDriver{waker: newWaker(), payload: make([]byte, size), jobs: make(chan jobDone, n)}
+	ld := &logDriver{waker: NewWaker(), payload: make([]byte, size), jobs: make(chan jobDone, n)}
 	for i := range n {
-		log, err := r.store.OpenLog(segment.GroupID(i + 1))
+		log, err := r.Store.OpenLog(segment.GroupID(i + 1))
 		if err != nil {
 			return nil, err
 		}
@@ -243,7 +244,7 @@ func (ld *logDriver) step(ending bool) (flushed int, err error) {
 // wait blocks until something was flushed or a job ended.
 func (ld *logDriver) wait(failed <-chan struct{}) error {
 	select {
-	case <-ld.waker.woken:
+	case <-ld.waker.Woken:
 	case <-failed:
 		return errors.New("the store's flusher failed")
 	}

@@ -1,4 +1,4 @@
-package main
+package store
 
 import (
 	"errors"
@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/fsync"
 )
 
@@ -16,14 +18,14 @@ type way struct {
 }
 
 // alternate measures the strategies in turns after a warm-up, and returns the samples of each by its name.
-func alternate(ways []way, samples int) (map[string]sample, error) {
-	values, err := inTurns(1+samples, ways, func(w way) (float64, error) {
+func alternate(ways []way, samples int) (map[string]report.Sample, error) {
+	values, err := runner.InTurns(1+samples, ways, func(w way) (float64, error) {
 		v, err := w.measure()
-		return v, within(w.name, err)
+		return v, runner.Within(w.name, err)
 	})
-	results := make(map[string]sample)
+	results := make(map[string]report.Sample)
 	for i := range values {
-		results[ways[i].name] = summarize(values[i][1:])
+		results[ways[i].name] = report.Summarize(values[i][1:])
 	}
 	return results, err
 }
@@ -51,7 +53,7 @@ func createFiles(dir string, n int, reserve int64) (*plainFiles, error) {
 		}
 		p.files = append(p.files, f)
 	}
-	return p, flushFileSystem(dir)
+	return p, runner.FlushFileSystem(dir)
 }
 
 func (p *plainFiles) name(i int) string { return filepath.Join(p.dir, fmt.Sprintf("%04d", i)) }

@@ -1,4 +1,4 @@
-package main
+package store
 
 import (
 	"errors"
@@ -8,11 +8,13 @@ import (
 	"runtime/debug"
 	"time"
 
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/internal/testbed/usage"
 )
 
-// memory is the memory and disk cost of messages and idle groups.
-type memory struct {
+// Memory is the memory and disk cost of messages and idle groups.
+type Memory struct {
 	Messages       int     `json:"messages"`
 	MessageBytes   int     `json:"message_bytes"`
 	HeapPerMessage float64 `json:"heap_bytes_per_message"`
@@ -34,41 +36,41 @@ type footprint struct {
 }
 
 // benchMemory compares one idle group with many, each holding one message, and an empty group with a full one.
-func benchMemory(dir string, sz walSizes) (*memory, error) {
+func benchMemory(dir string, sz Sizes) (*Memory, error) {
 	one, _, err := childFootprint(dir, "idle", 1)
 	if err != nil {
 		return nil, err
 	}
-	many, diskMany, err := childFootprint(dir, "idle", sz.idleGroups)
+	many, diskMany, err := childFootprint(dir, "idle", sz.IdleGroups)
 	if err != nil {
 		return nil, err
 	}
-	heap, disk, err := childFootprint(dir, "heap", sz.heapMessages, appendBytes)
+	heap, disk, err := childFootprint(dir, "heap", sz.HeapMessages, appendBytes)
 	if err != nil {
 		return nil, err
 	}
-	m := &memory{Messages: sz.heapMessages, MessageBytes: appendBytes, Groups: sz.idleGroups, DiskMany: diskMany}
+	m := &Memory{Messages: sz.HeapMessages, MessageBytes: appendBytes, Groups: sz.IdleGroups, DiskMany: diskMany}
 	m.RSSOne, m.RSSMany = one.RSS, many.RSS
-	m.RSSPerGroup = float64(many.RSS-one.RSS) / float64(sz.idleGroups)
-	m.DiskPerGroup = float64(m.DiskMany) / float64(sz.idleGroups)
-	m.HeapPerMessage = float64(heap.HeapUsed) / float64(sz.heapMessages)
-	m.DiskPerMessage = float64(disk) / float64(sz.heapMessages)
+	m.RSSPerGroup = float64(many.RSS-one.RSS) / float64(sz.IdleGroups)
+	m.DiskPerGroup = float64(m.DiskMany) / float64(sz.IdleGroups)
+	m.HeapPerMessage = float64(heap.HeapUsed) / float64(sz.HeapMessages)
+	m.DiskPerMessage = float64(disk) / float64(sz.HeapMessages)
 	return m, nil
 }
 
 // childFootprint runs a child in a temporary directory, and returns its usage and the disk space of its files.
 func childFootprint(dir, child string, args ...int) (u footprint, disk int64, err error) {
-	err = inDir(dir, child, func(dir string) (err error) {
-		if u, err = runChild[footprint](dir, child, args...); err == nil {
-			disk, err = allocated(dir)
+	err = runner.InDir(dir, child, func(dir string) (err error) {
+		if u, err = runner.RunChild[footprint](dir, child, args...); err == nil {
+			disk, err = runner.Allocated(dir)
 		}
 		return err
 	})
 	return u, disk, err
 }
 
-// childIdle opens n[0] groups, stores one message in each, and waits until they have closed their files.
-func childIdle(dir string, n []int) (footprint, error) {
+// ChildIdle opens n[0] groups, stores one message in each, and waits until they have closed their files.
+func ChildIdle(dir string, n []int) (footprint, error) {
 	nd, err := openHost(dir, n[0], true)
 	if err != nil {
 		return footprint{}, err
@@ -86,8 +88,8 @@ func childIdle(dir string, n []int) (footprint, error) {
 	return footprint{}, errors.New("idle groups still hold descriptors after a minute")
 }
 
-// childHeap stores n[0] messages of n[1] bytes in one group and reports the growth of the heap.
-func childHeap(dir string, n []int) (footprint, error) {
+// ChildHeap stores n[0] messages of n[1] bytes in one group and reports the growth of the heap.
+func ChildHeap(dir string, n []int) (footprint, error) {
 	nd, err := openHost(dir, 1, true)
 	if err != nil {
 		return footprint{}, err
@@ -118,35 +120,35 @@ func measureSelf() (footprint, error) {
 	return footprint{RSS: p.RSS, Heap: int64(ms.HeapAlloc), Files: len(fds)}, err
 }
 
-// reopen is how long a store takes to open after its process was killed.
-type reopen struct {
-	Groups       int    `json:"groups"`
-	Messages     int    `json:"messages"`
-	MessageBytes int    `json:"message_bytes"`
-	Seconds      sample `json:"seconds"`
+// Reopen is how long a store takes to open after its process was killed.
+type Reopen struct {
+	Groups       int           `json:"groups"`
+	Messages     int           `json:"messages"`
+	MessageBytes int           `json:"message_bytes"`
+	Seconds      report.Sample `json:"seconds"`
 }
 
 // benchReopen fills a store, kills its process, and times how long a new process takes to open and replay every group.
 // That process is killed too, so that every sample recovers from a kill.
-func benchReopen(dir string, sz walSizes) (*reopen, error) {
-	if _, err := runChild[bool](dir, "fill", sz.reopenGroups, sz.reopenMessages, appendBytes); err != nil {
+func benchReopen(dir string, sz Sizes) (*Reopen, error) {
+	if _, err := runner.RunChild[bool](dir, "fill", sz.ReopenGroups, sz.ReopenMessages, appendBytes); err != nil {
 		return nil, err
 	}
 	var times []float64
-	for range sz.samples {
-		seconds, err := runChild[float64](dir, "reopen", sz.reopenGroups, sz.reopenMessages)
+	for range sz.Samples {
+		seconds, err := runner.RunChild[float64](dir, "reopen", sz.ReopenGroups, sz.ReopenMessages)
 		if err != nil {
 			return nil, err
 		}
 		times = append(times, seconds)
 	}
-	return &reopen{
-		Groups: sz.reopenGroups, Messages: sz.reopenMessages, MessageBytes: appendBytes, Seconds: summarize(times),
+	return &Reopen{
+		Groups: sz.ReopenGroups, Messages: sz.ReopenMessages, MessageBytes: appendBytes, Seconds: report.Summarize(times),
 	}, nil
 }
 
-// childFill creates n[0] groups and stores n[1] messages of n[2] bytes in each.
-func childFill(dir string, n []int) (bool, error) {
+// ChildFill creates n[0] groups and stores n[1] messages of n[2] bytes in each.
+func ChildFill(dir string, n []int) (bool, error) {
 	nd, err := openHost(dir, n[0], true)
 	if err != nil {
 		return false, err
@@ -154,8 +156,8 @@ func childFill(dir string, n []int) (bool, error) {
 	return true, nd.fill(n[1], n[2])
 }
 
-// childReopen opens n[0] existing groups and checks that each has replayed n[1] messages.
-func childReopen(dir string, n []int) (seconds float64, err error) {
+// ChildReopen opens n[0] existing groups and checks that each has replayed n[1] messages.
+func ChildReopen(dir string, n []int) (seconds float64, err error) {
 	began := time.Now()
 	nd, err := openHost(dir, n[0], false)
 	if err != nil {

@@ -1,4 +1,5 @@
-package main
+// Package store is `bench wal`, which measures the store without a broker.
+package store
 
 import (
 	"context"
@@ -6,91 +7,94 @@ import (
 	"fmt"
 	"io"
 	"slices"
+
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 )
 
-// walBench is `bench wal`.
-type walBench struct {
-	sizes walSizes
+// Bench holds the flags of the command, and its results.
+type Bench struct {
+	sizes Sizes
 	only  []string
 	quick bool
 
-	RightAligned
-	Rounds  []roundRow  `json:"rounds,omitempty"`
-	Appends []appendRow `json:"appends,omitempty"`
-	Memory  *memory     `json:"memory,omitempty"`
-	Reopen  *reopen     `json:"reopen,omitempty"`
+	report.RightAligned
+	Rounds  []RoundRow  `json:"rounds,omitempty"`
+	Appends []AppendRow `json:"appends,omitempty"`
+	Memory  *Memory     `json:"memory,omitempty"`
+	Reopen  *Reopen     `json:"reopen,omitempty"`
 }
 
-// newWAL returns the benchmark with its sizes for a run without --quick.
-func newWAL(sizes walSizes) *walBench { return &walBench{sizes: sizes} }
+// New returns the benchmark with its sizes for a run without --quick.
+func New(sizes Sizes) *Bench { return &Bench{sizes: sizes} }
 
-// walSizes are the workload sizes of `bench wal`.
-type walSizes struct {
-	groups, bytes  []int
-	samples        int
-	probeWrites    int
-	appendMillis   int
-	heapMessages   int
-	idleGroups     int
-	reopenGroups   int
-	reopenMessages int
+// Sizes are the workload sizes of `bench wal`.
+type Sizes struct {
+	Groups, Bytes  []int
+	Samples        int
+	ProbeWrites    int
+	AppendMillis   int
+	HeapMessages   int
+	IdleGroups     int
+	ReopenGroups   int
+	ReopenMessages int
 }
 
 var (
-	walFull = walSizes{
-		groups: []int{1, 16, 128, 1000}, bytes: []int{256, 4096}, samples: 5, probeWrites: 1000, appendMillis: 1000,
-		heapMessages: 500_000, idleGroups: 1000, reopenGroups: 1000, reopenMessages: 1000,
+	Full = Sizes{
+		Groups: []int{1, 16, 128, 1000}, Bytes: []int{256, 4096}, Samples: 5, ProbeWrites: 1000, AppendMillis: 1000,
+		HeapMessages: 500_000, IdleGroups: 1000, ReopenGroups: 1000, ReopenMessages: 1000,
 	}
-	walQuick = walSizes{
-		groups: []int{1, 16, 128}, bytes: []int{256, 4096}, samples: 3, probeWrites: 100, appendMillis: 200,
-		heapMessages: 20_000, idleGroups: 100, reopenGroups: 50, reopenMessages: 100,
+	walQuick = Sizes{
+		Groups: []int{1, 16, 128}, Bytes: []int{256, 4096}, Samples: 3, ProbeWrites: 100, AppendMillis: 200,
+		HeapMessages: 20_000, IdleGroups: 100, ReopenGroups: 50, ReopenMessages: 100,
 	}
 	walParts = []string{"rounds", "appends", "memory", "reopen"}
 )
 
 // Declare implements runner.Benchmark.
-func (o *walBench) Declare(f *flags) {
-	f.describe("wal", "The store: flush rounds, appends, memory, reopening after kill -9")
-	f.someOf(&o.only, "only", walParts, "parts to run")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("wal", "The store: flush rounds, appends, memory, reopening after kill -9")
+	f.SomeOf(&o.only, "only", walParts, "parts to run")
 	f.BoolVar(&o.quick, "quick", false, "small sizes: checks that the benchmark works")
-	f.gate("; not with --quick")
-	f.check(func() error { return o.prepare(f.run) })
+	f.Gate("; not with --quick")
+	f.Check(func() error { return o.prepare(f.Run) })
 }
 
-func (o *walBench) prepare(r *run) error {
-	if r.gate && o.quick {
+func (o *Bench) prepare(r *runner.Run) error {
+	if r.Gate && o.quick {
 		return errors.New("--gate cannot be combined with --quick: the targets apply to the default sizes")
 	}
 	if o.quick {
 		o.sizes = walQuick
 	}
-	r.Samples, r.probeWrites = o.sizes.samples, o.sizes.probeWrites
+	r.Samples, r.ProbeWrites = o.sizes.Samples, o.sizes.ProbeWrites
 	return nil
 }
 
 // Measure implements runner.Benchmark.
-func (o *walBench) Measure(_ context.Context, r *run) error {
+func (o *Bench) Measure(_ context.Context, r *runner.Run) error {
 	for _, part := range walParts {
 		if !slices.Contains(o.only, part) {
 			continue
 		}
-		r.announce(part)
-		if err := inDir(r.dir, part, func(dir string) error { return o.runPart(part, dir, o.sizes) }); err != nil {
+		r.Announce(part)
+		if err := runner.InDir(r.Dir, part, func(dir string) error { return o.runPart(part, dir, o.sizes) }); err != nil {
 			return fmt.Errorf("%s: %w", part, err)
 		}
 	}
 	if !o.quick {
-		o.checkWAL(&r.report)
+		o.Check(&r.Report)
 	}
 	return nil
 }
 
-func (o *walBench) runPart(part, dir string, sz walSizes) (err error) {
+func (o *Bench) runPart(part, dir string, sz Sizes) (err error) {
 	switch part {
 	case "rounds":
-		for _, n := range sz.groups {
-			for _, b := range sz.bytes {
-				rows, err := benchRounds(dir, n, b, sz.samples)
+		for _, n := range sz.Groups {
+			for _, b := range sz.Bytes {
+				rows, err := benchRounds(dir, n, b, sz.Samples)
 				if err != nil {
 					return err
 				}
@@ -98,7 +102,7 @@ func (o *walBench) runPart(part, dir string, sz walSizes) (err error) {
 			}
 		}
 	case "appends":
-		for _, n := range sz.groups {
+		for _, n := range sz.Groups {
 			rows, err := benchAppends(dir, n, sz)
 			if err != nil {
 				return err
@@ -113,37 +117,37 @@ func (o *walBench) runPart(part, dir string, sz walSizes) (err error) {
 	return err
 }
 
-// checkWAL compares the run with the store's targets.
-func (o *walBench) checkWAL(r *report) {
+// Check compares the run with the store's targets.
+func (o *Bench) Check(r *report.Report) {
 	for _, row := range o.Rounds {
-		if row.Strategy != flusherAuto {
+		if row.Strategy != FlusherAuto {
 			continue
 		}
 		what := fmt.Sprintf("rounds, %d dirty of %d B, times as fast as ", row.Groups, row.Bytes)
 		switch row.Groups {
 		case 1:
-			r.atLeast(what+"fdatasync", row.Plain, 1/1.15)
+			r.AtLeast(what+"fdatasync", row.Plain, 1/1.15)
 		case 128:
-			r.atLeast(what+"64 goroutines", row.Parallel, 3)
+			r.AtLeast(what+"64 goroutines", row.Parallel, 3)
 		case 1000:
-			r.atLeast(what+"64 goroutines", row.Parallel, 2)
+			r.AtLeast(what+"64 goroutines", row.Parallel, 2)
 		}
 	}
 	for _, row := range o.Appends {
-		if row.Way == storeWay && row.Groups >= 128 {
-			r.atLeast(fmt.Sprintf("appends/s, %d logs, times plain", row.Groups), row.Plain, 4)
+		if row.Way == StoreWay && row.Groups >= 128 {
+			r.AtLeast(fmt.Sprintf("appends/s, %d logs, times plain", row.Groups), row.Plain, 4)
 		}
 	}
 	if m := o.Memory; m != nil {
-		r.below(fmt.Sprintf("MiB more RSS for %d idle groups", m.Groups), float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
-		r.below(fmt.Sprintf("MiB of disk for %d idle groups", m.Groups), float64(m.DiskMany)/(1<<20), 100)
+		r.Below(fmt.Sprintf("MiB more RSS for %d idle groups", m.Groups), float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
+		r.Below(fmt.Sprintf("MiB of disk for %d idle groups", m.Groups), float64(m.DiskMany)/(1<<20), 100)
 	}
 	if o := o.Reopen; o != nil {
-		r.below("seconds to reopen after kill -9", o.Seconds.Median, 3)
+		r.Below("seconds to reopen after kill -9", o.Seconds.Median, 3)
 	}
 }
 
-func (o *walBench) roundTable(tw io.Writer) {
+func (o *Bench) roundTable(tw io.Writer) {
 	last := [2]int{}
 	for _, row := range o.Rounds {
 		if key := [2]int{row.Groups, row.Bytes}; key != last {
@@ -156,7 +160,7 @@ func (o *walBench) roundTable(tw io.Writer) {
 	}
 }
 
-func (o *walBench) appendTable(tw io.Writer) {
+func (o *Bench) appendTable(tw io.Writer) {
 	last := 0
 	for _, row := range o.Appends {
 		if row.Groups != last {
@@ -170,15 +174,15 @@ func (o *walBench) appendTable(tw io.Writer) {
 }
 
 // WriteText implements report.Printer.
-func (o *walBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	o.roundTable(w)
 	o.appendTable(w)
 	if m := o.Memory; m != nil {
 		fmt.Fprintf(w, "\nmemory and disk\n")
 		fmt.Fprintf(w, "  per stored message of %d B: %.1f B of heap, %.0f B on disk (%d messages)\n",
 			m.MessageBytes, m.HeapPerMessage, m.DiskPerMessage, m.Messages)
-		fmt.Fprintf(w, "  idle: 1 group %s RSS, %d groups %s RSS; %s more RSS, %s of disk\n", mib(m.RSSOne), m.Groups,
-			mib(m.RSSMany), mib(m.RSSMany-m.RSSOne), mib(m.DiskMany))
+		fmt.Fprintf(w, "  idle: 1 group %s RSS, %d groups %s RSS; %s more RSS, %s of disk\n", report.MiB(m.RSSOne), m.Groups,
+			report.MiB(m.RSSMany), report.MiB(m.RSSMany-m.RSSOne), report.MiB(m.DiskMany))
 		fmt.Fprintf(w, "  per idle group: %.0f B RSS, %.0f B of disk\n", m.RSSPerGroup, m.DiskPerGroup)
 	}
 	if o := o.Reopen; o != nil {

@@ -1,19 +1,21 @@
-package main
+package store
 
 import (
 	"errors"
 	"path/filepath"
 	"time"
 
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/fsync"
 )
 
-// roundRow is the time that one strategy takes to flush a number of dirty files.
-type roundRow struct {
-	Groups   int    `json:"groups"`
-	Bytes    int    `json:"bytes"`
-	Strategy string `json:"strategy"`
-	Time     sample `json:"us"`
+// RoundRow is the time that one strategy takes to flush a number of dirty files.
+type RoundRow struct {
+	Groups   int           `json:"groups"`
+	Bytes    int           `json:"bytes"`
+	Strategy string        `json:"strategy"`
+	Time     report.Sample `json:"us"`
 	// Plain and Parallel are the speed-ups over serial fdatasync calls and over 64 concurrent calls.
 	Plain    float64 `json:"times_plain"`
 	Parallel float64 `json:"times_parallel"`
@@ -22,13 +24,13 @@ type roundRow struct {
 // The flush strategies, as the report names them.
 const (
 	onePlain     = "fdatasync one by one"
-	oneParallel  = "fdatasync, 64 goroutines"
-	flusherAuto  = "Flusher auto"
+	OneParallel  = "fdatasync, 64 goroutines"
+	FlusherAuto  = "Flusher auto"
 	oneElsewhere = "fdatasync on another goroutine"
 )
 
 // benchRounds appends size bytes to each of n preallocated files and times how long each strategy takes to flush them.
-func benchRounds(dir string, n, size, samples int) (rows []roundRow, err error) {
+func benchRounds(dir string, n, size, samples int) (rows []RoundRow, err error) {
 	per := roundsPerSample(n)
 	const strategies = 6
 	p, err := createFiles(filepath.Join(dir, "rounds"), n, int64((samples+1)*per*strategies*size))
@@ -39,7 +41,7 @@ func benchRounds(dir string, n, size, samples int) (rows []roundRow, err error) 
 	timed := func(name string, flush func() error) way {
 		return way{name, func() (float64, error) { return p.time(flush, size, per) }}
 	}
-	ways := []way{timed(onePlain, p.oneByOne), timed(oneParallel, p.parallel)}
+	ways := []way{timed(onePlain, p.oneByOne), timed(OneParallel, p.parallel)}
 	if n == 1 {
 		flush, stop := p.elsewhere()
 		defer stop()
@@ -48,7 +50,7 @@ func benchRounds(dir string, n, size, samples int) (rows []roundRow, err error) 
 	for _, s := range []struct {
 		name     string
 		strategy fsync.Strategy
-	}{{flusherAuto, fsync.Auto}, {"Flusher files", fsync.Files}, {"Flusher whole", fsync.Whole}} {
+	}{{FlusherAuto, fsync.Auto}, {"Flusher files", fsync.Files}, {"Flusher whole", fsync.Whole}} {
 		f, failure := startFlusher(p.dir, s.strategy)
 		if failure != nil {
 			return nil, failure
@@ -59,9 +61,9 @@ func benchRounds(dir string, n, size, samples int) (rows []roundRow, err error) 
 	times, err := alternate(ways, samples)
 	for _, w := range ways {
 		t := times[w.name]
-		rows = append(rows, roundRow{
+		rows = append(rows, RoundRow{
 			Groups: n, Bytes: size, Strategy: w.name, Time: t,
-			Plain: times[onePlain].Median / t.Median, Parallel: times[oneParallel].Median / t.Median,
+			Plain: times[onePlain].Median / t.Median, Parallel: times[OneParallel].Median / t.Median,
 		})
 	}
 	return rows, err
@@ -94,7 +96,7 @@ func (p *plainFiles) time(flush func() error, size, rounds int) (float64, error)
 		}
 		sum += time.Since(began)
 	}
-	return micros(sum) / float64(rounds), nil
+	return report.Micros(sum) / float64(rounds), nil
 }
 
 func (p *plainFiles) oneByOne() error {
@@ -124,13 +126,13 @@ func (p *plainFiles) elsewhere() (flush func() error, stop func()) {
 
 // parallel flushes the files with at most 64 concurrent calls.
 func (p *plainFiles) parallel() error {
-	return forEach(len(p.files), 64, func(i int) error { return p.files[i].Sync() })
+	return runner.ForEach(len(p.files), 64, func(i int) error { return p.files[i].Sync() })
 }
 
 // flusher requests a flush of every file through its own target, as the owner of many logs does, and waits for the
 // last mark. The first request starts a round at once; the others share the next.
 func (p *plainFiles) flusher(f *fsync.Flusher) func() error {
-	w := newWaker()
+	w := NewWaker()
 	targets := make([]*fsync.Target, len(p.files))
 	for i := range targets {
 		targets[i] = f.NewTarget(p.name(i), w)
@@ -148,7 +150,7 @@ func (p *plainFiles) flusher(f *fsync.Flusher) func() error {
 			} else if err := errors.Join(t.Err(), f.Err()); err != nil {
 				return err
 			} else {
-				<-w.woken
+				<-w.Woken
 			}
 		}
 		return nil

@@ -1,4 +1,4 @@
-package main
+package store
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"weida/bench/internal/runner"
 	"weida/fsync"
 	"weida/internal/host/wait"
 	"weida/raftstore"
@@ -16,8 +17,8 @@ import (
 
 // runningStore is a store on the real file system with a running Flusher.
 type runningStore struct {
-	flusher *fsync.Flusher
-	store   *wal.Store
+	Flusher *fsync.Flusher
+	Store   *wal.Store
 }
 
 func startFlusher(dir string, strategy fsync.Strategy) (*fsync.Flusher, error) {
@@ -30,8 +31,8 @@ func startFlusher(dir string, strategy fsync.Strategy) (*fsync.Flusher, error) {
 	return f, nil
 }
 
-// openStore opens or creates the store dir/name, as the broker does.
-func openStore(dir, name string) (*runningStore, error) {
+// OpenStore opens or creates the store dir/name, as the broker does.
+func OpenStore(dir, name string) (*runningStore, error) {
 	if err := fsync.CheckKernel(); err != nil {
 		return nil, err
 	}
@@ -47,18 +48,18 @@ func openStore(dir, name string) (*runningStore, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &runningStore{flusher: f, store: s}, nil
+	return &runningStore{Flusher: f, Store: s}, nil
 }
 
-func (r *runningStore) close() error { return errors.Join(r.store.Close(), r.flusher.Close()) }
+func (r *runningStore) close() error { return errors.Join(r.Store.Close(), r.Flusher.Close()) }
 
 // waker is an fsync.Waker that a goroutine can wait for by receiving from woken.
-type waker struct{ woken chan struct{} }
+type waker struct{ Woken chan struct{} }
 
-func newWaker() *waker { return &waker{make(chan struct{}, 1)} }
+func NewWaker() *waker { return &waker{make(chan struct{}, 1)} }
 
 func (w *waker) Wake() {
-	wait.Notify(w.woken)
+	wait.Notify(w.Woken)
 }
 
 // counter is a minimal state machine that counts messages and never releases their bodies.
@@ -110,16 +111,16 @@ type hostedGroups struct {
 
 // openHost opens n groups from several goroutines, as a starting broker does.
 func openHost(dir string, n int, create bool) (*hostedGroups, error) {
-	r, err := openStore(dir, "data")
+	r, err := OpenStore(dir, "data")
 	if err != nil {
 		return nil, err
 	}
 	nd := &hostedGroups{
-		runningStore: r, host: raftstore.NewHost(raftstore.HostOptions{Store: r.store}), waker: newWaker(),
+		runningStore: r, host: raftstore.NewHost(raftstore.HostOptions{Store: r.Store}), waker: NewWaker(),
 		groups: make([]raftstore.Group, n), counters: make([]*counter, n),
 	}
 	nd.host.Start()
-	return nd, forEach(n, openers, func(i int) (err error) {
+	return nd, runner.ForEach(n, openers, func(i int) (err error) {
 		nd.counters[i] = &counter{waker: nd.waker}
 		nd.groups[i], err = nd.host.OpenOwner(raftstore.GroupID(i+1), nd.counters[i], raftstore.OwnerOptions{Create: create})
 		return err
@@ -151,7 +152,7 @@ func (nd *hostedGroups) fill(messages, size int) error {
 				if !errors.Is(err, raftstore.ErrFull) {
 					return fmt.Errorf("group %d: %w", g+1, err)
 				}
-				<-nd.waker.woken
+				<-nd.waker.Woken
 			}
 		}
 		sent += n
@@ -173,7 +174,7 @@ func (nd *hostedGroups) awaitFlushed(messages int64) error {
 			i++
 			continue
 		}
-		<-nd.waker.woken
+		<-nd.waker.Woken
 	}
 	return nil
 }

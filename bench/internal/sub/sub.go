@@ -1,4 +1,5 @@
-package main
+// Package sub is `bench sub`, which measures consumers that compete for one queue.
+package sub
 
 import (
 	"context"
@@ -8,50 +9,54 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
+
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 )
 
-// subBench is `bench sub`.
-type subBench struct {
+// Bench holds the flags of the command, and its results.
+type Bench struct {
 	consumers []int
 	messages  int
 
-	Consume []subRow `json:"consume,omitempty"`
+	Consume []Row `json:"consume,omitempty"`
 }
 
-// subRow is the rate at which a number of consumers empty one queue.
-type subRow struct {
-	Consumers int    `json:"consumers"`
-	Rate      sample `json:"rate"`      // messages a second, delivered and settled
-	Broker    sample `json:"broker_us"` // CPU time per message
+// Row is the rate at which a number of consumers empty one queue.
+type Row struct {
+	Consumers int           `json:"consumers"`
+	Rate      report.Sample `json:"rate"`      // messages a second, delivered and settled
+	Broker    report.Sample `json:"broker_us"` // CPU time per message
 }
 
 // Declare implements runner.Benchmark.
-func (o *subBench) Declare(f *flags) {
-	f.describe("sub", "Consumers that compete for the backlog of one queue: messages delivered and settled per second")
-	f.counts(&o.consumers, "consumers", []int{1, 8, 64}, "numbers of consumers, each with a connection")
-	f.count(&o.messages, "messages", 100_000, 1, "number of 256-byte messages in the queue at the start of a pass")
-	f.run.Samples = 3
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("sub", "Consumers that compete for the backlog of one queue: messages delivered and settled per second")
+	f.Numbers(&o.consumers, "consumers", []int{1, 8, 64}, "numbers of consumers, each with a connection")
+	f.Number(&o.messages, "messages", 100_000, 1, "number of 256-byte messages in the queue at the start of a pass")
+	f.Run.Samples = 3
 }
 
 // Measure implements runner.Benchmark.
-func (o *subBench) Measure(ctx context.Context, r *run) error {
-	return r.withTrial(ctx, clusterSpec{queues: 1, replicas: 1}, func(t *trial) {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
+	return cluster.WithTrial(ctx, r, cluster.Spec{Queues: 1, Replicas: 1}, func(t *cluster.Trial) {
 		for _, consumers := range o.consumers {
-			r.announce(plural(consumers, "consumer"))
+			r.Announce(report.Plural(consumers, "consumer"))
 			var rates, costs []float64
 			for range r.Samples {
-				t.fill(queueName(0), smallMessages(o.messages))
-				seconds, cpu := t.timed(func() error { return emptyQueue(ctx, t.n, consumers, o.messages) })
+				t.Fill(cluster.QueueName(0), cluster.SmallMessages(o.messages))
+				seconds, cpu := t.Timed(func() error { return emptyQueue(ctx, t.Cluster, consumers, o.messages) })
 				rates = append(rates, float64(o.messages)/seconds)
 				costs = append(costs, 1e6*cpu/float64(o.messages))
 			}
-			o.Consume = append(o.Consume, subRow{consumers, summarize(rates), summarize(costs)})
+			o.Consume = append(o.Consume, Row{consumers, report.Summarize(rates), report.Summarize(costs)})
 		}
 	})
 }
 
 // emptyQueue runs the consumers until they have accepted the given number of messages, and the node has confirmed that.
-func emptyQueue(ctx context.Context, n *cluster, consumers, messages int) error {
+func emptyQueue(ctx context.Context, n *cluster.Cluster, consumers, messages int) error {
 	all, ctx := errgroup.WithContext(ctx)
 	taking, stop := context.WithCancel(ctx)
 	defer stop()
@@ -61,9 +66,9 @@ func emptyQueue(ctx context.Context, n *cluster, consumers, messages int) error 
 			stop()
 		}
 	}
-	u := consumption{queue: queueName(0), check: bodyOf(smallBody), settled: count}
+	u := cluster.Consumption{Queue: cluster.QueueName(0), Check: cluster.BodyOf(cluster.SmallBody), Settled: count}
 	for range consumers {
-		all.Go(func() error { return n.consume(ctx, taking, u) })
+		all.Go(func() error { return n.Consume(ctx, taking, u) })
 	}
 	err := all.Wait()
 	if got := settled.Load(); got != int64(messages) {
@@ -73,7 +78,7 @@ func emptyQueue(ctx context.Context, n *cluster, consumers, messages int) error 
 }
 
 // WriteText implements report.Printer.
-func (o *subBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	fmt.Fprintf(w, "\n%10s %9s %9s %9s %10s\n", "consumers", "msgs/s", "min", "max", "broker µs")
 	for _, x := range o.Consume {
 		fmt.Fprintf(w, "%10d %9.0f %9.0f %9.0f %10.1f\n", x.Consumers, x.Rate.Median, x.Rate.Min, x.Rate.Max,

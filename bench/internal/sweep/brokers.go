@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"debug/buildinfo"
@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/runner"
 	"weida/broker/control"
 	"weida/internal/testbed/rabbitmq"
 )
@@ -26,7 +28,7 @@ type sweepBroker struct {
 
 // The names of the brokers. weida's get a suffix for a codec, as in weida-s2.
 const (
-	s2Name      = "weida-s2"
+	S2Name      = "weida-s2"
 	zstdName    = "weida-zstd"
 	natsAlways  = "nats-always"    // JetStream with sync_interval: always
 	natsS2      = "nats-always-s2" // the same, with streams that compress their files
@@ -36,7 +38,8 @@ const (
 var (
 	natsRivals    = []string{natsAlways, natsDefault} // what the rival nats stands for
 	foreignRivals = []string{
-		natsAlways, natsDefault, natsS2, rabbitName, natsAlways + tlsSuffix, natsDefault + tlsSuffix, rabbitTLS,
+		natsAlways, natsDefault, natsS2, drivers.RabbitName, natsAlways + drivers.TLSSuffix, natsDefault + drivers.TLSSuffix,
+		drivers.RabbitTLS,
 	}
 )
 
@@ -44,18 +47,20 @@ func (b *sweepBroker) isForeign() bool { return slices.Contains(foreignRivals, b
 
 func (b *sweepBroker) isNATS() bool { return b.isForeign() && !b.isRabbitMQ() }
 
-func (b *sweepBroker) isRabbitMQ() bool { return b.kind == rabbitName || b.kind == rabbitTLS }
+func (b *sweepBroker) isRabbitMQ() bool {
+	return b.kind == drivers.RabbitName || b.kind == drivers.RabbitTLS
+}
 
 // runs reports whether the broker runs a workload. The default window is a property of weida's Go client. Only
 // that client runs the largest point of a named part, for which the other brokers would take too long.
-func (b *sweepBroker) runs(w workload) bool {
-	if w.Queues == sweepQueuesMax && w.Part != partCustom {
-		return b.kind == flushedDriver || b.kind == writtenName
+func (b *sweepBroker) runs(w Workload) bool {
+	if w.Queues == drivers.QueuesMax && w.Part != PartCustom {
+		return b.kind == drivers.Flushed || b.kind == drivers.WrittenName
 	}
-	if b.kind == httpName {
+	if b.kind == drivers.HTTPName {
 		return w.InFlight > 0 && !w.Consume
 	}
-	return w.InFlight > 0 || !b.isForeign() && b.kind != amqpName
+	return w.InFlight > 0 || !b.isForeign() && b.kind != drivers.AMQPName
 }
 
 // brokerChoice holds the flags that select the brokers.
@@ -76,7 +81,7 @@ func (c brokerChoice) brokers() ([]*sweepBroker, error) {
 	if i := slices.Index(rivals, "nats"); i >= 0 {
 		rivals = slices.Concat(rivals[:i], natsRivals, rivals[i+1:])
 	}
-	overHTTP := []*sweepBroker{{name: httpName, program: self, kind: httpName}}
+	overHTTP := []*sweepBroker{{name: drivers.HTTPName, program: runner.Self, kind: drivers.HTTPName}}
 	for _, rival := range rivals {
 		b, err := newRival(rival, list[0].kind)
 		if err != nil {
@@ -85,12 +90,12 @@ func (c brokerChoice) brokers() ([]*sweepBroker, error) {
 		list = append(list, b)
 		if !b.isForeign() {
 			twin := *b
-			twin.name, twin.kind = b.name+"-http", httpName
+			twin.name, twin.kind = b.name+"-http", drivers.HTTPName
 			overHTTP = append(overHTTP, &twin)
 		}
 	}
 	if c.amqp {
-		list = append(list, &sweepBroker{name: amqpName, program: self, kind: amqpName})
+		list = append(list, &sweepBroker{name: drivers.AMQPName, program: runner.Self, kind: drivers.AMQPName})
 	}
 	if c.http {
 		list = append(list, overHTTP...)
@@ -108,20 +113,20 @@ func (c brokerChoice) brokers() ([]*sweepBroker, error) {
 
 // weidaBrokers returns weida with each combination of a durability and a compression, flushed and uncompressed first.
 func (c brokerChoice) weidaBrokers() (list []*sweepBroker, err error) {
-	durabilities, err := choose("durability", c.durabilities, control.Flushed, control.Written)
+	durabilities, err := runner.Choose("durability", c.durabilities, control.Flushed, control.Written)
 	if err != nil {
 		return nil, err
 	}
-	codecs, err := choose("compression", c.compressions,
+	codecs, err := runner.Choose("compression", c.compressions,
 		control.CompressionNone, control.CompressionS2, control.CompressionZstd)
 	if err != nil {
 		return nil, err
 	}
 	for _, d := range durabilities {
 		for _, codec := range codecs {
-			b := &sweepBroker{name: weidaName, program: self, kind: flushedDriver}
+			b := &sweepBroker{name: drivers.WeidaName, program: runner.Self, kind: drivers.Flushed}
 			if d == control.Written {
-				b.name, b.kind = writtenName, writtenName
+				b.name, b.kind = drivers.WrittenName, drivers.WrittenName
 			}
 			if codec != control.CompressionNone {
 				b.name, b.flags = b.name+"-"+string(codec), []string{"--compression", string(codec)}
@@ -135,9 +140,9 @@ func (c brokerChoice) weidaBrokers() (list []*sweepBroker, err error) {
 // newRival returns the broker for a value of --rival. Another build of weida or of bench runs the given driver.
 func newRival(rival, driver string) (*sweepBroker, error) {
 	switch {
-	case rival == rabbitName, rival == rabbitTLS:
+	case rival == drivers.RabbitName, rival == drivers.RabbitTLS:
 		_, err := rabbitmq.Find()
-		return &sweepBroker{name: rival, program: self, kind: rival}, err
+		return &sweepBroker{name: rival, program: runner.Self, kind: rival}, err
 	case slices.Contains(foreignRivals, rival):
 		return &sweepBroker{name: rival, kind: rival}, nil
 	case !strings.Contains(rival, "/"):
@@ -154,7 +159,7 @@ func newRival(rival, driver string) (*sweepBroker, error) {
 	b := &sweepBroker{name: filepath.Base(path), program: path, kind: driver}
 	switch info, err := buildinfo.ReadFile(path); {
 	case err == nil && info.Path == "weida/cmd/weida":
-		b.program, b.flags, b.release = self, []string{"--weida", path}, true
+		b.program, b.flags, b.release = runner.Self, []string{"--weida", path}, true
 	case err != nil || info.Path != "weida/bench":
 		return nil, errors.New("the file is not a build of weida or bench")
 	}
@@ -165,8 +170,8 @@ func newRival(rival, driver string) (*sweepBroker, error) {
 // drivers may have no batches.
 func withBatches(overHTTP []*sweepBroker, batch int) (list []*sweepBroker) {
 	for _, b := range overHTTP {
-		if twin := *b; b.program == self {
-			twin.name, twin.flags = b.name+batchSuffix, slices.Concat(b.flags, []string{"--batch", strconv.Itoa(batch)})
+		if twin := *b; b.program == runner.Self {
+			twin.name, twin.flags = b.name+drivers.BatchSuffix, slices.Concat(b.flags, []string{"--batch", strconv.Itoa(batch)})
 			list = append(list, &twin)
 		}
 	}
@@ -174,7 +179,7 @@ func withBatches(overHTTP []*sweepBroker, batch int) (list []*sweepBroker) {
 }
 
 // checkBatch refuses a value of --http-batch if a point has too few messages in flight to fill a batch for each queue.
-func checkBatch(points []workload, batch int) error {
+func checkBatch(points []Workload, batch int) error {
 	for _, w := range points {
 		if least := batch * w.Queues; w.InFlight > 0 && w.InFlight < least {
 			return fmt.Errorf("--http-batch %d: a batch for each queue needs --in-flight %d or more", batch, least)

@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"errors"
@@ -6,12 +6,16 @@ import (
 	"slices"
 	"strconv"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/internal/lists"
 )
 
-// workload is the load at one point of a sweep.
-type workload struct {
+// Workload is the load at one point of a sweep.
+type Workload struct {
 	Part     string `json:"part"`
 	Queues   int    `json:"queues"`
 	Bytes    int    `json:"bytes"`
@@ -20,8 +24,8 @@ type workload struct {
 	JSON     bool   `json:"json_bodies,omitempty"`
 }
 
-func (w workload) String() string {
-	s := plural(w.Queues, "queue") + ", " + sizeName(int64(w.Bytes))
+func (w Workload) String() string {
+	s := report.Plural(w.Queues, "queue") + ", " + report.SizeName(int64(w.Bytes))
 	if w.JSON {
 		s += " of JSON"
 	}
@@ -38,7 +42,7 @@ const (
 	partSizes   = "sizes"
 	partWindow  = "window"
 	partJSON    = "json"
-	partCustom  = "custom"
+	PartCustom  = "custom"
 )
 
 // defaultParts leaves out partJSON, which needs other brokers.
@@ -51,27 +55,27 @@ const (
 )
 
 // namedPoints returns the points of all named parts.
-func namedPoints() (plan []workload) {
+func namedPoints() (plan []Workload) {
 	for _, part := range []string{partQueues, partConsume} {
-		for _, queues := range []int{1, 16, 128, 1000, sweepQueuesMax} {
-			plan = append(plan, workload{part, queues, smallBody, inFlight, part == partConsume, false})
+		for _, queues := range []int{1, 16, 128, 1000, drivers.QueuesMax} {
+			plan = append(plan, Workload{part, queues, cluster.SmallBody, drivers.InFlight, part == partConsume, false})
 		}
 	}
 	for _, part := range []string{partSizes, partJSON} {
 		for _, size := range []int{16 << 10, 70_000, 1 << 20} {
-			plan = append(plan, workload{part, 1, size, inFlightLarge, false, part == partJSON})
+			plan = append(plan, Workload{part, 1, size, inFlightLarge, false, part == partJSON})
 		}
 	}
 	for _, size := range []int{1000, 4000, 8000, 16 << 10, 64 << 10, 70_000, 256 << 10, 1 << 20} {
-		plan = append(plan, workload{Part: partWindow, Queues: 1, Bytes: size})
+		plan = append(plan, Workload{Part: partWindow, Queues: 1, Bytes: size})
 	}
 	return plan
 }
 
 // namedPlan returns the points of the given parts.
-func namedPlan(names []string) ([]workload, error) {
-	parts, err := choose("plan", names, append(slices.Clone(defaultParts), partJSON)...)
-	return slices.DeleteFunc(namedPoints(), func(w workload) bool { return !slices.Contains(parts, w.Part) }), err
+func namedPlan(names []string) ([]Workload, error) {
+	parts, err := runner.Choose("plan", names, append(slices.Clone(defaultParts), partJSON)...)
+	return slices.DeleteFunc(namedPoints(), func(w Workload) bool { return !slices.Contains(parts, w.Part) }), err
 }
 
 // customPlan holds the flags that describe points.
@@ -82,7 +86,7 @@ type customPlan struct {
 }
 
 // points returns a point for each combination of a queue count and a body size, first without consumers.
-func (c customPlan) points() (plan []workload, err error) {
+func (c customPlan) points() (plan []Workload, err error) {
 	consumers, known := map[string][]bool{"false": {false}, "true": {true}, "both": {false, true}}[c.consume]
 	switch {
 	case len(c.queues) == 0 || len(c.sizes) == 0:
@@ -92,7 +96,7 @@ func (c customPlan) points() (plan []workload, err error) {
 	case c.bodies != "random" && c.bodies != "json":
 		return nil, fmt.Errorf("--bodies %s: want random or json", c.bodies)
 	}
-	w := workload{Part: partCustom, JSON: c.bodies == "json"}
+	w := Workload{Part: PartCustom, JSON: c.bodies == "json"}
 	for _, w.Consume = range consumers {
 		for _, size := range c.sizes {
 			if w.Bytes, err = parseBodySize(size, w.JSON); err != nil {
@@ -102,8 +106,8 @@ func (c customPlan) points() (plan []workload, err error) {
 				return nil, err
 			}
 			for _, w.Queues = range c.queues {
-				if w.Queues < 1 || w.Queues > sweepQueuesMax {
-					return nil, fmt.Errorf("--queues %d: want 1 to %d", w.Queues, sweepQueuesMax)
+				if w.Queues < 1 || w.Queues > drivers.QueuesMax {
+					return nil, fmt.Errorf("--queues %d: want 1 to %d", w.Queues, drivers.QueuesMax)
 				}
 				plan = lists.AppendNew(plan, w)
 			}
@@ -113,14 +117,14 @@ func (c customPlan) points() (plan []workload, err error) {
 }
 
 func parseBodySize(s string, json bool) (int, error) {
-	var n sizeFlag
+	var n report.SizeFlag
 	switch err := n.Set(s); {
 	case err != nil:
 		return 0, err
 	case n < 1 || n > load.BodyMax:
-		return 0, fmt.Errorf("want 1 B to %s; bench body measures larger ones", sizeName(load.BodyMax))
+		return 0, fmt.Errorf("want 1 B to %s; bench body measures larger ones", report.SizeName(load.BodyMax))
 	case json && n < load.JSONMin:
-		return 0, fmt.Errorf("a JSON body needs at least %s", sizeName(load.JSONMin))
+		return 0, fmt.Errorf("a JSON body needs at least %s", report.SizeName(load.JSONMin))
 	}
 	return int(n), nil
 }
@@ -130,7 +134,7 @@ func parseInFlight(s string, size int) (int, error) {
 	case s == "window":
 		return 0, nil
 	case s == "auto" && size < largeBodyMin:
-		return inFlight, nil
+		return drivers.InFlight, nil
 	case s == "auto":
 		return inFlightLarge, nil
 	}

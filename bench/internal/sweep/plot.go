@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"bytes"
@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/report"
 	"weida/internal/lists"
 )
 
@@ -51,8 +53,9 @@ text{fill:#9198a1}.title{fill:#f0f6fc}.value{fill:#4493f8;stroke:#0d1117}
 // colourOf returns the number of a broker's class in plotStyle.
 func colourOf(broker string) int {
 	named := []string{
-		weidaName, natsAlways, natsDefault, "", writtenName, rabbitName, s2Name, zstdName, natsS2, httpName, amqpName,
-		natsAlways + tlsSuffix, natsDefault + tlsSuffix, rabbitTLS,
+		drivers.WeidaName, natsAlways, natsDefault, "", drivers.WrittenName, drivers.RabbitName, S2Name, zstdName, natsS2,
+		drivers.HTTPName, drivers.AMQPName,
+		natsAlways + drivers.TLSSuffix, natsDefault + drivers.TLSSuffix, drivers.RabbitTLS,
 	}
 	if i := slices.Index(named, broker); i >= 0 {
 		return i
@@ -62,33 +65,33 @@ func colourOf(broker string) int {
 
 // legendNames describe the brokers whose names do not.
 var legendNames = map[string]string{
-	weidaName:   "weida, flushed",
-	writtenName: "weida, written",
-	natsAlways:  "JetStream, flushed (always)",
-	s2Name:      "weida, flushed, S2",
-	zstdName:    "weida, flushed, zstd",
-	amqpName:    "weida, flushed, over AMQP",
-	rabbitName:  "RabbitMQ, quorum queues",
-	natsS2:      "JetStream, flushed, S2",
-	natsDefault: "JetStream, not flushed (default)",
+	drivers.WeidaName:   "weida, flushed",
+	drivers.WrittenName: "weida, written",
+	natsAlways:          "JetStream, flushed (always)",
+	S2Name:              "weida, flushed, S2",
+	zstdName:            "weida, flushed, zstd",
+	drivers.AMQPName:    "weida, flushed, over AMQP",
+	drivers.RabbitName:  "RabbitMQ, quorum queues",
+	natsS2:              "JetStream, flushed, S2",
+	natsDefault:         "JetStream, not flushed (default)",
 
-	natsAlways + tlsSuffix:  "JetStream, flushed, TLS between nodes",
-	natsDefault + tlsSuffix: "JetStream, not flushed, TLS between nodes",
-	rabbitTLS:               "RabbitMQ, TLS between nodes",
+	natsAlways + drivers.TLSSuffix:  "JetStream, flushed, TLS between nodes",
+	natsDefault + drivers.TLSSuffix: "JetStream, not flushed, TLS between nodes",
+	drivers.RabbitTLS:               "RabbitMQ, TLS between nodes",
 }
 
 // panel is one chart: the rate against the number of queues, or MB/s against the body size.
 type panel struct {
-	points   []sweepPoint // in the order of the horizontal axis
+	points   []Point // in the order of the horizontal axis
 	byQueues bool
 }
 
 // panels returns a panel for each part. A part with several queue counts has one for each body size.
-func (s *sweep) panels() (list []panel) {
+func (s *Result) panels() (list []panel) {
 	for _, part := range s.parts() {
 		points := slices.Clone(part)
-		slices.SortFunc(points, func(a, b sweepPoint) int { return cmp.Or(a.Bytes-b.Bytes, a.Queues-b.Queues) })
-		byQueues := slices.ContainsFunc(points, func(p sweepPoint) bool { return p.Queues != points[0].Queues })
+		slices.SortFunc(points, func(a, b Point) int { return cmp.Or(a.Bytes-b.Bytes, a.Queues-b.Queues) })
+		byQueues := slices.ContainsFunc(points, func(p Point) bool { return p.Queues != points[0].Queues })
 		for i, p := range points {
 			if i == 0 || byQueues && p.Bytes != points[i-1].Bytes {
 				list = append(list, panel{byQueues: byQueues})
@@ -100,8 +103,8 @@ func (s *sweep) panels() (list []panel) {
 	return list
 }
 
-// brokers returns the names of all brokers, in the order of their first rows.
-func (s *sweep) brokers() (names []string) {
+// Brokers returns the names of all brokers, in the order of their first rows.
+func (s *Result) Brokers() (names []string) {
 	for _, p := range s.Points {
 		for _, r := range p.Rows {
 			names = lists.AppendNew(names, r.Broker)
@@ -135,9 +138,9 @@ func (g *svg) legend(brokers []string, width float64) (extra int) {
 	return extra
 }
 
-// plot draws the sweep as SVG, with two panels in a row.
-func (s *sweep) plot(r *report) []byte {
-	panels, brokers := s.panels(), s.brokers()
+// Plot draws the sweep as SVG, with two panels in a row.
+func (s *Result) Plot(r *report.Report) []byte {
+	panels, brokers := s.panels(), s.Brokers()
 	const width = 2 * panelWidth
 	var g, legend svg
 	top := headerHeight + legend.legend(brokers, width)
@@ -152,7 +155,7 @@ func (s *sweep) plot(r *report) []byte {
 	}
 	g.text(20, float64(height-14), "", "start", fmt.Sprintf(
 		"Medians of %s; bars show the range. Three nodes and the client share %s and one %s disk. Commit %s.",
-		plural(r.Samples, "run"), plural(r.CPUs, "core"), r.FileSystem, r.Commit))
+		report.Plural(r.Samples, "run"), report.Plural(r.CPUs, "core"), r.FileSystem, r.Commit))
 	g.WriteString("</svg>\n")
 	return g.Bytes()
 }
@@ -174,13 +177,13 @@ func (p panel) labels() (title, subtitle, axis string) {
 		flight = fmt.Sprintf("%d or %d in flight", first.InFlight, last.InFlight)
 	}
 	if p.byQueues {
-		return title + ", " + sizeName(int64(first.Bytes)), "thousand messages a second; " + flight, "queues"
+		return title + ", " + report.SizeName(int64(first.Bytes)), "thousand messages a second; " + flight, "queues"
 	}
-	return title + ", " + plural(first.Queues, "queue"), "MB a second; " + flight, "body size"
+	return title + ", " + report.Plural(first.Queues, "queue"), "MB a second; " + flight, "body size"
 }
 
 // value converts a rate at a point to the unit of the vertical axis.
-func (p panel) value(at sweepPoint, rate float64) float64 {
+func (p panel) value(at Point, rate float64) float64 {
 	if p.byQueues {
 		return rate / 1e3
 	}
@@ -230,7 +233,7 @@ func (p panel) draw(g *svg, left, top float64, brokers []string) {
 	for i, at := range p.points {
 		label := strconv.Itoa(at.Queues)
 		if !p.byQueues {
-			label = new(sizeFlag(at.Bytes)).String()
+			label = new(report.SizeFlag(at.Bytes)).String()
 		}
 		g.text(a.x(i), a.y(0)+17, "", "middle", label)
 	}
@@ -244,16 +247,16 @@ func (p panel) draw(g *svg, left, top float64, brokers []string) {
 }
 
 // drawValues labels weida's marks at one point. Of two, the higher is labelled above and the lower beside its mark.
-func (p panel) drawValues(g *svg, a axes, i int, at sweepPoint) {
-	rows := slices.DeleteFunc(slices.Clone(at.Rows), func(r sweepRow) bool {
-		return r.Broker != weidaName && r.Broker != writtenName && (r.Broker != s2Name || !at.JSON)
+func (p panel) drawValues(g *svg, a axes, i int, at Point) {
+	rows := slices.DeleteFunc(slices.Clone(at.Rows), func(r Row) bool {
+		return r.Broker != drivers.WeidaName && r.Broker != drivers.WrittenName && (r.Broker != S2Name || !at.JSON)
 	})
-	slices.SortFunc(rows, func(a, b sweepRow) int { return cmp.Compare(b.Rate.Median, a.Rate.Median) })
+	slices.SortFunc(rows, func(a, b Row) int { return cmp.Compare(b.Rate.Median, a.Rate.Median) })
 	for k, r := range rows {
 		class, v := "value", p.value(at, r.Rate.Median)
-		if r.Broker == writtenName {
+		if r.Broker == drivers.WrittenName {
 			class += " written"
-		} else if r.Broker == s2Name {
+		} else if r.Broker == S2Name {
 			class += " s2"
 		}
 		if label := strconv.FormatFloat(v, 'f', 1, 64); k == 0 {
@@ -268,7 +271,7 @@ func (p panel) drawCurve(g *svg, a axes, broker string, colour int) {
 	var line []string
 	fmt.Fprintf(g, `<g class="b%d">`, colour)
 	for i, at := range p.points {
-		r, ok := at.row(broker)
+		r, ok := at.Row(broker)
 		if !ok {
 			continue
 		}

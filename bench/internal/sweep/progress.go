@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"fmt"
@@ -65,7 +65,7 @@ func (p *progress) left(elapsed time.Duration) (sum time.Duration) {
 	return sum
 }
 
-func (p *progress) show(w workload) {
+func (p *progress) show(w Workload) {
 	s := p.steps[p.at]
 	p.clear()
 	fmt.Fprintf(p.out, "bench: about %v left; cluster %d of %d: %s, %v", p.left(time.Since(p.began)).Round(time.Second),

@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"cmp"
@@ -10,45 +10,48 @@ import (
 
 	"github.com/klauspost/compress/s2"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
 	"weida/internal/lists"
 )
 
-// sweep is the result of `bench sweep`.
-type sweep struct {
+// Result is the result of `bench sweep`.
+type Result struct {
 	Seconds  float64           `json:"pass_seconds"`
 	Rivals   map[string]string `json:"rival_versions,omitempty"`
-	Points   []sweepPoint      `json:"points"`
+	Points   []Point           `json:"points"`
 	Falls    []fall            `json:"largest_falls,omitempty"`
 	Repeated []string          `json:"repeated,omitempty"` // failures of a rival, after which its passes ran again
 }
 
-// sweepPoint holds each broker's figures for one workload.
-type sweepPoint struct {
-	workload
-	S2Ratio float64    `json:"s2_ratio,omitempty"` // how many times S2 shrinks a JSON body
-	Rows    []sweepRow `json:"brokers"`
+// Point holds each broker's figures for one workload.
+type Point struct {
+	Workload
+	S2Ratio float64 `json:"s2_ratio,omitempty"` // how many times S2 shrinks a JSON body
+	Rows    []Row   `json:"brokers"`
 }
 
-// sweepRow holds one broker's figures at one point. Rates and latencies are medians over the runs, and costs are
+// Row holds one broker's figures at one point. Rates and latencies are medians over the runs, and costs are
 // averages over all messages.
-type sweepRow struct {
-	Broker         string   `json:"broker"`
-	Rate           sample   `json:"per_second"`
-	MB             float64  `json:"mb_per_second"`
-	P50            float64  `json:"p50_ms"`
-	P99            float64  `json:"p99_ms"`
-	Nodes          float64  `json:"nodes_us"` // CPU time per message, of all nodes
-	Client         float64  `json:"client_us"`
-	RSS            float64  `json:"rss_mib,omitempty"`          // of the largest node at the end of a pass
-	PerRound       *float64 `json:"per_flush_round,omitempty"`  // messages per flush round of one node
-	PerDeviceFlush *float64 `json:"per_device_flush,omitempty"` // messages per flush of the disk that all nodes share
-	Requests       float64  `json:"requests,omitempty"`         // device writes of one node per message
-	KiB            float64  `json:"kib,omitempty"`              // their size
-	Others         float64  `json:"others"`                     // share of the machine's CPU time that other programs used
-	Ratio          float64  `json:"weida_ratio,omitempty"`      // the rate of flushed queues divided by this one
-	WrittenRatio   float64  `json:"written_ratio,omitempty"`    // the rate of written queues divided by this one
-	Share          float64  `json:"share,omitempty"`            // this rate with consumers divided by the rate without
+type Row struct {
+	Broker         string        `json:"broker"`
+	Rate           report.Sample `json:"per_second"`
+	MB             float64       `json:"mb_per_second"`
+	P50            float64       `json:"p50_ms"`
+	P99            float64       `json:"p99_ms"`
+	Nodes          float64       `json:"nodes_us"` // CPU time per message, of all nodes
+	Client         float64       `json:"client_us"`
+	RSS            float64       `json:"rss_mib,omitempty"`          // of the largest node at the end of a pass
+	PerRound       *float64      `json:"per_flush_round,omitempty"`  // messages per flush round of one node
+	PerDeviceFlush *float64      `json:"per_device_flush,omitempty"` // messages per flush of the disk that all nodes share
+	Requests       float64       `json:"requests,omitempty"`         // device writes of one node per message
+	KiB            float64       `json:"kib,omitempty"`              // their size
+	Others         float64       `json:"others"`                     // other programs' share of the machine's CPU time
+	Ratio          float64       `json:"weida_ratio,omitempty"`      // the rate of flushed queues divided by this one
+	WrittenRatio   float64       `json:"written_ratio,omitempty"`    // the rate of written queues divided by this one
+	Share          float64       `json:"share,omitempty"`            // the rate with consumers divided by that without
 }
 
 // fall is the largest loss of MB/s from one body size to the next larger, at the default window.
@@ -59,14 +62,14 @@ type fall struct {
 	Share  float64 `json:"share"` // negative if MB/s rises at every step
 }
 
-// row returns the figures of a broker.
-func (p sweepPoint) row(broker string) (sweepRow, bool) {
-	return lists.Lookup(p.Rows, func(r sweepRow) bool { return r.Broker == broker })
+// Row returns the figures of a broker.
+func (p Point) Row(broker string) (Row, bool) {
+	return lists.Lookup(p.Rows, func(r Row) bool { return r.Broker == broker })
 }
 
 // ratio returns a broker's rate divided by that of another row, or 0 if there is nothing to compare.
-func (p sweepPoint) ratio(broker string, other sweepRow) float64 {
-	own, ok := p.row(broker)
+func (p Point) ratio(broker string, other Row) float64 {
+	own, ok := p.Row(broker)
 	if !ok || other.Broker == broker {
 		return 0
 	}
@@ -74,13 +77,13 @@ func (p sweepPoint) ratio(broker string, other sweepRow) float64 {
 }
 
 // summary returns the points for which the first broker has at least one pass.
-func (s *sweepRun) summary(plan []workload, brokers []*sweepBroker) *sweep {
-	result := &sweep{Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string), Repeated: s.repeated}
+func (s *sweepRun) summary(plan []Workload, brokers []*sweepBroker) *Result {
+	result := &Result{Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string), Repeated: s.repeated}
 	for _, w := range plan {
 		if len(s.passes[passKey{brokers[0].name, w}]) == 0 {
 			continue
 		}
-		point := sweepPoint{workload: w}
+		point := Point{Workload: w}
 		if w.JSON {
 			point.S2Ratio = s2Ratio(w.Bytes)
 		}
@@ -93,7 +96,7 @@ func (s *sweepRun) summary(plan []workload, brokers []*sweepBroker) *sweep {
 		}
 		for i := range point.Rows {
 			row := &point.Rows[i]
-			row.Ratio, row.WrittenRatio = point.ratio(weidaName, *row), point.ratio(writtenName, *row)
+			row.Ratio, row.WrittenRatio = point.ratio(drivers.WeidaName, *row), point.ratio(drivers.WrittenName, *row)
 		}
 		result.Points = append(result.Points, point)
 	}
@@ -117,35 +120,36 @@ func s2Ratio(size int) float64 {
 }
 
 // addShares compares each point that has consumers with the point that differs only in having none.
-func (s *sweep) addShares() {
+func (s *Result) addShares() {
 	for _, p := range s.Points {
-		i := slices.IndexFunc(s.Points, func(other sweepPoint) bool {
-			return other.workload == workload{other.Part, p.Queues, p.Bytes, p.InFlight, false, p.JSON}
+		i := slices.IndexFunc(s.Points, func(other Point) bool {
+			return other.Workload == Workload{other.Part, p.Queues, p.Bytes, p.InFlight, false, p.JSON}
 		})
 		if i < 0 || !p.Consume {
 			continue
 		}
 		for k, with := range p.Rows {
-			if without, ok := s.Points[i].row(with.Broker); ok {
+			if without, ok := s.Points[i].Row(with.Broker); ok {
 				p.Rows[k].Share = with.Rate.Median / without.Rate.Median
 			}
 		}
 	}
 }
 
-func summarizePasses(broker string, size int, passes []pass) sweepRow {
-	rate, c := total(passes...)
-	row := sweepRow{
+func summarizePasses(broker string, size int, passes []cluster.Pass) Row {
+	rate, c := cluster.Total(passes...)
+	row := Row{
 		Broker: broker, Rate: rate, MB: rate.Median * float64(size) / 1e6,
-		P50:   summarizeBy(passes, func(p pass) float64 { return micros(p.P50) / 1e3 }).Median,
-		P99:   summarizeBy(passes, func(p pass) float64 { return micros(p.P99) / 1e3 }).Median,
-		Nodes: c.perMessage(c.broker()), Client: c.perMessage(c.client), Others: c.others(),
-		PerDeviceFlush: c.perFlush(c.device.flushes),
-		Requests:       float64(c.device.requests) / load.Nodes / max(1, float64(c.messages)),
-		KiB:            float64(c.device.bytes) / 1024 / load.Nodes / max(1, float64(c.messages)),
-		RSS:            summarizeBy(passes, func(p pass) float64 { return float64(p.cost.rss) / (1 << 20) }).Median,
+		P50:   report.SummarizeBy(passes, func(p cluster.Pass) float64 { return report.Micros(p.P50) / 1e3 }).Median,
+		P99:   report.SummarizeBy(passes, func(p cluster.Pass) float64 { return report.Micros(p.P99) / 1e3 }).Median,
+		Nodes: c.PerMessage(c.Broker()), Client: c.PerMessage(c.Client), Others: c.Others(),
+		PerDeviceFlush: c.PerFlush(c.Device.Flushes),
+		Requests:       float64(c.Device.Requests) / load.Nodes / max(1, float64(c.Messages)),
+		KiB:            float64(c.Device.Bytes) / 1024 / load.Nodes / max(1, float64(c.Messages)),
+		RSS: report.SummarizeBy(passes,
+			func(p cluster.Pass) float64 { return float64(p.Cost.RSS) / (1 << 20) }).Median,
 	}
-	if n := summarizeBy(passes, func(p pass) float64 { return p.PerRound }).Median; n > 0 {
+	if n := report.SummarizeBy(passes, func(p cluster.Pass) float64 { return p.PerRound }).Median; n > 0 {
 		row.PerRound = &n
 	}
 	return row
@@ -153,16 +157,16 @@ func summarizePasses(broker string, size int, passes []pass) sweepRow {
 
 // largestFall compares neighbouring body sizes among the points with one queue and the default window that have
 // consumers if the first has. It returns false if the broker has fewer than two.
-func largestFall(points []sweepPoint, broker string) (largest fall, found bool) {
+func largestFall(points []Point, broker string) (largest fall, found bool) {
 	consume := len(points) > 0 && points[0].Consume
-	points = slices.DeleteFunc(slices.Clone(points), func(p sweepPoint) bool {
-		_, ok := p.row(broker)
+	points = slices.DeleteFunc(slices.Clone(points), func(p Point) bool {
+		_, ok := p.Row(broker)
 		return !ok || p.InFlight != 0 || p.Queues != 1 || p.Consume != consume
 	})
-	slices.SortFunc(points, func(a, b sweepPoint) int { return a.Bytes - b.Bytes })
+	slices.SortFunc(points, func(a, b Point) int { return a.Bytes - b.Bytes })
 	for i := 1; i < len(points); i++ {
-		from, _ := points[i-1].row(broker)
-		to, _ := points[i].row(broker)
+		from, _ := points[i-1].Row(broker)
+		to, _ := points[i].Row(broker)
 		if share := 1 - to.MB/from.MB; !found || share > largest.Share {
 			largest, found = fall{broker, points[i-1].Bytes, points[i].Bytes, share}, true
 		}
@@ -171,7 +175,7 @@ func largestFall(points []sweepPoint, broker string) (largest fall, found bool) 
 }
 
 // parts splits the points by their part and by whether they have consumers, in order.
-func (s *sweep) parts() (parts [][]sweepPoint) {
+func (s *Result) parts() (parts [][]Point) {
 	for i, p := range s.Points {
 		if i == 0 || p.Part != s.Points[i-1].Part || p.Consume != s.Points[i-1].Consume {
 			parts = append(parts, nil)
@@ -185,10 +189,10 @@ func (s *sweep) parts() (parts [][]sweepPoint) {
 const othersMax = 0.25
 
 // WriteText implements report.Printer.
-func (o *sweepBench) WriteText(w io.Writer) {
+func (o *Bench) WriteText(w io.Writer) {
 	s := o.Sweep
-	fmt.Fprintf(w, "three replicas; medians of %s of %g s\n", plural(o.report.Samples, "run"), s.Seconds)
-	brokers := s.brokers()
+	fmt.Fprintf(w, "three replicas; medians of %s of %g s\n", report.Plural(o.report.Samples, "run"), s.Seconds)
+	brokers := s.Brokers()
 	for _, name := range brokers {
 		if about := cmp.Or(evidenceOf(name), s.Rivals[name]); about != "" {
 			fmt.Fprintf(w, "%s: %s\n", name, about)
@@ -209,7 +213,7 @@ func (o *sweepBench) WriteText(w io.Writer) {
 			continue
 		}
 		fmt.Fprintf(w, "%s: the largest fall of MB/s is %.0f %%, from %s to %s\n", f.Broker, 100*f.Share,
-			sizeName(int64(f.From)), sizeName(int64(f.To)))
+			report.SizeName(int64(f.From)), report.SizeName(int64(f.To)))
 	}
 	fmt.Fprint(w, "\nµs: CPU time per message. /round: messages per flush round of one node. "+
 		"/flush: messages per flush of the disk.\nrequests, KiB: what one node writes to its device for one message.\n"+
@@ -227,9 +231,9 @@ func (o *sweepBench) WriteText(w io.Writer) {
 func evidenceOf(broker string) string {
 	for _, suffix := range []string{"", "-s2", "-zstd"} {
 		switch broker {
-		case weidaName + suffix, httpName, httpName + batchSuffix, amqpName:
+		case drivers.WeidaName + suffix, drivers.HTTPName, drivers.HTTPName + drivers.BatchSuffix, drivers.AMQPName:
 			return "replicated:2:flushed"
-		case writtenName + suffix:
+		case drivers.WrittenName + suffix:
 			return "replicated:2:written"
 		}
 	}
@@ -237,22 +241,23 @@ func evidenceOf(broker string) string {
 }
 
 // writePart writes the table of one part. Each broker of this build has a column of ratios.
-func writePart(w io.Writer, part []sweepPoint) {
+func writePart(w io.Writer, part []Point) {
 	what, columns := "publish", "queues\tbody\tin flight\tbroker\tmsgs/s\tmin-max\tMB/s\tp50 ms\tp99 ms\tnodes µs\t"+
 		"client µs\tRSS MiB\t/round\t/flush\trequests\tKiB\t"
 	if part[0].Consume {
 		what, columns = "publish, deliver and settle", columns+"share\t"
 	}
-	own := slices.DeleteFunc((&sweep{Points: part}).brokers(), func(name string) bool { return evidenceOf(name) == "" })
+	own := slices.DeleteFunc((&Result{Points: part}).Brokers(), func(name string) bool { return evidenceOf(name) == "" })
 	for _, name := range own {
-		columns += strings.TrimPrefix(name, weidaName+"-") + " ×\t"
+		columns += strings.TrimPrefix(name, drivers.WeidaName+"-") + " ×\t"
 	}
 	fmt.Fprintf(w, "\n%s: %s\n", part[0].Part, what)
 	fmt.Fprintln(w, columns)
 	var shrinks []string
 	for _, p := range part {
 		p.writeRows(w, own)
-		if s := fmt.Sprintf("%s %.1f times", sizeName(int64(p.Bytes)), p.S2Ratio); p.JSON && !slices.Contains(shrinks, s) {
+		s := fmt.Sprintf("%s %.1f times", report.SizeName(int64(p.Bytes)), p.S2Ratio)
+		if p.JSON && !slices.Contains(shrinks, s) {
 			shrinks = append(shrinks, s)
 		}
 	}
@@ -263,12 +268,12 @@ func writePart(w io.Writer, part []sweepPoint) {
 }
 
 // writeRows writes a row for each broker, with the ratios of the brokers in own.
-func (p sweepPoint) writeRows(w io.Writer, own []string) {
+func (p Point) writeRows(w io.Writer, own []string) {
 	flight := strconv.Itoa(p.InFlight)
 	if p.InFlight == 0 {
 		flight = "window"
 	}
-	point := fmt.Sprintf("%d\t%s\t%s", p.Queues, sizeName(int64(p.Bytes)), flight)
+	point := fmt.Sprintf("%d\t%s\t%s", p.Queues, report.SizeName(int64(p.Bytes)), flight)
 	writeRatio := func(v float64) {
 		if v > 0 {
 			fmt.Fprintf(w, "%.2f", v)
@@ -278,7 +283,7 @@ func (p sweepPoint) writeRows(w io.Writer, own []string) {
 	for _, r := range p.Rows {
 		fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f-%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.0f\t%s\t%s\t", point, r.Broker,
 			r.Rate.Median, r.Rate.Min, r.Rate.Max, r.MB, r.P50, r.P99, r.Nodes, r.Client, r.RSS,
-			formatOptional(r.PerRound, 1), formatOptional(r.PerDeviceFlush, 1))
+			report.FormatOptional(r.PerRound, 1), report.FormatOptional(r.PerDeviceFlush, 1))
 		fmt.Fprintf(w, "%.2f\t%.1f\t", r.Requests, r.KiB)
 		if p.Consume {
 			writeRatio(r.Share)

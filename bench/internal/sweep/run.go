@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"encoding/json"
@@ -9,7 +9,10 @@ import (
 	"strconv"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 )
 
 // sweepStep is the work of one cluster: a broker measures the points that share a queue count and a body size. Only
@@ -17,15 +20,15 @@ import (
 type sweepStep struct {
 	broker *sweepBroker
 	run    int        // from 1
-	points []workload // one for each pass
+	points []Workload // one for each pass
 }
 
 // schedule returns the steps in order. The brokers take turns on each group of points, and a different one goes first
 // in each run. RabbitMQ starts slowly, so it makes all passes of a group in the middle run.
-func schedule(plan []workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
-	var groups [][]workload
+func schedule(plan []Workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
+	var groups [][]Workload
 	for _, w := range plan {
-		i := slices.IndexFunc(groups, func(g []workload) bool { return g[0].Queues == w.Queues && g[0].Bytes == w.Bytes })
+		i := slices.IndexFunc(groups, func(g []Workload) bool { return g[0].Queues == w.Queues && g[0].Bytes == w.Bytes })
 		if i < 0 {
 			i, groups = len(groups), append(groups, nil)
 		}
@@ -33,7 +36,7 @@ func schedule(plan []workload, brokers []*sweepBroker, runs int) (steps []sweepS
 	}
 	var last []sweepStep
 	if slices.ContainsFunc(brokers, (*sweepBroker).isForeign) {
-		groups = slices.DeleteFunc(groups, func(group []workload) bool {
+		groups = slices.DeleteFunc(groups, func(group []Workload) bool {
 			slow := group[0].Queues >= slowSetupQueues
 			if slow {
 				last = append(last, interleave(group, brokers, runs)...)
@@ -60,7 +63,7 @@ const slowSetupQueues = 1000
 
 // interleave returns steps in which each cluster of another broker starts once and makes all its passes. These clusters
 // run between the runs of weida.
-func interleave(group []workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
+func interleave(group []Workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
 	for run := range runs {
 		for _, b := range brokers {
 			if !b.isForeign() {
@@ -74,11 +77,11 @@ func interleave(group []workload, brokers []*sweepBroker, runs int) (steps []swe
 }
 
 // appendStep appends a step with the given number of passes for each point that the broker runs, if there is one.
-func appendStep(steps []sweepStep, b *sweepBroker, run int, group []workload, passes int) []sweepStep {
+func appendStep(steps []sweepStep, b *sweepBroker, run int, group []Workload, passes int) []sweepStep {
 	step := sweepStep{broker: b, run: run}
 	for _, w := range group {
 		if b.runs(w) {
-			step.points = append(step.points, slices.Repeat([]workload{w}, passes)...)
+			step.points = append(step.points, slices.Repeat([]Workload{w}, passes)...)
 		}
 	}
 	if len(step.points) == 0 {
@@ -89,27 +92,27 @@ func appendStep(steps []sweepStep, b *sweepBroker, run int, group []workload, pa
 
 // sweepRun runs the steps of a sweep and collects their passes.
 type sweepRun struct {
-	o        sweepBench
+	o        Bench
 	dir      string
-	passes   map[passKey][]pass
+	passes   map[passKey][]cluster.Pass
 	repeated []string // the failures after which a step ran again
 }
 
 type passKey struct {
 	broker string
-	point  workload
+	point  Workload
 }
 
 func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	p := newProgress(out, steps, s.o.warm+s.o.duration)
 	defer p.clear()
 	for _, step := range steps {
-		attempt := func(dir string, count func() deviceCounts) error { return s.runStep(dir, count, step, p) }
-		err := s.o.volume.with(s.dir, attempt)
+		attempt := func(dir string, count func() runner.DeviceCounts) error { return s.runStep(dir, count, step, p) }
+		err := s.o.volume.With(s.dir, attempt)
 		if err != nil && step.broker.isForeign() {
 			// A failure of the rival says nothing about weida, and would cost the rest of a long run.
 			s.repeated = append(s.repeated, fmt.Sprintf("%s, %v: %v", step.broker.name, step.points[0], err))
-			err = s.o.volume.with(s.dir, attempt)
+			err = s.o.volume.With(s.dir, attempt)
 		}
 		if err != nil {
 			return fmt.Errorf("%s, %v: %w", step.broker.name, step.points[0], err)
@@ -119,27 +122,27 @@ func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	return nil
 }
 
-func (s *sweepRun) runStep(dir string, count func() deviceCounts, step sweepStep, p *progress) error {
+func (s *sweepRun) runStep(dir string, count func() runner.DeviceCounts, step sweepStep, p *progress) error {
 	p.show(step.points[0])
 	args := append([]string{strconv.Itoa(step.points[0].Queues)}, step.broker.flags...)
-	driver, ready, err := startChildWith[load.Ready](step.broker.program, dir, step.broker.kind, args)
+	driver, ready, err := runner.StartChildWith[load.Ready](step.broker.program, dir, step.broker.kind, args)
 	if err != nil {
 		return err
 	}
 	step.broker.version = ready.Version
-	m := &meter{pids: ready.Pids, client: driver.pid(), device: count}
-	var passes []pass
+	m := &cluster.Meter{Pids: ready.Pids, Client: driver.Pid(), Device: count}
+	var passes []cluster.Pass
 	for i, w := range step.points {
 		if i > 0 {
 			p.show(w)
 		}
 		result, err := runPass(driver, dir, m, s.spec(step, w))
 		if err != nil {
-			return driver.abort(err)
+			return driver.Abort(err)
 		}
-		passes = append(passes, pass{result, m.used})
+		passes = append(passes, cluster.Pass{Result: result, Cost: m.Used})
 	}
-	if err := driver.stop(); err != nil {
+	if err := driver.Stop(); err != nil {
 		return err
 	}
 	for i, w := range step.points {
@@ -153,16 +156,16 @@ func (s *sweepRun) runStep(dir string, count func() deviceCounts, step sweepStep
 // rate is steady.
 const warmUpQueues = 80
 
-func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
+func (s *sweepRun) spec(step sweepStep, w Workload) load.Spec {
 	warm := s.o.warm + s.o.warm*time.Duration(w.Queues)/warmUpQueues
 	spec := load.Spec{
 		Bytes: w.Bytes, JSON: w.JSON, InFlight: w.InFlight, Consume: w.Consume, Warm: warm, Duration: s.o.duration,
 		RoundRobin: s.o.roundRobin,
 	}
 	if s.o.profile != "" && step.run == s.o.runs && !step.broker.release {
-		size := new(sizeFlag(w.Bytes))
+		size := new(report.SizeFlag(w.Bytes))
 		spec.Profile = filepath.Join(s.o.profile, fmt.Sprintf("%s-%s-%d-%v", step.broker.name, w.Part, w.Queues, size))
-		if w.Part == partCustom && w.Consume {
+		if w.Part == PartCustom && w.Consume {
 			spec.Profile += "-" + partConsume
 		}
 	}
@@ -171,22 +174,22 @@ func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
 
 // runPass has a driver run one pass, and reads the meter at the start and at the end of the measured part.
 // It first flushes what earlier passes left in the page cache, so that this pass does not pay for it.
-func runPass(driver *process, dir string, m *meter, spec load.Spec) (load.Result, error) {
-	if err := flushFileSystem(dir); err != nil {
+func runPass(driver *runner.Process, dir string, m *cluster.Meter, spec load.Spec) (load.Result, error) {
+	if err := runner.FlushFileSystem(dir); err != nil {
 		return load.Result{}, err
 	}
-	if err := json.NewEncoder(driver.in).Encode(spec); err != nil {
+	if err := json.NewEncoder(driver.In).Encode(spec); err != nil {
 		return load.Result{}, err
 	}
 	for {
 		var reply load.Reply
-		if err := driver.out.Decode(&reply); err != nil {
+		if err := driver.Out.Decode(&reply); err != nil {
 			return load.Result{}, err
 		}
 		if reply.Result != nil {
 			return *reply.Result, nil
 		}
-		if err := m.read(); err != nil {
+		if err := m.Read(); err != nil {
 			return load.Result{}, err
 		}
 	}

@@ -1,4 +1,5 @@
-package main
+// Package sweep is `bench sweep`, which measures replicated throughput beside other brokers.
+package sweep
 
 import (
 	"bytes"
@@ -15,14 +16,19 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 )
 
-// sweepBench is `bench sweep`.
-type sweepBench struct {
+// Bench holds the flags of the command, and its results.
+type Bench struct {
 	parts  []string
 	custom customPlan
 	choice brokerChoice
-	volume volumeFlags
+	volume runner.VolumeFlags
 
 	runs           int
 	warm, duration time.Duration
@@ -31,37 +37,37 @@ type sweepBench struct {
 
 	from, save, plot string // paths
 
-	points  []workload
+	points  []Workload
 	brokers []*sweepBroker
-	report  *report
+	report  *report.Report
 
-	RightAligned
-	Sweep *sweep `json:"sweep,omitempty"`
+	report.RightAligned
+	Sweep *Result `json:"sweep,omitempty"`
 }
 
 // run measures or reads a report, and prints it.
-func (o *sweepBench) run(c *cobra.Command, r *run) (err error) {
+func (o *Bench) run(c *cobra.Command, r *runner.Run) (err error) {
 	if err := errors.Join(checkWritable(o.plot), checkWritable(o.save)); err != nil {
 		return err
 	}
 	if o.from == "" {
-		err = r.execute(c.Context(), o)
+		err = r.Execute(c.Context(), o)
 	} else {
 		err = o.read(r)
 	}
 	if err != nil {
 		return err
 	}
-	o.Sweep.check(&r.report)
-	return errors.Join(o.writeFiles(r), r.finish(c.OutOrStdout(), o))
+	o.Sweep.check(&r.Report)
+	return errors.Join(o.writeFiles(r), r.Finish(c.OutOrStdout(), o))
 }
 
 // Declare implements runner.Benchmark.
-func (o *sweepBench) Declare(f *flags) {
-	f.describe("sweep", "Replicated throughput against the number of queues and the body size, beside a rival")
-	o.report = &f.run.report
-	f.cmd.RunE = func(c *cobra.Command, _ []string) error { return o.run(c, f.run) }
-	f.cmd.Long = `Runs three node processes and one client process. Every queue has three replicas and one producer,
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("sweep", "Replicated throughput against the number of queues and the body size, beside a rival")
+	o.report = &f.Run.Report
+	f.Cmd.RunE = func(c *cobra.Command, _ []string) error { return o.run(c, f.Run) }
+	f.Cmd.Long = `Runs three node processes and one client process. Every queue has three replicas and one producer,
 which asks for replicated:2:flushed, or for replicated:2:written if the queue's durability is written.
 The brokers take turns, and only one runs at a time.
 
@@ -74,7 +80,7 @@ The default plan has four parts, with incompressible bodies:
 
 --plan json selects the points of sizes with JSON bodies. --queues, --sizes, --bodies, --in-flight and --consume
 describe other points instead.`
-	f.cmd.Example = `  bench sweep --durability flushed,written --rival nats,rabbitmq --plot sweep.svg --save sweep.json
+	f.Cmd.Example = `  bench sweep --durability flushed,written --rival nats,rabbitmq --plot sweep.svg --save sweep.json
   bench sweep --from sweep.json --plot sweep.svg
   bench sweep --plan json --compression none,s2,zstd --rival nats-always,nats-always-s2
   bench sweep --queues 1000 --consume=both
@@ -92,31 +98,34 @@ describe other points instead.`
 	f.StringVar(&o.custom.consume, "consume", "false", "give each queue a consumer that settles: true, false or both")
 	f.Lookup("consume").NoOptDefVal = "true"
 	f.StringSliceVar(&o.choice.durabilities, "durability", []string{"flushed"},
-		"durabilities of weida's queues: flushed, written (as "+writtenName+") or both")
+		"durabilities of weida's queues: flushed, written (as "+drivers.WrittenName+") or both")
 	f.StringSliceVar(&o.choice.compressions, "compression", []string{"none"},
 		"compressions of weida's queues: some of none, s2 (as weida-s2) and zstd (as weida-zstd)")
 	f.StringSliceVar(&o.choice.rivals, "rival", nil, "brokers to run in turns with weida: "+
 		strings.Join(foreignRivals, ", ")+", nats for the first two, or the path of another build of weida or bench")
-	f.BoolVar(&o.choice.http, "http", false, "also publish over HTTP with TLS, one message a request, as "+httpName)
-	f.BoolVar(&o.choice.amqp, "amqp", false, "also drive weida over AMQP with the client of "+rabbitName+", as "+amqpName)
-	f.count(&o.choice.batch, "http-batch", 0, 0, "also publish over HTTP with TLS, `N` messages a request, as "+httpName+
-		batchSuffix+"; each queue needs N in flight")
+	f.BoolVar(&o.choice.http, "http", false,
+		"also publish over HTTP with TLS, one message a request, as "+drivers.HTTPName)
+	f.BoolVar(&o.choice.amqp, "amqp", false,
+		"also drive weida over AMQP with the client of "+drivers.RabbitName+", as "+drivers.AMQPName)
+	f.Number(&o.choice.batch, "http-batch", 0, 0,
+		"also publish over HTTP with TLS, `N` messages a request, as "+drivers.HTTPName+
+			drivers.BatchSuffix+"; each queue needs N in flight")
 	f.BoolVar(&o.roundRobin, "round-robin", false, "send each message to the next queue, so that few share an entry")
-	o.volume.declare(f, 0)
-	f.count(&o.runs, "runs", 3, 1, "passes per point and broker; the report gives their medians")
-	f.period(&o.duration, "duration", 2*time.Second, "measured time of a pass")
-	f.delay(&o.warm, "warm-up", 500*time.Millisecond,
+	o.volume.Declare(f, 0)
+	f.Number(&o.runs, "runs", 3, 1, "passes per point and broker; the report gives their medians")
+	f.Period(&o.duration, "duration", 2*time.Second, "measured time of a pass")
+	f.Delay(&o.warm, "warm-up", 500*time.Millisecond,
 		"load before the measured time; every 80 queues add as much again")
-	f.profiles(&o.profile, "write CPU profiles of weida's nodes and client in the last run to `DIR`")
+	f.Profiles(&o.profile, "write CPU profiles of weida's nodes and client in the last run to `DIR`")
 	f.StringVar(&o.plot, "plot", "", "also draw the report as SVG in `FILE`")
 	f.StringVar(&o.save, "save", "", "also write the report as JSON to `FILE`")
 	f.StringVar(&o.from, "from", "", "measure nothing, and read the report from the JSON in `FILE`")
-	f.gate("; only the points of --plan have targets")
-	f.check(func() error { return o.prepare(f.run) })
+	f.Gate("; only the points of --plan have targets")
+	f.Check(func() error { return o.prepare(f.Run) })
 }
 
 // plan validates the options and returns the points to measure. changed reports whether a flag was given.
-func (o *sweepBench) plan(changed func(flag string) bool) ([]workload, error) {
+func (o *Bench) plan(changed func(flag string) bool) ([]Workload, error) {
 	custom := slices.ContainsFunc([]string{"queues", "sizes", "bodies", "in-flight", "consume"}, changed)
 	switch {
 	case custom && changed("plan"):
@@ -127,9 +136,9 @@ func (o *sweepBench) plan(changed func(flag string) bool) ([]workload, error) {
 	return namedPlan(o.parts)
 }
 
-func (o *sweepBench) prepare(r *run) (err error) {
-	r.Samples, r.probeWrites = o.runs, 100
-	if o.points, err = o.plan(r.flags.Changed); err != nil {
+func (o *Bench) prepare(r *runner.Run) (err error) {
+	r.Samples, r.ProbeWrites = o.runs, 100
+	if o.points, err = o.plan(r.Flags.Changed); err != nil {
 		return err
 	}
 	if o.brokers, err = o.choice.brokers(); err != nil {
@@ -140,10 +149,10 @@ func (o *sweepBench) prepare(r *run) (err error) {
 
 // checkOtherBenches refuses volumes and JSON bodies for another build of bench. An older one would leave the volumes
 // unused, and send incompressible bytes.
-func (o *sweepBench) checkOtherBenches() error {
-	needsThisBuild := o.volume.requests > 0 || slices.ContainsFunc(o.points, func(w workload) bool { return w.JSON })
+func (o *Bench) checkOtherBenches() error {
+	needsThisBuild := o.volume.Requests > 0 || slices.ContainsFunc(o.points, func(w Workload) bool { return w.JSON })
 	for _, b := range o.brokers {
-		if needsThisBuild && !b.isForeign() && b.program != self {
+		if needsThisBuild && !b.isForeign() && b.program != runner.Self {
 			return fmt.Errorf("--rival %s: for volumes or JSON bodies, name a build of weida instead of bench", b.name)
 		}
 	}
@@ -151,20 +160,20 @@ func (o *sweepBench) checkOtherBenches() error {
 }
 
 // Measure runs the sweep. A sweep that fails still reports the points that it has measured.
-func (o *sweepBench) Measure(ctx context.Context, r *run) error {
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 	for _, b := range o.brokers {
 		if b.isNATS() {
-			if err := r.buildNATS(ctx); err != nil {
+			if err := r.BuildNATS(ctx); err != nil {
 				return err
 			}
-			b.program = r.nats
+			b.program = r.NATS
 		}
 	}
-	s := &sweepRun{o: *o, dir: r.dir, passes: make(map[passKey][]pass)}
-	r.failure = s.run(schedule(o.points, o.brokers, o.runs), r.progress)
+	s := &sweepRun{o: *o, dir: r.Dir, passes: make(map[passKey][]cluster.Pass)}
+	r.Failure = s.run(schedule(o.points, o.brokers, o.runs), r.Progress)
 	o.Sweep = s.summary(o.points, o.brokers)
 	if len(o.Sweep.Points) == 0 {
-		return r.failure
+		return r.Failure
 	}
 	return nil
 }
@@ -189,15 +198,15 @@ func checkWritable(path string) error {
 }
 
 // read reads the report that an earlier sweep wrote as JSON.
-func (o *sweepBench) read(r *run) error {
-	if i := slices.IndexFunc(measuringFlags, r.flags.Changed); i >= 0 {
+func (o *Bench) read(r *runner.Run) error {
+	if i := slices.IndexFunc(measuringFlags, r.Flags.Changed); i >= 0 {
 		return fmt.Errorf("--from measures nothing, so --%s has no effect", measuringFlags[i])
 	}
 	text, err := os.ReadFile(o.from)
 	if err != nil {
 		return fmt.Errorf("--from: %w", err)
 	}
-	if err := cmp.Or(json.Unmarshal(text, &r.report), json.Unmarshal(text, o)); err != nil {
+	if err := cmp.Or(json.Unmarshal(text, &r.Report), json.Unmarshal(text, o)); err != nil {
 		return fmt.Errorf("--from: %s is not a report in JSON: %w", o.from, err)
 	}
 	if r.Bench != "sweep" || o.Sweep == nil || len(o.Sweep.Points) == 0 {
@@ -207,16 +216,16 @@ func (o *sweepBench) read(r *run) error {
 }
 
 // writeFiles writes the files of --save and --plot. It also fails if --gate has nothing to check.
-func (o *sweepBench) writeFiles(r *run) error {
+func (o *Bench) writeFiles(r *runner.Run) error {
 	var errs []error
 	if o.save != "" {
 		var text bytes.Buffer
-		errs = append(errs, r.writeJSON(&text, o), os.WriteFile(o.save, text.Bytes(), 0o644))
+		errs = append(errs, r.WriteJSON(&text, o), os.WriteFile(o.save, text.Bytes(), 0o644))
 	}
 	if o.plot != "" {
-		errs = append(errs, os.WriteFile(o.plot, o.Sweep.plot(&r.report), 0o644))
+		errs = append(errs, os.WriteFile(o.plot, o.Sweep.Plot(&r.Report), 0o644))
 	}
-	if r.gate && len(r.Gates) == 0 {
+	if r.Gate && len(r.Gates) == 0 {
 		errs = append(errs, errors.New("--gate: no point has a target; use the default plan and --rival nats"))
 	}
 	return errors.Join(errs...)

@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"encoding/xml"
@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
 )
 
 var flushed, none = []string{"flushed"}, []string{"none"}
@@ -31,13 +34,13 @@ func TestSweepComparesWrittenQueues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan, s := namedPoints()[1:3], &sweepRun{passes: make(map[passKey][]pass)}
+	plan, s := namedPoints()[1:3], &sweepRun{passes: make(map[passKey][]cluster.Pass)}
 	for _, w := range plan {
-		for name, rate := range map[string]int64{weidaName: 400, writtenName: 1200, natsDefault: 1000} {
-			s.passes[passKey{name, w}] = []pass{{Result: load.Result{Messages: rate, Took: time.Second}}}
+		for name, rate := range map[string]int64{drivers.WeidaName: 400, drivers.WrittenName: 1200, natsDefault: 1000} {
+			s.passes[passKey{name, w}] = []cluster.Pass{{Result: load.Result{Messages: rate, Took: time.Second}}}
 		}
 	}
-	r, result := new(report), s.summary(plan, brokers)
+	r, result := new(report.Report), s.summary(plan, brokers)
 	result.check(r)
 	var got []string
 	for _, g := range r.Gates {
@@ -51,14 +54,14 @@ func TestSweepComparesWrittenQueues(t *testing.T) {
 	if flushed := result.Points[0].Rows[0]; !slices.Equal(got, want) || flushed.WrittenRatio != 3 {
 		t.Errorf("%+v; targets:\n%s", flushed, strings.Join(got, "\n"))
 	}
-	if image := string(result.plot(r)); !strings.Contains(image, "weida, written") || !strings.Contains(image, ">1.2<") {
+	if image := string(result.Plot(r)); !strings.Contains(image, "weida, written") || !strings.Contains(image, ">1.2<") {
 		t.Errorf("the plot lacks written queues:\n%s", image)
 	}
 }
 
 // TestSchedule checks that the brokers alternate, that points share a cluster, and that JetStream skips the window.
 func TestSchedule(t *testing.T) {
-	plan := []workload{
+	plan := []Workload{
 		{partQueues, 1, 256, 8, false, false}, {partWindow, 1, 1000, 0, false, false}, {partConsume, 1, 256, 8, true, false},
 	}
 	var got []string
@@ -75,7 +78,7 @@ func TestScheduleWithManyQueues(t *testing.T) {
 	brokers := []*sweepBroker{{name: "w"}, {name: "a", kind: natsAlways}, {name: "d", kind: natsDefault}}
 	for runs, want := range map[int]string{1: "w1 a1 d1", 3: "w1 a3 w1 d3 w1"} {
 		var got []string
-		for _, s := range schedule([]workload{{partQueues, 1000, 256, 8, false, false}}, brokers, runs) {
+		for _, s := range schedule([]Workload{{partQueues, 1000, 256, 8, false, false}}, brokers, runs) {
 			got = append(got, fmt.Sprint(s.broker.name, len(s.points)))
 		}
 		if strings.Join(got, " ") != want {
@@ -86,7 +89,7 @@ func TestScheduleWithManyQueues(t *testing.T) {
 
 func TestScheduleStartsRabbitMQOnce(t *testing.T) {
 	var got []string
-	for _, s := range schedule(namedPoints()[:1], []*sweepBroker{{name: "w"}, {name: "r", kind: rabbitName}}, 3) {
+	for _, s := range schedule(namedPoints()[:1], []*sweepBroker{{name: "w"}, {name: "r", kind: drivers.RabbitName}}, 3) {
 		got = append(got, fmt.Sprint(s.broker.name, len(s.points)))
 	}
 	if want := "w1 r3 w1 w1"; strings.Join(got, " ") != want {
@@ -95,9 +98,11 @@ func TestScheduleStartsRabbitMQOnce(t *testing.T) {
 }
 
 func TestOnlyWeidaRunsTheLargestNamedPoint(t *testing.T) {
-	brokers := []*sweepBroker{{kind: flushedDriver}, {kind: amqpName}, {kind: natsAlways + tlsSuffix}, {kind: rabbitTLS}}
-	for part, want := range map[string]int{partQueues: 1, partCustom: len(brokers)} {
-		if steps := schedule([]workload{{part, sweepQueuesMax, 256, 8, false, false}}, brokers, 1); len(steps) != want {
+	brokers := []*sweepBroker{
+		{kind: drivers.Flushed}, {kind: drivers.AMQPName}, {kind: natsAlways + drivers.TLSSuffix}, {kind: drivers.RabbitTLS},
+	}
+	for part, want := range map[string]int{partQueues: 1, PartCustom: len(brokers)} {
+		if steps := schedule([]Workload{{part, drivers.QueuesMax, 256, 8, false, false}}, brokers, 1); len(steps) != want {
 			t.Errorf("%s: %d brokers run, want %d", part, len(steps), want)
 		}
 	}
@@ -105,14 +110,14 @@ func TestOnlyWeidaRunsTheLargestNamedPoint(t *testing.T) {
 
 // inventedSweep returns a result of the default plan in which weida has twice the rate of each rival. Its MB/s is the
 // same at every size, except that it halves at 70 KB.
-func inventedSweep(t *testing.T) *sweep {
+func inventedSweep(t *testing.T) *Result {
 	t.Helper()
 	brokers, err := brokerChoice{durabilities: flushed, compressions: none, rivals: []string{"nats"}}.brokers()
 	plan, unknown := namedPlan(defaultParts)
 	if err := errors.Join(err, unknown); err != nil {
 		t.Fatal(err)
 	}
-	s := &sweepRun{passes: make(map[passKey][]pass)}
+	s := &sweepRun{passes: make(map[passKey][]cluster.Pass)}
 	for _, step := range schedule(plan, brokers, 3) {
 		for _, w := range step.points {
 			r := load.Result{Messages: 1e9 / int64(w.Bytes), Took: time.Second}
@@ -123,14 +128,14 @@ func inventedSweep(t *testing.T) *sweep {
 				r.Took *= 2
 			}
 			key := passKey{step.broker.name, w}
-			s.passes[key] = append(s.passes[key], pass{Result: r})
+			s.passes[key] = append(s.passes[key], cluster.Pass{Result: r})
 		}
 	}
 	return s.summary(plan, brokers)
 }
 
 func TestSweepTargets(t *testing.T) {
-	r, result := new(report), inventedSweep(t)
+	r, result := new(report.Report), inventedSweep(t)
 	result.check(r)
 	var missed []string
 	for _, g := range r.Gates {
@@ -154,12 +159,12 @@ func TestSweepTargets(t *testing.T) {
 
 // TestPlot checks that the plot is valid XML with one mark for each row.
 func TestPlot(t *testing.T) {
-	r, result := new(report), inventedSweep(t)
+	r, result := new(report.Report), inventedSweep(t)
 	r.Commit = "<a & b>"
 	var image struct {
 		Marks []struct{} `xml:"g>circle"`
 	}
-	if err := xml.Unmarshal(result.plot(r), &image); err != nil {
+	if err := xml.Unmarshal(result.Plot(r), &image); err != nil {
 		t.Fatal(err)
 	}
 	if want := 3*(4+4+3) + 2 + 8; len(image.Marks) != want {

@@ -1,6 +1,11 @@
-package main
+package sweep
 
-import "fmt"
+import (
+	"fmt"
+
+	"weida/bench/internal/drivers"
+	"weida/bench/internal/report"
+)
 
 // The targets of the default plan: weida's rate as a multiple of JetStream's with sync_interval: always.
 var (
@@ -23,7 +28,7 @@ const (
 )
 
 // target returns the least ratio to a rival that the workload must reach, or 0 if it has none.
-func (w workload) target(rival string) float64 {
+func (w Workload) target(rival string) float64 {
 	switch {
 	case rival == natsAlways && w.Part == partQueues:
 		return queuesTargets[w.Queues]
@@ -38,34 +43,34 @@ func (w workload) target(rival string) float64 {
 }
 
 // check compares the points of the named parts with their targets.
-func (s *sweep) check(r *report) {
+func (s *Result) check(r *report.Report) {
 	r.Gates = nil
-	var window []sweepPoint
+	var window []Point
 	for _, p := range s.Points {
 		for _, row := range p.Rows {
 			if want := p.target(row.Broker); want > 0 && row.Ratio > 0 {
-				r.atLeast(fmt.Sprintf("%v, times %s", p.workload, row.Broker), row.Ratio, want)
+				r.AtLeast(fmt.Sprintf("%v, times %s", p.Workload, row.Broker), row.Ratio, want)
 			}
 			if row.Broker == natsDefault && p.Part == partQueues && row.WrittenRatio > 0 {
-				r.atLeast(fmt.Sprintf("%v, written, times %s", p.workload, row.Broker), row.WrittenRatio, writtenTargets[p.Queues])
+				r.AtLeast(fmt.Sprintf("%v, written, times %s", p.Workload, row.Broker), row.WrittenRatio, writtenTargets[p.Queues])
 			}
-			if ratio := p.ratio(s2Name, row); p.Part == partJSON && ratio > 0 &&
+			if ratio := p.ratio(S2Name, row); p.Part == partJSON && ratio > 0 &&
 				(row.Broker == natsAlways || row.Broker == natsS2) {
-				r.atLeast(fmt.Sprintf("%v, S2, times %s", p.workload, row.Broker), ratio, jsonTarget)
+				r.AtLeast(fmt.Sprintf("%v, S2, times %s", p.Workload, row.Broker), ratio, jsonTarget)
 			}
-			if ratio := p.ratio(amqpName, row); row.Broker == rabbitName && ratio > 0 &&
+			if ratio := p.ratio(drivers.AMQPName, row); row.Broker == drivers.RabbitName && ratio > 0 &&
 				(p.Part == partQueues || p.Part == partConsume) {
-				r.atLeast(fmt.Sprintf("%v, over AMQP, times %s", p.workload, row.Broker), ratio, 1)
+				r.AtLeast(fmt.Sprintf("%v, over AMQP, times %s", p.Workload, row.Broker), ratio, 1)
 			}
-			if row.Broker == weidaName && p.Part == partConsume && p.Queues == shareQueues && row.Share > 0 {
-				r.atLeast(fmt.Sprintf("%v, times the rate without", p.workload), row.Share, shareMin)
+			if row.Broker == drivers.WeidaName && p.Part == partConsume && p.Queues == shareQueues && row.Share > 0 {
+				r.AtLeast(fmt.Sprintf("%v, times the rate without", p.Workload), row.Share, shareMin)
 			}
 		}
 		if p.Part == partWindow {
 			window = append(window, p)
 		}
 	}
-	if f, ok := largestFall(window, weidaName); ok {
-		r.atLeast("MB/s at the default window, times that of the next smaller size", 1-f.Share, 1-fallMax)
+	if f, ok := largestFall(window, drivers.WeidaName); ok {
+		r.AtLeast("MB/s at the default window, times that of the next smaller size", 1-f.Share, 1-fallMax)
 	}
 }

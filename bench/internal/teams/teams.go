@@ -1,4 +1,5 @@
-package main
+// Package teams is `bench teams`, which measures one team's latency while another floods the cluster.
+package teams
 
 import (
 	"context"
@@ -11,8 +12,11 @@ import (
 	"sync"
 	"time"
 
+	"weida/bench/internal/cluster"
 	"weida/bench/internal/flood"
 	"weida/bench/internal/load"
+	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/queue"
@@ -21,8 +25,8 @@ import (
 	"weida/internal/testbed/latency"
 )
 
-// teamsBench is `bench teams`.
-type teamsBench struct {
+// Bench holds the flags of the command.
+type Bench struct {
 	kinds []string
 	phase time.Duration
 	rate  float64
@@ -40,18 +44,18 @@ const (
 )
 
 // Declare implements runner.Benchmark.
-func (o *teamsBench) Declare(f *flags) {
-	f.describe("teams", "One team's latency and refusals while another floods within its limits and its quota")
-	f.someOf(&o.kinds, "flood", flood.Kinds, "what the flood consists of")
-	f.period(&o.phase, "phase", 15*time.Second, "length of each phase")
-	f.factor(&o.rate, "rate", 200, "messages a second of the team that behaves")
-	f.gate("")
+func (o *Bench) Declare(f *runner.Flags) {
+	f.Describe("teams", "One team's latency and refusals while another floods within its limits and its quota")
+	f.SomeOf(&o.kinds, "flood", flood.Kinds, "what the flood consists of")
+	f.Period(&o.phase, "phase", 15*time.Second, "length of each phase")
+	f.Factor(&o.rate, "rate", 200, "messages a second of the team that behaves")
+	f.Gate("")
 }
 
 // Measure implements runner.Benchmark.
-func (o *teamsBench) Measure(ctx context.Context, r *run) error {
-	spec := clusterSpec{queues: 1, replicas: teamsNodes, amqp: true}
-	r.announce("capacity")
+func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
+	spec := cluster.Spec{Queues: 1, Replicas: teamsNodes, AMQP: true}
+	r.Announce("capacity")
 	messages, err := o.capacity(ctx, r, spec, "messages")
 	if err != nil {
 		return err
@@ -65,61 +69,61 @@ func (o *teamsBench) Measure(ctx context.Context, r *run) error {
 		Connections: floodConnections, Consumers: floodConnections,
 		MessagesPerSecond: max(uint64(messages/part), 1), BytesPerSecond: max(uint64(bodies*flood.LargeBytes/part), 1),
 	}
-	r.figure("capacity, small messages a second", messages)
-	r.figure("capacity, MiB a second in large bodies", bodies*flood.LargeBytes/(1<<20))
-	r.figure("flooder's limit on each node, messages a second", float64(limits.MessagesPerSecond))
-	r.figure("flooder's limit on each node, MiB a second", float64(limits.BytesPerSecond)/(1<<20))
-	return r.withTrial(ctx, spec, func(t *trial) {
-		(&teamsTrial{trial: t, teamsBench: o, run: r, limits: limits, stored: make(map[string]uint64)}).phases()
+	r.Figure("capacity, small messages a second", messages)
+	r.Figure("capacity, MiB a second in large bodies", bodies*flood.LargeBytes/(1<<20))
+	r.Figure("flooder's limit on each node, messages a second", float64(limits.MessagesPerSecond))
+	r.Figure("flooder's limit on each node, MiB a second", float64(limits.BytesPerSecond)/(1<<20))
+	return cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+		(&teamsTrial{Trial: t, Bench: o, run: r, limits: limits, stored: make(map[string]uint64)}).phases()
 	})
 }
 
 // capacity returns how many messages of a kind a client without limits gets confirmed in a second, with consumers.
-func (o *teamsBench) capacity(ctx context.Context, r *run, spec clusterSpec, kind string) (rate float64, _ error) {
-	err := r.withTrial(ctx, spec, func(t *trial) {
-		urls := t.addTeam(flooder, nil)
-		t.do(func() error { return flood.Declare(ctx, urls) })
-		if t.err != nil {
+func (o *Bench) capacity(ctx context.Context, r *runner.Run, spec cluster.Spec, kind string) (rate float64, _ error) {
+	err := cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+		urls := addTeam(t, flooder, nil)
+		t.Do(func() error { return flood.Declare(ctx, urls) })
+		if t.Err != nil {
 			return
 		}
 		defer flood.Consume(ctx, urls, flood.Queues(teamsNodes)).Stop()
 		f := flood.Start(ctx, urls, []string{kind}, false)
 		defer f.Stop()
-		t.await(time.Minute, func() error { return failIf(f.Confirmed.Load() == 0, "no message is confirmed") })
+		t.Await(time.Minute, func() error { return runner.FailIf(f.Confirmed.Load() == 0, "no message is confirmed") })
 		before := f.Confirmed.Load()
-		seconds := t.elapsed(func() error { return load.Pause(ctx, o.phase/2) })
+		seconds := t.Elapsed(func() error { return load.Pause(ctx, o.phase/2) })
 		rate = float64(f.Confirmed.Load()-before) / seconds
 	})
-	return rate, within("capacity", err)
+	return rate, runner.Within("capacity", err)
 }
 
 // addTeam adds a client with all permissions on the virtual host of its name, and returns its URL for each node.
-func (t *trial) addTeam(name string, limits *control.ClientLimits) (urls []string) {
+func addTeam(t *cluster.Trial, name string, limits *control.ClientLimits) (urls []string) {
 	token, own := control.TokenPrefix+rand.Text(), []string{name + "/*"}
-	t.put(adminclient.NewManifest(control.KindClient, name, control.ClientSpec{
+	put(t, adminclient.NewManifest(control.KindClient, name, control.ClientSpec{
 		Publish: own, Consume: own, Admin: own, Limits: limits,
 		Exchanges: control.ExchangePermissions{Publish: own, Consume: own, Admin: own},
 		Tokens:    []control.Token{{Name: "bench", Hash: control.HashToken(token)}},
 	}))
-	for _, x := range t.n.Nodes {
+	for _, x := range t.Cluster.Nodes {
 		urls = append(urls, x.AMQPURL(url.UserPassword(name, token))+"/"+name)
 	}
 	return urls
 }
 
 // put applies a manifest. It tries again while a new cluster raises its version.
-func (t *trial) put(m *adminclient.Manifest) {
-	t.await(time.Minute, func() error {
-		_, err := t.n.admins[0].Apply(t.ctx, m, adminclient.ChangeOptions{})
+func put(t *cluster.Trial, m *adminclient.Manifest) {
+	t.Await(time.Minute, func() error {
+		_, err := t.Cluster.Admins[0].Apply(t.Ctx, m, adminclient.ChangeOptions{})
 		return err
 	})
 }
 
 // teamsTrial is the measurement with both teams.
 type teamsTrial struct {
-	*trial
-	*teamsBench
-	run    *run
+	*cluster.Trial
+	*Bench
+	run    *runner.Run
 	limits control.ClientLimits
 	quota  uint64            // bytes
 	stored map[string]uint64 // the last known bytes of each of the flooder's queues
@@ -132,62 +136,63 @@ const neighbourAlone = neighbour + "/" + flood.Alone
 
 func (t *teamsTrial) phases() {
 	t.quota = max(t.limits.BytesPerSecond*teamsNodes*uint64(t.phase/time.Millisecond)/5000, 8*flood.LargeBytes)
-	calm, urls := t.addTeam(neighbour, nil), t.addTeam(flooder, &t.limits)
-	t.put(adminclient.NewManifest(control.KindQuota, flooder,
+	calm, urls := addTeam(t.Trial, neighbour, nil), addTeam(t.Trial, flooder, &t.limits)
+	put(t.Trial, adminclient.NewManifest(control.KindQuota, flooder,
 		control.QuotaSpec{Match: flooder + "/*", Queues: floodQueues, Bindings: floodQueues, Bytes: t.quota}))
-	t.do(func() error { return flood.Declare(t.ctx, urls) })
-	first := control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{t.n.Nodes[0].Name}}}
+	t.Do(func() error { return flood.Declare(t.Ctx, urls) })
+	first := control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{t.Cluster.Nodes[0].Name}}}
 	for _, name := range []string{flooder + "/" + flood.Alone, neighbourAlone} {
-		t.apply(name, first)
-		t.await(time.Minute, func() error { return testbed.QueueReady(t.ctx, t.n.admins[0], name) })
+		t.Apply(name, first)
+		t.Await(time.Minute, func() error { return testbed.QueueReady(t.Ctx, t.Cluster.Admins[0], name) })
 	}
-	t.awaitLeaders()
-	c := t.dial(0)
-	if t.err != nil {
+	t.AwaitLeaders()
+	c := t.Dial(0)
+	if t.Err != nil {
 		return
 	}
-	t.observe("warm-up", c, queueName(0), calm, nil) // the new cluster still places its queues and flushes their files
-	usual := t.observe("usual", c, queueName(0), calm, nil)
+	t.observe("warm-up", c, cluster.QueueName(0), calm,
+		nil) // the new cluster still places its queues and flushes their files
+	usual := t.observe("usual", c, cluster.QueueName(0), calm, nil)
 
-	consumers := flood.Consume(t.ctx, urls, append(flood.Queues(teamsNodes), flood.Alone))
-	f := flood.Start(t.ctx, urls, t.kinds, true)
+	consumers := flood.Consume(t.Ctx, urls, append(flood.Queues(teamsNodes), flood.Alone))
+	f := flood.Start(t.Ctx, urls, t.kinds, true)
 	defer f.Stop()
-	t.pause(t.phase) // the flooder uses up what an idle client may use at once
-	t.compare("flood", t.observe("flood", c, queueName(0), calm, nil), usual)
+	t.Pause(t.phase) // the flooder uses up what an idle client may use at once
+	t.compare("flood", t.observe("flood", c, cluster.QueueName(0), calm, nil), usual)
 	t.floodFigures(f)
 
 	consumers.Stop()
-	t.compare("full quota", t.observe("full quota", c, queueName(0), calm, nil), usual)
+	t.compare("full quota", t.observe("full quota", c, cluster.QueueName(0), calm, nil), usual)
 	t.checkBytes("full quota")
 
-	t.observe("failover", c, queueName(0), nil, func() {
+	t.observe("failover", c, cluster.QueueName(0), nil, func() {
 		t.purge(slices.Collect(maps.Keys(t.stored))...)
-		t.kill(2)
+		t.Kill(2)
 	})
 	t.checkBytes("failover")
 
-	t.kill(1)
+	t.Kill(1)
 	t.observe("no control group", c, neighbourAlone, nil, func() { t.purge(flooder + "/" + flood.Alone) })
 	t.checkBytes("no control group")
-	t.do(func() error { return t.n.Start(t.n.Nodes[1:]...) })
+	t.Do(func() error { return t.Cluster.Start(t.Cluster.Nodes[1:]...) })
 
 	for _, err := range t.refusals[:min(len(t.refusals), 5)] {
-		t.run.announce(fmt.Sprint("the other team got: ", err))
+		t.run.Announce(fmt.Sprint("the other team got: ", err))
 	}
-	t.run.atMost("refusals and failures of the other team", float64(len(t.refusals)), 0)
+	t.run.AtMost("refusals and failures of the other team", float64(len(t.refusals)), 0)
 }
 
 // observe measures the other team for one phase, which begins with an optional event. It returns the latency of the
 // confirms. Unless urls is nil, the team also makes visits.
 func (t *teamsTrial) observe(name string, c *client.Client, queue string, urls []string, event func()) latency.Summary {
-	t.run.announce(name)
-	p := get(t.trial, func() (*latency.Probe, error) {
-		return latency.Start(t.ctx, c, latency.Options{
+	t.run.Announce(name)
+	p := cluster.Get(t.Trial, func() (*latency.Probe, error) {
+		return latency.Start(t.Ctx, c, latency.Options{
 			Queue: queue, Rate: t.rate, Bytes: flood.SmallBytes, Redelivery: event != nil,
-			Producer: client.ProducerOptions{ID: name, Want: wantOf(1)},
+			Producer: client.ProducerOptions{ID: name, Want: cluster.WantOf(1)},
 		})
 	})
-	if t.err != nil {
+	if t.Err != nil {
 		return latency.Summary{}
 	}
 	if event != nil {
@@ -196,27 +201,29 @@ func (t *teamsTrial) observe(name string, c *client.Client, queue string, urls [
 	var visits []time.Duration
 	var visiting sync.WaitGroup
 	visiting.Go(func() { visits = t.visit(urls) })
-	window := t.pause(t.phase)
+	window := t.Pause(t.phase)
 	visiting.Wait()
-	ending, cancel := context.WithTimeout(t.ctx, recoveryTimeout)
+	ending, cancel := context.WithTimeout(t.Ctx, cluster.RecoveryTimeout)
 	defer cancel()
-	t.do(func() error { return within("the other team's queue", p.End(ending)) })
+	t.Do(func() error { return runner.Within("the other team's queue", p.End(ending)) })
 	t.refusals = append(t.refusals, p.Errors()...)
 	confirms := latency.Summarize(p.Within(window).Confirmed)
-	t.run.figure(name+": other team's confirms, p50 ms", micros(confirms.P50)/1000)
-	t.run.figure(name+": other team's confirms, p99 ms", micros(confirms.P99)/1000)
+	t.run.Figure(name+": other team's confirms, p50 ms", report.Micros(confirms.P50)/1000)
+	t.run.Figure(name+": other team's confirms, p99 ms", report.Micros(confirms.P99)/1000)
 	if urls != nil {
-		t.run.figure(name+": other team's connect, declare and publish, p50 ms", micros(latency.Summarize(visits).P50)/1000)
-		t.run.figure(name+": other team's connect, declare and publish, p99 ms", micros(latency.Summarize(visits).P99)/1000)
+		t.run.Figure(name+": other team's connect, declare and publish, p50 ms",
+			report.Micros(latency.Summarize(visits).P50)/1000)
+		t.run.Figure(name+": other team's connect, declare and publish, p99 ms",
+			report.Micros(latency.Summarize(visits).P99)/1000)
 	}
 	return confirms
 }
 
 // visit makes visits to the nodes in turn for one phase, and returns how long each took.
 func (t *teamsTrial) visit(urls []string) (took []time.Duration) {
-	for end := time.Now().Add(t.phase); len(urls) > 0 && time.Now().Before(end) && load.Pause(t.ctx, visitPause) == nil; {
+	for end := time.Now().Add(t.phase); len(urls) > 0 && time.Now().Before(end) && load.Pause(t.Ctx, visitPause) == nil; {
 		began := time.Now()
-		if err := flood.Visit(t.ctx, urls[len(took)%len(urls)]); err != nil {
+		if err := flood.Visit(t.Ctx, urls[len(took)%len(urls)]); err != nil {
 			t.refusals = append(t.refusals, err)
 		}
 		took = append(took, time.Since(began))
@@ -225,32 +232,32 @@ func (t *teamsTrial) visit(urls []string) (took []time.Duration) {
 }
 
 func (t *teamsTrial) compare(name string, got, usual latency.Summary) {
-	t.run.atMost(name+": other team's p99 against its usual p99", got.Ratio(usual), 2)
+	t.run.AtMost(name+": other team's p99 against its usual p99", got.Ratio(usual), 2)
 }
 
 // floodFigures reports what the flood has achieved so far.
 func (t *teamsTrial) floodFigures(f *flood.Flood) {
 	seconds := 2 * t.phase.Seconds()
 	var messages, bytes uint64
-	t.do(func() error {
-		uses, err := t.n.admins[0].ClientUses(t.ctx, flooder)
+	t.Do(func() error {
+		uses, err := t.Cluster.Admins[0].ClientUses(t.Ctx, flooder)
 		for i := 0; err == nil && i < len(uses.Items); i++ {
 			messages, bytes = messages+uses.Items[i].Messages, bytes+uses.Items[i].Bytes
 		}
 		return err
 	})
-	t.run.figure("flood: flooder's messages a second", float64(messages)/seconds)
-	t.run.figure("flood: flooder's MiB a second", float64(bytes)/(1<<20)/seconds)
-	t.run.figure("flood: flooder's declares, binds and deletes a second", float64(f.Declares.Load())/seconds)
-	t.run.figure("flood: flooder's new connections a second", float64(f.Connections.Load())/seconds)
-	t.run.figure("flood: flooder's refused connections and declares a second", float64(f.Refusals.Load())/seconds)
+	t.run.Figure("flood: flooder's messages a second", float64(messages)/seconds)
+	t.run.Figure("flood: flooder's MiB a second", float64(bytes)/(1<<20)/seconds)
+	t.run.Figure("flood: flooder's declares, binds and deletes a second", float64(f.Declares.Load())/seconds)
+	t.run.Figure("flood: flooder's new connections a second", float64(f.Connections.Load())/seconds)
+	t.run.Figure("flood: flooder's refused connections and declares a second", float64(f.Refusals.Load())/seconds)
 }
 
 func (t *teamsTrial) purge(queues ...string) {
 	for _, name := range queues {
-		t.do(func() error {
-			return testbed.Retry(t.ctx, func() error {
-				_, err := t.n.admins[0].Purge(t.ctx, name, false)
+		t.Do(func() error {
+			return testbed.Retry(t.Ctx, func() error {
+				_, err := t.Cluster.Admins[0].Purge(t.Ctx, name, false)
 				return err
 			})
 		})
@@ -260,7 +267,7 @@ func (t *teamsTrial) purge(queues ...string) {
 // checkBytes compares the flooder's bytes with its quota. It asks the queues' leaders, and not the quota. Nothing is
 // consumed in these phases, so the end of one is its peak.
 func (t *teamsTrial) checkBytes(name string) {
-	for _, r := range t.replicas() {
+	for _, r := range t.Replicas() {
 		if r.Live != nil && r.Live.Bytes > 0 && strings.HasPrefix(r.Queue, flooder+"/") {
 			t.stored[r.Queue] = r.Live.Bytes + queue.MessageCost*r.Live.Present()
 		} else if r.Live != nil {
@@ -275,7 +282,7 @@ func (t *teamsTrial) checkBytes(name string) {
 	reserves := teamsNodes * t.quota / 10
 	others := (teamsNodes - 1) * min(t.limits.BytesPerSecond/2, t.quota)
 	allowed := t.quota + others + reserves + teamsNodes*flood.LargeBytes
-	t.run.figure(name+": flooder's MiB", float64(sum)/(1<<20))
-	t.run.atMost(fmt.Sprintf("%s: flooder's bytes in %% of its quota of %s", name, mib(int64(t.quota))),
+	t.run.Figure(name+": flooder's MiB", float64(sum)/(1<<20))
+	t.run.AtMost(fmt.Sprintf("%s: flooder's bytes in %% of its quota of %s", name, report.MiB(int64(t.quota))),
 		100*float64(sum)/float64(t.quota), 100*float64(allowed)/float64(t.quota))
 }

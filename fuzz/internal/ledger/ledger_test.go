@@ -51,7 +51,9 @@ func TestEachVerdictFires(t *testing.T) {
 		}
 		var verdicts []error
 		for _, mark := range c.redelivered {
-			verdicts = append(verdicts, l.Deliver("a", c.id, Delivery{Redelivered: mark}, func(*message) error { return c.rule }))
+			verdicts = append(verdicts, l.Deliver("a", c.id, Delivery{Redelivered: mark}, func(*message) error {
+				return c.rule
+			}))
 		}
 		l.Update(number, func(m *message) { m.RolledBack = c.rolledBack })
 		got := ""
