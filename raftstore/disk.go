@@ -49,21 +49,13 @@ const (
 	// forget an announcement after diskExpireTicks.
 	diskAnnounceTicks = 10
 	diskExpireTicks   = 30
-
-	// A tick is late if a flush has been running for more than two thirds of an election timeout. A late tick adds
-	// diskLateWeight to a level, and any other tick subtracts 1. The disk turns slow at diskLateMax, and recovers after
-	// diskRecoverTicks without a late tick.
-	diskLateWeight   = 10
-	diskLateMax      = 300
-	diskRecoverTicks = 300
 )
 
-// disk monitors this node's disk, and announces its DiskState to the other nodes. diskPolicy acts on that state.
+// disk derives this node's DiskState from the free space and from the flushMonitor, and announces it to the other
+// nodes. diskPolicy acts on that state. All times are ticks of the host.
 type disk struct {
 	host   *Host
 	state  atomic.Uint32 // DiskState
-	late   atomic.Bool   // this tick is late
-	busy   atomic.Bool   // see Host.DiskBusy
 	poller base.Pool     // has its own worker, so that a disk that hangs blocks no other job
 	spent  writeBudget
 	keeper reserveKeeper
@@ -72,15 +64,11 @@ type disk struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	now       int64 // ticks
 	polling   bool
 	space     fsync.Space
-	load      saturation
 	low       bool
 	estimated bool  // low follows from the writeBudget, not from a poll
 	refused   int64 // tick until which the disk counts as full because it refused a write
-	level     int   // of lateness
-	slow      bool
 	nodeSlow  bool  // see Host.SetSlow
 	stopping  bool  // Host.HandOver was called
 	changed   bool  // the state has changed since it was last announced
@@ -106,6 +94,14 @@ func (h *Host) DiskOf(n NodeID) DiskState {
 	return 0
 }
 
+// observedDisk is DiskOf, with DiskSlow also for a node that has lately been as slow as this one.
+func (h *Host) observedDisk(n NodeID) DiskState {
+	if h.monitor.isSlowPeer(n, h.clock.Load()) {
+		return h.DiskOf(n) | DiskSlow
+	}
+	return h.DiskOf(n)
+}
+
 // anyDiskDegraded reports whether the disk of any node is known to be degraded.
 func (h *Host) anyDiskDegraded() bool { return h.disk.state.Load() != 0 || h.nodes.degraded.Load() }
 
@@ -114,15 +110,15 @@ func (h *Host) Disk() DiskStatus {
 	d := &h.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	state := DiskState(d.state.Load()) &^ base.NodeStopping
-	if !d.slow {
+	state, speed := DiskState(d.state.Load())&^base.NodeStopping, h.monitor.verdict()
+	if !speed.slow {
 		state &^= DiskSlow
 	}
-	return DiskStatus{State: state, Space: d.space, Reserve: reserveOf(d.space), SaturatedRound: d.load.round}
+	return DiskStatus{State: state, Space: d.space, Reserve: reserveOf(d.space), SaturatedRound: speed.round}
 }
 
 // DiskBusy reports whether this node's disk is saturated or slow, or has flushed hundreds of logs in the last second.
-func (h *Host) DiskBusy() bool { return h.disk.busy.Load() }
+func (h *Host) DiskBusy() bool { return h.monitor.busy.Load() }
 
 // SetSlow says whether this node is slow for another reason than its disk. All groups, also on the other nodes, then
 // treat it as they treat DiskSlow.
@@ -135,33 +131,15 @@ func (h *Host) SetSlow(slow bool) {
 }
 
 // tick polls the disk when that is due, and expires the announcements of other nodes.
-func (d *disk) tick() {
+func (d *disk) tick(now int64) {
 	d.mu.Lock()
-	d.now++
-	poll := !d.polling && d.now%diskPollTicks == 1
+	poll := !d.polling && now%diskPollTicks == 1
 	d.polling = d.polling || poll
-	d.countLateLocked(d.late.Swap(false))
 	d.updateLocked()
-	now := d.now
 	d.mu.Unlock()
 	d.host.nodes.forgetDisks(d.host, now)
 	if poll {
 		d.poller.Submit(d.poll)
-	}
-}
-
-// countLateLocked counts one tick towards DiskSlow.
-func (d *disk) countLateLocked(late bool) {
-	switch {
-	case late:
-		d.level += diskLateWeight
-		if d.slow = d.slow || d.level >= diskLateMax; d.slow {
-			d.level = diskRecoverTicks
-		}
-	case d.level > 0:
-		if d.level--; d.level == 0 {
-			d.slow = false
-		}
 	}
 }
 
@@ -175,9 +153,8 @@ func (d *disk) poll() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.polling = false
-	d.load.add(d.now, &flushes)
-	d.busy.Store(d.load.busy || d.slow) // the rounds of a slow disk may outlast the polls
-	d.sparesSpace.Store(d.busy.Load() && err == nil && s.Free >= s.Total/4)
+	d.host.monitor.polled(d.host.clock.Load(), &flushes)
+	d.sparesSpace.Store(d.host.DiskBusy() && err == nil && s.Free >= s.Total/4)
 	if err != nil {
 		d.spent.early.Store(before) // the next write reports the error
 		return
@@ -199,7 +176,7 @@ func (d *disk) poll() {
 // next leader does not transfer the leadership back.
 func (d *disk) writeRefused() {
 	d.mu.Lock()
-	d.refused = d.now + diskRefusedTicks
+	d.refused = d.host.clock.Load() + diskRefusedTicks
 	d.updateLocked()
 	d.mu.Unlock()
 	d.host.sendBeats(false)
@@ -220,7 +197,7 @@ func (d *disk) isExhausted() bool {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.now < d.refused
+	return d.host.clock.Load() < d.refused
 }
 
 // isLow reports whether only the reserve is left.
@@ -236,10 +213,10 @@ func (d *disk) isLow() bool {
 // updateLocked recomputes the state. If the state changed, it notifies the host and returns true.
 func (d *disk) updateLocked() bool {
 	var now DiskState
-	if d.low || d.now < d.refused {
+	if d.low || d.host.clock.Load() < d.refused {
 		now |= DiskNoSpace
 	}
-	if d.slow || d.nodeSlow {
+	if d.nodeSlow || d.host.monitor.verdict().slow {
 		now |= DiskSlow
 	}
 	if d.stopping {
@@ -262,8 +239,9 @@ func (d *disk) announce() (state DiskState, all bool) {
 	if state = DiskState(d.state.Load()); d.host.opening(d.host.o.Node) {
 		state |= base.NodeOpening
 	}
-	if all = d.changed || state != 0 && d.now-d.announced >= diskAnnounceTicks; all {
-		d.changed, d.announced = false, d.now
+	now := d.host.clock.Load()
+	if all = d.changed || state != 0 && now-d.announced >= diskAnnounceTicks; all {
+		d.changed, d.announced = false, now
 	}
 	return state, all
 }
@@ -300,15 +278,13 @@ func (h *Host) receiveDiskState(n NodeID, state DiskState) {
 	if state == 0 && !h.nodes.degraded.Load() {
 		return
 	}
-	h.disk.mu.Lock()
-	at := h.disk.now
-	h.disk.mu.Unlock()
 	h.nodes.mu.Lock()
 	s := h.nodes.list[n]
 	was := state
 	if s != nil && s.up {
 		was = s.disk
-		s.disk, s.diskAt = state, at
+		s.disk = state
+		s.diskAt = h.clock.Load()
 	}
 	h.nodes.updateDegradedLocked()
 	h.nodes.mu.Unlock()

@@ -136,11 +136,26 @@ func (p *diskPolicy) concerned() bool {
 	return p.host.anyDiskDegraded() || p.state.noSpaceErr != nil || p.transferAt != 0
 }
 
+// flushed is called for a response that has waited some ticks for its flush.
+func (p *diskPolicy) flushed(ticks int64) {
+	if ticks > p.peers.election/2 {
+		p.host.monitor.addSlowFlush(min(ticks, hungTimeouts*p.peers.election), p.host.clock.Load())
+	}
+}
+
+// acknowledged is called when a follower on node n has acknowledged an append that was sent some ticks ago.
+func (p *diskPolicy) acknowledged(n NodeID, ticks, now int64) {
+	long := p.peers.election / 2
+	if ticks > long && p.writer.responses.stalled(now-long) {
+		p.host.monitor.addSlowPeer(n, p.host.clock.Load())
+	}
+}
+
 // transferIfDegraded transfers the leadership if this node's disk is degraded and choose finds a transferee.
 func (p *diskPolicy) transferIfDegraded(now int64) {
 	election, responses := p.peers.election, &p.writer.responses
 	if responses.stalled(now - election*2/3) {
-		p.host.disk.late.Store(true)
+		p.host.monitor.late.Store(true)
 	}
 	if !p.mayTransfer(p.raft.isLeader(), now, election) || p.state.halted() {
 		return
@@ -153,7 +168,7 @@ func (p *diskPolicy) transferIfDegraded(now int64) {
 		return
 	}
 	own.exhausted = p.host.disk.isExhausted()
-	own.hung = own.stalled && responses.stalled(now-hungTimeouts*election-2*p.host.slowFlush())
+	own.hung = own.stalled && responses.stalled(now-hungTimeouts*election-2*p.host.monitor.slowFlush(p.host.clock.Load()))
 	best := p.peers.bestTransferee(now, replicating)
 	ahead := p.peers.bestTransferee(now, func(pr memberProgress) bool {
 		return replicating(pr) && pr.match > p.writer.heldIndex(p.marks)

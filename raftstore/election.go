@@ -64,7 +64,7 @@ type election struct {
 	timeout int64
 	prompt  bool   // ReplicaOptions.Prompt
 	jitter  uint64 // differs between the replicas of a group
-	// slowFlush is how long another voter may need to store its vote; see flushTime.
+	// slowFlush is how long another voter may need to store its vote; see flushMonitor.slowFlush.
 	slowFlush int64
 	// owesPreVote is set until the first round of a new replica; see replica.grantFirstPreVote.
 	owesPreVote bool

@@ -7,13 +7,13 @@ import (
 )
 
 func TestSingleSlowFlushIsForgotten(t *testing.T) {
-	var f flushTime
-	f.add(60, 100)
-	f.add(10, 200)
-	if got := f.recent(219); got != 60 {
+	var f flushMonitor
+	f.addSlowFlush(60, 100)
+	f.addSlowFlush(10, 200)
+	if got := f.slowFlush(219); got != 60 {
 		t.Errorf("%d ticks within twice the time of the flush", got)
 	}
-	if got := f.recent(220); got != 0 {
+	if got := f.slowFlush(220); got != 0 {
 		t.Errorf("%d ticks after that", got)
 	}
 }

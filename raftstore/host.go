@@ -30,8 +30,7 @@ type Host struct {
 	gates     staging.Budget
 	windows   windowBudget
 	disk      disk
-	slowPeers slowPeers
-	flushTime flushTime
+	monitor   flushMonitor
 	idle      idleBudget
 	clock     atomic.Int64  // ticks since NewHost
 	inline    atomic.Uint64 // inline bodies written
@@ -93,9 +92,9 @@ func (h *Host) Step() bool {
 // that are awake. It never blocks, and idle groups add nothing to its cost.
 func (h *Host) Tick() {
 	clock := h.clock.Add(1)
-	h.disk.tick()
-	disk := h.Disk()
-	saturated := disk.SaturatedRound > 0 || disk.State&DiskSlow != 0
+	h.monitor.tick()
+	h.disk.tick(clock)
+	saturated := h.monitor.verdict().limits()
 	h.idle.tick(clock, saturated)
 	h.staging.Tick()
 	if h.o.Transport != nil {

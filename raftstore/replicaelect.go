@@ -86,7 +86,7 @@ func (r *replica) updateElection() bool {
 			e.beginPreVote(r.now)
 		}
 	}
-	e.slowFlush = r.host.slowFlush()
+	e.slowFlush = r.host.monitor.slowFlush(r.host.clock.Load())
 	if state == raft.StateCandidate && e.votedIn != r.raft.term {
 		e.beginVote(r.now, r.raft.term)
 	}

@@ -157,7 +157,7 @@ func (r *replica) tick(n int) bool {
 	}
 	w.hard.flag.tick(&r.flushes, n)
 	if r.flushes.stalled(r.host.clock.Load() - backgroundLateTimeouts*r.peers.election) {
-		r.host.disk.late.Store(true)
+		r.host.monitor.late.Store(true)
 	}
 	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
 		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending() || r.recovering.copying()

@@ -8,7 +8,7 @@ import (
 )
 
 func TestSaturation(t *testing.T) {
-	var s saturation
+	var s flushMonitor
 	var stats fsync.Stats
 	var tick int64
 	for _, c := range []struct {
@@ -28,25 +28,26 @@ func TestSaturation(t *testing.T) {
 			stats.Marks += c.perSecond
 			stats.RoundTime.Count += c.perSecond
 			stats.RoundTime.Sum += c.perSecond * uint64(c.each)
-			s.add(tick, &stats)
-			s.add(tick+1, &stats) // an early poll
+			s.polled(tick, &stats)
+			s.polled(tick+1, &stats) // an early poll
 		}
-		if s.round != c.want || s.busy != c.busy {
-			t.Errorf("%s: a round of %v and busy %t, want %v and %t", c.name, s.round, s.busy, c.want, c.busy)
+		if s.verdict().round != c.want || s.busy.Load() != c.busy {
+			t.Errorf("%s: a round of %v and busy %t, want %v and %t", c.name, s.verdict().round, s.busy.Load(),
+				c.want, c.busy)
 		}
 	}
 }
 
 func TestSaturationHoldsWithRoundsOfSeconds(t *testing.T) {
 	const each = 3 // seconds
-	var s saturation
+	var s flushMonitor
 	for second := range int64(60) {
 		rounds := uint64(second / each)
-		s.add(second*ticksPerSecond, &fsync.Stats{
+		s.polled(second*ticksPerSecond, &fsync.Stats{
 			RoundTime: fsync.Histogram{Count: rounds, Sum: rounds * uint64(each*time.Second)},
 		})
-		if second > 2*saturationPolls && s.round != each*time.Second {
-			t.Fatalf("a round of %v after %d s", s.round, second)
+		if second > 2*saturationPolls && s.verdict().round != each*time.Second {
+			t.Fatalf("a round of %v after %d s", s.verdict().round, second)
 		}
 	}
 }
