@@ -8,7 +8,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // A move takes messages from this queue to another one, the target: dead messages to a dead-letter queue, or ready
@@ -110,6 +109,7 @@ type Mover struct {
 	q      *Queue
 	source moveSource
 	port   MovePort
+	rules  moveRules // of the current step
 
 	stream MoveStream // nil unless it is open
 	target MoveTarget // of stream
@@ -163,6 +163,7 @@ func (m *Mover) commit(ctx context.Context, c queue.Command) (queue.Effect, *mov
 func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	var moving, dead bool
 	m.q.Read(func(s *queue.State) { moving, dead = moveDue(s) && s.Moving() != 0, moveDue(s) })
+	m.chooseRules()
 	var failure *moveFailure
 	switch {
 	case moving:
@@ -217,9 +218,6 @@ func (m *Mover) recovered() {
 		m.q.o.Log.Info("messages no longer wait to be moved to another queue")
 	}
 }
-
-// routed reports whether the cluster has reached feature.RoutedDeadLetters.
-func (m *Mover) routed() bool { return m.q.proposer.reached(feature.RoutedDeadLetters) }
 
 // producerOn describes the producer of a move to a target; see queue.MoveStamp for overflow.
 func (m *Mover) producerOn(target *control.Queue, overflow bool) MoveTarget {

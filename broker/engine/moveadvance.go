@@ -93,7 +93,7 @@ func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.
 	case move.Redrive && (f.unfit() || f.code == wire.QueueFull), move.Selected && f.code == wire.OutOfRange:
 		// The messages would be available nowhere, hold up dead letters, and arrive long after the permission was checked.
 		return m.takeBack(ctx, rest, f)
-	case f.unfit() && m.q.proposer.reached(control.MaintenanceVersion), f.code == wire.QueueFull && m.routed():
+	case f.unfit() && m.rules.plans, f.code == wire.QueueFull && m.rules.routes:
 		return m.takeBack(ctx, rest, f)
 	}
 	return f

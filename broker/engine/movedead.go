@@ -6,14 +6,13 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // This file carries out the plans for dead messages.
 
 // stepDeadLetters does the next thing that the dead messages need, and reports whether there was one.
 func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure) {
-	if !m.q.proposer.reached(control.MaintenanceVersion) {
+	if !m.rules.plans {
 		return true, m.beginOldest(ctx)
 	}
 	plan := m.planDeadLetters()
@@ -60,7 +59,7 @@ func (m *Mover) beginPlanned(ctx context.Context, plan *deadLetterPlan) *moveFai
 	}
 	if t := m.blocked.byUID[plan.target.Metadata.UID]; t != nil {
 		var n int
-		if t.why.code == wire.QueueFull && m.routed() {
+		if t.why.code == wire.QueueFull && m.rules.routes {
 			var f *moveFailure
 			if n, f = m.overflow(ctx, &plan.target.Queue, list); f != nil {
 				return f
@@ -102,7 +101,7 @@ func (m *Mover) advanceDeadLetters(ctx context.Context, move *queue.Move, target
 	switch t := m.rate(target); {
 	case f.takenBack:
 		m.blocked.add(&t, f, began)
-	case t.optional && m.routed() && m.blocked.add(&t, f, began).persistent:
+	case t.optional && m.rules.routes && m.blocked.add(&t, f, began).persistent:
 		return m.leaveWith(ctx, queue.EndMove) // its copies count as made, so none arrives twice
 	case m.mayPark(&t):
 		m.blocked.add(&t, f, began)
@@ -113,7 +112,7 @@ func (m *Mover) advanceDeadLetters(ctx context.Context, move *queue.Move, target
 
 // mayPark reports whether a move to a target is set aside when it fails, because there may be other targets.
 func (m *Mover) mayPark(t *deadLetterTarget) bool {
-	return !t.optional && m.q.Delivery().DeadLetterExchange != "" && m.q.proposer.reached(feature.ParkedMoves)
+	return !t.optional && m.q.Delivery().DeadLetterExchange != "" && m.rules.parks
 }
 
 // leaveWith closes the producer, and commits a command of a kind for the move under way.

@@ -5,7 +5,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 )
@@ -16,14 +15,14 @@ import (
 type sourceStrength struct {
 	spec     *control.QueueSpec
 	replicas int  // those that it has, but no more than its spec asks for
-	replies  bool // the cluster has reached feature.DeadReplies
+	replies  bool // see moveRules
 }
 
 func (m *Mover) strength(s *control.State) sourceStrength {
 	spec := m.q.spec.Load()
 	source, _ := s.QueueOf(uint64(m.q.o.ID))
 	replicas := min(spec.Replicas, cmp.Or(len(source.Status.Placement), spec.Replicas))
-	return sourceStrength{spec, replicas, m.q.proposer.reached(feature.DeadReplies)}
+	return sourceStrength{spec, replicas, m.rules.replies}
 }
 
 // voters returns the replicas whose majority commits a queue's messages now. They are fewer than its spec asks for
@@ -54,10 +53,10 @@ func (m *Mover) rate(target *control.Queue) (t deadLetterTarget) {
 // flushed source also waits for the flush of a written target.
 func (m *Mover) want(target *control.Queue) wire.Want {
 	t, replicas, level := m.rate(target), target.Spec.Replicas, persistence(&target.Spec)
-	if t.sufficient || m.routed() { // otherwise the move would remove a message for a weaker copy
+	if t.sufficient || m.rules.routes { // otherwise the move would remove a message for a weaker copy
 		replicas = voters(target)
 	}
-	if m.routed() && !t.optional && persistence(m.q.spec.Load()) == wire.Flushed {
+	if m.rules.routes && !t.optional && persistence(m.q.spec.Load()) == wire.Flushed {
 		level = wire.Flushed
 	}
 	if replicas > 1 {

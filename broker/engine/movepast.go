@@ -74,7 +74,7 @@ func (m *Mover) forgetPasts() {
 // queues that all have a ttl or a maximum length. It could do so for ever.
 func (p *deadLetterPlanner) circles(msg *queue.Message, target *control.Queue) *moveFailure {
 	if !isAutomatic(msg.Dead.String()) || !discards(&p.router.policy) || !discards(&target.Spec.Delivery) ||
-		!p.m.routed() {
+		!p.m.rules.routes {
 		return nil
 	}
 	if name := target.Metadata.Name; name != p.m.q.o.Name {

@@ -9,7 +9,6 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/capacity"
-	"weida/internal/cluster/feature"
 )
 
 // RedriveRequest asks for a part of a redrive: the ready messages among the next queue.MoveMax go back to their origin.
@@ -84,6 +83,7 @@ func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
 	if req.DryRun {
 		res.HeaderBytes, res.Grouped = make(map[string]uint64), make(map[string]uint64)
 	}
+	m.chooseRules()
 	m.redriving = true
 	defer func() { m.redriving = false }()
 	if f := m.redrive(ctx, &req, &res); f != nil {
@@ -263,7 +263,7 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	if g.selection == nil {
 		req.Offsets = offsets
 	}
-	req.Stamp.MarksReturns = g.target.Spec.KeepsHistory() && m.q.proposer.reached(feature.MarkedReturns)
+	req.Stamp.MarksReturns = g.target.Spec.KeepsHistory() && m.rules.marksReturns
 	if begun, f = m.begin(ctx, req, g.selection); f != nil {
 		if f.code != wire.LedElsewhere && f.code != wire.MessageUnavailable { // the entry may be in the log
 			f.code = wire.MutationIndeterminate
@@ -359,6 +359,7 @@ func (m *Mover) finish(ctx context.Context) *moveFailure {
 		} else if !moving {
 			return nil
 		}
+		m.chooseRules()
 		if f := m.advance(ctx); f != nil && f.takenBack {
 			return f
 		} else if f != nil {

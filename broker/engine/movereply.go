@@ -54,7 +54,7 @@ func repliesOf(first string, further []string) (list []deadReply) {
 
 // allowReplies is called for a router whose keys name queues. If the fixed key is an address, the stamp records it.
 func (r *deadLetterRouter) allowReplies() {
-	if r.replies = r.m.q.proposer.reached(feature.DeadReplies); !r.replies || !r.fixed {
+	if r.replies = r.m.rules.replies; !r.replies || !r.fixed {
 		return
 	}
 	key := r.defaultKey
@@ -72,7 +72,7 @@ func (r *deadLetterRouter) addRequester(s *control.State, m *routing.Message, ro
 	if len(list) == 0 {
 		return
 	}
-	if len(list) > 1 && !r.m.q.proposer.reached(feature.SeveralDeadReplies) {
+	if len(list) > 1 && !r.m.rules.severalReplies {
 		*route = deadLetterRoute{why: failure(wire.NeedsUpgrade, "a message has several addresses of direct reply-to, "+
 			"which needs cluster version %d; upgrade all nodes", feature.SeveralDeadReplies)}
 		return

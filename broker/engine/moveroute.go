@@ -9,7 +9,6 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
 )
@@ -58,17 +57,17 @@ type deadLetterTarget struct {
 func (m *Mover) newRouter() *deadLetterRouter {
 	spec := m.q.spec.Load()
 	r := &deadLetterRouter{m: m, policy: spec.Delivery, routes: make(map[routedBy]*deadLetterRoute)}
-	r.stamp.LargeHeaders = m.q.proposer.reached(feature.LargeHeaders)
-	r.stamp.DefaultExchangeIfAMQP = m.routed() && r.policy.DeadLetterExchange == ""
+	r.stamp.LargeHeaders = m.rules.largeHeaders
+	r.stamp.DefaultExchangeIfAMQP = m.rules.routes && r.policy.DeadLetterExchange == ""
 	if r.policy.DeadLetterExchange == "" {
-		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != "" && m.routed()
+		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != "" && m.rules.routes
 		r.allowReplies()
 		return r
 	}
 	prefix, byKey := r.policy.DefaultExchangePrefix()
 	m.port.Registry(func(s *control.State) {
 		_, exists := s.Exchange(r.policy.DeadLetterExchange)
-		byKey = byKey && !exists && m.routed()
+		byKey = byKey && !exists && m.rules.routes
 		r.routesVersion = control.RoutesOf(s).Version()
 	})
 	switch r.defaultKey, r.fixed = r.policy.DeadLetterKey(); {
@@ -209,7 +208,7 @@ func (r *deadLetterRouter) lookUp(keys routedBy, m routing.Message) *deadLetterR
 func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLetterRoute {
 	route := new(deadLetterRoute)
 	r.m.port.Registry(func(s *control.State) {
-		if route.why = r.checkPolicy(s); route.why == nil && r.m.routed() {
+		if route.why = r.checkPolicy(s); route.why == nil && r.m.rules.routes {
 			route.targets, route.why = r.allTargets(s, m)
 			route.unmatched = route.why != nil && matchesNothing(s, r.policy.DeadLetterExchange, m)
 			if r.replies {

@@ -9,7 +9,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/traffic"
 	"weida/broker/queue"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
@@ -38,7 +37,7 @@ func (m *Mover) mayDrop() bool {
 	// Up to cluster version 8, only the ignored arguments record this strategy.
 	keeps := spec.Delivery.KeepUnroutable ||
 		strings.Contains(spec.IgnoredArguments, "x-dead-letter-strategy=at-least-once")
-	return !keeps && spec.Delivery.HasMaxLength() && m.q.proposer.reached(feature.UnroutableDrops)
+	return !keeps && spec.Delivery.HasMaxLength() && m.rules.drops
 }
 
 func (p *deadLetterPlanner) isUnroutable(msg *queue.Message, route *deadLetterRoute) bool {
@@ -60,6 +59,7 @@ func (m *Mover) dropUnroutable(ctx context.Context, earlier *deadLetterPlan) (*d
 	if port, ok := m.port.(currentPort); !ok || !port.CatchUp(ctx) {
 		m.dropsFrom = m.q.o.Clock.Now().Add(catchUpPause)
 	}
+	m.chooseRules() // the registry may have learned of a higher version
 	plan := m.planDeadLetters()
 	if offsets := inBoth(earlier.unawaited, plan.unawaited); len(offsets) > 0 {
 		e, f := m.commit(ctx, queue.Command{Kind: queue.EndDead, Move: &queue.MoveRequest{Offsets: offsets}})

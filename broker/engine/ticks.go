@@ -42,8 +42,11 @@ func (r *proposer) checkVersion(version uint32, feature string) *wire.Error {
 		"Cluster version %d is needed for %s; the cluster is at version %d", version, feature, r.version())}
 }
 
-// reached reports whether the commands of a cluster version may be written. Such a command in the log proves that, even
-// if this node has yet to learn of the version.
+// known returns the highest cluster version whose commands may be written. Such a command in the log proves a version,
+// even if this node has yet to learn of it.
+func (r *proposer) known() uint32 { return max(r.logged.Load(), r.version()) }
+
+// reached reports whether the commands of a cluster version may be written.
 func (r *proposer) reached(version uint32) bool {
 	return r.logged.Load() >= version || r.version() >= version
 }
