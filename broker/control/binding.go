@@ -274,7 +274,7 @@ func (d *decoder) bind() *Bind {
 // routing.Table.From.
 func (t *exchangeTable) writeBindings(add func([]byte)) {
 	var value []byte
-	for _, e := range t.list() {
+	for _, e := range inOrder(t.byName) {
 		for b := range t.routes.From(e.Metadata.UID, routing.End{}, "") {
 			value = appendTexts(appendText(varint.Append(value[:0], b.Source.UID, b.Target.UID), b.ID()), b.Creators)
 			if b.Exact { // it needs feature.TypedBindings

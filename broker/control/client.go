@@ -92,19 +92,6 @@ func (s ClientSpec) Equal(other ClientSpec) bool {
 		clientFields.same(&s, &other)
 }
 
-// validateClient is Mutation.validate for a client, apart from the checks that all resources share.
-func (m *Mutation) validateClient(refuse func(string, string, ...any) *Error) *Error {
-	switch {
-	case m.Drain != nil:
-		return refuse("drain", "a client is deleted at once, so it takes no drain deadline")
-	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.Client == nil) != (m.Verb == Delete):
-		return refuse("spec", "a change of a client carries a client's spec, and its deletion carries none")
-	case m.Verb == Delete:
-		return nil
-	}
-	return ValidateClient(m.Name, *m.Client)
-}
-
 // ValidateClient returns an error for the first invalid field of a client, or nil. It accepts an empty fingerprint.
 func ValidateClient(name string, s ClientSpec) *Error {
 	s = s.WithDefaults()

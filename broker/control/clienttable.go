@@ -25,13 +25,7 @@ func ClientsOf(s *State) *ClientTable { return &s.clients }
 func (t *ClientTable) Version() uint64 { return t.version }
 
 // List returns all clients in order of name. Their lists of permissions are shared and must not be changed.
-func (t *ClientTable) List() []Client {
-	list := make([]Client, 0, len(t.byName))
-	for _, name := range slices.Sorted(maps.Keys(t.byName)) {
-		list = append(list, *t.byName[name])
-	}
-	return list
-}
+func (t *ClientTable) List() []Client { return inOrder(t.byName) }
 
 // withKey returns the client that has a key, or nil.
 func (t *ClientTable) withKey(fingerprint string) *Client {

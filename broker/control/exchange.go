@@ -3,8 +3,6 @@ package control
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 
 	"weida/internal/protocol/routing"
 	"weida/internal/varint"
@@ -129,28 +127,7 @@ func (s *State) Exchange(name string) (Exchange, bool) {
 }
 
 // Exchanges returns copies of all exchanges in order of name.
-func (s *State) Exchanges() []Exchange { return s.exchanges.list() }
-
-func (t *exchangeTable) list() []Exchange {
-	list := make([]Exchange, 0, len(t.byName))
-	for _, name := range slices.Sorted(maps.Keys(t.byName)) {
-		list = append(list, *t.byName[name])
-	}
-	return list
-}
-
-// validateExchange is Mutation.validate for an exchange, apart from the checks that all resources share.
-func (m *Mutation) validateExchange(refuse func(string, string, ...any) *Error) *Error {
-	switch {
-	case m.Drain != nil:
-		return refuse("drain", "an exchange holds no messages and is deleted at once, so it takes no drain deadline")
-	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.Exchange == nil) != (m.Verb == Delete):
-		return refuse("spec", "a change of an exchange carries an exchange's spec, and its deletion carries none")
-	case m.Verb != Delete:
-		return ValidateExchange(m.Name, *m.Exchange)
-	}
-	return nil
-}
+func (s *State) Exchanges() []Exchange { return inOrder(s.exchanges.byName) }
 
 // ValidateExchange returns an error for the first invalid field of a spec, or nil.
 func ValidateExchange(name string, s ExchangeSpec) *Error {
@@ -297,7 +274,7 @@ func (m *Mutation) writeExchange(add func([]byte)) {
 
 // write adds the metadata and the spec of each exchange, in order of name.
 func (t *exchangeTable) write(add func([]byte)) {
-	for _, e := range t.list() {
+	for _, e := range inOrder(t.byName) {
 		add(e.Spec.append(appendMetadata(nil, &e.Metadata)))
 	}
 }

@@ -27,16 +27,8 @@ func (t issuerTable) withURL(url string) *Issuer {
 	return nil
 }
 
-// validateIssuer is Mutation.validate for an Issuer, apart from the checks that all resources share.
-func (m *Mutation) validateIssuer(refuse func(string, string, ...any) *Error) *Error {
-	switch {
-	case m.Drain != nil:
-		return refuse("drain", "an issuer holds no messages and is deleted at once, so it takes no drain deadline")
-	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.Issuer == nil) != (m.Verb == Delete):
-		return refuse("spec", "a change of an issuer carries its spec, and its deletion carries none")
-	case m.Verb == Delete:
-		return nil
-	}
+// validateIssuer checks the name and the spec of an Issuer.
+func (m *Mutation) validateIssuer(refuse refuseField) *Error {
 	if why := clientNameFlaw(m.Name); why != "" {
 		return refuse("metadata.name", "metadata.name %s", why)
 	}
@@ -48,39 +40,16 @@ func (m *Mutation) validateIssuer(refuse func(string, string, ...any) *Error) *E
 
 // mutate applies a valid mutation that the cluster version allows.
 func (t *issuerTable) mutate(m *Mutation, h *history) Result {
-	old := (*t)[m.Name]
-	meta := Metadata{Name: m.Name, UID: h.index, CreationTimestamp: m.At}
-	var current *Metadata
-	var res Result
-	if old != nil {
-		meta, current, res.Issuer = old.Metadata, &old.Metadata, new(*old)
-	}
-	res.Err = m.admit(current, len(*t), issuersMax)
-	if res.Err != nil {
-		return res
-	}
-	event := Modified
-	if m.Verb == Delete {
-		delete(*t, m.Name)
-		event, res.Removed, res.Issuer.Metadata.ResourceVersion = Deleted, true, h.index
-	} else {
-		switch other := t.withURL(m.Issuer.URL); {
-		case other != nil && other != old:
-			res.Err = invalid(m.Kind, m.Name, "spec.url", "spec.url is that of the issuer %q; add the rules there",
+	return mutateSpec(*t, issuersMax, m, h, func(old *Issuer) (bool, *Error) {
+		if other := t.withURL(m.Issuer.URL); other != nil && other != old {
+			return false, invalid(m.Kind, m.Name, "spec.url", "spec.url is that of the issuer %q; add the rules there",
 				other.Metadata.Name)
-			return res
-		case old == nil:
-			event = Added
-		case bytes.Equal(old.Spec.append(nil), m.Issuer.append(nil)):
-			return res
 		}
-		meta.Generation, meta.ResourceVersion = meta.Generation+1, h.index
-		res.Issuer = new(*t.put(meta, *m.Issuer))
-	}
-	res.Changed = true
-	h.add(Change{Version: h.index, Event: event, Kind: m.Kind, Name: m.Name, UID: meta.UID, Issuer: new(*res.Issuer)})
-	return res
+		return old != nil && bytes.Equal(old.Spec.append(nil), m.Issuer.append(nil)), nil
+	}, func(meta Metadata) *Issuer { return t.put(meta, *m.Issuer) })
 }
+
+func (i Issuer) result() (Result, *Metadata) { return Result{Issuer: &i}, &i.Metadata }
 
 func (t *issuerTable) put(meta Metadata, spec IssuerSpec) *Issuer {
 	i := &Issuer{KindIssuer, meta, spec.clone(), Status{ObservedGeneration: meta.Generation, Phase: Ready}}

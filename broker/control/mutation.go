@@ -76,42 +76,76 @@ type kindRules struct {
 	hasSpec  func(*Mutation) bool
 	// wrongSpec refuses a mutation of another kind that has this kind's spec.
 	wrongSpec string
-	// validate follows the checks that all kinds share.
-	validate func(m *Mutation, refuse func(field, format string, args ...any) *Error) *Error
+	// noDrain refuses a drain deadline. wrongShape refuses a change without this kind's spec alone, and a deletion with
+	// any spec.
+	noDrain, wrongShape string
+	// validate checks the spec of an apply or a create, after the checks that all kinds share.
+	validate func(*Mutation, refuseField) *Error
 	// mutate applies a valid mutation that the cluster version allows.
 	mutate func(*State, *Mutation) Result
+}
+
+// refuseField returns the error for an invalid field of a mutation.
+type refuseField = func(field, format string, args ...any) *Error
+
+// check is the part of Mutation.validate that depends on the kind.
+func (k *kindRules) check(m *Mutation, refuse refuseField) *Error {
+	switch {
+	case m.Drain != nil:
+		return refuse("drain", "%s", k.noDrain)
+	case m.Queue != nil || m.Connector != nil || m.Node != nil || k.hasSpec(m) == (m.Verb == Delete):
+		return refuse("spec", "%s", k.wrongShape)
+	case m.Verb == Delete:
+		return nil
+	}
+	return k.validate(m, refuse)
 }
 
 var unplacedKinds = []kindRules{
 	{
 		kind: KindClient, requires: requirement{"clients need", OperationsVersion},
-		hasSpec:   func(m *Mutation) bool { return m.Client != nil },
-		wrongSpec: "only a client has a client's spec", validate: (*Mutation).validateClient,
-		mutate: (*State).mutateClient,
+		hasSpec:    func(m *Mutation) bool { return m.Client != nil },
+		wrongSpec:  "only a client has a client's spec",
+		noDrain:    "a client is deleted at once, so it takes no drain deadline",
+		wrongShape: "a change of a client carries a client's spec, and its deletion carries none",
+		validate:   func(m *Mutation, _ refuseField) *Error { return ValidateClient(m.Name, *m.Client) },
+		mutate:     (*State).mutateClient,
 	},
 	{
 		kind: KindExchange, requires: requirement{"exchanges need", MaintenanceVersion},
-		hasSpec:   func(m *Mutation) bool { return m.Exchange != nil },
-		wrongSpec: "only an exchange has an exchange's spec", validate: (*Mutation).validateExchange,
-		mutate: (*State).mutateExchange,
+		hasSpec:    func(m *Mutation) bool { return m.Exchange != nil },
+		wrongSpec:  "only an exchange has an exchange's spec",
+		noDrain:    "an exchange holds no messages and is deleted at once, so it takes no drain deadline",
+		wrongShape: "a change of an exchange carries an exchange's spec, and its deletion carries none",
+		validate:   func(m *Mutation, _ refuseField) *Error { return ValidateExchange(m.Name, *m.Exchange) },
+		mutate:     (*State).mutateExchange,
 	},
 	{
 		kind: KindQueueDefaults, requires: requirement{"defaults for queues need", feature.QueueDefaults},
-		hasSpec:   func(m *Mutation) bool { return m.QueueDefaults != nil },
-		wrongSpec: "only a QueueDefaults has the spec of one", validate: (*Mutation).validateQueueDefaults,
-		mutate: func(s *State, m *Mutation) Result { return s.defaults.mutate(m, &s.history) },
+		hasSpec:    func(m *Mutation) bool { return m.QueueDefaults != nil },
+		wrongSpec:  "only a QueueDefaults has the spec of one",
+		noDrain:    "defaults hold no messages and are deleted at once, so they take no drain deadline",
+		wrongShape: "a change of defaults carries their spec, and their deletion carries none",
+		validate:   func(m *Mutation, refuse refuseField) *Error { return m.QueueDefaults.validate(refuse) },
+		mutate:     func(s *State, m *Mutation) Result { return s.defaults.mutate(m, &s.history) },
 	},
 	{
 		kind: KindQuota, requires: requirement{"quotas need", feature.Quotas},
-		hasSpec:   func(m *Mutation) bool { return m.Quota != nil },
-		wrongSpec: "only a quota has a quota's spec", validate: (*Mutation).validateQuota,
-		mutate: func(s *State, m *Mutation) Result { return s.quotas.mutate(m, &s.history) },
+		hasSpec:    func(m *Mutation) bool { return m.Quota != nil },
+		wrongSpec:  "only a quota has a quota's spec",
+		noDrain:    "a quota holds no messages and is deleted at once, so it takes no drain deadline",
+		wrongShape: "a change of a quota carries its spec, and its deletion carries none",
+		validate:   func(m *Mutation, refuse refuseField) *Error { return m.Quota.validate(refuse) },
+		mutate:     func(s *State, m *Mutation) Result { return s.quotas.mutate(m, &s.history) },
 	},
 	{
 		kind: KindIssuer, requires: requirement{"issuers need", feature.Issuers},
-		hasSpec:   func(m *Mutation) bool { return m.Issuer != nil },
-		wrongSpec: "only an issuer has an issuer's spec", validate: (*Mutation).validateIssuer,
-		mutate: func(s *State, m *Mutation) Result { return s.issuers.mutate(m, &s.history) },
+		hasSpec:    func(m *Mutation) bool { return m.Issuer != nil },
+		wrongSpec:  "only an issuer has an issuer's spec",
+		noDrain:    "an issuer holds no messages and is deleted at once, so it takes no drain deadline",
+		wrongShape: "a change of an issuer carries its spec, and its deletion carries none",
+		validate:   (*Mutation).validateIssuer,
+		mutate:     func(s *State, m *Mutation) Result { return s.issuers.mutate(m, &s.history) },
 	},
 }
 

@@ -92,6 +92,6 @@ func TestExchangePart(t *testing.T) {
 		t.Errorf("%+v", res)
 	}
 	if table.drop(table.dropBindings(7, h), h); len(table.byName) != 0 || table.routes.Len() != 0 {
-		t.Errorf("after its last queue, the table has %+v", table.list())
+		t.Errorf("after its last queue, the table has %+v", inOrder(table.byName))
 	}
 }

@@ -80,19 +80,6 @@ func specificity(match string) int {
 	return 2*NameMax + 1
 }
 
-// validateQueueDefaults is Mutation.validate for a QueueDefaults, apart from the checks that all resources share.
-func (m *Mutation) validateQueueDefaults(refuse func(string, string, ...any) *Error) *Error {
-	switch {
-	case m.Drain != nil:
-		return refuse("drain", "defaults hold no messages and are deleted at once, so they take no drain deadline")
-	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.QueueDefaults == nil) != (m.Verb == Delete):
-		return refuse("spec", "a change of defaults carries their spec, and their deletion carries none")
-	case m.Verb != Delete:
-		return m.QueueDefaults.validate(refuse)
-	}
-	return nil
-}
-
 // validate refuses a match that covers no queue, and values that no queue could have.
 func (s *QueueDefaultsSpec) validate(refuse func(string, string, ...any) *Error) *Error {
 	const forms = "use a queue's name, a prefix followed by *, or *@/ for the default virtual host"
@@ -152,41 +139,17 @@ func (t defaultsTable) withMatch(match string) *QueueDefaults {
 
 // mutate applies a valid mutation that the cluster version allows.
 func (t *defaultsTable) mutate(m *Mutation, h *history) Result {
-	old := (*t)[m.Name]
-	meta := Metadata{Name: m.Name, UID: h.index, CreationTimestamp: m.At}
-	var current *Metadata
-	var res Result
-	if old != nil {
-		meta, current, res.QueueDefaults = old.Metadata, &old.Metadata, new(*old)
-	}
-	if res.Err = m.admit(current, len(*t), QueueDefaultsMax); res.Err != nil {
-		return res
-	}
-	event := Modified
-	if m.Verb == Delete {
-		delete(*t, m.Name)
-		event, res.Removed, res.QueueDefaults.Metadata.ResourceVersion = Deleted, true, h.index
-	} else {
+	return mutateSpec(*t, QueueDefaultsMax, m, h, func(old *QueueDefaults) (bool, *Error) {
 		spec := m.QueueDefaults.stored()
-		switch other := t.withMatch(spec.Match); {
-		case other != nil && other != old:
-			res.Err = invalid(m.Kind, m.Name, "spec.match", "spec.match %.80q is that of the defaults %.80q, and only one "+
-				"can count; change those instead", spec.Match, other.Metadata.Name)
-			return res
-		case old == nil:
-			event = Added
-		case old.Spec == spec:
-			return res
+		if other := t.withMatch(spec.Match); other != nil && other != old {
+			return false, invalid(m.Kind, m.Name, "spec.match", "spec.match %.80q is that of the defaults %.80q, and only "+
+				"one can count; change those instead", spec.Match, other.Metadata.Name)
 		}
-		meta.Generation, meta.ResourceVersion = meta.Generation+1, h.index
-		res.QueueDefaults = new(*t.put(meta, spec))
-	}
-	res.Changed = true
-	h.add(Change{
-		Version: h.index, Event: event, Kind: m.Kind, Name: m.Name, UID: meta.UID, QueueDefaults: new(*res.QueueDefaults),
-	})
-	return res
+		return old != nil && old.Spec == spec, nil
+	}, func(meta Metadata) *QueueDefaults { return t.put(meta, m.QueueDefaults.stored()) })
 }
+
+func (d QueueDefaults) result() (Result, *Metadata) { return Result{QueueDefaults: &d}, &d.Metadata }
 
 func (t *defaultsTable) put(meta Metadata, spec QueueDefaultsSpec) *QueueDefaults {
 	d := &QueueDefaults{KindQueueDefaults, meta, spec, Status{ObservedGeneration: meta.Generation, Phase: Ready}}

@@ -66,19 +66,6 @@ func (s QuotaSpec) Covers(name string) bool {
 	return Covers([]string{s.Match}, name) && !routing.IsReplyQueue(name)
 }
 
-// validateQuota is Mutation.validate for a quota, apart from the checks that all resources share.
-func (m *Mutation) validateQuota(refuse func(string, string, ...any) *Error) *Error {
-	switch {
-	case m.Drain != nil:
-		return refuse("drain", "a quota holds no messages and is deleted at once, so it takes no drain deadline")
-	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.Quota == nil) != (m.Verb == Delete):
-		return refuse("spec", "a change of a quota carries its spec, and its deletion carries none")
-	case m.Verb != Delete:
-		return m.Quota.validate(refuse)
-	}
-	return nil
-}
-
 func (s *QuotaSpec) validate(refuse func(string, string, ...any) *Error) *Error {
 	const forms = "use a name, a prefix followed by * such as shop/*, or *@/ for the default virtual host"
 	name := strings.TrimSuffix(s.Match, "*")
@@ -114,31 +101,11 @@ func (s *State) Quotas() []Quota {
 
 // mutate applies a valid mutation that the cluster version allows.
 func (t *quotaTable) mutate(m *Mutation, h *history) Result {
-	old := (*t)[m.Name]
-	meta := Metadata{Name: m.Name, UID: h.index, CreationTimestamp: m.At}
-	var current *Metadata
-	var res Result
-	event := Added
-	if old != nil {
-		meta, current, res.Quota, event = old.Metadata, &old.Metadata, new(*old), Modified
-	}
-	res.Err = m.admit(current, len(*t), QuotasMax)
-	switch {
-	case res.Err != nil:
-		return res
-	case m.Verb == Delete:
-		delete(*t, m.Name)
-		event, res.Removed, res.Quota.Metadata.ResourceVersion = Deleted, true, h.index
-	case old != nil && old.Spec == *m.Quota:
-		return res
-	default:
-		meta.Generation, meta.ResourceVersion = meta.Generation+1, h.index
-		res.Quota = new(*t.put(meta, *m.Quota))
-	}
-	res.Changed = true
-	h.add(Change{Version: h.index, Event: event, Kind: m.Kind, Name: m.Name, UID: meta.UID, Quota: new(*res.Quota)})
-	return res
+	compare := func(old *Quota) (bool, *Error) { return old != nil && old.Spec == *m.Quota, nil }
+	return mutateSpec(*t, QuotasMax, m, h, compare, func(meta Metadata) *Quota { return t.put(meta, *m.Quota) })
 }
+
+func (q Quota) result() (Result, *Metadata) { return Result{Quota: &q}, &q.Metadata }
 
 func (t *quotaTable) put(meta Metadata, spec QuotaSpec) *Quota {
 	q := &Quota{KindQuota, meta, spec, QuotaStatus{ObservedGeneration: meta.Generation, Phase: Ready}}

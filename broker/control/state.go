@@ -237,6 +237,15 @@ func (s *State) put(o object) {
 	}
 }
 
+// inOrder returns shallow copies of a table's resources in order of name.
+func inOrder[R any](table map[string]*R) []R {
+	list := make([]R, 0, len(table))
+	for _, name := range slices.Sorted(maps.Keys(table)) {
+		list = append(list, *table[name])
+	}
+	return list
+}
+
 // insert sets a key in a map that may be nil.
 func insert[M ~map[K]V, K comparable, V any](m *M, key K, value V) {
 	if *m == nil {

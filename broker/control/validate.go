@@ -116,7 +116,7 @@ func (m *Mutation) validate(rules int) *Error {
 		return refuse("at", "the time %d of the request is too far ahead", m.At)
 	}
 	if unplaced != nil {
-		return unplaced.validate(m, refuse)
+		return unplaced.check(m, refuse)
 	}
 	if m.Verb == Delete {
 		return m.validateDelete(refuse)
