@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"weida/internal/host/hugepages"
 	"weida/internal/host/wait"
 )
 
@@ -22,9 +21,6 @@ const (
 	collectorScannedBytes = 32 << 20
 	// collectorRestIntervals is after how many intervals without load the extra memory is returned.
 	collectorRestIntervals = 2
-	// hugePagesScannedBytes is the memory with pointers from which huge pages save more than moving to them costs. Some
-	// hundred busy queues have that much, and the buffers of large bodies have none.
-	hugePagesScannedBytes = 16 << 20
 	// defaultGCPercent is Go's default, and heapMinBytes the heap size below which Go does not collect at that value.
 	defaultGCPercent = 100
 	heapMinBytes     = 4 << 20
@@ -34,8 +30,8 @@ const (
 
 // TuneCollector paces Go's garbage collector while the process is under load: between two collections, the heap grows
 // by 32 MiB and by up to the size of the memory with pointers. Free memory returns to the operating system when the
-// load ends. Under load, it also moves a large heap to huge pages. Both affect the whole process, so only a
-// program whose work is to run a node should call it. It does nothing if GOGC or GOMEMLIMIT is set.
+// load ends. That affects the whole process, so only a program whose work is to run a node should call it. It does
+// nothing if GOGC or GOMEMLIMIT is set.
 //
 // stop restores the default.
 func TuneCollector() (stop func()) {
@@ -69,9 +65,6 @@ func tuneCollector(done <-chan struct{}) {
 		if release {
 			debug.FreeOSMemory()
 		}
-		if policy.wantsHugePages() {
-			hugepages.Collapse()
-		}
 	})
 	debug.SetGCPercent(defaultGCPercent)
 }
@@ -83,11 +76,6 @@ type collectorPolicy struct {
 	live      uint64 // at the last interval
 	scanned   uint64 // the part of live that has pointers, or somewhat more
 	restLeft  int    // intervals without load until the default applies again; 0 while it does
-}
-
-// wantsHugePages reports whether the last interval had load, and the heap has many objects.
-func (p *collectorPolicy) wantsHugePages() bool {
-	return p.restLeft == collectorRestIntervals && p.scanned >= hugePagesScannedBytes
 }
 
 // next is called once in each interval, with the bytes allocated so far, the bytes that the last collection has kept,

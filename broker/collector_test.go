@@ -34,16 +34,3 @@ func TestCollectorPolicy(t *testing.T) {
 		}
 	}
 }
-
-func TestHugePagesAreForABusyHeapOfManyObjects(t *testing.T) {
-	const live = 64 << 20
-	for _, c := range []struct {
-		allocated, scannable uint64
-		want                 bool
-	}{{live, live / 2, true}, {live, live / 16, false}, {0, live / 2, false}} {
-		var p collectorPolicy
-		if p.next(c.allocated, live, c.scannable); p.wantsHugePages() != c.want {
-			t.Errorf("%+v", c)
-		}
-	}
-}

@@ -92,7 +92,6 @@ func testInstalledCluster(t *testing.T, dist string) {
 	w.expect(t, "ssh root@10.0.0.1 stat -c %U:%G:%a /etc/weida/node.key /var/lib/weida/LOCK",
 		"root:weida:640\nweida:weida:600")
 	checkDoctor(t, w)
-	w.run(t, "ssh root@10.0.0.1 systemctl show --property SystemCallFilter weida | grep -w mincore")
 	version := strings.ReplaceAll(w.run(t, "dpkg-query --show --showformat '${Version}' weida"), "~", "-")
 	w.expect(t, "weida --version", "weida version "+version)
 
