@@ -152,8 +152,8 @@ func TestPathMTUShrinks(t *testing.T) {
 	serveWhileMTUShrinks(t, r, func(mtu int) { path.mtu.Store(int64(mtu)) })
 }
 
-// publishWhileMTUShrinks lowers the MTU while bodies travel to the followers in full packets. Every replica must get
-// every body. It returns the longest time that a publish took.
+// publishWhileMTUShrinks lowers the MTU while bodies travel to the followers. Every replica must get every body.
+// It returns the longest time that a publish took.
 func publishWhileMTUShrinks(t *testing.T, r *clusterRig, size int, setMTU func(int)) time.Duration {
 	t.Helper()
 	r.awaitNewestVersion()

@@ -2,7 +2,9 @@ package endpoint
 
 import (
 	"context"
+	"errors"
 	"io"
+	"net/netip"
 
 	"github.com/quic-go/quic-go"
 
@@ -42,3 +44,14 @@ func (b *BodyStreams) Frames(stream io.Reader) *FrameStream { return b.set.Frame
 // CountTurns says that frames travel on channels, where the data of other channels can delay them for any time.
 // turns returns how often the peer has let every channel send. It must not wait. It is nil after the channels end.
 func (b *BodyStreams) CountTurns(turns func() uint64) { b.set.CountTurns(turns) }
+
+// ALPNBulk is the protocol of the further connections for bodies that earlier releases have. No listener speaks it.
+const ALPNBulk = "weida-bulk/1"
+
+// ExpectBulk has no effect.
+func (l *Listener) ExpectBulk(netip.AddrPort, uint16) (forget func()) { return func() {} }
+
+// DialBulk returns errors.ErrUnsupported.
+func (l *Listener) DialBulk(context.Context, *Conn, func(port uint16) error) (*Conn, error) {
+	return nil, errors.ErrUnsupported
+}

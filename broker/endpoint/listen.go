@@ -86,11 +86,10 @@ func (o *ListenOptions) asksClients(key Fingerprint) bool {
 
 // Listener accepts connections from trusted clients, and from other nodes if it has Peers.
 type Listener struct {
-	o          ListenOptions
-	socket     net.PacketConn
-	transport  *quic.Transport
-	listener   *quic.Listener
-	classifier *classifier
+	o         ListenOptions
+	socket    net.PacketConn
+	transport *quic.Transport
+	listener  *quic.Listener
 }
 
 // AddressError is a local address that could not be listened on.
@@ -145,9 +144,7 @@ func Listen(o ListenOptions) (*Listener, error) {
 	}
 	var retry retryPolicy
 	d := &connectionLimit{max: o.Connections, oneMax: o.OneAddress, reserve: peerConnections}
-	near := &classifier{
-		peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}, bulk: make(map[netip.AddrPort]uint16),
-	}
+	near := &classifier{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
 	// The reset key survives a restart, so the clients of the previous process are reset at once.
 	t := &quic.Transport{
 		Conn: socket, ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
@@ -160,7 +157,7 @@ func Listen(o ListenOptions) (*Listener, error) {
 	if err != nil {
 		return nil, errors.Join(err, t.Close(), socket.Close())
 	}
-	return &Listener{o: o, socket: socket, transport: t, listener: l, classifier: near}, nil
+	return &Listener{o: o, socket: socket, transport: t, listener: l}, nil
 }
 
 // errUndecided is the TLS alert internal_error. QUIC sends the first alert that a handshake's error wraps. That would

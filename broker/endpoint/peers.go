@@ -80,12 +80,10 @@ func (p *Peers) protocols() []string {
 	if p == nil {
 		return []string{ALPNMessaging}
 	}
-	return []string{ALPNMessaging, ALPNRaft, ALPNPayload, ALPNBulk}
+	return []string{ALPNMessaging, ALPNRaft, ALPNPayload}
 }
 
-func betweenNodes(protocol string) bool {
-	return protocol == ALPNRaft || protocol == ALPNPayload || protocol == ALPNBulk
-}
+func betweenNodes(protocol string) bool { return protocol == ALPNRaft || protocol == ALPNPayload }
 
 // verify authorizes a node.
 func (p *Peers) verify(s tls.ConnectionState) error {
@@ -108,20 +106,14 @@ type classifier struct {
 	info   *quic.ClientInfo // guarded by mu; the connection that near describes
 	near   bool             // guarded by mu
 	window uint64           // guarded by mu; the budget's offer
-
-	bulk map[netip.AddrPort]uint16 // guarded by mu; the packet sizes of Listener.ExpectBulk
 }
 
 // config is quic-go's GetConfigForClient, which comes first.
 func (n *classifier) config(info *quic.ClientInfo) (*quic.Config, error) {
 	near, window := n.peers.near(info.RemoteAddr), n.budget.offer()
 	n.mu.Lock()
-	packetSize, bulk := n.bulk[udp.PlainAddr(info.RemoteAddr)]
-	n.info, n.near, n.window = info, near || bulk, window
+	n.info, n.near, n.window = info, near, window
 	n.mu.Unlock()
-	if bulk {
-		return n.peers.bulkConfig(packetSize), nil
-	}
 	if near {
 		return n.peers.peerConfig(), nil
 	}
@@ -175,17 +167,7 @@ func (l *Listener) DialPeer(ctx context.Context, addr, protocol string, want Fin
 	if err != nil {
 		return nil, &UnreachableError{addr, protocol, err}
 	}
-	check := l.requireKey(want, addr)
-	q, err := dial(ctx, l.transport, to, dialing{l.o.Identity, protocol, check, l.o.Peers.peerConfig()})
-	if err != nil {
-		return nil, dialError(addr, protocol, err)
-	}
-	return &Conn{Conn: q, peer: want, role: RoleNode, share: l.peerShare()}, nil
-}
-
-// requireKey returns the check that the node at an address proves the key want.
-func (l *Listener) requireKey(want Fingerprint, addr string) func(tls.ConnectionState) error {
-	return func(s tls.ConnectionState) error {
+	check := func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {
 			return errNoCertificate
 		}
@@ -199,6 +181,11 @@ func (l *Listener) requireKey(want Fingerprint, addr string) func(tls.Connection
 		}
 		return e
 	}
+	q, err := dial(ctx, l.transport, to, dialing{l.o.Identity, protocol, check, l.o.Peers.peerConfig()})
+	if err != nil {
+		return nil, dialError(addr, protocol, err)
+	}
+	return &Conn{Conn: q, peer: want, role: RoleNode, share: l.peerShare()}, nil
 }
 
 func (l *Listener) peerShare() Share { return Share{l.o.Peers.raftStreams(), PeerWindow} }

@@ -6,8 +6,6 @@ import (
 	"sync"
 
 	"github.com/quic-go/quic-go"
-
-	"weida/broker/endpoint"
 )
 
 // The first byte of a unidirectional stream says what it carries.
@@ -85,7 +83,7 @@ func (b *beats) run() {
 
 func (b *beats) write() (err error) {
 	if b.stream == nil {
-		if b.stream, err = openUni(b.p, b.p.conn[kindRaft], uniBeats); err != nil {
+		if b.stream, err = openUni(b.p, kindRaft, uniBeats); err != nil {
 			return err
 		}
 		b.stream.SetPriority(urgentFirst, true)
@@ -104,9 +102,9 @@ func (b *beats) end() {
 	b.dead = true
 }
 
-// openUni opens a unidirectional stream, and writes its first byte.
-func openUni(p *pair, c *endpoint.Conn, first byte) (*quic.SendStream, error) {
-	s, err := c.OpenUniStreamSync(p.ctx)
+// openUni opens a unidirectional stream that lasts as long as the pair.
+func openUni(p *pair, kind int, first byte) (*quic.SendStream, error) {
+	s, err := p.conn[kind].OpenUniStreamSync(p.ctx)
 	if err != nil {
 		return nil, err
 	}

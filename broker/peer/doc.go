@@ -10,9 +10,6 @@
 //	payload connection  inline bodies and requests for bodies              one stream per shard
 //	                    a transfer (large body or snapshot), or a call     one bidirectional stream each
 //
-// A node that sends many bodies asks its peer for bulk connections (bulk.go), which then carry its payload streams and
-// transfers in larger packets. They come and go without an effect on the link.
-//
 // # Guarantees
 //
 //   - No frame is read before both sides have verified each other's key, cluster, node ID, disk and incarnation. Once a

@@ -32,11 +32,11 @@ const helloGo = 1
 // which earlier releases send as zero and read as part of the window. Unknown bits are ignored.
 type features uint8
 
+// The bit of value 2 can get no new meaning, because earlier releases offer bulk connections with it.
 const (
-	featureShardStreams features = 1 << iota
-	featureBulk
+	featureShardStreams features = 1
 
-	ownFeatures = featureShardStreams | featureBulk
+	ownFeatures = featureShardStreams
 )
 
 // hello is the first message in each direction of a connection. TLS has already authenticated the sender's key.
@@ -94,7 +94,7 @@ func (l *Links) ownHello(k *link, attempt uint64, s endpoint.Share) hello {
 	return hello{
 		cluster: l.o.Cluster, from: l.o.Node, to: k.id, process: process{l.o.Disk, l.o.Incarnation, l.o.Nonce},
 		attempt: attempt, streams: uint32(s.Streams), window: uint32(s.Window), known: k.known(),
-		features: ownFeatures &^ l.o.hooks.lacks,
+		features: ownFeatures&^l.o.hooks.lacks | l.o.hooks.adds,
 	}
 }
 

@@ -173,12 +173,6 @@ func (l *Links) updateNear() {
 
 // Accept takes over a peer connection from the endpoint. It does not block.
 func (l *Links) Accept(c *endpoint.Conn) {
-	if c.Protocol() == endpoint.ALPNBulk {
-		if !l.acceptBulk(c) {
-			refuse(c, Replaced)
-		}
-		return
-	}
 	l.mu.RLock()
 	k := l.byKey[c.Peer()]
 	taken := l.started && !l.closed && k != nil

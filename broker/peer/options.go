@@ -102,10 +102,10 @@ type hooks struct {
 	shardStream func(nth int)
 	// lacks holds the features that the hello leaves out, like that of an earlier release.
 	lacks features
+	// adds holds the features that the hello offers although this node has none of them.
+	adds features
 	// parsed is called after an exchange is read, before its frames are delivered.
 	parsed func()
-	// bulks is the least number of bulk connections, whatever the number of CPUs.
-	bulks int
 	// groups replaces groupsMax, unless zero.
 	groups int
 	// firstAnswersWait replaces the constant, unless zero.

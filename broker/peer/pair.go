@@ -35,11 +35,6 @@ type pair struct {
 	places, serving    chan struct{} // outgoing and incoming transfers
 	calling, answering chan struct{} // outgoing and incoming calls
 
-	bulks       []bulk        // on which this node sends
-	servedBulks atomic.Int32  // on which it receives
-	bulkWire    wireCount     // of both kinds
-	transfers   atomic.Uint32 // opened so far; they take turns at the bulk connections
-
 	shardsMax int // limit of len(shards)
 	shardsMu  sync.Mutex
 	shards    []*shardQueue // guarded by shardsMu
@@ -60,7 +55,6 @@ func newPair(k *link, conn [kinds]*endpoint.Conn, h [kinds]hello) *pair {
 	p.arrivals.open(p)
 	p.beats.p = p
 	p.shardsMax = payloadStreams(&h[kindPayload])
-	p.bulks = make([]bulk, bulkCount(&h[kindPayload], &k.links.o))
 	return p
 }
 
@@ -69,9 +63,9 @@ func (p *pair) start() {
 	o := &p.link.links.work
 	o.Go(p.probeWhenSuspected)
 	o.Go(p.acceptExchanges)
-	o.Go(func() { p.acceptUni(p.conn[kindRaft], p.serveRaftUni) })
-	o.Go(func() { p.acceptTransfers(p.conn[kindPayload]) })
-	o.Go(func() { p.acceptUni(p.conn[kindPayload], p.servePayload) })
+	o.Go(func() { p.acceptUni(kindRaft, p.serveRaftUni) })
+	o.Go(p.acceptTransfers)
+	o.Go(func() { p.acceptUni(kindPayload, p.servePayload) })
 }
 
 // end stops all delivery to the receiver and drops the queues. A running ReceiveStream reads an error.
@@ -90,7 +84,8 @@ func (p *pair) end() {
 	}
 	p.shardsMu.Unlock()
 	for kind, c := range p.conn {
-		p.link.count.wire[kind].Add(wireBytes(c))
+		s := c.ConnectionStats()
+		p.link.count.wire[kind].Add(s.BytesSent + s.BytesReceived)
 	}
 }
 
@@ -153,9 +148,9 @@ func (p *pair) leave() { p.gate.RUnlock() }
 func (p *pair) receiver() raftstore.Receiver { return p.link.links.receiver }
 
 // acceptUni serves the unidirectional streams of a connection, each on a goroutine of its own.
-func (p *pair) acceptUni(c *endpoint.Conn, serve func(*quic.ReceiveStream) error) {
+func (p *pair) acceptUni(kind int, serve func(*quic.ReceiveStream) error) {
 	for {
-		s, err := c.AcceptUniStream(p.ctx)
+		s, err := p.conn[kind].AcceptUniStream(p.ctx)
 		if err != nil {
 			return
 		}

@@ -16,15 +16,14 @@ import (
 // payloadHead is the size of the group and the length that precede a payload frame's data.
 const payloadHead = 8 + 4
 
-// payloadMoves takes the place of a frame's head, and ends a stream whose shard moves to another connection. The
-// receiver stops the stream once it has delivered all frames. The sender waits for that, which keeps the order.
-const payloadMoves = "\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff\xff\xff"
-
 // These limit how many buffered frames are delivered in one call.
 const (
 	payloadFrames = 64
 	payloadBytes  = 256 << 10
 )
+
+// Frames of fewer than smallWriteBytes in all are written by their sender, without a goroutine.
+const smallWriteBytes = 16 << 10
 
 // payloadReadAhead is small, so that most of a medium body is read directly into its own buffer.
 const payloadReadAhead = 16 << 10
@@ -32,8 +31,7 @@ const payloadReadAhead = 16 << 10
 // shardQueue sends the payload frames of one shard in order, on a stream of its own. A host paces itself by the
 // backlog. If the queue is full nevertheless, it drops frames, and the receiver requests the missing bodies.
 type shardQueue struct {
-	p   *pair
-	nth uint // its place in pair.shards
+	p *pair
 
 	mu      sync.Mutex
 	dead    bool            // guarded by mu
@@ -42,7 +40,6 @@ type shardQueue struct {
 	bytes   int             // guarded by mu; of chunks, and of the chunk that is being written
 
 	stream *quic.SendStream // owned by the writer goroutine while it runs, and otherwise guarded by mu
-	conn   *endpoint.Conn   // of stream; guarded like it
 }
 
 // payloadChunk holds whole frames for one write. Chunks are pooled, so that a queue neither copies its frames when it
@@ -74,7 +71,7 @@ func (p *pair) shard(n int) *shardQueue {
 	p.shardsMu.Lock()
 	defer p.shardsMu.Unlock()
 	for len(p.shards) <= n {
-		p.shards = append(p.shards, &shardQueue{p: p, nth: uint(len(p.shards)), dead: p.shut})
+		p.shards = append(p.shards, &shardQueue{p: p, dead: p.shut})
 	}
 	return p.shards[n]
 }
@@ -102,7 +99,7 @@ func (q *shardQueue) send(frames []raftstore.Frame) {
 		return
 	}
 	// A few bytes need no writer, so they do not leave after their entry. The stream's window bounds them.
-	small := q.bytes < bulkWriteMin && q.stream != nil && q.conn == q.p.bodyConn(q.nth)
+	small := q.bytes < smallWriteBytes && q.stream != nil
 	if small && q.stream.TryWriteAll(q.chunks[0].data) == nil {
 		q.sent(q.chunks[0])
 		q.chunks, q.bytes = slices.Delete(q.chunks, 0, 1), 0
@@ -172,29 +169,10 @@ func (q *shardQueue) next(written int) *payloadChunk {
 	return c
 }
 
-// write sends a chunk. The frames that were on their way when a bulk connection ended are lost, and the receiver
-// requests their bodies.
-func (q *shardQueue) write(buf []byte) error {
-	q.p.noteWrite(q.nth, len(buf))
-	c, fallback := q.p.bodyConn(q.nth), q.p.conn[kindPayload]
-	err := q.writeOn(c, buf)
-	if err != nil && c != fallback {
-		c.Close()
-		err = q.writeOn(fallback, buf)
-	}
-	return err
-}
-
-// writeOn writes to the shard's stream, which it first moves to a connection if necessary.
-func (q *shardQueue) writeOn(c *endpoint.Conn, buf []byte) (err error) {
-	if q.conn != c {
-		if q.stream != nil {
-			_, _ = q.stream.Write([]byte(payloadMoves)) // a failure ends the wait
-			<-q.stream.Context().Done()
-			q.stream.CancelWrite(0) // lets quic-go forget the stream
-		}
-		q.conn = c
-		if q.stream, err = openUni(q.p, c, uniPayload); err != nil {
+func (q *shardQueue) write(buf []byte) (err error) {
+	if q.stream == nil {
+		q.stream, err = openUni(q.p, kindPayload, uniPayload)
+		if err != nil {
 			return err
 		}
 	}
@@ -216,10 +194,6 @@ func (p *pair) servePayload(s *quic.ReceiveStream) error {
 	}
 	r := bufio.NewReaderSize(s, payloadReadAhead)
 	for {
-		if head, _ := r.Peek(payloadHead); string(head) == payloadMoves { // the stream repeats an error
-			s.CancelRead(0)
-			return nil
-		}
 		list, err := readPayload(r)
 		if err != nil {
 			return betweenFrames(err)

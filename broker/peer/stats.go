@@ -1,12 +1,9 @@
 package peer
 
 import (
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"weida/broker/endpoint"
 	"weida/raftstore"
 )
 
@@ -87,40 +84,6 @@ type counters struct {
 	wire                                              [kinds]atomic.Uint64 // of connections that have ended
 }
 
-// wireCount counts the bytes of a changing set of connections. The zero value is empty.
-type wireCount struct {
-	mu    sync.Mutex
-	conns []*endpoint.Conn // guarded by mu
-}
-
-func (w *wireCount) add(c *endpoint.Conn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.conns = append(w.conns, c)
-}
-
-// remove returns the bytes of the connection.
-func (w *wireCount) remove(c *endpoint.Conn) uint64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.conns = slices.DeleteFunc(w.conns, func(other *endpoint.Conn) bool { return other == c })
-	return wireBytes(c)
-}
-
-func (w *wireCount) bytes() (sum uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, c := range w.conns {
-		sum += wireBytes(c)
-	}
-	return sum
-}
-
-func wireBytes(c *endpoint.Conn) uint64 {
-	s := c.ConnectionStats()
-	return s.BytesSent + s.BytesReceived
-}
-
 // Stats returns the state of every link, sorted by node ID.
 func (l *Links) Stats() []Stats {
 	links := l.all()
@@ -156,7 +119,7 @@ func (k *link) stats() Stats {
 	s.RTT = raft.SmoothedRTT
 	s.PacketsSent, s.PacketsLost = raft.PacketsSent+body.PacketsSent, raft.PacketsLost+body.PacketsLost
 	s.RaftWire += raft.BytesSent + raft.BytesReceived
-	s.PayloadWire += body.BytesSent + body.BytesReceived + p.bulkWire.bytes()
+	s.PayloadWire += body.BytesSent + body.BytesReceived
 	s.Flying, s.Pending = p.exchanges.load()
 	return s
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"weida/broker/endpoint"
 	"weida/raftstore"
 )
 
@@ -27,11 +26,16 @@ const (
 	answerTimeout = 5 * time.Second
 )
 
+// bulkMark takes the place of a head's length in an earlier release's request for a bulk connection. A node offers
+// none. It resets such a stream, after which the sender goes on with the payload connection.
+const bulkMark = 0xfffe
+
+var errBulk = errors.New("peer: a request for a bulk connection")
+
 // outgoing implements raftstore.Stream.
 type outgoing struct {
 	p         *pair
 	s         *quic.Stream
-	nth       uint // selects the bulk connection
 	cancelled atomic.Bool
 	once      sync.Once // releases the slot in pair.places
 	refused   error     // the receiver's refusal, once read
@@ -48,9 +52,9 @@ func (p *pair) openStream(ctx context.Context, head []byte) (raftstore.Stream, e
 	case <-p.ctx.Done():
 		return nil, &DownError{p.link.id}
 	}
-	o := &outgoing{p: p, nth: uint(p.transfers.Add(1))}
+	o := &outgoing{p: p}
 	var err error
-	if o.s, err = p.bodyConn(o.nth).OpenStreamSync(ctx); err != nil {
+	if o.s, err = p.conn[kindPayload].OpenStreamSync(ctx); err != nil {
 		o.leave()
 		return nil, o.failed(err)
 	}
@@ -79,7 +83,6 @@ func (o *outgoing) failed(err error) error {
 
 // Write returns a *StreamRefusedError if the receiver has refused the transfer.
 func (o *outgoing) Write(b []byte) (int, error) {
-	o.p.noteWrite(o.nth, len(b))
 	n, err := o.s.Write(b)
 	o.p.link.count.sent.streamBytes.Add(uint64(n))
 	if err == nil {
@@ -135,9 +138,9 @@ func (o *outgoing) Cancel() {
 	o.leave()
 }
 
-func (p *pair) acceptTransfers(c *endpoint.Conn) {
+func (p *pair) acceptTransfers() {
 	for {
-		s, err := c.AcceptStream(p.ctx)
+		s, err := p.conn[kindPayload].AcceptStream(p.ctx)
 		if err != nil {
 			return
 		}
@@ -151,10 +154,6 @@ func (p *pair) acceptTransfers(c *endpoint.Conn) {
 // serveTransfer handles one incoming transfer or call, and responds.
 func (p *pair) serveTransfer(s *quic.Stream) {
 	head, err := readStreamHead(s)
-	if errors.Is(err, errBulk) {
-		p.serveBulk(s)
-		return
-	}
 	places := p.serving
 	if errors.Is(err, errCall) {
 		places, err = p.answering, nil

@@ -56,7 +56,6 @@ var layerTable = []layer{
 	{"internal/protocol/routing", "", "", system},
 	{"internal/protocol/password", "", "", system},
 	{"internal/cluster/placement", "", "", "time" + system},
-	{"internal/host/hugepages", "fsync", "golang.org/x/sys/unix", "os net log"},
 	{"internal/host/cgroup", "fsync", "", system},
 	{"internal/cluster/clocks", "", "", system},
 	{"internal/host/slowlock", "", "", system},
@@ -121,8 +120,7 @@ var layerTable = []layer{
 		"log syscall math/rand",
 	},
 	{
-		"broker/peer",
-		"broker/peer broker/wire broker/endpoint broker/internal/liveness broker/internal/udp raftstore segment",
+		"broker/peer", "broker/peer broker/wire broker/endpoint broker/internal/liveness raftstore segment",
 		"github.com/quic-go/quic-go", "os log",
 	},
 	{"broker/internal/amqp/frame", "", "", system},

@@ -48,23 +48,3 @@ func Resolve(from net.PacketConn, addr string) (*net.UDPAddr, error) {
 	}
 	return net.ResolveUDPAddr("udp", addr)
 }
-
-// ListenBeside opens a socket on a free port of a local address. The socket accepts packets of FullPacketSize.
-func ListenBeside(local net.Addr) (net.PacketConn, error) {
-	host, _, err := net.SplitHostPort(local.String())
-	if err != nil {
-		return nil, err
-	}
-	conn, err := Listen(net.JoinHostPort(host, "0"), nil)
-	if s, ok := conn.(*Socket); ok {
-		s.full = true
-	}
-	return conn, err
-}
-
-// PlainAddr returns a UDP address without a zone, and an IPv4 address in its short form.
-func PlainAddr(a net.Addr) netip.AddrPort {
-	u, _ := a.(*net.UDPAddr) // nil gives the zero address
-	full := u.AddrPort()
-	return netip.AddrPortFrom(full.Addr().Unmap().WithZone(""), full.Port())
-}

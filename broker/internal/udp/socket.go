@@ -10,10 +10,8 @@ import (
 // quic-go raises its packet size after a successful probe and never lowers it. When the path MTU then drops, every full
 // packet is lost, while small keep-alives hold the connection open. Path MTU discovery is therefore off.
 const (
-	// PacketSize is the UDP payload of an ordinary connection. Every path that carries QUIC carries this size.
+	// PacketSize is the UDP payload of a full packet. Every path that carries QUIC carries this size.
 	PacketSize = 1200
-	// FullPacketSize is the largest packet of quic-go. Only a connection that can be replaced at any time may use it.
-	FullPacketSize = 1452
 	// acceptedPacketMax is the largest packet that is accepted after the handshake. Earlier releases start at this size.
 	acceptedPacketMax = 1280
 )
@@ -25,7 +23,6 @@ type Socket struct {
 	*net.UDPConn
 	reader batchReader
 	writer messageWriter
-	full   bool // no packet is discarded
 }
 
 // batchReader reads one datagram into each message.
@@ -64,9 +61,6 @@ func (s *Socket) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err e
 func (s *Socket) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
 	const longHeader = 0x80 // marks the packets of the handshake
 	n, err := s.reader.ReadBatch(messages, flags)
-	if s.full {
-		return n, err
-	}
 	for i := range n {
 		if m := &messages[i]; m.N > acceptedPacketMax && m.Buffers[0][0]&longHeader == 0 {
 			m.N = 0
