@@ -81,7 +81,7 @@ func (s *State) detach(sub *subscription, out []Effect) []Effect {
 	}
 	sub.open.from(0, func(offset uint64, attempt *uint64) bool {
 		if simple {
-			s.backlog.returned.put(offset, *attempt)
+			treePut(&s.backlog.returned, offset, *attempt)
 		} else {
 			s.subs.deadlines.take(offset)
 			out = s.fail(sub, offset, *attempt, 0, out)

@@ -57,7 +57,7 @@ func (b *backlog) remove(offset uint64) message {
 	if len(b.copies) > 0 {
 		b.copies.edit(func(x *targetCopies) { x.offsets.forget(offset, &b.present) })
 	}
-	b.failures.del(offset)
+	treeDelete(&b.failures.tree, offset)
 	if !b.priorities.empty() {
 		b.priorities.remove(offset)
 	}
@@ -139,7 +139,7 @@ func (b *backlog) take(fresh bool) (offset, attempts uint64, m message) {
 	var ok bool
 	switch {
 	case returned && !fresh && (!skipped || offset < first):
-		b.returned.del(offset)
+		treeDelete(&b.returned, offset)
 		m, ok = b.present.get(offset)
 	case skipped:
 		offset, attempts = first, 0
@@ -173,7 +173,7 @@ func (b *backlog) takeWaiting(offset uint64) (attempts uint64) {
 	}
 	b.leaveReady(offset)
 	if attempts, ok := b.returned.get(offset); ok {
-		b.returned.del(offset)
+		treeDelete(&b.returned, offset)
 		b.priorities.unmarkReady(offset, readyReturned)
 		return attempts
 	}
@@ -196,7 +196,7 @@ func (b *backlog) requeue(offset, attempts uint64) {
 	b.enterReady(offset)
 	switch prioritized := b.priorities.of(offset) > 0; {
 	case attempts > 0:
-		b.returned.put(offset, attempts)
+		treePut(&b.returned, offset, attempts)
 		if prioritized {
 			b.priorities.markReady(offset, readyReturned)
 		}
@@ -269,13 +269,13 @@ func (r *ranges) word(first uint64) (word uint64) {
 // add adds the messages from first to end, and joins them with adjacent ranges.
 func (r *ranges) add(first, end uint64) {
 	if further, ok := r.get(end); ok {
-		r.del(end)
+		treeDelete(&r.tree, end)
 		end = further
 	}
 	if earlier, earlierEnd, ok := r.floor(first); ok && earlierEnd == first {
 		first = earlier
 	}
-	r.put(first, end)
+	treePut(&r.tree, first, end)
 }
 
 // forget takes out a message of the set that is about to leave the queue. It leaves a gap, and never splits a range.
@@ -289,12 +289,12 @@ func (r *ranges) forget(offset uint64, present *messages) {
 func (r *ranges) remove(offset uint64, present *messages) {
 	first, end, _ := r.floor(offset)
 	if next, _, ok := present.next(offset + 1); ok && next < end {
-		r.put(next, end)
+		treePut(&r.tree, next, end)
 	}
 	if first < offset {
-		r.put(first, offset)
+		treePut(&r.tree, first, offset)
 	} else {
-		r.del(first)
+		treeDelete(&r.tree, first)
 	}
 }
 
@@ -327,6 +327,6 @@ func (r *Restorer) rangeOf(set *ranges, d *decoder) string {
 	if _, end, ok := set.floor(r.s.backlog.next); ok && first < end {
 		return outOfOrder
 	}
-	set.put(first, first+n)
+	treePut(&set.tree, first, first+n)
 	return ""
 }

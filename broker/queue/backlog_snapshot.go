@@ -282,7 +282,7 @@ func (r *Restorer) skipped(first, n uint64) string {
 	}
 	r.value = first + n
 	r.inSkipped += r.s.backlog.present.countBetween(first, first+n)
-	r.s.backlog.skipped.put(first, first+n)
+	treePut(&r.s.backlog.skipped.tree, first, first+n)
 	return ""
 }
 

@@ -22,7 +22,7 @@ func (f *failures) of(offset uint64) string {
 // record replaces the error of a present message. It adds none beyond the limit.
 func (f *failures) record(offset uint64, text string, dead bool) {
 	if f.len < ErrorsMax || dead && f.len < 2*ErrorsMax || f.of(offset) != "" {
-		f.put(offset, text)
+		treePut(&f.tree, offset, text)
 	}
 }
 
@@ -32,7 +32,7 @@ func (f *failures) keep(list []delivery) {
 	f.clear()
 	for _, d := range list {
 		if text := before.of(d.offset); text != "" {
-			f.put(d.offset, text)
+			treePut(&f.tree, d.offset, text)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func (f *failures) write(add addValue) {
 func (r *Restorer) failure(d *decoder) string {
 	f, offset := &r.s.backlog.failures, d.Uint()
 	text := string(d.Take(uint64(len(d.Rest))))
-	switch last, _ := f.editLast(); {
+	switch last, _ := treeEditLast(&f.tree); {
 	case f.len > 0 && offset <= last:
 		return outOfOrder
 	case !r.s.Holds(offset):
@@ -57,6 +57,6 @@ func (r *Restorer) failure(d *decoder) string {
 	case text == "" || len(text) > errorMax || f.len == 2*ErrorsMax:
 		return "an error is empty or too long, or there are too many"
 	}
-	f.put(offset, text)
+	treePut(&f.tree, offset, text)
 	return ""
 }

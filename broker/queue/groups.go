@@ -68,15 +68,15 @@ func (m *messageGroups) refusal(hash, limit uint64) Reason {
 
 // edit returns a group, and adds it if it is new. The pointer is valid until the next change of byHash.
 func (m *messageGroups) edit(hash uint64) *messageGroup {
-	if g := m.byHash.edit(hash); g != nil {
+	if g := treeEdit(&m.byHash, hash); g != nil {
 		return g
 	}
-	m.byHash.put(hash, messageGroup{})
-	return m.byHash.edit(hash)
+	treePut(&m.byHash, hash, messageGroup{})
+	return treeEdit(&m.byHash, hash)
 }
 
 func (m *messageGroups) delete(hash uint64) {
-	if m.byHash.del(hash); m.empty() {
+	if treeDelete(&m.byHash, hash); m.empty() {
 		m.tickets, m.yields = 0, false
 	}
 }
@@ -174,7 +174,7 @@ func (m *messageGroups) keep(list []delivery) {
 func (m *messageGroups) dropBlocked(drop func(offset uint64) bool) {
 	before := m.byHash.freeze()
 	before.from(0, func(hash uint64, _ *messageGroup) bool {
-		g := m.byHash.edit(hash)
+		g := treeEdit(&m.byHash, hash)
 		for range g.blocked {
 			if offset := m.unblock(g); drop(offset) {
 				m.due.take(offset)

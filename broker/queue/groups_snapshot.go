@@ -78,11 +78,11 @@ func (r *Restorer) messageGroups(d *decoder) string {
 	}
 	for range groupItemsPerValue {
 		hash, concurrency, first := d.Uint(), d.Uint(), d.Uint()
-		if last, _ := groups.editLast(); hash <= last || concurrency == 0 {
+		if last, _ := treeEditLast(groups); hash <= last || concurrency == 0 {
 			return "one is out of order or has no concurrency"
 		}
 		// checkGroups counts the further blocked messages.
-		groups.put(hash, messageGroup{concurrency: concurrency, first: first - 1, blocked: min(first, 1)})
+		treePut(groups, hash, messageGroup{concurrency: concurrency, first: first - 1, blocked: min(first, 1)})
 		if len(d.Rest) == 0 {
 			break
 		}

@@ -147,9 +147,9 @@ func (h *history) closeBlock() {
 }
 
 func (h *history) putClosed(first uint64, b block) {
-	h.closed.put(first, b)
+	treePut(&h.closed, first, b)
 	if len(b.details().index) > rowIndexMax {
-		h.unstored.put(first, struct{}{})
+		treePut(&h.unstored, first, struct{}{})
 	}
 }
 
@@ -178,8 +178,8 @@ func (h *history) storeIndex(c *Command, out []Effect) []Effect {
 	}
 	details.index = nil
 	b.index, b.more = c.Body, details.orNil()
-	h.closed.put(c.Offset, b)
-	h.unstored.del(c.Offset)
+	treePut(&h.closed, c.Offset, b)
+	treeDelete(&h.unstored, c.Offset)
 	h.open.own(c.Body)
 	return out
 }

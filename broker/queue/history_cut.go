@@ -44,8 +44,8 @@ func (h *history) cutOldest(present *messages, out []Effect) []Effect {
 		h.closeBlock()
 	}
 	first, b, _ := h.closed.first()
-	h.closed.del(first)
-	h.unstored.del(first)
+	treeDelete(&h.closed, first)
+	treeDelete(&h.unstored, first)
 	h.bytes -= b.bytes
 	h.messages -= b.count
 	h.cutWall = max(h.cutWall, b.lastWall)
@@ -120,7 +120,7 @@ func (s *State) discardHistory(stored storedRun, out []Effect) []Effect {
 			h.first = max(h.first, first+b.count)
 		}
 		if _, closed := h.closed.get(first); closed && b.count > 0 {
-			h.closed.put(first, left.row())
+			treePut(&h.closed, first, left.row())
 		} else {
 			h.open.block, h.open.growing = left.block, left.growing
 		}

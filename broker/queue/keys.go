@@ -166,10 +166,10 @@ func (t *keyTable) add(k *keyRecord) {
 
 // push appends a key, and leaves it out of the index.
 func (t *keyTable) push(k *keyRecord) (at uint64, _ *keyEntry) {
-	number, c := t.chunks.editLast()
+	number, c := treeEditLast(&t.chunks)
 	if c == nil || !c.takes(k) {
-		t.chunks.put(number+1, keyChunk{offset: k.offset, term: k.term, time: k.time})
-		number, c = t.chunks.editLast()
+		treePut(&t.chunks, number+1, keyChunk{offset: k.offset, term: k.term, time: k.time})
+		number, c = treeEditLast(&t.chunks)
 	}
 	i := len(c.entries)
 	c.entries = append(c.entries, keyEntry{
@@ -211,7 +211,7 @@ func (t *keyTable) expired(window, now uint64, clock *clock) (n uint64) {
 func (t *keyTable) postpone(ms uint64) {
 	first := t.oldest >> chunkBits
 	for number := range uint64(t.chunks.len) {
-		t.chunks.edit(first + number).time += ms
+		treeEdit(&t.chunks, first+number).time += ms
 	}
 }
 
@@ -230,7 +230,7 @@ func (t *keyTable) drop(n uint64) {
 			return
 		}
 		n -= left
-		t.chunks.del(number)
+		treeDelete(&t.chunks, number)
 		t.oldest = (number + 1) << chunkBits
 	}
 }

@@ -187,7 +187,7 @@ func TestImpossibleKeysAreRefused(t *testing.T) {
 		"too many":           func(s *State) { s.policy.Keys = 1 },
 		"outside the window": func(s *State) { s.clock.now += keyWindowDefault },
 		"beyond the end":     func(s *State) { s.keys.push(&keyRecord{hash: [16]byte{1}, offset: 2, term: 2, time: 1}) },
-		"is zero":            func(s *State) { _, c := s.keys.chunks.editLast(); c.entries[0].hash = [16]byte{} },
+		"is zero":            func(s *State) { _, c := treeEditLast(&s.keys.chunks); c.entries[0].hash = [16]byte{} },
 	} {
 		var s State
 		for _, c := range []Command{{Kind: Tick, Time: 1}, keyedPublish(1, 0, 1), keyedPublish(2, 0, 2)} {

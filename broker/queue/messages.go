@@ -97,7 +97,7 @@ func (s *messages) add(offset uint64, m message) {
 	s.count++
 	s.bytes += m.length + MessageCost
 	s.compressed += m.compressed()
-	key, last := s.runs.editLast()
+	key, last := treeEditLast(&s.runs)
 	if last != nil {
 		i := offset - key
 		if last.cells == nil && i == last.count && last.base.joins(i, m) {
@@ -111,7 +111,7 @@ func (s *messages) add(offset uint64, m message) {
 		}
 		last.seal(s.runs.gen)
 	}
-	s.runs.put(offset, run{count: 1, base: m})
+	treePut(&s.runs, offset, run{count: 1, base: m})
 }
 
 // checkOrder asserts the log's guarantee: terms never decrease, and within a term the refs of inline bodies increase.
@@ -138,10 +138,10 @@ func (s *messages) addRun(offset, n uint64, m message) {
 		}
 		return
 	}
-	if _, last := s.runs.editLast(); last != nil {
+	if _, last := treeEditLast(&s.runs); last != nil {
 		last.seal(s.runs.gen)
 	}
-	s.runs.put(offset, run{count: n, base: m})
+	treePut(&s.runs, offset, run{count: n, base: m})
 	s.count += n
 	s.bytes += n * (m.length + MessageCost)
 	s.compressed += n * m.compressed()
@@ -203,7 +203,7 @@ func (s *messages) word(first uint64) (word uint64) {
 // remove takes out a message that is present.
 func (s *messages) remove(offset uint64) message {
 	key, _, ok := s.runs.floor(offset)
-	r, i := s.runs.edit(key), offset-key
+	r, i := treeEdit(&s.runs, key), offset-key
 	if !ok || !r.has(i) {
 		panic("bug: queue: removed a message that is not present")
 	}
@@ -224,7 +224,7 @@ func (s *messages) remove(offset uint64) message {
 		s.split(key, i)
 	}
 	if !ok {
-		s.runs.del(key)
+		treeDelete(&s.runs, key)
 	}
 	return m
 }
@@ -232,7 +232,7 @@ func (s *messages) remove(offset uint64) message {
 // split removes index i from the middle of a uniform run. The block around it becomes a run with cells, so that
 // settling every second message does not create a run per message.
 func (s *messages) split(key, i uint64) {
-	r := s.runs.edit(key)
+	r := treeEdit(&s.runs, key)
 	whole := *r
 	offset := key + i
 	first := max(key+whole.gone, offset&^(blockMax-1))
@@ -241,14 +241,14 @@ func (s *messages) split(key, i uint64) {
 	if first > key+whole.gone {
 		r.count = first - key
 	} else {
-		s.runs.del(key)
+		treeDelete(&s.runs, key)
 	}
-	s.runs.put(first, run{
+	treePut(&s.runs, first, run{
 		count: limit - first, base: whole.base.shift(first - key),
 		cells: &cells{gen: s.runs.gen, kept: live, live: live},
 	})
 	if end := key + whole.count; limit < end {
-		s.runs.put(limit, run{count: end - limit, base: whole.base.shift(limit - key)})
+		treePut(&s.runs, limit, run{count: end - limit, base: whole.base.shift(limit - key)})
 	}
 }
 

@@ -110,11 +110,11 @@ func (p *priorities) isFresh(offset uint64) bool {
 
 // edit returns the block of an offset, and adds it if there is none.
 func (p *priorities) edit(offset uint64) *priorityBlock {
-	if b := p.blocks.edit(offset >> wordBits); b != nil {
+	if b := treeEdit(&p.blocks, offset>>wordBits); b != nil {
 		return b
 	}
-	p.blocks.put(offset>>wordBits, priorityBlock{})
-	return p.blocks.edit(offset >> wordBits)
+	treePut(&p.blocks, offset>>wordBits, priorityBlock{})
+	return treeEdit(&p.blocks, offset>>wordBits)
 }
 
 // set gives a priority above 0 to a message that has none and is not marked as ready.
@@ -129,7 +129,7 @@ func (p *priorities) set(offset uint64, priority uint8) {
 
 // remove forgets the priority of a message that is not marked as ready.
 func (p *priorities) remove(offset uint64) {
-	b := p.blocks.edit(offset >> wordBits)
+	b := treeEdit(&p.blocks, offset>>wordBits)
 	if b == nil {
 		return
 	}
@@ -137,7 +137,7 @@ func (p *priorities) remove(offset uint64) {
 		b.digits[i] &^= bitOf(offset)
 	}
 	if *b == (priorityBlock{}) {
-		p.blocks.del(offset >> wordBits)
+		treeDelete(&p.blocks, offset>>wordBits)
 	}
 }
 
@@ -154,7 +154,7 @@ func (p *priorities) markReady(offset uint64, how readiness) {
 
 // unmarkReady undoes markReady, and reports whether the message was marked.
 func (p *priorities) unmarkReady(offset uint64, how readiness) bool {
-	b := p.blocks.edit(offset >> wordBits)
+	b := treeEdit(&p.blocks, offset>>wordBits)
 	if b == nil || b.ready[how]&bitOf(offset) == 0 {
 		return false
 	}
@@ -165,7 +165,7 @@ func (p *priorities) unmarkReady(offset uint64, how readiness) bool {
 		}
 	}
 	if *b == (priorityBlock{}) {
-		p.blocks.del(offset >> wordBits)
+		treeDelete(&p.blocks, offset>>wordBits)
 	}
 	return true
 }
@@ -173,14 +173,14 @@ func (p *priorities) unmarkReady(offset uint64, how readiness) bool {
 func (p *priorities) index(how readiness, priority uint16, block uint64) {
 	key := indexKey(priority, block)
 	word, _ := p.indexes[how].get(key)
-	p.indexes[how].put(key, word|bitOf(block))
+	treePut(&p.indexes[how], key, word|bitOf(block))
 }
 
 func (p *priorities) unindex(how readiness, priority uint16, block uint64) {
 	key := indexKey(priority, block)
-	word := p.indexes[how].edit(key)
+	word := treeEdit(&p.indexes[how], key)
 	if *word &^= bitOf(block); *word == 0 {
-		p.indexes[how].del(key)
+		treeDelete(&p.indexes[how], key)
 	}
 }
 
@@ -242,7 +242,7 @@ func (r *Restorer) priorityBlock(d *decoder) string {
 	}
 	first, all := key<<wordBits, b.prioritized()|b.ready[readyFresh]
 	p := &backlog.priorities
-	switch last, _ := p.blocks.editLast(); {
+	switch last, _ := treeEditLast(&p.blocks); {
 	case d.Err != nil:
 		return ""
 	case high != b.hasHighDigits():
@@ -270,7 +270,7 @@ func (r *Restorer) priorityBlock(d *decoder) string {
 
 // addBlock adds a whole block, and indexes it.
 func (p *priorities) addBlock(key uint64, b priorityBlock) {
-	p.blocks.put(key, b)
+	treePut(&p.blocks, key, b)
 	for _, how := range [...]readiness{readyFresh, readyReturned} {
 		if b.ready[how] != 0 {
 			p.index(how, anyPriority, key)

@@ -32,7 +32,7 @@ func (t *producerTable) find(id string) (slot uint64, p *producer) {
 }
 
 func (t *producerTable) put(slot uint64, p *producer) {
-	t.bySlot.put(slot, p)
+	treePut(&t.bySlot, slot, p)
 	if p.retired {
 		return
 	}
@@ -44,7 +44,7 @@ func (t *producerTable) put(slot uint64, p *producer) {
 
 // edit returns the producer in a slot for modification, or nil.
 func (t *producerTable) edit(slot uint64) *producer {
-	at := t.bySlot.edit(slot)
+	at := treeEdit(&t.bySlot, slot)
 	if at == nil {
 		return nil
 	}
@@ -222,7 +222,7 @@ func (t *producerTable) leave(slot, n uint64) {
 	p := t.edit(slot)
 	p.present -= n
 	if p.retired && p.present == 0 {
-		t.bySlot.del(slot)
+		treeDelete(&t.bySlot, slot)
 	}
 }
 
@@ -261,5 +261,5 @@ func (t *tombstones) add(id string, next uint64) {
 	if t.young.len >= TombstonesMax/2 {
 		t.old, t.young = t.young, tree[uint64]{}
 	}
-	t.young.put(hashID(id), next)
+	treePut(&t.young, hashID(id), next)
 }

@@ -233,6 +233,6 @@ func restoreTombstone(t *tree[uint64], hash, next uint64) string {
 	if next < 2 || next > seqMax+1 {
 		return "the sequence is out of range"
 	}
-	t.put(hash, next)
+	treePut(t, hash, next)
 	return ""
 }

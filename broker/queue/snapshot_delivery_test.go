@@ -107,13 +107,13 @@ func TestRestoreRefusesExtension(t *testing.T) {
 		{"holders: the time", func(s *State) { s.subs.leases[0].active = 13 }},
 		{"holder without leases", func(s *State) { s.subs.openLeases(&[32]byte{3}) }},
 		{"lease without a deadline", func(s *State) { s.subs.deadlines.take(4) }},
-		{"leases: the attempt", func(s *State) { s.subs.leases[0].open.put(4, 0) }},
-		{"leases: the message is not present", func(s *State) { s.subs.leases[0].open.put(7, 1) }},
-		{"two deliveries", func(s *State) { s.subs.leases[0].open.put(2, 1); s.backlog.dead.clear() }},
-		{"skipped messages: a range", func(s *State) { s.backlog.skipped.put(5, 8) }},
-		{"skipped messages: they are out", func(s *State) { s.backlog.skipped.put(4, 6) }},
+		{"leases: the attempt", func(s *State) { treePut(&s.subs.leases[0].open, 4, 0) }},
+		{"leases: the message is not present", func(s *State) { treePut(&s.subs.leases[0].open, 7, 1) }},
+		{"two deliveries", func(s *State) { treePut(&s.subs.leases[0].open, 2, 1); s.backlog.dead.clear() }},
+		{"skipped messages: a range", func(s *State) { treePut(&s.backlog.skipped.tree, 5, 8) }},
+		{"skipped messages: they are out", func(s *State) { treePut(&s.backlog.skipped.tree, 4, 6) }},
 		{"an assigned message is neither", func(s *State) { s.backlog.skipped.clear() }},
-		{"a message is in two states", func(s *State) { s.backlog.returned.put(5, 1); s.backlog.dead.clear() }},
+		{"a message is in two states", func(s *State) { treePut(&s.backlog.returned, 5, 1); s.backlog.dead.clear() }},
 		{"a message is in two states", func(s *State) { s.backlog.dead.clear(); s.backlog.dead.put(2, 5) }},
 		{"moved messages: the sequence was never", func(s *State) { s.moves.lastSeq = 4 }},
 		{"moved messages: they are out", func(s *State) {
@@ -134,7 +134,7 @@ func TestRestoreRefusesExtension(t *testing.T) {
 		{"not under delivery", func(s *State) { s.subs.deadlines.put(5, 20) }},
 		{"not under delivery", func(s *State) { s.expiries.paused.put(0, 20) }},
 		{"expiry times: the message is neither", func(s *State) { s.expiries.running.put(2, 20) }},
-		{"tombstones: the sequence", func(s *State) { s.producers.tombstones.old.put(1, 1) }},
+		{"tombstones: the sequence", func(s *State) { treePut(&s.producers.tombstones.old, 1, 1) }},
 	} {
 		s := extended()
 		c.harm(s)

@@ -235,7 +235,7 @@ func (r *Restorer) attempt(d *decoder, into *tree[uint64]) string {
 	case !r.s.Holds(offset):
 		return "it is not present"
 	}
-	into.put(offset, attempts)
+	treePut(into, offset, attempts)
 	return ""
 }
 

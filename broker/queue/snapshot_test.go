@@ -170,7 +170,10 @@ func encode(s *State, list []stretch) []byte {
 func TestRestoreRefuses(t *testing.T) {
 	p := func(s *State) *producer { return s.producers.edit(1) }
 	third := func(slot uint64, id string) func(*State) {
-		return func(s *State) { s.producers.slotsUsed = 3; s.producers.bySlot.put(slot, &producer{id: id, low: 1}) }
+		return func(s *State) {
+			s.producers.slotsUsed = 3
+			treePut(&s.producers.bySlot, slot, &producer{id: id, low: 1})
+		}
 	}
 	for _, c := range []struct {
 		want string
@@ -201,7 +204,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"a producer beyond", func(s *State) { p(s).known = make([]outcomes, SequencesMax+1) }},
 		{"a retired producer without", func(s *State) {
 			s.producers.slotsUsed = 3
-			s.producers.bySlot.put(3, &producer{id: "x", retired: true})
+			treePut(&s.producers.bySlot, 3, &producer{id: "x", retired: true})
 		}},
 		{"an outcome of a sequence that", func(s *State) { p(s).known[0].count = 0 }},
 		{"an outcome of a sequence that", func(s *State) { p(s).known[0].seq = 1 }},
@@ -225,21 +228,21 @@ func TestRestoreRefuses(t *testing.T) {
 		{"whose sequence is not remembered", func(s *State) { p(s).known = p(s).known[:1] }},
 		{"whose sequence is not remembered", func(s *State) { p(s).known[1].offset, p(s).known[1].term = 4, 2 }},
 
-		{"a returned message: it was never", func(s *State) { s.backlog.returned.put(3, 1) }},
-		{"a returned message: its attempt count", func(s *State) { s.backlog.returned.put(2, 0) }},
-		{"a returned message: its attempt count", func(s *State) { s.backlog.returned.put(2, offsetMax+1) }},
-		{"a returned message: it is not present", func(s *State) { s.backlog.returned.put(0, 1) }},
-		{"an open delivery: it was never", func(s *State) { s.subs.list[0].open.put(3, 1) }},
-		{"an open delivery: its attempt count", func(s *State) { s.subs.list[0].open.put(1, 0) }},
-		{"an open delivery: it is not present", func(s *State) { s.subs.list[0].open.put(0, 1) }},
+		{"a returned message: it was never", func(s *State) { treePut(&s.backlog.returned, 3, 1) }},
+		{"a returned message: its attempt count", func(s *State) { treePut(&s.backlog.returned, 2, 0) }},
+		{"a returned message: its attempt count", func(s *State) { treePut(&s.backlog.returned, 2, offsetMax+1) }},
+		{"a returned message: it is not present", func(s *State) { treePut(&s.backlog.returned, 0, 1) }},
+		{"an open delivery: it was never", func(s *State) { treePut(&s.subs.list[0].open, 3, 1) }},
+		{"an open delivery: its attempt count", func(s *State) { treePut(&s.subs.list[0].open, 1, 0) }},
+		{"an open delivery: it is not present", func(s *State) { treePut(&s.subs.list[0].open, 0, 1) }},
 		{"open and returned", func(s *State) {
 			s.backlog.returned.clear()
-			s.backlog.returned.put(1, 1)
+			treePut(&s.backlog.returned, 1, 1)
 		}},
 		{"two deliveries", func(s *State) {
 			s.backlog.returned.clear()
 			s.subs.list[1].limit, s.subs.list[1].delivered = 1, 1
-			s.subs.list[1].open.put(1, 1)
+			treePut(&s.subs.list[1].open, 1, 1)
 		}},
 		{"beyond its credit", func(s *State) { s.subs.list[0].delivered = 4 }},
 		{"more open deliveries", func(s *State) { s.subs.list[0].delivered = 0 }},
@@ -266,7 +269,7 @@ func TestRestoreRefuses(t *testing.T) {
 
 // give moves message 3 to another producer without updating the outcomes.
 func give(s *State, slot uint64) {
-	s.producers.bySlot.put(slot, &producer{gen: s.producers.bySlot.gen, id: "x", low: 9, present: 1})
+	treePut(&s.producers.bySlot, slot, &producer{gen: s.producers.bySlot.gen, id: "x", low: 9, present: 1})
 	var left messages
 	s.backlog.present.stretches(0, func(offset, n uint64, m message) bool {
 		if offset == 3 {

@@ -150,10 +150,10 @@ func (t *subscriptionTable) openDelivery(to *subscription, offset, attempt, ackT
 	if to.open.len == 0 && !to.stalled { // a consumer that has waited for a message was not idle
 		to.active, holder.active = clock.now, clock.now
 	}
-	holder.open.put(offset, attempt)
-	holder.since.put(offset, clock.now)
+	treePut(&holder.open, offset, attempt)
+	treePut(&holder.since, offset, clock.now)
 	if to.poll && to.token != 0 {
-		holder.polls.put(offset, to.token)
+		treePut(&holder.polls, offset, to.token)
 	}
 	t.unsettled++
 	if to.poll || ackTimeout != 0 {
@@ -163,14 +163,14 @@ func (t *subscriptionTable) openDelivery(to *subscription, offset, attempt, ackT
 
 // closeDelivery ends an open delivery. The caller gives the message a new place.
 func (t *subscriptionTable) closeDelivery(sub *subscription, offset uint64) {
-	sub.open.del(offset)
-	sub.since.del(offset)
+	treeDelete(&sub.open, offset)
+	treeDelete(&sub.since, offset)
 	t.unsettled--
 	if t.deadlines.len > 0 {
 		t.deadlines.take(offset)
 	}
 	if sub.polls.len > 0 {
-		sub.polls.del(offset)
+		treeDelete(&sub.polls, offset)
 		sub.suspended = sub.suspended && sub.polls.len > 0
 	}
 	if sub.leases && sub.open.len == 0 {

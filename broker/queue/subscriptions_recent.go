@@ -29,7 +29,7 @@ func (r *recentSet) add(key uint64) {
 	if r.young.len == recentMax {
 		r.old, r.young, r.since = r.young, tree[struct{}]{}, 0
 	}
-	r.young.put(key, struct{}{})
+	treePut(&r.young, key, struct{}{})
 }
 
 // age is called at each Tick. The first one after a generation began gives it its time.
@@ -90,7 +90,7 @@ func (r *Restorer) leaseSettles(d *decoder) string {
 		if last, _, ok := generation.floor(1<<64 - 1); ok && key <= last {
 			return outOfOrder
 		}
-		generation.put(key, struct{}{})
+		treePut(generation, key, struct{}{})
 	}
 	return ""
 }

@@ -133,7 +133,7 @@ func (r *Restorer) lease(d *decoder) string {
 		return "the attempt is out of range"
 	}
 	r.key, r.value = offset, holder
-	r.s.subs.leases[holder].open.put(offset, attempt)
+	treePut(&r.s.subs.leases[holder].open, offset, attempt)
 	r.s.subs.unsettled++
 	return r.refusePlace(offset)
 }
@@ -219,6 +219,6 @@ func (r *Restorer) poll(d *decoder) string {
 		return outOfOrder
 	}
 	holder.suspended = suspended
-	holder.polls.put(offset, token)
+	treePut(&holder.polls, offset, token)
 	return ""
 }

@@ -6,7 +6,10 @@ import "slices"
 const fanout = 64
 
 // tree is an ordered map: a copy-on-write B+tree, so that frozen copies stay valid. The zero value is empty. A pointer
-// from edit is valid until the next change.
+// from treeEdit is valid until the next change.
+//
+// Functions change a tree, not methods. The compiler builds the methods of a generic type again in every package whose
+// imports mention that type, and these would cost each such package about two seconds.
 type tree[V any] struct {
 	root *node[V]
 	len  int
@@ -31,8 +34,8 @@ func (t *tree[V]) freeze() tree[V] {
 // clear empties the tree.
 func (t *tree[V]) clear() { t.root, t.len = nil, 0 }
 
-// own returns n itself if no frozen copy has it, else a copy.
-func (t *tree[V]) own(n *node[V]) *node[V] {
+// ownNode returns n itself if no frozen copy has it, else a copy.
+func ownNode[V any](t *tree[V], n *node[V]) *node[V] {
 	if n.gen == t.gen {
 		return n
 	}
@@ -76,16 +79,16 @@ func (t *tree[V]) get(k uint64) (v V, ok bool) {
 	return v, false
 }
 
-// edit returns the value of k to be changed in place, nil if there is none.
-func (t *tree[V]) edit(k uint64) *V {
+// treeEdit returns the value of k to be changed in place, nil if there is none.
+func treeEdit[V any](t *tree[V], k uint64) *V {
 	if t.root == nil {
 		return nil
 	}
-	t.root = t.own(t.root)
+	t.root = ownNode(t, t.root)
 	n := t.root
 	for n.kids != nil {
 		i := n.kid(k)
-		n.kids[i] = t.own(n.kids[i])
+		n.kids[i] = ownNode(t, n.kids[i])
 		n = n.kids[i]
 	}
 	if i := search(n.keys, k); i < len(n.keys) && n.keys[i] == k {
@@ -94,31 +97,31 @@ func (t *tree[V]) edit(k uint64) *V {
 	return nil
 }
 
-// editLast is edit of the highest key.
-func (t *tree[V]) editLast() (uint64, *V) {
+// treeEditLast is treeEdit of the highest key.
+func treeEditLast[V any](t *tree[V]) (uint64, *V) {
 	if t.root == nil {
 		return 0, nil
 	}
-	t.root = t.own(t.root)
+	t.root = ownNode(t, t.root)
 	n := t.root
 	for n.kids != nil {
 		i := len(n.kids) - 1
-		n.kids[i] = t.own(n.kids[i])
+		n.kids[i] = ownNode(t, n.kids[i])
 		n = n.kids[i]
 	}
 	i := len(n.keys) - 1
 	return n.keys[i], &n.vals[i]
 }
 
-// put sets the value of k.
-func (t *tree[V]) put(k uint64, v V) {
+// treePut sets the value of k.
+func treePut[V any](t *tree[V], k uint64, v V) {
 	if t.root == nil {
 		t.root = &node[V]{gen: t.gen, keys: []uint64{k}, vals: []V{v}}
 		t.len++
 		return
 	}
-	t.root = t.own(t.root)
-	if right := t.insert(t.root, k, v); right != nil {
+	t.root = ownNode(t, t.root)
+	if right := insertBelow(t, t.root, k, v); right != nil {
 		left := t.root
 		t.root = &node[V]{
 			gen: t.gen, keys: []uint64{left.keys[0], right.keys[0]}, kids: []*node[V]{left, right},
@@ -126,8 +129,8 @@ func (t *tree[V]) put(k uint64, v V) {
 	}
 }
 
-// insert puts k below n, which is owned, and returns n's new neighbour on the right if n was full.
-func (t *tree[V]) insert(n *node[V], k uint64, v V) (right *node[V]) {
+// insertBelow puts k below n, which is owned, and returns n's new neighbour on the right if n was full.
+func insertBelow[V any](t *tree[V], n *node[V], k uint64, v V) (right *node[V]) {
 	if n.kids == nil {
 		i := search(n.keys, k)
 		if i < len(n.keys) && n.keys[i] == k {
@@ -135,25 +138,25 @@ func (t *tree[V]) insert(n *node[V], k uint64, v V) (right *node[V]) {
 			return nil
 		}
 		t.len++
-		to, i, right := t.splitFor(n, i)
+		to, i, right := splitFor(t, n, i)
 		to.keys, to.vals = slices.Insert(to.keys, i, k), slices.Insert(to.vals, i, v)
 		return right
 	}
 	i := n.kid(k)
 	n.keys[i] = min(n.keys[i], k)
-	n.kids[i] = t.own(n.kids[i])
-	below := t.insert(n.kids[i], k, v)
+	n.kids[i] = ownNode(t, n.kids[i])
+	below := insertBelow(t, n.kids[i], k, v)
 	if below == nil {
 		return nil
 	}
-	to, i, right := t.splitFor(n, i+1)
+	to, i, right := splitFor(t, n, i+1)
 	to.keys, to.kids = slices.Insert(to.keys, i, below.keys[0]), slices.Insert(to.kids, i, below)
 	return right
 }
 
 // splitFor makes space for an insertion at index i of n, and returns where to insert. A full node is split in the
 // middle, or at its end for an append, so that ascending inserts leave full nodes.
-func (t *tree[V]) splitFor(n *node[V], i int) (to *node[V], at int, right *node[V]) {
+func splitFor[V any](t *tree[V], n *node[V], i int) (to *node[V], at int, right *node[V]) {
 	if len(n.keys) < fanout {
 		return n, i, nil
 	}
@@ -178,13 +181,13 @@ func (t *tree[V]) splitFor(n *node[V], i int) (to *node[V], at int, right *node[
 	return n, i, right
 }
 
-// del removes k and reports whether it was present.
-func (t *tree[V]) del(k uint64) bool {
+// treeDelete removes k and reports whether it was present.
+func treeDelete[V any](t *tree[V], k uint64) bool {
 	if t.root == nil {
 		return false
 	}
-	t.root = t.own(t.root)
-	ok := t.remove(t.root, k)
+	t.root = ownNode(t, t.root)
+	ok := removeBelow(t, t.root, k)
 	for len(t.root.kids) == 1 {
 		t.root = t.root.kids[0]
 	}
@@ -194,7 +197,7 @@ func (t *tree[V]) del(k uint64) bool {
 	return ok
 }
 
-func (t *tree[V]) remove(n *node[V], k uint64) bool {
+func removeBelow[V any](t *tree[V], n *node[V], k uint64) bool {
 	if n.kids == nil {
 		i := search(n.keys, k)
 		if i == len(n.keys) || n.keys[i] != k {
@@ -205,14 +208,14 @@ func (t *tree[V]) remove(n *node[V], k uint64) bool {
 		return true
 	}
 	i := n.kid(k)
-	n.kids[i] = t.own(n.kids[i])
-	ok := t.remove(n.kids[i], k)
-	t.tidy(n, i)
+	n.kids[i] = ownNode(t, n.kids[i])
+	ok := removeBelow(t, n.kids[i], k)
+	tidy(t, n, i)
 	return ok
 }
 
 // tidy drops kids[i] when it is empty, and joins it with a neighbour when both are small.
-func (t *tree[V]) tidy(n *node[V], i int) {
+func tidy[V any](t *tree[V], n *node[V], i int) {
 	size := len(n.kids[i].keys)
 	switch {
 	case size == 0:
@@ -226,7 +229,7 @@ func (t *tree[V]) tidy(n *node[V], i int) {
 	default:
 		return
 	}
-	left, right := t.own(n.kids[i]), n.kids[i+1]
+	left, right := ownNode(t, n.kids[i]), n.kids[i+1]
 	left.keys = append(left.keys, right.keys...)
 	left.vals = append(left.vals, right.vals...)
 	left.kids = append(left.kids, right.kids...)

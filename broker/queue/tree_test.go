@@ -89,10 +89,10 @@ func TestTreeModel(t *testing.T) {
 			}
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"put": func(t *rapid.T) { bulk(t, func(k, v uint64) { tr.put(k, v); m[k] = v }) },
+			"put": func(t *rapid.T) { bulk(t, func(k, v uint64) { treePut(&tr, k, v); m[k] = v }) },
 			"del": func(t *rapid.T) {
 				bulk(t, func(k, _ uint64) {
-					if _, has := m[k]; tr.del(k) != has {
+					if _, has := m[k]; treeDelete(&tr, k) != has {
 						t.Fatalf("del %d: want %v", k, has)
 					}
 					delete(m, k)
@@ -100,7 +100,7 @@ func TestTreeModel(t *testing.T) {
 			},
 			"edit": func(t *rapid.T) {
 				bulk(t, func(k, v uint64) {
-					p := tr.edit(k)
+					p := treeEdit(&tr, k)
 					if _, has := m[k]; has != (p != nil) {
 						t.Fatalf("edit %d: want %v", k, has)
 					}
@@ -110,7 +110,7 @@ func TestTreeModel(t *testing.T) {
 				})
 			},
 			"last": func(t *rapid.T) {
-				k, p := tr.editLast()
+				k, p := treeEditLast(&tr)
 				if p == nil {
 					return
 				}
@@ -155,21 +155,21 @@ func TestTreeIsFull(t *testing.T) {
 	}
 	const n = 1 << 16
 	for k := range uint64(n) {
-		tr.put(k, k)
+		treePut(&tr, k, k)
 	}
 	if got := leaves(); got != n/fanout {
 		t.Errorf("%d leaves for %d keys in order", got, n)
 	}
 	for k := range uint64(n) {
 		if k%64 != 0 {
-			tr.del(k)
+			treeDelete(&tr, k)
 		}
 	}
 	if got := leaves(); got > tr.len/(fanout/8) {
 		t.Errorf("%d leaves for %d keys that are left", got, tr.len)
 	}
 	for k := range uint64(n) {
-		tr.del(k)
+		treeDelete(&tr, k)
 	}
 	if tr.root != nil || tr.len != 0 {
 		t.Error("an empty tree has nodes")

@@ -42,7 +42,7 @@ func TestTombstonesAreBounded(t *testing.T) {
 	var stones tombstones
 	fill := func() {
 		for hash := uint64(0); stones.young.len < TombstonesMax/2; hash++ {
-			stones.young.put(hash, 2)
+			treePut(&stones.young, hash, 2)
 		}
 	}
 	stones.add("first", 5)
