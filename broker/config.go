@@ -16,6 +16,7 @@ import (
 	"weida/fsync"
 	"weida/internal/host/asynclog"
 	"weida/internal/host/memory"
+	"weida/internal/testhook"
 	"weida/raftstore"
 )
 
@@ -115,15 +116,8 @@ type Config struct {
 	// seconds for the records so far.
 	Log *slog.Logger
 
-	// Tests set these. Zero values select the defaults.
-	files        fsync.FS
-	router       Router           // for a node without seeds
-	absent       time.Duration    // the reconciler's timeout
-	segmentBytes int64            // the size at which a segment is rolled
-	shards       int              // the number of shards
-	httpStall    time.Duration    // admin.Options.StallTime
-	wallClock    func() time.Time // the node's time of day
-	versionLimit uint32           // the highest cluster version that the node supports
+	test   testhook.Settings
+	router Router // only tests set it, for a node without seeds
 }
 
 // transferBytesMin is the rate below which the install of a snapshot could time out.
@@ -133,11 +127,11 @@ var zoneName = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
 
 // setDefaults fills in the values that are not set, and checks the consensus settings.
 func (c *Config) setDefaults() (err error) {
-	if c.files == nil {
-		c.files = fsync.OS()
+	if c.test.Files == nil {
+		c.test.Files = fsync.OS()
 	}
-	if c.wallClock == nil {
-		c.wallClock = time.Now
+	if c.test.WallClock == nil {
+		c.test.WallClock = time.Now
 	}
 	if c.router == nil {
 		c.router = alone{}
@@ -160,7 +154,7 @@ func (c *Config) setDefaults() (err error) {
 	if c.Cluster != "" && len(c.Seeds) == 0 {
 		return errors.New("cluster: only a node with seeds has this setting; nothing was started or changed")
 	}
-	c.versionLimit = cmp.Or(c.versionLimit, control.MaxClusterVersion)
+	c.test.VersionLimit = cmp.Or(c.test.VersionLimit, control.MaxClusterVersion)
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {
 		return fmt.Errorf("flushInterval: %v is not a multiple of %v between %v and %v; nothing was started or changed",
 			d, tickTime, tickTime, flushIntervalMax)

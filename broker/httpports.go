@@ -35,7 +35,7 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages
 	p.messages = messages
 	o := admin.Options{
 		Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log,
-		Messages: messages, LoopbackMessages: c.AdminMessages, StallTime: c.httpStall,
+		Messages: messages, LoopbackMessages: c.AdminMessages, StallTime: c.test.HTTPStall,
 	}
 	authority, err := c.Identity.Authority()
 	if err != nil {

@@ -68,14 +68,14 @@ func Open(c Config) (*Node, error) {
 		return nil, err
 	}
 	if err := n.open(); err != nil {
-		return nil, explainNoSpace(n.c.files, n.c.Dir, errors.Join(err, n.release()))
+		return nil, explainNoSpace(n.c.test.Files, n.c.Dir, errors.Join(err, n.release()))
 	}
 	return n, nil
 }
 
 func (n *Node) open() (err error) {
 	c := &n.c
-	dir := datadir.Dir{FS: c.files, Path: c.Dir, Log: c.Log}
+	dir := datadir.Dir{FS: c.test.Files, Path: c.Dir, Log: c.Log}
 	if c.Join != nil && c.Join.Replaces != "" {
 		if err := setReplacedAside(dir, c.Join.Replaces); err != nil {
 			return err
@@ -93,8 +93,8 @@ func (n *Node) open() (err error) {
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
 		Cluster: c.Cluster,
 		Join:    c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
-		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
-		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.wallClock,
+		MaxVersion: c.test.VersionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.test.Absent,
+		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
 		Usage:        func() *placement.Usage { return n.ops.Usage() },
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
@@ -178,7 +178,7 @@ func (n *Node) operationsConfig() operations.Config {
 	c := &n.c
 	return operations.Config{
 		Name: c.Name, Fingerprint: n.Fingerprint().String(), Log: c.Log, Trust: c.Trust, MessageMax: c.MessageMax,
-		Drivers: c.Drivers, MaxVersion: c.versionLimit, Build: c.Version, Memory: n.memory,
+		Drivers: c.Drivers, MaxVersion: c.test.VersionLimit, Build: c.Version, Memory: n.memory,
 		Consensus: admin.ConsensusSettings{
 			Election: c.Consensus.Election.Seconds(), Heartbeat: c.Consensus.Heartbeat.Seconds(), Streams: c.Consensus.Streams,
 		},

@@ -35,11 +35,11 @@ func (r *Recovery) AddDirectory(c Config) error {
 	if len(c.Seeds) == 0 && c.Join == nil {
 		return errors.New("the node has no seeds and is a cluster of its own, so it has no majority to lose; start it")
 	}
-	if c.files == nil {
-		c.files = fsync.OS()
+	if c.test.Files == nil {
+		c.test.Files = fsync.OS()
 	}
 	c.Log = slog.New(slog.DiscardHandler)
-	d, err := recovery.Open(datadir.Dir{FS: c.files, Path: c.Dir, Log: c.Log}, c.Name, c.Identity)
+	d, err := recovery.Open(datadir.Dir{FS: c.test.Files, Path: c.Dir, Log: c.Log}, c.Name, c.Identity)
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (s *storage) open(c *Config) error {
 	if s.descriptors, err = fsync.DescriptorLimit(); err != nil {
 		return err
 	}
-	root, err := c.files.OpenDir(mount) // for syncfs; opened before the first write, and kept
+	root, err := c.test.Files.OpenDir(mount) // for syncfs; opened before the first write, and kept
 	if err != nil {
 		return err
 	}
@@ -53,10 +53,11 @@ func (s *storage) open(c *Config) error {
 		c.Log.Warn("storage: "+e.Kind, cluster.WithErr(e.Err, "target", e.Target, "path", e.Path, "took", e.Took)...)
 	}})
 	s.flusher.Start()
-	s.store, err = wal.OpenStore(c.files, c.Dir, wal.Options{
-		Flusher: s.flusher, Boot: segment.Boot(boot), SegmentBytes: c.segmentBytes, OpenFiles: max(s.descriptors/3, 8),
-		Keep: slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile, sso.File}), Watermarks: c.watermarks(),
-		ReserveFile: c.files == fsync.OS(), // no other program fills a simulated disk
+	s.store, err = wal.OpenStore(c.test.Files, c.Dir, wal.Options{
+		Flusher: s.flusher, Boot: segment.Boot(boot), SegmentBytes: c.test.SegmentBytes,
+		OpenFiles: max(s.descriptors/3, 8),
+		Keep:      slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile, sso.File}), Watermarks: c.watermarks(),
+		ReserveFile: c.test.Files == fsync.OS(), // no other program fills a simulated disk
 		Event: func(e wal.Event) {
 			write := c.Log.Info
 			if e.Kind == wal.EventNoWatermark {
@@ -81,7 +82,7 @@ func onFileSystem(dir string) string {
 func (s *storage) startHost(c *Config, m *cluster.Manager) {
 	recoveries := &recoveryLog{log: c.Log}
 	o := raftstore.HostOptions{
-		Store: s.store, Shards: c.shards, JobWorkers: min(max(s.descriptors/16, 2), 64),
+		Store: s.store, Shards: c.test.Shards, JobWorkers: min(max(s.descriptors/16, 2), 64),
 		Pause:      func() { time.Sleep(session.ShortagePause) },
 		ScrubBytes: max(c.ScrubBytes, 0), ScrubOff: c.ScrubBytes < 0, TransferBytes: c.TransferBytes,
 		HurryBodies:   c.HurryLargeBodies,
@@ -90,7 +91,7 @@ func (s *storage) startHost(c *Config, m *cluster.Manager) {
 		ElectionTicks: int(c.Consensus.Election / tickTime), HeartbeatTicks: int(c.Consensus.Heartbeat / tickTime),
 		Event: func(e raftstore.Event) {
 			if fsync.DeviceFailed(e.Err) && s.probing.CompareAndSwap(false, true) {
-				go s.probe(c.files, c.Dir)
+				go s.probe(c.test.Files, c.Dir)
 			}
 			if !recoveries.note(e.Kind) {
 				groupEvent(c.Log, m, e)

@@ -18,7 +18,7 @@ func (c *Config) watermarks() fsync.Memory {
 	if c.WatermarkDir == WatermarkDirOff {
 		return nil
 	}
-	if simulated, ok := c.files.(interface{ Memory() fsync.Memory }); ok {
+	if simulated, ok := c.test.Files.(interface{ Memory() fsync.Memory }); ok {
 		return simulated.Memory()
 	}
 	dir := cmp.Or(c.WatermarkDir, WatermarkDirDefault)

@@ -56,6 +56,7 @@ var layerTable = []layer{
 	{"internal/protocol/routing", "", "", system},
 	{"internal/protocol/password", "", "", system},
 	{"internal/cluster/placement", "", "", "time" + system},
+	{"internal/testhook", "fsync", "", system},
 	{"internal/host/cgroup", "fsync", "", system},
 	{"internal/cluster/clocks", "", "", system},
 	{"internal/host/slowlock", "", "", system},

@@ -27,7 +27,10 @@ func dependencies(t *testing.T, patterns ...string) []string {
 // A program that embeds a node or uses the client does not link the clients of other brokers.
 func TestOnlyTheCommandLinksDrivers(t *testing.T) {
 	t.Parallel()
-	command, others := dependencies(t, "./cmd/weida"), dependencies(t, "./broker/...", "./examples/...")
+	below := slices.DeleteFunc(dependencies(t, "./broker/..."), func(p string) bool {
+		return !strings.HasPrefix(p, module+"/broker") || strings.HasPrefix(p, module+"/broker/tests/")
+	})
+	command, others := dependencies(t, "./cmd/weida"), dependencies(t, append(below, "./examples/...")...)
 	for _, library := range brokerClients {
 		if !slices.Contains(command, library) {
 			t.Errorf("the command does not link %s", library)

@@ -50,7 +50,9 @@ func (f finding) String() string { return fmt.Sprintf("%s:%d: %s", f.name, f.lin
 func (s *source) dir() string { return path.Dir(s.name) }
 
 // test reports whether the file is a test, or a suite that tests call.
-func (s *source) test() bool { return strings.HasSuffix(s.name, "_test.go") || s.in("fsync/fstest") }
+func (s *source) test() bool {
+	return strings.HasSuffix(s.name, "_test.go") || s.in("fsync/fstest", "broker/tests")
+}
 
 // in reports whether the file is in one of the directories or their subdirectories.
 func (s *source) in(dirs ...string) bool {

@@ -19,6 +19,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/fsync"
 	"weida/internal/testbed/virtual"
+	"weida/internal/testhook"
 	"weida/raftstore"
 )
 
@@ -102,6 +103,9 @@ func (c *Cluster) Config(name, addr string) broker.Config {
 	config := broker.Config{
 		Name: name, Listen: addr, Dir: filepath.Join(c.Dir, "data-"+name), Identity: c.Identity(name),
 		Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{c.Key.Fingerprint(): endpoint.RoleClient}),
+	}
+	if virtual.Runs(c.T) && !RealFlushes {
+		testhook.Of(&config).Files = unflushedFS{fsync.OS()}
 	}
 	if os.Getenv("WEIDA_LOG") != "" {
 		config.Log = slog.New(slog.NewTextHandler(c.T.Output(), nil)).With("at", name)

@@ -94,6 +94,12 @@ func Run(t *testing.T, name string, body func(t *testing.T)) {
 	})
 }
 
+// Runs reports whether a test runs in virtual time.
+func Runs(t testing.TB) bool {
+	_, virtual := byTest.Load(t)
+	return virtual
+}
+
 // Host returns the IP address of the test's host. Outside Test, it is 127.0.0.1.
 func Host(t testing.TB) string {
 	if n, virtual := byTest.Load(t); virtual {

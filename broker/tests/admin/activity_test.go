@@ -1,0 +1,82 @@
+package admin_test
+
+import (
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/internal/activity"
+	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
+)
+
+// One node reports what the others have recorded while nobody asked.
+func TestActivityIsRecordedAndAStalledQueueIsNamed(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, inprocess.AdminPort)
+		conn := c.Client()
+		for name, node := range map[string]string{"jobs": "n2", "other": "n3"} {
+			c.MakeQueue(name, control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{node}}})
+			time.Sleep(2 * activity.Step)
+			p := c.Producer(conn, name, client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+			for range 10 {
+				c.Publish(p, client.Message{})
+			}
+		}
+		time.Sleep(2 * activity.Step)
+		for path, want := range map[string][2]uint64{"/v1/activity": {20, 20}, "/v1/queues/jobs/activity": {10, 0}} {
+			a := rig.GetFrom[status.Activity](c, 0, path)
+			var in float64
+			var measured uint64
+			for _, p := range a.Points {
+				in, measured = in+p.Rates.In*activity.Step.Seconds(), measured+p.Latency["stored:flushed"].Count
+			}
+			if last := a.Points[len(a.Points)-1]; last.Depth != want[0] || math.Abs(in-float64(want[0])) > 0.01 ||
+				measured != want[1] || len(a.Incomplete) > 0 {
+				t.Errorf("%s has %v messages and %d latencies: %+v", path, in, measured, a)
+			}
+		}
+
+		for d := range c.Each(c.Consumer(conn, "jobs", client.ConsumerOptions{Credit: 2}).Deliveries(c.Ctx)) {
+			time.Sleep(activity.StalledAfter - activity.Step)
+			if l := c.Live("jobs"); l.StalledSeconds != 0 {
+				t.Errorf("the queue is stalled too early: %+v", l)
+			}
+			time.Sleep(3 * activity.Step)
+			o := rig.GetFrom[status.Overview](c, 0, "/v1/overview")
+			if len(o.Problems) != 1 || !strings.Contains(o.Problems[0].Why, "settled none") ||
+				o.Queues[0].StalledSeconds < 60 || o.Queues[1].StalledSeconds != 0 {
+				t.Errorf("the overview has %+v and %+v", o.Problems, o.Queues)
+			}
+			c.Check(d.Accept(c.Ctx))
+			c.Until("the settle is applied", func() bool { return c.Live("jobs").Accepted == 1 })
+			if l := c.Live("jobs"); l.StalledSeconds != 0 {
+				t.Errorf("the queue is stalled after a settle: %+v", l)
+			}
+			break
+		}
+	})
+}
+
+func TestActivityAsksNoOlderNode(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
+			rig.SupportVersion(c, feature.Activity-1)
+		})
+		c.MakeQueue("jobs", control.QueueSpec{})
+		time.Sleep(3 * activity.Step)
+		if a := rig.GetFrom[status.Activity](c, 0, "/v1/activity"); len(a.Points) != 0 {
+			t.Errorf("got %+v", a)
+		}
+	})
+}

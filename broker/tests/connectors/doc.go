@@ -1,0 +1,2 @@
+// Package connectors tests how nodes place, run and stop connectors.
+package connectors

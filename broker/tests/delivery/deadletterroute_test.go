@@ -1,0 +1,140 @@
+package delivery_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rabbitmq/amqp091-go"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+	"weida/internal/cluster/feature"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
+)
+
+// After a recovery the specs ask for three replicas, and the queues have one.
+func TestMovesOnTheOnlySurvivor(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, inprocess.AdminPort, inprocess.AdminRole)
+		spec := control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{DeadLetterQueue: "failed"}}
+		c.MakeQueue("failed", control.QueueSpec{Replicas: 3})
+		c.MakeQueue("jobs", spec)
+		c.Until("the first node knows the queues", func() bool { return len(c.Nodes[0].Registry().Queues) == 2 })
+		c.StopAll()
+		_, err := rig.RecoverAlone(c.Configs[0])
+		c.Check(err)
+		c.Start(0)
+		c.Until("both queues serve", func() bool {
+			_, jobs := c.Nodes[0].Live(c.Queue("jobs").Metadata.UID)
+			_, failed := c.Nodes[0].Live(c.Queue("failed").Metadata.UID)
+			return jobs && failed
+		})
+		_, err = c.Client(0).PublishMessage(c.Ctx, "jobs", client.Message{
+			Bytes: []byte("job"), TTL: time.Millisecond, Want: wire.Stored(wire.Flushed),
+		})
+		c.Check(err)
+		c.Until("the dead letter has moved", func() bool { return c.Live("jobs").DeadLettered == 1 })
+		res, err := c.Admin(0).Redrive(c.Ctx, "failed", adminclient.RedriveOptions{})
+		if c.Check(err); res.Moved != 1 || c.Live("jobs").Ready != 1 {
+			t.Errorf("%+v", res)
+		}
+	})
+}
+
+// expireIn publishes messages that die at once.
+func expireIn(c *inprocess.Cluster, conn *client.Client, queue string, n int) {
+	for range n {
+		_, err := conn.PublishMessage(c.Ctx, queue, client.Message{Bytes: []byte("job"), TTL: time.Millisecond})
+		c.Check(err)
+	}
+}
+
+// While one member holds the cluster version back, dead letters for two queues wait. They move after its upgrade.
+func TestDeadLettersWaitForTheUpgrade(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, func(config *broker.Config) {
+			config.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
+			rig.SupportVersion(config, feature.RoutedDeadLetters-1)
+		})
+		c.Until("the cluster has its version", func() bool {
+			return rig.ClusterVersionOf(c.Nodes[2]) == feature.RoutedDeadLetters-1
+		})
+		upgrade := func(node int) {
+			c.Stop(node)
+			rig.SupportVersion(&c.Configs[node], feature.RoutedDeadLetters)
+			c.Start(node)
+		}
+		upgrade(0)
+		upgrade(1)
+		var amqp *amqp091.Connection
+		c.Until("the listener serves", func() bool {
+			var err error
+			amqp, err = amqp091.DialConfig("amqp://guest:guest@"+c.Nodes[0].AMQPAddr().String()+"/shop",
+				amqp091.Config{Dial: virtual.Dial})
+			return err == nil
+		})
+		defer func() { c.Check(amqp.Close()) }()
+		declare := func(name, exchange string) error {
+			ch, err := amqp.Channel()
+			c.Check(err)
+			_, err = ch.QueueDeclare(name, true, false, false, false, amqp091.Table{"x-dead-letter-exchange": exchange})
+			return err
+		}
+		if err := declare("wait", ""); err == nil || !strings.Contains(err.Error(), "below cluster version 8") {
+			t.Errorf("the default exchange without a key: %v", err)
+		}
+		c.Check(declare("jobs", "dead"))
+		c.MakeQueue("shop/a", control.QueueSpec{Replicas: 3})
+		c.MakeQueue("shop/b", control.QueueSpec{Replicas: 3})
+		c.MakeExchange("shop/dead", control.ExchangeFanout,
+			control.Binding{Queue: "shop/a"}, control.Binding{Queue: "shop/b"})
+		expireIn(c, c.Client(0), "shop/jobs", 3)
+		c.Until("the queue says why they wait", func() bool {
+			return strings.Contains(c.Live("shop/jobs").DeadLetterTrouble, "3 cannot be moved") &&
+				strings.Contains(c.Live("shop/jobs").DeadLetterTrouble, "upgrade all nodes")
+		})
+		upgrade(2)
+		c.Until("they have moved", func() bool { return c.Live("shop/jobs").DeadLettered == 3 })
+		if a, b := c.Live("shop/a").In, c.Live("shop/b").In; a != 3 || b != 3 {
+			t.Errorf("the queues have got %d and %d copies", a, b)
+		}
+		ch, err := amqp.Channel()
+		c.Check(err)
+		if d, _, err := ch.Get("a", true); err != nil || d.RoutingKey != "jobs" { // the source's spec names no host
+			t.Errorf("the routing key is %q: %v", d.RoutingKey, err)
+		}
+	})
+}
+
+// The originals leave although the node of the exclusive queue does not answer.
+func TestExclusiveQueueOfAStoppedNodeHoldsNoDeadLetter(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3)
+		pinned := control.PlacementSpec{Nodes: []string{"n1"}}
+		c.MakeQueue("failed", control.QueueSpec{Placement: pinned})
+		c.MakeQueue("listener", control.QueueSpec{Durability: control.Written, Lifetime: control.Lifetime{
+			Exclusive: control.Exclusive{Node: "n3", Incarnation: 1, Connection: 1},
+		}})
+		c.MakeExchange("dead", control.ExchangeFanout, control.Binding{Queue: "listener"}, control.Binding{Queue: "failed"})
+		c.MakeQueue("jobs",
+			control.QueueSpec{Placement: pinned, Delivery: control.DeliveryPolicy{DeadLetterExchange: "dead"}})
+		conn := c.Client(0)
+		expireIn(c, conn, "jobs", 1)
+		c.Until("the first has moved", func() bool { return c.Live("jobs").DeadLettered == 1 })
+		c.Stop(2)
+		expireIn(c, conn, "jobs", 5)
+		c.Until("all have moved", func() bool { return c.Live("jobs").DeadLettered == 6 })
+		if in := c.Live("failed").In; in != 6 {
+			t.Errorf("the lasting queue has got %d copies", in)
+		}
+	})
+}

@@ -1,0 +1,63 @@
+package delivery_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/virtual"
+)
+
+// A leader of an earlier release would ignore these options.
+func TestLeverOptionsNeedTheirVersion(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.StartLevers(t, 1, rig.AtVersion(feature.Levers))
+		r.MakeQueue("q", control.QueueSpec{})
+		r.MakeQueue("to", control.QueueSpec{})
+		_, searched := r.API.Search(r.Ctx, "q", status.SearchQuery{Matches: "a", AlsoMatches: []string{"b"}})
+		_, moved := r.API.TakeSelection(r.Ctx, "q", "to", status.Selection{Offsets: []uint64{0}, AllowDrops: true}, false)
+		_, redriven := r.API.Redrive(r.Ctx, "q", adminclient.RedriveOptions{To: "to", AllowDrops: true})
+		for _, err := range []error{searched, moved, redriven} {
+			wantRefusal(r, err, wire.NeedsUpgrade, "needs cluster version 10")
+		}
+	})
+}
+
+func TestSearchHasAllConditionsOnEveryNode(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.StartLevers(t, 3)
+		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
+		publishTo(r, "q", textMessage("bcd"), textMessage("acd"), textMessage("abd"), textMessage("abc"), textMessage("abcd"))
+		var q status.SearchQuery
+		q.AddBodyConditions([]string{"a", "b"}, []string{"c", "d"})
+		for node := range r.Nodes {
+			if found, err := r.Admin(node).Search(r.Ctx, "q", q); err != nil || !slices.Equal(found.Offsets, []uint64{4}) {
+				t.Errorf("node %d gave %+v, %v", node, found, err)
+			}
+		}
+	})
+}
+
+func TestPurgeRouteTakesNoTimeForAnOffset(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 1, inprocess.AdminPort)
+		r.MakeQueue("q", control.QueueSpec{Stream: true})
+		code, body := r.Request(0, "POST", fmt.Sprint("/v1/queues/q/purge?history=1&before=", time.Now().Unix()), "")
+		if code != http.StatusBadRequest || !strings.Contains(body, "reads as the time") {
+			t.Errorf("%d %s", code, body)
+		}
+	})
+}

@@ -1,0 +1,2 @@
+// Package history tests the history of queues, and its readers.
+package history

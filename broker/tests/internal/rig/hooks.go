@@ -1,0 +1,54 @@
+package rig
+
+import (
+	"time"
+
+	"weida/broker"
+	"weida/broker/engine"
+	"weida/broker/internal/nodeparts"
+	"weida/broker/internal/operations"
+	"weida/broker/peer"
+	"weida/fsync"
+	"weida/internal/testhook"
+)
+
+// OnFiles makes a node use another file system than the operating system's.
+func OnFiles(c *broker.Config, files fsync.FS) { testhook.Of(c).Files = files }
+
+// OneShard makes a node run all groups on one shard.
+func OneShard(c *broker.Config) { testhook.Of(c).Shards = 1 }
+
+// ShortTimeouts makes a node report after 100 ms that replicas are created or absent.
+func ShortTimeouts(c *broker.Config) { testhook.Of(c).Absent = 100 * time.Millisecond }
+
+// SmallSegments has a node roll its segments as early as a store allows.
+func SmallSegments(c *broker.Config) { testhook.Of(c).SegmentBytes = 512 << 10 }
+
+// SupportVersion makes a node act as a build that supports at most that cluster version; 0 is this build.
+func SupportVersion(c *broker.Config, version uint32) { testhook.Of(c).VersionLimit = version }
+
+// StallHTTPAfter sets how long the body of an HTTP message request may pause.
+func StallHTTPAfter(c *broker.Config, d time.Duration) { testhook.Of(c).HTTPStall = d }
+
+// UseWallClock gives a node another wall clock than the system's.
+func UseWallClock(c *broker.Config, now func() time.Time) { testhook.Of(c).WallClock = now }
+
+// UseRouter makes a node without seeds find other nodes and their queues through a router.
+func UseRouter(c *broker.Config, r broker.Router) { nodeparts.UseRouter(c, r) }
+
+// ClusterVersionOf returns a node's cluster version.
+func ClusterVersionOf(n *broker.Node) uint32 { return nodeparts.Of(n).Cluster.Version() }
+
+// ReplicaOf returns a node's replica of a queue, or nil.
+func ReplicaOf(n *broker.Node, name string) *engine.Queue {
+	return nodeparts.Of(n).Cluster.Queues.Lookup(name)
+}
+
+// ViewOf returns what a node's admin API calls.
+func ViewOf(n *broker.Node) *operations.Node { return nodeparts.Of(n).Operations }
+
+// LinksOf returns the state of a node's links.
+func LinksOf(n *broker.Node) []peer.Stats { return nodeparts.Of(n).Cluster.Peers.Links().Stats() }
+
+// PartsOf returns the parts of a node.
+func PartsOf(n *broker.Node) nodeparts.Parts { return nodeparts.Of(n) }

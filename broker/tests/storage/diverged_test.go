@@ -1,0 +1,127 @@
+package storage_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
+	"weida/internal/testbed/tier"
+	"weida/internal/testbed/virtual"
+)
+
+// divergeN1 leaves n1 as the only replica of "q" that has the last 40 of 45 confirmed messages: n2's replica is
+// restored from a copy, and elects a leader with n3, which was down. It returns the directory of n1's replica.
+func divergeN1(r *rig.Cluster) string {
+	r.T.Helper()
+	r.LedBy("q", 0)
+	r.Placed("q", rig.AllMade)
+	publish := func(id string, n int, copies uint32) {
+		c := r.Client()
+		defer c.Close()
+		p := r.Producer(c, "q", client.ProducerOptions{ID: id, Want: wire.Replicated(copies, wire.Flushed)})
+		r.PublishNumbered(p, 0, n)
+	}
+	publish("before", 5, 3)
+	group := filepath.Join("groups", fmt.Sprint(r.Nodes[0].Registry().Queues[0].Metadata.UID))
+	restored := filepath.Join(r.Configs[1].Dir, group)
+	r.Stop(1)
+	backup := filepath.Join(r.Dir, "backup")
+	r.Check(os.CopyFS(backup, os.DirFS(restored)))
+	r.Start(1)
+	// An election now would begin a term that the backup lacks, and that n2 and n3 would begin again.
+	r.AwaitStatus(0, "n2 follows again", func(s admin.ClusterStatus) bool { return s.Healthy })
+	r.Stop(2)
+	publish("lost", 40, 2)
+	r.Stop(1) // first, so that n1 hands its leadership to nobody
+	r.Stop(0)
+	r.Check(errors.Join(os.RemoveAll(restored), os.Rename(backup, restored)))
+	r.Start(1, 2)
+	publish("after", 3, 2)
+	r.Start(0)
+	return filepath.Join(r.Configs[0].Dir, group)
+}
+
+// A diverged replica is named with what was lost, also after a restart. Its files stay until the operator moves them.
+func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
+	tier.Volume(t)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 3, func(c *broker.Config) {
+			c.Admin = "127.0.0.1:0"
+			rig.ShortTimeouts(c)
+			c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
+		})
+		dir := divergeN1(r)
+		says := func(text string) bool {
+			return strings.Contains(text, "on n1 has diverged") && strings.Contains(text, dir) &&
+				strings.Contains(text, "at least 40 confirmed messages (offsets 5 to 44)")
+		}
+		for range 2 {
+			r.AwaitStatus(1, "the divergence", func(s admin.ClusterStatus) bool {
+				return !s.Healthy && slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
+					return g.Group == "queue/q" && says(g.Why+g.Remedy)
+				})
+			})
+			r.Until("the queue has the condition", func() bool {
+				q, err := r.Admin(2).Queue(r.Ctx, "q")
+				_, missing := os.Stat(filepath.Join(r.Configs[0].Dir, "diverged"))
+				return err == nil && missing == nil && slices.ContainsFunc(q.Status.Conditions, func(c control.Condition) bool {
+					return c.Reason == "Diverged" && says(c.Message)
+				})
+			})
+			r.Restart(0)
+		}
+		c := r.Client(0)
+		defer c.Close()
+		p := r.Producer(c, "q", client.ProducerOptions{ID: "via n1", Want: wire.Stored(wire.Flushed)})
+		r.PublishNumbered(p, 0, 1)
+		if groups := r.Nodes[0].Local().Groups; len(groups) != 1 {
+			t.Errorf("the diverged replica was opened again, and a snapshot could overwrite it: %+v", groups)
+		}
+		r.Stop(0)
+		r.Check(os.Rename(dir, filepath.Join(r.Dir, "kept")))
+		r.Start(0)
+		r.AwaitStatus(1, "a new replica", func(s admin.ClusterStatus) bool {
+			return slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
+				return g.Group == "queue/q" && g.Health == admin.Healthy
+			})
+		})
+	})
+}
+
+// A diverged replica that is taken out of the queue is set aside, not removed.
+func TestDivergedReplicaIsSetAside(t *testing.T) {
+	tier.Volume(t)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 3, func(c *broker.Config) {
+			c.Admin = "127.0.0.1:0"
+			rig.ShortTimeouts(c)
+			c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
+		})
+		dir := divergeN1(r)
+		r.Until("the replica halts", func() bool {
+			return slices.ContainsFunc(r.Nodes[0].Local().Diverged, func(d admin.Divergence) bool { return d.Dir == dir })
+		})
+		r.MakeQueue("q", rig.On("n2"))
+		r.Until("the replica is gone", func() bool {
+			_, err := os.Stat(dir)
+			return err != nil
+		})
+		r.Stop(0)
+		if kept, err := filepath.Glob(dir + "?*/*"); err != nil || len(kept) == 0 {
+			t.Errorf("nothing is left of %s: %v", dir, err)
+		}
+	})
+}

@@ -1,0 +1,22 @@
+// Package testhook lets the tests of other packages set what broker.Config does not export.
+package testhook
+
+import (
+	"time"
+
+	"weida/fsync"
+)
+
+// Settings are the settings of a node that only tests change. Zero values select the defaults.
+type Settings struct {
+	Files        fsync.FS
+	Absent       time.Duration    // the reconciler's timeout
+	SegmentBytes int64            // the size at which a segment is rolled
+	Shards       int              // the number of shards
+	HTTPStall    time.Duration    // how long the body of an HTTP message request may pause
+	WallClock    func() time.Time // the node's time of day
+	VersionLimit uint32           // the highest cluster version that the node supports
+}
+
+// Of returns the settings inside a *broker.Config. Package broker imports this one, and sets the function.
+var Of func(config any) *Settings
