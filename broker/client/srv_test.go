@@ -112,3 +112,22 @@ func TestNameThatNeverResolvesHidesNoOther(t *testing.T) {
 		}
 	})
 }
+
+// Without an SRV record, a name resolves to its own addresses with the default port. An IP address needs no lookup.
+func TestDefaultPort(t *testing.T) {
+	for addr, want := range map[string]string{
+		"a": "127.0.0.1:7443", "127.0.0.2": "127.0.0.2:7443", "::1": "[::1]:7443", "[::1]": "[::1]:7443",
+	} {
+		got, err := resolvingClient(fakeResolver{}, addr).addresses(t.Context())
+		if err != nil || !slices.Equal(got, []string{want}) {
+			t.Errorf("%s is %q, %v; want %s", addr, got, err, want)
+		}
+	}
+}
+
+func TestAtMostEightAddresses(t *testing.T) {
+	got, err := resolvingClient(fakeResolver{}, "a:1", "a:1", "many").addresses(t.Context())
+	if err != nil || len(got) != AddressesMax || got[0] != "127.0.0.1:1" || got[1] != "127.0.1.1:7443" {
+		t.Errorf("%q, %v", got, err)
+	}
+}

@@ -117,8 +117,8 @@ func (s *exporter) send(ctx, late context.Context) error {
 }
 
 func (s *exporter) sendOne(ctx context.Context, m *exported, d *client.Delivery) error {
-	if d.Length > s.c.bodyMax {
-		why := fmt.Errorf("its body has %d bytes, and a sink takes %d", d.Length, s.c.bodyMax)
+	if d.Length > exportedBodyMax {
+		why := fmt.Errorf("its body has %d bytes, and a sink takes %d", d.Length, exportedBodyMax)
 		return &driver.UnfitError{Err: why}
 	}
 	body := make([]byte, d.Length)
@@ -288,7 +288,7 @@ func (s *exporter) watch(ctx context.Context) error {
 		s.mu.Unlock()
 		if idle && ctx.Err() == nil {
 			s.c.ready()
-		} else if !idle && time.Since(waiting) > s.c.confirmTimeout {
+		} else if !idle && time.Since(waiting) > confirmTimeout {
 			return &stopError{string(driver.Unreachable), "the other broker has confirmed nothing for a minute; the " +
 				"messages stay in the queue; check the network, and whether that broker blocks publishers"}
 		}

@@ -35,10 +35,6 @@ type remote struct {
 	*runner
 	plan remotePlan
 
-	// The limits of a sink. Tests lower them.
-	bodyMax        int64
-	confirmTimeout time.Duration
-
 	// troubled says that the last attempt failed after it had connected. A new connection then proves nothing: the
 	// connector starts with one message, and is Ready when that has moved or when it is idle.
 	troubled bool
@@ -60,7 +56,8 @@ func newRemote(o Options, d driver.Driver) *remote {
 		o.Queue = func() QueueInfo { return QueueInfo{} }
 	}
 	c := &remote{runner: newRunner(o), used: make(map[string]bool), secrets: strings.NewReplacer()}
-	c.describe, c.clean, c.bodyMax, c.confirmTimeout = c.describeLocked, c.cleanLocked, exportedBodyMax, confirmTimeout
+	c.describe = c.describeLocked
+	c.clean = c.cleanLocked
 	c.plan, c.bad = parseRemote(o.Spec, d)
 	return c
 }

@@ -1,0 +1,5 @@
+package clienttest_test
+
+import "weida/internal/testbed/testseed"
+
+func init() { testseed.FixRapid() }
