@@ -3,6 +3,7 @@ package budgettest
 import (
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -31,7 +32,7 @@ func TestIdleTargetOfFanOutStaysWithinItsGoroutineBudget(t *testing.T) {
 					c.Check(subscriber.QueueBind(q.Name, "", "amq.fanout", false, nil))
 				}
 				time.Sleep(2 * time.Second)
-				before := runtime.NumGoroutine()
+				before := goroutines()
 				confirm, err := publisher.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp091.Publishing{})
 				c.Check(err)
 				if !confirm.Wait() {
@@ -39,7 +40,7 @@ func TestIdleTargetOfFanOutStaysWithinItsGoroutineBudget(t *testing.T) {
 				}
 				time.Sleep(2100 * time.Millisecond) // ends between two checks of the targets
 				// The rounding leaves out what the targets share, such as a connection.
-				got := (runtime.NumGoroutine() - before + targets/2) / targets
+				got := (goroutines() - before + targets/2) / targets
 				t.Logf("%d goroutines", got)
 				if got <= 0 || got > place.budget {
 					t.Errorf("a target has %d goroutines, and its budget is %d", got, place.budget)
@@ -47,4 +48,12 @@ func TestIdleTargetOfFanOutStaysWithinItsGoroutineBudget(t *testing.T) {
 			})
 		})
 	}
+}
+
+// goroutines counts the goroutines that wait. While the collector frees the stacks of ended goroutines, NumGoroutine
+// counts those too, so a collection has to end first.
+func goroutines() int {
+	synctest.Wait()
+	runtime.GC()
+	return runtime.NumGoroutine()
 }
