@@ -3,6 +3,7 @@ version: "2"
 
 run:
   tests: true
+  build-tags: [system]
 
 linters:
   default: none
@@ -64,7 +65,7 @@ linters:
     warn-unused: false
     rules:
       # Tests, tools and commands may call the operating system directly.
-      - path: '(_test\.go$|^broker/brokertest/|^cmd/|^bench/|^fuzz/|^fsync/|^internal/)'
+      - path: '(_test\.go$|^broker/(brokertest|tests)/|^cmd/|^bench/|^fuzz/|^fsync/|^internal/)'
         linters: [forbidigo]
       # Code outside the core may use the system clock.
       - path: '^broker/(client|connector|endpoint|peer|admin|internal)/|^broker/[a-z_]+\.go$'

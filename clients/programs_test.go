@@ -1,3 +1,5 @@
+//go:build system
+
 package clients
 
 import (
@@ -136,6 +138,7 @@ func TestPrograms(t *testing.T) {
 }
 
 func TestExamplesAreShortAndInTheManual(t *testing.T) {
+	tier.System(t)
 	page := read(t, "../docs/write-a-program.md")
 	for _, l := range languages {
 		for _, name := range []string{"publish", "worker", "reader"} {
@@ -152,6 +155,7 @@ func TestExamplesAreShortAndInTheManual(t *testing.T) {
 
 // npm reads the root's package.json when it installs from a git URL.
 func TestRootManifestRepeatsThePackage(t *testing.T) {
+	tier.System(t)
 	var root, own map[string]any
 	must(t, json.Unmarshal([]byte(strings.ReplaceAll(read(t, "../package.json"), "clients/js/", "")), &root))
 	must(t, json.Unmarshal([]byte(read(t, "js/package.json")), &own))

@@ -1,3 +1,5 @@
+//go:build system
+
 package examples_test
 
 import (
@@ -120,6 +122,7 @@ func TestProgramsRun(t *testing.T) {
 }
 
 func TestProgramsAreShortAndInTheManual(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	page := read(t, "../docs/write-a-program.md")
 	for name, limit := range programs {

@@ -4,7 +4,7 @@
 // Package history checks what was sent, confirmed, delivered and settled. Several tests also read the data directories
 // of stopped nodes, to check that as many disks hold each message as its evidence says.
 //
-//	WEIDA_TIER=system go test -timeout 30m -v ./fuzz/cluster
+//	WEIDA_TIER=system go test -tags system -timeout 30m -v ./fuzz/cluster
 //
 // WEIDA_TIER=long selects larger sizes. The tests on disks whose power is cut need root. The cluster's design and
 // guarantees are in docs/internals/architecture.md and docs/guarantees.md.

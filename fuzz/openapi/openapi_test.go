@@ -1,3 +1,5 @@
+//go:build system
+
 // Package openapi lets schemathesis compare a real cluster with docs/reference/openapi.yaml. It has only this test,
 // which belongs to the long tier.
 package openapi

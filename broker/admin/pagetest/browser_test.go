@@ -1,3 +1,5 @@
+//go:build system
+
 // Package pagetest runs the web page in headless Chromium. It has only tests, so that no other package depends on the
 // browser's driver. They are system tests.
 package pagetest

@@ -1,3 +1,5 @@
+//go:build system
+
 package differential
 
 import (
@@ -5,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weida/internal/testbed/tier"
 )
 
 // intended lists the differences that weida keeps, by their subjects in the manual. It says how the generated tests
@@ -31,6 +35,7 @@ var intended = []struct{ subject, avoided string }{
 }
 
 func TestManualListsTheIntendedDifferences(t *testing.T) {
+	tier.System(t)
 	manual, err := os.ReadFile("../../../../docs/rabbitmq.md")
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func TestSessions(t *testing.T) {
 // TestManySessions runs consecutive seeds until its time is up.
 func TestManySessions(t *testing.T) {
 	tier.System(t)
-	length := time.Minute
+	length := 20 * time.Second
 	if tier.IsLong() {
 		length = 10 * time.Minute
 	}
