@@ -18,8 +18,10 @@ func TestSearchFindsEachOfManyAMQPHeaders(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := rig.StartLevers(t, 1, func(c *broker.Config) {
-			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0",
-				Guest: true}
+			c.AMQP = broker.AMQPListener{
+				Listen: "127.0.0.1:0",
+				Guest:  true,
+			}
 		})
 		r.MakeQueue("shop/q", control.QueueSpec{})
 		headers := amqp091.Table{}

@@ -171,8 +171,10 @@ func TestRetryAfterAChangeOfCodec(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := rig.NewFrames(t)
-		bodies := [][]byte{rig.JSONBody(5000), rig.JSONBody(400_000),
-			slices.Concat(rig.JSONBody(1<<20), rig.RandomBody(1<<20))}
+		bodies := [][]byte{
+			rig.JSONBody(5000), rig.JSONBody(400_000),
+			slices.Concat(rig.JSONBody(1<<20), rig.RandomBody(1<<20)),
+		}
 		headers := []wire.Headers{nil, {{Key: "k", Value: "v"}}}
 		c := r.Client()
 		for round, name := range []control.Compression{"s2", "zstd", "none", "s2"} {
@@ -248,8 +250,10 @@ func TestInvalidCompressedBodiesAreRefused(t *testing.T) {
 		r.MakeQueue("demo", rig.Compressing("s2", control.QueueSpec{}))
 		seq := uint64(0)
 		for _, codec := range rig.Codecs {
-			for _, body := range [][]byte{rig.JSONBody(5000), rig.CompressingTo(t, codec, 100_000),
-				rig.CompressingTo(t, codec, 1<<20+1)} {
+			for _, body := range [][]byte{
+				rig.JSONBody(5000), rig.CompressingTo(t, codec, 100_000),
+				rig.CompressingTo(t, codec, 1<<20+1),
+			} {
 				l, good, n := r.DemoProducer(rig.Flushed), rig.CompressedForm(t, codec, body), uint64(len(body))
 				flipped := bytes.Clone(good)
 				flipped[len(good)-20] ^= 1

@@ -55,8 +55,10 @@ func TestCompressionNeedsEveryMember(t *testing.T) {
 			t.Errorf("the spec: %v", res.Err)
 		}
 		body := rig.JSONBody(5000)
-		l := (&rig.Frames{Cluster: r.Cluster}).Ask(&wire.OpenProducer{Queue: "q", Want: rig.Flushed,
-			Compresses: true}).Admitted()
+		l := (&rig.Frames{Cluster: r.Cluster}).Ask(&wire.OpenProducer{
+			Queue: "q", Want: rig.Flushed,
+			Compresses: true,
+		}).Admitted()
 		publishFrame(l, wire.Publish{Seq: 1, Codec: wire.S2, OriginalLength: 5000}, rig.CompressedForm(t, wire.S2, body))
 		l.Refused(1, wire.NeedsUpgrade)
 	})

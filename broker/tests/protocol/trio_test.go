@@ -49,8 +49,10 @@ const trioGroup = 77
 
 func newTrio(t *testing.T) *trio {
 	t.Helper()
-	tr := &trio{Frames: &rig.Frames{Cluster: inprocess.New(t, 3, inprocess.Seedless, inprocess.AdminRole)},
-		net: newCables()}
+	tr := &trio{
+		Frames: &rig.Frames{Cluster: inprocess.New(t, 3, inprocess.Seedless, inprocess.AdminRole)},
+		net:    newCables(),
+	}
 	for i := range tr.Nodes {
 		tr.addNode(i)
 	}

@@ -22,8 +22,10 @@ func TestBlockedWriteStallsNoOtherQueue(t *testing.T) {
 		const one, three = "blocked-one", "blocked-three"
 		d.MakeQueue(one, control.QueueSpec{Replicas: 1})
 		d.MakeQueue(three, control.QueueSpec{Replicas: 3})
-		blocked := []*writer{writerOf(d, one, wire.Stored(wire.Written)),
-			writerOf(d, three, wire.Replicated(2, wire.Flushed))}
+		blocked := []*writer{
+			writerOf(d, one, wire.Stored(wire.Written)),
+			writerOf(d, three, wire.Replicated(2, wire.Flushed)),
+		}
 		others := []*writer{}
 		for i, want := range []wire.Evidence{
 			wire.Accepted(), wire.Stored(wire.Written), wire.Stored(wire.Flushed),

@@ -81,7 +81,7 @@ func DialGuest(c *inprocess.Cluster, node int) (conn *amqp091.Connection) {
 			amqp091.Config{Dial: virtual.Dial})
 		return err == nil
 	})
-	c.T.Cleanup(func() { conn.Close() })
+	c.T.Cleanup(func() { _ = conn.Close() }) // a test may have closed it
 	return conn
 }
 
@@ -149,7 +149,7 @@ func ShopChannel(c *inprocess.Cluster, node int, login string) *amqp091.Channel 
 			amqp091.Config{Dial: virtual.Dial})
 		return err == nil
 	})
-	c.T.Cleanup(func() { conn.Close() })
+	c.T.Cleanup(func() { _ = conn.Close() }) // a test may have closed it
 	ch, err := conn.Channel()
 	c.Check(err)
 	return ch
