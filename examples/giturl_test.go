@@ -55,7 +55,7 @@ func blockWith(t *testing.T, text string) string {
 }
 
 func TestModuleFromGitURL(t *testing.T) {
-	tier.System(t)
+	tier.Long(t)
 	s := publishedRepository(t)
 	// The module gets a cache of its own, which is filled from this machine's.
 	cache := strings.TrimSpace(s.run("go", "env", "GOMODCACHE"))
@@ -76,7 +76,7 @@ func TestModuleFromGitURL(t *testing.T) {
 }
 
 func TestInstallFromGitURL(t *testing.T) {
-	tier.System(t)
+	tier.Long(t)
 	s := publishedRepository(t)
 	bin := t.TempDir()
 	s.env = append(s.env, "GOBIN="+bin)

@@ -54,7 +54,7 @@ func TestBuildRefusesBadArguments(t *testing.T) {
 }
 
 func TestPackage(t *testing.T) {
-	tier.System(t, tier.Root)
+	tier.Long(t, tier.Root)
 	needTools(t, "dpkg", "ip", "nsenter", "setpriv", "systemd-nspawn", "prometheus", "promtool")
 	if os.Geteuid() != 0 {
 		t.Skip("namespaces need root")

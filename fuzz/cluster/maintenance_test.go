@@ -85,7 +85,7 @@ func newMaintenanceWith(t *testing.T, nodes int, o testbed.Options) *maintenance
 // itself, and restarts workers. Every job runs once, none is dead-lettered, no worker or producer ends, and no publish
 // is refused or takes long.
 func TestMaintenance(t *testing.T) {
-	tier.System(t)
+	tier.Long(t)
 	// It runs alone: beside other clusters, a large body takes longer to arrive than shortAckTimeout
 	m := newMaintenance(t, 4)
 	m.load(time.Duration(count(2, 20)) * time.Second)

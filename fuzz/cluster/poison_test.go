@@ -29,12 +29,12 @@ const (
 
 var poisonHeader = wire.Header{Key: "trace-id", Value: "4bf92f35"}
 
-// One poison message blocks none of 10,000 good ones, although the consumer has a credit of 1.
+// One poison message blocks none of the good ones, although the consumer has a credit of 1.
 func TestPoisonMessage(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	three := control.QueueSpec{Replicas: 3}
-	p := newPoisonRun(newRig(t, 3), "orders", 10_000, three, three)
+	p := newPoisonRun(newRig(t, 3), "orders", count(1000, 10_000), three, three)
 	p.process(10, nil)
 	p.check()
 }

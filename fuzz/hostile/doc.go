@@ -17,7 +17,7 @@
 //
 // The exit status is 1 if the good client had an error, a limit was exceeded, the node did not release memory,
 // goroutines, files or connections, or a p99 more than doubled. Latency is not checked if the p99 of `calm` rises by
-// more than half. `go test ./fuzz/hostile` runs every attack briefly and checks everything except latency.
+// more than half. The long tier runs every attack briefly and checks everything except latency.
 //
 // The fix for a successful attack gets a directed test in package broker. See docs/reference/client-isolation.md.
 package main

@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 // Every attack runs briefly beside a good client. That client must see no error, every limit must hold, and all
 // resources must be released. Latency is not checked. Several nodes run in parallel because the attacks mostly wait.
 func TestHostile(t *testing.T) {
-	tier.System(t)
+	tier.Long(t)
 	bin, err := testbed.Build(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -61,7 +61,7 @@ func TestMutationsHaveTests(t *testing.T) {
 
 // The simulator fails if the engine's own evidence code is wrong. Each case builds it with one edit to that code.
 func TestBrokenEvidenceIsNoticed(t *testing.T) {
-	tier.System(t)
+	tier.Long(t)
 	source, err := filepath.Abs("../../broker/engine/evidence.go")
 	if err != nil {
 		t.Fatal(err)

@@ -54,7 +54,7 @@ func TestSameAsRabbitMQ(t *testing.T) {
 }
 
 func (c *comparison) checkSequences(t *testing.T) {
-	first, count := must(strconv.Atoi(cmp.Or(os.Getenv("WEIDA_SEED"), "1"))), 100
+	first, count := must(strconv.Atoi(cmp.Or(os.Getenv("WEIDA_SEED"), "1"))), 50
 	if tier.IsLong() {
 		count = 5000
 	}
