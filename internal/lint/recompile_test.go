@@ -18,7 +18,8 @@ func TestNoTestRecompilesTheBroker(t *testing.T) {
 	}
 	for line := range strings.Lines(string(out)) {
 		test, recompiled := strings.CutPrefix(strings.TrimSpace(line), module+"/broker [")
-		if test = strings.TrimSuffix(test, ".test]"); recompiled && test != module+"/broker" {
+		test = strings.TrimSuffix(test, ".test]")
+		if recompiled && test != module+"/broker" {
 			t.Errorf("the tests of %s that start nodes belong in another package, such as one of broker/tests", test)
 		}
 	}
