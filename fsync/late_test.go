@@ -338,3 +338,34 @@ func TestPauseIsNoStalledWrite(t *testing.T) {
 		clock.expectStallAfterPause(t, f)
 	})
 }
+
+// The process pauses just after a check has read the clock.
+func TestPauseDuringACheckIsNoStalledWrite(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var clock pausingClock
+		var pausesNext atomic.Bool
+		f := fsync.NewFlusher(fsync.Options{Strategy: fsync.Files, Now: func() time.Time {
+			now := clock.now()
+			if pausesNext.Swap(false) {
+				clock.paused.Add(int64(28 * time.Second))
+			}
+			return now
+		}})
+		w := f.NewWriter()
+		w.Add(&fsync.WriteJob{Name: "log", Run: func() bool {
+			<-f.Failed()
+			return false
+		}})
+		w.Start()
+		time.Sleep(202 * time.Millisecond) // ends between two checks
+		pausesNext.Store(true)
+		time.Sleep(24 * time.Second)
+		if err := f.Err(); err != nil {
+			t.Errorf("the pause is blamed on the disk: %v", err)
+		}
+		time.Sleep(2 * time.Second)
+		if err := f.Err(); !errors.Is(err, fsync.ErrStalled) {
+			t.Errorf("26 s after the pause: %v", err)
+		}
+	})
+}

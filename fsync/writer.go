@@ -107,7 +107,9 @@ func (w *Writer) kickLocked() {
 		return
 	}
 	w.working = true
-	w.armLocked()
+	if !w.armed {
+		w.armLocked(w.f.o.Now())
+	}
 	go w.work()
 }
 
@@ -193,16 +195,16 @@ func (w *Writer) endDetachedLocked(j *WriteJob) {
 	w.kickLocked()
 }
 
-func (w *Writer) armLocked() {
-	switch {
-	case w.armed:
-		return
-	case w.timer == nil:
+// armLocked schedules the next check. A check passes the time at which it began, so that the next one notices a pause
+// of the process in between.
+func (w *Writer) armLocked(now time.Time) {
+	if w.timer == nil {
 		w.timer = time.AfterFunc(writeCheckEvery, w.check)
-	default:
+	} else {
 		w.timer.Reset(writeCheckEvery)
 	}
-	w.armed, w.due = true, w.f.o.Now().Add(writeCheckEvery)
+	w.armed = true
+	w.due = now.Add(writeCheckEvery)
 }
 
 // check detaches the current job if it blocks, and reports the detached jobs that are slow or have stalled.
@@ -231,7 +233,7 @@ func (w *Writer) check() {
 		}
 	}
 	if w.armed = false; w.working || len(w.detached) > 0 && !failed {
-		w.armLocked()
+		w.armLocked(now)
 	}
 	w.mu.Unlock()
 	for _, e := range slow {
