@@ -48,7 +48,7 @@ func gitLines(t *testing.T, args ...string) []string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "git", args...).Output()
 	if err != nil {
-		t.Skipf("git %s: %v", strings.Join(args, " "), err)
+		t.Skipf("the check needs git and the full history to tell new code from old; git %s: %v", args[0], err)
 	}
 	return strings.Split(string(out), "\n")
 }
