@@ -75,6 +75,7 @@ func (n *Node) newRouter(dir datadir.Dir) *exchange.Router {
 		Note:         func(ctx context.Context, c control.CopyNote) bool { return n.ops.NoteCopies(ctx, c) },
 		Fingerprint:  n.c.Identity.Fingerprint().String(),
 		KeptMax:      min(exchange.KeptMax, int(n.memory.Part(memory.KeptCopiesDivisor))),
+		OtherKeepers: func(uid uint64) []uint64 { return n.ops.OtherKeepers(uid) },
 		OldestKept: func(ctx context.Context, node, uid uint64) (time.Time, error) {
 			return n.ops.OldestKept(ctx, node, uid)
 		},

@@ -6565,6 +6565,10 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Overrun"
+        routeGaps:
+          type: array
+          items:
+            $ref: "#/components/schemas/RouteGap"
       required:
       - node
       - name
@@ -9918,6 +9922,20 @@ components:
       - kind
       - metadata
       - changed
+    RouteGap:
+      type: object
+      properties:
+        queue:
+          type: string
+        exchange:
+          type: string
+        until:
+          type: integer
+          format: int64
+      required:
+      - queue
+      - exchange
+      - until
     RouteResponse:
       type: object
       properties:

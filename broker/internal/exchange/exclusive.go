@@ -24,20 +24,18 @@ func (t *target) finish(c messageCopy, r client.Result, producerErr func() error
 // unbinds reports whether the queue counts as unbound for the copies of a producer that has ended with a code. This
 // node's registry may still have the queue.
 func (t *target) unbinds(code wire.Code) bool {
-	if t.queue.exclusiveTo != "" {
+	if t.queue.isExclusive() {
 		return code == wire.QueueDeleted || code == wire.QueueClosing // it is closing after a restart of its node
 	}
 	return code == wire.QueueDeleted && t.key.numbered
 }
 
-// mayBeAbsent reports whether a queue is exclusive to a connection on another node.
-func (r *Router) mayBeAbsent(q *destination) bool {
-	return q.exclusiveTo != "" && q.exclusiveTo != r.o.Fingerprint
-}
+func (q *destination) isExclusive() bool { return q.exclusiveTo != "" }
 
-// keyOf returns the target of a copy. One that may be kept needs a producer id, so that it can be sent again.
+// keyOf returns the target of a copy. One that may be kept for another node needs a producer id, so that it can be sent
+// again.
 func (r *Router) keyOf(c messageCopy) targetKey {
-	if q := c.queue(); c.producer == "" && r.mayBeAbsent(q) {
+	if q := c.queue(); c.producer == "" && q.isExclusive() && q.exclusiveTo != r.o.Fingerprint {
 		return targetKey{q.uid, r.producer, true}
 	}
 	return targetKey{c.queue().uid, c.producer, c.numbered}

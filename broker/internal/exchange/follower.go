@@ -65,6 +65,13 @@ func (f *follower) isSilent() bool {
 	return f.silent
 }
 
+// isSilentSince reports whether the control leader is silent, and has last answered before a time.
+func (f *follower) isSilentSince(t time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.silent && f.current.Before(t)
+}
+
 // ask catches up, however long that takes.
 func (f *follower) ask() {
 	began := time.Now()

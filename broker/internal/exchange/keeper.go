@@ -33,7 +33,7 @@ const (
 // errGivenUp refuses the copies for a queue whose connection is certain to be closed.
 var errGivenUp = &wire.Error{Code: wire.QueueDeleted, Detail: "The node of the exclusive queue is down"}
 
-// keeper follows the copies for the exclusive queues of other nodes. Any goroutine may call its methods.
+// keeper follows the copies for exclusive queues. Any goroutine may call its methods.
 type keeper struct {
 	router *Router
 

@@ -27,6 +27,7 @@ const (
 type Message struct {
 	router   *Router
 	began    time.Time
+	opened   time.Time // when its Publisher or Sender began
 	producer string
 	numbered bool           // the message is a Sender's
 	message  client.Message // without a want, each copy asks for its queue's durability
@@ -174,7 +175,7 @@ func (m *Message) answer() {
 
 // unbound reports whether a queue whose copy has failed counts as not bound.
 func (m *Message) unbound(q *destination, c *wire.Copy) bool {
-	if q.exclusiveTo != "" || m.numbered { // a Sender's client could not tell a deletion from a fault
+	if q.isExclusive() || m.numbered { // a Sender's client could not tell a deletion from a fault
 		return endsQueue(c.Code) || m.router.deleted(q.uid)
 	}
 	return c.Answer == wire.TypeRefused && reportsDeletion(c.Code) && m.router.deleted(q.uid)
@@ -233,7 +234,7 @@ func (c messageCopy) refuse(why *wire.Error) {
 
 // finish takes the result of a copy that Router.send has got.
 func (c messageCopy) finish(r *client.Result) {
-	if !c.router.mayBeAbsent(c.queue()) || c.router.keeper.settle(c, r) {
+	if !c.queue().isExclusive() || c.router.keeper.settle(c, r) {
 		c.report(r)
 	}
 }

@@ -69,7 +69,7 @@ func TestCopyThatADeletionLeavesInDoubt(t *testing.T) {
 		inDoubt := client.Result{Outcome: client.Indeterminate, Err: &wire.Error{Code: wire.ConnectionLost}}
 		deleted := func() error { return &wire.Error{Code: wire.QueueDeleted} }
 		c := messageCopy{m, 0}
-		if r.mayBeAbsent(q) {
+		if q.isExclusive() {
 			r.keeper.add(c)
 		}
 		newTarget(r, r.keyOf(c), c).finish(c, inDoubt, deleted)

@@ -30,6 +30,8 @@ const (
 	outdatedLease = 5 * time.Second
 	// clockSkew is how far the node that creates a queue may be ahead of this one.
 	clockSkew = time.Second
+	// gapKept is how long the status names a queue that may lack messages.
+	gapKept = time.Hour
 )
 
 // usedRoutes is the content of OutdatedFile.
@@ -37,6 +39,12 @@ type usedRoutes struct {
 	// Exchanges has the sorted hashes of the bindings that each used exchange has led to.
 	Exchanges map[string][]uint64 `json:"exchanges"`
 	Until     time.Time           `json:"until"` // no message was routed later
+}
+
+// RouteGap is status.RouteGap.
+type RouteGap struct {
+	Queue, Exchange string
+	Until           int64
 }
 
 // outdated follows the messages that are routed while the control leader is silent. Any goroutine may call its methods.
@@ -47,6 +55,9 @@ type outdated struct {
 	used   usedRoutes // guarded by mu
 	cutOff bool       // guarded by mu; Options.CutOff has been true since the first of those messages
 	leased time.Time  // guarded by mu; the file has all of used.Exchanges, and this as Until
+
+	gaps     []RouteGap // guarded by mu; the lasting queues that report has found
+	gapsSeen time.Time  // guarded by mu; when it has found the last
 }
 
 // add is called before a message is routed from an exchange.
@@ -90,7 +101,11 @@ func (o *outdated) saveIfCutOff() {
 }
 
 func (o *outdated) saveIfCutOffLocked() {
-	o.cutOff = o.cutOff || o.router.o.CutOff()
+	if !o.cutOff && o.router.o.CutOff() {
+		o.cutOff = true
+		o.router.o.Dir.Log.Warn("this node is cut off, and routes by the bindings that it last knew; a queue that the " +
+			"other nodes bind meanwhile does not get its messages")
+	}
 	if !o.cutOff || o.used.Until.Before(o.leased) {
 		return
 	}
@@ -125,7 +140,7 @@ func (r *Router) Resume() {
 }
 
 // report is called when the registry has caught up. It closes the connections of the exclusive queues that were bound
-// meanwhile, and logs all such queues.
+// meanwhile, and records the lasting ones for the status.
 func (o *outdated) report() {
 	o.mu.Lock()
 	used, cutOff := o.used, o.cutOff
@@ -144,10 +159,30 @@ func (o *outdated) report() {
 			if q.Spec.IsExclusive() {
 				o.router.Skip(q.Metadata.UID)
 				exclusive = append(exclusive, q.Metadata.UID)
+			} else {
+				o.addGap(RouteGap{Queue: q.Metadata.Name, Exchange: exchange, Until: used.Until.UnixMilli()})
 			}
 		}
 	}
 	o.router.spawn(func() { o.removeFile(exclusive) })
+}
+
+func (o *outdated) addGap(gap RouteGap) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.gaps = append(o.gaps, gap)
+	o.gapsSeen = time.Now()
+}
+
+// RouteGaps returns the lasting queues that were recently bound while this node was cut off.
+func (r *Router) RouteGaps() []RouteGap {
+	o := &r.outdated
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if time.Since(o.gapsSeen) > gapKept {
+		o.gaps = nil
+	}
+	return slices.Clone(o.gaps)
 }
 
 // boundMeanwhile returns the queues that an exchange reaches through a binding which is not among the used ones.

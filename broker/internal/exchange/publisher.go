@@ -21,6 +21,7 @@ type Publisher struct {
 	router *Router
 	open   wire.OpenExchange
 	owner  [32]byte // the client's identity
+	opened time.Time
 
 	// What the publisher has read from one version of the registry.
 	version  uint64
@@ -35,7 +36,7 @@ type Publisher struct {
 
 // Open returns a publisher for a client that has the permission to publish on the exchange.
 func (r *Router) Open(ctx context.Context, open wire.OpenExchange, owner [32]byte) (*Publisher, *wire.Error) {
-	p := &Publisher{router: r, open: open, owner: owner}
+	p := &Publisher{router: r, open: open, owner: owner, opened: time.Now()}
 	if r.o.Read(p.update); p.exchange != 0 {
 		return p, nil
 	}
@@ -72,7 +73,7 @@ func (p *Publisher) update(s *control.State) {
 
 // Route returns a message with its queues, or refuses it as a whole. It keeps nothing of f, and reads no body.
 func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
-	m := &Message{router: p.router, began: time.Now()}
+	m := &Message{router: p.router, began: time.Now(), opened: p.opened}
 	key, refused := p.describe(&m.message, f)
 	if refused != nil {
 		return nil, refused

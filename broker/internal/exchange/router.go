@@ -48,7 +48,10 @@ type Options struct {
 	// Note writes or clears a note in the control log, in the name of this process. It returns false if it has to be
 	// called again. Below feature.CopyNotes it does nothing.
 	Note func(context.Context, control.CopyNote) bool
-	// OldestKept calls Router.OldestKept on the node with a number.
+	// OtherKeepers returns the numbers of the other nodes that have a note for the queue with a uid.
+	OtherKeepers func(uid uint64) []uint64
+	// OldestKept calls Router.OldestKept on the node with a number. The result is by this node's clock. It may be late
+	// by the delay of the network, and is never early.
 	OldestKept func(ctx context.Context, node, uid uint64) (time.Time, error)
 	// KeptMax limits the bytes of the copies that are confirmed while their exclusive queues are absent.
 	KeptMax int
@@ -143,7 +146,7 @@ func (r *Router) dial(ctx context.Context) (_ *client.Client, err error) {
 
 // send gives a copy to its target, and reports whether it had to start one.
 func (r *Router) send(c messageCopy) (started bool) {
-	if r.mayBeAbsent(c.queue()) && !r.keeper.add(c) {
+	if c.queue().isExclusive() && !r.keeper.add(c) {
 		return false
 	}
 	for key := r.keyOf(c); ; {

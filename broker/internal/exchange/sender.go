@@ -31,10 +31,13 @@ var senderTiming = timing{stall: SenderStall, patience: SenderPatience, idle: ti
 type Sender struct {
 	router   *Router
 	producer string
+	opened   time.Time
 }
 
-// Sender returns the sender of the client with a name.
-func (r *Router) Sender(client string) Sender { return Sender{r, copies.SenderID(r.o.Node, client)} }
+// Sender returns the sender for one connection of the client with a name.
+func (r *Router) Sender(client string) Sender {
+	return Sender{router: r, producer: copies.SenderID(r.o.Node, client), opened: time.Now()}
+}
 
 // ToQueue returns a message for one queue, or refuses it. A queue that does not exist makes it wire.Unroutable. size is
 // the length of the body.
@@ -108,7 +111,9 @@ func (s Sender) ToExchange(ctx context.Context, exchange string, keys Keys, m *c
 
 // begin returns a message without queues, once the registry is recent enough to route it. The default exchange is "".
 func (s Sender) begin(exchange string, m *client.Message) *Message {
-	routed := &Message{router: s.router, began: time.Now(), producer: s.producer, numbered: true, message: *m}
+	routed := &Message{
+		router: s.router, began: time.Now(), opened: s.opened, producer: s.producer, numbered: true, message: *m,
+	}
 	s.router.AwaitRoutes(exchange, routed.began)
 	return routed
 }

@@ -76,13 +76,13 @@ func (t *target) run() {
 // check ends the current producer if the queue has used up the patience or is given up, or the target is unused. It
 // returns the time until the next check.
 func (t *target) check(ctx context.Context, end context.CancelCauseFunc) time.Duration {
-	now, exclusive := time.Now(), t.queue.exclusiveTo != ""
+	now, exclusive := time.Now(), t.queue.isExclusive()
 	// AMQP has no refusal for a publisher without confirms, so the copies of a Sender wait for the whole restore.
 	if t.key.numbered && t.isSilent(now) && t.router.restoring(t.queue.uid) {
 		t.renewPatience(now)
 	}
 	var patient, givenUp bool
-	if t.router.mayBeAbsent(t.queue) {
+	if exclusive {
 		patient, givenUp = t.router.keeper.state(t.queue.uid)
 	}
 	if patient {
@@ -118,7 +118,7 @@ func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
 		return
 	}
 	patience := 2 * t.patience
-	if t.router.mayBeAbsent(t.queue) {
+	if t.queue.isExclusive() {
 		patience = 2 * SenderPatience // its copies may be kept
 	}
 	p, err := t.open(ctx, t.key.producer, patience)

@@ -88,6 +88,9 @@ func (o *Node) facts(group uint64) admin.Facts {
 		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
 		f.Issuers = o.c.IssuerKeys()
 		f.Overruns = o.Ports.AMQP.Load().Overruns()
+		for _, gap := range o.c.Router.RouteGaps() {
+			f.RouteGaps = append(f.RouteGaps, status.RouteGap(gap))
+		}
 	}
 	if group == allGroups || group == status.ControlID {
 		f.Memory, f.Build, f.Process = o.memoryState(), o.c.Build, o.process()

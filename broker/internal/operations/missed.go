@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"weida/broker/control"
 	"weida/internal/cluster/feature"
@@ -62,18 +61,6 @@ func (o *Node) NoteCopies(ctx context.Context, note control.CopyNote) bool {
 	}
 	applied, err := proposeCopyNote.on(ctx, o, proposer, note)
 	return applied && err == nil
-}
-
-var askOldestKept = nodeFunc("oldestKept", feature.CopyNotes,
-	func(o *Node, _ context.Context, uid uint64) (time.Time, error) {
-		return o.c.Router.OldestKept(uid), nil
-	})
-
-// OldestKept implements exchange.Options.OldestKept.
-func (o *Node) OldestKept(ctx context.Context, node, uid uint64) (time.Time, error) {
-	ctx, cancel := context.WithTimeout(ctx, ownerAnswerWait)
-	defer cancel()
-	return askOldestKept.on(ctx, o, node, uid)
 }
 
 // IsCutOff reports whether other nodes may write notes that this one does not get. That takes a majority without it.

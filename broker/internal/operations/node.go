@@ -96,6 +96,7 @@ type Node struct {
 	slow        slownode.Monitor
 	drains      clientDrains
 	usages      usageCache
+	keepers     keepers
 	searcher    *search.Searcher
 	activity    activity.Recorder
 	started     time.Time

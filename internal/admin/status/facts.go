@@ -42,6 +42,8 @@ type Facts struct {
 	Process Process `json:"process,omitzero"`
 	// Overruns are left out by a node of an earlier release.
 	Overruns []Overrun `json:"overruns,omitempty"`
+	// RouteGaps are left out by a node of an earlier release.
+	RouteGaps []RouteGap `json:"routeGaps,omitempty"`
 }
 
 // Role is a replica's part in its group.

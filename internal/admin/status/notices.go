@@ -74,7 +74,7 @@ func (c *Cluster) notices() []Notice {
 		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views), c.learnerNotices(views),
 		c.clockNotices(), c.historyNotices(), c.saturationNotices(), c.redoNotices(), pauseNotices(views),
 		leaderNotices(views),
-		c.quotaNotices(), c.overrunNotices(),
+		c.quotaNotices(), c.overrunNotices(), c.routeGapNotices(),
 		c.tokenNotices())...)
 }
 

@@ -2,7 +2,6 @@ package amqptest
 
 import (
 	"strconv"
-	"sync"
 	"testing"
 	"time"
 
@@ -168,97 +167,6 @@ func TestCopiesOfOtherProtocolsOutlastAPause(t *testing.T) {
 		})
 		send(4)
 		a.wantEvents(1, 5)
-		a.wantOpen(a.channel2)
-	})
-}
-
-// One publisher changes its node after each confirm, as behind a load balancer.
-func TestCopiesOfSeveralNodesKeepTheirOrder(t *testing.T) {
-	t.Parallel()
-	for first := range 2 {
-		virtual.Test(t, func(t *testing.T) {
-			a := startAbsence(t)
-			a.leadControl(0)
-			through := []publisher{a.p, a.publisher(a.connect(1))}
-			publish := func(node, n int) {
-				through[node].store("events", "", numbered(n))
-				time.Sleep(time.Millisecond)
-			}
-			a.pause(8*time.Second, func() {
-				for n := 1; n < 40; n++ {
-					publish((first+n)%2, n)
-				}
-			})
-			publish(first, 40)
-			a.wantEvents(1, 41)
-			a.wantOpen(a.channel2)
-		})
-	}
-}
-
-// The second node has its link to the subscriber's node all the time.
-func TestCopiesWaitForThoseOfANodeThatIsCutOff(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		a := startAbsence(t)
-		a.leadControl(1)
-		second := a.publisher(a.connect(1))
-		second.store("events", "", numbered(1))
-		a.cut(firstAndThird, 8*time.Second, func() {
-			a.publish(2, 3)
-			time.Sleep(time.Millisecond)
-			for n := 3; n < 50; n++ {
-				second.store("events", "", numbered(n))
-			}
-		})
-		a.wantEvents(1, 50)
-		a.wantOpen(a.channel2)
-	})
-}
-
-func TestCopiesOfTheSubscribersNodeWaitBriefly(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		a := startAbsence(t)
-		a.leadControl(1)
-		own := a.publisher(a.connect(2))
-		a.cut(firstAndThird, 6*time.Second, func() { a.publish(1, 2) })
-		own.store("events", "", numbered(2))
-		a.wantEvents(1, 3)
-		time.Sleep(time.Second)
-		a.cut(firstAndThird, 9*time.Second, func() {
-			a.publish(3, 4)
-			time.Sleep(time.Millisecond)
-			for n := 4; n < 20; n++ {
-				own.store("events", "", numbered(n))
-			}
-		})
-		a.wantEvents(4, 20)
-		a.wantEvents(3, 4)
-		a.wantOpen(a.channel2)
-	})
-}
-
-// Two publishers go on through the pause and after it. Their nodes must not take turns until the notes are overdue.
-func TestBusyPublishersOfTwoNodesCloseNobody(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		const count = 3000
-		a := startAbsence(t)
-		a.leadControl(0)
-		through := []publisher{a.p, a.publisher(a.connect(1))}
-		var publishing sync.WaitGroup
-		publishing.Go(func() {
-			for n := range count {
-				through[n%2].begin("events", "", numbered(n))
-				time.Sleep(5 * time.Millisecond)
-			}
-		})
-		a.pause(10*time.Second, func() {})
-		publishing.Wait()
-		for range count {
-			a.Check(receive(a.rig, a.events).Ack(false))
-		}
 		a.wantOpen(a.channel2)
 	})
 }

@@ -18,6 +18,7 @@ func TestSubscriberThatAnIsolatedNodeDidNotKnowIsClosed(t *testing.T) {
 		virtual.Test(t, func(t *testing.T) {
 			r, network := startRelayed(t)
 			r.MakeQueue("local", onNode("n3"))
+			r.MakeQueue("lasting", onNode("n1"))
 			r.MakeExchange("inner", control.ExchangeFanout)
 			r.MakeExchange("events", control.ExchangeFanout, control.Binding{Queue: "local"},
 				control.Binding{Exchange: "inner"})
@@ -34,6 +35,7 @@ func TestSubscriberThatAnIsolatedNodeDidNotKnowIsClosed(t *testing.T) {
 			network.Network.Set(relay.Faults{Cut: func(from, to int) bool { return from == 2 || to == 2 }})
 			time.Sleep(4 * time.Second)
 			direct, chained, other := subscribe("direct", "events"), subscribe("chained", "inner"), subscribe("other", "unused")
+			r.Check(r.channel(r.connect(1)).QueueBind("lasting", "", "events", false, nil))
 			p.store("events", "", numbered(0))
 			if crashes {
 				r.crash(network, 2)
@@ -43,6 +45,7 @@ func TestSubscriberThatAnIsolatedNodeDidNotKnowIsClosed(t *testing.T) {
 			network.Network.Set(relay.Faults{})
 			r.wantException(receive(r, direct), amqp091.ConnectionForced, "missed")
 			r.wantException(receive(r, chained), amqp091.ConnectionForced, "missed")
+			r.awaitOverrun("queue/lasting", "incomplete", "node n3 was cut off")
 			time.Sleep(20 * time.Second)
 			select {
 			case err := <-other:

@@ -1,0 +1,99 @@
+package operations
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/control"
+	"weida/internal/cluster/feature"
+)
+
+// This file lets the router order its copies for an exclusive queue after those that other nodes keep.
+
+const (
+	// readingTries is how many readings of a node's clock are taken. The fastest counts.
+	readingTries = 3
+	// readingAge is how long that reading is used.
+	readingAge = time.Second
+)
+
+// keepers is what this node knows about other nodes that keep copies. The zero value is empty.
+type keepers struct {
+	mu       sync.Mutex
+	lent     []control.CopyNote      // guarded by mu; the notes of the last loan, until the registry has caught up
+	readings map[uint64]clockReading // guarded by mu; by the node's number
+}
+
+// clockReading says that another node's wall clock has shown a time at or before a time of this node.
+type clockReading struct{ wall, local time.Time }
+
+func (k *keepers) setLent(notes []control.CopyNote) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.lent = notes
+}
+
+// OtherKeepers implements exchange.Options.OtherKeepers.
+func (o *Node) OtherKeepers(uid uint64) (nodes []uint64) {
+	o.registry.Read(func(s *control.State) { nodes = s.NodesWithNote(uid) })
+	o.keepers.mu.Lock()
+	for _, note := range o.keepers.lent {
+		if note.Queues[0] == uid && !slices.Contains(nodes, note.Node) {
+			nodes = append(nodes, note.Node)
+		}
+	}
+	o.keepers.mu.Unlock()
+	return slices.DeleteFunc(nodes, func(node uint64) bool { return node == o.number() })
+}
+
+// askOldestKept answers by the clock that readClock reads.
+var askOldestKept = nodeFunc("oldestKept", feature.CopyNotes,
+	func(o *Node, _ context.Context, uid uint64) (time.Time, error) {
+		oldest := o.c.Router.OldestKept(uid)
+		if oldest.IsZero() {
+			return oldest, nil
+		}
+		age := time.Since(oldest)
+		return o.cluster.Clocks.Own().Add(-age), nil
+	})
+
+// OldestKept implements exchange.Options.OldestKept.
+func (o *Node) OldestKept(ctx context.Context, node, uid uint64) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, ownerAnswerWait)
+	defer cancel()
+	oldest, err := askOldestKept.on(ctx, o, node, uid)
+	if err != nil || oldest.IsZero() {
+		return oldest, err
+	}
+	reading, err := o.recentReading(ctx, node)
+	return reading.local.Add(oldest.Sub(reading.wall)), err
+}
+
+func (o *Node) recentReading(ctx context.Context, node uint64) (clockReading, error) {
+	k := &o.keepers
+	k.mu.Lock()
+	best := k.readings[node]
+	k.mu.Unlock()
+	if time.Since(best.local) < readingAge {
+		return best, nil
+	}
+	for try := range readingTries {
+		micros, err := readClock.on(ctx, o, node, none{})
+		if err != nil {
+			return best, err
+		}
+		next := clockReading{wall: time.UnixMicro(micros), local: time.Now()}
+		if try == 0 || next.local.Sub(best.local) < next.wall.Sub(best.wall) {
+			best = next
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.readings == nil {
+		k.readings = make(map[uint64]clockReading)
+	}
+	k.readings[node] = best
+	return best, nil
+}
