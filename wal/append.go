@@ -492,6 +492,7 @@ func (ap *appender) apply(b *builtBatch) {
 		}
 	}
 	s.end += n
+	s.last = p.after
 	ap.chain, s.chain = b.chain, b.chain
 	ap.segs.mu.Unlock()
 	if !a.copies {
@@ -500,7 +501,6 @@ func (ap *appender) apply(b *builtBatch) {
 
 	ap.promised = len(rows) == 0 && ap.flush.flushedEnd == ap.flush.end
 	end := segment.Position{Segment: s.file.Segment, Pos: s.end}
-	s.last = p.after
 	ap.flush.wrote(end, len(rows) > 0)
 	ap.entries.appended(p, a.Commit, end)
 	ap.stalled, ap.active = false, true

@@ -151,8 +151,17 @@ func VerifyGroup(fs fsync.FS, dir string, g segment.GroupID, report func(Finding
 	if err != nil {
 		return Verified{}, err
 	}
+	return verifyGroup(fs, dir, g, report)
+}
+
+// Verify is VerifyGroup for a log of this store that is not open.
+func (s *Store) Verify(g segment.GroupID, report func(Finding)) (Verified, error) {
+	return verifyGroup(s.fs, s.dir, g, report)
+}
+
+func verifyGroup(fs fsync.FS, dir string, g segment.GroupID, report func(Finding)) (Verified, error) {
 	var x *verifier
-	err = retryOnDamage(func() error {
+	err := retryOnDamage(func() error {
 		x = &verifier{}
 		v, err := viewGroup(fs, dir, g)
 		if format.IsCorrupt(err) || format.IsVersion(err) {

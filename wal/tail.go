@@ -1,0 +1,110 @@
+package wal
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"path/filepath"
+
+	"weida/fsync"
+	"weida/segment"
+	"weida/wal/internal/format"
+)
+
+// A tail names the end of a log. With it, a later process can tell from three small reads that the log has got no
+// further record, and so need not open it. It consists of a segment number, a position and the digest of the trailer
+// before that position. The trailer's chain value covers all earlier records.
+
+const (
+	tailLen    = 16 + len(segment.Digest{})
+	trailerLen = segment.HeaderSize + 8
+	// tailWindow is how much is read from the trailer on. An idle log may still write some batches without records.
+	tailWindow = 4096
+)
+
+// Tail returns the tail of an open log whose last entry has an index. It returns nil if HasTail would not accept it.
+func (s *Store) Tail(g segment.GroupID, last segment.Index) []byte {
+	s.mu.Lock()
+	l := s.logs[g]
+	s.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+	end, ok := l.segs.endAt(last)
+	if !ok {
+		return nil
+	}
+	return s.readTail(g, end)
+}
+
+// HasTail reports whether a log that is not open still ends with a result of Tail, and has lost no entry.
+func (s *Store) HasTail(g segment.GroupID, tail []byte) bool {
+	s.mu.Lock()
+	sound := s.known[g] && !s.kept[g]
+	s.mu.Unlock()
+	if !sound || len(tail) != tailLen {
+		return false
+	}
+	end := segment.Position{
+		Segment: segment.Number(binary.LittleEndian.Uint64(tail)), Pos: int64(binary.LittleEndian.Uint64(tail[8:])),
+	}
+	return bytes.Equal(s.readTail(g, end), tail)
+}
+
+// endAt returns the end of the active segment, unless that has an entry after last.
+func (ss *segmentSet) endAt(last segment.Index) (end segment.Position, ok bool) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if ss.closed || len(ss.list) == 0 {
+		return end, false
+	}
+	for _, s := range ss.list {
+		if s.last.Index > last {
+			return end, false
+		}
+	}
+	s := ss.list[len(ss.list)-1]
+	return segment.Position{Segment: s.file.Segment, Pos: s.end}, s.end > segment.FirstBatch || len(ss.list) == 1
+}
+
+// readTail returns the tail at a position, or nil if the files show anything but an intact log that ends there.
+func (s *Store) readTail(g segment.GroupID, end segment.Position) []byte {
+	dir := s.groupDir(g)
+	m, damaged, err := format.LoadCachedManifest(s.fs, dir, g)
+	if err != nil || damaged || len(m.Segments) == 0 || m.Segments[len(m.Segments)-1].Number != end.Segment {
+		return nil
+	}
+	if hard, err := format.LoadCachedHardState(s.fs, dir, g); err != nil || hard.State().Unflushed {
+		return nil
+	}
+	f, err := s.fs.Open(filepath.Join(dir, format.SegmentName(end.Segment)), fsync.ReadOnly)
+	if err != nil {
+		return nil
+	}
+	window := make([]byte, tailWindow)
+	_, err = f.ReadAt(window, end.Pos-trailerLen)
+	if f.Close() != nil || (err != nil && !errors.Is(err, io.EOF)) || format.AllZero(window[:trailerLen]) {
+		return nil
+	}
+	file := segment.File{Group: g, Segment: end.Segment, Salt: m.Segments[len(m.Segments)-1].Salt}
+	if !hasNoRecords(window[trailerLen:], file, end.Pos) {
+		return nil
+	}
+	digest := segment.DigestOf(window[:trailerLen])
+	tail := binary.LittleEndian.AppendUint64(nil, uint64(end.Segment))
+	return append(binary.LittleEndian.AppendUint64(tail, uint64(end.Pos)), digest[:]...)
+}
+
+// hasNoRecords reports whether the bytes from a position of a segment are batches without records, and then zeros.
+func hasNoRecords(b []byte, f segment.File, pos int64) bool {
+	for !format.AllZero(b) {
+		batch, err := segment.ParseBatch(b, f, pos, nil)
+		if err != nil || len(batch.Rows) > 0 {
+			return false
+		}
+		b = b[batch.Size:]
+		pos += batch.Size
+	}
+	return len(b) >= segment.HeaderSize
+}
