@@ -44,7 +44,8 @@ type Host struct {
 
 	mu sync.RWMutex
 	// guarded by mu
-	groups   map[GroupID]shardGroup // nil while a group is being opened
+	groups   map[GroupID]shardGroup     // nil while a group is being opened
+	preVotes map[GroupID]inboundMessage // see keepPreVote
 	started  bool
 	stopping bool
 	// closeErrs holds the errors of logs that failed to close and have not been opened since.
@@ -57,6 +58,7 @@ type Host struct {
 // NewHost returns a host without groups. It starts no goroutine.
 func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
+	h.preVotes = make(map[GroupID]inboundMessage)
 	h.pool.Limit, h.disk.poller.Limit, h.disk.host = h.o.JobWorkers, 1, h
 	if space, err := h.o.Store.Space(); err == nil { // a size of 0 would read as no limit until the first poll
 		h.disk.space = space
@@ -151,6 +153,7 @@ func (h *Host) Stop() error {
 func (h *Host) openGroup(id GroupID, open func() (Group, error)) (g Group, err error) {
 	if err = h.reserve(id); err == nil {
 		if g, err = open(); err == nil {
+			h.passPreVote(id)
 			return g, nil
 		}
 		h.forget(id, nil)
@@ -207,6 +210,7 @@ func (h *Host) forget(g GroupID, closeErr error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.groups, g)
+	delete(h.preVotes, g)
 	if closeErr != nil {
 		if h.closeErrs == nil {
 			h.closeErrs = make(map[GroupID]error)

@@ -1,6 +1,10 @@
 package raftstore
 
-import "weida/raftstore/internal/base"
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/raftstore/internal/base"
+)
 
 // A node with many groups links to its peers before it has opened them all. It announces that with a bit beside the
 // state of its disk. Idle groups treat such a node as down: they neither campaign with it nor stay awake for it. Only
@@ -11,7 +15,7 @@ import "weida/raftstore/internal/base"
 const openingChanged NodeID = 0
 
 // BeginOpening says that this node has groups left to open. Until end is called, the host calls wanted with each group
-// that is not open and for which a peer sends a message. wanted must not block.
+// that is not open and for which a peer sends a message. wanted must not block, and may be nil.
 func (h *Host) BeginOpening(wanted func(GroupID)) (end func()) {
 	h.setOpening(&wanted)
 	return func() { h.setOpening(nil) }
@@ -31,10 +35,38 @@ func (h *Host) announceState() {
 	h.sendBeats(false)
 }
 
-// want reports a message for a group that is not open.
-func (h *Host) want(g GroupID) {
-	if wanted := h.wanted.Load(); wanted != nil {
+// want reports a message for a group that is not open. It returns true if HostOptions.Wanted does.
+func (h *Host) want(g GroupID) bool {
+	if wanted := h.wanted.Load(); wanted != nil && *wanted != nil {
 		(*wanted)(g)
+	}
+	return h.o.Wanted != nil && h.o.Wanted(g)
+}
+
+// keepPreVote keeps a frame for a group that is about to open, if it is a pre-vote. The candidate would repeat it only
+// after preVoteTicks, and a client may be waiting.
+func (h *Host) keepPreVote(from NodeID, epoch uint64, f Frame) {
+	in := inboundMessage{from: from, epoch: epoch}
+	if in.parse(f.Data) != nil || in.m.GetType() != raftpb.MsgPreVote {
+		return
+	}
+	h.mu.Lock()
+	h.preVotes[f.Group] = in
+	h.mu.Unlock()
+	h.passPreVote(f.Group) // the group may have opened meanwhile
+}
+
+// passPreVote gives an open replica the pre-vote that was kept for it.
+func (h *Host) passPreVote(g GroupID) {
+	h.mu.Lock()
+	in, kept := h.preVotes[g]
+	r, open := h.groups[g].(*replica)
+	if open {
+		delete(h.preVotes, g)
+	}
+	h.mu.Unlock()
+	if kept && open && r.received.put(in) {
+		r.handle.enqueueFor(workMessages)
 	}
 }
 

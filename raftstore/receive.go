@@ -151,10 +151,9 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 	for _, f := range frames {
 		r, known := h.served(f.Group)
 		if r == nil {
-			if !known {
-				if _, data, _ := codec.CutHistory(f.Data); !codec.IsNotice(data) && !codec.IsStateHash(data) {
-					h.want(f.Group)
-				}
+			if _, data, _ := codec.CutHistory(f.Data); !codec.IsNotice(data) && !codec.IsStateHash(data) && h.want(f.Group) {
+				h.keepPreVote(from, epoch, f)
+			} else if !known {
 				refused = append(refused, h.refusal(f.Group))
 			}
 			continue

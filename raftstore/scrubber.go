@@ -3,6 +3,7 @@ package raftstore
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -205,6 +206,29 @@ func (s *scrubber) close() {
 	s.closed = true
 	if !s.running {
 		s.stopLocked()
+	}
+}
+
+// ScrubSoon makes the scrubber read an open group next, however far the next pass is.
+func (h *Host) ScrubSoon(g GroupID) {
+	h.mu.RLock()
+	m := h.groups[g]
+	h.mu.RUnlock()
+	if m == nil {
+		return
+	}
+	s := &h.scrub
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.inPass {
+		s.begins = s.now
+		s.beginLocked()
+	}
+	if i := slices.Index(s.left, m.common()); i != 0 && s.inPass {
+		if i > 0 {
+			s.left = slices.Delete(s.left, i, i+1)
+		}
+		s.left = slices.Insert(s.left, min(1, len(s.left)), m.common()) // a worker may be reading the first
 	}
 }
 

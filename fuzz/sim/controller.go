@@ -44,23 +44,29 @@ func newController(n *node) *controller {
 	return c
 }
 
-// openSlowly makes the node behave like one with many logs. For a while it opens only those that are asked for.
+// openSlowly makes the node behave like one with many logs. For a while it opens only those that are asked for. In
+// the second half of that time the others are dormant, so the node no longer announces that it opens them.
 func (c *controller) openSlowly() {
 	c.unopened = map[uint64]bool{}
 	for _, k := range c.state.Queues() {
 		c.unopened[k.Metadata.UID] = true
 	}
-	end := c.n.host.BeginOpening(func(g raftstore.GroupID) {
-		if uid := uint64(g); c.unopened[uid] {
-			delete(c.unopened, uid)
-			c.wakeQueue(uid)
-		}
-	})
-	c.n.schedule(c.n.between(millisecond, second), func() {
+	closed := c.n.between(millisecond, second)
+	c.n.schedule(closed/2, c.n.host.BeginOpening(nil))
+	c.n.schedule(closed, func() {
 		c.unopened = nil
 		c.wakeAll()
-		end()
 	})
+}
+
+// wanted is raftstore.HostOptions.Wanted.
+func (c *controller) wanted(uid uint64) bool {
+	unopened := c.unopened[uid]
+	if unopened {
+		delete(c.unopened, uid)
+		c.wakeQueue(uid)
+	}
+	return unopened
 }
 
 // postponed is control.Options.Postponed.

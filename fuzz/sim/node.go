@@ -124,6 +124,7 @@ func (n *node) boot() {
 			return n.controller.state.ClusterVersion() >= feature.ComparedReplicas && n.o.bug != "noComparison"
 		},
 		Retired: func(g raftstore.GroupID) bool { return n.controller.state.GroupRetired(uint64(g)) },
+		Wanted:  func(g raftstore.GroupID) bool { return n.controller.wanted(uint64(g)) },
 	})
 	n.up = true
 	n.note("%v is up in incarnation %d", n, n.incarnation)
