@@ -24,7 +24,8 @@ type Bench struct {
 	queues     []int
 	outage     bool
 	statusWait bool
-	rest       time.Duration
+	idle, rest time.Duration
+	each       bool
 	bin        string
 	cli        string // the program that runs `status --wait`
 
@@ -33,12 +34,13 @@ type Bench struct {
 
 // coldStart is what one cluster needed to create its queues, and to serve them again.
 type coldStart struct {
-	Queues  int       `json:"queues"`
-	Create  float64   `json:"create_seconds"`
-	Start   recovery  `json:"start"`                // of all nodes
-	Idle    *float64  `json:"idle_cores,omitempty"` // of all nodes, after the start
-	Death   *recovery `json:"death,omitempty"`      // of one node
-	Rejoins *recovery `json:"return,omitempty"`     // of that node
+	Queues  int            `json:"queues"`
+	Create  float64        `json:"create_seconds"`
+	Start   recovery       `json:"start"`                // of all nodes
+	Idle    *float64       `json:"idle_cores,omitempty"` // of all nodes, after the start
+	First   *firstMessages `json:"first_messages,omitempty"`
+	Death   *recovery      `json:"death,omitempty"`  // of one node
+	Rejoins *recovery      `json:"return,omitempty"` // of that node
 }
 
 // recovery has the seconds from an event until each stage.
@@ -63,6 +65,8 @@ func (o *Bench) Declare(f *runner.Flags) {
 	f.BoolVar(&o.outage, "outage", true, "after the cold start, also kill one node and start it again")
 	f.BoolVar(&o.statusWait, "status-wait", false,
 		"run weida status --wait from each start; its exit says when the cluster is healthy, in place of polls")
+	f.DurationVar(&o.idle, "idle", 0, "how long the queues are idle before the cold start")
+	f.BoolVar(&o.each, "each", false, "after the cold start and --rest, publish a first message to each queue")
 	f.DurationVar(&o.rest, "rest", 0, "after the cold start, idle this long, and then as long while the CPU is measured")
 	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes and for --status-wait, in place of this build")
 	f.Runs(1, "how often each cluster goes through the events")
@@ -98,12 +102,16 @@ func (o *Bench) Measure(ctx context.Context, r *runner.Run) (err error) {
 func (o *Bench) measureEvents(r *runner.Run, t *cluster.Trial, m coldStart) coldStart {
 	t.AwaitLeaders()
 	t.Do(func() error { return awaitHealthy(t.Ctx, t.Cluster) })
+	t.Pause(o.idle)
 	r.Announce("cold start")
 	newest := cluster.QueueName(m.Queues - 1)
 	m.Start = o.recover(t, t.Cluster.Nodes, t.Cluster.Nodes, newest)
 	if o.rest > 0 {
 		t.Pause(o.rest)
 		m.Idle = new(t.IdleCores(o.rest))
+	}
+	if o.each {
+		m.First = new(publishToEach(t, m.Queues))
 	}
 	if !o.outage {
 		return m
@@ -234,6 +242,10 @@ func (o *Bench) WriteText(w io.Writer) {
 		m.Start.write(w, "cold start", "healthy")
 		if m.Idle != nil {
 			fmt.Fprintf(w, "  idle: %.1f %% of a core\n", *m.Idle*100)
+		}
+		if f := m.First; f != nil {
+			fmt.Fprintf(w, "  first messages: one at a time, p50 %.1f ms and at most %.1f ms; all queues have one after "+
+				"%.2f s\n", f.MedianMS, f.MaxMS, f.All)
 		}
 		if m.Death != nil {
 			m.Death.write(w, "kill -9 of a node", "all have leaders")
