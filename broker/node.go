@@ -95,6 +95,8 @@ func (n *Node) open() (err error) {
 		Join:    c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.test.VersionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.test.Absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
+		DormantFrom: c.test.DormantFrom, ScrubBytes: c.ScrubBytes, ScrubEvery: c.ScrubEvery,
+		OthersWentOn: func() bool { return n.ops.OthersWentOn() },
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
 		Usage:        func() *placement.Usage { return n.ops.Usage() },
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
@@ -174,6 +176,7 @@ func (n *Node) open() (err error) {
 		n.ops.AwaitClocks(context.Background())
 	}
 	n.cluster.OpenQueues()
+	n.cluster.Go(n.ops.RecordSummaries)
 	return nil
 }
 
@@ -310,6 +313,7 @@ func (n *Node) commitHeldAccepts() {
 func (n *Node) release() (err error) {
 	if n.cluster != nil {
 		n.cluster.Stop()
+		n.cluster.StopOpening()
 		err = n.storage.host.Stop() // while the links are up, so that leaders can hand over
 		n.cluster.Close()
 	}

@@ -6789,6 +6789,8 @@ components:
           anyOf:
           - $ref: "#/components/schemas/Tail"
           - type: "null"
+        dormant:
+          type: boolean
       required:
       - id
       - queue

@@ -18,6 +18,7 @@ type Settings struct {
 	WallClock    func() time.Time // the node's time of day
 	VersionLimit uint32           // the highest cluster version that the node supports
 	DebtMax      int64            // the debt of a quota or a rate over AMQP
+	DormantFrom  int              // the number of replicas from which a start leaves idle ones closed
 }
 
 // Of returns the settings inside a *broker.Config. Package broker imports this one, and sets the function.

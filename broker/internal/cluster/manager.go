@@ -7,7 +7,7 @@
 //   - membership and displacement notice that the node was removed, or that another process has taken its place.
 //   - linker keeps the links in line with the members, and ownAddress decides the address that the node registers.
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
-//   - startup opens the replicas that the node has at its start.
+//   - startup opens the replicas that the node has at its start, and leaves idle ones dormant.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - [Movers] moves dead letters to their dead-letter queues, and back.
 //   - expirer deletes the queues that have been unused for longer than their lifetime allows.
@@ -27,6 +27,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -35,6 +36,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/datadir"
+	"weida/broker/internal/dormant"
 	"weida/broker/internal/recovery"
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
@@ -51,6 +53,7 @@ import (
 func Files() []string {
 	return []string{
 		joinedFile, membersFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile, restoredFile,
+		dormant.FileName,
 	}
 }
 
@@ -75,6 +78,12 @@ type Config struct {
 	Drivers       []driver.Driver
 	// AbsentTimeout replaces the reconciler's default timeout if it is not zero.
 	AbsentTimeout time.Duration
+	// OthersWentOn reports whether another node answers true to Manager.WentOnWithout for this one.
+	OthersWentOn func() bool
+	// DormantFrom replaces dormant.ReplicasMin if it is not zero.
+	DormantFrom int
+	ScrubBytes  int64
+	ScrubEvery  time.Duration
 
 	// Listen opens the node's UDP port, or returns it if it is open.
 	Listen func() (*endpoint.Listener, error)
@@ -106,7 +115,7 @@ type Config struct {
 }
 
 // Manager is a node's part in its cluster. Its methods are called in this order: New, Configure, Open, Start,
-// OpenQueues, Stop, Close. The others may be called from any goroutine after Open.
+// OpenQueues, Stop, StopOpening, Close. The others may be called from any goroutine after Open.
 type Manager struct {
 	Registry *registry.Registry
 	Queues   *Queues
@@ -114,8 +123,9 @@ type Manager struct {
 	Movers   *Movers
 	Peers    *Peers // nil without seeds
 
-	Revocations *Revocations // the node runs it
-	Clocks      *clocks.Set  // the node records the readings
+	Revocations *Revocations  // the node runs it
+	Clocks      *clocks.Set   // the node records the readings
+	Summaries   *dormant.File // the node adds to it after OpenQueues
 
 	c          Config
 	self       *self
@@ -134,6 +144,9 @@ type Manager struct {
 	expirer    *expirer
 	startup    *startup
 	endOpening func() // see raftstore.Host.BeginOpening
+
+	dormantScrubbed atomic.Uint64 // bytes
+	missedNodes     sync.Map      // has the numbers of the nodes for whose absence dormant replicas were opened
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -181,6 +194,7 @@ func New(c Config) (_ *Manager, err error) {
 			m.Revocations.schedule(uid)
 		},
 	}
+	m.Summaries = &dormant.File{Dir: c.Dir}
 	m.startup = newStartup(m.Replicas, m.queueOpened)
 	if err = claimDirectory(c.Dir, c.Store, m.ID()); err == nil {
 		err = errors.Join(m.Replicas.load(), m.versions.load(), m.members.load(c.Dir))
@@ -198,6 +212,7 @@ func (m *Manager) Configure(o *raftstore.HostOptions) {
 		m.Registry.Read(func(s *control.State) { retired = s.GroupRetired(uint64(g)) })
 		return retired
 	}
+	o.Wanted = m.startup.wantedByPeer
 	o.Compare = func() bool { return m.Version() >= feature.ComparedReplicas }
 	if m.Peers != nil {
 		o.Node, o.Transport = m.Peers.number, m.Peers.links
@@ -221,7 +236,7 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	m.Clocks.Retain(m.ClockPeers()) // before any queue opens
 	m.Replicas.rewriteBegun()
 	m.startup.list()
-	m.endOpening = host.BeginOpening(m.startup.wantedByPeer)
+	m.endOpening = host.BeginOpening(nil)
 	o.Postponed = m.startup.postponed
 	m.Registry.SetReconciler(control.NewReconciler(&reconcilerRuntime{
 		self: m.self, host: host, registry: m.Registry, peers: m.Peers, queues: m.Queues, replicas: m.Replicas,
@@ -313,14 +328,25 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	m.tasks.run(m.Registry.Reconcile)
 }
 
-// OpenQueues returns when the replicas that the node had at its start are open, or are left to the reconciler.
+// OpenQueues returns when the replicas that the node had at its start are open, dormant, or left to the reconciler.
 func (m *Manager) OpenQueues() {
-	m.startup.run()
+	m.startup.run(m.loadSummaries())
 	m.endOpening()
+	if count, _ := m.startup.counts(); count > 0 {
+		m.c.Dir.Log.Info("the replicas of idle queues stay closed until they are needed", "replicas", count)
+		m.tasks.run(m.watchDormant)
+		m.tasks.run(m.scrubDormant)
+	}
 }
 
+// StopOpening waits for the replicas that are being opened. The dormant ones then stay closed.
+func (m *Manager) StopOpening() { m.startup.stop() }
+
 // Unopened counts the replicas for which OpenQueues still waits.
-func (m *Manager) Unopened() int { return m.startup.remaining() }
+func (m *Manager) Unopened() int {
+	_, unopened := m.startup.counts()
+	return unopened
+}
 
 // queueOpened starts the background work of a queue that startup has opened.
 func (m *Manager) queueOpened(uid uint64) {
@@ -496,7 +522,7 @@ func (m *Manager) readyQueue(name string) (*engine.Queue, *wire.Error) {
 		detail = condition.Message
 	}
 	if m.startup.postponed(k.Metadata.UID, true) {
-		detail = "The node has just started, and is opening the queue's log"
+		detail = "The node is opening the queue's log"
 	}
 	return nil, &wire.Error{Code: wire.NotReady, Detail: detail}
 }
@@ -509,7 +535,7 @@ func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
 			return false
 		}
 		q := m.Queues.Of(&k)
-		return m.self.replica(&k) == nil || q != nil && (markReady(q, &k) || q.Ready())
+		return m.self.replica(&k) == nil || m.Dormant(k.Metadata.UID) != nil || q != nil && (markReady(q, &k) || q.Ready())
 	})
 }
 

@@ -46,6 +46,13 @@ func (t *Queues) Unsorted() []*engine.Queue {
 	return slices.Collect(maps.Values(t.byName))
 }
 
+// Len counts the open queues.
+func (t *Queues) Len() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.byName)
+}
+
 // Led returns the open queues that this node serves, in no order.
 func (t *Queues) Led() []*engine.Queue {
 	list := t.Unsorted()

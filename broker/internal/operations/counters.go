@@ -26,8 +26,7 @@ func (o *Node) Counters() admin.Counters {
 	out.Memory, out.Slow = o.memoryState(), string(o.slow.Sign())
 	out.ClockOffsetMS = o.cluster.Clocks.Offset().Milliseconds()
 	flushes := o.c.Flusher.Stats()
-	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds +
-		flushes.RedoRounds
+	out.FlushRounds = flushRounds(&flushes)
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)
 	out.DirectWrites = flushes.Overwrites
 	out.Redo = status.RedoCounters{
@@ -38,7 +37,8 @@ func (o *Node) Counters() admin.Counters {
 	out.Consensus = o.c.Consensus
 	scrub := o.c.Host.Scrub()
 	out.Scrub = admin.ScrubCounters{
-		Bytes: scrub.Bytes, Passes: scrub.Passes, PassAge: -1, Found: scrub.Found, Mended: scrub.Mended, Open: scrub.Open,
+		Bytes: scrub.Bytes + o.cluster.DormantScrubbed(), Passes: scrub.Passes, PassAge: -1,
+		Found: scrub.Found, Mended: scrub.Mended, Open: scrub.Open,
 	}
 	if scrub.SincePass >= 0 {
 		out.Scrub.PassAge = (time.Duration(scrub.SincePass) * raftstore.TickEvery).Seconds()
@@ -57,6 +57,10 @@ func (o *Node) Counters() admin.Counters {
 		}
 	}
 	return out
+}
+
+func flushRounds(s *fsync.Stats) uint64 {
+	return s.FilesRounds + s.WholeRounds + s.DeviceRounds + s.AloneRounds + s.RedoRounds
 }
 
 func (o *Node) disk() status.Disk {

@@ -19,7 +19,7 @@ import (
 func (o *Node) Live(uid uint64) (admin.Live, bool) {
 	q := o.openQueue(uid)
 	if q == nil {
-		return admin.Live{}, false
+		return o.dormantLive(o.cluster.Dormant(uid))
 	}
 	status := q.Group().Status()
 	if status.Role != raftstore.Owner && status.Role != raftstore.LeaderRole {
@@ -69,19 +69,13 @@ func (o *Node) facts(group uint64) admin.Facts {
 	}
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
 	f.Slow = string(o.slow.Sign())
-	records, open := o.queuesOf(group)
-	for _, q := range open {
-		status, counts := q.Group().Status(), q.Counts()
-		g := admin.GroupOf(status, q.Name(), raftstore.TickEvery)
-		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
-		if live, ok := o.Live(g.ID); ok {
-			g.Live = &live
-			terms := lists.Map(q.TermStarts(), func(t engine.TermStart) admin.TermStart { return admin.TermStart(t) })
-			if g.Replication != nil && len(terms) > 0 {
-				g.TermStarts = &terms
-			}
+	records := o.queuesOf(group)
+	for i := range records {
+		if q := o.cluster.Queues.Of(&records[i]); q != nil {
+			f.Groups = append(f.Groups, o.groupOf(q))
+		} else if s := o.cluster.Dormant(records[i].Metadata.UID); s != nil {
+			f.Groups = append(f.Groups, o.dormantGroup(s))
 		}
-		f.Groups = append(f.Groups, g)
 	}
 	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
 	if group == allGroups {
@@ -101,19 +95,34 @@ func (o *Node) facts(group uint64) admin.Facts {
 	return f
 }
 
-// queuesOf returns the records of the queues that a group id selects, and their open replicas on this node.
-func (o *Node) queuesOf(group uint64) (records []control.Queue, open []*engine.Queue) {
-	if group == allGroups {
-		return o.registry.Copy().Queues, o.cluster.Queues.All()
-	}
-	if k, ok := o.registry.QueueOf(group); ok {
-		records = append(records, k)
-		o.cluster.Hasten(group)
-		if q := o.cluster.Queues.Of(&k); q != nil {
-			open = append(open, q)
+// groupOf reports on an open replica.
+func (o *Node) groupOf(q *engine.Queue) admin.Group {
+	status, counts := q.Group().Status(), q.Counts()
+	g := admin.GroupOf(status, q.Name(), raftstore.TickEvery)
+	g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
+	if live, ok := o.Live(g.ID); ok {
+		g.Live = &live
+		terms := lists.Map(q.TermStarts(), func(t engine.TermStart) admin.TermStart { return admin.TermStart(t) })
+		if g.Replication != nil && len(terms) > 0 {
+			g.TermStarts = &terms
 		}
 	}
-	return records, open
+	return g
+}
+
+// queuesOf returns the records of the queues that a group id selects.
+func (o *Node) queuesOf(group uint64) []control.Queue {
+	if group == allGroups {
+		return o.registry.Copy().Queues
+	}
+	k, ok := o.registry.QueueOf(group)
+	if !ok {
+		return nil
+	}
+	if o.cluster.Dormant(group) == nil {
+		o.cluster.Hasten(group)
+	}
+	return []control.Queue{k}
 }
 
 // Others implements admin.Node.

@@ -7,6 +7,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/internal/dormant"
 	"weida/raftstore"
 )
 
@@ -65,7 +66,9 @@ func (o *Node) cutOff() bool {
 		return !q.Replicated()
 	})
 	led := func(q *engine.Queue) bool { return !leaderless(new(q.Group().Status())) }
-	return len(replicated) > 0 && !slices.ContainsFunc(replicated, led)
+	isReplicated := func(s *dormant.Summary) bool { return s.Group.Replication != nil }
+	return (len(replicated) > 0 || slices.ContainsFunc(o.cluster.AllDormant(), isReplicated)) &&
+		!slices.ContainsFunc(replicated, led)
 }
 
 // leaderless reports whether a replica knows no leader of its group.
@@ -76,7 +79,7 @@ func leaderless(s *raftstore.Status) bool {
 
 // queueProblem returns why a queue takes no messages on this node although it should, or "".
 func (o *Node) queueProblem(k *control.Queue) string {
-	if k.Metadata.DeletionTimestamp != 0 || k.Spec.IsExclusive() {
+	if k.Metadata.DeletionTimestamp != 0 || k.Spec.IsExclusive() || o.cluster.Dormant(k.Metadata.UID) != nil {
 		return ""
 	}
 	if q := o.cluster.Queues.Of(k); q != nil {

@@ -31,10 +31,14 @@ func (o *Node) addNotices(live *status.Live, q *engine.Queue) {
 		restoringNotices(&k.Spec),
 		o.defaultsNotices(k.Metadata.Name),
 	)
-	for i := range list {
-		list[i].Object = status.QueueGroup(k.Metadata.Name)
-	}
 	live.Refused = report.Refused
+	setNotices(live, k.Metadata.Name, list)
+}
+
+func setNotices(live *status.Live, queue string, list []status.Notice) {
+	for i := range list {
+		list[i].Object = status.QueueGroup(queue)
+	}
 	if len(list) > 0 {
 		live.Notices = new(list)
 	}

@@ -48,6 +48,9 @@ var countLed = nodeFunc("ledCounts", feature.PolledCounts,
 				if counts, leads := polledCounts(q, &queues[i], reached); leads {
 					list = append(list, counts)
 				}
+			} else if s := o.cluster.Dormant(queues[i].Metadata.UID); s != nil && s.Leads() &&
+				hasMajority(queues[i].Status.Placement, reached) {
+				list = append(list, dormantCounts(s))
 			}
 		}
 		return list, nil

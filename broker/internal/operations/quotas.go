@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"weida/broker/engine"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/quota"
 	"weida/broker/queue"
@@ -36,29 +37,37 @@ func NewLedger(m *cluster.Manager, node func() *Node) *quota.Ledger {
 
 // sampleSizes implements quota.Options.Sample. It wakes no queue.
 func (o *Node) sampleSizes(covered func(uid uint64, name string) bool) (sizes []quota.Size) {
+	for _, s := range o.cluster.AllDormant() { // first, so that a replica which opens meanwhile is not missed
+		if s.Leads() && covered(s.Size.UID, s.Group.Queue) && o.openQueue(s.Size.UID) == nil {
+			sizes = append(sizes, s.Size)
+		}
+	}
 	for _, q := range o.cluster.Queues.Unsorted() {
-		size, l := quota.Size{UID: uint64(q.ID())}, q.Leadership()
-		if (l.Local == nil && l.Leader.Node != 0) || !covered(size.UID, q.Name()) {
-			continue
+		if l := q.Leadership(); (l.Local != nil || l.Leader.Node == 0) && covered(uint64(q.ID()), q.Name()) {
+			sizes = append(sizes, sizeOf(q, l))
 		}
-		if l.Local != nil {
-			size.Term = max(uint64(l.Term), 1)
-		}
-		q.Read(func(s *queue.State) {
-			counts := s.Counts()
-			size.Bytes, size.Cuts = int64(s.StoredBytes()), s.CutsAsItTakes()
-			if size.Cuts && s.Policy().MaxLength != 0 && counts.Present() > 0 {
-				size.Average = int64(counts.Bytes / counts.Present())
-			}
-			if counts.Unsettled > 0 {
-				size.Unsettled = int64(counts.Bytes / counts.Present() * counts.Unsettled)
-			}
-			size.Consumed = s.Consumers() > 0 || s.Leased()
-			size.Worked = counts.Unsettled > 0 || (size.Consumed && counts.Ready > 0)
-		})
-		sizes = append(sizes, size)
 	}
 	return sizes
+}
+
+func sizeOf(q *engine.Queue, l engine.Leadership) quota.Size {
+	size := quota.Size{UID: uint64(q.ID())}
+	if l.Local != nil {
+		size.Term = max(uint64(l.Term), 1)
+	}
+	q.Read(func(s *queue.State) {
+		counts := s.Counts()
+		size.Bytes, size.Cuts = int64(s.StoredBytes()), s.CutsAsItTakes()
+		if size.Cuts && s.Policy().MaxLength != 0 && counts.Present() > 0 {
+			size.Average = int64(counts.Bytes / counts.Present())
+		}
+		if counts.Unsettled > 0 {
+			size.Unsettled = int64(counts.Bytes / counts.Present() * counts.Unsettled)
+		}
+		size.Consumed = s.Consumers() > 0 || s.Leased()
+		size.Worked = counts.Unsettled > 0 || (size.Consumed && counts.Ready > 0)
+	})
+	return size
 }
 
 // withQuotaBytes adds the bytes to the quotas of a copy of the registry, whose lists are shared.

@@ -214,6 +214,7 @@ var redrive = declare(nodeCall[engine.RedriveRequest, engine.RedriveResult]{
 
 // redriveHere runs a part of a redrive if this node leads the queue.
 func (o *Node) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+	o.wake(ctx, uid)
 	q := o.openQueue(uid)
 	if q == nil || o.cluster.Version() < control.DeliveryVersion {
 		return engine.RedriveResult{Code: wire.LedElsewhere}

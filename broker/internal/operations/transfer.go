@@ -48,7 +48,8 @@ func (o *Node) KeepLeader(ctx context.Context, group, node uint64) (bool, error)
 
 var transfer = declare(nodeCall[uint64, none]{
 	name: "transfer",
-	serve: func(o *Node, _ context.Context, group, to uint64) (none, error) {
+	serve: func(o *Node, ctx context.Context, group, to uint64) (none, error) {
+		o.wake(ctx, group)
 		return none{}, o.transferHere(group, to)
 	},
 })
@@ -82,6 +83,7 @@ func (o *Node) transferHere(group, to uint64) error {
 // transferNow asks the group's leader for the transfer. If stay is set and this node has a replica, it asks only that.
 func (o *Node) transferNow(ctx context.Context, group, to uint64, stay bool) error {
 	var leader uint64
+	o.wake(ctx, group)
 	err := o.transferHere(group, to)
 	if notLeader, ok := errors.AsType[*raftstore.NotLeaderError](err); ok && !stay {
 		leader = uint64(notLeader.Leader.Node)

@@ -81,6 +81,9 @@ type Group struct {
 	// stays comparable.
 	TermStarts *[]TermStart `json:"termStarts,omitempty"`
 	Tail       *Tail        `json:"tail,omitempty"` // of a queue
+	// Dormant says that the replica has not been needed since its node started. It is closed, and its log is unchanged.
+	// The other fields are from before the start.
+	Dormant bool `json:"dormant,omitempty"`
 }
 
 // GroupDamage is the damage found in a replica's files since the group was opened.

@@ -60,6 +60,11 @@ func (c *Cluster) follow(s *GroupState, v *view) (a attendance) {
 // inStep reports whether a member keeps up with its leader, its node answers, and it is not recovering.
 func (c *Cluster) inStep(v *view, f Follower) bool {
 	g := v.leader
+	if g.Dormant { // it has not heard from the member since its start
+		if own := v.on(f.Node); own == nil || own.Written < g.Written {
+			return false
+		}
+	}
 	return replicating(g, f) && (f.Replica.Replica == g.Replication.Self || c.answers(f.Node)) && !v.recovers(f.Node)
 }
 

@@ -1,0 +1,113 @@
+package dormant
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/zeebo/xxh3"
+
+	"weida/broker/internal/datadir"
+	"weida/fsync"
+)
+
+// FileName is the file of the summaries, in the data directory. Each line has a checksum, a queue's uid and a summary.
+// A later line replaces an earlier one. The file is not flushed, and a damaged line is ignored.
+const FileName = "idle-queues"
+
+// spareLines is how many replaced lines the file may have beyond one for each queue.
+const spareLines = 1000
+
+// File reads and writes the summaries. One goroutine at a time may call its methods.
+type File struct {
+	Dir   datadir.Dir
+	lines int
+}
+
+// Load returns the summaries by the uids of their queues.
+func (f *File) Load() (map[uint64]*Summary, error) {
+	lines, err := f.read()
+	summaries := make(map[uint64]*Summary, len(lines))
+	for uid, line := range lines {
+		_, text, _ := parseLine(line)
+		if s := new(Summary); json.Unmarshal(text, s) == nil {
+			summaries[uid] = s
+		}
+	}
+	return summaries, err
+}
+
+// read returns the last intact line of each queue.
+func (f *File) read() (map[uint64][]byte, error) {
+	data, err := f.Dir.Read(FileName)
+	lines := make(map[uint64][]byte)
+	f.lines = 0
+	for line := range bytes.Lines(data) {
+		f.lines++
+		if uid, _, ok := parseLine(line); ok {
+			lines[uid] = line
+		}
+	}
+	return lines, err
+}
+
+func appendLine(b []byte, uid uint64, text []byte) []byte {
+	checked := fmt.Appendf(nil, "%d %s\n", uid, text)
+	return fmt.Appendf(b, "%016x %s", xxh3.Hash(checked), checked)
+}
+
+func parseLine(line []byte) (uid uint64, text []byte, ok bool) {
+	sum, checked, _ := bytes.Cut(line, []byte(" "))
+	number, text, _ := bytes.Cut(checked, []byte(" "))
+	uid, err := strconv.ParseUint(string(number), 10, 64)
+	return uid, text, err == nil && string(sum) == fmt.Sprintf("%016x", xxh3.Hash(checked))
+}
+
+// Add appends summaries.
+func (f *File) Add(summaries []*Summary) error {
+	if len(summaries) == 0 {
+		return nil
+	}
+	data := []byte("\n") // ends a line that a crash has torn
+	for _, s := range summaries {
+		text, err := json.Marshal(s)
+		if err != nil {
+			return err
+		}
+		data = appendLine(data, s.Group.ID, text)
+	}
+	f.lines += 1 + len(summaries)
+	path := filepath.Join(f.Dir.Path, FileName)
+	file, err := f.Dir.FS.Open(path, fsync.ReadWrite)
+	if errors.Is(err, fs.ErrNotExist) {
+		file, err = f.Dir.FS.Create(path)
+	}
+	if err != nil {
+		return err
+	}
+	size, err := file.Size()
+	if err == nil {
+		_, err = file.WriteAt(data, size)
+	}
+	return errors.Join(err, file.Close())
+}
+
+// Compact removes the replaced lines and those of other queues than uids, if there are many.
+func (f *File) Compact(uids map[uint64]bool) error {
+	if f.lines <= 2*len(uids)+spareLines {
+		return nil
+	}
+	lines, _ := f.read() // a file that cannot be read is replaced
+	maps.DeleteFunc(lines, func(uid uint64, _ []byte) bool { return !uids[uid] })
+	err := f.Dir.Write(FileName, bytes.Join(slices.Collect(maps.Values(lines)), nil))
+	if err == nil {
+		f.lines = len(lines)
+	}
+	return err
+}

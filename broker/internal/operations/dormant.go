@@ -1,0 +1,70 @@
+package operations
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/dormant"
+	"weida/broker/internal/session"
+	"weida/internal/admin/status"
+)
+
+// This file answers for dormant replicas from their summaries, so that monitoring opens none.
+
+// askWentOn takes the number of the asking node.
+var askWentOn = nodeFunc("wentOnWithout", 0, func(o *Node, _ context.Context, node uint64) (bool, error) {
+	return o.cluster.WentOnWithout(node), nil
+})
+
+// OthersWentOn implements cluster.Config.OthersWentOn. A node that does not answer opens the replicas through Raft.
+func (o *Node) OthersWentOn() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), clockWait)
+	defer cancel()
+	return slices.Contains(askAll(o.others(), func(other *control.Node) bool {
+		wentOn, err := askWentOn.on(ctx, o, other.Number(), o.number())
+		return err == nil && wentOn
+	}), true)
+}
+
+// dormantGroup is groupOf for a dormant replica.
+func (o *Node) dormantGroup(s *dormant.Summary) status.Group {
+	g := s.Group
+	g.Dormant = true
+	if live, leads := o.dormantLive(s); leads {
+		g.Live = &live
+	}
+	return g
+}
+
+// dormantLive is Live for a dormant replica. s may be nil.
+func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, leads bool) {
+	if s == nil || !s.Leads() {
+		return status.Live{}, false
+	}
+	live := *s.Group.Live
+	live.Leader = o.c.Name
+	live.Refused = 0 // it counts from the start
+	if live.OldestAgeSeconds > 0 {
+		live.OldestAgeSeconds += max(o.cluster.Clocks.Own().Sub(time.UnixMilli(s.At)), 0).Seconds()
+	}
+	setNotices(&live, s.Group.Queue, o.defaultsNotices(s.Group.Queue))
+	return live, true
+}
+
+// dormantCounts is polledCounts for a dormant leader.
+func dormantCounts(s *dormant.Summary) status.QueueCounts {
+	l := s.Group.Live
+	return status.QueueCounts{
+		UID: s.Group.ID, Term: l.Term, Ready: l.Ready, In: l.In, Accepted: l.Accepted,
+		Failed: l.Released + l.Rejected + l.TimedOut,
+	}
+}
+
+// wake opens a dormant replica for a request that does not wait for a leader by itself.
+func (o *Node) wake(ctx context.Context, uid uint64) {
+	ctx, cancel := context.WithTimeout(ctx, session.LeaderTimeout)
+	defer cancel()
+	o.cluster.Wake(ctx, uid)
+}
