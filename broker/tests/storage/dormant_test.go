@@ -111,7 +111,7 @@ func TestIdleQueuesStayClosedUntilAClientComes(t *testing.T) {
 			quota := &control.QuotaSpec{Match: "q", Bytes: 1 << 20}
 			c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "all", Quota: quota})
 			c.coldStart()
-			c.coldStart() // a summary outlasts a process in which its replica was never open
+			c.coldStart()                // a summary outlasts a process in which its replica was never open
 			time.Sleep(75 * time.Second) // the scrub has read the logs
 			live, last := c.Reported(), nodes-1
 			if live == nil || live.Ready != 1 || live.Leader != "n1" || live.OldestAgeSeconds < 100 {
