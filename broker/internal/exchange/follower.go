@@ -65,11 +65,20 @@ func (f *follower) isSilent() bool {
 	return f.silent
 }
 
-// isSilentSince reports whether the control leader is silent, and has last answered before a time.
-func (f *follower) isSilentSince(t time.Time) bool {
+// reach waits until the registry has every change from before a time. It returns false if the control leader is silent.
+func (f *follower) reach(t time.Time) bool {
+	for f.isBefore(t) {
+		if !f.await(t.Add(RoutesAge)) {
+			return false
+		}
+	}
+	return true
+}
+
+func (f *follower) isBefore(t time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.silent && f.current.Before(t)
+	return f.current.Before(t)
 }
 
 // ask catches up, however long that takes.

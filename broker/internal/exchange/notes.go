@@ -80,7 +80,7 @@ func (k *keeper) endAbsences(cleared notes) {
 		deleted := k.router.deleted(uid)
 		k.mu.Lock()
 		a := k.absent[uid]
-		isBack := !a.missed && (a.answers || !k.router.o.Down(a.node))
+		isBack := !a.missed && k.held[uid] == 0 && (a.answers || !k.router.o.Down(a.node))
 		if a.kept.Len() == 0 && (deleted || isBack) {
 			delete(k.absent, uid)
 			if !deleted {

@@ -20,12 +20,17 @@ const (
 	turnSlack = 100 * time.Millisecond
 	// askPauseMax limits the time between two questions.
 	askPauseMax = 250 * time.Millisecond
+	// cutOffWaitMax limits the wait of a node that cannot see the notes. It then has the queue's connection closed.
+	cutOffWaitMax = 15 * time.Second
 )
 
 // turns is what a target knows about the kept copies of other nodes. Only target.run uses it.
 type turns struct {
 	clearUntil time.Time // no such copy was confirmed before this time
 	taken      int       // the copies that have waited since the queue was last without notes of other nodes
+	opened     time.Time // the notes that clearUntil rests on are no older
+	cutOffAt   time.Time // since when the node cannot see the notes; or zero
+	closed     bool      // the queue's connection was closed for that
 }
 
 // awaitTurn waits until no other node keeps a copy for the queue that it has confirmed before c began.
@@ -52,8 +57,11 @@ func (t *target) awaitTurn(ctx context.Context, c messageCopy) error {
 
 // hasTurn reports whether a copy may be sent. A node that does not answer may have an earlier one.
 func (t *target) hasTurn(ctx context.Context, c messageCopy) bool {
-	if t.router.follower.isSilentSince(c.opened) && t.router.o.CutOff() {
-		return false // the publisher may come from a node whose note this one cannot see
+	if c.opened.After(t.turns.opened) { // its publisher may come from a node whose note is not known here yet
+		if !t.router.follower.reach(c.opened) && t.router.o.OthersAreMajority() {
+			return t.hasWaitedCutOff(ctx)
+		}
+		t.turns = turns{taken: t.turns.taken, opened: c.opened}
 	}
 	began := c.began
 	if t.turns.taken >= exactTurns {
@@ -79,6 +87,17 @@ func (t *target) hasTurn(ctx context.Context, c messageCopy) bool {
 	}
 	t.turns.clearUntil = until
 	return true
+}
+
+// hasWaitedCutOff reports whether the order no longer matters, because the queue's connection is closed.
+func (t *target) hasWaitedCutOff(ctx context.Context) bool {
+	if t.turns.cutOffAt.IsZero() {
+		t.turns.cutOffAt = time.Now()
+	}
+	if !t.turns.closed && time.Since(t.turns.cutOffAt) >= cutOffWaitMax {
+		t.turns.closed = t.router.o.ReportMissed(ctx, t.queue.uid)
+	}
+	return t.turns.closed
 }
 
 // OldestKept returns when this node has confirmed the oldest copy that it keeps for the queue with a uid. The time is

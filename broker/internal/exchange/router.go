@@ -32,6 +32,8 @@ type Options struct {
 	CatchUp func(context.Context) bool
 	// CutOff reports whether bindings may change without this node, while CatchUp fails.
 	CutOff func() bool
+	// OthersAreMajority reports whether the control group can commit without this node.
+	OthersAreMajority func() bool
 	// Dir is for OutdatedFile and for the node's log.
 	Dir datadir.Dir
 	// AwaitQueue waits while only a borrowed registry has the queue with a uid. The node cannot find that queue yet.

@@ -20,8 +20,6 @@ const borrowAfter = exchange.RoutesAge / 2
 type loan struct {
 	Current  bool   `json:"current"`            // the lender has caught up with the control leader
 	Snapshot []byte `json:"snapshot,omitempty"` // only if the lender has a later version
-
-	Notes []control.CopyNote `json:"notes,omitempty"` // they do not change the version
 }
 
 var lendRegistry = nodeFunc("lendRegistry", feature.BorrowedRoutes,
@@ -31,7 +29,6 @@ var lendRegistry = nodeFunc("lendRegistry", feature.BorrowedRoutes,
 		}
 		o.registry.Read(func(s *control.State) {
 			o.loanEnds.Store(new(time.Now().Add(exchange.RoutesAge)))
-			l.Notes = s.CopyNotes()
 			if s.Version() > version {
 				l.Snapshot = s.Snapshot()
 			}
@@ -66,11 +63,7 @@ func (o *Node) CatchUpOrBorrow(ctx context.Context) bool {
 		})
 	})
 	defer timer.Stop()
-	if !o.cluster.CatchUp(ctx) {
-		return borrowed.Load()
-	}
-	o.keepers.setLent(nil)
-	return true
+	return o.cluster.CatchUp(ctx) || borrowed.Load()
 }
 
 // borrowFrom reports whether this node now has all that the control leader had at the time of the call.
@@ -81,11 +74,7 @@ func (o *Node) borrowFrom(ctx context.Context, lender uint64) bool {
 	if ctx.Err() == nil && o.reaches(lender) {
 		o.loanFailed.Store(err != nil) // as for a snapshot that exceeds the size of a reply
 	}
-	if err != nil || !l.Current {
-		return false
-	}
-	o.keepers.setLent(l.Notes)
-	return l.Snapshot == nil || o.registry.Borrow(l.Snapshot) == nil
+	return err == nil && l.Current && (l.Snapshot == nil || o.registry.Borrow(l.Snapshot) == nil)
 }
 
 // MayMissBindings implements exchange.Options.CutOff. With links to a majority, the node reaches a lender if the

@@ -19,32 +19,18 @@ const (
 	readingAge = time.Second
 )
 
-// keepers is what this node knows about other nodes that keep copies. The zero value is empty.
+// keepers has recent readings of the clocks of other nodes that keep copies. The zero value is empty.
 type keepers struct {
 	mu       sync.Mutex
-	lent     []control.CopyNote      // guarded by mu; the notes of the last loan, until the registry has caught up
 	readings map[uint64]clockReading // guarded by mu; by the node's number
 }
 
 // clockReading says that another node's wall clock has shown a time at or before a time of this node.
 type clockReading struct{ wall, local time.Time }
 
-func (k *keepers) setLent(notes []control.CopyNote) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.lent = notes
-}
-
 // OtherKeepers implements exchange.Options.OtherKeepers.
 func (o *Node) OtherKeepers(uid uint64) (nodes []uint64) {
-	o.registry.Read(func(s *control.State) { nodes = s.NodesWithNote(uid) })
-	o.keepers.mu.Lock()
-	for _, note := range o.keepers.lent {
-		if note.Queues[0] == uid && !slices.Contains(nodes, note.Node) {
-			nodes = append(nodes, note.Node)
-		}
-	}
-	o.keepers.mu.Unlock()
+	o.registry.ReadNewest(func(s *control.State) { nodes = s.NodesWithNote(uid) })
 	return slices.DeleteFunc(nodes, func(node uint64) bool { return node == o.number() })
 }
 

@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/control"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testhook"
 )
@@ -63,7 +64,16 @@ func TestCopiesOfTheSubscribersNodeWaitForKeptOnes(t *testing.T) {
 		virtual.Test(t, func(t *testing.T) {
 			a := startAbsence(t)
 			a.leadControl(leader)
-			own := a.publisher(a.connect(2))
+			own, busy := a.publisher(a.connect(2)), a.channel(a.connect(2))
+			a.MakeExchange("other", control.ExchangeFanout)
+			var others sync.WaitGroup
+			defer others.Wait()
+			others.Go(func() { // so that the node's registry always counts as recent
+				for range 100 {
+					a.Check(busy.Publish("other", "", false, false, numbered(0)))
+					time.Sleep(50 * time.Millisecond)
+				}
+			})
 			a.cut(firstAndThird, 9*time.Second, func() {
 				a.publish(1, 2)
 				time.Sleep(time.Millisecond)
@@ -87,11 +97,27 @@ func TestPublisherThatMovesToAnIsolatedNodeKeepsItsOrder(t *testing.T) {
 		var confirm *amqp091.DeferredConfirmation
 		a.cut(func(from, to int) bool { return from == 2 || to == 2 }, 9*time.Second, func() {
 			a.publish(1, 2)
+			time.Sleep(time.Millisecond) // the confirm and the next publish take no virtual time
 			confirm = own.begin("events", "", numbered(2))
 		})
 		own.await(confirm, true)
 		a.wantEvents(1, 3)
 		a.wantOpen(a.channel2)
+	})
+}
+
+func TestPublisherOfANodeThatStaysIsolatedGetsItsAnswers(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		a := startAbsence(t)
+		own := a.publisher(a.connect(2))
+		a.cut(func(from, to int) bool { return from == 2 || to == 2 }, 25*time.Second, func() {
+			time.Sleep(4 * time.Second)
+			for n := 1; n < 5; n++ {
+				own.store("events", "", numbered(n))
+			}
+			a.wantClosed()
+		})
 	})
 }
 
