@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/internal/dormant"
 	"weida/internal/host/wait"
 	"weida/raftstore"
@@ -32,7 +33,7 @@ func (m *Manager) KeepsSummaries(replicas int) bool {
 // loadSummaries returns the function that finds the summary of a replica, if it still holds.
 func (m *Manager) loadSummaries() func(uid uint64) *dormant.Summary {
 	var summaries map[uint64]*dormant.Summary
-	if m.KeepsSummaries(m.Unopened()) {
+	if m.KeepsSummaries(len(m.startup.order)) {
 		var err error
 		if summaries, err = m.Summaries.Load(); err != nil {
 			m.c.Dir.Log.Warn("cannot read the summaries of idle queues, so all are opened", "file", dormant.FileName)
@@ -63,6 +64,15 @@ func (m *Manager) WentOnWithout(node uint64) bool {
 
 // Dormant returns the summary of this node's replica of a queue, or nil if that is not dormant.
 func (m *Manager) Dormant(uid uint64) *dormant.Summary { return m.startup.summary(uid) }
+
+// ReplicaOf returns this node's open replica of a queue, or else the summary of its dormant one. Both may be nil.
+func (m *Manager) ReplicaOf(k *control.Queue) (*engine.Queue, *dormant.Summary) {
+	summary := m.Dormant(k.Metadata.UID) // first, so that a replica which opens meanwhile is not missed
+	if q := m.Queues.Of(k); q != nil {
+		return q, nil
+	}
+	return nil, summary
+}
 
 // AllDormant returns the summaries of all dormant replicas, in no order.
 func (m *Manager) AllDormant() []*dormant.Summary { return m.startup.summaries() }

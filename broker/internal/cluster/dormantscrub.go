@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"weida/broker/internal/dormant"
 	"weida/fsync"
 	"weida/internal/host/wait"
 	"weida/raftstore"
@@ -32,7 +33,7 @@ func (m *Manager) scrubDormant(ctx context.Context) {
 		}
 		var reading time.Duration // the time that the bytes of the pass take at the full rate
 		for _, s := range summaries {
-			took := time.Duration(m.verifyDormant(s.Group.ID)) * time.Second / rate
+			took := time.Duration(m.verifyDormant(s)) * time.Second / rate
 			reading += took
 			if !wait.Sleep(ctx, max(took, dormantScrubPause)) {
 				return
@@ -46,21 +47,24 @@ func (m *Manager) scrubDormant(ctx context.Context) {
 }
 
 // verifyDormant reads the log of a replica that is still dormant, and returns the number of bytes.
-func (m *Manager) verifyDormant(uid uint64) int64 {
-	s := m.Dormant(uid)
-	if s == nil {
+func (m *Manager) verifyDormant(s *dormant.Summary) int64 {
+	uid := s.Group.ID
+	if !m.startup.untouched(uid) {
 		return 0
 	}
-	var damage error
-	read, err := m.c.Store.Verify(raftstore.GroupID(uid), func(f wal.Finding) { damage = cmp.Or(damage, f.Err) })
+	var found error
+	read, err := m.c.Store.Verify(raftstore.GroupID(uid), func(f wal.Finding) { found = cmp.Or(found, f.Err) })
 	m.dormantScrubbed.Add(uint64(read.Bytes))
-	damage = cmp.Or(damage, err)
-	if damage != nil && !fsync.IsShortage(damage) && m.Dormant(uid) != nil {
-		m.c.Dir.Log.Error("the log of a dormant replica is damaged; it is opened for repair", "queue", s.Group.Queue,
-			"group", uid, "err", damage)
-		m.startup.open(uid)
-		m.Replicas.host.ScrubSoon(raftstore.GroupID(uid))
+	found = cmp.Or(found, err)
+	if found == nil || fsync.IsShortage(found) || !m.startup.untouched(uid) {
+		return read.Bytes
 	}
+	if read.Damaged > 0 || err != nil { // the opening itself reports and repairs the other findings
+		m.c.Dir.Log.Error("the log of a dormant replica is damaged; it is opened for repair", "queue", s.Group.Queue,
+			"group", uid, "err", found)
+	}
+	m.startup.open(uid)
+	m.Replicas.host.ScrubSoon(raftstore.GroupID(uid))
 	return read.Bytes
 }
 

@@ -330,6 +330,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 
 // OpenQueues returns when the replicas that the node had at its start are open, dormant, or left to the reconciler.
 func (m *Manager) OpenQueues() {
+	m.startup.allow() // requests do not wait for the summaries
 	m.startup.run(m.loadSummaries())
 	m.endOpening()
 	if count, _ := m.startup.counts(); count > 0 {

@@ -30,7 +30,7 @@ type startup struct {
 	mu      sync.Mutex
 	closed  map[uint64]*closedReplica // guarded by mu; has the uids that startup is not done with
 	dormant int                       // guarded by mu; how many of them are dormant
-	running bool                      // guarded by mu; run was called, and stop was not
+	running bool                      // guarded by mu; allow was called, and stop was not
 }
 
 // asker is a kind of request for a replica.
@@ -58,7 +58,7 @@ func newStartup(r *Replicas, opened func(uid uint64)) *startup {
 	return s
 }
 
-// list notes the replicas that the registry places on this node. None is opened before run.
+// list notes the replicas that the registry places on this node. None is opened before allow.
 func (s *startup) list() {
 	queues := s.replicas.registry.Copy().Queues
 	s.mu.Lock()
@@ -72,12 +72,16 @@ func (s *startup) list() {
 	s.left.Add(len(s.order))
 }
 
-// run returns when each replica is open or dormant. summaryOf returns the summary of one that may be dormant, or nil.
-func (s *startup) run(summaryOf func(uid uint64) *dormant.Summary) {
+// allow lets requests open their replicas.
+func (s *startup) allow() {
 	s.mu.Lock()
 	s.running = true
 	s.mu.Unlock()
 	s.replicas.registry.WakeAll() // a change may have asked for its queue too early
+}
+
+// run returns when each replica is open or dormant. summaryOf returns the summary of one that may be dormant, or nil.
+func (s *startup) run(summaryOf func(uid uint64) *dormant.Summary) {
 	s.inTurns(s.order, func(uid uint64) {
 		if summary := summaryOf(uid); summary != nil {
 			s.makeDormant(uid, summary)
@@ -171,6 +175,14 @@ func (s *startup) summary(uid uint64) *dormant.Summary {
 		return c.summary
 	}
 	return nil
+}
+
+// untouched reports whether a replica is dormant, and nobody has begun to open it.
+func (s *startup) untouched(uid uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.closed[uid]
+	return c != nil && c.summary != nil && !c.begun
 }
 
 // summaries returns those of all dormant replicas, in no order.

@@ -7,7 +7,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/dormant"
-	"weida/broker/internal/session"
 	"weida/internal/admin/status"
 )
 
@@ -62,9 +61,12 @@ func dormantCounts(s *dormant.Summary) status.QueueCounts {
 	}
 }
 
-// wake opens a dormant replica for a request that does not wait for a leader by itself.
+// wakeWait limits the wait for the leader of a dormant queue. It ends before a caller asks the next node.
+const wakeWait = readTimeout * 2 / 3
+
+// wake opens a dormant replica, so that a request need not be repeated until the queue has a leader.
 func (o *Node) wake(ctx context.Context, uid uint64) {
-	ctx, cancel := context.WithTimeout(ctx, session.LeaderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, wakeWait)
 	defer cancel()
 	o.cluster.Wake(ctx, uid)
 }

@@ -17,9 +17,10 @@ import (
 
 // Live implements admin.Node.
 func (o *Node) Live(uid uint64) (admin.Live, bool) {
+	summary := o.cluster.Dormant(uid) // first, so that a replica which opens meanwhile is not missed
 	q := o.openQueue(uid)
 	if q == nil {
-		return o.dormantLive(o.cluster.Dormant(uid))
+		return o.dormantLive(summary)
 	}
 	status := q.Group().Status()
 	if status.Role != raftstore.Owner && status.Role != raftstore.LeaderRole {
@@ -71,9 +72,9 @@ func (o *Node) facts(group uint64) admin.Facts {
 	f.Slow = string(o.slow.Sign())
 	records := o.queuesOf(group)
 	for i := range records {
-		if q := o.cluster.Queues.Of(&records[i]); q != nil {
+		if q, s := o.cluster.ReplicaOf(&records[i]); q != nil {
 			f.Groups = append(f.Groups, o.groupOf(q))
-		} else if s := o.cluster.Dormant(records[i].Metadata.UID); s != nil {
+		} else if s != nil {
 			f.Groups = append(f.Groups, o.dormantGroup(s))
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
-	"weida/broker/internal/dormant"
 	"weida/raftstore"
 )
 
@@ -66,9 +65,16 @@ func (o *Node) cutOff() bool {
 		return !q.Replicated()
 	})
 	led := func(q *engine.Queue) bool { return !leaderless(new(q.Group().Status())) }
-	isReplicated := func(s *dormant.Summary) bool { return s.Group.Replication != nil }
-	return (len(replicated) > 0 || slices.ContainsFunc(o.cluster.AllDormant(), isReplicated)) &&
-		!slices.ContainsFunc(replicated, led)
+	present, reached := len(replicated) > 0, o.reachedNodes()
+	for _, s := range o.cluster.AllDormant() {
+		if k, ok := o.registry.QueueOf(s.Group.ID); ok && s.Group.Replication != nil {
+			if hasMajority(k.Status.Placement, reached) {
+				return false // a request would elect a leader
+			}
+			present = true
+		}
+	}
+	return present && !slices.ContainsFunc(replicated, led)
 }
 
 // leaderless reports whether a replica knows no leader of its group.

@@ -36,6 +36,7 @@ type leaderCall[Q, A any] struct {
 // declareOnLeader makes nodes serve a call. A node that does not lead the queue does nothing, and answers NotLeader.
 func declareOnLeader[Q, A any](c leaderCall[Q, A]) leaderCall[Q, A] {
 	c.call = declare(nodeCall[Q, A]{c.name, c.version, func(o *Node, ctx context.Context, uid uint64, r Q) (a A, _ error) {
+		o.wake(ctx, uid)
 		o.cluster.Hasten(uid)
 		q := o.openQueue(uid)
 		if q == nil || !q.Ready() {

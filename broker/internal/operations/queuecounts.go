@@ -44,12 +44,11 @@ var countLed = nodeFunc("ledCounts", feature.PolledCounts,
 		queues, reached := o.registry.Copy().Queues, o.reachedNodes()
 		list := make([]status.QueueCounts, 0, len(queues)/max(len(reached), 1))
 		for i := range queues {
-			if q := o.cluster.Queues.Of(&queues[i]); q != nil {
+			if q, s := o.cluster.ReplicaOf(&queues[i]); q != nil {
 				if counts, leads := polledCounts(q, &queues[i], reached); leads {
 					list = append(list, counts)
 				}
-			} else if s := o.cluster.Dormant(queues[i].Metadata.UID); s != nil && s.Leads() &&
-				hasMajority(queues[i].Status.Placement, reached) {
+			} else if s != nil && s.Leads() && hasMajority(queues[i].Status.Placement, reached) {
 				list = append(list, dormantCounts(s))
 			}
 		}

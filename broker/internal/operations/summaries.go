@@ -9,6 +9,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/dormant"
 	"weida/broker/queue"
+	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
@@ -32,6 +33,7 @@ type summaryKey struct {
 	written          raftstore.Index
 	segments         int
 	payloadBytes     int64
+	troubled         bool // the replica is damaged, or takes no proposals
 }
 
 // summaryState is what RecordSummaries knows of one open replica.
@@ -59,8 +61,7 @@ func (o *Node) RecordSummaries(ctx context.Context) {
 
 // recordSummaries makes one pass. It takes and returns the states of the open replicas by their uids.
 func (o *Node) recordSummaries(before map[uint64]*summaryState) map[uint64]*summaryState {
-	asleep := o.cluster.AllDormant()
-	if !o.cluster.KeepsSummaries(o.cluster.Queues.Len() + len(asleep)) {
+	if !o.cluster.KeepsSummaries(o.cluster.Queues.Len() + len(o.cluster.AllDormant())) {
 		return nil
 	}
 	reg := o.registry.Copy()
@@ -71,7 +72,7 @@ func (o *Node) recordSummaries(before map[uint64]*summaryState) map[uint64]*summ
 		k := &reg.Queues[i]
 		uids[k.Metadata.UID] = true
 		q := o.cluster.Queues.Of(k)
-		if q == nil || reg.Restoring || !dormant.Settled(k) {
+		if q == nil {
 			continue
 		}
 		s, state := q.Group().Status(), before[k.Metadata.UID]
@@ -79,14 +80,22 @@ func (o *Node) recordSummaries(before map[uint64]*summaryState) map[uint64]*summ
 			state = new(summaryState)
 		}
 		states[k.Metadata.UID] = state
-		state.see(summaryKey{k.Metadata.ResourceVersion, cluster, s.Marks.Written, s.Store.Segments, s.Store.PayloadBytes})
-		if state.recorded || now.Sub(state.since) < state.pause-summaryPoll || !isAtRest(&s, k) || !hasNoWork(q) {
-			continue
-		}
-		if summary := o.summarize(q, state.key); summary != nil {
-			summaries = append(summaries, summary)
+		state.see(summaryKey{
+			version: k.Metadata.ResourceVersion, cluster: cluster, written: s.Marks.Written, segments: s.Store.Segments,
+			payloadBytes: s.Store.PayloadBytes, troubled: s.ReadOnly != nil || s.Damaged != nil || s.Damage.Open > 0,
+		})
+		switch {
+		case state.recorded:
+		case state.key.troubled: // a summary without a tail withdraws the last one
+			summaries = append(summaries, &dormant.Summary{Group: status.Group{ID: k.Metadata.UID}})
 			state.recorded = true
-			state.pause = min(2*state.pause+summaryPoll, summaryPauseMax)
+		case now.Sub(state.since) < state.pause-summaryPoll, reg.Restoring:
+		case dormant.Settled(k) && isAtRest(&s, k) && hasNoWork(q) && isReplaceable(q, k):
+			if summary := o.summarize(q, state.key); summary != nil {
+				summaries = append(summaries, summary)
+				state.recorded = true
+				state.pause = min(2*state.pause+summaryPoll, summaryPauseMax)
+			}
 		}
 	}
 	err := o.cluster.Summaries.Add(summaries)
@@ -107,12 +116,12 @@ func (s *summaryState) see(key summaryKey) {
 	}
 }
 
-// isAtRest reports whether a sound replica has flushed and applied its whole log, and its planned leader is quiescent.
+// isAtRest reports whether a replica has flushed and applied its whole log, and its planned leader is quiescent.
 // A leader also knows that all members have that log.
 func isAtRest(s *raftstore.Status, k *control.Queue) bool {
 	m, r := s.Marks, s.Replication
-	if s.ReadOnly != nil || s.Damaged != nil || s.Damage.Open > 0 || s.Inbox > 0 || m.Flushed != m.Written ||
-		m.Applied != m.Written || s.Store.LogBytes+s.Store.PayloadBytes+s.Store.LargeBytes > dormantBytesMax {
+	if s.Inbox > 0 || m.Flushed != m.Written || m.Applied != m.Written ||
+		s.Store.LogBytes+s.Store.PayloadBytes+s.Store.LargeBytes > dormantBytesMax {
 		return false
 	}
 	if r == nil {
@@ -131,10 +140,16 @@ func hasNoWork(q *engine.Queue) (idle bool) {
 		_, _, paused := s.Paused()
 		losses, _ := s.Losses()
 		counts := s.Counts()
-		idle = !timed && !paused && s.Subscriptions() == 0 && counts.Present() == counts.Ready && s.Moving() == 0 &&
-			losses == s.AcknowledgedLosses()
+		idle = !timed && !paused && s.Subscriptions() == 0 && s.BusyPolls() == 0 && s.Moving() == 0 &&
+			counts.Present() == counts.Ready && losses == s.AcknowledgedLosses()
 	})
-	return idle && !q.MoveDue() && q.Stats().Streams == 0
+	return idle && !q.MoveDue() && q.Stats().Consumers == 0
+}
+
+// isReplaceable reports whether a replica may fail to open without a loss. Damage to one body costs an open replica only
+// that message, but a closed one may not open at all.
+func isReplaceable(q *engine.Queue, k *control.Queue) bool {
+	return len(k.Status.Placement) >= 3 || q.Counts().Present() == 0
 }
 
 // summarize returns nil if the replica has a notice, or its log has changed since the key was read.

@@ -1,7 +1,6 @@
 package storage_test
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/dormant"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/inprocess"
@@ -105,41 +105,51 @@ func (c idleCluster) wantDormant(queues ...string) {
 
 func TestIdleQueuesStayClosedUntilAClientComes(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range []int{1, 3} {
-		virtual.Run(t, fmt.Sprint(nodes), func(t *testing.T) {
-			c := newIdleCluster(t, nodes)
-			quota := &control.QuotaSpec{Match: "q", Bytes: 1 << 20}
-			c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "all", Quota: quota})
-			c.coldStart()
-			c.coldStart()                // a summary outlasts a process in which its replica was never open
-			time.Sleep(75 * time.Second) // the scrub has read the logs
-			live, last := c.Reported(), nodes-1
-			if live == nil || live.Ready != 1 || live.Leader != "n1" || live.OldestAgeSeconds < 100 {
-				t.Errorf("the admin API reports %+v", live)
-			}
-			if counts := rig.ViewOf(c.Nodes[last]).AllQueueCounts(c.Ctx); len(counts) != 2 {
-				t.Errorf("the polled counts are %v", counts)
-			}
-			if used := c.Nodes[last].Registry().Quotas[0].Status.Used.Bytes; used == 0 {
-				t.Error("the quota does not count the dormant queue")
-			}
-			if h := c.Nodes[last].Health(); len(h.Ready)+len(h.Queues) > 0 {
-				t.Errorf("the node has the problems %+v", h)
-			}
-			if !strings.Contains(c.Metrics(0), `weida_queues_messages{state="ready"} 2`) {
-				t.Error("the metrics lack the ready messages")
-			}
-			c.MakeQueue("q", c.spec())
-			c.wantDormant("other", "q")
+	virtual.Test(t, func(t *testing.T) {
+		c := newIdleCluster(t, 3)
+		quota := &control.QuotaSpec{Match: "q", Bytes: 1 << 20}
+		c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "all", Quota: quota})
+		c.coldStart()
+		c.coldStart()                // a summary outlasts a process in which its replica was never open
+		time.Sleep(75 * time.Second) // the scrub has read the logs
+		live, last := c.Reported(), 2
+		if live == nil || live.Ready != 1 || live.Leader != "n1" || live.OldestAgeSeconds < 100 {
+			t.Errorf("the admin API reports %+v", live)
+		}
+		if counts := rig.ViewOf(c.Nodes[last]).AllQueueCounts(c.Ctx); len(counts) != 2 {
+			t.Errorf("the polled counts are %v", counts)
+		}
+		if used := c.Nodes[last].Registry().Quotas[0].Status.Used.Bytes; used == 0 {
+			t.Error("the quota does not count the dormant queue")
+		}
+		if h := c.Nodes[last].Health(); len(h.Ready)+len(h.Queues) > 0 {
+			t.Errorf("the node has the problems %+v", h)
+		}
+		if !strings.Contains(c.Metrics(0), `weida_queues_messages{state="ready"} 2`) {
+			t.Error("the metrics lack the ready messages")
+		}
+		c.MakeQueue("q", c.spec())
+		c.wantDormant("other", "q")
 
-			conn := c.Client(last)
-			c.PublishOne(conn, "q", "p", []byte("the second"))
-			if got := strings.Join(c.Consume(conn, "q", 2), ", "); got != "the first of q, the second" {
-				t.Errorf("the queue has %q", got)
-			}
-			c.wantDormant("other")
-		})
-	}
+		conn := c.Client(last)
+		c.PublishOne(conn, "q", "p", []byte("the second"))
+		if got := strings.Join(c.Consume(conn, "q", 2), ", "); got != "the first of q, the second" {
+			t.Errorf("the queue has %q", got)
+		}
+		c.wantDormant("other")
+	})
+}
+
+func TestOnlyReplicaIsDormantOnlyWithoutMessages(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newIdleCluster(t, 1)
+		c.MakeQueue("empty", c.spec())
+		c.coldStart()
+		c.wantDormant("empty")
+		c.store("empty", client.Message{})
+		c.wantDormant()
+	})
 }
 
 // A candidate repeats its pre-vote after at least 100 ms, and the other replicas open only because of the first.
@@ -154,6 +164,11 @@ func TestFirstRequestWaitsForNoTimer(t *testing.T) {
 			c.PublishOne(conn, "q", "p", []byte("the second"))
 			if took := time.Since(began); took >= 100*time.Millisecond {
 				t.Errorf("through node %d, it has taken %v of virtual time", node+1, took)
+			}
+			began = time.Now()
+			counts, err := rig.ViewOf(c.Nodes[node]).QueueCounts(c.Ctx, c.Queue("other").Metadata.UID)
+			if took := time.Since(began); err != nil || counts.Ready != 1 || took >= 100*time.Millisecond {
+				t.Errorf("through node %d, a call to the leader gives %+v and %v after %v", node+1, counts, err, took)
 			}
 		})
 	}
@@ -298,5 +313,42 @@ func TestMissingFilesAreFoundAtTheStart(t *testing.T) {
 			return q != nil && q.Counts().Ready == 1
 		})
 		c.wantDormant("other")
+	})
+}
+
+// All replicas have the same damage, so it is not repaired.
+func TestDamageWithdrawsTheSummary(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newIdleCluster(t, 3)
+		time.Sleep(15 * time.Second)
+		uid := c.Queue("q").Metadata.UID
+		hasTail := func() bool {
+			summaries, err := (&dormant.File{Dir: rig.PartsOf(c.Nodes[1]).Cluster.Summaries.Dir}).Load()
+			c.Check(err)
+			return summaries[uid].Tail != nil
+		}
+		if !hasTail() {
+			t.Fatal("the idle replica has no summary")
+		}
+		for i := range c.Nodes {
+			c.Flip(i, "the first of q")
+		}
+		c.Until("the summary is withdrawn", func() bool { time.Sleep(time.Second); return !hasTail() })
+	})
+}
+
+func TestNodeWithDormantQueuesIsReadyOnlyWithAMajority(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newIdleCluster(t, 3)
+		c.coldStart()
+		c.wantDormant("other", "q")
+		c.Stop(2, 1)
+		time.Sleep(5 * time.Second)
+		c.wantDormant("other", "q")
+		if len(c.Nodes[0].Health().Ready) == 0 {
+			t.Error("a node without a majority is ready")
+		}
 	})
 }
