@@ -204,12 +204,16 @@ func untilDecided(step func() error) error {
 // withinQuota repeats a change while a quota of a full name refuses it, and FreePlace makes room.
 func (s *Scope) withinQuota(ctx context.Context, name string, change func(context.Context) error) error {
 	var absent []string
-	for {
+	for doubted := false; ; {
 		err := change(httpapi.WithAbsentNodes(ctx, absent))
+		if err != nil && doubted {
+			err = inDoubt(err)
+		}
 		refused, ok := errors.AsType[*Error](err)
-		if !ok || !refused.atQuota || refused.inDoubt || s.FreePlace == nil || !s.FreePlace(ctx, name, &absent) {
+		if !ok || !refused.atQuota || s.FreePlace == nil || !s.FreePlace(ctx, name, &absent) {
 			return err
 		}
+		doubted = refused.inDoubt // the absent node may have led the control group
 	}
 }
 

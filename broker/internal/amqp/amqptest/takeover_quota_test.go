@@ -44,17 +44,20 @@ func TestQueuesOfADeadNodeLeaveTheirPlacesInAQuota(t *testing.T) {
 
 func TestDeclareAtAFullQuotaSparesThePausedNode(t *testing.T) {
 	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		a := startAbsence(t)
-		spec := control.QuotaSpec{Match: "*", Queues: 2, Bindings: 1}
-		a.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "all", Quota: &spec})
-		a.pause(10*time.Second, func() {
-			a.Check(claim(a.p.Channel, "new"))
-			a.Check(a.p.QueueBind("new", "", "events", false, nil))
-			a.publish(1, 3)
+	for _, leader := range []int{0, 2} {
+		virtual.Test(t, func(t *testing.T) {
+			a := startAbsence(t)
+			spec := control.QuotaSpec{Match: "*", Queues: 2, Bindings: 1}
+			a.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "all", Quota: &spec})
+			a.leadControl(leader)
+			a.pause(10*time.Second, func() {
+				a.Check(claim(a.p.Channel, "new"))
+				a.Check(a.p.QueueBind("new", "", "events", false, nil))
+				a.publish(1, 3)
+			})
+			a.wantOpen(a.channel2)
+			a.wantEvents(1, 3)
+			a.wantException(claim(a.p.Channel, "further"), amqp091.ResourceError, "3 of 2 are in use")
 		})
-		a.wantOpen(a.channel2)
-		a.wantEvents(1, 3)
-		a.wantException(claim(a.p.Channel, "further"), amqp091.ResourceError, "3 of 2 are in use")
-	})
+	}
 }
