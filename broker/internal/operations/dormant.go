@@ -52,13 +52,19 @@ func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, leads bool) {
 	return live, true
 }
 
-// dormantCounts is polledCounts for a dormant leader.
-func dormantCounts(s *dormant.Summary) status.QueueCounts {
+// dormantCounts is polledCounts for a dormant replica. s may be nil.
+func dormantCounts(s *dormant.Summary, k *control.Queue, reached []uint64) (_ status.QueueCounts, leads bool) {
+	if s == nil || !s.Leads() || !hasMajority(k.Status.Placement, reached) {
+		return status.QueueCounts{}, false
+	}
 	l := s.Group.Live
-	return status.QueueCounts{
+	counts := status.QueueCounts{
 		UID: s.Group.ID, Term: l.Term, Ready: l.Ready, In: l.In, Accepted: l.Accepted,
 		Failed: l.Released + l.Rejected + l.TimedOut,
 	}
+	counts.Earlier = new(counts) // all its rates are 0
+	counts.WindowMS = summaryPoll.Milliseconds()
+	return counts, true
 }
 
 // wakeWait limits the wait for the leader of a dormant queue. It ends before a caller asks the next node.

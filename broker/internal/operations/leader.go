@@ -29,6 +29,8 @@ type leaderCall[Q, A any] struct {
 	// changes reports whether a request must not be repeated if its answer is lost. nil says that any may be.
 	changes func(Q) bool
 	serve   func(ledQueue, context.Context, Q) (A, *wire.Error)
+	// dormant, unless it is nil, may answer from the summary of a dormant leader.
+	dormant func(o *Node, uid uint64) (_ A, ok bool)
 
 	call nodeCall[Q, A] // set by declareOnLeader
 }
@@ -36,6 +38,11 @@ type leaderCall[Q, A any] struct {
 // declareOnLeader makes nodes serve a call. A node that does not lead the queue does nothing, and answers NotLeader.
 func declareOnLeader[Q, A any](c leaderCall[Q, A]) leaderCall[Q, A] {
 	c.call = declare(nodeCall[Q, A]{c.name, c.version, func(o *Node, ctx context.Context, uid uint64, r Q) (a A, _ error) {
+		if c.dormant != nil {
+			if a, ok := c.dormant(o, uid); ok {
+				return a, nil
+			}
+		}
 		o.wake(ctx, uid)
 		o.cluster.Hasten(uid)
 		q := o.openQueue(uid)

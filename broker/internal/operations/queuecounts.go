@@ -30,6 +30,13 @@ var countOne = declareOnLeader(leaderCall[none, status.QueueCounts]{
 		counts.Leader = l.node.number()
 		return counts, nil
 	},
+	dormant: func(o *Node, uid uint64) (status.QueueCounts, bool) {
+		k, _ := o.registry.QueueOf(uid)
+		_, s := o.cluster.ReplicaOf(&k)
+		counts, leads := dormantCounts(s, &k, o.reachedNodes())
+		counts.Leader = o.number()
+		return counts, leads
+	},
 })
 
 // QueueCounts asks the leader of the queue with a uid, and no other node.
@@ -44,12 +51,13 @@ var countLed = nodeFunc("ledCounts", feature.PolledCounts,
 		queues, reached := o.registry.Copy().Queues, o.reachedNodes()
 		list := make([]status.QueueCounts, 0, len(queues)/max(len(reached), 1))
 		for i := range queues {
-			if q, s := o.cluster.ReplicaOf(&queues[i]); q != nil {
-				if counts, leads := polledCounts(q, &queues[i], reached); leads {
-					list = append(list, counts)
-				}
-			} else if s != nil && s.Leads() && hasMajority(queues[i].Status.Placement, reached) {
-				list = append(list, dormantCounts(s))
+			q, s := o.cluster.ReplicaOf(&queues[i])
+			counts, leads := dormantCounts(s, &queues[i], reached)
+			if q != nil {
+				counts, leads = polledCounts(q, &queues[i], reached)
+			}
+			if leads {
+				list = append(list, counts)
 			}
 		}
 		return list, nil

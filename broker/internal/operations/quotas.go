@@ -37,8 +37,10 @@ func NewLedger(m *cluster.Manager, node func() *Node) *quota.Ledger {
 
 // sampleSizes implements quota.Options.Sample. It wakes no queue.
 func (o *Node) sampleSizes(covered func(uid uint64, name string) bool) (sizes []quota.Size) {
+	reached := o.reachedNodes()
 	for _, s := range o.cluster.AllDormant() { // first, so that a replica which opens meanwhile is not missed
-		if s.Leads() && covered(s.Size.UID, s.Group.Queue) && o.openQueue(s.Size.UID) == nil {
+		answers := s.Leads() || !slices.Contains(reached, s.Group.Replication.LeaderNode)
+		if answers && covered(s.Size.UID, s.Group.Queue) && o.openQueue(s.Size.UID) == nil {
 			sizes = append(sizes, s.Size)
 		}
 	}

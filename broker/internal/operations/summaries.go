@@ -159,6 +159,9 @@ func (o *Node) summarize(q *engine.Queue, key summaryKey) *dormant.Summary {
 		Group: o.groupOf(q), Size: sizeOf(q, q.Leadership()),
 	}
 	s.Group.Damage = nil // it counts from the start
+	if s.Group.Replication == nil && !s.Leads() {
+		return nil // the owner has halted
+	}
 	if s.Leads() && s.Group.Live.Notices != nil {
 		return nil
 	}

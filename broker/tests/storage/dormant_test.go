@@ -119,6 +119,10 @@ func TestIdleQueuesStayClosedUntilAClientComes(t *testing.T) {
 		if counts := rig.ViewOf(c.Nodes[last]).AllQueueCounts(c.Ctx); len(counts) != 2 {
 			t.Errorf("the polled counts are %v", counts)
 		}
+		polled, err := rig.ViewOf(c.Nodes[last]).QueueCounts(c.Ctx, c.Queue("q").Metadata.UID)
+		if err != nil || polled.Ready != 1 || polled.Earlier == nil {
+			t.Errorf("the polled counts of one queue are %+v, %v", polled, err)
+		}
 		if used := c.Nodes[last].Registry().Quotas[0].Status.Used.Bytes; used == 0 {
 			t.Error("the quota does not count the dormant queue")
 		}
@@ -166,9 +170,9 @@ func TestFirstRequestWaitsForNoTimer(t *testing.T) {
 				t.Errorf("through node %d, it has taken %v of virtual time", node+1, took)
 			}
 			began = time.Now()
-			counts, err := rig.ViewOf(c.Nodes[node]).QueueCounts(c.Ctx, c.Queue("other").Metadata.UID)
-			if took := time.Since(began); err != nil || counts.Ready != 1 || took >= 100*time.Millisecond {
-				t.Errorf("through node %d, a call to the leader gives %+v and %v after %v", node+1, counts, err, took)
+			_, err := rig.ViewOf(c.Nodes[node]).ProducerIDs(c.Ctx, c.Queue("other").Metadata.UID)
+			if took := time.Since(began); err != nil || took >= 100*time.Millisecond {
+				t.Errorf("through node %d, a call to the leader gives %v after %v", node+1, err, took)
 			}
 		})
 	}
@@ -349,6 +353,22 @@ func TestNodeWithDormantQueuesIsReadyOnlyWithAMajority(t *testing.T) {
 		c.wantDormant("other", "q")
 		if len(c.Nodes[0].Health().Ready) == 0 {
 			t.Error("a node without a majority is ready")
+		}
+	})
+}
+
+func TestQuotaCountsADormantQueueWhoseLeaderIsMissing(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newIdleCluster(t, 3)
+		quota := &control.QuotaSpec{Match: "q", Bytes: 1 << 20}
+		c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindQuota, Name: "all", Quota: quota})
+		time.Sleep(15 * time.Second)
+		c.stopAll()
+		c.Start(1, 2)
+		c.wantDormant("other", "q")
+		if used := c.Nodes[2].Registry().Quotas[0].Status.Used.Bytes; used == 0 {
+			t.Error("the quota does not count the queue")
 		}
 	})
 }
