@@ -38,11 +38,21 @@ type SteadyResult struct {
 	Messages int
 	// P50 and P99 count from the time at which a message was due to be sent until its delivery.
 	P50, P99 time.Duration
+	// Minutes has both for each minute's worth of deliveries.
+	Minutes []Percentiles
 	// NeighbourRate is the neighbour's steps a second, or 0.
 	NeighbourRate float64
 	// P50Alone and NeighbourAlone are the same figures without the other's traffic. They are 0 without a neighbour.
 	P50Alone       time.Duration
 	NeighbourAlone float64
+}
+
+// Percentiles describe some latencies.
+type Percentiles struct{ P50, P99 time.Duration }
+
+func percentilesOf(took []time.Duration) Percentiles {
+	sorted := slices.Sorted(slices.Values(took))
+	return Percentiles{sorted[len(sorted)/2], sorted[len(sorted)*99/100]}
 }
 
 // steadyTimeout is what a run may take beyond its warm-up and its duration.
@@ -101,7 +111,7 @@ func (r *steadyRun) measure(warmUp, duration time.Duration, mark func() error) (
 		time.Sleep(warmUp)
 		rate := rateOf(&steps)
 		time.Sleep(duration / aloneDivisor)
-		result.P50Alone, result.NeighbourAlone = alone[len(alone)/2], rate()
+		result.P50Alone, result.NeighbourAlone = percentilesOf(alone).P50, rate()
 	}
 	if err := mark(); err != nil {
 		return result, err
@@ -112,7 +122,11 @@ func (r *steadyRun) measure(warmUp, duration time.Duration, mark func() error) (
 		return result, err
 	}
 	result.Messages, result.NeighbourRate = len(took), rate()
-	result.P50, result.P99 = took[len(took)/2], took[len(took)*99/100]
+	all := percentilesOf(took)
+	result.P50, result.P99 = all.P50, all.P99
+	for minute := range slices.Chunk(took, 60*r.perSecond) {
+		result.Minutes = append(result.Minutes, percentilesOf(minute))
+	}
 	return result, mark()
 }
 
@@ -122,7 +136,7 @@ func rateOf(steps *atomic.Int64) func() float64 {
 	return func() float64 { return float64(steps.Load()-before) / time.Since(began).Seconds() }
 }
 
-// latencies sends messages for a time, and returns their sorted latencies. There is at least one.
+// latencies sends messages for a time, and returns their latencies in the order of delivery. There is at least one.
 func (r *steadyRun) latencies(duration time.Duration) ([]time.Duration, error) {
 	n := max(1, int(duration.Seconds()*float64(r.perSecond)))
 	left := newCountdown(n)
@@ -135,7 +149,7 @@ func (r *steadyRun) latencies(duration time.Duration) ([]time.Duration, error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Sorted(slices.Values(r.took)), err
+	return slices.Clone(r.took), err
 }
 
 // open declares the queues, and sends each a message through every node, so that no route is opened later.

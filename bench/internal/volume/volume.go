@@ -112,6 +112,11 @@ func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 			if err == nil {
 				r.Announce(fmt.Sprintf("%s: %s p50 %v, p99 %v", broker, w.Name, one.P50, one.P99))
 			}
+			if len(one.Minutes) > 2 { // a long run shows whether it stays level
+				for i, m := range one.Minutes {
+					r.Announce(fmt.Sprintf("minute %d: p50 %v, p99 %v", i+1, m.P50, m.P99))
+				}
+			}
 			return one, runner.Within(broker, err)
 		})
 		if err != nil {
