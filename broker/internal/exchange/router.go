@@ -53,7 +53,8 @@ type Options struct {
 	// OtherKeepers returns the numbers of the other nodes that have a note for the queue with a uid.
 	OtherKeepers func(uid uint64) []uint64
 	// OldestKept calls Router.OldestKept on the node with a number. The result is by this node's clock. It may be late
-	// by the delay of the network, and is never early.
+	// by the delay of the network, and is early only for a second after a step of
+	// that node's clock.
 	OldestKept func(ctx context.Context, node, uid uint64) (time.Time, error)
 	// KeptMax limits the bytes of the copies that are confirmed while their exclusive queues are absent.
 	KeptMax int

@@ -49,12 +49,28 @@ var askOldestKept = nodeFunc("oldestKept", feature.CopyNotes,
 func (o *Node) OldestKept(ctx context.Context, node, uid uint64) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, ownerAnswerWait)
 	defer cancel()
+	before, err := o.recentReading(ctx, node)
+	if err != nil {
+		return time.Time{}, err
+	}
 	oldest, err := askOldestKept.on(ctx, o, node, uid)
 	if err != nil || oldest.IsZero() {
 		return oldest, err
 	}
-	reading, err := o.recentReading(ctx, node)
-	return reading.local.Add(oldest.Sub(reading.wall)), err
+	after, err := o.takeReading(ctx, node)
+	return earliestOf(oldest, before, after), err
+}
+
+// earliestOf converts a time of another node's clock by the readings before and after it. A step of that clock makes
+// only one of them too late.
+func earliestOf(wall time.Time, before, after clockReading) time.Time {
+	convert := func(r clockReading) time.Time { return r.local.Add(wall.Sub(r.wall)) }
+	return slices.MinFunc([]time.Time{convert(before), convert(after)}, time.Time.Compare)
+}
+
+func (o *Node) takeReading(ctx context.Context, node uint64) (clockReading, error) {
+	micros, err := readClock.on(ctx, o, node, none{})
+	return clockReading{wall: time.UnixMicro(micros), local: time.Now()}, err
 }
 
 func (o *Node) recentReading(ctx context.Context, node uint64) (clockReading, error) {
@@ -66,11 +82,10 @@ func (o *Node) recentReading(ctx context.Context, node uint64) (clockReading, er
 		return best, nil
 	}
 	for try := range readingTries {
-		micros, err := readClock.on(ctx, o, node, none{})
+		next, err := o.takeReading(ctx, node)
 		if err != nil {
 			return best, err
 		}
-		next := clockReading{wall: time.UnixMicro(micros), local: time.Now()}
 		if try == 0 || next.local.Sub(best.local) < next.wall.Sub(best.wall) {
 			best = next
 		}
