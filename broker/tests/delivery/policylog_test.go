@@ -46,6 +46,7 @@ func TestPolicyWithoutTheControlGroup(t *testing.T) {
 		spec := control.QueueSpec{Replicas: 1, Delivery: control.DeliveryPolicy{TTL: control.Duration(time.Hour)}}
 		r.MakeQueue("jobs", spec)
 		owner := slices.IndexFunc(r.Nodes, func(n *broker.Node) bool { return rig.ReplicaOf(n, "jobs") != nil })
+		r.Check(r.Nodes[owner].AwaitQueue(r.Ctx, "jobs")) // its own registry must have the queue as ready
 		r.StopAll()
 		serves := func() *engine.Queue {
 			t.Helper()
