@@ -49,9 +49,27 @@ func (f *finder) update(s *control.State) {
 func (m *Message) route(keys Keys, find func(*control.State)) {
 	for m.router.o.Read(find); m.deferral.Pending(); m.router.o.Read(find) {
 		table := properties.Table{Headers: m.message.Headers}
-		m.deferral.Run(routing.Message{FurtherKeys: keys.Further, Header: table.Lookup, HeaderType: table.Type})
+		m.deferral.Run(routing.Message{
+			FurtherKeys: keys.Further, Header: table.Lookup, HeaderType: table.Type, Absent: m.router.isAbsent,
+		})
 	}
 	m.deferral = routing.Deferral{}
+}
+
+// isAbsent reports whether the queue with a uid is exclusive to a node that is down. It takes the registry's lock.
+func (r *Router) isAbsent(uid uint64) (absent bool) {
+	r.o.Read(func(s *control.State) {
+		r.finder.update(s)
+		_, exists := s.QueueOf(uid)
+		absent = exists && r.finder.isAbsent(s, uid, r.o.Down)
+	})
+	return absent
+}
+
+// isAbsent is Router.isAbsent for a queue that exists. Behind a hash, its kept copy would be the message's only one.
+func (f *finder) isAbsent(s *control.State, uid uint64, down func(fingerprint string) bool) bool {
+	q := f.destination(s, routing.Target{UID: uid})
+	return q.isExclusive() && down(q.exclusiveTo)
 }
 
 // route returns the queues that a message reaches from the exchange with a uid and a name. It is for the argument of
@@ -69,10 +87,7 @@ func (f *finder) route(s *control.State, exchange uint64, name string, keys Keys
 		Key: key, FurtherKeys: keys.Further, Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes(),
 		Deferral: &routed.deferral,
 	}
-	m.Absent = func(uid uint64) bool { // a kept copy would be the message's only one
-		q := f.destination(s, routing.Target{UID: uid})
-		return q.isExclusive() && routed.router.o.Down(q.exclusiveTo)
-	}
+	m.Absent = func(uid uint64) bool { return f.isAbsent(s, uid, routed.router.o.Down) }
 	var err error
 	switch f.routed, err = routes.RouteMessage(f.routed[:0], exchange, &m); {
 	case errors.Is(err, routing.ErrTooManyTargets):

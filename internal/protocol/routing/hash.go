@@ -3,6 +3,7 @@ package routing
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 )
 
@@ -84,18 +85,56 @@ func (t *Table) appendMatches(ids []uint32, v *vertex, among *matcher, m *Messag
 	if !m.spend(v.candidates.Len()) {
 		return ids
 	}
-	isOpen := func(id uint32) bool { return !t.vertices.items[id].closed }
-	isPresent := func(id uint32) bool {
-		target := t.vertices.items[id]
-		return !target.closed && (target.Exchange || m.Absent == nil || !m.Absent(target.UID))
-	}
+	isPresent := func(id uint32) bool { return t.isOpen(id) && !t.leadsOnlyToAbsent(v, id, m) }
 	key := m.hashed(v.HashOn)
 	id, ok := v.candidates.Pick(key, isPresent)
 	if !ok {
-		id, ok = v.candidates.Pick(key, isOpen)
+		id, ok = v.candidates.Pick(key, t.isOpen)
 	}
 	if ok && among.fanout.entries[id].count > 0 {
 		ids = append(ids, id)
+	}
+	return ids
+}
+
+// leadsOnlyToAbsent reports whether a message would get from the target of a hashing exchange to some queues, and all
+// of them are absent.
+func (t *Table) leadsOnlyToAbsent(source *vertex, target uint32, m *Message) (only bool) {
+	if m.Absent == nil {
+		return false
+	}
+	seen := idSet{size: len(t.vertices.items)}
+	seen.add(source.id)
+	for pending := append(make([]uint32, 0, 32), target); len(pending) > 0 && m.spend(1); {
+		v := t.vertices.items[pending[len(pending)-1]]
+		pending = pending[:len(pending)-1]
+		switch {
+		case v.closed || !seen.add(v.id):
+		case v.Exchange:
+			pending = t.appendPossible(pending, v, m)
+		case !m.Absent(v.UID):
+			return false
+		default:
+			only = true
+		}
+	}
+	return only
+}
+
+// appendPossible is like appendNext with the stopped routes. For a hashing exchange it appends all targets, because
+// that exchange prefers the present ones too.
+func (t *Table) appendPossible(ids []uint32, v *vertex, m *Message) []uint32 {
+	before := len(ids)
+	if v.matcher.typ.Hashes() {
+		for b := range v.outgoing.all() {
+			ids = append(ids, b.target.id)
+		}
+	} else {
+		ids = v.matcher.appendMatches(ids, m)
+		ids = v.suspended.appendMatches(ids, m)
+	}
+	if alternate := t.exchanges[v.Alternate]; alternate != nil && !slices.ContainsFunc(ids[before:], t.isOpen) {
+		ids = append(ids, alternate.id)
 	}
 	return ids
 }

@@ -76,3 +76,40 @@ func TestDeferredHashAgrees(t *testing.T) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }
+
+// Exchange 1 hashes to queue 10 and to exchange 2, which leads to the queues of a case. Those from 20 on are absent.
+func TestExchangeWithOnlyAbsentQueuesGivesItsKeysAway(t *testing.T) {
+	for _, c := range []struct {
+		second Type
+		queues []uint64
+		want   []uint64 // what the keys reach; 0 stands for no queue
+	}{
+		{Fanout, []uint64{20, 21}, []uint64{10}},
+		{Fanout, []uint64{11, 20}, []uint64{10, 11, 20}},
+		{Fanout, nil, []uint64{0, 10}},
+		{Direct, []uint64{20}, []uint64{0, 10}},
+		{ConsistentHash, []uint64{20, 21}, []uint64{10}},
+		{ConsistentHash, []uint64{11, 20}, []uint64{10, 11}},
+	} {
+		table := tableWith(ConsistentHash, c.second)
+		table.Put(Binding{Source: exchange(1), Target: queue(10), Key: "1"})
+		table.Put(Binding{Source: exchange(1), Target: exchange(2), Key: "1"})
+		for _, uid := range c.queues {
+			table.Put(Binding{Source: exchange(2), Target: queue(uid), Key: "1"})
+		}
+		var got []uint64
+		for key := range 200 {
+			m := Message{Key: strconv.Itoa(key), Absent: func(uid uint64) bool { return uid >= 20 }}
+			targets, _ := table.RouteMessage(nil, 1, &m)
+			if len(targets) == 0 {
+				got = append(got, 0)
+			}
+			for _, target := range targets {
+				got = append(got, target.UID)
+			}
+		}
+		if got = slices.Compact(slices.Sorted(slices.Values(got))); !slices.Equal(got, c.want) {
+			t.Errorf("%s with %v: the keys reach %v, want %v", c.second, c.queues, got, c.want)
+		}
+	}
+}

@@ -93,7 +93,7 @@ func (t *Table) appendNext(ids []uint32, v *vertex, m *Message, stopped bool) []
 	}
 	routing := len(ids)
 	ids = t.appendMatches(ids, v, v.suspended, m)
-	matched := slices.ContainsFunc(ids[before:], func(id uint32) bool { return !t.vertices.items[id].closed })
+	matched := slices.ContainsFunc(ids[before:], t.isOpen)
 	if !stopped {
 		ids = ids[:routing]
 	}
@@ -102,6 +102,8 @@ func (t *Table) appendNext(ids []uint32, v *vertex, m *Message, stopped bool) []
 	}
 	return ids
 }
+
+func (t *Table) isOpen(id uint32) bool { return !t.vertices.items[id].closed }
 
 // WouldRoute reports whether a message would reach a queue if no route were stopped. RouteMessage must accept the
 // arguments.

@@ -134,6 +134,9 @@ func TestExclusiveQueueOfAnAbsentNodeTakesNoKeys(t *testing.T) {
 		queues := p.hashingExchange("spread", nil)
 		r.Check(errorOf(declareExclusive(r, subscriber, "own")))
 		r.Check(r.channel(subscriber).QueueBind("own", "100", "spread", false, nil))
+		r.Check(p.ExchangeDeclare("worker", "fanout", true, false, false, false, nil))
+		r.Check(p.ExchangeBind("worker", "100", "spread", false, nil))
+		r.Check(r.channel(subscriber).QueueBind("own", "", "worker", false, nil))
 		network.Network.Set(relay.Faults{Cut: func(from, to int) bool { return from == 2 || to == 2 }})
 		time.Sleep(10 * time.Second)
 		for key := range hashedKeys {
