@@ -67,6 +67,7 @@ func (n *Node) newRouter(dir datadir.Dir) *exchange.Router {
 		Read: n.cluster.Registry.ReadNewest, Node: n.c.Identity.Fingerprint(), Down: n.isDown,
 		CatchUp:           func(ctx context.Context) bool { return n.ops.CatchUpOrBorrow(ctx) },
 		CutOff:            func() bool { return n.ops.MayMissBindings() },
+		Now:               n.earliestTime,
 		Dir:               dir,
 		AwaitQueue:        n.cluster.Registry.AwaitQueue,
 		OwnUIDs:           n.cluster.Registry.OwnUIDs,
@@ -88,6 +89,12 @@ func (n *Node) isDown(fingerprint string) bool {
 	peers := n.cluster.Peers
 	key, err := endpoint.ParseFingerprint(fingerprint)
 	return err == nil && peers != nil && peers.Lost(key)
+}
+
+// earliestTime returns the lower bound of the cluster's time of day.
+func (n *Node) earliestTime() time.Time {
+	now, _ := n.cluster.Clocks.Earliest()
+	return now
 }
 
 // checkMessageVersion refuses the message routes while a member may run a release without them.

@@ -39,7 +39,7 @@ func (m *Message) readDelay() *wire.Error {
 		}
 	}
 	m.delay = delay{properties.Delayed(m.message.Headers, length), max(length, m.message.Delay)}
-	if at := schedule.In(m.message.Headers); schedule.Time(at) > time.Now().Add(m.delay.length).UnixMilli() {
+	if at := schedule.In(m.message.Headers); schedule.Time(at) > m.router.o.Now().Add(m.delay.length).UnixMilli() {
 		m.delay.headers = m.delay.headers.With(schedule.Header, at)
 		m.delay.length = 0
 	}

@@ -44,6 +44,8 @@ type Options struct {
 	Dial func(context.Context) (*client.Client, error)
 	// Down reports whether another node, named by its fingerprint, is unreachable although most nodes are not.
 	Down func(fingerprint string) bool
+	// Now returns the time of day by the clocks of most nodes.
+	Now func() time.Time
 	// ReportMissed tells the node of the exclusive queue with a uid that it has missed a copy. It returns false if it
 	// has to be called again.
 	ReportMissed func(ctx context.Context, uid uint64) bool

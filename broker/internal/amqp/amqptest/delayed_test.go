@@ -336,3 +336,18 @@ func TestDelaysNeedTheirClusterVersion(t *testing.T) {
 		h.wantException(h.declareDelayed("later"), 506, "cluster version 11")
 	})
 }
+
+// The system's clock is an hour ahead of the cluster's.
+func TestLaterOfBothDelaysIsChosenByTheClustersClock(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		clock := func() time.Time { return time.Now().Add(-time.Hour) }
+		h := newHost(start(t, 1, func(c *broker.Config) { testhook.Of(c).WallClock = clock }))
+		h.declare("q", true, nil)
+		h.delayed("later", "q")
+		deliveries, m := h.subscribe(h.ch, "q"), delayedBy(0, 1000)
+		due := time.Now().Add(5 * time.Second)
+		m.Headers["x-opt-delivery-time"] = due.Add(-time.Hour).UnixMilli() + 1
+		h.publisher(h.conn).store("later", "q", m)
+		h.expectAt(deliveries, 0, due)
+	})
+}
