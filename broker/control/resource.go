@@ -88,7 +88,7 @@ type QueueSpec struct {
 	History HistoryLimits `json:"history,omitzero"`
 	// Stream makes a queue with history and without workers. It cannot be changed, and needs cluster version 9.
 	Stream bool `json:"stream,omitzero"`
-	// Restoring makes new readers of the history wait. A restore sets it until the queue has its messages and the
+	// Restoring makes new readers and producers wait. A restore sets it until the queue has its messages and the
 	// positions of its readers. It needs cluster version 10.
 	Restoring bool `json:"restoring,omitzero"`
 	// DeclaredArguments is the JSON of the flags and arguments that RabbitMQ's management API reads back. An apply without

@@ -52,7 +52,7 @@ type queueClock struct {
 	wall      func() time.Time         // Options.WallClock
 	earliest  func() (time.Time, bool) // Options.EarliestWallClock
 	awaits    func() bool              // Options.AwaitsClocks or Options.Restoring
-	restoring func() bool              // Options.Restoring or loadsGroups
+	restoring func() bool              // Options.Restoring or spec.restoring
 	epoch     time.Time                // the origin of nextStamp
 
 	ticked    atomic.Bool  // the log has a Tick

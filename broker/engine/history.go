@@ -168,9 +168,10 @@ func (q *Queue) ReadersMayReturn() bool {
 func (q *Queue) KeepsHistory() bool { return q.spec.Load().KeepsHistory() }
 
 // CheckRestored refuses a reader or a producer while a restore loads the history. The position of a reader is not known
-// yet, and a new message would take the offset of a restored one.
+// yet, and a new message would take the offset of a restored one. It would also overtake restored messages that are
+// scheduled, so the refusal lasts until those have arrived.
 func (q *Queue) CheckRestored() *wire.Error {
-	if q.spec.Load().Restoring {
+	if q.spec.Load().Restoring || q.arriving.Load() {
 		return &wire.Error{Code: wire.NotReady, Detail: "The queue is being restored from a backup; if `weida restore` " +
 			"was interrupted, run it again"}
 	}

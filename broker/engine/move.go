@@ -124,6 +124,9 @@ type Mover struct {
 	dropsFrom time.Time // until then, unroutable messages wait because the registry could not catch up
 	redriving bool      // Redrive is running
 	passed    int       // how many dead messages the last plan has examined and left waiting
+
+	ordered     *orderedRedrives
+	lastDelayed lastDelayed
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
@@ -133,6 +136,7 @@ func (q *Queue) NewMover(port MovePort) *Mover {
 		q: q, source: moveSource{q}, port: port, unfit: new(unfitSet), pasts: &messagePasts{make(map[uint64]messagePast)},
 		blocked: &blockedTargets{q.o.Clock, skips, make(map[uint64]*blockedTarget)},
 		full:    &fullRequesters{make(map[uint64]time.Time)},
+		ordered: &orderedRedrives{make(map[string]*orderedRedrive)},
 	}
 }
 

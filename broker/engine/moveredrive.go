@@ -110,14 +110,34 @@ func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveRe
 	if res.End == 0 {
 		res.End = read(m.q, (*queue.State).Next)
 	}
+	if m.needsOrder(req, res.End) {
+		return m.redriveInOrder(ctx, req, res)
+	}
 	page, next, _ := m.q.Peek(req.Start, queue.MoveMax)
+	rest, f := m.redrivePage(ctx, req, page, res)
+	switch {
+	case f != nil:
+	case len(page) == 0:
+		res.Next = res.End
+	case len(rest) > 0:
+		res.Next = min(rest[0].Offset, res.End)
+	default:
+		res.Next = min(next, res.End)
+	}
+	return f
+}
+
+// redrivePage moves or skips some messages. It returns those that are beyond the end or the count of the request.
+func (m *Mover) redrivePage(ctx context.Context, req *RedriveRequest, page []queue.Message, res *RedriveResult) (
+	rest []queue.Message, _ *moveFailure,
+) {
 	skipped := make(map[string]uint64)
 	var groups []*redriveGroup
 	var selected uint64
 	for i := range page {
 		msg := &page[i]
 		if msg.Offset >= res.End || req.Count != 0 && selected == req.Count {
-			next = msg.Offset
+			rest = page[i:]
 			break
 		}
 		if reason := m.selectTarget(req, msg, &groups); reason != "" {
@@ -130,13 +150,11 @@ func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveRe
 		if req.DryRun {
 			m.countGroup(g, res)
 		} else if f := m.moveGroup(ctx, g, res, skipped); f != nil {
-			return f
+			return nil, f
 		}
 	}
-	if res.Skipped, res.Next = skipped, min(next, res.End); len(page) == 0 {
-		res.Next = res.End
-	}
-	return nil
+	res.Skipped = skipped
+	return rest, nil
 }
 
 // selectTarget adds a message to the group of its target, or returns why it is skipped.

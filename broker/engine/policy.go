@@ -79,9 +79,9 @@ func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.C
 	if old.Delivery != spec.Delivery {
 		q.streams.announcePolicy()
 	}
-	if loadsGroups(&spec) {
+	if spec.Restoring {
 		q.clock.freeze()
-	} else if loadsGroups(old) {
+	} else if old.Restoring {
 		q.ClocksCompared()
 	}
 	return queue.Command{}, true

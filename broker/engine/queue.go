@@ -67,6 +67,7 @@ type Queue struct {
 	ready      atomic.Bool
 	closing    atomic.Bool
 	replicated atomic.Bool
+	arriving   atomic.Bool // queue.State.AwaitsRestored, on a leader
 	halted     atomic.Pointer[error]
 	// drainBase is one more than the number of messages settled when the drain started; 0 before it starts.
 	drainBase atomic.Uint64
@@ -125,7 +126,7 @@ func New(o Options) *Queue {
 	q.proposer.time, q.proposer.spec, q.timer.proposer = &q.clock, &q.spec, &q.proposer
 	q.streams.ctx, q.streams.end = context.WithCancel(context.Background())
 	q.spec.Store(&o.Spec)
-	q.clock.restoring = func() bool { return o.Restoring() || loadsGroups(q.spec.Load()) }
+	q.clock.restoring = func() bool { return o.Restoring() || q.spec.Load().Restoring }
 	q.clock.awaits = func() bool { return o.AwaitsClocks() || q.clock.restoring() }
 	q.clock.frozen = q.clock.restoring()
 	return q

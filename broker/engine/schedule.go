@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
@@ -24,17 +23,17 @@ func (q *Queue) schedulingOf(f *wire.Publish) scheduling {
 	if value == "" {
 		return scheduling{}
 	}
-	if value == schedule.AfterDelay && f.Delay == 0 && f.Restored == nil { // it is left from an earlier delay
-		own, _ := wire.ParseHeaders(f.Headers) // schedule.Of has parsed them
+	own, _ := wire.ParseHeaders(f.Headers) // schedule.Of has parsed them
+	reached := q.proposer.reached(feature.DelayedExchanges)
+	switch {
+	case f.Restored != nil && (!reached || f.Restored.Dead != ""):
+		return scheduling{}
+	case f.Restored != nil: // a backup marks what is scheduled
+		value = own.Get(schedule.Header)
+	case value == schedule.AfterDelay && f.Delay == 0: // it is left from an earlier delay
 		value = cmp.Or(schedule.In(own.With(schedule.Header, "")), value)
 	}
-	at, reached := schedule.Time(value), q.proposer.reached(feature.DelayedExchanges)
-	if f.Restored != nil {
-		own, _ := wire.ParseHeaders(f.Headers)                                   // schedule.Of has parsed them
-		if !reached || f.Restored.Dead != "" || own.Get(schedule.Header) == "" { // a backup marks what is scheduled
-			return scheduling{}
-		}
-	}
+	at := schedule.Time(value)
 	switch {
 	case at == 0 && value == schedule.AfterDelay:
 		return scheduling{scheduled: reached && f.Delay != 0}
@@ -83,11 +82,8 @@ func (q *Queue) describeSchedule(c *queue.Command, f *wire.Publish) {
 	}
 }
 
-// loadsGroups reports whether a restore is loading a queue with message groups. Queue time stands still meanwhile, so
-// that the scheduled messages which are overdue join their groups in the order of their times, and not of the file.
-func loadsGroups(s *control.QueueSpec) bool { return s.Restoring && s.Delivery.GroupConcurrency != 0 }
-
-// freeze stops the queue time until restoring is false.
+// freeze stops the queue time until restoring is false. The scheduled messages that a restore loads therefore arrive in
+// the order of their times, and not of the file.
 func (c *queueClock) freeze() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -122,6 +122,7 @@ type timeWatch struct {
 // watchTime passes changes of the state to the leader's clock and deadline timer.
 func (m *Machine) watchTime() {
 	q := m.q
+	q.arriving.Store(m.leading && q.state.AwaitsRestored())
 	if !m.leading || !q.clock.ticked.Load() {
 		return
 	}

@@ -37,11 +37,8 @@ func (m *model) arrive(msg *modelMessage) {
 
 // joined returns the time that gives a message its place.
 func (msg *modelMessage) joined() int64 {
-	switch {
-	case msg.schedule != nil:
+	if msg.schedule != nil {
 		return msg.schedule.due
-	case msg.aged:
-		return msg.firstPublished
 	}
 	return int64(msg.published)
 }
@@ -55,7 +52,7 @@ func (msg *modelMessage) place() int64 {
 }
 
 // first returns the next of some ready messages: by priority, and then in the order in which they joined the queue. A
-// message that is due at the time of a publish comes before that. Against a restored message, its arrival counts.
+// message that is due at the time of a publish comes before that.
 func (m *model) first(ready []uint64) uint64 {
 	var best [2]*modelMessage // without and with a schedule
 	var offsets [2]uint64
@@ -72,11 +69,7 @@ func (m *model) first(ready []uint64) uint64 {
 	if plain == nil || scheduled == nil {
 		return max(offsets[0], offsets[1])
 	}
-	joined := scheduled.joined()
-	if plain.aged {
-		joined = scheduled.schedule.arrival
-	}
-	if cmp.Or(cmp.Compare(scheduled.priority, plain.priority), cmp.Compare(plain.joined(), joined)) < 0 {
+	if cmp.Or(cmp.Compare(scheduled.priority, plain.priority), cmp.Compare(plain.joined(), scheduled.joined())) < 0 {
 		return offsets[0]
 	}
 	return offsets[1]

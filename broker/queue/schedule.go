@@ -1,14 +1,10 @@
 package queue
 
-import (
-	"cmp"
-	"math"
-	"slices"
-)
+import "math"
 
 // A scheduled message is stored at its publish, but joins the queue only when it is due. Until then it counts as
 // delayed, no time to live runs, and it has no place in its message group. When it arrives, it goes behind the messages
-// that were published before its due time, although its offset is lower than theirs.
+// that were published before its due time, although its offset is lower than theirs; see order.go.
 
 // schedule holds the scheduled messages. The columns have offsets as keys.
 type schedule struct {
@@ -21,16 +17,18 @@ type schedule struct {
 	dues     column    // of each message that has arrived
 	arrivals column    // when each of those did, or a waiting one before its backup; the policy's ttl counts from then
 	lines    [2]column // by readiness: the due time of each that is ready and has no group
-	attempts column    // of the messages in lines[readyReturned]
+
+	attempts column // of the messages in lines[readyReturned]
+	behind   column // for each message that has arrived: the offset below which the unscheduled ones precede it
 	// ranks orders the messages of lines that have a priority. It is derived.
 	ranks [2]column
 }
 
 // columns returns the columns of a snapshot, in its order.
-func (x *schedule) columns() [9]*column {
+func (x *schedule) columns() [10]*column {
 	return [...]*column{
 		&x.waiting, &x.moving, &x.ttls, &x.dues, &x.arrivals, &x.lines[readyFresh], &x.lines[readyReturned], &x.attempts,
-		&x.byWall.column,
+		&x.byWall.column, &x.behind,
 	}
 }
 
@@ -67,7 +65,7 @@ func (x *schedule) isReady(offset uint64) bool {
 // forget is called for a message that has been taken from its place and leaves the queue.
 func (x *schedule) forget(offset uint64) {
 	if x.moving.len+x.ttls.len+x.arrivals.len > 0 {
-		for _, c := range [...]*column{&x.moving, &x.ttls, &x.dues, &x.arrivals} {
+		for _, c := range [...]*column{&x.moving, &x.ttls, &x.dues, &x.arrivals, &x.behind} {
 			c.take(offset)
 		}
 	}
@@ -126,7 +124,7 @@ func (x *schedule) leaveLine(offset uint64) (attempts uint64, ok bool) {
 type candidate struct {
 	offset   uint64
 	priority uint8
-	joined   uint64 // its due time or its publish time, plus ageOffset
+	due      uint64 // plus ageOffset
 }
 
 // next returns the first message of the lines. With fresh, it considers only those that were never assigned.
@@ -140,8 +138,8 @@ func (x *schedule) next(fresh bool) (first candidate, ok bool) {
 		if ranks.len > 0 {
 			c = candidate{offset: ranks.leastKey(), priority: uint8(priorityMax - ranks.least()>>ticketBits)}
 		}
-		c.joined, _ = line.get(c.offset)
-		rank, best := rankOf(c.priority, c.joined), rankOf(first.priority, first.joined)
+		c.due, _ = line.get(c.offset)
+		rank, best := rankOf(c.priority, c.due), rankOf(first.priority, first.due)
 		if !ok || rank < best || (rank == best && c.offset < first.offset) {
 			first = c
 			ok = true
@@ -158,13 +156,8 @@ func (s *State) takeUngrouped(fresh bool) (offset, attempts uint64, m message) {
 		return b.take(fresh)
 	}
 	if rival, found := b.peek(fresh); found {
-		published, restored := s.expiries.firstPublish(rival)
-		if restored { // an age leaves out the time between backup and restore, and a due time does not
-			first.joined, _ = b.schedule.arrivals.get(first.offset)
-		} else {
-			published = s.expiries.published.of(rival, s.clock.now) + ageOffset
-		}
-		if rankOf(b.priorities.of(rival), published) < rankOf(first.priority, first.joined) {
+		behind, _ := b.schedule.behind.get(first.offset)
+		if priority := b.priorities.of(rival); priority > first.priority || (priority == first.priority && rival < behind) {
 			return b.take(fresh)
 		}
 	}
@@ -178,33 +171,11 @@ func (s *State) HasScheduled() bool {
 	return x.waiters()+x.moving.len+x.dues.len > 0
 }
 
-// Place returns a number that rises with the time at which the message joins its queue. Messages with equal places are
-// in the order of their offsets.
-func (m *Message) Place() int64 {
-	if m.Scheduled != nil {
-		return 2 * *m.Scheduled
-	}
-	return 2*(int64(m.Published)-int64(m.Age)) + 1
-}
-
-// sortByPlace orders the messages of a move that has just begun. Dead letters stay in the order of their deaths.
-func (s *State) sortByPlace() {
-	list := s.moves.messages
-	if list[0].reason != 0 || !s.HasScheduled() {
-		return
-	}
-	places := make(map[uint64]int64, len(list))
-	for _, x := range list {
-		stored, _ := s.backlog.present.get(x.offset)
-		msg := s.describe(x.offset, stored)
-		places[x.offset] = msg.Place()
-	}
-	sorted := slices.Clone(list)
-	slices.SortStableFunc(sorted, func(a, b moved) int { return cmp.Compare(places[a.offset], places[b.offset]) })
-	for i := range sorted {
-		sorted[i].seq = list[i].seq
-	}
-	s.moves.keep(sorted)
+// AwaitsRestored reports whether restored messages that were due at their restore have yet to arrive. A new message
+// would overtake them.
+func (s *State) AwaitsRestored() bool {
+	x := &s.backlog.schedule
+	return x.byWall.len > 0 && x.arrivals.has(x.byWall.leastKey())
 }
 
 // addScheduled takes the message that was published last from its place, and schedules it.
@@ -240,10 +211,11 @@ func (s *State) arrive() {
 		due = x.waiting.least() + ageOffset
 	} else {
 		offset = x.byWall.leastKey()
-		due = x.byWall.place(x.byWall.least(), &s.clock)
+		due = x.byWall.place(x.byWall.least())
 	}
 	x.stopWaiting(offset)
 	x.dues.put(offset, due)
+	x.behind.put(offset, s.firstAfter(offset, due))
 	restored := x.arrivals.has(offset)
 	if !restored {
 		x.arrivals.put(offset, s.clock.now+ageOffset)

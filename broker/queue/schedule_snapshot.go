@@ -72,9 +72,16 @@ func (r *Restorer) checkSchedule(open []delivery) error {
 	for offset, ttl := range x.ttls.all {
 		holds = holds && ttl != 0 && ttl <= durationMax && (x.waits(offset) || x.moving.has(offset))
 	}
+	derive := x.behind.len == 0 // the column is optional
 	for offset, due := range x.dues.all {
-		holds = holds && x.arrivals.has(offset) && due <= s.clock.now+ageOffset && !b.isReadyUnscheduled(offset)
+		if derive {
+			x.behind.put(offset, s.firstAfter(offset, due))
+		}
+		behind, _ := x.behind.get(offset)
+		holds = holds && x.arrivals.has(offset) && due <= s.clock.now+ageOffset && !b.isReadyUnscheduled(offset) &&
+			behind > offset && behind <= b.next
 	}
+	holds = holds && x.behind.len == x.dues.len
 	for how := range x.lines {
 		for offset, inLine := range x.lines[how].all {
 			due, arrived := x.dues.get(offset)

@@ -15,7 +15,7 @@ type wallDues struct {
 	column
 	// reached is the time of day at the queue time. It is 0 without messages, and while no Tick has given a usable one.
 	reached uint64
-	skew    int64 // see place
+	skew    int64 // the queue time less the time of day
 }
 
 // doubted reports whether the leader of the last Tick has doubted its clock, as it does during a restore.
@@ -23,7 +23,7 @@ func (c *clock) doubted() bool { return c.wall >= timeMax }
 
 func (w *wallDues) add(offset, due uint64, c *clock) {
 	if w.reached == 0 && !c.doubted() {
-		w.reached = uint64(c.timeOfDay())
+		w.reach(uint64(c.timeOfDay()), c)
 	}
 	w.put(offset, due)
 }
@@ -34,9 +34,18 @@ func (w *wallDues) follow(c *clock, elapsed uint64) {
 	case w.len == 0:
 		w.reached = 0
 	case !c.doubted() || (w.reached == 0 && elapsed > 0):
-		w.reached = uint64(c.timeOfDay())
-	default:
-		w.reached = min(w.reached+elapsed, timeMax)
+		w.reach(uint64(c.timeOfDay()), c)
+	case w.reached != 0:
+		w.reach(min(w.reached+elapsed, timeMax), c)
+	}
+}
+
+// reach sets the time of day. The difference between the two clocks varies a little from Tick to Tick. skew ignores
+// that, so that the messages keep the order of their times.
+func (w *wallDues) reach(timeOfDay uint64, c *clock) {
+	w.reached = timeOfDay
+	if most := int64(c.now) - int64(w.reached); w.skew > most+wallMargin || w.skew < most-skewSlack {
+		w.skew = most
 	}
 }
 
@@ -60,11 +69,5 @@ func (w *wallDues) next(c *clock) uint64 {
 	return w.estimate(w.least(), c)
 }
 
-// place converts a time of day that has been reached to a queue time plus ageOffset. The difference between the two
-// clocks varies a little from Tick to Tick. place ignores that, so that the messages keep the order of their times.
-func (w *wallDues) place(due uint64, c *clock) uint64 {
-	if most := int64(c.now) - int64(w.reached); w.skew > most+wallMargin || w.skew < most-skewSlack {
-		w.skew = most
-	}
-	return uint64(max(int64(due)+w.skew+ageOffset, 0))
-}
+// place converts a time of day to a queue time plus ageOffset.
+func (w *wallDues) place(due uint64) uint64 { return uint64(max(int64(due)+w.skew+ageOffset, 0)) }

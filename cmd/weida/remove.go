@@ -81,7 +81,10 @@ func (f *messageFlags) selection(a *adminclient.Client, queue string) (x status.
 	}
 	slices.Sort(x.Offsets)
 	x.Offsets, x.Term = slices.Compact(x.Offsets), f.term
-	return x, nil
+	if f.cmd.Name() == "move" {
+		x.Offsets, err = messages.InOrder(f.cmd.Context(), a, queue, x.Offsets)
+	}
+	return x, err
 }
 
 // selectionCommand completes a command that moves messages to the queue to, or removes them.

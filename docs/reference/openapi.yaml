@@ -10415,8 +10415,10 @@ components:
         places:
           type: array
           items:
-            type: integer
-            format: int64
+            type: array
+            items:
+              type: integer
+              format: int64
         uid:
           type: integer
           format: uint64

@@ -5,6 +5,7 @@ package pagetest
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/rabbitmq/amqp091-go"
@@ -12,6 +13,8 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/protocol/schedule"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/tier"
 )
@@ -188,4 +191,38 @@ func TestBrowserLeversOfAClient(t *testing.T) {
 	c.open("#peek "+action("move"), "1 message would be moved.")
 	c.set("to", "payroll")
 	c.submit("Refused.", "publish")
+}
+
+// The messages are due in the reverse order of their offsets, and need two requests.
+func TestBrowserMovesDelayedMessagesInOrder(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const n = 300
+	c := configureCluster(t, 1, true)
+	c.start()
+	c.MakeQueue("jobs", control.QueueSpec{})
+	c.MakeQueue("parked", control.QueueSpec{})
+	first := time.Now().Add(3 * time.Second).UnixMilli()
+	var messages []client.Message
+	for i := int64(n - 1); i >= 0; i-- {
+		due := wire.Headers{{Key: schedule.Header, Value: schedule.At(first + i)}}
+		messages = append(messages, client.Message{Headers: due, Bytes: fmt.Append(nil, "order ", i)})
+	}
+	c.publish("jobs", "shop", messages...)
+	c.Until("all are due", func() bool { return c.Live("jobs").Ready == n })
+	p := openTab(t, c.url+"#/queues/jobs")
+	p.poll(visible(`#peek [name="contains"]`))
+	p.fill(`#peek [name="contains"]`, "order")
+	p.press("#peek .search button")
+	p.shows("#peek", "up to offset")
+	p.open("#peek .matches "+action("move"), "300 messages would be moved.")
+	p.set("to", "parked")
+	p.submit("Moved 300 messages to parked.")
+	reader := c.Client()
+	defer reader.Close()
+	for d := range c.Each(reader.Peek(c.Ctx, "parked", client.PeekOptions{Count: n})) {
+		if body := string(c.Body(d)); body != fmt.Sprint("order ", d.Offset) {
+			t.Fatalf("message %d is %s", d.Offset, body)
+		}
+	}
 }

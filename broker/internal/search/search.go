@@ -99,7 +99,8 @@ func (x *scan) step() bool {
 	case matches:
 		r.Offsets = append(r.Offsets, m.Offset)
 		if x.places {
-			r.Places = append(r.Places, m.Place())
+			place := x.view.Place(m.Offset, r.End)
+			r.Places = append(r.Places, place[:])
 		}
 	case err != nil && x.isPresent(m.Offset):
 		r.Unreadable++

@@ -119,10 +119,18 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport, re
 	s.auditBackup(&f, f.Queue)
 	e := exporter{
 		queue: q, request: request, whyEnd: s.whyNoWork, readable: s.readable,
-		piece: make([]byte, wire.InlineMax), timeZero: q.TimeZero(), dueGroups: make(map[string]bool),
+		piece: make([]byte, wire.InlineMax), timeZero: q.TimeZero(),
 		out: frameBuffer{to: paced(w, s.server.o.InlineBodies)}, // like a large body, it gives way to small messages
 	}
-	q.Read(func(s *queue.State) { e.schedules = s.HasScheduled() })
+	var scheduled *queue.View
+	q.Read(func(s *queue.State) {
+		if s.HasScheduled() {
+			scheduled = s.View()
+		}
+	})
+	if scheduled != nil {
+		e.interleaved = scheduled.Interleaved(f.End)
+	}
 	if refused = e.run(ctx, f.From, f.End); refused == nil {
 		e.out.add(&wire.Done{})
 	}
@@ -145,9 +153,8 @@ type exporter struct {
 	piece    []byte
 	frame    wire.ExportData
 
-	schedules bool // the queue had scheduled messages at the start
-	// dueGroups has the message groups in which a scheduled message was due.
-	dueGroups map[string]bool
+	// interleaved is from queue.View.Interleaved. It is nil unless the queue had scheduled messages at the start.
+	interleaved func(*queue.Message) (int64, bool)
 }
 
 func (e *exporter) run(ctx context.Context, from, end uint64) *wire.Error {
@@ -181,7 +188,7 @@ func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
 	if e.request != wire.TypeOpenExport {
 		info := e.times.describe(m)
 		if e.request == wire.TypeOpenBackup {
-			info.Backup = e.times.forBackup(m, e.schedules)
+			info.Backup = e.times.forBackup(m)
 			headers = e.withSchedule(withError(headers, m), m)
 		}
 		if info.Attempt, info.Headers = m.Attempt, e.readable(headers); informs(&info) {

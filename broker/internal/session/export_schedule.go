@@ -7,36 +7,41 @@ import (
 	"weida/internal/protocol/schedule"
 )
 
-// withSchedule writes the due time of a scheduled message into its headers, so that a restore keeps it. Any other
-// message loses that header, and so does one in its backoff, which is restored as an ordinary delay.
+// interleavedLead makes the times of queue.View.Interleaved earlier than any other due time, although those may be
+// by another clock. It is 30 days.
+const interleavedLead = 30 * 24 * 60 * 60 * 1000
+
+// withSchedule writes a due time into the headers of a message that a restore has to schedule. Any other message loses
+// that header.
 func (e *exporter) withSchedule(headers []byte, m *queue.Message) []byte {
-	if !e.schedules && schedule.Of(headers) == "" {
+	if e.interleaved == nil && schedule.Of(headers) == "" {
 		return headers
 	}
 	own, _ := wire.ParseHeaders(headers) // the queue has accepted them
-	at, scheduled := e.dueTime(m, own.Get(wire.HeaderGroup))
-	stated := own.Get(schedule.Header)
-	switch due := own.With(schedule.Header, schedule.At(e.timeZero+at)); {
-	case !scheduled && stated != "":
-		return own.With(schedule.Header, "").Append(nil)
-	case !scheduled || (m.Scheduled != nil && schedule.Time(stated) != 0) || !deaths.Fits(own, due, true):
-		return headers
-	default:
-		return due.Append(nil)
+	value := e.dueTime(m, own)
+	if marked := own.With(schedule.Header, value); value != own.Get(schedule.Header) && deaths.Fits(own, marked, true) {
+		return marked.Append(nil)
 	}
+	return headers
 }
 
-// dueTime returns the queue time at which a restore is to let a message join its queue, or false for at once.
+// dueTime returns the value of schedule.Header that lets a restored message keep its time and its place.
 //
-// A restored message that is scheduled joins its group after the restore. The later messages of that group must not
-// overtake it, so they are scheduled too, for the time of their publish.
-func (e *exporter) dueTime(m *queue.Message, group string) (at int64, scheduled bool) {
-	waits := m.Due != 0
-	if m.Scheduled == nil {
-		return int64(m.Published) - int64(m.Age), e.dueGroups[group] && !waits && m.Dead == 0
+// A scheduled message arrives only after the restore. The unscheduled ones behind it must not overtake it, so they are
+// scheduled too. A backoff is restored as an ordinary delay.
+func (e *exporter) dueTime(m *queue.Message, own wire.Headers) string {
+	waitsOtherwise := m.Due != 0 && (m.Scheduled == nil || *m.Scheduled != int64(m.Due))
+	if e.interleaved == nil || m.Dead != 0 || waitsOtherwise {
+		return ""
 	}
-	if !waits && group != "" && e.queue.Delivery().GroupConcurrency != 0 {
-		e.dueGroups[group] = true
+	at, interleaved := e.interleaved(m)
+	switch stated := schedule.Time(schedule.In(own)); {
+	case interleaved:
+		return schedule.Exported{Zero: e.timeZero, QueueTime: at - interleavedLead, Follows: m.Scheduled == nil}.String()
+	case m.Scheduled == nil:
+		return ""
+	case stated != 0:
+		return schedule.At(stated)
 	}
-	return *m.Scheduled, !waits || *m.Scheduled == int64(m.Due)
+	return schedule.Exported{Zero: e.timeZero, QueueTime: *m.Scheduled}.String()
 }

@@ -34,12 +34,11 @@ func (d describer) describe(m *queue.Message) wire.MessageInfo {
 	}
 }
 
-// forBackup keeps a message's own time to live apart from the policy's, which may change after a restore. Among
-// scheduled messages, its age gives it its place.
-func (d describer) forBackup(m *queue.Message, amongScheduled bool) *wire.BackupInfo {
+// forBackup keeps a message's own time to live apart from the policy's, which may change after a restore.
+func (d describer) forBackup(m *queue.Message) *wire.BackupInfo {
 	_, ttl := m.Remaining(d.now)
 	info := &wire.BackupInfo{OwnTTL: min(ttl, feature.LongTimeMaxMS), UntrustedOrigin: !m.TrustedOrigin}
-	if d.ttl > 0 || amongScheduled {
+	if d.ttl > 0 {
 		info.Age = max(d.age(m), 1)
 	}
 	return info

@@ -138,9 +138,9 @@ const SearchCountMax = 10_000
 // SearchResult is the response of GET /v1/queues/NAME/search.
 type SearchResult struct {
 	Offsets []uint64 `json:"offsets"`
-	// Places has a number for each offset if the queue has messages of a delayed exchange. The messages join the queue
-	// in the order of those numbers.
-	Places []int64 `json:"places,omitempty"`
+	// Places has two numbers for each offset if the queue has messages of a delayed exchange. The messages join the queue
+	// in the order of the first numbers, then of the second ones, and then of their offsets.
+	Places [][]int64 `json:"places,omitempty"`
 	// UID and Term let a Selection prove that the offsets still name the same messages.
 	UID  uint64 `json:"uid"`
 	Term uint64 `json:"term"`

@@ -108,7 +108,8 @@ func TestExchangeWithOnlyAbsentQueuesGivesItsKeysAway(t *testing.T) {
 				got = append(got, target.UID)
 			}
 		}
-		if got = slices.Compact(slices.Sorted(slices.Values(got))); !slices.Equal(got, c.want) {
+		got = slices.Compact(slices.Sorted(slices.Values(got)))
+		if !slices.Equal(got, c.want) {
 			t.Errorf("%s with %v: the keys reach %v, want %v", c.second, c.queues, got, c.want)
 		}
 	}

@@ -34,6 +34,9 @@ func Time(value string) int64 {
 	if at, err := strconv.ParseInt(value, 10, 64); err == nil {
 		return max(at, 1)
 	}
+	if e, ok := parseExported(value); ok { // an earlier release has taken the backup
+		return max(e.Zero+e.QueueTime, 1)
+	}
 	if at, err := time.Parse(time.RFC3339, value); err == nil {
 		return max(at.UnixMilli(), 1)
 	}

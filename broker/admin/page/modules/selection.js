@@ -30,6 +30,15 @@ export const takeButtons = (queue, what, data) => may("admin", queue) && may("co
 ];
 
 /**
+ * inQueueOrder returns the offsets of a search in the order in which their messages join the queue.
+ * @param {SearchResult[]} parts
+ */
+const inQueueOrder = (parts) => parts
+  .flatMap(({ offsets, places }) => offsets.map((offset, i) => ({ offset, place: places?.[i] ?? [2 * offset + 1, 0] })))
+  .sort((a, b) => a.place[0] - b.place[0] || a.place[1] - b.place[1])
+  .map(({ offset }) => offset);
+
+/**
  * resolve returns the requests for a choice, so that a message which arrives after the count stays.
  * @param {string} queue
  * @param {Choice} choice
@@ -42,12 +51,12 @@ async function resolve(queue, choice, report) {
   }
   const batches = [], parts = [];
   for await (const part of search(queue, choice.filter, 0, Infinity)) {
-    const { offsets, uid, term } = part;
-    for (let i = 0; i < offsets.length; i += batchMax) {
-      batches.push({ offsets: offsets.slice(i, i + batchMax), uid, term, skipGone: true, skipHeld: true });
-    }
     parts.push(part);
     if (!report(progressOf(parts))) break;
+  }
+  const offsets = inQueueOrder(parts), { uid, term } = parts[0];
+  for (let i = 0; i < offsets.length; i += batchMax) {
+    batches.push({ offsets: offsets.slice(i, i + batchMax), uid, term, skipGone: true, skipHeld: true });
   }
   return { batches, progress: progressOf(parts) };
 }

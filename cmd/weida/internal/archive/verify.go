@@ -41,6 +41,8 @@ type Queue struct {
 	Longest      time.Duration
 	// Scheduled reports whether a message has a due time in its headers.
 	Scheduled bool
+	// DelayedInGroups counts the messages after such a one that have a group and an ordinary delay.
+	DelayedInGroups uint64
 
 	Copies []Copies
 
@@ -71,7 +73,11 @@ func (q *Queue) count(m *Message) {
 	headers := m.Headers.Append(nil)
 	q.Bytes += uint64(len(headers))
 	q.LargeHeaders = q.LargeHeaders || wire.HeadersAreLarge(headers)
-	q.Scheduled = q.Scheduled || m.Headers.Get(schedule.Header) != ""
+	if m.Headers.Get(schedule.Header) != "" {
+		q.Scheduled = q.Scheduled || !m.Settled()
+	} else if q.Scheduled && m.Delay > 0 && m.Headers.Get(wire.HeaderGroup) != "" {
+		q.DelayedInGroups++
+	}
 	q.Longest = max(q.Longest, m.Delay, m.TTL)
 	q.Oldest = max(q.Oldest, m.Age)
 	if m.Headers.Get(wire.HeaderOriginQueue) != "" && !m.Settled() {

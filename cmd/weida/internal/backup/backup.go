@@ -22,6 +22,7 @@ import (
 	"weida/internal/admin/wording"
 	"weida/internal/cluster/kinds"
 	"weida/internal/protocol/retry"
+	"weida/internal/protocol/schedule"
 )
 
 // Options are the choices of a backup.
@@ -347,6 +348,7 @@ type queueCopy struct {
 	from  uint64 // the offset after the last complete message
 	dead  bool   // a dead message was copied
 	retry retrier
+	dues  schedule.Resolver
 }
 
 // run copies the messages that the queue holds now. It returns those of them that the queue still holds afterwards,
@@ -404,6 +406,7 @@ func (c *queueCopy) read(ctx context.Context, request func() error) error {
 
 func (c *queueCopy) message(m client.Exported, body io.Reader) error {
 	before := c.bar.Bytes.Load()
+	m.Headers = c.dues.Resolve(m.Headers, m.Dead == "" && m.Delay == 0)
 	if err := c.writer.Message(m.Offset, m.Length, propertiesOf(&m), c.bar.Count(body)); err != nil {
 		c.bar.Bytes.Store(before)
 		return err

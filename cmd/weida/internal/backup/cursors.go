@@ -85,20 +85,18 @@ func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
 }
 
 // holdReaders gives spec.restoring to the queues that get a history, so that their readers and producers wait. A queue
-// whose message groups get scheduled messages needs it too. One that an earlier run has loaded may be in use, and is
-// left alone.
+// that gets scheduled messages needs it too. One that an earlier run has loaded may be in use, and is left alone.
 func (r *restoreRun) holdReaders(ctx context.Context, queues []*restoreStep) (err error) {
 	for _, s := range queues {
 		loaded := s.stored > 0 && s.left() == 0
-		ordersGroups := s.queue.Scheduled && policyOf(s.spec()).GroupConcurrency != 0
-		needed := s.queue.History != nil || ordersGroups
+		needed := s.queue.History != nil || s.queue.Scheduled
 		switch {
 		case !needed && s.existing == nil && specOf[control.QueueSpec](s.manifest.Spec).Restoring:
 			s.manifest.Spec, err = withRestoring(s.manifest.Spec, false) // the backup was taken during a restore
 		case !needed, r.version < feature.HistoryOrigins, s.holdsReaders(), loaded:
 		case s.existing == nil:
 			s.manifest.Spec, err = withRestoring(s.manifest.Spec, true)
-		case ordersGroups, specOf[control.QueueSpec](s.existing.Spec).KeepsHistory():
+		case s.queue.Scheduled, specOf[control.QueueSpec](s.existing.Spec).KeepsHistory():
 			err = r.setRestoring(ctx, s, true)
 		}
 		if err != nil {

@@ -59,13 +59,14 @@ func (t *restoreTarget) message(p *archive.Properties) client.Message {
 	if p.Dead != "" && t.keepsDead {
 		restored.Dead, restored.Attempts = p.Dead, p.Attempts
 	}
-	if t.bounded || t.exact && p.Headers.Get(wire.HeaderGroup) != "" {
-		restored.Age = max(restored.Age, 1) // with an age, it passes the queue's limits.groupMessages and its maximum length
+	// With an age, it passes the queue's limits.groupMessages and its maximum length, and new messages await its arrival.
+	if t.bounded || (t.exact && (p.Headers.Get(wire.HeaderGroup) != "" || p.Headers.Get(schedule.Header) != "")) {
+		restored.Age = max(restored.Age, 1)
 	}
 	switch {
 	case !t.exact:
 		t.approximate(&m, &restored)
-	case restored != wire.Restored{} || m.Delay > 0 || p.Headers.Get(schedule.Header) != "":
+	case restored != wire.Restored{} || m.Delay > 0:
 		m.Restored = &restored
 	}
 	return m
@@ -119,6 +120,10 @@ func (p *restorePlanner) checkProperties(s *restoreStep) error {
 	}
 	if q.Longest > delayMax+time.Second && !target.longTimes {
 		s.note("at cluster version %d, a delay ends after 365 days, and a longer ttl of a message is dropped", p.version)
+	}
+	if q.DelayedInGroups > 0 && policyOf(s.spec()).GroupConcurrency != 0 {
+		s.note("a delay or a backoff puts %s before the messages of delayed exchanges in the same group",
+			wording.Amount(q.DelayedInGroups, "message"))
 	}
 	if q.Dead > 0 && !target.keepsDead {
 		s.note("it has no dead-letter queue, so what was dead is ready: %s", wording.Amount(q.Dead, "message"))

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -82,6 +83,45 @@ func TestRestoreKeepsThePlacesOfDelayedMessages(t *testing.T) {
 					t.Errorf("delivery %d is message %s", i, body)
 				}
 				succeed(t, d.Accept(c.Ctx))
+			}
+		})
+	}
+}
+
+// The messages are a millisecond apart, and more than one Tick lets arrive. Each restore is followed by a new message.
+func TestRestoresKeepTheOrderOfManyDelayedMessages(t *testing.T) {
+	t.Parallel()
+	for _, concurrency := range []uint64{0, 1} {
+		virtual.Run(t, fmt.Sprint("concurrency: ", concurrency), func(t *testing.T) {
+			const n = 1500
+			c := startTestCluster(t, 1)
+			c.MakeQueue("q", control.QueueSpec{Delivery: control.DeliveryPolicy{GroupConcurrency: concurrency}})
+			headers := wire.Headers{{Key: schedule.Header, Value: schedule.AfterDelay}, {Key: wire.HeaderGroup, Value: "one"}}
+			p := c.Producer(c.client, "q", client.ProducerOptions{Want: wire.Stored(wire.Written)})
+			for i := range n {
+				m := client.Message{Bytes: fmt.Append(nil, i), Delay: time.Duration(i%3*7) * time.Millisecond, Headers: headers}
+				succeed(t, p.Send(c.Ctx, m, func(client.Result) {}))
+				time.Sleep(time.Millisecond)
+			}
+			succeed(t, p.Flush(c.Ctx))
+			time.Sleep(time.Second)
+			original := c
+			for i := range 2 {
+				contents := c.backUpAll()
+				time.Sleep(time.Minute)
+				c = startTestCluster(t, 1)
+				c.restoreAll(contents)
+				for _, to := range []*testCluster{c, original} {
+					_, err := to.client.PublishMessage(c.Ctx, "q", client.Message{Bytes: fmt.Append(nil, n+i), Headers: headers})
+					succeed(t, err)
+				}
+			}
+			for i := range n + 2 {
+				want, got := original.lease("q"), c.lease("q")
+				if want, got := string(c.Body(want)), string(c.Body(got)); got != want {
+					t.Fatalf("delivery %d is message %s, want %s", i, got, want)
+				}
+				succeed(t, errors.Join(want.Accept(c.Ctx), got.Accept(c.Ctx)))
 			}
 		})
 	}

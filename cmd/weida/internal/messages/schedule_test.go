@@ -8,6 +8,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/maintenance"
+	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/protocol/schedule"
 	"weida/internal/rabbitspec/header"
@@ -57,36 +58,67 @@ func delayedHeaders(delay time.Duration) wire.Headers {
 	}
 }
 
-// The messages are due in the reverse order of their offsets, and need two requests.
-func TestMoveKeepsTheOrderOfMessagesThatAreDue(t *testing.T) {
+// The messages are due in the reverse order of their offsets, and need several requests.
+func TestMovesKeepTheOrderOfMessagesThatAreDue(t *testing.T) {
 	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		const n = status.SelectionMax + 10
-		r := startTargetRig(t, 1)
-		r.fill("jobs", `"history":{"age":"24h"}`, 0)
-		r.fill("moved", `"history":{"age":"24h"}`, 0)
-		p := r.Producer(r.conn, "jobs", client.ProducerOptions{Want: wire.Stored(wire.Written)})
-		for i := range n {
-			delay := time.Duration(n-1-i) * 100 * time.Millisecond
-			r.Publish(p, client.Message{Bytes: []byte(strconv.Itoa(n - 1 - i)), Delay: delay, Headers: delayedHeaders(delay)})
-		}
-		time.Sleep(30 * time.Second)
-		all, err := (&Search{Admin: r.Admin(0), Queue: "jobs"}).Select(r.Ctx)
+	const n = 2*status.SelectionMax + 10
+	take := func(r *targetRig, x status.Selection, err error) {
 		r.Check(err)
-		_, err = maintenance.TakeSelection(r.Ctx, r.Admin(0), "jobs", "moved", all, false, func() {})
+		_, err = maintenance.TakeSelection(r.Ctx, r.Admin(0), "jobs", "moved", x, false, func() {})
 		r.Check(err)
-		next := 0
-		for d, err := range r.conn.Peek(r.Ctx, "moved", client.PeekOptions{Count: n, Details: true}) {
-			r.Check(err)
-			if body := string(r.Body(d)); body != strconv.Itoa(next) || d.Headers.Get(schedule.Header) != "" {
-				t.Fatalf("message %d is %s, with %v", next, body, d.Headers)
+	}
+	redrive := func(r *targetRig, o adminclient.RedriveOptions) *status.RedriveResponse {
+		o.To = "moved"
+		total, err := maintenance.Redrive(r.Ctx, r.Admin(0), "jobs", o, func() {})
+		r.Check(err)
+		return total
+	}
+	for name, move := range map[string]func(*targetRig){
+		"search": func(r *targetRig) {
+			all, err := (&Search{Admin: r.Admin(0), Queue: "jobs"}).Select(r.Ctx)
+			take(r, all, err)
+		},
+		"offsets": func(r *targetRig) {
+			offsets := make([]uint64, n)
+			for i := range offsets {
+				offsets[i] = uint64(i)
 			}
-			next++
-		}
-		if next != n {
-			t.Errorf("%d messages are moved", next)
-		}
-	})
+			offsets, err := InOrder(r.Ctx, r.Admin(0), "jobs", offsets)
+			take(r, status.Selection{Offsets: offsets}, err)
+		},
+		"redrive": func(r *targetRig) {
+			none := redrive(r, adminclient.RedriveOptions{From: "moved"})
+			some := redrive(r, adminclient.RedriveOptions{Count: 300})
+			rest := redrive(r, adminclient.RedriveOptions{})
+			if none.Skipped["other-origin"] != n || some.Moved != 300 || rest.Moved != n-300 || len(rest.Skipped) > 0 {
+				r.T.Errorf("the results are %+v, %+v and %+v", none, some, rest)
+			}
+		},
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r := startTargetRig(t, 1)
+			r.fill("jobs", `"history":{"age":"24h"}`, 0)
+			r.fill("moved", `"history":{"age":"24h"}`, 0)
+			p := r.Producer(r.conn, "jobs", client.ProducerOptions{Want: wire.Stored(wire.Written)})
+			for i := range n {
+				delay := time.Duration(n-1-i) * 100 * time.Millisecond
+				r.Publish(p, client.Message{Bytes: []byte(strconv.Itoa(n - 1 - i)), Delay: delay, Headers: delayedHeaders(delay)})
+			}
+			time.Sleep(time.Minute)
+			move(r)
+			next := 0
+			for d, err := range r.conn.Peek(r.Ctx, "moved", client.PeekOptions{Count: n, Details: true}) {
+				r.Check(err)
+				if body := string(r.Body(d)); body != strconv.Itoa(next) || d.Headers.Get(schedule.Header) != "" {
+					t.Fatalf("message %d is %s, with %v", next, body, d.Headers)
+				}
+				next++
+			}
+			if next != n {
+				t.Errorf("%d messages are moved", next)
+			}
+		})
+	}
 }
 
 // The originals have left the source, and their expirations have not begun.

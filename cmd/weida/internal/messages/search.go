@@ -1,11 +1,11 @@
 package messages
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"slices"
 
 	"weida/broker/client"
@@ -23,7 +23,7 @@ type Search struct {
 
 	total  status.SearchResult // of the requests so far, without their offsets; UID and Term are those of the first
 	found  uint64
-	places []int64 // of the last request
+	places [][]int64 // of the last request
 }
 
 // parts yields the offsets that each request finds.
@@ -54,7 +54,7 @@ func (s *Search) parts(ctx context.Context) iter.Seq2[[]uint64, error] {
 // Select runs the whole search, and returns the offsets in the order in which their messages join the queue. Messages
 // that leave the queue afterwards do not refuse the selection.
 func (s *Search) Select(ctx context.Context) (x status.Selection, _ error) {
-	places := make(map[uint64]int64)
+	places := make(map[uint64][]int64)
 	for offsets, err := range s.parts(ctx) {
 		if err != nil {
 			return x, err
@@ -64,11 +64,41 @@ func (s *Search) Select(ctx context.Context) (x status.Selection, _ error) {
 			places[offsets[i]] = place
 		}
 	}
-	if len(places) == len(x.Offsets) {
-		slices.SortStableFunc(x.Offsets, func(a, b uint64) int { return cmp.Compare(places[a], places[b]) })
-	}
+	sortByPlace(x.Offsets, places)
 	x.UID, x.Term, x.SkipGone = s.total.UID, s.total.Term, true
 	return x, nil
+}
+
+// sortByPlace sorts rising offsets. A request gives no places if the queue has no scheduled message.
+func sortByPlace(offsets []uint64, places map[uint64][]int64) {
+	if len(places) == 0 {
+		return
+	}
+	for _, offset := range offsets {
+		if places[offset] == nil {
+			places[offset] = []int64{2*int64(offset) + 1}
+		}
+	}
+	slices.SortStableFunc(offsets, func(a, b uint64) int { return slices.Compare(places[a], places[b]) })
+}
+
+// InOrder returns rising offsets in the order in which their messages join a queue. Those that it lacks come last.
+func InOrder(ctx context.Context, a *adminclient.Client, queue string, offsets []uint64) ([]uint64, error) {
+	if len(offsets) <= status.SelectionMax { // the queue orders the messages of one request
+		return offsets, nil
+	}
+	s := Search{Admin: a, Queue: queue, Query: status.SearchQuery{From: offsets[0]}}
+	s.Query.End = max(offsets[len(offsets)-1], offsets[len(offsets)-1]+1)
+	all, err := s.Select(ctx)
+	lacks := make(map[uint64]bool, len(offsets))
+	for _, offset := range offsets {
+		lacks[offset] = true
+	}
+	sorted := slices.DeleteFunc(all.Offsets, func(offset uint64) bool { return !lacks[offset] })
+	for _, offset := range sorted {
+		delete(lacks, offset)
+	}
+	return append(sorted, slices.Sorted(maps.Keys(lacks))...), err
 }
 
 // peek yields the messages that the search finds, unless they have left the queue since.
