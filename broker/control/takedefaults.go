@@ -219,6 +219,9 @@ func (s *State) withDefaults(m *Mutation) (*Mutation, *TakenDefaults, *Error) {
 		return m, m.Defaults.Restored.clone(), nil
 	case old == nil:
 		spec, taken := s.fill(m.Name, *m.Queue, m.Defaults.Keep)
+		if !s.takesDefaults(m.Name, &spec) && !spec.IsExclusive() && s.ClusterVersion() >= feature.Definitions {
+			taken = (&TakenDefaults{Kept: m.Defaults.Keep}).clone() // a stated value also wins over a policy
+		}
 		if !slices.Contains(m.Defaults.Keep, pathReplicas) && !spec.IsExclusive() {
 			spec.Replicas = max(spec.Replicas, s.replicasForDefaultSources(m.Name))
 		}
@@ -284,7 +287,7 @@ func (s *State) admitDeadLetters(m *Mutation, taken *TakenDefaults) *Error {
 func (q *Queue) takenAfter(spec *QueueSpec) *TakenDefaults {
 	t, ofPolicies := q.Status.Defaults.clone(), spec.pathsOfPolicies()
 	for _, one := range settings {
-		if t == nil || (one.same(&q.Spec, spec) && !one.in(ofPolicies)) {
+		if t == nil || (one.same(&q.Spec, spec) && (!one.in(ofPolicies) || one.in(t.Kept))) {
 			continue
 		}
 		isOne := func(path string) bool { return slices.Contains(one.paths, path) }

@@ -1,5 +1,7 @@
 package rabbitspec
 
+import "slices"
+
 // statedFields has the field of each argument that can state the value which the field has without it.
 var statedFields = map[string]string{
 	DeliveryLimit:        "delivery.maxAttempts",
@@ -22,4 +24,16 @@ func (q Queue) StatedFields() (paths []string) {
 		}
 	}
 	return paths
+}
+
+// StatedArguments returns the arguments behind some paths of StatedFields, as far as they win over a policy.
+func StatedArguments(paths []string) (list Arguments) {
+	for _, a := range []Argument{
+		{Name: Overflow, Kind: String, Text: dropHead}, {Name: deadLetterStrategy, Kind: String, Text: "at-most-once"},
+	} {
+		if slices.Contains(paths, statedFields[a.Name]) {
+			list = append(list, a)
+		}
+	}
+	return list
 }

@@ -16,18 +16,13 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
+	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
 // This file applies a change of RabbitMQ's policies to the queues and exchanges that exist. The write of a policy does
 // so after it has stored that. PolicyReconciler completes what it leaves undone.
-
-// The values of control.DefinitionSpec.Type for policies.
-const (
-	PolicyType         = "policy"
-	OperatorPolicyType = "operator-policy"
-)
 
 // policyTable has the policies of one list of the registry's definitions, by prefix.
 type policyTable struct {
@@ -57,11 +52,12 @@ func (c *PolicyCache) in(state *control.State, prefix string) definitions.Polici
 		t = &policyTable{stored, make(map[string]definitions.Policies)}
 		for i := range stored {
 			spec := &stored[i].Spec
-			if spec.Type != PolicyType && spec.Type != OperatorPolicyType {
+			operator := spec.Type == definitions.PolicyType(true)
+			if spec.Type != definitions.PolicyType(operator) {
 				continue
 			}
 			in, badHost := rabbitspec.PrefixOf(spec.VirtualHost)
-			p, err := definitions.ReadPolicy(spec.Name, spec.Type == OperatorPolicyType, []byte(spec.Value))
+			p, err := definitions.ReadPolicy(spec.Name, operator, []byte(spec.Value))
 			if err = errors.Join(badHost, err); err == nil {
 				t.byPrefix[in] = append(t.byPrefix[in], p)
 			} else if c.log != nil {
@@ -213,7 +209,8 @@ func expiresSooner(spec, other *control.QueueSpec) bool {
 func (s *Scope) checkRemovals(ctx context.Context, q *control.Queue, spec *control.QueueSpec) (mayCut bool, _ error) {
 	lowersTTL := expiresSooner(spec, &q.Spec)
 	keepsLess := spec.KeepsLessHistory(q.Spec)
-	if !lowersTTL && !keepsLess {
+	returnsLength := definitions.ReturnsLength(&q.Spec, spec)
+	if !lowersTTL && !keepsLess && !returnsLength {
 		return false, nil
 	}
 	api := adminclient.Over(httpapi.InProcess{Handler: s.Admin, Caller: s.asNode(s.From).caller, From: s.From})
@@ -223,6 +220,9 @@ func (s *Scope) checkRemovals(ctx context.Context, q *control.Queue, spec *contr
 		return false, Unavailable("no leader of the queue says how old its messages are")
 	case lowersTTL && described.Live.OldestAgeSeconds >= time.Duration(spec.Delivery.TTL).Seconds():
 		return false, mismatch("it has messages that message-ttl would delete at once; consume or purge them first")
+	case returnsLength && isBeyondLength(described.Live, &spec.Delivery):
+		return false, mismatch("the maximum length that it had before its policy would delete messages at once; " +
+			"consume them first, or apply the queue without that length and spec.policies")
 	case !keepsLess || described.Live.History == nil:
 		return false, nil
 	}
@@ -230,6 +230,10 @@ func (s *Scope) checkRemovals(ctx context.Context, q *control.Queue, spec *contr
 	fitsAge := limits.Age == 0 || kept.OldestAgeSeconds < time.Duration(limits.Age).Seconds()
 	fitsSize := limits.Bytes == 0 || kept.Bytes <= limits.Bytes
 	return kept.Messages == 0 || (spec.KeepsHistory() && fitsAge && fitsSize), nil
+}
+
+func isBeyondLength(live *status.Live, p *control.DeliveryPolicy) bool {
+	return (p.MaxLength != 0 && live.Ready > p.MaxLength) || (p.MaxLengthBytes != 0 && live.Bytes > p.MaxLengthBytes)
 }
 
 func (s *Scope) applyToExchange(ctx context.Context, name string, policies definitions.Policies, trial *Trial) (

@@ -73,7 +73,7 @@ func (c *PolicyCache) completeQueue(state *control.State, m control.Mutation) (_
 	if spec.Policies == m.Queue.Policies && reflect.DeepEqual(spec, q.Spec) {
 		return m, false
 	}
-	if definitions.AppliedTo(&spec).GivesRoute() || !sameTarget(&spec.Delivery, &q.Spec.Delivery) {
+	if definitions.AppliedTo(&spec).GivesRoute() || !definitions.SameTarget(&spec.Delivery, &q.Spec.Delivery) {
 		m.By = definitions.SetterUnder(&q, &spec)
 	}
 	optional = old.Spec.Policies == "" && m.Queue.Policies == ""
@@ -90,21 +90,19 @@ func proposedQueue(m *control.Mutation, old *control.Queue) control.Queue {
 		durability := q.Spec.Durability
 		q.Spec = *m.Queue
 		q.Spec.Durability = durability
+		q.Status.Defaults = &control.TakenDefaults{Kept: m.Defaults.Keep}
 	case m.Defaults != nil:
 		q.Status.Defaults = m.Defaults.Restored
 	case q.Spec.Policies != "":
 		q.Status.Defaults = old.Status.Defaults
+	case old.Status.Defaults != nil:
+		q.Status.Defaults = &control.TakenDefaults{Kept: old.Status.Defaults.Kept}
 	}
 	q.Spec.DeclaredArguments = cmp.Or(q.Spec.DeclaredArguments, old.Spec.DeclaredArguments)
-	if old.Status.SetBy != "" && sameTarget(&old.Spec.Delivery, &q.Spec.Delivery) {
+	if old.Status.SetBy != "" && definitions.SameTarget(&old.Spec.Delivery, &q.Spec.Delivery) {
 		q.Status.SetBy = old.Status.SetBy
 	}
 	return q
-}
-
-// sameTarget reports whether two queues have the same dead-letter queue or exchange.
-func sameTarget(a, b *control.DeliveryPolicy) bool {
-	return a.DeadLetterQueue == b.DeadLetterQueue && a.DeadLetterExchange == b.DeadLetterExchange
 }
 
 func (c *PolicyCache) completeExchange(state *control.State, m control.Mutation) control.Mutation {
@@ -117,7 +115,9 @@ func (c *PolicyCache) completeExchange(state *control.State, m control.Mutation)
 	without := spec
 	without.AlternateExchange = ""
 	spec = exchangeUnder(state, policies, m.Name, spec)
-	if exchangeUnder(state, policies, m.Name, without).AlternateExchange == spec.AlternateExchange {
+	declared, _ := definitions.DeclaredExchange(&spec, prefix)
+	ofPolicy := exchangeUnder(state, policies, m.Name, without).AlternateExchange
+	if declared.Policy != "" && ofPolicy == spec.AlternateExchange {
 		m.By = ""
 	}
 	m.Exchange = &spec

@@ -159,6 +159,7 @@ func (s *Scope) putExistingExchange(ctx context.Context, e *control.Exchange, d 
 		adopted, record := e.Spec, d.Declared
 		record.Policy = former.Policy
 		record.Alternate = former.Alternate
+		record.Absent = former.Absent
 		adopted.DeclaredArguments = record.String()
 		m := adminclient.NewManifest(e.Kind, name, adopted)
 		if err := s.update(ctx, m, e.Metadata.ResourceVersion, e.Status.SetBy, false); err != nil {

@@ -68,6 +68,8 @@ func (d *Declarer) Resources(prefixes ...string) (list []Resource) {
 type PolicyReconciler struct {
 	mu       sync.Mutex
 	failures map[Resource]string // guarded by mu
+	// overruled is the result of Declarer.overruledPolicies. It is guarded by mu.
+	overruled string
 }
 
 // Failures returns why some resources do not have the values of their policies.
@@ -78,7 +80,23 @@ func (p *PolicyReconciler) Failures() (list []control.Failure) {
 		list = append(list, control.Failure{UID: r.uid, Reason: "Policy", Message: why})
 	}
 	slices.SortFunc(list, func(a, b control.Failure) int { return strings.Compare(a.Message, b.Message) })
-	return list[:min(len(list), policyFailuresMax)]
+	list = list[:min(len(list), policyFailuresMax)]
+	if p.overruled != "" {
+		list = append(list, control.Failure{Reason: "Policy", Message: p.overruled})
+	}
+	return list
+}
+
+// reportOverruled brings that report up to date, and logs a new one. It reports whether there is one.
+func (p *PolicyReconciler) reportOverruled(d *Declarer) bool {
+	text := d.overruledPolicies()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if text != "" && text != p.overruled {
+		d.Log.Warn("a policy has no effect on some resources", "detail", text)
+	}
+	p.overruled = text
+	return text != ""
 }
 
 // Run works for one term as the control leader, until ctx ends.
@@ -87,6 +105,7 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 	defer p.setFailures(nil)
 	var seen uint64
 	var retryAt time.Time
+	var overruled bool
 	later := make(map[Resource]bool)
 	for first := true; wait.Sleep(ctx, reconcileDelay); first = false {
 		var changes []control.Change
@@ -97,7 +116,8 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 		})
 		due := changedResources(changes)
 		isDefinition := func(c control.Change) bool { return c.Kind == control.KindDefinition }
-		if first || !complete || slices.ContainsFunc(changes, isDefinition) {
+		all := first || !complete || slices.ContainsFunc(changes, isDefinition)
+		if all {
 			due = d.Resources(d.prefixesOfDefinitions()...)
 		} else if time.Now().After(retryAt) {
 			due = slices.AppendSeq(due, maps.Keys(later))
@@ -109,6 +129,9 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 		for _, r := range p.reconcile(ctx, d, due) {
 			later[r] = true
 		}
+		if all || overruled {
+			overruled = p.reportOverruled(d)
+		}
 		if len(later) == 0 {
 			d.Await(ctx, func(state *control.State) bool { return state.Version() != seen })
 		}
@@ -119,6 +142,7 @@ func (p *PolicyReconciler) setFailures(failures map[Resource]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.failures = failures
+	p.overruled = ""
 }
 
 func (p *PolicyReconciler) hasFailed(r Resource) bool {

@@ -35,7 +35,7 @@ func policyRoutes(path string, operator bool) []route {
 func (r *request) storedPolicies(operator bool) (list []policy) {
 	for _, d := range r.o.Node.Registry().Definitions {
 		prefix, _ := rabbitspec.PrefixOf(d.Spec.VirtualHost) // an invalid host has no policy that counts
-		if d.Spec.Type != topology.PolicyType(operator) || (r.host != "" && prefix != r.prefix) {
+		if d.Spec.Type != definitions.PolicyType(operator) || (r.host != "" && prefix != r.prefix) {
 			continue
 		}
 		p := policy{Host: d.Spec.VirtualHost, Name: d.Spec.Name}

@@ -1,7 +1,6 @@
 package definitions
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -27,8 +26,11 @@ type Applied struct {
 	// Before has the values that a manifest had given those arguments beside a recorded declare, and any earlier
 	// dead-letter route.
 	Before Table `json:"before,omitempty"`
-	// SetBy is the client that had set the queue's dead-letter route before a policy decided that.
+	// SetBy is the client that had set the queue's dead-letter route before a policy decided that. While the queue
+	// still has that route, Status.SetBy counts instead.
 	SetBy string `json:"setBy,omitzero"`
+	// KeepArguments lets the queue's arguments win over policies. An import sets it.
+	KeepArguments bool `json:"keepArguments,omitzero"`
 	// Absent has what a restore or an export has brought of policies that the cluster lacks.
 	Absent absentPolicies `json:"absent,omitzero"`
 }
@@ -66,14 +68,14 @@ func (list Policies) KeepAbsent(spec, old *control.QueueSpec) string {
 	return textOf(a)
 }
 
-// KeepAbsentAlternate is KeepAbsent for the DeclaredArguments of an exchange. The alternate exchange becomes its own.
+// KeepAbsentAlternate is KeepAbsent for the DeclaredArguments of an exchange.
 func (list Policies) KeepAbsentAlternate(spec, old *control.ExchangeSpec) string {
 	d := parseText[Declared](spec.DeclaredArguments)
 	if !list.lacks(d.Policy, false) || d.Policy == parseText[Declared](old.DeclaredArguments).Policy {
 		return spec.DeclaredArguments
 	}
+	d.Absent = d.Policy
 	d.Policy = ""
-	d.Alternate = ""
 	return d.String()
 }
 
@@ -94,13 +96,19 @@ func (a Applied) decidesRoute() bool {
 // SetterUnder returns the client whose permissions the dead-letter route of a queue needs in a spec that Policies.Queue
 // has returned. A route that a policy gives needs nobody's.
 func SetterUnder(q *control.Queue, spec *control.QueueSpec) string {
-	switch former := AppliedTo(&q.Spec); {
+	former := AppliedTo(&q.Spec)
+	switch was, now := &q.Spec.Delivery, &spec.Delivery; {
 	case AppliedTo(spec).GivesRoute():
 		return ""
-	case former.decidesRoute():
+	case former.GivesRoute() || (former.decidesRoute() && !SameTarget(was, now)):
 		return former.SetBy
 	}
 	return q.Status.SetBy
+}
+
+// SameTarget reports whether two queues have the same dead-letter queue or exchange.
+func SameTarget(a, b *control.DeliveryPolicy) bool {
+	return a.DeadLetterQueue == b.DeadLetterQueue && a.DeadLetterExchange == b.DeadLetterExchange
 }
 
 // ownArguments returns the arguments to which policies are applied. An admin of the queue can write any record, so
@@ -115,6 +123,9 @@ func ownArguments(q *control.Queue, prefix string) Table {
 	}
 	for _, name := range []string{rabbitspec.DeadLetterExchange, rabbitspec.DeadLetterKey} {
 		declared.Arguments.set(name, route[name])
+	}
+	if q.Spec.Stream { // its declare may have left the type to its virtual host
+		declared.Arguments = declared.Arguments.with(rabbitspec.QueueType, stream)
 	}
 	for { // an invalid value would keep every policy from the queue
 		_, err := declared.Queue().Spec(prefix)
@@ -159,7 +170,8 @@ type queueUpdate struct {
 // under returns the queue's spec under two definitions. applied has the names of their policies.
 func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.QueueSpec, error) {
 	spec, former := u.queue.Spec, AppliedTo(&u.queue.Spec)
-	b, err := declareUnder(u.kind, u.prefix, u.own, policy, operator)
+	applied.KeepArguments = former.KeepArguments
+	b, err := declareUnder(u.kind, u.prefix, Options{KeepArguments: former.KeepArguments}, u.own, policy, operator)
 	if err != nil {
 		return spec, err
 	}
@@ -184,12 +196,15 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 			applied.Before.set(name, before[name])
 		case name == rabbitspec.DeadLetterExchange || name == rabbitspec.DeadLetterKey: // its loss would drop messages
 			applied.Before.set(name, now[name])
-		case !bytes.Equal(now[name], wanted[name]): // otherwise an import may have left the policy's value in the spec
+		default:
 			applied.Before.set(name, notFromDefaults[name])
 		}
 	}
 	if applied.decidesRoute() {
-		applied.SetBy = SetterUnder(u.queue, new(control.QueueSpec))
+		applied.SetBy = former.SetBy
+		if !former.decidesRoute() {
+			applied.SetBy = u.queue.Status.SetBy
+		}
 	}
 	next, fromDefaults := maps.Clone(now), effectiveArguments(&spec, u.prefix)
 	maps.DeleteFunc(fromDefaults, func(name string, _ json.RawMessage) bool { return notFromDefaults[name] != nil })
@@ -266,25 +281,28 @@ func copyChanges(into, from, to reflect.Value) {
 func (list Policies) Exchange(name string, spec control.ExchangeSpec, prefix string) control.ExchangeSpec {
 	declared, recorded := DeclaredExchange(&spec, prefix)
 	p := list.winner(exchangeKind, strings.TrimPrefix(name, prefix), false)
-	alternate, now := p.Value.Definition.text(keyAlternate), strings.TrimPrefix(spec.AlternateExchange, prefix)
-	isOwn := declared.Arguments[keyAlternate] != nil || !slices.Contains([]string{"", declared.Alternate, alternate}, now)
-	if isOwn || (alternate == "" && declared.Policy == "") {
+	alternate := p.Value.Definition.text(keyAlternate)
+	stays := declared.hasOwnAlternate(&spec, prefix) || list.lacks(declared.Absent, false)
+	if stays || (alternate == "" && declared.Alternate == "") {
 		return spec
 	}
-	stated := now != "" && (declared.Policy == "" || declared.Stated)
 	if !recorded {
 		declared = Declared{}
 	}
 	declared.Policy = ""
+	declared.Absent = ""
 	declared.Alternate = alternate
-	declared.Stated = stated && alternate == now
-	if !stated {
-		spec.AlternateExchange = ""
-	}
+	spec.AlternateExchange = ""
 	if alternate != "" {
 		declared.Policy = p.Name
 		spec.AlternateExchange = prefix + alternate
 	}
 	spec.DeclaredArguments = declared.String()
 	return spec
+}
+
+// hasOwnAlternate reports whether an exchange has an alternate exchange that no policy has given it.
+func (d Declared) hasOwnAlternate(s *control.ExchangeSpec, prefix string) bool {
+	now := strings.TrimPrefix(s.AlternateExchange, prefix)
+	return d.Arguments[keyAlternate] != nil || (now != "" && now != d.Alternate)
 }

@@ -85,8 +85,8 @@ type Declared struct {
 	// Policy has given an exchange the alternate exchange Alternate.
 	Policy    string `json:"policy,omitzero"`
 	Alternate string `json:"alternate-exchange,omitzero"`
-	// Stated says that the exchange had the same one before, and so keeps it after the policy.
-	Stated bool `json:"stated,omitzero"`
+	// Absent has the name in place of Policy while the cluster lacks that policy, as after a restore.
+	Absent string `json:"absent,omitzero"`
 }
 
 // String returns the text for a spec.
@@ -101,8 +101,12 @@ func DeclaredQueue(q *control.Queue, prefix string) (_ Declared, recorded bool) 
 	}
 	d = Declared{
 		Durable: q.Spec.Durability == control.Flushed || q.Spec.Stream, AutoDelete: q.Spec.Lifetime.AutoDelete,
-		Arguments: effectiveArguments(new(q.OwnSpec()), prefix),
+		Arguments: make(Table),
 	}
+	if taken := q.Status.Defaults; taken != nil {
+		d.Arguments = TableOf(rabbitspec.StatedArguments(taken.Kept))
+	}
+	maps.Copy(d.Arguments, effectiveArguments(new(q.OwnSpec()), prefix))
 	maps.Copy(d.Arguments, TableOf(rabbitspec.IgnoredRetries(&q.Spec)))
 	for name, value := range AppliedTo(&q.Spec).Own {
 		d.Arguments.set(name, value)
@@ -137,7 +141,7 @@ func DeclaredExchange(s *control.ExchangeSpec, prefix string) (_ Declared, recor
 	d.Durable = !s.Transient
 	d.AutoDelete = s.AutoDelete
 	d.Arguments = TableOf(rabbitspec.ExchangeArguments(s, prefix))
-	if d.Policy != "" && d.Arguments.text(keyAlternate) == d.Alternate {
+	if d.Alternate != "" && d.Arguments.text(keyAlternate) == d.Alternate {
 		delete(d.Arguments, keyAlternate)
 	}
 	return d, false
@@ -167,31 +171,4 @@ func (q *queue) declared() Declared {
 
 func (e *exchange) declared() Declared {
 	return Declared{Durable: e.durable, AutoDelete: e.autoDelete, Arguments: tableOf(e.arguments)}
-}
-
-// recordDeclares gives the queues and exchanges of a file their DeclaredArguments.
-func (c *converter) recordDeclares() {
-	queues, exchanges := make(map[string]string), make(map[string]string)
-	add := func(to map[string]string, kind, host, name string, d Declared) {
-		h := c.hosts.byName[host]
-		switch {
-		case h == nil || to[h.prefix+name] != "" || !c.hosts.owns(h, name):
-		case control.ValidateExchange("any", control.ExchangeSpec{DeclaredArguments: d.String()}) != nil:
-			c.note(inHost(kind, name, host), "its arguments are too long to be read back as they were declared")
-		default:
-			to[h.prefix+name] = d.String()
-		}
-	}
-	for _, q := range c.file.queues {
-		add(queues, "queue", q.host, q.name, q.declared())
-	}
-	for _, e := range c.file.exchanges {
-		add(exchanges, "exchange", e.host, e.name, e.declared())
-	}
-	for i, q := range c.Queues {
-		c.Queues[i].Spec.DeclaredArguments = queues[q.Name]
-	}
-	for i, e := range c.Exchanges {
-		c.Exchanges[i].Spec.DeclaredArguments = exchanges[e.Name]
-	}
 }

@@ -23,6 +23,9 @@ type prefixPolicy struct {
 }
 
 func (c *converter) convertDefaults() error {
+	if c.o.Declared { // later queues get the stored policies
+		return nil
+	}
 	var list []prefixPolicy // the highest priority first
 	for i := range c.policies {
 		p := &c.policies[i]

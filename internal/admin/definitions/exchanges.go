@@ -127,6 +127,9 @@ func (c *converter) convertExchange(h *host, e exchange) error {
 		return nil
 	}
 	rabbitspec.RecordHost(&spec.VirtualHost, h.prefix, name)
+	if c.o.Declared {
+		spec = c.recordExchange(h, e, subject, spec)
+	}
 	h.exchanges.sorted = append(h.exchanges.sorted, e.name)
 	c.Exchanges = append(c.Exchanges,
 		specset.Resource[specset.ExchangeSpec]{Name: name, Spec: specset.NewExchangeSpec(spec, nil)})

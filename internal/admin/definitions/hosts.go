@@ -14,7 +14,8 @@ import (
 type host struct {
 	virtualHost
 	prefix            string
-	queues, exchanges nameSet // the names that are carried over, without the prefix
+	queues, exchanges nameSet  // the names that are carried over, without the prefix
+	policies          Policies // those that the import stores
 }
 
 // hostTable has the virtual hosts that are carried over.

@@ -74,6 +74,9 @@ func (c *converter) compilePolicies() {
 			c.note(p.subject(), "left out of it: %s%s", wording.Join(lost, "and"), c.replicasHint(lost))
 		}
 	}
+	if c.o.Declared { // as in Policies.winner
+		slices.SortStableFunc(c.policies, func(a, b compiledPolicy) int { return cmp.Compare(a.name, b.name) })
+	}
 	slices.SortStableFunc(c.policies, func(a, b compiledPolicy) int { return cmp.Compare(b.priority, a.priority) })
 }
 

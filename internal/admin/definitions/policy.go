@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/control"
 	"weida/internal/rabbitspec"
 	"weida/internal/text/input/document"
 )
@@ -31,6 +32,28 @@ type PolicyValue struct {
 
 // String returns the JSON of the value.
 func (v PolicyValue) String() string { return textOf(v) }
+
+// PolicyType returns the control.DefinitionSpec.Type of a policy or an operator policy.
+func PolicyType(operator bool) string {
+	if operator {
+		return "operator-policy"
+	}
+	return "policy"
+}
+
+// Spec returns the policy as a virtual host stores it.
+func (p *Policy) Spec(host string) control.DefinitionSpec {
+	return control.DefinitionSpec{Type: PolicyType(p.Operator), VirtualHost: host, Name: p.Name, Value: p.Value.String()}
+}
+
+// RecordName returns the name for a new Definition.
+func RecordName(spec control.DefinitionSpec) string {
+	host := strings.NewReplacer("%", "%25", ":", "%3A").Replace(spec.VirtualHost)
+	if spec.Name == "" {
+		return spec.Type + ":" + host
+	}
+	return spec.Type + ":" + host + ":" + spec.Name
+}
 
 // keysWithoutEffect say how RabbitMQ stores, places or mirrors a queue. weida decides that itself.
 var keysWithoutEffect = []string{
@@ -97,7 +120,7 @@ func (p *policy) checkValues() error {
 		if kind != stream && p.definition.Field(keyDeadLetterExchange).IsNull() {
 			own = own.with(rabbitspec.DeadLetterExchange, "any") // a routing key needs one
 		}
-		b, err := declareUnder(kind, "", own, tableOf(p.definition), nil)
+		b, err := declareUnder(kind, "", Options{}, own, tableOf(p.definition), nil)
 		if err != nil {
 			return err
 		}
@@ -109,9 +132,9 @@ func (p *policy) checkValues() error {
 }
 
 // declareUnder returns a builder whose declare has the arguments of a queue under the definitions of its policies.
-func declareUnder(kind, prefix string, arguments, policy, operator Table) (*queueBuilder, error) {
+func declareUnder(kind, prefix string, o Options, arguments, policy, operator Table) (*queueBuilder, error) {
 	b := &queueBuilder{
-		converter: &converter{noted: make(map[string]bool)}, in: &host{prefix: prefix},
+		converter: &converter{o: o, noted: make(map[string]bool)}, in: &host{prefix: prefix},
 		queue: queue{queueType: kind, arguments: arguments.document()}, policy: policy.document(),
 		operator: operator.document(),
 	}

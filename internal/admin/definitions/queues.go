@@ -53,6 +53,8 @@ func (c *converter) convertQueues() error {
 		if !b.isSupported() {
 			continue
 		}
+		b.policy = c.definitionFor(h, b.queueType, q.name, false)
+		b.operator = c.definitionFor(h, b.queueType, q.name, true)
 		if err := b.build(); err != nil {
 			return err
 		}
@@ -61,6 +63,9 @@ func (c *converter) convertQueues() error {
 		if invalid := control.ValidateQueue(h.prefix+q.name, b.spec); invalid != nil {
 			b.remark("left out, because %s", invalid.Message)
 			continue
+		}
+		if c.o.Declared {
+			b.recordPolicies()
 		}
 		if b.queueType == quorum && b.setting(keyDeliveryLimit).IsNull() {
 			unlimited++
@@ -122,8 +127,6 @@ func (b *queueBuilder) setting(key string) document.Value {
 }
 
 func (b *queueBuilder) build() error {
-	b.policy = b.definitionFor(b.in, b.queueType, b.name, false)
-	b.operator = b.definitionFor(b.in, b.queueType, b.name, true)
 	b.declare = rabbitspec.Queue{Durable: b.durable, AutoDelete: b.autoDelete, Arguments: argumentsOf(b.arguments)}
 	b.state("queue-type", rabbitspec.String, b.queueType)
 	sizeKey, statePolicies := "quorum-initial-group-size", b.stateDelivery

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/definitions"
 	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 )
@@ -53,7 +54,7 @@ type HostLimits struct {
 
 // quotaOf returns the quota for the limit of a host. It has only a name if it does not exist.
 func (s *Store) quotaOf(prefix string) control.Quota {
-	name := RecordName(control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: s.NameOf(prefix)})
+	name := definitions.RecordName(control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: s.NameOf(prefix)})
 	q := lists.First(s.reg.Quotas, func(q control.Quota) bool { return q.Metadata.Name == name })
 	q.Metadata.Name = name
 	return q

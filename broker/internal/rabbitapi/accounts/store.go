@@ -116,15 +116,6 @@ func (s *Store) remove(kind control.Kind, name string, o adminclient.DeleteOptio
 	return err
 }
 
-// RecordName returns the name for a new Definition.
-func RecordName(spec control.DefinitionSpec) string {
-	host := strings.NewReplacer("%", "%25", ":", "%3A").Replace(spec.VirtualHost)
-	if spec.Name == "" {
-		return spec.Type + ":" + host
-	}
-	return spec.Type + ":" + host + ":" + spec.Name
-}
-
 func notFound(format string, args ...any) error {
 	return httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "there is no "+format, args...)
 }

@@ -10,7 +10,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/httpapi"
-	"weida/broker/internal/rabbitapi/accounts"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
@@ -19,20 +18,12 @@ import (
 	"weida/internal/rabbitspec"
 )
 
-// PolicyType returns the control.DefinitionSpec.Type of a policy or an operator policy.
-func PolicyType(operator bool) string {
-	if operator {
-		return declare.OperatorPolicyType
-	}
-	return declare.PolicyType
-}
-
 // storedPolicy returns the definition that has a policy, or one without a name.
 func (h *Host) storedPolicy(name string, operator bool) (stored control.Definition) {
 	h.Declarer.Read(func(state *control.State) {
 		stored = lists.First(state.Definitions(), func(d control.Definition) bool {
 			prefix, err := rabbitspec.PrefixOf(d.Spec.VirtualHost)
-			return d.Spec.Type == PolicyType(operator) && d.Spec.Name == name && err == nil && prefix == h.Prefix
+			return d.Spec.Type == definitions.PolicyType(operator) && d.Spec.Name == name && err == nil && prefix == h.Prefix
 		})
 	})
 	return stored
@@ -70,12 +61,10 @@ func (h *Host) PutPolicies(list definitions.Policies, dry bool) (created bool, _
 // store writes the definition of a policy, unless it has that value already.
 func (h *Host) store(p *definitions.Policy, dry bool) (created bool, _ error) {
 	stored := h.storedPolicy(p.Name, p.Operator)
-	spec := control.DefinitionSpec{
-		Type: PolicyType(p.Operator), VirtualHost: h.Name, Name: p.Name, Value: p.Value.String(),
-	}
+	spec := p.Spec(h.Name)
 	name := stored.Metadata.Name
 	if name == "" {
-		name = accounts.RecordName(spec)
+		name = definitions.RecordName(spec)
 	} else if stored.Spec.Value == spec.Value {
 		return false, nil
 	}

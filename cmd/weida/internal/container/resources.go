@@ -29,7 +29,8 @@ func (s *settings) readDefinitions() ([]*adminclient.Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, err := definitions.Convert(text, definitions.Options{Replicas: 1, Passwords: true, Development: true})
+	o := definitions.Options{Replicas: 1, Passwords: true, Declared: true, Development: true}
+	result, err := definitions.Convert(text, o)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.definitions, err)
 	}
