@@ -98,6 +98,7 @@ func (b *queueBuilder) recordPolicies() {
 	q := control.Queue{Metadata: control.Metadata{Name: b.in.prefix + b.name}, Spec: own.spec}
 	rabbitspec.RecordHost(&q.Spec.VirtualHost, b.in.prefix, q.Metadata.Name)
 	q.Spec.DeclaredArguments = b.record(b.subject, b.declared())
+	q.Spec.AcceptedArguments = b.spec.AcceptedArguments
 	if b.o.KeepArguments && !firstSet(b.policy, b.operator).IsNull() {
 		q.Spec.Policies = textOf(Applied{KeepArguments: true})
 	}

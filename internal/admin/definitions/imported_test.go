@@ -40,7 +40,6 @@ func TestStoredPoliciesGiveTheSameValues(t *testing.T) {
 			got, want := q.Spec, plain.Queues[i].Spec
 			want.DeclaredArguments = got.DeclaredArguments
 			want.Policies = got.Policies
-			want.AcceptedArguments = got.AcceptedArguments
 			if got.Policies == "" || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s with keep=%t has\n%+v, want\n%+v", q.Name, keep, got, want)
 			}
