@@ -16,7 +16,6 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
-	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
@@ -220,7 +219,7 @@ func (s *Scope) checkRemovals(ctx context.Context, q *control.Queue, spec *contr
 		return false, Unavailable("no leader of the queue says how old its messages are")
 	case lowersTTL && described.Live.OldestAgeSeconds >= time.Duration(spec.Delivery.TTL).Seconds():
 		return false, mismatch("it has messages that message-ttl would delete at once; consume or purge them first")
-	case returnsLength && isBeyondLength(described.Live, &spec.Delivery):
+	case returnsLength && isBeyondLength(&spec.Delivery, described.Live.Ready, described.Live.Bytes):
 		return false, mismatch("the maximum length that it had before its policy would delete messages at once; " +
 			"consume them first, or apply the queue without that length and spec.policies")
 	case !keepsLess || described.Live.History == nil:
@@ -232,8 +231,8 @@ func (s *Scope) checkRemovals(ctx context.Context, q *control.Queue, spec *contr
 	return kept.Messages == 0 || (spec.KeepsHistory() && fitsAge && fitsSize), nil
 }
 
-func isBeyondLength(live *status.Live, p *control.DeliveryPolicy) bool {
-	return (p.MaxLength != 0 && live.Ready > p.MaxLength) || (p.MaxLengthBytes != 0 && live.Bytes > p.MaxLengthBytes)
+func isBeyondLength(p *control.DeliveryPolicy, messages, bytes uint64) bool {
+	return (p.MaxLength != 0 && messages > p.MaxLength) || (p.MaxLengthBytes != 0 && bytes > p.MaxLengthBytes)
 }
 
 func (s *Scope) applyToExchange(ctx context.Context, name string, policies definitions.Policies, trial *Trial) (
