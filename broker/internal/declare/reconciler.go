@@ -82,7 +82,7 @@ func (p *PolicyReconciler) Failures() (list []control.Failure) {
 	slices.SortFunc(list, func(a, b control.Failure) int { return strings.Compare(a.Message, b.Message) })
 	list = list[:min(len(list), policyFailuresMax)]
 	if p.overruled != "" {
-		list = append(list, control.Failure{Reason: "Policy", Message: p.overruled})
+		list = append(list, control.Failure{Reason: "OwnValues", Message: p.overruled})
 	}
 	return list
 }

@@ -74,7 +74,7 @@ func TestPolicyThatAnEarlierImportOverrulesIsReported(t *testing.T) {
 		r.putPolicy("p", `{"alternate-exchange":"y","max-length":50}`)
 		r.awaitStatus(`queue \"q\" (max-length), queue \"q.own\" (max-length), exchange \"e\" (alternate-exchange)`)
 		r.logged(1, "a policy has no effect")
-		if status := r.clusterStatus(); !strings.Contains(status, `"healthy":true`) {
+		if status := r.clusterStatus(); !strings.Contains(status, `"healthy":true`) || strings.Contains(status, "failing") {
 			t.Errorf("the status is %s", status)
 		}
 		r.applyImport(definitions.Options{Declared: true})

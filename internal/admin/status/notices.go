@@ -23,6 +23,9 @@ const ReasonDeadLetters = "DeadLetters"
 // notice does not make the cluster unhealthy.
 const ReasonDataLoss = "DataLoss"
 
+// reasonOwnValues is the reason of the control leader's report on values that hold against policies.
+const reasonOwnValues = "OwnValues"
+
 // notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
 // the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, the
 // stopped bindings, and the certificates that need attention.
@@ -53,6 +56,10 @@ func (c *Cluster) notices() []Notice {
 	for i := range c.Facts {
 		node := c.nameOf(&c.Facts[i])
 		for _, f := range c.Facts[i].Failures {
+			if f.Reason == reasonOwnValues {
+				list = append(list, Notice{Object: "definition/*", State: "overruled", Reason: f.Reason, Message: f.Message})
+				continue
+			}
 			object, known := objects[f.UID]
 			if !known {
 				object = "node/" + node // it cannot clean up after a resource that is gone
