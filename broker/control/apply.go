@@ -16,7 +16,7 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Kind == KindNode {
 		return s.mutateNode(m)
 	}
-	m = s.keepDeclared(m)
+	m = s.keepInherited(s.keepDeclared(m), m)
 	tooEarly := m.CheckVersion(s.ClusterVersion())
 	switch unplaced := unplacedRules(m.Kind); {
 	case unplaced == nil:
@@ -51,13 +51,21 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return s.create(m, taken).result(true, nil)
 	}
 	setBy := s.setterAfter(m, o)
+	inherits := s.inherits(m, o.queue)
 	if m.reroutes(o) || setBy == "" {
 		delete(s.otherSetters, o.meta.UID)
 	}
 	specChanged := s.updateSpec(m, o)
+	marks := inherits && !o.queue.Spec.isInherited()
+	if marks {
+		o.queue.Spec.markInherited()
+	}
 	if !specChanged && setBy == o.status.SetBy {
 		s.addSetter(o, m.By)
-		return o.result(false, nil)
+		if marks {
+			s.history.bumpVersion(o)
+		}
+		return o.result(marks, nil)
 	}
 	o.status.SetBy, o.status.Defaults = setBy, taken
 	s.history.bumpVersion(o)

@@ -85,7 +85,8 @@ func (s *State) targetByKey(source *Queue, key string) (_ []Queue, whyNot string
 		return nil, fmt.Sprintf("the routing key %.255q names the queue %q, to which client %s may not publish; that "+
 			"client set the dead-letter exchange, so give it the permission", key, name, setBy)
 	}
-	if why := s.leavesHost(source, KindQueue, name); why != "" {
+	why := cmp.Or(s.leavesHost(source, KindQueue, name), s.leavesInheritedRoute(source, name, mayPublish))
+	if why != "" {
 		return nil, why
 	}
 	if q := s.queues[name]; q != nil {

@@ -27,6 +27,7 @@ type State struct {
 	clusterVersion uint32 // of the highest Raise; 0 before the first
 	fromVersion7   bool   // see deliverycount.go
 	upgradedTo9    bool   // see upgraded.go
+	version11At    uint64 // see upgraded.go
 	restoreEnded   bool   // see restore.go
 
 	cluster    Cluster

@@ -1,5 +1,10 @@
 package control
 
+import (
+	"weida/internal/cluster/feature"
+	"weida/internal/varint"
+)
+
 // Some behaviour of the AMQP listener changes with cluster version 9, and programs may depend on the earlier one. The
 // registry therefore stores whether the cluster has served them.
 
@@ -11,6 +16,25 @@ func (s *State) noteUpgrade(to uint32) {
 	const version9 = 9
 	if s.clusterVersion >= MaintenanceVersion && s.clusterVersion < version9 && to >= version9 {
 		s.upgradedTo9 = true
+	}
+	if s.clusterVersion < feature.DeclaredArguments && to >= feature.DeclaredArguments && len(s.queues) > 0 {
+		s.version11At = s.version
+	}
+}
+
+// PredatesVersion11 reports whether the queue with a uid was created before the cluster reached version 11.
+func PredatesVersion11(s *State, uid uint64) bool { return uid < s.version11At }
+
+func (s *State) writeVersion11At(add func([]byte)) {
+	if s.version11At != 0 {
+		add(varint.Append(nil, s.version11At))
+	}
+}
+
+func (s *State) readVersion11At(d *decoder) {
+	s.version11At = d.Uint()
+	if s.version11At == 0 {
+		d.Fail("the index is 0")
 	}
 }
 

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,10 +29,13 @@ func hostFlaw(host, noun, name string) string {
 	return fmt.Sprintf(`%.80q: use "/", or the part of the %s's name before a "/"`, host, noun)
 }
 
+// deadLetterKeyOfPolicies is the key of a policy, and the end of an argument's name, that gives a dead-letter route.
+const deadLetterKeyOfPolicies = "dead-letter-exchange"
+
 // deadLetterHost returns the virtual host that a queue's dead letters must not leave, or "". A route from RabbitMQ's
 // management API or from a policy has one, because its setter is an admin or nobody.
 func (s *QueueSpec) deadLetterHost() string {
-	const key = "dead-letter-exchange"
+	const key = deadLetterKeyOfPolicies
 	if strings.Contains(s.DeclaredArguments, key) || strings.Contains(s.Policies, key) {
 		return s.VirtualHost
 	}
@@ -40,9 +44,17 @@ func (s *QueueSpec) deadLetterHost() string {
 
 // leavesHost returns why a queue's dead letters may not go to the queue or the exchange with a name, or "".
 func (s *State) leavesHost(source *Queue, kind Kind, name string) string {
-	host := source.Spec.deadLetterHost()
+	if source.Spec.deadLetterHost() == "" {
+		return ""
+	}
+	return s.outsideHost(source, kind, name)
+}
+
+// outsideHost is leavesHost for any queue. A queue without a virtual host stays out of those that were created.
+func (s *State) outsideHost(source *Queue, kind Kind, name string) string {
+	host := source.Spec.VirtualHost
 	prefix := routing.PrefixIn(source.Metadata.Name, host)
-	if host == "" || !strings.Contains(strings.TrimPrefix(name, prefix), "/") {
+	if rest, inside := strings.CutPrefix(name, prefix); name == "" || (inside && !strings.Contains(rest, "/")) {
 		return ""
 	}
 	var declaredIn string
@@ -51,13 +63,14 @@ func (s *State) leavesHost(source *Queue, kind Kind, name string) string {
 	} else if e := s.exchanges.byName[name]; e != nil && kind == KindExchange {
 		declaredIn = e.Spec.VirtualHost
 	}
-	isInner := func(d Definition) bool {
-		inner := strings.Trim(d.Spec.VirtualHost, "/") + "/"
-		return d.Spec.Type == routing.HostDefinition && len(inner) > len(prefix) && strings.HasPrefix(name, inner)
+	isOther := func(d Definition) bool {
+		other := strings.Trim(d.Spec.VirtualHost, "/") + "/"
+		return d.Spec.Type == routing.HostDefinition && strings.HasPrefix(name, other) && !strings.HasPrefix(prefix, other)
 	}
-	if routing.PrefixIn(name, declaredIn) == prefix && !slices.ContainsFunc(s.definitions.sorted, isInner) {
+	sameHost := host == "" || routing.PrefixIn(name, declaredIn) == prefix
+	if sameHost && !slices.ContainsFunc(s.definitions.sorted, isOther) {
 		return ""
 	}
 	return fmt.Sprintf("%q is not in the virtual host %q, which the dead letters of this queue do not leave; give the "+
-		"queue another dead-letter route, or purge it", name, host)
+		"queue another dead-letter route, or purge it", name, cmp.Or(strings.TrimSuffix(prefix, "/"), "/"))
 }
