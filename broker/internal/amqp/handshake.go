@@ -156,6 +156,11 @@ func (c *connection) open(ctx context.Context, vhost string) (err error) {
 		c.server.logClosed(c, e)
 		return e
 	}
+	if who := c.caller().Who; c.inProcess == nil && !c.server.declarer.MayOpen(ctx, who, c.prefix) {
+		e := frame.ConnectionError(frame.NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, who.Name)
+		c.server.logClosed(c, e)
+		return e
+	}
 	if c.account, err = c.server.accounts.acquire(ctx, c.key()); err != nil {
 		return err
 	}
