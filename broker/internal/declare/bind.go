@@ -20,7 +20,7 @@ type Binding struct {
 	Key            string
 	Arguments      rabbitspec.Arguments
 	Remove         bool
-	// AsWritten keeps the argument x-match even if it has its default, so that the binding reads back with it.
+	// AsWritten records whether the request states the default of x-match, so that the binding reads back alike.
 	AsWritten bool
 }
 
@@ -57,8 +57,8 @@ func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b cont
 		b.Queue = q.Metadata.Name
 	}
 	b = s.storedForm(source, b, r)
-	if stated, differs := withStatedMatch(b, r); differs && (r.AsWritten || s.isStored(source, stated)) {
-		b = stated
+	if written, differs := s.asWritten(b, r); differs && (r.AsWritten || s.isStored(source, written)) {
+		b = written
 	}
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
 }

@@ -20,7 +20,8 @@ func (d *Declarer) MayOpen(ctx context.Context, who access.Principal, prefix str
 		return true
 	}
 	check := func(state *control.State) {
-		c := lists.First(control.ClientsOf(state).List(), func(c control.Client) bool { return c.Metadata.Name == who.Name })
+		clients := control.ClientsOf(state).List()
+		c := lists.First(clients, func(c control.Client) bool { return c.Metadata.Name == who.Name })
 		may = c.Spec.Definition == "" || c.Spec.Role == control.AdminRole || hasPermissionIn(&c.Spec, prefix)
 	}
 	d.Read(check)

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"slices"
 	"strings"
 
 	"weida/broker/control"
@@ -179,15 +179,21 @@ func (d *Declarer) readExchange(name string) (e control.Exchange, exists bool) {
 
 const matchArgument = "x-match"
 
-// withStatedMatch returns the form of a binding that has x-match among its headers, if the request states the default.
-// A binding that matches all headers ignores those that begin with x-, so both forms route alike.
-func withStatedMatch(b control.Binding, r Binding) (_ control.Binding, differs bool) {
-	if a, _ := r.Arguments.Get(matchArgument); a.Text != routing.MatchAll || b.Headers[matchArgument] != "" {
+// asWritten returns the form in which the management API stores a binding of a headers exchange that matches all
+// headers. It has x-match among its headers, which tells whether the request has stated that default. Such a binding
+// ignores the headers that begin with x-, so all forms route alike.
+func (s *Scope) asWritten(b control.Binding, r Binding) (_ control.Binding, differs bool) {
+	if b.Match != "" || s.exchangeType(r.Source) != control.ExchangeHeaders {
 		return b, false
 	}
-	stated, _ := rabbitspec.Typed(control.ExchangeDirect, r.Arguments) // only a headers exchange refuses arguments
-	b.Headers = maps.Clone(stated.Headers)
-	b.Types = stated.Types
+	if _, stated := r.Arguments.Get(matchArgument); !stated {
+		r.Arguments = append(slices.Clip(r.Arguments), rabbitspec.Argument{
+			Name: matchArgument, Kind: rabbitspec.String, Type: routing.String, Text: rabbitspec.UnstatedMatch,
+		})
+	}
+	written, _ := rabbitspec.Typed(control.ExchangeDirect, r.Arguments) // only a headers exchange refuses arguments
+	b.Headers = written.Headers
+	b.Types = written.Types
 	b.Exact = false
 	return b, b.Headers[matchArgument] != ""
 }
@@ -218,7 +224,7 @@ func (s *Scope) CheckBinding(r Binding, typ control.ExchangeType) error {
 }
 
 // PutBinding makes a binding that reads back as it is written, and returns it. It replaces the form without x-match,
-// which an application or an import has made with the same arguments.
+// which only an application, a command or an import makes.
 func (s *Scope) PutBinding(ctx context.Context, r Binding) (control.Binding, error) {
 	if err := s.CheckBinding(r, ""); err != nil {
 		return control.Binding{}, err

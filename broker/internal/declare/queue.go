@@ -121,6 +121,9 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 	case !exists:
 		temporary := r.Exclusive || spec.Lifetime != control.Lifetime{}
 		rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
+		if spec.DeclaredArguments == "" && !r.Exclusive && s.Reached(feature.DeclaredArguments) && s.MayChange {
+			definitions.AcceptUnseen(&spec, r.Arguments, s.Prefix)
+		}
 		_, err := s.createQueue(ctx, name, spec, r.Exclusive, temporary, &adminclient.Defaults{Keep: r.StatedFields()})
 		return n, err
 	case IsDeleting(&q):

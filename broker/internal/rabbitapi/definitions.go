@@ -56,7 +56,7 @@ func (r *request) exportDefinitions() (err error) {
 	for _, q := range r.visibleQueues() {
 		exclusive[q.Metadata.Name] = q.Spec.IsExclusive() || strings.HasPrefix(q.Name, rabbitspec.ReservedPrefix)
 		if !exclusive[q.Metadata.Name] {
-			d, _ := definitions.DeclaredQueue(q.Queue, q.prefix)
+			d := definitions.ReadBack(q.Queue, q.prefix)
 			file.Queues = append(file.Queues,
 				exportedQueue{q.place, rabbitspec.TypeOf(&q.Spec), d.Durable, d.AutoDelete, table(d.Arguments.Arguments())})
 		}

@@ -92,7 +92,7 @@ func (r *request) findExchange() (e exchange, _ error) {
 	err := r.find("exchange", func() (exists bool) {
 		if stored := r.storedExchange(p.prefix + p.Name); stored != nil && p.Name != "" {
 			e = describeExchange(p, stored)
-			return true
+			return !r.isOfOuterHost(stored.Metadata.Name, stored.Spec.VirtualHost)
 		}
 		e, exists = implicitExchange(p)
 		return exists

@@ -72,7 +72,13 @@ func (r *request) locate(full, declaredIn string) (_ place, inside bool) {
 	if r.prefix == "" && placeOf(full, declaredIn).prefix != "" {
 		inside = strings.Contains(cmp.Or(r.name, r.query.Get("name")), "/")
 	}
-	return place{name, r.host, r.prefix}, inside && name != ""
+	return place{name, r.host, r.prefix}, inside && name != "" && !r.isOfOuterHost(full, declaredIn)
+}
+
+// isOfOuterHost reports whether the virtual host in the path is only the start of a name that was declared in another
+// one. A host that exists shows such a name, because its AMQP clients reach it.
+func (r *request) isOfOuterHost(full, declaredIn string) bool {
+	return declaredIn != "" && len(placeOf(full, declaredIn).prefix) < len(r.prefix) && !r.localHosts().Exists(r.prefix)
 }
 
 // visibleHosts returns the virtual host in the path. Without one, it returns those that the caller may see. The places

@@ -49,11 +49,11 @@ func (r *request) publish() error {
 	if err := decode(body, &p); err != nil {
 		return err
 	}
-	frames, err := p.Frames(exchange)
+	frames, keys, err := p.Frames(exchange)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(r.checkHost(), r.topologyHost().CheckNames(cmp.Or(exchange, *p.RoutingKey))); err != nil {
+	if err := cmp.Or(r.checkHost(), r.checkTargets(exchange, keys)); err != nil {
 		return err
 	}
 	return r.overAMQP("publish", control.KindExchange, func(c *messages.Connection) error {
@@ -67,6 +67,18 @@ func (r *request) publish() error {
 	})
 }
 
+// checkTargets refuses a publish that names an exchange or a queue of another virtual host.
+func (r *request) checkTargets(exchange string, keys []string) (err error) {
+	h := r.topologyHost()
+	if exchange != "" {
+		return h.CheckName(control.KindExchange, exchange)
+	}
+	for _, key := range keys {
+		err = cmp.Or(err, h.CheckName(control.KindQueue, key))
+	}
+	return err
+}
+
 func (r *request) getMessages() error {
 	if err := r.call.Authorize(httpapi.QueueConsumer, r.prefix+r.name); err != nil {
 		return err
@@ -75,7 +87,7 @@ func (r *request) getMessages() error {
 	if err := readBody(r, &g); err != nil {
 		return err
 	}
-	if err := cmp.Or(g.Check(), r.checkHost(), r.topologyHost().CheckNames(r.name)); err != nil {
+	if err := cmp.Or(g.Check(), r.checkHost(), r.topologyHost().CheckName(control.KindQueue, r.name)); err != nil {
 		return err
 	}
 	return r.overAMQP("get", control.KindQueue, func(c *messages.Connection) error {

@@ -51,7 +51,7 @@ func (r *request) findQueue() (row queueRow, _ error) {
 	}
 	err := r.find("queue", func() bool {
 		row = queueRow{place{r.name, r.host, r.prefix}, r.storedQueue(full)}
-		return row.Queue != nil && isListed(row.Queue)
+		return row.Queue != nil && isListed(row.Queue) && !r.isOfOuterHost(full, row.Spec.VirtualHost)
 	})
 	return row, err
 }
@@ -148,7 +148,11 @@ func (r *request) queue() error {
 }
 
 func (r *request) purge() error {
-	if _, err := r.admin().Purge(r.ctx, r.prefix+r.name, false); err != nil {
+	full := r.prefix + r.name
+	if q := r.storedQueue(full); q != nil && httpapi.MaySee(r.who, full) && r.isOfOuterHost(full, q.Spec.VirtualHost) {
+		return notFound("queue", full)
+	}
+	if _, err := r.admin().Purge(r.ctx, full, false); err != nil {
 		return passOn(err)
 	}
 	r.w.WriteHeader(http.StatusNoContent)
@@ -198,7 +202,8 @@ func (v *queueView) of(row queueRow, r reading) *queue {
 		AutoDelete: spec.Lifetime.AutoDelete, Exclusive: spec.IsExclusive(), State: "down", Members: q.Members[:0],
 		Arguments: table(rabbitspec.Arguments(q.Arguments[:0]).AppendQueue(spec, row.prefix)),
 	}
-	if spec.DeclaredArguments != "" || spec.Policies != "" || row.Status.Defaults != nil {
+	if cmp.Or(spec.DeclaredArguments, spec.Policies, spec.IgnoredArguments, spec.AcceptedArguments) != "" ||
+		row.Status.Defaults != nil {
 		q.showDeclared(row)
 	}
 	if r.now != nil {
@@ -221,7 +226,7 @@ func (v *queueView) of(row queueRow, r reading) *queue {
 
 // showDeclared replaces the flags and arguments that describe the queue's spec by those of its declare.
 func (q *queue) showDeclared(row queueRow) {
-	declared, _ := definitions.DeclaredQueue(row.Queue, row.prefix)
+	declared := definitions.ReadBack(row.Queue, row.prefix)
 	applied := definitions.AppliedTo(&row.Spec)
 	q.Durable = declared.Durable
 	q.AutoDelete = declared.AutoDelete

@@ -155,6 +155,10 @@ func (r *request) between() ([]status.BindingStatus, error) {
 		kind = control.KindExchange
 	}
 	_ = r.catchUp() // without a leader, this node's copy serves
+	h := r.topologyHost()
+	if foreign := h.CheckName(control.KindExchange, ends.Source) != nil || h.CheckName(kind, r.target) != nil; foreign {
+		return nil, nil
+	}
 	list, err := r.admin().BindingsTo(r.ctx, kind, r.prefix+r.target)
 	if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
 		return nil, passOn(err)
@@ -168,7 +172,9 @@ func (r *request) bindingsBetween() error {
 		return err
 	}
 	list := appendBindings(nil, place{Host: r.host, prefix: r.prefix}, stored)
-	if q := r.storedQueue(r.prefix + r.target); exchangeName(r.name) == "" && r.unit == "q" && q != nil && isListed(q) {
+	q := r.storedQueue(r.prefix + r.target)
+	if exchangeName(r.name) == "" && r.unit == "q" && q != nil && isListed(q) &&
+		r.topologyHost().CheckName(control.KindQueue, r.target) == nil {
 		list = append(list, defaultBinding(place{r.target, r.host, r.prefix}))
 	}
 	return r.writeBindings(list)

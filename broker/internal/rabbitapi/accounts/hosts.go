@@ -71,6 +71,9 @@ func (s *Store) findHost(name string) (string, error) {
 	return prefix, s.CheckHost(name)
 }
 
+// Exists reports whether the host with a prefix was created or has anything.
+func (s *Store) Exists(prefix string) bool { return s.prefixesInUse()[prefix] }
+
 // Visible returns the prefixes of the hosts in which who has a permission, or of all if it sees the status.
 func (s *Store) Visible(who access.Principal) []string {
 	visible := maps.Clone(s.prefixesInUse())

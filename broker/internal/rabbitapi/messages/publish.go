@@ -19,10 +19,10 @@ type Publish struct {
 	Encoding   string         `json:"payload_encoding"`
 }
 
-// Frames returns the frames that publish the message to an exchange.
-func (p *Publish) Frames(exchange string) ([]byte, error) {
+// Frames returns the frames that publish the message to an exchange, and its routing keys.
+func (p *Publish) Frames(exchange string) (_ []byte, keys []string, _ error) {
 	if p.RoutingKey == nil || p.Payload == nil || p.Properties == nil {
-		return nil, httpapi.Bad("the body needs routing_key, properties, payload and payload_encoding")
+		return nil, nil, httpapi.Bad("the body needs routing_key, properties, payload and payload_encoding")
 	}
 	body := []byte(*p.Payload)
 	switch p.Encoding {
@@ -30,38 +30,51 @@ func (p *Publish) Frames(exchange string) ([]byte, error) {
 	case "base64":
 		var err error
 		if body, err = base64.StdEncoding.DecodeString(*p.Payload); err != nil {
-			return nil, httpapi.Bad("the payload is not base64: %v", err)
+			return nil, nil, httpapi.Bad("the payload is not base64: %v", err)
 		}
 	default:
-		return nil, httpapi.Bad("payload_encoding is string or base64, not %s", httpapi.Quoted(p.Encoding))
+		return nil, nil, httpapi.Bad("payload_encoding is string or base64, not %s", httpapi.Quoted(p.Encoding))
 	}
-	encoded, err := encodeProperties(p.Properties)
+	props, err := readProperties(p.Properties)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if max(len(*p.RoutingKey), len(exchange)) > shortStringMax {
-		return nil, httpapi.Bad("the routing key and the exchange may have %d bytes each", shortStringMax)
+		return nil, nil, httpapi.Bad("the routing key and the exchange may have %d bytes each", shortStringMax)
 	}
 	method := &frame.BasicPublish{Exchange: exchange, RoutingKey: *p.RoutingKey, Mandatory: true}
 	b := frame.AppendMethod(nil, channel, method)
-	b = frame.AppendHeader(b, channel, uint64(len(body)), encoded)
-	return frame.AppendBody(b, channel, body, frame.MaxSize), nil
+	b = frame.AppendHeader(b, channel, uint64(len(body)), props.Append(nil))
+	return frame.AppendBody(b, channel, body, frame.MaxSize), append(furtherKeys(props.Headers), *p.RoutingKey), nil
 }
 
-func encodeProperties(text jsontext.Value) ([]byte, error) {
+// furtherKeys returns the routing keys in the headers CC and BCC. The listener refuses an invalid header.
+func furtherKeys(headers frame.Table) (keys []string) {
+	for _, name := range [...]string{"CC", "BCC"} {
+		v, _ := headers.Get(name)
+		items, _ := v.Array()
+		for _, item := range items {
+			if key, isText := item.Text(); isText {
+				keys = append(keys, key)
+			}
+		}
+	}
+	return keys
+}
+
+func readProperties(text jsontext.Value) (p frame.Properties, _ error) {
 	const propertiesMax = frame.MaxSize - frame.HeaderOverhead
 	if len(text) > propertiesMax {
-		return nil, httpapi.Bad("the properties may have %d bytes", propertiesMax)
+		return p, httpapi.Bad("the properties may have %d bytes", propertiesMax)
 	}
 	var stated properties
 	if err := json.Unmarshal(text, &stated); err != nil && string(text) != "[]" {
-		return nil, httpapi.Bad("the properties cannot be read: %.200s", err.Error())
+		return p, httpapi.Bad("the properties cannot be read: %.200s", err.Error())
 	}
-	var p frame.Properties
 	if !stated.exchangeWith(&p) {
-		return nil, httpapi.Bad("a property other than the headers may have %d bytes", shortStringMax)
+		return p, httpapi.Bad("a property other than the headers may have %d bytes", shortStringMax)
 	}
-	return p.Append(nil), nil
+	return p, nil
 }
 
 // Publish sends the frames of a message and waits for its confirm. It reports whether a queue has got the message.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 
 	"weida/broker/control"
@@ -58,37 +59,57 @@ func refusalOf(err error) error {
 	return httpapi.Bad("%v", e)
 }
 
-// CheckNames refuses a name with a slash that belongs to another virtual host, such as shop/jobs in the default one.
-// A resource that the caller may not see makes no difference.
+// CheckNames is CheckName for names that may be of queues or of exchanges.
 func (h *Host) CheckNames(names ...string) (err error) {
+	for _, name := range names {
+		err = cmp.Or(err, h.CheckName(control.KindQueue, name), h.CheckName(control.KindExchange, name))
+	}
+	return err
+}
+
+// CheckName refuses a name that belongs to another virtual host. Examples are shop/jobs in the default host, and jobs
+// in shop if shop/jobs was declared in the default host. A created host has all names with its prefix. A resource that
+// the caller may not see makes no difference.
+func (h *Host) CheckName(kind control.Kind, name string) (err error) {
 	who, _ := h.Call.Principal() // an error comes with the zero Principal
+	full := h.Prefix + name
 	h.Declarer.Read(func(state *control.State) {
-		for _, name := range names {
-			full := h.Prefix + name
-			q, isQueue := state.Queue(full)
-			e, isExchange := state.Exchange(full)
-			foreign := (isQueue && httpapi.MaySee(who, full) && !h.has(full, q.Spec.VirtualHost)) ||
-				(isExchange && httpapi.MaySeeExchange(who, full) && !h.has(full, e.Spec.VirtualHost))
-			if strings.Contains(name, "/") && (foreign || declare.IsInOtherHost(state, h.Prefix, full)) {
-				err = httpapi.Bad("the name %s belongs to another virtual host than %s, because it has a slash",
-					httpapi.Quoted(name), httpapi.Quoted(h.Name))
-			}
+		var declaredIn string
+		var seen bool
+		if q, exists := state.Queue(full); exists && kind == control.KindQueue {
+			declaredIn = q.Spec.VirtualHost
+			seen = httpapi.MaySee(who, full)
+		} else if e, exists := state.Exchange(full); exists && kind == control.KindExchange {
+			declaredIn = e.Spec.VirtualHost
+			seen = httpapi.MaySeeExchange(who, full)
+		}
+		foreign := seen && routing.PrefixIn(full, declaredIn) != h.Prefix
+		switch {
+		case strings.Contains(name, "/") && (foreign || declare.IsInOtherHost(state, h.Prefix, full)):
+			err = httpapi.Bad("the name %s belongs to another virtual host than %s, because it has a slash",
+				httpapi.Quoted(name), httpapi.Quoted(h.Name))
+		case foreign && declaredIn != "" && !h.isCreated(state):
+			err = httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "there is no %s in the virtual host %s, and "+
+				"%s was declared in %s", httpapi.Quoted(name), httpapi.Quoted(h.Name), httpapi.Quoted(full),
+				httpapi.Quoted(declaredIn))
 		}
 	})
 	return err
 }
 
-// has reports whether a resource with a full name and a field VirtualHost is in the host.
-func (h *Host) has(full, declaredIn string) bool {
-	return routing.PrefixIn(full, declaredIn) == h.Prefix
+func (h *Host) isCreated(state *control.State) bool {
+	return slices.ContainsFunc(state.Definitions(), func(d control.Definition) bool {
+		prefix, err := rabbitspec.PrefixOf(d.Spec.VirtualHost)
+		return err == nil && prefix == h.Prefix && d.Spec.Type == routing.HostDefinition
+	})
 }
 
 // admit checks a permission on the resource with a name, and then that name and those of its targets.
-func (h *Host) admit(need httpapi.Need, name string, targets ...string) error {
+func (h *Host) admit(need httpapi.Need, kind control.Kind, name string, targets ...string) error {
 	if err := h.Call.Authorize(need, h.Prefix+name); err != nil {
 		return err
 	}
-	return h.CheckNames(append(targets, name)...)
+	return cmp.Or(h.CheckNames(targets...), h.CheckName(kind, name))
 }
 
 // checkLength refuses a name that AMQP clients could not use.
@@ -101,7 +122,8 @@ func checkLength(name string, least int) error {
 
 // PutQueue declares a queue, and reports whether it is new. A dry run only checks.
 func (h *Host) PutQueue(q *definitions.Queue, dry bool) (created bool, _ error) {
-	if err := cmp.Or(checkLength(q.Name, 1), h.admit(httpapi.QueueAdmin, q.Name, q.Target())); err != nil {
+	refused := h.admit(httpapi.QueueAdmin, control.KindQueue, q.Name, q.Target())
+	if err := cmp.Or(checkLength(q.Name, 1), refused); err != nil {
 		return false, err
 	}
 	err := h.run(func(ctx context.Context, s *declare.Scope) (err error) {
@@ -113,7 +135,8 @@ func (h *Host) PutQueue(q *definitions.Queue, dry bool) (created bool, _ error) 
 
 // PutExchange is PutQueue for an exchange.
 func (h *Host) PutExchange(e *definitions.Exchange, dry bool) (created bool, _ error) {
-	if err := cmp.Or(checkLength(e.Name, 0), h.admit(httpapi.ExchangeAdmin, e.Name, e.Target())); err != nil {
+	refused := h.admit(httpapi.ExchangeAdmin, control.KindExchange, e.Name, e.Target())
+	if err := cmp.Or(checkLength(e.Name, 0), refused); err != nil {
 		return false, err
 	}
 	err := h.run(func(ctx context.Context, s *declare.Scope) (err error) {
@@ -125,21 +148,37 @@ func (h *Host) PutExchange(e *definitions.Exchange, dry bool) (created bool, _ e
 
 // DeleteQueue deletes a queue with its messages. It is an error if there is none.
 func (h *Host) DeleteQueue(name string, ifUnused, ifEmpty bool) error {
-	if err := h.admit(httpapi.QueueAdmin, name); err != nil {
+	if err := h.admit(httpapi.QueueAdmin, control.KindQueue, name); err != nil {
 		return err
 	}
 	return h.run(func(ctx context.Context, s *declare.Scope) error {
-		_, err := s.ResolveQueue(ctx, name)
-		if err == nil {
-			_, err = s.DeleteQueue(ctx, name, ifUnused, ifEmpty)
+		q, err := s.ResolveQueue(ctx, name)
+		if err != nil {
+			return err
+		}
+		guarded := !ifEmpty && h.hasUnknownArguments(&q)
+		n, err := s.DeleteQueue(ctx, name, ifUnused, ifEmpty || guarded)
+		if guarded && err != nil && n.Present+n.Kept > 0 {
+			return httpapi.Bad("the queue %s has messages, and is from a release that did not record its arguments, so a "+
+				"tool may be replacing it by mistake; to keep it, PUT it with its declared arguments or import it again; "+
+				"to delete it, purge it first or use `weida delete`", httpapi.Quoted(name))
 		}
 		return err
 	})
 }
 
+// hasUnknownArguments reports whether a queue may read back other arguments than it was declared with. Terraform
+// replaces such a queue, and does not ask whether it is empty.
+func (h *Host) hasUnknownArguments(q *control.Queue) bool {
+	var old bool
+	_, recorded := definitions.DeclaredQueue(q, h.Prefix)
+	h.Declarer.Read(func(state *control.State) { old = control.PredatesVersion11(state, q.Metadata.UID) })
+	return old && !recorded
+}
+
 // DeleteExchange is DeleteQueue for an exchange.
 func (h *Host) DeleteExchange(name string, ifUnused bool) error {
-	if err := h.admit(httpapi.ExchangeAdmin, name); err != nil {
+	if err := h.admit(httpapi.ExchangeAdmin, control.KindExchange, name); err != nil {
 		return err
 	}
 	return h.run(func(ctx context.Context, s *declare.Scope) error {
@@ -158,14 +197,13 @@ func requestOf(b *definitions.Binding) declare.Binding {
 
 // AdmitBinding checks the permissions that the admin API wants for a binding, also if that exists.
 func (h *Host) AdmitBinding(b *definitions.Binding) error {
-	need := httpapi.QueueAdmin
-	if b.ToExchange {
-		need = httpapi.ExchangeAdmin
-	}
-	if err := h.admit(httpapi.ExchangeConsumer, b.Source); err != nil {
+	if err := h.admit(httpapi.ExchangeConsumer, control.KindExchange, b.Source); err != nil {
 		return err
 	}
-	return h.admit(need, b.Destination)
+	if b.ToExchange {
+		return h.admit(httpapi.ExchangeAdmin, control.KindExchange, b.Destination)
+	}
+	return h.admit(httpapi.QueueAdmin, control.KindQueue, b.Destination)
 }
 
 // Bind makes a binding, and returns it as the registry has it.
