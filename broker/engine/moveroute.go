@@ -199,6 +199,10 @@ func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *dead
 // that set it. If the message has no target, the code of the failure is wire.UnknownQueue.
 func (r *deadLetterRouter) lookUp(keys routedBy, m routing.Message) *deadLetterRoute {
 	m.Key, m.FurtherKeys, m.Deferral = keys.key, routing.SplitKeys(keys.further), new(routing.Deferral)
+	m.Absent = func(uid uint64) (optional bool) { // for the Deferral, which runs without the registry's lock
+		r.m.port.Registry(func(s *control.State) { optional = r.m.isOptional(s, uid) })
+		return optional
+	}
 	for {
 		if route := r.readRoute(keys, m); !m.Deferral.Run(m) {
 			return route
@@ -206,10 +210,18 @@ func (r *deadLetterRouter) lookUp(keys routedBy, m routing.Message) *deadLetterR
 	}
 }
 
+// isOptional reports whether a dead letter would stay in its queue if it reached only the queue with a uid. A hash
+// prefers the others, because it would later give the same message to one of them.
+func (m *Mover) isOptional(s *control.State, uid uint64) bool {
+	q, exists := s.QueueOf(uid)
+	return exists && q.Spec.IsExclusive() && m.strength(s).rate(&q).optional
+}
+
 // readRoute is one attempt of lookUp.
 func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLetterRoute {
 	route := new(deadLetterRoute)
 	r.m.port.Registry(func(s *control.State) {
+		m.Absent = func(uid uint64) bool { return r.m.isOptional(s, uid) }
 		if route.why = r.checkPolicy(s); route.why == nil && r.m.rules.routes {
 			route.targets, route.why = r.allTargets(s, m)
 			r.markDelayed(s, m, route.targets)

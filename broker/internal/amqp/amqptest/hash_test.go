@@ -159,3 +159,26 @@ func TestStaleDueHeaderLeavesANewDeliveryTime(t *testing.T) {
 		}
 	})
 }
+
+// A dead letter stays in its queue if it reaches only an exclusive one, so a later choice would deliver it again.
+func TestDeadLettersAreHashedToLastingQueues(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connect(0)
+		p := r.publisher(conn)
+		queues := p.hashingExchange("spread", nil)
+		r.Check(errorOf(declareExclusive(r, conn, "own")))
+		r.Check(p.QueueBind("own", "100", "spread", false, nil))
+		r.Check(p.ExchangeDeclare("in", "fanout", true, false, false, false, nil))
+		r.Check(errorOf(p.QueueDeclare("source", true, false, false, false,
+			amqp091.Table{argTTL: 0, "x-dead-letter-exchange": "spread"})))
+		r.Check(p.QueueBind("source", "", "in", false, nil))
+		for key := range hashedKeys {
+			p.store("in", strconv.Itoa(key), amqp091.Publishing{Body: []byte(strconv.Itoa(key))})
+		}
+		r.wantKeysTogether(queues, 1)
+		if n := r.Live("own").In; n > 0 {
+			t.Errorf("the exclusive queue has %d copies", n)
+		}
+	})
+}
