@@ -124,9 +124,7 @@ type Mover struct {
 	dropsFrom time.Time // until then, unroutable messages wait because the registry could not catch up
 	redriving bool      // Redrive is running
 	passed    int       // how many dead messages the last plan has examined and left waiting
-
-	ordered     *orderedRedrives
-	lastDelayed lastDelayed
+	ordered   *orderedRedrives
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.

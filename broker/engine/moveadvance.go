@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"weida/broker/control"
 	"weida/broker/queue"
@@ -15,7 +14,6 @@ import (
 	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
-	"weida/internal/protocol/schedule"
 )
 
 // advance takes the next step of the move under way.
@@ -110,7 +108,6 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 	}
 	var bodies []*movedBody
 	var size uint64
-	m.awaitLastDelayed(ctx, list)
 	now := m.q.Time() // one for all, so that messages with one due time keep their order
 	for i := range list {
 		msg := &list[i]
@@ -140,13 +137,8 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		delay := duration(ownDelay(&msg.Message, now))
 		if move.Stamp.Delays {
 			headers, delay = delayDeadLetter(headers)
-		} else if msg.Scheduled != nil && schedule.Time(schedule.In(headers)) != 0 { // the target reads that time
-			delay = 0
-		} else if (msg.Due == 0 || msg.Attempt > 0) && headers.Get(schedule.Header) == schedule.AfterDelay {
-			headers = headers.With(schedule.Header, "") // a replay would delay it again
-		} else if msg.Scheduled != nil && msg.Due != 0 && msg.Attempt == 0 {
-			delay = max(delay, duration(m.lastDelayed.hold(&msg.Message, m.target.UID, now)), time.Millisecond)
-			body.scheduledAfter = uint64(delay.Milliseconds())
+		} else {
+			headers, delay = movedSchedule(move, &msg.Message, headers, delay)
 		}
 		m.stream.Send(ctx, MoveMessage{
 			Seq: msg.TargetSeq, Low: move.Seq, Headers: headers, Delay: delay,
@@ -154,7 +146,6 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		})
 	}
 	results := m.stream.Flush(ctx)
-	flushed := m.q.Time()
 	for _, body := range bodies {
 		_ = body.Close() // read only
 	}
@@ -165,9 +156,6 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 			return confirmed, targetFailure(m.target.Name, err)
 		}
 		confirmed++
-		if delay := bodies[i].scheduledAfter; delay != 0 {
-			m.lastDelayed = lastDelayed{m.target.UID, *list[i].Scheduled, flushed + delay + 1}
-		}
 	}
 	return confirmed, f
 }
@@ -176,8 +164,6 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 type movedBody struct {
 	io.ReadCloser
 	err atomic.Pointer[error]
-	// scheduledAfter is the delay with which a scheduled message was sent, in milliseconds.
-	scheduledAfter uint64
 }
 
 func (b *movedBody) Read(p []byte) (int, error) {

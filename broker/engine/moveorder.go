@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/schedule"
 )
 
 // This file keeps scheduled messages in order when an operator needs several moves for them.
@@ -71,40 +74,25 @@ func (m *Mover) redriveInOrder(ctx context.Context, req *RedriveRequest, res *Re
 	return nil
 }
 
-// lastDelayed describes the last message that a Mover has published with what was left of its schedule. That delay
-// counts from when the target stored it. A later message that is stored sooner must not become due before it.
-type lastDelayed struct {
-	target uint64 // the uid
-	due    int64  // in the source, as in queue.Message.Scheduled
-	latest uint64 // the queue time of the source by which it is due in the target
-}
-
-// hold returns how many milliseconds a message has to wait so that it stays behind.
-func (l lastDelayed) hold(msg *queue.Message, target, now uint64) uint64 {
-	if msg.Scheduled == nil || *msg.Scheduled < l.due || target != l.target {
-		return 0
-	}
-	return l.latest - min(l.latest, now)
-}
-
-// sleepPort is a MovePort that can wait.
-type sleepPort interface {
-	Sleep(ctx context.Context, d time.Duration)
-}
-
-// awaitLastDelayed holds back a move with a message that has arrived since the last move. That has no delay to extend.
-func (m *Mover) awaitLastDelayed(ctx context.Context, list []queue.MovedMessage) {
-	var longest uint64
-	now := m.q.Time()
-	for i := range list {
-		if list[i].Due == 0 {
-			longest = max(longest, m.lastDelayed.hold(&list[i].Message, m.target.UID, now))
+// movedSchedule returns the headers and the delay with which a message keeps its due time in its target. delay is what
+// is left of its delay or of its backoff. The headers are the same on every leader.
+func movedSchedule(move *queue.Move, msg *queue.Message, h wire.Headers, delay time.Duration) (
+	wire.Headers, time.Duration,
+) {
+	value, sourceDue := schedule.CutMoved(h.Get(schedule.Header))
+	waits := msg.Scheduled != nil && msg.Due != 0 && *msg.Scheduled == int64(msg.Due)
+	switch keepsDue := msg.Scheduled != nil && (waits || msg.Due == 0); {
+	case keepsDue && schedule.Time(schedule.In(h)) != 0: // the target reads that time
+		return h, 0
+	case keepsDue && move.Selected:
+		if marked := h.With(schedule.Header, schedule.Moved(*msg.Scheduled, waits)); deaths.Fits(h, marked, true) {
+			h = marked
 		}
+		if waits {
+			delay = max(delay, time.Millisecond)
+		}
+	case value == schedule.AfterDelay || sourceDue != 0: // a replay would delay it again
+		h = h.With(schedule.Header, "")
 	}
-	if port, sleeps := m.port.(sleepPort); sleeps && longest > 0 {
-		port.Sleep(ctx, duration(longest)+sleepMargin)
-	}
+	return h, delay
 }
-
-// sleepMargin lets the target's timer fire.
-const sleepMargin = 20 * time.Millisecond

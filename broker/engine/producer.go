@@ -161,8 +161,8 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		inOrder: f.InOrder, payload: int64(originalLength(f)),
 		timeout: cmp.Or(time.Duration(f.Within)*time.Millisecond, WantTimeout),
 	}
-	due := p.q.schedulingOf(f)
-	m.timed = m.timed || due.scheduled
+	due := p.schedulingOf(f)
+	m.timed = m.timed || due.scheduled || due.sourceDue != 0
 	if m.want.IsZero() {
 		m.want = p.want
 	}
@@ -226,7 +226,8 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		return m, nil
 	}
 	reason, err := p.checkRoom(f, m.stored, due.scheduled)
-	if err != nil && err.Code == wire.QueueFull && queue.IsOverflowMover(p.id) { // the state machine decides
+	mayExceed := queue.IsOverflowMover(p.id) || (f.Restored != nil && f.InOrder && reason == queue.Full)
+	if err != nil && err.Code == wire.QueueFull && mayExceed { // the state machine decides
 		return m, nil
 	}
 	if err != nil && m.keyed && p.remembers(f.Key) { // nor does a repeat
@@ -300,7 +301,7 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 			c.Priority = uint8(min(uint64(c.Priority), levels-1))
 		}
 	}
-	p.q.describeSchedule(c, f)
+	p.describeSchedule(c, f)
 	// The protocol has no time to live of 0, so the AMQP listener asks for 1 ms.
 	c.Immediate = f.TTL == 1 && !c.Scheduled && p.q.proposer.reached(feature.ZeroLimits) &&
 		properties.ExpiresAtOnce(f.Headers)

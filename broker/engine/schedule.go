@@ -16,25 +16,31 @@ type scheduling struct {
 	invalid   bool   // its value is no time
 	dueWall   uint64 // as in queue.Command
 	left      uint64 // the milliseconds until dueWall; 0 for a restored message
+	sourceDue uint64 // as in queue.Command
 }
 
-func (q *Queue) schedulingOf(f *wire.Publish) scheduling {
-	value := schedule.Of(f.Headers)
-	if value == "" {
+func (p *Producer) schedulingOf(f *wire.Publish) scheduling {
+	q, isMover := p.q, queue.IsMover(p.id)
+	own := schedule.Of(f.Headers)
+	if own == nil {
 		return scheduling{}
 	}
-	own, _ := wire.ParseHeaders(f.Headers) // schedule.Of has parsed them
-	reached := q.proposer.reached(feature.DelayedExchanges)
+	value, reached := schedule.In(own), q.proposer.reached(feature.DelayedExchanges)
+	marked, sourceDue := schedule.CutMoved(own.Get(schedule.Header))
 	switch {
 	case f.Restored != nil && (!reached || f.Restored.Dead != ""):
 		return scheduling{}
 	case f.Restored != nil: // a backup marks what is scheduled
-		value = own.Get(schedule.Header)
+		value = marked
+	case sourceDue != 0 && reached && (marked == "") == (f.Delay == 0) && isMover:
+		return scheduling{scheduled: f.Delay != 0, sourceDue: sourceDue}
 	case value == schedule.AfterDelay && f.Delay == 0: // it is left from an earlier delay
 		value = cmp.Or(schedule.In(own.With(schedule.Header, "")), value)
 	}
 	at := schedule.Time(value)
 	switch {
+	case value == "":
+		return scheduling{}
 	case at == 0 && value == schedule.AfterDelay:
 		return scheduling{scheduled: reached && f.Delay != 0}
 	case at == 0:
@@ -45,6 +51,9 @@ func (q *Queue) schedulingOf(f *wire.Publish) scheduling {
 	now, _ := q.o.EarliestWallClock()
 	if left := at - now.UnixMilli(); left > 0 {
 		return scheduling{scheduled: reached, dueWall: uint64(at), left: uint64(left)}
+	}
+	if reached && f.Delay == 0 { // a message with the same time may still be waiting
+		return scheduling{dueWall: uint64(at)}
 	}
 	return scheduling{}
 }
@@ -69,15 +78,13 @@ func (p *Producer) checkSchedule(s scheduling, f *wire.Publish) *wire.Error {
 
 // describeSchedule completes the command that publishes f. While the Ticks have a doubted time of day, which may be far
 // from the present one, a time of day becomes a delay.
-func (q *Queue) describeSchedule(c *queue.Command, f *wire.Publish) {
-	s := q.schedulingOf(f)
-	if !s.scheduled {
-		return
-	}
-	c.Scheduled = true
-	if s.left != 0 && q.clock.isDoubted() {
+func (p *Producer) describeSchedule(c *queue.Command, f *wire.Publish) {
+	s := p.schedulingOf(f)
+	c.Scheduled = s.scheduled
+	c.SourceDue = s.sourceDue
+	if s.scheduled && s.left != 0 && p.q.clock.isDoubted() {
 		c.Delay = notEarly(s.left)
-	} else {
+	} else if s.scheduled || s.left == 0 {
 		c.DueWall = s.dueWall
 	}
 }

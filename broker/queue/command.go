@@ -193,7 +193,10 @@ type Command struct {
 	TTL   uint64 // of a publish: its time to live; 0 means none of its own
 	Age   uint64 // of a publish that restores a message: the time since its first publish
 	// DueWall, with Scheduled, is the time of day at which the message is due, since 1970. 0 leaves that to Delay.
+	// Without Scheduled, that time has just passed.
 	DueWall uint64
+	// SourceDue, of a mover's publish, is the queue time at which the message is or was due in its source, or 0.
+	SourceDue uint64
 	// Idle, of EndSubscriptions and EndProducers, spares those that were active less than this long ago. It also applies
 	// to a single id.
 	Idle uint64

@@ -100,7 +100,7 @@
 // cost about 10 bytes per message, and being dead 30. Publish times take at most about 100 KiB, a tombstone about 25
 // bytes, an idempotency key about 43, and a message group about 250. Priorities cost under two bytes for each offset
 // from the first message that has one to the last. A scheduled message costs about 10 bytes until it is due, and then
-// 40.
+// 50.
 //
 // # Use
 //

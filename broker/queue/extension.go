@@ -67,6 +67,7 @@ const (
 	tagOrigin extension.Tag = 72 // of CutHistory
 
 	tagScheduled extension.Tag = 80 // of a publish: DueWall
+	tagFollows   extension.Tag = 81 // of a publish: SourceDue, and DueWall without Scheduled
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -82,7 +83,7 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Kind == DetachSparing:
 		return feature.SparedDeliveries
-	case c.Scheduled || c.Move != nil && c.Move.Stamp.Delays:
+	case c.Scheduled || c.DueWall|c.SourceDue != 0 || (c.Move != nil && c.Move.Stamp.Delays):
 		return feature.DelayedExchanges
 	case c.Move != nil && c.Move.Stamp.MarksReturns:
 		return feature.MarkedReturns
@@ -232,6 +233,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.Scheduled {
 		w.Bytes(tagScheduled, varint.Append(nil, c.DueWall))
 	}
+	if c.SourceDue != 0 || (c.DueWall != 0 && !c.Scheduled) {
+		w.Bytes(tagFollows, varint.Append(nil, c.SourceDue, c.DueWall))
+	}
 	return w.Finish()
 }
 
@@ -356,6 +360,12 @@ func (c *Command) decodeExtensions(d *decoder) {
 			c.Scheduled = true
 			c.DueWall = value.Uint()
 			valid = c.publishes() && c.Dead == 0 && !c.Immediate
+		case tagFollows:
+			before := c.DueWall
+			c.SourceDue = value.Uint()
+			c.DueWall = value.Uint()
+			valid = c.publishes() && c.Dead == 0 && before == 0 && (c.SourceDue == 0) != (c.DueWall == 0) &&
+				(c.DueWall == 0 || !c.Scheduled)
 		default:
 			return f.Unknown()
 		}

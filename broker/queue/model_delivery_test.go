@@ -366,8 +366,7 @@ func (m *model) beginMove(c Command) Effect {
 	e.Seq, m.target = max(m.moveSeq+1, c.Seq), c.Move.Target
 	list = list[:min(len(list), MoveMax)]
 	if m.messages[list[0]].dead == 0 {
-		byPlace := func(a, b uint64) int { return cmp.Compare(m.messages[a].place(), m.messages[b].place()) }
-		slices.SortStableFunc(list, byPlace)
+		slices.SortStableFunc(list, m.compareOrder)
 	}
 	for _, o := range list {
 		m.moveSeq = e.Seq + e.Count

@@ -11,6 +11,8 @@ type modelSchedule struct {
 	due, arrival int64
 	arrived      bool
 	ttl          uint64
+	// number counts the arrivals, and behind is the next offset at the arrival.
+	number, behind uint64
 }
 
 func (msg *modelMessage) awaitsSchedule() bool { return msg.schedule != nil && !msg.schedule.arrived }
@@ -26,6 +28,12 @@ func (m *model) schedule(msg *modelMessage, c Command) {
 }
 
 func (m *model) arrive(msg *modelMessage) {
+	for _, other := range m.messages {
+		if other.schedule != nil {
+			msg.schedule.number = max(msg.schedule.number, other.schedule.number+1)
+		}
+	}
+	msg.schedule.behind = m.next
 	msg.schedule.arrived = true
 	msg.schedule.arrival = int64(m.now)
 	msg.due = 0
@@ -35,44 +43,22 @@ func (m *model) arrive(msg *modelMessage) {
 	}
 }
 
-// joined returns the time that gives a message its place.
-func (msg *modelMessage) joined() int64 {
-	if msg.schedule != nil {
-		return msg.schedule.due
-	}
-	return int64(msg.published)
-}
-
-// place orders the messages of a redrive.
-func (msg *modelMessage) place() int64 {
-	if msg.schedule != nil {
-		return 2 * msg.joined()
-	}
-	return 2*msg.joined() + 1
-}
-
-// first returns the next of some ready messages: by priority, and then in the order in which they joined the queue. A
-// message that is due at the time of a publish comes before that.
-func (m *model) first(ready []uint64) uint64 {
-	var best [2]*modelMessage // without and with a schedule
-	var offsets [2]uint64
-	for _, o := range slices.Sorted(slices.Values(ready)) {
-		x := m.messages[o]
-		kind := min(x.line(), 1)
-		y := best[kind]
-		if y == nil || cmp.Or(cmp.Compare(y.priority, x.priority), cmp.Compare(x.joined(), y.joined())) < 0 {
-			best[kind] = x
-			offsets[kind] = o
+// compareOrder orders two ready messages as they have joined the queue.
+func (m *model) compareOrder(a, b uint64) int {
+	place := func(offset uint64) []uint64 {
+		if x := m.messages[offset].schedule; x != nil {
+			return []uint64{x.behind, 0, x.number}
 		}
+		return []uint64{offset, 1}
 	}
-	plain, scheduled := best[0], best[1]
-	if plain == nil || scheduled == nil {
-		return max(offsets[0], offsets[1])
-	}
-	if cmp.Or(cmp.Compare(scheduled.priority, plain.priority), cmp.Compare(plain.joined(), scheduled.joined())) < 0 {
-		return offsets[0]
-	}
-	return offsets[1]
+	return slices.Compare(place(a), place(b))
+}
+
+// first returns the next of some ready messages: by priority, and then in the order in which they joined the queue.
+func (m *model) first(ready []uint64) uint64 {
+	return slices.MinFunc(ready, func(a, b uint64) int {
+		return cmp.Or(cmp.Compare(m.messages[b].priority, m.messages[a].priority), m.compareOrder(a, b))
+	})
 }
 
 // line is 1 for a ready scheduled message that was never assigned, 2 for another ready one, and otherwise 0.
@@ -92,7 +78,7 @@ func (m *model) watchedForExpiry() func(offset uint64) bool {
 	first := map[int]uint64{}
 	for _, o := range m.where(func(msg *modelMessage) bool { return msg.waits() && !msg.awaitsSchedule() }) {
 		line := m.messages[o].line()
-		if best, ok := first[line]; !ok || (line > 0 && m.messages[o].joined() < m.messages[best].joined()) {
+		if best, ok := first[line]; !ok || (line > 0 && m.compareOrder(o, best) < 0) {
 			first[line] = o
 		}
 	}

@@ -149,6 +149,9 @@ func (s *State) Move() (m Move, ok bool) {
 		stored, _ := s.backlog.present.get(x.offset)
 		m.Messages[i] = MovedMessage{s.describe(x.offset, stored), x.seq}
 		m.Messages[i].Due = x.from.due
+		if s.backlog.schedule.moving.has(x.offset) { // the estimate for a time of day varies
+			m.Messages[i].Scheduled = new(int64(x.from.due))
+		}
 	}
 	return m, true
 }

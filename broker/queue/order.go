@@ -5,41 +5,27 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sort"
 )
 
 // This file orders scheduled messages among the others, for moves and backups. Unscheduled messages are in the order of
-// their offsets, and scheduled ones in the order of their due times. When a scheduled message arrives, the queue records
-// the offset of the first unscheduled one that follows it. Publish times could not say that later, because old ones are
-// merged.
+// their offsets, and scheduled ones in the order of their arrivals. Times could not say how the two alternate, because
+// those come from two clocks, and old publish times are merged.
 
-// firstAfter returns the offset from which messages were published at or after the due time of a scheduled one. A
-// restored message may have been due before its own publish, and then follows all present ones.
-func (s *State) firstAfter(offset, due uint64) uint64 {
-	marks := s.expiries.published
-	if marks.of(offset, s.clock.now)+ageOffset >= due {
-		return s.backlog.next
-	}
-	i := sort.Search(len(marks), func(i int) bool { return marks[i].time+ageOffset >= due })
-	if i == 0 || due > s.clock.now+ageOffset {
-		return s.backlog.next
-	}
-	return marks[i-1].end
-}
+// notArrived stands for the number of a message that has yet to arrive. JSON keeps it exact.
+const notArrived = 1<<53 - 1
 
 // place is View.Place.
-func (s *State) place(offset, end uint64) [2]int64 {
+func (s *State) place(offset, end uint64) []int64 {
 	x := &s.backlog.schedule
-	behind, arrived := x.behind.get(offset)
-	due, _ := x.dues.get(offset)
-	if !arrived {
-		behind = end
-		due = x.expected(offset)
+	if number, arrived := x.numbers.get(offset); arrived {
+		behind, _ := x.behind.get(offset)
+		due, _ := x.dues.get(offset)
+		return []int64{2 * int64(min(behind, end)), int64(number), int64(due) - ageOffset}
 	}
-	if due == 0 && !arrived {
-		return [2]int64{2*int64(offset) + 1}
+	if due := x.expected(offset); due != 0 {
+		return []int64{2 * int64(end), notArrived, int64(due) - ageOffset}
 	}
-	return [2]int64{2 * int64(min(behind, end)), int64(due) - ageOffset}
+	return []int64{2*int64(offset) + 1, 0, 0}
 }
 
 // expected returns the value that a message will have in dues, or 0 unless it has yet to arrive.
@@ -60,9 +46,13 @@ func (x *schedule) expected(offset uint64) uint64 {
 	return due + ageOffset
 }
 
-// Place returns two numbers that order the messages below the offset end as they join the queue. The second number
-// counts if the first is equal, and then the offset.
-func (v *View) Place(offset, end uint64) [2]int64 { return v.s.place(offset, end) }
+// Place returns three numbers that order the messages below the offset end as they join the queue. A later number
+// counts if the earlier ones are equal, and then the offset. The second is the number of the arrival, and the third the
+// due time. To compare places of several views, lower the second to one more than Arrivals of the first view.
+func (v *View) Place(offset, end uint64) []int64 { return v.s.place(offset, end) }
+
+// Arrivals returns how many scheduled messages have ever arrived.
+func (v *View) Arrivals() uint64 { return v.s.backlog.schedule.arrived }
 
 // sortByPlace orders the messages of a move that has just begun. Dead letters stay in the order of their deaths.
 func (s *State) sortByPlace() {
@@ -72,8 +62,7 @@ func (s *State) sortByPlace() {
 	}
 	sorted := slices.Clone(list)
 	slices.SortStableFunc(sorted, func(a, b moved) int {
-		first, second := s.place(a.offset, s.backlog.next), s.place(b.offset, s.backlog.next)
-		return slices.Compare(first[:], second[:])
+		return slices.Compare(s.place(a.offset, s.backlog.next), s.place(b.offset, s.backlog.next))
 	})
 	for i := range sorted {
 		sorted[i].seq = list[i].seq
@@ -82,23 +71,21 @@ func (s *State) sortByPlace() {
 }
 
 // arrival is a scheduled message that has arrived.
-type arrival struct{ due, offset uint64 }
+type arrival struct{ number, offset uint64 }
 
-func (a arrival) compare(b arrival) int {
-	return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.offset, b.offset))
-}
+func (a arrival) compare(b arrival) int { return cmp.Compare(a.number, b.number) }
 
 // Cursor is the position of PeekInOrder. The zero value is the start.
 type Cursor struct {
-	offset  uint64  // the unscheduled messages go on here
-	arrived arrival // and the arrived ones here
+	offset uint64 // the unscheduled messages go on here
+	number uint64 // of the last arrived one
 }
 
 // PeekInOrder returns the next n messages among the offsets from start up to end, in the order in which they have
 // joined the queue. One that has yet to arrive is at its offset. PeekInOrder looks at all arrived messages.
 func (v *View) PeekInOrder(c Cursor, start, end uint64, n int) (list []Message, next Cursor) {
 	b := &v.s.backlog
-	arrived := b.schedule.firstArrived(c.arrived, start, end, n)
+	arrived := b.schedule.firstArrived(c.number, start, end, n)
 	c.offset = max(c.offset, start)
 	for len(list) < n {
 		limit := end
@@ -114,7 +101,7 @@ func (v *View) PeekInOrder(c Cursor, start, end uint64, n int) (list []Message, 
 			}
 		case len(arrived) > 0:
 			list = append(list, v.Peek(arrived[0].offset, 1)...)
-			c.arrived = arrival{arrived[0].due, arrived[0].offset + 1}
+			c.number = arrived[0].number
 			arrived = arrived[1:]
 		default:
 			return list, c
@@ -123,47 +110,42 @@ func (v *View) PeekInOrder(c Cursor, start, end uint64, n int) (list []Message, 
 	return list, c
 }
 
-// firstArrived returns the first n arrivals from one on, among the offsets from start up to end.
-func (x *schedule) firstArrived(from arrival, start, end uint64, n int) (list []arrival) {
-	last := arrival{due: math.MaxUint64}
-	for offset, due := range x.dues.all {
-		if a := (arrival{due, offset}); offset >= start && offset < end && a.compare(from) >= 0 && a.compare(last) < 0 {
-			list = append(list, a)
+// firstArrived returns the first n arrivals after a number, among the offsets from start up to end.
+func (x *schedule) firstArrived(after, start, end uint64, n int) (list []arrival) {
+	last := uint64(math.MaxUint64)
+	for offset, number := range x.numbers.all {
+		if offset >= start && offset < end && number > after && number < last {
+			list = append(list, arrival{number, offset})
 		}
 		if len(list) == 2*n {
 			slices.SortFunc(list, arrival.compare)
 			list = list[:n]
-			last = list[n-1]
+			last = list[n-1].number
 		}
 	}
 	slices.SortFunc(list, arrival.compare)
 	return list[:min(len(list), n)]
 }
 
-// Interleaved returns a function that gives a queue time to some messages below the offset end: to the arrived ones
-// that an unscheduled message may follow, and to those unscheduled ones. They are in the order of their times, and then
-// of their offsets. The other unscheduled messages precede them, and the other scheduled ones follow them.
-func (v *View) Interleaved(end uint64) func(m *Message) (at int64, ok bool) {
+// ArrivalOf returns a function that gives the number of a message's arrival. An unscheduled message gets that of the
+// last arrived one before it. The result is 0 if there is none.
+func (v *View) ArrivalOf() func(*Message) uint64 {
 	x := &v.s.backlog.schedule
-	latest := make(map[uint64]uint64) // the last due time before the unscheduled messages from an offset on
+	last := make(map[uint64]uint64) // by the first offset that follows
 	for offset, behind := range x.behind.all {
-		if due, _ := x.dues.get(offset); behind < end {
-			latest[behind] = max(latest[behind], due)
-		}
+		number, _ := x.numbers.get(offset)
+		last[behind] = max(last[behind], number)
 	}
-	firsts := slices.Sorted(maps.Keys(latest))
-	for i := 1; i < len(firsts); i++ {
-		latest[firsts[i]] = max(latest[firsts[i]], latest[firsts[i-1]])
-	}
-	return func(m *Message) (int64, bool) {
+	firsts := slices.Sorted(maps.Keys(last))
+	return func(m *Message) uint64 {
 		if m.Scheduled != nil {
-			behind, arrived := x.behind.get(m.Offset)
-			return *m.Scheduled, arrived && behind < end
+			number, _ := x.numbers.get(m.Offset)
+			return number
 		}
 		n, _ := slices.BinarySearch(firsts, m.Offset+1)
 		if n == 0 {
-			return 0, false
+			return 0
 		}
-		return int64(latest[firsts[n-1]]) - ageOffset, true
+		return last[firsts[n-1]]
 	}
 }

@@ -39,13 +39,17 @@ func TestSnapshotWithoutPlacesGetsThem(t *testing.T) {
 	publishN(s, 1, Command{})
 	s.Apply(Command{Kind: Tick, Time: s.Time() + 5}, nil)
 	publishN(s, 1, Command{})
-	s.backlog.schedule.behind.clear()
+	x := &s.backlog.schedule
+	x.behind.clear()
+	x.numbers.clear()
+	x.arrived = 0
+	x.lines[readyFresh].put(0, x.dues.least())
 	if got := drainOrder(reopened(t, s)); !slices.Equal(got, []uint64{1, 0, 2}) {
 		t.Errorf("the order is %v", got)
 	}
 }
 
-// Places, PeekInOrder and a restore by Interleaved all give the order of the deliveries.
+// Places, PeekInOrder and a restore by ArrivalOf all give the order of the deliveries.
 func TestEveryOrderIsThatOfTheDeliveries(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -56,10 +60,14 @@ func TestEveryOrderIsThatOfTheDeliveries(t *testing.T) {
 		tick(0)
 		for range rapid.IntRange(1, 40).Draw(t, "messages") {
 			delay := rapid.Uint64Range(0, 4).Draw(t, "delay")
-			publishN(s, 1, Command{Scheduled: delay > 0, Delay: delay})
+			c := Command{Scheduled: delay > 0, Delay: delay}
+			if c.Scheduled && rapid.Bool().Draw(t, "time of day") {
+				c = Command{Scheduled: true, DueWall: noon + s.Time() + delay}
+			}
+			publishN(s, 1, c)
 			tick(rapid.Uint64Range(0, 2).Draw(t, "ms"))
 		}
-		tick(5)
+		tick(20)
 		v, end := s.View(), s.Next()
 		want := drainOrder(s)
 
@@ -70,25 +78,71 @@ func TestEveryOrderIsThatOfTheDeliveries(t *testing.T) {
 				peeked = append(peeked, m.Offset)
 			}
 		}
-		sortedBy := func(key func(offset uint64) [2]int64) []uint64 {
+		sortedBy := func(key func(offset uint64) []int64) []uint64 {
 			return slices.SortedStableFunc(slices.Values(slices.Sorted(slices.Values(want))), func(a, b uint64) int {
-				first, second := key(a), key(b)
-				return slices.Compare(first[:], second[:])
+				return slices.Compare(key(a), key(b))
 			})
 		}
-		placed := sortedBy(func(offset uint64) [2]int64 { return v.Place(offset, end) })
-		interleaved := v.Interleaved(end)
-		backedUp := sortedBy(func(offset uint64) [2]int64 {
-			m := &v.Peek(offset, 1)[0]
-			if at, ok := interleaved(m); ok {
-				return [2]int64{1, at}
-			} else if m.Scheduled != nil {
-				return [2]int64{2, *m.Scheduled}
-			}
-			return [2]int64{}
-		})
+		placed := sortedBy(func(offset uint64) []int64 { return v.Place(offset, end) })
+		arrivalOf := v.ArrivalOf()
+		backedUp := sortedBy(func(offset uint64) []int64 { return []int64{int64(arrivalOf(&v.Peek(offset, 1)[0]))} })
 		if !slices.Equal(peeked, want) || !slices.Equal(placed, want) || !slices.Equal(backedUp, want) {
 			t.Fatalf("delivered %v, peeked %v, placed %v, backed up %v", want, peeked, placed, backedUp)
+		}
+	})
+}
+
+// The first message is still waiting just after its time of day.
+func TestMessageWhoseTimeHasJustPassedStaysBehind(t *testing.T) {
+	t.Parallel()
+	s := timed(Policy{})
+	s.Apply(Command{Kind: Tick, Time: 1000, Wall: noon - 1}, nil)
+	publishN(s, 1, Command{Scheduled: true, DueWall: noon})
+	s.Apply(Command{Kind: Tick, Time: 1002, Wall: noon + 1}, nil)
+	publishN(s, 1, Command{DueWall: noon})
+	publishN(s, 1, Command{DueWall: noon - 1})
+	s.Apply(Command{Kind: Tick, Time: 1020, Wall: noon + 19}, nil)
+	if got := drainOrder(s); !slices.Equal(got, []uint64{2, 0, 1}) {
+		t.Errorf("the order is %v", got)
+	}
+}
+
+// The source's queue time is 5,000 ahead. Each message takes another time to reach the target, and may be due by then.
+func TestMovedMessagesKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		const ahead = 5000
+		s := timed(Policy{})
+		due := s.Time() + rapid.Uint64Range(1, 300).Draw(t, "first due")
+		var dues, got []uint64
+		var stalled uint64
+		pass := func(ms uint64) {
+			s.Apply(Command{Kind: Tick, Time: s.Time() + ms}, nil)
+			for _, offset := range drainOrder(s) {
+				if s.Time() < dues[offset] {
+					t.Fatalf("message %d is early", offset)
+				}
+				got = append(got, offset)
+			}
+		}
+		for range 20 {
+			due += rapid.Uint64Range(0, 20).Draw(t, "gap")
+			c := Command{SourceDue: due + ahead, Scheduled: due > s.Time(), Delay: due - min(due, s.Time())}
+			stall := rapid.Uint64Range(0, 50).Draw(t, "stall")
+			stalled = max(stalled, stall)
+			pass(stall)
+			dues = append(dues, due)
+			c.Kind = Publish
+			decoded, err := Decode(c.Append(nil))
+			if err != nil {
+				t.Fatal(err)
+			}
+			publishN(s, 1, decoded)
+			s = restored(t, s.Snapshot(), 100)
+		}
+		pass(due - min(due, s.Time()) + stalled + 1)
+		if len(got) != len(dues) || !slices.IsSorted(got) {
+			t.Fatalf("the order is %v", got)
 		}
 	})
 }

@@ -25,6 +25,15 @@ func (l *limits) refusal(present *messages, n uint64) Reason {
 	return 0
 }
 
+// limitsFor returns the limits for the message of a publish. The due times that a backup writes into the headers must
+// not keep a queue from taking its own messages again.
+func (s *State) limitsFor(c *Command) *limits {
+	if c.InOrder && c.Age != 0 && (c.Scheduled || s.HasScheduled()) {
+		return &limits{messages: s.limits.messages, closed: s.limits.closed}
+	}
+	return &s.limits
+}
+
 func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.Length < 0 {
 		panic("bug: queue: a body of negative length")
@@ -47,7 +56,7 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if e.Kind == Refused && e.Reason == 0 && (s.lifetime.ended || c.Restored != nil && !s.KeepsHistory()) {
 		e.Reason = Closed
 	} else if e.Kind == Refused && e.Reason == 0 && (s.limits.closed || !s.skipsBacklog(c)) {
-		e.Reason = s.limits.refusal(&b.present, m.length)
+		e.Reason = s.limitsFor(c).refusal(&b.present, m.length)
 	}
 	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 && !s.skipsBacklog(c) {
 		e.Reason = s.GroupRefusal(c.Group, c.Age != 0 || p != nil && IsMover(p.id))

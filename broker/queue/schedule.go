@@ -4,9 +4,9 @@ import "math"
 
 // A scheduled message is stored at its publish, but joins the queue only when it is due. Until then it counts as
 // delayed, no time to live runs, and it has no place in its message group. When it arrives, it goes behind the messages
-// that were published before its due time, although its offset is lower than theirs; see order.go.
+// that were published until then, although its offset is lower than theirs; see order.go.
 
-// schedule holds the scheduled messages. The columns have offsets as keys.
+// schedule holds the scheduled messages. The columns other than lags have offsets as keys.
 type schedule struct {
 	waiting column   // the due time of each message that waits for the end of a delay
 	byWall  wallDues // the same for those that wait for a time of day
@@ -14,21 +14,25 @@ type schedule struct {
 	ttls    column   // the own time to live of all those, as a duration
 
 	// A restored message may have arrived before queue time 0, so these hold queue times plus ageOffset.
-	dues     column    // of each message that has arrived
-	arrivals column    // when each of those did, or a waiting one before its backup; the policy's ttl counts from then
-	lines    [2]column // by readiness: the due time of each that is ready and has no group
+	dues     column // of each message that has arrived
+	arrivals column // when each of those did, or a waiting one before its backup; the policy's ttl counts from then
 
-	attempts column // of the messages in lines[readyReturned]
-	behind   column // for each message that has arrived: the offset below which the unscheduled ones precede it
+	arrived  uint64    // how many messages have ever arrived
+	numbers  column    // of each message that has: the value of arrived after its arrival
+	behind   column    // and the next offset at that moment
+	lines    [2]column // by readiness: the number of each that is ready and has no group
+	attempts column    // of the messages in lines[readyReturned]
 	// ranks orders the messages of lines that have a priority. It is derived.
 	ranks [2]column
+
+	lags column // by a mover's slot; see followSource
 }
 
 // columns returns the columns of a snapshot, in its order.
-func (x *schedule) columns() [10]*column {
+func (x *schedule) columns() [11]*column {
 	return [...]*column{
 		&x.waiting, &x.moving, &x.ttls, &x.dues, &x.arrivals, &x.lines[readyFresh], &x.lines[readyReturned], &x.attempts,
-		&x.byWall.column, &x.behind,
+		&x.byWall.column, &x.behind, &x.numbers,
 	}
 }
 
@@ -37,6 +41,7 @@ func (x *schedule) freeze() schedule {
 	for _, c := range x.columns() {
 		c.freeze()
 	}
+	x.lags.freeze()
 	x.ranks[readyFresh].freeze()
 	x.ranks[readyReturned].freeze()
 	return frozen
@@ -65,7 +70,7 @@ func (x *schedule) isReady(offset uint64) bool {
 // forget is called for a message that has been taken from its place and leaves the queue.
 func (x *schedule) forget(offset uint64) {
 	if x.moving.len+x.ttls.len+x.arrivals.len > 0 {
-		for _, c := range [...]*column{&x.moving, &x.ttls, &x.dues, &x.arrivals, &x.behind} {
+		for _, c := range [...]*column{&x.moving, &x.ttls, &x.dues, &x.arrivals, &x.behind, &x.numbers} {
 			c.take(offset)
 		}
 	}
@@ -73,6 +78,7 @@ func (x *schedule) forget(offset uint64) {
 
 // keep forgets all messages but those in a list, which are under delivery or in a move.
 func (x *schedule) keep(list []delivery) {
+	x.lags.clear()
 	for _, c := range x.columns() {
 		before := c.freeze()
 		c.clear()
@@ -86,13 +92,13 @@ func (x *schedule) keep(list []delivery) {
 	x.ranks[readyReturned].clear()
 }
 
-func rankOf(priority uint8, due uint64) uint64 {
-	return uint64(priorityMax-priority)<<ticketBits | min(due, 1<<ticketBits-1)
+func rankOf(priority uint8, number uint64) uint64 {
+	return uint64(priorityMax-priority)<<ticketBits | min(number, 1<<ticketBits-1)
 }
 
 // enterLine makes a message ready if it has arrived. It returns false for any other message.
 func (x *schedule) enterLine(offset, attempts uint64, priority uint8) bool {
-	due, arrived := x.dues.get(offset)
+	number, arrived := x.numbers.get(offset)
 	if !arrived {
 		return false
 	}
@@ -101,9 +107,9 @@ func (x *schedule) enterLine(offset, attempts uint64, priority uint8) bool {
 		how = readyReturned
 		x.attempts.put(offset, attempts)
 	}
-	x.lines[how].put(offset, due)
+	x.lines[how].put(offset, number)
 	if priority > 0 {
-		x.ranks[how].put(offset, rankOf(priority, due))
+		x.ranks[how].put(offset, rankOf(priority, number))
 	}
 	return true
 }
@@ -124,7 +130,7 @@ func (x *schedule) leaveLine(offset uint64) (attempts uint64, ok bool) {
 type candidate struct {
 	offset   uint64
 	priority uint8
-	due      uint64 // plus ageOffset
+	number   uint64
 }
 
 // next returns the first message of the lines. With fresh, it considers only those that were never assigned.
@@ -138,9 +144,8 @@ func (x *schedule) next(fresh bool) (first candidate, ok bool) {
 		if ranks.len > 0 {
 			c = candidate{offset: ranks.leastKey(), priority: uint8(priorityMax - ranks.least()>>ticketBits)}
 		}
-		c.due, _ = line.get(c.offset)
-		rank, best := rankOf(c.priority, c.due), rankOf(first.priority, first.due)
-		if !ok || rank < best || (rank == best && c.offset < first.offset) {
+		c.number, _ = line.get(c.offset)
+		if !ok || rankOf(c.priority, c.number) < rankOf(first.priority, first.number) {
 			first = c
 			ok = true
 		}
@@ -215,7 +220,9 @@ func (s *State) arrive() {
 	}
 	x.stopWaiting(offset)
 	x.dues.put(offset, due)
-	x.behind.put(offset, s.firstAfter(offset, due))
+	x.arrived++
+	x.numbers.put(offset, x.arrived)
+	x.behind.put(offset, s.backlog.next)
 	restored := x.arrivals.has(offset)
 	if !restored {
 		x.arrivals.put(offset, s.clock.now+ageOffset)

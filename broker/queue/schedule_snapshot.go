@@ -3,21 +3,27 @@ package queue
 import (
 	"encoding/binary"
 	"errors"
+	"sort"
 
 	"weida/internal/varint"
 )
 
-// The schedule is two fields of a snapshot's extension block. One has its two single times. The other has its
-// columns, in the form of those of message groups.
+// The schedule is two fields of a snapshot's extension block. One has its single numbers and the lags. The other
+// has its columns, in the form of those of message groups.
 
 func (x *schedule) hasTimes() bool {
-	return x.byWall.skew != 0 || x.byWall.reached != 0
+	return x.byWall.skew != 0 || x.byWall.reached != 0 || x.arrived != 0 || x.lags.len > 0
 }
 
 func (x *schedule) writeTimes(add addValue) {
-	if x.hasTimes() {
-		add(varint.Append(binary.AppendVarint(nil, x.byWall.skew), x.byWall.reached))
+	if !x.hasTimes() {
+		return
 	}
+	value := varint.Append(binary.AppendVarint(nil, x.byWall.skew), x.byWall.reached, x.arrived)
+	for slot, lag := range x.lags.all {
+		value = varint.Append(value, slot, lag)
+	}
+	add(value)
 }
 
 func (r *Restorer) scheduleTimes(d *decoder) string {
@@ -25,7 +31,19 @@ func (r *Restorer) scheduleTimes(d *decoder) string {
 	repeated := x.hasTimes()
 	x.byWall.skew = d.Int()
 	x.byWall.reached = d.Uint()
-	if repeated || !x.hasTimes() || x.byWall.reached > timeMax || x.byWall.skew < -timeMax || x.byWall.skew > timeMax {
+	if len(d.Rest) > 0 {
+		x.arrived = d.Uint()
+	}
+	for least := uint64(0); len(d.Rest) > 0 && d.Err == nil; {
+		slot, lag := d.Uint(), d.Uint()
+		if slot < least || slot > offsetMax || lag > 4*timeMax {
+			return "a lag is out of order or out of range"
+		}
+		x.lags.put(slot, lag)
+		least = slot + 1
+	}
+	if repeated || !x.hasTimes() || max(x.byWall.reached, x.arrived) > timeMax || x.byWall.skew < -timeMax ||
+		x.byWall.skew > timeMax {
 		return "they are empty, repeated or out of range"
 	}
 	return ""
@@ -72,24 +90,24 @@ func (r *Restorer) checkSchedule(open []delivery) error {
 	for offset, ttl := range x.ttls.all {
 		holds = holds && ttl != 0 && ttl <= durationMax && (x.waits(offset) || x.moving.has(offset))
 	}
-	derive := x.behind.len == 0 // the column is optional
-	for offset, due := range x.dues.all {
-		if derive {
-			x.behind.put(offset, s.firstAfter(offset, due))
-		}
-		behind, _ := x.behind.get(offset)
-		holds = holds && x.arrivals.has(offset) && due <= s.clock.now+ageOffset && !b.isReadyUnscheduled(offset) &&
-			behind > offset && behind <= b.next
+	if x.arrived == 0 {
+		s.numberArrivals()
 	}
-	holds = holds && x.behind.len == x.dues.len
+	for offset, due := range x.dues.all {
+		behind, _ := x.behind.get(offset)
+		number, _ := x.numbers.get(offset)
+		holds = holds && x.arrivals.has(offset) && due <= s.clock.now+ageOffset && !b.isReadyUnscheduled(offset) &&
+			behind > offset && behind <= b.next && number > 0 && number <= x.arrived
+	}
+	holds = holds && x.behind.len == x.dues.len && x.numbers.len == x.dues.len
 	for how := range x.lines {
 		for offset, inLine := range x.lines[how].all {
-			due, arrived := x.dues.get(offset)
+			number, arrived := x.numbers.get(offset)
 			attempts, _ := x.attempts.get(offset)
-			holds = holds && arrived && due == inLine && !placed(offset) && attempts <= offsetMax &&
+			holds = holds && arrived && number == inLine && !placed(offset) && attempts <= offsetMax &&
 				(attempts > 0) == (readiness(how) == readyReturned)
 			if priority := b.priorities.of(offset); priority > 0 {
-				x.ranks[how].put(offset, rankOf(priority, due))
+				x.ranks[how].put(offset, rankOf(priority, number))
 			}
 		}
 	}
@@ -97,4 +115,29 @@ func (r *Restorer) checkSchedule(open []delivery) error {
 		return errors.New("a scheduled message is in two states, or one of its times is out of range")
 	}
 	return nil
+}
+
+// numberArrivals completes a snapshot that has only the due times of its arrived messages.
+func (s *State) numberArrivals() {
+	x, marks := &s.backlog.schedule, s.expiries.published
+	var left column
+	for offset, due := range x.dues.all {
+		left.put(offset, due)
+	}
+	for left.len > 0 {
+		offset := left.leastKey()
+		due, _ := left.take(offset)
+		x.arrived++
+		x.numbers.put(offset, x.arrived)
+		x.behind.put(offset, s.backlog.next)
+		i := sort.Search(len(marks), func(i int) bool { return marks[i].time+ageOffset >= due })
+		if i > 0 && marks[i-1].end > offset {
+			x.behind.put(offset, marks[i-1].end)
+		}
+		for how := range x.lines {
+			if x.lines[how].has(offset) {
+				x.lines[how].put(offset, x.arrived)
+			}
+		}
+	}
 }

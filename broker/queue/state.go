@@ -60,6 +60,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	s.extended = s.extended || c.Extended()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
+		s.followEarlier(&c)
 		if (c.Immediate || s.policy.TTLZero) && c.Dead == 0 && !c.Scheduled {
 			return s.publishImmediate(&c, out)
 		}

@@ -10419,6 +10419,9 @@ components:
             items:
               type: integer
               format: int64
+        arrivals:
+          type: integer
+          format: uint64
         uid:
           type: integer
           format: uint64

@@ -37,12 +37,18 @@ func (t *tracked) afterSchedule(life span) span {
 	return life
 }
 
-// withoutPastSchedule removes the schedule from the headers of a moved message, unless that was still waiting when its
-// move began. Its delay may have ended since.
+// withoutPastSchedule returns the headers of a moved message with its schedule. That asks for a delay only if the message
+// was still waiting when its move began. Its delay may have ended since.
 func (t *tracked) withoutPastSchedule(want wire.Headers, out engine.MoveMessage) wire.Headers {
-	mayWait := t.selected && t.dead == 0 && t.attempts == 0
-	if want.Get(schedule.Header) == "" || (mayWait && (out.Delay > 0 || out.Headers.Get(schedule.Header) != "")) {
+	if want.Get(schedule.Header) == "" {
 		return want
 	}
-	return want.With(schedule.Header, "")
+	value := out.Headers.Get(schedule.Header)
+	like, sourceDue := schedule.CutMoved(value)
+	switch mayWait := t.dead == 0 && t.attempts == 0; {
+	case !t.selected || sourceDue == 0 || (like != "" && !mayWait) || (like != "") != (out.Delay > 0):
+		return want.With(schedule.Header, "")
+	default:
+		return want.With(schedule.Header, value)
+	}
 }

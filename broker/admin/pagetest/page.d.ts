@@ -64,7 +64,7 @@ interface CloseResponse {
 }
 interface SearchResult {
   offsets: number[]; uid: number; term: number; searched: number; partial: number; unreadable: number;
-  done: boolean; next: number; end: number; places?: [number, number][];
+  done: boolean; next: number; end: number; places?: number[][]; arrivals?: number;
 }
 interface MessageSelection { offsets: number[]; uid?: number; term?: number; skipGone?: boolean; skipHeld?: boolean }
 interface SelectionResponse {

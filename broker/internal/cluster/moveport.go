@@ -17,7 +17,6 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
-	"weida/internal/host/wait"
 )
 
 const (
@@ -98,9 +97,6 @@ func (p *movePort) CatchUp(ctx context.Context) bool { return p.catchUp(ctx) }
 func (p *movePort) RequesterIsFull(ctx context.Context, requester control.Exclusive) bool {
 	return p.isFull(ctx, requester)
 }
-
-// Sleep lets the mover wait for a delay in its target.
-func (p *movePort) Sleep(ctx context.Context, d time.Duration) { wait.Sleep(ctx, d) }
 
 // Skip lets the mover leave out an exclusive queue that does not answer.
 func (p *movePort) Skip(uid uint64) (noted bool) { return p.skip(uid) }

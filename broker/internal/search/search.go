@@ -99,8 +99,8 @@ func (x *scan) step() bool {
 	case matches:
 		r.Offsets = append(r.Offsets, m.Offset)
 		if x.places {
-			place := x.view.Place(m.Offset, r.End)
-			r.Places = append(r.Places, place[:])
+			r.Places = append(r.Places, x.view.Place(m.Offset, r.End))
+			r.Arrivals = x.view.Arrivals()
 		}
 	case err != nil && x.isPresent(m.Offset):
 		r.Unreadable++

@@ -129,7 +129,8 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport, re
 		}
 	})
 	if scheduled != nil {
-		e.interleaved = scheduled.Interleaved(f.End)
+		e.arrivalOf = scheduled.ArrivalOf()
+		e.arrivals = scheduled.Arrivals()
 	}
 	if refused = e.run(ctx, f.From, f.End); refused == nil {
 		e.out.add(&wire.Done{})
@@ -153,8 +154,9 @@ type exporter struct {
 	piece    []byte
 	frame    wire.ExportData
 
-	// interleaved is from queue.View.Interleaved. It is nil unless the queue had scheduled messages at the start.
-	interleaved func(*queue.Message) (int64, bool)
+	// These are from the queue's view at the start. arrivalOf is nil unless that has scheduled messages.
+	arrivalOf func(*queue.Message) uint64
+	arrivals  uint64
 }
 
 func (e *exporter) run(ctx context.Context, from, end uint64) *wire.Error {

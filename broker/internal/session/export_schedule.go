@@ -7,14 +7,10 @@ import (
 	"weida/internal/protocol/schedule"
 )
 
-// interleavedLead makes the times of queue.View.Interleaved earlier than any other due time, although those may be
-// by another clock. It is 30 days.
-const interleavedLead = 30 * 24 * 60 * 60 * 1000
-
 // withSchedule writes a due time into the headers of a message that a restore has to schedule. Any other message loses
 // that header.
 func (e *exporter) withSchedule(headers []byte, m *queue.Message) []byte {
-	if e.interleaved == nil && schedule.Of(headers) == "" {
+	if e.arrivalOf == nil && schedule.Of(headers) == nil {
 		return headers
 	}
 	own, _ := wire.ParseHeaders(headers) // the queue has accepted them
@@ -31,17 +27,20 @@ func (e *exporter) withSchedule(headers []byte, m *queue.Message) []byte {
 // scheduled too. A backoff is restored as an ordinary delay.
 func (e *exporter) dueTime(m *queue.Message, own wire.Headers) string {
 	waitsOtherwise := m.Due != 0 && (m.Scheduled == nil || *m.Scheduled != int64(m.Due))
-	if e.interleaved == nil || m.Dead != 0 || waitsOtherwise {
+	if e.arrivalOf == nil || m.Dead != 0 || waitsOtherwise {
 		return ""
 	}
-	at, interleaved := e.interleaved(m)
+	x := schedule.Exported{Arrival: int64(e.arrivalOf(m)), Arrivals: int64(e.arrivals)}
 	switch stated := schedule.Time(schedule.In(own)); {
-	case interleaved:
-		return schedule.Exported{Zero: e.timeZero, QueueTime: at - interleavedLead, Follows: m.Scheduled == nil}.String()
-	case m.Scheduled == nil:
+	case m.Scheduled == nil && x.Arrival == 0:
 		return ""
+	case m.Scheduled == nil:
+		x.Follows = true
 	case stated != 0:
-		return schedule.At(stated)
+		x.Due = stated
+	default:
+		x.Zero = e.timeZero
+		x.Due = *m.Scheduled
 	}
-	return schedule.Exported{Zero: e.timeZero, QueueTime: *m.Scheduled}.String()
+	return x.String()
 }

@@ -138,9 +138,11 @@ const SearchCountMax = 10_000
 // SearchResult is the response of GET /v1/queues/NAME/search.
 type SearchResult struct {
 	Offsets []uint64 `json:"offsets"`
-	// Places has two numbers for each offset if the queue has messages of a delayed exchange. The messages join the queue
-	// in the order of the first numbers, then of the second ones, and then of their offsets.
-	Places [][]int64 `json:"places,omitempty"`
+	// Places has three numbers for each offset if the queue has messages of a delayed exchange. The messages join the
+	// queue in the order of those lists, and then of their offsets. A second number above Arrivals of the first answer
+	// with places counts as one more than that.
+	Places   [][]int64 `json:"places,omitempty"`
+	Arrivals uint64    `json:"arrivals,omitempty"`
 	// UID and Term let a Selection prove that the offsets still name the same messages.
 	UID  uint64 `json:"uid"`
 	Term uint64 `json:"term"`

@@ -2,68 +2,86 @@ package schedule
 
 import (
 	"cmp"
-	"strconv"
+	"fmt"
 	"strings"
 
 	"weida/broker/wire"
 )
 
-// Exported is a value of Header in the export of a queue. It has two parts, because Zero varies a little between the
-// requests of one backup.
+// Exported is a value of Header in the export of a queue. A backup may take several requests, so the value has what
+// Resolver needs to make those agree.
 type Exported struct {
-	Zero      int64 // the time of day at queue time 0
-	QueueTime int64
-	// Follows says that the message is not scheduled. It has the time of a scheduled one that it must stay behind.
+	// The message is due at the time of day Zero+Due. Zero is that of queue time 0, and varies a little. It is 0 if the
+	// producer has named a time of day.
+	Zero, Due int64
+	// Arrival is the number of the message's arrival, or 0. Arrivals is the highest at the start of the request.
+	Arrival, Arrivals int64
+	// Follows says that the message is not scheduled. Arrival is of a scheduled one that it must stay behind.
 	Follows bool
 }
 
-const followsSuffix = " follows"
+const (
+	exportedPrefix = "exported "
+	exportedFormat = exportedPrefix + "%d %d %d %d %t"
+)
 
 func (e Exported) String() string {
-	value := strconv.FormatInt(e.Zero, 10) + "+" + strconv.FormatInt(e.QueueTime, 10)
-	if e.Follows {
-		value += followsSuffix
-	}
-	return value
+	return fmt.Sprintf(exportedFormat, e.Zero, e.Due, e.Arrival, e.Arrivals, e.Follows)
 }
 
-func parseExported(value string) (_ Exported, ok bool) {
-	value, follows := strings.CutSuffix(value, followsSuffix)
-	first, second, isSum := strings.Cut(value, "+")
-	if !isSum {
-		return Exported{}, false
+func parseExported(value string) (e Exported, ok bool) {
+	if !strings.HasPrefix(value, exportedPrefix) {
+		return e, false
 	}
-	zero, zeroErr := strconv.ParseInt(first, 10, 62)
-	queueTime, err := strconv.ParseInt(second, 10, 62)
-	return Exported{zero, queueTime, follows}, zeroErr == nil && err == nil
+	_, err := fmt.Sscanf(value, exportedFormat, &e.Zero, &e.Due, &e.Arrival, &e.Arrivals, &e.Follows)
+	return e, err == nil
 }
 
-// Resolver turns the Exported values of one queue into times of day. It keeps the messages in order although their
-// export takes several requests. The zero value is ready.
+// Resolver turns the Exported values of one queue into times of day, in whose order a restore lets the messages arrive.
+// One that had arrived at the start gets its number, which is a time in 1970. The zero value is ready.
 type Resolver struct {
-	zero     int64 // of the first value
-	followed int64 // the latest time of a message that is not scheduled, or 0
+	// Unplaced counts the messages whose headers have no room for the time that they need.
+	Unplaced uint64
+
+	first    *Exported
+	zero     int64 // the first one
+	followed int64 // the highest Arrival of a message that is not scheduled
 }
 
 // Resolve returns the headers with which a backup stores the next message. ready says that the message is neither dead
 // nor delayed.
 func (r *Resolver) Resolve(h wire.Headers, ready bool) wire.Headers {
-	value := h.Get(Header)
-	e, exported := parseExported(value)
-	if exported {
-		r.zero = cmp.Or(r.zero, e.Zero)
+	e, exported := parseExported(h.Get(Header))
+	if !exported {
+		return r.resolveOther(h, ready)
 	}
+	r.first = cmp.Or(r.first, &e)
+	r.zero = cmp.Or(r.zero, e.Zero)
 	switch {
-	case exported && !e.Follows:
-		return h.With(Header, At(r.zero+e.QueueTime))
-	case exported:
-		r.followed = max(r.followed, r.zero+e.QueueTime)
-	case value != "" || !ready || r.followed == 0:
+	case e.Follows:
+		r.followed = max(r.followed, e.Arrival)
+		return h.With(Header, At(r.followed))
+	case e.Arrival != 0 && e.Arrival <= r.first.Arrivals:
+		return h.With(Header, At(e.Arrival))
+	case e.Zero != 0:
+		return h.With(Header, At(r.zero+e.Due))
+	}
+	return h.With(Header, At(e.Due))
+}
+
+// resolveOther is Resolve for a message without an Exported value. The scheduled one before it may have left the queue
+// since the last request, or the node has found no room for the value.
+func (r *Resolver) resolveOther(h wire.Headers, ready bool) wire.Headers {
+	if !ready || (r.first == nil && h.Get(Header) == "") {
 		return h
 	}
-	followed := h.With(Header, At(r.followed))
-	if followed.Validate() != nil { // the node has found no room either
+	const longest = 100 // bytes of an Exported value
+	if h.With(Header, strings.Repeat("0", longest)).Validate() != nil {
+		r.Unplaced++
 		return h
 	}
-	return followed
+	if r.followed == 0 {
+		return h
+	}
+	return h.With(Header, At(r.followed))
 }

@@ -4,8 +4,10 @@ package schedule
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"weida/broker/wire"
@@ -23,6 +25,33 @@ const DeliveryTime = "x-opt-delivery-time"
 // dead letter or a copy does not wait again.
 const AfterDelay = "delay"
 
+// passed says that the message was due before a mover published it.
+const passed = "passed"
+
+// Moved returns the value of Header with which a mover publishes a message. due is a queue time of the source, by which
+// the target keeps the order. Otherwise the value is like AfterDelay if the message waits, and else like none.
+func Moved(due int64, waits bool) string {
+	if waits {
+		return fmt.Sprint(AfterDelay, " ", max(due, 1))
+	}
+	return fmt.Sprint(passed, " ", max(due, 1))
+}
+
+// CutMoved returns the value that one of Moved is like, and its queue time. It returns any other value and 0.
+func CutMoved(value string) (like string, due uint64) {
+	word, number, found := strings.Cut(value, " ")
+	if !found {
+		return value, 0
+	}
+	switch due, err := strconv.ParseUint(number, 10, 64); {
+	case err == nil && word == AfterDelay:
+		return AfterDelay, due
+	case err == nil && word == passed:
+		return "", due
+	}
+	return value, 0
+}
+
 // At returns the value of Header for a time of day.
 func At(unixMilli int64) string { return strconv.FormatInt(max(unixMilli, 1), 10) }
 
@@ -35,7 +64,7 @@ func Time(value string) int64 {
 		return max(at, 1)
 	}
 	if e, ok := parseExported(value); ok { // an earlier release has taken the backup
-		return max(e.Zero+e.QueueTime, 1)
+		return max(cmp.Or(e.Arrival, e.Zero+e.Due), 1)
 	}
 	if at, err := time.Parse(time.RFC3339, value); err == nil {
 		return max(at.UnixMilli(), 1)
@@ -45,7 +74,7 @@ func Time(value string) int64 {
 
 // In returns the value of Header, or a time in DeliveryTime if Header is absent or has an earlier one.
 func In(h wire.Headers) string {
-	value := h.Get(Header)
+	value, _ := CutMoved(h.Get(Header))
 	if other := h.Get(DeliveryTime); (value == "" || Time(value) != 0) && Time(other) > Time(value) {
 		return other
 	}
@@ -63,11 +92,11 @@ func Check(value string, now time.Time) error {
 	return nil
 }
 
-// Of is In for the headers field of a frame.
-func Of(encoded []byte) string {
+// Of parses the headers field of a frame. It returns nil at once if those cannot schedule the message.
+func Of(encoded []byte) wire.Headers {
 	if !bytes.Contains(encoded, []byte(Header)) && !bytes.Contains(encoded, []byte(DeliveryTime)) {
-		return ""
+		return nil
 	}
 	h, _ := wire.ParseHeaders(encoded) // invalid headers schedule nothing
-	return In(h)
+	return h
 }

@@ -33,10 +33,16 @@ export const takeButtons = (queue, what, data) => may("admin", queue) && may("co
  * inQueueOrder returns the offsets of a search in the order in which their messages join the queue.
  * @param {SearchResult[]} parts
  */
-const inQueueOrder = (parts) => parts
-  .flatMap(({ offsets, places }) => offsets.map((offset, i) => ({ offset, place: places?.[i] ?? [2 * offset + 1, 0] })))
-  .sort((a, b) => a.place[0] - b.place[0] || a.place[1] - b.place[1])
-  .map(({ offset }) => offset);
+function inQueueOrder(parts) {
+  const last = (parts.find((part) => part.places)?.arrivals ?? 0) + 1;
+  return parts
+    .flatMap(({ offsets, places }) => offsets.map((offset, i) => {
+      const [position, arrival, due] = places?.[i] ?? [2 * offset + 1, 0, 0];
+      return { offset, position, arrival: Math.min(arrival, last), due };
+    }))
+    .sort((a, b) => a.position - b.position || a.arrival - b.arrival || a.due - b.due)
+    .map(({ offset }) => offset);
+}
 
 /**
  * resolve returns the requests for a choice, so that a message which arrives after the count stays.

@@ -333,6 +333,10 @@ func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource) (Line, 
 	if errors.Is(err, errQueueDeleted) {
 		return Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"}, b.writer.DropQueue()
 	}
+	if n := c.dues.Unplaced; n > 0 {
+		line.Notes = append(line.Notes, "without room for the header "+schedule.Header+", which keeps the place among "+
+			"delayed messages in a restore: "+wording.Amount(n, "message"))
+	}
 	line.Messages += kept.Count()
 	return line, err
 }

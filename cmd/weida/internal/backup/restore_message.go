@@ -32,11 +32,13 @@ type restoreTarget struct {
 	exact     bool          // the cluster takes wire.Restored
 	longTimes bool          // the cluster has reached feature.LongTimes
 	bounded   bool          // the queue has a maximum length, which restored messages may exceed
+	scheduled bool          // the queue gets scheduled messages
 }
 
 func (r *restoreRun) targetOf(s *restoreStep) restoreTarget {
 	policy := policyOf(s.spec())
 	t := restoreTarget{queue: s.queue.Name, ttl: time.Duration(policy.TTL), exact: r.version >= control.MaintenanceVersion}
+	t.scheduled = s.queue.Scheduled && r.version >= feature.DelayedExchanges
 	t.longTimes = r.version >= feature.LongTimes
 	t.bounded = policy.HasMaxLength() && r.version >= feature.RestoredSurplus
 	// Dead messages also wait in a queue that has lost its dead-letter queue. A queue that an operator has created without
@@ -60,13 +62,13 @@ func (t *restoreTarget) message(p *archive.Properties) client.Message {
 		restored.Dead, restored.Attempts = p.Dead, p.Attempts
 	}
 	// With an age, it passes the queue's limits.groupMessages and its maximum length, and new messages await its arrival.
-	if t.bounded || (t.exact && (p.Headers.Get(wire.HeaderGroup) != "" || p.Headers.Get(schedule.Header) != "")) {
+	if t.bounded || t.scheduled || (t.exact && p.Headers.Get(wire.HeaderGroup) != "") {
 		restored.Age = max(restored.Age, 1)
 	}
 	switch {
 	case !t.exact:
 		t.approximate(&m, &restored)
-	case restored != wire.Restored{} || m.Delay > 0:
+	case restored != wire.Restored{} || m.Delay > 0 || p.Headers.Get(schedule.Header) != "":
 		m.Restored = &restored
 	}
 	return m
@@ -101,7 +103,11 @@ func (r *restoreRun) backlogLeft(s *restoreStep) (messages, bytes uint64, _ erro
 		}
 		if seq++; seq > s.stored && !m.Settled() {
 			messages++
-			bytes += uint64(m.Length) + uint64(len(target.message(&m.Properties).Headers.Append(nil))) + control.MessageOverhead
+			headers := target.message(&m.Properties).Headers
+			if target.scheduled { // the backup has written the header, and the queue lets it pass
+				headers = headers.With(schedule.Header, "")
+			}
+			bytes += uint64(m.Length) + uint64(len(headers.Append(nil))) + control.MessageOverhead
 		}
 	}
 	return messages, bytes, nil

@@ -126,3 +126,24 @@ func TestRestoresKeepTheOrderOfManyDelayedMessages(t *testing.T) {
 		})
 	}
 }
+
+// The backup adds a header to each message behind the delayed one.
+func TestFullQueueWithADelayedMessageIsRestored(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		c.MakeQueue("q", control.QueueSpec{Limits: control.QueueLimits{Bytes: 5000}})
+		m := client.Message{Delay: time.Millisecond, Headers: wire.Headers{{Key: schedule.Header, Value: schedule.AfterDelay}}}
+		for err := error(nil); err == nil; m = (client.Message{Bytes: []byte("x")}) {
+			_, err = c.client.PublishMessage(c.Ctx, "q", m)
+			time.Sleep(20 * time.Millisecond)
+		}
+		want, contents := c.Live("q").Ready, c.backUpAll()
+		c = startTestCluster(t, 1)
+		c.restoreAll(contents)
+		time.Sleep(time.Second)
+		if got := c.Live("q").Ready; got != want || want < 10 {
+			t.Errorf("%d of %d messages are restored", got, want)
+		}
+	})
+}

@@ -160,7 +160,7 @@ func (s *replaySelection) dueOf(m *client.Record) time.Time {
 
 // delayOf returns the delay of a message's copy. A time of day in its headers needs none.
 func (s *replaySelection) delayOf(m *client.Record) time.Duration {
-	if m.Headers.Get(schedule.Header) != schedule.AfterDelay {
+	if schedule.In(m.Headers) != schedule.AfterDelay {
 		return 0
 	}
 	return max(time.Until(s.dueOf(m)), 0)

@@ -109,7 +109,7 @@ func TestMovesKeepTheOrderOfMessagesThatAreDue(t *testing.T) {
 			next := 0
 			for d, err := range r.conn.Peek(r.Ctx, "moved", client.PeekOptions{Count: n, Details: true}) {
 				r.Check(err)
-				if body := string(r.Body(d)); body != strconv.Itoa(next) || d.Headers.Get(schedule.Header) != "" {
+				if body := string(r.Body(d)); body != strconv.Itoa(next) || schedule.In(d.Headers) != "" {
 					t.Fatalf("message %d is %s, with %v", next, body, d.Headers)
 				}
 				next++

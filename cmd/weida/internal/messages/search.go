@@ -21,9 +21,10 @@ type Search struct {
 	Query status.SearchQuery // its Count is ignored
 	Count uint64             // the most messages to find; 0 is all
 
-	total  status.SearchResult // of the requests so far, without their offsets; UID and Term are those of the first
-	found  uint64
-	places [][]int64 // of the last request
+	total    status.SearchResult // of the requests so far, without their offsets; UID and Term are those of the first
+	found    uint64
+	places   [][]int64 // of the last request
+	arrivals *int64    // of the first request with places
 }
 
 // parts yields the offsets that each request finds.
@@ -43,6 +44,9 @@ func (s *Search) parts(ctx context.Context) iter.Seq2[[]uint64, error] {
 			}
 			t.Searched, t.Partial, t.Unreadable = t.Searched+r.Searched, t.Partial+r.Partial, t.Unreadable+r.Unreadable
 			t.Done, t.Next, t.End = r.Done, r.Next, r.End
+			if s.arrivals == nil && len(r.Places) > 0 {
+				s.arrivals = new(int64(r.Arrivals))
+			}
 			s.places = r.Places
 			if s.found += uint64(len(r.Offsets)); !yield(r.Offsets, nil) {
 				return
@@ -61,6 +65,7 @@ func (s *Search) Select(ctx context.Context) (x status.Selection, _ error) {
 		}
 		x.Offsets = append(x.Offsets, offsets...)
 		for i, place := range s.places {
+			place[1] = min(place[1], *s.arrivals+1)
 			places[offsets[i]] = place
 		}
 	}
