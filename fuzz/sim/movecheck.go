@@ -106,7 +106,7 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 	if source.model.stamps[out.Seq].MarksReturns && t.m.headers.Get(wire.HeaderOriginQueue) == to.Name {
 		want = deaths.WithReturn(want, to.Name)
 	}
-	want = t.withoutPastSchedule(want, out)
+	want = t.withMovedSchedule(want, out)
 	if !slices.Equal(out.Headers, want) {
 		k.fail("W1 %v moves %v with the headers %.60q, and not %.60q", r, t.m, out.Headers, want)
 	}

@@ -37,9 +37,9 @@ func (t *tracked) afterSchedule(life span) span {
 	return life
 }
 
-// withoutPastSchedule returns the headers of a moved message with its schedule. That asks for a delay only if the message
-// was still waiting when its move began. Its delay may have ended since.
-func (t *tracked) withoutPastSchedule(want wire.Headers, out engine.MoveMessage) wire.Headers {
+// withMovedSchedule returns the headers of a moved message with its schedule. That asks for a delay only if the
+// message was still waiting when its move began. Its delay may have ended since.
+func (t *tracked) withMovedSchedule(want wire.Headers, out engine.MoveMessage) wire.Headers {
 	if want.Get(schedule.Header) == "" {
 		return want
 	}

@@ -133,7 +133,7 @@ func TestFullQueueWithADelayedMessageIsRestored(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		c := startTestCluster(t, 1)
 		c.MakeQueue("q", control.QueueSpec{Limits: control.QueueLimits{Bytes: 5000}})
-		m := client.Message{Delay: time.Millisecond, Headers: wire.Headers{{Key: schedule.Header, Value: schedule.AfterDelay}}}
+		m := client.Message{Delay: time.Millisecond, Headers: wire.Headers{}.With(schedule.Header, schedule.AfterDelay)}
 		for err := error(nil); err == nil; m = (client.Message{Bytes: []byte("x")}) {
 			_, err = c.client.PublishMessage(c.Ctx, "q", m)
 			time.Sleep(20 * time.Millisecond)
