@@ -3,6 +3,7 @@ package rabbitspec
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -45,6 +46,9 @@ var streamRules = map[string]rule{
 	"x-queue-leader-locator":          locator,
 	"x-queue-master-locator":          locator,
 }
+
+// StreamArguments is QueueArguments for a stream.
+func StreamArguments() []string { return slices.Sorted(maps.Keys(streamRules)) }
 
 var ageUnits = map[string]time.Duration{
 	"Y": 365 * day, "M": 30 * day, "D": day, "h": time.Hour, "m": time.Minute, "s": time.Second,

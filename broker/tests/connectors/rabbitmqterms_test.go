@@ -81,8 +81,20 @@ func compareQueues(c *inprocess.Cluster, ch *amqp091.Channel) {
 		r := imported(c, map[string][]amqp091.Table{
 			"queues": {{"name": name, "durable": durable, "auto_delete": autoDelete, "arguments": arguments}},
 		})
-		if got, want := r.Queues[0].Spec.WithDefaults(), c.Queue("shop/"+name).Spec; !reflect.DeepEqual(got, want) {
-			c.T.Errorf("%v:\nimported %+v\ndeclared %+v", arguments, got, want)
+		declared := c.Queue("shop/" + name)
+		readBack := definitions.ReadBack(&declared, "shop/").Arguments
+		for argument, value := range arguments {
+			want, err := json.Marshal(value)
+			c.Check(err)
+			got, err := json.Marshal(readBack[argument])
+			c.Check(err)
+			if string(got) != string(want) {
+				c.T.Errorf("%s=%s reads back as %s", argument, want, got)
+			}
+		}
+		declared.Spec.AcceptedArguments = "" // it serves that reading, for which an import has DeclaredArguments
+		if got := r.Queues[0].Spec.WithDefaults(); !reflect.DeepEqual(got, declared.Spec) {
+			c.T.Errorf("%v:\nimported %+v\ndeclared %+v", arguments, got, declared.Spec)
 		}
 		missing = slices.DeleteFunc(missing, func(name string) bool { return arguments[name] != nil })
 	}

@@ -62,7 +62,11 @@ func isRouteArgument(name string) bool {
 func AcceptUnseen(spec *control.QueueSpec, declared rabbitspec.Arguments, prefix string) {
 	seen, stated := ReadBack(&control.Queue{Spec: *spec}, prefix).Arguments, TableOf(declared)
 	known := rabbitspec.QueueArguments()
-	for _, a := range declared {
+	if spec.Stream {
+		known = rabbitspec.StreamArguments()
+	}
+	byName := func(a, b rabbitspec.Argument) int { return strings.Compare(a.Name, b.Name) }
+	for _, a := range slices.SortedFunc(slices.Values(declared), byName) { // clients send them in any order
 		if slices.Contains(known, a.Name) && !isRouteArgument(a.Name) && !bytes.Equal(seen[a.Name], stated[a.Name]) {
 			rabbitspec.Accept(spec, a)
 		}
