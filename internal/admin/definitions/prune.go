@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -46,9 +47,21 @@ func (c *converter) pruneClients() error {
 	return nil
 }
 
-// IsImported reports whether a client has the fingerprint or a kind of password that only RabbitMQ's users get. The
+// Origin is the part of a client's Definition that tells who has created the client.
+type Origin struct {
+	// Imported is true if an import had made the client before RabbitMQ's management API changed it.
+	Imported bool `json:"imported,omitzero"`
+}
+
+// IsImported reports whether an import has made a client. The management API records that for the clients that it
+// writes. Any other client shows it by its fingerprint or by a kind of password that only RabbitMQ's users get. The
 // client of guest gets neither from an import with passwords.
 func IsImported(client control.Client) bool {
+	if client.Spec.Definition != "" {
+		var origin Origin
+		_ = json.Unmarshal([]byte(client.Spec.Definition), &origin) // a damaged record shows no import
+		return origin.Imported || client.Spec.Fingerprint == unusableFingerprint(client.Metadata.Name)
+	}
 	return client.Metadata.Name == guest || client.Spec.Fingerprint == unusableFingerprint(client.Metadata.Name) ||
 		slices.ContainsFunc(client.Spec.Passwords, isRabbitMQs)
 }

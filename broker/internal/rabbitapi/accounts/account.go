@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
+	"weida/internal/admin/definitions"
 	"weida/internal/rabbitspec"
 )
 
@@ -19,6 +20,8 @@ const (
 
 // userRecord is ClientSpec.Definition. Its permissions have no user.
 type userRecord struct {
+	definitions.Origin
+
 	Tags        Tags         `json:"tags"`
 	Limits      Limits       `json:"limits,omitempty"` // those that are not positive
 	Permissions []Permission `json:"permissions,omitempty"`
@@ -30,6 +33,7 @@ type account struct {
 	tags   Tags
 	limits Limits
 	grants map[string]*grant // by the prefix of the host
+	origin definitions.Origin
 }
 
 // grant is a user's permission in one virtual host.
@@ -58,6 +62,7 @@ func (s *Store) account(name string) *account {
 	u := &account{client: control.Client{Metadata: control.Metadata{Name: name}}, grants: make(map[string]*grant)}
 	if i, found := s.findClient(name); found {
 		u.client = s.reg.Clients[i]
+		u.origin.Imported = definitions.IsImported(u.client)
 	}
 	spec := &u.client.Spec
 	record := decodeRecord[userRecord](spec.Definition)
@@ -136,7 +141,7 @@ func (u *account) spec() control.ClientSpec {
 	if before.Limits != nil || limits.Connections > 0 {
 		spec.Limits = &limits
 	}
-	record := userRecord{Tags: append(Tags{}, u.tags...), Limits: maps.Clone(u.limits)}
+	record := userRecord{Origin: u.origin, Tags: append(Tags{}, u.tags...), Limits: maps.Clone(u.limits)}
 	maps.DeleteFunc(record.Limits, func(_ string, value int64) bool { return value > 0 })
 	hasLists := !u.isLockedOut() && !slices.Contains(u.tags, administrator)
 	for _, prefix := range slices.Sorted(maps.Keys(u.grants)) {
