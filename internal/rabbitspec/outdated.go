@@ -18,20 +18,11 @@ func Outdated(before, after *control.QueueSpec) (list Arguments) {
 	now := Arguments{}.AppendQueue(after, prefix)
 	for entry := range strings.SplitSeq(before.AcceptedArguments, ",") {
 		name, text, found := strings.Cut(strings.TrimSpace(entry), "=")
+		isAccepted := found && !strings.HasPrefix(name, DeclaredMark)
 		a := Argument{Name: name, Text: text}
-		if own, _ := now.Get(name); found && own.Text != text && !accepts(after, a) && !matchesAnyway(q, a, own) {
+		if own, _ := now.Get(name); isAccepted && own.Text != text && !accepts(after, a) {
 			list = append(list, a)
 		}
 	}
 	return list
-}
-
-// matchesAnyway reports whether a declare may state an argument that a queue does not accept. own is the queue's.
-func matchesAnyway(q Queue, a, own Argument) bool {
-	defaults := map[string]string{Overflow: dropHead, DeliveryLimit: "-1", singleActiveConsumer: "false"}
-	if text, ok := defaults[a.Name]; ok {
-		return own.Text == "" && a.Text == text
-	}
-	_, known := queueRules[a.Name]
-	return known && a.Name != QueueType && q.rule(a.Name).show == nil
 }

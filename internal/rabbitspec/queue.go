@@ -286,6 +286,9 @@ func (q Queue) compare(name string, have, want *control.QueueSpec) error {
 	return nil
 }
 
+// DeclaredMark begins an entry of AcceptedArguments that is only read back. Such an entry matches no argument.
+const DeclaredMark = "declared:"
+
 // accepts reports whether a spec lists an argument in AcceptedArguments.
 func accepts(s *control.QueueSpec, a Argument) bool {
 	return slices.ContainsFunc(strings.Split(s.AcceptedArguments, ","), func(entry string) bool {

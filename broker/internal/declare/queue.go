@@ -122,7 +122,7 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 		temporary := r.Exclusive || spec.Lifetime != control.Lifetime{}
 		rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
 		if spec.DeclaredArguments == "" && !r.Exclusive && s.Reached(feature.DeclaredArguments) && s.MayChange {
-			definitions.AcceptUnseen(&spec, r.Arguments, s.Prefix)
+			definitions.RecordUnseen(&spec, r.Arguments, s.Prefix)
 		}
 		_, err := s.createQueue(ctx, name, spec, r.Exclusive, temporary, &adminclient.Defaults{Keep: r.StatedFields()})
 		return n, err

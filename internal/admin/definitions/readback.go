@@ -28,7 +28,7 @@ func ReadBack(q *control.Queue, prefix string) Declared {
 	if statesLimit && d.Arguments[rabbitspec.DeliveryLimit] == nil {
 		d.Arguments[rabbitspec.DeliveryLimit] = json.RawMessage("-1") // the declare has stated that there is no limit
 	}
-	accepted := listedArguments(q.Spec.AcceptedArguments, ",")
+	accepted := listedArguments(strings.ReplaceAll(q.Spec.AcceptedArguments, rabbitspec.DeclaredMark, ""), ",")
 	if accepted.text(rabbitspec.QueueType) == "none" {
 		delete(accepted, rabbitspec.QueueType)
 	}
@@ -57,9 +57,9 @@ func isRouteArgument(name string) bool {
 	return name == rabbitspec.DeadLetterExchange || name == rabbitspec.DeadLetterKey
 }
 
-// AcceptUnseen adds those arguments of a declare to the AcceptedArguments of its spec that would not be read back, such
-// as x-delivery-limit=-1. Earlier releases know that field, so their commands can still export the queue.
-func AcceptUnseen(spec *control.QueueSpec, declared rabbitspec.Arguments, prefix string) {
+// RecordUnseen lists those arguments of a declare in the AcceptedArguments of its spec that would not be read back,
+// such as x-delivery-limit=-1. Earlier releases know that field, so their commands can still export the queue.
+func RecordUnseen(spec *control.QueueSpec, declared rabbitspec.Arguments, prefix string) {
 	seen, stated := ReadBack(&control.Queue{Spec: *spec}, prefix).Arguments, TableOf(declared)
 	known := rabbitspec.QueueArguments()
 	if spec.Stream {
@@ -68,6 +68,7 @@ func AcceptUnseen(spec *control.QueueSpec, declared rabbitspec.Arguments, prefix
 	byName := func(a, b rabbitspec.Argument) int { return strings.Compare(a.Name, b.Name) }
 	for _, a := range slices.SortedFunc(slices.Values(declared), byName) { // clients send them in any order
 		if slices.Contains(known, a.Name) && !isRouteArgument(a.Name) && !bytes.Equal(seen[a.Name], stated[a.Name]) {
+			a.Name = rabbitspec.DeclaredMark + a.Name
 			rabbitspec.Accept(spec, a)
 		}
 	}
