@@ -93,16 +93,10 @@ func ExchangeArguments(s *control.ExchangeSpec, prefix string) Arguments {
 	return list
 }
 
-// UnstatedMatch is the header x-match of a binding that RabbitMQ's management API has made without that argument.
-const UnstatedMatch = "unstated"
-
 // BindingArguments returns a binding's arguments by name. A value is a text unless it is an integer or a boolean.
 func BindingArguments(b *control.Binding) (list Arguments) {
 	kinds := map[routing.ValueType]Kind{routing.Integer: Integer, routing.Boolean: Boolean}
 	for _, name := range slices.Sorted(maps.Keys(b.Headers)) {
-		if name == "x-match" && b.Headers[name] == UnstatedMatch {
-			continue
-		}
 		typ := routing.ValueType(b.Types[name])
 		list = append(list, Argument{Name: name, Kind: max(kinds[typ], String), Type: typ, Text: b.Headers[name]})
 	}

@@ -20,7 +20,7 @@ type Binding struct {
 	Key            string
 	Arguments      rabbitspec.Arguments
 	Remove         bool
-	// AsWritten records whether the request states the default of x-match, so that the binding reads back alike.
+	// AsWritten keeps the argument x-match even if it has its default, so that the binding reads back with it.
 	AsWritten bool
 }
 
@@ -57,8 +57,8 @@ func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b cont
 		b.Queue = q.Metadata.Name
 	}
 	b = s.storedForm(source, b, r)
-	if written, differs := s.asWritten(b, r); differs && (r.AsWritten || s.isStored(source, written)) {
-		b = written
+	if stated, differs := withStatedMatch(b, r); differs && (r.AsWritten || s.isStored(source, stated)) {
+		b = stated
 	}
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
 }
@@ -225,5 +225,26 @@ func (s *Scope) removeBinding(ctx context.Context, r Binding) error {
 	case !s.MayChange:
 		return s.refuseWithCommand("the binding exists", bindCommand("unbind", source, b))
 	}
-	return s.Unbind(ctx, source, b)
+	return s.Unbind(ctx, source, s.formsToRemove(source, b, r)...)
+}
+
+// formsToRemove returns b. If that is the form with a stated x-match, it adds the form without it, which the client's
+// bind has made if it came first. That form stays if only other clients have made it.
+func (s *Scope) formsToRemove(source string, b control.Binding, r Binding) []control.Binding {
+	forms := []control.Binding{b}
+	plain, _ := s.formOf(r) // bindingOf has had the same error
+	if _, differs := withStatedMatch(plain, r); !differs {
+		return forms
+	}
+	plain.Queue = b.Queue
+	plain.Exchange = b.Exchange
+	plain = s.storedForm(source, plain, r)
+	client := s.Caller().Who.Name
+	s.Read(func(state *control.State) {
+		stored, found := findBinding(state, source, plain)
+		if found && plain.ID() != b.ID() && !state.AddsCreator(stored, client) {
+			forms = append(forms, plain)
+		}
+	})
+	return forms
 }

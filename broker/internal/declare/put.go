@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"weida/broker/control"
@@ -179,21 +178,16 @@ func (d *Declarer) readExchange(name string) (e control.Exchange, exists bool) {
 
 const matchArgument = "x-match"
 
-// asWritten returns the form in which the management API stores a binding of a headers exchange that matches all
-// headers. It has x-match among its headers, which tells whether the request has stated that default. Such a binding
-// ignores the headers that begin with x-, so all forms route alike.
-func (s *Scope) asWritten(b control.Binding, r Binding) (_ control.Binding, differs bool) {
-	if b.Match != "" || s.exchangeType(r.Source) != control.ExchangeHeaders {
+// withStatedMatch returns the second form of a binding whose request states the default of x-match. Only the management
+// API creates that form, which has x-match among its headers. Both forms route alike, because a binding that matches
+// all headers ignores those that begin with x-.
+func withStatedMatch(b control.Binding, r Binding) (_ control.Binding, differs bool) {
+	if a, _ := r.Arguments.Get(matchArgument); a.Text != routing.MatchAll || b.Headers[matchArgument] != "" {
 		return b, false
 	}
-	if _, stated := r.Arguments.Get(matchArgument); !stated {
-		r.Arguments = append(slices.Clip(r.Arguments), rabbitspec.Argument{
-			Name: matchArgument, Kind: rabbitspec.String, Type: routing.String, Text: rabbitspec.UnstatedMatch,
-		})
-	}
-	written, _ := rabbitspec.Typed(control.ExchangeDirect, r.Arguments) // only a headers exchange refuses arguments
-	b.Headers = written.Headers
-	b.Types = written.Types
+	stated, _ := rabbitspec.Typed(control.ExchangeDirect, r.Arguments) // only a headers exchange refuses arguments
+	b.Headers = stated.Headers
+	b.Types = stated.Types
 	b.Exact = false
 	return b, b.Headers[matchArgument] != ""
 }
@@ -223,34 +217,27 @@ func (s *Scope) CheckBinding(r Binding, typ control.ExchangeType) error {
 	return invalid((&control.Bind{Exchange: s.Prefix + r.Source, Bindings: []control.Binding{b}}).Validate())
 }
 
-// PutBinding makes a binding that reads back as it is written, and returns it. It replaces the form without x-match,
-// which only an application, a command or an import makes.
+// PutBinding makes a binding that reads back as it is written, and returns it. It never removes the form without
+// x-match, because that may stand for another binding.
 func (s *Scope) PutBinding(ctx context.Context, r Binding) (control.Binding, error) {
 	if err := s.CheckBinding(r, ""); err != nil {
 		return control.Binding{}, err
 	}
-	source, former, err := s.bindingOf(ctx, r)
-	if err != nil {
-		return former, err
-	}
 	r.AsWritten = true
 	if err := s.Bind(ctx, r); err != nil {
-		return former, err
+		return control.Binding{}, err
 	}
 	_, b, err := s.bindingOf(ctx, r)
-	if err == nil && b.ID() != former.ID() && s.isStored(source, former) {
-		err = s.Unbind(ctx, source, former)
-	}
 	return b, err
 }
 
-// Unbind removes a binding as the registry has it.
-func (s *Scope) Unbind(ctx context.Context, source string, b control.Binding) error {
+// Unbind removes the forms of a binding as the registry has them.
+func (s *Scope) Unbind(ctx context.Context, source string, forms ...control.Binding) error {
 	err := s.admin().change(ctx, func(api *adminclient.Client) (uint64, error) {
-		response, err := api.Unbind(ctx, source, []control.Binding{b}, false)
+		response, err := api.Unbind(ctx, source, forms, false)
 		return response.ResourceVersion, err
 	})
-	if errors.Is(err, ErrOvertaken) && !s.isStored(source, b) { // one of its ends has been deleted
+	if errors.Is(err, ErrOvertaken) && !s.isStored(source, forms[0]) { // one of its ends has been deleted
 		return nil
 	}
 	return err

@@ -28,7 +28,7 @@ type binding struct {
 // escapeKey escapes a routing key as RabbitMQ does in properties_key.
 func escapeKey(key string) string { return strings.ReplaceAll(url.QueryEscape(key), "~", "%7E") }
 
-func hasNoArguments(b *control.Binding) bool { return len(rabbitspec.BindingArguments(b)) == 0 }
+func hasNoArguments(b *control.Binding) bool { return b.Match == "" && len(b.Headers) == 0 }
 
 func propertiesKey(b *control.Binding) string {
 	if hasNoArguments(b) {

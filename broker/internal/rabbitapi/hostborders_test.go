@@ -10,6 +10,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
+	"weida/internal/admin/definitions"
 	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testhook"
@@ -125,6 +126,81 @@ func TestBindingsThatDifferInAStatedMatchAreTwo(t *testing.T) {
 			}
 			r.Check(app.ch.QueueUnbind("q", "", "e", table))
 			r.ask("root", "GET "+path).is(`[]`)
+		}
+	})
+}
+
+func TestNoWriteRemovesTheOtherFormOfABinding(t *testing.T) {
+	run(t, 1, func(r rig) {
+		const path, plain, stated = "bindings/%2F/e/e/q/q", `{"a":"1"}`, `{"a":"1","x-match":"all"}`
+		r.do(`PUT exchanges/%2F/e {"type":"headers"}`, `PUT queues/%2F/q {"durable":true}`)
+		r.addUser("u", "")
+		r.do("PUT permissions/%2F/u" + everything)
+		app, all := r.connect("u", "/"), amqp091.Table{"a": "1", "x-match": "all"}
+		post := func(arguments string) string {
+			location := r.ask("root", "POST "+path+` {"arguments":`+arguments+"}").has(201).header.Get("Location")
+			return path + strings.TrimPrefix(location, "q")
+		}
+		const list, onlyPlain = "GET " + path + "?columns=arguments", `[{"arguments":` + plain + `}]`
+
+		r.Check(app.ch.QueueBind("q", "", "e", false, amqp091.Table{"a": "1"}))
+		r.do("DELETE " + post(stated))
+		r.ask("root", list).is(onlyPlain)
+		key := post(plain)
+		r.ask("root", list).is(onlyPlain)
+		r.do("DELETE " + key)
+
+		// An unbind removes what its bind has made, and the same binding from the API.
+		r.Check(app.ch.QueueBind("q", "", "e", false, all))
+		post(stated)
+		r.Check(app.ch.QueueUnbind("q", "", "e", all))
+		r.ask("root", list).is(`[]`)
+
+		post(plain)
+		post(stated)
+		r.Check(app.ch.QueueBind("q", "", "e", false, all))
+		r.Check(app.ch.QueueUnbind("q", "", "e", all))
+		r.ask("root", list).is(onlyPlain)
+	})
+}
+
+func TestRecordedArgumentsChangeNoRedeclare(t *testing.T) {
+	run(t, 1, func(r rig) {
+		app := r.connect("root", "/")
+		refuses := func(queue string, arguments amqp091.Table) {
+			ch, err := app.conn.Channel()
+			r.Check(err)
+			_, err = ch.QueueDeclare(queue, true, false, false, false, arguments)
+			if err == nil || !strings.Contains(err.Error(), "406") {
+				r.T.Errorf("the declare of %s with %v gets %v", queue, arguments, err)
+			}
+		}
+		groups := amqp091.Table{"x-weida-group-concurrency": 1, "x-max-length": 5, "x-overflow": "reject-publish"}
+		app.fill("groups", 0, groups)
+		app.fill("groups", 0, groups)
+		refuses("groups", amqp091.Table{"x-max-length": 5, "x-overflow": "drop-head"})
+		r.ask("root", "GET queues/%2F/groups?columns=arguments").has(200, `"x-max-length":5`, `"reject-publish"`)
+
+		single := amqp091.Table{"x-single-active-consumer": false}
+		app.fill("changed", 0, single)
+		spec := r.queueNamed("changed").Spec
+		spec.Delivery.SingleActiveConsumer = true
+		r.applyQueue("changed", spec)
+		refuses("changed", single)
+	})
+}
+
+func TestPruneKeepsTheUsersOfTheAPI(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.do(`PUT users/own {"tags":"administrator","password":"secret"}`, "PUT permissions/%2F/own"+everything)
+		hash, err := definitions.Secret{Plain: "secret"}.Convert("imported", nil)
+		r.Check(err)
+		r.addClient("imported", control.ClientSpec{Passwords: []control.Password{{Hash: hash}}})
+		r.do("PUT permissions/%2F/imported"+everything, `PUT users/imported {"tags":"","password":"other"}`)
+		for _, c := range r.Nodes[0].Registry().Clients {
+			if got := definitions.IsImported(c); got != (c.Metadata.Name == "imported") {
+				r.T.Errorf("%s counts as imported: %t", c.Metadata.Name, got)
+			}
 		}
 	})
 }

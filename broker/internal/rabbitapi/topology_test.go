@@ -123,7 +123,6 @@ func TestExchangesAndBindingsReadBackAsWritten(t *testing.T) {
 		app := r.connect("shop", "shop")
 		app.fill("jobs", 0, nil)
 		filter := amqp091.Table{"x-match": "all", "size": 1.5}
-		r.Check(app.ch.QueueBind("jobs", "", "events", false, filter))
 
 		const path, arguments = "bindings/shop/e/events/q/jobs", `"arguments":{"size":1.5,"x-match":"all"}`
 		key := strings.TrimPrefix(r.ask("shop", "POST "+path+" {"+arguments+"}").has(201).header.Get("Location"), "jobs/")
