@@ -44,7 +44,8 @@ func (m *Mover) redriveInOrder(ctx context.Context, req *RedriveRequest, res *Re
 		progress = &orderedRedrive{skipped: make(map[string]uint64)}
 	}
 	delete(m.ordered.byKey, key)
-	page, cursor := m.q.view().PeekInOrder(progress.cursor, req.Start, res.End, queue.MoveMax)
+	view := m.q.view()
+	page, cursor := view.PeekInOrder(progress.cursor, req.Start, res.End, queue.MoveMax)
 	rest, f := m.redrivePage(ctx, req, page, res)
 	if f != nil {
 		return f
@@ -60,6 +61,9 @@ func (m *Mover) redriveInOrder(ctx context.Context, req *RedriveRequest, res *Re
 	switch {
 	case len(page) < queue.MoveMax && len(rest) == 0:
 		res.Next = res.End
+		if n := view.Waiting(req.Start, res.End); n > 0 {
+			res.Skipped[SkipNotReady] += n
+		}
 		return nil
 	case req.Count != 0 && moved >= req.Count:
 		return nil

@@ -82,7 +82,7 @@ type Cursor struct {
 }
 
 // PeekInOrder returns the next n messages among the offsets from start up to end, in the order in which they have
-// joined the queue. One that has yet to arrive is at its offset. PeekInOrder looks at all arrived messages.
+// joined the queue. It leaves out those that Waiting counts. PeekInOrder looks at all arrived messages.
 func (v *View) PeekInOrder(c Cursor, start, end uint64, n int) (list []Message, next Cursor) {
 	b := &v.s.backlog
 	arrived := b.schedule.firstArrived(c.number, start, end, n)
@@ -96,7 +96,7 @@ func (v *View) PeekInOrder(c Cursor, start, end uint64, n int) (list []Message, 
 		switch offset, _, ok := b.present.next(c.offset); {
 		case ok && offset < limit:
 			c.offset = offset + 1
-			if !b.schedule.dues.has(offset) {
+			if !b.schedule.dues.has(offset) && !b.schedule.waits(offset) {
 				list = append(list, v.Peek(offset, 1)...)
 			}
 		case len(arrived) > 0:
@@ -108,6 +108,19 @@ func (v *View) PeekInOrder(c Cursor, start, end uint64, n int) (list []Message, 
 		}
 	}
 	return list, c
+}
+
+// Waiting counts the scheduled messages that have yet to arrive, among the offsets from start up to end.
+func (v *View) Waiting(start, end uint64) (n uint64) {
+	count := func(offset, _ uint64) bool {
+		if offset >= start && offset < end {
+			n++
+		}
+		return offset < end
+	}
+	v.s.backlog.schedule.waiting.all(count)
+	v.s.backlog.schedule.byWall.all(count)
+	return n
 }
 
 // firstArrived returns the first n arrivals after a number, among the offsets from start up to end.

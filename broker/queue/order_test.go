@@ -67,7 +67,7 @@ func TestEveryOrderIsThatOfTheDeliveries(t *testing.T) {
 			publishN(s, 1, c)
 			tick(rapid.Uint64Range(0, 2).Draw(t, "ms"))
 		}
-		tick(20)
+		tick(30)
 		v, end := s.View(), s.Next()
 		want := drainOrder(s)
 
@@ -99,10 +99,10 @@ func TestMessageWhoseTimeHasJustPassedStaysBehind(t *testing.T) {
 	s.Apply(Command{Kind: Tick, Time: 1000, Wall: noon - 1}, nil)
 	publishN(s, 1, Command{Scheduled: true, DueWall: noon})
 	s.Apply(Command{Kind: Tick, Time: 1002, Wall: noon + 1}, nil)
-	publishN(s, 1, Command{DueWall: noon})
 	publishN(s, 1, Command{DueWall: noon - 1})
-	s.Apply(Command{Kind: Tick, Time: 1020, Wall: noon + 19}, nil)
-	if got := drainOrder(s); !slices.Equal(got, []uint64{2, 0, 1}) {
+	publishN(s, 1, Command{DueWall: noon})
+	publishN(s, 1, Command{})
+	if got := drainOrder(reopened(t, s)); !slices.Equal(got, []uint64{1, 0, 2, 3}) {
 		t.Errorf("the order is %v", got)
 	}
 }
@@ -145,4 +145,41 @@ func TestMovedMessagesKeepTheirOrder(t *testing.T) {
 			t.Fatalf("the order is %v", got)
 		}
 	})
+}
+
+func TestOverdueMessagesOfBothKindsArriveInOrder(t *testing.T) {
+	t.Parallel()
+	s := timed(Policy{})
+	s.Apply(Command{Kind: Tick, Time: 1000, Wall: noon}, nil)
+	for ms := uint64(100); ms < 700; ms += 200 {
+		publishN(s, 1, Command{Scheduled: true, Delay: ms})
+		publishN(s, 1, Command{Scheduled: true, DueWall: noon + ms + 100})
+	}
+	if n := s.View().Waiting(1, 5); n != 4 {
+		t.Errorf("%d messages are waiting", n)
+	}
+	s.Apply(Command{Kind: Tick, Time: 4000, Wall: noon + 3000}, nil)
+	if got := drainOrder(s); len(got) != 6 || !slices.IsSorted(got) {
+		t.Errorf("the order is %v", got)
+	}
+}
+
+// The queue times are equal. The first two messages are late by 700 ms, and the source has the others ready.
+func TestStalledMoveHoldsOnlyLaterMessages(t *testing.T) {
+	t.Parallel()
+	s := timed(Policy{})
+	s.Apply(Command{Kind: Tick, Time: 1000}, nil)
+	publishN(s, 1, Command{Scheduled: true, SourceDue: 9000, Delay: 8700})
+	publishN(s, 1, Command{SourceDue: 900})
+	publishN(s, 1, Command{})
+	publishN(s, 1, Command{Scheduled: true, SourceDue: 1100, Delay: 800})
+	s.Apply(Command{Kind: Tick, Time: 1500}, nil)
+	publishN(s, 1, Command{SourceDue: 1200})
+	publishN(s, 1, Command{})
+	early := drainOrder(s)
+	s.Apply(Command{Kind: Tick, Time: 1800}, nil)
+	publishN(s, 1, Command{})
+	if late := drainOrder(s); !slices.Equal(early, []uint64{1, 2}) || !slices.Equal(late, []uint64{3, 4, 5, 6}) {
+		t.Errorf("the order is %v, and then %v", early, late)
+	}
 }

@@ -6,7 +6,7 @@ import "math"
 // delayed, no time to live runs, and it has no place in its message group. When it arrives, it goes behind the messages
 // that were published until then, although its offset is lower than theirs; see order.go.
 
-// schedule holds the scheduled messages. The columns other than lags have offsets as keys.
+// schedule holds the scheduled messages. The columns have offsets as keys.
 type schedule struct {
 	waiting column   // the due time of each message that waits for the end of a delay
 	byWall  wallDues // the same for those that wait for a time of day
@@ -25,7 +25,7 @@ type schedule struct {
 	// ranks orders the messages of lines that have a priority. It is derived.
 	ranks [2]column
 
-	lags column // by a mover's slot; see followSource
+	moved lastMoved
 }
 
 // columns returns the columns of a snapshot, in its order.
@@ -41,7 +41,8 @@ func (x *schedule) freeze() schedule {
 	for _, c := range x.columns() {
 		c.freeze()
 	}
-	x.lags.freeze()
+	x.moved.source.freeze()
+	x.moved.due.freeze()
 	x.ranks[readyFresh].freeze()
 	x.ranks[readyReturned].freeze()
 	return frozen
@@ -78,7 +79,7 @@ func (x *schedule) forget(offset uint64) {
 
 // keep forgets all messages but those in a list, which are under delivery or in a move.
 func (x *schedule) keep(list []delivery) {
-	x.lags.clear()
+	x.moved = lastMoved{}
 	for _, c := range x.columns() {
 		before := c.freeze()
 		c.clear()
@@ -207,17 +208,24 @@ func (s *State) addScheduled(c *Command, offset uint64) {
 	}
 }
 
-// arrive lets the first waiting message join the queue.
-func (s *State) arrive() {
+// arriveNext lets the first waiting message join the queue. One is due.
+func (s *State) arriveNext() {
 	x := &s.backlog.schedule
-	var offset, due uint64
-	if x.byWall.next(&s.clock) > s.clock.now {
-		offset = x.waiting.leastKey()
-		due = x.waiting.least() + ageOffset
+	if x.byWall.next(&s.clock) <= s.clock.now && x.byWall.overdue()+min(x.waiting.least(), s.clock.now) >= s.clock.now {
+		s.arriveByWall()
 	} else {
-		offset = x.byWall.leastKey()
-		due = x.byWall.place(x.byWall.least())
+		s.arrive(x.waiting.leastKey(), x.waiting.least()+ageOffset)
 	}
+}
+
+// arriveByWall lets the message with the first time of day join the queue.
+func (s *State) arriveByWall() {
+	w := &s.backlog.schedule.byWall
+	s.arrive(w.leastKey(), min(w.place(w.least()), s.clock.now+ageOffset))
+}
+
+func (s *State) arrive(offset, due uint64) {
+	x := &s.backlog.schedule
 	x.stopWaiting(offset)
 	x.dues.put(offset, due)
 	x.arrived++

@@ -3,38 +3,68 @@ package queue
 // A scheduled message arrives a little after its due time, and a moved one is late by as long as its move has taken.
 // This file keeps a message with the same or a later due time from overtaking it meanwhile.
 
-// lagSlack is by how many milliseconds a move can make a message late, so that it stays behind an earlier one.
-const lagSlack = 60_000
+// holdMax is by how many milliseconds a moved message can be late, so that it stays behind an earlier one.
+const holdMax = 600_000
 
-// followEarlier schedules the message of a publish, or extends its delay, if it would otherwise overtake.
-func (s *State) followEarlier(c *Command) {
-	x := &s.backlog.schedule
-	switch {
-	case c.SourceDue != 0:
-		s.followSource(c)
-	case c.DueWall != 0 && x.byWall.least() <= c.DueWall:
-		c.Scheduled = true
-	}
-	c.Immediate = c.Immediate && !c.Scheduled
+// lastMoved describes the last message that each mover has scheduled. The columns have the movers' slots as keys.
+type lastMoved struct {
+	source column // twice its Command.SourceDue, plus 1 if it was ready there
+	due    column
 }
 
-// followSource gives the messages of one mover the same distances as in their source. A lag is the difference between
-// the two queue times, plus timeMax. It is the highest that a message has shown, so none is early.
-func (s *State) followSource(c *Command) {
+// followEarlier keeps the message of a publish behind the scheduled ones that were due no later. It returns the value
+// for lastMoved.source, or 0.
+func (s *State) followEarlier(c *Command) (source uint64) {
+	x := &s.backlog.schedule
+	if c.DueWall != 0 && !c.Scheduled {
+		for n := 0; n < AssignMax && x.byWall.least() <= c.DueWall; n++ { // their time has passed too
+			s.arriveByWall()
+		}
+		// The next message of any other producer may have no due time, and would overtake this one.
+		p, known := s.producers.bySlot.get(c.Slot)
+		c.Scheduled = x.byWall.least() <= c.DueWall && known && IsMover(p.id)
+	} else if c.DueWall == 0 && c.Dead == 0 && (c.SourceDue != 0 || x.moved.due.len > 0) {
+		source = s.followMoved(c)
+	}
+	c.Immediate = c.Immediate && !c.Scheduled
+	return source
+}
+
+// followMoved is followEarlier for the order in a mover's source. A message that is not scheduled there follows only
+// one that was ready too.
+func (s *State) followMoved(c *Command) (source uint64) {
 	x, now := &s.backlog.schedule, s.clock.now
 	if x.waiting.len == 0 {
-		x.lags.clear()
+		x.moved = lastMoved{}
 	}
-	source := min(c.SourceDue, timeMax)
-	shown := s.clock.after(c.Delay) + timeMax - source
-	lag, known := x.lags.get(c.Slot)
-	usable := known && lag <= shown+lagSlack
-	if c.Scheduled && (!usable || lag < shown) {
-		x.lags.put(c.Slot, shown)
-		return
+	last, known := x.moved.source.get(c.Slot)
+	due, _ := x.moved.due.get(c.Slot)
+	follows := known && x.waiting.least() <= due && due <= s.clock.after(c.Delay)+holdMax
+	source = 2 * min(c.SourceDue, timeMax)
+	switch {
+	case c.SourceDue == 0:
+		follows = follows && last%2 == 1 && c.Delay == 0 && !c.Scheduled
+		source = last
+	case c.Scheduled:
+		follows = follows && source/2 >= last/2
+	default:
+		follows = follows && source/2 >= last/2
+		source++
 	}
-	if due := max(source+lag, timeMax) - timeMax; usable && (c.Scheduled || x.waiting.least() <= due) {
+	if follows {
 		c.Scheduled = true
-		c.Delay = due - min(due, now)
+		c.Delay = max(c.Delay, due-min(due, now))
+	}
+	if !follows && (c.SourceDue == 0 || !c.Scheduled) {
+		return 0
+	}
+	return source
+}
+
+// noteMoved records the result of followEarlier if the publish has stored a message at an offset. A repeat has not.
+func (x *schedule) noteMoved(slot, source, offset uint64) {
+	if due, stored := x.waiting.get(offset); stored && source != 0 {
+		x.moved.source.put(slot, source)
+		x.moved.due.put(slot, due)
 	}
 }

@@ -8,11 +8,11 @@ import (
 	"weida/internal/varint"
 )
 
-// The schedule is two fields of a snapshot's extension block. One has its single numbers and the lags. The other
+// The schedule is two fields of a snapshot's extension block. One has its single numbers and lastMoved. The other
 // has its columns, in the form of those of message groups.
 
 func (x *schedule) hasTimes() bool {
-	return x.byWall.skew != 0 || x.byWall.reached != 0 || x.arrived != 0 || x.lags.len > 0
+	return x.byWall.skew != 0 || x.byWall.reached != 0 || x.arrived != 0 || x.moved.due.len > 0
 }
 
 func (x *schedule) writeTimes(add addValue) {
@@ -20,8 +20,9 @@ func (x *schedule) writeTimes(add addValue) {
 		return
 	}
 	value := varint.Append(binary.AppendVarint(nil, x.byWall.skew), x.byWall.reached, x.arrived)
-	for slot, lag := range x.lags.all {
-		value = varint.Append(value, slot, lag)
+	for slot, due := range x.moved.due.all {
+		source, _ := x.moved.source.get(slot)
+		value = varint.Append(value, slot, source, due)
 	}
 	add(value)
 }
@@ -35,11 +36,12 @@ func (r *Restorer) scheduleTimes(d *decoder) string {
 		x.arrived = d.Uint()
 	}
 	for least := uint64(0); len(d.Rest) > 0 && d.Err == nil; {
-		slot, lag := d.Uint(), d.Uint()
-		if slot < least || slot > offsetMax || lag > 4*timeMax {
-			return "a lag is out of order or out of range"
+		slot, source, due := d.Uint(), d.Uint(), d.Uint()
+		if slot < least || slot > offsetMax || max(source, due) > 4*timeMax {
+			return "a mover's last message is out of order or out of range"
 		}
-		x.lags.put(slot, lag)
+		x.moved.source.put(slot, source)
+		x.moved.due.put(slot, due)
 		least = slot + 1
 	}
 	if repeated || !x.hasTimes() || max(x.byWall.reached, x.arrived) > timeMax || x.byWall.skew < -timeMax ||

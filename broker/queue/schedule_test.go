@@ -42,7 +42,7 @@ func TestMessagesWithOneTimeOfDayKeepTheirOrder(t *testing.T) {
 		t.Fatalf("the deadline is %d, and the counts are %+v", next, s.Counts())
 	}
 	for i, jitter := range []int64{0, 3, -2} {
-		s.Apply(Command{Kind: Tick, Time: 1110 + uint64(i), Wall: noon + 10 + int64(i) + jitter}, nil)
+		s.Apply(Command{Kind: Tick, Time: 1130 + uint64(i), Wall: noon + 30 + int64(i) + jitter}, nil)
 	}
 	if got := drainOrder(s); len(got) != n || !slices.IsSorted(got) || s.ClusterVersion() != feature.DelayedExchanges {
 		t.Errorf("%d messages have arrived; in order: %t", len(got), slices.IsSorted(got))

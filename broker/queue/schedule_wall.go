@@ -3,8 +3,9 @@ package queue
 import "math"
 
 const (
-	// wallMargin is how many milliseconds a Tick's time of day may be ahead. It is an upper bound, and is rounded up.
-	wallMargin = 5
+	// wallMargin is how many milliseconds a Tick's time of day may be ahead. That is an upper bound, whose error is the
+	// round trip of a reading of another node's clock.
+	wallMargin = 15
 	// skewSlack is by how many milliseconds the difference between the two clocks may vary before wallDues follows it.
 	skewSlack = 40
 )
@@ -68,6 +69,9 @@ func (w *wallDues) next(c *clock) uint64 {
 	}
 	return w.estimate(w.least(), c)
 }
+
+// overdue returns how long ago the first time of day has passed. It must have.
+func (w *wallDues) overdue() uint64 { return w.reached - w.least() }
 
 // place converts a time of day to a queue time plus ageOffset.
 func (w *wallDues) place(due uint64) uint64 { return uint64(max(int64(due)+w.skew+ageOffset, 0)) }

@@ -60,11 +60,13 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	s.extended = s.extended || c.Extended()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
-		s.followEarlier(&c)
+		source, offset := s.followEarlier(&c), s.backlog.next
 		if (c.Immediate || s.policy.TTLZero) && c.Dead == 0 && !c.Scheduled {
 			return s.publishImmediate(&c, out)
 		}
-		return s.dropOldest(s.assign(s.publish(&c, out)))
+		out = s.publish(&c, out)
+		s.backlog.schedule.noteMoved(c.Slot, source, offset)
+		return s.dropOldest(s.assign(out))
 	case Register:
 		return append(out, s.producers.register(&c, s.clock.now))
 	case Claim:

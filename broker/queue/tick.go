@@ -99,7 +99,7 @@ func (s *State) fire(out []Effect) ([]Effect, bool) {
 		s.requeue(offset, s.takeWaiting(offset))
 		return out, true
 	case s.backlog.schedule.nextArrival(&s.clock) <= now:
-		s.arrive()
+		s.arriveNext()
 		return out, true
 	case s.expiries.running.least() <= now:
 		offset := s.expiries.running.leastKey()
