@@ -8,15 +8,15 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
+	rabbitdefs "weida/internal/admin/definitions"
 	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
-	"weida/internal/rabbitspec"
 )
 
 // changeWarnings returns what a change of a queue's spec breaks, whether or not the queue has messages.
 func changeWarnings(before, after *control.QueueSpec) (warnings []string) {
 	var stated []string
-	for _, a := range rabbitspec.Outdated(before, after) {
+	for _, a := range rabbitdefs.Outdated(before, after) {
 		stated = append(stated, a.Name+"="+a.Text)
 	}
 	if len(stated) > 0 {

@@ -45,8 +45,8 @@ func newImportRabbitMQ() *cobra.Command {
 	f.BoolVar(&o.Passwords, "passwords", false, "carry over the users' passwords, as slow hashes; never that of guest")
 	f.BoolVar(&o.TagsAndLimits, "tags-and-limits", false, "carry over the tags administrator and monitoring as the "+
 		"roles admin and viewer, and the users' limits of connections")
-	f.BoolVar(&o.Declared, "declared-arguments", true, "keep the policies, and the arguments that RabbitMQ's management "+
-		"API reads back; use =false below cluster version 11")
+	f.BoolVar(&o.Declared, "declared-arguments", true, "record each resource's arguments and policies for RabbitMQ's "+
+		"management API; use =false below cluster version 11")
 	f.BoolVar(&o.Prune, "prune", false, "read the cluster's clients, and take the access away from the imported ones "+
 		"that the file lacks")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -110,8 +110,11 @@ func (t *Trial) try(d *Declarer, m control.Mutation) (err error) {
 }
 
 // ApplyPolicies gives a queue or an exchange of the scope's virtual host the values of the policies. The caller needs
-// no permission. Unless trial is nil, it only tries that.
-func (s *Scope) ApplyPolicies(ctx context.Context, kind control.Kind, name string, trial *Trial) error {
+// no permission. Unless trial is nil, it only tries that. The resource loses the values that it has recorded of the
+// deleted policies.
+func (s *Scope) ApplyPolicies(ctx context.Context, kind control.Kind, name string, trial *Trial,
+	deleted ...*definitions.Policy,
+) error {
 	step := s.applyToQueue
 	if kind == control.KindExchange {
 		step = s.applyToExchange
@@ -126,7 +129,7 @@ func (s *Scope) ApplyPolicies(ctx context.Context, kind control.Kind, name strin
 				list = s.policies.in(state, s.Prefix)
 			}
 		})
-		return list
+		return slices.Concat(list, deleted)
 	}
 	return untilDecided(func() error {
 		policies := current()

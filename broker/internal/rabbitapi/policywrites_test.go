@@ -110,6 +110,10 @@ func TestValuesOfAnAbsentPolicyStay(t *testing.T) {
 		r.ask("root", "GET exchanges/%2F/e2").has(200, `"policy":"p"`)
 		r.ask("root", "DELETE policies/%2F/p").has(204)
 		r.wantDelivery("q2", control.DeliveryPolicy{})
+
+		r.applyManifest(control.KindQueue, "q3", queue)
+		r.ask("root", "DELETE policies/%2F/p").has(204)
+		r.wantDelivery("q3", control.DeliveryPolicy{})
 	})
 }
 

@@ -33,6 +33,8 @@ type Applied struct {
 	KeepArguments bool `json:"keepArguments,omitzero"`
 	// Absent has what a restore or an export has brought of policies that the cluster lacks.
 	Absent absentPolicies `json:"absent,omitzero"`
+	// Imported has the policy and the operator policy whose values an import has written into the spec.
+	Imported []ImportedPolicy `json:"imported,omitempty"`
 }
 
 // absentPolicies stay in effect for a queue until policies of their names are stored.
@@ -46,6 +48,12 @@ type absentPolicies struct {
 func (list Policies) lacks(name string, operator bool) bool {
 	isIt := func(p *Policy) bool { return p.Name == name && p.Operator == operator }
 	return name != "" && !slices.ContainsFunc(list, isIt)
+}
+
+// keeps reports whether the values of absent policies stay. They are merged, so the deletion of either ends them all.
+func (list Policies) keeps(a absentPolicies) bool {
+	ends := func(p *Policy) bool { return p.deleted && Applied{Absent: a}.Has(p) }
+	return (list.lacks(a.Policy, false) || list.lacks(a.OperatorPolicy, true)) && !slices.ContainsFunc(list, ends)
 }
 
 // KeepAbsent returns the field Policies for a spec that replaces old, which is nil for a new queue. A new queue
@@ -106,6 +114,15 @@ func SetterUnder(q *control.Queue, spec *control.QueueSpec) string {
 	return q.Status.SetBy
 }
 
+// Outdated is rabbitspec.Outdated without the values that a queue had from policies, which no declare states.
+func Outdated(before, after *control.QueueSpec) rabbitspec.Arguments {
+	own := AppliedTo(before).Own
+	return slices.DeleteFunc(rabbitspec.Outdated(before, after), func(a rabbitspec.Argument) bool {
+		_, decided := own[a.Name]
+		return decided && string(own[a.Name]) != a.Text && string(own[a.Name]) != quoted(a.Text)
+	})
+}
+
 // SameTarget reports whether two queues have the same dead-letter queue or exchange.
 func SameTarget(a, b *control.DeliveryPolicy) bool {
 	return a.DeadLetterQueue == b.DeadLetterQueue && a.DeadLetterExchange == b.DeadLetterExchange
@@ -143,17 +160,32 @@ func (list Policies) Queue(q *control.Queue, prefix string) (control.QueueSpec, 
 	if (len(list) == 0 && q.Spec.Policies == "") || q.Spec.IsExclusive() || routing.IsReplyQueue(q.Metadata.Name) {
 		return q.Spec, nil
 	}
-	name := strings.TrimPrefix(q.Metadata.Name, prefix)
-	u := queueUpdate{queue: q, prefix: prefix, own: ownArguments(q, prefix)}
-	u.kind = typeNamed(cmp.Or(u.own.text(rabbitspec.QueueType), rabbitspec.TypeOf(&q.Spec)))
+	u := newQueueUpdate(q, prefix)
+	if AppliedTo(&q.Spec).isOnlyImported() {
+		q = new(*q)
+		q.Spec.Policies = u.withoutReplaced()
+		u = newQueueUpdate(q, prefix)
+	}
+	name, former := strings.TrimPrefix(q.Metadata.Name, prefix), AppliedTo(&q.Spec)
 	policy, operator := list.winner(u.kind, name, false), list.winner(u.kind, name, true)
-	if policy.Name == "" && operator.Name == "" && q.Spec.Policies == "" {
+	names := Applied{Imported: list.remainingImported(former.Imported, policy, operator)}
+	for _, p := range names.Imported {
+		unnamed := &Policy{Value: PolicyValue{Definition: p.Definition}}
+		if p.Operator {
+			operator = unnamed
+		} else {
+			policy = unnamed
+		}
+	}
+	keepsImported := former.isOnlyImported() && len(names.Imported) == len(former.Imported)
+	if policy.Name == "" && operator.Name == "" && (q.Spec.Policies == "" || keepsImported) {
 		return q.Spec, nil
 	}
-	names := Applied{Policy: policy.Name, OperatorPolicy: operator.Name}
+	names.Policy = policy.Name
+	names.OperatorPolicy = operator.Name
 	definition := make(Table)
 	maps.Copy(definition, policy.Value.Definition)
-	if a := AppliedTo(&q.Spec).Absent; list.lacks(a.Policy, false) || list.lacks(a.OperatorPolicy, true) {
+	if a := former.Absent; list.keeps(a) {
 		names.Absent = a
 		maps.Copy(definition, a.Definition)
 	}
@@ -165,6 +197,12 @@ type queueUpdate struct {
 	queue        *control.Queue
 	prefix, kind string
 	own          Table // its declared arguments
+}
+
+func newQueueUpdate(q *control.Queue, prefix string) *queueUpdate {
+	u := &queueUpdate{queue: q, prefix: prefix, own: ownArguments(q, prefix)}
+	u.kind = typeNamed(cmp.Or(u.own.text(rabbitspec.QueueType), rabbitspec.TypeOf(&q.Spec)))
+	return u
 }
 
 // under returns the queue's spec under two definitions. applied has the names of their policies.
@@ -188,13 +226,16 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 	applied.Own = make(Table)
 	applied.Before = make(Table)
 	before, notFromDefaults := maps.Clone(former.Before), effectiveArguments(new(u.queue.OwnSpec()), u.prefix)
+	taken := cmp.Or(u.queue.Status.Defaults, new(control.TakenDefaults))
+	hasImportedDefaults := slices.Contains(PolicyNamesOf(taken.From), u.prefix+applied.Policy)
 	for _, name := range decidedBy(applied.Definition) {
 		applied.Own[name] = u.own[name]
 		_, known := former.Own[name]
+		isRoute := name == rabbitspec.DeadLetterExchange || name == rabbitspec.DeadLetterKey
 		switch {
 		case known || u.own[name] != nil:
 			applied.Before.set(name, before[name])
-		case name == rabbitspec.DeadLetterExchange || name == rabbitspec.DeadLetterKey: // its loss would drop messages
+		case isRoute && !hasImportedDefaults: // its loss would drop messages
 			applied.Before.set(name, now[name])
 		default:
 			applied.Before.set(name, notFromDefaults[name])

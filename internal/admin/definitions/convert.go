@@ -21,7 +21,7 @@ type Options struct {
 	KeepArguments bool   // a queue's argument wins over a policy
 	Passwords     bool   // the clients get the passwords of their users, and no key
 	TagsAndLimits bool   // the clients get roles for the tags of their users, and their limits of connections
-	Declared      bool   // the manifests have the declares and the policies, which needs cluster version 11
+	Declared      bool   // resources record their declares and policies, which needs cluster version 11
 	Development   bool   // guest keeps its password, tags can give a role, and no note names a flag
 
 	// Prune takes the access away from those of the Existing clients that an import has made and the file lacks.
@@ -45,6 +45,7 @@ type converter struct {
 	noted    map[string]bool
 	rights   map[string]right // by expression
 	lists    map[listKey]permissionList
+	builders []*queueBuilder // one for each of Result.Queues
 }
 
 // Convert converts the text of a file. An error about its content has the line.
@@ -61,13 +62,13 @@ func Convert(text []byte, o Options) (*Result, error) {
 		return nil, errors.New("--sole-vhost is for a file that has only the default virtual host, and this one has others")
 	}
 	c.compilePolicies()
-	if o.Declared {
-		c.storePolicies()
-	}
 	if err := cmp.Or(c.convertQueues(), c.convertExchanges(), c.convertDefaults()); err != nil {
 		return nil, err
 	}
 	c.convertBindings()
+	if o.Declared {
+		c.recordQueues()
+	}
 	if err := c.convertUsers(); err != nil {
 		return nil, err
 	}

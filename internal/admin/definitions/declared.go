@@ -85,7 +85,7 @@ type Declared struct {
 	// Policy has given an exchange the alternate exchange Alternate.
 	Policy    string `json:"policy,omitzero"`
 	Alternate string `json:"alternate-exchange,omitzero"`
-	// Absent has the name in place of Policy while the cluster lacks that policy, as after a restore.
+	// Absent has the name in place of Policy while the cluster lacks that policy, as after a restore or an import.
 	Absent string `json:"absent,omitzero"`
 }
 

@@ -10,7 +10,6 @@ import (
 	"weida/internal/admin/wording"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
-	"weida/internal/text/input/document"
 )
 
 // This file turns policies into QueueDefaults, for the queues that applications declare later. In RabbitMQ the highest
@@ -23,9 +22,6 @@ type prefixPolicy struct {
 }
 
 func (c *converter) convertDefaults() error {
-	if c.o.Declared { // later queues get the stored policies
-		return nil
-	}
 	var list []prefixPolicy // the highest priority first
 	for i := range c.policies {
 		p := &c.policies[i]
@@ -50,7 +46,7 @@ func (c *converter) convertDefaults() error {
 				name = fmt.Sprintf("%s%s-%d", h.prefix, p.name, n)
 			}
 			names[name] = true
-			err := c.addDefaults(name, match, c.builderFor(list, p.host, e), c.builderFor(forStreams, p.host, e))
+			err := c.addDefaults(name, match, c.builderFor(list, p.host, e, name), c.builderFor(forStreams, p.host, e, name))
 			if err != nil {
 				return err
 			}
@@ -125,22 +121,29 @@ func matchOf(h *host, e entry) string {
 	return h.prefix + e.text + "*"
 }
 
-// winner returns the definition of the policy, or operator policy, that the names of an entry get. It may be null.
-func winner(list []prefixPolicy, host string, e entry, operator bool) document.Value {
+// winner returns the policy, or operator policy, that the names of an entry get. Its definition may be null.
+func winner(list []prefixPolicy, host string, e entry, operator bool) *compiledPolicy {
 	for _, p := range list {
 		covers := func(own entry) bool { return own.covers(e) }
 		if p.host == host && p.operator == operator && slices.ContainsFunc(p.entries, covers) {
-			return p.definition
+			return p.compiledPolicy
 		}
 	}
-	return document.Value{}
+	return new(compiledPolicy)
 }
 
-// builderFor returns the builder of a queue without arguments, under the policies that win for an entry.
-func (c *converter) builderFor(list []prefixPolicy, host string, e entry) *queueBuilder {
+// builderFor returns the builder of a queue without arguments, under the policies that win for an entry. Those record
+// the name of the entry's defaults.
+func (c *converter) builderFor(list []prefixPolicy, host string, e entry, defaults string) *queueBuilder {
+	policy, operator := winner(list, host, e, false), winner(list, host, e, true)
+	for _, p := range []*compiledPolicy{policy, operator} {
+		if !slices.Contains(p.defaults, defaults) {
+			p.defaults = append(p.defaults, defaults)
+		}
+	}
 	return &queueBuilder{
 		converter: c, in: c.hosts.byName[host], declare: rabbitspec.Queue{Durable: true},
-		policy: winner(list, host, e, false), operator: winner(list, host, e, true),
+		policy: policy.definition, operator: operator.definition,
 	}
 }
 

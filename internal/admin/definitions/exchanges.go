@@ -104,8 +104,8 @@ func (c *converter) convertExchange(h *host, e exchange) error {
 		c.note(subject, "left out, because the exchange type %s is not supported", shown(e.exchangeType))
 		return nil
 	}
-	policy := c.definitionFor(h, exchangeKind, e.name, false)
-	alternate := firstSet(e.arguments.Field(keyAlternate), policy.Field(keyAlternate))
+	policy := c.policyFor(h, exchangeKind, e.name, false)
+	alternate := firstSet(e.arguments.Field(keyAlternate), policy.definition.Field(keyAlternate))
 	if !c.hosts.owns(h, alternate.Text()) {
 		c.note(subject, "its alternate exchange is left out, because that name belongs to another virtual host")
 	} else if !alternate.IsNull() {
@@ -128,7 +128,7 @@ func (c *converter) convertExchange(h *host, e exchange) error {
 	}
 	rabbitspec.RecordHost(&spec.VirtualHost, h.prefix, name)
 	if c.o.Declared {
-		spec = c.recordExchange(h, e, subject, spec)
+		spec.DeclaredArguments = c.exchangeRecord(subject, e, policy, &spec)
 	}
 	h.exchanges.sorted = append(h.exchanges.sorted, e.name)
 	c.Exchanges = append(c.Exchanges,

@@ -14,8 +14,7 @@ import (
 type host struct {
 	virtualHost
 	prefix            string
-	queues, exchanges nameSet  // the names that are carried over, without the prefix
-	policies          Policies // those that the import stores
+	queues, exchanges nameSet // the names that are carried over, without the prefix
 }
 
 // hostTable has the virtual hosts that are carried over.

@@ -1,82 +1,29 @@
 package definitions
 
 import (
-	"encoding/json"
-	"errors"
+	"bytes"
+	"cmp"
+	"maps"
+	"regexp"
 	"slices"
+	"strings"
 
 	"weida/broker/control"
-	"weida/internal/admin/specset"
 	"weida/internal/rabbitspec"
 )
 
-// This file has what Options.Declared adds to an import. The policies become resources, as the management API stores
-// them. Each queue and exchange records its declare, and which of its values come from a policy.
+// An import stores no policy. It writes the values of policies into the queues and exchanges of its file. With
+// Options.Declared, each of those records its declare, and which values it has from which policy.
 
-// placeholderKey has no effect, and is valid for every type of queue. A policy cannot be stored without a key.
-const placeholderKey = "queue-leader-locator"
-
-// storePolicies adds a Definition for each policy.
-func (c *converter) storePolicies() {
-	var list []specset.Resource[json.RawMessage]
-	for _, compiled := range c.policies {
-		h := c.hosts.byName[compiled.host]
-		if h == nil {
-			continue
-		}
-		p, err := c.storable(h, compiled.policy)
-		if err != nil {
-			c.note(compiled.subject(), "left out, because %v", err)
-			continue
-		}
-		spec := p.Spec(h.name)
-		h.policies = append(h.policies, p)
-		list = append(list, specset.Resource[json.RawMessage]{Name: RecordName(spec), Spec: json.RawMessage(textOf(spec))})
-	}
-	c.Others = map[control.Kind][]specset.Resource[json.RawMessage]{control.KindDefinition: list}
-}
-
-// storable returns a policy without the keys that the management API would refuse.
-func (c *converter) storable(h *host, p policy) (*Policy, error) {
-	if !h.policies.lacks(p.name, p.operator) {
-		return nil, errors.New("it has no name, or that of another policy")
-	}
-	all, kept := tableOf(p.definition), make(Table)
-	keys := slices.Concat(carriedKeys, keysWithoutEffect)
-	slices.Sort(keys) // the delays of retries come before their type, which needs them
-	for _, key := range keys {
-		kept.set(key, all[key])
-		if kept[key] == nil {
-			continue
-		}
-		p.definition = kept.document()
-		valid, err := newPolicy(p)
-		if err == nil && slices.ContainsFunc(valid.Targets(), func(name string) bool { return !c.hosts.owns(h, name) }) {
-			err = errors.New("the name belongs to another virtual host")
-		}
-		if err != nil {
-			c.note(p.subject(), "%s is left out of it: %v", key, err)
-			delete(kept, key)
-		}
-	}
-	if len(kept) == 0 {
-		c.note(p.subject(), "it gets only %s, which has no effect, so that it still hides the policies below it",
-			placeholderKey)
-		kept = kept.with(placeholderKey, "balanced")
-	}
-	p.definition = kept.document()
-	valid, err := newPolicy(p)
-	if err != nil {
-		return nil, err
-	}
-	spec := valid.Spec(h.name)
-	m := control.Mutation{
-		Verb: control.Create, Kind: control.KindDefinition, Name: RecordName(spec), Definition: &spec, At: 1,
-	}
-	if invalid := m.Validate(); invalid != nil {
-		return nil, errors.New(invalid.Message)
-	}
-	return valid, nil
+// ImportedPolicy is a policy of an imported file, as a queue records it.
+type ImportedPolicy struct {
+	Name       string `json:"name"`
+	Operator   bool   `json:"operator,omitzero"`
+	Priority   int64  `json:"priority,omitzero"`
+	Definition Table  `json:"definition"`
+	// Defaults names the QueueDefaults that have only its values, and SharedDefaults those that have another's too.
+	Defaults       []string `json:"defaults,omitempty"`
+	SharedDefaults []string `json:"sharedDefaults,omitempty"`
 }
 
 // record returns the DeclaredArguments of a queue or an exchange.
@@ -88,37 +35,164 @@ func (c *converter) record(subject string, d Declared) string {
 	return d.String()
 }
 
-// recordPolicies makes the queue's spec again: first from its arguments, and then as a stored policy changes that.
-func (b *queueBuilder) recordPolicies() {
-	own := queueBuilder{converter: &converter{o: b.o, hosts: b.hosts, noted: make(map[string]bool)}}
-	own.queue = b.queue
-	own.in = b.in
-	_ = own.build() // b has found the errors in the same arguments
-	own.fitGroups()
-	q := control.Queue{Metadata: control.Metadata{Name: b.in.prefix + b.name}, Spec: own.spec}
-	rabbitspec.RecordHost(&q.Spec.VirtualHost, b.in.prefix, q.Metadata.Name)
-	q.Spec.DeclaredArguments = b.record(b.subject, b.declared())
-	q.Spec.AcceptedArguments = b.spec.AcceptedArguments
-	if b.o.KeepArguments && !firstSet(b.policy, b.operator).IsNull() {
-		q.Spec.Policies = textOf(Applied{KeepArguments: true})
+// exchangeRecord returns the DeclaredArguments of an exchange, with the policy that has given it a value.
+func (c *converter) exchangeRecord(subject string, e exchange, p *compiledPolicy, spec *control.ExchangeSpec) string {
+	var d Declared
+	if rabbitspec.StandardType(e.name) == "" {
+		d = e.declared()
 	}
-	spec, err := b.in.policies.Queue(&q, b.in.prefix)
-	if err != nil || control.ValidateQueue(q.Metadata.Name, spec) != nil {
-		b.remark("it cannot take all values of its policies, so it has the others as its own; `weida status` will name it")
-		spec = b.spec
-		spec.DeclaredArguments = q.Spec.DeclaredArguments
+	if spec.AlternateExchange != "" && e.arguments.Field(keyAlternate).IsNull() {
+		d.Absent = p.name
+		d.Alternate = p.definition.Field(keyAlternate).Text()
 	}
-	b.spec = spec
+	return strings.TrimPrefix(c.record(subject, d), "{}")
 }
 
-// recordExchange returns the spec of an exchange with its declare, and with the policy that gives it a value.
-func (c *converter) recordExchange(h *host, e exchange, subject string, spec control.ExchangeSpec,
-) control.ExchangeSpec {
-	if e.arguments.Field(keyAlternate).IsNull() {
-		spec.AlternateExchange = ""
+// recordQueues gives the queues their records. It must follow convertDefaults.
+func (c *converter) recordQueues() {
+	imported := make(map[*compiledPolicy]ImportedPolicy)
+	for i := range c.policies {
+		imported[&c.policies[i]] = c.imported(&c.policies[i])
 	}
-	if rabbitspec.StandardType(e.name) == "" {
-		spec.DeclaredArguments = c.record(subject, e.declared())
+	for i, b := range c.builders {
+		spec := &c.Queues[i].Spec
+		spec.DeclaredArguments = c.record(b.subject, b.declared())
+		var list []ImportedPolicy
+		for _, operator := range []bool{false, true} {
+			if p := imported[c.policyFor(b.in, b.queueType, b.name, operator)]; p.Name != "" && len(p.Definition) > 0 {
+				list = append(list, p)
+			}
+		}
+		if len(list) > 0 {
+			spec.Policies = b.policiesRecord(*spec, list)
+		}
 	}
-	return h.policies.Exchange(h.prefix+e.name, spec, h.prefix)
+}
+
+// imported returns the record of a policy, with the keys that a queue can take.
+func (c *converter) imported(p *compiledPolicy) ImportedPolicy {
+	record := ImportedPolicy{Name: p.name, Operator: p.operator, Priority: int64(p.priority), Definition: make(Table)}
+	all := tableOf(p.definition)
+	for _, key := range carriedKeys {
+		if key != keyAlternate {
+			record.Definition.set(key, all[key])
+		}
+	}
+	for _, d := range c.QueueDefaults {
+		isOther := func(other compiledPolicy) bool {
+			isSame := other.name == p.name && other.operator == p.operator
+			return !isSame && slices.Contains(other.defaults, d.Name) && len(decidedBy(tableOf(other.definition))) > 0
+		}
+		switch {
+		case !slices.Contains(p.defaults, d.Name):
+		case slices.ContainsFunc(c.policies, isOther):
+			record.SharedDefaults = append(record.SharedDefaults, d.Name)
+		default:
+			record.Defaults = append(record.Defaults, d.Name)
+		}
+	}
+	return record
+}
+
+// policiesRecord returns the field Policies for the spec of an imported queue.
+func (b *queueBuilder) policiesRecord(spec control.QueueSpec, list []ImportedPolicy) string {
+	a := Applied{Imported: list, KeepArguments: b.o.KeepArguments, Own: make(Table)}
+	a.Definition = merge(a.importedDefinition(false), a.importedDefinition(true))
+	arguments := tableOf(b.arguments)
+	for _, name := range decidedBy(a.Definition) {
+		a.Own[name] = arguments[name]
+	}
+	spec.Policies = textOf(a)
+	q := control.Queue{Metadata: control.Metadata{Name: b.in.prefix + b.name}, Spec: spec}
+	spec.Policies = newQueueUpdate(&q, b.in.prefix).withoutReplaced()
+	if control.ValidateQueue(q.Metadata.Name, spec) != nil {
+		b.remark("its policies are too long to be recorded, so their values become its own")
+		return ""
+	}
+	return spec.Policies
+}
+
+// importedDefinition returns the definition of the imported policy or operator policy, or nil.
+func (a Applied) importedDefinition(operator bool) Table {
+	for _, p := range a.Imported {
+		if p.Operator == operator {
+			return p.Definition
+		}
+	}
+	return nil
+}
+
+// isOnlyImported reports whether the queue has imported policies, and no others.
+func (a Applied) isOnlyImported() bool {
+	return len(a.Imported) > 0 && cmp.Or(a.Policy, a.OperatorPolicy, a.Absent.Policy, a.Absent.OperatorPolicy) == ""
+}
+
+// withoutReplaced returns the field Policies of a queue that has only imported policies. It lacks the keys whose values
+// the spec does not have, because the import has left them out or a manifest has changed them. Those never return.
+func (u *queueUpdate) withoutReplaced() string {
+	a := AppliedTo(&u.queue.Spec)
+	o := Options{KeepArguments: a.KeepArguments}
+	b, err := declareUnder(u.kind, u.prefix, o, u.own, a.importedDefinition(false), a.importedDefinition(true))
+	if err != nil {
+		return ""
+	}
+	imported, now := effectiveArguments(&b.spec, u.prefix), effectiveArguments(&u.queue.Spec, u.prefix)
+	differs := func(name string) bool { return !bytes.Equal(imported[name], now[name]) }
+	for _, key := range slices.Collect(maps.Keys(a.Definition)) {
+		names := decidedBy(Table{key: a.Definition[key]})
+		if !slices.ContainsFunc(names, differs) {
+			continue
+		}
+		delete(a.Definition, key)
+		for _, p := range a.Imported {
+			delete(p.Definition, key)
+		}
+		for _, name := range names {
+			delete(a.Own, name)
+			delete(a.Before, name)
+		}
+	}
+	return textOf(a)
+}
+
+// remainingImported returns the imported policies that stay in effect beside the stored ones that match a queue. A
+// stored policy ends one of its name, and one whose priority is not above its own.
+func (list Policies) remainingImported(imported []ImportedPolicy, policy, operator *Policy) []ImportedPolicy {
+	return slices.DeleteFunc(slices.Clone(imported), func(p ImportedPolicy) bool {
+		stored := policy
+		if p.Operator {
+			stored = operator
+		}
+		return !list.lacks(p.Name, p.Operator) || (stored.Name != "" && stored.Value.Priority >= p.Priority)
+	})
+}
+
+// Has reports whether the queue has values of a policy with the name of p, which need not be stored.
+func (a Applied) Has(p *Policy) bool {
+	names := []string{a.Policy, a.Absent.Policy}
+	if p.Operator {
+		names = []string{a.OperatorPolicy, a.Absent.OperatorPolicy}
+	}
+	return slices.Contains(names, p.Name) || slices.ContainsFunc(a.Imported, p.Replaces)
+}
+
+// Replaces reports whether an imported policy has the name of p.
+func (p *Policy) Replaces(imported ImportedPolicy) bool {
+	return imported.Name == p.Name && imported.Operator == p.Operator
+}
+
+// WithoutImportedValues returns defaults without the fields that an import sets.
+func WithoutImportedValues(spec control.QueueDefaultsSpec) control.QueueDefaultsSpec {
+	spec.Queue.Delivery = control.DeliveryPolicy{}
+	spec.Queue.VirtualHost = ""
+	spec.Stream.History = control.HistoryLimits{}
+	return spec
+}
+
+// numberSuffix is what an import adds to the name of a policy that has several QueueDefaults.
+var numberSuffix = regexp.MustCompile(`-\d+$`)
+
+// PolicyNamesOf returns the names, with their prefix, of the policies of which an import may have made some defaults.
+func PolicyNamesOf(defaults string) []string {
+	return []string{defaults, numberSuffix.ReplaceAllString(defaults, "")}
 }

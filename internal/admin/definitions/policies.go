@@ -46,6 +46,7 @@ var carriedKeys = append([]string{
 type compiledPolicy struct {
 	policy
 	compiled pattern
+	defaults []string // the names of the QueueDefaults that an import has made of it
 }
 
 func (p *policy) subject() string {
@@ -63,7 +64,7 @@ func (c *converter) compilePolicies() {
 				"take its place", shown(p.pattern))
 			continue
 		}
-		c.policies = append(c.policies, compiledPolicy{p, compiled})
+		c.policies = append(c.policies, compiledPolicy{policy: p, compiled: compiled})
 		var lost []string
 		for _, key := range p.definition.Keys() {
 			if !slices.Contains(carriedKeys, key) {
@@ -73,9 +74,6 @@ func (c *converter) compilePolicies() {
 		if len(lost) > 0 {
 			c.note(p.subject(), "left out of it: %s%s", wording.Join(lost, "and"), c.replicasHint(lost))
 		}
-	}
-	if c.o.Declared { // as in Policies.winner
-		slices.SortStableFunc(c.policies, func(a, b compiledPolicy) int { return cmp.Compare(a.name, b.name) })
 	}
 	slices.SortStableFunc(c.policies, func(a, b compiledPolicy) int { return cmp.Compare(b.priority, a.priority) })
 }
@@ -100,13 +98,13 @@ func (p *compiledPolicy) fits(kind string) bool {
 	return fits && !slices.ContainsFunc(foreignKeys[kind], isSet)
 }
 
-// definitionFor returns the definition of the one policy, or operator policy, that a resource has. It may be null.
-func (c *converter) definitionFor(h *host, kind, name string, operator bool) document.Value {
+// policyFor returns the one policy, or operator policy, that a resource has. If none matches, its definition is null.
+func (c *converter) policyFor(h *host, kind, name string, operator bool) *compiledPolicy {
 	var first *compiledPolicy
 	for i := range c.policies {
 		switch p := &c.policies[i]; {
 		case first != nil && p.priority < first.priority:
-			return first.definition
+			return first
 		case p.operator != operator || !p.appliesTo(h, kind, name):
 		case first == nil:
 			first = p
@@ -115,10 +113,7 @@ func (c *converter) definitionFor(h *host, kind, name string, operator bool) doc
 				shown(first.name))
 		}
 	}
-	if first == nil {
-		return document.Value{}
-	}
-	return first.definition
+	return cmp.Or(first, new(compiledPolicy))
 }
 
 // firstSet returns the first value that is not null.

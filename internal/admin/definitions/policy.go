@@ -20,6 +20,7 @@ type Policy struct {
 	Value    PolicyValue
 
 	compiled compiledPolicy
+	deleted  bool
 }
 
 // PolicyValue is a policy as it is stored and read back.
@@ -80,7 +81,7 @@ func newPolicy(p policy) (*Policy, error) {
 		return nil, err
 	}
 	value := PolicyValue{p.pattern, p.applyTo, tableOf(p.definition), int64(p.priority)}
-	return &Policy{p.name, p.operator, value, compiledPolicy{p, compiled}}, nil
+	return &Policy{p.name, p.operator, value, compiledPolicy{policy: p, compiled: compiled}, false}, nil
 }
 
 func (p *policy) checkKeys() error {
@@ -155,6 +156,12 @@ func (p *Policy) Targets() []string {
 
 // Policies are those of one virtual host.
 type Policies []*Policy
+
+// Deleted returns a policy that matches nothing. In a list, it ends the values that resources have recorded under its
+// name.
+func Deleted(name string, operator bool) *Policy {
+	return &Policy{Name: name, Operator: operator, deleted: true}
+}
 
 // Without returns a copy that lacks a policy or an operator policy.
 func (list Policies) Without(name string, operator bool) Policies {

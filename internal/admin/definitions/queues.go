@@ -53,8 +53,8 @@ func (c *converter) convertQueues() error {
 		if !b.isSupported() {
 			continue
 		}
-		b.policy = c.definitionFor(h, b.queueType, q.name, false)
-		b.operator = c.definitionFor(h, b.queueType, q.name, true)
+		b.policy = c.policyFor(h, b.queueType, q.name, false).definition
+		b.operator = c.policyFor(h, b.queueType, q.name, true).definition
 		if err := b.build(); err != nil {
 			return err
 		}
@@ -64,9 +64,7 @@ func (c *converter) convertQueues() error {
 			b.remark("left out, because %s", invalid.Message)
 			continue
 		}
-		if c.o.Declared {
-			b.recordPolicies()
-		}
+		c.builders = append(c.builders, b)
 		if b.queueType == quorum && b.setting(keyDeliveryLimit).IsNull() {
 			unlimited++
 		}

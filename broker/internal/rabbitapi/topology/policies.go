@@ -48,6 +48,7 @@ func (h *Host) PutPolicies(list definitions.Policies, dry bool) (created bool, _
 	if err := h.apply(list, &declare.Trial{Policies: trial}); err != nil || dry {
 		return false, err
 	}
+	imported, _ := h.recorded(list)
 	for _, p := range list {
 		isNew, err := h.store(p, false)
 		if err != nil {
@@ -55,7 +56,10 @@ func (h *Host) PutPolicies(list definitions.Policies, dry bool) (created bool, _
 		}
 		created = created || isNew
 	}
-	return created, h.applyStored(list)
+	if err := h.applyStored(list); err != nil {
+		return created, err
+	}
+	return created, h.endDefaults(imported)
 }
 
 // store writes the definition of a policy, unless it has that value already.
@@ -78,45 +82,50 @@ func (h *Host) DeletePolicy(name string, operator bool) error {
 	if err := h.Call.Authorize(httpapi.ClusterAdmin, ""); err != nil {
 		return err
 	}
-	changed := definitions.Policies{{Name: name, Operator: operator}}
+	deleted := definitions.Deleted(name, operator)
+	changed := definitions.Policies{deleted}
 	stored := h.storedPolicy(name, operator)
-	if stored.Metadata.Name == "" {
+	imported, isRecorded := h.recorded(changed)
+	if stored.Metadata.Name == "" && !isRecorded {
 		return httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "there is no policy %s", httpapi.Quoted(name))
 	}
 	trial := &declare.Trial{Policies: h.Declarer.Policies(h.Prefix).Without(name, operator)}
-	if err := h.apply(changed, trial); err != nil {
+	if err := h.apply(changed, trial, deleted); err != nil {
 		return err
 	}
-	_, err := h.Admin.Delete(h.Call.Context(), control.KindDefinition, stored.Metadata.Name, adminclient.DeleteOptions{})
+	var err error
+	if stored.Metadata.Name == "" {
+		err = within(h.apply(changed, nil, deleted), "some resources still have the policy, so repeat the request")
+	} else {
+		_, err = h.Admin.Delete(h.Call.Context(), control.KindDefinition, stored.Metadata.Name, adminclient.DeleteOptions{})
+		if err == nil {
+			err = h.applyStored(changed, deleted)
+		}
+	}
 	if err != nil {
 		return err
 	}
-	return h.applyStored(changed)
+	return h.endDefaults(imported)
 }
 
 // applyStored follows a change of the stored policies.
-func (h *Host) applyStored(changed definitions.Policies) error {
-	err := h.run(func(ctx context.Context, s *declare.Scope) error {
-		if !s.CatchUp(ctx) {
-			return declare.Unavailable("no leader of the control group answers")
-		}
-		return nil
-	})
+func (h *Host) applyStored(changed definitions.Policies, deleted ...*definitions.Policy) error {
+	err := h.catchUp()
 	if err == nil {
-		err = h.apply(changed, nil)
+		err = h.apply(changed, nil, deleted...)
 	}
 	return within(err, "the change of the policy is stored, and the cluster goes on applying it")
 }
 
 // apply gives all resources of the host the stored policies. Unless trial is nil, it only tries those instead. A queue
 // that cannot take its values fails the request only if it has, or is to have, one of the changed policies.
-func (h *Host) apply(changed definitions.Policies, trial *declare.Trial) error {
+func (h *Host) apply(changed definitions.Policies, trial *declare.Trial, deleted ...*definitions.Policy) error {
 	resources := slices.DeleteFunc(h.Declarer.Resources(h.Prefix), func(r declare.Resource) bool {
 		return r.Prefix != h.Prefix
 	})
 	return declare.Each(resources, func(r *declare.Resource) error {
 		err := h.run(func(ctx context.Context, s *declare.Scope) error {
-			err := s.ApplyPolicies(ctx, r.Kind, r.Name, trial)
+			err := s.ApplyPolicies(ctx, r.Kind, r.Name, trial, deleted...)
 			if err != nil && r.Kind == control.KindQueue && !isConcerned(s, r.Name, changed, trial) {
 				return nil
 			}
@@ -134,12 +143,7 @@ func isConcerned(s *declare.Scope, queue string, changed definitions.Policies, t
 	q, _ := s.ReadQueue(queue)
 	wanted, err := policies.Queue(&q, s.Prefix)
 	before, after := definitions.AppliedTo(&q.Spec), definitions.AppliedTo(&wanted)
-	return err != nil || slices.ContainsFunc(changed, func(p *definitions.Policy) bool {
-		if p.Operator {
-			return p.Name == before.OperatorPolicy || p.Name == after.OperatorPolicy
-		}
-		return p.Name == before.Policy || p.Name == after.Policy
-	})
+	return err != nil || slices.ContainsFunc(changed, before.Has) || slices.ContainsFunc(changed, after.Has)
 }
 
 // within puts a text before the reason of a refusal. err may be nil.
