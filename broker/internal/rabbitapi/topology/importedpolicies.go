@@ -73,8 +73,8 @@ func (h *Host) endDefaults(defaults map[string]bool) error {
 	return nil
 }
 
-// clearDefaults takes the imported values from all[i], and from the queues that have taken them. Empty defaults stay only
-// if they keep a wider match from their queues.
+// clearDefaults takes the imported values from all[i], and from the queues that have taken them. Empty defaults stay
+// only if they keep a wider match from their queues.
 func (h *Host) clearDefaults(all []control.QueueDefaults, i int) error {
 	ctx, name, spec := h.Call.Context(), all[i].Metadata.Name, definitions.WithoutImportedValues(all[i].Spec)
 	isWider := func(d control.QueueDefaults) bool {
