@@ -92,18 +92,23 @@ func TestEveryOrderIsThatOfTheDeliveries(t *testing.T) {
 	})
 }
 
-// The first message is still waiting just after its time of day.
+// The first messages are still waiting just after their time of day.
 func TestMessageWhoseTimeHasJustPassedStaysBehind(t *testing.T) {
 	t.Parallel()
-	s := timed(Policy{})
-	s.Apply(Command{Kind: Tick, Time: 1000, Wall: noon - 1}, nil)
-	publishN(s, 1, Command{Scheduled: true, DueWall: noon})
-	s.Apply(Command{Kind: Tick, Time: 1002, Wall: noon + 1}, nil)
-	publishN(s, 1, Command{DueWall: noon - 1})
-	publishN(s, 1, Command{DueWall: noon})
-	publishN(s, 1, Command{})
-	if got := drainOrder(reopened(t, s)); !slices.Equal(got, []uint64{1, 0, 2, 3}) {
-		t.Errorf("the order is %v", got)
+	for _, n := range []int{1, 3*AssignMax + 1} {
+		s := timed(Policy{})
+		s.Apply(Command{Kind: Tick, Time: 1000, Wall: noon - 1}, nil)
+		for range n {
+			publishN(s, 1, Command{Scheduled: true, DueWall: noon})
+		}
+		s.Apply(Command{Kind: Tick, Time: 1002, Wall: noon + 1}, nil)
+		for _, c := range []Command{{DueWall: noon}, {}, {DueWall: noon - 1}, {}, {}} {
+			publishN(s, 1, c)
+			s = reopened(t, s)
+		}
+		if got := drainOrder(s); len(got) != n+5 || !slices.IsSorted(got) || s.backlog.schedule.byWall.held != 0 {
+			t.Errorf("of %d waiting messages, the order ends with %v", n, got[max(len(got)-8, 0):])
+		}
 	}
 }
 

@@ -16,18 +16,33 @@ type lastMoved struct {
 // for lastMoved.source, or 0.
 func (s *State) followEarlier(c *Command) (source uint64) {
 	x := &s.backlog.schedule
-	if c.DueWall != 0 && !c.Scheduled {
-		for n := 0; n < AssignMax && x.byWall.least() <= c.DueWall; n++ { // their time has passed too
-			s.arriveByWall()
-		}
-		// The next message of any other producer may have no due time, and would overtake this one.
-		p, known := s.producers.bySlot.get(c.Slot)
-		c.Scheduled = x.byWall.least() <= c.DueWall && known && IsMover(p.id)
-	} else if c.DueWall == 0 && c.Dead == 0 && (c.SourceDue != 0 || x.moved.due.len > 0) {
+	if c.DueWall == 0 && c.Dead == 0 && (c.SourceDue != 0 || x.moved.due.len > 0) {
 		source = s.followMoved(c)
+	}
+	if c.DueWall|x.byWall.held != 0 && !c.Scheduled && c.Delay|c.Age == 0 && c.Dead == 0 && c.Restored == nil {
+		s.followTimeOfDay(c)
 	}
 	c.Immediate = c.Immediate && !c.Scheduled
 	return source
+}
+
+// followTimeOfDay is followEarlier for a message that would be ready at once. If its time of day has passed, so have
+// the earlier ones, and their messages arrive now. If those are too many, it waits behind them, and so do the messages
+// after it. One that the queue may refuse for its length never waits.
+func (s *State) followTimeOfDay(c *Command) {
+	w := &s.backlog.schedule.byWall
+	due := max(min(c.DueWall, durationMax), w.held)
+	for n := 0; n < AssignMax && w.least() <= due; n++ {
+		s.arriveByWall()
+	}
+	switch payload := uint64(c.Length) - min(uint64(c.HeaderBytes), uint64(c.Length)); {
+	case w.least() > due:
+		w.held = 0
+	case !s.policy.rejects() || !s.wouldExceed(payload):
+		w.held = due
+		c.DueWall = due
+		c.Scheduled = true
+	}
 }
 
 // followMoved is followEarlier for the order in a mover's source. A message that is not scheduled there follows only

@@ -12,14 +12,14 @@ import (
 // has its columns, in the form of those of message groups.
 
 func (x *schedule) hasTimes() bool {
-	return x.byWall.skew != 0 || x.byWall.reached != 0 || x.arrived != 0 || x.moved.due.len > 0
+	return x.byWall.skew != 0 || x.byWall.reached|x.byWall.held|x.arrived != 0 || x.moved.due.len > 0
 }
 
 func (x *schedule) writeTimes(add addValue) {
 	if !x.hasTimes() {
 		return
 	}
-	value := varint.Append(binary.AppendVarint(nil, x.byWall.skew), x.byWall.reached, x.arrived)
+	value := varint.Append(binary.AppendVarint(nil, x.byWall.skew), x.byWall.reached, x.arrived, x.byWall.held)
 	for slot, due := range x.moved.due.all {
 		source, _ := x.moved.source.get(slot)
 		value = varint.Append(value, slot, source, due)
@@ -34,6 +34,7 @@ func (r *Restorer) scheduleTimes(d *decoder) string {
 	x.byWall.reached = d.Uint()
 	if len(d.Rest) > 0 {
 		x.arrived = d.Uint()
+		x.byWall.held = d.Uint()
 	}
 	for least := uint64(0); len(d.Rest) > 0 && d.Err == nil; {
 		slot, source, due := d.Uint(), d.Uint(), d.Uint()
@@ -45,7 +46,7 @@ func (r *Restorer) scheduleTimes(d *decoder) string {
 		least = slot + 1
 	}
 	if repeated || !x.hasTimes() || max(x.byWall.reached, x.arrived) > timeMax || x.byWall.skew < -timeMax ||
-		x.byWall.skew > timeMax {
+		x.byWall.skew > timeMax || x.byWall.held > durationMax {
 		return "they are empty, repeated or out of range"
 	}
 	return ""

@@ -16,7 +16,9 @@ type wallDues struct {
 	column
 	// reached is the time of day at the queue time. It is 0 without messages, and while no Tick has given a usable one.
 	reached uint64
-	skew    int64 // the queue time less the time of day
+	// held is the time of day that has passed, and for which new messages are scheduled; see followTimeOfDay.
+	held uint64
+	skew int64 // the queue time less the time of day
 }
 
 // doubted reports whether the leader of the last Tick has doubted its clock, as it does during a restore.
