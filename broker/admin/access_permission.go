@@ -5,7 +5,9 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/access"
+	"weida/broker/internal/declare"
 	"weida/broker/internal/httpapi"
+	rabbitdefs "weida/internal/admin/definitions"
 	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
 )
@@ -45,6 +47,32 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 		return maySetAlternate(c, m.Name, m.Exchange.AlternateExchange)
 	}
 	return c.Authorize(httpapi.ClusterAdmin, "")
+}
+
+// mayTakePolicies refuses what only an admin may do: to move a resource to a virtual host in which a policy gives it a
+// route, and to record an imported policy in an exchange. complete is asked with the values of policies.
+func mayTakePolicies(isAdmin bool, state *control.State, asked, complete *control.Mutation) error {
+	moves := func(from, to string) bool {
+		return routing.PrefixIn(asked.Name, from) != routing.PrefixIn(asked.Name, to)
+	}
+	var movesRoute bool
+	switch {
+	case isAdmin:
+	case asked.Queue != nil:
+		old, exists := state.Queue(asked.Name)
+		movesRoute = exists && moves(old.Spec.VirtualHost, asked.Queue.VirtualHost) &&
+			rabbitdefs.AppliedTo(complete.Queue).GivesRoute()
+	case asked.Exchange != nil && declare.AddsImportedAlternate(state, asked):
+		return httpapi.NotAllowed("the record of an imported policy in spec.declaredArguments needs the role admin")
+	case asked.Exchange != nil:
+		old, exists := state.Exchange(asked.Name)
+		movesRoute = exists && moves(old.Spec.VirtualHost, asked.Exchange.VirtualHost) &&
+			complete.Exchange.AlternateExchange != asked.Exchange.AlternateExchange
+	}
+	if movesRoute {
+		return httpapi.NotAllowed("spec.virtualHost moves the route of a policy, which needs the role admin")
+	}
+	return nil
 }
 
 // mayBind returns a refusal unless the caller may add or remove valid bindings. Both need the same permissions, so

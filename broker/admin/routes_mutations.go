@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -228,6 +229,15 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k *kind, m control.Mutation, d
 		return control.Result{}, err
 	}
 	complete, optional := s.withPolicies(c, m)
+	if !c.HasSetter() { // otherwise the node makes the change for a policy
+		isAdmin := c.May(httpapi.ClusterAdmin, "") == nil
+		s.node.ReadState(func(state *control.State) {
+			err = cmp.Or(mayTakePolicies(isAdmin, state, &m, &complete), s.policies.Admit(state, &m))
+		})
+	}
+	if err != nil {
+		return control.Result{}, err
+	}
 	res, err := s.commit(c, k, complete, dry)
 	if optional && err == nil && res.Err != nil && res.Err.Reason == control.Invalid {
 		return s.commit(c, k, m, dry) // the status reports a queue that cannot take its policies

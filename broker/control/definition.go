@@ -26,7 +26,8 @@ type Definition struct {
 
 // DefinitionSpec is one of RabbitMQ's objects. No two have the same Type, VirtualHost and Name.
 type DefinitionSpec struct {
-	// Type is "vhost", "policy" or "operator-policy".
+	// Type is "vhost", "policy" or "operator-policy". "imported-defaults" marks QueueDefaults that an import has made of
+	// policies. "pending-policies" suspends the host's policies until all of a file are stored.
 	Type        string `json:"type"`
 	VirtualHost string `json:"virtualHost"`
 	// Name is that of a policy.
@@ -35,9 +36,11 @@ type DefinitionSpec struct {
 	Value string `json:"value"`
 }
 
+var namedDefinitionTypes = []string{"policy", "operator-policy", "imported-defaults", "pending-policies"}
+
 func (s *DefinitionSpec) validate(refuse refuseField) *Error {
 	isHost := s.Type == routing.HostDefinition
-	if !isHost && s.Type != "policy" && s.Type != "operator-policy" {
+	if !isHost && !slices.Contains(namedDefinitionTypes, s.Type) {
 		return refuse("spec.type", "spec.type %.40q is not known: use vhost, policy or operator-policy", s.Type)
 	}
 	if why := flaw(s.VirtualHost, 1, NameMax); why != "" {

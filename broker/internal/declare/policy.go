@@ -63,6 +63,12 @@ func (c *PolicyCache) in(state *control.State, prefix string) definitions.Polici
 				c.log.Warn("a policy is invalid and has no effect", "definition", stored[i].Metadata.Name, "err", err)
 			}
 		}
+		for i := range stored {
+			if in, err := rabbitspec.PrefixOf(stored[i].Spec.VirtualHost); err == nil &&
+				stored[i].Spec.Type == definitions.PendingType {
+				delete(t.byPrefix, in)
+			}
+		}
 		c.table.Store(t)
 	}
 	return t.byPrefix[prefix]
@@ -170,7 +176,13 @@ func (s *Scope) applyToQueue(ctx context.Context, name string, policies definiti
 	if !exists || IsDeleting(&q) || isLoading(&q.Spec) || routing.PrefixIn(name, q.Spec.VirtualHost) != s.Prefix {
 		return false, nil
 	}
-	spec, err := policies.Queue(&q, s.Prefix)
+	under := policies.Queue
+	s.Read(func(state *control.State) {
+		if q.Status.Defaults != nil && markOf(state, q.Status.Defaults.From).Metadata.Name != "" {
+			under = policies.QueueWithImportedDefaults
+		}
+	})
+	spec, err := under(&q, s.Prefix)
 	if err != nil {
 		return true, mismatch("%v", err)
 	}

@@ -72,6 +72,6 @@ func (r *request) putPolicy(operator bool) error {
 	r.allowLongChange()
 	read := func(body []byte) (*definitions.Policy, error) { return definitions.ReadPolicy(r.name, operator, body) }
 	return put(r, read, func(h *topology.Host, p *definitions.Policy) (bool, error) {
-		return h.PutPolicies(definitions.Policies{p}, false)
+		return h.PutPolicy(p)
 	})
 }

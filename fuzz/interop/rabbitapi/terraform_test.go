@@ -106,13 +106,17 @@ func TestTerraformFindsNoDifference(t *testing.T) {
 // Terraform's state stays while its queues move to weida by an import.
 func TestTerraformKeepsImportedQueues(t *testing.T) {
 	tier.Long(t)
-	const file = `{"policies":[{"vhost":"team","name":"limits","pattern":"^jobs","definition":{"message-ttl":3600000}}],
+	const file = `{"policies":[{"vhost":"team","name":"limits","pattern":"^(?!log|dead)","priority":1,
+		"definition":{"message-ttl":3600000,"dead-letter-exchange":"dead","alternate-exchange":"dead"}}],
 		"queues":[{"vhost":"team","name":"jobs","arguments":{"x-queue-type":"quorum","x-message-ttl":86400000,
 		"x-quorum-initial-group-size":3,"x-delivery-limit":-1,"x-overflow":"drop-head","owner":"billing"}}],
 		"exchanges":[{"vhost":"team","name":"events","type":"topic","durable":false,"arguments":{"owner":"billing"}}]}`
 	s := startWeida(t)
 	s.awaitWrites(t)
 	s.weida(t, s.weida(t, file, "import", "rabbitmq", "-"), "apply", "-f", "-")
+	if status, body := s.exchange(t, "POST definitions "+file); status != http.StatusNoContent {
+		t.Fatalf("the definitions get %d %v", status, body)
+	}
 	state := filepath.Join(t.TempDir(), "state.json")
 	out, err := exec.CommandContext(t.Context(), goProgram(t, "terraform"), s.loopback, "guest", "guest", state).Output()
 	if err != nil || strings.Contains(string(out), "replace") || strings.Contains(string(out), "queue jobs") {

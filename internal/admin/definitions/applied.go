@@ -157,32 +157,36 @@ func ownArguments(q *control.Queue, prefix string) Table {
 // Queue returns the spec of a queue under the policies. It changes only in the fields that a policy has now, or had
 // before.
 func (list Policies) Queue(q *control.Queue, prefix string) (control.QueueSpec, error) {
-	if (len(list) == 0 && q.Spec.Policies == "") || q.Spec.IsExclusive() || routing.IsReplyQueue(q.Metadata.Name) {
+	return list.queue(q, prefix, false)
+}
+
+// QueueWithImportedDefaults is Queue for one that has taken imported QueueDefaults. Their route never returns.
+func (list Policies) QueueWithImportedDefaults(q *control.Queue, prefix string) (control.QueueSpec, error) {
+	return list.queue(q, prefix, true)
+}
+
+func (list Policies) queue(q *control.Queue, prefix string, importedDefaults bool) (control.QueueSpec, error) {
+	isImported := len(AppliedTo(&q.Spec).Imported) > 0 // the first stored policies end all imported ones
+	stays := len(list) == 0 && (q.Spec.Policies == "" || isImported)
+	if stays || q.Spec.IsExclusive() || routing.IsReplyQueue(q.Metadata.Name) {
 		return q.Spec, nil
 	}
 	u := newQueueUpdate(q, prefix)
-	if AppliedTo(&q.Spec).isOnlyImported() {
+	if isImported {
 		q = new(*q)
 		q.Spec.Policies = u.withoutReplaced()
 		u = newQueueUpdate(q, prefix)
 	}
+	u.importedDefaults = importedDefaults
 	name, former := strings.TrimPrefix(q.Metadata.Name, prefix), AppliedTo(&q.Spec)
 	policy, operator := list.winner(u.kind, name, false), list.winner(u.kind, name, true)
-	names := Applied{Imported: list.remainingImported(former.Imported, policy, operator)}
-	for _, p := range names.Imported {
-		unnamed := &Policy{Value: PolicyValue{Definition: p.Definition}}
-		if p.Operator {
-			operator = unnamed
-		} else {
-			policy = unnamed
-		}
+	if err := list.checkTies(former.Imported, u.kind, name); err != nil {
+		return q.Spec, err
 	}
-	keepsImported := former.isOnlyImported() && len(names.Imported) == len(former.Imported)
-	if policy.Name == "" && operator.Name == "" && (q.Spec.Policies == "" || keepsImported) {
+	if policy.Name == "" && operator.Name == "" && q.Spec.Policies == "" {
 		return q.Spec, nil
 	}
-	names.Policy = policy.Name
-	names.OperatorPolicy = operator.Name
+	names := Applied{Policy: policy.Name, OperatorPolicy: operator.Name}
 	definition := make(Table)
 	maps.Copy(definition, policy.Value.Definition)
 	if a := former.Absent; list.keeps(a) {
@@ -197,6 +201,8 @@ type queueUpdate struct {
 	queue        *control.Queue
 	prefix, kind string
 	own          Table // its declared arguments
+
+	importedDefaults bool
 }
 
 func newQueueUpdate(q *control.Queue, prefix string) *queueUpdate {
@@ -226,8 +232,6 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 	applied.Own = make(Table)
 	applied.Before = make(Table)
 	before, notFromDefaults := maps.Clone(former.Before), effectiveArguments(new(u.queue.OwnSpec()), u.prefix)
-	taken := cmp.Or(u.queue.Status.Defaults, new(control.TakenDefaults))
-	hasImportedDefaults := slices.Contains(PolicyNamesOf(taken.From), u.prefix+applied.Policy)
 	for _, name := range decidedBy(applied.Definition) {
 		applied.Own[name] = u.own[name]
 		_, known := former.Own[name]
@@ -235,7 +239,7 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 		switch {
 		case known || u.own[name] != nil:
 			applied.Before.set(name, before[name])
-		case isRoute && !hasImportedDefaults: // its loss would drop messages
+		case isRoute && !u.importedDefaults: // its loss would drop messages
 			applied.Before.set(name, now[name])
 		default:
 			applied.Before.set(name, notFromDefaults[name])
@@ -323,7 +327,8 @@ func (list Policies) Exchange(name string, spec control.ExchangeSpec, prefix str
 	declared, recorded := DeclaredExchange(&spec, prefix)
 	p := list.winner(exchangeKind, strings.TrimPrefix(name, prefix), false)
 	alternate := p.Value.Definition.text(keyAlternate)
-	stays := declared.hasOwnAlternate(&spec, prefix) || list.lacks(declared.Absent, false)
+	stays := declared.hasOwnAlternate(&spec, prefix) || list.lacks(declared.Absent, false) ||
+		(declared.Imported != "" && len(list) == 0)
 	if stays || (alternate == "" && declared.Alternate == "") {
 		return spec
 	}
@@ -332,6 +337,7 @@ func (list Policies) Exchange(name string, spec control.ExchangeSpec, prefix str
 	}
 	declared.Policy = ""
 	declared.Absent = ""
+	declared.Imported = ""
 	declared.Alternate = alternate
 	spec.AlternateExchange = ""
 	if alternate != "" {

@@ -24,6 +24,9 @@ type Options struct {
 	Declared      bool   // resources record their declares and policies, which needs cluster version 11
 	Development   bool   // guest keeps its password, tags can give a role, and no note names a flag
 
+	// StoredPolicies names the virtual hosts that have stored policies. The file's policies are left out for them.
+	StoredPolicies []string
+
 	// Prune takes the access away from those of the Existing clients that an import has made and the file lacks.
 	Prune    bool
 	Existing []control.Client
@@ -68,6 +71,7 @@ func Convert(text []byte, o Options) (*Result, error) {
 	c.convertBindings()
 	if o.Declared {
 		c.recordQueues()
+		c.markDefaults()
 	}
 	if err := c.convertUsers(); err != nil {
 		return nil, err

@@ -85,8 +85,10 @@ type Declared struct {
 	// Policy has given an exchange the alternate exchange Alternate.
 	Policy    string `json:"policy,omitzero"`
 	Alternate string `json:"alternate-exchange,omitzero"`
-	// Absent has the name in place of Policy while the cluster lacks that policy, as after a restore or an import.
+	// Absent has the name in place of Policy while the cluster lacks that policy, as after a restore.
 	Absent string `json:"absent,omitzero"`
+	// Imported has the name in place of Policy after an import.
+	Imported string `json:"imported,omitzero"`
 }
 
 // String returns the text for a spec.

@@ -2,9 +2,8 @@ package definitions
 
 import (
 	"bytes"
-	"cmp"
+	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -19,11 +18,7 @@ import (
 type ImportedPolicy struct {
 	Name       string `json:"name"`
 	Operator   bool   `json:"operator,omitzero"`
-	Priority   int64  `json:"priority,omitzero"`
-	Definition Table  `json:"definition"`
-	// Defaults names the QueueDefaults that have only its values, and SharedDefaults those that have another's too.
-	Defaults       []string `json:"defaults,omitempty"`
-	SharedDefaults []string `json:"sharedDefaults,omitempty"`
+	Definition Table  `json:"definition,omitempty"`
 }
 
 // record returns the DeclaredArguments of a queue or an exchange.
@@ -42,25 +37,21 @@ func (c *converter) exchangeRecord(subject string, e exchange, p *compiledPolicy
 		d = e.declared()
 	}
 	if spec.AlternateExchange != "" && e.arguments.Field(keyAlternate).IsNull() {
-		d.Absent = p.name
+		d.Imported = p.name
 		d.Alternate = p.definition.Field(keyAlternate).Text()
 	}
 	return strings.TrimPrefix(c.record(subject, d), "{}")
 }
 
-// recordQueues gives the queues their records. It must follow convertDefaults.
+// recordQueues gives the queues their records.
 func (c *converter) recordQueues() {
-	imported := make(map[*compiledPolicy]ImportedPolicy)
-	for i := range c.policies {
-		imported[&c.policies[i]] = c.imported(&c.policies[i])
-	}
 	for i, b := range c.builders {
 		spec := &c.Queues[i].Spec
 		spec.DeclaredArguments = c.record(b.subject, b.declared())
 		var list []ImportedPolicy
 		for _, operator := range []bool{false, true} {
-			if p := imported[c.policyFor(b.in, b.queueType, b.name, operator)]; p.Name != "" && len(p.Definition) > 0 {
-				list = append(list, p)
+			if p := c.policyFor(b.in, b.queueType, b.name, operator); p.name != "" {
+				list = append(list, p.imported())
 			}
 		}
 		if len(list) > 0 {
@@ -70,25 +61,12 @@ func (c *converter) recordQueues() {
 }
 
 // imported returns the record of a policy, with the keys that a queue can take.
-func (c *converter) imported(p *compiledPolicy) ImportedPolicy {
-	record := ImportedPolicy{Name: p.name, Operator: p.operator, Priority: int64(p.priority), Definition: make(Table)}
+func (p *compiledPolicy) imported() ImportedPolicy {
+	record := ImportedPolicy{Name: p.name, Operator: p.operator, Definition: make(Table)}
 	all := tableOf(p.definition)
 	for _, key := range carriedKeys {
 		if key != keyAlternate {
 			record.Definition.set(key, all[key])
-		}
-	}
-	for _, d := range c.QueueDefaults {
-		isOther := func(other compiledPolicy) bool {
-			isSame := other.name == p.name && other.operator == p.operator
-			return !isSame && slices.Contains(other.defaults, d.Name) && len(decidedBy(tableOf(other.definition))) > 0
-		}
-		switch {
-		case !slices.Contains(p.defaults, d.Name):
-		case slices.ContainsFunc(c.policies, isOther):
-			record.SharedDefaults = append(record.SharedDefaults, d.Name)
-		default:
-			record.Defaults = append(record.Defaults, d.Name)
 		}
 	}
 	return record
@@ -122,12 +100,7 @@ func (a Applied) importedDefinition(operator bool) Table {
 	return nil
 }
 
-// isOnlyImported reports whether the queue has imported policies, and no others.
-func (a Applied) isOnlyImported() bool {
-	return len(a.Imported) > 0 && cmp.Or(a.Policy, a.OperatorPolicy, a.Absent.Policy, a.Absent.OperatorPolicy) == ""
-}
-
-// withoutReplaced returns the field Policies of a queue that has only imported policies. It lacks the keys whose values
+// withoutReplaced returns the field Policies of a queue that has imported policies. It lacks the keys whose values
 // the spec does not have, because the import has left them out or a manifest has changed them. Those never return.
 func (u *queueUpdate) withoutReplaced() string {
 	a := AppliedTo(&u.queue.Spec)
@@ -155,16 +128,19 @@ func (u *queueUpdate) withoutReplaced() string {
 	return textOf(a)
 }
 
-// remainingImported returns the imported policies that stay in effect beside the stored ones that match a queue. A
-// stored policy ends one of its name, and one whose priority is not above its own.
-func (list Policies) remainingImported(imported []ImportedPolicy, policy, operator *Policy) []ImportedPolicy {
-	return slices.DeleteFunc(slices.Clone(imported), func(p ImportedPolicy) bool {
-		stored := policy
-		if p.Operator {
-			stored = operator
+// checkTies refuses a list in which a queue loses an imported policy to one of the same priority. The import has taken
+// the first of the file, and among stored policies the first name wins.
+func (list Policies) checkTies(imported []ImportedPolicy, kind, name string) error {
+	for _, p := range list {
+		if !slices.ContainsFunc(imported, p.Replaces) || (Policies{p}).winner(kind, name, p.Operator) != p {
+			continue
 		}
-		return !list.lacks(p.Name, p.Operator) || (stored.Name != "" && stored.Value.Priority >= p.Priority)
-	})
+		if best := list.winner(kind, name, p.Operator); best != p && best.Value.Priority == p.Value.Priority {
+			return fmt.Errorf("the policy %s would replace %s, which has the same priority; give one a higher priority",
+				shown(best.Name), shown(p.Name))
+		}
+	}
+	return nil
 }
 
 // Has reports whether the queue has values of a policy with the name of p, which need not be stored.
@@ -181,18 +157,11 @@ func (p *Policy) Replaces(imported ImportedPolicy) bool {
 	return imported.Name == p.Name && imported.Operator == p.Operator
 }
 
-// WithoutImportedValues returns defaults without the fields that an import sets.
-func WithoutImportedValues(spec control.QueueDefaultsSpec) control.QueueDefaultsSpec {
-	spec.Queue.Delivery = control.DeliveryPolicy{}
-	spec.Queue.VirtualHost = ""
-	spec.Stream.History = control.HistoryLimits{}
-	return spec
-}
-
-// numberSuffix is what an import adds to the name of a policy that has several QueueDefaults.
-var numberSuffix = regexp.MustCompile(`-\d+$`)
-
-// PolicyNamesOf returns the names, with their prefix, of the policies of which an import may have made some defaults.
-func PolicyNamesOf(defaults string) []string {
-	return []string{defaults, numberSuffix.ReplaceAllString(defaults, "")}
+// ImportedIntoExchange returns the name of the imported policy whose alternate exchange a spec has, or "".
+func ImportedIntoExchange(s *control.ExchangeSpec, prefix string) string {
+	d := parseText[Declared](s.DeclaredArguments)
+	if s.AlternateExchange != prefix+d.Alternate {
+		return ""
+	}
+	return d.Imported
 }

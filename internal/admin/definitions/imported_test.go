@@ -26,7 +26,7 @@ func TestRecordsChangeNoValueOfAnImport(t *testing.T) {
 		plain := convert(t, file, Options{KeepArguments: keep})
 		recorded := convert(t, file, Options{KeepArguments: keep, Declared: true})
 		if len(plain.QueueDefaults) == 0 || !reflect.DeepEqual(plain.QueueDefaults, recorded.QueueDefaults) ||
-			strings.Contains(yamlOf(t, recorded), "kind: Definition") {
+			strings.Contains(yamlOf(t, recorded), "type: policy") {
 			t.Errorf("the manifests are\n%s", yamlOf(t, recorded))
 		}
 		for i, q := range recorded.Queues {

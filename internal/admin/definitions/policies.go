@@ -58,6 +58,10 @@ func (p *policy) subject() string {
 
 func (c *converter) compilePolicies() {
 	for _, p := range c.file.policies {
+		if slices.Contains(c.o.StoredPolicies, p.host) {
+			c.note(p.subject(), "left out, because its virtual host has stored policies")
+			continue
+		}
 		compiled, ok := compilePattern(p.pattern)
 		if !ok {
 			c.note(p.subject(), "left out, because its pattern %s cannot be evaluated; a policy of lower priority may "+

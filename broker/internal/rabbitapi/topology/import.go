@@ -13,7 +13,7 @@ import (
 // Import writes the entries of a definitions file that are in the host. A dry run only checks them.
 func (h *Host) Import(t *definitions.Topology, dry bool) error {
 	if len(t.Policies) > 0 {
-		if _, err := h.PutPolicies(t.Policies, dry); err != nil {
+		if err := h.importPolicies(t.Policies, dry); err != nil {
 			return err
 		}
 	}

@@ -2,109 +2,151 @@ package topology
 
 import (
 	"context"
-	"maps"
 	"slices"
+	"strings"
 
 	"weida/broker/control"
 	"weida/broker/internal/declare"
+	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/routing"
 )
 
-// This file ends the QueueDefaults that an import has made of a policy, when that policy is written or deleted.
+// This file replaces the imported policies of a virtual host by those of a definitions file. The marks of the imported
+// defaults are deleted last, so a repeated request finds what is left to do.
 
-// recorded reports whether a resource of the host has values of one of some policies. It returns the QueueDefaults that
-// an import has made of those. The value is false for one that has the values of another policy too.
-func (h *Host) recorded(policies definitions.Policies) (defaults map[string]bool, found bool) {
-	var queues []control.Queue
-	var exchanges []control.Exchange
-	h.Declarer.Read(func(state *control.State) {
-		queues = state.Queues()
-		exchanges = state.Exchanges()
-	})
-	defaults = make(map[string]bool)
-	for _, q := range queues {
-		if routing.PrefixIn(q.Metadata.Name, q.Spec.VirtualHost) != h.Prefix || declare.IsDeleting(&q) {
-			continue
-		}
-		applied := definitions.AppliedTo(&q.Spec)
-		found = found || slices.ContainsFunc(policies, applied.Has)
-		for _, imported := range applied.Imported {
-			if !slices.ContainsFunc(policies, func(p *definitions.Policy) bool { return p.Replaces(imported) }) {
-				continue
-			}
-			for _, name := range slices.Concat(imported.Defaults, imported.SharedDefaults) {
-				defaults[name] = slices.Contains(imported.Defaults, name)
-			}
-		}
+// importPolicies stores and applies the policies of a file, and ends the imported ones. A dry run only checks that.
+func (h *Host) importPolicies(list definitions.Policies, dry bool) error {
+	in := h.Declarer.Imported(h.Prefix)
+	if err := checkReplaces(list, in); err != nil {
+		return within(err, "the virtual host "+httpapi.Quoted(h.Name)+" has imported policies")
 	}
-	for _, e := range exchanges {
-		if !found && routing.PrefixIn(e.Metadata.Name, e.Spec.VirtualHost) == h.Prefix {
-			declared, _ := definitions.DeclaredExchange(&e.Spec, h.Prefix)
-			found = slices.ContainsFunc(policies, func(p *definitions.Policy) bool {
-				return !p.Operator && p.Name == declared.Absent
-			})
-		}
+	if err := h.tryPolicies(list); err != nil || dry {
+		return err
 	}
-	return defaults, found
+	var err error
+	if in.Pending != "" || (len(in.Policies) > 0 && len(h.Declarer.Policies(h.Prefix)) == 0) {
+		err = h.storeTogether(list, in.Pending)
+	} else {
+		_, err = h.storeEach(list)
+	}
+	if err == nil {
+		err = h.applyStored(list)
+	}
+	for i := 0; i < len(in.Marks) && err == nil; i++ {
+		err = h.endDefaults(&in.Marks[i])
+	}
+	if len(in.Policies) > 0 {
+		return within(err, "the imported policies have not all ended, so repeat the request")
+	}
+	return err
 }
 
-// endDefaults takes the imported values from the defaults that recorded has returned.
-func (h *Host) endDefaults(defaults map[string]bool) error {
-	for _, name := range slices.Sorted(maps.Keys(defaults)) {
-		var all []control.QueueDefaults
-		h.Declarer.Read(func(state *control.State) { all = state.QueueDefaults() })
-		i := slices.IndexFunc(all, func(d control.QueueDefaults) bool { return d.Metadata.Name == name })
-		if i < 0 {
-			continue
+func checkReplaces(list definitions.Policies, in declare.Imported) error {
+	var lacking, reasons []string
+	for _, p := range in.Policies {
+		if !slices.ContainsFunc(list, func(stored *definitions.Policy) bool { return stored.Replaces(p) }) {
+			lacking = append(lacking, "the "+definitions.PolicyType(p.Operator)+" "+httpapi.Quoted(p.Name))
 		}
-		if !defaults[name] {
-			h.Declarer.Log.Warn("imported defaults keep the former values of a policy, because they have those of another "+
-				"too; change them and run `weida apply-defaults`", "defaults", name)
-			continue
-		}
-		if err := h.clearDefaults(all, i); err != nil {
-			return within(err, "the policy has changed, but "+wording.Resource(control.KindQueueDefaults, name)+
-				" or its queues still have the former values")
-		}
+	}
+	if len(lacking) > 0 {
+		reasons = append(reasons, "the file lacks "+strings.Join(lacking, ", ")+"; add each, and delete it afterwards")
+	}
+	if len(in.Edited) > 0 {
+		reasons = append(reasons, "the imported QueueDefaults "+strings.Join(in.Edited, ", ")+" have been edited; "+
+			"apply them as imported, or delete their Definitions of the type "+definitions.MarkType+" to keep them")
+	}
+	if len(reasons) > 0 {
+		return httpapi.Bad("%s", strings.Join(reasons, "; "))
 	}
 	return nil
 }
 
-// clearDefaults takes the imported values from all[i], and from the queues that have taken them. Empty defaults stay
-// only if they keep a wider match from their queues.
-func (h *Host) clearDefaults(all []control.QueueDefaults, i int) error {
-	ctx, name, spec := h.Call.Context(), all[i].Metadata.Name, definitions.WithoutImportedValues(all[i].Spec)
-	isWider := func(d control.QueueDefaults) bool {
-		return d.Metadata.Name != name && control.Covers([]string{d.Spec.Match}, spec.Match)
+// storeTogether stores the first policies of a host, which take effect in one step. pending is the Definition that an
+// interrupted request has left, or "".
+func (h *Host) storeTogether(list definitions.Policies, pending string) error {
+	if pending == "" {
+		spec := control.DefinitionSpec{Type: definitions.PendingType, VirtualHost: h.Name, Name: "all", Value: "{}"}
+		pending = definitions.RecordName(spec)
+		if err := h.applySpec(control.KindDefinition, pending, spec); err != nil {
+			return err
+		}
 	}
-	var err error
-	if spec == (control.QueueDefaultsSpec{Match: spec.Match}) && !slices.ContainsFunc(all, isWider) {
-		_, err = h.Admin.Delete(ctx, control.KindQueueDefaults, name, adminclient.DeleteOptions{})
-	} else {
-		_, err = h.Admin.Apply(ctx, adminclient.NewManifest(control.KindQueueDefaults, name, spec),
-			adminclient.ChangeOptions{})
+	if _, err := h.storeEach(list); err != nil {
+		return err
 	}
-	if err == nil {
-		err = h.catchUp()
+	for _, d := range h.storedPolicies() { // an interrupted request may have had another file
+		isIt := func(p *definitions.Policy) bool {
+			return p.Name == d.Spec.Name && definitions.PolicyType(p.Operator) == d.Spec.Type
+		}
+		if slices.ContainsFunc(list, isIt) {
+			continue
+		}
+		if err := h.deleteResource(control.KindDefinition, d.Metadata.Name); err != nil {
+			return err
+		}
 	}
-	if err != nil {
+	return h.deleteResource(control.KindDefinition, pending)
+}
+
+// endDefaults deletes imported QueueDefaults and their mark, and takes their values from the queues. It empties them
+// first, so that the queues take no wider defaults, which could remove messages.
+func (h *Host) endDefaults(mark *control.Definition) error {
+	name := mark.Spec.Name
+	var match string
+	h.Declarer.Read(func(state *control.State) {
+		for _, d := range state.QueueDefaults() {
+			if d.Metadata.Name == name {
+				match = d.Spec.Match
+			}
+		}
+	})
+	if match != "" {
+		if err := h.applySpec(control.KindQueueDefaults, name, control.QueueDefaultsSpec{Match: match}); err != nil {
+			return err
+		}
+	}
+	if err := h.updateQueuesOf(name); err != nil {
+		return err
+	}
+	if match != "" {
+		if err := h.deleteResource(control.KindQueueDefaults, name); err != nil {
+			return err
+		}
+	}
+	return h.deleteResource(control.KindDefinition, mark.Metadata.Name)
+}
+
+// updateQueuesOf takes the values of empty or deleted defaults from the queues that have them.
+func (h *Host) updateQueuesOf(defaults string) error {
+	if err := h.catchUp(); err != nil {
 		return err
 	}
 	var outdated []control.OutdatedQueue
 	h.Declarer.Read(func(state *control.State) {
 		outdated = slices.DeleteFunc(state.OutdatedQueues(), func(o control.OutdatedQueue) bool {
 			q, _ := state.Queue(o.Name)
-			takesOthers := o.Defaults != nil && o.Defaults.From != "" && o.Defaults.From != name // that may remove messages
-			return q.Status.Defaults == nil || q.Status.Defaults.From != name || takesOthers
+			return q.Status.Defaults == nil || q.Status.Defaults.From != defaults
 		})
 	})
 	return declare.Each(outdated, func(o *control.OutdatedQueue) error {
-		_, err := h.Admin.UpdateQueue(ctx, o, adminclient.ChangeOptions{})
+		if o.Defaults != nil && o.Defaults.From != "" { // that may remove messages, so an operator must confirm it
+			return httpapi.Bad("the queue %s would take the QueueDefaults %s; run `weida apply-defaults`",
+				httpapi.Quoted(o.Name), httpapi.Quoted(o.Defaults.From))
+		}
+		_, err := h.Admin.UpdateQueue(h.Call.Context(), o, adminclient.ChangeOptions{})
 		return err
 	})
+}
+
+func (h *Host) applySpec(kind control.Kind, name string, spec any) error {
+	_, err := h.Admin.Apply(h.Call.Context(), adminclient.NewManifest(kind, name, spec), adminclient.ChangeOptions{})
+	return err
+}
+
+func (h *Host) deleteResource(kind control.Kind, name string) error {
+	_, err := h.Admin.Delete(h.Call.Context(), kind, name, adminclient.DeleteOptions{})
+	return err
 }
 
 // catchUp waits until the node's registry has the changes of the request.

@@ -15,40 +15,71 @@ import (
 	"weida/internal/admin/definitions"
 	"weida/internal/admin/wording"
 	"weida/internal/lists"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
-// storedPolicy returns the definition that has a policy, or one without a name.
-func (h *Host) storedPolicy(name string, operator bool) (stored control.Definition) {
+// storedPolicies returns the definitions that have the host's policies and operator policies.
+func (h *Host) storedPolicies() (list []control.Definition) {
 	h.Declarer.Read(func(state *control.State) {
-		stored = lists.First(state.Definitions(), func(d control.Definition) bool {
+		for _, d := range state.Definitions() {
 			prefix, err := rabbitspec.PrefixOf(d.Spec.VirtualHost)
-			return d.Spec.Type == definitions.PolicyType(operator) && d.Spec.Name == name && err == nil && prefix == h.Prefix
-		})
+			if definitions.IsPolicy(&d.Spec) && err == nil && prefix == h.Prefix {
+				list = append(list, d)
+			}
+		}
 	})
-	return stored
+	return list
 }
 
-// PutPolicies stores some policies and applies them. It reports whether one is new. If a queue or an exchange cannot
-// take them, it changes nothing. A dry run only checks that.
-func (h *Host) PutPolicies(list definitions.Policies, dry bool) (created bool, _ error) {
-	if err := h.Call.Authorize(httpapi.ClusterAdmin, ""); err != nil {
+// storedPolicy returns the definition that has a policy, or one without a name.
+func (h *Host) storedPolicy(name string, operator bool) control.Definition {
+	return lists.First(h.storedPolicies(), func(d control.Definition) bool {
+		return d.Spec.Type == definitions.PolicyType(operator) && d.Spec.Name == name
+	})
+}
+
+// PutPolicy stores a policy and applies it. It reports whether that is new. If a queue or an exchange cannot take it,
+// it changes nothing.
+func (h *Host) PutPolicy(p *definitions.Policy) (created bool, _ error) {
+	if err := h.admitSingle(); err != nil {
 		return false, err
 	}
+	list := definitions.Policies{p}
+	if err := h.tryPolicies(list); err != nil {
+		return false, err
+	}
+	created, err := h.storeEach(list)
+	if err != nil {
+		return false, err
+	}
+	return created, h.applyStored(list)
+}
+
+// admitSingle returns a refusal unless the caller may change one policy of the host.
+func (h *Host) admitSingle() error {
+	if err := h.Call.Authorize(httpapi.ClusterAdmin, ""); err != nil {
+		return err
+	}
+	return h.Declarer.Imported(h.Prefix).RefuseSingle(h.Name)
+}
+
+// tryPolicies returns a refusal unless some policies can be stored, and all resources can take them.
+func (h *Host) tryPolicies(list definitions.Policies) error {
 	trial := h.Declarer.Policies(h.Prefix)
 	for _, p := range list {
 		if err := h.CheckNames(p.Targets()...); err != nil {
-			return false, err
+			return err
 		}
 		if _, err := h.store(p, true); err != nil {
-			return false, err
+			return err
 		}
 		trial = append(trial.Without(p.Name, p.Operator), p)
 	}
-	if err := h.apply(list, &declare.Trial{Policies: trial}); err != nil || dry {
-		return false, err
-	}
-	imported, _ := h.recorded(list)
+	return h.apply(list, &declare.Trial{Policies: trial})
+}
+
+func (h *Host) storeEach(list definitions.Policies) (created bool, _ error) {
 	for _, p := range list {
 		isNew, err := h.store(p, false)
 		if err != nil {
@@ -56,10 +87,7 @@ func (h *Host) PutPolicies(list definitions.Policies, dry bool) (created bool, _
 		}
 		created = created || isNew
 	}
-	if err := h.applyStored(list); err != nil {
-		return created, err
-	}
-	return created, h.endDefaults(imported)
+	return created, nil
 }
 
 // store writes the definition of a policy, unless it has that value already.
@@ -72,40 +100,54 @@ func (h *Host) store(p *definitions.Policy, dry bool) (created bool, _ error) {
 	} else if stored.Spec.Value == spec.Value {
 		return false, nil
 	}
-	_, err := h.Admin.Apply(h.Call.Context(), adminclient.NewManifest(control.KindDefinition, name, spec),
+	ctx := h.Call.Context()
+	if dry { // as the node's own change, it passes while the host has imported policies
+		ctx = httpapi.WithSetter(ctx, "")
+	}
+	_, err := h.Admin.Apply(ctx, adminclient.NewManifest(control.KindDefinition, name, spec),
 		adminclient.ChangeOptions{DryRun: dry})
 	return stored.Metadata.Name == "", err
 }
 
 // DeletePolicy takes a policy's values away, and gives its resources those of the next policy.
 func (h *Host) DeletePolicy(name string, operator bool) error {
-	if err := h.Call.Authorize(httpapi.ClusterAdmin, ""); err != nil {
+	if err := h.admitSingle(); err != nil {
 		return err
 	}
 	deleted := definitions.Deleted(name, operator)
 	changed := definitions.Policies{deleted}
 	stored := h.storedPolicy(name, operator)
-	imported, isRecorded := h.recorded(changed)
-	if stored.Metadata.Name == "" && !isRecorded {
+	if stored.Metadata.Name == "" && !h.hasValuesOf(deleted) {
 		return httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "there is no policy %s", httpapi.Quoted(name))
 	}
 	trial := &declare.Trial{Policies: h.Declarer.Policies(h.Prefix).Without(name, operator)}
 	if err := h.apply(changed, trial, deleted); err != nil {
 		return err
 	}
-	var err error
 	if stored.Metadata.Name == "" {
-		err = within(h.apply(changed, nil, deleted), "some resources still have the policy, so repeat the request")
-	} else {
-		_, err = h.Admin.Delete(h.Call.Context(), control.KindDefinition, stored.Metadata.Name, adminclient.DeleteOptions{})
-		if err == nil {
-			err = h.applyStored(changed, deleted)
-		}
+		return within(h.apply(changed, nil, deleted), "some resources still have the policy, so repeat the request")
 	}
-	if err != nil {
+	if err := h.deleteResource(control.KindDefinition, stored.Metadata.Name); err != nil {
 		return err
 	}
-	return h.endDefaults(imported)
+	return h.applyStored(changed, deleted)
+}
+
+// hasValuesOf reports whether a resource of the host has values of a policy, as it can after a restore.
+func (h *Host) hasValuesOf(p *definitions.Policy) (found bool) {
+	inQueue := func(q control.Queue) bool {
+		isOwn := routing.PrefixIn(q.Metadata.Name, q.Spec.VirtualHost) == h.Prefix
+		return isOwn && !declare.IsDeleting(&q) && definitions.AppliedTo(&q.Spec).Has(p)
+	}
+	inExchange := func(e control.Exchange) bool {
+		declared, _ := definitions.DeclaredExchange(&e.Spec, h.Prefix)
+		isOwn := routing.PrefixIn(e.Metadata.Name, e.Spec.VirtualHost) == h.Prefix
+		return isOwn && !p.Operator && declared.Absent == p.Name
+	}
+	h.Declarer.Read(func(state *control.State) {
+		found = slices.ContainsFunc(state.Queues(), inQueue) || slices.ContainsFunc(state.Exchanges(), inExchange)
+	})
+	return found
 }
 
 // applyStored follows a change of the stored policies.

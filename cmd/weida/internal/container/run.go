@@ -49,6 +49,7 @@ type start struct {
 	Options
 	settings  *settings
 	resources []*adminclient.Manifest
+	defined   int    // how many of the first resources come from the definitions
 	user      string // the default user, or ""
 	password  string
 	roots     *x509.CertPool
@@ -94,6 +95,7 @@ func (s *start) read() (err error) {
 		return err
 	}
 	s.resources = slices.Concat(defined, manifests)
+	s.defined = len(defined)
 	if login := s.settings.defaultLogin(defined, manifests); login != nil {
 		s.resources, s.user, s.password = append(s.resources, login), login.Name, login.Password.Text
 	}
@@ -137,6 +139,9 @@ func (s *start) open(ctx context.Context, n *broker.Node) (err error) {
 	a := adminclient.New(admin)
 	defer a.Close()
 	if err := replaceDefaultUser(ctx, a, s.Dir, s.user); err != nil {
+		return err
+	}
+	if err := s.keepStoredPolicies(ctx, a); err != nil {
 		return err
 	}
 	if err := apply.AtStart(ctx, a, s.resources, s.Stderr); err != nil {
