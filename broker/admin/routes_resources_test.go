@@ -412,6 +412,7 @@ func TestMutationsAreBounded(t *testing.T) {
 // Consecutive large bodies reuse one buffer. A new buffer for each would allocate five times the body's size.
 func TestBodyMemoryIsUsedAgain(t *testing.T) {
 	tier.Volume(t)
+	tier.SkipWithRaceDetector(t)
 	h := NewHandler(nil, Options{})
 	body := strings.Repeat(" ", bodyMax)
 	put := func() {

@@ -5,7 +5,6 @@ import (
 	"math"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -41,15 +41,8 @@ const (
 	pause = 4 * virtual.Latency
 )
 
-func skipWithRaceDetector(t *testing.T) {
-	build, _ := debug.ReadBuildInfo()
-	if slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("the race detector empties pools, shuffles goroutines and enlarges stacks")
-	}
-}
-
 func TestMessageStaysWithinItsBudget(t *testing.T) {
-	skipWithRaceDetector(t)
+	tier.SkipWithRaceDetector(t)
 	// With one CPU, goroutines run in nearly the same order on every machine.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, path := range budgets {

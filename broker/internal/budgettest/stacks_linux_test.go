@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
@@ -13,7 +14,7 @@ import (
 const consumerBudget = 18 << 10
 
 func TestIdleConsumerStaysWithinItsBudget(t *testing.T) {
-	skipWithRaceDetector(t)
+	tier.SkipWithRaceDetector(t)
 	const consumers = 300
 	virtual.Test(t, func(t *testing.T) {
 		c, leader := start(t)

@@ -12,6 +12,7 @@ package tier
 
 import (
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -75,6 +76,15 @@ func require(t testing.TB, tier string, needs []Need) {
 func Volume(t testing.TB) {
 	t.Helper()
 	require(t, "search", nil)
+}
+
+// SkipWithRaceDetector skips a test that measures memory or work if the race detector is on.
+func SkipWithRaceDetector(t testing.TB) {
+	t.Helper()
+	build, _ := debug.ReadBuildInfo()
+	if slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("the race detector empties pools, shuffles goroutines and enlarges stacks")
+	}
 }
 
 // IsSystem reports whether system tests run.
