@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
@@ -85,6 +86,13 @@ func (c *PolicyCache) importedIn(state *control.State, prefix string) (in Import
 	return in
 }
 
+// isMixed reports whether stored policies have begun to replace the imported ones of a host, and have not finished.
+func (c *PolicyCache) isMixed(state *control.State, host string) bool {
+	prefix, _ := rabbitspec.PrefixOf(host) // an invalid host has no policy that counts
+	in := c.importedIn(state, prefix)
+	return in.Pending != "" || (len(in.Policies) > 0 && len(c.in(state, prefix)) > 0)
+}
+
 // RefuseSingle returns the refusal of a change of one policy, or nil if the host has no imported ones.
 func (in Imported) RefuseSingle(host string) error {
 	if len(in.Policies) == 0 && in.Pending == "" {
@@ -98,38 +106,61 @@ func (in Imported) RefuseSingle(host string) error {
 // only it tells the imported QueueDefaults that follow it.
 func (c *PolicyCache) Admit(state *control.State, m *control.Mutation) error {
 	var stored definitions.Policies
+	var imported []definitions.ImportedPolicy
 	switch d := m.Definition; {
-	case m.Queue != nil && len(definitions.AppliedTo(m.Queue).Imported) > 0:
+	case m.Queue != nil:
 		if old, _ := state.Queue(m.Name); old.Spec.Policies != m.Queue.Policies {
+			imported = definitions.AppliedTo(m.Queue).Imported
+		}
+		if len(imported) > 0 {
 			stored = c.of(state, routing.PrefixIn(m.Name, m.Queue.VirtualHost), m.Name)
 		}
 	case m.Exchange != nil && AddsImportedAlternate(state, m):
-		stored = c.of(state, routing.PrefixIn(m.Name, m.Exchange.VirtualHost), m.Name)
+		prefix := routing.PrefixIn(m.Name, m.Exchange.VirtualHost)
+		imported = []definitions.ImportedPolicy{{Name: definitions.ImportedIntoExchange(m.Exchange, prefix)}}
+		stored = c.of(state, prefix, m.Name)
 	case m.QueueDefaults != nil && *m.QueueDefaults != defaultsNamed(state, m.Name).Spec:
-		mark := markOf(state, m.Name).Spec
-		prefix, err := rabbitspec.PrefixOf(mark.VirtualHost)
-		if err == nil && definitions.MarkOf(&mark).IsFor(*m.QueueDefaults) {
+		record := markOf(state, m.Name).Spec
+		prefix, err := rabbitspec.PrefixOf(record.VirtualHost)
+		if mark := definitions.MarkOf(&record); err == nil && mark.IsFor(*m.QueueDefaults) {
+			imported = mark.Policies
 			stored = c.in(state, prefix)
 		}
 	case d != nil && (definitions.IsPolicy(d) || d.Type == definitions.PendingType):
-		prefix, err := rabbitspec.PrefixOf(d.VirtualHost)
-		if err != nil { // an invalid host has no policy that counts
-			return nil
-		}
-		stored = c.in(state, prefix)
-		if !definitions.IsPolicy(d) {
-			break
-		}
-		if in := c.importedIn(state, prefix); len(stored) == 0 && in.Pending == "" {
-			return in.RefuseSingle(d.VirtualHost)
-		}
-		return nil
+		return c.admitDefinition(state, d)
 	}
 	if len(stored) == 0 {
 		return nil
 	}
-	return httpapi.Bad("it comes from an import with policies, and its virtual host has stored policies; POST " +
-		"RabbitMQ's definitions to /api/definitions instead, or import a file without policies")
+	if m.Verb != control.Create {
+		return httpapi.Bad(refusedImport)
+	}
+	// A restore creates. Its queues and exchanges take the stored policies, and the status reports its QueueDefaults.
+	if lacking := stored.Lacking(imported); len(lacking) > 0 {
+		return httpapi.Bad("%s; to restore it, first store %s", refusedImport, strings.Join(lacking, ", "))
+	}
+	return nil
+}
+
+const refusedImport = "it comes from an import with policies, and its virtual host has stored policies; POST " +
+	"RabbitMQ's definitions to /api/definitions instead, or import a file without policies"
+
+func (c *PolicyCache) admitDefinition(state *control.State, d *control.DefinitionSpec) error {
+	prefix, err := rabbitspec.PrefixOf(d.VirtualHost)
+	if err != nil { // an invalid host has no policy that counts
+		return nil
+	}
+	hasStored := len(c.in(state, prefix)) > 0
+	switch {
+	case hasStored && d.Type == definitions.PendingType:
+		return httpapi.Bad("it would suspend the stored policies of its virtual host")
+	case hasStored || d.Type == definitions.PendingType:
+		return nil
+	}
+	if in := c.importedIn(state, prefix); in.Pending == "" {
+		return in.RefuseSingle(d.VirtualHost)
+	}
+	return nil
 }
 
 // AddsImportedAlternate reports whether the mutation of an exchange brings a new record of an imported policy.

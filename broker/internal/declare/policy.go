@@ -16,6 +16,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
+	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
@@ -227,27 +228,35 @@ func (s *Scope) checkRemovals(ctx context.Context, q *control.Queue, spec *contr
 	if !lowersTTL && !keepsLess && !returnsLength {
 		return false, nil
 	}
-	api := adminclient.Over(httpapi.InProcess{Handler: s.Admin, Caller: s.asNode(s.From).caller, From: s.From})
-	described, err := api.Queue(ctx, q.Metadata.Name)
+	live, err := s.live(ctx, q)
 	switch {
-	case err != nil || described.Live == nil:
-		return false, Unavailable("no leader of the queue says how old its messages are")
-	case lowersTTL && described.Live.OldestAgeSeconds >= time.Duration(spec.Delivery.TTL).Seconds():
+	case err != nil:
+		return false, err
+	case lowersTTL && live.OldestAgeSeconds >= time.Duration(spec.Delivery.TTL).Seconds() && live.Delayed > 0:
+		return false, mismatch("it has messages that are older than message-ttl, which would delete at once those " +
+			"without x-delay; consume them first, or give the queue that ttl by a manifest")
+	case lowersTTL && live.OldestAgeSeconds >= time.Duration(spec.Delivery.TTL).Seconds():
 		return false, mismatch("it has messages that message-ttl would delete at once; consume or purge them first")
-	case returnsLength && isBeyondLength(&spec.Delivery, described.Live.Ready, described.Live.Bytes):
+	case returnsLength && status.DropsAtOnce(q.Spec.Delivery, spec.Delivery, live):
 		return false, mismatch("the maximum length that it had before its policy would delete messages at once; " +
 			"consume them first, or apply the queue without that length and spec.policies")
-	case !keepsLess || described.Live.History == nil:
+	case !keepsLess || live.History == nil:
 		return false, nil
 	}
-	kept, limits := described.Live.History, spec.History
+	kept, limits := live.History, spec.History
 	fitsAge := limits.Age == 0 || kept.OldestAgeSeconds < time.Duration(limits.Age).Seconds()
 	fitsSize := limits.Bytes == 0 || kept.Bytes <= limits.Bytes
 	return kept.Messages == 0 || (spec.KeepsHistory() && fitsAge && fitsSize), nil
 }
 
-func isBeyondLength(p *control.DeliveryPolicy, messages, bytes uint64) bool {
-	return (p.MaxLength != 0 && messages > p.MaxLength) || (p.MaxLengthBytes != 0 && bytes > p.MaxLengthBytes)
+// live asks the leader of a queue for its counts.
+func (s *Scope) live(ctx context.Context, q *control.Queue) (*status.Live, error) {
+	api := adminclient.Over(httpapi.InProcess{Handler: s.Admin, Caller: s.asNode(s.From).caller, From: s.From})
+	described, err := api.Queue(ctx, q.Metadata.Name)
+	if err != nil || described.Live == nil {
+		return nil, Unavailable("no leader of the queue says which messages it has")
+	}
+	return described.Live, nil
 }
 
 func (s *Scope) applyToExchange(ctx context.Context, name string, policies definitions.Policies, trial *Trial) (

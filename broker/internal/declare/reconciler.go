@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/access"
+	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
@@ -68,8 +69,8 @@ func (d *Declarer) Resources(prefixes ...string) (list []Resource) {
 type PolicyReconciler struct {
 	mu       sync.Mutex
 	failures map[Resource]string // guarded by mu
-	// overruled is the result of Declarer.overruledPolicies. It is guarded by mu.
-	overruled string
+	// reports has the texts on whole virtual hosts, by reason. It is guarded by mu.
+	reports map[string]string
 }
 
 // Failures returns why some resources do not have the values of their policies.
@@ -81,22 +82,28 @@ func (p *PolicyReconciler) Failures() (list []control.Failure) {
 	}
 	slices.SortFunc(list, func(a, b control.Failure) int { return strings.Compare(a.Message, b.Message) })
 	list = list[:min(len(list), policyFailuresMax)]
-	if p.overruled != "" {
-		list = append(list, control.Failure{Reason: "OwnValues", Message: p.overruled})
+	for _, reason := range slices.Sorted(maps.Keys(p.reports)) {
+		list = append(list, control.Failure{Reason: reason, Message: p.reports[reason]})
 	}
 	return list
 }
 
-// reportOverruled brings that report up to date, and logs a new one. It reports whether there is one.
-func (p *PolicyReconciler) reportOverruled(d *Declarer) bool {
-	text := d.overruledPolicies()
+// updateReports brings the reports up to date, and logs a new one. It returns whether there is one.
+func (p *PolicyReconciler) updateReports(d *Declarer) bool {
+	reports := map[string]string{
+		status.ReasonOwnValues:        d.overruledPolicies(),
+		status.ReasonImportedPolicies: d.unfinishedReplacements(),
+	}
+	maps.DeleteFunc(reports, func(_, text string) bool { return text == "" })
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if text != "" && text != p.overruled {
-		d.Log.Warn("a policy has no effect on some resources", "detail", text)
+	for reason, text := range reports {
+		if text != p.reports[reason] {
+			d.Log.Warn("a policy has no effect on some resources", "detail", text)
+		}
 	}
-	p.overruled = text
-	return text != ""
+	p.reports = reports
+	return len(reports) > 0
 }
 
 // Run works for one term as the control leader, until ctx ends.
@@ -105,7 +112,7 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 	defer p.setFailures(nil)
 	var seen uint64
 	var retryAt time.Time
-	var overruled bool
+	var reported bool
 	later := make(map[Resource]bool)
 	for first := true; wait.Sleep(ctx, reconcileDelay); first = false {
 		var changes []control.Change
@@ -129,8 +136,8 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 		for _, r := range p.reconcile(ctx, d, due) {
 			later[r] = true
 		}
-		if all || overruled {
-			overruled = p.reportOverruled(d)
+		if all || reported {
+			reported = p.updateReports(d)
 		}
 		if len(later) == 0 {
 			d.Await(ctx, func(state *control.State) bool { return state.Version() != seen })
@@ -142,7 +149,7 @@ func (p *PolicyReconciler) setFailures(failures map[Resource]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.failures = failures
-	p.overruled = ""
+	p.reports = nil
 }
 
 func (p *PolicyReconciler) hasFailed(r Resource) bool {

@@ -126,7 +126,11 @@ func TestImportedDefaultsAloneCount(t *testing.T) {
 		r.unchanged(func() { r.postImported(400, `\"p\" have been edited`) })
 		r.applyManifest(control.KindQueueDefaults, "p", imported)
 		r.applyDefaults("*", control.DeliveryPolicy{MaxLength: 1})
-		r.postImported(204, "")
+		r.postImported(400, "would lose its dead-letter route")
+		r.postImported(204, "", `"policies":[`,
+			`"policies":[{"vhost":"/","name":"l","pattern":"^later","definition":{"dead-letter-exchange":"y"}},`)
+		r.wantDelivery("later", control.DeliveryPolicy{DeadLetterExchange: "y"})
+		r.do("DELETE policies/%2F/l")
 		r.wantDelivery("later", control.DeliveryPolicy{})
 		if registry := r.Nodes[0].Registry(); len(registry.QueueDefaults) != 1 || len(registry.Definitions) != 1 {
 			t.Errorf("these are left: %+v, %+v", registry.QueueDefaults, registry.Definitions)
@@ -151,7 +155,9 @@ func TestInterruptedPoliciesHaveNoEffect(t *testing.T) {
 			r.wantDelivery(name, importedDelivery)
 		}
 		r.ask("root", "DELETE policies/%2F/low").has(400, "/api/definitions")
+		r.awaitStatus("POST the definitions again")
 		r.postImported(204, "")
+		r.Until("the notice is gone", func() bool { return !strings.Contains(r.clusterStatus(), "ImportedPolicies") })
 		r.wantDelivery("q.later", importedDelivery)
 		r.ask("root", "DELETE policies/%2F/p").has(204)
 		r.wantNoImportedValues()

@@ -136,6 +136,22 @@ func TestDeletedPolicyLeavesWhatTheQueueStates(t *testing.T) {
 	})
 }
 
+func TestQueueWithGroupsTakesAPolicyWithoutItsLengths(t *testing.T) {
+	run(t, 1, func(r rig) {
+		app, groups := r.connect("root", "/"), amqp091.Table{"x-weida-group-concurrency": 1}
+		app.fill("q.before", 0, groups)
+		for _, overflow := range []string{"drop-head", "reject-publish-dlx"} {
+			r.putPolicy("p", `{"dead-letter-exchange":"x","max-length":5,"overflow":"`+overflow+`"}`)
+			app.fill("q."+overflow, 0, groups)
+			for _, name := range []string{"q.before", "q." + overflow} {
+				if got := r.queueNamed(name).Spec.Delivery; got.DeadLetterExchange != "x" || got.HasMaxLength() {
+					t.Errorf("%s has %+v", name, got)
+				}
+			}
+		}
+	})
+}
+
 func TestEffectiveDefinitionShowsTheValueThatHolds(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.applyQueue("q", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 5}})
@@ -146,8 +162,9 @@ func TestEffectiveDefinitionShowsTheValueThatHolds(t *testing.T) {
 
 func TestPolicyThatCannotBeAppliedIsNotWrittenAgain(t *testing.T) {
 	run(t, 1, func(r rig) {
-		r.putPolicy("p", `{"max-length":0}`)
-		r.applyManifest(control.KindQueue, "q", control.QueueSpec{Delivery: control.DeliveryPolicy{GroupConcurrency: 1}})
+		r.connect("root", "/").fill("q", 1, nil)
+		time.Sleep(2 * time.Second)
+		r.storePolicy(`{"pattern":"","definition":{"message-ttl":1000}}`)
 		r.awaitStatus("cannot be applied")
 		time.Sleep(25 * time.Second)
 		r.logged(0, `from=policies`)

@@ -221,6 +221,10 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 	}
 	wanted, now := TableOf(b.declare.Arguments), effectiveArguments(&spec, u.prefix)
 	if spec.Delivery.GroupConcurrency != 0 && !spec.Delivery.SingleActiveConsumer { // its lengths are its limits
+		if wanted.text(rabbitspec.Overflow) != rejectPublish { // a queue with message groups drops no messages
+			policy = withoutLengths(policy)
+			operator = withoutLengths(operator)
+		}
 		for _, key := range []string{keyOverflow, keyMaxLength, keyMaxLengthBytes} {
 			now.set("x-"+key, former.Definition[key])
 		}
@@ -279,6 +283,13 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 	}
 	spec.Policies = strings.TrimPrefix(textOf(applied), "{}")
 	return spec, err
+}
+
+func withoutLengths(definition Table) Table {
+	definition = maps.Clone(definition)
+	delete(definition, keyMaxLength)
+	delete(definition, keyMaxLengthBytes)
+	return definition
 }
 
 // merge returns the definition that a policy and an operator policy make together.

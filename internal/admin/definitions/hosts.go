@@ -7,8 +7,11 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/wording"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
+
+const keyDefaultType = "default_queue_type"
 
 // host is a virtual host, which is a prefix of names in weida.
 type host struct {
@@ -86,6 +89,28 @@ func (c *converter) noteHostLimits(h *host) {
 		default:
 			c.note(subject, "its limits are left out; a Quota can limit its queues, and a Client its connections")
 		}
+	}
+}
+
+// recordDefaultTypes adds the Definition of each host whose later queues are not classic by default.
+func (c *converter) recordDefaultTypes() {
+	for _, prefix := range c.hosts.prefixes {
+		h := c.hosts.byPrefix[prefix]
+		kind := typeNamed(h.defaultQueueType)
+		if kind != quorum && kind != stream {
+			continue
+		}
+		spec := control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: h.name}
+		spec.Value = textOf(tableOf(h.metadata).with(keyDefaultType, kind))
+		m := control.Mutation{
+			Verb: control.Create, Kind: control.KindDefinition, Name: RecordName(spec), Definition: &spec, At: 1,
+		}
+		if invalid := m.Validate(); invalid != nil {
+			c.note("virtual host "+shown(h.name), "only the queues of this file get its %s, because %s", keyDefaultType,
+				invalid.Message)
+			continue
+		}
+		c.addDefinition(m.Name, spec)
 	}
 }
 

@@ -128,8 +128,26 @@ func (u *queueUpdate) withoutReplaced() string {
 	return textOf(a)
 }
 
-// checkTies refuses a list in which a queue loses an imported policy to one of the same priority. The import has taken
-// the first of the file, and among stored policies the first name wins.
+// QueueWithoutImport returns the spec of a queue under the policies, once the defaults with a mark have ended.
+func (list Policies) QueueWithoutImport(q *control.Queue, prefix string, mark Mark) (control.QueueSpec, error) {
+	own := *q
+	own.Spec = q.OwnSpec()
+	own.Status.Defaults = &control.TakenDefaults{Kept: q.Status.Defaults.Kept}
+	kind, name := newQueueUpdate(&own, prefix).kind, strings.TrimPrefix(q.Metadata.Name, prefix)
+	if err := list.checkTies(mark.Policies, kind, name); err != nil {
+		return q.Spec, err
+	}
+	return list.Queue(&own, prefix)
+}
+
+// CheckExchangeTies is checkTies for an exchange with a full name.
+func (list Policies) CheckExchangeTies(name string, spec *control.ExchangeSpec, prefix string) error {
+	imported := []ImportedPolicy{{Name: ImportedIntoExchange(spec, prefix)}}
+	return list.checkTies(imported, exchangeKind, strings.TrimPrefix(name, prefix))
+}
+
+// checkTies refuses a list in which a resource loses an imported policy to one of the same priority. The import has
+// taken the first of the file, and among stored policies the first name wins.
 func (list Policies) checkTies(imported []ImportedPolicy, kind, name string) error {
 	for _, p := range list {
 		if !slices.ContainsFunc(imported, p.Replaces) || (Policies{p}).winner(kind, name, p.Operator) != p {
@@ -155,6 +173,16 @@ func (a Applied) Has(p *Policy) bool {
 // Replaces reports whether an imported policy has the name of p.
 func (p *Policy) Replaces(imported ImportedPolicy) bool {
 	return imported.Name == p.Name && imported.Operator == p.Operator
+}
+
+// Lacking names the imported policies that the list does not replace.
+func (list Policies) Lacking(imported []ImportedPolicy) (names []string) {
+	for _, p := range imported {
+		if list.lacks(p.Name, p.Operator) {
+			names = append(names, fmt.Sprintf("the %s %q", PolicyType(p.Operator), shorten(p.Name)))
+		}
+	}
+	return names
 }
 
 // ImportedIntoExchange returns the name of the imported policy whose alternate exchange a spec has, or "".

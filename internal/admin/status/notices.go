@@ -23,8 +23,11 @@ const ReasonDeadLetters = "DeadLetters"
 // notice does not make the cluster unhealthy.
 const ReasonDataLoss = "DataLoss"
 
-// reasonOwnValues is the reason of the control leader's report on values that hold against policies.
-const reasonOwnValues = "OwnValues"
+// The reasons of the control leader's reports on policies.
+const (
+	ReasonOwnValues        = "OwnValues"        // values of queues or exchanges hold against policies
+	ReasonImportedPolicies = "ImportedPolicies" // stored policies have not fully replaced imported ones
+)
 
 // notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
 // the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, the
@@ -56,7 +59,7 @@ func (c *Cluster) notices() []Notice {
 	for i := range c.Facts {
 		node := c.nameOf(&c.Facts[i])
 		for _, f := range c.Facts[i].Failures {
-			if f.Reason == reasonOwnValues {
+			if f.Reason == ReasonOwnValues || f.Reason == ReasonImportedPolicies {
 				list = append(list, Notice{Object: "definition/*", State: "overruled", Reason: f.Reason, Message: f.Message})
 				continue
 			}

@@ -66,6 +66,13 @@ func RemovalWarnings(before, after control.QueueSpec, live *Live) (list []string
 	return list
 }
 
+// DropsAtOnce reports whether a lower maximum length deletes or dead-letters messages that are ready.
+func DropsAtOnce(before, after control.DeliveryPolicy, live *Live) bool {
+	oldLength, oldBytes := dropsBeyond(before)
+	length, bytes := dropsBeyond(after)
+	return length < oldLength && live.Ready > length || bytes < oldBytes && live.Bytes > bytes
+}
+
 // LaterLossWarnings returns a sentence for each way in which a change of a queue's spec loses later messages, unless
 // RemovalWarnings names that way for the present ones. live may be nil.
 func LaterLossWarnings(before, after control.QueueSpec, live *Live) (list []string) {

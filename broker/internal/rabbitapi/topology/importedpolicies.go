@@ -8,8 +8,10 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
+	"weida/internal/admin/wording"
 )
 
 // This file replaces the imported policies of a virtual host by those of a definitions file. The marks of the imported
@@ -21,10 +23,13 @@ func (h *Host) importPolicies(list definitions.Policies, dry bool) error {
 	if err := checkReplaces(list, in); err != nil {
 		return within(err, "the virtual host "+httpapi.Quoted(h.Name)+" has imported policies")
 	}
-	if err := h.tryPolicies(list); err != nil || dry {
+	err := h.tryPolicies(list)
+	if err == nil && len(in.Policies) > 0 {
+		err = h.checkResources(list)
+	}
+	if err != nil || dry {
 		return err
 	}
-	var err error
 	if in.Pending != "" || (len(in.Policies) > 0 && len(h.Declarer.Policies(h.Prefix)) == 0) {
 		err = h.storeTogether(list, in.Pending)
 	} else {
@@ -43,13 +48,8 @@ func (h *Host) importPolicies(list definitions.Policies, dry bool) error {
 }
 
 func checkReplaces(list definitions.Policies, in declare.Imported) error {
-	var lacking, reasons []string
-	for _, p := range in.Policies {
-		if !slices.ContainsFunc(list, func(stored *definitions.Policy) bool { return stored.Replaces(p) }) {
-			lacking = append(lacking, "the "+definitions.PolicyType(p.Operator)+" "+httpapi.Quoted(p.Name))
-		}
-	}
-	if len(lacking) > 0 {
+	var reasons []string
+	if lacking := list.Lacking(in.Policies); len(lacking) > 0 {
 		reasons = append(reasons, "the file lacks "+strings.Join(lacking, ", ")+"; add each, and delete it afterwards")
 	}
 	if len(in.Edited) > 0 {
@@ -62,13 +62,28 @@ func checkReplaces(list definitions.Policies, in declare.Imported) error {
 	return nil
 }
 
+// checkResources returns a refusal if a queue or an exchange would lose messages when a list replaces the imported
+// policies.
+func (h *Host) checkResources(list definitions.Policies) error {
+	all := h.storedWith(list)
+	return declare.Each(h.resources(), func(r *declare.Resource) error {
+		err := h.run(func(ctx context.Context, s *declare.Scope) error { return s.CheckReplacement(ctx, *r, all) })
+		return within(err, wording.Resource(r.Kind, r.Name)+" cannot change from imported to stored policies")
+	})
+}
+
 // storeTogether stores the first policies of a host, which take effect in one step. pending is the Definition that an
 // interrupted request has left, or "".
 func (h *Host) storeTogether(list definitions.Policies, pending string) error {
 	if pending == "" {
 		spec := control.DefinitionSpec{Type: definitions.PendingType, VirtualHost: h.Name, Name: "all", Value: "{}"}
 		pending = definitions.RecordName(spec)
-		if err := h.applySpec(control.KindDefinition, pending, spec); err != nil {
+		err := h.applySpec(control.KindDefinition, pending, spec)
+		if err != nil && len(h.Declarer.Policies(h.Prefix)) > 0 { // another request has stored its policies meanwhile
+			_, err = h.storeEach(list)
+			return err
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -146,6 +161,9 @@ func (h *Host) applySpec(kind control.Kind, name string, spec any) error {
 
 func (h *Host) deleteResource(kind control.Kind, name string) error {
 	_, err := h.Admin.Delete(h.Call.Context(), kind, name, adminclient.DeleteOptions{})
+	if adminclient.HasCode(err, wire.NoSuchResource) { // another request has deleted it
+		return nil
+	}
 	return err
 }
 

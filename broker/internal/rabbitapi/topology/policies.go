@@ -66,7 +66,6 @@ func (h *Host) admitSingle() error {
 
 // tryPolicies returns a refusal unless some policies can be stored, and all resources can take them.
 func (h *Host) tryPolicies(list definitions.Policies) error {
-	trial := h.Declarer.Policies(h.Prefix)
 	for _, p := range list {
 		if err := h.CheckNames(p.Targets()...); err != nil {
 			return err
@@ -74,9 +73,22 @@ func (h *Host) tryPolicies(list definitions.Policies) error {
 		if _, err := h.store(p, true); err != nil {
 			return err
 		}
-		trial = append(trial.Without(p.Name, p.Operator), p)
 	}
-	return h.apply(list, &declare.Trial{Policies: trial})
+	return h.apply(list, &declare.Trial{Policies: h.storedWith(list)})
+}
+
+// storedWith returns the policies that the host has once a list is stored.
+func (h *Host) storedWith(list definitions.Policies) definitions.Policies {
+	all := h.Declarer.Policies(h.Prefix)
+	for _, p := range list {
+		all = append(all.Without(p.Name, p.Operator), p)
+	}
+	return all
+}
+
+// resources returns the queues and exchanges of the host.
+func (h *Host) resources() []declare.Resource {
+	return slices.DeleteFunc(h.Declarer.Resources(h.Prefix), func(r declare.Resource) bool { return r.Prefix != h.Prefix })
 }
 
 func (h *Host) storeEach(list definitions.Policies) (created bool, _ error) {
@@ -162,10 +174,7 @@ func (h *Host) applyStored(changed definitions.Policies, deleted ...*definitions
 // apply gives all resources of the host the stored policies. Unless trial is nil, it only tries those instead. A queue
 // that cannot take its values fails the request only if it has, or is to have, one of the changed policies.
 func (h *Host) apply(changed definitions.Policies, trial *declare.Trial, deleted ...*definitions.Policy) error {
-	resources := slices.DeleteFunc(h.Declarer.Resources(h.Prefix), func(r declare.Resource) bool {
-		return r.Prefix != h.Prefix
-	})
-	return declare.Each(resources, func(r *declare.Resource) error {
+	return declare.Each(h.resources(), func(r *declare.Resource) error {
 		err := h.run(func(ctx context.Context, s *declare.Scope) error {
 			err := s.ApplyPolicies(ctx, r.Kind, r.Name, trial, deleted...)
 			if err != nil && r.Kind == control.KindQueue && !isConcerned(s, r.Name, changed, trial) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/definitions"
 	"weida/internal/admin/wording"
 	"weida/internal/cluster/kinds"
 	"weida/internal/rabbitspec"
@@ -150,14 +152,16 @@ func listContents(report *Report, b *archive.Backup) {
 // execute creates the definitions and the queues, loads the messages, and then creates the other resources. Connectors
 // come after the bindings, because a source may publish to an exchange at once.
 func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
-	var definitions, queues, others, last []*restoreStep
+	var records, queues, others, last []*restoreStep
 	var total uint64
 	for _, s := range steps {
 		switch {
 		case s.queue != nil:
 			queues, total = append(queues, s), total+s.queue.Bytes
+		case s.suspendsPolicies(): // a host that has policies refuses it
+			records = slices.Insert(records, 0, s)
 		case s.manifest.Kind == control.KindDefinition:
-			definitions = append(definitions, s)
+			records = append(records, s)
 		case kinds.Of(s.manifest.Kind).RestoredLast:
 			last = append(last, s)
 		default:
@@ -171,7 +175,7 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err := r.holdReaders(ctx, queues); err != nil {
 		return err
 	}
-	if err := r.create(ctx, append(definitions, queues...)); err != nil {
+	if err := r.create(ctx, append(records, queues...)); err != nil {
 		return err
 	}
 	held := make(holds)
@@ -194,6 +198,11 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 		}
 	}
 	return nil
+}
+
+func (s *restoreStep) suspendsPolicies() bool {
+	return s.manifest.Kind == control.KindDefinition &&
+		specOf[control.DefinitionSpec](s.manifest.Spec).Type == definitions.PendingType
 }
 
 // awaitsLifetime reports whether an interrupted restore has left a queue with LoadingLifetime.
@@ -270,11 +279,12 @@ func (r *restoreRun) create(ctx context.Context, steps []*restoreStep) (err erro
 		if s.existing != nil {
 			continue
 		}
-		put, local := r.api.Create, s.manifest.Name[strings.LastIndexByte(s.manifest.Name, '/')+1:]
-		if s.manifest.Kind == control.KindExchange && rabbitspec.StandardType(local) != "" {
-			put = r.api.Apply // a restored policy may have made the cluster store it
+		o := adminclient.ChangeOptions{IgnoreQuotas: r.quotas}
+		s.existing, err = r.api.Create(ctx, s.manifest, o)
+		local := s.manifest.Name[strings.LastIndexByte(s.manifest.Name, '/')+1:]
+		if err != nil && s.manifest.Kind == control.KindExchange && rabbitspec.StandardType(local) != "" {
+			s.existing, err = r.api.Apply(ctx, s.manifest, o) // a restored policy may have made the cluster store it
 		}
-		s.existing, err = put(ctx, s.manifest, adminclient.ChangeOptions{IgnoreQuotas: r.quotas})
 		if err != nil {
 			return s.failed(err)
 		}
