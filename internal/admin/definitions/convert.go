@@ -4,7 +4,6 @@ package definitions
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -73,7 +72,6 @@ func Convert(text []byte, o Options) (*Result, error) {
 	if o.Declared {
 		c.recordQueues()
 		c.markDefaults()
-		c.recordDefaultTypes()
 	}
 	if err := c.convertUsers(); err != nil {
 		return nil, err
@@ -83,14 +81,6 @@ func Convert(text []byte, o Options) (*Result, error) {
 	}
 	c.noteRest()
 	return &c.Result, nil
-}
-
-func (c *converter) addDefinition(name string, spec control.DefinitionSpec) {
-	if c.Others == nil {
-		c.Others = make(map[control.Kind][]specset.Resource[json.RawMessage])
-	}
-	added := specset.Resource[json.RawMessage]{Name: name, Spec: json.RawMessage(textOf(spec))}
-	c.Others[control.KindDefinition] = append(c.Others[control.KindDefinition], added)
 }
 
 // note records what differs from RabbitMQ, once.

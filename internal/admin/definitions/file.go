@@ -36,7 +36,6 @@ type file struct {
 type virtualHost struct {
 	name, defaultQueueType string
 	limits                 limits
-	metadata               document.Value
 }
 
 // limits are the limits of a user or a virtual host, by RabbitMQ's names. One that is negative there is left out.
@@ -216,8 +215,8 @@ func (r *reader) hostOf(entry document.Value) string {
 }
 
 func (r *reader) virtualHost(name string, v document.Value) virtualHost {
-	queueType := cmp.Or(v.Field(keyDefaultType).Text(), v.Field("metadata").Field(keyDefaultType).Text())
-	return virtualHost{name, queueType, r.limits(v.Field("limits")), v.Field("metadata")}
+	queueType := cmp.Or(v.Field("default_queue_type").Text(), v.Field("metadata").Field("default_queue_type").Text())
+	return virtualHost{name, queueType, r.limits(v.Field("limits"))}
 }
 
 // limits takes an object, or a list of objects or of pairs.

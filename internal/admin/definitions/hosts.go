@@ -7,11 +7,8 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/wording"
-	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
-
-const keyDefaultType = "default_queue_type"
 
 // host is a virtual host, which is a prefix of names in weida.
 type host struct {
@@ -54,6 +51,7 @@ func (c *converter) findHosts() {
 	c.hosts.prefixes = slices.Sorted(maps.Keys(c.hosts.byPrefix))
 	for _, prefix := range c.hosts.prefixes {
 		c.noteHostLimits(c.hosts.byPrefix[prefix])
+		c.noteDefaultType(c.hosts.byPrefix[prefix])
 	}
 	if f.hostIsGuessed {
 		c.note("virtual host", "the file names none, so it is /%s", c.flagHint("--vhost chooses another"))
@@ -92,25 +90,10 @@ func (c *converter) noteHostLimits(h *host) {
 	}
 }
 
-// recordDefaultTypes adds the Definition of each host whose later queues are not classic by default.
-func (c *converter) recordDefaultTypes() {
-	for _, prefix := range c.hosts.prefixes {
-		h := c.hosts.byPrefix[prefix]
-		kind := typeNamed(h.defaultQueueType)
-		if kind != quorum && kind != stream {
-			continue
-		}
-		spec := control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: h.name}
-		spec.Value = textOf(tableOf(h.metadata).with(keyDefaultType, kind))
-		m := control.Mutation{
-			Verb: control.Create, Kind: control.KindDefinition, Name: RecordName(spec), Definition: &spec, At: 1,
-		}
-		if invalid := m.Validate(); invalid != nil {
-			c.note("virtual host "+shown(h.name), "only the queues of this file get its %s, because %s", keyDefaultType,
-				invalid.Message)
-			continue
-		}
-		c.addDefinition(m.Name, spec)
+func (c *converter) noteDefaultType(h *host) {
+	if kind := typeNamed(h.defaultQueueType); kind == quorum || kind == stream {
+		c.note("virtual host "+shown(h.name), "only the queues of this file get its default type %s; for later ones, "+
+			"set it through RabbitMQ's management API", kind)
 	}
 }
 

@@ -3,9 +3,11 @@ package definitions
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"slices"
 
 	"weida/broker/control"
+	"weida/internal/admin/specset"
 )
 
 // The types of the Definitions that are neither a virtual host nor a policy.
@@ -45,6 +47,7 @@ func digestOf(text string) string {
 
 // markDefaults adds a Definition for each of the QueueDefaults.
 func (c *converter) markDefaults() {
+	var list []specset.Resource[json.RawMessage]
 	for _, d := range c.QueueDefaults {
 		spec, mark := control.DefinitionSpec{Type: MarkType, Name: d.Name}, Mark{Digest: digestOf(textOf(d.Spec))}
 		for i := range c.policies {
@@ -58,6 +61,7 @@ func (c *converter) markDefaults() {
 		if len(name) > control.NameMax {
 			name = MarkType + ":" + digestOf(d.Name)
 		}
-		c.addDefinition(name, spec)
+		list = append(list, specset.Resource[json.RawMessage]{Name: name, Spec: json.RawMessage(textOf(spec))})
 	}
+	c.Others = map[control.Kind][]specset.Resource[json.RawMessage]{control.KindDefinition: list}
 }
