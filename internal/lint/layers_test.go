@@ -213,7 +213,7 @@ var layerTable = []layer{
 		"broker/internal/declare", // it knows no frames
 		"broker/control broker/endpoint broker/internal/access broker/internal/httpapi broker/wire " +
 			"internal/admin/adminclient internal/admin/definitions internal/protocol/routing internal/rabbitspec " +
-			"internal/text/shell",
+			"internal/admin/status internal/text/shell",
 		"golang.org/x/time/rate", "os syscall",
 	},
 	{

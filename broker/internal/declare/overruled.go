@@ -18,6 +18,42 @@ func joinSome(names []string) string {
 	return strings.Join(names, ", ")
 }
 
+// withheldPolicies returns a text on the resources that match a policy and do not take it, because their names may be
+// those of another virtual host, or "".
+func (d *Declarer) withheldPolicies() string {
+	var found []string
+	d.Read(func(state *control.State) {
+		withheld := func(r Resource) definitions.Policies {
+			if list := d.policies.in(state, r.Prefix); len(list) > 0 && mayBeOfOtherHost(state, r.Prefix, r.Name) {
+				return list
+			}
+			return nil
+		}
+		for _, q := range state.Queues() {
+			r := queueResource(&q)
+			if list := withheld(r); list != nil && !IsDeleting(&q) {
+				if spec, _ := list.Queue(&q, r.Prefix); spec.Policies != "" { // an invalid spec still names its policies
+					found = append(found, fmt.Sprintf("queue %q", r.Name))
+				}
+			}
+		}
+		for _, e := range state.Exchanges() {
+			r := exchangeResource(&e)
+			if list := withheld(r); list != nil {
+				spec := list.Exchange(r.Name, e.Spec, r.Prefix)
+				if declared, _ := definitions.DeclaredExchange(&spec, r.Prefix); declared.Policy != "" {
+					found = append(found, fmt.Sprintf("exchange %q", r.Name))
+				}
+			}
+		}
+	})
+	if len(found) == 0 {
+		return ""
+	}
+	return "the policies of their virtual host do not apply to " + joinSome(found) + ", because those names lie in " +
+		"another one. Use names without that prefix, or give them the values by a manifest"
+}
+
 // overruledPolicies returns a text on the resources whose own values hold against their policies although they
 // may be those of an import, or "". One that is newer than the last write of a policy does not count.
 func (d *Declarer) overruledPolicies() string {

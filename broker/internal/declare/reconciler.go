@@ -34,6 +34,9 @@ type Resource struct {
 	uid          uint64 // of a queue
 }
 
+// hasSlash reports whether the name in its virtual host has a slash.
+func (r Resource) hasSlash() bool { return strings.Contains(strings.TrimPrefix(r.Name, r.Prefix), "/") }
+
 func queueResource(q *control.Queue) Resource {
 	name := q.Metadata.Name
 	return Resource{control.KindQueue, name, routing.PrefixIn(name, q.Spec.VirtualHost), q.Metadata.UID}
@@ -93,6 +96,7 @@ func (p *PolicyReconciler) updateReports(d *Declarer) bool {
 	reports := map[string]string{
 		status.ReasonOwnValues:        d.overruledPolicies(),
 		status.ReasonImportedPolicies: d.unfinishedReplacements(),
+		status.ReasonOtherHost:        d.withheldPolicies(),
 	}
 	maps.DeleteFunc(reports, func(_, text string) bool { return text == "" })
 	p.mu.Lock()
@@ -136,7 +140,8 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 		for _, r := range p.reconcile(ctx, d, due) {
 			later[r] = true
 		}
-		if all || reported {
+		isClient := func(c control.Change) bool { return c.Kind == control.KindClient } // it may declare in a new host
+		if all || reported || slices.ContainsFunc(changes, isClient) || slices.ContainsFunc(due, Resource.hasSlash) {
 			reported = p.updateReports(d)
 		}
 		if len(later) == 0 {

@@ -38,7 +38,7 @@ func (s *Scope) CheckReplacement(ctx context.Context, r Resource, list definitio
 		return nil
 	}
 	live, err := s.live(ctx, &q)
-	if err == nil && status.DropsAtOnce(q.Spec.Delivery, after.Delivery, live) {
+	if err == nil && status.DropsPresent(q.Spec.Delivery, after.Delivery, live) {
 		return mismatch("it has more messages than its new maximum length; consume them first, or raise that length")
 	}
 	return err

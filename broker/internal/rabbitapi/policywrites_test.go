@@ -152,6 +152,51 @@ func TestQueueWithGroupsTakesAPolicyWithoutItsLengths(t *testing.T) {
 	})
 }
 
+func TestQueueWithGroupsTakesLengthsAsLimits(t *testing.T) {
+	run(t, 1, func(r rig) {
+		app := r.connect("root", "/")
+		own := amqp091.Table{"x-weida-group-concurrency": 1, "x-overflow": "reject-publish", "x-max-length": 5}
+		app.fill("q.amqp", 0, own)
+		r.do(`PUT queues/%2F/q.api {"durable":true,
+			"arguments":{"x-weida-group-concurrency":1,"x-overflow":"reject-publish","x-max-length":5}}`)
+		r.applyQueue("q.manifest", control.QueueSpec{
+			Delivery: control.DeliveryPolicy{GroupConcurrency: 1}, Limits: control.QueueLimits{Messages: 5},
+		})
+		want := func(declared, ofManifest uint64) {
+			t.Helper()
+			app.fill("q.amqp", 0, own)
+			for name, n := range map[string]uint64{"q.amqp": declared, "q.api": declared, "q.manifest": ofManifest} {
+				if got := r.queueNamed(name).Spec; got.Limits.Messages != n || got.Delivery.HasMaxLength() {
+					t.Errorf("%s has %+v, want a limit of %d", name, got, n)
+				}
+			}
+		}
+		r.putPolicy("p", `{"max-length":3}`)
+		want(3, 5)
+		r.putPolicy("p", `{"max-length":4,"overflow":"reject-publish"}`)
+		want(4, 4)
+		r.putPolicy("p", `{"max-length":9}`)
+		want(5, 5)
+		r.putPolicy("p", `{"max-length":2,"overflow":"reject-publish"}`)
+		r.do("DELETE policies/%2F/p")
+		want(5, 5)
+	})
+}
+
+func TestNameInAnotherHostIsReported(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.do(`PUT policies/%2F/p {"pattern":"jobs","definition":{"dead-letter-exchange":"x","alternate-exchange":"x"}}`)
+		for _, name := range []string{"eu/jobs", "eu/other"} {
+			r.applyManifest(control.KindQueue, name, control.QueueSpec{VirtualHost: "/"})
+		}
+		r.applyManifest(control.KindExchange, "eu/jobs", control.ExchangeSpec{Type: control.ExchangeFanout, VirtualHost: "/"})
+		time.Sleep(3 * time.Second)
+		r.logged(0, "do not apply")
+		r.addClient("eu", control.ClientSpec{Admin: []string{"eu/*"}})
+		r.awaitStatus(`do not apply to queue \"eu/jobs\", exchange \"eu/jobs\", because`)
+	})
+}
+
 func TestEffectiveDefinitionShowsTheValueThatHolds(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.applyQueue("q", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 5}})

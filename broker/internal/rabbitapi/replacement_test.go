@@ -12,15 +12,18 @@ import (
 	"weida/internal/admin/definitions"
 )
 
-func TestLaterQueueHasTheImportedDefaultType(t *testing.T) {
+func TestLaterQueueKeepsAPolicyForQuorumQueues(t *testing.T) {
 	run(t, 1, func(r rig) {
 		edits := []string{
-			`{"policies"`, `{"vhosts":[{"name":"/","metadata":{"description":"d","default_queue_type":"quorum"}}],"policies"`,
+			`{"policies"`, `{"vhosts":[{"name":"/","default_queue_type":"quorum"}],"policies"`,
 			`"max-length":5`, `"max-length":5,"delivery-limit":2`,
 		}
 		r.applyImport(recording, edits...)
-		r.ask("root", "GET vhosts/%2F").has(200, `"description":"d"`, `"default_queue_type":"quorum"`)
-		r.connect("root", "/").fill("q.later", 0, nil)
+		app := r.connect("root", "/")
+		app.fill("q.classic", 0, nil)
+		r.unchanged(func() { r.postImported(400, "would lose its dead-letter route", edits...) })
+		r.do("DELETE queues/%2F/q.classic", `PUT vhosts/%2F {"default_queue_type":"quorum"}`)
+		app.fill("q.later", 0, nil)
 		before := r.queueNamed("q.later").Spec.Delivery
 		r.postImported(204, "", edits...)
 		r.wantDelivery("q.later", before)
@@ -58,9 +61,11 @@ func TestReplacementLosesNoMessage(t *testing.T) {
 			r.postImported(400, "would lose its alternate exchange", `,"alternate-exchange":"x"`, "")
 			r.postImported(400, "would lose its dead-letter route", `"dead-letter-exchange":"x",`, "")
 		})
-		app.hold("q.later", 1)
+		held := app.hold("q.later", 6)
+		r.postImported(400, "more messages than its new maximum length", dropsHead...)
+		r.Check(held[0].Ack(false))
+		r.awaitAnswer("queues/%2F/q.later", `"messages":5`)
 		r.postImported(204, "", dropsHead...)
-		r.awaitAnswer("queues/%2F/q.later", `"messages":6`)
 	})
 }
 

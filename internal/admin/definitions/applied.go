@@ -220,22 +220,20 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 		return spec, err
 	}
 	wanted, now := TableOf(b.declare.Arguments), effectiveArguments(&spec, u.prefix)
-	if spec.Delivery.GroupConcurrency != 0 && !spec.Delivery.SingleActiveConsumer { // its lengths are its limits
-		if wanted.text(rabbitspec.Overflow) != rejectPublish { // a queue with message groups drops no messages
+	before, notFromDefaults := maps.Clone(former.Before), effectiveArguments(new(u.queue.OwnSpec()), u.prefix)
+	if hasGroups(&spec) {
+		if wanted.text(rabbitspec.Overflow) != rejectPublish {
 			policy = withoutLengths(policy)
 			operator = withoutLengths(operator)
+			wanted.set("x-"+keyMaxLength, u.own["x-"+keyMaxLength])
+			wanted.set("x-"+keyMaxLengthBytes, u.own["x-"+keyMaxLengthBytes])
 		}
-		for _, key := range []string{keyOverflow, keyMaxLength, keyMaxLengthBytes} {
-			now.set("x-"+key, former.Definition[key])
-		}
-		if former.Definition.text(keyOverflow) == rejectPublishDLX {
-			now = now.with(rabbitspec.Overflow, rejectPublish)
-		}
+		now = withLimits(now, spec.Limits)
+		notFromDefaults = withLimits(notFromDefaults, u.queue.OwnSpec().Limits)
 	}
 	applied.Definition = merge(policy, operator)
 	applied.Own = make(Table)
 	applied.Before = make(Table)
-	before, notFromDefaults := maps.Clone(former.Before), effectiveArguments(new(u.queue.OwnSpec()), u.prefix)
 	for _, name := range decidedBy(applied.Definition) {
 		applied.Own[name] = u.own[name]
 		_, known := former.Own[name]
@@ -268,6 +266,9 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 			next.set(name, before[name])
 		}
 	}
+	if hasGroups(&spec) {
+		next = next.with(rabbitspec.Overflow, rejectPublish)
+	}
 	from, _ := Declared{Durable: true, Arguments: now}.Queue().Spec(u.prefix) // it has been made from a spec
 	to, err := Declared{Durable: true, Arguments: next}.Queue().Spec(u.prefix)
 	to.IgnoredArguments = from.IgnoredArguments
@@ -283,13 +284,6 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 	}
 	spec.Policies = strings.TrimPrefix(textOf(applied), "{}")
 	return spec, err
-}
-
-func withoutLengths(definition Table) Table {
-	definition = maps.Clone(definition)
-	delete(definition, keyMaxLength)
-	delete(definition, keyMaxLengthBytes)
-	return definition
 }
 
 // merge returns the definition that a policy and an operator policy make together.

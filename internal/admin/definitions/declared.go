@@ -110,6 +110,9 @@ func DeclaredQueue(q *control.Queue, prefix string) (_ Declared, recorded bool) 
 	}
 	maps.Copy(d.Arguments, effectiveArguments(new(q.OwnSpec()), prefix))
 	maps.Copy(d.Arguments, TableOf(rabbitspec.IgnoredRetries(&q.Spec)))
+	if hasGroups(&q.Spec) {
+		addDeclaredLengths(d.Arguments, &q.Spec)
+	}
 	for name, value := range AppliedTo(&q.Spec).Own {
 		d.Arguments.set(name, value)
 	}

@@ -28,12 +28,16 @@ func ReadBack(q *control.Queue, prefix string) Declared {
 	if statesLimit && d.Arguments[rabbitspec.DeliveryLimit] == nil {
 		d.Arguments[rabbitspec.DeliveryLimit] = json.RawMessage("-1") // the declare has stated that there is no limit
 	}
-	accepted := listedArguments(strings.ReplaceAll(q.Spec.AcceptedArguments, rabbitspec.DeclaredMark, ""), ",")
+	accepted := acceptedArguments(&q.Spec)
 	if accepted.text(rabbitspec.QueueType) == "none" {
 		delete(accepted, rabbitspec.QueueType)
 	}
 	maps.Copy(d.Arguments, accepted)
 	return d
+}
+
+func acceptedArguments(s *control.QueueSpec) Table {
+	return listedArguments(strings.ReplaceAll(s.AcceptedArguments, rabbitspec.DeclaredMark, ""), ",")
 }
 
 // listedArguments returns the first value of each name in a list of name=value. The list has no types, so a value that

@@ -27,6 +27,7 @@ const ReasonDataLoss = "DataLoss"
 const (
 	ReasonOwnValues        = "OwnValues"        // values of queues or exchanges hold against policies
 	ReasonImportedPolicies = "ImportedPolicies" // stored policies have not fully replaced imported ones
+	ReasonOtherHost        = "OtherHost"        // resources take no policy, because their names lie in another host
 )
 
 // notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
@@ -59,7 +60,7 @@ func (c *Cluster) notices() []Notice {
 	for i := range c.Facts {
 		node := c.nameOf(&c.Facts[i])
 		for _, f := range c.Facts[i].Failures {
-			if f.Reason == ReasonOwnValues || f.Reason == ReasonImportedPolicies {
+			if f.Reason == ReasonOwnValues || f.Reason == ReasonImportedPolicies || f.Reason == ReasonOtherHost {
 				list = append(list, Notice{Object: "definition/*", State: "overruled", Reason: f.Reason, Message: f.Message})
 				continue
 			}

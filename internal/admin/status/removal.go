@@ -66,11 +66,12 @@ func RemovalWarnings(before, after control.QueueSpec, live *Live) (list []string
 	return list
 }
 
-// DropsAtOnce reports whether a lower maximum length deletes or dead-letters messages that are ready.
-func DropsAtOnce(before, after control.DeliveryPolicy, live *Live) bool {
+// DropsPresent reports whether a lower maximum length can delete or dead-letter messages that a queue has. Those that
+// are held or delayed count, because they can become ready.
+func DropsPresent(before, after control.DeliveryPolicy, live *Live) bool {
 	oldLength, oldBytes := dropsBeyond(before)
 	length, bytes := dropsBeyond(after)
-	return length < oldLength && live.Ready > length || bytes < oldBytes && live.Bytes > bytes
+	return length < oldLength && live.Present()-live.Dead > length || bytes < oldBytes && live.Bytes > bytes
 }
 
 // LaterLossWarnings returns a sentence for each way in which a change of a queue's spec loses later messages, unless
