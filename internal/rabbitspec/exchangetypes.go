@@ -1,6 +1,7 @@
 package rabbitspec
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -83,4 +84,15 @@ func (e Exchange) Redeclaring(have *control.ExchangeSpec) Exchange {
 		e.Arguments = append(others, typeArguments(have)...)
 	}
 	return e
+}
+
+// CompareRouting returns an error if two exchanges of one type differ in the arguments that a redeclare ignores.
+func CompareRouting(name string, have, want *control.ExchangeSpec) error {
+	for _, key := range []string{delayedRouting, hashHeader, hashProperty} {
+		has, _ := typeArguments(have).Get(key)
+		if wants, _ := typeArguments(want).Get(key); has.Text != wants.Text {
+			return differs("exchange", name, key, cmp.Or(has.Text, unset), cmp.Or(wants.Text, unset))
+		}
+	}
+	return nil
 }

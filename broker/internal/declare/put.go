@@ -111,8 +111,7 @@ func (s *Scope) PutExchange(ctx context.Context, d *definitions.Exchange, dry bo
 	if err != nil {
 		return false, err
 	}
-	have, _ := s.readExchange(name)
-	want, err := d.Declare().Redeclaring(&have.Spec).Spec(s.Prefix)
+	want, err := d.Declare().Spec(s.Prefix)
 	if err != nil {
 		return false, mismatch("%v", err)
 	}
@@ -148,7 +147,8 @@ func (s *Scope) putExistingExchange(ctx context.Context, e *control.Exchange, d 
 		have.AutoDelete = want.AutoDelete
 		have.AlternateExchange = want.AlternateExchange
 	}
-	if err := rabbitspec.CompareExchange(name, have, want); err != nil {
+	err := cmp.Or(rabbitspec.CompareExchange(name, have, want), rabbitspec.CompareRouting(name, &have, &want))
+	if err != nil {
 		return mismatch("%v", err)
 	}
 	if dry {

@@ -127,6 +127,7 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 		})
 		due := changedResources(changes)
 		isDefinition := func(c control.Change) bool { return c.Kind == control.KindDefinition }
+		isClient := func(c control.Change) bool { return c.Kind == control.KindClient }
 		all := first || !complete || slices.ContainsFunc(changes, isDefinition)
 		if all {
 			due = d.Resources(d.prefixesOfDefinitions()...)
@@ -134,14 +135,16 @@ func (p *PolicyReconciler) Run(ctx context.Context, d *Declarer) {
 			due = slices.AppendSeq(due, maps.Keys(later))
 			clear(later)
 		}
+		if !all && slices.ContainsFunc(changes, isClient) { // see mayBeOfOtherHost
+			due = append(due, slices.DeleteFunc(d.Resources(), func(r Resource) bool { return !r.hasSlash() })...)
+		}
 		if len(later) == 0 {
 			retryAt = time.Now().Add(reconcileRetry)
 		}
 		for _, r := range p.reconcile(ctx, d, due) {
 			later[r] = true
 		}
-		isClient := func(c control.Change) bool { return c.Kind == control.KindClient } // it may declare in a new host
-		if all || reported || slices.ContainsFunc(changes, isClient) || slices.ContainsFunc(due, Resource.hasSlash) {
+		if all || reported || slices.ContainsFunc(due, Resource.hasSlash) {
 			reported = p.updateReports(d)
 		}
 		if len(later) == 0 {

@@ -1,6 +1,7 @@
 package rabbitapi_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -177,6 +178,8 @@ func TestQueueWithGroupsTakesLengthsAsLimits(t *testing.T) {
 		want(4, 4)
 		r.putPolicy("p", `{"max-length":9}`)
 		want(5, 5)
+		r.putPolicy("p", `{"max-length":8,"overflow":"reject-publish"}`)
+		want(5, 5)
 		r.putPolicy("p", `{"max-length":2,"overflow":"reject-publish"}`)
 		r.do("DELETE policies/%2F/p")
 		want(5, 5)
@@ -194,6 +197,23 @@ func TestNameInAnotherHostIsReported(t *testing.T) {
 		r.logged(0, "do not apply")
 		r.addClient("eu", control.ClientSpec{Admin: []string{"eu/*"}})
 		r.awaitStatus(`do not apply to queue \"eu/jobs\", exchange \"eu/jobs\", because`)
+		r.wantDelivery("eu/jobs", control.DeliveryPolicy{})
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindClient, Name: "eu"})
+		r.Until("the policy returns", func() bool { return r.queueNamed("eu/jobs").Spec.Delivery.DeadLetterExchange == "x" })
+	})
+}
+
+func TestExchangeReadsBackOnlyHowItRoutes(t *testing.T) {
+	run(t, 1, func(r rig) {
+		app := r.connect("root", "/")
+		for kind, key := range map[string]string{"x-delayed-message": "x-delayed-type", "x-consistent-hash": "hash-header"} {
+			r.Check(app.ch.ExchangeDeclare(kind, kind, true, false, false, false, amqp091.Table{key: "direct"}))
+			put := fmt.Sprintf(`PUT exchanges/%%2F/%s {"type":%[1]q,"durable":true,"arguments":{%q:`, kind, key)
+			for range 2 { // without a record, and with one
+				r.unchanged(func() { r.ask("root", put+`"topic"}}`).has(400, key) })
+				r.ask("root", put+`"direct"}}`).has(204)
+			}
+		}
 	})
 }
 

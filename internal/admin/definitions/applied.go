@@ -267,7 +267,7 @@ func (u *queueUpdate) under(applied Applied, policy, operator Table) (control.Qu
 		}
 	}
 	if hasGroups(&spec) {
-		next = next.with(rabbitspec.Overflow, rejectPublish)
+		next = withinLimits(next, applied.Before)
 	}
 	from, _ := Declared{Durable: true, Arguments: now}.Queue().Spec(u.prefix) // it has been made from a spec
 	to, err := Declared{Durable: true, Arguments: next}.Queue().Spec(u.prefix)

@@ -27,6 +27,18 @@ func withLimits(arguments Table, limits control.QueueLimits) Table {
 	return arguments
 }
 
+// withinLimits returns a copy of the arguments whose lengths are limits, and at most those that a manifest has set.
+func withinLimits(arguments, ofManifest Table) Table {
+	arguments = arguments.with(rabbitspec.Overflow, rejectPublish)
+	for _, name := range []string{"x-" + keyMaxLength, "x-" + keyMaxLengthBytes} {
+		most, wanted := parseText[uint64](string(ofManifest[name])), parseText[uint64](string(arguments[name]))
+		if most != 0 && most < wanted {
+			arguments[name] = ofManifest[name]
+		}
+	}
+	return arguments
+}
+
 func withoutLengths(definition Table) Table {
 	definition = maps.Clone(definition)
 	delete(definition, keyMaxLength)

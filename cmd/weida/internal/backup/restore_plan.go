@@ -451,8 +451,8 @@ func (p *restorePlanner) checkLimits(s *restoreStep, limits control.QueueLimits,
 		{"messageBytes", limits.MessageBytes, uint64(s.queue.Largest)},
 	} {
 		if l.limit > 0 && l.need > l.limit {
-			return fmt.Errorf("spec.limits.%s is %d, and the backup needs %d; apply the queue with a higher limit first",
-				l.field, l.limit, l.need)
+			return fmt.Errorf("spec.limits.%s is %d, and the backup needs %d; apply the queue with a higher limit first, "+
+				"and raise a policy that sets it", l.field, l.limit, l.need)
 		}
 	}
 	return nil
