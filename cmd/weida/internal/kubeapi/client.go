@@ -15,14 +15,19 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
 // accountDir has the files of a pod's service account.
 const accountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-const requestTimeout = 30 * time.Second
+const (
+	requestTimeout = 30 * time.Second
+	repeatsMax     = 10
+)
 
 // Client makes requests about the objects of one namespace.
 type Client struct {
@@ -54,6 +59,8 @@ func InPod() (*Client, error) {
 type Error struct {
 	Status  int    `json:"code"`
 	Message string `json:"message"`
+
+	retryAfter string // the header Retry-After
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("Kubernetes answers %d: %s", e.Status, e.Message) }
@@ -69,8 +76,36 @@ func (c *Client) core(object string) string {
 	return "/api/v1/namespaces/" + c.Namespace + "/" + object
 }
 
-// do returns the body of a successful answer.
+// do returns the body of a successful answer. It repeats the requests that Kubernetes' own client repeats.
 func (c *Client) do(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
+	for repeats := 0; ; repeats++ {
+		answer, err := c.doOnce(ctx, method, path, contentType, body)
+		delay, passes := repeatAfter(method, err)
+		if !passes || repeats == repeatsMax {
+			return answer, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, errors.Join(err, context.Cause(ctx))
+		case <-time.After(delay):
+		}
+	}
+}
+
+// repeatAfter reports whether a request that has ended with err is repeated, and after which time. A busy or failing
+// server names that time. After a broken connection, only a read is repeated, because a change may have been made.
+func repeatAfter(method string, err error) (time.Duration, bool) {
+	if refused, ok := errors.AsType[*Error](err); ok {
+		seconds, parseErr := strconv.Atoi(refused.retryAfter)
+		busy := refused.Status == http.StatusTooManyRequests || refused.Status >= http.StatusInternalServerError
+		return time.Duration(seconds) * time.Second, busy && parseErr == nil
+	}
+	broken := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, net.ErrClosed)
+	return time.Second, broken && method == http.MethodGet
+}
+
+func (c *Client) doOnce(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
 	token, err := os.ReadFile(c.TokenFile)
 	if err != nil {
 		return nil, err
@@ -91,6 +126,7 @@ func (c *Client) do(ctx context.Context, method, path, contentType string, body 
 		return answer, err
 	}
 	refused := &Error{Status: response.StatusCode, Message: response.Status}
+	refused.retryAfter = response.Header.Get("Retry-After")
 	_ = json.Unmarshal(answer, refused) // a proxy may answer without JSON
 	return nil, refused
 }
