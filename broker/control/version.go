@@ -16,7 +16,7 @@ const (
 	// FirstClusterVersion is the version of a cluster whose log has no Raise.
 	FirstClusterVersion uint32 = 1
 	// MaxClusterVersion is the highest cluster version that this build supports.
-	MaxClusterVersion uint32 = 11
+	MaxClusterVersion uint32 = 12
 	// OperationsVersion is the cluster version that clients as resources, backup and recovery need.
 	OperationsVersion uint32 = 4
 	// DeliveryVersion is the cluster version that headers, delivery policies, delays and tokens need.

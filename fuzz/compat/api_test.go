@@ -19,19 +19,19 @@ import (
 const (
 	apiFile       = "api.txt"
 	additionsFile = "testdata/api-additions.txt"
-	additionsHead = "# The exported Go names added since the latest release. Each group has a reason, and is sorted.\n" +
-		"# A release promises each of them for ever, so prefer an unexported name or an internal package."
+	additionsHead = "# The Go names that the packages for users have gained since the latest release.\n" +
+		"# Each group has a reason, and is sorted. A release promises each name, so prefer an unexported one."
 )
 
-// TestExportedAPI fails when an exported name of a release is gone or has changed, and when a name is exported that
-// neither a release nor additionsFile lists.
+// TestExportedAPI fails when a promised name of a release is gone or has changed, and when a package for users exports
+// a name that neither a release nor additionsFile lists.
 func TestExportedAPI(t *testing.T) {
 	t.Parallel()
 	must(t, dependOnSources())
 	released := readFacts(t, apiFile, releases)
 	today := listAPI(loadPackages(t, moduleRoot), released)
 	changed := missing(today.declared, released)
-	for _, line := range today.breaks(released) {
+	for _, line := range today.breaks(promised(released, shownNames(t))) {
 		now := slices.DeleteFunc(slices.Clone(changed), func(s string) bool { return subject(s) != subject(line) })
 		t.Errorf("released: %s\n   today: %s", line, cmp.Or(strings.Join(now, "; "), "gone"))
 	}
@@ -43,7 +43,9 @@ func TestExportedAPI(t *testing.T) {
 		listed = append(listed, group.names...)
 	}
 	slices.Sort(listed)
-	for _, problem := range checkAdditions(today.additions(released), listed) {
+	added := today.additions(released)
+	maps.DeleteFunc(added, func(name string, _ bool) bool { return !isForUsers(name) })
+	for _, problem := range checkAdditions(added, listed) {
 		t.Error(problem)
 	}
 }

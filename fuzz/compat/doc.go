@@ -15,17 +15,18 @@
 //	groups.tar.zst    the same with message groups, routed dead letters, maximum lengths and zones
 //	history.tar.zst   the same with histories, streams, named readers, a pause and defaults for queues
 //	teams.tar.zst     the same with quotas, issuers, passwords, limits of clients and defaults for streams
+//	delays.tar.zst    the same with delayed messages, a hashing exchange, a stored policy and a redo file
 //	python.txt        the public names of the Python package that the release added
 //	javascript.txt    those of the JavaScript package
 //
 // Each archive also records what its files hold. The keys and tokens in it were made for it and protect nothing.
 // testdata/version5.tar.zst is a delivery.tar.zst of store format 2, which no release in the list writes.
 //
-// Two kinds of file are written by hand. testdata/api-additions.txt lists the names that were exported since the latest
-// release. testdata/COMMIT/program is a user's program for that release, with its output.
+// Two kinds of file are written by hand. testdata/api-additions.txt lists the names that the packages for users have
+// gained since the latest release. testdata/COMMIT/program is a user's program for that release, with its output.
 //
 // System tests also run the latest release's nodes and clients beside today's. They build it from git, and keep it in
-// weida-compat/COMMIT in the user's cache directory. The long tier has every release, and more load.
+// weida-compat/COMMIT in the user's cache directory. The long tier has the clients of every release, and more load.
 //
 // This command writes the generated files that are missing, such as all those of a release that was just listed. It
 // reads only the release, so it cannot hide a break in today's code:

@@ -24,6 +24,7 @@ var releases = []*release{
 	{number: "0.4.0", commit: "525cea92", clusterVersion: 8},
 	{number: "0.5.0", commit: "6dc246ae", clusterVersion: 9},
 	{number: "0.6.0", commit: "ba162311", clusterVersion: 10},
+	{number: "0.7.0", commit: "16cc06b6", clusterVersion: 11},
 }
 
 // release is a released commit. The files that record it are in testdata/COMMIT.
@@ -43,18 +44,10 @@ const (
 	groupsVersion   = 8  // message groups, routed dead letters, maximum lengths, headers exchanges and zones
 	historyVersion  = 9  // history, streams, named readers, pauses, removals, moves and defaults for queues
 	teamsVersion    = 10 // quotas, limits of clients, passwords, issuers and defaults for streams
+	delaysVersion   = 11 // delayed and hashing exchanges, stored policies and the redo file
 )
 
 func latestRelease() *release { return releases[len(releases)-1] }
-
-// lastBefore returns the latest release that lacks the features of a cluster version.
-func lastBefore(clusterVersion int) *release {
-	first := slices.IndexFunc(releases, func(r *release) bool { return r.has(clusterVersion) })
-	if first < 0 {
-		return latestRelease()
-	}
-	return releases[first-1]
-}
 
 // has reports whether the release has the features of a cluster version.
 func (r *release) has(clusterVersion int) bool { return r.clusterVersion >= clusterVersion }
@@ -109,6 +102,7 @@ func records() []record {
 		{groupsFile, groupsVersion, generateGroups},
 		{historyFile, historyVersion, generateHistory},
 		{teamsFile, teamsVersion, generateTeams},
+		{delaysFile, delaysVersion, generateDelays},
 	}
 }
 

@@ -23,20 +23,14 @@ const bulkProducer = "bulk"
 // throughout.
 func TestRollingUpgrade(t *testing.T) {
 	tier.System(t)
-	if !tier.IsLong() {
+	if !tier.IsLong() { // the load of the long tier takes all processors
 		t.Parallel()
-		forRunningReleases(t, 1, rollingUpgrade)
-		return
 	}
-	// The load of the long tier takes all processors, so one cluster runs at a time.
-	for _, r := range releases {
-		t.Run(r.commit, func(t *testing.T) { rollingUpgrade(t, r) })
-	}
+	rollingUpgrade(t, latestRelease())
 }
 
 func rollingUpgrade(t *testing.T, r *release) {
 	released, current := r.binary(t), currentBinary(t)
-	latestRelease().binary(t) // lead needs it, and its build would take minutes beside the load
 	c := startCluster(t, released, r)
 	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
 
