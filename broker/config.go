@@ -73,6 +73,9 @@ type Config struct {
 	HurryLargeBodies bool
 	// Redo confirms the small messages of many queues with one write to a redo file. Their logs are flushed later.
 	Redo bool
+	// AllowVolatileData lets a test run the node where a power cut loses what is flushed: on a tmpfs, or on a mount with
+	// nobarrier. Otherwise Open refuses such a Dir. WEIDA_ALLOW_VOLATILE_DATA=true in the environment sets it too.
+	AllowVolatileData bool
 	// Seeds are the nodes that found the cluster: one, or at least three. Every node has the same list. Without seeds
 	// this node is a cluster of its own.
 	Seeds []control.Seed

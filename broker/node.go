@@ -65,6 +65,9 @@ func Open(c Config) (*Node, error) {
 	if err := n.c.setDefaults(); err != nil {
 		return nil, err
 	}
+	if err := n.c.checkDurable(); err != nil {
+		return nil, err
+	}
 	n.memory = memory.NewBudget(n.c.Memory)
 	if err := n.https.load(c.HTTPS); err != nil {
 		return nil, err

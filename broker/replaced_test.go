@@ -25,6 +25,7 @@ func TestReplacedDataIsSetAside(t *testing.T) {
 		}
 	}
 	c := Config{Dir: filepath.Join(t.TempDir(), "data"), Listen: "127.0.0.1:0", Trust: endpoint.NewTrust(nil)}
+	c.AllowVolatileData = true
 	dir := datadir.Dir{FS: fsync.OS(), Path: c.Dir, Log: slog.New(slog.DiscardHandler)}
 	old, err := Open(c)
 	check(err)

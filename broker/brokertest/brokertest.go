@@ -9,7 +9,7 @@
 //	}
 //
 // The node is a real one. It has its own directory and keys, and free ports on the loopback interface, so tests may run
-// in parallel. It needs Linux.
+// in parallel. It needs Linux. It sets AllowVolatileData, because the temporary directory may be in memory.
 package brokertest
 
 import (
@@ -26,6 +26,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fsync"
+	"weida/internal/host/mount"
 )
 
 // Broker is a running node and a client of it. It has the methods of that client, such as Publish and Work.
@@ -49,6 +50,9 @@ func Start(t testing.TB, queues ...string) *Broker {
 	b, err := Open(t.Context(), queues...)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if why := mount.VolatileAt(os.TempDir()); why != "" {
+		t.Logf("brokertest: allowVolatileData is set, because %s", why)
 	}
 	t.Cleanup(func() {
 		if err := b.Close(); err != nil {
@@ -92,7 +96,7 @@ func (b *Broker) start(ctx context.Context, dir string, queues []string) error {
 		return err
 	}
 	b.Node, err = broker.Open(broker.Config{
-		Dir: filepath.Join(dir, "data"), Listen: "127.0.0.1:0", Identity: nodeKey,
+		Dir: filepath.Join(dir, "data"), Listen: "127.0.0.1:0", Identity: nodeKey, AllowVolatileData: true,
 		Trust: trust(clientKey, endpoint.RoleAdmin),
 		// A test that ends with an unacknowledged delivery must not wait for it.
 		AMQP: broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true, StopWait: 1},

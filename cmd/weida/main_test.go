@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"weida/internal/host/mount"
 	"weida/internal/testbed/tier"
 	"weida/raftstore"
 	"weida/wal"
@@ -31,6 +32,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)
 	}
+	_ = os.Setenv(mount.AllowVariable, "true") // the temporary directory may be in memory
 	testscript.Main(m, map[string]func(){"weida": func() {
 		switchOff(os.Getenv("WEIDA_SWITCH_OFF"))
 		main()
@@ -83,6 +85,7 @@ func TestScripts(t *testing.T) {
 			return onDisk(os.TempDir())
 		},
 		Setup: func(e *testscript.Env) error {
+			e.Setenv(mount.AllowVariable, "true")
 			n := stoppedNode(t, e.WorkDir)
 			n.Wrapper = append([]string{"env", "-i"}, e.Vars...)
 			e.Values[nodeKey{}] = n

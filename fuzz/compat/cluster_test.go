@@ -23,6 +23,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/host/mount"
 )
 
 // waitMax bounds every wait. It only turns a hang into a failure.
@@ -194,6 +195,7 @@ func (c *cluster) launch(bin string, n *node) {
 	defer log.Close()
 	cmd, exited := exec.Command(bin, "serve", "--config", n.name+".yaml"), make(chan struct{})
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, log, log
+	cmd.Env = append(cmd.Environ(), mount.AllowVariable+"=true")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(c.t, cmd.Start())
 	n.cmd, n.exited = cmd, exited

@@ -61,6 +61,7 @@ var layerTable = []layer{
 	{"internal/testhook", "fsync", "", system},
 	{"internal/host/cgroup", "fsync", "", system},
 	{"internal/cluster/clocks", "", "", system},
+	{"internal/host/mount", "internal/text/input", "golang.org/x/sys/unix", "net log"},
 	{"internal/host/slowlock", "", "", system},
 	{"internal/host/wait", "", "", system},
 	{"internal/host/pause", "", "", system},

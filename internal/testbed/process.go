@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"weida/internal/host/mount"
+
 	"weida/internal/host/wait"
 )
 
@@ -77,7 +79,8 @@ func (p *Process) Launch() error {
 	args := slices.Concat(p.Wrapper, p.Args)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = p.WorkDir
-	cmd.Env = append(cmd.Environ(), p.Env...)
+	cmd.Env = append(cmd.Environ(), mount.AllowVariable+"=true") // the temporary directory may be in memory
+	cmd.Env = append(cmd.Env, p.Env...)
 	cmd.Stdout, cmd.Stderr = in, log
 	cmd.WaitDelay = 10 * time.Second // children of the process may keep its stdout open
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -248,7 +248,9 @@ func TestKafkaListenerSettings(t *testing.T) {
 		{Listen: free, Advertise: "a.test:0"}:     "kafka.advertise",
 		{Listen: taken.Addr().String()}:           "cannot listen on TCP",
 	} {
-		n, err := broker.Open(broker.Config{Dir: t.TempDir(), Listen: free, Trust: endpoint.NewTrust(nil), Kafka: k})
+		n, err := broker.Open(broker.Config{
+			Dir: t.TempDir(), Listen: free, Trust: endpoint.NewTrust(nil), Kafka: k, AllowVolatileData: true,
+		})
 		if err == nil {
 			n.Close()
 		}

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"weida/internal/host/mount"
+	"weida/internal/lists"
 )
 
 // File system types, by how far fdatasync can be trusted on them.
@@ -45,20 +48,10 @@ func fileSystem(m *Mount) Check {
 		"store", where)
 }
 
-// badOptions are mount options that make flushes ineffective.
-var badOptions = map[string]string{
-	"nobarrier": "flushes are not passed on to the disk",
-	"barrier=0": "flushes are not passed on to the disk",
-	"volatile":  "flushes are dropped on purpose",
-}
-
 func mountOptions(m *Mount) Check {
-	for _, o := range m.Options {
-		if why := badOptions[o]; why != "" {
-			return fail("mount it without "+o, "%s is mounted with %s: %s, so acknowledged messages "+
-				"can be lost in a power cut",
-				m.Point, o, why)
-		}
+	if o := lists.First(m.Options, mount.DropsFlushes); o != "" {
+		return fail("mount it without "+o, "%s is mounted with %s: on purpose, flushes are not passed on to the disk, so "+
+			"acknowledged messages can be lost in a power cut", m.Point, o)
 	}
 	switch {
 	case slices.Contains(m.Options, "ro"):

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -11,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,6 +17,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/flushprobe"
+	"weida/internal/host/mount"
 	"weida/internal/lists"
 )
 
@@ -47,43 +46,14 @@ func probeMount(data string) Mount {
 	if err != nil {
 		return Mount{Why: err.Error()}
 	}
-	b, err := os.ReadFile("/proc/self/mountinfo")
+	m, err := mount.Of(at)
 	if err != nil {
 		return Mount{Why: err.Error()}
 	}
-	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, at, 0, unix.STATX_MNT_ID, &st); err != nil {
-		return Mount{Why: fmt.Sprintf("statx %s: %v", at, err)}
+	return Mount{
+		Looked: at, Point: m.Point, Root: m.Root, Type: m.Type, Source: m.Source, Options: m.Options,
+		Others: others(m.Point, at),
 	}
-	m, found := parseMount(string(b), st.Mnt_id)
-	if !found {
-		return Mount{Why: fmt.Sprintf("the mount of %s is not visible from here", at)}
-	}
-	m.Looked = at
-	m.Others = others(m.Point, at)
-	return m
-}
-
-// parseMount finds a mount by its id in the text of a mountinfo.
-func parseMount(text string, id uint64) (m Mount, found bool) {
-	lines := bufio.NewScanner(strings.NewReader(text))
-	for lines.Scan() {
-		left, right, _ := strings.Cut(lines.Text(), " - ")
-		a, b := strings.Fields(left), strings.Fields(right)
-		if len(a) < 6 || len(b) < 3 || a[0] != strconv.FormatUint(id, 10) {
-			continue
-		}
-		m = Mount{Root: unescape(a[3]), Point: unescape(a[4]), Type: b[0], Source: unescape(b[1])}
-		m.Options = lists.AppendNew(m.Options, strings.Split(a[5], ",")...)
-		m.Options = lists.AppendNew(m.Options, strings.Split(b[2], ",")...)
-		return m, true
-	}
-	return m, false
-}
-
-// unescape reads the octal escapes of a mountinfo.
-func unescape(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
 }
 
 // others counts the names at a mount point that do not lead to dir.

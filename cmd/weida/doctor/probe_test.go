@@ -17,19 +17,6 @@ import (
 	"weida/wal"
 )
 
-func TestParseMount(t *testing.T) {
-	const text = "22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,discard\n" +
-		"36 22 8:1 /vol /mnt/my\\040disk rw,noatime master:1 - xfs /dev/sda1 rw,attr2,nobarrier\n"
-	m, found := parseMount(text, 36)
-	if !found || m.Root != "/vol" || m.Point != "/mnt/my disk" || m.Type != "xfs" || m.Source != "/dev/sda1" ||
-		!slices.Equal(m.Options, []string{"rw", "noatime", "attr2", "nobarrier"}) {
-		t.Errorf("%+v, %v", m, found)
-	}
-	if m, found = parseMount(text, 3); found {
-		t.Errorf("there is no mount 3: %+v", m)
-	}
-}
-
 func TestParseLimit(t *testing.T) {
 	const text = "Limit                     Soft Limit           Hard Limit           Units     \n" +
 		"Max processes             96000                96000                processes \n" +

@@ -103,6 +103,8 @@ func (c *Cluster) Config(name, addr string) broker.Config {
 	config := broker.Config{
 		Name: name, Listen: addr, Dir: filepath.Join(c.Dir, "data-"+name), Identity: c.Identity(name),
 		Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{c.Key.Fingerprint(): endpoint.RoleClient}),
+
+		AllowVolatileData: true,
 	}
 	if virtual.Runs(c.T) && !RealFlushes {
 		testhook.Of(&config).Files = unflushedFS{fsync.OS()}

@@ -28,6 +28,9 @@ storage:
 # are busy on volumes that limit requests; see docs/operations/sizing.md. A change replaces the pods.
 redo: false
 
+# Lets the nodes start on volumes that keep nothing through a power cut, such as a tmpfs. Set it only for a test.
+allowVolatileData: false
+
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}

@@ -122,7 +122,7 @@ func (s *start) prepare(config string) (*nodefile.File, error) {
 	f := &nodefile.File{
 		Name: nodeName, Data: nodeName, Listen: anyPort, Admin: anyPort, AdminMessages: new(true), HTTPS: anyPort,
 		Issuer: issuerFile, RabbitMQAPI: new(true), Memory: s.Memory, Connectors: &nodefile.Connectors{Dir: "files"},
-		Redo: s.Redo, Trust: trust, AMQP: &nodefile.AMQP{
+		Redo: s.Redo, AllowVolatileData: true, Trust: trust, AMQP: &nodefile.AMQP{
 			Listen: net.JoinHostPort(s.settings.amqpHost, s.settings.amqpPort), Declare: "admin", Plaintext: true,
 			StopWait: new(stopWait),
 		},

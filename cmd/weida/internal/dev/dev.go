@@ -24,6 +24,7 @@ import (
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
+	"weida/internal/host/mount"
 	"weida/internal/lists"
 )
 
@@ -68,6 +69,10 @@ func Run(ctx context.Context, o Options) error {
 	if q := o.Largest; q.Replicas > n {
 		return fmt.Errorf("%s has %d replicas, which need %[2]d nodes, and dev runs %d; nothing was started; lower its "+
 			"replicas, or use --nodes %[2]d with a new --data", wording.Resource(control.KindQueue, q.Name), q.Replicas, n)
+	}
+	if why := mount.VolatileAt(o.Dir); why != "" {
+		o.volatile = true
+		fmt.Fprintf(o.Stderr, "dev sets allowVolatileData, because %s; a power cut loses the messages\n", why)
 	}
 	if n == 1 {
 		return runSingle(ctx, o)

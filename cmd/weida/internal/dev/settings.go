@@ -14,6 +14,7 @@ type Settings struct {
 	// Listen and AMQP are the addresses of n1. Each further node has the next port.
 	Listen, AMQP nodefile.Address
 	NoGuest      bool // the password guest no longer lets the user guest in
+	volatile     bool // the directory is on a mount that keeps nothing through a power cut
 }
 
 // check returns why a cluster of some nodes cannot have the settings. login says that a password was stated.
@@ -47,6 +48,7 @@ func (s Settings) write(config string, i int) (f nodefile.File, err error) {
 	if s.Redo != nil {
 		f.Redo = *s.Redo
 	}
+	f.AllowVolatileData = f.AllowVolatileData || s.volatile
 	if s.Listen.Host != "" {
 		f.Listen, f.Admin = next(s.Listen, i), next(s.Listen, i)
 		for n := range f.Seeds {

@@ -23,7 +23,7 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 		Listen: n.Listen, Advertise: n.Advertise, Admin: n.Admin, AdminMessages: n.ServesMessages(), API: n.API,
 		Monitor: n.Monitor, Kafka: broker.KafkaListener(n.Kafka), MessageMax: n.MessageMax, Keep: []string{PIDFile},
 		Connectors: n.connectors(config), Consensus: n.Consensus.numbers(), HurryLargeBodies: n.HurryLargeBodies,
-		Redo:         n.Redo,
+		Redo: n.Redo, AllowVolatileData: n.AllowVolatileData,
 		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config), Memory: n.Memory,
 		TransferBytes: n.TransferBytes, Zone: n.Zone, Cluster: n.Cluster, RabbitMQAPI: n.ServesRabbitMQAPI(),
 	}
@@ -42,6 +42,9 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 	}
 	if n.LogFormat != "" && n.LogFormat != "text" && n.LogFormat != "json" {
 		return c, fmt.Errorf("logFormat: %.80q is neither text nor json", n.LogFormat)
+	}
+	if _, err := time.Parse(time.DateOnly, n.FirstStart); n.FirstStart != "" && err != nil {
+		return c, fmt.Errorf("firstStart: %.80q is no day; write it as in 2030-01-31", n.FirstStart)
 	}
 	c.Trust, _ = n.trust() // check has found no error in it
 	if c.Dir, err = n.DataDir(config); err != nil {

@@ -52,6 +52,10 @@ type File struct {
 	HurryLargeBodies bool `yaml:"hurryLargeBodies,omitempty"`
 	// Redo is broker.Config.Redo.
 	Redo bool `yaml:"redo,omitempty"`
+	// AllowVolatileData is broker.Config.AllowVolatileData.
+	AllowVolatileData bool `yaml:"allowVolatileData,omitempty"`
+	// FirstStart is the day on which a node that cannot record its start may found its cluster, such as 2030-01-31.
+	FirstStart string `yaml:"firstStart,omitempty"`
 	// TransferBytes is broker.Config.TransferBytes.
 	TransferBytes int64 `yaml:"transferBytesPerSecond,omitempty"`
 	// WatermarkDir is the directory of the watermark file, relative to the node file, or "off".

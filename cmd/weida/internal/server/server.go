@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"weida/broker"
 	"weida/broker/connector/driver"
@@ -59,7 +60,7 @@ func RunFile(ctx context.Context, config string, f *nodefile.File, version statu
 		return fmt.Errorf("%s: %w; nothing was started", config, err)
 	}
 	mark := startMarkOf(c.KeyFile)
-	if err := mark.check(c.Dir); err != nil {
+	if err := mark.check(c.Dir, f, time.Now()); err != nil {
 		return err
 	}
 	if err := fsync.KeepDescriptors(spareDescriptors); err != nil {

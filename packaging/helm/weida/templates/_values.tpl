@@ -17,6 +17,9 @@
 {{- if .Values.redo }}
 {{- $_ := set $config "redo" true }}
 {{- end }}
+{{- if .Values.allowVolatileData }}
+{{- $_ := set $config "allowVolatileData" true }}
+{{- end }}
 {{- if .Values.tls.secretName }}
 {{- $_ := set $config "certificate" (dict "chain" "/etc/weida-tls/tls.crt" "key" "/etc/weida-tls/tls.key") }}
 {{- $_ := set $config "httpsAdvertise" (printf "%s:8443" $host) }}

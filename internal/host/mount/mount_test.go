@@ -1,0 +1,35 @@
+package mount
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+const mountinfo = `22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,discard
+36 22 8:1 /vol /mnt/my\040disk rw,noatime master:1 - xfs /dev/sda1 rw,attr2,nobarrier
+37 22 0:30 / /tmp rw - tmpfs tmpfs rw,size=1024k
+38 22 251:0 / /fast rw - ext4 /dev/zram0 rw
+39 22 0:31 / /layer rw - overlay overlay rw,lowerdir=/a,upperdir=/b,workdir=/c,fsync=volatile
+40 22 0:32 / /kept rw - overlay overlay rw,lowerdir=/a,upperdir=/b,workdir=/c
+`
+
+func TestParse(t *testing.T) {
+	m, found := parse(mountinfo, 36)
+	if !found || m.Root != "/vol" || m.Point != "/mnt/my disk" || m.Type != "xfs" || m.Source != "/dev/sda1" ||
+		!slices.Equal(m.Options, []string{"rw", "noatime", "attr2", "nobarrier"}) {
+		t.Errorf("%+v, %v", m, found)
+	}
+	if m, found := parse(mountinfo, 3); found {
+		t.Errorf("there is no mount 3: %+v", m)
+	}
+}
+
+func TestVolatile(t *testing.T) {
+	for id, want := range map[uint64]string{22: "", 36: "nobarrier", 37: "tmpfs", 38: "zram0", 39: "volatile", 40: ""} {
+		m, _ := parse(mountinfo, id)
+		if got := m.Volatile(); (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q in it", m.Point, got, want)
+		}
+	}
+}
