@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -48,7 +49,9 @@ func (s *resourceRoutes) keyWindow(c *httpapi.Call) (a status.KeyWindow, err err
 			return a, httpapi.Refuse(http.StatusServiceUnavailable, wire.NotReady,
 				"this node does not reach the leader of the queue %s", httpapi.Quoted(q.Metadata.Name))
 		}
-		seconds := time.Duration(q.Spec.Deduplication.WithDefaults().Window).Seconds()
+		remembers := q.Spec.Deduplication.WithDefaults()
+		a.Keys = min(cmp.Or(a.Keys, remembers.Keys), remembers.Keys)
+		seconds := time.Duration(remembers.Window).Seconds()
 		if live.KeyWindowSeconds != 0 {
 			seconds = min(seconds, live.KeyWindowSeconds)
 		}

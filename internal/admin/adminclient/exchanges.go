@@ -98,3 +98,11 @@ func (c *Client) RouteHeaders(ctx context.Context, exchange, key string, headers
 	}
 	return call[status.RouteResponse](ctx, c, Request{Path: Path(control.KindExchange, exchange) + "/route", Query: query})
 }
+
+// KeyWindow returns how the queues that a routing key reaches remember idempotency keys.
+func (c *Client) KeyWindow(ctx context.Context, exchange, key string) (*status.KeyWindow, error) {
+	body, _ := json.Marshal(status.KeyWindowRequest{RoutingKeys: []string{key}}) // strings can always be encoded
+	return call[status.KeyWindow](ctx, c, Request{
+		Method: http.MethodPost, Path: Path(control.KindExchange, exchange) + "/key-window", Body: body, ReadOnly: true,
+	})
+}

@@ -63,5 +63,6 @@ type KeyWindowRequest struct {
 
 // KeyWindow is the shortest time for which any queue that the routing keys reach remembers an idempotency key.
 type KeyWindow struct {
-	Seconds *float64 `json:"seconds"` // nil if they reach no queue
+	Seconds *float64 `json:"seconds"`        // nil if they reach no queue
+	Keys    uint64   `json:"keys,omitempty"` // the fewest keys that one of those queues remembers
 }

@@ -1,6 +1,8 @@
 package messages
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"time"
 
@@ -23,13 +25,14 @@ var errBrokenPipe = exit.Silent(statusBrokenPipe)
 
 // pipeState describes the other end of a pipe.
 type pipeState struct {
-	broken bool // no process can read the pipe
-	unread bool // the pipe holds some bytes
+	broken bool  // no process can read the pipe
+	unread int64 // the bytes in the pipe; for a socket, at least that many
 }
 
+// isPipe is also true for a socket, which is what Node.js gives a child process.
 func isPipe(f *os.File) bool {
 	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeNamedPipe != 0
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
 // awaitPipe waits until a pipe breaks, until it has been empty for pipeGrace, or until giveUp returns true.
@@ -37,7 +40,7 @@ func awaitPipe(f *os.File, giveUp func(pipeState) bool) (_ pipeState, gaveUp boo
 	for lastUnread := time.Now(); ; time.Sleep(pipePoll) {
 		now := time.Now()
 		state := stateOfPipe(f)
-		if state.unread {
+		if state.unread > 0 {
 			lastUnread = now
 		}
 		if state.broken || now.Sub(lastUnread) >= pipeGrace {
@@ -62,4 +65,40 @@ func pipeCheck(f *os.File) func() error {
 		}
 		return nil
 	}
+}
+
+// errUnread ends a command that was told to stop while its output was still in a pipe.
+var errUnread = fmt.Errorf("standard output was not read for %v after the signal; the messages in the pipe come again",
+	outputTimeout)
+
+// afterStop returns a function that becomes true outputTimeout after it has first seen the end of stopped.
+func afterStop(stopped context.Context) func() bool {
+	var since time.Time
+	return func() bool {
+		if since.IsZero() && stopped.Err() != nil {
+			since = time.Now()
+		}
+		return !since.IsZero() && time.Since(since) >= outputTimeout
+	}
+}
+
+// awaitTaken returns once the first end bytes of the output have left its pipe. With mayClose, the reader may end as
+// soon as it has taken them.
+func (o *subOutput) awaitTaken(end int64, mayClose bool) error {
+	for pause := pipePoll / 32; o.taken.Load() < end; pause = min(2*pause, pipePoll) {
+		written := o.written.Load() // a write in between only makes the result smaller
+		state := stateOfPipe(o.pipe)
+		taken := max(written-state.unread, o.taken.Load())
+		o.taken.Store(taken)
+		switch {
+		case state.broken && (taken < end || !mayClose):
+			return errBrokenPipe
+		case taken >= end:
+		case o.overdue():
+			return errUnread
+		default:
+			time.Sleep(pause)
+		}
+	}
+	return nil
 }

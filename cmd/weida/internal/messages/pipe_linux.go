@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"math"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -15,9 +16,14 @@ func stateOfPipe(f *os.File) (state pipeState) {
 	_ = raw.Control(func(fd uintptr) { // it fails only for a closed file
 		polled := []unix.PollFd{{Fd: int32(fd)}}
 		_, err := unix.Poll(polled, 0)
-		state.broken = err == nil && polled[0].Revents&unix.POLLERR != 0
-		held, err := unix.IoctlGetUint32(int(fd), unix.TIOCINQ)
-		state.unread = err == nil && held > 0
+		state.broken = err == nil && polled[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
+		held, err := unix.IoctlGetUint32(int(fd), unix.TIOCOUTQ) // only a socket answers this
+		if err != nil {
+			held, _ = unix.IoctlGetUint32(int(fd), unix.TIOCINQ)
+		} else if state.broken {
+			held = math.MaxUint32 // a closed socket has discarded what it held
+		}
+		state.unread = int64(held)
 	})
 	return state
 }

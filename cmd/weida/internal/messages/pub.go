@@ -140,6 +140,11 @@ func Publish(ctx context.Context, cluster remote.Cluster, name string, f PubOpti
 	if err = opening.End(ctx, interruptedAs(ctx, err, "nothing was sent")); err != nil {
 		return refusedAtOnce(name, f, err)
 	}
+	if f.Key != nil && (f.Lines != "" || f.Count > 1) {
+		if err := limitToKeys(src, &f, rememberedKeys(ctx, cluster, c, name, &f)); err != nil {
+			return err
+		}
+	}
 	r := newPubReport(name, f.JSON, src.total, cmp.Or(f.Seq, p.Next()))
 	r.routed(&f)
 	r.numbered(f.Producer)

@@ -218,7 +218,7 @@ func (r *reading) save(ctx context.Context) error {
 }
 
 // awaitTaken waits until the output in a pipe counts as read. It returns false if more messages should be printed
-// first. An open pipe holds up the command for at most outputTimeout, because its reader may wait for the command.
+// first.
 func (r *reading) awaitTaken(ctx context.Context) (bool, error) {
 	began := time.Now()
 	if r.unsavedSince.IsZero() {
@@ -227,11 +227,14 @@ func (r *reading) awaitTaken(ctx context.Context) (bool, error) {
 	due := r.ended || began.Sub(r.unsavedSince) >= storeEvery
 	counted := r.ended && r.o.Count > 0 // the pipe's reader may end as soon as it has all messages
 	state, gaveUp := awaitPipe(os.Stdout, func(s pipeState) bool {
-		hasWork := r.ended || ctx.Err() != nil || r.reader.Ready()
-		return (counted && !s.unread) || (hasWork && (!due || time.Since(began) >= outputTimeout))
+		hasWork := ctx.Err() != nil || r.reader.Ready()
+		return (counted && s.unread == 0) || (hasWork && !due) || r.closed() != nil || r.out.overdue()
 	})
-	if state.broken && (state.unread || !counted) {
+	switch {
+	case state.broken && (state.unread > 0 || !counted):
 		return false, errBrokenPipe
+	case due && state.unread > 0:
+		return false, cmp.Or(r.closed(), errUnread)
 	}
 	return due || !gaveUp, nil
 }

@@ -97,7 +97,7 @@ func Consume(ctx context.Context, cluster remote.Cluster, name string, f SubOpti
 	consuming, hungUp := survivingSignals(ctx)
 	out := newSubOutput(consuming, os.Stdout)
 	err = wording.Distinct(consume(consuming, k, out, dir, f, settle), out.Flush())
-	out.withdrawUnwritten(context.WithoutCancel(ctx))
+	out.withdrawUnseen(context.WithoutCancel(ctx))
 	stale, ferr := k.Flush(context.WithoutCancel(ctx))
 	err = consumerError(wording.Distinct(err, ferr, printStale(os.Stderr, name, stale)))
 	if hungUp() {
@@ -163,6 +163,11 @@ func consume(
 	ctx context.Context, k *client.Consumer, out *subOutput, dir *outDir, f SubOptions, settle settler,
 ) (err error) {
 	t := newSettleLoop(context.WithoutCancel(ctx), out.Writer, settle, outputSync(dir, f))
+	if f.removes() && dir == nil && isPipe(os.Stdout) {
+		out.pipe = os.Stdout
+		t.size = out.size
+		t.awaitTaken = func(end int64) error { return out.awaitTaken(end, f.Count > 0) }
+	}
 	defer func() { err = wording.Distinct(err, t.end()) }()
 	open := 0
 	waiting := time.AfterFunc(terminal.Delay, func() {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -29,6 +30,9 @@ type subOutput struct {
 	to      io.Writer
 	stopped context.Context
 	written atomic.Int64 // bytes that have or may have reached the reader
+	taken   atomic.Int64 // of those, the bytes that have left a pipe
+	pipe    *os.File     // nil unless taken is kept
+	overdue func() bool  // see afterStop
 	waiting []printed    // the latest deliveries, in order; only the goroutine that prints uses it
 }
 
@@ -40,7 +44,7 @@ type printed struct {
 
 // newSubOutput returns an output that gives up a write outputTimeout after stopped has ended.
 func newSubOutput(stopped context.Context, to io.Writer) *subOutput {
-	o := &subOutput{to: to, stopped: stopped}
+	o := &subOutput{to: to, stopped: stopped, overdue: afterStop(stopped)}
 	o.Writer = bufio.NewWriterSize(writerFunc(o.write), 64<<10)
 	return o
 }
@@ -77,25 +81,37 @@ func (o *subOutput) write(b []byte) (int, error) {
 
 // expect notes a delivery that sub has taken.
 func (o *subOutput) expect(d *client.Delivery) {
-	o.forgetWritten()
+	if o.pipe != nil {
+		o.forgetSeen(o.taken.Load())
+	} else {
+		o.forgetSeen(o.written.Load())
+	}
 	o.waiting = append(o.waiting, printed{d, math.MaxInt64})
 }
 
 // begin notes that the output of the last delivery follows. No flush may run meanwhile.
-func (o *subOutput) begin() {
-	o.waiting[len(o.waiting)-1].after = o.written.Load() + int64(o.Buffered())
-}
+func (o *subOutput) begin() { o.waiting[len(o.waiting)-1].after = o.size() }
 
-func (o *subOutput) forgetWritten() {
-	for written := o.written.Load(); len(o.waiting) > 0 && o.waiting[0].after < written; {
+// size returns the bytes of output so far. No flush may run meanwhile.
+func (o *subOutput) size() int64 { return o.written.Load() + int64(o.Buffered()) }
+
+// forgetSeen forgets the deliveries whose output begins within so many bytes.
+func (o *subOutput) forgetSeen(seen int64) {
+	for len(o.waiting) > 0 && o.waiting[0].after < seen {
 		o.waiting[0] = printed{}
 		o.waiting = o.waiting[1:]
 	}
 }
 
-// withdrawUnwritten withdraws the deliveries of which no byte was written.
-func (o *subOutput) withdrawUnwritten(ctx context.Context) {
-	o.forgetWritten()
+// withdrawUnseen withdraws the deliveries of which no byte was written, or has left a pipe that is now closed.
+func (o *subOutput) withdrawUnseen(ctx context.Context) {
+	seen := o.written.Load()
+	if o.pipe != nil {
+		if state := stateOfPipe(o.pipe); state.broken {
+			seen = max(seen-state.unread, o.taken.Load())
+		}
+	}
+	o.forgetSeen(seen)
 	for _, p := range o.waiting {
 		_ = p.delivery.Withdraw(ctx) // if that fails, the message returns when the consumer is closed
 	}

@@ -19,14 +19,23 @@ type settleLoop struct {
 	out    *bufio.Writer
 	settle settler
 	sync   func() error // makes flushed output durable; nil if not needed
-	stale  int          // owned by run; deliveries whose stream ended before their settle
+	// For a pipe, size returns the bytes of output so far, and awaitTaken waits until so many have left it.
+	size       func() int64
+	awaitTaken func(end int64) error
+	stale      int // owned by run; deliveries whose stream ended before their settle
 
 	mu      sync.Mutex
-	moved   *sync.Cond         // of mu
-	printed []*client.Delivery // guarded by mu, as is out; not flushed yet, at most unflushedMax
-	ending  bool               // guarded by mu
-	err     error              // guarded by mu; the first one
+	moved   *sync.Cond // of mu
+	printed []output   // guarded by mu, as is out; not flushed yet, at most unflushedMax
+	ending  bool       // guarded by mu
+	err     error      // guarded by mu; the first one
 	ended   sync.WaitGroup
+}
+
+// output is a delivery whose output ends after so many bytes.
+type output struct {
+	delivery *client.Delivery
+	end      int64
 }
 
 // unflushedMax limits the printed deliveries that wait for a flush, because they hold their bodies.
@@ -35,6 +44,8 @@ const unflushedMax = 256
 // newSettleLoop starts the loop. ctx applies to its settles.
 func newSettleLoop(ctx context.Context, out *bufio.Writer, settle settler, syncOutput func() error) *settleLoop {
 	t := &settleLoop{ctx: ctx, out: out, settle: settle, sync: syncOutput}
+	t.size = func() int64 { return 0 }
+	t.awaitTaken = func(int64) error { return nil }
 	t.moved = sync.NewCond(&t.mu)
 	t.ended.Go(t.run)
 	return t
@@ -51,7 +62,7 @@ func (t *settleLoop) take(d *client.Delivery, print func(*bufio.Writer) error) e
 		t.err = print(t.out)
 	}
 	if t.err == nil {
-		t.printed = append(t.printed, d)
+		t.printed = append(t.printed, output{d, t.size()})
 	}
 	t.moved.Broadcast()
 	return t.err
@@ -83,8 +94,11 @@ func (t *settleLoop) run() {
 				return
 			}
 		}
-		for _, d := range batch {
-			err := t.settle(d, t.ctx)
+		for _, o := range batch {
+			err := t.awaitTaken(o.end)
+			if err == nil {
+				err = t.settle(o.delivery, t.ctx)
+			}
 			if why, ok := errors.AsType[*wire.Error](err); ok && why.Code == wire.StaleSettle {
 				t.stale++ // it is redelivered, so keep consuming
 			} else if err != nil {
@@ -96,7 +110,7 @@ func (t *settleLoop) run() {
 }
 
 // flush waits for printed deliveries, flushes the output and returns them. An empty result ends the loop.
-func (t *settleLoop) flush() []*client.Delivery {
+func (t *settleLoop) flush() []output {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for len(t.printed) == 0 && !t.ending && t.err == nil {
