@@ -187,7 +187,7 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		return buf, nil
 	}
 	d, m := delivery{session: c.session, queue: c.queue, stream: stream, asStored: c.decompresses}, engine.MessageOf(e)
-	if e.Seen && e.Attempt == 1 && c.withdraws {
+	if needsRedeliveryMark(&e) && c.withdraws {
 		buf = wire.Append(buf, &wire.Redelivery{Offset: e.Offset})
 	}
 	buf, err := d.append(ctx, c.appendPolicy(buf), &m)

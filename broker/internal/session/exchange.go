@@ -201,6 +201,9 @@ func (p *exchangeProducer) route(f *wire.Publish) (*exchange.Message, *wire.Erro
 		return nil, &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf(
 			"It has %d bytes; the limit is %d (messageMax in the node file)", length, limit)}
 	}
+	if refused := p.session.checkUserID(f); refused != nil && !p.session.isOwn() {
+		return nil, refused
+	}
 	return p.publisher.Route(f)
 }
 

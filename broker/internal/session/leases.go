@@ -115,7 +115,7 @@ func (d *delivery) leases(ctx context.Context, leases []queue.Effect, marks bool
 		} else {
 			s.carried = true
 		}
-		if marks && e.Seen && e.Attempt == 1 {
+		if marks && needsRedeliveryMark(&e) {
 			buf = wire.Append(buf, &wire.Redelivery{Offset: e.Offset})
 		}
 		for try := 0; try == 0 || d.later && try < repairTries; try++ {

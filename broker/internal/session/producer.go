@@ -35,8 +35,9 @@ type producer struct {
 	reading    context.Context    // of large bodies; it ends with the session, the node's work or the queue
 	stopBodies context.CancelFunc // ends reading
 
-	restores bool // it is the producer of `weida restore`
-	quota    producerQuota
+	restores     bool // it is the producer of `weida restore`
+	keepsUserIDs bool
+	quota        producerQuota
 
 	mu    sync.Mutex
 	count int   // guarded by mu; unanswered messages
@@ -185,6 +186,7 @@ func (p *producer) open(ctx context.Context, open wire.OpenProducer) (*wire.Open
 		return nil, refused
 	}
 	p.restores = s.isRestore(&open)
+	p.keepsUserIDs = s.keepsUserIDs(&open)
 	p.quota.applies, p.quota.want = quotaApplies(open.Producer, p.restores), open.Want
 	p.engine.SetIdentity(s.owner)
 	if s.key != access.MoverKey { // its producer id says that it wrote an origin
@@ -280,6 +282,9 @@ func (p *producer) hasRoom() bool { return p.size <= p.memory.Room() || inProces
 // is full.
 func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	msg, err := p.engine.Admit(m, p.session.server.o.MessageMax)
+	if err == nil && len(m.Headers) > 0 && !p.keepsUserIDs {
+		err = p.session.checkUserID(m)
+	}
 	var original compression.Digests
 	if err == nil && m.Codec != wire.NoCodec && !m.Large {
 		if original, err = p.session.verifyBytes(m, m.Body); err != nil {

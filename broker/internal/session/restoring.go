@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/engine"
 	"weida/broker/internal/access"
+	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 )
@@ -16,6 +17,12 @@ const restoreProducer = "restore-"
 // isRestore reports whether a producer is that of `weida restore`.
 func (s *session) isRestore(open *wire.OpenProducer) bool {
 	return strings.HasPrefix(open.Producer, restoreProducer) && s.IsAdmin()
+}
+
+// needsRedeliveryMark reports whether a worker may have seen a message before its first attempt. A restored message
+// may have been handled since its backup.
+func needsRedeliveryMark(assigned *queue.Effect) bool {
+	return assigned.Attempt == 1 && (assigned.Seen || strings.HasPrefix(assigned.Producer, restoreProducer))
 }
 
 // checkRestored refuses a stream that would publish or deliver before the cluster's restore has ended. An application
@@ -30,8 +37,7 @@ func (s *session) checkRestored(ctx context.Context, f wire.Frame) *wire.Error {
 	default:
 		return nil
 	}
-	own := s.key == access.MoverKey || s.key == access.ExchangeKey || s.key == s.server.o.Shared
-	if own || !s.server.o.Access.Restoring(ctx) {
+	if s.isOwn() || !s.server.o.Access.Restoring(ctx) {
 		return nil
 	}
 	return &wire.Error{Code: wire.NotReady, Detail: "The cluster is being restored from a backup"}

@@ -118,7 +118,9 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 	if err := b.queues(ctx, queues, report); err != nil {
 		return nil, err
 	}
-	b.noteRedrives(ctx, queues, report)
+	if err := b.checkRedrives(ctx, queues); err != nil {
+		return nil, err
+	}
 	if err := b.writer.Close(); err != nil {
 		return nil, err
 	}

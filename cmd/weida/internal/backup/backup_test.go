@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -326,43 +327,59 @@ func TestRestoreRefusesAGap(t *testing.T) {
 	})
 }
 
-// A redrive between the two lists of a backup gives a note on the queue that the messages left. A redrive needs no
-// queue with a dead-letter queue, and one from before the backup does not count.
-func TestBackupNotesARedrive(t *testing.T) {
+// A redrive between the two lists of a backup fails it. One from before the backup does not count.
+func TestRedriveFailsABackup(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), startTestCluster(t, 1)
+		ctx, c := t.Context(), startTestCluster(t, 3)
 		c.MakeQueue("other", control.QueueSpec{})
-		b := &backupRun{api: c.api}
-		notesAfter := func(redriven int) (notes []string) {
+		b := &backupRun{api: c.api, Options: Options{Timeout: time.Minute}}
+		checkAfter := func(redriven int) error {
 			before, err := c.api.List(ctx, control.KindQueue)
 			succeed(t, err)
-			report := &Report{}
-			for _, it := range before {
-				report.add(Line{Kind: it.Kind, Name: it.Metadata.Name})
-			}
 			for range redriven {
 				_, err := c.client.Publish(ctx, "demo", nil)
 				succeed(t, err)
 			}
 			_, err = c.api.Redrive(ctx, "demo", adminclient.RedriveOptions{To: "other"})
 			succeed(t, err)
-			b.noteRedrives(ctx, before, report)
-			for _, line := range report.Resources {
-				for _, note := range line.Notes {
-					notes = append(notes, line.Name+": "+note)
-				}
-			}
-			return notes
+			return b.checkRedrives(ctx, before)
 		}
-		want := []string{
-			"demo: a redrive or a move took 2 messages from it during the backup, which may lack them; take another backup",
+		if err := checkAfter(2); err == nil || !strings.Contains(err.Error(), "took 2 messages from queue/demo") {
+			t.Errorf("after a redrive: %v", err)
 		}
-		if got := notesAfter(2); !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
+		succeed(t, checkAfter(0))
+	})
+}
+
+// A restored message may have been handled since its backup. A new one has not.
+func TestRestoredMessagesAreRedelivered(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		ctx, source, target := t.Context(), startTestCluster(t, 1), startTestCluster(t, 1)
+		_, err := source.client.Publish(ctx, "demo", []byte("restored"))
+		succeed(t, err)
+		file, _ := source.backUp(func() error { return nil })
+		contents, err := archive.Verify(file)
+		succeed(t, err)
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		steps, err := r.plan(ctx, contents)
+		succeed(t, err)
+		succeed(t, r.execute(ctx, steps))
+		_, err = target.client.Publish(ctx, "demo", []byte("new"))
+		succeed(t, err)
+
+		k, err := target.client.Consumer(ctx, "demo", client.ConsumerOptions{Limit: 2})
+		succeed(t, err)
+		defer k.Close()
+		var marks []bool
+		for d, err := range k.Deliveries(ctx) {
+			succeed(t, err)
+			marks = append(marks, d.Redelivered())
 		}
-		if got := notesAfter(0); len(got) > 0 {
-			t.Errorf("without a redrive: %q", got)
+		if !slices.Equal(marks, []bool{true, false}) {
+			t.Errorf("Redelivered is %v", marks)
 		}
 	})
 }

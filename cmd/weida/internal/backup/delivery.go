@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
+	"weida/cmd/weida/internal/exit"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/wording"
 )
@@ -22,25 +22,36 @@ func policyOf(spec json.RawMessage) control.DeliveryPolicy {
 	return specOf[control.QueueSpec](spec).Delivery
 }
 
-// noteRedrives adds a note to each queue from which messages were redriven since before was listed. Such a message may
-// have moved to a queue that was copied already.
-func (b *backupRun) noteRedrives(ctx context.Context, before []*adminclient.Resource, report *Report) {
-	redriven := make(map[uint64]uint64) // by uid
+// checkRedrives fails if messages were redriven or moved from a queue since before was listed. Such a message may have
+// gone to a queue that was copied already, and be in no copy.
+func (b *backupRun) checkRedrives(ctx context.Context, before []*adminclient.Resource) error {
+	redriven := make(map[uint64]uint64) // by uid; a queue without counts is taken to have had none
 	for _, it := range before {
 		if it.Live != nil {
 			redriven[it.Metadata.UID] = it.Live.Redriven
+		} else if !neverPlaced(it) {
+			redriven[it.Metadata.UID] = 0
 		}
 	}
-	after, err := b.api.List(ctx, control.KindQueue)
-	if err != nil { // the copies are complete, so the backup is kept
-		fmt.Fprintf(os.Stderr, "cannot check whether messages were redriven during the backup: %v\n", err)
-	}
-	for _, it := range after {
-		if n, known := redriven[it.Metadata.UID]; known && it.Live != nil && it.Live.Redriven > n {
-			report.note(it.Kind, it.Metadata.Name, fmt.Sprintf("a redrive or a move took %s from it during the backup, "+
-				"which may lack them; take another backup", wording.Amount(it.Live.Redriven-n, "message")))
+	waiting := retrier{timeout: b.Timeout}
+	return waiting.do(ctx, func() error {
+		after, err := b.api.List(ctx, control.KindQueue)
+		for _, it := range after {
+			n, copied := redriven[it.Metadata.UID]
+			switch {
+			case !copied || it.Status.Destroying:
+			case it.Live == nil:
+				err = &wire.Error{Code: wire.NotReady, Detail: fmt.Sprintf(
+					"The leader of queue/%s does not tell whether messages were moved during the backup", it.Metadata.Name)}
+			case it.Live.Redriven > n:
+				return exit.Errorf(exit.Refused, "a redrive or a move took %s from queue/%s during the backup, which may "+
+					"lack them; take the backup again", wording.Amount(it.Live.Redriven-n, "message"), it.Metadata.Name)
+			default:
+				delete(redriven, it.Metadata.UID)
+			}
 		}
-	}
+		return err
+	})
 }
 
 func propertiesOf(m *client.Exported) archive.Properties {

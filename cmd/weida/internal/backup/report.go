@@ -94,12 +94,3 @@ func (r *Report) Incomplete() error {
 	return exit.Errorf(exit.Refused, "the backup was written, but lacks %s, which were cut before they were copied; "+
 		"raise spec.history, or back up when there is less load", strings.Join(lacks, " and "))
 }
-
-// note adds a note to the line of a resource.
-func (r *Report) note(kind control.Kind, name, note string) {
-	for i := range r.Resources {
-		if line := &r.Resources[i]; line.Kind == kind && line.Name == name {
-			line.Notes = append(line.Notes, note)
-		}
-	}
-}
