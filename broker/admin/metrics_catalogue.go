@@ -226,6 +226,8 @@ var queueFamilies = []metric{
 		"Publishes that a limit or a full disk has refused while this node led the queue.", "queue"),
 	gauge("weida_queue_messages", "Messages: ready, unsettled, delayed or dead.", "queue", "state"),
 	gauge("weida_queue_oldest_message_age_seconds", "Age of the queue's oldest message; 0 if it is empty.", "queue"),
+	gauge("weida_queue_oldest_ready_message_age_seconds", "Age of the queue's oldest ready message; 0 if none is ready.",
+		"queue"),
 	counter("weida_queue_data_loss_events_total",
 		"Power cuts, lost redo files and quorum recoveries after which confirmed messages may be gone, "+
 			"since the queue was created.", "queue"),

@@ -75,6 +75,7 @@ func filled(t *testing.T) *rig {
 			Pause:  &status.Pause{Seconds: 1},
 			Leader: "n1", Term: 1, Trouble: "a flush failed", In: 21, Delayed: 1, Dead: 2, DeadLettered: 3, Redriven: 4,
 			Expired: 5, Exhausted: 6, TimedOut: 7, OldestAgeSeconds: 8.5, DeadLetterTrouble: "it is full",
+			OldestReadyAgeSeconds: 4.5,
 		},
 	}
 	r.health = Health{Ready: []Problem{{

@@ -250,6 +250,7 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 	e.count("weida_queue_messages_out_total", l.Purged, name, "purged")
 	e.count("weida_queue_messages_released_total", l.Released, name)
 	e.put("weida_queue_oldest_message_age_seconds", l.OldestAgeSeconds, name)
+	e.put("weida_queue_oldest_ready_message_age_seconds", l.OldestReadyAgeSeconds, name)
 	if l.DataLoss != nil {
 		e.count("weida_queue_data_loss_events_total", l.DataLoss.Count, name)
 	} else if q.Spec.Durability == control.Written {

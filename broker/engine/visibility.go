@@ -111,10 +111,15 @@ func elapsed(then, now uint64) time.Duration {
 
 // OldestAge returns the age of the oldest present message on the leader. It is 0 only if the queue is empty or has no
 // time yet.
-func (q *Queue) OldestAge() time.Duration {
+func (q *Queue) OldestAge() time.Duration { return q.ageOf((*queue.State).Oldest) }
+
+// OldestReadyAge is OldestAge for the ready messages.
+func (q *Queue) OldestReadyAge() time.Duration { return q.ageOf((*queue.State).OldestReady) }
+
+func (q *Queue) ageOf(oldest func(*queue.State) (uint64, bool)) time.Duration {
 	var published uint64
 	var known bool
-	q.Read(func(s *queue.State) { published, known = s.Oldest() })
+	q.Read(func(s *queue.State) { published, known = oldest(s) })
 	now := q.Time()
 	if !known || now == 0 {
 		return 0

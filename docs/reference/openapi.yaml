@@ -7963,6 +7963,9 @@ components:
           anyOf:
           - type: number
           - type: "null"
+        keys:
+          type: integer
+          format: uint64
       required:
       - seconds
     KeyWindowRequest:
@@ -8154,6 +8157,8 @@ components:
           type: integer
           format: int
         oldestAgeSeconds:
+          type: number
+        oldestReadyAgeSeconds:
           type: number
         deadLetterTrouble:
           type: string

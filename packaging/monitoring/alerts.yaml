@@ -117,11 +117,12 @@ groups:
           summary: The queue {{ $labels.queue }} has ready messages, and its consumers accept none.
           description: Run weida describe queue. It says why the messages wait, and who holds the others.
       - alert: WeidaQueueBehind
-        # The age counts from the publish, so a queue with delayed messages is left out.
+        # The second age also covers a message that a worker holds. A delayed message would count for it too.
         expr: >-
-          max by (job, queue) (weida_queue_oldest_message_age_seconds) > 3600
+          (max by (job, queue) (weida_queue_oldest_ready_message_age_seconds) > 3600
+          or max by (job, queue) (weida_queue_oldest_message_age_seconds) > 3600
+          unless max by (job, queue) (weida_queue_messages{state="delayed"}) > 0)
           and max by (job, queue) (weida_queue_consumers) > 0
-          unless max by (job, queue) (weida_queue_messages{state="delayed"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -462,6 +462,10 @@ tests:
       - {series: 'weida_queue_oldest_message_age_seconds{job="weida",instance="n1",queue="scheduled"}', values: 2400+60x60}
       - {series: 'weida_queue_consumers{job="weida",instance="n1",queue="scheduled"}', values: 1x60}
       - {series: 'weida_queue_messages{job="weida",instance="n1",queue="scheduled",state="delayed"}', values: 1x60}
+      - {series: 'weida_queue_oldest_message_age_seconds{job="weida",instance="n1",queue="mixed"}', values: 2400+60x60}
+      - {series: 'weida_queue_oldest_ready_message_age_seconds{job="weida",instance="n1",queue="mixed"}', values: 2400+60x60}
+      - {series: 'weida_queue_consumers{job="weida",instance="n1",queue="mixed"}', values: 1x60}
+      - {series: 'weida_queue_messages{job="weida",instance="n1",queue="mixed",state="delayed"}', values: 1x60}
       - {series: 'weida_queue_oldest_message_age_seconds{job="weida",instance="n1",queue="dead-letters"}', values: 2400+60x60}
       - {series: 'weida_queue_consumers{job="weida",instance="n1",queue="dead-letters"}', values: 0x60}
     promql_expr_test:
@@ -471,3 +475,5 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaQueueBehind", alertstate="firing", job="weida", queue="slow", severity="warning"}
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueueBehind", alertstate="firing", job="weida", queue="mixed", severity="warning"}

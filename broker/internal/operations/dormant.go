@@ -47,6 +47,7 @@ func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, leads bool) {
 	live.Refused = 0 // it counts from the start
 	if live.OldestAgeSeconds > 0 {
 		live.OldestAgeSeconds += max(o.cluster.Clocks.Own().Sub(time.UnixMilli(s.At)), 0).Seconds()
+		live.OldestReadyAgeSeconds = live.OldestAgeSeconds // a dormant queue has only ready messages
 	}
 	setNotices(&live, s.Group.Queue, o.defaultsNotices(s.Group.Queue))
 	return live, true

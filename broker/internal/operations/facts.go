@@ -29,6 +29,7 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 	live := admin.Live{
 		Leader: o.c.Name, Term: uint64(status.Marks.Term), DiskBytes: uint64(status.Store.PhysicalBytes),
 		Consumers: q.Stats().Consumers, OldestAgeSeconds: q.OldestAge().Seconds(),
+		OldestReadyAgeSeconds: q.OldestReadyAge().Seconds(),
 	}
 	now := q.Time()
 	q.Read(func(s *queue.State) {

@@ -37,6 +37,8 @@ type Live struct {
 	MessageGroups int    `json:"messageGroups,omitempty"` // that have messages
 	// OldestAgeSeconds is the age of the oldest present message. It is 0 if there is none, or if its age is not known.
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds,omitempty"`
+	// OldestReadyAgeSeconds is the same for the ready messages.
+	OldestReadyAgeSeconds float64 `json:"oldestReadyAgeSeconds,omitempty"`
 	// DeadLetterTrouble says why dead messages cannot be moved; "" if they can.
 	DeadLetterTrouble string `json:"deadLetterTrouble,omitempty"`
 	Keys              uint64 `json:"keys,omitempty"`    // idempotency keys that the queue remembers
