@@ -174,6 +174,9 @@ func (h *Host) join(m shardGroup, err error) error {
 	}
 	g.proposals.inbox.open()
 	g.handle.enqueue() // so that it parks even if it gets no work
+	if g.log.Recovered().DamagedBodies > 0 {
+		h.ScrubSoon(g.id)
+	}
 	return nil
 }
 

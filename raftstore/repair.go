@@ -76,8 +76,8 @@ type damageReport struct {
 //	snapshot               replaced by a newer one
 //	manifest, hard state   written again from memory
 //
-// Only a sealed segment can be opened with damage in it, so a damaged active segment is sealed first. In a group with
-// one replica, a damaged body stays unreadable and the other messages are not affected.
+// An unsealed segment can be opened with damage only in its bodies, so a damaged active segment is sealed first. In a
+// group with one replica, a damaged body stays unreadable and the other messages are not affected.
 type repairer struct {
 	*groupEnv
 	state   *groupState
@@ -102,6 +102,7 @@ type repairer struct {
 type repair struct {
 	damageReport
 	since     int64            // tick
+	nextLook  int64            // the host's tick from which forgetIfSettled looks again
 	searched  bool             // the log or the state was searched for the body's commit record
 	requested bool             // the log was asked to drop or replace the damaged data
 	covered   bool             // a snapshot was committed since that request
@@ -262,6 +263,7 @@ func (p *repairer) step() (wrote bool) {
 func (p *repairer) advance(m *repair, snap *snapshotter) (done bool) {
 	switch m.Kind {
 	case wal.DamagedBody, wal.DamagedLarge:
+		p.forgetIfSettled(m, snap)
 		return m.end != segment.Position{} && !p.log.FlushedEnd().Less(m.end) || !p.log.Live(m.Ref)
 	case wal.DamagedEntry:
 		if m.Index > snap.done {
@@ -290,6 +292,19 @@ func (p *repairer) advance(m *repair, snap *snapshotter) (done bool) {
 		return !p.log.RepairingMetadata()
 	}
 	panic("bug: raftstore: unknown kind of damage: " + string(m.Kind))
+}
+
+// forgetIfSettled asks for a snapshot if a damaged body is settled, because only that ends the need for it. It looks
+// once in a tick.
+func (p *repairer) forgetIfSettled(m *repair, snap *snapshotter) {
+	now := p.host.clock.Load()
+	if now < m.nextLook {
+		return
+	}
+	m.nextLook = now + 1
+	if !snap.active && snap.releases.has(m.Ref) {
+		snap.want(ifNewer)
+	}
 }
 
 // indexRebuilt ends the repairs in a segment whose footer was rebuilt, which may have hidden intact bodies. A segment

@@ -240,4 +240,14 @@ func (r *releases) all(yield func(first BodyRef, n uint64) bool) {
 	}
 }
 
+// has reports whether a body is among the settled ones.
+func (r *releases) has(ref BodyRef) bool {
+	for first, n := range r.all {
+		if ref.Term == first.Term && ref.Seq-first.Seq < n {
+			return true
+		}
+	}
+	return false
+}
+
 func (r *releases) any() bool { return r.runs.Len() > 0 || r.last.N > 0 }

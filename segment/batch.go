@@ -1,6 +1,10 @@
 package segment
 
-import "weida/segment/rules"
+import (
+	"slices"
+
+	"weida/segment/rules"
+)
 
 // Batch is a complete, verified batch. It aliases the buffer it was parsed from.
 type Batch struct {
@@ -11,6 +15,8 @@ type Batch struct {
 	Next  Chain // the chain value for the next batch
 	Rows  []Row // of its records, in order, without header and trailer
 	bytes []byte
+	// damaged has the positions of the body records whose content does not verify. Only recovery allows any.
+	damaged []int64
 }
 
 // Record returns the record that a row of this batch points to. It was verified when the batch was parsed.
@@ -23,6 +29,8 @@ func (b *Batch) Record(row Row) Record {
 		Chain: Chain(le.Uint64(h[offChain:])),
 		Body:  h[HeaderSize : HeaderSize+n : HeaderSize+n],
 		Size:  row.Size,
+
+		Damaged: slices.Contains(b.damaged, row.Pos),
 	}
 }
 
@@ -72,17 +80,31 @@ func parseBatchHead(b []byte, f File, seed uint64, pos int64) (batchHead, fault)
 }
 
 func parseBatch(b []byte, f File, seed uint64, pos int64, rows []Row) (Batch, fault) {
+	return parseBatchWith(b, f, seed, pos, rows, false)
+}
+
+// parseBatchWith is parseBatch. With passBodies, the content of body records may be damaged.
+func parseBatchWith(b []byte, f File, seed uint64, pos int64, rows []Row, passBodies bool) (Batch, fault) {
 	h, bad := parseBatchHead(b, f, seed, pos)
 	if bad.code != sound {
 		return Batch{}, bad
 	}
 	rows = rows[:0]
+	var passed []int64
 	at, end, chain := int64(batchRecord), h.size-trailerRecord, h.hash
 	for i := 0; i < h.count; i++ {
 		if at >= end {
 			return Batch{}, fault{code: damaged, pos: pos + at, cause: "the batch holds fewer records than declared"}
 		}
-		r, hash, bad := parseRecord(b[min(at, int64(len(b))):], f, seed, pos+at)
+		rest := b[min(at, int64(len(b))):]
+		r, hash, bad := parseRecord(rest, f, seed, pos+at)
+		if bad.code == damaged && passBodies {
+			if h, headBad := parseHead(rest, f, seed, pos+at); headBad.code == sound && h.kind == KindBody {
+				r, hash = damagedBody(rest, h, seed, pos+at)
+				bad = fault{}
+				passed = append(passed, r.Pos)
+			}
+		}
 		if bad.code != sound {
 			return Batch{}, inBatch(bad)
 		}
@@ -105,7 +127,7 @@ func parseBatch(b []byte, f File, seed uint64, pos int64, rows []Row) (Batch, fa
 	}
 	return Batch{
 		Pos: pos, Size: h.size, Stamp: h.stamp, Chain: h.chain, Next: chain, Rows: rows,
-		bytes: b[:min(h.size, int64(len(b)))],
+		bytes: b[:min(h.size, int64(len(b)))], damaged: passed,
 	}, fault{}
 }
 

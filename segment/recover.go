@@ -23,6 +23,10 @@ type Known struct {
 	Promise   Position // greatest flushed position named by manifest and footers
 	Boot      Boot     // the current boot ID
 	CleanStop bool     // the node shut down cleanly, so nothing may be torn
+	// PassBodies lets the log go on after a batch whose verdict would be corrupt, if only the content of body records is
+	// damaged. Those are visited with Record.Damaged, and their refs may be wrong.
+	PassBodies bool
+	Passed     Position // End.Passed of an earlier scan of the same files
 }
 
 // End is the result of Recover.
@@ -41,7 +45,9 @@ type End struct {
 	// Parts gives the end and the final chain value of each part's log, which sealing needs for the footer. Nothing
 	// after At belongs to the log.
 	Parts []PartEnd
-	Err   error // *CorruptError or *VersionError when the verdict says so, any other when Unreadable
+	// Passed lies just after the start of the last batch that was judged corrupt, with Known.PassBodies.
+	Passed Position
+	Err    error // *CorruptError or *VersionError when the verdict says so, any other when Unreadable
 }
 
 // PartEnd is where one part's log ends.
@@ -64,11 +70,7 @@ func Recover(parts []Part, k Known, visit func(n Number, row Row, r Record) erro
 // RecoverWith is Recover for a caller that scans many small logs. It reads through buf if each part fits into that.
 func RecoverWith(buf []byte, parts []Part, k Known, visit func(n Number, row Row, r Record) error) End {
 	s := newScan(buf, parts, k, visit)
-	err := s.readBatches()
-	if err == nil {
-		err = s.classifyTail()
-	}
-	if err != nil {
+	if err := s.run(); err != nil {
 		s.end.Verdict, s.end.Err, s.end.Reusable = Unreadable, err, false
 	}
 	s.end.Promise = s.promise
@@ -102,6 +104,7 @@ type scan struct {
 func newScan(buf []byte, parts []Part, k Known, visit func(Number, Row, Record) error) *scan {
 	s := &scan{parts: parts, known: k, visit: visit, promise: k.Promise, chain: k.Chain, over: -1}
 	s.end.Parts = make([]PartEnd, len(parts))
+	s.end.Passed = k.Passed
 	s.seeds = make([]uint64, len(parts))
 	var size int64
 	for i, p := range parts {
@@ -121,6 +124,9 @@ func newScan(buf []byte, parts []Part, k Known, visit func(Number, Row, Record) 
 	}
 	if s.win.buf = buf; int64(len(buf)) <= size {
 		s.win.buf = newBuffer(size)
+	}
+	if len(parts) > 0 {
+		s.pos = parts[0].Start
 	}
 	return s
 }
@@ -164,7 +170,6 @@ func (s *scan) readBatches() error {
 	if len(s.parts) == 0 {
 		return nil
 	}
-	s.pos = s.parts[0].Start
 	for {
 		s.reach = s.position() // replaces what step 4 set for the previous part
 		s.mark()
@@ -215,7 +220,7 @@ func (s *scan) batch() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	bt, bad := parseBatch(b, f, s.seeds[s.part], s.pos, s.rows)
+	bt, bad := parseBatchWith(b, f, s.seeds[s.part], s.pos, s.rows, s.passesBodies())
 	if bad.code != sound || bt.Chain != s.chain && !rules.Off.Chain {
 		return false, nil
 	}

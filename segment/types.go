@@ -166,6 +166,8 @@ type Record struct {
 	Chain Chain // the hash it carries: of the header before it
 	Body  []byte
 	Size  int64 // header, body and padding
+	// Damaged marks a body record whose header verifies, and whose content does not; see Known.PassBodies.
+	Damaged bool
 }
 
 // Row locates one record of a batch or of a sealed segment. Pos and Size are as in Record.

@@ -25,6 +25,7 @@ type damagedLog struct {
 	promise segment.Position // greatest one on the disk
 	entries []segment.Entry
 	voided  segment.Entry // the truncated entry; a log that is cut before the truncation ends with it
+	found Recovery // of the last open that succeeded
 }
 
 // newDamagedLog makes a log of two sealed segments and an active one, with bodies of all kinds. stop says how the last
@@ -87,6 +88,7 @@ func (r *damagedLog) open(disk *memfs.FS, name string) (opened error, bad int, e
 		}
 		return opened, 0, named(opened, name)
 	}
+	r.found = l.log.Recovered()
 	if got := l.log.Last(); got.Index > r.last.Index {
 		return nil, 0, fmt.Errorf("the log grew to %+v", got)
 	}
@@ -178,7 +180,7 @@ func named(err error, name string) error {
 
 // TestDamageEveryByte flips one bit at a time in every segment, after each kind of stop: in every byte with
 // WEIDA_TIER=soak, else in about every eighth. Recovery never silently cuts off damage below the promise, or any damage
-// after a clean stop.
+// after a clean stop. A damaged body costs only itself.
 func TestDamageEveryByte(t *testing.T) {
 	tier.Search(t)
 	relaxGC(t)
@@ -207,6 +209,12 @@ func TestDamageEveryByte(t *testing.T) {
 					if opened == nil && bad == 0 && raw[off] != 0 && off < int64(segment.FirstBatch) {
 						t.Fatalf("%s: damage at byte %d of the header goes unnoticed", name, off)
 					}
+					if opened == nil && r.found.DamagedBodies > 0 {
+						if r.found.DamagedBodies != 1 || r.found.Last != r.last || bad > 1 {
+							t.Fatalf("%s: a damaged body at byte %d costs %d reads: %+v", name, off, bad, r.found)
+						}
+						continue
+					}
 					if cut := opened == nil && !isSealed(t, disk, n); cut && bad > 0 && at.Less(r.promise) {
 						t.Fatalf("%s: damage at byte %d, below the promise %v, was cut off", name, off, r.promise)
 					}
@@ -216,6 +224,33 @@ func TestDamageEveryByte(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The log opens around each flipped bit in the content of its last bodies, also at the next start.
+// Only a power cut can have torn the last batch.
+func TestLogOpensAroundADamagedBody(t *testing.T) {
+	smallSegments(t, 4<<10)
+	const name = "00000004.seg"
+	path := filepath.Join(testDir, name)
+	for stop, refs := range map[string][]uint64{"in order": {100, 101}, "killed": {100, 101}, "power cut": {100}} {
+		r := newDamagedLog(t, stop)
+		raw, err := r.disk.Bytes(path)
+		must(t, err)
+		for _, seq := range refs {
+			start := bytes.Index(raw, payload(segment.BodyRef{Term: 2, Seq: seq}, 20))
+			for off := start - 16; off < start+20; off++ {
+				disk := r.disk.Clone()
+				must(t, disk.FlipBit(path, int64(off), uint(off%8)))
+				for range 2 {
+					opened, bad, err := r.open(disk, name)
+					if opened != nil || err != nil || bad != 1 || r.found.Last != r.last {
+						t.Fatalf("%s, byte %d: %d reads fail, with %v, %v and %+v", stop, off, bad, opened, err, r.found)
+					}
+					disk.Kill()
+				}
+			}
+		}
 	}
 }
 

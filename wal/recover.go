@@ -28,6 +28,8 @@ type Recovery struct {
 	// watermark file does not prove the log complete. It equals HardState.Unflushed, because recovery clears the flag of
 	// a complete log. It stays true over every restart until the owner stores a hard state without the flag.
 	MayHaveLost bool
+	// DamagedBodies counts the damaged body records that were passed. A Scrub reports them.
+	DamagedBodies int
 }
 
 // recoverLog opens an existing log. It changes no file before step 7.
@@ -35,7 +37,8 @@ type Recovery struct {
 //  1. Read the manifest and the hard state. Both are created with the directory, so a missing one is damage.
 //  2. Check the files that the manifest names: size and footer of sealed segments, the header of open ones, and the
 //     newest intact snapshot.
-//  3. Read the open segments (segment.Recover). Stop at damage or an unknown format version.
+//  3. Read the open segments (segment.Recover). Stop at an unknown format version, and at damage outside
+//     the content of bodies.
 //  4. After an unclean stop, flush what was read, drop the page cache after the promise, and read again. Only what the
 //     disk returns counts, and it is judged as after a power cut. A flushProof can make this step needless.
 //  5. Check that every body that an entry names is stored. After a power cut, an incomplete large body in the unflushed
@@ -548,6 +551,7 @@ func (r *recovery) settle() error {
 	l.recovered = Recovery{
 		First: l.First(), Last: l.entries.last, Commit: l.recoverCommit(),
 		HardState: l.hard.state, Snapshot: l.entries.snap, Boot: r.end.Boot, MayHaveLost: l.hard.mayHaveLost,
+		DamagedBodies: len(r.damaged),
 	}
 	if r.cut {
 		end := r.end

@@ -76,8 +76,8 @@ func (bt *bodyTable) replace(f *BodyFile) error {
 	return nil
 }
 
-// Leave makes the log continue in a new segment if the damaged segment n is the active one. Recovery tolerates damage
-// only in sealed segments. Leave returns false until an append has moved the log on.
+// Leave makes the log continue in a new segment if the damaged segment n is the active one. There, recovery
+// tolerates damage only in bodies. Leave returns false until an append has moved the log on.
 func (l *Log) Leave(n segment.Number) bool { return l.appender.leaveSegment(n) }
 
 func (ap *appender) leaveSegment(n segment.Number) bool {

@@ -17,13 +17,15 @@ import (
 
 // scan is what one pass over the open segments gathers.
 type scan struct {
-	last     Mark
-	batchEnd segment.Position // after the last record read; a gap means that a new batch begins
-	batch    segment.Position // where the batch of the last record begins
-	missing  []namedBody
-	larges   []namedBody
-	unneeded []segment.BodyRef // incomplete large bodies that have a tombstone
-	lasts    map[segment.Number]Mark
+	last      Mark
+	batchEnd  segment.Position // after the last record read; a gap means that a new batch begins
+	batch     segment.Position // where the batch of the last record begins
+	missing   []namedBody
+	larges    []namedBody
+	unneeded  []segment.BodyRef // incomplete large bodies that have a tombstone
+	lasts     map[segment.Number]Mark
+	damaged   []damagedBody
+	provedRef segment.BodyRef // the greatest in an intact record
 }
 
 // namedBody is a body that an entry names and that remains to be checked.
@@ -31,6 +33,12 @@ type namedBody struct {
 	index  segment.Index
 	commit segment.Commit
 	batch  segment.Position // where the batch of the entry begins
+}
+
+// damagedBody is a body record that recovery has passed.
+type damagedBody struct {
+	ref segment.BodyRef
+	at  segment.Position
 }
 
 // dropFrom removes the bodies named by entries at or above from.
@@ -121,8 +129,10 @@ func (r *recovery) read(boot segment.Boot, limit *segment.Position) error {
 	if err := r.reset(); err != nil {
 		return err
 	}
+	r.provedRef = l.bodies.maxRef
 	known := segment.Known{
 		Chain: l.manifest.current.Dropped.Chain, Promise: l.manifest.current.Promise, Boot: boot, CleanStop: l.clean,
+		PassBodies: true, Passed: r.end.Passed,
 	}
 	if known.Promise.Less(r.promise) {
 		known.Promise = r.promise
@@ -158,13 +168,29 @@ func (r *recovery) read(boot segment.Boot, limit *segment.Position) error {
 	r.end = segment.RecoverWith(*buf, parts, known, r.visit)
 	switch r.end.Verdict {
 	case segment.Valid, segment.Clean:
-		return nil
+		return r.checkDamagedRefs()
 	case segment.Torn:
 		r.cut, r.cutAt = true, r.end.At
-		return nil
+		return r.checkDamagedRefs()
 	case segment.Corrupt, segment.UnknownVersion, segment.Unreadable:
 	}
 	return format.WithPath(r.end.Err, l.segPath(r.end.At.Segment))
+}
+
+// checkDamagedRefs refuses a damaged body whose ref is above all proved ones. New refs would follow it.
+func (r *recovery) checkDamagedRefs() error {
+	for _, d := range r.damaged {
+		if r.provedRef.Less(d.ref) {
+			return r.l.corruptSegment(d.at.Segment, d.at.Pos, "a body is damaged, and no entry names its ref")
+		}
+	}
+	return nil
+}
+
+func (r *recovery) proveRef(ref segment.BodyRef) {
+	if r.provedRef.Less(ref) {
+		r.provedRef = ref
+	}
 }
 
 // reset sets the log's state to what the manifest and the footers say, before a scan.
@@ -287,6 +313,11 @@ func (r *recovery) visit(n segment.Number, row segment.Row, rec segment.Record) 
 		s.Named = max(s.Named, settled)
 	default:
 		l.appender.noteRow(s, row, true)
+		if rec.Damaged {
+			r.damaged = append(r.damaged, damagedBody{row.Ref, segment.Position{Segment: n, Pos: row.Pos}})
+		} else {
+			r.proveRef(row.Ref)
+		}
 	}
 	r.lasts[n] = r.scan.last
 	return nil
@@ -320,6 +351,7 @@ func (r *recovery) entry(s *seg, row segment.Row, e *segment.Entry) error {
 	}
 	l.bodies.unapplied.DropThrough(l.entries.snap.Index)
 	return eachCommit(e, func(c segment.Commit) error {
+		r.proveRef(c.Ref)
 		if c.Large {
 			r.larges = append(r.larges, namedBody{e.Index, c, r.batch})
 		}

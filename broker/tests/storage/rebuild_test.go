@@ -75,9 +75,10 @@ var corruptions = []struct {
 	}},
 }
 
+// flipLog damages the header of a record in the middle of a log. The log would open around a damaged body.
 func flipLog(t *testing.T, dir string) error {
-	_, n := written(t, filepath.Join(dir, "00000001.seg"))
-	rot(t, filepath.Join(dir, "00000001.seg"), n/2, 1<<30)
+	b, n := written(t, filepath.Join(dir, "00000001.seg"))
+	rot(t, filepath.Join(dir, "00000001.seg"), bytes.LastIndex(b[:n/2], []byte("WERC"))+20, 1<<30)
 	return nil
 }
 
