@@ -182,6 +182,7 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster.OpenQueues()
 	n.cluster.Go(n.ops.RecordSummaries)
+	n.cluster.Go(n.ops.CompareSummaries)
 	n.cluster.Go(func(ctx context.Context) { n.reconcilePolicies(ctx, keys) })
 	return nil
 }

@@ -102,12 +102,17 @@ func (m *Manager) watchDormant(ctx context.Context) {
 		if count, _ := m.startup.counts(); count == 0 {
 			return
 		}
-		m.startup.inTurns(w.due(), func(uid uint64) {
-			if ctx.Err() == nil {
-				m.startup.open(uid)
-			}
-		})
+		m.OpenDormant(ctx, w.due())
 	}
+}
+
+// OpenDormant opens those of the replicas that are dormant, until ctx ends.
+func (m *Manager) OpenDormant(ctx context.Context, uids []uint64) {
+	m.startup.inTurns(uids, func(uid uint64) {
+		if ctx.Err() == nil {
+			m.startup.open(uid)
+		}
+	})
 }
 
 // dormancyWatch is the state of watchDormant.

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/dormant"
 	"weida/internal/admin/status"
+	"weida/internal/lists"
 )
 
 // This file answers for dormant replicas from their summaries, so that monitoring opens none.
@@ -39,7 +40,7 @@ func (o *Node) dormantGroup(s *dormant.Summary) status.Group {
 
 // dormantLive is Live for a dormant replica. s may be nil.
 func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, leads bool) {
-	if s == nil || !s.Leads() {
+	if s == nil || !s.Leads() || !o.reachesMajority(s.Group.Replication) {
 		return status.Live{}, false
 	}
 	live := *s.Group.Live
@@ -51,6 +52,16 @@ func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, leads bool) {
 	}
 	setNotices(&live, s.Group.Queue, o.defaultsNotices(s.Group.Queue))
 	return live, true
+}
+
+// reachesMajority reports whether this node has links to a majority of a dormant group. An open leader would step down
+// otherwise. r is nil for a queue with one replica.
+func (o *Node) reachesMajority(r *status.Replication) bool {
+	if r == nil {
+		return true
+	}
+	reached := func(m status.Replica) bool { return m.Replica == r.Self || o.reaches(m.Node) }
+	return 2*lists.Count(r.CurrentMembers, reached) > len(r.CurrentMembers)
 }
 
 // dormantCounts is polledCounts for a dormant replica. s may be nil.

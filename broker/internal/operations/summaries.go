@@ -146,8 +146,8 @@ func hasNoWork(q *engine.Queue) (idle bool) {
 	return idle && !q.MoveDue() && q.Stats().Consumers == 0
 }
 
-// isReplaceable reports whether a replica may fail to open without a loss. Damage to one body costs an open replica
-// only that message, but a closed one may not open at all.
+// isReplaceable reports whether a replica may fail to open without a loss. An open replica survives a damaged entry,
+// but a closed one does not open.
 func isReplaceable(q *engine.Queue, k *control.Queue) bool {
 	return len(k.Status.Placement) >= 3 || q.Counts().Present() == 0
 }

@@ -177,6 +177,9 @@ const (
 	DeclaredArguments = 11
 	// Definitions lets the registry hold the virtual hosts, permissions and policies of RabbitMQ's management API.
 	Definitions = 11
+
+	// ComparedSummaries lets a node ask the others which of their replicas are dormant, and at which entry.
+	ComparedSummaries = 12
 )
 
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.

@@ -1,0 +1,131 @@
+package storage_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/internal/dormant"
+	"weida/broker/tests/internal/rig"
+	"weida/internal/testbed/inprocess"
+	"weida/internal/testbed/relay"
+	"weida/internal/testbed/virtual"
+)
+
+// These tests show that a closed replica survives what an open one does.
+
+func TestEmptyDormantQueueServesAfterDamageToASettledMessage(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newIdleCluster(t, 1)
+		conn := c.Client()
+		k := c.Consumer(conn, "q", client.ConsumerOptions{Limit: 1})
+		for d := range c.Each(k.Deliveries(c.Ctx)) {
+			c.Check(d.Accept(c.Ctx))
+		}
+		_, err := k.Flush(c.Ctx)
+		c.Check(err)
+		k.Close()
+		conn.Close()
+		c.coldStart()
+		c.wantDormant("q")
+		c.Flip(0, "the first of q")
+		time.Sleep(2 * time.Minute) // the scrub has opened the log
+		c.wantDormant()
+		for _, body := range []string{"before the restart", "after the restart"} {
+			c.store("q", client.Message{Bytes: []byte(body)})
+			if got := c.Consume(c.Client(), "q", 1); got[0] != body {
+				t.Errorf("the queue has %q", got)
+			}
+			c.coldStart()
+		}
+	})
+}
+
+func TestReplicasWithDifferentDamagedBodiesRepairEachOther(t *testing.T) {
+	t.Parallel()
+	for _, when := range []string{"while dormant", "while stopped"} {
+		virtual.Run(t, when, func(t *testing.T) {
+			c, want := newIdleCluster(t, 3), []string{"the first of q"}
+			for i := range 4 {
+				want = append(want, fmt.Sprint("message number ", i))
+				c.store("q", client.Message{Bytes: []byte(want[i+1])})
+			}
+			if when == "while dormant" {
+				c.coldStart()
+				c.wantDormant("other", "q")
+			} else {
+				c.stopAll()
+			}
+			c.Flip(0, want[1])
+			c.Flip(1, want[3])
+			if when == "while stopped" {
+				c.startAll()
+			}
+			time.Sleep(2 * time.Minute)
+			c.awaitHealthy()
+			c.Stop(2) // the others no longer need it
+			if got := c.Consume(c.Client(0), "q", len(want)); !slices.Equal(got, want) {
+				t.Errorf("the queue has %q", got)
+			}
+		})
+	}
+}
+
+func TestDormantReplicaFromAnOlderDiskCatchesUp(t *testing.T) {
+	t.Parallel()
+	for older := range 2 {
+		virtual.Test(t, func(t *testing.T) {
+			c, snapshot := newIdleCluster(t, 3), t.TempDir()
+			c.coldStart()
+			c.wantDormant("other", "q")
+			dir, summaries := c.GroupDir(older, "q"), filepath.Join(c.Configs[older].Dir, dormant.FileName)
+			rig.CopyDir(t, dir, snapshot)
+			earlier, err := os.ReadFile(summaries)
+			c.Check(err)
+			c.store("q", client.Message{})
+			time.Sleep(time.Minute)
+			c.stopAll()
+			c.Check(os.RemoveAll(dir))
+			rig.CopyDir(t, snapshot, dir)
+			c.Check(os.WriteFile(summaries, earlier, 0o600))
+			c.startAll()
+			c.wantDormant("other")
+			if q := rig.ReplicaOf(c.Nodes[older], "q"); q == nil || q.Counts().Ready != 2 {
+				t.Errorf("node %d has not caught up", older+1)
+			}
+		})
+	}
+}
+
+func TestDormantLeaderBehindACutLinkReportsNoOldCount(t *testing.T) {
+	t.Parallel()
+	for name, cut := range map[string]func(from, to int) bool{
+		"one link":   func(from, to int) bool { return from+to == 1 && from*to == 0 },
+		"both links": relay.Isolate(0, true),
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, leavesIdleClosed))
+			r.StartAll()
+			c := withIdleQueues(&rig.Cluster{Cluster: r.Cluster})
+			c.coldStart()
+			c.wantDormant("other", "q")
+			r.Network.Set(relay.Faults{Cut: cut})
+			conn, err := client.Dial(c.Ctx, r.OptionsFrom(1))
+			c.Check(err)
+			defer conn.Close()
+			time.Sleep(6 * time.Second)
+			c.Store(conn, "q", client.Message{})
+			time.Sleep(3 * time.Second)
+			for i, n := range c.Nodes {
+				if live, leads := n.Live(c.Queue("q").Metadata.UID); leads && live.Ready != 2 {
+					t.Errorf("node %d counts %d of 2 messages", i+1, live.Ready)
+				}
+			}
+		})
+	}
+}
