@@ -56,7 +56,7 @@ func checkConnectors(t *testing.T, w *host) {
 		_, err := w.try(t, host+"grep -x hello /var/lib/weida-connectors/out.txt")
 		return err
 	})
-	w.run(t, "weida delete connector archive --wait && weida delete queue notes --drain-deadline 0s --wait")
+	w.run(t, "weida delete connector archive --wait && weida delete queue notes --drain-deadline 0s --wait --yes")
 }
 
 var imageCommand = regexp.MustCompile(`(?m)^RUN (CGO_ENABLED(.*\\\n)*.*)$`)

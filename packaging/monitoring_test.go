@@ -114,11 +114,11 @@ weida client add team --publish stuck --connections 100 &&
 weida pub stuck hello --context team/context.yaml &&
 weida client add gone --consume-exchange events --admin stuck &&
 echo '{kind: Exchange, metadata: {name: events}, spec: {type: fanout, bindings: [{queue: stuck, createdBy: [gone]}]}}' |
-weida apply -f - && weida client revoke gone &&
+weida apply -f - && weida client revoke gone --stop &&
 echo '{kind: Issuer, metadata: {name: i}, spec: {url: "https://a.invalid", audience: a, keys: "{\"keys\":[{}]}"}}' |
 weida apply -f -`
-	endTrouble = "weida delete exchange events && weida purge stuck --yes && weida delete queue stuck --wait && " +
-		"weida delete issuer i"
+	endTrouble = "weida delete exchange events --yes && weida purge stuck --yes && " +
+		"weida delete queue stuck --wait --yes && weida delete issuer i"
 )
 
 // check compares the rules and the dashboard with the metrics of a healthy cluster that holds 100 messages.

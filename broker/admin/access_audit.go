@@ -136,7 +136,7 @@ const consoleHeader = "X-Weida-Console"
 func noteRoute(rt *httpapi.Route, c *httpapi.Call) {
 	if !httpmsg.IsRoute(rt) {
 		reads := rt.Method == http.MethodGet || rt.Path == describePath || rt.Path == keyWindowPath
-		c.Audit.Logged = !reads && c.URL.Query().Get("dryRun") != "1"
+		c.Audit.Logged = !reads && c.URL.Query().Get("dryRun") != "1" && c.URL.Query().Get("review") != "1"
 		return
 	}
 	fromPage := c.Header["Sec-Fetch-Site"] != nil || c.Header[consoleHeader] != nil

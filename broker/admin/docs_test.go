@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -74,7 +75,7 @@ func TestPageExamples(t *testing.T) {
 	r.index = 8
 	r.want(http.StatusCreated, "PUT", "/v1/queues/orders", body)
 	answer := r.refused(http.StatusConflict, "E5001", "PUT", "/v1/queues/orders?expectedVersion=7", body)
-	if e.Now, answer.Now = nil, nil; e != answer {
+	if e.Now, answer.Now = nil, nil; !reflect.DeepEqual(e, answer) {
 		t.Errorf("the page shows\n%+v\nand the node answers\n%+v", e, answer)
 	}
 }

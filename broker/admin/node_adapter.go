@@ -37,6 +37,8 @@ func (p partialNode) CatchUp(ctx context.Context) bool {
 	return !ok || n.CatchUp(ctx)
 }
 
+func (partialNode) AwaitNodes(context.Context) error { return nil }
+
 func (partialNode) Features(context.Context) []string { return nil }
 
 func (partialNode) AMQP(context.Context, status.AMQPQuery) []status.AMQPAnswer { return nil }

@@ -39,6 +39,10 @@ func (s *queueRoutes) closeConnection(c *httpapi.Call) (a status.CloseResponse, 
 	if err != nil {
 		return a, err
 	}
+	if r.From != "" && r.From != connection.From {
+		return a, httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource,
+			"the connection from %s has ended, and another one has its name", status.Clip(r.From))
+	}
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
 	if a, err = s.node.CloseConnection(ctx, connection, r.Reason, dry); err != nil {

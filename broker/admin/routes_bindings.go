@@ -16,6 +16,7 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
 )
@@ -28,9 +29,13 @@ func (s *resourceRoutes) bindingRoutes() []httpapi.Route {
 	}
 	incoming := httpapi.Param{Name: "incoming", Doc: "1 lists the bindings that lead to the exchange instead"}
 	changing := func(path, summary string, remove bool) httpapi.Route {
+		params := []httpapi.Param{paramDryRun}
+		if remove {
+			params = append(params, paramYes)
+		}
 		return httpapi.JSON(func(c *httpapi.Call) (status.BindResponse, error) { return s.bind(c, remove) }, httpapi.Route{
 			Method: "POST", Path: path, Needs: httpapi.ExchangeConsumer, Summary: summary,
-			Params: []httpapi.Param{paramDryRun}, Body: status.BindRequest{},
+			Params: params, Body: status.BindRequest{},
 		})
 	}
 	return []httpapi.Route{
@@ -45,7 +50,7 @@ func (s *resourceRoutes) bindingRoutes() []httpapi.Route {
 			Summary: "list the queues that a routing key reaches",
 			Params: []httpapi.Param{
 				{Name: "key", Doc: "the routing key; the default is the empty key"},
-				{Name: "headers", Doc: "the message's headers, for headers exchanges: a JSON object of strings"},
+				{Name: "headers", Doc: "the message's headers, and any property that is hashed: a JSON object of strings"},
 			},
 		}),
 		httpapi.JSON(s.queueBindings, httpapi.Route{
@@ -75,6 +80,11 @@ func (s *resourceRoutes) bind(c *httpapi.Call, remove bool) (a status.BindRespon
 	if err != nil {
 		return a, err
 	}
+	if remove {
+		if a.Warnings, err = s.admitUnbind(c, &command, a.DryRun); err != nil {
+			return a, err
+		}
+	}
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
 	res, err := s.node.Bind(ctx, command, a.DryRun)
@@ -91,6 +101,20 @@ func (s *resourceRoutes) bind(c *httpapi.Call, remove bool) (a status.BindRespon
 	c.Audit.Unchanged = !res.Changed
 	a.Changed, a.Count, a.ResourceVersion = res.Changed, res.Bindings, res.Exchange.Metadata.ResourceVersion
 	return a, nil
+}
+
+// admitUnbind returns what goes with some bindings, and refuses that without the caller's consent.
+func (s *resourceRoutes) admitUnbind(c *httpapi.Call, command *control.Bind, dry bool) (warnings []string, _ error) {
+	if !dry {
+		if err := s.catchUp(c); err != nil {
+			return nil, err
+		}
+	}
+	v, err := s.judge(c, harm.Change{Unbind: command})
+	if err == nil && !dry {
+		err = requireConsent(c, v.Harms)
+	}
+	return v.Sentences(), err
 }
 
 // readBind returns the command that a request's body asks for, if it is valid and the caller may send it.
@@ -169,7 +193,12 @@ func (s *resourceRoutes) route(c *httpapi.Call) (status.RouteResponse, error) {
 	for name, value := range headers {
 		table.Headers = append(table.Headers, wire.Header{Key: name, Value: value})
 	}
-	m := routing.Message{Key: a.Key, Header: table.Lookup}
+	m := routing.Message{Key: a.Key, Header: func(name string) (string, bool) {
+		if property, ok := strings.CutPrefix(name, routing.PropertyPrefix); ok && headers[property] != "" {
+			return headers[property], true
+		}
+		return table.Lookup(name)
+	}}
 	who, err := c.Principal()
 	if err != nil {
 		return a, err

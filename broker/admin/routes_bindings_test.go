@@ -143,7 +143,7 @@ func TestDryRunOfADeletionNamesVisibleLosses(t *testing.T) {
 	}
 	r.want(http.StatusOK, "PUT", "/v1/queues/secret", `{"spec":{"delivery":{"deadLetterQueue":"mine"}}}`)
 	for path, wants := range map[string][]string{
-		"/v1/queues/mine":      {"drain deadline", "removes 2 bindings", "queue/secret loses its dead-letter queue"},
+		"/v1/queues/mine":      {"removes 2 bindings", "queue/secret loses its dead-letter queue"},
 		"/v1/exchanges/events": {"removes 1 binding: exchange/events"},
 	} {
 		got := string(r.want(http.StatusOK, "DELETE", path+"?dryRun=1", "").body)

@@ -7,19 +7,30 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
+	"weida/internal/admin/harm"
 	"weida/internal/protocol/routing"
 )
 
-// A change of a client can stop the bindings, dead letters and connectors that it has set up. The response lists them,
-// and the caller can take them over.
+// A change of a client can stop the bindings, dead letters and connectors that it has set up, unless they pass to the
+// caller.
 
 var paramTakeOver = httpapi.Param{
-	Name: "takeOver", Doc: "1 passes the bindings, dead-letter routes and connectors that would stop to the caller",
+	Name: "takeOver", Doc: "1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 " +
+		"lets them stop; a deletion passes them unless it has 0",
 }
 
-// dependentsShown limits the warnings of one response.
-const dependentsShown = 100
+// fateOf returns what a request wants for the dependents of a client.
+func fateOf(c *httpapi.Call, m *control.Mutation) (harm.Fate, error) {
+	takeOver, err := c.Flag(paramTakeOver.Name)
+	switch {
+	case m.Kind != control.KindClient:
+	case c.Given(paramTakeOver.Name) && !takeOver:
+		return harm.Stopped, err
+	case takeOver || m.Verb == control.Delete:
+		return harm.TakenOver, err
+	}
+	return harm.Unstated, err
+}
 
 // dependents are what a change of a client stops.
 type dependents struct {
@@ -41,61 +52,32 @@ func (s *resourceRoutes) dependentsOf(m *control.Mutation) (d dependents) {
 	return d
 }
 
-func (d dependents) warnings() (list []string) {
-	for i := range d.connectors {
-		list = append(list, fmt.Sprintf("the connector %q stops", d.connectors[i].Metadata.Name))
-	}
-	for i := range d.queues {
-		list = append(list, fmt.Sprintf("the dead letters of the queue %q stop", d.queues[i].Metadata.Name))
-	}
-	for i := range d.alternates {
-		list = append(list, fmt.Sprintf("the alternate exchange of %q stops", d.alternates[i].Metadata.Name))
-	}
-	for _, b := range d.bindings[:min(len(d.bindings), dependentsShown)] {
-		list = append(list, status.DescribeBinding(b)+" stops")
-	}
-	if d.count() > dependentsShown {
-		list = append(list[:dependentsShown], fmt.Sprintf("%d more stop", d.count()-dependentsShown))
-	}
-	return list
-}
-
-// changeClient is propose for a client. It also returns a warning for each thing that stops.
-func (s *resourceRoutes) changeClient(c *httpapi.Call, m control.Mutation, dry bool) (control.Result, []string, error) {
-	takeOver, err := c.Flag(paramTakeOver.Name)
-	if err != nil {
-		return control.Result{}, nil, err
-	}
+// proposeWithTakeOver is propose for a client whose dependents pass to the caller.
+func (s *resourceRoutes) proposeWithTakeOver(c *httpapi.Call, m control.Mutation, dry bool) (control.Result, error) {
 	// A node that is behind may not know what the client has set up, or that another client has repeated it.
-	if !s.node.CatchUp(c.Context()) && takeOver {
-		return control.Result{}, nil, notTakenOver(nil, c.Context().Err())
+	if !dry && !s.node.CatchUp(c.Context()) {
+		return control.Result{}, notTakenOver(nil, c.Context().Err())
 	}
 	stopping := s.dependentsOf(&m)
-	if !takeOver || stopping.count() == 0 {
-		res, err := s.propose(c, clients, m, dry)
-		return res, stopping.warnings(), err
+	if dry || stopping.count() == 0 {
+		return s.propose(c, clients, m, dry)
 	}
-	if c.Caller.Who.Name == m.Name {
-		return control.Result{}, nil, httpapi.Bad("a client cannot take over from itself; use another admin's key")
+	if res, err := s.propose(c, clients, m, true); err != nil || res.Err != nil {
+		return res, err
 	}
-	if res, err := s.propose(c, clients, m, true); dry || err != nil || res.Err != nil {
-		return res, nil, err
+	by := c.Caller.Who.Name
+	if by == m.Name { // an admin gives up its own role, and leaves them to the cluster, as a key of the trust list does
+		by = ""
 	}
 	c.Note(paramTakeOver.Name, fmt.Sprint(stopping.count()))
-	if err := s.takeOver(c, stopping); err != nil {
-		return control.Result{}, nil, err
+	if err := s.takeOver(c, stopping, by); err != nil {
+		return control.Result{}, err
 	}
-	stopping = s.dependentsOf(&m) // below feature.OtherSetters, a queue or connector passes only once it has stopped
-	res, err := s.propose(c, clients, m, false)
-	if err == nil && res.Err == nil && s.takeOver(c, stopping) == nil {
-		stopping = dependents{}
-	}
-	return res, stopping.warnings(), err
+	return s.propose(c, clients, m, false)
 }
 
-// takeOver makes the bindings again, and applies the other resources unchanged, as the caller.
-func (s *resourceRoutes) takeOver(c *httpapi.Call, d dependents) error {
-	by := c.Caller.Who.Name
+// takeOver makes the bindings again, and applies the other resources unchanged, as the client by.
+func (s *resourceRoutes) takeOver(c *httpapi.Call, d dependents, by string) error {
 	for _, bind := range bindsOf(d.bindings, by) {
 		ctx, cancel := s.changes.withTimeout(c)
 		res, err := s.node.Bind(ctx, bind, false)
@@ -154,7 +136,8 @@ func notTakenOver(refused *control.Error, err error) error {
 		why = err.Error()
 	}
 	return httpapi.Refuse(http.StatusServiceUnavailable, wire.NotCommitted,
-		"The client is unchanged, because not all that it has set up could be taken over: %s", why)
+		"The client is unchanged, because not all that it has set up could be taken over: %s; --stop, or takeOver=0, "+
+			"lets that stop instead", why)
 }
 
 // bindsOf returns the commands with which a client makes bindings, which are in the order of their exchanges.

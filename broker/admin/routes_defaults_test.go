@@ -26,7 +26,8 @@ func TestQueueAdminKeepsARouteFromDefaults(t *testing.T) {
 	}
 	app.want(http.StatusForbidden, "PUT", "/v1/queues/a", strings.Replace(changed, "failed", "other", 1))
 	app.want(http.StatusForbidden, "PUT", "/v1/queues/a2", changed)
-	body := app.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{}}`).body
+	app.want(http.StatusConflict, "PUT", "/v1/queues/a", `{"spec":{}}`)
+	body := app.want(http.StatusOK, "PUT", "/v1/queues/a?yes=1", `{"spec":{}}`).body
 	if !strings.Contains(string(body), "it loses delivery.deadLetterQueue") {
 		t.Errorf("there is no warning about the route: %s", body)
 	}

@@ -50,7 +50,7 @@ func (s selectionRoutes) routes() []httpapi.Route {
 		httpapi.JSON(func(c *httpapi.Call) (status.SelectionResponse, error) { return s.take(c, "move") }, httpapi.Route{
 			Method: "POST", Path: "/v1/queues/{name}/move", Needs: httpapi.QueueAdmin,
 			Summary: "move up to 256 messages to another queue, once and in order",
-			Params:  []httpapi.Param{{Name: "to", Doc: "the queue that gets the messages; required"}, paramDryRun},
+			Params:  []httpapi.Param{{Name: "to", Doc: "the queue that gets the messages; required"}, paramDryRun, paramYes},
 			Body:    status.Selection{},
 		}),
 	}
@@ -113,6 +113,11 @@ func (s selectionRoutes) take(c *httpapi.Call, verb string) (a status.SelectionR
 	}
 	if verb == "move" {
 		if r.To, err = s.moveTarget(c); err != nil {
+			return a, err
+		}
+	}
+	if verb == "move" && !r.DryRun {
+		if err := s.admitTransfer(c, c.Name, c.Query["to"], r.AllowDrops); err != nil {
 			return a, err
 		}
 	}

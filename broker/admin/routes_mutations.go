@@ -3,13 +3,13 @@ package admin
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"net/http"
 	"strconv"
 	"sync"
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/kinds"
 	"weida/internal/text/duration"
@@ -117,35 +117,64 @@ func version(q map[string]string) (*uint64, error) {
 	return &v, nil
 }
 
-// mutate proposes a mutation and sends the response.
+// judgementsMax bounds how often a mutation is judged again, because its queue has changed before the commit.
+const judgementsMax = 50
+
+// mutate judges a mutation, proposes it, and sends the response.
 func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k *kind, m control.Mutation) error {
-	dry, err := c.Flag("dryRun")
-	if err != nil {
+	dry, dryErr := c.Flag(paramDryRun.Name)
+	review, reviewErr := c.Flag(paramReview.Name)
+	if err := cmp.Or(dryErr, reviewErr); err != nil {
 		return err
 	}
-	var res control.Result
-	var warnings []string
-	if m.Kind == control.KindClient && m.Verb != control.Create {
-		res, warnings, err = s.changeClient(c, m, dry)
-	} else {
-		complete, _ := s.withPolicies(c, m)
-		warnings = append(s.queueWarnings(c, &m, &complete), s.historyWarnings(&m)...)
-		warnings = append(warnings, s.exchangeWarnings(&m)...)
-		if m.Issuer != nil {
-			warnings = append(warnings, status.IssuerWarnings(m.Issuer, s.node.Registry().Clients)...)
-		}
-		warnings = append(warnings, s.quotaWarnings(c, &m)...)
-		if dry {
-			warnings = append(s.deletionWarnings(c, &m), warnings...)
-		}
-		skipped := s.skippedDefaults(&complete)
-		res, err = s.propose(c, k, m, dry)
-		warnings = append(s.reportDefaults(c, &m, &res, warnings), skipped...)
-	}
-	if err != nil {
+	noteMutation(c, m)
+	if err := s.mayChange(c, m); err != nil {
 		return err
 	}
-	return s.answer(w, k, res, m, answerOf{dry: flagOf(dry), warnings: warnings})
+	for judgements := 1; ; judgements++ {
+		j, err := s.judgeMutation(c, m, dry)
+		if err != nil {
+			return err
+		}
+		if review {
+			httpapi.WriteJSON(w, http.StatusOK, status.Review{Harms: append([]status.Harm{}, j.needConsent...)})
+			return nil
+		}
+		res, err := s.proposeJudged(c, k, &j, dry)
+		if err != nil {
+			return err
+		}
+		overtaken := res.Err != nil && res.Err.Reason == control.Conflict && m.Expected == nil &&
+			j.Expected != nil && res.Err.Now != *j.Expected
+		if !overtaken || judgements == judgementsMax {
+			return s.answer(w, k, res, m, answerOf{dry: flagOf(dry), warnings: j.warnings})
+		}
+	}
+}
+
+// proposeJudged is propose for a mutation that may lack its consent. It completes the warnings.
+func (s *resourceRoutes) proposeJudged(c *httpapi.Call, k *kind, j *judgedMutation, dry bool) (control.Result, error) {
+	if !dry {
+		if no := requireConsent(c, j.needConsent); no != nil {
+			if res, err := s.propose(c, k, j.Mutation, true); err != nil || res.Err != nil { // consent would not help
+				return res, err
+			}
+			return control.Result{}, no
+		}
+	}
+	if j.dependents == harm.TakenOver {
+		return s.proposeWithTakeOver(c, j.Mutation, dry)
+	}
+	m := &j.Mutation
+	if m.Issuer != nil {
+		j.warnings = append(j.warnings, status.IssuerWarnings(m.Issuer, s.node.Registry().Clients)...)
+	}
+	j.warnings = append(j.warnings, s.quotaWarnings(c, m)...)
+	complete, _ := s.withPolicies(c, *m)
+	skipped := s.skippedDefaults(&complete)
+	res, err := s.propose(c, k, *m, dry)
+	j.warnings = append(s.reportDefaults(c, m, &res, j.warnings), skipped...)
+	return res, err
 }
 
 // flagOf returns a field that a response has only if it is true.
@@ -156,68 +185,9 @@ func flagOf(set bool) *bool {
 	return &set
 }
 
-// queueWarnings returns what a mutation of a queue may not have meant to make weak, to reorder, or to remove. m is
-// asked with the values of policies.
-func (s *resourceRoutes) queueWarnings(c *httpapi.Call, asked, m *control.Mutation) (warnings []string) {
-	if m.Queue == nil {
-		return nil
-	}
-	var before control.Queue
-	var exists bool
-	s.node.ReadState(func(state *control.State) {
-		if before, exists = state.Queue(m.Name); exists {
-			warnings = append(status.Weakenings(before.Spec, *m.Queue), changeWarnings(&before.Spec, m.Queue)...)
-		} else if text := status.SingleReplicaWarning(*m.Queue, len(state.Nodes())); text != "" {
-			warnings = []string{text}
-		}
-	})
-	dependsOnMessages := status.ChangesGroups(before.Spec, *m.Queue) || status.RemovesMessages(before.Spec, *m.Queue) ||
-		(m.CutHistory && before.Spec.KeepsHistory())
-	if !exists || mustBeNew(m) || !dependsOnMessages || s.mayChange(c, *asked) != nil {
-		return warnings
-	}
-	live := s.liveOf(c, before.Metadata.UID)
-	if text := status.OvertakingWarning(before.Spec, *m.Queue, live); text != "" {
-		warnings = append(warnings, text)
-	}
-	if text := status.HistoryWarning(before.Spec, *m.Queue, live); text != "" {
-		warnings = append(warnings, text)
-	}
-	warnings = append(warnings, status.RemovalWarnings(before.Spec, *m.Queue, live)...)
-	return append(warnings, status.LaterLossWarnings(before.Spec, *m.Queue, live)...)
-}
-
-// liveOf returns the counts of a queue's leader, or nil if it does not answer.
-func (s *resourceRoutes) liveOf(c *httpapi.Call, uid uint64) (live *status.Live) {
-	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
-	defer cancel()
-	for _, facts := range s.node.GroupFacts(ctx, uid) {
-		for _, g := range facts.Groups {
-			if g.ID == uid && g.Live != nil && (live == nil || g.Live.Term > live.Term) {
-				live = g.Live
-			}
-		}
-	}
-	return live
-}
-
-// historyWarnings says what a deletion removes of a queue's history.
-func (s *resourceRoutes) historyWarnings(m *control.Mutation) (warnings []string) {
-	if m.Kind != control.KindQueue || m.Verb != control.Delete {
-		return nil
-	}
-	s.node.ReadState(func(state *control.State) {
-		if before, _ := state.Queue(m.Name); before.Spec.KeepsHistory() {
-			warnings = []string{"its history and the positions of its readers are deleted with it; it waits for no reader"}
-		}
-	})
-	return warnings
-}
-
 // propose commits a mutation, or tries it in a dry run. An error is a refusal; a refusal by the registry is in the
 // result.
 func (s *resourceRoutes) propose(c *httpapi.Call, k *kind, m control.Mutation, dry bool) (control.Result, error) {
-	noteMutation(c, m)
 	if err := s.mayChange(c, m); err != nil {
 		return control.Result{}, err
 	}

@@ -108,6 +108,7 @@ func (s *resourceRoutes) changeNode(c *httpapi.Call, verb control.Verb, name str
 	if err != nil {
 		return a, refusedByRule(err)
 	}
+	noteMutation(c, m)
 	res, err := s.propose(c, nodes, m, dry)
 	if err != nil {
 		return a, err

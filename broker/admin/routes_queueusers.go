@@ -1,13 +1,17 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"net/http"
+	"slices"
 	"strconv"
 
+	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 	"weida/internal/text/duration"
 )
@@ -60,7 +64,8 @@ func (s *queueRoutes) userRoutes() []httpapi.Route {
 		}),
 		httpapi.JSON(func(c *httpapi.Call) (EndResponse, error) { return s.endUsers(c, Subscriptions) }, httpapi.Route{
 			Method: "DELETE", Path: subscriptions, Needs: httpapi.QueueAdmin,
-			Summary: "end subscriptions; their unsettled messages return to the queue", Params: ending,
+			Summary: "end subscriptions; their unsettled messages return to the queue",
+			Params:  append(slices.Clone(ending), paramYes),
 		}),
 		httpapi.JSON(listUsers(s, fullNode.Producers), httpapi.Route{
 			Method: "GET", Path: producers, Needs: httpapi.QueueViewer,
@@ -94,6 +99,11 @@ func (s *queueRoutes) endUsers(c *httpapi.Call, kind UserKind) (a EndResponse, e
 	if err != nil {
 		return a, err
 	}
+	if kind == Subscriptions && !r.DryRun {
+		if err := s.admitReturns(c, r); err != nil {
+			return a, err
+		}
+	}
 	ids, err := changeQueue(s, c, func(ctx context.Context, uid uint64) ([]string, error) {
 		return s.node.End(ctx, uid, r)
 	})
@@ -107,6 +117,45 @@ func (s *queueRoutes) endUsers(c *httpapi.Call, kind UserKind) (a EndResponse, e
 	c.Note("count", strconv.Itoa(len(ids)))
 	c.Audit.Unchanged = len(ids) == 0
 	return EndResponse{IDs: append([]string{}, ids...), DryRun: r.DryRun}, nil
+}
+
+// admitReturns refuses the end of subscriptions without the caller's consent, if their messages may then be deleted.
+func (s *queueRoutes) admitReturns(c *httpapi.Call, r EndRequest) error {
+	var q control.Queue
+	s.node.ReadState(func(state *control.State) { q, _ = state.Queue(c.Name) })
+	returned := &harm.Return{Policy: q.Spec.Delivery, Count: 1, UsesAttempt: true}
+	if v, err := s.judge(c, harm.Change{Return: returned}); err != nil || len(v.Harms) == 0 { // it needs no count
+		return err
+	}
+	var err error
+	returned.Count, err = askQueue(s, c, func(ctx context.Context, uid uint64) (uint64, error) {
+		return s.unsettledOf(ctx, uid, r)
+	})
+	if err != nil {
+		return err
+	}
+	v, err := s.judge(c, harm.Change{Return: returned})
+	return cmp.Or(err, requireConsent(c, v.Harms))
+}
+
+// unsettledOf counts the messages of the subscriptions that a request would end.
+func (s *queueRoutes) unsettledOf(ctx context.Context, uid uint64, r EndRequest) (count uint64, _ error) {
+	r.DryRun = true
+	ids, err := s.node.End(ctx, uid, r)
+	for page := (UsersPage{Limit: UsersPageMax}); err == nil && len(ids) > 0; {
+		var list SubscriptionList
+		list, err = s.node.Subscriptions(ctx, uid, page)
+		for _, sub := range list.Items {
+			if slices.Contains(ids, sub.ID) {
+				count += sub.Unsettled
+			}
+		}
+		if err != nil || list.Next == "" {
+			break
+		}
+		page.From, err = hex.DecodeString(list.Next)
+	}
+	return count, err
 }
 
 func usersPage(c *httpapi.Call) (page UsersPage, err error) {

@@ -20,7 +20,7 @@ func (s *queueRoutes) redriveRoutes() []httpapi.Route {
 			{Name: "start", Doc: "the lowest offset; to continue, next of the previous response"},
 			{Name: "end", Doc: "the offset after the highest one; to continue, end of the previous response"},
 			{Name: "allowDrops", Doc: "1 goes on although a target's policy then drops messages"},
-			paramDryRun,
+			paramDryRun, paramYes,
 		},
 	})}
 }
@@ -32,6 +32,11 @@ func (s *queueRoutes) redrive(c *httpapi.Call) (res RedriveResponse, err error) 
 	}
 	if err := s.findTargets(c, &r); err != nil {
 		return res, err
+	}
+	if r.To != 0 && !r.DryRun { // otherwise each message returns to the queue that its publisher has chosen
+		if err := s.admitTransfer(c, c.Name, c.Query["to"], r.AllowDrops); err != nil {
+			return res, err
+		}
 	}
 	if err := s.changes.begin(c); err != nil {
 		return res, err

@@ -34,7 +34,7 @@ var (
 	paramSetBy = httpapi.Param{
 		Name: "setBy", Doc: "the status.setBy of the new resource, instead of the caller; needs the role admin",
 	}
-	paramCutHistory    = httpapi.Param{Name: "cutHistory", Doc: "1 allows a spec that keeps less history"}
+	paramCutHistory    = httpapi.Param{Name: "cutHistory", Doc: "1 is the consent to a spec that keeps less history"}
 	paramDrainDeadline = httpapi.Param{
 		Name: "drainDeadline", Doc: "how long consumers may drain the queue; overrides the spec",
 	}
@@ -46,6 +46,7 @@ func (s *resourceRoutes) routes() (all []httpapi.Route) {
 			all = append(all, s.routesOf(k)...)
 		}
 	}
+	all = append(all, s.revocationRoutes()...)
 	return append(all, httpapi.JSON(s.outdatedQueues, httpapi.Route{
 		Method: "GET", Path: "/v1/outdated-queues", Needs: httpapi.ClusterViewer,
 		Summary: "list the queues whose specs the present defaults would change",
@@ -55,22 +56,23 @@ func (s *resourceRoutes) routes() (all []httpapi.Route) {
 func (s *resourceRoutes) routesOf(k *kind) []httpapi.Route {
 	base := "/v1/" + k.Plural()
 	paramsList := []httpapi.Param{paramLimit, paramAfter, paramLocal, paramCurrent, paramWatch, paramWatchFrom}
-	paramsCreate := []httpapi.Param{paramExpected, paramDryRun}
+	paramsCreate := []httpapi.Param{paramExpected, paramDryRun, paramYes}
 	if k.HasSetter {
 		paramsCreate = append(paramsCreate, paramSetBy)
 	}
-	paramsApply := []httpapi.Param{paramExpected, paramDryRun}
-	paramsDelete := []httpapi.Param{paramExpected, paramDrainDeadline, paramDryRun}
+	paramsApply := []httpapi.Param{paramExpected, paramDryRun, paramReview, paramYes}
+	paramsDelete := []httpapi.Param{paramExpected, paramDrainDeadline, paramDryRun, paramReview, paramYes}
+	reviewed := httpapi.Answer{Status: http.StatusOK, Body: status.Review{}}
 	deleted := []httpapi.Answer{
 		{Status: http.StatusAccepted, Body: k.one},
-		{Status: http.StatusOK, Body: Gone{}}, // where nothing is left
+		{Status: http.StatusOK, Body: status.Revoked{}}, // where nothing is left
+		reviewed,
 	}
 	if k.Placed {
 		deleted = append(deleted, httpapi.Answer{Status: http.StatusOK, Body: k.one}) // of a dry run
 	}
 	if k.Kind == control.KindClient {
 		paramsApply, paramsDelete = append(paramsApply, paramTakeOver), append(paramsDelete, paramTakeOver)
-		deleted[1].Body = status.Revoked{}
 	}
 	// Only queues and exchanges have permissions of their own. A connector reads and writes files on a node.
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
@@ -111,7 +113,9 @@ func (s *resourceRoutes) routesOf(k *kind) []httpapi.Route {
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.put(w, c, k, control.Apply) },
 			Summary: "create a resource or change its spec; the same spec again changes nothing",
 			Params:  paramsApply, Body: k.body,
-			Answers: []httpapi.Answer{{Status: http.StatusOK, Body: k.one}, {Status: http.StatusCreated, Body: k.one}},
+			Answers: []httpapi.Answer{
+				{Status: http.StatusOK, Body: k.one}, {Status: http.StatusCreated, Body: k.one}, reviewed,
+			},
 		},
 		{
 			Method: "DELETE", Path: base + "/{name}", Needs: toChange,

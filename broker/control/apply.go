@@ -13,6 +13,9 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if why := clientNameFlaw(m.By); m.By != "" && why != "" {
 		return Result{Err: invalid(m.Kind, m.Name, "status.setBy", "status.setBy %s", why)}
 	}
+	if m.Verb == Remember {
+		return s.remember(m)
+	}
 	if m.Kind == KindNode {
 		return s.mutateNode(m)
 	}
@@ -89,6 +92,7 @@ func (s *State) mutateClient(m *Mutation) Result {
 	old := s.clients.byName[m.Name]
 	res := s.clients.mutate(m, s.ClusterVersion(), &s.nodes, &s.history)
 	if res.Changed {
+		s.noteSecrets(m.Name, old.secrets(), s.clients.byName[m.Name].secrets())
 		s.exchanges.reviewBindings(m.Name, old, s.clients.byName[m.Name], &s.clients, &s.history)
 		s.reviewSetters()
 		s.exchanges.reviewAlternates(&s.clients, &s.history)

@@ -38,27 +38,39 @@ func (b *Binding) typesFlaw() string {
 // removeBinding returns how many bindings it has removed. If there is no such binding, it removes those that the
 // binding stands for. A program that knows no types can therefore remove what an AMQP client has bound.
 func (t *exchangeTable) removeBinding(e *Exchange, b *Binding) int {
+	list := t.matching(e, b)
+	for _, one := range list {
+		t.routes.Delete(e.Metadata.UID, one.Target, one.ID())
+	}
+	return len(list)
+}
+
+// Unbinds returns the bindings that an unbind of b would remove from an exchange.
+func (s *State) Unbinds(exchange string, b *Binding) []routing.Binding {
+	if e := s.exchanges.byName[exchange]; e != nil {
+		return s.exchanges.matching(e, b)
+	}
+	return nil
+}
+
+func (t *exchangeTable) matching(e *Exchange, b *Binding) (list []routing.Binding) {
 	uid, target := e.Metadata.UID, b.target()
-	if t.routes.Delete(uid, target, b.ID()) {
-		return 1
+	if same, found := t.routes.Find(uid, target, b.ID()); found {
+		return []routing.Binding{same}
 	}
 	if b.Exact || len(b.Types) > 0 {
-		return 0
+		return nil
 	}
-	var ids []string
 	for other := range t.routes.From(uid, target, b.Key) {
 		if other.Target.Name != target.Name || other.Target.Exchange != target.Exchange || other.Key != b.Key {
 			break
 		}
 		untyped := routing.NewFilter(other.Filter.Parts())
 		if untyped != other.Filter && (e.Spec.Type != ExchangeHeaders || untyped == b.filter()) {
-			ids = append(ids, other.ID())
+			list = append(list, other)
 		}
 	}
-	for _, id := range ids {
-		t.routes.Delete(uid, target, id)
-	}
-	return len(ids)
+	return list
 }
 
 func (c *Bind) hasTypes() bool {

@@ -65,6 +65,7 @@ func commands() []Command {
 	mutation := filled[Mutation]()
 	// A command is complete without its extension block, so these have none. Other tests cover its fields.
 	mutation.CutHistory, mutation.IgnoreQuotas, mutation.AbsentNodes = false, false, nil
+	mutation.Revoked = nil // see revocation_test.go
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = mutation.Queue.Delivery.withoutExchange()
 	*mutation.Queue = policyNumbers.Without(*mutation.Queue)
@@ -336,7 +337,7 @@ func TestSnapshotSurvives(t *testing.T) {
 		}
 		s.history, back.history = history{}, history{}
 		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, nodeTable{}, retiredSet{}, named{}, history{}),
-			cmp.AllowUnexported(ClientTable{}, exchangeTable{}, placementTable{}, definitionTable{}),
+			cmp.AllowUnexported(ClientTable{}, exchangeTable{}, placementTable{}, definitionTable{}, revocationTable{}),
 			cmp.Transformer("bindings", func(t routing.Table) int { return t.Len() }),
 			emptyIsNil); d != "" {
 			t.Error(d)

@@ -37,6 +37,7 @@ func (c *Command) extensions() []extensionField {
 			{100, "the spec of a quota", once, m.writeQuota, m.readQuota},
 			{105, "the spec of an issuer", once, m.writeIssuer, m.readIssuer},
 			{140, "the spec of a definition", once, m.writeDefinition, m.readDefinition},
+			{190, "a revocation", repeated, m.writeRevoked, m.readRevoked},
 			ignoreQuotasField(101, &m.IgnoreQuotas),
 			absentNodesField(125, &m.AbsentNodes),
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))
@@ -79,6 +80,7 @@ func (s *State) extensions() []extensionField {
 		{71, "defaults for streams", repeated, s.writeStreamDefaults, s.readStreamDefaults},
 		{100, "a quota", repeated, s.writeQuotas, s.readQuota},
 		{105, "an issuer", repeated, s.writeIssuers, s.readIssuer},
+		{190, "a revocation", repeated, s.writeRevoked, s.readRevoked},
 		{120, "a note of kept copies", repeated, s.writeNotes, s.readNote},
 		{140, "a definition", repeated, s.writeDefinitions, s.readDefinition},
 		{145, "the upgrade to version 11", once, s.writeVersion11At, s.readVersion11At},

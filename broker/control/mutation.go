@@ -72,6 +72,8 @@ type Mutation struct {
 	AbsentNodes []string `json:"absentNodes,omitempty"`
 	// Definition is the spec of an apply or a create of that kind.
 	Definition *DefinitionSpec `json:"definition,omitempty"`
+	// Revoked goes with the verb Remember. It needs cluster version 12.
+	Revoked []Revocation `json:"revoked,omitempty"`
 }
 
 // kindRules has the rules for the mutations of a kind that is placed on no node.
@@ -150,7 +152,7 @@ var unplacedKinds = []kindRules{
 		noDrain:    "an issuer holds no messages and is deleted at once, so it takes no drain deadline",
 		wrongShape: "a change of an issuer carries its spec, and its deletion carries none",
 		validate:   (*Mutation).validateIssuer,
-		mutate:     func(s *State, m *Mutation) Result { return s.issuers.mutate(m, &s.history) },
+		mutate:     (*State).mutateIssuer,
 	},
 	{
 		kind: KindDefinition, requires: requirement{"definitions need", feature.Definitions},

@@ -41,6 +41,7 @@ type State struct {
 	quotas     quotaTable
 	issuers    issuerTable
 	notes      []noteRow // sorted
+	revoked    revocationTable
 
 	definitions definitionTable
 

@@ -57,6 +57,14 @@ func tokensFlaw(tokens []Token) (field, why string) {
 	return "", ""
 }
 
+// TokensOf returns the tokens of a client, which need not exist. They are shared and must not be changed.
+func (s *State) TokensOf(client string) []Token {
+	if c := s.clients.byName[client]; c != nil {
+		return c.Spec.Tokens
+	}
+	return nil
+}
+
 // hasTokens reports whether the mutation replaces a client's tokens.
 func (m *Mutation) hasTokens() bool { return m.Client != nil && m.Client.Tokens != nil }
 

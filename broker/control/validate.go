@@ -96,6 +96,9 @@ func (m *Mutation) validate(rules int) *Error {
 	if err := m.Defaults.validate(m, refuse); err != nil {
 		return err
 	}
+	if len(m.Revoked) > 0 {
+		return m.validateRemember(refuse)
+	}
 	if m.Kind == KindNode && rules >= 2 {
 		return m.validateNode(refuse)
 	}

@@ -54,6 +54,7 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 	for _, k := range unplacedKinds {
 		r.add(m.Kind == k.kind || k.hasSpec(m), k.requires.subject, k.requires.version)
 	}
+	r.add(len(m.Revoked) > 0, "the record of revocations needs", feature.Revocations)
 	r.add(m.Connector.namesExchange(), "exchanges need", MaintenanceVersion)
 	if c := m.Client; c != nil {
 		r.add(m.hasTokens(), "tokens need", DeliveryVersion)

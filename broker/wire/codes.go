@@ -100,6 +100,7 @@ const (
 	SlowRequest           Code = 5016
 	MessageUnavailable    Code = 5017
 	OverQuota             Code = 5018
+	NeedsConsent          Code = 5019
 )
 
 // Info is one row of the table.

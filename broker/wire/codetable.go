@@ -352,4 +352,8 @@ var Codes = []Info{
 		OverQuota, "over_quota", "A quota has no room for another queue, exchange or binding.", "Nothing was changed.",
 		"`weida get quotas` shows what is in use.", RetryFix,
 	},
+	{
+		NeedsConsent, "needs_consent", "The change would destroy or weaken something.", "Nothing was changed.",
+		"If that is meant, repeat it with --yes, or with yes=1 in the admin API.", RetryFix,
+	},
 }

@@ -25,15 +25,14 @@ func newApply() *cobra.Command {
 		Short: "create or update resources from files",
 		Long: "Creates or updates the resources in YAML or JSON files. For a directory, all .yaml, .yml and .json\n" +
 			"files are read. Applying the same file again changes nothing. Fields that a spec omits are reset to\n" +
-			"their defaults. A spec that would cut a queue's history is refused without --cut-history.\n\n" +
+			"their defaults, but a queue keeps its replicas.\n\n" +
 			"If any file is invalid, nothing is sent. Otherwise every resource is tried, and the worst result\n" +
 			"sets the exit status. Long lists are sent in parallel batches of one kind; results are printed in\n" +
 			"input order.\n\n" +
 			"An exchange with spec.bindings gets exactly those bindings, after all other resources. Without that\n" +
-			"field, or with spec.keepOtherBindings, it keeps the ones that it has. Each removed binding is named.\n\n" +
-			"On a terminal, the command asks before it lowers a queue's replicas or durability, before it begins or\n" +
-			"ends the message groups of a queue with messages, and before a client's new permissions stop the\n" +
-			"bindings, dead letters or connectors that it has set up.\n\n" +
+			"field, or with spec.keepOtherBindings, it keeps the ones that it has.\n\n" +
+			"The command asks before it deletes messages, lowers their replicas or durability, ends a route, or brings\n" +
+			"back a revoked secret. Without a terminal it changes nothing then, unless it has --yes.\n\n" +
 			"The command returns once the changes are committed. Use --wait to wait until they take effect, and\n" +
 			"`describe` to see why one is pending.",
 		Example: "  weida apply -f orders.yaml\n  weida get queue orders -o yaml | weida apply -f -\n" +
@@ -97,17 +96,14 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 	ctx := cmd.Context()
 	if o.verb == control.Apply {
 		printWarnings(apply.RepeatWarnings(all))
-		printWarnings(apply.RestoredWarnings(ctx, a, all))
 	}
 	if o.review != nil {
-		if err := o.review.manifests(ctx, a, all, o.ChangeOptions); err != nil {
+		if err := o.review.manifests(ctx, a, all, &o.ChangeOptions); err != nil {
 			return err
 		}
-		o.TakeOver = o.review.takeOver
 	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	show := func(m *adminclient.Manifest, it *adminclient.Resource, err error) bool {
-		defer warnOfStops(it)
 		return r.print(m.Kind, m.Name, outcomeOf(it, o.DryRun), it, err)
 	}
 	applied := apply.Send(ctx, a, all, o.verb, o.ChangeOptions, show)

@@ -49,6 +49,7 @@ func newUnbind() *cobra.Command {
 // bindRun is one run of `bind` or `unbind`.
 type bindRun struct {
 	remove, dry bool
+	yes         bool
 	exchange    string
 	target      control.Binding // without a key
 	keys        []string
@@ -64,10 +65,14 @@ func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
 		"the AMQP type that a header must have, as `NAME=TYPE`, such as string or integer; can be repeated")
 	match := cmd.Flags().String("match", "", "`HOW` many headers must match: all, which is the default, or any")
 	_ = cmd.RegisterFlagCompletionFunc("match", completeFlag(routing.Matches...))
-	dry := dryFlag(cmd)
+	dry, yes := dryFlag(cmd), new(bool)
+	if remove {
+		yes = yesFlag(cmd)
+	}
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		r := bindRun{
 			remove: remove, dry: *dry, exchange: exchangeName(args[0]), target: parseBindingTarget(args[1]), keys: *keys,
+			yes: *yes,
 		}
 		if _, target := apply.TargetOf(r.target); r.exchange == "" || target == "" {
 			return errors.New("the name of the exchange or the target is empty; nothing was changed")
@@ -146,14 +151,20 @@ func (r bindRun) send(ctx context.Context, a *adminclient.Client) (status.BindRe
 		return status.BindResponse{}, fmt.Errorf("%s; nothing was changed", inArguments(invalid))
 	}
 	if r.remove {
-		losses := apply.UnbindLosses(ctx, a, r.exchange, list)
-		answer, err := a.Unbind(ctx, r.exchange, list, r.dry)
-		if err == nil {
-			printWarnings(losses)
-		}
-		return answer, err
+		return r.unbind(ctx, a, list)
 	}
 	return a.Bind(ctx, r.exchange, list, adminclient.BindOptions{DryRun: r.dry})
+}
+
+func (r bindRun) unbind(ctx context.Context, a *adminclient.Client, list []control.Binding) (
+	answer status.BindResponse, _ error,
+) {
+	err := withConsent(ctx, r.yes, "Unbind all the same?", func(ctx context.Context) (err error) {
+		answer, err = a.Unbind(ctx, r.exchange, list, r.dry)
+		return err
+	})
+	printWarnings(answer.Warnings)
+	return answer, err
 }
 
 // inArguments rewords the flaw of a binding for the command line, which has no list of bindings.

@@ -113,9 +113,9 @@ func newClientRevoke() *cobra.Command {
 		Short: "delete clients, so that their keys stop working",
 		Long: "Deletes clients, as `delete client` does. Their connections end, and their unsettled messages return to\n" +
 			"the queues. Their producer ids and subscriptions stay.\n\n" +
-			"The bindings, dead letters and connectors that only these clients have set up stop. The command lists them,\n" +
-			"and on a terminal it asks first. With --take-over they go on working on your behalf.",
-		Example:           "  weida client revoke shop --dry-run\n  weida client revoke shop --take-over",
+			"The bindings, dead letters and connectors that only these clients have set up go on working on your behalf,\n" +
+			"and the command lists them. If you do not trust them, use --stop.",
+		Example:           "  weida client revoke shop --dry-run\n  weida client revoke shop --stop",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeNames(control.KindClient),
 	}

@@ -41,7 +41,11 @@ func newCloseConsumer() *cobra.Command {
 		*status.CloseResponse, error,
 	) {
 		if dry { // every run begins with one
-			warnOfReturns(cmd, args[0], false)
+			yes, _ := cmd.Flags().GetBool("yes")      // the flag exists
+			only, _ := cmd.Flags().GetBool("dry-run") // likewise
+			if err := consentTo(judgeReturns(cmd, args[0], false), yes || only, "Close it all the same?"); err != nil {
+				return nil, err
+			}
 		}
 		return a.CloseConsumer(cmd.Context(), args[0], status.CloseConsumerRequest{Holder: args[1], From: *from}, dry)
 	})

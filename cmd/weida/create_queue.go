@@ -30,7 +30,7 @@ type sizeFlag struct {
 func (f *queueFlags) define() *pflag.FlagSet {
 	f.set = pflag.NewFlagSet("queue", pflag.ContinueOnError)
 	s, p := &f.spec, &f.spec.Delivery
-	f.set.IntVar(&s.Replicas, "replicas", 1, "keep `N` replicas; 3 survive the loss of a node")
+	f.set.IntVar(&s.Replicas, "replicas", 0, "keep `N` replicas; the default is 3 if there are three nodes, else 1")
 	f.set.StringVar((*string)(&s.Durability), "durability", "flushed",
 		"durability `LEVEL` of the replicas: flushed or written")
 	f.set.StringVar((*string)(&s.Compression), "compression", "none", "compress bodies with `CODEC`: none, s2 or zstd")
@@ -149,8 +149,7 @@ func (f *queueFlags) encode() (_ []byte, err error) {
 	return f.marshalGiven()
 }
 
-// marshalGiven leaves out the defaults of flags. An omitted number of replicas gets a warning, and an older node does
-// not know the compression.
+// marshalGiven leaves out the defaults of flags. The node resolves them.
 func (f *queueFlags) marshalGiven() ([]byte, error) {
 	var keys map[string]json.RawMessage
 	all, err := json.Marshal(f.spec)

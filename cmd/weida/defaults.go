@@ -93,7 +93,11 @@ func (u *defaultsUpdate) run(ctx context.Context) error {
 			return err
 		}
 		for i, q := range list {
-			it, err := u.api.UpdateQueue(ctx, &list[i], adminclient.ChangeOptions{CutHistory: u.cut})
+			consent := adminclient.WithConsent(ctx)
+			if q.Updated.KeepsLessHistory(q.Spec) && !u.cut { // every script has --yes here, so that is not enough for a history
+				consent = ctx
+			}
+			it, err := u.api.UpdateQueue(consent, &list[i], adminclient.ChangeOptions{CutHistory: u.cut})
 			if adminclient.HasCode(err, wire.Conflict, wire.BeingDeleted) {
 				continue // the next round shows it as it is now
 			}
@@ -105,23 +109,20 @@ func (u *defaultsUpdate) run(ctx context.Context) error {
 	}
 }
 
-// risks returns what an update does to the messages that its queue holds now.
-func (u *defaultsUpdate) risks(ctx context.Context, q *control.OutdatedQueue) []string {
-	find := func(live *status.Live) []string {
-		list := append(status.RemovalWarnings(q.Spec, q.Updated, live), status.OvertakingWarning(q.Spec, q.Updated, live))
-		history := status.HistoryWarning(q.Spec, q.Updated, live)
-		if history != "" && !u.cut {
-			history = "the change needs --cut-history, and then " + history
-		}
-		return slices.DeleteFunc(append(list, history), func(text string) bool { return text == "" })
+// risks returns what an update would destroy or weaken.
+func (u *defaultsUpdate) risks(ctx context.Context, q *control.OutdatedQueue) (risks []string) {
+	m := adminclient.NewManifest(control.KindQueue, q.Name, q.Updated)
+	harms, err := u.api.ReviewApply(ctx, m, adminclient.ChangeOptions{})
+	if err != nil {
+		risks = append(risks, "it is not known what this does to its messages: "+wording.Error(err))
 	}
-	uncounted := find(nil)
-	if len(uncounted) > 0 {
-		if now, err := u.api.Queue(ctx, q.Name); err == nil {
-			return find(now.Live)
+	for _, h := range harms {
+		if h.Kind == status.HarmHistory && !u.cut {
+			h.Text = "the change needs --cut-history, and then " + h.Text
 		}
+		risks = append(risks, h.Text)
 	}
-	return uncounted
+	return risks
 }
 
 // printUpdate prints each field that an update changes, and what the operator should know before it.

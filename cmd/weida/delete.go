@@ -23,7 +23,9 @@ func newDelete() *cobra.Command {
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
 			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
 			"deadline. A client is deleted at once, which revokes its key. So is an exchange, with the bindings from\n" +
-			"and to it. A queue's history is deleted with it; on a terminal, the command asks first.\n\n" +
+			"and to it. A queue's history is deleted with it.\n\n" +
+			"The command asks before it deletes messages or ends a route. Without a terminal it changes nothing then,\n" +
+			"unless it has --yes.\n\n" +
 			"The command returns once the deletion is committed, after which it survives crashes. Use --wait to\n" +
 			"wait until the resource is gone.\n\n" +
 			"Subscriptions and producer ids are deleted by id, whoever holds them, or with --idle. The unsettled\n" +
@@ -48,8 +50,8 @@ func newDelete() *cobra.Command {
 		d := deletion{wait: *wait, review: r}
 		d.ChangeOptions = change()
 		if k, ok := userKindOf(args[0]); ok {
-			warnOfFlags(cmd, "on "+string(k.plural), "take-over")
-			return (&userDeletion{kind: k, idle: *idle, dry: d.DryRun, json: asJSON}).run(cmd, args[1:])
+			warnOfFlags(cmd, "on "+string(k.plural), "take-over", "stop")
+			return (&userDeletion{kind: k, idle: *idle, dry: d.DryRun, json: asJSON, yes: *r.yes}).run(cmd, args[1:])
 		}
 		if cmd.Flags().Changed("idle") {
 			return errors.New("--idle applies only to subscriptions and producers; nothing was changed")
@@ -85,23 +87,17 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 			len(t.names))
 	case d.Drain != nil && *d.Drain < 0:
 		return errors.New("--drain-deadline must not be negative; nothing was changed")
-	case d.review.takeOver && t.kind != control.KindClient:
-		return errors.New("--take-over applies only to clients; nothing was changed")
+	case (d.review.takeOver || d.review.stop) && t.kind != control.KindClient:
+		return errors.New("--take-over and --stop apply only to clients; nothing was changed")
 	}
 	a, err := adminOf(cmd)
 	if err != nil {
 		return err
 	}
-	if t.kind == control.KindClient {
-		if err := d.review.revocations(cmd.Context(), a, t.names, d.ChangeOptions); err != nil {
-			return err
-		}
-		d.TakeOver = d.review.takeOver
-	}
-	if t.kind == control.KindQueue {
-		if err := d.review.histories(cmd.Context(), a, t.names, d.ChangeOptions); err != nil {
-			return err
-		}
+	d.TakeOver, d.Stop = !d.review.stop, d.review.stop
+	consented, err := d.review.deletions(cmd.Context(), a, t.kind, t.names, d.DeleteOptions)
+	if err != nil {
+		return err
 	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	atOnce := !kinds.Of(t.kind).Placed
@@ -110,8 +106,11 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if cmd.Context().Err() != nil {
 			break
 		}
-		losses := apply.DeletionLosses(cmd.Context(), a, t.kind, name)
-		it, err := a.Delete(cmd.Context(), t.kind, name, d.DeleteOptions)
+		ctx := cmd.Context()
+		if slices.Contains(consented, name) {
+			ctx = adminclient.WithConsent(ctx)
+		}
+		it, err := a.Delete(ctx, t.kind, name, d.DeleteOptions)
 		result := "deleting"
 		if atOnce {
 			result = "deleted"
@@ -125,14 +124,11 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if !r.print(t.kind, name, result, it, err) {
 			break
 		}
-		warnOfStops(it)
 		if it != nil && !atOnce {
 			under = append(under, it)
-			isKnown := func(text string) bool { return slices.Contains(losses, text) } // a node's dry run has them too
-			losses = append(losses, slices.DeleteFunc(slices.Clone(it.Warnings), isKnown)...)
 		}
-		if err == nil {
-			printWarnings(about(t.kind, name, losses))
+		if it != nil {
+			printWarnings(about(t.kind, name, it.Warnings))
 		}
 	}
 	if t.kind == control.KindQueueDefaults && !d.DryRun {

@@ -19,6 +19,7 @@ type userDeletion struct {
 	kind      userKind
 	idle      time.Duration
 	dry, json bool
+	yes       bool
 
 	api   *adminclient.Client
 	queue string
@@ -33,7 +34,13 @@ func (d *userDeletion) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	if d.kind == subscriptionUsers {
-		warnOfReturns(cmd, args[0], true, args[1:]...)
+		v := judgeReturns(cmd, args[0], true, d.chosen(cmd, args)...)
+		if err := consentTo(v, d.yes || d.dry, "Delete all the same?"); err != nil {
+			return err
+		}
+		if d.yes || len(v.Harms) > 0 {
+			cmd.SetContext(adminclient.WithConsent(cmd.Context()))
+		}
 	}
 	if d.queue = args[0]; len(args) == 1 {
 		if err := d.end(cmd, ""); err != nil {
@@ -56,6 +63,16 @@ func (d *userDeletion) run(cmd *cobra.Command, args []string) (err error) {
 		}
 	}
 	return wording.Distinct(unknown...)
+}
+
+// chosen returns the ids that the command would delete. It is never empty, because judgeReturns takes that for all.
+func (d *userDeletion) chosen(cmd *cobra.Command, args []string) []string {
+	if len(args) > 1 {
+		return args[1:]
+	}
+	o := adminclient.EndOptions{Idle: d.idle, DryRun: true}
+	idle, _ := d.api.EndUsers(cmd.Context(), args[0], d.kind.plural, o) // the deletion reports the error
+	return append(idle, "")
 }
 
 func (d *userDeletion) check(cmd *cobra.Command, args []string) error {

@@ -29,7 +29,7 @@ func newDev() *cobra.Command {
 	budget := cmd.Flags().String("memory", "", "give each node a memory budget of `SIZE`, such as 512MiB; 0 removes it")
 	redo := cmd.Flags().Bool("redo", false, "confirm the messages of many queues with one write; stays until --redo=false")
 	reset := cmd.Flags().Bool("reset", false, "delete DIR, including its keys and messages, before starting")
-	yes := cmd.Flags().Bool("yes", false, "with --reset: skip the confirmation prompt")
+	yes := cmd.Flags().Bool("yes", false, "do not ask before --reset, and let --apply destroy or weaken")
 	inContainer := cmd.Flags().Bool("container", false, "run one node in place of RabbitMQ's image: read its variables "+
 		"and files, and open 5672 and 15672 to the network, by default for guest:guest")
 	var setup devSetup
@@ -49,6 +49,7 @@ func newDev() *cobra.Command {
 		if *inContainer {
 			return runContainer(cmd, o, setup.files)
 		}
+		setup.yes = *yes
 		if err := setup.complete(&o); err != nil {
 			return err
 		}

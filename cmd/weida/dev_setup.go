@@ -27,6 +27,7 @@ import (
 type devSetup struct {
 	listen, amqp, user, password string
 	files                        []string
+	yes                          bool
 }
 
 func (s *devSetup) addFlags(cmd *cobra.Command) {
@@ -83,10 +84,13 @@ func (s *devSetup) complete(o *dev.Options) (err error) {
 		return nil
 	}
 	o.Setup = func(ctx context.Context, a *adminclient.Client) error {
+		if s.yes {
+			ctx = adminclient.WithConsent(ctx)
+		}
 		if err := apply.AtStart(ctx, a, all, o.Stderr); err != nil || s.password == "" {
 			return err
 		}
-		return s.applyLogin(ctx, a)
+		return s.applyLogin(adminclient.WithConsent(ctx), a) // the flag names the password, also an earlier one
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func newExport() *cobra.Command {
 			"any cluster. It has no messages; `backup` copies those.\n\n" +
 			"What belongs to this cluster is left out: ids, versions, status, exclusive queues and the names of nodes.\n" +
 			"Standard error names the resources that this changes. What has stopped with a client's permissions stays\n" +
-			"stopped.",
+			"stopped. An apply of the export removes no binding.",
 		Example: "  weida export\n  weida export --replicas 1 | weida apply --context weida-dev -f -",
 		Args:    cobra.NoArgs,
 	}

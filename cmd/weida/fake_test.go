@@ -71,6 +71,10 @@ func (f *fakeAdmin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.refuse(w, 403, 5009, "A header is missing", "", nil)
 		return
 	}
+	if r.URL.Query().Has("review") {
+		fmt.Fprint(w, `{"harms":[]}`)
+		return
+	}
 	switch r.Method {
 	case http.MethodGet:
 		f.get(w, r, unescaped, ok)

@@ -209,7 +209,7 @@ func changeFlags(cmd *cobra.Command) func() adminclient.ChangeOptions {
 }
 
 func cutHistoryFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("cut-history", false, "allow a spec that keeps less history than its queue does now")
+	return cmd.Flags().Bool("cut-history", false, "go on although a spec keeps less history than its queue does now")
 }
 
 func allowDropsFlag(cmd *cobra.Command) *bool {

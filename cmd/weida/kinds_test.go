@@ -91,6 +91,6 @@ func TestEveryKind(t *testing.T) {
 	if status != 0 {
 		t.Fatalf("export ends with status %d: %s", status, notes)
 	}
-	s.run(0, "", "apply -f "+s.write("export.yaml", exported)+onTarget)
+	s.run(0, "", "apply -f "+s.write("export.yaml", exported)+" --yes"+onTarget) // it has revoked secrets
 	checkExamples(onTarget)
 }

@@ -106,7 +106,7 @@ func printReaders(list []status.Reader) error {
 
 // deleteReaders runs `delete reader`. args are the queue and the names.
 func deleteReaders(cmd *cobra.Command, args []string, dry, asJSON bool) error {
-	for _, flag := range []string{"drain-deadline", "wait", "expected-version", "take-over"} {
+	for _, flag := range []string{"drain-deadline", "wait", "expected-version", "take-over", "stop"} {
 		if cmd.Flags().Changed(flag) {
 			return fmt.Errorf("--%s does not apply to readers; nothing was changed", flag)
 		}

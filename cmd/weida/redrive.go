@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -40,7 +41,7 @@ func newRedrive() *cobra.Command {
 			"once, even if this command or a node dies; run the command again to move the rest.\n\n" +
 			"Without --to, a message goes only to an origin that names QUEUE as its dead-letter queue, and only if\n" +
 			"a node or an admin wrote that origin. The command needs the permissions admin and consume on QUEUE,\n" +
-			"and publish on each target.",
+			"and publish on each target. It asks before it moves messages to a queue of --to that can delete them.",
 		Example: "  weida redrive failed --dry-run\n  weida redrive failed --from orders --count 100\n" +
 			"  weida redrive failed --to orders-v2",
 		Args:              cobra.ExactArgs(1),
@@ -51,7 +52,7 @@ func newRedrive() *cobra.Command {
 	cmd.Flags().StringVar(&o.From, "from", "", "move only the messages that came from the queue `ORIGIN`")
 	cmd.Flags().Uint64Var(&o.Count, "count", 0, "move at most `N` messages; all if omitted")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "count the messages without moving any")
-	allowDrops := allowDropsFlag(cmd)
+	allowDrops, yes := allowDropsFlag(cmd), yesFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		o.AllowDrops = *allowDrops
 		if err := checkRedrive(cmd, args[0], o); err != nil {
@@ -68,8 +69,12 @@ func newRedrive() *cobra.Command {
 			preview, _ := maintenance.Redrive(cmd.Context(), a, args[0], dry, func() {}) // the run reports its own errors
 			counted = preview.Notes
 		}
-		total, err := maintenance.Redrive(cmd.Context(), a, args[0], o, func() {
-			fmt.Fprintln(os.Stderr, "lost contact with a node; trying again; the count of moved messages may be too low")
+		var total *status.RedriveResponse
+		err = withConsent(cmd.Context(), *yes, "Move them all the same?", func(ctx context.Context) (err error) {
+			total, err = maintenance.Redrive(ctx, a, args[0], o, func() {
+				fmt.Fprintln(os.Stderr, "lost contact with a node; trying again; the count of moved messages may be too low")
+			})
+			return err
 		})
 		total.Notes = capacity.MergeNotes(counted, total.Notes)
 		printNotes(total.Notes)

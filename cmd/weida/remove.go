@@ -127,6 +127,7 @@ func selectionCommand(cmd *cobra.Command, to *string, allowDrops *bool) *cobra.C
 		if err := terminal.Confirm(*yes, selectionQuestion(r)); err != nil {
 			return err
 		}
+		cmd.SetContext(adminclient.WithConsent(cmd.Context())) // the notes have named what the target can drop
 		if r, err = take(false); err == nil || r.Count > 0 {
 			err = errors.Join(err, printResult(r, nil, asJSON, printSelection))
 		}

@@ -19,8 +19,9 @@ func newReplay() *cobra.Command {
 		Long: "Publishes messages of a queue's history to a queue, which may be the same one. They keep their order,\n" +
 			"headers, group and priority. The range is fixed at the start. If the command is killed or fails, the\n" +
 			"same command continues that range, and stores each message once.\n\n" +
-			"The command stops before the target's policy would drop messages. It counts the repeats: messages that\n" +
-			"returned to QUEUE for a retry, and those that its workers will still get.\n\n" + placeHelp,
+			"The command stops before the target's policy would drop messages, and asks if that can delete them\n" +
+			"later. It counts the repeats: messages that returned to QUEUE for a retry, and those that its workers\n" +
+			"will still get.\n\n" + placeHelp,
 		Example: "  weida replay orders --from 2h --to orders --dry-run\n" +
 			"  weida replay orders --from 120 --until 180 --to jobs\n" +
 			"  weida replay orders --last 10 --header tenant=acme --skip-repeats --to jobs",
@@ -36,9 +37,12 @@ func newReplay() *cobra.Command {
 	cmd.Flags().BoolVar(&o.SkipRepeats, "skip-repeats", false, "leave out retries, and messages that are not yet settled")
 	cmd.Flags().BoolVar(&o.SkipExpired, "skip-expired", false, "leave out messages whose AMQP expiration has passed")
 	selector, allowDrops := historyFlags(cmd), allowDropsFlag(cmd)
+	yes := yesFlag(cmd)
 	singleFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) (err error) {
-		o.Queue, o.AllowDrops = args[0], *allowDrops
+		o.Queue = args[0]
+		o.AllowDrops = *allowDrops
+		o.Yes = *yes
 		if o.Selector, err = selector(); err != nil {
 			return err
 		}

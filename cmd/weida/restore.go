@@ -22,6 +22,7 @@ func newRestore() *cobra.Command {
 			"publishes their messages in order, and creates the exchanges, clients, bindings and connectors last. A\n" +
 			"resource that exists is kept as it is. Run an interrupted restore again: it continues, and stores no\n" +
 			"message twice. For -, it first copies standard input to a temporary file in $TMPDIR.\n\n" +
+			"A client or an issuer that this cluster has revoked since the backup is left out.\n\n" +
 			"A cluster from `weida init --restore` refuses applications until the restore has ended. After one that\n" +
 			"leaves out queues, exchanges or clients, it goes on refusing them until --finish.",
 		Example: "  weida restore cluster.backup --dry-run\n  weida restore cluster.backup\n" +
@@ -46,6 +47,8 @@ func newRestore() *cobra.Command {
 	f.BoolVar(&r.SkipExchanges, "skip-exchanges", false, "create no exchanges and no bindings")
 	f.BoolVar(&r.SkipHistory, "skip-history", false, "leave out the queues' histories and named readers")
 	f.BoolVar(&r.NoFinish, "no-finish", false, "let a cluster from init --restore go on refusing applications")
+	f.BoolVar(&r.Yes, "yes", false, "go on although a restored policy destroys or weakens something in an existing queue")
+	f.BoolVar(&r.Revive, "revive", false, "also restore the clients and issuers that this cluster has revoked")
 	f.DurationVar(&r.Timeout, "timeout", remote.RetryTime, "fail if a queue is unavailable for this `TIME`")
 	selectionFlags(cmd, &r.Selection)
 	singleFlag(cmd)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -10,158 +9,111 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
+	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/terminal"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
 )
 
-// review asks before a change that stops what a client has set up, makes a queue's messages easier to lose, or lets
-// new ones overtake them. It asks only on a terminal. A script gets the node's warnings after the change.
+// This file gets the user's consent to what a command would destroy or weaken.
+
+func yesFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("yes", false, "go on although this destroys or weakens something")
+}
+
+// review holds the flags with which `apply` and `delete` need not ask.
 type review struct {
-	yes      bool
-	takeOver bool
+	yes            *bool
+	takeOver, stop bool
 }
 
 func (r *review) addFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
+	r.yes = yesFlag(cmd)
 	cmd.Flags().BoolVar(&r.takeOver, "take-over", false, "keep the bindings, dead letters and connectors that a client "+
 		"has set up working, on your behalf")
+	cmd.Flags().BoolVar(&r.stop, "stop", false, "let those stop instead")
+	cmd.MarkFlagsMutuallyExclusive("take-over", "stop")
 }
 
-func (r *review) asks(o adminclient.ChangeOptions) bool {
-	return !r.yes && !o.DryRun && terminal.Is(os.Stdin)
-}
-
-// revocations reviews the deletion of clients.
-func (r *review) revocations(ctx context.Context, a *adminclient.Client, names []string,
-	o adminclient.ChangeOptions,
-) error {
-	if !r.asks(o) || r.takeOver {
-		return nil
-	}
-	var stops []string
-	o.DryRun = true
-	for _, name := range names {
-		if it, err := a.Delete(ctx, control.KindClient, name, adminclient.DeleteOptions{ChangeOptions: o}); err == nil {
-			stops = append(stops, about(control.KindClient, name, it.Warnings)...)
-		}
-	}
-	return r.askAboutStops(stops)
-}
-
-// histories reviews the deletion of queues. A drain gives no time to save a history.
-func (r *review) histories(ctx context.Context, a *adminclient.Client, names []string,
-	o adminclient.ChangeOptions,
-) error {
-	if !r.asks(o) {
-		return nil
-	}
-	var kept []string
-	for _, name := range names {
-		q, err := a.Queue(ctx, name)
-		if err != nil || !q.Spec.KeepsHistory() {
-			continue
-		}
-		line := wording.Resource(control.KindQueue, name) + " has a history"
-		if q.Live != nil && q.Live.History != nil {
-			line += " of " + wording.Amount(q.Live.History.Messages, "message")
-		}
-		kept = append(kept, line)
-	}
-	if len(kept) == 0 {
-		return nil
-	}
-	printLines(kept)
-	return terminal.Confirm(false, "Delete the history with the queue?")
-}
-
-// manifests reviews an apply. The apply itself reports what cannot be read or is invalid.
+// manifests marks the manifests whose harms the user accepts, and fails unless that is all which have some.
 func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest,
-	o adminclient.ChangeOptions,
+	o *adminclient.ChangeOptions,
 ) error {
-	if !r.asks(o) {
+	o.TakeOver, o.Stop = r.takeOver, r.stop
+	if *r.yes || o.DryRun {
+		for _, m := range all {
+			m.Consented = true
+		}
 		return nil
 	}
-	var weaker, overtaken, stops []string
-	queues, clients := present(ctx, a, all, control.KindQueue), present(ctx, a, all, control.KindClient)
-	o.DryRun = true
-	for _, m := range all {
-		var spec control.QueueSpec
-		if m.Kind == control.KindQueue && queues[m.Name] != nil && json.Unmarshal(m.Spec, &spec) == nil {
-			before := adminclient.As[control.Queue](queues[m.Name]).Spec
-			weaker = append(weaker, about(m.Kind, m.Name, status.Weakenings(before, spec))...)
-			overtaken = append(overtaken, about(m.Kind, m.Name, overtaking(ctx, a, m.Name, before, spec))...)
-		}
-		if m.Kind == control.KindClient && clients[m.Name] != nil && !r.takeOver && changesRights(clients[m.Name], m) {
-			if it, err := a.Apply(ctx, m, o); err == nil {
-				stops = append(stops, about(m.Kind, m.Name, it.Warnings)...)
-			}
-		}
+	found, _ := apply.Review(ctx, a, all, *o) // the apply reports the error, and the node refuses what lacks consent
+	var lines []string
+	var stops, others bool
+	for _, f := range found {
+		lines = append(lines, f.Lines()...)
+		f.Manifest.Consented = true
+		isOther := func(h status.Harm) bool { return f.Manifest.Kind != control.KindClient || h.Kind != status.HarmRoute }
+		others = others || slices.ContainsFunc(f.Harms, isOther)
+		stops = stops || slices.ContainsFunc(f.Harms, func(h status.Harm) bool { return !isOther(h) })
 	}
-	if len(weaker) > 0 {
-		printLines(weaker)
-		if err := terminal.Confirm(false, "Make these messages easier to lose?"); err != nil {
-			return err
-		}
+	if !stops || !terminal.Is(os.Stdin) {
+		return terminal.Consent(lines, "Apply all the same?")
 	}
-	if len(overtaken) > 0 {
-		printLines(overtaken)
-		if err := terminal.Confirm(false, "Let new messages overtake them?"); err != nil {
-			return err
-		}
+	printLines(lines)
+	choice, err := terminal.Choose("Take over what would stop, so that it keeps working, or stop it?", "take over", "stop")
+	o.TakeOver = choice == "take over"
+	if err == nil && others {
+		return terminal.Confirm(false, "Apply the rest all the same?")
 	}
-	return r.askAboutStops(stops)
-}
-
-// overtaking returns the warning about a change of a queue's groups, if it needs one.
-func overtaking(ctx context.Context, a *adminclient.Client, name string, before, after control.QueueSpec) []string {
-	if !status.ChangesGroups(before, after) {
-		return nil
-	}
-	var live *status.Live
-	if it, err := a.Get(ctx, control.KindQueue, name); err == nil {
-		live = it.Live
-	}
-	if text := status.OvertakingWarning(before, after, live); text != "" {
-		return []string{text}
-	}
-	return nil
-}
-
-// present returns the cluster's resources of a kind by name, if a manifest has that kind.
-func present(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest,
-	kind control.Kind,
-) map[string]*adminclient.Resource {
-	byName := make(map[string]*adminclient.Resource)
-	if slices.ContainsFunc(all, func(m *adminclient.Manifest) bool { return m.Kind == kind }) {
-		list, _, _ := a.ListWith(ctx, kind, adminclient.ListOptions{Local: true}) // the apply fails in the same way
-		for _, it := range list {
-			byName[it.Metadata.Name] = it
-		}
-	}
-	return byName
-}
-
-// changesRights reports whether a manifest gives a client another role or other permissions.
-func changesRights(client *adminclient.Resource, m *adminclient.Manifest) bool {
-	before := adminclient.As[control.Client](client).Spec
-	var after control.ClientSpec
-	err := json.Unmarshal(m.Spec, &after)
-	after.Fingerprint, after.Tokens = before.Fingerprint, before.Tokens
-	after.Passwords, after.Limits = before.Passwords, before.Limits
-	after.Definition = before.Definition
-	return err == nil && !after.Equal(before)
-}
-
-func (r *review) askAboutStops(stops []string) error {
-	if len(stops) == 0 {
-		return nil
-	}
-	printLines(stops)
-	choice, err := terminal.Choose("Take them over so that they keep working, or stop them?", "take over", "stop")
-	r.takeOver = choice == "take over"
 	return err
+}
+
+// deletions returns the names of the resources whose deletion the user has agreed to although it has harms.
+func (r *review) deletions(ctx context.Context, a *adminclient.Client, kind control.Kind, names []string,
+	o adminclient.DeleteOptions,
+) (consented []string, _ error) {
+	if *r.yes || o.DryRun {
+		return names, nil
+	}
+	var lines []string
+	for _, name := range names {
+		harms, err := a.ReviewDelete(ctx, kind, name, o)
+		if apply.IsUnanswered(err) { // the deletion reports it, and the node refuses what lacks consent
+			break
+		}
+		if len(harms) > 0 {
+			lines = append(lines, about(kind, name, harm.Verdict{Harms: harms}.Sentences())...)
+			consented = append(consented, name)
+		}
+	}
+	return consented, terminal.Consent(lines, "Delete all the same?")
+}
+
+// withConsent runs a change that the node refuses as a whole if it has harms. It then asks, and runs it again.
+func withConsent(ctx context.Context, yes bool, question string, change func(context.Context) error) error {
+	if yes {
+		return change(adminclient.WithConsent(ctx))
+	}
+	err := change(ctx)
+	harms := adminclient.HarmsOf(err)
+	if len(harms) == 0 {
+		return err
+	}
+	if err := terminal.Consent(harm.Verdict{Harms: harms}.Sentences(), question); err != nil {
+		return err
+	}
+	return change(adminclient.WithConsent(ctx))
+}
+
+// consentTo prints a verdict, and asks if it has harms.
+func consentTo(v harm.Verdict, yes bool, question string) error {
+	if yes || len(v.Harms) == 0 {
+		printWarnings(v.Sentences())
+		return nil
+	}
+	return terminal.Consent(v.Sentences(), question)
 }
 
 // about puts a resource's name before each sentence.
@@ -176,16 +128,4 @@ func printLines(lines []string) {
 	for _, line := range lines {
 		fmt.Fprintln(os.Stderr, wording.Visible(line))
 	}
-}
-
-// warnOfStops prints what the change of a client has stopped, or would stop.
-func warnOfStops(it *adminclient.Resource) {
-	if it == nil || it.Kind != control.KindClient || len(it.Warnings) == 0 {
-		return
-	}
-	for _, line := range about(it.Kind, it.Metadata.Name, it.Warnings) {
-		fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(line))
-	}
-	fmt.Fprintln(os.Stderr, "  each works again once a client with the permissions binds, declares or applies it; "+
-		"--take-over would keep them working")
 }

@@ -40,12 +40,18 @@ func manageCommand(cmd *cobra.Command, what, result string,
 	cmd.Args = cobra.ExactArgs(2)
 	cmd.ValidArgsFunction = completeNames(control.KindQueue)
 	singleFlag(cmd)
+	var yes *bool
+	if what == "subscription" {
+		yes = yesFlag(cmd)
+	}
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		if err := messages.CheckNames(args[0], what, args[1]); err != nil {
 			return err
 		}
 		if what == "subscription" {
-			warnOfReturns(cmd, args[0], true, args[1])
+			if err := consentTo(judgeReturns(cmd, args[0], true, args[1]), *yes, "Unsubscribe all the same?"); err != nil {
+				return err
+			}
 		}
 		err := messages.Request(cmd.Context(), remoteOf(cmd), args[0], func(c *client.Client) error {
 			return do(c, cmd.Context(), args[0], args[1])

@@ -91,6 +91,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: setBy
         in: query
         description: the status.setBy of the new resource, instead of the caller; needs the role admin
@@ -193,9 +198,19 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: cutHistory
         in: query
-        description: 1 allows a spec that keeps less history
+        description: 1 is the consent to a spec that keeps less history
         schema:
           type: string
       - name: defaults
@@ -230,7 +245,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Queue"
+                anyOf:
+                - $ref: "#/components/schemas/Queue"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -267,6 +284,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -285,7 +312,9 @@ paths:
             application/json:
               schema:
                 anyOf:
-                - $ref: "#/components/schemas/Gone"
+                - anyOf:
+                  - $ref: "#/components/schemas/Revoked"
+                  - $ref: "#/components/schemas/Review"
                 - $ref: "#/components/schemas/Queue"
         default:
           description: refused
@@ -371,6 +400,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: setBy
         in: query
         description: the status.setBy of the new resource, instead of the caller; needs the role admin
@@ -448,6 +482,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -465,7 +509,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Connector"
+                anyOf:
+                - $ref: "#/components/schemas/Connector"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -502,6 +548,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -520,7 +576,9 @@ paths:
             application/json:
               schema:
                 anyOf:
-                - $ref: "#/components/schemas/Gone"
+                - anyOf:
+                  - $ref: "#/components/schemas/Revoked"
+                  - $ref: "#/components/schemas/Review"
                 - $ref: "#/components/schemas/Connector"
         default:
           description: refused
@@ -606,6 +664,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -678,9 +741,19 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: takeOver
         in: query
-        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller
+        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion passes them unless it has 0
         schema:
           type: string
       - name: X-Weida
@@ -700,7 +773,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Client"
+                anyOf:
+                - $ref: "#/components/schemas/Client"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -737,9 +812,19 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: takeOver
         in: query
-        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller
+        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion passes them unless it has 0
         schema:
           type: string
       - name: X-Weida
@@ -759,7 +844,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Revoked"
+                anyOf:
+                - $ref: "#/components/schemas/Revoked"
+                - $ref: "#/components/schemas/Review"
         default:
           description: refused
           content:
@@ -844,6 +931,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: setBy
         in: query
         description: the status.setBy of the new resource, instead of the caller; needs the role admin
@@ -926,6 +1018,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -943,7 +1045,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Exchange"
+                anyOf:
+                - $ref: "#/components/schemas/Exchange"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -980,6 +1084,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -997,7 +1111,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                anyOf:
+                - $ref: "#/components/schemas/Revoked"
+                - $ref: "#/components/schemas/Review"
         default:
           description: refused
           content:
@@ -1082,6 +1198,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1154,6 +1275,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1171,7 +1302,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/QueueDefaults"
+                anyOf:
+                - $ref: "#/components/schemas/QueueDefaults"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -1208,6 +1341,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1225,7 +1368,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                anyOf:
+                - $ref: "#/components/schemas/Revoked"
+                - $ref: "#/components/schemas/Review"
         default:
           description: refused
           content:
@@ -1310,6 +1455,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1382,6 +1532,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1399,7 +1559,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Quota"
+                anyOf:
+                - $ref: "#/components/schemas/Quota"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -1436,6 +1598,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1453,7 +1625,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                anyOf:
+                - $ref: "#/components/schemas/Revoked"
+                - $ref: "#/components/schemas/Review"
         default:
           description: refused
           content:
@@ -1538,6 +1712,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1610,6 +1789,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1627,7 +1816,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Issuer"
+                anyOf:
+                - $ref: "#/components/schemas/Issuer"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -1664,6 +1855,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1681,7 +1882,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                anyOf:
+                - $ref: "#/components/schemas/Revoked"
+                - $ref: "#/components/schemas/Review"
         default:
           description: refused
           content:
@@ -1766,6 +1969,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1838,6 +2046,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1855,7 +2073,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Definition"
+                anyOf:
+                - $ref: "#/components/schemas/Definition"
+                - $ref: "#/components/schemas/Review"
         "201":
           description: Created
           content:
@@ -1892,6 +2112,16 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -1909,7 +2139,65 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                anyOf:
+                - $ref: "#/components/schemas/Revoked"
+                - $ref: "#/components/schemas/Review"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/revocations:
+    get:
+      summary: list the secrets that were revoked
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: query
+        description: only those of this client or issuer
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Revocations"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: add up to 250 revocations from a backup; a secret that is in use is left out
+      x-permission: cluster-admin
+      parameters:
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/RevocationsInput"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Remembered"
         default:
           description: refused
           content:
@@ -2029,6 +2317,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -2070,7 +2363,7 @@ paths:
           type: string
       - name: headers
         in: query
-        description: "the message's headers, for headers exchanges: a JSON object of strings"
+        description: "the message's headers, and any property that is hashed: a JSON object of strings"
         schema:
           type: string
       responses:
@@ -2242,6 +2535,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -2378,6 +2676,11 @@ paths:
       - name: dryRun
         in: query
         description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
         schema:
           type: string
       - name: X-Weida
@@ -2863,6 +3166,11 @@ paths:
       - name: dryRun
         in: query
         description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
         schema:
           type: string
       - name: X-Weida
@@ -5219,6 +5527,10 @@ components:
           format: uint64
         dryRun:
           type: boolean
+        warnings:
+          type: array
+          items:
+            type: string
       required:
       - changed
       - count
@@ -5624,6 +5936,8 @@ components:
         name:
           type: string
         reason:
+          type: string
+        from:
           type: string
       additionalProperties: false
       required:
@@ -6558,6 +6872,10 @@ components:
           type: string
         cause:
           type: string
+        harms:
+          type: array
+          items:
+            $ref: "#/components/schemas/Harm"
       required:
       - code
       - name
@@ -7080,6 +7398,10 @@ components:
           type: string
         cause:
           type: string
+        harms:
+          type: array
+          items:
+            $ref: "#/components/schemas/Harm"
         gap:
           $ref: "#/components/schemas/Gap"
       required:
@@ -7091,33 +7413,6 @@ components:
       - field
       - now
       - gap
-    Gone:
-      type: object
-      properties:
-        kind:
-          type: string
-          enum:
-          - Queue
-          - Connector
-          - Client
-          - Node
-          - Exchange
-          - QueueDefaults
-          - Quota
-          - Issuer
-          - Definition
-        metadata:
-          $ref: "#/components/schemas/Metadata"
-        changed:
-          type: boolean
-        dryRun:
-          anyOf:
-          - type: boolean
-          - type: "null"
-      required:
-      - kind
-      - metadata
-      - changed
     Group:
       type: object
       properties:
@@ -7374,6 +7669,16 @@ components:
       required:
       - name
       - known
+    Harm:
+      type: object
+      properties:
+        kind:
+          type: string
+        text:
+          type: string
+      required:
+      - kind
+      - text
     HealthBody:
       type: object
       properties:
@@ -8793,6 +9098,9 @@ components:
           format: int
         totals:
           $ref: "#/components/schemas/Load"
+        uncounted:
+          type: integer
+          format: int
         matched:
           type: integer
           format: int
@@ -10118,6 +10426,15 @@ components:
       - next
       - end
       - dryRun
+    Remembered:
+      type: object
+      properties:
+        changed:
+          type: boolean
+        dryRun:
+          type: boolean
+      required:
+      - changed
     ReplaceRequest:
       type: object
       properties:
@@ -10316,6 +10633,55 @@ components:
           format: uint32
       required:
       - restoring
+    Review:
+      type: object
+      properties:
+        harms:
+          type: array
+          items:
+            $ref: "#/components/schemas/Harm"
+      required:
+      - harms
+    Revocation:
+      type: object
+      properties:
+        name:
+          type: string
+        secret:
+          type: string
+      required:
+      - name
+      - secret
+    RevocationInput:
+      type: object
+      properties:
+        name:
+          type: string
+        secret:
+          type: string
+      additionalProperties: false
+      required:
+      - name
+      - secret
+    Revocations:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Revocation"
+      required:
+      - items
+    RevocationsInput:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/RevocationInput"
+      additionalProperties: false
+      required:
+      - items
     Revoked:
       type: object
       properties:

@@ -70,7 +70,10 @@ func (r *rig) put(name string, spec control.QueueSpec) {
 	if spec.Durability == "" {
 		spec.Durability = control.Flushed
 	}
-	r.change(func(api *adminclient.Client) error { return errorOf(api.ApplyQueue(r.ctx, name, spec)) })
+	spec.Replicas = max(spec.Replicas, 1)
+	r.change(func(api *adminclient.Client) error {
+		return errorOf(api.ApplyQueue(adminclient.WithConsent(r.ctx), name, spec))
+	})
 }
 
 // observed waits until the specs of the queues are in effect.

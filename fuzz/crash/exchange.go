@@ -204,7 +204,7 @@ func (g *operator) bind(ctx context.Context, exchange string, list []control.Bin
 		if add {
 			done, err = api.Bind(ctx, exchange, list, adminclient.BindOptions{})
 		} else {
-			done, err = api.Unbind(ctx, exchange, list, false)
+			done, err = api.Unbind(adminclient.WithConsent(ctx), exchange, list, false)
 		}
 		doubt = doubt || err != nil
 		return err

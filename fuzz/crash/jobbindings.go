@@ -50,7 +50,7 @@ func (o *bindingChanger) round(ctx context.Context) error {
 	}
 	unbind := func(ctx context.Context, api *adminclient.Client) (err error) {
 		for exchange, b := range bindings {
-			_, failed := api.Unbind(ctx, exchange, []control.Binding{b}, false)
+			_, failed := api.Unbind(adminclient.WithConsent(ctx), exchange, []control.Binding{b}, false)
 			err = errors.Join(err, failed)
 		}
 		return err

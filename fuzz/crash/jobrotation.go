@@ -82,7 +82,7 @@ func (g *operator) addClient(ctx context.Context, name string) (*url.Userinfo, e
 
 // revoke deletes a client, unless an earlier request has done that.
 func (g *operator) revoke(ctx context.Context, name string, takeOver bool) error {
-	options := adminclient.DeleteOptions{ChangeOptions: adminclient.ChangeOptions{TakeOver: takeOver}}
+	options := adminclient.DeleteOptions{ChangeOptions: adminclient.ChangeOptions{TakeOver: takeOver, Stop: !takeOver}}
 	return g.askWithRetry(ctx, func(ctx context.Context, api *adminclient.Client) error {
 		if _, err := api.Delete(ctx, control.KindClient, name, options); !testbed.NotFound(err) {
 			return err

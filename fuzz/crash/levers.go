@@ -142,7 +142,7 @@ func take(ctx context.Context, api *adminclient.Client, fate, to string, count *
 		return err
 	}
 	x := status.Selection{Offsets: found.Offsets, UID: found.UID, Term: found.Term, SkipGone: true}
-	done, err := api.TakeSelection(ctx, leverQueue, to, x, false)
+	done, err := api.TakeSelection(adminclient.WithConsent(ctx), leverQueue, to, x, false)
 	if done != nil {
 		count.Add(done.Count)
 	}

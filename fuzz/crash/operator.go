@@ -106,7 +106,7 @@ func (g *operator) changing(s *slot, do history.Do, spec control.QueueSpec) func
 // apply applies a spec, and returns the queue's metadata after the change. A lagging node may still show older ones.
 func (g *operator) apply(ctx context.Context, s *slot, spec control.QueueSpec) (m control.Metadata, err error) {
 	err = g.askWithRetry(ctx, func(ctx context.Context, api *adminclient.Client) error {
-		applied, err := api.ApplyQueue(ctx, s.name, spec)
+		applied, err := api.ApplyQueue(adminclient.WithConsent(ctx), s.name, spec)
 		if err == nil {
 			m = applied.Metadata
 		}

@@ -39,7 +39,7 @@ func (g *operator) switchDurability(ctx context.Context, s *slot) {
 	spec.Durability = []control.Durability{control.Written, control.Flushed}[g.rng.IntN(2)]
 	changed := g.changing(s, history.Apply, spec)
 	err := g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
-		_, err := api.ApplyQueue(ctx, s.name, spec)
+		_, err := api.ApplyQueue(adminclient.WithConsent(ctx), s.name, spec)
 		return err
 	})
 	if g.count(err) {

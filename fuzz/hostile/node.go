@@ -55,7 +55,7 @@ func (n *node) stop() error {
 func (n *node) make(ctx context.Context, name string) (*adminclient.Resource, error) {
 	var spec control.QueueSpec
 	spec.Limits.MessageBytes = 1 << 20
-	q, err := n.API.ApplyQueue(ctx, name, spec)
+	q, err := n.API.ApplyQueue(adminclient.WithConsent(ctx), name, spec)
 	if err != nil {
 		return nil, err
 	}

@@ -120,7 +120,7 @@ func (r *rig) put(m *adminclient.Manifest) (refused *adminclient.Error) {
 	r.t.Helper()
 	r.step("apply "+m.Name, func(ctx context.Context) error {
 		err := testbed.Retry(ctx, func() error {
-			_, err := r.Nodes[0].API.Apply(ctx, m, adminclient.ChangeOptions{})
+			_, err := r.Nodes[0].API.Apply(adminclient.WithConsent(ctx), m, adminclient.ChangeOptions{})
 			return err
 		})
 		if !testbed.Temporary(err) && errors.As(err, &refused) {

@@ -162,6 +162,7 @@ func (g *manager) mutate(ctx context.Context, do history.Do, want history.Spec, 
 func (g *manager) request(ctx context.Context, do history.Do, want history.Spec, o adminclient.ChangeOptions) (
 	*adminclient.Resource, error,
 ) {
+	ctx = adminclient.WithConsent(ctx)
 	api, manifest := g.r.node.API, adminclient.NewManifest(control.KindQueue, g.name, want)
 	if do == history.Delete {
 		drain := time.Duration(g.rng.IntN(400)) * time.Millisecond

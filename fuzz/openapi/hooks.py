@@ -117,6 +117,8 @@ PARAMETERS: dict[str, Callable[[], Json]] = {
     "expectedVersion": one_of(None, None, None, "0", "1"),
     "setBy": one_of("client"),
     **dict.fromkeys(["allowUnroutable", "history", "cutHistory"], flag),
+    "yes": one_of("0", "1", "1"),
+    "review": one_of(None, None, None, None, "0", "1"),
     "priority": one_of("0", "7", "31"),
     "for": duration,
     "amqpSince": one_of(None),
@@ -376,6 +378,6 @@ def after_call(context: HookContext, case: Case, response: Response) -> None:
     while made:
         kind, name = made.pop()
         if kind != "nodes":
-            admin("DELETE", path_of(kind, name), **({"drainDeadline": "0s"} if kind == "queues" else {}))
+            admin("DELETE", path_of(kind, name), yes="1", **({"drainDeadline": "0s"} if kind == "queues" else {}))
         elif name not in NAMES["nodes"]:
             admin("POST", path_of(kind, name) + "/remove")

@@ -107,6 +107,10 @@ var layerTable = []layer{
 			"internal/cluster/kinds internal/text/duration internal/text/shell raftstore",
 		"", "os net/http log syscall math/rand",
 	},
+	{
+		"internal/admin/harm", "broker/control internal/admin/status internal/cluster/capacity internal/protocol/routing", "",
+		"os net log syscall math/rand",
+	},
 	{"cmd/weida/internal/archive", "broker/wire", "", system},
 	{"broker/internal/udp", "internal/host/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
 	{"broker/internal/tcp", "internal/host/socket", "golang.org/x/sys/unix", "log"},
@@ -214,7 +218,7 @@ var layerTable = []layer{
 		"broker/internal/declare", // it knows no frames
 		"broker/control broker/endpoint broker/internal/access broker/internal/httpapi broker/wire " +
 			"internal/admin/adminclient internal/admin/definitions internal/protocol/routing internal/rabbitspec " +
-			"internal/admin/status internal/text/shell",
+			"internal/admin/harm internal/admin/status internal/text/shell",
 		"golang.org/x/time/rate", "os syscall",
 	},
 	{

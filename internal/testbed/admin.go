@@ -81,7 +81,8 @@ func QueueReady(ctx context.Context, api *adminclient.Client, name string) error
 
 // DeleteQueue requests the deletion of a queue, and gives its consumers no time to drain it.
 func DeleteQueue(ctx context.Context, api *adminclient.Client, name string) error {
-	_, err := api.Delete(ctx, control.KindQueue, name, adminclient.DeleteOptions{Drain: new(time.Duration)})
+	_, err := api.Delete(adminclient.WithConsent(ctx), control.KindQueue, name,
+		adminclient.DeleteOptions{Drain: new(time.Duration)})
 	return err
 }
 

@@ -101,7 +101,9 @@ func (t *Trial) Restart() float64 {
 }
 
 func (t *Trial) Apply(queue string, spec control.QueueSpec) {
-	Get(t, func() (*adminclient.Resource, error) { return t.Cluster.Admins[0].ApplyQueue(t.Ctx, queue, spec) })
+	Get(t, func() (*adminclient.Resource, error) {
+		return t.Cluster.Admins[0].ApplyQueue(adminclient.WithConsent(t.Ctx), queue, spec)
+	})
 }
 
 func (t *Trial) Await(timeout time.Duration, check func() error) {

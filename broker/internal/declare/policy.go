@@ -16,6 +16,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
@@ -237,7 +238,7 @@ func (s *Scope) checkRemovals(ctx context.Context, q *control.Queue, spec *contr
 			"without x-delay; consume them first, or give the queue that ttl by a manifest")
 	case lowersTTL && live.OldestAgeSeconds >= time.Duration(spec.Delivery.TTL).Seconds():
 		return false, mismatch("it has messages that message-ttl would delete at once; consume or purge them first")
-	case returnsLength && status.DropsPresent(q.Spec.Delivery, spec.Delivery, live):
+	case returnsLength && harm.DropsPresent(q.Spec.Delivery, spec.Delivery, live):
 		return false, mismatch("the maximum length that it had before its policy would delete messages at once; " +
 			"consume them first, or apply the queue without that length and spec.policies")
 	case !keepsLess || live.History == nil:

@@ -2,11 +2,13 @@ package declare
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strconv"
 
 	"weida/broker/control"
 	"weida/internal/admin/definitions"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 )
 
@@ -34,11 +36,11 @@ func (s *Scope) CheckReplacement(ctx context.Context, r Resource, list definitio
 	case q.Spec.Delivery.KeepsDeadLetters() && !after.Delivery.KeepsDeadLetters():
 		return mismatch("it would lose its dead-letter route; add a policy that gives one to its name and type, and " +
 			"delete that afterwards if you do not need it")
-	case !status.RemovesMessages(q.Spec, after):
+	case !harm.DropsPresent(q.Spec.Delivery, after.Delivery, &status.Live{Ready: math.MaxUint64, Bytes: math.MaxUint64}):
 		return nil
 	}
 	live, err := s.live(ctx, &q)
-	if err == nil && status.DropsPresent(q.Spec.Delivery, after.Delivery, live) {
+	if err == nil && harm.DropsPresent(q.Spec.Delivery, after.Delivery, live) {
 		return mismatch("it has more messages than its new maximum length; consume them first, or raise that length")
 	}
 	return err

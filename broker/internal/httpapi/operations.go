@@ -43,6 +43,8 @@ type Operations interface {
 	Bind(ctx context.Context, c control.Bind, dry bool) (control.Result, error)
 	// Recover commits the command, as admin.Node's Mutate does.
 	Recover(ctx context.Context, c control.Recover) (control.Result, error)
+	// AwaitNodes waits briefly until the registry has the nodes of a new cluster.
+	AwaitNodes(ctx context.Context) error
 	// EndRestore commits the command in a restored cluster, and does nothing in any other.
 	EndRestore(ctx context.Context, c control.EndRestore) (control.Result, error)
 	// SetPlacement commits the command, as admin.Node's Mutate does.

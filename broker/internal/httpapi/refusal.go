@@ -18,6 +18,7 @@ type Refusal struct {
 	Logged string // what the audit log has in place of Detail, unless it is empty
 	Field  string
 	Cause  status.Cause
+	Harms  []status.Harm
 	Allow  string // of 405
 	Now    any
 	Answer []byte // the response, if it is not an ErrorBody
@@ -38,7 +39,7 @@ func (r *Refusal) Body() status.Refusal {
 		panic(fmt.Sprintf("bug: admin: code %d is not in the table", uint64(r.Code)))
 	}
 	detail := strings.TrimSuffix(r.Detail, ".")
-	return status.Refusal{Cause: r.Cause, ErrorBody: status.ErrorBody{
+	return status.Refusal{Cause: r.Cause, Harms: r.Harms, ErrorBody: status.ErrorBody{
 		Code: CodeText(r.Code), Name: info.Name,
 		Message: (&wire.Error{Code: r.Code, Detail: upper(detail)}).Error(),
 		Detail:  detail, Retry: string(info.Retry), Field: r.Field, Now: r.Now,

@@ -43,6 +43,17 @@ func (o *Node) Try(m control.Mutation) control.Result {
 	return o.registry.Try(m)
 }
 
+// AwaitNodes implements httpapi.Operations.
+func (o *Node) AwaitNodes(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
+	defer cancel()
+	if o.registry.Await(ctx, func(s *control.State) bool { return len(s.Nodes()) > 0 }) != nil {
+		return registry.NotCommitted("The nodes of this cluster have not found each other yet: a majority of them must " +
+			"be up for the cluster to start")
+	}
+	return nil
+}
+
 // Mutate implements admin.Node.
 func (o *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, error) {
 	if m.Verb == control.Delete && m.Kind == control.KindQueue {
@@ -58,9 +69,8 @@ func (o *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, 
 	// A change that came before the bootstrap entry would found a cluster of this node alone.
 	wait, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
 	defer cancel()
-	if o.registry.Await(wait, func(s *control.State) bool { return len(s.Nodes()) > 0 }) != nil {
-		return control.Result{}, registry.NotCommitted("The nodes of this cluster have not found each other yet: a " +
-			"majority of them must be up for the cluster to start")
+	if err := o.AwaitNodes(wait); err != nil {
+		return control.Result{}, err
 	}
 	if err := o.admitClient(wait, &m); err != nil {
 		return control.Result{Err: err}, nil

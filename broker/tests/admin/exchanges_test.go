@@ -79,7 +79,7 @@ func TestExchangesInACluster(t *testing.T) {
 		defer stop()
 		err = c.Watch(watching, control.KindExchange, func(e adminclient.Event) (err error) {
 			if e.Type == adminclient.Listed && e.Object.Metadata.Name == name {
-				_, err = c.Delete(ctx, control.KindExchange, name, adminclient.DeleteOptions{})
+				_, err = c.Delete(adminclient.WithConsent(ctx), control.KindExchange, name, adminclient.DeleteOptions{})
 			} else if e.Type == status.Modified && adminclient.As[status.Exchange](e.Object).Status.Bindings == 0 {
 				stop() // the exchange all has lost its binding
 			}

@@ -138,9 +138,8 @@ type Response struct {
 	Body   []byte
 }
 
-// Do sends a request that no typed call covers. If the node refuses it, Do returns both the response and an *Error.
-// Do tries the next address only if it cannot connect.
-func (c *Client) Do(ctx context.Context, r Request) (response Response, err error) {
+// deliver sends a request to the first address to which it can connect.
+func (c *Client) deliver(ctx context.Context, r Request) (response Response, err error) {
 	c.mu.Lock()
 	attempts := len(c.addresses)
 	c.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 // Defaults says how a new queue takes its defaults.
 type Defaults struct {
 	Keep             []string // the paths of fields that take none although they are zero
-	FallbackReplicas int      // if neither the spec nor a default has replicas; 0 is 1
+	FallbackReplicas int      // if neither the spec nor a default has replicas; 0 leaves them to the node
 }
 
 // put sends an apply or a create. d may be nil. A node of an earlier release refuses the parameters for defaults. Its

@@ -18,13 +18,14 @@ import (
 
 // Error is a node's refusal of a request.
 type Error struct {
-	Status  int          `json:"-"` // of HTTP
-	Code    wire.Code    `json:"-"`
-	Message string       `json:"message"` // for people: what happened, what it means, what to do
-	Detail  string       `json:"detail"`  // what is particular to the case
-	Field   string       `json:"field"`   // the path of the first wrong field, as spec.replicas
-	Cause   status.Cause `json:"cause"`   // tells apart refusals with the same code; most have none
-	Now     *Resource    `json:"now"`     // the current resource, or nil
+	Status  int           `json:"-"` // of HTTP
+	Code    wire.Code     `json:"-"`
+	Message string        `json:"message"` // for people: what happened, what it means, what to do
+	Detail  string        `json:"detail"`  // what is particular to the case
+	Field   string        `json:"field"`   // the path of the first wrong field, as spec.replicas
+	Cause   status.Cause  `json:"cause"`   // tells apart refusals with the same code; most have none
+	Harms   []status.Harm `json:"harms"`   // of wire.NeedsConsent
+	Now     *Resource     `json:"now"`     // the current resource, or nil
 }
 
 // UnmarshalJSON decodes the body of a refusal.

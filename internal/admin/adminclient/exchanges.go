@@ -59,6 +59,7 @@ func (c *Client) changeBindings(ctx context.Context, path string, list []control
 			return total, err
 		}
 		total.Count += part.Count
+		total.Warnings = append(total.Warnings, part.Warnings...)
 		total.Changed, total.ResourceVersion = total.Count > 0, part.ResourceVersion
 		list = list[n:]
 	}

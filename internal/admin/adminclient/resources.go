@@ -233,6 +233,8 @@ type Manifest struct {
 	RestoredDefaults *control.TakenDefaults
 	// Password is the one that a client is to have, or nil. It is never sent: the caller puts its hash into Spec.
 	Password *Password
+	// Consented says that the user has agreed to the harms of this manifest. The caller passes that on with WithConsent.
+	Consented bool
 }
 
 // NewManifest returns a manifest whose spec is the JSON encoding of spec, such as a control.QueueSpec.
@@ -257,6 +259,7 @@ type ChangeOptions struct {
 	Expected   *uint64 // refuse unless the resource has this version; 0 means that it must not exist
 	DryRun     bool    // return what would happen, and change nothing
 	TakeOver   bool    // of a client: pass what the change would stop to the caller
+	Stop       bool    // of a client: let that stop
 	CutHistory bool    // of an apply of a queue: allow a spec that keeps less history
 	// IgnoreQuotas, of a create of a queue or an exchange, needs the role admin and cluster version 10.
 	IgnoreQuotas bool
@@ -264,7 +267,11 @@ type ChangeOptions struct {
 
 // queryFor is query for an apply or a deletion.
 func (o ChangeOptions) queryFor(kind control.Kind) url.Values {
-	return set(o.query(), "takeOver", o.TakeOver && kind == control.KindClient)
+	q := set(o.query(), "takeOver", o.TakeOver && kind == control.KindClient)
+	if o.Stop && kind == control.KindClient {
+		q.Set("takeOver", "0")
+	}
+	return q
 }
 
 func (o ChangeOptions) query() url.Values {
@@ -277,12 +284,17 @@ func (o ChangeOptions) query() url.Values {
 
 // Apply creates a resource or replaces its spec. The same spec again changes nothing.
 func (c *Client) Apply(ctx context.Context, m *Manifest, o ChangeOptions) (*Resource, error) {
-	body, err := m.body()
+	r, err := m.applyRequest(o)
 	if err != nil {
 		return nil, err
 	}
+	return c.put(ctx, m.Defaults, r)
+}
+
+func (m *Manifest) applyRequest(o ChangeOptions) (Request, error) {
+	body, err := m.body()
 	q := set(o.queryFor(m.Kind), "cutHistory", o.CutHistory && m.Kind == control.KindQueue)
-	return c.put(ctx, m.Defaults, Request{Method: http.MethodPut, Path: Path(m.Kind, m.Name), Query: q, Body: body})
+	return Request{Method: http.MethodPut, Path: Path(m.Kind, m.Name), Query: q, Body: body}, err
 }
 
 // ApplyQueue applies a queue without conditions.
@@ -315,11 +327,15 @@ type DeleteOptions struct {
 
 // Delete requests the deletion of a resource.
 func (c *Client) Delete(ctx context.Context, kind control.Kind, name string, o DeleteOptions) (*Resource, error) {
+	return c.resource(ctx, o.request(kind, name))
+}
+
+func (o DeleteOptions) request(kind control.Kind, name string) Request {
 	q := o.queryFor(kind)
 	if o.Drain != nil {
 		q.Set("drainDeadline", o.Drain.String())
 	}
-	return c.resource(ctx, Request{Method: http.MethodDelete, Path: Path(kind, name), Query: q})
+	return Request{Method: http.MethodDelete, Path: Path(kind, name), Query: q}
 }
 
 // EmptyNameError says that a resource was asked for without a name.

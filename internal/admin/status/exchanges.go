@@ -39,10 +39,11 @@ type BindRequest struct {
 
 // BindResponse says what a bind or an unbind has done, or what a dry run would do.
 type BindResponse struct {
-	Changed         bool   `json:"changed"`
-	Count           int    `json:"count"`           // bindings that were added, removed or given another creator
-	ResourceVersion uint64 `json:"resourceVersion"` // of the exchange
-	DryRun          bool   `json:"dryRun"`
+	Changed         bool     `json:"changed"`
+	Count           int      `json:"count"`           // bindings that were added, removed or given another creator
+	ResourceVersion uint64   `json:"resourceVersion"` // of the exchange
+	DryRun          bool     `json:"dryRun"`
+	Warnings        []string `json:"warnings,omitempty"` // what goes with the bindings of an unbind
 }
 
 // RouteResponse says where a message with a routing key would go.

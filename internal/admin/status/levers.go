@@ -51,6 +51,8 @@ type CloseConnectionRequest struct {
 	// Name is NODE/ID. A connection's address or name will do if only one connection has it.
 	Name   string `json:"name"`
 	Reason string `json:"reason,omitempty"` // for the client
+	// From is the address that its client must have, or "". A node that restarts gives its ids out again.
+	From string `json:"from,omitempty"`
 }
 
 // CloseResponse says what closing a consumer or a connection did, or would do.

@@ -23,11 +23,13 @@ type Overview struct {
 	Nodes        []Member            `json:"nodes"`
 	Counters     Counters            `json:"counters"` // of the answering node
 
-	QueueCount int        `json:"queueCount"`
-	Totals     Load       `json:"totals"`  // of the queues whose leaders answered
-	Matched    int        `json:"matched"` // queues that the search finds
-	Offset     int        `json:"offset"`  // of the first of Queues among those
-	Queues     []QueueRow `json:"queues"`
+	QueueCount int  `json:"queueCount"`
+	Totals     Load `json:"totals"` // of the queues whose leaders answered
+	// Uncounted is the number of queues whose leaders did not answer. Unless it is 0, the true totals are unknown.
+	Uncounted int        `json:"uncounted,omitempty"`
+	Matched   int        `json:"matched"` // queues that the search finds
+	Offset    int        `json:"offset"`  // of the first of Queues among those
+	Queues    []QueueRow `json:"queues"`
 	// VirtualHosts are those of all the queues, in order. It has the first 500.
 	VirtualHosts []string `json:"virtualHosts,omitempty"`
 }

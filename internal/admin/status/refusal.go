@@ -27,7 +27,8 @@ type ErrorBody struct {
 // Refusal is an ErrorBody with its cause. It is what a node sends for a refused request.
 type Refusal struct {
 	ErrorBody
-	Cause Cause `json:"cause,omitempty"`
+	Cause Cause  `json:"cause,omitempty"`
+	Harms []Harm `json:"harms,omitempty"` // of wire.NeedsConsent
 }
 
 // Cause tells apart refusals that have the same code and call for different reactions. Most refusals have none, and a

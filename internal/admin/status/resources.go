@@ -107,8 +107,8 @@ type Gone struct {
 	DryRun   *bool            `json:"dryRun,omitempty"`
 }
 
-// Revoked is the answer to the deletion of a client.
+// Revoked is the answer to a deletion that leaves nothing to show.
 type Revoked struct {
 	Gone
-	Warnings []string `json:"warnings,omitempty"` // as those of a Client
+	Warnings []string `json:"warnings,omitempty"` // what has gone with the resource
 }

@@ -76,6 +76,8 @@ func (s *sample) limitedTo(only func(queue string) bool) (o Overview, rows []sam
 		o.Counts[row.Health]++
 		if row.Load != nil {
 			o.Totals.add(row.Load)
+		} else {
+			o.Uncounted++
 		}
 		for _, p := range row.problems {
 			o.addProblem(p)
@@ -127,6 +129,8 @@ func newSample(k *Cluster, at time.Time, before *sample) *sample {
 			row.DeadLetterTrouble, row.StalledSeconds = live.DeadLetterTrouble, live.StalledSeconds
 			row.Notices = live.Notices
 			row.DataLossEvents, row.Paused = live.DataLoss.unacknowledged(), live.Pause != nil
+		} else {
+			s.overview.Uncounted++
 		}
 		s.rows = append(s.rows, row)
 	}

@@ -36,29 +36,45 @@ func (t Target) Losses(has Contents, added Load) (notes []string) {
 
 const lossPrefix = "this takes the target beyond"
 
+// WrittenNote is the note about a target with the durability written.
+const WrittenNote = "the target has the durability written: a power cut can lose its newest messages"
+
 // Notes returns a sentence for each way in which the queue's policy can drop the messages later.
-func (t Target) Notes() (notes []string) {
+func (t Target) Notes() []string {
+	notes := t.drops(true)
+	if t.Queue.Spec.Durability == control.Written {
+		notes = append(notes, WrittenNote)
+	}
+	return notes
+}
+
+// Deletions returns those of Notes after which a dropped message is in no queue.
+func (t Target) Deletions() []string { return t.drops(false) }
+
+// drops returns the ways in which the queue drops messages. kept includes those that leave them in another place.
+func (t Target) drops(kept bool) (notes []string) {
 	s, p := &t.Queue.Spec, &t.Queue.Spec.Delivery
-	fate := FateOfDead(p)
+	fate, dead := FateOfDead(p), kept || !p.KeepsDeadLetters()
 	add := func(applies bool, text string) {
 		if applies {
 			notes = append(notes, "the target "+text)
 		}
 	}
-	add(p.TTL != 0 || p.TTLZero, fmt.Sprintf("has a ttl: messages that wait there for %v %s", time.Duration(p.TTL), fate))
-	add(p.HasMaxLength() && !t.refusesAtLength(), "has a maximum length: messages beyond it "+fate)
+	add(dead && (p.TTL != 0 || p.TTLZero),
+		fmt.Sprintf("has a ttl: messages that wait there for %v %s", time.Duration(p.TTL), fate))
+	add(dead && p.HasMaxLength() && !t.refusesAtLength(), "has a maximum length: messages beyond it "+fate)
 	add(t.AllowDrops && p.KeepsDeadLetters() && (p.TTLZero || (p.HasMaxLength() && !t.refusesAtLength())),
 		"passes its dead letters on unchecked: a queue that gets them drops its own oldest messages at its maximum length")
 	add(p.MaxAttempts != 0 && !p.KeepsDeadLetters(),
 		fmt.Sprintf("has maxAttempts: messages that fail attempt %d %s", p.MaxAttempts, fate))
-	add(s.History.Bytes != 0, "has history.bytes: beyond that size, new messages cut the oldest from its history")
+	add(s.History.Bytes != 0 && (kept || s.Stream),
+		"has history.bytes: beyond that size, new messages cut the oldest from its history")
 	add(s.History.Age != 0 && s.Stream,
 		fmt.Sprintf("has history.age: messages are deleted after %v", time.Duration(s.History.Age)))
 	add(s.Lifetime.Expires != 0,
 		fmt.Sprintf("expires: it is deleted with its messages once it is unused for %v", time.Duration(s.Lifetime.Expires)))
 	add(s.Lifetime.AutoDelete, "has autoDelete: it is deleted with its messages after its last consumer has left")
 	add(s.IsExclusive(), "is exclusive: it is deleted with its messages when its connection ends")
-	add(s.Durability == control.Written, "has the durability written: a power cut can lose its newest messages")
 	return notes
 }
 

@@ -182,5 +182,8 @@ const (
 	ComparedSummaries = 12
 )
 
+// Revocations lets the registry record the secrets that were revoked.
+const Revocations = 12
+
 // LongTimeMaxMS is the longest time that LongTimes allows, in milliseconds. It is ten years, as in RabbitMQ.
 const LongTimeMaxMS = 10 * 365 * 24 * 60 * 60 * 1000

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/specset"
 	"weida/internal/admin/status"
@@ -32,7 +33,9 @@ func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, *wantedBindi
 		return m, nil
 	}
 	plain := adminclient.NewManifest(m.Kind, m.Name, spec.Own())
-	plain.Version, plain.SetBy = m.Version, m.SetBy
+	plain.Version = m.Version
+	plain.SetBy = m.SetBy
+	plain.Consented = m.Consented
 	if spec.Bindings == nil {
 		return plain, nil
 	}
@@ -75,7 +78,10 @@ func TargetOf(b control.Binding) (control.Kind, string) {
 }
 
 // bindingChanges turn the bindings of an exchange into those of a manifest.
-type bindingChanges struct{ add, remove []control.Binding }
+type bindingChanges struct {
+	add, remove []control.Binding
+	losses      []string // what goes with the removed ones
+}
 
 func (c bindingChanges) none() bool { return len(c.add)+len(c.remove) == 0 }
 
@@ -145,7 +151,10 @@ func (b *binder) plan(ctx context.Context, exchange string, exists bool, wanted 
 	if _, err := b.api.Bind(ctx, exchange, checked, adminclient.BindOptions{DryRun: true}); err != nil {
 		return c, err
 	}
-	_, err = b.api.Unbind(ctx, exchange, c.remove, true)
+	unbound, err := b.api.Unbind(ctx, exchange, c.remove, true)
+	if len(c.add) == 0 { // otherwise the exchange does not lose its last binding
+		c.losses = unbound.Warnings
+	}
 	return c, err
 }
 
@@ -195,7 +204,10 @@ func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted *wa
 			}
 		}
 	}
-	removals := b.removals(ctx, name, c)
+	removals := append(unlisted(name, c.remove), c.losses...)
+	if len(c.remove) > 0 && !dry && !adminclient.HasConsent(ctx) { // they were made after the review
+		return failedBindings(it, &wire.Error{Code: wire.NeedsConsent, Detail: strings.Join(removals, "; ")}, dry, 0)
+	}
 	it.Warnings = append(it.Warnings, removals...)
 	if dry || c.none() {
 		it.Changed = it.Changed || !c.none()
@@ -218,22 +230,6 @@ func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted *wa
 	}
 	now.Created, now.Changed, now.Warnings = it.Created, true, it.Warnings
 	return reply{item: now}
-}
-
-// removals returns a sentence for each binding that the changes of an exchange remove, and for what goes with them.
-func (b *binder) removals(ctx context.Context, exchange string, c bindingChanges) []string {
-	if len(c.remove) == 0 {
-		return nil
-	}
-	list := []string{fmt.Sprintf("the manifest does not list %s; spec.keepOtherBindings would keep such ones",
-		wording.Amount(uint64(len(c.remove)), "binding"))}
-	for _, one := range c.remove {
-		list = append(list, "this removes the binding "+status.DescribeRemoved(exchange, one))
-	}
-	if len(c.add) == 0 {
-		list = append(list, UnbindLosses(ctx, b.api, exchange, c.remove)...)
-	}
-	return list
 }
 
 // failedBindings adds to an error what has been changed nevertheless.

@@ -15,7 +15,7 @@ import (
 // Differ compares the manifests of one command's input with a cluster.
 type Differ struct {
 	CutHistory bool // as in adminclient.ChangeOptions
-	// Warn gets the warnings about the change of an existing queue or exchange.
+	// Warn gets the warnings about a change.
 	Warn   func(text string)
 	binder *binder
 }
@@ -43,16 +43,14 @@ func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, erro
 		return "", err
 	}
 	warnings := PatternWarnings(would)
-	if (m.Kind == control.KindQueue || m.Kind == control.KindExchange) && now != nil {
+	if now != nil || m.Kind == control.KindClient || m.Kind == control.KindIssuer {
 		warnings = SpecWarnings([]*adminclient.Resource{would})
 	}
 	for _, text := range warnings {
 		d.Warn(text)
 	}
-	if len(changes.add) == 0 && len(changes.remove) > 0 {
-		for _, text := range UnbindLosses(ctx, a, m.Name, changes.remove) {
-			d.Warn(text)
-		}
+	for _, text := range changes.losses {
+		d.Warn(text)
 	}
 	var was []string
 	head := "there is none"

@@ -2,7 +2,9 @@
 package apply
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -52,7 +54,7 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 		bindings *wantedBindings
 	}
 	var unbound []unboundExchange
-	sendSpecs(ctx, b.api, definitionsFirst(all), verb, o, func(m *adminclient.Manifest, x reply) bool {
+	sendSpecs(ctx, b.api, targetsFirst(definitionsFirst(all)), verb, o, func(m *adminclient.Manifest, x reply) bool {
 		if m.Kind == control.KindExchange && x.item != nil {
 			meta := &x.item.Metadata // the status of a dry run does not say whether the exchange is new
 			x.item.Created = x.item.Changed && meta.Generation <= 1 && meta.UID == meta.ResourceVersion
@@ -64,7 +66,7 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 		return show(m, x)
 	})
 	for _, e := range unbound {
-		if !show(e.manifest, b.apply(ctx, e.item, e.bindings, o.DryRun)) || ctx.Err() != nil {
+		if !show(e.manifest, b.apply(consentOf(ctx, e.manifest), e.item, e.bindings, o.DryRun)) || ctx.Err() != nil {
 			break
 		}
 	}
@@ -84,13 +86,55 @@ func definitionsFirst(all []*adminclient.Manifest) []*adminclient.Manifest {
 	return append(definitions, others...)
 }
 
+// targetsFirst moves a dead-letter queue with one replica before a queue that names it and states no replicas. That
+// queue would otherwise get three, and its dead-letter queue would be refused as too weak.
+func targetsFirst(all []*adminclient.Manifest) (sorted []*adminclient.Manifest) {
+	specs, byName := make(map[*adminclient.Manifest]*control.QueueSpec), make(map[string]*adminclient.Manifest)
+	for _, m := range slices.Backward(all) {
+		if spec := new(control.QueueSpec); m.Kind == control.KindQueue && json.Unmarshal(m.Spec, spec) == nil {
+			specs[m] = spec
+			byName[m.Name] = m
+		}
+	}
+	placed := make(map[*adminclient.Manifest]bool)
+	for _, m := range all {
+		chain := []*adminclient.Manifest{m}
+		for spec := specs[m]; spec != nil && spec.Replicas == 0 && len(spec.Placement.Nodes) == 0; {
+			next := byName[spec.Delivery.DeadLetterQueue]
+			if next == nil || slices.Contains(chain, next) {
+				break
+			}
+			chain = append(chain, next)
+			spec = specs[next]
+		}
+		if end := specs[chain[len(chain)-1]]; end == nil || cmp.Or(end.Replicas, len(end.Placement.Nodes)) != 1 {
+			chain = chain[:1]
+		}
+		for _, one := range slices.Backward(chain) {
+			if !placed[one] {
+				placed[one] = true
+				sorted = append(sorted, one)
+			}
+		}
+	}
+	return sorted
+}
+
+// consentOf returns the context for the requests of a manifest.
+func consentOf(ctx context.Context, m *adminclient.Manifest) context.Context {
+	if m.Consented {
+		return adminclient.WithConsent(ctx)
+	}
+	return ctx
+}
+
 // sendSpecs is Send without the bindings.
 func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, show func(*adminclient.Manifest, reply) bool,
 ) {
 	putSpec := func(m *adminclient.Manifest) (*adminclient.Resource, error) {
 		m, _ = splitBindings(m)
-		return put(ctx, a, m, verb, o)
+		return put(consentOf(ctx, m), a, m, verb, o)
 	}
 	for len(all) > 0 {
 		var again []*adminclient.Manifest
@@ -148,7 +192,8 @@ const (
 )
 
 // batchSize returns how many manifests from index from can be sent in parallel. A batch has one kind, because a
-// connector needs its queue, and no repeated name.
+// connector needs its queue, and no repeated name. It does not have a queue together with its dead-letter queue, whose
+// replicas it may follow.
 func batchSize(all []*adminclient.Manifest, from int) int {
 	if from < sequentialFirst {
 		return 1
@@ -156,7 +201,10 @@ func batchSize(all []*adminclient.Manifest, from int) int {
 	next := all[from:min(from+adminclient.ParallelMax, len(all))]
 	for n, m := range next {
 		sameName := func(o *adminclient.Manifest) bool { return o.Name == m.Name }
-		if m.Kind != next[0].Kind || slices.ContainsFunc(next[:n], sameName) {
+		var spec control.QueueSpec
+		follows := m.Kind == control.KindQueue && json.Unmarshal(m.Spec, &spec) == nil && spec.Replicas == 0
+		isTarget := func(o *adminclient.Manifest) bool { return follows && o.Name == spec.Delivery.DeadLetterQueue }
+		if m.Kind != next[0].Kind || slices.ContainsFunc(next[:n], sameName) || slices.ContainsFunc(next[:n], isTarget) {
 			return n
 		}
 	}

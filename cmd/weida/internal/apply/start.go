@@ -5,14 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/wording"
 )
 
-// AtStart applies manifests, and waits until their queues are ready. It keeps the bindings of applications.
+// AtStart applies manifests, and waits until their queues are ready. It keeps the bindings of applications. It changes
+// nothing if a manifest has harms, unless ctx has the consent to them.
 func AtStart(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, log io.Writer) (err error) {
+	if !adminclient.HasConsent(ctx) {
+		found, err := ReviewKeepingBindings(ctx, a, all)
+		if err != nil {
+			return err
+		}
+		var lines []string
+		for _, f := range found {
+			lines = append(lines, f.Lines()...)
+		}
+		if len(lines) > 0 {
+			return fmt.Errorf("%s\nno manifest was applied; if that is meant, use --yes", strings.Join(lines, "\n"))
+		}
+	}
 	note := func(m *adminclient.Manifest, _ *adminclient.Resource, refused error) bool {
 		if refused != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", wording.Resource(m.Kind, m.Name), refused))

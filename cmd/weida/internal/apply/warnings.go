@@ -20,11 +20,8 @@ import (
 // SpecWarnings returns what is valid in applied specs, but cannot take effect or is probably not meant.
 func SpecWarnings(applied []*adminclient.Resource) (all []string) {
 	for _, it := range applied {
-		warnings := PatternWarnings(it)
-		if it.Kind != control.KindClient { // the node's warnings about a client say what has stopped
-			warnings = append(warnings, about(it, it.Warnings)...)
-		}
-		all = append(all, warnings...)
+		all = append(all, PatternWarnings(it)...)
+		all = append(all, about(it, it.Warnings)...)
 	}
 	return all
 }

@@ -40,6 +40,7 @@ const (
 	kindHeader   = 'H'
 	kindResource = 'R'
 	kindBindings = 'B' // of the exchange before it
+	kindRevoked  = 'V'
 	kindQueue    = 'Q'
 	kindMessage  = 'M'
 	kindExtended = 'X' // a message with properties
@@ -82,6 +83,15 @@ type Resource struct {
 	// Bindings lead from an exchange. They have records of their own.
 	Bindings []Binding `json:"-"`
 }
+
+// Revocation is a secret that the cluster had revoked.
+type Revocation struct {
+	Name   string `json:"name"` // of the client or the issuer that had it
+	Secret string `json:"secret"`
+}
+
+// revocationsPerRecord keeps a record below payloadMax.
+const revocationsPerRecord = 250
 
 // Progress is how far a source had filled its queue when the backup began.
 type Progress struct {

@@ -21,6 +21,7 @@ type Backup struct {
 	Header
 	Resources []Resource // all but the queues
 	Queues    []*Queue
+	Revoked   []Revocation
 }
 
 // Queue is a queue in a verified file. Its counts cover the messages that a restore loads.
@@ -107,6 +108,12 @@ func Verify(file io.ReaderAt) (*Backup, error) {
 			v.backup.Resources = append(v.backup.Resources, resource)
 		case r.kind == kindBindings && v.version >= 3 && v.queue == nil:
 			err = v.bindings(r)
+		case r.kind == kindRevoked && v.version >= 8 && v.queue == nil:
+			var some []Revocation
+			if json.Unmarshal(r.payload, &some) != nil {
+				err = r.damaged("a list of revocations is not valid")
+			}
+			v.backup.Revoked = append(v.backup.Revoked, some...)
 		case r.kind == kindQueue:
 			err = v.beginQueue(r)
 		case (r.kind == kindTimed || r.kind == kindHistory) && v.version >= 5 && v.queue != nil && v.queue.History == nil:

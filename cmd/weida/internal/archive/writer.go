@@ -78,6 +78,20 @@ func (w *Writer) Resource(r Resource) error {
 	return nil
 }
 
+// Revocations adds revocations. They must precede the first queue.
+func (w *Writer) Revocations(list []Revocation) error {
+	for some := range slices.Chunk(list, revocationsPerRecord) {
+		payload, err := json.Marshal(some)
+		if err != nil {
+			return err
+		}
+		if err := w.write(kindRevoked, payload); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // BeginQueue starts a queue. EndQueue or DropQueue must follow its messages.
 func (w *Writer) BeginQueue(r Resource) error {
 	w.queue, w.stored = w.at, nil

@@ -113,6 +113,9 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 		}
 		report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"})
 	}
+	if err := b.saveRevocations(ctx); err != nil {
+		return nil, err
+	}
 	b.bar = terminal.NewBar("backup", liveBytes(queues, b.SkipHistory))
 	defer b.bar.Done()
 	if err := b.queues(ctx, queues, report); err != nil {

@@ -185,7 +185,8 @@ func TestBackupAsksTheRegistryAboutADeletion(t *testing.T) {
 		uid := c.queue().Metadata.UID
 		_, err := c.client.Publish(ctx, "demo", []byte("kept"))
 		succeed(t, err)
-		_, err = c.api.Delete(ctx, control.KindQueue, "demo", adminclient.DeleteOptions{Drain: new(time.Hour)})
+		_, err = c.api.Delete(adminclient.WithConsent(ctx), control.KindQueue, "demo",
+			adminclient.DeleteOptions{Drain: new(time.Hour)})
 		succeed(t, err)
 		q := &queueCopy{backupRun: &backupRun{api: c.api}, uid: uid, retry: retrier{timeout: inprocess.Timeout}}
 		replies := []error{
@@ -207,7 +208,7 @@ func (c *testCluster) recreate() error {
 	ctx := c.T.Context()
 	demo := adminclient.NewManifest(control.KindQueue, "demo", struct{}{})
 	atOnce := adminclient.DeleteOptions{Drain: new(time.Duration)}
-	if _, err := c.api.Delete(ctx, control.KindQueue, "demo", atOnce); err != nil {
+	if _, err := c.api.Delete(adminclient.WithConsent(ctx), control.KindQueue, "demo", atOnce); err != nil {
 		return err
 	}
 	return adminclient.Poll(ctx, func() (bool, error) {

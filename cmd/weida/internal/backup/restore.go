@@ -28,6 +28,8 @@ type RestoreOptions struct {
 	SkipClients    bool
 	SkipExchanges  bool
 	SkipHistory    bool
+	Yes            bool          // go on although a restored policy destroys or weakens something in a queue that exists
+	Revive         bool          // restore the clients and issuers that the cluster has revoked too
 	NoFinish       bool          // a cluster that replaces a lost one goes on refusing applications
 	DryRun         bool          // verify the file and check the cluster
 	VerifyOnly     bool          // verify the file
@@ -45,7 +47,7 @@ type restoreRun struct {
 	version  uint32                           // the cluster version
 	listed   map[uint64]*adminclient.Resource // the queues as awaitReady last saw them, by uid
 	quotas   bool                             // the cluster has a quota, which must not refuse the restore
-	skipped  []Line                           // the queues that the plan leaves out
+	skipped  []Line                           // the resources that the plan leaves out
 }
 
 // Restore loads a backup file into a cluster. It verifies the file and checks the cluster before it changes
@@ -89,7 +91,13 @@ func Restore(ctx context.Context, cluster remote.Cluster, path string, o Restore
 		report.Summary = fmt.Sprintf("dry run, nothing was changed; %s is intact and would load", path)
 		return report, nil
 	}
-	if err = r.execute(ctx, steps); err == nil {
+	if err := r.consent(steps); err != nil {
+		return nil, err
+	}
+	if err = r.remember(ctx, file.contents.Revoked); err == nil {
+		err = r.execute(ctx, steps)
+	}
+	if err == nil {
 		err = r.finish(ctx, file.contents.AMQPSince, report)
 	}
 	if err != nil {
@@ -193,7 +201,8 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 		return err
 	}
 	for _, m := range expiring {
-		if _, err := r.api.Apply(ctx, m, adminclient.ChangeOptions{}); err != nil {
+		// This is the lifetime that the queue has in the backup.
+		if _, err := r.api.Apply(adminclient.WithConsent(ctx), m, adminclient.ChangeOptions{}); err != nil {
 			return fmt.Errorf("%s: %w", wording.Resource(m.Kind, m.Name), err)
 		}
 	}
@@ -280,6 +289,10 @@ func (r *restoreRun) create(ctx context.Context, steps []*restoreStep) (err erro
 			continue
 		}
 		o := adminclient.ChangeOptions{IgnoreQuotas: r.quotas}
+		ctx := ctx
+		if len(s.harms) > 0 {
+			ctx = adminclient.WithConsent(ctx)
+		}
 		s.existing, err = r.api.Create(ctx, s.manifest, o)
 		local := s.manifest.Name[strings.LastIndexByte(s.manifest.Name, '/')+1:]
 		if err != nil && s.manifest.Kind == control.KindExchange && rabbitspec.StandardType(local) != "" {

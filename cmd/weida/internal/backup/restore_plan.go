@@ -32,6 +32,7 @@ type restoreStep struct {
 	copies   restoredCopies        // of a queue, once all queues exist
 	progress *archive.Progress     // of a source, if the backup has it
 	notes    []string
+	harms    []status.Harm // of its creation; they are among the notes
 	// earlyFor is a queue that can get this one's dead letters before it is loaded, which happens only in a cycle.
 	earlyFor *restoreStep
 	inCycle  bool
@@ -119,7 +120,10 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 			steps = append(steps, s)
 		}
 	}
-	steps = append(steps, last...)
+	steps, err := p.review(ctx, append(steps, last...))
+	if err != nil {
+		return nil, err
+	}
 	var obstacles []error
 	for _, s := range steps {
 		err := p.check(ctx, s)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/virtual"
@@ -59,13 +58,13 @@ func TestRestoredSourceWaitsAndGoesOnAtItsPosition(t *testing.T) {
 			}
 		}
 		for _, x := range []struct {
-			startAt  string
-			warnings int
+			startAt string
+			harms   int
 		}{{"", 0}, {"end", 1}, {source.Spec.Policy["startAt"], 0}} {
 			source.Spec.Policy["startAt"] = x.startAt
 			m := adminclient.NewManifest(control.KindConnector, "in", source.Spec)
-			if got := apply.RestoredWarnings(s.Ctx, s.api(), []*adminclient.Manifest{m}); len(got) != x.warnings {
-				t.Errorf("startAt %q gets the warnings %q", x.startAt, got)
+			if got, err := s.api().ReviewApply(s.Ctx, m, adminclient.ChangeOptions{}); err != nil || len(got) != x.harms {
+				t.Errorf("startAt %q has the harms %q, %v", x.startAt, got, err)
 			}
 		}
 		_, err = s.api().Apply(s.Ctx, adminclient.NewManifest(control.KindConnector, "in", source.Spec),

@@ -144,7 +144,7 @@ func (s *start) open(ctx context.Context, n *broker.Node) (err error) {
 	if err := s.keepStoredPolicies(ctx, a); err != nil {
 		return err
 	}
-	if err := apply.AtStart(ctx, a, s.resources, s.Stderr); err != nil {
+	if err := apply.AtStart(adminclient.WithConsent(ctx), a, s.resources, s.Stderr); err != nil {
 		return fmt.Errorf("the mounted files cannot be applied, so the node stops:\n%w", err)
 	}
 	err = nodefile.Write(filepath.Join(s.Dir, "context.yaml"), client.ContextFile{

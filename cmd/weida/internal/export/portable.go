@@ -129,7 +129,9 @@ func (x *exporter) exchanges() {
 		x.Exchanges = append(x.Exchanges, resource(x, control.KindExchange, e, specset.NewExchangeSpec(e.Spec, nil)))
 	}
 	for i := range x.Exchanges {
-		x.Exchanges[i].Spec.Bindings = x.bindings(x.Exchanges[i].Name)
+		spec := &x.Exchanges[i].Spec
+		spec.Bindings = x.bindings(x.Exchanges[i].Name)
+		spec.KeepOtherBindings = len(spec.Bindings) > 0 // applications may have bound their queues since
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 )
 
 // logins has the credentials that the manifests have ever given to each client and issuer, by KIND/NAME. A credential
-// is the fingerprint of a key, or the hash of a token or a password. The cluster forgets what it has revoked, so only
-// this record tells a revoked credential from a new one.
+// is the fingerprint of a key, or the hash of a token or a password. A cluster lacks the revocations from before
+// cluster version 12, and a restored one those since its backup. Only this record tells those from new credentials.
 type logins map[string]grants
 
 // grants has the time at which each credential was first given. The key "" stands for the resource itself.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,7 +18,6 @@ import (
 	"weida/cmd/weida/internal/manifest"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/specset"
-	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
 )
 
@@ -71,7 +71,14 @@ func (r *Release) tryManifests(ctx context.Context, all []*adminclient.Manifest,
 	if err != nil || state.Restoring { // the cluster lacks resources until its restore has ended
 		return err
 	}
-	if err := r.checkHarm(ctx, api, all); err != nil || c.ClusterVersion.Current < control.MaxClusterVersion {
+	if c.ClusterVersion.Current < control.MaxClusterVersion {
+		return r.checkHarm(ctx, api, all, nil)
+	}
+	found, err := apply.ReviewKeepingBindings(ctx, api, all)
+	if err != nil {
+		return err
+	}
+	if err := r.checkHarm(ctx, api, all, found); err != nil {
 		return err
 	}
 	refused, changed := make(map[*adminclient.Manifest]error), make(map[control.Kind]bool)
@@ -122,7 +129,7 @@ func queueSpecs(all []*adminclient.Manifest) map[string]control.QueueSpec {
 func checkDeadLetterQueues(all []*adminclient.Manifest) error {
 	specs := queueSpecs(all)
 	for name, spec := range specs {
-		if dead, ok := specs[spec.Delivery.DeadLetterQueue]; ok && dead.Replicas < spec.Replicas {
+		if dead, ok := specs[spec.Delivery.DeadLetterQueue]; ok && dead.Replicas != 0 && dead.Replicas < spec.Replicas {
 			return fmt.Errorf("manifests: queue/%s has more replicas than its dead-letter queue", name)
 		}
 	}
@@ -146,42 +153,39 @@ func checkBoundQueues(all []*adminclient.Manifest) error {
 	return nil
 }
 
-// checkHarm refuses manifests that would remove messages, or revive a login that was revoked.
-func (r *Release) checkHarm(ctx context.Context, api *adminclient.Client, all []*adminclient.Manifest) error {
+// checkHarm refuses what a review has found, and manifests that revive a login whose revocation the cluster lacks.
+func (r *Release) checkHarm(ctx context.Context, api *adminclient.Client, all []*adminclient.Manifest,
+	found []apply.Finding,
+) error {
 	logins, err := r.readLogins()
 	if err != nil {
 		return err
 	}
 	var harm bytes.Buffer
+	for _, f := range found {
+		for _, line := range f.Lines() {
+			fmt.Fprintf(&harm, "manifests: %s\n", line)
+		}
+	}
 	for _, m := range all {
+		isFound := func(f apply.Finding) bool { return f.Manifest == m }
+		if (m.Kind != control.KindClient && m.Kind != control.KindIssuer) || slices.ContainsFunc(found, isFound) {
+			continue
+		}
 		now, err := api.Get(ctx, m.Kind, m.Name)
 		refused, ok := errors.AsType[*adminclient.Error](err)
 		missing := ok && refused.Status == http.StatusNotFound // an earlier release may lack the kind
 		if err != nil && !missing {
 			return err
 		}
-		for _, text := range append(removals(m, now), logins.revivals(m, now)...) {
+		for _, text := range logins.revivals(m, now) {
 			fmt.Fprintf(&harm, "manifests: %s: %s\n", wording.Resource(m.Kind, m.Name), text)
 		}
 	}
 	if harm.Len() > 0 {
-		return fmt.Errorf("%sif that is meant, make the change yourself first, as with %s", &harm, r.command("apply -f -"))
+		return fmt.Errorf("%sif that is meant, make the change yourself first, as with %s", &harm, r.command("apply --yes -f -"))
 	}
 	return nil
-}
-
-// removals says how a manifest would remove messages of its queue. now is nil if the resource does not exist.
-func removals(m *adminclient.Manifest, now *adminclient.Resource) []string {
-	var spec control.QueueSpec
-	if m.Kind != control.KindQueue || now == nil || json.Unmarshal(m.Spec, &spec) != nil {
-		return nil
-	}
-	before := adminclient.As[control.Queue](now).Spec
-	list := status.RemovalWarnings(before, spec, now.Live)
-	if text := status.HistoryWarning(before, spec, now.Live); text != "" {
-		list = append(list, text)
-	}
-	return list
 }
 
 // applyManifests applies the manifests, and removes no binding.
@@ -198,7 +202,11 @@ func (r *Release) applyManifests(ctx context.Context) error {
 		return err
 	}
 	defer api.Close()
-	if err := r.checkHarm(ctx, api, all); err != nil {
+	found, err := apply.ReviewKeepingBindings(ctx, api, all)
+	if err == nil {
+		err = r.checkHarm(ctx, api, all, found)
+	}
+	if err != nil {
 		return fmt.Errorf("%w\nthe pods are up to date, but no manifest was applied", err)
 	}
 	logins, err := r.readLogins()

@@ -31,6 +31,7 @@ type ReplayOptions struct {
 	Queue, To, From, Until string
 	Selector
 	DryRun, AllowDrops       bool
+	Yes                      bool // go on although the target can delete the messages later
 	SkipRepeats, SkipExpired bool
 	Warnings                 io.Writer // gets what the target can lose, and the repeats
 }

@@ -8,9 +8,12 @@ import (
 	"os"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
+	"weida/cmd/weida/internal/terminal"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/wording"
 	"weida/internal/cluster/capacity"
 	"weida/internal/text/shell"
@@ -28,6 +31,17 @@ type replayRun struct {
 	uncounted bool // a dry run has not learned how far the unfinished replay is
 }
 
+// admitTarget prints how the target can drop messages, and asks if it can delete them. The history keeps the originals,
+// so a weaker durability is no harm.
+func (r *replayRun) admitTarget() error {
+	v := harm.Judge(harm.Change{Transfer: &harm.Transfer{Target: r.target.Queue, Source: control.Written}}, harm.Facts{})
+	if len(v.Harms) == 0 || r.o.Yes || r.o.AllowDrops || r.o.DryRun {
+		r.warn(r.target.Notes())
+		return nil
+	}
+	return terminal.Consent(r.target.Notes(), "Replay all the same?")
+}
+
 // prepare checks the target. After it, the selection of a dry run has its counts.
 func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source client.History) (err error) {
 	r.findProgress(ctx, cluster, source.Readers)
@@ -40,7 +54,9 @@ func (r *replayRun) prepare(ctx context.Context, cluster remote.Cluster, source 
 	if err := r.findRepeats(ctx, source.End); err != nil {
 		return err
 	}
-	r.warn(r.target.Notes())
+	if err := r.admitTarget(); err != nil {
+		return err
+	}
 	if !r.o.DryRun && !r.o.AllowDrops && r.target.Queue.Spec.History.Bytes == 0 { // the range is read only once
 		return r.target.checkStart(capacity.Load{Messages: r.plan.end - min(r.at.Offset, r.plan.end)})
 	}

@@ -135,21 +135,24 @@ func (r *targetRig) counts(queue string) (kept, lost uint64) {
 // replay returns the warnings of a replay.
 func (r *targetRig) replay(o ReplayOptions) (string, error) {
 	var notes strings.Builder
+	o.Yes = true
 	o.From, o.Until, o.Warnings = cmp.Or(o.From, "first"), "next", &notes
 	err := Replay(r.Ctx, r.remote, o, func(Replayed) error { return nil })
 	return notes.String(), err
 }
 
-// transfer takes three messages to a target, and returns what the command says.
+// transfer takes three messages to a target, and returns what the command says. It has --yes, which allows no drop at
+// once.
 func (r *targetRig) transfer(command, from, to string, dry, allowDrops bool) (string, error) {
+	ctx := adminclient.WithConsent(r.Ctx)
 	switch command {
 	case "move":
 		x := status.Selection{Offsets: []uint64{0, 1, 2}, AllowDrops: allowDrops}
-		done, err := maintenance.TakeSelection(r.Ctx, r.Admin(0), from, to, x, dry, func() {})
+		done, err := maintenance.TakeSelection(ctx, r.Admin(0), from, to, x, dry, func() {})
 		return fmt.Sprint(done.Notes), err
 	case "redrive":
 		o := adminclient.RedriveOptions{To: to, DryRun: dry, AllowDrops: allowDrops}
-		done, err := maintenance.Redrive(r.Ctx, r.Admin(0), from, o, func() {})
+		done, err := maintenance.Redrive(ctx, r.Admin(0), from, o, func() {})
 		return fmt.Sprint(done.Notes), err
 	}
 	return r.replay(ReplayOptions{Queue: from, To: to, DryRun: dry, AllowDrops: allowDrops})

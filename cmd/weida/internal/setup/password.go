@@ -69,6 +69,7 @@ func AddKeylessClient(ctx context.Context, a *adminclient.Client, name string, s
 	}
 	switch {
 	case !exists:
+		ctx = adminclient.WithConsent(ctx) // the user has named the client, even if one of that name was revoked
 		_, err = a.Create(ctx, adminclient.NewManifest(control.KindClient, name, spec), adminclient.ChangeOptions{})
 		return true, err
 	case !spec.Equal(now.Spec):

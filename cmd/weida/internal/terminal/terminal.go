@@ -12,6 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/exit"
+	"weida/internal/admin/wording"
 	"weida/internal/host/wait"
 )
 
@@ -27,6 +30,19 @@ func Confirm(yes bool, question string) error {
 		return errNotConfirmed
 	}
 	return nil
+}
+
+// Consent prints what a command would destroy or weaken, and asks. It refuses if there is no terminal. Without lines it
+// does nothing.
+func Consent(lines []string, question string) error {
+	for _, line := range lines {
+		fmt.Fprintln(os.Stderr, wording.Visible(line))
+	}
+	if len(lines) > 0 && !Is(os.Stdin) {
+		return exit.Errorf(exit.Refused, "this would destroy or weaken something; nothing was changed; if it is meant, "+
+			"use --yes [E%d]", wire.NeedsConsent)
+	}
+	return Confirm(len(lines) == 0, question)
 }
 
 var errNotConfirmed = errors.New("not confirmed; nothing was changed")

@@ -66,10 +66,6 @@
 {{- $_ := set $manifest.spec "passwordFile" (printf "%s/%s" .name .key) }}
 {{- $_ := unset $manifest.spec "passwordSecret" }}
 {{- end }}
-{{- /* With one replica, a queue would be unavailable in every upgrade. */}}
-{{- if and (eq .kind "Queue") (not (hasKey .spec "replicas")) }}
-{{- $_ := set .spec "replicas" (min 3 $.Values.replicas) }}
-{{- end }}
 {{- end }}
 {{- toJson $manifests }}
 {{- end }}

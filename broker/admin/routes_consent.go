@@ -1,0 +1,145 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
+	"weida/internal/admin/harm"
+	"weida/internal/admin/status"
+	"weida/internal/host/wait"
+	"weida/internal/protocol/routing"
+)
+
+// This file asks package harm about a request, and refuses what lacks the caller's consent.
+
+var (
+	paramYes = httpapi.Param{Name: "yes", Doc: "1 makes the change although it destroys or weakens something"}
+	// paramReview needs no copy of the registry, unlike a dry run, so a client can ask about thousands of changes.
+	paramReview = httpapi.Param{Name: "review", Doc: "1 only lists what the change would destroy or weaken"}
+)
+
+// judge returns what a change would cost. A request from AMQP or RabbitMQ's API is its own consent, and is not judged.
+func (s *observer) judge(c *httpapi.Call, change harm.Change) (v harm.Verdict, _ error) {
+	who, err := c.Principal()
+	if err != nil || isInProcess(c) {
+		return v, err
+	}
+	// The registry must not stay locked while other nodes are asked, so the first pass only collects the queues.
+	counts := make(map[uint64]*status.Live)
+	pass := func(state *control.State) {
+		v = harm.Judge(change, harm.Facts{
+			State: state, Sees: func(end routing.End) bool { return maySeeEnd(who, end) },
+			Live: func(q *control.Queue) *status.Live {
+				if q.Status.Destroying || (q.Status.Epoch == 0 && len(q.Status.Placement) == 0) { // it has no replica
+					return new(status.Live)
+				}
+				live := counts[q.Metadata.UID]
+				counts[q.Metadata.UID] = live
+				return live
+			},
+		})
+	}
+	s.node.ReadState(pass)
+	if len(counts) > 0 {
+		counts = s.countsOf(c, slices.Collect(maps.Keys(counts)))
+		s.node.ReadState(pass)
+	}
+	return v, nil
+}
+
+// countsOf returns the counts of the leaders of some queues. It leaves out a queue whose leader does not answer.
+func (s *observer) countsOf(c *httpapi.Call, uids []uint64) map[uint64]*status.Live {
+	const parallelMax = 16
+	counts := make(map[uint64]*status.Live)
+	var mu sync.Mutex
+	for some := range slices.Chunk(uids, parallelMax) {
+		var all sync.WaitGroup
+		for _, uid := range some {
+			all.Go(func() {
+				live := s.awaitLive(c, uid)
+				mu.Lock()
+				defer mu.Unlock()
+				counts[uid] = live
+			})
+		}
+		all.Wait()
+	}
+	return counts
+}
+
+// awaitLive is liveOf, and waits for a queue that is new or elects a leader. Without counts it would be taken for full.
+func (s *observer) awaitLive(c *httpapi.Call, uid uint64) *status.Live {
+	const patience, pause = 3 * time.Second, 50 * time.Millisecond
+	for start := time.Now(); ; wait.Sleep(c.Context(), pause) {
+		if live := s.liveOf(c, uid); live != nil || time.Since(start) > patience || c.Context().Err() != nil {
+			return live
+		}
+	}
+}
+
+// liveOf returns the counts of a queue's leader, or nil if it does not answer.
+func (s *observer) liveOf(c *httpapi.Call, uid uint64) (live *status.Live) {
+	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
+	defer cancel()
+	for _, facts := range s.node.GroupFacts(ctx, uid) {
+		for _, g := range facts.Groups {
+			if g.ID == uid && g.Live != nil && (live == nil || g.Live.Term > live.Term) {
+				live = g.Live
+			}
+		}
+	}
+	return live
+}
+
+// requireConsent refuses harms unless the request has yes=1. The audit log gets those that it lets pass.
+func requireConsent(c *httpapi.Call, harms []status.Harm) error {
+	yes, err := c.Flag(paramYes.Name)
+	if err != nil || len(harms) == 0 {
+		return err
+	}
+	const shownMax = 3
+	text := strings.Join(harm.Verdict{Harms: harms[:min(len(harms), shownMax)]}.Sentences(), "; ")
+	if more := len(harms) - shownMax; more > 0 {
+		text += fmt.Sprintf("; and %d more", more)
+	}
+	if yes {
+		c.Note("harms", text)
+		return nil
+	}
+	no := httpapi.Refuse(http.StatusConflict, wire.NeedsConsent, "%s", text)
+	no.Harms = harms
+	return no
+}
+
+// admitTransfer is requireConsent for a move or a redrive into a named queue. allowDrops is consent too.
+func (s *observer) admitTransfer(c *httpapi.Call, source, target string, allowDrops bool) error {
+	var from, to control.Queue
+	s.node.ReadState(func(state *control.State) {
+		from, _ = state.Queue(source)
+		to, _ = state.Queue(target)
+	})
+	v, err := s.judge(c, harm.Change{Transfer: &harm.Transfer{Target: &to, Source: from.Spec.Durability}})
+	if allowDrops {
+		v.Harms = nil
+	}
+	return cmp.Or(err, requireConsent(c, v.Harms))
+}
+
+// catchUp lets this node judge by all changes that were committed before a request.
+func (s *observer) catchUp(c *httpapi.Call) error {
+	if isInProcess(c) || s.node.CatchUp(c.Context()) {
+		return nil
+	}
+	return httpapi.Refuse(http.StatusServiceUnavailable, wire.NotCommitted, "The control group has no leader that this "+
+		"node can reach: a majority of its members is unavailable. Queues keep serving; try again when more nodes are up")
+}

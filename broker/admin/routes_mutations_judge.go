@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/httpapi"
+	rabbitdefs "weida/internal/admin/definitions"
+	"weida/internal/admin/harm"
+	"weida/internal/admin/status"
+)
+
+// judgedMutation is a mutation as it is proposed, with what it costs.
+type judgedMutation struct {
+	control.Mutation
+	dependents  harm.Fate
+	needConsent []status.Harm
+	warnings    []string // with all harms
+}
+
+// judgeMutation resolves what a mutation leaves open, and judges it. A dry run goes by this node's copy of the registry.
+func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry bool) (j judgedMutation, err error) {
+	j.Mutation = m
+	if j.dependents, err = fateOf(c, &m); err != nil {
+		return j, err
+	}
+	if new(timed(m)).Validate() != nil { // propose refuses it, also without a majority
+		return j, nil
+	}
+	if !dry {
+		if err := s.catchUp(c); err != nil {
+			return j, err
+		}
+	}
+	var notice string
+	if m.Queue != nil {
+		if notice, err = s.resolveQueue(c, &j.Mutation); err != nil {
+			return j, err
+		}
+	}
+	complete, _ := s.withPolicies(c, j.Mutation)
+	complete.At = time.Now().UnixMilli()
+	if mustBeNew(&m) && m.Verb == control.Apply {
+		complete.Verb = control.Create
+	}
+	v, err := s.judge(c, harm.Change{Mutation: &complete, Dependents: j.dependents})
+	cutsHistory := func(h status.Harm) bool { return h.Kind == status.HarmHistory }
+	j.needConsent = slices.DeleteFunc(slices.Clone(v.Harms), func(h status.Harm) bool {
+		return m.CutHistory && cutsHistory(h)
+	})
+	j.CutHistory = m.CutHistory || slices.ContainsFunc(v.Harms, cutsHistory) // the registry refuses a cut without it
+	j.warnings = append(v.Sentences(), s.declareWarnings(&complete)...)
+	if notice != "" {
+		j.warnings = append(j.warnings, notice)
+	}
+	return j, err
+}
+
+// timed returns a mutation that has a time, as it needs one to be valid. The node sets the true one later.
+func timed(m control.Mutation) control.Mutation {
+	m.At = 1
+	if m.Queue != nil && m.Queue.Replicas == 0 && len(m.Queue.Placement.Nodes) > 0 && !m.Queue.IsExclusive() {
+		m.Queue = new(*m.Queue)
+		m.Queue.Replicas = control.ReplicasMax // the pins are checked once the replicas are resolved
+	}
+	return m
+}
+
+// resolveQueue gives the mutation of a queue its replicas, and makes it depend on the version that is judged.
+func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation) (notice string, _ error) {
+	if m.Queue.Replicas == 0 {
+		if err := s.node.AwaitNodes(c.Context()); err != nil { // before that, the queue would get one replica
+			return "", notAnswered(err)
+		}
+	}
+	s.node.ReadState(func(state *control.State) {
+		if m.Queue.Replicas == 0 {
+			m.Queue = new(*m.Queue)
+			m.Queue.Replicas, notice = state.DefaultReplicas(m.Name, m.Queue)
+		}
+		if m.Verb == control.Apply && m.Expected == nil && !isInProcess(c) && state.Version() > 0 {
+			q, _ := state.Queue(m.Name)
+			m.Expected = &q.Metadata.ResourceVersion
+		}
+	})
+	return notice, nil
+}
+
+// declareWarnings names the arguments that an AMQP declare may no longer state after a mutation.
+func (s *resourceRoutes) declareWarnings(m *control.Mutation) []string {
+	var stated []string
+	s.node.ReadState(func(state *control.State) {
+		if before, exists := state.Queue(m.Name); exists && m.Queue != nil {
+			for _, a := range rabbitdefs.Outdated(&before.Spec, m.Queue) {
+				stated = append(stated, a.Name+"="+a.Text)
+			}
+		}
+	})
+	if len(stated) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("an AMQP declare that still states %q gets 406; if an application makes one, add that to "+
+		"spec.acceptedArguments, in the application's spelling", strings.Join(stated, ", "))}
+}

@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/archive"
+	"weida/cmd/weida/internal/terminal"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/harm"
+	"weida/internal/admin/status"
+	"weida/internal/admin/wording"
+	"weida/internal/cluster/feature"
+	"weida/internal/lists"
+)
+
+// saveRevocations copies the cluster's record of revoked secrets, unless the backup has no clients.
+func (b *backupRun) saveRevocations(ctx context.Context) error {
+	if len(b.Selection.Only) > 0 {
+		return nil
+	}
+	list, err := b.api.Revocations(ctx, "")
+	if err != nil {
+		return err
+	}
+	return b.writer.Revocations(lists.Map(list, func(r control.Revocation) archive.Revocation {
+		return archive.Revocation(r)
+	}))
+}
+
+// remember adds the revocations of a backup to the cluster's.
+func (r *restoreRun) remember(ctx context.Context, list []archive.Revocation) error {
+	if r.version < feature.Revocations {
+		return nil
+	}
+	return r.api.Remember(ctx, lists.Map(list, func(r archive.Revocation) control.Revocation {
+		return control.Revocation(r)
+	}))
+}
+
+// review asks the node about the new resources that can do harm. It leaves out those with a revoked secret, so that the
+// rest of a backup still loads, and notes the other harms.
+func (p *restorePlanner) review(ctx context.Context, steps []*restoreStep) (kept []*restoreStep, _ error) {
+	isSecret := func(h status.Harm) bool { return h.Kind == status.HarmSecret }
+	reviewed := []control.Kind{control.KindClient, control.KindIssuer, control.KindDefinition}
+	for _, s := range steps {
+		var harms []status.Harm
+		var err error
+		if s.existing == nil && slices.Contains(reviewed, s.manifest.Kind) {
+			harms, err = p.api.ReviewApply(ctx, s.manifest, adminclient.ChangeOptions{})
+		}
+		if apply.IsUnanswered(err) {
+			return nil, s.failed(err)
+		}
+		texts := harm.Verdict{Harms: harms}.Sentences()
+		if slices.ContainsFunc(harms, isSecret) && !p.Revive {
+			p.skipped = append(p.skipped, Line{Kind: s.manifest.Kind, Name: s.manifest.Name, Result: "skipped", Notes: []string{
+				strings.Join(texts, "; ") + "; --revive restores it",
+			}})
+			continue
+		}
+		s.harms = harms
+		s.notes = append(s.notes, texts...)
+		kept = append(kept, s)
+	}
+	return kept, nil
+}
+
+// consent asks before steps that have harms.
+func (r *restoreRun) consent(steps []*restoreStep) error {
+	var lines []string
+	for _, s := range steps {
+		for _, h := range s.harms {
+			if h.Kind != status.HarmSecret { // only Revive has kept those
+				lines = append(lines, fmt.Sprintf("%s: %s", s.name(), wording.Printable(h.Text)))
+			}
+		}
+	}
+	if r.Yes {
+		return nil
+	}
+	return terminal.Consent(lines, "Restore all the same?")
+}

@@ -1,0 +1,115 @@
+package adminclient
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/admin/status"
+	"weida/internal/lists"
+)
+
+type consentKey struct{}
+
+// WithConsent returns a context whose requests may destroy or weaken what the node finds. Use it only once the user has
+// agreed to that.
+func WithConsent(ctx context.Context) context.Context {
+	return context.WithValue(ctx, consentKey{}, true)
+}
+
+// HasConsent reports whether a context comes from WithConsent.
+func HasConsent(ctx context.Context) bool { return ctx.Value(consentKey{}) != nil }
+
+// Do sends a request that no typed call covers. If the node refuses it, Do returns both the response and an *Error.
+//
+// Do states the consent of ctx only if the node asks for it, because a node of 0.7.0 refuses the parameter.
+func (c *Client) Do(ctx context.Context, r Request) (Response, error) {
+	response, err := c.deliver(ctx, r)
+	if !HasConsent(ctx) || !HasCode(err, wire.NeedsConsent) {
+		return response, err
+	}
+	query := url.Values{"yes": {"1"}}
+	maps.Copy(query, r.Query)
+	r.Query = query
+	return c.deliver(ctx, r)
+}
+
+// HarmsOf returns the harms for which a node has refused a request, or nil.
+func HarmsOf(err error) []status.Harm {
+	if refused, ok := errors.AsType[*Error](err); ok {
+		return refused.Harms
+	}
+	return nil
+}
+
+// ReviewApply returns what an apply of a manifest would destroy or weaken.
+func (c *Client) ReviewApply(ctx context.Context, m *Manifest, o ChangeOptions) ([]status.Harm, error) {
+	r, err := m.applyRequest(o)
+	if err != nil {
+		return nil, err
+	}
+	return c.review(ctx, r)
+}
+
+// ReviewDelete returns what the deletion of a resource would destroy.
+func (c *Client) ReviewDelete(ctx context.Context, kind control.Kind, name string, o DeleteOptions) (
+	[]status.Harm, error,
+) {
+	return c.review(ctx, o.request(kind, name))
+}
+
+func (c *Client) review(ctx context.Context, r Request) ([]status.Harm, error) {
+	r.ReadOnly = true
+	r.Query.Set("review", "1")
+	review, err := call[status.Review](ctx, c, r)
+	if HasCode(err, wire.BadRequest) {
+		return c.reviewByDryRun(ctx, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return review.Harms, nil
+}
+
+// reviewByDryRun asks a node of 0.7.0, which tells no harm from a warning.
+func (c *Client) reviewByDryRun(ctx context.Context, r Request) ([]status.Harm, error) {
+	r.Query.Del("review")
+	r.Query.Set("dryRun", "1")
+	it, err := c.resource(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	isNew := r.Method == http.MethodPut && it.Metadata.UID == it.Metadata.ResourceVersion && it.Metadata.Generation <= 1
+	judged := it.Kind == control.KindQueue || it.Kind == control.KindExchange || it.Kind == control.KindClient
+	if isNew || !judged || !it.Changed {
+		return nil, nil
+	}
+	return lists.Map(it.Warnings, func(text string) status.Harm { return status.Harm{Text: text} }), nil
+}
+
+// Revocations lists the secrets that a client or an issuer has lost, or all if name is "". A node of 0.7.0 has none.
+func (c *Client) Revocations(ctx context.Context, name string) ([]control.Revocation, error) {
+	list, err := call[status.Revocations](ctx, c, Request{Path: "/v1/revocations", Query: set(url.Values{}, "name", name)})
+	if refused, ok := errors.AsType[*Error](err); ok && refused.Cause == status.CauseUnknownPath {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return list.Items, nil
+}
+
+// Remember adds revocations to the cluster's. It is safe to repeat.
+func (c *Client) Remember(ctx context.Context, list []control.Revocation) error {
+	for some := range slices.Chunk(list, control.RevocationsPerMutation) {
+		if _, err := c.Do(ctx, post("/v1/revocations", nil, status.Revocations{Items: some})); err != nil {
+			return err
+		}
+	}
+	return nil
+}

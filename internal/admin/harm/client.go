@@ -1,0 +1,103 @@
+package harm
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"weida/broker/control"
+	"weida/internal/admin/status"
+)
+
+// Fate is what becomes of the bindings, dead-letter routes and connectors that a client may no longer have.
+type Fate int
+
+// The fates.
+const (
+	Unstated  Fate = iota // they stop, which the user has not asked for
+	Stopped               // the user has asked for that
+	TakenOver             // they pass to the user
+)
+
+// dependentsShown limits the sentences about one client.
+const dependentsShown = 100
+
+func (j *judge) dependents(m *control.Mutation, fate Fate) {
+	if m.Verb == control.Create {
+		return
+	}
+	var all []string
+	add := func(subject, verb, plural string) {
+		if fate == TakenOver {
+			verb = plural + " to you"
+		}
+		all = append(all, subject+" "+verb)
+	}
+	bindings, queues, connectors := j.State.StoppedBy(m.Name, m.Client)
+	for i := range connectors {
+		add(fmt.Sprintf("the connector %q", connectors[i].Metadata.Name), "stops", "passes")
+	}
+	for i := range queues {
+		add(fmt.Sprintf("the dead letters of the queue %q", queues[i].Metadata.Name), "stop", "pass")
+	}
+	for _, e := range j.State.AlternatesStoppedBy(m.Name, m.Client) {
+		add(fmt.Sprintf("the alternate exchange of %q", e.Metadata.Name), "stops", "passes")
+	}
+	for _, b := range bindings {
+		add(status.DescribeBinding(b), "stops", "passes")
+	}
+	if more := len(all) - dependentsShown; more > 0 {
+		all = all[:dependentsShown]
+		add(fmt.Sprintf("%d more", more), "stop", "pass")
+	}
+	for _, text := range all {
+		if fate == Unstated {
+			j.harm(status.HarmRoute, "%s", text)
+		} else {
+			j.warn("%s", text)
+		}
+	}
+}
+
+// secrets judges the spec of a client or an issuer by what the cluster has revoked.
+func (j *judge) secrets(m *control.Mutation) {
+	revoked := func(secret string) bool { return j.State.IsRevoked(secret) }
+	if m.Issuer != nil && revoked(control.LoginOf(m.Kind, m.Name)) {
+		j.harm(status.HarmSecret, "it was deleted, and its tokens would work again")
+	}
+	if m.Client == nil {
+		return
+	}
+	spec := m.Client.WithDefaults()
+	if revoked(spec.Fingerprint) {
+		j.harm(status.HarmSecret, "the key %s was revoked, and would work again", spec.Fingerprint)
+	}
+	for _, t := range spec.Tokens {
+		if revoked(t.Hash) {
+			j.harm(status.HarmSecret, "the token %q was revoked, and would work again", t.Name)
+		} else if j.hasExpired(m, t) {
+			j.harm(status.HarmSecret, "the token %q has expired, and would work again", t.Name)
+		}
+	}
+	if slices.ContainsFunc(spec.Passwords, func(p control.Password) bool { return revoked(p.Hash) }) {
+		j.harm(status.HarmSecret, "a password was revoked, and would work again")
+	}
+	if len(j.Harms) == 0 && revoked(control.LoginOf(m.Kind, m.Name)) && j.issuerAdmits(m.Name) {
+		j.harm(status.HarmSecret, "it was revoked, and those who log in as it through an issuer would get in again")
+	}
+}
+
+// hasExpired reports whether a mutation gives a later end to a token whose end has passed. An earlier end is one way to
+// revoke a token.
+func (j *judge) hasExpired(m *control.Mutation, t control.Token) bool {
+	at := time.UnixMilli(m.At)
+	return t.End().After(at) && slices.ContainsFunc(j.State.TokensOf(m.Name), func(old control.Token) bool {
+		return old.Hash == t.Hash && old.Expires != "" && old.End().Before(at)
+	})
+}
+
+func (j *judge) issuerAdmits(client string) bool {
+	return slices.ContainsFunc(j.State.Issuers(), func(i control.Issuer) bool {
+		return slices.ContainsFunc(i.Spec.Rules, func(r control.IssuerRule) bool { return r.Client == client })
+	})
+}

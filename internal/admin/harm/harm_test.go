@@ -1,0 +1,117 @@
+package harm
+
+import (
+	"strings"
+	"testing"
+
+	"weida/broker/control"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
+)
+
+func (c *testCluster) facts() Facts {
+	return Facts{
+		State: c.state, Live: func(*control.Queue) *status.Live { return c.live },
+		Sees: func(end routing.End) bool { return end.Name != "secret" },
+	}
+}
+
+// wantHarms checks that a verdict has exactly one harm for each text, in order.
+func wantHarms(t *testing.T, v Verdict, texts ...string) {
+	t.Helper()
+	if len(v.Harms) != len(texts) {
+		t.Fatalf("the harms are %q, want %q", v.Harms, texts)
+	}
+	for i, text := range texts {
+		if !strings.Contains(v.Harms[i].Text, text) {
+			t.Errorf("harm %d is %q, want %q", i, v.Harms[i].Text, text)
+		}
+	}
+}
+
+func TestLimitsHarmOnlyTheMessagesThatTheyReach(t *testing.T) {
+	busy := &status.Live{Ready: 50, Unsettled: 10, Bytes: 600, OldestAgeSeconds: 60}
+	failing, empty := &status.Live{Ready: 60, Released: 1}, new(status.Live)
+	for _, x := range []struct {
+		before, after string
+		live          *status.Live
+		want          []string
+	}{
+		{``, `"ttl":"1s"`, busy, []string{"will delete up to 60 messages"}},
+		{``, `"ttl":"1h","deadLetterQueue":"d"`, busy, []string{"may dead-letter up to 60 messages"}},
+		{`"ttl":"1h"`, `"ttlZero":true`, busy, []string{"ttl of 0 may delete"}},
+		{``, `"ttl":"1s"`, nil, []string{"gives no count"}},
+		{``, `"ttl":"1s"`, empty, nil},
+		{`"ttl":"1s"`, `"ttl":"1h"`, busy, nil},
+		{``, `"maxLength":5`, busy, []string{"will delete 45 messages"}},
+		{``, `"maxLengthZero":true`, busy, []string{"will delete 50 messages"}},
+		{``, `"maxLength":59`, busy, []string{"may delete up to 1 message when"}},
+		{``, `"maxLength":60`, busy, nil},
+		{``, `"maxLength":5,"rejectPublish":true`, busy, nil},
+		{`"maxLength":5,"rejectPublish":true`, `"maxLength":5`, busy, []string{"will delete 45", "without rejectPublish"}},
+		{`"maxLength":5,"rejectPublish":true`, `"maxLength":5`, empty, []string{"without rejectPublish"}},
+		{``, `"maxLengthBytes":599`, busy, []string{"maxLengthBytes of 599 may delete"}},
+		{``, `"maxLengthBytes":600`, busy, nil},
+		{`"maxAttempts":9`, `"maxAttempts":2`, failing, []string{"maxAttempts of 2 may delete"}},
+		{``, `"maxAttempts":2`, busy, nil},
+		{`"deadLetterQueue":"d"`, ``, busy, []string{"dead-letter route may delete"}},
+		{`"deadLetterQueue":"d"`, ``, empty, []string{"dead-letter route will delete each later"}},
+	} {
+		t.Run(x.before+" to "+x.after, func(t *testing.T) {
+			c := newTestCluster(t)
+			c.live = x.live
+			c.apply(control.KindQueue, "q", delivery(x.before))
+			wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", delivery(x.after))), x.want...)
+		})
+	}
+}
+
+func TestDeletionFollowsRoutes(t *testing.T) {
+	c := newTestCluster(t)
+	c.live = new(status.Live)
+	c.apply(control.KindQueue, "q", `{}`)
+	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", "")))
+
+	c.apply(control.KindQueue, "source", delivery(`"deadLetterQueue":"q"`))
+	c.apply(control.KindQueue, "secret", delivery(`"deadLetterQueue":"q"`))
+	c.apply(control.KindExchange, "auto", `{"autoDelete":true}`)
+	c.apply(control.KindExchange, "front", `{}`)
+	c.bind("auto", "", control.Binding{Queue: "q"})
+	c.bind("front", "", control.Binding{Exchange: "auto"})
+	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", "")), "queue/source loses its dead-letter queue",
+		"1 queue or exchange that you may not see", "exchange/auto -> queue/q", "exchange/front -> exchange/auto")
+
+	unbind := func(exchange string, b control.Binding) Verdict {
+		return Judge(Change{Unbind: &control.Bind{Exchange: exchange, Bindings: []control.Binding{b}}}, c.facts())
+	}
+	wantHarms(t, unbind("front", control.Binding{Exchange: "auto"}))
+	wantHarms(t, unbind("auto", control.Binding{Queue: "q"}), "exchange/front -> exchange/auto")
+}
+
+func TestDeletedLoginsStayDeleted(t *testing.T) {
+	const issuer = `{"url":"https://id.example","audience":"a","rules":[{"claims":{"sub":"s"},"client":"people"}]}`
+	c := newTestCluster(t)
+	c.apply(control.KindClient, "people", `{}`)
+	c.apply(control.KindClient, "people", "")
+	wantHarms(t, c.judge(c.mutation(control.KindClient, "people", `{}`)))
+	c.apply(control.KindIssuer, "sso", issuer)
+	wantHarms(t, c.judge(c.mutation(control.KindClient, "people", `{}`)), "through an issuer")
+	c.apply(control.KindIssuer, "sso", "")
+	wantHarms(t, c.judge(c.mutation(control.KindIssuer, "sso", issuer)), "its tokens would work again")
+	c.apply(control.KindIssuer, "sso", issuer)
+	wantHarms(t, c.judge(c.mutation(control.KindIssuer, "sso", issuer)))
+}
+
+func TestTransfersAndReturns(t *testing.T) {
+	into := func(spec control.QueueSpec) Verdict {
+		return Judge(Change{Transfer: &Transfer{Target: &control.Queue{Spec: spec}, Source: control.Flushed}}, Facts{})
+	}
+	deletes, keeps := control.DeliveryPolicy{MaxAttempts: 3}, control.DeliveryPolicy{MaxAttempts: 3, DeadLetterQueue: "d"}
+	wantHarms(t, into(control.QueueSpec{Delivery: deletes}), "maxAttempts")
+	wantHarms(t, into(control.QueueSpec{Delivery: keeps}))
+	wantHarms(t, into(control.QueueSpec{Durability: control.Written}), "power cut")
+	back := func(r Return) Verdict { return Judge(Change{Return: &r}, Facts{}) }
+	wantHarms(t, back(Return{Policy: deletes, Count: 2, UsesAttempt: true}), "up to 2 messages")
+	wantHarms(t, back(Return{Policy: deletes, Count: 2}))
+	wantHarms(t, back(Return{Policy: keeps, Count: 2, UsesAttempt: true}))
+}

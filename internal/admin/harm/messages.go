@@ -1,0 +1,54 @@
+package harm
+
+import (
+	"strings"
+
+	"weida/broker/control"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
+)
+
+// Transfer is a move, a redrive or a replay into a queue that the user has named.
+type Transfer struct {
+	Target *control.Queue
+	// Source is the durability that the messages have so far.
+	Source control.Durability
+}
+
+func (j *judge) transfer(t *Transfer) {
+	for _, text := range (capacity.Target{Queue: t.Target}).Deletions() {
+		j.harm(status.HarmMessages, "%s", text)
+	}
+	if t.Source != control.Written && t.Target.Spec.Durability == control.Written {
+		j.harm(status.HarmCopies, capacity.WrittenNote)
+	}
+}
+
+// Return takes messages from their consumers, and gives them back to their queue.
+type Return struct {
+	Policy      control.DeliveryPolicy
+	Count       uint64
+	UsesAttempt bool // their deliveries count as failed
+}
+
+func (j *judge) returns(r *Return) {
+	p := &r.Policy
+	var limits []string
+	if r.UsesAttempt && p.MaxAttempts != 0 {
+		limits = append(limits, "maxAttempts")
+	}
+	if p.TTL != 0 || p.TTLZero {
+		limits = append(limits, "ttl")
+	}
+	if p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
+		limits = append(limits, "maximum length")
+	}
+	const text = "this returns up to %s; messages that are then beyond the queue's %s %s"
+	switch args := []any{countOfMessages(r.Count), strings.Join(limits, " or "), capacity.FateOfDead(p)}; {
+	case r.Count == 0 || len(limits) == 0:
+	case p.KeepsDeadLetters():
+		j.warn(text, args...)
+	default:
+		j.harm(status.HarmMessages, text, args...)
+	}
+}

@@ -1,0 +1,38 @@
+package status
+
+import "weida/broker/control"
+
+// Harm is one way in which a change destroys or weakens something.
+type Harm struct {
+	Kind HarmKind `json:"kind"`
+	Text string   `json:"text"` // a sentence about the resource, without its name
+}
+
+// HarmKind says what a Harm costs.
+type HarmKind string
+
+// The kinds of harms.
+const (
+	HarmMessages HarmKind = "messages" // messages leave their queue
+	HarmHistory  HarmKind = "history"  // a spec keeps less history
+	HarmCopies   HarmKind = "copies"   // messages have fewer replicas or less durability
+	HarmOrder    HarmKind = "order"    // messages can be overtaken or repeated
+	HarmRoute    HarmKind = "route"    // messages no longer reach a queue
+	HarmSecret   HarmKind = "secret"   // a revoked login works again
+)
+
+// Review is the answer to a change with review=1.
+type Review struct {
+	Harms []Harm `json:"harms"`
+}
+
+// Revocations are secrets that no longer work, the oldest first.
+type Revocations struct {
+	Items []control.Revocation `json:"items"`
+}
+
+// Remembered is the answer to POST /v1/revocations.
+type Remembered struct {
+	Changed bool `json:"changed"`
+	DryRun  bool `json:"dryRun,omitempty"`
+}
